@@ -1,0 +1,1 @@
+tf_program(frozen SOURCES frozen.c LINK tf_node)

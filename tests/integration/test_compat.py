@@ -1,0 +1,131 @@
+"""Data, peers and programs of the released commit work with this build (tests/compat/README.md)."""
+# takes long
+import json
+import os
+import signal
+import subprocess
+import tarfile
+
+import lib
+
+RELEASE = "0736398"
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+
+
+def lines(first, last):
+    return b"".join(b"line-%d\n" % number for number in range(first, last + 1))
+
+
+def objects(out):
+    return [json.loads(line) for line in out.splitlines()]
+
+
+def unpack(world):
+    with tarfile.open(os.path.join(ROOT, "tests", "compat", RELEASE + ".tar.xz")) as archive:
+        archive.extractall(world.folder)
+    with open(world.path("expected.json"), encoding="utf-8") as file:
+        return json.load(file)
+
+
+def start(world, data):
+    return world.relay("-c", world.path("relay.conf"), allow=(), data=data)
+
+
+def check_messages(world, relay, expected, ignored=()):
+    """Every recorded field has its recorded value. Later versions may add fields."""
+    for name in ("news", "ended"):
+        found = objects(world.twofold("cat", "-i", world.key("sub"), relay.uri, name, "--json").ends(lib.OK)[0])
+        assert len(found) == len(expected[name]) > 0
+        for have, want in zip(found, expected[name]):
+            assert all(have[key] == want[key] for key in want if key not in ignored), (have, want)
+    acks = objects(world.pub(relay.uri, "news", "--id-from", "line", "--meta", "m", "--json",
+                             stdin=lines(1, 101)).succeeds())
+    assert sorted((ack["seq"], ack["duplicate"]) for ack in acks) == [(seq, seq <= 100) for seq in range(1, 102)]
+    assert "channel_closed" in world.pub(relay.uri, "ended", "late").ends(lib.REFUSED)[1]
+    assert "forbidden" in world.pub(relay.uri, "news", "denied", key="sub").ends(lib.REFUSED)[1]
+
+
+def check_store(world, name):
+    expected = unpack(world)[name]
+    relay = start(world, name)
+    assert relay.node == expected["node"]
+    check_messages(world, relay, expected)
+    assert world.sub(relay.uri, "news", "--durable", "reader", "-n", "61").succeeds() == lines(41, 101)
+    relay.signal(signal.SIGTERM)
+    relay.ends(lib.OK)
+    world.twofold("store", "check", "--data", name).ends(lib.OK)
+
+
+def test_store_stopped_cleanly(world):
+    check_store(world, "clean")
+
+
+def test_store_killed_with_unapplied_log(world):
+    check_store(world, "killed")
+
+
+def test_backup(world):
+    expected = unpack(world)["clean"]
+    world.twofold("restore", "--data", "restored", "backup").ends(lib.OK)
+    check_messages(world, start(world, "restored"), expected, ignored=("epoch",))
+
+
+def test_spool(world):
+    unpack(world)
+    relay = start(world, "clean")
+    world.pub(relay.uri, "spooled", "--spool", "spool").ends(lib.OK)
+    assert world.twofold("cat", "-i", world.key("sub"), relay.uri, "spooled").succeeds() == lines(1, 50)
+
+
+def released_binary():
+    """Builds the release from the git history, once per build folder."""
+    source = os.path.join(os.environ["TF_BUILD"], "release-" + RELEASE)
+    binary = os.path.join(source, "build", "node", "twofold")
+    if not os.path.exists(binary):
+        archive = subprocess.run(["git", "-C", ROOT, "archive", RELEASE], capture_output=True)
+        if archive.returncode != 0:
+            raise lib.Skip(f"commit {RELEASE} is not in this checkout's history")
+        os.makedirs(source, exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+        for arguments in (["-B", "build", "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
+                          ["--build", "build", "-j2", "--target", "twofold"]):
+            lib.Program(["cmake", *arguments], cwd=source).ends(0)
+    return binary
+
+
+def check_wire(world, relay_binary, client_binary):
+    relay = lib.Relay([relay_binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any",
+                       "--data", world.path("relay")], world.env)
+    world.programs.append(relay)
+
+    def client(command, *arguments, key="pub", stdin=None):
+        program = lib.Program([client_binary, command, "-i", world.key(key), relay.uri, *arguments],
+                              stdin=stdin, env=world.env)
+        world.programs.append(program)
+        return program
+
+    for routes in ("both", "stream", "datagram"):
+        sub = client("sub", routes, "--routes", routes, "--durable", "d", "--from", "first", "-n", "500", key="sub")
+        client("pub", routes, "--routes", routes, stdin=lines(1, 500)).succeeds()
+        assert sub.succeeds() == lines(1, 500)
+        assert client("cat", routes).succeeds() == lines(1, 500)
+    client("serve", "echo", "-v", "--", "echo", key="sub").err.wait_for("published")
+    assert client("call", "echo", "hello").succeeds() == b"hello\n"
+
+
+def test_released_client_with_this_relay(world):
+    check_wire(world, lib.TWOFOLD, released_binary())
+
+
+def test_this_client_with_released_relay(world):
+    check_wire(world, released_binary(), lib.TWOFOLD)
+
+
+def test_frozen_program(world):
+    program = lib.Program([os.path.join(os.environ["TF_BUILD"], "tests", "compat", "frozen")], cwd=world.folder)
+    world.programs.append(program)
+    assert program.succeeds() == b"ack 1\nmessage hello\nhead 1\nanswer ping\n"
+
+
+test_released_client_with_this_relay.hang = test_this_client_with_released_relay.hang = 600
+lib.main(globals())
