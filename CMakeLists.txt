@@ -48,8 +48,4 @@ if(TF_TESTS)
     tf_require(CHECK check check)
     enable_testing()
     add_subdirectory(tests)
-else() # twofold-lab is a product, too
-    add_subdirectory(tests/support)
-    add_subdirectory(tests/sim/nodes)
-    add_subdirectory(tests/harness)
 endif()

@@ -3,141 +3,148 @@ find_package(Threads REQUIRED)
 # Apart from the rest: pure, and all that the simulators of references need.
 tf_library(tf_router
     SOURCES
-        router.c
-        router_app.c
-        router_route.c
-        router_settle.c
+        router/router.c
+        router/router_app.c
+        router/router_route.c
+        router/router_settle.c
     LINK
         tf_proto
 )
 
 tf_library(tf_node
     SOURCES
-        acceptor.c
-        backoff.c
-        calls.c
-        calls_map.c
-        calls_result.c
-        channel.c
-        client.c
-        client_ask.c
-        client_cursor.c
-        client_names.c
-        client_send.c
-        client_sub.c
-        client_turn.c
-        config.c
-        config_check.c
-        config_keys.c
-        config_parse.c
-        config_section.c
-        config_value.c
-        conn.c
-        connection.c
-        connection_datagram.c
-        dialler.c
-        dialler_datagram.c
-        edge_mem.c
-        endpoint.c
-        guard.c
-        hub.c
-        hub_access.c
-        hub_admin.c
-        hub_commit.c
-        hub_cursor.c
-        hub_feed.c
-        hub_names.c
-        hub_objects.c
-        hub_objects_queue.c
-        hub_origin.c
-        hub_pending.c
-        hub_read.c
-        hub_refused.c
-        hub_rights.c
-        hub_send.c
-        hub_retention.c
-        hub_serve.c
-        hub_subscribe.c
-        hub_turn.c
-        keyfile.c
-        keyring.c
-        log.c
-        mem_cache.c
-        name.c
-        node.c
-        node_objects.c
-        node_policy.c
-        node_refs.c
-        node_rejection.c
-        node_store.c
-        pattern.c
-        peer.c
-        peer_stats.c
-        rate.c
-        refusal.c
-        resolve.c
-        spool.c
-        spool_state.c
-        uri.c
-        why.c
-        admin/admin.c
-        admin/http.c
-        admin/ref_line.c
-        admin/socket.c
-        store/arena.c
-        store/backup.c
-        store/check.c
-        store/check_store.c
-        store/commit_log.c
-        store/db.c
-        store/db_apply.c
-        store/db_backup.c
-        store/db_block.c
-        store/db_blocks.c
-        store/db_check.c
-        store/db_collect.c
-        store/db_keys.c
-        store/db_merge.c
-        store/db_part.c
-        store/db_read.c
-        store/db_repair.c
-        store/db_runs.c
-        store/db_schema.c
-        store/files.c
-        store/log_apply.c
-        store/log_file.c
-        store/log_reader.c
-        store/log_room.c
-        store/log_segment.c
-        store/catalog.c
-        store/disk.c
-        store/disk_applier.c
-        store/disk_commit.c
-        store/disk_open.c
-        store/disk_read.c
-        store/disk_writer.c
-        store/key_filter.c
-        store/manifest.c
-        store/memory.c
-        store/memory_log.c
-        store/record.c
-        store/repair.c
-        store/restore.c
+        base/backoff.c
+        base/name.c
+        base/pattern.c
+        base/rate.c
+        base/refusal.c
+        sys/edge_mem.c
+        sys/endpoint.c
+        sys/keyfile.c
+        sys/log.c
+        sys/mem_cache.c
+        sys/resolve.c
+        sys/uri.c
+        sys/why.c
+        rpc/calls.c
+        rpc/calls_map.c
+        rpc/calls_result.c
+        rpc/conn.c
+        rpc/hub_objects.c
+        rpc/hub_objects_queue.c
+        rpc/hub_turn.c
         store/store.c
+        store/memory/arena.c
+        store/memory/memory.c
+        store/memory/memory_log.c
+        store/log/commit_log.c
+        store/log/files.c
+        store/log/log_file.c
+        store/log/log_reader.c
+        store/log/log_room.c
+        store/log/log_segment.c
+        store/log/record.c
+        store/index/db.c
+        store/index/db_apply.c
+        store/index/db_backup.c
+        store/index/db_block.c
+        store/index/db_blocks.c
+        store/index/db_check.c
+        store/index/db_collect.c
+        store/index/db_keys.c
+        store/index/db_merge.c
+        store/index/db_part.c
+        store/index/db_read.c
+        store/index/db_repair.c
+        store/index/db_runs.c
+        store/index/db_schema.c
+        store/disk/catalog.c
+        store/disk/disk.c
+        store/disk/disk_applier.c
+        store/disk/disk_commit.c
+        store/disk/disk_open.c
+        store/disk/disk_read.c
+        store/disk/disk_writer.c
+        store/disk/key_filter.c
+        store/tools/backup.c
+        store/tools/check.c
+        store/tools/check_store.c
+        store/tools/log_apply.c
+        store/tools/manifest.c
+        store/tools/repair.c
+        store/tools/restore.c
+        hub/channel.c
+        hub/guard.c
+        hub/hub.c
+        hub/hub_access.c
+        hub/hub_admin.c
+        hub/hub_commit.c
+        hub/hub_cursor.c
+        hub/hub_feed.c
+        hub/hub_names.c
+        hub/hub_origin.c
+        hub/hub_pending.c
+        hub/hub_read.c
+        hub/hub_refused.c
+        hub/hub_retention.c
+        hub/hub_rights.c
+        hub/hub_send.c
+        hub/hub_serve.c
+        hub/hub_subscribe.c
+        client/client.c
+        client/client_ask.c
+        client/client_cursor.c
+        client/client_names.c
+        client/client_send.c
+        client/client_sub.c
+        client/client_turn.c
+        runtime/acceptor.c
+        runtime/connection.c
+        runtime/connection_datagram.c
+        runtime/dialler.c
+        runtime/dialler_datagram.c
+        runtime/keyring.c
+        runtime/node.c
+        runtime/node_objects.c
+        runtime/node_policy.c
+        runtime/node_refs.c
+        runtime/node_rejection.c
+        runtime/node_store.c
+        runtime/peer.c
+        runtime/peer_stats.c
     LINK
         tf_paths
         tf_router
         tf_handshake
         tf_dedup
         tf_proto
-        PkgConfig::INIH
         PkgConfig::OPENSSL
         PkgConfig::EVENT
         PkgConfig::SQLITE
         Threads::Threads
 )
 
-tf_library(tf_cli SOURCES cli/ping_report.c cli/serve_child.c cli/stats.c LINK tf_node)
+# Parts of the twofold program that are not in libtwofold.
+tf_library(tf_app
+    SOURCES
+        admin/admin.c
+        admin/ref_line.c
+        admin/socket.c
+        config/config.c
+        config/config_check.c
+        config/config_keys.c
+        config/config_parse.c
+        config/config_section.c
+        config/config_value.c
+        http/http.c
+        spool/spool.c
+        spool/spool_state.c
+    LINK
+        tf_node
+        PkgConfig::INIH
+)
+
+tf_library(tf_cli SOURCES cli/ping_report.c cli/serve_child.c cli/stats.c LINK tf_app)
 
 tf_program(twofold
     SOURCES
@@ -168,3 +175,5 @@ tf_program(twofold
         tf_node
 )
 install(TARGETS twofold RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+
+add_subdirectory(lab)

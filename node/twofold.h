@@ -22,12 +22,12 @@
 #define TF_NODE_TWOFOLD_H
 
 #include "handshake/identity.h"
-#include "node/calls.h"
-#include "node/hub_rights.h"
-#include "node/log.h"
-#include "node/router.h"
-#include "node/uri.h"
-#include "node/why.h"
+#include "node/hub/hub_rights.h"
+#include "node/router/router.h"
+#include "node/rpc/calls.h"
+#include "node/sys/log.h"
+#include "node/sys/uri.h"
+#include "node/sys/why.h"
 #include "paths/address.h"
 #include "paths/link.h"
 #include "proto/types.h"
@@ -340,7 +340,7 @@ typedef enum tf_node_event_type {
     TF_EVENT_CHANNEL_REFUSED, /* channel: open, subscribe, confirm or close was refused: code, text */
     TF_EVENT_CLOSED,          /* channel: answer to tf_remote_close */
     TF_EVENT_ANSWER,          /* channel (of tf_peer_ask_channels none), cookie, asked, and either data, to be read with the
-                               * tf_result_..._read of its kind (node/calls.h), or code and text of its refusal */
+                               * tf_result_..._read of its kind (node/rpc/calls.h), or code and text of its refusal */
     TF_EVENT_ROOM,            /* peer: tf_remote_send takes sends again */
     TF_EVENT_SETTLED,         /* local (a result of tf_node_send, or a promise that was held; it is dropped by this),
                                * resolution, and object, or data with refs */

@@ -10,7 +10,7 @@
  *   DAMAGED   stored bytes are not what was written: name the range, serve the rest
  *   NOMEM, IO, CRYPTO   pass up unchanged
  *
- * Not for: refusals of sends (those are codes on the wire, node/refusal.h). */
+ * Not for: refusals of sends (those are codes on the wire, node/base/refusal.h). */
 #ifndef TF_PROTO_ERR_H
 #define TF_PROTO_ERR_H
 

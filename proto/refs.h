@@ -1,5 +1,5 @@
 /* What a node knows of objects and promises, under its one local id space (PROTOCOL.md D13): records, counted, and the
- * values that promises were resolved to. Shared by all sessions of the node and by its router (node/router.h).
+ * values that promises were resolved to. Shared by all sessions of the node and by its router (node/router/router.h).
  *
  * Only the table: what a count means is the session's and the router's business. A record whose count falls to zero is not
  * freed, it becomes idle: a count may touch zero and come back within one message (D3). Whoever ends the turn takes the idle
@@ -55,7 +55,7 @@ struct tf_record {
     tf_record *idle_next;
     tf_record *previous_linked, *next_linked; /* tf_refs.linked */
     bool is_linked;
-    /* Of the router (node/router.h) */
+    /* Of the router (node/router/router.h) */
     struct tf_held *first, *last; /* messages that wait for the resolution, in order */
     tf_record *forwards; /* a second name of a result (D8): when this promise is resolved, so is that one, */
     tf_record *source;   /* which counts as a reference to this one */

@@ -3,7 +3,7 @@
  * never calls back.
  *
  * It translates between the peer's references and the records of the node (proto/refs.h). What is done with a message,
- * who waits for a promise and in which order, is the router's business (node/router.h), which is the only one that
+ * who waits for a promise and in which order, is the router's business (node/router/router.h), which is the only one that
  * calls this.
  *
  * One inbound message is one turn, in the order of D3:

@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "node/admin/http.h"
 #include "node/admin/ref_line.h"
 #include "node/admin/socket.h"
-#include "node/list.h"
+#include "node/base/list.h"
+#include "node/http/http.h"
 #include "proto/version.h"
 
 #define NDJSON "application/x-ndjson"

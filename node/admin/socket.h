@@ -5,7 +5,7 @@
 #include <sys/types.h>
 #include <sys/un.h>
 
-#include "node/why.h"
+#include "node/sys/why.h"
 #include "proto/types.h"
 
 typedef struct tf_admin_socket {

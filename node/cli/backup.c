@@ -2,8 +2,8 @@
 #include <inttypes.h>
 
 #include "node/cli/cli.h"
-#include "node/edge_mem.h"
-#include "node/store/backup.h"
+#include "node/store/tools/backup.h"
+#include "node/sys/edge_mem.h"
 
 static const tf_option backup_options[] = {
     TF_CLI_STORE_OPTIONS,

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "node/cli/cli.h"
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 #include "proto/mp.h"
 

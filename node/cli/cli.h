@@ -7,8 +7,8 @@
 
 #include <stdio.h>
 
-#include "node/config.h"
-#include "node/keyfile.h"
+#include "node/config/config.h"
+#include "node/sys/keyfile.h"
 #include "node/twofold.h"
 
 typedef enum tf_exit {

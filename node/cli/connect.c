@@ -8,7 +8,7 @@
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
 #include "node/cli/stats.h"
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 
 static bool routes_value(tf_cli *cli, const tf_options *o)
 {

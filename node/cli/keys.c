@@ -4,7 +4,7 @@
 
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 
 static const tf_option keygen_options[] = {
     {'o', "output", "FILE", "write it there (mode 0600, never over a file); default: stdout"},

@@ -2,7 +2,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/ping_report.h"
 #include "node/cli/stats.h"
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 
 #define PING_COUNT 5u
 #define PING_INTERVAL (200 * TF_MS)

@@ -3,10 +3,10 @@
 
 #include <openssl/sha.h>
 
+#include "node/base/name.h"
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_spool.h"
-#include "node/edge_mem.h"
-#include "node/name.h"
+#include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define PUB_COMPLAINTS_MAX 10u

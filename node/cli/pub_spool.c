@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 
 #define RETRY (200 * TF_MS) /* how soon a full disk is tried again */
 

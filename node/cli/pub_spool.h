@@ -1,10 +1,10 @@
-/* The spool of pub (node/spool.h), as a directory of the command line: made when it is missing, and told on stderr what is
+/* The spool of pub (node/spool/spool.h), as a directory of the command line: made when it is missing, and told on stderr what is
  * wrong with it. One thread. */
 #ifndef TF_NODE_CLI_PUB_SPOOL_H
 #define TF_NODE_CLI_PUB_SPOOL_H
 
 #include "node/cli/cli.h"
-#include "node/spool.h"
+#include "node/spool/spool.h"
 
 typedef struct tf_pub_spool {
     const char *dir; /* NULL: there is none */

@@ -8,7 +8,7 @@
 
 #include "node/admin/admin.h"
 #include "node/cli/relay.h"
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define RELAY_LISTEN_DEFAULT "127.0.0.1:7420"

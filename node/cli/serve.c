@@ -7,10 +7,10 @@
 
 #include <event2/event.h>
 
+#include "node/base/list.h"
 #include "node/cli/cli.h"
 #include "node/cli/serve_child.h"
-#include "node/edge_mem.h"
-#include "node/list.h"
+#include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define RUNNING_DEFAULT 8u

@@ -6,7 +6,7 @@
 #ifndef TF_NODE_CLI_SERVE_CHILD_H
 #define TF_NODE_CLI_SERVE_CHILD_H
 
-#include "node/why.h"
+#include "node/sys/why.h"
 #include "proto/types.h"
 
 struct event_base;

@@ -2,8 +2,8 @@
 #include <inttypes.h>
 
 #include "node/cli/cli.h"
-#include "node/edge_mem.h"
-#include "node/store/repair.h"
+#include "node/store/tools/repair.h"
+#include "node/sys/edge_mem.h"
 
 static const tf_option options[] = {
     TF_CLI_STORE_OPTIONS,

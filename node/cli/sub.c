@@ -2,9 +2,9 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "node/base/name.h"
 #include "node/cli/cli.h"
-#include "node/edge_mem.h"
-#include "node/name.h"
+#include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define CONFIRM_EVERY (200 * TF_MS)

@@ -2,7 +2,7 @@
 
 #include <xxhash.h>
 
-#include "node/name.h"
+#include "node/base/name.h"
 
 uint64_t tf_store_digest(tf_slice body)
 {

@@ -3,12 +3,12 @@
  * Writing is asynchronous: the hub hands over one group of changes at a time with `submit` and learns of its end by
  * `poll`; a group whose outcome is not known yet (a failed fsync, a lost reply) is not completed until it is. Reading is
  * by sequence number and may answer LATER; finding (by name, by key, by time) answers at once.
- * The hub serializes all calls; nothing calls back. Functions may not be NULL. Implementations: node/store/memory.h,
- * node/store/disk.h. */
+ * The hub serializes all calls; nothing calls back. Functions may not be NULL. Implementations: node/store/memory/memory.h,
+ * node/store/disk/disk.h. */
 #ifndef TF_NODE_STORE_STORE_H
 #define TF_NODE_STORE_STORE_H
 
-#include "node/refusal.h"
+#include "node/base/refusal.h"
 #include "proto/limits.h"
 #include "proto/types.h"
 

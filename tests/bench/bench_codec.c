@@ -8,11 +8,11 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/frame.h"
 #include "proto/map.h"
 #include "proto/message.h"
 #include "proto/mp.h"
-#include "tests/support/support.h"
 
 #define RUNS 5
 #define KEYS 4096u

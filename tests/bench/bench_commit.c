@@ -9,9 +9,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
-#include "node/store/commit_log.h"
-#include "node/store/log_file.h"
+#include "node/store/log/commit_log.h"
+#include "node/store/log/log_file.h"
+#include "node/sys/edge_mem.h"
 #include "tests/bench/measure.h"
 
 #define BODY 128u

@@ -8,8 +8,8 @@
 #include <time.h>
 
 #include "dedup/dedup.h"
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
-#include "tests/support/support.h"
 
 #define STREAMS_MAX 4096u
 #define RUNS 5

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "handshake/keys.h"
+#include "node/lab/sim/support.h"
 #include "tests/bench/measure.h"
-#include "tests/support/support.h"
 
 #define RUNS 5
 #define BATCH 256u

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "node/lab/sim/support.h"
 #include "paths/link.h"
-#include "tests/support/support.h"
 
 #define RUNS 3
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))

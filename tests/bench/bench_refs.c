@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "node/lab/sim/support.h"
 #include "tests/support/ref_nodes.h"
-#include "tests/support/support.h"
 
 #define BATCH 64u
 #define LIVE_MAX 100000u

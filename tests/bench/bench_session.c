@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "node/router.h"
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
+#include "node/router/router.h"
 
 #define RUNS 5
 #define IN_FLIGHT_MAX 64u

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "handshake/identity.h"
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "paths/listener.h"
 #include "paths/stream.h"
 #include "tests/bench/measure.h"

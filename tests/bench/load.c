@@ -10,8 +10,8 @@
 #include <sys/prctl.h>
 
 #include "handshake/offer.h"
-#include "node/edge_mem.h"
-#include "node/keyfile.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/keyfile.h"
 #include "proto/limits.h"
 #include "tests/bench/measure.h"
 

@@ -9,7 +9,7 @@
 
 #include <event2/event.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "tests/bench/load.h"
 
 #define IDLE_STACK ((size_t)256 << 10)

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 #include "tests/bench/acks.h"
 #include "tests/bench/load.h"

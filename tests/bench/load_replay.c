@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "tests/bench/load.h"
 #include "tests/bench/measure.h"
 

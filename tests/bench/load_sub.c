@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "tests/bench/load.h"
 #include "tests/bench/measure.h"
 

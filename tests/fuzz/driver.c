@@ -14,8 +14,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "node/lab/sim/support.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define INPUT_MAX (1024u * 1024u)
 #ifdef __AFL_COMPILER

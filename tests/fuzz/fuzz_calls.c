@@ -3,9 +3,9 @@
  * Input: one byte (which one), two bytes (room for the output), then the map. */
 #include <stdlib.h>
 
-#include "node/calls.h"
+#include "node/lab/sim/support.h"
+#include "node/rpc/calls.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define ROOM ((size_t)4 * TF_MESSAGE_MAX)
 #define ITEMS_MAX 4096u

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 
 #include "handshake/node_id.h"
-#include "node/config.h"
-#include "node/pattern.h"
+#include "node/base/pattern.h"
+#include "node/config/config.h"
+#include "node/lab/sim/support.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define ROOM ((size_t)1024 * 1024)
 

@@ -2,9 +2,9 @@
  * Input: one byte of decisions, then frames. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/frame.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 /* Writes a frame into a block of exactly that size; the caller frees it. */
 static uint8_t *write_exact(const tf_frame *frame, size_t size)

@@ -4,9 +4,9 @@
  * Input: operations of one byte, each with what it needs behind it. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "paths/link.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define WINDOW_SEGMENTS 12u
 #define WINDOW_BYTES 4000u

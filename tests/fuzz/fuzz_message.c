@@ -2,10 +2,10 @@
  * is read again as the same. Input: a message. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/message.h"
 #include "proto/mp.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 typedef struct refs {
     tf_ref at[TF_REFS_PER_MESSAGE];

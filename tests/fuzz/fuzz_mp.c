@@ -3,9 +3,9 @@
 #include <msgpack.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/mp.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 /* Reads the value at r with the typed reads and writes it in its shortest form. False for a float, which has none. */
 static bool copy_one(tf_reader *r, tf_writer *w)

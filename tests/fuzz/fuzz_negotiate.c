@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "handshake/negotiate.h"
+#include "node/lab/sim/support.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define NEW_SESSION 77u
 #define SMALL_CAP 600u

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "handshake/keys.h"
+#include "node/lab/sim/support.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define KEPT 32u
 #define PLAIN_LEN 9u

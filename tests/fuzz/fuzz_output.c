@@ -11,9 +11,9 @@
 
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
+#include "node/lab/sim/support.h"
 #include "proto/mp.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 /* Talk (node/cli/options.c); there is none here. */
 void tf_complain(const char *command, const char *format, ...)

@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "node/cli/pub_input.h"
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define PIECES 7u
 #define PIPE_PIECE 4096u /* fits into an empty pipe whatever its size */

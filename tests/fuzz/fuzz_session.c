@@ -3,10 +3,10 @@
  * lost. Input: operations of one byte, each with what it needs behind it. */
 #include <stdlib.h>
 
-#include "node/router.h"
+#include "node/lab/sim/support.h"
+#include "node/router/router.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/support/message_lines.h"
-#include "tests/support/support.h"
 
 #define PEERS 2u
 #define LOCALS_MAX 64u

@@ -6,12 +6,12 @@
 
 #include <xxhash.h>
 
-#include "node/name.h"
-#include "node/spool.h"
-#include "node/store/commit_log.h"
+#include "node/base/name.h"
+#include "node/lab/sim/lossy_files.h"
+#include "node/lab/sim/support.h"
+#include "node/spool/spool.h"
+#include "node/store/log/commit_log.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/lossy_files.h"
-#include "tests/support/support.h"
 
 #define BLOCK 4096u
 #define SEALED 504u

@@ -15,12 +15,12 @@
 #include <sqlite3.h>
 #include <xxhash.h>
 
-#include "node/edge_mem.h"
-#include "node/store/backup.h"
-#include "node/store/db.h"
-#include "node/store/repair.h"
+#include "node/lab/sim/support.h"
+#include "node/store/index/db.h"
+#include "node/store/tools/backup.h"
+#include "node/store/tools/repair.h"
+#include "node/sys/edge_mem.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define PATH_ROOM 160u
 #define MESSAGES 40u

@@ -8,13 +8,13 @@
 #include <openssl/evp.h>
 #include <xxhash.h>
 
-#include "node/store/db_block.h"
-#include "node/store/db_part.h"
-#include "node/store/log_segment.h"
-#include "node/store/manifest.h"
-#include "node/store/record.h"
+#include "node/lab/sim/support.h"
+#include "node/store/index/db_block.h"
+#include "node/store/index/db_part.h"
+#include "node/store/log/log_segment.h"
+#include "node/store/log/record.h"
+#include "node/store/tools/manifest.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 #define KEY UINT64_C(0x0123456789abcdef)
 #define SUM_LEN 8u

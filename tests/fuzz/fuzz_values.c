@@ -4,12 +4,12 @@
 #include <stdlib.h>
 
 #include "handshake/node_id.h"
-#include "node/config_internal.h"
-#include "node/name.h"
-#include "node/pattern.h"
-#include "node/uri.h"
+#include "node/base/name.h"
+#include "node/base/pattern.h"
+#include "node/config/config_internal.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/uri.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/support/support.h"
 
 /* A reason fits its room and a terminal. */
 static void check_why(const char why[TF_WHY_MAX])

@@ -7,7 +7,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "tests/harness/hostile.h"
 
 #define SLICE (5 * TF_MS)

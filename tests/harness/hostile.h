@@ -9,7 +9,7 @@
 
 #include "handshake/identity.h"
 #include "handshake/negotiate.h"
-#include "node/uri.h"
+#include "node/sys/uri.h"
 #include "paths/link.h"
 #include "paths/stream.h"
 #include "proto/ref.h"

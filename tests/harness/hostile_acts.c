@@ -1,8 +1,8 @@
 /* What the peers of tf-hostile do that is not fair. */
 #include <stdio.h>
 
-#include "node/calls.h"
-#include "node/edge_mem.h"
+#include "node/rpc/calls.h"
+#include "node/sys/edge_mem.h"
 #include "proto/frame.h"
 #include "proto/message.h"
 #include "tests/harness/hostile.h"

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "node/twofold.h"
 #include "tests/harness/hostile.h"
 

@@ -3,8 +3,8 @@
 
 #include <openssl/ssl.h>
 
-#include "node/edge_mem.h"
-#include "node/keyfile.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/keyfile.h"
 #include "proto/frame.h"
 #include "tests/harness/hostile.h"
 

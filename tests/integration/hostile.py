@@ -10,7 +10,7 @@ import time
 import lib
 
 LOG_LINES_MAX = 20  # fewer than that, whatever a stranger does
-LOG_BUCKETS, LOG_BURST, LOG_SUMMARY = 1024, 5, 30  # node/log.h: peers that have lines of their own, lines, seconds
+LOG_BUCKETS, LOG_BURST, LOG_SUMMARY = 1024, 5, 30  # node/sys/log.h: peers that have lines of their own, lines, seconds
 
 
 class Traffic:

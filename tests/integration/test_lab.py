@@ -1,4 +1,4 @@
-"""twofold-lab: the bad days of tests/harness/scenarios end well, and a day that does not end well is told as such. No
+"""twofold-lab: the bad days of node/lab/scenarios end well, and a day that does not end well is told as such. No
 verdict depends on speed: the scenarios that run here expect no times."""
 import concurrent.futures
 import glob
@@ -12,7 +12,7 @@ import xml.dom.minidom
 import lib
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-SCENARIOS = os.path.join(ROOT, "tests", "harness", "scenarios")
+SCENARIOS = os.path.join(ROOT, "node", "lab", "scenarios")
 LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 LONG_ONES = {"links-in-turn"}  # minutes; run by hand
 AT_ONCE = 8
@@ -196,7 +196,7 @@ def test_manual_says_what_the_program_does(world):
         assert f"\n.B {code}\n" in text, code
     example = text.split(".SH EXAMPLE\n.nf\n")[1].split(".fi")[0]
     assert lab(world, "--check", scenario(world, example)).succeeds() == b""
-    with open(os.path.join(ROOT, "tests", "harness", "README.md"), encoding="utf-8") as file:
+    with open(os.path.join(ROOT, "node", "lab", "README.md"), encoding="utf-8") as file:
         columns = [line for line in file if line.startswith("    ") and "--" not in line]
     both = [(line[4:41].rstrip(), line[41:].rstrip()) for line in columns]
     text = "\n".join(left for left, _ in both) + "\n" + "\n".join(right for _, right in both)

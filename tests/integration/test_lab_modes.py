@@ -1,5 +1,5 @@
 """twofold-lab --mode sim: the same file gives the same verdict in virtual time as between real programs, and the same
-bytes from the same seed; and between namespaces. That the files of tests/harness/scenarios hold with forwarders is
+bytes from the same seed; and between namespaces. That the files of node/lab/scenarios hold with forwarders is
 proved by test_lab.py."""
 # takes long
 import concurrent.futures
@@ -11,7 +11,7 @@ import re
 import lib
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-SCENARIOS = os.path.join(ROOT, "tests", "harness", "scenarios")
+SCENARIOS = os.path.join(ROOT, "node", "lab", "scenarios")
 LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 LONG_ONES = {"links-in-turn"}  # minutes; run by hand
 AT_ONCE = 8

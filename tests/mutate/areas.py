@@ -12,5 +12,5 @@ AREAS = {
     "proto": {"files": ["proto/*.c"], "tests": SESSIONS + HUBS + ["test_paths_link*", "sim_conn --seeds 1..20"]},
     "dedup": {"files": ["dedup/*.c"], "tests": ["test_dedup_*"] + LINKS},
     "link": {"files": ["paths/link*.c"], "tests": LINKS + ["sim_link_redundancy", "sim_latency --seeds 1..2"]},
-    "hub": {"files": ["node/hub*.c", "node/channel.c", "node/guard.c", "node/rate.c", "node/calls*.c"], "tests": HUBS},
+    "hub": {"files": ["node/hub/*.c", "node/base/rate.c", "node/rpc/*.c"], "tests": HUBS},
 }

@@ -5,7 +5,6 @@ function(tf_sim_case name program)
     set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 600)
 endfunction()
 
-add_subdirectory(nodes)
 tf_library(tf_sim_refs
     SOURCES
         refs/app.c

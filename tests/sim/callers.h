@@ -4,9 +4,9 @@
 #ifndef TF_TESTS_SIM_CALLERS_H
 #define TF_TESTS_SIM_CALLERS_H
 
-#include "node/client.h"
-#include "node/hub_objects.h"
-#include "tests/support/support.h"
+#include "node/client/client.h"
+#include "node/lab/sim/support.h"
+#include "node/rpc/hub_objects.h"
 
 #define CALLER_WAITING_MAX 64u
 #define CALLER_LINES 64u /* references that a callee tells apart */

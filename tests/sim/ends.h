@@ -10,8 +10,8 @@
 
 #include "dedup/replay.h"
 #include "handshake/keys.h"
+#include "node/lab/sim/net.h"
 #include "paths/link.h"
-#include "tests/sim/net.h"
 
 #define ENDS_KEYS 4u
 

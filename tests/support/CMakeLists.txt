@@ -12,28 +12,13 @@ endfunction()
 tf_library(tf_support
     SOURCES
         protocol_md.c
-        support.c
     LINK
-        tf_proto
+        tf_sim_support
 )
 target_compile_definitions(tf_support PUBLIC TF_PROTOCOL_MD="${PROJECT_SOURCE_DIR}/proto/PROTOCOL.md")
 
 tf_library(tf_ref_nodes SOURCES ref_chain.c ref_nodes.c LINK tf_router tf_support)
 tf_library(tf_session_pair SOURCES session_pair.c LINK tf_router tf_support)
-
-# Apart from the rest, which does not link the product's edges.
-tf_library(tf_lossy_files
-    SOURCES
-        files_vfs.c
-        files_vfs_lock.c
-        lossy_disk.c
-        lossy_files.c
-        lossy_inode.c
-        lossy_names.c
-    LINK
-        tf_node
-        tf_support
-)
 
 # Apart from the rest: who links it has these calls in place of the C library's.
 tf_library(tf_faulty_sockets SOURCES faulty_sockets.c LINK tf_support)

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
 
 #define SETTLE_TIME (10 * TF_SECOND)
 

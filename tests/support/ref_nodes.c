@@ -2,8 +2,8 @@
 
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
-#include "tests/support/support.h"
 
 void tf_test_net_init(tf_test_net *net, const tf_mem *mem, tf_test_handler *handler)
 {

@@ -4,7 +4,7 @@
 #ifndef TF_TESTS_SUPPORT_REF_NODES_H
 #define TF_TESTS_SUPPORT_REF_NODES_H
 
-#include "node/router.h"
+#include "node/router/router.h"
 
 #define TF_TEST_NODES 8u
 #define TF_TEST_LINES 16u

@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
-#include "tests/support/support.h"
 
 struct tf_pair_message {
     tf_pair_message *next;

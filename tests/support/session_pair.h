@@ -7,7 +7,7 @@
 #ifndef TF_TESTS_SUPPORT_SESSION_PAIR_H
 #define TF_TESTS_SUPPORT_SESSION_PAIR_H
 
-#include "node/router.h"
+#include "node/router/router.h"
 
 #define TF_PAIR_ROOT ((tf_local)2)
 #define TF_PAIR_PEER_ROOT ((tf_local)3)

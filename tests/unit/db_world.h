@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/store/db.h"
+#include "node/lab/sim/support.h"
+#include "node/store/index/db.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define WORLD_EPOCH 0xfeedfacecafebeefu
 #define WORLD_TIME 1700000000000

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/client_internal.h"
-#include "tests/support/support.h"
+#include "node/client/client_internal.h"
+#include "node/lab/sim/support.h"
 #include "tests/unit/stub_store.h"
 
 #define WORLD_NODES 4u

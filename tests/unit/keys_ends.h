@@ -3,8 +3,8 @@
 #define TF_TESTS_UNIT_KEYS_ENDS_H
 
 #include "handshake/keys.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define DIALLER_CID UINT64_C(0xd000000000000001)
 #define ACCEPTOR_CID UINT64_C(0xa000000000000002)

@@ -2,9 +2,9 @@
 #ifndef TF_TESTS_UNIT_LINK_PEER_H
 #define TF_TESTS_UNIT_LINK_PEER_H
 
+#include "node/lab/sim/support.h"
 #include "paths/link.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define LINK_FRAMES_MAX 512u
 

@@ -5,8 +5,8 @@
 #include <check.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/message.h"
-#include "tests/support/support.h"
 
 static uint8_t out[TF_MESSAGE_MAX + 64];
 static uint8_t bytes[TF_MESSAGE_MAX];

@@ -2,10 +2,10 @@
 #ifndef TF_TESTS_UNIT_SESSION_ENDS_H
 #define TF_TESTS_UNIT_SESSION_ENDS_H
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/support/check_main.h"
 #include "tests/support/session_pair.h"
-#include "tests/support/support.h"
 
 #define A 0
 #define B 1

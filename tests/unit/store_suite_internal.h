@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
 #include "tests/unit/store_suite.h"
 
 #define SUITE_EPOCH 77u

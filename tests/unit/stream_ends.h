@@ -9,10 +9,10 @@
 #include <unistd.h>
 
 #include "handshake/identity.h"
+#include "node/lab/sim/support.h"
 #include "paths/listener.h"
 #include "paths/stream.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define GIVE_UP (20 * TF_SECOND)
 #define LIMIT (10 * TF_SECOND)

@@ -5,7 +5,7 @@
 
 #include <check.h>
 
-#include "node/store/memory.h"
+#include "node/store/memory/memory.h"
 
 typedef struct stub_store {
     tf_memory_store *memory;

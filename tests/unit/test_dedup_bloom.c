@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "dedup/bloom.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_bloom *bloom_of(size_t bytes, uint64_t fill, uint64_t key)
 {

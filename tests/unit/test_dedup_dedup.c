@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "dedup/dedup.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define SENDERS 3u
 #define FLOWS 64u       /* runs of a sender's instance, over the whole simulation */

@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "dedup/replay.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 /* Check notes the place of every assertion that holds with a system call: too slow for millions of them. */
 #define TELL(condition, ...)                                                                                           \

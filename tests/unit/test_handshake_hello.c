@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "handshake/hello.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_hello full_hello(void)
 {

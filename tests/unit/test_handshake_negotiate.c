@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "handshake/negotiate.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define NEW_SESSION 4242u
 #define OLD_SESSION 7u

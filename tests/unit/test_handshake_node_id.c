@@ -2,8 +2,8 @@
 #include <string.h>
 
 #include "handshake/node_id.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define ID_A "25njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhkena"
 #define HEX_A "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"

@@ -5,9 +5,9 @@
 #include "handshake/hello.h"
 #include "handshake/identity.h"
 #include "handshake/keys.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
 #include "tests/support/protocol_md.h"
-#include "tests/support/support.h"
 
 #define DIALLER_TEXT "nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A="
 #define ACCEPTOR_TEXT "TM0Imyj/ltqdtsNG7BFOD1uKMZ81q6Yk2oz27U+4pvs="

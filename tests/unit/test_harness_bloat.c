@@ -1,7 +1,7 @@
 /* The queue that others fill: it grows to its length and saws below it, and what leaves it leaves in order. */
-#include "tests/harness/bloat.h"
+#include "node/lab/sim/bloat.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define LENGTH (300 * TF_MS)
 #define STEP (TF_MS / 2)

@@ -1,5 +1,5 @@
 /* Loss in bursts: as much is lost as is asked for, and as many in a row. */
-#include "tests/harness/burst.h"
+#include "node/lab/burst.h"
 #include "tests/support/check_main.h"
 
 #define PACKETS 400000u

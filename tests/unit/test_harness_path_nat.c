@@ -1,12 +1,12 @@
 /* The NAT of a path: what it changes keeps its checksum and finds back, what it forgot is nobody's, and what is odd passes
  * untouched. Packets are copied to blocks of their exact size. */
-#include "tests/harness/path_nat.h"
+#include "node/lab/path_nat.h"
 
 #include <netinet/in.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define RELAY_PORT 7000u
 #define CLIENT_PORT 40000u

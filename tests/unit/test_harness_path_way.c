@@ -1,7 +1,7 @@
 /* One way of an emulated path: every packet is counted once, and what others fill is felt and kept in order. */
 #include <stdlib.h>
 
-#include "tests/harness/path.h"
+#include "node/lab/path.h"
 #include "tests/support/check_main.h"
 
 #define NS_PER_MS UINT64_C(1000000)

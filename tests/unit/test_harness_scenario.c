@@ -2,9 +2,9 @@
  * is what the file says. */
 #include <stdio.h>
 
-#include "tests/harness/scenario.h"
+#include "node/lab/scenario.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define NODES "[nodes]\nrelay R\nclient A\nclient B direct\n"
 #define TRAFFIC "[traffic]\nA -> c rate 100/s count 10\nc -> B\n"

@@ -1,10 +1,10 @@
 /* The verdict on a run: what is missing, twice, late or out of order is counted as such, by phase and by route, and
  * what was expected is compared with it. */
-#include "tests/harness/body.h"
-#include "tests/harness/report.h"
-#include "tests/harness/verdict.h"
+#include "node/lab/body.h"
+#include "node/lab/report.h"
+#include "node/lab/sim/support.h"
+#include "node/lab/verdict.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define FILE_TEXT                                                                                                      \
     "[nodes]\nrelay R\nclient A\nclient B direct\n[traffic]\nA -> c rate 10/s count 10\nc -> B\n"                      \

@@ -9,11 +9,11 @@
 #include <unistd.h>
 
 #include "node/admin/admin.h"
-#include "node/admin/http.h"
 #include "node/admin/socket.h"
-#include "node/refusal.h"
+#include "node/base/refusal.h"
+#include "node/http/http.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define ANSWER_MAX ((size_t)64 << 20)
 

@@ -1,7 +1,7 @@
 /* Full jitter: the ceiling doubles up to the cap, waits are anywhere below it. A path that flaps is damped. */
-#include "node/backoff.h"
+#include "node/base/backoff.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define HOUR (3600 * TF_SECOND)
 

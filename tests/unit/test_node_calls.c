@@ -2,10 +2,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/calls.h"
+#include "node/lab/sim/support.h"
+#include "node/rpc/calls.h"
 #include "proto/mp.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 typedef union any {
     tf_args_open open;

@@ -1,7 +1,7 @@
 /* Members of a table that share a key: the newest first, each taken out from wherever it is. */
-#include "node/chain.h"
+#include "node/base/chain.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define MEMBERS 4u
 #define KEY 7u

@@ -1,8 +1,8 @@
 /* node/cli/stats, node/cli/ping_report: counting, and the lines that are printed. */
 #include "node/cli/ping_report.h"
 #include "node/cli/stats.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 /* What is printed. */
 typedef struct paper {

@@ -4,9 +4,9 @@
 #include <unistd.h>
 
 #include "handshake/node_id.h"
-#include "node/config.h"
+#include "node/config/config.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define ID_A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaq"
 #define ID_B "baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"

@@ -2,9 +2,9 @@
  * the allocators below in place of the C library's (CMakeLists.txt). */
 #include <stdlib.h>
 
-#include "node/config.h"
+#include "node/config/config.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define ID_A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaq"
 #define ID_B "baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"

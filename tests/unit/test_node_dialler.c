@@ -3,13 +3,13 @@
 #include <openssl/ssl.h>
 #include <stdio.h>
 
-#include "node/edge_mem.h"
-#include "node/endpoint.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/endpoint.h"
 #include "node/twofold.h"
 #include "paths/listener.h"
 #include "paths/stream.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define HANG (60 * TF_SECOND)
 

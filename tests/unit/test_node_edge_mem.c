@@ -1,5 +1,5 @@
 /* What the edges hand to the cores. */
-#include "node/edge_mem.h"
+#include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
 
 START_TEST(edge_mem_is_zeroed_and_freed)

@@ -4,11 +4,11 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "node/edge_mem.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/edge_mem.h"
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faulty_sockets.h"
-#include "tests/support/support.h"
 
 #define HANG (60 * TF_SECOND)
 #define MESSAGES 12u

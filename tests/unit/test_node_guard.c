@@ -1,9 +1,9 @@
 /* node/guard: the order guard of S7, alone and in random histories against a model client. */
 #include <stdlib.h>
 
-#include "node/guard.h"
+#include "node/hub/guard.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_guard_key key_of(unsigned number)
 {

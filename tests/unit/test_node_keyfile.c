@@ -8,9 +8,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/keyfile.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/keyfile.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static char dir[64];
 static char path[128];

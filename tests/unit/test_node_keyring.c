@@ -1,7 +1,7 @@
 /* node/keyring: which keys are found by which name, and when they go. */
-#include "node/keyring.h"
+#include "node/lab/sim/support.h"
+#include "node/runtime/keyring.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_keys *keys_of(uint64_t generation, uint64_t connection_id)
 {

@@ -5,9 +5,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/log.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/log.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_time now;
 static tf_log *log_;

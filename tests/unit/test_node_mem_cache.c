@@ -1,5 +1,5 @@
 /* node/mem_cache: memory as every core expects it, whatever was kept. */
-#include "node/mem_cache.h"
+#include "node/sys/mem_cache.h"
 #include "tests/support/check_main.h"
 
 static uint8_t *take(const tf_mem *mem, size_t size)

@@ -4,11 +4,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
-#include "node/node_internal.h"
+#include "node/lab/sim/support.h"
+#include "node/runtime/node_internal.h"
+#include "node/sys/edge_mem.h"
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define HANG (60 * TF_SECOND)
 

@@ -2,10 +2,10 @@
  * What takes real time here is waited for, not slept. */
 #include <stdio.h>
 
-#include "node/edge_mem.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/edge_mem.h"
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define HANG (60 * TF_SECOND)
 #define CALLS_MAX 16u

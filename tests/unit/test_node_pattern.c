@@ -1,7 +1,7 @@
 /* Patterns of channel names. */
-#include "node/pattern.h"
+#include "node/base/pattern.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 START_TEST(pattern_matches_as_the_table_says)
 {

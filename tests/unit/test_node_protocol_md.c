@@ -1,8 +1,8 @@
 /* The examples of the section "Hub" of proto/PROTOCOL.md: read, compared with the values beside them, written again. */
-#include "node/calls.h"
+#include "node/lab/sim/support.h"
+#include "node/rpc/calls.h"
 #include "tests/support/check_main.h"
 #include "tests/support/protocol_md.h"
-#include "tests/support/support.h"
 
 #define EPOCH UINT64_C(0x0123456789abcdef)
 #define TIMESTAMP UINT64_C(1700000000123)

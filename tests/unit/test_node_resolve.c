@@ -7,9 +7,9 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "node/resolve.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/resolve.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define GIVE_UP_S 20
 

@@ -1,9 +1,9 @@
 /* One node and its application: sends that stay on it, counts, what it is told. */
-#include "node/router.h"
+#include "node/router/router.h"
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_nodes.h"
-#include "tests/support/support.h"
 
 #define SEEN_MAX 16u
 

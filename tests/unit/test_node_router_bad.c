@@ -1,10 +1,10 @@
 /* What a peer may not say, at a relay that others use: it ends that peer's connection with its own code, changes nothing, and
  * the calls of the others go on. X and Y call each other through R, Z at R is the one that says it. */
+#include "node/lab/sim/support.h"
 #include "proto/message.h"
 #include "tests/support/check_main.h"
 #include "tests/support/message_lines.h"
 #include "tests/support/ref_chain.h"
-#include "tests/support/support.h"
 
 #define R 1u
 

@@ -1,9 +1,9 @@
 /* What crosses on the way (PROTOCOL.md, X1 to X16): two parties, and through one and two relays, X at the left end and Y at the
  * right one. Each pair of deeds is tried with every place where their messages can meet, one of which is at the ends: one deed
  * has come all the way before the other is done. */
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_chain.h"
-#include "tests/support/support.h"
 
 #define NODES_MAX 4u
 #define X 0u

@@ -1,6 +1,6 @@
 /* What waits inside a node: deliveries to promises that are not resolved yet (PROTOCOL.md D8), and what they name.
  * And that nothing stays of what came with them (D6). Side 0 is called A, side 1 B. */
-#include "node/router.h"
+#include "node/router/router.h"
 
 #include "tests/unit/session_ends.h"
 

@@ -7,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/support/check_main.h"
 #include "tests/support/protocol_md.h"
 #include "tests/support/ref_nodes.h"
-#include "tests/support/support.h"
 
 #define OPENING "```crossing X"
 #define FENCE "```"

@@ -2,10 +2,10 @@
  * result that X waits for comes once. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_nodes.h"
-#include "tests/support/support.h"
 
 #define CALLS 16u
 #define MANY 40u /* objects in one message */

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_chain.h"
-#include "tests/support/support.h"
 
 #define NODES_MAX 4u
 #define X 0u

@@ -1,10 +1,10 @@
 /* Bounds of what is relayed (D15): X - R - Y, and a second sender Z - R. */
-#include "node/router.h"
+#include "node/router/router.h"
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_nodes.h"
-#include "tests/support/support.h"
 
 #define CALLS_MAX 4096u
 

@@ -1,9 +1,9 @@
 /* Revocation (PROTOCOL.md D11, D12, D14): X at the left end revokes an object that Y at the right end holds; two parties, and
  * through relays. */
+#include "node/lab/sim/support.h"
 #include "proto/message.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_chain.h"
-#include "tests/support/support.h"
 
 #define NODES_MAX 4u
 #define X 0u

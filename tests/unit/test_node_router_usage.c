@@ -1,5 +1,5 @@
 /* node/router, what an application may not say: it is refused, and nothing has changed. Side 0 is called A, side 1 B. */
-#include "node/router.h"
+#include "node/router/router.h"
 
 #include "tests/unit/session_ends.h"
 

@@ -1,10 +1,10 @@
 /* The order of messages to a reference (P6) where a message and what waits for its answer are both held: found by
  * tests/sim/refs. */
-#include "node/router.h"
+#include "node/router/router.h"
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
 #include "tests/support/ref_nodes.h"
-#include "tests/support/support.h"
 
 static tf_test_net net;
 static char heard[64]; /* the methods of what arrived at `listener`, in order */

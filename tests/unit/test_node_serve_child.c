@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "node/cli/serve_child.h"
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define OUT_MAX 100000u
 #define ERR_MAX 1000u

@@ -1,9 +1,9 @@
 /* node/store/arena: what is taken stays apart, and costs few allocations. */
 #include <stdalign.h>
 
-#include "node/store/arena.h"
+#include "node/lab/sim/support.h"
+#include "node/store/memory/arena.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 START_TEST(arena_pieces_are_zeroed_aligned_and_apart)
 {

@@ -8,11 +8,11 @@
 
 #include <sqlite3.h>
 
-#include "node/store/backup.h"
-#include "node/store/db.h"
-#include "node/store/repair.h"
+#include "node/lab/sim/support.h"
+#include "node/store/index/db.h"
+#include "node/store/tools/backup.h"
+#include "node/store/tools/repair.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define MESSAGES 30u
 #define PATH_ROOM 100u

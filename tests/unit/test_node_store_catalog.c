@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/store/catalog.h"
+#include "node/lab/sim/support.h"
+#include "node/store/disk/catalog.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define KEY 11u
 

@@ -2,11 +2,11 @@
  * told from the others, and its end takes none of them along. */
 #include <stdlib.h>
 
-#include "node/channel.h"
-#include "node/store/catalog.h"
-#include "node/store/memory.h"
+#include "node/hub/channel.h"
+#include "node/lab/sim/support.h"
+#include "node/store/disk/catalog.h"
+#include "node/store/memory/memory.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static const char *const same[] = {"a", "c", "e", "g"}; /* one hash; "b" has the other */
 

@@ -1,5 +1,5 @@
 /* node/store/commit_log: what was acked is replayed, exactly and in order, whatever happened to the disk. */
-#include "node/store/log_segment.h"
+#include "node/store/log/log_segment.h"
 #include "tests/unit/log_world.h"
 
 /* Appends, releases and recycles over more than three segments, sometimes with what was prepared long before; ends at the

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
-#include "node/store/log_file.h"
+#include "node/store/log/log_file.h"
+#include "node/sys/edge_mem.h"
 #include "tests/unit/log_world.h"
 
 static void open_world(log_world *w, tf_lossy_files *lossy, uint64_t segments_max)

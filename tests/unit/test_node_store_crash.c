@@ -6,12 +6,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/edge_mem.h"
-#include "node/store/disk.h"
+#include "node/lab/sim/files_vfs.h"
+#include "node/lab/sim/lossy_files.h"
+#include "node/lab/sim/support.h"
+#include "node/store/disk/disk.h"
+#include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
-#include "tests/support/files_vfs.h"
-#include "tests/support/lossy_files.h"
-#include "tests/support/support.h"
 
 #define VFS "lossy-crash"
 

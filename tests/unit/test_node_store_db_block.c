@@ -1,7 +1,7 @@
 /* node/store/db_block and db_part: what is written is read again, and what was changed is not. */
 #include <xxhash.h>
 
-#include "node/store/db_part.h"
+#include "node/store/index/db_part.h"
 #include "proto/wire.h"
 #include "tests/unit/db_world.h"
 

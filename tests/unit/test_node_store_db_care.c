@@ -1,7 +1,7 @@
 /* node/store/db_care: a check finds each kind of damage and nothing else, a repair saves the rest, a backup is whole. */
 #include <sqlite3.h>
 
-#include "node/store/db_care.h"
+#include "node/store/index/db_care.h"
 #include "tests/unit/db_world.h"
 
 #define CHANNELS 3u

@@ -1,7 +1,7 @@
 /* node/store/db: whose file it is and of which version; what is damaged has a name and hides nothing else (S11). */
 #include <sqlite3.h>
 
-#include "node/store/db_schema.h"
+#include "node/store/index/db_schema.h"
 #include "tests/unit/db_world.h"
 
 static tf_err try_open(bool read_only)

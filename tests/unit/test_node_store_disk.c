@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/store/disk.h"
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
+#include "node/store/disk/disk.h"
 #include "tests/unit/store_suite.h"
 
 typedef struct fixture {

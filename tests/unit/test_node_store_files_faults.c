@@ -9,9 +9,9 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "node/store/commit_log.h"
+#include "node/lab/sim/support.h"
+#include "node/store/log/commit_log.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define GROUPS 6u
 

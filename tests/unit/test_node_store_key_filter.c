@@ -1,7 +1,7 @@
 /* node/store/key_filter: "surely new" is never wrong, and "maybe" is seldom said of what is new. */
-#include "node/store/key_filter.h"
+#include "node/lab/sim/support.h"
+#include "node/store/disk/key_filter.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 START_TEST(key_filter_empty_holds_nothing)
 {

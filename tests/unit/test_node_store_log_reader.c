@@ -1,8 +1,8 @@
 /* node/store/log_reader, through node/store/commit_log: damage is named, torn ends are not, and nothing wrong comes out. */
 #include <xxhash.h>
 
-#include "node/store/log_file.h"
-#include "node/store/log_segment.h"
+#include "node/store/log/log_file.h"
+#include "node/store/log/log_segment.h"
 #include "tests/unit/log_world.h"
 
 typedef struct scene {

@@ -1,7 +1,7 @@
 /* node/store/log_segment: what has a right checksum, and cannot be all the same. */
 #include <xxhash.h>
 
-#include "node/store/log_segment.h"
+#include "node/store/log/log_segment.h"
 #include "proto/wire.h"
 #include "tests/support/check_main.h"
 

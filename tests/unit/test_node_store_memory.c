@@ -1,9 +1,9 @@
 /* node/store/memory: its bounds, what it gives back; and all that a store must do (S2, S6, S10, S12). */
 #include <stdio.h>
 
-#include "node/store/memory.h"
+#include "node/lab/sim/support.h"
+#include "node/store/memory/memory.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 #include "tests/unit/store_suite.h"
 
 typedef struct fixture {

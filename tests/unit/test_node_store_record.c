@@ -2,10 +2,10 @@
 #include <stdlib.h>
 #include <xxhash.h>
 
-#include "node/store/record.h"
+#include "node/lab/sim/support.h"
+#include "node/store/log/record.h"
 #include "proto/wire.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define KEY UINT64_C(0x123456789abcdef0)
 #define LSN_MAX (UINT64_MAX - 1)

@@ -2,9 +2,9 @@
 #include <stdio.h>
 
 #include "handshake/node_id.h"
-#include "node/uri.h"
+#include "node/lab/sim/support.h"
+#include "node/sys/uri.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define ID "baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 #define AT "twofold://" ID "@"

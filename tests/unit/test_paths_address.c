@@ -2,9 +2,9 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "node/lab/sim/support.h"
 #include "paths/address.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_address literal(const char *text, uint16_t port)
 {

@@ -5,10 +5,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "node/lab/sim/support.h"
 #include "paths/datagram.h"
 #include "paths/listener.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define GIVE_UP_S 20
 #define MANY 2000u

@@ -1,7 +1,7 @@
 /* paths/link_rtt and paths/link_congestion by themselves: round trips, the timers made of them, and the window. */
+#include "node/lab/sim/support.h"
 #include "paths/link_congestion.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 START_TEST(rtt_follows_rfc_9002)
 {

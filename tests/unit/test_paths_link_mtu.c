@@ -1,7 +1,7 @@
 /* paths/link_mtu by itself: what a search finds, when it begins, and what it takes for a black hole. */
+#include "node/lab/sim/support.h"
 #include "paths/link_mtu.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define PTO (50 * TF_MS)
 #define SMALL 100u

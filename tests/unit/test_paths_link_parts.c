@@ -1,9 +1,9 @@
 /* Small parts of paths/link by themselves: buffers, packet numbers, records of packets. */
+#include "node/lab/sim/support.h"
 #include "paths/link_numbers.h"
 #include "paths/link_pool.h"
 #include "paths/link_sent.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 /* --- pool --- */
 

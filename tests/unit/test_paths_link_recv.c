@@ -1,7 +1,7 @@
 /* paths/link_recv by itself: the merge point. */
+#include "node/lab/sim/support.h"
 #include "paths/link_recv.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define MERGE_MESSAGES 400u
 #define MERGE_WINDOW 40u

@@ -1,7 +1,7 @@
 /* paths/link_ring by itself, against a list of flags. */
+#include "node/lab/sim/support.h"
 #include "paths/link_ring.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define RING_MAX 200u
 

@@ -1,7 +1,7 @@
 /* paths/link_route by itself (PROTOCOL.md L8): when it probes, what answers a probe, and how long its verdicts take. */
+#include "node/lab/sim/support.h"
 #include "paths/link_route.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define PEER_KEEPALIVE (7 * TF_SECOND)
 #define START (100 * TF_SECOND)

@@ -6,9 +6,9 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "node/lab/sim/support.h"
 #include "paths/listener.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define CLIENTS 100u
 #define GIVE_UP_S 20

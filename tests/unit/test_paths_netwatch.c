@@ -7,8 +7,8 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define GIVE_UP 20 /* seconds */
 

@@ -1,7 +1,7 @@
 #include "proto/clist.h"
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define OURS TF_SIDE_DIALLER
 #define THEIRS TF_SIDE_ACCEPTOR

@@ -1,9 +1,9 @@
 /* proto/frame: every rule of W1 to W9. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/frame.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define VAR_MAX (((uint64_t)1 << 62) - 1)
 

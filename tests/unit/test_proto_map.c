@@ -1,7 +1,7 @@
 /* proto/map: against a naive model, with failing allocations, and its memory. */
+#include "node/lab/sim/support.h"
 #include "proto/map.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define KEYS 600
 

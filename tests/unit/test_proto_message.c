@@ -2,11 +2,11 @@
 #include <msgpack.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/message.h"
 #include "proto/mp.h"
 #include "tests/support/check_main.h"
 #include "tests/support/message_lines.h"
-#include "tests/support/support.h"
 #include "tests/unit/message_room.h"
 
 static tf_err read_hex(const char *hex)

@@ -1,11 +1,11 @@
 /* proto/message: what is too long or too many, and what is said of sizes before a message is written. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/message.h"
 #include "proto/mp.h"
 #include "tests/support/check_main.h"
 #include "tests/support/message_lines.h"
-#include "tests/support/support.h"
 #include "tests/unit/message_room.h"
 
 /* A deliver whose parts have those sizes, past the limits, too. */

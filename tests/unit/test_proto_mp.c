@@ -2,9 +2,9 @@
 #include <msgpack.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/mp.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define VALUES 20000
 

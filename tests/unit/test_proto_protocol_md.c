@@ -2,12 +2,12 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/frame.h"
 #include "proto/message.h"
 #include "tests/support/check_main.h"
 #include "tests/support/message_lines.h"
 #include "tests/support/protocol_md.h"
-#include "tests/support/support.h"
 
 static uint8_t block[4096];
 static size_t block_len;

@@ -1,7 +1,7 @@
 #include "proto/refs.h"
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_refs refs;
 

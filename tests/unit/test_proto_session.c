@@ -2,10 +2,10 @@
  * ends, bad input, limits and failing allocations have files of their own. Side 0 is called A here, side 1 B. */
 #include "proto/session.h"
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/support/check_main.h"
 #include "tests/support/session_pair.h"
-#include "tests/support/support.h"
 
 #define A 0
 #define B 1

@@ -3,12 +3,12 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "proto/session.h"
 #include "tests/support/check_main.h"
 #include "tests/support/message_lines.h"
 #include "tests/support/session_pair.h"
-#include "tests/support/support.h"
 
 #define A 0
 #define B 1

@@ -1,10 +1,10 @@
 /* The end of a session (PROTOCOL.md D14). Side 0 is called A, side 1 B. */
 #include "proto/session.h"
 
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "tests/support/check_main.h"
 #include "tests/support/session_pair.h"
-#include "tests/support/support.h"
 
 #define A 0
 #define B 1

@@ -1,10 +1,10 @@
 /* Allocations that fail, one after the other, in a script that meets every path that allocates: a call that says NOMEM
  * has changed nothing, so that it can be made again; and nothing is ever lost. */
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "proto/session.h"
 #include "tests/support/check_main.h"
 #include "tests/support/session_pair.h"
-#include "tests/support/support.h"
 
 #define A 0
 #define B 1

@@ -1,11 +1,11 @@
 /* proto/PROTOCOL.md, section Session: two sessions say what its dialogues show, byte for byte. */
+#include "node/lab/sim/support.h"
 #include "proto/limits.h"
 #include "proto/mp.h"
 #include "proto/session.h"
 #include "tests/support/check_main.h"
 #include "tests/support/protocol_md.h"
 #include "tests/support/session_pair.h"
-#include "tests/support/support.h"
 
 #define A 0 /* the dialler */
 #define B 1 /* the acceptor */

@@ -1,7 +1,7 @@
 /* proto/session_queue: encoded messages in order against a naive model, who pays for their room, and its memory. */
+#include "node/lab/sim/support.h"
 #include "proto/session_internal.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 static tf_session_queue queue;
 static tf_test_heap heap;

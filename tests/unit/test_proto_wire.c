@@ -1,9 +1,9 @@
 /* proto/wire: bounds, stickiness, variable-length integers. */
 #include <stdlib.h>
 
+#include "node/lab/sim/support.h"
 #include "proto/wire.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 #define VAR_MAX (((uint64_t)1 << 62) - 1)
 

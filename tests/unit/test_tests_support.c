@@ -1,8 +1,8 @@
 /* tests/support: what all other tests lean on. */
 #include <string.h>
 
+#include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
-#include "tests/support/support.h"
 
 START_TEST(heap_counts_blocks_and_bytes)
 {

@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/router.h"
+#include "node/lab/sim/support.h"
+#include "node/router/router.h"
 #include "proto/limits.h"
-#include "tests/support/support.h"
 
 #define LINE_BYTES (256u * 1024u)
 #define WORDS 512u

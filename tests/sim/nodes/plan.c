@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
 
 #define CLOSE_BY (100 * TF_MS)
 

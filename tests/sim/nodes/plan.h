@@ -6,7 +6,7 @@
 
 #include <stdio.h>
 
-#include "tests/sim/nodes/disk.h"
+#include "node/lab/sim/disk.h"
 
 #define STEPS_MAX 1024u
 #define PLAN_RELAYS_MAX 3u

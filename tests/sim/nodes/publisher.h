@@ -3,7 +3,7 @@
 #ifndef TF_TESTS_SIM_NODES_PUBLISHER_H
 #define TF_TESTS_SIM_NODES_PUBLISHER_H
 
-#include "node/client.h"
+#include "node/client/client.h"
 
 #define PUBLISHER_SENDS_MAX 400u
 #define PUBLISHER_BODY_MAX 20000u

@@ -1,5 +1,5 @@
-/* What the net of tests/sim/net.h does with what is sent: bursts of loss, stalls, queues, closed sockets. */
-#include "tests/sim/net.h"
+/* What the net of node/lab/sim/net.h does with what is sent: bursts of loss, stalls, queues, closed sockets. */
+#include "node/lab/sim/net.h"
 #include "tests/support/check_main.h"
 
 #define PACKETS 20000u

@@ -4,7 +4,7 @@
 #ifndef TF_TESTS_SIM_NODES_SIM_CLUSTER_WORLD_H
 #define TF_TESTS_SIM_NODES_SIM_CLUSTER_WORLD_H
 
-#include "tests/sim/nodes/cluster.h"
+#include "node/lab/sim/cluster.h"
 #include "tests/support/check_main.h"
 
 #define APPS 2u

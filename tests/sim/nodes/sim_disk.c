@@ -11,9 +11,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "tests/sim/nodes/disk.h"
+#include "node/lab/sim/disk.h"
+#include "node/lab/sim/threads.h"
 #include "tests/sim/nodes/sim_disk_model.h"
-#include "tests/sim/nodes/threads.h"
 #include "tests/sim/seeds.h"
 
 #define SEEDS_DEFAULT 120u

@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/store/db_block.h"
+#include "node/store/index/db_block.h"
 
 #define BODY_MAX ((size_t)500 * 1024) /* more than a small segment holds */
 #define SALTS 251u

@@ -6,8 +6,8 @@
 #ifndef TF_TESTS_SIM_NODES_SIM_DISK_MODEL_H
 #define TF_TESTS_SIM_NODES_SIM_DISK_MODEL_H
 
+#include "node/lab/sim/support.h"
 #include "node/store/store.h"
-#include "tests/support/support.h"
 
 #define MODEL_CHANNELS 3u
 #define MODEL_MESSAGES 400u /* of a channel; then it gets no more */

@@ -3,7 +3,7 @@
 #ifndef TF_TESTS_SIM_NODES_SUBSCRIBER_H
 #define TF_TESTS_SIM_NODES_SUBSCRIBER_H
 
-#include "node/client.h"
+#include "node/client/client.h"
 
 struct view;
 

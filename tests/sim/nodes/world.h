@@ -3,7 +3,7 @@
 #ifndef TF_TESTS_SIM_NODES_WORLD_H
 #define TF_TESTS_SIM_NODES_WORLD_H
 
-#include "tests/sim/nodes/cluster.h"
+#include "node/lab/sim/cluster.h"
 #include "tests/sim/nodes/ledger.h"
 #include "tests/sim/nodes/objects.h"
 #include "tests/sim/nodes/plan.h"

@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/router.h"
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
+#include "node/router/router.h"
 
 /* D10: the `ack` message keeps one-way traffic from pinning what was resolved. */
 #define PROMISES 100000u

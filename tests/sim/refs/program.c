@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/support/support.h"
+#include "node/lab/sim/support.h"
 
 static const char *const OP_NAMES[] = {
 #define X(name) "OP_" #name,

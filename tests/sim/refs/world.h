@@ -11,10 +11,10 @@
 #ifndef TF_TESTS_SIM_REFS_WORLD_H
 #define TF_TESTS_SIM_REFS_WORLD_H
 
-#include "node/router.h"
+#include "node/lab/sim/support.h"
+#include "node/router/router.h"
 #include "tests/sim/refs/monitor.h"
 #include "tests/sim/refs/program.h"
-#include "tests/support/support.h"
 
 #define NODES_MAX 5u
 #define CONNS_MAX 32u

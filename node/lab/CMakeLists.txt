@@ -1,0 +1,67 @@
+add_subdirectory(sim)
+
+# Scripts rely on the released paths of these programs in the build tree.
+set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/harness)
+
+# Models of what hurts packets: pure, for whoever carries them.
+tf_library(tf_hurt
+    SOURCES
+        burst.c
+        path_nat.c
+    LINK
+        tf_proto
+        tf_sim_support
+)
+# What hurts packets and bytes on their way: in the programs below and in the laboratory.
+tf_library(tf_impair
+    SOURCES
+        forwarder_bind.c
+        forwarder_tcp.c
+        forwarder_udp.c
+        path_ends.c
+        path_way.c
+    LINK
+        tf_hurt
+        tf_sim_support
+        PkgConfig::EVENT
+)
+# Scenarios, and what came of them: pure, for whoever runs them.
+tf_library(tf_scenario
+    SOURCES
+        body.c
+        report.c
+        report_svg.c
+        scenario.c
+        scenario_parse.c
+        scenario_timeline.c
+        scenario_words.c
+        verdict.c
+    LINK
+        tf_paths
+        tf_proto
+)
+tf_program(tf-forwarder SOURCES forwarder.c forwarder_control.c LINK tf_impair)
+tf_program(tf-path SOURCES path.c path_command.c LINK tf_impair)
+tf_program(twofold-lab
+    SOURCES
+        lab.c
+        lab_client.c
+        lab_forwarders.c
+        lab_namespaces.c
+        lab_player.c
+        lab_process.c
+        lab_reader.c
+        lab_run.c
+        lab_shared.c
+        lab_sim.c
+        lab_sim_client.c
+        lab_sim_routes.c
+        lab_timeline.c
+    LINK
+        tf_scenario
+        tf_impair
+        tf_sim_nodes
+        tf_node
+)
+install(TARGETS twofold-lab RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+install(DIRECTORY scenarios DESTINATION ${CMAKE_INSTALL_DOCDIR} FILES_MATCHING PATTERN "*.scenario")
