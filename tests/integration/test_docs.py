@@ -1,4 +1,4 @@
-"""The manual, the README and the example configuration say what the program does."""
+"""Checks the man page and the configuration reference against the program."""
 import os
 import re
 import signal
@@ -22,15 +22,15 @@ def options_in_help(world, command):
 def test_manual_has_every_option_and_no_other(world):
     manual = text_of("deploy", "man", "twofold.1").replace("\\-", "-")
     known = {"--help", "--name", "-x"}
-    for command in ("relay", "pub", "sub", "cat", "channel", "ping", "serve", "call", "ref", "backup", "restore", "store",
-                    "keygen"):
+    for command in ("relay", "pub", "sub", "cat", "channel", "ping", "serve", "call", "ref", "backup", "restore",
+                    "store", "keygen"):
         options = options_in_help(world, command)
         assert options, command
         for option in options:
             assert re.search(rf"(?<![\w-]){option}(?![\w-])", manual), f"{option} of {command} is not in the manual"
         known |= options
     told = set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", manual))
-    assert told <= known, f"the manual has options that are none: {told - known}"
+    assert told <= known, f"the manual has unknown options: {told - known}"
 
 
 def test_manual_has_every_exit_code_of_the_help(world):
@@ -56,11 +56,20 @@ def test_example_configuration_is_good(world):
     relay.ends(lib.OK)
 
 
-def test_readme_names_only_files_that_exist(world):
-    assert world.folder
-    for name in re.findall(r"`((?:[a-z]+/)+[\w.-]*)`", text_of("README.md")):
-        found = name.startswith("build/") or os.path.exists(os.path.join(ROOT, name))
-        assert found, f"README.md names {name}, which does not exist"
+def test_configuration_page_has_every_key(_world):
+    keys = re.findall(r'{"(\w+)", CONFIG_', text_of("node", "config", "config_keys.c"))
+    page = text_of("deploy", "docs", "configuration.md")
+    missing = [key for key in keys if f"`{key}`" not in page]
+    assert keys and not missing, missing
+
+
+def test_configuration_page_example_grants_the_stated_rights(world):
+    text = re.search(r"```ini\n(.*?)```", text_of("deploy", "docs", "configuration.md"), re.S)[1]
+    relay = world.relay("-c", world.write("relay.conf", text.replace("CLIENT_ID", world.id("gateway"))))
+    world.pub(relay.uri, "telemetry/a", "hello", key="gateway").succeeds()
+    assert world.sub(relay.uri, "telemetry/a", "--from", "first", "-n", "1").succeeds() == b"hello\n"
+    world.pub(relay.uri, "telemetry/a", "hello").ends(lib.REFUSED)
+    world.pub(relay.uri, "other", "hello", key="gateway").ends(lib.REFUSED)
 
 
 lib.main(globals())
