@@ -33,6 +33,7 @@ tf_library(tf_node
         rpc/hub_objects.c
         rpc/hub_objects_queue.c
         rpc/hub_turn.c
+        rpc/rpc.c
         store/store.c
         store/memory/arena.c
         store/memory/memory.c
@@ -91,6 +92,9 @@ tf_library(tf_node
         hub/hub_send.c
         hub/hub_serve.c
         hub/hub_subscribe.c
+        hub/port.c
+        hub/port_peer.c
+        hub/port_peer_calls.c
         client/client.c
         client/client_ask.c
         client/client_cursor.c

@@ -10,13 +10,13 @@
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_client_new(tf_client **out, tf_hub *hub, const tf_client_config *config)
+tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *config)
 {
-    tf_client *client = tf_alloc(hub->config.mem, sizeof(*client));
+    tf_client *client = tf_alloc(rpc->mem, sizeof(*client));
     if (client == NULL) {
         return TF_ERR_NOMEM;
     }
-    *client = (tf_client){.config = *config, .hub = hub, .wake_at = TF_NEVER};
+    *client = (tf_client){.service = tf_client_service, .config = *config, .rpc = rpc, .wake_at = TF_NEVER};
     if (config->queue_items == 0) {
         client->config.queue_items = QUEUE_ITEMS;
     }
@@ -27,12 +27,12 @@ tf_err tf_client_new(tf_client **out, tf_hub *hub, const tf_client_config *confi
         client->config.session_timeout = TF_SESSION_TIMEOUT;
     }
     tf_list_init(&client->requests);
-    tf_map_init(&client->ids, hub->config.mem, hub->hash_key);
+    tf_map_init(&client->ids, rpc->mem, rpc->hash_key);
     tf_list_init(&client->active);
     tf_list_init(&client->asks);
     tf_list_init(&client->names);
     tf_list_init(&client->events);
-    tf_list_append(&hub->clients, &client->in_clients);
+    tf_list_append(&rpc->clients, &client->service.in_clients);
     *out = client;
     return TF_OK;
 }
@@ -40,7 +40,7 @@ tf_err tf_client_new(tf_client **out, tf_hub *hub, const tf_client_config *confi
 static void free_current(tf_client *client)
 {
     if (client->current != NULL) {
-        tf_free(client->hub->config.mem, client->current, client->current->size);
+        tf_free(client->rpc->mem, client->current, client->current->size);
         client->current = NULL;
     }
 }
@@ -49,8 +49,8 @@ static void free_channel(tf_client *client, tf_client_channel *channel)
 {
     tf_client_sends_clear(channel);
     tf_list_remove(&channel->in_active);
-    (void)tf_map_remove(&client->hub->objects, channel->sink.local);
-    tf_free(client->hub->config.mem, channel, sizeof(*channel));
+    (void)tf_map_remove(&client->rpc->objects, channel->sink.local);
+    tf_free(client->rpc->mem, channel, sizeof(*channel));
 }
 
 void tf_client_free(tf_client *client)
@@ -58,9 +58,9 @@ void tf_client_free(tf_client *client)
     if (client == NULL) {
         return;
     }
-    const tf_mem *mem = client->hub->config.mem;
+    const tf_mem *mem = client->rpc->mem;
     tf_list_node *node = NULL;
-    tf_client_unbind(client, client->hub->now);
+    tf_client_unbind(client, client->rpc->now);
     free_current(client);
     tf_client_asks_clear(client);
     tf_client_names_clear(client);
@@ -68,7 +68,7 @@ void tf_client_free(tf_client *client)
         tf_note *note = TF_CONTAINER(node, tf_note, in_events);
         tf_list_remove(node);
         if (note->holds) {
-            tf_hub_release(client->hub, client->hub->now, note->event.object);
+            tf_hub_release(client->rpc, client->rpc->now, note->event.object);
         }
         tf_free(mem, note, note->size);
     }
@@ -77,7 +77,7 @@ void tf_client_free(tf_client *client)
     }
     tf_free(mem, client->channels, client->channel_capacity * sizeof(tf_client_channel *));
     tf_map_clear(&client->ids);
-    tf_list_remove(&client->in_clients);
+    tf_list_remove(&client->service.in_clients);
     tf_free(mem, client, sizeof(*client));
 }
 
@@ -85,10 +85,10 @@ void tf_client_free(tf_client *client)
 
 void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
 {
-    TF_ASSERT(client->conn == NULL && conn->client == NULL && conn->hub == client->hub);
-    tf_hub_clock(client->hub, now);
+    TF_ASSERT(client->conn == NULL && conn->client == NULL && conn->rpc == client->rpc);
+    tf_hub_clock(client->rpc, now);
     client->conn = conn;
-    conn->client = client;
+    conn->client = &client->service;
     client->stats.sessions++;
     for (size_t i = 0; i < client->channel_count; i++) {
         tf_client_activate(client->channels[i]);
@@ -98,12 +98,12 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
 
 static void unbind_channel(tf_client_channel *channel)
 {
-    const tf_hub *hub = channel->client->hub;
+    const tf_rpc *rpc = channel->client->rpc;
     if (channel->open != TF_OPEN_REFUSED) {
         channel->open = TF_OPEN_NONE;
     }
-    tf_router_release(hub->router, hub->now, channel->remote);
-    tf_router_release(hub->router, hub->now, channel->subscription);
+    tf_router_release(rpc->router, rpc->now, channel->remote);
+    tf_router_release(rpc->router, rpc->now, channel->subscription);
     channel->remote = TF_LOCAL_NONE;
     channel->retry_at = TF_NEVER;
     channel->waiting = false;
@@ -122,13 +122,13 @@ static void unbind_channel(tf_client_channel *channel)
 /* Their answers are not waited for any more. */
 static void forget_requests(tf_client *client)
 {
-    tf_hub *hub = client->hub;
+    tf_rpc *rpc = client->rpc;
     tf_list_node *node = NULL;
     while ((node = tf_list_first(&client->requests)) != NULL) {
         tf_request *request = TF_CONTAINER(node, tf_request, in_requests);
         tf_list_remove(node);
-        (void)tf_map_remove(&hub->requests, request->promise);
-        tf_router_release(hub->router, hub->now, request->promise);
+        (void)tf_map_remove(&rpc->requests, request->promise);
+        tf_router_release(rpc->router, rpc->now, request->promise);
     }
 }
 
@@ -137,7 +137,7 @@ void tf_client_unbind(tf_client *client, tf_time now)
     if (client->conn == NULL) {
         return;
     }
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     client->conn->client = NULL;
     client->conn = NULL;
     forget_requests(client);
@@ -158,7 +158,7 @@ bool tf_client_is_bound(const tf_client *client)
 
 static bool grow(tf_client *client)
 {
-    const tf_mem *mem = client->hub->config.mem;
+    const tf_mem *mem = client->rpc->mem;
     if (client->channel_count < client->channel_capacity) {
         return true;
     }
@@ -178,16 +178,16 @@ static bool grow(tf_client *client)
 
 static tf_err make_channel(tf_client *client, tf_slice name)
 {
-    tf_hub *hub = client->hub;
-    tf_client_channel *channel = grow(client) ? tf_alloc(hub->config.mem, sizeof(*channel)) : NULL;
+    tf_rpc *rpc = client->rpc;
+    tf_client_channel *channel = grow(client) ? tf_alloc(rpc->mem, sizeof(*channel)) : NULL;
     if (channel == NULL) {
         return TF_ERR_NOMEM;
     }
     uint64_t index = client->channel_count;
-    *channel = (tf_client_channel){.sink = {TF_OBJECT_SINK, tf_router_new_object(hub->router)},
+    *channel = (tf_client_channel){.sink = {&tf_client_sink_kind, tf_router_new_object(rpc->router)},
                                    .client = client,
                                    .index = client->channel_count,
-                                   .id_seed = XXH3_64bits_withSeed(&index, sizeof(index), hub->hash_key),
+                                   .id_seed = XXH3_64bits_withSeed(&index, sizeof(index), rpc->hash_key),
                                    .retry_at = TF_NEVER,
                                    .resend_at = TF_NEVER,
                                    .resend_limit = TF_NEVER,
@@ -200,8 +200,8 @@ static tf_err make_channel(tf_client *client, tf_slice name)
     memcpy(channel->name, name.data, name.len);
     tf_list_init(&channel->sends);
     channel->cursor = &channel->sends.head;
-    if (tf_map_put(&hub->objects, channel->sink.local, (uintptr_t)&channel->sink) != TF_OK) {
-        tf_free(hub->config.mem, channel, sizeof(*channel));
+    if (tf_map_put(&rpc->objects, channel->sink.local, (uintptr_t)&channel->sink) != TF_OK) {
+        tf_free(rpc->mem, channel, sizeof(*channel));
         return TF_ERR_NOMEM;
     }
     client->channels[client->channel_count++] = channel;
@@ -211,7 +211,7 @@ static tf_err make_channel(tf_client *client, tf_slice name)
 
 tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *channel)
 {
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     if (!tf_channel_name_is_valid(name)) {
         return TF_ERR_USAGE;
     }
@@ -249,7 +249,7 @@ tf_slice tf_client_channel_name(const tf_client *client, size_t channel)
 tf_err tf_client_close_channel(tf_client *client, tf_time now, size_t channel)
 {
     TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     tf_client_channel *ch = client->channels[channel];
     if (ch->open == TF_OPEN_REFUSED) {
         return TF_ERR_CLOSED;
@@ -279,7 +279,7 @@ void tf_client_wake_at(tf_client *client, tf_time when)
 
 tf_note *tf_client_note(const tf_client_channel *channel, tf_client_event_type type, size_t bytes)
 {
-    tf_note *note = tf_alloc(channel->client->hub->config.mem, sizeof(*note) + bytes);
+    tf_note *note = tf_alloc(channel->client->rpc->mem, sizeof(*note) + bytes);
     if (note != NULL) {
         *note = (tf_note){.event = {.type = type, .channel = channel->index}, .size = sizeof(*note) + bytes};
     }

@@ -10,7 +10,7 @@
 #ifndef TF_NODE_CLIENT_H
 #define TF_NODE_CLIENT_H
 
-#include "node/hub/hub.h"
+#include "node/rpc/rpc.h"
 #include "node/rpc/calls.h"
 
 typedef struct tf_client tf_client;
@@ -29,7 +29,7 @@ typedef struct tf_client_config {
 } tf_client_config;
 
 /* The hub must outlive it. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_client_new(tf_client **out, tf_hub *hub, const tf_client_config *config);
+TF_MUST_CHECK tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *config);
 void tf_client_free(tf_client *client); /* unbinds; NULL is fine */
 
 /* The conn must be attached to the hub and without a client; the client must not be bound. */

@@ -22,7 +22,7 @@ static asking *asking_at(tf_list_node *node)
 static void forget(asking *ask)
 {
     tf_list_remove(&ask->in_asks);
-    tf_free(ask->client->hub->config.mem, ask, sizeof(*ask));
+    tf_free(ask->client->rpc->mem, ask, sizeof(*ask));
 }
 
 /* -- asking -------------------------------------------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ tf_err tf_client_ask(tf_client *client, tf_time now, size_t channel, const tf_as
     tf_writer w;
     tf_client_channel *ch = is_of_root(ask->kind) ? NULL : client->channels[channel];
     TF_ASSERT(ch == NULL || channel < client->channel_count);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     if (!is_valid(ask)) {
         return TF_ERR_USAGE;
     }
@@ -121,7 +121,7 @@ tf_err tf_client_ask(tf_client *client, tf_time now, size_t channel, const tf_as
     if (client->ask_count >= TF_CLIENT_ASKS_MAX) {
         return TF_ERR_AGAIN;
     }
-    asking *a = tf_alloc(client->hub->config.mem, sizeof(*a));
+    asking *a = tf_alloc(client->rpc->mem, sizeof(*a));
     if (a == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -158,7 +158,7 @@ tf_err tf_client_asks_push(tf_client *client)
         asking *ask = asking_at(node);
         const tf_client_channel *channel = ask->request.channel;
         bool is_open = channel == NULL || channel->open == TF_OPEN_DONE;
-        if (ask->in_flight || !is_open || client->hub->now < ask->retry_at) {
+        if (ask->in_flight || !is_open || client->rpc->now < ask->retry_at) {
             continue;
         }
         tf_err err = send_one(ask);
@@ -242,7 +242,7 @@ static bool is_valid_answer(tf_ask_kind kind, tf_slice data)
 
 static tf_note *note_of(const asking *ask, size_t bytes)
 {
-    const tf_mem *mem = ask->client->hub->config.mem;
+    const tf_mem *mem = ask->client->rpc->mem;
     tf_note *note = tf_alloc(mem, sizeof(*note) + bytes);
     if (note != NULL) {
         size_t channel = ask->request.channel == NULL ? SIZE_MAX : ask->request.channel->index;
@@ -256,7 +256,7 @@ static tf_note *note_of(const asking *ask, size_t bytes)
 /* What was looked up: the application's from now on. */
 static tf_err take_object(const asking *ask, const tf_router_event *event, tf_note *note)
 {
-    tf_err err = tf_hub_hold(ask->client->hub, event->refs[0].local, NULL);
+    tf_err err = tf_hub_hold(ask->client->rpc, event->refs[0].local, NULL);
     if (err == TF_OK) {
         note->event.object = event->refs[0].local;
         note->holds = true;
@@ -282,7 +282,7 @@ tf_err tf_client_ask_answered(tf_request *request, const tf_router_event *event)
         err = take_object(ask, event, note);
     }
     if (err != TF_OK) {
-        tf_free(ask->client->hub->config.mem, note, sizeof(*note) + event->data.len);
+        tf_free(ask->client->rpc->mem, note, sizeof(*note) + event->data.len);
         return err;
     }
     uint8_t *at = (uint8_t *)(note + 1);
@@ -340,7 +340,7 @@ void tf_client_asks_tick(tf_client *client)
         if (ask->in_flight || client->conn == NULL) {
             continue;
         }
-        if (client->hub->now >= ask->retry_at) {
+        if (client->rpc->now >= ask->retry_at) {
             tf_hub_wake(client->conn);
         } else {
             tf_client_wake_at(client, ask->retry_at);

@@ -22,7 +22,7 @@ void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *
 tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_t seq)
 {
     TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     tf_client_channel *ch = client->channels[channel];
     if (ch->durable_len == 0 || ch->sub == TF_SUB_NONE || seq >= ch->handed) {
         return TF_ERR_USAGE;

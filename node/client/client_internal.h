@@ -1,4 +1,4 @@
-/* What the files of the client share, and what the hub calls. Not for others.
+/* What the files of the client share. Not for others.
  *
  * client.c        life, channels, binding, events
  * client_send.c   the queue of sends, their window, retries (S7)
@@ -11,7 +11,7 @@
 #define TF_NODE_CLIENT_INTERNAL_H
 
 #include "node/client/client.h"
-#include "node/hub/hub_internal.h"
+#include "node/rpc/rpc_internal.h"
 
 struct tf_client_channel;
 
@@ -34,8 +34,9 @@ typedef enum tf_request_kind {
     TF_REQUEST_SEND
 } tf_request_kind;
 
-/* Something that the peer owes an answer to; hub->requests: promise -> request. */
+/* Something that the peer owes an answer to; rpc->requests: promise -> request. */
 typedef struct tf_request {
+    tf_awaited awaited; /* first */
     tf_request_kind kind;
     struct tf_client_channel *channel; /* NULL: of none */
     /* While it is asked: */
@@ -125,10 +126,10 @@ typedef struct tf_client_channel {
 } tf_client_channel;
 
 struct tf_client {
+    tf_service service; /* first */
     tf_client_config config;
-    tf_hub *hub;
+    tf_rpc *rpc;
     tf_conn *conn; /* NULL: not bound */
-    tf_list_node in_clients;
     tf_client_channel **channels;
     size_t channel_count;
     size_t channel_capacity;
@@ -151,14 +152,9 @@ struct tf_client {
     tf_client_stats stats;
 };
 
-/* -- for the hub -- */
-/* Sends what is due. Not TF_OK: the conn must fail. */
-TF_MUST_CHECK tf_err tf_client_push(tf_client *client);
-TF_MUST_CHECK tf_err tf_client_delivered(const tf_call *call, tf_object *sink);
-TF_MUST_CHECK tf_err tf_client_resolved(tf_request *request, const tf_router_event *event);
-void tf_client_sink_dropped(tf_conn *conn, tf_object *sink);
-void tf_clients_tick(tf_hub *hub);
-tf_time tf_clients_deadline(const tf_hub *hub);
+/* -- client_turn.c: the handlers that the dispatcher calls -- */
+extern const tf_service tf_client_service;
+extern const tf_object_kind tf_client_sink_kind;
 
 /* -- client.c -- */
 /* The channel may have something to send: it is looked at when the hub runs. */

@@ -46,9 +46,9 @@ static named *find(const tf_client *client, tf_slice text)
 
 static void let_go(named *name)
 {
-    const tf_hub *hub = name->client->hub;
+    const tf_rpc *rpc = name->client->rpc;
     if (name->held) {
-        tf_router_release(hub->router, hub->now, name->object);
+        tf_router_release(rpc->router, rpc->now, name->object);
         name->held = false;
     }
 }
@@ -58,7 +58,7 @@ static void forget(named *name)
     let_go(name);
     tf_list_remove(&name->in_names);
     name->client->name_count--;
-    tf_free(name->client->hub->config.mem, name, sizeof(*name));
+    tf_free(name->client->rpc->mem, name, sizeof(*name));
 }
 
 /* It is to be said, or said again. */
@@ -78,7 +78,7 @@ static void want(named *name)
 
 static named *add(tf_client *client, tf_slice text)
 {
-    named *name = tf_alloc(client->hub->config.mem, sizeof(*name));
+    named *name = tf_alloc(client->rpc->mem, sizeof(*name));
     if (name == NULL) {
         return NULL;
     }
@@ -91,9 +91,9 @@ static named *add(tf_client *client, tf_slice text)
 
 tf_err tf_client_publish(tf_client *client, tf_time now, tf_slice name, tf_local object)
 {
-    tf_router *router = client->hub->router;
+    tf_router *router = client->rpc->router;
     TF_ASSERT(object != TF_LOCAL_NONE);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     if (!tf_channel_name_is_valid(name)) {
         return TF_ERR_USAGE;
     }
@@ -121,7 +121,7 @@ tf_err tf_client_publish(tf_client *client, tf_time now, tf_slice name, tf_local
 
 void tf_client_withdraw(tf_client *client, tf_time now, tf_slice name)
 {
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     named *known = find(client, name);
     if (known != NULL && !known->withdrawn) {
         let_go(known);
@@ -159,7 +159,7 @@ tf_err tf_client_names_push(tf_client *client)
 {
     for (tf_list_node *node = client->names.head.next; node != &client->names.head; node = node->next) {
         named *name = named_at(node);
-        if (name->state != NAME_WANTED || client->hub->now < name->retry_at) {
+        if (name->state != NAME_WANTED || client->rpc->now < name->retry_at) {
             continue;
         }
         tf_err err = say(name);
@@ -178,7 +178,7 @@ static tf_err tell(const named *name, tf_client_event_type type, const tf_result
     static const tf_result_refusal none = {.retryable = false};
     const tf_result_refusal *why = refusal == NULL ? &none : refusal;
     size_t size = sizeof(tf_note) + name->len + why->code.len + why->message.len;
-    tf_note *note = tf_alloc(name->client->hub->config.mem, size);
+    tf_note *note = tf_alloc(name->client->rpc->mem, size);
     if (note == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -239,7 +239,7 @@ void tf_client_names_tick(tf_client *client)
         if (name->state != NAME_WANTED || client->conn == NULL) {
             continue;
         }
-        if (client->hub->now >= name->retry_at) {
+        if (client->rpc->now >= name->retry_at) {
             tf_hub_wake(client->conn);
         } else {
             tf_client_wake_at(client, name->retry_at);

@@ -46,7 +46,7 @@ size_t tf_client_make_id(tf_client *client, uint8_t out[TF_CLIENT_ID_MAX])
 static tf_item *make_item(tf_client_channel *channel, tf_time now, tf_slice client_id, const tf_send *send)
 {
     size_t size = sizeof(tf_item) + client_id.len + send->meta.len + send->body.len;
-    tf_item *item = tf_alloc(channel->client->hub->config.mem, size);
+    tf_item *item = tf_alloc(channel->client->rpc->mem, size);
     if (item == NULL) {
         return NULL;
     }
@@ -79,7 +79,7 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
     uint8_t made[TF_CLIENT_ID_MAX];
     tf_slice client_id = send->client_id;
     TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     tf_client_channel *ch = client->channels[channel];
     if (client_id.len > 0 && !tf_client_id_is_valid(client_id)) {
         return TF_ERR_USAGE;
@@ -150,7 +150,7 @@ static tf_err report_refused(tf_item *item, const tf_result_refusal *refusal)
     note->weight = item->note.weight;
     tf_client_queue(client, note);
     unlink_item(item);
-    tf_free(client->hub->config.mem, item, item->note.size);
+    tf_free(client->rpc->mem, item, item->note.size);
     return TF_OK;
 }
 
@@ -189,7 +189,7 @@ static tf_time gives_up_at(const tf_item *item, tf_result_refusal *why)
 /* All that is in flight has its answer and the time has come: the oldest goes alone. */
 static bool may_recover(tf_client_channel *channel)
 {
-    if (channel->in_flight > 0 || channel->client->hub->now < channel->resend_at) {
+    if (channel->in_flight > 0 || channel->client->rpc->now < channel->resend_at) {
         return false;
     }
     channel->recovering = false;
@@ -202,19 +202,19 @@ static bool may_recover(tf_client_channel *channel)
 /* TF_ERR_LIMIT_BYTES: never, nor anything larger. */
 static tf_err encode_and_send(tf_client *client, tf_item *item)
 {
-    tf_hub *hub = client->hub;
+    tf_rpc *rpc = client->rpc;
     tf_writer w;
     tf_args_send args = {.client_id = client_id_of(item),
                          .body = body_of(item),
                          .meta = meta_of(item),
                          .expires_ms = (uint64_t)item->expires_ms};
-    TF_ASSERT(tf_args_send_bound(&args) <= hub->scratch_size);
-    tf_wr_init(&w, hub->scratch, hub->scratch_size);
+    TF_ASSERT(tf_args_send_bound(&args) <= rpc->scratch_size);
+    tf_wr_init(&w, rpc->scratch, rpc->scratch_size);
     tf_args_send_write(&w, &args);
     TF_ASSERT(tf_wr_ok(&w));
     tf_router_send send = {.target = item->request.channel->remote,
                            .method = tf_slice_str("send"),
-                           .args = tf_slice_of(hub->scratch, tf_wr_len(&w)),
+                           .args = tf_slice_of(rpc->scratch, tf_wr_len(&w)),
                            .want_result = true};
     return tf_client_request(client, &item->request, &send);
 }
@@ -235,7 +235,7 @@ static void sent(tf_item *item)
         client->stats.resent++;
     } else {
         item->was_sent = true;
-        item->sent_since = client->hub->now;
+        item->sent_since = client->rpc->now;
     }
     item->in_flight = true;
     channel->in_flight++;
@@ -260,7 +260,7 @@ tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err)
     if (tf_map_get(&client->ids, hash_of(item), NULL)) {
         return TF_STEP_IDLE; /* one at a time under one client id: the answer of the one before comes first */
     }
-    if (client->hub->now >= gives_up_at(item, &refusal)) {
+    if (client->rpc->now >= gives_up_at(item, &refusal)) {
         return give_up(item, &refusal, err);
     }
     *err = tf_map_reserve(&client->ids, 1);
@@ -324,7 +324,7 @@ tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal)
 {
     tf_client_channel *channel = item->request.channel;
     tf_client *client = channel->client;
-    tf_time now = client->hub->now;
+    tf_time now = client->rpc->now;
     client->stats.refusals++;
     land(item);
     if (item->refused_since == TF_NEVER) {
@@ -374,8 +374,8 @@ static void refuse_overdue(tf_client_channel *channel)
     while ((node = tf_list_first(&channel->sends)) != NULL && !item_at(node)->in_flight) {
         tf_result_refusal refusal;
         tf_time when = gives_up_at(item_at(node), &refusal);
-        if (client->hub->now < when || report_refused(item_at(node), &refusal) != TF_OK) {
-            tf_client_wake_at(client, tf_time_max(when, tf_time_add(client->hub->now, TF_MS)));
+        if (client->rpc->now < when || report_refused(item_at(node), &refusal) != TF_OK) {
+            tf_client_wake_at(client, tf_time_max(when, tf_time_add(client->rpc->now, TF_MS)));
             return;
         }
     }
@@ -395,7 +395,7 @@ void tf_client_sends_tick(tf_client_channel *channel)
     if (!channel->recovering) {
         return;
     }
-    if (client->hub->now < channel->resend_at) {
+    if (client->rpc->now < channel->resend_at) {
         tf_client_wake_at(client, channel->resend_at); /* also while some are in flight: their answers may come before */
     } else if (channel->in_flight == 0) {
         tf_client_activate(channel);
@@ -421,6 +421,6 @@ void tf_client_sends_clear(tf_client_channel *channel)
     while ((node = tf_list_first(&channel->sends)) != NULL) {
         tf_item *item = item_at(node);
         tf_list_remove(node);
-        tf_free(channel->client->hub->config.mem, item, item->note.size);
+        tf_free(channel->client->rpc->mem, item, item->note.size);
     }
 }

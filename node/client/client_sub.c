@@ -5,7 +5,7 @@
 tf_err tf_client_subscribe(tf_client *client, tf_time now, size_t channel, const tf_subscribe *subscribe)
 {
     TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     tf_client_channel *ch = client->channels[channel];
     bool is_durable = subscribe->durable.len > 0;
     if (ch->sub != TF_SUB_NONE || (subscribe->from.kind == TF_FROM_SEQ && subscribe->from.value == 0) ||
@@ -31,7 +31,7 @@ tf_err tf_client_subscribe(tf_client *client, tf_time now, size_t channel, const
 void tf_client_unsubscribe(tf_client *client, tf_time now, size_t channel)
 {
     TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->hub, now);
+    tf_hub_clock(client->rpc, now);
     tf_client_channel *ch = client->channels[channel];
     switch (ch->sub) {
     case TF_SUB_NONE:
@@ -45,7 +45,7 @@ void tf_client_unsubscribe(tf_client *client, tf_time now, size_t channel)
         return;
     case TF_SUB_LIVE:
         ch->sub = TF_SUB_NONE;
-        tf_router_release(client->hub->router, client->hub->now, ch->subscription);
+        tf_router_release(client->rpc->router, client->rpc->now, ch->subscription);
         ch->subscription = TF_LOCAL_NONE;
         tf_hub_wake(client->conn);
         return;
@@ -77,7 +77,7 @@ tf_err tf_client_sub_more(tf_client_channel *channel)
     tf_router_send send = {.target = channel->subscription,
                            .method = tf_slice_str("more"),
                            .args = tf_slice_of(bytes, tf_wr_len(&w))};
-    tf_err err = tf_router_deliver(client->hub->router, client->hub->now, &send, NULL);
+    tf_err err = tf_router_deliver(client->rpc->router, client->rpc->now, &send, NULL);
     if (err == TF_OK) {
         channel->limit = more.limit;
     }
@@ -152,8 +152,8 @@ static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start
     tf_note *note = tf_client_note(channel, TF_CLIENT_SUBSCRIBED, 0);
     tf_note *gap = tf_client_note(channel, TF_CLIENT_GAP, what.reason.len);
     if (note == NULL || gap == NULL) {
-        tf_free(client->hub->config.mem, note, sizeof(*note));
-        tf_free(client->hub->config.mem, gap, sizeof(*gap) + what.reason.len);
+        tf_free(client->rpc->mem, note, sizeof(*note));
+        tf_free(client->rpc->mem, gap, sizeof(*gap) + what.reason.len);
         return TF_ERR_NOMEM;
     }
     bool goes_on = channel->next != 0 && !is_other && start->next <= channel->next;
@@ -169,7 +169,7 @@ static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start
     if (is_gap(channel, start)) {
         announce(channel, gap, &what);
     } else {
-        tf_free(client->hub->config.mem, gap, gap->size);
+        tf_free(client->rpc->mem, gap, gap->size);
     }
     if (is_other) {
         tf_client_cursor_reset(channel);
@@ -195,7 +195,7 @@ tf_err tf_client_sub_answered(tf_client_channel *channel, const tf_router_event 
     if (err == TF_OK) {
         channel->sub = TF_SUB_LIVE;
         channel->subscription = event->refs[0].local;
-        tf_router_hold(channel->client->hub->router, channel->subscription);
+        tf_router_hold(channel->client->rpc->router, channel->subscription);
         tf_client_activate(channel); /* something may be confirmed that the last session did not hear of */
     }
     return err;
@@ -312,7 +312,7 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
     note->event.code = tf_client_keep(&at, ended.reason);
     tf_client_queue(client, note);
     channel->sub = TF_SUB_NONE;
-    tf_router_release(client->hub->router, client->hub->now, channel->subscription);
+    tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);
     channel->subscription = TF_LOCAL_NONE;
     tf_client_cursor_reset(channel);
     return TF_OK;

@@ -3,31 +3,34 @@
 
 #define RETRY_LEAST (50 * TF_MS) /* before anything but a send is asked for again, whatever the peer says */
 
+static void on_resolved(tf_awaited *awaited, const tf_router_event *event);
+
 /* -- requests ------------------------------------------------------------------------------------------------------ */
 
 tf_time tf_client_retry_at(const tf_client *client, const tf_result_refusal *refusal)
 {
     uint64_t after_ms = refusal->retry_after_ms < 60000u ? refusal->retry_after_ms : 60000u;
-    return tf_time_add(client->hub->now, tf_time_max(after_ms * TF_MS, RETRY_LEAST));
+    return tf_time_add(client->rpc->now, tf_time_max(after_ms * TF_MS, RETRY_LEAST));
 }
 
 tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router_send *send)
 {
-    tf_hub *hub = client->hub;
+    tf_rpc *rpc = client->rpc;
     tf_local promise = TF_LOCAL_NONE;
-    tf_err err = tf_map_reserve(&hub->requests, 1);
+    tf_err err = tf_map_reserve(&rpc->requests, 1);
     if (err != TF_OK) {
         return err;
     }
-    err = tf_router_deliver(hub->router, hub->now, send, &promise);
+    err = tf_router_deliver(rpc->router, rpc->now, send, &promise);
     if (err == TF_ERR_LIMIT_ITEMS) {
         return TF_ERR_AGAIN; /* as many results as the peer owes at a time */
     }
     if (err == TF_OK) {
+        request->awaited.resolved = on_resolved;
         request->client = client;
         request->promise = promise;
         tf_list_append(&client->requests, &request->in_requests);
-        err = tf_map_put(&hub->requests, promise, (uintptr_t)request);
+        err = tf_map_put(&rpc->requests, promise, (uintptr_t)request);
         TF_ASSERT(err == TF_OK);
     }
     return err;
@@ -81,7 +84,7 @@ static tf_step step(tf_client_channel *channel, tf_err *err)
         return TF_STEP_IDLE;
     }
     if (channel->waiting) {
-        if (channel->client->hub->now < channel->retry_at) {
+        if (channel->client->rpc->now < channel->retry_at) {
             return channel->open == TF_OPEN_DONE ? tf_client_send_step(channel, err) : TF_STEP_IDLE;
         }
         channel->waiting = false;
@@ -106,8 +109,10 @@ static tf_step step(tf_client_channel *channel, tf_err *err)
     return *err == TF_ERR_AGAIN ? TF_STEP_BLOCKED : TF_STEP_ERROR;
 }
 
-tf_err tf_client_push(tf_client *client)
+static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
 {
+    (void)conn, (void)more;
+    tf_client *client = (tf_client *)service;
     tf_list_node *node = NULL;
     tf_err asked = tf_client_asks_push(client);
     if (asked == TF_OK) {
@@ -154,7 +159,7 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
     channel->open = TF_OPEN_DONE;
     channel->remote = event->refs[0].local;
     tf_client_sends_age(channel, result.dedup_age_ms);
-    tf_router_hold(channel->client->hub->router, channel->remote);
+    tf_router_hold(channel->client->rpc->router, channel->remote);
     tf_client_activate(channel);
     return TF_OK;
 }
@@ -261,11 +266,11 @@ static tf_err refused(tf_request *request, const tf_result_refusal *refusal)
     TF_UNREACHABLE();
 }
 
-tf_err tf_client_resolved(tf_request *request, const tf_router_event *event)
+static tf_err tf_client_resolved(tf_request *request, const tf_router_event *event)
 {
     tf_result_refusal refusal;
     tf_list_remove(&request->in_requests);
-    (void)tf_map_remove(&request->client->hub->requests, event->local);
+    (void)tf_map_remove(&request->client->rpc->requests, event->local);
     tf_hub_wake(request->client->conn); /* an answer makes room for the next request */
     if (event->kind != TF_RESOLUTION_REJECTION) {
         return answered(request, event);
@@ -273,7 +278,17 @@ tf_err tf_client_resolved(tf_request *request, const tf_router_event *event)
     return tf_result_refusal_read(event->data, &refusal) == TF_OK ? refused(request, &refusal) : TF_ERR_PEER_SYNTAX;
 }
 
-tf_err tf_client_delivered(const tf_call *call, tf_object *sink)
+static void on_resolved(tf_awaited *awaited, const tf_router_event *event)
+{
+    tf_request *request = (tf_request *)awaited;
+    tf_conn *conn = request->client->conn;
+    tf_err err = tf_client_resolved(request, event);
+    if (err != TF_OK) {
+        tf_hub_fail(conn, err);
+    }
+}
+
+static tf_err tf_client_delivered(const tf_call *call, tf_object *sink)
 {
     tf_client_channel *channel = (tf_client_channel *)sink;
     const tf_router_event *event = call->event;
@@ -291,7 +306,7 @@ tf_err tf_client_delivered(const tf_call *call, tf_object *sink)
     return tf_hub_refuse(call->conn, event->result, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
 }
 
-void tf_client_sink_dropped(tf_conn *conn, tf_object *sink)
+static void tf_client_sink_dropped(tf_conn *conn, tf_object *sink)
 {
     tf_client_channel *channel = (tf_client_channel *)sink;
     tf_client *client = channel->client;
@@ -299,20 +314,21 @@ void tf_client_sink_dropped(tf_conn *conn, tf_object *sink)
         return;
     }
     /* The peer ended it: it is asked for again where it was. */
-    tf_router_release(client->hub->router, client->hub->now, channel->subscription);
+    tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);
     channel->subscription = TF_LOCAL_NONE;
     channel->confirm_sent = 0; /* it is told to the next one */
     channel->sub = TF_SUB_WANTED;
     channel->waiting = true;
-    channel->retry_at = tf_time_add(client->hub->now, TF_SECOND);
+    channel->retry_at = tf_time_add(client->rpc->now, TF_SECOND);
     tf_client_wake_at(client, channel->retry_at);
 }
 
 /* -- time ---------------------------------------------------------------------------------------------------------- */
 
-static void tick(tf_client *client)
+static void tick(tf_service *service)
 {
-    tf_time now = client->hub->now;
+    tf_client *client = (tf_client *)service;
+    tf_time now = client->rpc->now;
     if (now < client->wake_at) {
         return;
     }
@@ -330,18 +346,16 @@ static void tick(tf_client *client)
     }
 }
 
-void tf_clients_tick(tf_hub *hub)
+static tf_time deadline(const tf_service *service)
 {
-    for (tf_list_node *node = hub->clients.head.next; node != &hub->clients.head; node = node->next) {
-        tick(TF_CONTAINER(node, tf_client, in_clients));
-    }
+    return ((const tf_client *)service)->wake_at;
 }
 
-tf_time tf_clients_deadline(const tf_hub *hub)
+static void detached(tf_service *service, tf_conn *conn)
 {
-    tf_time deadline = TF_NEVER;
-    for (tf_list_node *node = hub->clients.head.next; node != &hub->clients.head; node = node->next) {
-        deadline = tf_time_min(deadline, TF_CONTAINER(node, tf_client, in_clients)->wake_at);
-    }
-    return deadline;
+    tf_client_unbind((tf_client *)service, conn->rpc->now);
 }
+
+const tf_service tf_client_service = {
+    .visit = tf_client_push, .detached = detached, .tick = tick, .deadline = deadline};
+const tf_object_kind tf_client_sink_kind = {.deliver = tf_client_delivered, .dropped = tf_client_sink_dropped};

@@ -43,7 +43,7 @@ tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_
     if (channel == NULL) {
         return TF_ERR_NOMEM;
     }
-    *channel = (tf_channel){.object = {TF_OBJECT_CHANNEL, local}, .name_len = name.len};
+    *channel = (tf_channel){.object = {.local = local}, .name_len = name.len};
     memcpy(channel->name, name.data, name.len);
     tf_list_init(&channel->live);
     tf_list_init(&channel->durables);

@@ -4,22 +4,9 @@
 #define TF_NODE_CHANNEL_H
 
 #include "node/base/chain.h"
+#include "node/rpc/handlers.h"
 #include "node/store/store.h"
 #include "proto/ref.h"
-
-/* What a local id of this node stands for. First member of the structs that have one. */
-typedef enum tf_object_kind {
-    TF_OBJECT_ROOT,
-    TF_OBJECT_CHANNEL,
-    TF_OBJECT_SUBSCRIPTION,
-    TF_OBJECT_SINK, /* of a client of ours */
-    TF_OBJECT_APP   /* of a program that embeds the node */
-} tf_object_kind;
-
-typedef struct tf_object {
-    tf_object_kind kind;
-    tf_local local;
-} tf_object;
 
 typedef struct tf_channel {
     tf_object object;

@@ -5,8 +5,8 @@
  * The edge's turn:
  *     feed links (recv_stream, recv_packet), tick what is due, tf_hub_touch each conn concerned
  *     more = tf_hub_run(hub, now, wall_ms)
- *     while (tf_hub_next_event(hub, &event))  …           and tf_client_next_event of each client
- *     while (tf_hub_next_dirty(hub, &conn))               pull its link; arm its timer from tf_conn_deadline
+ *     while (tf_hub_next_event(rpc, &event))  …           and tf_client_next_event of each client
+ *     while (tf_hub_next_dirty(rpc, &conn))               pull its link; arm its timer from tf_conn_deadline
  *     arm one timer from tf_hub_deadline; if `more`, come again after a look at the sockets
  * Run it also when the store has something to poll, and after calls of tf_client_*.
  *
@@ -17,7 +17,7 @@
 #include "node/base/refusal.h"
 #include "node/hub/hub_rights.h"
 #include "node/router/router.h"
-#include "node/rpc/conn.h"
+#include "node/rpc/rpc.h"
 #include "node/store/store.h"
 
 typedef struct tf_hub tf_hub;
@@ -79,6 +79,9 @@ TF_MUST_CHECK tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_ru
 TF_MUST_CHECK tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, size_t count);
 void tf_hub_set_rates(tf_hub *hub, tf_time now, uint32_t rate, uint32_t rate_bytes);
 
+/* The dispatcher, for connections, clients and the application's objects. It lives as long as the hub. */
+tf_rpc *tf_hub_rpc(tf_hub *hub);
+
 /* For tf_conn_config.session: root and refs. */
 tf_local tf_hub_root(const tf_hub *hub);
 tf_refs *tf_hub_refs(const tf_hub *hub);
@@ -86,35 +89,10 @@ uint32_t tf_hub_max_in_flight(const tf_hub *hub);
 
 /* From now on the conn's messages are served. TF_ERR_NOMEM: not attached. */
 TF_MUST_CHECK tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn);
-/* For good (D14): its subscriptions end, a client bound to it is unbound, what its peer hosted is revoked and what it
- * decided rejected (`disconnected`), what it sent and is being committed stays. The hub forgets it; the caller frees
- * it. No-op for a conn that is not attached. */
-void tf_hub_detach(tf_hub *hub, tf_time now, tf_conn *conn);
-/* Something was fed to the conn's link, or it ticked. Cheap; the work is done by tf_hub_run. */
-void tf_hub_touch(tf_hub *hub, tf_conn *conn);
 
 /* A bounded amount of work. wall_ms: milliseconds since 1970 UTC, for timestamps. True: there is more to do at once. */
 bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms);
-/* Connections that were worked on since they were last given out: their links may have something to send and their
- * deadlines may have changed. False: no more. */
-bool tf_hub_next_dirty(tf_hub *hub, tf_conn **out);
 tf_time tf_hub_deadline(const tf_hub *hub);
-/* tf_hub_run would find a connection to look at, or something to pass on. */
-bool tf_hub_has_work(const tf_hub *hub);
-
-typedef enum tf_hub_event_type {
-    TF_HUB_CONN_FAILED /* link closed with `code`: flush it, then tf_hub_detach and tf_conn_free */
-} tf_hub_event_type;
-
-typedef struct tf_hub_event {
-    tf_hub_event_type type;
-    tf_conn *conn;
-    tf_err err;
-    tf_close_code code;
-    const char *text; /* for people, as in the CLOSE; valid until the conn is freed */
-} tf_hub_event;
-
-bool tf_hub_next_event(tf_hub *hub, tf_hub_event *out);
 
 /* From now on new sends are refused `draining` (resends of accepted ones are acked). */
 void tf_hub_drain(tf_hub *hub);

@@ -4,12 +4,12 @@
 #define HOLES_MAX 64u /* of one answer */
 #define LOOKS_MAX 1024u /* at channels that are not listed, for one answer */
 
-tf_hub_list tf_hub_list_begin(const tf_call *call)
+tf_hub_list tf_hub_list_begin(const tf_port_call *call)
 {
-    uint32_t announced = call->conn->config.session.remote.max_message;
+    uint32_t announced = call->port->config.max_message;
     size_t most = announced < TF_HUB_READ_BYTES ? announced : TF_HUB_READ_BYTES;
     tf_hub_list items = {.bytes_max = most - 256u - TF_HUB_LIST_HEAD};
-    tf_wr_init(&items.w, call->hub->scratch + TF_HUB_LIST_HEAD, call->hub->scratch_size - TF_HUB_LIST_HEAD);
+    tf_wr_init(&items.w, call->hub->rpc.scratch + TF_HUB_LIST_HEAD, call->hub->rpc.scratch_size - TF_HUB_LIST_HEAD);
     return items;
 }
 
@@ -18,14 +18,14 @@ bool tf_hub_list_has_room(const tf_hub_list *items)
     return tf_wr_len(&items->w) + TF_RESULT_SMALL_MAX <= items->bytes_max;
 }
 
-tf_err tf_hub_list_finish(const tf_call *call, const tf_writer *head, const tf_hub_list *items)
+tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items)
 {
-    uint8_t *scratch = call->hub->scratch;
+    uint8_t *scratch = call->hub->rpc.scratch;
     size_t len = tf_wr_len(head);
     TF_ASSERT(tf_wr_ok(head) && tf_wr_ok(&items->w));
     memcpy(scratch + TF_HUB_LIST_HEAD - len, head->start, len);
     tf_slice data = tf_slice_of(scratch + TF_HUB_LIST_HEAD - len, len + tf_wr_len(&items->w));
-    tf_err err = tf_hub_answer(call->conn, call->event->result, data, NULL, 0);
+    tf_err err = call->port->binding->answered(call->port, call->promise, data);
     if (err == TF_ERR_LIMIT_BYTES) { /* for somebody else who waits for it, too */
         return tf_hub_refuse_call(call, TF_REFUSAL_MESSAGE_TOO_LARGE);
     }
@@ -45,7 +45,7 @@ static tf_channel_state state_of(const tf_store_channel *stored)
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
-tf_err tf_hub_serve_channels(const tf_call *call)
+tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *event)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
@@ -53,17 +53,17 @@ tf_err tf_hub_serve_channels(const tf_call *call)
     tf_args_channels args;
     tf_store_channel stored;
     tf_result_channels result = {.next = 0};
-    if (tf_args_channels_read(call->event->args, &args) != TF_OK || call->event->ref_count != 0) {
+    if (tf_args_channels_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (!tf_hub_has_room(call->conn)) {
+    if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     tf_hub_list items = tf_hub_list_begin(call);
     uint64_t position = args.after;
     size_t looks = 0;
     while (hub->has_store && hub->store.table->channel_next(hub->store.ctx, &position, &stored)) {
-        bool listed = tf_hub_may_by_name(call->conn, stored.name, TF_RIGHT_READ | TF_RIGHT_WRITE);
+        bool listed = tf_hub_may_by_name(call->port, stored.name, TF_RIGHT_READ | TF_RIGHT_WRITE);
         if (!listed && ++looks < LOOKS_MAX) {
             args.after = position;
             continue;
@@ -85,7 +85,7 @@ tf_err tf_hub_serve_channels(const tf_call *call)
 /* -- info ---------------------------------------------------------------------------------------------------------- */
 
 /* As many as fit; how many there are. */
-static uint64_t list_cursors(const tf_call *call, tf_hub_list *items)
+static uint64_t list_cursors(const tf_port_call *call, tf_hub_list *items)
 {
     const tf_hub *hub = call->hub;
     tf_store_cursor cursor;
@@ -105,17 +105,17 @@ static uint64_t list_cursors(const tf_call *call, tf_hub_list *items)
     return all;
 }
 
-tf_err tf_hub_serve_info(const tf_call *call)
+tf_err tf_hub_serve_info(const tf_port_call *call, const tf_router_event *event)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     const tf_hub *hub = call->hub;
     tf_store_channel stored;
     tf_slice name = tf_channel_name(call->channel);
-    if (tf_args_none_read(call->event->args) != TF_OK || call->event->ref_count != 0) {
+    if (tf_args_none_read(event->args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (!tf_hub_has_room(call->conn)) {
+    if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     tf_hub_list items = tf_hub_list_begin(call);
@@ -166,7 +166,7 @@ static void sort_in(holes *found, const tf_hole *hole)
 }
 
 /* One more than is given out, to know whether there is more. */
-static void find_holes(const tf_call *call, uint64_t from, const tf_store_channel *stored, holes *found)
+static void find_holes(const tf_port_call *call, uint64_t from, const tf_store_channel *stored, holes *found)
 {
     const tf_hub *hub = call->hub;
     tf_store_damage damage;
@@ -183,7 +183,7 @@ static void find_holes(const tf_call *call, uint64_t from, const tf_store_channe
     }
 }
 
-tf_err tf_hub_serve_gaps(const tf_call *call)
+tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
@@ -191,10 +191,10 @@ tf_err tf_hub_serve_gaps(const tf_call *call)
     tf_args_gaps args;
     tf_store_channel stored;
     holes found;
-    if (tf_args_gaps_read(call->event->args, &args) != TF_OK || call->event->ref_count != 0) {
+    if (tf_args_gaps_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (!tf_hub_has_room(call->conn)) {
+    if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     if (hub->store.table->channel_find(hub->store.ctx, tf_channel_name(call->channel), &stored) != TF_OK) {
@@ -216,14 +216,14 @@ tf_err tf_hub_serve_gaps(const tf_call *call)
 
 /* -- trim ---------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_hub_answer_trim(tf_conn *conn, tf_local promise, const tf_channel *channel)
+tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const tf_channel *channel)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
     tf_writer w;
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_result_trim_write(&w, &(tf_result_trim){channel->first});
     TF_ASSERT(tf_wr_ok(&w));
-    return tf_hub_answer(conn, promise, tf_slice_of(bytes, tf_wr_len(&w)), NULL, 0);
+    return port->binding->answered(port, promise, tf_slice_of(bytes, tf_wr_len(&w)));
 }
 
 bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
@@ -245,16 +245,16 @@ bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
     return true;
 }
 
-tf_err tf_hub_serve_trim(const tf_call *call)
+tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_trim args;
-    if (tf_args_trim_read(call->event->args, &args) != TF_OK || call->event->ref_count != 0) {
+    if (tf_args_trim_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     if (args.before <= call->channel->first) {
-        return tf_hub_answer_trim(call->conn, call->event->result, call->channel);
+        return tf_hub_answer_trim(call->port, call->promise, call->channel);
     }
-    if (call->conn->waiting_opens >= TF_HUB_OPENS_MAX || !tf_hub_trim(call->hub, call->channel, args.before)) {
+    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX || !tf_hub_trim(call->hub, call->channel, args.before)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     return tf_hub_wait_call(call, call->channel->trim);

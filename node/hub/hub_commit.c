@@ -103,13 +103,14 @@ bool tf_hub_hand_over(tf_hub *hub)
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
 
-/* Answers to one conn that go in one message. */
+#define BATCH_ACKS 128u
+
+/* Acks that are handed to one port together. */
 typedef struct batch {
-    tf_conn *conn;
-    tf_answer answers[TF_HUB_ANSWERS];
+    tf_port *port;
     size_t count;
-    uint8_t bytes[TF_HUB_ANSWER_BYTES];
-    size_t used;
+    tf_port_ack acks[BATCH_ACKS];
+    uint8_t ids[BATCH_ACKS][TF_ACTIVITY_ID_MAX];
 } batch;
 
 static void flush(batch *b)
@@ -117,39 +118,31 @@ static void flush(batch *b)
     if (b->count == 0) {
         return;
     }
-    tf_err err = tf_router_resolve(b->conn->hub->router, b->conn->hub->now, b->answers, b->count);
+    tf_err err = b->port->binding->acked(b->port, b->acks, b->count);
     if (err != TF_OK) {
-        b->conn->error = err; /* ends at its next visit */
-        tf_hub_wake(b->conn);
+        tf_port_fail(b->port, err); /* ends at its next visit */
     }
     b->count = 0;
-    b->used = 0;
 }
 
 static void ack_one(batch *b, const tf_waiter *waiter, bool duplicate)
 {
     const tf_pending *pending = waiter->pending;
-    uint8_t id[TF_ACTIVITY_ID_MAX];
-    tf_writer w;
-    if (waiter->conn == NULL || waiter->conn->error != TF_OK || waiter->promise == TF_LOCAL_NONE) {
+    if (waiter->port == NULL || tf_port_has_failed(waiter->port) || waiter->promise == TF_LOCAL_NONE) {
         return;
     }
-    size_t id_len = tf_stored_id(pending->channel->epoch, pending->seq, id);
-    if (b->conn != waiter->conn || b->count == TF_HUB_ANSWERS || b->used + TF_RESULT_SMALL_MAX > sizeof(b->bytes)) {
+    if (b->port != waiter->port || b->count == BATCH_ACKS) {
         flush(b);
     }
-    tf_wr_init(&w, b->bytes + b->used, sizeof(b->bytes) - b->used);
-    tf_result_ack_write(&w, &(tf_result_ack){.client_id = tf_hub_pending_client_id(pending),
-                                             .id = tf_slice_of(id, id_len),
-                                             .seq = pending->seq,
-                                             .timestamp_ms = (uint64_t)pending->timestamp_ms,
-                                             .duplicate = duplicate});
-    TF_ASSERT(tf_wr_ok(&w));
-    b->conn = waiter->conn;
-    b->answers[b->count++] = (tf_answer){.promise = waiter->promise,
-                                         .kind = TF_RESOLUTION_DATA,
-                                         .data = tf_slice_of(b->bytes + b->used, tf_wr_len(&w))};
-    b->used += tf_wr_len(&w);
+    uint8_t *id = b->ids[b->count];
+    size_t id_len = tf_stored_id(pending->channel->epoch, pending->seq, id);
+    b->port = waiter->port;
+    b->acks[b->count++] = (tf_port_ack){.promise = waiter->promise,
+                                        .result = {.client_id = tf_hub_pending_client_id(pending),
+                                                   .id = tf_slice_of(id, id_len),
+                                                   .seq = pending->seq,
+                                                   .timestamp_ms = (uint64_t)pending->timestamp_ms,
+                                                   .duplicate = duplicate}};
 }
 
 static void ack_all(tf_hub *hub, batch *b, const tf_pending *pending)
@@ -165,21 +158,20 @@ static void ack_all(tf_hub *hub, batch *b, const tf_pending *pending)
 static void answer_change(const tf_pending *pending, const tf_waiter *waiter)
 {
     tf_err err = TF_OK;
-    if (waiter->conn == NULL || waiter->conn->error != TF_OK) {
+    if (waiter->port == NULL || tf_port_has_failed(waiter->port)) {
         return;
     }
     if (pending->kind == TF_STORE_CREATE) {
-        err = tf_hub_answer_open(waiter->conn, waiter->promise, pending->channel);
+        err = tf_hub_answer_open(waiter->port, waiter->promise, pending->channel);
     } else if (pending->kind == TF_STORE_TRIM) {
-        err = tf_hub_answer_trim(waiter->conn, waiter->promise, pending->channel);
+        err = tf_hub_answer_trim(waiter->port, waiter->promise, pending->channel);
     } else if (waiter->subscription != NULL) {
         err = tf_hub_subscription_begin(waiter);
     } else {
-        err = tf_hub_answer_done(waiter->conn, waiter->promise);
+        err = tf_hub_answer_done(waiter->port, waiter->promise);
     }
     if (err != TF_OK) {
-        waiter->conn->error = err;
-        tf_hub_wake(waiter->conn);
+        tf_port_fail(waiter->port, err);
     }
 }
 
@@ -231,18 +223,18 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
 /* Where the run that begins at `first` ends: changes that one connection asked for, one after the other. */
 static size_t run_end(const tf_hub *hub, size_t first)
 {
-    const tf_conn *conn = NULL;
+    const tf_port *port = NULL;
     size_t i = first;
     for (; i < hub->group.count; i++) {
         const tf_pending *pending = hub->group_pending[i];
         if (pending == NULL) {
             continue; /* refused */
         }
-        if (conn != NULL && pending->first.conn != conn) {
+        if (port != NULL && pending->first.port != port) {
             return i;
         }
-        conn = pending->first.conn;
-        if (conn == NULL) {
+        port = pending->first.port;
+        if (port == NULL) {
             return i + 1;
         }
     }
@@ -253,7 +245,9 @@ static size_t run_end(const tf_hub *hub, size_t first)
  * not get its own copies has no hole before them (S8). */
 static void complete_run(tf_hub *hub, size_t first, size_t end)
 {
-    batch b = {.conn = NULL};
+    batch b; /* too large to clear for every run */
+    b.port = NULL;
+    b.count = 0;
     for (size_t i = first; i < end; i++) {
         if (hub->group_pending[i] != NULL) {
             apply(hub, hub->group_pending[i], &hub->group.ops[i], &b);
@@ -298,7 +292,7 @@ bool tf_hub_poll_store(tf_hub *hub)
         tf_list_node *node = NULL;
         while ((node = tf_list_first(&hub->later)) != NULL) {
             tf_list_remove(node);
-            tf_hub_wake(TF_CONTAINER(node, tf_conn, in_later));
+            tf_port_wake(TF_CONTAINER(node, tf_port, in_later));
         }
     }
     return any;

@@ -17,23 +17,23 @@ static tf_durable *find(const tf_channel *channel, const tf_node_id *owner, tf_s
     return NULL;
 }
 
-static tf_durable *make(const tf_call *call, tf_slice name)
+static tf_durable *make(const tf_port_call *call, tf_slice name)
 {
     tf_durable *durable = tf_alloc(call->hub->config.mem, sizeof(*durable));
     if (durable == NULL) {
         return NULL;
     }
-    *durable = (tf_durable){.channel = call->channel, .owner = call->conn->config.link.peer, .name_len = name.len};
+    *durable = (tf_durable){.channel = call->channel, .owner = call->port->config.id, .name_len = name.len};
     memcpy(durable->name, name.data, name.len);
     tf_list_append(&call->channel->durables, &durable->in_channel);
     return durable;
 }
 
-tf_durable *tf_hub_durable_get(const tf_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal)
+tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal)
 {
     const tf_hub *hub = call->hub;
     const tf_channel *channel = call->channel;
-    const tf_node_id *owner = &call->conn->config.link.peer;
+    const tf_node_id *owner = &call->port->config.id;
     tf_store_cursor cursor;
     size_t count = 0;
     tf_durable *durable = find(channel, owner, name, &count);
@@ -67,9 +67,9 @@ void tf_hub_durable_release(tf_hub *hub, tf_durable *durable)
 
 /* -- ops ----------------------------------------------------------------------------------------------------------- */
 
-static tf_pending *new_op(tf_hub *hub, tf_conn *conn, tf_channel *channel, const tf_node_id *owner, tf_slice name)
+static tf_pending *new_op(tf_hub *hub, tf_port *port, tf_channel *channel, const tf_node_id *owner, tf_slice name)
 {
-    tf_pending *pending = tf_hub_pending_new(hub, conn, TF_STORE_CURSOR, channel, name.len);
+    tf_pending *pending = tf_hub_pending_new(hub, port, TF_STORE_CURSOR, channel, name.len);
     if (pending != NULL) {
         memcpy(pending->bytes, name.data, name.len);
         pending->client_id_len = name.len;
@@ -134,14 +134,14 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 
 /* -- methods ------------------------------------------------------------------------------------------------------- */
 
-static tf_err confirm(const tf_call *call, tf_durable *durable, uint64_t next)
+static tf_err confirm(const tf_port_call *call, tf_durable *durable, uint64_t next)
 {
     bool is_ahead = next > durable->next;
     tf_pending *on_way = durable->gathered != NULL ? durable->gathered : durable->committing;
     if (!is_ahead && on_way == NULL) {
-        return tf_hub_answer_done(call->conn, call->event->result);
+        return tf_hub_answer_done(call->port, call->promise);
     }
-    if (call->event->result != TF_LOCAL_NONE && call->conn->waiting_opens >= TF_HUB_OPENS_MAX) {
+    if (call->promise != TF_LOCAL_NONE && call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     if (is_ahead && !move(call->hub, durable, next)) {
@@ -150,18 +150,16 @@ static tf_err confirm(const tf_call *call, tf_durable *durable, uint64_t next)
     return tf_hub_wait_call(call, is_ahead ? durable->gathered : on_way);
 }
 
-tf_err tf_hub_serve_confirm(const tf_call *call, tf_subscription *subscription)
+tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *subscription, const tf_args_confirm *args)
 {
     const tf_channel *channel = subscription->channel;
-    tf_args_confirm args;
     if (subscription->over.len > 0) { /* which its subscriber is about to be told, and cannot know yet */
         return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
     }
-    if (tf_args_confirm_read(call->event->args, &args) != TF_OK || call->event->ref_count != 0 ||
-        subscription->durable == NULL || args.epoch != channel->epoch || args.next - 1 > channel->head) {
+    if (subscription->durable == NULL || args->epoch != channel->epoch || args->next - 1 > channel->head) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    return confirm(call, subscription->durable, args.next);
+    return confirm(call, subscription->durable, args->next);
 }
 
 /* What is on its way no longer speaks of it, and what comes is a new one. */
@@ -179,28 +177,28 @@ static void disown(tf_durable *durable)
     durable->committed = 0;
 }
 
-tf_err tf_hub_serve_forget_cursor(const tf_call *call)
+tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event)
 {
     tf_hub *hub = call->hub;
     tf_args_forget_cursor args;
     size_t count = 0;
-    if (tf_args_forget_cursor_read(call->event->args, &args) != TF_OK || call->event->ref_count != 0) {
+    if (tf_args_forget_cursor_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    const tf_node_id *self = &call->conn->config.link.peer;
+    const tf_node_id *self = &call->port->config.id;
     const tf_node_id *owner = args.has_owner ? &args.owner : self;
-    if (!tf_hub_may(call->conn, call->channel, tf_node_id_eq(owner, self) ? TF_RIGHT_READ : TF_RIGHT_WRITE)) {
+    if (!tf_hub_may(call->port, call->channel, tf_node_id_eq(owner, self) ? TF_RIGHT_READ : TF_RIGHT_WRITE)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
     }
-    if (call->conn->waiting_opens >= TF_HUB_OPENS_MAX) {
+    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
-    tf_pending *pending = new_op(hub, call->conn, call->channel, owner, args.name);
+    tf_pending *pending = new_op(hub, call->port, call->channel, owner, args.name);
     if (pending == NULL) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
-    pending->first.promise = call->event->result;
-    call->conn->waiting_opens++;
+    pending->first.promise = call->promise;
+    call->port->waiting_opens++;
     tf_durable *durable = find(call->channel, owner, args.name, &count);
     if (durable != NULL) {
         disown(durable);

@@ -5,11 +5,9 @@
 
 #define FEED_TURN 16u /* messages for one subscription before the next one's turn */
 
-bool tf_hub_has_room(const tf_conn *conn)
+bool tf_hub_has_room(const tf_port *port)
 {
-    const tf_hub_config *config = &conn->hub->config;
-    return !conn->failed && conn->error == TF_OK && tf_session_out_items(conn->session) < config->out_queue_items &&
-           tf_session_out_bytes(conn->session) < config->out_queue_bytes;
+    return !tf_port_has_failed(port) && port->binding->has_room(port);
 }
 
 void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out)
@@ -25,17 +23,11 @@ void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t
                          .expires_ms = (uint64_t)stored->expires_ms};
 }
 
-/* The arguments, in the hub's scratch: encoded once for all subscribers. */
-static tf_slice encode(tf_hub *hub, const tf_channel *channel, const tf_stored *stored)
+static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_channel *channel, const tf_stored *stored)
 {
-    uint8_t id[TF_ACTIVITY_ID_MAX];
-    tf_activity activity;
-    tf_writer w;
-    tf_hub_activity(channel, stored, id, &activity);
-    tf_wr_init(&w, hub->scratch, hub->scratch_size);
-    tf_activity_write(&w, &activity);
-    TF_ASSERT(tf_wr_ok(&w));
-    return tf_slice_of(hub->scratch, tf_wr_len(&w));
+    tf_hub_activity(channel, stored, delivery->id, &delivery->activity);
+    delivery->encoded = (tf_slice){NULL, 0};
+    return delivery;
 }
 
 void tf_hub_set_live(tf_subscription *subscription)
@@ -43,7 +35,7 @@ void tf_hub_set_live(tf_subscription *subscription)
     tf_list_remove(&subscription->in_lagging);
     if (!tf_list_has(&subscription->in_channel)) {
         tf_list_append(&subscription->channel->live, &subscription->in_channel);
-        subscription->conn->hub->live_count++;
+        subscription->port->hub->live_count++;
     }
 }
 
@@ -51,7 +43,7 @@ static void leave_live(tf_subscription *subscription)
 {
     if (tf_list_has(&subscription->in_channel)) {
         tf_list_remove(&subscription->in_channel);
-        subscription->conn->hub->live_count--;
+        subscription->port->hub->live_count--;
     }
 }
 
@@ -67,55 +59,40 @@ void tf_hub_set_lagging(tf_subscription *subscription)
     if (subscription->sent >= subscription->limit && subscription->over.len == 0) {
         tf_list_remove(&subscription->in_lagging);
     } else if (!tf_list_has(&subscription->in_lagging)) {
-        tf_list_append(&subscription->conn->lagging, &subscription->in_lagging);
+        tf_list_append(&subscription->port->lagging, &subscription->in_lagging);
     }
-    tf_hub_wake(subscription->conn);
-}
-
-/* Hands one message for the sink to the session of its host. */
-static tf_err deliver(tf_subscription *subscription, tf_slice method, tf_slice args)
-{
-    const tf_hub *hub = subscription->conn->hub;
-    tf_router_send send = {.target = subscription->sink.local, .method = method, .args = args};
-    return tf_router_deliver(hub->router, hub->now, &send, NULL);
+    tf_port_wake(subscription->port);
 }
 
 static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_slice reason)
 {
-    uint8_t bytes[TF_RESULT_SMALL_MAX];
-    tf_writer w;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_gap_write(&w, &(tf_gap){subscription->channel->epoch, next, reason});
-    TF_ASSERT(tf_wr_ok(&w));
-    tf_err err = deliver(subscription, tf_slice_str("gap"), tf_slice_of(bytes, tf_wr_len(&w)));
+    tf_port *port = subscription->port;
+    size_t cost = 0;
+    tf_err err = port->binding->gap(port, subscription, &(tf_gap){subscription->channel->epoch, next, reason}, &cost);
     if (err == TF_OK) {
         subscription->next = next;
-        subscription->sent += tf_wr_len(&w);
+        subscription->sent += cost;
     }
     return err;
 }
 
 static tf_err deliver_ended(tf_subscription *subscription)
 {
-    uint8_t bytes[TF_RESULT_SMALL_MAX];
-    tf_writer w;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_ended_write(&w, &(tf_ended){subscription->over});
-    TF_ASSERT(tf_wr_ok(&w));
-    return deliver(subscription, tf_slice_str("ended"), tf_slice_of(bytes, tf_wr_len(&w)));
+    return subscription->port->binding->ended(subscription->port, subscription, &(tf_ended){subscription->over});
 }
 
-/* One encoded activity. A body that the subscriber does not take is announced as a gap, never left out silently. */
-static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_slice args)
+/* One activity. A body that the subscriber does not take is announced as a gap, never left out silently. */
+static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_port_delivery *delivery)
 {
-    tf_err err = deliver(subscription, tf_slice_str("activity"), args);
+    size_t cost = 0;
+    tf_err err = subscription->port->binding->activity(subscription->port, subscription, delivery, &cost);
     if (err == TF_ERR_LIMIT_BYTES) {
         return deliver_gap(subscription, seq + 1, tf_slice_str("too_large"));
     }
     if (err == TF_OK) {
         subscription->next = seq + 1;
-        subscription->sent += args.len;
-        subscription->conn->hub->stats.delivered++;
+        subscription->sent += cost;
+        subscription->port->hub->stats.delivered++;
     }
     return err;
 }
@@ -125,25 +102,24 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_s
 /* S8: the sender has its ack and moves over its own message by it. */
 static bool is_own(const tf_subscription *subscription, const tf_pending *pending)
 {
-    return subscription->conn == pending->first.conn && pending->first.promise != TF_LOCAL_NONE && !pending->stated &&
+    return subscription->port == pending->first.port && pending->first.promise != TF_LOCAL_NONE && !pending->stated &&
            !subscription->echo;
 }
 
 /* May it get one more message at once? */
 static bool takes_now(const tf_hub *hub, const tf_subscription *subscription)
 {
-    return hub->fan_out_left > 0 && subscription->sent < subscription->limit && tf_hub_has_room(subscription->conn);
+    return hub->fan_out_left > 0 && subscription->sent < subscription->limit && tf_hub_has_room(subscription->port);
 }
 
-static void deliver_live(tf_hub *hub, tf_subscription *subscription, uint64_t seq, tf_slice args)
+static void deliver_live(tf_hub *hub, tf_subscription *subscription, uint64_t seq, tf_port_delivery *delivery)
 {
-    tf_err err = deliver_activity(subscription, seq, args);
+    tf_err err = deliver_activity(subscription, seq, delivery);
     hub->fan_out_left--;
     if (err == TF_ERR_AGAIN) {
         tf_hub_set_lagging(subscription);
     } else if (err != TF_OK) {
-        subscription->conn->error = err;
-        tf_hub_wake(subscription->conn);
+        tf_port_fail(subscription->port, err);
     }
 }
 
@@ -163,7 +139,8 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
                         .client_id = tf_hub_pending_client_id(pending),
                         .meta = tf_hub_pending_meta(pending),
                         .body = tf_hub_pending_body(pending)};
-    tf_slice args = {NULL, 0};
+    tf_port_delivery room;
+    tf_port_delivery *delivery = NULL;
     tf_list_node *node = channel->live.head.next;
     while (node != &channel->live.head) {
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_channel);
@@ -176,8 +153,8 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
         } else if (has_expired(hub, pending->expires_ms) || !takes_now(hub, subscription)) {
             tf_hub_set_lagging(subscription);
         } else {
-            args = args.len == 0 ? encode(hub, channel, &stored) : args;
-            deliver_live(hub, subscription, pending->seq, args);
+            delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
+            deliver_live(hub, subscription, pending->seq, delivery);
         }
     }
 }
@@ -197,8 +174,7 @@ static fed fed_of(tf_subscription *subscription, tf_err err)
         return FED_ONE;
     }
     if (err != TF_ERR_AGAIN) {
-        subscription->conn->error = err;
-        tf_hub_wake(subscription->conn);
+        tf_port_fail(subscription->port, err);
     }
     return FED_STOP;
 }
@@ -230,6 +206,7 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
     const tf_channel *channel = subscription->channel;
     bool has_skipped = subscription->ahead > subscription->next;
     tf_stored stored;
+    tf_port_delivery room;
     tf_err err = TF_OK;
     switch (hub->store.table->read(hub->store.ctx, channel->number, subscription->ahead, &stored)) {
     case TF_STORE_LATER:
@@ -248,7 +225,7 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
         if (has_skipped) {
             return feed_expired(subscription);
         }
-        err = deliver_activity(subscription, stored.seq, encode(hub, channel, &stored));
+        err = deliver_activity(subscription, stored.seq, prepare(&room, channel, &stored));
         hub->stats.from_store += err == TF_OK ? 1u : 0u;
         return fed_of(subscription, err);
     }
@@ -278,21 +255,21 @@ static fed feed_one(tf_hub *hub, tf_subscription *subscription)
 /* One subscription's turn; *fed_count messages were fed. */
 static fed feed_turn(tf_hub *hub, tf_subscription *subscription, size_t *fed_count)
 {
-    const tf_conn *conn = subscription->conn;
+    const tf_port *port = subscription->port;
     fed result = FED_ONE;
-    for (size_t i = 0; i < FEED_TURN && result == FED_ONE && tf_hub_has_room(conn); i++) {
+    for (size_t i = 0; i < FEED_TURN && result == FED_ONE && tf_hub_has_room(port); i++) {
         result = feed_one(hub, subscription);
         *fed_count += result == FED_ONE ? 1u : 0u;
     }
     return result;
 }
 
-bool tf_hub_feed(tf_hub *hub, tf_conn *conn, size_t budget)
+bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget)
 {
     size_t count = 0;
     size_t waiting = 0; /* subscriptions in a row that wait for the store */
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&conn->lagging)) != NULL && tf_hub_has_room(conn)) {
+    while ((node = tf_list_first(&port->lagging)) != NULL && tf_hub_has_room(port)) {
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_lagging);
         if (count >= budget) {
             return false;
@@ -306,11 +283,11 @@ bool tf_hub_feed(tf_hub *hub, tf_conn *conn, size_t budget)
             continue;
         }
         tf_list_remove(&subscription->in_lagging);
-        tf_list_append(&conn->lagging, &subscription->in_lagging);
+        tf_list_append(&port->lagging, &subscription->in_lagging);
         waiting = result == FED_LATER ? waiting + 1 : 0;
-        if (waiting > conn->subscription_count) {
-            if (!tf_list_has(&conn->in_later)) {
-                tf_list_append(&hub->later, &conn->in_later);
+        if (waiting > port->subscription_count) {
+            if (!tf_list_has(&port->in_later)) {
+                tf_list_append(&hub->later, &port->in_later);
             }
             return true;
         }

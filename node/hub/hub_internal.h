@@ -1,11 +1,10 @@
 /* What the files of the hub share: its structs, and the functions that one file of it calls in another. Not for others.
  *
- * hub.c        life, connections, the turn
- * hub_turn.c   events of the router: which object, which method; answers and refusals
- * hub_serve.c  root and channel methods: open, close, and the way to the rest
+ * hub.c        life, the turn
+ * port.c       one caller of the channel service
+ * port_peer*.c the peer protocol as a binding of ports
+ * hub_serve.c  open, close
  * hub_names.c  names for objects: publish, lookup; refs
- * hub_objects.c objects and promises of a program that embeds the node
- * hub_objects_queue.c what happens to them, until it is pulled
  * hub_admin.c  what there is: channels, info, gaps; trim
  * hub_access.c what the peer of a connection may do with a channel (hub_rights.c: the rules)
  * hub_send.c   the one path of a send up to its acceptance (S1 to S4, S7)
@@ -27,8 +26,8 @@
 #include "node/hub/channel.h"
 #include "node/hub/guard.h"
 #include "node/hub/hub.h"
-#include "node/rpc/calls.h"
-#include "node/rpc/hub_objects.h"
+#include "node/hub/port.h"
+#include "node/rpc/rpc_internal.h"
 
 #define TF_HUB_GROUP_OPS 512u                  /* of one group for the store */
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
@@ -36,26 +35,15 @@
 #define TF_HUB_OPENS_MAX 64u                   /* answers of a connection that wait for the creation or end of a channel */
 #define TF_HUB_READ_BYTES ((size_t)64 * 1024)       /* of one answer of `read`, or one activity */
 #define TF_HUB_GUARDS_MAX 16384u               /* per connection */
-#define TF_HUB_ANSWER_BYTES 2048u              /* acks in one message */
-#define TF_HUB_ANSWERS 16u
 #define TF_HUB_LIST_HEAD 512u /* of an answer with a list, before its items */
 #define TF_HUB_IDLE_ORIGINS 4096u              /* of a relay, that are kept for their rates */
-
-/* Who in the hub is to hear when an object of a peer is revoked, its host's end included. It is held so long. */
-typedef enum tf_watch_kind { TF_WATCH_SINK, TF_WATCH_NAME } tf_watch_kind;
-
-typedef struct tf_watch {
-    tf_chain same_local;
-    tf_local local;
-    tf_watch_kind kind;
-} tf_watch;
 
 /* Somebody who waits for a commit. */
 typedef struct tf_waiter {
     struct tf_waiter *next; /* of the same pending op */
-    tf_list_node in_conn;   /* conn->waiting */
+    tf_list_node in_port;   /* port->waiting */
     struct tf_pending *pending;
-    tf_conn *conn; /* NULL: gone */
+    tf_port *port; /* NULL: gone */
     tf_local promise;
     struct tf_origin *origin; /* NULL: of an open or close */
     struct tf_subscription *subscription; /* that begins with the commit of its cursor; mostly NULL */
@@ -102,7 +90,7 @@ typedef struct tf_origin {
     uint32_t in_flight; /* unacked sends */
     uint32_t holds;     /* guards, resends that wait */
     tf_rate rates[TF_RATES];
-    tf_list_node in_idle; /* conn->idle_origins: it is kept for its rates only */
+    tf_list_node in_idle; /* port->idle_origins: it is kept for its rates only */
 } tf_origin;
 
 /* The order guard of an origin on a channel: there while it is up. */
@@ -128,10 +116,10 @@ typedef struct tf_durable {
     uint8_t name[TF_CURSOR_NAME_MAX];
 } tf_durable;
 
-typedef struct tf_subscription {
+struct tf_subscription {
     tf_object object; /* exported to the subscriber: it ends the subscription by dropping it */
-    tf_watch sink;    /* an object of its peer */
-    tf_conn *conn;
+    tf_watch sink;    /* an object of its peer. Only the peer binding uses these two */
+    tf_port *port;
     tf_channel *channel;
     uint64_t next; /* all below are queued */
     uint64_t ahead; /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
@@ -143,14 +131,14 @@ typedef struct tf_subscription {
     bool echo;
     uint64_t sent;  /* bytes of activities */
     uint64_t limit; /* that it may be sent; at the limit it is in neither list */
-    tf_list_node in_conn;    /* conn->subscriptions */
+    tf_list_node in_port;    /* port->subscriptions */
     tf_list_node in_channel; /* channel->live, while next is above the head */
-    tf_list_node in_lagging; /* conn->lagging, else */
-} tf_subscription;
+    tf_list_node in_lagging; /* port->lagging, else */
+};
 
 /* A `read` that waits for room, or for the store. */
 typedef struct tf_read_request {
-    tf_list_node in_conn;
+    tf_list_node in_port;
     tf_channel *channel;
     tf_local promise;
     tf_args_read range;
@@ -180,74 +168,12 @@ typedef struct tf_names {
     size_t count;
 } tf_names;
 
-/* An object of the application. */
-typedef struct tf_app_object {
-    tf_object object;
-    void *user;
-    tf_list_node in_gone;
-} tf_app_object;
-
-/* An object or promise that the application holds, or that an event which waits names. */
-typedef struct tf_app_held {
-    tf_local local;
-    void *user;
-    size_t holds;   /* of the application */
-    size_t events;  /* that name it */
-    size_t revoked; /* REVOKED events of it that wait */
-    bool decided;   /* a promise of the application's own */
-    bool settled;   /* a promise: the router holds it no more, SETTLED waits, */
-    bool told;      /* or was pulled */
-    tf_local object; /* that it was resolved to; TF_LOCAL_NONE: to none */
-    bool lost;       /* what happened is told without what it mentions (in app->lost) */
-    tf_list_node in_lost;
-} tf_app_held;
-
-/* What waits to be pulled; everything in it points into the block. */
-typedef struct tf_app_note {
-    tf_list_node in_queue;
-    tf_list_node in_conn; /* CALL: conn->calls; none: from no connection */
-    tf_conn *conn;
-    tf_app_event event;
-    size_t size; /* of the block */
-    size_t ref_count; /* with the object that a promise was resolved to */
-    tf_mention refs[];
-} tf_app_note;
-
-/* The program that embeds the node (hub_objects.c). */
-typedef struct tf_hub_app {
-    tf_map held; /* local -> tf_app_held */
-    size_t object_count;
-    tf_list queue; /* tf_app_note */
-    tf_list lost;  /* tf_app_held */
-    tf_list gone;  /* tf_app_object */
-    tf_app_note *current; /* given out last */
-    size_t call_count;
-    size_t call_bytes;
-    size_t other_bytes; /* of what are no calls */
-} tf_hub_app;
-
-struct tf_client;
-struct tf_request;
-
-struct tf_conn {
-    tf_conn_config config;
-    tf_link *link;
-    tf_session *session;
-    tf_err error; /* of a tick */
-    tf_time trim_at;  /* TF_NEVER: nothing went or came since it was trimmed */
-    uint64_t traffic; /* messages, when that was set */
-    /* The hub's */
-    tf_hub *hub; /* NULL: not attached */
-    bool failed;
-    struct tf_client *client; /* who uses the peer here, or NULL */
-    tf_route via;             /* of the message in work */
-    tf_list_node in_conns;
-    tf_list_node in_ready;
-    tf_list_node in_dirty;
-    tf_list_node in_failed;
+struct tf_port {
+    const tf_port_binding *binding;
+    tf_port_config config;
+    tf_hub *hub;
+    tf_list_node in_ports;
     tf_list_node in_later; /* waits for TF_STORE_READ_READY */
-    tf_err failure;
-    char failure_text[TF_CLOSE_REASON_MAX + 1];
     tf_list waiting;       /* tf_waiter */
     size_t waiting_opens;
     tf_list subscriptions; /* tf_subscription, all */
@@ -255,7 +181,7 @@ struct tf_conn {
     size_t subscription_count;
     tf_list reads;
     size_t read_count;
-    tf_map ports;   /* local -> channel: the channels that the peer holds */
+    tf_map channels; /* local -> channel: the channels that the peer holds */
     tf_map rights; /* local -> TF_RIGHT_ bits: of channels, as far as they were asked for */
     tf_map origins; /* hash -> tf_origin; only of a relay */
     tf_map guards;  /* hash -> tf_origin_guard */
@@ -268,10 +194,6 @@ struct tf_conn {
     tf_origin self;
     uint32_t in_flight; /* of all origins */
     uint64_t committing_bytes;
-    tf_list calls; /* tf_app_note: that wait for the application */
-    size_t call_count;
-    size_t call_bytes;
-    uint64_t calls_guarded; /* until its peer has processed so many messages of ours, calls are refused */
 };
 
 typedef struct tf_policy {
@@ -290,22 +212,18 @@ typedef struct tf_hub_retention {
 } tf_hub_retention;
 
 struct tf_hub {
+    tf_service service; /* first */
+    tf_rpc rpc;
     tf_hub_config config;
     tf_store store;
     bool has_store;
     bool draining;
     uint32_t max_body;
     uint64_t hash_key;
-    tf_time now;
     int64_t wall_ms;
     tf_hub_rights *rights; /* NULL: everybody may do everything */
-    tf_router *router;
     tf_object root;
-    tf_map objects;  /* local -> tf_object */
-    tf_map requests; /* promise -> tf_request, of all clients */
-    tf_map watches;  /* local -> tf_watch, chained */
     tf_names names;
-    tf_hub_app app;
     tf_channels channels;
     tf_hub_retention retention;
     tf_rate_limit rates[TF_RATES]; /* of an origin */
@@ -317,83 +235,53 @@ struct tf_hub {
     bool group_open;            /* the store has it */
     uint64_t committing_bytes;
     size_t committing;
-    tf_list conns;
-    tf_list ready;
-    tf_list dirty;
-    tf_list failed;
+    tf_list ports;
     tf_list later;
-    tf_list clients;
-    uint8_t *scratch; /* one encoded message */
-    size_t scratch_size;
-    size_t conn_count;
     size_t subscription_count;
     size_t live_count; /* of them */
     size_t fan_out_left; /* live deliveries of this run */
     tf_hub_stats stats;
 };
 
-/* One inbound deliver. */
-typedef struct tf_call {
-    tf_hub *hub;
-    tf_conn *conn;
-    tf_channel *channel; /* the target, for channel methods */
-    const tf_router_event *event;
-} tf_call;
-
-/* The host says what time it is. */
-static inline void tf_hub_clock(tf_hub *hub, tf_time now)
+static inline tf_hub *tf_hub_of(tf_rpc *rpc)
 {
-    TF_ASSERT(now >= hub->now);
-    hub->now = now;
+    return TF_CONTAINER(rpc, tf_hub, rpc);
 }
 
-/* -- conn.c -- */
-void tf_conn_init_hub(tf_conn *conn, tf_hub *hub);
-/* A message went or came. */
-void tf_conn_used(tf_conn *conn, tf_time now);
+static inline void tf_port_wake(tf_port *port)
+{
+    port->binding->wake(port);
+}
 
-/* -- hub.c -- */
-/* Puts the conn on the list of those that tf_hub_run looks at. No-op for one that is not attached or failed. */
-void tf_hub_wake(tf_conn *conn);
-/* Ends the conn: its link is closed, what it had here is undone, TF_HUB_CONN_FAILED comes. */
-void tf_hub_fail(tf_conn *conn, tf_err err);
+static inline bool tf_port_has_failed(const tf_port *port)
+{
+    return *port->config.error != TF_OK;
+}
 
-/* -- hub_turn.c -- */
-/* One message, and all that follows from it. Not TF_OK: the conn must fail. */
-TF_MUST_CHECK tf_err tf_hub_turn(tf_hub *hub, tf_conn *conn, tf_slice message);
-/* Deals with all that the router has to tell. */
-void tf_hub_settle(tf_hub *hub);
-/* The local is held, and *watch hears of its revocation, until unwatch. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_hub_watch(tf_hub *hub, tf_watch *watch, tf_watch_kind kind, tf_local local);
-void tf_hub_unwatch(tf_hub *hub, tf_watch *watch);
-/* The object of that local id; NULL when there is none. */
-tf_object *tf_hub_object(const tf_hub *hub, tf_local local);
-/* Answers. promise TF_LOCAL_NONE: nothing is said. LIMIT_*: nothing was said, say something else. */
-TF_MUST_CHECK tf_err tf_hub_answer(tf_conn *conn, tf_local promise, tf_slice data, const tf_mention *refs, size_t count);
-TF_MUST_CHECK tf_err tf_hub_refuse(tf_conn *conn, tf_local promise, tf_slice client_id, tf_refusal refusal);
+/* -- port.c -- */
+/* Records the error and wakes the binding, which frees the port at its next turn. */
+void tf_port_fail(tf_port *port, tf_err err);
+TF_MUST_CHECK tf_err tf_port_refuse(tf_port *port, tf_local promise, tf_slice client_id, tf_refusal refusal);
 /* The same, with another time to wait than the one of that refusal; 0: with that. */
-TF_MUST_CHECK tf_err tf_hub_refuse_after(tf_conn *conn, tf_local promise, tf_slice client_id, tf_refusal refusal,
+TF_MUST_CHECK tf_err tf_hub_refuse_after(tf_port *port, tf_local promise, tf_slice client_id, tf_refusal refusal,
                                          uint64_t retry_after_ms);
-/* Nobody is left who would answer: rejected with that. TF_LOCAL_NONE, and what nobody waits for: no-op. */
-void tf_hub_abandon(tf_hub *hub, tf_local promise, tf_code code);
-/* An empty map: it is done. */
-TF_MUST_CHECK tf_err tf_hub_answer_done(tf_conn *conn, tf_local promise);
 /* Refuses a call that is no send. */
-TF_MUST_CHECK tf_err tf_hub_refuse_call(const tf_call *call, tf_refusal refusal);
+TF_MUST_CHECK tf_err tf_hub_refuse_call(const tf_port_call *call, tf_refusal refusal);
+/* An empty map: it is done. */
+TF_MUST_CHECK tf_err tf_hub_answer_done(tf_port *port, tf_local promise);
 
 /* -- hub_serve.c -- */
-TF_MUST_CHECK tf_err tf_hub_serve_root(const tf_call *call);
-TF_MUST_CHECK tf_err tf_hub_serve_channel(const tf_call *call);
+TF_MUST_CHECK tf_err tf_hub_close(const tf_port_call *call);
 /* The answer of `open`, now or after the channel was made. */
-TF_MUST_CHECK tf_err tf_hub_answer_open(tf_conn *conn, tf_local promise, tf_channel *channel);
+TF_MUST_CHECK tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel);
 /* The peer dropped a channel. */
-void tf_hub_port_dropped(tf_conn *conn, tf_local local);
+void tf_hub_port_dropped(tf_port *port, tf_local local);
 /* Nobody refers to it any more. */
 void tf_hub_channel_gone(tf_hub *hub, tf_channel *channel);
-/* What the conn had open is given back. */
-void tf_hub_ports_clear(tf_conn *conn);
+/* What the port had open is given back. */
+void tf_hub_ports_clear(tf_port *port);
 /* Waits with others for a change that is on its way. */
-TF_MUST_CHECK tf_err tf_hub_wait_call(const tf_call *call, tf_pending *pending);
+TF_MUST_CHECK tf_err tf_hub_wait_call(const tf_port_call *call, tf_pending *pending);
 /* Brings one into memory that is not there, stored or new; nobody uses it yet. */
 TF_MUST_CHECK tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out);
 /* Looks again at what the store keeps of it. */
@@ -409,69 +297,42 @@ typedef struct tf_hub_list {
     size_t bytes_max;
 } tf_hub_list;
 
-tf_hub_list tf_hub_list_begin(const tf_call *call);
+tf_hub_list tf_hub_list_begin(const tf_port_call *call);
 bool tf_hub_list_has_room(const tf_hub_list *items);
 /* Sends the head that was written (at most TF_HUB_LIST_HEAD bytes), and the items. */
-TF_MUST_CHECK tf_err tf_hub_list_finish(const tf_call *call, const tf_writer *head, const tf_hub_list *items);
-TF_MUST_CHECK tf_err tf_hub_serve_channels(const tf_call *call);
-TF_MUST_CHECK tf_err tf_hub_serve_info(const tf_call *call);
-TF_MUST_CHECK tf_err tf_hub_serve_gaps(const tf_call *call);
-TF_MUST_CHECK tf_err tf_hub_serve_trim(const tf_call *call);
+TF_MUST_CHECK tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items);
+TF_MUST_CHECK tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_serve_info(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event);
 /* What is below `before` is to go; joins a trim that has gathered. False: no memory. */
 bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before);
-TF_MUST_CHECK tf_err tf_hub_answer_trim(tf_conn *conn, tf_local promise, const tf_channel *channel);
+TF_MUST_CHECK tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const tf_channel *channel);
 
 /* -- hub_names.c -- */
 void tf_hub_names_init(tf_hub *hub);
 void tf_hub_names_clear(tf_hub *hub);
-TF_MUST_CHECK tf_err tf_hub_serve_publish(const tf_call *call);
-TF_MUST_CHECK tf_err tf_hub_serve_lookup(const tf_call *call);
-TF_MUST_CHECK tf_err tf_hub_serve_refs(const tf_call *call);
-/* Its object was revoked: it stands for nothing. */
-void tf_hub_name_lost(tf_hub *hub, tf_watch *object);
-
-/* -- hub_objects.c, hub_objects_queue.c -- */
-void tf_hub_app_init(tf_hub *hub);
-/* Everything is forgotten. */
-void tf_hub_app_clear(tf_hub *hub);
-void tf_hub_app_objects_free(tf_hub *hub); /* hub->objects is cleared right after it */
-/* A call of an object of the application; conn NULL: from nobody, or from this node. */
-TF_MUST_CHECK tf_err tf_hub_app_call(tf_hub *hub, tf_conn *conn, tf_app_object *object, const tf_router_event *event);
-/* A promise was resolved, an object revoked: no-ops for what the application does not hold. */
-void tf_hub_app_settled(tf_hub *hub, const tf_router_event *event);
-void tf_hub_app_revoked(tf_hub *hub, const tf_router_event *event);
-void tf_hub_app_gone(tf_hub *hub, tf_app_object *object);
-/* Its calls that wait are from nobody from now on. */
-void tf_hub_app_disowned(tf_conn *conn);
-/* NULL: neither held, nor named by an event that waits. */
-tf_app_held *tf_hub_app_find(const tf_hub *hub, tf_local local);
-/* Made if there is none; the router holds it so long. NULL: no memory, or too many. */
-tf_app_held *tf_hub_app_get(tf_hub *hub, tf_local local);
-/* Freed, if nothing needs it. */
-void tf_hub_app_put(tf_hub *hub, tf_app_held *held);
-void tf_hub_app_queue_clear(tf_hub *hub);
+TF_MUST_CHECK tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_serve_refs(const tf_port_call *call, const tf_router_event *event);
 
 /* -- hub_cursor.c -- */
 /* The durable of that subscriber and name, made if there is none, to be released. NULL: the refusal says why. *renumbered:
  * there is a cursor, of another numbering. */
-tf_durable *tf_hub_durable_get(const tf_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal);
+tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal);
 /* Frees it if nothing needs it. */
 void tf_hub_durable_release(tf_hub *hub, tf_durable *durable);
 /* Where it begins is its position, if it has none yet. NULL: no memory. Else the op with which that becomes durable. */
 tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next);
-TF_MUST_CHECK tf_err tf_hub_serve_confirm(const tf_call *call, tf_subscription *subscription);
-TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_call *call);
+TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event);
 /* A pending op of it goes to the store; leaves for good (committed if it is done). No-ops for others. */
 void tf_hub_cursor_goes(tf_pending *pending);
 void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending);
 
 /* -- hub_access.c -- */
-/* Has the conn's peer any of these rights? Remembered, but not by name. */
-bool tf_hub_may(tf_conn *conn, const tf_channel *channel, unsigned right);
-bool tf_hub_may_by_name(const tf_conn *conn, tf_slice channel, unsigned right);
-
-/* -- hub_send.c -- */
-TF_MUST_CHECK tf_err tf_hub_serve_send(const tf_call *call);
+/* Has the port's peer any of these rights? Remembered, but not by name. */
+bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right);
+bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
 
 /* -- hub_origin.c -- */
 typedef struct tf_who {
@@ -480,26 +341,26 @@ typedef struct tf_who {
 } tf_who;
 
 /* NULL: no memory. To be released; so long it stays where it is. */
-tf_origin *tf_hub_origin_get(tf_conn *conn, const tf_who *who);
-void tf_hub_origin_release(tf_conn *conn, tf_origin *origin);
+tf_origin *tf_hub_origin_get(tf_port *port, const tf_who *who);
+void tf_hub_origin_release(tf_port *port, tf_origin *origin);
 /* NULL: it is down. */
-tf_guard *tf_hub_guard_find(const tf_conn *conn, const tf_origin *origin, uint64_t channel);
+tf_guard *tf_hub_guard_find(const tf_port *port, const tf_origin *origin, uint64_t channel);
 /* Makes one if there is none. NULL: no memory, or too many. */
-tf_guard *tf_hub_guard_get(tf_conn *conn, tf_origin *origin, uint64_t channel);
+tf_guard *tf_hub_guard_get(tf_port *port, tf_origin *origin, uint64_t channel);
 /* Frees it if it is down. */
-void tf_hub_guard_release(tf_conn *conn, const tf_origin *origin, uint64_t channel);
-void tf_hub_origins_clear(tf_conn *conn);
+void tf_hub_guard_release(tf_port *port, const tf_origin *origin, uint64_t channel);
+void tf_hub_origins_clear(tf_port *port);
 /* How long until that send fits the rates; 0: it does now. */
-tf_time tf_hub_rate_wait(const tf_conn *conn, const tf_origin *origin, uint64_t bytes);
-void tf_hub_rate_take(tf_conn *conn, tf_origin *origin, uint64_t bytes);
+tf_time tf_hub_rate_wait(const tf_port *port, const tf_origin *origin, uint64_t bytes);
+void tf_hub_rate_take(tf_port *port, tf_origin *origin, uint64_t bytes);
 /* All buckets are full. */
-void tf_hub_rates_init(tf_conn *conn);
+void tf_hub_rates_init(tf_port *port);
 /* Buckets are full under the new limits. */
-void tf_hub_rates_changed(tf_conn *conn);
+void tf_hub_rates_changed(tf_port *port);
 
 /* -- hub_pending.c -- */
-/* Takes a new op with room for `bytes` of text; first is filled for the conn (NULL: nobody asked). NULL: no memory. */
-tf_pending *tf_hub_pending_new(tf_hub *hub, tf_conn *conn, tf_store_op_kind kind, tf_channel *channel, size_t bytes);
+/* Takes a new op with room for `bytes` of text; first is filled for the port (NULL: nobody asked). NULL: no memory. */
+tf_pending *tf_hub_pending_new(tf_hub *hub, tf_port *port, tf_store_op_kind kind, tf_channel *channel, size_t bytes);
 /* Frees it and gives back what it took. */
 void tf_hub_pending_free(tf_hub *hub, tf_pending *pending);
 /* Queues it for the next group. */
@@ -518,9 +379,9 @@ tf_slice tf_hub_pending_client_id(const tf_pending *pending);
 tf_slice tf_hub_pending_body(const tf_pending *pending);
 tf_slice tf_hub_pending_meta(const tf_pending *pending);
 /* One more who waits for it. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_hub_wait(tf_conn *conn, tf_pending *pending, tf_local promise, tf_origin *origin);
-/* The conn waits for nothing any more. */
-void tf_hub_waiters_clear(tf_conn *conn);
+TF_MUST_CHECK tf_err tf_hub_wait(tf_port *port, tf_pending *pending, tf_local promise, tf_origin *origin);
+/* The port waits for nothing any more. */
+void tf_hub_waiters_clear(tf_port *port);
 void tf_hub_pending_clear(tf_hub *hub);
 
 /* -- hub_commit.c -- */
@@ -536,15 +397,10 @@ void tf_hub_refuse_group(tf_hub *hub);
 void tf_hub_refuse_pending(tf_hub *hub, tf_pending *pending, tf_refusal refusal);
 
 /* -- hub_subscribe.c -- */
-TF_MUST_CHECK tf_err tf_hub_subscribe(const tf_call *call, const tf_args_subscribe *args);
-/* The subscriber takes more, or confirms. */
-TF_MUST_CHECK tf_err tf_hub_subscription_call(const tf_call *call, tf_subscription *subscription);
 void tf_hub_subscription_end(tf_hub *hub, tf_subscription *subscription);
-/* Its sink was revoked: nobody is left to be told. */
-void tf_hub_subscription_lost(tf_hub *hub, tf_watch *sink);
 /* It ends for that reason (static) once its subscriber was told. */
 void tf_hub_subscription_over(tf_hub *hub, tf_subscription *subscription, tf_slice reason);
-void tf_hub_subscriptions_clear(tf_conn *conn);
+void tf_hub_subscriptions_clear(tf_port *port);
 /* Its cursor is durable: it is answered, and begins. Errors are of its connection. */
 TF_MUST_CHECK tf_err tf_hub_subscription_begin(const tf_waiter *waiter);
 
@@ -555,11 +411,11 @@ void tf_hub_set_lagging(tf_subscription *subscription);
 void tf_hub_set_off(tf_subscription *subscription);
 /* A committed message: to its live subscribers. */
 void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending);
-/* Feeds the lagging subscriptions of the conn while its queue has room; about `budget` messages. False: the budget ended
+/* Feeds the lagging subscriptions of the port while its queue has room; about `budget` messages. False: the budget ended
  * it. */
-bool tf_hub_feed(tf_hub *hub, tf_conn *conn, size_t budget);
+bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget);
 /* May optional messages be queued for it? */
-bool tf_hub_has_room(const tf_conn *conn);
+bool tf_hub_has_room(const tf_port *port);
 /* id: where its id is put; *out points there. */
 void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out);
 
@@ -576,11 +432,10 @@ tf_time tf_hub_retention_deadline(const tf_hub *hub);
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);
 
 /* -- hub_read.c -- */
-TF_MUST_CHECK tf_err tf_hub_read(const tf_call *call, const tf_args_read *range);
 /* Answers reads that wait, while there is room. */
-TF_MUST_CHECK tf_err tf_hub_serve_reads(tf_hub *hub, tf_conn *conn);
-void tf_hub_reads_clear(tf_conn *conn);
+TF_MUST_CHECK tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port);
+void tf_hub_reads_clear(tf_port *port);
 /* Refuses those that wait and may no longer be answered. */
-TF_MUST_CHECK tf_err tf_hub_reads_forbid(tf_conn *conn);
+TF_MUST_CHECK tf_err tf_hub_reads_forbid(tf_port *port);
 
 #endif

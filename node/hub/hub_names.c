@@ -2,7 +2,7 @@
 #include <xxhash.h>
 
 #include "node/base/name.h"
-#include "node/hub/hub_internal.h"
+#include "node/hub/port_peer.h"
 
 /* -- the table ----------------------------------------------------------------------------------------------------- */
 
@@ -72,16 +72,17 @@ static void put_publisher(tf_hub *hub, tf_publisher *publisher)
 static void withdraw(tf_hub *hub, tf_name *name)
 {
     tf_chain_remove(&hub->names.by_name, name->hash, &name->same_hash);
-    tf_hub_unwatch(hub, &name->object);
+    tf_hub_unwatch(&hub->rpc, &name->object);
     hub->names.count--;
     name->publisher->count--;
     put_publisher(hub, name->publisher);
     tf_free(hub->config.mem, name, sizeof(*name) + name->len);
 }
 
-void tf_hub_name_lost(tf_hub *hub, tf_watch *object)
+/* Its object was revoked: it stands for nothing. */
+static void tf_hub_name_lost(tf_rpc *rpc, tf_watch *object)
 {
-    withdraw(hub, TF_CONTAINER(object, tf_name, object));
+    withdraw(tf_hub_of(rpc), TF_CONTAINER(object, tf_name, object));
 }
 
 static void free_names(tf_hub *hub, tf_chain *at)
@@ -89,7 +90,7 @@ static void free_names(tf_hub *hub, tf_chain *at)
     for (tf_chain *next = NULL; at != NULL; at = next) {
         tf_name *name = TF_CONTAINER(at, tf_name, same_hash);
         next = at->next;
-        tf_hub_unwatch(hub, &name->object);
+        tf_hub_unwatch(&hub->rpc, &name->object);
         tf_free(hub->config.mem, name, sizeof(*name) + name->len);
     }
 }
@@ -130,7 +131,7 @@ static bool add(tf_hub *hub, tf_slice text, tf_publisher *publisher, tf_local ob
     *name = (tf_name){.publisher = publisher, .hash = hash, .len = text.len};
     memcpy(name->bytes, text.data, text.len);
     if (tf_map_reserve(&hub->names.by_name, 1) != TF_OK ||
-        tf_hub_watch(hub, &name->object, TF_WATCH_NAME, object) != TF_OK) {
+        tf_hub_watch(&hub->rpc, &name->object, tf_hub_name_lost, object) != TF_OK) {
         tf_free(hub->config.mem, name, sizeof(*name) + text.len);
         return false;
     }
@@ -147,14 +148,14 @@ static bool add(tf_hub *hub, tf_slice text, tf_publisher *publisher, tf_local ob
 static bool replace(tf_hub *hub, tf_name *name, tf_local object)
 {
     tf_local before = name->object.local;
-    if (tf_map_reserve(&hub->watches, 1) != TF_OK) {
+    if (tf_map_reserve(&hub->rpc.watches, 1) != TF_OK) {
         return false;
     }
-    tf_router_hold(hub->router, before); /* it may be the same */
-    tf_hub_unwatch(hub, &name->object);
-    tf_err err = tf_hub_watch(hub, &name->object, TF_WATCH_NAME, object);
+    tf_router_hold(hub->rpc.router, before); /* it may be the same */
+    tf_hub_unwatch(&hub->rpc, &name->object);
+    tf_err err = tf_hub_watch(&hub->rpc, &name->object, tf_hub_name_lost, object);
     TF_ASSERT(err == TF_OK);
-    tf_router_release(hub->router, hub->now, before);
+    tf_router_release(hub->rpc.router, hub->rpc.now, before);
     return true;
 }
 
@@ -177,25 +178,25 @@ static bool is_revoked(const tf_hub *hub, tf_local object)
     tf_session *owner = NULL;
     size_t exports = 0;
     bool revoked = false;
-    return tf_router_describe(hub->router, object, &owner, &exports, &revoked) && revoked;
+    return tf_router_describe(hub->rpc.router, object, &owner, &exports, &revoked) && revoked;
 }
 
-static tf_refusal publish(const tf_call *call, tf_slice text)
+static tf_refusal publish(const tf_port_call *call, const tf_router_event *event, tf_slice text)
 {
     tf_hub *hub = call->hub;
-    const tf_node_id *id = &call->conn->config.link.peer;
+    const tf_node_id *id = &call->port->config.id;
     tf_name *name = find(hub, text);
     if (name != NULL && !tf_node_id_eq(&name->publisher->id, id)) {
         return TF_REFUSAL_NAME_TAKEN;
     }
-    if (call->event->ref_count == 0) {
+    if (event->ref_count == 0) {
         if (name == NULL) {
             return TF_REFUSAL_NOT_FOUND;
         }
         withdraw(hub, name);
         return TF_REFUSAL_NONE;
     }
-    tf_local object = call->event->refs[0].local;
+    tf_local object = event->refs[0].local;
     if (is_revoked(hub, object)) {
         return TF_REFUSAL_BAD_REQUEST; /* nobody would tell any more that it is */
     }
@@ -205,33 +206,32 @@ static tf_refusal publish(const tf_call *call, tf_slice text)
     return replace(hub, name, object) ? TF_REFUSAL_NONE : TF_REFUSAL_OVERLOADED;
 }
 
-tf_err tf_hub_serve_publish(const tf_call *call)
+tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_name args;
-    const tf_router_event *event = call->event;
     bool is_valid = event->ref_count == 0 || (event->ref_count == 1 && event->refs[0].kind == TF_REF_OBJECT);
     if (!is_valid || tf_args_name_read(event->args, &args) != TF_OK || !tf_channel_name_is_valid(args.name)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (!tf_hub_may_by_name(call->conn, args.name, TF_RIGHT_WRITE)) {
+    if (!tf_hub_may_by_name(call->port, args.name, TF_RIGHT_WRITE)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
     }
-    tf_refusal refusal = publish(call, args.name);
+    tf_refusal refusal = publish(call, event, args.name);
     if (refusal != TF_REFUSAL_NONE) {
         return tf_hub_refuse_call(call, refusal);
     }
-    return tf_hub_answer_done(call->conn, event->result);
+    return tf_hub_answer_done(call->port, event->result);
 }
 
-tf_err tf_hub_serve_lookup(const tf_call *call)
+tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *event)
 {
     static const uint8_t empty_map[] = {0x80};
     tf_args_name args;
-    if (tf_args_name_read(call->event->args, &args) != TF_OK || !tf_channel_name_is_valid(args.name) ||
-        call->event->ref_count != 0) {
+    if (tf_args_name_read(event->args, &args) != TF_OK || !tf_channel_name_is_valid(args.name) ||
+        event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (!tf_hub_may_by_name(call->conn, args.name, TF_RIGHT_READ)) {
+    if (!tf_hub_may_by_name(call->port, args.name, TF_RIGHT_READ)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
     }
     const tf_name *name = find(call->hub, args.name);
@@ -239,7 +239,8 @@ tf_err tf_hub_serve_lookup(const tf_call *call)
         return tf_hub_refuse_call(call, TF_REFUSAL_NOT_FOUND);
     }
     tf_mention object = {name->object.local, TF_REF_OBJECT};
-    tf_err err = tf_hub_answer(call->conn, call->event->result, tf_slice_of(empty_map, sizeof(empty_map)), &object, 1);
+    tf_conn *conn = tf_port_owner(call->port);
+    tf_err err = tf_hub_answer(conn, call->promise, tf_slice_of(empty_map, sizeof(empty_map)), &object, 1);
     if (err == TF_ERR_LIMIT_ITEMS || err == TF_ERR_LIMIT_BYTES) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
@@ -248,23 +249,24 @@ tf_err tf_hub_serve_lookup(const tf_call *call)
 
 /* -- refs ---------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_hub_serve_refs(const tf_call *call)
+tf_err tf_hub_serve_refs(const tf_port_call *call, const tf_router_event *event)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     tf_args_refs args;
     tf_session_entry entry;
     tf_result_refs result = {.next = 0};
-    if (tf_args_refs_read(call->event->args, &args) != TF_OK || call->event->ref_count != 0) {
+    if (tf_args_refs_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (!tf_hub_has_room(call->conn)) {
+    if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     tf_hub_list items = tf_hub_list_begin(call);
     uint64_t position = args.after;
-    while (tf_session_next_entry(call->conn->session, &position, &entry)) {
-        if (entry.local == call->event->result && entry.local != TF_LOCAL_NONE) {
+    const tf_conn *conn = tf_port_owner(call->port);
+    while (tf_session_next_entry(conn->session, &position, &entry)) {
+        if (entry.local == call->promise && entry.local != TF_LOCAL_NONE) {
             continue; /* of this very answer: the next page would have its own */
         }
         if (!tf_hub_list_has_room(&items) || (args.limit != 0 && items.count >= args.limit)) {

@@ -10,164 +10,164 @@ static bool is_origin(const tf_origin *origin, const tf_who *who)
     return origin->instance == who->instance && tf_node_id_eq(&origin->node, &who->node);
 }
 
-static uint64_t hash_who(const tf_conn *conn, const tf_who *who)
+static uint64_t hash_who(const tf_port *port, const tf_who *who)
 {
-    return XXH3_64bits_withSeed(who->node.bytes, TF_NODE_ID_LEN, conn->hub->hash_key ^ who->instance);
+    return XXH3_64bits_withSeed(who->node.bytes, TF_NODE_ID_LEN, port->hub->hash_key ^ who->instance);
 }
 
-static void fill_rates(const tf_conn *conn, tf_rate *rates, const tf_rate_limit *limits)
+static void fill_rates(const tf_port *port, tf_rate *rates, const tf_rate_limit *limits)
 {
     for (size_t i = 0; i < TF_RATES; i++) {
-        tf_rate_init(&rates[i], &limits[i], conn->hub->now);
+        tf_rate_init(&rates[i], &limits[i], port->hub->rpc.now);
     }
 }
 
-void tf_hub_rates_changed(tf_conn *conn)
+void tf_hub_rates_changed(tf_port *port)
 {
     size_t position = 0;
     uint64_t hash = 0;
     uint64_t value = 0;
-    fill_rates(conn, conn->self.rates, conn->hub->rates);
-    fill_rates(conn, conn->rates, conn->hub->relay_rates);
-    while (tf_map_next(&conn->origins, &position, &hash, &value)) {
+    fill_rates(port, port->self.rates, port->hub->rates);
+    fill_rates(port, port->rates, port->hub->relay_rates);
+    while (tf_map_next(&port->origins, &position, &hash, &value)) {
         for (tf_chain *at = tf_chain_of(value); at != NULL; at = at->next) {
-            fill_rates(conn, TF_CONTAINER(at, tf_origin, same_hash)->rates, conn->hub->rates);
+            fill_rates(port, TF_CONTAINER(at, tf_origin, same_hash)->rates, port->hub->rates);
         }
     }
 }
 
-void tf_hub_rates_init(tf_conn *conn)
+void tf_hub_rates_init(tf_port *port)
 {
-    tf_list_init(&conn->idle_origins);
-    tf_hub_rates_changed(conn);
+    tf_list_init(&port->idle_origins);
+    tf_hub_rates_changed(port);
 }
 
-static tf_origin *make_origin(tf_conn *conn, const tf_who *who, uint64_t hash)
+static tf_origin *make_origin(tf_port *port, const tf_who *who, uint64_t hash)
 {
-    const tf_mem *mem = conn->hub->config.mem;
+    const tf_mem *mem = port->hub->config.mem;
     tf_origin *origin = tf_alloc(mem, sizeof(*origin));
     if (origin == NULL) {
         return NULL;
     }
     *origin = (tf_origin){
-        .node = who->node, .instance = who->instance, .hash = hash, .serial = ++conn->origin_serial};
-    fill_rates(conn, origin->rates, conn->hub->rates);
-    if (tf_chain_add(&conn->origins, hash, &origin->same_hash) != TF_OK) {
+        .node = who->node, .instance = who->instance, .hash = hash, .serial = ++port->origin_serial};
+    fill_rates(port, origin->rates, port->hub->rates);
+    if (tf_chain_add(&port->origins, hash, &origin->same_hash) != TF_OK) {
         tf_free(mem, origin, sizeof(*origin));
         return NULL;
     }
     return origin;
 }
 
-static void leave_idle(tf_conn *conn, tf_origin *origin)
+static void leave_idle(tf_port *port, tf_origin *origin)
 {
     if (tf_list_has(&origin->in_idle)) {
         tf_list_remove(&origin->in_idle);
-        conn->idle_count--;
+        port->idle_count--;
     }
 }
 
-tf_origin *tf_hub_origin_get(tf_conn *conn, const tf_who *who)
+tf_origin *tf_hub_origin_get(tf_port *port, const tf_who *who)
 {
-    if (is_origin(&conn->self, who)) {
-        return &conn->self;
+    if (is_origin(&port->self, who)) {
+        return &port->self;
     }
-    uint64_t hash = hash_who(conn, who);
-    for (tf_chain *at = tf_chain_first(&conn->origins, hash); at != NULL; at = at->next) {
+    uint64_t hash = hash_who(port, who);
+    for (tf_chain *at = tf_chain_first(&port->origins, hash); at != NULL; at = at->next) {
         tf_origin *origin = TF_CONTAINER(at, tf_origin, same_hash);
         if (is_origin(origin, who)) {
-            leave_idle(conn, origin);
+            leave_idle(port, origin);
             return origin;
         }
     }
-    return make_origin(conn, who, hash);
+    return make_origin(port, who, hash);
 }
 
-static void free_origin(tf_conn *conn, tf_origin *origin)
+static void free_origin(tf_port *port, tf_origin *origin)
 {
-    leave_idle(conn, origin);
-    tf_chain_remove(&conn->origins, origin->hash, &origin->same_hash);
-    tf_free(conn->hub->config.mem, origin, sizeof(*origin));
+    leave_idle(port, origin);
+    tf_chain_remove(&port->origins, origin->hash, &origin->same_hash);
+    tf_free(port->hub->config.mem, origin, sizeof(*origin));
 }
 
-static bool has_full_rates(const tf_conn *conn, const tf_origin *origin)
+static bool has_full_rates(const tf_port *port, const tf_origin *origin)
 {
-    const tf_hub *hub = conn->hub;
-    return tf_rate_is_full(&origin->rates[TF_RATE_SENDS], &hub->rates[TF_RATE_SENDS], hub->now) &&
-           tf_rate_is_full(&origin->rates[TF_RATE_BYTES], &hub->rates[TF_RATE_BYTES], hub->now);
+    const tf_hub *hub = port->hub;
+    return tf_rate_is_full(&origin->rates[TF_RATE_SENDS], &hub->rates[TF_RATE_SENDS], hub->rpc.now) &&
+           tf_rate_is_full(&origin->rates[TF_RATE_BYTES], &hub->rates[TF_RATE_BYTES], hub->rpc.now);
 }
 
 /* Frees two that have been idle for so long that they are as good as new ones; and the oldest if there are too many. */
-static void free_idle(tf_conn *conn)
+static void free_idle(tf_port *port)
 {
-    for (size_t i = 0; i < 2 && conn->idle_count > 0; i++) {
-        tf_origin *oldest = TF_CONTAINER(tf_list_first(&conn->idle_origins), tf_origin, in_idle);
-        if (conn->idle_count <= TF_HUB_IDLE_ORIGINS && !has_full_rates(conn, oldest)) {
+    for (size_t i = 0; i < 2 && port->idle_count > 0; i++) {
+        tf_origin *oldest = TF_CONTAINER(tf_list_first(&port->idle_origins), tf_origin, in_idle);
+        if (port->idle_count <= TF_HUB_IDLE_ORIGINS && !has_full_rates(port, oldest)) {
             return;
         }
-        free_origin(conn, oldest);
+        free_origin(port, oldest);
     }
 }
 
-void tf_hub_origin_release(tf_conn *conn, tf_origin *origin)
+void tf_hub_origin_release(tf_port *port, tf_origin *origin)
 {
-    if (origin == &conn->self || origin->in_flight > 0 || origin->holds > 0) {
+    if (origin == &port->self || origin->in_flight > 0 || origin->holds > 0) {
         return;
     }
-    if (has_full_rates(conn, origin)) {
-        free_origin(conn, origin);
+    if (has_full_rates(port, origin)) {
+        free_origin(port, origin);
         return;
     }
     if (!tf_list_has(&origin->in_idle)) {
-        tf_list_append(&conn->idle_origins, &origin->in_idle);
-        conn->idle_count++;
+        tf_list_append(&port->idle_origins, &origin->in_idle);
+        port->idle_count++;
     }
-    free_idle(conn);
+    free_idle(port);
 }
 
 /* -- rates --------------------------------------------------------------------------------------------------------- */
 
-tf_time tf_hub_rate_wait(const tf_conn *conn, const tf_origin *origin, uint64_t bytes)
+tf_time tf_hub_rate_wait(const tf_port *port, const tf_origin *origin, uint64_t bytes)
 {
-    const tf_hub *hub = conn->hub;
+    const tf_hub *hub = port->hub;
     const uint64_t amounts[TF_RATES] = {[TF_RATE_SENDS] = 1, [TF_RATE_BYTES] = bytes};
     tf_time wait = 0;
     for (size_t i = 0; i < TF_RATES; i++) {
-        wait = tf_time_max(wait, tf_rate_wait(&origin->rates[i], &hub->rates[i], hub->now, amounts[i]));
-        if (conn->config.relay) {
-            wait = tf_time_max(wait, tf_rate_wait(&conn->rates[i], &hub->relay_rates[i], hub->now, amounts[i]));
+        wait = tf_time_max(wait, tf_rate_wait(&origin->rates[i], &hub->rates[i], hub->rpc.now, amounts[i]));
+        if (port->config.relay) {
+            wait = tf_time_max(wait, tf_rate_wait(&port->rates[i], &hub->relay_rates[i], hub->rpc.now, amounts[i]));
         }
     }
     return wait;
 }
 
-void tf_hub_rate_take(tf_conn *conn, tf_origin *origin, uint64_t bytes)
+void tf_hub_rate_take(tf_port *port, tf_origin *origin, uint64_t bytes)
 {
-    const tf_hub *hub = conn->hub;
+    const tf_hub *hub = port->hub;
     const uint64_t amounts[TF_RATES] = {[TF_RATE_SENDS] = 1, [TF_RATE_BYTES] = bytes};
     for (size_t i = 0; i < TF_RATES; i++) {
-        tf_rate_take(&origin->rates[i], &hub->rates[i], hub->now, amounts[i]);
-        if (conn->config.relay) {
-            tf_rate_take(&conn->rates[i], &hub->relay_rates[i], hub->now, amounts[i]);
+        tf_rate_take(&origin->rates[i], &hub->rates[i], hub->rpc.now, amounts[i]);
+        if (port->config.relay) {
+            tf_rate_take(&port->rates[i], &hub->relay_rates[i], hub->rpc.now, amounts[i]);
         }
     }
 }
 
 /* -- guards -------------------------------------------------------------------------------------------------------- */
 
-static uint64_t hash_guard(const tf_conn *conn, const tf_origin *origin, uint64_t channel)
+static uint64_t hash_guard(const tf_port *port, const tf_origin *origin, uint64_t channel)
 {
     uint64_t parts[2] = {origin->serial, channel};
-    return XXH3_64bits_withSeed(parts, sizeof(parts), conn->hub->hash_key);
+    return XXH3_64bits_withSeed(parts, sizeof(parts), port->hub->hash_key);
 }
 
-static tf_origin_guard *find_guard(const tf_conn *conn, const tf_origin *origin, uint64_t channel)
+static tf_origin_guard *find_guard(const tf_port *port, const tf_origin *origin, uint64_t channel)
 {
-    if (conn->guard_count == 0) {
+    if (port->guard_count == 0) {
         return NULL;
     }
-    uint64_t hash = hash_guard(conn, origin, channel);
-    for (tf_chain *at = tf_chain_first(&conn->guards, hash); at != NULL; at = at->next) {
+    uint64_t hash = hash_guard(port, origin, channel);
+    for (tf_chain *at = tf_chain_first(&port->guards, hash); at != NULL; at = at->next) {
         tf_origin_guard *found = TF_CONTAINER(at, tf_origin_guard, same_hash);
         if (found->origin == origin && found->channel == channel) {
             return found;
@@ -176,76 +176,76 @@ static tf_origin_guard *find_guard(const tf_conn *conn, const tf_origin *origin,
     return NULL;
 }
 
-tf_guard *tf_hub_guard_find(const tf_conn *conn, const tf_origin *origin, uint64_t channel)
+tf_guard *tf_hub_guard_find(const tf_port *port, const tf_origin *origin, uint64_t channel)
 {
-    tf_origin_guard *found = find_guard(conn, origin, channel);
+    tf_origin_guard *found = find_guard(port, origin, channel);
     return found == NULL ? NULL : &found->guard;
 }
 
-tf_guard *tf_hub_guard_get(tf_conn *conn, tf_origin *origin, uint64_t channel)
+tf_guard *tf_hub_guard_get(tf_port *port, tf_origin *origin, uint64_t channel)
 {
-    const tf_mem *mem = conn->hub->config.mem;
-    tf_origin_guard *found = find_guard(conn, origin, channel);
+    const tf_mem *mem = port->hub->config.mem;
+    tf_origin_guard *found = find_guard(port, origin, channel);
     if (found != NULL) {
         return &found->guard;
     }
-    if (conn->guard_count >= TF_HUB_GUARDS_MAX) {
+    if (port->guard_count >= TF_HUB_GUARDS_MAX) {
         return NULL;
     }
     found = tf_alloc(mem, sizeof(*found));
     if (found == NULL) {
         return NULL;
     }
-    uint64_t hash = hash_guard(conn, origin, channel);
+    uint64_t hash = hash_guard(port, origin, channel);
     *found = (tf_origin_guard){.origin = origin, .channel = channel, .hash = hash};
-    tf_guard_init(&found->guard, mem, 4u * (size_t)conn->hub->config.max_in_flight, &conn->guard_room);
-    if (tf_chain_add(&conn->guards, hash, &found->same_hash) != TF_OK) {
+    tf_guard_init(&found->guard, mem, 4u * (size_t)port->hub->config.max_in_flight, &port->guard_room);
+    if (tf_chain_add(&port->guards, hash, &found->same_hash) != TF_OK) {
         tf_free(mem, found, sizeof(*found));
         return NULL;
     }
     origin->holds++;
-    conn->guard_count++;
+    port->guard_count++;
     return &found->guard;
 }
 
-static void free_guard(tf_conn *conn, tf_origin_guard *found)
+static void free_guard(tf_port *port, tf_origin_guard *found)
 {
     found->origin->holds--;
-    conn->guard_count--;
+    port->guard_count--;
     tf_guard_clear(&found->guard);
-    tf_free(conn->hub->config.mem, found, sizeof(*found));
+    tf_free(port->hub->config.mem, found, sizeof(*found));
 }
 
-void tf_hub_guard_release(tf_conn *conn, const tf_origin *origin, uint64_t channel)
+void tf_hub_guard_release(tf_port *port, const tf_origin *origin, uint64_t channel)
 {
-    tf_origin_guard *found = find_guard(conn, origin, channel);
+    tf_origin_guard *found = find_guard(port, origin, channel);
     if (found == NULL || tf_guard_is_up(&found->guard)) {
         return;
     }
-    tf_chain_remove(&conn->guards, found->hash, &found->same_hash);
-    free_guard(conn, found);
+    tf_chain_remove(&port->guards, found->hash, &found->same_hash);
+    free_guard(port, found);
 }
 
-void tf_hub_origins_clear(tf_conn *conn)
+void tf_hub_origins_clear(tf_port *port)
 {
     size_t position = 0;
     uint64_t key = 0;
     uint64_t value = 0;
-    while (tf_map_next(&conn->guards, &position, &key, &value)) {
+    while (tf_map_next(&port->guards, &position, &key, &value)) {
         for (tf_chain *at = tf_chain_of(value), *next = NULL; at != NULL; at = next) {
             next = at->next;
-            free_guard(conn, TF_CONTAINER(at, tf_origin_guard, same_hash));
+            free_guard(port, TF_CONTAINER(at, tf_origin_guard, same_hash));
         }
     }
-    tf_map_clear(&conn->guards);
+    tf_map_clear(&port->guards);
     position = 0;
-    while (tf_map_next(&conn->origins, &position, &key, &value)) {
+    while (tf_map_next(&port->origins, &position, &key, &value)) {
         for (tf_chain *at = tf_chain_of(value), *next = NULL; at != NULL; at = next) {
             next = at->next;
-            tf_free(conn->hub->config.mem, TF_CONTAINER(at, tf_origin, same_hash), sizeof(tf_origin));
+            tf_free(port->hub->config.mem, TF_CONTAINER(at, tf_origin, same_hash), sizeof(tf_origin));
         }
     }
-    tf_map_clear(&conn->origins);
-    tf_list_init(&conn->idle_origins);
-    conn->idle_count = 0;
+    tf_map_clear(&port->origins);
+    tf_list_init(&port->idle_origins);
+    port->idle_count = 0;
 }

@@ -16,17 +16,17 @@ tf_slice tf_hub_pending_meta(const tf_pending *pending)
     return tf_slice_of(pending->bytes + pending->client_id_len + pending->body_len, pending->meta_len);
 }
 
-tf_pending *tf_hub_pending_new(tf_hub *hub, tf_conn *conn, tf_store_op_kind kind, tf_channel *channel, size_t bytes)
+tf_pending *tf_hub_pending_new(tf_hub *hub, tf_port *port, tf_store_op_kind kind, tf_channel *channel, size_t bytes)
 {
     tf_pending *pending = tf_alloc(hub->config.mem, sizeof(*pending) + bytes);
     if (pending == NULL) {
         return NULL;
     }
     *pending = (tf_pending){.kind = kind, .channel = channel, .size = sizeof(*pending) + bytes};
-    pending->first.conn = conn;
+    pending->first.port = port;
     pending->first.pending = pending;
-    if (conn != NULL) {
-        tf_list_append(&conn->waiting, &pending->first.in_conn);
+    if (port != NULL) {
+        tf_list_append(&port->waiting, &pending->first.in_port);
     }
     channel->uses++;
     return pending;
@@ -73,68 +73,68 @@ void tf_hub_gather(tf_hub *hub, tf_pending *pending)
     pending->counted = true;
     hub->committing++;
     hub->committing_bytes += weight(pending);
-    if (pending->first.conn != NULL) {
-        pending->first.conn->committing_bytes += weight(pending);
+    if (pending->first.port != NULL) {
+        pending->first.port->committing_bytes += weight(pending);
     }
 }
 
-tf_err tf_hub_wait(tf_conn *conn, tf_pending *pending, tf_local promise, tf_origin *origin)
+tf_err tf_hub_wait(tf_port *port, tf_pending *pending, tf_local promise, tf_origin *origin)
 {
-    tf_waiter *waiter = tf_alloc(conn->hub->config.mem, sizeof(*waiter));
+    tf_waiter *waiter = tf_alloc(port->hub->config.mem, sizeof(*waiter));
     if (waiter == NULL) {
         return TF_ERR_NOMEM;
     }
     *waiter = (tf_waiter){
-        .next = pending->resends, .pending = pending, .conn = conn, .promise = promise, .origin = origin};
+        .next = pending->resends, .pending = pending, .port = port, .promise = promise, .origin = origin};
     pending->resends = waiter;
-    tf_list_append(&conn->waiting, &waiter->in_conn);
+    tf_list_append(&port->waiting, &waiter->in_port);
     if (origin != NULL) {
         origin->holds++;
     } else {
-        conn->waiting_opens++;
+        port->waiting_opens++;
     }
     return TF_OK;
 }
 
-/* The conn no longer waits here. */
+/* The port no longer waits here. */
 static void leave(tf_waiter *waiter)
 {
-    tf_conn *conn = waiter->conn;
+    tf_port *port = waiter->port;
     bool is_first = waiter == &waiter->pending->first;
-    if (conn == NULL) {
+    if (port == NULL) {
         return;
     }
-    tf_list_remove(&waiter->in_conn);
-    waiter->conn = NULL;
+    tf_list_remove(&waiter->in_port);
+    waiter->port = NULL;
     if (waiter->subscription != NULL) { /* which ends with its connection */
         waiter->subscription->begins = NULL;
         waiter->subscription = NULL;
     }
     if (is_first && waiter->pending->counted) {
-        conn->committing_bytes -= weight(waiter->pending);
+        port->committing_bytes -= weight(waiter->pending);
     }
     if (waiter->origin == NULL) {
-        conn->waiting_opens -= waiter->pending->kind == TF_STORE_APPEND ? 0u : 1u;
+        port->waiting_opens -= waiter->pending->kind == TF_STORE_APPEND ? 0u : 1u;
         return;
     }
     if (is_first) {
         waiter->origin->in_flight--;
-        conn->in_flight--;
+        port->in_flight--;
     } else {
         waiter->origin->holds--;
     }
-    tf_hub_origin_release(conn, waiter->origin);
+    tf_hub_origin_release(port, waiter->origin);
 }
 
-void tf_hub_waiters_clear(tf_conn *conn)
+void tf_hub_waiters_clear(tf_port *port)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&conn->waiting)) != NULL) {
-        tf_waiter *waiter = TF_CONTAINER(node, tf_waiter, in_conn);
+    while ((node = tf_list_first(&port->waiting)) != NULL) {
+        tf_waiter *waiter = TF_CONTAINER(node, tf_waiter, in_port);
         tf_pending *pending = waiter->pending;
-        tf_hub *hub = conn->hub;
+        tf_hub *hub = port->hub;
         leave(waiter);
-        tf_hub_abandon(hub, waiter->promise, TF_CODE_DISCONNECTED); /* others may wait for that answer, too */
+        port->binding->abandoned(port, waiter->promise); /* others may wait for that answer, too */
         if (waiter == &pending->first) {
             continue; /* what was accepted is committed all the same */
         }

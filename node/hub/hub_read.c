@@ -5,38 +5,38 @@
 #define GAPS_MAX 8u  /* in one answer */
 #define GAP_BYTES ((size_t)48) /* of one, and of what is before the first */
 
-static void end_request(tf_conn *conn, tf_read_request *request)
+static void end_request(tf_port *port, tf_read_request *request)
 {
-    tf_list_remove(&request->in_conn);
-    conn->read_count--;
-    tf_hub_channel_release(conn->hub, request->channel);
-    tf_free(conn->hub->config.mem, request, sizeof(*request));
+    tf_list_remove(&request->in_port);
+    port->read_count--;
+    tf_hub_channel_release(port->hub, request->channel);
+    tf_free(port->hub->config.mem, request, sizeof(*request));
 }
 
-void tf_hub_reads_clear(tf_conn *conn)
+void tf_hub_reads_clear(tf_port *port)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&conn->reads)) != NULL) {
-        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_conn);
-        tf_hub_abandon(conn->hub, request->promise, TF_CODE_DISCONNECTED);
-        end_request(conn, request);
+    while ((node = tf_list_first(&port->reads)) != NULL) {
+        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
+        port->binding->abandoned(port, request->promise);
+        end_request(port, request);
     }
 }
 
-tf_err tf_hub_reads_forbid(tf_conn *conn)
+tf_err tf_hub_reads_forbid(tf_port *port)
 {
     tf_list_node *next = NULL;
-    for (tf_list_node *node = conn->reads.head.next; node != &conn->reads.head; node = next) {
-        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_conn);
+    for (tf_list_node *node = port->reads.head.next; node != &port->reads.head; node = next) {
+        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
         next = node->next;
-        if (tf_hub_may(conn, request->channel, TF_RIGHT_READ)) {
+        if (tf_hub_may(port, request->channel, TF_RIGHT_READ)) {
             continue;
         }
-        tf_err err = tf_hub_refuse(conn, request->promise, (tf_slice){NULL, 0}, TF_REFUSAL_FORBIDDEN);
+        tf_err err = tf_port_refuse(port, request->promise, (tf_slice){NULL, 0}, TF_REFUSAL_FORBIDDEN);
         if (err != TF_OK) {
             return err;
         }
-        end_request(conn, request);
+        end_request(port, request);
     }
     return TF_OK;
 }
@@ -128,7 +128,7 @@ static tf_slice compose(tf_hub *hub, const tf_read_request *request, items *foun
     tf_result_read_write_head(&w, &state, found->count, found->gap_count);
     TF_ASSERT(tf_wr_ok(&w));
     size_t len = tf_wr_len(&w);
-    memcpy(hub->scratch + HEAD_MAX - len, head, len);
+    memcpy(hub->rpc.scratch + HEAD_MAX - len, head, len);
     if (found->gap_count > 0) {
         tf_result_read_write_gaps(&found->w, found->gap_count);
     }
@@ -136,68 +136,71 @@ static tf_slice compose(tf_hub *hub, const tf_read_request *request, items *foun
         tf_hole_write(&found->w, &found->gaps[i]);
     }
     TF_ASSERT(tf_wr_ok(&found->w));
-    return tf_slice_of(hub->scratch + HEAD_MAX - len, len + tf_wr_len(&found->w));
+    return tf_slice_of(hub->rpc.scratch + HEAD_MAX - len, len + tf_wr_len(&found->w));
 }
 
 /* TF_ERR_AGAIN: the store has to fetch something first. */
-static tf_err answer(tf_hub *hub, tf_conn *conn, const tf_read_request *request)
+static tf_err answer(tf_hub *hub, tf_port *port, const tf_read_request *request)
 {
-    uint32_t announced = conn->config.session.remote.max_message;
+    uint32_t announced = port->config.max_message;
     size_t peer_max = announced < TF_MESSAGE_MAX ? announced : TF_MESSAGE_MAX;
     items found = {.bytes_max = peer_max - 256u - HEAD_MAX};
-    tf_wr_init(&found.w, hub->scratch + HEAD_MAX, hub->scratch_size - HEAD_MAX);
+    tf_wr_init(&found.w, hub->rpc.scratch + HEAD_MAX, hub->rpc.scratch_size - HEAD_MAX);
     collect(hub, request, &found);
     if (found.later) {
         return TF_ERR_AGAIN;
     }
     if (found.count == 0 && found.gap_count == 0 && found.refusal != TF_REFUSAL_NONE) {
-        return tf_hub_refuse(conn, request->promise, (tf_slice){NULL, 0}, found.refusal);
+        return tf_port_refuse(port, request->promise, (tf_slice){NULL, 0}, found.refusal);
     }
-    tf_err err = tf_hub_answer(conn, request->promise, compose(hub, request, &found), NULL, 0);
+    tf_err err = port->binding->answered(port, request->promise, compose(hub, request, &found));
     if (err == TF_ERR_LIMIT_BYTES) { /* for somebody else who waits for it, too */
-        return tf_hub_refuse(conn, request->promise, (tf_slice){NULL, 0}, TF_REFUSAL_MESSAGE_TOO_LARGE);
+        return tf_port_refuse(port, request->promise, (tf_slice){NULL, 0}, TF_REFUSAL_MESSAGE_TOO_LARGE);
     }
     return err;
 }
 
-tf_err tf_hub_serve_reads(tf_hub *hub, tf_conn *conn)
+tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&conn->reads)) != NULL && tf_hub_has_room(conn)) {
-        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_conn);
-        tf_err err = answer(hub, conn, request);
+    while ((node = tf_list_first(&port->reads)) != NULL && tf_hub_has_room(port)) {
+        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
+        tf_err err = answer(hub, port, request);
         if (err == TF_ERR_AGAIN) {
-            if (!tf_list_has(&conn->in_later)) {
-                tf_list_append(&hub->later, &conn->in_later);
+            if (!tf_list_has(&port->in_later)) {
+                tf_list_append(&hub->later, &port->in_later);
             }
             return TF_OK;
         }
         if (err != TF_OK) {
             return err;
         }
-        end_request(conn, request);
+        end_request(port, request);
     }
     return TF_OK;
 }
 
-tf_err tf_hub_read(const tf_call *call, const tf_args_read *range)
+tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range)
 {
-    tf_conn *conn = call->conn;
-    if (call->event->result == TF_LOCAL_NONE) {
+    tf_port *port = call->port;
+    if (call->promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    if (conn->read_count >= TF_HUB_READS_MAX) {
-        return tf_hub_refuse(conn, call->event->result, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
+    if (!tf_hub_may(port, call->channel, TF_RIGHT_READ)) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+    }
+    if (port->read_count >= TF_HUB_READS_MAX) {
+        return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
     }
     tf_read_request *request = tf_alloc(call->hub->config.mem, sizeof(*request));
     if (request == NULL) {
         return TF_ERR_NOMEM;
     }
     *request =
-        (tf_read_request){.channel = call->channel, .promise = call->event->result, .range = *range};
+        (tf_read_request){.channel = call->channel, .promise = call->promise, .range = *range};
     call->channel->uses++;
-    conn->read_count++;
-    tf_list_append(&conn->reads, &request->in_conn);
-    tf_hub_wake(conn);
+    port->read_count++;
+    tf_list_append(&port->reads, &request->in_port);
+    tf_port_wake(port);
     return TF_OK;
 }

@@ -6,14 +6,13 @@
 static void guard_waiter(const tf_waiter *waiter, tf_refusal refusal)
 {
     const tf_pending *pending = waiter->pending;
-    tf_conn *conn = waiter->conn;
-    if (conn == NULL || conn->error != TF_OK) {
+    tf_port *port = waiter->port;
+    if (port == NULL || tf_port_has_failed(port)) {
         return;
     }
-    tf_guard *guard = tf_hub_guard_get(conn, waiter->origin, pending->channel->number);
+    tf_guard *guard = tf_hub_guard_get(port, waiter->origin, pending->channel->number);
     if (guard == NULL) {
-        conn->error = TF_ERR_NOMEM;
-        tf_hub_wake(conn);
+        tf_port_fail(port, TF_ERR_NOMEM);
         return;
     }
     tf_guard_refused_first(guard, pending->key, refusal);
@@ -31,7 +30,7 @@ static void guard_pending(tf_pending *pending, tf_refusal refusal)
 static void forget(const tf_waiter *waiter, tf_guard *guard)
 {
     tf_guard_forget(guard, waiter->pending->key);
-    tf_hub_guard_release(waiter->conn, waiter->origin, waiter->pending->channel->number);
+    tf_hub_guard_release(waiter->port, waiter->origin, waiter->pending->channel->number);
 }
 
 /* One that was to begin with what is refused does not. */
@@ -39,32 +38,31 @@ static void end_subscription(tf_waiter *waiter)
 {
     if (waiter->subscription != NULL) {
         waiter->promise = TF_LOCAL_NONE; /* answered */
-        tf_hub_subscription_end(waiter->conn->hub, waiter->subscription);
+        tf_hub_subscription_end(waiter->port->hub, waiter->subscription);
     }
 }
 
 static void tell(tf_waiter *waiter, tf_refusal refusal)
 {
     const tf_pending *pending = waiter->pending;
-    tf_conn *conn = waiter->conn;
+    tf_port *port = waiter->port;
     bool is_send = pending->kind == TF_STORE_APPEND;
-    if (conn == NULL || conn->error != TF_OK) {
+    if (port == NULL || tf_port_has_failed(port)) {
         return;
     }
     tf_slice client_id = is_send ? tf_hub_pending_client_id(pending) : (tf_slice){NULL, 0};
-    tf_err err = tf_hub_refuse(conn, waiter->promise, client_id, refusal);
+    tf_err err = tf_port_refuse(port, waiter->promise, client_id, refusal);
     end_subscription(waiter);
     if (err != TF_OK) {
-        conn->error = err;
-        tf_hub_wake(conn);
+        tf_port_fail(port, err);
         return; /* it ends at its next visit, and its guards with it */
     }
-    tf_guard *guard = is_send ? tf_hub_guard_find(conn, waiter->origin, pending->channel->number) : NULL;
+    tf_guard *guard = is_send ? tf_hub_guard_find(port, waiter->origin, pending->channel->number) : NULL;
     if (guard == NULL) {
         return;
     }
     if (tf_refusal_is_retryable(refusal)) {
-        tf_guard_told(guard, tf_session_sent(conn->session));
+        tf_guard_told(guard, port->binding->sent(port));
     } else {
         forget(waiter, guard);
     }

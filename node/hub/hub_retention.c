@@ -167,13 +167,13 @@ static void look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     int64_t since = keys_wanted(hub, &stored, keeps);
     if (first > stored.first || since != 0) {
         apply_to(hub, &stored, first, since);
-        due(&hub->retention, hub->now + SOON); /* to see that it was done */
+        due(&hub->retention, hub->rpc.now + SOON); /* to see that it was done */
     }
     if (keeps->max_age_ms != 0 && first <= stored.head) {
-        due(&hub->retention, hub->now + interval(keeps->max_age_ms, AGE_LATE));
+        due(&hub->retention, hub->rpc.now + interval(keeps->max_age_ms, AGE_LATE));
     }
     if (keeps->dedup_age_ms != 0 && stored.head > 0 && stored.timestamp_ms >= stored.keys_since_ms) {
-        due(&hub->retention, hub->now + interval(keeps->dedup_age_ms, KEYS_LATE));
+        due(&hub->retention, hub->rpc.now + interval(keeps->dedup_age_ms, KEYS_LATE));
     }
 }
 
@@ -183,7 +183,7 @@ void tf_hub_retention_tick(tf_hub *hub)
 {
     tf_hub_retention *retention = &hub->retention;
     tf_store_channel stored;
-    if (!hub->has_store || hub->now < retention->next) {
+    if (!hub->has_store || hub->rpc.now < retention->next) {
         return;
     }
     if (!retention->walking) {
@@ -191,10 +191,10 @@ void tf_hub_retention_tick(tf_hub *hub)
         retention->position = 0;
         retention->soonest = TF_NEVER;
     }
-    retention->next = hub->now;
+    retention->next = hub->rpc.now;
     for (size_t i = 0; i < PAGE; i++) {
         if (hub->committing >= OPS_MAX) {
-            retention->next = hub->now + 50 * TF_MS;
+            retention->next = hub->rpc.now + 50 * TF_MS;
             return;
         }
         if (!hub->store.table->channel_next(hub->store.ctx, &retention->position, &stored)) {
@@ -220,7 +220,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     if (keeps == NULL) {
         return;
     }
-    due(&hub->retention, hub->now + SOON);
+    due(&hub->retention, hub->rpc.now + SOON);
     channel->grown += bytes;
     if (channel->trim_to > channel->first) {
         return; /* one is on its way */

@@ -5,7 +5,7 @@
 
 /* One send in judgement. */
 typedef struct judged {
-    const tf_call *call;
+    const tf_port_call *call;
     tf_args_send args;
     tf_origin *origin;
     tf_guard_key key;
@@ -19,32 +19,32 @@ static uint64_t size_of(const judged *send)
 
 static tf_time rate_wait(const judged *send)
 {
-    return tf_hub_rate_wait(send->call->conn, send->origin, size_of(send));
+    return tf_hub_rate_wait(send->call->port, send->origin, size_of(send));
 }
 
 static tf_err refuse(const judged *send, tf_refusal refusal)
 {
-    tf_conn *conn = send->call->conn;
+    tf_port *port = send->call->port;
     uint64_t channel = send->call->channel->number;
     tf_guard *guard = NULL;
     if (tf_refusal_is_retryable(refusal)) {
-        guard = tf_hub_guard_get(conn, send->origin, channel);
+        guard = tf_hub_guard_get(port, send->origin, channel);
         if (guard == NULL) {
-            return conn->guard_count >= TF_HUB_GUARDS_MAX ? TF_ERR_PEER_LIMIT : TF_ERR_NOMEM;
+            return port->guard_count >= TF_HUB_GUARDS_MAX ? TF_ERR_PEER_LIMIT : TF_ERR_NOMEM;
         }
         tf_guard_refused(guard, send->key, refusal);
     } else {
-        guard = tf_hub_guard_find(conn, send->origin, channel);
+        guard = tf_hub_guard_find(port, send->origin, channel);
         if (guard != NULL) {
             tf_guard_forget(guard, send->key);
-            tf_hub_guard_release(conn, send->origin, channel);
+            tf_hub_guard_release(port, send->origin, channel);
             guard = NULL;
         }
     }
     uint64_t after = refusal == TF_REFUSAL_RATE_LIMITED ? (rate_wait(send) + TF_MS - 1) / TF_MS : 0;
-    tf_err err = tf_hub_refuse_after(conn, send->call->event->result, send->args.client_id, refusal, after);
+    tf_err err = tf_hub_refuse_after(port, send->call->promise, send->args.client_id, refusal, after);
     if (guard != NULL) {
-        tf_guard_told(guard, tf_session_sent(conn->session));
+        tf_guard_told(guard, port->binding->sent(port));
     }
     return err;
 }
@@ -52,20 +52,20 @@ static tf_err refuse(const judged *send, tf_refusal refusal)
 /* It was accepted before, and is acked again: no longer something to wait for. */
 static void forget_refusal(const judged *send)
 {
-    tf_conn *conn = send->call->conn;
-    tf_guard *guard = tf_hub_guard_find(conn, send->origin, send->call->channel->number);
+    tf_port *port = send->call->port;
+    tf_guard *guard = tf_hub_guard_find(port, send->origin, send->call->channel->number);
     if (guard != NULL) {
         tf_guard_forget(guard, send->key);
-        tf_hub_guard_release(conn, send->origin, send->call->channel->number);
+        tf_hub_guard_release(port, send->origin, send->call->channel->number);
     }
 }
 
 /* -- S2, S3: was it there before? ---------------------------------------------------------------------------------- */
 
-static bool waits_already(const tf_conn *conn, const tf_pending *pending)
+static bool waits_already(const tf_port *port, const tf_pending *pending)
 {
     for (const tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
-        if (waiter->conn == conn) {
+        if (waiter->port == port) {
             return true;
         }
     }
@@ -75,39 +75,37 @@ static bool waits_already(const tf_conn *conn, const tf_pending *pending)
 /* The original is being committed. */
 static tf_err join(const judged *send, tf_pending *pending)
 {
-    tf_conn *conn = send->call->conn;
+    tf_port *port = send->call->port;
     if (!tf_slice_eq(send->args.body, tf_hub_pending_body(pending))) {
         return refuse(send, TF_REFUSAL_CLIENT_ID_CONFLICT);
     }
     forget_refusal(send);
-    if (send->call->event->result == TF_LOCAL_NONE) {
+    if (send->call->promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    if (waits_already(conn, pending)) {
+    if (waits_already(port, pending)) {
         /* Its place in the order is taken already, so this refusal raises no guard. */
-        return tf_hub_refuse(conn, send->call->event->result, send->args.client_id, TF_REFUSAL_TOO_MANY_IN_FLIGHT);
+        return tf_port_refuse(port, send->call->promise, send->args.client_id, TF_REFUSAL_TOO_MANY_IN_FLIGHT);
     }
-    return tf_hub_wait(conn, pending, send->call->event->result, send->origin);
+    return tf_hub_wait(port, pending, send->call->promise, send->origin);
 }
 
 static tf_err ack_again(const judged *send, const tf_store_key *key)
 {
     uint8_t id[TF_ACTIVITY_ID_MAX];
-    uint8_t bytes[TF_RESULT_SMALL_MAX];
-    tf_writer w;
+    tf_port *port = send->call->port;
     if (tf_store_digest(send->args.body) != key->digest) {
         return refuse(send, TF_REFUSAL_CLIENT_ID_CONFLICT);
     }
     forget_refusal(send);
     send->call->hub->stats.duplicates++;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_result_ack_write(&w, &(tf_result_ack){.client_id = send->args.client_id,
-                                             .id = tf_slice_of(id, tf_stored_id(key->epoch, key->seq, id)),
-                                             .seq = key->seq,
-                                             .timestamp_ms = (uint64_t)key->timestamp_ms,
-                                             .duplicate = true});
-    TF_ASSERT(tf_wr_ok(&w));
-    return tf_hub_answer(send->call->conn, send->call->event->result, tf_slice_of(bytes, tf_wr_len(&w)), NULL, 0);
+    tf_port_ack ack = {.promise = send->call->promise,
+                       .result = {.client_id = send->args.client_id,
+                                  .id = tf_slice_of(id, tf_stored_id(key->epoch, key->seq, id)),
+                                  .seq = key->seq,
+                                  .timestamp_ms = (uint64_t)key->timestamp_ms,
+                                  .duplicate = true}};
+    return ack.promise == TF_LOCAL_NONE ? TF_OK : port->binding->acked(port, &ack, 1);
 }
 
 /* -- may it be accepted? ------------------------------------------------------------------------------------------- */
@@ -115,13 +113,13 @@ static tf_err ack_again(const judged *send, const tf_store_key *key)
 static tf_refusal judge_room(const judged *send)
 {
     const tf_hub *hub = send->call->hub;
-    const tf_conn *conn = send->call->conn;
-    uint32_t total = conn->config.relay ? TF_MAX_IN_FLIGHT_MAX : hub->config.max_in_flight;
-    if (send->origin->in_flight >= hub->config.max_in_flight || conn->in_flight >= total) {
+    const tf_port *port = send->call->port;
+    uint32_t total = port->config.relay ? TF_MAX_IN_FLIGHT_MAX : hub->config.max_in_flight;
+    if (send->origin->in_flight >= hub->config.max_in_flight || port->in_flight >= total) {
         return TF_REFUSAL_TOO_MANY_IN_FLIGHT;
     }
     uint64_t bytes = size_of(send);
-    if ((conn->committing_bytes > 0 && conn->committing_bytes + bytes > hub->config.commit_bytes_per_peer) ||
+    if ((port->committing_bytes > 0 && port->committing_bytes + bytes > hub->config.commit_bytes_per_peer) ||
         (hub->committing_bytes > 0 && hub->committing_bytes + bytes > hub->config.commit_bytes)) {
         return TF_REFUSAL_OVERLOADED;
     }
@@ -130,8 +128,8 @@ static tf_refusal judge_room(const judged *send)
 
 static tf_refusal judge(const judged *send)
 {
-    const tf_call *call = send->call;
-    if (!tf_hub_may(call->conn, call->channel, TF_RIGHT_WRITE)) {
+    const tf_port_call *call = send->call;
+    if (!tf_hub_may(call->port, call->channel, TF_RIGHT_WRITE)) {
         return TF_REFUSAL_FORBIDDEN;
     }
     if (send->args.body.len > call->hub->max_body || send->args.meta.len > TF_META_MAX) {
@@ -140,7 +138,7 @@ static tf_refusal judge(const judged *send)
     if (call->channel->closed) {
         return TF_REFUSAL_CHANNEL_CLOSED;
     }
-    const tf_guard *guard = tf_hub_guard_find(call->conn, send->origin, call->channel->number);
+    const tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->number);
     if (guard != NULL && !tf_guard_allows(guard, send->key, send->acked)) {
         return guard->code;
     }
@@ -170,10 +168,10 @@ static void fill(tf_pending *pending, const tf_args_send *args)
 
 static tf_err accept(const judged *send)
 {
-    const tf_call *call = send->call;
+    const tf_port_call *call = send->call;
     const tf_args_send *args = &send->args;
     size_t bytes = args->client_id.len + args->body.len + args->meta.len;
-    tf_pending *pending = tf_hub_pending_new(call->hub, call->conn, TF_STORE_APPEND, call->channel, bytes);
+    tf_pending *pending = tf_hub_pending_new(call->hub, call->port, TF_STORE_APPEND, call->channel, bytes);
     if (pending == NULL) {
         return refuse(send, TF_REFUSAL_OVERLOADED);
     }
@@ -181,28 +179,28 @@ static tf_err accept(const judged *send)
     pending->key = send->key;
     pending->origin = send->origin->node;
     pending->instance = send->origin->instance;
-    pending->stated = send->origin != &call->conn->self;
+    pending->stated = send->origin != &call->port->self;
     if (tf_hub_pending_index(call->hub, pending) != TF_OK) {
         tf_hub_pending_free(call->hub, pending);
         return refuse(send, TF_REFUSAL_OVERLOADED);
     }
-    tf_guard *guard = tf_hub_guard_find(call->conn, send->origin, call->channel->number);
+    tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->number);
     if (guard != NULL) {
         tf_guard_accepted(guard, send->key);
-        tf_hub_guard_release(call->conn, send->origin, call->channel->number);
+        tf_hub_guard_release(call->port, send->origin, call->channel->number);
     }
-    pending->first.promise = call->event->result;
+    pending->first.promise = call->promise;
     pending->first.origin = send->origin;
-    tf_hub_rate_take(call->conn, send->origin, size_of(send));
+    tf_hub_rate_take(call->port, send->origin, size_of(send));
     send->origin->in_flight++;
-    call->conn->in_flight++;
+    call->port->in_flight++;
     tf_hub_gather(call->hub, pending);
     return TF_OK;
 }
 
 static tf_err decide(const judged *send)
 {
-    const tf_call *call = send->call;
+    const tf_port_call *call = send->call;
     const tf_node_id *node = &send->origin->node;
     tf_store_key key;
     tf_pending *pending =
@@ -219,27 +217,26 @@ static tf_err decide(const judged *send)
     return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
 }
 
-tf_err tf_hub_serve_send(const tf_call *call)
+tf_err tf_hub_send(const tf_port_call *call, const tf_args_send *args)
 {
-    tf_conn *conn = call->conn;
-    judged send = {.call = call};
+    tf_port *port = call->port;
+    judged send = {.call = call, .args = *args};
     call->hub->stats.sends++;
-    if (tf_args_send_read(call->event->args, &send.args) != TF_OK || call->event->ref_count != 0 ||
-        !tf_client_id_is_valid(send.args.client_id)) {
-        return tf_hub_refuse(conn, call->event->result, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
+    if (!tf_client_id_is_valid(send.args.client_id)) {
+        return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
     }
     /* S1: what a peer without the right says of the origin is not looked at. */
-    tf_who who = {conn->config.link.peer, conn->config.link.peer_instance};
-    if (send.args.has_origin && conn->config.relay) {
+    tf_who who = {port->config.id, port->config.instance};
+    if (send.args.has_origin && port->config.relay) {
         who = (tf_who){send.args.origin, send.args.instance};
     }
-    send.origin = tf_hub_origin_get(conn, &who);
+    send.origin = tf_hub_origin_get(port, &who);
     if (send.origin == NULL) {
         return TF_ERR_NOMEM;
     }
     send.key = tf_guard_key_of(call->hub->hash_key, send.args.client_id);
-    send.acked = tf_session_peer_processed(conn->session);
+    send.acked = port->binding->processed(port);
     tf_err err = decide(&send);
-    tf_hub_origin_release(conn, send.origin);
+    tf_hub_origin_release(port, send.origin);
     return err;
 }

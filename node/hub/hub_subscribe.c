@@ -2,11 +2,11 @@
 #include "node/hub/hub_internal.h"
 
 /* Whoever asked for it need not wait any more. */
-static void give_up_waiting(tf_hub *hub, tf_subscription *subscription)
+static void give_up_waiting(tf_subscription *subscription)
 {
     tf_waiter *waiter = subscription->begins;
     if (waiter != NULL) {
-        tf_hub_abandon(hub, waiter->promise, TF_CODE_DISCONNECTED);
+        subscription->port->binding->abandoned(subscription->port, waiter->promise);
         waiter->promise = TF_LOCAL_NONE;
         waiter->subscription = NULL;
         subscription->begins = NULL;
@@ -15,26 +15,20 @@ static void give_up_waiting(tf_hub *hub, tf_subscription *subscription)
 
 void tf_hub_subscription_end(tf_hub *hub, tf_subscription *subscription)
 {
-    tf_conn *conn = subscription->conn;
-    give_up_waiting(hub, subscription);
-    tf_list_remove(&subscription->in_conn);
+    tf_port *port = subscription->port;
+    give_up_waiting(subscription);
+    tf_list_remove(&subscription->in_port);
     tf_hub_set_off(subscription);
     if (subscription->durable != NULL) {
         subscription->durable->subscription = NULL;
         tf_hub_durable_release(hub, subscription->durable);
     }
     subscription->channel->subscriptions--;
-    (void)tf_map_remove(&hub->objects, subscription->object.local);
-    conn->subscription_count--;
+    port->subscription_count--;
     hub->subscription_count--;
-    tf_hub_unwatch(hub, &subscription->sink);
+    port->binding->unbind(port, subscription);
     tf_hub_channel_release(hub, subscription->channel);
     tf_free(hub->config.mem, subscription, sizeof(*subscription));
-}
-
-void tf_hub_subscription_lost(tf_hub *hub, tf_watch *sink)
-{
-    tf_hub_subscription_end(hub, TF_CONTAINER(sink, tf_subscription, sink));
 }
 
 /* One that is not answered yet is told after its answer. */
@@ -58,16 +52,16 @@ void tf_hub_subscription_over(tf_hub *hub, tf_subscription *subscription, tf_sli
     }
 }
 
-void tf_hub_subscriptions_clear(tf_conn *conn)
+void tf_hub_subscriptions_clear(tf_port *port)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&conn->subscriptions)) != NULL) {
-        tf_hub_subscription_end(conn->hub, TF_CONTAINER(node, tf_subscription, in_conn));
+    while ((node = tf_list_first(&port->subscriptions)) != NULL) {
+        tf_hub_subscription_end(port->hub, TF_CONTAINER(node, tf_subscription, in_port));
     }
 }
 
 /* Where it begins by what was asked for, and what the subscriber is told about it. */
-static tf_err find_start(const tf_call *call, const tf_args_subscribe *args, tf_result_subscribe *out)
+static tf_err find_start(const tf_port_call *call, const tf_args_subscribe *args, tf_result_subscribe *out)
 {
     const tf_hub *hub = call->hub;
     const tf_channel *channel = call->channel;
@@ -101,7 +95,7 @@ static tf_err find_start(const tf_call *call, const tf_args_subscribe *args, tf_
 }
 
 /* Where a durable one begins: at its cursor, or at what its subscriber got above that before it lost its session. */
-static void resume(const tf_call *call, const tf_args_subscribe *args, const tf_durable *durable,
+static void resume(const tf_port_call *call, const tf_args_subscribe *args, const tf_durable *durable,
                    tf_result_subscribe *start)
 {
     const tf_channel *channel = call->channel;
@@ -113,51 +107,39 @@ static void resume(const tf_call *call, const tf_args_subscribe *args, const tf_
     start->resumed = true;
 }
 
-static tf_subscription *make(const tf_call *call, const tf_args_subscribe *args, const tf_result_subscribe *start)
+static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *args, const tf_result_subscribe *start)
 {
     tf_hub *hub = call->hub;
-    tf_conn *conn = call->conn;
+    tf_port *port = call->port;
     tf_subscription *subscription = tf_alloc(hub->config.mem, sizeof(*subscription));
     if (subscription == NULL) {
         return NULL;
     }
-    *subscription = (tf_subscription){.object = {TF_OBJECT_SUBSCRIPTION, tf_router_new_object(hub->router)},
-                                      .conn = conn,
+    *subscription = (tf_subscription){.port = port,
                                       .channel = call->channel,
                                       .next = start->next,
                                       .start = *start,
                                       .echo = args->echo,
                                       .limit = args->limit};
-    if (tf_map_put(&hub->objects, subscription->object.local, (uintptr_t)subscription) != TF_OK) {
-        tf_free(hub->config.mem, subscription, sizeof(*subscription));
-        return NULL;
-    }
-    if (tf_hub_watch(hub, &subscription->sink, TF_WATCH_SINK, call->event->refs[0].local) != TF_OK) {
-        (void)tf_map_remove(&hub->objects, subscription->object.local);
+    if (port->binding->bind(port, subscription, call->sink) != TF_OK) {
         tf_free(hub->config.mem, subscription, sizeof(*subscription));
         return NULL;
     }
     call->channel->uses++;
     call->channel->subscriptions++;
-    conn->subscription_count++;
+    port->subscription_count++;
     hub->subscription_count++;
-    tf_list_append(&conn->subscriptions, &subscription->in_conn);
+    tf_list_append(&port->subscriptions, &subscription->in_port);
     return subscription;
 }
 
 static tf_err answer(tf_subscription *subscription, tf_local promise)
 {
-    uint8_t bytes[TF_RESULT_SMALL_MAX];
-    tf_writer w;
-    tf_conn *conn = subscription->conn;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_result_subscribe_write(&w, &subscription->start);
-    TF_ASSERT(tf_wr_ok(&w));
-    tf_mention ref = {subscription->object.local, TF_REF_OBJECT};
-    tf_err err = tf_hub_answer(conn, promise, tf_slice_of(bytes, tf_wr_len(&w)), &ref, 1);
+    tf_port *port = subscription->port;
+    tf_err err = port->binding->subscribed(port, subscription, promise, &subscription->start);
     if (err != TF_OK) {
-        tf_hub_subscription_end(conn->hub, subscription);
-        return err == TF_ERR_NOMEM ? err : tf_hub_refuse(conn, promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
+        tf_hub_subscription_end(port->hub, subscription);
+        return err == TF_ERR_NOMEM ? err : tf_port_refuse(port, promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
     }
     bool is_at_end = subscription->start.next > subscription->channel->head;
     if (is_at_end && !subscription->renumbered && subscription->over.len == 0) {
@@ -177,10 +159,10 @@ static void take_over(tf_subscription *before)
 }
 
 /* A position that the next start of this node would not know is none (P2): the answer waits until the store has it. */
-static tf_err begin_when_durable(const tf_call *call, tf_subscription *subscription)
+static tf_err begin_when_durable(const tf_port_call *call, tf_subscription *subscription)
 {
     tf_pending *pending = tf_hub_durable_begin(call->hub, subscription->durable, subscription->start.next);
-    tf_err err = pending == NULL ? TF_ERR_NOMEM : tf_hub_wait(call->conn, pending, call->event->result, NULL);
+    tf_err err = pending == NULL ? TF_ERR_NOMEM : tf_hub_wait(call->port, pending, call->promise, NULL);
     if (err != TF_OK) {
         tf_hub_subscription_end(call->hub, subscription);
         return err;
@@ -198,7 +180,7 @@ tf_err tf_hub_subscription_begin(const tf_waiter *waiter)
     return answer(subscription, waiter->promise);
 }
 
-static tf_err begin_durable(const tf_call *call, const tf_args_subscribe *args, tf_result_subscribe *start)
+static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *args, tf_result_subscribe *start)
 {
     bool renumbered = false;
     tf_refusal refusal = TF_REFUSAL_NONE;
@@ -211,7 +193,7 @@ static tf_err begin_durable(const tf_call *call, const tf_args_subscribe *args, 
     }
     resume(call, args, durable, start);
     bool is_new = durable->committed == 0;
-    bool is_full = is_new && call->conn->waiting_opens >= TF_HUB_OPENS_MAX;
+    bool is_full = is_new && call->port->waiting_opens >= TF_HUB_OPENS_MAX;
     tf_subscription *subscription = is_full ? NULL : make(call, args, start);
     if (subscription == NULL) {
         tf_hub_durable_release(call->hub, durable);
@@ -223,30 +205,19 @@ static tf_err begin_durable(const tf_call *call, const tf_args_subscribe *args, 
     durable->subscription = subscription;
     subscription->durable = durable;
     subscription->renumbered = renumbered;
-    return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->event->result);
+    return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->promise);
 }
 
-/* A sink is an object of the subscriber: not one of ours or of somebody else, and no promise. */
-static bool is_sink(const tf_call *call, const tf_mention *sink)
-{
-    tf_session *owner = NULL;
-    size_t exports = 0;
-    bool revoked = false;
-    return sink->kind == TF_REF_OBJECT &&
-           tf_router_describe(call->hub->router, sink->local, &owner, &exports, &revoked) && !revoked &&
-           owner == call->conn->session;
-}
-
-tf_err tf_hub_subscribe(const tf_call *call, const tf_args_subscribe *args)
+tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_subscribe *args)
 {
     tf_result_subscribe start;
-    if (!is_sink(call, &call->event->refs[0])) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    if (!tf_hub_may(call->port, call->channel, TF_RIGHT_READ)) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
     }
-    if (call->event->result == TF_LOCAL_NONE) {
+    if (call->promise == TF_LOCAL_NONE) {
         return TF_OK; /* nothing to end it by */
     }
-    if (call->conn->subscription_count >= call->hub->config.subscriptions_per_peer) {
+    if (call->port->subscription_count >= call->hub->config.subscriptions_per_peer) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     if (find_start(call, args, &start) != TF_OK) {
@@ -256,33 +227,17 @@ tf_err tf_hub_subscribe(const tf_call *call, const tf_args_subscribe *args)
         return begin_durable(call, args, &start);
     }
     tf_subscription *subscription = make(call, args, &start);
-    return subscription == NULL ? TF_ERR_NOMEM : answer(subscription, call->event->result);
+    return subscription == NULL ? TF_ERR_NOMEM : answer(subscription, call->promise);
 }
 
 /* -- what its subscriber says to it -------------------------------------------------------------------------------- */
 
-static tf_err serve_more(const tf_call *call, tf_subscription *subscription)
+void tf_hub_credit(tf_subscription *subscription, uint64_t limit)
 {
-    tf_args_more more;
-    if (call->event->result != TF_LOCAL_NONE || tf_args_more_read(call->event->args, &more) != TF_OK) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
-    if (more.limit > subscription->limit) {
-        subscription->limit = more.limit;
+    if (limit > subscription->limit) {
+        subscription->limit = limit;
         if (!tf_list_has(&subscription->in_channel)) {
             tf_hub_set_lagging(subscription);
         }
     }
-    return TF_OK;
-}
-
-tf_err tf_hub_subscription_call(const tf_call *call, tf_subscription *subscription)
-{
-    if (subscription->conn == call->conn && tf_slice_eq(call->event->method, tf_slice_str("more"))) {
-        return serve_more(call, subscription);
-    }
-    if (subscription->conn == call->conn && tf_slice_eq(call->event->method, tf_slice_str("confirm"))) {
-        return tf_hub_serve_confirm(call, subscription);
-    }
-    return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
 }

@@ -244,7 +244,7 @@ static void on_turn(void *ctx, sim_node *node)
     tf_app_event event;
     tf_time now = cluster_now(m->cluster);
     tf_lab_sim_client *c = client_of(m, node);
-    while (tf_hub_next_app_event(node->side.hub, &event)) {
+    while (tf_hub_next_app_event(tf_hub_rpc(node->side.hub), &event)) {
         continue; /* nobody exports anything */
     }
     if (c != NULL) {

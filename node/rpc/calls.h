@@ -6,7 +6,8 @@
 #ifndef TF_NODE_CALLS_H
 #define TF_NODE_CALLS_H
 
-#include "node/store/store.h"
+#include "node/base/refusal.h"
+#include "proto/limits.h"
 #include "proto/wire.h"
 
 /* -- arguments ----------------------------------------------------------------------------------------------------- */

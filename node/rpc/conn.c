@@ -1,6 +1,6 @@
 #include "node/rpc/conn.h"
 
-#include "node/hub/hub_internal.h"
+#include "node/rpc/rpc_internal.h"
 
 tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
 {
@@ -27,7 +27,7 @@ void tf_conn_free(tf_conn *conn)
     if (conn == NULL) {
         return;
     }
-    TF_ASSERT(conn->hub == NULL);
+    TF_ASSERT(conn->rpc == NULL);
     const tf_mem *mem = conn->config.mem;
     tf_session_free(conn->session);
     tf_link_free(conn->link);
@@ -119,21 +119,4 @@ void tf_conn_tick(tf_conn *conn, tf_time now)
             trim(conn, now);
         }
     }
-}
-
-void tf_conn_init_hub(tf_conn *conn, tf_hub *hub)
-{
-    const tf_mem *mem = hub->config.mem;
-    conn->hub = hub;
-    tf_list_init(&conn->waiting);
-    tf_list_init(&conn->subscriptions);
-    tf_list_init(&conn->lagging);
-    tf_list_init(&conn->reads);
-    tf_list_init(&conn->calls);
-    tf_map_init(&conn->ports, mem, hub->hash_key);
-    tf_map_init(&conn->rights, mem, hub->hash_key);
-    tf_map_init(&conn->origins, mem, hub->hash_key);
-    tf_map_init(&conn->guards, mem, hub->hash_key);
-    conn->guard_room = 16u * (size_t)hub->config.max_in_flight;
-    conn->self = (tf_origin){.node = conn->config.link.peer, .instance = conn->config.link.peer_instance};
 }

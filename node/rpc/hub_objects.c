@@ -1,217 +1,219 @@
 /* Objects and promises of a program that embeds the node: what it does with them. */
 #include "node/rpc/hub_objects.h"
 
-#include "node/hub/hub_internal.h"
+#include "node/rpc/rpc_internal.h"
 
 #define REFUSAL_BYTES 512u
 
 /* -- what it holds ------------------------------------------------------------------------------------------------- */
 
-void tf_hub_app_init(tf_hub *hub)
+void tf_hub_app_init(tf_rpc *rpc)
 {
-    tf_map_init(&hub->app.held, hub->config.mem, hub->hash_key);
-    tf_list_init(&hub->app.queue);
-    tf_list_init(&hub->app.lost);
-    tf_list_init(&hub->app.gone);
+    tf_map_init(&rpc->app.held, rpc->mem, rpc->hash_key);
+    tf_list_init(&rpc->app.queue);
+    tf_list_init(&rpc->app.lost);
+    tf_list_init(&rpc->app.gone);
 }
 
-tf_app_held *tf_hub_app_find(const tf_hub *hub, tf_local local)
+tf_app_held *tf_hub_app_find(const tf_rpc *rpc, tf_local local)
 {
     uint64_t value = 0;
-    return tf_map_get(&hub->app.held, local, &value) ? (tf_app_held *)(uintptr_t)value : NULL;
+    return tf_map_get(&rpc->app.held, local, &value) ? (tf_app_held *)(uintptr_t)value : NULL;
 }
 
 /* Room for one more, not in the map, whose place there is reserved. */
-static tf_err new_held(tf_hub *hub, tf_app_held **out)
+static tf_err new_held(tf_rpc *rpc, tf_app_held **out)
 {
-    if (hub->app.held.count >= TF_APP_HELD_MAX) {
+    if (rpc->app.held.count >= TF_APP_HELD_MAX) {
         return TF_ERR_LIMIT_ITEMS;
     }
-    tf_err err = tf_map_reserve(&hub->app.held, 1);
-    *out = err == TF_OK ? tf_alloc(hub->config.mem, sizeof(**out)) : NULL;
+    tf_err err = tf_map_reserve(&rpc->app.held, 1);
+    *out = err == TF_OK ? tf_alloc(rpc->mem, sizeof(**out)) : NULL;
     return *out == NULL ? TF_ERR_NOMEM : TF_OK;
 }
 
 /* The router holds it once for this. */
-static void add_held(tf_hub *hub, tf_app_held *held, tf_local local)
+static void add_held(tf_rpc *rpc, tf_app_held *held, tf_local local)
 {
     *held = (tf_app_held){.local = local};
-    tf_err err = tf_map_put(&hub->app.held, local, (uintptr_t)held);
+    tf_err err = tf_map_put(&rpc->app.held, local, (uintptr_t)held);
     TF_ASSERT(err == TF_OK);
 }
 
-tf_app_held *tf_hub_app_get(tf_hub *hub, tf_local local)
+tf_app_held *tf_hub_app_get(tf_rpc *rpc, tf_local local)
 {
-    tf_app_held *held = tf_hub_app_find(hub, local);
-    if (held == NULL && new_held(hub, &held) == TF_OK) {
-        add_held(hub, held, local);
-        tf_router_hold(hub->router, local);
+    tf_app_held *held = tf_hub_app_find(rpc, local);
+    if (held == NULL && new_held(rpc, &held) == TF_OK) {
+        add_held(rpc, held, local);
+        tf_router_hold(rpc->router, local);
     }
     return held;
 }
 
-void tf_hub_app_put(tf_hub *hub, tf_app_held *held)
+void tf_hub_app_put(tf_rpc *rpc, tf_app_held *held)
 {
     if (held->holds > 0 || held->events > 0) {
         return;
     }
-    (void)tf_map_remove(&hub->app.held, held->local);
+    (void)tf_map_remove(&rpc->app.held, held->local);
     tf_list_remove(&held->in_lost);
     if (!held->settled) {
-        tf_router_release(hub->router, hub->now, held->local);
+        tf_router_release(rpc->router, rpc->now, held->local);
     }
-    tf_free(hub->config.mem, held, sizeof(*held));
+    tf_free(rpc->mem, held, sizeof(*held));
 }
 
 /* Revoked already, and the router has told those who held it then. */
-static void tell_revoked(tf_hub *hub, tf_app_held *held)
+static void tell_revoked(tf_rpc *rpc, tf_app_held *held)
 {
-    const tf_record *record = tf_refs_find(tf_hub_refs(hub), held->local);
+    const tf_record *record = tf_refs_find(tf_router_refs(rpc->router), held->local);
     bool is_over = record != NULL && record->state == TF_RECORD_REVOKED && !record->is_noted && !record->is_settling;
     if (is_over && !held->lost) {
         held->lost = true;
-        tf_list_append(&hub->app.lost, &held->in_lost);
+        tf_list_append(&rpc->app.lost, &held->in_lost);
     }
 }
 
-tf_err tf_hub_hold(tf_hub *hub, tf_local local, void *user)
+tf_err tf_hub_hold(tf_rpc *rpc, tf_local local, void *user)
 {
-    tf_app_held *held = tf_hub_app_find(hub, local);
+    tf_app_held *held = tf_hub_app_find(rpc, local);
     if (held == NULL) {
-        if (!tf_router_is_known(hub->router, local)) {
+        if (!tf_router_is_known(rpc->router, local)) {
             return TF_ERR_USAGE;
         }
-        tf_err err = new_held(hub, &held);
+        tf_err err = new_held(rpc, &held);
         if (err != TF_OK) {
             return err;
         }
-        add_held(hub, held, local);
-        tf_router_hold(hub->router, local);
+        add_held(rpc, held, local);
+        tf_router_hold(rpc->router, local);
     }
     if (held->told) {
         return TF_ERR_USAGE;
     }
     if (held->holds == 0 && held->revoked == 0) {
-        tell_revoked(hub, held);
+        tell_revoked(rpc, held);
     }
     held->holds++;
     held->user = user;
     return TF_OK;
 }
 
-void tf_hub_release(tf_hub *hub, tf_time now, tf_local local)
+void tf_hub_release(tf_rpc *rpc, tf_time now, tf_local local)
 {
-    tf_app_held *held = tf_hub_app_find(hub, local);
-    tf_hub_clock(hub, now);
+    tf_app_held *held = tf_hub_app_find(rpc, local);
+    tf_hub_clock(rpc, now);
     if (held != NULL && held->holds > 0) {
         held->holds--;
-        tf_hub_app_put(hub, held);
+        tf_hub_app_put(rpc, held);
     }
 }
 
 /* -- objects of the application ------------------------------------------------------------------------------------ */
 
-static tf_app_object *object_of(const tf_hub *hub, tf_local local)
+static const tf_object_kind app_kind = {.deliver = tf_hub_app_call, .gone = tf_hub_app_gone, .without_conn = true};
+
+static tf_app_object *object_of(const tf_rpc *rpc, tf_local local)
 {
-    tf_object *object = tf_hub_object(hub, local);
-    return object != NULL && object->kind == TF_OBJECT_APP ? (tf_app_object *)object : NULL;
+    tf_object *object = tf_hub_object(rpc, local);
+    return object != NULL && object->kind == &app_kind ? (tf_app_object *)object : NULL;
 }
 
-tf_err tf_hub_object_new(tf_hub *hub, void *user, tf_local *out)
+tf_err tf_hub_object_new(tf_rpc *rpc, void *user, tf_local *out)
 {
-    if (hub->app.object_count >= TF_APP_OBJECTS_MAX) {
+    if (rpc->app.object_count >= TF_APP_OBJECTS_MAX) {
         return TF_ERR_LIMIT_ITEMS;
     }
-    tf_app_object *object = tf_alloc(hub->config.mem, sizeof(*object));
+    tf_app_object *object = tf_alloc(rpc->mem, sizeof(*object));
     if (object == NULL) {
         return TF_ERR_NOMEM;
     }
-    *object = (tf_app_object){.object = {TF_OBJECT_APP, tf_router_new_object(hub->router)}, .user = user};
-    tf_err err = tf_map_put(&hub->objects, object->object.local, (uintptr_t)object);
+    *object = (tf_app_object){.object = {&app_kind, tf_router_new_object(rpc->router)}, .user = user};
+    tf_err err = tf_map_put(&rpc->objects, object->object.local, (uintptr_t)object);
     if (err != TF_OK) {
-        tf_free(hub->config.mem, object, sizeof(*object));
+        tf_free(rpc->mem, object, sizeof(*object));
         return err;
     }
-    hub->app.object_count++;
+    rpc->app.object_count++;
     *out = object->object.local;
     return TF_OK;
 }
 
-static void free_object(tf_hub *hub, tf_app_object *object)
+static void free_object(tf_rpc *rpc, tf_app_object *object)
 {
-    (void)tf_map_remove(&hub->objects, object->object.local);
+    (void)tf_map_remove(&rpc->objects, object->object.local);
     tf_list_remove(&object->in_gone);
-    hub->app.object_count--;
-    tf_free(hub->config.mem, object, sizeof(*object));
+    rpc->app.object_count--;
+    tf_free(rpc->mem, object, sizeof(*object));
 }
 
-void tf_hub_object_free(tf_hub *hub, tf_time now, tf_local object)
+void tf_hub_object_free(tf_rpc *rpc, tf_time now, tf_local object)
 {
-    tf_app_object *known = object_of(hub, object);
+    tf_app_object *known = object_of(rpc, object);
     if (known == NULL) {
         return;
     }
-    tf_hub_clock(hub, now);
-    free_object(hub, known);
+    tf_hub_clock(rpc, now);
+    free_object(rpc, known);
     tf_revocation revocation = {.object = object, .data = tf_code_rejection(TF_CODE_REVOKED)};
-    tf_err err = tf_router_revoke(hub->router, now, &revocation);
+    tf_err err = tf_router_revoke(rpc->router, now, &revocation);
     /* It was revoked already; or its calls are refused all the same, one by one. */
     TF_ASSERT(err == TF_OK || err == TF_ERR_USAGE || err == TF_ERR_NOMEM);
 }
 
-bool tf_hub_object_user(const tf_hub *hub, tf_local object, void **user)
+bool tf_hub_object_user(const tf_rpc *rpc, tf_local object, void **user)
 {
-    const tf_app_object *known = object_of(hub, object);
+    const tf_app_object *known = object_of(rpc, object);
     if (known != NULL && user != NULL) {
         *user = known->user;
     }
     return known != NULL;
 }
 
-void tf_hub_app_clear(tf_hub *hub)
+void tf_hub_app_clear(tf_rpc *rpc)
 {
     size_t position = 0;
     uint64_t local = 0;
     uint64_t value = 0;
-    tf_hub_app_queue_clear(hub);
-    while (tf_map_next(&hub->app.held, &position, &local, &value)) {
+    tf_hub_app_queue_clear(rpc);
+    while (tf_map_next(&rpc->app.held, &position, &local, &value)) {
         tf_app_held *held = (tf_app_held *)(uintptr_t)value;
         tf_list_remove(&held->in_lost);
         if (!held->settled) {
-            tf_router_release(hub->router, hub->now, held->local);
+            tf_router_release(rpc->router, rpc->now, held->local);
         }
-        tf_free(hub->config.mem, held, sizeof(*held));
+        tf_free(rpc->mem, held, sizeof(*held));
     }
-    tf_map_clear(&hub->app.held);
+    tf_map_clear(&rpc->app.held);
 }
 
-void tf_hub_app_objects_free(tf_hub *hub)
+void tf_hub_app_objects_free(tf_rpc *rpc)
 {
     size_t position = 0;
     uint64_t local = 0;
     uint64_t value = 0;
-    while (tf_map_next(&hub->objects, &position, &local, &value)) {
+    while (tf_map_next(&rpc->objects, &position, &local, &value)) {
         tf_object *object = (tf_object *)(uintptr_t)value;
-        if (object->kind == TF_OBJECT_APP) {
-            tf_free(hub->config.mem, object, sizeof(tf_app_object));
+        if (object->kind == &app_kind) {
+            tf_free(rpc->mem, object, sizeof(tf_app_object));
         }
     }
-    hub->app.object_count = 0;
+    rpc->app.object_count = 0;
 }
 
-tf_err tf_hub_promise_new(tf_hub *hub, void *user, tf_local *out)
+tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out)
 {
     tf_app_held *held = NULL;
-    tf_err err = new_held(hub, &held);
+    tf_err err = new_held(rpc, &held);
     if (err != TF_OK) {
         return err;
     }
-    tf_local promise = tf_router_new_promise(hub->router);
+    tf_local promise = tf_router_new_promise(rpc->router);
     if (promise == TF_LOCAL_NONE) {
-        tf_free(hub->config.mem, held, sizeof(*held));
+        tf_free(rpc->mem, held, sizeof(*held));
         return TF_ERR_NOMEM;
     }
-    add_held(hub, held, promise);
+    add_held(rpc, held, promise);
     held->holds = 1;
     held->user = user;
     held->decided = true;
@@ -222,33 +224,33 @@ tf_err tf_hub_promise_new(tf_hub *hub, void *user, tf_local *out)
 /* -- what it does -------------------------------------------------------------------------------------------------- */
 
 /* A promise that was resolved to an object, which the application has not heard yet, is that object. */
-static tf_local target_of(const tf_hub *hub, tf_local target)
+static tf_local target_of(const tf_rpc *rpc, tf_local target)
 {
-    const tf_app_held *held = tf_hub_app_find(hub, target);
+    const tf_app_held *held = tf_hub_app_find(rpc, target);
     return held != NULL && held->settled && !held->told && held->object != TF_LOCAL_NONE ? held->object : target;
 }
 
-tf_err tf_hub_call(tf_hub *hub, tf_time now, const tf_router_send *send, void *user, tf_local *result)
+tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result)
 {
     tf_app_held *held = NULL;
     tf_local promise = TF_LOCAL_NONE;
     tf_router_send sent = *send;
-    sent.target = target_of(hub, send->target);
+    sent.target = target_of(rpc, send->target);
     TF_ASSERT(!send->want_result || result != NULL);
-    tf_hub_clock(hub, now);
+    tf_hub_clock(rpc, now);
     if (send->want_result) {
-        tf_err err = new_held(hub, &held);
+        tf_err err = new_held(rpc, &held);
         if (err != TF_OK) {
             return err;
         }
     }
-    tf_err err = tf_router_deliver(hub->router, now, &sent, &promise);
+    tf_err err = tf_router_deliver(rpc->router, now, &sent, &promise);
     if (err != TF_OK) {
-        tf_free(hub->config.mem, held, sizeof(*held));
+        tf_free(rpc->mem, held, sizeof(*held));
         return err;
     }
     if (held != NULL) {
-        add_held(hub, held, promise);
+        add_held(rpc, held, promise);
         held->holds = 1;
         held->user = user;
         *result = promise;
@@ -256,15 +258,15 @@ tf_err tf_hub_call(tf_hub *hub, tf_time now, const tf_router_send *send, void *u
     return TF_OK;
 }
 
-tf_err tf_hub_resolve(tf_hub *hub, tf_time now, const tf_answer *answers, size_t count)
+tf_err tf_hub_resolve(tf_rpc *rpc, tf_time now, const tf_answer *answers, size_t count)
 {
-    tf_hub_clock(hub, now);
-    tf_err err = tf_router_resolve(hub->router, now, answers, count);
+    tf_hub_clock(rpc, now);
+    tf_err err = tf_router_resolve(rpc->router, now, answers, count);
     for (size_t i = 0; err == TF_OK && i < count; i++) {
-        tf_app_held *held = tf_hub_app_find(hub, answers[i].promise);
+        tf_app_held *held = tf_hub_app_find(rpc, answers[i].promise);
         if (held != NULL && held->decided) {
             held->holds = 0;
-            tf_hub_app_put(hub, held);
+            tf_hub_app_put(rpc, held);
         }
     }
     return err;
@@ -285,36 +287,36 @@ static bool write_refusal(const tf_result_refusal *refusal, uint8_t bytes[REFUSA
     return true;
 }
 
-tf_err tf_hub_reject(tf_hub *hub, tf_time now, tf_local promise, tf_slice code, tf_slice message)
+tf_err tf_hub_reject(tf_rpc *rpc, tf_time now, tf_local promise, tf_slice code, tf_slice message)
 {
     uint8_t bytes[REFUSAL_BYTES];
     tf_answer answer = {.promise = promise, .kind = TF_RESOLUTION_REJECTION};
     tf_result_refusal refusal = {.code = code, .message = message};
-    return write_refusal(&refusal, bytes, &answer.data) ? tf_hub_resolve(hub, now, &answer, 1) : TF_ERR_USAGE;
+    return write_refusal(&refusal, bytes, &answer.data) ? tf_hub_resolve(rpc, now, &answer, 1) : TF_ERR_USAGE;
 }
 
-tf_err tf_hub_revoke(tf_hub *hub, tf_time now, tf_local object, bool hard, const tf_result_refusal *why)
+tf_err tf_hub_revoke(tf_rpc *rpc, tf_time now, tf_local object, bool hard, const tf_result_refusal *why)
 {
     uint8_t bytes[REFUSAL_BYTES];
     tf_revocation revocation = {.object = object, .hard = hard};
-    tf_hub_clock(hub, now);
-    if (object_of(hub, object) == NULL || !write_refusal(why, bytes, &revocation.data)) {
+    tf_hub_clock(rpc, now);
+    if (object_of(rpc, object) == NULL || !write_refusal(why, bytes, &revocation.data)) {
         return TF_ERR_USAGE;
     }
-    return tf_router_revoke(hub->router, now, &revocation);
+    return tf_router_revoke(rpc->router, now, &revocation);
 }
 
 /* -- what it is ---------------------------------------------------------------------------------------------------- */
 
-bool tf_hub_describe(const tf_hub *hub, tf_local local, tf_hub_ref_state *out)
+bool tf_hub_describe(const tf_rpc *rpc, tf_local local, tf_hub_ref_state *out)
 {
     tf_session *owner = NULL;
     *out = (tf_hub_ref_state){.conn = NULL};
-    if (!tf_router_describe(hub->router, local, &owner, &out->exports, &out->is_revoked)) {
+    if (!tf_router_describe(rpc->router, local, &owner, &out->exports, &out->is_revoked)) {
         return false;
     }
     out->conn = owner == NULL ? NULL : tf_router_owner(owner);
-    out->is_own = tf_hub_object(hub, local) != NULL || tf_refs_find(tf_hub_refs(hub), local)->is_own;
+    out->is_own = tf_hub_object(rpc, local) != NULL || tf_refs_find(tf_router_refs(rpc->router), local)->is_own;
     return true;
 }
 

@@ -4,7 +4,7 @@
  *
  * What happens is queued, copied, and pulled:
  *     tf_hub_run(hub, …)
- *     while (tf_hub_next_app_event(hub, &event))  …    everything here may be called meanwhile
+ *     while (tf_hub_next_app_event(rpc, &event))  …    everything here may be called meanwhile
  * After any call run the hub. What an event names is held until the next one is asked for: to keep it, tf_hub_hold.
  *
  * Bounds (P7): of calls that wait, TF_APP_ITEMS and TF_APP_BYTES, of one connection a quarter of that; beyond it a call
@@ -14,7 +14,7 @@
 #ifndef TF_NODE_HUB_OBJECTS_H
 #define TF_NODE_HUB_OBJECTS_H
 
-#include "node/hub/hub.h"
+#include "node/rpc/rpc.h"
 #include "node/router/router.h"
 #include "node/rpc/calls.h"
 
@@ -26,16 +26,16 @@
 /* -- objects of the application ------------------------------------------------------------------------------------ */
 
 /* An object that others may call once it was mentioned to them. `user` comes with its events. LIMIT_ITEMS, NOMEM. */
-TF_MUST_CHECK tf_err tf_hub_object_new(tf_hub *hub, void *user, tf_local *out);
+TF_MUST_CHECK tf_err tf_hub_object_new(tf_rpc *rpc, void *user, tf_local *out);
 /* It is no object any more: revoked, if somebody still refers to it and it was not; calls of it that wait are refused.
  * No further event of it comes. Unknown: no-op. */
-void tf_hub_object_free(tf_hub *hub, tf_time now, tf_local object);
+void tf_hub_object_free(tf_rpc *rpc, tf_time now, tf_local object);
 /* False: not an object of the application. user may be NULL. */
-bool tf_hub_object_user(const tf_hub *hub, tf_local object, void **user);
+bool tf_hub_object_user(const tf_rpc *rpc, tf_local object, void **user);
 
 /* A promise that the application decides; held as if by tf_hub_hold until tf_hub_resolve, which ends that without an
  * event. LIMIT_ITEMS, NOMEM. */
-TF_MUST_CHECK tf_err tf_hub_promise_new(tf_hub *hub, void *user, tf_local *out);
+TF_MUST_CHECK tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out);
 
 /* -- what it does -------------------------------------------------------------------------------------------------- */
 
@@ -43,22 +43,22 @@ TF_MUST_CHECK tf_err tf_hub_promise_new(tf_hub *hub, void *user, tf_local *out);
  * with `user`; SETTLED comes for it. AGAIN: a queue is full, later; LIMIT_*; USAGE: unknown target or promise, a method
  * that is none; NOMEM: nothing was sent. A promise that is settled is not known any more, but as a target until its
  * event was pulled, if it was resolved to an object. */
-TF_MUST_CHECK tf_err tf_hub_call(tf_hub *hub, tf_time now, const tf_router_send *send, void *user, tf_local *result);
+TF_MUST_CHECK tf_err tf_hub_call(tf_rpc *rpc, tf_time now, const tf_router_send *send, void *user, tf_local *result);
 
 /* As tf_router_resolve: `result` of a CALL, or promises of tf_hub_promise_new. */
-TF_MUST_CHECK tf_err tf_hub_resolve(tf_hub *hub, tf_time now, const tf_answer *answers, size_t count);
+TF_MUST_CHECK tf_err tf_hub_resolve(tf_rpc *rpc, tf_time now, const tf_answer *answers, size_t count);
 /* The same for one, with the map that refusals are (S9). USAGE also: longer than TF_REFUSAL_CODE_MAX or
  * TF_REFUSAL_MESSAGE_MAX, or no code. */
-TF_MUST_CHECK tf_err tf_hub_reject(tf_hub *hub, tf_time now, tf_local promise, tf_slice code, tf_slice message);
+TF_MUST_CHECK tf_err tf_hub_reject(tf_rpc *rpc, tf_time now, tf_local promise, tf_slice code, tf_slice message);
 /* As tf_router_revoke, of an object of the application, with such a map. It stays one until tf_hub_object_free. */
-TF_MUST_CHECK tf_err tf_hub_revoke(tf_hub *hub, tf_time now, tf_local object, bool hard, const tf_result_refusal *why);
+TF_MUST_CHECK tf_err tf_hub_revoke(tf_rpc *rpc, tf_time now, tf_local object, bool hard, const tf_result_refusal *why);
 
 /* Keeps what an event named, or what else this node knows, until so many calls of release; `user` comes with its
  * events from now on. What is resolved or revoked already is told by the event for that. USAGE: unknown, or settled and
  * told; LIMIT_ITEMS; NOMEM. */
-TF_MUST_CHECK tf_err tf_hub_hold(tf_hub *hub, tf_local local, void *user);
+TF_MUST_CHECK tf_err tf_hub_hold(tf_rpc *rpc, tf_local local, void *user);
 /* Not held: no-op. */
-void tf_hub_release(tf_hub *hub, tf_time now, tf_local local);
+void tf_hub_release(tf_rpc *rpc, tf_time now, tf_local local);
 
 /* -- what happens -------------------------------------------------------------------------------------------------- */
 
@@ -90,8 +90,8 @@ typedef struct tf_app_event {
 } tf_app_event;
 
 /* Slices and refs are valid until the next call of this function. */
-bool tf_hub_next_app_event(tf_hub *hub, tf_app_event *out);
-bool tf_hub_has_app_events(const tf_hub *hub);
+bool tf_hub_next_app_event(tf_rpc *rpc, tf_app_event *out);
+bool tf_hub_has_app_events(const tf_rpc *rpc);
 
 /* -- what it is ---------------------------------------------------------------------------------------------------- */
 
@@ -103,7 +103,7 @@ typedef struct tf_hub_ref_state {
 } tf_hub_ref_state;
 
 /* For people. False: unknown, nobody refers to it. */
-bool tf_hub_describe(const tf_hub *hub, tf_local local, tf_hub_ref_state *out);
+bool tf_hub_describe(const tf_rpc *rpc, tf_local local, tf_hub_ref_state *out);
 /* The root object of the conn's peer, to send to; valid as long as the conn is attached. */
 tf_local tf_hub_peer_root(const tf_conn *conn);
 

@@ -249,7 +249,7 @@ static void ask_holder(tf_pending *p, tf_connection *holder, const tf_hello *hel
     p->holder = holder->session;
     p->asked_at = tf_edge_now();
     tf_link_probe(holder->link, p->asked_at);
-    tf_hub_touch(p->node->hub, holder->conn);
+    tf_hub_touch(p->node->rpc, holder->conn);
     tf_node_arm(p->timer, tf_time_add(p->asked_at, PLACE_PROBE));
 }
 

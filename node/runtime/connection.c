@@ -107,7 +107,7 @@ static void connection_free(tf_connection *c)
     tf_stream_free(c->stream);
     tf_node_free_timer(c->timer);
     if (c->conn != NULL) {
-        tf_hub_detach(node->hub, tf_edge_now(), c->conn);
+        tf_hub_detach(node->rpc, tf_edge_now(), c->conn);
         tf_conn_free(c->conn);
     }
     unlink_connection(c);
@@ -138,7 +138,7 @@ static void on_timer(evutil_socket_t fd, short what, void *ctx)
         tell_acked(c, now);
         tf_keyring_tick(c->keyring, now, 3 * tf_time_max(tf_link_srtt(c->link, TF_ROUTE_DATAGRAM), TF_RTT_INITIAL));
     }
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
 }
 
 static tf_conn_config conn_config(tf_node *node, const tf_connection_start *start)
@@ -262,7 +262,7 @@ void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reas
     (void)snprintf(c->why, sizeof(c->why), "%s", reason);
     TF_LOG(c->node->config.log, TF_LOG_WARN, "session_failed", &who,
            tf_log_str("code", tf_close_text((uint64_t)code)), tf_log_str("reason", c->why));
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
 }
 
 void tf_connection_fail(tf_connection *c, tf_err err)
@@ -284,7 +284,7 @@ static void take_stream_bytes(tf_connection *c)
     if (err != TF_OK) {
         tf_connection_fail(c, err);
     }
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
 }
 
 static void on_readable(void *ctx, tf_stream *stream)
@@ -297,7 +297,7 @@ static void on_writable(void *ctx, tf_stream *stream)
 {
     (void)stream;
     tf_connection *c = ctx;
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
 }
 
 static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
@@ -310,7 +310,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     c->stream = NULL;
     tf_stream_free(stream);
     tf_link_stream_down(c->link, tf_edge_now());
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
     if (c->peer != NULL && !c->failed) {
         tf_peer_stream_ended(c->peer, end->text);
     }
@@ -378,7 +378,7 @@ tf_err tf_connection_adopt(tf_connection *c, tf_stream **stream, const tf_agreed
         }
     }
     take_stream_bytes(c);
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
     return err;
 }
 

@@ -18,7 +18,7 @@ void tf_connection_set_datagram(tf_connection *c, tf_datagram *socket, const tf_
     uint64_t newest = c->keyring == NULL ? 0 : tf_keyring_newest(c->keyring);
     if (first && newest != 0) {
         tf_link_datagram_up(c->link, tf_edge_now(), newest);
-        tf_hub_touch(c->node->hub, c->conn);
+        tf_hub_touch(c->node->rpc, c->conn);
     }
 }
 
@@ -127,7 +127,7 @@ void tf_connection_packet(tf_node *node, tf_datagram *socket, const tf_datagram_
     if (err != TF_OK) {
         tf_connection_fail(c, err);
     }
-    tf_hub_touch(node->hub, c->conn);
+    tf_hub_touch(node->rpc, c->conn);
 }
 
 /* False: the socket is full. */
@@ -167,7 +167,7 @@ void tf_connection_unsent(tf_node *node, const tf_datagram *socket, const tf_add
     for (tf_connection *c = node->connections; c != NULL && system_error == EMSGSIZE; c = c->next) {
         if (c->socket == socket && tf_address_eq(&c->to, to)) {
             tf_link_datagram_refused(c->link, tf_edge_now(), len);
-            tf_hub_touch(node->hub, c->conn);
+            tf_hub_touch(node->rpc, c->conn);
         }
     }
 }
@@ -187,5 +187,5 @@ void tf_connection_flush_datagrams(tf_connection *c)
             return;
         }
     }
-    tf_hub_touch(c->node->hub, c->conn);
+    tf_hub_touch(c->node->rpc, c->conn);
 }

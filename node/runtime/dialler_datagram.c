@@ -15,7 +15,7 @@ static void datagram_writable(void *ctx)
 {
     tf_peer *peer = ctx;
     if (peer->connection != NULL) {
-        tf_hub_touch(peer->node->hub, peer->connection->conn);
+        tf_hub_touch(peer->node->rpc, peer->connection->conn);
     }
 }
 
@@ -70,7 +70,7 @@ static void use_address(tf_peer *peer)
                    tf_log_address("from", tf_datagram_local(peer->socket)), tf_log_uint("reopened", peer->reopens));
             tf_connection_set_datagram(peer->connection, peer->socket, to, NULL);
             tf_link_probe(peer->connection->link, tf_edge_now());
-            tf_hub_touch(peer->node->hub, peer->connection->conn);
+            tf_hub_touch(peer->node->rpc, peer->connection->conn);
             return;
         }
         TF_LOG(peer->node->config.log, TF_LOG_WARN, "datagram_socket_failed", &who, tf_log_address("to", to));

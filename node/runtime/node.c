@@ -121,6 +121,7 @@ static tf_err make_cores(tf_node *node)
     if (err != TF_OK) {
         return err;
     }
+    node->rpc = tf_hub_rpc(node->hub);
     tf_bloom_config bloom = {.bytes = NODE_DEDUP_BYTES, .key = tf_rand_u64(node->rand)};
     return tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
@@ -132,7 +133,7 @@ static void on_network_changed(void *ctx)
     tf_log_event(node->config.log, TF_LOG_INFO, "network_changed", NULL);
     for (tf_connection *c = node->connections; c != NULL; c = c->next) {
         tf_link_probe(c->link, tf_edge_now());
-        tf_hub_touch(node->hub, c->conn);
+        tf_hub_touch(node->rpc, c->conn);
     }
     tf_peer_network_changed_all(node);
 }
@@ -335,7 +336,7 @@ static void on_writable(void *ctx)
     tf_listen *listen = ctx;
     for (tf_connection *c = listen->node->connections; c != NULL; c = c->next) {
         if (c->socket == listen->socket) {
-            tf_hub_touch(listen->node->hub, c->conn);
+            tf_hub_touch(listen->node->rpc, c->conn);
         }
     }
 }
@@ -472,10 +473,10 @@ void tf_node_settle(tf_node *node)
         tf_hub_event event;
         tf_conn *conn = NULL;
         more = tf_hub_run(node->hub, tf_edge_now(), tf_edge_wall_ms());
-        while (tf_hub_next_event(node->hub, &event)) {
+        while (tf_hub_next_event(node->rpc, &event)) {
             tf_connection_failed(tf_conn_owner(event.conn), event.code, event.text);
         }
-        while (tf_hub_next_dirty(node->hub, &conn)) {
+        while (tf_hub_next_dirty(node->rpc, &conn)) {
             tf_connection_flush(tf_conn_owner(conn));
         }
     }
@@ -492,7 +493,7 @@ void tf_node_run(tf_node *node, tf_time max_wait)
 {
     int flags = EVLOOP_ONCE;
     tf_node_settle(node);
-    node->awake = node->awake || tf_hub_has_app_events(node->hub);
+    node->awake = node->awake || tf_hub_has_app_events(node->rpc);
     if (node->awake || max_wait == 0 || tf_node_store_watch(node)) {
         flags = EVLOOP_ONCE | EVLOOP_NONBLOCK; /* NONBLOCK alone goes on while any socket is ready */
     } else if (max_wait != TF_NEVER) {

@@ -62,6 +62,7 @@ struct tf_node {
     size_t store_damage;        /* ranges that were told */
     tf_store store;
     tf_hub *hub;
+    tf_rpc *rpc; /* the hub's */
     tf_listen *listens;
     tf_map sessions;       /* session -> tf_connection */
     tf_map connection_ids; /* our datagram connection id -> tf_connection */

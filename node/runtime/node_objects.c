@@ -26,7 +26,7 @@ tf_err tf_node_export(tf_node *node, const tf_object_handler *handler, tf_local 
         return TF_ERR_NOMEM;
     }
     made->handler = *handler;
-    tf_err err = tf_hub_object_new(node->hub, made, &made->local);
+    tf_err err = tf_hub_object_new(node->rpc, made, &made->local);
     if (err != TF_OK) {
         tf_free(node->mem, made, sizeof(*made));
         return err;
@@ -45,8 +45,8 @@ static void object_free(tf_node *node, tf_node_object *object)
 void tf_node_unexport(tf_node *node, tf_local object)
 {
     void *user = NULL;
-    if (tf_hub_object_user(node->hub, object, &user)) {
-        tf_hub_object_free(node->hub, tf_edge_now(), object);
+    if (tf_hub_object_user(node->rpc, object, &user)) {
+        tf_hub_object_free(node->rpc, tf_edge_now(), object);
         object_free(node, user);
         (void)done(node, TF_OK);
     }
@@ -63,7 +63,7 @@ void tf_node_objects_free(tf_node *node)
 
 tf_err tf_node_new_promise(tf_node *node, tf_local *promise)
 {
-    return tf_hub_promise_new(node->hub, NULL, promise);
+    return tf_hub_promise_new(node->rpc, NULL, promise);
 }
 
 tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *result)
@@ -74,12 +74,12 @@ tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *res
                            .refs = message->refs,
                            .ref_count = message->ref_count,
                            .want_result = result != NULL};
-    return done(node, tf_hub_call(node->hub, tf_edge_now(), &send, NULL, result));
+    return done(node, tf_hub_call(node->rpc, tf_edge_now(), &send, NULL, result));
 }
 
 tf_err tf_node_resolve(tf_node *node, const tf_answer *answers, size_t count)
 {
-    return done(node, tf_hub_resolve(node->hub, tf_edge_now(), answers, count));
+    return done(node, tf_hub_resolve(node->rpc, tf_edge_now(), answers, count));
 }
 
 tf_err tf_node_reject(tf_node *node, tf_local promise, tf_slice code, tf_slice message)
@@ -97,17 +97,17 @@ tf_err tf_node_reject(tf_node *node, tf_local promise, tf_slice code, tf_slice m
 tf_err tf_node_revoke(tf_node *node, tf_local object, bool hard, tf_slice code, tf_slice message)
 {
     tf_result_refusal why = {.code = code, .message = message};
-    return done(node, tf_hub_revoke(node->hub, tf_edge_now(), object, hard, &why));
+    return done(node, tf_hub_revoke(node->rpc, tf_edge_now(), object, hard, &why));
 }
 
 tf_err tf_node_hold(tf_node *node, tf_local local)
 {
-    return done(node, tf_hub_hold(node->hub, local, NULL));
+    return done(node, tf_hub_hold(node->rpc, local, NULL));
 }
 
 void tf_node_drop(tf_node *node, tf_local local)
 {
-    tf_hub_release(node->hub, tf_edge_now(), local);
+    tf_hub_release(node->rpc, tf_edge_now(), local);
     (void)done(node, TF_OK);
 }
 
@@ -151,7 +151,7 @@ static void shown(const tf_app_event *event, tf_node_event *out)
 bool tf_node_next_object_event(tf_node *node, tf_node_event *out)
 {
     tf_app_event event;
-    while (tf_hub_next_app_event(node->hub, &event)) {
+    while (tf_hub_next_app_event(node->rpc, &event)) {
         switch (event.type) {
         case TF_APP_CALL:
             called(node, &event);

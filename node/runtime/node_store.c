@@ -116,7 +116,7 @@ bool tf_node_store_watch(tf_node *node)
     if (node->disk == NULL) {
         return false;
     }
-    while (tf_disk_store_is_brisk(node->disk) && !node->awake && !tf_hub_has_work(node->hub)) {
+    while (tf_disk_store_is_brisk(node->disk) && !node->awake && !tf_hub_has_work(node->rpc)) {
         tf_time now = tf_edge_now();
         end = end == 0 ? tf_time_add(now, BRISK_SPAN) : end;
         if (now >= end) {
@@ -125,7 +125,7 @@ bool tf_node_store_watch(tf_node *node)
         (void)event_base_loop(node->base, EVLOOP_ONCE | EVLOOP_NONBLOCK);
     }
     tf_disk_store_set_sleeping(node->disk, true);
-    return node->awake || tf_hub_has_work(node->hub) || tf_disk_store_has_news(node->disk);
+    return node->awake || tf_hub_has_work(node->rpc) || tf_disk_store_has_news(node->disk);
 }
 
 void tf_node_store_awake(tf_node *node)

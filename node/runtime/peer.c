@@ -248,7 +248,7 @@ static tf_err peer_start(tf_peer *peer)
                                .max_in_flight = o->max_in_flight,
                                .retry_limit = o->retry_limit,
                                .session_timeout = peer->node->config.limits.session_timeout};
-    tf_err err = tf_client_new(&peer->client, peer->node->hub, &config);
+    tf_err err = tf_client_new(&peer->client, peer->node->rpc, &config);
     if (err == TF_OK && peer->uri.stream_bind[0] != '\0') {
         err = tf_bind_parse(&peer->stream_bind, tf_slice_str(peer->uri.stream_bind));
     }

@@ -158,7 +158,7 @@ bool tf_peer_ping(tf_peer *peer, tf_ping *out)
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         out->probes[i] = tf_link_next_probe(c->link, (tf_route)i);
     }
-    tf_hub_touch(peer->node->hub, c->conn);
+    tf_hub_touch(peer->node->rpc, c->conn);
     return true;
 }
 

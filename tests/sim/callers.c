@@ -14,7 +14,7 @@ bool caller_begin(caller *c, tf_time now, unsigned index, unsigned count)
 {
     (void)snprintf(c->name, sizeof(c->name), "o/%u", index);
     (void)snprintf(c->wanted, sizeof(c->wanted), "o/%u", (index + 1) % count);
-    return tf_hub_object_new(c->hub, NULL, &c->own) == TF_OK &&
+    return tf_hub_object_new(tf_hub_rpc(c->hub), NULL, &c->own) == TF_OK &&
            tf_client_publish(c->client, now, tf_slice_str(c->name), c->own) == TF_OK;
 }
 
@@ -38,7 +38,7 @@ static void call(caller *c, tf_time now, caller_line *line, bool makes_line)
                            .method = tf_slice_str(makes_line ? "self" : "say"),
                            .args = text_of(text, line->tag, line->number + 1),
                            .want_result = true};
-    if (tf_hub_call(c->hub, now, &send, NULL, &promise) != TF_OK) {
+    if (tf_hub_call(tf_hub_rpc(c->hub), now, &send, NULL, &promise) != TF_OK) {
         return; /* a full queue: it was not sent */
     }
     line->number++;
@@ -52,7 +52,7 @@ static void call(caller *c, tf_time now, caller_line *line, bool makes_line)
 static void drop_promised(caller *c, tf_time now)
 {
     if (c->promised_held) {
-        tf_hub_release(c->hub, now, c->promised.target);
+        tf_hub_release(tf_hub_rpc(c->hub), now, c->promised.target);
     }
     c->promised.target = TF_LOCAL_NONE;
     c->promised_held = false;
@@ -101,7 +101,7 @@ void caller_finish(caller *c, tf_time now)
     c->finished = true;
     c->act_at = TF_NEVER;
     drop_promised(c, now);
-    tf_hub_release(c->hub, now, c->found.target);
+    tf_hub_release(tf_hub_rpc(c->hub), now, c->found.target);
     c->found.target = TF_LOCAL_NONE;
     tf_client_withdraw(c->client, now, tf_slice_str(c->name));
 }
@@ -118,7 +118,7 @@ const char *caller_told(caller *c, tf_time now, const tf_client_event *event)
         return tf_slice_eq(event->code, tf_slice_str("not_found")) ? NULL : "a lookup was refused";
     }
     if (c->finished || c->found.target != TF_LOCAL_NONE) {
-        tf_hub_release(c->hub, now, event->object);
+        tf_hub_release(tf_hub_rpc(c->hub), now, event->object);
     } else {
         c->found = (caller_line){event->object, ++c->tags, 0};
     }
@@ -154,7 +154,7 @@ static const char *called(caller *c, tf_time now, const tf_app_event *event)
         return "a call of something else";
     }
     const char *wrong = heard(c, event->args);
-    return wrong != NULL || tf_hub_resolve(c->hub, now, &answer, 1) == TF_OK ? wrong : "an answer was not taken";
+    return wrong != NULL || tf_hub_resolve(tf_hub_rpc(c->hub), now, &answer, 1) == TF_OK ? wrong : "an answer was not taken";
 }
 
 static const char *became_line(caller *c, const caller_call *made, const tf_app_event *event)
@@ -165,7 +165,7 @@ static const char *became_line(caller *c, const caller_call *made, const tf_app_
     if (c->promised.target == made->promise) { /* it goes on over the object, with the next number */
         c->promised.target = event->object.local;
         c->promised_held = true;
-        return tf_hub_hold(c->hub, event->object.local, NULL) == TF_OK ? NULL : "no hold";
+        return tf_hub_hold(tf_hub_rpc(c->hub), event->object.local, NULL) == TF_OK ? NULL : "no hold";
     }
     return NULL;
 }
@@ -203,7 +203,7 @@ static const char *revoked(caller *c, tf_time now, tf_local local)
         drop_promised(c, now);
     }
     if (local == c->found.target) {
-        tf_hub_release(c->hub, now, local);
+        tf_hub_release(tf_hub_rpc(c->hub), now, local);
         c->found.target = TF_LOCAL_NONE;
     }
     return NULL;
@@ -213,7 +213,7 @@ const char *caller_pull(caller *c, tf_time now)
 {
     tf_app_event event;
     const char *wrong = NULL;
-    while (wrong == NULL && tf_hub_next_app_event(c->hub, &event)) {
+    while (wrong == NULL && tf_hub_next_app_event(tf_hub_rpc(c->hub), &event)) {
         switch (event.type) {
         case TF_APP_CALL:
             wrong = called(c, now, &event);

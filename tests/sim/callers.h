@@ -6,6 +6,7 @@
 
 #include "node/client/client.h"
 #include "node/lab/sim/support.h"
+#include "node/hub/hub.h"
 #include "node/rpc/hub_objects.h"
 
 #define CALLER_WAITING_MAX 64u

@@ -23,7 +23,7 @@ static inline tf_local call(setup *s, tf_local target, const char *method, const
                            .refs = refs,
                            .ref_count = count,
                            .want_result = true};
-    ck_assert_int_eq(tf_hub_call(s->node->hub, s->w.now, &send, &s->w, &result), TF_OK);
+    ck_assert_int_eq(tf_hub_call(tf_hub_rpc(s->node->hub), s->w.now, &send, &s->w, &result), TF_OK);
     raw_settle(s->peer);
     return result;
 }
@@ -37,7 +37,7 @@ static inline tf_local given_to(setup *s, raw_peer *peer)
                            .args = tf_slice_str(""),
                            .refs = &object,
                            .ref_count = 1};
-    ck_assert_int_eq(tf_hub_call(s->node->hub, s->w.now, &send, NULL, NULL), TF_OK);
+    ck_assert_int_eq(tf_hub_call(tf_hub_rpc(s->node->hub), s->w.now, &send, NULL, NULL), TF_OK);
     raw_settle(peer);
     return raw_got(peer, "take")->ref;
 }
@@ -47,7 +47,7 @@ static inline void begin(setup *s)
     world_init(&s->w, 7);
     s->node = world_add(&s->w, true, NULL);
     s->peer = raw_new(&s->w, s->node, 11);
-    ck_assert_int_eq(tf_hub_object_new(s->node->hub, &s->tag, &s->own), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s->node->hub), &s->tag, &s->own), TF_OK);
     s->seen = given_to(s, s->peer);
 }
 
@@ -62,7 +62,7 @@ static inline void end(setup *s)
 static inline tf_app_event next(setup *s, tf_app_event_type type)
 {
     tf_app_event event;
-    ck_assert_msg(tf_hub_next_app_event(s->node->hub, &event), "there is no event");
+    ck_assert_msg(tf_hub_next_app_event(tf_hub_rpc(s->node->hub), &event), "there is no event");
     ck_assert_int_eq(event.type, type);
     return event;
 }
@@ -70,8 +70,8 @@ static inline tf_app_event next(setup *s, tf_app_event_type type)
 static inline void nothing_more(setup *s)
 {
     tf_app_event event;
-    ck_assert(!tf_hub_next_app_event(s->node->hub, &event));
-    ck_assert(!tf_hub_has_app_events(s->node->hub));
+    ck_assert(!tf_hub_next_app_event(tf_hub_rpc(s->node->hub), &event));
+    ck_assert(!tf_hub_has_app_events(tf_hub_rpc(s->node->hub)));
 }
 
 static inline void fall_silent(setup *s)

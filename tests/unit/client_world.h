@@ -49,7 +49,7 @@ static inline tf_client *cw_client(client_world *cw, const tf_client_config *con
     tf_client_config filled = config == NULL ? (tf_client_config){0} : *config;
     filled.instance = 0xabcdef00u + i;
     cw->nodes[i] = world_add(&cw->w, false, NULL);
-    ck_assert_int_eq(tf_client_new(&cw->clients[i], cw->nodes[i]->hub, &filled), TF_OK);
+    ck_assert_int_eq(tf_client_new(&cw->clients[i], tf_hub_rpc(cw->nodes[i]->hub), &filled), TF_OK);
     return cw->clients[i];
 }
 

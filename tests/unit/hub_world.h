@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "node/client/client_internal.h"
+#include "node/hub/port_peer.h"
 #include "node/lab/sim/support.h"
 #include "tests/unit/stub_store.h"
 
@@ -102,7 +103,7 @@ static inline world_node *world_add(world *w, bool store, const tf_hub_config *c
 static inline tf_conn *world_make(world *w, world_end *end, const world_end *peer, tf_side side, uint64_t instance)
 {
     if (end->node != NULL) {
-        end->router = end->node->hub->router;
+        end->router = end->node->hub->rpc.router;
     } else {
         ck_assert_int_eq(tf_router_new(&end->router, &w->heap.mem, 3), TF_OK);
     }
@@ -168,7 +169,7 @@ static inline void world_disconnect(world *w, world_pair *pair)
     for (size_t i = 0; i < 2; i++) {
         world_end *end = &pair->end[i];
         if (end->node != NULL) {
-            tf_hub_detach(end->node->hub, w->now, end->conn);
+            tf_hub_detach(tf_hub_rpc(end->node->hub), w->now, end->conn);
             tf_conn_free(end->conn);
         } else {
             tf_router_detach(end->router, w->now, end->conn->session);
@@ -236,7 +237,7 @@ static inline bool world_move(world *w, world_pair *pair, size_t side)
         ck_assert(err == TF_ERR_NOMEM || (err == TF_OK && consumed == len));
         pair->broken = err != TF_OK;
         if (to->node != NULL) {
-            tf_hub_touch(to->node->hub, to->conn);
+            tf_hub_touch(tf_hub_rpc(to->node->hub), to->conn);
         }
     }
     return false;
@@ -248,11 +249,11 @@ static inline void world_end_turn(world *w, world_node *node)
     tf_conn *dirty = NULL;
     while (tf_hub_run(node->hub, w->now, w->wall_ms)) {
     }
-    while (tf_hub_next_event(node->hub, &event)) {
+    while (tf_hub_next_event(tf_hub_rpc(node->hub), &event)) {
         node->failures++;
         node->last_failure = event.err;
     }
-    while (tf_hub_next_dirty(node->hub, &dirty)) {
+    while (tf_hub_next_dirty(tf_hub_rpc(node->hub), &dirty)) {
     }
 }
 
@@ -291,7 +292,7 @@ static inline void world_tick(world *w)
             world_end *end = &w->pairs[i].end[k];
             tf_conn_tick(end->conn, w->now);
             if (end->node != NULL) {
-                tf_hub_touch(end->node->hub, end->conn);
+                tf_hub_touch(tf_hub_rpc(end->node->hub), end->conn);
             }
         }
     }

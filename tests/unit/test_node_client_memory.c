@@ -63,7 +63,7 @@ static void want_send(setup *s)
 static void want_name(setup *s)
 {
     tf_local object = TF_LOCAL_NONE;
-    ck_assert_int_eq(tf_hub_object_new(s->cw.nodes[0]->hub, NULL, &object), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s->cw.nodes[0]->hub), NULL, &object), TF_OK);
     ck_assert_int_eq(tf_client_publish(s->cw.clients[0], s->cw.w.now, tf_slice_str("a"), object), TF_OK);
 }
 
@@ -390,7 +390,7 @@ END_TEST
 static tf_err call_new(setup *s)
 {
     tf_client *client = NULL;
-    tf_err err = tf_client_new(&client, s->cw.nodes[0]->hub, &(tf_client_config){.instance = 5});
+    tf_err err = tf_client_new(&client, tf_hub_rpc(s->cw.nodes[0]->hub), &(tf_client_config){.instance = 5});
     tf_client_free(client);
     return err;
 }
@@ -425,7 +425,7 @@ START_TEST(client_call_without_memory_leaves_the_client_as_it_was)
         uint64_t failed = 0;
         begin_client(&s, NULL);
         const tf_client *client = s.cw.clients[0];
-        ck_assert_int_eq(tf_hub_object_new(s.cw.nodes[0]->hub, NULL, &s.channel), TF_OK);
+        ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.cw.nodes[0]->hub), NULL, &s.channel), TF_OK);
         for (unsigned times = 0; times < 10; times++) { /* so that all that grows does so */
             size_t items = client->channel_count + client->queued_items + client->ask_count + client->name_count;
             tf_test_heap_fail_at(&s.cw.w.heap, 0, false);

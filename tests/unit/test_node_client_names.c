@@ -32,7 +32,7 @@ static void check_quiet(setup *s)
 static tf_local make_object(setup *s)
 {
     tf_local object = TF_LOCAL_NONE;
-    ck_assert_int_eq(tf_hub_object_new(s->cw.nodes[0]->hub, NULL, &object), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s->cw.nodes[0]->hub), NULL, &object), TF_OK);
     return object;
 }
 
@@ -207,7 +207,7 @@ START_TEST(client_lookup_gives_an_object_that_is_held)
     check_quiet(&s);
     raw_settle(s.relay);
     ck_assert(tf_router_is_known(s.relay->end->router, object));
-    tf_hub_release(s.cw.nodes[0]->hub, s.cw.w.now, found);
+    tf_hub_release(tf_hub_rpc(s.cw.nodes[0]->hub), s.cw.w.now, found);
     raw_settle(s.relay);
     ck_assert(!tf_router_is_known(s.relay->end->router, object));
     end(&s);

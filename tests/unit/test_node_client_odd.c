@@ -367,7 +367,7 @@ START_TEST(client_asks_for_no_more_than_the_relay_may_owe)
     raw_settle(s.relay);
     ck_assert_uint_eq(tf_client_in_flight(s.cw.clients[0]), TF_RESULTS_MAX - 1);
     s.relay->count = 0;
-    ck_assert_int_eq(tf_hub_object_new(s.cw.nodes[0]->hub, NULL, &object), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.cw.nodes[0]->hub), NULL, &object), TF_OK);
     ck_assert_int_eq(tf_client_publish(s.cw.clients[0], s.cw.w.now, tf_slice_str("a"), object), TF_OK);
     ck_assert_int_eq(ask(&s, TF_ASK_CHANNELS, 0), TF_OK);
     (void)cw_open(&s.cw, 0, "other");
@@ -404,16 +404,16 @@ START_TEST(client_published_object_of_the_relay_is_held_until_it_is_withdrawn)
     }
     ck_assert_uint_ne(event.object, TF_LOCAL_NONE);
     publish(&s, "b", event.object);
-    tf_hub_release(hub, s.cw.w.now, event.object);
+    tf_hub_release(tf_hub_rpc(hub), s.cw.w.now, event.object);
     tf_args_none_write(to_say(&s));
     answer_said(&s, "publish");
-    ck_assert(tf_router_is_known(hub->router, event.object));
+    ck_assert(tf_router_is_known(hub->rpc.router, event.object));
     for (unsigned i = 0; i < 2; i++) { /* the second time it says nothing new */
         tf_client_withdraw(s.cw.clients[0], s.cw.w.now, tf_slice_str("b"));
         raw_settle(s.relay);
     }
     ck_assert_uint_eq(times_asked(&s, "publish"), 2);
-    ck_assert(!tf_router_is_known(hub->router, event.object));
+    ck_assert(!tf_router_is_known(hub->rpc.router, event.object));
     end(&s);
 }
 END_TEST
@@ -424,7 +424,7 @@ START_TEST(client_name_that_changed_before_it_was_refused_is_said_again_at_once)
     tf_local objects[2];
     begin_open(&s);
     for (size_t i = 0; i < 2; i++) {
-        ck_assert_int_eq(tf_hub_object_new(s.cw.nodes[0]->hub, NULL, &objects[i]), TF_OK);
+        ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.cw.nodes[0]->hub), NULL, &objects[i]), TF_OK);
         publish(&s, "a", objects[i]);
     }
     ck_assert_uint_eq(times_asked(&s, "publish"), 1);
@@ -444,7 +444,7 @@ START_TEST(client_refused_for_now_each_waits_its_own_time)
     static const char *const methods[] = {"trim", "publish", "subscribe", "send"};
     tf_local object = TF_LOCAL_NONE;
     begin_open(&s);
-    ck_assert_int_eq(tf_hub_object_new(s.cw.nodes[0]->hub, NULL, &object), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.cw.nodes[0]->hub), NULL, &object), TF_OK);
     ck_assert_int_eq(ask(&s, TF_ASK_INFO, 0), TF_OK);
     ck_assert_int_eq(ask(&s, TF_ASK_TRIM, 1), TF_OK);
     publish(&s, "a", object);
@@ -478,7 +478,7 @@ START_TEST(client_time_that_passes_without_a_session_asks_for_nothing)
     static setup s;
     tf_local object = TF_LOCAL_NONE;
     begin_open(&s);
-    ck_assert_int_eq(tf_hub_object_new(s.cw.nodes[0]->hub, NULL, &object), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.cw.nodes[0]->hub), NULL, &object), TF_OK);
     publish(&s, "a", object);
     ck_assert_int_eq(ask(&s, TF_ASK_TRIM, 1), TF_OK);
     answer_refused(&s, "publish", TF_REFUSAL_OVERLOADED);

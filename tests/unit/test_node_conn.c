@@ -105,7 +105,7 @@ START_TEST(conn_that_failed_is_not_worked_on_any_more)
     ck_assert_int_eq(tf_link_send(s.raw->end->conn->link, s.w.now, tf_slice_of(&junk, 1)), TF_OK);
     (void)raw_send_numbered(s.raw, 1);
     world_settle(&s.w);
-    tf_hub_touch(s.node->hub, server_conn(&s));
+    tf_hub_touch(tf_hub_rpc(s.node->hub), server_conn(&s));
     tf_conn_tick(server_conn(&s), s.w.now);
     world_settle(&s.w);
     ck_assert_uint_eq(s.node->failures, 1);

@@ -183,8 +183,8 @@ END_TEST
 static tf_conn *lag_again(setup *s)
 {
     tf_conn *conn = raw_pair(s->raw)->end[1].conn;
-    for (tf_list_node *node = conn->subscriptions.head.next; node != &conn->subscriptions.head; node = node->next) {
-        tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_conn);
+    for (tf_list_node *node = tf_conn_port(conn)->subscriptions.head.next; node != &tf_conn_port(conn)->subscriptions.head; node = node->next) {
+        tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
         subscription->next = 1;
         subscription->ahead = 0;
         tf_hub_set_lagging(subscription);
@@ -203,11 +203,11 @@ START_TEST(channel_feed_of_one_visit_is_bounded)
     raw_expect_range(&sub, 1, 100);
     tf_conn *conn = lag_again(&s);
     tf_hub_get_stats(s.node->hub, &before);
-    ck_assert(!tf_hub_feed(s.node->hub, conn, 20));
+    ck_assert(!tf_hub_feed(s.node->hub, tf_conn_port(conn), 20));
     tf_hub_get_stats(s.node->hub, &after);
     ck_assert_uint_ge(after.from_store - before.from_store, 20);
     ck_assert_uint_lt(after.from_store - before.from_store, 40);
-    ck_assert(tf_hub_feed(s.node->hub, conn, 100));
+    ck_assert(tf_hub_feed(s.node->hub, tf_conn_port(conn), 100));
     raw_settle(s.raw);
     raw_expect_range(&sub, 1, 100);
     end(&s);
@@ -226,8 +226,8 @@ START_TEST(channel_feed_of_one_visit_is_for_all_that_lag)
         raw_expect_range(&subs[i], 1, 5);
     }
     tf_conn *conn = lag_again(&s);
-    ck_assert(tf_hub_feed(s.node->hub, conn, 100));
-    ck_assert(tf_list_is_empty(&conn->lagging));
+    ck_assert(tf_hub_feed(s.node->hub, tf_conn_port(conn), 100));
+    ck_assert(tf_list_is_empty(&tf_conn_port(conn)->lagging));
     raw_settle(s.raw);
     for (size_t i = 0; i < 3; i++) {
         raw_expect_range(&subs[i], 1, 5);

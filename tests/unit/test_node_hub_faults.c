@@ -67,7 +67,7 @@ static tf_err second_calls(void)
     tf_local promise = TF_LOCAL_NONE;
     tf_router_send send = {
         .target = cw.logs[1].last[TF_CLIENT_ANSWER].object, .method = tf_slice_str("ring"), .want_result = true};
-    tf_err err = tf_hub_call(cw.nodes[1]->hub, cw.w.now, &send, NULL, &promise);
+    tf_err err = tf_hub_call(tf_hub_rpc(cw.nodes[1]->hub), cw.w.now, &send, NULL, &promise);
     called += err == TF_OK ? 1 : 0;
     return err == TF_ERR_USAGE ? TF_OK : err;
 }
@@ -75,18 +75,18 @@ static tf_err second_calls(void)
 static tf_err first_has_another_object(void)
 {
     tf_local other = TF_LOCAL_NONE;
-    tf_err err = tf_hub_object_new(cw.nodes[0]->hub, NULL, &other);
+    tf_err err = tf_hub_object_new(tf_hub_rpc(cw.nodes[0]->hub), NULL, &other);
     if (err == TF_OK) {
-        tf_hub_object_free(cw.nodes[0]->hub, cw.w.now, other);
+        tf_hub_object_free(tf_hub_rpc(cw.nodes[0]->hub), cw.w.now, other);
     }
     return err;
 }
 
 static tf_err first_holds_its_object(void)
 {
-    tf_err err = tf_hub_hold(cw.nodes[0]->hub, object, NULL);
+    tf_err err = tf_hub_hold(tf_hub_rpc(cw.nodes[0]->hub), object, NULL);
     if (err == TF_OK) {
-        tf_hub_release(cw.nodes[0]->hub, cw.w.now, object);
+        tf_hub_release(tf_hub_rpc(cw.nodes[0]->hub), cw.w.now, object);
     }
     return err;
 }
@@ -95,10 +95,10 @@ static tf_err first_holds_its_object(void)
 static void answer(tf_hub *hub, tf_local promise)
 {
     tf_answer data = {.promise = promise, .kind = TF_RESOLUTION_DATA, .data = tf_slice_str("rung")};
-    tf_err err = promise == TF_LOCAL_NONE ? TF_OK : tf_hub_resolve(hub, cw.w.now, &data, 1);
+    tf_err err = promise == TF_LOCAL_NONE ? TF_OK : tf_hub_resolve(tf_hub_rpc(hub), cw.w.now, &data, 1);
     if (err == TF_ERR_NOMEM) {
         tf_test_heap_fail_never(&cw.w.heap);
-        err = tf_hub_resolve(hub, cw.w.now, &data, 1);
+        err = tf_hub_resolve(tf_hub_rpc(hub), cw.w.now, &data, 1);
     }
     ck_assert_int_eq(err, TF_OK);
 }
@@ -106,7 +106,7 @@ static void answer(tf_hub *hub, tf_local promise)
 static tf_err first_decides_a_promise(void)
 {
     tf_local promise = TF_LOCAL_NONE;
-    tf_err err = tf_hub_promise_new(cw.nodes[0]->hub, NULL, &promise);
+    tf_err err = tf_hub_promise_new(tf_hub_rpc(cw.nodes[0]->hub), NULL, &promise);
     if (err == TF_OK) {
         answer(cw.nodes[0]->hub, promise);
     }
@@ -232,7 +232,7 @@ static void serve(void)
     cw_settle(&cw);
     for (size_t i = 0; i < 2; i++) {
         tf_app_event event;
-        while (tf_hub_next_app_event(cw.nodes[i]->hub, &event)) {
+        while (tf_hub_next_app_event(tf_hub_rpc(cw.nodes[i]->hub), &event)) {
             settled += event.type == TF_APP_SETTLED ? 1 : 0;
             if (event.type == TF_APP_CALL) {
                 answer(cw.nodes[i]->hub, event.result);
@@ -275,7 +275,7 @@ static void begin(unsigned fill)
         cw_connect(&cw, i);
     }
     cw_settle(&cw);
-    ck_assert_int_eq(tf_hub_object_new(cw.nodes[0]->hub, NULL, &object), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(cw.nodes[0]->hub), NULL, &object), TF_OK);
     for (unsigned i = 0; i < fill; i++) {
         char name[32];
         (void)snprintf(name, sizeof(name), "other-%u", i);

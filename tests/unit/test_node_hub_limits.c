@@ -147,17 +147,17 @@ START_TEST(limits_objects_of_the_application_are_bounded)
     tf_local local = TF_LOCAL_NONE;
     begin(&s);
     for (size_t i = 0; i < TF_APP_HELD_MAX; i++) {
-        HOLDS(tf_hub_promise_new(s.node->hub, NULL, &local) == TF_OK);
+        HOLDS(tf_hub_promise_new(tf_hub_rpc(s.node->hub), NULL, &local) == TF_OK);
     }
-    ck_assert_int_eq(tf_hub_promise_new(s.node->hub, NULL, &local), TF_ERR_LIMIT_ITEMS);
-    ck_assert_int_eq(tf_hub_hold(s.node->hub, tf_hub_root(s.node->hub), NULL), TF_ERR_LIMIT_ITEMS);
+    ck_assert_int_eq(tf_hub_promise_new(tf_hub_rpc(s.node->hub), NULL, &local), TF_ERR_LIMIT_ITEMS);
+    ck_assert_int_eq(tf_hub_hold(tf_hub_rpc(s.node->hub), tf_hub_root(s.node->hub), NULL), TF_ERR_LIMIT_ITEMS);
     for (size_t i = 0; i < TF_APP_OBJECTS_MAX; i++) {
-        HOLDS(tf_hub_object_new(s.node->hub, NULL, &local) == TF_OK);
+        HOLDS(tf_hub_object_new(tf_hub_rpc(s.node->hub), NULL, &local) == TF_OK);
     }
     tf_local last = local;
-    ck_assert_int_eq(tf_hub_object_new(s.node->hub, NULL, &local), TF_ERR_LIMIT_ITEMS);
-    tf_hub_object_free(s.node->hub, s.w.now, last);
-    ck_assert_int_eq(tf_hub_object_new(s.node->hub, NULL, &local), TF_OK);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.node->hub), NULL, &local), TF_ERR_LIMIT_ITEMS);
+    tf_hub_object_free(tf_hub_rpc(s.node->hub), s.w.now, last);
+    ck_assert_int_eq(tf_hub_object_new(tf_hub_rpc(s.node->hub), NULL, &local), TF_OK);
     end(&s);
 }
 END_TEST
@@ -332,12 +332,12 @@ START_TEST(limits_origins_are_let_go_with_what_they_were_kept_for)
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, first), "acked");
         ck_assert_str_eq(raw_outcome(s.raw, again), "acked");
-        ck_assert_uint_eq(conn->guard_count, 1);
+        ck_assert_uint_eq(tf_conn_port(conn)->guard_count, 1);
         refused = raw_send_origin(s.raw, ids[1], tf_slice_str("x"), &origin);
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, refused), "acked");
-        ck_assert_uint_eq(conn->guard_count, 0);
-        ck_assert_uint_eq(conn->origins.count, 0);
+        ck_assert_uint_eq(tf_conn_port(conn)->guard_count, 0);
+        ck_assert_uint_eq(tf_conn_port(conn)->origins.count, 0);
     }
     end(&s);
 }
@@ -400,9 +400,9 @@ START_TEST(limits_connection_without_memory_is_not_attached)
         tf_test_heap_fail_at(&s.w.heap, k, false);
         err = tf_hub_attach(s.node->hub, s.w.now, conn);
         tf_test_heap_fail_never(&s.w.heap);
-        ck_assert(err == TF_OK ? conn->hub == s.node->hub : err == TF_ERR_NOMEM && conn->hub == NULL);
+        ck_assert(err == TF_OK ? conn->rpc == &s.node->hub->rpc : err == TF_ERR_NOMEM && conn->rpc == NULL);
         if (err == TF_OK) {
-            tf_hub_detach(s.node->hub, s.w.now, conn);
+            tf_hub_detach(tf_hub_rpc(s.node->hub), s.w.now, conn);
         }
         tf_conn_free(conn);
     }

@@ -60,7 +60,7 @@ START_TEST(objects_own_call_for_which_there_is_no_room_is_refused)
     }
     tf_local refused = call(&s, s.own, "say", NULL, 0);
     while (event.type != TF_APP_SETTLED) {
-        ck_assert(tf_hub_next_app_event(s.node->hub, &event));
+        ck_assert(tf_hub_next_app_event(tf_hub_rpc(s.node->hub), &event));
     }
     ck_assert(event.local == refused && event.kind == TF_RESOLUTION_REJECTION);
     ck_assert_ptr_nonnull(memmem(event.data.data, event.data.len, "overloaded", 10));

@@ -30,7 +30,7 @@ tf_time bearer_delay(bearer *b, unsigned from)
 void bearer_touch(bearer *b, unsigned end)
 {
     if (b->ends[end].conn != NULL) {
-        tf_hub_touch(b->ends[end].side->hub, b->ends[end].conn);
+        tf_hub_touch(tf_hub_rpc(b->ends[end].side->hub), b->ends[end].conn);
     }
 }
 
@@ -170,7 +170,7 @@ static void forget(bearer *b, unsigned end, const char *why)
 {
     bearer_end *e = &b->ends[end];
     tell(b, end, BEARER_LOST, why);
-    tf_hub_detach(e->side->hub, bearer_now(b), e->conn);
+    tf_hub_detach(tf_hub_rpc(e->side->hub), bearer_now(b), e->conn);
     tf_conn_free(e->conn);
     clear_end(b, end);
     if (end == 0) {

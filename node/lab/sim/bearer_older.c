@@ -9,7 +9,7 @@ void bearer_keep_older(bearer *b)
     if (e->stream) {
         tf_link_stream_down(e->link, bearer_now(b)); /* its process is gone */
     }
-    tf_hub_touch(e->side->hub, e->conn);
+    tf_hub_touch(tf_hub_rpc(e->side->hub), e->conn);
     b->older[b->older_count++] =
         (bearer_older){.conn = e->conn, .sends = e->to != 0, .lost_since = e->lost_since, .timer_at = bearer_now(b)};
 }
@@ -26,7 +26,7 @@ static bearer_older *older_of(bearer *b, const tf_conn *conn)
 
 static void drop(bearer *b, bearer_older *o)
 {
-    tf_hub_detach(b->ends[1].side->hub, bearer_now(b), o->conn);
+    tf_hub_detach(tf_hub_rpc(b->ends[1].side->hub), bearer_now(b), o->conn);
     tf_conn_free(o->conn);
     size_t behind = b->older_count - 1 - (size_t)(o - b->older);
     memmove(o, o + 1, behind * sizeof(*o));
@@ -99,7 +99,7 @@ void bearer_tick_older(bearer *b)
         if (o->timer_at <= bearer_now(b)) {
             o->timer_at = TF_NEVER;
             tf_conn_tick(o->conn, bearer_now(b));
-            tf_hub_touch(b->ends[1].side->hub, o->conn);
+            tf_hub_touch(tf_hub_rpc(b->ends[1].side->hub), o->conn);
         }
     }
 }

@@ -218,7 +218,7 @@ static void bearer_event(cluster *c, size_t index)
     bearer_advance(c->bearers[index], c->now);
     for (unsigned end = 0; end < NET_ENDS; end++) {
         const sim_node *node = c->ends[index][end];
-        if (node->side.hub != NULL && tf_hub_has_work(node->side.hub)) {
+        if (node->side.hub != NULL && tf_hub_has_work(tf_hub_rpc(node->side.hub))) {
             c->node_items[node->index].touched = true;
         }
     }

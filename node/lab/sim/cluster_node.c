@@ -93,10 +93,10 @@ static bool run_once(cluster *c, sim_node *node)
     tf_hub_event event;
     tf_conn *conn = NULL;
     bool worked = tf_hub_run(hub, c->now, cluster_wall_ms(c, node));
-    while (tf_hub_next_event(hub, &event)) {
+    while (tf_hub_next_event(tf_hub_rpc(hub), &event)) {
         take_failure(c, node, &event);
     }
-    while (tf_hub_next_dirty(hub, &conn)) {
+    while (tf_hub_next_dirty(tf_hub_rpc(hub), &conn)) {
         pull(c, conn);
         worked = true;
     }
@@ -154,7 +154,7 @@ static void make_cores(cluster *c, sim_node *node)
     require_ok(c, node, tf_hub_new(&node->side.hub, &config));
     client.instance = node->side.instance;
     for (size_t i = 0; i < node->peer_count; i++) {
-        require_ok(c, node, tf_client_new(&node->clients[i], node->side.hub, &client));
+        require_ok(c, node, tf_client_new(&node->clients[i], tf_hub_rpc(node->side.hub), &client));
     }
 }
 

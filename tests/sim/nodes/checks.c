@@ -120,7 +120,7 @@ void checks_quiet(world *w)
 {
     for (size_t i = 0; i < cluster_node_count(w->cluster); i++) {
         const sim_node *node = cluster_node(w->cluster, i);
-        if (tf_hub_has_work(node->side.hub)) {
+        if (tf_hub_has_work(tf_hub_rpc(node->side.hub))) {
             world_fail(w, "a hub has work in the end (P9)", "%s", node->config.name);
         }
     }

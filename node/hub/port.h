@@ -1,0 +1,95 @@
+/* A port is one caller of the channel service: its identity, send window, order guards and subscriptions. A binding
+ * connects ports to a transport. All bindings share one send path (S4). Pure. Not thread-safe. */
+#ifndef TF_NODE_HUB_PORT_H
+#define TF_NODE_HUB_PORT_H
+
+#include "node/hub/channel.h"
+#include "node/hub/hub.h"
+#include "node/rpc/calls.h"
+
+typedef struct tf_port tf_port;
+typedef struct tf_subscription tf_subscription;
+
+typedef struct tf_port_ack {
+    tf_local promise;
+    tf_result_ack result;
+} tf_port_ack;
+
+/* One message on its way to any number of subscribers. */
+typedef struct tf_port_delivery {
+    tf_activity activity;
+    uint8_t id[TF_ACTIVITY_ID_MAX];
+    tf_slice encoded; /* empty until the peer binding encodes it for its first subscriber */
+} tf_port_delivery;
+
+/* The output of a port. Handlers run inside hub calls, including the request that they answer, so they only queue
+ * output and never call the hub. Structs and slices are borrowed. An error ends the port unless stated otherwise. */
+typedef struct tf_port_binding {
+    /* Asks for a call of tf_port_serve. */
+    void (*wake)(tf_port *port);
+    /* While false, subscriptions and reads pause. Answers to other requests are still handed over. */
+    bool (*has_room)(const tf_port *port);
+    /* For the order guard (S7): the outputs so far, and how many of them the caller had seen at its current send. */
+    uint64_t (*sent)(const tf_port *port);
+    uint64_t (*processed)(const tf_port *port);
+
+    /* Sets *kept to keep the channel valid while the port lives. */
+    tf_err (*opened)(tf_port *port, tf_local promise, tf_channel *channel, const tf_result_open *result, bool *kept);
+    tf_err (*acked)(tf_port *port, const tf_port_ack *acks, size_t count);
+    /* Any other result, encoded as in calls.h. */
+    tf_err (*answered)(tf_port *port, tf_local promise, tf_slice data);
+    tf_err (*refused)(tf_port *port, tf_local promise, const tf_result_refusal *refusal);
+    /* The request gets no answer, because its port or subscription is ending. */
+    void (*abandoned)(tf_port *port, tf_local promise);
+
+    /* A subscription is valid from bind to unbind. */
+    tf_err (*bind)(tf_port *port, tf_subscription *subscription, tf_local sink);
+    void (*unbind)(tf_port *port, tf_subscription *subscription);
+    tf_err (*subscribed)(tf_port *port, tf_subscription *subscription, tf_local promise,
+                         const tf_result_subscribe *start);
+    /* *cost is charged to the subscription's credit. After TF_ERR_AGAIN the output is offered again. An activity that
+     * gets TF_ERR_LIMIT_BYTES becomes a gap. */
+    tf_err (*activity)(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost);
+    tf_err (*gap)(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost);
+    tf_err (*ended)(tf_port *port, tf_subscription *subscription, const tf_ended *ended);
+} tf_port_binding;
+
+typedef struct tf_port_config {
+    tf_node_id id; /* origin of sends, owner of cursors, subject of access rules */
+    uint64_t instance;
+    bool relay;           /* may state another origin (S1) */
+    bool all_rights;      /* exempt from access rules */
+    uint32_t max_message; /* the largest answer that the caller accepts */
+    tf_err *error;        /* set by the hub or the binding when the port must end; the binding then frees it */
+    void *owner;
+} tf_port_config;
+
+/* TF_ERR_NOMEM. The binding is borrowed. Free every port before its hub. */
+TF_MUST_CHECK tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_binding *binding,
+                                 const tf_port_config *config);
+/* Ends its subscriptions. Accepted sends are still committed. NULL is fine. */
+void tf_port_free(tf_port *port);
+void *tf_port_owner(const tf_port *port);
+/* Answers waiting reads and feeds lagging subscriptions. Call it after `wake` and when there is room again. Sets *more
+ * if its budget ran out. */
+TF_MUST_CHECK tf_err tf_port_serve(tf_port *port, bool *more);
+
+typedef struct tf_port_call {
+    tf_hub *hub;
+    tf_port *port;
+    tf_channel *channel; /* from `opened`; NULL for tf_hub_open */
+    tf_local promise;    /* the binding's cookie, returned with the answer; TF_LOCAL_NONE: no answer is wanted */
+    tf_local sink;       /* tf_hub_subscribe only: the binding's cookie, passed to `bind` */
+} tf_port_call;
+
+/* Requests. Each is answered or refused through the binding; an error ends the port. Run the hub afterwards. */
+TF_MUST_CHECK tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args);
+TF_MUST_CHECK tf_err tf_hub_send(const tf_port_call *call, const tf_args_send *args);
+TF_MUST_CHECK tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_subscribe *args);
+TF_MUST_CHECK tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *subscription,
+                                    const tf_args_confirm *args);
+TF_MUST_CHECK tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range);
+/* Raises the total cost that the subscription may receive. */
+void tf_hub_credit(tf_subscription *subscription, uint64_t limit);
+
+#endif

@@ -1,0 +1,218 @@
+/* The peer binding, outbound: encodes a port's output and hands it to the router. */
+#include "node/hub/port_peer.h"
+
+#define TF_HUB_ANSWER_BYTES 2048u /* acks in one message */
+#define TF_HUB_ANSWERS 16u
+
+static tf_conn *conn_of(const tf_port *port)
+{
+    return port->config.owner;
+}
+
+static tf_slice written(const tf_writer *w)
+{
+    TF_ASSERT(tf_wr_ok(w));
+    return tf_slice_of(w->start, tf_wr_len(w));
+}
+
+static void wake(tf_port *port)
+{
+    tf_hub_wake(conn_of(port));
+}
+
+static bool has_room(const tf_port *port)
+{
+    const tf_hub_config *config = &port->hub->config;
+    const tf_session *session = conn_of(port)->session;
+    return tf_session_out_items(session) < config->out_queue_items &&
+           tf_session_out_bytes(session) < config->out_queue_bytes;
+}
+
+static uint64_t sent(const tf_port *port)
+{
+    return tf_session_sent(conn_of(port)->session);
+}
+
+static uint64_t processed(const tf_port *port)
+{
+    return tf_session_peer_processed(conn_of(port)->session);
+}
+
+/* It was mentioned: as long as somebody refers to it, whoever that is by then, it stays. */
+static void mentioned(tf_hub *hub, tf_channel *channel)
+{
+    if (!channel->mentioned && tf_router_is_known(hub->rpc.router, channel->object.local)) {
+        channel->mentioned = true;
+        channel->uses++;
+    }
+}
+
+static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const tf_result_open *result, bool *kept)
+{
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_result_open_write(&w, result);
+    tf_mention ref = {channel->object.local, TF_REF_OBJECT};
+    tf_err err = tf_hub_answer(conn_of(port), promise, written(&w), &ref, 1);
+    mentioned(port->hub, channel);
+    const tf_record *record = tf_refs_find(tf_hub_refs(port->hub), ref.local);
+    *kept = record != NULL && tf_session_knows(conn_of(port)->session, record);
+    return err;
+}
+
+static tf_err acked(tf_port *port, const tf_port_ack *acks, size_t count)
+{
+    const tf_rpc *rpc = &port->hub->rpc;
+    tf_err err = TF_OK;
+    for (size_t i = 0; i < count && err == TF_OK;) {
+        tf_answer answers[TF_HUB_ANSWERS];
+        uint8_t bytes[TF_HUB_ANSWER_BYTES];
+        size_t n = 0;
+        for (size_t used = 0; i < count && n < TF_HUB_ANSWERS && used + TF_RESULT_SMALL_MAX <= sizeof(bytes); i++) {
+            tf_writer w;
+            tf_wr_init(&w, bytes + used, sizeof(bytes) - used);
+            tf_result_ack_write(&w, &acks[i].result);
+            answers[n++] = (tf_answer){.promise = acks[i].promise, .kind = TF_RESOLUTION_DATA, .data = written(&w)};
+            used += tf_wr_len(&w);
+        }
+        err = tf_router_resolve(rpc->router, rpc->now, answers, n);
+    }
+    return err;
+}
+
+static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
+{
+    return tf_hub_answer(conn_of(port), promise, data, NULL, 0);
+}
+
+static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *refusal)
+{
+    return tf_rpc_send_refusal(&port->hub->rpc, promise, refusal);
+}
+
+static void abandoned(tf_port *port, tf_local promise)
+{
+    tf_hub_abandon(&port->hub->rpc, promise, TF_CODE_DISCONNECTED);
+}
+
+static void sink_revoked(tf_rpc *rpc, tf_watch *sink)
+{
+    tf_hub_subscription_end(tf_hub_of(rpc), TF_CONTAINER(sink, tf_subscription, sink));
+}
+
+static tf_err bind_sink(tf_port *port, tf_subscription *subscription, tf_local sink)
+{
+    tf_rpc *rpc = &port->hub->rpc;
+    subscription->object = (tf_object){&tf_hub_subscription_kind, tf_router_new_object(rpc->router)};
+    tf_err err = tf_map_put(&rpc->objects, subscription->object.local, (uintptr_t)subscription);
+    if (err == TF_OK) {
+        err = tf_hub_watch(rpc, &subscription->sink, sink_revoked, sink);
+    }
+    if (err != TF_OK) {
+        (void)tf_map_remove(&rpc->objects, subscription->object.local);
+    }
+    return err;
+}
+
+static void unbind_sink(tf_port *port, tf_subscription *subscription)
+{
+    (void)tf_map_remove(&port->hub->rpc.objects, subscription->object.local);
+    tf_hub_unwatch(&port->hub->rpc, &subscription->sink);
+}
+
+static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local promise,
+                         const tf_result_subscribe *start)
+{
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_result_subscribe_write(&w, start);
+    tf_mention ref = {subscription->object.local, TF_REF_OBJECT};
+    return tf_hub_answer(conn_of(port), promise, written(&w), &ref, 1);
+}
+
+/* Hands one message for the sink to the session of its host. */
+static tf_err deliver(const tf_port *port, const tf_subscription *subscription, tf_slice method, tf_slice args)
+{
+    tf_router_send send = {.target = subscription->sink.local, .method = method, .args = args};
+    return tf_router_deliver(port->hub->rpc.router, port->hub->rpc.now, &send, NULL);
+}
+
+static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
+{
+    if (delivery->encoded.len == 0) {
+        tf_writer w;
+        tf_wr_init(&w, port->hub->rpc.scratch, port->hub->rpc.scratch_size);
+        tf_activity_write(&w, &delivery->activity);
+        delivery->encoded = written(&w);
+    }
+    *cost = delivery->encoded.len;
+    return deliver(port, subscription, tf_slice_str("activity"), delivery->encoded);
+}
+
+static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
+{
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_gap_write(&w, gap);
+    *cost = tf_wr_len(&w);
+    return deliver(port, subscription, tf_slice_str("gap"), written(&w));
+}
+
+static tf_err deliver_ended(tf_port *port, tf_subscription *subscription, const tf_ended *ended)
+{
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_ended_write(&w, ended);
+    return deliver(port, subscription, tf_slice_str("ended"), written(&w));
+}
+
+static const tf_port_binding peer_binding = {.wake = wake,
+                                             .has_room = has_room,
+                                             .sent = sent,
+                                             .processed = processed,
+                                             .opened = opened,
+                                             .acked = acked,
+                                             .answered = answered,
+                                             .refused = refused,
+                                             .abandoned = abandoned,
+                                             .bind = bind_sink,
+                                             .unbind = unbind_sink,
+                                             .subscribed = subscribed,
+                                             .activity = deliver_activity,
+                                             .gap = deliver_gap,
+                                             .ended = deliver_ended};
+
+tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
+{
+    tf_port *port = NULL;
+    tf_port_config config = {.id = conn->config.link.peer,
+                             .instance = conn->config.link.peer_instance,
+                             .relay = conn->config.relay,
+                             .max_message = conn->config.session.remote.max_message,
+                             .error = &conn->error,
+                             .owner = conn};
+    tf_err err = tf_port_new(&port, hub, now, &peer_binding, &config);
+    if (err == TF_OK) {
+        err = tf_rpc_attach(&hub->rpc, conn, port);
+    }
+    if (err != TF_OK) {
+        tf_port_free(port);
+    }
+    return err;
+}
+
+tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more)
+{
+    (void)service;
+    return tf_port_serve(tf_conn_port(conn), more);
+}
+
+void tf_port_peer_detached(tf_service *service, tf_conn *conn)
+{
+    (void)service;
+    tf_port_free(tf_conn_port(conn));
+}

@@ -1,0 +1,104 @@
+/* The dispatcher as the hub and the clients see it. Edges use rpc.h. */
+#ifndef TF_NODE_RPC_RPC_INTERNAL_H
+#define TF_NODE_RPC_RPC_INTERNAL_H
+
+#include "node/rpc/app_internal.h"
+
+struct tf_conn {
+    tf_conn_config config;
+    tf_link *link;
+    tf_session *session;
+    tf_err error;     /* of a tick */
+    tf_time trim_at;  /* TF_NEVER: nothing went or came since it was trimmed */
+    uint64_t traffic; /* messages, when that was set */
+    /* The dispatcher's */
+    tf_rpc *rpc; /* NULL: not attached */
+    bool failed;
+    tf_service *client; /* who uses the peer here, or NULL */
+    void *served;       /* the server's state for this connection */
+    tf_route via;       /* of the message in work */
+    tf_list_node in_ready;
+    tf_list_node in_dirty;
+    tf_list_node in_failed;
+    tf_err failure;
+    char failure_text[TF_CLOSE_REASON_MAX + 1];
+    tf_list calls; /* tf_app_note: that wait for the application */
+    size_t call_count;
+    size_t call_bytes;
+    uint64_t calls_guarded; /* until its peer has processed so many messages of ours, calls are refused */
+};
+
+struct tf_rpc {
+    /* Set by the owner before tf_rpc_init */
+    const tf_mem *mem;
+    uint64_t hash_key;
+    uint32_t out_queue_items;
+    size_t scratch_size;
+    tf_service *server; /* serves every connection */
+
+    tf_time now;
+    tf_router *router;
+    tf_map objects;  /* local -> tf_object */
+    tf_map requests; /* promise -> tf_awaited, of all clients */
+    tf_map watches;  /* local -> tf_watch, chained */
+    tf_hub_app app;
+    tf_list ready;
+    tf_list dirty;
+    tf_list failed;
+    tf_list clients;  /* tf_service */
+    uint8_t *scratch; /* one encoded message */
+    size_t conn_count;
+    uint64_t refused[TF_REFUSAL_COUNT];
+};
+
+/* The host says what time it is. */
+static inline void tf_hub_clock(tf_rpc *rpc, tf_time now)
+{
+    TF_ASSERT(now >= rpc->now);
+    rpc->now = now;
+}
+
+/* -- conn.c -- */
+/* A message went or came. */
+void tf_conn_used(tf_conn *conn, tf_time now);
+
+/* -- rpc.c -- */
+/* TF_ERR_NOMEM. Call tf_rpc_clear after a failure too. */
+TF_MUST_CHECK tf_err tf_rpc_init(tf_rpc *rpc);
+/* Requires that all connections are detached and all clients freed. */
+void tf_rpc_clear(tf_rpc *rpc);
+/* TF_ERR_NOMEM: not attached. */
+TF_MUST_CHECK tf_err tf_rpc_attach(tf_rpc *rpc, tf_conn *conn, void *served);
+/* Ticks the router, the clients and the server, then settles. */
+void tf_rpc_tick(tf_rpc *rpc, tf_time now);
+tf_time tf_rpc_deadline(const tf_rpc *rpc);
+/* Visits the next connection that is ready. False: there is none. */
+bool tf_rpc_visit_next(tf_rpc *rpc);
+/* Handles the router's events after work outside a visit, and wakes the connections that have output. */
+void tf_rpc_settle_all(tf_rpc *rpc);
+/* Puts the conn on the list of those that tf_hub_run looks at. No-op for one that is not attached or failed. */
+void tf_hub_wake(tf_conn *conn);
+/* Ends the conn: its link is closed, what it had here is undone, TF_HUB_CONN_FAILED comes. */
+void tf_hub_fail(tf_conn *conn, tf_err err);
+
+/* -- hub_turn.c -- */
+/* One message, and all that follows from it. Not TF_OK: the conn must fail. */
+TF_MUST_CHECK tf_err tf_hub_turn(tf_rpc *rpc, tf_conn *conn, tf_slice message);
+/* Deals with all that the router has to tell. */
+void tf_hub_settle(tf_rpc *rpc);
+/* The local is held, and *watch hears of its revocation, until unwatch. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_hub_watch(tf_rpc *rpc, tf_watch *watch, tf_watch_handler *revoked, tf_local local);
+void tf_hub_unwatch(tf_rpc *rpc, tf_watch *watch);
+/* The object of that local id; NULL when there is none. */
+tf_object *tf_hub_object(const tf_rpc *rpc, tf_local local);
+/* Answers. promise TF_LOCAL_NONE: nothing is said. LIMIT_*: nothing was said, say something else. */
+TF_MUST_CHECK tf_err tf_hub_answer(tf_conn *conn, tf_local promise, tf_slice data, const tf_mention *refs,
+                                   size_t count);
+TF_MUST_CHECK tf_err tf_hub_refuse(tf_conn *conn, tf_local promise, tf_slice client_id, tf_refusal refusal);
+/* Counts a refusal and describes it. retry_after_ms 0: the default of that refusal. */
+tf_result_refusal tf_rpc_refusal(tf_rpc *rpc, tf_slice client_id, tf_refusal refusal, uint64_t retry_after_ms);
+TF_MUST_CHECK tf_err tf_rpc_send_refusal(tf_rpc *rpc, tf_local promise, const tf_result_refusal *refusal);
+/* Nobody is left who would answer: rejected with that. TF_LOCAL_NONE, and what nobody waits for: no-op. */
+void tf_hub_abandon(tf_rpc *rpc, tf_local promise, tf_code code);
+
+#endif
