@@ -12,9 +12,9 @@ tf_slice tf_code_rejection(tf_code code)
     static const char no_target[] =
         REJECTION("\xb3", "cannot_send_to_data", "\xbf", "the target was resolved to data");
     static const char disconnected[] = REJECTION("\xac", "disconnected", "\xb7", "the connection was lost");
-    static const char overloaded[] = REJECTION("\xaa", "overloaded", "\xb4", "too many wait for it");
-    static const char too_large[] = REJECTION("\xb1", "message_too_large", "\xb9", "more than a receiver takes");
-    static const char too_far[] = REJECTION("\xa7", "too_far", "\xb7", "it came over many nodes");
+    static const char overloaded[] = REJECTION("\xaa", "overloaded", "\xb4", "the queue overflowed");
+    static const char too_large[] = REJECTION("\xb1", "message_too_large", "\xb9", "the message was too large");
+    static const char too_far[] = REJECTION("\xa7", "too_far", "\xb7", "hop count exceeds limit");
     static const char revoked[] = REJECTION("\xa7", "revoked", "\xb6", "the object was revoked");
     switch (code) {
     case TF_CODE_CANNOT_SEND_TO_DATA:

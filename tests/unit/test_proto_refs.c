@@ -1,6 +1,7 @@
 #include "proto/refs.h"
 
 #include "node/lab/sim/support.h"
+#include "proto/mp.h"
 #include "tests/support/check_main.h"
 
 static tf_refs refs;
@@ -314,6 +315,15 @@ START_TEST(refs_trim_gives_back_spare_records)
 }
 END_TEST
 
+/* Their string lengths are written as literal bytes. */
+START_TEST(refs_standard_rejections_are_valid_messagepack)
+{
+    for (int code = 0; code < TF_CODE_COUNT; code++) {
+        ck_assert_msg(tf_mp_check(tf_code_rejection((tf_code)code), 2, 8) == TF_OK, "code %d", code);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -331,6 +341,7 @@ int main(void)
         refs_collector_waits_until_they_have_doubled,
         refs_without_memory_nothing_is_held,
         refs_trim_gives_back_spare_records,
+        refs_standard_rejections_are_valid_messagepack,
         NULL,
     };
     return tf_test_run("proto/refs", tests);
