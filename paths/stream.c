@@ -400,12 +400,12 @@ static void handle_limit(tf_stream *stream)
         tf_stream_dial_late(stream);
         return;
     case STREAM_SHAKING:
-        tf_stream_set_failure(stream, TF_STREAM_TIMEOUT, 0, "the TLS handshake was not over in time");
+        tf_stream_set_failure(stream, TF_STREAM_TIMEOUT, 0, "the TLS handshake timed out");
         tf_stream_finish(stream);
         return;
     case STREAM_CLOSING:
     case STREAM_LINGERING:
-        tf_stream_set_failure(stream, TF_STREAM_TIMEOUT, 0, "the peer did not close in time");
+        tf_stream_set_failure(stream, TF_STREAM_TIMEOUT, 0, "timed out waiting for the peer to close");
         tf_stream_finish(stream);
         return;
     case STREAM_OPEN:

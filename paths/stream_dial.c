@@ -238,8 +238,7 @@ static void on_ready(evutil_socket_t fd, short what, void *arg)
 static void give_up(dial_attempt *attempt)
 {
     const tf_tls_result result = {TF_TLS_ENDED, TF_STREAM_TIMEOUT, 0,
-                                  attempt->ssl == NULL ? "no answer in time"
-                                                       : "the TLS handshake was not over in time"};
+                                  attempt->ssl == NULL ? "connection timed out" : "the TLS handshake timed out"};
     note_failure(attempt->stream, &attempt->remote, &result);
     stop_attempt(attempt);
 }
@@ -323,7 +322,7 @@ void tf_stream_dial_late(tf_stream *stream)
         }
     }
     if (!dial->failed) {
-        tf_stream_set_failure(stream, TF_STREAM_TIMEOUT, 0, "no time to dial");
+        tf_stream_set_failure(stream, TF_STREAM_TIMEOUT, 0, "timed out before a connection attempt");
     }
     tf_stream_finish(stream);
 }

@@ -140,7 +140,7 @@ void tf_stream_linger_turn(tf_stream *stream)
         tf_stream_set_failure(stream, TF_STREAM_CLOSED, 0, "closed");
         tf_stream_finish(stream);
     } else if (got < 0 && errno != EAGAIN && errno != EINTR) {
-        tf_stream_set_failure(stream, TF_STREAM_RESET, errno, "the connection broke");
+        tf_stream_set_failure(stream, TF_STREAM_RESET, errno, "the connection failed");
         tf_stream_finish(stream);
     }
 }
@@ -163,7 +163,7 @@ void tf_stream_close(tf_stream *stream, tf_slice last)
         tf_stream_set_limit(stream, TF_STREAM_LINGER);
         tf_stream_arm(stream);
     } else if (stream->state == STREAM_DIALLING || stream->state == STREAM_SHAKING) {
-        tf_stream_set_failure(stream, TF_STREAM_CLOSED, 0, "closed before it was open");
+        tf_stream_set_failure(stream, TF_STREAM_CLOSED, 0, "closed before the connection was established");
         tf_stream_finish(stream);
     }
 }

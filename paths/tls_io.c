@@ -138,7 +138,7 @@ static tf_tls_result of_protocol(const tf_tls_io *io)
         return ended(TF_STREAM_TRUNCATED, 0, "the connection ended without a TLS close");
     case SSL_R_CERTIFICATE_VERIFY_FAILED:
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-        return ended(TF_STREAM_AUTH, 0, "the peer's key is not let in");
+        return ended(TF_STREAM_AUTH, 0, "the peer's key is not authorized");
     case ERR_R_MALLOC_FAILURE:
     case ERR_R_INTERNAL_ERROR:
         return ended(TF_STREAM_INTERNAL, io->system_error, text);
@@ -150,7 +150,7 @@ static tf_tls_result of_protocol(const tf_tls_io *io)
 static tf_tls_result of_system(const tf_tls_io *io)
 {
     if (io->system_error != 0) {
-        return ended(TF_STREAM_RESET, io->system_error, "the connection broke");
+        return ended(TF_STREAM_RESET, io->system_error, "the connection failed");
     }
     return ended(TF_STREAM_TRUNCATED, 0, "the connection ended without a TLS close");
 }

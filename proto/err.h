@@ -21,16 +21,16 @@
 #define TF_ERR_MAP(X)                                                                                                  \
     X(OK, "ok")                                                                                                        \
     X(AGAIN, "nothing to do yet")                                                                                      \
-    X(PEER_SYNTAX, "malformed bytes from the peer")                                                                    \
-    X(PEER_LIMIT, "the peer went beyond an announced limit")                                                           \
-    X(PEER_SEQ, "a message number other than the expected one")                                                        \
-    X(PEER_ACK, "an acknowledgement of what was never sent")                                                           \
-    X(PEER_REF, "a reference that does not exist or is retired")                                                       \
-    X(PEER_STATE, "a valid message at a time when it is not allowed")                                                  \
-    X(PEER_CONFLICT, "two different contents under one sequence number")                                               \
+    X(PEER_SYNTAX, "malformed data from the peer")                                                                     \
+    X(PEER_LIMIT, "the peer exceeded an announced limit")                                                              \
+    X(PEER_SEQ, "unexpected message number")                                                                           \
+    X(PEER_ACK, "acknowledgement of data that was never sent")                                                         \
+    X(PEER_REF, "unknown or retired reference")                                                                        \
+    X(PEER_STATE, "message not allowed in the current state")                                                          \
+    X(PEER_CONFLICT, "conflicting data for one sequence number")                                                       \
     X(PEER_VERSION, "no protocol version in common")                                                                   \
     X(PEER_AUTH, "authentication failed")                                                                              \
-    X(PEER_REPLAY, "a packet that was seen before or is too old")                                                      \
+    X(PEER_REPLAY, "replayed or outdated packet")                                                                      \
     X(PEER_REFUSED, "refused by the peer")                                                                             \
     X(LIMIT_ITEMS, "too many items")                                                                                   \
     X(LIMIT_BYTES, "too many bytes")                                                                                   \
@@ -40,8 +40,8 @@
     X(NOMEM, "out of memory")                                                                                          \
     X(IO, "input or output error")                                                                                     \
     X(CRYPTO, "cryptographic library error")                                                                           \
-    X(FULL, "no room left on the disk")                                                                                \
-    X(DAMAGED, "stored bytes are damaged")
+    X(FULL, "no space left on the disk")                                                                               \
+    X(DAMAGED, "stored data is damaged")
 
 typedef enum tf_err {
 #define X(name, text) TF_ERR_##name,

@@ -38,14 +38,14 @@ static tf_err check_name(const struct sockaddr_un *address, char why[TF_WHY_MAX]
 {
     struct stat there;
     if (lstat(address->sun_path, &there) != 0) {
-        return errno == ENOENT ? TF_OK : failed(why, "cannot look at", address);
+        return errno == ENOENT ? TF_OK : failed(why, "cannot stat", address);
     }
     if (!S_ISSOCK(there.st_mode)) {
-        (void)snprintf(why, TF_WHY_MAX, "%s is in the way, and is no socket", address->sun_path);
+        (void)snprintf(why, TF_WHY_MAX, "%s exists and is not a socket", address->sun_path);
         return TF_ERR_USAGE;
     }
     if (is_answered(address)) {
-        (void)snprintf(why, TF_WHY_MAX, "another process listens at %s", address->sun_path);
+        (void)snprintf(why, TF_WHY_MAX, "another process is listening on %s", address->sun_path);
         return TF_ERR_USAGE;
     }
     return TF_OK;
@@ -56,10 +56,10 @@ static tf_err listen_at(int fd, const struct sockaddr_un *address, char why[TF_W
 {
     (void)unlink(address->sun_path);
     if (bind(fd, (const struct sockaddr *)address, sizeof(*address)) != 0) {
-        return failed(why, "cannot make", address);
+        return failed(why, "cannot create", address);
     }
     if (chmod(address->sun_path, S_IRUSR | S_IWUSR) != 0 || listen(fd, BACKLOG) != 0) {
-        return failed(why, "cannot listen at", address);
+        return failed(why, "cannot listen on", address);
     }
     return TF_OK;
 }
@@ -69,7 +69,7 @@ static tf_err put_in_place(tf_admin_socket *out, const struct sockaddr_un *made,
 {
     struct stat file;
     if (lstat(made->sun_path, &file) != 0 || rename(made->sun_path, address->sun_path) != 0) {
-        return failed(why, "cannot make", address);
+        return failed(why, "cannot create", address);
     }
     memcpy(out->path, address->sun_path, sizeof(out->path));
     out->device = file.st_dev;
@@ -83,7 +83,7 @@ tf_err tf_admin_socket_open(tf_admin_socket *out, const char *directory, const c
     struct sockaddr_un made;
     *out = (tf_admin_socket){.fd = -1};
     if (!tf_admin_socket_address(&address, directory, name) || !tf_admin_socket_address(&made, directory, NEW_NAME)) {
-        (void)snprintf(why, TF_WHY_MAX, "the path of a socket has at most %zu bytes, and %s/%s is longer",
+        (void)snprintf(why, TF_WHY_MAX, "a socket path is limited to %zu bytes; %s/%s is too long",
                        sizeof(address.sun_path) - 1, directory, name);
         return TF_ERR_USAGE;
     }
@@ -93,7 +93,7 @@ tf_err tf_admin_socket_open(tf_admin_socket *out, const char *directory, const c
     }
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0) {
-        return failed(why, "no socket for", &address);
+        return failed(why, "cannot create a socket for", &address);
     }
     err = listen_at(fd, &made, why);
     if (err == TF_OK) {

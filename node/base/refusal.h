@@ -13,21 +13,21 @@
     X(NONE, "none", false, 0, "not refused")                                                                           \
     X(BAD_REQUEST, "bad_request", false, 0, "malformed arguments, or no such object or method")                        \
     X(INVALID_MESSAGE, "invalid_message", false, 0, "the message is not valid")                                        \
-    X(MESSAGE_TOO_LARGE, "message_too_large", false, 0, "the body or meta is larger than the channel takes")           \
-    X(CLIENT_ID_CONFLICT, "client_id_conflict", false, 0, "this client id was used for another body")                  \
+    X(MESSAGE_TOO_LARGE, "message_too_large", false, 0, "the body or meta exceeds the channel's size limit")           \
+    X(CLIENT_ID_CONFLICT, "client_id_conflict", false, 0, "this client id was used with a different body")             \
     X(UNAUTHORIZED, "unauthorized", false, 0, "not authenticated")                                                     \
     X(FORBIDDEN, "forbidden", false, 0, "not allowed")                                                                 \
     X(RATE_LIMITED, "rate_limited", true, 100, "too many requests")                                                    \
     X(TOO_MANY_IN_FLIGHT, "too_many_in_flight", true, 20, "more unacked sends than the window holds")                  \
-    X(OVERLOADED, "overloaded", true, 100, "no room for this request now")                                             \
-    X(CHANNEL_CLOSED, "channel_closed", false, 0, "the channel takes no more sends")                                   \
+    X(OVERLOADED, "overloaded", true, 100, "temporarily overloaded")                                                   \
+    X(CHANNEL_CLOSED, "channel_closed", false, 0, "the channel is closed")                                             \
     X(CHANNEL_NOT_FOUND, "channel_not_found", false, 0, "no such channel")                                             \
-    X(NOT_FOUND, "not_found", false, 0, "nothing has this name")                                                       \
+    X(NOT_FOUND, "not_found", false, 0, "no object has this name")                                                     \
     X(NAME_TAKEN, "name_taken", false, 0, "another node has published this name")                                      \
     X(STORE_FULL, "store_full", true, 1000, "the store is full")                                                       \
-    X(UNAVAILABLE, "unavailable", true, 500, "not available now")                                                      \
+    X(UNAVAILABLE, "unavailable", true, 500, "temporarily unavailable")                                                \
     X(DRAINING, "draining", true, 1000, "the node is shutting down")                                                   \
-    X(INTERNAL, "internal", true, 1000, "an error of the node")
+    X(INTERNAL, "internal", true, 1000, "internal error")
 
 typedef enum tf_refusal {
 #define X(name, text, retryable, after, english) TF_REFUSAL_##name,

@@ -13,7 +13,7 @@
 
 static int cannot_reach(const char *command, const char *path, int error)
 {
-    tf_complain(command, "no relay answers at %s: %s", path, strerror(error));
+    tf_complain(command, "cannot connect to a relay at %s: %s", path, strerror(error));
     return TF_EXIT_UNREACHABLE;
 }
 
@@ -79,7 +79,7 @@ int tf_admin_get(const char *command, const char *path, const char *resource, tf
     }
     bool more = read_head(stream, buf);
     if (!more) {
-        tf_complain(command, "what answers at %s is no relay that has %s", path, resource);
+        tf_complain(command, "unexpected response from %s: not a relay, or it does not serve %s", path, resource);
         code = TF_EXIT_NEGATIVE;
     }
     while (more && next_line(stream, buf, &len)) {

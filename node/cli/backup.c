@@ -7,13 +7,13 @@
 
 static const tf_option backup_options[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "damaged-too", NULL, "copy what can be read, although the store is damaged"},
-    {0, "json", NULL, "one JSON object on stdout, field v = 1"},
+    {0, "damaged-too", NULL, "copy the readable data even if the store is damaged"},
+    {0, "json", NULL, "print one JSON object on stdout (v = 1)"},
     {0, NULL, NULL, NULL},
 };
 static const tf_option restore_options[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "json", NULL, "one JSON object on stdout, field v = 1"},
+    {0, "json", NULL, "print one JSON object on stdout (v = 1)"},
     {0, NULL, NULL, NULL},
 };
 
@@ -51,7 +51,7 @@ static int arguments(backup *b, const tf_option *table, int argc, char **argv)
         return TF_EXIT_USAGE;
     }
     if (o.operand_count != 1) {
-        return tf_usage(b->store.command, "takes one directory: that of the backup");
+        return tf_usage(b->store.command, "expected one argument: the backup directory");
     }
     b->directory = o.operands[0];
     return tf_cli_find_store(&b->store);

@@ -20,7 +20,7 @@ typedef struct call {
 } call;
 
 static const tf_option options[] = {
-    {0, "timeout", "DURATION", "end when there is no answer after so long, with exit code 5 (default: none)"},
+    {0, "timeout", "DURATION", "exit 5 if there is no reply within DURATION (default: no limit)"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -68,7 +68,7 @@ static void complain_rejected(tf_slice data, const tf_rejection *rejection)
     } else if (tf_utf8_is_valid(data)) {
         complain_of(data);
     } else {
-        (void)fprintf(stderr, "rejected, with %zu bytes that are no text", data.len);
+        (void)fprintf(stderr, "rejected with %zu bytes of binary data", data.len);
     }
     (void)fputc('\n', stderr);
 }
@@ -115,7 +115,7 @@ static int settled(const call *c, const tf_node_event *event)
     case TF_RESOLUTION_REJECTION:
         return rejected(c, event->data);
     case TF_RESOLUTION_OBJECT:
-        tf_complain("call", "the answer is a reference, of which nothing can be printed");
+        tf_complain("call", "the reply is an object reference and cannot be printed");
         return TF_EXIT_OK;
     }
     TF_UNREACHABLE();
@@ -142,7 +142,7 @@ static int send_to(call *c, tf_local object)
     tf_err err = tf_node_send(c->cli.node, &message, &c->promise);
     tf_node_drop(c->cli.node, object);
     if (err == TF_ERR_LIMIT_BYTES) {
-        tf_complain("call", "the body is larger than the relay takes");
+        tf_complain("call", "the body exceeds the relay's size limit");
         return TF_EXIT_REFUSED;
     }
     return err == TF_OK ? -1 : tf_cli_error(&c->cli, err);
@@ -171,7 +171,7 @@ static int run(call *c)
         if (c->cli.interrupted) {
             c->code = TF_EXIT_INTERRUPTED;
         } else if (now >= end) {
-            tf_complain("call", "there was no answer in time");
+            tf_complain("call", "timed out waiting for the reply");
             c->code = TF_EXIT_TIMEOUT;
         } else {
             tf_node_run(c->cli.node, end == TF_NEVER ? TF_NEVER : end - now);
@@ -204,7 +204,7 @@ static int read_stdin(call *c)
     while (got != 0 && c->body.len < room) {
         got = read(STDIN_FILENO, c->read + c->body.len, room - c->body.len);
         if (got < 0 && errno != EINTR) {
-            tf_complain("call", "stdin cannot be read: %s", strerror(errno));
+            tf_complain("call", "cannot read stdin: %s", strerror(errno));
             return TF_EXIT_NEGATIVE;
         }
         c->body.len += got > 0 ? (size_t)got : 0;
@@ -226,7 +226,7 @@ static int check(call *c, const tf_options *o)
     c->method = o->operands[2];
     tf_slice method = tf_slice_str(c->method);
     if (method.len == 0 || method.len > TF_METHOD_MAX || !tf_utf8_is_valid(method)) {
-        return tf_usage("call", "'%s' is not a method: 1 to %u bytes of UTF-8", c->method, TF_METHOD_MAX);
+        return tf_usage("call", "invalid method name '%s': expected 1 to %u bytes of UTF-8", c->method, TF_METHOD_MAX);
     }
     if (o->operand_count == 4 && strcmp(o->operands[3], "-") == 0) {
         return read_stdin(c);

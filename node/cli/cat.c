@@ -19,10 +19,10 @@ typedef struct cat {
 } cat;
 
 static const tf_option options[] = {
-    {0, "from", "WHERE", "first, or the SEQ to begin with (default: first)"},
-    {0, "to", "WHERE", "last, or the SEQ to end with (default: last)"},
-    {'n', "count", "COUNT", "end after so many messages"},
-    {0, "raw", NULL, "control bytes as they are, on a terminal too"},
+    {0, "from", "WHERE", "start at a sequence number, or first (default: first)"},
+    {0, "to", "WHERE", "stop after a sequence number, or last (default: last)"},
+    {'n', "count", "COUNT", "exit after COUNT messages"},
+    {0, "raw", NULL, "do not escape control bytes on a terminal"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -43,7 +43,8 @@ static bool seq_value(const tf_options *o, const char *name, const char *word, u
     errno = 0;
     *out = strtoull(o->value, &end, 10);
     if (o->value[0] < '0' || o->value[0] > '9' || *end != '\0' || errno != 0 || *out == 0 || *out > (uint64_t)INT64_MAX) {
-        (void)tf_usage("cat", "%s: '%s' is neither %s nor a seq from 1", name, o->value, word);
+        (void)tf_usage("cat", "%s: invalid value '%s': expected %s or a sequence number (1 or more)", name, o->value,
+                       word);
         return false;
     }
     return true;
@@ -127,7 +128,7 @@ static int page_answered(cat *c, tf_slice data)
         return tf_cli_error(&c->cli, TF_ERR_PEER_SYNTAX);
     }
     if (page.epoch != c->epoch || page.next <= c->next) {
-        tf_complain("cat", "the channel was made anew while it was read");
+        tf_complain("cat", "the channel was recreated while it was being read");
         return TF_EXIT_NEGATIVE;
     }
     while (tf_items_next(&page.gaps, &bytes) && tf_hole_read(bytes, &hole) == TF_OK) {
@@ -164,7 +165,8 @@ static int check(cat *c, const tf_options *o)
         return tf_usage("cat", "needs a URI and a channel: twofold cat twofold://NODEID@HOST:PORT CHANNEL");
     }
     if (c->from != 0 && c->to != 0 && c->from > c->to) {
-        return tf_usage("cat", "--from %llu is behind --to %llu", (unsigned long long)c->from, (unsigned long long)c->to);
+        return tf_usage("cat", "--from %llu is greater than --to %llu", (unsigned long long)c->from,
+                        (unsigned long long)c->to);
     }
     c->escape = tf_out_is_terminal() && !c->raw;
     c->cli.existing_only = true;

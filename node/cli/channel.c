@@ -19,7 +19,7 @@ typedef struct channel {
 } channel;
 
 static const tf_option options[] = {
-    {0, "before", "SEQ", "of trim: what is below SEQ is no longer kept"},
+    {0, "before", "SEQ", "trim: delete messages before SEQ"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -174,7 +174,7 @@ static void put_trimmed(const channel *c, uint64_t first)
 {
     tf_slice name = tf_remote_name(c->cli.channel);
     if (!c->cli.json) {
-        (void)printf("%.*s is kept from seq %" PRIu64 " on\n", (int)name.len, (const char *)name.data, first);
+        (void)printf("%.*s now starts at seq %" PRIu64 "\n", (int)name.len, (const char *)name.data, first);
         return;
     }
     (void)fputs("{\"v\":1", stdout);
@@ -318,7 +318,7 @@ static int check(channel *c, const tf_options *o)
         found++;
     }
     if (o->operand_count == 0 || found == count) {
-        return tf_usage("channel", "'%s' is none of ls, info, create, close, trim, gaps",
+        return tf_usage("channel", "unknown subcommand '%s': expected ls, info, create, close, trim or gaps",
                         o->operand_count == 0 ? "" : o->operands[0]);
     }
     c->verb = (verb)found;
@@ -328,7 +328,7 @@ static int check(channel *c, const tf_options *o)
                         lists ? " and nothing else" : " and a channel", verbs[c->verb], lists ? "" : " CHANNEL");
     }
     if ((c->verb == VERB_TRIM) != (c->before != 0)) {
-        return tf_usage("channel", "--before SEQ goes with trim, and trim needs it");
+        return tf_usage("channel", "--before SEQ is required for trim and not valid for other subcommands");
     }
     c->cli.existing_only = c->verb != VERB_CREATE;
     return TF_EXIT_OK;

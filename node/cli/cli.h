@@ -138,12 +138,12 @@ typedef struct tf_cli {
 /* The options that clients have in common: true when index (of name) was one of them; *ok: its value was good. */
 bool tf_cli_common_option(tf_cli *cli, const tf_options *o, const tf_option *option, bool *ok);
 #define TF_CLI_COMMON_OPTIONS                                                                                          \
-    {'i', "identity", "FILE", "identity (default: $XDG_CONFIG_HOME/twofold/key, made on first use)"},                  \
-    {0, "routes", "ROUTES", "stream, datagram or both: which routes carry messages (default: both)"},                  \
-    {0, "connect-timeout", "DURATION", "how long the first connection is tried (default: 10s)"},                       \
-    {0, "json", NULL, "one JSON object per line on stdout, field v = 1"},                                              \
-    {'v', "verbose", NULL, "say on stderr what happens to the connection"}
-#define TF_CLI_STATS_OPTION {0, "stats", NULL, "at the end, and at SIGUSR1, what each route did, on stderr"}
+    {'i', "identity", "FILE", "key file (default: $XDG_CONFIG_HOME/twofold/key, created on first use)"},               \
+    {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)"},                   \
+    {0, "connect-timeout", "DURATION", "timeout for the first connection (default: 10s)"},                             \
+    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)"},                                             \
+    {'v', "verbose", NULL, "log connection events to stderr"}
+#define TF_CLI_STATS_OPTION {0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1"}
 
 /* Parses the URI operand, loads the identity, starts to connect and opens the channel (NULL: none). TF_EXIT_OK, or the
  * code to exit with (the user was told). */
@@ -173,7 +173,7 @@ typedef struct tf_cli_store {
 
 #define TF_CLI_STORE_OPTIONS                                                                                           \
     {'c', "config", "FILE", "configuration file of the relay"},                                                        \
-    {0, "data", "DIR", "its data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"}
+    {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"}
 
 /* True: the option of that name was one of these. */
 bool tf_cli_store_option(tf_cli_store *s, const tf_options *o, const char *name);

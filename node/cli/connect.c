@@ -19,7 +19,7 @@ static bool routes_value(tf_cli *cli, const tf_options *o)
     } else if (strcmp(o->value, "datagram") == 0) {
         cli->routes = TF_ROUTES_DATAGRAM;
     } else {
-        (void)tf_usage(cli->command, "--routes: '%s' is none of stream, datagram, both", o->value);
+        (void)tf_usage(cli->command, "--routes: invalid value '%s': expected stream, datagram or both", o->value);
         return false;
     }
     return true;
@@ -144,8 +144,8 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
         if (err == TF_ERR_USAGE) {
             tf_complain(cli->command, "%s",
                         tf_node_id_eq(&cli->uri.node, tf_identity_node_id(cli->identity))
-                            ? "the URI names our own identity; choose another with -i"
-                            : "stream-bind and datagram-bind name no address or interface of this machine");
+                            ? "the URI contains this client's own node id; select another identity with -i"
+                            : "stream-bind and datagram-bind must name a local address or interface");
             return TF_EXIT_USAGE;
         }
     }
@@ -154,8 +154,8 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
                                  : tf_remote_open(cli->peer, tf_slice_str(channel), &cli->channel);
         if (err == TF_ERR_USAGE) {
             return tf_usage(cli->command,
-                            "'%s' is not a channel name: 1 to %u of A-Z a-z 0-9 . _ : ~ - and /", channel,
-                            TF_CHANNEL_NAME_MAX);
+                            "invalid channel name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ - /",
+                            channel, TF_CHANNEL_NAME_MAX);
         }
     }
     return tf_cli_error(cli, err);
@@ -163,7 +163,8 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
 
 int tf_cli_bad_object_name(const char *command, const char *name)
 {
-    return tf_usage(command, "'%s' is not a name: 1 to %u of A-Z a-z 0-9 . _ : ~ - and /", name, TF_CHANNEL_NAME_MAX);
+    return tf_usage(command, "invalid name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ - /", name,
+                    TF_CHANNEL_NAME_MAX);
 }
 
 int tf_cli_error(const tf_cli *cli, tf_err err)
@@ -193,7 +194,8 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
     tf_peer_get_stats(cli->peer, &stats);
     if (event->err != TF_ERR_PEER_REFUSED && stats.connected) { /* the stream is up, but is to carry nothing */
         (void)tf_endpoint_format(&cli->uri.datagram, where);
-        tf_complain(cli->command, "cannot reach %s by datagrams: none was answered; does UDP get through?", where);
+        tf_complain(cli->command, "cannot reach %s: no reply on the datagram route; check that UDP is not blocked",
+                    where);
         return TF_EXIT_UNREACHABLE;
     }
     if (event->err != TF_ERR_PEER_REFUSED) {
@@ -201,7 +203,7 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
         return TF_EXIT_UNREACHABLE;
     }
     tf_node_id_format(tf_identity_node_id(cli->identity), id);
-    tf_complain(cli->command, "refused by %s: %.*s. Is it the node that the URI names, and does it allow our key %s?",
+    tf_complain(cli->command, "refused by %s: %.*s. Check the node id in the URI, and that the relay allows the key %s",
                 where, (int)text.len, (const char *)text.data, id);
     return TF_EXIT_REFUSED;
 }

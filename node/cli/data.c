@@ -31,7 +31,7 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     s->segment_size = config->store.segment_size;
     tf_config_free(config);
     if (in_memory) {
-        tf_complain(s->command, "%s keeps its channels in memory (kind in [store]): there is no store", s->config_path);
+        tf_complain(s->command, "%s sets kind = memory in [store], so there is no store on disk", s->config_path);
         return TF_EXIT_NEGATIVE;
     }
     return TF_EXIT_OK;

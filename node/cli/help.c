@@ -42,19 +42,22 @@ const tf_option *tf_options_of(const char *command)
     return strcmp(command, "keygen") == 0 ? tf_keygen_options() : NULL;
 }
 
-static const char exit_codes[] = "Exit codes: 0 ok, 1 negative result, 2 usage, 3 cannot reach, 4 refused for good, 5 timeout,\n"
-                                 "6 degraded, 7 damaged, 8 bad config, 70 internal, 130 interrupted.\n";
+static const char exit_codes[] =
+    "Exit codes: 0 success, 1 failure, 2 usage error, 3 unreachable, 4 permanently refused, 5 timeout,\n"
+    "6 degraded, 7 damaged data, 8 invalid configuration, 70 internal error, 130 interrupted.\n";
 
 static void print_all(void)
 {
-    (void)printf("twofold: every message goes out twofold and arrives once.\n\nUsage: twofold COMMAND [arguments]\n\n");
+    (void)printf("twofold: send messages over two routes and deliver each once, in order.\n\n"
+                 "Usage: twofold COMMAND [arguments]\n\n");
     for (const tf_command *command = tf_commands; command->name != NULL; command++) {
         (void)printf("  %-9s %s\n", command->name, command->summary);
     }
-    (void)printf("\nA relay has the address twofold://NODEID@HOST:PORT, which `twofold relay --print-uri` prints.\n"
-                 "Options of an address: ?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR\n"
-                 "                       &stream-copy=always|standby&datagram-copy=always|standby\n%s"
-                 "See `twofold help COMMAND`.\n",
+    (void)printf("\n"
+                 "A relay's URI is twofold://NODEID@HOST:PORT; `twofold relay --print-uri` prints it.\n"
+                 "URI options: ?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR\n"
+                 "             &stream-copy=always|standby&datagram-copy=always|standby\n"
+                 "%sSee `twofold help COMMAND`.\n",
                  exit_codes);
 }
 
@@ -73,7 +76,7 @@ int tf_cmd_help(int argc, char **argv)
 {
     bool broken_pipe = false;
     if (argc > 2) {
-        return tf_usage("help", "explains one command at a time, not also '%s'", argv[2]);
+        return tf_usage("help", "unexpected argument '%s'; give one command name", argv[2]);
     }
     if (argc < 2) {
         print_all();
@@ -85,5 +88,5 @@ int tf_cmd_help(int argc, char **argv)
             return tf_out_flush("help", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
         }
     }
-    return tf_usage("", "there is no command '%s'; `twofold help` lists them", argv[1]);
+    return tf_usage("", "unknown command '%s'", argv[1]);
 }

@@ -7,7 +7,7 @@
 #include "node/sys/edge_mem.h"
 
 static const tf_option keygen_options[] = {
-    {'o', "output", "FILE", "write it there (mode 0600, never over a file); default: stdout"},
+    {'o', "output", "FILE", "write the key to a new FILE with mode 0600 (default: stdout)"},
     {0, NULL, NULL, NULL},
 };
 static const tf_option no_options[] = {{0, NULL, NULL, NULL}};
@@ -39,7 +39,8 @@ int tf_cmd_keygen(int argc, char **argv)
         path = o.value;
     }
     if (o.failed || o.operand_count > 0) {
-        return o.failed ? TF_EXIT_USAGE : tf_usage("keygen", "takes no '%s'; a file is named with -o", o.operands[0]);
+        return o.failed ? TF_EXIT_USAGE
+                        : tf_usage("keygen", "unexpected argument '%s'; use -o to name the output file", o.operands[0]);
     }
     tf_err err = tf_identity_generate(&identity, tf_edge_rand());
     if (err != TF_OK) {
@@ -70,7 +71,7 @@ static tf_err read_stdin(tf_identity **out, char why[TF_WHY_MAX])
     }
     tf_err err = tf_identity_parse(out, tf_slice_of(text, len));
     tf_wipe(text, sizeof(text));
-    (void)snprintf(why, TF_WHY_MAX, "stdin holds no identity; it is the one line that `twofold keygen` prints");
+    (void)snprintf(why, TF_WHY_MAX, "no valid identity on stdin: expected the line printed by `twofold keygen`");
     return err;
 }
 
@@ -83,7 +84,8 @@ int tf_cmd_pubkey(int argc, char **argv)
     tf_options_init(&o, "pubkey", no_options, argc, argv);
     (void)tf_options_next(&o);
     if (o.failed || o.operand_count > 1) {
-        return o.failed ? TF_EXIT_USAGE : tf_usage("pubkey", "takes one file, not also '%s'", o.operands[1]);
+        return o.failed ? TF_EXIT_USAGE
+                        : tf_usage("pubkey", "unexpected argument '%s'; give one key file", o.operands[1]);
     }
     tf_err err = o.operand_count == 1 ? tf_keyfile_load(&identity, o.operands[0], why) : read_stdin(&identity, why);
     if (err != TF_OK) {

@@ -8,21 +8,24 @@
 
 const tf_command tf_commands[] = {
     {"relay", tf_cmd_relay, "[-c FILE] [--listen HOST:PORT]... [options]", "run a relay in the foreground"},
-    {"pub", tf_cmd_pub, "URI CHANNEL [MESSAGE]", "send messages, and wait until each is acked"},
-    {"sub", tf_cmd_sub, "URI CHANNEL", "print the messages of a channel"},
-    {"ping", tf_cmd_ping, "URI", "ask a relay by both routes: which answers, and which first"},
-    {"cat", tf_cmd_cat, "URI CHANNEL", "print what is stored of a channel, and end"},
-    {"channel", tf_cmd_channel, "ls|info|create|close|trim|gaps URI [CHANNEL]", "see and change the channels of a relay"},
-    {"serve", tf_cmd_serve, "URI NAME -- COMMAND [ARGUMENT]...", "publish an object: a command answers each message to it"},
-    {"call", tf_cmd_call, "URI NAME METHOD [BODY]", "send a message to a published object, and print the answer"},
-    {"ref", tf_cmd_ref, "ls URI | ls --data DIR | ls --admin PATH", "list the references of our connection, or of a relay"},
-    {"backup", tf_cmd_backup, "[-c FILE | --data DIR] DEST", "copy the store of a relay, which may be running"},
-    {"restore", tf_cmd_restore, "[-c FILE | --data DIR] SRC", "make the store of a new relay from a backup"},
-    {"store", tf_cmd_store, "check|repair [-c FILE | --data DIR]", "look for damage in a store, or save what can be read"},
-    {"keygen", tf_cmd_keygen, "[-o FILE]", "make an identity"},
+    {"pub", tf_cmd_pub, "URI CHANNEL [MESSAGE]", "send messages and wait until each is acknowledged"},
+    {"sub", tf_cmd_sub, "URI CHANNEL", "subscribe to a channel and print its messages"},
+    {"ping", tf_cmd_ping, "URI", "measure the round-trip time to a relay on each route"},
+    {"cat", tf_cmd_cat, "URI CHANNEL", "print the stored messages of a channel and exit"},
+    {"channel", tf_cmd_channel, "ls|info|create|close|trim|gaps URI [CHANNEL]",
+     "inspect and manage the channels of a relay"},
+    {"serve", tf_cmd_serve, "URI NAME -- COMMAND [ARGUMENT]...", "publish an object that runs a command for each call"},
+    {"call", tf_cmd_call, "URI NAME METHOD [BODY]", "call a published object and print the reply"},
+    {"ref", tf_cmd_ref, "ls URI | ls --data DIR | ls --admin PATH",
+     "list the object references of this connection or of a relay"},
+    {"backup", tf_cmd_backup, "[-c FILE | --data DIR] DEST", "back up the store of a running or stopped relay"},
+    {"restore", tf_cmd_restore, "[-c FILE | --data DIR] SRC", "restore a backup into a new store"},
+    {"store", tf_cmd_store, "check|repair [-c FILE | --data DIR]",
+     "check a store for damage, or recover its readable data"},
+    {"keygen", tf_cmd_keygen, "[-o FILE]", "generate an identity (a private key)"},
     {"pubkey", tf_cmd_pubkey, "[FILE]", "print the node id of an identity"},
     {"version", tf_cmd_version, "", "print the version"},
-    {"help", tf_cmd_help, "[COMMAND]", "explain a command"},
+    {"help", tf_cmd_help, "[COMMAND]", "show help for a command"},
     {NULL, NULL, NULL, NULL},
 };
 
@@ -45,10 +48,10 @@ static int unknown_command(const char *name)
 {
     for (size_t i = 0; i < sizeof(reserved) / sizeof(reserved[0]); i++) {
         if (strcmp(reserved[i], name) == 0) {
-            return tf_usage("", "'%s' is not in this version (%s); `twofold help` lists what is", name, TF_VERSION);
+            return tf_usage("", "'%s' is not available in this version (%s)", name, TF_VERSION);
         }
     }
-    return tf_usage("", "there is no command '%s'; `twofold help` lists them", name);
+    return tf_usage("", "unknown command '%s'", name);
 }
 
 /* libevent warns on stderr, in a form of its own, of what it also returns as an error. */

@@ -173,7 +173,7 @@ static int short_option(tf_options *o, const char *arg)
 static bool operand(tf_options *o, const char *arg)
 {
     if (o->operand_count >= (int)(sizeof(o->operands) / sizeof(o->operands[0]))) {
-        (void)tf_usage(o->command, "too many arguments, from '%s' on", arg);
+        (void)tf_usage(o->command, "too many arguments, starting at '%s'", arg);
         o->failed = true;
         return false;
     }
@@ -234,7 +234,7 @@ bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out)
     char *end = NULL;
     double seconds = strtod(o->value, &end);
     if (end == o->value || *end != '\0' || !(seconds > 0) || seconds > 1e9) {
-        (void)tf_usage(o->command, "%s: '%s' is not a number of seconds above 0", name, o->value);
+        (void)tf_usage(o->command, "%s: '%s' is not a positive number of seconds", name, o->value);
         return false;
     }
     *out = (tf_time)(seconds * (double)TF_SECOND);
@@ -254,7 +254,8 @@ bool tf_value_duration(const tf_options *o, const char *name, tf_time *out)
         err = tf_duration_parse(out, tf_slice_str(o->value));
     }
     if (err != TF_OK || *out == 0) {
-        (void)tf_usage(o->command, "%s: '%s' is not a duration above 0; such as 500ms, 10s (or 10), 5m or 1h", name, o->value);
+        (void)tf_usage(o->command, "%s: '%s' is not a positive duration, such as 500ms, 10s (or 10), 5m or 1h", name,
+                       o->value);
         return false;
     }
     return true;
@@ -263,8 +264,8 @@ bool tf_value_duration(const tf_options *o, const char *name, tf_time *out)
 bool tf_value_size(const tf_options *o, const char *name, uint64_t high, uint64_t *out)
 {
     if (tf_size_parse(out, tf_slice_str(o->value)) != TF_OK || *out > high) {
-        (void)tf_usage(o->command, "%s: '%s' is not a size up to %llu bytes; such as 128, 4KiB or 1MB", name, o->value,
-                       (unsigned long long)high);
+        (void)tf_usage(o->command, "%s: '%s' is not a size of at most %llu bytes, such as 128, 4KiB or 1MB", name,
+                       o->value, (unsigned long long)high);
         return false;
     }
     return true;

@@ -156,7 +156,7 @@ bool tf_out_flush(const char *command, bool *broken_pipe)
     }
     *broken_pipe = errno == EPIPE;
     if (!*broken_pipe) {
-        tf_complain(command, "stdout cannot be written: %s", strerror(errno));
+        tf_complain(command, "cannot write to stdout: %s", strerror(errno));
     }
     return false;
 }

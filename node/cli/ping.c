@@ -32,9 +32,9 @@ typedef struct pinger {
 } pinger;
 
 static const tf_option options[] = {
-    {'n', "count", "COUNT", "ask so often (default: 5; 0: until it is interrupted)"},
-    {0, "interval", "DURATION", "between two questions (default: 200ms, at least 10ms)"},
-    {'W', "wait", "SECONDS", "end after so long, with exit code 5"},
+    {'n', "count", "COUNT", "send COUNT pings; 0 means until interrupted (default: 5)"},
+    {0, "interval", "DURATION", "time between pings (default: 200ms, minimum: 10ms)"},
+    {'W', "wait", "SECONDS", "exit 5 after SECONDS"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -50,7 +50,7 @@ static bool interval_value(pinger *p, const tf_options *o)
         return false;
     }
     if (p->interval < PING_INTERVAL_MIN) {
-        (void)tf_usage("ping", "--interval: '%s' is too short; 10ms is the least", o->value);
+        (void)tf_usage("ping", "--interval: '%s' is too short; the minimum is 10ms", o->value);
         return false;
     }
     return true;
@@ -242,21 +242,21 @@ static int judge(const pinger *p)
     case TF_PING_VERDICT_OK:
         return TF_EXIT_OK;
     case TF_PING_VERDICT_SILENT:
-        tf_complain("ping", "no ping was answered, by no route");
+        tf_complain("ping", "no reply on any route");
         return TF_EXIT_TIMEOUT;
     case TF_PING_VERDICT_DEGRADED:
         break;
     }
     const tf_peer_route *r = &p->stats.routes[route];
     if (!p->stats.connected) {
-        tf_complain("ping", "degraded: the session is lost, and is being redialled");
+        tf_complain("ping", "degraded: the session was lost; reconnecting");
     } else if (!r->agreed) {
         tf_complain("ping", "degraded: the peer offers no %s route", tf_route_name(route));
     } else {
         (void)tf_endpoint_format(route == TF_ROUTE_STREAM ? &p->cli.uri.stream : &p->cli.uri.datagram, where);
-        tf_complain("ping", "degraded: the %s route is %s for %s; does %s get through to %s?", tf_route_name(route),
-                    tf_verdict_name(r->stats.verdict), tf_time_text(p->stats.now - r->stats.since, age),
-                    route == TF_ROUTE_STREAM ? "TCP" : "UDP", where);
+        tf_complain("ping", "degraded: the %s route has been %s for %s; check that %s traffic can reach %s",
+                    tf_route_name(route), tf_verdict_name(r->stats.verdict),
+                    tf_time_text(p->stats.now - r->stats.since, age), route == TF_ROUTE_STREAM ? "TCP" : "UDP", where);
     }
     return TF_EXIT_DEGRADED;
 }

@@ -93,7 +93,7 @@ static void print_answer(const tf_ping_answer *answer, FILE *out)
         (void)fputs(tf_time_text(answer->rtt, text), out);
         return;
     case TF_PING_FATE_LOST:
-        (void)fputs("no answer", out);
+        (void)fputs("no reply", out);
         return;
     case TF_PING_FATE_NOT_SENT:
         (void)fprintf(out, "%s", answer->verdict == TF_VERDICT_UP ? "not sent" : tf_verdict_name(answer->verdict));
@@ -183,10 +183,10 @@ static void print_count(const tf_ping_tally *tally, tf_route route, const tf_pee
     char text[3][TF_TIME_TEXT_MAX];
     (void)fprintf(out, "%s: ", tf_route_name(route));
     tf_stats_print_route(stats, route, out);
-    (void)fprintf(out, "\n  asked %" PRIu64 ", answered %" PRIu64 ", lost %.1f %%", count->sent, count->answered,
+    (void)fprintf(out, "\n  sent %" PRIu64 ", answered %" PRIu64 ", lost %.1f %%", count->sent, count->answered,
                   lost_part(count));
     if (count->answered > 0) {
-        (void)fprintf(out, "; least %s, mean %s, most %s", tf_time_text(count->least, text[0]),
+        (void)fprintf(out, "; min %s, mean %s, max %s", tf_time_text(count->least, text[0]),
                       tf_time_text(mean(count->sum, count->answered), text[1]), tf_time_text(count->most, text[2]));
     }
     if (several) {

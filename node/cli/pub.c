@@ -33,19 +33,19 @@ typedef struct pub {
 } pub;
 
 static const tf_option options[] = {
-    {'f', "file", "FILE", "one send per line of FILE instead of stdin"},
+    {'f', "file", "FILE", "read messages from FILE, one per line (default: stdin)"},
     {'0', "null", NULL, "messages end with a NUL byte instead of a newline"},
-    {0, "id", "ID", "client id of the one message"},
-    {0, "id-from", "HOW", "line: the line is the client id; sha256: its hash is"},
-    {0, "count", "N", "make N messages; reads no input"},
-    {0, "size", "SIZE", "with --count: pad each to SIZE"},
-    {0, "rate", "R", "at most R messages per second"},
-    {0, "max-in-flight", "N", "at most N unacked sends (and what the relay announces)"},
-    {0, "retry-limit", "DURATION", "give a send up so long after its first refusal, and exit 1 (default: never)"},
-    {0, "expires", "DURATION", "a message is not delivered any more so long after it was read"},
-    {0, "meta", "TEXT", "goes with each message, beside its body"},
-    {0, "spool", "DIR", "keep in DIR what is not acked yet, and send first what an earlier pub left there"},
-    {0, "spool-size", "SIZE", "at most so much in DIR (default: 64MiB); no input is read while it is full"},
+    {0, "id", "ID", "client id (deduplication key) for a single message"},
+    {0, "id-from", "HOW", "derive client ids: line (the line itself) or sha256 (its hash)"},
+    {0, "count", "N", "generate N messages instead of reading input"},
+    {0, "size", "SIZE", "with --count: pad each message to SIZE"},
+    {0, "rate", "R", "send at most R messages per second"},
+    {0, "max-in-flight", "N", "allow at most N unacknowledged sends; the relay's limit also applies"},
+    {0, "retry-limit", "DURATION", "stop retrying DURATION after the first refusal and exit 1 (default: never)"},
+    {0, "expires", "DURATION", "expire each message DURATION after it is read from the input"},
+    {0, "meta", "TEXT", "attach TEXT to each message as metadata"},
+    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first"},
+    {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)"},
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
     {0, NULL, NULL, NULL},
@@ -65,7 +65,7 @@ static bool id_from_value(pub *p, const tf_options *o)
     } else if (strcmp(o->value, "sha256") == 0) {
         p->ids = PUB_IDS_SHA256;
     } else {
-        (void)tf_usage("pub", "--id-from: '%s' is neither line nor sha256", o->value);
+        (void)tf_usage("pub", "--id-from: invalid value '%s': expected line or sha256", o->value);
         return false;
     }
     return true;
@@ -76,7 +76,7 @@ static bool rate_value(pub *p, const tf_options *o)
     char *end = NULL;
     p->rate = strtod(o->value, &end);
     if (end == o->value || *end != '\0' || !(p->rate > 0) || p->rate > 1e9) {
-        (void)tf_usage("pub", "--rate: '%s' is not a number of messages per second above 0", o->value);
+        (void)tf_usage("pub", "--rate: '%s' is not a positive number of messages per second", o->value);
         return false;
     }
     return true;
@@ -96,7 +96,7 @@ static bool meta_value(pub *p, const tf_options *o)
 {
     p->meta = o->value;
     if (p->meta[0] == '\0' || strlen(p->meta) > TF_META_MAX) {
-        (void)tf_usage("pub", "--meta: 1 to %u bytes, not %zu", TF_META_MAX, strlen(p->meta));
+        (void)tf_usage("pub", "--meta: expected 1 to %u bytes, got %zu", TF_META_MAX, strlen(p->meta));
         return false;
     }
     return true;
@@ -109,7 +109,7 @@ static bool spool_size_value(pub *p, const tf_options *o)
         return false;
     }
     if (*size < TF_SPOOL_BYTES_MIN) {
-        (void)tf_usage("pub", "--spool-size: '%s' is below the least one, %llu bytes", o->value,
+        (void)tf_usage("pub", "--spool-size: '%s' is below the minimum of %llu bytes", o->value,
                        (unsigned long long)TF_SPOOL_BYTES_MIN);
         return false;
     }
@@ -168,27 +168,29 @@ static bool one_option(pub *p, const tf_options *o, const tf_option *option)
 static int check(pub *p, const tf_options *o)
 {
     if (o->operand_count < 2 || o->operand_count > 3) {
-        return tf_usage("pub", "needs a URI and a channel, and perhaps a message: "
-                               "twofold pub twofold://NODEID@HOST:PORT CHANNEL [MESSAGE]");
+        return tf_usage(
+            "pub",
+            "needs a URI and a channel: twofold pub twofold://NODEID@HOST:PORT CHANNEL [MESSAGE]");
     }
     if (o->operand_count == 3) {
         if (p->input.source == TF_PUB_MADE || p->input.path != NULL) {
-            return tf_usage("pub", "a message, -f and --count exclude each other");
+            return tf_usage("pub", "MESSAGE, -f and --count are mutually exclusive");
         }
         p->input.source = TF_PUB_ONE;
         p->input.message = o->operands[2];
     }
     if (p->input.source == TF_PUB_MADE && p->input.path != NULL) {
-        return tf_usage("pub", "-f and --count exclude each other");
+        return tf_usage("pub", "-f and --count are mutually exclusive");
     }
     if (p->input.size != 0 && p->input.source != TF_PUB_MADE) {
-        return tf_usage("pub", "--size goes with --count");
+        return tf_usage("pub", "--size requires --count");
     }
     if (p->spool.bytes_max != 0 && p->spool.dir == NULL) {
-        return tf_usage("pub", "--spool-size goes with --spool");
+        return tf_usage("pub", "--spool-size requires --spool");
     }
     if (p->ids == PUB_IDS_GIVEN && p->input.source == TF_PUB_MADE && p->input.count != 1) {
-        return tf_usage("pub", "--id names one message, --count makes %llu", (unsigned long long)p->input.count);
+        return tf_usage("pub", "--id applies to a single message, but --count is %llu",
+                        (unsigned long long)p->input.count);
     }
     return TF_EXIT_OK;
 }
@@ -217,7 +219,7 @@ static tf_slice client_id(const pub *p, tf_slice body, char hash[2 * SHA256_DIGE
 
 static void bad_id(pub *p, tf_slice id)
 {
-    p->code = tf_usage("pub", "'%.*s' is not a client id: 1 to %u of A-Z a-z 0-9 . _ : ~ -",
+    p->code = tf_usage("pub", "invalid client id '%.*s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
                        (int)(id.len < 200 ? id.len : 200), (const char *)id.data, TF_CLIENT_ID_MAX);
 }
 
@@ -270,7 +272,7 @@ static bool take(pub *p, tf_slice body)
 {
     char hash[2 * SHA256_DIGEST_LENGTH + 1];
     if (p->ids == PUB_IDS_GIVEN && p->input.taken > 0) {
-        p->code = tf_usage("pub", "--id names one message, and there is more than one; --id-from names many");
+        p->code = tf_usage("pub", "--id applies to a single message, but the input has more; use --id-from");
         return false;
     }
     tf_remote_send_args send = {.client_id = client_id(p, body, hash),
@@ -479,7 +481,7 @@ static int run(pub *p)
         }
     }
     if (p->refused > PUB_COMPLAINTS_MAX) {
-        tf_complain("pub", "%llu sends were refused in all", (unsigned long long)p->refused);
+        tf_complain("pub", "%llu sends were refused in total", (unsigned long long)p->refused);
     }
     return p->code;
 }

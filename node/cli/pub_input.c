@@ -33,7 +33,7 @@ int tf_pub_input_open(tf_pub_input *input)
     }
     input->fd = input->path == NULL ? STDIN_FILENO : open(input->path, O_RDONLY | O_CLOEXEC);
     if (input->fd < 0 || fstat(input->fd, &st) != 0 || S_ISDIR(st.st_mode)) {
-        return tf_usage("pub", "%s cannot be read: %s", name_of(input),
+        return tf_usage("pub", "cannot read %s: %s", name_of(input),
                         input->fd >= 0 && S_ISDIR(st.st_mode) ? "it is a directory" : strerror(errno));
     }
     input->always_ready = S_ISREG(st.st_mode);
@@ -98,7 +98,7 @@ static void fill(tf_pub_input *input)
     size_t room = input->cap - input->len;
     ssize_t got = read(input->fd, input->buf + input->len, room < READ_MAX ? room : READ_MAX);
     if (got < 0 && errno != EINTR && errno != EAGAIN) {
-        tf_complain("pub", "%s cannot be read: %s", name_of(input), strerror(errno));
+        tf_complain("pub", "cannot read %s: %s", name_of(input), strerror(errno));
         input->code = TF_EXIT_USAGE;
     }
     input->eof = got == 0;

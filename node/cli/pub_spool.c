@@ -42,7 +42,7 @@ static tf_err open_directory(tf_pub_spool *s, char why[TF_WHY_MAX])
     }
     err = tf_disk_files_new(&s->disk, s->dir, tf_edge_mem());
     if (err != TF_OK) {
-        (void)tf_why(why, "it cannot be opened: %s", strerror(errno));
+        (void)tf_why(why, "cannot open: %s", strerror(errno));
         return err;
     }
     s->files = tf_disk_files_get(s->disk);
@@ -71,7 +71,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
     tf_spool_get_stats(s->spool, &stats);
     s->damaged = stats.damaged > 0;
     if (s->damaged) {
-        tf_complain("pub", "spool %s: %llu messages in it are damaged and lost; the others are sent", s->dir,
+        tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->dir,
                     (unsigned long long)stats.damaged);
     }
     return TF_EXIT_OK;
@@ -80,7 +80,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
 /* The disk fails: nothing that is not durable was sent. */
 static void fail(tf_pub_spool *s, tf_err err)
 {
-    tf_complain("pub", "spool %s cannot be written: %s", s->dir,
+    tf_complain("pub", "cannot write to spool %s: %s", s->dir,
                 err == TF_ERR_IO ? strerror(tf_spool_errno(s->spool)) : tf_err_text(err));
     s->code = exit_of(err);
 }
@@ -89,7 +89,7 @@ void tf_pub_spool_note(tf_pub_spool *s, bool durably)
 {
     tf_err err = tf_spool_note(s->spool, durably);
     if (err != TF_OK && !s->told_note) {
-        tf_complain("pub", "spool %s: what was acked cannot be noted: %s", s->dir, strerror(errno));
+        tf_complain("pub", "spool %s: cannot record acknowledgements: %s", s->dir, strerror(errno));
         s->told_note = true;
     }
 }
@@ -126,7 +126,7 @@ static void full(tf_pub_spool *s)
     s->blocked = true;
     s->retry_at = tf_edge_now() + RETRY;
     if (!s->told_full) {
-        tf_complain("pub", "spool %s: the disk is full; no input is read until there is room", s->dir);
+        tf_complain("pub", "spool %s: the disk is full; input is paused until space is available", s->dir);
         s->told_full = true;
     }
 }
@@ -144,7 +144,7 @@ void tf_pub_spool_sync(tf_pub_spool *s)
     } else if (err != TF_OK && err != TF_ERR_AGAIN) {
         fail(s, err);
     } else if (s->told_full && err == TF_OK) {
-        tf_complain("pub", "spool %s: there is room again", s->dir);
+        tf_complain("pub", "spool %s: disk space is available again", s->dir);
         s->told_full = false;
     }
 }
@@ -153,7 +153,7 @@ bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out)
 {
     tf_err err = tf_spool_next(s->spool, tf_edge_wall_ms(), out);
     if (err != TF_OK && err != TF_ERR_CLOSED) {
-        tf_complain("pub", "spool %s cannot be written: %s", s->dir, strerror(errno));
+        tf_complain("pub", "cannot write to spool %s: %s", s->dir, strerror(errno));
         s->code = exit_of(err);
     }
     return err == TF_OK;

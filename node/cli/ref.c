@@ -29,8 +29,8 @@ typedef struct row {
 } row;
 
 static const tf_option options[] = {
-    {0, "data", "DIR", "of the relay with this data directory, on this machine: all connections"},
-    {0, "admin", "PATH", "the same, by the path of its socket (DIR/admin.sock)"},
+    {0, "data", "DIR", "list all connections of the local relay with this data directory"},
+    {0, "admin", "PATH", "like --data, but give the path of the admin socket (DIR/admin.sock)"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -245,7 +245,7 @@ static int list_all(ref *r)
         return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
     }
     if (code == TF_EXIT_OK && !r->is_whole) {
-        tf_complain("ref", "the relay ended before all was told");
+        tf_complain("ref", "the relay closed the connection before the list was complete");
         return TF_EXIT_NEGATIVE;
     }
     return code;
@@ -259,7 +259,7 @@ static int check(const ref *r, const tf_options *o)
         return TF_EXIT_USAGE;
     }
     if (o->operand_count == 0 || strcmp(o->operands[0], "ls") != 0) {
-        return tf_usage("ref", "'%s' is not ls", o->operand_count == 0 ? "" : o->operands[0]);
+        return tf_usage("ref", "unknown subcommand '%s': expected ls", o->operand_count == 0 ? "" : o->operands[0]);
     }
     int wanted = r->data != NULL || r->admin != NULL ? 1 : 2;
     if (o->operand_count != wanted || (r->data != NULL && r->admin != NULL)) {

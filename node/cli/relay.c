@@ -40,12 +40,12 @@ typedef struct relay {
 
 static const tf_option options[] = {
     {'c', "config", "FILE", "configuration file"},
-    {0, "listen", "HOST:PORT", "address for TCP and UDP; port 0: a free one (default: 127.0.0.1:7420)"},
+    {0, "listen", "HOST:PORT", "TCP and UDP address; port 0 picks a free port (default: 127.0.0.1:7420)"},
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
-    {0, "accept", "WHOM", "pinned: keys of [peer] sections and --allow; any: every key (default: pinned)"},
-    {0, "allow", "NODEID", "let this key in; may be repeated"},
-    {0, "max-in-flight", "N", "unacked sends per origin, announced to clients (default: 32)"},
-    {0, "print-uri", NULL, "print the relay's address on stdout once it is ready"},
+    {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
+    {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
+    {0, "max-in-flight", "N", "limit on unacknowledged sends per sender, announced to clients (default: 32)"},
+    {0, "print-uri", NULL, "print the relay's URI on stdout once it is ready"},
     {0, NULL, NULL, NULL},
 };
 
@@ -61,7 +61,7 @@ static bool accept_value(relay *r, const tf_options *o)
     r->accept_given = true;
     r->accept = strcmp(o->value, "any") == 0 ? TF_ACCEPT_ANY : TF_ACCEPT_PINNED;
     if (r->accept == TF_ACCEPT_PINNED && strcmp(o->value, "pinned") != 0) {
-        (void)tf_usage("relay", "--accept: '%s' is neither pinned nor any", o->value);
+        (void)tf_usage("relay", "--accept: invalid value '%s': expected pinned or any", o->value);
         return false;
     }
     return true;
@@ -74,8 +74,10 @@ static bool allow_value(relay *r, const tf_options *o)
         return false;
     }
     if (tf_node_id_parse(&r->allow[r->allow_count], tf_slice_str(o->value)) != TF_OK) {
-        (void)tf_usage("relay", "--allow: '%s' is not a node id: 52 characters a-z 2-7, as `twofold pubkey` prints",
-                       o->value);
+        (void)tf_usage(
+            "relay",
+            "--allow: '%s' is not a node id: expected 52 characters a-z and 2-7, as printed by `twofold pubkey`",
+            o->value);
         return false;
     }
     r->allow_count++;
@@ -355,7 +357,7 @@ static int dial_peers(relay *r)
         }
         tf_err err = tf_node_connect(r->node, &peer->uri, &how, &dialled);
         if (err != TF_OK) {
-            tf_complain("relay", "peer \"%s\": its uri cannot be used: %s", peer->name, tf_err_text(err));
+            tf_complain("relay", "peer \"%s\": cannot use its uri: %s", peer->name, tf_err_text(err));
             return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
         }
     }
@@ -474,7 +476,9 @@ int tf_cmd_relay(int argc, char **argv)
         }
     }
     if (o.failed || o.operand_count > 0) {
-        return o.failed ? TF_EXIT_USAGE : tf_usage("relay", "takes no '%s'; a config is named with -c", o.operands[0]);
+        return o.failed
+                   ? TF_EXIT_USAGE
+                   : tf_usage("relay", "unexpected argument '%s'; use -c to name a configuration file", o.operands[0]);
     }
     int code = start(&r);
     if (code == TF_EXIT_OK) {

@@ -53,7 +53,7 @@ typedef struct serve {
 } serve;
 
 static const tf_option options[] = {
-    {0, "max-running", "N", "so many commands at a time; what comes beyond waits (default: 8)"},
+    {0, "max-running", "N", "run at most N commands at once and queue further calls (default: 8)"},
     {0, "ready", NULL, "print a line on stdout each time the name is published"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
@@ -125,7 +125,7 @@ static void reject(const serve *s, tf_local result, const tf_rejection *rejectio
     tf_answer answer = {.promise = result, .kind = TF_RESOLUTION_REJECTION};
     answer.data = tf_slice_of(text, tf_rejection_write(text, rejection));
     if (result != TF_LOCAL_NONE && tf_node_resolve(s->cli.node, &answer, 1) != TF_OK) {
-        tf_complain("serve", "an answer could not be given: out of memory");
+        tf_complain("serve", "cannot send a reply: out of memory");
     }
 }
 
@@ -162,7 +162,7 @@ static void answer_failed(const serve *s, const job *j, const tf_child_result *r
 
 static void answer_too_large(const serve *s, const job *j)
 {
-    reject_as(s, j->result, "message_too_large", "the answer is longer than a message can be");
+    reject_as(s, j->result, "message_too_large", "the reply exceeds the message size limit");
     tell_answered(s, j, "message_too_large", 0);
 }
 
@@ -254,17 +254,17 @@ static void called(void *user, const tf_call_info *call)
     size_t size = sizeof(job) + call->args.len;
     TF_LOG(s->cli.log, TF_LOG_INFO, "called", NULL, tf_log_bytes("method", call->method));
     if (s->stopping) {
-        reject_as(s, call->result, "draining", "the command that serves this ends");
+        reject_as(s, call->result, "draining", "the server is shutting down");
         return;
     }
     if (call->method.len > TF_METHOD_MAX || memchr(call->method.data, '\0', call->method.len) != NULL) {
-        reject_as(s, call->result, "bad_request", "the method cannot be an argument of a command");
+        reject_as(s, call->result, "bad_request", "the method name is too long or contains a NUL byte");
         return;
     }
     bool room = s->waiting_count < WAITING_MAX && s->waiting_bytes + size <= WAITING_BYTES;
     job *j = room ? tf_alloc(tf_edge_mem(), size) : NULL;
     if (j == NULL) {
-        reject_as(s, call->result, "overloaded", "too many messages wait for their command");
+        reject_as(s, call->result, "overloaded", "too many calls are queued");
         return;
     }
     j->result = call->result;
@@ -300,7 +300,7 @@ static void begin_stop(serve *s)
     tf_node_drain(s->cli.node);
     while (!tf_list_is_empty(&s->waiting)) {
         job *j = TF_CONTAINER(s->waiting.head.next, job, in_jobs);
-        reject_as(s, j->result, "draining", "the command that serves this ends");
+        reject_as(s, j->result, "draining", "the server is shutting down");
         job_free(j);
     }
     s->waiting_count = 0;
@@ -316,7 +316,7 @@ static void handle(serve *s, const tf_node_event *event)
     if (event->type == TF_EVENT_PUBLISHED) {
         tell_published(s, event->name);
     } else if (event->type == TF_EVENT_PUBLISH_REFUSED) {
-        tf_complain("serve", "%s cannot be published: %.*s: %.*s", s->name, (int)event->code.len,
+        tf_complain("serve", "cannot publish %s: %.*s: %.*s", s->name, (int)event->code.len,
                     (const char *)event->code.data, (int)event->text.len, (const char *)event->text.data);
         if (s->cli.json) {
             tf_out_refusal(event);

@@ -195,7 +195,7 @@ static tf_err start(tf_child *child, const tf_child_config *config, char why[TF_
         err = open_channel(&child->err, child, config->base, &fds[2]);
     }
     if (err != TF_OK) {
-        (void)failed(why, "no pipes for the command", errno);
+        (void)failed(why, "cannot create pipes for the command", errno);
     } else {
         int error = spawn(child, config->argv, fds);
         err = error == 0 ? TF_OK : failed(why, config->argv[0], error);
@@ -212,7 +212,7 @@ tf_err tf_child_start(tf_child **out, const tf_child_config *config, char why[TF
 {
     tf_child *child = calloc(1, sizeof(*child));
     if (child == NULL) {
-        (void)failed(why, "the command", ENOMEM);
+        (void)failed(why, "cannot allocate memory for the command", ENOMEM);
         return TF_ERR_NOMEM;
     }
     child->out.fd = -1;

@@ -90,7 +90,7 @@ static void cell_verdict(const tf_peer_stats *stats, const tf_peer_route *route,
     if (!stats->connected) {
         (void)snprintf(out, CELL, "no session");
     } else if (!route->agreed) {
-        (void)snprintf(out, CELL, "not agreed");
+        (void)snprintf(out, CELL, "not negotiated");
     } else {
         (void)snprintf(out, CELL, "%s for %s", tf_verdict_name(r->verdict), tf_time_text(stats->now - r->since, age));
     }
@@ -172,24 +172,24 @@ static void cell_mtu(const tf_peer_stats *stats, const tf_peer_route *route, cha
 }
 
 static const row rows[] = {
-    {"verdict", cell_verdict},
+    {"state", cell_verdict},
     {"address", cell_address},
     {"copies sent", cell_sent_segments},
-    {"  there first", cell_told_first},
-    {"  there second", cell_told_repeats},
+    {"  arrived first", cell_told_first},
+    {"  arrived second", cell_told_repeats},
     {"copies received", cell_received_segments},
     {"  first", cell_first},
     {"  second", cell_repeats},
     {"  only", cell_only},
-    {"second late by, half", cell_late_median},
-    {"second late by, 99 %", cell_late_p99},
+    {"second copy lag, p50", cell_late_median},
+    {"second copy lag, p99", cell_late_p99},
     {"shed", cell_shed},
     {"retired", cell_retired},
     {"repaired", cell_repaired},
     {"lost", cell_lost},
-    {"loss of late", cell_loss},
+    {"recent loss", cell_loss},
     {"round trip", cell_rtt},
-    {"least round trip", cell_rtt_min},
+    {"min round trip", cell_rtt_min},
     {"packet size", cell_mtu},
     {"times down", cell_downs},
 };

@@ -7,7 +7,7 @@
 
 static const tf_option options[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "json", NULL, "one JSON object per line on stdout, field v = 1"},
+    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)"},
     {0, NULL, NULL, NULL},
 };
 
@@ -121,7 +121,7 @@ static void print_repair(const tf_repair_report *r, bool json)
         (void)printf("the old index is kept as %s\n", r->aside);
     }
     if (r->new_epochs > 0) {
-        (void)printf("%" PRIu64 " channels go on under a new epoch, since the log has lost changes\n", r->new_epochs);
+        (void)printf("%" PRIu64 " channels start a new epoch because commit log records were lost\n", r->new_epochs);
     }
     (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels can be read\n",
                  r->needed ? "repaired" : "nothing to repair", r->after.messages, r->after.channels);
@@ -158,11 +158,11 @@ int tf_cmd_store(int argc, char **argv)
         return TF_EXIT_USAGE;
     }
     if (o.operand_count != 1) {
-        return tf_usage("store", "takes one word: check or repair");
+        return tf_usage("store", "expected one subcommand: check or repair");
     }
     bool checks = strcmp(o.operands[0], "check") == 0;
     if (!checks && strcmp(o.operands[0], "repair") != 0) {
-        return tf_usage("store", "'%s' is neither check nor repair", o.operands[0]);
+        return tf_usage("store", "unknown subcommand '%s': expected check or repair", o.operands[0]);
     }
     int code = tf_cli_find_store(&store);
     if (code != TF_EXIT_OK) {

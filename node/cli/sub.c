@@ -30,12 +30,12 @@ typedef struct sub {
 } sub;
 
 static const tf_option options[] = {
-    {0, "from", "WHERE", "new, first, or the SEQ to begin with (default: new)"},
-    {0, "durable", "NAME", "the relay keeps the position under NAME; --from counts only when there is none yet"},
-    {0, "forget", NULL, "with --durable: delete the position, print nothing"},
-    {'n', "count", "COUNT", "end after so many messages"},
-    {'W', "wait", "SECONDS", "end after so long, with exit code 5"},
-    {0, "raw", NULL, "control bytes as they are, on a terminal too"},
+    {0, "from", "WHERE", "start at new, first or a sequence number (default: new)"},
+    {0, "durable", "NAME", "save the position on the relay as NAME; a saved position overrides --from"},
+    {0, "forget", NULL, "with --durable: delete the saved position and exit"},
+    {'n', "count", "COUNT", "exit after COUNT messages"},
+    {'W', "wait", "SECONDS", "exit 5 after SECONDS"},
+    {0, "raw", NULL, "do not escape control bytes on a terminal"},
     {0, "verify", NULL, "exit 1 at the first gap or repeat"},
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
@@ -62,7 +62,8 @@ static bool from_value(sub *s, const tf_options *o)
     s->start = TF_START_SEQ;
     s->from = strtoull(o->value, &end, 10);
     if (o->value[0] < '0' || o->value[0] > '9' || *end != '\0' || errno != 0 || s->from == 0) {
-        (void)tf_usage("sub", "--from: '%s' is none of new, first, or a seq from 1", o->value);
+        (void)tf_usage("sub", "--from: invalid value '%s': expected new, first or a sequence number (1 or more)",
+                       o->value);
         return false;
     }
     return true;
@@ -72,8 +73,8 @@ static bool durable_value(sub *s, const tf_options *o)
 {
     s->durable = o->value;
     if (!tf_cursor_name_is_valid(tf_slice_str(o->value))) {
-        (void)tf_usage("sub", "--durable: '%s' is not a name: 1 to %u of A-Z a-z 0-9 . _ : ~ -", o->value,
-                       TF_CURSOR_NAME_MAX);
+        (void)tf_usage("sub", "--durable: invalid name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
+                       o->value, TF_CURSOR_NAME_MAX);
         return false;
     }
     return true;
@@ -106,7 +107,7 @@ static bool one_option(sub *s, const tf_options *o, const tf_option *option)
 static void verify(sub *s, uint64_t seq)
 {
     if (s->next != 0 && seq != s->next) {
-        tf_complain("sub", "%s: seq %llu came where %llu was due", seq < s->next ? "repeat" : "gap",
+        tf_complain("sub", "%s: received seq %llu, expected %llu", seq < s->next ? "repeat" : "gap",
                     (unsigned long long)seq, (unsigned long long)s->next);
         s->code = TF_EXIT_NEGATIVE;
     }
@@ -170,14 +171,14 @@ static void handle(sub *s, const tf_node_event *event)
     } else if (event->type == TF_EVENT_SUBSCRIBED && s->next == 0) {
         s->next = event->seq;
     } else if (event->type == TF_EVENT_ENDED) {
-        tf_complain("sub", "ended: %.*s: %.*s", (int)event->code.len, (const char *)event->code.data,
+        tf_complain("sub", "subscription ended: %.*s: %.*s", (int)event->code.len, (const char *)event->code.data,
                     (int)event->text.len, (const char *)event->text.data);
         s->durable = NULL; /* the position is no longer ours */
         s->code = TF_EXIT_REFUSED;
     } else if (event->type == TF_EVENT_ANSWER) { /* to --forget */
         s->code = event->code.len == 0 ? TF_EXIT_OK : TF_EXIT_REFUSED;
         if (event->code.len > 0) {
-            tf_complain("sub", "%s was not forgotten: %.*s: %.*s", s->durable, (int)event->code.len,
+            tf_complain("sub", "cannot delete the saved position %s: %.*s: %.*s", s->durable, (int)event->code.len,
                         (const char *)event->code.data, (int)event->text.len, (const char *)event->text.data);
         }
     }
@@ -250,7 +251,7 @@ static int start(sub *s, const tf_options *o)
         return tf_usage("sub", "needs a URI and a channel: twofold sub twofold://NODEID@HOST:PORT CHANNEL");
     }
     if (s->forget && s->durable == NULL) {
-        return tf_usage("sub", "--forget goes with --durable");
+        return tf_usage("sub", "--forget requires --durable");
     }
     s->escape = tf_out_is_terminal() && !s->raw;
     s->cli.existing_only = s->forget;

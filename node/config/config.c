@@ -137,9 +137,9 @@ static tf_err read_file(char **out, FILE *file, const char *path, tf_config_erro
     if (ferror(file) != 0) {
         err = cannot_read(errors, path, strerror(errno));
     } else if (len > TF_CONFIG_FILE_MAX) {
-        err = cannot_read(errors, path, "larger than 1 MiB, which is no configuration");
+        err = cannot_read(errors, path, "not a configuration file: larger than 1 MiB");
     } else if (memchr(text, '\0', len) != NULL) {
-        err = cannot_read(errors, path, "holds NUL bytes, which is no configuration");
+        err = cannot_read(errors, path, "not a configuration file: contains NUL bytes");
     }
     if (err != TF_OK) {
         free(text);

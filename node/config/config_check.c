@@ -25,14 +25,14 @@ static void check_peer(config_parser *p, size_t at)
         return;
     }
     if (peer->has_uri && !tf_node_id_eq(&peer->key, &peer->uri.node)) {
-        tf_config_complain(p, line, "peer \"%s\": its uri names another node than its key", peer->name);
+        tf_config_complain(p, line, "peer \"%s\": the node id in uri does not match key", peer->name);
     }
     if (peer->standby == TF_ROUTES_BOTH) {
-        tf_config_complain(p, line, "peer \"%s\": both routes are on standby: one has to carry", peer->name);
+        tf_config_complain(p, line, "peer \"%s\": both routes are on standby: set one to always", peer->name);
     }
     for (size_t i = 0; i < at; i++) {
         if (tf_node_id_eq(&p->config->peers[i].key, &peer->key)) {
-            tf_config_complain(p, line, "peer \"%s\" has the key of peer \"%s\" on line %u", peer->name,
+            tf_config_complain(p, line, "peer \"%s\" has the same key as peer \"%s\" on line %u", peer->name,
                                p->config->peers[i].name, p->peer_lines[i].head);
             return;
         }
@@ -88,7 +88,7 @@ static void check_dedup_age(config_parser *p, size_t at)
         return;
     }
     tf_config_complain(p, line_of(CONFIG_CHANNEL, "dedup_age", lines),
-                       "%s is too short: with %s it is %s at least, an hour more than that",
+                       "%s is too short: it must exceed %s by an hour, so the minimum is %s",
                        say(CONFIG_CHANNEL, "dedup_age", lines, channel->dedup_age).text,
                        say(CONFIG_LIMITS, "session_timeout", &p->lines, timeout).text,
                        tf_config_number(least, CONFIG_TYPE_DURATION, timeout + DEDUP_EXTRA));
@@ -103,18 +103,18 @@ static void check_store(config_parser *p)
     uint64_t fitting = store->log_size / TF_LOG_SEGMENTS_MIN / SEGMENT_UNIT * SEGMENT_UNIT;
     char text[2][CONFIG_NUMBER_MAX];
     if (store->segment_size % SEGMENT_UNIT != 0) {
-        tf_config_complain(p, segment_line, "%s is no multiple of 4KiB: %s would be one", segment.text,
-                           tf_config_number(text[0], CONFIG_TYPE_SIZE64,
-                                            store->segment_size / SEGMENT_UNIT * SEGMENT_UNIT));
+        tf_config_complain(
+            p, segment_line, "%s is not a multiple of 4KiB: try %s", segment.text,
+            tf_config_number(text[0], CONFIG_TYPE_SIZE64, store->segment_size / SEGMENT_UNIT * SEGMENT_UNIT));
     } else if (store->log_size != 0 && store->log_size < least) {
         tf_config_complain(p, line_of(CONFIG_STORE, "log_size", &p->lines),
-                           "%s is less than %u segments of %s: log_size is %s at least, or segment_size %s at most",
+                           "%s is less than %u segments of %s: raise log_size to %s or lower segment_size to %s",
                            say(CONFIG_STORE, "log_size", &p->lines, store->log_size).text, TF_LOG_SEGMENTS_MIN,
                            segment.text, tf_config_number(text[0], CONFIG_TYPE_SIZE64, least),
                            tf_config_number(text[1], CONFIG_TYPE_SIZE64, fitting));
     } else if (store->log_size / store->segment_size > TF_LOG_FILES_MAX) {
         tf_config_complain(p, line_of(CONFIG_STORE, "log_size", &p->lines),
-                           "%s is more than %u segments of %s: log_size is %s at most, or segment_size larger",
+                           "%s is more than %u segments of %s: lower log_size to %s or raise segment_size",
                            say(CONFIG_STORE, "log_size", &p->lines, store->log_size).text, TF_LOG_FILES_MAX,
                            segment.text,
                            tf_config_number(text[0], CONFIG_TYPE_SIZE64, TF_LOG_FILES_MAX * store->segment_size));
@@ -193,7 +193,7 @@ static void check_access(config_parser *p, size_t channel, const char *key, tf_c
         } else if (count == 1) {
             access->any = true;
         } else {
-            tf_config_complain(p, line, "%s: any lets everybody in who is let in at all: it stands alone", key);
+            tf_config_complain(p, line, "%s: \"any\" cannot be combined with peer names", key);
         }
     }
 }

@@ -143,7 +143,7 @@ static tf_err set_node_id(tf_node_id *out, tf_slice value, char why[TF_WHY_MAX])
 {
     return tf_node_id_parse(out, value) == TF_OK
                ? TF_OK
-               : tf_why(why, "%s is no node id: expected %u characters a-z and 2-7, as printed by 'twofold pubkey'",
+               : tf_why(why, "%s is not a node id: expected %u characters a-z and 2-7, as printed by 'twofold pubkey'",
                         tf_quote(value).text, TF_NODE_ID_TEXT_LEN);
 }
 
@@ -161,7 +161,7 @@ static tf_err set_store_kind(tf_config_store_kind *out, tf_slice value, char why
 static tf_err set_access(tf_config_access *out, tf_slice value, char why[TF_WHY_MAX])
 {
     if (value.len == 0) {
-        return tf_why(why, "expected any, or names of [peer] sections; without the key it is nobody");
+        return tf_why(why, "expected any, or names of [peer] sections; omit the key to grant no access");
     }
     out->text = malloc(value.len + 1);
     if (out->text == NULL) {

@@ -168,8 +168,8 @@ static void unknown_key(config_parser *p)
     const char *section = tf_config_section_name(p->section);
     for (size_t i = 0; i < count; i++) {
         if (strcmp(keys[i].name, p->name) == 0) {
-            tf_config_complain(p, p->pair_line, "%s is a key of [%s], not of [%s]", name.text, tf_config_section_name(keys[i].section),
-                     section);
+            tf_config_complain(p, p->pair_line, "%s belongs in [%s], not in [%s]", name.text,
+                               tf_config_section_name(keys[i].section), section);
             return;
         }
         if (keys[i].section == p->section) {
@@ -267,7 +267,7 @@ static int on_pair(void *ctx, const char *section, const char *name, const char 
         return 1;
     }
     if (section[0] == '\0') {
-        tf_config_complain(p, p->line, "%s stands before the first [SECTION]", tf_quote(tf_slice_str(name)).text);
+        tf_config_complain(p, p->line, "%s appears before the first [SECTION]", tf_quote(tf_slice_str(name)).text);
     }
     if (section[0] == '\0' || !p->in_section) {
         return 1; /* its section was complained about */

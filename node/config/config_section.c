@@ -21,10 +21,10 @@ static void unknown_section(config_parser *p)
     if (nearest != NULL) {
         tf_config_complain(p, p->line, "unknown section %s: did you mean [%s]?", name.text, nearest);
     } else {
-        tf_config_complain(p, p->line,
-                           "unknown section %s: there are node, listen, peer \"name\", channel \"pattern\", store, "
-                           "limits and log",
-                           name.text);
+        tf_config_complain(
+            p, p->line,
+            "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", store, limits or log",
+            name.text);
     }
 }
 
@@ -88,19 +88,19 @@ static bool begin_peer(config_parser *p)
     tf_config *config = p->config;
     tf_slice name = quoted(p->head, "peer");
     if (!is_peer_name(name)) {
-        tf_config_complain(p, p->line,
-                           "[%.49s]: expected [peer \"NAME\"], NAME having 1 to %u printable characters, no blank and "
-                           "no comma",
-                           shown(head, p->head), TF_CONFIG_NAME_MAX);
+        tf_config_complain(
+            p, p->line,
+            "[%.49s]: expected [peer \"NAME\"], where NAME is 1 to %u printable characters without spaces or commas",
+            shown(head, p->head), TF_CONFIG_NAME_MAX);
         return false;
     }
     if (tf_slice_eq(name, tf_slice_str("any"))) {
-        tf_config_complain(p, p->line, "no peer can be called any, which means every key in read and write");
+        tf_config_complain(p, p->line, "the peer name \"any\" is reserved: it means every key in read and write");
         return false;
     }
     for (size_t i = 0; i < config->peer_count; i++) {
         if (tf_slice_eq(name, tf_slice_str(config->peers[i].name))) {
-            tf_config_complain(p, p->line, "peer %s is there already, on line %u", tf_quote(name).text,
+            tf_config_complain(p, p->line, "peer %s is already defined on line %u", tf_quote(name).text,
                                p->peer_lines[i].head);
             return false;
         }
@@ -127,20 +127,20 @@ static bool begin_channel(config_parser *p)
     tf_slice pattern = quoted(p->head, "channel");
     if (!tf_pattern_is_valid(pattern)) {
         tf_config_complain(p, p->line,
-                           "[%.80s]: expected [channel \"PATTERN\"], PATTERN having 1 to %u characters of A-Z a-z 0-9 . "
-                           "_ : ~ - / and * (any characters) and ? (one)",
+                           "[%.80s]: expected [channel \"PATTERN\"], where PATTERN is 1 to %u characters from A-Z a-z "
+                           "0-9 . _ : ~ - / and the wildcards * and ?",
                            shown(head, p->head), TF_CHANNEL_NAME_MAX);
         return false;
     }
     for (size_t i = 0; i < config->channel_count; i++) {
         if (tf_slice_eq(pattern, tf_slice_str(config->channels[i].pattern))) {
-            tf_config_complain(p, p->line, "channel %s is there already, on line %u", tf_quote(pattern).text,
+            tf_config_complain(p, p->line, "channel %s is already defined on line %u", tf_quote(pattern).text,
                                p->channel_lines[i].head);
             return false;
         }
     }
     if (config->channel_count == TF_CONFIG_CHANNELS_MAX) {
-        tf_config_complain(p, p->line, "there are more than %u sections of channels", TF_CONFIG_CHANNELS_MAX);
+        tf_config_complain(p, p->line, "there are more than %u [channel] sections", TF_CONFIG_CHANNELS_MAX);
         return false;
     }
     tf_config_channel *channel =

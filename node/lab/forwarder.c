@@ -25,20 +25,21 @@ typedef struct options {
 static void usage(FILE *out)
 {
     (void)fputs("usage: tf-forwarder --listen HOST:PORT --to HOST:PORT [OPTION]...\n"
-                "  --print-port           print the port (with port 0: one free for TCP and UDP) once it is open\n"
-                "  --control PATH         take commands on this unix stream socket\n"
-                "  --stdin                take commands on stdin, too; its end ends the program\n"
-                "  --seed N               of all randomness (default 1)\n"
-                "  --udp-record FILE      write each datagram of a client: length (2 bytes, big-endian), bytes\n"
+                "A TCP and UDP proxy that injects network faults.\n"
+                "  --print-port           print the port once listening (port 0 picks one free for TCP and UDP)\n"
+                "  --control PATH         accept commands on this Unix stream socket\n"
+                "  --stdin                also accept commands on stdin, and exit at end of input\n"
+                "  --seed N               random seed (default: 1)\n"
+                "  --udp-record FILE      record each client datagram: length (2 bytes, big-endian), then payload\n"
                 "  --udp-drop, --udp-repeat, --udp-reorder PERCENT; --udp-delay MS; --udp-mtu BYTES\n"
-                "  --tcp-delay MS; --tcp-close-every MS (each connection, at a random byte)\n"
-                "commands, one a line, answered by one line:\n"
+                "  --tcp-delay MS; --tcp-close-every MS (close each connection at a random byte)\n"
+                "commands (one per line; each gets a one-line reply):\n"
                 "  stream stall|flow [up|down]      stream cut|heal\n"
                 "  datagram cut|heal [up|down]      datagram rebind\n"
                 "  udp-drop|udp-repeat|udp-reorder|tcp-drop PERCENT [up|down]   udp-mtu BYTES [up|down]\n"
                 "  udp-delay|udp-jitter|tcp-delay|tcp-jitter MS [up|down]       tcp-close-every MS\n"
                 "  udp-burst|tcp-burst PACKETS (dropped in a row) [up|down]     udp-queue|tcp-queue BYTES [up|down]\n"
-                "  udp-bloat|tcp-bloat MS (a queue that others fill) [up|down]  udp-rate|tcp-rate KBIT/S [up|down]\n"
+                "  udp-bloat|tcp-bloat MS (cross-traffic queue) [up|down]       udp-rate|tcp-rate KBIT/S [up|down]\n"
                 "  stats                            quit\n",
                 out);
 }
@@ -165,7 +166,7 @@ static int serve(tf_fwd_target *target, const options *o)
         char line[sizeof(o->faults[0])];
         memcpy(line, o->faults[i], sizeof(line));
         if (!tf_fwd_command(target, line, NULL)) {
-            (void)fprintf(stderr, "tf-forwarder: --%s: no such number, or out of range\n", o->faults[i]);
+            (void)fprintf(stderr, "tf-forwarder: --%s: value is not a number or is out of range\n", o->faults[i]);
             status = 2;
             goto out;
         }
@@ -230,7 +231,7 @@ int main(int argc, char **argv)
         return 2;
     }
     if (!resolve(o.listen, &common.listen) || !resolve(o.to, &common.to)) {
-        (void)fputs("tf-forwarder: --listen or --to is no address with a port\n", stderr);
+        (void)fputs("tf-forwarder: --listen and --to each need an address with a port\n", stderr);
         return 2;
     }
     (void)signal(SIGPIPE, SIG_IGN);

@@ -198,7 +198,7 @@ bool tf_fwd_command(const tf_fwd_target *target, char *line, FILE *answer)
         done = command_number(target, &w);
     }
     if (answer != NULL) {
-        (void)fputs(done ? "ok\n" : "error: no such command, or its number is out of range\n", answer);
+        (void)fputs(done ? "ok\n" : "error: unknown command or value out of range\n", answer);
     }
     return done;
 }

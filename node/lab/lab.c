@@ -19,23 +19,23 @@
 
 static const char usage_text[] =
     "usage: twofold-lab [OPTION]... FILE\n"
-    "Starts a relay and clients with impaired routes between them, as the scenario in FILE says, and reports what was "
-    "lost,\n"
-    "repeated and late. twofold-lab(1) describes the file.\n"
-    "  --mode forwarders|namespaces|sim  what stands between: forwarders in user space (default; no rights needed);\n"
-    "                                  network namespaces with the kernel's own TCP and UDP (root, or user\n"
-    "                                  namespaces); or nothing is real: whole nodes in virtual time, at once and\n"
-    "                                  the same from the same seed\n"
-    "  --seed N                        of all that is random, in place of the file's\n"
-    "  --routes both|stream|datagram   that clients may use (default both)\n"
-    "  --compare stream|datagram       runs a second time with that route only, and shows both\n"
-    "  --json                          one line of JSON for each run instead of the table\n"
-    "  --svg PICTURE                   writes a picture of the run, too\n"
-    "  --check                         reads the file and ends\n"
-    "  --keep                          keeps the folder with logs and the store\n"
-    "  --twofold PROGRAM               the relay (default: twofold beside this program, or in PATH)\n"
+    "Runs a relay and clients under the network faults in the scenario FILE, and reports lost,\n"
+    "repeated and delayed messages. See twofold-lab(1) for the file format.\n"
+    "  --mode forwarders|namespaces|sim\n"
+    "                                  forwarders: user-space proxies; needs no privileges (default)\n"
+    "                                  namespaces: kernel TCP and UDP; needs root or user namespaces\n"
+    "                                  sim: deterministic simulation in virtual time\n"
+    "  --seed N                        random seed; overrides the seed in FILE\n"
+    "  --routes both|stream|datagram   routes that clients may use (default: both)\n"
+    "  --compare stream|datagram       run again with only this route and show both results\n"
+    "  --json                          print one line of JSON per run instead of tables\n"
+    "  --svg PICTURE                   also write an SVG chart of the run\n"
+    "  --check                         validate FILE and exit\n"
+    "  --keep                          keep the directory with the logs and the store\n"
+    "  --twofold PROGRAM               relay program (default: twofold next to this one, or in PATH)\n"
     "  --help, --version\n"
-    "exit status: 0 everything held, 1 something did not, 2 usage, 3 it cannot be run here, 8 the file is wrong\n";
+    "exit status: 0 all expectations met, 1 expectation failed, 2 usage error, 3 cannot run,\n"
+    "8 invalid scenario\n";
 
 typedef struct options {
     tf_lab_options lab;
@@ -127,7 +127,7 @@ static bool one_option(options *o, int option)
         return false;
     }
     if (!good) {
-        (void)fprintf(stderr, "twofold-lab: '%s' is no value of that option\n", optarg);
+        (void)fprintf(stderr, "twofold-lab: invalid option value '%s'\n", optarg);
     }
     return good;
 }
@@ -310,7 +310,7 @@ int main(int argc, char **argv)
         o.lab.twofold = find_twofold(o.program);
     }
     if (o.lab.twofold == NULL && o.lab.mode != TF_LAB_SIM) {
-        (void)fputs("twofold-lab: there is no twofold beside this program or in PATH; --twofold names one\n", stderr);
+        (void)fputs("twofold-lab: cannot find twofold next to this program or in PATH; use --twofold\n", stderr);
         return EXIT_CANNOT;
     }
     return run_all(&o, &s);

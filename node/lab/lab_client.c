@@ -121,7 +121,7 @@ static void on_event(client *c, const tf_node_event *event, tf_time now)
         p->connected_at = p->connected_at == TF_NEVER ? now : p->connected_at;
         break;
     case TF_EVENT_CONNECT_FAILED:
-        tf_lab_player_fail(p, "no connection", event->text);
+        tf_lab_player_fail(p, "cannot connect", event->text);
         break;
     case TF_EVENT_CHANNEL_REFUSED:
     case TF_EVENT_ENDED:

@@ -25,7 +25,7 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
 {
     tf_lab_net *net = calloc(1, sizeof(*net));
     if (net == NULL) {
-        (void)snprintf(why, TF_WHY_MAX, "no memory");
+        (void)snprintf(why, TF_WHY_MAX, "out of memory");
         return NULL;
     }
     net->s = s;
@@ -77,7 +77,8 @@ static bool open_all(tf_lab_net *net, uint16_t port, char why[TF_WHY_MAX])
     net->port = port;
     for (uint32_t i = 0; i < net->s->node_count; i++) {
         if (net->clients[i].exists && !open_client(&net->clients[i], net->s->seed + i, port)) {
-            (void)snprintf(why, TF_WHY_MAX, "no sockets on 127.0.0.1 for the forwarder of %s", net->s->nodes[i].name);
+            (void)snprintf(why, TF_WHY_MAX, "cannot open sockets on 127.0.0.1 for the forwarder of %s",
+                           net->s->nodes[i].name);
             return false;
         }
     }

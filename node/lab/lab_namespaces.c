@@ -261,7 +261,8 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
     for (uint32_t i = 0; i < net->s->node_count; i++) {
         if (has_space(net->s, i) && (net->home < 0 || !space_new(net, &net->spaces[i]))) {
             (void)snprintf(why, TF_WHY_MAX,
-                           "no network namespace: %s (they need root, or user namespaces; forwarders need neither)",
+                           "cannot create a network namespace: %s (needs root or user namespaces; --mode forwarders "
+                           "needs neither)",
                            strerror(errno));
             return false;
         }
@@ -269,7 +270,7 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
     for (uint32_t i = 0; i < net->s->node_count; i++) {
         bool linked = has_space(net->s, i) && i != net->s->relay;
         if (linked && !(link_new(net, i, TF_ROUTE_STREAM) && link_new(net, i, TF_ROUTE_DATAGRAM))) {
-            (void)snprintf(why, TF_WHY_MAX, "no TUN device for %s: %s (/dev/net/tun must be there)",
+            (void)snprintf(why, TF_WHY_MAX, "cannot create a TUN device for %s: %s (needs /dev/net/tun)",
                            net->s->nodes[i].name, strerror(errno));
             return false;
         }
@@ -281,7 +282,7 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
 {
     tf_lab_net *net = calloc(1, sizeof(*net));
     if (net == NULL) {
-        (void)snprintf(why, TF_WHY_MAX, "no memory");
+        (void)snprintf(why, TF_WHY_MAX, "out of memory");
         return NULL;
     }
     net->s = s;

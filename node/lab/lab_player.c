@@ -74,7 +74,7 @@ static bool send_one(tf_lab_player *p, uint32_t flow, tf_time due, tf_time now)
     if (err == TF_ERR_AGAIN) {
         p->full = true;
     } else {
-        tf_lab_player_fail(p, "a send was not taken", tf_slice_str(tf_err_text(err)));
+        tf_lab_player_fail(p, "cannot send", tf_slice_str(tf_err_text(err)));
     }
     return false;
 }

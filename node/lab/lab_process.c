@@ -116,7 +116,7 @@ static bool spawn(tf_lab *lab, uint32_t node, int out_fd)
         }
     }
     if (pid < 0) {
-        tf_lab_fail(lab, "no process for %s: %s", lab->s->nodes[node].name, strerror(errno));
+        tf_lab_fail(lab, "cannot create a process for %s: %s", lab->s->nodes[node].name, strerror(errno));
         return false;
     }
     lab->processes[node] = (tf_lab_process){.pid = pid};
@@ -188,7 +188,7 @@ bool tf_lab_start_relay(tf_lab *lab)
     int ends[2];
     tf_uri uri;
     if (pipe2(ends, O_CLOEXEC) != 0) {
-        tf_lab_fail(lab, "no pipe: %s", strerror(errno));
+        tf_lab_fail(lab, "cannot create a pipe: %s", strerror(errno));
         return false;
     }
     bool good = spawn(lab, lab->s->relay, ends[1]);
@@ -196,7 +196,7 @@ bool tf_lab_start_relay(tf_lab *lab)
     good = good && read_line(ends[0], line, sizeof(line)) && tf_uri_parse(&uri, line, why) == TF_OK;
     (void)close(ends[0]);
     if (!good) {
-        tf_lab_fail(lab, "%s does not start: %s", lab->options->twofold,
+        tf_lab_fail(lab, "%s failed to start: %s", lab->options->twofold,
                     why[0] != '\0' ? why : last_words(lab, lab->s->relay, words));
         return false;
     }
@@ -224,9 +224,9 @@ static void judge_end(tf_lab *lab, uint32_t node, int status)
     error = *error != '\0' ? error : last_words(lab, node, words);
     bool was_told = lab->processes[node].is_ending;
     if (WIFSIGNALED(status) && !(was_told && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM))) {
-        tf_lab_fail(lab, "%s ended by signal %d: %s", name, WTERMSIG(status), error);
+        tf_lab_fail(lab, "%s was killed by signal %d: %s", name, WTERMSIG(status), error);
     } else if (WIFEXITED(status) && (WEXITSTATUS(status) != 0 || !was_told)) {
-        tf_lab_fail(lab, "%s ended by itself with status %d: %s", name, WEXITSTATUS(status), error);
+        tf_lab_fail(lab, "%s exited unexpectedly with status %d: %s", name, WEXITSTATUS(status), error);
     }
 }
 

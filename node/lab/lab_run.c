@@ -104,14 +104,14 @@ static bool go_on_ending(run *r, tf_time now)
         return true;
     }
     if (now > r->ends_at + 2 * TF_LAB_GRACE) {
-        tf_lab_fail(&r->lab, "a process did not end, and was killed");
+        tf_lab_fail(&r->lab, "a process did not exit and was killed");
         signal_all(r, SIGKILL, false);
     } else if (!tf_lab_runs_any(&r->lab, true)) {
         if (!r->lab.processes[r->lab.s->relay].is_ending) {
             tf_lab_signal(&r->lab, r->lab.s->relay, r->is_one_gone ? SIGKILL : SIGTERM);
         }
     } else if (now > r->ends_at + TF_LAB_GRACE) {
-        tf_lab_fail(&r->lab, "a client did not end, and was killed");
+        tf_lab_fail(&r->lab, "a client did not exit and was killed");
         signal_all(r, SIGKILL, true);
     }
     return false;
@@ -245,12 +245,12 @@ static bool open_run(run *r)
     r->reader = (tf_lab_reader){.s = lab->s, .shared = lab->shared};
     if (lab->shared == NULL || !make_loop(r) ||
         tf_lab_verdict_new(&r->reader.verdict, lab->s, samples, tf_edge_mem()) != TF_OK) {
-        tf_lab_fail(lab, "no memory");
+        tf_lab_fail(lab, "out of memory");
         return false;
     }
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
         if (tf_identity_generate(&lab->identities[i], tf_edge_rand()) != TF_OK) {
-            tf_lab_fail(lab, "no keys");
+            tf_lab_fail(lab, "cannot generate keys");
             return false;
         }
     }
@@ -288,7 +288,7 @@ bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verd
 {
     run *r = calloc(1, sizeof(*r));
     if (r == NULL) {
-        (void)snprintf(why, TF_LAB_TEXT_MAX, "no memory");
+        (void)snprintf(why, TF_LAB_TEXT_MAX, "out of memory");
         return false;
     }
     r->lab = (tf_lab){.s = s, .options = options};

@@ -180,7 +180,7 @@ static void look_for_failures(sim *m)
     for (uint32_t i = 0; i < m->s->node_count; i++) {
         if (m->clients[i].player.failed) {
             char who[TF_SCENARIO_NAME_MAX + 32];
-            (void)snprintf(who, sizeof(who), "%s ended by itself: ", m->s->nodes[i].name);
+            (void)snprintf(who, sizeof(who), "%s exited unexpectedly: ", m->s->nodes[i].name);
             fail(m, who, m->shared->clients[i].error);
         }
     }
@@ -303,7 +303,7 @@ static void make_client(sim *m, uint32_t node)
     c->node = cluster_client(m->cluster, &config);
     tf_lab_sim_routes_init(&c->routes, cluster_join(m->cluster, c->node, m->relay));
     if (p->routes == 0) {
-        tf_lab_player_fail(p, "cannot start", tf_slice_str("it may use no route"));
+        tf_lab_player_fail(p, "cannot start", tf_slice_str("no route is enabled"));
     }
 }
 
@@ -365,7 +365,7 @@ bool tf_lab_sim_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_
     sim *m = calloc(1, sizeof(*m));
     tf_lab_verdict *verdict = NULL;
     *out = NULL;
-    (void)snprintf(why, TF_LAB_TEXT_MAX, "no memory");
+    (void)snprintf(why, TF_LAB_TEXT_MAX, "out of memory");
     if (m == NULL) {
         return false;
     }

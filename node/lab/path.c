@@ -26,15 +26,15 @@ static void usage(FILE *out)
 {
     (void)fputs(
         "usage: tf-path NAMESPACE:DEVICE NAMESPACE:DEVICE SEED\n"
-        "Makes a TUN device in each namespace (below /run/netns) and a path between them: ab from the first to\n"
-        "the second, ba back. Prints \"ready\". Commands on stdin, one a line, answered by one line; the end of\n"
-        "stdin ends the program:\n"
-        "  delay MS, jitter MS, loss PERCENT, burst PACKETS (lost in a row), repeat PERCENT, rate KBIT/S, queue "
-        "BYTES,\n"
-        "  bloat MS (a queue that others fill), mtu BYTES, hole 0|1\n"
-        "      each may be followed by ab or ba; 0 takes it back\n"
-        "  rebind (a NAT at the first end forgets: UDP from there comes from other ports, and what comes for those it\n"
-        "      came from so far is dropped; it changes nothing before the first time)\n"
+        "Creates a TUN device in each namespace (under /run/netns), joins them by a link that injects\n"
+        "faults, and prints \"ready\". Direction ab is from the first device to the second; ba is the reverse.\n"
+        "Reads one command per line on stdin, replies with one line, and exits at end of input:\n"
+        "  delay MS, jitter MS, loss PERCENT, burst PACKETS (lost in a row), repeat PERCENT, rate KBIT/S,\n"
+        "  queue BYTES, bloat MS (cross-traffic queue), mtu BYTES, hole 0|1\n"
+        "      each may be followed by ab or ba; the value 0 removes the fault\n"
+        "  rebind\n"
+        "      simulate NAT rebinding at the first device: its UDP packets get new source ports, and\n"
+        "      packets for the old ports are dropped. Ports are not translated until the first rebind.\n"
         "  stats\n",
         out);
 }
@@ -47,7 +47,7 @@ static int open_end(const char *text)
     struct ifreq request = {.ifr_flags = IFF_TUN | IFF_NO_PI};
     int len = snprintf(file, sizeof(file), "/run/netns/%.*s", colon == NULL ? 0 : (int)(colon - text), text);
     if (colon == NULL || len < 0 || (size_t)len >= sizeof(file) || strlen(colon + 1) >= sizeof(request.ifr_name)) {
-        (void)fprintf(stderr, "tf-path: %s: not NAMESPACE:DEVICE\n", text);
+        (void)fprintf(stderr, "tf-path: %s: expected NAMESPACE:DEVICE\n", text);
         return -1;
     }
     memcpy(request.ifr_name, colon + 1, strlen(colon + 1));
@@ -78,7 +78,7 @@ static bool read_commands(tool *t)
         size_t used = (size_t)(end + 1 - t->line);
         *end = '\0';
         if (!tf_path_command(&t->path, t->line, stdout)) {
-            (void)fputs("error: no such command, or its number is out of range\n", stdout);
+            (void)fputs("error: unknown command or value out of range\n", stdout);
         }
         (void)fflush(stdout);
         t->line_len -= used;

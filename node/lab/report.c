@@ -64,13 +64,13 @@ static void table_phases(const tf_lab_report *report, const tf_lab_report *other
 {
     char gap[TEXT];
     char delay[TEXT];
-    (void)fprintf(out, "\n%-16s %9s %11s %11s %10s %10s %10s %10s", "seconds", "delivered", "longest gap", "most delay",
+    (void)fprintf(out, "\n%-16s %9s %11s %11s %10s %10s %10s %10s", "seconds", "delivered", "longest gap", "max delay",
                   "stream", "datagram", "rescued by", "rescued by");
     if (other != NULL) {
         (void)fprintf(out, " %14s", "gap");
     }
-    (void)fprintf(out, "  what was wrong\n%-16s %9s %11s %11s %10s %10s %10s %10s", "", "", "", "", "first", "first",
-                  "stream", "datagram");
+    (void)fprintf(out, "  faults\n%-16s %9s %11s %11s %10s %10s %10s %10s", "", "", "", "", "first", "first", "stream",
+                  "datagram");
     if (other != NULL) {
         (void)fprintf(out, " %9s only", tf_lab_routes_name(other->routes));
     }
@@ -117,7 +117,7 @@ static void table_routes(const tf_lab_report *report, FILE *out)
     char p50[TEXT];
     char p99[TEXT];
     (void)fprintf(out, "\n%-12s %-9s %9s %9s %9s %9s %7s %7s %11s %11s\n", "client", "route", "copies", "first",
-                  "rescues", "second", "lost", "shed", "late by p50", "p99");
+                  "rescues", "second", "lost", "shed", "lag p50", "p99");
     for (uint32_t i = 0; i < report->s->node_count; i++) {
         tf_lab_sample last;
         tf_lab_verdict_sample_at(report->verdict, i, TF_NEVER, &last);
@@ -154,13 +154,13 @@ static void table_verdict(const tf_lab_report *report, FILE *out)
         if (broken->expect.line != 0) {
             (void)fprintf(out, "line %u: ", broken->expect.line);
         }
-        (void)fprintf(out, "%s was to be %s %s, and is %s\n", tf_scenario_key_name(broken->expect.key),
+        (void)fprintf(out, "%s: expected %s %s, got %s\n", tf_scenario_key_name(broken->expect.key),
                       tf_scenario_relation_name(broken->expect.relation), wanted, got);
     }
     if (report->results->broken_count == 0) {
-        (void)fprintf(out, "held: all %u expectations\n", (unsigned)report->s->expect_count);
+        (void)fprintf(out, "passed: all %u expectations\n", (unsigned)report->s->expect_count);
     } else {
-        (void)fprintf(out, "broken: %zu of %u expectations\n", report->results->broken_count,
+        (void)fprintf(out, "failed: %zu of %u expectations\n", report->results->broken_count,
                       (unsigned)report->s->expect_count);
     }
 }
@@ -171,7 +171,7 @@ void tf_lab_report_table(const tf_lab_report *report, const tf_lab_report *other
                   report->mode, tf_lab_routes_name(report->routes), seconds(report->results->end));
     table_pairs(report, out);
     if (other != NULL) {
-        (void)fprintf(out, "\nthe same with routes: %s\n", tf_lab_routes_name(other->routes));
+        (void)fprintf(out, "\ncomparison run with routes: %s\n", tf_lab_routes_name(other->routes));
         table_pairs(other, out);
     }
     table_phases(report, other, out);

@@ -134,7 +134,7 @@ static void strip_of_client(picture *p, uint32_t client)
         wins[i][1] = won(p, client, i, TF_ROUTE_DATAGRAM);
         most = wins[i][0] + wins[i][1] > most ? wins[i][0] + wins[i][1] : most;
     }
-    (void)snprintf(name, sizeof(name), "%s: first copies in %.0f ms", p->report->s->nodes[client].name,
+    (void)snprintf(name, sizeof(name), "%s: first copies per %.0f ms", p->report->s->nodes[client].name,
                    (double)p->bucket / (double)TF_MS);
     (void)snprintf(scale, sizeof(scale), "%" PRIu64, most);
     shade(p, client, p->y, STRIP);
@@ -163,7 +163,7 @@ static void strip_of_pair(picture *p, size_t pair)
         tf_lab_verdict_span(p->report->verdict, pair, i * p->bucket, (i + 1) * p->bucket, &delays[i], &count);
         most = tf_time_max(most, delays[i]);
     }
-    (void)snprintf(name, sizeof(name), "%s -> %s -> %s: the longest delay", s->nodes[s->flows[sums->flow].client].name,
+    (void)snprintf(name, sizeof(name), "%s -> %s -> %s: maximum delay", s->nodes[s->flows[sums->flow].client].name,
                    s->flows[sums->flow].channel, s->nodes[s->subs[sums->sub].client].name);
     shade(p, UINT32_MAX, p->y, STRIP);
     for (size_t i = 0; i < p->buckets; i++) {

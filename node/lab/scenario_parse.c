@@ -3,8 +3,7 @@
 
 #include "node/lab/scenario_internal.h"
 
-#define ROUTE_SECTIONS                                                                                                 \
-    "[route stream], [route datagram] or [route both], with a client's name if it is only of that one"
+#define ROUTE_SECTIONS "[route stream], [route datagram] or [route both], optionally with a client name after the route"
 
 static const uint64_t up_to_day[2] = {0, TF_SCENARIO_TIME_MAX};
 
@@ -26,7 +25,9 @@ static void parse_relay(tf_scenario_parser *p, tf_scenario_node *node)
         } else if (tf_scenario_take(p, "keepalive")) {
             (void)tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, timeouts, &node->keepalive);
         } else {
-            tf_scenario_error(p, "'%.60s': a relay has max-in-flight N, session-timeout DURATION, keepalive DURATION",
+            tf_scenario_error(p,
+                              "'%.60s': unknown relay option; expected max-in-flight N, session-timeout DURATION or "
+                              "keepalive DURATION",
                               tf_scenario_next(p));
             return;
         }
@@ -46,14 +47,16 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
         } else if (tf_scenario_take(p, "standby")) {
             set = &node->standby;
         } else {
-            tf_scenario_error(p, "'%.60s': a client has direct, routes stream|datagram|both, standby stream|datagram",
+            tf_scenario_error(p,
+                              "'%.60s': unknown client option; expected direct, routes stream|datagram|both or standby "
+                              "stream|datagram",
                               tf_scenario_next(p));
             return;
         }
         *set = tf_scenario_routes_of(tf_scenario_next(p));
         if (*set == 0 || (set == &node->standby && *set == TF_ROUTES_BOTH)) {
-            tf_scenario_error(p, "%s: needs stream or datagram%s behind it",
-                              set == &node->routes ? "routes" : "standby", set == &node->routes ? " or both" : "");
+            tf_scenario_error(p, "%s: expected stream or datagram%s", set == &node->routes ? "routes" : "standby",
+                              set == &node->routes ? " or both" : "");
         }
     }
 }
@@ -64,14 +67,14 @@ void tf_scenario_parse_node(tf_scenario_parser *p)
     bool is_relay = tf_scenario_take(p, "relay");
     tf_scenario_node node = {.routes = TF_ROUTES_BOTH};
     if (!is_relay && !tf_scenario_take(p, "client")) {
-        tf_scenario_error(p, "'%.60s': [nodes] has lines 'relay NAME' and 'client NAME'", tf_scenario_next(p));
+        tf_scenario_error(p, "'%.60s': expected 'relay NAME' or 'client NAME' in [nodes]", tf_scenario_next(p));
         return;
     }
     if (!tf_scenario_name(p, is_relay ? "relay" : "client", tf_scenario_next(p), node.name)) {
         return;
     }
     if (tf_scenario_node_of(s, node.name) != UINT32_MAX) {
-        tf_scenario_error(p, "'%s': there is a node of that name; each needs its own", node.name);
+        tf_scenario_error(p, "'%s': duplicate node name", node.name);
         return;
     }
     if (is_relay) {
@@ -80,9 +83,10 @@ void tf_scenario_parse_node(tf_scenario_parser *p)
         parse_client(p, &node);
     }
     if (is_relay && s->relay != UINT32_MAX) {
-        tf_scenario_error(p, "relay %s: one relay is all there may be; it is %s", node.name, s->nodes[s->relay].name);
+        tf_scenario_error(p, "relay %s: only one relay is allowed, and %s is already defined", node.name,
+                          s->nodes[s->relay].name);
     } else if (s->node_count == TF_SCENARIO_NODES_MAX) {
-        tf_scenario_error(p, "too many nodes: %u are the most", TF_SCENARIO_NODES_MAX);
+        tf_scenario_error(p, "too many nodes: the maximum is %u", TF_SCENARIO_NODES_MAX);
     } else {
         s->relay = is_relay ? s->node_count : s->relay;
         s->nodes[s->node_count++] = node;
@@ -100,11 +104,12 @@ static void parse_subs(tf_scenario_parser *p, const char *channel)
         tf_scenario_sub sub = {.client = tf_scenario_node_of(s, name)};
         if (sub.client == UINT32_MAX || sub.client == s->relay) {
             tf_scenario_error(
-                p, "'%.60s': no client of [nodes], which must stand above; 'CHANNEL -> CLIENT...' subscribes", name);
+                p, "'%.60s': not a client defined earlier in [nodes]; to subscribe, write 'CHANNEL -> CLIENT...'",
+                name);
         } else if (!tf_scenario_name(p, "channel", channel, sub.channel)) {
             return;
         } else if (s->sub_count == TF_SCENARIO_SUBS_MAX) {
-            tf_scenario_error(p, "too many subscriptions: %u are the most", TF_SCENARIO_SUBS_MAX);
+            tf_scenario_error(p, "too many subscriptions: the maximum is %u", TF_SCENARIO_SUBS_MAX);
             return;
         } else {
             s->subs[s->sub_count++] = sub;
@@ -134,8 +139,10 @@ static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, ui
         } else if (tf_scenario_take(p, "from")) {
             good = tf_scenario_take_number(p, "from", TF_UNIT_TIME, up_to_day, &flow->from);
         } else {
-            tf_scenario_error(p, "'%.60s': a flow has rate N/s, size BYTES, count N or for DURATION, from DURATION",
-                              tf_scenario_next(p));
+            tf_scenario_error(
+                p,
+                "'%.60s': unknown flow option; expected rate N/s, size BYTES, count N, for DURATION or from DURATION",
+                tf_scenario_next(p));
             good = false;
         }
         if (!good) {
@@ -167,9 +174,9 @@ static void parse_flow(tf_scenario_parser *p, uint32_t client)
     }
     if (flow.count == 0 || flow.count > TF_SCENARIO_COUNT_MAX ||
         (double)flow.count / flow.rate * (double)TF_SECOND > (double)TF_SCENARIO_TIME_MAX) {
-        tf_scenario_error(p, "a flow has 1 to %u messages, within a day", TF_SCENARIO_COUNT_MAX);
+        tf_scenario_error(p, "a flow must have 1 to %u messages and finish within a day", TF_SCENARIO_COUNT_MAX);
     } else if (s->flow_count == TF_SCENARIO_FLOWS_MAX) {
-        tf_scenario_error(p, "too many flows: %u are the most", TF_SCENARIO_FLOWS_MAX);
+        tf_scenario_error(p, "too many flows: the maximum is %u", TF_SCENARIO_FLOWS_MAX);
     } else {
         s->flows[s->flow_count++] = flow;
     }
@@ -180,9 +187,9 @@ void tf_scenario_parse_traffic(tf_scenario_parser *p)
     const char *from = tf_scenario_next(p);
     uint32_t client = tf_scenario_node_of(p->s, from);
     if (!tf_scenario_take(p, "->") || p->at == p->count) {
-        tf_scenario_error(p, "[traffic] has lines 'CLIENT -> CHANNEL rate N/s count N' and 'CHANNEL -> CLIENT...'");
+        tf_scenario_error(p, "expected 'CLIENT -> CHANNEL rate N/s count N' or 'CHANNEL -> CLIENT...' in [traffic]");
     } else if (client != UINT32_MAX && client == p->s->relay) {
-        tf_scenario_error(p, "'%s' is the relay; clients send and subscribe", from);
+        tf_scenario_error(p, "'%s' is the relay; only clients can send and subscribe", from);
     } else if (client != UINT32_MAX) {
         parse_flow(p, client);
     } else {
@@ -207,7 +214,7 @@ static bool parse_relation(tf_scenario_parser *p, tf_scenario_relation *out)
 static void add_expect(tf_scenario_parser *p, const tf_scenario_expect *expect)
 {
     if (p->s->expect_count == TF_SCENARIO_EXPECTS_MAX) {
-        tf_scenario_error(p, "too many expectations: %u are the most", TF_SCENARIO_EXPECTS_MAX);
+        tf_scenario_error(p, "too many expectations: the maximum is %u", TF_SCENARIO_EXPECTS_MAX);
         return;
     }
     p->s->expects[p->s->expect_count++] = *expect;
@@ -222,7 +229,7 @@ static void unknown_key(tf_scenario_parser *p, const char *word)
                             tf_scenario_key_name((tf_scenario_key)key));
         len += more > 0 && (size_t)more < sizeof(known) - len ? (size_t)more : 0;
     }
-    tf_scenario_error(p, "'%.40s': nothing is counted under that name; there are %s", word, known);
+    tf_scenario_error(p, "'%.40s': unknown metric; expected one of %s", word, known);
 }
 
 void tf_scenario_parse_expect(tf_scenario_parser *p)
@@ -240,7 +247,7 @@ void tf_scenario_parse_expect(tf_scenario_parser *p)
         return;
     }
     if (!parse_relation(p, &expect.relation)) {
-        tf_scenario_error(p, "%s %.40s: needs =, <=, >=, < or > and a number", word, tf_scenario_peek(p));
+        tf_scenario_error(p, "%s %.40s: expected =, <=, >=, < or > and a number", word, tf_scenario_peek(p));
         return;
     }
     tf_scenario_unit unit = tf_scenario_key_is_time(expect.key) ? TF_UNIT_TIME : TF_UNIT_COUNT;
@@ -286,7 +293,7 @@ static void parse_scenario(tf_scenario_parser *p)
     } else if (tf_scenario_take(p, "patience")) {
         (void)tf_scenario_take_number(p, "patience", TF_UNIT_TIME, up_to_day, &s->patience);
     } else {
-        tf_scenario_error(p, "'%.60s': [scenario] has title TEXT, seed N, settle DURATION, patience DURATION",
+        tf_scenario_error(p, "'%.60s': expected title TEXT, seed N, settle DURATION or patience DURATION in [scenario]",
                           tf_scenario_next(p));
         return;
     }
@@ -299,14 +306,15 @@ static void begin_route(tf_scenario_parser *p)
     p->routes = tf_scenario_routes_of(tf_scenario_next(p));
     p->client = TF_SCENARIO_ALL;
     if (p->routes == 0 || p->count > p->at + 1) {
-        tf_scenario_error(p, "there are sections " ROUTE_SECTIONS);
+        tf_scenario_error(p, "expected " ROUTE_SECTIONS);
         p->section = TF_SECTION_BAD;
         return;
     }
     if (p->at < p->count) {
         p->client = tf_scenario_node_of(p->s, p->words[p->at]);
         if (p->client == UINT32_MAX || p->client == p->s->relay || p->s->nodes[p->client].is_direct) {
-            tf_scenario_error(p, "'%.60s': no client of [nodes] (which must stand above) with routes", p->words[p->at]);
+            tf_scenario_error(p, "'%.60s': expected a client defined earlier in [nodes] without 'direct'",
+                              p->words[p->at]);
             p->section = TF_SECTION_BAD;
         }
     }
@@ -331,8 +339,9 @@ static void begin_section(tf_scenario_parser *p)
     if (p->section == TF_SECTION_ROUTE) {
         begin_route(p);
     } else if (p->section == TF_SECTION_BAD) {
-        tf_scenario_error(p, "[%.60s]: there are [scenario], [nodes], [traffic], [route ...], [timeline] and [expect]",
-                          name);
+        tf_scenario_error(
+            p, "[%.60s]: unknown section; expected [scenario], [nodes], [traffic], [route ...], [timeline] or [expect]",
+            name);
     } else {
         tf_scenario_line_end(p);
     }
@@ -377,7 +386,7 @@ static void parse_words(tf_scenario_parser *p)
 {
     switch (p->section) {
     case TF_SECTION_NONE:
-        tf_scenario_error(p, "'%.60s': a section such as [nodes] must stand above", p->words[0]);
+        tf_scenario_error(p, "'%.60s': expected a section header such as [nodes] first", p->words[0]);
         return;
     case TF_SECTION_SCENARIO:
         parse_scenario(p);
@@ -405,7 +414,7 @@ static void parse_words(tf_scenario_parser *p)
 static void parse_line(tf_scenario_parser *p, tf_slice line)
 {
     if (line.len >= sizeof(p->text) || (line.len > 0 && memchr(line.data, '\0', line.len) != NULL)) {
-        tf_scenario_error(p, "a line is text of at most %u bytes", TF_SCENARIO_LINE_MAX - 1);
+        tf_scenario_error(p, "a line must be text of at most %u bytes", TF_SCENARIO_LINE_MAX - 1);
         return;
     }
     if (line.len > 0) {
@@ -417,7 +426,7 @@ static void parse_line(tf_scenario_parser *p, tf_slice line)
     } else if (unbracket(p)) {
         begin_section(p);
     } else if (p->count > 0 && p->words[0][0] == '[') {
-        tf_scenario_error(p, "the name of a section stands in a line of its own, between [ and ]");
+        tf_scenario_error(p, "a section header must be [NAME] on a line of its own");
         p->section = TF_SECTION_BAD;
     } else if (p->count > 0) {
         parse_words(p);
@@ -433,8 +442,8 @@ static void check_sub(tf_scenario_parser *p, uint32_t sub)
     for (uint32_t flow = 0; flow < s->flow_count; flow++) {
         fed = fed || tf_scenario_feeds(s, flow, sub);
         if (tf_scenario_feeds(s, flow, sub) && s->flows[flow].client == s->subs[sub].client) {
-            tf_scenario_error(p, "%s sends to %s and subscribes to it: a sender is not handed its own messages", client,
-                              channel);
+            tf_scenario_error(p, "%s sends to %s and subscribes to it: a sender does not receive its own messages",
+                              client, channel);
         }
     }
     for (uint32_t other = 0; other < sub; other++) {
@@ -443,7 +452,7 @@ static void check_sub(tf_scenario_parser *p, uint32_t sub)
         }
     }
     if (!fed && s->flow_count > 0) {
-        tf_scenario_error(p, "'%s' is neither a client nor a channel that anybody sends to", channel);
+        tf_scenario_error(p, "'%s' is neither a client nor a channel with a sender", channel);
     }
 }
 

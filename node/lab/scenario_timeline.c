@@ -44,9 +44,8 @@ const char *tf_scenario_fault_name(tf_scenario_fault fault)
 static void unknown_fault(tf_scenario_parser *p, const char *word)
 {
     tf_scenario_error(p,
-                      "'%.40s': a route has delay, jitter, loss, burst, repeat, rate, queue, bufferbloat, mtu, "
-                      "blackhole, stall, cut, "
-                      "flap",
+                      "'%.40s': unknown fault; expected delay, jitter, loss, burst, repeat, rate, queue, bufferbloat, "
+                      "mtu, blackhole, stall, cut or flap",
                       word);
 }
 
@@ -75,11 +74,11 @@ static bool parse_fault(tf_scenario_parser *p, tf_scenario_step *step)
         step->ways = 1u << TF_WAY_OUT;
     }
     if (step->fault == TF_FAULT_CUT && step->ways != ((1u << TF_WAY_OUT) | (1u << TF_WAY_IN))) {
-        tf_scenario_error(p, "cut has no direction: both end; blackhole and stall have one");
+        tf_scenario_error(p, "cut affects both directions; use blackhole or stall for one direction");
         return false;
     }
     if (p->at < p->count) {
-        tf_scenario_error(p, "'%.60s': only in (to the client) or out (from it) may stand here", tf_scenario_peek(p));
+        tf_scenario_error(p, "'%.60s': expected in (to the client) or out (from the client)", tf_scenario_peek(p));
         return false;
     }
     return true;
@@ -101,7 +100,7 @@ static void join(const tf_scenario_parser *p, size_t from, char out[TF_SCENARIO_
 static void add_step(tf_scenario_parser *p, const tf_scenario_step *step)
 {
     if (p->s->step_count == TF_SCENARIO_STEPS_MAX) {
-        tf_scenario_error(p, "too many faults: %u are the most", TF_SCENARIO_STEPS_MAX);
+        tf_scenario_error(p, "too many faults: the maximum is %u", TF_SCENARIO_STEPS_MAX);
         return;
     }
     p->s->steps[p->s->step_count++] = *step;
@@ -123,7 +122,7 @@ static void add_act(tf_scenario_parser *p, const tf_scenario_act *act)
     tf_scenario *s = p->s;
     uint32_t at = s->act_count;
     if (at == TF_SCENARIO_ACTS_MAX) {
-        tf_scenario_error(p, "too much happens to nodes: %u acts are the most", TF_SCENARIO_ACTS_MAX);
+        tf_scenario_error(p, "too many node actions: the maximum is %u", TF_SCENARIO_ACTS_MAX);
         return;
     }
     while (at > 0 && s->acts[at - 1].at > act->at) {
@@ -142,12 +141,12 @@ static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
     if (act->kind == TF_ACT_REBIND) {
         bool fits = *name == '\0' || (act->node != UINT32_MAX && act->node != p->s->relay);
         if (!fits) {
-            tf_scenario_error(p, "rebind %.40s: no client of [nodes], which must stand above", name);
+            tf_scenario_error(p, "rebind %.40s: not a client defined earlier in [nodes]", name);
         }
         return fits;
     }
     if (act->node == UINT32_MAX) {
-        tf_scenario_error(p, "'%.40s': no node of [nodes], which must stand above", name);
+        tf_scenario_error(p, "'%.40s': not a node defined earlier in [nodes]", name);
         return false;
     }
     return true;
@@ -163,11 +162,11 @@ static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time spa
     }
     bool has_end = act_rows[row].end != act_rows[row].kind;
     if (span != TF_NEVER && !has_end) {
-        tf_scenario_error(p, "%s: happens at one time, without 'for'", act_rows[row].name);
+        tf_scenario_error(p, "%s: is instantaneous and cannot be used with 'for'", act_rows[row].name);
         return;
     }
     if (act.kind == TF_ACT_PAUSE && span == TF_NEVER) {
-        tf_scenario_error(p, "pause: needs an end: 'at 5s for 2s pause NODE'");
+        tf_scenario_error(p, "pause: needs a duration, as in 'at 5s for 2s pause NODE'");
         return;
     }
     if (p->at < p->count) {
@@ -193,7 +192,7 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
                              .client = TF_SCENARIO_ALL};
     join(p, p->at, step.text);
     if (step.routes == 0) {
-        tf_scenario_error(p, "'%.40s': stream, datagram, both, kill, term, start, pause or rebind stands here",
+        tf_scenario_error(p, "'%.40s': expected stream, datagram, both, kill, term, start, pause or rebind",
                           tf_scenario_peek(p));
         return;
     }
@@ -201,8 +200,7 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
     uint32_t node = tf_scenario_node_of(p->s, tf_scenario_peek(p));
     if (node != UINT32_MAX) {
         if (node == p->s->relay || p->s->nodes[node].is_direct) {
-            tf_scenario_error(p, "'%s' has no routes of its own; clients that are not direct have",
-                              tf_scenario_peek(p));
+            tf_scenario_error(p, "'%s': route faults apply only to clients without 'direct'", tf_scenario_peek(p));
             return;
         }
         (void)tf_scenario_next(p);
@@ -220,7 +218,7 @@ void tf_scenario_parse_timeline(tf_scenario_parser *p)
     tf_time at = 0;
     tf_time span = TF_NEVER;
     if (!tf_scenario_take(p, "at")) {
-        tf_scenario_error(p, "'%.60s': a line is 'at TIME [for DURATION] WHAT'", tf_scenario_peek(p));
+        tf_scenario_error(p, "'%.60s': expected 'at TIME [for DURATION] EVENT'", tf_scenario_peek(p));
         return;
     }
     if (!tf_scenario_take_number(p, "at", TF_UNIT_TIME, times, &at) ||

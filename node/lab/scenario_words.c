@@ -129,7 +129,7 @@ static void tell_bound(tf_scenario_parser *p, const char *what, const char *word
         best = bound % units[i].scale == 0 ? i : best;
     }
     tf_scenario_error(p, "%s %s: too %s; %" PRIu64 "%s is the %s", what, word, is_least ? "small" : "large",
-                      bound / units[best].scale, units[best].suffix, is_least ? "least" : "most");
+                      bound / units[best].scale, units[best].suffix, is_least ? "minimum" : "maximum");
 }
 
 bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenario_unit which, const uint64_t range[2],
@@ -137,11 +137,11 @@ bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenari
 {
     const char *word = tf_scenario_next(p);
     if (*word == '\0') {
-        tf_scenario_error(p, "%s: needs %s behind it", what, kinds[which].example);
+        tf_scenario_error(p, "%s: missing value; expected %s", what, kinds[which].example);
         return false;
     }
     if (!tf_scenario_number(word, which, out)) {
-        tf_scenario_error(p, "%s %s: needs %s", what, word, kinds[which].example);
+        tf_scenario_error(p, "%s %s: expected %s", what, word, kinds[which].example);
         return false;
     }
     if (*out < range[0] || *out > range[1]) {
@@ -157,7 +157,7 @@ bool tf_scenario_name(tf_scenario_parser *p, const char *what, const char *word,
     size_t len = strlen(word);
     size_t good = strspn(word, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./");
     if (len == 0 || len >= TF_SCENARIO_NAME_MAX || good != len) {
-        tf_scenario_error(p, "%s '%.40s': needs a name of 1 to %u letters, digits and -_./", what, word,
+        tf_scenario_error(p, "%s '%.40s': expected a name of 1 to %u letters, digits and -_./", what, word,
                           TF_SCENARIO_NAME_MAX - 1);
         return false;
     }
@@ -186,6 +186,6 @@ tf_routes tf_scenario_routes_of(const char *word)
 void tf_scenario_line_end(tf_scenario_parser *p)
 {
     if (p->at < p->count) {
-        tf_scenario_error(p, "'%.60s': nothing is expected here", p->words[p->at]);
+        tf_scenario_error(p, "'%.60s': unexpected word", p->words[p->at]);
     }
 }

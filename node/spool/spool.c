@@ -97,11 +97,11 @@ static tf_err take_lock(tf_spool *spool, char why[TF_WHY_MAX])
 {
     tf_err err = spool->files.table->lock(spool->files.ctx, "lock", &spool->lock);
     if (err == TF_ERR_USAGE) {
-        (void)tf_why(why, "another process has it open");
+        (void)tf_why(why, "in use by another process");
         return TF_ERR_AGAIN;
     }
     if (err != TF_OK) {
-        (void)tf_why(why, "it cannot be locked: %s", strerror(errno));
+        (void)tf_why(why, "cannot lock: %s", strerror(errno));
     }
     return err;
 }
@@ -121,10 +121,10 @@ static tf_err open_log(tf_spool *spool, const tf_spool_config *config, char why[
                                 .rand = config->rand,
                                 .segment_size = spool->segment_size,
                                 .segments_max = bytes / spool->segment_size};
-    (void)tf_why(why, "its log cannot be opened");
+    (void)tf_why(why, "cannot open the log");
     tf_err err = tf_commit_log_open(&spool->log, &log, spool->state.progress.answered, why);
     if (err != TF_OK && err != TF_ERR_USAGE) {
-        (void)tf_why(why, "its log cannot be opened: %s", strerror(errno));
+        (void)tf_why(why, "cannot open the log: %s", strerror(errno));
     }
     return err;
 }
@@ -174,9 +174,9 @@ static tf_err recover(tf_spool *spool, char why[TF_WHY_MAX])
         return TF_OK;
     }
     if (err == TF_ERR_USAGE) {
-        return tf_why(why, "it was written by a later version");
+        return tf_why(why, "written by a newer version of twofold");
     }
-    (void)tf_why(why, "its log cannot be read: %s", err == TF_ERR_NOMEM ? "out of memory" : strerror(errno));
+    (void)tf_why(why, "cannot read the log: %s", err == TF_ERR_NOMEM ? "out of memory" : strerror(errno));
     return err;
 }
 

@@ -121,12 +121,12 @@ static tf_err not_ours(const tf_spool_owner *found, const tf_spool_owner *owner,
     char wanted[TF_NODE_ID_TEXT_LEN + 1];
     bool other_relay = !tf_node_id_eq(&found->relay, &owner->relay);
     if (!tf_slice_eq(found->channel, owner->channel)) {
-        return tf_why(why, "it holds sends for channel '%.*s', not for '%.*s'", (int)found->channel.len,
+        return tf_why(why, "belongs to channel '%.*s', not '%.*s'", (int)found->channel.len,
                       (const char *)found->channel.data, (int)owner->channel.len, (const char *)owner->channel.data);
     }
     tf_node_id_format(other_relay ? &found->relay : &found->identity, had);
     tf_node_id_format(other_relay ? &owner->relay : &owner->identity, wanted);
-    return tf_why(why, "it holds sends %s %s, not %s", other_relay ? "for the relay" : "of the identity", had, wanted);
+    return tf_why(why, "belongs to %s %s, not %s", other_relay ? "the relay" : "the identity", had, wanted);
 }
 
 static tf_err check_owner(const uint8_t block[BLOCK], const tf_spool_owner *owner, char why[TF_WHY_MAX])
@@ -135,10 +135,10 @@ static tf_err check_owner(const uint8_t block[BLOCK], const tf_spool_owner *owne
     uint32_t version = 0;
     tf_err err = owner_read(block, &found, &version);
     if (err == TF_ERR_USAGE) {
-        return tf_why(why, "it is of version %u, and this program knows %u", version, TF_SPOOL_VERSION);
+        return tf_why(why, "has format version %u; this program supports version %u", version, TF_SPOOL_VERSION);
     }
     if (err != TF_OK) {
-        (void)tf_why(why, "its file %s is damaged", TF_SPOOL_STATE_FILE);
+        (void)tf_why(why, "file %s is damaged", TF_SPOOL_STATE_FILE);
         return err;
     }
     bool same = tf_node_id_eq(&found.identity, &owner->identity) && tf_node_id_eq(&found.relay, &owner->relay) &&
@@ -152,7 +152,7 @@ static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char 
     size_t got = 0;
     tf_err err = tf_files_read(&state->files, state->file, 0, blocks, sizeof(blocks), &got);
     if (err != TF_OK) {
-        (void)tf_why(why, "its file %s cannot be read: %s", TF_SPOOL_STATE_FILE, strerror(errno));
+        (void)tf_why(why, "cannot read file %s: %s", TF_SPOOL_STATE_FILE, strerror(errno));
         return err;
     }
     memset((uint8_t *)blocks + got, 0, sizeof(blocks) - got);
@@ -168,7 +168,7 @@ static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char 
         }
     }
     if (err == TF_OK && !found) {
-        (void)tf_why(why, "its file %s is damaged", TF_SPOOL_STATE_FILE);
+        (void)tf_why(why, "file %s is damaged", TF_SPOOL_STATE_FILE);
         return TF_ERR_DAMAGED;
     }
     return err;
@@ -184,10 +184,10 @@ tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, const t
     } else if (err == TF_ERR_CLOSED) {
         err = write_first(state, owner);
         if (err != TF_OK) {
-            (void)tf_why(why, "it cannot be written: %s", strerror(errno));
+            (void)tf_why(why, "cannot write: %s", strerror(errno));
         }
     } else {
-        (void)tf_why(why, "its file %s cannot be opened: %s", TF_SPOOL_STATE_FILE, strerror(errno));
+        (void)tf_why(why, "cannot open file %s: %s", TF_SPOOL_STATE_FILE, strerror(errno));
     }
     if (err != TF_OK) {
         tf_spool_state_close(state);

@@ -55,8 +55,7 @@ static tf_err check_host(tf_slice host, bool bracketed, char why[TF_WHY_MAX])
         return tf_why(why, "the host is missing: expected HOST:PORT, %s", example);
     }
     if (bracketed && !(literal && memchr(host.data, ':', host.len) != NULL)) {
-        return tf_why(why,
-                      "%s in brackets is not an IPv6 address (and one that exists here, if it ends in %%interface)",
+        return tf_why(why, "%s in brackets is not an IPv6 address, or its %%interface does not exist",
                       tf_quote(host).text);
     }
     if (bracketed || literal) {
@@ -65,7 +64,7 @@ static tf_err check_host(tf_slice host, bool bracketed, char why[TF_WHY_MAX])
     if (is_like_ipv4(host)) {
         return tf_why(why, "%s is not an IPv4 address: expected four numbers from 0 to 255", tf_quote(host).text);
     }
-    return is_name(host) ? TF_OK : tf_why(why, "%s is not the name of a host", tf_quote(host).text);
+    return is_name(host) ? TF_OK : tf_why(why, "%s is not a valid host name", tf_quote(host).text);
 }
 
 static tf_err parse_port(uint16_t *out, tf_slice text, bool allow_zero, char why[TF_WHY_MAX])
@@ -77,7 +76,7 @@ static tf_err parse_port(uint16_t *out, tf_slice text, bool allow_zero, char why
         port = port * 10u + (uint32_t)(text.data[i] - '0');
     }
     if (!ok || port > UINT16_MAX || (port == 0 && !allow_zero)) {
-        return tf_why(why, "the port is %s: expected a number from %d to 65535", tf_quote(text).text,
+        return tf_why(why, "invalid port %s: expected a number from %d to 65535", tf_quote(text).text,
                       allow_zero ? 0 : 1);
     }
     *out = (uint16_t)port;

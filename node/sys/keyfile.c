@@ -34,7 +34,8 @@ static tf_err below_home(char out[TF_PATH_MAX], const char *variable, const char
         return join(out, directory, strlen(directory), rest, why);
     }
     if (home == NULL) {
-        return tf_why(why, "neither $%s nor $HOME is set to an absolute path: say where with an option", variable);
+        return tf_why(why, "neither $%s nor $HOME is set to an absolute path: give the location on the command line",
+                      variable);
     }
     (void)snprintf(both, sizeof(both), "%s%s", home_rest, rest);
     return join(out, home, strlen(home), both, why);
@@ -69,10 +70,10 @@ static tf_err make_one(const char *path, char why[TF_WHY_MAX])
         return TF_OK;
     }
     if (errno != EEXIST) {
-        return failed(why, "cannot make the directory", path);
+        return failed(why, "cannot create the directory", path);
     }
     if (stat(path, &status) != 0) {
-        return failed(why, "cannot look at", path);
+        return failed(why, "cannot stat", path);
     }
     return S_ISDIR(status.st_mode) ? TF_OK : tf_why(why, "%s is not a directory", tf_quote(tf_slice_str(path)).text);
 }
@@ -82,7 +83,7 @@ tf_err tf_directory_make(const char *path, char why[TF_WHY_MAX])
     char part[TF_PATH_MAX] = "";
     tf_err err = join(part, path, strlen(path), "", why);
     if (err == TF_OK && part[0] == '\0') {
-        err = tf_why(why, "the path of a directory is empty");
+        err = tf_why(why, "the directory path is empty");
     }
     for (char *at = part + 1; err == TF_OK && *at != '\0'; at++) {
         if (*at == '/' && at[1] != '/' && at[1] != '\0') {
@@ -116,18 +117,19 @@ static tf_err check_file(int fd, const char *path, char why[TF_WHY_MAX])
 {
     struct stat status;
     if (fstat(fd, &status) != 0) {
-        return failed(why, "cannot look at the key file", path);
+        return failed(why, "cannot stat the key file", path);
     }
     tf_quoted name = tf_quote(tf_slice_str(path));
     if (!S_ISREG(status.st_mode)) {
         return tf_why(why, "%s is not a file", name.text);
     }
     if ((status.st_mode & (S_IWGRP | S_IRWXO)) != 0) {
-        return tf_why(why, "the key file %s is open to others (mode %04o): make it yours alone with 'chmod 600'",
-                      name.text, (unsigned)(status.st_mode & 07777));
+        return tf_why(why, "the key file %s is accessible to other users (mode %04o): run 'chmod 600' on it", name.text,
+                      (unsigned)(status.st_mode & 07777));
     }
     if (status.st_size >= (off_t)FILE_MAX) {
-        return tf_why(why, "%s is too long for a key file: expected one line as from 'twofold keygen'", name.text);
+        return tf_why(why, "%s is too long for a key file: expected one line as printed by 'twofold keygen'",
+                      name.text);
     }
     return TF_OK;
 }
@@ -148,7 +150,7 @@ static tf_err read_identity(tf_identity **out, int fd, const char *path, char wh
     }
     err = tf_identity_parse(out, tf_slice_of(text, len));
     if (err != TF_OK) {
-        (void)tf_why(why, "%s holds no key: expected one line of %u characters as from 'twofold keygen'",
+        (void)tf_why(why, "%s contains no valid key: expected one line of %u characters as printed by 'twofold keygen'",
                      tf_quote(tf_slice_str(path)).text, TF_IDENTITY_TEXT_LEN);
     }
 out:
@@ -230,7 +232,7 @@ static tf_err write_and_link(const char *path, char *temporary, const tf_identit
         err = failed(why, "cannot write", temporary);
     } else if (link(temporary, path) != 0 && !rename_new(temporary, path)) {
         err = errno == EEXIST
-                  ? tf_why(why, "%s is there already and is not replaced", tf_quote(tf_slice_str(path)).text)
+                  ? tf_why(why, "%s already exists; refusing to overwrite it", tf_quote(tf_slice_str(path)).text)
                   : failed(why, "cannot write", path);
     }
     (void)close(fd);
@@ -261,7 +263,7 @@ tf_err tf_keyfile_load_or_create(tf_identity **out, const char *path, const tf_r
     }
     err = tf_identity_generate(&identity, rand);
     if (err != TF_OK) {
-        (void)tf_why(why, "cannot make a key: %s", tf_err_text(err));
+        (void)tf_why(why, "cannot generate a key: %s", tf_err_text(err));
         return err;
     }
     err = tf_keyfile_create(path, identity, why);

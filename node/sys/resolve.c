@@ -76,7 +76,7 @@ static void on_limit(evutil_socket_t fd, short what, void *arg)
 {
     (void)fd, (void)what;
     tf_resolve *resolve = arg;
-    set_error(resolve, "no answer from the name servers in time");
+    set_error(resolve, "name lookup timed out");
     tell_soon(resolve);
 }
 
@@ -111,7 +111,7 @@ static void on_resolved(int result, struct evutil_addrinfo *list, void *arg)
         return;
     }
     resolve->query = NULL;
-    set_error(resolve, result != 0 ? evutil_gai_strerror(result) : "the name has no address");
+    set_error(resolve, result != 0 ? evutil_gai_strerror(result) : "the host name has no address");
     (void)event_del(&resolve->limit);
     tell_soon(resolve);
 }

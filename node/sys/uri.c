@@ -31,7 +31,7 @@ static tf_err parse_bind(char out[TF_URI_BIND_MAX], const char *name, tf_slice v
     }
     for (size_t i = 0; i < value.len; i++) {
         if (value.data[i] <= ' ' || value.data[i] >= 0x7f) {
-            return tf_why(why, "%s= is %s: blanks and special characters are not allowed", name, tf_quote(value).text);
+            return tf_why(why, "%s= is %s: spaces and special characters are not allowed", name, tf_quote(value).text);
         }
     }
     memcpy(out, value.data, value.len);
@@ -64,7 +64,7 @@ static tf_err parse_copy(tf_uri *uri, tf_routes route, tf_slice value, tf_routes
     }
     *given |= route;
     uri->standby |= standby ? route : 0;
-    return uri->standby == TF_ROUTES_BOTH ? tf_why(why, "both routes are on standby: one has to carry") : TF_OK;
+    return uri->standby == TF_ROUTES_BOTH ? tf_why(why, "both routes are on standby: set one to always") : TF_OK;
 }
 
 static tf_err parse_option(tf_uri *uri, tf_slice option, tf_routes *copies, char why[TF_WHY_MAX])
@@ -89,8 +89,7 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, tf_routes *copies, char
     if (tf_slice_eq(name, tf_slice_str("datagram-copy"))) {
         return parse_copy(uri, TF_ROUTES_DATAGRAM, value, copies, why);
     }
-    return tf_why(why,
-                  "option %s is not known: there are datagram, stream-bind, datagram-bind, stream-copy and datagram-copy",
+    return tf_why(why, "unknown option %s: expected datagram, stream-bind, datagram-bind, stream-copy or datagram-copy",
                   tf_quote(name).text);
 }
 

@@ -165,7 +165,7 @@ def test_restore_refuses_what_is_not_as_it_was_written(world):
     world.write("copy/manifest", manifest.replace("twofold-backup 1", "twofold-backup 2"))
     complains(restore(world), NEGATIVE, "version 2", "up to 1")
     os.remove(world.path("copy/manifest"))
-    complains(restore(world), DAMAGED, "no manifest", "not finished")
+    complains(restore(world), DAMAGED, "no manifest", "incomplete")
     complains(restore(world, source="nowhere"), NEGATIVE, "no backup")
     assert os.listdir(world.path("fresh")) == []
 
@@ -192,7 +192,7 @@ def test_a_backup_that_was_killed_is_none(world):
     killed.kill()
     if os.path.exists(world.path("copy/manifest")):
         raise lib.Skip("the backup was over before it could be killed")
-    complains(restore(world), DAMAGED, "not finished")
+    complains(restore(world), DAMAGED, "incomplete")
     complains(backup(world), NEGATIVE, "not an empty directory")
 
 
@@ -371,8 +371,9 @@ def test_repair_of_a_log_and_of_what_is_sound(world):
 
 
 def test_wrong_usage(world):
-    rows = [(["backup"], "one directory"), (["backup", "a", "b"], "one directory"), (["restore"], "one directory"),
-            (["store"], "check"), (["store", "nonsense"], "'nonsense' is neither"), (["store", "check", "more"], "check")]
+    rows = [(["backup"], "one argument"), (["backup", "a", "b"], "one argument"), (["restore"], "one argument"),
+            (["store"], "check"), (["store", "nonsense"], "unknown subcommand 'nonsense'"),
+            (["store", "check", "more"], "check")]
     for arguments, word in rows:
         complains(world.twofold(*arguments), USAGE, word)
     bad = world.write("bad.conf", "[store]\nkind = nonsense\n")

@@ -11,12 +11,12 @@ URI = f"twofold://{ID}@127.0.0.1:1"
 def test_wrong_usage_of_channel_and_cat(world):
     one = ["cat", URI, "c"]
     check_rows(world, [
-        (["channel"], USAGE, "ls, info, create, close, trim, gaps", "twofold help channel"),
+        (["channel"], USAGE, "ls, info, create, close, trim or gaps", "twofold help channel"),
         (["channel", "list", URI], USAGE, "'list'", "ls, info"),
         (["channel", "ls"], USAGE, "ls needs a URI", "twofold://NODEID@HOST:PORT"),
         (["channel", "ls", URI, "c"], USAGE, "ls needs a URI and nothing else"),
         (["channel", "info", URI], USAGE, "info needs a URI and a channel"),
-        (["channel", "info", URI, "sp ace"], USAGE, "'sp ace' is not a channel name"),
+        (["channel", "info", URI, "sp ace"], USAGE, "invalid channel name 'sp ace'"),
         (["channel", "trim", URI, "c"], USAGE, "--before"),
         (["channel", "gaps", URI, "c", "--before", "1"], USAGE, "--before"),
         (["channel", "trim", URI, "c", "--before", "0"], USAGE, "--before", "'0'"),
@@ -27,7 +27,7 @@ def test_wrong_usage_of_channel_and_cat(world):
         ([*one, "--from", "last"], USAGE, "'last'", "first"),
         ([*one, "--from", "0"], USAGE, "'0'"),
         ([*one, "--to", "first"], USAGE, "'first'", "last"),
-        ([*one, "--from", "3", "--to", "2"], USAGE, "--from 3 is behind --to 2"),
+        ([*one, "--from", "3", "--to", "2"], USAGE, "--from 3 is greater than --to 2"),
         ([*one, "-n", "0"], USAGE, "-n", "'0'"),
         ([*one, "--verbos"], USAGE, "did you mean --verbose?"),
     ])
@@ -89,7 +89,7 @@ def test_trim_and_gaps_and_what_cat_says_of_them(world):
     relay = world.relay()
     fill(world, relay, "c", 20)
     assert channel(world, "gaps", relay, "c").succeeds() == b""
-    assert channel(world, "trim", relay, "c", "--before", "6").succeeds() == b"c is kept from seq 6 on\n"
+    assert channel(world, "trim", relay, "c", "--before", "6").succeeds() == b"c now starts at seq 6\n"
     [trimmed] = objects(channel(world, "trim", relay, "c", "--before", "2", "--json").succeeds())
     assert trimmed == {"v": 1, "channel": "c", "first": 6}, trimmed  # it never moves back
     [gap] = objects(channel(world, "gaps", relay, "c", "--json").succeeds())
@@ -99,7 +99,7 @@ def test_trim_and_gaps_and_what_cat_says_of_them(world):
     assert cat(world, relay, "c").succeeds() == rest
     out, err = cat(world, relay, "c", "--from", "4").ends(NEGATIVE)
     assert out == rest and err == "twofold cat: gap: trimmed: seq 4 to 5\n", (out, err)
-    assert channel(world, "trim", relay, "c", "--before", "1000").succeeds() == b"c is kept from seq 21 on\n"
+    assert channel(world, "trim", relay, "c", "--before", "1000").succeeds() == b"c now starts at seq 21\n"
     assert cat(world, relay, "c").succeeds() == b""
 
 

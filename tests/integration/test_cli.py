@@ -20,15 +20,15 @@ RESERVED = "status top doctor bench check reload drain peer acl events trace com
 
 def test_commands_that_are_none(world):
     rows = [([], USAGE, "a command is needed", "pub", "relay", "twofold help"),
-            (["nonsense"], USAGE, "no command 'nonsense'", "twofold help"),
-            ([""], USAGE, "no command ''"),
+            (["nonsense"], USAGE, "unknown command 'nonsense'", "twofold help"),
+            ([""], USAGE, "unknown command ''"),
             (["-x"], USAGE, "'-x'"),
-            (["help", "nonsense"], USAGE, "no command 'nonsense'"),
+            (["help", "nonsense"], USAGE, "unknown command 'nonsense'"),
             (["help", "pub", "sub"], USAGE, "'sub'"),
             (["version", "extra"], USAGE, "takes no arguments"),
             (["keygen", "extra"], USAGE, "'extra'", "-o"),
             (["pubkey", "one", "two"], USAGE, "'two'")]
-    rows += [([name], USAGE, f"'{name}' is not in this version", "twofold help") for name in RESERVED]
+    rows += [([name], USAGE, f"'{name}' is not available in this version", "twofold help") for name in RESERVED]
     check_rows(world, rows)
 
 
@@ -74,10 +74,10 @@ def test_wrong_usage_of_pub(world):
         (["pub"], USAGE, "needs a URI and a channel", "twofold://NODEID@HOST:PORT", "twofold help pub"),
         (["pub", URI], USAGE, "needs a URI and a channel"),
         ([*pub, "one", "two"], USAGE, "needs a URI and a channel"),
-        (["pub", URI, "", "m"], USAGE, "is not a channel name"),
-        (["pub", URI, "sp ace", "m"], USAGE, "'sp ace' is not a channel name", "A-Z a-z 0-9"),
-        (["pub", URI, "ü", "m"], USAGE, "is not a channel name"),
-        (["pub", URI, "x" * 129, "m"], USAGE, "is not a channel name", "128"),
+        (["pub", URI, "", "m"], USAGE, "invalid channel name"),
+        (["pub", URI, "sp ace", "m"], USAGE, "invalid channel name 'sp ace'", "A-Z a-z 0-9"),
+        (["pub", URI, "ü", "m"], USAGE, "invalid channel name"),
+        (["pub", URI, "x" * 129, "m"], USAGE, "invalid channel name", "128"),
         ([*pub, "--nonsense"], USAGE, "unknown option --nonsense"),
         ([*pub, "--retry"], USAGE, "did you mean --retry-limit?"),
         ([*pub, "-x"], USAGE, "unknown option -x"),
@@ -92,7 +92,7 @@ def test_wrong_usage_of_pub(world):
         ([*pub, "--count", "99999999999999999999"], USAGE, "--count"),
         ([*pub, "--count", "1", "--size", "many"], USAGE, "--size", "'many'"),
         ([*pub, "--count", "1", "--size", "2MiB"], USAGE, "--size", "bytes"),
-        ([*pub, "--size", "10", "m"], USAGE, "--size goes with --count"),
+        ([*pub, "--size", "10", "m"], USAGE, "--size requires --count"),
         ([*pub, "--rate", "0"], USAGE, "--rate", "'0'"),
         ([*pub, "--rate", "fast"], USAGE, "--rate", "'fast'"),
         ([*pub, "--rate", "-5"], USAGE, "--rate"),
@@ -102,20 +102,20 @@ def test_wrong_usage_of_pub(world):
         ([*pub, "--retry-limit", "soon"], USAGE, "--retry-limit", "'soon'", "10s"),
         ([*pub, "--connect-timeout", "5x"], USAGE, "--connect-timeout", "'5x'", "10s"),
         ([*pub, "--routes", "all"], USAGE, "--routes", "'all'", "stream", "datagram", "both"),
-        ([*pub, "--count", "2", "m"], USAGE, "exclude each other"),
-        ([*pub, "-f", "x", "m"], USAGE, "exclude each other"),
-        ([*pub, "-f", "x", "--count", "1"], USAGE, "exclude each other"),
-        ([*pub, "--count", "2", "--id", "x"], USAGE, "--id names one message"),
-        ([*pub, "--id", "b d", "m"], USAGE, "'b d' is not a client id", "A-Z a-z 0-9"),
-        ([*pub, "--id", "", "m"], USAGE, "is not a client id"),
-        ([*pub, "--id", "x" * 129, "m"], USAGE, "is not a client id"),
-        ([*pub, "-f", "/nonexistent"], USAGE, "/nonexistent cannot be read"),
-        ([*pub, "-f", "/"], USAGE, "/ cannot be read", "directory"),
+        ([*pub, "--count", "2", "m"], USAGE, "mutually exclusive"),
+        ([*pub, "-f", "x", "m"], USAGE, "mutually exclusive"),
+        ([*pub, "-f", "x", "--count", "1"], USAGE, "mutually exclusive"),
+        ([*pub, "--count", "2", "--id", "x"], USAGE, "--id applies to a single message"),
+        ([*pub, "--id", "b d", "m"], USAGE, "invalid client id 'b d'", "A-Z a-z 0-9"),
+        ([*pub, "--id", "", "m"], USAGE, "invalid client id"),
+        ([*pub, "--id", "x" * 129, "m"], USAGE, "invalid client id"),
+        ([*pub, "-f", "/nonexistent"], USAGE, "cannot read /nonexistent"),
+        ([*pub, "-f", "/"], USAGE, "cannot read /:", "directory"),
         ([*pub, "-i", "/dev/null/key", "m"], USAGE, "/dev/null"),
         ([*pub, "--expires", "soon", "m"], USAGE, "--expires", "'soon'", "10s"),
         ([*pub, "--meta", "", "m"], USAGE, "--meta", "1024"),
         ([*pub, "--meta", "x" * 1025, "m"], USAGE, "--meta", "1025"),
-        ([*pub, "--spool-size", "8MiB", "m"], USAGE, "--spool-size goes with --spool"),
+        ([*pub, "--spool-size", "8MiB", "m"], USAGE, "--spool-size requires --spool"),
         ([*pub, "--spool", "s", "--spool-size", "1MiB", "m"], USAGE, "--spool-size", "'1MiB'", "4194304"),
         ([*pub, "--spool", "s", "--spool-size", "5GiB", "m"], USAGE, "--spool-size"),
         ([*pub, "--spool", "/dev/null/s", "m"], USAGE, "/dev/null"),
@@ -129,7 +129,7 @@ def test_wrong_usage_of_sub(world):
         (["sub", URI], USAGE, "needs a URI and a channel"),
         ([*sub, "extra"], USAGE, "needs a URI and a channel"),
         ([*sub, *"23456789"], USAGE, "too many arguments"),
-        (["sub", URI, "sp ace"], USAGE, "'sp ace' is not a channel name"),
+        (["sub", URI, "sp ace"], USAGE, "invalid channel name 'sp ace'"),
         ([*sub, "--from", "last"], USAGE, "'last'", "new", "first", "seq"),
         ([*sub, "--from", "0"], USAGE, "'0'"),
         ([*sub, "--from", "-1"], USAGE, "'-1'"),
@@ -147,10 +147,10 @@ def test_wrong_usage_of_sub(world):
         ([*sub, "--routes", ""], USAGE, "--routes"),
         ([*sub, "--connect-timeout", "0s"], USAGE, "--connect-timeout"),
         ([*sub, "-i", "/dev/null/key"], USAGE, "/dev/null"),
-        ([*sub, "--durable", "a b"], USAGE, "--durable: 'a b' is not a name", "A-Z a-z 0-9"),
+        ([*sub, "--durable", "a b"], USAGE, "--durable: invalid name 'a b'", "A-Z a-z 0-9"),
         ([*sub, "--durable", "x" * 65], USAGE, "--durable", "64"),
         ([*sub, "--durable", ""], USAGE, "--durable"),
-        ([*sub, "--forget"], USAGE, "--forget goes with --durable"),
+        ([*sub, "--forget"], USAGE, "--forget requires --durable"),
     ])
 
 
@@ -319,7 +319,7 @@ def test_an_identity_is_made_on_first_use(world):
     lines = world.sub(relay.uri, "c", "--json", "--from", "first", "-n", "3").succeeds().splitlines()
     assert [json.loads(line)["sender"] for line in lines] == [node_id, node_id, other]
     _, err = world.twofold("pub", relay.uri, "c", "m", "-i", world.path("relay/key")).ends(USAGE)
-    assert "our own identity" in err, err
+    assert "own node id" in err, err
 
 
 def test_unreachable_ends_with_3_within_the_connect_timeout(world):
@@ -428,11 +428,11 @@ def test_ids_from_lines_and_hashes(world):
         [("a", 1, False), ("a", 1, True), ("b", 2, False)], acks
     for line in (b"sp ace", b"", b"x" * 129, "ü".encode()):
         _, err = world.pub(relay.uri, "c", "--id-from", "line", stdin=b"a\n" + line + b"\n").ends(USAGE)
-        assert f"'{line.decode()[:20]}" in err and "is not a client id" in err, err
+        assert f"'{line.decode()[:20]}" in err and "invalid client id" in err, err
     (ack,) = world.pub(relay.uri, "c", "--json", "--id-from", "sha256", stdin=b"sp ace\n").succeeds().splitlines()
     assert json.loads(ack)["client_id"] == hashlib.sha256(b"sp ace").hexdigest()
     _, err = world.pub(relay.uri, "c", "--id", "only", stdin=b"one\ntwo\n").ends(USAGE)
-    assert "--id names one message" in err, err
+    assert "--id applies to a single message" in err, err
 
 
 def test_ways_to_give_messages(world):
@@ -556,7 +556,7 @@ def test_nobody_reads_stdout(world):
         for command, *arguments in (["sub", relay.uri, "c", "--from", "first"], ["twofold", "help"],
                                     ["twofold", "keygen"], ["pub", relay.uri, "c", "--json", "m"]):
             _, err = getattr(world, command)(*arguments, stdout=full).ends(NEGATIVE)
-            assert "stdout cannot be written" in err, (command, err)
+            assert "cannot write to stdout" in err, (command, err)
 
 
 def test_ipv6_and_names(world):

@@ -126,16 +126,16 @@ def test_what_a_run_tells_agrees_with_itself(world):
 
 
 def test_a_day_that_ends_badly_is_told(world):
-    rows = [("at 700ms kill A", "unsent was to be = 0, and is "),
-            ("at 700ms kill R", "unacked was to be = 0, and is "),
-            ("at 700ms kill B", "lost was to be = 0, and is "),
-            ("[expect]\ndelivered < 600", "delivered was to be < 600, and is 600")]
+    rows = [("at 700ms kill A", "unsent: expected = 0, got "),
+            ("at 700ms kill R", "unacked: expected = 0, got "),
+            ("at 700ms kill B", "lost: expected = 0, got "),
+            ("[expect]\ndelivered < 600", "delivered: expected < 600, got 600")]
     text = SHORT.split("[timeline]")[0].replace("[nodes]", "[scenario]\npatience 1s\n[nodes]") + "[timeline]\n"
     programs = [lab(world, scenario(world, text + line + "\n", f"{number}.scenario"))
                 for number, (line, _) in enumerate(rows)]
     for program, (line, words) in zip(programs, rows):
         out, _ = program.ends(lib.NEGATIVE)
-        assert words in out.decode() and "broken: " in out.decode(), f"{line}: {out.decode()}"
+        assert words in out.decode() and "failed: " in out.decode(), f"{line}: {out.decode()}"
     leaves_nothing(world)
 
 
@@ -145,7 +145,7 @@ def test_a_file_that_is_wrong_is_refused_with_its_lines(world):
     for arguments in (["--check", path], [path]):
         _, err = lab(world, *arguments).ends(lib.BAD_CONFIG)
         assert re.findall(r"^%s:(\d+): " % re.escape(path), err, re.M) == ["6", "12", "15"], err
-        assert "500/s" in err and "out (from it)" in err and "lost, repeated" in err, err
+        assert "500/s" in err and "out (from the client)" in err and "lost, repeated" in err, err
     assert lab(world, "--check", scenario(world, SHORT)).succeeds() == b""
 
 
@@ -158,7 +158,7 @@ def test_usage_is_refused(world):
     program = lib.Program([LAB, "--twofold", world.path("not there"), path], env={**world.env, "TMPDIR": world.folder})
     world.programs.append(program)
     _, err = program.ends(lib.UNREACHABLE)
-    assert "does not start: " in err and "No such file" in err, err
+    assert "failed to start: " in err and "No such file" in err, err
     leaves_nothing(world)
 
 

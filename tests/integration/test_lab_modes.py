@@ -168,7 +168,7 @@ def test_the_report_is_the_same_in_virtual_time(world):
     assert alone["clients"][0]["datagram"]["first"] == 0 < alone["clients"][0]["stream"]["first"], alone
     assert both["totals"]["longest_gap_us"] < alone["totals"]["longest_gap_us"], (both, alone)
     assert os.path.getsize(picture) > 0
-    assert "held: all" in output(simulated(world, path))
+    assert "passed: all" in output(simulated(world, path))
 
 
 def test_what_is_no_seed_is_refused(world):

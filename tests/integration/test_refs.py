@@ -15,13 +15,14 @@ URI = f"twofold://{'a' * 52}@127.0.0.1:1"
 
 def test_wrong_usage_of_ref(world):
     check_rows(world, [
-        (["ref"], USAGE, "'' is not ls", "twofold help ref"),
-        (["ref", "list", URI], USAGE, "'list' is not ls"),
+        (["ref"], USAGE, "unknown subcommand ''", "twofold help ref"),
+        (["ref", "list", URI], USAGE, "unknown subcommand 'list'"),
         (["ref", "ls"], USAGE, "a URI", "--data DIR", "--admin"),
         (["ref", "ls", URI, "more"], USAGE, "ls needs one of"),
         (["ref", "ls", URI, "--data", "d"], USAGE, "ls needs one of"),
         (["ref", "ls", "--data", "d", "--admin", "s"], USAGE, "ls needs one of"),
-        (["ref", "ls", "--data", "nowhere"], UNREACHABLE, "no relay answers at nowhere/admin.sock: No such file"),
+        (["ref", "ls", "--data", "nowhere"], UNREACHABLE,
+         "cannot connect to a relay at nowhere/admin.sock: No such file"),
         (["ref", "ls", "--admin", "x" * 200], UNREACHABLE, "File name too long"),
     ])
 
@@ -97,7 +98,7 @@ def test_relay_goes_on_without_admin_socket(world):
     data = "d" * 100
     relay = world.relay(data=data)
     relay.err.wait_for("event=no_admin_socket")
-    relay.err.wait_for("at most 107 bytes")
+    relay.err.wait_for("limited to 107 bytes")
     world.pub(relay.uri, "c", "it works").succeeds()
 
 

@@ -20,9 +20,9 @@ def test_stats_tell_what_each_route_did(world):
     relay = world.relay()
     _, err = world.pub(relay.uri, "c", "--count", "500", "--stats").ends(OK)
     rows = table(err)
-    assert rows["route"] == ("stream", "datagram") and all(cell.startswith("up for ") for cell in rows["verdict"]), err
+    assert rows["route"] == ("stream", "datagram") and all(cell.startswith("up for ") for cell in rows["state"]), err
     assert rows["address"] == (relay.address, relay.address), err
-    assert sum(int(cell) for cell in rows["there first"]) > 0, err
+    assert sum(int(cell) for cell in rows["arrived first"]) > 0, err
     assert sum(int(cell) for cell in rows["copies sent"]) >= 500, err
     assert "sends: 500, acked: 500 (0 duplicates), refused: 0, sent again: 0\n" in err, err
     assert "sessions: 1, resumed 0 times; dials: 1, handshakes: 1\n" in err and "0 forged, 0 replayed" in err, err
@@ -30,7 +30,7 @@ def test_stats_tell_what_each_route_did(world):
     assert out.count(b"\n") == 500 and "messages: 500, gaps: 0, repeats (dropped): 0\n" in err, err
     assert sum(int(cell) for cell in table(err)["first"]) > 0, err
     _, err = world.pub(URI, "c", "m", "--connect-timeout", "100ms", "--stats").ends(UNREACHABLE)
-    assert table(err)["verdict"] == ("no session", "no session"), err
+    assert table(err)["state"] == ("no session", "no session"), err
 
 
 def stats_of(program, status=OK):
@@ -133,14 +133,14 @@ def test_ping_is_answered_by_both_routes(world):
     won = rf"(; (stream|datagram) won by {ANSWER})?"
     both = [line for line in lines[:5] if re.fullmatch(BOTH_ANSWERED + won, line)]
     for number, line in enumerate(lines[:5], 1):
-        late = re.fullmatch(rf"ping {number}: stream ({ANSWER}|no answer), datagram ({ANSWER}|no answer)", line)
+        late = re.fullmatch(rf"ping {number}: stream ({ANSWER}|no reply), datagram ({ANSWER}|no reply)", line)
         assert line.startswith(f"ping {number}: ") and (line in both or late), line
     assert both, lines
     assert re.fullmatch(rf"5 pings in {ANSWER}", lines[5]), lines
     summary = "\n".join(lines[6:])
     for route in ("stream", "datagram"):
         assert re.search(rf"^{route}: up for {ANSWER}, {relay.address}, round trip ", summary, re.M), summary
-    assert len(re.findall(r"^  asked 5, answered [1-5], lost .* %; least .*; won \d", summary, re.M)) == 2, summary
+    assert len(re.findall(r"^  sent 5, answered [1-5], lost .* %; min .*; won \d", summary, re.M)) == 2, summary
     assert re.search(rf"^datagram keys: {ANSWER} old, phase 0; ", summary, re.M), summary
 
 
@@ -184,7 +184,8 @@ def test_ping_with_one_route_only_is_degraded(world):
         assert results_of(each)["datagram"] == "not_sent" and "by_us" not in each, each
         assert each.get("won") == ("stream" if results_of(each)["stream"] == "answered" else None), each
     assert summary["routes"][1]["verdict"] == "joining", summary
-    assert "degraded: the datagram route is joining for " in err and f"127.0.0.1:{forwarder.port}?" in err, err
+    assert "degraded: the datagram route has been joining for " in err, err
+    assert f"UDP traffic can reach 127.0.0.1:{forwarder.port}\n" in err, err
 
 
 def test_datagrams_that_do_not_get_through_are_named(world):
@@ -192,8 +193,8 @@ def test_datagrams_that_do_not_get_through_are_named(world):
     forwarder = world.forwarder(relay, "--udp-drop", "100")
     program = ping(world, relay.uri_via(forwarder), "--routes", "datagram", "--connect-timeout", "3s")
     out, err = program.ends(UNREACHABLE)
-    assert out == b"" and err == (f"twofold ping: cannot reach 127.0.0.1:{forwarder.port} by datagrams: none was answered; "
-                                  "does UDP get through?\n"), (out, err)
+    assert out == b"" and err == (f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
+                                  "no reply on the datagram route; check that UDP is not blocked\n"), (out, err)
 
 
 def test_ping_shows_routes_that_fail_and_come_back(world):
@@ -207,11 +208,11 @@ def test_ping_shows_routes_that_fail_and_come_back(world):
 
     await_after(rf"stream {ANSWER}, datagram {ANSWER}")
     forwarder.command("datagram cut")
-    await_after(rf"stream {ANSWER}, datagram (no answer|down)")
+    await_after(rf"stream {ANSWER}, datagram (no reply|down)")
     forwarder.command("datagram heal")
     await_after(rf"stream {ANSWER}, datagram {ANSWER}")
     forwarder.command("stream stall")
-    await_after(rf"stream (no answer|down|not sent|stalled), datagram {ANSWER}")
+    await_after(rf"stream (no reply|down|not sent|stalled), datagram {ANSWER}")
     forwarder.command("stream flow")
     await_after(rf"stream {ANSWER}, datagram {ANSWER}")
     program.signal(signal.SIGINT)
@@ -224,9 +225,9 @@ def test_ping_goes_on_while_there_is_no_session(world):
     program = ping(world, relay.uri, "-n", "0", "--interval", "50ms")
     program.out.wait_match(BOTH_ANSWERED)
     relay.kill()
-    program.out.wait_match(r"ping \d+: stream (down|no answer), datagram (down|no answer)\n")
+    program.out.wait_match(r"ping \d+: stream (down|no reply), datagram (down|no reply)\n")
     world.relay(listen=relay.address)
-    program.out.wait_match(rf"(?s)datagram (down|no answer)\n.*{BOTH_ANSWERED}")
+    program.out.wait_match(rf"(?s)datagram (down|no reply)\n.*{BOTH_ANSWERED}")
     program.signal(signal.SIGTERM)
     out, _ = program.ends(INTERRUPTED)
     assert b"\nsessions: 2, " in out, out

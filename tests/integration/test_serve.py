@@ -33,16 +33,16 @@ def test_wrong_usage_of_serve_and_call(world):
         (["serve", URI, "n"], USAGE, "-- COMMAND"),
         (["serve", URI, "n", "--"], USAGE, "-- COMMAND"),
         (["serve", URI, "n", "more", "--", "cat"], USAGE, "-- COMMAND"),
-        (["serve", URI, "sp ace", "--", "cat"], USAGE, "'sp ace' is not a name"),
+        (["serve", URI, "sp ace", "--", "cat"], USAGE, "invalid name 'sp ace'"),
         (["serve", "--max-running", "0", URI, "n", "--", "cat"], USAGE, "--max-running", "'0'"),
         (["serve", "--max-runing", "1", URI, "n", "--", "cat"], USAGE, "did you mean --max-running?"),
         (["serve", "nonsense", "n", "--", "cat"], USAGE, "twofold://NODEID@HOST:PORT"),
         (["call"], USAGE, "needs a URI, a name and a method", "twofold help call"),
         (["call", URI, "n"], USAGE, "needs a URI, a name and a method"),
         (["call", URI, "n", "m", "body", "more"], USAGE, "needs a URI, a name and a method"),
-        (["call", URI, "n", ""], USAGE, "'' is not a method"),
-        (["call", URI, "n", "m" * 65], USAGE, "is not a method: 1 to 64 bytes"),
-        (["call", URI, "sp ace", "m"], USAGE, "'sp ace' is not a name"),
+        (["call", URI, "n", ""], USAGE, "invalid method name ''"),
+        (["call", URI, "n", "m" * 65], USAGE, "invalid method name", "1 to 64 bytes"),
+        (["call", URI, "sp ace", "m"], USAGE, "invalid name 'sp ace'"),
         (["call", URI, "n", "m", "--timeout", "soon"], USAGE, "--timeout", "'soon'"),
     ])
 
@@ -126,7 +126,7 @@ def test_name_that_is_taken(world):
     relay = world.relay()
     serve(world, relay)
     _, err = world.twofold("serve", "-i", world.key("pub"), relay.uri, "thing", "--", "cat").ends(REFUSED)
-    assert "thing cannot be published: name_taken: " in err, err
+    assert "cannot publish thing: name_taken: " in err, err
     assert call(world, relay, "upper", "still").succeeds() == b"STILL"
 
 
@@ -156,7 +156,7 @@ def test_timeout_and_interrupt(world):
     server = serve(world, relay, "-v")
     os.mkfifo(world.path("never"))
     out, err = call(world, relay, "wait", world.path("never"), "--timeout", "300ms").ends(TIMEOUT)
-    assert out == b"" and "no answer in time" in err, (out, err)
+    assert out == b"" and "timed out waiting for the reply" in err, (out, err)
     server.err.wait_for("event=called method=wait")
     open(world.path("never"), "wb").close()  # the command ends
     for number in (signal.SIGINT, signal.SIGTERM):

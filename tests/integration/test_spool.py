@@ -106,16 +106,16 @@ def test_a_spool_has_one_user_and_one_destination(world):
     first.process.stdin.flush()
     first.out.wait_lines(1)
     _, err = drain(world, relay.uri).ends(NEGATIVE)
-    assert "another process has it open" in err, err
+    assert "in use by another process" in err, err
     first.process.stdin.close()
     first.ends(OK)
     _, err = drain(world, relay.uri, "other").ends(USAGE)
-    assert "it holds sends for channel 'c', not for 'other'" in err, err
+    assert "belongs to channel 'c', not 'other'" in err, err
     _, err = world.pub(relay.uri, "c", "--spool", world.path("spool"), key="sub").ends(USAGE)
-    assert f"of the identity {world.id('pub')}, not {world.id('sub')}" in err, err
+    assert f"belongs to the identity {world.id('pub')}, not {world.id('sub')}" in err, err
     other = world.relay(data="other")
     _, err = drain(world, other.uri).ends(USAGE)
-    assert f"for the relay {relay.node}, not {other.node}" in err, err
+    assert f"belongs to the relay {relay.node}, not {other.node}" in err, err
 
 
 def test_refused_for_good_leaves_the_spool(world):
@@ -188,11 +188,11 @@ def test_a_full_disk_is_said_once_and_loses_nothing(world):
     unmount = mount_small_disk(world.path("spool"), "1500k")
     try:
         pub, writer = fill_while_away(world, relay, lines)
-        pub.err.wait_for("the disk is full; no input is read until there is room")
+        pub.err.wait_for("the disk is full; input is paused until space is available")
         relay = world.relay(listen=relay.address)
         _, err = pub.ends(OK)
         writer.join()
-        assert "there is room again" in err, err
+        assert "disk space is available again" in err, err
         lib.same_lines(text_of(stored(world, relay)), [b"first"] + lines, "the channel")
     finally:
         pub.kill()

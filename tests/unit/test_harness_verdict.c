@@ -259,7 +259,7 @@ START_TEST(report_says_what_the_verdict_does)
     report.results = tf_lab_verdict_end(v, TF_SECOND);
     void (*const kinds[])(const tf_lab_report *, const tf_lab_report *, FILE *) = {tf_lab_report_table,
                                                                                    tf_lab_report_svg};
-    static const char *const words[][3] = {{"rescues was to be >= 1, and is 0", "broken: ", "stream cut"},
+    static const char *const words[][3] = {{"rescues: expected >= 1, got 0", "failed: ", "stream cut"},
                                            {"<svg ", "stream cut", "</svg>"}};
     for (size_t i = 0; i < 2; i++) {
         FILE *out = fmemopen(text, sizeof(text), "w");

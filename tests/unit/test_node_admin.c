@@ -250,7 +250,7 @@ START_TEST(admin_living_socket_is_left_alone)
     set_up();
     tf_admin *first = admin;
     ck_assert_int_eq(open_admin(why), TF_ERR_USAGE);
-    ck_assert_msg(strstr(why, "another process listens") != NULL, "%s", why);
+    ck_assert_msg(strstr(why, "another process is listening") != NULL, "%s", why);
     ck_assert_ptr_eq(admin, first);
     answer_has("GET /version HTTP/1.0\r\n\r\n", "HTTP/1.1 200 ", "twofold");
     tear_down();
@@ -289,7 +289,7 @@ START_TEST(admin_file_in_the_way_is_not_replaced)
     ck_assert_int_ge(fd, 0);
     ck_assert_int_eq(close(fd), 0);
     ck_assert_int_eq(open_admin(why), TF_ERR_USAGE);
-    ck_assert_msg(strstr(why, "is in the way") != NULL, "%s", why);
+    ck_assert_msg(strstr(why, "is not a socket") != NULL, "%s", why);
     ck_assert_int_eq(unlink(path), 0);
     tear_down();
 }
@@ -310,7 +310,7 @@ START_TEST(admin_path_that_is_too_long_is_said)
         path[len] = 'x';
     }
     ck_assert_int_eq(tf_admin_socket_open(&socket, path, TF_ADMIN_NAME, why), TF_ERR_USAGE);
-    ck_assert_msg(strstr(why, "at most 107 bytes") != NULL, "%s", why);
+    ck_assert_msg(strstr(why, "limited to 107 bytes") != NULL, "%s", why);
 }
 END_TEST
 

@@ -133,14 +133,14 @@ START_TEST(stats_table_has_a_column_for_each_route)
     tf_stats_print(&stats, p.file);
     static const char *const expected[] = {
         "route                                    stream                 datagram\n",
-        "verdict                          up for 10.00 s      stalled for 10.00 s\n",
+        "state                            up for 10.00 s      stalled for 10.00 s\n",
         "address                          127.0.0.1:2000           127.0.0.1:2001\n",
         "copies sent                                 500                        0\n",
-        "  there first                               480                        0\n",
+        "  arrived first                             480                        0\n",
         "  only                                        3                        0\n",
-        "second late by, half                          -            within 250 us\n",
-        "second late by, 99 %                          -                 over 1 s\n",
-        "loss of late                                  -                   1.23 %\n",
+        "second copy lag, p50                          -            within 250 us\n",
+        "second copy lag, p99                          -                 over 1 s\n",
+        "recent loss                                   -                   1.23 %\n",
         "round trip                             1.500 ms                        -\n",
         "packet size                                   -                     1472\n",
         "second copies by datagram: within 250 us: 90 over 1 s: 10\n",
@@ -196,11 +196,11 @@ START_TEST(ping_line_says_who_won_and_by_how_much)
          "\"up\",\"rtt_us\":412},{\"route\":\"datagram\",\"result\":\"answered\",\"verdict\":\"up\",\"rtt_us\":280}],"
          "\"won\":\"datagram\",\"by_us\":132}\n"},
         {{2, TF_ROUTES_BOTH, {ANSWERED(1000), LOST}},
-         "ping 2: stream 1.000 ms, datagram no answer\n",
+         "ping 2: stream 1.000 ms, datagram no reply\n",
          "{\"v\":1,\"type\":\"ping\",\"number\":2,\"routes\":[{\"route\":\"stream\",\"result\":\"answered\",\"verdict\":"
          "\"up\",\"rtt_us\":1000},{\"route\":\"datagram\",\"result\":\"lost\",\"verdict\":\"up\"}],\"won\":\"stream\"}\n"},
         {{3, TF_ROUTES_BOTH, {NOT_SENT(TF_VERDICT_DOWN), LOST}},
-         "ping 3: stream down, datagram no answer\n",
+         "ping 3: stream down, datagram no reply\n",
          "{\"v\":1,\"type\":\"ping\",\"number\":3,\"routes\":[{\"route\":\"stream\",\"result\":\"not_sent\",\"verdict\":"
          "\"down\"},{\"route\":\"datagram\",\"result\":\"lost\",\"verdict\":\"up\"}]}\n"},
         {{4, TF_ROUTES_BOTH, {ANSWERED(5), ANSWERED(5)}},
@@ -275,9 +275,9 @@ START_TEST(ping_summary_has_a_part_for_each_route)
     static const char *const expected[] = {
         "4 pings in 2.00 s\n",
         "stream: up for 10.00 s, 127.0.0.1:2000, round trip 1.500 ms\n"
-        "  asked 3, answered 2, lost 33.3 %; least 0.200 ms, mean 0.300 ms, most 0.400 ms; won 1, on average by 0.300 ms\n",
+        "  sent 3, answered 2, lost 33.3 %; min 0.200 ms, mean 0.300 ms, max 0.400 ms; won 1, on average by 0.300 ms\n",
         "datagram: stalled for 10.00 s, 127.0.0.1:2001, round trip -, loss 1.23 %, packet size 1472\n"
-        "  asked 4, answered 3, lost 25.0 %; least 0.100 ms, mean 0.300 ms, most 0.500 ms; won 2, on average by 0.100 ms\n",
+        "  sent 4, answered 3, lost 25.0 %; min 0.100 ms, mean 0.300 ms, max 0.500 ms; won 2, on average by 0.100 ms\n",
         "sessions: 1, ",
         "datagram keys: 1 min 10 s old",
         NULL};

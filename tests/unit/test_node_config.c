@@ -131,12 +131,12 @@ END_TEST
 START_TEST(config_every_error_is_told_with_its_line)
 {
     static const char *const expected[] = {
-        "f:1: \"level\" stands before the first [SECTION]",
+        "f:1: \"level\" appears before the first [SECTION]",
         "f:3: unknown key \"dta\" in [node]: did you mean \"data\"?",
         "f:4: accept: \"all\": expected pinned or any",
         "f:5: \"nonsense\": expected KEY = VALUE or [SECTION]",
         "f:6: unknown section \"limit\": did you mean [limits]?",
-        "f:9: \"max_in_flight\" is a key of [limits], not of [log]",
+        "f:9: \"max_in_flight\" belongs in [limits], not in [log]",
         "f:10: level: \"loud\": expected error, warn, info or debug",
         "f:11: \"[listen\" has no closing bracket",
         "f:13: address: \"127.0.0.1\" has no port",
@@ -193,12 +193,12 @@ END_TEST
 
 START_TEST(config_repeated_keys_and_peers_are_errors)
 {
-    static const char *const peers[] = {"f:3: peer \"a\" is there already, on line 1", NULL};
+    static const char *const peers[] = {"f:3: peer \"a\" is already defined on line 1", NULL};
     check_one_bad("[log]\nlevel = info\nlevel = warn\n", "f:3: level is given twice, first on line 2");
     check_one_bad("[log]\nlevel = info\n[node]\n[log]\nlevel = warn\n", "f:5: level is given twice, first on line 2");
     check_bad("[peer \"a\"]\nkey = " ID_A "\n[peer \"a\"]\nkey = " ID_B "\n", peers);
     check_one_bad("[peer \"a\"]\nkey = " ID_A "\n[peer \"b\"]\nkey = " ID_A "\n",
-                  "f:3: peer \"b\" has the key of peer \"a\" on line 1");
+                  "f:3: peer \"b\" has the same key as peer \"a\" on line 1");
 }
 END_TEST
 
@@ -208,14 +208,14 @@ START_TEST(config_peers_need_a_name_and_their_own_key)
     check_one_bad("[peer \"\"]\n", "expected [peer \"NAME\"]");
     check_one_bad("[peer \"a b\"]\n", "expected [peer \"NAME\"]");
     check_one_bad("[peer alice]\n", "expected [peer \"NAME\"]");
-    check_one_bad("[peer \"a,b\"]\n", "no blank and no comma");
-    check_one_bad("[peer \"any\"]\n", "no peer can be called any");
+    check_one_bad("[peer \"a,b\"]\n", "without spaces or commas");
+    check_one_bad("[peer \"any\"]\n", "the peer name \"any\" is reserved");
     check_one_bad("[peer \"an-overlong-name-an-overlong-name-an-overlong-name\"]\n", "expected [peer \"NAME\"]");
     check_one_bad("[peer \"\x1b[31m\"]\n", "f:1: [peer \"?[31m\"]: expected"); /* fit for a terminal */
     check_one_bad("\n[peer \"a\"]\n", "f:2: peer \"a\" has no key: expected key = NODEID");
     check_one_bad("[peer \"a\"]\nuri = twofold://" ID_B "@h:1\n", "expected key = " ID_B);
-    check_one_bad("[peer \"a\"]\nkey = " ID_A "\nuri = twofold://" ID_B "@h:1\n", "another node than its key");
-    check_one_bad("[peer \"a\"]\nkey = short\n", "f:2: key: \"short\" is no node id");
+    check_one_bad("[peer \"a\"]\nkey = " ID_A "\nuri = twofold://" ID_B "@h:1\n", "uri does not match key");
+    check_one_bad("[peer \"a\"]\nkey = short\n", "f:2: key: \"short\" is not a node id");
     check_one_bad("[peer \"a\"]\nkey = " ID_A "\nuri = http://x\n",
                   "f:3: uri: \"http://x\" does not begin with twofold://");
     check_one_bad("[peer \"a\"]\nkey = " ID_A "\nrelay = maybe\n", "relay: \"maybe\": expected yes or no");
@@ -262,18 +262,18 @@ START_TEST(config_store_out_of_its_bounds_is_told)
     check_one_bad("[store]\nsegment_size = 262143\n", "f:2: segment_size: \"262143\": expected a size");
     check_one_bad("[store]\nsegment_size = 65MiB\n", "from 256KiB to 64MiB");
     check_one_bad("[store]\nsegment_size = 300000\n",
-                  "f:2: segment_size = 300000B (line 2) is no multiple of 4KiB: 292KiB would be one");
+                  "f:2: segment_size = 300000B (line 2) is not a multiple of 4KiB: try 292KiB");
     check_one_bad("[store]\nlog_size = 1048575\n", "f:2: log_size: \"1048575\": expected a size");
     check_one_bad("[store]\nlog_size = 1025GiB\n", "from 1MiB to 1TiB");
     check_one_bad("[store]\nlog_size = 32MiB\n",
                   "f:2: log_size = 32MiB (line 2) is less than 4 segments of segment_size = 16MiB (the default): "
-                  "log_size is 64MiB at least, or segment_size 8MiB at most");
+                  "raise log_size to 64MiB or lower segment_size to 8MiB");
     check_one_bad("[store]\n\nsegment_size = 1MiB\nlog_size = 4194303\n",
-                  "f:4: log_size = 4194303B (line 4) is less than 4 segments of segment_size = 1MiB (line 3): log_size is "
-                  "4MiB at least, or segment_size 1020KiB at most");
+                  "f:4: log_size = 4194303B (line 4) is less than 4 segments of segment_size = 1MiB (line 3): "
+                  "raise log_size to 4MiB or lower segment_size to 1020KiB");
     check_one_bad("[store]\nsegment_size = 1MiB\nlog_size = 65GiB\n",
-                  "f:3: log_size = 65GiB (line 3) is more than 65536 segments of segment_size = 1MiB (line 2): log_size is "
-                  "64GiB at most");
+                  "f:3: log_size = 65GiB (line 3) is more than 65536 segments of segment_size = 1MiB (line 2): "
+                  "lower log_size to 64GiB");
     tf_config_free(read_good("[store]\nsegment_size = 1MiB\nlog_size = 64GiB\n"));
     check_one_bad("[store]\nsize = 1\n", "f:2: unknown key \"size\" in [store]");
     check_one_bad("[stor]\n", "did you mean [store]?");
@@ -333,16 +333,16 @@ START_TEST(config_channels_need_a_pattern_of_their_own)
     check_one_bad("[channel]\n", "f:1: [channel]: expected [channel \"PATTERN\"]");
     check_one_bad("[channel \"\"]\n", "expected [channel \"PATTERN\"]");
     check_one_bad("[channel news]\n", "expected [channel \"PATTERN\"]");
-    check_one_bad("[channel \"a b\"]\n", "A-Z a-z 0-9 . _ : ~ - / and * (any characters) and ? (one)");
+    check_one_bad("[channel \"a b\"]\n", "A-Z a-z 0-9 . _ : ~ - / and the wildcards * and ?");
     check_one_bad("[channels \"a\"]\n", "unknown section \"channels ?a?\": did you mean [channel]?");
     check_one_bad("[channel \"a\"]\n[channel \"b\"]\n[channel \"a\"]\n",
-                  "f:3: channel \"a\" is there already, on line 1");
+                  "f:3: channel \"a\" is already defined on line 1");
     memset(text, 'x', sizeof(text));
     memcpy(text, "[channel \"", 10);
     memcpy(text + 10 + TF_CHANNEL_NAME_MAX, "\"]", 3);
     tf_config_free(read_good(text));
     memcpy(text + 10 + TF_CHANNEL_NAME_MAX, "x\"]", 4);
-    check_one_bad(text, "PATTERN having 1 to 128 characters");
+    check_one_bad(text, "PATTERN is 1 to 128 characters");
     memset(text, '[', sizeof(text)); /* longer than what is kept of a head, and than what inih takes */
     memcpy(text + sizeof(text) - 2, "]", 2);
     check_one_bad(text, "f:1: unknown section \"[[[");
@@ -363,7 +363,7 @@ START_TEST(config_channels_numbers_have_their_range)
         {"max_count = 1kB", "expected a number from 1 to"},
         {"dedup_age = 59m", "from 1h to 36500d"},
         {"max_coumt = 1", "unknown key \"max_coumt\" in [channel]: did you mean \"max_count\"?"},
-        {"max_in_flight = 1", "is a key of [limits], not of [channel]"},
+        {"max_in_flight = 1", "belongs in [limits], not in [channel]"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         char text[200];
@@ -380,7 +380,8 @@ START_TEST(config_keys_of_sends_live_longer_than_sessions)
 {
     static const char *const two[] = {"f:2: dedup_age = 1h (line 2) is too short", "f:6: dedup_age = 100m (line 6) is", NULL};
     check_one_bad("[channel \"a\"]\ndedup_age = 69m\n",
-                  "f:2: dedup_age = 69m (line 2) is too short: with session_timeout = 10m (the default) it is 70m at least");
+                  "f:2: dedup_age = 69m (line 2) is too short: it must exceed session_timeout = 10m (the default) "
+                  "by an hour, so the minimum is 70m");
     check_bad("[channel \"a\"]\ndedup_age = 1h\n[limits]\nsession_timeout = 41m\n[channel \"b\"]\ndedup_age = 100m\n",
               two);
     tf_config_free(read_good("[channel \"a\"]\ndedup_age = 70m\n"));
@@ -394,7 +395,7 @@ START_TEST(config_rights_name_peers_that_there_are)
                                            "f:5: write: no [peer \"xyz\"]: expected any, or names of [peer] sections", NULL};
     check_bad("[peer \"alice\"]\nkey = " ID_A "\n[channel \"*\"]\nread = alice, alcie\nwrite = xyz\n", expected);
     check_one_bad("[peer \"alice\"]\nkey = " ID_A "\n[channel \"*\"]\nread = any alice\n",
-                  "f:4: read: any lets everybody in who is let in at all: it stands alone");
+                  "f:4: read: \"any\" cannot be combined with peer names");
     check_one_bad("[channel \"*\"]\nread =\n", "f:2: read: expected any, or names of [peer] sections");
     check_one_bad("[channel \"*\"]\nwrite = ,\n", "f:2: write: expected any, or names of [peer] sections");
     check_one_bad("[channel \"*\"]\nread = any\nread = any\n", "f:3: read is given twice");

@@ -460,8 +460,8 @@ START_TEST(limits_fault_of_a_peer_is_told_in_words)
         uint64_t ack;
         const char *text;
     } rows[] = {
-        {77, 0, "a message number other than the expected one: got 77, expected 0"},
-        {0, 5, "an acknowledgement of what was never sent: got 5, at most 0"},
+        {77, 0, "unexpected message number: got 77, expected 0"},
+        {0, 5, "acknowledgement of data that was never sent: got 5, at most 0"},
     };
     static setup s;
     begin(&s);

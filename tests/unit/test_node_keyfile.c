@@ -95,7 +95,7 @@ START_TEST(keyfile_that_is_there_is_never_replaced)
     ck_assert_int_eq(tf_identity_generate(&other, tf_test_rand(4)), TF_OK);
     ck_assert_int_eq(tf_keyfile_create(path, identity, why), TF_OK);
     ck_assert_int_eq(tf_keyfile_create(path, other, why), TF_ERR_USAGE);
-    ck_assert_ptr_nonnull(strstr(why, "is there already"));
+    ck_assert_ptr_nonnull(strstr(why, "already exists"));
     ck_assert_uint_eq(files_beside_the_key(), 1);
     ck_assert_int_eq(tf_keyfile_load(&loaded, path, why), TF_OK);
     ck_assert(tf_node_id_eq(tf_identity_node_id(loaded), tf_identity_node_id(identity)));
@@ -156,7 +156,7 @@ START_TEST(keyfile_that_holds_no_key_is_refused)
     tf_identity *loaded = NULL;
     write_file("", 0, 0600);
     ck_assert_int_eq(tf_keyfile_load(&loaded, path, why), TF_ERR_USAGE);
-    ck_assert_ptr_nonnull(strstr(why, "holds no key"));
+    ck_assert_ptr_nonnull(strstr(why, "contains no valid key"));
     write_file("nonsense\n", 9, 0600);
     ck_assert_int_eq(tf_keyfile_load(&loaded, path, why), TF_ERR_USAGE);
     ck_assert_ptr_nonnull(strstr(why, "twofold keygen"));

@@ -146,17 +146,17 @@ START_TEST(spool_of_another_channel_relay_or_process_is_refused)
     world_close(&w);
     w.channel = "other";
     ck_assert_int_eq(world_open(&w), TF_ERR_USAGE);
-    ck_assert_str_eq(w.why, "it holds sends for channel 'room', not for 'other'");
+    ck_assert_str_eq(w.why, "belongs to channel 'room', not 'other'");
     w.channel = "room";
     w.relay = 3;
     ck_assert_int_eq(world_open(&w), TF_ERR_USAGE);
-    ck_assert_ptr_nonnull(strstr(w.why, "for the relay aiba"));
+    ck_assert_ptr_nonnull(strstr(w.why, "belongs to the relay aiba"));
     ck_assert_ptr_nonnull(strstr(w.why, "not amb"));
     w.relay = 2;
     files = tf_lossy_files_get(w.lossy);
     ck_assert_int_eq(files.table->lock(files.ctx, "lock", &lock), TF_OK);
     ck_assert_int_eq(world_open(&w), TF_ERR_AGAIN);
-    ck_assert_str_eq(w.why, "another process has it open");
+    ck_assert_str_eq(w.why, "in use by another process");
     tf_files_close(&files, lock);
     ck_assert_int_eq(world_open(&w), TF_OK);
     check_holds(&w, 1, 3);
@@ -177,7 +177,7 @@ START_TEST(spool_whose_owner_cannot_be_told_is_refused)
         world_close(&w);
         ck_assert(tf_lossy_files_flip(w.lossy, TF_SPOOL_STATE_FILE, rows[i].offset, 0x40));
         ck_assert_int_eq(world_open(&w), rows[i].err);
-        ck_assert_str_eq(w.why, "its file spool is damaged");
+        ck_assert_str_eq(w.why, "file spool is damaged");
         world_end(&w);
     }
 }

@@ -164,12 +164,12 @@ START_TEST(commit_log_config_out_of_bounds_is_refused_with_the_reason)
         tf_commit_log_config config;
         const char *why;
     } rows[] = {
-        {{.segment_size = TF_LOG_SEGMENT_SIZE_MIN - 4096}, "segment of 258048 bytes"},
+        {{.segment_size = TF_LOG_SEGMENT_SIZE_MIN - 4096}, "segment size of 258048 bytes"},
         {{.segment_size = TF_LOG_SEGMENT_SIZE_MAX + 4096}, "262144 to 67108864"},
         {{.segment_size = TF_LOG_SEGMENT_SIZE_MIN + 1}, "multiple of 4096"},
         {{.segments_max = 3}, "3 segments"},
-        {{.segments_max = 8, .reserve = 5}, "5 of them in reserve"},
-        {{.segments_max = 8, .ahead = 5}, "5 prepared ahead"},
+        {{.segments_max = 8, .reserve = 5}, "5 in reserve"},
+        {{.segments_max = 8, .ahead = 5}, "5 preallocated"},
     };
     tf_lossy_files *lossy = tf_lossy_files_new(UINT64_MAX);
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {

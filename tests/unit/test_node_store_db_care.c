@@ -221,7 +221,7 @@ START_TEST(care_backup_is_one_moment_while_others_write)
     ck_assert_msg(tf_db_backup(reader, copy_path, world_why) == TF_OK, "%s", world_why);
     uint64_t lsn = world_lsn;
     ck_assert_int_eq(tf_db_backup(reader, copy_path, world_why), TF_ERR_USAGE);
-    ck_assert_ptr_nonnull(strstr(world_why, "exists already"));
+    ck_assert_ptr_nonnull(strstr(world_why, "already exists"));
     tf_db_free(reader);
     world_store(1, HEAD + 1, 50, SIZE); /* the copy knows nothing of it */
     tf_db *copy = NULL;

@@ -11,7 +11,7 @@
 void *bearer_must(void *memory)
 {
     if (memory == NULL) {
-        (void)fprintf(stderr, "tests/sim/nodes/bearer: out of memory\n");
+        (void)fprintf(stderr, "sim/bearer: out of memory\n");
         abort();
     }
     return memory;
@@ -180,7 +180,7 @@ static void forget(bearer *b, unsigned end, const char *why)
 
 void bearer_set_aside(bearer *b)
 {
-    tell(b, 1, BEARER_LOST, "its peer is another instance now");
+    tell(b, 1, BEARER_LOST, "the peer has restarted");
     bearer_keep_older(b);
     clear_end(b, 1);
 }
@@ -216,7 +216,7 @@ void bearer_lose(bearer *b, unsigned end, bearer_ending how)
     switch (how) {
     case BEARER_CLOSES:
         if (has_session) {
-            bearer_close(b, end, TF_CLOSE_NORMAL, "the node ends");
+            bearer_close(b, end, TF_CLOSE_NORMAL, "the node is shutting down");
         }
         break;
     case BEARER_KILLED:
@@ -229,7 +229,7 @@ void bearer_lose(bearer *b, unsigned end, bearer_ending how)
             net_cut(b->net, nothing, never);
         }
         if (has_session) {
-            forget(b, end, "the power is gone");
+            forget(b, end, "power failure");
         }
         break;
     }
@@ -339,7 +339,7 @@ static void take_closed(bearer *b, unsigned end, const tf_link_event *event)
     int shown = event->reason.len < TF_CLOSE_REASON_MAX ? (int)event->reason.len : (int)TF_CLOSE_REASON_MAX;
     b->ends[end].closed = true;
     if (event->code != TF_CLOSE_NORMAL && event->code != TF_CLOSE_DRAINING) {
-        (void)snprintf(text, sizeof(text), "its peer closes: %s: %.*s", tf_close_text(event->code), shown,
+        (void)snprintf(text, sizeof(text), "closed by the peer: %s: %.*s", tf_close_text(event->code), shown,
                        (const char *)event->reason.data);
         bearer_fault(b, end, text);
     }

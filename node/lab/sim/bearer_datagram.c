@@ -221,7 +221,7 @@ void bearer_flush_packets(bearer *b, unsigned end)
     tf_link_packet packet;
     while (e->to != 0 && tf_link_pull_packet(e->link, bearer_now(b), buf, sizeof(buf), &packet)) {
         if (packet.len == 0 || packet.len > sizeof(buf)) {
-            bearer_fault(b, end, "a packet of no length, or of too much");
+            bearer_fault(b, end, "a packet is empty or too large");
         }
         send_packet(b, end, &packet, tf_slice_of(buf, packet.len));
     }

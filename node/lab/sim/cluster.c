@@ -14,7 +14,7 @@
 void *cluster_must(void *memory)
 {
     if (memory == NULL) {
-        (void)fprintf(stderr, "tests/sim/nodes/cluster: out of memory\n");
+        (void)fprintf(stderr, "sim/cluster: out of memory\n");
         abort();
     }
     return memory;
@@ -250,7 +250,7 @@ static void settle(cluster *c)
             }
         }
         if (rounds > SETTLES_MAX) {
-            cluster_fail(c, c->nodes[0], NULL, "the world does not come to rest");
+            cluster_fail(c, c->nodes[0], NULL, "the simulation never becomes idle");
         }
     }
 }
@@ -271,7 +271,7 @@ static bool step(cluster *c, tf_time until, unsigned *at_once)
     }
     *at_once = at > c->now ? 0 : *at_once + 1;
     if (*at_once > EVENTS_AT_ONCE) {
-        cluster_fail(c, c->nodes[0], NULL, "the time does not go on");
+        cluster_fail(c, c->nodes[0], NULL, "virtual time does not advance");
     }
     c->now = tf_time_max(c->now, at);
     c->events++;

@@ -118,7 +118,7 @@ void cluster_node_run(cluster *c, sim_node *node)
             worked = true;
         }
         if (turns > TURNS_MAX) {
-            cluster_fail(c, node, NULL, "it does not come to rest");
+            cluster_fail(c, node, NULL, "the node never becomes idle");
         }
     }
     if (d != NULL) {
@@ -266,7 +266,7 @@ static void end_node(cluster *c, sim_node *node, bearer_ending how)
     node->state = NODE_DOWN;
     changed(c, node, 2 + (unsigned)how);
     if (node->heap.live_blocks != 0) {
-        cluster_fail(c, node, NULL, "memory is left when it has ended");
+        cluster_fail(c, node, NULL, "the node leaked memory at exit");
     }
 }
 

@@ -135,7 +135,7 @@ void disk_real_advance(disk *d)
     /* A relay that sleeps wakes by this alone. */
     bool was_told = read(tf_disk_store_fd(d->real->store), &count, sizeof(count)) > 0;
     if (has_news(d) && !had_news && !was_told) {
-        disk_die(d, "the store has news, and has not said so");
+        disk_die(d, "the store has pending events but did not signal them");
     }
 }
 

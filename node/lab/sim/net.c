@@ -5,7 +5,7 @@
 
 void net_fail(const char *what)
 {
-    (void)fprintf(stderr, "tests/sim/net: %s\n", what);
+    (void)fprintf(stderr, "sim/net: %s\n", what);
     abort();
 }
 
@@ -154,7 +154,7 @@ tf_time net_peek(const net *n)
 void net_move(net *n, tf_time now)
 {
     if (now < n->now || now > net_peek(n)) {
-        net_fail("the clock is set back, or beyond what is to happen");
+        net_fail("the clock was moved backwards or past a pending event");
     }
     n->now = now;
 }

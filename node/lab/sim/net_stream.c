@@ -126,7 +126,7 @@ void net_write(net *n, unsigned end, tf_slice bytes)
 {
     pipe_state *pipe = &n->pipes[end];
     if (bytes.len > net_room(n, end)) {
-        net_fail("more is written than there is room");
+        net_fail("a write exceeds the available buffer space");
     }
     chunk *c = net_must(malloc(sizeof(*c) + bytes.len));
     c->is_end = false;

@@ -16,7 +16,7 @@ typedef struct block_head {
 
 static void fail(const char *what)
 {
-    (void)fprintf(stderr, "tests/support: %s\n", what);
+    (void)fprintf(stderr, "sim/support: %s\n", what);
     abort();
 }
 
@@ -54,10 +54,10 @@ static void heap_free(void *ctx, void *memory, size_t size)
     }
     block_head *head = (block_head *)memory - 1;
     if (head->mark != MARK_LIVE) {
-        fail("a block is freed that is not allocated");
+        fail("freed a block that is not allocated");
     }
     if (head->size != size) {
-        fail("a block is freed with another size than it was allocated with");
+        fail("freed a block with the wrong size");
     }
     head->mark = MARK_DEAD;
     heap->live_blocks--;
@@ -182,7 +182,7 @@ char *tf_test_hex(tf_slice bytes, char *out, size_t cap)
 {
     static const char digits[] = "0123456789abcdef";
     if (cap < 4) {
-        fail("tf_test_hex: no room");
+        fail("tf_test_hex: buffer too small");
     }
     bool fits = bytes.len <= (cap - 1) / 2;
     size_t count = fits ? bytes.len : (cap - 4) / 2;

@@ -69,10 +69,10 @@ static size_t main_size;
 static void die(const char *what)
 {
     static const char *const names[] = {"free", "ready", "locks", "waits", "joins", "sleeps", "ended"};
-    (void)fprintf(stderr, "threads at %llu us: %s; number %zu runs\n", (unsigned long long)time_now, what,
+    (void)fprintf(stderr, "threads at %llu us: %s; thread %zu is running\n", (unsigned long long)time_now, what,
                   (size_t)(current - threads));
     for (size_t i = 0; i < used; i++) {
-        (void)fprintf(stderr, "  number %zu %s on %p until %lld\n", i, names[threads[i].state], threads[i].on,
+        (void)fprintf(stderr, "  thread %zu %s on %p until %lld\n", i, names[threads[i].state], threads[i].on,
                       (long long)threads[i].until);
     }
     abort();
@@ -194,7 +194,7 @@ static bool step(tf_time until)
         return comes;
     }
     if (++steps > STEPS_MAX) {
-        die("they go on without any time passing");
+        die("livelock: virtual time does not advance");
     }
     size_t picked = ready[tf_test_random_below(&randomness, count)];
     trace = (trace ^ time_now ^ picked << 56) * UINT64_C(0x9e3779b97f4a7c15);
@@ -212,7 +212,7 @@ static void wait_here(void)
     }
     while (threads[0].state != STATE_READY) {
         if (!step(TF_NEVER)) {
-            die("all wait for each other");
+            die("deadlock: all threads are waiting");
         }
     }
 }
@@ -399,7 +399,7 @@ static void lock(pthread_mutex_t *mutex)
 static void unlock(pthread_mutex_t *mutex)
 {
     if (holder_of(mutex) != self()) {
-        die("a mutex is unlocked that another thread holds, or nobody");
+        die("unlocked a mutex that this thread does not hold");
     }
     set_holder(mutex, 0);
     wake(STATE_LOCKING, mutex);
@@ -415,9 +415,9 @@ int thread_mutex_init(pthread_mutex_t *mutex, const pthread_mutexattr_t *attribu
 int thread_mutex_destroy(pthread_mutex_t *mutex)
 {
     if (holder_of(mutex) != 0) {
-        die("a mutex is destroyed that is held");
+        die("destroyed a locked mutex");
     }
-    check_nobody(STATE_LOCKING, mutex, "a mutex is destroyed that is waited for");
+    check_nobody(STATE_LOCKING, mutex, "destroyed a mutex that has waiters");
     return 0;
 }
 
@@ -465,7 +465,7 @@ int thread_cond_init(pthread_cond_t *condition, const pthread_condattr_t *attrib
 
 int thread_cond_destroy(pthread_cond_t *condition)
 {
-    check_nobody(STATE_WAITING, condition, "a condition is destroyed that is waited for");
+    check_nobody(STATE_WAITING, condition, "destroyed a condition variable that has waiters");
     return 0;
 }
 

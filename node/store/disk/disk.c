@@ -216,7 +216,7 @@ static tf_err open_files(tf_disk_store *store, char why[TF_WHY_MAX])
     }
     err = store->files.table->lock(store->files.ctx, LOCK_NAME, &store->lock);
     if (err == TF_ERR_USAGE) {
-        return tf_why(why, "%s is in use by another relay; give this one a data directory of its own",
+        return tf_why(why, "%s is in use by another relay; each relay needs its own data directory",
                       store->config.directory);
     }
     if (err != TF_OK) {
@@ -269,7 +269,9 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
     if (err != TF_OK) {
         return err;
     }
-    (void)tf_why(why, "%s cannot be read; `twofold store check` says what is damaged, `twofold store repair` saves the rest",
+    (void)tf_why(why,
+                 "%s cannot be read; run `twofold store check` to list the damage and `twofold store repair` to "
+                 "recover the rest",
                  store->config.directory);
     err = tf_disk_load_channels(store);
     if (err == TF_OK) {
@@ -311,7 +313,7 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     tf_err err = open_sync(store);
     if (err != TF_OK) {
         tf_free(config->mem, store, sizeof(*store));
-        (void)tf_why(why, "no descriptor is left");
+        (void)tf_why(why, "out of file descriptors");
         return err;
     }
     err = open_parts(store, why);

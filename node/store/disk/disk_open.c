@@ -17,7 +17,7 @@ static tf_err open_writable(tf_disk_store *store, const tf_db_config *config, ch
         err = tf_db_open(&store->apply_db, config, why);
     }
     if (err == TF_ERR_DAMAGED) {
-        (void)tf_why(why, "%s is damaged beyond use; `twofold store repair` makes a new one of what can be read",
+        (void)tf_why(why, "%s is too damaged to open; run `twofold store repair` to recover the readable data",
                      config->path);
     }
     return err;

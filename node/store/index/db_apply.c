@@ -177,12 +177,13 @@ tf_err tf_db_state_load(tf_db *db)
         tf_db_end(stmt);
     }
     if (err == TF_OK && db->applied > TF_LOG_LSN_MAX) { /* from where no log goes on */
-        (void)snprintf(db->error, sizeof(db->error), "it claims changes up to %" PRIu64, db->applied);
+        (void)snprintf(db->error, sizeof(db->error), "the applied log position %" PRIu64 " is out of range",
+                       db->applied);
         db->applied = 0;
         err = TF_ERR_DAMAGED;
     }
     if (err == TF_ERR_CLOSED) {
-        (void)snprintf(db->error, sizeof(db->error), "how far it goes is missing");
+        (void)snprintf(db->error, sizeof(db->error), "the applied log position is missing");
         err = TF_ERR_DAMAGED;
     }
     return err;

@@ -52,7 +52,7 @@ tf_err tf_db_backup(tf_db *db, const char *path, char why[TF_WHY_MAX])
         return fail(db, NULL, code, path, why);
     }
     if (exists != 0) {
-        return tf_why(why, "%s exists already; a backup replaces nothing", path);
+        return tf_why(why, "%s already exists; a backup never overwrites a file", path);
     }
     tf_err err = tf_db_begin(db, false);
     if (err != TF_OK) {

@@ -72,12 +72,12 @@ typedef struct check {
 static tf_err found(check *c, tf_db_finding_kind kind, uint64_t channel, uint64_t first, uint64_t last)
 {
     static const char *const texts[] = {"",
-                                        "messages that cannot be read",
-                                        "messages that are not there",
-                                        "its head or its times are not those of its messages",
-                                        "keys that are missing or wrong",
-                                        "its name was lost",
-                                        "it goes on under a new epoch"};
+                                        "unreadable messages",
+                                        "missing messages",
+                                        "head or timestamps do not match the messages",
+                                        "missing or incorrect deduplication keys",
+                                        "channel name was lost",
+                                        "channel starts a new epoch"};
     return tf_db_report_range(c->report, kind, &(tf_store_damage){channel, first, last}, texts[kind]);
 }
 
@@ -192,7 +192,7 @@ static tf_err check_channels(check *c)
         }
     }
     if (err == TF_ERR_DAMAGED) {
-        return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, "the table of channels cannot be read to its end");
+        return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, "part of the channel table is unreadable");
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -238,7 +238,7 @@ static tf_err read_keys(check *c)
         return err;
     }
     if (c->keys_unknown) {
-        return tf_db_report_text(c->report, TF_DB_BAD_KEYS, "a part of the keys cannot be read");
+        return tf_db_report_text(c->report, TF_DB_BAD_KEYS, "some deduplication keys are unreadable");
     }
     return TF_OK;
 }

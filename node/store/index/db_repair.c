@@ -35,7 +35,7 @@ typedef struct repair {
 
 static tf_err report(repair *r, tf_db_finding_kind kind, uint64_t channel, uint64_t first, uint64_t last)
 {
-    static const char *const texts[] = {"", "could not be read", "are not there", "", "", "name lost", "new epoch"};
+    static const char *const texts[] = {"", "could not be read", "are missing", "", "", "name lost", "new epoch"};
     return tf_db_report_range(r->report, kind, &(tf_store_damage){channel, first, last}, texts[kind]);
 }
 
@@ -381,7 +381,7 @@ static tf_err put_keys(repair *r)
     }
     if (err == TF_ERR_CLOSED && damaged) {
         return tf_db_report_text(r->report, TF_DB_BAD_KEYS,
-                           "keys could not be read: of trimmed messages that are sent again, some may be stored again");
+                                 "unreadable deduplication keys: trimmed messages may be stored again if resent");
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }

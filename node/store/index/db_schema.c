@@ -91,14 +91,14 @@ static tf_err identify(tf_db *db, int64_t *version)
 static tf_err judge(const tf_db *db, const char *path, int64_t version, char why[TF_WHY_MAX])
 {
     if (version < 0) {
-        return tf_why(why, "%s belongs to another program: it is no store of twofold (version %d)", path, TF_DB_VERSION);
+        return tf_why(why, "%s belongs to another program: not a twofold store (version %d)", path, TF_DB_VERSION);
     }
     if (version > TF_DB_VERSION) {
-        return tf_why(why, "%s has version %lld, made by a newer twofold; this one knows versions up to %d", path,
-                      (long long)version, TF_DB_VERSION);
+        return tf_why(why, "%s has version %lld, written by a newer twofold; this program supports versions up to %d",
+                      path, (long long)version, TF_DB_VERSION);
     }
     if (version < TF_DB_VERSION && db->read_only) {
-        return tf_why(why, "%s has version %lld; it has to be opened for writing once, to become version %d", path,
+        return tf_why(why, "%s has version %lld; open it for writing once to upgrade it to version %d", path,
                       (long long)version, TF_DB_VERSION);
     }
     return TF_OK;

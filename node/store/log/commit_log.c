@@ -68,12 +68,12 @@ static tf_err set_defaults(tf_commit_log_config *c, char why[TF_WHY_MAX])
     c->spare = c->spare == 0 ? TF_LOG_SPARE : c->spare;
     if (c->segment_size < TF_LOG_SEGMENT_SIZE_MIN || c->segment_size > TF_LOG_SEGMENT_SIZE_MAX ||
         c->segment_size % PAGE != 0) {
-        return tf_why(why, "a segment of %llu bytes: it may have %u to %u, a multiple of %u",
+        return tf_why(why, "invalid segment size of %llu bytes: expected %u to %u, a multiple of %u",
                       (unsigned long long)c->segment_size, TF_LOG_SEGMENT_SIZE_MIN, TF_LOG_SEGMENT_SIZE_MAX, PAGE);
     }
     if (c->segments_max < TF_LOG_SEGMENTS_MIN || c->segments_max > TF_LOG_FILES_MAX ||
         c->reserve > c->segments_max / 2 || c->ahead > c->segments_max / 2) {
-        return tf_why(why, "%llu segments, %llu of them in reserve and %llu prepared ahead, cannot be",
+        return tf_why(why, "invalid commit log limits: %llu segments, %llu in reserve and %llu preallocated",
                       (unsigned long long)c->segments_max, (unsigned long long)c->reserve,
                       (unsigned long long)c->ahead);
     }

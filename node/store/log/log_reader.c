@@ -95,7 +95,7 @@ static tf_err list_files(tf_log_reader *reader, char why[TF_WHY_MAX])
         return err == TF_ERR_CLOSED ? TF_OK : err;
     }
     if (count > TF_LOG_FILES_MAX) {
-        return tf_why(why, "the folder %s has %zu files: this is no commit log", TF_LOG_FOLDER, count);
+        return tf_why(why, "the directory %s has %zu files, too many for a commit log", TF_LOG_FOLDER, count);
     }
     const size_t room = count + LATE_FILES;
     tf_file_name *names = tf_alloc(config->mem, room * sizeof(*names));
@@ -142,7 +142,7 @@ static tf_err look_at_header(tf_log_reader *reader, const tf_log_file *file, cha
     }
     err = tf_log_segment_read(tf_slice_of(block, got), &header);
     if (err == TF_ERR_USAGE) {
-        return tf_why(why, "the commit log has version %u, this program knows versions up to %u", header.version,
+        return tf_why(why, "the commit log has version %u; this program supports versions up to %u", header.version,
                       TF_LOG_VERSION);
     }
     if (err == TF_OK) {

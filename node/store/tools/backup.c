@@ -166,7 +166,7 @@ static tf_err check_copy(work *w, tf_check_report *check, tf_manifest *m, char w
     m->channels = check->channels;
     m->messages = check->messages;
     if (check->found > 0 && !w->config->damaged_too) {
-        (void)tf_why(why, "the store is damaged; --damaged-too copies what can be read");
+        (void)tf_why(why, "the store is damaged; use --damaged-too to copy the readable data");
         return TF_ERR_DAMAGED;
     }
     return TF_OK;
@@ -240,7 +240,7 @@ static tf_err open_backup(work *w, char why[TF_WHY_MAX])
     const char *path = w->config->backup;
     bool exists = false;
     if (!tf_backup_is_empty(path, &exists)) {
-        return tf_why(why, "%s is not an empty directory; a backup takes a new one", path);
+        return tf_why(why, "%s is not an empty directory; back up to a new or empty one", path);
     }
     w->made = !exists;
     tf_err err = exists ? TF_OK : tf_directory_make(path, why);
@@ -302,7 +302,7 @@ tf_err tf_backup_write(const tf_backup_config *config, tf_manifest *out, tf_chec
         undo(&w);
     }
     if (err == TF_ERR_FULL) {
-        (void)tf_why(why, "%s: no room left on the disk", config->backup);
+        (void)tf_why(why, "%s: no space left on the disk", config->backup);
     }
     tf_db_free(w.db);
     tf_db_free(w.live);

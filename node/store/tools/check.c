@@ -73,17 +73,18 @@ static const char *text_of(const tf_db_finding *finding)
     case TF_DB_BAD_STRUCTURE:
         return finding->text;
     case TF_DB_BAD_MESSAGES:
-        return "messages that cannot be read";
+        return "unreadable messages";
     case TF_DB_LOST_MESSAGES:
-        return "messages that are not there any more";
+        return "missing messages";
     case TF_DB_BAD_NUMBERS:
-        return "the head or the times of the channel are not those of its messages";
+        return "the channel's head or timestamps do not match its messages";
     case TF_DB_BAD_KEYS:
-        return finding->channel == 0 ? finding->text : "keys that are missing or wrong: resends may be stored again";
+        return finding->channel == 0 ? finding->text
+                                     : "missing or incorrect deduplication keys: resent messages may be stored again";
     case TF_DB_NEW_NAME:
-        return "its name was lost, this is its new one";
+        return "the channel was renamed because its name was lost";
     case TF_DB_NEW_EPOCH:
-        return "it goes on under a new epoch, since messages were lost";
+        return "the channel starts a new epoch because messages were lost";
     }
     TF_UNREACHABLE();
 }

@@ -14,7 +14,8 @@ tf_err tf_check_lock(const char *directory, const tf_files *files, tf_file **out
 {
     tf_err err = files->table->lock(files->ctx, LOCK_NAME, out);
     if (err == TF_ERR_USAGE) {
-        return tf_why(why, "%s is in use by a running relay; stop it first (a backup of it is checked while it runs)",
+        return tf_why(why,
+                      "%s is in use by a running relay; stop it first, or use `twofold backup`, which checks its copy",
                       directory);
     }
     if (err != TF_OK) {
@@ -61,7 +62,7 @@ tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem
     if (err == TF_OK) {
         err = tf_check_db(db, report);
         if (err != TF_OK) {
-            (void)tf_why(why, "%s cannot be read: %s", path, tf_db_error_text(db));
+            (void)tf_why(why, "cannot read %s: %s", path, tf_db_error_text(db));
         }
     }
     if (err == TF_OK) {

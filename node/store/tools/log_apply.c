@@ -140,7 +140,7 @@ static tf_err read_log(batch *b, const tf_log_reader_config *config, tf_log_appl
         }
     }
     if (err == TF_ERR_USAGE) {
-        (void)tf_why(why, "the commit log has records of a later version");
+        (void)tf_why(why, "the commit log has records written by a newer version");
     }
     tf_log_reader_free(reader);
     return err == TF_ERR_CLOSED ? TF_OK : err;
@@ -197,7 +197,7 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
     uint64_t head = head_of(h, op->channel);
     report->log_records++;
     if (op->kind == TF_STORE_CREATE && !can_be(op->channel)) {
-        add_log(report, record->lsn, record->lsn, "a channel with a number that cannot be");
+        add_log(report, record->lsn, record->lsn, "invalid channel number");
         return TF_OK;
     }
     if (op->kind == TF_STORE_CREATE) {
@@ -205,7 +205,7 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
         return head == NO_CHANNEL ? set_head(h, op->channel, 0) : TF_OK;
     }
     if (head == NO_CHANNEL) {
-        add_log(report, record->lsn, record->lsn, "a change to a channel that is not there");
+        add_log(report, record->lsn, record->lsn, "a change refers to an unknown channel");
         return TF_OK;
     }
     if (op->kind != TF_STORE_APPEND || op->message.seq <= head) {
@@ -224,7 +224,7 @@ static tf_err check_items(tf_log_reader *reader, heads *h, tf_check_report *repo
     tf_err err = TF_OK;
     while (err == TF_OK && (err = tf_log_reader_next(reader, &item)) == TF_OK) {
         if (item.type == TF_LOG_DAMAGE) {
-            add_log(report, item.damage.first, item.damage.last, "changes that cannot be read");
+            add_log(report, item.damage.first, item.damage.last, "unreadable changes");
         } else {
             err = check_record(h, &item.record, report);
         }
@@ -248,7 +248,7 @@ tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_chec
             err = check_items(reader, &h, report);
         }
         if (err == TF_OK && tf_log_reader_report(reader)->unreadable > 0) {
-            add_log(report, 0, 0, "a segment that cannot be read");
+            add_log(report, 0, 0, "unreadable segment");
         }
     } else if (err == TF_ERR_DAMAGED) {
         err = TF_OK; /* of the index, which was told: nothing can be compared with it */

@@ -95,7 +95,7 @@ static void take_sum(text *t, char out[TF_SUM_TEXT])
 
 static tf_err is_none(char why[TF_WHY_MAX])
 {
-    (void)tf_why(why, "the %s is damaged, or no manifest of a backup", TF_MANIFEST_NAME);
+    (void)tf_why(why, "the %s is damaged or is not from a twofold backup", TF_MANIFEST_NAME);
     return TF_ERR_DAMAGED;
 }
 
@@ -107,7 +107,7 @@ tf_err tf_manifest_parse(tf_manifest *out, tf_slice bytes, char why[TF_WHY_MAX])
     expect(&t, "twofold-backup ");
     uint64_t version = take_number(&t, '\n');
     if (!t.bad && version > TF_MANIFEST_VERSION) {
-        return tf_why(why, "the backup has version %" PRIu64 ", this program knows versions up to %u", version,
+        return tf_why(why, "the backup has version %" PRIu64 "; this program supports versions up to %u", version,
                       TF_MANIFEST_VERSION);
     }
     t.bad = t.bad || version != TF_MANIFEST_VERSION;

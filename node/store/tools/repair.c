@@ -84,7 +84,8 @@ static tf_err save_index(const tf_repair_config *config, const tf_files *files, 
     tf_db_report_init(&saved, config->mem);
     tf_err err = tf_db_repair(&db_config, &saved, aside, why);
     if (err == TF_ERR_DAMAGED) {
-        tf_check_add_text(&report->before, TF_CHECK_INDEX, "nothing could be read of it; a new one is made of the log");
+        tf_check_add_text(&report->before, TF_CHECK_INDEX,
+                          "the index is unreadable; rebuilding it from the commit log");
         err = set_aside(files, path, report->aside, why);
     } else if (err == TF_OK) {
         (void)snprintf(report->aside, sizeof(report->aside), "%s", aside);

@@ -40,7 +40,7 @@ static tf_err read_manifest(work *w, tf_manifest *out, char why[TF_WHY_MAX])
     w->from = tf_disk_files_get(w->from_disk);
     err = tf_files_open(&w->from, TF_MANIFEST_NAME, TF_FILE_READ, &file);
     if (err == TF_ERR_CLOSED) {
-        (void)tf_why(why, "%s has no " TF_MANIFEST_NAME ": it is no backup, or one that was not finished", path);
+        (void)tf_why(why, "%s has no " TF_MANIFEST_NAME ": not a backup, or an incomplete one", path);
         return TF_ERR_DAMAGED;
     }
     if (err == TF_OK) {
@@ -69,7 +69,7 @@ static tf_err begin(work *w, char why[TF_WHY_MAX])
     const char *store = w->config->store;
     bool exists = false;
     if (!tf_backup_is_empty(store, &exists)) {
-        return tf_why(why, "%s is not empty; a backup is restored into a new data directory", store);
+        return tf_why(why, "%s is not empty; restore into a new data directory", store);
     }
     int len = snprintf(w->made, sizeof(w->made), "%s.new", store);
     if (len < 0 || (size_t)len >= TF_PATH_MAX) {
@@ -87,7 +87,7 @@ static tf_err begin(work *w, char why[TF_WHY_MAX])
     w->to = tf_disk_files_get(w->to_disk);
     err = w->to.table->lock(w->to.ctx, LOCK_NAME, &w->lock);
     if (err == TF_ERR_USAGE) {
-        return tf_why(why, "another restore is at work in %s", w->made);
+        return tf_why(why, "another restore is in progress in %s", w->made);
     }
     if (err != TF_OK) {
         return tf_why_failed(err, w->made, why);
@@ -115,7 +115,7 @@ static tf_err copy(work *w, const tf_manifest *m, char why[TF_WHY_MAX])
         return tf_why_failed(err, w->config->backup, why);
     }
     if (got.size != m->size || strcmp(got.sum, m->sum) != 0) {
-        (void)tf_why(why, "%s/" TF_MANIFEST_DB " is damaged: its sum is not the one in the " TF_MANIFEST_NAME,
+        (void)tf_why(why, "%s/" TF_MANIFEST_DB " is damaged: its checksum does not match the " TF_MANIFEST_NAME,
                      w->config->backup);
         return TF_ERR_DAMAGED;
     }
@@ -161,7 +161,7 @@ static tf_err renew_epochs(work *w, const tf_manifest *m, char why[TF_WHY_MAX])
     }
     err = tf_db_applied(w->db, &applied);
     if (err == TF_OK && applied != m->applied_lsn) {
-        (void)tf_why(why, "%s holds changes up to %" PRIu64 ", its " TF_MANIFEST_NAME " says %" PRIu64,
+        (void)tf_why(why, "%s contains changes up to %" PRIu64 ", but its " TF_MANIFEST_NAME " says %" PRIu64,
                      w->config->backup, applied, m->applied_lsn);
         return TF_ERR_DAMAGED;
     }
@@ -214,7 +214,7 @@ static tf_err put_in_place(work *w, char why[TF_WHY_MAX])
         return tf_why_failed(err, w->index, why);
     }
     if (rename(w->made, store) != 0) {
-        (void)tf_why(why, "%s cannot become %s: %s", w->made, store, strerror(errno));
+        (void)tf_why(why, "cannot rename %s to %s: %s", w->made, store, strerror(errno));
         err = tf_files_err(errno);
     } else {
         w->started = false; /* it is the user's now */

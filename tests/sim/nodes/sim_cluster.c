@@ -64,7 +64,7 @@ START_TEST(cluster_killed_client_begins_a_session)
     cluster_start(w.cluster, a()->node);
     world_run(&w, TF_SECOND);
     ck_assert_uint_eq(a()->told[1][BEARER_LOST], 1);
-    ck_assert_str_eq(a()->why[1], "its peer is another instance now");
+    ck_assert_str_eq(a()->why[1], "the peer has restarted");
     ck_assert_uint_eq(world_bearer_stats(a()).sessions, 2);
     ck_assert_uint_eq(world_bearer_stats(a()).older, 1);
     world_run(&w, 60 * TF_SECOND); /* the datagram route is down after a while, and then a session timeout passes */
