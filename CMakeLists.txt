@@ -1,11 +1,11 @@
 # twofold: multi-transport relay node with redundant paths.
 #
-# Options: TF_WERROR (on) warnings are errors; TF_SANITIZE (off) AddressSanitizer and UndefinedBehaviorSanitizer;
+# Options: TF_WERROR (off) warnings are errors; TF_SANITIZE (off) AddressSanitizer and UndefinedBehaviorSanitizer;
 # TF_TESTS (on) unit tests, simulator, harness. Each folder has its own CMakeLists.txt with an explicit source list.
 cmake_minimum_required(VERSION 3.18)
 project(twofold VERSION 0.1.0 LANGUAGES C)
 
-option(TF_WERROR "Treat warnings as errors" ON)
+option(TF_WERROR "Treat warnings as errors" OFF)
 option(TF_SANITIZE "Build with AddressSanitizer and UndefinedBehaviorSanitizer" OFF)
 option(TF_TESTS "Build the tests and their tools" ON)
 
@@ -31,18 +31,20 @@ include(TwofoldTargets)
 
 configure_file(proto/version.h.in generated/proto/version.h @ONLY)
 
-tf_require(OPENSSL libssl-dev openssl)
-tf_require(EVENT libevent-dev libevent_core libevent_extra)
+tf_require(OPENSSL libssl-dev openssl>=3.0)
+tf_require(EVENT libevent-dev libevent_core>=2.1.8 libevent_extra)
 tf_require(MSGPACK libmsgpack-dev msgpack|msgpack-c)
-tf_require(XXHASH libxxhash-dev libxxhash)
+tf_require(XXHASH libxxhash-dev libxxhash>=0.8)
 tf_require(INIH libinih-dev inih)
-tf_require(SQLITE libsqlite3-dev sqlite3)
+tf_require(SQLITE libsqlite3-dev sqlite3>=3.37)
+find_package(Threads REQUIRED)
 
 add_subdirectory(proto)
 add_subdirectory(dedup)
 add_subdirectory(handshake)
 add_subdirectory(paths)
 add_subdirectory(node)
+include(TwofoldLibrary)
 add_subdirectory(deploy)
 if(TF_TESTS)
     tf_require(CHECK check check)

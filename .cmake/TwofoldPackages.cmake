@@ -1,5 +1,6 @@
 # tf_require(<PREFIX> <Debian package> <pkg-config module>...) makes the target PkgConfig::<PREFIX>, or stops with the
 # name of the package to install. A module may be written as a|b where distributions differ: the first that is there.
+# a>=1.2 requires a minimum version. TF_<PREFIX>_MODULES lists the modules that were found.
 find_program(TF_PKG_CONFIG NAMES pkg-config pkgconf)
 if(NOT TF_PKG_CONFIG)
     message(FATAL_ERROR "pkg-config is missing. On Debian 12: apt-get install pkg-config")
@@ -12,7 +13,8 @@ function(tf_require prefix package)
         string(REPLACE "|" ";" names "${names}")
         set(found)
         foreach(name ${names})
-            execute_process(COMMAND ${TF_PKG_CONFIG} --exists ${name} RESULT_VARIABLE missing)
+            string(REPLACE ">=" " >= " query "${name}")
+            execute_process(COMMAND ${TF_PKG_CONFIG} --exists "${query}" RESULT_VARIABLE missing)
             if(missing EQUAL 0)
                 set(found ${name})
                 break()
@@ -20,10 +22,11 @@ function(tf_require prefix package)
         endforeach()
         if(NOT found)
             string(REPLACE ";" " or " names "${names}")
-            message(FATAL_ERROR "The library ${names} is missing (pkg-config does not know it). "
+            message(FATAL_ERROR "The library ${names} is missing or too old, according to pkg-config. "
                                 "On Debian 12: apt-get install ${package}")
         endif()
         list(APPEND modules ${found})
     endforeach()
     pkg_check_modules(${prefix} REQUIRED QUIET IMPORTED_TARGET GLOBAL ${modules})
+    set(TF_${prefix}_MODULES ${modules} PARENT_SCOPE)
 endfunction()

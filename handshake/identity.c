@@ -49,6 +49,9 @@ static tf_err identity_fill(tf_identity *identity)
 
 tf_err tf_identity_new(tf_identity **out, const uint8_t seed[TF_SEED_LEN])
 {
+    if (out == NULL || seed == NULL) {
+        return TF_ERR_USAGE;
+    }
     ERR_clear_error();
     tf_identity *identity = OPENSSL_zalloc(sizeof(*identity));
     if (identity == NULL) {
@@ -68,6 +71,9 @@ out:
 
 tf_err tf_identity_generate(tf_identity **out, const tf_rand *rand)
 {
+    if (out == NULL || rand == NULL) {
+        return TF_ERR_USAGE;
+    }
     uint8_t seed[TF_SEED_LEN];
     rand->fill(rand->ctx, seed, sizeof(seed));
     tf_err err = tf_identity_new(out, seed);
@@ -125,6 +131,9 @@ out:
 
 tf_err tf_identity_parse(tf_identity **out, tf_slice text)
 {
+    if (out == NULL || !tf_slice_is_valid(text)) {
+        return TF_ERR_USAGE;
+    }
     uint8_t seed[TF_SEED_LEN];
     tf_err err = seed_parse(seed, trimmed(text));
     if (err == TF_OK) {
@@ -146,11 +155,17 @@ void tf_identity_free(tf_identity *identity)
 
 void tf_identity_format(const tf_identity *identity, char out[TF_IDENTITY_TEXT_LEN + 1])
 {
+    if (identity == NULL || out == NULL) {
+        return;
+    }
     base64_of(identity->seed, out);
 }
 
 const tf_node_id *tf_identity_node_id(const tf_identity *identity)
 {
+    if (identity == NULL) {
+        return NULL;
+    }
     return &identity->node_id;
 }
 

@@ -10,39 +10,14 @@
 #define TF_HANDSHAKE_IDENTITY_H
 
 #include "handshake/node_id.h"
+#include "handshake/public.h"
 #include "proto/types.h"
 
 struct ssl_st;     /* OpenSSL's SSL */
 struct ssl_ctx_st; /* OpenSSL's SSL_CTX */
 
-#define TF_SEED_LEN 32u
-#define TF_IDENTITY_TEXT_LEN 44u /* base64 of the seed */
 #define TF_ALPN "twofold/1"
 #define TF_CERTIFICATE_MESSAGE_MAX 4096 /* bytes of a peer's TLS Certificate message */
-
-typedef struct tf_identity tf_identity;
-
-/* An identity from its 32 secret bytes (the Ed25519 seed of RFC 8032), which the caller still owns and wipes.
- * TF_ERR_NOMEM, TF_ERR_CRYPTO. */
-TF_MUST_CHECK tf_err tf_identity_new(tf_identity **out, const uint8_t seed[TF_SEED_LEN]);
-
-/* A new identity from 32 random bytes. */
-TF_MUST_CHECK tf_err tf_identity_generate(tf_identity **out, const tf_rand *rand);
-
-/* From the private text: 44 characters of canonical base64, white space before and after allowed (a key file).
- * TF_ERR_USAGE when it is anything else. */
-TF_MUST_CHECK tf_err tf_identity_parse(tf_identity **out, tf_slice text);
-
-/* Wipes the secret and frees. NULL is fine. */
-void tf_identity_free(tf_identity *identity);
-
-/* Writes the private text and a NUL. It is a secret: the caller wipes it with tf_wipe. */
-void tf_identity_format(const tf_identity *identity, char out[TF_IDENTITY_TEXT_LEN + 1]);
-
-const tf_node_id *tf_identity_node_id(const tf_identity *identity);
-
-/* Overwrites secret bytes; the compiler may not leave it out. */
-void tf_wipe(void *secret, size_t len);
 
 /* Whether this key may complete a handshake. Called in the middle of it, before the peer has proved that it holds the
  * key: it must answer only, and change nothing. */

@@ -6,6 +6,9 @@ _Static_assert((TF_NODE_ID_LEN * 8 + 4) / 5 == TF_NODE_ID_TEXT_LEN, "five bits a
 
 void tf_node_id_format(const tf_node_id *id, char out[TF_NODE_ID_TEXT_LEN + 1])
 {
+    if (id == NULL || out == NULL) {
+        return;
+    }
     uint32_t bits = 0;
     unsigned have = 0;
     size_t at = 0;
@@ -32,6 +35,9 @@ static uint32_t digit_of(uint8_t c)
 
 tf_err tf_node_id_parse(tf_node_id *out, tf_slice text)
 {
+    if (out == NULL || !tf_slice_is_valid(text)) {
+        return TF_ERR_USAGE;
+    }
     if (text.len != TF_NODE_ID_TEXT_LEN) {
         return TF_ERR_USAGE;
     }

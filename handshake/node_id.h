@@ -6,6 +6,8 @@
 
 #include "proto/types.h"
 
+TF_PUBLIC_BEGIN
+
 #define TF_NODE_ID_TEXT_LEN 52u
 
 /* Writes TF_NODE_ID_TEXT_LEN characters and a NUL. */
@@ -17,5 +19,7 @@ TF_MUST_CHECK tf_err tf_node_id_parse(tf_node_id *out, tf_slice text);
 
 /* Order of node ids as big-endian numbers: below, equal to or above zero, like memcmp. */
 int tf_node_id_compare(const tf_node_id *a, const tf_node_id *b);
+
+TF_PUBLIC_END
 
 #endif

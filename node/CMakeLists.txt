@@ -1,5 +1,3 @@
-find_package(Threads REQUIRED)
-
 # Apart from the rest: pure, and all that the simulators of references need.
 tf_library(tf_router
     SOURCES
@@ -103,14 +101,19 @@ tf_library(tf_node
         client/client_sub.c
         client/client_turn.c
         runtime/acceptor.c
+        runtime/arguments.c
         runtime/connection.c
         runtime/connection_datagram.c
         runtime/dialler.c
         runtime/dialler_datagram.c
         runtime/keyring.c
+        runtime/local.c
+        runtime/local_port.c
+        runtime/local_queue.c
         runtime/node.c
         runtime/node_objects.c
         runtime/node_policy.c
+        runtime/node_poll.c
         runtime/node_refs.c
         runtime/node_rejection.c
         runtime/node_store.c

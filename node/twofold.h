@@ -1,10 +1,6 @@
-/* twofold: the library on which the relay and the command line are written. The private beginning of libtwofold: the
- * names may still change.
+/* libtwofold: durable channels and remote objects over redundant routes.
  *
- * A tf_node is one identity with its listeners, its connections and its event loop; it belongs to one thread. The
- * caller pulls: tf_node_run waits for something to happen, then tf_node_next_event hands out what did. Nothing is
- * called back but the handlers of objects that the program exports, inside tf_node_next_event; so everything may be
- * called between two events, tf_node_free too. No global state, no signal handler, no output other than by the log.
+ * A tf_node is one identity with its listeners, connections, channels and event loop. The program pulls events:
  *
  *     tf_node_new, tf_node_connect, tf_remote_open, tf_remote_subscribe
  *     for (;;) {
@@ -12,307 +8,317 @@
  *         while (tf_node_next_event(node, &event)) { ... }
  *     }
  *
- * Every message goes out on both routes and arrives once; sends are pending until they are acked or refused, over
- * reconnects and restarts of the other side. An ack means: durable on the relay's disk (S1), or, of a relay without a
- * store directory, held in its memory.
+ * Basic types come first in the installed header. The node API starts at the heading "Nodes".
  *
- * A program can also export objects of its own, give references to them away, and send to those that it was given,
- * through relays too: "references" below. */
+ * Ownership
+ *   The caller frees identities, logs and nodes. An identity and a log must outlive the nodes that use them. Peers and
+ *   channel handles belong to their node and are freed with it. All other arguments are copied. The slices and
+ *   references in an event are valid until the next tf_node_next_event, tf_node_run, tf_node_timeout or tf_node_free.
+ *   Zero-initialize option structs: 0 selects the default.
+ *
+ * Errors
+ *   A function that can fail returns a tf_err, which tf_err_text describes. A failed call changes nothing unless its
+ *   comment says so. Any of them may return TF_ERR_NOMEM, or TF_ERR_USAGE for an invalid argument, including NULL.
+ *   Other functions on a node, peer or channel ignore a NULL argument. TF_ERR_AGAIN means that a queue is full: run the
+ *   node, pull its events and retry. A `why` buffer receives an explanation and may be NULL. Failures that happen
+ *   after a call has returned arrive as events.
+ *
+ * Threads
+ *   Use a node, its handles and its log from one thread at a time. Only tf_node_wake may be called concurrently.
+ *   Separate nodes are independent. A node with a store directory runs background threads, which block signals and
+ *   never call the program. The library installs no signal handler and reports only through its log. A child process
+ *   must not use a node that it inherited through fork. */
 #ifndef TF_NODE_TWOFOLD_H
 #define TF_NODE_TWOFOLD_H
 
-#include "handshake/identity.h"
-#include "node/hub/hub_rights.h"
-#include "node/router/router.h"
-#include "node/rpc/calls.h"
+#include "handshake/public.h"
+#include "node/hub/public.h"
+#include "node/rpc/public.h"
+#include "node/store/public.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/keyfile.h"
 #include "node/sys/log.h"
 #include "node/sys/uri.h"
-#include "node/sys/why.h"
-#include "paths/address.h"
-#include "paths/link.h"
-#include "proto/types.h"
+#include "paths/public.h"
+
+TF_PUBLIC_BEGIN
+
+/* -- Nodes --------------------------------------------------------------------------------------------------------- */
 
 struct event_base;
 
 typedef struct tf_node tf_node;
-typedef struct tf_peer tf_peer;       /* a remote node that we dial, across all its connections */
-typedef struct tf_remote tf_remote; /* a channel of such a peer, as its client */
+typedef struct tf_peer tf_peer;                   /* a node that this node dials, across all its sessions */
+typedef struct tf_remote tf_remote;               /* a channel of a peer */
+typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 
 typedef struct tf_node_limits {
-    uint32_t max_in_flight;   /* sends of one origin that may be unacked; 0: TF_MAX_IN_FLIGHT */
-    uint32_t max_message;     /* bytes; 0: TF_MESSAGE_MAX */
-    uint32_t window_segments; /* announced to each peer; 0: TF_WINDOW_SEGMENTS */
-    uint32_t window_bytes;    /* 0: TF_WINDOW_BYTES */
-    uint32_t peers;           /* connections at a time; 0: TF_CONNECTIONS */
-    uint32_t handshakes;      /* that are going on at a time, others wait to be accepted; 0: TF_HANDSHAKES */
-    uint32_t channels;        /* 0: TF_CHANNELS_MAX */
-    uint64_t store_bytes;     /* of the memory store; 0: TF_STORE_MEMORY_BYTES */
-    tf_time session_timeout;  /* 0: TF_SESSION_TIMEOUT */
-    tf_time keepalive;        /* 0: TF_KEEPALIVE */
-    /* Packets sent by datagram until the keys are moved on, from TF_KEY_PHASE_PACKETS_MIN up; 0: TF_KEY_PHASE_PACKETS. */
-    uint32_t key_phase_packets;
-    tf_time rehandshake;      /* of the peers that we dial, for new keys; 0: TF_REHANDSHAKE_AGE */
+    uint32_t max_in_flight;     /* unacked sends per sender, up to 8192; 0: TF_MAX_IN_FLIGHT */
+    uint32_t max_message;       /* 4 KiB to 1 MiB; 0: TF_MESSAGE_MAX */
+    uint32_t window_segments;   /* receive window, 64 to 65536; 0: TF_WINDOW_SEGMENTS */
+    uint32_t window_bytes;      /* receive window, 64 KiB to 64 MiB; 0: TF_WINDOW_BYTES */
+    uint32_t peers;             /* concurrent connections; 0: TF_CONNECTIONS */
+    uint32_t handshakes;        /* concurrent handshakes; 0: TF_HANDSHAKES */
+    uint32_t channels;          /* 0: TF_CHANNELS_MAX */
+    uint64_t store_bytes;       /* size of the memory store; 0: TF_STORE_MEMORY_BYTES */
+    tf_time session_timeout;    /* lifetime of a session without a route; 0: TF_SESSION_TIMEOUT */
+    tf_time keepalive;          /* 100 ms to 1 hour; 0: TF_KEEPALIVE */
+    uint32_t key_phase_packets; /* packets per datagram key, 1000 to 4194304; 0: TF_KEY_PHASE_PACKETS */
+    tf_time rehandshake;        /* interval between handshakes that renew the keys; 0: TF_REHANDSHAKE_AGE */
 } tf_node_limits;
 
-/* A peer that may connect to us. */
+/* A node that is authorized to connect. */
 typedef struct tf_node_grant {
     tf_node_id id;
-    bool relay;        /* believed when it names the origin of a send (S1) */
-    tf_routes standby; /* routes by which our copies go to it only while no other one flows; not both */
+    bool relay;        /* it may send on behalf of other nodes */
+    tf_routes standby; /* a route that carries our messages only while the other one fails */
 } tf_node_grant;
 
-/* Where channels are kept. */
 typedef struct tf_node_store {
-    const char *directory; /* which exists and is this node's alone; NULL: in memory, gone with the node. Copied */
-    uint64_t segment_size; /* of the commit log; 0: 16 MiB */
-    uint64_t log_bytes;    /* that it may take; 0: 16 segments. Not used without segment_size */
+    const char *directory; /* an existing directory for this node alone; NULL: keep channels in memory */
+    uint64_t segment_size; /* of the commit log, a multiple of 4 KiB from 256 KiB to 64 MiB; 0: 16 MiB */
+    uint64_t log_bytes;    /* size of the commit log, used only with segment_size; 0: 64 segments */
 } tf_node_store;
 
 typedef struct tf_node_config {
-    const tf_identity *identity; /* borrowed, outlives the node */
-    bool exclusive;              /* one instance of this identity holds the place at a peer (relays) */
-    bool accept_any;             /* any key may connect; default: only those in grants */
-    const tf_node_grant *grants; /* copied */
+    const tf_identity *identity; /* required; borrowed */
+    bool exclusive;              /* peers accept only one running instance of this identity */
+    bool accept_any;             /* any node may connect, not only those in grants */
+    const tf_node_grant *grants;
     size_t grant_count;
     tf_node_limits limits;
     tf_node_store store;
-    tf_log *log; /* borrowed; NULL: silent */
+    tf_log *log; /* borrowed; NULL: no log */
 } tf_node_config;
 
-/* NOMEM, CRYPTO, IO; of the store: USAGE (another process has it, or it is of a later version), DAMAGED (it cannot be
- * used at all), FULL, IO. why (may be NULL) says what was wrong and what would be right. *out is the caller's. */
+/* TF_ERR_USAGE: an invalid setting, or the store is in use or from a later version. TF_ERR_DAMAGED, TF_ERR_FULL: the
+ * store cannot be opened. TF_ERR_IO, TF_ERR_CRYPTO. */
 TF_MUST_CHECK tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX]);
-/* Ends all sessions for good (a CLOSE goes out where a socket takes it) and frees everything, peers and channels
- * too. */
+/* Closes all sessions and frees the node with its handles. Sends that are not acked yet may or may not be stored. */
 void tf_node_free(tf_node *node);
 
-/* Whom it lets in from now on; sessions of keys that are no longer let in end. NOMEM: nothing changed. */
+/* Replaces the grants, and closes the sessions of nodes that are no longer authorized. */
 TF_MUST_CHECK tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any);
 
-/* What applies to the channels whose name matches a pattern. */
+/* Access and retention for the channels that match a pattern. */
 typedef struct tf_node_policy {
-    tf_hub_rule rule; /* the pattern, and who may read and write */
-    uint64_t max_age_ms; /* what is kept (S12); 0: no bound of that kind */
+    tf_hub_rule rule;
+    uint64_t max_age_ms; /* this and the next two limit the stored messages; 0: no limit */
     uint64_t max_bytes;
     uint64_t max_count;
-    uint64_t dedup_age_ms; /* of keys (S2); 0: as long as the channel */
+    uint64_t dedup_age_ms; /* how long client ids are remembered; 0: as long as the channel exists */
 } tf_node_policy;
 
 typedef struct tf_node_policies {
-    const tf_node_policy *list; /* the first whose pattern matches counts */
-    size_t count;
-    bool restricted; /* what no policy allows is forbidden; else everybody who is let in may do everything */
-    uint32_t rate;   /* sends a second of one origin; 0: no limit */
-    uint32_t rate_bytes;
+    const tf_node_policy *list; /* the first match applies */
+    size_t count;               /* at most 1024 */
+    bool restricted;            /* enforce the rules; otherwise every authorized node may do everything */
+    uint32_t rate;              /* sends per second and sender; 0: no limit */
+    uint32_t rate_bytes;        /* bytes per second and sender; 0: no limit */
 } tf_node_policies;
 
-/* What applies from now on; without a call everything is kept and allowed. Subscriptions to what their subscriber may
- * no longer read end, and it is told. Everything is copied. NOMEM: a part may apply; USAGE: a pattern that is none. */
+/* Replaces the policies. By default everything is kept and allowed. Subscriptions that lose their read right end.
+ * After TF_ERR_NOMEM some of the policies may apply. */
 TF_MUST_CHECK tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies);
 
-/* Listens on HOST:PORT (TCP and UDP under one number; port 0: a free one). Several may be given. On failure why (cap
- * bytes) says what was wrong: USAGE for a bad address, IO for one that cannot be had. */
+/* Listens for TCP and UDP on ADDRESS:PORT. Port 0 picks a free port. May be called for several addresses. TF_ERR_IO:
+ * the address cannot be bound. `why` has `cap` bytes. */
 TF_MUST_CHECK tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap);
-/* The URI under which the first listener can be reached. False: no listener. */
+/* Writes the URI of the first listener; TF_URI_TEXT_MAX bytes are enough. False: there is no listener. */
 bool tf_node_uri(const tf_node *node, char *out, size_t cap);
+/* Starts a graceful shutdown: refuses new connections and sends, and finishes the accepted sends. */
+void tf_node_drain(tf_node *node);
+/* True when every accepted send is acked and every reachable peer has received its messages. */
+bool tf_node_is_drained(const tf_node *node);
+
+/* -- Channels of a peer -------------------------------------------------------------------------------------------- */
 
 typedef struct tf_connect_options {
-    tf_routes routes;        /* that may carry messages; 0: both (PROTOCOL.md H, `data`) */
-    tf_time connect_timeout; /* first connection; 0: TF_CONNECT_TIMEOUT; TF_NEVER: tried for ever */
-    uint32_t max_in_flight;  /* of our sends; at most what the peer announces; 0: what it announces */
-    tf_time retry_limit;     /* of a send, from its first retryable refusal; 0: none */
-    bool relay;              /* the peer has the relay right towards us */
+    tf_routes routes;        /* the routes that carry messages; 0: both */
+    tf_time connect_timeout; /* for the first connection; 0: TF_CONNECT_TIMEOUT; TF_NEVER: no limit */
+    uint32_t max_in_flight;  /* unacked sends, capped by the peer's limit; 0: the peer's limit */
+    tf_time retry_limit;     /* stop retrying a send this long after its first refusal; 0: never */
+    bool relay;              /* the peer may send to this node's channels on behalf of other nodes */
 } tf_connect_options;
 
-/* Starts to dial, and redials for ever once a connection existed. *out stays the node's. USAGE: our own key, or a peer
- * that is dialled already. */
-TF_MUST_CHECK tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out);
+/* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
+ * names this node, a peer that is already dialled, or an unknown interface. */
+TF_MUST_CHECK tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options,
+                                     tf_peer **out);
+const tf_node_id *tf_peer_id(const tf_peer *peer);
 
-/* A channel of the peer, made there if it is missing. Can be called before the connection exists. LIMIT_*, NOMEM, USAGE
- * (name outside the alphabet of S2 plus `/`, or longer than TF_CHANNEL_NAME_MAX). *out stays the node's. */
+/* Opens a channel, creating it if necessary. The peer need not be connected yet. A name has 1 to TF_CHANNEL_NAME_MAX
+ * characters from A-Z a-z 0-9 . _ : ~ - /. TF_ERR_LIMIT_ITEMS: 1024 channels are open. If the peer refuses the
+ * channel, later requests on the handle return TF_ERR_CLOSED. */
 TF_MUST_CHECK tf_err tf_remote_open(tf_peer *peer, tf_slice name, tf_remote **out);
-/* The same, but one that is missing is not made: CHANNEL_REFUSED with the code `channel_not_found`. */
+/* Like tf_remote_open, but a missing channel yields TF_EVENT_CHANNEL_REFUSED with the code "channel_not_found". */
 TF_MUST_CHECK tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out);
+tf_slice tf_remote_name(const tf_remote *channel);
 
 typedef struct tf_remote_send_args {
-    tf_slice client_id; /* S2; empty: one is made (instance and counter) */
-    tf_slice body;
-    tf_slice meta;      /* beside the body, at most TF_META_MAX bytes; empty: none */
-    int64_t expires_ms; /* milliseconds since 1970 from which on it need not be delivered; 0: never */
-    bool was_sent;      /* by an earlier process (a spool): it may be stored already, */
-    tf_time sent_ago;   /* and was sent first at most so long ago */
-    uint64_t cookie;    /* comes back in the ACK or REFUSED event */
+    tf_slice client_id; /* de-duplication key, written like a channel name without "/"; empty: generated */
+    tf_slice body;      /* at most TF_BODY_MAX bytes */
+    tf_slice meta;      /* optional, at most TF_META_MAX bytes */
+    int64_t expires_ms; /* do not deliver after this time, in milliseconds since 1970; 0: never expires */
+    bool was_sent;      /* an earlier process may have sent this message */
+    tf_time sent_ago;   /* with was_sent: upper bound of the time since the first attempt */
+    uint64_t cookie;    /* returned in the event */
 } tf_remote_send_args;
 
-/* Takes a send (bytes are copied): exactly one ACK or REFUSED event will come for it. It goes again in each session,
- * under its client id and in its order, until it is answered; but never when the peer may have forgotten that it has
- * it (S2): then it is REFUSED with the code `unknown`. AGAIN: the window and the queue behind it are full, nothing was
- * taken; a ROOM event comes. USAGE: client id outside S2. LIMIT_BYTES: body or meta too long. */
+/* Queues a send. Exactly one TF_EVENT_ACK or TF_EVENT_REFUSED follows. An ack means that the message is on the
+ * peer's disk, or in its memory if it has no store directory. Sends are retried in order, across reconnects and
+ * restarts. If the peer may have forgotten the client id by then, the send is refused with the code "unknown".
+ * TF_ERR_AGAIN: wait for TF_EVENT_ROOM. TF_ERR_LIMIT_BYTES: the body or meta is too long. */
 TF_MUST_CHECK tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send);
-/* A client id that no other send of this identity has. Returns its length. */
+/* Generates a unique client id and returns its length. */
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX]);
+/* The number of sends whose ack or refusal has not been pulled. */
+size_t tf_peer_unacked(const tf_peer *peer);
 
 typedef enum tf_start { TF_START_NEW, TF_START_FIRST, TF_START_SEQ, TF_START_TIME } tf_start;
 
-/* Subscribes from a position (value: seq, or milliseconds since 1970). One subscription a channel: USAGE otherwise. */
+/* Subscribes; a handle has at most one subscription. value is a seq for TF_START_SEQ, and milliseconds since 1970
+ * for TF_START_TIME. While the subscription is caught up, it skips this node's own sends. */
 TF_MUST_CHECK tf_err tf_remote_subscribe(tf_remote *channel, tf_start start, uint64_t value);
-/* Subscribes under a name with which the peer keeps our position (S10): `start` counts only when there is none yet.
- * USAGE, too: not 1 to TF_CURSOR_NAME_MAX bytes of S2's alphabet. */
+/* Subscribes with a position that the peer stores under `name` (at most TF_CURSOR_NAME_MAX characters, as in a
+ * client id). `start` applies only if there is no such position yet. */
 TF_MUST_CHECK tf_err tf_remote_subscribe_durable(tf_remote *channel, tf_start start, uint64_t value, tf_slice name);
-/* All up to this ACTIVITY (or below the `seq` of a GAP), of a durable subscription, is dealt with and need not come
- * again. The peer keeps the last position that was confirmed; CONFIRMED tells how far it is durable. USAGE: not
- * durable, or seq was not handed out. */
+/* Moves the stored position past seq, which must have been pulled or skipped by a gap. TF_EVENT_CONFIRMED reports
+ * when the position is durable. */
 TF_MUST_CHECK tf_err tf_remote_confirm(tf_remote *channel, uint64_t seq);
-/* Something that was confirmed is not known to be durable yet. */
+/* True while a confirmed position is not known to be durable. */
 bool tf_remote_is_confirming(const tf_remote *channel);
 
-/* Questions. Exactly one ANSWER comes for each, over as many sessions as it takes; it holds the cookie. AGAIN: too many
- * are waiting; USAGE: values that cannot be; CLOSED: the channel was refused; NOMEM. */
-/* A page of the channels that the peer stores, those after a number that the page before gave (0: the first). */
+/* Each query below yields one TF_EVENT_ANSWER with its cookie. TF_ERR_AGAIN: 64 queries are pending. */
+
+/* A page of the peer's channels. `after` is 0, or `next` of the previous page. */
 TF_MUST_CHECK tf_err tf_peer_ask_channels(tf_peer *peer, uint64_t after, uint64_t cookie);
 TF_MUST_CHECK tf_err tf_remote_ask_info(tf_remote *channel, uint64_t cookie);
-/* What is below that seq is no longer kept. */
+/* Deletes the messages before a seq. */
 TF_MUST_CHECK tf_err tf_remote_ask_trim(tf_remote *channel, uint64_t before, uint64_t cookie);
-/* The ranges that cannot be had, from a seq on. */
+/* Lists the trimmed and damaged ranges. */
 TF_MUST_CHECK tf_err tf_remote_ask_gaps(tf_remote *channel, uint64_t from, uint64_t cookie);
-/* Messages from one seq to another, both included; as many as fit. */
+/* Reads a page of messages. The range is inclusive. */
 TF_MUST_CHECK tf_err tf_remote_ask_read(tf_remote *channel, uint64_t from, uint64_t to, uint64_t cookie);
-/* Our position under that name is deleted; fine if there is none. */
+/* Deletes this node's stored position of that name, if it exists. */
 TF_MUST_CHECK tf_err tf_remote_ask_forget(tf_remote *channel, tf_slice name, uint64_t cookie);
-/* The channel takes no more sends, of anyone, after those that were given here; then CLOSED comes. */
+
+/* Permanently closes the channel to all senders, after the queued sends. TF_EVENT_CLOSED follows. */
 TF_MUST_CHECK tf_err tf_remote_close(tf_remote *channel);
 
-/* Sends of this peer that are neither acked nor refused. */
-size_t tf_peer_unacked(const tf_peer *peer);
+/* -- Channels of this node ----------------------------------------------------------------------------------------- */
 
-/* -- references ---------------------------------------------------------------------------------------------------- */
+typedef struct tf_local_options {
+    const tf_node_id *origin; /* act as this node, under its access rules; NULL: as the node itself, with all rights */
+    bool existing_only;       /* do not create the channel */
+    tf_time retry_limit;      /* stop retrying a request this long after its first refusal; 0: never */
+} tf_local_options;
 
-/* Objects and promises are known by local ids (proto/ref.h): numbers of this node, the same towards all peers, never
- * used again. Others can speak of an object once it was mentioned to them: published under a name, or among the refs
- * of a message, an answer or a rejection. Who refers to what is counted here and by the peers (D1 to D15); a program
- * only says what it keeps: tf_node_hold and tf_node_drop. All of it is of the node's thread.
- *
- * A call that says AGAIN, LIMIT_*, USAGE or NOMEM changed nothing. At most TF_APP_OBJECTS_MAX objects are exported at
- * a time and as many things held (LIMIT_ITEMS beyond); messages that wait for a program which does not pull are
- * refused `overloaded` to their senders (TF_APP_ITEMS, TF_APP_BYTES; of one peer a quarter of that). */
+/* Opens a channel in the node's own store, the one that its clients see. options may be NULL. Each call returns a
+ * new handle with its own send order and subscription. Its events have `local_channel` set instead of `peer` and
+ * `channel`. */
+TF_MUST_CHECK tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *options,
+                                   tf_local_channel **out);
+/* Frees a handle before its node, discarding its events. Sends that are not acked yet may or may not be stored. */
+void tf_local_free(tf_local_channel *local);
 
-/* A message for an object of ours. Slices, refs and what refs name are valid until the handler returns. */
+/* These work like their tf_remote_ counterparts, except that a subscription always receives the handle's own sends. */
+TF_MUST_CHECK tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send);
+TF_MUST_CHECK tf_err tf_local_subscribe(tf_local_channel *local, tf_start start, uint64_t value);
+TF_MUST_CHECK tf_err tf_local_subscribe_durable(tf_local_channel *local, tf_start start, uint64_t value, tf_slice name);
+TF_MUST_CHECK tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq);
+TF_MUST_CHECK tf_err tf_local_ask_read(tf_local_channel *local, uint64_t from, uint64_t to, uint64_t cookie);
+size_t tf_local_unacked(const tf_local_channel *local);
+
+/* -- Objects and promises ------------------------------------------------------------------------------------------ */
+
+/* A tf_local is this node's number for an object or promise. It is never reused. Another node can call an object
+ * once it has a reference, from a published name or from a message. The nodes count references; the program only
+ * declares which ones it keeps, with tf_node_hold and tf_node_drop. TF_ERR_LIMIT_ITEMS: more than TF_APP_OBJECTS_MAX
+ * exports or TF_APP_HELD_MAX holds. Calls that wait beyond TF_APP_ITEMS or TF_APP_BYTES (a quarter of that per peer)
+ * are rejected with "overloaded". */
+
+/* An incoming call. Its slices and references are valid until the handler returns. */
 typedef struct tf_call_info {
     tf_node *node;
     tf_local object;
-    tf_slice method;        /* 1 to TF_METHOD_MAX bytes of UTF-8 */
-    tf_slice args;          /* bytes, of which this library knows nothing */
-    const tf_mention *refs; /* what it mentions, in order */
+    tf_slice method; /* 1 to TF_METHOD_MAX bytes of UTF-8 */
+    tf_slice args;   /* opaque bytes */
+    const tf_mention *refs;
     size_t ref_count;
-    tf_local result;        /* the promise for its answer: exactly one tf_node_resolve or tf_node_reject, now or later;
-                               TF_LOCAL_NONE: no answer is wanted */
+    tf_local result; /* resolve or reject it once, now or later; TF_LOCAL_NONE: no answer is wanted */
     bool has_caller;
-    tf_node_id caller; /* the peer that it came from: a relay, not who sent it there */
+    tf_node_id caller; /* the adjacent peer, which may be a relay */
 } tf_call_info;
 
-/* Called from tf_node_next_event. They may call everything here but tf_node_next_event, tf_node_run and
+/* Handlers run inside tf_node_next_event. They must not call tf_node_next_event, tf_node_run, tf_node_timeout or
  * tf_node_free. */
 typedef struct tf_object_handler {
     void (*called)(void *user, const tf_call_info *call);
-    /* Nobody refers to it any more (P5). It stays exported and may be mentioned again. May be NULL. */
+    /* Optional. The last reference is gone. The object stays exported. */
     void (*dropped)(void *user, tf_local object);
     void *user;
 } tf_object_handler;
 
-/* A new object, ours until tf_node_unexport. The handler is copied. */
+/* Creates an object. */
 TF_MUST_CHECK tf_err tf_node_export(tf_node *node, const tf_object_handler *handler, tf_local *object);
-/* No handler of it is called any more; if somebody still refers to it, it is revoked. No-op for what is no object of
- * ours. */
+/* Deletes an object and revokes any references to it. Unknown objects are ignored. */
 void tf_node_unexport(tf_node *node, tf_local object);
-
-/* A promise that we resolve, to be mentioned before its answer is there. */
+/* Creates a promise for this program to resolve. */
 TF_MUST_CHECK tf_err tf_node_new_promise(tf_node *node, tf_local *promise);
 
 typedef struct tf_node_message {
-    tf_local target; /* an object or a promise: ours, held, or named by the event in hand */
+    tf_local target; /* an object or promise that is held, or named by the current event */
     tf_slice method;
     tf_slice args;
     const tf_mention *refs;
     size_t ref_count; /* at most TF_REFS_PER_MESSAGE */
 } tf_node_message;
 
-/* Sends a message. Those of one sender to one target arrive in the order sent (P6), and a message to a promise goes on
- * to what that is resolved to: there is no need to wait. result (NULL: no answer is wanted) becomes the promise for
- * the answer; exactly one SETTLED comes for it. AGAIN: a queue is full, later. USAGE: a target or reference that this
- * node does not know, or a method that is none. */
+/* Calls an object. Calls from one sender to one target arrive in order. A call to a promise is forwarded to its
+ * resolution, so there is no need to wait for it. *result is the promise for the answer, and yields one
+ * TF_EVENT_SETTLED. Pass NULL if no answer is wanted. TF_ERR_AGAIN, TF_ERR_LIMIT_BYTES. */
 TF_MUST_CHECK tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *result);
-
-/* Resolves promises of ours (results of calls, or of tf_node_new_promise): to an object, data, or a rejection. Several
- * at once may mention each other. USAGE: not ours to resolve, or resolved already; LIMIT_BYTES: more than who waits
- * for it takes. One that nobody waits for any more is fine. */
+/* Resolves this program's promises; the answers may refer to each other. TF_ERR_USAGE: a promise is another node's,
+ * or already resolved. TF_ERR_LIMIT_BYTES: an answer is too large for its receiver. */
 TF_MUST_CHECK tf_err tf_node_resolve(tf_node *node, const tf_answer *answers, size_t count);
-/* The same for one, to a rejection with this code (1 to TF_REFUSAL_CODE_MAX bytes, else USAGE) and message, as
- * tf_rejection_write makes them. */
+/* Rejects a promise. The code has 1 to TF_REFUSAL_CODE_MAX bytes. */
 TF_MUST_CHECK tf_err tf_node_reject(tf_node *node, tf_local promise, tf_slice code, tf_slice message);
-
-/* Sends to an object of ours are answered with this rejection from now on, by the peers themselves once they know
- * (D11). hard: they also forget its identity (D12). What nobody refers to is left as it is. USAGE: not ours, or
- * revoked already (soft may become hard); code or message as for tf_result_refusal. */
+/* Makes calls through existing references to an object fail with this code and message (at most
+ * TF_REFUSAL_MESSAGE_MAX bytes). With `hard`, peers also forget its identity. The only second revocation allowed is
+ * a hard one after a soft one. */
 TF_MUST_CHECK tf_err tf_node_revoke(tf_node *node, tf_local object, bool hard, tf_slice code, tf_slice message);
 
-/* Keeps an object or promise that an event or a call named beyond that event. Each hold is ended by one tf_node_drop.
- * Results of tf_node_send are held until their SETTLED, objects of FOUND until tf_node_drop, without this call. Of
- * what is resolved or revoked already the event for that comes again. USAGE: unknown. */
+/* Keeps a reference beyond the event or call that named it, until a matching tf_node_drop. If it is already resolved
+ * or revoked, that event is delivered. Results of tf_node_send and objects of TF_EVENT_FOUND are held already. */
 TF_MUST_CHECK tf_err tf_node_hold(tf_node *node, tf_local local);
-/* No-op for what is not held. */
 void tf_node_drop(tf_node *node, tf_local local);
 
-/* Our object under that name at the peer, in this session and in each that follows: PUBLISHED comes in each, or once
- * PUBLISH_REFUSED (it is given up then). The name as that of a channel. USAGE: no name; LIMIT_ITEMS. */
+/* Publishes an object at a peer, in this and every later session. Names are written like channel names.
+ * TF_EVENT_PUBLISHED follows in each session, or TF_EVENT_PUBLISH_REFUSED once. TF_ERR_LIMIT_ITEMS: 1024 names. */
 TF_MUST_CHECK tf_err tf_peer_publish(tf_peer *peer, tf_slice name, tf_local object);
-/* WITHDRAWN comes when the peer knows. No-op for a name that is not published. */
+/* Withdraws a published name. TF_EVENT_WITHDRAWN follows. */
 void tf_peer_withdraw(tf_peer *peer, tf_slice name);
-/* What was published there, by whomever, under that name: FOUND comes. AGAIN, USAGE, NOMEM as for questions. */
+/* Looks up a published name. TF_EVENT_FOUND follows. */
 TF_MUST_CHECK tf_err tf_peer_lookup(tf_peer *peer, tf_slice name, uint64_t cookie);
-/* A page of the references that the peer has in common with us: those after one that the page before gave (0: the
- * first). */
+/* Queries a page of the references that the peer shares with this node. */
 TF_MUST_CHECK tf_err tf_peer_ask_refs(tf_peer *peer, uint64_t after, uint64_t cookie);
 
-/* Rejections as nodes give them: the map {"code", "message"}, and of a command that ended its "status". */
+/* The standard form of a rejection. */
 typedef struct tf_rejection {
     tf_slice code;
     tf_slice message;
     bool has_status;
-    uint64_t status;
+    uint64_t status; /* exit status of a command run by `twofold serve` */
 } tf_rejection;
 
-/* TF_ERR_PEER_SYNTAX: something else, of which only its sender knows what it means. Slices point into data. */
+/* Slices in *out point into data. TF_ERR_PEER_SYNTAX: the rejection has another form. */
 TF_MUST_CHECK tf_err tf_rejection_read(tf_slice data, tf_rejection *out);
-/* Into out, of TF_REJECTION_MAX bytes; returns the length. A message that is too long is cut, between characters; in
- * one that is no UTF-8 the bytes beyond ASCII become `?`. The code has at most TF_REFUSAL_CODE_MAX bytes. */
+/* Returns the encoded length, or 0 unless the code has 1 to TF_REFUSAL_CODE_MAX bytes. A long message is truncated.
+ * If it is not UTF-8, its non-ASCII bytes become "?". */
 size_t tf_rejection_write(uint8_t out[TF_REJECTION_MAX], const tf_rejection *rejection);
 
-/* What a node's sessions hold (P5), for people: entry by entry of each connection, then its summary, then those of the
- * next. */
-typedef struct tf_node_ref {
-    tf_node_id peer;
-    uint64_t session;
-    bool is_summary;
-    tf_session_entry entry;  /* not of a summary */
-    tf_session_stats stats;  /* of a summary */
-    size_t waiting;          /* of a summary: messages that wait for room in the ring */
-    size_t waiting_bytes;
-} tf_node_ref;
-
-/* Zeroed: before the first. */
-typedef struct tf_node_refs_cursor {
-    uint64_t session; /* the last that was begun */
-    uint64_t entry;
-    bool within;
-} tf_node_refs_cursor;
-
-/* The next; false: no more. Connections and entries may come and go between two calls: what is there all the time is
- * shown once. */
-bool tf_node_refs_next(const tf_node *node, tf_node_refs_cursor *cursor, tf_node_ref *out);
-/* Records of the node, messages that wait for promises, and so on. */
-void tf_node_refs_stats(const tf_node *node, tf_router_stats *out);
-
-/* -- events -------------------------------------------------------------------------------------------------------- */
+/* -- Events -------------------------------------------------------------------------------------------------------- */
 
 typedef enum tf_asked {
     TF_ASKED_CHANNELS,
@@ -324,31 +330,30 @@ typedef enum tf_asked {
     TF_ASKED_REFS
 } tf_asked;
 
+/* Each comment lists the fields that are set, besides the peer and channel concerned. */
 typedef enum tf_node_event_type {
-    TF_EVENT_CONNECTED,       /* peer: messages can flow. Again after each new session (resumed: false then) */
-    TF_EVENT_CONNECT_FAILED,  /* peer: the first connection did not come about: err TIMEOUT or PEER_REFUSED, text */
-    TF_EVENT_DISCONNECTED,    /* peer: the session was lost for good; redialling */
-    TF_EVENT_ROUTE,           /* peer, route, verdict */
-    TF_EVENT_ACK,             /* channel, cookie, client_id, id, seq, timestamp_ms, duplicate, via */
-    TF_EVENT_REFUSED,         /* channel, cookie, client_id, code, text, retryable, retry_after_ms */
-    TF_EVENT_SUBSCRIBED,      /* channel, epoch, head, first, seq of the next activity */
-    TF_EVENT_ACTIVITY,        /* channel, seq, id, sender, client_id, timestamp_ms, body, meta, expires_ms */
-    TF_EVENT_GAP,             /* channel: first..seq - 1 does not come, for `code` (text says it for people): "trimmed",
-                               * "damaged", "too_large", "expired", "epoch" (the numbers begin anew, at seq) */
-    TF_EVENT_ENDED,           /* channel: the subscription is over, for `code` ("taken_over", "forbidden"), text */
-    TF_EVENT_CONFIRMED,       /* channel: all up to seq is confirmed, durably */
-    TF_EVENT_CHANNEL_REFUSED, /* channel: open, subscribe, confirm or close was refused: code, text */
-    TF_EVENT_CLOSED,          /* channel: answer to tf_remote_close */
-    TF_EVENT_ANSWER,          /* channel (of tf_peer_ask_channels none), cookie, asked, and either data, to be read with the
-                               * tf_result_..._read of its kind (node/rpc/calls.h), or code and text of its refusal */
-    TF_EVENT_ROOM,            /* peer: tf_remote_send takes sends again */
-    TF_EVENT_SETTLED,         /* local (a result of tf_node_send, or a promise that was held; it is dropped by this),
-                               * resolution, and object, or data with refs */
-    TF_EVENT_REVOKED,         /* local (held), hard, data (the rejection) with refs; it stays held */
-    TF_EVENT_PUBLISHED,       /* peer, name: it can be looked up there. Again after each new session */
-    TF_EVENT_PUBLISH_REFUSED, /* peer, name, code, text */
-    TF_EVENT_WITHDRAWN,       /* peer, name */
-    TF_EVENT_FOUND            /* peer, cookie, and either local (an object, held for the caller), or code and text */
+    TF_EVENT_CONNECTED,       /* resumed. Repeated for each new session */
+    TF_EVENT_CONNECT_FAILED,  /* err, text. The first connection failed, and dialling has stopped */
+    TF_EVENT_DISCONNECTED,    /* the session was lost; the node redials */
+    TF_EVENT_ROUTE,           /* route, verdict */
+    TF_EVENT_ACK,             /* cookie, client_id, id, seq, timestamp_ms, duplicate, via */
+    TF_EVENT_REFUSED,         /* cookie, client_id, code, text, retryable, retry_after_ms */
+    TF_EVENT_SUBSCRIBED,      /* epoch, head, first, seq (of the next message) */
+    TF_EVENT_ACTIVITY,        /* a message: seq, id, sender, client_id, timestamp_ms, body, meta, expires_ms */
+    TF_EVENT_GAP,             /* messages first to seq - 1 are skipped. text; code: "trimmed", "damaged",
+                               * "too_large", "expired", or "epoch" (a new numbering starts at seq) */
+    TF_EVENT_ENDED,           /* the subscription ended. text; code: "taken_over" or "forbidden" */
+    TF_EVENT_CONFIRMED,       /* seq: the position is durable up to this message */
+    TF_EVENT_CHANNEL_REFUSED, /* code, text. An open, subscribe, confirm or close was refused */
+    TF_EVENT_CLOSED,          /* tf_remote_close has completed */
+    TF_EVENT_ANSWER,          /* cookie, asked; data (decode with tf_result_*_read), or code and text */
+    TF_EVENT_ROOM,            /* the send queue has room again */
+    TF_EVENT_SETTLED,         /* local (no longer held), resolution; object, or data and refs */
+    TF_EVENT_REVOKED,         /* local (still held), hard, data (the rejection), refs */
+    TF_EVENT_PUBLISHED,       /* name */
+    TF_EVENT_PUBLISH_REFUSED, /* name, code, text */
+    TF_EVENT_WITHDRAWN,       /* name */
+    TF_EVENT_FOUND            /* cookie; local (held until tf_node_drop), or code and text */
 } tf_node_event_type;
 
 typedef struct tf_node_event {
@@ -386,107 +391,147 @@ typedef struct tf_node_event {
     tf_mention object;
     const tf_mention *refs;
     size_t ref_count;
+    tf_local_channel *local_channel;
 } tf_node_event;
 
-/* Waits until something happened, max_wait passed (0: does not wait) or tf_node_wake was called, and does all work that
- * is due. */
+/* Does the work that is due. Waits until something happens, for at most max_wait (0: no wait; TF_NEVER: no limit).
+ * It may return without an event. */
 void tf_node_run(tf_node *node, tf_time max_wait);
-/* The next event; false: none. Slices, and refs that are not held, are valid until the next call of this or of
- * tf_node_run. */
+/* Takes the next event. Call it until it returns false. Any function may be called between two events. */
 bool tf_node_next_event(tf_node *node, tf_node_event *out);
-/* The loop, to add descriptors and signals to: their callbacks run inside tf_node_run, which then returns. */
-struct event_base *tf_node_loop(tf_node *node);
-/* Makes the current or next tf_node_run return. Only from the node's thread or its loop's callbacks. */
+/* Makes the current or next tf_node_run return, and tf_node_fd readable. Safe from any thread and from a signal
+ * handler, until tf_node_free is called. */
 void tf_node_wake(tf_node *node);
 
-/* Refuses new connections and new sends (`draining`), finishes what is accepted, with peers that can be reached. */
-void tf_node_drain(tf_node *node);
-/* True once every accepted send was acked and the ring of every connection with a route that lives is empty. */
-bool tf_node_is_drained(const tf_node *node);
+/* To run a node inside another event loop:
+ *
+ *     struct pollfd fd = {tf_node_fd(node), POLLIN, 0};
+ *     poll(&fd, 1, tf_node_timeout(node));
+ *     tf_node_run(node, 0);
+ *     while (tf_node_next_event(node, &event)) { ... }
+ *
+ * The descriptor never changes. Poll it level-triggered; do not read or close it. -1: epoll is not available. */
+int tf_node_fd(tf_node *node);
+/* Flushes the node's output and returns the longest allowed wait in milliseconds, or -1 for no limit. Call it before
+ * every wait, after all other calls on the node. */
+int tf_node_timeout(tf_node *node);
+/* The node's libevent loop. Callbacks of events added to it run inside tf_node_run, which then returns. */
+struct event_base *tf_node_loop(tf_node *node);
+
+/* -- Statistics ---------------------------------------------------------------------------------------------------- */
 
 typedef struct tf_peer_route {
-    bool agreed;          /* part of the session */
-    bool carries;         /* may carry messages, in one direction at least */
-    tf_route_stats stats; /* counters: over all sessions; verdict, round trip and the like: of the session now, or the last */
-    char local[TF_ADDRESS_TEXT_MAX]; /* "-" or "": not known */
+    bool agreed;  /* negotiated for the session */
+    bool carries; /* may carry messages in at least one direction */
+    tf_route_stats stats;
+    char local[TF_ADDRESS_TEXT_MAX]; /* "-" or "": unknown */
     char remote[TF_ADDRESS_TEXT_MAX];
 } tf_peer_route;
 
-/* What was done with a peer, over all sessions with it (P10). */
+/* Counters cover all sessions with the peer. Other values describe the current or last session. */
 typedef struct tf_peer_stats {
-    tf_time now;    /* on the clock of all times here */
-    bool connected; /* there is a session now */
+    tf_time now; /* the clock of the other times */
+    bool connected;
     tf_peer_route routes[TF_ROUTE_COUNT];
-    uint64_t dials;      /* tries to reach it */
-    uint64_t handshakes; /* of these, those that made or resumed a session */
+    uint64_t dials;
+    uint64_t handshakes; /* dials that created or resumed a session */
     uint64_t sessions;
     uint64_t resumes;
-    uint64_t moves; /* of the peer's datagram address */
-    uint64_t messages_sent; /* of the protocol */
+    uint64_t moves;         /* changes of the peer's datagram address */
+    uint64_t messages_sent; /* protocol messages */
     uint64_t messages_received;
-    uint64_t ring_segments; /* sent and not acked, now */
+    uint64_t ring_segments; /* sent and not yet acknowledged */
     uint64_t ring_bytes;
-    /* datagram keys, and packets under them */
-    bool has_keys;       /* else the next three are of the last ones */
-    tf_time keys_since;  /* the handshake that they come from */
-    uint64_t phase;      /* how often they were moved on since */
+    bool has_keys;      /* datagram keys are in use */
+    tf_time keys_since; /* time of their handshake */
+    uint64_t phase;     /* key updates since then */
     tf_time phase_since;
     uint64_t packets_sealed;
     uint64_t packets_opened;
-    uint64_t packets_forged; /* did not open */
+    uint64_t packets_forged; /* failed authentication */
     uint64_t packets_replayed;
-    uint64_t packets_malformed; /* too short, or of a key phase that cannot be */
-    /* its channels, as their client */
-    uint64_t sends; /* resends included */
+    uint64_t packets_malformed;
+    uint64_t sends; /* including resends */
     uint64_t resends;
     uint64_t acks;
-    uint64_t duplicates; /* acks of what was stored already */
-    uint64_t refusals;   /* those that were retried included */
+    uint64_t duplicates; /* acks of messages that were already stored */
+    uint64_t refusals;   /* including retried ones */
     uint64_t activities;
-    uint64_t repeats; /* activities that had been handed out already */
+    uint64_t repeats; /* messages dropped because they had been delivered */
     uint64_t gaps;
 } tf_peer_stats;
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out);
 
-/* One question by every route. */
 typedef struct tf_ping {
     uint64_t session;
     uint64_t probes[TF_ROUTE_COUNT];
 } tf_ping;
 
-/* Asks the peer by every route at the same moment: whoever is there answers each at once. It needs no right, and leaves
- * no trace. False: there is no session. */
+/* Sends a probe on every route at once. False: there is no session. */
 bool tf_peer_ping(tf_peer *peer, tf_ping *out);
 
 typedef enum tf_ping_state {
-    TF_PING_WAITING, /* the route does not take it now */
+    TF_PING_WAITING, /* not sent yet */
     TF_PING_SENT,
-    TF_PING_ANSWERED, /* rtt: the round trip, without any delay of acks */
-    TF_PING_LOST      /* with its session */
+    TF_PING_ANSWERED, /* *rtt is set */
+    TF_PING_LOST      /* the session has ended */
 } tf_ping_state;
 
-/* What became of a question on one route. The last few (8, and the link asks for itself, too) are remembered. */
+/* The state of a ping on one route. The last 8 probes are remembered, including automatic ones. */
 tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route route, tf_time *rtt);
 
-const tf_node_id *tf_peer_id(const tf_peer *peer);
-tf_slice tf_remote_name(const tf_remote *channel);
-
-/* Counters of what strangers and attackers do, which cost nothing else (P8, P10). */
 typedef struct tf_node_stats {
-    uint64_t accepted;              /* TCP connections */
-    uint64_t handshakes_failed;     /* no TLS, wrong ALPN, malformed HELLO, too slow */
-    uint64_t handshakes_refused;    /* a key that is not allowed */
-    uint64_t sessions;              /* made */
-    uint64_t sessions_resumed;      /* generations after the first */
+    uint64_t accepted;           /* TCP connections */
+    uint64_t handshakes_failed;  /* malformed or too slow */
+    uint64_t handshakes_refused; /* unauthorized key */
+    uint64_t sessions;
+    uint64_t sessions_resumed;
     uint64_t sessions_now;
     uint64_t packets_received;
-    uint64_t packets_unknown;       /* too short, or a connection id that is not ours */
-    uint64_t packets_forged;        /* did not open */
+    uint64_t packets_unknown; /* too short, or an unknown connection id */
+    uint64_t packets_forged;  /* failed authentication */
     uint64_t packets_replayed;
-    uint64_t connections_failed;    /* ended with an error code */
+    uint64_t connections_failed; /* closed with an error */
 } tf_node_stats;
 
 void tf_node_get_stats(const tf_node *node, tf_node_stats *out);
+void tf_node_get_hub_stats(const tf_node *node, tf_hub_stats *out);
+void tf_node_get_store_stats(const tf_node *node, tf_store_stats *out);
+
+/* One route of a current session, dialled or accepted. */
+typedef struct tf_node_route {
+    tf_node_id peer;
+    uint64_t session;
+    tf_route kind;
+    tf_peer_route route;
+} tf_node_route;
+
+/* Iterates over all routes. Start with *cursor = 0, and do not run the node in between. False: no more. */
+bool tf_node_routes_next(const tf_node *node, size_t *cursor, tf_node_route *out);
+
+/* One reference of a session, or the summary that follows the session's references. */
+typedef struct tf_node_ref {
+    tf_node_id peer;
+    uint64_t session;
+    bool is_summary;
+    tf_session_entry entry; /* unless is_summary */
+    tf_session_stats stats; /* this and the rest: if is_summary */
+    size_t waiting;         /* messages queued for the link */
+    size_t waiting_bytes;
+} tf_node_ref;
+
+typedef struct tf_node_refs_cursor {
+    uint64_t session;
+    uint64_t entry;
+    bool within;
+} tf_node_refs_cursor;
+
+/* Iterates over all references. Start with a zeroed cursor. The node may run in between; an entry that exists
+ * throughout is returned once. False: no more. */
+bool tf_node_refs_next(const tf_node *node, tf_node_refs_cursor *cursor, tf_node_ref *out);
+void tf_node_refs_stats(const tf_node *node, tf_router_stats *out);
+
+TF_PUBLIC_END
 
 #endif

@@ -42,6 +42,9 @@ static tf_err parse_v6(tf_address *out, char *text, uint16_t port)
 
 tf_err tf_address_parse(tf_address *out, tf_slice host, uint16_t port)
 {
+    if (out == NULL || !tf_slice_is_valid(host)) {
+        return TF_ERR_USAGE;
+    }
     char text[LITERAL_MAX];
     if (host.len == 0 || host.len >= sizeof(text) || memchr(host.data, '\0', host.len) != NULL) {
         return TF_ERR_USAGE;
@@ -69,6 +72,9 @@ static void unmap(tf_address *address)
 
 tf_err tf_address_from_sockaddr(tf_address *out, const struct sockaddr *from, socklen_t len)
 {
+    if (out == NULL || from == NULL) {
+        return TF_ERR_USAGE;
+    }
     tf_address address;
     memset(&address, 0, sizeof(address));
     if (len >= sizeof(struct sockaddr_in) && from->sa_family == AF_INET) {

@@ -16,7 +16,7 @@ const char *tf_verdict_name(tf_verdict verdict)
     case TF_VERDICT_DOWN:
         return "down";
     }
-    TF_UNREACHABLE();
+    return "unknown";
 }
 
 /* --- life --- */

@@ -9,6 +9,7 @@
 #define TF_PATHS_LINK_H
 
 #include "dedup/dedup.h"
+#include "paths/public.h"
 #include "proto/frame.h"
 #include "proto/types.h"
 
@@ -124,17 +125,6 @@ TF_MUST_CHECK tf_err tf_link_resume(tf_link *link, tf_time now, uint64_t peer_ne
 tf_time tf_link_deadline(const tf_link *link);
 void tf_link_tick(tf_link *link, tf_time now);
 
-typedef enum tf_verdict {
-    TF_VERDICT_ABSENT,  /* never there, or not negotiated */
-    TF_VERDICT_JOINING, /* challenged, not answered yet */
-    TF_VERDICT_UP,
-    TF_VERDICT_STALLED, /* data outstanding and no progress, or so often lately that it is not trusted yet: the other
-                           route carries */
-    TF_VERDICT_DOWN     /* probes unanswered, idle limit, or a socket error: redial */
-} tf_verdict;
-
-const char *tf_verdict_name(tf_verdict verdict);
-
 typedef enum tf_link_event_type {
     TF_LINK_EVENT_VERDICT,         /* route, verdict, and the one before */
     TF_LINK_EVENT_CONFIRMED,       /* a packet of ours under `generation` was acked: use its keys */
@@ -180,44 +170,6 @@ bool tf_link_is_carrying(const tf_link *link);
 bool tf_link_is_quiet(const tf_link *link);
 /* True when something sent is not acked and a route lives that may bring the ack: it is worth waiting for. */
 bool tf_link_is_busy(const tf_link *link);
-
-/* By how much the second copy of a segment came later than the first: upper bounds of the buckets in microseconds; the
- * last bucket holds what is later than all of them. */
-#define TF_LATE_BUCKETS 13u
-extern const tf_time tf_late_bounds[TF_LATE_BUCKETS - 1];
-
-typedef struct tf_route_stats {
-    tf_verdict verdict;
-    tf_time since; /* of the verdict */
-    tf_time srtt;
-    tf_time rtt_latest; /* this and the next two: 0 when not measured */
-    tf_time rtt_var;
-    tf_time rtt_min;
-    uint64_t rtt_samples;
-    uint64_t loss_ppm;  /* datagram only: packets lost of a million, of those of late (weight 1/64 each) */
-    uint64_t in_flight; /* datagram only: bytes sent and neither acked nor lost, */
-    uint64_t cwnd;      /* and how many there may be */
-    uint64_t generation;
-    uint64_t sent_segments; /* copies written, retransmissions included */
-    uint64_t sent_bytes;
-    uint64_t sent_packets; /* datagram only */
-    uint64_t received_segments;
-    uint64_t received_bytes;
-    uint64_t first;    /* copies that won */
-    uint64_t repeats;  /* copies that came second */
-    uint64_t only;     /* first copies whose other copy did not come while it could: would have been lost */
-    uint64_t lost;     /* copies (packets) declared lost */
-    uint64_t shed;     /* copies not sent for want of room on that route */
-    uint64_t retired;  /* copies not sent since they were acked by the other route */
-    uint64_t repaired; /* segments sent again by this route */
-    uint64_t probes;
-    uint64_t downs;
-    uint64_t late[TF_LATE_BUCKETS]; /* second copies that came here, by lateness; of the last TF_LINK_RECENT segments */
-    uint64_t told_first;   /* of our copies, as the peer says: those that came first, */
-    uint64_t told_repeats; /* and those that came second */
-    uint64_t mtu;       /* datagram only: bytes of UDP payload that a packet may have now */
-    uint64_t mtu_falls; /* to the base size, since larger packets did not arrive any more */
-} tf_route_stats;
 
 typedef struct tf_link_stats {
     tf_route_stats routes[TF_ROUTE_COUNT];

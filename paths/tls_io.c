@@ -156,7 +156,7 @@ static tf_tls_result of_system(const tf_tls_io *io)
 }
 
 /* The one place where SSL_get_error is read. */
-static tf_tls_result outcome_of(const tf_tls_io *io, const SSL *ssl, int result)
+static tf_tls_result classify(const tf_tls_io *io, const SSL *ssl, int result)
 {
     switch (SSL_get_error(ssl, result)) {
     case SSL_ERROR_NONE:
@@ -174,6 +174,16 @@ static tf_tls_result outcome_of(const tf_tls_io *io, const SSL *ssl, int result)
     default: /* asynchronous engines and callbacks, which are not used */
         return ended(TF_STREAM_INTERNAL, 0, "unexpected state of the TLS library");
     }
+}
+
+/* Leaves the thread's error queue empty, because the embedding program's own SSL_get_error reads it too. */
+static tf_tls_result outcome_of(const tf_tls_io *io, const SSL *ssl, int result)
+{
+    tf_tls_result outcome = classify(io, ssl, result);
+    if (outcome.outcome == TF_TLS_ENDED) {
+        ERR_clear_error();
+    }
+    return outcome;
 }
 
 void tf_tls_io_ready(tf_tls_io *io)

@@ -15,8 +15,8 @@ tf_library(tf_proto
         session_judge.c
         session_out.c
         session_queue.c
+        trap.c
         wire.c
     LINK
-        PkgConfig::MSGPACK
         PkgConfig::XXHASH
 )

@@ -11,7 +11,7 @@ const char *tf_err_text(tf_err err)
         TF_ERR_MAP(X)
 #undef X
     }
-    TF_UNREACHABLE();
+    return "unknown";
 }
 
 const char *tf_close_text(uint64_t code)

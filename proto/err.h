@@ -18,6 +18,17 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* Declarations between these two are exported from libtwofold, with C linkage. */
+#ifdef __cplusplus
+#define TF_PUBLIC_BEGIN _Pragma("GCC visibility push(default)") extern "C" {
+#define TF_PUBLIC_END } _Pragma("GCC visibility pop")
+#else
+#define TF_PUBLIC_BEGIN _Pragma("GCC visibility push(default)")
+#define TF_PUBLIC_END _Pragma("GCC visibility pop")
+#endif
+
+TF_PUBLIC_BEGIN
+
 #define TF_ERR_MAP(X)                                                                                                  \
     X(OK, "ok")                                                                                                        \
     X(AGAIN, "nothing to do yet")                                                                                      \
@@ -44,9 +55,9 @@
     X(DAMAGED, "stored data is damaged")
 
 typedef enum tf_err {
-#define X(name, text) TF_ERR_##name,
-    TF_ERR_MAP(X)
-#undef X
+#define TF_X(name, text) TF_ERR_##name,
+    TF_ERR_MAP(TF_X)
+#undef TF_X
 } tf_err;
 
 #define TF_OK TF_ERR_OK
@@ -69,9 +80,9 @@ typedef enum tf_err {
     X(INTERNAL, 13, "internal")
 
 typedef enum tf_close_code {
-#define X(name, number, text) TF_CLOSE_##name = (number),
-    TF_CLOSE_MAP(X)
-#undef X
+#define TF_X(name, number, text) TF_CLOSE_##name = (number),
+    TF_CLOSE_MAP(TF_X)
+#undef TF_X
 } tf_close_code;
 
 /* English text of an error, static, never NULL. Any thread. */
@@ -85,8 +96,13 @@ tf_close_code tf_close_from_err(tf_err err);
 
 #define TF_MUST_CHECK __attribute__((warn_unused_result))
 
+/* Prints the location of a failed assertion on stderr and traps. */
+__attribute__((noreturn, cold)) void tf_trap(const char *file, int line);
+
 /* For faults of ours only, never for what a peer, a user or the network can cause. On in release builds too. */
-#define TF_ASSERT(condition) ((void)((condition) || (__builtin_trap(), 0)))
-#define TF_UNREACHABLE() __builtin_trap()
+#define TF_ASSERT(condition) ((void)((condition) || (tf_trap(__FILE__, __LINE__), 0)))
+#define TF_UNREACHABLE() tf_trap(__FILE__, __LINE__)
+
+TF_PUBLIC_END
 
 #endif

@@ -91,7 +91,7 @@
 #define TF_LOG_SPARE 8u           /* released segments that are kept to be recycled */
 #define TF_LOG_GROUP_MAX (2u << 20) /* at least; more where a segment holds more */
 
-/* Timers (design numbers: PROTOCOL.md "Timers"). */
+/* Timers (PROTOCOL.md "Timers"). */
 #define TF_KEEPALIVE (10 * TF_SECOND)
 #define TF_IDLE_LIMIT (30 * TF_SECOND)
 #define TF_PROBE_MIN (250 * TF_MS)
@@ -170,11 +170,13 @@
 #define TF_FORGERY_LIMIT_GCM ((uint64_t)1 << 52)
 #define TF_FORGERY_LIMIT_CHACHA ((uint64_t)1 << 36)
 
+#ifndef __cplusplus
 _Static_assert(TF_SEGMENT_DATA_MAX + TF_SEGMENT_HEADER + TF_FRAME_HEADER <= TF_PACKET_PLAIN_BASE, "a segment fits a base packet");
 _Static_assert(TF_BODY_MAX + 2048u <= TF_MESSAGE_MAX, "a body and its envelope fit a message");
 _Static_assert(TF_MAX_IN_FLIGHT_MAX <= TF_RESULTS_MAX, "every send in flight has a result");
 _Static_assert(TF_CONNECTIONS <= TF_CONNECTIONS_MAX && TF_HANDSHAKES <= TF_HANDSHAKES_MAX, "defaults within bounds");
 _Static_assert(TF_REPLAY_WINDOW % 64u == 0, "the replay window is whole words");
 _Static_assert(TF_WINDOW_SEGMENTS <= TF_WINDOW_SEGMENTS_MAX && TF_WINDOW_BYTES <= TF_WINDOW_BYTES_MAX, "defaults within bounds");
+#endif
 
 #endif

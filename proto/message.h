@@ -11,6 +11,7 @@
 #define TF_PROTO_MESSAGE_H
 
 #include "proto/limits.h"
+#include "proto/public.h"
 #include "proto/ref.h"
 #include "proto/wire.h"
 
@@ -21,12 +22,6 @@ typedef enum tf_message_kind {
     TF_MESSAGE_REVOKE = 4,
     TF_MESSAGE_ACK = 5
 } tf_message_kind;
-
-typedef enum tf_resolution_kind {
-    TF_RESOLUTION_OBJECT = 0,
-    TF_RESOLUTION_DATA = 1,
-    TF_RESOLUTION_REJECTION = 2
-} tf_resolution_kind;
 
 /* A list of refs still in its wire form: validated by tf_message_read, iterated with tf_refs_next. */
 typedef struct tf_ref_list {

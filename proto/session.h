@@ -20,6 +20,7 @@
 #define TF_PROTO_SESSION_H
 
 #include "proto/message.h"
+#include "proto/public.h"
 #include "proto/ref.h"
 #include "proto/refs.h"
 #include "proto/types.h"
@@ -175,34 +176,7 @@ TF_MUST_CHECK tf_err tf_session_tick(tf_session *s, tf_time now);
  * exported) and free are allowed. */
 void tf_session_end(tf_session *s);
 
-typedef struct tf_session_stats {
-    uint64_t sent;           /* messages encoded */
-    uint64_t received;       /* messages processed */
-    uint64_t peer_processed; /* how many of ours the peer has processed */
-    size_t imports;          /* objects of the peer, its root included */
-    size_t exports;          /* objects of ours that the peer knows, the root included */
-    size_t promises_ours;    /* that we decide, unresolved */
-    size_t promises_theirs;  /* that the peer decides, unresolved */
-    size_t retirements;      /* entries of the retirement table (D10) */
-    size_t kept_bytes;       /* of values that wait there for the peer's ack */
-    uint64_t drops_executed; /* of the peer's drops */
-    uint64_t drops_ignored;  /* a mention was in flight */
-} tf_session_stats;
-
 void tf_session_get_stats(const tf_session *s, tf_session_stats *out);
-
-/* One entry of the c-list, for people (`ref ls`). */
-typedef struct tf_session_entry {
-    tf_ref ref;
-    tf_local local; /* TF_LOCAL_NONE: an import that was dropped */
-    bool is_export;
-    bool is_retired;  /* resolved, revoked hard or dropped, and the peer has not acked that */
-    uint64_t retired; /* the number of our message that said so */
-    bool is_revoked;  /* soft: our REVOKE was sent (an export) or came (an import) */
-    bool is_mentioned;
-    uint64_t mentioned; /* export: number of our last message that mentions it (lastMentioned) */
-    uint32_t count;     /* what refers to the record here */
-} tf_session_entry;
 
 /* *cursor starts at 0, which is before the oldest entry; false: no more. Entries may come and go between two calls. */
 bool tf_session_next_entry(const tf_session *s, uint64_t *cursor, tf_session_entry *out);

@@ -19,12 +19,19 @@ typedef struct tf_slice {
 
 static inline tf_slice tf_slice_of(const void *data, size_t len)
 {
-    return (tf_slice){(const uint8_t *)data, len};
+    tf_slice slice = {(const uint8_t *)data, len};
+    return slice;
 }
 
 static inline tf_slice tf_slice_str(const char *text)
 {
-    return (tf_slice){(const uint8_t *)text, text == NULL ? 0 : __builtin_strlen(text)};
+    return tf_slice_of(text, text == NULL ? 0 : __builtin_strlen(text));
+}
+
+/* False for a slice that has a length but no data. */
+static inline bool tf_slice_is_valid(tf_slice slice)
+{
+    return slice.data != NULL || slice.len == 0;
 }
 
 static inline bool tf_slice_eq(tf_slice a, tf_slice b)

@@ -5,13 +5,8 @@
 #ifndef TF_PROTO_WIRE_H
 #define TF_PROTO_WIRE_H
 
+#include "proto/public.h"
 #include "proto/types.h"
-
-typedef struct tf_reader {
-    const uint8_t *at;
-    const uint8_t *end;
-    bool bad;
-} tf_reader;
 
 void tf_rd_init(tf_reader *r, tf_slice in);
 

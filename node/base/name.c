@@ -60,3 +60,10 @@ size_t tf_decimal(uint64_t value, uint8_t out[20])
     }
     return len;
 }
+
+size_t tf_client_id_make(uint64_t instance, uint64_t counter, uint8_t out[TF_CLIENT_ID_MAX])
+{
+    tf_hex16(instance, out);
+    out[16] = '-';
+    return 17u + tf_decimal(counter, out + 17);
+}

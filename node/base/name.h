@@ -16,5 +16,7 @@ bool tf_channel_name_is_valid(tf_slice name);
 void tf_hex16(uint64_t value, uint8_t out[16]);
 /* Decimal digits of value, no terminator; their number. */
 size_t tf_decimal(uint64_t value, uint8_t out[20]);
+/* A generated client id (S2). Returns its length. */
+size_t tf_client_id_make(uint64_t instance, uint64_t counter, uint8_t out[TF_CLIENT_ID_MAX]);
 
 #endif

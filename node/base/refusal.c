@@ -15,40 +15,39 @@ static const entry entries[TF_REFUSAL_COUNT] = {
 #undef X
 };
 
+static const entry *entry_of(tf_refusal refusal)
+{
+    return &entries[(unsigned)refusal < TF_REFUSAL_COUNT ? refusal : TF_REFUSAL_NONE];
+}
+
 const char *tf_refusal_name(tf_refusal refusal)
 {
-    TF_ASSERT(refusal < TF_REFUSAL_COUNT);
-    return entries[refusal].name;
+    return entry_of(refusal)->name;
 }
 
 const char *tf_refusal_text(tf_refusal refusal)
 {
-    TF_ASSERT(refusal < TF_REFUSAL_COUNT);
-    return entries[refusal].text;
+    return entry_of(refusal)->text;
 }
 
 tf_slice tf_refusal_code(tf_refusal refusal)
 {
-    TF_ASSERT(refusal < TF_REFUSAL_COUNT);
-    return tf_slice_of(entries[refusal].name, entries[refusal].name_len);
+    return tf_slice_of(entry_of(refusal)->name, entry_of(refusal)->name_len);
 }
 
 tf_slice tf_refusal_message(tf_refusal refusal)
 {
-    TF_ASSERT(refusal < TF_REFUSAL_COUNT);
-    return tf_slice_of(entries[refusal].text, entries[refusal].text_len);
+    return tf_slice_of(entry_of(refusal)->text, entry_of(refusal)->text_len);
 }
 
 bool tf_refusal_is_retryable(tf_refusal refusal)
 {
-    TF_ASSERT(refusal < TF_REFUSAL_COUNT);
-    return entries[refusal].retryable;
+    return entry_of(refusal)->retryable;
 }
 
 uint32_t tf_refusal_retry_after_ms(tf_refusal refusal)
 {
-    TF_ASSERT(refusal < TF_REFUSAL_COUNT);
-    return entries[refusal].retry_after_ms;
+    return entry_of(refusal)->retry_after_ms;
 }
 
 tf_refusal tf_refusal_find(tf_slice name)

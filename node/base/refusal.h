@@ -8,6 +8,8 @@
 
 #include "proto/types.h"
 
+TF_PUBLIC_BEGIN
+
 /* name, text on the wire, retryable, milliseconds to wait before the first retry (0: nothing is said), English text */
 #define TF_REFUSAL_MAP(X)                                                                                              \
     X(NONE, "none", false, 0, "not refused")                                                                           \
@@ -30,9 +32,9 @@
     X(INTERNAL, "internal", true, 1000, "internal error")
 
 typedef enum tf_refusal {
-#define X(name, text, retryable, after, english) TF_REFUSAL_##name,
-    TF_REFUSAL_MAP(X)
-#undef X
+#define TF_X(name, text, retryable, after, english) TF_REFUSAL_##name,
+    TF_REFUSAL_MAP(TF_X)
+#undef TF_X
     TF_REFUSAL_COUNT
 } tf_refusal;
 
@@ -51,5 +53,7 @@ bool tf_refusal_is_retryable(tf_refusal refusal);
 uint32_t tf_refusal_retry_after_ms(tf_refusal refusal);
 /* The refusal of that name; TF_REFUSAL_NONE for a name that is not in the list. */
 tf_refusal tf_refusal_find(tf_slice name);
+
+TF_PUBLIC_END
 
 #endif

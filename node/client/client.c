@@ -367,6 +367,11 @@ bool tf_client_next_event(tf_client *client, tf_client_event *out)
 
 /* -- what it tells ------------------------------------------------------------------------------------------------- */
 
+bool tf_client_has_events(const tf_client *client)
+{
+    return !tf_list_is_empty(&client->events);
+}
+
 bool tf_client_has_room(const tf_client *client)
 {
     return client->queued_items < client->config.queue_items && client->queued_bytes < client->config.queue_bytes;

@@ -181,6 +181,7 @@ typedef struct tf_client_event {
 
 /* Slices are valid until the next call of this function or tf_client_free. */
 bool tf_client_next_event(tf_client *client, tf_client_event *out);
+bool tf_client_has_events(const tf_client *client);
 
 bool tf_client_has_room(const tf_client *client); /* tf_client_send would take a send of no great size */
 bool tf_client_has_unacked(const tf_client *client); /* sends without an answer, or with one that was not pulled yet */

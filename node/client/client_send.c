@@ -38,9 +38,7 @@ static tf_item *item_at(tf_list_node *node)
 /* S2: instance, counter: unique for this node id for ever. */
 size_t tf_client_make_id(tf_client *client, uint8_t out[TF_CLIENT_ID_MAX])
 {
-    tf_hex16(client->config.instance, out);
-    out[16] = '-';
-    return 17u + tf_decimal(++client->made, out + 17);
+    return tf_client_id_make(client->config.instance, ++client->made, out);
 }
 
 static tf_item *make_item(tf_client_channel *channel, tf_time now, tf_slice client_id, const tf_send *send)
@@ -177,7 +175,7 @@ static tf_time gives_up_at(const tf_item *item, tf_result_refusal *why)
     }
     if (forgotten < refused) {
         *why = (tf_result_refusal){.code = tf_slice_str("unknown"),
-                                   .message = tf_slice_str("no answer came while the peer remembered the send")};
+                                   .message = tf_slice_str("no ack within dedup_age; the message may be stored")};
         return forgotten;
     }
     if (refused != TF_NEVER) {

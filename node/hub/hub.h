@@ -16,6 +16,7 @@
 
 #include "node/base/refusal.h"
 #include "node/hub/hub_rights.h"
+#include "node/hub/public.h"
 #include "node/router/router.h"
 #include "node/rpc/rpc.h"
 #include "node/store/store.h"
@@ -98,23 +99,6 @@ tf_time tf_hub_deadline(const tf_hub *hub);
 void tf_hub_drain(tf_hub *hub);
 /* Nothing waits for a commit: every answer was handed to its session. */
 bool tf_hub_is_drained(const tf_hub *hub);
-
-typedef struct tf_hub_stats {
-    uint64_t conns;
-    uint64_t channels;      /* in memory */
-    uint64_t names;         /* published */
-    uint64_t subscriptions;
-    uint64_t lagging;       /* of these: fed from the store */
-    uint64_t committing;    /* sends that wait for their commit */
-    uint64_t committing_bytes;
-    uint64_t sends;         /* received */
-    uint64_t accepted;      /* committed */
-    uint64_t duplicates;    /* acked again */
-    uint64_t delivered;     /* activities handed to sessions */
-    uint64_t from_store;    /* of these: read from the store */
-    uint64_t refused[TF_REFUSAL_COUNT];
-    tf_router_stats refs;
-} tf_hub_stats;
 
 void tf_hub_get_stats(const tf_hub *hub, tf_hub_stats *out);
 

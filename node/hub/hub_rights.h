@@ -4,24 +4,9 @@
 #ifndef TF_NODE_HUB_RIGHTS_H
 #define TF_NODE_HUB_RIGHTS_H
 
+#include "node/hub/public.h"
 #include "proto/limits.h"
 #include "proto/types.h"
-
-#define TF_RIGHT_READ 1u  /* subscribe, read, info, gaps, forget one's own cursor */
-#define TF_RIGHT_WRITE 2u /* send, trim, close, make the channel, forget another's cursor */
-
-/* Whose keys: any, or those (nobody's, if there are none). */
-typedef struct tf_hub_access {
-    bool any;
-    const tf_node_id *keys;
-    size_t count;
-} tf_hub_access;
-
-typedef struct tf_hub_rule {
-    tf_slice pattern; /* node/base/pattern.h; at most TF_CHANNEL_NAME_MAX bytes */
-    tf_hub_access read;
-    tf_hub_access write;
-} tf_hub_rule;
 
 typedef struct tf_hub_rights tf_hub_rights;
 

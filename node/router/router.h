@@ -19,6 +19,7 @@
 #ifndef TF_NODE_ROUTER_H
 #define TF_NODE_ROUTER_H
 
+#include "node/router/public.h"
 #include "proto/session.h"
 
 typedef struct tf_router tf_router;
@@ -38,13 +39,6 @@ TF_MUST_CHECK tf_err tf_router_attach(tf_router *router, tf_session *session, vo
  * dropped. Also in the middle of a turn, which ends then. Events may be due. The session is the caller's to free. */
 void tf_router_detach(tf_router *router, tf_time now, tf_session *session);
 void *tf_router_owner(const tf_session *session); /* NULL: not attached */
-
-/* A local id as it is mentioned. kind matters only for an id that this node does not know yet: it is the application's own
- * object then (a promise must be known: USAGE). */
-typedef struct tf_mention {
-    tf_local local;
-    tf_ref_kind kind;
-} tf_mention;
 
 /* -- inbound ------------------------------------------------------------------------------------------------------- */
 
@@ -111,15 +105,6 @@ typedef struct tf_router_send {
  * method that is none), AGAIN (a queue is full: later) or NOMEM: nothing was sent or changed. */
 TF_MUST_CHECK tf_err tf_router_deliver(tf_router *router, tf_time now, const tf_router_send *send, tf_local *result);
 
-typedef struct tf_answer {
-    tf_local promise; /* decided by the application */
-    tf_resolution_kind kind;
-    tf_mention object;
-    tf_slice data; /* DATA; REJECTION (at most TF_REJECTION_MAX) */
-    const tf_mention *refs;
-    size_t ref_count;
-} tf_answer;
-
 /* Resolves promises; several at once may mention each other, cycles included, and are told to each peer in one message if
  * they fit. A promise that nobody refers to (any more) is skipped. USAGE: decided by a peer, resolved already, to a promise, or
  * twice; LIMIT_*: more than a peer that waits for it takes; NOMEM: nothing changed. */
@@ -143,17 +128,6 @@ bool tf_router_is_known(const tf_router *router, tf_local local);
  * what is resolved or revoked already is told by the event for that. An unknown id is ignored. */
 void tf_router_hold(tf_router *router, tf_local local);
 void tf_router_release(tf_router *router, tf_time now, tf_local local);
-
-typedef struct tf_router_stats {
-    size_t records;
-    size_t resolved;    /* of these: resolved promises */
-    size_t held_items;  /* messages that wait for a resolution */
-    size_t held_bytes;
-    size_t fences;
-    uint64_t forwarded; /* deliveries from one session to another */
-    uint64_t overloaded;
-    uint64_t cycles;    /* records of dead cycles that were collected */
-} tf_router_stats;
 
 void tf_router_get_stats(const tf_router *router, tf_router_stats *out);
 

@@ -9,6 +9,9 @@
 
 bool tf_items_next(tf_items *items, tf_slice *item)
 {
+    if (items == NULL || item == NULL) {
+        return false;
+    }
     if (items->left == 0) {
         return false;
     }
@@ -32,6 +35,9 @@ static tf_err read_items(tf_slice in, tf_items *out)
 
 tf_err tf_result_open_read(tf_slice in, tf_result_open *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("epoch"), UINT, false, offsetof(tf_result_open, epoch)},
                                       {NAME("max_in_flight"), UINT, false, offsetof(tf_result_open, max_in_flight)},
                                       {NAME("max_body"), UINT, false, offsetof(tf_result_open, max_body)},
@@ -53,6 +59,9 @@ void tf_result_open_write(tf_writer *w, const tf_result_open *result)
 
 tf_err tf_channel_state_read(tf_slice in, tf_channel_state *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("name"), STR, false, offsetof(tf_channel_state, name)},
                                       {NAME("epoch"), UINT, false, offsetof(tf_channel_state, epoch)},
                                       {NAME("first"), UINT, false, offsetof(tf_channel_state, first)},
@@ -107,6 +116,9 @@ static void write_page(tf_writer *w, uint64_t next, size_t items)
 
 tf_err tf_result_channels_read(tf_slice in, tf_result_channels *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     return read_page(in, &out->next, &out->items);
 }
 
@@ -117,6 +129,9 @@ void tf_result_channels_write_head(tf_writer *w, const tf_result_channels *resul
 
 tf_err tf_result_refs_read(tf_slice in, tf_result_refs *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     return read_page(in, &out->next, &out->items);
 }
 
@@ -138,6 +153,9 @@ static tf_slice kind_of(uint64_t ref)
 
 tf_err tf_ref_state_read(tf_slice in, tf_ref_state *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("ref"), UINT, false, offsetof(ref_map, state.ref)},
                                       {NAME("kind"), STR, false, offsetof(ref_map, kind)},
                                       {NAME("role"), STR, false, offsetof(ref_map, role)},
@@ -184,6 +202,9 @@ void tf_ref_state_write(tf_writer *w, const tf_ref_state *state)
 
 tf_err tf_cursor_state_read(tf_slice in, tf_cursor_state *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("name"), STR, false, offsetof(tf_cursor_state, name)},
                                       {NAME("owner"), NODE, false, offsetof(tf_cursor_state, owner)},
                                       {NAME("epoch"), UINT, false, offsetof(tf_cursor_state, epoch)},
@@ -209,6 +230,9 @@ typedef struct info_map {
 
 tf_err tf_result_info_read(tf_slice in, tf_result_info *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("keys_since"), UINT, true, offsetof(info_map, info.keys_since_ms)},
                                       {NAME("max_age_ms"), UINT, true, offsetof(info_map, info.max_age_ms)},
                                       {NAME("max_bytes"), UINT, true, offsetof(info_map, info.max_bytes)},
@@ -258,6 +282,9 @@ void tf_result_info_write_head(tf_writer *w, const tf_result_info *result, size_
 
 tf_err tf_result_trim_read(tf_slice in, tf_result_trim *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("first"), UINT, false, offsetof(tf_result_trim, first)}};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, out, NULL);
     return err == TF_OK && out->first == 0 ? TF_ERR_PEER_SYNTAX : err;
@@ -271,6 +298,9 @@ void tf_result_trim_write(tf_writer *w, const tf_result_trim *result)
 
 tf_err tf_hole_read(tf_slice in, tf_hole *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("first"), UINT, false, offsetof(tf_hole, first)},
                                       {NAME("last"), UINT, false, offsetof(tf_hole, last)},
                                       {NAME("reason"), STR, false, offsetof(tf_hole, reason)}};
@@ -288,6 +318,9 @@ void tf_hole_write(tf_writer *w, const tf_hole *range)
 
 tf_err tf_result_gaps_read(tf_slice in, tf_result_gaps *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     return read_page(in, &out->next, &out->items);
 }
 
@@ -304,6 +337,9 @@ typedef struct read_map {
 
 tf_err tf_result_read_read(tf_slice in, tf_result_read *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("epoch"), UINT, false, offsetof(read_map, result.epoch)},
                                       {NAME("first"), UINT, false, offsetof(read_map, result.first)},
                                       {NAME("head"), UINT, false, offsetof(read_map, result.head)},
@@ -341,6 +377,9 @@ void tf_result_read_write_gaps(tf_writer *w, size_t gaps)
 
 tf_err tf_result_ack_read(tf_slice in, tf_result_ack *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("client_id"), STR, false, offsetof(tf_result_ack, client_id)},
                                       {NAME("id"), STR, false, offsetof(tf_result_ack, id)},
                                       {NAME("seq"), UINT, false, offsetof(tf_result_ack, seq)},
@@ -367,6 +406,9 @@ void tf_result_ack_write(tf_writer *w, const tf_result_ack *result)
 
 tf_err tf_result_subscribe_read(tf_slice in, tf_result_subscribe *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("epoch"), UINT, false, offsetof(tf_result_subscribe, epoch)},
                                       {NAME("head"), UINT, false, offsetof(tf_result_subscribe, head)},
                                       {NAME("first"), UINT, false, offsetof(tf_result_subscribe, first)},
@@ -391,6 +433,9 @@ void tf_result_subscribe_write(tf_writer *w, const tf_result_subscribe *result)
 
 tf_err tf_result_refusal_read(tf_slice in, tf_result_refusal *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("client_id"), STR, true, offsetof(tf_result_refusal, client_id)},
                                       {NAME("code"), STR, false, offsetof(tf_result_refusal, code)},
                                       {NAME("message"), STR, true, offsetof(tf_result_refusal, message)},
@@ -426,6 +471,9 @@ void tf_result_refusal_write(tf_writer *w, const tf_result_refusal *result)
 
 tf_err tf_activity_read(tf_slice in, tf_activity *out)
 {
+    if (out == NULL || !tf_slice_is_valid(in)) {
+        return TF_ERR_USAGE;
+    }
     static const tf_field fields[] = {{NAME("epoch"), UINT, false, offsetof(tf_activity, epoch)},
                                       {NAME("seq"), UINT, false, offsetof(tf_activity, seq)},
                                       {NAME("id"), STR, false, offsetof(tf_activity, id)},

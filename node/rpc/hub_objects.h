@@ -18,11 +18,6 @@
 #include "node/router/router.h"
 #include "node/rpc/calls.h"
 
-#define TF_APP_ITEMS 4096u
-#define TF_APP_BYTES ((size_t)16 * 1024 * 1024)
-#define TF_APP_OBJECTS_MAX 65536u /* of the application */
-#define TF_APP_HELD_MAX 65536u    /* objects and promises that it holds */
-
 /* -- objects of the application ------------------------------------------------------------------------------------ */
 
 /* An object that others may call once it was mentioned to them. `user` comes with its events. LIMIT_ITEMS, NOMEM. */

@@ -104,7 +104,7 @@ static void on_relief(evutil_socket_t fd, short what, void *ctx)
     tf_pending *p = first_of(&node->handshakes);
     while (node->full && p != NULL && now >= tf_time_add(p->accepted_at, TF_HANDSHAKE_PRESSED) &&
            node->turns - p->turn >= TF_HANDSHAKE_TURNS) {
-        too_slow(p, "others wait to be accepted");
+        too_slow(p, "other connections are waiting");
         p = first_of(&node->handshakes);
     }
     if (node->full) {
@@ -227,7 +227,7 @@ static bool has_room_for_instance(const tf_node *node, const tf_node_id *id)
     if (lost == NULL) {
         return false;
     }
-    tf_connection_close(lost, TF_CLOSE_TOO_MANY, "many instances of this identity, and this one cannot be reached");
+    tf_connection_close(lost, TF_CLOSE_TOO_MANY, "too many instances of this identity; this one is unreachable");
     return true;
 }
 

@@ -454,7 +454,7 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 
 /* -- two nodes that dial each other -------------------------------------------------------------------------------- */
 
-static tf_peer *find_peer(tf_node *node, const tf_node_id *id)
+static tf_peer *find_peer(const tf_node *node, const tf_node_id *id)
 {
     tf_peer *peer = node->peers;
     while (peer != NULL && !tf_node_id_eq(&peer->uri.node, id)) {
@@ -469,6 +469,12 @@ bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connec
     bool dialled = existing != NULL && existing->agreed.dialler;
     bool dialling = peer != NULL && peer->dial != NULL && tf_stream_is_open(peer->dial);
     return (dialled || dialling) && tf_negotiate_keeps_dial(tf_identity_node_id(node->config.identity), id);
+}
+
+bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id)
+{
+    const tf_peer *peer = find_peer(node, id);
+    return peer != NULL && peer->options.relay;
 }
 
 void tf_peer_accepted(tf_connection *c)

@@ -3,11 +3,13 @@
 #include <stdlib.h>
 
 #include "node/rpc/hub_objects.h"
+#include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
 #include "proto/version.h"
 
 #define NODE_DEDUP_BYTES ((size_t)128 << 10) /* of each half of the shared filter: 64 Ki segments */
 #define NODE_RUNS_TURN 64u         /* runs of the hub between two looks at the sockets */
+#define NODE_WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
 static void set_defaults(tf_node_limits *limits)
 {
@@ -52,7 +54,7 @@ bool tf_node_allows(const tf_node *node, const tf_node_id *id)
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
 {
     const tf_node_grant *grant = find_grant(node, id);
-    return grant != NULL && grant->relay;
+    return (grant != NULL && grant->relay) || tf_peer_is_relay(node, id);
 }
 
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id)
@@ -152,16 +154,6 @@ static void make_netwatch(tf_node *node)
 
 static tf_err make_edges(tf_node *node)
 {
-    struct event_config *config = event_config_new();
-    if (config == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    (void)event_config_set_flag(config, EVENT_BASE_FLAG_PRECISE_TIMER);
-    node->base = event_base_new_with_config(config);
-    event_config_free(config);
-    if (node->base == NULL) {
-        return TF_ERR_NOMEM;
-    }
     node->wait = event_new(node->base, -1, 0, on_wait, node);
     node->hub_timer = event_new(node->base, -1, 0, on_wait, node);
     node->summary = event_new(node->base, -1, 0, on_wait, node);
@@ -186,6 +178,9 @@ static void free_grants(tf_node *node)
 
 tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any)
 {
+    if (node == NULL || !tf_grants_are_valid(grants, count)) {
+        return TF_ERR_USAGE;
+    }
     tf_node_grant *copy = NULL;
     tf_connection *next = NULL;
     if (count > 0) {
@@ -203,15 +198,14 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
     for (tf_connection *c = node->connections; c != NULL; c = next) {
         next = c->next;
         if (c->peer == NULL && !tf_node_allows(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer let in");
+            tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
         }
     }
     return TF_OK;
 }
 
-tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
+static tf_err make_node(tf_node **out, const tf_node_config *config, char reason[TF_WHY_MAX])
 {
-    char reason[TF_WHY_MAX] = "";
     tf_mem_cache *cache = NULL;
     tf_err err = tf_mem_cache_new(&cache);
     if (err != TF_OK) {
@@ -224,11 +218,15 @@ tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_
         return TF_ERR_NOMEM;
     }
     *node = (tf_node){.config = *config, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
+    node->wake_fd = node->poll_fd = -1;
     set_defaults(&node->config.limits);
     while (node->instance == 0) {
         node->instance = tf_rand_u64(node->rand);
     }
     tf_list_init(&node->objects);
+    tf_list_init(&node->locals);
+    tf_list_init(&node->locals_ready);
+    tf_list_init(&node->local_events);
     tf_list_init(&node->handshakes);
     tf_list_init(&node->lingers);
     tf_map_init(&node->sessions, mem, tf_rand_u64(node->rand));
@@ -236,6 +234,9 @@ tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_
     tf_map_init(&node->keys, mem, tf_rand_u64(node->rand));
     tf_stream_buffers_init(&node->buffers, mem);
     err = tf_node_set_grants(node, config->grants, config->grant_count, config->accept_any);
+    if (err == TF_OK) {
+        err = tf_node_loop_open(node, reason);
+    }
     if (err == TF_OK) {
         err = make_edges(node);
     }
@@ -247,13 +248,26 @@ tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_
     }
     if (err != TF_OK) {
         tf_node_free(node);
-        if (why != NULL) {
-            (void)snprintf(why, TF_WHY_MAX, "%s", reason[0] != '\0' ? reason : tf_err_text(err));
-        }
         return err;
     }
     *out = node;
     return TF_OK;
+}
+
+tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
+{
+    char reason[TF_WHY_MAX] = "";
+    if (out == NULL || config == NULL) {
+        return tf_why(why, "out and config are required");
+    }
+    tf_err err = tf_node_config_check(config, reason);
+    if (err == TF_OK) {
+        err = make_node(out, config, reason);
+    }
+    if (err != TF_OK) {
+        (void)tf_why(why, "%s", reason[0] != '\0' ? reason : tf_err_text(err));
+    }
+    return err;
 }
 
 static void free_listens(tf_node *node)
@@ -274,9 +288,10 @@ void tf_node_free(tf_node *node)
     }
     node->draining = true; /* nobody redials */
     while (node->connections != NULL) {
-        tf_connection_close(node->connections, TF_CLOSE_NORMAL, "the node ends");
+        tf_connection_close(node->connections, TF_CLOSE_NORMAL, "the node is shutting down");
     }
     tf_peer_free_all(node);
+    tf_locals_free(node);
     tf_acceptor_free_all(node);
     free_listens(node);
     tf_stream_buffers_clear(&node->buffers);
@@ -295,10 +310,7 @@ void tf_node_free(tf_node *node)
     tf_node_free_timer(node->summary);
     tf_node_free_timer(node->relief);
     tf_node_free_timer(node->trim);
-    if (node->base != NULL) {
-        (void)event_base_loop(node->base, EVLOOP_NONBLOCK); /* a look-up that was cancelled is freed by the loop */
-        event_base_free(node->base);
-    }
+    tf_node_loop_close(node);
     free_grants(node);
     tf_mem_cache *cache = node->mem_cache;
     tf_free(node->mem, node, sizeof(*node));
@@ -375,10 +387,10 @@ static tf_err open_listen(tf_node *node, tf_listen *listen, const tf_address *ad
 static void listen_failed(tf_err err, int failure, const char *address, char *why, size_t cap)
 {
     if (failure == EADDRINUSE) {
-        (void)snprintf(why, cap, "cannot listen on %s: the port is taken; another number, or port 0 for a free one",
+        (void)snprintf(why, cap, "cannot listen on %s: the port is taken; use another, or 0 for any free port",
                        address);
     } else if (failure == EACCES) {
-        (void)snprintf(why, cap, "cannot listen on %s: ports below 1024 need a privilege; choose a higher one", address);
+        (void)snprintf(why, cap, "cannot listen on %s: ports below 1024 require privileges; choose a higher one", address);
     } else if (failure == EADDRNOTAVAIL) {
         (void)snprintf(why, cap, "cannot listen on %s: this machine has no such address", address);
     } else {
@@ -392,6 +404,11 @@ tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
     tf_endpoint endpoint;
     tf_address literal;
     char text[TF_WHY_MAX];
+    cap = why == NULL ? 0 : cap;
+    if (node == NULL) {
+        (void)snprintf(why, cap, "node is required");
+        return TF_ERR_USAGE;
+    }
     if (tf_endpoint_parse(&endpoint, tf_slice_str(address), true, text) != TF_OK) {
         (void)snprintf(why, cap, "%s", text);
         return TF_ERR_USAGE;
@@ -427,7 +444,7 @@ bool tf_node_uri(const tf_node *node, char *out, size_t cap)
 {
     tf_uri uri = {0};
     char text[TF_URI_TEXT_MAX];
-    if (node->listens == NULL) {
+    if (node == NULL || out == NULL || node->listens == NULL) {
         return false;
     }
     uri.node = *tf_identity_node_id(node->config.identity);
@@ -453,7 +470,7 @@ void tf_node_arm(struct event *timer, tf_time deadline)
         return;
     }
     tf_time now = tf_edge_now();
-    tf_time wait = deadline > now ? deadline - now : 0;
+    tf_time wait = deadline > now ? tf_time_min(deadline - now, NODE_WAIT_MAX) : 0;
     struct timeval tv = {.tv_sec = (time_t)(wait / TF_SECOND), .tv_usec = (suseconds_t)(wait % TF_SECOND)};
     (void)event_add(timer, &tv);
 }
@@ -473,6 +490,7 @@ void tf_node_settle(tf_node *node)
         tf_hub_event event;
         tf_conn *conn = NULL;
         more = tf_hub_run(node->hub, tf_edge_now(), tf_edge_wall_ms());
+        more = tf_locals_run(node) || more;
         while (tf_hub_next_event(node->rpc, &event)) {
             tf_connection_failed(tf_conn_owner(event.conn), event.code, event.text);
         }
@@ -489,19 +507,28 @@ void tf_node_settle(tf_node *node)
     tf_node_arm(node->summary, tf_log_deadline(node->config.log));
 }
 
+bool tf_node_prepare(tf_node *node)
+{
+    size_t before = tf_peers_with_events(node); /* events that the program has chosen to leave do not end a wait */
+    tf_node_settle(node);
+    node->awake = node->awake || tf_hub_has_app_events(node->rpc) || tf_peers_with_events(node) > before;
+    return node->awake;
+}
+
 void tf_node_run(tf_node *node, tf_time max_wait)
 {
+    if (node == NULL) {
+        return;
+    }
     int flags = EVLOOP_ONCE;
-    tf_node_settle(node);
-    node->awake = node->awake || tf_hub_has_app_events(node->rpc);
-    if (node->awake || max_wait == 0 || tf_node_store_watch(node)) {
+    if (tf_node_prepare(node) || max_wait == 0 || tf_node_store_watch(node)) {
         flags = EVLOOP_ONCE | EVLOOP_NONBLOCK; /* NONBLOCK alone goes on while any socket is ready */
     } else if (max_wait != TF_NEVER) {
         tf_node_arm(node->wait, tf_time_add(tf_edge_now(), max_wait));
     }
-    node->awake = false;
     node->turns++;
     (void)event_base_loop(node->base, flags);
+    node->awake = false;
     tf_node_store_awake(node);
     (void)event_del(node->wait);
     tf_node_settle(node);
@@ -509,26 +536,27 @@ void tf_node_run(tf_node *node, tf_time max_wait)
 
 bool tf_node_next_event(tf_node *node, tf_node_event *out)
 {
+    if (node == NULL || out == NULL) {
+        return false;
+    }
     for (tf_peer *peer = node->peers; peer != NULL; peer = tf_peer_next(peer)) {
         if (tf_peer_next_event(peer, out)) {
             return true;
         }
     }
-    return tf_node_next_object_event(node, out);
+    return tf_locals_next_event(node, out) || tf_node_next_object_event(node, out);
 }
 
 struct event_base *tf_node_loop(tf_node *node)
 {
-    return node->base;
-}
-
-void tf_node_wake(tf_node *node)
-{
-    node->awake = true;
+    return node == NULL ? NULL : node->base;
 }
 
 void tf_node_drain(tf_node *node)
 {
+    if (node == NULL) {
+        return;
+    }
     node->draining = true;
     tf_hub_drain(node->hub);
     for (tf_listen *listen = node->listens; listen != NULL; listen = listen->next) {
@@ -538,6 +566,9 @@ void tf_node_drain(tf_node *node)
 
 bool tf_node_is_drained(const tf_node *node)
 {
+    if (node == NULL) {
+        return true;
+    }
     for (const tf_connection *c = node->connections; c != NULL; c = c->next) {
         if (tf_link_is_busy(c->link)) { /* who has gone does not come back to a node that drains */
             return false;
@@ -548,6 +579,25 @@ bool tf_node_is_drained(const tf_node *node)
 
 void tf_node_get_stats(const tf_node *node, tf_node_stats *out)
 {
+    if (node == NULL || out == NULL) {
+        return;
+    }
     *out = node->stats;
     out->sessions_now = node->connection_count;
+}
+
+void tf_node_get_hub_stats(const tf_node *node, tf_hub_stats *out)
+{
+    if (node == NULL || out == NULL) {
+        return;
+    }
+    tf_hub_get_stats(node->hub, out);
+}
+
+void tf_node_get_store_stats(const tf_node *node, tf_store_stats *out)
+{
+    if (node == NULL || out == NULL) {
+        return;
+    }
+    node->store.table->get_stats(node->store.ctx, out);
 }

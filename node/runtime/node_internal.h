@@ -39,12 +39,16 @@ typedef struct tf_listen {
 
 struct tf_node {
     tf_node_config config; /* without its grants */
+    char directory[TF_PATH_MAX]; /* config.store.directory points here */
     tf_node_grant *grants; /* sorted by id */
     size_t grant_count;
     tf_mem_cache *mem_cache;
     const tf_mem *mem; /* of the cache */
     const tf_rand *rand;
     struct event_base *base;
+    int wake_fd; /* tf_node_wake writes to it */
+    struct event *woken;
+    int poll_fd; /* of tf_node_fd; -1 until it is asked for */
     struct event *wait; /* ends a tf_node_run */
     struct event *hub_timer;
     struct event *summary; /* the log's summaries */
@@ -81,6 +85,11 @@ struct tf_node {
     uint64_t turns; /* of the loop */
     tf_peer *peers;
     tf_list objects; /* of the program (node_objects.c) */
+    tf_list locals;       /* tf_local_channel */
+    tf_list locals_ready; /* those with work to do */
+    tf_list local_events; /* tf_local_item */
+    struct tf_local_item *local_current; /* pulled last */
+    tf_local_channel *local_room;        /* its TF_EVENT_ROOM comes next */
     tf_node_stats stats;
     bool draining;
     bool awake;  /* the next tf_node_run does not wait */
@@ -91,6 +100,8 @@ struct tf_node {
 
 /* Runs the hub until it has nothing more to do, then writes what the connections have to say. */
 void tf_node_settle(tf_node *node);
+/* Settles before a wait. True: do not wait. */
+bool tf_node_prepare(tf_node *node);
 /* Lets the timer fire at the deadline; TF_NEVER: not at all. */
 void tf_node_arm(struct event *timer, tf_time deadline);
 void tf_node_free_timer(struct event *timer); /* NULL is fine */
@@ -109,8 +120,22 @@ void tf_node_store_close(tf_node *node); /* no-op when there is none */
 /* Before the loop waits: looks for the end of a commit that is near, while the sockets are served. True: there is no reason
  * to wait. */
 bool tf_node_store_watch(tf_node *node);
+/* Makes the store signal its descriptor from now on. True: it has news already. */
+bool tf_node_store_sleep(tf_node *node);
 /* The loop has waited. */
 void tf_node_store_awake(tf_node *node);
+
+/* -- node_poll.c --------------------------------------------------------------------------------------------------- */
+
+TF_MUST_CHECK tf_err tf_node_loop_open(tf_node *node, char why[TF_WHY_MAX]);
+void tf_node_loop_close(tf_node *node);
+
+/* -- local.c, local_queue.c ---------------------------------------------------------------------------------------- */
+
+/* Serves the local channels that have work, after a run of the hub. True: run the hub again. */
+bool tf_locals_run(tf_node *node);
+bool tf_locals_next_event(tf_node *node, tf_node_event *out);
+void tf_locals_free(tf_node *node);
 
 /* -- node_objects.c ------------------------------------------------------------------------------------------------ */
 
@@ -234,6 +259,13 @@ bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connec
 /* A peer that we dial has dialled us, and that dial is kept: its connection is the peer's from now on. */
 void tf_peer_accepted(tf_connection *c);
 bool tf_peer_next_event(tf_peer *peer, tf_node_event *out);
+/* The number of peers whose client has events to pull. */
+size_t tf_peers_with_events(const tf_node *node);
+/* Whether this peer is dialled with tf_connect_options.relay. */
+bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id);
+/* Explanations for the codes of TF_EVENT_GAP and TF_EVENT_ENDED. */
+tf_slice tf_gap_text(tf_slice reason);
+tf_slice tf_ended_text(tf_slice reason);
 tf_peer *tf_peer_next(const tf_peer *peer);
 /* Sends what waits in the datagram sockets. */
 void tf_peer_flush_all(tf_node *node);

@@ -1,6 +1,7 @@
 /* References of the program that embeds the node: its objects with their handlers, what it sends, resolves and
  * holds. */
 #include "node/rpc/hub_objects.h"
+#include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
 #include "node/sys/edge_mem.h"
 
@@ -21,6 +22,9 @@ static tf_err done(tf_node *node, tf_err err)
 
 tf_err tf_node_export(tf_node *node, const tf_object_handler *handler, tf_local *object)
 {
+    if (node == NULL || handler == NULL || handler->called == NULL || object == NULL) {
+        return TF_ERR_USAGE;
+    }
     tf_node_object *made = tf_alloc(node->mem, sizeof(*made));
     if (made == NULL) {
         return TF_ERR_NOMEM;
@@ -44,6 +48,9 @@ static void object_free(tf_node *node, tf_node_object *object)
 
 void tf_node_unexport(tf_node *node, tf_local object)
 {
+    if (node == NULL) {
+        return;
+    }
     void *user = NULL;
     if (tf_hub_object_user(node->rpc, object, &user)) {
         tf_hub_object_free(node->rpc, tf_edge_now(), object);
@@ -63,11 +70,17 @@ void tf_node_objects_free(tf_node *node)
 
 tf_err tf_node_new_promise(tf_node *node, tf_local *promise)
 {
+    if (node == NULL || promise == NULL) {
+        return TF_ERR_USAGE;
+    }
     return tf_hub_promise_new(node->rpc, NULL, promise);
 }
 
 tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *result)
 {
+    if (node == NULL || !tf_node_message_is_valid(message)) {
+        return TF_ERR_USAGE;
+    }
     tf_router_send send = {.target = message->target,
                            .method = message->method,
                            .args = message->args,
@@ -79,6 +92,9 @@ tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *res
 
 tf_err tf_node_resolve(tf_node *node, const tf_answer *answers, size_t count)
 {
+    if (node == NULL || !tf_answers_are_valid(answers, count)) {
+        return TF_ERR_USAGE;
+    }
     return done(node, tf_hub_resolve(node->rpc, tf_edge_now(), answers, count));
 }
 
@@ -87,26 +103,32 @@ tf_err tf_node_reject(tf_node *node, tf_local promise, tf_slice code, tf_slice m
     uint8_t text[TF_REJECTION_MAX];
     tf_rejection rejection = {.code = code, .message = message};
     tf_answer answer = {.promise = promise, .kind = TF_RESOLUTION_REJECTION};
-    if (code.len == 0 || code.len > TF_REFUSAL_CODE_MAX) {
-        return TF_ERR_USAGE;
-    }
     answer.data = tf_slice_of(text, tf_rejection_write(text, &rejection));
-    return tf_node_resolve(node, &answer, 1);
+    return answer.data.len == 0 ? TF_ERR_USAGE : tf_node_resolve(node, &answer, 1);
 }
 
 tf_err tf_node_revoke(tf_node *node, tf_local object, bool hard, tf_slice code, tf_slice message)
 {
+    if (node == NULL || !tf_slice_is_valid(code) || !tf_slice_is_valid(message)) {
+        return TF_ERR_USAGE;
+    }
     tf_result_refusal why = {.code = code, .message = message};
     return done(node, tf_hub_revoke(node->rpc, tf_edge_now(), object, hard, &why));
 }
 
 tf_err tf_node_hold(tf_node *node, tf_local local)
 {
+    if (node == NULL) {
+        return TF_ERR_USAGE;
+    }
     return done(node, tf_hub_hold(node->rpc, local, NULL));
 }
 
 void tf_node_drop(tf_node *node, tf_local local)
 {
+    if (node == NULL) {
+        return;
+    }
     tf_hub_release(node->rpc, tf_edge_now(), local);
     (void)done(node, TF_OK);
 }

@@ -1,4 +1,5 @@
 /* What applies to channels by the patterns of their names: from the library's words to the hub's. */
+#include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
 
 static tf_err set_rights(tf_node *node, const tf_node_policies *policies, tf_hub_rule *rules)
@@ -27,6 +28,9 @@ static tf_err set_retention(tf_node *node, const tf_node_policies *policies, tf_
 
 tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies)
 {
+    if (node == NULL || !tf_policies_are_valid(policies)) {
+        return TF_ERR_USAGE;
+    }
     size_t rules_size = (policies->count + 1) * sizeof(tf_hub_rule);
     size_t list_size = (policies->count + 1) * sizeof(tf_retention);
     tf_hub_rule *rules = tf_alloc(node->mem, rules_size);

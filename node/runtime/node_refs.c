@@ -24,6 +24,9 @@ static void summary(const tf_session *session, tf_node_refs_cursor *cursor, tf_n
 
 bool tf_node_refs_next(const tf_node *node, tf_node_refs_cursor *cursor, tf_node_ref *out)
 {
+    if (node == NULL || cursor == NULL || out == NULL) {
+        return false;
+    }
     const tf_connection *c = cursor->within ? tf_connection_by_session(node, cursor->session) : NULL;
     if (c == NULL) { /* another one, also when the last has ended meanwhile */
         c = after(node, cursor);
@@ -42,6 +45,9 @@ bool tf_node_refs_next(const tf_node *node, tf_node_refs_cursor *cursor, tf_node
 
 void tf_node_refs_stats(const tf_node *node, tf_router_stats *out)
 {
+    if (node == NULL || out == NULL) {
+        return;
+    }
     tf_hub_stats stats;
     tf_hub_get_stats(node->hub, &stats);
     *out = stats.refs;

@@ -29,6 +29,9 @@ static void read_pair(tf_reader *r, tf_rejection *out)
 
 tf_err tf_rejection_read(tf_slice data, tf_rejection *out)
 {
+    if (out == NULL || !tf_slice_is_valid(data)) {
+        return TF_ERR_USAGE;
+    }
     tf_reader r;
     tf_rejection found = {.has_status = false};
     if (tf_mp_check(data, TF_MP_DEPTH_MAX, TF_MP_ITEMS_MAX) != TF_OK) {
@@ -71,7 +74,10 @@ size_t tf_rejection_write(uint8_t out[TF_REJECTION_MAX], const tf_rejection *rej
 {
     uint8_t text[TF_REJECTION_MAX - OVERHEAD];
     tf_writer w;
-    TF_ASSERT(rejection->code.len > 0 && rejection->code.len <= TF_REFUSAL_CODE_MAX);
+    if (out == NULL || rejection == NULL || rejection->code.data == NULL || rejection->code.len == 0 ||
+        rejection->code.len > TF_REFUSAL_CODE_MAX || !tf_slice_is_valid(rejection->message)) {
+        return 0;
+    }
     tf_wr_init(&w, out, TF_REJECTION_MAX);
     tf_mp_wr_map(&w, rejection->has_status ? 3 : 2);
     tf_mp_wr_str(&w, key("code"));

@@ -84,7 +84,8 @@ static tf_err open_memory(tf_node *node)
 
 static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
 {
-    const tf_node_store *store = &node->config.store;
+    tf_node_store *store = &node->config.store;
+    store->directory = memcpy(node->directory, store->directory, strlen(store->directory) + 1);
     tf_disk_store_config config = {.directory = store->directory,
                                    .mem = node->mem,
                                    .rand = node->rand,
@@ -124,8 +125,17 @@ bool tf_node_store_watch(tf_node *node)
         }
         (void)event_base_loop(node->base, EVLOOP_ONCE | EVLOOP_NONBLOCK);
     }
+    return tf_node_store_sleep(node) || node->awake || tf_hub_has_work(node->rpc) ||
+           !tf_list_is_empty(&node->locals_ready);
+}
+
+bool tf_node_store_sleep(tf_node *node)
+{
+    if (node->disk == NULL) {
+        return false;
+    }
     tf_disk_store_set_sleeping(node->disk, true);
-    return node->awake || tf_hub_has_work(node->rpc) || tf_disk_store_has_news(node->disk);
+    return tf_disk_store_has_news(node->disk);
 }
 
 void tf_node_store_awake(tf_node *node)

@@ -1,6 +1,8 @@
 /* A peer that we dial, as the library shows it: its events, its channels, its sends. */
 #include <stdio.h>
 
+#include "node/rpc/hub_objects.h"
+#include "node/runtime/arguments.h"
 #include "node/runtime/peer_internal.h"
 
 /* -- events -------------------------------------------------------------------------------------------------------- */
@@ -31,12 +33,12 @@ static tf_remote *channel_at(const tf_peer *peer, size_t index)
     return channel;
 }
 
-static tf_slice gap_text(tf_slice reason)
+tf_slice tf_gap_text(tf_slice reason)
 {
     static const char *const texts[][2] = {
         {"trimmed", "a range was trimmed"},
         {"damaged", "a range is damaged"},
-        {"too_large", "messages are larger than we take"},
+        {"too_large", "messages exceed max_message"},
         {"expired", "messages have expired"},
         {"epoch", "another channel epoch begins"},
     };
@@ -48,13 +50,13 @@ static tf_slice gap_text(tf_slice reason)
     return reason;
 }
 
-static tf_slice ended_text(tf_slice reason)
+tf_slice tf_ended_text(tf_slice reason)
 {
     if (tf_slice_eq(reason, tf_slice_str("taken_over"))) {
-        return tf_slice_str("another subscriber of ours took it over");
+        return tf_slice_str("another subscriber with the same identity and name took it over");
     }
     if (tf_slice_eq(reason, tf_slice_str("forbidden"))) {
-        return tf_slice_str("we may no longer read the channel");
+        return tf_slice_str("read access to the channel was withdrawn");
     }
     return tf_slice_str("the subscription is over");
 }
@@ -144,11 +146,11 @@ static bool translate(tf_peer *peer, const tf_client_event *in, tf_node_event *o
         out->type = TF_EVENT_GAP;
         out->first = in->expected;
         out->seq = in->got;
-        out->text = gap_text(in->code);
+        out->text = tf_gap_text(in->code);
         return true;
     case TF_CLIENT_ENDED:
         out->type = TF_EVENT_ENDED;
-        out->text = ended_text(in->code);
+        out->text = tf_ended_text(in->code);
         return true;
     case TF_CLIENT_CONFIRMED:
         out->type = TF_EVENT_CONFIRMED;
@@ -225,6 +227,15 @@ tf_peer *tf_peer_next(const tf_peer *peer)
     return peer->next;
 }
 
+size_t tf_peers_with_events(const tf_node *node)
+{
+    size_t count = 0;
+    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        count += tf_client_has_events(peer->client) ? 1u : 0u;
+    }
+    return count;
+}
+
 void tf_peer_flush_all(tf_node *node)
 {
     for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
@@ -270,6 +281,9 @@ static bool is_dialled(const tf_node *node, const tf_node_id *id)
 
 tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
 {
+    if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
+        return TF_ERR_USAGE;
+    }
     if (tf_node_id_eq(&uri->node, tf_identity_node_id(node->config.identity)) || is_dialled(node, &uri->node)) {
         return TF_ERR_USAGE;
     }
@@ -277,7 +291,7 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     if (peer == NULL) {
         return TF_ERR_NOMEM;
     }
-    *peer = (tf_peer){.node = node, .uri = *uri, .options = *options};
+    *peer = (tf_peer){.node = node, .uri = *uri, .options = options != NULL ? *options : (tf_connect_options){0}};
     if (peer->options.routes == 0) {
         peer->options.routes = TF_ROUTES_BOTH;
     }
@@ -314,6 +328,9 @@ static tf_err remote_get(tf_peer *peer, size_t index, tf_remote **out)
 
 tf_err tf_remote_open(tf_peer *peer, tf_slice name, tf_remote **out)
 {
+    if (peer == NULL || out == NULL || !tf_slice_is_valid(name)) {
+        return TF_ERR_USAGE;
+    }
     size_t index = 0;
     tf_err err = tf_client_open(peer->client, tf_edge_now(), name, &index);
     return err == TF_OK ? remote_get(peer, index, out) : err;
@@ -321,6 +338,9 @@ tf_err tf_remote_open(tf_peer *peer, tf_slice name, tf_remote **out)
 
 tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out)
 {
+    if (peer == NULL || out == NULL || !tf_slice_is_valid(name)) {
+        return TF_ERR_USAGE;
+    }
     size_t index = 0;
     tf_err err = tf_client_find(peer->client, tf_edge_now(), name, &index);
     return err == TF_OK ? remote_get(peer, index, out) : err;
@@ -328,6 +348,9 @@ tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out)
 
 tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 {
+    if (channel == NULL || !tf_send_is_valid(send)) {
+        return TF_ERR_USAGE;
+    }
     tf_send args = {.client_id = send->client_id,
                     .body = send->body,
                     .meta = send->meta,
@@ -340,16 +363,18 @@ tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX])
 {
+    if (peer == NULL || out == NULL) {
+        return 0;
+    }
     return tf_client_make_id(peer->client, out);
 }
 
 tf_err tf_remote_subscribe_durable(tf_remote *channel, tf_start start, uint64_t value, tf_slice name)
 {
-    static const tf_from_kind kinds[] = {[TF_START_NEW] = TF_FROM_NEW,
-                                         [TF_START_FIRST] = TF_FROM_FIRST,
-                                         [TF_START_SEQ] = TF_FROM_SEQ,
-                                         [TF_START_TIME] = TF_FROM_TIME};
-    tf_subscribe subscribe = {.from = {.kind = kinds[start], .value = value}, .durable = name};
+    tf_subscribe subscribe = {.durable = name};
+    if (channel == NULL || !tf_slice_is_valid(name) || !tf_start_convert(start, value, &subscribe.from)) {
+        return TF_ERR_USAGE;
+    }
     return tf_client_subscribe(channel->peer->client, tf_edge_now(), channel->index, &subscribe);
 }
 
@@ -360,46 +385,71 @@ tf_err tf_remote_subscribe(tf_remote *channel, tf_start start, uint64_t value)
 
 tf_err tf_remote_confirm(tf_remote *channel, uint64_t seq)
 {
+    if (channel == NULL) {
+        return TF_ERR_USAGE;
+    }
     return tf_client_confirm(channel->peer->client, tf_edge_now(), channel->index, seq);
 }
 
 bool tf_remote_is_confirming(const tf_remote *channel)
 {
-    return tf_client_is_confirming(channel->peer->client, channel->index);
+    return channel != NULL && tf_client_is_confirming(channel->peer->client, channel->index);
 }
 
 /* -- questions ----------------------------------------------------------------------------------------------------- */
 
 static tf_err ask(tf_remote *channel, tf_ask question)
 {
+    if (channel == NULL || !tf_slice_is_valid(question.name)) {
+        return TF_ERR_USAGE;
+    }
     return tf_client_ask(channel->peer->client, tf_edge_now(), channel->index, &question);
 }
 
 tf_err tf_peer_ask_channels(tf_peer *peer, uint64_t after, uint64_t cookie)
 {
+    if (peer == NULL) {
+        return TF_ERR_USAGE;
+    }
     tf_ask question = {.kind = TF_ASK_CHANNELS, .from = after, .cookie = cookie};
     return tf_client_ask(peer->client, tf_edge_now(), 0, &question);
 }
 
 tf_err tf_peer_ask_refs(tf_peer *peer, uint64_t after, uint64_t cookie)
 {
+    if (peer == NULL) {
+        return TF_ERR_USAGE;
+    }
     tf_ask question = {.kind = TF_ASK_REFS, .from = after, .cookie = cookie};
     return tf_client_ask(peer->client, tf_edge_now(), 0, &question);
 }
 
 tf_err tf_peer_lookup(tf_peer *peer, tf_slice name, uint64_t cookie)
 {
+    if (peer == NULL || !tf_slice_is_valid(name)) {
+        return TF_ERR_USAGE;
+    }
     tf_ask question = {.kind = TF_ASK_LOOKUP, .name = name, .cookie = cookie};
     return tf_client_ask(peer->client, tf_edge_now(), 0, &question);
 }
 
 tf_err tf_peer_publish(tf_peer *peer, tf_slice name, tf_local object)
 {
+    if (peer == NULL || !tf_slice_is_valid(name)) {
+        return TF_ERR_USAGE;
+    }
+    tf_hub_ref_state state;
+    if (!tf_hub_object_user(peer->node->rpc, object, NULL) && !tf_hub_describe(peer->node->rpc, object, &state)) {
+        return TF_ERR_USAGE;
+    }
     return tf_client_publish(peer->client, tf_edge_now(), name, object);
 }
 
 void tf_peer_withdraw(tf_peer *peer, tf_slice name)
 {
+    if (peer == NULL || !tf_slice_is_valid(name)) {
+        return;
+    }
     tf_client_withdraw(peer->client, tf_edge_now(), name);
 }
 
@@ -430,11 +480,17 @@ tf_err tf_remote_ask_forget(tf_remote *channel, tf_slice name, uint64_t cookie)
 
 tf_err tf_remote_close(tf_remote *channel)
 {
+    if (channel == NULL) {
+        return TF_ERR_USAGE;
+    }
     return tf_client_close_channel(channel->peer->client, tf_edge_now(), channel->index);
 }
 
 size_t tf_peer_unacked(const tf_peer *peer)
 {
+    if (peer == NULL) {
+        return 0;
+    }
     tf_client_stats stats;
     tf_client_get_stats(peer->client, &stats);
     return stats.queued_items;
@@ -442,10 +498,13 @@ size_t tf_peer_unacked(const tf_peer *peer)
 
 const tf_node_id *tf_peer_id(const tf_peer *peer)
 {
-    return &peer->uri.node;
+    return peer == NULL ? NULL : &peer->uri.node;
 }
 
 tf_slice tf_remote_name(const tf_remote *channel)
 {
+    if (channel == NULL) {
+        return tf_slice_str("");
+    }
     return tf_client_channel_name(channel->peer->client, channel->index);
 }

@@ -108,10 +108,37 @@ static void add_session(const tf_connection *c, tf_peer_stats *out)
     }
 }
 
+bool tf_node_routes_next(const tf_node *node, size_t *cursor, tf_node_route *out)
+{
+    if (node == NULL || cursor == NULL || out == NULL) {
+        return false;
+    }
+    for (;;) {
+        size_t position = *cursor / TF_ROUTE_COUNT;
+        size_t kind = *cursor % TF_ROUTE_COUNT;
+        uint64_t session = 0;
+        uint64_t value = 0;
+        if (!tf_map_next(&node->sessions, &position, &session, &value)) {
+            return false;
+        }
+        *cursor = kind + 1 < TF_ROUTE_COUNT ? *cursor + 1 : position * TF_ROUTE_COUNT;
+        const tf_connection *c = (const tf_connection *)(uintptr_t)value;
+        tf_peer_stats stats = {0};
+        add_session(c, &stats);
+        if (stats.routes[kind].agreed) {
+            *out = (tf_node_route){c->peer_id, session, (tf_route)kind, stats.routes[kind]};
+            return true;
+        }
+    }
+}
+
 /* -- a peer -------------------------------------------------------------------------------------------------------- */
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
 {
+    if (peer == NULL || out == NULL) {
+        return;
+    }
     tf_client_stats client;
     *out = peer->past;
     if (peer->connection != NULL) {
@@ -149,6 +176,9 @@ void tf_peer_keep_stats(tf_peer *peer)
 
 bool tf_peer_ping(tf_peer *peer, tf_ping *out)
 {
+    if (peer == NULL || out == NULL) {
+        return false;
+    }
     tf_connection *c = peer->connection;
     if (c == NULL || c->failed) {
         return false;
@@ -164,6 +194,9 @@ bool tf_peer_ping(tf_peer *peer, tf_ping *out)
 
 tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route route, tf_time *rtt)
 {
+    if (peer == NULL || ping == NULL || rtt == NULL || (unsigned)route >= TF_ROUTE_COUNT) {
+        return TF_PING_LOST;
+    }
     const tf_connection *c = peer->connection;
     if (c == NULL || c->session != ping->session) {
         return TF_PING_LOST;

@@ -109,6 +109,9 @@ static tf_err split(tf_slice text, tf_slice *host, tf_slice *port, bool *bracket
 
 tf_err tf_endpoint_parse(tf_endpoint *out, tf_slice text, bool allow_zero, char why[TF_WHY_MAX])
 {
+    if (out == NULL || !tf_slice_is_valid(text)) {
+        return tf_why(why, "a required argument is NULL");
+    }
     tf_slice host = {NULL, 0};
     tf_slice port = {NULL, 0};
     bool bracketed = false;
@@ -152,6 +155,9 @@ void tf_endpoint_from_address(tf_endpoint *out, const tf_address *address)
 
 tf_err tf_endpoint_literal(const tf_endpoint *endpoint, tf_address *out)
 {
+    if (endpoint == NULL || out == NULL) {
+        return TF_ERR_USAGE;
+    }
     return tf_address_parse(out, tf_slice_str(endpoint->host), endpoint->port);
 }
 

@@ -43,11 +43,17 @@ static tf_err below_home(char out[TF_PATH_MAX], const char *variable, const char
 
 tf_err tf_keyfile_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
 {
+    if (out == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     return below_home(out, "XDG_CONFIG_HOME", "/.config", "/twofold/key", why);
 }
 
 tf_err tf_data_default_path(char out[TF_PATH_MAX], char why[TF_WHY_MAX])
 {
+    if (out == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     const char *state = directory_of("STATE_DIRECTORY");
     if (state != NULL) {
         return join(out, state, strcspn(state, ":"), "", why); /* systemd separates several with colons */
@@ -80,6 +86,9 @@ static tf_err make_one(const char *path, char why[TF_WHY_MAX])
 
 tf_err tf_directory_make(const char *path, char why[TF_WHY_MAX])
 {
+    if (path == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     char part[TF_PATH_MAX] = "";
     tf_err err = join(part, path, strlen(path), "", why);
     if (err == TF_OK && part[0] == '\0') {
@@ -160,6 +169,9 @@ out:
 
 tf_err tf_keyfile_load(tf_identity **out, const char *path, char why[TF_WHY_MAX])
 {
+    if (out == NULL || path == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (fd < 0) {
         return failed(why, "cannot open the key file", path);
@@ -242,6 +254,9 @@ static tf_err write_and_link(const char *path, char *temporary, const tf_identit
 
 tf_err tf_keyfile_create(const char *path, const tf_identity *identity, char why[TF_WHY_MAX])
 {
+    if (path == NULL || identity == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     char temporary[TF_PATH_MAX];
     tf_err err = join(temporary, path, strlen(path), ".XXXXXX", why);
     err = err != TF_OK ? err : make_parent(path, why);
@@ -255,6 +270,9 @@ tf_err tf_keyfile_create(const char *path, const tf_identity *identity, char why
 tf_err tf_keyfile_load_or_create(tf_identity **out, const char *path, const tf_rand *rand, bool *made,
                                  char why[TF_WHY_MAX])
 {
+    if (out == NULL || path == NULL || rand == NULL || made == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     tf_identity *identity = NULL;
     *made = false;
     tf_err err = tf_keyfile_load(out, path, why);

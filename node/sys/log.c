@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -9,6 +10,7 @@
 #include <unistd.h>
 
 #include "handshake/node_id.h"
+#include "node/sys/edge_mem.h"
 
 #define FINGERPRINT_LEN 8u
 #define PROBES 8u   /* places where a bucket may be */
@@ -27,6 +29,8 @@ typedef struct bucket {
 
 struct tf_log {
     tf_log_config config;
+    tf_log_callback *callback; /* NULL: lines go to config.fd */
+    void *user;
     tf_time next_due;               /* the earliest of the buckets'; TF_NEVER */
     bucket buckets[TF_LOG_BUCKETS]; /* of known peers: whoever fills them shares those below */
     bucket events[EVENTS];
@@ -46,7 +50,7 @@ const char *tf_log_level_name(tf_log_level level)
     case TF_LOG_DEBUG:
         return "debug";
     }
-    TF_UNREACHABLE();
+    return "unknown";
 }
 
 const char *tf_log_format_name(tf_log_format format)
@@ -57,11 +61,14 @@ const char *tf_log_format_name(tf_log_format format)
     case TF_LOG_JSON:
         return "json";
     }
-    TF_UNREACHABLE();
+    return "unknown";
 }
 
 tf_err tf_log_level_parse(tf_log_level *out, tf_slice text)
 {
+    if (out == NULL || !tf_slice_is_valid(text)) {
+        return TF_ERR_USAGE;
+    }
     for (int i = TF_LOG_ERROR; i <= TF_LOG_DEBUG; i++) {
         if (tf_slice_eq(text, tf_slice_str(tf_log_level_name((tf_log_level)i)))) {
             *out = (tf_log_level)i;
@@ -73,6 +80,9 @@ tf_err tf_log_level_parse(tf_log_level *out, tf_slice text)
 
 tf_err tf_log_format_parse(tf_log_format *out, tf_slice text)
 {
+    if (out == NULL || !tf_slice_is_valid(text)) {
+        return TF_ERR_USAGE;
+    }
     for (int i = TF_LOG_LOGFMT; i <= TF_LOG_JSON; i++) {
         if (tf_slice_eq(text, tf_slice_str(tf_log_format_name((tf_log_format)i)))) {
             *out = (tf_log_format)i;
@@ -107,6 +117,7 @@ typedef struct line {
     char text[TF_LOG_LINE_MAX];
     size_t len;
     tf_log_format format;
+    tf_log_level level;
     bool full;
 } line;
 
@@ -266,7 +277,7 @@ static void put_peer(line *l, const char *name, const tf_node_id *id)
     bool named = name != NULL && name[0] != '\0';
     tf_node_id_format(id, node);
     node[FINGERPRINT_LEN] = '\0';
-    (void)snprintf(text, sizeof(text), "%.100s%s%s", named ? name : "", named ? ":" : "", node);
+    (void)snprintf(text, sizeof(text), "%.100s%s%.8s", named ? name : "", named ? ":" : "", node);
     put_key(l, "peer");
     put_text(l, tf_slice_str(text));
 }
@@ -275,6 +286,7 @@ static void line_begin(line *l, const tf_log *log, tf_log_level level, const cha
 {
     l->len = 0;
     l->full = false;
+    l->level = level;
     l->format = log->config.format;
     if (log->config.priorities) {
         char prefix[8];
@@ -291,6 +303,33 @@ static void line_begin(line *l, const tf_log *log, tf_log_level level, const cha
     put_text(l, tf_slice_str(event));
 }
 
+/* Blocks SIGPIPE for the write, and consumes the one that it raises unless the program had one pending. */
+static void write_without_sigpipe(int fd, const char *at, size_t left)
+{
+    sigset_t only;
+    sigset_t before;
+    sigset_t pending;
+    (void)sigemptyset(&only);
+    (void)sigaddset(&only, SIGPIPE);
+    (void)pthread_sigmask(SIG_BLOCK, &only, &before);
+    (void)sigpending(&pending);
+    while (left > 0) {
+        ssize_t done = write(fd, at, left);
+        if (done < 0 && errno == EINTR) {
+            continue;
+        }
+        if (done < 0 && errno == EPIPE && !sigismember(&pending, SIGPIPE)) {
+            (void)sigtimedwait(&only, NULL, &(struct timespec){0});
+        }
+        if (done <= 0) {
+            break;
+        }
+        at += done;
+        left -= (size_t)done;
+    }
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+}
+
 /* One write, so that lines of several processes on one pipe do not mix. A log that nobody takes is no reason to stop. */
 static void line_end(line *l, const tf_log *log)
 {
@@ -298,18 +337,11 @@ static void line_end(line *l, const tf_log *log)
         l->text[l->len++] = '}'; /* TAIL has the room */
     }
     l->text[l->len++] = '\n';
-    const char *at = l->text;
-    size_t left = l->len;
-    while (left > 0) {
-        ssize_t done = write(log->config.fd, at, left);
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done <= 0) {
-            return;
-        }
-        at += done;
-        left -= (size_t)done;
+    if (log->callback != NULL) {
+        l->text[l->len - 1] = '\0';
+        log->callback(log->user, l->level, l->text);
+    } else {
+        write_without_sigpipe(log->config.fd, l->text, l->len);
     }
 }
 
@@ -377,7 +409,9 @@ static bool admit(tf_log *log, tf_log_level level, const char *event, const tf_l
     if (b == NULL && peer != NULL) {
         b = find(log, event, NULL);
     }
-    TF_ASSERT(b != NULL);
+    if (b == NULL) {
+        return true; /* an embedding program has more event names than the table holds */
+    }
     b->level = level;
     if (b->written < TF_LOG_BURST) {
         b->written++;
@@ -444,14 +478,32 @@ void tf_log_tick(tf_log *log, tf_time now)
 
 tf_err tf_log_new(tf_log **out, const tf_log_config *config)
 {
-    tf_log *log = tf_alloc(config->mem, sizeof(*log));
+    if (out == NULL || config == NULL || (unsigned)config->level > TF_LOG_DEBUG ||
+        (unsigned)config->format > TF_LOG_JSON) {
+        return TF_ERR_USAGE;
+    }
+    const tf_mem *mem = config->mem != NULL ? config->mem : tf_edge_mem();
+    tf_log *log = tf_alloc(mem, sizeof(*log));
     if (log == NULL) {
         return TF_ERR_NOMEM;
     }
     log->config = *config;
+    log->config.mem = mem;
+    log->config.now = config->now != NULL ? config->now : tf_edge_now;
+    log->config.wall_ms = config->wall_ms != NULL ? config->wall_ms : tf_edge_wall_ms;
     log->next_due = TF_NEVER;
     *out = log;
     return TF_OK;
+}
+
+tf_err tf_log_new_callback(tf_log **out, tf_log_level level, tf_log_callback *callback, void *user)
+{
+    tf_err err = callback == NULL ? TF_ERR_USAGE : tf_log_new(out, &(tf_log_config){.level = level, .fd = -1});
+    if (err == TF_OK) {
+        (*out)->callback = callback;
+        (*out)->user = user;
+    }
+    return err;
 }
 
 void tf_log_free(tf_log *log)
@@ -465,6 +517,9 @@ void tf_log_free(tf_log *log)
 
 void tf_log_set(tf_log *log, tf_log_level level, tf_log_format format)
 {
+    if (log == NULL || (unsigned)level > TF_LOG_DEBUG || (unsigned)format > TF_LOG_JSON) {
+        return;
+    }
     log->config.level = level;
     log->config.format = format;
 }
@@ -483,14 +538,14 @@ void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_l
                   const tf_log_field *fields, size_t count)
 {
     line l;
-    if (log == NULL || level > log->config.level || !admit(log, level, event, peer)) {
+    if (log == NULL || event == NULL || level > log->config.level || !admit(log, level, event, peer)) {
         return;
     }
     line_begin(&l, log, level, event);
     if (peer != NULL) {
         put_peer(&l, peer->name, &peer->id);
     }
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; fields != NULL && i < count; i++) {
         put_whole(&l, &fields[i]);
     }
     line_end(&l, log);

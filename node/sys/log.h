@@ -9,8 +9,10 @@
 #ifndef TF_NODE_LOG_H
 #define TF_NODE_LOG_H
 
-#include "paths/address.h"
+#include "paths/public_address.h"
 #include "proto/types.h"
+
+TF_PUBLIC_BEGIN
 
 #define TF_LOG_LINE_MAX 2048u
 #define TF_LOG_VALUE_MAX 512u
@@ -34,12 +36,20 @@ typedef struct tf_log_config {
     tf_log_format format;
     int fd;                   /* STDERR_FILENO; not closed by the log */
     bool priorities;          /* each line begins with <N> for the journal; see tf_log_is_journal */
-    tf_time (*now)(void);     /* tf_edge_now */
-    int64_t (*wall_ms)(void); /* tf_edge_wall_ms */
-    const tf_mem *mem;
+    tf_time (*now)(void);     /* NULL: tf_edge_now */
+    int64_t (*wall_ms)(void); /* NULL: tf_edge_wall_ms */
+    const tf_mem *mem;        /* NULL: tf_edge_mem() */
 } tf_log_config;
 
+/* Creates a log that writes to a descriptor. A write blocks if the descriptor does, and never raises SIGPIPE. */
 TF_MUST_CHECK tf_err tf_log_new(tf_log **out, const tf_log_config *config);
+
+/* Receives one line, NUL-terminated, without a newline and valid during the call. It runs on the thread that called
+ * the library, and must not call the node or the log. */
+typedef void tf_log_callback(void *user, tf_log_level level, const char *line);
+
+/* Creates a log that passes logfmt lines to a callback. tf_log_set selects JSON instead. */
+TF_MUST_CHECK tf_err tf_log_new_callback(tf_log **out, tf_log_level level, tf_log_callback *callback, void *user);
 /* Writes the summaries that are due to come, too. NULL is fine. */
 void tf_log_free(tf_log *log);
 void tf_log_set(tf_log *log, tf_log_level level, tf_log_format format);
@@ -52,10 +62,12 @@ typedef struct tf_log_peer {
     tf_node_id id;
 } tf_log_peer;
 
+typedef enum { TF_LOG_TEXT, TF_LOG_UINT, TF_LOG_INT, TF_LOG_BOOL, TF_LOG_ADDRESS, TF_LOG_NODE } tf_log_type;
+
 /* Key and value of a line; made by the functions below. Borrowed until the call returns. */
 typedef struct tf_log_field {
     const char *key; /* a literal of a-z and _ */
-    enum { TF_LOG_TEXT, TF_LOG_UINT, TF_LOG_INT, TF_LOG_BOOL, TF_LOG_ADDRESS, TF_LOG_NODE } type;
+    tf_log_type type;
     union {
         tf_slice text;
         uint64_t number;
@@ -68,38 +80,50 @@ typedef struct tf_log_field {
 
 static inline tf_log_field tf_log_str(const char *key, const char *value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_TEXT, .value.text = tf_slice_str(value)};
+    tf_log_field field = {key, TF_LOG_TEXT, {tf_slice_str(value)}};
+    return field;
 }
 
 /* Bytes of any kind, escaped where they are not printable text. */
 static inline tf_log_field tf_log_bytes(const char *key, tf_slice value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_TEXT, .value.text = value};
+    tf_log_field field = {key, TF_LOG_TEXT, {value}};
+    return field;
 }
 
 static inline tf_log_field tf_log_uint(const char *key, uint64_t value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_UINT, .value.number = value};
+    tf_log_field field = {key, TF_LOG_UINT, {{NULL, 0}}};
+    field.value.number = value;
+    return field;
 }
 
 static inline tf_log_field tf_log_int(const char *key, int64_t value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_INT, .value.integer = value};
+    tf_log_field field = {key, TF_LOG_INT, {{NULL, 0}}};
+    field.value.integer = value;
+    return field;
 }
 
 static inline tf_log_field tf_log_bool(const char *key, bool value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_BOOL, .value.flag = value};
+    tf_log_field field = {key, TF_LOG_BOOL, {{NULL, 0}}};
+    field.value.flag = value;
+    return field;
 }
 
 static inline tf_log_field tf_log_address(const char *key, const tf_address *value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_ADDRESS, .value.address = value};
+    tf_log_field field = {key, TF_LOG_ADDRESS, {{NULL, 0}}};
+    field.value.address = value;
+    return field;
 }
 
 static inline tf_log_field tf_log_node(const char *key, const tf_node_id *value)
 {
-    return (tf_log_field){.key = key, .type = TF_LOG_NODE, .value.node = value};
+    tf_log_field field = {key, TF_LOG_NODE, {{NULL, 0}}};
+    field.value.node = value;
+    return field;
 }
 
 /* Writes one line, or counts it. log NULL: nothing (an embedded library that is not to talk). event is a literal of a-z
@@ -121,5 +145,7 @@ static inline void tf_log_event(tf_log *log, tf_log_level level, const char *eve
 /* When summaries are due; TF_NEVER: none. log NULL: TF_NEVER. */
 tf_time tf_log_deadline(const tf_log *log);
 void tf_log_tick(tf_log *log, tf_time now);
+
+TF_PUBLIC_END
 
 #endif

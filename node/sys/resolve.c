@@ -5,6 +5,7 @@
 #include <event2/event_struct.h>
 #include <event2/util.h>
 #include <netdb.h>
+#include <pthread.h>
 #include <stdio.h>
 
 /* What evdns is given: it may call back later than the look-up lives. */
@@ -116,10 +117,23 @@ static void on_resolved(int result, struct evutil_addrinfo *list, void *arg)
     tell_soon(resolve);
 }
 
+static void ignore_message(int is_warning, const char *text)
+{
+    (void)is_warning, (void)text;
+}
+
+/* evdns would print on stderr. Its log function is process-wide; failures reach our own log as dial errors. */
+static void silence_dns(void)
+{
+    evdns_set_log_fn(ignore_message);
+}
+
 /* The order in which files and servers are read is that of the system's own resolver. A missing resolv.conf leaves the
  * server of this machine, as there. */
 static bool start_dns(tf_resolve *resolve, const tf_resolve_config *config)
 {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    (void)pthread_once(&once, silence_dns);
     resolve->dns = evdns_base_new(config->base, EVDNS_BASE_DISABLE_WHEN_INACTIVE);
     if (resolve->dns == NULL) {
         return false;

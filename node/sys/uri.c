@@ -125,6 +125,9 @@ static tf_err parse_node(tf_uri *uri, tf_slice text, char why[TF_WHY_MAX])
 
 tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
 {
+    if (out == NULL || text == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
     tf_uri uri;
     memset(&uri, 0, sizeof(uri));
     tf_slice rest = tf_slice_str(text);
@@ -170,6 +173,9 @@ static void append_option(char out[TF_URI_TEXT_MAX], bool *any, const char *name
 
 const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
 {
+    if (uri == NULL || out == NULL) {
+        return "";
+    }
     char node[TF_NODE_ID_TEXT_LEN + 1];
     char stream[TF_ENDPOINT_TEXT_MAX];
     char datagram[TF_ENDPOINT_TEXT_MAX];

@@ -11,6 +11,8 @@
 #include "node/sys/endpoint.h"
 #include "proto/types.h"
 
+TF_PUBLIC_BEGIN
+
 #define TF_URI_BIND_MAX 64u
 #define TF_URI_TEXT_MAX 1024u
 
@@ -29,5 +31,7 @@ TF_MUST_CHECK tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY
 
 /* Writes the shortest text that parses to the same; no "?" part unless something differs. Returns out. */
 const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX]);
+
+TF_PUBLIC_END
 
 #endif

@@ -4,6 +4,8 @@
 
 #include "proto/types.h"
 
+TF_PUBLIC_BEGIN
+
 #define TF_WHY_MAX 256u /* room for the text and a NUL */
 #define TF_QUOTED_MAX 80u
 
@@ -19,5 +21,7 @@ typedef struct tf_quoted {
 } tf_quoted;
 
 tf_quoted tf_quote(tf_slice text);
+
+TF_PUBLIC_END
 
 #endif

@@ -1,6 +1,7 @@
 #include "node/store/disk/disk.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -251,12 +252,20 @@ static bool start_thread(tf_disk_store *store, pthread_t *thread, void *(*run)(v
     return true;
 }
 
+/* The threads inherit a full signal mask, so that signals go only to the program's own threads. */
 static tf_err start_threads(tf_disk_store *store)
 {
+    sigset_t all;
+    sigset_t before;
+    (void)sigfillset(&all);
+    (void)sigdelset(&all, SIGSEGV); /* crash reporters need these two */
+    (void)sigdelset(&all, SIGBUS);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     bool ok = start_thread(store, &store->writer, tf_disk_writer_main, THREAD_WRITER) &&
               start_thread(store, &store->applier, tf_disk_applier_main, THREAD_APPLIER) &&
               start_thread(store, &store->reader, tf_disk_reader_main, THREAD_READER) &&
               start_thread(store, &store->filler, tf_disk_filler_main, THREAD_FILLER);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return ok ? TF_OK : TF_ERR_NOMEM;
 }
 

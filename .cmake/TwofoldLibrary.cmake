@@ -1,0 +1,72 @@
+# libtwofold, shared and static, with its header, pkg-config file and CMake package.
+include(CMakePackageConfigHelpers)
+
+# Raise it when a public struct or enum changes its layout.
+set(TF_SOVERSION 0)
+
+set(objects)
+foreach(part tf_proto tf_dedup tf_handshake tf_paths tf_router tf_node)
+    list(APPEND objects $<TARGET_OBJECTS:${part}>)
+endforeach()
+add_library(twofold_shared SHARED ${objects})
+add_library(twofold_static STATIC ${objects})
+set_target_properties(twofold_shared PROPERTIES EXPORT_NAME twofold VERSION ${PROJECT_VERSION} SOVERSION ${TF_SOVERSION})
+target_link_libraries(twofold_shared PRIVATE tf_flags Threads::Threads)
+# nodelete: libevent and OpenSSL keep pointers to functions of the library.
+target_link_options(twofold_shared PRIVATE LINKER:--gc-sections,-z,nodelete)
+
+set(modules)
+foreach(package OPENSSL EVENT MSGPACK XXHASH SQLITE)
+    target_link_libraries(twofold_shared PRIVATE PkgConfig::${package})
+    target_link_libraries(twofold_static INTERFACE ${${package}_LDFLAGS})
+    list(APPEND modules ${TF_${package}_MODULES})
+endforeach()
+target_link_libraries(twofold_static INTERFACE -pthread)
+
+# tf_join_header(<header> <variable>): the header's text, with each project header in place of its first #include.
+function(tf_join_header header result)
+    set(text "")
+    get_property(seen GLOBAL PROPERTY TF_JOINED_${header})
+    if(NOT seen)
+        set_property(GLOBAL PROPERTY TF_JOINED_${header} TRUE)
+        set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${header})
+        file(READ ${PROJECT_SOURCE_DIR}/${header} text)
+        while(text MATCHES "#include \"([^\"]+)\"\n")
+            set(line "${CMAKE_MATCH_0}")
+            tf_join_header(${CMAKE_MATCH_1} included)
+            string(REPLACE "${line}" "${included}" text "${text}")
+        endwhile()
+    endif()
+    set(${result} "${text}" PARENT_SCOPE)
+endfunction()
+
+set(include ${PROJECT_BINARY_DIR}/include)
+tf_join_header(node/twofold.h joined)
+file(READ ${PROJECT_BINARY_DIR}/generated/proto/version.h version)
+file(CONFIGURE OUTPUT ${include}/twofold.h CONTENT "@joined@\n@version@" @ONLY)
+# The include paths of release 0.1.
+foreach(name twofold calls edge_mem keyfile log uri why)
+    file(CONFIGURE OUTPUT ${include}/node/${name}.h CONTENT "#include \"../twofold.h\"\n")
+endforeach()
+install(DIRECTORY ${include}/ DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
+
+foreach(target twofold_shared twofold_static)
+    set_target_properties(${target} PROPERTIES OUTPUT_NAME twofold LINKER_LANGUAGE C)
+    add_dependencies(${target} tf_node)
+    target_include_directories(${target} INTERFACE $<BUILD_INTERFACE:${include}>
+                                                   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+endforeach()
+add_library(twofold::twofold ALIAS twofold_shared)
+
+set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/twofold)
+install(TARGETS twofold_shared twofold_static EXPORT twofold)
+install(EXPORT twofold NAMESPACE twofold:: FILE twofoldConfig.cmake DESTINATION ${package_dir})
+write_basic_package_version_file(twofoldConfigVersion.cmake COMPATIBILITY AnyNewerVersion)
+install(FILES ${PROJECT_BINARY_DIR}/twofoldConfigVersion.cmake DESTINATION ${package_dir})
+
+# Paths are relative to twofold.pc, so that `cmake --install --prefix` works.
+file(RELATIVE_PATH lib_to_include ${CMAKE_INSTALL_FULL_LIBDIR} ${CMAKE_INSTALL_FULL_INCLUDEDIR})
+list(JOIN modules ", " requires)
+string(REPLACE ">=" " >= " requires "${requires}")
+configure_file(${CMAKE_CURRENT_LIST_DIR}/twofold.pc.in twofold.pc @ONLY)
+install(FILES ${PROJECT_BINARY_DIR}/twofold.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)

@@ -1,0 +1,125 @@
+#include "node/runtime/arguments.h"
+
+#include <inttypes.h>
+
+#include "handshake/offer.h"
+#include "node/base/pattern.h"
+#include "node/hub/hub.h"
+
+static tf_err check_limits(const tf_node_limits *limits, char why[TF_WHY_MAX])
+{
+    const struct {
+        const char *name;
+        uint64_t value;
+        uint64_t least;
+        uint64_t most;
+    } ranges[] = {
+        {"max_in_flight", limits->max_in_flight, 1, TF_MAX_IN_FLIGHT_MAX},
+        {"max_message", limits->max_message, TF_MESSAGE_MIN_LIMIT, TF_MESSAGE_MAX},
+        {"window_segments", limits->window_segments, TF_WINDOW_SEGMENTS_MIN, TF_WINDOW_SEGMENTS_MAX},
+        {"window_bytes", limits->window_bytes, (uint64_t)TF_WINDOW_BYTES_MIN, TF_WINDOW_BYTES_MAX},
+        {"keepalive", limits->keepalive, TF_KEEPALIVE_MS_MIN * TF_MS, TF_KEEPALIVE_MS_MAX * TF_MS},
+        {"key_phase_packets", limits->key_phase_packets, TF_KEY_PHASE_PACKETS_MIN, TF_KEY_PHASE_PACKETS},
+    };
+    for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
+        if (ranges[i].value != 0 && (ranges[i].value < ranges[i].least || ranges[i].value > ranges[i].most)) {
+            return tf_why(why, "limits.%s is %" PRIu64 "; use %" PRIu64 " to %" PRIu64 ", or 0 for the default",
+                          ranges[i].name, ranges[i].value, ranges[i].least, ranges[i].most);
+        }
+    }
+    return TF_OK;
+}
+
+tf_err tf_node_config_check(const tf_node_config *config, char why[TF_WHY_MAX])
+{
+    if (config->identity == NULL) {
+        return tf_why(why, "identity is required");
+    }
+    if (!tf_grants_are_valid(config->grants, config->grant_count)) {
+        return tf_why(why, "grants must have grant_count entries, each with at most one standby route");
+    }
+    const tf_node_store *store = &config->store;
+    if (store->directory != NULL && (store->directory[0] == '\0' || strlen(store->directory) >= TF_PATH_MAX)) {
+        return tf_why(why, "store.directory must have 1 to %u bytes", TF_PATH_MAX - 1);
+    }
+    return check_limits(&config->limits, why);
+}
+
+static bool is_array(const void *items, size_t count, size_t size)
+{
+    return count == 0 || (items != NULL && count <= PTRDIFF_MAX / size);
+}
+
+bool tf_grants_are_valid(const tf_node_grant *grants, size_t count)
+{
+    bool valid = is_array(grants, count, sizeof(*grants));
+    for (size_t i = 0; valid && i < count; i++) {
+        valid = grants[i].standby < TF_ROUTES_BOTH;
+    }
+    return valid;
+}
+
+bool tf_policies_are_valid(const tf_node_policies *policies)
+{
+    bool valid = policies != NULL && policies->count <= TF_RETENTIONS_MAX &&
+                 is_array(policies->list, policies->count, sizeof(*policies->list));
+    for (size_t i = 0; valid && i < policies->count; i++) {
+        const tf_hub_rule *rule = &policies->list[i].rule;
+        valid = tf_slice_is_valid(rule->pattern) && tf_pattern_is_valid(rule->pattern) &&
+                is_array(rule->read.keys, rule->read.count, sizeof(tf_node_id)) &&
+                is_array(rule->write.keys, rule->write.count, sizeof(tf_node_id));
+    }
+    return valid;
+}
+
+static bool is_text(const char *text, size_t size)
+{
+    return memchr(text, '\0', size) != NULL;
+}
+
+bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
+{
+    return uri != NULL && uri->stream.host[0] != '\0' && is_text(uri->stream.host, sizeof(uri->stream.host)) &&
+           is_text(uri->datagram.host, sizeof(uri->datagram.host)) &&
+           is_text(uri->stream_bind, sizeof(uri->stream_bind)) &&
+           is_text(uri->datagram_bind, sizeof(uri->datagram_bind)) && uri->standby < TF_ROUTES_BOTH &&
+           (options == NULL || options->routes <= TF_ROUTES_BOTH);
+}
+
+bool tf_send_is_valid(const tf_remote_send_args *send)
+{
+    return send != NULL && tf_slice_is_valid(send->client_id) && tf_slice_is_valid(send->body) &&
+           tf_slice_is_valid(send->meta);
+}
+
+bool tf_node_message_is_valid(const tf_node_message *message)
+{
+    return message != NULL && tf_slice_is_valid(message->method) && tf_slice_is_valid(message->args) &&
+           (message->refs != NULL || message->ref_count == 0);
+}
+
+bool tf_answers_are_valid(const tf_answer *answers, size_t count)
+{
+    bool valid = answers != NULL || count == 0;
+    /* The router refuses a larger count without reading the answers. */
+    for (size_t i = 0; valid && i < count && count <= TF_REFS_PER_MESSAGE; i++) {
+        const tf_answer *answer = &answers[i];
+        bool has_data = answer->kind == TF_RESOLUTION_DATA || answer->kind == TF_RESOLUTION_REJECTION;
+        valid = has_data ? tf_slice_is_valid(answer->data) && (answer->refs != NULL || answer->ref_count == 0)
+                         : answer->kind == TF_RESOLUTION_OBJECT;
+    }
+    return valid;
+}
+
+bool tf_start_convert(tf_start start, uint64_t value, tf_from *out)
+{
+    static const tf_from_kind kinds[] = {[TF_START_NEW] = TF_FROM_NEW,
+                                         [TF_START_FIRST] = TF_FROM_FIRST,
+                                         [TF_START_SEQ] = TF_FROM_SEQ,
+                                         [TF_START_TIME] = TF_FROM_TIME};
+    if ((unsigned)start > TF_START_TIME || (start == TF_START_SEQ && value == 0)) {
+        return false;
+    }
+    *out = (tf_from){.kind = kinds[start], .value = value};
+    return true;
+}

@@ -1,0 +1,255 @@
+/* The API of the node's own channels. */
+#include "node/base/name.h"
+#include "node/runtime/arguments.h"
+#include "node/runtime/local_internal.h"
+
+static void on_retry(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd, (void)what;
+    tf_local_channel *local = ctx;
+    tf_local_wake(local);
+    local->node->awake = true;
+}
+
+static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_options *options)
+{
+    tf_node *node = local->node;
+    tf_port_config config = {.id = options->origin != NULL ? *options->origin
+                                                           : *tf_identity_node_id(node->config.identity),
+                             .instance = local->instance,
+                             .all_rights = options->origin == NULL,
+                             .max_message = TF_MESSAGE_MAX,
+                             .error = &local->error,
+                             .owner = local};
+    local->retry_limit = options->retry_limit;
+    local->retry = evtimer_new(node->base, on_retry, local);
+    tf_local_item *item = local->retry == NULL ? NULL : tf_local_item_new(local, TF_LOCAL_OPEN, name.len);
+    if (item == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    item->args.open = (tf_args_open){.channel = tf_local_keep(item, name), .existing_only = options->existing_only};
+    tf_local_enqueue(&local->controls, item);
+    return tf_port_new(&local->port, node->hub, tf_edge_now(), &tf_local_binding, &config);
+}
+
+tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *options, tf_local_channel **out)
+{
+    if (node == NULL || out == NULL || !tf_slice_is_valid(name) || !tf_channel_name_is_valid(name)) {
+        return TF_ERR_USAGE;
+    }
+    tf_local_channel *local = tf_alloc(node->mem, sizeof(*local));
+    if (local == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *local = (tf_local_channel){.node = node, .instance = tf_rand_u64(node->rand)};
+    tf_list_init(&local->sends.waiting);
+    tf_list_init(&local->sends.submitted);
+    tf_list_init(&local->controls.waiting);
+    tf_list_init(&local->controls.submitted);
+    tf_list_append(&node->locals, &local->in_node);
+    tf_err err = start(local, name, options != NULL ? options : &(tf_local_options){0});
+    if (err != TF_OK) {
+        tf_local_free(local);
+        return err;
+    }
+    *out = local;
+    return TF_OK;
+}
+
+/* Frees the items of one handle, or of all if `local` is NULL. */
+static void discard(tf_node *node, tf_list *list, const tf_local_channel *local)
+{
+    for (tf_list_node *at = list->head.next, *next = NULL; at != &list->head; at = next) {
+        tf_local_item *item = TF_CONTAINER(at, tf_local_item, in_list);
+        next = at->next;
+        if (local == NULL || item->event.local_channel == local) {
+            tf_list_remove(at);
+            tf_local_item_free(node, item);
+        }
+    }
+}
+
+void tf_local_free(tf_local_channel *local)
+{
+    if (local == NULL) {
+        return;
+    }
+    tf_node *node = local->node;
+    tf_port_free(local->port);
+    discard(node, &local->sends.waiting, local);
+    discard(node, &local->sends.submitted, local);
+    discard(node, &local->controls.waiting, local);
+    discard(node, &local->controls.submitted, local);
+    discard(node, &node->local_events, local);
+    if (node->local_room == local) {
+        node->local_room = NULL;
+    }
+    tf_local_item_free(node, local->open);
+    tf_node_free_timer(local->retry);
+    tf_list_remove(&local->in_ready);
+    tf_list_remove(&local->in_node);
+    tf_free(node->mem, local, sizeof(*local));
+}
+
+void tf_locals_free(tf_node *node)
+{
+    discard(node, &node->local_events, NULL);
+    while (!tf_list_is_empty(&node->locals)) {
+        tf_local_free(TF_CONTAINER(node->locals.head.next, tf_local_channel, in_node));
+    }
+    tf_local_item_free(node, node->local_current);
+}
+
+tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send)
+{
+    uint8_t made[TF_CLIENT_ID_MAX];
+    if (local == NULL || !tf_send_is_valid(send) || send->expires_ms < 0 ||
+        (send->client_id.len > 0 && !tf_client_id_is_valid(send->client_id))) {
+        return TF_ERR_USAGE;
+    }
+    if (send->body.len > TF_BODY_MAX || send->meta.len > TF_META_MAX) {
+        return TF_ERR_LIMIT_BYTES;
+    }
+    if (local->error != TF_OK) {
+        return TF_ERR_CLOSED;
+    }
+    if (local->sends.count >= TF_LOCAL_SENDS || local->sends.bytes >= TF_LOCAL_SEND_BYTES) {
+        local->wants_room = true;
+        return TF_ERR_AGAIN;
+    }
+    tf_slice id = send->client_id;
+    if (id.len == 0) {
+        id = tf_slice_of(made, tf_client_id_make(local->instance, ++local->ids_made, made));
+    }
+    tf_local_item *item =
+        tf_local_item_new(local, TF_LOCAL_SEND, id.len + send->body.len + send->meta.len + TF_ACTIVITY_ID_MAX);
+    if (item == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    item->queued_at = send->was_sent ? tf_edge_now() : 0;
+    item->sent_ago = send->sent_ago;
+    item->event.cookie = send->cookie;
+    item->event.client_id = tf_local_keep(item, id);
+    item->args.send = (tf_args_send){.client_id = item->event.client_id, .expires_ms = (uint64_t)send->expires_ms};
+    item->args.send.body = tf_local_keep(item, send->body);
+    item->args.send.meta = tf_local_keep(item, send->meta);
+    tf_local_enqueue(&local->sends, item);
+    return TF_OK;
+}
+
+size_t tf_local_unacked(const tf_local_channel *local)
+{
+    return local == NULL ? 0 : local->sends.count;
+}
+
+/* Queues a request other than a send, for the caller to fill in. */
+static tf_err control(tf_local_channel *local, tf_local_kind kind, size_t bytes, tf_local_item **out)
+{
+    if (local->error != TF_OK) {
+        return TF_ERR_CLOSED;
+    }
+    if (kind == TF_LOCAL_READ && local->controls.count >= TF_LOCAL_CONTROLS) {
+        return TF_ERR_AGAIN;
+    }
+    *out = tf_local_item_new(local, kind, bytes);
+    if (*out == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_local_enqueue(&local->controls, *out);
+    return TF_OK;
+}
+
+tf_err tf_local_subscribe_durable(tf_local_channel *local, tf_start start, uint64_t value, tf_slice name)
+{
+    tf_from from;
+    tf_local_item *item = NULL;
+    if (local == NULL || local->subscribed || !tf_start_convert(start, value, &from) || !tf_slice_is_valid(name) ||
+        (name.len > 0 && !tf_cursor_name_is_valid(name))) {
+        return TF_ERR_USAGE;
+    }
+    tf_err err = control(local, TF_LOCAL_SUBSCRIBE, name.len, &item);
+    if (err == TF_OK) {
+        item->args.subscribe =
+            (tf_args_subscribe){.from = from, .echo = true, .limit = UINT64_MAX, .durable = tf_local_keep(item, name)};
+        local->subscribed = true;
+        local->durable = name.len > 0;
+        local->pulled = 0;
+        local->confirmed = 0;
+    }
+    return err;
+}
+
+tf_err tf_local_subscribe(tf_local_channel *local, tf_start start, uint64_t value)
+{
+    return tf_local_subscribe_durable(local, start, value, (tf_slice){NULL, 0});
+}
+
+tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq)
+{
+    if (local == NULL || !local->subscribed || !local->durable || seq >= local->pulled) {
+        return TF_ERR_USAGE;
+    }
+    if (seq < local->confirmed) {
+        return TF_OK;
+    }
+    /* Consecutive confirms merge, which bounds their number. */
+    const tf_list *waiting = &local->controls.waiting;
+    tf_local_item *item = tf_list_is_empty(waiting) ? NULL : TF_CONTAINER(waiting->head.prev, tf_local_item, in_list);
+    tf_err err = item != NULL && item->kind == TF_LOCAL_CONFIRM ? TF_OK : control(local, TF_LOCAL_CONFIRM, 0, &item);
+    if (err == TF_OK) {
+        local->confirmed = seq + 1;
+        item->args.confirm = (tf_args_confirm){.epoch = local->channel->epoch, .next = seq + 1};
+    }
+    return err;
+}
+
+tf_err tf_local_ask_read(tf_local_channel *local, uint64_t from, uint64_t to, uint64_t cookie)
+{
+    tf_local_item *item = NULL;
+    tf_err err = local == NULL || from == 0 || to < from ? TF_ERR_USAGE : control(local, TF_LOCAL_READ, 0, &item);
+    if (err == TF_OK) {
+        item->args.read = (tf_args_read){.from = from, .to = to};
+        item->event.cookie = cookie;
+        item->event.asked = TF_ASKED_READ;
+    }
+    return err;
+}
+
+static void pull(tf_local_channel *local, tf_local_item *item)
+{
+    const tf_node_event *event = &item->event;
+    if (local->event_bytes >= TF_LOCAL_EVENT_BYTES) {
+        tf_local_wake(local);
+    }
+    tf_local_detach(item);
+    if (event->type == TF_EVENT_ACTIVITY) {
+        local->pulled = event->seq + 1;
+    } else if (event->type == TF_EVENT_GAP || event->type == TF_EVENT_SUBSCRIBED) {
+        local->pulled = event->seq;
+    } else if (event->type == TF_EVENT_ENDED || item->kind == TF_LOCAL_SUBSCRIBE) {
+        local->subscribed = false;
+    }
+    if (local->wants_room && local->sends.count <= TF_LOCAL_SENDS / 2 &&
+        local->sends.bytes <= TF_LOCAL_SEND_BYTES / 2) {
+        local->wants_room = false;
+        local->node->local_room = local;
+    }
+}
+
+bool tf_locals_next_event(tf_node *node, tf_node_event *out)
+{
+    tf_local_item_free(node, node->local_current);
+    node->local_current = NULL;
+    if (node->local_room != NULL) {
+        *out = (tf_node_event){.type = TF_EVENT_ROOM, .local_channel = node->local_room};
+        node->local_room = NULL;
+        return true;
+    }
+    if (tf_list_is_empty(&node->local_events)) {
+        return false;
+    }
+    node->local_current = TF_CONTAINER(node->local_events.head.next, tf_local_item, in_list);
+    *out = node->local_current->event;
+    pull(out->local_channel, node->local_current);
+    return true;
+}

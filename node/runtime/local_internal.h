@@ -1,0 +1,104 @@
+/* The embedding program's use of the node's own channels, through one hub port per handle.
+ *
+ * local.c        the API: handles, requests, events
+ * local_queue.c  submits requests in order and retries them
+ * local_port.c   the port binding: turns the hub's output into events */
+#ifndef TF_NODE_RUNTIME_LOCAL_INTERNAL_H
+#define TF_NODE_RUNTIME_LOCAL_INTERNAL_H
+
+#include "node/hub/port.h"
+#include "node/runtime/node_internal.h"
+
+#define TF_LOCAL_SENDS 4096u
+#define TF_LOCAL_SEND_BYTES ((size_t)16 << 20)
+#define TF_LOCAL_CONTROLS 64u
+#define TF_LOCAL_CONTROL_WINDOW 8u
+#define TF_LOCAL_EVENT_BYTES ((size_t)4 << 20) /* of unpulled events; beyond it the subscription pauses */
+
+typedef enum tf_local_kind {
+    TF_LOCAL_EVENT, /* not a request */
+    TF_LOCAL_OPEN,
+    TF_LOCAL_SEND,
+    TF_LOCAL_SUBSCRIBE,
+    TF_LOCAL_CONFIRM,
+    TF_LOCAL_READ
+} tf_local_kind;
+
+/* A request or an event. A request turns into the event that answers it, so an ack or refusal needs no memory. Its
+ * address is its cookie at the port. */
+typedef struct tf_local_item {
+    tf_list_node in_list; /* of its queue, then node->local_events */
+    tf_local_kind kind;
+    struct tf_local_queue *queue; /* charged for the item until it is pulled; NULL: charged to event_bytes */
+    tf_time refused_since;
+    tf_time queued_at; /* of a send with was_sent; otherwise 0 */
+    tf_time sent_ago;
+    union {
+        tf_args_open open;
+        tf_args_send send;
+        tf_args_subscribe subscribe;
+        tf_args_confirm confirm;
+        tf_args_read read;
+    } args;
+    tf_node_event event;
+    size_t size;
+    size_t used; /* of bytes */
+    uint8_t bytes[];
+} tf_local_item;
+
+typedef struct tf_local_queue {
+    tf_list waiting;
+    tf_list submitted; /* in flight, or refused and to be retried */
+    size_t in_flight;
+    tf_time retry_at; /* 0: no retry is pending */
+    size_t count;
+    size_t bytes;
+} tf_local_queue;
+
+struct tf_local_channel {
+    tf_node *node;
+    tf_list_node in_node;
+    tf_list_node in_ready;
+    tf_port *port;
+    tf_err error;        /* once set, the handle takes no more requests */
+    tf_refusal refusal;  /* of the open */
+    tf_local_item *open; /* kept after the open, to report a later failure */
+    tf_channel *channel; /* NULL until it is open */
+    uint64_t dedup_age_ms;
+    uint64_t instance;
+    uint64_t ids_made;
+    tf_time retry_limit;
+    struct event *retry;
+    tf_local_queue sends;
+    tf_local_queue controls; /* separate, so that reading continues while sends wait for disk space */
+    bool wants_room;
+    size_t event_bytes;
+    /* The subscription as the hub sees it */
+    tf_subscription *subscription;
+    uint64_t next;
+    /* The subscription as the program sees it, by the events pulled */
+    bool subscribed;
+    bool durable;
+    uint64_t pulled; /* all seqs below it */
+    uint64_t confirmed;
+};
+
+extern const tf_port_binding tf_local_binding;
+
+/* An item with room for `bytes`. NULL: no memory. */
+tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, size_t bytes);
+/* Copies bytes into the item. */
+tf_slice tf_local_keep(tf_local_item *item, tf_slice bytes);
+/* Removes the item from its list and its queue's account. */
+void tf_local_detach(tf_local_item *item);
+void tf_local_item_free(tf_node *node, tf_local_item *item); /* detached, or NULL */
+
+/* Schedules the handle for tf_locals_run. */
+void tf_local_wake(tf_local_channel *local);
+void tf_local_enqueue(tf_local_queue *queue, tf_local_item *item);
+/* Moves the item to the node's events. */
+void tf_local_emit(tf_local_item *item, tf_node_event_type type);
+/* Schedules a retry of the request, or reports the refusal. */
+void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_after_ms);
+
+#endif

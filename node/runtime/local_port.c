@@ -1,0 +1,197 @@
+/* The port binding of local channels: turns the hub's output into events. */
+#include "node/runtime/local_internal.h"
+
+static void wake(tf_port *port)
+{
+    tf_local_wake(tf_port_owner(port));
+}
+
+static bool has_room(const tf_port *port)
+{
+    const tf_local_channel *local = tf_port_owner(port);
+    return local->event_bytes < TF_LOCAL_EVENT_BYTES;
+}
+
+/* The queue sees a refusal before it submits anything else, so the order guard's two counters are always equal. */
+static uint64_t in_step(const tf_port *port)
+{
+    (void)port;
+    return 0;
+}
+
+/* The request that an answer belongs to. It is no longer in flight. */
+static tf_local_item *take(tf_port *port, tf_local promise)
+{
+    tf_local_item *item = (tf_local_item *)(uintptr_t)promise;
+    item->queue->in_flight--;
+    wake(port);
+    return item;
+}
+
+static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const tf_result_open *result, bool *kept)
+{
+    tf_local_channel *local = tf_port_owner(port);
+    local->open = take(port, promise);
+    tf_local_detach(local->open);
+    local->channel = channel;
+    local->dedup_age_ms = result->dedup_age_ms;
+    *kept = true;
+    return TF_OK;
+}
+
+static tf_err acked(tf_port *port, const tf_port_ack *acks, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const tf_result_ack *ack = &acks[i].result;
+        tf_local_item *item = take(port, acks[i].promise);
+        item->event.id = tf_local_keep(item, ack->id);
+        item->event.seq = ack->seq;
+        item->event.timestamp_ms = (int64_t)ack->timestamp_ms;
+        item->event.duplicate = ack->duplicate;
+        tf_local_emit(item, TF_EVENT_ACK);
+    }
+    return TF_OK;
+}
+
+static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
+{
+    tf_local_channel *local = tf_port_owner(port);
+    tf_local_item *item = take(port, promise);
+    if (item->kind == TF_LOCAL_CONFIRM) {
+        item->event.epoch = item->args.confirm.epoch;
+        item->event.seq = item->args.confirm.next - 1;
+        tf_local_emit(item, TF_EVENT_CONFIRMED);
+        return TF_OK;
+    }
+    tf_local_item *page = tf_local_item_new(local, TF_LOCAL_EVENT, data.len);
+    if (page == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    page->event = item->event;
+    page->event.data = tf_local_keep(page, data);
+    tf_local_emit(page, TF_EVENT_ANSWER);
+    tf_local_detach(item);
+    tf_local_item_free(local->node, item);
+    return TF_OK;
+}
+
+static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *refusal)
+{
+    if (promise != TF_LOCAL_NONE) {
+        tf_local_refused(take(port, promise), tf_refusal_find(refusal->code), refusal->retry_after_ms);
+    }
+    return TF_OK;
+}
+
+/* Only while the port is freed. The requests stay in their queues, and are reported or freed from there. */
+static void abandoned(tf_port *port, tf_local promise)
+{
+    (void)port, (void)promise;
+}
+
+static tf_err bind_subscription(tf_port *port, tf_subscription *subscription, tf_local sink)
+{
+    (void)sink;
+    tf_local_channel *local = tf_port_owner(port);
+    local->subscription = subscription;
+    return TF_OK;
+}
+
+static void unbind_subscription(tf_port *port, tf_subscription *subscription)
+{
+    (void)subscription;
+    tf_local_channel *local = tf_port_owner(port);
+    local->subscription = NULL;
+}
+
+static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
+{
+    (void)subscription;
+    tf_local_channel *local = tf_port_owner(port);
+    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, gap->reason.len);
+    if (item == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    item->event.epoch = gap->epoch;
+    item->event.first = local->next;
+    item->event.seq = gap->next;
+    item->event.code = tf_local_keep(item, gap->reason);
+    item->event.text = tf_gap_text(item->event.code);
+    local->next = gap->next;
+    *cost = item->size;
+    tf_local_emit(item, TF_EVENT_GAP);
+    return TF_OK;
+}
+
+static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local promise,
+                         const tf_result_subscribe *start)
+{
+    tf_local_channel *local = tf_port_owner(port);
+    tf_local_item *item = take(port, promise);
+    tf_from from = item->args.subscribe.from;
+    item->event.epoch = start->epoch;
+    item->event.head = start->head;
+    item->event.first = start->first;
+    item->event.seq = start->next;
+    tf_local_emit(item, TF_EVENT_SUBSCRIBED);
+    if (from.kind != TF_FROM_SEQ || start->resumed || start->next <= from.value) {
+        local->next = start->next;
+        return TF_OK;
+    }
+    size_t cost = 0;
+    local->next = from.value;
+    return deliver_gap(port, subscription, &(tf_gap){start->epoch, start->next, tf_slice_str("trimmed")}, &cost);
+}
+
+static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
+{
+    (void)subscription;
+    tf_local_channel *local = tf_port_owner(port);
+    const tf_activity *message = &delivery->activity;
+    *cost = message->id.len + message->client_id.len + message->body.len + message->meta.len;
+    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, *cost);
+    if (item == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    item->event.epoch = message->epoch;
+    item->event.seq = message->seq;
+    item->event.sender = message->sender;
+    item->event.timestamp_ms = (int64_t)message->timestamp_ms;
+    item->event.expires_ms = (int64_t)message->expires_ms;
+    item->event.id = tf_local_keep(item, message->id);
+    item->event.client_id = tf_local_keep(item, message->client_id);
+    item->event.body = tf_local_keep(item, message->body);
+    item->event.meta = tf_local_keep(item, message->meta);
+    local->next = message->seq + 1;
+    tf_local_emit(item, TF_EVENT_ACTIVITY);
+    return TF_OK;
+}
+
+static tf_err deliver_ended(tf_port *port, tf_subscription *subscription, const tf_ended *ended)
+{
+    (void)subscription;
+    tf_local_item *item = tf_local_item_new(tf_port_owner(port), TF_LOCAL_EVENT, ended->reason.len);
+    if (item == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    item->event.code = tf_local_keep(item, ended->reason);
+    item->event.text = tf_ended_text(ended->reason);
+    tf_local_emit(item, TF_EVENT_ENDED);
+    return TF_OK;
+}
+
+const tf_port_binding tf_local_binding = {.wake = wake,
+                                          .has_room = has_room,
+                                          .sent = in_step,
+                                          .processed = in_step,
+                                          .opened = opened,
+                                          .acked = acked,
+                                          .answered = answered,
+                                          .refused = refused,
+                                          .abandoned = abandoned,
+                                          .bind = bind_subscription,
+                                          .unbind = unbind_subscription,
+                                          .subscribed = subscribed,
+                                          .activity = deliver_activity,
+                                          .gap = deliver_gap,
+                                          .ended = deliver_ended};

@@ -1,0 +1,140 @@
+/* The node's event loop from the outside: wake-ups from other threads, and a descriptor and timeout for other loops. */
+#include <errno.h>
+#include <event2/event_struct.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "node/runtime/node_internal.h"
+
+#define LOOP_DESCRIPTORS 5u      /* epoll, timer, signal pipe, thread notification */
+#define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
+
+static void on_woken(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)what;
+    tf_node *node = ctx;
+    eventfd_t count = 0;
+    (void)eventfd_read(fd, &count);
+    node->awake = true;
+}
+
+/* libevent exits the process if it runs out of descriptors while it creates a loop, so check first. */
+static bool has_descriptors(int fd)
+{
+    int spare[LOOP_DESCRIPTORS];
+    size_t count = 0;
+    while (count < LOOP_DESCRIPTORS && (spare[count] = fcntl(fd, F_DUPFD_CLOEXEC, 0)) >= 0) {
+        count++;
+    }
+    for (size_t i = 0; i < count; i++) {
+        (void)close(spare[i]);
+    }
+    return count == LOOP_DESCRIPTORS;
+}
+
+tf_err tf_node_loop_open(tf_node *node, char why[TF_WHY_MAX])
+{
+    node->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+    if (node->wake_fd < 0 || !has_descriptors(node->wake_fd)) {
+        return tf_why_failed(TF_ERR_IO, "cannot create the event loop", why);
+    }
+    struct event_config *config = event_config_new();
+    if (config == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    (void)event_config_set_flag(config, EVENT_BASE_FLAG_PRECISE_TIMER | EVENT_BASE_FLAG_IGNORE_ENV);
+    node->base = event_base_new_with_config(config);
+    event_config_free(config);
+    if (node->base == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    node->woken = event_new(node->base, node->wake_fd, EV_READ | EV_PERSIST, on_woken, node);
+    return node->woken == NULL || event_add(node->woken, NULL) != 0 ? TF_ERR_NOMEM : TF_OK;
+}
+
+void tf_node_loop_close(tf_node *node)
+{
+    tf_node_free_timer(node->woken);
+    if (node->base != NULL) {
+        (void)event_base_loop(node->base, EVLOOP_NONBLOCK); /* a look-up that was cancelled is freed by the loop */
+        event_base_free(node->base);
+    }
+    if (node->wake_fd >= 0) {
+        (void)close(node->wake_fd);
+    }
+}
+
+void tf_node_wake(tf_node *node)
+{
+    int saved = errno;
+    if (node != NULL) {
+        (void)eventfd_write(node->wake_fd, 1);
+    }
+    errno = saved;
+}
+
+/* libevent has no accessor for its epoll descriptor. It is the only one that contains our private wake_fd, so modifying
+ * that entry succeeds there, and fails without effect on every other descriptor. */
+static int find_epoll(const tf_node *node)
+{
+    long end = strcmp(event_base_get_method(node->base), "epoll") == 0 ? sysconf(_SC_OPEN_MAX) : 0;
+    for (int fd = 0; fd < end; fd++) {
+        struct epoll_event entry = {.events = EPOLLIN};
+        if (epoll_ctl(fd, EPOLL_CTL_MOD, node->wake_fd, &entry) == 0) {
+            (void)event_del(node->woken); /* let libevent write its own entry again */
+            return event_add(node->woken, NULL) == 0 ? fd : -1;
+        }
+    }
+    return -1;
+}
+
+int tf_node_fd(tf_node *node)
+{
+    if (node == NULL) {
+        return -1;
+    }
+    if (node->poll_fd < 0) {
+        node->poll_fd = find_epoll(node);
+    }
+    return node->poll_fd;
+}
+
+static tf_time time_of(struct timeval time)
+{
+    return (tf_time)time.tv_sec * TF_SECOND + (tf_time)(time.tv_usec & MICROSECOND_BITS);
+}
+
+/* Reads the struct because event_pending converts to the wall clock, and takes the lock that this walk holds. */
+static int find_soonest(const struct event_base *base, const struct event *event, void *ctx)
+{
+    (void)base;
+    tf_time *soonest = ctx;
+    if ((event->ev_evcallback.evcb_flags & EVLIST_TIMEOUT) != 0) {
+        *soonest = tf_time_min(*soonest, time_of(event->ev_timeout));
+    }
+    return 0;
+}
+
+int tf_node_timeout(tf_node *node)
+{
+    tf_time soonest = TF_NEVER;
+    struct timeval now;
+    if (node == NULL) {
+        return -1;
+    }
+    if (tf_node_prepare(node) || tf_node_store_sleep(node) ||
+        event_base_get_num_events(node->base, EVENT_BASE_COUNT_ACTIVE) > 0) {
+        return 0;
+    }
+    (void)event_base_foreach_event(node->base, find_soonest, &soonest);
+    if (soonest == TF_NEVER) {
+        return -1;
+    }
+    if (event_gettime_monotonic(node->base, &now) != 0 || soonest <= time_of(now)) {
+        return 0;
+    }
+    return (int)tf_time_min((soonest - time_of(now) + TF_MS - 1) / TF_MS, INT_MAX);
+}
