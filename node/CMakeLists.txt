@@ -144,6 +144,7 @@ tf_library(tf_app
         config/config_section.c
         config/config_value.c
         http/http.c
+        http/server.c
         spool/spool.c
         spool/spool_state.c
     LINK
@@ -183,4 +184,11 @@ tf_program(twofold
 )
 install(TARGETS twofold RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 
-add_subdirectory(lab)
+# The lab's simulator runs threads as coroutines, which musl does not provide.
+include(CheckFunctionExists)
+check_function_exists(makecontext TF_HAS_MAKECONTEXT)
+if(TF_HAS_MAKECONTEXT)
+    add_subdirectory(lab)
+else()
+    message(STATUS "The C library has no makecontext: twofold-lab and the tests are not built")
+endif()

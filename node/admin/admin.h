@@ -15,7 +15,6 @@
 
 #define TF_ADMIN_CONNECTIONS 16u
 #define TF_ADMIN_SPAN (10 * TF_SECOND)
-#define TF_ADMIN_PIECE 16384u /* of an answer */
 #define TF_ADMIN_NAME "admin.sock"
 
 typedef struct tf_admin tf_admin;
