@@ -74,10 +74,10 @@ static void put_control(struct msghdr *message, int level, int type, const void 
     memset(&header, 0, sizeof(header));
     header.cmsg_level = level;
     header.cmsg_type = type;
-    header.cmsg_len = CMSG_LEN(len);
+    header.cmsg_len = (socklen_t)CMSG_LEN(len);
     memcpy(at, &header, sizeof(header));
     memcpy(at + CMSG_LEN(0), value, len);
-    message->msg_controllen += CMSG_SPACE(len);
+    message->msg_controllen += (socklen_t)CMSG_SPACE(len);
 }
 
 static void put_source(struct msghdr *message, const tf_datagram_path *to)
@@ -139,7 +139,7 @@ static void burst_build(tf_datagram *datagram, send_burst *burst)
         struct msghdr message = {.msg_name = &head->to.peer.u,
                                  .msg_namelen = head->to.peer.len,
                                  .msg_iov = &burst->pieces[base],
-                                 .msg_iovlen = n,
+                                 .msg_iovlen = (uint16_t)n, /* an int in musl, a size_t in glibc */
                                  .msg_control = &burst->controls[m]};
         put_source(&message, &head->to);
         if (n > 1) {
@@ -299,9 +299,18 @@ static void set_local_v6(packet_arrival *arrival, const struct cmsghdr *header)
     arrival->from.local.len = sizeof(struct sockaddr_in6);
 }
 
+static struct cmsghdr *next_control(struct msghdr *message, struct cmsghdr *at)
+{
+#pragma GCC diagnostic push /* musl's macro mixes signed and unsigned lengths */
+#pragma GCC diagnostic ignored "-Wsign-conversion"
+#pragma GCC diagnostic ignored "-Wsign-compare"
+    return CMSG_NXTHDR(message, at);
+#pragma GCC diagnostic pop
+}
+
 static void read_controls(packet_arrival *arrival, struct msghdr *message)
 {
-    for (struct cmsghdr *at = CMSG_FIRSTHDR(message); at != NULL; at = CMSG_NXTHDR(message, at)) {
+    for (struct cmsghdr *at = CMSG_FIRSTHDR(message); at != NULL; at = next_control(message, at)) {
         if (at->cmsg_level == IPPROTO_IP && at->cmsg_type == IP_PKTINFO) {
             set_local_v4(arrival, at);
         } else if (at->cmsg_level == IPPROTO_IPV6 && at->cmsg_type == IPV6_PKTINFO) {

@@ -11,13 +11,19 @@ struct tf_map_slot {
     bool used;
 };
 
-__extension__ typedef unsigned __int128 wide;
-
 /* Both halves of a product, folded: every bit of either factor reaches every bit. */
 static uint64_t fold(uint64_t a, uint64_t b)
 {
+#ifdef __SIZEOF_INT128__
+    __extension__ typedef unsigned __int128 wide;
     wide product = (wide)a * b;
     return (uint64_t)product ^ (uint64_t)(product >> 64);
+#else
+    uint64_t low = (a & UINT32_MAX) * (b & UINT32_MAX);
+    uint64_t left = (a >> 32) * (b & UINT32_MAX) + (low >> 32);
+    uint64_t right = (a & UINT32_MAX) * (b >> 32) + (left & UINT32_MAX);
+    return (a * b) ^ ((a >> 32) * (b >> 32) + (left >> 32) + (right >> 32));
+#endif
 }
 
 /* Two rounds of a folded multiplication, the second with another multiplier, so that the one key that makes a factor zero

@@ -1,5 +1,6 @@
 #include "node/cli/serve_child.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <event2/buffer.h>
 #include <event2/event.h>
@@ -134,6 +135,28 @@ static tf_err open_channel(channel *c, tf_child *child, struct event_base *base,
     return c->text == NULL || c->readable == NULL || event_add(c->readable, NULL) != 0 ? TF_ERR_NOMEM : TF_OK;
 }
 
+/* The command gets no descriptor above stderr. Ours are close-on-exec; this closes those that we inherited. */
+static int close_others(posix_spawn_file_actions_t *actions)
+{
+#if defined(__GLIBC__) && __GLIBC_MINOR__ >= 34
+    return posix_spawn_file_actions_addclosefrom_np(actions, 3);
+#else
+    DIR *list = opendir("/proc/self/fd");
+    if (list == NULL) {
+        return errno;
+    }
+    int error = 0;
+    for (const struct dirent *entry; error == 0 && (entry = readdir(list)) != NULL;) {
+        int fd = (int)strtol(entry->d_name, NULL, 10);
+        if (fd > STDERR_FILENO && fcntl(fd, F_GETFD) == 0) {
+            error = posix_spawn_file_actions_addclose(actions, fd);
+        }
+    }
+    (void)closedir(list);
+    return error;
+#endif
+}
+
 static int prepare(posix_spawn_file_actions_t *actions, posix_spawnattr_t *attributes, const int fds[3])
 {
     sigset_t none;
@@ -145,7 +168,7 @@ static int prepare(posix_spawn_file_actions_t *actions, posix_spawnattr_t *attri
         error = posix_spawn_file_actions_adddup2(actions, fds[i], i);
     }
     if (error == 0) {
-        error = posix_spawn_file_actions_addclosefrom_np(actions, 3);
+        error = close_others(actions);
     }
     if (error == 0) {
         error = posix_spawnattr_setsigmask(attributes, &none);

@@ -9,7 +9,8 @@
 /* Two units, the larger one first. */
 static void two_units(char out[TF_TIME_TEXT_MAX], uint64_t value, uint64_t per, const char *large, const char *small)
 {
-    (void)snprintf(out, TF_TIME_TEXT_MAX, "%" PRIu64 " %s %" PRIu64 " %s", value / per, large, value % per, small);
+    (void)snprintf(out, TF_TIME_TEXT_MAX, "%u %.3s %u %.3s", (unsigned)(value / per), large, (uint8_t)(value % per),
+                   small);
 }
 
 const char *tf_time_text(tf_time span, char out[TF_TIME_TEXT_MAX])

@@ -112,7 +112,7 @@ static tf_step step(tf_client_channel *channel, tf_err *err)
 static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)conn, (void)more;
-    tf_client *client = (tf_client *)service;
+    tf_client *client = TF_CONTAINER(service, tf_client, service);
     tf_list_node *node = NULL;
     tf_err asked = tf_client_asks_push(client);
     if (asked == TF_OK) {
@@ -280,7 +280,7 @@ static tf_err tf_client_resolved(tf_request *request, const tf_router_event *eve
 
 static void on_resolved(tf_awaited *awaited, const tf_router_event *event)
 {
-    tf_request *request = (tf_request *)awaited;
+    tf_request *request = TF_CONTAINER(awaited, tf_request, awaited);
     tf_conn *conn = request->client->conn;
     tf_err err = tf_client_resolved(request, event);
     if (err != TF_OK) {
@@ -327,7 +327,7 @@ static void tf_client_sink_dropped(tf_conn *conn, tf_object *sink)
 
 static void tick(tf_service *service)
 {
-    tf_client *client = (tf_client *)service;
+    tf_client *client = TF_CONTAINER(service, tf_client, service);
     tf_time now = client->rpc->now;
     if (now < client->wake_at) {
         return;
@@ -348,12 +348,12 @@ static void tick(tf_service *service)
 
 static tf_time deadline(const tf_service *service)
 {
-    return ((const tf_client *)service)->wake_at;
+    return ((const tf_client *)(const void *)service)->wake_at;
 }
 
 static void detached(tf_service *service, tf_conn *conn)
 {
-    tf_client_unbind((tf_client *)service, conn->rpc->now);
+    tf_client_unbind(TF_CONTAINER(service, tf_client, service), conn->rpc->now);
 }
 
 const tf_service tf_client_service = {

@@ -74,14 +74,14 @@ static void init_tables(tf_hub *hub)
 
 static void tick(tf_service *service)
 {
-    tf_hub *hub = (tf_hub *)service;
+    tf_hub *hub = TF_CONTAINER(service, tf_hub, service);
     (void)tf_hub_poll_store(hub);
     tf_hub_retention_tick(hub);
 }
 
 static tf_time deadline(const tf_service *service)
 {
-    return tf_hub_retention_deadline((const tf_hub *)service);
+    return tf_hub_retention_deadline((const tf_hub *)(const void *)service);
 }
 
 static tf_err make_buffers(tf_hub *hub)

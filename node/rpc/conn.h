@@ -1,4 +1,4 @@
-/* One connection to one instance of a peer: a session on a link (design §2). Pure.
+/* One connection to one instance of a peer: a session on a link. Pure.
  *
  * The edge (node/peer) makes it when a handshake agreed on a new session, feeds and pulls its link, ticks it, attaches it
  * to the hub and frees it after tf_hub_detach. It lives over all generations of its routes; a resumed session is the same

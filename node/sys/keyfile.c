@@ -5,7 +5,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
+
+#ifndef RENAME_NOREPLACE /* musl has neither this flag nor a wrapper for renameat2 */
+#define RENAME_NOREPLACE 1
+#endif
 
 #define FILE_MAX 256u /* a key and some white space */
 
@@ -229,7 +234,7 @@ static void sync_parent(const char *path)
 /* For file systems without hard links. */
 static bool rename_new(const char *from, const char *to)
 {
-    return errno != EEXIST && renameat2(AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) == 0;
+    return errno != EEXIST && syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) == 0;
 }
 
 /* Under a name of its own; linked, not renamed, so that a file that is there is never replaced. */

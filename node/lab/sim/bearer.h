@@ -1,6 +1,6 @@
 /* One connection of a dialling node to an accepting one over a net of its own (node/lab/sim/net.h): both routes, the
  * handshakes with their redials, resumes, lost sessions, keys, and both ends' links, driven as the edges drive them
- * (node/dialler, node/connection, node/acceptor; design §4, §5). What the edges decide by wall time and sockets is decided
+ * (node/dialler, node/connection, node/acceptor). What the edges decide by wall time and sockets is decided
  * here by virtual time and the net:
  *
  *  - A dial takes three trips of the stream route each way; it fails (nobody answers) while the stream has a hole or the
