@@ -55,6 +55,10 @@ static void on_question(struct evdns_server_request *request, void *ctx)
             evdns_server_request_drop(request);
             return;
         }
+        if (strcasecmp(question->name, "refused.test") == 0) {
+            evdns_server_request_respond(request, DNS_ERR_REFUSED);
+            return;
+        }
         if (strcasecmp(question->name, "silent.test") == 0) {
             evdns_server_request_drop(request);
             return;
@@ -221,6 +225,22 @@ START_TEST(resolve_lost_question_is_repeated)
 }
 END_TEST
 
+static void fail_on_output(int severity, const char *text)
+{
+    ck_abort_msg("libevent would print (severity %d): %s", severity, text);
+}
+
+START_TEST(resolve_failed_server_prints_nothing)
+{
+    set_up();
+    event_set_log_callback(fail_on_output);
+    resolve("refused.test");
+    event_set_log_callback(NULL);
+    ck_assert_uint_eq(count, 0);
+    tear_down();
+}
+END_TEST
+
 START_TEST(resolve_silent_server_meets_the_limit)
 {
     set_up();
@@ -303,6 +323,7 @@ int main(void)
                                   resolve_is_asked_anew_each_time,
                                   resolve_unknown_name_says_so,
                                   resolve_lost_question_is_repeated,
+                                  resolve_failed_server_prints_nothing,
                                   resolve_silent_server_meets_the_limit,
                                   resolve_freed_at_every_step_calls_nobody,
                                   resolve_may_be_freed_in_its_answer,

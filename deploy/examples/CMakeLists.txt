@@ -1,0 +1,10 @@
+# Builds the examples against an installed libtwofold.
+cmake_minimum_required(VERSION 3.18)
+project(twofold_examples LANGUAGES C)
+
+find_package(twofold REQUIRED)
+
+foreach(name embedded pipeline pubsub)
+    add_executable(${name} ${name}.c)
+    target_link_libraries(${name} PRIVATE twofold::twofold)
+endforeach()

@@ -1,0 +1,129 @@
+"""Installs to a prefix and uses only the installed files: programs, header, libraries and examples."""
+# takes long
+import glob
+import os
+import re
+import shlex
+import shutil
+import subprocess
+
+import lib
+
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+STRICT = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"]
+CXX_PROGRAM = """#include <twofold.h>
+int main() { tf_node *node; return tf_node_new(&node, nullptr, nullptr) != TF_ERR_USAGE; }
+"""
+STATIC_PROJECT = """cmake_minimum_required(VERSION 3.18)
+project(user LANGUAGES CXX)
+find_package(twofold 0.1 REQUIRED)
+add_executable(user user.cc)
+target_link_libraries(user twofold::twofold_static)
+"""
+
+
+def start(world, *command, cwd=None, stdin=None):
+    program = lib.Program(list(command), env=world.env, cwd=cwd or world.folder, stdin=stdin)
+    world.programs.append(program)
+    return program
+
+
+def run(world, *command, **options):
+    return start(world, *command, **options).ends(0)[0].decode()
+
+
+def check_examples(world, folder):
+    twofold, key = world.path("prefix/bin/twofold"), world.key("pub")
+    relay = lib.Relay([twofold, "relay", "--data", folder + "/relay", "--listen", "127.0.0.1:0", "--print-uri",
+                       "--allow", world.id("pub")], world.env)
+    world.programs.append(relay)
+    run(world, twofold, "pub", "-i", key, relay.uri, "news", "one")
+    assert run(world, folder + "/pubsub", key, relay.uri, "news", "two") == '1 "one"\n2 "two"\n'
+    assert run(world, twofold, "sub", "-i", key, relay.uri, "news", "--from", "first", "-n", "2") == "one\ntwo\n"
+    assert "failed" in start(world, folder + "/pubsub", world.key("stranger"), relay.uri, "news", "x").ends(1)[1]
+    assert run(world, folder + "/pipeline", key, relay.uri) == 'count "1"\ncount "2"\ncount "3"\n'
+
+    command = [folder + "/embedded", world.key("node"), folder + "/store", "127.0.0.1:0", world.id("pub")]
+    assert run(world, *command, stdin=b"a\nb").endswith('\n1 "a"\n2 "b"\n')
+    node = start(world, *command, stdin=subprocess.PIPE)
+    node.out.wait_lines(1)
+    uri = node.out.text().strip()
+    run(world, twofold, "pub", "-i", key, uri, "chat", "c")
+    node.out.wait_for('3 "c"\n')
+    assert run(world, twofold, "cat", "-i", key, uri, "chat") == "a\nb\nc\n"
+    node.process.stdin.close()
+    node.ends(0)
+
+
+def check_exports(world, library):
+    assert "[libtwofold.so.0]" in run(world, "readelf", "-d", library)
+    symbols = run(world, "nm", "-D", "--defined-only", "-j", library).split()
+    header = run(world, "cc", "-E", "-P", "prefix/include/twofold.h")
+    declared = set(re.findall(r"^(?!static|typedef|[\s}])[^;{\n]*?\b(tf_\w+)[(\[]", header, re.M))
+    exported = {name for name in symbols if not name.startswith("_")}
+    assert "tf_node_new" in exported and exported == declared, exported ^ declared
+
+
+def check_prefix(world, flags):
+    (library,) = glob.glob(world.path("prefix/**/libtwofold.so"), recursive=True)
+    libdir, examples = os.path.dirname(library), world.path("prefix/share/doc/twofold/examples")
+    world.env.update(PKG_CONFIG_PATH=libdir + "/pkgconfig", CMAKE_PREFIX_PATH=world.path("prefix"),
+                     CFLAGS=" ".join(flags), CXXFLAGS=" ".join(flags + STRICT + ["-std=c++11"]))
+    check_exports(world, library)
+
+    run(world, "cmake", "-S", examples, "-B", "by-cmake")
+    run(world, "cmake", "--build", "by-cmake")
+    check_examples(world, world.path("by-cmake"))
+
+    cc = ["cc", "-std=c11", *STRICT, *flags]
+    shared = shlex.split(run(world, "pkg-config", "--cflags", "--libs", "twofold")) + ["-Wl,-rpath," + libdir]
+    os.mkdir(world.path("by-pkg-config"))
+    for name in ("embedded", "pipeline", "pubsub"):
+        run(world, *cc, f"{examples}/{name}.c", "-o", "by-pkg-config/" + name, *shared)
+    check_examples(world, world.path("by-pkg-config"))
+
+    static = run(world, "pkg-config", "--static", "--cflags", "--libs", "twofold")
+    for link in (shared, shlex.split(static.replace("-ltwofold", "-l:libtwofold.a"))):
+        run(world, *cc, os.path.join(ROOT, "tests/compat/frozen.c"), "-o", "frozen", *link)
+        assert run(world, "./frozen").endswith("answer ping\n")
+
+    world.write("user.cc", CXX_PROGRAM)
+    world.write("CMakeLists.txt", STATIC_PROJECT)
+    run(world, "cmake", "-B", "cxx")
+    run(world, "cmake", "--build", "cxx")
+    run(world, "cxx/user")
+
+
+def test_install_this_build(world):
+    run(world, "cmake", "--install", os.environ["TF_BUILD"], "--prefix", world.path("prefix"))
+    sanitized = "TF_SANITIZE:BOOL=ON" in run(world, "cmake", "-N", "-L", os.environ["TF_BUILD"])
+    check_prefix(world, ["-fsanitize=address,undefined"] if sanitized else [])
+
+
+def clone(world):
+    if not os.environ.get("TF_RELEASE_BUILD"):
+        raise lib.Skip("makes a release build; tests/run extra runs it")
+    if not os.path.exists(os.path.join(ROOT, ".git")):
+        raise lib.Skip("this is not a git checkout")
+    subprocess.run(["git", "clone", "-q", "--depth=1", "file://" + ROOT, world.path("clone")], check=True)
+    return world.path("clone")
+
+
+def test_readme_install_outlives_its_checkout(world):
+    checkout = clone(world)
+    with open(checkout + "/README.md", encoding="utf-8") as file:
+        *build, install = map(shlex.split, re.findall(r"^(?:sudo )?(cmake .*)", file.read(), re.M))
+    for command in [*build, install + ["--prefix", world.path("prefix")]]:
+        run(world, *command, cwd=checkout)
+    with open(checkout + "/build/release/compile_commands.json", encoding="utf-8") as file:
+        assert "-Werror" not in file.read()
+    shutil.rmtree(checkout)
+    check_prefix(world, [])
+
+
+def test_quickstart(world):
+    run(world, "deploy/quickstart", cwd=clone(world))
+
+
+test_readme_install_outlives_its_checkout.hang = test_quickstart.hang = 800
+lib.main(globals())
