@@ -128,6 +128,7 @@ def test_readme_and_everyday_commands(world):
     machine = Machine(world, "server")
     follow("README.md", machine)
     follow("deploy/docs/commands.md", machine)
+    follow("deploy/docs/objects.md", machine)
 
 
 def test_getting_started(world):
