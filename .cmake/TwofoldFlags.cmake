@@ -33,7 +33,7 @@ if(TF_SANITIZE)
     endif()
     # Less optimisation for readable reports; gcc's flow warnings see null where only its own checks look (gcc manual,
     # -fsanitize), so they are left to the release build.
-    target_compile_options(tf_flags INTERFACE ${sanitize} -g -O1)
+    target_compile_options(tf_flags INTERFACE ${sanitize} -g1 -O1)
     if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
         target_compile_options(tf_flags INTERFACE -Wno-null-dereference -Wno-maybe-uninitialized)
     endif()

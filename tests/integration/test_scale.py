@@ -20,7 +20,7 @@ def release():
     """The folder of a build that costs what the product costs."""
     build = os.environ.get("TF_RELEASE_BUILD", "")
     if not os.path.exists(os.path.join(build, "tests", "harness", "tf-hostile")):
-        raise lib.Skip("TF_RELEASE_BUILD names no release build; thousands of handshakes take too long in others")
+        raise lib.Skip("needs a release build; tests/run extra runs it")
     return build
 
 

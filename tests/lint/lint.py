@@ -2,9 +2,11 @@
 import fnmatch
 import os
 import re
+import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+RELEASE = "0736398"
 SKIPPED_FOLDERS = re.compile(r"^(build.*|out|__pycache__|\..*)$")
 
 
@@ -25,8 +27,20 @@ class Tree:
     def ending(self, *suffixes):
         return [path for path in self.files if path.endswith(suffixes)]
 
+    def new_files(self):
+        """Files added since the release, not counting moves. Empty without the git history."""
+        added = set()
+        for command in (["log", "-C", "--diff-filter=A", "--name-only", "--format=", RELEASE + "..HEAD"],
+                        ["diff", "-M", "--diff-filter=A", "--name-only", "HEAD"],
+                        ["ls-files", "--others", "--exclude-standard"]):
+            run = subprocess.run(["git", *command], cwd=self.root, check=False, capture_output=True, text=True)
+            added.update(run.stdout.splitlines())
+        return [path for path in self.files if path in added]
+
     def is_pure(self, path):
         stem = os.path.splitext(path)[0]
+        if "!" + stem in self.pure_patterns:
+            return False
         return any(fnmatch.fnmatchcase(stem, pattern) for pattern in self.pure_patterns)
 
     def text(self, path):
@@ -58,8 +72,3 @@ def blank(match):
 def skip(reason):
     print(reason)
     sys.exit(77)
-
-
-def is_binary(tree, path):
-    with open(os.path.join(tree.root, path), "rb") as file:
-        return b"\0" in file.read(8192)

@@ -13,7 +13,35 @@ ALLOWED = {
     "paths": ["proto", "dedup", "handshake"],
     "node": ["proto", "dedup", "handshake", "paths"],
     "tests": ["proto", "dedup", "handshake", "paths", "node"],
+    "deploy": [],
 }
+# The folders of node/, lowest first, with the others that each may include. All may include base, and all that are not
+# pure sys. "" is node/ itself: the API.
+CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client"]
+NODE = {
+    "base": [],
+    "sys": [],
+    "router": [],
+    "rpc": ["router"],
+    "store": [],
+    "store/memory": ["store"],
+    "store/log": ["store"],
+    "store/index": ["store", "store/log"],
+    "store/disk": ["store", "store/log", "store/index"],
+    "store/tools": ["store", "store/log", "store/index", "store/disk"],
+    "hub": ["rpc", "router", "store"],
+    "client": ["rpc", "router"],
+    "": ["rpc", "router", "store", "hub"],
+    "runtime": ["", *CORE],
+    "config": ["store/log"],
+    "spool": ["store/log"],
+    "http": [],
+    "admin": ["", "http"],
+    "cli": ["", "config", "spool", "http", "admin", "store/tools", "store/log"],
+    "lab/sim": CORE,
+    "lab": ["", "lab/sim", *CORE],
+}
+assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"\n]+)[>"]', re.M)
@@ -38,6 +66,17 @@ def check_folder(tree, path, known):
             tree.found(path, line, f'"{name}": include it from the root of the tree, as "folder/file.h"')
         elif target != folder and target not in ALLOWED[folder]:
             tree.found(path, line, f'"{name}": {folder}/ must not include {target}/')
+
+
+def check_node_folder(tree, path, known):
+    folder = os.path.dirname(path.removeprefix("node/"))
+    if folder not in NODE:
+        tree.found(path, 1, f"node/{folder}/ is missing from NODE in lint_layers.py")
+        return
+    allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) else ["sys"])]
+    for line, _, name in known[path]:
+        if name.startswith("node/") and os.path.dirname(name.removeprefix("node/")) not in allowed:
+            tree.found(path, line, f'"{name}": {os.path.dirname(path)}/ must not include {os.path.dirname(name)}/')
 
 
 def check_pure(tree, path, known):
@@ -65,6 +104,8 @@ def main():
             tree.found(path, 1, "C code outside the folders of the layers")
             continue
         check_folder(tree, path, known)
+        if folder == "node":
+            check_node_folder(tree, path, known)
         if tree.is_pure(path):
             check_pure(tree, path, known)
     tree.end()

@@ -54,7 +54,7 @@ def main():
         generate_version(tree, folder)
         with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("TF_JOBS", "2"))) as pool:
             results = list(pool.map(lambda path: compile_one(tree, path, flags, folder), sources))
-    pure_symbols = set().union(*(defined for _, _, defined, _ in results))
+    pure_symbols = {"tf_trap"}.union(*(defined for _, _, defined, _ in results))
     for path, (error, undefined, _, writable) in zip(sources, results):
         if error:
             tree.found(path, 1, f"does not compile on its own: {error.splitlines()[0]}")

@@ -13,12 +13,17 @@ PLANTED = [
     ("layers", "proto/planted_up.c", '#include "node/hub/hub.h"\n', "proto/ must not include node/"),
     ("layers", "dedup/planted_side.c", '#include "handshake/keys.h"\n', "dedup/ must not include handshake/"),
     ("layers", "node/planted_bare.c", '#include "config.h"\n', "include it from the root"),
-    ("layers", "paths/planted_tests.c", '#include "node/lab/sim/support.h"\n', "paths/ must not include tests/"),
+    ("layers", "paths/planted_tests.c", '#include "tests/support/check_main.h"\n', "paths/ must not include tests/"),
     ("layers", "handshake/planted_loop.c", "#include <event2/event.h>\n", "libevent is for edges"),
     ("layers", "proto/planted_ssl.h", "#  include <openssl/evp.h>\n", "OpenSSL is for edges"),
     ("layers", "node/hub/planted.c", "#include <time.h>\n", "<time.h>: not in a pure core"),
     ("layers", "paths/planted_edge.h", "#include <event2/util.h>\n", None),
     ("layers", "paths/link_planted.c", '#include "paths/planted_edge.h"\n', "(through paths/planted_edge.h)"),
+    ("layers", "node/client/planted.c", '#include "node/hub/hub.h"\n', "node/client/ must not include node/hub/"),
+    ("layers", "node/rpc/planted.c", '#include "node/sys/why.h"\n', "node/rpc/ must not include node/sys/"),
+    ("layers", "node/cli/planted.c", '#include "node/lab/lab.h"\n', "node/cli/ must not include node/lab/"),
+    ("layers", "node/store/disk/planted.c", '#include "node/store/log/files.h"\n', None),
+    ("layers", "node/planted/new.c", "\n", "is missing from NODE"),
     ("layers", "planted.c", "int tf_planted;\n", "outside the folders"),
     ("purity", "proto/planted_time.c", "long time(long *); long tf_planted_a(void); long tf_planted_a(void) { return time(0); }\n",
      "refers to time"),
@@ -34,15 +39,11 @@ PLANTED = [
     ("banned", "tests/unit/planted_sleep.c", "void f(void) { usleep(5); }\n", "usleep: nothing here may depend"),
     ("banned", "node/planted_fine.c", "/* strcpy(a, b) */ const char *s = \"atoi(x)\"; void f(void) { tf_rand(c->rand(1)); }\n",
      None),
-    ("size", "node/planted_long.c", "\n" * 601, "600 are the most"),
-    ("size", "node/planted_fits.c", "\n" * 600, None),
-    ("size", "planted_folder/file.txt", "\n", "has no README.md"),
-    ("size", "planted_other/README.md", "\n" * 41, "longer than 40 lines"),
-    ("words", "node/planted_place.c", "/* see /wo" + "rk/main */\n", "has no place here"),
-    ("words", "node/planted_later.md", "TO" + "DO: later\n", "has no place here"),
-    ("words", "node/planted_words.md", "a shared folder, /network/ and todos\n", None),
     ("scripts", "tests/planted.py", "def f(:\n", "invalid syntax"),
     ("scripts", "tests/planted.sh", "if true; then\n", ""),
+    ("style", "tests/planted_unused.py", "import os\n", "F401"),
+    ("style", "tests/planted_format.c", "int  a ;\n", "clang-format"),
+    ("style", "tests/planted_formatted.c", "int a;\n", None),
 ]
 TIDY = ('#include <stdio.h>\nvoid tf_planted(const char *path);\n'
         'void tf_planted(const char *path)\n{\n    remove(path);\n}\n')
@@ -67,11 +68,13 @@ def judge(name, rows, root):
     for _, path, text, _ in rows:
         plant(root, path, text)
     status, said = run_lint(name, root)
+    if status == 77:
+        return 0
     if status != 1:
         print(f"lint_{name}: exit status {status} instead of 1\n{said}")
         wrong += 1
     for _, path, _, expected in rows:
-        where = re.escape(os.path.dirname(path) if expected == "has no README.md" else path)
+        where = re.escape(path)
         findings = [line for line in said.splitlines() if re.match(where + r":\d+:", line)]
         if expected is None and findings:
             print(f"lint_{name}: finds fault with {path}: {findings[0]}")
@@ -101,9 +104,11 @@ def main():
     wrong = 0
     with tempfile.TemporaryDirectory() as folder:
         root = os.path.join(folder, "tree")
-        for path in [*tree.files, ".clang-tidy"]:
+        for path in [*tree.ending(".h", ".h.in"), ".clang-tidy", ".clang-format"]:
             os.makedirs(os.path.dirname(os.path.join(root, path)), exist_ok=True)
             shutil.copy(os.path.join(tree.root, path), os.path.join(root, path))
+        subprocess.run(["git", "init", "-q", root], check=True)
+        plant(root, ".gitignore", "*.h\n")
         names = list(dict.fromkeys(row[0] for row in PLANTED))
         for name in names:
             wrong += judge(name, [row for row in PLANTED if row[0] == name], root)

@@ -1,5 +1,5 @@
-"""clang-tidy with .clang-tidy over the product, tests/harness among it; over the other tests, too, with TF_TIDY_ALL=1 (not
-the unit tests: the macros of Check are most of their code), which takes as long again. Needs compile_commands.json in the folder $TF_LINT_BUILD (tests/run sees to it)."""
+"""Runs clang-tidy on the product, tests/harness and all new files. TF_TIDY_ALL=1 adds the simulator and the older tests,
+except unit tests. Needs compile_commands.json in $TF_LINT_BUILD, which tests/run provides."""
 import concurrent.futures
 import json
 import os
@@ -12,8 +12,9 @@ import lint
 def sources(tree, build):
     with open(os.path.join(build, "compile_commands.json"), encoding="utf-8") as file:
         paths = {os.path.relpath(os.path.join(entry["directory"], entry["file"]), tree.root) for entry in json.load(file)}
-    left_out = ("..", "tests/unit/") if os.environ.get("TF_TIDY_ALL") == "1" else ("..", "tests/")
-    return sorted(path for path in paths if path.startswith("tests/harness/") or not path.startswith(left_out))
+    left_out = ("..", "tests/unit/") if os.environ.get("TF_TIDY_ALL") == "1" else ("..", "tests/", "node/lab/sim/")
+    always = ("tests/harness/", "node/lab/sim/bloat.c", *tree.new_files())
+    return sorted(path for path in paths if path.startswith(always) or not path.startswith(left_out))
 
 
 def tidy(tree, build, path):
@@ -29,7 +30,7 @@ def main():
     tree = lint.Tree()
     build = os.environ.get("TF_LINT_BUILD", os.path.join(tree.root, "build", "clang-release"))
     if not os.path.exists(os.path.join(build, "compile_commands.json")):
-        print(f"{build} has no compile_commands.json; run tests/run lint")
+        print(f"{build} has no compile_commands.json; run tests/run extra")
         raise SystemExit(1)
     paths = sources(tree, build)
     with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("TF_JOBS", "2"))) as pool:

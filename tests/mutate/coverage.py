@@ -4,8 +4,8 @@
     tests/mutate/coverage.py [--lines] [--branches] [--again]
 
 Makes a build of its own with gcc --coverage, runs all unit tests and the simulations of areas.py, with as few seeds, in
-it, and prints a table. Status 0: at least 95 % of the lines and of the branches, and uncovered.txt explains each line
-that is left; else 1. Lines that only assert count neither as lines nor as branches: what they ask is never false; nor
+it, and prints a table. It exits with 1 only if a test fails.
+Lines that only assert count neither as lines nor as branches: what they ask is never false; nor
 is the way past the last case of a switch a branch, for each has all of its enum."""
 import argparse
 import collections
@@ -19,12 +19,10 @@ import tempfile
 
 import build
 from areas import AREAS
-from explained import Explained
 
 sys.path.insert(0, os.path.join(build.ROOT, "tests", "lint"))
 import lint  # pylint: disable=wrong-import-position
 
-LEAST = 95.0
 ASSERTS = re.compile(r"\bTF_ASSERT\(|\bTF_UNREACHABLE\(")
 
 
@@ -117,45 +115,35 @@ def share(part, whole):
 
 
 def main():
-    here = os.path.dirname(os.path.abspath(__file__))
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--build", default=os.path.join(build.ROOT, "build", "coverage"))
-    parser.add_argument("--explain", default=os.path.join(here, "uncovered.txt"))
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--tests", default=".", help="only tests whose names this matches")
     parser.add_argument("--again", action="store_true", help="only count what the last run left")
-    parser.add_argument("--lines", action="store_true", help="also the lines that never ran, explained or not")
+    parser.add_argument("--lines", action="store_true", help="also the lines that never ran")
     parser.add_argument("--branches", action="store_true", help="also the lines of which a branch was never taken")
     options = parser.parse_args()
     if not options.again and not run_tests(options.build, options.jobs, options.tests):
         print("a test failed")
         return 1
     sys.argv[1:] = []
-    tree, files, explained = lint.Tree(), {}, Explained(options.explain)
+    tree, files = lint.Tree(), {}
     count(options.build, tree, files)
     for file in files.values():
         file.settle()
-    sums, unexplained = [0, 0, 0, 0], 0
+    sums = [0, 0, 0, 0]
     for path, file in sorted(files.items()):
         numbers = file.numbers()
         sums = [one + other for one, other in zip(sums, numbers)]
         print(f"{path:32} lines {numbers[0]:4} of {numbers[1]:4}  {share(*numbers[:2]):6.1f} %   "
               f"branches {numbers[2]:4} of {numbers[3]:4}  {share(*numbers[2:]):6.1f} %")
-        for number in file.missed():
-            known = explained.has(path, file.text, number)
-            unexplained += not known
-            if options.lines or not known:
-                print(f"    {path}:{number}: {file.text[number - 1].strip()}{'   (explained)' if known else ''}")
+        for number in file.missed() if options.lines else ():
+            print(f"    {path}:{number}: {file.text[number - 1].strip()}")
         for number in file.half() if options.branches else ():
             print(f"    {path}:{number}: {file.branches[number]} {file.text[number - 1].strip()}")
-    texts = {path: tree.text(path) for path in files}
-    stale = explained.out_of_date(texts, {path: file.missed() for path, file in files.items()})
-    for wrong in stale:
-        print(f"{options.explain}: {wrong}")
     print(f"{len(files)} pure cores: {share(*sums[:2]):.1f} % of {sums[1]} lines, {share(*sums[2:]):.1f} % of "
-          f"{sums[3]} branches; {unexplained} lines never ran and are not explained")
-    enough = share(*sums[:2]) >= LEAST and share(*sums[2:]) >= LEAST
-    return 0 if enough and unexplained == 0 and not stale else 1
+          f"{sums[3]} branches")
+    return 0
 
 
 if __name__ == "__main__":

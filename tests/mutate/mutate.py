@@ -3,9 +3,8 @@
 
     tests/mutate/mutate.py [--seed 1] [--count 400] AREA...        areas: proto dedup link hub
 
-Each mutant is compiled from a copy; the tree is never changed. Status 0: no mutant survived that explained.txt does
-not explain; 1: some did (one a line on standard output, `file:line: original -> mutant`), or an explanation is out of
-date."""
+Each mutant is compiled from a copy; the tree is never changed. Prints each surviving mutant as
+`file:line: original -> mutant`, and exits with 1 if there is one."""
 import argparse
 import collections
 import concurrent.futures
@@ -28,7 +27,6 @@ import time
 import build
 import operators
 from areas import AREAS
-from explained import Explained
 
 SLOWER = 5 # a test may take so many times what it takes by rights,
 EXTRA = 2  # and so many seconds, of the processor; what takes longer hangs
@@ -40,7 +38,7 @@ class Test:
         self.name, self.command, self.seconds = name, command, None
 
     def is_named_after(self, path):
-        module = re.sub(r"\W", "_", os.path.splitext(path)[0])
+        module = re.sub(r"\W", "_", re.sub(r"^node/\w+/", "node/", os.path.splitext(path)[0]))
         return self.name.startswith("test_" + module) or ("test_" + module).startswith(self.name)
 
     def run(self, environment, folder):
@@ -71,8 +69,8 @@ class Test:
 
 
 class Run:
-    def __init__(self, made, tests, explained, options):
-        self.build, self.tests, self.explained = made, tests, explained
+    def __init__(self, made, tests, options):
+        self.build, self.tests = made, tests
         self.log, self.quick = options.log, options.quick
         self.counts = collections.Counter()
         self.kills = collections.Counter()  # (path, name of a test)
@@ -121,7 +119,7 @@ class Run:
                 -(1 + self.kills[path, test.name]) / (test.seconds + 0.02) * (4 if test.is_named_after(path) else 1)))
 
     def judge(self, mutant, text):
-        """killed, survived, explained, same, or refused by the compiler; and by which test."""
+        """killed, survived, same, or refused by the compiler; and by which test."""
         lines = text.split("\n")
         lines[mutant.line - 1] = mutant.changed
         target = self.compile(mutant.path, "\n".join(lines))
@@ -142,7 +140,7 @@ class Run:
                     return "killed", test.name
         finally:
             os.remove(library)
-        return ("explained" if mutant.is_explained(self.explained, text) else "survived"), None
+        return "survived", None
 
     def one(self, mutant, text):
         start = time.monotonic()
@@ -167,7 +165,7 @@ class Run:
                 list(pool.map(lambda mutant: self.one(mutant, texts[mutant.path]), some))
 
     def judged(self):
-        return self.counts["killed"] + self.counts["survived"] + self.counts["explained"]
+        return self.counts["killed"] + self.counts["survived"]
 
 
 def read(path):
@@ -223,9 +221,8 @@ def measure(tests, made):
 def run_area(area, options, made, kinds):
     texts = {path: read(path) for pattern in AREAS[area]["files"] for path in found(pattern)}
     texts = {path: text for path, text in texts.items() if fnmatch.fnmatch(path, options.file)}
-    explained = Explained(options.explain)
     if options.again:
-        mutants = [each for each in again(options.again, texts) if not each.is_explained(explained, texts[each.path])]
+        mutants = list(again(options.again, texts))
     else:
         mutants = choose(texts, kinds, f"{options.seed} {area}")
     if options.list:
@@ -233,20 +230,16 @@ def run_area(area, options, made, kinds):
         return True
     tests = [test for test in tests_of(made, AREAS[area]["tests"]) if re.search(options.tests, test.name)]
     measure(tests, made)
-    run = Run(made, tests, explained, options)
+    run = Run(made, tests, options)
     run.many(mutants, texts, options.count, options.jobs)
-    stale = explained.out_of_date(texts)
-    for wrong in stale:
-        print(f"{options.explain}: {wrong}")
     print(f"{area}: {run.judged()} mutants: {run.counts['killed']} killed, {run.counts['survived']} survived, "
-          f"{run.counts['explained']} explained; besides {run.counts['same']} the same as another or as the original, "
+          f"besides {run.counts['same']} the same as another or as the original, "
           f"{run.counts['refused']} did not compile; {len(tests)} tests of "
           f"{sum(test.seconds for test in tests):.0f} s", flush=True)
-    return not run.survivors and not stale
+    return not run.survivors
 
 
 def main():
-    here = os.path.dirname(os.path.abspath(__file__))
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("areas", nargs="*", metavar="AREA", help="of " + ", ".join(AREAS) + " (all)")
     parser.add_argument("--seed", default="1")
@@ -258,16 +251,15 @@ def main():
     parser.add_argument("--list", action="store_true", help="only say which would be tried")
     parser.add_argument("--jobs", type=int, default=1)
     parser.add_argument("--build", default=os.path.join(build.ROOT, "build", "mutate"))
-    parser.add_argument("--explain", default=os.path.join(here, "explained.txt"))
     parser.add_argument("--log", type=argparse.FileType("a"), help="a line of JSON for each mutant is added to it")
-    parser.add_argument("--again", help="only those that survived according to this log, and are not explained")
+    parser.add_argument("--again", help="only those that survived according to this log")
     options = parser.parse_args()
     unknown = set(options.areas) - set(AREAS)
     if unknown:
         parser.error(f"no such area: {' '.join(unknown)}")
     names = {pattern.split(" ")[0] for area in options.areas or AREAS for pattern in AREAS[area]["tests"]}
     made = None if options.list else build.Build(options.build, options.jobs, names)
-    kinds = operators.families(read(path) for folder in ("proto", "dedup", "paths", "node", "node/store")
+    kinds = operators.families(read(path) for folder in ("proto", "dedup", "paths", "node", "node/*")
                                for path in found(f"{folder}/*.[ch]"))
     passed = [run_area(area, options, made, kinds) for area in options.areas or AREAS]
     return 0 if all(passed) else 1

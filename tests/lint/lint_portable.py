@@ -1,0 +1,40 @@
+"""Checks that the library and the twofold program compile without warnings for 32-bit ARM and with musl.
+
+The check is syntax-only, so the host's headers stand in for the target's dependencies.
+"""
+import concurrent.futures
+import json
+import os
+import shlex
+import shutil
+import subprocess
+
+import lint
+
+COMPILERS = ["arm-linux-gnueabihf-gcc", "musl-gcc"]
+
+
+def commands(tree):
+    multiarch = subprocess.check_output(["gcc", "-print-multiarch"], text=True).strip()
+    host = ["-idirafter", "/usr/include", "-idirafter", "/usr/include/" + multiarch]
+    with open(os.path.join(os.environ["TF_LINT_BUILD"], "compile_commands.json"), encoding="utf-8") as file:
+        entries = {os.path.relpath(entry["file"], tree.root): entry["command"] for entry in json.load(file)}
+    for path, command in entries.items():
+        if not path.startswith(("tests/", "node/lab/")):
+            flags = [word for word in shlex.split(command) if word.startswith(("-D", "-I", "-W", "-std"))]
+            yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in COMPILERS)
+
+
+def main():
+    for compiler in COMPILERS:
+        if not shutil.which(compiler):
+            lint.skip(f"{compiler} is not installed")
+    tree = lint.Tree()
+    with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("TF_JOBS", "2"))) as pool:
+        for run in pool.map(lambda command: subprocess.run(command, cwd=tree.root), commands(tree)):
+            if run.returncode != 0:
+                tree.found(run.args[-1], 1, f"does not compile with {run.args[0]}")
+    tree.end()
+
+
+main()
