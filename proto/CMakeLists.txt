@@ -18,5 +18,6 @@ tf_library(tf_proto
         trap.c
         wire.c
     LINK
+        PkgConfig::MSGPACK
         PkgConfig::XXHASH
 )

@@ -13,26 +13,26 @@ tf_program(bench_link SOURCES bench_link.c LINK tf_paths tf_support)
 tf_program(tf-load SOURCES load.c load_idle.c load_pub.c load_replay.c load_sub.c acks.c measure.c LINK tf_node)
 
 # The load generators for other brokers, of which `compare` uses those that could be built.
-tf_program(peer-nats-raw SOURCES peers/nats_raw.c peers/peer.c acks.c measure.c LINK PkgConfig::OPENSSL)
+tf_program(peer-nats-raw SOURCES peers/nats_raw.c peers/peer.c acks.c measure.c LINK tf_proto PkgConfig::OPENSSL)
 find_package(Threads REQUIRED)
 pkg_check_modules(TF_LIBNATS QUIET IMPORTED_TARGET libnats)
 if(TF_LIBNATS_FOUND)
     tf_program(peer-nats-lib SOURCES peers/nats_lib.c peers/peer.c acks.c measure.c
-        LINK PkgConfig::TF_LIBNATS PkgConfig::OPENSSL Threads::Threads)
+        LINK tf_proto PkgConfig::TF_LIBNATS PkgConfig::OPENSSL Threads::Threads)
 endif()
 pkg_check_modules(TF_LIBMOSQUITTO QUIET IMPORTED_TARGET libmosquitto)
 if(TF_LIBMOSQUITTO_FOUND)
     tf_program(peer-mosquitto SOURCES peers/mosquitto.c peers/peer.c acks.c measure.c
-        LINK PkgConfig::TF_LIBMOSQUITTO PkgConfig::OPENSSL)
+        LINK tf_proto PkgConfig::TF_LIBMOSQUITTO PkgConfig::OPENSSL)
 endif()
 
 # Acked messages, for `acked`. Before 3.4 libnats has no callback for acks.
 if(TF_LIBNATS_FOUND AND TF_LIBNATS_VERSION VERSION_GREATER_EQUAL 3.4)
     tf_program(peer-jetstream SOURCES peers/jetstream.c peers/peer.c acks.c measure.c
-        LINK PkgConfig::TF_LIBNATS PkgConfig::OPENSSL Threads::Threads)
+        LINK tf_proto PkgConfig::TF_LIBNATS PkgConfig::OPENSSL Threads::Threads)
 endif()
 pkg_check_modules(TF_HIREDIS QUIET IMPORTED_TARGET hiredis)
 if(TF_HIREDIS_FOUND)
     tf_program(peer-redis SOURCES peers/redis.c peers/peer.c acks.c measure.c
-        LINK PkgConfig::TF_HIREDIS PkgConfig::OPENSSL)
+        LINK tf_proto PkgConfig::TF_HIREDIS PkgConfig::OPENSSL)
 endif()
