@@ -10,6 +10,7 @@
 #include <openssl/ssl.h>
 
 #include "dedup/dedup.h"
+#include "handshake/identity.h"
 #include "handshake/negotiate.h"
 #include "node/base/chain.h"
 #include "node/client/client.h"

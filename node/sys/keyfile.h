@@ -3,7 +3,7 @@
 #ifndef TF_NODE_KEYFILE_H
 #define TF_NODE_KEYFILE_H
 
-#include "handshake/identity.h"
+#include "handshake/public.h"
 #include "node/sys/endpoint.h"
 #include "proto/types.h"
 

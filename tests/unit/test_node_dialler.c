@@ -3,6 +3,7 @@
 #include <openssl/ssl.h>
 #include <stdio.h>
 
+#include "handshake/identity.h"
 #include "node/lab/sim/support.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/endpoint.h"
