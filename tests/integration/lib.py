@@ -29,6 +29,7 @@ import forwarder as forwarder_module
 TWOFOLD = os.environ.get("TWOFOLD")
 HANG = 180  # seconds a test may take; ends what hangs
 LONG = bool(os.environ.get("TF_LONG"))      # the full lengths of outages
+QUICK = bool(os.environ.get("TF_QUICK"))    # smaller workloads, for the default test run
 TIMING = bool(os.environ.get("TF_TIMING"))  # figures of time are asserted, not only printed
 
 OK, NEGATIVE, USAGE, UNREACHABLE, REFUSED, TIMEOUT, DEGRADED, DAMAGED, BAD_CONFIG, INTERRUPTED = 0, 1, 2, 3, 4, 5, 6, 7, 8, 130

@@ -6,7 +6,7 @@ import time
 
 import lib
 
-LINES = 30000
+LINES = 15000 if lib.QUICK else 30000
 RATE = 5000  # so that it takes long enough for all faults
 SEED = int(os.environ.get("TF_SEED", "1"))
 

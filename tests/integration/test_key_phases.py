@@ -3,7 +3,7 @@ import re
 
 import lib
 
-LINES = 200000
+LINES = 60000 if lib.QUICK else 200000
 PACKETS = 1000
 
 
@@ -23,7 +23,7 @@ def test_key_phase_each_1000_packets_loses_and_repeats_nothing(world):
         assert stats["datagram_up_dropped"] > 0 and stats["datagram_down_reordered"] > 0, stats
         phases = int(re.findall(r"phase (\d+)", program.err.text())[-1])
         print(f"        {phases} key phases")
-        assert phases >= 10, stats
+        assert phases >= LINES // 20000, stats
 
 
 lib.main(globals())

@@ -77,7 +77,7 @@ def verdict(run):
 def days():
     names = sorted(os.path.splitext(os.path.basename(path))[0] for path in glob.glob(SCENARIOS + "/*.scenario"))
     assert len(names) > 15, names
-    return names
+    return names[1::4] if lib.QUICK else names
 
 
 def test_each_bad_day_ends_well_in_virtual_time(world):

@@ -3,7 +3,7 @@ import time
 
 import lib
 
-LINES = 100000
+LINES = 20000 if lib.QUICK else 100000
 
 
 def main_job(world, routes):

@@ -4,7 +4,9 @@
 #include "tests/support/check_main.h"
 #include "tests/unit/hub_world.h"
 
+#ifndef HISTORIES
 #define HISTORIES 1500u
+#endif
 #define CLIENTS 2u
 #define SENDS 40u
 #define ROUNDS 16u

@@ -22,20 +22,20 @@ static size_t most; /* bytes of one read or write; 0: all */
 static bool interrupted; /* each second one is, first */
 static unsigned turn;
 
-ssize_t real_pread(int fd, void *bytes, size_t len, off_t offset) __asm__("__real_pread");
-ssize_t real_pwritev(int fd, const struct iovec *parts, int count, off_t offset) __asm__("__real_pwritev");
+ssize_t real_pread(int fd, void *bytes, size_t len, off_t offset) __asm__("__real_pread64");
+ssize_t real_pwritev(int fd, const struct iovec *parts, int count, off_t offset) __asm__("__real_pwritev64");
 int real_fdatasync(int fd) __asm__("__real_fdatasync");
 int real_fsync(int fd) __asm__("__real_fsync");
-int real_openat(int dir, const char *name, int flags, mode_t mode) __asm__("__real_openat");
+int real_openat(int dir, const char *name, int flags, mode_t mode) __asm__("__real_openat64");
 int real_renameat(int from_dir, const char *from, int to_dir, const char *to) __asm__("__real_renameat");
-int real_fallocate(int fd, off_t from, off_t len) __asm__("__real_posix_fallocate");
-ssize_t faulty_pread(int fd, void *bytes, size_t len, off_t offset) __asm__("__wrap_pread");
-ssize_t faulty_pwritev(int fd, const struct iovec *parts, int count, off_t offset) __asm__("__wrap_pwritev");
+int real_fallocate(int fd, off_t from, off_t len) __asm__("__real_posix_fallocate64");
+ssize_t faulty_pread(int fd, void *bytes, size_t len, off_t offset) __asm__("__wrap_pread64");
+ssize_t faulty_pwritev(int fd, const struct iovec *parts, int count, off_t offset) __asm__("__wrap_pwritev64");
 int faulty_fdatasync(int fd) __asm__("__wrap_fdatasync");
 int faulty_fsync(int fd) __asm__("__wrap_fsync");
-int faulty_openat(int dir, const char *name, int flags, mode_t mode) __asm__("__wrap_openat");
+int faulty_openat(int dir, const char *name, int flags, mode_t mode) __asm__("__wrap_openat64");
 int faulty_renameat(int from_dir, const char *from, int to_dir, const char *to) __asm__("__wrap_renameat");
-int faulty_fallocate(int fd, off_t from, off_t len) __asm__("__wrap_posix_fallocate");
+int faulty_fallocate(int fd, off_t from, off_t len) __asm__("__wrap_posix_fallocate64");
 
 static bool fails(void)
 {
