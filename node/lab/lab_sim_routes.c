@@ -86,7 +86,7 @@ static void cut(bearer *b, tf_test_random *random)
     static const tf_time learns[NET_ENDS] = {OWN_DELAY, OWN_DELAY};
     size_t keep[NET_ENDS];
     for (unsigned end = 0; end < NET_ENDS; end++) {
-        keep[end] = tf_test_random_below(random, CUT_WITHIN);
+        keep[end] = (size_t)tf_test_random_below(random, CUT_WITHIN);
     }
     bearer_cut(b, keep, learns);
 }

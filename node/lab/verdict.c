@@ -242,7 +242,7 @@ void tf_lab_verdict_span(const tf_lab_verdict *v, size_t pair, tf_time from, tf_
     *delay = 0;
     *count = 0;
     size_t low = 0;
-    size_t high = p->sums.delivered;
+    size_t high = (size_t)p->sums.delivered;
     while (low < high) { /* arrivals are in the order of time */
         size_t middle = low + (high - low) / 2;
         if (p->arrivals[middle].at < from) {

@@ -1,4 +1,4 @@
-"""Checks that the library and the twofold program compile without warnings for 32-bit ARM and with musl.
+"""Checks that the library and the programs compile without warnings for 32-bit ARM and with musl.
 
 The check is syntax-only, so the host's headers stand in for the target's dependencies.
 """
@@ -20,9 +20,10 @@ def commands(tree):
     with open(os.path.join(os.environ["TF_LINT_BUILD"], "compile_commands.json"), encoding="utf-8") as file:
         entries = {os.path.relpath(entry["file"], tree.root): entry["command"] for entry in json.load(file)}
     for path, command in entries.items():
-        if not path.startswith(("tests/", "node/lab/")):
+        if not path.startswith("tests/"):
+            compilers = COMPILERS[:1] if path.startswith("node/lab/") else COMPILERS  # no lab with musl
             flags = [word for word in shlex.split(command) if word.startswith(("-D", "-I", "-W", "-std"))]
-            yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in COMPILERS)
+            yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in compilers)
 
 
 def main():

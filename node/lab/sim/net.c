@@ -200,7 +200,7 @@ bool net_next(net *n, tf_time until, net_event *out)
         if (give(n, &event, out)) {
             net_mix(n, n->now);
             net_mix(n, (uint64_t)out->type * NET_ENDS + out->end);
-            net_mix(n, out->number ^ out->len << 32);
+            net_mix(n, out->number ^ (uint64_t)out->len << 32);
             return true;
         }
     }

@@ -197,7 +197,7 @@ static bool step(tf_time until)
         die("livelock: virtual time does not advance");
     }
     size_t picked = ready[tf_test_random_below(&randomness, count)];
-    trace = (trace ^ time_now ^ picked << 56) * UINT64_C(0x9e3779b97f4a7c15);
+    trace = (trace ^ time_now ^ (uint64_t)picked << 56) * UINT64_C(0x9e3779b97f4a7c15);
     trace ^= trace >> 29;
     resume(&threads[picked]);
     return true;
