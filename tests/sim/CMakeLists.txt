@@ -109,3 +109,6 @@ if(unseen)
 endif()
 # Those that take long come first, so that no processor waits for the last one.
 set_tests_properties(sim_disk sim_link_redundancy sim_refs_order sim_latency sim_cluster PROPERTIES COST 10)
+if(quick) # these have no short form
+    set_tests_properties(sim_link_redundancy sim_latency PROPERTIES LABELS long)
+endif()
