@@ -20,6 +20,7 @@ tf_library(tf_node
         sys/endpoint.c
         sys/keyfile.c
         sys/log.c
+        sys/log_queue.c
         sys/mem_cache.c
         sys/resolve.c
         sys/uri.c

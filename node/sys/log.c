@@ -1,17 +1,16 @@
 #include "node/sys/log.h"
 
-#include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "handshake/node_id.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/log_queue.h"
 
+#define RETRY (100 * TF_MS) /* of lines that wait for the descriptor */
 #define FINGERPRINT_LEN 8u
 #define PROBES 8u   /* places where a bucket may be */
 #define EVENTS 256u /* buckets of events about nobody; more than there are events in the code */
@@ -34,6 +33,7 @@ struct tf_log {
     tf_time next_due;               /* the earliest of the buckets'; TF_NEVER */
     bucket buckets[TF_LOG_BUCKETS]; /* of known peers: whoever fills them shares those below */
     bucket events[EVENTS];
+    tf_log_queue queue;
 };
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
@@ -303,35 +303,8 @@ static void line_begin(line *l, const tf_log *log, tf_log_level level, const cha
     put_text(l, tf_slice_str(event));
 }
 
-/* Blocks SIGPIPE for the write, and consumes the one that it raises unless the program had one pending. */
-static void write_without_sigpipe(int fd, const char *at, size_t left)
-{
-    sigset_t only;
-    sigset_t before;
-    sigset_t pending;
-    (void)sigemptyset(&only);
-    (void)sigaddset(&only, SIGPIPE);
-    (void)pthread_sigmask(SIG_BLOCK, &only, &before);
-    (void)sigpending(&pending);
-    while (left > 0) {
-        ssize_t done = write(fd, at, left);
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done < 0 && errno == EPIPE && !sigismember(&pending, SIGPIPE)) {
-            (void)sigtimedwait(&only, NULL, &(struct timespec){0});
-        }
-        if (done <= 0) {
-            break;
-        }
-        at += done;
-        left -= (size_t)done;
-    }
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-}
-
 /* One write, so that lines of several processes on one pipe do not mix. A log that nobody takes is no reason to stop. */
-static void line_end(line *l, const tf_log *log)
+static void line_end(line *l, tf_log *log)
 {
     if (l->format == TF_LOG_JSON) {
         l->text[l->len++] = '}'; /* TAIL has the room */
@@ -341,7 +314,8 @@ static void line_end(line *l, const tf_log *log)
         l->text[l->len - 1] = '\0';
         log->callback(log->user, l->level, l->text);
     } else {
-        write_without_sigpipe(log->config.fd, l->text, l->len);
+        tf_log_queue_add(&log->queue, l->text, l->len);
+        tf_log_queue_flush(&log->queue, log->config.fd, 0);
     }
 }
 
@@ -433,8 +407,30 @@ static void summarise(tf_log *log, const bucket *b)
     line_end(&l, log);
 }
 
+static bool is_behind(const tf_log *log)
+{
+    return log != NULL && (log->queue.len > 0 || log->queue.dropped > 0);
+}
+
+static void catch_up(tf_log *log, tf_time wait)
+{
+    tf_log_queue_flush(&log->queue, log->config.fd, wait);
+    if (log->queue.len == 0 && log->queue.dropped > 0) {
+        line l;
+        const tf_log_field lines = tf_log_uint("lines", log->queue.dropped);
+        log->queue.dropped = 0;
+        line_begin(&l, log, TF_LOG_ERROR, "log_dropped");
+        put_whole(&l, &lines);
+        line_end(&l, log);
+        tf_log_queue_flush(&log->queue, log->config.fd, wait);
+    }
+}
+
 tf_time tf_log_deadline(const tf_log *log)
 {
+    if (is_behind(log)) {
+        return tf_time_min(log->next_due, tf_time_add(log->config.now(), RETRY));
+    }
     return log == NULL ? TF_NEVER : log->next_due;
 }
 
@@ -466,6 +462,9 @@ static void buckets_tick(tf_log *log, bucket *buckets, size_t count, tf_time now
 
 void tf_log_tick(tf_log *log, tf_time now)
 {
+    if (is_behind(log)) {
+        catch_up(log, 0);
+    }
     if (log == NULL || now < log->next_due) {
         return;
     }
@@ -512,6 +511,7 @@ void tf_log_free(tf_log *log)
         return;
     }
     tf_log_tick(log, TF_NEVER);
+    catch_up(log, TF_SECOND);
     tf_free(log->config.mem, log, sizeof(*log));
 }
 

@@ -41,7 +41,8 @@ typedef struct tf_log_config {
     const tf_mem *mem;        /* NULL: tf_edge_mem() */
 } tf_log_config;
 
-/* Creates a log that writes to a descriptor. A write blocks if the descriptor does, and never raises SIGPIPE. */
+/* Creates a log that writes to a descriptor. While the reader stalls, 64 KiB of lines are queued; further lines are
+ * dropped and reported later as `log_dropped`. A write never raises SIGPIPE. */
 TF_MUST_CHECK tf_err tf_log_new(tf_log **out, const tf_log_config *config);
 
 /* Receives one line, NUL-terminated, without a newline and valid during the call. It runs on the thread that called
@@ -142,7 +143,7 @@ static inline void tf_log_event(tf_log *log, tf_log_level level, const char *eve
     tf_log_write(log, level, event, peer, NULL, 0);
 }
 
-/* When summaries are due; TF_NEVER: none. log NULL: TF_NEVER. */
+/* When summaries or queued lines are due; TF_NEVER: none. log NULL: TF_NEVER. */
 tf_time tf_log_deadline(const tf_log *log);
 void tf_log_tick(tf_log *log, tf_time now);
 

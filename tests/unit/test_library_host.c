@@ -1,4 +1,5 @@
 /* The library inside a host program: its resources, signals, threads and log. */
+#include <fcntl.h>
 #include <glob.h>
 #include <openssl/err.h>
 #include <pthread.h>
@@ -121,6 +122,38 @@ START_TEST(log_without_a_reader_raises_no_signal)
 }
 END_TEST
 
+static tf_time leaping_clock(void)
+{
+    static tf_time now;
+    return now += TF_LOG_SUMMARY;
+}
+
+START_TEST(stalled_log_accounts_for_every_line)
+{
+    static char text[1 << 20];
+    int ends[2];
+    size_t len = 0;
+    tf_log *log = NULL;
+    ck_assert(pipe(ends) == 0 && fcntl(ends[1], F_SETPIPE_SZ, 4096) > 0);
+    OK(tf_log_new(&log, &(tf_log_config){.fd = ends[1], .now = leaping_clock}));
+    for (int i = 0; i < 5000; i++) {
+        tf_log_event(log, TF_LOG_ERROR, "counted", NULL);
+        tf_log_tick(log, leaping_clock()); /* resets the rate limit */
+    }
+    while (strstr(text, "log_dropped") == NULL) {
+        len += (size_t)read(ends[0], text + len, sizeof(text) - 1 - len);
+        tf_log_tick(log, leaping_clock());
+    }
+    long lines = strtol(strrchr(text, '=') + 1, NULL, 10);
+    for (const char *at = text; (at = strstr(at, "event=counted\n")) != NULL; at++) {
+        lines++;
+    }
+    ck_assert(lines == 5000 && tf_log_deadline(log) == TF_NEVER);
+    tf_log_free(log);
+    ck_assert(close(ends[0]) == 0 && close(ends[1]) == 0);
+}
+END_TEST
+
 static void count_refusals(void *count, tf_log_level level, const char *line)
 {
     ck_assert(strchr(line, '\n') == NULL);
@@ -219,11 +252,16 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        thousand_cycles_leak_nothing,           lack_of_descriptors_is_an_error,
-        wake_from_another_thread_ends_the_wait, store_threads_take_no_signal_and_no_borrowed_path,
-        log_without_a_reader_raises_no_signal,  failed_handshake_is_logged_and_leaves_no_openssl_error,
-        assertion_names_its_location,           dialled_peer_may_state_an_origin_only_as_a_relay,
-        statistics_cover_accepted_connections,  NULL};
+    const TTest *const tests[] = {thousand_cycles_leak_nothing,
+                                  lack_of_descriptors_is_an_error,
+                                  wake_from_another_thread_ends_the_wait,
+                                  store_threads_take_no_signal_and_no_borrowed_path,
+                                  log_without_a_reader_raises_no_signal,
+                                  stalled_log_accounts_for_every_line,
+                                  failed_handshake_is_logged_and_leaves_no_openssl_error,
+                                  assertion_names_its_location,
+                                  dialled_peer_may_state_an_origin_only_as_a_relay,
+                                  statistics_cover_accepted_connections,
+                                  NULL};
     return tf_test_run_waiting("library/host", tests);
 }
