@@ -16,29 +16,11 @@ static int exit_of(tf_err err)
     return err == TF_ERR_NOMEM ? TF_EXIT_INTERNAL : TF_EXIT_NEGATIVE; /* something that the system did not give */
 }
 
-/* A directory that was just made is there after a power cut, too. */
-static void sync_parent(const char *dir)
-{
-    char path[TF_PATH_MAX];
-    if (snprintf(path, sizeof(path), "%s/..", dir) >= (int)sizeof(path)) {
-        return;
-    }
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd >= 0) {
-        (void)fsync(fd); /* some file systems cannot */
-        (void)close(fd);
-    }
-}
-
 static tf_err open_directory(tf_pub_spool *s, char why[TF_WHY_MAX])
 {
-    bool is_new = access(s->dir, F_OK) != 0;
     tf_err err = tf_directory_make(s->dir, why);
     if (err != TF_OK) {
         return err;
-    }
-    if (is_new) {
-        sync_parent(s->dir);
     }
     err = tf_disk_files_new(&s->disk, s->dir, tf_edge_mem());
     if (err != TF_OK) {

@@ -74,10 +74,31 @@ static tf_err failed(char why[TF_WHY_MAX], const char *what, const char *path)
     return TF_ERR_IO;
 }
 
+/* So that the name is still there after a power cut. */
+static void sync_parent(const char *path)
+{
+    char parent[TF_PATH_MAX];
+    size_t end = strlen(path);
+    while (end > 1 && path[end - 1] == '/') {
+        end--;
+    }
+    const char *slash = memrchr(path, '/', end);
+    size_t len = slash == NULL ? 0 : slash == path ? 1 : (size_t)(slash - path);
+    if (join(parent, len == 0 ? "." : path, len == 0 ? 1 : len, "", NULL) != TF_OK) {
+        return;
+    }
+    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)fsync(fd); /* some file systems cannot; the file itself is synced */
+        (void)close(fd);
+    }
+}
+
 static tf_err make_one(const char *path, char why[TF_WHY_MAX])
 {
     struct stat status;
     if (mkdir(path, S_IRWXU) == 0) {
+        sync_parent(path);
         return TF_OK;
     }
     if (errno != EEXIST) {
@@ -213,22 +234,6 @@ static bool write_identity(int fd, const tf_identity *identity)
     bool ok = write_all(fd, text, TF_IDENTITY_TEXT_LEN + 1) && fsync(fd) == 0;
     tf_wipe(text, sizeof(text));
     return ok;
-}
-
-/* So that the name is still there after a power cut. */
-static void sync_parent(const char *path)
-{
-    char parent[TF_PATH_MAX];
-    const char *slash = strrchr(path, '/');
-    size_t len = slash == NULL ? 0 : slash == path ? 1 : (size_t)(slash - path);
-    if (join(parent, len == 0 ? "." : path, len == 0 ? 1 : len, "", NULL) != TF_OK) {
-        return;
-    }
-    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd >= 0) {
-        (void)fsync(fd); /* some file systems cannot; the file itself is synced */
-        (void)close(fd);
-    }
 }
 
 /* For file systems without hard links. */

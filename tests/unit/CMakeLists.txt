@@ -59,6 +59,8 @@ tf_unit_test(test_node_config tf_app)
 tf_unit_test(test_node_config_faults tf_app)
 target_link_options(test_node_config_faults PRIVATE
     -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=free) # of the objects that are linked in
+tf_unit_test(test_node_directory tf_node)
+target_link_options(test_node_directory PRIVATE -Wl,--wrap=fsync)
 tf_unit_test(test_node_edge_mem tf_node)
 tf_unit_test(test_node_faults tf_faulty_sockets tf_node)
 tf_unit_test(test_node_keyfile tf_node)
