@@ -421,7 +421,8 @@ static bool header_read(tf_slice packet, header *out)
     }
     tf_rd_init(&r, packet);
     uint8_t flags = tf_rd_u8(&r);
-    *out = (header){.phase_bits = flags & FLAGS_PHASE, .connection_id = tf_rd_u64(&r), .short_pn = tf_rd_u32(&r)};
+    *out = (header){.phase_bits = flags & FLAGS_PHASE, .connection_id = tf_rd_u64(&r)};
+    out->short_pn = tf_rd_u32(&r);
     return (flags & ~FLAGS_PHASE) == FLAGS_FIXED;
 }
 
