@@ -414,7 +414,7 @@ tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
         return TF_ERR_USAGE;
     }
     if (tf_endpoint_literal(&endpoint, &literal) != TF_OK) {
-        (void)snprintf(why, cap, "'%s' is a name; give the address to listen on, such as 127.0.0.1:7420 or [::]:7420",
+        (void)snprintf(why, cap, "'%s' is a name; give the address, such as 0.0.0.0:7420 (IPv4) or [::]:7420 (IPv6)",
                        endpoint.host);
         return TF_ERR_USAGE;
     }
