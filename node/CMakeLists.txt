@@ -172,6 +172,7 @@ tf_program(twofold
         cli/ping.c
         cli/pub.c
         cli/pub_input.c
+        cli/pub_refused.c
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c

@@ -197,6 +197,7 @@ void tf_out_activity_json(const tf_activity *activity, tf_slice channel);
 void tf_out_field(const char *name, tf_slice text);
 /* ,"name":"text", or ,"name_base64": where it is no UTF-8. */
 void tf_out_bytes_field(const char *name, tf_slice bytes);
+void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes);
 void tf_out_node_field(const char *name, const tf_node_id *id);
 void tf_out_epoch_field(uint64_t epoch); /* 16 hexadecimal digits, with which the ids of messages begin */
 /* Body and newline; control bytes escaped unless raw. */

@@ -9,37 +9,37 @@
 #include "node/cli/cli.h"
 #include "proto/mp.h"
 
-static void put_json_string(tf_slice text)
+static void put_json_string(FILE *out, tf_slice text)
 {
-    (void)putchar_unlocked('"');
+    (void)putc_unlocked('"', out);
     for (size_t i = 0; i < text.len; i++) {
         uint8_t c = text.data[i];
         if (c == '"' || c == '\\') {
-            (void)putchar_unlocked('\\');
-            (void)putchar_unlocked(c);
+            (void)putc_unlocked('\\', out);
+            (void)putc_unlocked(c, out);
         } else if (c == '\n') {
-            (void)fputs("\\n", stdout);
+            (void)fputs("\\n", out);
         } else if (c == '\t') {
-            (void)fputs("\\t", stdout);
+            (void)fputs("\\t", out);
         } else if (c < 0x20 || c == 0x7f) {
-            (void)printf("\\u%04x", c);
+            (void)fprintf(out, "\\u%04x", c);
         } else {
-            (void)putchar_unlocked(c);
+            (void)putc_unlocked(c, out);
         }
     }
-    (void)putchar_unlocked('"');
+    (void)putc_unlocked('"', out);
 }
 
-static void put_base64(tf_slice bytes)
+static void put_base64(FILE *out, tf_slice bytes)
 {
-    (void)putchar_unlocked('"');
+    (void)putc_unlocked('"', out);
     for (size_t i = 0; i < bytes.len; i += 48) {
         unsigned char text[68];
         size_t part = bytes.len - i < 48 ? bytes.len - i : 48;
         int len = EVP_EncodeBlock(text, bytes.data + i, (int)part);
-        (void)fwrite(text, 1, (size_t)len, stdout);
+        (void)fwrite(text, 1, (size_t)len, out);
     }
-    (void)putchar_unlocked('"');
+    (void)putc_unlocked('"', out);
 }
 
 /* Ids and codes are printable ASCII, but they come from outside. */
@@ -47,9 +47,9 @@ void tf_out_field(const char *name, tf_slice text)
 {
     (void)printf(",\"%s\":", name);
     if (tf_utf8_is_valid(text)) {
-        put_json_string(text);
+        put_json_string(stdout, text);
     } else {
-        put_base64(text);
+        put_base64(stdout, text);
     }
 }
 
@@ -65,15 +65,20 @@ void tf_out_epoch_field(uint64_t epoch)
     (void)printf(",\"epoch\":\"%016" PRIx64 "\"", epoch);
 }
 
-void tf_out_bytes_field(const char *name, tf_slice bytes)
+void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
 {
     bool text = tf_utf8_is_valid(bytes);
-    (void)printf(",\"%s%s\":", name, text ? "" : "_base64");
+    (void)fprintf(out, ",\"%s%s\":", name, text ? "" : "_base64");
     if (text) {
-        put_json_string(bytes);
+        put_json_string(out, bytes);
     } else {
-        put_base64(bytes);
+        put_base64(out, bytes);
     }
+}
+
+void tf_out_bytes_field(const char *name, tf_slice bytes)
+{
+    tf_put_bytes_field(stdout, name, bytes);
 }
 
 void tf_out_ack(const tf_node_event *event)

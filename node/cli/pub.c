@@ -367,9 +367,6 @@ static void answered(pub *p, const tf_node_event *event)
 
 static void refused(pub *p, const tf_node_event *event)
 {
-    if (!event->retryable) {
-        answered(p, event); /* it leaves the spool, too: else it would be in the way for ever */
-    }
     if (tf_slice_eq(event->code, tf_slice_str("unknown"))) {
         p->unknown++;
     }
@@ -384,6 +381,10 @@ static void refused(pub *p, const tf_node_event *event)
     }
     if (event->retryable) {
         p->code = TF_EXIT_NEGATIVE;
+    } else if (p->spool.dir == NULL || tf_pub_spool_set_aside(&p->spool, event)) {
+        answered(p, event);
+    } else {
+        p->code = TF_EXIT_REFUSED;
     }
 }
 

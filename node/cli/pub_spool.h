@@ -16,6 +16,7 @@ typedef struct tf_pub_spool {
     bool blocked;     /* what was put is not durable yet: no more is read */
     bool told_full;   /* the disk is full, and the user knows */
     bool told_note;   /* the same, of what was answered */
+    bool told_aside;  /* the user knows about refused.jsonl */
     tf_time retry_at; /* TF_NEVER: when something was answered */
     int code;         /* -1: all is well; else what to exit with (the user was told) */
 } tf_pub_spool;
@@ -33,5 +34,8 @@ void tf_pub_spool_sync(tf_pub_spool *s);
 void tf_pub_spool_note(tf_pub_spool *s, bool durably);
 /* The oldest message that may be sent and was not taken. */
 bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out);
+/* Handles a permanent refusal. True: the message is saved in refused.jsonl and may leave the spool. False: it stays in
+ * the spool, and pub must stop. */
+bool tf_pub_spool_set_aside(tf_pub_spool *s, const tf_node_event *refusal);
 
 #endif

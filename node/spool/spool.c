@@ -326,6 +326,18 @@ static tf_err note_sending(tf_spool *spool, int64_t now_ms)
     return err;
 }
 
+static tf_spool_message message_of(const entry *e)
+{
+    return (tf_spool_message){
+        .number = e->number,
+        .client_id = tf_slice_of(e->bytes, e->client_id_len),
+        .meta = tf_slice_of(e->bytes + e->client_id_len, e->meta_len),
+        .body = tf_slice_of(e->bytes + e->client_id_len + e->meta_len, e->body_len),
+        .expires_ms = e->expires_ms,
+        .sent_ms = e->sent_ms,
+    };
+}
+
 tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out)
 {
     entry *e = spool->next == &spool->entries.head ? NULL : entry_at(spool->next);
@@ -338,14 +350,7 @@ tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out)
             return err;
         }
     }
-    *out = (tf_spool_message){
-        .number = e->number,
-        .client_id = tf_slice_of(e->bytes, e->client_id_len),
-        .meta = tf_slice_of(e->bytes + e->client_id_len, e->meta_len),
-        .body = tf_slice_of(e->bytes + e->client_id_len + e->meta_len, e->body_len),
-        .expires_ms = e->expires_ms,
-        .sent_ms = e->sent_ms,
-    };
+    *out = message_of(e);
     return TF_OK;
 }
 
@@ -365,6 +370,13 @@ static entry *find(tf_spool *spool, uint64_t number)
         }
     }
     return NULL;
+}
+
+tf_spool_message tf_spool_get(tf_spool *spool, uint64_t number)
+{
+    const entry *e = find(spool, number);
+    TF_ASSERT(e != NULL);
+    return message_of(e);
 }
 
 void tf_spool_done(tf_spool *spool, uint64_t number)

@@ -59,6 +59,8 @@ TF_MUST_CHECK tf_err tf_spool_sync(tf_spool *spool);
 TF_MUST_CHECK tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out);
 /* It was sent. */
 void tf_spool_take(tf_spool *spool);
+/* A message that was taken and is not done. Its slices are valid until it is done. */
+tf_spool_message tf_spool_get(tf_spool *spool, uint64_t number);
 /* The message of that number was answered for good. One that is done or unknown: no-op. */
 void tf_spool_done(tf_spool *spool, uint64_t number);
 /* Notes how far all is done, and frees what it can. Cheap when there is nothing new; durable only when that frees something,

@@ -118,13 +118,32 @@ def test_a_spool_has_one_user_and_one_destination(world):
     assert f"belongs to the relay {relay.node}, not {other.node}" in err, err
 
 
-def test_refused_for_good_leaves_the_spool(world):
+def test_wrong_access_rule_keeps_the_spool(world):
     relay = world.relay()
     world.pub(relay.uri, "c", "before").succeeds()
-    world.twofold("channel", "close", "-i", world.key("pub"), relay.uri, "c").succeeds()
+    relay.kill()
+    relay = world.relay("-c", world.write("read-only.conf", '[channel "*"]\nread = any\n'))
     _, err = world.pub(relay.uri, "c", "--spool", world.path("spool"), stdin=b"one\ntwo\n").ends(REFUSED)
-    assert err.count("was refused: channel_closed") == 2, err
+    assert "forbidden" in err and "are kept in" in err, err
+    relay.kill()
+    relay = world.relay()
     drain(world, relay.uri).succeeds()
+    assert stored(world, relay) == [b"before", b"one", b"two"]
+
+
+def test_message_refused_for_its_content_is_set_aside(world):
+    relay = world.relay("-c", world.write("small.conf", "[limits]\nmax_message = 4KiB\n"))
+    aside, large = world.path("spool/refused.jsonl"), '"' * 3000
+    drain(world, relay.uri).succeeds()
+    os.truncate(world.write(aside, ""), 64 << 20)
+    pub = world.pub(relay.uri, "c", "--spool", world.path("spool"), stdin=f"one\n{large}\nthree\n".encode())
+    assert "File too large" in pub.ends(REFUSED)[1]
+    os.remove(aside)
+    assert "saved in " + aside in drain(world, relay.uri).ends(REFUSED)[1]
+    drain(world, relay.uri).succeeds()
+    with open(aside, encoding="utf-8") as file:
+        assert [(line["code"], line["body"]) for line in map(json.loads, file)] == [("message_too_large", large)]
+    assert stored(world, relay) == [b"one", b"three"]
 
 
 def test_interrupted_it_says_what_is_kept(world):
