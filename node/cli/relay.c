@@ -126,6 +126,16 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
 
 /* -- the configuration --------------------------------------------------------------------------------------------- */
 
+/* A running relay reports through its log, so that a stalled reader does not block it. */
+static void print_error(const relay *r, const char *text)
+{
+    if (r->log != NULL) {
+        tf_log_line(r->log, text);
+    } else {
+        (void)fprintf(stderr, "%s\n", text);
+    }
+}
+
 /* The file with what the flags say on top. TF_EXIT_OK or the exit code; the user was told. */
 static int load_config(const relay *r, tf_config **out)
 {
@@ -135,10 +145,12 @@ static int load_config(const relay *r, tf_config **out)
         err = r->config_path == NULL ? tf_config_new(out) : tf_config_load(out, r->config_path, errors);
     }
     for (size_t i = 0; errors != NULL && i < errors->count; i++) {
-        (void)fprintf(stderr, "%s\n", errors->list[i].text);
+        print_error(r, errors->list[i].text);
     }
     if (errors != NULL && errors->more > 0) {
-        (void)fprintf(stderr, "and %zu more errors\n", errors->more);
+        char more[48];
+        (void)snprintf(more, sizeof(more), "and %zu more errors", errors->more);
+        print_error(r, more);
     }
     free(errors);
     for (size_t i = 0; err == TF_OK && i < r->allow_count; i++) {

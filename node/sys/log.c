@@ -534,6 +534,15 @@ bool tf_log_is_journal(int fd)
            fstat(fd, &status) == 0 && device == (uintmax_t)status.st_dev && inode == (uintmax_t)status.st_ino;
 }
 
+void tf_log_line(tf_log *log, const char *text)
+{
+    line l = {.format = TF_LOG_LOGFMT, .level = TF_LOG_ERROR};
+    if (log != NULL && text != NULL) {
+        put(&l, text, strnlen(text, sizeof(l.text) - TAIL));
+        line_end(&l, log);
+    }
+}
+
 void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
                   const tf_log_field *fields, size_t count)
 {

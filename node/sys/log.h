@@ -137,6 +137,9 @@ void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_l
     tf_log_write(log, level, event, peer, (const tf_log_field[]){__VA_ARGS__},                                         \
                  sizeof((const tf_log_field[]){__VA_ARGS__}) / sizeof(tf_log_field))
 
+/* Writes an error text as one line, without formatting, escaping or a rate limit. */
+void tf_log_line(tf_log *log, const char *text);
+
 /* A line without fields. */
 static inline void tf_log_event(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer)
 {
