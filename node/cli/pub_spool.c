@@ -1,8 +1,6 @@
 #include "node/cli/pub_spool.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <unistd.h>
 
 #include "node/sys/edge_mem.h"
 

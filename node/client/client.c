@@ -291,16 +291,6 @@ void tf_client_queue(tf_client *client, tf_note *note)
     tf_list_append(&client->events, &note->in_events);
 }
 
-tf_slice tf_client_keep(uint8_t **at, tf_slice bytes)
-{
-    tf_slice kept = tf_slice_of(*at, bytes.len);
-    if (bytes.len > 0) {
-        memcpy(*at, bytes.data, bytes.len);
-    }
-    *at += bytes.len;
-    return kept;
-}
-
 tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_type type,
                               const tf_result_refusal *refusal, tf_note **out)
 {
@@ -309,9 +299,9 @@ tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_
         return TF_ERR_NOMEM;
     }
     uint8_t *at = (uint8_t *)(note + 1);
-    note->event.code = tf_client_keep(&at, refusal->code);
-    note->event.message = tf_client_keep(&at, refusal->message);
-    note->event.client_id = tf_client_keep(&at, refusal->client_id);
+    note->event.code = tf_keep(&at, refusal->code);
+    note->event.message = tf_keep(&at, refusal->message);
+    note->event.client_id = tf_keep(&at, refusal->client_id);
     note->event.retryable = refusal->retryable;
     note->event.retry_after_ms = refusal->retry_after_ms;
     *out = note;

@@ -286,7 +286,7 @@ tf_err tf_client_ask_answered(tf_request *request, const tf_router_event *event)
         return err;
     }
     uint8_t *at = (uint8_t *)(note + 1);
-    note->event.data = tf_client_keep(&at, event->data);
+    note->event.data = tf_keep(&at, event->data);
     tf_client_queue(ask->client, note);
     forget(ask);
     return TF_OK;
@@ -299,8 +299,8 @@ static tf_err report(asking *ask, const tf_result_refusal *refusal)
         return TF_ERR_NOMEM;
     }
     uint8_t *at = (uint8_t *)(note + 1);
-    note->event.code = tf_client_keep(&at, refusal->code);
-    note->event.message = tf_client_keep(&at, refusal->message);
+    note->event.code = tf_keep(&at, refusal->code);
+    note->event.message = tf_keep(&at, refusal->message);
     tf_client_queue(ask->client, note);
     forget(ask);
     return TF_OK;

@@ -10,6 +10,7 @@
 #ifndef TF_NODE_CLIENT_INTERNAL_H
 #define TF_NODE_CLIENT_INTERNAL_H
 
+#include "node/base/keep.h"
 #include "node/client/client.h"
 #include "node/rpc/rpc_internal.h"
 
@@ -163,8 +164,6 @@ void tf_client_wake_at(tf_client *client, tf_time when);
 /* A new note with `bytes` of room behind it, not queued. NULL: no memory. */
 tf_note *tf_client_note(const tf_client_channel *channel, tf_client_event_type type, size_t bytes);
 void tf_client_queue(tf_client *client, tf_note *note);
-/* Appends bytes to what the note's slices point to; *at moves. */
-tf_slice tf_client_keep(uint8_t **at, tf_slice bytes);
 /* Sends a request, whose promise the hub routes to tf_client_resolved. TF_ERR_AGAIN: not now, an answer or room must
  * come first; LIMIT_BYTES: never. */
 TF_MUST_CHECK tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router_send *send);

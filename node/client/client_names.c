@@ -184,9 +184,9 @@ static tf_err tell(const named *name, tf_client_event_type type, const tf_result
     }
     *note = (tf_note){.event = {.type = type, .channel = SIZE_MAX}, .size = size};
     uint8_t *at = (uint8_t *)(note + 1);
-    note->event.name = tf_client_keep(&at, name_of(name));
-    note->event.code = tf_client_keep(&at, why->code);
-    note->event.message = tf_client_keep(&at, why->message);
+    note->event.name = tf_keep(&at, name_of(name));
+    note->event.code = tf_keep(&at, why->code);
+    note->event.message = tf_keep(&at, why->message);
     tf_client_queue(name->client, note);
     return TF_OK;
 }

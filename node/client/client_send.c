@@ -60,9 +60,9 @@ static tf_item *make_item(tf_client_channel *channel, tf_time now, tf_slice clie
                       .meta_len = send->meta.len,
                       .body_len = send->body.len};
     uint8_t *at = item->bytes;
-    (void)tf_client_keep(&at, client_id);
-    (void)tf_client_keep(&at, send->meta);
-    (void)tf_client_keep(&at, send->body);
+    (void)tf_keep(&at, client_id);
+    (void)tf_keep(&at, send->meta);
+    (void)tf_keep(&at, send->body);
     return item;
 }
 

@@ -129,7 +129,7 @@ static void announce(tf_client_channel *channel, tf_note *note, const tf_gap *ga
     note->event.expected = channel->next != 0 ? channel->next : channel->from.value;
     note->event.got = gap->next;
     note->event.epoch_changed = is_epoch(gap);
-    note->event.code = tf_client_keep(&at, gap->reason);
+    note->event.code = tf_keep(&at, gap->reason);
     channel->epoch_told = note->event.epoch_changed;
     channel->client->stats.gaps++;
     tf_client_queue(channel->client, note);
@@ -221,10 +221,10 @@ static tf_err queue_activity(tf_client_channel *channel, const tf_activity *acti
     note->event.seq = activity->seq;
     note->event.timestamp_ms = (int64_t)activity->timestamp_ms;
     note->event.sender = activity->sender;
-    note->event.id = tf_client_keep(&at, activity->id);
-    note->event.client_id = tf_client_keep(&at, activity->client_id);
-    note->event.body = tf_client_keep(&at, activity->body);
-    note->event.meta = tf_client_keep(&at, activity->meta);
+    note->event.id = tf_keep(&at, activity->id);
+    note->event.client_id = tf_keep(&at, activity->client_id);
+    note->event.body = tf_keep(&at, activity->body);
+    note->event.meta = tf_keep(&at, activity->meta);
     note->event.expires_ms = (int64_t)activity->expires_ms;
     note->weight = weight;
     channel->backlog += weight;
@@ -309,7 +309,7 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
         return TF_ERR_NOMEM;
     }
     uint8_t *at = (uint8_t *)(note + 1);
-    note->event.code = tf_client_keep(&at, ended.reason);
+    note->event.code = tf_keep(&at, ended.reason);
     tf_client_queue(client, note);
     channel->sub = TF_SUB_NONE;
     tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);

@@ -1,6 +1,7 @@
 /* Objects and promises of a program that embeds the node: what happens to them, until it is pulled. */
-#include "node/rpc/rpc_internal.h"
+#include "node/base/keep.h"
 #include "node/rpc/hub_objects.h"
+#include "node/rpc/rpc_internal.h"
 
 static bool is_call(const tf_app_note *note)
 {
@@ -91,16 +92,6 @@ static bool keep_refs(tf_rpc *rpc, const tf_app_note *note)
     return true;
 }
 
-static tf_slice keep(uint8_t **at, tf_slice bytes)
-{
-    tf_slice kept = tf_slice_of(*at, bytes.len);
-    if (bytes.len > 0) {
-        memcpy(*at, bytes.data, bytes.len);
-    }
-    *at += bytes.len;
-    return kept;
-}
-
 /* A copy, with what it names. NULL: no memory. */
 static tf_app_note *new_note(tf_rpc *rpc, const tf_router_event *event)
 {
@@ -129,9 +120,9 @@ static tf_app_note *new_note(tf_rpc *rpc, const tf_router_event *event)
                                  .kind = event->kind,
                                  .object = event->object,
                                  .hard = event->hard};
-    note->event.method = keep(&at, event->method);
-    note->event.args = keep(&at, event->args);
-    note->event.data = keep(&at, event->data);
+    note->event.method = tf_keep(&at, event->method);
+    note->event.args = tf_keep(&at, event->args);
+    note->event.data = tf_keep(&at, event->data);
     return note;
 }
 

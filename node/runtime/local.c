@@ -27,7 +27,7 @@ static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_optio
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
-    item->args.open = (tf_args_open){.channel = tf_local_keep(item, name), .existing_only = options->existing_only};
+    item->args.open = (tf_args_open){.channel = tf_keep(&item->spare, name), .existing_only = options->existing_only};
     tf_local_enqueue(&local->controls, item);
     return tf_port_new(&local->port, node->hub, tf_edge_now(), &tf_local_binding, &config);
 }
@@ -129,10 +129,10 @@ tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send)
     item->queued_at = send->was_sent ? tf_edge_now() : 0;
     item->sent_ago = send->sent_ago;
     item->event.cookie = send->cookie;
-    item->event.client_id = tf_local_keep(item, id);
+    item->event.client_id = tf_keep(&item->spare, id);
     item->args.send = (tf_args_send){.client_id = item->event.client_id, .expires_ms = (uint64_t)send->expires_ms};
-    item->args.send.body = tf_local_keep(item, send->body);
-    item->args.send.meta = tf_local_keep(item, send->meta);
+    item->args.send.body = tf_keep(&item->spare, send->body);
+    item->args.send.meta = tf_keep(&item->spare, send->meta);
     tf_local_enqueue(&local->sends, item);
     return TF_OK;
 }
@@ -169,8 +169,8 @@ tf_err tf_local_subscribe_durable(tf_local_channel *local, tf_start start, uint6
     }
     tf_err err = control(local, TF_LOCAL_SUBSCRIBE, name.len, &item);
     if (err == TF_OK) {
-        item->args.subscribe =
-            (tf_args_subscribe){.from = from, .echo = true, .limit = UINT64_MAX, .durable = tf_local_keep(item, name)};
+        item->args.subscribe = (tf_args_subscribe){
+            .from = from, .echo = true, .limit = UINT64_MAX, .durable = tf_keep(&item->spare, name)};
         local->subscribed = true;
         local->durable = name.len > 0;
         local->pulled = 0;

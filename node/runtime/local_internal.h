@@ -6,6 +6,7 @@
 #ifndef TF_NODE_RUNTIME_LOCAL_INTERNAL_H
 #define TF_NODE_RUNTIME_LOCAL_INTERNAL_H
 
+#include "node/base/keep.h"
 #include "node/hub/port.h"
 #include "node/runtime/node_internal.h"
 
@@ -42,7 +43,7 @@ typedef struct tf_local_item {
     } args;
     tf_node_event event;
     size_t size;
-    size_t used; /* of bytes */
+    uint8_t *spare; /* the unused part of bytes */
     uint8_t bytes[];
 } tf_local_item;
 
@@ -87,8 +88,6 @@ extern const tf_port_binding tf_local_binding;
 
 /* An item with room for `bytes`. NULL: no memory. */
 tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, size_t bytes);
-/* Copies bytes into the item. */
-tf_slice tf_local_keep(tf_local_item *item, tf_slice bytes);
 /* Removes the item from its list and its queue's account. */
 void tf_local_detach(tf_local_item *item);
 void tf_local_item_free(tf_node *node, tf_local_item *item); /* detached, or NULL */

@@ -44,7 +44,7 @@ static tf_err acked(tf_port *port, const tf_port_ack *acks, size_t count)
     for (size_t i = 0; i < count; i++) {
         const tf_result_ack *ack = &acks[i].result;
         tf_local_item *item = take(port, acks[i].promise);
-        item->event.id = tf_local_keep(item, ack->id);
+        item->event.id = tf_keep(&item->spare, ack->id);
         item->event.seq = ack->seq;
         item->event.timestamp_ms = (int64_t)ack->timestamp_ms;
         item->event.duplicate = ack->duplicate;
@@ -68,7 +68,7 @@ static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
         return TF_ERR_NOMEM;
     }
     page->event = item->event;
-    page->event.data = tf_local_keep(page, data);
+    page->event.data = tf_keep(&page->spare, data);
     tf_local_emit(page, TF_EVENT_ANSWER);
     tf_local_detach(item);
     tf_local_item_free(local->node, item);
@@ -115,7 +115,7 @@ static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf
     item->event.epoch = gap->epoch;
     item->event.first = local->next;
     item->event.seq = gap->next;
-    item->event.code = tf_local_keep(item, gap->reason);
+    item->event.code = tf_keep(&item->spare, gap->reason);
     item->event.text = tf_gap_text(item->event.code);
     local->next = gap->next;
     *cost = item->size;
@@ -158,10 +158,10 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
     item->event.sender = message->sender;
     item->event.timestamp_ms = (int64_t)message->timestamp_ms;
     item->event.expires_ms = (int64_t)message->expires_ms;
-    item->event.id = tf_local_keep(item, message->id);
-    item->event.client_id = tf_local_keep(item, message->client_id);
-    item->event.body = tf_local_keep(item, message->body);
-    item->event.meta = tf_local_keep(item, message->meta);
+    item->event.id = tf_keep(&item->spare, message->id);
+    item->event.client_id = tf_keep(&item->spare, message->client_id);
+    item->event.body = tf_keep(&item->spare, message->body);
+    item->event.meta = tf_keep(&item->spare, message->meta);
     local->next = message->seq + 1;
     tf_local_emit(item, TF_EVENT_ACTIVITY);
     return TF_OK;
@@ -174,7 +174,7 @@ static tf_err deliver_ended(tf_port *port, tf_subscription *subscription, const 
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
-    item->event.code = tf_local_keep(item, ended->reason);
+    item->event.code = tf_keep(&item->spare, ended->reason);
     item->event.text = tf_ended_text(ended->reason);
     tf_local_emit(item, TF_EVENT_ENDED);
     return TF_OK;

@@ -8,18 +8,9 @@ tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, si
     tf_local_item *item = tf_alloc(local->node->mem, size);
     if (item != NULL) {
         *item = (tf_local_item){.kind = kind, .refused_since = TF_NEVER, .event.local_channel = local, .size = size};
+        item->spare = item->bytes;
     }
     return item;
-}
-
-tf_slice tf_local_keep(tf_local_item *item, tf_slice bytes)
-{
-    uint8_t *at = item->bytes + item->used;
-    if (bytes.len > 0) {
-        memcpy(at, bytes.data, bytes.len);
-    }
-    item->used += bytes.len;
-    return tf_slice_of(at, bytes.len);
 }
 
 void tf_local_detach(tf_local_item *item)
