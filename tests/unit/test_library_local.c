@@ -1,4 +1,4 @@
-/* A node's own channels. */
+/* A node's own channels. Local sends meet the same de-duplication, rights and limits as a peer's (S4). */
 #include "node/runtime/node_internal.h"
 #include "tests/unit/library_world.h"
 

@@ -230,6 +230,7 @@ static void fail_on_output(int severity, const char *text)
     ck_abort_msg("libevent would print (severity %d): %s", severity, text);
 }
 
+/* A10: an embedded node prints nothing on stderr. */
 START_TEST(resolve_failed_server_prints_nothing)
 {
     set_up();
