@@ -5,7 +5,6 @@
  * nothing behind that is half made.
  * Input: one byte (what is done), then edits of values, ops of the log, flips of bytes, each behind their number. */
 #include <errno.h>
-#include <ftw.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,6 +20,7 @@
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/remove_tree.h"
 
 #define PATH_ROOM 160u
 #define MESSAGES 40u
@@ -44,17 +44,9 @@ static const char *path_of(char out[PATH_ROOM], const char *name)
 
 /* -- files --------------------------------------------------------------------------------------------------------- */
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
 static void remove_tree(const char *path)
 {
-    TF_ASSERT(nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS) == 0 || errno == ENOENT);
+    TF_ASSERT(tf_test_remove_tree(path) == 0 || errno == ENOENT);
 }
 
 static void remove_root(void)

@@ -3,7 +3,6 @@
 #ifndef TF_TESTS_UNIT_DB_WORLD_H
 #define TF_TESTS_UNIT_DB_WORLD_H
 
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -11,6 +10,7 @@
 #include "node/lab/sim/support.h"
 #include "node/store/index/db.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 #define WORLD_EPOCH 0xfeedfacecafebeefu
 #define WORLD_TIME 1700000000000
@@ -62,19 +62,13 @@ static inline void world_forget_batch(void)
     world_made_count = 0;
 }
 
-static inline int world_remove_one(const char *name, const struct stat *status, int type, struct FTW *at)
-{
-    (void)status, (void)type, (void)at;
-    return remove(name);
-}
-
 static inline void world_tear_down(void)
 {
     tf_db_free(world_db);
     world_db = NULL;
     world_forget_batch();
     free(world_made);
-    ck_assert_int_eq(nftw(world_dir, world_remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
+    ck_assert_int_eq(tf_test_remove_tree(world_dir), 0);
     ck_assert_uint_eq(tf_test_heap_shared()->live_blocks, 0);
 }
 

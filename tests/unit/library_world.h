@@ -2,13 +2,13 @@
 #ifndef TF_TESTS_UNIT_LIBRARY_WORLD_H
 #define TF_TESTS_UNIT_LIBRARY_WORLD_H
 
-#include <ftw.h>
 #include <poll.h>
 #include <stdio.h>
 
 #include "node/lab/sim/support.h"
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 #define OK(call) ck_assert((call) == TF_OK)
 #define S(text) tf_slice_str(text)
@@ -101,12 +101,6 @@ static inline void say(tf_local_channel *local, const char *id, const char *body
     OK(tf_local_send(local, &(tf_remote_send_args){.client_id = S(id), .body = S(body)}));
 }
 
-static inline int remove_entry(const char *path, const struct stat *status, int kind, struct FTW *walk)
-{
-    (void)status, (void)kind, (void)walk;
-    return remove(path);
-}
-
 static inline void finish(void)
 {
     for (int i = 0; i < NODES; i++) {
@@ -115,7 +109,7 @@ static inline void finish(void)
         nodes[i] = NULL;
         keys[i] = NULL;
     }
-    ck_assert(directory[0] == '\0' || nftw(directory, remove_entry, 4, FTW_DEPTH | FTW_PHYS) == 0);
+    ck_assert(directory[0] == '\0' || tf_test_remove_tree(directory) == 0);
     directory[0] = '\0';
 }
 

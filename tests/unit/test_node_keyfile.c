@@ -2,7 +2,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -11,6 +10,7 @@
 #include "node/lab/sim/support.h"
 #include "node/sys/keyfile.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 static char dir[64];
 static char path[128];
@@ -27,15 +27,9 @@ static void set_up(void)
     ck_assert_int_eq(tf_identity_generate(&identity, tf_test_rand(3)), TF_OK);
 }
 
-static int remove_one(const char *name, const struct stat *status, int type, struct FTW *at)
-{
-    (void)status, (void)type, (void)at;
-    return remove(name);
-}
-
 static void tear_down(void)
 {
-    ck_assert_int_eq(nftw(dir, remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
+    ck_assert_int_eq(tf_test_remove_tree(dir), 0);
     tf_identity_free(identity);
     umask(old_mask);
 }

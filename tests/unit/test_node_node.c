@@ -1,5 +1,4 @@
 /* node/twofold.h: whole nodes in one process, over loopback. What takes real time here is waited for, not slept. */
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -9,6 +8,7 @@
 #include "node/sys/edge_mem.h"
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 #define HANG (60 * TF_SECOND)
 
@@ -434,12 +434,6 @@ static void await_commit(member *relay, member *client)
     }
 }
 
-static int remove_one(const char *path, const struct stat *state, int type, struct FTW *where)
-{
-    (void)state, (void)type, (void)where;
-    return remove(path);
-}
-
 /* What the store's thread still writes must not be gone. */
 START_TEST(node_freed_amid_a_commit_ends_that_first)
 {
@@ -467,7 +461,7 @@ START_TEST(node_freed_amid_a_commit_ends_that_first)
         member_free(&relay);
         member_free(&client);
     }
-    ck_assert_int_eq(nftw(folder, remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
+    ck_assert_int_eq(tf_test_remove_tree(folder), 0);
 }
 END_TEST
 

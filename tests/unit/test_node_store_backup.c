@@ -1,5 +1,4 @@
 /* node/store: backup, restore, check and repair, on real files: what they refuse, leave behind and find. */
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -13,6 +12,7 @@
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 #define MESSAGES 700u
 
@@ -24,14 +24,6 @@ static char why[TF_WHY_MAX];
 static tf_manifest manifest;
 static tf_check_report found;
 static tf_repair_report repaired;
-
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
 
 static tf_db *open_db(const char *directory)
 {
@@ -75,7 +67,7 @@ static void set_up(void)
 
 static void tear_down(void)
 {
-    ck_assert_int_eq(nftw(root, remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
+    ck_assert_int_eq(tf_test_remove_tree(root), 0);
 }
 
 static tf_backup_config config_to(const char *directory)

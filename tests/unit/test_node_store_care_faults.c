@@ -1,6 +1,5 @@
 /* node/store: check, backup, restore and repair without memory: whichever allocation fails, they say so, leak nothing and leave
  * nothing behind that is half made; the store is as it was, and the next call does it. */
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -13,6 +12,7 @@
 #include "node/store/tools/backup.h"
 #include "node/store/tools/repair.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 #define MESSAGES 30u
 #define PATH_ROOM 100u
@@ -29,12 +29,6 @@ static char why[TF_WHY_MAX];
 static tf_manifest manifest;
 static tf_check_report found;
 static tf_repair_report repaired;
-
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st, (void)type, (void)ftw;
-    return remove(path);
-}
 
 static bool exists(const char *directory, const char *name)
 {
@@ -80,7 +74,7 @@ static void begin(world *w)
 static void end(world *w)
 {
     ck_assert_uint_eq(w->heap.live_blocks, 0);
-    ck_assert_int_eq(nftw(w->root, remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
+    ck_assert_int_eq(tf_test_remove_tree(w->root), 0);
 }
 
 static tf_err check(world *w)

@@ -1,5 +1,4 @@
 /* node/store/disk: what a store must do, on the one on disk, with real files. */
-#include <ftw.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +6,7 @@
 
 #include "node/lab/sim/support.h"
 #include "node/store/disk/disk.h"
+#include "tests/support/remove_tree.h"
 #include "tests/unit/store_suite.h"
 
 typedef struct fixture {
@@ -51,20 +51,12 @@ static tf_store suite_reopen(void *ctx)
     return open_store(f);
 }
 
-static int remove_one(const char *path, const struct stat *state, int type, struct FTW *where)
-{
-    (void)state;
-    (void)type;
-    (void)where;
-    return remove(path);
-}
-
 static void suite_close(void *ctx)
 {
     fixture *f = ctx;
     tf_disk_store_close(f->store);
     f->store = NULL;
-    must(nftw(f->directory, remove_one, 8, FTW_DEPTH | FTW_PHYS) == 0, "the directory cannot be removed");
+    must(tf_test_remove_tree(f->directory) == 0, "the directory cannot be removed");
 }
 
 static void suite_settle(void *ctx)

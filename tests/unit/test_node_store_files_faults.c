@@ -2,7 +2,6 @@
  * commit log on real files keeps what it acked, whichever call fails with whatever error, and owes no descriptor. The linker
  * puts the calls below in place of the C library's (CMakeLists.txt). */
 #include <errno.h>
-#include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -12,6 +11,7 @@
 #include "node/lab/sim/support.h"
 #include "node/store/log/commit_log.h"
 #include "tests/support/check_main.h"
+#include "tests/support/remove_tree.h"
 
 #define GROUPS 6u
 
@@ -109,12 +109,6 @@ typedef struct world {
     unsigned open_files;
 } world;
 
-static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st, (void)type, (void)ftw;
-    return remove(path);
-}
-
 static void begin(world *w)
 {
     (void)snprintf(w->folder, sizeof(w->folder), "/tmp/tf-test-files-XXXXXX");
@@ -128,7 +122,7 @@ static void end(world *w)
 {
     ck_assert_uint_eq(tf_test_open_files(), w->open_files);
     tf_disk_files_free(w->disk);
-    ck_assert_int_eq(nftw(w->folder, remove_one, 8, FTW_DEPTH | FTW_PHYS), 0);
+    ck_assert_int_eq(tf_test_remove_tree(w->folder), 0);
     ck_assert_uint_eq(tf_test_heap_shared()->live_blocks, 0);
 }
 
