@@ -65,6 +65,7 @@ typedef struct tf_node_limits {
     tf_time keepalive;          /* 100 ms to 1 hour; 0: TF_KEEPALIVE */
     uint32_t key_phase_packets; /* packets per datagram key, 1000 to 4194304; 0: TF_KEY_PHASE_PACKETS */
     tf_time rehandshake;        /* interval between handshakes that renew the keys; 0: TF_REHANDSHAKE_AGE */
+    uint32_t instances;         /* concurrent processes per key; 0: TF_INSTANCES_PER_PEER */
 } tf_node_limits;
 
 /* A node that is authorized to connect. */
@@ -72,6 +73,7 @@ typedef struct tf_node_grant {
     tf_node_id id;
     bool relay;        /* it may send on behalf of other nodes */
     tf_routes standby; /* a route that carries our messages only while the other one fails */
+    const char *name;  /* optional; the log shows its first 64 bytes */
 } tf_node_grant;
 
 typedef struct tf_node_store {

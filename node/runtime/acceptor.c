@@ -189,8 +189,10 @@ static void refuse_as(tf_pending *p, tf_close_code code, const char *reason, con
 
 static void refuse(tf_pending *p, tf_close_code code, const char *reason)
 {
-    tf_log_peer who = {.id = {{0}}};
-    refuse_as(p, code, reason, tf_stream_peer_id(p->stream, &who.id) == TF_OK ? &who : NULL);
+    tf_node_id id = {{0}};
+    bool known = tf_stream_peer_id(p->stream, &id) == TF_OK;
+    tf_log_peer who = tf_node_log_peer(p->node, &id);
+    refuse_as(p, code, reason, known ? &who : NULL);
 }
 
 /* -- HELLO --------------------------------------------------------------------------------------------------------- */
@@ -220,7 +222,7 @@ static tf_connection *longest_lost(const tf_node *node, const tf_node_id *id)
 /* A client that crashes again and again leaves sessions behind, each for session_timeout: they do not lock it out. */
 static bool has_room_for_instance(const tf_node *node, const tf_node_id *id)
 {
-    if (instances_of(node, id) < TF_INSTANCES_PER_PEER) {
+    if (instances_of(node, id) < node->config.limits.instances) {
         return true;
     }
     tf_connection *lost = longest_lost(node, id);
@@ -309,7 +311,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
     }
     if (err != TF_OK || !write_welcome(p, welcome)) {
         if (err == TF_ERR_LIMIT_ITEMS) {
-            refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections", NULL);
+            refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections; see [limits] peers", NULL);
             return;
         }
         refuse(p, tf_close_from_err(err), tf_err_text(err));
@@ -349,7 +351,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     if (before == NULL && !has_room_for_instance(node, id)) {
-        refuse(p, TF_CLOSE_TOO_MANY, "too many instances of this identity");
+        refuse(p, TF_CLOSE_TOO_MANY, "too many instances of this identity; see [limits] instances");
         return;
     }
     tf_node_hello(node, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);

@@ -9,7 +9,7 @@
 
 tf_log_peer tf_connection_log_peer(const tf_connection *c)
 {
-    return (tf_log_peer){.id = c->peer_id};
+    return tf_node_log_peer(c->node, &c->peer_id);
 }
 
 tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session)

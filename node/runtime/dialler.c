@@ -65,7 +65,7 @@ static void give_up(tf_peer *peer, tf_err err, const char *text)
 
 static void dial_failed(tf_peer *peer, bool refused, const char *text)
 {
-    tf_log_peer who = {.id = peer->uri.node};
+    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     (void)snprintf(peer->why, sizeof(peer->why), "%s", text);
     TF_LOG(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, tf_log_bool("refused", refused),
            tf_log_str("reason", text));
@@ -108,7 +108,7 @@ static void dial_soon(tf_peer *peer, const char *reason)
 {
     tf_time now = tf_edge_now();
     tf_time wait = tf_backoff_until_allowed(&peer->backoff, now);
-    tf_log_peer who = {.id = peer->uri.node};
+    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     if (peer->state != PEER_WAITING) {
         return;
     }

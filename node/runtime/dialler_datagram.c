@@ -61,7 +61,7 @@ static bool open_socket(tf_peer *peer, int family)
 /* The first address, from the one at datagram_at on, for which there is a socket. */
 static void use_address(tf_peer *peer)
 {
-    tf_log_peer who = {.id = peer->uri.node};
+    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     peer->reopened_at = tf_edge_now();
     for (size_t tried = 0; tried < peer->datagram_count; tried++) {
         const tf_address *to = &peer->datagram_addresses[peer->datagram_at];
@@ -121,7 +121,7 @@ static void take_addresses(tf_peer *peer, const tf_address *found, size_t count)
 static void datagram_resolved(void *ctx, const tf_address *addresses, size_t count, const char *error)
 {
     tf_peer *peer = ctx;
-    tf_log_peer who = {.id = peer->uri.node};
+    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     if (count == 0) {
         TF_LOG(peer->node->config.log, TF_LOG_WARN, "datagram_name_failed", &who, tf_log_str("reason", error));
     } else if (peer->connection != NULL) {

@@ -31,17 +31,18 @@ static void set_defaults(tf_node_limits *limits)
     DEFAULT(keepalive, TF_KEEPALIVE);
     DEFAULT(rehandshake, TF_REHANDSHAKE_AGE);
     DEFAULT(key_phase_packets, TF_KEY_PHASE_PACKETS);
+    DEFAULT(instances, TF_INSTANCES_PER_PEER);
 #undef DEFAULT
 }
 
 static int compare_grants(const void *a, const void *b)
 {
-    return memcmp(((const tf_node_grant *)a)->id.bytes, ((const tf_node_grant *)b)->id.bytes, TF_NODE_ID_LEN);
+    return memcmp(((const tf_grant *)a)->id.bytes, ((const tf_grant *)b)->id.bytes, TF_NODE_ID_LEN);
 }
 
-static const tf_node_grant *find_grant(const tf_node *node, const tf_node_id *id)
+static const tf_grant *find_grant(const tf_node *node, const tf_node_id *id)
 {
-    tf_node_grant key = {.id = *id};
+    tf_grant key = {.id = *id};
     return node->grant_count == 0 ? NULL
                                   : bsearch(&key, node->grants, node->grant_count, sizeof(key), compare_grants);
 }
@@ -53,14 +54,20 @@ bool tf_node_allows(const tf_node *node, const tf_node_id *id)
 
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
 {
-    const tf_node_grant *grant = find_grant(node, id);
+    const tf_grant *grant = find_grant(node, id);
     return (grant != NULL && grant->relay) || tf_peer_is_relay(node, id);
 }
 
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id)
 {
-    const tf_node_grant *grant = find_grant(node, id);
+    const tf_grant *grant = find_grant(node, id);
     return grant != NULL ? grant->standby : 0;
+}
+
+tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id)
+{
+    const tf_grant *grant = find_grant(node, id);
+    return (tf_log_peer){.name = grant != NULL ? grant->name : NULL, .id = *id};
 }
 
 static bool allow(void *ctx, const tf_node_id *id)
@@ -181,14 +188,17 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
     if (node == NULL || !tf_grants_are_valid(grants, count)) {
         return TF_ERR_USAGE;
     }
-    tf_node_grant *copy = NULL;
+    tf_grant *copy = NULL;
     tf_connection *next = NULL;
     if (count > 0) {
         copy = tf_alloc(node->mem, count * sizeof(*copy));
         if (copy == NULL) {
             return TF_ERR_NOMEM;
         }
-        memcpy(copy, grants, count * sizeof(*copy));
+        for (size_t i = 0; i < count; i++) {
+            copy[i] = (tf_grant){.id = grants[i].id, .relay = grants[i].relay, .standby = grants[i].standby};
+            (void)snprintf(copy[i].name, sizeof(copy[i].name), "%s", grants[i].name != NULL ? grants[i].name : "");
+        }
         qsort(copy, count, sizeof(*copy), compare_grants);
     }
     free_grants(node);

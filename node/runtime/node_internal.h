@@ -38,10 +38,17 @@ typedef struct tf_listen {
     int failure; /* errno of the socket that could not be had */
 } tf_listen;
 
+typedef struct tf_grant {
+    tf_node_id id;
+    bool relay;
+    tf_routes standby;
+    char name[64 + 1];
+} tf_grant;
+
 struct tf_node {
     tf_node_config config; /* without its grants */
     char directory[TF_PATH_MAX]; /* config.store.directory points here */
-    tf_node_grant *grants; /* sorted by id */
+    tf_grant *grants; /* sorted by id */
     size_t grant_count;
     tf_mem_cache *mem_cache;
     const tf_mem *mem; /* of the cache */
@@ -108,6 +115,8 @@ void tf_node_arm(struct event *timer, tf_time deadline);
 void tf_node_free_timer(struct event *timer); /* NULL is fine */
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
+/* The key with its configured name, which is valid until the grants change. */
+tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id);
 /* What the grants say about our copies to it. */
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id);
 /* Our HELLO, or the configuration that answers one: limits, instance, routes, a fresh connection id. */
