@@ -242,6 +242,10 @@ static int verify_peer(X509_STORE_CTX *store, void *arg)
         error = X509_V_ERR_INVALID_PURPOSE; /* unsupported_certificate */
     } else if (!is_allowed(ssl, rule, &peer)) {
         error = X509_V_ERR_CERT_REJECTED; /* bad_certificate */
+        tf_node_id *rejected = SSL_get_app_data(ssl);
+        if (rejected != NULL) {
+            *rejected = peer;
+        }
     }
     X509_STORE_CTX_set_error(store, error);
     return error == X509_V_OK;

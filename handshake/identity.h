@@ -30,7 +30,8 @@ TF_MUST_CHECK tf_err tf_identity_ssl_ctx(struct ssl_ctx_st **out, const tf_ident
                                          tf_tls_allow *allow, void *allow_ctx);
 
 /* An SSL of a context made above, in its accept or connect state; the caller frees it with SSL_free. pin (copied): the
- * one key that is accepted, instead of asking `allow`; NULL: ask. TF_ERR_NOMEM, TF_ERR_CRYPTO. */
+ * one key that is accepted, instead of asking `allow`; NULL: ask. If the SSL has app data, that is a tf_node_id which
+ * receives a rejected key. TF_ERR_NOMEM, TF_ERR_CRYPTO. */
 TF_MUST_CHECK tf_err tf_identity_ssl(struct ssl_st **out, struct ssl_ctx_st *ctx, const tf_node_id *pin);
 
 /* The key that the peer has proved to hold. TF_ERR_PEER_AUTH before the handshake is finished. */

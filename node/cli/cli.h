@@ -140,7 +140,7 @@ bool tf_cli_common_option(tf_cli *cli, const tf_options *o, const tf_option *opt
 #define TF_CLI_COMMON_OPTIONS                                                                                          \
     {'i', "identity", "FILE", "key file (default: $XDG_CONFIG_HOME/twofold/key, created on first use)"},               \
     {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)"},                   \
-    {0, "connect-timeout", "DURATION", "timeout for the first connection (default: 10s)"},                             \
+    {0, "connect-timeout", "DURATION", "timeout for the first connection, or never (default: 10s)"},                   \
     {0, "json", NULL, "print one JSON object per line on stdout (v = 1)"},                                             \
     {'v', "verbose", NULL, "log connection events to stderr"}
 #define TF_CLI_STATS_OPTION {0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1"}

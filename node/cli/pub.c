@@ -493,6 +493,9 @@ static int start(pub *p, const tf_options *o)
     if (code == TF_EXIT_OK) {
         code = tf_pub_input_open(&p->input);
     }
+    if (p->spool.dir != NULL && p->cli.connect_timeout == 0) {
+        p->cli.connect_timeout = TF_NEVER;
+    }
     if (code == TF_EXIT_OK) {
         code = tf_cli_start(&p->cli, o->operands[0], o->operands[1]);
     }

@@ -133,9 +133,9 @@ class Program:
         return b"" if self.out is None else bytes(self.out.data), self.err.text()
 
     def succeeds(self):
-        """Exit 0 and not a word on stderr; what it wrote to stdout."""
+        """Exit 0 and nothing but waiting notices on stderr; what it wrote to stdout."""
         out, err = self.ends(OK)
-        assert err == "", f"{self.shown()} said: {err[:2000]}"
+        assert re.sub(r"(?m)^twofold [a-z ]+: waiting: .*\n", "", err) == "", f"{self.shown()} said: {err[:2000]}"
         return out
 
     def is_running(self):

@@ -584,7 +584,7 @@ def test_routes_on_other_addresses(world):
     elsewhere = world.pub(relay.uri + "?stream-bind=192.0.2.7", "c", "m", "--connect-timeout", "300ms")
     _, err = elsewhere.ends(UNREACHABLE)  # an address that this machine may get later
     assert "annot assign" in err, err
-    _, err = world.pub(relay.uri + "?stream-bind=nonsense0", "c", "m").ends(USAGE)
+    _, err = world.pub(relay.uri + "?stream-bind=too-long-for-an-interface", "c", "m").ends(USAGE)
     assert "stream-bind" in err, err
 
 
