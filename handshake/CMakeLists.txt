@@ -2,6 +2,7 @@ tf_library(tf_handshake
     SOURCES
         node_id.c
         identity.c
+        key_formats.c
         offer.c
         hello.c
         negotiate.c

@@ -6,6 +6,8 @@
 #include <openssl/ssl.h>
 #include <openssl/x509.h>
 
+#include "handshake/key_formats.h"
+
 struct tf_identity {
     uint8_t seed[TF_SEED_LEN];
     tf_node_id node_id;
@@ -88,6 +90,9 @@ static bool is_space(uint8_t c)
 
 static tf_slice trimmed(tf_slice text)
 {
+    if (text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0) { /* byte order mark */
+        text = tf_slice_of(text.data + 3, text.len - 3);
+    }
     while (text.len > 0 && is_space(text.data[0])) {
         text.data++;
         text.len--;
@@ -136,7 +141,7 @@ tf_err tf_identity_parse(tf_identity **out, tf_slice text)
     }
     uint8_t seed[TF_SEED_LEN];
     tf_err err = seed_parse(seed, trimmed(text));
-    if (err == TF_OK) {
+    if (err == TF_OK || tf_key_import(seed, text) == NULL) {
         err = tf_identity_new(out, seed);
     }
     tf_wipe(seed, sizeof(seed));

@@ -8,8 +8,11 @@ tf_library(tf_app
         config/config_check.c
         config/config_keys.c
         config/config_parse.c
+        config/config_report.c
         config/config_section.c
         config/config_value.c
+        config/config_warn.c
+        config/secret.c
         http/http.c
         http/server.c
         spool/spool.c

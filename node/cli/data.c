@@ -4,14 +4,9 @@
 
 #include "node/cli/cli.h"
 
-static void print_errors(const tf_config_errors *errors)
+static void print_line(void *file, const char *line)
 {
-    for (size_t i = 0; i < errors->count; i++) {
-        (void)fprintf(stderr, "%s\n", errors->list[i].text);
-    }
-    if (errors->more > 0) {
-        (void)fprintf(stderr, "and %zu more errors\n", errors->more);
-    }
+    (void)fprintf(file, "%s\n", line);
 }
 
 static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
@@ -19,8 +14,8 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     tf_config *config = NULL;
     tf_config_errors *errors = calloc(1, sizeof(*errors));
     tf_err err = errors == NULL ? TF_ERR_NOMEM : tf_config_load(&config, s->config_path, errors);
-    if (err == TF_ERR_USAGE) {
-        print_errors(errors);
+    if (errors != NULL) {
+        tf_config_report(errors, print_line, stderr);
     }
     free(errors);
     if (err != TF_OK) {

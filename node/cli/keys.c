@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <unistd.h>
 
+#include "handshake/key_formats.h"
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
 #include "node/sys/edge_mem.h"
@@ -60,7 +61,7 @@ int tf_cmd_keygen(int argc, char **argv)
 
 static tf_err read_stdin(tf_identity **out, char why[TF_WHY_MAX])
 {
-    uint8_t text[256];
+    uint8_t text[TF_KEY_FILE_MAX];
     size_t len = 0;
     ssize_t got = 0;
     while (len < sizeof(text) && (got = read(STDIN_FILENO, text + len, sizeof(text) - len)) != 0) {
@@ -70,8 +71,10 @@ static tf_err read_stdin(tf_identity **out, char why[TF_WHY_MAX])
         len += got > 0 ? (size_t)got : 0;
     }
     tf_err err = tf_identity_parse(out, tf_slice_of(text, len));
+    if (err != TF_OK) {
+        (void)tf_why(why, "no valid identity on stdin: it %s", tf_key_problem(tf_slice_of(text, len)));
+    }
     tf_wipe(text, sizeof(text));
-    (void)snprintf(why, TF_WHY_MAX, "no valid identity on stdin: expected the line printed by `twofold keygen`");
     return err;
 }
 

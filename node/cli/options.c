@@ -1,5 +1,4 @@
 /* Options by table: --name VALUE, --name=VALUE, -x VALUE, -xVALUE, and `--`. */
-#include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
 
@@ -216,11 +215,8 @@ void tf_options_print(const tf_option *table, FILE *out)
 
 bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_t high, uint64_t *out)
 {
-    char *end = NULL;
-    errno = 0;
-    unsigned long long value = strtoull(o->value, &end, 10);
-    bool digits = o->value[0] >= '0' && o->value[0] <= '9';
-    if (!digits || *end != '\0' || errno != 0 || value < low || value > high) {
+    uint64_t value = 0;
+    if (tf_count_parse(&value, tf_slice_str(o->value)) != TF_OK || value < low || value > high) {
         (void)tf_usage(o->command, "%s: '%s' is not a whole number from %llu to %llu", name, o->value,
                        (unsigned long long)low, (unsigned long long)high);
         return false;
@@ -229,31 +225,30 @@ bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_
     return true;
 }
 
-bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out)
+/* A positive duration. A number without a unit is seconds. */
+static bool parse_time(const char *text, tf_time *out)
 {
     char *end = NULL;
-    double seconds = strtod(o->value, &end);
-    if (end == o->value || *end != '\0' || !(seconds > 0) || seconds > 1e9) {
-        (void)tf_usage(o->command, "%s: '%s' is not a positive number of seconds", name, o->value);
+    double seconds = strtod(text, &end);
+    if (*end == '\0' && seconds > 0 && seconds <= 1e9) {
+        *out = tf_time_max((tf_time)(seconds * (double)TF_SECOND), 1);
+        return true;
+    }
+    return tf_duration_parse(out, tf_slice_str(text)) == TF_OK && *out > 0;
+}
+
+bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out)
+{
+    if (!parse_time(o->value, out)) {
+        (void)tf_usage(o->command, "%s: '%s' is not a positive number of seconds or a duration", name, o->value);
         return false;
     }
-    *out = (tf_time)(seconds * (double)TF_SECOND);
     return true;
 }
 
 bool tf_value_duration(const tf_options *o, const char *name, tf_time *out)
 {
-    char *end = NULL;
-    errno = 0;
-    unsigned long long seconds = strtoull(o->value, &end, 10);
-    bool plain = o->value[0] >= '0' && o->value[0] <= '9' && *end == '\0' && errno == 0 && seconds < 1000000000;
-    tf_err err = TF_OK;
-    if (plain) {
-        *out = seconds * TF_SECOND; /* as with -W */
-    } else {
-        err = tf_duration_parse(out, tf_slice_str(o->value));
-    }
-    if (err != TF_OK || *out == 0) {
+    if (!parse_time(o->value, out)) {
         (void)tf_usage(o->command, "%s: '%s' is not a positive duration, such as 500ms, 10s (or 10), 5m or 1h", name,
                        o->value);
         return false;

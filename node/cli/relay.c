@@ -8,6 +8,7 @@
 
 #include "node/admin/admin.h"
 #include "node/cli/relay.h"
+#include "node/config/secret.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
@@ -127,13 +128,15 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
 /* -- the configuration --------------------------------------------------------------------------------------------- */
 
 /* A running relay reports through its log, so that a stalled reader does not block it. */
-static void print_error(const relay *r, const char *text)
+static void print_line(void *log, const char *text)
 {
-    if (r->log != NULL) {
-        tf_log_line(r->log, text);
-    } else {
-        (void)fprintf(stderr, "%s\n", text);
-    }
+    tf_log_line(log, text);
+}
+
+/* A valid file that asks for JSON gets nothing else in its log. */
+static void log_warning(void *log, const char *text)
+{
+    TF_LOG(log, TF_LOG_WARN, "config_warning", NULL, tf_log_str("why", text));
 }
 
 /* The file with what the flags say on top. TF_EXIT_OK or the exit code; the user was told. */
@@ -144,13 +147,13 @@ static int load_config(const relay *r, tf_config **out)
     if (err == TF_OK) {
         err = r->config_path == NULL ? tf_config_new(out) : tf_config_load(out, r->config_path, errors);
     }
-    for (size_t i = 0; errors != NULL && i < errors->count; i++) {
-        print_error(r, errors->list[i].text);
-    }
-    if (errors != NULL && errors->more > 0) {
-        char more[48];
-        (void)snprintf(more, sizeof(more), "and %zu more errors", errors->more);
-        print_error(r, more);
+    if (err == TF_OK) {
+        tf_log_set(r->log, TF_LOG_WARN, (*out)->log_format);
+        tf_config_report(errors, (*out)->log_format == TF_LOG_JSON ? log_warning : print_line, r->log);
+        const tf_config *current = r->config != NULL ? r->config : *out;
+        tf_log_set(r->log, current->log_level, current->log_format);
+    } else if (errors != NULL) {
+        tf_config_report(errors, print_line, r->log);
     }
     free(errors);
     for (size_t i = 0; err == TF_OK && i < r->allow_count; i++) {
@@ -176,6 +179,21 @@ static tf_node_grant *grants_of(const tf_config *config)
     return grants;
 }
 
+static void warn_if_store_exists(const relay *r, const char *key_path)
+{
+    char path[sizeof(r->store) + 16];
+    (void)snprintf(path, sizeof(path), "%s/index.db", r->store);
+    if (access(path, F_OK) != 0) {
+        return;
+    }
+    (void)snprintf(path, sizeof(path), "%s", key_path);
+    (void)tf_withhold_secrets(path, false);
+    TF_LOG(r->log, TF_LOG_WARN, "new_identity", NULL, tf_log_str("key", path),
+           tf_log_node("node", tf_identity_node_id(r->identity)),
+           tf_log_str("why", "the store exists but its key file was missing, so a new key was created; put the old "
+                             "file back and restart, or give clients the new URI"));
+}
+
 static int load_identity(relay *r)
 {
     char *data = r->data;
@@ -197,9 +215,12 @@ static int load_identity(relay *r)
     if (err == TF_OK && r->config->store.kind == TF_CONFIG_STORE_DISK) {
         err = tf_directory_make(r->store, why);
     }
+    const char *key_path = r->config->key[0] != '\0' ? r->config->key : path;
     if (err == TF_OK) {
-        err = tf_keyfile_load_or_create(&r->identity, r->config->key[0] != '\0' ? r->config->key : path,
-                                        tf_edge_rand(), &made, why);
+        err = tf_keyfile_load_or_create(&r->identity, key_path, tf_edge_rand(), &made, why);
+    }
+    if (made) {
+        warn_if_store_exists(r, key_path);
     }
     if (err != TF_OK) {
         tf_complain("relay", "%s", why);
@@ -300,15 +321,8 @@ static void do_reload(relay *r)
 static tf_err make_node(relay *r, char why[TF_WHY_MAX])
 {
     const tf_config_limits *l = &r->config->limits;
-    tf_log_config log = {.level = r->config->log_level,
-                         .format = r->config->log_format,
-                         .fd = STDERR_FILENO,
-                         .priorities = tf_log_is_journal(STDERR_FILENO),
-                         .now = tf_edge_now,
-                         .wall_ms = tf_edge_wall_ms,
-                         .mem = tf_edge_mem()};
     tf_node_grant *grants = grants_of(r->config);
-    tf_err err = grants == NULL ? TF_ERR_NOMEM : tf_log_new(&r->log, &log);
+    tf_err err = grants == NULL ? TF_ERR_NOMEM : TF_OK;
     tf_node_config config = {.identity = r->identity,
                              .exclusive = true,
                              .accept_any = r->config->accept == TF_ACCEPT_ANY,
@@ -381,6 +395,10 @@ static int print_uri(const relay *r)
     char uri[TF_URI_TEXT_MAX];
     bool broken_pipe = false;
     if (r->print_uri && tf_node_uri(r->node, uri, sizeof(uri))) {
+        if (strstr(uri, "@0.0.0.0:") != NULL || strstr(uri, "@[::]:") != NULL) {
+            TF_LOG(r->log, TF_LOG_WARN, "wildcard_uri", NULL, tf_log_str("uri", uri),
+                   tf_log_str("hint", "on other machines, replace the host with this machine's name or address"));
+        }
         (void)printf("%s\n", uri);
         return tf_out_flush("relay", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
     }
@@ -453,7 +471,8 @@ static void allow_descriptors(const relay *r)
 
 static int start(relay *r)
 {
-    int code = load_config(r, &r->config);
+    tf_log_config log = {.fd = STDERR_FILENO, .priorities = tf_log_is_journal(STDERR_FILENO)};
+    int code = tf_log_new(&r->log, &log) == TF_OK ? load_config(r, &r->config) : TF_EXIT_INTERNAL;
     if (code == TF_EXIT_OK) {
         code = load_identity(r);
     }

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "node/config/config_internal.h"
+#include "node/config/secret.h"
 
 tf_err tf_config_new(tf_config **out)
 {
@@ -122,6 +123,7 @@ static tf_err cannot_read(tf_config_errors *errors, const char *path, const char
 {
     *errors = (tf_config_errors){.count = 1};
     (void)snprintf(errors->list[0].text, sizeof(errors->list[0].text), "%.300s: %s", path, what);
+    (void)tf_withhold_secrets(errors->list[0].text, false);
     return TF_ERR_USAGE;
 }
 
@@ -139,7 +141,7 @@ static tf_err read_file(char **out, FILE *file, const char *path, tf_config_erro
     } else if (len > TF_CONFIG_FILE_MAX) {
         err = cannot_read(errors, path, "not a configuration file: larger than 1 MiB");
     } else if (memchr(text, '\0', len) != NULL) {
-        err = cannot_read(errors, path, "not a configuration file: contains NUL bytes");
+        err = cannot_read(errors, path, "contains NUL bytes; if it is encoded as UTF-16, save it as UTF-8");
     }
     if (err != TF_OK) {
         free(text);

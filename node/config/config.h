@@ -1,19 +1,7 @@
 /* The configuration file: read once, validated whole, then constant. Every error is found and told, with its line and
  * the nearest known key; a file with any error gives no config at all. Any thread.
  *
- *     [node]     data = DIR, key = FILE, accept = pinned | any
- *     [listen]   address = HOST:PORT (may be repeated)
- *     [peer "name"]  key = NODEID, uri = twofold://..., relay = yes | no, stream_copy, datagram_copy = always | standby
- *     [channel "PATTERN"]  max_age, max_bytes, max_count, dedup_age: how long messages and client ids are kept (S12, S2);
- *                read, write = any, or names of peers, separated by blanks or commas. The first section whose pattern
- *                matches a channel's name counts, and only that one; * stands for any bytes, ? for one. Once any section
- *                names read or write, what no section allows is forbidden (tf_config_has_rights).
- *     [store]    kind = disk | memory, segment_size, log_size
- *     [limits]   max_in_flight, max_message, window_bytes, window_segments, session_timeout, keepalive, rehandshake,
- *                peers, handshakes, channels, rate, rate_bytes, store_bytes, key_phase_packets
- *     [log]      level = error | warn | info | debug, format = logfmt | json
- *
- * Durations: 250ms 10s 5m 1h 7d; sizes: 512B 16KiB 4MiB 1GiB kB MB GB, or a plain number of bytes. */
+ * deploy/docs/configuration.md describes the syntax and the keys. */
 #ifndef TF_NODE_CONFIG_H
 #define TF_NODE_CONFIG_H
 
@@ -68,7 +56,9 @@ typedef struct tf_config_store {
 
 /* Who may do it, of those that are let in at all. */
 typedef struct tf_config_access {
-    char *text; /* as it was written; NULL: nothing was said */
+    char *text; /* as written, with a newline for each line of the file that it spans; NULL: not set */
+    size_t text_len;
+    unsigned last_line;
     bool any;
     uint32_t *peers; /* count of them, indices of config->peers, in the order of the text */
     size_t count;
@@ -109,7 +99,12 @@ typedef struct tf_config_errors {
         unsigned line;                 /* 0: the whole file */
         char text[TF_CONFIG_TEXT_MAX]; /* "FILE:LINE: what is wrong, what would be right" */
     } list[TF_CONFIG_ERRORS_MAX];
+    size_t warning_count; /* including those that did not fit; a valid file can have warnings */
+    char warnings[TF_CONFIG_ERRORS_MAX][TF_CONFIG_TEXT_MAX];
 } tf_config_errors;
+
+/* Passes each warning and error to `print`, without a newline. */
+void tf_config_report(const tf_config_errors *errors, void (*print)(void *ctx, const char *line), void *ctx);
 
 /* The defaults. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_config_new(tf_config **out);
@@ -134,5 +129,8 @@ bool tf_config_has_rights(const tf_config *config);
 /* "250ms" and so on, "4MiB" and so on; also for flags of the command line. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_duration_parse(tf_time *out, tf_slice text);
 TF_MUST_CHECK tf_err tf_size_parse(uint64_t *out, tf_slice text);
+TF_MUST_CHECK tf_err tf_count_parse(uint64_t *out, tf_slice text);
+/* True if the text has an "M" that could mean minutes or months. */
+bool tf_duration_is_ambiguous(tf_slice text);
 
 #endif

@@ -123,14 +123,32 @@ static void check_store(config_parser *p)
 
 /* -- rights -------------------------------------------------------------------------------------------------------- */
 
-/* The next name of a list; empty: no more. */
-static tf_slice next_name(const char **at)
+/* The next name of a list; empty: no more. Adds the newlines before it to *line. */
+static tf_slice next_name(const char **at, unsigned *line)
 {
-    static const char between[] = " \t\r\f\v,";
-    const char *from = *at + strspn(*at, between);
-    size_t len = strcspn(from, between);
+    static const char between[] = " \t\n\r\f\v,\"";
+    const char *from = *at;
+    for (; *from != '\0' && strchr(between, *from) != NULL; from++) {
+        *line += *from == '\n';
+    }
+    size_t len = 0;
+    while (strchr(between, from[len]) == NULL) {
+        len++;
+    }
     *at = from + len;
     return tf_slice_of((const uint8_t *)from, len);
+}
+
+/* Removes single quotes and a continuation mark. */
+static tf_slice bare_name(tf_slice name)
+{
+    if (name.data[0] == '\'') {
+        name = tf_slice_of(name.data + 1, name.len - 1);
+    }
+    while (name.len > 0 && strchr("'\\", name.data[name.len - 1]) != NULL) {
+        name.len--;
+    }
+    return name;
 }
 
 static size_t find_peer(const tf_config *config, tf_slice name)
@@ -153,6 +171,10 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
         access->peers[access->count++] = (uint32_t)at;
         return;
     }
+    if (tf_config_is_word(name, "any")) {
+        access->any = true;
+        return;
+    }
     for (size_t i = 0; i < config->peer_count; i++) {
         names[i] = config->peers[i].name;
     }
@@ -169,32 +191,32 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
 
 static void check_access(config_parser *p, size_t channel, const char *key, tf_config_access *access)
 {
-    unsigned line = line_of(CONFIG_CHANNEL, key, &p->channel_lines[channel]);
-    size_t count = 0;
+    unsigned first = line_of(CONFIG_CHANNEL, key, &p->channel_lines[channel]);
+    unsigned line = first;
+    bool empty = true;
     if (access->text == NULL) {
         return;
     }
-    for (const char *at = access->text; next_name(&at).len > 0;) {
-        count++;
-    }
-    if (count == 0) {
-        tf_config_complain(p, line, "%s: expected any, or names of [peer] sections", key);
-        return;
-    }
-    access->peers = calloc(count, sizeof(*access->peers));
+    access->peers = calloc(access->text_len / 2 + 1, sizeof(*access->peers));
     if (access->peers == NULL) {
         p->no_memory = true;
         return;
     }
     const char *at = access->text;
-    for (tf_slice name = next_name(&at); name.len > 0; name = next_name(&at)) {
-        if (!tf_slice_eq(name, tf_slice_str("any"))) {
-            add_name(p, access, key, line, name);
-        } else if (count == 1) {
-            access->any = true;
-        } else {
-            tf_config_complain(p, line, "%s: \"any\" cannot be combined with peer names", key);
+    for (tf_slice name = next_name(&at, &line); name.len > 0; name = next_name(&at, &line)) {
+        bool exact = find_peer(p->config, name) < p->config->peer_count; /* a name may contain # ' and \ */
+        if (!exact && name.data[0] == '#') {
+            at = strchrnul(at, '\n');
+        } else if (exact || bare_name(name).len > 0) {
+            add_name(p, access, key, line, exact ? name : bare_name(name));
+            empty = false;
         }
+    }
+    if (empty) {
+        tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to grant no access",
+                           key);
+    } else if (access->any && access->count > 0) {
+        tf_config_complain(p, first, "%s: \"any\" cannot be combined with peer names", key);
     }
 }
 
@@ -207,6 +229,7 @@ void tf_config_check(config_parser *p)
     }
     for (size_t i = 0; i < p->config->channel_count; i++) {
         tf_config_channel *channel = &p->config->channels[i];
+        tf_config_check_reachable(p, i);
         check_dedup_age(p, i);
         check_access(p, i, "read", &channel->read);
         check_access(p, i, "write", &channel->write);

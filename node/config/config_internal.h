@@ -46,7 +46,6 @@ typedef struct config_key {
 
 #define CONFIG_KEYS_MAX 48u
 #define CONFIG_NUMBER_MAX 64u /* room for a number with its unit and a NUL */
-#define CONFIG_VALUE_MAX 5120u
 #define CONFIG_HEAD_MAX 256u /* of a section, between its brackets */
 #define CONFIG_WORD_MAX 64u
 
@@ -77,16 +76,15 @@ typedef struct config_parser {
     config_lines *channel_lines; /* of each channel */
 
     char name[CONFIG_WORD_MAX]; /* the pair that is being put together */
-    char value[CONFIG_VALUE_MAX];
     size_t value_len;
     unsigned pair_line; /* 0: none */
-    bool too_long;
+    char value[];       /* as large as the file */
 } config_parser;
 
 const config_key *tf_config_keys(size_t *count);
 
 /* Sets one key. `record` is the tf_config, the tf_config_peer or the tf_config_channel. TF_ERR_USAGE: why; NOMEM. */
-TF_MUST_CHECK tf_err tf_config_set(const config_key *key, tf_config *config, void *record, tf_slice value,
+TF_MUST_CHECK tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value,
                                    char why[TF_WHY_MAX]);
 
 /* The entry of `names` that looks most like `name`, or NULL when none does. */
@@ -103,6 +101,14 @@ tf_config_channel *tf_config_add_channel(tf_config *config);
 tf_slice tf_config_trim(tf_slice text);
 /* One more error. */
 void tf_config_complain(config_parser *p, unsigned line, const char *format, ...) __attribute__((format(printf, 3, 4)));
+void tf_config_warn(config_parser *p, unsigned line, const char *format, ...) __attribute__((format(printf, 3, 4)));
+/* Compares without regard to case. */
+bool tf_config_is_word(tf_slice text, const char *word);
+
+/* Reports a path of the current pair that was probably not meant literally. */
+void tf_config_check_path(config_parser *p, const char *path, bool quoted);
+/* Warns if an earlier [channel] section matches every name that this one matches. */
+void tf_config_check_reachable(config_parser *p, size_t at);
 
 /* A section begins on p->line, with p->head. */
 void tf_config_begin_section(config_parser *p);

@@ -75,20 +75,21 @@ const config_key *tf_config_keys(size_t *count)
 
 /* -- values -------------------------------------------------------------------------------------------------------- */
 
-static tf_err set_path(char *out, tf_slice value, char why[TF_WHY_MAX])
+static tf_err set_path(config_parser *p, char *out, tf_slice value, bool quoted, char why[TF_WHY_MAX])
 {
     if (value.len == 0 || value.len >= TF_CONFIG_PATH_MAX) {
         return tf_why(why, "expected a path of 1 to %u bytes", TF_CONFIG_PATH_MAX - 1);
     }
     memcpy(out, value.data, value.len);
     out[value.len] = '\0';
+    tf_config_check_path(p, out, quoted);
     return TF_OK;
 }
 
 static tf_err set_accept(tf_accept *out, tf_slice value, char why[TF_WHY_MAX])
 {
-    bool pinned = tf_slice_eq(value, tf_slice_str("pinned"));
-    if (!pinned && !tf_slice_eq(value, tf_slice_str("any"))) {
+    bool pinned = tf_config_is_word(value, "pinned");
+    if (!pinned && !tf_config_is_word(value, "any")) {
         return tf_why(why, "%s: expected pinned or any", tf_quote(value).text);
     }
     *out = pinned ? TF_ACCEPT_PINNED : TF_ACCEPT_ANY;
@@ -97,18 +98,20 @@ static tf_err set_accept(tf_accept *out, tf_slice value, char why[TF_WHY_MAX])
 
 static tf_err set_bool(bool *out, tf_slice value, char why[TF_WHY_MAX])
 {
-    bool yes = tf_slice_eq(value, tf_slice_str("yes")) || tf_slice_eq(value, tf_slice_str("true"));
-    if (!yes && !tf_slice_eq(value, tf_slice_str("no")) && !tf_slice_eq(value, tf_slice_str("false"))) {
-        return tf_why(why, "%s: expected yes or no", tf_quote(value).text);
+    static const char *const words[] = {"no", "yes", "false", "true", "off", "on", "0", "1"};
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+        if (tf_config_is_word(value, words[i])) {
+            *out = i % 2 == 1;
+            return TF_OK;
+        }
     }
-    *out = yes;
-    return TF_OK;
+    return tf_why(why, "%s: expected yes or no", tf_quote(value).text);
 }
 
 static tf_err set_copy(tf_routes *out, const config_key *key, tf_slice value, char why[TF_WHY_MAX])
 {
-    bool standby = tf_slice_eq(value, tf_slice_str("standby"));
-    if (!standby && !tf_slice_eq(value, tf_slice_str("always"))) {
+    bool standby = tf_config_is_word(value, "standby");
+    if (!standby && !tf_config_is_word(value, "always")) {
         return tf_why(why, "%s: expected always or standby", tf_quote(value).text);
     }
     *out |= standby ? (tf_routes)key->max : 0;
@@ -149,8 +152,8 @@ static tf_err set_node_id(tf_node_id *out, tf_slice value, char why[TF_WHY_MAX])
 
 static tf_err set_store_kind(tf_config_store_kind *out, tf_slice value, char why[TF_WHY_MAX])
 {
-    bool memory = tf_slice_eq(value, tf_slice_str("memory"));
-    if (!memory && !tf_slice_eq(value, tf_slice_str("disk"))) {
+    bool memory = tf_config_is_word(value, "memory");
+    if (!memory && !tf_config_is_word(value, "disk")) {
         return tf_why(why, "%s: expected disk or memory", tf_quote(value).text);
     }
     *out = memory ? TF_CONFIG_STORE_MEMORY : TF_CONFIG_STORE_DISK;
@@ -158,31 +161,40 @@ static tf_err set_store_kind(tf_config_store_kind *out, tf_slice value, char why
 }
 
 /* Whom the names mean is known once the whole file was read. */
-static tf_err set_access(tf_config_access *out, tf_slice value, char why[TF_WHY_MAX])
+static tf_err add_access(tf_config_access *out, tf_slice value, unsigned line)
 {
-    if (value.len == 0) {
-        return tf_why(why, "expected any, or names of [peer] sections; omit the key to grant no access");
-    }
-    out->text = malloc(value.len + 1);
-    if (out->text == NULL) {
+    size_t breaks = out->text == NULL ? 0 : line - out->last_line;
+    char *text = realloc(out->text, out->text_len + breaks + value.len + 1);
+    if (text == NULL) {
         return TF_ERR_NOMEM;
     }
-    memcpy(out->text, value.data, value.len);
-    out->text[value.len] = '\0';
+    memset(text + out->text_len, '\n', breaks);
+    memcpy(text + out->text_len + breaks, value.data, value.len);
+    out->text_len += breaks + value.len;
+    text[out->text_len] = '\0';
+    out->text = text;
+    out->last_line = line;
     return TF_OK;
 }
 
 static tf_err parse_level(tf_log_level *out, tf_slice value, char why[TF_WHY_MAX])
 {
-    return tf_log_level_parse(out, value) == TF_OK
-               ? TF_OK
-               : tf_why(why, "%s: expected error, warn, info or debug", tf_quote(value).text);
+    for (int i = TF_LOG_ERROR; i <= TF_LOG_DEBUG; i++) {
+        *out = (tf_log_level)i;
+        if (tf_config_is_word(value, tf_log_level_name(*out)) ||
+            (i == TF_LOG_WARN && tf_config_is_word(value, "warning"))) {
+            return TF_OK;
+        }
+    }
+    return tf_why(why, "%s: expected error, warn, info or debug", tf_quote(value).text);
 }
 
 static tf_err parse_format(tf_log_format *out, tf_slice value, char why[TF_WHY_MAX])
 {
-    return tf_log_format_parse(out, value) == TF_OK ? TF_OK
-                                                    : tf_why(why, "%s: expected logfmt or json", tf_quote(value).text);
+    *out = tf_config_is_word(value, "json") ? TF_LOG_JSON : TF_LOG_LOGFMT;
+    return tf_config_is_word(value, tf_log_format_name(*out))
+               ? TF_OK
+               : tf_why(why, "%s: expected logfmt or json", tf_quote(value).text);
 }
 
 /* -- numbers ------------------------------------------------------------------------------------------------------- */
@@ -220,11 +232,18 @@ static tf_err parse_number(uint64_t *out, const config_key *key, tf_slice value,
     char max[CONFIG_NUMBER_MAX];
     tf_err err = TF_OK;
     const char *kind = "a number";
+    if (memchr(value.data, ',', value.len) != NULL) {
+        return tf_why(why, "%s: a comma is ambiguous: use a decimal point and no thousands separator",
+                      tf_quote(value).text);
+    }
+    if (key->type == CONFIG_TYPE_DURATION && tf_duration_is_ambiguous(value)) {
+        return tf_why(why, "%s: M is ambiguous: write m for minutes, or 30d for a month", tf_quote(value).text);
+    }
     if (key->type == CONFIG_TYPE_DURATION) {
         err = tf_duration_parse(out, value);
         kind = "a duration with its unit (ms, s, m, h or d)";
     } else if (is_count(key->type)) {
-        err = value.len > 0 && value.data[value.len - 1] <= '9' ? tf_size_parse(out, value) : TF_ERR_USAGE;
+        err = tf_count_parse(out, value);
     } else {
         err = tf_size_parse(out, value);
         kind = "a size (in bytes, or with B, KiB, MiB, GiB, kB, MB or GB)";
@@ -252,16 +271,45 @@ static tf_err set_number(const config_key *key, void *field, tf_slice value, cha
     return TF_OK;
 }
 
-tf_err tf_config_set(const config_key *key, tf_config *config, void *record, tf_slice value, char why[TF_WHY_MAX])
+/* Removes the quotes around a value and a # comment after it. */
+static tf_err unwrap(tf_slice *value, char why[TF_WHY_MAX])
+{
+    const uint8_t *text = value->data;
+    if (value->len == 0 || (text[0] != '"' && text[0] != '\'')) {
+        size_t len = 0;
+        while (len < value->len && !(text[len] == '#' && (len == 0 || text[len - 1] <= ' '))) {
+            len++;
+        }
+        *value = tf_config_trim(tf_slice_of(text, len));
+        return TF_OK;
+    }
+    const uint8_t *end = memchr(text + 1, text[0], value->len - 1);
+    if (end == NULL) {
+        return tf_why(why, "the closing quote is missing, or follows \" ;\", which starts a comment");
+    }
+    size_t len = (size_t)(end - text) - 1;
+    tf_slice rest = tf_config_trim(tf_slice_of(end + 1, value->len - len - 2));
+    *value = tf_config_trim(tf_slice_of(text + 1, len));
+    return rest.len == 0 || rest.data[0] == '#' || rest.data[0] == ';'
+               ? TF_OK
+               : tf_why(why, "unexpected %s after the closing quote", tf_quote(rest).text);
+}
+
+tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
     void *field = (uint8_t *)record + key->offset;
+    bool quoted = value.len > 0 && value.data[0] == '"';
+    bool literal = key->type == CONFIG_TYPE_ACCESS || (key->type == CONFIG_TYPE_PATH && !quoted); /* may hold # and ' */
+    if (!literal && unwrap(&value, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
     switch (key->type) {
     case CONFIG_TYPE_PATH:
-        return set_path(field, value, why);
+        return set_path(p, field, value, quoted, why);
     case CONFIG_TYPE_ACCEPT:
         return set_accept(field, value, why);
     case CONFIG_TYPE_LISTEN:
-        return add_listen(config, value, why);
+        return add_listen(p->config, value, why);
     case CONFIG_TYPE_NODE_ID:
         return set_node_id(field, value, why);
     case CONFIG_TYPE_URI:
@@ -273,7 +321,7 @@ tf_err tf_config_set(const config_key *key, tf_config *config, void *record, tf_
     case CONFIG_TYPE_STORE_KIND:
         return set_store_kind(field, value, why);
     case CONFIG_TYPE_ACCESS:
-        return set_access(field, value, why);
+        return add_access(field, value, p->pair_line);
     case CONFIG_TYPE_COUNT:
     case CONFIG_TYPE_COUNT64:
     case CONFIG_TYPE_SIZE:

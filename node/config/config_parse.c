@@ -1,28 +1,14 @@
 #include <ini.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "handshake/node_id.h"
 #include "node/config/config_internal.h"
 
 static const char inih_head[] = "[section]";
 
-void tf_config_complain(config_parser *p, unsigned line, const char *format, ...)
-{
-    if (p->errors->count == TF_CONFIG_ERRORS_MAX) {
-        p->errors->more++;
-        return;
-    }
-    struct tf_config_error *error = &p->errors->list[p->errors->count++];
-    error->line = line;
-    int n = line > 0 ? snprintf(error->text, sizeof(error->text), "%.200s:%u: ", p->path, line)
-                     : snprintf(error->text, sizeof(error->text), "%.200s: ", p->path);
-    va_list arguments;
-    va_start(arguments, format);
-    (void)vsnprintf(error->text + n, sizeof(error->text) - (size_t)n, format, arguments);
-    va_end(arguments);
-}
+static bool continue_list(config_parser *p, tf_slice line, bool indented);
 
 /* -- lines --------------------------------------------------------------------------------------------------------- */
 
@@ -62,11 +48,12 @@ static bool take_head(config_parser *p, tf_slice line)
         tf_config_complain(p, p->line, "%s has no closing bracket", tf_quote(line).text);
         return false;
     }
-    if (len >= sizeof(p->head)) {
-        len = sizeof(p->head) - 1; /* no section has such a name */
+    tf_slice rest = tf_config_trim(tf_slice_of(end + 1, line.len - len - 2));
+    if (rest.len > 0 && rest.data[0] != '#' && rest.data[0] != ';') {
+        tf_config_warn(p, p->line, "the text %s after ] is ignored; put it on its own line", tf_quote(rest).text);
     }
-    memcpy(p->head, line.data + 1, len);
-    p->head[len] = '\0';
+    tf_slice head = tf_config_trim(tf_slice_of(line.data + 1, len));
+    (void)snprintf(p->head, sizeof(p->head), "%.*s", (int)head.len, (const char *)head.data);
     return true;
 }
 
@@ -81,6 +68,11 @@ static bool has_key(tf_slice line)
 static tf_slice check_line(config_parser *p, tf_slice line)
 {
     static const tf_slice empty = {NULL, 0};
+    bool indented = line.len > 0 && is_blank(line.data[0]);
+    line = tf_config_trim(line);
+    if (memchr(line.data, '\r', line.len) != NULL) {
+        tf_config_warn(p, p->line, "a carriage return alone does not end a line; save the file with LF or CRLF");
+    }
     if (line.len == 0 || line.data[0] == ';' || line.data[0] == '#') {
         return empty;
     }
@@ -89,6 +81,12 @@ static tf_slice check_line(config_parser *p, tf_slice line)
         return p->mark ? tf_slice_str(inih_head) : empty;
     }
     line = without_comment(line);
+    if (memmem(line.data, line.len, "\u00a0", 2) != NULL) {
+        tf_config_warn(p, p->line, "the line contains a no-break space, which does not count as a space");
+    }
+    if (continue_list(p, line, indented)) {
+        return empty;
+    }
     if (!has_key(line)) {
         tf_config_complain(p, p->line, "%s: expected KEY = VALUE or [SECTION]", tf_quote(line).text);
         return empty;
@@ -104,7 +102,7 @@ static tf_slice take_line(config_parser *p)
     size_t taken = end == NULL ? len : len + 1;
     p->text = tf_slice_of(p->text.data + taken, p->text.len - taken);
     p->line++;
-    return tf_config_trim(line);
+    return line;
 }
 
 /* Where a long line can be cut so that inih takes both parts as they are: not at a blank, nor before what begins a
@@ -124,8 +122,7 @@ static size_t cut_at(tf_slice line, size_t cap)
 }
 
 /* inih's source of lines. It keeps count of them, reports malformed ones, tells inih of heads of sections in a way that
- * inih passes on, and cuts lines that are too long for inih (200 bytes) in parts that inih takes for continuation lines.
- * (Those of the file are none: an indented line begins a key like any other.) */
+ * inih passes on, and cuts lines that are too long for inih (200 bytes) in parts that inih takes for continuation lines. */
 static char *next_line(char *out, int size, void *stream)
 {
     config_parser *p = stream;
@@ -167,7 +164,7 @@ static void unknown_key(config_parser *p)
     tf_quoted name = tf_quote(tf_slice_str(p->name));
     const char *section = tf_config_section_name(p->section);
     for (size_t i = 0; i < count; i++) {
-        if (strcmp(keys[i].name, p->name) == 0) {
+        if (strcasecmp(keys[i].name, p->name) == 0) {
             tf_config_complain(p, p->pair_line, "%s belongs in [%s], not in [%s]", name.text,
                                tf_config_section_name(keys[i].section), section);
             return;
@@ -200,17 +197,18 @@ static config_lines *section_at_hand(config_parser *p, void **record)
     return &p->lines;
 }
 
-static void set_key(config_parser *p, const config_key *key, size_t index)
+static void set_key(config_parser *p, const config_key *key)
 {
+    size_t count = 0;
     char why[TF_WHY_MAX];
     void *record = NULL;
-    unsigned *seen = &section_at_hand(p, &record)->keys[index];
-    if (*seen != 0 && key->type != CONFIG_TYPE_LISTEN) {
+    unsigned *seen = &section_at_hand(p, &record)->keys[key - tf_config_keys(&count)];
+    if (*seen != 0 && key->type != CONFIG_TYPE_LISTEN && key->type != CONFIG_TYPE_ACCESS) {
         tf_config_complain(p, p->pair_line, "%s is given twice, first on line %u", key->name, *seen);
         return;
     }
-    *seen = p->pair_line;
-    tf_err err = tf_config_set(key, p->config, record, tf_slice_of(p->value, p->value_len), why);
+    *seen = *seen != 0 ? *seen : p->pair_line;
+    tf_err err = tf_config_set(key, p, record, tf_slice_of(p->value, p->value_len), why);
     if (err == TF_ERR_NOMEM) {
         p->no_memory = true;
     } else if (err != TF_OK) {
@@ -218,37 +216,64 @@ static void set_key(config_parser *p, const config_key *key, size_t index)
     }
 }
 
-/* The pair that was put together is whole. */
-static void finish_pair(config_parser *p)
+/* A key of the current section, or NULL. */
+static const config_key *find_key(const config_parser *p, tf_slice name)
 {
     size_t count = 0;
     const config_key *keys = tf_config_keys(&count);
-    size_t i = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (keys[i].section == p->section && tf_config_is_word(name, keys[i].name)) {
+            return &keys[i];
+        }
+    }
+    return NULL;
+}
+
+/* The pair that was put together is whole. */
+static void finish_pair(config_parser *p)
+{
     if (p->pair_line == 0) {
         return;
     }
-    for (; i < count && (keys[i].section != p->section || strcmp(keys[i].name, p->name) != 0); i++) {
-    }
-    if (p->too_long) {
-        tf_config_complain(p, p->pair_line, "the line is longer than %u bytes", CONFIG_VALUE_MAX);
-    } else if (i == count) {
+    const config_key *key = find_key(p, tf_slice_str(p->name));
+    if (key == NULL) {
         unknown_key(p);
-    } else if (p->value_len > 0 && p->value[0] == '"') {
-        tf_config_complain(p, p->pair_line, "%s: write the value without quotes", p->name);
     } else {
-        set_key(p, &keys[i], i);
+        set_key(p, key);
     }
     p->pair_line = 0;
+    p->value_len = 0;
 }
 
-static void append_value(config_parser *p, const char *value)
+static void append_value(config_parser *p, tf_slice value)
 {
-    size_t len = strlen(value);
-    p->too_long = p->too_long || len > sizeof(p->value) - p->value_len;
-    if (!p->too_long) {
-        memcpy(p->value + p->value_len, value, len);
-        p->value_len += len;
+    if (value.len > 0) {
+        memcpy(p->value + p->value_len, value.data, value.len);
     }
+    p->value_len += value.len;
+}
+
+/* Treats a line without a key as a repetition of the preceding read or write, if it is indented or follows a comma or
+ * backslash. A peer name can contain ":" but not "=". */
+static bool continue_list(config_parser *p, tf_slice line, bool indented)
+{
+    const config_key *key = p->pair_line == 0 ? NULL : find_key(p, tf_slice_str(p->name));
+    bool announced = p->value_len > 0 && strchr(",\\", p->value[p->value_len - 1]) != NULL;
+    if (key == NULL || key->type != CONFIG_TYPE_ACCESS || !(indented || announced)) {
+        return false;
+    }
+    size_t len = 0;
+    while (len < line.len && strchr("=:#", line.data[len]) == NULL) {
+        len++;
+    }
+    uint8_t mark = len < line.len ? line.data[len] : 0;
+    if (mark == '=' || (mark == ':' && find_key(p, tf_config_trim(tf_slice_of(line.data, len))) != NULL)) {
+        return false;
+    }
+    finish_pair(p);
+    p->pair_line = p->line;
+    append_value(p, line);
+    return true;
 }
 
 /* inih's handler. */
@@ -257,7 +282,7 @@ static int on_pair(void *ctx, const char *section, const char *name, const char 
     config_parser *p = ctx;
     if (p->continued) {
         if (p->pair_line != 0) {
-            append_value(p, value);
+            append_value(p, tf_slice_str(value));
         }
         return 1;
     }
@@ -274,9 +299,7 @@ static int on_pair(void *ctx, const char *section, const char *name, const char 
     }
     (void)snprintf(p->name, sizeof(p->name), "%s", name);
     p->pair_line = p->line;
-    p->value_len = 0;
-    p->too_long = false;
-    append_value(p, value);
+    append_value(p, tf_slice_str(value));
     return 1;
 }
 
@@ -327,11 +350,12 @@ tf_err tf_config_parse(tf_config **out, const char *path, const char *text, tf_c
     config_parser *p = NULL;
     errors->count = 0;
     errors->more = 0;
+    errors->warning_count = 0;
     tf_err err = tf_config_new(&config);
     if (err != TF_OK) {
         goto out;
     }
-    p = calloc(1, sizeof(*p));
+    p = calloc(1, sizeof(*p) + strlen(text));
     if (p == NULL) {
         err = TF_ERR_NOMEM;
         goto out;

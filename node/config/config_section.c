@@ -1,6 +1,7 @@
 /* The heads of sections: [limits], [peer "NAME"], [channel "PATTERN"]. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
@@ -45,7 +46,7 @@ static const char *shown(char out[CONFIG_HEAD_MAX], const char *head)
 static bool is_named(const char *head, const char *word)
 {
     size_t len = strlen(word);
-    return strncmp(head, word, len) == 0 && strchr(" \t\"", head[len]) != NULL;
+    return strncasecmp(head, word, len) == 0 && strchr(" \t\"", head[len]) != NULL;
 }
 
 /* What stands in quotes behind the word; empty: nothing does. */
@@ -169,7 +170,7 @@ void tf_config_begin_section(config_parser *p)
         return;
     }
     for (int i = 0; i < CONFIG_SECTIONS; i++) {
-        if (strcmp(p->head, section_names[i]) == 0) {
+        if (strcasecmp(p->head, section_names[i]) == 0) {
             p->section = (config_section)i;
             p->in_section = true;
             return;

@@ -1,78 +1,148 @@
-#include "node/config/config.h"
+/* Durations, sizes and counts, in configuration files and on the command line. */
+#include <ctype.h>
+#include <strings.h>
 
-/* A unit and how many of the smallest one it is. */
+#include "node/config/config_internal.h"
+
+#define K UINT64_C(1000)
+#define KIB UINT64_C(1024)
+#define DAY_MS (86400 * K)
+#define SCALE_MAX (K * K) /* six decimal places */
+
+/* A table of units ends with a factor of 0. */
 typedef struct unit {
-    const char *name;
     uint64_t factor;
+    const char *names[6];
 } unit;
 
-/* Splits "250ms" into number and unit. False: no number in front, or it is beyond 64 bits. */
-static bool split_number(tf_slice text, uint64_t *number, tf_slice *rest)
+bool tf_config_is_word(tf_slice text, const char *word)
 {
-    size_t at = 0;
-    uint64_t value = 0;
-    for (; at < text.len && text.data[at] >= '0' && text.data[at] <= '9'; at++) {
-        if (__builtin_mul_overflow(value, 10u, &value) ||
-            __builtin_add_overflow(value, (uint64_t)(text.data[at] - '0'), &value)) {
-            return false;
-        }
-    }
-    *number = value;
-    *rest = tf_slice_of(text.data + at, text.len - at);
-    return at > 0;
+    return text.len == strlen(word) && (text.len == 0 || strncasecmp((const char *)text.data, word, text.len) == 0);
 }
 
-static tf_err parse_with_unit(uint64_t *out, tf_slice text, const unit *units, size_t count)
+static tf_slice take_while(tf_slice *text, int (*belongs)(int))
 {
-    uint64_t number = 0;
-    tf_slice rest = {NULL, 0};
-    if (!split_number(text, &number, &rest)) {
-        return TF_ERR_USAGE;
+    tf_slice taken = {text->data, 0};
+    for (; text->len > 0 && belongs(text->data[0]); taken.len++) {
+        *text = tf_slice_of(text->data + 1, text->len - 1);
     }
-    while (rest.len > 0 && rest.data[0] == ' ') {
-        rest = tf_slice_of(rest.data + 1, rest.len - 1);
-    }
-    for (size_t i = 0; i < count; i++) {
-        if (tf_slice_eq(rest, tf_slice_str(units[i].name))) {
-            return __builtin_mul_overflow(number, units[i].factor, out) ? TF_ERR_USAGE : TF_OK;
+    return taken;
+}
+
+static bool take_digits(tf_slice *text, uint64_t *value, uint64_t *scale)
+{
+    tf_slice digits = take_while(text, isdigit);
+    for (size_t i = 0; i < digits.len; i++) {
+        if (__builtin_mul_overflow(*value, 10u, value) || __builtin_add_overflow(*value, digits.data[i] - '0', value)) {
+            return false;
+        }
+        if (scale != NULL && *scale <= SCALE_MAX) {
+            *scale *= 10;
         }
     }
-    return TF_ERR_USAGE;
+    return digits.len > 0;
+}
+
+static uint64_t factor_of(const unit *units, tf_slice name)
+{
+    for (; units->factor != 0; units++) {
+        for (const char *const *known = units->names; *known != NULL; known++) {
+            if (tf_config_is_word(name, *known)) {
+                return units->factor;
+            }
+        }
+    }
+    return 0;
+}
+
+/* Takes a number and its unit, rounding down. Returns the unit's factor, or 0 for invalid text. The smallest unit takes
+ * no fraction, because "1.000" may mean a thousand. */
+static uint64_t take_term(tf_slice *text, const unit *units, uint64_t *out)
+{
+    uint64_t whole = 0;
+    uint64_t fraction = 0;
+    uint64_t scale = 1;
+    bool ok = take_digits(text, &whole, NULL);
+    if (ok && text->len > 0 && text->data[0] == '.') {
+        *text = tf_slice_of(text->data + 1, text->len - 1);
+        ok = take_digits(text, &fraction, &scale) && scale <= SCALE_MAX;
+    }
+    (void)take_while(text, isblank);
+    uint64_t factor = factor_of(units, take_while(text, isalpha));
+    (void)take_while(text, isblank);
+    ok = ok && (scale == 1 || factor > 1) && !__builtin_mul_overflow(whole, factor, out) &&
+         !__builtin_add_overflow(*out, fraction * factor / scale, out);
+    return ok ? factor : 0;
+}
+
+static tf_err parse_term(uint64_t *out, tf_slice text, const unit *units)
+{
+    uint64_t value = 0;
+    if (take_term(&text, units, &value) == 0 || text.len > 0) {
+        return TF_ERR_USAGE;
+    }
+    *out = value;
+    return TF_OK;
+}
+
+bool tf_duration_is_ambiguous(tf_slice text)
+{
+    for (size_t i = 0; i < text.len && tolower(text.data[i]) != 'h'; i++) {
+        if (text.data[i] == 'M' && (i + 1 == text.len || !isalpha(text.data[i + 1]))) {
+            return true;
+        }
+    }
+    return false;
 }
 
 tf_err tf_duration_parse(tf_time *out, tf_slice text)
 {
     static const unit units[] = {
-        {"ms", TF_MS}, {"s", TF_SECOND}, {"m", 60 * TF_SECOND}, {"h", 3600 * TF_SECOND}, {"d", 86400 * TF_SECOND}};
-    tf_time value = 0;
-    tf_err err = parse_with_unit(&value, text, units, sizeof(units) / sizeof(units[0]));
-    if (err == TF_OK && value == TF_NEVER) {
-        err = TF_ERR_USAGE;
+        {1, {"ms", "msec", "millisecond", "milliseconds"}},
+        {K, {"s", "sec", "secs", "second", "seconds"}},
+        {60 * K, {"m", "min", "mins", "minute", "minutes"}},
+        {3600 * K, {"h", "hr", "hrs", "hour", "hours"}},
+        {DAY_MS, {"d", "day", "days"}},
+        {7 * DAY_MS, {"w", "week", "weeks"}},
+        {365 * DAY_MS, {"y", "year", "years"}},
+        {0, {NULL}},
+    };
+    uint64_t total = 0;
+    if (text.len == 0 || tf_duration_is_ambiguous(text)) {
+        return TF_ERR_USAGE;
     }
-    if (err == TF_OK) {
-        *out = value;
+    for (uint64_t previous = UINT64_MAX; text.len > 0;) {
+        uint64_t ms = 0;
+        uint64_t factor = take_term(&text, units, &ms);
+        if (factor == 0 || factor >= previous || ms > TF_NEVER / TF_MS - total) {
+            return TF_ERR_USAGE;
+        }
+        total += ms;
+        previous = factor;
     }
-    return err;
+    *out = total * TF_MS;
+    return TF_OK;
 }
 
 tf_err tf_size_parse(uint64_t *out, tf_slice text)
 {
-    static const uint64_t k = 1000;
-    static const uint64_t kib = 1024;
-    const unit units[] = {{"", 1},
-                          {"B", 1},
-                          {"kB", k},
-                          {"MB", k * k},
-                          {"GB", k * k * k},
-                          {"TB", k * k * k * k},
-                          {"KiB", kib},
-                          {"MiB", kib * kib},
-                          {"GiB", kib * kib * kib},
-                          {"TiB", kib * kib * kib * kib}};
-    uint64_t value = 0;
-    tf_err err = parse_with_unit(&value, text, units, sizeof(units) / sizeof(units[0]));
-    if (err == TF_OK) {
-        *out = value;
-    }
-    return err;
+    static const unit units[] = {
+        {1, {"", "B", "byte", "bytes"}},
+        {K, {"kB"}},
+        {K * K, {"MB"}},
+        {K * K * K, {"GB"}},
+        {K * K * K * K, {"TB"}},
+        {KIB, {"KiB", "Ki", "K"}},
+        {KIB << 10, {"MiB", "Mi", "M"}},
+        {KIB << 20, {"GiB", "Gi", "G"}},
+        {KIB << 30, {"TiB", "Ti", "T"}},
+        {0, {NULL}},
+    };
+    return parse_term(out, text, units);
+}
+
+tf_err tf_count_parse(uint64_t *out, tf_slice text)
+{
+    static const unit units[] = {{1, {""}}, {K, {"k"}}, {K * K, {"M"}}, {0, {NULL}}};
+    return parse_term(out, text, units);
 }

@@ -8,11 +8,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "handshake/key_formats.h"
+
 #ifndef RENAME_NOREPLACE /* musl has neither this flag nor a wrapper for renameat2 */
 #define RENAME_NOREPLACE 1
 #endif
-
-#define FILE_MAX 256u /* a key and some white space */
 
 /* -- paths --------------------------------------------------------------------------------------------------------- */
 
@@ -148,7 +148,7 @@ static tf_err make_parent(const char *path, char why[TF_WHY_MAX])
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 
-static tf_err check_file(int fd, const char *path, char why[TF_WHY_MAX])
+static tf_err read_identity(tf_identity **out, int fd, const char *path, char why[TF_WHY_MAX])
 {
     struct stat status;
     if (fstat(fd, &status) != 0) {
@@ -158,20 +158,8 @@ static tf_err check_file(int fd, const char *path, char why[TF_WHY_MAX])
     if (!S_ISREG(status.st_mode)) {
         return tf_why(why, "%s is not a file", name.text);
     }
-    if ((status.st_mode & (S_IWGRP | S_IRWXO)) != 0) {
-        return tf_why(why, "the key file %s is accessible to other users (mode %04o): run 'chmod 600' on it", name.text,
-                      (unsigned)(status.st_mode & 07777));
-    }
-    if (status.st_size >= (off_t)FILE_MAX) {
-        return tf_why(why, "%s is too long for a key file: expected one line as printed by 'twofold keygen'",
-                      name.text);
-    }
-    return TF_OK;
-}
-
-static tf_err read_identity(tf_identity **out, int fd, const char *path, char why[TF_WHY_MAX])
-{
-    char text[FILE_MAX];
+    tf_identity *identity = NULL;
+    char text[TF_KEY_FILE_MAX];
     size_t len = 0;
     ssize_t got = 1;
     tf_err err = TF_OK;
@@ -183,10 +171,15 @@ static tf_err read_identity(tf_identity **out, int fd, const char *path, char wh
         err = failed(why, "cannot read the key file", path);
         goto out;
     }
-    err = tf_identity_parse(out, tf_slice_of(text, len));
+    err = tf_identity_parse(&identity, tf_slice_of(text, len));
     if (err != TF_OK) {
-        (void)tf_why(why, "%s contains no valid key: expected one line of %u characters as printed by 'twofold keygen'",
-                     tf_quote(tf_slice_str(path)).text, TF_IDENTITY_TEXT_LEN);
+        (void)tf_why(why, "%s %s", name.text, tf_key_problem(tf_slice_of(text, len)));
+    } else if ((status.st_mode & (S_IWGRP | S_IRWXO)) != 0) {
+        err = tf_why(why, "the key file %s is accessible to other users (mode %04o): run 'chmod 600' on it", name.text,
+                     (unsigned)(status.st_mode & 07777));
+        tf_identity_free(identity);
+    } else {
+        *out = identity;
     }
 out:
     tf_wipe(text, sizeof(text));
@@ -202,8 +195,7 @@ tf_err tf_keyfile_load(tf_identity **out, const char *path, char why[TF_WHY_MAX]
     if (fd < 0) {
         return failed(why, "cannot open the key file", path);
     }
-    tf_err err = check_file(fd, path, why);
-    err = err != TF_OK ? err : read_identity(out, fd, path, why);
+    tf_err err = read_identity(out, fd, path, why);
     (void)close(fd);
     return err;
 }

@@ -1,5 +1,6 @@
-/* The file that holds a node's identity, and where a node keeps its things. The file is one line, the private text of
- * handshake/identity.h. Secrets are wiped from every buffer. Any thread. */
+/* The file that holds a node's identity, and where a node keeps its things. New files hold one line of
+ * base64; unencrypted Ed25519 keys in PKCS #8 and OpenSSH format are also read.
+ * Secrets are wiped from every buffer. Any thread. */
 #ifndef TF_NODE_KEYFILE_H
 #define TF_NODE_KEYFILE_H
 

@@ -41,15 +41,23 @@ static void put_peer(FILE *out, const tf_config_peer *peer)
     put(out, "datagram_copy", (peer->standby & TF_ROUTES_DATAGRAM) != 0 ? "standby" : "always");
 }
 
-static void put_channel(FILE *out, const tf_config_channel *channel)
+static void put_access(FILE *out, const tf_config *config, const char *key, const tf_config_access *access)
+{
+    put(out, key, access->any ? "any" : NULL);
+    for (size_t i = 0; i < access->count; i++) {
+        put(out, key, config->peers[access->peers[i]].name);
+    }
+}
+
+static void put_channel(FILE *out, const tf_config *config, const tf_config_channel *channel)
 {
     (void)fprintf(out, "[channel \"%s\"]\n", channel->pattern);
     put_number(out, "max_age", channel->max_age, TF_MS, "ms");
     put_number(out, "max_bytes", channel->max_bytes, 1, "");
     put_number(out, "max_count", channel->max_count, 1, "");
     put_number(out, "dedup_age", channel->dedup_age, TF_MS, "ms");
-    put(out, "read", channel->read.text);
-    put(out, "write", channel->write.text);
+    put_access(out, config, "read", &channel->read);
+    put_access(out, config, "write", &channel->write);
 }
 
 static void put_limits(FILE *out, const tf_config_limits *l)
@@ -83,7 +91,7 @@ static void put_config(FILE *out, const tf_config *config)
         put_peer(out, &config->peers[i]);
     }
     for (size_t i = 0; i < config->channel_count; i++) {
-        put_channel(out, &config->channels[i]);
+        put_channel(out, config, &config->channels[i]);
     }
     (void)fprintf(out, "[store]\nkind=%s\n", config->store.kind == TF_CONFIG_STORE_MEMORY ? "memory" : "disk");
     put_number(out, "segment_size", config->store.segment_size, 1, "");

@@ -122,7 +122,7 @@ static void run_node_id(tf_slice in)
         return;
     }
     tf_node_id_format(&value, text);
-    TF_ASSERT(tf_slice_eq(in, tf_slice_str(text)));
+    TF_ASSERT(tf_config_is_word(in, text));
 }
 
 static void run_address(tf_slice in)

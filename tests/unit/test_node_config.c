@@ -223,9 +223,14 @@ START_TEST(config_peers_need_a_name_and_their_own_key)
 }
 END_TEST
 
-START_TEST(config_quotes_around_a_value_are_an_error)
+START_TEST(config_quotes_must_enclose_the_value)
 {
-    check_one_bad("[node]\ndata = \"/var/lib/x\"\n", "f:2: data: write the value without quotes");
+    tf_config *config = read_good("[node]\ndata = \"/x # y\" # z\n");
+    ck_assert_str_eq(config->data, "/x # y");
+    ck_assert_uint_eq(errors.warning_count, 0);
+    tf_config_free(config);
+    check_one_bad("[node]\ndata = \"/x\n", "f:2: data: the closing quote is missing");
+    check_one_bad("[node]\ndata = \"/x\"/y\n", "after the closing quote");
 }
 END_TEST
 
@@ -398,7 +403,7 @@ START_TEST(config_rights_name_peers_that_there_are)
                   "f:4: read: \"any\" cannot be combined with peer names");
     check_one_bad("[channel \"*\"]\nread =\n", "f:2: read: expected any, or names of [peer] sections");
     check_one_bad("[channel \"*\"]\nwrite = ,\n", "f:2: write: expected any, or names of [peer] sections");
-    check_one_bad("[channel \"*\"]\nread = any\nread = any\n", "f:3: read is given twice");
+    check_one_bad("[channel \"*\"]\nread = any\n\nread =\n# c\n x\n", "f:6: read: no [peer \"x\"]");
     check_one_bad("[channel \"*\"]\nraed = any\n", "did you mean \"read\"?");
 }
 END_TEST
@@ -425,7 +430,6 @@ START_TEST(config_long_lines_are_read_whole)
     text[sizeof(text) - 1] = '\0';
     tf_config_free(read_good(text));
     memcpy(text, "[node]\ndata=", 12);
-    check_one_bad(text, "f:2: the line is longer than 5120 bytes");
     text[12 + TF_CONFIG_PATH_MAX] = '\0';
     check_one_bad(text, "f:2: data: expected a path of 1 to 4095 bytes");
     memcpy(text, "[node]\nxxxxx", 12); /* beyond what inih takes at once there is no key */
@@ -524,7 +528,7 @@ START_TEST(config_durations_and_sizes_have_units)
         {"0ms", 0, UINT64_MAX},
         {"1s", TF_SECOND, UINT64_MAX},
         {"90 s", 90 * TF_SECOND, UINT64_MAX},
-        {"2m", 120 * TF_SECOND, UINT64_MAX},
+        {"2m", 120 * TF_SECOND, 2u << 20},
         {"3h", 3 * 3600 * TF_SECOND, UINT64_MAX},
         {"7d", 7 * 86400 * TF_SECOND, UINT64_MAX},
         {"0", TF_NEVER, 0},
@@ -542,8 +546,15 @@ START_TEST(config_durations_and_sizes_have_units)
         {"", TF_NEVER, UINT64_MAX},
         {"s", TF_NEVER, UINT64_MAX},
         {"-1s", TF_NEVER, UINT64_MAX},
-        {"1.5s", TF_NEVER, UINT64_MAX},
-        {"1 day", TF_NEVER, UINT64_MAX},
+        {"1.5s", 1500 * TF_MS, UINT64_MAX},
+        {"1 day", 86400 * TF_SECOND, UINT64_MAX},
+        {"1H 30M", 5400 * TF_SECOND, UINT64_MAX},
+        {"1h30", TF_NEVER, UINT64_MAX},
+        {"1m1d", TF_NEVER, UINT64_MAX},
+        {"6M", TF_NEVER, 6u << 20},
+        {"1.05gb", TF_NEVER, 1050000000},
+        {"1.000", TF_NEVER, UINT64_MAX},
+        {"1.0000001TB", TF_NEVER, UINT64_MAX},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         tf_time duration = TF_NEVER;
@@ -567,7 +578,7 @@ int main(void)
                                   config_numbers_out_of_range_are_told_with_the_range,
                                   config_repeated_keys_and_peers_are_errors,
                                   config_peers_need_a_name_and_their_own_key,
-                                  config_quotes_around_a_value_are_an_error,
+                                  config_quotes_must_enclose_the_value,
                                   config_store_is_read,
                                   config_store_out_of_its_bounds_is_told,
                                   config_channels_are_read_in_their_order,

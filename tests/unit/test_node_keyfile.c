@@ -144,7 +144,7 @@ END_TEST
 
 START_TEST(keyfile_that_holds_no_key_is_refused)
 {
-    static char text[300];
+    static char text[20000];
     set_up();
     ck_assert_int_eq(tf_keyfile_create(path, identity, why), TF_OK);
     tf_identity *loaded = NULL;
