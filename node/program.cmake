@@ -33,10 +33,12 @@ tf_program(twofold
         cli/channel.c
         cli/connect.c
         cli/data.c
+        cli/data_owner.c
         cli/help.c
         cli/keys.c
         cli/main.c
         cli/options.c
+        cli/outlet.c
         cli/output.c
         cli/ping.c
         cli/pub.c
@@ -48,7 +50,9 @@ tf_program(twofold
         cli/relay_policy.c
         cli/serve.c
         cli/store.c
+        cli/streams.c
         cli/sub.c
+        cli/sub_wait.c
     LINK
         tf_cli
         tf_node

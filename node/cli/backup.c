@@ -94,7 +94,9 @@ int tf_cmd_backup(int argc, char **argv)
         return code;
     }
     const tf_backup_config config = config_of(&b);
+    tf_cli_note_owner(&b.store, false);
     tf_err err = tf_backup_write(&config, &manifest, &check, why);
+    tf_cli_restore_owner(&b.store, true);
     tf_cli_tell_findings("backup", &check);
     if (err != TF_OK) {
         tf_complain("backup", "%s", why);
@@ -112,12 +114,11 @@ int tf_cmd_restore(int argc, char **argv)
     if (code != TF_EXIT_OK) {
         return code;
     }
-    if (tf_directory_make(b.store.directory, why) != TF_OK) {
-        tf_complain("restore", "%s", why);
-        return TF_EXIT_NEGATIVE;
-    }
     const tf_backup_config config = config_of(&b);
-    tf_err err = tf_backup_restore(&config, &manifest, why);
+    tf_cli_note_owner(&b.store, true);
+    tf_err err = tf_directory_make(b.store.directory, why);
+    err = err != TF_OK ? err : tf_backup_restore(&config, &manifest, why);
+    tf_cli_restore_owner(&b.store, err == TF_OK);
     if (err != TF_OK) {
         tf_complain("restore", "%s", why);
         return tf_cli_store_exit(err);

@@ -15,12 +15,14 @@ typedef struct call {
     tf_slice body;
     uint8_t *read; /* what stdin had; NULL: not read */
     tf_time timeout;
+    bool raw;
     tf_local promise;
     int code; /* -1: goes on */
 } call;
 
 static const tf_option options[] = {
     {0, "timeout", "DURATION", "exit 5 if there is no reply within DURATION (default: no limit)"},
+    {0, "raw", NULL, "do not escape control bytes on a terminal"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -36,6 +38,10 @@ static bool one_option(call *c, const tf_options *o, const tf_option *option)
     if (tf_cli_common_option(&c->cli, o, option, &ok)) {
         return ok;
     }
+    if (strcmp(option->name, "raw") == 0) {
+        c->raw = true;
+        return true;
+    }
     return tf_value_duration(o, "--timeout", &c->timeout);
 }
 
@@ -43,34 +49,29 @@ static bool one_option(call *c, const tf_options *o, const tf_option *option)
 
 static void begin_json(const call *c)
 {
-    (void)fputs("{\"v\":1", stdout);
+    (void)fputs("{\"v\":1", tf_out());
     tf_out_field("name", tf_slice_str(c->name));
     tf_out_field("method", tf_slice_str(c->method));
 }
 
-/* Text of others, on stderr: no control bytes but newlines and tabs. */
-static void complain_of(tf_slice text)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t byte = text.data[i];
-        bool control = (byte < 0x20 && byte != '\n' && byte != '\t') || byte == 0x7f;
-        (void)fputc(control ? '?' : byte, stderr);
-    }
-}
-
 static void complain_rejected(tf_slice data, const tf_rejection *rejection)
 {
-    (void)fputs("twofold call: ", stderr);
-    if (rejection != NULL) {
-        complain_of(rejection->code);
-        (void)fputs(rejection->message.len > 0 ? ": " : "", stderr);
-        complain_of(rejection->message);
-    } else if (tf_utf8_is_valid(data)) {
-        complain_of(data);
-    } else {
-        (void)fprintf(stderr, "rejected with %zu bytes of binary data", data.len);
+    FILE *err = tf_err_begin();
+    if (err == NULL) {
+        return;
     }
-    (void)fputc('\n', stderr);
+    (void)fputs("twofold call: ", err);
+    if (rejection != NULL) {
+        tf_put_escaped(err, rejection->code, true);
+        (void)fputs(rejection->message.len > 0 ? ": " : "", err);
+        tf_put_escaped(err, rejection->message, true);
+    } else if (tf_utf8_is_valid(data)) {
+        tf_put_escaped(err, data, true);
+    } else {
+        (void)fprintf(err, "rejected with %zu bytes of binary data", data.len);
+    }
+    (void)fputc('\n', err);
+    tf_err_end();
 }
 
 static int rejected(const call *c, tf_slice data)
@@ -89,9 +90,9 @@ static int rejected(const call *c, tf_slice data)
         tf_out_bytes_field("rejection", data);
     }
     if (known && rejection.has_status) {
-        (void)printf(",\"status\":%llu", (unsigned long long)rejection.status);
+        (void)fprintf(tf_out(), ",\"status\":%llu", (unsigned long long)rejection.status);
     }
-    (void)fputs("}\n", stdout);
+    (void)fputs("}\n", tf_out());
     return TF_EXIT_REFUSED;
 }
 
@@ -100,9 +101,11 @@ static int answered(const call *c, tf_slice data)
     if (c->cli.json) {
         begin_json(c);
         tf_out_bytes_field("body", data);
-        (void)fputs("}\n", stdout);
+        (void)fputs("}\n", tf_out());
+    } else if (tf_out_is_terminal() && !c->raw) {
+        tf_put_escaped(tf_out(), data, true);
     } else {
-        (void)fwrite(data.data, 1, data.len, stdout);
+        (void)fwrite(data.data, 1, data.len, tf_out());
     }
     return TF_EXIT_OK;
 }
@@ -129,7 +132,7 @@ static int refused(const call *c, const tf_node_event *event)
         begin_json(c);
         tf_out_field("code", event->code);
         tf_out_field("message", event->text);
-        (void)fputs("}\n", stdout);
+        (void)fputs("}\n", tf_out());
     }
     return TF_EXIT_REFUSED;
 }
@@ -261,7 +264,8 @@ int tf_cmd_call(int argc, char **argv)
         code = start(&c, o.operands[0]);
     }
     if (code == TF_EXIT_OK) {
-        code = run(&c);
+        tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
+        code = tf_streams_close(run(&c));
     }
     tf_cli_end(&c.cli);
     free(c.read);

@@ -11,6 +11,7 @@ typedef struct cat {
     uint64_t to;    /* 0: the last that is stored when it begins */
     uint64_t count; /* 0: without end */
     bool raw;
+    bool null;
     bool escape;
     bool holes;     /* something in the range cannot be had */
     uint64_t epoch; /* as it was when it began */
@@ -22,6 +23,7 @@ static const tf_option options[] = {
     {0, "from", "WHERE", "start at a sequence number, or first (default: first)"},
     {0, "to", "WHERE", "stop after a sequence number, or last (default: last)"},
     {'n', "count", "COUNT", "exit after COUNT messages"},
+    {'0', "null", NULL, "end each message with a NUL byte instead of a newline"},
     {0, "raw", NULL, "do not escape control bytes on a terminal"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
@@ -65,7 +67,8 @@ static bool one_option(cat *c, const tf_options *o, const tf_option *option)
     if (strcmp(option->name, "count") == 0) {
         return tf_value_count(o, "-n", 1, UINT64_MAX, &c->count);
     }
-    c->raw = true;
+    c->null = c->null || option->letter == '0';
+    c->raw = c->raw || strcmp(option->name, "raw") == 0;
     return true;
 }
 
@@ -93,6 +96,10 @@ static int begin(cat *c, tf_slice data)
     if (tf_result_info_read(data, &info) != TF_OK) {
         return tf_cli_error(&c->cli, TF_ERR_PEER_SYNTAX);
     }
+    if (c->from > info.state.head + 1) {
+        tf_complain("cat", "--from %llu is beyond the head of the channel (seq %llu)", (unsigned long long)c->from,
+                    (unsigned long long)info.state.head);
+    }
     c->epoch = info.state.epoch;
     c->next = c->from != 0 ? c->from : info.state.first;
     if (c->to == 0 || c->to > info.state.head) {
@@ -113,7 +120,7 @@ static void print(cat *c, const tf_activity *activity)
     if (c->cli.json) {
         tf_out_activity_json(activity, tf_remote_name(c->cli.channel));
     } else {
-        tf_out_body(activity->body, !c->escape);
+        tf_out_record(activity->body, !c->escape, c->null ? '\0' : '\n');
     }
     c->seen++;
 }
@@ -192,7 +199,8 @@ int tf_cmd_cat(int argc, char **argv)
         code = tf_cli_error(&c.cli, tf_remote_ask_info(c.cli.channel, 0));
     }
     if (code == TF_EXIT_OK) {
-        code = tf_cli_run(&c.cli, take, &c);
+        tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
+        code = tf_streams_close(tf_cli_run(&c.cli, take, &c));
     }
     tf_cli_end(&c.cli);
     return code;

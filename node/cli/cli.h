@@ -6,6 +6,7 @@
 #define TF_NODE_CLI_CLI_H
 
 #include <stdio.h>
+#include <sys/types.h>
 
 #include "node/config/config.h"
 #include "node/sys/keyfile.h"
@@ -52,7 +53,7 @@ int tf_cmd_store(int argc, char **argv);
 int tf_cmd_version(int argc, char **argv);
 int tf_cmd_help(int argc, char **argv);
 
-/* "twofold COMMAND: text" and a newline on stderr. */
+/* "twofold COMMAND: text" and a newline on stderr, with control bytes escaped and secret keys withheld. */
 void tf_complain(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* The same, with a hint at `twofold help COMMAND`; returns TF_EXIT_USAGE. */
 int tf_usage(const char *command, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -159,6 +160,8 @@ int tf_cli_event(tf_cli *cli, const tf_node_event *event);
 int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), void *ctx);
 /* Prints the statistics if they were asked for, frees everything. */
 void tf_cli_end(tf_cli *cli);
+/* Waits until cli->channel exists or nobody reads stdout (TF_EXIT_OK), or returns the code to exit with. */
+int tf_sub_wait_for_channel(tf_cli *cli, tf_time deadline);
 
 /* -- a store without its relay (data.c) ---------------------------------------------------------------------------- */
 
@@ -169,6 +172,10 @@ typedef struct tf_cli_store {
     uint64_t segment_size;   /* of the config; 0: the default */
     char directory[TF_PATH_MAX]; /* of the data */
     char path[TF_PATH_MAX + 8];  /* of the store in it */
+    uid_t uid;                   /* the owner that new files get; 0: leave them */
+    gid_t gid;
+    int existing;        /* with uid: the innermost directory of path that existed before the command */
+    size_t existing_len; /* of its path */
 } tf_cli_store;
 
 #define TF_CLI_STORE_OPTIONS                                                                                           \
@@ -179,6 +186,10 @@ typedef struct tf_cli_store {
 bool tf_cli_store_option(tf_cli_store *s, const tf_options *o, const char *name);
 /* Fills directory and path. TF_EXIT_OK, or the code to exit with (the user was told). */
 int tf_cli_find_store(tf_cli_store *s);
+/* For root: call the first before working on a store and the second afterwards. New files and directories then belong
+ * to the owner of the store or, when creating one, of the innermost existing directory. */
+void tf_cli_note_owner(tf_cli_store *s, bool creating);
+void tf_cli_restore_owner(const tf_cli_store *s, bool with_store);
 struct tf_check_report;
 /* A line for each finding: on stderr for people, or as JSON on stdout. */
 void tf_cli_tell_findings(const char *command, const struct tf_check_report *report);
@@ -188,6 +199,9 @@ int tf_cli_store_exit(tf_err err);
 
 /* -- output (output.c) --------------------------------------------------------------------------------------------- */
 
+/* stdout, or the queue that replaces it. Redirecting to NULL selects stdout again. */
+FILE *tf_out(void);
+void tf_out_redirect(FILE *queue);
 /* Lines on stdout: whole, flushed after each batch. */
 void tf_out_ack(const tf_node_event *event);
 void tf_out_refusal(const tf_node_event *event);
@@ -202,8 +216,28 @@ void tf_out_node_field(const char *name, const tf_node_id *id);
 void tf_out_epoch_field(uint64_t epoch); /* 16 hexadecimal digits, with which the ids of messages begin */
 /* Body and newline; control bytes escaped unless raw. */
 void tf_out_body(tf_slice body, bool raw);
+/* The same, followed by `end` instead of a newline. */
+void tf_out_record(tf_slice body, bool raw, char end);
+/* Writes control bytes and invalid UTF-8 as \xNN, except tabs and, if `multiline`, newlines. */
+void tf_put_escaped(FILE *out, tf_slice body, bool multiline);
+bool tf_out_is_terminal(void);
+
+/* -- stalled readers (streams.c) ----------------------------------------------------------------------------------- */
+
+#define TF_CLI_QUEUE_MAX 65536u /* bytes of lines that may be dropped */
+
+/* From here on, tf_out() and diagnostics never block the node's loop. With a `waiter`, tf_out_flush runs the node until
+ * the reader has taken the output, a signal arrives or the deadline passes; that invalidates the current event.
+ * Without one it returns at once, and the caller bounds tf_out_queued(). */
+void tf_streams_open(tf_node *node, const tf_cli *waiter, tf_time deadline);
+/* Call it before freeing the node. Returns `code`, but not TF_EXIT_OK if a waiter's output was cut short. */
+int tf_streams_close(int code);
 /* False: stdout cannot be written; *broken_pipe says that its reader went away (then nothing is told). */
 bool tf_out_flush(const char *command, bool *broken_pipe);
-bool tf_out_is_terminal(void);
+size_t tf_out_queued(void);
+bool tf_out_reader_is_gone(void);
+/* The stream for one diagnostic, which tf_err_end sends. NULL: the queue is full, and it counts as dropped. */
+FILE *tf_err_begin(void);
+void tf_err_end(void);
 
 #endif

@@ -64,6 +64,7 @@ static void ignore_warning(int severity, const char *text)
 int main(int argc, char **argv)
 {
     (void)signal(SIGPIPE, SIG_IGN);
+    (void)setvbuf(stderr, NULL, _IOLBF, 0);
     event_set_log_callback(ignore_warning);
     if (argc < 2) {
         return tf_usage("", "a command is needed: relay, pub, sub, cat, channel, ping, serve, call, ref, backup, restore, "

@@ -1,29 +1,7 @@
 /* Options by table: --name VALUE, --name=VALUE, -x VALUE, -xVALUE, and `--`. */
-#include <stdarg.h>
 #include <stdlib.h>
 
 #include "node/cli/cli.h"
-
-void tf_complain(const char *command, const char *format, ...)
-{
-    va_list args;
-    (void)fprintf(stderr, "twofold%s%s: ", command[0] == '\0' ? "" : " ", command);
-    va_start(args, format);
-    (void)vfprintf(stderr, format, args);
-    va_end(args);
-    (void)fputc('\n', stderr);
-}
-
-int tf_usage(const char *command, const char *format, ...)
-{
-    va_list args;
-    (void)fprintf(stderr, "twofold%s%s: ", command[0] == '\0' ? "" : " ", command);
-    va_start(args, format);
-    (void)vfprintf(stderr, format, args);
-    va_end(args);
-    (void)fprintf(stderr, "\nSee `twofold help%s%s`.\n", command[0] == '\0' ? "" : " ", command);
-    return TF_EXIT_USAGE;
-}
 
 tf_exit tf_exit_of(tf_err err)
 {

@@ -1,5 +1,4 @@
 /* The lines on stdout. */
-#include <errno.h>
 #include <inttypes.h>
 #include <unistd.h>
 
@@ -8,6 +7,24 @@
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
 #include "proto/mp.h"
+
+static FILE *redirected;
+
+FILE *tf_out(void)
+{
+    return redirected != NULL ? redirected : stdout;
+}
+
+void tf_out_redirect(FILE *queue)
+{
+    redirected = queue;
+}
+
+/* The bytes at i are the UTF-8 of a C1 control character. */
+static bool is_c1(tf_slice body, size_t i)
+{
+    return body.data[i] == 0xc2 && i + 1 < body.len && body.data[i + 1] >= 0x80 && body.data[i + 1] < 0xa0;
+}
 
 static void put_json_string(FILE *out, tf_slice text)
 {
@@ -23,6 +40,8 @@ static void put_json_string(FILE *out, tf_slice text)
             (void)fputs("\\t", out);
         } else if (c < 0x20 || c == 0x7f) {
             (void)fprintf(out, "\\u%04x", c);
+        } else if (is_c1(text, i)) {
+            (void)fprintf(out, "\\u%04x", text.data[++i]);
         } else {
             (void)putc_unlocked(c, out);
         }
@@ -45,11 +64,11 @@ static void put_base64(FILE *out, tf_slice bytes)
 /* Ids and codes are printable ASCII, but they come from outside. */
 void tf_out_field(const char *name, tf_slice text)
 {
-    (void)printf(",\"%s\":", name);
+    (void)fprintf(tf_out(), ",\"%s\":", name);
     if (tf_utf8_is_valid(text)) {
-        put_json_string(stdout, text);
+        put_json_string(tf_out(), text);
     } else {
-        put_base64(stdout, text);
+        put_base64(tf_out(), text);
     }
 }
 
@@ -62,7 +81,7 @@ void tf_out_node_field(const char *name, const tf_node_id *id)
 
 void tf_out_epoch_field(uint64_t epoch)
 {
-    (void)printf(",\"epoch\":\"%016" PRIx64 "\"", epoch);
+    (void)fprintf(tf_out(), ",\"epoch\":\"%016" PRIx64 "\"", epoch);
 }
 
 void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
@@ -78,92 +97,77 @@ void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
 
 void tf_out_bytes_field(const char *name, tf_slice bytes)
 {
-    tf_put_bytes_field(stdout, name, bytes);
+    tf_put_bytes_field(tf_out(), name, bytes);
 }
 
 void tf_out_ack(const tf_node_event *event)
 {
-    (void)fputs("{\"v\":1", stdout);
+    (void)fputs("{\"v\":1", tf_out());
     tf_out_field("client_id", event->client_id);
     tf_out_field("id", event->id);
-    (void)printf(",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"}\n", event->seq,
+    (void)fprintf(tf_out(), ",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"}\n", event->seq,
                  event->timestamp_ms, event->duplicate ? "true" : "false", tf_route_name(event->via));
 }
 
 void tf_out_refusal(const tf_node_event *event)
 {
-    (void)fputs("{\"v\":1", stdout);
+    (void)fputs("{\"v\":1", tf_out());
     tf_out_field("client_id", event->client_id);
     tf_out_field("code", event->code);
     tf_out_field("message", event->text);
-    (void)printf(",\"retryable\":%s", event->retryable ? "true" : "false");
+    (void)fprintf(tf_out(), ",\"retryable\":%s", event->retryable ? "true" : "false");
     if (event->retry_after_ms != 0) {
-        (void)printf(",\"retry_after_ms\":%" PRIu64, event->retry_after_ms);
+        (void)fprintf(tf_out(), ",\"retry_after_ms\":%" PRIu64, event->retry_after_ms);
     }
-    (void)fputs("}\n", stdout);
+    (void)fputs("}\n", tf_out());
 }
 
 void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
 {
-    (void)fputs("{\"v\":1", stdout);
+    (void)fputs("{\"v\":1", tf_out());
     tf_out_field("channel", channel);
-    (void)printf(",\"seq\":%" PRIu64, activity->seq);
+    (void)fprintf(tf_out(), ",\"seq\":%" PRIu64, activity->seq);
     tf_out_field("id", activity->id);
     tf_out_node_field("sender", &activity->sender);
     tf_out_field("client_id", activity->client_id);
-    (void)printf(",\"timestamp\":%" PRIu64, activity->timestamp_ms);
+    (void)fprintf(tf_out(), ",\"timestamp\":%" PRIu64, activity->timestamp_ms);
     if (activity->expires_ms != 0) {
-        (void)printf(",\"expires\":%" PRIu64, activity->expires_ms);
+        (void)fprintf(tf_out(), ",\"expires\":%" PRIu64, activity->expires_ms);
     }
     if (activity->meta.len > 0) {
         tf_out_bytes_field("meta", activity->meta);
     }
     tf_out_bytes_field("body", activity->body);
-    (void)fputs("}\n", stdout);
+    (void)fputs("}\n", tf_out());
 }
 
-/* The bytes at i are the UTF-8 of a C1 control character. */
-static bool is_c1(tf_slice body, size_t i)
-{
-    return body.data[i] == 0xc2 && i + 1 < body.len && body.data[i + 1] >= 0x80 && body.data[i + 1] < 0xa0;
-}
-
-static void put_escaped(tf_slice body)
+void tf_put_escaped(FILE *out, tf_slice body, bool multiline)
 {
     bool utf8 = tf_utf8_is_valid(body);
     for (size_t i = 0; i < body.len; i++) {
         uint8_t c = body.data[i];
-        bool control = (c < 0x20 && c != '\t') || c == 0x7f;
+        bool control = (c < 0x20 && c != '\t' && !(multiline && c == '\n')) || c == 0x7f;
         if (control || (!utf8 && c >= 0x80) || is_c1(body, i) || (i > 0 && is_c1(body, i - 1))) {
-            (void)printf("\\x%02x", c);
+            (void)fprintf(out, "\\x%02x", c);
         } else {
-            (void)putchar_unlocked(c);
+            (void)putc_unlocked(c, out);
         }
     }
 }
 
-void tf_out_body(tf_slice body, bool raw)
+void tf_out_record(tf_slice body, bool raw, char end)
 {
     if (raw) {
-        (void)fwrite(body.data, 1, body.len, stdout);
+        (void)fwrite(body.data, 1, body.len, tf_out());
     } else {
-        put_escaped(body);
+        tf_put_escaped(tf_out(), body, false);
     }
-    (void)putchar_unlocked('\n');
+    (void)putc_unlocked(end, tf_out());
 }
 
-bool tf_out_flush(const char *command, bool *broken_pipe)
+void tf_out_body(tf_slice body, bool raw)
 {
-    errno = 0;
-    *broken_pipe = false;
-    if (fflush(stdout) == 0 && ferror(stdout) == 0) {
-        return true;
-    }
-    *broken_pipe = errno == EPIPE;
-    if (!*broken_pipe) {
-        tf_complain(command, "cannot write to stdout: %s", strerror(errno));
-    }
-    return false;
+    tf_out_record(body, raw, '\n');
 }
 
 bool tf_out_is_terminal(void)

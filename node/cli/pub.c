@@ -26,6 +26,7 @@ typedef struct pub {
     bool online;
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
     uint64_t answered;
+    uint64_t acked;
     uint64_t refused;
     uint64_t unknown;
     tf_time started;
@@ -219,14 +220,14 @@ static tf_slice client_id(const pub *p, tf_slice body, char hash[2 * SHA256_DIGE
 
 static void bad_id(pub *p, tf_slice id)
 {
-    p->code = tf_usage("pub", "invalid client id '%.*s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
+    p->input.code = tf_usage("pub", "invalid client id '%.*s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
                        (int)(id.len < 200 ? id.len : 200), (const char *)id.data, TF_CLIENT_ID_MAX);
 }
 
 static void too_long(pub *p)
 {
     tf_complain("pub", "message %llu is longer than %u bytes", (unsigned long long)p->input.taken + 1, TF_BODY_MAX);
-    p->code = TF_EXIT_REFUSED;
+    p->input.code = TF_EXIT_REFUSED;
 }
 
 /* False: it was not taken. */
@@ -340,13 +341,12 @@ static tf_time take_input(pub *p)
             break;
         }
     }
-    return !is_held(p) && tf_pub_input_is_ready(&p->input) ? 0 : TF_NEVER;
+    return p->input.code < 0 && !is_held(p) && tf_pub_input_is_ready(&p->input) ? 0 : TF_NEVER;
 }
 
 static tf_time feed(pub *p)
 {
     tf_time when = take_input(p);
-    p->code = p->code < 0 ? p->input.code : p->code;
     if (p->spool.dir != NULL) {
         tf_pub_spool_sync(&p->spool);
         when = p->spool.blocked ? p->spool.retry_at : when;
@@ -395,6 +395,7 @@ static void handle(pub *p, const tf_node_event *event)
         return;
     }
     if (event->type == TF_EVENT_ACK) {
+        p->acked++;
         answered(p, event);
         if (p->cli.json) {
             tf_out_ack(event);
@@ -458,7 +459,9 @@ static void turn(pub *p)
 {
     tf_node_event event;
     tf_time wait = feed(p);
-    if (p->code < 0 && p->connected && is_all_answered(p)) {
+    if (p->code < 0 && p->input.code >= 0 && pending(p) == 0) { /* the messages before the bad one are done */
+        p->code = p->input.code;
+    } else if (p->code < 0 && p->connected && is_all_answered(p)) {
         p->code = verdict(p);
     } else if (p->code < 0 && p->cli.interrupted) {
         interrupted(p);
@@ -480,6 +483,13 @@ static int run(pub *p)
         if (p->spool.dir != NULL && p->code < 0) {
             tf_pub_spool_note(&p->spool, false);
         }
+    }
+    if (p->input.code >= 0 && p->input.taken > 0) {
+        tf_complain("pub", "stopped at message %llu of the input: %llu acked before it, the rest not sent",
+                    (unsigned long long)p->input.taken + 1, (unsigned long long)p->acked);
+    }
+    if (p->spool.dir != NULL) {
+        tf_pub_spool_save_rest(&p->spool, tf_pub_input_rest(&p->input), p->input.delimiter);
     }
     if (p->refused > PUB_COMPLAINTS_MAX) {
         tf_complain("pub", "%llu sends were refused in total", (unsigned long long)p->refused);
@@ -528,7 +538,8 @@ int tf_cmd_pub(int argc, char **argv)
     }
     int code = start(&p, &o);
     if (code == TF_EXIT_OK) {
-        code = run(&p);
+        tf_streams_open(p.cli.node, &p.cli, TF_NEVER);
+        code = tf_streams_close(run(&p));
     }
     tf_pub_spool_close(&p.spool);
     tf_pub_input_close(&p.input);

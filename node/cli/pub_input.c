@@ -101,6 +101,11 @@ static void fill(tf_pub_input *input)
         tf_complain("pub", "cannot read %s: %s", name_of(input), strerror(errno));
         input->code = TF_EXIT_USAGE;
     }
+    if (input->taken == 0 && input->len == 0 && got >= 4 &&
+        ((memcmp(input->buf, "\xff\xfe", 2) == 0 && input->buf[3] == 0) || memcmp(input->buf, "\xfe\xff\0", 3) == 0)) {
+        tf_complain("pub", "warning: %s looks like UTF-16, but is split and sent as bytes; convert it to UTF-8",
+                    name_of(input));
+    }
     input->eof = got == 0;
     input->len += got > 0 ? (size_t)got : 0;
     input->ready = false;
@@ -193,6 +198,12 @@ void tf_pub_input_take(tf_pub_input *input)
     input->taken++;
     input->at += input->used;
     input->used = 0;
+}
+
+tf_slice tf_pub_input_rest(const tf_pub_input *input)
+{
+    bool consumed = input->source == TF_PUB_LINES && !input->always_ready;
+    return consumed ? tf_slice_of(input->buf + input->at, input->len - input->at) : tf_slice_of(NULL, 0);
 }
 
 bool tf_pub_input_is_over(const tf_pub_input *input)

@@ -38,6 +38,8 @@ void tf_pub_input_close(tf_pub_input *input);
  * `reads`: whether it may read once for it, if it has no whole one; set false when it has. */
 bool tf_pub_input_next(tf_pub_input *input, bool *reads, tf_slice *body);
 void tf_pub_input_take(tf_pub_input *input);
+/* The bytes that were read but not taken. Empty for a file, which still has them. */
+tf_slice tf_pub_input_rest(const tf_pub_input *input);
 /* All that there is was taken. */
 bool tf_pub_input_is_over(const tf_pub_input *input);
 /* The input is not over, and nothing has to be waited for to go on. */

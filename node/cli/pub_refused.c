@@ -1,4 +1,4 @@
-/* Spooled messages that the relay refuses permanently. None is discarded. */
+/* Messages that the relay refuses permanently, or that pub has read but cannot spool. None is discarded. */
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
@@ -16,7 +16,7 @@ static bool concerns_one_message(tf_slice code)
            tf_slice_eq(code, tf_slice_str("unknown"));
 }
 
-static bool append(FILE *file, uint64_t limit, const tf_spool_message *message, tf_slice code)
+static bool prepare(FILE *file, uint64_t limit)
 {
     char last = '\n';
     off_t size = lseek(fileno(file), 0, SEEK_END);
@@ -27,48 +27,98 @@ static bool append(FILE *file, uint64_t limit, const tf_spool_message *message, 
         errno = EFBIG;
         return false;
     }
-    (void)fprintf(file, "%s{\"v\":1", last == '\n' ? "" : "\n"); /* a crash may have cut the last line */
-    tf_put_bytes_field(file, "code", code);
-    tf_put_bytes_field(file, "client_id", message->client_id);
-    tf_put_bytes_field(file, "meta", message->meta);
-    tf_put_bytes_field(file, "body", message->body);
-    (void)fputs("}\n", file);
-    return fflush(file) == 0 && !ferror(file) && fdatasync(fileno(file)) == 0;
+    return last == '\n' || fputc('\n', file) != EOF; /* a crash may have cut the last line */
 }
 
-/* Returns 0 or an errno. */
-static int save(const tf_pub_spool *s, const tf_node_event *refusal)
+/* NULL and errno if the file cannot be opened or has reached its limit. */
+static FILE *open_file(const tf_pub_spool *s)
 {
-    int dir = open(s->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (dir < 0) {
-        return errno;
-    }
-    int fd = openat(dir, FILE_NAME, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    char path[TF_PATH_MAX + sizeof(FILE_NAME)];
+    (void)snprintf(path, sizeof(path), "%s/" FILE_NAME, s->dir);
+    int fd = open(path, O_RDWR | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
     FILE *file = fd < 0 ? NULL : fdopen(fd, "a");
-    tf_spool_message message = tf_spool_get(s->spool, refusal->cookie);
-    uint64_t limit = s->bytes_max != 0 ? s->bytes_max : TF_SPOOL_BYTES;
-    int error = file != NULL && append(file, limit, &message, refusal->code) && fsync(dir) == 0 ? 0 : errno;
+    if (file != NULL && prepare(file, s->bytes_max != 0 ? s->bytes_max : TF_SPOOL_BYTES)) {
+        return file;
+    }
+    int error = errno;
     if (file != NULL) {
         (void)fclose(file);
     } else if (fd >= 0) {
         (void)close(fd);
     }
-    (void)close(dir);
-    return error;
+    errno = error;
+    return NULL;
+}
+
+/* Syncs and closes the result of open_file. Reports a failure of either. */
+static bool finish(const tf_pub_spool *s, FILE *file)
+{
+    bool ok = file != NULL && fflush(file) == 0 && !ferror(file) && fdatasync(fileno(file)) == 0 &&
+              s->files.table->sync_dir(s->files.ctx, "") == TF_OK;
+    if (!ok) {
+        tf_complain("pub", "cannot append to %s/" FILE_NAME ": %s", s->dir, strerror(errno));
+    }
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+    return ok;
+}
+
+static void append(FILE *file, const tf_spool_message *message, tf_slice code)
+{
+    if (file == NULL) {
+        return;
+    }
+    (void)fputs("{\"v\":1", file);
+    tf_put_bytes_field(file, "code", code);
+    tf_put_bytes_field(file, "client_id", message->client_id);
+    tf_put_bytes_field(file, "meta", message->meta);
+    tf_put_bytes_field(file, "body", message->body);
+    (void)fputs("}\n", file);
+}
+
+static void append_unspooled(void *file, const tf_spool_message *message)
+{
+    append(file, message, tf_slice_str("not_spooled"));
+}
+
+void tf_pub_spool_save_rest(tf_pub_spool *s, tf_slice input, uint8_t delimiter)
+{
+    tf_spool_stats stats;
+    tf_spool_get_stats(s->spool, &stats);
+    size_t count = stats.unsynced;
+    if (count == 0 && input.len == 0) {
+        return;
+    }
+    FILE *file = open_file(s);
+    tf_spool_each_unsynced(s->spool, append_unspooled, file);
+    for (size_t at = 0; at < input.len; count++) {
+        const uint8_t *line = input.data + at;
+        const uint8_t *end = memchr(line, delimiter, input.len - at);
+        tf_spool_message message = {.body = tf_slice_of(line, end != NULL ? (size_t)(end - line) : input.len - at)};
+        append(file, &message, tf_slice_str(end != NULL ? "not_spooled" : "incomplete"));
+        at += message.body.len + 1;
+    }
+    if (finish(s, file)) {
+        tf_complain("pub", "%zu messages were read but not spooled; they are saved in %s/" FILE_NAME, count, s->dir);
+    } else {
+        tf_complain("pub", "%zu messages were read but not spooled, and are lost", count);
+    }
 }
 
 bool tf_pub_spool_set_aside(tf_pub_spool *s, const tf_node_event *refusal)
 {
     if (concerns_one_message(refusal->code)) {
-        int error = save(s, refusal);
-        if (error == 0) {
+        tf_spool_message message = tf_spool_get(s->spool, refusal->cookie);
+        FILE *file = open_file(s);
+        append(file, &message, refusal->code);
+        if (finish(s, file)) {
             if (!s->told_aside) {
                 tf_complain("pub", "refused messages are saved in %s/" FILE_NAME, s->dir);
             }
             s->told_aside = true;
             return true;
         }
-        tf_complain("pub", "cannot append to %s/" FILE_NAME ": %s", s->dir, strerror(error));
     }
     tf_complain("pub", "the unacknowledged messages are kept in %s", s->dir);
     return false;

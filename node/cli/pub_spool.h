@@ -37,5 +37,7 @@ bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out);
 /* Handles a permanent refusal. True: the message is saved in refused.jsonl and may leave the spool. False: it stays in
  * the spool, and pub must stop. */
 bool tf_pub_spool_set_aside(tf_pub_spool *s, const tf_node_event *refusal);
+/* At exit: saves the messages that did not fit the spool, and the input read beyond them, in refused.jsonl. */
+void tf_pub_spool_save_rest(tf_pub_spool *s, tf_slice input, uint8_t delimiter);
 
 #endif

@@ -174,7 +174,7 @@ static tf_node_grant *grants_of(const tf_config *config)
     tf_node_grant *grants = calloc(config->peer_count + 1, sizeof(*grants));
     for (size_t i = 0; grants != NULL && i < config->peer_count; i++) {
         const tf_config_peer *peer = &config->peers[i];
-        grants[i] = (tf_node_grant){.id = peer->key, .relay = peer->relay, .standby = peer->standby};
+        grants[i] = (tf_node_grant){.id = peer->key, .relay = peer->relay, .standby = peer->standby, .name = peer->name};
     }
     return grants;
 }
@@ -269,7 +269,7 @@ static bool limits_differ(const tf_config_limits *a, const tf_config_limits *b)
            a->window_bytes != b->window_bytes || a->window_segments != b->window_segments ||
            a->session_timeout != b->session_timeout || a->keepalive != b->keepalive ||
            a->rehandshake != b->rehandshake || a->peers != b->peers || a->handshakes != b->handshakes ||
-           a->channels != b->channels ||
+           a->channels != b->channels || a->instances != b->instances ||
            a->store_bytes != b->store_bytes || a->key_phase_packets != b->key_phase_packets;
 }
 
@@ -333,6 +333,7 @@ static tf_err make_node(relay *r, char why[TF_WHY_MAX])
                                         .window_segments = l->window_segments,
                                         .window_bytes = l->window_bytes,
                                         .peers = l->peers,
+                                        .instances = l->instances,
                                         .handshakes = l->handshakes,
                                         .channels = l->channels,
                                         .store_bytes = l->store_bytes,
@@ -399,7 +400,7 @@ static int print_uri(const relay *r)
             TF_LOG(r->log, TF_LOG_WARN, "wildcard_uri", NULL, tf_log_str("uri", uri),
                    tf_log_str("hint", "on other machines, replace the host with this machine's name or address"));
         }
-        (void)printf("%s\n", uri);
+        (void)fprintf(tf_out(), "%s\n", uri);
         return tf_out_flush("relay", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
     }
     return TF_EXIT_OK;
@@ -483,6 +484,7 @@ static int start(relay *r)
             tf_complain("relay", "%s", why);
             return tf_cli_store_exit(err);
         }
+        tf_streams_open(r->node, NULL, TF_NEVER);
         allow_descriptors(r);
         code = watch_signals(r) ? open_listeners(r) : TF_EXIT_INTERNAL;
     }
@@ -516,6 +518,7 @@ int tf_cmd_relay(int argc, char **argv)
         serve(&r);
         code = r.interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_OK;
     }
+    code = tf_streams_close(code);
     for (int i = 0; i < 3; i++) {
         if (r.signals[i] != NULL) {
             event_free(r.signals[i]);

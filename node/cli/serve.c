@@ -39,6 +39,8 @@ typedef struct serve {
     size_t command_len;
     uint64_t max_running;
     bool ready;
+    bool dash_methods;
+    size_t dropped; /* lines for stdout */
     bool quiet; /* nobody reads stdout any more */
     tf_list waiting;
     size_t waiting_count;
@@ -55,6 +57,7 @@ typedef struct serve {
 static const tf_option options[] = {
     {0, "max-running", "N", "run at most N commands at once and queue further calls (default: 8)"},
     {0, "ready", NULL, "print a line on stdout each time the name is published"},
+    {0, "allow-dash-methods", NULL, "accept methods that begin with -, which COMMAND may take for options"},
     TF_CLI_COMMON_OPTIONS,
     {0, NULL, NULL, NULL},
 };
@@ -73,7 +76,8 @@ static bool one_option(serve *s, const tf_options *o, const tf_option *option)
     if (strcmp(option->name, "max-running") == 0) {
         return tf_value_count(o, "--max-running", 1, RUNNING_MAX, &s->max_running);
     }
-    s->ready = true;
+    s->ready = s->ready || strcmp(option->name, "ready") == 0;
+    s->dash_methods = s->dash_methods || strcmp(option->name, "allow-dash-methods") == 0;
     return true;
 }
 
@@ -85,36 +89,48 @@ static void flush(serve *s)
     if (!s->quiet && !tf_out_flush("serve", &broken_pipe)) {
         s->quiet = true; /* it goes on to serve */
     }
+    if (s->dropped > 0 && (tf_out_queued() == 0 || s->code >= 0)) {
+        tf_complain("serve", "dropped %zu lines while stdout was not read", s->dropped);
+        s->dropped = 0;
+    }
+}
+
+/* Calls are answered even while the reader of stdout stalls. */
+static bool may_print(serve *s)
+{
+    bool full = tf_out_queued() >= TF_CLI_QUEUE_MAX;
+    s->dropped += full;
+    return !s->quiet && !full;
 }
 
 static void tell_published(serve *s, tf_slice name)
 {
     TF_LOG(s->cli.log, TF_LOG_INFO, "published", NULL, tf_log_bytes("name", name));
-    if (s->quiet) {
+    if (!may_print(s)) {
         return;
     }
     if (s->cli.json) {
-        (void)fputs("{\"v\":1,\"type\":\"published\"", stdout);
+        (void)fputs("{\"v\":1,\"type\":\"published\"", tf_out());
         tf_out_field("name", name);
-        (void)fputs("}\n", stdout);
+        (void)fputs("}\n", tf_out());
     } else if (s->ready) {
-        (void)printf("published %.*s\n", (int)name.len, (const char *)name.data);
+        (void)fprintf(tf_out(), "published %.*s\n", (int)name.len, (const char *)name.data);
     }
 }
 
 /* code: of the rejection that it was answered with; NULL: with what the command printed, out_len bytes. */
-static void tell_answered(const serve *s, const job *j, const char *code, size_t out_len)
+static void tell_answered(serve *s, const job *j, const char *code, size_t out_len)
 {
     tf_time took = tf_edge_now() - j->started;
     TF_LOG(s->cli.log, TF_LOG_INFO, "answered", NULL, tf_log_bytes("method", tf_slice_str(j->method)),
            tf_log_str("code", code == NULL ? "ok" : code), tf_log_uint("took_us", took));
-    if (s->quiet || !s->cli.json) {
+    if (!s->cli.json || !may_print(s)) {
         return;
     }
-    (void)fputs("{\"v\":1,\"type\":\"answered\"", stdout);
+    (void)fputs("{\"v\":1,\"type\":\"answered\"", tf_out());
     tf_out_field("method", tf_slice_str(j->method));
     tf_out_field("code", tf_slice_str(code == NULL ? "ok" : code));
-    (void)printf(",\"bytes_in\":%zu,\"bytes_out\":%zu,\"took_us\":%" PRIu64 "}\n", j->body_len, out_len, took);
+    (void)fprintf(tf_out(), ",\"bytes_in\":%zu,\"bytes_out\":%zu,\"took_us\":%" PRIu64 "}\n", j->body_len, out_len, took);
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
@@ -144,7 +160,7 @@ static tf_slice message_of(tf_slice err)
     return text.len > 0 && text.data[text.len - 1] == '\n' ? tf_slice_of(text.data, text.len - 1) : text;
 }
 
-static void answer_failed(const serve *s, const job *j, const tf_child_result *result)
+static void answer_failed(serve *s, const job *j, const tf_child_result *result)
 {
     char words[64];
     tf_rejection rejection = {.code = tf_slice_str("failed"),
@@ -160,13 +176,13 @@ static void answer_failed(const serve *s, const job *j, const tf_child_result *r
     tell_answered(s, j, "failed", 0);
 }
 
-static void answer_too_large(const serve *s, const job *j)
+static void answer_too_large(serve *s, const job *j)
 {
     reject_as(s, j->result, "message_too_large", "the reply exceeds the message size limit");
     tell_answered(s, j, "message_too_large", 0);
 }
 
-static void answer(const serve *s, const job *j, const tf_child_result *result)
+static void answer(serve *s, const job *j, const tf_child_result *result)
 {
     if (result->too_large) {
         answer_too_large(s, j);
@@ -259,6 +275,10 @@ static void called(void *user, const tf_call_info *call)
     }
     if (call->method.len > TF_METHOD_MAX || memchr(call->method.data, '\0', call->method.len) != NULL) {
         reject_as(s, call->result, "bad_request", "the method name is too long or contains a NUL byte");
+        return;
+    }
+    if (!s->dash_methods && call->method.len > 0 && call->method.data[0] == '-') {
+        reject_as(s, call->result, "bad_request", "a method may begin with - only if serve has --allow-dash-methods");
         return;
     }
     bool room = s->waiting_count < WAITING_MAX && s->waiting_bytes + size <= WAITING_BYTES;
@@ -454,7 +474,8 @@ int tf_cmd_serve(int argc, char **argv)
         code = start(&s, o.operands[0]);
     }
     if (code == TF_EXIT_OK) {
-        code = run(&s);
+        tf_streams_open(s.cli.node, NULL, TF_NEVER);
+        code = tf_streams_close(run(&s));
     }
     end(&s);
     return code;

@@ -168,5 +168,8 @@ int tf_cmd_store(int argc, char **argv)
     if (code != TF_EXIT_OK) {
         return code;
     }
-    return checks ? check(&store, json) : repair(&store, json);
+    tf_cli_note_owner(&store, false);
+    code = checks ? check(&store, json) : repair(&store, json);
+    tf_cli_restore_owner(&store, true);
+    return code;
 }

@@ -7,6 +7,7 @@
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
+#define BATCH_BYTES 2048u /* a batch of short messages fits one atomic write, so it is printed whole or not at all */
 #define CONFIRM_EVERY (200 * TF_MS)
 #define CONFIRM_LAST TF_SECOND /* so long the end waits until the last position is known to be kept */
 
@@ -19,11 +20,15 @@ typedef struct sub {
     const char *durable; /* NULL: not durable */
     bool forget;
     bool raw;
+    bool null;
+    bool wait_for_channel;
+    bool missing; /* the channel does not exist, and sub is to wait for it */
     bool verify;
     bool escape;
     uint64_t seen;
     uint64_t next; /* verify: the seq that must come next; 0: not known yet */
     uint64_t dealt;     /* durable: all up to it was printed, or told as a gap */
+    uint64_t flushed;   /* of that, what has reached stdout */
     uint64_t confirmed; /* of that, what the relay was told */
     tf_time confirm_at; /* the next time */
     int code;      /* -1: goes on */
@@ -35,6 +40,8 @@ static const tf_option options[] = {
     {0, "forget", NULL, "with --durable: delete the saved position and exit"},
     {'n', "count", "COUNT", "exit after COUNT messages"},
     {'W', "wait", "SECONDS", "exit 5 after SECONDS"},
+    {0, "wait-for-channel", NULL, "if the channel is missing and this key cannot create it, wait for it"},
+    {'0', "null", NULL, "end each message with a NUL byte instead of a newline"},
     {0, "raw", NULL, "do not escape control bytes on a terminal"},
     {0, "verify", NULL, "exit 1 at the first gap or repeat"},
     TF_CLI_COMMON_OPTIONS,
@@ -99,6 +106,8 @@ static bool one_option(sub *s, const tf_options *o, const tf_option *option)
         return tf_value_seconds(o, "-W", &s->wait);
     }
     s->forget = s->forget || strcmp(option->name, "forget") == 0;
+    s->null = s->null || option->letter == '0';
+    s->wait_for_channel = s->wait_for_channel || strcmp(option->name, "wait-for-channel") == 0;
     s->raw = s->raw || strcmp(option->name, "raw") == 0;
     s->verify = s->verify || strcmp(option->name, "verify") == 0;
     return true;
@@ -130,7 +139,7 @@ static void activity(sub *s, const tf_node_event *event)
                              .expires_ms = (uint64_t)event->expires_ms};
         tf_out_activity_json(&shown, tf_remote_name(event->channel));
     } else {
-        tf_out_body(event->body, !s->escape);
+        tf_out_record(event->body, !s->escape, s->null ? '\0' : '\n');
     }
     s->dealt = event->seq;
     s->seen++;
@@ -146,6 +155,7 @@ static void gap(sub *s, const tf_node_event *event)
         tf_complain("sub", "gap: %.*s: seq %llu is next", (int)event->text.len, (const char *)event->text.data,
                     (unsigned long long)event->seq);
         s->confirmed = 0; /* its numbers are others */
+        s->flushed = 0;
     } else {
         tf_complain("sub", "%s: %.*s: seq %llu to %llu", expired ? "skipped" : "gap", (int)event->text.len,
                     (const char *)event->text.data, (unsigned long long)event->first,
@@ -160,7 +170,14 @@ static void gap(sub *s, const tf_node_event *event)
 
 static void handle(sub *s, const tf_node_event *event)
 {
-    s->code = tf_cli_event(&s->cli, event);
+    bool missing = event->type == TF_EVENT_CHANNEL_REFUSED && !s->forget && s->next == 0 &&
+                   tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
+    s->missing = missing && s->wait_for_channel;
+    s->code = s->missing ? TF_EXIT_REFUSED : tf_cli_event(&s->cli, event);
+    if (missing) {
+        tf_complain("sub", "the channel does not exist, and this key may not create it; %s",
+                    s->missing ? "waiting for it" : "use --wait-for-channel to wait for it");
+    }
     if (s->code >= 0) {
         return;
     }
@@ -170,6 +187,10 @@ static void handle(sub *s, const tf_node_event *event)
         gap(s, event);
     } else if (event->type == TF_EVENT_SUBSCRIBED && s->next == 0) {
         s->next = event->seq;
+        if (event->seq > event->head + 1) {
+            tf_complain("sub", "seq %llu is beyond the head of the channel (seq %llu); waiting for it",
+                        (unsigned long long)event->seq, (unsigned long long)event->head);
+        }
     } else if (event->type == TF_EVENT_ENDED) {
         tf_complain("sub", "subscription ended: %.*s: %.*s", (int)event->code.len, (const char *)event->code.data,
                     (int)event->text.len, (const char *)event->text.data);
@@ -188,11 +209,11 @@ static void handle(sub *s, const tf_node_event *event)
 static void confirm(sub *s, bool now)
 {
     tf_time time = tf_edge_now();
-    if (s->durable == NULL || s->dealt <= s->confirmed || (!now && time < s->confirm_at)) {
+    if (s->durable == NULL || s->flushed <= s->confirmed || (!now && time < s->confirm_at)) {
         return;
     }
-    if (tf_remote_confirm(s->cli.channel, s->dealt) == TF_OK) {
-        s->confirmed = s->dealt;
+    if (tf_remote_confirm(s->cli.channel, s->flushed) == TF_OK) {
+        s->confirmed = s->flushed;
         s->confirm_at = time + CONFIRM_EVERY;
     }
 }
@@ -215,30 +236,35 @@ static void confirm_last(sub *s)
 
 static tf_time wait_time(const sub *s, tf_time end, tf_time now)
 {
-    tf_time until = s->durable != NULL && s->dealt > s->confirmed ? tf_time_min(end, s->confirm_at) : end;
+    tf_time until = s->durable != NULL && s->flushed > s->confirmed ? tf_time_min(end, s->confirm_at) : end;
     return until == TF_NEVER ? TF_NEVER : until - tf_time_min(until, now);
 }
 
-static int run(sub *s)
+static int run(sub *s, tf_time end)
 {
     tf_node_event event;
     bool broken_pipe = false;
-    tf_time end = tf_time_add(tf_edge_now(), s->wait);
+    bool more = false; /* the last batch left events behind */
     while (s->code < 0) {
         tf_time now = tf_edge_now();
         if (s->cli.interrupted) {
             s->code = TF_EXIT_INTERRUPTED;
         } else if (now >= end) {
             s->code = TF_EXIT_TIMEOUT;
-        } else {
+        } else if (tf_out_reader_is_gone() && !s->forget) {
+            s->code = TF_EXIT_OK;
+        } else if (!more) {
             tf_node_run(s->cli.node, wait_time(s, end, now));
         }
-        while (s->code < 0 && tf_node_next_event(s->cli.node, &event)) {
+        more = false;
+        while (s->code < 0 && !more && tf_node_next_event(s->cli.node, &event)) {
             handle(s, &event);
+            more = tf_out_queued() >= BATCH_BYTES;
         }
         if (!tf_out_flush("sub", &broken_pipe)) {
             return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
         }
+        s->flushed = tf_out_queued() == 0 ? s->dealt : s->flushed;
         confirm(s, false);
     }
     confirm_last(s);
@@ -267,6 +293,25 @@ static int start(sub *s, const tf_options *o)
                                                                                   tf_slice_str(s->durable)));
 }
 
+/* Runs one client. If s->missing is set afterwards, the channel has appeared; it takes a new client, because the handle
+ * of a refused channel stays closed. */
+static int follow(sub *s, const tf_options *o, tf_time end)
+{
+    int code = start(s, o);
+    if (code == TF_EXIT_OK) {
+        tf_streams_open(s->cli.node, &s->cli, end);
+        code = run(s, end);
+    }
+    if (s->missing) {
+        code = tf_sub_wait_for_channel(&s->cli, end);
+        s->missing = code == TF_EXIT_OK && !tf_out_reader_is_gone();
+        s->cli.stats = s->cli.stats && !s->missing;
+    }
+    code = tf_streams_close(code);
+    tf_cli_end(&s->cli);
+    return code;
+}
+
 int tf_cmd_sub(int argc, char **argv)
 {
     tf_options o;
@@ -281,10 +326,14 @@ int tf_cmd_sub(int argc, char **argv)
     if (o.failed) {
         return TF_EXIT_USAGE;
     }
-    int code = start(&s, &o);
-    if (code == TF_EXIT_OK) {
-        code = run(&s);
+    tf_time end = tf_time_add(tf_edge_now(), s.wait);
+    for (;;) {
+        sub attempt = s;
+        int code = follow(&attempt, &o, end);
+        if (!attempt.missing) {
+            return code;
+        }
+        s.start = s.start == TF_START_NEW ? TF_START_FIRST : s.start; /* all its messages are newer than this process */
+        s.cli.connect_timeout = TF_NEVER;
     }
-    tf_cli_end(&s.cli);
-    return code;
 }

@@ -23,6 +23,7 @@ tf_err tf_config_new(tf_config **out)
                                         .keepalive = TF_KEEPALIVE,
                                         .rehandshake = TF_REHANDSHAKE_AGE,
                                         .peers = TF_CONNECTIONS,
+                                        .instances = TF_INSTANCES_PER_PEER,
                                         .handshakes = TF_HANDSHAKES,
                                         .channels = TF_CHANNELS_MAX,
                                         .store_bytes = TF_STORE_MEMORY_BYTES,

@@ -38,6 +38,7 @@ typedef struct tf_config_limits {
     tf_time keepalive;
     tf_time rehandshake;
     uint32_t peers;
+    uint32_t instances;
     uint32_t handshakes;
     uint32_t channels;
     uint32_t rate;       /* sends a second of one origin; 0: no limit */

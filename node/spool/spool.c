@@ -379,6 +379,16 @@ tf_spool_message tf_spool_get(tf_spool *spool, uint64_t number)
     return message_of(e);
 }
 
+void tf_spool_each_unsynced(tf_spool *spool, void (*visit)(void *ctx, const tf_spool_message *message), void *ctx)
+{
+    for (tf_list_node *node = spool->entries.head.next; node != &spool->entries.head; node = node->next) {
+        tf_spool_message message = message_of(entry_at(node));
+        if (message.number > spool->durable) {
+            visit(ctx, &message);
+        }
+    }
+}
+
 void tf_spool_done(tf_spool *spool, uint64_t number)
 {
     tf_list_node *node = NULL;

@@ -61,6 +61,8 @@ TF_MUST_CHECK tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_mes
 void tf_spool_take(tf_spool *spool);
 /* A message that was taken and is not done. Its slices are valid until it is done. */
 tf_spool_message tf_spool_get(tf_spool *spool, uint64_t number);
+/* Passes each message that was put and not synced to `visit`, oldest first. */
+void tf_spool_each_unsynced(tf_spool *spool, void (*visit)(void *ctx, const tf_spool_message *message), void *ctx);
 /* The message of that number was answered for good. One that is done or unknown: no-op. */
 void tf_spool_done(tf_spool *spool, uint64_t number);
 /* Notes how far all is done, and frees what it can. Cheap when there is nothing new; durable only when that frees something,

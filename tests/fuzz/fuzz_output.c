@@ -15,12 +15,6 @@
 #include "proto/mp.h"
 #include "tests/fuzz/fuzz.h"
 
-/* Talk (node/cli/options.c); there is none here. */
-void tf_complain(const char *command, const char *format, ...)
-{
-    TF_ASSERT(command == NULL || format == NULL);
-}
-
 /* -- JSON ---------------------------------------------------------------------------------------------------------- */
 
 typedef struct json {
@@ -52,7 +46,10 @@ static uint8_t json_hex(json *j)
         TF_ASSERT(at != NULL);
         value = value << 4 | (unsigned)(at - digits);
     }
-    TF_ASSERT(value < 0x80);
+    TF_ASSERT(value < 0xa0);
+    if (value >= 0x80) { /* a C1 control character */
+        j->text[j->len++] = 0xc2;
+    }
     return (uint8_t)value;
 }
 
@@ -80,7 +77,8 @@ static tf_slice json_string(json *j)
     j->len = 0;
     for (uint8_t c = json_next(j); c != '"'; c = json_next(j)) {
         TF_ASSERT(c >= 0x20 && c != 0x7f);
-        j->text[j->len++] = c == '\\' ? json_escaped(j) : c;
+        uint8_t byte = c == '\\' ? json_escaped(j) : c;
+        j->text[j->len++] = byte;
     }
     return tf_slice_of(j->text, j->len);
 }

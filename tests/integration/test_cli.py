@@ -55,7 +55,7 @@ def test_wrong_uris(world):
                         ("http://" + ID + "@h:1", "twofold://"), ("twofold://h:1", "node id"),
                         ("twofold://@h:1", "node id"), (f"twofold://{ID[1:]}@h:1", "51"),
                         (f"twofold://{ID}a@h:1", "53"), ("twofold://" + "1" * 52 + "@h:1", "a-z and 2-7"),
-                        ("twofold://" + "A" * 52 + "@h:1", "a-z and 2-7"),
+                        ("twofold://" + "1" * 52 + "@127.0.0.1:1", "a-z and 2-7"),
                         (f"twofold://{ID}@", "HOST:PORT"), (f"twofold://{ID}@host", "port"),
                         (f"twofold://{ID}@:1", "host"), (f"twofold://{ID}@h:", "port"),
                         (f"twofold://{ID}@h:0", "1 to 65535"), (f"twofold://{ID}@h:65536", "65535"),

@@ -91,7 +91,7 @@ def test_bodies_and_answers_are_bytes(world):
     line = json.loads(call(world, relay, "upper", "x\"ü", "--json").succeeds())
     assert line["body"] == "X\"ü", line
     assert call(world, relay, "a b\"c").succeeds() == b'what is "a b"c"?'
-    assert call(world, relay, "--", "--help").succeeds() == b'what is "--help"?'
+    assert "bad_request" in call(world, relay, "--", "--help").ends(REFUSED)[1]
 
 
 def test_command_that_fails_rejects(world):

@@ -118,7 +118,7 @@ def test_a_spool_has_one_user_and_one_destination(world):
     assert f"belongs to the relay {relay.node}, not {other.node}" in err, err
 
 
-def test_wrong_access_rule_keeps_the_spool(world):
+def test_o3_wrong_access_rule_keeps_the_spool(world):
     relay = world.relay()
     world.pub(relay.uri, "c", "before").succeeds()
     relay.kill()
@@ -131,7 +131,7 @@ def test_wrong_access_rule_keeps_the_spool(world):
     assert stored(world, relay) == [b"before", b"one", b"two"]
 
 
-def test_message_refused_for_its_content_is_set_aside(world):
+def test_o3_message_refused_for_its_content_is_set_aside(world):
     relay = world.relay("-c", world.write("small.conf", "[limits]\nmax_message = 4KiB\n"))
     aside, large = world.path("spool/refused.jsonl"), '"' * 3000
     drain(world, relay.uri).succeeds()
@@ -191,6 +191,22 @@ def test_a_full_spool_stops_reading_and_loses_nothing(world):
     writer.join()
     assert spool_bytes(world) <= 4 * 1024 * 1024 + 65536, spool_bytes(world)
     lib.same_lines(text_of(stored(world, relay)), [b"first"] + lines, "the channel")
+
+
+def test_o3_input_beyond_a_full_spool_is_set_aside_at_exit(world):
+    relay = world.relay()
+    relay.kill()
+    text = text_of(lib.numbered_lines(3000, size=2000))
+    with subprocess.Popen(["cat", world.write("input", text)], stdout=subprocess.PIPE) as source:
+        world.pub(relay.uri, "c", "--spool", world.path("spool"), "--spool-size", "4MiB", "--connect-timeout", "3s",
+                  stdin=source.stdout).ends(lib.UNREACHABLE)
+        unread = source.stdout.read()
+    relay = world.relay(listen=relay.address)
+    drain(world, relay.uri).ends(OK)
+    with open(world.path("spool/refused.jsonl"), "a+", encoding="utf-8") as file:
+        file.seek(0)
+        aside = "".join(line["body"] + "\n" * (line["code"] == "not_spooled") for line in map(json.loads, file))
+    assert text_of(stored(world, relay)) + aside.encode() + unread == text
 
 
 def mount_small_disk(path, size):

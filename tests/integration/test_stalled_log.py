@@ -5,7 +5,7 @@ import signal
 import lib
 
 
-def test_relay_serves_and_exits_with_a_full_log_pipe(world):
+def test_o4_a3_relay_serves_and_exits_with_a_full_log_pipe(world):
     os.mkfifo(world.path("log"))
     with open(os.open(world.path("log"), os.O_RDWR | os.O_NONBLOCK), "wb", buffering=0) as pipe:
         while pipe.write(b"." * 4096):

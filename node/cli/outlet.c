@@ -1,0 +1,123 @@
+#include "node/cli/outlet.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <event2/event.h>
+
+static bool is_ready(int fd, short events, tf_time wait)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = events}, 1, (int)((wait + TF_MS - 1) / TF_MS)) > 0;
+}
+
+static void on_event(evutil_socket_t fd, short what, void *ctx)
+{
+    tf_outlet *outlet = ctx;
+    if ((what & EV_READ) != 0) {
+        outlet->reader_gone = is_ready(fd, 0, 0);
+    } else {
+        (void)tf_outlet_write(outlet);
+    }
+}
+
+/* Setting O_NONBLOCK would affect every process that shares the descriptor, so open it again where that is possible.
+ * Otherwise we rely on poll, after which a pipe or socket has room for PIPE_BUF bytes. */
+static int private_copy(int fd)
+{
+    char path[32];
+    (void)snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+    int copy = ptsname(fd) != NULL ? -1 : open(path, O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+    return copy >= 0 ? copy : fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+}
+
+void tf_outlet_open(tf_outlet *outlet, int fd, tf_node *node)
+{
+    struct stat status;
+    *outlet = (tf_outlet){.fd = -1};
+    if (fstat(fd, &status) != 0 || !(S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode) || isatty(fd)) ||
+        (fcntl(fd, F_GETFL) & O_ACCMODE) == O_RDONLY) {
+        return;
+    }
+    outlet->stream = open_memstream(&outlet->bytes, &outlet->len);
+    if (outlet->stream == NULL) {
+        return;
+    }
+    outlet->fd = private_copy(fd);
+    outlet->writable = event_new(tf_node_loop(node), outlet->fd, EV_WRITE, on_event, outlet);
+    outlet->hangup = event_new(tf_node_loop(node), outlet->fd, EV_READ, on_event, outlet);
+    if (outlet->fd < 0 || outlet->writable == NULL || outlet->hangup == NULL || event_add(outlet->hangup, NULL) != 0) {
+        tf_outlet_close(outlet);
+    }
+}
+
+/* Each write is atomic, and ends with a whole line if one fits. */
+static ssize_t write_part(const tf_outlet *outlet)
+{
+    const char *part = outlet->bytes + outlet->written;
+    size_t len = outlet->len - outlet->written;
+    if (len > PIPE_BUF) {
+        const char *end = memrchr(part, '\n', PIPE_BUF);
+        len = end == NULL ? PIPE_BUF : (size_t)(end - part) + 1;
+    }
+    errno = EAGAIN;
+    return is_ready(outlet->fd, POLLOUT, 0) ? write(outlet->fd, part, len) : -1;
+}
+
+bool tf_outlet_write(tf_outlet *outlet)
+{
+    if (outlet->stream == NULL) {
+        return true;
+    }
+    if (fflush(outlet->stream) != 0 || ferror(outlet->stream)) {
+        outlet->error = ENOMEM;
+    }
+    while (outlet->error == 0 && outlet->written < outlet->len) {
+        ssize_t done = write_part(outlet);
+        if (done >= 0) {
+            outlet->written += (size_t)done;
+        } else if ((errno == EAGAIN || errno == EINTR) && event_add(outlet->writable, NULL) == 0) {
+            return false;
+        } else {
+            outlet->error = errno;
+        }
+    }
+    (void)fseek(outlet->stream, 0, SEEK_SET);
+    outlet->len = 0;
+    outlet->written = 0;
+    return true;
+}
+
+bool tf_outlet_drain(tf_outlet *outlet, tf_time limit)
+{
+    tf_time end = tf_edge_now() + limit;
+    while (!tf_outlet_write(outlet)) {
+        tf_time now = tf_edge_now();
+        if (now >= end) {
+            return false;
+        }
+        (void)is_ready(outlet->fd, POLLOUT, end - now);
+    }
+    return true;
+}
+
+void tf_outlet_close(tf_outlet *outlet)
+{
+    if (outlet->stream == NULL) {
+        return;
+    }
+    if (outlet->writable != NULL) {
+        event_free(outlet->writable);
+    }
+    if (outlet->hangup != NULL) {
+        event_free(outlet->hangup);
+    }
+    (void)fclose(outlet->stream);
+    (void)close(outlet->fd);
+    free(outlet->bytes);
+    *outlet = (tf_outlet){.fd = -1};
+}

@@ -1,0 +1,184 @@
+"""Configuration and key files as people write them, and data directories that root has worked on."""
+import base64
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+
+import lib
+from lib import BAD_CONFIG, OK, REFUSED, USAGE
+
+MEMORY = "\n[store]\nkind = memory\n"
+
+
+def start(world, text):
+    """Starts a relay in the test's directory, with the data directory that the file names."""
+    world.write("f.conf", text + MEMORY)
+    relay = world.twofold("relay", "-c", "f.conf", "--listen", "127.0.0.1:0", "--accept", "any", "--print-uri")
+    relay.out.wait_lines(1)
+    relay.uri = relay.out.text().strip()
+    return relay
+
+
+def stop(relay):
+    relay.signal(signal.SIGTERM)
+    return relay.ends(OK)[1]
+
+
+def tool(world, *command):
+    if not shutil.which(command[0]):
+        raise lib.Skip(f"{command[0]} is not installed")
+    return subprocess.run(command, cwd=world.folder, check=True, capture_output=True).stdout
+
+
+def test_o11_unreachable_sections_cause_a_warning_at_start_and_reload(world):
+    patterns = ["a/?", "a/*", "a/b*c", "?", "??", "?*", "*"]
+    relay = start(world, "".join(f'[channel "{pattern}"]\n' for pattern in patterns))
+    relay.signal(signal.SIGHUP)
+    relay.err.wait_for("event=reloaded")
+    warnings = [line.split(" matches")[0] for line in stop(relay).splitlines() if "warning" in line]
+    assert warnings == ['f.conf:3: warning: [channel "a/b*c"] never applies, because [channel "a/*"] on line 2',
+                        'f.conf:7: warning: [channel "*"] never applies, because [channel "?*"] on line 6'] * 2
+
+
+def test_o11_suspect_paths_keep_their_meaning_and_cause_a_warning(world):
+    for path, cause in [("state # disk 2", "comment"), ("a;b", "comment"), ("~/x", "not expanded"),
+                        ("$HOME/x", "not expanded"), ("'x'", "quotes"), ("\u00a0x", "no-break space")]:
+        err = stop(start(world, f"[node]\ndata = {path}"))
+        assert "f.conf:2: warning" in err and cause in err, err
+        assert os.path.exists(world.path(path + "/key"))
+        assert cause in world.twofold("store", "check", "-c", "f.conf").ends(lib.NEGATIVE)[1]
+
+
+def test_o11_ignored_text_causes_a_warning(world):
+    assert "carriage return" in stop(start(world, "# comment\r[node]\rdata = x\r"))
+    err = stop(start(world, '[channel "t/*"] max_age = 1d\n[log] # comment\nformat = json\nlevel = error'))
+    assert 'f.conf:1: warning: the text "max_age = 1d" after ] is ignored' in json.loads(err)["why"]
+
+
+def test_o15_ordinary_spellings(world):
+    relay = start(world, f'\ufeff[ Log ]\r\nLEVEL = INFO\r\n[peer "p"]\nkey = "{world.id("pub")}" # mine\n'
+                  'relay = Off\n[channel "*"]\nmax_age = 1h30m # why not\nmax_bytes = 1.5GB\nmax_count = 10k\n'
+                  "dedup_age = '1w'\nread = \"ANY\"\nwrite = p # only, p\n")
+    uri = relay.uri
+    world.pub(uri, "c", "--count", "1", "--size", "1.5k", "--expires", "1h 30min").succeeds()
+    assert len(world.sub(uri, "c", "--from", "first", "-n", "1", "-W", "5m").succeeds()) == 1537
+    info = json.loads(world.twofold("channel", "info", "-i", world.key("sub"), uri, "c", "--json").succeeds())
+    expected = {"max_age_ms": 5400000, "max_bytes": 1500000000, "max_count": 10000, "dedup_age_ms": 604800000}
+    assert expected.items() <= info.items(), info
+    assert "warning" not in stop(relay)
+
+
+def test_o15_ambiguous_files_are_refused_with_the_cause(world):
+    rows = [('[channel "a"]\nmax_age = 6M', "month"), ('[channel "a"]\nmax_bytes = 1,500GB', "comma"),
+            ('[node]\ndata = "~/x"', "not expanded"), ("[node]\n".encode("utf-16"), "UTF-16")]
+    lib.check_rows(world, [(["relay", "-c", world.write(f"{i}.conf", text)], BAD_CONFIG, cause)
+                           for i, (text, cause) in enumerate(rows)])
+
+
+def test_o15_lists_can_be_long_continued_and_repeated(world):
+    names = ["long", "#hash", "in:dented", "comma", "backslash", "repeated", "commented"]
+    relay = start(world, "".join(f'[peer "{name}"]\nkey = {world.id(name)}\n' for name in names) +
+                  f'[channel "*"]\nwrite = {"long " * 2000} #hash # commented\n  in:dented,\ncomma \\\nbackslash\n'
+                  "  read: commented\nwrite = repeated\n")
+    for name in names:
+        world.pub(relay.uri, "c", "x", key=name).ends(REFUSED if name == "commented" else OK)
+
+
+def check_key(world, name, public):
+    node = base64.b32encode(public).lower().rstrip(b"=") + b"\n"
+    assert world.twofold("pubkey", name).succeeds() == node
+    text = tool(world, "cat", name)
+    for variant in (b"\xef\xbb\xbf" + text, text.replace(b"\n", b"\r\n  "), text.replace(b"\n", b" ")):
+        assert world.twofold("pubkey", stdin=variant).succeeds() == node
+    assert "UTF-16" in world.twofold("pubkey", stdin=text.decode().encode("utf-16")).ends(USAGE)[1]
+    assert "truncated" in world.twofold("pubkey", stdin=text[:70]).ends(USAGE)[1]
+    relay = world.relay("--allow", node.decode().strip())
+    world.twofold("pub", "-i", name, relay.uri, "c", "x").succeeds()
+    lib.check_rows(world, [(["pubkey", file], USAGE, cause) for file, cause in [
+        ("locked", "encrypted"), ("rsa", "RSA"), ("other", "another algorithm"), ("key.pub", "only a public key")]])
+
+
+def test_o15_openssl_keys(world):
+    for name, *options in [("key", "ed25519"), ("locked", "ed25519", "-aes128", "-pass", "pass:secret"),
+                           ("rsa", "rsa"), ("other", "x25519")]:
+        tool(world, "openssl", "genpkey", "-out", name, "-algorithm", *options)
+    tool(world, "openssl", "pkey", "-in", "key", "-pubout", "-out", "key.pub")
+    check_key(world, "key", tool(world, "openssl", "pkey", "-in", "key", "-pubout", "-outform", "DER")[-32:])
+
+
+def test_o15_openssh_keys(world):
+    for name, kind, phrase in [("key", "ed25519", ""), ("locked", "ed25519", "secret"), ("rsa", "rsa", ""),
+                               ("other", "ecdsa", "")]:
+        tool(world, "ssh-keygen", "-t", kind, "-N", phrase, "-f", name, "-C", "test")
+    check_key(world, "key", base64.b64decode(tool(world, "cat", "key.pub").split()[1])[-32:])
+
+
+def test_o15_secret_keys_are_withheld(world):
+    secret = "nWGxne/9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A="  # RFC 8032, test 1
+    pem = f"-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEI{secret[:-1]}\n-----END PRIVATE KEY-----"
+    files = [secret, pem, f'[peer "a"]\nkey = {secret}', f'[peer "a"]\nkey = {pem}', f'[peer "{secret}"]',
+             f'[peer "a"]\nuri = twofold://{secret}@127.0.0.1:1', f'[channel "a"]\nread = {secret}']
+    commands = [["relay", "-c", world.write(f"{i}.conf", text)] for i, text in enumerate(files)]
+    commands += [["relay", "--allow", secret], ["relay", "--allow", pem], ["pubkey", secret], ["pubkey", "--", pem],
+                 ["relay", "-c", secret], ["sub", f"twofold://{secret}@127.0.0.1:1", "c"]]
+    errors = [world.twofold(*command).err.wait_end().decode() for command in commands]
+    for err in errors + [stop(start(world, f"[node]\nkey = {secret}"))]:
+        assert "secret key withheld" in err and secret[8:16] not in err, err
+
+
+def test_o5_o16_instances_limit_and_peer_names_reach_the_relay(world):
+    relay = start(world, f'[limits]\ninstances = 1\n[peer "gateway"]\nkey = {world.id("sub")}')
+    world.pub(relay.uri, "c", "x").succeeds()
+    world.sub(relay.uri, "c", "--from", "first").out.wait_lines(1)
+    world.sub(relay.uri, "c").err.wait_for("too_many")
+    relay.err.wait_for("peer=gateway")
+
+
+def test_o16_store_without_its_key_causes_a_warning(world):
+    assert "new_identity" not in stop(world.relay())
+    os.remove(world.path("relay/key"))
+    assert "level=warn event=new_identity" in stop(world.relay())
+
+
+def test_o16_wildcard_uri_comes_with_a_hint(world):
+    assert "this machine's name or address" in stop(world.relay(listen="0.0.0.0:0"))
+
+
+def test_a11_ipv4_and_ipv6_wildcards_share_a_port(world):
+    _, err = world.twofold("relay", "--listen", "localhost:0", "-c", world.write("f.conf", MEMORY)).ends(USAGE)
+    assert "0.0.0.0:7420 (IPv4)" in err and "[::]:7420 (IPv6)" in err, err
+    try:
+        with socket.create_server(("::1", 0), family=socket.AF_INET6) as probe:
+            port = probe.getsockname()[1]
+    except OSError as error:
+        raise lib.Skip(f"no IPv6: {error}")
+    relay = world.relay("--listen", f"[::]:{port}", listen=f"0.0.0.0:{port}")
+    for host in ("127.0.0.1", "[::1]"):
+        world.pub(f"twofold://{relay.node}@{host}:{port}", "c", "x").succeeds()
+
+
+def test_o16_root_leaves_files_to_the_owner_of_the_directory(world):
+    if os.geteuid() != 0:
+        raise lib.Skip("needs root")
+    relay = world.relay()
+    world.pub(relay.uri, "c", "x").succeeds()
+    stop(relay)
+    world.twofold("backup", "--data", "relay", "copy").succeeds()
+    os.mkdir(world.path("home"))
+    tool(world, "chown", "-R", "65534:65534", "home", "relay")
+    os.truncate(world.path("relay/store/index.db"), 4096)
+    for command in (["restore", "copy", "--data", "home"], ["restore", "copy", "--data", "home/new/data/"],
+                    ["store", "check", "--data", "home"], ["backup", "second", "--data", "home"],
+                    ["store", "repair", "--data", "relay"]):
+        world.twofold(*command).ends(OK)
+        assert tool(world, "find", "home", "relay", "-uid", "0", "-o", "-gid", "0") == b"", command
+    os.symlink(world.write("a", ""), world.path("home/store/symbolic"))
+    os.link(world.write("b", ""), world.path("home/store/hard"))
+    world.twofold("store", "check", "--data", "home").ends(OK)
+    assert os.stat(world.path("a")).st_uid == os.stat(world.path("b")).st_uid == 0
+
+
+lib.main(globals())
