@@ -59,7 +59,8 @@ def test_example_configuration_is_good(world):
 def test_configuration_page_has_every_key(_world):
     keys = re.findall(r'{"(\w+)", CONFIG_', text_of("node", "config", "config_keys.c"))
     page = text_of("deploy", "docs", "configuration.md")
-    missing = [key for key in keys if f"`{key}`" not in page]
+    limits = text_of("deploy", "docs", "limits.md")
+    missing = [key for key in keys if f"`{key}`" not in page and f"`[limits] {key}`" not in limits]
     assert keys and not missing, missing
 
 
