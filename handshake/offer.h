@@ -20,7 +20,10 @@
 #define TF_GENERATION_MAX ((uint64_t)1 << 48)
 
 /* What a node can do beyond the version; used when both say so. The names are on the wire. */
-#define TF_FEATURE_MAP(X) X(REVOKE, 0, "revoke") /* takes session messages of kind 4 */
+#define TF_FEATURE_MAP(X)                                                                                              \
+    X(REVOKE, 0, "revoke")                 /* takes session messages of kind 4 */                                      \
+    X(STREAM_STANDBY, 1, "stream-standby") /* the dialler asks the acceptor to keep this route on standby */           \
+    X(DATAGRAM_STANDBY, 2, "datagram-standby")
 
 typedef enum tf_feature {
 #define X(name, bit, text) TF_FEATURE_##name = 1 << (bit),
