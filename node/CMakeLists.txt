@@ -101,12 +101,14 @@ tf_library(tf_node
         client/client_send.c
         client/client_sub.c
         client/client_turn.c
+        client/client_wait.c
         runtime/acceptor.c
         runtime/arguments.c
         runtime/connection.c
         runtime/connection_datagram.c
         runtime/dialler.c
         runtime/dialler_datagram.c
+        runtime/eviction.c
         runtime/keyring.c
         runtime/local.c
         runtime/local_port.c
@@ -120,6 +122,7 @@ tf_library(tf_node
         runtime/node_store.c
         runtime/peer.c
         runtime/peer_stats.c
+        runtime/peer_wait.c
     LINK
         tf_paths
         tf_router

@@ -135,12 +135,34 @@ bool tf_node_is_drained(const tf_node *node);
 
 /* -- Channels of a peer -------------------------------------------------------------------------------------------- */
 
+typedef enum tf_wait_cause {
+    TF_WAIT_NONE,
+    TF_WAIT_UNREACHABLE, /* no route carries messages */
+    TF_WAIT_WRONG_HOST,  /* a host answered without the key in the URI */
+    TF_WAIT_REFUSED,     /* the peer refused the connection or a request, which is being retried */
+    TF_WAIT_NO_ANSWER    /* the peer is connected and has not answered a request yet */
+} tf_wait_cause;
+
+typedef struct tf_wait {
+    tf_wait_cause cause;
+    tf_time since; /* on the clock of tf_edge_now */
+    tf_slice code; /* TF_WAIT_REFUSED: for example "store_full" or "too_many" */
+    tf_slice text; /* an explanation, which may come from the peer */
+} tf_wait;
+
 typedef struct tf_connect_options {
     tf_routes routes;        /* the routes that carry messages; 0: both */
     tf_time connect_timeout; /* for the first connection; 0: TF_CONNECT_TIMEOUT; TF_NEVER: no limit */
     uint32_t max_in_flight;  /* unacked sends, capped by the peer's limit; 0: the peer's limit */
     tf_time retry_limit;     /* stop retrying a send this long after its first refusal; 0: never */
     bool relay;              /* the peer may send to this node's channels on behalf of other nodes */
+    /* Stop with TF_EVENT_CONNECT_FAILED whenever the peer refuses this node's key. By default that happens only before
+     * the first connection, and only if connect_timeout is finite. */
+    bool stop_when_refused;
+    /* Optional. Receives the result of tf_peer_get_wait once per cause, after 1.5 s without progress. It runs inside
+     * tf_node_run or tf_node_timeout and must not call the node. */
+    void (*waiting)(void *user, const tf_wait *wait);
+    void *user;
 } tf_connect_options;
 
 /* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
@@ -148,6 +170,9 @@ typedef struct tf_connect_options {
 TF_MUST_CHECK tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options,
                                      tf_peer **out);
 const tf_node_id *tf_peer_id(const tf_peer *peer);
+/* Tells why the node is waiting for the peer. False: it is not. Calls to objects do not count as waiting. The slices
+ * are valid until the node runs. */
+bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out);
 
 /* Opens a channel, creating it if necessary. The peer need not be connected yet. A name has 1 to TF_CHANNEL_NAME_MAX
  * characters from A-Z a-z 0-9 . _ : ~ - /. TF_ERR_LIMIT_ITEMS: 1024 channels are open. If the peer refuses the
@@ -335,7 +360,7 @@ typedef enum tf_asked {
 /* Each comment lists the fields that are set, besides the peer and channel concerned. */
 typedef enum tf_node_event_type {
     TF_EVENT_CONNECTED,       /* resumed. Repeated for each new session */
-    TF_EVENT_CONNECT_FAILED,  /* err, text. The first connection failed, and dialling has stopped */
+    TF_EVENT_CONNECT_FAILED,  /* err, text. Dialling has stopped; see tf_connect_options */
     TF_EVENT_DISCONNECTED,    /* the session was lost; the node redials */
     TF_EVENT_ROUTE,           /* route, verdict */
     TF_EVENT_ACK,             /* cookie, client_id, id, seq, timestamp_ms, duplicate, via */

@@ -500,7 +500,8 @@ static tf_err prepare(tf_datagram *datagram)
     (void)set_option(fd, SOL_SOCKET, SO_RCVBUF, TF_DATAGRAM_SOCKET_BUFFER);
     (void)set_option(fd, SOL_SOCKET, SO_SNDBUF, TF_DATAGRAM_SOCKET_BUFFER);
     (void)set_option(fd, IPPROTO_UDP, UDP_GRO, 1);
-    datagram->segments = true;
+    /* Linux before 4.18 would ignore the control message and send the joined packets as one. */
+    datagram->segments = getsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, &(int){0}, &(socklen_t){sizeof(int)}) == 0;
     return ok ? TF_OK : TF_ERR_IO;
 }
 

@@ -314,6 +314,20 @@ tf_verdict tf_link_verdict(const tf_link *link, tf_route route)
     return link->routes[route].shown;
 }
 
+tf_routes tf_link_live_routes(const tf_link *link)
+{
+    unsigned live = 0;
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        live |= tf_link_route_is_live(&link->routes[i]) ? 1u << i : 0;
+    }
+    return (tf_routes)live;
+}
+
+bool tf_link_is_transferring(const tf_link *link)
+{
+    return link->ring.bytes > TF_SEGMENT_DATA_MAX || link->recv.open;
+}
+
 tf_time tf_link_srtt(const tf_link *link, tf_route route)
 {
     return link->routes[route].rtt.measured ? link->routes[route].rtt.smoothed : 0;
@@ -332,8 +346,7 @@ bool tf_link_is_quiet(const tf_link *link)
 
 bool tf_link_is_busy(const tf_link *link)
 {
-    return !tf_link_is_quiet(link) && (tf_link_route_is_live(&link->routes[TF_ROUTE_STREAM]) ||
-                                       tf_link_route_is_live(&link->routes[TF_ROUTE_DATAGRAM]));
+    return !tf_link_is_quiet(link) && tf_link_live_routes(link) != 0;
 }
 
 /* --- time --- */

@@ -151,6 +151,10 @@ typedef struct tf_link_event {
 bool tf_link_next_event(tf_link *link, tf_link_event *out);
 
 tf_verdict tf_link_verdict(const tf_link *link, tf_route route);
+/* The routes that are up or stalled. */
+tf_routes tf_link_live_routes(const tf_link *link);
+/* True while more than one segment's worth of data is unacked, or a message has arrived in part. */
+bool tf_link_is_transferring(const tf_link *link);
 /* Smoothed RTT of a route, 0 when not measured. */
 tf_time tf_link_srtt(const tf_link *link, tf_route route);
 /* Asks the peer by every route that can be asked, now: whoever lives answers within a round trip. */

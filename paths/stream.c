@@ -90,8 +90,9 @@ void tf_stream_arm(tf_stream *stream)
 
 static void report_end(tf_stream *stream)
 {
+    bool has_key = stream->failure.reason == TF_STREAM_AUTH && !tf_node_id_eq(&stream->rejected, &(tf_node_id){{0}});
     const tf_stream_end end = {stream->failure.reason, stream->has_opened, stream->failure.system_error,
-                               stream->failure.text};
+                               stream->failure.text, has_key ? &stream->rejected : NULL};
     stream->ops->ended(stream->ctx, stream, &end);
 }
 
@@ -199,6 +200,10 @@ void tf_stream_write(tf_stream *stream, tf_slice bytes)
         return;
     }
     TF_ASSERT(bytes.len <= tf_stream_room(stream));
+    if (stream->stats.written_records - stream->key_first_record >= TF_STREAM_KEY_RECORDS &&
+        SSL_key_update(stream->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1) {
+        stream->key_first_record = stream->stats.written_records;
+    }
     size_t done = 0;
     tf_tls_result result = tf_tls_write(&stream->io, stream->ssl, bytes, &done);
     stream->turn_written += bytes.len;

@@ -24,7 +24,8 @@ struct ssl_ctx_st;
 
 #define TF_STREAM_IN ((size_t)4 * TF_STREAM_RECORD)
 #define TF_STREAM_TURN ((size_t)256 * 1024)
-#define TF_STREAM_TEXT_MAX 160u
+#define TF_STREAM_TEXT_MAX 200u
+#define TF_STREAM_KEY_RECORDS (1u << 22) /* per TLS key; RFC 8446, section 5.5 allows 2^24.5 */
 #define TF_STREAM_LINGER (2 * TF_SECOND)
 
 _Static_assert(TF_STREAM_IN >= TF_FRAME_HEADER + TF_FRAME_PAYLOAD_MAX + TF_STREAM_RECORD, "a whole frame always fits");
@@ -51,6 +52,7 @@ typedef struct tf_stream_end {
     bool opened;      /* the handshake had been finished on our side */
     int system_error; /* errno, or 0 */
     const char *text; /* for people; valid in the callback */
+    const tf_node_id *key; /* AUTH: the key that the peer presented, without proof; may be NULL */
 } tf_stream_end;
 
 /* `ended` is the last callback and comes once, unless the owner frees the stream before. None is called from inside

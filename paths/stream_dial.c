@@ -57,9 +57,12 @@ static int get_remote(int fd, struct sockaddr *address, socklen_t *len)
 
 /* -- the handshake ------------------------------------------------------------------------------------------------- */
 
-static tf_err start_tls(tf_tls_io *io, SSL **ssl, SSL_CTX *tls, const tf_node_id *pin)
+static tf_err start_tls(tf_tls_io *io, SSL **ssl, tf_stream *stream, const tf_node_id *pin)
 {
-    tf_err err = tf_identity_ssl(ssl, tls, pin);
+    tf_err err = tf_identity_ssl(ssl, stream->tls, pin);
+    if (err == TF_OK && SSL_set_app_data(*ssl, &stream->rejected) != 1) {
+        err = TF_ERR_NOMEM;
+    }
     return err != TF_OK ? err : tf_tls_io_attach(io, *ssl);
 }
 
@@ -209,7 +212,7 @@ static void connected(dial_attempt *attempt)
     }
     tf_tls_result result = cannot_connect(error);
     if (error == 0 &&
-        start_tls(&attempt->io, &attempt->ssl, attempt->stream->tls, dial->pinned ? &dial->pin : NULL) == TF_OK) {
+        start_tls(&attempt->io, &attempt->ssl, attempt->stream, dial->pinned ? &dial->pin : NULL) == TF_OK) {
         shake(attempt);
         return;
     }
@@ -389,7 +392,7 @@ tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env, int fd, tf_ti
     tune(fd);
     note_address(fd, get_local, &stream->local);
     note_address(fd, get_remote, &stream->remote);
-    err = start_tls(&stream->io, &stream->ssl, stream->tls, NULL);
+    err = start_tls(&stream->io, &stream->ssl, stream, NULL);
     if (err != TF_OK) {
         goto out;
     }

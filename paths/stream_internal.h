@@ -78,12 +78,14 @@ struct tf_stream {
     uint8_t *last; /* what follows that when the stream closes; NULL: nothing */
     size_t last_len;
     size_t turn_written;
+    uint64_t key_first_record; /* stats.written_records at the last key update */
     bool want_write;
     bool write_needs_read; /* TLS goes on writing after it has read, and the other way round */
     bool read_needs_write;
     bool write_failed; /* as `failure` says; what can still be read comes first */
 
     stream_failure failure;
+    tf_node_id rejected; /* the last key that verification rejected; zero: none */
     tf_address local;
     tf_address remote;
     tf_stream_stats stats;

@@ -128,7 +128,8 @@ static tf_tls_result of_protocol(const tf_tls_io *io)
     const char *text = ERR_reason_error_string(error);
     text = text != NULL ? text : "TLS error";
     if (tf_identity_error_is_refusal(error)) {
-        return ended(TF_STREAM_REFUSED, 0, text);
+        bool of_key = ERR_GET_REASON(error) == SSL_R_SSLV3_ALERT_BAD_CERTIFICATE;
+        return ended(TF_STREAM_REFUSED, 0, of_key ? "the peer does not accept this node's key" : text);
     }
     if (ERR_GET_LIB(error) != ERR_LIB_SSL) {
         return ended(ERR_GET_REASON(error) == ERR_R_MALLOC_FAILURE ? TF_STREAM_INTERNAL : TF_STREAM_PROTOCOL, 0, text);

@@ -10,6 +10,8 @@
 #include "node/cli/stats.h"
 #include "node/sys/edge_mem.h"
 
+#define VERBOSE_BURST 1000u /* -v shows every change of a route */
+
 static bool routes_value(tf_cli *cli, const tf_options *o)
 {
     if (strcmp(o->value, "both") == 0) {
@@ -35,7 +37,8 @@ bool tf_cli_common_option(tf_cli *cli, const tf_options *o, const tf_option *opt
     } else if (strcmp(option->name, "routes") == 0) {
         *ok = routes_value(cli, o);
     } else if (strcmp(option->name, "connect-timeout") == 0) {
-        *ok = tf_value_duration(o, "--connect-timeout", &cli->connect_timeout);
+        cli->connect_timeout = TF_NEVER;
+        *ok = strcmp(o->value, "never") == 0 || tf_value_duration(o, "--connect-timeout", &cli->connect_timeout);
     } else if (strcmp(option->name, "json") == 0) {
         cli->json = true;
     } else if (strcmp(option->name, "stats") == 0) {
@@ -105,7 +108,8 @@ static tf_err make_node(tf_cli *cli)
                          .fd = STDERR_FILENO,
                          .now = tf_edge_now,
                          .wall_ms = tf_edge_wall_ms,
-                         .mem = tf_edge_mem()};
+                         .mem = tf_edge_mem(),
+                         .burst = VERBOSE_BURST};
     tf_err err = cli->verbose ? tf_log_new(&cli->log, &log) : TF_OK;
     tf_node_config config = {.identity = cli->identity, .log = cli->log};
     if (err == TF_OK) {
@@ -123,6 +127,36 @@ static tf_err make_node(tf_cli *cli)
     return err;
 }
 
+/* What went wrong, without the address with which it may begin: that is told already. */
+static tf_slice without_address(tf_slice text, const char *where)
+{
+    size_t len = strlen(where);
+    bool repeated = text.len > len + 2 && memcmp(text.data, where, len) == 0 && memcmp(text.data + len, ": ", 2) == 0;
+    return repeated ? tf_slice_of(text.data + len + 2, text.len - len - 2) : text;
+}
+
+static void on_waiting(void *user, const tf_wait *wait)
+{
+    static const char *const leads[] = {[TF_WAIT_UNREACHABLE] = "cannot reach",
+                                        [TF_WAIT_WRONG_HOST] = "this client refused",
+                                        [TF_WAIT_REFUSED] = "refused for now by",
+                                        [TF_WAIT_NO_ANSWER] = "no answer from"};
+    const tf_cli *cli = user;
+    char where[TF_ENDPOINT_TEXT_MAX];
+    char detail[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX + 3];
+    tf_slice text = without_address(wait->text, tf_endpoint_format(&cli->uri.stream, where));
+    bool has_code = wait->code.len > 0;
+    (void)snprintf(detail, sizeof(detail), "%.*s%s%.*s", (int)wait->code.len,
+                   has_code ? (const char *)wait->code.data : "", has_code ? ": " : "", (int)text.len,
+                   text.len > 0 ? (const char *)text.data : "");
+    for (char *at = detail; *at != '\0'; at++) {
+        if (*at < ' ' || *at > '~') {
+            *at = '?';
+        }
+    }
+    tf_complain(cli->command, "waiting: %s %s: %s", leads[wait->cause], where, detail);
+}
+
 int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
 {
     char why[TF_WHY_MAX];
@@ -136,7 +170,10 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     tf_connect_options options = {.routes = cli->routes,
                                   .connect_timeout = cli->connect_timeout,
                                   .max_in_flight = cli->max_in_flight,
-                                  .retry_limit = cli->retry_limit};
+                                  .retry_limit = cli->retry_limit,
+                                  .stop_when_refused = true,
+                                  .waiting = on_waiting,
+                                  .user = cli};
     cli->started = tf_edge_now();
     tf_err err = make_node(cli);
     if (err == TF_OK) {
@@ -176,14 +213,6 @@ int tf_cli_error(const tf_cli *cli, tf_err err)
     return TF_EXIT_OK;
 }
 
-/* What went wrong, without the address with which it may begin: that is told already. */
-static tf_slice without_address(tf_slice text, const char *where)
-{
-    size_t len = strlen(where);
-    bool repeated = text.len > len + 2 && memcmp(text.data, where, len) == 0 && memcmp(text.data + len, ": ", 2) == 0;
-    return repeated ? tf_slice_of(text.data + len + 2, text.len - len - 2) : text;
-}
-
 static int connect_failed(const tf_cli *cli, const tf_node_event *event)
 {
     tf_peer_stats stats;
@@ -202,8 +231,13 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
         tf_complain(cli->command, "cannot reach %s: %.*s", where, (int)text.len, (const char *)text.data);
         return TF_EXIT_UNREACHABLE;
     }
+    tf_wait wait;
+    if (tf_peer_get_wait(cli->peer, &wait) && wait.cause == TF_WAIT_WRONG_HOST) {
+        tf_complain(cli->command, "this client refused %s: %.*s", where, (int)text.len, (const char *)text.data);
+        return TF_EXIT_REFUSED;
+    }
     tf_node_id_format(tf_identity_node_id(cli->identity), id);
-    tf_complain(cli->command, "refused by %s: %.*s. Check the node id in the URI, and that the relay allows the key %s",
+    tf_complain(cli->command, "refused by %s: %.*s. Check that the relay allows the key %s",
                 where, (int)text.len, (const char *)text.data, id);
     return TF_EXIT_REFUSED;
 }

@@ -90,6 +90,7 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
     client->conn = conn;
     conn->client = &client->service;
     client->stats.sessions++;
+    tf_client_wait_reset(client);
     for (size_t i = 0; i < client->channel_count; i++) {
         tf_client_activate(client->channels[i]);
     }

@@ -188,6 +188,15 @@ bool tf_client_has_unacked(const tf_client *client); /* sends without an answer,
 uint32_t tf_client_window(const tf_client *client); /* sends that may be in flight; 0 while not bound */
 size_t tf_client_in_flight(const tf_client *client);
 
+typedef struct tf_client_wait {
+    tf_time since;   /* the last final answer, or the first request after it */
+    tf_slice code;   /* of the refusal that is being retried; empty: none */
+    tf_slice message;
+} tf_client_wait;
+
+/* False: no request is unanswered or about to be retried. The slices are valid until the hub runs. */
+bool tf_client_get_wait(const tf_client *client, tf_client_wait *out);
+
 typedef struct tf_client_stats {
     uint64_t sent; /* resends included */
     uint64_t resent;

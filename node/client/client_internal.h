@@ -6,6 +6,7 @@
  * client_cursor.c what is confirmed of a durable one (S10)
  * client_ask.c    questions with one answer each
  * client_names.c  what is published at the peer
+ * client_wait.c   how long and why requests have waited
  * client_turn.c   what comes from the peer, what is due to go out */
 #ifndef TF_NODE_CLIENT_INTERNAL_H
 #define TF_NODE_CLIENT_INTERNAL_H
@@ -151,6 +152,9 @@ struct tf_client {
     uint64_t made; /* client ids */
     tf_time wake_at;
     tf_client_stats stats;
+    tf_client_wait wait;
+    tf_time retried_until; /* wait.code is out of date if no request is sent by then */
+    uint8_t wait_bytes[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX];
 };
 
 /* -- client_turn.c: the handlers that the dispatcher calls -- */
@@ -172,6 +176,13 @@ tf_time tf_client_retry_at(const tf_client *client, const tf_result_refusal *ref
 /* A refusal as an event of the channel. */
 TF_MUST_CHECK tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_type type,
                                             const tf_result_refusal *refusal, tf_note **out);
+
+/* -- client_wait.c -- */
+/* Call before a request is added. */
+void tf_client_wait_begin(tf_client *client);
+/* A final answer came, or a session began. */
+void tf_client_wait_reset(tf_client *client);
+void tf_client_wait_refused(const tf_request *request, const tf_result_refusal *refusal);
 
 /* -- client_send.c -- */
 typedef enum tf_step { TF_STEP_SENT, TF_STEP_IDLE, TF_STEP_BLOCKED, TF_STEP_ERROR } tf_step;

@@ -26,6 +26,7 @@ tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router
         return TF_ERR_AGAIN; /* as many results as the peer owes at a time */
     }
     if (err == TF_OK) {
+        tf_client_wait_begin(client);
         request->awaited.resolved = on_resolved;
         request->client = client;
         request->promise = promise;
@@ -250,6 +251,7 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
 
 static tf_err refused(tf_request *request, const tf_result_refusal *refusal)
 {
+    tf_client_wait_refused(request, refusal);
     switch (request->kind) {
     case TF_REQUEST_OPEN:
     case TF_REQUEST_SUBSCRIBE:
@@ -273,6 +275,7 @@ static tf_err tf_client_resolved(tf_request *request, const tf_router_event *eve
     (void)tf_map_remove(&request->client->rpc->requests, event->local);
     tf_hub_wake(request->client->conn); /* an answer makes room for the next request */
     if (event->kind != TF_RESOLUTION_REJECTION) {
+        tf_client_wait_reset(request->client);
         return answered(request, event);
     }
     return tf_result_refusal_read(event->data, &refusal) == TF_OK ? refused(request, &refusal) : TF_ERR_PEER_SYNTAX;

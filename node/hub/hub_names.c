@@ -17,15 +17,47 @@ static uint64_t hash_of(const tf_hub *hub, tf_slice bytes)
     return XXH3_64bits_withSeed(bytes.data, bytes.len, hub->hash_key);
 }
 
-static tf_name *find(const tf_hub *hub, tf_slice text)
+/* A name has one entry for each process that publishes it. The newest comes first and answers lookups. */
+static tf_name *find_from(tf_chain *at, tf_slice text)
 {
-    for (tf_chain *at = tf_chain_first(&hub->names.by_name, hash_of(hub, text)); at != NULL; at = at->next) {
+    for (; at != NULL; at = at->next) {
         tf_name *name = TF_CONTAINER(at, tf_name, same_hash);
         if (tf_slice_eq(tf_slice_of(name->bytes, name->len), text)) {
             return name;
         }
     }
     return NULL;
+}
+
+static tf_name *find(const tf_hub *hub, tf_slice text)
+{
+    return find_from(tf_chain_first(&hub->names.by_name, hash_of(hub, text)), text);
+}
+
+static tf_name *earlier(const tf_name *name)
+{
+    return find_from(name->same_hash.next, tf_slice_of(name->bytes, name->len));
+}
+
+/* The connection that hosts the object. NULL unless it has the publisher's key. */
+static tf_conn *host_of(const tf_hub *hub, const tf_name *name)
+{
+    tf_session *owner = NULL;
+    size_t exports = 0;
+    bool revoked = false;
+    bool known = tf_router_describe(hub->rpc.router, name->object.local, &owner, &exports, &revoked);
+    tf_conn *host = known && owner != NULL ? tf_router_owner(owner) : NULL;
+    return host != NULL && tf_node_id_eq(tf_conn_peer(host), &name->publisher->id) ? host : NULL;
+}
+
+/* The runtime probes rivals and ends the session of a dead one early. */
+static void set_rival(tf_hub *hub, const tf_name *name, bool has_rival)
+{
+    tf_conn *host = host_of(hub, name);
+    if (host != NULL) {
+        host->has_rival = has_rival;
+        tf_hub_wake(host);
+    }
 }
 
 static tf_publisher *find_publisher(const tf_hub *hub, const tf_node_id *id, uint64_t hash)
@@ -72,10 +104,16 @@ static void put_publisher(tf_hub *hub, tf_publisher *publisher)
 static void withdraw(tf_hub *hub, tf_name *name)
 {
     tf_chain_remove(&hub->names.by_name, name->hash, &name->same_hash);
+    const tf_name *left = find(hub, tf_slice_of(name->bytes, name->len));
+    if (left == NULL) {
+        hub->names.count--;
+        name->publisher->count--;
+        put_publisher(hub, name->publisher);
+    } else {
+        set_rival(hub, name, false);
+        set_rival(hub, left, earlier(left) != NULL);
+    }
     tf_hub_unwatch(&hub->rpc, &name->object);
-    hub->names.count--;
-    name->publisher->count--;
-    put_publisher(hub, name->publisher);
     tf_free(hub->config.mem, name, sizeof(*name) + name->len);
 }
 
@@ -137,26 +175,29 @@ static bool add(tf_hub *hub, tf_slice text, tf_publisher *publisher, tf_local ob
     }
     tf_err err = tf_chain_add(&hub->names.by_name, hash, &name->same_hash);
     TF_ASSERT(err == TF_OK);
-    hub->names.count++;
-    publisher->count++;
+    if (earlier(name) == NULL) {
+        hub->names.count++;
+        publisher->count++;
+    }
     return true;
 }
 
 /* -- publish, lookup ----------------------------------------------------------------------------------------------- */
 
-/* It stands for another object from now on. False: no memory. */
-static bool replace(tf_hub *hub, tf_name *name, tf_local object)
+/* Withdraws this entry and the earlier ones, except those hosted by other processes of the key than the caller and
+ * new_host. False: there was none to withdraw. */
+static bool withdraw_own(const tf_port_call *call, tf_name *name, const tf_conn *new_host)
 {
-    tf_local before = name->object.local;
-    if (tf_map_reserve(&hub->rpc.watches, 1) != TF_OK) {
-        return false;
+    bool any = false;
+    for (tf_name *next = NULL; name != NULL; name = next) {
+        const tf_conn *host = host_of(call->hub, name);
+        next = earlier(name);
+        if (host == NULL || host == new_host || host == tf_port_owner(call->port)) {
+            withdraw(call->hub, name);
+            any = true;
+        }
     }
-    tf_router_hold(hub->rpc.router, before); /* it may be the same */
-    tf_hub_unwatch(&hub->rpc, &name->object);
-    tf_err err = tf_hub_watch(&hub->rpc, &name->object, tf_hub_name_lost, object);
-    TF_ASSERT(err == TF_OK);
-    tf_router_release(hub->rpc.router, hub->rpc.now, before);
-    return true;
+    return any;
 }
 
 static tf_refusal publish_new(tf_hub *hub, const tf_node_id *id, tf_slice text, tf_local object)
@@ -193,7 +234,11 @@ static tf_refusal publish(const tf_port_call *call, const tf_router_event *event
         if (name == NULL) {
             return TF_REFUSAL_NOT_FOUND;
         }
-        withdraw(hub, name);
+        if (!withdraw_own(call, name, NULL)) {
+            while ((name = find(hub, text)) != NULL) {
+                withdraw(hub, name);
+            }
+        }
         return TF_REFUSAL_NONE;
     }
     tf_local object = event->refs[0].local;
@@ -203,7 +248,15 @@ static tf_refusal publish(const tf_port_call *call, const tf_router_event *event
     if (name == NULL) {
         return publish_new(hub, id, text, object);
     }
-    return replace(hub, name, object) ? TF_REFUSAL_NONE : TF_REFUSAL_OVERLOADED;
+    if (!add(hub, text, name->publisher, object)) {
+        return TF_REFUSAL_OVERLOADED;
+    }
+    (void)withdraw_own(call, name, host_of(hub, find(hub, text)));
+    name = find(hub, text);
+    for (bool has_rival = earlier(name) != NULL; has_rival && name != NULL; name = earlier(name)) {
+        set_rival(hub, name, true);
+    }
+    return TF_REFUSAL_NONE;
 }
 
 tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *event)

@@ -69,6 +69,11 @@ uint64_t tf_conn_session_number(const tf_conn *conn)
     return conn->config.link.session;
 }
 
+bool tf_conn_has_rival(const tf_conn *conn)
+{
+    return conn->has_rival;
+}
+
 uint32_t tf_conn_peer_max_in_flight(const tf_conn *conn)
 {
     return conn->config.peer_max_in_flight;

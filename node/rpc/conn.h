@@ -35,6 +35,8 @@ const tf_node_id *tf_conn_peer(const tf_conn *conn);
 uint64_t tf_conn_peer_instance(const tf_conn *conn);
 uint64_t tf_conn_session_number(const tf_conn *conn);
 uint32_t tf_conn_peer_max_in_flight(const tf_conn *conn);
+/* True while another process with the same key publishes one of its names. */
+bool tf_conn_has_rival(const tf_conn *conn);
 
 /* Link and session. After a tick call tf_hub_touch. An error of the session is kept and comes out of the hub as
  * TF_HUB_CONN_FAILED. */

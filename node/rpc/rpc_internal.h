@@ -14,6 +14,7 @@ struct tf_conn {
     /* The dispatcher's */
     tf_rpc *rpc; /* NULL: not attached */
     bool failed;
+    bool has_rival;
     tf_service *client; /* who uses the peer here, or NULL */
     void *served;       /* the server's state for this connection */
     tf_route via;       /* of the message in work */

@@ -197,42 +197,6 @@ static void refuse(tf_pending *p, tf_close_code code, const char *reason)
 
 /* -- HELLO --------------------------------------------------------------------------------------------------------- */
 
-static size_t instances_of(const tf_node *node, const tf_node_id *id)
-{
-    size_t count = 0;
-    for (const tf_connection *c = NULL; (c = tf_connection_next_of(node, id, c)) != NULL;) {
-        count++;
-    }
-    return count;
-}
-
-/* Of those that were accepted the one that has had no route the longest; NULL: all have one. */
-static tf_connection *longest_lost(const tf_node *node, const tf_node_id *id)
-{
-    tf_connection *found = NULL;
-    for (tf_connection *c = NULL; (c = tf_connection_next_of(node, id, c)) != NULL;) {
-        bool lost = c->stream == NULL && c->lost_since != TF_NEVER && !c->agreed.dialler;
-        if (lost && (found == NULL || c->lost_since < found->lost_since)) {
-            found = c;
-        }
-    }
-    return found;
-}
-
-/* A client that crashes again and again leaves sessions behind, each for session_timeout: they do not lock it out. */
-static bool has_room_for_instance(const tf_node *node, const tf_node_id *id)
-{
-    if (instances_of(node, id) < node->config.limits.instances) {
-        return true;
-    }
-    tf_connection *lost = longest_lost(node, id);
-    if (lost == NULL) {
-        return false;
-    }
-    tf_connection_close(lost, TF_CLOSE_TOO_MANY, "too many instances of this identity; this one is unreachable");
-    return true;
-}
-
 /* The connection of another instance that holds the place of an identity that says `exclusive`; NULL: it is free. */
 static tf_connection *holder_of_place(tf_node *node, const tf_node_id *id, const tf_hello *hello)
 {
@@ -304,7 +268,8 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
             tf_connection_close(c, TF_CLOSE_NORMAL, "a new session replaces this one");
         }
         tf_connection_start start = {.peer_id = *id, .standby = tf_node_standby(p->node, id), .agreed = agreed};
-        err = tf_connection_new(&c, p->node, &start);
+        c = NULL;
+        err = tf_eviction_make_room(p->node, NULL) ? tf_connection_new(&c, p->node, &start) : TF_ERR_LIMIT_ITEMS;
         if (err == TF_OK) {
             tf_peer_accepted(c);
         }
@@ -350,7 +315,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         refuse(p, TF_CLOSE_KEY_IN_USE, "this node has dialled you already");
         return;
     }
-    if (before == NULL && !has_room_for_instance(node, id)) {
+    if (before == NULL && !tf_eviction_make_room(node, id)) {
         refuse(p, TF_CLOSE_TOO_MANY, "too many instances of this identity; see [limits] instances");
         return;
     }
@@ -435,9 +400,11 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     } else {
         node->stats.handshakes_failed++;
     }
-    TF_LOG(node->config.log, TF_LOG_WARN, refused ? "handshake_refused" : "handshake_failed", NULL,
-           tf_log_address("address", tf_stream_remote(p->stream)),
-           tf_log_str("reason", tf_stream_reason_name(end->reason)), tf_log_str("text", end->text));
+    const tf_log_field fields[] = {tf_log_address("address", tf_stream_remote(p->stream)),
+                                   tf_log_str("reason", tf_stream_reason_name(end->reason)),
+                                   tf_log_str("text", end->text), tf_log_node("key", end->key)};
+    tf_log_write(node->config.log, TF_LOG_WARN, refused ? "handshake_refused" : "handshake_failed", NULL, fields,
+                 end->key != NULL ? 4 : 3);
     pending_free(p);
 }
 

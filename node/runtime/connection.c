@@ -226,6 +226,7 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection
                          .session = start->agreed->session,
                          .agreed = *start->agreed,
                          .lost_since = tf_edge_now(),
+                         .silent_since = TF_NEVER,
                          .next = node->connections};
     if (node->connections != NULL) {
         node->connections->prev = c;
@@ -310,6 +311,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     c->stream = NULL;
     tf_stream_free(stream);
     tf_link_stream_down(c->link, tf_edge_now());
+    tf_link_probe(c->link, tf_edge_now()); /* the peer's process may be gone */
     tf_hub_touch(c->node->rpc, c->conn);
     if (c->peer != NULL && !c->failed) {
         tf_peer_stream_ended(c->peer, end->text);
@@ -357,6 +359,7 @@ tf_err tf_connection_adopt(tf_connection *c, tf_stream **stream, const tf_agreed
     tf_err err = TF_OK;
     tf_log_peer who = tf_connection_log_peer(c);
     c->agreed = *agreed;
+    c->silent_since = TF_NEVER;
     c->generation = agreed->generation;
     if (c->stream != NULL) {
         tf_stream_free(c->stream); /* the same route of the same session: the newer one has it now */
@@ -456,18 +459,14 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
 
 static void watch_loss(tf_connection *c, tf_time now)
 {
-    bool carries = c->stream != NULL || tf_link_verdict(c->link, TF_ROUTE_DATAGRAM) == TF_VERDICT_UP ||
-                   tf_link_verdict(c->link, TF_ROUTE_DATAGRAM) == TF_VERDICT_STALLED;
-    if (carries) {
-        c->lost_since = TF_NEVER;
-    } else if (c->lost_since == TF_NEVER) {
-        c->lost_since = now;
-    }
+    tf_routes live = tf_link_live_routes(c->link);
+    c->silent_since = live != 0 ? TF_NEVER : tf_time_min(c->silent_since, now);
+    c->lost_since = live != 0 || c->stream != NULL ? TF_NEVER : tf_time_min(c->lost_since, now);
 }
 
 static void set_timer(tf_connection *c)
 {
-    tf_time deadline = tf_conn_deadline(c->conn);
+    tf_time deadline = tf_time_min(tf_conn_deadline(c->conn), tf_eviction_deadline(c));
     if (c->keyring != NULL) {
         deadline = tf_time_min(deadline, tf_keyring_deadline(c->keyring));
     }
@@ -493,6 +492,10 @@ static void over(tf_connection *c)
 void tf_connection_flush(tf_connection *c)
 {
     tf_link_event event;
+    if (tf_conn_has_rival(c->conn) && !c->had_rival) {
+        tf_link_probe(c->link, tf_edge_now());
+    }
+    c->had_rival = tf_conn_has_rival(c->conn);
     flush_stream(c);
     tf_connection_flush_datagrams(c);
     while (tf_link_next_event(c->link, &event)) {
@@ -509,6 +512,10 @@ void tf_connection_flush(tf_connection *c)
         tf_log_event(c->node->config.log, TF_LOG_WARN, "session_timeout", &who);
         (void)snprintf(c->why, sizeof(c->why), "session timeout");
         over(c);
+        return;
+    }
+    if (now >= tf_eviction_deadline(c)) {
+        tf_eviction_close(c, "unresponsive, and another process publishes the same name");
         return;
     }
     if (!c->announced && tf_link_is_carrying(c->link)) {

@@ -2,10 +2,9 @@
  * back-off for as long as the node lives. */
 #include <stdio.h>
 
+#include "handshake/node_id.h"
 #include "node/runtime/peer_internal.h"
 #include "proto/frame.h"
-
-#define DIAL_REFUSALS_MAX 3u /* closes before WELCOME in a row that count as refused */
 
 static void start_dial(tf_peer *peer);
 
@@ -54,29 +53,71 @@ static void stop_dial(tf_peer *peer)
     peer->state = PEER_WAITING;
 }
 
-/* The first connection did not come about: nothing more is tried. */
-static void give_up(tf_peer *peer, tf_err err, const char *text)
+static const char *describe_failure(const tf_peer *peer, char out[TF_WHY_MAX])
 {
+    const tf_peer_failure *failure = &peer->failure;
+    if (failure->code == NULL || strcmp(failure->code, tf_close_text(TF_CLOSE_REFUSED)) == 0) {
+        return failure->cause == TF_WAIT_NONE ? "no answer in time" : failure->text;
+    }
+    (void)snprintf(out, TF_WHY_MAX, "%.32s: %s", failure->code, failure->text);
+    return out;
+}
+
+/* Nothing more is tried. */
+static void give_up(tf_peer *peer, tf_err err)
+{
+    char text[TF_WHY_MAX];
     stop_dial(peer);
     (void)event_del(peer->give_up);
     peer->state = PEER_STOPPED;
-    tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, text);
+    tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, describe_failure(peer, text));
 }
 
-static void dial_failed(tf_peer *peer, bool refused, const char *text)
+static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, const char *text)
 {
+    peer->failure.cause = cause;
+    peer->failure.code = code;
+    (void)snprintf(peer->failure.text, sizeof(peer->failure.text), "%s", text);
+}
+
+static bool code_is_refusal(uint64_t code)
+{
+    return code == TF_CLOSE_REFUSED || code == TF_CLOSE_KEY_IN_USE || code == TF_CLOSE_UNSUPPORTED_VERSION;
+}
+
+static bool stops_when_refused(const tf_peer *peer)
+{
+    return peer->options.stop_when_refused || (!peer->connected && peer->options.connect_timeout != TF_NEVER);
+}
+
+/* Ends the dial after set_failure. */
+static void end_dial(tf_peer *peer, bool refused)
+{
+    char text[TF_WHY_MAX];
     tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-    (void)snprintf(peer->why, sizeof(peer->why), "%s", text);
     TF_LOG(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, tf_log_bool("refused", refused),
-           tf_log_str("reason", text));
-    if (refused && !peer->connected && peer->options.connect_timeout != TF_NEVER) {
-        give_up(peer, TF_ERR_PEER_REFUSED, peer->why);
+           tf_log_str("reason", describe_failure(peer, text)));
+    if (refused && stops_when_refused(peer)) {
+        give_up(peer, TF_ERR_PEER_REFUSED);
         return;
     }
     tf_stream_free(peer->dial);
     peer->dial = NULL;
     peer->restarted = false;
     schedule_redial(peer);
+}
+
+static void dial_failed(tf_peer *peer, const char *text)
+{
+    set_failure(peer, TF_WAIT_UNREACHABLE, NULL, text);
+    end_dial(peer, false);
+}
+
+/* Only a peer that has proved its key can refuse. */
+static void dial_refused(tf_peer *peer, uint64_t code, const char *text)
+{
+    set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), text);
+    end_dial(peer, code_is_refusal(code));
 }
 
 static void on_redial(evutil_socket_t fd, short what, void *ctx)
@@ -87,7 +128,7 @@ static void on_redial(evutil_socket_t fd, short what, void *ctx)
     if (peer->state == PEER_WAITING) {
         start_dial(peer);
     } else if (peer->state == PEER_DIALLING) {
-        dial_failed(peer, false, "no WELCOME in time");
+        dial_failed(peer, "no WELCOME in time");
     }
 }
 
@@ -97,9 +138,7 @@ static void on_give_up(evutil_socket_t fd, short what, void *ctx)
     (void)what;
     tf_peer *peer = ctx;
     if (!peer->connected) {
-        char text[TF_STREAM_TEXT_MAX];
-        (void)snprintf(text, sizeof(text), "%s", peer->why[0] != '\0' ? peer->why : "no answer in time");
-        give_up(peer, TF_ERR_TIMEOUT, text);
+        give_up(peer, peer->failure.cause == TF_WAIT_WRONG_HOST ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
     }
 }
 
@@ -170,7 +209,7 @@ static void dial_opened(void *ctx, tf_stream *stream)
     tf_frame frame = {.type = TF_FRAME_HELLO, .u.payload = tf_slice_of(payload, len)};
     tf_wr_init(&w, buf, sizeof(buf));
     if (err != TF_OK || !tf_frame_write(&w, &frame) || tf_stream_room(stream) < tf_wr_len(&w)) {
-        dial_failed(peer, false, "HELLO could not be written");
+        dial_failed(peer, "HELLO could not be written");
         return;
     }
     tf_stream_write(stream, tf_slice_of(buf, tf_wr_len(&w)));
@@ -183,7 +222,7 @@ static void welcomed(tf_peer *peer, const tf_agreed *agreed)
 {
     tf_err err = TF_OK;
     if (agreed->resumed && (peer->connection == NULL || peer->connection->session != agreed->session)) {
-        dial_failed(peer, false, "the session to resume ended meanwhile");
+        dial_failed(peer, "the session to resume ended meanwhile");
         return;
     }
     if (agreed->resumed) {
@@ -203,14 +242,14 @@ static void welcomed(tf_peer *peer, const tf_agreed *agreed)
         if (peer->connection != NULL) {
             tf_connection_close(peer->connection, tf_close_from_err(err), tf_err_text(err));
         }
-        dial_failed(peer, false, tf_err_text(err));
+        dial_failed(peer, tf_err_text(err));
         return;
     }
     tf_stream *stream = peer->dial;
     peer->dial = NULL;
     peer->state = PEER_WAITING;
     (void)event_del(peer->redial);
-    peer->refusals = 0;
+    set_failure(peer, TF_WAIT_NONE, NULL, "");
     peer->handshakes++;
     peer->wants_generation = false;
     peer->restarted = false;
@@ -223,20 +262,15 @@ static void welcomed(tf_peer *peer, const tf_agreed *agreed)
     }
 }
 
-static bool code_is_refusal(uint64_t code)
-{
-    return code == TF_CLOSE_REFUSED || code == TF_CLOSE_KEY_IN_USE || code == TF_CLOSE_UNSUPPORTED_VERSION;
-}
-
 static void answered(tf_peer *peer, const tf_frame *frame)
 {
     tf_welcome welcome;
     tf_agreed agreed;
     char text[TF_STREAM_TEXT_MAX];
     if (frame->type == TF_FRAME_CLOSE) {
-        (void)snprintf(text, sizeof(text), "%s: %.*s", tf_close_text(frame->u.close.code),
-                       (int)frame->u.close.reason.len, (const char *)frame->u.close.reason.data);
-        dial_failed(peer, code_is_refusal(frame->u.close.code), text);
+        (void)snprintf(text, sizeof(text), "%.*s", (int)frame->u.close.reason.len,
+                       (const char *)frame->u.close.reason.data);
+        dial_refused(peer, frame->u.close.code, text);
         return;
     }
     if (peer->connection != NULL) { /* more went out by the datagram route while the HELLO was on its way */
@@ -246,11 +280,13 @@ static void answered(tf_peer *peer, const tf_frame *frame)
     if (err == TF_OK) {
         err = tf_negotiate_accept(&peer->hello, &welcome, &peer->hello_state, &agreed);
     }
-    if (err != TF_OK) {
-        dial_failed(peer, err == TF_ERR_PEER_VERSION, tf_err_text(err));
-        return;
+    if (err == TF_OK) {
+        welcomed(peer, &agreed);
+    } else if (err == TF_ERR_PEER_VERSION) {
+        dial_refused(peer, TF_CLOSE_UNSUPPORTED_VERSION, tf_err_text(err));
+    } else {
+        dial_failed(peer, tf_err_text(err));
     }
-    welcomed(peer, &agreed);
 }
 
 static void dial_readable(void *ctx, tf_stream *stream)
@@ -265,7 +301,7 @@ static void dial_readable(void *ctx, tf_stream *stream)
         return;
     }
     if (err != TF_OK) {
-        dial_failed(peer, false, tf_err_text(err));
+        dial_failed(peer, tf_err_text(err));
         return;
     }
     tf_stream_consume(stream, in.len - tf_rd_left(&r)); /* the bytes stay valid for as long as this callback */
@@ -276,13 +312,22 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     (void)stream;
     tf_peer *peer = ctx;
-    bool refused = end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH;
-    if (!refused && end->opened && end->reason != TF_STREAM_TIMEOUT) {
-        refused = ++peer->refusals >= DIAL_REFUSALS_MAX; /* closed before WELCOME, again and again */
-    } else {
-        peer->refusals = 0;
+    char key[TF_NODE_ID_TEXT_LEN + 1];
+    char text[TF_STREAM_TEXT_MAX] = "another host answered, without the key in the URI (a captive portal?)";
+    if (end->reason != TF_STREAM_REFUSED && end->reason != TF_STREAM_AUTH) {
+        dial_failed(peer, end->text);
+        return;
     }
-    dial_failed(peer, refused, end->text);
+    if (end->opened) {
+        dial_refused(peer, TF_CLOSE_REFUSED, end->text);
+        return;
+    }
+    if (end->key != NULL) {
+        tf_node_id_format(end->key, key);
+        (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
+    }
+    set_failure(peer, TF_WAIT_WRONG_HOST, NULL, text);
+    end_dial(peer, false);
 }
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
@@ -322,7 +367,7 @@ static void resolved(void *ctx, const tf_address *found, size_t count, const cha
     }
     if (err != TF_OK) {
         peer->dial = NULL;
-        dial_failed(peer, false, count == 0 ? error : tf_err_text(err));
+        dial_failed(peer, count == 0 ? error : tf_err_text(err));
     }
     tf_resolve_free(peer->resolve);
     peer->resolve = NULL;
@@ -344,7 +389,7 @@ static void start_dial(tf_peer *peer)
     peer->state = PEER_RESOLVING;
     if (tf_resolve_start(&peer->resolve, &config, &peer->uri.stream, resolved, peer) != TF_OK) {
         peer->resolve = NULL;
-        dial_failed(peer, false, "the host name could not be looked up");
+        dial_failed(peer, "the host name could not be looked up");
     }
 }
 
@@ -352,7 +397,7 @@ static void start_dial(tf_peer *peer)
 
 void tf_peer_stream_ended(tf_peer *peer, const char *why)
 {
-    (void)snprintf(peer->why, sizeof(peer->why), "%s", why);
+    set_failure(peer, TF_WAIT_UNREACHABLE, NULL, why);
     peer->lost_at = tf_edge_now();
     tf_backoff_down(&peer->backoff, peer->lost_at);
     if (peer->state == PEER_WAITING) {
@@ -434,7 +479,7 @@ void tf_peer_carrying(tf_peer *peer)
 
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 {
-    bool final = !peer->connected && code_is_refusal(code) && peer->options.connect_timeout != TF_NEVER;
+    bool final = code_is_refusal(code) && stops_when_refused(peer);
     if (peer->connected) {
         tf_peer_push_failure(peer, TF_EVENT_DISCONNECTED, TF_ERR_CLOSED, why);
     }
@@ -446,7 +491,8 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
     (void)event_del(peer->rehandshake);
     tf_peer_datagram_over(peer);
     if (final) {
-        give_up(peer, TF_ERR_PEER_REFUSED, why);
+        set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), why);
+        give_up(peer, TF_ERR_PEER_REFUSED);
     } else if (peer->state == PEER_WAITING && !peer->node->draining) {
         schedule_redial(peer);
     }

@@ -512,7 +512,7 @@ void tf_node_settle(tf_node *node)
     if (more) {
         node->awake = true;
     }
-    tf_node_arm(node->hub_timer, tf_hub_deadline(node->hub));
+    tf_node_arm(node->hub_timer, tf_time_min(tf_hub_deadline(node->hub), tf_peers_watch(node)));
     tf_log_tick(node->config.log, tf_edge_now());
     tf_node_arm(node->summary, tf_log_deadline(node->config.log));
 }

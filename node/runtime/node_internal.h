@@ -163,6 +163,16 @@ void tf_acceptor_accepted(tf_node *node, int fd);
 void tf_pending_linger(tf_node *node, tf_stream **stream, tf_slice last);
 void tf_acceptor_free_all(tf_node *node);
 
+/* -- eviction.c ---------------------------------------------------------------------------------------------------- */
+
+/* Makes room for one more session of a key, or with NULL of the node. False: the limit is reached and no session is
+ * known to be dead. They are then probed, so that a later attempt may succeed. */
+bool tf_eviction_make_room(tf_node *node, const tf_node_id *key);
+/* When a silent session must give way to another publisher of one of its names; TF_NEVER: it need not. */
+tf_time tf_eviction_deadline(const tf_connection *c);
+/* Logs, closes and frees the session. */
+void tf_eviction_close(tf_connection *c, const char *reason);
+
 /* -- connection.c -------------------------------------------------------------------------------------------------- */
 
 typedef struct tf_connection_start {
@@ -241,6 +251,9 @@ struct tf_connection {
     size_t candidate_credit; /* bytes that may still go there: 3 times what came from it */
     struct event *timer;
     tf_time lost_since; /* no route carries; TF_NEVER: one does */
+    tf_time silent_since; /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
+    tf_time probe_allowed_at; /* for eviction.c */
+    bool had_rival;     /* at the last flush */
     bool announced;     /* peer was told that messages flow */
     bool failed;        /* ended by an error or a CLOSE: flush, then free */
     bool closed_by_peer;
@@ -277,6 +290,8 @@ bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id);
 tf_slice tf_gap_text(tf_slice reason);
 tf_slice tf_ended_text(tf_slice reason);
 tf_peer *tf_peer_next(const tf_peer *peer);
+/* Reports waits that have become long (peer_wait.c). Returns the time of the next check. */
+tf_time tf_peers_watch(tf_node *node);
 /* Sends what waits in the datagram sockets. */
 void tf_peer_flush_all(tf_node *node);
 

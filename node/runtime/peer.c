@@ -292,6 +292,7 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
         return TF_ERR_NOMEM;
     }
     *peer = (tf_peer){.node = node, .uri = *uri, .options = options != NULL ? *options : (tf_connect_options){0}};
+    peer->watch = (tf_peer_watch){.offline_since = tf_edge_now(), .report_at = TF_NEVER};
     if (peer->options.routes == 0) {
         peer->options.routes = TF_ROUTES_BOTH;
     }

@@ -8,6 +8,7 @@
 #include "node/sys/resolve.h"
 
 #define PEER_EVENTS_MAX 64u
+#define PEER_CAUSES_MAX 16u
 
 typedef enum tf_peer_state {
     PEER_WAITING,   /* for the redial timer, or for a reason to dial */
@@ -24,6 +25,23 @@ typedef struct tf_peer_event_record {
     tf_verdict verdict;
     char text[TF_STREAM_TEXT_MAX];
 } tf_peer_event_record;
+
+/* Why the last dial failed, or the stream or session ended. */
+typedef struct tf_peer_failure {
+    tf_wait_cause cause; /* TF_WAIT_NONE: nothing has failed since the last handshake */
+    const char *code;    /* static; NULL unless the cause is TF_WAIT_REFUSED */
+    char text[TF_STREAM_TEXT_MAX];
+} tf_peer_failure;
+
+/* The state of peer_wait.c. */
+typedef struct tf_peer_watch {
+    tf_time offline_since; /* TF_NEVER: online */
+    tf_time online_since;
+    tf_time report_at; /* TF_NEVER: there is no long wait */
+    tf_time forget_at;
+    uint64_t reported[PEER_CAUSES_MAX]; /* hashes of cause and code */
+    size_t reported_count;
+} tf_peer_watch;
 
 struct tf_remote {
     tf_remote *next;
@@ -67,12 +85,12 @@ struct tf_peer {
     struct event *redial;
     struct event *give_up;
     tf_time lost_at; /* the stream, while the session lives */
-    unsigned refusals;
     bool connected; /* once */
     uint64_t dials;
     uint64_t handshakes;
     tf_peer_stats past; /* of the sessions that are over */
-    char why[TF_STREAM_TEXT_MAX]; /* the last failure of a dial */
+    tf_peer_failure failure;
+    tf_peer_watch watch;
     tf_peer_event_record events[PEER_EVENTS_MAX];
     size_t event_first;
     size_t event_count;

@@ -20,6 +20,7 @@ typedef struct bucket {
     const char *event; /* NULL: unused. Literals: the same event need not have the same address */
     bool has_peer;
     tf_node_id peer;
+    char name[64 + 1];
     tf_log_level level;
     unsigned written;    /* since the last summary */
     uint64_t suppressed; /* since the last summary */
@@ -371,6 +372,7 @@ static bucket *find(tf_log *log, const char *event, const tf_log_peer *peer)
         log->next_due = tf_time_min(log->next_due, unused->due);
         if (peer != NULL) {
             unused->peer = peer->id;
+            (void)snprintf(unused->name, sizeof(unused->name), "%s", peer->name != NULL ? peer->name : "");
         }
     }
     return unused;
@@ -387,7 +389,7 @@ static bool admit(tf_log *log, tf_log_level level, const char *event, const tf_l
         return true; /* an embedding program has more event names than the table holds */
     }
     b->level = level;
-    if (b->written < TF_LOG_BURST) {
+    if (b->written < log->config.burst) {
         b->written++;
         return true;
     }
@@ -400,7 +402,7 @@ static void summarise(tf_log *log, const bucket *b)
     line l;
     line_begin(&l, log, b->level, b->event);
     if (b->has_peer) {
-        put_peer(&l, NULL, &b->peer);
+        put_peer(&l, b->name, &b->peer);
     }
     const tf_log_field suppressed = tf_log_uint("suppressed", b->suppressed);
     put_whole(&l, &suppressed);
@@ -488,6 +490,7 @@ tf_err tf_log_new(tf_log **out, const tf_log_config *config)
     }
     log->config = *config;
     log->config.mem = mem;
+    log->config.burst = config->burst != 0 ? config->burst : TF_LOG_BURST;
     log->config.now = config->now != NULL ? config->now : tf_edge_now;
     log->config.wall_ms = config->wall_ms != NULL ? config->wall_ms : tf_edge_wall_ms;
     log->next_due = TF_NEVER;

@@ -39,6 +39,7 @@ typedef struct tf_log_config {
     tf_time (*now)(void);     /* NULL: tf_edge_now */
     int64_t (*wall_ms)(void); /* NULL: tf_edge_wall_ms */
     const tf_mem *mem;        /* NULL: tf_edge_mem() */
+    unsigned burst;           /* lines per event and peer between two summaries; 0: TF_LOG_BURST */
 } tf_log_config;
 
 /* Creates a log that writes to a descriptor. While the reader stalls, 64 KiB of lines are queued; further lines are

@@ -193,8 +193,8 @@ def test_datagrams_that_do_not_get_through_are_named(world):
     forwarder = world.forwarder(relay, "--udp-drop", "100")
     program = ping(world, relay.uri_via(forwarder), "--routes", "datagram", "--connect-timeout", "3s")
     out, err = program.ends(UNREACHABLE)
-    assert out == b"" and err == (f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
-                                  "no reply on the datagram route; check that UDP is not blocked\n"), (out, err)
+    assert out == b"" and err.endswith(f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
+                                       "no reply on the datagram route; check that UDP is not blocked\n"), (out, err)
 
 
 def test_ping_shows_routes_that_fail_and_come_back(world):

@@ -182,7 +182,7 @@ START_TEST(log_more_than_the_burst_is_counted_and_summed_up)
     ck_assert_str_eq(written(), "");
     now += TF_LOG_SUMMARY;
     tf_log_tick(log_, now);
-    ck_assert_str_eq(written(), HEAD "noise peer=aaaaaaaa suppressed=7\n");
+    ck_assert_str_eq(written(), HEAD "noise peer=a:aaaaaaaa suppressed=7\n");
     tf_log_event(log_, TF_LOG_INFO, "noise", &a); /* it begins anew */
     ck_assert_uint_eq(lines_of(written()), 1);
     now = tf_log_deadline(log_);

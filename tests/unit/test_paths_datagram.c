@@ -33,6 +33,13 @@ int sendmmsg(int fd, struct mmsghdr *messages, unsigned count, int flags)
     return (int)syscall(SYS_sendmmsg, fd, messages, count, flags);
 }
 
+static bool old_kernel; /* it has no UDP socket options */
+
+int getsockopt(int fd, int level, int name, void *value, socklen_t *len)
+{
+    return (int)syscall(SYS_getsockopt, fd, level, old_kernel && level == IPPROTO_UDP ? -1 : name, value, len);
+}
+
 static void sending_fails(int error, unsigned calls, bool only_segmented)
 {
     fail_with = error;
@@ -268,6 +275,22 @@ START_TEST(datagram_to_another_family_or_too_long_is_refused)
 END_TEST
 
 /* -- batches ------------------------------------------------------------------------------------------------------- */
+
+START_TEST(datagram_a14_old_kernel_gets_no_segmented_sends)
+{
+    old_kernel = true;
+    set_up("127.0.0.1", AF_INET);
+    old_kernel = false;
+    tf_datagram_path to = path_to("127.0.0.1");
+    sending_fails(EIO, 1, true);
+    ck_assert_uint_eq(send_numbered(&client, &to, 0, 10, 100), 10);
+    ck_assert_int_eq(tf_datagram_flush(client.socket), TF_OK);
+    run_until(&server.packets, 10);
+    ck_assert_uint_eq(fail_calls, 1);
+    sending_fails(0, 0, false);
+    tear_down();
+}
+END_TEST
 
 START_TEST(datagram_packets_of_one_size_share_system_calls)
 {
@@ -516,6 +539,7 @@ int main(void)
                                   datagram_leaves_by_the_bound_address,
                                   datagram_socket_bound_to_another_family_is_refused,
                                   datagram_to_another_family_or_too_long_is_refused,
+                                  datagram_a14_old_kernel_gets_no_segmented_sends,
                                   datagram_packets_of_one_size_share_system_calls,
                                   datagram_packets_of_mixed_sizes_arrive_whole_and_in_order,
                                   datagram_full_batch_is_flushed_by_itself,

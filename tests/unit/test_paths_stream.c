@@ -1,4 +1,5 @@
 /* Streams over loopback: bytes, back-pressure, endings, memory. */
+#include "paths/stream_internal.h"
 #include "tests/unit/stream_ends.h"
 
 /* -- bytes --------------------------------------------------------------------------------------------------------- */
@@ -32,6 +33,30 @@ START_TEST(stream_bytes_arrive_in_both_directions)
     tf_stream_get_stats(dialler.stream, &stats);
     ck_assert_uint_eq(stats.written_bytes, dialler.sent);
     ck_assert_uint_eq(stats.read_bytes, acceptor.sent);
+    tear_down();
+}
+END_TEST
+
+static void count_key_update(int sent, int version, int type, const void *message, size_t len, SSL *ssl, void *count)
+{
+    (void)version, (void)len, (void)ssl;
+    *(int *)count += !sent && type == SSL3_RT_HANDSHAKE && *(const uint8_t *)message == SSL3_MT_KEY_UPDATE;
+}
+
+START_TEST(stream_a15_key_is_updated_by_record_count)
+{
+    int updates = 0;
+    set_up();
+    connect_both();
+    SSL_set_msg_callback(tf_stream_ssl(acceptor.stream), count_key_update);
+    SSL_set_msg_callback_arg(tf_stream_ssl(acceptor.stream), &updates);
+    dialler.stream->stats.written_records = TF_STREAM_KEY_RECORDS - 20;
+    dialler.to_send = acceptor.to_send = 100 * TF_STREAM_RECORD;
+    pump(&dialler);
+    pump(&acceptor);
+    run_until(all_arrived);
+    ck_assert(!dialler.wrong && !acceptor.wrong);
+    ck_assert_int_eq(updates, 1);
     tear_down();
 }
 END_TEST
@@ -368,6 +393,7 @@ int main(void)
 {
     const TTest *const tests[] = {stream_dial_opens_with_the_proved_keys,
                                   stream_bytes_arrive_in_both_directions,
+                                  stream_a15_key_is_updated_by_record_count,
                                   stream_small_writes_come_in_few_turns,
                                   stream_bytes_right_behind_the_handshake_arrive,
                                   stream_without_waiting_bytes_holds_no_buffer,

@@ -1,0 +1,125 @@
+/* Explains why a dialled peer makes no progress, and reports each cause of a long wait once. */
+#include <xxhash.h>
+
+#include "node/runtime/peer_internal.h"
+
+#define LONG_WAIT (1250 * TF_MS)
+#define CONFIRMATION (250 * TF_MS)    /* lets a process that was blocked read its sockets before it reports */
+#define REPEAT_AFTER (60 * TF_SECOND) /* a cause within a session is reported again only after it was absent so long */
+
+static bool is_online(const tf_peer *peer)
+{
+    const tf_connection *c = peer->connection;
+    return c != NULL && (tf_link_live_routes(c->link) & c->agreed.send_routes) != 0;
+}
+
+static tf_wait offline_wait(const tf_peer *peer)
+{
+    tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch.offline_since, tf_edge_now())};
+    if (peer->connection != NULL && tf_link_live_routes(peer->connection->link) == TF_ROUTES_STREAM) {
+        wait.text = tf_slice_str("no reply on the datagram route");
+    } else if (peer->failure.cause == TF_WAIT_NONE) {
+        wait.text = tf_slice_str("no answer");
+    } else {
+        wait.cause = peer->failure.cause;
+        wait.code = tf_slice_str(peer->failure.code);
+        wait.text = tf_slice_str(peer->failure.text);
+    }
+    return wait;
+}
+
+bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
+{
+    tf_client_wait wait;
+    if (peer == NULL || out == NULL) {
+        return false;
+    }
+    *out = (tf_wait){.cause = TF_WAIT_NONE};
+    if (peer->state == PEER_STOPPED || !is_online(peer)) {
+        *out = offline_wait(peer);
+    } else if (!tf_client_get_wait(peer->client, &wait)) {
+        return false;
+    } else if (wait.code.len > 0) {
+        *out = (tf_wait){TF_WAIT_REFUSED, wait.since, wait.code, wait.message};
+    } else if (!tf_link_is_transferring(peer->connection->link)) {
+        out->cause = TF_WAIT_NO_ANSWER;
+        out->since = tf_time_max(wait.since, peer->watch.online_since);
+        out->text = tf_slice_str("connected, but a request has not been answered");
+    }
+    return out->cause != TF_WAIT_NONE;
+}
+
+/* An outage began before the unanswered probes that revealed it. */
+static tf_time outage_start(const tf_peer *peer, tf_time now)
+{
+    const tf_connection *c = peer->connection;
+    if (c == NULL) {
+        return now;
+    }
+    tf_time probed = now - tf_time_min(now, TF_PROBES_DOWN * TF_PROBE_MIN);
+    return tf_time_max(probed, c->stream == NULL ? peer->lost_at : tf_link_heard(c->link));
+}
+
+static void track_outage(tf_peer *peer, tf_time now)
+{
+    tf_peer_watch *watch = &peer->watch;
+    bool online = is_online(peer);
+    if (!online && watch->offline_since == TF_NEVER) {
+        watch->offline_since = outage_start(peer, now);
+    } else if (online && watch->offline_since != TF_NEVER) {
+        watch->offline_since = TF_NEVER;
+        watch->online_since = now;
+        watch->reported_count = 0;
+    }
+}
+
+static void report_once(tf_peer *peer, const tf_wait *wait)
+{
+    tf_peer_watch *watch = &peer->watch;
+    uint64_t cause = XXH3_64bits_withSeed(wait->code.data, wait->code.len, wait->cause);
+    for (size_t i = 0; i < watch->reported_count; i++) {
+        if (watch->reported[i] == cause) {
+            return;
+        }
+    }
+    if (watch->reported_count < PEER_CAUSES_MAX) {
+        watch->reported[watch->reported_count++] = cause;
+        peer->options.waiting(peer->options.user, wait);
+    }
+}
+
+/* Returns when to look again. */
+static tf_time look(tf_peer *peer, tf_time now)
+{
+    tf_peer_watch *watch = &peer->watch;
+    tf_wait wait;
+    tf_time long_at = tf_peer_get_wait(peer, &wait) ? wait.since + LONG_WAIT : TF_NEVER;
+    if (wait.cause == TF_WAIT_NO_ANSWER) {
+        long_at += tf_link_srtt(peer->connection->link, TF_ROUTE_STREAM);
+    }
+    if (now < long_at) {
+        watch->report_at = TF_NEVER;
+        watch->reported_count = now < watch->forget_at ? watch->reported_count : 0;
+        return long_at;
+    }
+    watch->report_at = tf_time_min(watch->report_at, now + CONFIRMATION);
+    if (now < watch->report_at) {
+        return watch->report_at;
+    }
+    watch->forget_at = now + REPEAT_AFTER;
+    report_once(peer, &wait);
+    return TF_NEVER;
+}
+
+tf_time tf_peers_watch(tf_node *node)
+{
+    tf_time deadline = TF_NEVER;
+    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        tf_time now = tf_edge_now();
+        track_outage(peer, now);
+        if (peer->options.waiting != NULL && peer->state != PEER_STOPPED) {
+            deadline = tf_time_min(deadline, look(peer, now));
+        }
+    }
+    return deadline;
+}
