@@ -30,6 +30,9 @@ static uint32_t digit_of(uint8_t c)
     if (c >= 'a' && c <= 'z') {
         return (uint32_t)c - 'a';
     }
+    if (c >= 'A' && c <= 'Z') {
+        return (uint32_t)c - 'A';
+    }
     return c >= '2' && c <= '7' ? (uint32_t)c - '2' + 26u : 32u;
 }
 

@@ -13,8 +13,8 @@ TF_PUBLIC_BEGIN
 /* Writes TF_NODE_ID_TEXT_LEN characters and a NUL. */
 void tf_node_id_format(const tf_node_id *id, char out[TF_NODE_ID_TEXT_LEN + 1]);
 
-/* Exactly the text that tf_node_id_format writes, nothing else (one id has one text): TF_ERR_USAGE for another length,
- * upper case, another alphabet, or trailing bits that are not zero; *out is then untouched. */
+/* Reads the text that tf_node_id_format writes, in either case. TF_ERR_USAGE for another length,
+ * another alphabet, or trailing bits that are not zero; *out is then untouched. */
 TF_MUST_CHECK tf_err tf_node_id_parse(tf_node_id *out, tf_slice text);
 
 /* Order of node ids as big-endian numbers: below, equal to or above zero, like memcmp. */

@@ -19,7 +19,7 @@ TF_MUST_CHECK tf_err tf_identity_new(tf_identity **out, const uint8_t seed[TF_SE
 TF_MUST_CHECK tf_err tf_identity_generate(tf_identity **out, const tf_rand *rand);
 
 /* From the private text: 44 characters of canonical base64, white space before and after allowed (a key file).
- * TF_ERR_USAGE when it is anything else. */
+ * Also reads an unencrypted Ed25519 key in PKCS #8 or OpenSSH format. TF_ERR_USAGE for anything else. */
 TF_MUST_CHECK tf_err tf_identity_parse(tf_identity **out, tf_slice text);
 
 /* Wipes the secret and frees. NULL is fine. */

@@ -54,16 +54,21 @@ static void print_stats(const tf_cli *cli)
 {
     tf_peer_stats stats;
     char text[TF_TIME_TEXT_MAX];
+    FILE *err = tf_err_begin();
+    if (err == NULL) {
+        return;
+    }
     tf_peer_get_stats(cli->peer, &stats);
     tf_time span = stats.now - cli->started;
     if (cli->json) {
-        (void)fprintf(stderr, "{\"v\":1,\"type\":\"stats\",\"command\":\"%s\",\"span_us\":%" PRIu64, cli->command, span);
-        tf_stats_print_json(&stats, stderr);
-        (void)fputs("}\n", stderr);
+        (void)fprintf(err, "{\"v\":1,\"type\":\"stats\",\"command\":\"%s\",\"span_us\":%" PRIu64, cli->command, span);
+        tf_stats_print_json(&stats, err);
+        (void)fputs("}\n", err);
     } else {
-        (void)fprintf(stderr, "twofold %s, after %s\n", cli->command, tf_time_text(span, text));
-        tf_stats_print(&stats, stderr);
+        (void)fprintf(err, "twofold %s, after %s\n", cli->command, tf_time_text(span, text));
+        tf_stats_print(&stats, err);
     }
+    tf_err_end();
 }
 
 static void on_signal(evutil_socket_t number, short what, void *ctx)
@@ -93,6 +98,9 @@ static int load_identity(tf_cli *cli)
     }
     if (err == TF_OK) {
         err = tf_keyfile_load_or_create(&cli->identity, path, tf_edge_rand(), &made, why);
+    }
+    if (made && cli->identity_path != NULL) {
+        tf_complain(cli->command, "%s did not exist; created a new key there", path);
     }
     if (err != TF_OK) {
         tf_complain(cli->command, "%s", why);
@@ -282,7 +290,9 @@ int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), 
 void tf_cli_end(tf_cli *cli)
 {
     if (cli->stats && cli->peer != NULL) {
+        tf_streams_open(cli->node, NULL, TF_NEVER);
         print_stats(cli);
+        (void)tf_streams_close(TF_EXIT_OK);
     }
     for (size_t i = 0; i < sizeof(cli->signals) / sizeof(cli->signals[0]); i++) {
         if (cli->signals[i] != NULL) {

@@ -84,8 +84,9 @@ def test_o4_commands_work_with_stdout_and_stderr_full(world):
                         "--accept", "any", "-c", world.write("f.conf", "[store] ignored\nkind = memory"))
         world.pub(first.uri, "up", "x", "--connect-timeout", str(PATIENCE)).ends(OK)
         server = stalled("serve", "-i", world.key("pub"), "--json", first.uri, "o", "--", "echo")
-        pub = stalled("pub", "-i", world.key("pub"), "--json", first.uri, "c", "--count", "1000000")
+        pub = stalled("pub", "-i", world.key("pub"), "--json", first.uri, "c", "--count", "1M", "--stats")
         world.sub(first.uri, "c", "--from", "first", "-n", "1").ends(OK)
+        pub.signal(signal.SIGUSR1)
         while (status := client(world, "call", first.uri, "o", "m").wait()) != OK:
             assert status == REFUSED  # not published yet
         for program, status in ((pub, INTERRUPTED), (server, OK), (relay, OK)):

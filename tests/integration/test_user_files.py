@@ -137,6 +137,19 @@ def test_o5_o16_instances_limit_and_peer_names_reach_the_relay(world):
     relay.err.wait_for("peer=gateway")
 
 
+def test_o15_upper_case_node_ids(world):
+    config = world.write("f.conf", f'[peer "p"]\nkey = {world.id("pub").upper()}' + MEMORY)
+    relay = world.relay("-c", config, "--allow", world.id("sub").upper(), allow=())
+    for key in ("pub", "sub"):
+        world.pub(f"twofold://{relay.node.upper()}@{relay.address}", "c", "x", key=key).succeeds()
+
+
+def test_o16_client_says_that_it_created_a_key(world):
+    command = ("pub", "-i", "typo.key", start(world, "").uri, "c", "x")
+    assert "typo.key did not exist; created a new key" in world.twofold(*command).ends(OK)[1]
+    world.twofold(*command).succeeds()
+
+
 def test_o16_store_without_its_key_causes_a_warning(world):
     assert "new_identity" not in stop(world.relay())
     os.remove(world.path("relay/key"))

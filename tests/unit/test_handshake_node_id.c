@@ -60,8 +60,6 @@ START_TEST(node_id_any_other_text_is_refused)
         "a",
         "25njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhken",   /* one short */
         "25njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhkenaa", /* one long */
-        "25NJQAMCWEFLPVKL73J4SZAHHIHOC4XT3KTCGJNPAINGR5YHKENA",
-        "25njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhkenA",
         "25njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhkenb", /* trailing bits that are not zero */
         "25njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhkeni",
         "15njqamcweflpvkl73j4szahhihoc4xt3ktcgjnpaingr5yhkena", /* not in the alphabet */

@@ -168,7 +168,7 @@ START_TEST(uri_bad_texts_say_what_is_wrong)
         {"twofold://relay.example:7420", "the node id is missing"},
         {"twofold://@h:1", "the node id \"\" has 0 characters: expected 52"},
         {"twofold://abc@h:1", "the node id \"abc\" has 3 characters"},
-        {"twofold://BAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA@h:1", "is not a node id"},
+        {"twofold://1AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA@h:1", "is not a node id"},
         {"twofold://baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaab@h:1", "is not a node id"},
         {AT, "the address is empty"},
         {AT "h", "\"h\" has no port"},
