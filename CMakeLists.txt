@@ -32,6 +32,7 @@ include(TwofoldTargets)
 configure_file(proto/version.h.in generated/proto/version.h @ONLY)
 
 tf_require(OPENSSL libssl-dev openssl>=3.0)
+tf_require(CARES libc-ares-dev libcares>=1.16)
 tf_require(EVENT libevent-dev libevent_core>=2.1.8 libevent_extra)
 tf_require(MSGPACK libmsgpack-dev msgpack|msgpack-c)
 tf_require(XXHASH libxxhash-dev libxxhash>=0.8)

@@ -177,3 +177,18 @@ bool tf_negotiate_keeps_dial(const tf_node_id *dialler, const tf_node_id *accept
 {
     return tf_node_id_compare(dialler, acceptor) < 0;
 }
+
+tf_features tf_negotiate_standby_features(tf_routes standby)
+{
+    return ((standby & TF_ROUTES_STREAM) != 0 ? (tf_features)TF_FEATURE_STREAM_STANDBY : 0) |
+           ((standby & TF_ROUTES_DATAGRAM) != 0 ? (tf_features)TF_FEATURE_DATAGRAM_STANDBY : 0);
+}
+
+tf_routes tf_negotiate_standby(tf_features features)
+{
+    tf_features wish = features & tf_negotiate_standby_features(TF_ROUTES_BOTH);
+    if (wish == TF_FEATURE_STREAM_STANDBY) {
+        return TF_ROUTES_STREAM;
+    }
+    return wish == TF_FEATURE_DATAGRAM_STANDBY ? TF_ROUTES_DATAGRAM : 0;
+}

@@ -59,6 +59,10 @@ TF_MUST_CHECK tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello 
 TF_MUST_CHECK tf_err tf_negotiate_accept(const tf_hello *ours, const tf_welcome *welcome,
                                          const tf_negotiate_session *state, tf_agreed *agreed);
 
+/* The features with which a dialler asks for these routes to be on standby, and back. A wish for both is ignored. */
+tf_features tf_negotiate_standby_features(tf_routes standby);
+tf_routes tf_negotiate_standby(tf_features features);
+
 /* Two nodes dialled each other at once: whether the connection that `dialler` made is the one that is kept (the one of
  * the lower node id). */
 bool tf_negotiate_keeps_dial(const tf_node_id *dialler, const tf_node_id *acceptor);

@@ -12,6 +12,7 @@ tf_library(tf_router
 tf_library(tf_node
     SOURCES
         base/backoff.c
+        base/dial.c
         base/name.c
         base/pattern.c
         base/rate.c
@@ -106,8 +107,11 @@ tf_library(tf_node
         runtime/arguments.c
         runtime/connection.c
         runtime/connection_datagram.c
+        runtime/connection_tcp.c
         runtime/dialler.c
         runtime/dialler_datagram.c
+        runtime/dialler_host.c
+        runtime/dialler_uplinks.c
         runtime/eviction.c
         runtime/keyring.c
         runtime/local.c
@@ -130,6 +134,7 @@ tf_library(tf_node
         tf_dedup
         tf_proto
         PkgConfig::OPENSSL
+        PkgConfig::CARES
         PkgConfig::EVENT
         PkgConfig::SQLITE
         Threads::Threads

@@ -74,6 +74,7 @@ typedef struct tf_node_grant {
     bool relay;        /* it may send on behalf of other nodes */
     tf_routes standby; /* a route that carries our messages only while the other one fails */
     const char *name;  /* optional; the log shows its first 64 bytes */
+    tf_routes always;  /* routes that carry our messages even if that node asks for standby */
 } tf_node_grant;
 
 typedef struct tf_node_store {
@@ -166,7 +167,7 @@ typedef struct tf_connect_options {
 } tf_connect_options;
 
 /* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
- * names this node, a peer that is already dialled, or an unknown interface. */
+ * names this node, a peer that is already dialled, or an invalid binding. */
 TF_MUST_CHECK tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options,
                                      tf_peer **out);
 const tf_node_id *tf_peer_id(const tf_peer *peer);
@@ -453,6 +454,8 @@ typedef struct tf_peer_route {
     tf_route_stats stats;
     char local[TF_ADDRESS_TEXT_MAX]; /* "-" or "": unknown */
     char remote[TF_ADDRESS_TEXT_MAX];
+    char interface[16]; /* by which a dialled route leaves; "": unknown */
+    bool fallback;      /* it uses the binding of the other route */
 } tf_peer_route;
 
 /* Counters cover all sessions with the peer. Other values describe the current or last session. */
@@ -486,6 +489,7 @@ typedef struct tf_peer_stats {
     uint64_t activities;
     uint64_t repeats; /* messages dropped because they had been delivered */
     uint64_t gaps;
+    bool binds_coincide; /* stream-bind and datagram-bind differ, but lead to the same interface */
 } tf_peer_stats;
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out);

@@ -2,6 +2,7 @@ tf_library(tf_paths
     SOURCES
         address.c
         datagram.c
+        egress.c
         link.c
         link_ack.c
         link_congestion.c
@@ -29,6 +30,7 @@ tf_library(tf_paths
         stream_buffers.c
         stream_dial.c
         stream_end.c
+        stream_tcp.c
         tls_io.c
     LINK
         tf_handshake

@@ -192,6 +192,16 @@ bool tf_address_is_here(const tf_address *address)
     return here;
 }
 
+bool tf_address_is_among(const tf_address *address, const tf_address *list, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (tf_address_eq(address, &list[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* The first one from `at` on that is of the family of in[0], or is not. */
 static size_t next_of_family(const tf_address *in, size_t count, size_t at, bool same)
 {
@@ -230,7 +240,7 @@ tf_err tf_bind_parse(tf_bind *out, tf_slice text)
             return TF_ERR_USAGE;
         }
         memcpy(bind.interface, text.data, text.len);
-        if (if_nametoindex(bind.interface) == 0) {
+        if (strpbrk(bind.interface, "/[] ") != NULL || strspn(bind.interface, "0123456789.:") == text.len) {
             return TF_ERR_USAGE;
         }
     }

@@ -22,12 +22,25 @@ typedef struct tf_bind {
  * found out, and of addresses that are not set or 0.0.0.0 or ::. */
 bool tf_address_is_here(const tf_address *address);
 
+bool tf_address_is_among(const tf_address *address, const tf_address *list, size_t count);
+
 /* Copies count addresses so that families take turns, beginning with that of the first; else the order stays. */
 void tf_address_interleave(tf_address *out, const tf_address *in, size_t count);
 
-/* A literal (with or without brackets) or the name of an interface that exists now. "" is no binding. TF_ERR_USAGE:
- * neither. */
+/* A literal (with or without brackets) or the name of an interface, which may appear later. "" is no binding.
+ * TF_ERR_USAGE: neither. */
 TF_MUST_CHECK tf_err tf_bind_parse(tf_bind *out, tf_slice text);
+
+static inline bool tf_bind_is_set(const tf_bind *bind)
+{
+    return bind->interface[0] != '\0' || tf_address_is_set(&bind->address);
+}
+
+/* True if it names an interface that does not exist now. */
+static inline bool tf_bind_is_missing(const tf_bind *bind)
+{
+    return bind->interface[0] != '\0' && if_nametoindex(bind->interface) == 0;
+}
 
 /* Binds a socket before it is connected: to the address, or to the interface (SO_BINDTODEVICE; where that is not
  * permitted, an address of `family` that the interface has). 0, or an errno: EADDRNOTAVAIL when the address is not of

@@ -44,6 +44,9 @@ void tf_link_free(tf_link *link);
 /* A stream of `generation` is ready (its handshake is over). Replaces the one before, if any: what was written there and
  * is not acked counts as lost and is sent again, from the first unacked segment on. */
 void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation);
+/* The round trip of a new stream's handshake. If it is far above the estimate of the stream, or of a route that has not
+ * been measured, it replaces that estimate until the next sample. */
+void tf_link_expect_rtt(tf_link *link, tf_time rtt);
 /* The socket is gone. A partial frame that came by it is the edge's to forget. */
 void tf_link_stream_down(tf_link *link, tf_time now);
 

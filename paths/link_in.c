@@ -141,7 +141,7 @@ static tf_link_arrival arrival_by(const tf_link *link, tf_route route, uint64_t 
         .route = route,
         .generation = generation,
         .now = link->now,
-        .other_up = expected && link->routes[other].verdict == TF_VERDICT_UP,
+        .other = expected ? link->routes[other].verdict : TF_VERDICT_ABSENT,
     };
 }
 
@@ -151,6 +151,9 @@ static void heard(tf_link *link, tf_time now, tf_route route)
     tf_link_route *r = &link->routes[route];
     tf_link_route_received(r, now);
     tf_link_watch_heard(link, route);
+    if (r->verdict == TF_VERDICT_UP) {
+        tf_link_recv_heard(&link->recv, route);
+    }
     if (r->verdict == TF_VERDICT_DOWN && r->reachable && now - r->probe_at >= DOWN_PROBE_SPACING) {
         tf_link_route_probe(r, now);
     }

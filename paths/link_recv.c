@@ -10,6 +10,7 @@
 #define RECENT_LATE 0x08u   /* it came: its lateness was counted */
 #define LATELY 64u          /* first copies */
 #define RECENT_UNIT 32u     /* us: a 32-bit number of them lasts for more than a day */
+#define SECOND_COPY_WAIT (2 * TF_SECOND)
 
 _Static_assert(TF_ROUTE_COUNT == 2, "RECENT_ROUTE is one bit");
 
@@ -196,25 +197,47 @@ static tf_err reserve_held(tf_link_recv *recv, uint64_t seq)
     return TF_OK;
 }
 
-/* The entry that this one displaces waited long enough for its second copy. */
-static void settle_recent(tf_link_recv *recv, size_t i)
+static bool is_alone(uint8_t state)
 {
-    uint8_t state = recv->recent[i];
-    if ((state & RECENT_KNOWN) != 0 && (state & RECENT_SECOND) == 0) {
-        recv->routes[state & RECENT_ROUTE].only++;
-    }
-    recv->recent[i] = 0;
+    return (state & (RECENT_KNOWN | RECENT_SECOND)) == RECENT_KNOWN;
 }
 
-/* Has another route brought segments lately? The peer may have one on standby. */
-static bool others_bring(const tf_link_recv *recv, tf_route route)
+static bool is_overdue(const tf_link_recv *recv, size_t i, tf_time now)
 {
-    bool any = false;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        const tf_link_received *other = &recv->routes[i];
-        any = any || (i != (size_t)route && other->total_segments > 0 && recv->news - other->lately <= LATELY);
+    return (uint32_t)((uint32_t)(now / RECENT_UNIT) - recv->first_at[i]) > SECOND_COPY_WAIT / RECENT_UNIT;
+}
+
+/* Stops waiting for the second copy. */
+static void settle_recent(tf_link_recv *recv, size_t i)
+{
+    if (is_alone(recv->recent[i])) {
+        recv->routes[recv->recent[i] & RECENT_ROUTE].only++;
+        recv->recent[i] |= RECENT_SECOND;
     }
-    return any;
+}
+
+void tf_link_recv_heard(tf_link_recv *recv, tf_route route)
+{
+    recv->routes[route].resting = recv->news - recv->routes[route].lately > LATELY;
+}
+
+/* Settles overdue segments now and then. While the other route is down, none waits: a copy that its old socket delivers
+ * later comes too late. */
+static void settle_due(tf_link_recv *recv, const tf_link_arrival *arrival, size_t newest)
+{
+    tf_link_received *received = &recv->routes[arrival->route];
+    bool alone = arrival->other == TF_VERDICT_DOWN;
+    if (arrival->now >= recv->sweep_at || (alone && !received->alone)) {
+        recv->sweep_at = arrival->now + SECOND_COPY_WAIT;
+        for (size_t i = 0; i < TF_LINK_RECENT; i++) {
+            if (is_alone(recv->recent[i]) && (alone || is_overdue(recv, i, arrival->now))) {
+                settle_recent(recv, i);
+            }
+        }
+    } else if (alone) {
+        settle_recent(recv, newest);
+    }
+    received->alone = alone;
 }
 
 static void count_first(tf_link_recv *recv, const tf_link_arrival *arrival, uint64_t seq)
@@ -222,8 +245,11 @@ static void count_first(tf_link_recv *recv, const tf_link_arrival *arrival, uint
     size_t i = (size_t)(seq % TF_LINK_RECENT);
     settle_recent(recv, i);
     recv->first_at[i] = (uint32_t)(arrival->now / RECENT_UNIT);
-    bool expected = arrival->other_up && others_bring(recv, arrival->route);
+    const tf_link_received *other = &recv->routes[(unsigned)arrival->route ^ RECENT_ROUTE];
+    bool expected = arrival->other != TF_VERDICT_ABSENT && !other->resting &&
+                    (other->total_segments > 0 || arrival->other == TF_VERDICT_DOWN);
     recv->recent[i] = (uint8_t)((unsigned)arrival->route | RECENT_KNOWN | (expected ? 0u : RECENT_SECOND));
+    settle_due(recv, arrival, i);
     recv->news++;
     tf_link_received *received = &recv->routes[arrival->route];
     received->total_first++;
@@ -302,6 +328,7 @@ tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, c
     received->total_bytes += segment->data.len;
     received->total_segments++;
     received->lately = recv->news;
+    received->resting = false;
     if (arrival->generation == received->generation) {
         received->bytes += segment->data.len;
     }
@@ -400,6 +427,7 @@ void tf_link_recv_trim(tf_link_recv *recv)
     release_lent(recv);
     for (size_t i = 0; i < TF_LINK_RECENT; i++) {
         settle_recent(recv, i);
+        recv->recent[i] = 0;
     }
     tf_dedup_stream_trim(recv->seen);
     if (recv->held_segments == 0) {

@@ -38,6 +38,8 @@ typedef struct tf_link_received {
     uint64_t total_repeats;
     uint64_t only;
     uint64_t lately; /* `news` when a segment last came */
+    bool resting;    /* it works but brings no segments: the peer has it on standby */
+    bool alone;      /* the other route was down at the last first copy */
     uint64_t late[TF_LATE_BUCKETS];
 } tf_link_received;
 
@@ -68,6 +70,7 @@ typedef struct tf_link_recv {
     tf_link_received routes[TF_ROUTE_COUNT];
     uint8_t recent[TF_LINK_RECENT];    /* by seq: RECENT_* */
     uint32_t first_at[TF_LINK_RECENT]; /* when the first copy came, in units of 32 us, modulo 2^32 */
+    tf_time sweep_at;                  /* `recent` is next searched for overdue second copies */
     uint64_t news; /* first copies */
     uint64_t messages;
 } tf_link_recv;
@@ -110,7 +113,7 @@ typedef struct tf_link_arrival {
     tf_route route;
     uint64_t generation;
     tf_time now;
-    bool other_up; /* another route claims to be up: a second copy can be expected, if it brings any at all */
+    tf_verdict other; /* of the other route; ABSENT if it is not meant to bring a copy */
 } tf_link_arrival;
 
 tf_link_judgement tf_link_recv_judge_begin(const tf_link_recv *recv);
@@ -129,6 +132,9 @@ bool tf_link_recv_next(tf_link_recv *recv, tf_slice *message, tf_route *via);
 
 /* Counts of `route` start anew with a newer generation. */
 void tf_link_recv_generation(tf_link_recv *recv, tf_route route, uint64_t generation);
+
+/* Something came by a route that is up. */
+void tf_link_recv_heard(tf_link_recv *recv, tf_route route);
 
 /* Fills floor and ranges of an ack. */
 void tf_link_recv_fill_ack(const tf_link_recv *recv, tf_link_ack *ack);

@@ -1,5 +1,5 @@
 /* The copy policy: a standby route takes our segments only while no other route flows, and goes back some time after one
- * flows again. It is our choice alone; the peer is not told, and does not need to be (link_watch.c). */
+ * flows again. The peer need not know of it (link_watch.c). */
 #include "paths/link_private.h"
 
 /* A route that is the only one for messages is no standby. */

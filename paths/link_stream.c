@@ -22,6 +22,17 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     tf_link_settle(link, now);
 }
 
+void tf_link_expect_rtt(tf_link *link, tf_time rtt)
+{
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        tf_link_rtt *estimate = &link->routes[i].rtt;
+        if ((i == TF_ROUTE_STREAM || !estimate->measured) && rtt > 2 * tf_time_max(estimate->smoothed, TF_RTT_INITIAL)) {
+            tf_link_rtt_restart(estimate);
+            estimate->smoothed = estimate->latest = rtt;
+        }
+    }
+}
+
 static uint64_t count_unacked(const tf_link *link, uint64_t first, uint64_t end)
 {
     uint64_t count = 0;

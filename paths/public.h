@@ -40,7 +40,7 @@ typedef struct tf_route_stats {
     uint64_t received_bytes;
     uint64_t first;    /* copies that won */
     uint64_t repeats;  /* copies that came second */
-    uint64_t only;     /* first copies whose other copy did not come while it could: would have been lost */
+    uint64_t only;     /* segments that the other route should have brought too, and did not in time */
     uint64_t lost;     /* copies (packets) declared lost */
     uint64_t shed;     /* copies not sent for want of room on that route */
     uint64_t retired;  /* copies not sent since they were acked by the other route */

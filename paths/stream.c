@@ -543,6 +543,11 @@ const tf_address *tf_stream_remote(const tf_stream *stream)
     return &stream->remote;
 }
 
+bool tf_stream_is_fallback(const tf_stream *stream)
+{
+    return stream->is_fallback;
+}
+
 tf_time tf_stream_rtt(const tf_stream *stream)
 {
     struct tcp_info info = {.tcpi_rtt = 0};

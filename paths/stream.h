@@ -80,9 +80,12 @@ typedef struct tf_stream_target {
     size_t count;                /* 1 to TF_STREAM_ADDRESSES_MAX, more are ignored */
     const tf_node_id *pin;       /* the one key that is accepted; NULL: the context's rule */
     const tf_bind *bind;         /* NULL: none */
-    tf_time limit;               /* for dial and handshake together, of all addresses */
+    tf_time limit;               /* for dial and handshake together, of all addresses; longer on a slow path */
+    const tf_bind *fallback;     /* tried too, once `bind` has failed or had TF_STREAM_HEAD_START; NULL: none */
+    unsigned max_segment;        /* TCP_MAXSEG; 0: the system's */
 } tf_stream_target;
 
+#define TF_STREAM_HEAD_START (1 * TF_SECOND)
 #define TF_STREAM_ADDRESSES_MAX 16u
 #define TF_STREAM_ATTEMPTS_MAX 8u /* addresses tried at a time: one more takes the place of the oldest */
 
@@ -138,6 +141,23 @@ const tf_address *tf_stream_local(const tf_stream *stream);
 const tf_address *tf_stream_remote(const tf_stream *stream);
 /* The smoothed RTT of the kernel; 0: unknown. */
 tf_time tf_stream_rtt(const tf_stream *stream);
+
+/* Whether a dialled stream left by tf_stream_target.fallback. */
+bool tf_stream_is_fallback(const tf_stream *stream);
+/* Sets TCP_USER_TIMEOUT, in whole seconds and at least TF_TCP_USER_TIMEOUT_MS, and a matching cap on TCP's RTO. */
+void tf_stream_set_timeout(tf_stream *stream, tf_time timeout);
+
+/* Positions in the TCP stream. Zeroed: unknown. */
+typedef struct tf_stream_mark {
+    uint64_t written;
+    uint64_t acked;
+    uint64_t received;
+    uint64_t records;
+} tf_stream_mark;
+
+/* Whether TCP has delivered part of its backlog, or received part of a record, since *mark, which is then updated.
+ * This tells a slow path from a dead one, and from a proxy that acks everything and forwards nothing. */
+bool tf_stream_has_crawled(const tf_stream *stream, tf_stream_mark *mark);
 
 typedef struct tf_stream_stats {
     uint64_t read_bytes; /* of payload */

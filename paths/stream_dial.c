@@ -8,9 +8,7 @@
 #include "handshake/identity.h"
 #include "paths/stream_internal.h"
 
-#ifndef TCP_RTO_MAX_MS
-#define TCP_RTO_MAX_MS 44 /* Linux 6.15; older ones say ENOPROTOOPT, which is as it was */
-#endif
+#define SLOW_TLS_MAX (10 * TF_SECOND)
 
 static tf_time clock_now(void)
 {
@@ -30,8 +28,6 @@ static void tune(int fd)
 {
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, TF_TCP_NOTSENT_LOWAT);
-    set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, TF_TCP_USER_TIMEOUT_MS);
-    set_option(fd, IPPROTO_TCP, TCP_RTO_MAX_MS, TF_TCP_RTO_MAX_MS);
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 0); /* the link has its own */
 }
 
@@ -148,6 +144,7 @@ static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
 {
     tf_stream *stream = attempt->stream;
     note_failure(stream, &attempt->remote, result);
+    stream->dial->retry[attempt->number] = result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED;
     stop_attempt(attempt);
     tf_stream_again(stream);
 }
@@ -162,6 +159,7 @@ static void attempt_won(dial_attempt *attempt)
     stream->ssl = attempt->ssl;
     tf_tls_io_move(&stream->io, stream->ssl);
     stream->remote = attempt->remote;
+    stream->is_fallback = attempt->number >= stream->dial->count;
     note_address(stream->io.fd, get_local, &stream->local);
     attempt->io.fd = -1;
     attempt->ssl = NULL;
@@ -197,6 +195,17 @@ static void shake(dial_attempt *attempt)
     TF_UNREACHABLE();
 }
 
+/* A host that was slow to connect gets twice that time for TLS. */
+static void extend_limit(const dial_attempt *attempt)
+{
+    tf_time now = clock_now();
+    tf_time wanted = tf_time_min(2 * (now - attempt->began_at), SLOW_TLS_MAX);
+    if (now + wanted > attempt->stream->dial->deadline) {
+        attempt->stream->dial->deadline = now + wanted;
+        tf_stream_set_limit(attempt->stream, wanted);
+    }
+}
+
 static void connected(dial_attempt *attempt)
 {
     const stream_dial *dial = attempt->stream->dial;
@@ -213,6 +222,7 @@ static void connected(dial_attempt *attempt)
     tf_tls_result result = cannot_connect(error);
     if (error == 0 &&
         start_tls(&attempt->io, &attempt->ssl, attempt->stream, dial->pinned ? &dial->pin : NULL) == TF_OK) {
+        extend_limit(attempt);
         shake(attempt);
         return;
     }
@@ -262,16 +272,20 @@ static dial_attempt *place_for_attempt(stream_dial *dial)
 }
 
 /* 0: under way. */
-static int start_attempt(tf_stream *stream, const tf_address *address)
+static int start_attempt(tf_stream *stream, size_t index)
 {
     stream_dial *dial = stream->dial;
+    const tf_address *address = &dial->addresses[index % dial->count];
     int family = address->u.any.sa_family;
     int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
         return errno;
     }
     tune(fd);
-    int error = tf_bind_apply(&dial->bind, fd, family);
+    if (dial->max_segment != 0) {
+        set_option(fd, IPPROTO_TCP, TCP_MAXSEG, (int)dial->max_segment);
+    }
+    int error = tf_bind_apply(index >= dial->count ? &dial->fallback : &dial->bind, fd, family);
     if (error == 0 && connect(fd, &address->u.any, address->len) != 0 && errno != EINPROGRESS) {
         error = errno;
     }
@@ -280,7 +294,8 @@ static int start_attempt(tf_stream *stream, const tf_address *address)
         return error;
     }
     dial_attempt *attempt = place_for_attempt(dial);
-    *attempt = (dial_attempt){.stream = stream, .io = {.fd = fd}, .remote = *address, .number = dial->next};
+    *attempt = (dial_attempt){.stream = stream, .io = {.fd = fd}, .remote = *address, .number = index};
+    attempt->began_at = clock_now();
     dial->running++;
     wait_for(attempt, EV_WRITE);
     return 0;
@@ -293,26 +308,54 @@ void tf_stream_dial_stop(tf_stream *stream)
     }
 }
 
+static bool try_address(tf_stream *stream, size_t index)
+{
+    int error = start_attempt(stream, index);
+    if (error != 0) {
+        const tf_tls_result result = cannot_connect(error);
+        note_failure(stream, &stream->dial->addresses[index % stream->dial->count], &result);
+    }
+    stream->dial->retry[index] = error != 0;
+    return error == 0;
+}
+
+/* An attempt that hangs on a dead path must not delay the retry of one that was refused on a working path. */
+static void retry_failed(tf_stream *stream, tf_time now)
+{
+    stream_dial *dial = stream->dial;
+    if (now >= dial->retry_at) {
+        dial->retry_at = now + TF_DIAL_SPACING;
+        for (size_t i = 0; i < dial->total && dial->running < TF_STREAM_ATTEMPTS_MAX; i++) {
+            if (dial->retry[i]) {
+                (void)try_address(stream, i);
+            }
+        }
+    }
+    tf_stream_again_in(stream, dial->retry_at - now);
+}
+
 /* RFC 8305: the next address has its turn after a while, or at once when one has failed. All get one, so the while is
  * shorter when there are many. */
 void tf_stream_dial_next(tf_stream *stream)
 {
     stream_dial *dial = stream->dial;
-    int error = -1;
-    while (dial->next < dial->count && error != 0) {
-        const tf_address *address = &dial->addresses[dial->next++];
-        error = start_attempt(stream, address);
-        if (error != 0) {
-            const tf_tls_result result = cannot_connect(error);
-            note_failure(stream, address, &result);
+    tf_time now = clock_now();
+    bool started = false;
+    while (dial->next < dial->total && !started) {
+        if (dial->next == dial->count && dial->running > 0 && now < dial->fallback_at) {
+            tf_stream_again_in(stream, dial->fallback_at - now);
+            return;
         }
+        dial->retry_at = now + TF_DIAL_SPACING;
+        started = try_address(stream, dial->next++);
     }
-    if (dial->next < dial->count) {
-        tf_time now = clock_now();
+    if (dial->next < dial->total) {
         tf_time left = dial->deadline > now ? dial->deadline - now : 0;
-        tf_stream_again_in(stream, tf_time_min(TF_DIAL_STAGGER, left / (dial->count - dial->next + 1)));
+        tf_stream_again_in(stream, tf_time_min(TF_DIAL_STAGGER, left / (dial->total - dial->next + 1)));
     } else if (dial->running == 0) {
         tf_stream_finish(stream);
+    } else {
+        retry_failed(stream, now);
     }
 }
 
@@ -338,6 +381,13 @@ static void fill_dial(stream_dial *dial, const tf_stream_target *target)
     if (target->pin != NULL) {
         dial->pinned = true;
         dial->pin = *target->pin;
+    }
+    dial->max_segment = target->max_segment;
+    dial->total = dial->count;
+    if (target->fallback != NULL) {
+        dial->fallback = *target->fallback;
+        dial->fallback_at = clock_now() + tf_time_min(TF_STREAM_HEAD_START, target->limit / 2);
+        dial->total *= 2;
     }
     if (target->bind != NULL) {
         dial->bind = *target->bind;

@@ -33,18 +33,25 @@ typedef struct dial_attempt {
     struct event ready; /* whichever readiness it waits for */
     tf_address remote;
     size_t number; /* in the order in which they began */
+    tf_time began_at;
 } dial_attempt;
 
 /* Where a dialler goes, until it has got there. */
 typedef struct stream_dial {
     tf_address addresses[TF_STREAM_ADDRESSES_MAX];
     size_t count;
-    size_t next; /* of those not tried yet */
+    size_t total; /* attempts to make: each address by `bind`, then each by `fallback` if there is one */
+    size_t next;
+    bool retry[2 * TF_STREAM_ADDRESSES_MAX]; /* that attempt has failed, and is repeated while others run */
+    tf_time retry_at;
     dial_attempt attempts[TF_STREAM_ATTEMPTS_MAX];
     size_t running; /* of those */
     bool pinned;
     tf_node_id pin;
     tf_bind bind;
+    tf_bind fallback;
+    tf_time fallback_at;
+    unsigned max_segment;
     tf_time deadline;
     bool failed; /* `failure` of the stream is that of the address which got furthest */
 } stream_dial;
@@ -59,6 +66,8 @@ struct tf_stream {
     bool busy;  /* inside one of its handlers: the memory is released after that */
     bool freed; /* by the owner */
     bool has_opened;
+    bool is_fallback;
+    int timeout_ms;
     stream_dial *dial; /* NULL: accepted, or open */
 
     SSL *ssl;

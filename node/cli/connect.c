@@ -9,6 +9,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/stats.h"
 #include "node/sys/edge_mem.h"
+#include "paths/address.h"
 
 #define VERBOSE_BURST 1000u /* -v shows every change of a route */
 
@@ -116,9 +117,9 @@ static tf_err make_node(tf_cli *cli)
                          .fd = STDERR_FILENO,
                          .now = tf_edge_now,
                          .wall_ms = tf_edge_wall_ms,
-                         .mem = tf_edge_mem(),
-                         .burst = VERBOSE_BURST};
+                         .mem = tf_edge_mem()};
     tf_err err = cli->verbose ? tf_log_new(&cli->log, &log) : TF_OK;
+    tf_log_set_burst(cli->log, VERBOSE_BURST);
     tf_node_config config = {.identity = cli->identity, .log = cli->log};
     if (err == TF_OK) {
         err = tf_node_new(&cli->node, &config, NULL);
@@ -165,11 +166,29 @@ static void on_waiting(void *user, const tf_wait *wait)
     tf_complain(cli->command, "waiting: %s %s: %s", leads[wait->cause], where, detail);
 }
 
+/* False: the value is invalid, and the user was told. */
+static bool check_bind(const tf_cli *cli, const char *option, const char *value)
+{
+    tf_bind bind;
+    if (tf_bind_parse(&bind, tf_slice_str(value)) != TF_OK) {
+        tf_complain(cli->command, "%s=%s is neither an address nor an interface name", option, value);
+        return false;
+    }
+    if (tf_bind_is_missing(&bind) && !cli->verbose) { /* -v logs it */
+        tf_complain(cli->command, "warning: %s: there is no interface %s; it will be used when it appears", option, value);
+    }
+    return true;
+}
+
 int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
 {
     char why[TF_WHY_MAX];
     if (tf_uri_parse(&cli->uri, uri, why) != TF_OK) {
         return tf_usage(cli->command, "%s", why);
+    }
+    if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||
+        !check_bind(cli, "datagram-bind", cli->uri.datagram_bind)) {
+        return TF_EXIT_USAGE;
     }
     int code = load_identity(cli);
     if (code != TF_EXIT_OK) {
@@ -187,10 +206,7 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     if (err == TF_OK) {
         err = tf_node_connect(cli->node, &cli->uri, &options, &cli->peer);
         if (err == TF_ERR_USAGE) {
-            tf_complain(cli->command, "%s",
-                        tf_node_id_eq(&cli->uri.node, tf_identity_node_id(cli->identity))
-                            ? "the URI contains this client's own node id; select another identity with -i"
-                            : "stream-bind and datagram-bind must name a local address or interface");
+            tf_complain(cli->command, "the URI contains this client's own node id; select another identity with -i");
             return TF_EXIT_USAGE;
         }
     }

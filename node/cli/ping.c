@@ -232,6 +232,18 @@ static void run(pinger *p)
 
 /* -- the end ------------------------------------------------------------------------------------------------------- */
 
+static int judge_uplinks(const pinger *p)
+{
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        if (p->stats.routes[i].fallback) {
+            tf_complain("ping", "degraded: the %s route has fallen back to %s", tf_route_name((tf_route)i),
+                        i == TF_ROUTE_STREAM ? p->cli.uri.datagram_bind : p->cli.uri.stream_bind);
+            return TF_EXIT_DEGRADED;
+        }
+    }
+    return TF_EXIT_OK;
+}
+
 /* Says which route is missing, and what may be the cause. */
 static int judge(const pinger *p)
 {
@@ -240,7 +252,7 @@ static int judge(const pinger *p)
     tf_route route = TF_ROUTE_STREAM;
     switch (tf_ping_judge(&p->tally, &p->stats, &route)) {
     case TF_PING_VERDICT_OK:
-        return TF_EXIT_OK;
+        return judge_uplinks(p);
     case TF_PING_VERDICT_SILENT:
         tf_complain("ping", "no reply on any route");
         return TF_EXIT_TIMEOUT;
@@ -277,6 +289,10 @@ static int finish(pinger *p)
     }
     if (!tf_out_flush("ping", &broken_pipe)) {
         return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+    }
+    if (p->stats.binds_coincide) {
+        tf_complain("ping", "warning: both routes leave by the same interface, %s; bind them by interface name",
+                    p->stats.routes[TF_ROUTE_STREAM].interface);
     }
     return p->code == TF_EXIT_OK ? judge(p) : p->code;
 }

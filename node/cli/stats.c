@@ -103,6 +103,13 @@ static void cell_address(const tf_peer_stats *stats, const tf_peer_route *route,
     (void)snprintf(out, CELL, "%s", route->remote[0] != '\0' ? route->remote : "-");
 }
 
+static void cell_interface(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
+{
+    (void)stats;
+    (void)snprintf(out, CELL, "%s%s", route->interface[0] != '\0' ? route->interface : "-",
+                   route->fallback ? " (fallback)" : "");
+}
+
 #define CELL_COUNT(field)                                                                                              \
     static void cell_##field(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])                   \
     {                                                                                                                  \
@@ -175,6 +182,7 @@ static void cell_mtu(const tf_peer_stats *stats, const tf_peer_route *route, cha
 static const row rows[] = {
     {"state", cell_verdict},
     {"address", cell_address},
+    {"interface", cell_interface},
     {"copies sent", cell_sent_segments},
     {"  arrived first", cell_told_first},
     {"  arrived second", cell_told_repeats},
@@ -236,6 +244,10 @@ void tf_stats_print_route(const tf_peer_stats *stats, tf_route route, FILE *out)
         cell_mtu(stats, r, cell);
         (void)fprintf(out, ", packet size %s", cell);
     }
+    if (r->interface[0] != '\0') {
+        cell_interface(stats, r, cell);
+        (void)fprintf(out, ", interface %s", cell);
+    }
 }
 
 void tf_stats_print_sessions(const tf_peer_stats *stats, FILE *out)
@@ -295,7 +307,11 @@ static void field(FILE *out, const char *name, uint64_t value)
 
 static void field_text(FILE *out, const char *name, const char *value)
 {
-    (void)fprintf(out, ",\"%s\":\"%s\"", name, value); /* names of verdicts and addresses: nothing to escape */
+    (void)fprintf(out, ",\"%s\":\"", name);
+    for (; *value != '\0'; value++) { /* the name of an interface may contain almost any byte */
+        (void)fputc(*value < ' ' || *value > '~' || *value == '"' || *value == '\\' ? '?' : *value, out);
+    }
+    (void)fputc('"', out);
 }
 
 static void field_bool(FILE *out, const char *name, bool value)
@@ -350,6 +366,8 @@ static void json_route(FILE *out, const tf_peer_stats *stats, tf_route which)
     field(out, "verdict_age_us", stats->sessions > 0 ? stats->now - r->since : 0);
     field_text(out, "local", route->local);
     field_text(out, "remote", route->remote);
+    field_text(out, "interface", route->interface);
+    field_bool(out, "fallback", route->fallback);
     field(out, "generation", r->generation);
     field(out, "rtt_us", r->srtt);
     field(out, "rtt_latest_us", r->rtt_latest);

@@ -363,6 +363,11 @@ bool tf_client_has_events(const tf_client *client)
     return !tf_list_is_empty(&client->events);
 }
 
+bool tf_client_is_in_use(const tf_client *client)
+{
+    return client->channel_count + client->name_count + client->ask_count > 0;
+}
+
 bool tf_client_has_room(const tf_client *client)
 {
     return client->queued_items < client->config.queue_items && client->queued_bytes < client->config.queue_bytes;

@@ -267,7 +267,8 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         if (c != NULL) {
             tf_connection_close(c, TF_CLOSE_NORMAL, "a new session replaces this one");
         }
-        tf_connection_start start = {.peer_id = *id, .standby = tf_node_standby(p->node, id), .agreed = agreed};
+        tf_connection_start start = {.peer_id = *id, .agreed = agreed};
+        start.standby = tf_node_standby(p->node, id, tf_negotiate_standby(agreed->features));
         c = NULL;
         err = tf_eviction_make_room(p->node, NULL) ? tf_connection_new(&c, p->node, &start) : TF_ERR_LIMIT_ITEMS;
         if (err == TF_OK) {
@@ -285,6 +286,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         return;
     }
+    tf_link_expect_rtt(c->link, tf_edge_now() - p->accepted_at);
     tf_stream *stream = p->stream;
     p->stream = NULL;
     tf_node *node = p->node;
@@ -320,6 +322,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     tf_node_hello(node, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
+    ours.offer.features |= tf_negotiate_standby_features(TF_ROUTES_BOTH);
     tf_negotiate_session state = session_state(node, c);
     tf_err err = tf_negotiate_answer(theirs, &ours, &state, &welcome, &agreed);
     if (err != TF_OK) {

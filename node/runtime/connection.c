@@ -360,6 +360,7 @@ tf_err tf_connection_adopt(tf_connection *c, tf_stream **stream, const tf_agreed
     tf_log_peer who = tf_connection_log_peer(c);
     c->agreed = *agreed;
     c->silent_since = TF_NEVER;
+    c->tcp_checked_at = c->crawls_until = 0;
     c->generation = agreed->generation;
     if (c->stream != NULL) {
         tf_stream_free(c->stream); /* the same route of the same session: the newer one has it now */
@@ -413,7 +414,7 @@ static void handle_verdict(tf_connection *c, const tf_link_event *event)
     TF_LOG(c->node->config.log, TF_LOG_INFO, "route", &who, tf_log_str("route", tf_route_name(event->route)),
            tf_log_str("verdict", tf_verdict_name(event->verdict)), tf_log_str("before", tf_verdict_name(event->before)));
     if (c->peer != NULL) {
-        tf_peer_verdict(c->peer, event->route, event->verdict, event->before);
+        tf_peer_verdict(c->peer, event);
     }
 }
 
@@ -459,7 +460,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
 
 static void watch_loss(tf_connection *c, tf_time now)
 {
-    tf_routes live = tf_link_live_routes(c->link);
+    tf_routes live = tf_connection_live_routes(c);
     c->silent_since = live != 0 ? TF_NEVER : tf_time_min(c->silent_since, now);
     c->lost_since = live != 0 || c->stream != NULL ? TF_NEVER : tf_time_min(c->lost_since, now);
 }
@@ -506,6 +507,7 @@ void tf_connection_flush(tf_connection *c)
         return;
     }
     tf_time now = tf_edge_now();
+    tf_connection_check_tcp(c, now);
     watch_loss(c, now);
     if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->config.limits.session_timeout)) {
         tf_log_peer who = tf_connection_log_peer(c);

@@ -10,17 +10,19 @@ static void start_dial(tf_peer *peer);
 
 /* -- when to dial -------------------------------------------------------------------------------------------------- */
 
-static bool datagram_lives(const tf_peer *peer)
+static tf_dial_view view_of(const tf_peer *peer)
 {
-    return peer->connection != NULL && tf_link_verdict(peer->connection->link, TF_ROUTE_DATAGRAM) == TF_VERDICT_UP;
+    return (tf_dial_view){.now = tf_edge_now(),
+                          .rand = peer->node->rand,
+                          .link = peer->connection != NULL ? peer->connection->link : NULL,
+                          .in_use = tf_client_is_in_use(peer->client) || peer->options.connect_timeout != TF_NEVER,
+                          .refused = peer->failure.cause == TF_WAIT_REFUSED};
 }
 
 static tf_time dial_limit(const tf_peer *peer)
 {
-    if (!datagram_lives(peer)) {
-        return TF_DIAL_LIMIT;
-    }
-    return TF_DIAL_LIMIT_REDUNDANT + 4 * tf_link_srtt(peer->connection->link, TF_ROUTE_DATAGRAM);
+    tf_dial_view view = view_of(peer);
+    return tf_dial_limit(&peer->policy, &view);
 }
 
 /* The peer dialled us and we took it: it is the peer's to dial again. */
@@ -29,28 +31,43 @@ static bool was_accepted(const tf_peer *peer)
     return peer->connection != NULL && !peer->connection->agreed.dialler;
 }
 
-static void schedule_redial(tf_peer *peer)
+/* Call after each change of the policy. reason: of a dial that skips the backoff, for the log; may be NULL. */
+static void follow_policy(tf_peer *peer, const char *reason)
 {
-    if (was_accepted(peer)) {
-        peer->state = PEER_WAITING;
+    if (peer->state != PEER_WAITING) {
         return;
     }
-    tf_time now = tf_edge_now();
-    bool soon = datagram_lives(peer) && now - peer->lost_at < TF_BACKOFF_REDUNDANT_SPAN;
-    tf_time cap = soon ? TF_BACKOFF_MAX_REDUNDANT : TF_BACKOFF_MAX;
-    tf_time wait = tf_backoff_next(&peer->backoff, peer->node->rand, now, cap);
-    peer->state = PEER_WAITING;
-    tf_node_arm(peer->redial, tf_time_add(now, wait));
+    bool wanted = !was_accepted(peer) && (peer->connection != NULL || !peer->node->draining);
+    tf_node_arm(peer->redial, wanted ? peer->policy.at : TF_NEVER);
+    if (wanted && reason != NULL) {
+        tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
+        TF_LOG(peer->node->config.log, TF_LOG_INFO, "redial", &who, tf_log_str("reason", reason));
+    }
 }
 
 static void stop_dial(tf_peer *peer)
 {
-    tf_resolve_free(peer->resolve);
-    peer->resolve = NULL;
+    tf_dial_view view = view_of(peer);
     tf_stream_free(peer->dial);
     peer->dial = NULL;
-    (void)event_del(peer->redial);
     peer->state = PEER_WAITING;
+    tf_dial_failed(&peer->policy, &view);
+    follow_policy(peer, NULL);
+}
+
+static bool has_sent_hello(const tf_peer *peer)
+{
+    return peer->dial != NULL && tf_stream_is_open(peer->dial);
+}
+
+/* A new stream would only queue behind the old one, and send its data again. */
+static bool should_keep_stream(const tf_peer *peer)
+{
+    if (peer->connection == NULL || peer->policy.returning) {
+        return false;
+    }
+    tf_connection_check_tcp(peer->connection, tf_edge_now());
+    return tf_connection_is_crawling(peer->connection, tf_edge_now());
 }
 
 static const char *describe_failure(const tf_peer *peer, char out[TF_WHY_MAX])
@@ -68,6 +85,8 @@ static void give_up(tf_peer *peer, tf_err err)
 {
     char text[TF_WHY_MAX];
     stop_dial(peer);
+    tf_peer_host_stop(&peer->host);
+    (void)event_del(peer->redial);
     (void)event_del(peer->give_up);
     peer->state = PEER_STOPPED;
     tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, describe_failure(peer, text));
@@ -101,10 +120,8 @@ static void end_dial(tf_peer *peer, bool refused)
         give_up(peer, TF_ERR_PEER_REFUSED);
         return;
     }
-    tf_stream_free(peer->dial);
-    peer->dial = NULL;
     peer->restarted = false;
-    schedule_redial(peer);
+    stop_dial(peer);
 }
 
 static void dial_failed(tf_peer *peer, const char *text)
@@ -137,7 +154,10 @@ static void on_give_up(evutil_socket_t fd, short what, void *ctx)
     (void)fd;
     (void)what;
     tf_peer *peer = ctx;
-    if (!peer->connected) {
+    if (has_sent_hello(peer) && !peer->overtime) { /* the peer has proved its key, and one round trip remains */
+        peer->overtime = true;
+        tf_node_arm(peer->give_up, tf_edge_now() + 2 * tf_stream_rtt(peer->dial));
+    } else if (!peer->connected) {
         give_up(peer, peer->failure.cause == TF_WAIT_WRONG_HOST ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
     }
 }
@@ -145,26 +165,13 @@ static void on_give_up(evutil_socket_t fd, short what, void *ctx)
 /* A reason to try at once, or as soon as the bound on dials allows one, whatever the back-off says. */
 static void dial_soon(tf_peer *peer, const char *reason)
 {
-    tf_time now = tf_edge_now();
-    tf_time wait = tf_backoff_until_allowed(&peer->backoff, now);
-    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-    if (peer->state != PEER_WAITING) {
-        return;
-    }
-    TF_LOG(peer->node->config.log, TF_LOG_INFO, "redial", &who, tf_log_str("reason", reason));
-    if (wait > 0) {
-        tf_node_arm(peer->redial, tf_time_add(now, wait));
-        return;
-    }
-    (void)event_del(peer->redial);
-    start_dial(peer);
+    follow_policy(peer, tf_dial_soon(&peer->policy, tf_edge_now()) ? reason : NULL);
 }
 
 void tf_peer_new_generation(tf_peer *peer, const char *reason)
 {
     if (peer->connection != NULL && peer->connection->agreed.dialler) {
-        peer->wants_generation = true;
-        dial_soon(peer, reason);
+        follow_policy(peer, tf_dial_renew(&peer->policy, tf_edge_now()) ? reason : NULL);
     }
 }
 
@@ -184,12 +191,18 @@ static void plan_rehandshake(tf_peer *peer, tf_time now)
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
 
+static tf_routes standby_of(const tf_peer *peer)
+{
+    return peer->uri.standby != 0 ? peer->uri.standby : tf_node_standby(peer->node, &peer->uri.node, 0);
+}
+
 static void make_hello(tf_peer *peer)
 {
     const tf_connection *c = peer->connection;
     tf_routes data = peer->options.routes;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     tf_node_hello(peer->node, &peer->hello, offered, data);
+    peer->hello.offer.features |= tf_negotiate_standby_features(standby_of(peer));
     peer->hello_state = (tf_negotiate_session){0};
     if (c != NULL) {
         peer->hello_state = tf_connection_state(c);
@@ -204,6 +217,10 @@ static void dial_opened(void *ctx, tf_stream *stream)
     uint8_t buf[sizeof(payload) + TF_FRAME_HEADER];
     size_t len = 0;
     tf_writer w;
+    if (should_keep_stream(peer)) {
+        stop_dial(peer);
+        return;
+    }
     make_hello(peer);
     tf_err err = tf_hello_encode(&peer->hello, payload, sizeof(payload), &len);
     tf_frame frame = {.type = TF_FRAME_HELLO, .u.payload = tf_slice_of(payload, len)};
@@ -214,7 +231,8 @@ static void dial_opened(void *ctx, tf_stream *stream)
     }
     tf_stream_write(stream, tf_slice_of(buf, tf_wr_len(&w)));
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
-    tf_node_arm(peer->redial, tf_time_add(tf_edge_now(), dial_limit(peer)));
+    peer->hello_at = tf_edge_now();
+    tf_node_arm(peer->redial, peer->hello_at + dial_limit(peer) + 2 * tf_stream_rtt(stream));
 }
 
 /* The answer is good: the session goes on, or a new one begins. */
@@ -232,7 +250,7 @@ static void welcomed(tf_peer *peer, const tf_agreed *agreed)
             tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "the peer has forgotten this session");
         }
         tf_connection_start start = {.peer = peer, .peer_id = peer->uri.node, .agreed = agreed};
-        start.standby = peer->uri.standby != 0 ? peer->uri.standby : tf_node_standby(peer->node, &peer->uri.node);
+        start.standby = standby_of(peer);
         err = tf_connection_new(&peer->connection, peer->node, &start);
         if (err == TF_OK) {
             tf_client_bind(peer->client, tf_edge_now(), peer->connection->conn);
@@ -248,13 +266,16 @@ static void welcomed(tf_peer *peer, const tf_agreed *agreed)
     tf_stream *stream = peer->dial;
     peer->dial = NULL;
     peer->state = PEER_WAITING;
-    (void)event_del(peer->redial);
     set_failure(peer, TF_WAIT_NONE, NULL, "");
     peer->handshakes++;
-    peer->wants_generation = false;
     peer->restarted = false;
-    peer->good = *tf_stream_remote(stream);
-    tf_backoff_up(&peer->backoff, tf_edge_now());
+    peer->host.good = *tf_stream_remote(stream);
+    peer->uplinks[TF_ROUTE_STREAM].fallback = tf_stream_is_fallback(stream);
+    tf_peer_note_uplink(peer, TF_ROUTE_STREAM, &peer->host.good);
+    tf_dial_joined(&peer->policy, tf_edge_now(), tf_stream_is_fallback(stream));
+    follow_policy(peer, NULL);
+    peer->hello_rtt = tf_edge_now() - peer->hello_at;
+    tf_link_expect_rtt(peer->connection->link, peer->hello_rtt);
     plan_rehandshake(peer, tf_edge_now());
     err = tf_connection_adopt(peer->connection, &stream, agreed);
     if (err == TF_OK && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
@@ -332,112 +353,92 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
 
-/* Keeps what was found, the address that worked last in front. */
-static void take_addresses(tf_peer *peer, const tf_address *found, size_t count)
+static void dial_addresses(tf_peer *peer)
 {
-    size_t at = 0;
-    memcpy(peer->addresses, found, count * sizeof(found[0]));
-    peer->address_count = count;
-    while (at < count && !tf_address_eq(&found[at], &peer->good)) {
-        at++;
-    }
-    if (at < count) {
-        memmove(&peer->addresses[1], &peer->addresses[0], at * sizeof(found[0]));
-        peer->addresses[0] = peer->good;
-    }
-}
-
-static void resolved(void *ctx, const tf_address *found, size_t count, const char *error)
-{
-    tf_peer *peer = ctx;
     tf_stream_env env = {.base = peer->node->base,
                          .tls = peer->node->client_ctx,
                          .mem = peer->node->mem,
                          .buffers = &peer->node->buffers};
-    tf_stream_target target = {.addresses = peer->addresses,
-                               .count = count,
+    tf_stream_target target = {.addresses = peer->host.addresses,
+                               .count = peer->host.count,
                                .pin = &peer->uri.node,
-                               .bind = &peer->stream_bind,
-                               .limit = dial_limit(peer)};
-    tf_err err = TF_ERR_USAGE;
-    if (count > 0) {
-        take_addresses(peer, found, count);
-        peer->state = PEER_DIALLING;
-        err = tf_stream_dial(&peer->dial, &env, &target, &dial_ops, peer);
-    }
+                               .bind = &peer->binds[TF_ROUTE_STREAM],
+                               .limit = dial_limit(peer),
+                               .fallback = peer->policy.returning ? NULL : tf_peer_fallback(peer, TF_ROUTE_STREAM),
+                               .max_segment = tf_dial_max_segment(&peer->policy)};
+    tf_stream_free(peer->dial);
+    peer->dial = NULL;
+    peer->state = PEER_DIALLING;
+    tf_err err = tf_stream_dial(&peer->dial, &env, &target, &dial_ops, peer);
     if (err != TF_OK) {
-        peer->dial = NULL;
-        dial_failed(peer, count == 0 ? error : tf_err_text(err));
+        dial_failed(peer, tf_err_text(err));
     }
-    tf_resolve_free(peer->resolve);
-    peer->resolve = NULL;
+}
+
+static void host_changed(tf_peer *peer, const char *error)
+{
+    if (error != NULL) {
+        if (peer->state == PEER_RESOLVING) {
+            dial_failed(peer, error);
+        }
+    } else if (peer->policy.dialling && !has_sent_hello(peer)) {
+        dial_addresses(peer);
+    } else if (peer->policy.at != TF_NEVER) {
+        dial_soon(peer, "new_address");
+    }
 }
 
 static void start_dial(tf_peer *peer)
 {
-    if (was_accepted(peer)) {
+    tf_dial_view view = view_of(peer);
+    tf_dial_begin(&peer->policy, &view);
+    if (should_keep_stream(peer)) {
+        stop_dial(peer);
         return;
     }
-    tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
-    tf_address literal;
     peer->dials++;
-    tf_backoff_dial(&peer->backoff, tf_edge_now());
-    if (tf_endpoint_literal(&peer->uri.stream, &literal) == TF_OK) {
-        resolved(peer, &literal, 1, NULL);
-        return;
-    }
     peer->state = PEER_RESOLVING;
-    if (tf_resolve_start(&peer->resolve, &config, &peer->uri.stream, resolved, peer) != TF_OK) {
-        peer->resolve = NULL;
+    if (!peer->policy.returning && !tf_peer_host_refresh(&peer->host, &peer->uri.stream)) {
         dial_failed(peer, "the host name could not be looked up");
+    } else if (peer->host.count > 0) {
+        dial_addresses(peer);
     }
 }
 
 /* -- what a connection tells --------------------------------------------------------------------------------------- */
 
+/* The fallback stream is lost, so a dial by the stream's own uplink alone is no longer enough. */
+static void cancel_return(tf_peer *peer)
+{
+    if (peer->policy.returning && !has_sent_hello(peer)) {
+        stop_dial(peer);
+    }
+}
+
+static void stream_lost(tf_peer *peer)
+{
+    cancel_return(peer);
+    tf_dial_view view = view_of(peer);
+    tf_dial_lost(&peer->policy, &view);
+    follow_policy(peer, NULL);
+}
+
 void tf_peer_stream_ended(tf_peer *peer, const char *why)
 {
     set_failure(peer, TF_WAIT_UNREACHABLE, NULL, why);
-    peer->lost_at = tf_edge_now();
-    tf_backoff_down(&peer->backoff, peer->lost_at);
-    if (peer->state == PEER_WAITING) {
-        schedule_redial(peer);
-    }
+    stream_lost(peer);
 }
 
-static void stream_verdict(tf_peer *peer, tf_verdict verdict)
+void tf_peer_verdict(tf_peer *peer, const tf_link_event *verdict)
 {
-    tf_time now = tf_edge_now();
-    bool has_stream = peer->connection != NULL && peer->connection->stream != NULL;
-    if (verdict == TF_VERDICT_UP) {
-        tf_backoff_up(&peer->backoff, now);
-        if (peer->state == PEER_WAITING && has_stream && !peer->wants_generation) {
-            (void)event_del(peer->redial); /* the old socket has revived */
-        }
-    }
-    if (verdict == TF_VERDICT_DOWN) {
-        tf_backoff_down(&peer->backoff, now);
-        if (peer->state == PEER_WAITING && event_pending(peer->redial, EV_TIMEOUT, NULL) == 0) {
-            peer->lost_at = now; /* the old socket is kept until the new one is authenticated */
-            dial_soon(peer, "stream_down");
-        }
-    }
-}
-
-void tf_peer_verdict(tf_peer *peer, tf_route route, tf_verdict verdict, tf_verdict before)
-{
-    tf_peer_event_record event = {.type = TF_EVENT_ROUTE, .route = route, .verdict = verdict};
+    tf_peer_event_record event = {.type = TF_EVENT_ROUTE, .route = verdict->route, .verdict = verdict->verdict};
     tf_peer_push_event(peer, &event);
-    if (route == TF_ROUTE_STREAM) {
-        stream_verdict(peer, verdict);
-        return;
+    if (verdict->route == TF_ROUTE_STREAM && verdict->verdict == TF_VERDICT_DOWN) {
+        cancel_return(peer);
     }
-    bool revived = verdict == TF_VERDICT_UP && (before == TF_VERDICT_DOWN || before == TF_VERDICT_JOINING);
     tf_peer_datagram_verdict(peer, verdict);
-    if (revived && peer->connection != NULL &&
-        tf_link_verdict(peer->connection->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN) {
-        dial_soon(peer, "datagram_revived");
-    }
+    tf_dial_view view = view_of(peer);
+    follow_policy(peer, tf_dial_verdict(&peer->policy, &view, verdict));
 }
 
 void tf_peer_redundancy_lost(tf_peer *peer, tf_route route)
@@ -452,19 +453,22 @@ void tf_peer_redundancy_lost(tf_peer *peer, tf_route route)
 void tf_peer_network_changed(tf_peer *peer)
 {
     const tf_connection *c = peer->connection;
-    bool stream_lost = c == NULL || c->stream == NULL ||
-                       tf_link_verdict(c->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN ||
-                       !tf_address_is_here(tf_stream_local(c->stream));
+    bool wanted = c == NULL || c->stream == NULL || peer->policy.displaced ||
+                  tf_link_verdict(c->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN ||
+                  !tf_address_is_here(tf_stream_local(c->stream));
     if (peer->state == PEER_STOPPED || was_accepted(peer)) {
         return;
     }
-    if (stream_lost && peer->state != PEER_WAITING && !peer->restarted &&
-        tf_backoff_until_allowed(&peer->backoff, tf_edge_now()) == 0) {
+    if (wanted && peer->state != PEER_WAITING && !peer->restarted &&
+        tf_backoff_until_allowed(&peer->policy.backoff, tf_edge_now()) == 0) {
         stop_dial(peer); /* it may be waiting for what has gone; but not again, lest none comes to an end */
+        tf_peer_host_stop(&peer->host);
         peer->restarted = true;
     }
-    if (stream_lost) {
+    if (wanted) {
         dial_soon(peer, "network_changed");
+    } else {
+        tf_peer_note_uplink(peer, TF_ROUTE_STREAM, tf_stream_remote(c->stream));
     }
     tf_peer_datagram_network_changed(peer);
 }
@@ -485,16 +489,13 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
     }
     tf_peer_keep_stats(peer);
     peer->connection = NULL;
-    peer->lost_at = tf_edge_now();
-    peer->wants_generation = false;
-    tf_backoff_down(&peer->backoff, peer->lost_at);
     (void)event_del(peer->rehandshake);
     tf_peer_datagram_over(peer);
     if (final) {
         set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), why);
         give_up(peer, TF_ERR_PEER_REFUSED);
-    } else if (peer->state == PEER_WAITING && !peer->node->draining) {
-        schedule_redial(peer);
+    } else {
+        stream_lost(peer);
     }
 }
 
@@ -513,7 +514,7 @@ bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connec
 {
     const tf_peer *peer = find_peer(node, id);
     bool dialled = existing != NULL && existing->agreed.dialler;
-    bool dialling = peer != NULL && peer->dial != NULL && tf_stream_is_open(peer->dial);
+    bool dialling = peer != NULL && has_sent_hello(peer);
     return (dialled || dialling) && tf_negotiate_keeps_dial(tf_identity_node_id(node->config.identity), id);
 }
 
@@ -529,9 +530,9 @@ void tf_peer_accepted(tf_connection *c)
     if (peer == NULL || peer->connection != NULL || peer->state == PEER_STOPPED) {
         return;
     }
-    stop_dial(peer);
     c->peer = peer;
     peer->connection = c;
+    stop_dial(peer);
     tf_client_bind(peer->client, tf_edge_now(), c->conn);
 }
 
@@ -540,6 +541,9 @@ void tf_peer_accepted(tf_connection *c)
 tf_err tf_dialler_start(tf_peer *peer)
 {
     tf_time now = tf_edge_now();
+    peer->host = (tf_peer_host){.peer = peer, .changed = host_changed};
+    peer->datagram_host = (tf_peer_host){.peer = peer, .changed = tf_peer_datagram_host_changed};
+    peer->policy.max_wait = peer->uri.redial_max;
     peer->redial = event_new(peer->node->base, -1, 0, on_redial, peer);
     peer->give_up = event_new(peer->node->base, -1, 0, on_give_up, peer);
     peer->rehandshake = event_new(peer->node->base, -1, 0, on_rehandshake, peer);
@@ -554,8 +558,8 @@ tf_err tf_dialler_start(tf_peer *peer)
 
 void tf_dialler_stop(tf_peer *peer)
 {
-    tf_resolve_free(peer->resolve);
-    tf_resolve_free(peer->datagram_resolve);
+    tf_peer_host_stop(&peer->host);
+    tf_peer_host_stop(&peer->datagram_host);
     tf_stream_free(peer->dial);
     tf_datagram_free(peer->socket);
     tf_node_free_timer(peer->redial);

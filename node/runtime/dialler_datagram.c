@@ -43,8 +43,8 @@ static bool open_socket(tf_peer *peer, int family)
     tf_datagram_config config = {
         .base = peer->node->base, .mem = peer->node->mem, .ops = &peer_datagram_ops, .ctx = peer};
     tf_datagram *socket = NULL;
-    unsigned interface = if_nametoindex(peer->datagram_bind.interface);
-    int fd = tf_datagram_socket(family, &peer->datagram_bind);
+    unsigned interface = if_nametoindex(tf_peer_bind(peer, TF_ROUTE_DATAGRAM)->interface);
+    int fd = tf_datagram_socket(family, tf_peer_bind(peer, TF_ROUTE_DATAGRAM));
     if (fd < 0 || tf_datagram_open(&socket, fd, &config) != TF_OK) {
         return false;
     }
@@ -68,6 +68,7 @@ static void use_address(tf_peer *peer)
         if (open_socket(peer, to->u.any.sa_family)) {
             TF_LOG(peer->node->config.log, TF_LOG_INFO, "datagram_socket", &who, tf_log_address("to", to),
                    tf_log_address("from", tf_datagram_local(peer->socket)), tf_log_uint("reopened", peer->reopens));
+            tf_peer_note_uplink(peer, TF_ROUTE_DATAGRAM, to);
             tf_connection_set_datagram(peer->connection, peer->socket, to, NULL);
             tf_link_probe(peer->connection->link, tf_edge_now());
             tf_hub_touch(peer->node->rpc, peer->connection->conn);
@@ -118,29 +119,20 @@ static void take_addresses(tf_peer *peer, const tf_address *found, size_t count)
     use_address(peer);
 }
 
-static void datagram_resolved(void *ctx, const tf_address *addresses, size_t count, const char *error)
+void tf_peer_datagram_host_changed(tf_peer *peer, const char *error)
 {
-    tf_peer *peer = ctx;
     tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-    if (count == 0) {
+    if (error != NULL) {
         TF_LOG(peer->node->config.log, TF_LOG_WARN, "datagram_name_failed", &who, tf_log_str("reason", error));
-    } else if (peer->connection != NULL) {
-        take_addresses(peer, addresses, count);
+    } else if (peer->connection != NULL && (tf_link_live_routes(peer->connection->link) & TF_ROUTES_DATAGRAM) == 0) {
+        take_addresses(peer, peer->datagram_host.addresses, peer->datagram_host.count);
     }
-    tf_resolve_free(peer->datagram_resolve);
-    peer->datagram_resolve = NULL;
 }
 
 static void look_up(tf_peer *peer, const tf_endpoint *endpoint)
 {
-    tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
-    tf_address literal;
-    tf_resolve_free(peer->datagram_resolve);
-    peer->datagram_resolve = NULL;
-    if (tf_endpoint_literal(endpoint, &literal) == TF_OK) {
-        take_addresses(peer, &literal, 1);
-    } else if (tf_resolve_start(&peer->datagram_resolve, &config, endpoint, datagram_resolved, peer) != TF_OK) {
-        peer->datagram_resolve = NULL;
+    if (tf_peer_host_refresh(&peer->datagram_host, endpoint) && peer->datagram_host.count > 0) {
+        take_addresses(peer, peer->datagram_host.addresses, peer->datagram_host.count);
     }
 }
 
@@ -160,11 +152,11 @@ static void find_address(tf_peer *peer)
         look_up(peer, &endpoint);
         return;
     }
-    memcpy(addresses, peer->addresses, peer->address_count * sizeof(addresses[0]));
-    for (size_t i = 0; i < peer->address_count && agreed->remote_port != 0; i++) {
+    memcpy(addresses, peer->host.addresses, peer->host.count * sizeof(addresses[0]));
+    for (size_t i = 0; i < peer->host.count && agreed->remote_port != 0; i++) {
         tf_address_set_port(&addresses[i], agreed->remote_port);
     }
-    take_addresses(peer, addresses, peer->address_count);
+    take_addresses(peer, addresses, peer->host.count);
 }
 
 /* -- when ---------------------------------------------------------------------------------------------------------- */
@@ -182,6 +174,21 @@ static bool is_live(const tf_peer *peer)
     return verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED;
 }
 
+/* Beside a stream that carries messages, the route stays on its own uplink and waits for it to return. */
+static bool may_fall_back(const tf_peer *peer)
+{
+    const tf_connection *c = peer->connection;
+    return tf_peer_fallback(peer, TF_ROUTE_DATAGRAM) != NULL &&
+           (tf_connection_live_routes(c) & c->agreed.send_routes & TF_ROUTES_STREAM) == 0;
+}
+
+/* The time that a new socket needs to get an answer. */
+static tf_time round_trips(const tf_peer *peer)
+{
+    const tf_link *link = peer->connection->link;
+    return 2 * tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
+}
+
 /* All addresses once, then with back-off. */
 static tf_time next_wait(const tf_peer *peer)
 {
@@ -190,7 +197,7 @@ static tf_time next_wait(const tf_peer *peer)
         wait *= 2;
     }
     wait = tf_time_min(wait, TF_REOPEN_MAX);
-    return wait - tf_rand_u64(peer->node->rand) % (wait / 2 + 1);
+    return round_trips(peer) + wait - tf_rand_u64(peer->node->rand) % (wait / 2 + 1);
 }
 
 /* Every so often, and ever more seldom, what is new is a whole generation. */
@@ -203,10 +210,13 @@ static bool is_generations_turn(const tf_peer *peer)
 static void reopen(tf_peer *peer)
 {
     peer->reopens++;
+    size_t round = peer->reopens / (peer->datagram_count > 0 ? peer->datagram_count : 1);
+    peer->uplinks[TF_ROUTE_DATAGRAM].fallback = may_fall_back(peer) && round % 2 == 1;
     tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), next_wait(peer)));
     if (is_generations_turn(peer)) {
         tf_peer_new_generation(peer, "datagram_down");
-    } else {
+    }
+    if (!is_generations_turn(peer) || may_fall_back(peer)) {
         find_address(peer);
     }
 }
@@ -239,21 +249,33 @@ void tf_peer_reopen_datagram(tf_peer *peer)
     }
 }
 
-void tf_peer_datagram_verdict(tf_peer *peer, tf_verdict verdict)
+void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event)
 {
-    if (verdict == TF_VERDICT_UP) {
+    if (!is_ours(peer)) {
+        return;
+    }
+    if (event->route == TF_ROUTE_STREAM) {
+        if (peer->uplinks[TF_ROUTE_DATAGRAM].fallback && !may_fall_back(peer)) {
+            peer->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
+            find_address(peer);
+        } else if (event->verdict == TF_VERDICT_DOWN && may_fall_back(peer) && !is_live(peer)) {
+            tf_node_arm(peer->reopen, tf_edge_now() + TF_REOPEN_MIN);
+        }
+    } else if (event->verdict == TF_VERDICT_UP) {
         peer->reopens = 0;
+        peer->datagram_host.good = peer->connection->to;
         (void)event_del(peer->reopen);
-    } else if (verdict == TF_VERDICT_DOWN && is_ours(peer)) {
+    } else if (event->verdict == TF_VERDICT_DOWN) {
         bool others = peer->reopens + 1 < peer->datagram_count;
-        tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), others ? 0 : TF_REOPEN_FIRST));
+        tf_time wait = may_fall_back(peer) ? TF_REOPEN_MIN : TF_REOPEN_FIRST;
+        tf_node_arm(peer->reopen, tf_edge_now() + (others ? 0 : wait));
     }
 }
 
 /* What it is bound to has gone, or is there again under another index: it would send nothing any more. */
 static bool is_stranded(const tf_peer *peer)
 {
-    const char *name = peer->datagram_bind.interface;
+    const char *name = tf_peer_bind(peer, TF_ROUTE_DATAGRAM)->interface;
     return peer->socket == NULL || (name[0] != '\0' && if_nametoindex(name) != peer->socket_interface) ||
            !tf_address_is_here(tf_datagram_local(peer->socket));
 }
@@ -261,7 +283,11 @@ static bool is_stranded(const tf_peer *peer)
 void tf_peer_datagram_network_changed(tf_peer *peer)
 {
     tf_time now = tf_edge_now();
-    if (!is_ours(peer) || (is_live(peer) && !is_stranded(peer))) {
+    if (!is_ours(peer)) {
+        return;
+    }
+    if (is_live(peer) && !is_stranded(peer)) {
+        tf_peer_note_uplink(peer, TF_ROUTE_DATAGRAM, &peer->connection->to);
         return;
     }
     if (now - peer->reopened_at >= TF_REOPEN_MIN) {
@@ -275,6 +301,6 @@ void tf_peer_datagram_over(tf_peer *peer)
 {
     peer->reopens = 0;
     (void)event_del(peer->reopen);
-    tf_resolve_free(peer->datagram_resolve);
-    peer->datagram_resolve = NULL;
+    peer->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
+    tf_peer_host_stop(&peer->datagram_host);
 }

@@ -58,10 +58,13 @@ bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
     return (grant != NULL && grant->relay) || tf_peer_is_relay(node, id);
 }
 
-tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id)
+tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish)
 {
     const tf_grant *grant = find_grant(node, id);
-    return grant != NULL ? grant->standby : 0;
+    if (grant == NULL) {
+        return wish;
+    }
+    return grant->standby != 0 ? grant->standby : (tf_routes)(wish & ~grant->always);
 }
 
 tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id)
@@ -196,7 +199,7 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
             return TF_ERR_NOMEM;
         }
         for (size_t i = 0; i < count; i++) {
-            copy[i] = (tf_grant){.id = grants[i].id, .relay = grants[i].relay, .standby = grants[i].standby};
+            copy[i] = (tf_grant){grants[i].id, grants[i].relay, grants[i].standby, grants[i].always, ""};
             (void)snprintf(copy[i].name, sizeof(copy[i].name), "%s", grants[i].name != NULL ? grants[i].name : "");
         }
         qsort(copy, count, sizeof(*copy), compare_grants);

@@ -42,6 +42,7 @@ typedef struct tf_grant {
     tf_node_id id;
     bool relay;
     tf_routes standby;
+    tf_routes always;
     char name[64 + 1];
 } tf_grant;
 
@@ -117,8 +118,8 @@ bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
 /* The key with its configured name, which is valid until the grants change. */
 tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id);
-/* What the grants say about our copies to it. */
-tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id);
+/* The standby route for our copies to it: that of its grant, or else the one that it wishes. */
+tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish);
 /* Our HELLO, or the configuration that answers one: limits, instance, routes, a fresh connection id. */
 void tf_node_hello(tf_node *node, tf_hello *hello, tf_routes routes, tf_routes data);
 
@@ -209,6 +210,15 @@ void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reas
 void tf_connection_fail(tf_connection *c, tf_err err);
 tf_log_peer tf_connection_log_peer(const tf_connection *c);
 
+/* -- connection_tcp.c ---------------------------------------------------------------------------------------------- */
+
+/* Updates the stream's TCP timers and samples its progress. Cheap if called often. */
+void tf_connection_check_tcp(tf_connection *c, tf_time now);
+/* True while the stream is too slow to answer probes in time, but TCP makes progress. */
+bool tf_connection_is_crawling(const tf_connection *c, tf_time now);
+/* The link's live routes, and a crawling stream. */
+tf_routes tf_connection_live_routes(const tf_connection *c);
+
 /* -- connection_datagram.c ----------------------------------------------------------------------------------------- */
 
 void tf_connection_flush_datagrams(tf_connection *c);
@@ -253,6 +263,9 @@ struct tf_connection {
     tf_time lost_since; /* no route carries; TF_NEVER: one does */
     tf_time silent_since; /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
     tf_time probe_allowed_at; /* for eviction.c */
+    tf_stream_mark mark;    /* this and the next two: connection_tcp.c */
+    tf_time tcp_checked_at; /* 0: not yet, for this stream */
+    tf_time crawls_until;
     bool had_rival;     /* at the last flush */
     bool announced;     /* peer was told that messages flow */
     bool failed;        /* ended by an error or a CLOSE: flush, then free */
@@ -265,7 +278,7 @@ struct tf_connection {
 
 /* What a connection of a dialled peer tells it. */
 void tf_peer_stream_ended(tf_peer *peer, const char *why);
-void tf_peer_verdict(tf_peer *peer, tf_route route, tf_verdict verdict, tf_verdict before);
+void tf_peer_verdict(tf_peer *peer, const tf_link_event *verdict);
 void tf_peer_carrying(tf_peer *peer);
 /* A new handshake is wanted although there is a session: its keys are used up or old, or a route of it is not believed. The
  * old stream is kept until the new one is authenticated. reason: static, for the log. */

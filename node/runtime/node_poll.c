@@ -59,7 +59,7 @@ void tf_node_loop_close(tf_node *node)
 {
     tf_node_free_timer(node->woken);
     if (node->base != NULL) {
-        (void)event_base_loop(node->base, EVLOOP_NONBLOCK); /* a look-up that was cancelled is freed by the loop */
+        (void)event_base_loop(node->base, EVLOOP_NONBLOCK); /* runs the deferred callbacks of the program's events */
         event_base_free(node->base);
     }
     if (node->wake_fd >= 0) {

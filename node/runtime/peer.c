@@ -260,11 +260,8 @@ static tf_err peer_start(tf_peer *peer)
                                .retry_limit = o->retry_limit,
                                .session_timeout = peer->node->config.limits.session_timeout};
     tf_err err = tf_client_new(&peer->client, peer->node->rpc, &config);
-    if (err == TF_OK && peer->uri.stream_bind[0] != '\0') {
-        err = tf_bind_parse(&peer->stream_bind, tf_slice_str(peer->uri.stream_bind));
-    }
-    if (err == TF_OK && peer->uri.datagram_bind[0] != '\0') {
-        err = tf_bind_parse(&peer->datagram_bind, tf_slice_str(peer->uri.datagram_bind));
+    if (err == TF_OK) {
+        err = tf_peer_parse_binds(peer);
     }
     return err == TF_OK ? tf_dialler_start(peer) : err;
 }

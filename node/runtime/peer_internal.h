@@ -3,7 +3,7 @@
 #ifndef TF_NODE_PEER_INTERNAL_H
 #define TF_NODE_PEER_INTERNAL_H
 
-#include "node/base/backoff.h"
+#include "node/base/dial.h"
 #include "node/runtime/node_internal.h"
 #include "node/sys/resolve.h"
 
@@ -43,6 +43,20 @@ typedef struct tf_peer_watch {
     size_t reported_count;
 } tf_peer_watch;
 
+typedef struct tf_peer_host {
+    tf_peer *peer;
+    void (*changed)(tf_peer *peer, const char *error); /* there is a new address, or the lookup has failed */
+    tf_resolve *lookup;
+    tf_address good; /* worked last; kept whatever a lookup says */
+    tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
+    size_t count;
+} tf_peer_host;
+
+typedef struct tf_peer_uplink {
+    bool fallback; /* the route uses the other route's binding */
+    char interface[IFNAMSIZ];
+} tf_peer_uplink;
+
 struct tf_remote {
     tf_remote *next;
     tf_peer *peer;
@@ -58,19 +72,17 @@ struct tf_peer {
     tf_remote *channels;
     tf_connection *connection;
     tf_peer_state state;
-    tf_bind stream_bind;
-    tf_bind datagram_bind;
-    tf_resolve *resolve;
-    tf_resolve *datagram_resolve;
+    tf_bind binds[TF_ROUTE_COUNT];
+    tf_peer_uplink uplinks[TF_ROUTE_COUNT];
+    tf_peer_host host;
+    tf_peer_host datagram_host; /* used if the URI or the WELCOME names one */
+    tf_dial policy;
     tf_stream *dial;
     tf_hello hello; /* the one that was sent */
+    tf_time hello_at;
+    tf_time hello_rtt;
     tf_negotiate_session hello_state;
-    tf_address addresses[TF_RESOLVE_ADDRESSES_MAX]; /* of the stream's host, as found for the last dial */
-    size_t address_count;
-    tf_address good; /* where the last stream went */
-    tf_backoff backoff;
-    bool restarted;        /* the dial that is under way: one before it was given up since the network had changed */
-    bool wants_generation; /* a dial although the stream may be up: for new keys, or since it is not believed */
+    bool restarted; /* the dial that is under way: one before it was given up since the network had changed */
     struct event *rehandshake;
     /* the datagram route */
     tf_datagram *socket;
@@ -84,7 +96,7 @@ struct tf_peer {
     tf_time reopened_at;
     struct event *redial;
     struct event *give_up;
-    tf_time lost_at; /* the stream, while the session lives */
+    bool overtime; /* connect_timeout was extended for a slow handshake */
     bool connected; /* once */
     uint64_t dials;
     uint64_t handshakes;
@@ -109,13 +121,34 @@ void tf_peer_network_changed(tf_peer *peer);
 /* Nothing more is tried; frees what a try has open. */
 void tf_dialler_stop(tf_peer *peer);
 
+/* -- dialler_host.c ------------------------------------------------------------------------------------------------ */
+
+/* Takes a literal, or starts a lookup unless one is running. False: there is neither an address nor a lookup. */
+bool tf_peer_host_refresh(tf_peer_host *host, const tf_endpoint *endpoint);
+void tf_peer_host_stop(tf_peer_host *host);
+
+/* -- dialler_uplinks.c --------------------------------------------------------------------------------------------- */
+
+/* Fills peer->binds from the URI. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_peer_parse_binds(tf_peer *peer);
+/* NULL: the route has no fallback. */
+const tf_bind *tf_peer_fallback(const tf_peer *peer, tf_route route);
+/* The binding in use. */
+const tf_bind *tf_peer_bind(const tf_peer *peer, tf_route route);
+/* Finds the route's interface and logs a change. */
+void tf_peer_note_uplink(tf_peer *peer, tf_route route, const tf_address *to);
+/* True if two different bindings lead to the same interface. */
+bool tf_peer_binds_coincide(const tf_peer *peer);
+
 /* -- dialler_datagram.c -------------------------------------------------------------------------------------------- */
 
 /* A handshake is over that has the datagram route: its addresses are looked for, unless it works. */
 void tf_peer_find_datagram(tf_peer *peer);
 /* Another socket and the next address, at once. */
 void tf_peer_reopen_datagram(tf_peer *peer);
-void tf_peer_datagram_verdict(tf_peer *peer, tf_verdict verdict);
+/* Takes the verdicts of both routes. */
+void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event);
+void tf_peer_datagram_host_changed(tf_peer *peer, const char *error);
 void tf_peer_datagram_network_changed(tf_peer *peer);
 /* The session is over. */
 void tf_peer_datagram_over(tf_peer *peer);

@@ -94,6 +94,10 @@ static void add_session(const tf_connection *c, tf_peer_stats *out)
         route->stats = link.routes[i];
         route->agreed = (c->agreed.routes & (1u << i)) != 0;
         route->carries = ((c->agreed.send_routes | c->agreed.receive_routes) & (1u << i)) != 0;
+        if (c->peer != NULL && c->agreed.dialler) {
+            memcpy(route->interface, c->peer->uplinks[i].interface, sizeof(route->interface));
+            route->fallback = c->peer->uplinks[i].fallback;
+        }
     }
     out->connected = true;
     out->messages_sent += link.messages_sent;
@@ -157,6 +161,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     out->activities = client.activities;
     out->repeats = client.repeats;
     out->gaps = client.gaps;
+    out->binds_coincide = tf_peer_binds_coincide(peer);
 }
 
 void tf_peer_keep_stats(tf_peer *peer)

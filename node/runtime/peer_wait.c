@@ -10,7 +10,7 @@
 static bool is_online(const tf_peer *peer)
 {
     const tf_connection *c = peer->connection;
-    return c != NULL && (tf_link_live_routes(c->link) & c->agreed.send_routes) != 0;
+    return c != NULL && (tf_connection_live_routes(c) & c->agreed.send_routes) != 0;
 }
 
 static tf_wait offline_wait(const tf_peer *peer)
@@ -41,7 +41,8 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
         return false;
     } else if (wait.code.len > 0) {
         *out = (tf_wait){TF_WAIT_REFUSED, wait.since, wait.code, wait.message};
-    } else if (!tf_link_is_transferring(peer->connection->link)) {
+    } else if (!tf_link_is_transferring(peer->connection->link) &&
+               !tf_connection_is_crawling(peer->connection, tf_edge_now())) {
         out->cause = TF_WAIT_NO_ANSWER;
         out->since = tf_time_max(wait.since, peer->watch.online_since);
         out->text = tf_slice_str("connected, but a request has not been answered");
@@ -57,7 +58,7 @@ static tf_time outage_start(const tf_peer *peer, tf_time now)
         return now;
     }
     tf_time probed = now - tf_time_min(now, TF_PROBES_DOWN * TF_PROBE_MIN);
-    return tf_time_max(probed, c->stream == NULL ? peer->lost_at : tf_link_heard(c->link));
+    return tf_time_max(probed, c->stream == NULL ? peer->policy.lost_at : tf_link_heard(c->link));
 }
 
 static void track_outage(tf_peer *peer, tf_time now)
@@ -95,7 +96,7 @@ static tf_time look(tf_peer *peer, tf_time now)
     tf_wait wait;
     tf_time long_at = tf_peer_get_wait(peer, &wait) ? wait.since + LONG_WAIT : TF_NEVER;
     if (wait.cause == TF_WAIT_NO_ANSWER) {
-        long_at += tf_link_srtt(peer->connection->link, TF_ROUTE_STREAM);
+        long_at += 2 * tf_time_max(tf_link_srtt(peer->connection->link, TF_ROUTE_STREAM), peer->hello_rtt);
     }
     if (now < long_at) {
         watch->report_at = TF_NEVER;

@@ -31,6 +31,7 @@ struct tf_log {
     tf_log_config config;
     tf_log_callback *callback; /* NULL: lines go to config.fd */
     void *user;
+    unsigned burst;
     tf_time next_due;               /* the earliest of the buckets'; TF_NEVER */
     bucket buckets[TF_LOG_BUCKETS]; /* of known peers: whoever fills them shares those below */
     bucket events[EVENTS];
@@ -389,7 +390,7 @@ static bool admit(tf_log *log, tf_log_level level, const char *event, const tf_l
         return true; /* an embedding program has more event names than the table holds */
     }
     b->level = level;
-    if (b->written < log->config.burst) {
+    if (b->written < log->burst) {
         b->written++;
         return true;
     }
@@ -490,7 +491,7 @@ tf_err tf_log_new(tf_log **out, const tf_log_config *config)
     }
     log->config = *config;
     log->config.mem = mem;
-    log->config.burst = config->burst != 0 ? config->burst : TF_LOG_BURST;
+    log->burst = TF_LOG_BURST;
     log->config.now = config->now != NULL ? config->now : tf_edge_now;
     log->config.wall_ms = config->wall_ms != NULL ? config->wall_ms : tf_edge_wall_ms;
     log->next_due = TF_NEVER;
@@ -525,6 +526,13 @@ void tf_log_set(tf_log *log, tf_log_level level, tf_log_format format)
     }
     log->config.level = level;
     log->config.format = format;
+}
+
+void tf_log_set_burst(tf_log *log, unsigned lines)
+{
+    if (log != NULL) {
+        log->burst = lines;
+    }
 }
 
 bool tf_log_is_journal(int fd)

@@ -39,7 +39,6 @@ typedef struct tf_log_config {
     tf_time (*now)(void);     /* NULL: tf_edge_now */
     int64_t (*wall_ms)(void); /* NULL: tf_edge_wall_ms */
     const tf_mem *mem;        /* NULL: tf_edge_mem() */
-    unsigned burst;           /* lines per event and peer between two summaries; 0: TF_LOG_BURST */
 } tf_log_config;
 
 /* Creates a log that writes to a descriptor. While the reader stalls, 64 KiB of lines are queued; further lines are
@@ -55,6 +54,8 @@ TF_MUST_CHECK tf_err tf_log_new_callback(tf_log **out, tf_log_level level, tf_lo
 /* Writes the summaries that are due to come, too. NULL is fine. */
 void tf_log_free(tf_log *log);
 void tf_log_set(tf_log *log, tf_log_level level, tf_log_format format);
+/* Sets the number of lines per event and peer between two summaries. The default is TF_LOG_BURST. */
+void tf_log_set_burst(tf_log *log, unsigned lines);
 /* Whether fd is the journal's (JOURNAL_STREAM of systemd). */
 bool tf_log_is_journal(int fd);
 

@@ -1,195 +1,243 @@
 #include "node/sys/resolve.h"
 
-#include <event2/dns.h>
+#define CARES_NO_DEPRECATED /* the replacements are newer than c-ares 1.18 */
+#include <ares.h>
 #include <event2/event.h>
 #include <event2/event_struct.h>
-#include <event2/util.h>
-#include <netdb.h>
-#include <pthread.h>
-#include <stdio.h>
 
-/* What evdns is given: it may call back later than the look-up lives. */
-typedef struct resolve_query {
-    const tf_mem *mem;
-    tf_resolve *owner; /* NULL: nobody wants to know any more */
-} resolve_query;
+#define SOCKETS_MAX 16u /* per uplink: UDP and TCP for each server */
+#define FIRST_TIMEOUT_MS 1000
+#define TRIES 3
+#define TICK (250 * TF_MS)       /* of the retransmission timers */
+#define REPORT_DELAY (50 * TF_MS) /* for the other address family, RFC 8305 */
+#define UPLINKS (1 + TF_RESOLVE_UPLINKS_MAX)
+
+/* The queries that leave by one uplink. */
+typedef struct uplink {
+    tf_resolve *resolve;
+    ares_channel channel; /* NULL: unused */
+    tf_bind bind;
+    struct event *sockets[SOCKETS_MAX];
+} uplink;
 
 struct tf_resolve {
     const tf_mem *mem;
-    tf_resolve_done *done;
+    struct event_base *base;
+    tf_resolve_callback *callback;
     void *ctx;
-    struct evdns_base *dns; /* of this look-up alone; NULL: a literal, or answered */
-    resolve_query *query;   /* NULL: none is open */
-    struct event answer;    /* tells the result, a turn of the loop later */
+    uplink uplinks[UPLINKS];
+    unsigned pending; /* queries */
+    struct event report;
+    struct event tick;
     struct event limit;
-    bool busy; /* in the callback */
-    bool freed;
     uint16_t port;
-    size_t count;
-    tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
-    char error[TF_WHY_MAX];
+    tf_resolved result;
 };
 
-static void tell_soon(tf_resolve *resolve)
+static void arm(struct event *timer, tf_time span)
 {
-    const struct timeval at_once = {0, 0};
-    (void)evtimer_add(&resolve->answer, &at_once);
+    (void)evtimer_add(timer, (&(struct timeval){(time_t)(span / TF_SECOND), (suseconds_t)(span % TF_SECOND)}));
 }
 
-static void release(tf_resolve *resolve)
+/* Must not be called from inside c-ares. */
+static void stop(tf_resolve *resolve)
 {
-    tf_free(resolve->mem, resolve, sizeof(*resolve));
-}
-
-/* Not from inside a callback of evdns. An open query is failed, which evdns tells in the next turn of the loop; to cancel it
- * first would leave evdns with a reference to the base that is freed here. */
-static void drop_dns(tf_resolve *resolve)
-{
-    if (resolve->query != NULL) {
-        resolve->query->owner = NULL;
-        resolve->query = NULL;
+    for (size_t i = 0; i < UPLINKS; i++) {
+        if (resolve->uplinks[i].channel != NULL) {
+            ares_destroy(resolve->uplinks[i].channel);
+            resolve->uplinks[i].channel = NULL;
+        }
     }
-    if (resolve->dns != NULL) {
-        evdns_base_free(resolve->dns, 1);
-        resolve->dns = NULL;
-    }
+    (void)event_del(&resolve->report);
+    (void)event_del(&resolve->tick);
+    (void)event_del(&resolve->limit);
 }
 
-static void on_answer(evutil_socket_t fd, short what, void *arg)
+/* -- answers ------------------------------------------------------------------------------------------------------- */
+
+static void on_report(evutil_socket_t fd, short what, void *arg)
 {
     (void)fd, (void)what;
     tf_resolve *resolve = arg;
-    resolve->busy = true;
-    drop_dns(resolve);
-    resolve->done(resolve->ctx, resolve->addresses, resolve->count, resolve->count > 0 ? NULL : resolve->error);
-    resolve->busy = false;
-    if (resolve->freed) {
-        release(resolve);
+    resolve->result.complete = resolve->pending == 0;
+    if (resolve->result.complete) {
+        stop(resolve);
     }
-}
-
-static void set_error(tf_resolve *resolve, const char *text)
-{
-    (void)snprintf(resolve->error, sizeof(resolve->error), "%s", text);
+    resolve->callback(resolve->ctx, &resolve->result);
 }
 
 static void on_limit(evutil_socket_t fd, short what, void *arg)
 {
-    (void)fd, (void)what;
     tf_resolve *resolve = arg;
-    set_error(resolve, "name lookup timed out");
-    tell_soon(resolve);
+    resolve->pending = 0;
+    on_report(fd, what, resolve);
 }
 
-static void take_address(tf_resolve *resolve, const struct evutil_addrinfo *info)
+static void add_address(tf_resolve *resolve, const struct ares_addrinfo_node *node)
 {
+    tf_resolved *result = &resolve->result;
     tf_address address;
-    if (resolve->count == TF_RESOLVE_ADDRESSES_MAX ||
-        tf_address_from_sockaddr(&address, info->ai_addr, (socklen_t)info->ai_addrlen) != TF_OK) {
+    if (result->count == TF_RESOLVE_ADDRESSES_MAX ||
+        tf_address_from_sockaddr(&address, node->ai_addr, node->ai_addrlen) != TF_OK) {
         return;
     }
     tf_address_set_port(&address, resolve->port);
-    for (size_t i = 0; i < resolve->count; i++) {
-        if (tf_address_eq(&resolve->addresses[i], &address)) {
-            return;
+    if (!tf_address_is_among(&address, result->addresses, result->count)) {
+        result->addresses[result->count++] = address;
+        arm(&resolve->report, REPORT_DELAY);
+    }
+}
+
+static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *info)
+{
+    (void)timeouts;
+    uplink *by = arg;
+    tf_resolve *resolve = by->resolve;
+    if (info != NULL) {
+        for (const struct ares_addrinfo_node *node = info->nodes; node != NULL; node = node->ai_next) {
+            add_address(resolve, node);
+        }
+        ares_freeaddrinfo(info);
+    }
+    if (status == ARES_ENOTFOUND || status == ARES_ENODATA || status == ARES_EBADNAME) {
+        resolve->result.error = "the host name has no address";
+    } else if (status == ARES_ECONNREFUSED && !tf_bind_is_set(&by->bind)) {
+        resolve->result.error = "name lookup failed: no usable name server";
+    }
+    if (resolve->pending > 0 && --resolve->pending == 0) {
+        arm(&resolve->report, 0);
+    }
+}
+
+/* -- sockets ------------------------------------------------------------------------------------------------------- */
+
+static void on_tick(evutil_socket_t fd, short what, void *arg)
+{
+    (void)fd, (void)what;
+    tf_resolve *resolve = arg;
+    for (size_t i = 0; i < UPLINKS; i++) {
+        if (resolve->uplinks[i].channel != NULL) {
+            ares_process_fd(resolve->uplinks[i].channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
         }
     }
-    resolve->addresses[resolve->count++] = address;
+    arm(&resolve->tick, TICK);
 }
 
-static void on_resolved(int result, struct evutil_addrinfo *list, void *arg)
+static void on_ready(evutil_socket_t fd, short what, void *arg)
 {
-    resolve_query *query = arg;
-    tf_resolve *resolve = query->owner;
-    tf_free(query->mem, query, sizeof(*query));
-    for (const struct evutil_addrinfo *at = list; at != NULL && resolve != NULL; at = at->ai_next) {
-        take_address(resolve, at);
+    const uplink *by = arg;
+    ares_process_fd(by->channel, (what & EV_READ) != 0 ? fd : ARES_SOCKET_BAD,
+                    (what & EV_WRITE) != 0 ? fd : ARES_SOCKET_BAD);
+}
+
+/* A socket that cannot be watched times out. */
+static void watch_socket(void *arg, ares_socket_t fd, int readable, int writable)
+{
+    uplink *by = arg;
+    struct event **unused = NULL;
+    for (size_t i = 0; i < SOCKETS_MAX; i++) {
+        if (by->sockets[i] != NULL && event_get_fd(by->sockets[i]) == fd) {
+            event_free(by->sockets[i]);
+            by->sockets[i] = NULL;
+        }
+        unused = by->sockets[i] == NULL ? &by->sockets[i] : unused;
     }
-    if (list != NULL) {
-        evutil_freeaddrinfo(list);
+    int what = (readable ? EV_READ : 0) | (writable ? EV_WRITE : 0);
+    if (what != 0 && unused != NULL) {
+        *unused = event_new(by->resolve->base, fd, (short)(what | EV_PERSIST), on_ready, by);
+        if (*unused != NULL) {
+            (void)event_add(*unused, NULL);
+        }
     }
-    if (resolve == NULL) {
-        return;
-    }
-    resolve->query = NULL;
-    set_error(resolve, result != 0 ? evutil_gai_strerror(result) : "the host name has no address");
-    (void)event_del(&resolve->limit);
-    tell_soon(resolve);
 }
 
-static void ignore_message(int is_warning, const char *text)
+static int bind_socket(ares_socket_t fd, int type, void *arg)
 {
-    (void)is_warning, (void)text;
+    (void)type;
+    const uplink *by = arg;
+    int family = AF_UNSPEC;
+    (void)getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &family, &(socklen_t){sizeof(family)});
+    return tf_bind_apply(&by->bind, fd, family) == 0 ? 0 : -1;
 }
 
-/* evdns would print on stderr. Its log function is process-wide; failures reach our own log as dial errors. */
-static void silence_dns(void)
-{
-    evdns_set_log_fn(ignore_message);
-}
+/* -- queries ------------------------------------------------------------------------------------------------------- */
 
-/* The order in which files and servers are read is that of the system's own resolver. A missing resolv.conf leaves the
- * server of this machine, as there. */
-static bool start_dns(tf_resolve *resolve, const tf_resolve_config *config)
+/* source: 'f' for the hosts file, 'b' for DNS. */
+static bool open_channel(uplink *by, char source, const char *servers)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    (void)pthread_once(&once, silence_dns);
-    resolve->dns = evdns_base_new(config->base, EVDNS_BASE_DISABLE_WHEN_INACTIVE);
-    if (resolve->dns == NULL) {
+    char lookups[] = {source, '\0'};
+    struct ares_options options = {.timeout = FIRST_TIMEOUT_MS,
+                                   .tries = TRIES,
+                                   .lookups = lookups,
+                                   .sock_state_cb = watch_socket,
+                                   .sock_state_cb_data = by};
+    int mask = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB;
+    if (ares_init_options(&by->channel, &options, mask) != ARES_SUCCESS) {
+        by->channel = NULL;
+        by->resolve->result.error = "cannot start a name lookup";
         return false;
     }
-    const char *servers = config->resolv_conf != NULL ? config->resolv_conf : "/etc/resolv.conf";
-    int flags = DNS_OPTION_SEARCH | DNS_OPTION_NAMESERVERS | DNS_OPTION_MISC;
-    (void)evdns_base_resolv_conf_parse(resolve->dns, flags, servers);
-    /* A lost packet is to cost less than the whole look-up, and a server that keeps quiet about IPv6 less than that. */
-    (void)evdns_base_set_option(resolve->dns, "timeout", "1.2");
-    (void)evdns_base_set_option(resolve->dns, "attempts", "4");
-    (void)evdns_base_set_option(resolve->dns, "getaddrinfo-allow-skew", "0.5");
-    (void)evdns_base_load_hosts(resolve->dns, config->hosts != NULL ? config->hosts : "/etc/hosts");
-    return true;
+    ares_set_socket_configure_callback(by->channel, bind_socket, by);
+    return servers == NULL || ares_set_servers_ports_csv(by->channel, servers) == ARES_SUCCESS;
 }
 
-static tf_err look_up(tf_resolve *resolve, const tf_resolve_config *config, const tf_endpoint *endpoint)
+static void ask(uplink *by, const char *host, int family)
 {
-    tf_time limit = config->limit != 0 ? config->limit : TF_RESOLVE_LIMIT;
-    const struct timeval span = {(time_t)(limit / TF_SECOND), (suseconds_t)(limit % TF_SECOND)};
-    const struct evutil_addrinfo hints = {
-        .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_protocol = IPPROTO_TCP};
-    resolve->query = tf_alloc(resolve->mem, sizeof(*resolve->query));
-    if (resolve->query == NULL || !start_dns(resolve, config)) {
-        tf_free(resolve->mem, resolve->query, sizeof(*resolve->query));
-        resolve->query = NULL;
-        return TF_ERR_NOMEM;
+    const struct ares_addrinfo_hints hints = {
+        .ai_flags = ARES_AI_NOSORT | ARES_AI_ENVHOSTS, .ai_family = family, .ai_socktype = SOCK_STREAM};
+    by->resolve->pending++;
+    ares_getaddrinfo(by->channel, host, NULL, &hints, on_answer, by);
+}
+
+static bool read_hosts(tf_resolve *resolve, const char *host)
+{
+    uplink by = {.resolve = resolve};
+    if (open_channel(&by, 'f', NULL)) {
+        ask(&by, host, AF_UNSPEC);
+        ares_destroy(by.channel);
     }
-    *resolve->query = (resolve_query){resolve->mem, resolve};
-    (void)evtimer_add(&resolve->limit, &span);
-    (void)evdns_getaddrinfo(resolve->dns, endpoint->host, NULL, &hints, on_resolved, resolve->query);
-    return TF_OK;
+    return resolve->result.count > 0;
+}
+
+/* The families are asked separately, because c-ares would hold back one answer until the other has come. */
+static void ask_servers(tf_resolve *resolve, const tf_resolve_config *config, const char *host)
+{
+    resolve->result.error = "name lookup timed out";
+    for (size_t i = 0; i < UPLINKS; i++) {
+        uplink *by = &resolve->uplinks[i];
+        by->resolve = resolve;
+        if (i > 0) {
+            by->bind = config->uplinks[i - 1];
+        }
+        if ((i == 0 || tf_bind_is_set(&by->bind)) && open_channel(by, 'b', config->servers)) {
+            ask(by, host, AF_INET);
+            ask(by, host, AF_INET6);
+        }
+    }
+    arm(&resolve->tick, TICK);
+    arm(&resolve->limit, config->limit != 0 ? config->limit : TF_RESOLVE_LIMIT);
 }
 
 tf_err tf_resolve_start(tf_resolve **out, const tf_resolve_config *config, const tf_endpoint *endpoint,
-                        tf_resolve_done *done, void *ctx)
+                        tf_resolve_callback *callback, void *ctx)
 {
-    tf_err err = TF_OK;
     tf_resolve *resolve = tf_alloc(config->mem, sizeof(*resolve));
     if (resolve == NULL) {
         return TF_ERR_NOMEM;
     }
-    resolve->mem = config->mem;
-    resolve->done = done;
-    resolve->ctx = ctx;
-    resolve->port = endpoint->port;
-    TF_ASSERT(evtimer_assign(&resolve->answer, config->base, on_answer, resolve) == 0);
+    *resolve = (tf_resolve){
+        .mem = config->mem, .base = config->base, .callback = callback, .ctx = ctx, .port = endpoint->port};
+    TF_ASSERT(evtimer_assign(&resolve->report, config->base, on_report, resolve) == 0);
+    TF_ASSERT(evtimer_assign(&resolve->tick, config->base, on_tick, resolve) == 0);
     TF_ASSERT(evtimer_assign(&resolve->limit, config->base, on_limit, resolve) == 0);
-    if (tf_endpoint_literal(endpoint, &resolve->addresses[0]) == TF_OK) {
-        resolve->count = 1;
-        tell_soon(resolve);
-    } else {
-        err = look_up(resolve, config, endpoint);
+    resolve->pending = 1; /* a query that ends at once does not complete the lookup */
+    if (tf_endpoint_literal(endpoint, &resolve->result.addresses[0]) == TF_OK) {
+        resolve->result.count = 1;
+    } else if (!read_hosts(resolve, endpoint->host)) {
+        ask_servers(resolve, config, endpoint->host);
     }
-    if (err != TF_OK) {
-        tf_resolve_free(resolve);
-        return err;
+    if (--resolve->pending == 0) {
+        arm(&resolve->report, 0);
     }
     *out = resolve;
     return TF_OK;
@@ -197,14 +245,8 @@ tf_err tf_resolve_start(tf_resolve **out, const tf_resolve_config *config, const
 
 void tf_resolve_free(tf_resolve *resolve)
 {
-    if (resolve == NULL) {
-        return;
-    }
-    (void)event_del(&resolve->answer);
-    (void)event_del(&resolve->limit);
-    drop_dns(resolve);
-    resolve->freed = true;
-    if (!resolve->busy) {
-        release(resolve);
+    if (resolve != NULL) {
+        stop(resolve);
+        tf_free(resolve->mem, resolve, sizeof(*resolve));
     }
 }

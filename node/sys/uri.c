@@ -67,7 +67,44 @@ static tf_err parse_copy(tf_uri *uri, tf_routes route, tf_slice value, tf_routes
     return uri->standby == TF_ROUTES_BOTH ? tf_why(why, "both routes are on standby: set one to always") : TF_OK;
 }
 
-static tf_err parse_option(tf_uri *uri, tf_slice option, tf_routes *copies, char why[TF_WHY_MAX])
+static tf_err parse_bind_mode(tf_uri *uri, tf_slice value, bool *given, char why[TF_WHY_MAX])
+{
+    if (*given) {
+        return tf_why(why, "bind= is given twice");
+    }
+    *given = true;
+    uri->strict_bind = tf_slice_eq(value, tf_slice_str("strict"));
+    if (!uri->strict_bind && !tf_slice_eq(value, tf_slice_str("fallback"))) {
+        return tf_why(why, "bind= is %s: expected fallback or strict", tf_quote(value).text);
+    }
+    return TF_OK;
+}
+
+static tf_err parse_redial_max(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+{
+    tf_time span = 0;
+    size_t at = 0;
+    if (uri->redial_max != 0) {
+        return tf_why(why, "redial-max= is given twice");
+    }
+    for (; at < value.len && at < 4 && value.data[at] >= '0' && value.data[at] <= '9'; at++) {
+        span = 10 * span + (tf_time)(value.data[at] - '0') * TF_SECOND;
+    }
+    int unit = at + 1 == value.len ? value.data[at] : 0;
+    uri->redial_max = unit == 's' ? span : unit == 'm' ? 60 * span : unit == 'h' ? 3600 * span : 0;
+    if (uri->redial_max == 0 || uri->redial_max > TF_URI_REDIAL_MAX) {
+        return tf_why(why, "redial-max= is %s: expected 1s to 1h, such as 30s or 5m", tf_quote(value).text);
+    }
+    return TF_OK;
+}
+
+/* Options whose default value does not show that they were given. */
+typedef struct options_given {
+    tf_routes copies;
+    bool bind;
+} options_given;
+
+static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, char why[TF_WHY_MAX])
 {
     tf_slice value;
     tf_slice name = option;
@@ -84,23 +121,31 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, tf_routes *copies, char
         return parse_bind(uri->datagram_bind, "datagram-bind", value, why);
     }
     if (tf_slice_eq(name, tf_slice_str("stream-copy"))) {
-        return parse_copy(uri, TF_ROUTES_STREAM, value, copies, why);
+        return parse_copy(uri, TF_ROUTES_STREAM, value, &given->copies, why);
     }
     if (tf_slice_eq(name, tf_slice_str("datagram-copy"))) {
-        return parse_copy(uri, TF_ROUTES_DATAGRAM, value, copies, why);
+        return parse_copy(uri, TF_ROUTES_DATAGRAM, value, &given->copies, why);
     }
-    return tf_why(why, "unknown option %s: expected datagram, stream-bind, datagram-bind, stream-copy or datagram-copy",
+    if (tf_slice_eq(name, tf_slice_str("bind"))) {
+        return parse_bind_mode(uri, value, &given->bind, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("redial-max"))) {
+        return parse_redial_max(uri, value, why);
+    }
+    return tf_why(why,
+                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, datagram-copy "
+                  "or redial-max",
                   tf_quote(name).text);
 }
 
 static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
 {
     bool more = true;
-    tf_routes copies = 0;
+    options_given given = {0};
     while (more) {
         tf_slice rest;
         more = cut(&options, '&', &rest);
-        tf_err err = parse_option(uri, options, &copies, why);
+        tf_err err = parse_option(uri, options, &given, why);
         if (err != TF_OK) {
             return err;
         }
@@ -188,5 +233,9 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     append_option(out, &any, "datagram-bind", uri->datagram_bind);
     append_option(out, &any, "stream-copy", (uri->standby & TF_ROUTES_STREAM) != 0 ? "standby" : "");
     append_option(out, &any, "datagram-copy", (uri->standby & TF_ROUTES_DATAGRAM) != 0 ? "standby" : "");
+    append_option(out, &any, "bind", uri->strict_bind ? "strict" : "");
+    char seconds[16];
+    (void)snprintf(seconds, sizeof(seconds), "%us", (unsigned)(uri->redial_max / TF_SECOND));
+    append_option(out, &any, "redial-max", uri->redial_max != 0 ? seconds : "");
     return out;
 }

@@ -2,6 +2,7 @@
  *
  *     twofold://NODEID@HOST:PORT?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR
  *                               &stream-copy=always|standby&datagram-copy=always|standby
+ *                               &bind=fallback|strict&redial-max=DURATION
  *
  * The node id is the pin. Options may be left out; each at most once; unknown ones are errors. Nothing is
  * percent-encoded: no part of it needs to be. Any thread. */
@@ -14,6 +15,7 @@
 TF_PUBLIC_BEGIN
 
 #define TF_URI_BIND_MAX 64u
+#define TF_URI_REDIAL_MAX (3600 * TF_SECOND)
 #define TF_URI_TEXT_MAX 1024u
 
 typedef struct tf_uri {
@@ -23,7 +25,9 @@ typedef struct tf_uri {
     bool has_datagram;                 /* datagram= was given */
     char stream_bind[TF_URI_BIND_MAX]; /* an address or interface, for tf_bind_parse; "": none */
     char datagram_bind[TF_URI_BIND_MAX];
-    tf_routes standby; /* routes by which our copies go only while no other one flows; never both */
+    tf_routes standby; /* routes that carry messages, in either direction, only while no other one flows; never both */
+    bool strict_bind;   /* a route never falls back to the binding of the other */
+    tf_time redial_max; /* the longest pause between two dials, in whole seconds up to an hour; 0: automatic */
 } tf_uri;
 
 /* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */

@@ -42,9 +42,9 @@ END_TEST
 START_TEST(extreme_valid_limits_carry_messages)
 {
     const tf_node_limits limits[] = {
-        {1, 4096, 64, 65536, 1, 1, 1, 1 << 20, 1, 100 * TF_MS, 1000, 1},
+        {1, 4096, 64, 65536, 1, 1, 1, 1 << 20, 1, 100 * TF_MS, 1000, 1, 1},
         {8192, 1 << 20, 65536, 64 << 20, UINT32_MAX, UINT32_MAX, UINT32_MAX, UINT64_MAX, TF_NEVER, 3600 * TF_SECOND,
-         1 << 22, TF_NEVER},
+         1 << 22, TF_NEVER, UINT32_MAX},
     };
     for (size_t i = 0; i < 4; i++) {
         start(HOST, (tf_node_config){
@@ -52,7 +52,9 @@ START_TEST(extreme_valid_limits_carry_messages)
         start(GUEST, (tf_node_config){.limits = limits[i / 2]});
         tf_node_policy policy = {{.pattern = S("*")}, UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX};
         OK(tf_node_set_policies(nodes[HOST], &(tf_node_policies){&policy, 1, false, UINT32_MAX, UINT32_MAX}));
-        tf_remote *remote = open_remote(dial_host(&(tf_connect_options){0, TF_NEVER - 1, UINT32_MAX, TF_NEVER, false}));
+        const tf_connect_options options = {
+            .connect_timeout = TF_NEVER - 1, .max_in_flight = UINT32_MAX, .retry_limit = TF_NEVER};
+        tf_remote *remote = open_remote(dial_host(&options));
         OK(tf_remote_subscribe(remote, TF_START_SEQ, UINT64_MAX));
         OK(tf_remote_send(remote, &(tf_remote_send_args){.expires_ms = INT64_MAX}));
         ck_assert(await(GUEST, TF_EVENT_ACK).seq > 0);

@@ -117,12 +117,12 @@ START_TEST(dialler_renews_the_keys_in_time_and_nothing_is_lost)
 }
 END_TEST
 
-static uint64_t sent_by(const tf_peer_stats *stats, tf_route route)
+static uint64_t copies_by(const tf_peer_stats *stats, tf_route route)
 {
-    return stats->routes[route].stats.sent_segments;
+    return stats->routes[route].stats.sent_segments + stats->routes[route].stats.received_segments;
 }
 
-/* Our copies stay away from a route on standby; the peer's do not, for it was not asked to. */
+/* R10: neither our copies nor the peer's use a route on standby. */
 START_TEST(dialler_route_on_standby_gets_no_copies_while_the_other_flows)
 {
     static const struct {
@@ -148,15 +148,13 @@ START_TEST(dialler_route_on_standby_gets_no_copies_while_the_other_flows)
             sent += tf_remote_send(out, &send) == TF_OK;
             turn();
             tf_peer_get_stats(peer, &stats);
-            if (sent_by(&stats, rows[i].standby) > sent_by(&before, rows[i].standby)) {
+            if (copies_by(&stats, rows[i].standby) > copies_by(&before, rows[i].standby)) {
                 acked_before = acked;
                 before = stats;
             }
         }
         ck_assert_uint_ge(sent, acked);
-        ck_assert_uint_ge(sent_by(&stats, rows[i].other) - sent_by(&before, rows[i].other), 100);
-        ck_assert_uint_gt(stats.routes[rows[i].standby].stats.received_segments,
-                          before.routes[rows[i].standby].stats.received_segments);
+        ck_assert_uint_ge(copies_by(&stats, rows[i].other) - copies_by(&before, rows[i].other), 100);
         tear_down();
     }
 }

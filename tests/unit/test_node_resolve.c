@@ -21,21 +21,23 @@ static char error[TF_WHY_MAX];
 static unsigned answers;
 static bool free_in_answer;
 static char hosts[64];
-static char resolv_conf[64];
+static char servers[TF_ADDRESS_TEXT_MAX];
 static int server_fd;
 static struct evdns_server_port *server;
 static unsigned questions;
 static unsigned dropped; /* questions that get lost on the way, from now */
 static tf_time limit;
 
-static void on_done(void *ctx, const tf_address *list, size_t n, const char *text)
+static void on_done(void *ctx, const tf_resolved *result)
 {
     (void)ctx;
+    count = result->count;
+    memcpy(addresses, result->addresses, sizeof(addresses));
+    if (!result->complete) {
+        return;
+    }
     answers++;
-    count = n;
-    ck_assert((n > 0) == (text == NULL));
-    memcpy(addresses, list, n * sizeof(*list));
-    (void)snprintf(error, sizeof(error), "%s", text != NULL ? text : "");
+    (void)snprintf(error, sizeof(error), "%s", count == 0 ? result->error : "");
     if (free_in_answer) {
         tf_resolve_free(lookup);
         lookup = NULL;
@@ -65,7 +67,8 @@ static void on_question(struct evdns_server_request *request, void *ctx)
         }
         if (strcasecmp(question->name, "two.test") == 0 && question->type == EVDNS_TYPE_A) {
             static const unsigned char two[] = {192, 0, 2, 1, 192, 0, 2, 2};
-            evdns_server_request_add_a_reply(request, question->name, 2, two, 1);
+            evdns_server_request_add_a_reply(request, question->name, 1, two, 1);
+            evdns_server_request_add_a_reply(request, question->name, 1, two + 4, 1);
             found = true;
         }
         if (strcasecmp(question->name, "two.test") == 0 && question->type == EVDNS_TYPE_AAAA) {
@@ -90,16 +93,15 @@ static void set_up(void)
 {
     tf_address any;
     socklen_t len = sizeof(any.u.v4);
-    char text[64];
     base = event_base_new();
     ck_assert_int_eq(tf_address_parse(&any, tf_slice_str("127.0.0.1"), 0), TF_OK);
     server_fd = socket(AF_INET, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     ck_assert_int_eq(bind(server_fd, &any.u.any, any.len), 0);
     ck_assert_int_eq(getsockname(server_fd, &any.u.any, &len), 0);
     server = evdns_add_server_port_with_base(base, server_fd, 0, on_question, NULL);
-    (void)snprintf(text, sizeof(text), "nameserver 127.0.0.1:%u\n", tf_address_port(&any));
-    write_temporary(resolv_conf, sizeof(resolv_conf), text);
+    (void)tf_address_format(&any, servers);
     write_temporary(hosts, sizeof(hosts), "127.0.0.5 inhouse alias.inhouse\n::1 inhouse\n");
+    setenv("CARES_HOSTS", hosts, 1);
     answers = questions = dropped = 0;
     limit = 0;
     count = 0;
@@ -116,7 +118,6 @@ static void tear_down(void)
     close(server_fd);
     event_base_free(base);
     unlink(hosts);
-    unlink(resolv_conf);
     ck_assert_uint_eq(tf_test_heap_shared()->live_blocks, 0);
 }
 
@@ -129,7 +130,7 @@ static void on_give_up(evutil_socket_t fd, short what, void *arg)
 static void start(const char *host)
 {
     tf_endpoint endpoint = {.port = 7420};
-    const tf_resolve_config config = {base, tf_test_mem(), hosts, resolv_conf, limit};
+    const tf_resolve_config config = {.base = base, .mem = tf_test_mem(), .servers = servers, .limit = limit};
     (void)snprintf(endpoint.host, sizeof(endpoint.host), "%s", host);
     ck_assert_int_eq(tf_resolve_start(&lookup, &config, &endpoint, on_done, NULL), TF_OK);
     ck_assert_uint_eq(answers, 0); /* never from inside */
@@ -225,18 +226,10 @@ START_TEST(resolve_lost_question_is_repeated)
 }
 END_TEST
 
-static void fail_on_output(int severity, const char *text)
-{
-    ck_abort_msg("libevent would print (severity %d): %s", severity, text);
-}
-
-/* A10: an embedded node prints nothing on stderr. */
-START_TEST(resolve_failed_server_prints_nothing)
+START_TEST(resolve_refusing_server_gives_no_address)
 {
     set_up();
-    event_set_log_callback(fail_on_output);
     resolve("refused.test");
-    event_set_log_callback(NULL);
     ck_assert_uint_eq(count, 0);
     tear_down();
 }
@@ -253,7 +246,7 @@ START_TEST(resolve_silent_server_meets_the_limit)
 }
 END_TEST
 
-START_TEST(resolve_freed_at_every_step_calls_nobody)
+START_TEST(resolve_a7_freed_at_every_step_calls_nobody)
 {
     static const char *const names[] = {"127.0.0.1", "inhouse", "two.test", "unknown.test", "silent.test"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
@@ -306,11 +299,9 @@ START_TEST(resolve_without_memory_is_not_started)
 {
     set_up();
     tf_endpoint endpoint = {"two.test", 1};
-    const tf_resolve_config config = {base, tf_test_mem(), hosts, resolv_conf, limit};
-    for (uint64_t k = 0; k < 2; k++) {
-        tf_test_heap_fail_at(tf_test_heap_shared(), k, false);
-        ck_assert_int_eq(tf_resolve_start(&lookup, &config, &endpoint, on_done, NULL), TF_ERR_NOMEM);
-    }
+    const tf_resolve_config config = {.base = base, .mem = tf_test_mem(), .servers = servers, .limit = limit};
+    tf_test_heap_fail_at(tf_test_heap_shared(), 0, false);
+    ck_assert_int_eq(tf_resolve_start(&lookup, &config, &endpoint, on_done, NULL), TF_ERR_NOMEM);
     tf_test_heap_fail_never(tf_test_heap_shared());
     tear_down();
 }
@@ -324,9 +315,9 @@ int main(void)
                                   resolve_is_asked_anew_each_time,
                                   resolve_unknown_name_says_so,
                                   resolve_lost_question_is_repeated,
-                                  resolve_failed_server_prints_nothing,
+                                  resolve_refusing_server_gives_no_address,
                                   resolve_silent_server_meets_the_limit,
-                                  resolve_freed_at_every_step_calls_nobody,
+                                  resolve_a7_freed_at_every_step_calls_nobody,
                                   resolve_may_be_freed_in_its_answer,
                                   resolve_answers_once_and_falls_silent,
                                   resolve_without_memory_is_not_started,

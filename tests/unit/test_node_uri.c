@@ -181,7 +181,14 @@ START_TEST(uri_bad_texts_say_what_is_wrong)
         {AT "h:1?stream-bind=a&stream-bind=b", "stream-bind= is given twice"},
         {AT "h:1?stream-bind=", "stream-bind= is \"\": expected a local address"},
         {AT "h:1?stream-bind=a b", "spaces and special characters"},
-        {AT "h:1?bind=a", "unknown option \"bind\": expected datagram"},
+        {AT "h:1?bond=a", "unknown option \"bond\": expected datagram"},
+        {AT "h:1?bind=a", "expected fallback or strict"},
+        {AT "h:1?bind=fallback&bind=strict", "twice"},
+        {AT "h:1?redial-max=1s&redial-max=1s", "twice"},
+        {AT "h:1?redial-max=", "expected 1s to 1h"},
+        {AT "h:1?redial-max=0s", "expected 1s to 1h"},
+        {AT "h:1?redial-max=61m", "expected 1s to 1h"},
+        {AT "h:1?redial-max=5ms", "expected 1s to 1h"},
         {AT "h:1?stream-bind=a&", "option \"\" has no value"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {

@@ -155,7 +155,9 @@ START_TEST(bind_text_is_an_address_or_an_interface)
     ck_assert_int_eq(tf_bind_parse(&bind, tf_slice_str("lo")), TF_OK);
     ck_assert(!tf_address_is_set(&bind.address));
     ck_assert_str_eq(bind.interface, "lo");
-    ck_assert_int_eq(tf_bind_parse(&bind, tf_slice_str("no-such-if")), TF_ERR_USAGE);
+    ck_assert_int_eq(tf_bind_parse(&bind, tf_slice_str("no-such-if")), TF_OK);
+    ck_assert(tf_bind_is_missing(&bind));
+    ck_assert_int_eq(tf_bind_parse(&bind, tf_slice_str("10.0.0.300")), TF_ERR_USAGE);
     ck_assert_int_eq(tf_bind_parse(&bind, tf_slice_str("an-overlong-interface")), TF_ERR_USAGE);
     ck_assert_int_eq(tf_bind_parse(&bind, tf_slice_of("lo\0x", 4)), TF_ERR_USAGE);
 }

@@ -55,7 +55,7 @@ static void give_segment(const tf_segment *segment, tf_route route)
 {
     tf_link_judgement j = tf_link_recv_judge_begin(&m.recv);
     tf_link_judged judged;
-    const tf_link_arrival arrival = {.route = route, .generation = 0, .other_up = true};
+    const tf_link_arrival arrival = {.route = route, .generation = 0, .other = TF_VERDICT_UP};
     ck_assert_int_eq(tf_link_recv_judge(&m.recv, &j, segment, &judged), TF_OK);
     ck_assert_int_eq(tf_link_recv_accept(&m.recv, &arrival, segment, &judged), TF_OK);
     ck_assert_int_eq(tf_link_recv_judge_commit(&m.recv, &j), TF_OK);

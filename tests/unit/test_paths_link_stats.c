@@ -102,7 +102,7 @@ START_TEST(link_verdicts_have_names)
 END_TEST
 
 /* A copy that could not come is not missed. */
-START_TEST(link_only_copies_are_counted_while_the_other_route_is_up)
+START_TEST(link_r11_only_copies_are_counted_also_in_an_outage)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         link_peer p;
@@ -130,11 +130,11 @@ START_TEST(link_only_copies_are_counted_while_the_other_route_is_up)
             copy(&p, route, seq);
         }
         link_peer_wait(&p, TF_KEEPALIVE); /* idle: no other copy is waited for any more */
-        ck_assert_uint_eq(link_peer_stats(&p, route).only, 5);
+        ck_assert_uint_eq(link_peer_stats(&p, route).only, 14);
         ck_assert_uint_eq(link_peer_stats(&p, other).only, 0);
         copy(&p, route, 20);
         link_peer_wait(&p, TF_KEEPALIVE); /* idle once more: none is counted again */
-        ck_assert_uint_eq(link_peer_stats(&p, route).only, 5);
+        ck_assert_uint_eq(link_peer_stats(&p, route).only, 15);
         link_peer_free(&p);
     }
 }
@@ -164,7 +164,7 @@ int main(void)
         link_copies_by_the_same_route_are_not_late,
         link_copy_of_what_is_no_longer_recent_is_not_counted,
         link_verdicts_have_names,
-        link_only_copies_are_counted_while_the_other_route_is_up,
+        link_r11_only_copies_are_counted_also_in_an_outage,
         link_bytes_that_were_sent_are_counted_by_route,
         NULL,
     };

@@ -82,7 +82,7 @@ static tf_conn_config conn_config(bearer *b, unsigned end, const tf_agreed *agre
                  .routes = agreed->routes,
                  .send_data = agreed->send_routes,
                  .recv_data = agreed->receive_routes,
-                 .standby = own->standby,
+                 .standby = own->standby != 0 ? own->standby : tf_negotiate_standby(agreed->features),
                  .recv_window_segments = agreed->own_limits.window_segments,
                  .recv_window_bytes = agreed->own_limits.window_bytes,
                  .send_window_segments = agreed->peer_limits.window_segments,
@@ -141,6 +141,7 @@ void bearer_adopt(bearer *b, unsigned end, const tf_agreed *agreed)
         b->stats.resumes += end;
         tell(b, end, BEARER_RESUMED, "");
     }
+    tf_link_expect_rtt(e->link, net_pipe_of(b->net, 0)->delay + net_pipe_of(b->net, 1)->delay);
     tf_link_stream_up(e->link, bearer_now(b), agreed->generation);
     if ((agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
         bearer_add_key(b, end, agreed);

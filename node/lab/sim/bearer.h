@@ -16,7 +16,7 @@
  *    (on_fault: in a world without hostile peers that is a broken promise), and one whose peer sent CLOSE.
  *  - The datagram route of a resumed or running session needs no stream; REDUNDANCY_LOST and a DOWN verdict of the stream
  *    make the dialler dial, a datagram route that stays down makes it take another socket, as node/dialler does.
- *  - A stream in which nothing moves for TF_TCP_USER_TIMEOUT_MS breaks. A node that was killed closes its sockets; one whose
+ *  - A stream in which nothing moves for tf_dial_user_timeout breaks. A node that was killed closes its sockets; one whose
  *    power is gone leaves its peer with half a stream.
  *
  * Not modelled: TLS and keys as such (packets go as they are, with their numbers), two nodes that dial each other,
@@ -26,7 +26,7 @@
 #ifndef TF_TESTS_SIM_NODES_BEARER_H
 #define TF_TESTS_SIM_NODES_BEARER_H
 
-#include "node/base/backoff.h"
+#include "node/base/dial.h"
 #include "node/hub/hub.h"
 #include "node/lab/sim/net.h"
 

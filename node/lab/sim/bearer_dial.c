@@ -1,4 +1,4 @@
-/* When the dialler of a bearer dials, as node/dialler, and the trips of a dial, at whose end both have a stream. */
+/* Runs the dial policy for a bearer, and simulates the round trips of each dial. */
 #include <stdlib.h>
 
 #include "node/lab/sim/bearer_internal.h"
@@ -12,53 +12,32 @@
 
 /* -- when to dial -------------------------------------------------------------------------------------------------- */
 
-static bool datagram_lives(const bearer *b)
+static tf_dial_view view_of(const bearer *b)
 {
-    return b->ends[0].conn != NULL && tf_link_verdict(b->ends[0].link, TF_ROUTE_DATAGRAM) == TF_VERDICT_UP;
+    const bearer_end *e = &b->ends[0];
+    return (tf_dial_view){
+        .now = bearer_now(b), .rand = e->side->rand, .link = e->conn != NULL ? e->link : NULL, .in_use = true};
 }
 
 static void begin_dial(bearer *b)
 {
     bearer_dial *d = &b->dial;
-    tf_time limit = TF_DIAL_LIMIT;
-    if (datagram_lives(b)) {
-        limit = TF_DIAL_LIMIT_REDUNDANT + 4 * tf_link_srtt(b->ends[0].link, TF_ROUTE_DATAGRAM);
-    }
+    tf_dial_view view = view_of(b);
     b->stats.dials++;
-    tf_backoff_dial(&d->backoff, bearer_now(b));
+    tf_dial_begin(&d->policy, &view);
     d->state = DIAL_TRIPS;
     d->trip = TRIP_CONNECT;
     d->departed = false;
     d->refused = false;
     d->in.len = 0;
-    d->at = bearer_now(b);
-    d->limit_at = tf_time_add(bearer_now(b), limit);
-}
-
-static void schedule_redial(bearer *b)
-{
-    bearer_dial *d = &b->dial;
-    tf_time now = bearer_now(b);
-    bool soon = datagram_lives(b) && now - d->lost_at < TF_BACKOFF_REDUNDANT_SPAN;
-    tf_time cap = soon ? TF_BACKOFF_MAX_REDUNDANT : TF_BACKOFF_MAX;
-    d->state = DIAL_WAITING;
-    d->at = tf_time_add(now, tf_backoff_next(&d->backoff, b->ends[0].side->rand, now, cap));
-}
-
-/* A reason to dial at once, or as soon as the bound on dials allows it. */
-static void dial_soon(bearer *b)
-{
-    bearer_dial *d = &b->dial;
-    if (d->state == DIAL_WAITING) {
-        d->at = tf_time_add(bearer_now(b), tf_backoff_until_allowed(&d->backoff, bearer_now(b)));
-    }
+    d->at = view.now;
+    d->limit_at = view.now + tf_dial_limit(&d->policy, &view);
 }
 
 void bearer_new_generation(bearer *b)
 {
     if (b->ends[0].conn != NULL) {
-        b->dial.wants_generation = true;
-        dial_soon(b);
+        (void)tf_dial_renew(&b->dial.policy, bearer_now(b));
     }
 }
 
@@ -76,17 +55,17 @@ void bearer_dial_failed(bearer *b)
     b->stats.failed_dials++;
     net_mix(b->net, b->stats.failed_dials);
     drop_dial(b);
-    schedule_redial(b);
+    tf_dial_view view = view_of(b);
+    b->dial.state = DIAL_WAITING;
+    tf_dial_failed(&b->dial.policy, &view);
 }
 
 void bearer_set_dialling(bearer *b, bool on)
 {
     bearer_dial *d = &b->dial;
     drop_dial(b);
-    d->backoff = (tf_backoff){0};
-    d->wants_generation = false;
+    d->policy = (tf_dial){.at = bearer_now(b)};
     d->state = on ? DIAL_WAITING : DIAL_OFF;
-    d->at = on ? bearer_now(b) : TF_NEVER;
     d->rehandshake_at = TF_NEVER;
     d->reopen_at = TF_NEVER;
     d->reopens = 0;
@@ -96,58 +75,28 @@ void bearer_set_dialling(bearer *b, bool on)
 
 void bearer_dial_stream_ended(bearer *b)
 {
-    b->dial.lost_at = bearer_now(b);
-    tf_backoff_down(&b->dial.backoff, b->dial.lost_at);
-    if (b->dial.state == DIAL_WAITING) {
-        schedule_redial(b);
-    }
-}
-
-static void stream_verdict(bearer *b, tf_verdict verdict)
-{
-    bearer_dial *d = &b->dial;
-    tf_time now = bearer_now(b);
-    if (verdict == TF_VERDICT_UP) {
-        tf_backoff_up(&d->backoff, now);
-        if (d->state == DIAL_WAITING && b->ends[0].stream && !d->wants_generation) {
-            d->at = TF_NEVER; /* the old socket has revived */
-        }
-    }
-    if (verdict == TF_VERDICT_DOWN) {
-        tf_backoff_down(&d->backoff, now);
-        if (d->state == DIAL_WAITING && d->at == TF_NEVER) {
-            d->lost_at = now; /* the old socket is kept until the new one is authenticated */
-            dial_soon(b);
-        }
-    }
+    tf_dial_view view = view_of(b);
+    tf_dial_lost(&b->dial.policy, &view);
 }
 
 void bearer_dial_verdict(bearer *b, const tf_link_event *event)
 {
-    if (event->route == TF_ROUTE_STREAM) {
-        stream_verdict(b, event->verdict);
-        return;
+    tf_dial_view view = view_of(b);
+    if (event->route == TF_ROUTE_DATAGRAM) {
+        bearer_datagram_verdict(b, event->verdict);
     }
-    bool revived = event->verdict == TF_VERDICT_UP &&
-                   (event->before == TF_VERDICT_DOWN || event->before == TF_VERDICT_JOINING);
-    bearer_datagram_verdict(b, event->verdict);
-    if (revived && tf_link_verdict(b->ends[0].link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN) {
-        dial_soon(b);
-    }
+    (void)tf_dial_verdict(&b->dial.policy, &view, event);
 }
 
 void bearer_dial_session_over(bearer *b)
 {
     bearer_dial *d = &b->dial;
-    d->lost_at = bearer_now(b);
-    d->wants_generation = false;
+    tf_dial_view view = view_of(b);
+    view.link = NULL;
     d->rehandshake_at = TF_NEVER;
     d->reopen_at = TF_NEVER;
     d->reopens = 0;
-    tf_backoff_down(&d->backoff, d->lost_at);
-    if (d->state == DIAL_WAITING) {
-        schedule_redial(b);
-    }
+    tf_dial_lost(&d->policy, &view);
 }
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
@@ -187,6 +136,7 @@ static void write_hello(bearer *b)
 {
     const bearer_end *e = &b->ends[0];
     make_hello(e->side, &b->dial.hello);
+    b->dial.hello.offer.features |= tf_negotiate_standby_features(e->side->standby);
     b->dial.hello_state = state_of(e);
     if (e->conn != NULL) {
         b->dial.hello.offer.resume = (tf_resume){true, e->agreed.session, b->dial.hello_state.receive_next};
@@ -254,6 +204,7 @@ static bool answer(bearer *b)
     tf_negotiate_session state = known ? state_of(e) : (tf_negotiate_session){0};
     state.new_session = b->session + 1;
     make_hello(e->side, &ours);
+    ours.offer.features |= tf_negotiate_standby_features(TF_ROUTES_BOTH);
     if (tf_negotiate_answer(theirs, &ours, &state, &welcome, &agreed) != TF_OK) {
         return false;
     }
@@ -290,9 +241,7 @@ static void welcomed(bearer *b, const tf_agreed *agreed)
     d->in.len = 0;
     e->in = rest;
     d->state = DIAL_WAITING;
-    d->at = TF_NEVER;
-    d->wants_generation = false;
-    tf_backoff_up(&d->backoff, bearer_now(b));
+    tf_dial_joined(&d->policy, bearer_now(b), false);
     plan_rehandshake(b);
     bearer_adopt(b, 0, agreed);
     bearer_find_datagram(b);
@@ -374,6 +323,8 @@ static void at_dialler(bearer *b)
     if (b->dial.refused) {
         bearer_dial_failed(b);
     } else if (b->dial.trip + 1 == TRIP_HELLO) {
+        tf_dial_view view = view_of(b);
+        b->dial.limit_at = view.now + tf_dial_limit(&b->dial.policy, &view);
         write_hello(b);
     }
 }
@@ -411,8 +362,7 @@ void bearer_dial_tick(bearer *b)
     if (d->reopen_at <= now) {
         bearer_reopen(b);
     }
-    if (d->state == DIAL_WAITING && d->at <= now) {
-        d->at = TF_NEVER;
+    if (d->state == DIAL_WAITING && d->policy.at <= now) {
         begin_dial(b);
     }
     if (d->state == DIAL_TRIPS && d->at <= now && !waits_for_process(b)) {
@@ -434,7 +384,7 @@ tf_time bearer_dial_deadline(const bearer *b)
     case DIAL_OFF:
         return TF_NEVER;
     case DIAL_WAITING:
-        return tf_time_min(at, d->at);
+        return tf_time_min(at, d->policy.at);
     case DIAL_TRIPS:
         return tf_time_min(at, waits_for_process(b) ? d->limit_at : tf_time_min(d->at, d->limit_at));
     case DIAL_ANSWER:

@@ -72,7 +72,7 @@ typedef struct bearer_older {
 
 typedef enum dial_state {
     DIAL_OFF,
-    DIAL_WAITING, /* `at`: for the next dial; TF_NEVER: none is wanted */
+    DIAL_WAITING, /* for `policy.at` */
     DIAL_TRIPS,   /* `at`: `trip` ends */
     DIAL_ANSWER   /* the WELCOME is on its way */
 } dial_state;
@@ -90,9 +90,7 @@ typedef struct bearer_dial {
     bearer_bytes in;
     tf_hello hello;
     tf_negotiate_session hello_state;
-    tf_backoff backoff;
-    tf_time lost_at;
-    bool wants_generation;
+    tf_dial policy;
     tf_time rehandshake_at;
     uint64_t address; /* of the datagram socket, seen from the acceptor; from 1 */
     tf_time reopen_at;

@@ -3,7 +3,10 @@
 
 #include "node/lab/sim/bearer_internal.h"
 
-#define USER_TIMEOUT (TF_TCP_USER_TIMEOUT_MS * TF_MS)
+static tf_time user_timeout(const bearer_end *e)
+{
+    return tf_dial_user_timeout(e->link, 0, e->side->session_timeout);
+}
 
 /* The stream that an end believes in is there. */
 static bool is_whole(const bearer *b, const bearer_end *e)
@@ -29,7 +32,7 @@ static void write_to_half(bearer *b, unsigned end)
     if (e->breaks_at == TF_NEVER) {
         bool hole = net_pipe_of(b->net, 0)->hole || net_pipe_of(b->net, 1)->hole;
         bool answers = !b->ends[1 - end].side->dark && !hole;
-        e->breaks_at = bearer_now(b) + (answers ? bearer_delay(b, 0) + bearer_delay(b, 1) : USER_TIMEOUT);
+        e->breaks_at = bearer_now(b) + (answers ? bearer_delay(b, 0) + bearer_delay(b, 1) : user_timeout(e));
     }
 }
 
@@ -114,6 +117,7 @@ void bearer_broke(bearer *b, unsigned end, uint64_t stream_id)
     e->breaks_at = TF_NEVER;
     e->in.len = 0;
     tf_link_stream_down(e->link, bearer_now(b));
+    tf_link_probe(e->link, bearer_now(b));
     bearer_touch(b, end);
     if (end == 0) {
         bearer_dial_stream_ended(b);
@@ -124,7 +128,7 @@ void bearer_broke(bearer *b, unsigned end, uint64_t stream_id)
 static tf_time gives_up_at(const bearer *b, unsigned end)
 {
     const bearer_end *e = &b->ends[end];
-    return e->stream && is_whole(b, e) ? tf_time_add(net_stuck_since(b->net, end), USER_TIMEOUT) : TF_NEVER;
+    return e->stream && is_whole(b, e) ? tf_time_add(net_stuck_since(b->net, end), user_timeout(e)) : TF_NEVER;
 }
 
 void bearer_tick_stream(bearer *b, unsigned end)

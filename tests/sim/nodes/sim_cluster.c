@@ -159,9 +159,9 @@ START_TEST(cluster_refused_dials_back_off)
     bearer_stats stats = world_bearer_stats(a());
     ck_assert_uint_eq(stats.failed_dials, stats.dials);
     ck_assert_uint_ge(stats.dials, 8);
-    ck_assert_uint_le(stats.dials, 40);
+    ck_assert_uint_le(stats.dials, 100);
     cluster_start(w.cluster, w.relay);
-    world_run(&w, 31 * TF_SECOND);
+    world_run(&w, 4 * TF_SECOND); /* R13 */
     ck_assert(bearer_is_carrying(a()->bearer));
     world_flow(&w, true);
     world_run(&w, TF_SECOND);

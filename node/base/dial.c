@@ -1,0 +1,180 @@
+#include "node/base/dial.h"
+
+#define LIMIT_GROWN_MAX (5 * TF_SECOND) /* covers a round trip of 4 s, and keeps the gaps between SYNs short */
+#define SEGMENT_SMALL 1200u             /* fits the smallest MTU of IPv6 */
+#define SEGMENT_SMALLEST 536u
+#define STUCK_SMALLEST 2u /* stuck streams before SEGMENT_SMALLEST is used */
+
+static bool datagram_is_up(const tf_link *link)
+{
+    return link != NULL && tf_link_verdict(link, TF_ROUTE_DATAGRAM) == TF_VERDICT_UP;
+}
+
+static bool stream_is_live(const tf_link *link)
+{
+    return link != NULL && (tf_link_live_routes(link) & TF_ROUTES_STREAM) != 0;
+}
+
+static tf_time longest_rtt(const tf_link *link)
+{
+    return link == NULL ? 0 : tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
+}
+
+static tf_time doubled(tf_time span, unsigned times, tf_time most)
+{
+    return times < 16 ? tf_time_min(span << times, most) : most;
+}
+
+tf_time tf_dial_limit(const tf_dial *dial, const tf_dial_view *view)
+{
+    tf_time trips = tf_time_min(4 * longest_rtt(view->link), TF_BACKOFF_MAX);
+    if (!datagram_is_up(view->link)) {
+        return tf_time_max(TF_DIAL_LIMIT, trips);
+    }
+    return doubled(TF_DIAL_LIMIT_REDUNDANT, dial->timeouts, LIMIT_GROWN_MAX) + trips;
+}
+
+unsigned tf_dial_max_segment(const tf_dial *dial)
+{
+    if (dial->stuck == 0) {
+        return 0;
+    }
+    return dial->stuck < STUCK_SMALLEST ? SEGMENT_SMALL : SEGMENT_SMALLEST;
+}
+
+static tf_time backoff_cap(const tf_dial *dial, const tf_dial_view *view)
+{
+    bool recent = view->now - dial->lost_at < TF_BACKOFF_REDUNDANT_SPAN;
+    tf_time cap = view->in_use && (recent || !view->refused) ? TF_BACKOFF_MAX_IN_USE : TF_BACKOFF_MAX;
+    cap = dial->max_wait != 0 ? dial->max_wait : cap;
+    return recent && datagram_is_up(view->link) ? tf_time_min(cap, TF_BACKOFF_MAX_REDUNDANT) : cap;
+}
+
+/* If even the smallest segments got stuck, more handshakes only cost bytes. */
+static tf_time stuck_delay(const tf_dial *dial, const tf_dial_view *view)
+{
+    if (dial->stuck <= STUCK_SMALLEST) {
+        return 0;
+    }
+    bool spare = datagram_is_up(view->link) || stream_is_live(view->link);
+    return doubled(TF_SECOND, dial->stuck - STUCK_SMALLEST - 1, spare ? TF_BACKOFF_MAX : backoff_cap(dial, view));
+}
+
+/* The backoff counts from `from`, so that a dial that timed out is followed at once. */
+static void schedule(tf_dial *dial, const tf_dial_view *view, tf_time from)
+{
+    if (dial->dialling) {
+        return;
+    }
+    if (stream_is_live(view->link) && !dial->renewing && !dial->displaced) {
+        dial->at = TF_NEVER;
+        return;
+    }
+    tf_time wait = tf_backoff_next(&dial->backoff, view->rand, view->now, backoff_cap(dial, view));
+    dial->at = tf_time_max(from + wait, view->now + tf_backoff_until_allowed(&dial->backoff, view->now));
+    dial->at = tf_time_max(dial->at, dial->joined_at + stuck_delay(dial, view));
+}
+
+bool tf_dial_soon(tf_dial *dial, tf_time now)
+{
+    if (!dial->dialling) {
+        dial->at = now + tf_backoff_until_allowed(&dial->backoff, now);
+    }
+    return !dial->dialling;
+}
+
+bool tf_dial_renew(tf_dial *dial, tf_time now)
+{
+    dial->renewing = true;
+    return (dial->at == TF_NEVER || dial->displaced) && tf_dial_soon(dial, now);
+}
+
+void tf_dial_begin(tf_dial *dial, const tf_dial_view *view)
+{
+    tf_backoff_dial(&dial->backoff, view->now);
+    dial->lost_at = dial->began_at == 0 ? view->now : dial->lost_at;
+    dial->began_at = view->now;
+    dial->at = TF_NEVER;
+    dial->dialling = true;
+    dial->returning = dial->displaced && !dial->renewing && stream_is_live(view->link);
+    if (view->now - dial->joined_at >= TF_MTU_RAISE) {
+        dial->stuck = 0;
+        dial->counted = false;
+    }
+}
+
+void tf_dial_failed(tf_dial *dial, const tf_dial_view *view)
+{
+    dial->timeouts += view->now - dial->began_at >= TF_SECOND ? 1 : 0;
+    dial->dialling = dial->returning = false;
+    schedule(dial, view, dial->began_at);
+}
+
+void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback)
+{
+    tf_backoff_up(&dial->backoff, now);
+    dial->joined_at = now;
+    dial->timeouts = 0;
+    dial->dialling = dial->returning = dial->renewing = dial->counted = false;
+    dial->displaced = by_fallback;
+    dial->at = by_fallback ? now + doubled(TF_DIAL_SPACING, dial->stuck, TF_BACKOFF_MAX) : TF_NEVER;
+}
+
+void tf_dial_lost(tf_dial *dial, const tf_dial_view *view)
+{
+    dial->lost_at = view->now;
+    dial->displaced = false;
+    tf_backoff_down(&dial->backoff, view->now);
+    schedule(dial, view, view->now);
+}
+
+/* A stream that passes the small packets of a handshake and nothing more may have met an MTU black hole. */
+static const char *stream_down(tf_dial *dial, const tf_dial_view *view)
+{
+    tf_backoff_down(&dial->backoff, view->now);
+    if (dial->dialling || (dial->at != TF_NEVER && !dial->displaced)) {
+        return NULL;
+    }
+    if (view->now - dial->joined_at < TF_PROGRESS_SPAN + 20 * longest_rtt(view->link)) {
+        dial->stuck += dial->counted ? 0 : 1;
+        dial->counted = true;
+    } else if (dial->stuck > STUCK_SMALLEST) {
+        dial->stuck = STUCK_SMALLEST;
+    }
+    dial->lost_at = view->now;
+    (void)tf_dial_soon(dial, view->now);
+    dial->at = tf_time_max(dial->at, dial->joined_at + stuck_delay(dial, view));
+    return "stream_down";
+}
+
+const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_link_event *event)
+{
+    if (event->route == TF_ROUTE_DATAGRAM) {
+        bool revived = event->verdict == TF_VERDICT_UP &&
+                       (event->before == TF_VERDICT_DOWN || event->before == TF_VERDICT_JOINING);
+        bool lost = event->verdict == TF_VERDICT_DOWN;
+        if ((!revived && !lost) || stream_is_live(view->link) || !tf_dial_soon(dial, view->now)) {
+            return NULL;
+        }
+        return lost ? "datagram_down" : "datagram_revived";
+    }
+    if (event->verdict == TF_VERDICT_DOWN) {
+        return stream_down(dial, view);
+    }
+    if (stream_is_live(view->link)) {
+        tf_backoff_up(&dial->backoff, view->now);
+        dial->stuck -= dial->counted ? 1 : 0; /* the old socket has recovered */
+        dial->counted = false;
+        dial->at = dial->renewing || dial->displaced ? dial->at : TF_NEVER;
+    }
+    return NULL;
+}
+
+tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout)
+{
+    tf_time base = TF_TCP_USER_TIMEOUT_MS * TF_MS;
+    if (!datagram_is_up(link)) {
+        base = tf_time_max(base, tf_time_min(TF_IDLE_LIMIT, session_timeout / 20)); /* it delays that timeout */
+    }
+    return base + 4 * tf_time_max(rtt, longest_rtt(link));
+}

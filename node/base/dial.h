@@ -1,0 +1,59 @@
+/* The dial policy of a stream route: when to dial, for how long, by which uplink and with which TCP settings.
+ *
+ * Pure; the runtime and the simulator both run it. The owner reports what happened, and calls tf_dial_begin when
+ * `at` has come. A zeroed tf_dial wants to dial at once. */
+#ifndef TF_NODE_BASE_DIAL_H
+#define TF_NODE_BASE_DIAL_H
+
+#include "node/base/backoff.h"
+#include "paths/link.h"
+
+#define TF_BACKOFF_MAX_IN_USE (3 * TF_SECOND)
+
+typedef struct tf_dial {
+    tf_time at;       /* of the next dial; TF_NEVER: none is wanted, or one is under way */
+    tf_time max_wait; /* set by the owner: the cap of the backoff; 0: automatic */
+    tf_backoff backoff;
+    tf_time began_at;
+    tf_time joined_at;
+    tf_time lost_at;
+    unsigned timeouts; /* dials that ran out of time since the last handshake */
+    unsigned stuck;    /* streams that stopped answering right after their handshake */
+    bool counted;      /* the current stream is one of them */
+    bool dialling;
+    bool renewing;  /* a handshake is wanted even if the stream works */
+    bool displaced; /* the stream is on the fallback uplink */
+    bool returning; /* the current dial only tries to move a working stream back to its own uplink */
+} tf_dial;
+
+/* The owner's current state. */
+typedef struct tf_dial_view {
+    tf_time now;
+    const tf_rand *rand;
+    const tf_link *link; /* NULL: no session */
+    bool in_use;         /* the program has channels, names or queries at the peer */
+    bool refused;        /* the peer itself refused the last dial */
+} tf_dial_view;
+
+void tf_dial_begin(tf_dial *dial, const tf_dial_view *view);
+/* The time allowed for the TCP connection and the TLS handshake, and again for the WELCOME. */
+tf_time tf_dial_limit(const tf_dial *dial, const tf_dial_view *view);
+/* The TCP_MAXSEG of the next stream; 0: the system's. */
+unsigned tf_dial_max_segment(const tf_dial *dial);
+/* The dial failed or was abandoned. */
+void tf_dial_failed(tf_dial *dial, const tf_dial_view *view);
+/* The dial was welcomed. */
+void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback);
+/* The stream's socket or the session has ended. */
+void tf_dial_lost(tf_dial *dial, const tf_dial_view *view);
+/* Takes a TF_LINK_EVENT_VERDICT. Returns a reason for the log if it causes a dial, otherwise NULL. */
+const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_link_event *event);
+/* Skips the backoff, but not the bound on the rate of dials. False: a dial is under way. */
+bool tf_dial_soon(tf_dial *dial, tf_time now);
+/* Asks for a new handshake, like tf_dial_soon, unless the stream is already waiting for one. */
+bool tf_dial_renew(tf_dial *dial, tf_time now);
+
+/* How long TCP may go without an ack before its socket is closed. rtt: the kernel's estimate, or 0. */
+tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout);
+
+#endif
