@@ -83,7 +83,8 @@ bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
            is_text(uri->datagram.host, sizeof(uri->datagram.host)) &&
            is_text(uri->stream_bind, sizeof(uri->stream_bind)) &&
            is_text(uri->datagram_bind, sizeof(uri->datagram_bind)) && uri->standby < TF_ROUTES_BOTH &&
-           uri->redial_max <= TF_URI_REDIAL_MAX && (options == NULL || options->routes <= TF_ROUTES_BOTH);
+           uri->redial_max <= TF_URI_DURATION_MAX && uri->keepalive <= TF_URI_DURATION_MAX &&
+           uri->keepalive % TF_SECOND == 0 && (options == NULL || options->routes <= TF_ROUTES_BOTH);
 }
 
 bool tf_send_is_valid(const tf_remote_send_args *send)

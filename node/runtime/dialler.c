@@ -203,6 +203,9 @@ static void make_hello(tf_peer *peer)
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     tf_node_hello(peer->node, &peer->hello, offered, data);
     peer->hello.offer.features |= tf_negotiate_standby_features(standby_of(peer));
+    if (peer->uri.keepalive != 0) {
+        peer->hello.offer.keepalive_ms = (uint32_t)(peer->uri.keepalive / TF_MS);
+    }
     peer->hello_state = (tf_negotiate_session){0};
     if (c != NULL) {
         peer->hello_state = tf_connection_state(c);

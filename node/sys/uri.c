@@ -80,20 +80,20 @@ static tf_err parse_bind_mode(tf_uri *uri, tf_slice value, bool *given, char why
     return TF_OK;
 }
 
-static tf_err parse_redial_max(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+static tf_err parse_duration(tf_time *out, const char *name, tf_slice value, char why[TF_WHY_MAX])
 {
     tf_time span = 0;
     size_t at = 0;
-    if (uri->redial_max != 0) {
-        return tf_why(why, "redial-max= is given twice");
+    if (*out != 0) {
+        return tf_why(why, "%s= is given twice", name);
     }
     for (; at < value.len && at < 4 && value.data[at] >= '0' && value.data[at] <= '9'; at++) {
         span = 10 * span + (tf_time)(value.data[at] - '0') * TF_SECOND;
     }
     int unit = at + 1 == value.len ? value.data[at] : 0;
-    uri->redial_max = unit == 's' ? span : unit == 'm' ? 60 * span : unit == 'h' ? 3600 * span : 0;
-    if (uri->redial_max == 0 || uri->redial_max > TF_URI_REDIAL_MAX) {
-        return tf_why(why, "redial-max= is %s: expected 1s to 1h, such as 30s or 5m", tf_quote(value).text);
+    *out = unit == 's' ? span : unit == 'm' ? 60 * span : unit == 'h' ? 3600 * span : 0;
+    if (*out == 0 || *out > TF_URI_DURATION_MAX) {
+        return tf_why(why, "%s= is %s: expected 1s to 1h, such as 30s or 5m", name, tf_quote(value).text);
     }
     return TF_OK;
 }
@@ -130,11 +130,14 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
         return parse_bind_mode(uri, value, &given->bind, why);
     }
     if (tf_slice_eq(name, tf_slice_str("redial-max"))) {
-        return parse_redial_max(uri, value, why);
+        return parse_duration(&uri->redial_max, "redial-max", value, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("keepalive"))) {
+        return parse_duration(&uri->keepalive, "keepalive", value, why);
     }
     return tf_why(why,
-                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, datagram-copy "
-                  "or redial-max",
+                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
+                  "datagram-copy, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -216,6 +219,13 @@ static void append_option(char out[TF_URI_TEXT_MAX], bool *any, const char *name
     }
 }
 
+static void append_duration(char out[TF_URI_TEXT_MAX], bool *any, const char *name, tf_time span)
+{
+    char seconds[16];
+    (void)snprintf(seconds, sizeof(seconds), "%us", (unsigned)(span / TF_SECOND));
+    append_option(out, any, name, span != 0 ? seconds : "");
+}
+
 const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
 {
     if (uri == NULL || out == NULL) {
@@ -234,8 +244,7 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     append_option(out, &any, "stream-copy", (uri->standby & TF_ROUTES_STREAM) != 0 ? "standby" : "");
     append_option(out, &any, "datagram-copy", (uri->standby & TF_ROUTES_DATAGRAM) != 0 ? "standby" : "");
     append_option(out, &any, "bind", uri->strict_bind ? "strict" : "");
-    char seconds[16];
-    (void)snprintf(seconds, sizeof(seconds), "%us", (unsigned)(uri->redial_max / TF_SECOND));
-    append_option(out, &any, "redial-max", uri->redial_max != 0 ? seconds : "");
+    append_duration(out, &any, "redial-max", uri->redial_max);
+    append_duration(out, &any, "keepalive", uri->keepalive);
     return out;
 }

@@ -185,6 +185,8 @@ START_TEST(uri_bad_texts_say_what_is_wrong)
         {AT "h:1?bind=a", "expected fallback or strict"},
         {AT "h:1?bind=fallback&bind=strict", "twice"},
         {AT "h:1?redial-max=1s&redial-max=1s", "twice"},
+        {AT "h:1?keepalive=1s&keepalive=1s", "keepalive= is given twice"},
+        {AT "h:1?keepalive=2h", "keepalive= is \"2h\": expected 1s to 1h"},
         {AT "h:1?redial-max=", "expected 1s to 1h"},
         {AT "h:1?redial-max=0s", "expected 1s to 1h"},
         {AT "h:1?redial-max=61m", "expected 1s to 1h"},
