@@ -174,7 +174,8 @@ static tf_node_grant *grants_of(const tf_config *config)
     tf_node_grant *grants = calloc(config->peer_count + 1, sizeof(*grants));
     for (size_t i = 0; grants != NULL && i < config->peer_count; i++) {
         const tf_config_peer *peer = &config->peers[i];
-        grants[i] = (tf_node_grant){.id = peer->key, .relay = peer->relay, .standby = peer->standby, .name = peer->name};
+        grants[i] = (tf_node_grant){
+            .id = peer->key, .relay = peer->relay, .standby = peer->standby, .always = peer->always, .name = peer->name};
     }
     return grants;
 }

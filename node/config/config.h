@@ -27,6 +27,7 @@ typedef struct tf_config_peer {
     tf_uri uri;
     bool relay;        /* may name other origins (S1) */
     tf_routes standby; /* routes by which our copies go to it only while no other one flows, its uri's among them */
+    tf_routes always;  /* routes set to `always` explicitly, which overrides the peer's request for standby */
 } tf_config_peer;
 
 typedef struct tf_config_limits {

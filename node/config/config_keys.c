@@ -5,6 +5,7 @@
 
 #include "handshake/negotiate.h"
 #include "handshake/node_id.h"
+#include "node/base/list.h"
 #include "node/config/config_internal.h"
 
 #define KIB ((uint64_t)1024)
@@ -115,7 +116,8 @@ static tf_err set_copy(tf_routes *out, const config_key *key, tf_slice value, ch
     if (!standby && !tf_config_is_word(value, "always")) {
         return tf_why(why, "%s: expected always or standby", tf_quote(value).text);
     }
-    *out |= standby ? (tf_routes)key->max : 0;
+    tf_config_peer *peer = TF_CONTAINER(out, tf_config_peer, standby);
+    *(standby ? &peer->standby : &peer->always) |= (tf_routes)key->max;
     return TF_OK;
 }
 

@@ -221,9 +221,11 @@ static void append_option(char out[TF_URI_TEXT_MAX], bool *any, const char *name
 
 static void append_duration(char out[TF_URI_TEXT_MAX], bool *any, const char *name, tf_time span)
 {
-    char seconds[16];
-    (void)snprintf(seconds, sizeof(seconds), "%us", (unsigned)(span / TF_SECOND));
-    append_option(out, any, name, span != 0 ? seconds : "");
+    char text[16];
+    unsigned seconds = (unsigned)(span / TF_SECOND);
+    unsigned unit = seconds % 3600 == 0 ? 3600 : seconds % 60 == 0 ? 60 : 1;
+    (void)snprintf(text, sizeof(text), "%u%c", seconds / unit, unit == 1 ? 's' : unit == 60 ? 'm' : 'h');
+    append_option(out, any, name, span != 0 ? text : "");
 }
 
 const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])

@@ -31,8 +31,8 @@ class Site:
         self.world.programs.append(lib.Program(self.lab.command(end, command), env=self.world.env, **more))
         return self.world.programs[-1]
 
-    def start_relay(self, data="relay", listen=f"{RELAY}:7420"):
-        config = self.world.write("relay.conf", "[store]\nkind = memory\n")
+    def start_relay(self, data="relay", listen=f"{RELAY}:7420", settings=""):
+        config = self.world.write("relay.conf", "[store]\nkind = memory\n" + settings)
         command = [lib.TWOFOLD, "relay", "-c", config, "--accept", "any", "--print-uri", "--listen", listen,
                    "--data", self.world.path(data)]
         self.world.programs.append(lib.Relay(self.lab.command("b", command), self.world.env))
@@ -220,6 +220,22 @@ def test_r10_standby_also_covers_what_the_client_receives(site):
         send(pub, 60000)
         sub.out.wait_lines(pub.out.lines)
         packets = site.paths[1].stats()["ba_in"] - before
+
+
+@on_site
+def test_r10_always_at_the_relay_overrides_the_clients_standby(site):
+    site.restart_relay(settings=f'[peer "p"]\nkey = {site.world.id("pub")}\nstream_copy = always\n')
+    site.paths[0].set("delay 40")
+    sub = site.client("sub", B + "&stream-copy=standby", "c", "--from", "first", "-v")
+    pub = site.publisher("")
+    sub.err.wait_for("route=datagram verdict=up")
+    for _ in range(25):  # 25 round trips outlast the second after which standby would begin
+        send(pub)
+    before = site.paths[1].stats()["ba_in"]
+    for _ in range(5):
+        send(pub, 60000)
+    sub.out.wait_lines(pub.out.lines)
+    assert site.paths[1].stats()["ba_in"] - before >= 60
 
 
 @on_site

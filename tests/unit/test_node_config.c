@@ -106,6 +106,8 @@ START_TEST(config_every_key_is_read)
     ck_assert(config->peers[0].has_uri && config->peers[0].relay);
     ck_assert_uint_eq(config->peers[0].standby, TF_ROUTES_DATAGRAM);
     ck_assert_uint_eq(config->peers[1].standby, 0);
+    ck_assert_uint_eq(config->peers[0].always, TF_ROUTES_STREAM);
+    ck_assert_uint_eq(config->peers[1].always, 0);
     ck_assert_str_eq(config->peers[0].uri.stream.host, "alice.example");
     ck_assert(!config->peers[1].has_uri && !config->peers[1].relay);
     ck_assert_uint_eq(config->limits.max_in_flight, 100);

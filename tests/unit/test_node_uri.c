@@ -107,6 +107,8 @@ START_TEST(uri_good_texts_are_read_and_printed_the_shortest_way)
     } rows[] = {
         {AT "relay.example:7420", NULL},
         {AT "[2001:db8::1]:7420", NULL},
+        {AT "h:1?redial-max=1h&keepalive=90s", NULL},
+        {AT "h:1?keepalive=60s", AT "h:1?keepalive=1m"},
         {AT "h:1/", AT "h:1"},
         {AT "h:1?datagram=h:1", AT "h:1"},
         {AT "h:1?datagram=h:2", NULL},
