@@ -92,7 +92,7 @@ static void report_end(tf_stream *stream)
 {
     bool has_key = stream->failure.reason == TF_STREAM_AUTH && !tf_node_id_eq(&stream->rejected, &(tf_node_id){{0}});
     const tf_stream_end end = {stream->failure.reason, stream->has_opened, stream->failure.system_error,
-                               stream->failure.text, has_key ? &stream->rejected : NULL};
+                               stream->failure.text, has_key ? &stream->rejected : NULL, stream->other_node};
     stream->ops->ended(stream->ctx, stream, &end);
 }
 

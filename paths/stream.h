@@ -53,6 +53,7 @@ typedef struct tf_stream_end {
     int system_error; /* errno, or 0 */
     const char *text; /* for people; valid in the callback */
     const tf_node_id *key; /* AUTH: the key that the peer presented, without proof; may be NULL */
+    bool other_node;       /* a dial met a twofold node with another key by every binding */
 } tf_stream_end;
 
 /* `ended` is the last callback and comes once, unless the owner frees the stream before. None is called from inside

@@ -53,10 +53,10 @@ static int get_remote(int fd, struct sockaddr *address, socklen_t *len)
 
 /* -- the handshake ------------------------------------------------------------------------------------------------- */
 
-static tf_err start_tls(tf_tls_io *io, SSL **ssl, tf_stream *stream, const tf_node_id *pin)
+static tf_err start_tls(tf_tls_io *io, SSL **ssl, tf_stream *stream, const tf_node_id *pin, tf_node_id *rejected)
 {
     tf_err err = tf_identity_ssl(ssl, stream->tls, pin);
-    if (err == TF_OK && SSL_set_app_data(*ssl, &stream->rejected) != 1) {
+    if (err == TF_OK && SSL_set_app_data(*ssl, rejected) != 1) {
         err = TF_ERR_NOMEM;
     }
     return err != TF_OK ? err : tf_tls_io_attach(io, *ssl);
@@ -143,8 +143,14 @@ static void stop_attempt(dial_attempt *attempt)
 static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
 {
     tf_stream *stream = attempt->stream;
+    stream_dial *dial = stream->dial;
     note_failure(stream, &attempt->remote, result);
-    stream->dial->retry[attempt->number] = result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED;
+    if (!tf_node_id_eq(&attempt->rejected, &(tf_node_id){{0}})) {
+        stream->rejected = attempt->rejected;
+        dial->other_nodes |= 1u << (attempt->number / dial->count);
+        stream->other_node = dial->other_nodes + 1 == 1u << (dial->total / dial->count);
+    }
+    dial->retry[attempt->number] = result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED;
     stop_attempt(attempt);
     tf_stream_again(stream);
 }
@@ -220,8 +226,8 @@ static void connected(dial_attempt *attempt)
         error = ECONNREFUSED; /* nobody listens there, and the port that we were given is the one we dialled */
     }
     tf_tls_result result = cannot_connect(error);
-    if (error == 0 &&
-        start_tls(&attempt->io, &attempt->ssl, attempt->stream, dial->pinned ? &dial->pin : NULL) == TF_OK) {
+    const tf_node_id *pin = dial->pinned ? &dial->pin : NULL;
+    if (error == 0 && start_tls(&attempt->io, &attempt->ssl, attempt->stream, pin, &attempt->rejected) == TF_OK) {
         extend_limit(attempt);
         shake(attempt);
         return;
@@ -442,7 +448,7 @@ tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env, int fd, tf_ti
     tune(fd);
     note_address(fd, get_local, &stream->local);
     note_address(fd, get_remote, &stream->remote);
-    err = start_tls(&stream->io, &stream->ssl, stream, NULL);
+    err = start_tls(&stream->io, &stream->ssl, stream, NULL, &stream->rejected);
     if (err != TF_OK) {
         goto out;
     }

@@ -34,6 +34,7 @@ typedef struct dial_attempt {
     tf_address remote;
     size_t number; /* in the order in which they began */
     tf_time began_at;
+    tf_node_id rejected;
 } dial_attempt;
 
 /* Where a dialler goes, until it has got there. */
@@ -44,6 +45,7 @@ typedef struct stream_dial {
     size_t next;
     bool retry[2 * TF_STREAM_ADDRESSES_MAX]; /* that attempt has failed, and is repeated while others run */
     tf_time retry_at;
+    unsigned other_nodes; /* a bit for each binding by which a node with another key answered */
     dial_attempt attempts[TF_STREAM_ATTEMPTS_MAX];
     size_t running; /* of those */
     bool pinned;
@@ -67,6 +69,7 @@ struct tf_stream {
     bool freed; /* by the owner */
     bool has_opened;
     bool is_fallback;
+    bool other_node;
     int timeout_ms;
     stream_dial *dial; /* NULL: accepted, or open */
 

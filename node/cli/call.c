@@ -8,6 +8,8 @@
 #include "proto/limits.h"
 #include "proto/mp.h"
 
+#define NOTICE_AFTER (1500 * TF_MS)
+
 typedef struct call {
     tf_cli cli;
     const char *name;
@@ -15,6 +17,7 @@ typedef struct call {
     tf_slice body;
     uint8_t *read; /* what stdin had; NULL: not read */
     tf_time timeout;
+    tf_time notice_at; /* when to report that the reply is late */
     bool raw;
     tf_local promise;
     int code; /* -1: goes on */
@@ -144,6 +147,7 @@ static int send_to(call *c, tf_local object)
     tf_node_message message = {.target = object, .method = tf_slice_str(c->method), .args = c->body};
     tf_err err = tf_node_send(c->cli.node, &message, &c->promise);
     tf_node_drop(c->cli.node, object);
+    c->notice_at = tf_edge_now() + NOTICE_AFTER;
     if (err == TF_ERR_LIMIT_BYTES) {
         tf_complain("call", "the body exceeds the relay's size limit");
         return TF_EXIT_REFUSED;
@@ -164,6 +168,17 @@ static void handle(call *c, const tf_node_event *event)
     }
 }
 
+static void report_late_reply(call *c, tf_time now)
+{
+    tf_wait wait;
+    if (tf_peer_get_wait(c->cli.peer, &wait)) { /* the connection has its own notice */
+        c->notice_at = now + NOTICE_AFTER;
+        return;
+    }
+    c->notice_at = TF_NEVER;
+    tf_complain("call", "waiting: no answer from %s: its server is busy or has died", c->name);
+}
+
 static int run(call *c)
 {
     tf_node_event event;
@@ -176,8 +191,11 @@ static int run(call *c)
         } else if (now >= end) {
             tf_complain("call", "timed out waiting for the reply");
             c->code = TF_EXIT_TIMEOUT;
+        } else if (now >= c->notice_at) {
+            report_late_reply(c, now);
         } else {
-            tf_node_run(c->cli.node, end == TF_NEVER ? TF_NEVER : end - now);
+            tf_time due = tf_time_min(end, c->notice_at);
+            tf_node_run(c->cli.node, due == TF_NEVER ? TF_NEVER : due - now);
         }
         while (c->code < 0 && tf_node_next_event(c->cli.node, &event)) {
             handle(c, &event);
@@ -251,7 +269,7 @@ static int start(call *c, const char *uri)
 int tf_cmd_call(int argc, char **argv)
 {
     tf_options o;
-    call c = {.cli = {.command = "call"}, .timeout = TF_NEVER, .code = -1};
+    call c = {.cli = {.command = "call"}, .timeout = TF_NEVER, .notice_at = TF_NEVER, .code = -1};
     int index = 0;
     tf_options_init(&o, "call", options, argc, argv);
     while ((index = tf_options_next(&o)) >= 0) {

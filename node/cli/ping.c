@@ -157,9 +157,9 @@ static void report(pinger *p)
     }
     tf_ping_tally_add(&p->tally, &result);
     if (p->cli.json) {
-        tf_ping_print_json(&result, stdout);
+        tf_ping_print_json(&result, tf_out());
     } else {
-        tf_ping_print(&result, stdout);
+        tf_ping_print(&result, tf_out());
     }
 }
 
@@ -205,11 +205,11 @@ static tf_time state_ends(const pinger *p)
     TF_UNREACHABLE();
 }
 
-static void run(pinger *p)
+/* False: stdout has failed. */
+static bool run(pinger *p, tf_time end)
 {
     tf_node_event event;
     bool broken_pipe = false;
-    tf_time end = tf_time_add(tf_edge_now(), p->wait);
     while (p->code < 0) {
         tf_time now = tf_edge_now();
         tf_time due = tf_time_min(end, state_ends(p));
@@ -225,9 +225,10 @@ static void run(pinger *p)
         }
         if (!tf_out_flush("ping", &broken_pipe)) {
             p->code = broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
-            return;
+            return false;
         }
     }
+    return true;
 }
 
 /* -- the end ------------------------------------------------------------------------------------------------------- */
@@ -283,9 +284,9 @@ static int finish(pinger *p)
     tf_peer_get_stats(p->cli.peer, &p->stats);
     tf_time span = p->stats.now - p->cli.started;
     if (p->cli.json) {
-        tf_ping_print_summary_json(&p->tally, &p->stats, span, stdout);
+        tf_ping_print_summary_json(&p->tally, &p->stats, span, tf_out());
     } else {
-        tf_ping_print_summary(&p->tally, &p->stats, span, stdout);
+        tf_ping_print_summary(&p->tally, &p->stats, span, tf_out());
     }
     if (!tf_out_flush("ping", &broken_pipe)) {
         return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
@@ -319,8 +320,9 @@ int tf_cmd_ping(int argc, char **argv)
     }
     int code = tf_cli_start(&p.cli, o.operands[0], NULL);
     if (code == TF_EXIT_OK) {
-        run(&p);
-        code = p.code >= 0 && !ferror(stdout) ? finish(&p) : p.code;
+        tf_time end = tf_time_add(tf_edge_now(), p.wait);
+        tf_streams_open(p.cli.node, &p.cli, end);
+        code = tf_streams_close(run(&p, end) ? finish(&p) : p.code);
     }
     tf_cli_end(&p.cli);
     return code;

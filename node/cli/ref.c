@@ -55,7 +55,7 @@ static bool one_option(ref *r, const tf_options *o, const tf_option *option)
 static void put_cell(tf_slice text, int width)
 {
     tf_slice shown = text.len == 0 ? tf_slice_str("-") : text;
-    (void)printf("%-*.*s ", width, (int)shown.len, (const char *)shown.data);
+    (void)fprintf(tf_out(), "%-*.*s ", width, (int)shown.len, (const char *)shown.data);
 }
 
 static void put_header(ref *r, bool all)
@@ -65,10 +65,10 @@ static void put_header(ref *r, bool all)
     }
     r->has_header = true;
     if (all) {
-        (void)printf("%-12s %-16s ", "PEER", "SESSION");
+        (void)fprintf(tf_out(), "%-12s %-16s ", "PEER", "SESSION");
     }
-    (void)printf("%-8s %-8s %-7s %-8s %-10s %-8s %-8s %s\n", "REF", "KIND", "ROLE", "LOCAL", "MENTIONED", "RETIRED",
-                 "REVOKED", "COUNT");
+    (void)fprintf(tf_out(), "%-8s %-8s %-7s %-8s %-10s %-8s %-8s %s\n", "REF", "KIND", "ROLE", "LOCAL", "MENTIONED",
+                  "RETIRED", "REVOKED", "COUNT");
 }
 
 static void put_row(ref *r, const row *line)
@@ -85,7 +85,7 @@ static void put_row(ref *r, const row *line)
     put_cell(line->mentioned, 10);
     put_cell(line->retired, 8);
     put_cell(tf_slice_str(line->revoked ? "yes" : "no"), 8);
-    (void)printf("%.*s\n", (int)line->count.len, (const char *)line->count.data);
+    (void)fprintf(tf_out(), "%.*s\n", (int)line->count.len, (const char *)line->count.data);
 }
 
 /* -- our own, by the relay ----------------------------------------------------------------------------------------- */
@@ -93,7 +93,7 @@ static void put_row(ref *r, const row *line)
 static void put_number_json(const char *name, bool there, uint64_t value)
 {
     if (there) {
-        (void)printf(",\"%s\":%" PRIu64, name, value);
+        (void)fprintf(tf_out(), ",\"%s\":%" PRIu64, name, value);
     }
 }
 
@@ -104,12 +104,13 @@ static const char *kind_of(const tf_ref_state *state)
 
 static void put_own_json(const tf_ref_state *state)
 {
-    (void)printf("{\"v\":1,\"type\":\"ref\",\"ref\":%" PRIu64 ",\"kind\":\"%s\",\"role\":\"%s\"", state->ref,
-                 kind_of(state), state->is_export ? "export" : "import");
+    (void)fprintf(tf_out(), "{\"v\":1,\"type\":\"ref\",\"ref\":%" PRIu64 ",\"kind\":\"%s\",\"role\":\"%s\"", state->ref,
+                  kind_of(state), state->is_export ? "export" : "import");
     put_number_json("local", true, state->local);
     put_number_json("mentioned", state->is_mentioned, state->mentioned);
     put_number_json("retired", state->is_retired, state->retired);
-    (void)printf(",\"revoked\":%s,\"count\":%" PRIu64 "}\n", state->is_revoked ? "true" : "false", state->count);
+    (void)fprintf(tf_out(), ",\"revoked\":%s,\"count\":%" PRIu64 "}\n", state->is_revoked ? "true" : "false",
+                  state->count);
 }
 
 static tf_slice number(char out[24], bool there, uint64_t value)
@@ -169,7 +170,11 @@ static int list_own(ref *r, const char *uri)
     if (code == TF_EXIT_OK) {
         code = tf_cli_error(&r->cli, tf_peer_ask_refs(r->cli.peer, 0, 0));
     }
-    return code == TF_EXIT_OK ? tf_cli_run(&r->cli, take, r) : code;
+    if (code != TF_EXIT_OK) {
+        return code;
+    }
+    tf_streams_open(r->cli.node, &r->cli, TF_NEVER);
+    return tf_streams_close(tf_cli_run(&r->cli, take, r));
 }
 
 /* -- everybody's, by the socket ------------------------------------------------------------------------------------ */
@@ -193,11 +198,11 @@ static void put_summary(const char *line, tf_slice type)
     static const char *const names[] = {"session", "sent",          "received",        "processed",   "exports",
                                         "imports", "promises_ours", "promises_theirs", "retirements", "waiting",
                                         "records", "held",          "fences"};
-    (void)printf("# %.*s", (int)type.len, (const char *)type.data);
+    (void)fprintf(tf_out(), "# %.*s", (int)type.len, (const char *)type.data);
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         tf_slice value = field(line, names[i]);
         if (value.len > 0) {
-            (void)printf(" %s %.*s", names[i], (int)value.len, (const char *)value.data);
+            (void)fprintf(tf_out(), " %s %.*s", names[i], (int)value.len, (const char *)value.data);
         }
     }
     (void)putchar_unlocked('\n');
@@ -210,7 +215,7 @@ static bool put_line(void *ctx, const char *line, size_t len)
     tf_slice type = field(line, "type");
     r->is_whole = tf_slice_eq(type, tf_slice_str("node"));
     if (r->cli.json) {
-        (void)fwrite(line, 1, len, stdout);
+        (void)fwrite(line, 1, len, tf_out());
     } else if (tf_slice_eq(type, tf_slice_str("ref"))) {
         put_row(r, &(row){.peer = field(line, "peer"),
                           .session = field(line, "session"),

@@ -351,7 +351,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
     }
     set_failure(peer, TF_WAIT_WRONG_HOST, NULL, text);
-    end_dial(peer, false);
+    end_dial(peer, end->other_node && !peer->connected && peer->handshakes == 0);
 }
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};

@@ -57,6 +57,17 @@ def test_o4_stalled_stdout_blocks_no_signal(world):
             assert os.get_blocking(sink.fileno())
 
 
+def test_o4_ping_and_ref_handle_signals_while_stdout_is_full(world):
+    relay = world.relay()
+    with ends_of(full_pipe) as (_, sink):
+        for command in (["ping", "-n", "0"], ["ref", "ls"]):
+            program = client(world, *command, relay.uri, "-v", stdout=sink)
+            program.err.wait_for("route=datagram verdict=up")
+            program.signal(signal.SIGUSR1)
+            program.err.wait_for(", after ")
+            terminate(program, INTERRUPTED)
+
+
 def test_o4_durable_position_covers_exactly_the_written_lines(world):
     relay = world.relay()
     lines = lib.numbered_lines(2000)

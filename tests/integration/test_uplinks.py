@@ -42,6 +42,15 @@ class Site:
         self.relay.kill()
         self.relay = self.start_relay(**more)
 
+    def portal(self, port=7420):
+        """A TLS server that is not a twofold node."""
+        pem = self.world.path("portal.pem")
+        field.run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=portal", "-keyout", pem,
+                  "-out", pem)
+        server = self.start("b", "openssl", "s_server", "-www", "-cert", pem, "-accept", f"{RELAY}:{port}")
+        server.out.wait_for("ACCEPT")
+        return server
+
     def name_server(self, listen=DNS, answer=RELAY, mode="plain"):
         script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "name_server.py")
         server = self.start("b", sys.executable, script, listen, answer, mode)
@@ -127,12 +136,23 @@ def test_r3_a5_missing_interface_is_one_warning_and_is_used_when_it_appears(site
 @on_site
 def test_r5_another_host_is_retried_until_the_connect_timeout(site):
     site.relay.kill()
-    portal = site.start_relay(data="portal")
+    portal = site.portal()
     pub = site.client("pub", A, "c", "x")
     pub.err.wait_for("waiting: this client refused")
     impatient = site.client("pub", A, "c", "x", timeout="1s")
     assert (impatient.wait() == REFUSED) == ("this client refused" in impatient.err.tail().splitlines()[-1])
     portal.kill()
+    site.start_relay()
+    pub.ends(OK)
+
+
+@on_site
+def test_r5_another_node_on_only_one_uplink_is_retried(site):
+    site.relay.kill()
+    other = site.start_relay(data="other")
+    pub = site.client("pub", "stream-bind=pa0&datagram-bind=ppp0", "c", "x")
+    pub.err.wait_for("waiting: this client refused")
+    other.kill()
     site.start_relay()
     pub.ends(OK)
 

@@ -63,8 +63,10 @@ def test_o5_call_to_a_dead_server_ends_when_its_name_is_taken_over(world):
     waiting = call(world, relay)
     with open(world.path("called"), "wb"):
         server.kill()
+    waiting.err.wait_for("waiting: no answer from o:")
     serve(world, relay, "printf second")
     waiting.err.wait_for("disconnected")
+    assert waiting.err.text().count("no answer from o:") == 1, waiting.err.text()
 
 
 def test_o12_earlier_server_gets_its_name_back(world):
@@ -149,6 +151,13 @@ def test_o16_both_ends_name_the_key_that_they_refuse(world):
     world.pub(relay.uri, "c", "x", key="other").ends(REFUSED)
     wrong.err.wait_match(f"this client refused .*{relay.node}")
     relay.err.wait_match(f"event=handshake_refused .*key={world.id('other')}")
+
+
+def test_wrong_node_id_ends_the_first_connection_without_a_timeout(world):
+    relay = configured(world, "")
+    uri = relay.uri.replace(relay.node, world.id("other"))
+    for options in ("", "?stream-bind=127.0.0.2&datagram-bind=127.0.0.3"):
+        assert relay.node in world.pub(uri + options, "c", "x", "--spool", "spool").ends(REFUSED)[1]
 
 
 def test_o16_verbose_shows_every_route_event(world):
