@@ -4,7 +4,26 @@
 
 #include "paths/address.h"
 
+#define TF_EGRESS_MAX 8u
+
 /* The interface of a socket with this binding that sends to `to`; "": unknown. */
 void tf_egress_find(const tf_bind *bind, const tf_address *to, char out[IFNAMSIZ]);
+
+/* A list is "auto", or 1 to TF_EGRESS_MAX interface names and globs separated by commas. */
+bool tf_egress_is_list(const char *list);
+/* Advances *list past its next plain name for which no interface exists. False: there is none. */
+bool tf_egress_next_missing(const char **list, char out[IFNAMSIZ]);
+
+typedef struct tf_egress_set {
+    struct tf_egress {
+        char name[IFNAMSIZ]; /* padded with zeros */
+        uint64_t rank;
+    } items[TF_EGRESS_MAX]; /* by rank, then by name */
+    size_t count;
+} tf_egress_set;
+
+/* Finds the interfaces that match the list, are running and have an address. "auto" matches those with a route to one
+ * of `to` (a default route if count is 0), in the routing table's order. False: the system gave no answer. */
+bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, size_t count);
 
 #endif

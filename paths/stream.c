@@ -543,9 +543,9 @@ const tf_address *tf_stream_remote(const tf_stream *stream)
     return &stream->remote;
 }
 
-bool tf_stream_is_fallback(const tf_stream *stream)
+size_t tf_stream_bind_index(const tf_stream *stream)
 {
-    return stream->is_fallback;
+    return stream->bind_index;
 }
 
 tf_time tf_stream_rtt(const tf_stream *stream)

@@ -82,11 +82,13 @@ typedef struct tf_stream_target {
     const tf_node_id *pin;       /* the one key that is accepted; NULL: the context's rule */
     const tf_bind *bind;         /* NULL: none */
     tf_time limit;               /* for dial and handshake together, of all addresses; longer on a slow path */
-    const tf_bind *fallback;     /* tried too, once `bind` has failed or had TF_STREAM_HEAD_START; NULL: none */
+    const tf_bind *fallbacks;    /* each is tried too, once those before it have failed or had their head start */
+    size_t fallback_count;       /* below TF_STREAM_BINDS_MAX, asserted */
+    tf_time head_start;
     unsigned max_segment;        /* TCP_MAXSEG; 0: the system's */
 } tf_stream_target;
 
-#define TF_STREAM_HEAD_START (1 * TF_SECOND)
+#define TF_STREAM_BINDS_MAX 8u
 #define TF_STREAM_ADDRESSES_MAX 16u
 #define TF_STREAM_ATTEMPTS_MAX 8u /* addresses tried at a time: one more takes the place of the oldest */
 
@@ -143,8 +145,8 @@ const tf_address *tf_stream_remote(const tf_stream *stream);
 /* The smoothed RTT of the kernel; 0: unknown. */
 tf_time tf_stream_rtt(const tf_stream *stream);
 
-/* Whether a dialled stream left by tf_stream_target.fallback. */
-bool tf_stream_is_fallback(const tf_stream *stream);
+/* The binding by which a dialled stream left: 0 for tf_stream_target.bind, n for the n-th fallback. */
+size_t tf_stream_bind_index(const tf_stream *stream);
 /* Sets TCP_USER_TIMEOUT, in whole seconds and at least TF_TCP_USER_TIMEOUT_MS, and a matching cap on TCP's RTO. */
 void tf_stream_set_timeout(tf_stream *stream, tf_time timeout);
 

@@ -165,7 +165,7 @@ static void attempt_won(dial_attempt *attempt)
     stream->ssl = attempt->ssl;
     tf_tls_io_move(&stream->io, stream->ssl);
     stream->remote = attempt->remote;
-    stream->is_fallback = attempt->number >= stream->dial->count;
+    stream->bind_index = (uint8_t)(attempt->number / stream->dial->count);
     note_address(stream->io.fd, get_local, &stream->local);
     attempt->io.fd = -1;
     attempt->ssl = NULL;
@@ -291,7 +291,7 @@ static int start_attempt(tf_stream *stream, size_t index)
     if (dial->max_segment != 0) {
         set_option(fd, IPPROTO_TCP, TCP_MAXSEG, (int)dial->max_segment);
     }
-    int error = tf_bind_apply(index >= dial->count ? &dial->fallback : &dial->bind, fd, family);
+    int error = tf_bind_apply(&dial->binds[index / dial->count], fd, family);
     if (error == 0 && connect(fd, &address->u.any, address->len) != 0 && errno != EINPROGRESS) {
         error = errno;
     }
@@ -348,16 +348,21 @@ void tf_stream_dial_next(tf_stream *stream)
     tf_time now = clock_now();
     bool started = false;
     while (dial->next < dial->total && !started) {
-        if (dial->next == dial->count && dial->running > 0 && now < dial->fallback_at) {
-            tf_stream_again_in(stream, dial->fallback_at - now);
-            return;
+        if (dial->next % dial->count == 0) {
+            if (dial->running > 0 && now < dial->fallback_at) {
+                tf_stream_again_in(stream, dial->fallback_at - now);
+                return;
+            }
+            dial->fallback_at = now + dial->head_start;
         }
         dial->retry_at = now + TF_DIAL_SPACING;
         started = try_address(stream, dial->next++);
     }
     if (dial->next < dial->total) {
         tf_time left = dial->deadline > now ? dial->deadline - now : 0;
-        tf_stream_again_in(stream, tf_time_min(TF_DIAL_STAGGER, left / (dial->total - dial->next + 1)));
+        tf_time stagger = dial->total > dial->count ? dial->head_start / dial->count : TF_NEVER;
+        stagger = tf_time_min(stagger, TF_DIAL_STAGGER);
+        tf_stream_again_in(stream, tf_time_min(stagger, left / (dial->total - dial->next + 1)));
     } else if (dial->running == 0) {
         tf_stream_finish(stream);
     } else {
@@ -389,14 +394,14 @@ static void fill_dial(stream_dial *dial, const tf_stream_target *target)
         dial->pin = *target->pin;
     }
     dial->max_segment = target->max_segment;
-    dial->total = dial->count;
-    if (target->fallback != NULL) {
-        dial->fallback = *target->fallback;
-        dial->fallback_at = clock_now() + tf_time_min(TF_STREAM_HEAD_START, target->limit / 2);
-        dial->total *= 2;
+    TF_ASSERT(target->fallback_count < TF_STREAM_BINDS_MAX);
+    dial->total = dial->count * (1 + target->fallback_count);
+    dial->head_start = target->head_start;
+    for (size_t i = 0; i < target->fallback_count; i++) {
+        dial->binds[1 + i] = target->fallbacks[i];
     }
     if (target->bind != NULL) {
-        dial->bind = *target->bind;
+        dial->binds[0] = *target->bind;
     }
     for (size_t i = 0; i < TF_STREAM_ATTEMPTS_MAX; i++) {
         dial->attempts[i].io.fd = -1;

@@ -41,17 +41,17 @@ typedef struct dial_attempt {
 typedef struct stream_dial {
     tf_address addresses[TF_STREAM_ADDRESSES_MAX];
     size_t count;
-    size_t total; /* attempts to make: each address by `bind`, then each by `fallback` if there is one */
+    size_t total; /* attempts to make: each address by the first binding, then by the second, and so on */
     size_t next;
-    bool retry[2 * TF_STREAM_ADDRESSES_MAX]; /* that attempt has failed, and is repeated while others run */
+    bool retry[TF_STREAM_BINDS_MAX * TF_STREAM_ADDRESSES_MAX]; /* failed, and repeated while others run */
     tf_time retry_at;
     unsigned other_nodes; /* a bit for each binding by which a node with another key answered */
     dial_attempt attempts[TF_STREAM_ATTEMPTS_MAX];
     size_t running; /* of those */
     bool pinned;
     tf_node_id pin;
-    tf_bind bind;
-    tf_bind fallback;
+    tf_bind binds[TF_STREAM_BINDS_MAX];
+    tf_time head_start;
     tf_time fallback_at;
     unsigned max_segment;
     tf_time deadline;
@@ -68,7 +68,7 @@ struct tf_stream {
     bool busy;  /* inside one of its handlers: the memory is released after that */
     bool freed; /* by the owner */
     bool has_opened;
-    bool is_fallback;
+    uint8_t bind_index;
     bool other_node;
     int timeout_ms;
     stream_dial *dial; /* NULL: accepted, or open */

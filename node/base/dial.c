@@ -170,6 +170,20 @@ const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_li
     return NULL;
 }
 
+tf_time tf_dial_seek(tf_dial *dial, const tf_dial_view *view, tf_time improve_at)
+{
+    if (dial->dialling || dial->renewing || !stream_is_live(view->link)) {
+        return dial->at;
+    }
+    dial->displaced = improve_at != TF_NEVER;
+    if (!dial->displaced) {
+        dial->at = TF_NEVER;
+    } else if (dial->at == TF_NEVER) {
+        dial->at = view->now + TF_DIAL_SPACING;
+    }
+    return tf_time_max(dial->at, improve_at);
+}
+
 tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout)
 {
     tf_time base = TF_TCP_USER_TIMEOUT_MS * TF_MS;

@@ -22,7 +22,7 @@ typedef struct tf_dial {
     bool counted;      /* the current stream is one of them */
     bool dialling;
     bool renewing;  /* a handshake is wanted even if the stream works */
-    bool displaced; /* the stream is on the fallback uplink */
+    bool displaced; /* the stream is not on the uplink where it belongs */
     bool returning; /* the current dial only tries to move a working stream back to its own uplink */
 } tf_dial;
 
@@ -52,6 +52,9 @@ const char *tf_dial_verdict(tf_dial *dial, const tf_dial_view *view, const tf_li
 bool tf_dial_soon(tf_dial *dial, tf_time now);
 /* Asks for a new handshake, like tf_dial_soon, unless the stream is already waiting for one. */
 bool tf_dial_renew(tf_dial *dial, tf_time now);
+
+/* For a list of uplinks: takes tf_uplinks_improve_at of the stream, and returns the time to use in place of `at`. */
+tf_time tf_dial_seek(tf_dial *dial, const tf_dial_view *view, tf_time improve_at);
 
 /* How long TCP may go without an ack before its socket is closed. rtt: the kernel's estimate, or 0. */
 tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout);

@@ -9,7 +9,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/stats.h"
 #include "node/sys/edge_mem.h"
-#include "paths/address.h"
+#include "paths/egress.h"
 
 #define VERBOSE_BURST 1000u /* -v shows every change of a route */
 
@@ -189,6 +189,12 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||
         !check_bind(cli, "datagram-bind", cli->uri.datagram_bind)) {
         return TF_EXIT_USAGE;
+    }
+    char missing[IFNAMSIZ];
+    for (const char *list = cli->uri.uplinks; tf_egress_next_missing(&list, missing);) {
+        if (!check_bind(cli, "uplinks", missing)) {
+            return TF_EXIT_USAGE;
+        }
     }
     int code = load_identity(cli);
     if (code != TF_EXIT_OK) {

@@ -237,8 +237,9 @@ static int judge_uplinks(const pinger *p)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         if (p->stats.routes[i].fallback) {
+            const char *bind = i == TF_ROUTE_STREAM ? p->cli.uri.datagram_bind : p->cli.uri.stream_bind;
             tf_complain("ping", "degraded: the %s route has fallen back to %s", tf_route_name((tf_route)i),
-                        i == TF_ROUTE_STREAM ? p->cli.uri.datagram_bind : p->cli.uri.stream_bind);
+                        bind[0] != '\0' ? bind : p->stats.routes[i].interface);
             return TF_EXIT_DEGRADED;
         }
     }

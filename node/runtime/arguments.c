@@ -5,6 +5,7 @@
 #include "handshake/offer.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub.h"
+#include "paths/egress.h"
 
 static tf_err check_limits(const tf_node_limits *limits, char why[TF_WHY_MAX])
 {
@@ -77,6 +78,14 @@ static bool is_text(const char *text, size_t size)
     return memchr(text, '\0', size) != NULL;
 }
 
+static bool uplinks_are_valid(const tf_uri *uri)
+{
+    bool per_route =
+        uri->stream_bind[0] != '\0' || uri->datagram_bind[0] != '\0' || uri->strict_bind || uri->standby != 0;
+    return uri->uplinks[0] == '\0' ||
+           (!per_route && is_text(uri->uplinks, sizeof(uri->uplinks)) && tf_egress_is_list(uri->uplinks));
+}
+
 bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
 {
     return uri != NULL && uri->stream.host[0] != '\0' && is_text(uri->stream.host, sizeof(uri->stream.host)) &&
@@ -84,7 +93,8 @@ bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
            is_text(uri->stream_bind, sizeof(uri->stream_bind)) &&
            is_text(uri->datagram_bind, sizeof(uri->datagram_bind)) && uri->standby < TF_ROUTES_BOTH &&
            uri->redial_max <= TF_URI_DURATION_MAX && uri->keepalive <= TF_URI_DURATION_MAX &&
-           uri->keepalive % TF_SECOND == 0 && (options == NULL || options->routes <= TF_ROUTES_BOTH);
+           uri->keepalive % TF_SECOND == 0 && uplinks_are_valid(uri) &&
+           (options == NULL || options->routes <= TF_ROUTES_BOTH);
 }
 
 bool tf_send_is_valid(const tf_remote_send_args *send)

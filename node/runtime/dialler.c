@@ -34,11 +34,17 @@ static bool was_accepted(const tf_peer *peer)
 /* Call after each change of the policy. reason: of a dial that skips the backoff, for the log; may be NULL. */
 static void follow_policy(tf_peer *peer, const char *reason)
 {
+    tf_time at = peer->policy.at;
+    if (tf_peer_has_list(peer)) {
+        tf_dial_view view = view_of(peer);
+        at = tf_dial_seek(&peer->policy, &view, tf_peer_improve_at(peer, TF_ROUTE_STREAM));
+        tf_node_arm(peer->improve, tf_peer_improve_at(peer, TF_ROUTE_DATAGRAM));
+    }
     if (peer->state != PEER_WAITING) {
         return;
     }
     bool wanted = !was_accepted(peer) && (peer->connection != NULL || !peer->node->draining);
-    tf_node_arm(peer->redial, wanted ? peer->policy.at : TF_NEVER);
+    tf_node_arm(peer->redial, wanted ? at : TF_NEVER);
     if (wanted && reason != NULL) {
         tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
         TF_LOG(peer->node->config.log, TF_LOG_INFO, "redial", &who, tf_log_str("reason", reason));
@@ -147,6 +153,14 @@ static void on_redial(evutil_socket_t fd, short what, void *ctx)
     } else if (peer->state == PEER_DIALLING) {
         dial_failed(peer, "no WELCOME in time");
     }
+}
+
+static void on_improve(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd;
+    (void)what;
+    tf_peer_improve_datagram(ctx);
+    follow_policy(ctx, NULL);
 }
 
 static void on_give_up(evutil_socket_t fd, short what, void *ctx)
@@ -273,9 +287,8 @@ static void welcomed(tf_peer *peer, const tf_agreed *agreed)
     peer->handshakes++;
     peer->restarted = false;
     peer->host.good = *tf_stream_remote(stream);
-    peer->uplinks[TF_ROUTE_STREAM].fallback = tf_stream_is_fallback(stream);
-    tf_peer_note_uplink(peer, TF_ROUTE_STREAM, &peer->host.good);
-    tf_dial_joined(&peer->policy, tf_edge_now(), tf_stream_is_fallback(stream));
+    tf_peer_place_stream(peer, stream);
+    tf_dial_joined(&peer->policy, tf_edge_now(), peer->uplinks[TF_ROUTE_STREAM].fallback);
     follow_policy(peer, NULL);
     peer->hello_rtt = tf_edge_now() - peer->hello_at;
     tf_link_expect_rtt(peer->connection->link, peer->hello_rtt);
@@ -358,6 +371,11 @@ static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_r
 
 static void dial_addresses(tf_peer *peer)
 {
+    size_t binds = tf_peer_plan_dial(peer);
+    if (binds == 0) {
+        dial_failed(peer, "no interface in uplinks= is usable");
+        return;
+    }
     tf_stream_env env = {.base = peer->node->base,
                          .tls = peer->node->client_ctx,
                          .mem = peer->node->mem,
@@ -365,9 +383,11 @@ static void dial_addresses(tf_peer *peer)
     tf_stream_target target = {.addresses = peer->host.addresses,
                                .count = peer->host.count,
                                .pin = &peer->uri.node,
-                               .bind = &peer->binds[TF_ROUTE_STREAM],
+                               .bind = &peer->dial_binds[0],
                                .limit = dial_limit(peer),
-                               .fallback = peer->policy.returning ? NULL : tf_peer_fallback(peer, TF_ROUTE_STREAM),
+                               .fallbacks = &peer->dial_binds[1],
+                               .fallback_count = binds - 1,
+                               .head_start = tf_uplinks_head_start(dial_limit(peer), binds),
                                .max_segment = tf_dial_max_segment(&peer->policy)};
     tf_stream_free(peer->dial);
     peer->dial = NULL;
@@ -380,6 +400,7 @@ static void dial_addresses(tf_peer *peer)
 
 static void host_changed(tf_peer *peer, const char *error)
 {
+    (void)tf_peer_scan_uplinks(peer);
     if (error != NULL) {
         if (peer->state == PEER_RESOLVING) {
             dial_failed(peer, error);
@@ -400,6 +421,7 @@ static void start_dial(tf_peer *peer)
         return;
     }
     peer->dials++;
+    (void)tf_peer_scan_uplinks(peer);
     peer->state = PEER_RESOLVING;
     if (!peer->policy.returning && !tf_peer_host_refresh(&peer->host, &peer->uri.stream)) {
         dial_failed(peer, "the host name could not be looked up");
@@ -437,6 +459,9 @@ void tf_peer_verdict(tf_peer *peer, const tf_link_event *verdict)
     tf_peer_event_record event = {.type = TF_EVENT_ROUTE, .route = verdict->route, .verdict = verdict->verdict};
     tf_peer_push_event(peer, &event);
     if (verdict->route == TF_ROUTE_STREAM && verdict->verdict == TF_VERDICT_DOWN) {
+        if (peer->connection != NULL && peer->connection->stream != NULL) { /* silent, not closed by the peer */
+            tf_uplinks_failed(&peer->listed, tf_edge_now(), TF_ROUTE_STREAM);
+        }
         cancel_return(peer);
     }
     tf_peer_datagram_verdict(peer, verdict);
@@ -450,6 +475,7 @@ void tf_peer_redundancy_lost(tf_peer *peer, tf_route route)
         tf_peer_new_generation(peer, "redundancy_lost");
     } else {
         tf_peer_reopen_datagram(peer);
+        follow_policy(peer, NULL);
     }
 }
 
@@ -462,18 +488,28 @@ void tf_peer_network_changed(tf_peer *peer)
     if (peer->state == PEER_STOPPED || was_accepted(peer)) {
         return;
     }
+    bool gained = tf_peer_scan_uplinks(peer);
+    if (tf_peer_has_list(peer) && c != NULL && c->stream != NULL && !tf_address_is_here(tf_stream_local(c->stream))) {
+        (void)tf_dial_renew(&peer->policy, tf_edge_now());
+    }
     if (wanted && peer->state != PEER_WAITING && !peer->restarted &&
         tf_backoff_until_allowed(&peer->policy.backoff, tf_edge_now()) == 0) {
         stop_dial(peer); /* it may be waiting for what has gone; but not again, lest none comes to an end */
         tf_peer_host_stop(&peer->host);
         peer->restarted = true;
+    } else if (gained && peer->policy.dialling && !has_sent_hello(peer)) {
+        stop_dial(peer);
+        tf_peer_host_stop(&peer->host);
     }
     if (wanted) {
         dial_soon(peer, "network_changed");
     } else {
         tf_peer_note_uplink(peer, TF_ROUTE_STREAM, tf_stream_remote(c->stream));
     }
-    tf_peer_datagram_network_changed(peer);
+    tf_peer_datagram_network_changed(peer, gained);
+    if (tf_peer_has_list(peer)) {
+        follow_policy(peer, NULL);
+    }
 }
 
 void tf_peer_carrying(tf_peer *peer)
@@ -494,6 +530,7 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
     peer->connection = NULL;
     (void)event_del(peer->rehandshake);
     tf_peer_datagram_over(peer);
+    tf_uplinks_session_over(&peer->listed);
     if (final) {
         set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), why);
         give_up(peer, TF_ERR_PEER_REFUSED);
@@ -545,13 +582,16 @@ tf_err tf_dialler_start(tf_peer *peer)
 {
     tf_time now = tf_edge_now();
     peer->host = (tf_peer_host){.peer = peer, .changed = host_changed};
+    peer->host.count = tf_endpoint_literal(&peer->uri.stream, &peer->host.addresses[0]) == TF_OK ? 1 : 0;
     peer->datagram_host = (tf_peer_host){.peer = peer, .changed = tf_peer_datagram_host_changed};
     peer->policy.max_wait = peer->uri.redial_max;
     peer->redial = event_new(peer->node->base, -1, 0, on_redial, peer);
     peer->give_up = event_new(peer->node->base, -1, 0, on_give_up, peer);
     peer->rehandshake = event_new(peer->node->base, -1, 0, on_rehandshake, peer);
     peer->reopen = event_new(peer->node->base, -1, 0, tf_peer_on_reopen, peer);
-    if (peer->redial == NULL || peer->give_up == NULL || peer->rehandshake == NULL || peer->reopen == NULL) {
+    peer->improve = event_new(peer->node->base, -1, 0, on_improve, peer);
+    if (peer->redial == NULL || peer->give_up == NULL || peer->rehandshake == NULL || peer->reopen == NULL ||
+        peer->improve == NULL) {
         return TF_ERR_NOMEM;
     }
     tf_node_arm(peer->redial, now);
@@ -569,4 +609,5 @@ void tf_dialler_stop(tf_peer *peer)
     tf_node_free_timer(peer->give_up);
     tf_node_free_timer(peer->rehandshake);
     tf_node_free_timer(peer->reopen);
+    tf_node_free_timer(peer->improve);
 }

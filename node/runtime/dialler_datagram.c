@@ -136,12 +136,26 @@ static void look_up(tf_peer *peer, const tf_endpoint *endpoint)
     }
 }
 
+/* Selects another uplink of the list, and its first address. Without one, the socket must still not be unbound. */
+static void change_uplink(tf_peer *peer, bool fresh)
+{
+    tf_uplinks *listed = &peer->listed;
+    tf_uplinks_move_datagram(listed, tf_edge_now(), fresh);
+    size_t at = tf_uplinks_of(listed, TF_ROUTE_DATAGRAM);
+    const char *name = at < listed->count ? listed->list[at].name : peer->binds[TF_ROUTE_STREAM].interface;
+    memcpy(peer->binds[TF_ROUTE_DATAGRAM].interface, name, IFNAMSIZ);
+    peer->datagram_at = peer->datagram_count > 0 ? peer->datagram_count - 1 : 0;
+}
+
 /* The host that the URI names, or the peer in its WELCOME, or the addresses that were found for the stream. */
 static void find_address(tf_peer *peer)
 {
     const tf_agreed *agreed = &peer->connection->agreed;
     tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
     tf_endpoint endpoint = peer->uri.datagram;
+    if (tf_peer_has_list(peer) && tf_uplinks_of(&peer->listed, TF_ROUTE_DATAGRAM) == peer->listed.count) {
+        change_uplink(peer, true);
+    }
     if (peer->uri.has_datagram) {
         look_up(peer, &endpoint);
         return;
@@ -189,11 +203,24 @@ static tf_time round_trips(const tf_peer *peer)
     return 2 * tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
 }
 
-/* All addresses once, then with back-off. */
+/* Every address by every uplink. */
+static size_t path_count(const tf_peer *peer)
+{
+    return peer->datagram_count * (peer->listed.count > 0 ? peer->listed.count : 1);
+}
+
+/* How long a socket that gets no answer is kept at first. */
+static tf_time first_wait(const tf_peer *peer)
+{
+    return peer->listed.count > 1 ? TF_REOPEN_MIN + tf_time_max(round_trips(peer), 2 * peer->hello_rtt)
+                                  : TF_REOPEN_FIRST;
+}
+
+/* All paths once, then with back-off. */
 static tf_time next_wait(const tf_peer *peer)
 {
     tf_time wait = TF_REOPEN_MIN;
-    for (uint32_t i = (uint32_t)peer->datagram_count; i < peer->reopens && wait < TF_REOPEN_MAX; i++) {
+    for (uint32_t i = (uint32_t)path_count(peer); i < peer->reopens && wait < TF_REOPEN_MAX; i++) {
         wait *= 2;
     }
     wait = tf_time_min(wait, TF_REOPEN_MAX);
@@ -204,19 +231,24 @@ static tf_time next_wait(const tf_peer *peer)
 static bool is_generations_turn(const tf_peer *peer)
 {
     uint32_t n = peer->reopens;
-    return n > peer->datagram_count && (n & (n - 1)) == 0 && peer->connection->stream != NULL;
+    return n > path_count(peer) && (n & (n - 1)) == 0 && peer->connection->stream != NULL;
 }
 
 static void reopen(tf_peer *peer)
 {
     peer->reopens++;
-    size_t round = peer->reopens / (peer->datagram_count > 0 ? peer->datagram_count : 1);
+    size_t addresses = peer->datagram_count > 0 ? peer->datagram_count : 1;
+    size_t round = peer->reopens / addresses;
+    if (tf_peer_has_list(peer) && peer->reopens % addresses == 0) {
+        tf_uplinks_failed(&peer->listed, tf_edge_now(), TF_ROUTE_DATAGRAM);
+        change_uplink(peer, round == 1);
+    }
     peer->uplinks[TF_ROUTE_DATAGRAM].fallback = may_fall_back(peer) && round % 2 == 1;
     tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), next_wait(peer)));
     if (is_generations_turn(peer)) {
         tf_peer_new_generation(peer, "datagram_down");
     }
-    if (!is_generations_turn(peer) || may_fall_back(peer)) {
+    if (!is_generations_turn(peer) || may_fall_back(peer) || tf_peer_has_list(peer)) {
         find_address(peer);
     }
 }
@@ -237,7 +269,7 @@ void tf_peer_find_datagram(tf_peer *peer)
         return;
     }
     if (event_pending(peer->reopen, EV_TIMEOUT, NULL) == 0) {
-        tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), TF_REOPEN_FIRST));
+        tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), first_wait(peer)));
     }
     find_address(peer);
 }
@@ -246,6 +278,24 @@ void tf_peer_reopen_datagram(tf_peer *peer)
 {
     if (is_ours(peer) && event_pending(peer->reopen, EV_TIMEOUT, NULL) == 0) {
         reopen(peer);
+    }
+}
+
+void tf_peer_improve_datagram(tf_peer *peer)
+{
+    if (tf_peer_improve_at(peer, TF_ROUTE_DATAGRAM) > tf_edge_now()) {
+        return;
+    }
+    change_uplink(peer, true);
+    find_address(peer);
+}
+
+/* An uplink has begun to work, so a route that is down skips its backoff. */
+static void restart_search(tf_peer *peer)
+{
+    if (peer->listed.count > 1 && peer->reopens > 0 && !is_live(peer)) {
+        peer->reopens = 0;
+        tf_node_arm(peer->reopen, tf_edge_now() + first_wait(peer));
     }
 }
 
@@ -260,6 +310,8 @@ void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event)
             find_address(peer);
         } else if (event->verdict == TF_VERDICT_DOWN && may_fall_back(peer) && !is_live(peer)) {
             tf_node_arm(peer->reopen, tf_edge_now() + TF_REOPEN_MIN);
+        } else if (event->verdict == TF_VERDICT_UP && event->before != TF_VERDICT_STALLED) {
+            restart_search(peer);
         }
     } else if (event->verdict == TF_VERDICT_UP) {
         peer->reopens = 0;
@@ -267,7 +319,7 @@ void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event)
         (void)event_del(peer->reopen);
     } else if (event->verdict == TF_VERDICT_DOWN) {
         bool others = peer->reopens + 1 < peer->datagram_count;
-        tf_time wait = may_fall_back(peer) ? TF_REOPEN_MIN : TF_REOPEN_FIRST;
+        tf_time wait = may_fall_back(peer) ? TF_REOPEN_MIN : first_wait(peer);
         tf_node_arm(peer->reopen, tf_edge_now() + (others ? 0 : wait));
     }
 }
@@ -280,11 +332,14 @@ static bool is_stranded(const tf_peer *peer)
            !tf_address_is_here(tf_datagram_local(peer->socket));
 }
 
-void tf_peer_datagram_network_changed(tf_peer *peer)
+void tf_peer_datagram_network_changed(tf_peer *peer, bool gained)
 {
     tf_time now = tf_edge_now();
     if (!is_ours(peer)) {
         return;
+    }
+    if (gained) {
+        restart_search(peer);
     }
     if (is_live(peer) && !is_stranded(peer)) {
         tf_peer_note_uplink(peer, TF_ROUTE_DATAGRAM, &peer->connection->to);

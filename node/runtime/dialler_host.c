@@ -43,8 +43,13 @@ bool tf_peer_host_refresh(tf_peer_host *host, const tf_endpoint *endpoint)
         host->count = 1;
         return true;
     }
-    const tf_resolve_config config = {
-        .base = peer->node->base, .mem = peer->node->mem, .uplinks = {peer->binds[0], peer->binds[1]}};
+    tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
+    if (!tf_peer_has_list(peer)) {
+        memcpy(config.uplinks, peer->binds, sizeof(peer->binds));
+    }
+    for (size_t i = 0; i < peer->listed.count; i++) {
+        memcpy(config.uplinks[i].interface, peer->listed.list[i].name, IFNAMSIZ);
+    }
     if (host->lookup != NULL) {
         return true;
     }

@@ -4,6 +4,7 @@
 #define TF_NODE_PEER_INTERNAL_H
 
 #include "node/base/dial.h"
+#include "node/base/uplinks.h"
 #include "node/runtime/node_internal.h"
 #include "node/sys/resolve.h"
 
@@ -74,6 +75,8 @@ struct tf_peer {
     tf_peer_state state;
     tf_bind binds[TF_ROUTE_COUNT];
     tf_peer_uplink uplinks[TF_ROUTE_COUNT];
+    tf_uplinks listed;                  /* of uplinks=; `binds` then follows the placement of the routes */
+    tf_bind dial_binds[TF_UPLINKS_MAX]; /* of the current dial, in order */
     tf_peer_host host;
     tf_peer_host datagram_host; /* used if the URI or the WELCOME names one */
     tf_dial policy;
@@ -92,6 +95,7 @@ struct tf_peer {
     size_t datagram_count;
     size_t datagram_at; /* the one in use */
     struct event *reopen;
+    struct event *improve; /* tries a better uplink */
     uint32_t reopens; /* since the route was up */
     tf_time reopened_at;
     struct event *redial;
@@ -129,6 +133,21 @@ void tf_peer_host_stop(tf_peer_host *host);
 
 /* -- dialler_uplinks.c --------------------------------------------------------------------------------------------- */
 
+static inline bool tf_peer_has_list(const tf_peer *peer)
+{
+    return peer->uri.uplinks[0] != '\0';
+}
+
+/* Updates peer->listed from the system. True if there is a new uplink. */
+bool tf_peer_scan_uplinks(tf_peer *peer);
+/* Fills peer->dial_binds and returns their number, which may be 0. */
+size_t tf_peer_plan_dial(tf_peer *peer);
+/* Records the uplink of a welcomed stream. Call before tf_dial_joined. */
+void tf_peer_place_stream(tf_peer *peer, const tf_stream *stream);
+/* tf_uplinks_improve_at for the current session. */
+tf_time tf_peer_improve_at(const tf_peer *peer, tf_route route);
+/* True if the route is on the other route's uplink although the URI provides for two. */
+bool tf_peer_is_on_fallback(const tf_peer *peer, tf_route route);
 /* Fills peer->binds from the URI. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_peer_parse_binds(tf_peer *peer);
 /* NULL: the route has no fallback. */
@@ -149,7 +168,10 @@ void tf_peer_reopen_datagram(tf_peer *peer);
 /* Takes the verdicts of both routes. */
 void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event);
 void tf_peer_datagram_host_changed(tf_peer *peer, const char *error);
-void tf_peer_datagram_network_changed(tf_peer *peer);
+/* gained: there is a new uplink. */
+void tf_peer_datagram_network_changed(tf_peer *peer, bool gained);
+/* Moves a live route to a better uplink if that is due. */
+void tf_peer_improve_datagram(tf_peer *peer);
 /* The session is over. */
 void tf_peer_datagram_over(tf_peer *peer);
 /* Of the timer `reopen`. */

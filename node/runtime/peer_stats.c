@@ -96,7 +96,7 @@ static void add_session(const tf_connection *c, tf_peer_stats *out)
         route->carries = ((c->agreed.send_routes | c->agreed.receive_routes) & (1u << i)) != 0;
         if (c->peer != NULL && c->agreed.dialler) {
             memcpy(route->interface, c->peer->uplinks[i].interface, sizeof(route->interface));
-            route->fallback = c->peer->uplinks[i].fallback;
+            route->fallback = tf_peer_is_on_fallback(c->peer, (tf_route)i);
         }
     }
     out->connected = true;

@@ -10,7 +10,7 @@
 struct event_base;
 
 #define TF_RESOLVE_ADDRESSES_MAX 16u
-#define TF_RESOLVE_UPLINKS_MAX 2u
+#define TF_RESOLVE_UPLINKS_MAX 8u
 #define TF_RESOLVE_LIMIT (7 * TF_SECOND)
 
 typedef struct tf_resolve tf_resolve;

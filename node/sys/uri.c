@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "handshake/node_id.h"
+#include "paths/egress.h"
 
 static const char scheme[] = "twofold://";
 
@@ -98,6 +99,22 @@ static tf_err parse_duration(tf_time *out, const char *name, tf_slice value, cha
     return TF_OK;
 }
 
+static tf_err parse_uplinks(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+{
+    if (uri->uplinks[0] != '\0') {
+        return tf_why(why, "uplinks= is given twice");
+    }
+    if (value.len >= sizeof(uri->uplinks)) {
+        return tf_why(why, "uplinks= has more than %u characters", TF_URI_UPLINKS_MAX - 1);
+    }
+    memcpy(uri->uplinks, value.data, value.len);
+    if (!tf_egress_is_list(uri->uplinks)) {
+        return tf_why(why, "uplinks= is %s: expected auto, or up to %u interface names or globs, such as wlan0,ppp*",
+                      tf_quote(value).text, TF_EGRESS_MAX);
+    }
+    return TF_OK;
+}
+
 /* Options whose default value does not show that they were given. */
 typedef struct options_given {
     tf_routes copies;
@@ -132,12 +149,15 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     if (tf_slice_eq(name, tf_slice_str("redial-max"))) {
         return parse_duration(&uri->redial_max, "redial-max", value, why);
     }
+    if (tf_slice_eq(name, tf_slice_str("uplinks"))) {
+        return parse_uplinks(uri, value, why);
+    }
     if (tf_slice_eq(name, tf_slice_str("keepalive"))) {
         return parse_duration(&uri->keepalive, "keepalive", value, why);
     }
     return tf_why(why,
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
-                  "datagram-copy, keepalive or redial-max",
+                  "datagram-copy, uplinks, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -153,6 +173,12 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
             return err;
         }
         options = rest;
+    }
+    bool per_route =
+        uri->stream_bind[0] != '\0' || uri->datagram_bind[0] != '\0' || uri->strict_bind || uri->standby != 0;
+    if (uri->uplinks[0] != '\0' && per_route) {
+        return tf_why(why,
+                      "uplinks= cannot be combined with stream-bind, datagram-bind, bind=strict or a standby route");
     }
     return TF_OK;
 }
@@ -246,6 +272,7 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     append_option(out, &any, "stream-copy", (uri->standby & TF_ROUTES_STREAM) != 0 ? "standby" : "");
     append_option(out, &any, "datagram-copy", (uri->standby & TF_ROUTES_DATAGRAM) != 0 ? "standby" : "");
     append_option(out, &any, "bind", uri->strict_bind ? "strict" : "");
+    append_option(out, &any, "uplinks", uri->uplinks);
     append_duration(out, &any, "redial-max", uri->redial_max);
     append_duration(out, &any, "keepalive", uri->keepalive);
     return out;

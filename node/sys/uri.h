@@ -2,7 +2,7 @@
  *
  *     twofold://NODEID@HOST:PORT?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR
  *                               &stream-copy=always|standby&datagram-copy=always|standby
- *                               &bind=fallback|strict&redial-max=DURATION&keepalive=DURATION
+ *                               &bind=fallback|strict&redial-max=DURATION&keepalive=DURATION&uplinks=auto|NAME,...
  *
  * The node id is the pin. Options may be left out; each at most once; unknown ones are errors. Nothing is
  * percent-encoded: no part of it needs to be. Any thread. */
@@ -15,6 +15,7 @@
 TF_PUBLIC_BEGIN
 
 #define TF_URI_BIND_MAX 64u
+#define TF_URI_UPLINKS_MAX 128u
 #define TF_URI_DURATION_MAX (3600 * TF_SECOND)
 #define TF_URI_TEXT_MAX 1024u
 
@@ -29,6 +30,8 @@ typedef struct tf_uri {
     bool strict_bind;   /* a route never falls back to the binding of the other */
     tf_time redial_max; /* the longest pause between two dials, in whole seconds up to an hour; 0: automatic */
     tf_time keepalive;  /* of this connection, in whole seconds up to an hour; 0: the node's */
+    /* "auto", or interface names and globs separated by commas; "": none. Excludes binds and standby. */
+    char uplinks[TF_URI_UPLINKS_MAX];
 } tf_uri;
 
 /* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */

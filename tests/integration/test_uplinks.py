@@ -1,7 +1,8 @@
-"""A client with two uplinks, pa0 (the default route) and pa1, and one relay address that both reach. Needs root."""
+"""A client with the uplinks pa0 (the default route), pa1 and pa2, which all reach one relay address. Needs root."""
 import functools
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -22,7 +23,7 @@ class Site:
         self.world, self.lab, self.paths = world, lab, lab.paths
         for address in (RELAY, DNS, SECOND_DNS):
             lab.ip("b", "addr", "add", address, "dev", "lo")
-        for number in (0, 1):
+        for number in range(len(self.paths)):
             lab.ip("a", "route", "add", "default", "dev", f"pa{number}", "metric", str(number + 1))
         world.write("resolv.conf", f"nameserver {DNS}\nnameserver {SECOND_DNS}\n")
         self.relay = self.start_relay()
@@ -41,6 +42,15 @@ class Site:
     def restart_relay(self, **more):
         self.relay.kill()
         self.relay = self.start_relay(**more)
+
+    def rename(self, number, name):
+        self.lab.ip("a", "link", "set", f"pa{number}", "down")
+        self.lab.ip("a", "link", "set", f"pa{number}", "name", name, "up")
+        self.lab.ip("a", "route", "add", "default", "dev", name, "metric", str(number + 1))
+
+    def intercept(self, number, rule, kind="filter"):
+        self.lab.nft("b", f"add table ip t; add chain ip t in_{kind} {{ type {kind} hook prerouting priority 0; }}\n"
+                          f"add rule ip t in_{kind} iifname pb{number} {rule}")
 
     def portal(self, port=7420):
         """A TLS server that is not a twofold node."""
@@ -77,15 +87,29 @@ def send(pub, size=1):
     pub.out.wait_lines(acks + 1)
 
 
-def on_site(test):
+def on_site(test, paths=2):
     @functools.wraps(test)
     def run(world):
         try:
-            with field.Lab(delay=5) as lab:
+            with field.Lab(delay=5, paths=paths) as lab:
                 test(Site(world, lab))
         except field.Unavailable as reason:
             raise lib.Skip(str(reason)) from reason
     return run
+
+
+def on_three_uplinks(test):
+    return on_site(test, paths=3)
+
+
+def send_until_on(pub, *interfaces):
+    """Keeps the routes busy until they are up and use exactly these interfaces."""
+    while True:
+        send(pub)
+        places, verdicts = (dict(re.findall(rf"route=(\w+) {key}=(\w+)", pub.err.text()))
+                            for key in ("interface", "verdict"))
+        if set(places.values()) == set(interfaces) and set(verdicts.values()) == {"up"}:
+            return
 
 
 def slow(test):
@@ -125,9 +149,7 @@ def test_r3_a5_missing_interface_is_one_warning_and_is_used_when_it_appears(site
     assert err.count("ppp0") == 1 and "datagram-bind" in err, err
     pubs = {"stream": site.publisher("stream-bind=ppp0&datagram-bind=pa0"),
             "datagram": site.publisher("stream-bind=pa0&datagram-bind=ppp0")}
-    site.lab.ip("a", "link", "set", "pa1", "down")
-    site.lab.ip("a", "link", "set", "pa1", "name", "ppp0", "up")
-    site.lab.ip("a", "route", "add", "default", "dev", "ppp0", "metric", "2")
+    site.rename(1, "ppp0")
     for route, pub in pubs.items():
         pub.err.wait_for(f"route={route} interface=ppp0")
         pub.err.wait_for("route=datagram verdict=up")
@@ -284,6 +306,73 @@ def test_r14_ping_shows_the_interfaces_and_warns_when_binds_share_one(site):
     ping = site.client("ping", "stream-bind=10.80.0.1&datagram-bind=10.81.0.1", "-n", "1")
     ping.wait()
     assert "interface pa1" in ping.out.text() and "same interface" not in ping.err.text(), ping.err.text()
+
+
+@on_three_uplinks
+def test_u3_routes_leave_dead_uplinks_and_return(site):
+    pub = site.publisher("uplinks=pa2,pa*")
+    send_until_on(pub, "pa2", "pa0")
+    for dead, other in ((0, "pa2"), (2, "pa0")):
+        site.paths[dead].set("hole 1")
+        send_until_on(pub, other, "pa1")
+        site.paths[dead].set("hole 0")
+        send_until_on(pub, "pa2", "pa0")
+
+
+@on_three_uplinks
+def test_u4_only_the_last_uplink_passes_tcp(site):
+    site.name_server()
+    site.portal(port=443)
+    site.paths[0].set("hole 1")
+    site.intercept(1, f"tcp dport 7420 dnat to {RELAY}:443", "nat")
+    for number in (1, 2):
+        site.intercept(number, "udp dport 7420 drop")
+    pub = site.publisher("uplinks=auto", host="relay.test", timeout="5s" if lib.TIMING else "1h")
+    assert site.relay.err.text().count("event=session_started") <= 1
+    site.restart_relay()
+    send(pub)
+
+
+@on_site
+def test_u2_stream_takes_the_uplink_that_blocks_udp(site):
+    site.intercept(1, "udp dport 7420 drop")
+    pub = site.publisher("uplinks=pa0,pa1")
+    pub.err.wait_for("route=stream interface=pa1")
+    send_until_on(pub, "pa0", "pa1")
+
+
+@on_three_uplinks
+def test_u3_auto_follows_the_routing_table(site):
+    site.lab.ip("a", "route", "del", "default", "dev", "pa1")
+    pub = site.publisher("uplinks=auto")
+    send_until_on(pub, "pa0", "pa2")
+    site.lab.ip("a", "link", "set", "pa0", "down")
+    send_until_on(pub, "pa2")
+    assert site.paths[1].stats()["ab_in"] == 0
+    site.lab.ip("a", "route", "add", RELAY, "dev", "pa1")
+    send_until_on(pub, "pa1", "pa2")
+
+
+@on_site
+def test_u3_unlisted_interfaces_are_never_used(site):
+    pub = site.client("pub", "uplinks=wlan0,ppp*", "c", "--json", stdin=subprocess.PIPE)
+    pub.err.wait_for("no interface in uplinks= is usable")
+    site.rename(1, "ppp0")
+    send(pub)
+    assert pub.err.text().count("no interface wlan0") == 1
+    assert site.paths[0].stats()["ab_in"] == 0  # checked before exit: the kernel answers for closed sockets by pa0
+    site.client("ping", "uplinks=wlan0,ppp*", "-n", "1").ends(DEGRADED)
+
+
+@on_site
+def test_wifi_and_lte_command_of_the_manual(site):
+    with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/connections.md"), encoding="utf-8") as page:
+        command = re.search(r"## Wi-Fi and LTE\n.*?\n    twofold (.*?)\n", page.read(), re.S).group(1)
+    site.rename(0, "wlan0")
+    site.rename(1, "wwan0")
+    site.paths[0].set("hole 1")
+    command = command.replace("RELAY_ID@relay.example", f"{site.relay.node}@{RELAY}")
+    site.start("a", "sh", "-c", f'exec "$0" {command} -i "$1"', lib.TWOFOLD, site.world.key("pub")).ends(OK)
 
 
 lib.main(globals())

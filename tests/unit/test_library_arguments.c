@@ -134,6 +134,8 @@ START_TEST(invalid_values_change_nothing)
     INVALID(tf_node_listen(node, NULL, NULL, 100));
     INVALID(tf_node_connect(node, &(tf_uri){0}, NULL, &peer));
     INVALID(tf_node_connect(node, &(tf_uri){.stream = {"127.0.0.1", 1}}, &(tf_connect_options){.routes = 4}, &peer));
+    INVALID(tf_node_connect(node, &(tf_uri){.stream = {"127.0.0.1", 1}, .uplinks = ","}, NULL, &peer));
+    INVALID(tf_node_connect(node, &(tf_uri){.stream = {"127.0.0.1", 1}, .keepalive = 1}, NULL, &peer));
     INVALID(tf_remote_open(peer, dangling, &remote));
     INVALID(tf_remote_subscribe(remote, (tf_start)9, 0));
     INVALID(tf_remote_send(remote, &(tf_remote_send_args){.body = dangling}));
