@@ -14,6 +14,7 @@ tf_library(tf_node
         base/backoff.c
         base/dial.c
         base/name.c
+        base/numbered.c
         base/pattern.c
         base/rate.c
         base/refusal.c
@@ -60,10 +61,14 @@ tf_library(tf_node
         store/index/db_repair.c
         store/index/db_runs.c
         store/index/db_schema.c
+        store/index/db_span.c
+        store/index/db_spans.c
         store/disk/catalog.c
         store/disk/disk.c
         store/disk/disk_applier.c
         store/disk/disk_commit.c
+        store/disk/disk_filter.c
+        store/disk/disk_find.c
         store/disk/disk_open.c
         store/disk/disk_read.c
         store/disk/disk_writer.c
@@ -83,9 +88,12 @@ tf_library(tf_node
         hub/hub_commit.c
         hub/hub_cursor.c
         hub/hub_feed.c
+        hub/hub_history.c
         hub/hub_names.c
+        hub/hub_notice.c
         hub/hub_origin.c
         hub/hub_pending.c
+        hub/hub_queue.c
         hub/hub_read.c
         hub/hub_refused.c
         hub/hub_retention.c
@@ -93,9 +101,11 @@ tf_library(tf_node
         hub/hub_send.c
         hub/hub_serve.c
         hub/hub_subscribe.c
+        hub/hub_time.c
         hub/port.c
         hub/port_peer.c
         hub/port_peer_calls.c
+        hub/timeline.c
         client/client.c
         client/client_ask.c
         client/client_cursor.c
@@ -119,6 +129,7 @@ tf_library(tf_node
         runtime/local_port.c
         runtime/local_queue.c
         runtime/node.c
+        runtime/node_clock.c
         runtime/node_objects.c
         runtime/node_policy.c
         runtime/node_poll.c

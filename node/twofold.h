@@ -198,6 +198,12 @@ typedef struct tf_remote_send_args {
  * restarts. If the peer may have forgotten the client id by then, the send is refused with the code "unknown".
  * TF_ERR_AGAIN: wait for TF_EVENT_ROOM. TF_ERR_LIMIT_BYTES: the body or meta is too long. */
 TF_MUST_CHECK tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send);
+/* For programs that keep unacked sends across restarts. Before the node runs again after opening the channel, pass seq
+ * and timestamp of the last ack without `duplicate`, or zeros. Resends then wait for the peer however long it takes, and
+ * are delivered at any age if it has forgotten no client id that was stored after that ack. */
+void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_ms);
+/* How many sends may be in flight at once; 0 without a session. */
+uint32_t tf_peer_window(const tf_peer *peer);
 /* Generates a unique client id and returns its length. */
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX]);
 /* The number of sends whose ack or refusal has not been pulled. */
@@ -230,6 +236,14 @@ TF_MUST_CHECK tf_err tf_remote_ask_gaps(tf_remote *channel, uint64_t from, uint6
 TF_MUST_CHECK tf_err tf_remote_ask_read(tf_remote *channel, uint64_t from, uint64_t to, uint64_t cookie);
 /* Deletes this node's stored position of that name, if it exists. */
 TF_MUST_CHECK tf_err tf_remote_ask_forget(tf_remote *channel, tf_slice name, uint64_t cookie);
+/* The same for another node's position, which needs the write right. */
+TF_MUST_CHECK tf_err tf_remote_ask_forget_of(tf_remote *channel, const tf_node_id *owner, tf_slice name,
+                                             uint64_t cookie);
+/* Forgets the client ids of messages older than age_ms (0: all) to free space. Resending those stores them again. */
+TF_MUST_CHECK tf_err tf_remote_ask_forget_keys(tf_remote *channel, uint64_t age_ms, uint64_t cookie);
+/* Deletes the channel with its messages, client ids and positions. Requests on everyone's handles are then refused with
+ * "channel_not_found", until they open the name again. */
+TF_MUST_CHECK tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie);
 
 /* Permanently closes the channel to all senders, after the queued sends. TF_EVENT_CLOSED follows. */
 TF_MUST_CHECK tf_err tf_remote_close(tf_remote *channel);
@@ -355,7 +369,9 @@ typedef enum tf_asked {
     TF_ASKED_GAPS,
     TF_ASKED_READ,
     TF_ASKED_FORGET,
-    TF_ASKED_REFS
+    TF_ASKED_REFS,
+    TF_ASKED_FORGET_KEYS,
+    TF_ASKED_DELETE
 } tf_asked;
 
 /* Each comment lists the fields that are set, besides the peer and channel concerned. */
@@ -369,8 +385,8 @@ typedef enum tf_node_event_type {
     TF_EVENT_SUBSCRIBED,      /* epoch, head, first, seq (of the next message) */
     TF_EVENT_ACTIVITY,        /* a message: seq, id, sender, client_id, timestamp_ms, body, meta, expires_ms */
     TF_EVENT_GAP,             /* messages first to seq - 1 are skipped. text; code: "trimmed", "damaged",
-                               * "too_large", "expired", or "epoch" (a new numbering starts at seq) */
-    TF_EVENT_ENDED,           /* the subscription ended. text; code: "taken_over" or "forbidden" */
+                               * "too_large", "expired", or "epoch" (the history has changed; delivery restarts at seq) */
+    TF_EVENT_ENDED,           /* the subscription ended. text; code: "taken_over", "forbidden" or "deleted" */
     TF_EVENT_CONFIRMED,       /* seq: the position is durable up to this message */
     TF_EVENT_CHANNEL_REFUSED, /* code, text. An open, subscribe, confirm or close was refused */
     TF_EVENT_CLOSED,          /* tf_remote_close has completed */

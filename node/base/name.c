@@ -67,3 +67,27 @@ size_t tf_client_id_make(uint64_t instance, uint64_t counter, uint8_t out[TF_CLI
     out[16] = '-';
     return 17u + tf_decimal(counter, out + 17);
 }
+
+bool tf_client_id_split(tf_slice id, uint64_t *instance, uint64_t *counter)
+{
+    if (id.len < 18 || id.len > 17 + 18 || id.data[16] != '-' || id.data[17] == '0') {
+        return false;
+    }
+    bool valid = true;
+    uint64_t number = 0;
+    for (size_t i = 0; i < 16; i++) {
+        unsigned digit = id.data[i] - (unsigned)'0';
+        unsigned letter = id.data[i] - (unsigned)'a';
+        valid = valid && (digit < 10 || letter < 6);
+        number = number << 4 | (digit < 10 ? digit : letter + 10);
+    }
+    *instance = number;
+    number = 0;
+    for (size_t i = 17; i < id.len; i++) {
+        unsigned digit = id.data[i] - (unsigned)'0';
+        valid = valid && digit < 10;
+        number = number * 10 + digit;
+    }
+    *counter = number;
+    return valid;
+}

@@ -18,5 +18,7 @@ void tf_hex16(uint64_t value, uint8_t out[16]);
 size_t tf_decimal(uint64_t value, uint8_t out[20]);
 /* A generated client id (S2). Returns its length. */
 size_t tf_client_id_make(uint64_t instance, uint64_t counter, uint8_t out[TF_CLIENT_ID_MAX]);
+/* The inverse. False: tf_client_id_make does not produce exactly this id, or the counter has more than 18 digits. */
+bool tf_client_id_split(tf_slice id, uint64_t *instance, uint64_t *counter);
 
 #endif

@@ -19,14 +19,14 @@ TF_PUBLIC_BEGIN
     X(CLIENT_ID_CONFLICT, "client_id_conflict", false, 0, "this client id was used with a different body")             \
     X(UNAUTHORIZED, "unauthorized", false, 0, "not authenticated")                                                     \
     X(FORBIDDEN, "forbidden", false, 0, "not allowed")                                                                 \
-    X(RATE_LIMITED, "rate_limited", true, 100, "too many requests")                                                    \
+    X(RATE_LIMITED, "rate_limited", true, 100, "above the relay's [limits] rate or rate_bytes")                        \
     X(TOO_MANY_IN_FLIGHT, "too_many_in_flight", true, 20, "more unacked sends than the window holds")                  \
     X(OVERLOADED, "overloaded", true, 100, "temporarily overloaded")                                                   \
     X(CHANNEL_CLOSED, "channel_closed", false, 0, "the channel is closed")                                             \
     X(CHANNEL_NOT_FOUND, "channel_not_found", false, 0, "no such channel")                                             \
     X(NOT_FOUND, "not_found", false, 0, "no object has this name")                                                     \
     X(NAME_TAKEN, "name_taken", false, 0, "another node has published this name")                                      \
-    X(STORE_FULL, "store_full", true, 1000, "the store is full")                                                       \
+    X(STORE_FULL, "store_full", true, 1000, "the store is full; free space or trim a channel")                         \
     X(UNAVAILABLE, "unavailable", true, 500, "temporarily unavailable")                                                \
     X(DRAINING, "draining", true, 1000, "the node is shutting down")                                                   \
     X(INTERNAL, "internal", true, 1000, "internal error")

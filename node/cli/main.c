@@ -12,7 +12,7 @@ const tf_command tf_commands[] = {
     {"sub", tf_cmd_sub, "URI CHANNEL", "subscribe to a channel and print its messages"},
     {"ping", tf_cmd_ping, "URI", "measure the round-trip time to a relay on each route"},
     {"cat", tf_cmd_cat, "URI CHANNEL", "print the stored messages of a channel and exit"},
-    {"channel", tf_cmd_channel, "ls|info|create|close|trim|gaps URI [CHANNEL]",
+    {"channel", tf_cmd_channel, "ls|info|create|close|delete|trim|gaps|forget-keys|forget-cursor URI [CHANNEL] [NAME]",
      "inspect and manage the channels of a relay"},
     {"serve", tf_cmd_serve, "URI NAME -- COMMAND [ARGUMENT]...", "publish an object that runs a command for each call"},
     {"call", tf_cmd_call, "URI NAME METHOD [BODY]", "call a published object and print the reply"},

@@ -303,7 +303,7 @@ static void send_spooled(pub *p)
                                     .body = message.body,
                                     .expires_ms = message.expires_ms,
                                     .was_sent = message.sent_ms != 0,
-                                    .sent_ago = ago_ms < 0 ? 0 : (tf_time)ago_ms * TF_MS,
+                                    .sent_ago = ago_ms < 0 ? TF_NEVER : (tf_time)ago_ms * TF_MS, /* the clock went back */
                                     .cookie = message.number};
         if (!send_one(p, &send)) {
             return;
@@ -346,6 +346,10 @@ static tf_time take_input(pub *p)
 
 static tf_time feed(pub *p)
 {
+    if (p->spool.dir != NULL) {
+        p->online = tf_peer_window(p->cli.peer) > 0;
+        tf_spool_set_window(p->spool.spool, tf_peer_window(p->cli.peer));
+    }
     tf_time when = take_input(p);
     if (p->spool.dir != NULL) {
         tf_pub_spool_sync(&p->spool);
@@ -362,6 +366,9 @@ static void answered(pub *p, const tf_node_event *event)
     p->answered++;
     if (p->spool.dir != NULL) {
         tf_spool_done(p->spool.spool, event->cookie);
+    }
+    if (p->spool.dir != NULL && event->type == TF_EVENT_ACK && !event->duplicate) {
+        tf_spool_set_last_ack(p->spool.spool, event->seq, event->timestamp_ms);
     }
 }
 
@@ -407,9 +414,6 @@ static void handle(pub *p, const tf_node_event *event)
     } else if (event->type == TF_EVENT_CONNECTED) {
         p->started = p->connected ? p->started : tf_edge_now();
         p->connected = true;
-        p->online = true;
-    } else if (event->type == TF_EVENT_DISCONNECTED) {
-        p->online = false;
     }
 }
 

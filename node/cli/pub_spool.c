@@ -48,6 +48,8 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
         tf_complain("pub", "spool %s: %s", s->dir, why);
         return exit_of(err);
     }
+    const tf_spool_progress *progress = tf_spool_get_progress(s->spool);
+    tf_remote_set_last_ack(cli->channel, progress->ack_seq, progress->ack_ms);
     tf_spool_get_stats(s->spool, &stats);
     s->damaged = stats.damaged > 0;
     if (s->damaged) {

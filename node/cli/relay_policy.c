@@ -3,6 +3,9 @@
 
 #include <stdlib.h>
 
+#define HOUR (3600 * TF_SECOND)
+#define DEDUP_AGE (HOUR * 24 * 7)
+
 /* Whose keys the names mean; they are put into *keys, which moves on. */
 static tf_hub_access access_of(const tf_config *config, const tf_config_access *access, tf_node_id **keys)
 {
@@ -22,6 +25,16 @@ static size_t count_names(const tf_config *config)
     return count;
 }
 
+/* 0: keys are kept forever. A channel whose messages are limited gets a limit for its keys too. */
+static tf_time dedup_age_of(const tf_config *config, const tf_config_channel *channel)
+{
+    bool has_retention = channel->max_age != 0 || channel->max_bytes != 0 || channel->max_count != 0;
+    if (channel->dedup_age != 0 || !has_retention) {
+        return channel->dedup_age == TF_NEVER ? 0 : channel->dedup_age;
+    }
+    return tf_time_max(tf_time_max(DEDUP_AGE, channel->max_age), config->limits.session_timeout + HOUR);
+}
+
 tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
 {
     tf_err err = TF_ERR_NOMEM;
@@ -37,7 +50,7 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
                                    .max_age_ms = channel->max_age / TF_MS,
                                    .max_bytes = channel->max_bytes,
                                    .max_count = channel->max_count,
-                                   .dedup_age_ms = channel->dedup_age / TF_MS};
+                                   .dedup_age_ms = dedup_age_of(config, channel) / TF_MS};
         list[i].rule.read = access_of(config, &channel->read, &at);
         list[i].rule.write = access_of(config, &channel->write, &at);
     }

@@ -210,6 +210,23 @@ static tf_err make_channel(tf_client *client, tf_slice name)
     return TF_OK;
 }
 
+void tf_client_deleted(tf_client_channel *channel)
+{
+    channel->deleted = true;
+    channel->creates = false;
+}
+
+static void reopen(tf_client_channel *channel)
+{
+    const tf_rpc *rpc = channel->client->rpc;
+    if (channel->deleted && channel->open != TF_OPEN_REQUESTED) {
+        tf_router_release(rpc->router, rpc->now, channel->remote);
+        channel->remote = TF_LOCAL_NONE;
+        channel->open = TF_OPEN_NONE;
+        tf_client_activate(channel);
+    }
+}
+
 tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *channel)
 {
     tf_hub_clock(client->rpc, now);
@@ -219,6 +236,7 @@ tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *cha
     for (size_t i = 0; i < client->channel_count; i++) {
         if (tf_slice_eq(tf_client_channel_name(client, i), name)) {
             *channel = i;
+            reopen(client->channels[i]);
             return TF_OK;
         }
     }

@@ -55,6 +55,9 @@ typedef struct tf_send {
     uint64_t cookie;    /* comes back with the answer */
 } tf_send;
 
+/* See tf_remote_set_last_ack. */
+void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int64_t timestamp_ms);
+
 /* Takes a send; the answer comes as TF_CLIENT_ACK or TF_CLIENT_REFUSED. TF_ERR_AGAIN: the queue is full, wait for
  * TF_CLIENT_ROOM; USAGE: bad client id; LIMIT_BYTES: larger than TF_BODY_MAX or TF_META_MAX; CLOSED: the channel was
  * refused; NOMEM. */
@@ -87,7 +90,9 @@ typedef enum tf_ask_kind {
     TF_ASK_TRIM,  /* what is below `from` is no longer kept */
     TF_ASK_GAPS,  /* what cannot be had, at or above `from` */
     TF_ASK_READ,  /* from `from` to `to` */
-    TF_ASK_FORGET, /* our cursor `name` */
+    TF_ASK_FORGET, /* the cursor `name` of `owner` */
+    TF_ASK_FORGET_KEYS, /* those older than `from` milliseconds */
+    TF_ASK_DELETE,
     TF_ASK_LOOKUP, /* what `name` stands for at the peer: `object` of the answer */
     TF_ASK_REFS    /* a page of its c-list of this connection: after `from`, at most `to` (as CHANNELS) */
 } tf_ask_kind;
@@ -98,6 +103,7 @@ typedef struct tf_ask {
     uint64_t to;
     tf_slice name;
     uint64_t cookie;
+    const tf_node_id *owner; /* NULL: this node */
 } tf_ask;
 
 #define TF_CLIENT_ASKS_MAX 64u

@@ -33,6 +33,8 @@ static bool is_valid(const tf_ask *ask)
     case TF_ASK_CHANNELS:
     case TF_ASK_INFO:
     case TF_ASK_REFS:
+    case TF_ASK_FORGET_KEYS:
+    case TF_ASK_DELETE:
         return true;
     case TF_ASK_TRIM:
     case TF_ASK_GAPS:
@@ -54,7 +56,11 @@ static void write_args(tf_writer *w, const tf_ask *ask)
         tf_args_channels_write(w, &(tf_args_channels){.after = ask->from, .limit = ask->to});
         return;
     case TF_ASK_INFO:
+    case TF_ASK_DELETE:
         tf_args_none_write(w);
+        return;
+    case TF_ASK_FORGET_KEYS:
+        tf_args_forget_keys_write(w, ask->from);
         return;
     case TF_ASK_TRIM:
         tf_args_trim_write(w, &(tf_args_trim){ask->from});
@@ -66,7 +72,8 @@ static void write_args(tf_writer *w, const tf_ask *ask)
         tf_args_read_write(w, &(tf_args_read){.from = ask->from, .to = ask->to});
         return;
     case TF_ASK_FORGET:
-        tf_args_forget_cursor_write(w, &(tf_args_forget_cursor){.name = ask->name});
+        tf_args_forget_cursor_write(w, &(tf_args_forget_cursor){ask->name, ask->owner != NULL,
+                                                                ask->owner != NULL ? *ask->owner : (tf_node_id){{0}}});
         return;
     case TF_ASK_LOOKUP:
         tf_args_name_write(w, &(tf_args_name){ask->name});
@@ -93,6 +100,10 @@ static tf_slice method_of(tf_ask_kind kind)
         return tf_slice_str("read");
     case TF_ASK_FORGET:
         return tf_slice_str("forget_cursor");
+    case TF_ASK_FORGET_KEYS:
+        return tf_slice_str("forget_keys");
+    case TF_ASK_DELETE:
+        return tf_slice_str("delete");
     case TF_ASK_LOOKUP:
         return tf_slice_str("lookup");
     case TF_ASK_REFS:
@@ -234,6 +245,8 @@ static bool is_valid_answer(tf_ask_kind kind, tf_slice data)
     case TF_ASK_REFS:
         return tf_result_refs_read(data, &r.refs) == TF_OK && are_valid(r.refs.items, ITEM_REF);
     case TF_ASK_FORGET:
+    case TF_ASK_FORGET_KEYS:
+    case TF_ASK_DELETE:
     case TF_ASK_LOOKUP:
         return true; /* a map, of which nothing is used */
     }
@@ -287,6 +300,9 @@ tf_err tf_client_ask_answered(tf_request *request, const tf_router_event *event)
     }
     uint8_t *at = (uint8_t *)(note + 1);
     note->event.data = tf_keep(&at, event->data);
+    if (ask->kind == TF_ASK_DELETE && request->channel != NULL) {
+        tf_client_deleted(request->channel);
+    }
     tf_client_queue(ask->client, note);
     forget(ask);
     return TF_OK;

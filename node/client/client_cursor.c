@@ -12,6 +12,7 @@ void tf_client_cursor_reset(tf_client_channel *channel)
 void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *event)
 {
     channel->handed_epoch = event->epoch;
+    channel->rewinds -= event->epoch_changed ? 1u : 0u;
     if (event->type == TF_CLIENT_ACTIVITY) {
         channel->handed = event->seq + 1;
     } else {
@@ -27,7 +28,7 @@ tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_
     if (ch->durable_len == 0 || ch->sub == TF_SUB_NONE || seq >= ch->handed) {
         return TF_ERR_USAGE;
     }
-    if (ch->handed_epoch == ch->epoch && seq + 1 > ch->confirmed) {
+    if (ch->handed_epoch == ch->epoch && ch->rewinds == 0 && seq + 1 > ch->confirmed) {
         ch->confirmed = seq + 1;
         tf_client_activate(ch);
     }

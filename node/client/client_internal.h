@@ -90,6 +90,8 @@ typedef struct tf_client_channel {
     tf_request confirm_request;
     bool waiting; /* for retry_at */
     bool creates; /* `open` makes the channel if it is missing */
+    bool deleted; /* `remote` is a deleted channel, until the application opens the name again */
+    bool has_history; /* the peer checks `seen` */
     bool close_wanted;
     bool close_requested;
     /* Sends */
@@ -102,6 +104,8 @@ typedef struct tf_client_channel {
     bool recovering;  /* a retryable refusal came: when nothing is in flight, the oldest goes alone */
     tf_time resend_at;
     tf_time resend_limit; /* a send is not sent again so long after its first time (S2); TF_NEVER: it always may */
+    bool has_last_ack;
+    tf_seen last_ack; /* every unanswered send that was stored comes after it */
     tf_list_node *cursor; /* the first that is not in flight; all before it are */
     /* Subscription */
     tf_sub_state sub;
@@ -111,6 +115,8 @@ typedef struct tf_client_channel {
     tf_local subscription; /* while LIVE */
     uint64_t epoch;        /* of next */
     uint64_t next;         /* 0: not known yet */
+    tf_seen seen;
+    size_t rewinds;        /* epoch gaps that wait as events: until then, confirms are of the old history */
     uint64_t received;     /* bytes of activities, of this subscription */
     uint64_t limit;        /* of them, that we told the peer */
     uint64_t backlog;      /* bytes of activities that wait as events */
@@ -164,6 +170,8 @@ extern const tf_object_kind tf_client_sink_kind;
 /* -- client.c -- */
 /* The channel may have something to send: it is looked at when the hub runs. */
 void tf_client_activate(tf_client_channel *channel);
+/* The peer has deleted the channel. A later session does not create it again by itself. */
+void tf_client_deleted(tf_client_channel *channel);
 void tf_client_wake_at(tf_client *client, tf_time when);
 /* A new note with `bytes` of room behind it, not queued. NULL: no memory. */
 tf_note *tf_client_note(const tf_client_channel *channel, tf_client_event_type type, size_t bytes);
@@ -198,8 +206,8 @@ void tf_client_sends_tick(tf_client_channel *channel);
 /* The channel is refused for good: so are its sends. */
 TF_MUST_CHECK tf_err tf_client_sends_refuse(tf_client_channel *channel, const tf_result_refusal *refusal);
 void tf_client_sends_clear(tf_client_channel *channel);
-/* How long the peer keeps keys of the channel; 0: as long as the channel. */
-void tf_client_sends_age(tf_client_channel *channel, uint64_t dedup_age_ms);
+/* Decides which resends are safe in this session (S2). */
+void tf_client_sends_age(tf_client_channel *channel, const tf_result_open *open);
 
 /* -- client_sub.c -- */
 /* Has the application taken so much that the peer should know? */
@@ -211,7 +219,7 @@ TF_MUST_CHECK tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice
 TF_MUST_CHECK tf_err tf_client_sub_gap(tf_client_channel *channel, tf_slice args);
 TF_MUST_CHECK tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args);
 /* S8: an own send was acked. */
-void tf_client_sub_own(tf_client_channel *channel, uint64_t seq);
+void tf_client_sub_own(tf_client_channel *channel, const tf_seen *ack);
 
 /* -- client_cursor.c -- */
 /* An event of the subscription goes to the application. */

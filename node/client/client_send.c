@@ -312,7 +312,8 @@ tf_err tf_client_send_acked(tf_item *item, const tf_router_event *event)
     client->stats.duplicates += ack.duplicate ? 1u : 0u;
     tf_client_queue(client, &item->note);
     if (!ack.duplicate) {
-        tf_client_sub_own(channel, ack.seq);
+        channel->last_ack = tf_seen_of(ack.seq, ack.timestamp_ms, ack.client_id);
+        tf_client_sub_own(channel, &channel->last_ack);
     }
     tf_client_activate(channel);
     return TF_OK;
@@ -357,6 +358,7 @@ void tf_client_sends_reset(tf_client_channel *channel)
     channel->recovering = false;
     channel->resend_at = TF_NEVER;
     channel->window = UINT32_MAX;
+    channel->resend_limit = channel->has_last_ack ? TF_NEVER : channel->resend_limit; /* the next open decides */
     tf_list_node *first = tf_list_first(&channel->sends);
     if (first != NULL) {
         tf_result_refusal given_up;
@@ -379,8 +381,24 @@ static void refuse_overdue(tf_client_channel *channel)
     }
 }
 
-void tf_client_sends_age(tf_client_channel *channel, uint64_t dedup_age_ms)
+void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int64_t timestamp_ms)
 {
+    TF_ASSERT(channel < client->channel_count);
+    client->channels[channel]->has_last_ack = true;
+    client->channels[channel]->last_ack = (tf_seen){.seq = seq, .timestamp_ms = (uint64_t)timestamp_ms};
+}
+
+/* The peer has stored nothing since our last ack, or still has the keys of all that it has stored since. */
+static bool knows_our_keys(const tf_client_channel *channel, const tf_result_open *open)
+{
+    const tf_seen *last = &channel->last_ack;
+    bool unchanged = open->head <= last->seq && open->timestamp_ms <= last->timestamp_ms;
+    return channel->has_last_ack && open->has_history && (unchanged || open->keys_from_ms <= last->timestamp_ms);
+}
+
+void tf_client_sends_age(tf_client_channel *channel, const tf_result_open *open)
+{
+    uint64_t dedup_age_ms = knows_our_keys(channel, open) ? 0 : open->dedup_age_ms;
     tf_time timeout = channel->client->config.session_timeout;
     tf_time age = dedup_age_ms == 0 || dedup_age_ms >= TF_NEVER / TF_MS ? TF_NEVER : dedup_age_ms * TF_MS;
     channel->resend_limit = age == TF_NEVER ? TF_NEVER : age - tf_time_min(age, timeout);

@@ -98,6 +98,7 @@ tf_err tf_client_sub_request(tf_client_channel *channel)
         args.from = (tf_from){TF_FROM_SEQ, channel->next};
         args.has_epoch = true;
         args.epoch = channel->epoch;
+        args.seen = channel->has_history ? channel->seen : (tf_seen){0};
     }
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_args_subscribe_write(&w, &args);
@@ -131,6 +132,7 @@ static void announce(tf_client_channel *channel, tf_note *note, const tf_gap *ga
     note->event.epoch_changed = is_epoch(gap);
     note->event.code = tf_keep(&at, gap->reason);
     channel->epoch_told = note->event.epoch_changed;
+    channel->rewinds += note->event.epoch_changed ? 1u : 0u;
     channel->client->stats.gaps++;
     tf_client_queue(channel->client, note);
 }
@@ -139,7 +141,7 @@ static void announce(tf_client_channel *channel, tf_note *note, const tf_gap *ga
 static bool is_gap(const tf_client_channel *channel, const tf_result_subscribe *start)
 {
     if (channel->next != 0) {
-        return channel->epoch != start->epoch || start->next > channel->next;
+        return channel->epoch != start->epoch || start->rewound || start->next > channel->next;
     }
     return channel->from.kind == TF_FROM_SEQ && !start->resumed && start->next != channel->from.value;
 }
@@ -147,7 +149,7 @@ static bool is_gap(const tf_client_channel *channel, const tf_result_subscribe *
 static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start)
 {
     tf_client *client = channel->client;
-    bool is_other = channel->next != 0 && channel->epoch != start->epoch;
+    bool is_other = channel->next != 0 && (channel->epoch != start->epoch || start->rewound);
     tf_gap what = {.epoch = start->epoch, .reason = is_other ? tf_slice_str("epoch") : tf_slice_str("trimmed")};
     tf_note *note = tf_client_note(channel, TF_CLIENT_SUBSCRIBED, 0);
     tf_note *gap = tf_client_note(channel, TF_CLIENT_GAP, what.reason.len);
@@ -173,6 +175,9 @@ static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start
     }
     if (is_other) {
         tf_client_cursor_reset(channel);
+    }
+    if (!goes_on) {
+        channel->seen = next > start->head ? (tf_seen){start->head, start->timestamp_ms, 0} : (tf_seen){next - 1, 0, 0};
     }
     channel->epoch = start->epoch;
     channel->next = next;
@@ -258,6 +263,7 @@ tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice args)
     tf_err err = queue_activity(channel, &activity, args.len);
     if (err == TF_OK) {
         channel->next = activity.seq + 1;
+        channel->seen = tf_seen_of(activity.seq, activity.timestamp_ms, activity.client_id);
         channel->client->stats.activities++;
     }
     return err;
@@ -291,6 +297,7 @@ tf_err tf_client_sub_gap(tf_client_channel *channel, tf_slice args)
     channel->backlog += args.len;
     announce(channel, note, &gap);
     channel->next = gap.next;
+    channel->seen = (tf_seen){.seq = gap.next - 1, .timestamp_ms = gap.timestamp_ms};
     return TF_OK;
 }
 
@@ -310,6 +317,9 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
     }
     uint8_t *at = (uint8_t *)(note + 1);
     note->event.code = tf_keep(&at, ended.reason);
+    if (tf_slice_eq(ended.reason, tf_slice_str("deleted"))) {
+        tf_client_deleted(channel);
+    }
     tf_client_queue(client, note);
     channel->sub = TF_SUB_NONE;
     tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);
@@ -318,9 +328,10 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
     return TF_OK;
 }
 
-void tf_client_sub_own(tf_client_channel *channel, uint64_t seq)
+void tf_client_sub_own(tf_client_channel *channel, const tf_seen *ack)
 {
-    if (channel->sub == TF_SUB_LIVE && !channel->echo && channel->next == seq) {
-        channel->next = seq + 1;
+    if (channel->sub == TF_SUB_LIVE && !channel->echo && channel->next == ack->seq) {
+        channel->next = ack->seq + 1;
+        channel->seen = *ack;
     }
 }

@@ -78,6 +78,16 @@ static bool is_close_due(const tf_client_channel *channel)
     return channel->close_wanted && !channel->close_requested && tf_list_is_empty(&channel->sends);
 }
 
+static bool has_requests(const tf_client_channel *channel)
+{
+    const tf_list *requests = &channel->client->requests;
+    tf_list_node *node = requests->head.next;
+    while (node != &requests->head && TF_CONTAINER(node, tf_request, in_requests)->channel != channel) {
+        node = node->next;
+    }
+    return node != &requests->head;
+}
+
 /* One request of the channel, if one is due. */
 static tf_step step(tf_client_channel *channel, tf_err *err)
 {
@@ -90,6 +100,9 @@ static tf_step step(tf_client_channel *channel, tf_err *err)
         }
         channel->waiting = false;
         channel->retry_at = TF_NEVER;
+    }
+    if (channel->open == TF_OPEN_NONE && channel->deleted && has_requests(channel)) {
+        return TF_STEP_BLOCKED; /* a refused open would free them while their answers are still due */
     }
     if (channel->open == TF_OPEN_NONE) {
         *err = request_open(channel);
@@ -159,7 +172,9 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
     tf_client_queue(channel->client, note);
     channel->open = TF_OPEN_DONE;
     channel->remote = event->refs[0].local;
-    tf_client_sends_age(channel, result.dedup_age_ms);
+    channel->deleted = false;
+    channel->has_history = result.has_history;
+    tf_client_sends_age(channel, &result);
     tf_router_hold(channel->client->rpc->router, channel->remote);
     tf_client_activate(channel);
     return TF_OK;
@@ -252,6 +267,10 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
 static tf_err refused(tf_request *request, const tf_result_refusal *refusal)
 {
     tf_client_wait_refused(request, refusal);
+    if (request->channel != NULL && request->channel->open == TF_OPEN_DONE &&
+        tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
+        tf_client_deleted(request->channel);
+    }
     switch (request->kind) {
     case TF_REQUEST_OPEN:
     case TF_REQUEST_SUBSCRIBE:

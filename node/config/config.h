@@ -72,7 +72,7 @@ typedef struct tf_config_channel {
     tf_time max_age;
     uint64_t max_bytes;
     uint64_t max_count;
-    tf_time dedup_age;
+    tf_time dedup_age; /* TF_NEVER: forever */
     tf_config_access read;
     tf_config_access write;
 } tf_config_channel;

@@ -260,8 +260,10 @@ static tf_err parse_number(uint64_t *out, const config_key *key, tf_slice value,
 
 static tf_err set_number(const config_key *key, void *field, tf_slice value, char why[TF_WHY_MAX])
 {
-    uint64_t number = 0;
-    tf_err err = parse_number(&number, key, value, why);
+    uint64_t number = TF_NEVER;
+    bool forever = strcmp(key->name, "dedup_age") == 0 &&
+                   (tf_config_is_word(value, "forever") || tf_config_is_word(value, "never"));
+    tf_err err = forever ? TF_OK : parse_number(&number, key, value, why);
     if (err != TF_OK) {
         return err;
     }

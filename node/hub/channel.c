@@ -58,10 +58,19 @@ tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_
     return TF_OK;
 }
 
-void tf_channels_remove(tf_channels *channels, tf_channel *channel)
+void tf_channels_unlist(tf_channels *channels, tf_channel *channel)
 {
     tf_chain_remove(&channels->by_name, hash_name(channels, tf_channel_name(channel)), &channel->same_hash);
     channels->count--;
+    channel->deleted = true;
+    channel->keeps = NULL;
+}
+
+void tf_channels_remove(tf_channels *channels, tf_channel *channel)
+{
+    if (!channel->deleted) {
+        tf_channels_unlist(channels, channel);
+    }
     tf_free(channels->mem, channel, sizeof(*channel));
 }
 
@@ -81,5 +90,6 @@ void tf_channel_load(tf_channel *channel, const tf_store_channel *stored)
     channel->timestamp_ms = stored->timestamp_ms;
     channel->closed = stored->closed;
     channel->given = stored->head;
-    channel->given_ms = stored->timestamp_ms;
+    channel->given_ms = stored->timestamp_ms > stored->keys_since_ms ? stored->timestamp_ms : stored->keys_since_ms;
+    channel->has_mark = tf_timeline_last(stored->timeline, &channel->mark);
 }

@@ -4,6 +4,7 @@
 #define TF_NODE_CHANNEL_H
 
 #include "node/base/chain.h"
+#include "node/hub/timeline.h"
 #include "node/rpc/handlers.h"
 #include "node/store/store.h"
 #include "proto/ref.h"
@@ -19,6 +20,10 @@ typedef struct tf_channel {
     bool closed;
     uint64_t given; /* the last seq given to a message: head, or more while a group is with the store */
     int64_t given_ms;
+    bool has_mark;
+    tf_mark mark; /* the last one of its timeline, including the group with the store */
+    bool deleted; /* it has given up its name, and stays only while it is in use */
+    bool deleting; /* the group with the store deletes it */
     bool closing; /* the group with the store closes it */
     bool refused; /* marked while a group is completed */
     uint64_t first; /* the oldest seq that is kept */
@@ -54,6 +59,8 @@ void tf_channels_clear(tf_channels *channels);
 tf_channel *tf_channels_find(const tf_channels *channels, tf_slice name);
 /* A new one, not stored yet, unused. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_channel **out);
+/* Marks it as deleted, which frees its name and its place. */
+void tf_channels_unlist(tf_channels *channels, tf_channel *channel);
 void tf_channels_remove(tf_channels *channels, tf_channel *channel);
 
 tf_slice tf_channel_name(const tf_channel *channel);

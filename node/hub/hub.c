@@ -65,7 +65,7 @@ static void init_tables(tf_hub *hub)
         hub->max_body = TF_BODY_MAX;
     }
     tf_map_init(&hub->pending, mem, hub->hash_key);
-    tf_channels_init(&hub->channels, mem, hub->hash_key, hub->config.max_channels);
+    tf_channels_init(&hub->channels, mem, hub->hash_key, (size_t)larger(hub->config.max_channels, TF_CHANNELS_MAX));
     tf_list_init(&hub->gathered);
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
@@ -219,7 +219,7 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
 
 bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms)
 {
-    hub->wall_ms = wall_ms;
+    tf_hub_time_tick(hub, now, wall_ms);
     hub->fan_out_left = hub->config.fan_out;
     tf_rpc_tick(&hub->rpc, now);
     size_t visits = 0;

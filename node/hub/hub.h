@@ -48,7 +48,7 @@ typedef struct tf_hub_config {
     bool known_channels_only; /* `open` makes no channels */
     uint32_t max_in_flight;   /* unacked sends per origin (S7): TF_MAX_IN_FLIGHT */
     uint32_t max_message;     /* as announced; bodies may have 2048 less, at most TF_BODY_MAX: TF_MESSAGE_MAX */
-    uint32_t max_channels;    /* in memory at a time: TF_CHANNELS_MAX */
+    uint32_t max_channels;    /* TF_CHANNELS_MAX */
     uint32_t channels_per_peer;      /* open at a time per connection: TF_SUBSCRIPTIONS_PER_PEER */
     uint32_t subscriptions_per_peer; /* per connection: TF_SUBSCRIPTIONS_PER_PEER */
     uint32_t out_queue_items; /* beyond it a subscriber is fed from the store: TF_OUT_QUEUE_ITEMS */
@@ -94,6 +94,32 @@ TF_MUST_CHECK tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn);
 /* A bounded amount of work. wall_ms: milliseconds since 1970 UTC, for timestamps. True: there is more to do at once. */
 bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms);
 tf_time tf_hub_deadline(const tf_hub *hub);
+
+/* Readings of the hub's clocks, in milliseconds. The caller may keep them across a restart. */
+typedef struct tf_hub_time {
+    int64_t steady_ms; /* measures ages */
+    int64_t origin_ms; /* when the steady clock was first started */
+    int64_t wall_ms;   /* 0: unknown */
+} tf_hub_time;
+
+/* False: the hub has not run yet. */
+bool tf_hub_get_time(const tf_hub *hub, tf_time now, tf_hub_time *out);
+/* Before the first run: what the clocks should read now. Without this, time continues from the newest message. */
+void tf_hub_resume_time(tf_hub *hub, tf_time now, const tf_hub_time *time);
+
+/* Something that the operator should know. */
+typedef struct tf_hub_notice {
+    const char *event; /* static */
+    bool has_peer;
+    tf_node_id peer;
+    size_t name_len;
+    size_t reason_len;
+    uint8_t name[TF_CHANNEL_NAME_MAX]; /* of a channel or object; may be empty */
+    uint8_t reason[TF_REFUSAL_MESSAGE_MAX];
+} tf_hub_notice;
+
+/* The first few notices since the last call, valid until the next call on the hub. Returns their number. */
+size_t tf_hub_take_notices(tf_hub *hub, const tf_hub_notice **out);
 
 /* From now on new sends are refused `draining` (resends of accepted ones are acked). */
 void tf_hub_drain(tf_hub *hub);

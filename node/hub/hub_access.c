@@ -36,11 +36,25 @@ static tf_err end_reading(tf_port *port)
     for (tf_list_node *node = port->subscriptions.head.next; node != &port->subscriptions.head; node = next) {
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
         next = node->next;
-        if (!tf_hub_may(port, subscription->channel, TF_RIGHT_READ)) {
+        if (subscription->channel->deleted) {
+            tf_hub_subscription_over(port->hub, subscription, tf_slice_str("deleted"));
+        } else if (!tf_hub_may(port, subscription->channel, TF_RIGHT_READ)) {
             tf_hub_subscription_over(port->hub, subscription, tf_slice_str("forbidden"));
         }
     }
     return tf_hub_reads_forbid(port);
+}
+
+void tf_hub_end_reading(tf_hub *hub)
+{
+    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
+        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
+        tf_map_clear(&port->rights);
+        tf_err err = tf_port_has_failed(port) ? TF_OK : end_reading(port);
+        if (err != TF_OK) {
+            tf_port_fail(port, err);
+        }
+    }
 }
 
 tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, size_t count)
@@ -53,13 +67,6 @@ tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, siz
     tf_hub_clock(&hub->rpc, now);
     tf_hub_rights_free(hub->rights);
     hub->rights = rights;
-    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
-        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
-        tf_map_clear(&port->rights);
-        err = tf_port_has_failed(port) ? TF_OK : end_reading(port);
-        if (err != TF_OK) {
-            tf_port_fail(port, err);
-        }
-    }
+    tf_hub_end_reading(hub);
     return TF_OK;
 }

@@ -105,15 +105,18 @@ static uint64_t list_cursors(const tf_port_call *call, tf_hub_list *items)
     return all;
 }
 
-tf_err tf_hub_serve_info(const tf_port_call *call, const tf_router_event *event)
+tf_err tf_hub_info(const tf_port_call *call, tf_hub_request *request)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     const tf_hub *hub = call->hub;
     tf_store_channel stored;
     tf_slice name = tf_channel_name(call->channel);
-    if (tf_args_none_read(event->args) != TF_OK || event->ref_count != 0) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    tf_store_key_usage keys;
+    tf_err err = hub->store.table->key_usage(hub->store.ctx, call->channel->number, &keys);
+    if (err == TF_ERR_AGAIN) {
+        request->is_waiting = true;
+        return TF_OK;
     }
     if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
@@ -126,7 +129,9 @@ tf_err tf_hub_serve_info(const tf_port_call *call, const tf_router_event *event)
     tf_result_info result = {.state = state_of(&stored),
                              .keys_since_ms = (uint64_t)stored.keys_since_ms,
                              .subscriptions = call->channel->subscriptions,
-                             .cursor_count = cursors};
+                             .cursor_count = cursors,
+                             .keys = err == TF_OK ? keys.count : 0,
+                             .key_bytes = err == TF_OK ? keys.bytes : 0};
     const tf_retention *keeps = call->channel->keeps;
     if (keeps != NULL) {
         result.max_age_ms = keeps->max_age_ms;
@@ -258,4 +263,25 @@ tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event)
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     return tf_hub_wait_call(call, call->channel->trim);
+}
+
+tf_err tf_hub_serve_forget_keys(const tf_port_call *call, const tf_router_event *event)
+{
+    const tf_hub *hub = call->hub;
+    tf_store_channel stored;
+    uint64_t age_ms = 0;
+    if (tf_args_forget_keys_read(event->args, &age_ms) != TF_OK || event->ref_count != 0) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    if (hub->store.table->channel_find(hub->store.ctx, tf_channel_name(call->channel), &stored) != TF_OK) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    tf_pending *pending = tf_hub_change(call, TF_STORE_FORGET, call->channel);
+    if (pending == NULL) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
+    }
+    pending->timestamp_ms =
+        age_ms == 0 ? stored.timestamp_ms + 1 : tf_hub_messages_floor(hub, &stored, tf_hub_ago(hub, age_ms));
+    tf_hub_notify(call, "forgetting_keys", tf_slice_str("on request; a resend of these messages is stored again"));
+    return TF_OK;
 }

@@ -3,14 +3,22 @@
 
 /* -- a group goes -------------------------------------------------------------------------------------------------- */
 
-static void give_number(const tf_hub *hub, tf_pending *pending)
+/* Notes in the channel what the group will do to it. Returns the length of a timeline to store with the change. */
+static size_t enter_group(const tf_hub *hub, tf_pending *pending, uint8_t timeline[TF_STORE_TIMELINE_MAX])
 {
     tf_channel *channel = pending->channel;
-    if (hub->wall_ms > channel->given_ms) {
-        channel->given_ms = hub->wall_ms;
+    channel->closing = channel->closing || pending->kind == TF_STORE_CLOSE;
+    channel->deleting = pending->kind == TF_STORE_DELETE;
+    if (pending->kind == TF_STORE_FORGET && channel->given_ms < pending->timestamp_ms) {
+        channel->given_ms = pending->timestamp_ms; /* later keys must not be below the floor */
     }
+    if (pending->kind != TF_STORE_APPEND) {
+        return 0;
+    }
+    size_t len = tf_hub_stamp(hub, channel, timeline);
     pending->seq = ++channel->given;
     pending->timestamp_ms = channel->given_ms;
+    return len;
 }
 
 static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *op)
@@ -49,6 +57,7 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
         return;
     case TF_STORE_CLOSE:
     case TF_STORE_EPOCH:
+    case TF_STORE_DELETE:
         return;
     }
     TF_UNREACHABLE();
@@ -68,33 +77,38 @@ bool tf_hub_hand_over(tf_hub *hub)
 {
     tf_list_node *node = NULL;
     size_t bytes = 0;
+    size_t timelines = 0;
+    bool refused = false;
     if (hub->group_open) {
         return false;
     }
     hub->group.count = 0;
     while ((node = tf_list_first(&hub->gathered)) != NULL && hub->group.count < TF_HUB_GROUP_OPS) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
-        if (pending->kind == TF_STORE_APPEND && pending->channel->closed) {
-            tf_hub_refuse_pending(hub, pending, TF_REFUSAL_CHANNEL_CLOSED); /* it arrived behind the close */
+        const tf_channel *channel = pending->channel;
+        if (channel->deleted || (pending->kind == TF_STORE_APPEND && channel->closed)) { /* it arrived behind that */
+            tf_hub_refuse_pending(hub, pending,
+                                  channel->deleted ? TF_REFUSAL_CHANNEL_NOT_FOUND : TF_REFUSAL_CHANNEL_CLOSED);
+            refused = true;
             continue;
         }
-        bool is_behind_close = pending->kind == TF_STORE_APPEND && pending->channel->closing;
-        if (is_behind_close || (bytes > 0 && bytes + pending->body_len > TF_HUB_GROUP_BYTES)) {
+        bool is_behind_close = channel->deleting || (pending->kind == TF_STORE_APPEND && channel->closing);
+        if (is_behind_close || (bytes > 0 && bytes + pending->body_len > TF_HUB_GROUP_BYTES) ||
+            timelines + TF_STORE_TIMELINE_MAX > TF_HUB_GROUP_TIMELINES ||
+            (pending->kind == TF_STORE_DELETE && hub->group.count > 0)) { /* earlier changes still ask the store */
             break;
         }
         leave_gathered(pending);
-        if (pending->kind == TF_STORE_APPEND) {
-            give_number(hub, pending);
-        }
-        if (pending->kind == TF_STORE_CLOSE) {
-            pending->channel->closing = true;
-        }
+        uint8_t *timeline = hub->group_timelines + timelines;
+        size_t len = enter_group(hub, pending, timeline);
+        timelines += len;
         bytes += pending->body_len;
         fill_op(hub, pending, &hub->group.ops[hub->group.count]);
+        hub->group.ops[hub->group.count].timeline = tf_slice_of(timeline, len);
         hub->group_pending[hub->group.count++] = pending;
     }
     if (hub->group.count == 0) {
-        return false;
+        return refused;
     }
     hub->group_open = true;
     hub->store.table->submit(hub->store.ctx, &hub->group);
@@ -199,6 +213,13 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         channel->closing = false;
         answer_changes(pending);
         return;
+    case TF_STORE_DELETE:
+        tf_channels_unlist(&hub->channels, channel);
+        tf_hub_end_reading(hub);
+        tf_hub_notify(&(tf_port_call){.hub = hub, .port = pending->first.port, .channel = channel}, "channel_deleted",
+                      tf_slice_str("on request"));
+        answer_changes(pending);
+        return;
     case TF_STORE_TRIM:
         tf_hub_channel_look(hub, channel);
         answer_changes(pending);
@@ -290,6 +311,7 @@ bool tf_hub_poll_store(tf_hub *hub)
             continue;
         }
         tf_list_node *node = NULL;
+        hub->retention.next = hub->retention.waits_for != 0 ? hub->rpc.now : hub->retention.next;
         while ((node = tf_list_first(&hub->later)) != NULL) {
             tf_list_remove(node);
             tf_port_wake(TF_CONTAINER(node, tf_port, in_later));

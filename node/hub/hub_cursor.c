@@ -42,7 +42,11 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     }
     tf_err err = hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor);
     *refusal = err == TF_OK || err == TF_ERR_CLOSED ? TF_REFUSAL_OVERLOADED : TF_REFUSAL_UNAVAILABLE;
-    if (*refusal == TF_REFUSAL_UNAVAILABLE || count >= TF_CURSORS_PER_CHANNEL) {
+    size_t last = TF_CURSORS_PER_CHANNEL - 1;
+    if (err == TF_ERR_CLOSED && hub->store.table->cursor_next(hub->store.ctx, channel->number, &last, &cursor)) {
+        *refusal = TF_REFUSAL_STORE_FULL;
+    }
+    if (*refusal != TF_REFUSAL_OVERLOADED || count >= TF_CURSORS_PER_CHANNEL) {
         return NULL;
     }
     durable = make(call, name);
@@ -187,8 +191,9 @@ tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_even
     }
     const tf_node_id *self = &call->port->config.id;
     const tf_node_id *owner = args.has_owner ? &args.owner : self;
-    if (!tf_hub_may(call->port, call->channel, tf_node_id_eq(owner, self) ? TF_RIGHT_READ : TF_RIGHT_WRITE)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+    unsigned right = tf_node_id_eq(owner, self) ? TF_RIGHT_READ : TF_RIGHT_WRITE;
+    if (!tf_hub_may(call->port, call->channel, right)) {
+        return tf_hub_forbid(call, right);
     }
     if (call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);

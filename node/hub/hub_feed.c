@@ -68,7 +68,13 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_slice
 {
     tf_port *port = subscription->port;
     size_t cost = 0;
-    tf_err err = port->binding->gap(port, subscription, &(tf_gap){subscription->channel->epoch, next, reason}, &cost);
+    tf_gap gap = {.epoch = subscription->channel->epoch, .next = next, .reason = reason};
+    if (next - 1 == subscription->channel->head) {
+        gap.timestamp_ms = (uint64_t)subscription->channel->timestamp_ms;
+    } else if (next == subscription->ahead && next > subscription->next) {
+        gap.timestamp_ms = (uint64_t)subscription->ahead_ms;
+    }
+    tf_err err = port->binding->gap(port, subscription, &gap, &cost);
     if (err == TF_OK) {
         subscription->next = next;
         subscription->sent += cost;
@@ -123,11 +129,6 @@ static void deliver_live(tf_hub *hub, tf_subscription *subscription, uint64_t se
     }
 }
 
-static bool has_expired(const tf_hub *hub, int64_t expires_ms)
-{
-    return expires_ms != 0 && expires_ms <= hub->wall_ms;
-}
-
 void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
 {
     tf_channel *channel = pending->channel;
@@ -150,7 +151,7 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
         }
         if (is_own(subscription, pending)) {
             subscription->next = pending->seq + 1;
-        } else if (has_expired(hub, pending->expires_ms) || !takes_now(hub, subscription)) {
+        } else if (tf_hub_has_expired(hub, pending->expires_ms) || !takes_now(hub, subscription)) {
             tf_hub_set_lagging(subscription);
         } else {
             delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
@@ -218,8 +219,9 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
         return has_skipped ? feed_expired(subscription)
                            : fed_of(subscription, deliver_gap(subscription, stored.seq, tf_slice_str("damaged")));
     case TF_STORE_HERE:
-        if (has_expired(hub, stored.expires_ms)) {
+        if (tf_hub_has_expired(hub, stored.expires_ms)) {
             subscription->ahead++;
+            subscription->ahead_ms = stored.timestamp_ms;
             return FED_ONE;
         }
         if (has_skipped) {
@@ -286,9 +288,7 @@ bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget)
         tf_list_append(&port->lagging, &subscription->in_lagging);
         waiting = result == FED_LATER ? waiting + 1 : 0;
         if (waiting > port->subscription_count) {
-            if (!tf_list_has(&port->in_later)) {
-                tf_list_append(&hub->later, &port->in_later);
-            }
+            tf_port_await_store(port);
             return true;
         }
     }

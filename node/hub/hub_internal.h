@@ -3,9 +3,13 @@
  * hub.c        life, the turn
  * port.c       one caller of the channel service
  * port_peer*.c the peer protocol as a binding of ports
- * hub_serve.c  open, close
+ * hub_serve.c  open, close, delete
+ * hub_queue.c  requests that wait for a lookup in the store (S6)
+ * hub_notice.c refusals that name their cause, and notices for the log
+ * hub_time.c   the steady clock, timestamps and ages (timeline.c: per channel)
+ * hub_history.c whether a position belongs to the stored history (S10)
  * hub_names.c  names for objects: publish, lookup; refs
- * hub_admin.c  what there is: channels, info, gaps; trim
+ * hub_admin.c  what there is: channels, info, gaps; trim, forget_keys
  * hub_access.c what the peer of a connection may do with a channel (hub_rights.c: the rules)
  * hub_send.c   the one path of a send up to its acceptance (S1 to S4, S7)
  * hub_origin.c windows and order guards of a connection (S7)
@@ -31,6 +35,8 @@
 
 #define TF_HUB_GROUP_OPS 512u                  /* of one group for the store */
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
+#define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */
+#define TF_HUB_NOTICES 16u
 #define TF_HUB_READS_MAX 16u                   /* `read` requests of a connection that wait for room */
 #define TF_HUB_OPENS_MAX 64u                   /* answers of a connection that wait for the creation or end of a channel */
 #define TF_HUB_READ_BYTES ((size_t)64 * 1024)       /* of one answer of `read`, or one activity */
@@ -123,6 +129,7 @@ struct tf_subscription {
     tf_channel *channel;
     uint64_t next; /* all below are queued */
     uint64_t ahead; /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
+    int64_t ahead_ms; /* the timestamp of the message before `ahead` */
     tf_durable *durable;
     tf_waiter *begins; /* its cursor is not durable yet: it is in neither list, and not answered. NULL: it has begun */
     tf_result_subscribe start; /* what the answer is to tell then */
@@ -179,6 +186,9 @@ struct tf_port {
     tf_list subscriptions; /* tf_subscription, all */
     tf_list lagging;       /* tf_subscription that are fed from the store */
     size_t subscription_count;
+    tf_list queued; /* hub_queue.c */
+    size_t queued_count;
+    uint64_t queued_bytes;
     tf_list reads;
     size_t read_count;
     tf_map channels; /* local -> channel: the channels that the peer holds */
@@ -209,7 +219,19 @@ typedef struct tf_hub_retention {
     bool walking;
     uint64_t position; /* of the walk */
     tf_time soonest;   /* found by it: when the one after it is due */
+    /* While the walk waits for the store, its questions about that channel must stay the same. */
+    uint64_t waits_for; /* the channel's number; 0: it does not wait */
+    int64_t floor_ms;
+    uint64_t by_bytes;
 } tf_hub_retention;
+
+typedef struct tf_hub_clocks {
+    bool started;
+    tf_hub_time time;
+    int64_t offset_ms;       /* steady minus monotonic */
+    int64_t trusted_skew_ms; /* wall minus steady before the recent steps */
+    int64_t doubt_until_ms;  /* steady */
+} tf_hub_clocks;
 
 struct tf_hub {
     tf_service service; /* first */
@@ -221,6 +243,7 @@ struct tf_hub {
     uint32_t max_body;
     uint64_t hash_key;
     int64_t wall_ms;
+    tf_hub_clocks clock;
     tf_hub_rights *rights; /* NULL: everybody may do everything */
     tf_object root;
     tf_names names;
@@ -241,6 +264,10 @@ struct tf_hub {
     size_t live_count; /* of them */
     size_t fan_out_left; /* live deliveries of this run */
     tf_hub_stats stats;
+    uint64_t queued_bytes;
+    size_t notice_count;
+    tf_hub_notice notices[TF_HUB_NOTICES];
+    uint8_t group_timelines[TF_HUB_GROUP_TIMELINES];
 };
 
 static inline tf_hub *tf_hub_of(tf_rpc *rpc)
@@ -261,6 +288,8 @@ static inline bool tf_port_has_failed(const tf_port *port)
 /* -- port.c -- */
 /* Records the error and wakes the binding, which frees the port at its next turn. */
 void tf_port_fail(tf_port *port, tf_err err);
+/* Wakes the port at the next TF_STORE_READ_READY. */
+void tf_port_await_store(tf_port *port);
 TF_MUST_CHECK tf_err tf_port_refuse(tf_port *port, tf_local promise, tf_slice client_id, tf_refusal refusal);
 /* The same, with another time to wait than the one of that refusal; 0: with that. */
 TF_MUST_CHECK tf_err tf_hub_refuse_after(tf_port *port, tf_local promise, tf_slice client_id, tf_refusal refusal,
@@ -270,8 +299,58 @@ TF_MUST_CHECK tf_err tf_hub_refuse_call(const tf_port_call *call, tf_refusal ref
 /* An empty map: it is done. */
 TF_MUST_CHECK tf_err tf_hub_answer_done(tf_port *port, tf_local promise);
 
+/* -- hub_queue.c -- */
+/* A request on a channel that may have to wait for the store, or must not overtake one that does. */
+typedef struct tf_hub_request {
+    /* Serves it, or changes nothing, sets is_waiting and returns TF_OK. */
+    tf_err (*attempt)(const tf_port_call *call, struct tf_hub_request *request);
+    bool is_waiting;
+    bool is_shed;      /* a send whose content was not kept */
+    uint64_t acked;    /* a send: what its sender had processed (S7) */
+    tf_args_send send; /* with its effective origin */
+    tf_args_subscribe subscribe;
+} tf_hub_request;
+
+TF_MUST_CHECK tf_err tf_hub_request_run(const tf_port_call *call, tf_hub_request *request);
+TF_MUST_CHECK tf_err tf_hub_requests_resume(tf_port *port);
+void tf_hub_requests_clear(tf_port *port);
+
+/* -- hub_notice.c -- */
+/* call->port may be NULL. */
+void tf_hub_notify(const tf_port_call *call, const char *event, tf_slice reason);
+void tf_hub_notify_step(tf_hub *hub, int64_t step_ms);
+/* These refuse the call with a message that names the right or limit. */
+TF_MUST_CHECK tf_err tf_hub_forbid(const tf_port_call *call, unsigned right);
+TF_MUST_CHECK tf_err tf_hub_forbid_name(const tf_port_call *call, tf_slice name, unsigned right, tf_slice client_id);
+TF_MUST_CHECK tf_err tf_hub_refuse_creation(const tf_port_call *call, tf_slice name);
+TF_MUST_CHECK tf_err tf_hub_refuse_limit(const tf_port_call *call, tf_slice name, tf_refusal refusal, uint64_t limit,
+                                         tf_slice what);
+
+/* -- hub_time.c -- */
+void tf_hub_time_tick(tf_hub *hub, tf_time now, int64_t wall_ms);
+bool tf_hub_has_expired(const tf_hub *hub, int64_t expires_ms);
+/* Sets channel->given_ms for a new message. If that needs a mark, writes the new timeline and returns its length. */
+size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX]);
+/* The reading of the steady clock so long ago. */
+int64_t tf_hub_ago(const tf_hub *hub, uint64_t age_ms);
+/* A timestamp below which all of a channel's messages were stored by steady_ms. The two differ for messages from before
+ * the channel had a timeline: their keys count as stored when it began, so that an upgrade forgets none. */
+int64_t tf_hub_keys_floor(const tf_hub *hub, const tf_store_channel *stored, int64_t steady_ms);
+int64_t tf_hub_messages_floor(const tf_hub *hub, const tf_store_channel *stored, int64_t steady_ms);
+
+/* -- hub_history.c -- */
+typedef enum tf_history { TF_HISTORY_SAME, TF_HISTORY_CHANGED, TF_HISTORY_LATER } tf_history;
+
+/* TF_HISTORY_SAME also if nothing contradicts the subscriber. */
+tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *args);
+/* Where the caller's cursor from an earlier epoch continues: at its position, at 1, or TF_STORE_SEQ_LATER. */
+uint64_t tf_hub_carry_cursor(const tf_port_call *call, tf_slice name);
+
 /* -- hub_serve.c -- */
-TF_MUST_CHECK tf_err tf_hub_close(const tf_port_call *call);
+TF_MUST_CHECK tf_err tf_hub_close(const tf_port_call *call, tf_hub_request *request);
+TF_MUST_CHECK tf_err tf_hub_delete(const tf_port_call *call, tf_hub_request *request);
+/* Queues a change that this call asks for and waits for. NULL: there is no room. */
+tf_pending *tf_hub_change(const tf_port_call *call, tf_store_op_kind kind, tf_channel *channel);
 /* The answer of `open`, now or after the channel was made. */
 TF_MUST_CHECK tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel);
 /* The peer dropped a channel. */
@@ -302,7 +381,8 @@ bool tf_hub_list_has_room(const tf_hub_list *items);
 /* Sends the head that was written (at most TF_HUB_LIST_HEAD bytes), and the items. */
 TF_MUST_CHECK tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items);
 TF_MUST_CHECK tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *event);
-TF_MUST_CHECK tf_err tf_hub_serve_info(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_info(const tf_port_call *call, tf_hub_request *request);
+TF_MUST_CHECK tf_err tf_hub_serve_forget_keys(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_serve_gaps(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event);
 /* What is below `before` is to go; joins a trim that has gathered. False: no memory. */
@@ -333,6 +413,8 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending);
 /* Has the port's peer any of these rights? Remembered, but not by name. */
 bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right);
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
+/* Ends the subscriptions and reads of channels that were deleted or may no longer be read. */
+void tf_hub_end_reading(tf_hub *hub);
 
 /* -- hub_origin.c -- */
 typedef struct tf_who {
@@ -385,7 +467,7 @@ void tf_hub_waiters_clear(tf_port *port);
 void tf_hub_pending_clear(tf_hub *hub);
 
 /* -- hub_commit.c -- */
-/* Hands the next group to the store if it has none. True: it did. */
+/* Hands the next group to the store if it has none. True: it did, or refused something. */
 bool tf_hub_hand_over(tf_hub *hub);
 /* Takes what the store has to tell. True: there was something. */
 bool tf_hub_poll_store(tf_hub *hub);

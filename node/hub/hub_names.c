@@ -267,7 +267,7 @@ tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *eve
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     if (!tf_hub_may_by_name(call->port, args.name, TF_RIGHT_WRITE)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+        return tf_hub_forbid_name(call, args.name, TF_RIGHT_WRITE, (tf_slice){NULL, 0});
     }
     tf_refusal refusal = publish(call, event, args.name);
     if (refusal != TF_REFUSAL_NONE) {
@@ -285,7 +285,7 @@ tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *even
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     if (!tf_hub_may_by_name(call->port, args.name, TF_RIGHT_READ)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+        return tf_hub_forbid_name(call, args.name, TF_RIGHT_READ, (tf_slice){NULL, 0});
     }
     const tf_name *name = find(call->hub, args.name);
     if (name == NULL) {

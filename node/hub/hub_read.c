@@ -23,16 +23,28 @@ void tf_hub_reads_clear(tf_port *port)
     }
 }
 
+static bool may_read(const tf_port_call *call)
+{
+    return !call->channel->deleted && tf_hub_may(call->port, call->channel, TF_RIGHT_READ);
+}
+
+static tf_err refuse_read(const tf_port_call *call)
+{
+    return call->channel->deleted ? tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND)
+                                  : tf_hub_forbid(call, TF_RIGHT_READ);
+}
+
 tf_err tf_hub_reads_forbid(tf_port *port)
 {
     tf_list_node *next = NULL;
     for (tf_list_node *node = port->reads.head.next; node != &port->reads.head; node = next) {
         tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
+        tf_port_call call = {.hub = port->hub, .port = port, .channel = request->channel, .promise = request->promise};
         next = node->next;
-        if (tf_hub_may(port, request->channel, TF_RIGHT_READ)) {
+        if (may_read(&call)) {
             continue;
         }
-        tf_err err = tf_port_refuse(port, request->promise, (tf_slice){NULL, 0}, TF_REFUSAL_FORBIDDEN);
+        tf_err err = refuse_read(&call);
         if (err != TF_OK) {
             return err;
         }
@@ -167,9 +179,7 @@ tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port)
         tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
         tf_err err = answer(hub, port, request);
         if (err == TF_ERR_AGAIN) {
-            if (!tf_list_has(&port->in_later)) {
-                tf_list_append(&hub->later, &port->in_later);
-            }
+            tf_port_await_store(port);
             return TF_OK;
         }
         if (err != TF_OK) {
@@ -186,8 +196,8 @@ tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range)
     if (call->promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    if (!tf_hub_may(port, call->channel, TF_RIGHT_READ)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+    if (!may_read(call)) {
+        return refuse_read(call);
     }
     if (port->read_count >= TF_HUB_READS_MAX) {
         return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);

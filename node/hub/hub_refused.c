@@ -118,6 +118,10 @@ static bool mark(tf_hub *hub)
         any = true;
         pending->refused = true;
         pending->channel->closing = false;
+        pending->channel->deleting = false;
+        if (hub->group.ops[i].timeline.len > 0) {
+            pending->channel->has_mark = false;
+        }
         if (pending->kind == TF_STORE_APPEND) {
             tf_channel *channel = pending->channel;
             channel->given = channel->refused ? channel->given : pending->seq - 1;

@@ -1,6 +1,7 @@
 /* What is kept how long (S12): trims and forgets by the policies of the config. Two ways lead to it: appends to a channel
  * that has grown an eighth beyond its bounds, and a walk over all channels, a page at a time, when something falls due.
  * Nothing falls due where nothing is kept, so without messages, or policies, nobody is woken (P9). */
+#include "node/base/keep.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub_internal.h"
 
@@ -89,37 +90,40 @@ static tf_time interval(uint64_t age_ms, tf_time most)
 
 /* -- one channel --------------------------------------------------------------------------------------------------- */
 
-/* Where what is kept has to begin. */
-static uint64_t first_wanted(const tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps)
+/* Where what is kept has to begin, or TF_STORE_SEQ_LATER. */
+static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps)
 {
     const tf_store *store = &hub->store;
+    tf_hub_retention *walk = &hub->retention;
     uint64_t first = stored->first;
     uint64_t count = stored->head + 1 - stored->first;
-    if (keeps->max_count != 0 && count > keeps->max_count) {
+    if (walk->waits_for != stored->number) {
+        bool ages = keeps->max_age_ms != 0 && count > 0;
+        walk->floor_ms = ages ? tf_hub_messages_floor(hub, stored, tf_hub_ago(hub, keeps->max_age_ms)) : 0;
+        walk->by_bytes = keeps->max_bytes != 0 && stored->bytes > keeps->max_bytes ? TF_STORE_SEQ_LATER : first;
+    }
+    if (walk->by_bytes == TF_STORE_SEQ_LATER) {
+        walk->by_bytes = store->table->find_bytes(store->ctx, stored->number, keeps->max_bytes);
+    }
+    if (walk->by_bytes != TF_STORE_SEQ_LATER && walk->floor_ms > 0) {
+        first = store->table->find_time(store->ctx, stored->number, walk->floor_ms);
+    }
+    if (walk->by_bytes == TF_STORE_SEQ_LATER || first == TF_STORE_SEQ_LATER) {
+        return TF_STORE_SEQ_LATER;
+    }
+    if (keeps->max_count != 0 && stored->head + 1 - first > keeps->max_count) {
         first = stored->head + 1 - keeps->max_count;
     }
-    if (keeps->max_bytes != 0 && stored->bytes > keeps->max_bytes) {
-        uint64_t fits = store->table->find_bytes(store->ctx, stored->number, keeps->max_bytes);
-        first = fits > first ? fits : first;
-    }
-    if (keeps->max_age_ms != 0 && count > 0 && keeps->max_age_ms < (uint64_t)hub->wall_ms) {
-        int64_t oldest = hub->wall_ms - (int64_t)keeps->max_age_ms;
-        uint64_t young = store->table->find_time(store->ctx, stored->number, oldest);
-        first = young > first ? young : first;
-    }
-    return first;
+    return walk->by_bytes > first ? walk->by_bytes : first;
 }
 
 /* Keys from then on are to be kept; 0: there is nothing to forget yet. */
 static int64_t keys_wanted(const tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps)
 {
-    bool has_keys = stored->head > 0 && stored->timestamp_ms >= stored->keys_since_ms;
-    if (keeps->dedup_age_ms == 0 || !has_keys || keeps->dedup_age_ms >= (uint64_t)hub->wall_ms) {
-        return 0;
-    }
-    int64_t since = hub->wall_ms - (int64_t)keeps->dedup_age_ms;
     int64_t step = (int64_t)(interval(keeps->dedup_age_ms, KEYS_LATE) / TF_MS);
-    return since - stored->keys_since_ms >= step ? since : 0;
+    int64_t limit = tf_hub_ago(hub, keeps->dedup_age_ms) / step * step; /* one record per step, not per walk */
+    int64_t since = keeps->dedup_age_ms == 0 ? 0 : tf_hub_keys_floor(hub, stored, limit);
+    return since > stored->keys_since_ms ? since : 0;
 }
 
 static bool forget_keys(tf_hub *hub, tf_channel *channel, int64_t since)
@@ -157,13 +161,19 @@ static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first
     tf_hub_channel_release(hub, channel);
 }
 
-static void look_at(tf_hub *hub, const tf_store_channel *found, const tf_retention *keeps)
+/* False: the store has to look something up first. */
+static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retention *keeps)
 {
     uint8_t name[TF_CHANNEL_NAME_MAX];
+    uint8_t timeline[TF_STORE_TIMELINE_MAX];
     tf_store_channel stored = *found;
+    stored.timeline = tf_keep(&(uint8_t *){timeline}, found->timeline);
     memcpy(name, found->name.data, found->name.len); /* what follows asks the store */
     stored.name = tf_slice_of(name, found->name.len);
     uint64_t first = first_wanted(hub, &stored, keeps);
+    if (first == TF_STORE_SEQ_LATER) {
+        return false;
+    }
     int64_t since = keys_wanted(hub, &stored, keeps);
     if (first > stored.first || since != 0) {
         apply_to(hub, &stored, first, since);
@@ -175,6 +185,7 @@ static void look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     if (keeps->dedup_age_ms != 0 && stored.head > 0 && stored.timestamp_ms >= stored.keys_since_ms) {
         due(&hub->retention, hub->rpc.now + interval(keeps->dedup_age_ms, KEYS_LATE));
     }
+    return true;
 }
 
 /* -- when ---------------------------------------------------------------------------------------------------------- */
@@ -199,12 +210,16 @@ void tf_hub_retention_tick(tf_hub *hub)
         }
         if (!hub->store.table->channel_next(hub->store.ctx, &retention->position, &stored)) {
             retention->walking = false;
+            retention->waits_for = 0;
             retention->next = retention->soonest;
             return;
         }
         const tf_retention *keeps = tf_hub_retention_of(hub, stored.name);
-        if (keeps != NULL) {
-            look_at(hub, &stored, keeps);
+        retention->waits_for = keeps == NULL || look_at(hub, &stored, keeps) ? 0 : stored.number;
+        if (retention->waits_for != 0) {
+            retention->position = stored.number - 1;
+            retention->next = TF_NEVER; /* until TF_STORE_READ_READY */
+            return;
         }
     }
 }
@@ -230,9 +245,15 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
         (void)tf_hub_trim(hub, channel, channel->head + 1 - keeps->max_count);
     }
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
+        uint64_t grown = channel->grown;
         tf_hub_channel_look(hub, channel);
-        if (channel->bytes > keeps->max_bytes) {
-            uint64_t first = hub->store.table->find_bytes(hub->store.ctx, channel->number, keeps->max_bytes);
+        if (channel->bytes <= keeps->max_bytes) {
+            return;
+        }
+        uint64_t first = hub->store.table->find_bytes(hub->store.ctx, channel->number, keeps->max_bytes);
+        if (first == TF_STORE_SEQ_LATER) {
+            channel->grown = grown; /* the next append asks again */
+        } else {
             (void)tf_hub_trim(hub, channel, first);
         }
     }

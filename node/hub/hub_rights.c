@@ -140,13 +140,25 @@ void tf_hub_rights_free(tf_hub_rights *rights)
     tf_free(mem, rights, size_of(rights->count));
 }
 
-unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
+static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel)
 {
     for (size_t i = 0; i < rights->count; i++) {
         const rule *r = &rights->rules[i];
         if (tf_pattern_matches(tf_slice_of(r->pattern, r->pattern_len), channel)) {
-            return (has(&r->read, key) ? TF_RIGHT_READ : 0u) | (has(&r->write, key) ? TF_RIGHT_WRITE : 0u);
+            return r;
         }
     }
-    return 0;
+    return NULL;
+}
+
+unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
+{
+    const rule *r = rule_for(rights, channel);
+    return r == NULL ? 0 : (has(&r->read, key) ? TF_RIGHT_READ : 0u) | (has(&r->write, key) ? TF_RIGHT_WRITE : 0u);
+}
+
+tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel)
+{
+    const rule *r = rule_for(rights, channel);
+    return r == NULL ? tf_slice_of(NULL, 0) : tf_slice_of(r->pattern, r->pattern_len);
 }

@@ -41,6 +41,9 @@ static tf_err refuse(const judged *send, tf_refusal refusal)
             guard = NULL;
         }
     }
+    if (refusal == TF_REFUSAL_FORBIDDEN) {
+        return tf_hub_forbid_name(send->call, tf_channel_name(send->call->channel), TF_RIGHT_WRITE, send->args.client_id);
+    }
     uint64_t after = refusal == TF_REFUSAL_RATE_LIMITED ? (rate_wait(send) + TF_MS - 1) / TF_MS : 0;
     tf_err err = tf_hub_refuse_after(port, send->call->promise, send->args.client_id, refusal, after);
     if (guard != NULL) {
@@ -198,7 +201,7 @@ static tf_err accept(const judged *send)
     return TF_OK;
 }
 
-static tf_err decide(const judged *send)
+static tf_err decide(const judged *send, bool *is_waiting)
 {
     const tf_port_call *call = send->call;
     const tf_node_id *node = &send->origin->node;
@@ -210,6 +213,10 @@ static tf_err decide(const judged *send)
     }
     tf_err err = call->hub->store.table->find(call->hub->store.ctx, call->channel->number, node, send->args.client_id,
                                               &key);
+    if (err == TF_ERR_AGAIN) {
+        *is_waiting = true;
+        return TF_OK;
+    }
     if (err == TF_OK) {
         return ack_again(send, &key);
     }
@@ -217,26 +224,31 @@ static tf_err decide(const judged *send)
     return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
 }
 
-tf_err tf_hub_send(const tf_port_call *call, const tf_args_send *args)
+static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 {
-    tf_port *port = call->port;
-    judged send = {.call = call, .args = *args};
-    call->hub->stats.sends++;
-    if (!tf_client_id_is_valid(send.args.client_id)) {
-        return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
-    }
-    /* S1: what a peer without the right says of the origin is not looked at. */
-    tf_who who = {port->config.id, port->config.instance};
-    if (send.args.has_origin && port->config.relay) {
-        who = (tf_who){send.args.origin, send.args.instance};
-    }
-    send.origin = tf_hub_origin_get(port, &who);
+    judged send = {.call = call, .args = request->send, .acked = request->acked};
+    send.origin = tf_hub_origin_get(call->port, &(tf_who){send.args.origin, send.args.instance});
     if (send.origin == NULL) {
         return TF_ERR_NOMEM;
     }
     send.key = tf_guard_key_of(call->hub->hash_key, send.args.client_id);
-    send.acked = port->binding->processed(port);
-    tf_err err = decide(&send);
-    tf_hub_origin_release(port, send.origin);
+    tf_err err = request->is_shed ? refuse(&send, TF_REFUSAL_OVERLOADED) : decide(&send, &request->is_waiting);
+    tf_hub_origin_release(call->port, send.origin);
     return err;
+}
+
+tf_err tf_hub_send(const tf_port_call *call, const tf_args_send *args)
+{
+    tf_port *port = call->port;
+    tf_hub_request request = {.attempt = attempt, .acked = port->binding->processed(port), .send = *args};
+    call->hub->stats.sends++;
+    if (!tf_client_id_is_valid(args->client_id)) {
+        return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
+    }
+    /* S1: what a peer without the right says of the origin is not looked at. */
+    if (!args->has_origin || !port->config.relay) {
+        request.send.origin = port->config.id;
+        request.send.instance = port->config.instance;
+    }
+    return tf_hub_request_run(call, &request);
 }

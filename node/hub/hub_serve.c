@@ -1,4 +1,4 @@
-/* Opening and closing channels. */
+/* Opening, closing and deleting channels. */
 #include "node/base/name.h"
 #include "node/hub/port_peer.h"
 
@@ -56,6 +56,21 @@ void tf_hub_ports_clear(tf_port *port)
     tf_map_clear(&port->rights);
 }
 
+/* What a client needs to judge its resends. The floor allows for their delay, as the client's age limit does (S2). */
+static void describe_history(const tf_hub *hub, const tf_channel *channel, tf_result_open *result)
+{
+    tf_store_channel stored;
+    if (hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored) != TF_OK) {
+        return;
+    }
+    int64_t limit_ms = tf_hub_ago(hub, result->dedup_age_ms) + (int64_t)(TF_SESSION_TIMEOUT / TF_MS);
+    int64_t floor_ms = result->dedup_age_ms == 0 ? 0 : tf_hub_keys_floor(hub, &stored, limit_ms);
+    result->has_history = true;
+    result->head = channel->head;
+    result->timestamp_ms = (uint64_t)channel->timestamp_ms;
+    result->keys_from_ms = (uint64_t)(floor_ms > stored.keys_since_ms ? floor_ms : stored.keys_since_ms);
+}
+
 tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
 {
     tf_hub *hub = port->hub;
@@ -65,7 +80,9 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
         return TF_OK;
     }
     if (is_new && port->channels.count >= hub->config.channels_per_peer) {
-        return tf_port_refuse(port, promise, nobody, TF_REFUSAL_OVERLOADED);
+        return tf_hub_refuse_limit(&(tf_port_call){.hub = hub, .port = port, .promise = promise},
+                                   tf_channel_name(channel), TF_REFUSAL_OVERLOADED, hub->config.channels_per_peer,
+                                   tf_slice_str("open channels per connection"));
     }
     if (tf_map_reserve(&port->channels, 1) != TF_OK) {
         return TF_ERR_NOMEM;
@@ -74,6 +91,7 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
                              .max_in_flight = hub->config.max_in_flight,
                              .max_body = hub->max_body,
                              .dedup_age_ms = channel->keeps == NULL ? 0 : channel->keeps->dedup_age_ms};
+    describe_history(hub, channel, &result);
     tf_err err = port->binding->opened(port, promise, channel, &result, &kept);
     if (err == TF_ERR_LIMIT_ITEMS || err == TF_ERR_LIMIT_BYTES) {
         return tf_port_refuse(port, promise, nobody, TF_REFUSAL_OVERLOADED);
@@ -116,18 +134,23 @@ tf_err tf_hub_wait_call(const tf_port_call *call, tf_pending *pending)
     return tf_hub_wait(call->port, pending, call->promise, NULL);
 }
 
+tf_pending *tf_hub_change(const tf_port_call *call, tf_store_op_kind kind, tf_channel *channel)
+{
+    bool has_room = call->port->waiting_opens < TF_HUB_OPENS_MAX;
+    tf_pending *pending = has_room ? tf_hub_pending_new(call->hub, call->port, kind, channel, 0) : NULL;
+    if (pending != NULL) {
+        pending->first.promise = call->promise;
+        call->port->waiting_opens++;
+        tf_hub_gather(call->hub, pending);
+    }
+    return pending;
+}
+
 /* A change of the channel itself: asked for by this call. */
 static tf_err change_channel(const tf_port_call *call, tf_store_op_kind kind, tf_channel *channel)
 {
-    tf_pending *pending = tf_hub_pending_new(call->hub, call->port, kind, channel, 0);
-    if (pending == NULL) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
-    }
-    pending->first.promise = call->promise;
-    call->port->waiting_opens++;
-    channel->change = pending;
-    tf_hub_gather(call->hub, pending);
-    return TF_OK;
+    channel->change = tf_hub_change(call, kind, channel);
+    return channel->change == NULL ? tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED) : TF_OK;
 }
 
 static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
@@ -138,12 +161,18 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
         return tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND);
     }
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_WRITE)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND); /* it may be made by others, and then be read */
+        return tf_hub_refuse_creation(call, args->channel); /* it may be made by others, and then be read */
     }
     if (hub->draining) {
         return tf_hub_refuse_call(call, TF_REFUSAL_DRAINING);
     }
-    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX || tf_hub_channel_bring(hub, args->channel, &channel) != TF_OK) {
+    tf_store_stats stats;
+    hub->store.table->get_stats(hub->store.ctx, &stats);
+    if (stats.channels >= hub->config.max_channels) {
+        return tf_hub_refuse_limit(call, args->channel, TF_REFUSAL_STORE_FULL, hub->config.max_channels,
+                                   tf_slice_str("channels; delete a channel or raise [limits] channels"));
+    }
+    if (tf_hub_channel_bring(hub, args->channel, &channel) != TF_OK) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     channel->epoch = tf_rand_u64(hub->config.rand);
@@ -185,7 +214,7 @@ tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_READ | TF_RIGHT_WRITE)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+        return tf_hub_forbid_name(call, args->channel, TF_RIGHT_READ | TF_RIGHT_WRITE, nobody);
     }
     tf_channel *channel = tf_channels_find(&call->hub->channels, args->channel);
     if (channel == NULL) {
@@ -199,16 +228,21 @@ tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
-tf_err tf_hub_close(const tf_port_call *call)
+tf_err tf_hub_close(const tf_port_call *call, tf_hub_request *request)
 {
+    (void)request;
     if (call->channel->closed) {
         return tf_hub_answer_done(call->port, call->promise);
     }
     if (call->channel->change != NULL) {
         return tf_hub_wait_call(call, call->channel->change);
     }
-    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
-    }
     return change_channel(call, TF_STORE_CLOSE, call->channel);
+}
+
+tf_err tf_hub_delete(const tf_port_call *call, tf_hub_request *request)
+{
+    (void)request;
+    bool queued = tf_hub_change(call, TF_STORE_DELETE, call->channel) != NULL;
+    return queued ? TF_OK : tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
 }

@@ -71,6 +71,7 @@ static tf_err find_start(const tf_port_call *call, const tf_args_subscribe *args
         return err;
     }
     *out = (tf_result_subscribe){.epoch = channel->epoch, .head = channel->head, .first = stored.first};
+    out->timestamp_ms = (uint64_t)channel->timestamp_ms;
     switch (args->from.kind) {
     case TF_FROM_NEW:
         out->next = channel->head + 1;
@@ -89,7 +90,7 @@ static tf_err find_start(const tf_port_call *call, const tf_args_subscribe *args
         out->next = args->from.value > INT64_MAX
                         ? channel->head + 1
                         : hub->store.table->find_time(hub->store.ctx, channel->number, (int64_t)args->from.value);
-        return TF_OK;
+        return out->next == TF_STORE_SEQ_LATER ? TF_ERR_AGAIN : TF_OK;
     }
     TF_UNREACHABLE();
 }
@@ -180,16 +181,22 @@ tf_err tf_hub_subscription_begin(const tf_waiter *waiter)
     return answer(subscription, waiter->promise);
 }
 
-static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *args, tf_result_subscribe *start)
+static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *args, uint64_t carried,
+                            tf_result_subscribe *start)
 {
     bool renumbered = false;
     tf_refusal refusal = TF_REFUSAL_NONE;
     tf_durable *durable = tf_hub_durable_get(call, args->durable, &renumbered, &refusal);
+    if (refusal == TF_REFUSAL_STORE_FULL) {
+        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), refusal, TF_CURSORS_PER_CHANNEL,
+                                   tf_slice_str("cursors per channel; remove one with `channel forget-cursor`"));
+    }
     if (durable == NULL) {
         return tf_hub_refuse_call(call, refusal);
     }
     if (renumbered) {
-        start->next = start->first;
+        start->resumed = carried > start->first;
+        start->next = start->resumed ? carried : start->first;
     }
     resume(call, args, durable, start);
     bool is_new = durable->committed == 0;
@@ -208,26 +215,44 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->promise);
 }
 
-tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_subscribe *args)
+static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 {
+    tf_args_subscribe args = request->subscribe;
     tf_result_subscribe start;
     if (!tf_hub_may(call->port, call->channel, TF_RIGHT_READ)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+        return tf_hub_forbid(call, TF_RIGHT_READ);
     }
     if (call->promise == TF_LOCAL_NONE) {
         return TF_OK; /* nothing to end it by */
     }
     if (call->port->subscription_count >= call->hub->config.subscriptions_per_peer) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
+        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_OVERLOADED,
+                                   call->hub->config.subscriptions_per_peer,
+                                   tf_slice_str("subscriptions per connection"));
     }
-    if (find_start(call, args, &start) != TF_OK) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    tf_history history = tf_hub_check_seen(call, &args);
+    uint64_t carried = tf_hub_carry_cursor(call, args.durable);
+    args.from.kind = history == TF_HISTORY_CHANGED ? TF_FROM_FIRST : args.from.kind;
+    bool is_known = history != TF_HISTORY_LATER && carried != TF_STORE_SEQ_LATER;
+    tf_err err = is_known ? find_start(call, &args, &start) : TF_ERR_AGAIN;
+    if (err != TF_OK) {
+        request->is_waiting = err == TF_ERR_AGAIN;
+        return request->is_waiting ? TF_OK : tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
     }
-    if (args->durable.len > 0) {
-        return begin_durable(call, args, &start);
+    start.rewound = history == TF_HISTORY_CHANGED;
+    if (start.rewound) {
+        tf_hub_notify(call, "history_changed", tf_slice_str("a subscriber saw messages that this store does not have"));
     }
-    tf_subscription *subscription = make(call, args, &start);
+    if (args.durable.len > 0) {
+        return begin_durable(call, &args, carried, &start);
+    }
+    tf_subscription *subscription = make(call, &args, &start);
     return subscription == NULL ? TF_ERR_NOMEM : answer(subscription, call->promise);
+}
+
+tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_subscribe *args)
+{
+    return tf_hub_request_run(call, &(tf_hub_request){.attempt = attempt, .subscribe = *args});
 }
 
 /* -- what its subscriber says to it -------------------------------------------------------------------------------- */

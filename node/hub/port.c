@@ -22,6 +22,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     tf_list_init(&port->subscriptions);
     tf_list_init(&port->lagging);
     tf_list_init(&port->reads);
+    tf_list_init(&port->queued);
     tf_map_init(&port->channels, mem, hub->hash_key);
     tf_map_init(&port->rights, mem, hub->hash_key);
     tf_map_init(&port->origins, mem, hub->hash_key);
@@ -37,6 +38,7 @@ void tf_port_free(tf_port *port)
     if (port == NULL) {
         return;
     }
+    tf_hub_requests_clear(port);
     tf_hub_subscriptions_clear(port);
     tf_hub_reads_clear(port);
     tf_hub_waiters_clear(port);
@@ -54,7 +56,10 @@ void *tf_port_owner(const tf_port *port)
 
 tf_err tf_port_serve(tf_port *port, bool *more)
 {
-    tf_err err = tf_hub_serve_reads(port->hub, port);
+    tf_err err = tf_hub_requests_resume(port);
+    if (err == TF_OK) {
+        err = tf_hub_serve_reads(port->hub, port);
+    }
     if (err == TF_OK && !tf_hub_feed(port->hub, port, FEEDS_PER_VISIT)) {
         *more = true;
     }
@@ -65,6 +70,13 @@ void tf_port_fail(tf_port *port, tf_err err)
 {
     *port->config.error = err;
     tf_port_wake(port);
+}
+
+void tf_port_await_store(tf_port *port)
+{
+    if (!tf_list_has(&port->in_later)) {
+        tf_list_append(&port->hub->later, &port->in_later);
+    }
 }
 
 tf_err tf_hub_refuse_after(tf_port *port, tf_local promise, tf_slice client_id, tf_refusal refusal,

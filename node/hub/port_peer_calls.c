@@ -51,12 +51,27 @@ static tf_err tf_hub_serve_send(const tf_port_call *call, const tf_router_event 
     return tf_hub_send(call, &args);
 }
 
-static tf_err serve_close(const tf_port_call *call, const tf_router_event *event)
+static tf_err serve_plain(const tf_port_call *call, const tf_router_event *event, tf_hub_request *request)
 {
     if (tf_args_none_read(event->args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    return tf_hub_close(call);
+    return tf_hub_request_run(call, request);
+}
+
+static tf_err serve_info(const tf_port_call *call, const tf_router_event *event)
+{
+    return serve_plain(call, event, &(tf_hub_request){.attempt = tf_hub_info});
+}
+
+static tf_err serve_close(const tf_port_call *call, const tf_router_event *event)
+{
+    return serve_plain(call, event, &(tf_hub_request){.attempt = tf_hub_close});
+}
+
+static tf_err serve_delete(const tf_port_call *call, const tf_router_event *event)
+{
+    return serve_plain(call, event, &(tf_hub_request){.attempt = tf_hub_delete});
 }
 
 /* A sink is an object of the subscriber: not one of ours or of somebody else, and no promise. */
@@ -101,17 +116,23 @@ static tf_err tf_hub_serve_channel(const tf_port_call *call, const tf_router_eve
     } methods[] = {{METHOD("send"), 0, tf_hub_serve_send},
                    {METHOD("subscribe"), TF_RIGHT_READ, serve_subscribe},
                    {METHOD("read"), TF_RIGHT_READ, serve_read},
-                   {METHOD("info"), TF_RIGHT_READ, tf_hub_serve_info},
+                   {METHOD("info"), TF_RIGHT_READ, serve_info},
                    {METHOD("gaps"), TF_RIGHT_READ, tf_hub_serve_gaps},
                    {METHOD("trim"), TF_RIGHT_WRITE, tf_hub_serve_trim},
                    {METHOD("forget_cursor"), 0, tf_hub_serve_forget_cursor},
+                   {METHOD("forget_keys"), TF_RIGHT_WRITE, tf_hub_serve_forget_keys},
+                   {METHOD("delete"), TF_RIGHT_WRITE, serve_delete},
                    {METHOD("close"), TF_RIGHT_WRITE, serve_close}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {
-        if (tf_slice_eq(event->method, methods[i].name)) {
-            return methods[i].right == 0 || tf_hub_may(call->port, call->channel, methods[i].right)
-                       ? methods[i].serve(call, event)
-                       : tf_hub_refuse_call(call, TF_REFUSAL_FORBIDDEN);
+        if (!tf_slice_eq(event->method, methods[i].name)) {
+            continue;
         }
+        if (methods[i].right != 0 && call->channel->deleted) {
+            return tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND);
+        }
+        return methods[i].right == 0 || tf_hub_may(call->port, call->channel, methods[i].right)
+                   ? methods[i].serve(call, event)
+                   : tf_hub_forbid(call, methods[i].right);
     }
     return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
 }

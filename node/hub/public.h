@@ -6,7 +6,7 @@
 #include "node/router/public.h"
 
 #define TF_RIGHT_READ 1u  /* subscribe, read, info, gaps, forget one's own cursor */
-#define TF_RIGHT_WRITE 2u /* send, trim, close, make the channel, forget another's cursor */
+#define TF_RIGHT_WRITE 2u /* send, trim, close, create, delete, forget keys or another's cursor */
 
 /* A set of nodes: all of them, or the listed keys. */
 typedef struct tf_hub_access {

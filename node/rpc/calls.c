@@ -1,5 +1,7 @@
 #include "node/rpc/calls.h"
 
+#include <xxhash.h>
+
 #include "node/base/name.h"
 #include "node/rpc/calls_map.h"
 
@@ -199,7 +201,13 @@ typedef struct subscribe_map {
     bool echo;
     uint64_t limit;
     tf_slice durable;
+    tf_seen seen;
 } subscribe_map;
+
+tf_seen tf_seen_of(uint64_t seq, uint64_t timestamp_ms, tf_slice client_id)
+{
+    return (tf_seen){seq, timestamp_ms, XXH3_64bits(client_id.data, client_id.len)};
+}
 
 tf_err tf_args_subscribe_read(tf_slice in, tf_args_subscribe *out)
 {
@@ -207,7 +215,10 @@ tf_err tf_args_subscribe_read(tf_slice in, tf_args_subscribe *out)
                                       {NAME("epoch"), UINT, true, offsetof(subscribe_map, epoch)},
                                       {NAME("echo"), BOOL, true, offsetof(subscribe_map, echo)},
                                       {NAME("limit"), UINT, true, offsetof(subscribe_map, limit)},
-                                      {NAME("durable"), STR, true, offsetof(subscribe_map, durable)}};
+                                      {NAME("durable"), STR, true, offsetof(subscribe_map, durable)},
+                                      {NAME("seen"), UINT, true, offsetof(subscribe_map, seen.seq)},
+                                      {NAME("seen_time"), UINT, true, offsetof(subscribe_map, seen.timestamp_ms)},
+                                      {NAME("seen_hash"), UINT, true, offsetof(subscribe_map, seen.id_hash)}};
     subscribe_map map = {.limit = UINT64_MAX};
     tf_from from = {TF_FROM_NEW, 0};
     unsigned present = 0;
@@ -224,7 +235,8 @@ tf_err tf_args_subscribe_read(tf_slice in, tf_args_subscribe *out)
                                    .epoch = map.epoch,
                                    .echo = map.echo,
                                    .limit = map.limit,
-                                   .durable = map.durable};
+                                   .durable = map.durable,
+                                   .seen = map.seen};
     }
     return err;
 }
@@ -254,7 +266,7 @@ void tf_args_subscribe_write(tf_writer *w, const tf_args_subscribe *args)
     bool has_limit = args->limit != UINT64_MAX;
     bool is_durable = args->durable.len > 0;
     tf_mp_wr_map(w, 1u + (args->has_epoch ? 1u : 0u) + (args->echo ? 1u : 0u) + (has_limit ? 1u : 0u) +
-                        (is_durable ? 1u : 0u));
+                        (is_durable ? 1u : 0u) + (args->seen.seq != 0 ? 3u : 0u));
     tf_mp_wr_str(w, LIT("from"));
     write_from(w, &args->from);
     if (args->has_epoch) {
@@ -268,6 +280,11 @@ void tf_args_subscribe_write(tf_writer *w, const tf_args_subscribe *args)
     }
     if (is_durable) {
         tf_calls_write_str(w, LIT("durable"), args->durable);
+    }
+    if (args->seen.seq != 0) {
+        tf_calls_write_uint(w, LIT("seen"), args->seen.seq);
+        tf_calls_write_uint(w, LIT("seen_time"), args->seen.timestamp_ms);
+        tf_calls_write_uint(w, LIT("seen_hash"), args->seen.id_hash);
     }
 }
 
@@ -359,6 +376,18 @@ void tf_args_forget_cursor_write(tf_writer *w, const tf_args_forget_cursor *args
     if (args->has_owner) {
         tf_calls_write_bin(w, LIT("owner"), tf_slice_of(args->owner.bytes, TF_NODE_ID_LEN));
     }
+}
+
+tf_err tf_args_forget_keys_read(tf_slice in, uint64_t *age_ms)
+{
+    static const tf_field fields[] = {{NAME("age_ms"), UINT, false, 0}};
+    return tf_calls_read_map(in, FIELDS(fields), STRICT, age_ms, NULL);
+}
+
+void tf_args_forget_keys_write(tf_writer *w, uint64_t age_ms)
+{
+    tf_mp_wr_map(w, 1);
+    tf_calls_write_uint(w, LIT("age_ms"), age_ms);
 }
 
 tf_err tf_args_none_read(tf_slice in)

@@ -52,6 +52,15 @@ typedef struct tf_from {
     uint64_t value; /* SEQ: the first wanted, from 1; TIME: milliseconds since 1970 UTC */
 } tf_from;
 
+/* The last message that a subscriber knows of (S10). 0 means unknown in every field. */
+typedef struct tf_seen {
+    uint64_t seq;
+    uint64_t timestamp_ms;
+    uint64_t id_hash; /* XXH3-64 of its client id */
+} tf_seen;
+
+tf_seen tf_seen_of(uint64_t seq, uint64_t timestamp_ms, tf_slice client_id);
+
 typedef struct tf_args_subscribe {
     tf_from from;
     bool has_epoch; /* the seq in `from` belongs to this numbering */
@@ -59,6 +68,7 @@ typedef struct tf_args_subscribe {
     bool echo;
     uint64_t limit; /* bytes of activities and gaps that may come before `more`; UINT64_MAX: no limit */
     tf_slice durable; /* the name of its cursor (tf_cursor_name_is_valid); empty: none */
+    tf_seen seen;
 } tf_args_subscribe;
 
 /* To a durable subscription: all below `next` need not come again. */
@@ -104,7 +114,8 @@ TF_MUST_CHECK tf_err tf_args_confirm_read(tf_slice in, tf_args_confirm *out);
 TF_MUST_CHECK tf_err tf_args_trim_read(tf_slice in, tf_args_trim *out);
 TF_MUST_CHECK tf_err tf_args_gaps_read(tf_slice in, tf_args_gaps *out);
 TF_MUST_CHECK tf_err tf_args_forget_cursor_read(tf_slice in, tf_args_forget_cursor *out);
-TF_MUST_CHECK tf_err tf_args_none_read(tf_slice in); /* an empty map: `info`, `close` */
+TF_MUST_CHECK tf_err tf_args_forget_keys_read(tf_slice in, uint64_t *age_ms);
+TF_MUST_CHECK tf_err tf_args_none_read(tf_slice in); /* an empty map: `info`, `close`, `delete` */
 
 void tf_args_open_write(tf_writer *w, const tf_args_open *args);
 void tf_args_name_write(tf_writer *w, const tf_args_name *args);
@@ -118,6 +129,7 @@ void tf_args_confirm_write(tf_writer *w, const tf_args_confirm *args);
 void tf_args_trim_write(tf_writer *w, const tf_args_trim *args);
 void tf_args_gaps_write(tf_writer *w, const tf_args_gaps *args);
 void tf_args_forget_cursor_write(tf_writer *w, const tf_args_forget_cursor *args);
+void tf_args_forget_keys_write(tf_writer *w, uint64_t age_ms);
 void tf_args_none_write(tf_writer *w);
 
 /* Upper bound of tf_args_send_write. */
@@ -153,11 +165,12 @@ typedef struct tf_gap {
     uint64_t epoch;
     uint64_t next;
     tf_slice reason; /* "trimmed", "damaged", "too_large", "expired", "epoch" */
+    uint64_t timestamp_ms; /* of the message before `next`; 0: unknown */
 } tf_gap;
 
 /* The subscription is over. */
 typedef struct tf_ended {
-    tf_slice reason; /* "taken_over", "forbidden" */
+    tf_slice reason; /* "taken_over", "forbidden", "deleted" */
 } tf_ended;
 
 #define TF_ACTIVITY_OVERHEAD 512u /* upper bound of an encoded activity, less its body and meta */

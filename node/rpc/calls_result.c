@@ -41,19 +41,30 @@ tf_err tf_result_open_read(tf_slice in, tf_result_open *out)
     static const tf_field fields[] = {{NAME("epoch"), UINT, false, offsetof(tf_result_open, epoch)},
                                       {NAME("max_in_flight"), UINT, false, offsetof(tf_result_open, max_in_flight)},
                                       {NAME("max_body"), UINT, false, offsetof(tf_result_open, max_body)},
-                                      {NAME("dedup_age_ms"), UINT, true, offsetof(tf_result_open, dedup_age_ms)}};
+                                      {NAME("dedup_age_ms"), UINT, true, offsetof(tf_result_open, dedup_age_ms)},
+                                      {NAME("head"), UINT, true, offsetof(tf_result_open, head)},
+                                      {NAME("timestamp"), UINT, true, offsetof(tf_result_open, timestamp_ms)},
+                                      {NAME("keys_from"), UINT, true, offsetof(tf_result_open, keys_from_ms)}};
     *out = (tf_result_open){.dedup_age_ms = 0};
-    return tf_calls_read_map(in, FIELDS(fields), LENIENT, out, NULL);
+    unsigned present = 0;
+    tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, out, &present);
+    out->has_history = present >> 4 == 7u;
+    return err;
 }
 
 void tf_result_open_write(tf_writer *w, const tf_result_open *result)
 {
-    tf_mp_wr_map(w, result->dedup_age_ms != 0 ? 4 : 3);
+    tf_mp_wr_map(w, (result->dedup_age_ms != 0 ? 4u : 3u) + (result->has_history ? 3u : 0u));
     tf_calls_write_uint(w, LIT("epoch"), result->epoch);
     tf_calls_write_uint(w, LIT("max_in_flight"), result->max_in_flight);
     tf_calls_write_uint(w, LIT("max_body"), result->max_body);
     if (result->dedup_age_ms != 0) {
         tf_calls_write_uint(w, LIT("dedup_age_ms"), result->dedup_age_ms);
+    }
+    if (result->has_history) {
+        tf_calls_write_uint(w, LIT("head"), result->head);
+        tf_calls_write_uint(w, LIT("timestamp"), result->timestamp_ms);
+        tf_calls_write_uint(w, LIT("keys_from"), result->keys_from_ms);
     }
 }
 
@@ -238,6 +249,8 @@ tf_err tf_result_info_read(tf_slice in, tf_result_info *out)
                                       {NAME("max_bytes"), UINT, true, offsetof(info_map, info.max_bytes)},
                                       {NAME("max_count"), UINT, true, offsetof(info_map, info.max_count)},
                                       {NAME("dedup_age_ms"), UINT, true, offsetof(info_map, info.dedup_age_ms)},
+                                      {NAME("keys"), UINT, true, offsetof(info_map, info.keys)},
+                                      {NAME("key_bytes"), UINT, true, offsetof(info_map, info.key_bytes)},
                                       {NAME("subscriptions"), UINT, false, offsetof(info_map, info.subscriptions)},
                                       {NAME("cursor_count"), UINT, false, offsetof(info_map, info.cursor_count)},
                                       {NAME("cursors"), RAW, false, offsetof(info_map, cursors)}};
@@ -262,14 +275,16 @@ void tf_result_info_write_head(tf_writer *w, const tf_result_info *result, size_
                 {LIT("max_age_ms"), result->max_age_ms},
                 {LIT("max_bytes"), result->max_bytes},
                 {LIT("max_count"), result->max_count},
-                {LIT("dedup_age_ms"), result->dedup_age_ms}};
+                {LIT("dedup_age_ms"), result->dedup_age_ms},
+                {LIT("keys"), result->keys},
+                {LIT("key_bytes"), result->key_bytes}};
     size_t pairs = 10;
-    for (size_t i = 0; i < 5; i++) {
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         pairs += rows[i].value != 0 ? 1u : 0u;
     }
     tf_mp_wr_map(w, pairs);
     write_state(w, &result->state);
-    for (size_t i = 0; i < 5; i++) {
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         if (rows[i].value != 0) {
             tf_calls_write_uint(w, rows[i].key, rows[i].value);
         }
@@ -413,21 +428,29 @@ tf_err tf_result_subscribe_read(tf_slice in, tf_result_subscribe *out)
                                       {NAME("head"), UINT, false, offsetof(tf_result_subscribe, head)},
                                       {NAME("first"), UINT, false, offsetof(tf_result_subscribe, first)},
                                       {NAME("next"), UINT, false, offsetof(tf_result_subscribe, next)},
-                                      {NAME("resumed"), BOOL, true, offsetof(tf_result_subscribe, resumed)}};
-    out->resumed = false;
+                                      {NAME("resumed"), BOOL, true, offsetof(tf_result_subscribe, resumed)},
+                                      {NAME("rewound"), BOOL, true, offsetof(tf_result_subscribe, rewound)},
+                                      {NAME("timestamp"), UINT, true, offsetof(tf_result_subscribe, timestamp_ms)}};
+    *out = (tf_result_subscribe){0};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, out, NULL);
     return err == TF_OK && (out->next == 0 || out->first == 0) ? TF_ERR_PEER_SYNTAX : err;
 }
 
 void tf_result_subscribe_write(tf_writer *w, const tf_result_subscribe *result)
 {
-    tf_mp_wr_map(w, result->resumed ? 5 : 4);
+    tf_mp_wr_map(w, (result->resumed ? 5u : 4u) + (result->rewound ? 1u : 0u) + (result->timestamp_ms != 0 ? 1u : 0u));
     tf_calls_write_uint(w, LIT("epoch"), result->epoch);
     tf_calls_write_uint(w, LIT("head"), result->head);
     tf_calls_write_uint(w, LIT("first"), result->first);
     tf_calls_write_uint(w, LIT("next"), result->next);
     if (result->resumed) {
         tf_calls_write_bool(w, LIT("resumed"), true);
+    }
+    if (result->rewound) {
+        tf_calls_write_bool(w, LIT("rewound"), true);
+    }
+    if (result->timestamp_ms != 0) {
+        tf_calls_write_uint(w, LIT("timestamp"), result->timestamp_ms);
     }
 }
 
@@ -513,17 +536,22 @@ tf_err tf_gap_read(tf_slice in, tf_gap *out)
 {
     static const tf_field fields[] = {{NAME("epoch"), UINT, false, offsetof(tf_gap, epoch)},
                                       {NAME("next"), UINT, false, offsetof(tf_gap, next)},
-                                      {NAME("reason"), STR, false, offsetof(tf_gap, reason)}};
+                                      {NAME("reason"), STR, false, offsetof(tf_gap, reason)},
+                                      {NAME("timestamp"), UINT, true, offsetof(tf_gap, timestamp_ms)}};
+    out->timestamp_ms = 0;
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, out, NULL);
     return err == TF_OK && out->next == 0 ? TF_ERR_PEER_SYNTAX : err;
 }
 
 void tf_gap_write(tf_writer *w, const tf_gap *gap)
 {
-    tf_mp_wr_map(w, 3);
+    tf_mp_wr_map(w, gap->timestamp_ms != 0 ? 4 : 3);
     tf_calls_write_uint(w, LIT("epoch"), gap->epoch);
     tf_calls_write_uint(w, LIT("next"), gap->next);
     tf_calls_write_str(w, LIT("reason"), gap->reason);
+    if (gap->timestamp_ms != 0) {
+        tf_calls_write_uint(w, LIT("timestamp"), gap->timestamp_ms);
+    }
 }
 
 tf_err tf_ended_read(tf_slice in, tf_ended *out)

@@ -25,6 +25,10 @@ typedef struct tf_result_open {
     uint64_t max_in_flight;
     uint64_t max_body;
     uint64_t dedup_age_ms; /* keys are kept so long (S2); 0: as long as the channel */
+    bool has_history;      /* the peer sent the next three */
+    uint64_t head;
+    uint64_t timestamp_ms; /* of head */
+    uint64_t keys_from_ms; /* keys of messages from this timestamp on are still kept */
 } tf_result_open;
 
 typedef struct tf_result_ack {
@@ -39,8 +43,10 @@ typedef struct tf_result_subscribe {
     uint64_t epoch;
     uint64_t head;
     uint64_t first;
-    uint64_t next; /* the first activity (or gap) begins there */
-    bool resumed;  /* `next` is where the cursor was, not what was asked for */
+    uint64_t next;         /* the first activity (or gap) begins there */
+    bool resumed;          /* `next` is where the cursor was, not what was asked for */
+    bool rewound;          /* the history that the subscriber saw is not the stored one */
+    uint64_t timestamp_ms; /* of head; 0: unknown */
 } tf_result_subscribe;
 
 /* An item of `channels`, and part of `info`. */
@@ -97,6 +103,8 @@ typedef struct tf_result_info {
     uint64_t subscriptions; /* now, on this node */
     uint64_t cursor_count;  /* all there are, also those that are not in the list */
     tf_items cursors;       /* tf_cursor_state; those that fit */
+    uint64_t keys;          /* stored de-duplication keys and their size; both are estimates */
+    uint64_t key_bytes;
 } tf_result_info;
 
 typedef struct tf_result_trim {

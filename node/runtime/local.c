@@ -228,6 +228,8 @@ static void pull(tf_local_channel *local, tf_local_item *item)
         local->pulled = event->seq;
     } else if (event->type == TF_EVENT_ENDED || item->kind == TF_LOCAL_SUBSCRIBE) {
         local->subscribed = false;
+    } else if (event->type == TF_EVENT_CHANNEL_REFUSED && item->kind == TF_LOCAL_CONFIRM) {
+        local->confirmed = 0; /* so that the same seq can be confirmed again */
     }
     if (local->wants_room && local->sends.count <= TF_LOCAL_SENDS / 2 &&
         local->sends.bytes <= TF_LOCAL_SEND_BYTES / 2) {

@@ -65,7 +65,7 @@ struct tf_local_channel {
     tf_refusal refusal;  /* of the open */
     tf_local_item *open; /* kept after the open, to report a later failure */
     tf_channel *channel; /* NULL until it is open */
-    uint64_t dedup_age_ms;
+    uint64_t refusals;   /* so far */
     uint64_t instance;
     uint64_t ids_made;
     tf_time retry_limit;

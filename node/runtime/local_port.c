@@ -12,11 +12,11 @@ static bool has_room(const tf_port *port)
     return local->event_bytes < TF_LOCAL_EVENT_BYTES;
 }
 
-/* The queue sees a refusal before it submits anything else, so the order guard's two counters are always equal. */
-static uint64_t in_step(const tf_port *port)
+/* The queue sees a refusal before it submits anything else, so one counter serves the order guard for both sides. */
+static uint64_t count_refusals(const tf_port *port)
 {
-    (void)port;
-    return 0;
+    const tf_local_channel *local = tf_port_owner(port);
+    return local->refusals;
 }
 
 /* The request that an answer belongs to. It is no longer in flight. */
@@ -34,7 +34,7 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
     local->open = take(port, promise);
     tf_local_detach(local->open);
     local->channel = channel;
-    local->dedup_age_ms = result->dedup_age_ms;
+    (void)result;
     *kept = true;
     return TF_OK;
 }
@@ -77,6 +77,8 @@ static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
 
 static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *refusal)
 {
+    tf_local_channel *local = tf_port_owner(port);
+    local->refusals++;
     if (promise != TF_LOCAL_NONE) {
         tf_local_refused(take(port, promise), tf_refusal_find(refusal->code), refusal->retry_after_ms);
     }
@@ -140,7 +142,7 @@ static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local 
     }
     size_t cost = 0;
     local->next = from.value;
-    return deliver_gap(port, subscription, &(tf_gap){start->epoch, start->next, tf_slice_str("trimmed")}, &cost);
+    return deliver_gap(port, subscription, &(tf_gap){start->epoch, start->next, tf_slice_str("trimmed"), 0}, &cost);
 }
 
 static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
@@ -182,8 +184,8 @@ static tf_err deliver_ended(tf_port *port, tf_subscription *subscription, const 
 
 const tf_port_binding tf_local_binding = {.wake = wake,
                                           .has_room = has_room,
-                                          .sent = in_step,
-                                          .processed = in_step,
+                                          .sent = count_refusals,
+                                          .processed = count_refusals,
                                           .opened = opened,
                                           .acked = acked,
                                           .answered = answered,

@@ -120,10 +120,11 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
 /* A resend whose client id the store may have forgotten could be stored twice (S2). */
 static bool is_too_old(const tf_local_channel *local, const tf_local_item *item)
 {
-    if (item->queued_at == 0 || local->dedup_age_ms == 0) {
+    const tf_retention *keeps = local->channel == NULL ? NULL : local->channel->keeps;
+    if (item->queued_at == 0 || keeps == NULL || keeps->dedup_age_ms == 0) {
         return false;
     }
-    return tf_time_add(item->sent_ago, tf_edge_now() - item->queued_at) / TF_MS >= local->dedup_age_ms;
+    return tf_time_add(item->sent_ago, tf_edge_now() - item->queued_at) / TF_MS >= keeps->dedup_age_ms;
 }
 
 static void submit(tf_local_channel *local, tf_local_queue *queue, tf_local_item *item)

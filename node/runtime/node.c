@@ -134,6 +134,7 @@ static tf_err make_cores(tf_node *node)
         return err;
     }
     node->rpc = tf_hub_rpc(node->hub);
+    tf_node_clock_resume(node);
     tf_bloom_config bloom = {.bytes = NODE_DEDUP_BYTES, .key = tf_rand_u64(node->rand)};
     return tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
@@ -502,7 +503,7 @@ void tf_node_settle(tf_node *node)
     for (unsigned i = 0; i < NODE_RUNS_TURN && more; i++) {
         tf_hub_event event;
         tf_conn *conn = NULL;
-        more = tf_hub_run(node->hub, tf_edge_now(), tf_edge_wall_ms());
+        more = tf_node_run_hub(node);
         more = tf_locals_run(node) || more;
         while (tf_hub_next_event(node->rpc, &event)) {
             tf_connection_failed(tf_conn_owner(event.conn), event.code, event.text);

@@ -72,6 +72,7 @@ struct tf_node {
     struct event *store_event;
     tf_store_state store_state; /* that was told last */
     uint64_t store_turns;
+    int64_t clock_save_ms; /* when the next save is due, on the steady clock */
     size_t store_damage;        /* ranges that were told */
     tf_store store;
     tf_hub *hub;
@@ -135,6 +136,14 @@ bool tf_node_store_watch(tf_node *node);
 bool tf_node_store_sleep(tf_node *node);
 /* The loop has waited. */
 void tf_node_store_awake(tf_node *node);
+/* Runs the hub once and logs its notices. True: there is more to do. */
+bool tf_node_run_hub(tf_node *node);
+
+/* -- node_clock.c -------------------------------------------------------------------------------------------------- */
+
+void tf_node_clock_resume(tf_node *node);
+/* Saves at most once a minute, unless is_final. */
+void tf_node_clock_save(tf_node *node, tf_time now, bool is_final);
 
 /* -- node_poll.c --------------------------------------------------------------------------------------------------- */
 

@@ -67,6 +67,22 @@ static void tell_opened(tf_node *node)
     tell_damage(node);
 }
 
+bool tf_node_run_hub(tf_node *node)
+{
+    const tf_hub_notice *notice = NULL;
+    tf_time now = tf_edge_now();
+    bool more = tf_hub_run(node->hub, now, tf_edge_wall_ms());
+    for (size_t count = tf_hub_take_notices(node->hub, &notice); count > 0; count--, notice++) {
+        tf_log_peer peer = tf_node_log_peer(node, &notice->peer);
+        tf_log_field fields[] = {tf_log_bytes("reason", tf_slice_of(notice->reason, notice->reason_len)),
+                                 tf_log_bytes("name", tf_slice_of(notice->name, notice->name_len))};
+        tf_log_write(node->config.log, TF_LOG_WARN, notice->event, notice->has_peer ? &peer : NULL, fields,
+                     notice->name_len > 0 ? 2 : 1);
+    }
+    tf_node_clock_save(node, now, false);
+    return more;
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static tf_err open_memory(tf_node *node)
@@ -156,6 +172,7 @@ void tf_node_store_close(tf_node *node)
     if (node->store_event != NULL) {
         event_free(node->store_event);
     }
+    tf_node_clock_save(node, tf_edge_now(), true);
     tf_disk_store_close(node->disk);
     tf_memory_store_free(node->memory);
 }

@@ -58,6 +58,9 @@ tf_slice tf_ended_text(tf_slice reason)
     if (tf_slice_eq(reason, tf_slice_str("forbidden"))) {
         return tf_slice_str("read access to the channel was withdrawn");
     }
+    if (tf_slice_eq(reason, tf_slice_str("deleted"))) {
+        return tf_slice_str("the channel was deleted");
+    }
     return tf_slice_str("the subscription is over");
 }
 
@@ -66,7 +69,8 @@ static tf_asked asked_of(tf_ask_kind kind)
     static const tf_asked asked[] = {[TF_ASK_CHANNELS] = TF_ASKED_CHANNELS, [TF_ASK_INFO] = TF_ASKED_INFO,
                                      [TF_ASK_TRIM] = TF_ASKED_TRIM,         [TF_ASK_GAPS] = TF_ASKED_GAPS,
                                      [TF_ASK_READ] = TF_ASKED_READ,         [TF_ASK_FORGET] = TF_ASKED_FORGET,
-                                     [TF_ASK_REFS] = TF_ASKED_REFS};
+                                     [TF_ASK_REFS] = TF_ASKED_REFS,         [TF_ASK_DELETE] = TF_ASKED_DELETE,
+                                     [TF_ASK_FORGET_KEYS] = TF_ASKED_FORGET_KEYS};
     return asked[kind];
 }
 
@@ -344,6 +348,18 @@ tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out)
     return err == TF_OK ? remote_get(peer, index, out) : err;
 }
 
+void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_ms)
+{
+    if (channel != NULL && timestamp_ms >= 0) {
+        tf_client_set_last_ack(channel->peer->client, channel->index, seq, timestamp_ms);
+    }
+}
+
+uint32_t tf_peer_window(const tf_peer *peer)
+{
+    return peer == NULL ? 0 : tf_client_window(peer->client);
+}
+
 tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 {
     if (channel == NULL || !tf_send_is_valid(send)) {
@@ -474,6 +490,22 @@ tf_err tf_remote_ask_read(tf_remote *channel, uint64_t from, uint64_t to, uint64
 tf_err tf_remote_ask_forget(tf_remote *channel, tf_slice name, uint64_t cookie)
 {
     return ask(channel, (tf_ask){.kind = TF_ASK_FORGET, .name = name, .cookie = cookie});
+}
+
+tf_err tf_remote_ask_forget_of(tf_remote *channel, const tf_node_id *owner, tf_slice name, uint64_t cookie)
+{
+    tf_ask question = {.kind = TF_ASK_FORGET, .name = name, .cookie = cookie, .owner = owner};
+    return owner == NULL ? TF_ERR_USAGE : ask(channel, question);
+}
+
+tf_err tf_remote_ask_forget_keys(tf_remote *channel, uint64_t age_ms, uint64_t cookie)
+{
+    return ask(channel, (tf_ask){.kind = TF_ASK_FORGET_KEYS, .from = age_ms, .cookie = cookie});
+}
+
+tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie)
+{
+    return ask(channel, (tf_ask){.kind = TF_ASK_DELETE, .cookie = cookie});
 }
 
 tf_err tf_remote_close(tf_remote *channel)

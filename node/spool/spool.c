@@ -24,6 +24,7 @@ typedef struct entry {
 } entry;
 
 struct tf_spool {
+    uint64_t window;
     tf_files files;
     const tf_mem *mem;
     tf_file *lock;
@@ -255,8 +256,16 @@ static tf_err reserve(tf_spool *spool, size_t need)
     return TF_OK;
 }
 
+/* The highest number that may be handed out now. */
+static uint64_t reach(const tf_spool *spool)
+{
+    tf_list_node *first = tf_list_first(&spool->entries);
+    return first == NULL || spool->window == 0 ? UINT64_MAX : entry_at(first)->number - 1 + spool->window;
+}
+
 tf_err tf_spool_put(tf_spool *spool, const tf_spool_message *message, int64_t now_ms, bool at_once)
 {
+    at_once = at_once && spool->durable + spool->batch_count < reach(spool);
     tf_store_op op = {.kind = TF_STORE_APPEND,
                       .channel = CHANNEL,
                       .message = {.seq = spool->durable + spool->batch_count + 1,
@@ -310,7 +319,23 @@ tf_err tf_spool_sync(tf_spool *spool)
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
-/* Everything that is durable may have been sent from now on. */
+void tf_spool_set_window(tf_spool *spool, uint64_t window)
+{
+    spool->window = window;
+}
+
+void tf_spool_set_last_ack(tf_spool *spool, uint64_t seq, int64_t timestamp_ms)
+{
+    spool->state.progress.ack_seq = seq;
+    spool->state.progress.ack_ms = timestamp_ms;
+}
+
+const tf_spool_progress *tf_spool_get_progress(const tf_spool *spool)
+{
+    return &spool->state.progress;
+}
+
+/* Everything that is durable and within the window may have been sent from now on. */
 static tf_err note_sending(tf_spool *spool, int64_t now_ms)
 {
     tf_spool_progress before = spool->state.progress;
@@ -318,7 +343,7 @@ static tf_err note_sending(tf_spool *spool, int64_t now_ms)
     if (progress->answered >= progress->sent_to) {
         progress->sent_ms = now_ms; /* none of those that were noted earlier is left */
     }
-    progress->sent_to = spool->durable;
+    progress->sent_to = spool->durable < reach(spool) ? spool->durable : reach(spool);
     tf_err err = tf_spool_state_keep(&spool->state, true);
     if (err != TF_OK) {
         spool->state.progress = before;
@@ -341,7 +366,7 @@ static tf_spool_message message_of(const entry *e)
 tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out)
 {
     entry *e = spool->next == &spool->entries.head ? NULL : entry_at(spool->next);
-    if (e == NULL || e->number > spool->durable) {
+    if (e == NULL || e->number > spool->durable || e->number > reach(spool)) {
         return TF_ERR_CLOSED;
     }
     if (!e->at_once && e->number > spool->state.progress.sent_to) {

@@ -54,6 +54,11 @@ TF_MUST_CHECK tf_err tf_spool_put(tf_spool *spool, const tf_spool_message *messa
  * more (what was put may or may not be found by the next process; it has not been handed out). */
 TF_MUST_CHECK tf_err tf_spool_sync(tf_spool *spool);
 
+/* Hands out at most so many messages beyond those that are done (0: no limit). Only those count as possibly sent. */
+void tf_spool_set_window(tf_spool *spool, uint64_t window);
+/* Keeps the relay's last ack with the progress; see tf_remote_set_last_ack. */
+void tf_spool_set_last_ack(tf_spool *spool, uint64_t seq, int64_t timestamp_ms);
+const tf_spool_progress *tf_spool_get_progress(const tf_spool *spool);
 /* The oldest durable message that was not taken; valid until the next call. TF_ERR_CLOSED: none. TF_ERR_IO, FULL, NOMEM:
  * it could not be noted that it is sent: do not send it, ask again later. */
 TF_MUST_CHECK tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out);

@@ -74,6 +74,8 @@ static void progress_write(uint8_t block[BLOCK], uint64_t serial, const tf_spool
     tf_wr_u64(&w, progress->answered);
     tf_wr_u64(&w, progress->sent_to);
     tf_wr_u64(&w, (uint64_t)progress->sent_ms);
+    tf_wr_u64(&w, progress->ack_seq);
+    tf_wr_u64(&w, (uint64_t)progress->ack_ms);
     seal(block);
 }
 
@@ -87,6 +89,8 @@ static bool progress_read(const uint8_t block[BLOCK], size_t place, uint64_t *se
     out->answered = tf_rd_u64(&r);
     out->sent_to = tf_rd_u64(&r);
     out->sent_ms = (int64_t)tf_rd_u64(&r);
+    out->ack_seq = tf_rd_u64(&r);
+    out->ack_ms = (int64_t)tf_rd_u64(&r);
     return is_sealed(block) && *serial % 2 == place % 2 && *serial < INT64_MAX && out->answered < TF_LOG_LSN_MAX;
 }
 

@@ -2,7 +2,8 @@
  *
  * Three blocks of 4096 bytes, big-endian. The first is written once: "TFSPOOL\n", version u32, identity and relay (32 bytes
  * each), length of the channel's name u8, the name; the other two take turns: serial u64, answered u64, sent_to u64,
- * sent_ms u64. At byte 504 of each block stands the XXH3 (64 bits) of the 504 bytes before it. The valid one with the higher
+ * sent_ms u64, ack_seq u64, ack_ms u64, zeros.
+ * At byte 504 of each block stands the XXH3 (64 bits) of the 504 bytes before it. The valid one with the higher
  * serial counts. A block that was synced is not written again before the other one was synced, so a torn write costs
  * nothing that was promised; writes that were not synced survive the end of the process, but not of the machine.
  * One thread. */
@@ -28,6 +29,8 @@ typedef struct tf_spool_progress {
     uint64_t answered; /* this one and all before it need not be sent any more */
     uint64_t sent_to;  /* this one and all before it may have been sent, */
     int64_t sent_ms;   /* but none that is not answered before this time; milliseconds since 1970 */
+    uint64_t ack_seq;  /* seq and timestamp of the relay's last ack of a new message; 0: unknown */
+    int64_t ack_ms;
 } tf_spool_progress;
 
 typedef struct tf_spool_state {

@@ -1,8 +1,8 @@
 /* What the hub asks of a store of channels (S2, S3, S6, S10, S11, S12): a table of functions with a context.
  *
  * Writing is asynchronous: the hub hands over one group of changes at a time with `submit` and learns of its end by
- * `poll`; a group whose outcome is not known yet (a failed fsync, a lost reply) is not completed until it is. Reading is
- * by sequence number and may answer LATER; finding (by name, by key, by time) answers at once.
+ * `poll`; a group whose outcome is not known yet (a failed fsync, a lost reply) is not completed until it is. No call
+ * waits for a disk. A call that cannot answer yet says so; repeat it with the same arguments after TF_STORE_READ_READY.
  * The hub serializes all calls; nothing calls back. Functions may not be NULL. Implementations: node/store/memory/memory.h,
  * node/store/disk/disk.h. */
 #ifndef TF_NODE_STORE_STORE_H
@@ -36,7 +36,10 @@ typedef struct tf_store_key {
 } tf_store_key;
 
 /* Numbers of channels go from 1 and are below it: what is on a disk and says another is damaged. */
-#define TF_STORE_NUMBER_END ((uint64_t)TF_CHANNELS_MAX * 16)
+#define TF_STORE_NUMBER_END ((uint64_t)1 << 48)
+
+#define TF_STORE_TIMELINE_MAX 1024u /* bytes */
+#define TF_STORE_SEQ_LATER 0u       /* from find_time and find_bytes: not known yet */
 
 typedef struct tf_store_channel {
     uint64_t number; /* the store's name for it, never reused */
@@ -48,7 +51,15 @@ typedef struct tf_store_channel {
     uint64_t bytes;           /* client ids, metas and bodies of what is kept (S12); may lag behind by one trimmed block */
     bool closed;
     tf_slice name; /* valid until the next call on the store */
+    tf_slice timeline; /* the last one that an append carried; valid like the name */
+    uint64_t appended; /* like `bytes`, but including trimmed messages */
 } tf_store_channel;
+
+/* An estimate of a channel's stored keys. */
+typedef struct tf_store_key_usage {
+    uint64_t count;
+    uint64_t bytes;
+} tf_store_key_usage;
 
 /* The position of a durable subscription. */
 typedef struct tf_store_cursor {
@@ -67,7 +78,8 @@ typedef enum tf_store_op_kind {
     TF_STORE_TRIM,   /* what is below `seq` is no longer kept; never moves back */
     TF_STORE_FORGET, /* the keys of messages with a timestamp below `time_ms` are forgotten; never moves back */
     TF_STORE_EPOCH,  /* the channel's numbering goes on under a new epoch */
-    TF_STORE_CURSOR
+    TF_STORE_CURSOR,
+    TF_STORE_DELETE /* removes the channel with its messages, keys and cursors; no later op may name it */
 } tf_store_op_kind;
 
 typedef struct tf_store_op {
@@ -78,6 +90,7 @@ typedef struct tf_store_op {
     uint64_t seq;       /* TRIM: 1 to head + 1 */
     int64_t time_ms;    /* FORGET */
     tf_stored message;  /* APPEND, complete: the hub gives seq, epoch and timestamp */
+    tf_slice timeline;  /* APPEND: unless empty, replaces the channel's timeline, which only the hub interprets */
     tf_store_cursor cursor; /* CURSOR */
     tf_refusal outcome; /* out: TF_REFUSAL_NONE when it is durable */
 } tf_store_op;
@@ -111,7 +124,7 @@ typedef struct tf_store_table {
     /* Takes a group (never while another is open). Every op is committed or refused by itself, with two rules: after a
      * refused append, later appends of the same channel in the group are refused, too (no hole in its numbers); a
      * refused op leaves nothing behind. Keys (channel, origin, client id) are unique: the hub has looked. A channel that
-     * is created in a group is not named by other ops of it. What frees room (TRIM, FORGET, CLOSE, CURSOR) is taken also
+     * is created in a group is not named by other ops of it. All but CREATE and APPEND are taken also
      * when the store is full. */
     void (*submit)(void *ctx, tf_store_group *group);
     /* False: nothing has happened. */
@@ -121,7 +134,7 @@ typedef struct tf_store_table {
     /* The channels in the order of their numbers, beginning after *position (starts at 0, is moved to the number that
      * was given out); false at the end. */
     bool (*channel_next)(void *ctx, uint64_t *position, tf_store_channel *out);
-    /* The key of a send: TF_OK; TF_ERR_CLOSED: none, or forgotten; TF_ERR_IO. */
+    /* The key of a send: TF_OK; TF_ERR_CLOSED: none, or forgotten; TF_ERR_AGAIN: not known yet; TF_ERR_IO. */
     tf_err (*find)(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out);
     /* 1 <= seq <= head. Slices: valid until the next call on the store. */
     tf_store_presence (*read)(void *ctx, uint64_t channel, uint64_t seq, tf_stored *out);
@@ -132,9 +145,11 @@ typedef struct tf_store_table {
      * counts); may be too small by one block. head + 1: not even the newest fits. While that cannot be
      * read, the first that is kept. */
     uint64_t (*find_bytes)(void *ctx, uint64_t channel, uint64_t bytes);
+    /* TF_OK; TF_ERR_AGAIN: not known yet; TF_ERR_IO. */
+    tf_err (*key_usage)(void *ctx, uint64_t channel, tf_store_key_usage *out);
     /* The cursor of that channel, owner and name: TF_OK; TF_ERR_CLOSED: none. */
     tf_err (*cursor_find)(void *ctx, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out);
-    /* The cursors of a channel in no particular order: *position starts at 0; false at the end. No submit meanwhile. */
+    /* The cursors of a channel in no particular order: *position is an index; false at the end. No submit meanwhile. */
     bool (*cursor_next)(void *ctx, uint64_t channel, size_t *position, tf_store_cursor *out);
     /* Damaged ranges that are known, of all channels: as cursor_next. */
     bool (*damage_next)(void *ctx, size_t *position, tf_store_damage *out);
@@ -146,11 +161,24 @@ typedef struct tf_store {
     void *ctx;
 } tf_store;
 
+/* A store's copy of a channel's timeline. */
+typedef struct tf_store_timeline {
+    uint8_t *bytes;
+    size_t len;
+    size_t capacity;
+} tf_store_timeline;
+
 /* What a key remembers of a body (XXH3, 64 bits, without a secret: only a sender's own sends are compared by it). */
 uint64_t tf_store_digest(tf_slice body);
 /* The id of a message (S1): the epoch in hexadecimal, '-', the seq in decimal. Returns its length. */
 size_t tf_stored_id(uint64_t epoch, uint64_t seq, uint8_t out[TF_ACTIVITY_ID_MAX]);
 /* What a message counts for in tf_store_channel.bytes. */
 uint64_t tf_stored_bytes(const tf_stored *message);
+/* True for the ops that remove messages or keys. */
+bool tf_store_op_deletes(tf_store_op_kind kind);
+/* Makes a store's copy of a timeline able to hold `len` bytes, keeping its content. False: out of memory. */
+TF_MUST_CHECK bool tf_store_timeline_reserve(tf_store_timeline *timeline, const tf_mem *mem, size_t len);
+/* Replaces the content within the reserved size. Empty bytes change nothing. */
+void tf_store_timeline_set(tf_store_timeline *timeline, tf_slice bytes);
 
 #endif

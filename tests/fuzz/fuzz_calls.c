@@ -95,6 +95,17 @@ static tf_err copy_args_send(tf_slice in, tf_writer *out, bool *whole)
     return err;
 }
 
+static tf_err copy_args_forget_keys(tf_slice in, tf_writer *out, bool *whole)
+{
+    uint64_t age_ms = 0;
+    (void)whole;
+    tf_err err = tf_args_forget_keys_read(in, &age_ms);
+    if (err == TF_OK) {
+        tf_args_forget_keys_write(out, age_ms);
+    }
+    return err;
+}
+
 static tf_err copy_args_none(tf_slice in, tf_writer *out, bool *whole)
 {
     (void)whole;
@@ -204,6 +215,7 @@ static copy_fn *const kinds[] = {
     copy_result_info,  copy_result_trim,     copy_result_gaps,      copy_result_read,         copy_result_refusal,
     copy_channel_state, copy_cursor_state,   copy_hole,             copy_activity,            copy_gap,
     copy_ended,        copy_args_name,       copy_args_refs,        copy_result_refs,         copy_ref_state,
+    copy_args_forget_keys,
 };
 
 /* Too little room is told and not overstepped. */

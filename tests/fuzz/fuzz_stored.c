@@ -1,5 +1,6 @@
 /* What the store keeps as bytes that check themselves: records, headers of segments and groups, blocks, parts of keys,
- * manifests. The sums are made right here, as if a fault of ours had written what the input says. Any bytes are
+ * spans, manifests, and timelines.
+ * The sums are made right here, as if a fault of ours had written what the input says. Any bytes are
  * damage, or what was read lies within its limits, is written and read again as the same.
  * Input: one byte (which kind), then the bytes. */
 #include <stdio.h>
@@ -8,9 +9,11 @@
 #include <openssl/evp.h>
 #include <xxhash.h>
 
+#include "node/hub/timeline.h"
 #include "node/lab/sim/support.h"
 #include "node/store/index/db_block.h"
 #include "node/store/index/db_part.h"
+#include "node/store/index/db_span.h"
 #include "node/store/log/log_segment.h"
 #include "node/store/log/record.h"
 #include "node/store/tools/manifest.h"
@@ -39,7 +42,7 @@ static void check_same_message(const tf_stored *m, const tf_stored *n)
 static void check_same_op(const tf_store_op *a, const tf_store_op *b)
 {
     TF_ASSERT(a->kind == b->kind && a->channel == b->channel && a->epoch == b->epoch && a->seq == b->seq);
-    TF_ASSERT(a->time_ms == b->time_ms && tf_slice_eq(a->name, b->name));
+    TF_ASSERT(a->time_ms == b->time_ms && tf_slice_eq(a->name, b->name) && tf_slice_eq(a->timeline, b->timeline));
     check_same_message(&a->message, &b->message);
     TF_ASSERT(a->cursor.channel == b->cursor.channel && a->cursor.epoch == b->cursor.epoch);
     TF_ASSERT(a->cursor.next == b->cursor.next && a->cursor.moved_ms == b->cursor.moved_ms);
@@ -218,6 +221,33 @@ static void run_part(uint8_t *bytes, size_t len)
     tf_db_entries_clear(&entries);
 }
 
+static void run_span(uint8_t *bytes, size_t len)
+{
+    uint8_t out[TF_DB_SPAN_BYTES];
+    tf_db_span span;
+    tf_db_span again;
+    if (len >= SUM_LEN) {
+        put_u64(bytes + len - SUM_LEN, XXH3_64bits(bytes, len - SUM_LEN));
+    }
+    if (tf_db_span_read(tf_slice_of(bytes, len), &span) == TF_OK) {
+        TF_ASSERT(tf_db_span_read(tf_slice_of(out, tf_db_span_write(&span, out)), &again) == TF_OK);
+        TF_ASSERT(again.count == span.count && memcmp(&again.series, &span.series, sizeof(span.series)) == 0);
+        TF_ASSERT(memcmp(again.counters, span.counters, span.count * sizeof(span.counters[0])) == 0);
+        TF_ASSERT(memcmp(again.keys, span.keys, span.count * sizeof(span.keys[0])) == 0);
+    }
+}
+
+static void run_timeline(tf_slice timeline)
+{
+    uint8_t out[TF_STORE_TIMELINE_MAX];
+    tf_mark mark = {1, 2};
+    tf_mark last;
+    (void)tf_timeline_first(timeline, &mark);
+    TF_ASSERT(tf_timeline_floor(timeline, mark.steady_ms - 1) == 0 && tf_timeline_floor(timeline, 1ll << 52) >= 0);
+    TF_ASSERT(tf_timeline_last(tf_slice_of(out, tf_timeline_add(timeline, mark, out)), &last));
+    TF_ASSERT(last.timestamp_ms == mark.timestamp_ms && last.steady_ms == mark.steady_ms);
+}
+
 /* -- manifests ----------------------------------------------------------------------------------------------------- */
 
 /* The text, and the line with its sum behind it. For free(). */
@@ -264,7 +294,7 @@ static void run_manifest(tf_slice text)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     tf_slice input = tf_slice_of(data, size);
-    unsigned kind = tf_fuzz_u8(&input) % 6;
+    unsigned kind = tf_fuzz_u8(&input) % 8;
     uint8_t *exact = tf_test_exact(input);
     switch (kind) {
     case 0:
@@ -281,6 +311,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         break;
     case 4:
         run_part(exact, input.len);
+        break;
+    case 6:
+        run_span(exact, input.len);
+        break;
+    case 7:
+        run_timeline(tf_slice_of(exact, input.len < TF_STORE_TIMELINE_MAX ? input.len : TF_STORE_TIMELINE_MAX));
         break;
     default:
         run_manifest(tf_slice_of(exact, input.len));

@@ -190,6 +190,9 @@ def entry(number, origin):
 
 
 def stored():
+    key = var(1) + var(2) + var(300) + bytes(8)
+    yield "span", b"\x06\x01" + bytes(56) + key * 80 + bytes(8)
+    yield "timeline", b"\x07" + b"".join(struct.pack(">QQ", 7 * i, 1000 * i) for i in range(64))
     for name, data in records():
         yield "record_" + name, b"\x00" + data
     yield "segment", b"\x01" + bytes(16) + struct.pack(">IIQQQ", 1, 0, 7, 9, 1 << 20) + bytes(464)

@@ -11,7 +11,7 @@ URI = f"twofold://{ID}@127.0.0.1:1"
 def test_wrong_usage_of_channel_and_cat(world):
     one = ["cat", URI, "c"]
     check_rows(world, [
-        (["channel"], USAGE, "ls, info, create, close, trim or gaps", "twofold help channel"),
+        (["channel"], USAGE, "ls, info, create, close, trim, gaps, delete", "twofold help channel"),
         (["channel", "list", URI], USAGE, "'list'", "ls, info"),
         (["channel", "ls"], USAGE, "ls needs a URI", "twofold://NODEID@HOST:PORT"),
         (["channel", "ls", URI, "c"], USAGE, "ls needs a URI and nothing else"),

@@ -2,11 +2,13 @@
 # takes long
 import json
 import os
+import shutil
 import signal
 import subprocess
 import tarfile
 
 import lib
+import machine
 
 RELEASE = "0736398"
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
@@ -75,6 +77,43 @@ def test_spool(world):
     relay = start(world, "clean")
     world.pub(relay.uri, "spooled", "--spool", "spool").ends(lib.OK)
     assert world.twofold("cat", "-i", world.key("sub"), relay.uri, "spooled").succeeds() == lines(1, 50)
+
+
+def test_tools_read_a_store_that_was_not_migrated(world):
+    expected = unpack(world)["killed"]
+    world.twofold("store", "check", "--data", "killed").ends(lib.OK)
+    world.twofold("backup", "--data", "killed", "again").ends(lib.OK)
+    world.twofold("restore", "--data", "restored", "again").ends(lib.OK)
+    check_messages(world, start(world, "restored"), expected, ignored=("epoch",))
+
+
+def test_upgrade_keeps_old_keys_for_a_whole_dedup_age(world):
+    unpack(world)
+    clock = machine.control(world)
+    clock.passed_s = 365 * machine.DAY
+    relay = world.relay("-c", world.write("new.conf", '[channel "*"]\nmax_count = 10\n'), "--accept", "any",
+                        data="clean")
+    machine.until(lambda: machine.info(world, relay, "news")["first"] == 91)
+    clock.passed_s += 6 * machine.DAY
+    assert machine.info(world, relay, "news")["keys"] == 100
+    assert machine.is_duplicate(world, relay, "line-1", "news")
+    clock.passed_s += 2 * machine.DAY
+    machine.until(lambda: machine.info(world, relay, "news")["keys"] == 0)
+
+
+def test_migration_waits_for_room_on_a_full_disk(world):
+    expected = unpack(world)["killed"]
+    with machine.small_disk(world, "16m"):
+        shutil.copytree(world.path("killed"), world.path("disk/relay"), ignore=shutil.ignore_patterns("spare"))
+        machine.fill_disk(world)
+        relay = start(world, "disk/relay")
+        assert machine.is_duplicate(world, relay, "line-1", "news")
+        os.unlink(world.path("disk/filler"))
+        check_messages(world, relay, expected)
+        world.pub(relay.uri, "more", "--count", "20000", "--size", "100").succeeds()
+        machine.until(lambda: machine.info(world, relay, "more")["keys"] == 20000)
+        machine.stop(relay)
+        world.twofold("store", "check", "--data", "disk/relay").ends(lib.OK)
 
 
 def released_binary():

@@ -3,40 +3,14 @@ what it cannot keep, goes on by itself, names what is lost and serves the rest; 
 import glob
 import json
 import os
+import shutil
 import signal
 import subprocess
 
 import lib
+from machine import channel, fill_disk, info, is_duplicate, mounted, small_disk, stop
 
 SMALL = "[store]\nsegment_size = 256KiB\nlog_size = 1MiB\n"
-
-
-class SmallDisk:
-    """A file system of its own, of few MiB."""
-
-    def __init__(self, world, size):
-        self.path = world.path("disk")
-        os.mkdir(self.path)
-        mount = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", self.path],
-                               capture_output=True, check=False)
-        if mount.returncode != 0:
-            raise lib.Skip("no file system can be mounted here: " + mount.stderr.decode().strip())
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        subprocess.run(["umount", "-l", self.path], check=False)
-
-    def fill(self, leave=0):
-        """All that is free but `leave` bytes goes to a file."""
-        state = os.statvfs(self.path)
-        size = state.f_bavail * state.f_frsize - leave
-        with open(os.path.join(self.path, "filler"), "wb") as file:
-            file.write(b"x" * max(0, size))
-
-    def empty(self):
-        os.unlink(os.path.join(self.path, "filler"))
 
 
 def small_relay(world, **more):
@@ -69,7 +43,7 @@ def same_ids(messages, acks):
 
 
 def test_full_disk_is_refused_read_and_recovered_by_trimming(world):
-    with SmallDisk(world, "8m"):
+    with small_disk(world, "8m"):
         relay = small_relay(world)
         acks = fill_up(world, relay, 1000)
         head = max(ack["seq"] for ack in acks)
@@ -89,17 +63,85 @@ def test_full_disk_is_refused_read_and_recovered_by_trimming(world):
 
 
 def test_disk_filled_by_others_is_recovered_when_they_go(world):
-    with SmallDisk(world, "8m") as disk:
+    with small_disk(world, "8m"):
         relay = small_relay(world)
         world.pub(relay.uri, "c", "before", "--json").succeeds()
-        disk.fill()
+        fill_disk(world)
         acks = fill_up(world, relay, 1000)
         pub = world.pub(relay.uri, "c", "--json", stdin=b"while it is full\n")
-        disk.empty()
+        os.unlink(world.path("disk/filler"))
         late = acks_of(pub.succeeds())  # it was refused, retried, and got through
         head = late[0]["seq"]
         assert head == max(ack["seq"] for ack in acks) + 1, (late, acks[-1])
         same_ids(stored(world, relay, head), acks + late)
+
+
+def fill_with_keys(world, *source):
+    """Retention keeps the bodies small. Returns a relay that was started again on the full disk."""
+    config = world.write("keys.conf", SMALL + '[channel "c"]\nmax_count = 100\n[limits]\nmax_in_flight = 1024\n')
+    relay = world.relay("-c", config, data="disk/relay")
+    assert not is_duplicate(world, relay, "old")
+    assert "store_full" in world.pub(relay.uri, "c", *source, "--retry-limit", "3s").ends(lib.NEGATIVE)[1]
+    assert "reason=Success" not in relay.err.text()
+    stop(relay)
+    relay = world.relay("-c", config, data="disk/relay")
+    assert len(stored(world, relay, 100)) == 100
+    assert is_duplicate(world, relay, "old"), "a key was forgotten to make room"
+    assert info(world, relay)["key_bytes"] > 500000
+    return relay
+
+
+def check_recovered(world, relay):
+    world.pub(relay.uri, "c", "--count", "20000").succeeds()
+    stop(relay)
+    world.twofold("store", "check", "--data", "disk/relay").ends(lib.OK)
+
+
+def test_o1_disk_full_of_generated_keys_is_recovered_by_forgetting_them(world):
+    with small_disk(world, "4m"):
+        relay = fill_with_keys(world, "--count", "3000000")
+        channel(world, relay, "forget-keys", "c").succeeds()
+        check_recovered(world, relay)
+
+
+def test_o1_disk_full_of_chosen_keys_is_recovered_by_deleting_the_channel(world):
+    lines = world.write("lines", b"\n".join(lib.numbered_lines(100000, 30)))
+    with small_disk(world, "6m"):
+        relay = fill_with_keys(world, "-f", lines, "--id-from", "sha256")
+        channel(world, relay, "delete", "c").succeeds()
+        check_recovered(world, relay)
+
+
+def test_o1_restarts_on_a_disk_without_a_free_block_leave_room_for_a_trim(world):
+    with small_disk(world, "8m"):
+        relay = small_relay(world)
+        head = fill_up(world, relay, 1000)[-1]["seq"]
+        for first in range(2, 7):  # each start that writes uses up a segment
+            stop(relay)
+            fill_disk(world)
+            relay = small_relay(world)
+            channel(world, relay, "trim", "c", "--before", str(first)).succeeds()
+            assert stored(world, relay, 1)[0]["seq"] == first
+        channel(world, relay, "trim", "c", "--before", str(head)).succeeds()
+        check_recovered(world, relay)
+
+
+def test_a6_trim_is_answered_on_a_full_btrfs(world):
+    if not shutil.which("mkfs.btrfs"):
+        raise lib.Skip("btrfs-progs is not installed")
+    os.truncate(world.write("image", ""), 128 << 20)
+    subprocess.run(["mkfs.btrfs", "-q", world.path("image")], check=True, capture_output=True)
+    with mounted(world, "-o", "loop", world.path("image")):
+        relay = small_relay(world)
+        world.pub(relay.uri, "c", "--count", "2000", "--size", "1000").succeeds()
+        for path in ("index.db", "index.db-shm", "spare", "log"):
+            flags = subprocess.check_output(["lsattr", "-d", world.path("disk/relay/store/" + path)]).split()[0]
+            assert b"C" in flags, f"{path} is copied on write"
+        for first in (500, 1000, 1500):
+            fill_disk(world)
+            channel(world, relay, "trim", "c", "--before", str(first)).succeeds()
+        os.unlink(world.path("disk/filler"))
+        check_recovered(world, relay)
 
 
 # -- damage --------------------------------------------------------------------------------------------------------------

@@ -22,3 +22,9 @@ tf_library(tf_session_pair SOURCES session_pair.c LINK tf_router tf_support)
 
 # Apart from the rest: who links it has these calls in place of the C library's.
 tf_library(tf_faulty_sockets SOURCES faulty_sockets.c LINK tf_support)
+
+# Preloaded into programs of any build, so it has no sanitizer.
+add_library(machine MODULE machine.c)
+target_compile_definitions(machine PRIVATE _GNU_SOURCE)
+target_compile_options(machine PRIVATE -fno-sanitize=all)
+target_link_options(machine PRIVATE -fno-sanitize=all)

@@ -1,5 +1,6 @@
 #include "tests/support/check_main.h"
 #include "tests/unit/store_suite_internal.h"
+#include "tests/unit/store_lookup.h"
 
 #define TESTS_MAX 64u
 
@@ -133,7 +134,7 @@ void suite_change(tf_store_op_kind kind, uint64_t channel, uint64_t value)
 tf_err suite_find_key(uint64_t channel, uint8_t origin, tf_slice client_id, tf_store_key *out)
 {
     tf_node_id id = suite_node_of(origin);
-    return suite_it.table->find(suite_it.ctx, channel, &id, client_id, out);
+    return lookup_key(suite_it, channel, &id, client_id, out);
 }
 
 /* The key of c-<seq> of origin 1: there, and of that message? */

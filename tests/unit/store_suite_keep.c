@@ -1,5 +1,6 @@
 /* What is trimmed and forgotten; finding by time and size. */
 #include "tests/unit/store_suite_internal.h"
+#include "tests/unit/store_lookup.h"
 
 /* -- trim, forget -------------------------------------------------------------------------------------------------- */
 
@@ -53,8 +54,8 @@ START_TEST(store_channel_of_which_all_was_trimmed_goes_on)
         tf_store_channel found = suite_find_channel("room");
         ck_assert(found.first == 11 && found.head == 10 && found.timestamp_ms == 100);
         ck_assert(suite_read_at(channel, 10, &stored) == TF_STORE_GONE && stored.seq == 11);
-        ck_assert_uint_eq(suite_it.table->find_time(suite_it.ctx, channel, 0), 11);
-        ck_assert_uint_eq(suite_it.table->find_bytes(suite_it.ctx, channel, 1), 11);
+        ck_assert_uint_eq(lookup_time(suite_it, channel, 0), 11);
+        ck_assert_uint_eq(lookup_bytes(suite_it, channel, 1), 11);
         suite_again();
     }
     suite_append_range(channel, 11, 12, 10);
@@ -156,13 +157,13 @@ START_TEST(store_time_finds_the_first_kept_message_not_older)
     } rows[] = {{INT64_MIN, 3}, {0, 3}, {30, 3}, {31, 4}, {40, 4}, {50, 5}, {51, 6}, {INT64_MAX, 6}};
     suite_begin();
     uint64_t channel = suite_make_channel("room");
-    ck_assert_uint_eq(suite_it.table->find_time(suite_it.ctx, channel, 5), 1);
+    ck_assert_uint_eq(lookup_time(suite_it, channel, 5), 1);
     suite_append_range(channel, 1, 5, 1);
-    ck_assert_uint_eq(suite_it.table->find_time(suite_it.ctx, channel, 5), 1);
+    ck_assert_uint_eq(lookup_time(suite_it, channel, 5), 1);
     suite_change(TF_STORE_TRIM, channel, 3);
     for (unsigned round = 0; round < 2; round++) {
         for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-            ck_assert_uint_eq(suite_it.table->find_time(suite_it.ctx, channel, rows[i].time), rows[i].seq);
+            ck_assert_uint_eq(lookup_time(suite_it, channel, rows[i].time), rows[i].seq);
         }
         suite_again();
     }
@@ -182,7 +183,7 @@ START_TEST(store_messages_of_one_time_are_found_from_the_first)
     }
     for (int64_t time = 0; time <= 4; time++) {
         uint64_t expected = time <= 1 ? 1 : (uint64_t)(time - 1) * 3 + 1;
-        ck_assert_uint_eq(suite_it.table->find_time(suite_it.ctx, channel, time), expected);
+        ck_assert_uint_eq(lookup_time(suite_it, channel, time), expected);
     }
     suite_end();
 }
@@ -202,7 +203,7 @@ START_TEST(store_bytes_find_the_newest_messages_that_fit)
     for (unsigned round = 0; round < 2; round++) {
         for (uint64_t bytes = 0; bytes <= 3100; bytes += 5) {
             uint64_t exact = bytes / 10 >= 250 ? 51 : 301 - bytes / 10;
-            uint64_t found = suite_it.table->find_bytes(suite_it.ctx, channel, bytes);
+            uint64_t found = lookup_bytes(suite_it, channel, bytes);
             ck_assert_msg(found <= exact && found + suite_impl->block >= exact && found >= 51, "%llu bytes: %llu",
                           (unsigned long long)bytes, (unsigned long long)found);
         }
@@ -212,12 +213,63 @@ START_TEST(store_bytes_find_the_newest_messages_that_fit)
 }
 END_TEST
 
+START_TEST(o9_deleted_channel_leaves_nothing)
+{
+    tf_store_channel found;
+    uint64_t before = 0;
+    suite_begin();
+    uint64_t other = suite_make_channel("other");
+    suite_append_range(other, 1, 3, 10);
+    for (unsigned round = 0; round < 4; round++) {
+        uint64_t channel = suite_make_channel("room");
+        ck_assert(channel > before && !suite_has_key(channel, 1) && suite_cursor_at(channel, 1, "c") == 0);
+        tf_store_op cursor = suite_cursor_op(channel, 1, "c", 2);
+        suite_append_range(channel, 1, 10, 10);
+        suite_submit_all(&cursor, 1);
+        if (round & 1) {
+            suite_again();
+        }
+        suite_change(TF_STORE_DELETE, channel, 0);
+        if (round & 2) {
+            suite_again();
+        }
+        ck_assert(suite_it.table->channel_find(suite_it.ctx, tf_slice_str("room"), &found) == TF_ERR_CLOSED);
+        before = channel;
+    }
+    tf_store_stats stats;
+    suite_it.table->get_stats(suite_it.ctx, &stats);
+    ck_assert(stats.channels == 1 && stats.messages == 3 && suite_has_key(other, 3));
+    suite_end();
+}
+END_TEST
+
+START_TEST(store_keeps_the_last_timeline)
+{
+    static const char *const timelines[] = {"first", "the second", ""};
+    suite_begin();
+    uint64_t channel = suite_make_channel("room");
+    for (uint64_t i = 0; i < 3; i++) {
+        char id[32];
+        tf_store_op op = suite_append_op(channel, i + 1, 1, suite_id_of(i + 1, id), tf_slice_str("body"));
+        op.timeline = tf_slice_str(timelines[i]);
+        suite_submit_all(&op, 1);
+    }
+    for (unsigned round = 0; round < 2; round++) {
+        ck_assert(tf_slice_eq(suite_find_channel("room").timeline, tf_slice_str("the second")));
+        suite_again();
+    }
+    suite_end();
+}
+END_TEST
+
 const TTest *const *suite_tests_keep(void)
 {
-    static const TTest *tests[10];
+    static const TTest *tests[12];
     const TTest *const filled[] = {
         store_trimmed_messages_are_gone_and_keep_their_keys,
         store_trim_never_goes_back,
+        o9_deleted_channel_leaves_nothing,
+        store_keeps_the_last_timeline,
         store_channel_of_which_all_was_trimmed_goes_on,
         store_bytes_are_of_what_is_kept,
         store_forgotten_key_is_not_found_and_its_message_is_kept,

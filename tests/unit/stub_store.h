@@ -19,6 +19,7 @@ typedef struct stub_store {
     uint64_t damaged_from;  /* reads from here ... */
     uint64_t damaged_to;    /* ... to here are DAMAGED; 0: none */
     bool find_fails;
+    uint64_t slow_channel; /* lookups of its keys and times have no answer yet */
     tf_store_group *group; /* held */
     bool done;             /* refused, to be polled */
     size_t groups;
@@ -121,6 +122,9 @@ static inline bool stub_channel_next(void *ctx, uint64_t *position, tf_store_cha
 static inline tf_err stub_find(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out)
 {
     stub_store *stub = ctx;
+    if (channel == stub->slow_channel) {
+        return TF_ERR_AGAIN;
+    }
     return stub->find_fails ? TF_ERR_IO : stub->inner.table->find(stub->inner.ctx, channel, origin, client_id, out);
 }
 
@@ -144,6 +148,9 @@ static inline tf_store_presence stub_read(void *ctx, uint64_t channel, uint64_t 
 static inline uint64_t stub_find_time(void *ctx, uint64_t channel, int64_t timestamp_ms)
 {
     stub_store *stub = ctx;
+    if (channel == stub->slow_channel) {
+        return TF_STORE_SEQ_LATER;
+    }
     return stub->inner.table->find_time(stub->inner.ctx, channel, timestamp_ms);
 }
 
@@ -151,6 +158,12 @@ static inline uint64_t stub_find_bytes(void *ctx, uint64_t channel, uint64_t byt
 {
     stub_store *s = ctx;
     return s->inner.table->find_bytes(s->inner.ctx, channel, bytes);
+}
+
+static inline tf_err stub_key_usage(void *ctx, uint64_t channel, tf_store_key_usage *out)
+{
+    stub_store *s = ctx;
+    return s->inner.table->key_usage(s->inner.ctx, channel, out);
 }
 
 static inline tf_err stub_cursor_find(void *ctx, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
@@ -192,6 +205,7 @@ static inline tf_store stub_get(stub_store *stub)
         .read = stub_read,
         .find_time = stub_find_time,
         .find_bytes = stub_find_bytes,
+        .key_usage = stub_key_usage,
         .cursor_find = stub_cursor_find,
         .cursor_next = stub_cursor_next,
         .damage_next = stub_damage_next,

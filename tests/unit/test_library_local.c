@@ -37,6 +37,28 @@ START_TEST(local_and_remote_see_each_other)
 }
 END_TEST
 
+START_TEST(o9_deleted_channel_can_be_opened_again)
+{
+    start(HOST, (tf_node_config){.accept_any = true, .store = disk()});
+    start(GUEST, (tf_node_config){0});
+    tf_peer *peer = dial_host(NULL);
+    tf_remote *remote = open_remote(peer);
+    tf_local_channel *local = open_local(HOST, NULL);
+    OK(tf_local_subscribe(local, TF_START_NEW, 0));
+    say(local, "a", "old");
+    (void)await(HOST, TF_EVENT_ACK);
+    OK(tf_remote_ask_delete(remote, 0));
+    ck_assert(await(GUEST, TF_EVENT_ANSWER).asked == TF_ASKED_DELETE && has_code(TF_EVENT_ENDED, "deleted"));
+    say(local, "b", "late");
+    ck_assert(has_code(TF_EVENT_REFUSED, "channel_not_found"));
+    OK(tf_remote_send(remote, &(tf_remote_send_args){.body = S("late")}));
+    ck_assert(tf_slice_eq(await(GUEST, TF_EVENT_REFUSED).code, S("channel_not_found")));
+    OK(tf_remote_send(open_remote(peer), &(tf_remote_send_args){.body = S("new")}));
+    ck_assert(await(GUEST, TF_EVENT_ACK).seq == 1);
+    finish();
+}
+END_TEST
+
 START_TEST(local_keys_and_cursor_survive_a_restart)
 {
     start(HOST, (tf_node_config){.store = disk()});
@@ -198,6 +220,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {local_and_remote_see_each_other,
+                                  o9_deleted_channel_can_be_opened_again,
                                   local_keys_and_cursor_survive_a_restart,
                                   local_origin_is_subject_to_access_rules,
                                   local_refusals_name_their_cause,

@@ -306,7 +306,7 @@ START_TEST(cursor_is_taken_over_from_one_that_has_stopped_reading)
 END_TEST
 
 /* Also where nothing is kept, and the first is the next to come. */
-START_TEST(cursor_of_another_numbering_begins_at_the_first_and_says_so)
+START_TEST(o10_cursor_of_an_earlier_epoch_keeps_its_position_and_says_so)
 {
     for (uint64_t first = 3; first <= 6; first += 3) {
         setup s;
@@ -322,9 +322,10 @@ START_TEST(cursor_of_another_numbering_begins_at_the_first_and_says_so)
         restart(&s);
         args = durable_from(TF_FROM_NEW, 0);
         sub = raw_subscribe(s.raw, &args);
-        ck_assert(sub.start.epoch == 4711 && sub.start.next == first && !sub.start.resumed);
-        raw_expect_gap(&sub, first, "epoch");
-        raw_expect_range(&sub, first, 5);
+        uint64_t next = first < 4 ? 4 : first;
+        ck_assert(sub.start.epoch == 4711 && sub.start.next == next && sub.start.resumed == (first < 4));
+        raw_expect_gap(&sub, next, "epoch");
+        raw_expect_range(&sub, next, 5);
         ck_assert_str_eq(raw_outcome(s.raw, raw_confirm(&sub, 4711, then)), "acked");
         restart(&s);
         sub = raw_subscribe(s.raw, &args);
@@ -579,7 +580,7 @@ int main(void)
         cursor_that_is_new_outlives_the_session_that_waits_for_it,
         cursor_is_taken_over_and_the_earlier_subscription_is_told,
         cursor_is_taken_over_from_one_that_has_stopped_reading,
-        cursor_of_another_numbering_begins_at_the_first_and_says_so,
+        o10_cursor_of_an_earlier_epoch_keeps_its_position_and_says_so,
         cursor_below_what_is_kept_gets_a_gap,
         cursor_is_forgotten_and_made_again_by_the_next_confirm,
         cursor_that_was_forgotten_is_made_again_by_the_next_subscribe,

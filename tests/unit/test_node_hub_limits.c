@@ -251,14 +251,13 @@ START_TEST(limits_subscription_that_begins_later_leaves_the_others_alone)
 }
 END_TEST
 
-/* Others than the one in use are let go as soon as nobody has them. */
-START_TEST(limits_channels_in_memory_are_bounded)
+START_TEST(limits_channels_are_bounded)
 {
     static setup s;
     begin_with(&s, &(tf_hub_config){.max_channels = 3});
     ck_assert_str_eq(open_outcome(&s, "a"), "acked");
     ck_assert_str_eq(open_outcome(&s, "b"), "acked");
-    ck_assert_str_eq(open_outcome(&s, "c"), "overloaded");
+    ck_assert_str_eq(open_outcome(&s, "c"), "store_full");
     ck_assert_str_eq(open_outcome(&s, "b"), "acked");
     raw_send_range(s.raw, 1, 2);
     ck_assert_uint_eq(store_head(s.node, "room"), 2);
@@ -499,7 +498,7 @@ int main(void)
         limits_message_that_reaches_what_a_subscriber_takes_is_the_last,
         limits_what_a_sender_hears_of_itself_without_echo,
         limits_subscription_that_begins_later_leaves_the_others_alone,
-        limits_channels_in_memory_are_bounded,
+        limits_channels_are_bounded,
         limits_channels_without_memory_are_not_brought,
         limits_total_rate_of_a_relay_holds,
         limits_origins_are_let_go_with_what_they_were_kept_for,

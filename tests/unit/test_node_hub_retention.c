@@ -101,8 +101,9 @@ START_TEST(retention_by_bytes_asks_the_store_only_after_growth)
     static setup s;
     const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_bytes = UINT64_C(1) << 30};
     begin_with(&s, &(tf_hub_config){.retention = &keeps, .retention_count = 1});
+    raw_send_range(s.raw, 1, 1); /* starts the timeline */
     size_t finds = s.node->stub.finds;
-    raw_send_range(s.raw, 1, 50);
+    raw_send_range(s.raw, 2, 50);
     ck_assert_uint_eq(s.node->stub.finds, finds);
     end(&s);
 }

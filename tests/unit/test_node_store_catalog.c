@@ -20,7 +20,7 @@ static void begin(fixture *f)
 {
     tf_test_heap_init(&f->heap);
     f->lsn = 1;
-    tf_catalog_init(&f->catalog, &f->heap.mem, 9, 8);
+    tf_catalog_init(&f->catalog, &f->heap.mem, 9);
 }
 
 static void evict_one(fixture *f)
@@ -148,7 +148,7 @@ START_TEST(catalog_what_is_there_already_or_has_no_channel_is_void)
     for (size_t i = 1; i < 6; i++) {
         ck_assert(block->entries[i].is_void && !block->entries[i].is_message);
     }
-    ck_assert(channel->state.head == 1 && f.catalog.channel_count == 1 && f.catalog.messages == 1);
+    ck_assert(channel->state.head == 1 && f.catalog.channels.count == 1 && f.catalog.messages == 1);
     end(&f);
 }
 END_TEST
@@ -172,14 +172,14 @@ END_TEST
 
 START_TEST(catalog_channel_whose_number_cannot_be_is_void)
 {
-    static const uint64_t numbers[] = {0, TF_STORE_NUMBER_END, UINT32_MAX, (UINT64_C(1) << 62) - 1};
+    static const uint64_t numbers[] = {0, TF_STORE_NUMBER_END, (UINT64_C(1) << 62) - 1};
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
         fixture f;
         begin(&f);
         const tf_store_op op = create_op(numbers[i], "room");
         const tf_tail_block *block = apply(&f, &op, 1);
         ck_assert(block->entries[0].is_void);
-        ck_assert_uint_eq(f.catalog.channel_count, 0);
+        ck_assert_uint_eq(f.catalog.channels.count, 0);
         end(&f);
     }
 }
@@ -352,26 +352,6 @@ START_TEST(catalog_damage_is_joined_bounded_and_never_doubled)
 }
 END_TEST
 
-START_TEST(catalog_channels_beyond_the_limit_are_refused)
-{
-    fixture f;
-    begin(&f);
-    tf_catalog_channel *channel = NULL;
-    for (uint64_t number = 1; number <= 9; number++) {
-        char name[16];
-        (void)snprintf(name, sizeof(name), "c-%u", (unsigned)number);
-        tf_store_channel state = {.number = number * 3, .first = 1, .name = tf_slice_str(name)};
-        ck_assert_int_eq(tf_catalog_add(&f.catalog, &state, &channel), number <= 8 ? TF_OK : TF_ERR_LIMIT_ITEMS);
-    }
-    tf_store_channel far = {.number = f.catalog.last_number + UINT32_MAX + 1, .first = 1, .name = tf_slice_str("far")};
-    f.catalog.channels_max++;
-    ck_assert_int_eq(tf_catalog_add(&f.catalog, &far, &channel), TF_ERR_LIMIT_ITEMS);
-    ck_assert_ptr_null(tf_catalog_by_number(&f.catalog, 4));
-    ck_assert_ptr_nonnull(tf_catalog_by_number(&f.catalog, 6));
-    end(&f);
-}
-END_TEST
-
 int main(void)
 {
     const TTest *const tests[] = {catalog_appends_are_read_and_found_until_they_leave_the_tail,
@@ -385,7 +365,6 @@ int main(void)
                                   catalog_failed_allocation_leaves_what_can_be_applied_again,
                                   catalog_cursors_are_bounded_and_those_of_nothing_are_skipped,
                                   catalog_damage_is_joined_bounded_and_never_doubled,
-                                  catalog_channels_beyond_the_limit_are_refused,
                                   NULL};
     return tf_test_run("node/store/catalog", tests);
 }

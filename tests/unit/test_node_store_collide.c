@@ -87,7 +87,7 @@ START_TEST(catalog_names_and_keys_of_one_hash_are_told_apart)
     tf_test_heap heap;
     tf_catalog catalog;
     tf_test_heap_init(&heap);
-    tf_catalog_init(&catalog, &heap.mem, 0, 8);
+    tf_catalog_init(&catalog, &heap.mem, 0);
     for (uint64_t number = 1; number <= 3; number++) {
         apply(&catalog, &(tf_store_op){
                             .kind = TF_STORE_CREATE, .channel = number, .name = tf_slice_str(same[number - 1]), .epoch = 5});

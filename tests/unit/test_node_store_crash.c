@@ -12,6 +12,7 @@
 #include "node/store/disk/disk.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
+#include "tests/unit/store_lookup.h"
 
 #define VFS "lossy-crash"
 
@@ -230,7 +231,7 @@ static void check_message(bench_disk *d, const ledger *l, unsigned channel, uint
     ck_assert(tf_slice_eq(stored.body, tf_slice_of((uint8_t *)body, len)));
     (void)snprintf(id, sizeof(id), "id-%llu", (unsigned long long)seq);
     ck_assert_int_eq(
-        d->table.table->find(d->table.ctx, l->numbers[channel], &origin, tf_slice_str(id), &key), TF_OK);
+        lookup_key(d->table, l->numbers[channel], &origin, tf_slice_str(id), &key), TF_OK);
     ck_assert(key.seq == seq && key.digest == tf_store_digest(tf_slice_of((uint8_t *)body, len)));
 }
 

@@ -132,7 +132,7 @@ START_TEST(db_keys_all_come_while_others_are_added)
     for (uint64_t i = 0; i < 10; i++) {
         world_store(1, i * 3000 + 1, 3000, 0);
     }
-    uint64_t position = 0;
+    tf_db_keys_position position = {0};
     uint64_t added = 0;
     size_t chunks = 0;
     tf_db_keys *keys = NULL;

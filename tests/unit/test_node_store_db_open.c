@@ -61,7 +61,7 @@ START_TEST(db_version_from_the_future_is_refused_and_untouched)
         ck_assert_ptr_nonnull(strstr(world_why, "version 99"));
         ck_assert_ptr_nonnull(strstr(world_why, ours));
     }
-    by_hand("PRAGMA user_version = 1");
+    by_hand("PRAGMA user_version = 2");
     world_db = world_open(false);
     world_expect(world_db, 1, 1, 5, 5);
     world_tear_down();
@@ -201,7 +201,7 @@ START_TEST(db_damaged_key_part_is_never_a_new_key)
         }
     }
     world_expect_keys(world_db, 1, 7001, 7500, 0);
-    uint64_t position = 0;
+    tf_db_keys_position position = {0};
     size_t bad_chunks = 0;
     tf_db_keys *keys = NULL;
     tf_err err = TF_OK;
@@ -229,9 +229,11 @@ START_TEST(db_run_of_keys_whose_numbers_cannot_be_is_damage)
         world_reopen();
         tf_store_key key;
         ck_assert_int_eq(world_find(world_db, 1, 7, &key), TF_ERR_DAMAGED);
-        uint64_t position = 0;
+        tf_db_keys_position position = {0};
         tf_db_keys *keys = NULL;
         ck_assert_int_eq(tf_db_keys_load(world_db, &position, &keys), TF_ERR_DAMAGED);
+        tf_db_keys_free(keys);
+        ck_assert_int_eq(tf_db_keys_load(world_db, &position, &keys), TF_OK); /* the spans */
         tf_db_keys_free(keys);
         ck_assert_int_eq(tf_db_keys_load(world_db, &position, &keys), TF_ERR_CLOSED);
         world_tear_down();

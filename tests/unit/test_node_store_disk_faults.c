@@ -10,6 +10,7 @@
 #include "node/lab/sim/support.h"
 #include "node/store/disk/disk.h"
 #include "tests/support/check_main.h"
+#include "tests/unit/store_lookup.h"
 
 #define VFS "lossy-memory"
 #define EPOCH 9u
@@ -148,7 +149,7 @@ static void look(world *w, bool must)
     for (uint64_t seq = 1; seq <= w->acked; seq++) {
         const tf_store_op op = message_of(w->channel, seq);
         read_one(w, seq, must);
-        tf_err err = w->table.table->find(w->table.ctx, w->channel, &origin, op.message.client_id, &key);
+        tf_err err = lookup_key(w->table, w->channel, &origin, op.message.client_id, &key);
         ck_assert(err == TF_OK || (!must && err != TF_ERR_CLOSED)); /* never taken for a new one */
         ck_assert(err != TF_OK || key.seq == seq);
     }
@@ -273,9 +274,8 @@ END_TEST
 
 static void check_bounds(const world *w, uint64_t by_time, uint64_t by_bytes)
 {
-    const tf_store_table *table = w->table.table;
-    ck_assert_uint_eq(table->find_time(w->table.ctx, w->channel, 4), by_time);
-    ck_assert_uint_eq(table->find_bytes(w->table.ctx, w->channel, 2 * 13), by_bytes); /* "id-n" and "message n" */
+    ck_assert_uint_eq(lookup_time(w->table, w->channel, 4), by_time);
+    ck_assert_uint_eq(lookup_bytes(w->table, w->channel, 2 * 13), by_bytes); /* "id-n" and "message n" */
 }
 
 /* What is trimmed for its age or size follows from these: an index that cannot be read is none that is empty. */

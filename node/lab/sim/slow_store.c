@@ -73,20 +73,32 @@ static bool slow_channel_next(void *ctx, uint64_t *position, tf_store_channel *o
     return s->inner.table->channel_next(s->inner.ctx, position, out);
 }
 
+static bool is_later(slow_store *s)
+{
+    bool later = tf_test_random_chance(s->random, s->later, 1000);
+    if (later && !s->reads_wait) {
+        s->reads_wait = true;
+        s->reads_due = s->now + 1 + tf_test_random_below(s->random, 5 * TF_MS);
+    }
+    return later;
+}
+
+static tf_err slow_key_usage(void *ctx, uint64_t channel, tf_store_key_usage *out)
+{
+    slow_store *s = ctx;
+    return is_later(s) ? TF_ERR_AGAIN : s->inner.table->key_usage(s->inner.ctx, channel, out);
+}
+
 static tf_err slow_find(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out)
 {
     slow_store *s = ctx;
-    return s->inner.table->find(s->inner.ctx, channel, origin, client_id, out);
+    return is_later(s) ? TF_ERR_AGAIN : s->inner.table->find(s->inner.ctx, channel, origin, client_id, out);
 }
 
 static tf_store_presence slow_read(void *ctx, uint64_t channel, uint64_t seq, tf_stored *out)
 {
     slow_store *s = ctx;
-    if (tf_test_random_chance(s->random, s->later, 1000)) {
-        if (!s->reads_wait) {
-            s->reads_wait = true;
-            s->reads_due = s->now + 1 + tf_test_random_below(s->random, 5 * TF_MS);
-        }
+    if (is_later(s)) {
         return TF_STORE_LATER;
     }
     return s->inner.table->read(s->inner.ctx, channel, seq, out);
@@ -95,13 +107,13 @@ static tf_store_presence slow_read(void *ctx, uint64_t channel, uint64_t seq, tf
 static uint64_t slow_find_time(void *ctx, uint64_t channel, int64_t timestamp_ms)
 {
     slow_store *s = ctx;
-    return s->inner.table->find_time(s->inner.ctx, channel, timestamp_ms);
+    return is_later(s) ? TF_STORE_SEQ_LATER : s->inner.table->find_time(s->inner.ctx, channel, timestamp_ms);
 }
 
 static uint64_t slow_find_bytes(void *ctx, uint64_t channel, uint64_t bytes)
 {
     slow_store *s = ctx;
-    return s->inner.table->find_bytes(s->inner.ctx, channel, bytes);
+    return is_later(s) ? TF_STORE_SEQ_LATER : s->inner.table->find_bytes(s->inner.ctx, channel, bytes);
 }
 
 static tf_err slow_cursor_find(void *ctx, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
@@ -156,6 +168,7 @@ tf_store slow_get(slow_store *s)
         .read = slow_read,
         .find_time = slow_find_time,
         .find_bytes = slow_find_bytes,
+        .key_usage = slow_key_usage,
         .cursor_find = slow_cursor_find,
         .cursor_next = slow_cursor_next,
         .damage_next = slow_damage_next,

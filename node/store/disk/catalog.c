@@ -2,9 +2,9 @@
 
 #include <xxhash.h>
 
-void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, uint64_t channels_max)
+void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key)
 {
-    *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key, .channels_max = channels_max};
+    *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key};
     tf_map_init(&catalog->names, mem, hash_key);
     tf_map_init(&catalog->keys, mem, hash_key);
 }
@@ -17,17 +17,16 @@ static void free_channel(const tf_mem *mem, tf_catalog_channel *channel)
         channel->cursors = next;
     }
     tf_free(mem, channel->tail, channel->tail_capacity * sizeof(*channel->tail));
+    tf_free(mem, channel->timeline.bytes, channel->timeline.capacity);
     tf_free(mem, channel, sizeof(*channel));
 }
 
 void tf_catalog_clear(tf_catalog *catalog)
 {
-    for (uint64_t number = 1; number <= catalog->last_number; number++) {
-        if (catalog->channels[number - 1] != NULL) {
-            free_channel(catalog->mem, catalog->channels[number - 1]);
-        }
+    for (size_t i = 0; i < catalog->channels.count; i++) {
+        free_channel(catalog->mem, catalog->channels.items[i].value);
     }
-    tf_free(catalog->mem, catalog->channels, catalog->channel_capacity * sizeof(*catalog->channels));
+    tf_numbered_clear(&catalog->channels, catalog->mem);
     tf_free(catalog->mem, catalog->damage, catalog->damage_capacity * sizeof(*catalog->damage));
     tf_map_clear(&catalog->names);
     tf_map_clear(&catalog->keys);
@@ -54,52 +53,29 @@ tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name)
 
 tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t number)
 {
-    return number >= 1 && number <= catalog->last_number ? catalog->channels[number - 1] : NULL;
-}
-
-/* Room for the number, whatever lies between. */
-static bool grow_channels(tf_catalog *catalog, uint64_t number)
-{
-    size_t wanted = catalog->channel_capacity == 0 ? 16 : catalog->channel_capacity;
-    while (wanted < number) {
-        wanted *= 2;
-    }
-    if (wanted == catalog->channel_capacity) {
-        return true;
-    }
-    tf_catalog_channel **larger = tf_alloc(catalog->mem, wanted * sizeof(*larger));
-    if (larger == NULL) {
-        return false;
-    }
-    if (catalog->last_number > 0) {
-        memcpy(larger, catalog->channels, (size_t)catalog->last_number * sizeof(*larger));
-    }
-    tf_free(catalog->mem, catalog->channels, catalog->channel_capacity * sizeof(*larger));
-    catalog->channels = larger;
-    catalog->channel_capacity = wanted;
-    return true;
+    return tf_numbered_find(&catalog->channels, number);
 }
 
 tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_catalog_channel **out)
 {
-    if (catalog->channel_count >= catalog->channels_max || state->number > catalog->last_number + UINT32_MAX) {
-        return TF_ERR_LIMIT_ITEMS;
-    }
     TF_ASSERT(state->number >= 1 && state->name.len <= TF_CHANNEL_NAME_MAX);
-    tf_catalog_channel *channel = grow_channels(catalog, state->number) ? tf_alloc(catalog->mem, sizeof(*channel)) : NULL;
+    tf_catalog_channel *channel = tf_alloc(catalog->mem, sizeof(*channel));
     if (channel == NULL) {
         return TF_ERR_NOMEM;
     }
-    *channel = (tf_catalog_channel){.state = *state};
+    *channel = (tf_catalog_channel){.state = *state, .trimmed = state->appended - state->bytes};
     memcpy(channel->name, state->name.data, state->name.len);
     channel->state.name = tf_slice_of(channel->name, state->name.len);
-    if (tf_chain_add(&catalog->names, hash_name(catalog, state->name), &channel->same_hash) != TF_OK) {
-        tf_free(catalog->mem, channel, sizeof(*channel));
+    if (!tf_store_timeline_reserve(&channel->timeline, catalog->mem, state->timeline.len) ||
+        tf_map_reserve(&catalog->names, 1) != TF_OK ||
+        !tf_numbered_add(&catalog->channels, catalog->mem, state->number, channel)) {
+        free_channel(catalog->mem, channel);
         return TF_ERR_NOMEM;
     }
-    catalog->channels[state->number - 1] = channel;
+    tf_store_timeline_set(&channel->timeline, state->timeline);
+    tf_err err = tf_chain_add(&catalog->names, hash_name(catalog, state->name), &channel->same_hash);
+    TF_ASSERT(err == TF_OK);
     catalog->last_number = state->number > catalog->last_number ? state->number : catalog->last_number;
-    catalog->channel_count++;
     catalog->messages += state->head + 1 - state->first;
     *out = channel;
     return TF_OK;
@@ -317,8 +293,10 @@ void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
  * taken. */
 #define LOST_MAX ((uint64_t)1 << 24)
 
-static tf_err apply_append(tf_catalog *catalog, tf_tail_entry *entry, const tf_stored *m, uint64_t number)
+static tf_err apply_append(tf_catalog *catalog, tf_tail_entry *entry, const tf_store_op *op)
 {
+    const tf_stored *m = &op->message;
+    uint64_t number = op->channel;
     tf_catalog_channel *channel = tf_catalog_by_number(catalog, number);
     /* its channel was lost, or it is there, or it cannot be */
     entry->is_void = channel == NULL || m->seq <= channel->state.head || m->seq - channel->state.head > LOST_MAX;
@@ -326,7 +304,8 @@ static tf_err apply_append(tf_catalog *catalog, tf_tail_entry *entry, const tf_s
         return TF_OK;
     }
     uint64_t lost = m->seq - channel->state.head - 1;
-    if (!grow_tail(catalog, channel, (size_t)lost + 1) || tf_map_reserve(&catalog->keys, 1) != TF_OK) {
+    if (!grow_tail(catalog, channel, (size_t)lost + 1) || tf_map_reserve(&catalog->keys, 1) != TF_OK ||
+        !tf_store_timeline_reserve(&channel->timeline, catalog->mem, op->timeline.len)) {
         return TF_ERR_NOMEM;
     }
     if (lost > 0) {
@@ -343,7 +322,8 @@ static tf_err apply_append(tf_catalog *catalog, tf_tail_entry *entry, const tf_s
     channel->is_suspect = false;
     channel->state.head = m->seq;
     channel->state.timestamp_ms = m->timestamp_ms;
-    channel->state.bytes += tf_stored_bytes(m);
+    channel->state.appended += tf_stored_bytes(m);
+    tf_store_timeline_set(&channel->timeline, op->timeline);
     catalog->messages += lost + 1;
     return TF_OK;
 }
@@ -369,7 +349,7 @@ static tf_err apply_op(tf_catalog *catalog, tf_tail_entry *entry, const tf_store
 {
     tf_catalog_channel *channel = tf_catalog_by_number(catalog, op->channel);
     if (op->kind == TF_STORE_APPEND) {
-        return apply_append(catalog, entry, &op->message, op->channel);
+        return apply_append(catalog, entry, op);
     }
     if (op->kind == TF_STORE_CREATE) {
         entry->is_void = channel != NULL || op->channel == 0 || op->channel >= TF_STORE_NUMBER_END ||
@@ -377,6 +357,7 @@ static tf_err apply_op(tf_catalog *catalog, tf_tail_entry *entry, const tf_store
         return entry->is_void ? TF_OK : apply_create(catalog, op);
     }
     entry->is_void = channel == NULL;
+    entry->channel = channel;
     if (channel == NULL) {
         return TF_OK;
     }
@@ -387,6 +368,12 @@ static tf_err apply_op(tf_catalog *catalog, tf_tail_entry *entry, const tf_store
         channel->state.closed = true;
     } else if (op->kind == TF_STORE_TRIM) {
         apply_trim(catalog, channel, op->seq);
+    } else if (op->kind == TF_STORE_DELETE) {
+        apply_trim(catalog, channel, UINT64_MAX);
+        tf_catalog_unreserve(catalog, channel);
+        tf_chain_remove(&catalog->names, hash_name(catalog, channel->state.name), &channel->same_hash);
+        tf_numbered_remove(&catalog->channels, op->channel);
+        entry->is_delete = true;
     } else if (op->kind == TF_STORE_FORGET) {
         channel->state.keys_since_ms =
             op->time_ms > channel->state.keys_since_ms ? op->time_ms : channel->state.keys_since_ms;
@@ -406,6 +393,7 @@ static void push_block(tf_catalog *catalog, tf_tail_block *block)
     }
     catalog->newest = block;
     catalog->tail_bytes += block->size;
+    catalog->tail_blocks++;
 }
 
 tf_err tf_catalog_reserve(tf_catalog *catalog, tf_catalog_channel *channel)
@@ -440,6 +428,15 @@ tf_err tf_catalog_apply(tf_catalog *catalog, tf_tail_block *block)
     return result;
 }
 
+static void free_empty_tail(const tf_catalog *catalog, tf_catalog_channel *channel)
+{
+    if (channel->tail_count == 0 && channel->reserved == 0) {
+        tf_free(catalog->mem, channel->tail, channel->tail_capacity * sizeof(*channel->tail));
+        channel->tail = NULL;
+        channel->tail_capacity = 0;
+    }
+}
+
 tf_tail_block *tf_catalog_evict(tf_catalog *catalog)
 {
     tf_tail_block *block = catalog->oldest;
@@ -449,10 +446,14 @@ tf_tail_block *tf_catalog_evict(tf_catalog *catalog)
         if (entry->is_message) {
             tf_chain_remove(&catalog->keys, entry->hash, &entry->same_hash);
             pop(entry->channel, entry);
+            free_empty_tail(catalog, entry->channel);
+        } else if (entry->is_delete) {
+            free_channel(catalog->mem, entry->channel);
         }
     }
     catalog->oldest = block->next;
     catalog->newest = block->next == NULL ? NULL : catalog->newest;
     catalog->tail_bytes -= block->size;
+    catalog->tail_blocks--;
     return block;
 }

@@ -7,6 +7,7 @@
 #define TF_NODE_STORE_CATALOG_H
 
 #include "node/base/chain.h"
+#include "node/base/numbered.h"
 #include "node/store/log/record.h"
 
 struct tf_catalog_channel;
@@ -17,6 +18,7 @@ typedef struct tf_tail_entry {
     uint32_t size;
     bool is_message;
     bool is_void;  /* it changes nothing: what it names was lost, or is newer */
+    bool is_delete; /* it owns its channel, to which older entries still point */
     uint64_t hash; /* of its key */
     tf_chain same_hash;
     struct tf_catalog_channel *channel;
@@ -42,8 +44,9 @@ typedef struct tf_catalog_cursor {
 
 typedef struct tf_catalog_channel {
     tf_chain same_hash;
-    tf_store_channel state; /* its name is below */
-    uint64_t measure_at;    /* when the index has this LSN, state.bytes is asked of it; 0: it is right */
+    tf_store_channel state; /* its name is below; `bytes` and `timeline` are not kept up to date */
+    _Atomic uint64_t trimmed; /* bytes of state.appended that are gone; set by the applier thread */
+    tf_store_timeline timeline;
     uint64_t refused_in;    /* the last group in which an append was refused */
     bool is_suspect;        /* the end of its numbering may be lost (disk.c, at the start) */
     tf_catalog_cursor *cursors;
@@ -60,16 +63,14 @@ typedef struct tf_catalog_channel {
 typedef struct tf_catalog {
     const tf_mem *mem;
     uint64_t hash_key;
-    uint64_t channels_max;
     tf_map names; /* hash -> tf_catalog_channel, chained */
     tf_map keys;  /* hash -> tf_tail_entry, chained: of the tail */
-    tf_catalog_channel **channels; /* [number - 1]; NULL: no such number */
-    size_t channel_capacity;
-    uint64_t last_number;
-    uint64_t channel_count;
+    tf_numbered channels;
+    uint64_t last_number; /* including deleted channels */
     tf_tail_block *oldest;
     tf_tail_block *newest;
     size_t tail_bytes;
+    size_t tail_blocks;
     size_t reserved;   /* of all channels */
     uint64_t messages; /* that are kept */
     tf_store_damage *damage; /* sorted by nothing */
@@ -79,10 +80,10 @@ typedef struct tf_catalog {
 
 #define TF_CATALOG_DAMAGE_MAX 65536u /* ranges; what is found beyond is answered, but not remembered */
 
-void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, uint64_t channels_max);
+void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key);
 void tf_catalog_clear(tf_catalog *catalog);
 
-/* A channel with that state (state->number says which). TF_ERR_NOMEM; LIMIT_ITEMS: there are channels_max. */
+/* A channel with that state (state->number says which). TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_catalog_channel **out);
 /* NULL: there is none. */
 tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name);

@@ -57,10 +57,11 @@ const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH
 
 /* -- what the table answers at once -------------------------------------------------------------------------------- */
 
-static void describe(tf_disk_store *store, tf_catalog_channel *channel, tf_store_channel *out)
+static void describe(tf_catalog_channel *channel, tf_store_channel *out)
 {
-    tf_disk_measure(store, channel);
     *out = channel->state;
+    out->bytes = out->first > out->head ? 0 : out->appended - atomic_load(&channel->trimmed);
+    out->timeline = tf_slice_of(channel->timeline.bytes, channel->timeline.len);
 }
 
 static tf_err disk_channel_find(void *ctx, tf_slice name, tf_store_channel *out)
@@ -70,22 +71,18 @@ static tf_err disk_channel_find(void *ctx, tf_slice name, tf_store_channel *out)
     if (channel == NULL) {
         return TF_ERR_CLOSED;
     }
-    describe(store, channel, out);
+    describe(channel, out);
     return TF_OK;
 }
 
 static bool disk_channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
 {
     tf_disk_store *store = ctx;
-    for (uint64_t number = *position + 1; number <= store->catalog.last_number; number++) {
-        tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, number);
-        if (channel != NULL) {
-            *position = number;
-            describe(store, channel, out);
-            return true;
-        }
+    tf_catalog_channel *channel = tf_numbered_next(&store->catalog.channels, position);
+    if (channel != NULL) {
+        describe(channel, out);
     }
-    return false;
+    return channel != NULL;
 }
 
 static tf_err disk_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
@@ -134,7 +131,7 @@ static void disk_get_stats(void *ctx, tf_store_stats *out)
     (void)pthread_mutex_lock(&store->mutex);
     tf_store_state state = store->log_state;
     *out = (tf_store_stats){.state = state,
-                            .channels = store->catalog.channel_count,
+                            .channels = store->catalog.channels.count,
                             .messages = store->catalog.messages,
                             .bytes = log.bytes,
                             .groups = log.groups,
@@ -154,6 +151,7 @@ tf_store tf_disk_store_get(tf_disk_store *store)
         .read = tf_disk_read,
         .find_time = tf_disk_find_time,
         .find_bytes = tf_disk_find_bytes,
+        .key_usage = tf_disk_key_usage,
         .cursor_find = disk_cursor_find,
         .cursor_next = disk_cursor_next,
         .damage_next = disk_damage_next,
@@ -200,6 +198,15 @@ int tf_disk_store_errno(tf_disk_store *store)
     return last;
 }
 
+void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
+{
+    (void)pthread_mutex_lock(&store->mutex);
+    store->clock = *clock;
+    store->clock_changed = true;
+    (void)pthread_cond_signal(&store->to_applier);
+    (void)pthread_mutex_unlock(&store->mutex);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static tf_err open_files(tf_disk_store *store, char why[TF_WHY_MAX])
@@ -215,6 +222,10 @@ static tf_err open_files(tf_disk_store *store, char why[TF_WHY_MAX])
         (void)tf_why(why, "%s cannot be used: %s", store->config.directory, strerror(errno));
         return err;
     }
+    if (store->own_files != NULL) {
+        tf_disk_files_overwrite_in_place(store->own_files, ".");
+        tf_disk_files_overwrite_in_place(store->own_files, "log");
+    }
     err = store->files.table->lock(store->files.ctx, LOCK_NAME, &store->lock);
     if (err == TF_ERR_USAGE) {
         return tf_why(why, "%s is in use by another relay; each relay needs its own data directory",
@@ -224,6 +235,16 @@ static tf_err open_files(tf_disk_store *store, char why[TF_WHY_MAX])
         (void)tf_why(why, "%s/%s cannot be locked: %s", store->config.directory, LOCK_NAME, strerror(errno));
     }
     return err;
+}
+
+static void read_clock(tf_disk_store *store)
+{
+    tf_file *file = NULL;
+    size_t len = 0;
+    if (tf_files_open(&store->files, TF_DISK_CLOCK, TF_FILE_READ, &file) == TF_OK) {
+        (void)tf_files_read(&store->files, file, 0, &store->report.clock, sizeof(tf_disk_clock), &len);
+        tf_files_close(&store->files, file);
+    }
 }
 
 static tf_err open_sync(tf_disk_store *store)
@@ -239,6 +260,7 @@ static tf_err open_sync(tf_disk_store *store)
     (void)pthread_cond_init(&store->to_writer, &attributes);
     (void)pthread_cond_init(&store->to_applier, &attributes);
     (void)pthread_cond_init(&store->to_reader, &attributes);
+    (void)pthread_cond_init(&store->to_filler, &attributes);
     (void)pthread_condattr_destroy(&attributes);
     return TF_OK;
 }
@@ -271,8 +293,13 @@ static tf_err start_threads(tf_disk_store *store)
 
 static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
 {
+    if (tf_disk_filter_init(store) != TF_OK || tf_disk_lookups_init(store) != TF_OK) {
+        (void)tf_why(why, "out of memory");
+        return TF_ERR_NOMEM;
+    }
     tf_err err = open_files(store, why);
     if (err == TF_OK) {
+        read_clock(store);
         err = tf_disk_open_index(store, why);
     }
     if (err != TF_OK) {
@@ -290,13 +317,14 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
         err = tf_disk_renew_epochs(store);
     }
     store->next_number = store->catalog.last_number + 1;
-    store->report.channels = store->catalog.channel_count;
+    store->report.channels = store->catalog.channels.count;
     store->report.messages = store->catalog.messages;
     return err == TF_OK ? start_threads(store) : err;
 }
 
 static void set_defaults(tf_disk_store_config *config)
 {
+    config->segment_size = config->segment_size == 0 ? TF_LOG_SEGMENT_SIZE : config->segment_size;
     config->tail_bytes = config->tail_bytes == 0 ? TAIL_BYTES : config->tail_bytes;
     config->cache_bytes = config->cache_bytes == 0 ? CACHE_BYTES : config->cache_bytes;
     config->channels_max = config->channels_max == 0 ? TF_CHANNELS_MAX : config->channels_max;
@@ -316,9 +344,7 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     if (config->segment_size != 0 && config->segment_size < TF_DISK_APPLY_UNIT) {
         store->apply_unit = (size_t)config->segment_size;
     }
-    tf_catalog_init(&store->catalog, config->mem, tf_rand_u64(config->rand), store->config.channels_max);
-    tf_key_filter_init(&store->new_keys, config->mem, tf_rand_u64(config->rand));
-    tf_key_filter_init(&store->old_keys, tf_edge_mem(), tf_rand_u64(config->rand));
+    tf_catalog_init(&store->catalog, config->mem, tf_rand_u64(config->rand));
     tf_err err = open_sync(store);
     if (err != TF_OK) {
         tf_free(config->mem, store, sizeof(*store));
@@ -342,6 +368,7 @@ static void stop_threads(tf_disk_store *store)
     (void)pthread_cond_broadcast(&store->to_writer);
     (void)pthread_cond_broadcast(&store->to_applier);
     (void)pthread_cond_broadcast(&store->to_reader);
+    (void)pthread_cond_broadcast(&store->to_filler);
     (void)pthread_mutex_unlock(&store->mutex);
     if (store->threads & THREAD_WRITER) {
         (void)pthread_join(store->writer, NULL);
@@ -371,7 +398,6 @@ void tf_disk_store_close(tf_disk_store *store)
         tf_db_block_free(store->fetches[i].channel != 0 ? store->fetches[i].block : NULL);
     }
     tf_disk_cache_clear(store);
-    tf_db_free(store->find_db);
     tf_db_free(store->read_db);
     tf_db_free(store->apply_db);
     tf_commit_log_close(store->log);
@@ -384,13 +410,14 @@ void tf_disk_store_close(tf_disk_store *store)
         tf_tail_block_free(tf_catalog_evict(&store->catalog));
     }
     tf_catalog_clear(&store->catalog);
-    tf_key_filter_clear(&store->new_keys);
-    tf_key_filter_clear(&store->old_keys);
+    tf_disk_filter_clear(store);
+    tf_disk_lookups_clear(store);
     tf_files_close(&store->files, store->lock);
     tf_disk_files_free(store->own_files);
     (void)pthread_cond_destroy(&store->to_writer);
     (void)pthread_cond_destroy(&store->to_applier);
     (void)pthread_cond_destroy(&store->to_reader);
+    (void)pthread_cond_destroy(&store->to_filler);
     (void)pthread_mutex_destroy(&store->mutex);
     (void)close(store->event_fd);
     tf_free(store->config.mem, store, sizeof(*store));

@@ -1,13 +1,12 @@
 /* The embedded store of a relay (S11): a commit log in front (commit_log.h), SQLite behind it (db.h), and in memory the
  * channels, the newest messages and what tells new keys from old ones (catalog.h, key_filter.h).
  *
- * The caller's thread never waits for the disk, but for the look-up of a key that may be an old one and of a position by
- * time or bytes. Four threads do: the writer commits groups, the applier moves what is committed into SQLite and frees
- * the log, the reader fetches what is replayed, and one fills the filter of keys after the start, then ends.
+ * The caller's thread never waits for the disk. Four threads do: the writer commits groups, the applier moves them into
+ * SQLite and frees the log, the reader fetches blocks and answers lookups, and the filler builds the filter of keys.
  * With nothing to do all of them sleep (P9).
  *
  * A directory belongs to one store at a time. Files in it: `lock`, `log/`, `index.db` with SQLite's own
- * beside it, `spare` (room that is kept for freeing room). All calls by one thread, the one that calls the table. */
+ * beside it, `spare` (room that is kept for freeing room), `clock`. All calls by the thread that calls the table. */
 #ifndef TF_NODE_STORE_DISK_H
 #define TF_NODE_STORE_DISK_H
 
@@ -32,6 +31,11 @@ typedef struct tf_disk_store_config {
     uint64_t channels_max; /* TF_CHANNELS_MAX */
 } tf_disk_store_config;
 
+/* The content of the file `clock`, which the store does not interpret. It is not synced, so it may be old or torn. */
+typedef struct tf_disk_clock {
+    uint8_t bytes[48];
+} tf_disk_clock;
+
 /* What the start found. */
 typedef struct tf_disk_report {
     uint64_t replayed;      /* records of the log that the index had not */
@@ -40,6 +44,7 @@ typedef struct tf_disk_report {
     uint64_t new_epochs;    /* channels that got another epoch, since the end of their numbering may be lost (S10) */
     uint64_t channels;
     uint64_t messages;
+    tf_disk_clock clock; /* zeros if there is none */
 } tf_disk_report;
 
 /* Opens or makes the store. TF_ERR_USAGE: another process has it, it was written by a later version, a limit is out of
@@ -66,5 +71,7 @@ bool tf_disk_store_has_news(const tf_disk_store *store);
 void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping);
 /* Why the store is not writable, or could not apply what is committed: errno of the last failure; 0: none. */
 int tf_disk_store_errno(tf_disk_store *store);
+/* Writes the file `clock` in the background, at the latest when the store closes. */
+void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock);
 
 #endif

@@ -4,28 +4,70 @@
  * Room for freeing room (S11): a file `spare` holds as much as a checkpoint and a trim may need. When the disk is full and
  * something was trimmed, it is removed; the trims go into the index out of turn, what they free is deleted, and the spare
  * is made again before the log may grow. Without a spare nothing is applied that takes room, unless a trim has just made
- * some. */
+ * some. When space is tight, a checkpoint precedes every transaction, so the spare is always enough for the next one. */
 #include <errno.h>
 #include <string.h>
 
 #include "node/store/disk/disk_internal.h"
 
 #define COLLECT_STEP 64u /* pieces deleted in one transaction, */
-#define RESCUE_STEP 2u   /* and while the disk is full */
+#define TIGHT_STEP_BYTES ((size_t)128 * 1024) /* or, when space is tight, one for so much of the apply unit */
+#define TIGHT_UNITS 16u  /* space is tight below so many apply units */
+#define OWED_STEPS 4u    /* steps of deletion that go before the next batch, so that it keeps up under load */
 
 typedef struct applier {
     tf_disk_store *store;
     bool collecting;      /* there may be more to delete */
     bool full;            /* the last batch found no room */
-    bool spare;           /* the file is there */
+    bool spare;           /* the file is there, at its full size */
     bool rescued;         /* trims made room: what waits is tried without a spare, until it fails */
     bool at_bound;        /* of the log: no segment can be made before something is released */
+    bool may_free;        /* batches since the last rescue may have brought in data that is already trimmed */
+    unsigned owed;
     uint64_t floors_seen;
     int64_t retry_ms;     /* of a batch, after a failure; INT64_MAX: none */
     int64_t prepare_ms;   /* of a segment or the spare, after a failure */
 } applier;
 
 /* -- one batch ----------------------------------------------------------------------------------------------------- */
+
+/* A checkpoint that finds no room may succeed after more was deleted. */
+static void try_checkpoint(tf_db *db, bool truncate)
+{
+    tf_err ignored = tf_db_checkpoint(db, truncate);
+    (void)ignored;
+}
+
+/* Prepares a transaction that adds `bytes` of records to the index. *step: the budget for a step of deletion. */
+static tf_err check_space(const applier *a, size_t bytes, unsigned *step)
+{
+    tf_disk_store *store = a->store;
+    uint64_t free_bytes = 0;
+    tf_err err = store->files.table->free_bytes(store->files.ctx, &free_bytes);
+    bool tight = free_bytes < TIGHT_UNITS * (uint64_t)store->apply_unit;
+    *step = tight ? (unsigned)(store->apply_unit / TIGHT_STEP_BYTES) : COLLECT_STEP;
+    tf_db_set_tight(store->apply_db, tight);
+    if (err == TF_OK && !a->spare && free_bytes < store->apply_unit + 3 * (uint64_t)bytes) {
+        return TF_ERR_FULL; /* what is left of the spare is needed for the next rescue */
+    }
+    return err == TF_OK && tight ? tf_db_checkpoint(store->apply_db, false) : err;
+}
+
+/* Tells the catalog how many bytes the trims in these blocks have removed. */
+static void measure_trims(tf_db *db, const tf_tail_block *first, const tf_tail_block *last)
+{
+    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
+        for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
+            tf_log_record record;
+            tf_store_channel indexed;
+            if (!entry->is_void && !entry->is_message &&
+                tf_record_read_trusted(tf_slice_of(entry->record, entry->size), &record) == TF_OK &&
+                record.op.kind == TF_STORE_TRIM && tf_db_channel_get(db, record.op.channel, &indexed) == TF_OK) {
+                atomic_store(&entry->channel->trimmed, indexed.appended - indexed.bytes);
+            }
+        }
+    }
+}
 
 /* *lsn: of the last op that was applied. */
 static tf_err apply_block(tf_db *db, const tf_tail_block *block, uint64_t *lsn)
@@ -64,14 +106,14 @@ static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_
 }
 
 /* The last block of the next batch. The mutex is held; there is one. */
-static tf_tail_block *last_of_batch(const tf_disk_store *store)
+static tf_tail_block *last_of_batch(const tf_disk_store *store, size_t most, size_t *bytes)
 {
     tf_tail_block *last = store->to_apply;
-    size_t bytes = 0;
     TF_ASSERT(last != NULL);
-    while (last->next_to_apply != NULL && bytes + last->len + last->next_to_apply->len <= store->apply_unit) {
-        bytes += last->len;
+    *bytes = last->len;
+    while (last->next_to_apply != NULL && *bytes + last->next_to_apply->len <= most) {
         last = last->next_to_apply;
+        *bytes += last->len;
     }
     return last;
 }
@@ -98,6 +140,7 @@ static void batch_failed(applier *a, tf_err err)
 {
     tf_disk_store *store = a->store;
     a->full = err == TF_ERR_FULL;
+    a->prepare_ms = a->rescued ? INT64_MAX : a->prepare_ms; /* the spare takes back what is left, at once */
     a->rescued = false;
     a->retry_ms = tf_disk_now_ms() + TF_DISK_RETRY_MS;
     store->db_state = a->full ? TF_STORE_FULL : TF_STORE_UNAVAILABLE;
@@ -111,11 +154,17 @@ static void apply_batch(applier *a)
 {
     tf_disk_store *store = a->store;
     tf_tail_block *first = store->to_apply;
-    tf_tail_block *last = last_of_batch(store);
+    size_t bytes = 0;
+    tf_tail_block *last = last_of_batch(store, a->spare && !a->full ? store->apply_unit : store->apply_unit / 4, &bytes);
+    unsigned step = 0;
     uint64_t lsn = 0;
     (void)pthread_mutex_unlock(&store->mutex);
-    tf_err err = apply_blocks(store->apply_db, first, last, &lsn);
+    tf_err err = check_space(a, bytes, &step);
+    if (err == TF_OK) {
+        err = apply_blocks(store->apply_db, first, last, &lsn);
+    }
     if (err == TF_OK && lsn != 0) {
+        measure_trims(store->apply_db, first, last);
         tf_commit_log_release(store->log, lsn);
     }
     (void)pthread_mutex_lock(&store->mutex);
@@ -127,20 +176,36 @@ static void apply_batch(applier *a)
     a->full = false;
     a->retry_ms = INT64_MAX;
     a->collecting = true;
+    a->may_free = store->floors > 0;
+    a->owed = OWED_STEPS;
     a->at_bound = false;
     tf_disk_notify(store);
 }
 
 /* -- room ---------------------------------------------------------------------------------------------------------- */
 
-/* Without the mutex. */
-static tf_err make_spare(tf_disk_store *store)
+static uint64_t spare_size(const tf_disk_store *store)
+{
+    uint64_t size = 0;
+    tf_file *file = NULL;
+    if (tf_files_open(&store->files, TF_DISK_SPARE, TF_FILE_READ, &file) == TF_OK) {
+        size = store->files.table->size(store->files.ctx, file, &size) == TF_OK ? size : 0;
+        tf_files_close(&store->files, file);
+    }
+    return size;
+}
+
+/* TF_ERR_FULL: there is no room for all of it. With `partly` it then takes what there is, before another program does.
+ * Without the mutex. */
+static tf_err make_spare(tf_disk_store *store, bool partly)
 {
     tf_file *file = NULL;
     uint64_t free_bytes = 0;
+    uint64_t size = 2 * store->apply_unit;
     const tf_files_table *table = store->files.table;
     tf_err err = table->free_bytes(store->files.ctx, &free_bytes);
-    if (err == TF_OK && free_bytes < 2 * store->apply_unit) {
+    uint64_t room = free_bytes + spare_size(store);
+    if (err == TF_OK && room < size && (!partly || free_bytes < size / 16)) {
         return TF_ERR_FULL;
     }
     if (err == TF_OK) {
@@ -150,14 +215,14 @@ static tf_err make_spare(tf_disk_store *store)
         err = table->set_size(store->files.ctx, file, 0);
     }
     if (err == TF_OK) {
-        err = table->allocate(store->files.ctx, file, 2 * store->apply_unit);
+        err = table->allocate(store->files.ctx, file, room < size ? room : size);
     }
     tf_files_close(&store->files, file);
     if (err != TF_OK) {
         tf_err ignored = table->remove(store->files.ctx, TF_DISK_SPARE);
         (void)ignored;
     }
-    return err;
+    return err == TF_OK && room < size ? TF_ERR_FULL : err;
 }
 
 /* Puts the trims that wait behind what could not be applied into the index. The mutex is not held: only this thread takes
@@ -188,15 +253,13 @@ static tf_err apply_trims(applier *a, const tf_tail_block *first, const tf_tail_
 }
 
 /* In small steps, each of which needs little room to begin with. */
-static tf_err delete_trimmed(tf_db *db)
+static tf_err delete_trimmed(const tf_disk_store *store)
 {
     bool more = true;
     tf_err err = TF_OK;
-    while (err == TF_OK && more) {
-        err = tf_db_collect(db, RESCUE_STEP, &more);
-        if (err == TF_OK) {
-            err = tf_db_checkpoint(db, false);
-        }
+    while (err == TF_OK && more && !atomic_load(&store->fill_stop)) {
+        err = tf_db_reclaim(store->apply_db, (unsigned)(store->apply_unit / TIGHT_STEP_BYTES), &more);
+        try_checkpoint(store->apply_db, !more);
     }
     return err;
 }
@@ -209,20 +272,19 @@ static void rescue(applier *a)
     const tf_tail_block *last = store->to_apply_last;
     uint64_t floors = store->floors;
     (void)pthread_mutex_unlock(&store->mutex);
-    if (a->spare) {
-        tf_err ignored = store->files.table->remove(store->files.ctx, TF_DISK_SPARE);
-        (void)ignored;
-        a->spare = false;
-    }
-    tf_err err = tf_db_checkpoint(store->apply_db, false);
-    if (err == TF_OK && first != NULL) {
-        err = apply_trims(a, first, last);
-    }
+    (void)store->files.table->remove(store->files.ctx, TF_DISK_SPARE);
+    a->spare = false;
+    uint64_t free_bytes = UINT64_MAX;
+    (void)store->files.table->free_bytes(store->files.ctx, &free_bytes);
+    tf_commit_log_shrink(store->log, free_bytes < store->apply_unit / 2); /* the spare was lost */
+    try_checkpoint(store->apply_db, false);
+    tf_err err = first == NULL ? TF_OK : apply_trims(a, first, last);
     if (err == TF_OK) {
-        err = delete_trimmed(store->apply_db);
+        err = delete_trimmed(store);
     }
     (void)pthread_mutex_lock(&store->mutex);
     a->rescued = err == TF_OK;
+    a->may_free = a->may_free && err != TF_OK;
     a->floors_seen = err == TF_OK ? floors : a->floors_seen;
     a->retry_ms = err == TF_OK ? 0 : tf_disk_now_ms() + TF_DISK_RETRY_MS;
     a->prepare_ms = INT64_MAX; /* the spare may be made at once */
@@ -232,20 +294,27 @@ static void collect(applier *a)
 {
     tf_disk_store *store = a->store;
     bool more = false;
+    unsigned step = 0;
     (void)pthread_mutex_unlock(&store->mutex);
-    tf_err err = tf_db_collect(store->apply_db, COLLECT_STEP, &more);
+    tf_err err = check_space(a, 0, &step);
+    if (err == TF_OK) {
+        err = tf_db_collect(store->apply_db, step, &more);
+    }
     (void)pthread_mutex_lock(&store->mutex);
     a->collecting = err == TF_OK && more;
+    a->owed -= a->owed > 0 ? 1u : 0u;
 }
 
 /* The spare first, then segments for the log. */
 static void prepare(applier *a)
 {
     tf_disk_store *store = a->store;
+    bool needs_room = a->rescued && store->to_apply != NULL;
     (void)pthread_mutex_unlock(&store->mutex);
     tf_err err = TF_OK;
     if (!a->spare) {
-        err = make_spare(store);
+        try_checkpoint(store->apply_db, true); /* a failed transaction leaves its pages in the WAL file */
+        err = make_spare(store, !needs_room);
         a->spare = err == TF_OK;
         a->full = a->full && !a->spare;
     } else {
@@ -265,6 +334,20 @@ static void prepare(applier *a)
 }
 
 /* -- the thread ---------------------------------------------------------------------------------------------------- */
+
+/* A failure only means that the next start counts less time. The mutex is held, and again at the end. */
+static void write_clock(tf_disk_store *store)
+{
+    tf_disk_clock clock = store->clock;
+    tf_file *file = NULL;
+    store->clock_changed = false;
+    (void)pthread_mutex_unlock(&store->mutex);
+    if (tf_files_open(&store->files, TF_DISK_CLOCK, TF_FILE_ANY, &file) == TF_OK) {
+        (void)tf_files_write(&store->files, file, 0, tf_slice_of(&clock, sizeof(clock)));
+        tf_files_close(&store->files, file);
+    }
+    (void)pthread_mutex_lock(&store->mutex);
+}
 
 static bool is_due(int64_t when_ms)
 {
@@ -297,13 +380,18 @@ static int64_t prepare_when(const applier *a)
 /* Something was trimmed that could make room, and room is wanted. */
 static bool wants_rescue(const applier *a)
 {
-    return a->floors_seen != a->store->floors && (a->full || !a->spare);
+    return (a->floors_seen != a->store->floors || a->may_free) && (a->full || !a->spare);
 }
 
 /* One piece of work; false: nothing is due. The mutex is held. */
 static bool work(applier *a)
 {
     tf_disk_store *store = a->store;
+    bool collects = a->collecting && a->spare && !store->stop;
+    if (store->clock_changed) {
+        write_clock(store);
+        return true;
+    }
     if (is_due(prepare_when(a))) {
         prepare(a);
         return true;
@@ -312,11 +400,11 @@ static bool work(applier *a)
         rescue(a);
         return true;
     }
-    if (is_due(apply_when(a))) {
+    if (is_due(apply_when(a)) && !(collects && a->owed > 0)) {
         apply_batch(a);
         return true;
     }
-    if (a->collecting && !store->stop) {
+    if (collects) {
         collect(a);
         return true;
     }
@@ -336,12 +424,7 @@ void *tf_disk_applier_main(void *ctx)
 {
     tf_disk_store *store = ctx;
     applier a = {.store = store, .collecting = true, .retry_ms = INT64_MAX, .prepare_ms = INT64_MAX};
-    uint64_t size = 0;
-    tf_file *spare = NULL;
-    if (tf_files_open(&store->files, TF_DISK_SPARE, TF_FILE_READ, &spare) == TF_OK) {
-        a.spare = store->files.table->size(store->files.ctx, spare, &size) == TF_OK && size == 2 * store->apply_unit;
-        tf_files_close(&store->files, spare);
-    }
+    a.spare = spare_size(store) == 2 * store->apply_unit;
     (void)pthread_mutex_lock(&store->mutex);
     for (;;) {
         bool did = work(&a);
@@ -353,5 +436,9 @@ void *tf_disk_applier_main(void *ctx)
         }
     }
     (void)pthread_mutex_unlock(&store->mutex);
+    if (!a.spare) {
+        try_checkpoint(store->apply_db, true);
+        (void)make_spare(store, true);
+    }
     return NULL;
 }

@@ -32,7 +32,8 @@ static tf_refusal admit_append(tf_disk_store *store, const tf_store_op *op)
     if (channel == NULL) {
         return TF_REFUSAL_INTERNAL;
     }
-    if (channel->refused_in == store->groups || tf_catalog_reserve(&store->catalog, channel) != TF_OK) {
+    if (channel->refused_in == store->groups || tf_catalog_reserve(&store->catalog, channel) != TF_OK ||
+        !tf_store_timeline_reserve(&channel->timeline, store->config.mem, op->timeline.len)) {
         channel->refused_in = store->groups;
         return TF_REFUSAL_STORE_FULL;
     }
@@ -45,7 +46,7 @@ static tf_refusal admit_cursor(tf_disk_store *store, const tf_store_cursor *curs
     if (channel == NULL) {
         return TF_REFUSAL_INTERNAL;
     }
-    bool is_new = *tf_catalog_cursor_place(channel, &cursor->owner, cursor->name) == NULL;
+    bool is_new = cursor->next != 0 && *tf_catalog_cursor_place(channel, &cursor->owner, cursor->name) == NULL;
     return is_new && channel->cursor_count >= TF_CURSORS_PER_CHANNEL ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_NONE;
 }
 
@@ -54,7 +55,7 @@ static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created
 {
     switch (op->kind) {
     case TF_STORE_CREATE:
-        if (store->catalog.channel_count + *created >= store->catalog.channels_max) {
+        if (store->catalog.channels.count + *created >= store->config.channels_max) {
             return TF_REFUSAL_STORE_FULL;
         }
         op->channel = store->next_number + *created;
@@ -68,6 +69,7 @@ static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created
     case TF_STORE_TRIM:
     case TF_STORE_FORGET:
     case TF_STORE_EPOCH:
+    case TF_STORE_DELETE:
         return tf_catalog_by_number(&store->catalog, op->channel) == NULL ? TF_REFUSAL_INTERNAL : TF_REFUSAL_NONE;
     }
     TF_UNREACHABLE();
@@ -122,7 +124,7 @@ void tf_disk_evict(tf_disk_store *store)
 {
     uint64_t applied = atomic_load(&store->applied_lsn);
     while (store->catalog.oldest != NULL && store->catalog.oldest->last_lsn <= applied &&
-           store->catalog.tail_bytes > store->config.tail_bytes) {
+           (store->catalog.tail_bytes > store->config.tail_bytes || store->catalog.tail_blocks > TF_DISK_TAIL_BLOCKS)) {
         tf_tail_block_free(tf_catalog_evict(&store->catalog));
     }
 }
@@ -130,8 +132,12 @@ void tf_disk_evict(tf_disk_store *store)
 static void learn_keys(tf_disk_store *store, const tf_tail_block *block)
 {
     for (size_t i = 0; i < block->count; i++) {
-        if (block->entries[i].is_message) {
-            tf_key_filter_insert(&store->new_keys, block->entries[i].hash);
+        const tf_tail_entry *entry = &block->entries[i];
+        tf_stored message;
+        if (entry->is_message) {
+            tf_tail_read(entry, &message);
+            tf_disk_filter_add(store, &(tf_db_key){entry->channel->state.number, message.origin, message.client_id});
+            (void)tf_map_remove(&store->lookups.by_hash, entry->hash); /* an earlier answer no longer holds */
         }
     }
 }
@@ -152,13 +158,10 @@ static void finish_op(tf_disk_store *store, const tf_store_op *op)
         store->next_number = op->channel + 1; /* one that was refused takes no number: they end (TF_STORE_NUMBER_END) */
     }
     tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, op->channel);
-    if (channel == NULL) {
-        return;
-    }
-    if (op->kind == TF_STORE_APPEND) {
+    if (op->kind == TF_STORE_APPEND && channel != NULL) {
         tf_catalog_unreserve(&store->catalog, channel);
-    } else if (op->kind == TF_STORE_TRIM && op->outcome == TF_REFUSAL_NONE) {
-        channel->measure_at = store->catalog.newest->last_lsn;
+    } else if (tf_store_op_deletes(op->kind) && op->outcome == TF_REFUSAL_NONE) {
+        store->filter.is_stale = store->filter.is_stale || op->kind != TF_STORE_TRIM;
         (void)pthread_mutex_lock(&store->mutex);
         store->floors++;
         (void)pthread_cond_signal(&store->to_applier);
@@ -191,6 +194,7 @@ bool tf_disk_poll(void *ctx, tf_store_event_type *out)
     tf_disk_store *store = ctx;
     if (atomic_load(&store->phase) == TF_DISK_DONE) {
         complete(store);
+        tf_disk_filter_tick(store);
         tf_disk_evict(store);
         *out = TF_STORE_GROUP_DONE;
         return true;

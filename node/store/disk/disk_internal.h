@@ -5,7 +5,9 @@
  * disk_commit.c   groups: from the caller to the writer thread and back
  * disk_writer.c   the writer thread
  * disk_applier.c  the applier thread
- * disk_read.c     reading: the tail, the cache of blocks, the reader thread, keys, the thread that fills the filter
+ * disk_read.c     reading: the tail, the cache of blocks, the reader thread
+ * disk_find.c     lookups of keys and positions
+ * disk_filter.c   which keys are certainly new; the filler thread
  *
  * Members above the mutex belong to the caller's thread. */
 #ifndef TF_NODE_STORE_DISK_INTERNAL_H
@@ -21,6 +23,8 @@
 
 #define TF_DISK_INDEX "index.db"
 #define TF_DISK_SPARE "spare"       /* the file of room that is kept for freeing room */
+#define TF_DISK_CLOCK "clock"
+#define TF_DISK_TAIL_BLOCKS 1024u   /* groups kept in memory after they were applied */
 #define TF_DISK_READS 64u           /* fetches from the index that wait or are done */
 #define TF_DISK_CACHE_BLOCKS 256u
 #define TF_DISK_APPLY_UNIT ((size_t)4 * 1024 * 1024) /* of records: so many, or a segment, are applied at once, */
@@ -52,6 +56,31 @@ typedef struct tf_disk_fetch {
     tf_db_gap gap; /* err CLOSED or DAMAGED */
 } tf_disk_fetch;
 
+/* A ring of lookups. The counters only grow: taken <= answered <= asked. */
+typedef struct tf_disk_lookups {
+    struct tf_disk_lookup *ring;
+    tf_map by_hash;    /* hash of a question -> its serial number, while its answer is valid */
+    uint64_t asked;    /* written under the mutex */
+    uint64_t answered; /* under the mutex */
+    uint64_t taken;    /* the caller's thread may read the answers below it */
+} tf_disk_lookups;
+
+typedef enum tf_disk_fill { TF_FILL_RUNNING, TF_FILL_DONE, TF_FILL_IDLE, TF_FILL_WAITING } tf_disk_fill;
+
+/* Every live key is in `built`, `frozen` or `recent`. */
+typedef struct tf_disk_filter {
+    tf_key_filter built;  /* from the index */
+    tf_key_filter frozen; /* committed before the current rebuild */
+    tf_key_filter recent;
+    tf_key_filter next;   /* the filler's, while it runs */
+    struct tf_disk_top *tops;
+    uint64_t built_count; /* the filler's, while it runs */
+    uint64_t recent_count;
+    uint64_t frozen_lsn;  /* the rebuild waits until this is applied */
+    bool is_stale;        /* keys were forgotten since the last rebuild */
+    _Atomic int fill;     /* tf_disk_fill */
+} tf_disk_filter;
+
 struct tf_disk_store {
     tf_disk_store_config config;
     tf_disk_files *own_files; /* NULL: given */
@@ -59,8 +88,8 @@ struct tf_disk_store {
     tf_file *lock;
     tf_disk_report report;
     tf_catalog catalog;
-    tf_key_filter new_keys; /* of what was committed since the start */
-    tf_db *find_db; /* of the caller's thread */
+    tf_disk_filter filter;
+    tf_disk_lookups lookups;
     tf_store_group *group;
     uint64_t groups;
     uint64_t next_number; /* of a new channel */
@@ -68,7 +97,6 @@ struct tf_disk_store {
     size_t cached_bytes;
     uint64_t reads;
     int event_fd;
-    bool old_keys_ready;
 
     size_t apply_unit;
     tf_commit_log *log;
@@ -77,6 +105,8 @@ struct tf_disk_store {
     pthread_cond_t to_writer;
     pthread_cond_t to_applier;
     pthread_cond_t to_reader;
+    pthread_cond_t to_filler;
+    tf_disk_clock clock;
     tf_store_group *work;      /* of the writer */
     tf_tail_block *to_apply;   /* linked by next_to_apply */
     tf_tail_block *to_apply_last;
@@ -85,25 +115,24 @@ struct tf_disk_store {
     int64_t to_apply_since_ms; /* of the oldest, on the clock of the condition */
     uint64_t freed;            /* bumped when room may have come: trims, releases */
     uint64_t failures;
-    uint64_t floors; /* bumped by each TRIM that is committed */
+    uint64_t floors; /* bumped by each committed op that deletes data */
     tf_disk_fetch fetches[TF_DISK_READS];
     tf_store_state log_state;
     tf_store_state db_state;
     int last_errno;
     bool stop;
+    bool clock_changed;
     bool writer_waits;  /* for released segments */
     bool writer_sleeps; /* until there is work */
 
     tf_tail_block *made; /* by the writer, oldest first: to the catalog when the group is taken. Handed over by phase */
     tf_tail_block *made_last;
-    tf_key_filter old_keys;       /* of the filler until old_keys_filled */
     _Atomic uint64_t turns;       /* how often log_state changed */
     _Atomic uint64_t applied_lsn;
     _Atomic int phase;            /* tf_disk_phase */
     _Atomic bool has_work;        /* a hint for the writer */
     _Atomic bool caller_sleeps;   /* it wants to be told by event_fd; else it looks by itself */
-    _Atomic bool reads_done;      /* a fetch was finished */
-    _Atomic bool old_keys_filled;
+    _Atomic bool reads_done;      /* a fetch or lookup was finished */
     _Atomic bool fill_stop;
     unsigned threads; /* that were started: bits in the order below */
     tf_db *apply_db;
@@ -146,15 +175,29 @@ void tf_tail_block_free(tf_tail_block *block);
 void *tf_disk_writer_main(void *ctx);
 void *tf_disk_applier_main(void *ctx);
 void *tf_disk_reader_main(void *ctx);
-void *tf_disk_filler_main(void *ctx);
 tf_store_presence tf_disk_read(void *ctx, uint64_t channel, uint64_t seq, tf_stored *out);
-tf_err tf_disk_find(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out);
-uint64_t tf_disk_find_time(void *ctx, uint64_t channel, int64_t timestamp_ms);
-uint64_t tf_disk_find_bytes(void *ctx, uint64_t channel, uint64_t bytes);
 /* Takes finished fetches into the cache. True: there were some. */
 bool tf_disk_take_fetches(tf_disk_store *store);
 void tf_disk_cache_clear(tf_disk_store *store);
-/* The channel's state.bytes, after its floor moved and the index knows. */
-void tf_disk_measure(tf_disk_store *store, tf_catalog_channel *channel);
+
+/* -- disk_find.c -- */
+TF_MUST_CHECK tf_err tf_disk_lookups_init(tf_disk_store *store);
+void tf_disk_lookups_clear(tf_disk_store *store);
+/* In the reader thread, without the mutex: answers the lookup with this serial number. */
+void tf_disk_answer(tf_disk_store *store, uint64_t serial);
+tf_err tf_disk_find(void *ctx, uint64_t number, const tf_node_id *origin, tf_slice client_id, tf_store_key *out);
+uint64_t tf_disk_find_time(void *ctx, uint64_t number, int64_t timestamp_ms);
+uint64_t tf_disk_find_bytes(void *ctx, uint64_t number, uint64_t bytes);
+tf_err tf_disk_key_usage(void *ctx, uint64_t number, tf_store_key_usage *out);
+
+/* -- disk_filter.c -- */
+TF_MUST_CHECK tf_err tf_disk_filter_init(tf_disk_store *store);
+void tf_disk_filter_clear(tf_disk_store *store);
+/* False: the key may be stored. */
+bool tf_disk_filter_is_new(tf_disk_store *store, const tf_db_key *key);
+void tf_disk_filter_add(tf_disk_store *store, const tf_db_key *key);
+/* Starts a rebuild when one is due. */
+void tf_disk_filter_tick(tf_disk_store *store);
+void *tf_disk_filler_main(void *ctx);
 
 #endif

@@ -9,11 +9,16 @@
 
 /* -- what the index has ----------------------------------------------------------------------------------- */
 
-/* SQLite, too, needs some room to begin with: the spare is there for that. */
-static tf_err open_writable(tf_disk_store *store, const tf_db_config *config, char why[TF_WHY_MAX])
+/* SQLite, too, needs some room to begin with: the spare is there for that. Failing that, "unix-excl" keeps the
+ * -shm file in memory, which locks other processes out of the index. */
+static tf_err open_writable(tf_disk_store *store, tf_db_config *config, char why[TF_WHY_MAX])
 {
     tf_err err = tf_db_open(&store->apply_db, config, why);
     if (err == TF_ERR_FULL && store->files.table->remove(store->files.ctx, TF_DISK_SPARE) == TF_OK) {
+        err = tf_db_open(&store->apply_db, config, why);
+    }
+    if (err == TF_ERR_FULL && config->vfs == NULL) {
+        config->vfs = store->config.vfs = "unix-excl";
         err = tf_db_open(&store->apply_db, config, why);
     }
     if (err == TF_ERR_DAMAGED) {
@@ -36,15 +41,12 @@ tf_err tf_disk_open_index(tf_disk_store *store, char why[TF_WHY_MAX])
     tf_db_config config = {
         .path = tf_disk_index_path(store, path),
         .vfs = store->config.vfs,
+        .keeps_files = true,
         .checkpoint_bytes = store->apply_unit,
         .mem = tf_edge_mem()};
     err = open_writable(store, &config, why);
     config.read_only = true;
-    if (err == TF_OK) {
-        err = tf_db_open(&store->read_db, &config, why);
-    }
-    config.mem = store->config.mem;
-    return err == TF_OK ? tf_db_open(&store->find_db, &config, why) : err;
+    return err == TF_OK ? tf_db_open(&store->read_db, &config, why) : err;
 }
 
 static tf_err load_cursors(tf_disk_store *store, uint64_t channel)
@@ -76,8 +78,8 @@ tf_err tf_disk_load_channels(tf_disk_store *store)
 {
     uint64_t position = 0;
     tf_store_channel state;
-    tf_err err = TF_OK;
-    while ((err = tf_db_channel_next(store->apply_db, &position, &state)) == TF_OK) {
+    tf_err err = tf_db_last_number(store->apply_db, &store->catalog.last_number);
+    while (err == TF_OK && (err = tf_db_channel_next(store->apply_db, &position, &state)) == TF_OK) {
         tf_catalog_channel *channel = NULL;
         err = tf_catalog_add(&store->catalog, &state, &channel);
         if (err == TF_OK) {
@@ -149,11 +151,9 @@ static tf_err add_record(replay *r, const tf_log_item *item)
 /* Every channel may have lost the end of its numbering, unless what comes behind the damage shows where it was. */
 static void suspect_all(tf_disk_store *store)
 {
-    for (uint64_t number = 1; number <= store->catalog.last_number; number++) {
-        tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, number);
-        if (channel != NULL) {
-            channel->is_suspect = true;
-        }
+    for (size_t i = 0; i < store->catalog.channels.count; i++) {
+        tf_catalog_channel *channel = store->catalog.channels.items[i].value;
+        channel->is_suspect = true;
     }
 }
 
@@ -190,7 +190,9 @@ tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX])
                                    .mem = tf_edge_mem(),
                                    .rand = store->config.rand,
                                    .segment_size = store->config.segment_size,
-                                   .segments_max = store->config.segments_max};
+                                   .segments_max = store->config.segments_max,
+                                   .keep_free = 2 * store->apply_unit,
+                                   .keep_free_from = 3 * store->config.segment_size}; /* current, next, reserve */
     tf_err err = tf_db_applied(store->apply_db, &applied);
     if (err != TF_OK) {
         return err;
@@ -212,9 +214,10 @@ tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX])
 tf_err tf_disk_renew_epochs(tf_disk_store *store)
 {
     tf_err err = TF_OK;
-    for (uint64_t number = 1; number <= store->catalog.last_number && err == TF_OK; number++) {
-        tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, number);
-        if (channel == NULL || !channel->is_suspect) {
+    for (size_t i = 0; i < store->catalog.channels.count && err == TF_OK; i++) {
+        tf_catalog_channel *channel = store->catalog.channels.items[i].value;
+        uint64_t number = channel->state.number;
+        if (!channel->is_suspect) {
             continue;
         }
         tf_store_op op = {.kind = TF_STORE_EPOCH, .channel = number, .epoch = tf_rand_u64(store->config.rand)};

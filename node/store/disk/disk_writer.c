@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/store/disk/disk_internal.h"
+#include "node/store/log/log_segment.h"
 
 /* A group on its way: ops are written in chunks that fit a segment. */
 typedef struct batch {
@@ -11,6 +12,7 @@ typedef struct batch {
     tf_store_group *group;
     size_t at;              /* ops before it are through */
     tf_refusal refuse_rest; /* what still asks for room is refused with this */
+    bool is_last_resort;    /* the reserve is used up: only what deletes data is written, to a small extra segment */
 } batch;
 
 static bool frees_room(const tf_store_op *op)
@@ -21,7 +23,8 @@ static bool frees_room(const tf_store_op *op)
 /* May it be written? Not if it was refused before, or now is. */
 static bool is_wanted(batch *b, tf_store_op *op)
 {
-    if (op->outcome == TF_REFUSAL_NONE && b->refuse_rest != TF_REFUSAL_NONE && !frees_room(op)) {
+    bool passes = b->is_last_resort ? tf_store_op_deletes(op->kind) : frees_room(op);
+    if (op->outcome == TF_REFUSAL_NONE && b->refuse_rest != TF_REFUSAL_NONE && !passes) {
         op->outcome = b->refuse_rest;
     }
     return op->outcome == TF_REFUSAL_NONE;
@@ -91,7 +94,9 @@ static void set_state(tf_disk_store *store, tf_store_state state)
     }
     (void)pthread_mutex_lock(&store->mutex);
     if (state != TF_STORE_WRITABLE) {
-        store->last_errno = tf_commit_log_errno(store->log);
+        store->last_errno = state == TF_STORE_FULL ? ENOSPC : tf_commit_log_errno(store->log);
+    } else if (store->log_state == TF_STORE_FULL && store->db_state == TF_STORE_FULL) {
+        state = TF_STORE_FULL; /* the group only fitted into the rest of a segment */
     }
     bool changed = store->log_state != state;
     store->log_state = state;
@@ -162,6 +167,10 @@ static outcome failed(batch *b, bool frees, tf_err err)
     bool full = err == TF_ERR_FULL || err == TF_ERR_AGAIN || err == TF_ERR_LIMIT_BYTES;
     set_state(store, full ? TF_STORE_FULL : TF_STORE_UNAVAILABLE);
     b->refuse_rest = full ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
+    if (frees && full && !b->is_last_resort) {
+        b->is_last_resort = true;
+        return OUTCOME_AGAIN;
+    }
     return frees ? OUTCOME_REFUSED : OUTCOME_AGAIN;
 }
 
@@ -186,6 +195,24 @@ static void refuse_chunk(batch *b, size_t end)
     }
 }
 
+/* Adds a segment just large enough for these records. If the disk has no room, it comes from the spare. */
+static void extend_log(tf_disk_store *store, size_t bytes)
+{
+    const tf_files *files = &store->files;
+    tf_file *spare = NULL;
+    uint64_t size = 0;
+    if (tf_commit_log_extend(store->log, bytes) != TF_ERR_FULL ||
+        tf_files_open(files, TF_DISK_SPARE, TF_FILE_WRITE, &spare) != TF_OK) {
+        return;
+    }
+    uint64_t needed = bytes + (uint64_t)4 * TF_LOG_SEGMENT_HEADER;
+    if (files->table->size(files->ctx, spare, &size) == TF_OK && size >= store->apply_unit / 2 + needed &&
+        files->table->set_size(files->ctx, spare, size - needed) == TF_OK) {
+        (void)tf_commit_log_extend(store->log, bytes);
+    }
+    tf_files_close(files, spare);
+}
+
 /* One chunk. False: its outcome stays unknown. */
 static bool write_chunk(batch *b)
 {
@@ -200,6 +227,9 @@ static bool write_chunk(batch *b)
     tf_tail_block *block = encode(b, end, count, bytes);
     bool frees = only_frees_room(b, end);
     tf_err err = TF_ERR_NOMEM;
+    if (block != NULL && b->is_last_resort) {
+        extend_log(b->store, block->len);
+    }
     if (block != NULL) {
         tf_commit_group group = {tf_slice_of(block->bytes, block->len), (uint32_t)block->count, frees};
         err = tf_commit_log_append(b->store->log, &group);

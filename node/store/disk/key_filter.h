@@ -5,7 +5,7 @@
 
 #include "dedup/bloom.h"
 
-#define TF_KEY_FILTER_LAYERS 8u /* the last one holds 2^31 keys in 8 GiB; beyond it more answers are "maybe" */
+#define TF_KEY_FILTER_LAYERS 5u /* 44 million entries in 86 MiB; beyond that every answer is "maybe" */
 
 typedef struct tf_key_filter {
     const tf_mem *mem;

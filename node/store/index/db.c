@@ -88,8 +88,8 @@ tf_err tf_db_row(tf_db *db, sqlite3_stmt *stmt)
 tf_err tf_db_exec(tf_db *db, sqlite3_stmt *stmt)
 {
     tf_err err = tf_db_row(db, stmt);
-    if (err == TF_OK) {
-        tf_db_end(stmt);
+    while (err == TF_OK) { /* incremental_vacuum frees one page per step */
+        err = tf_db_row(db, stmt);
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -99,6 +99,44 @@ tf_err tf_db_do(tf_db *db, tf_db_sql which)
     sqlite3_stmt *stmt = NULL;
     tf_err err = tf_db_use(db, which, &stmt);
     return err == TF_OK ? tf_db_exec(db, stmt) : err;
+}
+
+tf_err tf_db_query(tf_db *db, tf_db_sql which, tf_db_args args, sqlite3_stmt **out)
+{
+    tf_err err = tf_db_use(db, which, out);
+    if (err != TF_OK) {
+        return err;
+    }
+    int count = sqlite3_bind_parameter_count(*out);
+    if (args.blob.len > 0) {
+        tf_db_bind_bytes(*out, count--, args.blob);
+    }
+    TF_ASSERT((size_t)count <= sizeof(args.numbers) / sizeof(args.numbers[0]));
+    for (int i = 0; i < count; i++) {
+        tf_db_bind_u64(*out, i + 1, args.numbers[i]);
+    }
+    return tf_db_row(db, *out);
+}
+
+tf_err tf_db_value(tf_db *db, tf_db_sql which, tf_db_args args, uint64_t *out)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, which, args, &stmt);
+    if (err == TF_OK) {
+        *out = tf_db_u64(stmt, 0);
+        tf_db_end(stmt);
+    }
+    return err;
+}
+
+tf_err tf_db_change(tf_db *db, tf_db_sql which, tf_db_args args)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, which, args, &stmt);
+    if (err == TF_OK) {
+        return tf_db_exec(db, stmt);
+    }
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 void tf_db_bind_u64(sqlite3_stmt *stmt, int at, uint64_t value)
@@ -128,7 +166,10 @@ tf_slice tf_db_bytes(sqlite3_stmt *stmt, int column)
 tf_err tf_db_begin(tf_db *db, bool write)
 {
     TF_ASSERT(db->depth == 0 || !write);
-    tf_err err = db->depth > 0 ? TF_OK : tf_db_do(db, write ? TF_DB_BEGIN_WRITE : TF_DB_BEGIN_READ);
+    tf_err err = db->depth > 0 ? TF_OK : tf_db_schema_refresh(db);
+    if (err == TF_OK && db->depth == 0) {
+        err = tf_db_do(db, write ? TF_DB_BEGIN_WRITE : TF_DB_BEGIN_READ);
+    }
     db->depth += err == TF_OK ? 1u : 0u;
     return err;
 }
@@ -231,6 +272,9 @@ static tf_err open_file(tf_db *db, const tf_db_config *config)
         return tf_db_fail(db, code);
     }
     set_limits(db->sqlite);
+    if (config->keeps_files) {
+        (void)sqlite3_file_control(db->sqlite, NULL, SQLITE_FCNTL_PERSIST_WAL, &(int){1});
+    }
     return TF_OK;
 }
 
@@ -285,6 +329,11 @@ tf_err tf_db_checkpoint(tf_db *db, bool truncate)
     int mode = truncate ? SQLITE_CHECKPOINT_TRUNCATE : SQLITE_CHECKPOINT_PASSIVE;
     int code = sqlite3_wal_checkpoint_v2(db->sqlite, NULL, mode, NULL, NULL);
     return code == SQLITE_OK ? TF_OK : tf_db_fail(db, code);
+}
+
+void tf_db_set_tight(tf_db *db, bool tight)
+{
+    db->is_tight = tight;
 }
 
 tf_err tf_db_applied(tf_db *db, uint64_t *lsn)

@@ -4,7 +4,7 @@
  * Writing: ops in the order of their LSNs, in batches; a batch and its LSN become durable together when
  * tf_db_apply_commit returns TF_OK (WAL, synchronous=FULL), and what was applied before is skipped, so that a log may be
  * replayed from any earlier point. Reading sees committed batches only.
- * Messages of a channel lie in blocks, dedup keys packed by hash in runs that are merged (db_schema.h): chosen by
+ * Messages of a channel lie in blocks, dedup keys in spans and in runs that are merged (db_schema.h): chosen by
  * tests/bench/bench_store_layout. Every block of messages or keys carries a checksum.
  * Not for: what is in the log and not applied yet, and when to apply (node/store/disk/disk.h).
  *
@@ -26,7 +26,8 @@ typedef struct tf_db tf_db;
 typedef struct tf_db_config {
     const char *path;
     const char *vfs; /* SQLite's name of one; NULL: the default */
-    bool read_only;  /* the file must exist, with the present version */
+    bool read_only;  /* the file must exist */
+    bool keeps_files; /* keep the -shm file after closing, so that a full disk cannot prevent the next start */
     uint64_t checkpoint_bytes; /* of the write-ahead log, after which an apply moves it into the database; it can grow beyond, by
                                   a batch and while readers are in the way. 0: TF_DB_CHECKPOINT_BYTES */
     const tf_mem *mem; /* called only by the thread that uses the tf_db */
@@ -55,7 +56,7 @@ TF_MUST_CHECK tf_err tf_db_apply_op(tf_db *db, uint64_t lsn, const tf_store_op *
  * tf_db_applied). */
 TF_MUST_CHECK tf_err tf_db_apply_commit(tf_db *db);
 void tf_db_apply_abort(tf_db *db);
-/* Within a batch: applies a TRIM or FORGET that is further on in the log, so that it can free room for what comes before it
+/* Within a batch: applies a TRIM, FORGET or DELETE that is further on in the log, so that it can free room for what comes before it
  * (any other op: nothing). The LSN does not move: it comes again in its turn, and then changes nothing. Errors as above. */
 TF_MUST_CHECK tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op);
 
@@ -69,12 +70,23 @@ TF_MUST_CHECK tf_err tf_db_checkpoint(tf_db *db, bool truncate);
 /* Gives room back, in at most about `budget` pieces of up to 64 KiB and three transactions: blocks below the trim floors,
  * runs of keys to be merged or freed of forgotten keys, free pages of the file. *more: there is more to do. */
 TF_MUST_CHECK tf_err tf_db_collect(tf_db *db, unsigned budget, bool *more);
+/* Like tf_db_collect, for a full disk: only deletes, and returns every free page to the file system. */
+TF_MUST_CHECK tf_err tf_db_reclaim(tf_db *db, unsigned budget, bool *more);
+/* While disk space is tight, batches leave all merging to tf_db_collect, so they write little more than their size. */
+void tf_db_set_tight(tf_db *db, bool tight);
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 
 /* The channels in the order of their numbers: the one after *position (starts at 0, is moved to its number). The name is
  * valid until the next call. TF_ERR_CLOSED: no more. */
 TF_MUST_CHECK tf_err tf_db_channel_next(tf_db *db, uint64_t *position, tf_store_channel *out);
+/* TF_ERR_CLOSED: there is no such channel. */
+TF_MUST_CHECK tf_err tf_db_channel_get(tf_db *db, uint64_t number, tf_store_channel *out);
+/* No deleted channel has a higher number. */
+TF_MUST_CHECK tf_err tf_db_last_number(tf_db *db, uint64_t *number);
+/* Estimates the channel's keys from since_ms on. *head is the last seq that the estimate covers. */
+TF_MUST_CHECK tf_err tf_db_key_usage(tf_db *db, uint64_t channel, int64_t since_ms, tf_store_key_usage *out,
+                                     uint64_t *head);
 
 /* TF_ERR_CLOSED: there is none, or it was forgotten. TF_ERR_DAMAGED: a part of the keys that may have held it cannot be
  * read. */
@@ -116,9 +128,14 @@ typedef struct tf_db_key {
 
 typedef struct tf_db_keys tf_db_keys;
 
+typedef struct tf_db_keys_position {
+    uint64_t hash;
+    uint64_t span;
+} tf_db_keys_position;
+
 /* *position starts at 0 and is moved on. TF_ERR_CLOSED: no more. TF_ERR_DAMAGED: some of these cannot be read; it goes on
  * as with TF_OK. The chunk is the caller's; it may be empty. */
-TF_MUST_CHECK tf_err tf_db_keys_load(tf_db *db, uint64_t *position, tf_db_keys **out);
+TF_MUST_CHECK tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *position, tf_db_keys **out);
 size_t tf_db_keys_count(const tf_db_keys *keys);
 /* index < count; the slice lives as long as the chunk. */
 void tf_db_keys_get(const tf_db_keys *keys, size_t index, tf_db_key *out);
@@ -130,7 +147,7 @@ typedef struct tf_db_stats {
     uint64_t bytes;      /* of the database file, what is free in it left out */
     uint64_t free_bytes; /* of the database file */
     uint64_t key_runs;
-    uint64_t keys; /* some of which may be forgotten and not yet collected */
+    uint64_t keys; /* in runs, some of which may be forgotten and not yet collected */
 } tf_db_stats;
 
 TF_MUST_CHECK tf_err tf_db_get_stats(tf_db *db, tf_db_stats *out);

@@ -1,13 +1,16 @@
 #include <inttypes.h>
 #include <stdio.h>
+#include <xxhash.h>
 
 #include "node/store/index/db_internal.h"
+#include "node/store/index/db_schema.h"
 #include "node/store/log/log_segment.h"
 
 tf_err tf_db_apply_begin(tf_db *db)
 {
     TF_ASSERT(!db->in_batch && !db->read_only);
-    tf_err err = tf_db_begin(db, true);
+    tf_err err = tf_db_finish_open(db);
+    err = err == TF_OK ? tf_db_begin(db, true) : err;
     if (err != TF_OK) {
         return err;
     }
@@ -60,7 +63,17 @@ static tf_err create(tf_db *db, const tf_store_op *op)
     tf_db_bind_u64(stmt, 1, op->channel);
     tf_db_bind_bytes(stmt, 2, op->name);
     tf_db_bind_u64(stmt, 3, op->epoch);
-    return tf_db_exec(db, stmt);
+    err = tf_db_exec(db, stmt);
+    return err == TF_OK ? tf_db_change(db, TF_DB_HIGHEST_RAISE, TF_DB_ARGS(op->channel)) : err;
+}
+
+tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice timeline)
+{
+    if (timeline.len == 0) {
+        return TF_OK;
+    }
+    tf_db_args args = {{channel, XXH3_64bits(timeline.data, timeline.len)}, timeline};
+    return tf_db_change(db, TF_DB_TIMELINE_PUT, args);
 }
 
 static tf_err append(tf_db *db, const tf_store_op *op)
@@ -70,6 +83,7 @@ static tf_err append(tf_db *db, const tf_store_op *op)
     db->appends = array;
     if (err == TF_OK) {
         db->appends[db->append_count++] = (tf_db_append){op->channel, op->message};
+        err = tf_db_timeline_put(db, op->channel, op->timeline);
     }
     return err;
 }
@@ -117,6 +131,34 @@ static tf_err move_cursor(tf_db *db, const tf_store_cursor *c)
     return tf_db_exec(db, stmt);
 }
 
+static tf_err forget(tf_db *db, uint64_t channel, int64_t before_ms)
+{
+    tf_err err = set_channel(db, TF_DB_CHANNEL_FORGET, channel, (uint64_t)before_ms);
+    uint64_t expiry = (uint64_t)before_ms == TF_DB_DELETED ? TF_DB_DELETED - 1 : (uint64_t)before_ms;
+    db->swept = 0;
+    return err == TF_OK ? tf_db_change(db, TF_DB_EXPIRY_PUT, TF_DB_ARGS(channel, expiry)) : err;
+}
+
+/* Its blocks and keys are left to tf_db_collect. */
+static tf_err delete_channel(tf_db *db, uint64_t channel)
+{
+    static const tf_db_sql steps[] = {TF_DB_CHANNEL_DROP, TF_DB_CHANNEL_CURSORS_DROP, TF_DB_TIMELINE_DROP,
+                                      TF_DB_HIGHEST_RAISE, TF_DB_EXPIRY_PUT};
+    size_t kept = 0;
+    for (size_t i = 0; i < db->append_count; i++) {
+        if (db->appends[i].channel != channel) {
+            db->appends[kept++] = db->appends[i];
+        }
+    }
+    db->append_count = kept;
+    db->swept = 0;
+    tf_err err = TF_OK;
+    for (size_t i = 0; i < sizeof(steps) / sizeof(*steps) && err == TF_OK; i++) {
+        err = tf_db_change(db, steps[i], TF_DB_ARGS(channel, TF_DB_DELETED));
+    }
+    return err;
+}
+
 tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op)
 {
     switch (op->kind) {
@@ -129,11 +171,13 @@ tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op)
     case TF_STORE_TRIM:
         return trim(db, op);
     case TF_STORE_FORGET:
-        return set_channel(db, TF_DB_CHANNEL_FORGET, op->channel, (uint64_t)op->time_ms);
+        return forget(db, op->channel, op->time_ms);
     case TF_STORE_EPOCH:
         return set_channel(db, TF_DB_CHANNEL_EPOCH, op->channel, op->epoch);
     case TF_STORE_CURSOR:
         return move_cursor(db, &op->cursor);
+    case TF_STORE_DELETE:
+        return delete_channel(db, op->channel);
     }
     TF_UNREACHABLE();
 }
@@ -144,7 +188,7 @@ tf_err tf_db_apply_op(tf_db *db, uint64_t lsn, const tf_store_op *op)
     if (lsn <= db->applied) {
         return TF_OK;
     }
-    tf_err err = tf_db_apply_any(db, op);
+    tf_err err = db->has_stand_ins || db->has_old_wal ? TF_ERR_FULL : tf_db_apply_any(db, op);
     if (err != TF_OK) {
         tf_db_apply_abort(db);
         return err;
@@ -156,7 +200,17 @@ tf_err tf_db_apply_op(tf_db *db, uint64_t lsn, const tf_store_op *op)
 tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op)
 {
     TF_ASSERT(db->in_batch);
-    tf_err err = op->kind == TF_STORE_TRIM || op->kind == TF_STORE_FORGET ? tf_db_apply_any(db, op) : TF_OK;
+    int64_t floor_ms = 0;
+    tf_err err = tf_store_op_deletes(op->kind) ? tf_db_channel_floor(db, op->channel, &floor_ms) : TF_ERR_CLOSED;
+    if (err == TF_ERR_CLOSED) {
+        return TF_OK; /* also if the channel's creation is still in the log */
+    }
+    if (err == TF_OK && op->kind == TF_STORE_DELETE) { /* earlier ops still need its row */
+        err = trim(db, &(tf_store_op){.channel = op->channel, .seq = INT64_MAX});
+        err = err == TF_OK ? forget(db, op->channel, INT64_MAX) : err;
+    } else if (err == TF_OK) {
+        err = tf_db_apply_any(db, op);
+    }
     if (err != TF_OK) {
         tf_db_apply_abort(db);
     }

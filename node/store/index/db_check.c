@@ -191,6 +191,7 @@ static tf_err check_channels(check *c)
             return err;
         }
     }
+    err = err == TF_ERR_CLOSED ? tf_db_last_number(c->db, &position) : err;
     if (err == TF_ERR_DAMAGED) {
         return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, "part of the channel table is unreadable");
     }
@@ -226,7 +227,7 @@ static void add_keys(check *c, const tf_db_keys *keys)
 
 static tf_err read_keys(check *c)
 {
-    uint64_t position = 0;
+    tf_db_keys_position position = {0};
     tf_db_keys *keys = NULL;
     tf_err err = TF_OK;
     while ((err = tf_db_keys_load(c->db, &position, &keys)) == TF_OK || err == TF_ERR_DAMAGED) {

@@ -21,36 +21,10 @@ static tf_err find_trimmed(tf_db *db, trimmed *out)
     return err;
 }
 
-static tf_err set_collected(tf_db *db, const trimmed *t)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_COLLECTED, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, t->channel);
-    tf_db_bind_u64(stmt, 2, t->floor);
-    return tf_db_exec(db, stmt);
-}
-
 static tf_err drop(tf_db *db, const trimmed *t, uint64_t first, uint64_t data)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_DATA_DROP, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, data);
-    err = tf_db_exec(db, stmt);
-    if (err == TF_OK) {
-        err = tf_db_use(db, TF_DB_BLOCK_DROP, &stmt);
-    }
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, t->channel);
-    tf_db_bind_u64(stmt, 2, first);
-    return tf_db_exec(db, stmt);
+    tf_err err = tf_db_change(db, TF_DB_DATA_DROP, TF_DB_ARGS(data));
+    return err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_DROP, TF_DB_ARGS(t->channel, first)) : err;
 }
 
 /* Deletes the oldest block if it is wholly below the floor. TF_ERR_CLOSED: it is not. */
@@ -86,10 +60,38 @@ static tf_err drop_blocks(tf_db *db, size_t *budget)
             (*budget)--;
         }
         if (err == TF_OK && dropped == TF_ERR_CLOSED) {
-            err = set_collected(db, &t);
+            err = tf_db_change(db, TF_DB_CHANNEL_COLLECTED, TF_DB_ARGS(t.channel, t.floor));
         } else if (err == TF_OK) {
             err = dropped;
         }
+    }
+    return err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
+/* Removes a few expired spans, or a block of a deleted channel. TF_ERR_CLOSED: no channel has any. */
+static tf_err expire_some(tf_db *db)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_EXPIRY_FROM, TF_DB_ARGS(0), &stmt);
+    if (err != TF_OK) {
+        return err;
+    }
+    uint64_t channel = tf_db_u64(stmt, 0);
+    uint64_t before_ms = tf_db_u64(stmt, 1);
+    tf_db_end(stmt);
+    err = tf_db_change(db, TF_DB_SPAN_DROP, TF_DB_ARGS(channel, before_ms));
+    if (err != TF_OK || sqlite3_changes(db->sqlite) > 0) {
+        return err;
+    }
+    err = before_ms == TF_DB_DELETED ? drop_oldest(db, &(trimmed){channel, UINT64_MAX}) : TF_ERR_CLOSED;
+    return err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_EXPIRY_DROP, TF_DB_ARGS(channel)) : err;
+}
+
+static tf_err drop_unwanted(tf_db *db, size_t *budget)
+{
+    tf_err err = drop_blocks(db, budget);
+    while (err == TF_OK && *budget > 0 && (err = expire_some(db)) == TF_OK) {
+        (*budget)--;
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -103,7 +105,7 @@ static tf_err merge(tf_db *db, size_t *budget)
     return err == TF_OK ? tf_db_state_save(db) : err;
 }
 
-/* Free pages at the end of the file are cut off; TF_DB_SPARE_PAGES are kept for what comes. */
+/* Free pages at the end of the file are cut off; TF_DB_SPARE_PAGES are kept unless space is tight. */
 static tf_err cut_file(tf_db *db, size_t *budget)
 {
     sqlite3_stmt *stmt = NULL;
@@ -117,7 +119,7 @@ static tf_err cut_file(tf_db *db, size_t *budget)
     uint64_t free_pages = tf_db_u64(stmt, 0);
     tf_db_end(stmt);
     err = tf_db_use(db, TF_DB_VACUUM, &stmt);
-    for (; err == TF_OK && *budget > 0 && free_pages > TF_DB_SPARE_PAGES; (*budget)--) {
+    for (; err == TF_OK && *budget > 0 && free_pages > (db->is_tight ? 0 : TF_DB_SPARE_PAGES); (*budget)--) {
         err = tf_db_exec(db, stmt);
         free_pages -= free_pages < TF_DB_VACUUM_PAGES ? free_pages : TF_DB_VACUUM_PAGES;
     }
@@ -131,15 +133,29 @@ static tf_err phase(tf_db *db, tf_err (*work)(tf_db *, size_t *), size_t *budget
     return err == TF_OK ? tf_db_finish(db, work(db, budget)) : err;
 }
 
-tf_err tf_db_collect(tf_db *db, unsigned budget, bool *more)
+static tf_err collect(tf_db *db, tf_err (*tidy_keys)(tf_db *, size_t *), unsigned budget, bool *more)
 {
     TF_ASSERT(!db->in_batch && !db->read_only);
-    static tf_err (*const works[])(tf_db *, size_t *) = {drop_blocks, merge, cut_file};
+    tf_err (*const works[])(tf_db *, size_t *) = {drop_unwanted, tidy_keys, cut_file};
     size_t left = budget;
     tf_err err = TF_OK;
     for (size_t i = 0; i < sizeof(works) / sizeof(*works) && err == TF_OK && left > 0; i++) {
         err = phase(db, works[i], &left);
     }
     *more = left == 0;
+    return err;
+}
+
+tf_err tf_db_collect(tf_db *db, unsigned budget, bool *more)
+{
+    return collect(db, merge, budget, more);
+}
+
+tf_err tf_db_reclaim(tf_db *db, unsigned budget, bool *more)
+{
+    uint64_t swept = db->swept;
+    db->is_tight = true;
+    tf_err err = collect(db, tf_db_sweep, budget, more);
+    db->swept = err == TF_OK ? db->swept : swept;
     return err;
 }

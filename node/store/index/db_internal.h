@@ -9,6 +9,7 @@
 
 #define TF_DB_SPARE_PAGES 256u /* that are free are kept for what comes */
 #define TF_DB_VACUUM_PAGES 16  /* are cut off at a time */
+#define TF_DB_DELETED ((uint64_t)INT64_MAX) /* as expiries.before_ms: the channel is deleted */
 #define TF_DB_TEXT_OF(number) #number
 #define TF_DB_TEXT(number) TF_DB_TEXT_OF(number)
 
@@ -34,6 +35,28 @@
     X(CHANNEL_TRIMMED, "SELECT number, first FROM channels WHERE collected < first ORDER BY number LIMIT 1")           \
     X(CHANNEL_COLLECTED, "UPDATE channels SET collected = ?2 WHERE number = ?1")                                       \
     X(CHANNEL_COUNT, "SELECT count(*), sum(head + 1 - first) FROM channels")                                           \
+    X(CHANNEL_DROP, "DELETE FROM channels WHERE number = ?1")                                                          \
+    X(CHANNEL_CURSORS_DROP, "DELETE FROM cursors WHERE channel = ?1")                                                  \
+    X(HIGHEST_GET, "SELECT number FROM highest")                                                                       \
+    X(HIGHEST_RAISE, "UPDATE highest SET number = max(number, ?1)")                                                    \
+    X(TIMELINE_GET, "SELECT sum, data FROM timelines WHERE channel = ?1")                                              \
+    X(TIMELINE_PUT, "REPLACE INTO timelines(channel, sum, data) VALUES (?1, ?2, ?3)")                                  \
+    X(TIMELINE_DROP, "DELETE FROM timelines WHERE channel = ?1")                                                       \
+    X(EXPIRY_FROM, "SELECT channel, before_ms FROM expiries WHERE channel >= ?1 ORDER BY channel LIMIT 1")             \
+    X(EXPIRY_PUT, "INSERT INTO expiries VALUES (?1, ?2) ON CONFLICT DO UPDATE SET before_ms = max(before_ms, ?2)")     \
+    X(EXPIRY_DROP, "DELETE FROM expiries WHERE channel = ?1")                                                          \
+    X(SPAN_AT, "SELECT id, data FROM key_spans WHERE series = ?1 AND first <= ?2 ORDER BY first DESC LIMIT 1")         \
+    X(SPAN_AFTER, "SELECT first FROM key_spans WHERE series = ?1 AND first > ?2 ORDER BY first LIMIT 1")               \
+    X(SPAN_NEXT, "SELECT id, data FROM key_spans WHERE id > ?1 ORDER BY id LIMIT 1")                                   \
+    X(SPAN_PUT, "INSERT INTO key_spans(time_last, keys, len, channel, series, first, data) "                           \
+                "VALUES (?2, ?3, ?4, ?5, ?6, ?7, ?8)")                                                                 \
+    X(SPAN_SET, "UPDATE key_spans SET time_last = ?2, keys = ?3, len = ?4, data = ?8 WHERE id = ?1")                   \
+    X(SPAN_DROP, "DELETE FROM key_spans WHERE id IN "                                                                  \
+                 "(SELECT id FROM key_spans WHERE channel = ?1 AND time_last < ?2 LIMIT 16)")                          \
+    X(SPAN_USAGE, "SELECT sum(keys), sum(len), count(*) FROM key_spans WHERE channel = ?1 AND time_last >= ?2")        \
+    X(RUN_USAGE, "SELECT sum(c.keys) FROM key_runs r CROSS JOIN key_counts c ON c.run = r.id "                         \
+                 "WHERE r.parts_done = (1 << r.bits) AND c.channel = ?1 AND c.time_last >= ?2")                        \
+    X(PART_NEXT, "SELECT id FROM key_parts WHERE id > ?1 ORDER BY id LIMIT 1")                                         \
     X(BLOCK_AT, "SELECT first, count, time_last, bytes_before, data FROM blocks "                                      \
                 "WHERE channel = ?1 AND first <= ?2 ORDER BY first DESC LIMIT 1")                                      \
     X(BLOCK_AFTER, "SELECT first, count, time_last, bytes_before, data FROM blocks "                                   \
@@ -66,8 +89,8 @@
     X(RUN_DAMAGED, "UPDATE key_runs SET damaged = 1 WHERE id = ?1")                                                    \
     X(RUN_DEAD, "SELECT r.id FROM key_runs r WHERE r.merged_into = 0 AND r.damaged = 0 AND "                           \
                 "r.parts_done = (1 << r.bits) AND 2 * (SELECT total(c.keys) FROM key_counts c "                        \
-                "JOIN channels h ON h.number = c.channel "                                                             \
-                "WHERE c.run = r.id AND c.time_last < h.keys_since_ms) >= r.keys LIMIT 1")                             \
+                "LEFT JOIN channels h ON h.number = c.channel "                                                        \
+                "WHERE c.run = r.id AND ifnull(c.time_last < h.keys_since_ms, 1)) >= r.keys LIMIT 1")                  \
     X(RUN_DROP, "DELETE FROM key_runs WHERE id = ?1")                                                                  \
     X(COUNT_ADD, "INSERT INTO key_counts(run, channel, keys, time_last) VALUES (?1, ?2, ?3, ?4) "                      \
                  "ON CONFLICT(run, channel) DO UPDATE SET keys = keys + ?3, time_last = max(time_last, ?4)")           \
@@ -110,6 +133,10 @@ struct tf_db {
     sqlite3 *sqlite;
     sqlite3_stmt *stmts[TF_DB_SQL_COUNT];
     bool read_only;
+    bool has_stand_ins; /* the file has version 1, and empty temporary tables stand in for the newer ones */
+    bool has_old_wal;   /* the disk was too full to checkpoint the previous process's write-ahead log */
+    bool is_tight;      /* see tf_db_set_tight */
+    uint64_t swept;     /* parts up to this id hold no forgotten keys; UINT64_MAX: none do */
     const char *vfs;
     unsigned depth; /* transactions for reading within the open one */
     uint64_t checkpoint_bytes;
@@ -129,6 +156,7 @@ struct tf_db {
     tf_db_buffer read;     /* parts that are merged, which the entries refer to */
     tf_db_buffer part;     /* where a part is written */
     uint8_t name[TF_CHANNEL_NAME_MAX]; /* of the channel or cursor given last */
+    uint8_t timeline[TF_STORE_TIMELINE_MAX];
 };
 
 /* -- statements ---------------------------------------------------------------------------------------------------- */
@@ -145,6 +173,21 @@ void tf_db_end(sqlite3_stmt *stmt);
 TF_MUST_CHECK tf_err tf_db_exec(tf_db *db, sqlite3_stmt *stmt);
 /* The same for one without parameters. */
 TF_MUST_CHECK tf_err tf_db_do(tf_db *db, tf_db_sql which);
+
+/* The parameters of a statement: numbers, then a blob unless it is empty. */
+typedef struct tf_db_args {
+    uint64_t numbers[7];
+    tf_slice blob;
+} tf_db_args;
+
+#define TF_DB_ARGS(...) ((tf_db_args){.numbers = {__VA_ARGS__}})
+
+/* Binds and runs a statement up to its first row, with the results of tf_db_row. */
+TF_MUST_CHECK tf_err tf_db_query(tf_db *db, tf_db_sql which, tf_db_args args, sqlite3_stmt **out);
+/* The first column of the first row. TF_ERR_CLOSED: there is no row, and *out is unchanged. */
+TF_MUST_CHECK tf_err tf_db_value(tf_db *db, tf_db_sql which, tf_db_args args, uint64_t *out);
+/* Binds a statement and runs it to its end. */
+TF_MUST_CHECK tf_err tf_db_change(tf_db *db, tf_db_sql which, tf_db_args args);
 
 void tf_db_bind_u64(sqlite3_stmt *stmt, int at, uint64_t value);
 void tf_db_bind_bytes(sqlite3_stmt *stmt, int at, tf_slice bytes); /* valid until the statement has ended */
@@ -171,6 +214,15 @@ struct tf_db_keys {
 /* Takes applied_lsn and next_part from the database, and puts them back. */
 TF_MUST_CHECK tf_err tf_db_state_load(tf_db *db);
 TF_MUST_CHECK tf_err tf_db_state_save(tf_db *db);
+
+/* -- db_spans.c ---------------------------------------------------------------------------------------------------- */
+
+/* Stores the entries that fit into spans, and removes them from the list. */
+TF_MUST_CHECK tf_err tf_db_spans_store(tf_db *db, tf_db_entries *entries);
+/* TF_ERR_CLOSED: the key is in no span. */
+TF_MUST_CHECK tf_err tf_db_spans_find(tf_db *db, const tf_db_entry *wanted, tf_store_key *out);
+/* Fills an empty chunk from the spans after *position, which becomes UINT64_MAX at the end. */
+TF_MUST_CHECK tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *damaged);
 
 /* -- db_runs.c ----------------------------------------------------------------------------------------------------- */
 
@@ -232,11 +284,16 @@ TF_MUST_CHECK tf_err tf_db_run_drop(tf_db *db, const tf_db_run *run);
 /* Drops parts that are garbage and merges, about *budget parts; *budget is what is left: not 0 when nothing is to do.
  * `dead`: also looks for runs half of which was forgotten. */
 TF_MUST_CHECK tf_err tf_db_merge(tf_db *db, bool dead, size_t *budget);
+/* Drops garbage and removes forgotten keys from parts in place, which unlike a merge needs no free space. The key counts
+ * of the runs are not lowered. */
+TF_MUST_CHECK tf_err tf_db_sweep(tf_db *db, size_t *budget);
 
 /* -- db_apply.c ---------------------------------------------------------------------------------------------------- */
 
 /* One op into the open batch, whatever its LSN. On an error the batch is still open. */
 TF_MUST_CHECK tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op);
+/* An empty timeline changes nothing. */
+TF_MUST_CHECK tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice timeline);
 
 /* -- db_blocks.c --------------------------------------------------------------------------------------------------- */
 

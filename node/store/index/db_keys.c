@@ -2,6 +2,8 @@
 #include "node/store/index/db_internal.h"
 
 #define CHUNK_PARTS_BITS 6u /* a chunk is about so many parts of a run that held all keys, as 1 << bits */
+#define SPAN_ROW_BYTES 80u  /* measured: the row and index entries of a span, without its data */
+#define RUN_KEY_BYTES 92u   /* measured: a key in a run, with a client id of about 24 characters */
 
 void tf_db_keys_free(tf_db_keys *keys)
 {
@@ -111,8 +113,10 @@ static tf_err load_chunk(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *
     return err;
 }
 
-tf_err tf_db_keys_load(tf_db *db, uint64_t *position, tf_db_keys **out)
+tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *at, tf_db_keys **out)
 {
+    bool in_runs = at->hash != UINT64_MAX;
+    uint64_t *position = in_runs ? &at->hash : &at->span;
     *out = NULL;
     if (*position == UINT64_MAX) {
         return TF_ERR_CLOSED;
@@ -126,7 +130,7 @@ tf_err tf_db_keys_load(tf_db *db, uint64_t *position, tf_db_keys **out)
     bool damaged = false;
     tf_err err = tf_db_begin(db, false);
     if (err == TF_OK) {
-        err = tf_db_finish(db, load_chunk(db, position, keys, &damaged));
+        err = tf_db_finish(db, (in_runs ? load_chunk : tf_db_spans_load)(db, position, keys, &damaged));
     }
     if (err == TF_ERR_DAMAGED) { /* not even which runs there are can be read */
         *position = UINT64_MAX;
@@ -158,6 +162,31 @@ static tf_err ask(tf_db *db, tf_db_sql which, uint64_t *a, uint64_t *b)
         tf_db_end(stmt);
     }
     return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
+}
+
+static tf_err key_usage(tf_db *db, tf_db_args args, tf_store_key_usage *out, uint64_t *head)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_store_channel channel;
+    uint64_t in_runs = 0;
+    tf_err err = tf_db_channel_get(db, args.numbers[0], &channel);
+    err = err == TF_OK ? tf_db_value(db, TF_DB_RUN_USAGE, args, &in_runs) : err;
+    err = err == TF_OK ? tf_db_query(db, TF_DB_SPAN_USAGE, args, &stmt) : err;
+    if (err == TF_OK) {
+        out->count = in_runs + tf_db_u64(stmt, 0);
+        out->bytes = in_runs * RUN_KEY_BYTES + tf_db_u64(stmt, 1) + tf_db_u64(stmt, 2) * SPAN_ROW_BYTES;
+        *head = channel.head;
+        tf_db_end(stmt);
+    }
+    return err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
+tf_err tf_db_key_usage(tf_db *db, uint64_t channel, int64_t since_ms, tf_store_key_usage *out, uint64_t *head)
+{
+    *out = (tf_store_key_usage){0};
+    *head = 0;
+    tf_err err = tf_db_begin(db, false);
+    return err == TF_OK ? tf_db_finish(db, key_usage(db, TF_DB_ARGS(channel, (uint64_t)since_ms), out, head)) : err;
 }
 
 static tf_err get_stats(tf_db *db, tf_db_stats *out)

@@ -173,41 +173,18 @@ tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, 
 
 /* -- garbage ------------------------------------------------------------------------------------------------------- */
 
-static tf_err run_with(tf_db *db, tf_db_sql which, uint64_t id)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, which, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, id);
-    return tf_db_exec(db, stmt);
-}
-
-static tf_err run_with_two(tf_db *db, tf_db_sql which, uint64_t a, uint64_t b)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, which, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, a);
-    tf_db_bind_u64(stmt, 2, b);
-    return tf_db_exec(db, stmt);
-}
-
 tf_err tf_db_run_drop(tf_db *db, const tf_db_run *run)
 {
-    tf_err err = run_with(db, TF_DB_RUN_DROP, run->id);
+    tf_err err = tf_db_change(db, TF_DB_RUN_DROP, TF_DB_ARGS(run->id));
     if (err == TF_OK) {
-        err = run_with(db, TF_DB_COUNT_DROP, run->id);
+        err = tf_db_change(db, TF_DB_COUNT_DROP, TF_DB_ARGS(run->id));
     }
     if (err != TF_OK) {
         return err;
     }
     uint64_t parts = (uint64_t)1 << run->bits;
-    return parts == 1 ? run_with_two(db, TF_DB_PART_DROP, run->first_part, run->first_part + 1)
-                      : run_with_two(db, TF_DB_GARBAGE_PUT, run->first_part, parts);
+    return parts == 1 ? tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(run->first_part, run->first_part + 1))
+                      : tf_db_change(db, TF_DB_GARBAGE_PUT, TF_DB_ARGS(run->first_part, parts));
 }
 
 /* Drops up to *budget parts of garbage. TF_ERR_CLOSED: there is none. */
@@ -227,9 +204,9 @@ static tf_err drop_garbage(tf_db *db, size_t *budget)
     tf_db_end(stmt);
     uint64_t now = parts < *budget ? parts : *budget;
     *budget -= (size_t)now;
-    err = run_with_two(db, TF_DB_PART_DROP, first, first + now);
+    err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(first, first + now));
     if (err != TF_OK || now == parts) {
-        return err == TF_OK ? run_with(db, TF_DB_GARBAGE_DROP, id) : err;
+        return err == TF_OK ? tf_db_change(db, TF_DB_GARBAGE_DROP, TF_DB_ARGS(id)) : err;
     }
     err = tf_db_use(db, TF_DB_GARBAGE_CUT, &stmt);
     if (err != TF_OK) {
@@ -273,7 +250,7 @@ static tf_err start(tf_db *db, tf_db_run *to, merge *m)
     *to = (tf_db_run){.level = m->from[0]->level + (m->count > 1 ? 1u : 0u), .bits = bits > m->bits ? bits : m->bits};
     tf_err err = tf_db_run_put(db, to);
     for (size_t i = 0; i < m->count && err == TF_OK; i++) {
-        err = run_with_two(db, TF_DB_RUN_MERGED_INTO, m->from[i]->id, to->id);
+        err = tf_db_change(db, TF_DB_RUN_MERGED_INTO, TF_DB_ARGS(m->from[i]->id, to->id));
     }
     m->to = to;
     return err;
@@ -371,7 +348,7 @@ static tf_err judge(tf_db *db, merge *m, const tf_db_entry *e, bool *forgotten)
 {
     uint64_t floor_ms = 0;
     if (!tf_map_get(&m->floors, e->channel, &floor_ms)) {
-        int64_t found = 0;
+        int64_t found = INT64_MAX; /* if the channel was deleted */
         tf_err err = tf_db_channel_floor(db, e->channel, &found);
         if (err != TF_OK && err != TF_ERR_CLOSED) {
             return err;
@@ -436,9 +413,9 @@ static tf_err gather(tf_db *db, merge *m, uint64_t prefix, const tf_db_run **bad
 /* A source cannot be read: it stays as it is for ever (what is damaged in it stays known), and the others go on alone. */
 static tf_err give_up(tf_db *db, const merge *m, const tf_db_run *bad)
 {
-    tf_err err = run_with(db, TF_DB_RUN_DAMAGED, bad->id);
+    tf_err err = tf_db_change(db, TF_DB_RUN_DAMAGED, TF_DB_ARGS(bad->id));
     for (size_t i = 0; i < m->count && err == TF_OK; i++) {
-        err = run_with_two(db, TF_DB_RUN_MERGED_INTO, m->from[i]->id, 0);
+        err = tf_db_change(db, TF_DB_RUN_MERGED_INTO, TF_DB_ARGS(m->from[i]->id, 0));
     }
     return err == TF_OK ? tf_db_run_drop(db, m->to) : err;
 }
@@ -492,6 +469,49 @@ static tf_err merge_some(tf_db *db, bool dead, size_t *budget)
     tf_map_clear(&m.floors);
     tf_db_runs_free(db, &runs);
     return err;
+}
+
+/* A damaged part stays as it is. TF_ERR_CLOSED: there are no more parts. */
+static tf_err sweep_part(tf_db *db, merge *m, bool *changed)
+{
+    tf_slice bytes;
+    tf_err err = tf_db_value(db, TF_DB_PART_NEXT, TF_DB_ARGS(db->swept), &db->swept);
+    if (err != TF_OK) {
+        return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
+    }
+    db->read.len = 0;
+    db->entries.count = 0;
+    err = tf_db_part_load(db, db->swept, &bytes);
+    err = err == TF_OK ? tf_db_part_read(bytes, &db->entries) : err;
+    size_t before = db->entries.count;
+    err = err == TF_OK ? sift(db, m, 0) : err;
+    *changed = err == TF_OK && db->entries.count < before;
+    if (!*changed) {
+        return err == TF_ERR_DAMAGED ? TF_OK : err;
+    }
+    err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(db->swept, db->swept + 1));
+    return err == TF_OK && db->entries.count > 0 ? write_part(db, db->swept, db->entries.at, db->entries.count) : err;
+}
+
+tf_err tf_db_sweep(tf_db *db, size_t *budget)
+{
+    size_t parts = *budget * 8;
+    merge m = {.to = NULL};
+    tf_err err = TF_OK;
+    while (err == TF_OK && parts > 0) {
+        err = drop_garbage(db, &parts);
+    }
+    err = err == TF_ERR_CLOSED ? TF_OK : err;
+    tf_map_init(&m.floors, db->mem, db->key_secret);
+    while (err == TF_OK && parts > 0 && db->swept != UINT64_MAX) {
+        bool changed = false;
+        err = sweep_part(db, &m, &changed);
+        parts -= changed ? 1u : 0u;
+    }
+    tf_map_clear(&m.floors);
+    db->swept = err == TF_ERR_CLOSED ? UINT64_MAX : db->swept;
+    *budget = parts / 8;
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 tf_err tf_db_merge(tf_db *db, bool dead, size_t *budget)

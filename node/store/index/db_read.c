@@ -1,5 +1,9 @@
 /* Reading of channels: what there is, where a time or an amount of bytes is, the blocks, the cursors. */
+#include <xxhash.h>
+
 #include "node/store/index/db_internal.h"
+
+#define VERSION_1_NUMBER_MAX ((uint64_t)TF_CHANNELS_MAX * 16 - 1)
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
@@ -83,6 +87,22 @@ static tf_err count_bytes(tf_db *db, tf_store_channel *c)
     return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
+/* A damaged timeline counts as missing. */
+static tf_err load_timeline(tf_db *db, tf_store_channel *c)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_TIMELINE_GET, TF_DB_ARGS(c->number), &stmt);
+    if (err != TF_OK) {
+        return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
+    }
+    tf_slice bytes = tf_db_bytes(stmt, 1);
+    if (bytes.len > 0 && bytes.len <= sizeof(db->timeline) && XXH3_64bits(bytes.data, bytes.len) == tf_db_u64(stmt, 0)) {
+        c->timeline = tf_slice_of(memcpy(db->timeline, bytes.data, bytes.len), bytes.len);
+    }
+    tf_db_end(stmt);
+    return TF_OK;
+}
+
 tf_err tf_db_channel_next(tf_db *db, uint64_t *position, tf_store_channel *out)
 {
     sqlite3_stmt *stmt = NULL;
@@ -102,6 +122,7 @@ tf_err tf_db_channel_next(tf_db *db, uint64_t *position, tf_store_channel *out)
                               .timestamp_ms = (int64_t)tf_db_u64(stmt, 4),
                               .keys_since_ms = (int64_t)tf_db_u64(stmt, 5),
                               .bytes = tf_db_u64(stmt, 6),
+                              .appended = tf_db_u64(stmt, 6),
                               .closed = tf_db_u64(stmt, 7) != 0};
     tf_slice name = tf_db_bytes(stmt, 8);
     bool fits = out->number >= 1 && out->number < TF_STORE_NUMBER_END;
@@ -112,7 +133,25 @@ tf_err tf_db_channel_next(tf_db *db, uint64_t *position, tf_store_channel *out)
     out->name = tf_slice_of(db->name, name.len);
     tf_db_end(stmt);
     *position = out->number;
-    return fits ? count_bytes(db, out) : TF_ERR_DAMAGED;
+    uint64_t highest = VERSION_1_NUMBER_MAX;
+    err = out->number > highest ? tf_db_last_number(db, &highest) : TF_OK;
+    if (err == TF_OK) {
+        err = fits && out->number <= highest ? load_timeline(db, out) : TF_ERR_DAMAGED;
+    }
+    return err == TF_OK ? count_bytes(db, out) : err;
+}
+
+tf_err tf_db_channel_get(tf_db *db, uint64_t number, tf_store_channel *out)
+{
+    uint64_t position = number - 1;
+    tf_err err = tf_db_channel_next(db, &position, out);
+    return err == TF_OK && out->number != number ? TF_ERR_CLOSED : err;
+}
+
+tf_err tf_db_last_number(tf_db *db, uint64_t *number)
+{
+    tf_err err = tf_db_value(db, TF_DB_HIGHEST_GET, TF_DB_ARGS(0), number);
+    return err == TF_ERR_CLOSED || (err == TF_OK && *number >= TF_STORE_NUMBER_END) ? TF_ERR_DAMAGED : err;
 }
 
 /* -- blocks -------------------------------------------------------------------------------------------------------- */

@@ -272,6 +272,7 @@ static tf_err put_channel(repair *r, tf_store_channel *c)
     r->report->channels++;
     tf_err err = tf_db_apply_any(
         r->to, &(tf_store_op){.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch});
+    err = err == TF_OK ? tf_db_timeline_put(r->to, c->number, c->timeline) : err;
     if (err == TF_OK) {
         err = put_blocks(r, to > from ? &r->pieces[from] : NULL, to - from, c, &lost);
     }
@@ -302,9 +303,22 @@ static tf_err put_nameless(repair *r, uint64_t number, uint64_t first)
     return err == TF_OK ? put_channel(r, &c) : err;
 }
 
-/* The row of a channel may be unreadable alone, or with its neighbours. */
-static tf_err put_one(repair *r, uint64_t number, bool *more)
+/* Its blocks are only waiting to be collected. */
+static bool is_deleted(const repair *r, uint64_t number)
 {
+    sqlite3_stmt *stmt = NULL;
+    if (tf_db_query(r->from, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), &stmt) != TF_OK) {
+        return false;
+    }
+    bool deleted = tf_db_u64(stmt, 0) == number && tf_db_u64(stmt, 1) == TF_DB_DELETED;
+    tf_db_end(stmt);
+    return deleted;
+}
+
+/* The row of a channel may be unreadable alone, or with its neighbours. Moves *next on, past unused numbers. */
+static tf_err put_one(repair *r, uint64_t *next, bool *more)
+{
+    uint64_t number = (*next)++;
     uint64_t position = number - 1;
     tf_store_channel c;
     tf_err err = tf_db_channel_next(r->from, &position, &c);
@@ -322,7 +336,11 @@ static tf_err put_one(repair *r, uint64_t number, bool *more)
     }
     if (err == TF_OK || err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
         bool found = r->at < r->count && r->pieces[r->at].channel == number;
-        return found ? put_nameless(r, number, r->pieces[r->at].first) : TF_OK;
+        if (!found && err != TF_ERR_DAMAGED) {
+            *next = r->at < r->count ? r->pieces[r->at].channel : TF_STORE_NUMBER_END;
+            *next = err == TF_OK && c.number > number && c.number < *next ? c.number : *next;
+        }
+        return found && !is_deleted(r, number) ? put_nameless(r, number, r->pieces[r->at].first) : TF_OK;
     }
     return err;
 }
@@ -350,8 +368,9 @@ static tf_err put_chunk(repair *r, const tf_db_keys *keys)
         }
         err = err == TF_ERR_CLOSED ? TF_OK : err;
     }
+    r->report->keys += missing.count;
+    err = err == TF_OK ? tf_db_spans_store(to, &missing) : err;
     if (err == TF_OK && missing.count > 0) {
-        r->report->keys += missing.count;
         tf_db_entries_sort(&missing);
         tf_db_run run = {.bits = tf_db_run_bits(missing.count)};
         err = tf_db_run_put(to, &run);
@@ -364,7 +383,7 @@ static tf_err put_chunk(repair *r, const tf_db_keys *keys)
 
 static tf_err put_keys(repair *r)
 {
-    uint64_t position = 0;
+    tf_db_keys_position position = {0};
     tf_db_keys *keys = NULL;
     bool damaged = false;
     tf_err err = TF_OK;
@@ -392,8 +411,8 @@ static tf_err put_channels(repair *r)
 {
     bool more = true;
     tf_err err = TF_OK;
-    for (uint64_t number = 1; more && err == TF_OK && number <= TF_CHANNELS_MAX; number++) {
-        err = put_one(r, number, &more);
+    for (uint64_t number = 1; more && err == TF_OK && number < TF_STORE_NUMBER_END;) {
+        err = put_one(r, &number, &more);
     }
     return err;
 }

@@ -103,8 +103,9 @@ static bool has_room(const tf_db_run *run, size_t count)
 static tf_err take_up(tf_db *db)
 {
     tf_db_runs runs;
+    size_t count = db->entries.count;
     tf_err err = tf_db_runs_list(db, &runs);
-    if (err == TF_OK && runs.count > 0 && has_room(&runs.at[0], db->append_count)) {
+    if (err == TF_OK && runs.count > 0 && has_room(&runs.at[0], count)) {
         tf_slice bytes;
         err = tf_db_part_load(db, runs.at[0].first_part, &bytes);
         if (err == TF_OK) {
@@ -113,7 +114,7 @@ static tf_err take_up(tf_db *db)
         if (err == TF_OK) {
             err = tf_db_run_drop(db, &runs.at[0]);
         } else if (err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED) {
-            db->entries.count = 0; /* it stays as it is */
+            db->entries.count = count; /* it stays as it is */
             err = TF_OK;
         }
     }
@@ -125,10 +126,15 @@ tf_err tf_db_keys_store(tf_db *db)
 {
     db->read.len = 0;
     db->entries.count = 0;
-    tf_err err = take_up(db);
+    tf_err err = add_batch(db);
     if (err == TF_OK) {
-        err = add_batch(db);
+        err = tf_db_spans_store(db, &db->entries);
     }
+    if (err != TF_OK || db->entries.count == 0) {
+        return err;
+    }
+    size_t budget = db->is_tight ? 0 : MERGE_LEAST + MERGE_FACTOR * (db->entries.count / TF_DB_PART_KEYS);
+    err = take_up(db);
     if (err == TF_OK) {
         tf_db_entries_sort(&db->entries);
         tf_db_run run = {.bits = tf_db_run_bits(db->entries.count)};
@@ -137,7 +143,6 @@ tf_err tf_db_keys_store(tf_db *db)
             err = tf_db_run_write(db, &run, &db->entries, (uint64_t)1 << run.bits);
         }
     }
-    size_t budget = MERGE_LEAST + MERGE_FACTOR * (db->append_count / TF_DB_PART_KEYS);
     return err == TF_OK ? tf_db_merge(db, false, &budget) : err;
 }
 
@@ -180,9 +185,13 @@ static tf_err find_in(tf_db *db, const tf_db_run *run, const tf_db_entry *wanted
 static tf_err find_live(tf_db *db, const tf_db_entry *wanted, int64_t floor_ms, tf_store_key *out)
 {
     tf_db_runs runs;
-    bool damaged = false;
+    tf_err found = tf_db_spans_find(db, wanted, out);
+    bool damaged = found == TF_ERR_DAMAGED;
+    if (found == TF_OK ? out->timestamp_ms >= floor_ms : found != TF_ERR_CLOSED && !damaged) {
+        return found;
+    }
+    found = TF_ERR_CLOSED;
     tf_err err = tf_db_runs_list(db, &runs);
-    tf_err found = TF_ERR_CLOSED;
     for (size_t i = 0; err == TF_OK && found != TF_OK && i < runs.count; i++) {
         if (!tf_db_run_is_whole(&runs.at[i])) {
             continue;

@@ -4,6 +4,15 @@
 
 #include "node/store/index/db_internal.h"
 
+#define TABLES_2(schema)                                                                                               \
+    "CREATE TABLE " schema ".key_spans(id INTEGER PRIMARY KEY, channel INTEGER NOT NULL, series INTEGER NOT NULL, "    \
+    "first INTEGER NOT NULL, time_last INTEGER NOT NULL, keys INTEGER NOT NULL, len INTEGER NOT NULL, "                \
+    "data BLOB NOT NULL, UNIQUE(series, first)) STRICT;"                                                               \
+    "CREATE INDEX " schema ".key_spans_by_time ON key_spans(channel, time_last, keys, len);"                           \
+    "CREATE TABLE " schema ".timelines(channel INTEGER PRIMARY KEY, sum INTEGER NOT NULL, data BLOB NOT NULL) STRICT;" \
+    "CREATE TABLE " schema ".expiries(channel INTEGER PRIMARY KEY, before_ms INTEGER NOT NULL) STRICT;"                \
+    "CREATE TABLE " schema ".highest(number INTEGER NOT NULL) STRICT; INSERT INTO " schema ".highest VALUES (0);"
+
 /* What brings a database of version i to version i + 1; version 0 is an empty file. */
 static const char *const steps[TF_DB_VERSION] = {
     "CREATE TABLE state(id INTEGER PRIMARY KEY CHECK(id = 1), applied_lsn INTEGER NOT NULL, key_secret INTEGER NOT NULL, "
@@ -28,6 +37,8 @@ static const char *const steps[TF_DB_VERSION] = {
     "name BLOB NOT NULL, epoch INTEGER NOT NULL, next INTEGER NOT NULL, moved_ms INTEGER NOT NULL, "
     "UNIQUE(channel, owner, name)) STRICT;"
     "CREATE INDEX cursors_by_channel ON cursors(channel);",
+    /* Version 1 could store a floor in the future, which hid every new key. */
+    TABLES_2("main") "UPDATE channels SET keys_since_ms = timestamp_ms + 1 WHERE keys_since_ms - 1 > timestamp_ms;",
 };
 
 static tf_err exec(tf_db *db, const char *sql)
@@ -56,15 +67,16 @@ static tf_err ask(tf_db *db, const char *sql, int64_t *out)
 
 /* secure_delete is on in Debian's SQLite: it would write every page that is freed. auto_vacuum has to come first: it is a property of the file from its first table on. No mmap: a disk error would be a
  * SIGBUS instead of an error. */
-static tf_err set_up(tf_db *db)
+static tf_err set_up(tf_db *db, bool is_new)
 {
     char sql[512];
     uint64_t wal = db->checkpoint_bytes < TF_DB_WAL_BYTES ? db->checkpoint_bytes : TF_DB_WAL_BYTES;
     (void)snprintf(sql, sizeof(sql),
-                   "%sPRAGMA synchronous = FULL; PRAGMA journal_size_limit = %llu; PRAGMA wal_autocheckpoint = %llu; "
-                   "PRAGMA cache_size = -16384; PRAGMA mmap_size = 0; PRAGMA temp_store = MEMORY; PRAGMA secure_delete = OFF; "
+                   "%s%sPRAGMA synchronous = FULL; PRAGMA journal_size_limit = %llu; PRAGMA wal_autocheckpoint = %llu; "
+                   "PRAGMA cache_size = -2048; PRAGMA mmap_size = 0; PRAGMA temp_store = MEMORY; PRAGMA secure_delete = OFF; "
                    "PRAGMA cell_size_check = ON;",
-                   db->read_only ? "" : "PRAGMA auto_vacuum = INCREMENTAL; PRAGMA journal_mode = WAL; ", (unsigned long long)wal,
+                   is_new ? "PRAGMA auto_vacuum = INCREMENTAL; " : "",
+                   db->read_only ? "" : "PRAGMA journal_mode = WAL; ", (unsigned long long)wal,
                    (unsigned long long)db->checkpoint_bytes / PAGE_BYTES);
     return exec(db, sql);
 }
@@ -97,7 +109,7 @@ static tf_err judge(const tf_db *db, const char *path, int64_t version, char why
         return tf_why(why, "%s has version %lld, written by a newer twofold; this program supports versions up to %d",
                       path, (long long)version, TF_DB_VERSION);
     }
-    if (version < TF_DB_VERSION && db->read_only) {
+    if (version == 0 && db->read_only) {
         return tf_why(why, "%s has version %lld; open it for writing once to upgrade it to version %d", path,
                       (long long)version, TF_DB_VERSION);
     }
@@ -134,7 +146,29 @@ static tf_err migrate(tf_db *db, const char *path, char why[TF_WHY_MAX])
 static tf_err empty_wal(tf_db *db)
 {
     tf_err err = tf_db_checkpoint(db, true);
-    return err == TF_ERR_AGAIN ? TF_OK : err;
+    db->has_old_wal = err != TF_OK && err != TF_ERR_AGAIN;
+    return db->has_old_wal ? err : TF_OK;
+}
+
+tf_err tf_db_schema_refresh(tf_db *db)
+{
+    int64_t version = 0;
+    tf_err err = db->has_stand_ins ? ask(db, "PRAGMA user_version", &version) : TF_OK;
+    if (err == TF_OK && version == TF_DB_VERSION) {
+        err = exec(db, "DROP TABLE IF EXISTS temp.key_spans; DROP TABLE IF EXISTS temp.timelines; "
+                       "DROP TABLE IF EXISTS temp.expiries; DROP TABLE IF EXISTS temp.highest;");
+        db->has_stand_ins = err != TF_OK;
+    }
+    return err;
+}
+
+tf_err tf_db_finish_open(tf_db *db)
+{
+    tf_err err = db->has_old_wal ? empty_wal(db) : TF_OK;
+    if (err == TF_OK && db->has_stand_ins) {
+        err = migrate(db, "the index", db->error);
+    }
+    return err == TF_OK || err == TF_ERR_FULL ? tf_db_schema_refresh(db) : err;
 }
 
 tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
@@ -145,13 +179,18 @@ tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
         err = judge(db, path, version, why);
     }
     if (err == TF_OK) {
-        err = set_up(db);
+        err = set_up(db, version == 0);
     }
-    if (err == TF_OK && version < TF_DB_VERSION) {
+    if (err == TF_OK && version == 0) {
         err = migrate(db, path, why);
     }
+    if (err == TF_OK && version == 1) {
+        err = exec(db, TABLES_2("temp"));
+        db->has_stand_ins = true;
+    }
     if (err == TF_OK && !db->read_only) {
-        err = empty_wal(db);
+        db->has_old_wal = true;
+        err = tf_db_finish_open(db);
     }
     if (err != TF_OK) {
         return err;

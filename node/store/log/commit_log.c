@@ -100,7 +100,8 @@ static tf_err init_room(tf_commit_log *log)
                                        .reserve = log->config.reserve,
                                        .ahead = log->config.ahead,
                                        .spare = log->config.spare,
-                                       .keep_free = log->config.keep_free};
+                                       .keep_free = log->config.keep_free,
+                                       .keep_free_from = log->config.keep_free_from};
     uint64_t key = 0;
     if (!tf_log_reader_key(log->reader, &key)) {
         key = tf_rand_u64(log->config.rand);
@@ -358,6 +359,20 @@ static tf_err make_place(tf_commit_log *log, const tf_commit_group *group)
     return err;
 }
 
+tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes)
+{
+    tf_log_segment segment;
+    tf_file *file = NULL;
+    tf_err err = make_place(log, &(tf_commit_group){.records.len = bytes, .frees_room = true});
+    if (err != TF_OK && log->phase == WRITING) {
+        err = tf_log_room_take_extra(&log->room, tf_log_group_span(bytes), &segment, &file);
+        if (err == TF_OK) {
+            move_to(log, &segment, file);
+        }
+    }
+    return err;
+}
+
 tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group)
 {
     TF_ASSERT(log->phase == WRITING || log->phase == TORN);
@@ -463,6 +478,11 @@ void tf_commit_log_release(tf_commit_log *log, uint64_t lsn)
 bool tf_commit_log_wants_prepare(tf_commit_log *log)
 {
     return tf_log_room_wants_prepare(&log->room);
+}
+
+void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too)
+{
+    tf_log_room_shrink(&log->room, reserve_too);
 }
 
 tf_err tf_commit_log_prepare(tf_commit_log *log)

@@ -5,7 +5,7 @@
  * Life: open, next until TF_ERR_CLOSED (the recovery), then append, prepare, release; close.
  *
  * Threads. open, next, report, close: one thread, with no other call on this log at the time. After the recovery:
- *   append, retry             one thread, the writer
+ *   append, extend, retry     one thread, the writer
  *   prepare                   one other thread
  *   release, all the rest     any thread
  * These run concurrently. A mutex inside is never held over a read, write or sync, so no call waits for the disk on
@@ -32,6 +32,7 @@ typedef struct tf_commit_log_config {
     uint64_t ahead;        /* prepared segments beyond the reserve that prepare keeps ready; 0: 1; likewise */
     uint64_t spare;        /* released segments that are kept to be recycled; 0: TF_LOG_SPARE */
     uint64_t keep_free;    /* bytes of the disk that new segments leave to others (the index); else TF_ERR_FULL */
+    uint64_t keep_free_from; /* the log may grow to this size regardless of keep_free */
 } tf_commit_log_config;
 
 /* Opens or makes the log and finds what it holds. The caller holds the lock of the data directory. `applied_lsn`: all up
@@ -79,6 +80,9 @@ typedef struct tf_commit_group {
  * stay valid and unchanged until retry said TF_OK, and nothing else is appended until then. */
 TF_MUST_CHECK tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group);
 bool tf_commit_log_is_pending(const tf_commit_log *log);
+/* For when even the reserve is used up: makes a place for a group with so many bytes of records, if need be in a new
+ * segment of just that size, regardless of segments_max and keep_free. TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM. */
+tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes);
 
 /* Writes the pending group again, into a fresh segment (also one of the reserve), and reads back what the segment that
  * failed holds of earlier groups that are not released. TF_OK: the group is durable; *lost (may be NULL) is the range of
@@ -101,6 +105,8 @@ bool tf_commit_log_wants_prepare(tf_commit_log *log);
  * too many. Call it while wants_prepare. TF_OK; TF_ERR_AGAIN: the bound is met, something must be released first;
  * TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM: nothing was made; try again later. */
 TF_MUST_CHECK tf_err tf_commit_log_prepare(tf_commit_log *log);
+/* Removes the free segments, and with reserve_too also the prepared ones. In the thread of prepare. */
+void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too);
 
 typedef struct tf_commit_log_stats {
     uint64_t bytes;      /* of all its files */

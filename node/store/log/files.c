@@ -3,9 +3,11 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -355,6 +357,21 @@ void tf_disk_files_free(tf_disk_files *disk)
     }
     close_fd(disk->dir);
     tf_free(disk->mem, disk, sizeof(*disk));
+}
+
+void tf_disk_files_overwrite_in_place(const tf_disk_files *disk, const char *folder)
+{
+    int flags = 0;
+    int fd = openat(disk->dir, folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return;
+    }
+    /* By syscall, because C libraries disagree on the type of ioctl's request. */
+    if (syscall(SYS_ioctl, fd, FS_IOC_GETFLAGS, &flags) == 0 && (flags & FS_NOCOW_FL) == 0) {
+        flags |= FS_NOCOW_FL;
+        (void)syscall(SYS_ioctl, fd, FS_IOC_SETFLAGS, &flags);
+    }
+    close_fd(fd);
 }
 
 tf_files tf_disk_files_get(tf_disk_files *disk)

@@ -108,6 +108,9 @@ typedef struct tf_disk_files tf_disk_files;
 TF_MUST_CHECK tf_err tf_disk_files_new(tf_disk_files **out, const char *path, const tf_mem *mem);
 /* After all its files were closed. NULL is fine. */
 void tf_disk_files_free(tf_disk_files *disk);
+/* Turns off copy-on-write for new files in a folder, where the file system has that switch (btrfs). Otherwise
+ * overwriting a pre-written file needs free space. */
+void tf_disk_files_overwrite_in_place(const tf_disk_files *disk, const char *folder);
 tf_files tf_disk_files_get(tf_disk_files *disk);
 
 #endif

@@ -173,7 +173,10 @@ static tf_err check_disk(tf_log_room *room, uint64_t size)
     if (err != TF_OK) {
         return err;
     }
-    if (free_bytes < size || free_bytes - size < room->config.keep_free) {
+    lock(room);
+    bool is_needed = size < room->config.segment_size || room->bytes + size <= room->config.keep_free_from;
+    unlock(room);
+    if (free_bytes < size || (!is_needed && free_bytes - size < room->config.keep_free)) {
         errno = ENOSPC;
         return TF_ERR_FULL;
     }
@@ -300,23 +303,22 @@ static tf_err take_usual(tf_log_room *room, bool frees_room, tf_log_segment *out
     return err;
 }
 
+static uint64_t size_for(uint64_t span)
+{
+    return (TF_LOG_SEGMENT_HEADER + span + PAGE - 1) / PAGE * PAGE;
+}
+
 static tf_err take_own(tf_log_room *room, uint64_t span, tf_log_segment *out)
 {
-    uint64_t size = (TF_LOG_SEGMENT_HEADER + span + PAGE - 1) / PAGE * PAGE;
     lock_making(room);
-    tf_err err = make_new(room, size, out);
+    tf_err err = make_new(room, size_for(span), out);
     unlock_making(room);
     return err;
 }
 
-tf_err tf_log_room_take(tf_log_room *room, uint64_t span, bool frees_room, tf_log_segment *out, tf_file **file)
+static tf_err open_taken(tf_log_room *room, const tf_log_segment *out, tf_file **file)
 {
-    bool usual = span <= room->config.segment_size - TF_LOG_SEGMENT_HEADER;
-    tf_err err = usual ? take_usual(room, frees_room, out) : take_own(room, span, out);
-    if (err != TF_OK) {
-        return err;
-    }
-    err = tf_log_file_open(&room->log, out->number, TF_FILE_WRITE, file);
+    tf_err err = tf_log_file_open(&room->log, out->number, TF_FILE_WRITE, file);
     if (err != TF_OK) {
         err = count_failure(room, err);
         lock(room);
@@ -324,6 +326,21 @@ tf_err tf_log_room_take(tf_log_room *room, uint64_t span, bool frees_room, tf_lo
         unlock(room);
     }
     return err;
+}
+
+tf_err tf_log_room_take(tf_log_room *room, uint64_t span, bool frees_room, tf_log_segment *out, tf_file **file)
+{
+    bool usual = span <= room->config.segment_size - TF_LOG_SEGMENT_HEADER;
+    tf_err err = usual ? take_usual(room, frees_room, out) : take_own(room, span, out);
+    return err == TF_OK ? open_taken(room, out, file) : err;
+}
+
+tf_err tf_log_room_take_extra(tf_log_room *room, uint64_t span, tf_log_segment *out, tf_file **file)
+{
+    lock_making(room);
+    tf_err err = make_file(room, size_for(span), out);
+    unlock_making(room);
+    return err == TF_OK ? open_taken(room, out, file) : count_failure(room, err);
 }
 
 void tf_log_room_keep(tf_log_room *room, const tf_log_segment *segment, tf_file *file)
@@ -391,6 +408,17 @@ tf_err tf_log_room_prepare(tf_log_room *room)
     }
     unlock_making(room);
     return err;
+}
+
+void tf_log_room_shrink(tf_log_room *room, bool reserve_too)
+{
+    tf_log_segment segment;
+    tf_err err = TF_OK;
+    lock_making(room);
+    while (err == TF_OK) {
+        err = reserve_too && try_take(room, true, &segment) ? remove_segment(room, &segment) : remove_one(room);
+    }
+    unlock_making(room);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */

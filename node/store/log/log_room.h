@@ -16,6 +16,7 @@ typedef struct tf_log_room_config {
     uint64_t ahead;
     uint64_t spare;     /* free files that are kept */
     uint64_t keep_free; /* bytes of the disk that new files leave */
+    uint64_t keep_free_from;
 } tf_log_room_config;
 
 typedef enum tf_log_segment_state {
@@ -77,6 +78,8 @@ TF_MUST_CHECK tf_err tf_log_room_admit(tf_log_room *room, bool frees_room);
  * tf_log_room_keep or tf_log_room_drop. */
 TF_MUST_CHECK tf_err tf_log_room_take(tf_log_room *room, uint64_t span, bool frees_room, tf_log_segment *out,
                                       tf_file **file);
+/* Likewise, but a new segment of the smallest size, regardless of bytes_max and keep_free. */
+TF_MUST_CHECK tf_err tf_log_room_take_extra(tf_log_room *room, uint64_t span, tf_log_segment *out, tf_file **file);
 /* Takes back a segment that was written; `file` is closed. */
 void tf_log_room_keep(tf_log_room *room, const tf_log_segment *segment, tf_file *file);
 /* Takes back one that holds nothing that counts, and removes its file. */
@@ -85,6 +88,7 @@ void tf_log_room_drop(tf_log_room *room, const tf_log_segment *segment, tf_file 
 void tf_log_room_release(tf_log_room *room, uint64_t lsn);
 bool tf_log_room_wants_prepare(tf_log_room *room);
 TF_MUST_CHECK tf_err tf_log_room_prepare(tf_log_room *room);
+void tf_log_room_shrink(tf_log_room *room, bool reserve_too);
 
 /* Counts a failure and remembers its errno. */
 void tf_log_room_failed(tf_log_room *room, int error);

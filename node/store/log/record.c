@@ -6,9 +6,10 @@
 
 /* checksum(8) size(4) version(1) kind(1) lsn(8), then what the kind has (L20). */
 #define CHECKED_FROM 8u
-#define VERSION 1u
+#define VERSION 2u
 #define FLAG_EXPIRES 1u
 #define FLAG_META 2u
+#define FLAG_TIMELINE 4u
 
 /* Numbers of kinds on the disk (L22): they never change their meaning. */
 #define KIND_CREATE 1u
@@ -18,6 +19,7 @@
 #define KIND_FORGET 5u
 #define KIND_EPOCH 6u
 #define KIND_CURSOR 7u
+#define KIND_DELETE 8u
 
 static uint64_t checksum(const uint8_t *record, size_t size, uint64_t key)
 {
@@ -34,13 +36,14 @@ size_t tf_record_bound(const tf_store_op *op)
     case TF_STORE_CREATE:
         return bound + op->name.len;
     case TF_STORE_APPEND:
-        return bound + m->client_id.len + m->meta.len + m->body.len;
+        return bound + m->client_id.len + m->meta.len + op->timeline.len + m->body.len;
     case TF_STORE_CURSOR:
         return bound + op->cursor.name.len;
     case TF_STORE_CLOSE:
     case TF_STORE_TRIM:
     case TF_STORE_FORGET:
     case TF_STORE_EPOCH:
+    case TF_STORE_DELETE:
         return bound;
     }
     TF_UNREACHABLE();
@@ -63,8 +66,16 @@ static unsigned kind_number(tf_store_op_kind kind)
         return KIND_EPOCH;
     case TF_STORE_CURSOR:
         return KIND_CURSOR;
+    case TF_STORE_DELETE:
+        return KIND_DELETE;
     }
     TF_UNREACHABLE();
+}
+
+/* The lowest version that can express the op (L21). */
+static uint8_t version_of(const tf_store_op *op)
+{
+    return op->kind == TF_STORE_DELETE || (op->kind == TF_STORE_APPEND && op->timeline.len > 0) ? 2 : 1;
 }
 
 static void write_name(tf_writer *w, tf_slice name, size_t max)
@@ -74,10 +85,11 @@ static void write_name(tf_writer *w, tf_slice name, size_t max)
     tf_wr_bytes(w, name);
 }
 
-static void write_message(tf_writer *w, const tf_stored *m)
+static void write_message(tf_writer *w, const tf_stored *m, tf_slice timeline)
 {
-    TF_ASSERT(m->meta.len <= TF_META_MAX && m->body.len <= TF_BODY_MAX);
-    tf_wr_u8(w, (uint8_t)((m->expires_ms != 0 ? FLAG_EXPIRES : 0) | (m->meta.len != 0 ? FLAG_META : 0)));
+    TF_ASSERT(m->meta.len <= TF_META_MAX && m->body.len <= TF_BODY_MAX && timeline.len <= TF_STORE_TIMELINE_MAX);
+    tf_wr_u8(w, (uint8_t)((m->expires_ms != 0 ? FLAG_EXPIRES : 0) | (m->meta.len != 0 ? FLAG_META : 0) |
+                          (timeline.len != 0 ? FLAG_TIMELINE : 0)));
     tf_wr_var(w, m->seq);
     tf_wr_u64(w, m->epoch);
     tf_wr_u64(w, (uint64_t)m->timestamp_ms);
@@ -90,6 +102,10 @@ static void write_message(tf_writer *w, const tf_stored *m)
     if (m->meta.len != 0) {
         tf_wr_var(w, m->meta.len);
         tf_wr_bytes(w, m->meta);
+    }
+    if (timeline.len != 0) {
+        tf_wr_var(w, timeline.len);
+        tf_wr_bytes(w, timeline);
     }
     tf_wr_bytes(w, m->body);
 }
@@ -112,9 +128,10 @@ static void write_fields(tf_writer *w, const tf_store_op *op)
         write_name(w, op->name, TF_CHANNEL_NAME_MAX);
         return;
     case TF_STORE_APPEND:
-        write_message(w, &op->message);
+        write_message(w, &op->message, op->timeline);
         return;
     case TF_STORE_CLOSE:
+    case TF_STORE_DELETE:
         return;
     case TF_STORE_TRIM:
         tf_wr_var(w, op->seq);
@@ -142,7 +159,7 @@ size_t tf_record_write(uint8_t *out, size_t cap, uint64_t key, uint64_t lsn, con
     size_t size = TF_RECORD_HEADER + tf_wr_len(&w);
     tf_wr_init(&w, out + CHECKED_FROM, TF_RECORD_HEADER - CHECKED_FROM);
     tf_wr_u32(&w, (uint32_t)size);
-    tf_wr_u8(&w, VERSION);
+    tf_wr_u8(&w, version_of(op));
     tf_wr_u8(&w, (uint8_t)kind_number(op->kind));
     tf_wr_u64(&w, lsn);
     tf_wr_init(&w, out, CHECKED_FROM);
@@ -199,19 +216,19 @@ static int64_t read_expires(tf_reader *r)
     return expires_ms;
 }
 
-static tf_slice read_meta(tf_reader *r)
+static tf_slice read_part(tf_reader *r, size_t max)
 {
-    tf_slice meta = tf_rd_bytes(r, tf_rd_len(r, TF_META_MAX));
-    if (meta.len == 0) {
+    tf_slice part = tf_rd_bytes(r, tf_rd_len(r, max));
+    if (part.len == 0) {
         tf_rd_fail(r);
     }
-    return meta;
+    return part;
 }
 
-static void read_message(tf_reader *r, tf_stored *m)
+static void read_message(tf_reader *r, tf_stored *m, tf_slice *timeline)
 {
     unsigned flags = tf_rd_u8(r);
-    if ((flags & ~(FLAG_EXPIRES | FLAG_META)) != 0) {
+    if ((flags & ~(FLAG_EXPIRES | FLAG_META | FLAG_TIMELINE)) != 0) {
         tf_rd_fail(r);
     }
     m->seq = tf_rd_var(r);
@@ -221,7 +238,8 @@ static void read_message(tf_reader *r, tf_stored *m)
     read_node_id(r, &m->origin);
     m->instance = tf_rd_u64(r);
     m->client_id = read_name(r, TF_CLIENT_ID_MAX);
-    m->meta = (flags & FLAG_META) != 0 ? read_meta(r) : tf_slice_of(NULL, 0);
+    m->meta = (flags & FLAG_META) != 0 ? read_part(r, TF_META_MAX) : tf_slice_of(NULL, 0);
+    *timeline = (flags & FLAG_TIMELINE) != 0 ? read_part(r, TF_STORE_TIMELINE_MAX) : tf_slice_of(NULL, 0);
     m->body = tf_rd_bytes(r, tf_rd_left(r));
     if (m->body.len > TF_BODY_MAX) {
         tf_rd_fail(r);
@@ -248,7 +266,7 @@ static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
         break;
     case KIND_APPEND:
         op->kind = TF_STORE_APPEND;
-        read_message(r, &op->message);
+        read_message(r, &op->message, &op->timeline);
         break;
     case KIND_CLOSE:
         op->kind = TF_STORE_CLOSE;
@@ -270,6 +288,9 @@ static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
         op->cursor.channel = op->channel;
         read_cursor(r, &op->cursor);
         break;
+    case KIND_DELETE:
+        op->kind = TF_STORE_DELETE;
+        break;
     default: /* a number from the disk, no enumeration */
         return TF_ERR_DAMAGED;
     }
@@ -286,11 +307,12 @@ tf_err tf_record_read_trusted(tf_slice in, tf_log_record *out)
     r.end = in.data + size;
     unsigned version = tf_rd_u8(&r);
     unsigned kind = tf_rd_u8(&r);
-    if (version != VERSION) {
-        return version > VERSION ? TF_ERR_USAGE : TF_ERR_DAMAGED;
+    if (version > VERSION) {
+        return TF_ERR_USAGE;
     }
     *out = (tf_log_record){.size = size, .lsn = tf_rd_u64(&r)};
-    return read_fields(&r, kind, &out->op);
+    tf_err err = read_fields(&r, kind, &out->op);
+    return err == TF_OK && version != version_of(&out->op) ? TF_ERR_DAMAGED : err;
 }
 
 tf_err tf_record_read(tf_slice in, uint64_t key, tf_log_record *out)

@@ -10,7 +10,7 @@
 
 #define TF_RECORD_HEADER 22u
 /* Of any op: an append with the largest client id, meta and body is the largest. */
-#define TF_RECORD_MAX (TF_RECORD_HEADER + 128u + TF_CLIENT_ID_MAX + TF_META_MAX + TF_BODY_MAX)
+#define TF_RECORD_MAX (TF_RECORD_HEADER + 128u + TF_CLIENT_ID_MAX + TF_META_MAX + TF_STORE_TIMELINE_MAX + TF_BODY_MAX)
 
 /* A decoded record. Slices of the op point into the bytes that were read. */
 typedef struct tf_log_record {

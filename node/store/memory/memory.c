@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "node/base/list.h"
+#include "node/base/numbered.h"
 #include "node/store/memory/memory_log.h"
 
 #define CHANNEL_COST 256u /* what a channel takes beside its name, index included */
@@ -22,6 +23,8 @@ typedef struct channel {
     uint64_t number;
     uint64_t epoch;
     bool closed;
+    bool deleted; /* freed when it is tidy */
+    tf_store_timeline timeline;
     cursor **cursors;
     size_t cursor_count;
     size_t cursor_capacity;
@@ -35,9 +38,8 @@ struct tf_memory_store {
     tf_memory_store_config config;
     tf_map names; /* hash -> channel, chained by same_hash */
     tf_memkeys keys;
-    channel **channels; /* [number - 1] */
-    size_t channel_count;
-    size_t channel_capacity;
+    tf_numbered channels;
+    uint64_t last_number;
     tf_list untidy;
     uint64_t messages;
     uint64_t bytes;
@@ -64,8 +66,9 @@ static channel *channel_by_name(const tf_memory_store *memory, tf_slice name)
 
 static channel *channel_by_number(const tf_memory_store *memory, uint64_t number)
 {
-    TF_ASSERT(number >= 1 && number <= memory->channel_count);
-    return memory->channels[number - 1];
+    channel *c = tf_numbered_find(&memory->channels, number);
+    TF_ASSERT(c != NULL);
+    return c;
 }
 
 /* Makes *array (of pointers) larger if it is full. */
@@ -88,14 +91,6 @@ static bool grow(const tf_mem *mem, void **array, size_t count, size_t *capacity
     return true;
 }
 
-static bool grow_channels(tf_memory_store *memory)
-{
-    void *array = memory->channels;
-    bool ok = grow(memory->config.mem, &array, memory->channel_count, &memory->channel_capacity);
-    memory->channels = array;
-    return ok;
-}
-
 static bool grow_cursors(const tf_memory_store *memory, channel *c)
 {
     void *array = c->cursors;
@@ -106,6 +101,17 @@ static bool grow_cursors(const tf_memory_store *memory, channel *c)
 
 /* -- what is given back -------------------------------------------------------------------------------------------- */
 
+static void free_channel(const tf_mem *mem, channel *c)
+{
+    tf_memlog_clear(&c->log);
+    tf_free(mem, c->timeline.bytes, c->timeline.capacity);
+    for (size_t i = 0; i < c->cursor_count; i++) {
+        tf_free(mem, c->cursors[i], sizeof(cursor));
+    }
+    tf_free(mem, c->cursors, c->cursor_capacity * sizeof(*c->cursors));
+    tf_free(mem, c, sizeof(*c));
+}
+
 static void tidy(tf_memory_store *memory, channel *c, size_t budget)
 {
     uint64_t before = c->log.used;
@@ -115,6 +121,10 @@ static void tidy(tf_memory_store *memory, channel *c, size_t budget)
         tf_list_remove(&c->in_untidy);
     } else if (!tf_list_has(&c->in_untidy)) {
         tf_list_append(&memory->untidy, &c->in_untidy);
+    }
+    if (!more && c->deleted) {
+        memory->bytes -= c->log.used + CHANNEL_COST + c->name_len + c->cursor_count * sizeof(cursor);
+        free_channel(memory->config.mem, c);
     }
 }
 
@@ -132,22 +142,24 @@ static tf_refusal create(tf_memory_store *memory, tf_store_op *op)
 {
     uint64_t cost = CHANNEL_COST + op->name.len;
     TF_ASSERT(op->name.len <= TF_CHANNEL_NAME_MAX && channel_by_name(memory, op->name) == NULL);
-    if (memory->channel_count >= memory->config.channels_max || memory->bytes + cost > memory->config.bytes_max ||
-        !grow_channels(memory)) {
+    if (memory->channels.count >= memory->config.channels_max || memory->bytes + cost > memory->config.bytes_max) {
         return TF_REFUSAL_STORE_FULL;
     }
     channel *c = tf_alloc(memory->config.mem, sizeof(*c));
     if (c == NULL) {
         return TF_REFUSAL_STORE_FULL;
     }
-    *c = (channel){.number = memory->channel_count + 1, .epoch = op->epoch, .name_len = op->name.len};
+    *c = (channel){.number = memory->last_number + 1, .epoch = op->epoch, .name_len = op->name.len};
     tf_memlog_init(&c->log, memory->config.mem);
     memcpy(c->name, op->name.data, op->name.len);
-    if (tf_chain_add(&memory->names, hash_name(memory, op->name), &c->same_hash) != TF_OK) {
+    if (tf_map_reserve(&memory->names, 1) != TF_OK ||
+        !tf_numbered_add(&memory->channels, memory->config.mem, c->number, c)) {
         tf_free(memory->config.mem, c, sizeof(*c));
         return TF_REFUSAL_STORE_FULL;
     }
-    memory->channels[memory->channel_count++] = c;
+    tf_err err = tf_chain_add(&memory->names, hash_name(memory, op->name), &c->same_hash);
+    TF_ASSERT(err == TF_OK);
+    memory->last_number++;
     memory->bytes += cost;
     op->channel = c->number;
     return TF_REFUSAL_NONE;
@@ -158,12 +170,14 @@ static tf_refusal append(tf_memory_store *memory, const tf_store_op *op)
     channel *c = channel_by_number(memory, op->channel);
     uint64_t before = c->log.used;
     bool fits = c->refused_in != memory->groups &&
-                memory->bytes + tf_memlog_cost(&op->message) <= memory->config.bytes_max;
+                memory->bytes + tf_memlog_cost(&op->message) <= memory->config.bytes_max &&
+                tf_store_timeline_reserve(&c->timeline, memory->config.mem, op->timeline.len);
     if (!fits || !tf_memlog_append(&c->log, &memory->keys, c->number, &op->message)) {
         c->refused_in = memory->groups;
         memory->full = true;
         return TF_REFUSAL_STORE_FULL;
     }
+    tf_store_timeline_set(&c->timeline, op->timeline);
     memory->messages++;
     memory->bytes += c->log.used - before;
     memory->full = false;
@@ -233,6 +247,15 @@ static tf_refusal set_cursor(tf_memory_store *memory, const tf_store_op *op)
     return TF_REFUSAL_NONE;
 }
 
+static void delete_channel(tf_memory_store *memory, channel *c)
+{
+    tf_chain_remove(&memory->names, hash_name(memory, tf_slice_of(c->name, c->name_len)), &c->same_hash);
+    tf_numbered_remove(&memory->channels, c->number);
+    c->deleted = true;
+    c->log.keys_since_ms = INT64_MAX;
+    trim(memory, c, c->log.head + 1);
+}
+
 static tf_refusal change(tf_memory_store *memory, tf_store_op *op)
 {
     switch (op->kind) {
@@ -254,6 +277,9 @@ static tf_refusal change(tf_memory_store *memory, tf_store_op *op)
         return TF_REFUSAL_NONE;
     case TF_STORE_CURSOR:
         return set_cursor(memory, op);
+    case TF_STORE_DELETE:
+        delete_channel(memory, channel_by_number(memory, op->channel));
+        return TF_REFUSAL_NONE;
     }
     TF_UNREACHABLE();
 }
@@ -291,6 +317,8 @@ static void describe(const channel *c, tf_store_channel *out)
                               .timestamp_ms = c->log.timestamp_ms,
                               .keys_since_ms = c->log.keys_since_ms,
                               .bytes = tf_memlog_bytes(&c->log),
+                              .appended = c->log.appended,
+                              .timeline = tf_slice_of(c->timeline.bytes, c->timeline.len),
                               .closed = c->closed,
                               .name = tf_slice_of(c->name, c->name_len)};
 }
@@ -308,11 +336,11 @@ static tf_err memory_channel_find(void *ctx, tf_slice name, tf_store_channel *ou
 static bool memory_channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
 {
     tf_memory_store *memory = ctx;
-    if (*position >= memory->channel_count) {
+    const channel *c = tf_numbered_next(&memory->channels, position);
+    if (c == NULL) {
         return false;
     }
-    describe(memory->channels[*position], out); /* numbers are dense from 1 */
-    (*position)++;
+    describe(c, out);
     return true;
 }
 
@@ -349,6 +377,14 @@ static uint64_t memory_find_bytes(void *ctx, uint64_t number, uint64_t bytes)
     return tf_memlog_find_bytes(&channel_by_number(ctx, number)->log, bytes);
 }
 
+static tf_err memory_key_usage(void *ctx, uint64_t number, tf_store_key_usage *out)
+{
+    const tf_memlog *log = &channel_by_number(ctx, number)->log;
+    out->count = log->head + 1 - log->keys_from;
+    out->bytes = out->count * tf_memlog_cost(&(tf_stored){.seq = 0});
+    return TF_OK;
+}
+
 static tf_err memory_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name,
                                  tf_store_cursor *out)
 {
@@ -383,7 +419,7 @@ static bool memory_damage_next(void *ctx, size_t *position, tf_store_damage *out
 static void memory_get_stats(void *ctx, tf_store_stats *out)
 {
     const tf_memory_store *memory = ctx;
-    *out = (tf_store_stats){.channels = memory->channel_count,
+    *out = (tf_store_stats){.channels = memory->channels.count,
                             .messages = memory->messages,
                             .bytes = memory->bytes,
                             .bytes_max = memory->config.bytes_max,
@@ -413,27 +449,20 @@ tf_err tf_memory_store_new(tf_memory_store **out, const tf_memory_store_config *
     return TF_OK;
 }
 
-static void free_channel(const tf_mem *mem, channel *c)
-{
-    tf_memlog_clear(&c->log);
-    for (size_t i = 0; i < c->cursor_count; i++) {
-        tf_free(mem, c->cursors[i], sizeof(cursor));
-    }
-    tf_free(mem, c->cursors, c->cursor_capacity * sizeof(*c->cursors));
-    tf_free(mem, c, sizeof(*c));
-}
-
 void tf_memory_store_free(tf_memory_store *memory)
 {
     if (memory == NULL) {
         return;
     }
     const tf_mem *mem = memory->config.mem;
-    tf_memkeys_clear(&memory->keys);
-    for (size_t i = 0; i < memory->channel_count; i++) {
-        free_channel(mem, memory->channels[i]);
+    while (!tf_list_is_empty(&memory->untidy)) {
+        tidy_some(memory, SIZE_MAX);
     }
-    tf_free(mem, memory->channels, memory->channel_capacity * sizeof(*memory->channels));
+    tf_memkeys_clear(&memory->keys);
+    for (size_t i = 0; i < memory->channels.count; i++) {
+        free_channel(mem, memory->channels.items[i].value);
+    }
+    tf_numbered_clear(&memory->channels, mem);
     tf_map_clear(&memory->names);
     tf_free(mem, memory, sizeof(*memory));
 }
@@ -449,6 +478,7 @@ tf_store tf_memory_store_get(tf_memory_store *memory)
         .read = memory_read,
         .find_time = memory_find_time,
         .find_bytes = memory_find_bytes,
+        .key_usage = memory_key_usage,
         .cursor_find = memory_cursor_find,
         .cursor_next = memory_cursor_next,
         .damage_next = memory_damage_next,

@@ -1,17 +1,14 @@
 #include "node/store/tools/log_apply.h"
 
 #include "node/store/log/log_reader.h"
+#include "proto/map.h"
 
 #define BATCH_BYTES ((size_t)4 * 1024 * 1024) /* of records in one transaction */
 
 /* The heads of the channels of the index, by number; NO_CHANNEL: there is none. */
 #define NO_CHANNEL UINT64_MAX
 
-typedef struct heads {
-    const tf_mem *mem;
-    uint64_t *at;
-    size_t count;
-} heads;
+typedef tf_map heads;
 
 /* A batch: the bytes of its records, whose slices the index needs until it is committed. */
 typedef struct batch {
@@ -23,29 +20,11 @@ typedef struct batch {
     bool open;
 } batch;
 
-static tf_err set_head(heads *h, uint64_t number, uint64_t head)
-{
-    TF_ASSERT(number < TF_STORE_NUMBER_END); /* of records is_void and check_record have seen to it, of the index tf_db */
-    if (number >= h->count) {
-        size_t wanted = (size_t)number * 2 + 64;
-        uint64_t *larger = tf_alloc(h->mem, wanted * sizeof(*larger));
-        if (larger == NULL) {
-            return TF_ERR_NOMEM;
-        }
-        for (size_t i = 0; i < wanted; i++) {
-            larger[i] = i < h->count ? h->at[i] : NO_CHANNEL;
-        }
-        tf_free(h->mem, h->at, h->count * sizeof(*larger));
-        h->at = larger;
-        h->count = wanted;
-    }
-    h->at[number] = head;
-    return TF_OK;
-}
-
 static uint64_t head_of(const heads *h, uint64_t number)
 {
-    return number < h->count ? h->at[number] : NO_CHANNEL;
+    uint64_t head = NO_CHANNEL;
+    (void)tf_map_get(h, number, &head);
+    return head;
 }
 
 static tf_err load_heads(tf_db *db, heads *h)
@@ -54,7 +33,7 @@ static tf_err load_heads(tf_db *db, heads *h)
     tf_store_channel channel;
     tf_err err = TF_OK;
     while ((err = tf_db_channel_next(db, &position, &channel)) == TF_OK) {
-        err = set_head(h, channel.number, channel.head);
+        err = tf_map_put(h, channel.number, channel.head);
         if (err != TF_OK) {
             return err;
         }
@@ -113,7 +92,9 @@ static tf_err apply_record(batch *b, const tf_log_item *item)
     }
     if (record.op.kind == TF_STORE_CREATE || record.op.kind == TF_STORE_APPEND) {
         uint64_t head = record.op.kind == TF_STORE_CREATE ? 0 : record.op.message.seq;
-        err = set_head(&b->heads, record.op.channel, head);
+        err = tf_map_put(&b->heads, record.op.channel, head);
+    } else if (record.op.kind == TF_STORE_DELETE) {
+        (void)tf_map_remove(&b->heads, record.op.channel);
     }
     return err;
 }
@@ -166,8 +147,9 @@ static tf_err apply_log(batch *b, const tf_log_reader_config *config, tf_log_app
 tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_apply_report *report,
                     char why[TF_WHY_MAX])
 {
-    batch b = {.db = db, .heads = {.mem = mem}, .capacity = BATCH_BYTES + TF_RECORD_MAX};
+    batch b = {.db = db, .capacity = BATCH_BYTES + TF_RECORD_MAX};
     tf_log_reader_config config = {.files = *files, .mem = mem, .live = true};
+    tf_map_init(&b.heads, mem, 0);
     b.bytes = tf_alloc(mem, b.capacity);
     tf_err err = b.bytes == NULL ? TF_ERR_NOMEM : tf_db_applied(db, &config.from);
     if (err == TF_OK) {
@@ -177,7 +159,7 @@ tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_
         err = apply_log(&b, &config, report, why);
     }
     tf_free(mem, b.bytes, b.capacity);
-    tf_free(mem, b.heads.at, b.heads.count * sizeof(*b.heads.at));
+    tf_map_clear(&b.heads);
     return err;
 }
 
@@ -202,11 +184,15 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
     }
     if (op->kind == TF_STORE_CREATE) {
         report->channels += head == NO_CHANNEL ? 1 : 0;
-        return head == NO_CHANNEL ? set_head(h, op->channel, 0) : TF_OK;
+        return head == NO_CHANNEL ? tf_map_put(h, op->channel, 0) : TF_OK;
     }
     if (head == NO_CHANNEL) {
         add_log(report, record->lsn, record->lsn, "a change refers to an unknown channel");
         return TF_OK;
+    }
+    if (op->kind == TF_STORE_DELETE) {
+        report->channels--;
+        (void)tf_map_remove(h, op->channel);
     }
     if (op->kind != TF_STORE_APPEND || op->message.seq <= head) {
         return TF_OK;
@@ -215,7 +201,7 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
         add_log(report, record->lsn, record->lsn, "messages of a channel before this change are lost");
     }
     report->messages++;
-    return set_head(h, op->channel, op->message.seq);
+    return tf_map_put(h, op->channel, op->message.seq);
 }
 
 static tf_err check_items(tf_log_reader *reader, heads *h, tf_check_report *report)
@@ -235,7 +221,8 @@ static tf_err check_items(tf_log_reader *reader, heads *h, tf_check_report *repo
 tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_check_report *report,
                     char why[TF_WHY_MAX])
 {
-    heads h = {.mem = mem};
+    heads h;
+    tf_map_init(&h, mem, 0);
     tf_log_reader *reader = NULL;
     tf_log_reader_config config = {.files = *files, .mem = mem};
     tf_err err = tf_db_applied(db, &config.from);
@@ -254,6 +241,6 @@ tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_chec
         err = TF_OK; /* of the index, which was told: nothing can be compared with it */
     }
     tf_log_reader_free(reader);
-    tf_free(mem, h.at, h.count * sizeof(*h.at));
+    tf_map_clear(&h);
     return err;
 }

@@ -84,6 +84,7 @@ static tf_err begin(work *w, char why[TF_WHY_MAX])
     if (err != TF_OK) {
         return tf_why_failed(err, w->made, why);
     }
+    tf_disk_files_overwrite_in_place(w->to_disk, ".");
     w->to = tf_disk_files_get(w->to_disk);
     err = w->to.table->lock(w->to.ctx, LOCK_NAME, &w->lock);
     if (err == TF_ERR_USAGE) {

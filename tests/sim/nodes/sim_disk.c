@@ -181,6 +181,14 @@ static tf_time next_time(const sim *s, tf_time until)
     return tf_time_max(s->now, tf_time_min(until, disk_deadline(s->disk)));
 }
 
+static void await_answer(void *ctx)
+{
+    sim *s = ctx;
+    disk_advance(s->disk, s->now); /* what was asked for begins */
+    s->now = next_time(s, s->now + TF_SECOND);
+    advance(s);
+}
+
 /* -- what happens to it --------------------------------------------------------------------------------------------- */
 
 static void change_weather(sim *s)
@@ -288,9 +296,7 @@ static void check_all(sim *s)
             tf_time began = s->now;
             while (!try_read(s, i, seq)) {
                 require(s, s->now - began > PATIENCE ? "a message does not come" : NULL);
-                disk_advance(s->disk, s->now); /* what was asked for begins */
-                s->now = next_time(s, s->now + TF_SECOND);
-                advance(s);
+                await_answer(s);
             }
             require(s, model_check_key(&s->model, store_of(s), i, seq));
         }
@@ -339,6 +345,8 @@ static void set_up(sim *s, uint64_t seed)
     tf_test_random_init(&s->random, seed);
     tf_test_heap_init(&s->heap);
     model_init(&s->model, &s->random);
+    s->model.wait = await_answer;
+    s->model.ctx = s;
     s->kind = below(s, 10) == 0 ? DISK_SLOW : DISK_REAL;
     s->pause_max = (tf_time[]){100, 3 * TF_MS, 30 * TF_MS, 400 * TF_MS}[below(s, 4)];
     s->group_max = (size_t[]){1, 4, MODEL_OPS}[below(s, 3)];

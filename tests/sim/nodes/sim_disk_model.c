@@ -50,7 +50,8 @@ static tf_node_id origin_of(uint64_t attempt)
 
 static tf_slice id_of(uint64_t attempt, char out[32])
 {
-    return tf_slice_of((const uint8_t *)out, (size_t)snprintf(out, 32, "c-%llu", (unsigned long long)attempt));
+    const char *prefix = attempt % 2 == 0 ? "c" : "0123456789abcdef"; /* the second is the generated form */
+    return tf_slice_of((const uint8_t *)out, (size_t)snprintf(out, 32, "%s-%llu", prefix, (unsigned long long)attempt));
 }
 
 /* -- groups --------------------------------------------------------------------------------------------------------- */
@@ -174,6 +175,8 @@ static void apply(model *m, size_t i)
         c->cursors[note->cursor].next = op->cursor.next;
         c->cursors[note->cursor].moved_ms = op->cursor.moved_ms;
         return;
+    case TF_STORE_DELETE: /* never drawn */
+        break;
     }
     TF_UNREACHABLE();
 }
@@ -266,6 +269,8 @@ static taken was_taken(const model *m, size_t i, tf_store store, const tf_store_
         return was_epoch_taken(m, i, found);
     case TF_STORE_CURSOR:
         return was_cursor_taken(m, i, store);
+    case TF_STORE_DELETE:
+        break;
     }
     TF_UNREACHABLE();
 }
@@ -416,6 +421,16 @@ const char *model_check_read(const model *m, unsigned channel, uint64_t seq, tf_
     TF_UNREACHABLE();
 }
 
+static tf_err find_key(const model *m, tf_store store, uint64_t channel, const tf_node_id *origin, tf_slice id,
+                       tf_store_key *out)
+{
+    tf_err err = TF_OK;
+    while ((err = store.table->find(store.ctx, channel, origin, id, out)) == TF_ERR_AGAIN) {
+        m->wait(m->ctx);
+    }
+    return err;
+}
+
 const char *model_check_key(const model *m, tf_store store, unsigned channel, uint64_t seq)
 {
     char id[32];
@@ -423,7 +438,7 @@ const char *model_check_key(const model *m, tf_store store, unsigned channel, ui
     const model_channel *c = &m->channels[channel];
     const model_message *is = &c->messages[seq];
     tf_node_id origin = origin_of(is->attempt);
-    tf_err err = store.table->find(store.ctx, c->number, &origin, id_of(is->attempt, id), &key);
+    tf_err err = find_key(m, store, c->number, &origin, id_of(is->attempt, id), &key);
     bool forgotten = is->time_ms < c->keys_since_ms;
     if (m->is_blind && err == TF_ERR_IO) {
         return NULL;
@@ -436,18 +451,21 @@ const char *model_check_key(const model *m, tf_store store, unsigned channel, ui
         return "a key says another thing than was acked (S2)";
     }
     origin.bytes[1] = 1;
-    err = store.table->find(store.ctx, c->number, &origin, id_of(is->attempt, id), &key);
+    err = find_key(m, store, c->number, &origin, id_of(is->attempt, id), &key);
     return err == TF_ERR_CLOSED || (m->is_blind && err == TF_ERR_IO) ? NULL : "a key is found that nobody has stored (S2)";
 }
 
 static const char *check_bytes(const model *m, const model_channel *c, tf_store store, uint64_t bytes)
 {
+    uint64_t found = 0;
+    while ((found = store.table->find_bytes(store.ctx, c->number, bytes)) == TF_STORE_SEQ_LATER) {
+        m->wait(m->ctx);
+    }
     uint64_t seq = c->head + 1;
     uint64_t left = bytes;
     while (seq > c->first && bytes_of(&c->messages[seq - 1]) <= left) {
         left -= bytes_of(&c->messages[--seq]);
     }
-    uint64_t found = store.table->find_bytes(store.ctx, c->number, bytes);
     bool fits = found <= seq && found >= c->first && seq - found <= TF_DB_BLOCK_MESSAGES;
     return fits || (m->is_blind && found == c->first) ? NULL : "bytes end elsewhere (S12)";
 }
@@ -456,11 +474,14 @@ const char *model_check_positions(const model *m, tf_store store, unsigned chann
 {
     const model_channel *c = &m->channels[channel];
     int64_t time = (int64_t)tf_test_random_below(m->random, (uint64_t)m->clock_ms + 2);
+    uint64_t found = 0;
+    while ((found = store.table->find_time(store.ctx, c->number, time)) == TF_STORE_SEQ_LATER) {
+        m->wait(m->ctx);
+    }
     uint64_t seq = c->first;
     while (seq <= c->head && c->messages[seq].time_ms < time) {
         seq++;
     }
-    uint64_t found = store.table->find_time(store.ctx, c->number, time);
     if (found != seq && !(m->is_blind && found == c->first)) {
         return "a time is elsewhere (S12)";
     }

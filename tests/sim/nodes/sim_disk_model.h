@@ -45,6 +45,8 @@ typedef struct model_note {
 
 typedef struct model {
     tf_test_random *random;
+    void (*wait)(void *ctx); /* lets time pass while a lookup has no answer; groups may complete meanwhile */
+    void *ctx;
     size_t body_max;
     bool is_tight; /* one group may be more than the log holds: then what comes late in it is refused as full */
     bool is_blind; /* reading the disk fails now and then: it may be said that this is so */

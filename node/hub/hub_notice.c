@@ -1,0 +1,114 @@
+/* Refusals that name their cause, and notices for the operator's log. */
+#include "node/base/name.h"
+#include "node/hub/hub_internal.h"
+
+static void add(tf_hub_notice *notice, tf_slice text)
+{
+    TF_ASSERT(notice->reason_len + text.len <= sizeof(notice->reason));
+    memcpy(notice->reason + notice->reason_len, text.data, text.len);
+    notice->reason_len += text.len;
+}
+
+static void add_number(tf_hub_notice *notice, uint64_t number)
+{
+    uint8_t digits[20];
+    add(notice, tf_slice_of(digits, tf_decimal(number, digits)));
+}
+
+static void queue(tf_hub *hub, const tf_hub_notice *notice)
+{
+    if (hub->notice_count < TF_HUB_NOTICES) {
+        hub->notices[hub->notice_count++] = *notice;
+    }
+}
+
+size_t tf_hub_take_notices(tf_hub *hub, const tf_hub_notice **out)
+{
+    size_t count = hub->notice_count;
+    hub->notice_count = 0;
+    *out = hub->notices;
+    return count;
+}
+
+static tf_hub_notice about(const char *event, const tf_port *port, tf_slice name)
+{
+    tf_hub_notice notice = {.event = event, .has_peer = port != NULL, .name_len = name.len};
+    memcpy(notice.name, name.data, name.len);
+    if (port != NULL) {
+        notice.peer = port->config.id;
+    }
+    return notice;
+}
+
+void tf_hub_notify(const tf_port_call *call, const char *event, tf_slice reason)
+{
+    tf_hub_notice notice = about(event, call->port, tf_channel_name(call->channel));
+    add(&notice, reason);
+    queue(call->hub, &notice);
+}
+
+void tf_hub_notify_step(tf_hub *hub, int64_t step_ms)
+{
+    tf_hub_notice notice = {.event = "clock_stepped"};
+    add(&notice, tf_slice_str("the system clock jumped "));
+    add(&notice, step_ms > 0 ? tf_slice_str("forward by ") : tf_slice_str("back by "));
+    add_number(&notice, (uint64_t)((step_ms > 0 ? step_ms : -step_ms) + 500) / 1000);
+    add(&notice, tf_slice_str(" s; max_age and dedup_age are not affected"));
+    queue(hub, &notice);
+}
+
+static tf_err refuse(const tf_port_call *call, tf_slice client_id, tf_refusal refusal, const tf_hub_notice *notice)
+{
+    tf_result_refusal result = tf_rpc_refusal(&call->hub->rpc, client_id, refusal, 0);
+    result.message = tf_slice_of(notice->reason, notice->reason_len);
+    return call->port->binding->refused(call->port, call->promise, &result);
+}
+
+static void add_missing_right(tf_hub_notice *notice, const tf_hub *hub, unsigned right)
+{
+    tf_slice pattern = tf_hub_rights_pattern(hub->rights, tf_slice_of(notice->name, notice->name_len));
+    add(notice, tf_slice_str("this key has no "));
+    if (right == (TF_RIGHT_READ | TF_RIGHT_WRITE)) {
+        add(notice, tf_slice_str("read or "));
+    }
+    add(notice, right == TF_RIGHT_READ ? tf_slice_str("read right") : tf_slice_str("write right"));
+    if (pattern.len == 0) {
+        add(notice, tf_slice_str(": no [channel] section matches the name"));
+        return;
+    }
+    add(notice, tf_slice_str(" in [channel \""));
+    add(notice, pattern);
+    add(notice, tf_slice_str("\"]"));
+}
+
+tf_err tf_hub_forbid_name(const tf_port_call *call, tf_slice name, unsigned right, tf_slice client_id)
+{
+    tf_hub_notice notice = about("forbidden", call->port, name);
+    add_missing_right(&notice, call->hub, right);
+    queue(call->hub, &notice);
+    return refuse(call, client_id, TF_REFUSAL_FORBIDDEN, &notice);
+}
+
+tf_err tf_hub_forbid(const tf_port_call *call, unsigned right)
+{
+    return tf_hub_forbid_name(call, tf_channel_name(call->channel), right, (tf_slice){NULL, 0});
+}
+
+tf_err tf_hub_refuse_creation(const tf_port_call *call, tf_slice name)
+{
+    tf_hub_notice notice = about(NULL, call->port, name);
+    add(&notice, tf_slice_str("no such channel, and it cannot be created: "));
+    add_missing_right(&notice, call->hub, TF_RIGHT_WRITE);
+    return refuse(call, (tf_slice){NULL, 0}, TF_REFUSAL_CHANNEL_NOT_FOUND, &notice);
+}
+
+tf_err tf_hub_refuse_limit(const tf_port_call *call, tf_slice name, tf_refusal refusal, uint64_t limit, tf_slice what)
+{
+    tf_hub_notice notice = about("limit_reached", call->port, name);
+    add(&notice, tf_slice_str("reached the limit of "));
+    add_number(&notice, limit);
+    add(&notice, tf_slice_str(" "));
+    add(&notice, what);
+    queue(call->hub, &notice);
+    return refuse(call, (tf_slice){NULL, 0}, refusal, &notice);
+}

@@ -1,0 +1,148 @@
+/* Requests that wait for a lookup in the store (S6). They wait per port and in order, so other ports are not delayed. */
+#include "node/base/keep.h"
+#include "node/hub/hub_internal.h"
+
+#define QUEUED_MAX (4u * (size_t)TF_MAX_IN_FLIGHT_MAX)
+#define PREFETCH 64u /* keys that are looked up ahead of their turn */
+
+typedef struct queued {
+    tf_list_node in_port;
+    tf_port_call call;
+    tf_hub_request request;
+    tf_watch sink;
+    size_t size;
+    uint8_t bytes[];
+} queued;
+
+static queued *queued_at(tf_list_node *node)
+{
+    return TF_CONTAINER(node, queued, in_port);
+}
+
+static void release(queued *entry)
+{
+    tf_hub *hub = entry->call.hub;
+    tf_port *port = entry->call.port;
+    tf_list_remove(&entry->in_port);
+    port->queued_count--;
+    port->queued_bytes -= entry->size;
+    hub->queued_bytes -= entry->size;
+    if (entry->call.sink != TF_LOCAL_NONE) {
+        tf_hub_unwatch(&hub->rpc, &entry->sink);
+    }
+    tf_hub_channel_release(hub, entry->call.channel);
+    tf_free(hub->config.mem, entry, entry->size);
+}
+
+static void abandon(queued *entry)
+{
+    entry->call.port->binding->abandoned(entry->call.port, entry->call.promise);
+    release(entry);
+}
+
+static void sink_revoked(tf_rpc *rpc, tf_watch *sink)
+{
+    (void)rpc;
+    abandon(TF_CONTAINER(sink, queued, sink));
+}
+
+static void prefetch(const queued *entry)
+{
+    const tf_store *store = &entry->call.hub->store;
+    const tf_args_send *send = &entry->request.send;
+    tf_store_key key;
+    if (send->client_id.len > 0 && !entry->call.channel->deleted) {
+        (void)store->table->find(store->ctx, entry->call.channel->number, &send->origin, send->client_id, &key);
+    }
+}
+
+/* A send that exceeds the byte limits waits without its content, so that it is refused in its turn. */
+static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
+{
+    tf_hub *hub = call->hub;
+    tf_port *port = call->port;
+    tf_args_send *send = &request->send;
+    if (port->queued_count >= QUEUED_MAX) {
+        return TF_ERR_PEER_LIMIT;
+    }
+    if (port->queued_bytes > hub->config.commit_bytes_per_peer || hub->queued_bytes > hub->config.commit_bytes) {
+        request->is_shed = true;
+        send->body.len = 0;
+        send->meta.len = 0;
+    }
+    size_t size =
+        sizeof(queued) + send->client_id.len + send->body.len + send->meta.len + request->subscribe.durable.len;
+    queued *entry = tf_alloc(hub->config.mem, size);
+    if (entry == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *entry = (queued){.call = *call, .request = *request, .size = size};
+    if (call->sink != TF_LOCAL_NONE && tf_hub_watch(&hub->rpc, &entry->sink, sink_revoked, call->sink) != TF_OK) {
+        tf_free(hub->config.mem, entry, size);
+        return TF_ERR_NOMEM;
+    }
+    uint8_t *at = entry->bytes;
+    entry->request.send.client_id = tf_keep(&at, send->client_id);
+    entry->request.send.body = tf_keep(&at, send->body);
+    entry->request.send.meta = tf_keep(&at, send->meta);
+    entry->request.subscribe.durable = tf_keep(&at, request->subscribe.durable);
+    tf_list_append(&port->queued, &entry->in_port);
+    call->channel->uses++;
+    port->queued_bytes += size;
+    hub->queued_bytes += size;
+    if (++port->queued_count <= PREFETCH && !request->is_waiting) {
+        prefetch(entry);
+    }
+    return TF_OK;
+}
+
+static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
+{
+    request->is_waiting = false;
+    if (call->channel->deleted) {
+        return tf_port_refuse(call->port, call->promise, request->send.client_id, TF_REFUSAL_CHANNEL_NOT_FOUND);
+    }
+    tf_err err = request->attempt(call, request);
+    if (request->is_waiting) {
+        tf_port_await_store(call->port);
+    }
+    return err;
+}
+
+tf_err tf_hub_request_run(const tf_port_call *call, tf_hub_request *request)
+{
+    if (call->port->queued_count > 0) {
+        return enqueue(call, request);
+    }
+    tf_err err = attempt(call, request);
+    return request->is_waiting ? enqueue(call, request) : err;
+}
+
+tf_err tf_hub_requests_resume(tf_port *port)
+{
+    tf_list_node *node = NULL;
+    tf_err err = TF_OK;
+    if (tf_list_has(&port->in_later)) {
+        return TF_OK; /* the store has had no news */
+    }
+    while (err == TF_OK && (node = tf_list_first(&port->queued)) != NULL) {
+        queued *entry = queued_at(node);
+        err = attempt(&entry->call, &entry->request);
+        if (entry->request.is_waiting) {
+            break;
+        }
+        release(entry);
+    }
+    for (size_t i = 1; err == TF_OK && node != NULL && node->next != &port->queued.head && i < PREFETCH; i++) {
+        node = node->next;
+        prefetch(queued_at(node));
+    }
+    return err;
+}
+
+void tf_hub_requests_clear(tf_port *port)
+{
+    for (tf_list_node *node; (node = tf_list_first(&port->queued)) != NULL;) {
+        abandon(queued_at(node));
+    }
+}

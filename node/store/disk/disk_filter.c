@@ -1,0 +1,162 @@
+/* Tells which keys are certainly new, so that most sends need no lookup (S3, P4).
+ *
+ * Generated client ids enter the Bloom filters in groups of 64 consecutive counters. For the group that a sender is
+ * filling, a table holds the highest stored counter. Bloom filters cannot delete, so once keys were forgotten and the
+ * entries have doubled, the filler thread builds a new filter from the index. */
+#include "node/base/name.h"
+#include "node/store/disk/disk_internal.h"
+#include "node/sys/edge_mem.h"
+
+#define GROUP_BITS 6u
+#define TOPS 16384u
+#define REBUILD_LEAST 65536u /* entries */
+
+/* A group that was entered while it had no other keys. Senders that share a slot only cause more lookups. */
+typedef struct tf_disk_top {
+    uint64_t hash;
+    uint64_t counter; /* 0: the slot is unused */
+} tf_disk_top;
+
+typedef struct place {
+    uint64_t hash;
+    uint64_t counter;
+    tf_disk_top *top; /* NULL: the id is not a generated one */
+} place;
+
+static place place_of(const tf_disk_store *store, const tf_db_key *key)
+{
+    uint64_t group[3] = {0}; /* the zero bytes keep it apart from every client id */
+    place at = {0};
+    tf_slice id = key->client_id;
+    if (tf_client_id_split(id, &group[0], &at.counter)) {
+        group[1] = at.counter >> GROUP_BITS;
+        id = tf_slice_of(group, sizeof(group));
+        at.top = &store->filter.tops[(group[0] + key->channel) % TOPS];
+    }
+    at.hash = tf_catalog_key_hash(&store->catalog, key->channel, &key->origin, id);
+    return at;
+}
+
+static bool has_top(const place *at)
+{
+    return at->top != NULL && at->top->counter != 0 && at->top->hash == at->hash;
+}
+
+static bool may_hold(tf_disk_filter *filter, uint64_t hash)
+{
+    if (atomic_load(&filter->fill) == TF_FILL_DONE) {
+        tf_key_filter_clear(&filter->built);
+        tf_key_filter_clear(&filter->frozen);
+        filter->built = filter->next;
+        tf_key_filter_init(&filter->next, filter->built.mem, filter->built.key);
+        atomic_store(&filter->fill, TF_FILL_IDLE);
+    }
+    return tf_key_filter_may_hold(&filter->recent, hash) || tf_key_filter_may_hold(&filter->frozen, hash) ||
+           tf_key_filter_may_hold(&filter->built, hash);
+}
+
+static void insert(tf_key_filter *filter, uint64_t hash, uint64_t *count)
+{
+    if (filter->saturated || !tf_key_filter_may_hold(filter, hash)) {
+        tf_key_filter_insert(filter, hash);
+        ++*count;
+    }
+}
+
+bool tf_disk_filter_is_new(tf_disk_store *store, const tf_db_key *key)
+{
+    place at = place_of(store, key);
+    return has_top(&at) ? at.counter > at.top->counter : !may_hold(&store->filter, at.hash);
+}
+
+void tf_disk_filter_add(tf_disk_store *store, const tf_db_key *key)
+{
+    place at = place_of(store, key);
+    if (at.top != NULL && (has_top(&at) ? at.counter > at.top->counter : !may_hold(&store->filter, at.hash))) {
+        *at.top = (tf_disk_top){at.hash, at.counter};
+    }
+    insert(&store->filter.recent, at.hash, &store->filter.recent_count);
+}
+
+void tf_disk_filter_tick(tf_disk_store *store)
+{
+    tf_disk_filter *filter = &store->filter;
+    int fill = atomic_load(&filter->fill);
+    if (fill == TF_FILL_IDLE && (filter->is_stale || filter->built.saturated) && store->catalog.newest != NULL &&
+        filter->recent_count >= REBUILD_LEAST && filter->recent_count >= filter->built_count) {
+        filter->frozen = filter->recent;
+        filter->frozen_lsn = store->catalog.newest->last_lsn;
+        filter->recent_count = 0;
+        filter->is_stale = false;
+        tf_key_filter_init(&filter->recent, filter->frozen.mem, filter->frozen.key);
+        atomic_store(&filter->fill, TF_FILL_WAITING);
+    } else if (fill == TF_FILL_WAITING && atomic_load(&store->applied_lsn) >= filter->frozen_lsn) {
+        (void)pthread_mutex_lock(&store->mutex);
+        atomic_store(&filter->fill, TF_FILL_RUNNING);
+        (void)pthread_cond_signal(&store->to_filler);
+        (void)pthread_mutex_unlock(&store->mutex);
+    }
+}
+
+/* If the index cannot be read completely, the filter answers "maybe" for every key. */
+static void build(tf_disk_store *store)
+{
+    tf_disk_filter *filter = &store->filter;
+    char path[TF_DISK_PATH_MAX];
+    tf_db_keys_position position = {0};
+    tf_db *db = NULL;
+    tf_db_config config = {
+        .path = tf_disk_index_path(store, path), .vfs = store->config.vfs, .read_only = true, .mem = tf_edge_mem()};
+    tf_err err = tf_db_open(&db, &config, NULL);
+    filter->built_count = 0;
+    while (err == TF_OK && !atomic_load(&store->fill_stop)) {
+        tf_db_keys *keys = NULL;
+        err = tf_db_keys_load(db, &position, &keys);
+        for (size_t i = 0; err == TF_OK && i < tf_db_keys_count(keys); i++) {
+            tf_db_key key;
+            tf_db_keys_get(keys, i, &key);
+            insert(&filter->next, place_of(store, &key).hash, &filter->built_count);
+        }
+        tf_db_keys_free(keys);
+    }
+    tf_db_free(db);
+    filter->next.saturated = filter->next.saturated || err != TF_ERR_CLOSED;
+}
+
+void *tf_disk_filler_main(void *ctx)
+{
+    tf_disk_store *store = ctx;
+    (void)pthread_mutex_lock(&store->mutex);
+    while (!store->stop) {
+        if (atomic_load(&store->filter.fill) != TF_FILL_RUNNING) {
+            tf_disk_wait(store, &store->to_filler, INT64_MAX);
+            continue;
+        }
+        (void)pthread_mutex_unlock(&store->mutex);
+        build(store);
+        atomic_store(&store->filter.fill, TF_FILL_DONE);
+        (void)pthread_mutex_lock(&store->mutex);
+    }
+    (void)pthread_mutex_unlock(&store->mutex);
+    return NULL;
+}
+
+tf_err tf_disk_filter_init(tf_disk_store *store)
+{
+    tf_disk_filter *filter = &store->filter;
+    tf_key_filter_init(&filter->recent, store->config.mem, tf_rand_u64(store->config.rand));
+    tf_key_filter_init(&filter->next, tf_edge_mem(), tf_rand_u64(store->config.rand));
+    filter->built.saturated = true; /* until the first build is done */
+    filter->tops = tf_alloc(store->config.mem, TOPS * sizeof(*filter->tops));
+    return filter->tops == NULL ? TF_ERR_NOMEM : TF_OK;
+}
+
+void tf_disk_filter_clear(tf_disk_store *store)
+{
+    tf_disk_filter *filter = &store->filter;
+    tf_key_filter_clear(&filter->built);
+    tf_key_filter_clear(&filter->frozen);
+    tf_key_filter_clear(&filter->recent);
+    tf_key_filter_clear(&filter->next);
+    tf_free(store->config.mem, filter->tops, TOPS * sizeof(*filter->tops));
+}

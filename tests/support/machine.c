@@ -1,0 +1,48 @@
+/* A preloaded library that lets a test move a program's clocks and hold its disk reads (integration/machine.py). */
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+/* The file named by TF_MACHINE. */
+static struct {
+    _Atomic int64_t stepped_s; /* added to the wall clock */
+    _Atomic int64_t passed_s;  /* added to the wall clock and the boot clock */
+    _Atomic int64_t holds_reads;
+    _Atomic int64_t reads_held;
+} unset, *control = &unset;
+
+__attribute__((constructor)) static void attach(void)
+{
+    const char *path = getenv("TF_MACHINE");
+    int fd = path == NULL ? -1 : open(path, O_RDWR | O_CLOEXEC);
+    control = mmap(NULL, sizeof(*control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (control == MAP_FAILED) {
+        abort();
+    }
+    (void)close(fd);
+}
+
+static int moved_clock(clockid_t clock, struct timespec *out)
+{
+    int result = (int)syscall(SYS_clock_gettime, clock, out);
+    out->tv_sec += clock == CLOCK_REALTIME ? control->stepped_s : 0;
+    out->tv_sec += clock == CLOCK_REALTIME || clock == CLOCK_BOOTTIME ? control->passed_s : 0;
+    return result;
+}
+
+static ssize_t held_read(int fd, void *out, size_t len, off64_t offset)
+{
+    control->reads_held += control->holds_reads;
+    while (control->holds_reads != 0) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+    return syscall(SYS_pread64, fd, out, len, offset);
+}
+
+__attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
+__attribute__((alias("held_read"), visibility("default"))) __typeof__(pread64) pread64;
