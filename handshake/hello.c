@@ -165,7 +165,8 @@ static void pack_resume(msgpack_packer *pk, const tf_resume *resume, bool hello)
 /* How many keys pack_offer writes. */
 static size_t offer_keys(const tf_offer *offer)
 {
-    return 8 + (size_t)((offer->routes & TF_ROUTES_DATAGRAM) != 0) + (size_t)offer->resume.present;
+    return 8 + (size_t)((offer->routes & TF_ROUTES_DATAGRAM) != 0) + (size_t)offer->resume.present +
+           (size_t)offer->sparse;
 }
 
 static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
@@ -185,6 +186,10 @@ static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
     pack_uint(pk, LITERAL("instance"), offer->instance);
     pack_text(pk, LITERAL("exclusive"));
     (void)(offer->exclusive ? msgpack_pack_true(pk) : msgpack_pack_false(pk));
+    if (offer->sparse) {
+        pack_text(pk, LITERAL("sparse"));
+        (void)msgpack_pack_true(pk);
+    }
     if (offer->resume.present) {
         pack_resume(pk, &offer->resume, hello);
     }
@@ -472,9 +477,9 @@ static void take_keepalive(map_reader *m, uint32_t *out)
     *out = (uint32_t)value;
 }
 
-static void take_exclusive(map_reader *m, bool *out)
+static void take_flag(map_reader *m, tf_slice key, bool *out)
 {
-    const msgpack_object *value = take(m, LITERAL("exclusive"), MSGPACK_OBJECT_BOOLEAN);
+    const msgpack_object *value = take(m, key, MSGPACK_OBJECT_BOOLEAN);
     *out = value != NULL && value->via.boolean;
 }
 
@@ -496,7 +501,8 @@ static void read_offer(map_reader *m, bool hello, tf_offer *out)
     take_limits(m, &out->limits);
     take_keepalive(m, &out->keepalive_ms);
     read_uint(m, LITERAL("instance"), UINT64_MAX, &out->instance);
-    take_exclusive(m, &out->exclusive);
+    take_flag(m, LITERAL("exclusive"), &out->exclusive);
+    take_flag(m, LITERAL("sparse"), &out->sparse);
     take_resume(m, hello, &out->resume);
 }
 

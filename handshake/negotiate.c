@@ -73,6 +73,11 @@ static void agree_on_peer(tf_agreed *agreed, const tf_offer *ours, const tf_offe
     memcpy(agreed->remote_host, theirs->datagram.host, sizeof(agreed->remote_host));
     agreed->peer_limits = limits_cut(&theirs->limits);
     agreed->own_limits = ours->limits;
+    agreed->sparse = ours->sparse && theirs->sparse;
+    agreed->keepalive = ours->keepalive_ms * TF_MS;
+    if (agreed->sparse && agreed->dialler) { /* slightly early, so that the answer replaces the acceptor's keepalive */
+        agreed->keepalive -= agreed->keepalive / 32;
+    }
     agreed->peer_keepalive = theirs->keepalive_ms * TF_MS;
     agreed->peer_instance = theirs->instance;
     agreed->peer_exclusive = theirs->exclusive;
@@ -93,11 +98,27 @@ static void agree_on_welcome(tf_agreed *agreed, const tf_welcome *welcome)
     agreed->resumed = welcome->offer.resume.present;
 }
 
+/* L13: a dialler's keepalive other than the default is a wish. An acceptor's other than the default is an upper bound. */
+static uint32_t adopted_keepalive(uint32_t configured, uint32_t wish)
+{
+    const uint32_t usual = (uint32_t)(TF_KEEPALIVE / TF_MS);
+    if (wish == usual) {
+        return configured;
+    }
+    uint32_t most = configured == usual ? TF_KEEPALIVE_WISH_MS_MAX : configured;
+    wish = wish > TF_KEEPALIVE_WISH_MS_MIN ? wish : TF_KEEPALIVE_WISH_MS_MIN;
+    return wish < most ? wish : most;
+}
+
 /* H9: the sets that both have, written over our own offer. */
 static tf_err offer_intersect(tf_offer *ours, const tf_offer *theirs)
 {
     tf_ciphers ciphers = ours->datagram.ciphers & theirs->datagram.ciphers;
     ours->features &= theirs->features;
+    ours->sparse = ours->sparse && theirs->sparse;
+    if (ours->sparse) {
+        ours->keepalive_ms = adopted_keepalive(ours->keepalive_ms, theirs->keepalive_ms);
+    }
     ours->routes &= theirs->routes;
     if ((ours->routes & TF_ROUTES_DATAGRAM) != 0 && ciphers == 0) {
         ours->routes = TF_ROUTES_STREAM;
@@ -127,7 +148,7 @@ tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello *ours, const t
     answer.generation = resumed ? state->last_generation + 1 : 1;
     answer.offer.resume = (tf_resume){.present = resumed, .next = resumed ? state->receive_next : 0};
     *agreed = (tf_agreed){.dialler = false, .peer_next = resumed ? theirs->offer.resume.next : 0};
-    agree_on_peer(agreed, &ours->offer, &theirs->offer);
+    agree_on_peer(agreed, &answer.offer, &theirs->offer);
     agree_on_welcome(agreed, &answer);
     *welcome = answer;
     return TF_OK;

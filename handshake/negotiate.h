@@ -38,6 +38,8 @@ typedef struct tf_agreed {
     char remote_host[TF_HOST_MAX + 1];
     tf_peer_limits peer_limits; /* what we keep to: the peer's, cut to our own upper bounds */
     tf_peer_limits own_limits;  /* what the peer keeps to */
+    bool sparse;                /* both ends follow L13 */
+    tf_time keepalive;          /* we probe a route after this much silence of our own */
     tf_time peer_keepalive;     /* how long the peer may be silent */
     uint64_t peer_instance;
     bool peer_exclusive;

@@ -106,4 +106,5 @@ void tf_hello_init(tf_hello *hello)
 {
     *hello = (tf_hello){.version_count = 1, .versions = {TF_PROTOCOL_VERSION}};
     tf_offer_init(&hello->offer);
+    hello->offer.sparse = true;
 }

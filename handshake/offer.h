@@ -16,6 +16,8 @@
 #define TF_REFS_MIN 64u
 #define TF_KEEPALIVE_MS_MIN 100u
 #define TF_KEEPALIVE_MS_MAX 3600000u
+#define TF_KEEPALIVE_WISH_MS_MIN 1000u /* bounds of the keepalive that an acceptor adopts from a dialler */
+#define TF_KEEPALIVE_WISH_MS_MAX 600000u
 #define TF_VERSION_MAX 65535u
 #define TF_GENERATION_MAX ((uint64_t)1 << 48)
 
@@ -89,6 +91,7 @@ typedef struct tf_offer {
     uint32_t keepalive_ms; /* the longest that the sender will be silent on a route */
     uint64_t instance;
     bool exclusive;
+    bool sparse; /* follows the rules for sparse traffic (L13); in a WELCOME, both ends do */
     tf_resume resume;
 } tf_offer;
 

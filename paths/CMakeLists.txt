@@ -21,6 +21,7 @@ tf_library(tf_paths
         link_route.c
         link_rtt.c
         link_sent.c
+        link_sparse.c
         link_standby.c
         link_stream.c
         link_watch.c

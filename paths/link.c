@@ -302,7 +302,7 @@ void tf_link_settle(tf_link *link, tf_time now)
 
 void tf_link_data(tf_link *link, tf_time now, tf_route route)
 {
-    tf_link_route_traffic(&link->routes[route]);
+    tf_link_sparse_data(link, now, route);
     link->data_at = now;
     if (link->trim_at == TF_NEVER) {
         link->trim_at = tf_time_add(now, link->config.keepalive);

@@ -33,6 +33,7 @@ typedef struct tf_link_config {
     uint32_t recv_max_message; /* what we announced: the assembler's bound */
     tf_time keepalive;         /* ours */
     tf_time peer_keepalive;    /* the peer's: a route silent for 3 of them is down */
+    bool sparse;               /* both ends follow the rules for sparse traffic (L13) */
     uint64_t first_seq;        /* 0; tests start near 2^64 */
 } tf_link_config;
 

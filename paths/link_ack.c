@@ -1,5 +1,6 @@
 /* Link acks (what segments we hold, and what came by each route) and packet acks: when they are owed, what they say, and
- * what one of the peer's does. Both go by both routes, so that a hole in one direction of one route stops nothing. */
+ * what one of the peer's does. Both go by both routes, so that a hole in one direction of one route stops nothing.
+ * link_sparse.c decides when one route is enough. */
 #include "paths/link_private.h"
 
 static unsigned units_due(tf_route route)
@@ -40,14 +41,23 @@ void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units,
     own->units += units;
     bool due = at_once || own->units >= units_due(route);
     bool elsewhere = due && !is_usable(link, route);
+    /* a packet out of order or a probe soon after traffic, unlike a keepalive, suggests loss on this route */
+    bool doubted = at_once && now - link->data_at < TF_REDUNDANCY_SPAN && !tf_link_standby_holds(link, route);
+    bool alone = tf_link_sparse_applies(link, route) && !doubted;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_owed *owed = &link->owed[i];
-        if (i != (size_t)route && !elsewhere && tf_link_standby_holds(link, (tf_route)i)) {
+        if (i != (size_t)route && !elsewhere && (alone || tf_link_standby_holds(link, (tf_route)i))) {
             continue; /* it is not to be used without need */
         }
+        owed->full = owed->full || !alone || elsewhere;
         owed->now = owed->now || elsewhere || (due && i == (size_t)route);
         owed->due = tf_time_min(owed->due, now + TF_LINK_ACK_DELAY);
     }
+}
+
+void tf_link_ack_owe_by(tf_link *link, tf_route route, tf_time due)
+{
+    link->owed[route].due = tf_time_min(link->owed[route].due, due);
 }
 
 void tf_link_ack_owe_packet(tf_link *link, size_t index)
@@ -62,30 +72,30 @@ bool tf_link_ack_is_due(const tf_link *link, tf_route route)
     return link->owed[route].now && is_usable(link, route);
 }
 
-static void fill_counts(const tf_link *link, tf_link_ack *ack)
+static void fill_counts(const tf_link *link, tf_route route, tf_link_ack *ack)
 {
     ack->route_count = 0;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         const tf_link_received *received = &link->recv.routes[i];
-        if (received->first + received->repeats == 0) {
+        if (received->first + received->repeats == 0 || (i != (size_t)route && !link->owed[route].full)) {
             continue;
         }
         ack->routes[ack->route_count++] = (tf_route_count){
             .route = (uint8_t)i,
             .generation = received->generation,
-            .bytes = received->bytes,
+            .bytes = link->owed[route].full ? received->bytes : 0,
             .first = received->first,
             .repeats = received->repeats,
         };
     }
 }
 
-static bool write_link_ack(const tf_link *link, tf_writer *w)
+static bool write_link_ack(const tf_link *link, tf_route route, tf_writer *w)
 {
     tf_frame frame;
     frame.type = TF_FRAME_LINK_ACK;
     tf_link_recv_fill_ack(&link->recv, &frame.u.link_ack);
-    fill_counts(link, &frame.u.link_ack);
+    fill_counts(link, route, &frame.u.link_ack);
     while (!tf_frame_write(w, &frame)) {
         if (frame.u.link_ack.range_count == 0) {
             return false;
@@ -116,9 +126,12 @@ void tf_link_ack_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
     if (owed->due == TF_NEVER && !owed->now) {
         return;
     }
-    if (!write_link_ack(link, w)) {
+    if (!write_link_ack(link, route, w)) {
         owed->now = true;
         return;
+    }
+    if (route == TF_ROUTE_STREAM && !owed->full) {
+        owed->packets = 0;
     }
     for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
         uint8_t bit = (uint8_t)(1u << i);
@@ -128,6 +141,7 @@ void tf_link_ack_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
     }
     owed->units = 0;
     owed->now = owed->packets != 0;
+    owed->full = owed->full && owed->now;
     owed->due = TF_NEVER;
 }
 

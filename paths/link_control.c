@@ -65,7 +65,11 @@ bool tf_link_control_probe(tf_link *link, tf_time now, tf_route route, tf_writer
     if (tf_wr_left(w) < TF_FRAME_HEADER + sizeof(uint64_t)) {
         return false;
     }
-    bool written = write_token(w, TF_FRAME_PING, tf_link_route_take_probe(&link->routes[route], now));
+    uint64_t token = tf_link_route_take_probe(&link->routes[route], now);
+    if (route == TF_ROUTE_DATAGRAM && tf_link_datagram_is_silent(link)) {
+        token = link->routes[route].token - 1; /* the PONG to a small probe must not revive the route */
+    }
+    bool written = write_token(w, TF_FRAME_PING, token);
     link->stats[route].probes++;
     tf_link_watch_probed(link, now, route);
     return written;

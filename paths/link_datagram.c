@@ -29,6 +29,11 @@ bool tf_link_datagram_can_send(const tf_link *link)
            link->routes[TF_ROUTE_DATAGRAM].reachable && tf_link_route_is_live(&link->routes[TF_ROUTE_DATAGRAM]);
 }
 
+bool tf_link_datagram_is_silent(const tf_link *link)
+{
+    return link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_DOWN && link->datagram.padded >= TF_PADDED_PROBES;
+}
+
 /* --- copy or carry --- */
 
 /* A short queue goes twice like any retransmission; a long one only where it was sent before. */
@@ -250,6 +255,7 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);
+        tf_link_sparse_sent(link, now, TF_ROUTE_DATAGRAM);
         tf_link_mtu_used(&d->mtu, now);
     }
     if (!packet->eliciting) {
@@ -312,6 +318,15 @@ static void pad(tf_writer *w)
     TF_ASSERT(tf_frame_write(w, &frame));
 }
 
+static void pad_unless_silent(tf_link *link, tf_writer *w, tf_link_sent_packet *packet)
+{
+    packet->small = tf_link_datagram_is_silent(link);
+    link->datagram.padded += link->config.sparse ? 1 : 0;
+    if (!packet->small) {
+        pad(w);
+    }
+}
+
 static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_packet *out)
 {
     challenge next;
@@ -326,11 +341,13 @@ static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_pac
     tf_wr_init(&w, buf, TF_PACKET_PLAIN_BASE);
     tf_frame frame;
     frame.type = TF_FRAME_CHALLENGE;
-    frame.u.token = next.token;
+    bool for_keys = !next.to_candidate && !next.to_current_only;
+    /* the RESPONSE to a small challenge must not confirm the keys */
+    frame.u.token = for_keys && tf_link_datagram_is_silent(link) ? ~next.token : next.token;
     TF_ASSERT(tf_frame_write(&w, &frame));
     tf_link_sent_packet packet = {.eliciting = true};
-    if (!next.to_candidate && !next.to_current_only) {
-        pad(&w);
+    if (for_keys) {
+        pad_unless_silent(link, &w, &packet);
     } else { /* an address under test may not be sent that much */
         packet.small = is_to_be_proved(link, next.generation);
     }
@@ -395,7 +412,7 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
         return false;
     }
     if (packet.eliciting && is_to_be_proved(link, generation)) {
-        pad(&w);
+        pad_unless_silent(link, &w, &packet);
     } else {
         asks = asks && ask(&w);
     }

@@ -45,6 +45,9 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
         return tf_link_loss_judge(link, &frame->u.packet_ack);
     }
     if (frame->type == TF_FRAME_SEGMENT) {
+        if ((frame->u.segment.flags & TF_SEGMENT_REPLY) != 0) {
+            return TF_ERR_PEER_SYNTAX; /* take_reply_flag has removed it where it is allowed */
+        }
         TF_ASSERT(*segments < TF_PACKET_SEGMENTS);
         return tf_link_recv_judge(&link->recv, j, &frame->u.segment, &link->judged[(*segments)++]);
     }
@@ -95,6 +98,7 @@ static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_f
         return;
     case TF_FRAME_PING:
         tf_link_route_pinged(&link->routes[route], frame->u.token);
+        tf_link_sparse_pinged(link, now, route);
         return;
     case TF_FRAME_PONG:
         if (tf_link_route_pong(&link->routes[route], now, frame->u.token)) {
@@ -151,6 +155,7 @@ static void heard(tf_link *link, tf_time now, tf_route route)
     tf_link_route *r = &link->routes[route];
     tf_link_route_received(r, now);
     tf_link_watch_heard(link, route);
+    tf_link_sparse_heard(link, now, route);
     if (r->verdict == TF_VERDICT_UP) {
         tf_link_recv_heard(&link->recv, route);
     }
@@ -161,8 +166,18 @@ static void heard(tf_link *link, tf_time now, tf_route route)
 
 /* --- the stream --- */
 
-static tf_err recv_frame(tf_link *link, tf_time now, const tf_frame *frame)
+static bool take_reply_flag(const tf_link *link, tf_frame *frame)
 {
+    if (!link->config.sparse || frame->type != TF_FRAME_SEGMENT || (frame->u.segment.flags & TF_SEGMENT_REPLY) == 0) {
+        return false;
+    }
+    frame->u.segment.flags &= (uint8_t)~TF_SEGMENT_REPLY;
+    return true;
+}
+
+static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
+{
+    bool reply = take_reply_flag(link, frame);
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_STREAM, link->stream.generation);
     tf_link_judgement j = tf_link_recv_judge_begin(&link->recv);
     size_t segments = 0;
@@ -177,7 +192,9 @@ static tf_err recv_frame(tf_link *link, tf_time now, const tf_frame *frame)
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
     }
-    if (segments > 0 || seen.asking) {
+    if (reply) {
+        tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + TF_REPLY_ACK_DELAY);
+    } else if (segments > 0 || seen.asking) {
         tf_link_ack_owe(link, now, TF_ROUTE_STREAM, seen.segments, seen.asking);
     }
     return err;
@@ -250,6 +267,7 @@ static tf_err apply_packet(tf_link *link, tf_time now, const tf_link_arrival *ar
 /* A packet came under known keys: the route lives in that direction at least. */
 static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_t number, const contents *seen)
 {
+    tf_link_datagram_stirred(link, now);
     heard(link, now, TF_ROUTE_DATAGRAM);
     bool out_of_order = false;
     size_t index = tf_link_datagram_find(link, generation);
@@ -263,7 +281,12 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
     if (index < TF_LINK_GENERATIONS) {
         tf_link_ack_owe_packet(link, index);
     }
-    tf_link_ack_owe(link, now, TF_ROUTE_DATAGRAM, seen->segments > 0 ? 1 : 0, seen->asking || out_of_order);
+    bool at_once = seen->asking;
+    if (at_once && seen->segments > 0 && tf_link_sparse_applies(link, TF_ROUTE_DATAGRAM)) {
+        at_once = false; /* a quick reply can carry the ack before the sender's PTO expires */
+        tf_link_ack_owe_by(link, TF_ROUTE_DATAGRAM, now + TF_ASKED_DELAY - TF_GRANULARITY);
+    }
+    tf_link_ack_owe(link, now, TF_ROUTE_DATAGRAM, seen->segments > 0 ? 1 : 0, at_once || out_of_order);
 }
 
 tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint64_t number, tf_slice plain)
@@ -284,6 +307,7 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
         err = tf_link_recv_judge_commit(&link->recv, &j);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_watch_received(link, now, TF_ROUTE_DATAGRAM);
+        tf_link_sparse_failed_over(link, now);
     }
     packet_came(link, now, generation, number, &seen);
     tf_link_settle(link, now);

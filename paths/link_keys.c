@@ -129,12 +129,23 @@ void tf_link_datagram_challenge(tf_link *link, tf_time now)
 
 /* --- the route as a whole --- */
 
+void tf_link_datagram_stirred(tf_link *link, tf_time now)
+{
+    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+    if (link->datagram.padded > TF_PADDED_PROBES && route->verdict == TF_VERDICT_DOWN) {
+        tf_link_route_probe(route, now);
+        tf_link_datagram_challenge(link, now);
+    }
+    link->datagram.padded = 0;
+}
+
 void tf_link_datagram_proved(tf_link *link, tf_time now)
 {
     tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
     tf_link_datagram *d = &link->datagram;
     bool revived = tf_link_route_proved(route, now);
     d->backoff = 0;
+    d->padded = 0;
     d->proved = d->eliciting;
     if (route->verdict == TF_VERDICT_JOINING) {
         tf_link_route_start(route, now, TF_VERDICT_UP);

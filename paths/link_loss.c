@@ -215,6 +215,9 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
             tf_link_mtu_acked(&link->datagram.mtu, now, packet->size, packet->at);
             segments_landed(link, packet, false);
             any = any || !packet->small;
+            if (packet->small) {
+                tf_link_datagram_stirred(link, now);
+            }
             if (packet->runs_used > 0) {
                 tf_link_watch_arrived(link, TF_ROUTE_DATAGRAM);
             }

@@ -21,6 +21,7 @@
 /* The acks that are owed by one route. */
 typedef struct tf_link_owed {
     bool now;        /* the next pull carries them */
+    bool full;       /* they also cover the other route */
     tf_time due;     /* else then; TF_NEVER: nothing is owed */
     unsigned units;  /* packets or segments with data since the last one */
     uint8_t packets; /* by index of a generation: a packet ack is owed */
@@ -108,6 +109,7 @@ typedef struct tf_link_datagram {
     uint64_t with_data;    /* and of these, with segments */
     uint64_t proved;       /* `eliciting` when the route last answered */
     unsigned probes;       /* packets that may go beyond the window */
+    unsigned padded;       /* probes of a new or dead route since its last sign of life */
     unsigned backoff;      /* PTOs in a row */
     uint64_t loss;         /* of packets, smoothed: 2^30 is all of them */
     tf_time acked_sent_at; /* when the latest packet of those acked was sent */
@@ -186,6 +188,7 @@ struct tf_link {
     tf_link_standby standby[TF_ROUTE_COUNT];
     tf_link_watch watch_out[TF_ROUTE_COUNT]; /* of what we send */
     tf_link_watch watch_in[TF_ROUTE_COUNT];  /* of what the peer sends */
+    tf_time load_until;                      /* a leaky bucket that tells sparse traffic from dense */
     /* an idle link gives its memory back */
     tf_time data_at; /* when a segment last went or came */
     tf_time trim_at;
@@ -216,6 +219,8 @@ static inline bool tf_link_may_send_data(const tf_link *link, tf_route route)
 /* Something came by `route` that obliges an ack: data in `units` packets (datagram) or segments (stream), or, at_once,
  * something that does not wait. */
 void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units, bool at_once);
+/* An ack is owed by this route alone, at `due` at the latest. */
+void tf_link_ack_owe_by(tf_link *link, tf_route route, tf_time due);
 /* A packet of the generation with this index is to be acked, when the next ack goes. */
 void tf_link_ack_owe_packet(tf_link *link, size_t index);
 bool tf_link_ack_is_due(const tf_link *link, tf_route route);
@@ -226,8 +231,29 @@ void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack);
 tf_time tf_link_ack_deadline(const tf_link *link);
 void tf_link_ack_tick(tf_link *link, tf_time now);
 
+/* --- link_sparse.c --- */
+
+bool tf_link_is_sparse(const tf_link *link);
+/* Traffic is sparse and the route is healthy. */
+bool tf_link_sparse_applies(const tf_link *link, tf_route route);
+/* Segments were sent or received. Schedules a probe unless traffic is sparse. */
+void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route);
+/* Segments that need a prompt ack were sent. They count as a probe. */
+void tf_link_sparse_sent(tf_link *link, tf_time now, tf_route route);
+/* Frames from the route have been applied. */
+void tf_link_sparse_heard(tf_link *link, tf_time now, tf_route route);
+/* A PING after sparse traffic suggests that our acks are being lost, so we probe too. */
+void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route);
+/* Whether the waiting segments share a record of `room` bytes with an ack that the peer is waiting for. The peer then
+ * detects their loss, and we need no prompt ack. */
+bool tf_link_sparse_is_reply(const tf_link *link, size_t room);
+/* Segments came by the datagram route. If it is on standby, the peer has failed over and may have missed our reply. */
+void tf_link_sparse_failed_over(tf_link *link, tf_time now);
+
 /* --- link_standby.c --- */
 
+/* The route is held on standby and gets only keepalives. */
+bool tf_link_standby_is_idle(const tf_link *link, tf_route route);
 /* Do our segments not go by this route now? */
 bool tf_link_standby_holds(const tf_link *link, tf_route route);
 /* Can the other slots rely on it? */
@@ -268,6 +294,8 @@ void tf_link_stream_tick(tf_link *link, tf_time now);
 /* --- link_datagram.c: what goes into packets --- */
 
 bool tf_link_datagram_can_send(const tf_link *link);
+/* The route is down and shows no sign of life, so its probes are not padded. */
+bool tf_link_datagram_is_silent(const tf_link *link);
 /* The generation that packets go out under; NULL: there are no keys. */
 tf_link_generation *tf_link_datagram_sending(tf_link *link);
 /* What was shed and has not come is queued again once it is due. */
@@ -286,6 +314,8 @@ void tf_link_datagram_opened(tf_link *link, tf_time now, size_t index);
 /* The challenge of the newest keys goes out again now, if they are not confirmed. */
 void tf_link_datagram_challenge(tf_link *link, tf_time now);
 void tf_link_datagram_response(tf_link *link, tf_time now, uint64_t token);
+/* A sign of life from a route that may be getting only small probes: a padded one follows at once. */
+void tf_link_datagram_stirred(tf_link *link, tf_time now);
 /* The route answers; it is down: nothing in flight will come back. */
 void tf_link_datagram_proved(tf_link *link, tf_time now);
 void tf_link_datagram_lost(tf_link *link, tf_time now);

@@ -123,6 +123,8 @@ void tf_link_route_probe(tf_link_route *route, tf_time now)
     route->probe_wanted = true;
     route->probing = true;
     route->traffic = false;
+    route->unprobed = false;
+    route->awaits_ack = false;
     route->probe_at = now;
 }
 
@@ -210,7 +212,7 @@ static tf_time probe_due(const tf_link_route *route)
         return TF_NEVER;
     }
     tf_time due = tf_time_add(route->last_sent, route->keepalive);
-    if (route->probing || route->traffic) {
+    if (route->probing || route->traffic || route->awaits_ack) {
         due = tf_time_min(due, route->probe_at + tf_link_rtt_probe(&route->rtt));
     }
     return due;

@@ -32,6 +32,8 @@ typedef struct tf_link_route {
     bool probe_wanted;   /* goes with the next pull */
     bool probing;        /* one is not answered */
     bool traffic;        /* segments went or came since the last probe */
+    bool unprobed;       /* the same for sparse traffic, which causes no probe */
+    bool awaits_ack;     /* the last probe was a segment, and this route has not brought its ack */
     unsigned unanswered; /* in a row */
     tf_time probe_at;    /* of the last probe */
     tf_time down_delay;  /* between probes of a DOWN route */
@@ -46,7 +48,8 @@ typedef struct tf_link_route {
     size_t pong_count;
     /* data */
     bool outstanding;    /* the peer has not told that it received all that went here */
-    tf_time progress_at; /* when it last told of more, or when there was first something outstanding */
+    tf_time progress_at; /* when it last told of more, or when there was first something outstanding; in the
+                            future while the peer may defer its ack */
     uint64_t downs;
 } tf_link_route;
 

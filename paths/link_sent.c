@@ -25,16 +25,8 @@ tf_link_sent_packet *tf_link_sent_at(const tf_link_sent *sent, uint64_t number)
     return &sent->packets[number & (sent->capacity - 1)];
 }
 
-bool tf_link_sent_reserve(tf_link_sent *sent)
+static bool resize(tf_link_sent *sent, size_t capacity)
 {
-    size_t used = (size_t)(sent->next - sent->oldest);
-    if (used < sent->capacity) {
-        return true;
-    }
-    size_t capacity = sent->capacity == 0 ? CAPACITY_MIN : sent->capacity * 2;
-    if (capacity > TF_LINK_SENT_MAX) {
-        return false;
-    }
     tf_link_sent_packet *packets = tf_alloc(sent->mem, capacity * sizeof(*packets));
     if (packets == NULL) {
         return false;
@@ -46,6 +38,15 @@ bool tf_link_sent_reserve(tf_link_sent *sent)
     sent->packets = packets;
     sent->capacity = capacity;
     return true;
+}
+
+bool tf_link_sent_reserve(tf_link_sent *sent)
+{
+    if (sent->next - sent->oldest < sent->capacity) {
+        return true;
+    }
+    size_t capacity = sent->capacity == 0 ? CAPACITY_MIN : sent->capacity * 2;
+    return capacity <= TF_LINK_SENT_MAX && resize(sent, capacity);
 }
 
 tf_link_sent_packet *tf_link_sent_push(tf_link_sent *sent)
@@ -87,5 +88,7 @@ void tf_link_sent_trim(tf_link_sent *sent)
     tf_link_sent_settle(sent);
     if (sent->oldest == sent->next) {
         release(sent);
+    } else if (sent->capacity > CAPACITY_MIN && sent->next - sent->oldest <= CAPACITY_MIN) {
+        (void)resize(sent, CAPACITY_MIN); /* a keepalive is in flight */
     }
 }

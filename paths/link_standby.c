@@ -14,6 +14,12 @@ bool tf_link_standby_holds(const tf_link *link, tf_route route)
     return is_standby(link, route) && !link->standby[route].released;
 }
 
+bool tf_link_standby_is_idle(const tf_link *link, tf_route route)
+{
+    bool metered = tf_time_max(link->config.keepalive, link->config.peer_keepalive) > TF_KEEPALIVE;
+    return tf_link_standby_holds(link, route) && (metered || tf_link_is_sparse(link));
+}
+
 bool tf_link_is_flowing(const tf_link *link, tf_route route)
 {
     bool transport = route == TF_ROUTE_STREAM ? link->stream.up : link->routes[route].reachable;
@@ -66,7 +72,7 @@ void tf_link_standby_measure(tf_link *link, tf_time now)
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_route *route = &link->routes[i];
         if (tf_link_standby_holds(link, (tf_route)i) && tf_link_route_is_live(route) && !route->probing &&
-            now - route->probe_at >= TF_STANDBY_PROBE) {
+            !tf_link_standby_is_idle(link, (tf_route)i) && now - route->probe_at >= TF_STANDBY_PROBE) {
             tf_link_route_probe(route, now);
         }
     }

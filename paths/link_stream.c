@@ -68,7 +68,11 @@ void tf_link_stream_outstanding(tf_link *link, tf_time now)
     bool waits = tf_link_may_send_data(link, TF_ROUTE_STREAM) && !tf_link_standby_holds(link, TF_ROUTE_STREAM) &&
                  next < link->ring.next;
     bool outstanding = stream->up && (stream->counted < stream->written || waits);
-    tf_link_route_outstanding(&link->routes[TF_ROUTE_STREAM], now, outstanding);
+    tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
+    tf_link_route_outstanding(route, now, outstanding);
+    if (waits) { /* a segment behind a reply is acked promptly */
+        route->progress_at = tf_time_min(route->progress_at, now);
+    }
 }
 
 void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *count)
@@ -105,11 +109,12 @@ void tf_link_stream_proved(tf_link *link, tf_time now)
 
 /* --- out --- */
 
-static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w)
+static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
 {
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
     frame.u.segment = tf_link_ring_segment(&link->ring, seq);
+    frame.u.segment.flags |= reply ? TF_SEGMENT_REPLY : 0;
     if (!tf_frame_write(w, &frame)) {
         return false;
     }
@@ -126,7 +131,7 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w)
     return true;
 }
 
-static void write_segments(tf_link *link, tf_writer *w)
+static void write_segments(tf_link *link, bool reply, tf_writer *w)
 {
     tf_link_stream *stream = &link->stream;
     if (stream->next < link->ring.floor) {
@@ -136,7 +141,7 @@ static void write_segments(tf_link *link, tf_writer *w)
     while (stream->next < link->ring.next) {
         if (tf_link_ring_is_acked(&link->ring, stream->next)) {
             link->stats[TF_ROUTE_STREAM].retired++;
-        } else if (!write_segment(link, stream->next, w)) {
+        } else if (!write_segment(link, stream->next, reply, w)) {
             return;
         }
         stream->next++;
@@ -158,15 +163,21 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
     tf_writer w;
     tf_wr_init(&w, buf, cap < TF_STREAM_RECORD ? cap : TF_STREAM_RECORD);
     bool segments = has_segments(link);
+    bool reply = segments && tf_link_sparse_is_reply(link, tf_wr_left(&w));
     if (segments || tf_link_control_waits(link, TF_ROUTE_STREAM)) {
         tf_link_control_write(link, now, TF_ROUTE_STREAM, &w);
     }
     if (segments) {
-        write_segments(link, &w);
+        write_segments(link, reply, &w);
         tf_link_stream_outstanding(link, now);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_standby_measure(link, now);
+    }
+    if (reply) {
+        tf_link_route_progress(&link->routes[TF_ROUTE_STREAM], now + TF_REPLY_ACK_DELAY);
+    } else if (segments) {
         tf_link_watch_sent(link, now, TF_ROUTE_STREAM);
+        tf_link_sparse_sent(link, now, TF_ROUTE_STREAM);
     }
     if (tf_wr_len(&w) > 0) {
         tf_link_route_sent(&link->routes[TF_ROUTE_STREAM], now);

@@ -49,7 +49,8 @@ void tf_link_watch_received(tf_link *link, tf_time now, tf_route route)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         bool expected = link->routes[i].reachable && (link->config.recv_data & (1u << i)) != 0;
-        if (i != (size_t)route && expected) {
+        bool brought_it = tf_link_is_sparse(link) && link->recv.routes[i].lately == link->recv.news;
+        if (i != (size_t)route && expected && !brought_it && !tf_link_standby_is_idle(link, (tf_route)i)) {
             watch_begin(&link->watch_in[i], now, link->routes[i].probes);
             link->watch_in[i].fed_at = now;
         }

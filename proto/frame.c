@@ -48,7 +48,8 @@ static void read_segment(tf_reader *r, tf_segment *out)
     out->seq = tf_rd_u64(r);
     out->flags = tf_rd_u8(r);
     out->data = tf_rd_bytes(r, tf_rd_left(r));
-    if (out->seq == UINT64_MAX || out->flags > whole || (out->data.len == 0 && out->flags != whole)) {
+    unsigned place = out->flags & ~TF_SEGMENT_REPLY;
+    if (out->seq == UINT64_MAX || place > whole || (out->data.len == 0 && place != whole)) {
         tf_rd_fail(r);
     }
 }

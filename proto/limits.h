@@ -101,6 +101,10 @@
 #define TF_LINK_ACK_PACKETS 2u
 #define TF_LINK_ACK_SEGMENTS 32u
 #define TF_SESSION_ACK_DELAY (20 * TF_MS)
+#define TF_REPLY_ACK_DELAY (1500 * TF_MS) /* sparse traffic: the ack of a reply waits this long for the next request */
+#define TF_SPARSE_SPACING (25 * TF_MS)    /* traffic is sparse up to one transfer of segments in this time, */
+#define TF_SPARSE_BURST 10u               /* with bursts of this many */
+#define TF_PADDED_PROBES 3u               /* after this many unanswered probes, a dead datagram route gets small ones */
 #define TF_STALL_MIN (30 * TF_MS)
 #define TF_STALL_EXTRA (25 * TF_MS)
 #define TF_COPY_WAIT (5 * TF_MS)              /* a copy that found no room for so long is shed */

@@ -26,6 +26,7 @@ static void init(tf_session *s, const tf_session_config *config)
         .local = clamp(&config->local),
         .remote = clamp(&config->remote),
         .without_revoke = config->without_revoke,
+        .sparse = config->sparse,
         .next_out = {[TF_REF_OBJECT] = 1},
         .next_in = {[TF_REF_OBJECT] = 1},
         .refs.size = sizeof(tf_ref),
@@ -232,11 +233,9 @@ static void close_turn(tf_session *s)
     tf_scratch_trim(&turn->gone, s->mem, SCRATCH_KEPT);
 }
 
-void tf_session_oblige_ack(tf_session *s)
+void tf_session_oblige_ack(tf_session *s, tf_time delay)
 {
-    if (s->ack_wanted <= s->acked) {
-        s->ack_due = tf_time_add(s->now, TF_SESSION_ACK_DELAY);
-    }
+    s->ack_due = tf_time_min(s->ack_wanted > s->acked ? s->ack_due : TF_NEVER, tf_time_add(s->now, delay));
     s->ack_wanted = s->processed + 1;
 }
 
@@ -247,7 +246,7 @@ static void oblige_ack_to_sender(tf_session *s)
     if (s->turn.to_promise) {
         const tf_clist_entry *entry = tf_clist_by_ref(&s->clist, s->turn.promise);
         if (entry != NULL && entry->state == TF_CLIST_RETIRED) {
-            tf_session_oblige_ack(s);
+            tf_session_oblige_ack(s, TF_SESSION_ACK_DELAY);
         }
     }
 }

@@ -42,6 +42,7 @@ typedef struct tf_session_config {
     tf_refs *refs;       /* the node's; outlives the session */
     tf_local root;       /* our root object: exported as number 0 from the start, lastMentioned none (D5) */
     bool without_revoke; /* not both have the feature `revoke` (H6): none is sent, one that comes is malformed (D11) */
+    bool sparse;         /* the ack of a plain result may be deferred (D10) */
     uint64_t hash_key;   /* random */
     const tf_mem *mem;
 } tf_session_config;

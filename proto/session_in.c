@@ -219,6 +219,17 @@ static void apply_drop(tf_session *s, const tf_judgement *j)
     }
 }
 
+/* D10: small results of our own calls, without references. The peer keeps only their bytes until the ack. */
+static bool may_defer_ack(const tf_session *s, const tf_judgement *j)
+{
+    tf_resolution_list list = j->m->resolutions;
+    bool plain = s->sparse && s->processed - s->acked < TF_SPARSE_BURST && list.wire.len <= TF_SEGMENT_DATA_MAX;
+    for (tf_resolution r; plain && tf_resolutions_next(&list, &r);) {
+        plain = r.kind == TF_RESOLUTION_DATA && r.refs.count == 0 && tf_ref_side_of(r.promise) == s->side;
+    }
+    return plain;
+}
+
 /* D3: number, ack, body. References are made before the ack takes others away: which are which was judged already. */
 static void apply(tf_session *s, const tf_judgement *j)
 {
@@ -231,15 +242,15 @@ static void apply(tf_session *s, const tf_judgement *j)
         return;
     case TF_MESSAGE_RESOLVE:
         apply_resolve(s, j);
-        tf_session_oblige_ack(s);
+        tf_session_oblige_ack(s, may_defer_ack(s, j) ? TF_REPLY_ACK_DELAY : TF_SESSION_ACK_DELAY);
         return;
     case TF_MESSAGE_DROP:
         apply_drop(s, j);
-        tf_session_oblige_ack(s);
+        tf_session_oblige_ack(s, TF_SESSION_ACK_DELAY);
         return;
     case TF_MESSAGE_REVOKE:
         apply_revoke(s, j);
-        tf_session_oblige_ack(s);
+        tf_session_oblige_ack(s, TF_SESSION_ACK_DELAY);
         return;
     case TF_MESSAGE_ACK:
         return;

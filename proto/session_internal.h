@@ -77,6 +77,7 @@ struct tf_session {
     tf_session_limits remote;
     void *user;
     bool without_revoke;
+    bool sparse;
     bool ended;
     tf_err failed; /* memory ran out in the middle of an announcement: the connection must end */
     tf_time now;
@@ -129,8 +130,8 @@ typedef struct tf_judgement {
 /* -- session.c -- */
 
 void tf_session_clock(tf_session *s, tf_time now);
-/* The message of this turn must be acked within TF_SESSION_ACK_DELAY (D10). */
-void tf_session_oblige_ack(tf_session *s);
+/* The message of this turn must be acked within `delay` (D10). */
+void tf_session_oblige_ack(tf_session *s, tf_time delay);
 /* Something is to be announced or dropped. */
 void tf_session_mark_due(tf_session *s);
 /* A message was encoded. */

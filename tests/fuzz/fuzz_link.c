@@ -315,6 +315,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .recv_max_message = MESSAGE_MAX,
         .keepalive = TF_KEEPALIVE,
         .peer_keepalive = TF_KEEPALIVE,
+        .sparse = true,
         .first_seq = FIRST_SEQ,
     };
     TF_ASSERT(tf_link_new(&w->link, &config, w->now) == TF_OK);

@@ -54,6 +54,8 @@ tf_program(sim_link_cases SOURCES sim_link_cases.c traffic.c redial.c ends.c LIN
 tf_test(sim_link_cases sim 600)
 tf_program(sim_link_costs SOURCES sim_link_costs.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
 tf_test(sim_link_costs sim 600)
+tf_program(sim_link_bytes SOURCES sim_link_bytes.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
+tf_test(sim_link_bytes sim 600)
 tf_program(sim_link_repair SOURCES sim_link_repair.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
 tf_test(sim_link_repair sim 600)
 tf_program(sim_link_mtu SOURCES sim_link_mtu.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)

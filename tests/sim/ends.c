@@ -56,6 +56,7 @@ void ends_init(ends *e, uint64_t seed, const ends_handlers *handlers)
         .recv_max_message = TF_MESSAGE_MAX,
         .keepalive = TF_KEEPALIVE,
         .peer_keepalive = TF_KEEPALIVE,
+        .sparse = true,
     };
 }
 
@@ -180,6 +181,7 @@ static void pull_stream(ends *e, unsigned end)
         if (len == 0) {
             return;
         }
+        s->writes++;
         s->frames_bytes += len;
         net_write(e->net, end, tf_slice_of(buf, len));
     }

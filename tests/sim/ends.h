@@ -48,6 +48,7 @@ typedef struct ends_end {
     bool candidate_dead;   /* those are lost, */
     bool old_address_dead; /* or the others */
     uint64_t packets;      /* sent */
+    uint64_t writes;       /* to the stream */
     uint64_t frames_bytes; /* of packets and stream writes */
 } ends_end;
 

@@ -49,6 +49,7 @@ static void assert_same_offer(const tf_offer *a, const tf_offer *b)
     ck_assert_uint_eq(a->keepalive_ms, b->keepalive_ms);
     ck_assert_uint_eq(a->instance, b->instance);
     ck_assert_int_eq(a->exclusive, b->exclusive);
+    ck_assert_int_eq(a->sparse, b->sparse);
     ck_assert_int_eq(a->resume.present, b->resume.present);
     ck_assert_uint_eq(a->resume.session, b->resume.session);
     ck_assert_uint_eq(a->resume.next, b->resume.next);

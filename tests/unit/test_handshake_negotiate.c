@@ -434,6 +434,32 @@ START_TEST(negotiate_dial_of_the_lower_id_is_kept)
 }
 END_TEST
 
+START_TEST(negotiate_r9_keepalive_wish_is_adopted_within_bounds)
+{
+    static const struct {
+        bool sparse;
+        uint32_t wish, configured, adopted;
+    } rows[] = {{true, 60000, 10000, 60000},  {true, 3600000, 10000, 600000}, {true, 100, 10000, 1000},
+                {true, 60000, 30000, 30000},  {true, 60000, 900000, 60000},   {true, 10000, 900000, 900000},
+                {false, 60000, 10000, 10000}, {true, 60000, 200, 200}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        tf_hello dialler = hello_of(1);
+        tf_hello acceptor = hello_of(2);
+        tf_agreed d;
+        tf_agreed a;
+        dialler.offer.sparse = rows[i].sparse;
+        dialler.offer.keepalive_ms = rows[i].wish;
+        acceptor.offer.keepalive_ms = rows[i].configured;
+        ck_assert_int_eq(agree(&dialler, &acceptor, &d, &a), TF_OK);
+        ck_assert(d.sparse == rows[i].sparse && a.sparse == rows[i].sparse);
+        ck_assert_uint_eq(a.keepalive, rows[i].adopted * TF_MS);
+        ck_assert_uint_eq(d.peer_keepalive, a.keepalive);
+        ck_assert_uint_le(d.keepalive, a.peer_keepalive);
+        ck_assert_uint_gt(d.keepalive, rows[i].wish * TF_MS * 9 / 10);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -447,6 +473,7 @@ int main(void)
         negotiate_answer_beyond_the_offer_is_refused,
         negotiate_resume_that_was_not_asked_for_is_refused,
         negotiate_both_ends_agree,
+        negotiate_r9_keepalive_wish_is_adopted_within_bounds,
         negotiate_dial_of_the_lower_id_is_kept,
         NULL,
     };

@@ -541,6 +541,31 @@ START_TEST(link_ack_goes_by_a_route_that_is_down_only_without_another)
 }
 END_TEST
 
+START_TEST(link_r9_reply_flag_defers_the_ack_only_where_it_is_allowed)
+{
+    for (unsigned i = 0; i < 3; i++) {
+        link_peer p;
+        link_peer_defaults(&p);
+        p.config.sparse = i > 0;
+        link_peer_new(&p);
+        link_peer_up(&p, 1);
+        tf_frame frame = link_peer_message(0, "x");
+        frame.u.segment.flags |= TF_SEGMENT_REPLY;
+        tf_err err = i == 1 ? link_peer_send_packet_one(&p, 1, frame) : link_peer_send_one(&p, frame);
+        ck_assert_int_eq(err, i == 2 ? TF_OK : TF_ERR_PEER_SYNTAX);
+        if (err == TF_OK) {
+            link_peer_expect(&p, "x", TF_ROUTE_STREAM);
+            link_peer_wait(&p, 2 * TF_LINK_ACK_DELAY);
+            ck_assert_uint_eq(link_peer_pull_stream(&p), 0);
+            ck_assert_int_eq(link_peer_say(&p, "y"), TF_OK);
+            (void)link_peer_pull_stream(&p);
+            ck_assert_uint_eq(link_peer_get(&p, TF_FRAME_LINK_ACK)->u.link_ack.floor, 1);
+        }
+        link_peer_free(&p);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -565,6 +590,7 @@ int main(void)
         link_ack_of_what_asks_does_not_wait,
         link_ack_by_a_route_that_is_not_there_is_not_due,
         link_ack_goes_by_a_route_that_is_down_only_without_another,
+        link_r9_reply_flag_defers_the_ack_only_where_it_is_allowed,
         NULL,
     };
     return tf_test_run("paths/link acks", tests);

@@ -353,6 +353,31 @@ START_TEST(cluster_seed_gives_the_same_again)
 }
 END_TEST
 
+START_TEST(cluster_r9_sparse_sends_need_no_probes_or_session_acks)
+{
+    begin();
+    world_flow(&w, false);
+    world_run(&w, 3 * TF_SECOND);
+    tf_link_stats before = world_link_stats(a(), 0);
+    unsigned sent = a()->sent;
+    for (unsigned i = 0; i < 30; i++) {
+        world_flow(&w, true);
+        world_run(&w, FLOW_STEP / 2);
+        world_flow(&w, false);
+        world_run(&w, TF_SECOND);
+    }
+    tf_link_stats after = world_link_stats(a(), 0);
+    ck_assert_uint_eq(a()->sent - sent, 30);
+    ck_assert_uint_eq(after.messages_sent - before.messages_sent, 30);
+    for (unsigned route = 0; route < TF_ROUTE_COUNT; route++) {
+        ck_assert_uint_eq(after.routes[route].probes, before.routes[route].probes);
+    }
+    world_run(&w, TF_REPLY_ACK_DELAY);
+    ck_assert_uint_eq(world_link_stats(a(), 0).messages_sent, after.messages_sent + 1); /* the last ack */
+    (void)world_finish(&w, TF_SECOND);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {cluster_steady_delivers_by_both_routes,
@@ -374,6 +399,7 @@ int main(void)
                                   cluster_stream_only_sends_no_datagrams,
                                   cluster_datagram_only_leaves_the_stream_without_messages,
                                   cluster_seed_gives_the_same_again,
+                                  cluster_r9_sparse_sends_need_no_probes_or_session_acks,
                                   NULL};
     return tf_test_run("tests/sim/nodes", tests);
 }

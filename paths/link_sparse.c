@@ -1,0 +1,94 @@
+/* Saves bytes while traffic is sparse and a route is healthy (PROTOCOL.md L13): segments replace probes, each route
+ * acks only its own traffic, and the ack of a reply waits for the next request. */
+#include "paths/link_private.h"
+
+#define SETTLING (1 * TF_SECOND) /* a route that has just come up is probed and acked in full */
+#define REPLY_SEGMENTS 4u
+#define RTT_SAMPLES 12u  /* a deferred ack gives no RTT sample, so none is deferred before the estimate has settled, */
+#define RTT_REFRESH 128u /* and one in this many is prompt */
+
+bool tf_link_is_sparse(const tf_link *link)
+{
+    return link->config.sparse && link->load_until <= link->now + TF_SPARSE_BURST * TF_SPARSE_SPACING;
+}
+
+bool tf_link_sparse_applies(const tf_link *link, tf_route route)
+{
+    const tf_link_route *r = &link->routes[route];
+    return tf_link_is_sparse(link) && r->shown == TF_VERDICT_UP && r->unanswered == 0 &&
+           link->now - r->shown_since >= SETTLING;
+}
+
+void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route)
+{
+    tf_time most = now + 2 * (TF_SPARSE_BURST * TF_SPARSE_SPACING);
+    link->load_until = tf_time_min(tf_time_max(link->load_until, now) + TF_SPARSE_SPACING, most);
+    if (tf_link_sparse_applies(link, route)) {
+        link->routes[route].unprobed = true;
+    } else {
+        tf_link_route_traffic(&link->routes[route]);
+    }
+}
+
+void tf_link_sparse_sent(tf_link *link, tf_time now, tf_route route)
+{
+    tf_link_route *r = &link->routes[route];
+    if (tf_link_sparse_applies(link, route) && !r->probing && !r->traffic && !r->awaits_ack) {
+        r->probing = true;
+        r->awaits_ack = true;
+        r->probe_at = now;
+        tf_link_watch_probed(link, now, route);
+    }
+}
+
+/* A LINK_ACK does not state its delay, so the sample is the possible round trip that is closest to the estimate. */
+static void measure_stream(tf_link_route *r, tf_time now)
+{
+    tf_time most = now - r->probe_at;
+    tf_time least = most - tf_time_min(most, TF_LINK_ACK_DELAY);
+    tf_link_rtt_add(&r->rtt, tf_time_min(tf_time_max(r->rtt.smoothed, least), most), 0);
+}
+
+void tf_link_sparse_heard(tf_link *link, tf_time now, tf_route route)
+{
+    tf_link_route *r = &link->routes[route];
+    if (r->awaits_ack && !r->probing) {
+        r->awaits_ack = false;
+        if (route == TF_ROUTE_STREAM) {
+            measure_stream(r, now);
+        }
+    }
+}
+
+void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route)
+{
+    tf_link_route *r = &link->routes[route];
+    if (r->unprobed && !r->probing && tf_link_route_is_live(r)) {
+        tf_link_route_probe(r, now);
+    }
+}
+
+bool tf_link_sparse_is_reply(const tf_link *link, size_t room)
+{
+    const tf_link_ring *ring = &link->ring;
+    bool acks_request = link->owed[TF_ROUTE_STREAM].units > 0 && link->stream.counted == link->stream.written;
+    bool small = ring->next - ring->floor <= REPLY_SEGMENTS && ring->bytes <= TF_SEGMENT_DATA_MAX &&
+                 room >= (size_t)2 * TF_PACKET_BASE;
+    /* in a small window, an unacked reply could block the next message */
+    bool wide = ring->max_segments >= TF_WINDOW_SEGMENTS / 2 && ring->max_bytes >= TF_WINDOW_BYTES / 2;
+    /* if the peer always copies to our standby route, tf_link_sparse_failed_over cannot recognize a failover */
+    bool ambiguous = tf_link_standby_holds(link, TF_ROUTE_DATAGRAM) &&
+                     link->recv.news - link->recv.routes[TF_ROUTE_DATAGRAM].lately <= REPLY_SEGMENTS;
+    bool measured = link->routes[TF_ROUTE_STREAM].rtt.samples >= RTT_SAMPLES && link->stream.written % RTT_REFRESH != 0;
+    return acks_request && measured && small && wide && !ambiguous && tf_link_sparse_applies(link, TF_ROUTE_STREAM);
+}
+
+void tf_link_sparse_failed_over(tf_link *link, tf_time now)
+{
+    tf_link_route *r = &link->routes[TF_ROUTE_STREAM];
+    if (r->progress_at > now && tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
+        r->progress_at -= TF_REPLY_ACK_DELAY;
+        tf_link_route_probe(r, now);
+        tf_link_stream_tick(link, now);
+    }
+}

@@ -1,0 +1,228 @@
+/* Byte budgets of sparse traffic (R9), failover with and without the savings of L13, and rescue counts (R11).
+ * tests/bench/bytes measures the same budgets with a real TCP stack. */
+#include "tests/sim/scenario.h"
+
+#define RTT (40 * TF_MS)
+#define REQUEST 75u    /* a send with a 20-byte body */
+#define REPLY 93u      /* its result */
+#define MOSQUITTO 231u /* IP bytes for the same message */
+#define TCP_HEADERS 52u
+#define TLS_RECORD 22u
+#define UDP_HEADERS 28u
+#define HOUR 3600u
+
+static const uint8_t zeroes[REPLY];
+static tf_time replied_at;
+
+/* One bare TCP ack is assumed for each record from end 1; end 0's records are acked by the answers to them. */
+static uint64_t ip_bytes(tf_route route)
+{
+    uint64_t sum = route == TF_ROUTE_STREAM ? t->ends.end[1].writes * TCP_HEADERS : 0;
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        const ends_end *e = &t->ends.end[end];
+        uint64_t written = net_written(t->ends.net, end);
+        if (route == TF_ROUTE_STREAM) {
+            sum += written + e->writes * (TCP_HEADERS + TLS_RECORD);
+        } else {
+            sum += e->frames_bytes - written + e->packets * (UDP_HEADERS + TF_PACKET_HEADER + TF_PACKET_TAG);
+        }
+    }
+    return sum;
+}
+
+static tf_route other_than(tf_route route)
+{
+    return route == TF_ROUTE_STREAM ? TF_ROUTE_DATAGRAM : TF_ROUTE_STREAM;
+}
+
+static void hole(tf_route route, bool on)
+{
+    (route == TF_ROUTE_STREAM ? stream_hole : datagram_hole)(on);
+}
+
+static void begin(tf_routes standby, tf_time keepalive, bool sparse)
+{
+    make(RTT);
+    t->ends.config.standby = standby;
+    t->ends.config.keepalive = t->ends.config.peer_keepalive = keepalive;
+    t->ends.config.sparse = sparse;
+    ends_start(&t->ends, NULL);
+    ends_connect(&t->ends);
+    ends_run_for(&t->ends, 2 * TF_SECOND);
+}
+
+static void on_message(void *ctx, unsigned end, tf_slice message, tf_route via)
+{
+    (void)ctx;
+    (void)message;
+    (void)via;
+    if (end == 0) {
+        replied_at = net_now(t->ends.net);
+    } else {
+        traffic_at(t, net_now(t->ends.net) + 2 * TF_MS, TIMER_DIAL + 1);
+    }
+}
+
+static void reply(traffic *unused, uint64_t id)
+{
+    (void)unused;
+    (void)id;
+    ck_assert_int_eq(ends_send(&t->ends, 1, tf_slice_of(zeroes, REPLY)), TF_OK);
+}
+
+/* Returns how long the last request waited for its reply. */
+static tf_time exchange(unsigned count, tf_time interval)
+{
+    tf_time sent_at = 0;
+    t->ends.handlers.message = on_message;
+    t->program = reply;
+    for (unsigned i = 0; i < count; i++) {
+        sent_at = net_now(t->ends.net);
+        ck_assert_int_eq(ends_send(&t->ends, 0, tf_slice_of(zeroes, REQUEST)), TF_OK);
+        ends_run_for(&t->ends, interval);
+        ck_assert_uint_gt(replied_at, sent_at);
+    }
+    return replied_at - sent_at;
+}
+
+static void end_without_a_stall(void)
+{
+    for (unsigned i = 0; i < NET_ENDS * TF_ROUTE_COUNT; i++) {
+        const uint64_t *verdicts = t->ends.end[i % NET_ENDS].verdicts[i / NET_ENDS];
+        ck_assert_uint_eq(verdicts[TF_VERDICT_STALLED] + verdicts[TF_VERDICT_DOWN], 0);
+    }
+    traffic_free(t);
+}
+
+START_TEST(link_r9_a_message_costs_at_most_twice_mqtt)
+{
+    tf_routes standby = (tf_routes)_i;
+    begin(standby, 60 * TF_SECOND, true);
+    (void)exchange(10, TF_SECOND);
+    const uint64_t before[] = {ip_bytes(TF_ROUTE_STREAM), ip_bytes(TF_ROUTE_DATAGRAM)};
+    (void)exchange(HOUR, TF_SECOND);
+    for (unsigned route = 0; route < TF_ROUTE_COUNT; route++) {
+        unsigned budget = standby == 1u << route ? 40000 : 2 * MOSQUITTO * HOUR;
+        ck_assert_uint_le(ip_bytes((tf_route)route) - before[route], budget);
+    }
+    end_without_a_stall();
+}
+END_TEST
+
+START_TEST(link_r9_standby_costs_40_kb_an_hour_beside_dense_traffic)
+{
+    tf_route route = (tf_route)_i;
+    begin((tf_routes)(1u << route), 60 * TF_SECOND, true);
+    uint64_t before = ip_bytes(route);
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        traffic_start(t, end, 10 * TF_MS, UINT64_MAX, MESSAGE, MESSAGE);
+    }
+    ends_run_for(&t->ends, HOUR / 20 * TF_SECOND);
+    ck_assert_uint_le(ip_bytes(route) - before, 40000 / 20);
+    end_without_a_stall();
+}
+END_TEST
+
+START_TEST(link_r9_dead_route_gets_small_probes_and_recovers)
+{
+    begin(0, TF_KEEPALIVE, true);
+    datagram_hole(true);
+    if (_i == 1) {
+        ends_keys(&t->ends); /* adds challenges */
+    }
+    ends_run_for(&t->ends, 32 * TF_SECOND);
+    uint64_t before = ip_bytes(TF_ROUTE_DATAGRAM);
+    ends_run_for(&t->ends, 20 * TF_SECOND);
+    ck_assert_uint_le(ip_bytes(TF_ROUTE_DATAGRAM) - before, 6000);
+    datagram_hole(false);
+    net_path_of(t->ends.net, 0)->mtu = 600; /* small probes alone must not revive it */
+    uint64_t ups = t->ends.end[0].verdicts[TF_ROUTE_DATAGRAM][TF_VERDICT_UP];
+    ends_run_for(&t->ends, 5 * TF_SECOND);
+    ck_assert_uint_eq(t->ends.end[0].verdicts[TF_ROUTE_DATAGRAM][TF_VERDICT_UP], ups);
+    net_path_of(t->ends.net, 0)->mtu = 0;
+    ends_run_for(&t->ends, TF_PROBE_DOWN_SOON + 3 * RTT);
+    ck_assert_int_eq(verdict(0, TF_ROUTE_DATAGRAM), TF_VERDICT_UP);
+    traffic_free(t);
+}
+END_TEST
+
+START_TEST(link_r9_deferred_acks_cause_no_stall_at_any_interval)
+{
+    begin((tf_routes)_i, TF_KEEPALIVE, true);
+    for (tf_time interval = 50 * TF_MS; interval < 3 * TF_SECOND; interval += 13 * TF_MS) {
+        (void)exchange(5, interval);
+    }
+    ck_assert(tf_link_is_quiet(t->ends.end[1].link));
+    end_without_a_stall();
+}
+END_TEST
+
+/* The carrying route fails out of end 0, out of end 1, or both. */
+START_TEST(link_r9_failover_to_standby_is_no_slower)
+{
+    tf_route route = (tf_route)(_i % 2);
+    unsigned ways = (unsigned)_i / 2 + 1;
+    tf_time waited[2];
+    for (unsigned sparse = 0; sparse < 2; sparse++) {
+        begin((tf_routes)(1u << other_than(route)), TF_KEEPALIVE, sparse == 1);
+        (void)exchange(35, TF_SECOND);
+        for (unsigned end = 0; end < NET_ENDS; end++) {
+            bool dead = (ways & 1u << end) != 0;
+            net_pipe_of(t->ends.net, end)->hole = dead && route == TF_ROUTE_STREAM;
+            net_path_of(t->ends.net, end)->hole = dead && route == TF_ROUTE_DATAGRAM;
+        }
+        waited[sparse] = exchange(1, TF_SECOND);
+        if (ways == 3) {
+            ck_assert_int_eq(verdict(0, route), TF_VERDICT_DOWN);
+            ck_assert_int_eq(verdict(1, route), TF_VERDICT_DOWN);
+        }
+        traffic_free(t);
+    }
+    ck_assert_uint_le(waited[1], waited[0] + 5 * TF_MS);
+}
+END_TEST
+
+/* Everything that arrives during the outage was rescued by the other route. */
+START_TEST(link_r11_rescues_are_counted_within_2_percent)
+{
+    static const tf_time intervals[] = {RATE_INTERVAL, 50 * TF_MS, TF_SECOND};
+    tf_route route = (tf_route)(_i % 2);
+    tf_time interval = intervals[_i / 2];
+    begin(0, TF_KEEPALIVE, true);
+    traffic_start(t, 0, interval, UINT64_MAX, MESSAGE, MESSAGE);
+    ends_run_for(&t->ends, 3 * TF_SECOND + interval / 2);
+    hole(route, true);
+    ends_run_for(&t->ends, tf_time_max(3 * TF_SECOND, 50 * interval));
+    if (route == TF_ROUTE_STREAM) {
+        ends_cut(&t->ends, (const size_t[NET_ENDS]){0, 0}, (const tf_time[NET_ENDS]){TF_MS, TF_MS});
+    }
+    hole(route, false);
+    run_redialling(6 * TF_SECOND);
+    traffic_stop(t, 0);
+    ends_run_for(&t->ends, TF_SECOND);
+    uint64_t rescued = t->flow[0].got - stats(1, route).received_segments;
+    ck_assert_uint_ge(rescued, 50);
+    ck_assert_uint_ge(stats(1, other_than(route)).only, rescued - rescued / 50);
+    ck_assert_uint_le(stats(1, other_than(route)).only, rescued + rescued / 50);
+    ck_assert_uint_eq(stats(1, route).only, 0);
+    finish(TF_SECOND);
+}
+END_TEST
+
+int main(void)
+{
+    Suite *suite = suite_create("paths/link, bytes");
+    TCase *tcase = tcase_create("paths/link, bytes");
+    suite_add_tcase(suite, tcase);
+    tcase_add_loop_test(tcase, link_r9_a_message_costs_at_most_twice_mqtt, 0, 3);
+    tcase_add_loop_test(tcase, link_r9_standby_costs_40_kb_an_hour_beside_dense_traffic, 0, 2);
+    tcase_add_loop_test(tcase, link_r9_dead_route_gets_small_probes_and_recovers, 0, 2);
+    tcase_add_loop_test(tcase, link_r9_deferred_acks_cause_no_stall_at_any_interval, 0, 3);
+    tcase_add_loop_test(tcase, link_r9_failover_to_standby_is_no_slower, 0, 6);
+    tcase_add_loop_test(tcase, link_r11_rescues_are_counted_within_2_percent, 0, 6);
+    SRunner *runner = srunner_create(suite);
+    srunner_run_all(runner, CK_NORMAL);
+    int failed = srunner_ntests_failed(runner);
+    srunner_free(runner);
+    return failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+}
