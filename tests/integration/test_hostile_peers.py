@@ -106,10 +106,11 @@ def test_who_has_gone_before_it_is_accepted_costs_no_handshake(world):
     traffic = Traffic(world, relay)
     traffic.send()
     lines = relay.err.lines
+    hello = client_hello()
     relay.signal(signal.SIGSTOP)
     for _ in range(300):
         with socket.create_connection(("127.0.0.1", relay.port)) as sock:
-            sock.sendall(client_hello())
+            sock.sendall(hello)
     relay.signal(signal.SIGCONT)
     world.pub(relay.uri, "other", "hello").succeeds()
     traffic.ends_well()
