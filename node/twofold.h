@@ -53,7 +53,7 @@ typedef struct tf_remote tf_remote;               /* a channel of a peer */
 typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 
 typedef struct tf_node_limits {
-    uint32_t max_in_flight;     /* unacked sends per sender, up to 8192; 0: TF_MAX_IN_FLIGHT */
+    uint32_t max_in_flight;     /* unacked sends per sender, up to 8192; 0: TF_PEER_IN_FLIGHT */
     uint32_t max_message;       /* 4 KiB to 1 MiB; 0: TF_MESSAGE_MAX */
     uint32_t window_segments;   /* receive window, 64 to 65536; 0: TF_WINDOW_SEGMENTS */
     uint32_t window_bytes;      /* receive window, 64 KiB to 64 MiB; 0: TF_WINDOW_BYTES */
@@ -202,7 +202,7 @@ TF_MUST_CHECK tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_arg
  * and timestamp of the last ack without `duplicate`, or zeros. Resends then wait for the peer however long it takes, and
  * are delivered at any age if it has forgotten no client id that was stored after that ack. */
 void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_ms);
-/* How many sends may be in flight at once; 0 without a session. */
+/* How many sends may be in flight at once; 0 while no route works. tf_node_run returns when that ends. */
 uint32_t tf_peer_window(const tf_peer *peer);
 /* Generates a unique client id and returns its length. */
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX]);

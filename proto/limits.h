@@ -60,6 +60,7 @@
 
 /* Hub. */
 #define TF_MAX_IN_FLIGHT 32u
+#define TF_PEER_IN_FLIGHT 2048u /* the default window, which fills a long path */
 #define TF_MAX_IN_FLIGHT_MAX 8192u
 #define TF_CHANNEL_NAME_MAX 128u
 #define TF_CLIENT_ID_MAX 128u

@@ -24,6 +24,8 @@ typedef struct pub {
     double rate;    /* messages per second, 0: as fast as they are taken */
     bool full;      /* the window and the queue behind it */
     bool online;
+    uint64_t spool_extra; /* see spool_window */
+    bool clock_warned;
     bool connected; /* once; so that no input at all, too, is only well when the relay was there */
     uint64_t answered;
     uint64_t acked;
@@ -344,11 +346,19 @@ static tf_time take_input(pub *p)
     return p->input.code < 0 && !is_held(p) && tf_pub_input_is_ready(&p->input) ? 0 : TF_NEVER;
 }
 
+/* What is in flight when a link dies can end as `unknown`. So a spool's window starts small, and grows with each ack
+ * only while there is a backlog. */
+static uint64_t spool_window(const pub *p)
+{
+    uint64_t most = tf_peer_window(p->cli.peer);
+    return TF_MAX_IN_FLIGHT + p->spool_extra < most ? TF_MAX_IN_FLIGHT + p->spool_extra : most;
+}
+
 static tf_time feed(pub *p)
 {
     if (p->spool.dir != NULL) {
         p->online = tf_peer_window(p->cli.peer) > 0;
-        tf_spool_set_window(p->spool.spool, tf_peer_window(p->cli.peer));
+        tf_spool_set_window(p->spool.spool, spool_window(p));
     }
     tf_time when = take_input(p);
     if (p->spool.dir != NULL) {
@@ -361,11 +371,24 @@ static tf_time feed(pub *p)
     return when == TF_NEVER ? TF_NEVER : when - tf_time_min(when, now);
 }
 
+/* Messages that were taken and are not answered. */
+static uint64_t pending(const pub *p)
+{
+    tf_spool_stats stats;
+    if (p->spool.dir == NULL) {
+        return p->input.taken - p->answered;
+    }
+    tf_spool_get_stats(p->spool.spool, &stats);
+    return stats.waiting + stats.unsynced;
+}
+
 static void answered(pub *p, const tf_node_event *event)
 {
     p->answered++;
     if (p->spool.dir != NULL) {
         tf_spool_done(p->spool.spool, event->cookie);
+        uint64_t backlog = pending(p);
+        p->spool_extra = p->spool_extra < backlog ? p->spool_extra + 1 : backlog;
     }
     if (p->spool.dir != NULL && event->type == TF_EVENT_ACK && !event->duplicate) {
         tf_spool_set_last_ack(p->spool.spool, event->seq, event->timestamp_ms);
@@ -395,6 +418,17 @@ static void refused(pub *p, const tf_node_event *event)
     }
 }
 
+/* The relay judges expiry by its own clock. */
+static void check_clock(pub *p, const tf_node_event *ack)
+{
+    int64_t behind_ms = p->expires == 0 || p->clock_warned ? 0 : ack->timestamp_ms - tf_edge_wall_ms();
+    if (behind_ms > 1000 && behind_ms > (int64_t)(p->expires / TF_MS / 10)) {
+        p->clock_warned = true;
+        tf_complain("pub", "warning: this machine's clock is %lld s behind the relay's, so messages expire early",
+                    (long long)(behind_ms / 1000));
+    }
+}
+
 static void handle(pub *p, const tf_node_event *event)
 {
     p->code = tf_cli_event(&p->cli, event);
@@ -403,6 +437,7 @@ static void handle(pub *p, const tf_node_event *event)
     }
     if (event->type == TF_EVENT_ACK) {
         p->acked++;
+        check_clock(p, event);
         answered(p, event);
         if (p->cli.json) {
             tf_out_ack(event);
@@ -415,17 +450,6 @@ static void handle(pub *p, const tf_node_event *event)
         p->started = p->connected ? p->started : tf_edge_now();
         p->connected = true;
     }
-}
-
-/* Messages that were taken and are not answered. */
-static uint64_t pending(const pub *p)
-{
-    tf_spool_stats stats;
-    if (p->spool.dir == NULL) {
-        return p->input.taken - p->answered;
-    }
-    tf_spool_get_stats(p->spool.spool, &stats);
-    return stats.waiting + stats.unsynced;
 }
 
 static bool is_all_answered(const pub *p)

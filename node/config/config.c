@@ -15,8 +15,7 @@ tf_err tf_config_new(tf_config **out)
     }
     config->accept = TF_ACCEPT_PINNED;
     config->store = (tf_config_store){.kind = TF_CONFIG_STORE_DISK, .segment_size = TF_LOG_SEGMENT_SIZE};
-    config->limits = (tf_config_limits){.max_in_flight = TF_MAX_IN_FLIGHT,
-                                        .max_message = TF_MESSAGE_MAX,
+    config->limits = (tf_config_limits){.max_message = TF_MESSAGE_MAX,
                                         .window_bytes = TF_WINDOW_BYTES,
                                         .window_segments = TF_WINDOW_SEGMENTS,
                                         .session_timeout = TF_SESSION_TIMEOUT,

@@ -31,7 +31,7 @@ typedef struct tf_config_peer {
 } tf_config_peer;
 
 typedef struct tf_config_limits {
-    uint32_t max_in_flight;
+    uint32_t max_in_flight; /* 0: not set */
     uint32_t max_message;
     uint32_t window_bytes;
     uint32_t window_segments;

@@ -15,7 +15,7 @@ static uint32_t or_default(uint32_t value, uint32_t standard)
 
 static void fill_defaults(tf_hub_config *config)
 {
-    config->max_in_flight = or_default(config->max_in_flight, TF_MAX_IN_FLIGHT);
+    config->max_in_flight = or_default(config->max_in_flight, TF_PEER_IN_FLIGHT);
     config->max_message = or_default(config->max_message, TF_MESSAGE_MAX);
     config->max_channels = or_default(config->max_channels, TF_CHANNELS_MAX);
     config->channels_per_peer = or_default(config->channels_per_peer, TF_SUBSCRIPTIONS_PER_PEER);
@@ -42,14 +42,15 @@ static uint64_t larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-/* Bursts are never below the window (S7). */
+/* Bursts are never below an explicit window, or else TF_MAX_IN_FLIGHT sends (S7). */
 static void init_rates(tf_hub *hub)
 {
     const tf_hub_config *config = &hub->config;
-    uint64_t times = TF_MAX_IN_FLIGHT_MAX / config->max_in_flight;
-    hub->rates[TF_RATE_SENDS] = (tf_rate_limit){config->rate, larger(config->rate, config->max_in_flight)};
-    hub->rates[TF_RATE_BYTES] =
-        (tf_rate_limit){config->rate_bytes, larger(config->rate_bytes, config->commit_bytes_per_peer)};
+    uint64_t times = TF_MAX_IN_FLIGHT_MAX / hub->burst;
+    uint64_t bytes = (uint64_t)hub->burst * config->max_message;
+    bytes = bytes < config->commit_bytes_per_peer ? bytes : config->commit_bytes_per_peer;
+    hub->rates[TF_RATE_SENDS] = (tf_rate_limit){config->rate, larger(config->rate, hub->burst)};
+    hub->rates[TF_RATE_BYTES] = (tf_rate_limit){config->rate_bytes, larger(config->rate_bytes, bytes)};
     for (size_t i = 0; i < TF_RATES; i++) {
         uint64_t burst = hub->rates[i].burst < TF_RATE_BURST_MAX / times ? hub->rates[i].burst * times : TF_RATE_BURST_MAX;
         hub->relay_rates[i] = (tf_rate_limit){hub->rates[i].per_second * times, burst};
@@ -126,6 +127,7 @@ tf_err tf_hub_new(tf_hub **out, const tf_hub_config *config)
         hub->store = *config->store;
         hub->config.store = &hub->store;
     }
+    hub->burst = or_default(config->max_in_flight, TF_MAX_IN_FLIGHT);
     init_tables(hub);
     init_rates(hub);
     tf_err err = make_buffers(hub);

@@ -46,7 +46,7 @@ typedef struct tf_hub_config {
     tf_node_id node_id;
     uint64_t instance;
     bool known_channels_only; /* `open` makes no channels */
-    uint32_t max_in_flight;   /* unacked sends per origin (S7): TF_MAX_IN_FLIGHT */
+    uint32_t max_in_flight;   /* unacked sends per origin (S7): TF_PEER_IN_FLIGHT */
     uint32_t max_message;     /* as announced; bodies may have 2048 less, at most TF_BODY_MAX: TF_MESSAGE_MAX */
     uint32_t max_channels;    /* TF_CHANNELS_MAX */
     uint32_t channels_per_peer;      /* open at a time per connection: TF_SUBSCRIPTIONS_PER_PEER */

@@ -249,6 +249,7 @@ struct tf_hub {
     tf_names names;
     tf_channels channels;
     tf_hub_retention retention;
+    uint32_t burst;                /* sends that a rate limit always admits at once */
     tf_rate_limit rates[TF_RATES]; /* of an origin */
     tf_rate_limit relay_rates[TF_RATES]; /* of all origins of a relay together */
     tf_map pending; /* hash -> tf_pending, chained */

@@ -237,10 +237,8 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     }
     due(&hub->retention, hub->rpc.now + SOON);
     channel->grown += bytes;
-    if (channel->trim_to > channel->first) {
-        return; /* one is on its way */
-    }
-    uint64_t count = channel->head + 1 - channel->first;
+    uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
+    uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
     if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {
         (void)tf_hub_trim(hub, channel, channel->head + 1 - keeps->max_count);
     }
@@ -253,7 +251,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
         uint64_t first = hub->store.table->find_bytes(hub->store.ctx, channel->number, keeps->max_bytes);
         if (first == TF_STORE_SEQ_LATER) {
             channel->grown = grown; /* the next append asks again */
-        } else {
+        } else if (first > planned) {
             (void)tf_hub_trim(hub, channel, first);
         }
     }

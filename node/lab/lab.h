@@ -25,8 +25,6 @@ struct event_base;
 #define TF_LAB_LINGER (300 * TF_MS)   /* after everything came: in which something may come again */
 #define TF_LAB_FOLDER_MAX 256u
 #define TF_LAB_TEXT_MAX 384u
-/* Of the relay: more than a second of a usual scenario, so that it is the routes that are measured. */
-#define TF_LAB_IN_FLIGHT 1024u
 #define TF_LAB_CANNOT 3 /* exit status: it cannot be run here, or something of the laboratory failed */
 #define TF_LAB_NOT_READY "a client could not connect and subscribe within 60 s"
 

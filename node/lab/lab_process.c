@@ -59,7 +59,7 @@ static void write_config(const tf_lab *lab, char path[PATH_MAX_BYTES])
     if (file == NULL) {
         _exit(70);
     }
-    uint32_t in_flight = relay->max_in_flight != 0 ? relay->max_in_flight : TF_LAB_IN_FLIGHT;
+    uint32_t in_flight = relay->max_in_flight != 0 ? relay->max_in_flight : TF_PEER_IN_FLIGHT;
     (void)fprintf(file, "[store]\nsegment_size = 1MiB\n[limits]\nmax_in_flight = %u\n", (unsigned)in_flight);
     if (relay->session_timeout != 0) {
         (void)fprintf(file, "session_timeout = %llums\n", (unsigned long long)(relay->session_timeout / TF_MS));

@@ -287,7 +287,7 @@ static sim_node *make_relay(sim *m)
     const tf_scenario_node *relay = &m->s->nodes[m->s->relay];
     sim_node_config config = {
         .name = relay->name, .disk = m->disk, .keepalive = relay->keepalive, .session_timeout = relay->session_timeout};
-    config.hub.max_in_flight = relay->max_in_flight != 0 ? relay->max_in_flight : TF_LAB_IN_FLIGHT;
+    config.hub.max_in_flight = relay->max_in_flight;
     return cluster_relay(m->cluster, &config);
 }
 

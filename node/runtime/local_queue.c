@@ -195,7 +195,7 @@ static void run(tf_local_channel *local)
 {
     bool more = false;
     tf_time controls = push(local, &local->controls, TF_LOCAL_CONTROL_WINDOW);
-    tf_time sends = push(local, &local->sends, local->node->config.limits.max_in_flight);
+    tf_time sends = push(local, &local->sends, tf_hub_max_in_flight(local->node->hub));
     tf_err err = local->error != TF_OK ? local->error : tf_port_serve(local->port, &more);
     if (err != TF_OK) {
         local->error = err;

@@ -19,7 +19,6 @@ static void set_defaults(tf_node_limits *limits)
             limits->field = (value);                                                                                   \
         }                                                                                                              \
     } while (0)
-    DEFAULT(max_in_flight, TF_MAX_IN_FLIGHT);
     DEFAULT(max_message, TF_MESSAGE_MAX);
     DEFAULT(window_segments, TF_WINDOW_SEGMENTS);
     DEFAULT(window_bytes, TF_WINDOW_BYTES);
@@ -91,7 +90,7 @@ void tf_node_hello(tf_node *node, tf_hello *hello, tf_routes routes, tf_routes d
            tf_map_get(&node->connection_ids, offer->datagram.connection_id, NULL)) {
         offer->datagram.connection_id = tf_rand_u64(node->rand);
     }
-    offer->limits.max_in_flight = limits->max_in_flight;
+    offer->limits.max_in_flight = tf_hub_max_in_flight(node->hub);
     offer->limits.max_message = limits->max_message;
     offer->limits.window_bytes = limits->window_bytes;
     offer->limits.window_segments = limits->window_segments;

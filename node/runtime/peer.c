@@ -355,11 +355,6 @@ void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_
     }
 }
 
-uint32_t tf_peer_window(const tf_peer *peer)
-{
-    return peer == NULL ? 0 : tf_client_window(peer->client);
-}
-
 tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
 {
     if (channel == NULL || !tf_send_is_valid(send)) {

@@ -13,6 +13,11 @@ static bool is_online(const tf_peer *peer)
     return c != NULL && (tf_connection_live_routes(c) & c->agreed.send_routes) != 0;
 }
 
+uint32_t tf_peer_window(const tf_peer *peer)
+{
+    return peer != NULL && peer->watch.offline_since == TF_NEVER ? tf_client_window(peer->client) : 0;
+}
+
 static tf_wait offline_wait(const tf_peer *peer)
 {
     tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch.offline_since, tf_edge_now())};
@@ -70,6 +75,7 @@ static void track_outage(tf_peer *peer, tf_time now)
     } else if (online && watch->offline_since != TF_NEVER) {
         watch->offline_since = TF_NEVER;
         watch->online_since = now;
+        peer->node->awake = true; /* tf_peer_window has opened */
         watch->reported_count = 0;
     }
 }

@@ -71,14 +71,19 @@ def test_o1_retention_gives_keys_a_default_age(world):
     assert [is_duplicate(world, relay, name, "kept") for name in "aab"] == [False, True, True]
 
 
-def lose_link_and_return_after_days(world, others_send):
-    """A publisher spools 500 lines into a session that has silently died. Returns what the relay stores in the end."""
-    clock = machine.control(world)
-    relay = start(world)
+def spooling_publisher(world, relay):
     pub = world.pub(relay.uri, "c", "--spool", "spool", "--json", stdin=subprocess.PIPE)
     pub.process.stdin.write(b"first\n")
     pub.process.stdin.flush()
     pub.out.wait_lines(1)
+    return pub
+
+
+def lose_link_and_return_after_days(world, others_send):
+    """A publisher spools 500 lines into a session that has silently died. Returns what the relay stores in the end."""
+    clock = machine.control(world)
+    relay = start(world)
+    pub = spooling_publisher(world, relay)
     relay.signal(signal.SIGSTOP)
     pub.process.stdin.write(b"".join(b"line-%d\n" % number for number in range(500)))
     pub.process.stdin.flush()
@@ -102,6 +107,32 @@ def test_spool_sets_aside_only_what_was_in_flight(world):
     assert lose_link_and_return_after_days(world, others_send=True) == [f"line-{number}" for number in range(32, 500)]
     with open(world.path("spool/refused.jsonl"), encoding="utf-8") as file:
         assert [json.loads(line)["body"] for line in file] == [f"line-{number}" for number in range(32)]
+
+
+def test_spool_sets_nothing_aside_that_it_read_during_an_outage(world):
+    clock = machine.control(world)
+    relay = start(world)
+    pub = spooling_publisher(world, relay)
+    relay.kill()
+    pub.err.wait_for("waiting: cannot reach")
+    pub.process.stdin.write(b"read-offline\n")
+    pub.process.stdin.flush()
+    until(lambda: subprocess.run(["grep", "-rq", "read-offline", world.path("spool")]).returncode == 0)
+    pub.kill()
+    relay = start(world)
+    world.pub(relay.uri, "c", "other", key="sub").succeeds()
+    clock.passed_s += 3 * DAY
+    until(lambda: "keys_since" in info(world, relay))
+    assert json.loads(world.pub(relay.uri, "c", "--spool", "spool", "--json").succeeds())["seq"] == 3
+
+
+def test_r15_expiry_by_a_clock_that_is_behind_is_warned_of_once(world):
+    relay = start(world)
+    clock = machine.control(world)
+    for step, warnings in ((0, 0), (-DAY, 1)):
+        clock.stepped_s = step
+        _, err = world.pub(relay.uri, "c", "--expires", "1h", "--count", "3").ends(lib.OK)
+        assert err.count("behind the relay's") == warnings, err
 
 
 lib.main(globals())

@@ -177,4 +177,10 @@ def test_what_is_no_seed_is_refused(world):
         simulated(world, "--seed", seed, path).ends(lib.USAGE)
 
 
+def test_r12_default_window_fills_a_round_trip_of_600_ms(world):
+    text = DAY.replace("300/s for 2s", "1800/s size 100 for 5s").replace("5ms", "300ms")
+    run = json.loads(output(simulated(world, "--json", world.write("long", text + "[expect]\nlongest-delay < 1s\n"))))
+    assert run["held"] and run["totals"]["delivered"] == 9000, run
+
+
 lib.main(globals())

@@ -88,6 +88,7 @@ static inline world_node *world_add(world *w, bool store, const tf_hub_config *c
     filled.rand = &w->random.rand;
     filled.node_id = node->id;
     filled.instance = node->instance;
+    filled.max_in_flight = filled.max_in_flight != 0 ? filled.max_in_flight : TF_MAX_IN_FLIGHT;
     tf_store got;
     if (store) {
         tf_memory_store_config memory = {.mem = &w->heap.mem, .hash_key = 7};
@@ -198,6 +199,7 @@ static inline void world_restart(world *w, world_node *node)
                             .rand = &w->random.rand,
                             .node_id = node->id,
                             .instance = node->instance,
+                            .max_in_flight = TF_MAX_IN_FLIGHT,
                             .store = &store};
     ck_assert_int_eq(tf_hub_new(&node->hub, &config), TF_OK);
 }

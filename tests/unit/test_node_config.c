@@ -48,7 +48,7 @@ START_TEST(config_empty_file_is_the_defaults)
     tf_config *defaults = NULL;
     ck_assert_int_eq(tf_config_new(&defaults), TF_OK);
     ck_assert_int_eq(memcmp(config, defaults, sizeof(*config)), 0);
-    ck_assert_uint_eq(config->limits.max_in_flight, TF_MAX_IN_FLIGHT);
+    ck_assert_uint_eq(config->limits.max_in_flight, 0);
     ck_assert_int_eq(config->accept, TF_ACCEPT_PINNED);
     ck_assert_int_eq(config->store.kind, TF_CONFIG_STORE_DISK);
     ck_assert_uint_eq(config->store.segment_size, TF_LOG_SEGMENT_SIZE);
