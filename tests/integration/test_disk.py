@@ -201,7 +201,7 @@ def test_damaged_index_serves_the_rest_and_names_what_is_lost(world):
 def test_damaged_log_serves_the_rest_and_names_what_is_lost(world):
     """Killed before the index had it all: what the log alone held is damaged in the middle."""
     count = 3000
-    relay = world.relay()
+    relay = world.relay("--max-in-flight", "32")  # so that the damage is not in the last group
     world.pub(relay.uri, "c", "--count", "10").succeeds()
     world.pub(relay.uri, "c", "--count", str(count - 10), "--size", "300").succeeds()
     relay.signal(signal.SIGKILL)
