@@ -171,7 +171,7 @@ def test_peer_that_asks_more_than_it_may_is_told_off(world):
 
 
 def test_a_hundred_thousand_refs_are_served_beside_others(world):
-    relay = world.relay("--accept", "any")
+    relay = relay_with(world, "session_timeout = 20s", "--accept", "any")
     traffic = Traffic(world, relay)
     traffic.send()
     lines = relay.err.lines
@@ -182,7 +182,7 @@ def test_a_hundred_thousand_refs_are_served_beside_others(world):
     counts = hostile.counts()
     assert counts["up"] == 1 and counts["closed"] == 0, counts
     hostile.leaves()
-    relay.err.wait_for("event=session_closed")
+    relay.err.wait_match("event=session_(closed|timeout)")  # its exit can reset the stream before the CLOSE is read
     traffic.ends_well()
     assert relay.err.lines - lines < LOG_LINES_MAX, relay.err.text()
 
