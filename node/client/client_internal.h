@@ -102,9 +102,9 @@ typedef struct tf_client_channel {
     size_t in_flight;
     uint32_t window;  /* grows back after a refusal; UINT32_MAX: no bound of its own */
     bool recovering;  /* a retryable refusal came: when nothing is in flight, the oldest goes alone */
+    bool has_last_ack;
     tf_time resend_at;
     tf_time resend_limit; /* a send is not sent again so long after its first time (S2); TF_NEVER: it always may */
-    bool has_last_ack;
     tf_seen last_ack; /* every unanswered send that was stored comes after it */
     tf_list_node *cursor; /* the first that is not in flight; all before it are */
     /* Subscription */

@@ -211,6 +211,7 @@ static tf_err request_refused(tf_request *request, const tf_result_refusal *refu
     tf_client_channel *channel = request->channel;
     tf_note *note = NULL;
     bool is_open = request->kind == TF_REQUEST_OPEN;
+    TF_ASSERT(channel != NULL);
     if (request->kind == TF_REQUEST_CONFIRM && !tf_client_cursor_landed(channel)) {
         return TF_OK; /* its subscription ended meanwhile: nobody asks any more */
     }

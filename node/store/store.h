@@ -84,6 +84,7 @@ typedef enum tf_store_op_kind {
 
 typedef struct tf_store_op {
     tf_store_op_kind kind;
+    tf_refusal outcome; /* out: TF_REFUSAL_NONE when it is durable */
     uint64_t channel;   /* in; CREATE: out, set when the group is completed */
     tf_slice name;      /* CREATE */
     uint64_t epoch;     /* CREATE, EPOCH */
@@ -92,7 +93,6 @@ typedef struct tf_store_op {
     tf_stored message;  /* APPEND, complete: the hub gives seq, epoch and timestamp */
     tf_slice timeline;  /* APPEND: unless empty, replaces the channel's timeline, which only the hub interprets */
     tf_store_cursor cursor; /* CURSOR */
-    tf_refusal outcome; /* out: TF_REFUSAL_NONE when it is durable */
 } tf_store_op;
 
 /* Belongs to the hub; it and all its slices stay valid until it is completed. */
