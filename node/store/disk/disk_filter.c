@@ -55,6 +55,11 @@ static bool may_hold(tf_disk_filter *filter, uint64_t hash)
            tf_key_filter_may_hold(&filter->built, hash);
 }
 
+static bool is_new(tf_disk_filter *filter, const place *at)
+{
+    return has_top(at) ? at->counter > at->top->counter : !may_hold(filter, at->hash);
+}
+
 static void insert(tf_key_filter *filter, uint64_t hash, uint64_t *count)
 {
     if (filter->saturated || !tf_key_filter_may_hold(filter, hash)) {
@@ -66,13 +71,13 @@ static void insert(tf_key_filter *filter, uint64_t hash, uint64_t *count)
 bool tf_disk_filter_is_new(tf_disk_store *store, const tf_db_key *key)
 {
     place at = place_of(store, key);
-    return has_top(&at) ? at.counter > at.top->counter : !may_hold(&store->filter, at.hash);
+    return is_new(&store->filter, &at);
 }
 
 void tf_disk_filter_add(tf_disk_store *store, const tf_db_key *key)
 {
     place at = place_of(store, key);
-    if (at.top != NULL && (has_top(&at) ? at.counter > at.top->counter : !may_hold(&store->filter, at.hash))) {
+    if (at.top != NULL && is_new(&store->filter, &at)) {
         *at.top = (tf_disk_top){at.hash, at.counter};
     }
     insert(&store->filter.recent, at.hash, &store->filter.recent_count);
