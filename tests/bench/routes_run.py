@@ -19,7 +19,7 @@ import routes_heal  # pylint: disable=wrong-import-position
 import routes_scenarios as plan  # pylint: disable=wrong-import-position
 
 SIZE = 200
-WINDOW = "256"   # the default of 32 sends in flight is less than 2000 a second need at 20 ms
+WINDOW = "256"   # enough sends in flight for 2000 a second at 20 ms
 WARM_UP = 1.0    # seconds whose latencies are left out
 KEYS = ("p50", "p99", "p99.9", "max", "gap", "noise")
 LIMIT = 90       # seconds; ends what hangs
