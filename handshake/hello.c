@@ -162,11 +162,24 @@ static void pack_resume(msgpack_packer *pk, const tf_resume *resume, bool hello)
     pack_uint(pk, LITERAL("next"), resume->next);
 }
 
+static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
+{
+    pack_text(pk, LITERAL("leg"));
+    (void)msgpack_pack_map(pk, 6);
+    pack_uint(pk, LITERAL("id"), leg->id);
+    pack_uint(pk, LITERAL("attempt"), leg->attempt);
+    pack_uint(pk, LITERAL("counter"), leg->counter);
+    pack_uint(pk, LITERAL("rank"), leg->rank);
+    pack_uint(pk, LITERAL("copies"), leg->copies);
+    pack_text(pk, LITERAL("metered"));
+    (void)(leg->metered ? msgpack_pack_true(pk) : msgpack_pack_false(pk));
+}
+
 /* How many keys pack_offer writes. */
 static size_t offer_keys(const tf_offer *offer)
 {
     return 8 + (size_t)((offer->routes & TF_ROUTES_DATAGRAM) != 0) + (size_t)offer->resume.present +
-           (size_t)offer->sparse;
+           (size_t)offer->sparse + (size_t)offer->leg.present;
 }
 
 static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
@@ -189,6 +202,9 @@ static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
     if (offer->sparse) {
         pack_text(pk, LITERAL("sparse"));
         (void)msgpack_pack_true(pk);
+    }
+    if (offer->leg.present) {
+        pack_leg(pk, &offer->leg);
     }
     if (offer->resume.present) {
         pack_resume(pk, &offer->resume, hello);
@@ -483,6 +499,28 @@ static void take_flag(map_reader *m, tf_slice key, bool *out)
     *out = value != NULL && value->via.boolean;
 }
 
+static void take_leg(map_reader *m, tf_leg_offer *out)
+{
+    const msgpack_object *value = take(m, LITERAL("leg"), MSGPACK_OBJECT_MAP);
+    if (value == NULL) {
+        return;
+    }
+    map_reader leg;
+    uint64_t id = 0;
+    uint64_t copies = 0;
+    map_open(&leg, value);
+    read_uint(&leg, LITERAL("id"), UINT8_MAX, &id);
+    read_uint(&leg, LITERAL("attempt"), UINT64_MAX, &out->attempt);
+    read_uint(&leg, LITERAL("counter"), UINT64_MAX, &out->counter);
+    (void)take_uint(&leg, LITERAL("rank"), UINT64_MAX, &out->rank);
+    (void)take_uint(&leg, LITERAL("copies"), UINT8_MAX, &copies);
+    take_flag(&leg, LITERAL("metered"), &out->metered);
+    out->id = (unsigned)id;
+    out->copies = (unsigned)copies;
+    out->present = true;
+    m->bad = leg.bad;
+}
+
 static void read_offer(map_reader *m, bool hello, tf_offer *out)
 {
     uint32_t routes = 0;
@@ -503,6 +541,7 @@ static void read_offer(map_reader *m, bool hello, tf_offer *out)
     read_uint(m, LITERAL("instance"), UINT64_MAX, &out->instance);
     take_flag(m, LITERAL("exclusive"), &out->exclusive);
     take_flag(m, LITERAL("sparse"), &out->sparse);
+    take_leg(m, &out->leg);
     take_resume(m, hello, &out->resume);
 }
 

@@ -119,6 +119,7 @@ static tf_err offer_intersect(tf_offer *ours, const tf_offer *theirs)
     if (ours->sparse) {
         ours->keepalive_ms = adopted_keepalive(ours->keepalive_ms, theirs->keepalive_ms);
     }
+    ours->leg = ours->leg.present ? theirs->leg : (tf_leg_offer){0};
     ours->routes &= theirs->routes;
     if ((ours->routes & TF_ROUTES_DATAGRAM) != 0 && ciphers == 0) {
         ours->routes = TF_ROUTES_STREAM;
@@ -144,10 +145,17 @@ tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello *ours, const t
         return err;
     }
     bool resumed = is_resumed(&theirs->offer.resume, state);
-    answer.session = resumed ? state->session : state->new_session;
-    answer.generation = resumed ? state->last_generation + 1 : 1;
+    const tf_leg_offer *leg = &answer.offer.leg;
+    bool ordered = leg->present && state->resumable;
+    bool joined = ordered && !resumed && leg->attempt == state->attempt && state->last_generation < TF_GENERATION_MAX;
+    bool same = resumed || joined;
+    if (ordered && (same ? leg->counter <= state->last_counter : leg->attempt < state->attempt)) {
+        return TF_ERR_PEER_REPLAY;
+    }
+    answer.session = same ? state->session : state->new_session;
+    answer.generation = same ? state->last_generation + 1 : 1;
     answer.offer.resume = (tf_resume){.present = resumed, .next = resumed ? state->receive_next : 0};
-    *agreed = (tf_agreed){.dialler = false, .peer_next = resumed ? theirs->offer.resume.next : 0};
+    *agreed = (tf_agreed){.peer_next = resumed ? theirs->offer.resume.next : 0, .joined = joined, .leg = *leg};
     agree_on_peer(agreed, &answer.offer, &theirs->offer);
     agree_on_welcome(agreed, &answer);
     *welcome = answer;
@@ -191,7 +199,17 @@ tf_err tf_negotiate_accept(const tf_hello *ours, const tf_welcome *welcome, cons
     agree_on_peer(agreed, &ours->offer, &welcome->offer);
     agree_on_welcome(agreed, welcome);
     agreed->features &= ours->offer.features;
+    agreed->leg = ours->offer.leg;
+    agreed->leg.present = ours->offer.leg.present && welcome->offer.leg.present;
     return TF_OK;
+}
+
+tf_negotiated tf_negotiate_outcome(const tf_agreed *agreed, uint64_t attempt, uint64_t session)
+{
+    if (agreed->session == session) {
+        return TF_NEGOTIATED_SAME;
+    }
+    return !agreed->resumed && agreed->leg.attempt == attempt ? TF_NEGOTIATED_NEW : TF_NEGOTIATED_LATE;
 }
 
 bool tf_negotiate_keeps_dial(const tf_node_id *dialler, const tf_node_id *acceptor)

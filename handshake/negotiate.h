@@ -16,11 +16,13 @@
 typedef struct tf_negotiate_session {
     bool resumable;           /* there is one, it is not in an error state */
     uint64_t session;         /* its id; 0 if there is none */
-    uint64_t last_generation; /* the highest assigned (acceptor) or accepted (dialler); 0: none */
+    uint64_t last_generation; /* the highest assigned (acceptor) or accepted (dialler) on the leg; 0: none */
     uint64_t receive_next;    /* the link seq that we expect next */
     uint64_t send_floor;      /* our ring holds send_floor .. send_next - 1 */
     uint64_t send_next;
     uint64_t new_session; /* acceptor: the id for a session that is not resumed; random, not 0 */
+    uint64_t attempt;      /* acceptor: of the HELLO that started the session */
+    uint64_t last_counter; /* acceptor: of the last HELLO that was accepted on the leg; 0: none */
 } tf_negotiate_session;
 
 /* The outcome, the same on both ends (seen from each). */
@@ -48,11 +50,14 @@ typedef struct tf_agreed {
     uint64_t session;
     bool resumed;       /* false: a new session; what was known of an older one with this instance is over (D14) */
     uint64_t peer_next; /* resumed: the peer holds our segments below this */
+    bool joined;        /* acceptor: not resumed, but another HELLO of this attempt has started the session */
+    tf_leg_offer leg;   /* the dialler's; `present` only if both ends support legs */
 } tf_agreed;
 
 /* The acceptor's side: theirs is what came, ours the own configuration (with a fresh connection id). Fills in the
  * WELCOME to send and what is agreed. TF_ERR_PEER_VERSION: no version in common; TF_ERR_PEER_REFUSED: no route in common
- * that may carry data in some direction (close with TF_CLOSE_UNSUPPORTED_VERSION, TF_CLOSE_REFUSED). */
+ * that may carry data in some direction (close with TF_CLOSE_UNSUPPORTED_VERSION, TF_CLOSE_REFUSED). TF_ERR_PEER_REPLAY: a
+ * newer HELLO has overtaken this one; close only its stream. */
 TF_MUST_CHECK tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello *ours, const tf_negotiate_session *state,
                                          tf_welcome *welcome, tf_agreed *agreed);
 
@@ -60,6 +65,15 @@ TF_MUST_CHECK tf_err tf_negotiate_answer(const tf_hello *theirs, const tf_hello 
  * or the session; TF_ERR_PEER_VERSION: a version that was not offered. *agreed is written only on TF_OK. */
 TF_MUST_CHECK tf_err tf_negotiate_accept(const tf_hello *ours, const tf_welcome *welcome,
                                          const tf_negotiate_session *state, tf_agreed *agreed);
+
+typedef enum tf_negotiated {
+    TF_NEGOTIATED_NEW,  /* a session starts and replaces the current one; the attempt then grows by one */
+    TF_NEGOTIATED_SAME, /* the stream belongs to the current session */
+    TF_NEGOTIATED_LATE  /* it belongs to neither and is to be closed */
+} tf_negotiated;
+
+/* What an accepted WELCOME means to a dialler whose attempt and session (0: none) may have changed since its HELLO. */
+tf_negotiated tf_negotiate_outcome(const tf_agreed *agreed, uint64_t attempt, uint64_t session);
 
 /* The features with which a dialler asks for these routes to be on standby, and back. A wish for both is ignored. */
 tf_features tf_negotiate_standby_features(tf_routes standby);

@@ -80,6 +80,17 @@ typedef struct tf_resume {
     uint64_t next;    /* the link seq that the sender of this expects next: it holds all below */
 } tf_resume;
 
+/* The leg that a stream belongs to (H13). A WELCOME repeats it if the acceptor supports legs. */
+typedef struct tf_leg_offer {
+    uint64_t attempt; /* how many sessions the dialler has started with this peer */
+    uint64_t counter; /* grows with each HELLO of this leg */
+    uint64_t rank;    /* lower is preferred */
+    unsigned id;      /* below TF_LEGS_MAX */
+    unsigned copies;  /* as in tf_link_config */
+    bool metered;
+    bool present;
+} tf_leg_offer;
+
 /* What both HELLO and WELCOME say. In a WELCOME features, routes, data and ciphers are what both ends have. */
 typedef struct tf_offer {
     char software[TF_SOFTWARE_MAX + 1]; /* UTF-8 without control characters, for people; may be "" */
@@ -93,6 +104,7 @@ typedef struct tf_offer {
     bool exclusive;
     bool sparse; /* follows the rules for sparse traffic (L13); in a WELCOME, both ends do */
     tf_resume resume;
+    tf_leg_offer leg;
 } tf_offer;
 
 /* A HELLO; also the form in which an acceptor's own configuration is handed to tf_negotiate_answer (resume is then not

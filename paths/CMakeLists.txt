@@ -10,6 +10,7 @@ tf_library(tf_paths
         link_datagram.c
         link_in.c
         link_keys.c
+        link_leg.c
         link_loss.c
         link_move.c
         link_mtu.c
@@ -21,6 +22,7 @@ tf_library(tf_paths
         link_route.c
         link_rtt.c
         link_sent.c
+        link_slots.c
         link_sparse.c
         link_standby.c
         link_stream.c

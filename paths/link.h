@@ -4,6 +4,9 @@
  * messages at one merge point. Pure: frames, packets, time and slot changes in; frames, packets, a deadline, messages and
  * events out. It never calls back, owns no socket and no key. Not thread-safe.
  *
+ * A connection has up to TF_LEGS_MAX legs, and a tf_link is the handle of one. Calls about a route, a stream or packets apply
+ * to that leg. Calls about messages, resuming, closing, time and events apply to the whole connection, by any handle.
+ *
  * A route that is lost is a counter here; a connection that has lost all of them keeps its ring for a resume. */
 #ifndef TF_PATHS_LINK_H
 #define TF_PATHS_LINK_H
@@ -26,6 +29,7 @@ typedef struct tf_link_config {
     tf_routes send_data;           /* routes that may carry messages from us */
     tf_routes recv_data;           /* routes on which the peer may send us messages */
     tf_routes standby;             /* of send_data: our copies go by it only while no other route flows */
+    unsigned copies;               /* writer slots (L14); 0: one for each route that is not on standby */
     uint32_t recv_window_segments; /* what we announced */
     uint32_t recv_window_bytes;
     uint32_t send_window_segments; /* what the peer announced */
@@ -39,6 +43,17 @@ typedef struct tf_link_config {
 
 TF_MUST_CHECK tf_err tf_link_new(tf_link **out, const tf_link_config *config, tf_time now);
 void tf_link_free(tf_link *link);
+
+typedef struct tf_leg_config {
+    unsigned id;   /* below TF_LEGS_MAX; tf_link_new has made leg 0 */
+    uint64_t rank; /* lower is preferred */
+    bool metered;
+} tf_leg_config;
+
+/* Finds or adds a leg, and sets its preference. It lasts until tf_link_free. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_link_open_leg(tf_link *link, tf_time now, const tf_leg_config *config, tf_link **out);
+/* True if the route is live and our messages are copied to it. */
+bool tf_link_has_slot(const tf_link *link, tf_route route);
 
 /* -- slots --------------------------------------------------------------------------------------------------------- */
 
@@ -142,6 +157,7 @@ typedef enum tf_link_event_type {
 
 typedef struct tf_link_event {
     tf_link_event_type type;
+    unsigned leg;
     tf_route route;
     tf_verdict verdict;
     tf_verdict before;
@@ -155,14 +171,18 @@ typedef struct tf_link_event {
 bool tf_link_next_event(tf_link *link, tf_link_event *out);
 
 tf_verdict tf_link_verdict(const tf_link *link, tf_route route);
-/* The routes that are up or stalled. */
+/* The routes of this leg that are up or stalled. */
 tf_routes tf_link_live_routes(const tf_link *link);
 /* True while more than one segment's worth of data is unacked, or a message has arrived in part. */
 bool tf_link_is_transferring(const tf_link *link);
 /* Smoothed RTT of a route, 0 when not measured. */
 tf_time tf_link_srtt(const tf_link *link, tf_route route);
+/* The longest smoothed RTT of the routes that have a slot, on any leg; 0: none is measured. */
+tf_time tf_link_slots_srtt(const tf_link *link);
 /* Asks the peer by every route that can be asked, now: whoever lives answers within a round trip. */
 void tf_link_probe(tf_link *link, tf_time now);
+/* The same by this leg alone. */
+void tf_link_probe_leg(tf_link *link, tf_time now);
 /* Probes of a route are numbered from 0: the number of the next one, so that those below it have gone out. */
 uint64_t tf_link_next_probe(const tf_link *link, tf_route route);
 /* The round trip of one of the last few (8) probes: from the pull that brought it to the answer, which nothing delays.

@@ -42,7 +42,7 @@ void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units,
     bool due = at_once || own->units >= units_due(route);
     bool elsewhere = due && !is_usable(link, route);
     /* a packet out of order or a probe soon after traffic, unlike a keepalive, suggests loss on this route */
-    bool doubted = at_once && now - link->data_at < TF_REDUNDANCY_SPAN && !tf_link_standby_holds(link, route);
+    bool doubted = at_once && now - link->bond->data_at < TF_REDUNDANCY_SPAN && !tf_link_standby_holds(link, route);
     bool alone = tf_link_sparse_applies(link, route) && !doubted;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_owed *owed = &link->owed[i];
@@ -76,7 +76,7 @@ static void fill_counts(const tf_link *link, tf_route route, tf_link_ack *ack)
 {
     ack->route_count = 0;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        const tf_link_received *received = &link->recv.routes[i];
+        const tf_link_received *received = &link->received[i];
         if (received->first + received->repeats == 0 || (i != (size_t)route && !link->owed[route].full)) {
             continue;
         }
@@ -94,7 +94,7 @@ static bool write_link_ack(const tf_link *link, tf_route route, tf_writer *w)
 {
     tf_frame frame;
     frame.type = TF_FRAME_LINK_ACK;
-    tf_link_recv_fill_ack(&link->recv, &frame.u.link_ack);
+    tf_link_recv_fill_ack(&link->bond->recv, &frame.u.link_ack);
     fill_counts(link, route, &frame.u.link_ack);
     while (!tf_frame_write(w, &frame)) {
         if (frame.u.link_ack.range_count == 0) {
@@ -147,10 +147,10 @@ void tf_link_ack_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
 
 tf_err tf_link_ack_judge(const tf_link *link, const tf_link_ack *ack)
 {
-    if (ack->floor > link->ring.next) {
+    if (ack->floor > link->bond->ring.next) {
         return TF_ERR_PEER_ACK;
     }
-    if (ack->range_count > 0 && ack->ranges[ack->range_count - 1].last >= link->ring.next) {
+    if (ack->range_count > 0 && ack->ranges[ack->range_count - 1].last >= link->bond->ring.next) {
         return TF_ERR_PEER_ACK;
     }
     return TF_OK;
@@ -173,10 +173,10 @@ static void note_told(tf_link_told *told, const tf_route_count *count)
 
 void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack)
 {
-    bool any = ack->floor > link->ring.floor && tf_link_ring_ack_below(&link->ring, ack->floor);
+    bool any = ack->floor > link->bond->ring.floor && tf_link_ring_ack_below(&link->bond->ring, ack->floor);
     for (size_t i = 0; i < ack->range_count; i++) {
-        if (ack->ranges[i].last >= link->ring.floor) {
-            bool acked = tf_link_ring_ack_range(&link->ring, ack->ranges[i]);
+        if (ack->ranges[i].last >= link->bond->ring.floor) {
+            bool acked = tf_link_ring_ack_range(&link->bond->ring, ack->ranges[i]);
             any = any || acked;
         }
     }

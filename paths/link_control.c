@@ -10,7 +10,7 @@ static tf_route response_route(const tf_link *link)
 
 bool tf_link_control_waits(const tf_link *link, tf_route route)
 {
-    if (link->state != TF_LINK_OPEN) {
+    if (link->bond->state != TF_LINK_OPEN) {
         return (link->close_to & (1u << route)) != 0;
     }
     const tf_link_route *r = &link->routes[route];
@@ -26,20 +26,26 @@ static bool write_token(tf_writer *w, tf_frame_type type, uint64_t token)
     return tf_frame_write(w, &frame);
 }
 
+void tf_link_control_closing(tf_link_bond *bond)
+{
+    bond->state = TF_LINK_CLOSED;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        bond->state = leg->close_to != 0 ? TF_LINK_CLOSING : bond->state;
+    }
+}
+
 /* Once by each route; after the last one the link is closed. */
 static void write_close(tf_link *link, tf_route route, tf_writer *w)
 {
     tf_frame frame;
     frame.type = TF_FRAME_CLOSE;
-    frame.u.close =
-        (tf_close){.code = link->close_code, .reason = tf_slice_of(link->close_reason, link->close_reason_len)};
+    frame.u.close = (tf_close){.code = link->bond->close_code,
+                               .reason = tf_slice_of(link->bond->close_reason, link->bond->close_reason_len)};
     if ((link->close_to & (1u << route)) == 0 || !tf_frame_write(w, &frame)) {
         return;
     }
     link->close_to &= (tf_routes) ~(1u << route);
-    if (link->close_to == 0) {
-        link->state = TF_LINK_CLOSED;
-    }
+    tf_link_control_closing(link->bond);
 }
 
 static bool write_answers(tf_link *link, tf_route route, tf_writer *w)
@@ -77,7 +83,7 @@ bool tf_link_control_probe(tf_link *link, tf_time now, tf_route route, tf_writer
 
 bool tf_link_control_write(tf_link *link, tf_time now, tf_route route, tf_writer *w)
 {
-    if (link->state != TF_LINK_OPEN) {
+    if (link->bond->state != TF_LINK_OPEN) {
         write_close(link, route, w);
         return false;
     }

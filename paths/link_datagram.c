@@ -25,7 +25,7 @@ tf_link_generation *tf_link_datagram_sending(tf_link *link)
 
 bool tf_link_datagram_can_send(const tf_link *link)
 {
-    return tf_link_may_send_data(link, TF_ROUTE_DATAGRAM) && link->state == TF_LINK_OPEN &&
+    return tf_link_may_send_data(link, TF_ROUTE_DATAGRAM) && link->bond->state == TF_LINK_OPEN &&
            link->routes[TF_ROUTE_DATAGRAM].reachable && tf_link_route_is_live(&link->routes[TF_ROUTE_DATAGRAM]);
 }
 
@@ -39,25 +39,23 @@ bool tf_link_datagram_is_silent(const tf_link *link)
 /* A short queue goes twice like any retransmission; a long one only where it was sent before. */
 static void queue_all(tf_link *link)
 {
-    tf_link_ring *ring = &link->ring;
+    tf_link_ring *ring = &link->bond->ring;
     bool is_short = ring->next - ring->floor <= QUEUE_SHORT;
     for (uint64_t seq = ring->floor; seq < link->datagram.next && seq < ring->next; seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
-        if (entry->data != NULL && entry->copy == TF_LINK_COPY_NONE) {
-            tf_link_ring_queue(ring, seq, entry->sent || is_short ? AGAIN_REPEATS : 1);
+        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE) {
+            tf_link_ring_queue(ring, link->leg.id, seq, entry->sent[link->leg.id] || is_short ? AGAIN_REPEATS : 1);
         }
     }
 }
 
-void tf_link_datagram_choose(tf_link *link, tf_time now)
+static void set_carrying(tf_link *link, tf_time now, bool carrying)
 {
     tf_link_datagram *d = &link->datagram;
-    tf_link_standby_update(link, now);
-    bool flows = tf_link_is_flowing(link, TF_ROUTE_STREAM) && !tf_link_standby_holds(link, TF_ROUTE_STREAM);
-    if (d->carrying == !flows) {
+    if (d->carrying == carrying) {
         return;
     }
-    d->carrying = !flows;
+    d->carrying = carrying;
     if (d->carrying) {
         queue_all(link);
         d->backoff = 0;
@@ -65,21 +63,42 @@ void tf_link_datagram_choose(tf_link *link, tf_time now)
     }
 }
 
+void tf_link_datagram_choose(tf_link *link, tf_time now)
+{
+    bool flows = false;
+    tf_link_standby_update(link, now);
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        flows = flows || tf_link_is_delivering(leg, TF_ROUTE_STREAM);
+    }
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        set_carrying(leg, now, !flows);
+    }
+}
+
+static bool is_with_a_stream(const tf_link *link, uint64_t seq)
+{
+    bool any = false;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        any = any || (seq < leg->stream.next && tf_link_is_delivering(leg, TF_ROUTE_STREAM));
+    }
+    return any;
+}
+
 /* Moves the cursor over what is acked and, while it copies, over what waited too long and is with the stream. */
 static void skip_and_shed(tf_link *link, tf_time now)
 {
     tf_link_datagram *d = &link->datagram;
     tf_route_stats *stats = &link->stats[TF_ROUTE_DATAGRAM];
-    if (d->next < link->ring.floor) {
-        stats->retired += link->ring.floor - d->next;
-        d->next = link->ring.floor;
+    if (d->next < link->bond->ring.floor) {
+        stats->retired += link->bond->ring.floor - d->next;
+        d->next = link->bond->ring.floor;
     }
-    for (; d->next < link->ring.next; d->next++) {
-        tf_link_entry *entry = tf_link_ring_at(&link->ring, d->next);
+    for (; d->next < link->bond->ring.next; d->next++) {
+        tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, d->next);
         if (entry->data == NULL) {
             stats->retired++;
-        } else if (!d->carrying && d->next < link->stream.next && now - entry->queued_at >= TF_COPY_WAIT) {
-            entry->copy = TF_LINK_COPY_NONE;
+        } else if (!d->carrying && now - entry->queued_at >= TF_COPY_WAIT && is_with_a_stream(link, d->next)) {
+            entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
             stats->shed++;
         } else {
             return;
@@ -93,10 +112,10 @@ static void skip_and_shed(tf_link *link, tf_time now)
 static void skip_to_shed(tf_link *link)
 {
     tf_link_datagram *d = &link->datagram;
-    d->shed = d->shed < link->ring.floor ? link->ring.floor : d->shed;
-    while (d->shed < d->next && d->shed < link->ring.next) {
-        const tf_link_entry *entry = tf_link_ring_at(&link->ring, d->shed);
-        if (entry->data != NULL && entry->copy == TF_LINK_COPY_NONE) {
+    d->shed = d->shed < link->bond->ring.floor ? link->bond->ring.floor : d->shed;
+    while (d->shed < d->next && d->shed < link->bond->ring.next) {
+        const tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, d->shed);
+        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE) {
             return;
         }
         d->shed++;
@@ -106,30 +125,30 @@ static void skip_to_shed(tf_link *link)
 tf_time tf_link_datagram_overdue_at(const tf_link *link)
 {
     const tf_link_datagram *d = &link->datagram;
-    const tf_link_ring *ring = &link->ring;
+    const tf_link_ring *ring = &link->bond->ring;
     if (d->carrying || d->shed < ring->floor || d->shed >= d->next || d->shed >= ring->next ||
-        ring->queued >= QUEUE_SHORT || !tf_link_datagram_can_send(link) ||
+        ring->queued[link->leg.id] >= QUEUE_SHORT || !tf_link_datagram_can_send(link) ||
         tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
         return TF_NEVER;
     }
     const tf_link_entry *entry = tf_link_ring_at(ring, d->shed);
     bool is_acked = entry->data == NULL;
     tf_time after = 4 * link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed + TF_COPY_OVERDUE;
-    return is_acked || entry->copy != TF_LINK_COPY_NONE ? TF_NEVER : entry->queued_at + after;
+    return is_acked || entry->legs[link->leg.id].copy != TF_LINK_COPY_NONE ? TF_NEVER : entry->queued_at + after;
 }
 
 /* A stream that is slow and makes progress is not stalled, but what it alone has holds up all that is behind it (P3). */
 void tf_link_datagram_overdue(tf_link *link, tf_time now)
 {
     while (tf_link_datagram_overdue_at(link) <= now) {
-        tf_link_ring_queue(&link->ring, link->datagram.shed, 1);
+        tf_link_ring_queue(&link->bond->ring, link->leg.id, link->datagram.shed, 1);
         skip_to_shed(link);
     }
 }
 
 static bool has_segments(const tf_link *link)
 {
-    return link->ring.queued > 0 || link->datagram.next < link->ring.next;
+    return link->bond->ring.queued[link->leg.id] > 0 || link->datagram.next < link->bond->ring.next;
 }
 
 /* While it copies, one packet in a round trip goes whatever the window says, so that the path stays measured. */
@@ -174,18 +193,18 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
 {
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
-    frame.u.segment = tf_link_ring_segment(&link->ring, seq);
+    frame.u.segment = tf_link_ring_segment(&link->bond->ring, seq);
     if (tf_frame_size(&frame) > tf_wr_left(w) || !tf_link_sent_add(packet, seq)) {
         return false;
     }
     TF_ASSERT(tf_frame_write(w, &frame));
-    tf_link_entry *entry = tf_link_ring_at(&link->ring, seq);
+    tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, seq);
     tf_route_stats *stats = &link->stats[TF_ROUTE_DATAGRAM];
     stats->sent_segments++;
     stats->sent_bytes += entry->len;
-    stats->repaired += entry->sent ? 1 : 0;
-    entry->sent = true;
-    entry->flying++;
+    stats->repaired += entry->sent[link->leg.id] ? 1 : 0;
+    entry->sent[link->leg.id] = true;
+    entry->legs[link->leg.id].flying++;
     return true;
 }
 
@@ -193,13 +212,13 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
 static void write_segments(tf_link *link, tf_writer *w, tf_link_sent_packet *packet)
 {
     tf_link_datagram *d = &link->datagram;
-    tf_link_ring *ring = &link->ring;
+    tf_link_ring *ring = &link->bond->ring;
     uint64_t seq = 0;
-    for (uint64_t from = ring->floor; tf_link_ring_next_queued(ring, from, &seq); from = seq + 1) {
+    for (uint64_t from = ring->floor; tf_link_ring_next_queued(ring, link->leg.id, from, &seq); from = seq + 1) {
         if (!write_segment(link, seq, w, packet)) {
             return;
         }
-        tf_link_ring_queued_sent(ring, seq);
+        tf_link_ring_queued_sent(ring, link->leg.id, seq);
     }
     while (d->next < ring->next) {
         tf_link_entry *entry = tf_link_ring_at(ring, d->next);
@@ -207,7 +226,7 @@ static void write_segments(tf_link *link, tf_writer *w, tf_link_sent_packet *pac
             if (!write_segment(link, d->next, w, packet)) {
                 return;
             }
-            entry->copy = TF_LINK_COPY_FLYING;
+            entry->legs[link->leg.id].copy = TF_LINK_COPY_FLYING;
         } else {
             link->stats[TF_ROUTE_DATAGRAM].retired++;
         }
@@ -321,7 +340,7 @@ static void pad(tf_writer *w)
 static void pad_unless_silent(tf_link *link, tf_writer *w, tf_link_sent_packet *packet)
 {
     packet->small = tf_link_datagram_is_silent(link);
-    link->datagram.padded += link->config.sparse ? 1 : 0;
+    link->datagram.padded += link->bond->config.sparse ? 1 : 0;
     if (!packet->small) {
         pad(w);
     }
@@ -330,7 +349,7 @@ static void pad_unless_silent(tf_link *link, tf_writer *w, tf_link_sent_packet *
 static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_packet *out)
 {
     challenge next;
-    if (link->state != TF_LINK_OPEN || !next_challenge(link, &next)) {
+    if (link->bond->state != TF_LINK_OPEN || !next_challenge(link, &next)) {
         return false;
     }
     bound_unanswered(link, next.generation);
@@ -363,7 +382,7 @@ static bool pull_challenge(tf_link *link, tf_time now, uint8_t *buf, tf_link_pac
 static size_t plain_max(const tf_link *link, const tf_link_generation *generation)
 {
     const tf_link_datagram *d = &link->datagram;
-    if (link->ring.queued > 0 || d->probes > 0 || is_to_be_proved(link, generation)) {
+    if (link->bond->ring.queued[link->leg.id] > 0 || d->probes > 0 || is_to_be_proved(link, generation)) {
         return TF_PACKET_PLAIN_BASE;
     }
     return (size_t)d->mtu.size - TF_PACKET_HEADER - TF_PACKET_TAG;
@@ -428,7 +447,7 @@ static bool pull_mtu_probe(tf_link *link, tf_time now, tf_link_generation *gener
     tf_link_datagram *d = &link->datagram;
     const tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
     size_t size = tf_link_mtu_wanted(&d->mtu);
-    if (size == 0 || link->state != TF_LINK_OPEN || generation->keys != TF_LINK_KEYS_CURRENT ||
+    if (size == 0 || link->bond->state != TF_LINK_OPEN || generation->keys != TF_LINK_KEYS_CURRENT ||
         route->verdict != TF_VERDICT_UP || d->backoff > 0 || d->move.testing ||
         !tf_link_sent_reserve(&generation->sent)) {
         return false;
@@ -455,7 +474,7 @@ bool tf_link_pull_packet(tf_link *link, tf_time now, uint8_t *buf, size_t cap, t
         return true;
     }
     tf_link_generation *generation = tf_link_datagram_sending(link);
-    if (generation == NULL || link->state == TF_LINK_CLOSED) {
+    if (generation == NULL || link->bond->state == TF_LINK_CLOSED) {
         return false;
     }
     return pull_frames(link, now, generation, buf, out) || pull_mtu_probe(link, now, generation, buf, out);

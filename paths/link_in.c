@@ -49,7 +49,7 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
             return TF_ERR_PEER_SYNTAX; /* take_reply_flag has removed it where it is allowed */
         }
         TF_ASSERT(*segments < TF_PACKET_SEGMENTS);
-        return tf_link_recv_judge(&link->recv, j, &frame->u.segment, &link->judged[(*segments)++]);
+        return tf_link_recv_judge(&link->bond->recv, j, &frame->u.segment, &link->bond->judged[(*segments)++]);
     }
     return TF_OK;
 }
@@ -59,7 +59,7 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
 static void closed_by_peer(tf_link *link, const tf_close *close)
 {
     tf_link_events *events = &link->events;
-    link->state = TF_LINK_CLOSED;
+    link->bond->state = TF_LINK_CLOSED;
     events->closed = true;
     events->close_code = close->code;
     events->close_reason_len = close->reason.len;
@@ -131,7 +131,8 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
     seen->obliging = seen->obliging || (frame->type != TF_FRAME_LINK_ACK && frame->type != TF_FRAME_PACKET_ACK &&
                                         frame->type != TF_FRAME_PADDING && frame->type != TF_FRAME_CLOSE);
     if (frame->type == TF_FRAME_SEGMENT) {
-        return tf_link_recv_accept(&link->recv, arrival, &frame->u.segment, &link->judged[seen->segments++]);
+        return tf_link_recv_accept(&link->bond->recv, arrival, &frame->u.segment,
+                                   &link->bond->judged[seen->segments++]);
     }
     apply_control(link, now, arrival->route, frame);
     return TF_OK;
@@ -139,14 +140,9 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
 
 static tf_link_arrival arrival_by(const tf_link *link, tf_route route, uint64_t generation)
 {
-    tf_route other = route == TF_ROUTE_STREAM ? TF_ROUTE_DATAGRAM : TF_ROUTE_STREAM;
-    bool expected = (link->config.recv_data & (1u << other)) != 0;
-    return (tf_link_arrival){
-        .route = route,
-        .generation = generation,
-        .now = link->now,
-        .other = expected ? link->routes[other].verdict : TF_VERDICT_ABSENT,
-    };
+    tf_link_arrival arrival = {.route = route, .leg = link->leg.id, .generation = generation, .now = link->bond->now};
+    tf_link_slots_expect(link, &arrival);
+    return arrival;
 }
 
 /* Something came by a route that is down: in that direction at least it lives, so it is asked after. */
@@ -157,7 +153,7 @@ static void heard(tf_link *link, tf_time now, tf_route route)
     tf_link_watch_heard(link, route);
     tf_link_sparse_heard(link, now, route);
     if (r->verdict == TF_VERDICT_UP) {
-        tf_link_recv_heard(&link->recv, route);
+        tf_link_recv_heard(&link->bond->recv, tf_link_route_id(link, route));
     }
     if (r->verdict == TF_VERDICT_DOWN && r->reachable && now - r->probe_at >= DOWN_PROBE_SPACING) {
         tf_link_route_probe(r, now);
@@ -168,7 +164,8 @@ static void heard(tf_link *link, tf_time now, tf_route route)
 
 static bool take_reply_flag(const tf_link *link, tf_frame *frame)
 {
-    if (!link->config.sparse || frame->type != TF_FRAME_SEGMENT || (frame->u.segment.flags & TF_SEGMENT_REPLY) == 0) {
+    if (!link->bond->config.sparse || frame->type != TF_FRAME_SEGMENT ||
+        (frame->u.segment.flags & TF_SEGMENT_REPLY) == 0) {
         return false;
     }
     frame->u.segment.flags &= (uint8_t)~TF_SEGMENT_REPLY;
@@ -179,7 +176,7 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
 {
     bool reply = take_reply_flag(link, frame);
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_STREAM, link->stream.generation);
-    tf_link_judgement j = tf_link_recv_judge_begin(&link->recv);
+    tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
     size_t segments = 0;
     tf_err err = judge(link, TF_ROUTE_STREAM, frame, &j, &segments);
     if (err != TF_OK) {
@@ -188,9 +185,10 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
     contents seen = {0};
     err = apply(link, now, &arrival, frame, &seen);
     if (err == TF_OK && segments > 0) {
-        err = tf_link_recv_judge_commit(&link->recv, &j);
+        err = tf_link_recv_judge_commit(&link->bond->recv, &j);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
+        tf_link_sparse_failed_over(link, now, TF_ROUTE_STREAM);
     }
     if (reply) {
         tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + TF_REPLY_ACK_DELAY);
@@ -208,14 +206,14 @@ tf_err tf_link_recv_stream(tf_link *link, tf_time now, tf_slice in, size_t *cons
     tf_frame frame;
     tf_err err = TF_OK;
     bool any = false;
-    while (err == TF_OK && link->state == TF_LINK_OPEN) {
+    while (err == TF_OK && link->bond->state == TF_LINK_OPEN) {
         err = tf_frame_read(&r, &frame);
         if (err == TF_OK) {
             err = recv_frame(link, now, &frame);
             any = true;
         }
     }
-    *consumed = link->state == TF_LINK_OPEN ? in.len - tf_rd_left(&r) : in.len;
+    *consumed = link->bond->state == TF_LINK_OPEN ? in.len - tf_rd_left(&r) : in.len;
     if (any) {
         heard(link, now, TF_ROUTE_STREAM);
     }
@@ -252,7 +250,7 @@ static tf_err apply_packet(tf_link *link, tf_time now, const tf_link_arrival *ar
 {
     tf_reader r;
     tf_rd_init(&r, plain);
-    while (tf_rd_left(&r) > 0 && link->state == TF_LINK_OPEN) {
+    while (tf_rd_left(&r) > 0 && link->bond->state == TF_LINK_OPEN) {
         tf_frame frame;
         tf_err err = tf_frame_read(&r, &frame);
         TF_ASSERT(err == TF_OK);
@@ -292,10 +290,10 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
 tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint64_t number, tf_slice plain)
 {
     tf_link_enter(link, now);
-    if (link->state != TF_LINK_OPEN) {
+    if (link->bond->state != TF_LINK_OPEN) {
         return TF_OK;
     }
-    tf_link_judgement j = tf_link_recv_judge_begin(&link->recv);
+    tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
     tf_err err = judge_packet(link, plain, &j);
     if (err != TF_OK) {
         return err;
@@ -304,10 +302,10 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     contents seen = {0};
     err = apply_packet(link, now, &arrival, plain, &seen);
     if (err == TF_OK && seen.segments > 0) {
-        err = tf_link_recv_judge_commit(&link->recv, &j);
+        err = tf_link_recv_judge_commit(&link->bond->recv, &j);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_watch_received(link, now, TF_ROUTE_DATAGRAM);
-        tf_link_sparse_failed_over(link, now);
+        tf_link_sparse_failed_over(link, now, TF_ROUTE_DATAGRAM);
     }
     packet_came(link, now, generation, number, &seen);
     tf_link_settle(link, now);

@@ -52,18 +52,18 @@ void tf_link_datagram_up(tf_link *link, tf_time now, uint64_t number)
     *generation = (tf_link_generation){
         .keys = TF_LINK_KEYS_UNCONFIRMED,
         .generation = number,
-        .challenge = tf_rand_u64(link->config.rand),
+        .challenge = tf_rand_u64(link->bond->config.rand),
         .challenge_wanted = true,
         .challenge_since = now,
         .challenge_delay = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt),
         .challenge_at = now + tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt),
         .retire_at = TF_NEVER,
     };
-    tf_link_sent_init(&generation->sent, link->config.mem);
+    tf_link_sent_init(&generation->sent, link->bond->config.mem);
     if (number > link->datagram.newest) {
         link->datagram.newest = number;
     }
-    tf_link_recv_generation(&link->recv, TF_ROUTE_DATAGRAM, number);
+    tf_link_recv_generation(&link->bond->recv, tf_link_route_id(link, TF_ROUTE_DATAGRAM), number);
     if (link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_ABSENT) {
         tf_link_route_set(&link->routes[TF_ROUTE_DATAGRAM], now, TF_VERDICT_JOINING);
     }
@@ -213,12 +213,12 @@ tf_time tf_link_datagram_deadline(const tf_link *link)
 
 static void tick_challenge(tf_link *link, tf_time now, tf_link_generation *generation)
 {
-    tf_time most = now - generation->challenge_since < TF_PROBE_SOON_SPAN ? TF_PROBE_DOWN_SOON : TF_PROBE_DOWN_LATE;
+    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
     generation->challenge_wanted = true;
-    generation->challenge_delay = tf_time_min(2 * generation->challenge_delay, most);
+    generation->challenge_delay =
+        tf_link_route_backoff(route, generation->challenge_delay, now - generation->challenge_since);
     generation->challenge_at = now + generation->challenge_delay;
     generation->challenges++;
-    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
     if (route->verdict == TF_VERDICT_JOINING && generation->challenges >= TF_PROBES_DOWN) {
         tf_link_route_set(route, now, TF_VERDICT_DOWN);
     }

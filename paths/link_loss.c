@@ -30,19 +30,19 @@ static void count_fate(tf_link_datagram *d, const tf_link_sent_packet *packet, b
 /* One packet that held the segment is no longer in flight. */
 static void segment_landed(tf_link *link, uint64_t seq, bool lost)
 {
-    if (tf_link_ring_is_acked(&link->ring, seq)) {
+    if (tf_link_ring_is_acked(&link->bond->ring, seq)) {
         return;
     }
-    tf_link_entry *entry = tf_link_ring_at(&link->ring, seq);
-    TF_ASSERT(entry->flying > 0);
-    entry->flying--;
-    if (entry->flying > 0 || entry->copy != TF_LINK_COPY_FLYING) {
+    tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, seq);
+    TF_ASSERT(entry->legs[link->leg.id].flying > 0);
+    entry->legs[link->leg.id].flying--;
+    if (entry->legs[link->leg.id].flying > 0 || entry->legs[link->leg.id].copy != TF_LINK_COPY_FLYING) {
         return;
     }
-    entry->copy = TF_LINK_COPY_NONE;
+    entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
     /* also while it only copies: a stream that flows would have brought it before the loss was seen, and this one has not */
     if (lost) {
-        tf_link_ring_queue(&link->ring, seq, AGAIN_REPEATS);
+        tf_link_ring_queue(&link->bond->ring, link->leg.id, seq, AGAIN_REPEATS);
     }
 }
 
@@ -299,8 +299,8 @@ static bool queue_run(tf_link *link, const tf_link_run *run)
 {
     bool any = false;
     for (uint64_t seq = run->first; seq < run->first + run->count; seq++) {
-        if (!tf_link_ring_is_acked(&link->ring, seq)) {
-            tf_link_ring_queue(&link->ring, seq, AGAIN_REPEATS);
+        if (!tf_link_ring_is_acked(&link->bond->ring, seq)) {
+            tf_link_ring_queue(&link->bond->ring, link->leg.id, seq, AGAIN_REPEATS);
             any = true;
         }
     }

@@ -25,13 +25,13 @@ void tf_link_datagram_moved(tf_link *link, tf_time now)
 {
     tf_link_enter(link, now);
     tf_link_move *move = &link->datagram.move;
-    if (move->testing || link->state != TF_LINK_OPEN || tf_link_datagram_sending(link) == NULL) {
+    if (move->testing || link->bond->state != TF_LINK_OPEN || tf_link_datagram_sending(link) == NULL) {
         return;
     }
     tf_time pto = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
     *move = (tf_link_move){
         .testing = true,
-        .tokens = {tf_rand_u64(link->config.rand), tf_rand_u64(link->config.rand)},
+        .tokens = {tf_rand_u64(link->bond->config.rand), tf_rand_u64(link->bond->config.rand)},
         .again_at = now + pto,
         .ends_at = now + span(pto),
     };

@@ -144,7 +144,7 @@ typedef struct tf_link_watch {
 } tf_link_watch;
 
 typedef struct tf_link_standby {
-    bool released;   /* it carries, though it is a standby route */
+    bool released;   /* it has a slot */
     tf_time back_at; /* not for longer than until then */
 } tf_link_standby;
 
@@ -154,28 +154,20 @@ typedef enum tf_link_state {
     TF_LINK_CLOSED
 } tf_link_state;
 
-struct tf_link {
+/* What the legs of a connection share. */
+typedef struct tf_link_bond {
+    tf_link *legs; /* in order of preference, metered ones last */
     tf_link_config config;
     tf_time now; /* of the last call */
     tf_link_state state;
     tf_link_pool pool;
     tf_link_ring ring;
     tf_link_recv recv;
-    tf_link_route routes[TF_ROUTE_COUNT];
-    tf_route_stats stats[TF_ROUTE_COUNT];
-    tf_link_owed owed[TF_ROUTE_COUNT];
-    tf_link_told told[TF_ROUTE_COUNT];
-    uint64_t responses[TF_LINK_RESPONSES];
-    size_t response_count;
-    tf_link_stream stream;
-    tf_link_datagram datagram;
-    tf_link_events events;
     /* a message larger than the window, on its way into the ring */
     uint8_t *waiting;
     size_t waiting_len;
     size_t waiting_at;
     /* CLOSE of ours */
-    tf_routes close_to;
     uint64_t close_code;
     uint8_t close_reason[TF_CLOSE_REASON_MAX];
     size_t close_reason_len;
@@ -185,17 +177,55 @@ struct tf_link {
     unsigned failures;
     tf_time failure_at;
     bool unreachable;
-    tf_link_standby standby[TF_ROUTE_COUNT];
-    tf_link_watch watch_out[TF_ROUTE_COUNT]; /* of what we send */
-    tf_link_watch watch_in[TF_ROUTE_COUNT];  /* of what the peer sends */
-    tf_time load_until;                      /* a leaky bucket that tells sparse traffic from dense */
+    tf_time load_until; /* a leaky bucket that tells sparse traffic from dense */
     /* an idle link gives its memory back */
     tf_time data_at; /* when a segment last went or came */
     tf_time trim_at;
     uint64_t messages_sent;
     uint64_t resumes;
     tf_link_judged judged[TF_PACKET_SEGMENTS];
+} tf_link_bond;
+
+struct tf_link {
+    tf_link_bond *bond;
+    tf_link *next;
+    tf_leg_config leg;
+    tf_link_route routes[TF_ROUTE_COUNT];
+    tf_route_stats stats[TF_ROUTE_COUNT];
+    tf_link_received received[TF_ROUTE_COUNT];
+    tf_link_owed owed[TF_ROUTE_COUNT];
+    tf_link_told told[TF_ROUTE_COUNT];
+    uint64_t responses[TF_LINK_RESPONSES];
+    size_t response_count;
+    tf_link_stream stream;
+    tf_link_datagram datagram;
+    tf_link_events events;
+    tf_routes close_to; /* our CLOSE has yet to go by these */
+    tf_link_standby standby[TF_ROUTE_COUNT];
+    tf_link_watch watch_out[TF_ROUTE_COUNT]; /* of what we send */
+    tf_link_watch watch_in[TF_ROUTE_COUNT];  /* of what the peer sends */
 };
+
+static inline unsigned tf_link_route_id(const tf_link *link, size_t route)
+{
+    return link->leg.id * TF_ROUTE_COUNT + (unsigned)route;
+}
+
+/* --- link_leg.c --- */
+
+/* NULL: out of memory. */
+tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config);
+void tf_link_leg_free(tf_link *link);
+void tf_link_leg_trim(tf_link *link);
+tf_time tf_link_leg_deadline(const tf_link *link);
+void tf_link_leg_tick(tf_link *link, tf_time now);
+
+/* --- link_slots.c --- */
+
+/* The routes that should carry our messages now, as bits by route id. */
+unsigned tf_link_slots_wanted(const tf_link_bond *bond);
+/* Sets where a second copy of the arriving segments is expected. */
+void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival);
 
 /* --- link.c: shared by the slots --- */
 
@@ -211,7 +241,7 @@ void tf_link_acked(tf_link *link, tf_time now);
 /* Are segments to be sent to the peer by this route at all (send_data)? */
 static inline bool tf_link_may_send_data(const tf_link *link, tf_route route)
 {
-    return (link->config.send_data & (1u << route)) != 0;
+    return (link->bond->config.send_data & (1u << route)) != 0;
 }
 
 /* --- link_ack.c --- */
@@ -247,8 +277,8 @@ void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route);
 /* Whether the waiting segments share a record of `room` bytes with an ack that the peer is waiting for. The peer then
  * detects their loss, and we need no prompt ack. */
 bool tf_link_sparse_is_reply(const tf_link *link, size_t room);
-/* Segments came by the datagram route. If it is on standby, the peer has failed over and may have missed our reply. */
-void tf_link_sparse_failed_over(tf_link *link, tf_time now);
+/* Segments came by the route. If it is on standby, the peer has failed over and may have missed our reply. */
+void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route);
 
 /* --- link_standby.c --- */
 
@@ -258,6 +288,8 @@ bool tf_link_standby_is_idle(const tf_link *link, tf_route route);
 bool tf_link_standby_holds(const tf_link *link, tf_route route);
 /* Can the other slots rely on it? */
 bool tf_link_is_flowing(const tf_link *link, tf_route route);
+/* Is it flowing, with a slot? */
+bool tf_link_is_delivering(const tf_link *link, tf_route route);
 /* A verdict has changed, or time has passed. */
 void tf_link_standby_update(tf_link *link, tf_time now);
 /* Segments go by another route: one that is held back stays measured. */
@@ -301,7 +333,7 @@ tf_link_generation *tf_link_datagram_sending(tf_link *link);
 /* What was shed and has not come is queued again once it is due. */
 tf_time tf_link_datagram_overdue_at(const tf_link *link);
 void tf_link_datagram_overdue(tf_link *link, tf_time now);
-/* Copy or carry, as the stream's verdict says now. */
+/* Copy or carry, on every leg, as the streams' verdicts say now. */
 void tf_link_datagram_choose(tf_link *link, tf_time now);
 
 /* --- link_keys.c: its generations, and the route as a whole --- */
@@ -341,6 +373,8 @@ void tf_link_loss_tick(tf_link *link, tf_time now);
 
 /* --- link_control.c: acks, answers and probes, ahead of segments --- */
 
+/* The link is closed once our CLOSE has gone by every route. */
+void tf_link_control_closing(tf_link_bond *bond);
 /* Does something wait for the route that is worth a packet or record of its own? */
 bool tf_link_control_waits(const tf_link *link, tf_route route);
 /* Writes a probe of the route. False: there is no room for one. */

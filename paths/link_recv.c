@@ -4,15 +4,16 @@
 #define MESSAGE_ROOM_MIN 4096u
 
 /* States of a recent segment. */
-#define RECENT_ROUTE 0x01u  /* the route of the first copy */
-#define RECENT_KNOWN 0x02u  /* the entry is in use */
-#define RECENT_SECOND 0x04u /* the other copy came, or could not be expected */
+#define RECENT_ROUTE 0x07u  /* the route of the first copy */
+#define RECENT_KNOWN 0x10u  /* the entry is in use */
+#define RECENT_SECOND 0x20u /* the other copy came, or could not be expected */
 #define RECENT_LATE 0x08u   /* it came: its lateness was counted */
+#define RECENT_ACROSS 0x40u /* only a copy by another leg counts as the second */
 #define LATELY 64u          /* first copies */
 #define RECENT_UNIT 32u     /* us: a 32-bit number of them lasts for more than a day */
 #define SECOND_COPY_WAIT (2 * TF_SECOND)
 
-_Static_assert(TF_ROUTE_COUNT == 2, "RECENT_ROUTE is one bit");
+_Static_assert(TF_ROUTES_MAX == RECENT_ROUTE + 1 && TF_ROUTES_MAX == TF_LEGS_MAX * TF_ROUTE_COUNT, "holds a route id");
 
 const tf_time tf_late_bounds[TF_LATE_BUCKETS - 1] = {250,         500,         1 * TF_MS,   2 * TF_MS,
                                                      5 * TF_MS,   10 * TF_MS,  20 * TF_MS,  50 * TF_MS,
@@ -197,6 +198,11 @@ static tf_err reserve_held(tf_link_recv *recv, uint64_t seq)
     return TF_OK;
 }
 
+static unsigned id_of(const tf_link_arrival *arrival)
+{
+    return arrival->leg * TF_ROUTE_COUNT + (unsigned)arrival->route;
+}
+
 static bool is_alone(uint8_t state)
 {
     return (state & (RECENT_KNOWN | RECENT_SECOND)) == RECENT_KNOWN;
@@ -211,21 +217,21 @@ static bool is_overdue(const tf_link_recv *recv, size_t i, tf_time now)
 static void settle_recent(tf_link_recv *recv, size_t i)
 {
     if (is_alone(recv->recent[i])) {
-        recv->routes[recv->recent[i] & RECENT_ROUTE].only++;
+        recv->routes[recv->recent[i] & RECENT_ROUTE]->only++;
         recv->recent[i] |= RECENT_SECOND;
     }
 }
 
-void tf_link_recv_heard(tf_link_recv *recv, tf_route route)
+void tf_link_recv_heard(tf_link_recv *recv, unsigned route)
 {
-    recv->routes[route].resting = recv->news - recv->routes[route].lately > LATELY;
+    recv->routes[route]->resting = recv->news - recv->routes[route]->lately > LATELY;
 }
 
 /* Settles overdue segments now and then. While the other route is down, none waits: a copy that its old socket delivers
  * later comes too late. */
 static void settle_due(tf_link_recv *recv, const tf_link_arrival *arrival, size_t newest)
 {
-    tf_link_received *received = &recv->routes[arrival->route];
+    tf_link_received *received = recv->routes[id_of(arrival)];
     bool alone = arrival->other == TF_VERDICT_DOWN;
     if (arrival->now >= recv->sweep_at || (alone && !received->alone)) {
         recv->sweep_at = arrival->now + SECOND_COPY_WAIT;
@@ -245,13 +251,14 @@ static void count_first(tf_link_recv *recv, const tf_link_arrival *arrival, uint
     size_t i = (size_t)(seq % TF_LINK_RECENT);
     settle_recent(recv, i);
     recv->first_at[i] = (uint32_t)(arrival->now / RECENT_UNIT);
-    const tf_link_received *other = &recv->routes[(unsigned)arrival->route ^ RECENT_ROUTE];
-    bool expected = arrival->other != TF_VERDICT_ABSENT && !other->resting &&
-                    (other->total_segments > 0 || arrival->other == TF_VERDICT_DOWN);
-    recv->recent[i] = (uint8_t)((unsigned)arrival->route | RECENT_KNOWN | (expected ? 0u : RECENT_SECOND));
+    const tf_link_received *other = recv->routes[id_of(arrival) ^ 1u];
+    bool copies = !other->resting && (other->total_segments > 0 || arrival->other == TF_VERDICT_DOWN);
+    bool expected = arrival->across || (arrival->other != TF_VERDICT_ABSENT && copies);
+    recv->recent[i] = (uint8_t)(id_of(arrival) | RECENT_KNOWN | (expected ? 0u : RECENT_SECOND) |
+                                (arrival->across ? RECENT_ACROSS : 0u));
     settle_due(recv, arrival, i);
     recv->news++;
-    tf_link_received *received = &recv->routes[arrival->route];
+    tf_link_received *received = recv->routes[id_of(arrival)];
     received->total_first++;
     if (arrival->generation == received->generation) {
         received->first++;
@@ -269,12 +276,14 @@ static void count_late(tf_link_received *received, tf_time late)
 
 static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uint64_t seq)
 {
-    tf_link_received *received = &recv->routes[arrival->route];
+    tf_link_received *received = recv->routes[id_of(arrival)];
     uint64_t end = tf_window_end(tf_dedup_stream_window(recv->seen));
     if (seq < end && end - seq <= TF_LINK_RECENT) {
         size_t i = (size_t)(seq % TF_LINK_RECENT);
         uint8_t state = recv->recent[i];
-        if ((state & (RECENT_KNOWN | RECENT_LATE)) == RECENT_KNOWN && (state & RECENT_ROUTE) != arrival->route) {
+        unsigned first = state & RECENT_ROUTE;
+        bool apart = (state & RECENT_ACROSS) != 0 ? first / TF_ROUTE_COUNT != arrival->leg : first != id_of(arrival);
+        if ((state & (RECENT_KNOWN | RECENT_LATE)) == RECENT_KNOWN && apart) {
             recv->recent[i] |= RECENT_SECOND | RECENT_LATE;
             uint32_t at = (uint32_t)(arrival->now / RECENT_UNIT);
             count_late(received, (tf_time)(at - recv->first_at[i]) * RECENT_UNIT);
@@ -324,7 +333,7 @@ tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, c
         }
         count_first(recv, arrival, segment->seq);
     }
-    tf_link_received *received = &recv->routes[arrival->route];
+    tf_link_received *received = recv->routes[id_of(arrival)];
     received->total_bytes += segment->data.len;
     received->total_segments++;
     received->lately = recv->news;
@@ -404,9 +413,9 @@ bool tf_link_recv_next(tf_link_recv *recv, tf_slice *message, tf_route *via)
     return false;
 }
 
-void tf_link_recv_generation(tf_link_recv *recv, tf_route route, uint64_t generation)
+void tf_link_recv_generation(tf_link_recv *recv, unsigned route, uint64_t generation)
 {
-    tf_link_received *received = &recv->routes[route];
+    tf_link_received *received = recv->routes[route];
     if (generation > received->generation) {
         received->generation = generation;
         received->bytes = 0;

@@ -67,7 +67,7 @@ typedef struct tf_link_recv {
     uint8_t *lent;     /* a buffer of the pool that was handed out */
     size_t lent_len;
     /* counts */
-    tf_link_received routes[TF_ROUTE_COUNT];
+    tf_link_received *routes[TF_ROUTES_MAX]; /* by route id; each leg lends its own */
     uint8_t recent[TF_LINK_RECENT];    /* by seq: RECENT_* */
     uint32_t first_at[TF_LINK_RECENT]; /* when the first copy came, in units of 32 us, modulo 2^32 */
     tf_time sweep_at;                  /* `recent` is next searched for overdue second copies */
@@ -111,9 +111,11 @@ typedef struct tf_link_judged {
 
 typedef struct tf_link_arrival {
     tf_route route;
+    unsigned leg;
     uint64_t generation;
     tf_time now;
     tf_verdict other; /* of the other route; ABSENT if it is not meant to bring a copy */
+    bool across;      /* the second copy is expected by another leg, and `other` is the best verdict there */
 } tf_link_arrival;
 
 tf_link_judgement tf_link_recv_judge_begin(const tf_link_recv *recv);
@@ -130,11 +132,11 @@ TF_MUST_CHECK tf_err tf_link_recv_judge_commit(tf_link_recv *recv, const tf_link
 /* The next whole message; valid until the next call of this, accept, commit or trim. */
 bool tf_link_recv_next(tf_link_recv *recv, tf_slice *message, tf_route *via);
 
-/* Counts of `route` start anew with a newer generation. */
-void tf_link_recv_generation(tf_link_recv *recv, tf_route route, uint64_t generation);
+/* Counts of the route with this id start anew with a newer generation. */
+void tf_link_recv_generation(tf_link_recv *recv, unsigned route, uint64_t generation);
 
 /* Something came by a route that is up. */
-void tf_link_recv_heard(tf_link_recv *recv, tf_route route);
+void tf_link_recv_heard(tf_link_recv *recv, unsigned route);
 
 /* Fills floor and ranges of an ack. */
 void tf_link_recv_fill_ack(const tf_link_recv *recv, tf_link_ack *ack);

@@ -49,7 +49,7 @@ static bool next_lost(tf_routes *lost, bool inbound, tf_link_event *out)
     return false;
 }
 
-bool tf_link_next_event(tf_link *link, tf_link_event *out)
+static bool next_event(tf_link *link, tf_link_event *out)
 {
     tf_link_events *events = &link->events;
     if (next_keys(events, out) || next_verdict(link, out)) {
@@ -79,7 +79,25 @@ bool tf_link_next_event(tf_link *link, tf_link_event *out)
     return false;
 }
 
+bool tf_link_next_event(tf_link *link, tf_link_event *out)
+{
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        if (next_event(leg, out)) {
+            out->leg = leg->leg.id;
+            return true;
+        }
+    }
+    return false;
+}
+
 void tf_link_probe(tf_link *link, tf_time now)
+{
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        tf_link_probe_leg(leg, now);
+    }
+}
+
+void tf_link_probe_leg(tf_link *link, tf_time now)
 {
     tf_link_enter(link, now);
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
@@ -107,10 +125,23 @@ bool tf_link_probe_rtt(const tf_link *link, tf_route route, uint64_t probe, tf_t
 tf_time tf_link_heard(const tf_link *link)
 {
     tf_time heard = 0;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        heard = tf_time_max(heard, link->routes[i].heard_at);
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            heard = tf_time_max(heard, leg->routes[i].heard_at);
+        }
     }
     return heard;
+}
+
+tf_time tf_link_slots_srtt(const tf_link *link)
+{
+    tf_time rtt = 0;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            rtt = tf_time_max(rtt, tf_link_has_slot(leg, (tf_route)i) ? tf_link_srtt(leg, (tf_route)i) : 0);
+        }
+    }
+    return rtt;
 }
 
 bool tf_link_packet_acked(const tf_link *link, uint64_t generation, uint64_t *number)
@@ -147,13 +178,13 @@ static void fill_received(const tf_link_received *received, tf_route_stats *stat
 void tf_link_get_stats(const tf_link *link, tf_link_stats *out)
 {
     *out = (tf_link_stats){
-        .ring_segments = link->ring.next - link->ring.floor,
-        .ring_bytes = link->ring.bytes,
-        .reorder_segments = link->recv.held_segments,
-        .reorder_bytes = link->recv.held_bytes,
-        .messages_sent = link->messages_sent,
-        .messages_received = link->recv.messages,
-        .resumes = link->resumes,
+        .ring_segments = link->bond->ring.next - link->bond->ring.floor,
+        .ring_bytes = link->bond->ring.bytes,
+        .reorder_segments = link->bond->recv.held_segments,
+        .reorder_bytes = link->bond->recv.held_bytes,
+        .messages_sent = link->bond->messages_sent,
+        .messages_received = link->bond->recv.messages,
+        .resumes = link->bond->resumes,
     };
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         const tf_link_route *route = &link->routes[i];
@@ -164,7 +195,7 @@ void tf_link_get_stats(const tf_link *link, tf_link_stats *out)
         stats->generation = i == TF_ROUTE_STREAM ? link->stream.generation : link->datagram.newest;
         stats->downs = route->downs;
         fill_measured(&route->rtt, stats);
-        fill_received(&link->recv.routes[i], stats);
+        fill_received(&link->received[i], stats);
         stats->told_first = link->told[i].first + link->told[i].before_first;
         stats->told_repeats = link->told[i].repeats + link->told[i].before_repeats;
     }

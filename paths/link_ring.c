@@ -4,7 +4,7 @@
 
 void tf_link_ring_init(tf_link_ring *ring, const tf_mem *mem, tf_link_pool *pool, uint64_t first)
 {
-    *ring = (tf_link_ring){.mem = mem, .pool = pool, .floor = first, .next = first, .queued_low = first};
+    *ring = (tf_link_ring){.mem = mem, .pool = pool, .floor = first, .next = first};
 }
 
 void tf_link_ring_free(tf_link_ring *ring)
@@ -68,12 +68,12 @@ tf_err tf_link_ring_push(tf_link_ring *ring, tf_time now, uint8_t flags, tf_slic
 
 static void release(tf_link_ring *ring, tf_link_entry *entry)
 {
-    if (entry->copy == TF_LINK_COPY_QUEUED) {
-        ring->queued--;
+    for (unsigned leg = 0; leg < TF_LEGS_MAX; leg++) {
+        ring->queued[leg] -= entry->legs[leg].copy == TF_LINK_COPY_QUEUED ? 1 : 0;
+        entry->legs[leg].copy = TF_LINK_COPY_NONE;
     }
     tf_link_pool_give(ring->pool, entry->data, entry->len);
     entry->data = NULL;
-    entry->copy = TF_LINK_COPY_NONE;
 }
 
 void tf_link_ring_unpush(tf_link_ring *ring, size_t segments)
@@ -129,36 +129,37 @@ bool tf_link_ring_ack_range(tf_link_ring *ring, tf_range range)
     return any;
 }
 
-void tf_link_ring_queue(tf_link_ring *ring, uint64_t seq, uint8_t repeats)
+void tf_link_ring_queue(tf_link_ring *ring, unsigned leg, uint64_t seq, uint8_t repeats)
 {
     tf_link_entry *entry = tf_link_ring_at(ring, seq);
     TF_ASSERT(entry->data != NULL && repeats > 0);
-    if (entry->copy != TF_LINK_COPY_QUEUED) {
-        entry->copy = TF_LINK_COPY_QUEUED;
-        entry->repeats = repeats;
-        ring->queued++;
+    if (entry->legs[leg].copy != TF_LINK_COPY_QUEUED) {
+        entry->legs[leg].copy = TF_LINK_COPY_QUEUED;
+        entry->legs[leg].repeats = repeats;
+        ring->queued[leg]++;
     }
-    if (ring->queued == 1 || seq < ring->queued_low) {
-        ring->queued_low = seq;
+    if (ring->queued[leg] == 1 || seq < ring->queued_low[leg]) {
+        ring->queued_low[leg] = seq;
     }
-    if (ring->queued == 1 || seq > ring->queued_high) {
-        ring->queued_high = seq;
+    if (ring->queued[leg] == 1 || seq > ring->queued_high[leg]) {
+        ring->queued_high[leg] = seq;
     }
 }
 
-bool tf_link_ring_next_queued(tf_link_ring *ring, uint64_t from, uint64_t *seq)
+bool tf_link_ring_next_queued(tf_link_ring *ring, unsigned leg, uint64_t from, uint64_t *seq)
 {
-    if (ring->queued == 0) {
+    if (ring->queued[leg] == 0) {
         return false;
     }
-    if (ring->queued_low < ring->floor) {
-        ring->queued_low = ring->floor;
+    if (ring->queued_low[leg] < ring->floor) {
+        ring->queued_low[leg] = ring->floor;
     }
-    while (tf_link_ring_at(ring, ring->queued_low)->copy != TF_LINK_COPY_QUEUED) {
-        ring->queued_low++;
+    while (tf_link_ring_at(ring, ring->queued_low[leg])->legs[leg].copy != TF_LINK_COPY_QUEUED) {
+        ring->queued_low[leg]++;
     }
-    for (uint64_t at = from < ring->queued_low ? ring->queued_low : from; at <= ring->queued_high; at++) {
-        if (tf_link_ring_at(ring, at)->copy == TF_LINK_COPY_QUEUED) {
+    for (uint64_t at = from < ring->queued_low[leg] ? ring->queued_low[leg] : from; at <= ring->queued_high[leg];
+         at++) {
+        if (tf_link_ring_at(ring, at)->legs[leg].copy == TF_LINK_COPY_QUEUED) {
             *seq = at;
             return true;
         }
@@ -166,14 +167,14 @@ bool tf_link_ring_next_queued(tf_link_ring *ring, uint64_t from, uint64_t *seq)
     return false;
 }
 
-void tf_link_ring_queued_sent(tf_link_ring *ring, uint64_t seq)
+void tf_link_ring_queued_sent(tf_link_ring *ring, unsigned leg, uint64_t seq)
 {
     tf_link_entry *entry = tf_link_ring_at(ring, seq);
-    TF_ASSERT(entry->copy == TF_LINK_COPY_QUEUED && entry->repeats > 0);
-    entry->repeats--;
-    if (entry->repeats == 0) {
-        entry->copy = TF_LINK_COPY_FLYING;
-        ring->queued--;
+    TF_ASSERT(entry->legs[leg].copy == TF_LINK_COPY_QUEUED && entry->legs[leg].repeats > 0);
+    entry->legs[leg].repeats--;
+    if (entry->legs[leg].repeats == 0) {
+        entry->legs[leg].copy = TF_LINK_COPY_FLYING;
+        ring->queued[leg]--;
     }
 }
 

@@ -18,15 +18,19 @@ typedef enum tf_link_copy {
     TF_LINK_COPY_FLYING  /* in at least one packet that is neither acked nor lost */
 } tf_link_copy;
 
+typedef struct tf_link_flight {
+    uint16_t flying; /* packets in flight that hold it */
+    uint8_t copy;    /* tf_link_copy */
+    uint8_t repeats; /* while QUEUED: how many packets it still goes into */
+} tf_link_flight;
+
 typedef struct tf_link_entry {
     uint8_t *data; /* NULL once acked */
     tf_time queued_at;
     uint16_t len;
-    uint16_t flying; /* packets in flight that hold it */
-    uint8_t flags;   /* TF_SEGMENT_* */
-    uint8_t copy;    /* tf_link_copy */
-    uint8_t repeats; /* while QUEUED: how many packets it still goes into */
-    bool sent;       /* by the datagram route, at least once */
+    uint8_t flags;          /* TF_SEGMENT_* */
+    bool sent[TF_LEGS_MAX]; /* by the datagram route, at least once */
+    tf_link_flight legs[TF_LEGS_MAX];
 } tf_link_entry;
 
 typedef struct tf_link_ring {
@@ -39,9 +43,9 @@ typedef struct tf_link_ring {
     size_t bytes;    /* of the segments floor .. next - 1 */
     size_t max_segments;
     size_t max_bytes;
-    size_t queued;        /* entries in state QUEUED */
-    uint64_t queued_low;  /* no QUEUED entry lies below, */
-    uint64_t queued_high; /* nor above */
+    size_t queued[TF_LEGS_MAX];        /* entries in state QUEUED */
+    uint64_t queued_low[TF_LEGS_MAX];  /* no QUEUED entry lies below, */
+    uint64_t queued_high[TF_LEGS_MAX]; /* nor above */
 } tf_link_ring;
 
 void tf_link_ring_init(tf_link_ring *ring, const tf_mem *mem, tf_link_pool *pool, uint64_t first);
@@ -69,11 +73,11 @@ bool tf_link_ring_ack_below(tf_link_ring *ring, uint64_t floor);
 bool tf_link_ring_ack_range(tf_link_ring *ring, tf_range range);
 
 /* Queues an unacked segment again for the datagram route, to go into `repeats` packets. */
-void tf_link_ring_queue(tf_link_ring *ring, uint64_t seq, uint8_t repeats);
+void tf_link_ring_queue(tf_link_ring *ring, unsigned leg, uint64_t seq, uint8_t repeats);
 /* The lowest QUEUED seq at or after `from`; false: none. */
-bool tf_link_ring_next_queued(tf_link_ring *ring, uint64_t from, uint64_t *seq);
+bool tf_link_ring_next_queued(tf_link_ring *ring, unsigned leg, uint64_t from, uint64_t *seq);
 /* A QUEUED one went into a packet. */
-void tf_link_ring_queued_sent(tf_link_ring *ring, uint64_t seq);
+void tf_link_ring_queued_sent(tf_link_ring *ring, unsigned leg, uint64_t seq);
 
 /* Frees the table of an empty ring. */
 void tf_link_ring_trim(tf_link_ring *ring);

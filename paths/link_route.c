@@ -227,10 +227,15 @@ tf_time tf_link_route_deadline(const tf_link_route *route)
     return due;
 }
 
+tf_time tf_link_route_backoff(const tf_link_route *route, tf_time delay, tf_time dead_for)
+{
+    tf_time late = tf_time_max(TF_PROBE_DOWN_LATE, route->keepalive);
+    return tf_time_min(2 * delay, dead_for < TF_PROBE_SOON_SPAN ? TF_PROBE_DOWN_SOON : late);
+}
+
 static void tick_down(tf_link_route *route, tf_time now)
 {
-    tf_time most = now - route->since < TF_PROBE_SOON_SPAN ? TF_PROBE_DOWN_SOON : TF_PROBE_DOWN_LATE;
-    route->down_delay = tf_time_min(2 * route->down_delay, most);
+    route->down_delay = tf_link_route_backoff(route, route->down_delay, now - route->since);
     tf_link_route_probe(route, now);
 }
 

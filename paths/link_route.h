@@ -84,6 +84,8 @@ void tf_link_route_pinged(tf_link_route *route, uint64_t token);
 void tf_link_route_outstanding(tf_link_route *route, tf_time now, bool outstanding);
 void tf_link_route_progress(tf_link_route *route, tf_time now);
 
+/* The pause that follows `delay` between unanswered probes or challenges. */
+tf_time tf_link_route_backoff(const tf_link_route *route, tf_time delay, tf_time dead_for);
 tf_time tf_link_route_deadline(const tf_link_route *route);
 void tf_link_route_tick(tf_link_route *route, tf_time now);
 

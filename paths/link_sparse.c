@@ -9,20 +9,20 @@
 
 bool tf_link_is_sparse(const tf_link *link)
 {
-    return link->config.sparse && link->load_until <= link->now + TF_SPARSE_BURST * TF_SPARSE_SPACING;
+    return link->bond->config.sparse && link->bond->load_until <= link->bond->now + TF_SPARSE_BURST * TF_SPARSE_SPACING;
 }
 
 bool tf_link_sparse_applies(const tf_link *link, tf_route route)
 {
     const tf_link_route *r = &link->routes[route];
     return tf_link_is_sparse(link) && r->shown == TF_VERDICT_UP && r->unanswered == 0 &&
-           link->now - r->shown_since >= SETTLING;
+           link->bond->now - r->shown_since >= SETTLING;
 }
 
 void tf_link_sparse_data(tf_link *link, tf_time now, tf_route route)
 {
     tf_time most = now + 2 * (TF_SPARSE_BURST * TF_SPARSE_SPACING);
-    link->load_until = tf_time_min(tf_time_max(link->load_until, now) + TF_SPARSE_SPACING, most);
+    link->bond->load_until = tf_time_min(tf_time_max(link->bond->load_until, now) + TF_SPARSE_SPACING, most);
     if (tf_link_sparse_applies(link, route)) {
         link->routes[route].unprobed = true;
     } else {
@@ -68,27 +68,40 @@ void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route)
     }
 }
 
+/* If the peer always copies to a standby route of ours, tf_link_sparse_failed_over cannot recognize a failover. */
+static bool is_ambiguous(const tf_link *link)
+{
+    bool any = false;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            any = any || (tf_link_standby_holds(leg, (tf_route)i) &&
+                          link->bond->recv.news - leg->received[i].lately <= REPLY_SEGMENTS);
+        }
+    }
+    return any;
+}
+
 bool tf_link_sparse_is_reply(const tf_link *link, size_t room)
 {
-    const tf_link_ring *ring = &link->ring;
+    const tf_link_ring *ring = &link->bond->ring;
     bool acks_request = link->owed[TF_ROUTE_STREAM].units > 0 && link->stream.counted == link->stream.written;
     bool small = ring->next - ring->floor <= REPLY_SEGMENTS && ring->bytes <= TF_SEGMENT_DATA_MAX &&
                  room >= (size_t)2 * TF_PACKET_BASE;
     /* in a small window, an unacked reply could block the next message */
     bool wide = ring->max_segments >= TF_WINDOW_SEGMENTS / 2 && ring->max_bytes >= TF_WINDOW_BYTES / 2;
-    /* if the peer always copies to our standby route, tf_link_sparse_failed_over cannot recognize a failover */
-    bool ambiguous = tf_link_standby_holds(link, TF_ROUTE_DATAGRAM) &&
-                     link->recv.news - link->recv.routes[TF_ROUTE_DATAGRAM].lately <= REPLY_SEGMENTS;
     bool measured = link->routes[TF_ROUTE_STREAM].rtt.samples >= RTT_SAMPLES && link->stream.written % RTT_REFRESH != 0;
-    return acks_request && measured && small && wide && !ambiguous && tf_link_sparse_applies(link, TF_ROUTE_STREAM);
+    return acks_request && measured && small && wide && tf_link_sparse_applies(link, TF_ROUTE_STREAM) &&
+           !is_ambiguous(link);
 }
 
-void tf_link_sparse_failed_over(tf_link *link, tf_time now)
+void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route)
 {
-    tf_link_route *r = &link->routes[TF_ROUTE_STREAM];
-    if (r->progress_at > now && tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
-        r->progress_at -= TF_REPLY_ACK_DELAY;
-        tf_link_route_probe(r, now);
-        tf_link_stream_tick(link, now);
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        tf_link_route *r = &leg->routes[TF_ROUTE_STREAM];
+        if (r->progress_at > now && r != &link->routes[route] && tf_link_standby_holds(link, route)) {
+            r->progress_at -= TF_REPLY_ACK_DELAY;
+            tf_link_route_probe(r, now);
+            tf_link_stream_tick(leg, now);
+        }
     }
 }

@@ -1,23 +1,24 @@
-/* The copy policy: a standby route takes our segments only while no other route flows, and goes back some time after one
- * flows again. The peer need not know of it (link_watch.c). */
+/* A route without a slot is on standby. It takes our segments as soon as link_slots.c wants it, and goes back some time
+ * after it is no longer wanted. The peer need not know of it (link_watch.c). */
 #include "paths/link_private.h"
-
-/* A route that is the only one for messages is no standby. */
-static bool is_standby(const tf_link *link, tf_route route)
-{
-    tf_routes standby = link->config.standby & link->config.send_data;
-    return standby != link->config.send_data && (standby & (1u << route)) != 0;
-}
 
 bool tf_link_standby_holds(const tf_link *link, tf_route route)
 {
-    return is_standby(link, route) && !link->standby[route].released;
+    if (!tf_link_may_send_data(link, route)) { /* it has only acks to carry, for the other route of its leg */
+        return link->bond->config.copies != 0 && !link->standby[route ^ 1u].released;
+    }
+    return !link->standby[route].released;
+}
+
+bool tf_link_has_slot(const tf_link *link, tf_route route)
+{
+    return link->standby[route].released && tf_link_route_is_live(&link->routes[route]);
 }
 
 bool tf_link_standby_is_idle(const tf_link *link, tf_route route)
 {
-    bool metered = tf_time_max(link->config.keepalive, link->config.peer_keepalive) > TF_KEEPALIVE;
-    return tf_link_standby_holds(link, route) && (metered || tf_link_is_sparse(link));
+    bool metered = tf_time_max(link->bond->config.keepalive, link->bond->config.peer_keepalive) > TF_KEEPALIVE;
+    return tf_link_standby_holds(link, route) && (metered || link->leg.metered || tf_link_is_sparse(link));
 }
 
 bool tf_link_is_flowing(const tf_link *link, tf_route route)
@@ -26,25 +27,26 @@ bool tf_link_is_flowing(const tf_link *link, tf_route route)
     return tf_link_may_send_data(link, route) && transport && link->routes[route].shown == TF_VERDICT_UP;
 }
 
+bool tf_link_is_delivering(const tf_link *link, tf_route route)
+{
+    return link->standby[route].released && tf_link_is_flowing(link, route);
+}
+
 /* It begins with what is unacked now: what was acked meanwhile was never meant for it. */
 static void release(tf_link *link, tf_time now, tf_route route)
 {
     link->standby[route].released = true;
     uint64_t *next = route == TF_ROUTE_STREAM ? &link->stream.next : &link->datagram.next;
-    if (*next < link->ring.floor) {
-        *next = link->ring.floor;
+    if (*next < link->bond->ring.floor) {
+        *next = link->bond->ring.floor;
     }
     tf_link_stream_outstanding(link, now);
 }
 
-static void update(tf_link *link, tf_time now, tf_route route)
+static void update(tf_link *link, tf_time now, tf_route route, bool wanted)
 {
     tf_link_standby *standby = &link->standby[route];
-    bool others = false;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        others = others || (i != (size_t)route && tf_link_is_flowing(link, (tf_route)i));
-    }
-    if (!others) {
+    if (wanted) {
         standby->back_at = TF_NEVER;
         if (!standby->released) {
             release(link, now, route);
@@ -60,14 +62,15 @@ static void update(tf_link *link, tf_time now, tf_route route)
 
 void tf_link_standby_update(tf_link *link, tf_time now)
 {
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        if (is_standby(link, (tf_route)i)) {
-            update(link, now, (tf_route)i);
+    unsigned wanted = tf_link_slots_wanted(link->bond);
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            update(leg, now, (tf_route)i, (wanted >> tf_link_route_id(leg, i) & 1u) != 0);
         }
     }
 }
 
-void tf_link_standby_measure(tf_link *link, tf_time now)
+static void measure(tf_link *link, tf_time now)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_route *route = &link->routes[i];
@@ -75,6 +78,13 @@ void tf_link_standby_measure(tf_link *link, tf_time now)
             !tf_link_standby_is_idle(link, (tf_route)i) && now - route->probe_at >= TF_STANDBY_PROBE) {
             tf_link_route_probe(route, now);
         }
+    }
+}
+
+void tf_link_standby_measure(tf_link *link, tf_time now)
+{
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        measure(leg, now);
     }
 }
 

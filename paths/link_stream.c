@@ -9,7 +9,7 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     tf_link_stream_down(link, now);
     stream->up = true;
     stream->generation = generation;
-    stream->next = link->ring.floor;
+    stream->next = link->bond->ring.floor;
     stream->written = 0;
     stream->counted = 0;
     stream->caught_up = 0;
@@ -17,7 +17,7 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     tf_link_route_start(route, now, TF_VERDICT_UP);
     route->pong_count = 0; /* the peer waits for no answer to what it asked by the socket before */
     tf_link_stream_outstanding(link, now);
-    tf_link_recv_generation(&link->recv, TF_ROUTE_STREAM, generation);
+    tf_link_recv_generation(&link->bond->recv, tf_link_route_id(link, TF_ROUTE_STREAM), generation);
     tf_link_datagram_choose(link, now);
     tf_link_settle(link, now);
 }
@@ -37,7 +37,7 @@ static uint64_t count_unacked(const tf_link *link, uint64_t first, uint64_t end)
 {
     uint64_t count = 0;
     for (uint64_t seq = first; seq < end; seq++) {
-        count += tf_link_ring_is_acked(&link->ring, seq) ? 0 : 1;
+        count += tf_link_ring_is_acked(&link->bond->ring, seq) ? 0 : 1;
     }
     return count;
 }
@@ -54,7 +54,7 @@ void tf_link_stream_down(tf_link *link, tf_time now)
     route->reachable = false;
     route->outstanding = false;
     tf_link_watch_reset(link, TF_ROUTE_STREAM);
-    link->stats[TF_ROUTE_STREAM].lost += count_unacked(link, link->ring.floor, stream->next);
+    link->stats[TF_ROUTE_STREAM].lost += count_unacked(link, link->bond->ring.floor, stream->next);
     tf_link_route_set(route, now, TF_VERDICT_DOWN);
     tf_link_datagram_choose(link, now);
     tf_link_settle(link, now);
@@ -64,9 +64,9 @@ void tf_link_stream_down(tf_link *link, tf_time now)
 void tf_link_stream_outstanding(tf_link *link, tf_time now)
 {
     const tf_link_stream *stream = &link->stream;
-    uint64_t next = stream->next > link->ring.floor ? stream->next : link->ring.floor;
+    uint64_t next = stream->next > link->bond->ring.floor ? stream->next : link->bond->ring.floor;
     bool waits = tf_link_may_send_data(link, TF_ROUTE_STREAM) && !tf_link_standby_holds(link, TF_ROUTE_STREAM) &&
-                 next < link->ring.next;
+                 next < link->bond->ring.next;
     bool outstanding = stream->up && (stream->counted < stream->written || waits);
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
     tf_link_route_outstanding(route, now, outstanding);
@@ -113,7 +113,7 @@ static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
 {
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
-    frame.u.segment = tf_link_ring_segment(&link->ring, seq);
+    frame.u.segment = tf_link_ring_segment(&link->bond->ring, seq);
     frame.u.segment.flags |= reply ? TF_SEGMENT_REPLY : 0;
     if (!tf_frame_write(w, &frame)) {
         return false;
@@ -134,12 +134,12 @@ static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
 static void write_segments(tf_link *link, bool reply, tf_writer *w)
 {
     tf_link_stream *stream = &link->stream;
-    if (stream->next < link->ring.floor) {
-        link->stats[TF_ROUTE_STREAM].retired += link->ring.floor - stream->next;
-        stream->next = link->ring.floor;
+    if (stream->next < link->bond->ring.floor) {
+        link->stats[TF_ROUTE_STREAM].retired += link->bond->ring.floor - stream->next;
+        stream->next = link->bond->ring.floor;
     }
-    while (stream->next < link->ring.next) {
-        if (tf_link_ring_is_acked(&link->ring, stream->next)) {
+    while (stream->next < link->bond->ring.next) {
+        if (tf_link_ring_is_acked(&link->bond->ring, stream->next)) {
             link->stats[TF_ROUTE_STREAM].retired++;
         } else if (!write_segment(link, stream->next, reply, w)) {
             return;
@@ -150,14 +150,14 @@ static void write_segments(tf_link *link, bool reply, tf_writer *w)
 
 static bool has_segments(const tf_link *link)
 {
-    return tf_link_may_send_data(link, TF_ROUTE_STREAM) && link->state == TF_LINK_OPEN &&
-           !tf_link_standby_holds(link, TF_ROUTE_STREAM) && link->stream.next < link->ring.next;
+    return tf_link_may_send_data(link, TF_ROUTE_STREAM) && link->bond->state == TF_LINK_OPEN &&
+           !tf_link_standby_holds(link, TF_ROUTE_STREAM) && link->stream.next < link->bond->ring.next;
 }
 
 size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
 {
     tf_link_enter(link, now);
-    if (!link->stream.up || link->state == TF_LINK_CLOSED) {
+    if (!link->stream.up || link->bond->state == TF_LINK_CLOSED) {
         return 0;
     }
     tf_writer w;

@@ -45,15 +45,23 @@ void tf_link_watch_arrived(tf_link *link, tf_route route)
     watch_end(&link->watch_out[route]);
 }
 
-void tf_link_watch_received(tf_link *link, tf_time now, tf_route route)
+static void expect_copies(tf_link *link, tf_time now, unsigned came_by)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        bool expected = link->routes[i].reachable && (link->config.recv_data & (1u << i)) != 0;
-        bool brought_it = tf_link_is_sparse(link) && link->recv.routes[i].lately == link->recv.news;
-        if (i != (size_t)route && expected && !brought_it && !tf_link_standby_is_idle(link, (tf_route)i)) {
+        bool expected = link->routes[i].reachable && (link->bond->config.recv_data & (1u << i)) != 0;
+        bool brought_it = tf_link_is_sparse(link) && link->received[i].lately == link->bond->recv.news;
+        if (tf_link_route_id(link, i) != came_by && expected && !brought_it &&
+            !tf_link_standby_is_idle(link, (tf_route)i)) {
             watch_begin(&link->watch_in[i], now, link->routes[i].probes);
             link->watch_in[i].fed_at = now;
         }
+    }
+}
+
+void tf_link_watch_received(tf_link *link, tf_time now, tf_route route)
+{
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        expect_copies(leg, now, tf_link_route_id(link, route));
     }
 }
 
@@ -86,8 +94,10 @@ static bool is_proved_in(const tf_link *link, tf_route route)
 static bool others_heard(const tf_link *link, tf_route route, tf_time since)
 {
     bool any = false;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        any = any || (i != (size_t)route && link->routes[i].heard_at > since);
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            any = any || ((leg != link || i != (size_t)route) && leg->routes[i].heard_at > since);
+        }
     }
     return any;
 }

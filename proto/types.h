@@ -115,6 +115,10 @@ typedef enum tf_route {
     TF_ROUTE_COUNT = 2
 } tf_route;
 
+/* A leg is a stream route and a datagram route on one uplink. A route's id is leg * TF_ROUTE_COUNT + kind. */
+#define TF_LEGS_MAX 4u
+#define TF_ROUTES_MAX 8u
+
 /* A set of routes: bit 1 << route. */
 typedef uint8_t tf_routes;
 #define TF_ROUTES_STREAM ((tf_routes)(1u << TF_ROUTE_STREAM))

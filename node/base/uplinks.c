@@ -28,6 +28,39 @@ bool tf_uplinks_update(tf_uplinks *uplinks, tf_time now, const char *const *name
     return gained;
 }
 
+/* 2: the leg's stream is on one of these uplinks; 1: it lists one of them; 0: neither. */
+static int claim(const tf_uplinks *leg, const char *const *names, size_t count)
+{
+    int most = 0;
+    for (size_t i = 0; i < count && most < 2; i++) {
+        size_t at = find(leg, names[i]);
+        if (at < leg->count) {
+            most = at == tf_uplinks_of(leg, TF_ROUTE_STREAM) ? 2 : 1;
+        }
+    }
+    return most;
+}
+
+unsigned tf_uplinks_share(tf_uplinks *const legs[TF_LEGS_MAX], tf_time now, const char *const *names, size_t count)
+{
+    bool given[TF_LEGS_MAX] = {false};
+    bool served[TF_LEGS_MAX] = {false};
+    unsigned gained = 0;
+    for (int needed = 2; needed >= 0; needed--) {
+        for (unsigned pair = 0; pair < TF_LEGS_MAX * TF_LEGS_MAX; pair++) {
+            unsigned group = pair / TF_LEGS_MAX;
+            unsigned leg = pair % TF_LEGS_MAX;
+            size_t size = group >= count ? 0 : group + 1 < TF_LEGS_MAX ? 1 : count - group;
+            const char *const *first = size > 0 ? &names[group] : names;
+            if (!given[group] && !served[leg] && claim(legs[leg], first, size) >= needed) {
+                given[group] = served[leg] = legs[leg]->paired = true;
+                gained |= tf_uplinks_update(legs[leg], now, first, size) ? 1u << leg : 0;
+            }
+        }
+    }
+    return gained;
+}
+
 size_t tf_uplinks_of(const tf_uplinks *uplinks, tf_route route)
 {
     size_t i = 0;
@@ -68,7 +101,7 @@ void tf_uplinks_failed(tf_uplinks *uplinks, tf_time now, tf_route route)
 /* The uplink that the stream should leave to the datagram route, or `count`. */
 static size_t taken(const tf_uplinks *uplinks, tf_routes live)
 {
-    bool apart = !uplinks->together && (live & TF_ROUTES_DATAGRAM) != 0;
+    bool apart = !uplinks->together && !uplinks->paired && (live & TF_ROUTES_DATAGRAM) != 0;
     return apart ? tf_uplinks_of(uplinks, TF_ROUTE_DATAGRAM) : uplinks->count;
 }
 
@@ -85,7 +118,7 @@ static bool is_better(const tf_uplinks *uplinks, tf_routes live, tf_route route,
 tf_time tf_uplinks_improve_at(const tf_uplinks *uplinks, tf_routes live, tf_route route)
 {
     tf_time at = TF_NEVER;
-    if (uplinks->count == 0 || (live & (1u << route)) == 0) {
+    if (uplinks->count == 0 || (live & (1u << route)) == 0 || (uplinks->paired && route == TF_ROUTE_DATAGRAM)) {
         return TF_NEVER;
     }
     if (tf_uplinks_of(uplinks, route) == uplinks->count) {
@@ -156,7 +189,7 @@ void tf_uplinks_move_datagram(tf_uplinks *uplinks, tf_time now, bool fresh)
         best = datagram_rank(uplinks, now, i) < datagram_rank(uplinks, now, best) ? i : best;
     }
     uplinks->list[best].tried = true;
-    place(uplinks, TF_ROUTE_DATAGRAM, best);
+    place(uplinks, TF_ROUTE_DATAGRAM, uplinks->paired ? tf_uplinks_of(uplinks, TF_ROUTE_STREAM) : best);
 }
 
 void tf_uplinks_session_over(tf_uplinks *uplinks)

@@ -1,6 +1,7 @@
-/* The part of the dial policy that places the two routes on a list of uplinks. Pure; a zeroed value has no uplinks.
+/* The part of the dial policy that places the two routes of a leg on its uplinks. Pure; a zeroed value has no uplinks.
  *
- * The goal is to occupy the two most preferred uplinks that work. The stream does most of the searching, because a dial
+ * If the peer supports legs, tf_uplinks_share divides the uplinks among them. Otherwise one leg has them all.
+ * Its goal is then to occupy the two most preferred uplinks that work. The stream does most of the searching, because a dial
  * can test an uplink while the old stream still carries messages. The datagram route has one socket, so it leaves a
  * working uplink only for a better one that the stream does not test, and only while the stream is live.
  *
@@ -32,10 +33,14 @@ typedef struct tf_uplinks {
     tf_uplink list[TF_UPLINKS_MAX]; /* in order of preference */
     size_t count;
     bool together; /* set by the owner: only one route carries messages, so both belong on the best uplink */
+    bool paired;   /* the datagram route never leaves the stream's uplink */
 } tf_uplinks;
 
 /* Replaces the list by the interfaces that exist now. Known ones keep their state. True if one is new. */
 bool tf_uplinks_update(tf_uplinks *uplinks, tf_time now, const char *const *names, size_t count);
+/* Like tf_uplinks_update for all legs: each gets one uplink, and one also gets those beyond TF_LEGS_MAX. A leg keeps the
+ * uplink that it has. Returns the legs that gained one, as bits. */
+unsigned tf_uplinks_share(tf_uplinks *const legs[TF_LEGS_MAX], tf_time now, const char *const *names, size_t count);
 /* The index of the route's uplink, or `count` if it has none. */
 size_t tf_uplinks_of(const tf_uplinks *uplinks, tf_route route);
 /* The route has stopped working on its uplink. */

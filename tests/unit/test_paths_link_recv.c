@@ -9,6 +9,7 @@
 typedef struct merge {
     tf_link_pool pool;
     tf_link_recv recv;
+    tf_link_received received[TF_ROUTE_COUNT];
     uint8_t bytes[MERGE_MESSAGES * 4];
     tf_segment segments[MERGE_MESSAGES * 4];
     size_t segment_count;
@@ -86,6 +87,9 @@ START_TEST(recv_any_order_within_the_window_gives_all_once)
     const tf_link_recv_config config = {
         .rand = &random.rand, .max_segments = MERGE_WINDOW, .max_bytes = 1000, .max_message = 100};
     ck_assert_int_eq(tf_link_recv_init(&m.recv, &config, tf_test_mem(), &m.pool), TF_OK);
+    memset(m.received, 0, sizeof(m.received));
+    m.recv.routes[0] = &m.received[0];
+    m.recv.routes[1] = &m.received[1];
     for (uint64_t floor = 0; floor < m.segment_count; floor = check_ack()) {
         uint64_t seq = floor + tf_test_random_below(&random, MERGE_WINDOW);
         uint64_t back = tf_test_random_below(&random, 5) == 0 ? tf_test_random_below(&random, 100) : 0;
@@ -99,7 +103,7 @@ START_TEST(recv_any_order_within_the_window_gives_all_once)
     ck_assert_uint_eq(m.recv.messages, MERGE_MESSAGES);
     ck_assert_uint_eq(m.recv.held_segments, 0);
     ck_assert_uint_eq(m.recv.held_bytes, 0);
-    ck_assert_uint_eq(m.recv.routes[0].total_first + m.recv.routes[1].total_first, m.segment_count);
+    ck_assert_uint_eq(m.received[0].total_first + m.received[1].total_first, m.segment_count);
     tf_link_recv_trim(&m.recv);
     tf_link_recv_free(&m.recv);
     tf_link_pool_trim(&m.pool);
@@ -116,6 +120,9 @@ static void recv_start(size_t max_segments, size_t max_message)
     const tf_link_recv_config config = {
         .rand = &random.rand, .max_segments = max_segments, .max_bytes = 20000, .max_message = max_message};
     ck_assert_int_eq(tf_link_recv_init(&m.recv, &config, tf_test_mem(), &m.pool), TF_OK);
+    memset(m.received, 0, sizeof(m.received));
+    m.recv.routes[0] = &m.received[0];
+    m.recv.routes[1] = &m.received[1];
 }
 
 static void recv_end(void)
@@ -146,7 +153,7 @@ START_TEST(recv_counts_of_a_route_begin_anew_with_a_generation)
 {
     const uint8_t whole = TF_SEGMENT_FIRST | TF_SEGMENT_LAST;
     recv_start(MERGE_WINDOW, 100);
-    const tf_link_received *received = &m.recv.routes[TF_ROUTE_STREAM];
+    const tf_link_received *received = &m.received[TF_ROUTE_STREAM];
     tf_link_recv_generation(&m.recv, TF_ROUTE_STREAM, 1);
     for (uint64_t generation = 1; generation < 4; generation++) {
         give(generation, whole, "abc", generation);

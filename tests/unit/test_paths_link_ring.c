@@ -23,10 +23,10 @@ static void check_ring(const tf_link_ring *ring)
     for (uint64_t seq = ring->floor; seq < ring->next; seq++) {
         ck_assert_int_eq(tf_link_ring_is_acked(ring, seq), ring_is.acked[seq - ring_is.first]);
         bytes += tf_link_ring_at(ring, seq)->len;
-        queued += tf_link_ring_at(ring, seq)->copy == TF_LINK_COPY_QUEUED ? 1 : 0;
+        queued += tf_link_ring_at(ring, seq)->legs[1].copy == TF_LINK_COPY_QUEUED ? 1 : 0;
     }
     ck_assert_uint_eq(ring->bytes, bytes);
-    ck_assert_uint_eq(ring->queued, queued);
+    ck_assert_uint_eq(ring->queued[1], queued);
 }
 
 static void push_one(tf_link_ring *ring)
@@ -56,7 +56,7 @@ static void queue_one(tf_link_ring *ring, tf_test_random *random)
     uint64_t seq = ring->floor + tf_test_random_below(random, ring->next - ring->floor);
     if (!tf_link_ring_is_acked(ring, seq)) {
         ck_assert_uint_eq(tf_link_ring_segment(ring, seq).data.data[0], (uint8_t)seq);
-        tf_link_ring_queue(ring, seq, 1);
+        tf_link_ring_queue(ring, 1, seq, 1);
     }
 }
 
@@ -109,12 +109,12 @@ START_TEST(ring_is_like_a_list_of_flags)
     uint64_t last = 0;
     uint64_t seq = 0;
     size_t count = 0;
-    for (uint64_t from = 0; tf_link_ring_next_queued(&ring, from, &seq); from = seq + 1) {
+    for (uint64_t from = 0; tf_link_ring_next_queued(&ring, 1, from, &seq); from = seq + 1) {
         ck_assert(count == 0 || seq > last);
         last = seq;
         count++;
     }
-    ck_assert_uint_eq(count, ring.queued);
+    ck_assert_uint_eq(count, ring.queued[1]);
     end(&ring, &pool);
 }
 END_TEST
@@ -128,18 +128,18 @@ START_TEST(ring_queued_goes_as_often_as_asked)
     ck_assert_int_eq(tf_link_ring_push(&ring, 0, 3, tf_slice_str("a")), TF_OK);
     ck_assert_int_eq(tf_link_ring_push(&ring, 0, 3, tf_slice_str("b")), TF_OK);
     uint64_t seq = 99;
-    ck_assert(!tf_link_ring_next_queued(&ring, 0, &seq));
-    tf_link_ring_queue(&ring, 1, 2);
-    tf_link_ring_queue(&ring, 0, 1);
-    ck_assert(tf_link_ring_next_queued(&ring, 0, &seq));
+    ck_assert(!tf_link_ring_next_queued(&ring, 1, 0, &seq));
+    tf_link_ring_queue(&ring, 1, 1, 2);
+    tf_link_ring_queue(&ring, 1, 0, 1);
+    ck_assert(tf_link_ring_next_queued(&ring, 1, 0, &seq));
     ck_assert_uint_eq(seq, 0);
-    tf_link_ring_queued_sent(&ring, 0);
+    tf_link_ring_queued_sent(&ring, 1, 0);
     for (unsigned i = 0; i < 2; i++) {
-        ck_assert(tf_link_ring_next_queued(&ring, 0, &seq));
+        ck_assert(tf_link_ring_next_queued(&ring, 1, 0, &seq));
         ck_assert_uint_eq(seq, 1);
-        tf_link_ring_queued_sent(&ring, 1);
+        tf_link_ring_queued_sent(&ring, 1, 1);
     }
-    ck_assert(!tf_link_ring_next_queued(&ring, 0, &seq));
+    ck_assert(!tf_link_ring_next_queued(&ring, 1, 0, &seq));
     end(&ring, &pool);
 }
 END_TEST

@@ -1,0 +1,117 @@
+/* The legs of a link: their creation, order and timers. */
+#include "paths/link_private.h"
+
+static bool precedes(const tf_leg_config *a, const tf_leg_config *b)
+{
+    if (a->metered != b->metered) {
+        return b->metered;
+    }
+    return a->rank != b->rank ? a->rank < b->rank : a->id < b->id;
+}
+
+static void insert(tf_link *link)
+{
+    tf_link **at = &link->bond->legs;
+    while (*at != NULL && precedes(&(*at)->leg, &link->leg)) {
+        at = &(*at)->next;
+    }
+    link->next = *at;
+    *at = link;
+}
+
+tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config)
+{
+    tf_link *link = tf_alloc(bond->config.mem, sizeof(*link));
+    if (link == NULL) {
+        return NULL;
+    }
+    link->bond = bond;
+    link->leg = *config;
+    tf_link_congestion_init(&link->datagram.cc);
+    tf_link_mtu_init(&link->datagram.mtu);
+    link->datagram.next = link->datagram.shed = bond->ring.floor;
+    link->datagram.loss_at = link->datagram.paced_at = TF_NEVER;
+    link->datagram.carrying = true;
+    link->stream.next = link->stream.high = bond->ring.floor;
+    tf_link_watch_init(link);
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        tf_link_route_init(&link->routes[i], &bond->config, bond->now);
+        bond->recv.routes[tf_link_route_id(link, i)] = &link->received[i];
+        link->owed[i].due = TF_NEVER;
+        link->standby[i].back_at = TF_NEVER;
+    }
+    insert(link);
+    return link;
+}
+
+tf_err tf_link_open_leg(tf_link *link, tf_time now, const tf_leg_config *config, tf_link **out)
+{
+    TF_ASSERT(config->id < TF_LEGS_MAX);
+    tf_link_enter(link, now);
+    tf_link **at = &link->bond->legs;
+    while (*at != NULL && (*at)->leg.id != config->id) {
+        at = &(*at)->next;
+    }
+    tf_link *leg = *at;
+    if (leg == NULL) {
+        leg = tf_link_leg_new(link->bond, config);
+    } else {
+        *at = leg->next;
+        leg->leg = *config;
+        insert(leg);
+    }
+    *out = leg;
+    return leg == NULL ? TF_ERR_NOMEM : TF_OK;
+}
+
+static void for_each_sent(tf_link *link, void (*action)(tf_link_sent *sent))
+{
+    for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
+        if (link->datagram.generations[i].keys != TF_LINK_KEYS_NONE) {
+            action(&link->datagram.generations[i].sent);
+        }
+    }
+}
+
+void tf_link_leg_free(tf_link *link)
+{
+    for_each_sent(link, tf_link_sent_free);
+    tf_free(link->bond->config.mem, link, sizeof(*link));
+}
+
+void tf_link_leg_trim(tf_link *link)
+{
+    for_each_sent(link, tf_link_sent_trim);
+}
+
+tf_time tf_link_leg_deadline(const tf_link *link)
+{
+    tf_time due = TF_NEVER;
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        due = tf_time_min(due, tf_link_route_deadline(&link->routes[i]));
+    }
+    due = tf_time_min(due, tf_link_standby_deadline(link));
+    due = tf_time_min(due, tf_link_watch_deadline(link));
+    due = tf_time_min(due, tf_link_stream_deadline(link));
+    due = tf_time_min(due, tf_link_datagram_deadline(link));
+    due = tf_time_min(due, tf_link_move_deadline(link));
+    due = tf_time_min(due, tf_link_loss_deadline(link));
+    return tf_time_min(due, tf_link_ack_deadline(link));
+}
+
+void tf_link_leg_tick(tf_link *link, tf_time now)
+{
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        bool was_live = tf_link_route_is_live(&link->routes[i]);
+        tf_link_route_tick(&link->routes[i], now);
+        if (i == TF_ROUTE_DATAGRAM && was_live && !tf_link_route_is_live(&link->routes[i])) {
+            tf_link_datagram_lost(link, now);
+        }
+    }
+    tf_link_watch_tick(link, now);
+    tf_link_stream_tick(link, now);
+    tf_link_loss_tick(link, now);
+    tf_link_datagram_tick(link, now);
+    tf_link_move_tick(link, now);
+    tf_link_ack_tick(link, now);
+}

@@ -1,0 +1,114 @@
+/* Chooses the routes that carry our messages (PROTOCOL.md L14). Sets of routes are bits by route id. */
+#include "paths/link_private.h"
+
+typedef struct survey {
+    unsigned open;    /* may carry messages, and has a socket or keys */
+    unsigned live;    /* of these: up or stalled */
+    unsigned flowing; /* up, and not flapping */
+    unsigned working; /* up, and not under suspicion for a stall of the other route of its leg */
+    unsigned metered;
+} survey;
+
+static unsigned ids_of(const tf_link *leg, unsigned kinds)
+{
+    return kinds << tf_link_route_id(leg, 0);
+}
+
+static unsigned kinds_of(const tf_link *leg, unsigned ids)
+{
+    return ids >> tf_link_route_id(leg, 0) & TF_ROUTES_BOTH;
+}
+
+static void survey_route(survey *s, const tf_link *leg, tf_route kind)
+{
+    const tf_link_route *route = &leg->routes[kind];
+    const tf_link_route *other = &leg->routes[kind ^ 1u];
+    unsigned bit = tf_link_may_send_data(leg, kind) && route->reachable ? ids_of(leg, 1u << kind) : 0;
+    bool suspect = other->verdict == TF_VERDICT_STALLED && route->heard_at <= other->progress_at;
+    s->open |= bit;
+    s->live |= tf_link_route_is_live(route) ? bit : 0;
+    s->flowing |= route->shown == TF_VERDICT_UP ? bit : 0;
+    s->working |= route->verdict == TF_VERDICT_UP && !suspect ? bit : 0;
+    s->metered |= leg->leg.metered ? bit : 0;
+}
+
+/* Gives one slot to each leg before any gets a second, and balances the two kinds. */
+static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned slots)
+{
+    unsigned chosen = 0;
+    int more_streams = 0;
+    for (size_t round = 0; round < TF_ROUTE_COUNT; round++) {
+        for (const tf_link *leg = bond->legs; leg != NULL && slots > 0; leg = leg->next) {
+            unsigned kinds = kinds_of(leg, candidates);
+            kinds &= kinds == TF_ROUTES_BOTH ? ~(unsigned)bond->config.standby : kinds;
+            kinds &= ~kinds_of(leg, chosen);
+            if (kinds == TF_ROUTES_BOTH) {
+                kinds = more_streams > 0 ? TF_ROUTES_DATAGRAM : TF_ROUTES_STREAM;
+            }
+            if (kinds != 0) {
+                chosen |= ids_of(leg, kinds);
+                more_streams += kinds == TF_ROUTES_STREAM ? 1 : -1;
+                slots--;
+            }
+        }
+    }
+    return chosen;
+}
+
+/* A stalled route keeps its slot until it is down, and a substitute is added beside it. */
+static unsigned choose_among(const tf_link_bond *bond, const survey *s, unsigned allowed, unsigned slots)
+{
+    unsigned flowing = s->flowing & allowed;
+    if (flowing == 0) {
+        return s->open & allowed;
+    }
+    return choose(bond, s->live & allowed, slots) | choose(bond, flowing, slots) |
+           choose(bond, flowing & s->working, slots);
+}
+
+/* Without a number of copies, only a standby route can be left out, and only while the other one flows. */
+static unsigned fixed_slots(const tf_link *leg)
+{
+    const tf_link_config *config = &leg->bond->config;
+    bool spare = (config->standby == TF_ROUTES_STREAM && tf_link_is_flowing(leg, TF_ROUTE_DATAGRAM)) ||
+                 (config->standby == TF_ROUTES_DATAGRAM && tf_link_is_flowing(leg, TF_ROUTE_STREAM));
+    return ids_of(leg, config->send_data & ~(spare ? config->standby : 0u));
+}
+
+unsigned tf_link_slots_wanted(const tf_link_bond *bond)
+{
+    survey s = {0};
+    unsigned wanted = 0;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        if (bond->config.copies == 0) {
+            wanted |= fixed_slots(leg);
+        } else {
+            survey_route(&s, leg, TF_ROUTE_STREAM);
+            survey_route(&s, leg, TF_ROUTE_DATAGRAM);
+        }
+    }
+    wanted |= choose_among(bond, &s, ~s.metered, bond->config.copies);
+    return (s.working & ~s.metered) != 0 ? wanted : wanted | choose_among(bond, &s, s.metered, 1);
+}
+
+void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival)
+{
+    const tf_link_config *config = &link->bond->config;
+    bool preferred = true;
+    bool live = false;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        preferred = preferred && leg != link;
+        if (leg != link && leg->stream.generation != 0 && (preferred || (config->copies != 1 && !leg->leg.metered))) {
+            arrival->across = true;
+            live = live || (tf_link_live_routes(leg) & config->recv_data) != 0;
+        }
+    }
+    unsigned other = arrival->route ^ 1u;
+    bool sole = (config->copies == 1 || link->leg.metered) && arrival->route == TF_ROUTE_STREAM;
+    if (arrival->across) {
+        arrival->other = live ? TF_VERDICT_UP : TF_VERDICT_DOWN;
+    } else {
+        arrival->other =
+            !sole && (config->recv_data >> other & 1u) != 0 ? link->routes[other].verdict : TF_VERDICT_ABSENT;
+    }
+}
