@@ -118,6 +118,7 @@ tf_library(tf_node
         runtime/arguments.c
         runtime/connection.c
         runtime/connection_datagram.c
+        runtime/connection_leg.c
         runtime/connection_tcp.c
         runtime/dialler.c
         runtime/dialler_datagram.c
@@ -137,6 +138,7 @@ tf_library(tf_node
         runtime/node_rejection.c
         runtime/node_store.c
         runtime/peer.c
+        runtime/peer_session.c
         runtime/peer_stats.c
         runtime/peer_wait.c
     LINK

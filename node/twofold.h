@@ -379,7 +379,7 @@ typedef enum tf_node_event_type {
     TF_EVENT_CONNECTED,       /* resumed. Repeated for each new session */
     TF_EVENT_CONNECT_FAILED,  /* err, text. Dialling has stopped; see tf_connect_options */
     TF_EVENT_DISCONNECTED,    /* the session was lost; the node redials */
-    TF_EVENT_ROUTE,           /* route, verdict */
+    TF_EVENT_ROUTE,           /* route, verdict, text (its interface, if known) */
     TF_EVENT_ACK,             /* cookie, client_id, id, seq, timestamp_ms, duplicate, via */
     TF_EVENT_REFUSED,         /* cookie, client_id, code, text, retryable, retry_after_ms */
     TF_EVENT_SUBSCRIBED,      /* epoch, head, first, seq (of the next message) */
@@ -472,13 +472,15 @@ typedef struct tf_peer_route {
     char remote[TF_ADDRESS_TEXT_MAX];
     char interface[16]; /* by which a dialled route leaves; "": unknown */
     bool fallback;      /* it uses the binding of the other route */
+    bool slot;          /* our messages are copied to it now */
+    bool metered;
 } tf_peer_route;
 
 /* Counters cover all sessions with the peer. Other values describe the current or last session. */
 typedef struct tf_peer_stats {
     tf_time now; /* the clock of the other times */
     bool connected;
-    tf_peer_route routes[TF_ROUTE_COUNT];
+    tf_peer_route routes[TF_ROUTE_COUNT]; /* by kind: the best route's state, and the counters of all uplinks */
     uint64_t dials;
     uint64_t handshakes; /* dials that created or resumed a session */
     uint64_t sessions;
@@ -506,13 +508,15 @@ typedef struct tf_peer_stats {
     uint64_t repeats; /* messages dropped because they had been delivered */
     uint64_t gaps;
     bool binds_coincide; /* stream-bind and datagram-bind differ, but lead to the same interface */
+    size_t route_count;
+    tf_peer_route all_routes[TF_ROUTES_MAX]; /* by route id; see tf_route_kind */
 } tf_peer_stats;
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out);
 
 typedef struct tf_ping {
     uint64_t session;
-    uint64_t probes[TF_ROUTE_COUNT];
+    uint64_t probes[TF_ROUTES_MAX];
 } tf_ping;
 
 /* Sends a probe on every route at once. False: there is no session. */
@@ -526,6 +530,8 @@ typedef enum tf_ping_state {
 } tf_ping_state;
 
 /* The state of a ping on one route. The last 8 probes are remembered, including automatic ones. */
+tf_ping_state tf_peer_route_pinged(const tf_peer *peer, const tf_ping *ping, size_t id, tf_time *rtt);
+/* The same for any route of a kind. */
 tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route route, tf_time *rtt);
 
 typedef struct tf_node_stats {
@@ -552,6 +558,7 @@ typedef struct tf_node_route {
     uint64_t session;
     tf_route kind;
     tf_peer_route route;
+    size_t id; /* within the session */
 } tf_node_route;
 
 /* Iterates over all routes. Start with *cursor = 0, and do not run the node in between. False: no more. */

@@ -139,6 +139,22 @@ static uint64_t rank_by_list(const char *name, const char *list)
     return NO_MATCH;
 }
 
+bool tf_egress_matches(const char *list, const char *name)
+{
+    return rank_by_list(name, list) != NO_MATCH;
+}
+
+bool tf_egress_covers(const char *list, const char *part)
+{
+    char item[IFNAMSIZ];
+    while (next_item(&part, item)) {
+        if (is_auto(item) || (!is_auto(list) && strpbrk(item, "*?[") == NULL && !tf_egress_matches(list, item))) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* The longest prefix comes first, then the lowest metric. */
 static uint64_t rank_by_route(const char *name, const tf_address *to, size_t count)
 {

@@ -11,6 +11,10 @@ void tf_egress_find(const tf_bind *bind, const tf_address *to, char out[IFNAMSIZ
 
 /* A list is "auto", or 1 to TF_EGRESS_MAX interface names and globs separated by commas. */
 bool tf_egress_is_list(const char *list);
+/* True if a name or glob of the list matches the name. */
+bool tf_egress_matches(const char *list, const char *name);
+/* False if `part` has a plain name that `list` cannot match. */
+bool tf_egress_covers(const char *list, const char *part);
 /* Advances *list past its next plain name for which no interface exists. False: there is none. */
 bool tf_egress_next_missing(const char **list, char out[IFNAMSIZ]);
 

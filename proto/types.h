@@ -119,6 +119,11 @@ typedef enum tf_route {
 #define TF_LEGS_MAX 4u
 #define TF_ROUTES_MAX 8u
 
+static inline tf_route tf_route_kind(size_t id)
+{
+    return (tf_route)(id % TF_ROUTE_COUNT);
+}
+
 /* A set of routes: bit 1 << route. */
 typedef uint8_t tf_routes;
 #define TF_ROUTES_STREAM ((tf_routes)(1u << TF_ROUTE_STREAM))

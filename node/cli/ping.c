@@ -1,8 +1,9 @@
-/* ping: asks a relay by both routes at once, again and again: which answers, and which first. */
+/* ping: asks a relay by all routes at once, again and again: which answers, and which first. */
 #include "node/cli/cli.h"
 #include "node/cli/ping_report.h"
 #include "node/cli/stats.h"
 #include "node/sys/edge_mem.h"
+#include "paths/egress.h"
 
 #define PING_COUNT 5u
 #define PING_INTERVAL (200 * TF_MS)
@@ -75,12 +76,12 @@ static bool one_option(pinger *p, const tf_options *o, const tf_option *option)
 
 static bool is_asked(const pinger *p, size_t route)
 {
-    return (p->cli.routes & (1u << route)) != 0;
+    return route < p->stats.route_count && (p->cli.routes & (1u << tf_route_kind(route))) != 0;
 }
 
 static bool lives(const pinger *p, size_t route)
 {
-    tf_verdict verdict = p->stats.routes[route].stats.verdict;
+    tf_verdict verdict = p->stats.all_routes[route].stats.verdict;
     return p->stats.connected && (verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED);
 }
 
@@ -88,8 +89,8 @@ static bool lives(const pinger *p, size_t route)
 static tf_time patience(const pinger *p)
 {
     tf_time longest = 0;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        longest = tf_time_max(longest, p->stats.routes[i].stats.srtt);
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        longest = tf_time_max(longest, p->stats.all_routes[i].stats.srtt);
     }
     return PING_PATIENCE + 2 * longest;
 }
@@ -97,18 +98,19 @@ static tf_time patience(const pinger *p)
 /* All that was asked for and agreed is there. */
 static bool has_joined(const pinger *p)
 {
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        if (is_asked(p, i) && p->stats.routes[i].agreed && !lives(p, i)) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        if (is_asked(p, i) && p->stats.all_routes[i].agreed && !lives(p, i)) {
             return false;
         }
     }
     return true;
 }
 
-static tf_ping_answer answer_of(const pinger *p, tf_route route)
+static tf_ping_answer answer_of(const pinger *p, size_t route)
 {
-    tf_ping_answer answer = {.fate = TF_PING_FATE_NOT_SENT, .verdict = p->stats.routes[route].stats.verdict};
-    tf_ping_state state = p->has_ping ? tf_peer_pinged(p->cli.peer, &p->ping, route, &answer.rtt) : TF_PING_WAITING;
+    tf_ping_answer answer = {.fate = TF_PING_FATE_NOT_SENT, .verdict = p->stats.all_routes[route].stats.verdict};
+    tf_ping_state state =
+        p->has_ping ? tf_peer_route_pinged(p->cli.peer, &p->ping, route, &answer.rtt) : TF_PING_WAITING;
     switch (state) {
     case TF_PING_WAITING:
         break;
@@ -129,8 +131,8 @@ static tf_ping_answer answer_of(const pinger *p, tf_route route)
 /* Nothing more is to be waited for: each route has answered, or is not there. */
 static bool is_answered(const pinger *p)
 {
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        if (is_asked(p, i) && p->has_ping && lives(p, i) && answer_of(p, (tf_route)i).fate != TF_PING_FATE_ANSWERED) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        if (is_asked(p, i) && p->has_ping && lives(p, i) && answer_of(p, i).fate != TF_PING_FATE_ANSWERED) {
             return false;
         }
     }
@@ -149,17 +151,18 @@ static void ask(pinger *p, tf_time now)
 
 static void report(pinger *p)
 {
-    tf_ping_result result = {.number = p->tally.pings + 1, .asked = p->cli.routes};
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    tf_ping_result result = {.number = p->tally.pings + 1};
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         if (is_asked(p, i)) {
-            result.routes[i] = answer_of(p, (tf_route)i);
+            result.asked |= (tf_routes)(1u << i);
+            result.routes[i] = answer_of(p, i);
         }
     }
     tf_ping_tally_add(&p->tally, &result);
     if (p->cli.json) {
-        tf_ping_print_json(&result, tf_out());
+        tf_ping_print_json(&result, &p->stats, tf_out());
     } else {
-        tf_ping_print(&result, tf_out());
+        tf_ping_print(&result, &p->stats, tf_out());
     }
 }
 
@@ -236,12 +239,23 @@ static bool run(pinger *p, tf_time end)
 static int judge_uplinks(const pinger *p)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        if (p->stats.routes[i].fallback) {
+        if (p->stats.all_routes[i].fallback) {
             const char *bind = i == TF_ROUTE_STREAM ? p->cli.uri.datagram_bind : p->cli.uri.stream_bind;
             tf_complain("ping", "degraded: the %s route has fallen back to %s", tf_route_name((tf_route)i),
-                        bind[0] != '\0' ? bind : p->stats.routes[i].interface);
+                        bind[0] != '\0' ? bind : p->stats.all_routes[i].interface);
             return TF_EXIT_DEGRADED;
         }
+    }
+    char missing[IFNAMSIZ];
+    const char *list = p->cli.uri.uplinks;
+    if (tf_egress_next_missing(&list, missing)) {
+        tf_complain("ping", "degraded: there is no interface %s", missing);
+        return TF_EXIT_DEGRADED;
+    }
+    if (p->stats.route_count == TF_ROUTE_COUNT && strchr(p->cli.uri.uplinks, ',') != NULL &&
+        strcmp(p->stats.routes[TF_ROUTE_STREAM].interface, p->stats.routes[TF_ROUTE_DATAGRAM].interface) == 0) {
+        tf_complain("ping", "degraded: only the uplink %s is in use", p->stats.routes[TF_ROUTE_STREAM].interface);
+        return TF_EXIT_DEGRADED;
     }
     return TF_EXIT_OK;
 }
@@ -251,8 +265,8 @@ static int judge(const pinger *p)
 {
     char age[TF_TIME_TEXT_MAX];
     char where[TF_ENDPOINT_TEXT_MAX];
-    tf_route route = TF_ROUTE_STREAM;
-    switch (tf_ping_judge(&p->tally, &p->stats, &route)) {
+    size_t id = 0;
+    switch (tf_ping_judge(&p->tally, &p->stats, &id)) {
     case TF_PING_VERDICT_OK:
         return judge_uplinks(p);
     case TF_PING_VERDICT_SILENT:
@@ -261,16 +275,19 @@ static int judge(const pinger *p)
     case TF_PING_VERDICT_DEGRADED:
         break;
     }
-    const tf_peer_route *r = &p->stats.routes[route];
+    const tf_peer_route *r = &p->stats.all_routes[id];
+    tf_route route = tf_route_kind(id);
+    bool several = p->stats.route_count > TF_ROUTE_COUNT;
     if (!p->stats.connected) {
         tf_complain("ping", "degraded: the session was lost; reconnecting");
     } else if (!r->agreed) {
         tf_complain("ping", "degraded: the peer offers no %s route", tf_route_name(route));
     } else {
         (void)tf_endpoint_format(route == TF_ROUTE_STREAM ? &p->cli.uri.stream : &p->cli.uri.datagram, where);
-        tf_complain("ping", "degraded: the %s route has been %s for %s; check that %s traffic can reach %s",
-                    tf_route_name(route), tf_verdict_name(r->stats.verdict),
-                    tf_time_text(p->stats.now - r->stats.since, age), route == TF_ROUTE_STREAM ? "TCP" : "UDP", where);
+        tf_complain("ping", "degraded: the %s route%s%s has been %s for %s; check that %s traffic can reach %s",
+                    tf_route_name(route), several ? " on " : "", several ? r->interface : "",
+                    tf_verdict_name(r->stats.verdict), tf_time_text(p->stats.now - r->stats.since, age),
+                    route == TF_ROUTE_STREAM ? "TCP" : "UDP", where);
     }
     return TF_EXIT_DEGRADED;
 }
@@ -294,7 +311,7 @@ static int finish(pinger *p)
     }
     if (p->stats.binds_coincide) {
         tf_complain("ping", "warning: both routes leave by the same interface, %s; bind them by interface name",
-                    p->stats.routes[TF_ROUTE_STREAM].interface);
+                    p->stats.all_routes[TF_ROUTE_STREAM].interface);
     }
     return p->code == TF_EXIT_OK ? judge(p) : p->code;
 }

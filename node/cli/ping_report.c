@@ -9,12 +9,12 @@ static bool was_asked(tf_routes asked, size_t route)
     return (asked & (1u << route)) != 0;
 }
 
-bool tf_ping_winner(const tf_ping_result *result, tf_route *winner, tf_time *by)
+bool tf_ping_winner(const tf_ping_result *result, size_t *winner, tf_time *by)
 {
     tf_time best = TF_NEVER;
     tf_time second = TF_NEVER;
     unsigned asked = 0;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         const tf_ping_answer *answer = &result->routes[i];
         asked += was_asked(result->asked, i) ? 1u : 0u;
         if (!was_asked(result->asked, i) || answer->fate != TF_PING_FATE_ANSWERED) {
@@ -23,7 +23,7 @@ bool tf_ping_winner(const tf_ping_result *result, tf_route *winner, tf_time *by)
         if (answer->rtt < best) {
             second = best;
             best = answer->rtt;
-            *winner = (tf_route)i;
+            *winner = i;
         } else {
             second = tf_time_min(second, answer->rtt);
         }
@@ -47,11 +47,11 @@ static void count_answer(tf_ping_count *count, const tf_ping_answer *answer)
 
 void tf_ping_tally_add(tf_ping_tally *tally, const tf_ping_result *result)
 {
-    tf_route winner = TF_ROUTE_STREAM;
+    size_t winner = 0;
     tf_time by = 0;
     tally->pings++;
     tally->asked |= result->asked;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         if (was_asked(result->asked, i)) {
             count_answer(&tally->routes[i], &result->routes[i]);
         }
@@ -64,17 +64,17 @@ void tf_ping_tally_add(tf_ping_tally *tally, const tf_ping_result *result)
     }
 }
 
-tf_ping_verdict tf_ping_judge(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_route *route)
+tf_ping_verdict tf_ping_judge(const tf_ping_tally *tally, const tf_peer_stats *stats, size_t *route)
 {
     bool any = false;
     bool degraded = false;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        tf_verdict verdict = stats->routes[i].stats.verdict;
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        tf_verdict verdict = stats->all_routes[i].stats.verdict;
         bool lives = stats->connected && (verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED);
         any = any || tally->routes[i].answered > 0;
         if (was_asked(tally->asked, i) && !degraded && (tally->routes[i].answered == 0 || !lives)) {
             degraded = true;
-            *route = (tf_route)i;
+            *route = i;
         }
     }
     if (!any) {
@@ -102,22 +102,26 @@ static void print_answer(const tf_ping_answer *answer, FILE *out)
     TF_UNREACHABLE();
 }
 
-void tf_ping_print(const tf_ping_result *result, FILE *out)
+void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out)
 {
     char text[TF_TIME_TEXT_MAX];
-    tf_route winner = TF_ROUTE_STREAM;
+    size_t winner = 0;
     tf_time by = 0;
     const char *before = ": ";
     (void)fprintf(out, "ping %" PRIu64, result->number);
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         if (was_asked(result->asked, i)) {
-            (void)fprintf(out, "%s%s ", before, tf_route_name((tf_route)i));
+            (void)fputs(before, out);
+            tf_stats_print_name(stats, i, out);
+            (void)fputc(' ', out);
             print_answer(&result->routes[i], out);
             before = ", ";
         }
     }
     if (tf_ping_winner(result, &winner, &by) && by > 0) {
-        (void)fprintf(out, "; %s won by %s", tf_route_name(winner), tf_time_text(by, text));
+        (void)fputs("; ", out);
+        tf_stats_print_name(stats, winner, out);
+        (void)fprintf(out, " won by %s", tf_time_text(by, text));
     }
     (void)fputc('\n', out);
 }
@@ -135,18 +139,20 @@ static const char *fate_name(tf_ping_fate fate)
     TF_UNREACHABLE();
 }
 
-void tf_ping_print_json(const tf_ping_result *result, FILE *out)
+void tf_ping_print_json(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out)
 {
-    tf_route winner = TF_ROUTE_STREAM;
+    size_t winner = 0;
     tf_time by = 0;
     const char *before = "";
     (void)fprintf(out, "{\"v\":1,\"type\":\"ping\",\"number\":%" PRIu64 ",\"routes\":[", result->number);
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         const tf_ping_answer *answer = &result->routes[i];
         if (!was_asked(result->asked, i)) {
             continue;
         }
-        (void)fprintf(out, "%s{\"route\":\"%s\",\"result\":\"%s\",\"verdict\":\"%s\"", before, tf_route_name((tf_route)i),
+        (void)fputs(before, out);
+        tf_stats_open_route_json(stats, i, out);
+        (void)fprintf(out, ",\"result\":\"%s\",\"verdict\":\"%s\"",
                       fate_name(answer->fate), tf_verdict_name(answer->verdict));
         if (answer->fate == TF_PING_FATE_ANSWERED) {
             (void)fprintf(out, ",\"rtt_us\":%" PRIu64, answer->rtt);
@@ -156,7 +162,7 @@ void tf_ping_print_json(const tf_ping_result *result, FILE *out)
     }
     (void)fputc(']', out);
     if (tf_ping_winner(result, &winner, &by)) {
-        (void)fprintf(out, ",\"won\":\"%s\"", tf_route_name(winner));
+        (void)fprintf(out, ",\"won\":\"%s\"", tf_route_name(tf_route_kind(winner)));
     }
     if (by > 0) {
         (void)fprintf(out, ",\"by_us\":%" PRIu64, by);
@@ -176,12 +182,12 @@ static double lost_part(const tf_ping_count *count)
     return count->sent == 0 ? 0 : 100 * (double)(count->sent - count->answered) / (double)count->sent;
 }
 
-static void print_count(const tf_ping_tally *tally, tf_route route, const tf_peer_stats *stats, FILE *out)
+static void print_count(const tf_ping_tally *tally, size_t route, const tf_peer_stats *stats, FILE *out)
 {
     const tf_ping_count *count = &tally->routes[route];
     bool several = (tally->asked & (tally->asked - 1u)) != 0;
     char text[3][TF_TIME_TEXT_MAX];
-    (void)fprintf(out, "%s: ", tf_route_name(route));
+    (void)fprintf(out, "%s: ", tf_route_name(tf_route_kind(route)));
     tf_stats_print_route(stats, route, out);
     (void)fprintf(out, "\n  sent %" PRIu64 ", answered %" PRIu64 ", lost %.1f %%", count->sent, count->answered,
                   lost_part(count));
@@ -202,9 +208,9 @@ void tf_ping_print_summary(const tf_ping_tally *tally, const tf_peer_stats *stat
 {
     char text[TF_TIME_TEXT_MAX];
     (void)fprintf(out, "%" PRIu64 " pings in %s\n", tally->pings, tf_time_text(span, text));
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         if (was_asked(tally->asked, i)) {
-            print_count(tally, (tf_route)i, stats, out);
+            print_count(tally, i, stats, out);
         }
     }
     tf_stats_print_sessions(stats, out);
@@ -215,13 +221,15 @@ void tf_ping_print_summary_json(const tf_ping_tally *tally, const tf_peer_stats 
     const char *before = "";
     (void)fprintf(out, "{\"v\":1,\"type\":\"summary\",\"span_us\":%" PRIu64 ",\"pings\":%" PRIu64 ",\"answers\":[", span,
                   tally->pings);
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         const tf_ping_count *count = &tally->routes[i];
         if (!was_asked(tally->asked, i)) {
             continue;
         }
-        (void)fprintf(out, "%s{\"route\":\"%s\",\"asked\":%" PRIu64 ",\"answered\":%" PRIu64 ",\"won\":%" PRIu64, before,
-                      tf_route_name((tf_route)i), count->sent, count->answered, count->won);
+        (void)fputs(before, out);
+        tf_stats_open_route_json(stats, i, out);
+        (void)fprintf(out, ",\"asked\":%" PRIu64 ",\"answered\":%" PRIu64 ",\"won\":%" PRIu64,
+                      count->sent, count->answered, count->won);
         if (count->answered > 0) {
             (void)fprintf(out, ",\"least_us\":%" PRIu64 ",\"mean_us\":%" PRIu64 ",\"most_us\":%" PRIu64, count->least,
                           mean(count->sum, count->answered), count->most);

@@ -20,13 +20,13 @@ typedef struct tf_ping_answer {
 
 typedef struct tf_ping_result {
     uint64_t number; /* from 1 */
-    tf_routes asked;
-    tf_ping_answer routes[TF_ROUTE_COUNT]; /* of those that were asked */
+    tf_routes asked; /* bits by route id */
+    tf_ping_answer routes[TF_ROUTES_MAX]; /* of those that were asked */
 } tf_ping_result;
 
 /* Which of several routes answered first, and by how much before the next one (0: no other did). False: none, or both at
  * once, or only one was asked. */
-bool tf_ping_winner(const tf_ping_result *result, tf_route *winner, tf_time *by);
+bool tf_ping_winner(const tf_ping_result *result, size_t *winner, tf_time *by);
 
 typedef struct tf_ping_count {
     uint64_t sent;
@@ -41,8 +41,8 @@ typedef struct tf_ping_count {
 
 typedef struct tf_ping_tally {
     uint64_t pings;
-    tf_routes asked;
-    tf_ping_count routes[TF_ROUTE_COUNT];
+    tf_routes asked; /* bits by route id */
+    tf_ping_count routes[TF_ROUTES_MAX];
 } tf_ping_tally;
 
 void tf_ping_tally_add(tf_ping_tally *tally, const tf_ping_result *result);
@@ -53,11 +53,11 @@ typedef enum tf_ping_verdict {
     TF_PING_VERDICT_SILENT    /* none has answered */
 } tf_ping_verdict;
 
-tf_ping_verdict tf_ping_judge(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_route *route);
+tf_ping_verdict tf_ping_judge(const tf_ping_tally *tally, const tf_peer_stats *stats, size_t *route);
 
 /* Lines, ended by a newline. span: since the program was started. */
-void tf_ping_print(const tf_ping_result *result, FILE *out);
-void tf_ping_print_json(const tf_ping_result *result, FILE *out);
+void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out);
+void tf_ping_print_json(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out);
 void tf_ping_print_summary(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, FILE *out);
 void tf_ping_print_summary_json(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, FILE *out);
 

@@ -107,7 +107,13 @@ static void cell_interface(const tf_peer_stats *stats, const tf_peer_route *rout
 {
     (void)stats;
     (void)snprintf(out, CELL, "%s%s", route->interface[0] != '\0' ? route->interface : "-",
-                   route->fallback ? " (fallback)" : "");
+                   route->fallback ? " (fallback)" : route->metered ? " (metered)" : "");
+}
+
+static void cell_slot(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
+{
+    (void)stats;
+    (void)snprintf(out, CELL, "%s", route->slot ? "yes" : "no");
 }
 
 #define CELL_COUNT(field)                                                                                              \
@@ -143,7 +149,7 @@ static void cell_late_p99(const tf_peer_stats *stats, const tf_peer_route *route
 
 static bool is_stream(const tf_peer_stats *stats, const tf_peer_route *route)
 {
-    return route == &stats->routes[TF_ROUTE_STREAM];
+    return tf_route_kind((size_t)(route - stats->all_routes)) == TF_ROUTE_STREAM;
 }
 
 static void cell_loss(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
@@ -183,6 +189,7 @@ static const row rows[] = {
     {"state", cell_verdict},
     {"address", cell_address},
     {"interface", cell_interface},
+    {"has a slot", cell_slot},
     {"copies sent", cell_sent_segments},
     {"  arrived first", cell_told_first},
     {"  arrived second", cell_told_repeats},
@@ -203,23 +210,34 @@ static const row rows[] = {
     {"times down", cell_downs},
 };
 
-static void print_row(const char *name, char cells[TF_ROUTE_COUNT][CELL], FILE *out)
+static void print_row(const tf_peer_stats *stats, const char *name, char cells[TF_ROUTES_MAX][CELL], FILE *out)
 {
     (void)fprintf(out, "%-22s", name);
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < stats->route_count; i++) {
         (void)fprintf(out, " %24s", cells[i]);
     }
     (void)fputc('\n', out);
 }
 
-static void print_histogram(tf_route route, const uint64_t late[TF_LATE_BUCKETS], FILE *out)
+void tf_stats_print_name(const tf_peer_stats *stats, size_t id, FILE *out)
 {
+    (void)fputs(tf_route_name(tf_route_kind(id)), out);
+    if (stats->route_count > TF_ROUTE_COUNT) {
+        (void)fprintf(out, " on %s", stats->all_routes[id].interface);
+    }
+}
+
+static void print_histogram(const tf_peer_stats *stats, size_t id, FILE *out)
+{
+    const uint64_t *late = stats->all_routes[id].stats.late;
     char text[TF_TIME_TEXT_MAX];
     tf_time bound = 0;
     if (!tf_late_quantile(late, 500, &bound)) {
         return;
     }
-    (void)fprintf(out, "second copies by %s:", tf_route_name(route));
+    (void)fputs("second copies by ", out);
+    tf_stats_print_name(stats, id, out);
+    (void)fputc(':', out);
     for (size_t i = 0; i < TF_LATE_BUCKETS; i++) {
         bool last = i == TF_LATE_BUCKETS - 1;
         if (late[i] > 0) {
@@ -230,15 +248,15 @@ static void print_histogram(tf_route route, const uint64_t late[TF_LATE_BUCKETS]
     (void)fputc('\n', out);
 }
 
-void tf_stats_print_route(const tf_peer_stats *stats, tf_route route, FILE *out)
+void tf_stats_print_route(const tf_peer_stats *stats, size_t id, FILE *out)
 {
     char cell[CELL];
-    const tf_peer_route *r = &stats->routes[route];
+    const tf_peer_route *r = &stats->all_routes[id];
     cell_verdict(stats, r, cell);
     (void)fprintf(out, "%s, %s", cell, r->remote[0] != '\0' ? r->remote : "-");
     cell_rtt(stats, r, cell);
     (void)fprintf(out, ", round trip %s", cell);
-    if (route == TF_ROUTE_DATAGRAM) {
+    if (tf_route_kind(id) == TF_ROUTE_DATAGRAM) {
         cell_loss(stats, r, cell);
         (void)fprintf(out, ", loss %s", cell);
         cell_mtu(stats, r, cell);
@@ -270,19 +288,19 @@ void tf_stats_print_sessions(const tf_peer_stats *stats, FILE *out)
 
 void tf_stats_print(const tf_peer_stats *stats, FILE *out)
 {
-    char cells[TF_ROUTE_COUNT][CELL];
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        (void)snprintf(cells[i], CELL, "%s", tf_route_name((tf_route)i));
+    char cells[TF_ROUTES_MAX][CELL];
+    for (size_t i = 0; i < stats->route_count; i++) {
+        (void)snprintf(cells[i], CELL, "%s", tf_route_name(tf_route_kind(i)));
     }
-    print_row("route", cells, out);
+    print_row(stats, "route", cells, out);
     for (size_t r = 0; r < sizeof(rows) / sizeof(rows[0]); r++) {
-        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-            rows[r].cell(stats, &stats->routes[i], cells[i]);
+        for (size_t i = 0; i < stats->route_count; i++) {
+            rows[r].cell(stats, &stats->all_routes[i], cells[i]);
         }
-        print_row(rows[r].name, cells, out);
+        print_row(stats, rows[r].name, cells, out);
     }
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        print_histogram((tf_route)i, stats->routes[i].stats.late, out);
+    for (size_t i = 0; i < stats->route_count; i++) {
+        print_histogram(stats, i, out);
     }
     if (stats->sends + stats->refusals > 0) {
         (void)fprintf(out,
@@ -355,18 +373,34 @@ static void json_counts(FILE *out, const tf_route_stats *r)
     json_late(out, r->late);
 }
 
-static void json_route(FILE *out, const tf_peer_stats *stats, tf_route which)
+static void json_place(FILE *out, const tf_peer_stats *stats, size_t id)
 {
-    const tf_peer_route *route = &stats->routes[which];
+    field_text(out, "interface", stats->all_routes[id].interface);
+    field(out, "id", id);
+}
+
+void tf_stats_open_route_json(const tf_peer_stats *stats, size_t id, FILE *out)
+{
+    (void)fprintf(out, "{\"route\":\"%s\"", tf_route_name(tf_route_kind(id)));
+    if (stats->route_count > TF_ROUTE_COUNT) {
+        json_place(out, stats, id);
+    }
+}
+
+static void json_route(FILE *out, const tf_peer_stats *stats, size_t id)
+{
+    const tf_peer_route *route = &stats->all_routes[id];
     const tf_route_stats *r = &route->stats;
-    (void)fprintf(out, "{\"route\":\"%s\"", tf_route_name(which));
+    (void)fprintf(out, "{\"route\":\"%s\"", tf_route_name(tf_route_kind(id)));
     field_bool(out, "agreed", route->agreed);
     field_bool(out, "carries", route->carries);
     field_text(out, "verdict", tf_verdict_name(r->verdict));
     field(out, "verdict_age_us", stats->sessions > 0 ? stats->now - r->since : 0);
     field_text(out, "local", route->local);
     field_text(out, "remote", route->remote);
-    field_text(out, "interface", route->interface);
+    json_place(out, stats, id);
+    field_bool(out, "slot", route->slot);
+    field_bool(out, "metered", route->metered);
     field_bool(out, "fallback", route->fallback);
     field(out, "generation", r->generation);
     field(out, "rtt_us", r->srtt);
@@ -374,7 +408,7 @@ static void json_route(FILE *out, const tf_peer_stats *stats, tf_route which)
     field(out, "rtt_min_us", r->rtt_min);
     field(out, "rtt_var_us", r->rtt_var);
     field(out, "rtt_samples", r->rtt_samples);
-    if (which == TF_ROUTE_DATAGRAM) {
+    if (tf_route_kind(id) == TF_ROUTE_DATAGRAM) {
         field(out, "loss_ppm", r->loss_ppm);
         field(out, "mtu", r->mtu);
         field(out, "mtu_falls", r->mtu_falls);
@@ -421,9 +455,9 @@ void tf_stats_print_json(const tf_peer_stats *stats, FILE *out)
     field(out, "unacked_segments", stats->ring_segments);
     field(out, "unacked_bytes", stats->ring_bytes);
     (void)fprintf(out, ",\"routes\":[");
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+    for (size_t i = 0; i < stats->route_count; i++) {
         (void)fputs(i == 0 ? "" : ",", out);
-        json_route(out, stats, (tf_route)i);
+        json_route(out, stats, i);
     }
     (void)fputc(']', out);
     json_keys(out, stats);

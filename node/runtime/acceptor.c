@@ -219,11 +219,11 @@ static void ask_holder(tf_pending *p, tf_connection *holder, const tf_hello *hel
     tf_node_arm(p->timer, tf_time_add(p->asked_at, PLACE_PROBE));
 }
 
-static tf_negotiate_session session_state(tf_node *node, const tf_connection *c)
+static tf_negotiate_session session_state(tf_node *node, const tf_connection *c, unsigned leg_id)
 {
     tf_negotiate_session state = {0};
     if (c != NULL) {
-        state = tf_connection_state(c);
+        state = tf_connection_state(c, leg_id);
     }
     while (state.new_session == 0 || tf_connection_by_session(node, state.new_session) != NULL) {
         state.new_session = tf_rand_u64(node->rand);
@@ -261,9 +261,8 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
                             const tf_agreed *agreed)
 {
     tf_err err = TF_OK;
-    if (c != NULL && agreed->resumed) {
-        err = tf_link_resume(c->link, tf_edge_now(), agreed->peer_next);
-    } else {
+    tf_leg *leg = NULL;
+    if (c == NULL || (!agreed->resumed && !agreed->joined)) {
         if (c != NULL) {
             tf_connection_close(c, TF_CLOSE_NORMAL, "a new session replaces this one");
         }
@@ -275,6 +274,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
             tf_peer_accepted(c);
         }
     }
+    err = err != TF_OK ? err : tf_leg_open(&leg, c, agreed);
     if (err != TF_OK || !write_welcome(p, welcome)) {
         if (err == TF_ERR_LIMIT_ITEMS) {
             refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections; see [limits] peers", NULL);
@@ -286,12 +286,12 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         return;
     }
-    tf_link_expect_rtt(c->link, tf_edge_now() - p->accepted_at);
+    tf_link_expect_rtt(leg->link, tf_edge_now() - p->accepted_at);
     tf_stream *stream = p->stream;
     p->stream = NULL;
     tf_node *node = p->node;
     pending_free(p);
-    if (tf_connection_adopt(c, &stream, agreed) != TF_OK) {
+    if (tf_leg_adopt(leg, &stream, agreed) != TF_OK) {
         node->stats.handshakes_failed++;
     }
 }
@@ -323,8 +323,14 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
     }
     tf_node_hello(node, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
     ours.offer.features |= tf_negotiate_standby_features(TF_ROUTES_BOTH);
-    tf_negotiate_session state = session_state(node, c);
+    ours.offer.leg.present = true;
+    const tf_connection *accepted = before != NULL && !before->agreed.dialler ? before : NULL;
+    tf_negotiate_session state = session_state(node, accepted, theirs->offer.leg.id);
     tf_err err = tf_negotiate_answer(theirs, &ours, &state, &welcome, &agreed);
+    if (err == TF_ERR_PEER_REPLAY) {
+        refuse(p, TF_CLOSE_NORMAL, "a newer handshake has overtaken this one");
+        return;
+    }
     if (err != TF_OK) {
         refuse(p, err == TF_ERR_PEER_VERSION ? TF_CLOSE_UNSUPPORTED_VERSION : TF_CLOSE_REFUSED, tf_err_text(err));
         return;

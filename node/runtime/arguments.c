@@ -82,6 +82,10 @@ static bool uplinks_are_valid(const tf_uri *uri)
 {
     bool per_route =
         uri->stream_bind[0] != '\0' || uri->datagram_bind[0] != '\0' || uri->strict_bind || uri->standby != 0;
+    if (uri->copies > TF_ROUTES_MAX || !is_text(uri->metered, sizeof(uri->metered)) ||
+        (uri->metered[0] != '\0' && (uri->uplinks[0] == '\0' || !tf_egress_is_list(uri->metered)))) {
+        return false;
+    }
     return uri->uplinks[0] == '\0' ||
            (!per_route && is_text(uri->uplinks, sizeof(uri->uplinks)) && tf_egress_is_list(uri->uplinks));
 }

@@ -48,14 +48,35 @@ tf_connection *tf_connection_find(const tf_node *node, const tf_node_id *peer, c
     return c;
 }
 
-tf_negotiate_session tf_connection_state(const tf_connection *c)
+tf_negotiate_session tf_connection_state(const tf_connection *c, unsigned leg_id)
 {
+    const tf_leg *leg = tf_leg_find(c, leg_id);
     return (tf_negotiate_session){.resumable = true,
                                   .session = c->session,
-                                  .last_generation = c->generation,
+                                  .last_generation = leg != NULL ? leg->generation : 0,
+                                  .last_counter = leg != NULL ? leg->offer.counter : 0,
+                                  .attempt = c->attempt,
                                   .receive_next = tf_link_next_expected(c->link),
                                   .send_floor = tf_link_send_floor(c->link),
                                   .send_next = tf_link_send_next(c->link)};
+}
+
+tf_routes tf_connection_live_routes(const tf_connection *c)
+{
+    tf_routes live = 0;
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        live |= tf_leg_live_routes(leg);
+    }
+    return live;
+}
+
+bool tf_connection_has_stream(const tf_connection *c)
+{
+    const tf_leg *leg = c->legs;
+    while (leg != NULL && leg->stream == NULL) {
+        leg = leg->next;
+    }
+    return leg != NULL;
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -86,25 +107,15 @@ static void give_back(tf_node *node)
     }
 }
 
-static void forget_id(tf_node *node, uint64_t connection_id)
-{
-    if (connection_id != 0) {
-        (void)tf_map_remove(&node->connection_ids, connection_id);
-    }
-}
-
 static void connection_free(tf_connection *c)
 {
     tf_node *node = c->node;
     (void)tf_map_remove(&node->sessions, c->session);
-    if (c->keyring != NULL) {
-        for (size_t i = 0; i < TF_KEYRING_MAX; i++) {
-            forget_id(node, c->keyring->entries[i].connection_id);
-            tf_keys_free(c->keyring->entries[i].keys);
-        }
-        tf_free(node->mem, c->keyring, sizeof(*c->keyring));
+    while (c->legs != NULL) {
+        tf_leg *leg = c->legs;
+        c->legs = leg->next;
+        tf_leg_free(leg);
     }
-    tf_stream_free(c->stream);
     tf_node_free_timer(c->timer);
     if (c->conn != NULL) {
         tf_hub_detach(node->rpc, tf_edge_now(), c->conn);
@@ -115,18 +126,6 @@ static void connection_free(tf_connection *c)
     give_back(node);
 }
 
-/* The keys learn that the peer has followed their phase, even when none of its datagrams get through. */
-static void tell_acked(tf_connection *c, tf_time now)
-{
-    for (size_t i = 0; i < TF_KEYRING_MAX; i++) {
-        const struct tf_keyring_entry *entry = &c->keyring->entries[i];
-        uint64_t number = 0;
-        if (entry->keys != NULL && tf_link_packet_acked(c->link, entry->generation, &number)) {
-            tf_keys_acked(entry->keys, now, number);
-        }
-    }
-}
-
 static void on_timer(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
@@ -134,9 +133,8 @@ static void on_timer(evutil_socket_t fd, short what, void *ctx)
     tf_connection *c = ctx;
     tf_time now = tf_edge_now();
     tf_conn_tick(c->conn, now);
-    if (c->keyring != NULL) {
-        tell_acked(c, now);
-        tf_keyring_tick(c->keyring, now, 3 * tf_time_max(tf_link_srtt(c->link, TF_ROUTE_DATAGRAM), TF_RTT_INITIAL));
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        tf_leg_tick_keys(leg, now);
     }
     tf_hub_touch(c->node->rpc, c->conn);
 }
@@ -158,6 +156,7 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .send_data = agreed->send_routes,
                  .recv_data = agreed->receive_routes,
                  .standby = start->standby,
+                 .copies = agreed->leg.copies,
                  .recv_window_segments = own->window_segments,
                  .recv_window_bytes = own->window_bytes,
                  .send_window_segments = theirs->window_segments,
@@ -188,12 +187,6 @@ static tf_err connection_start(tf_connection *c, const tf_connection_start *star
     c->timer = event_new(node->base, -1, 0, on_timer, c);
     if (c->timer == NULL) {
         return TF_ERR_NOMEM;
-    }
-    if ((start->agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
-        c->keyring = tf_alloc(node->mem, sizeof(*c->keyring));
-        if (c->keyring == NULL) {
-            return TF_ERR_NOMEM;
-        }
     }
     tf_conn_config config = conn_config(node, start);
     config.owner = c;
@@ -227,6 +220,7 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection
                          .peer_id = start->peer_id,
                          .session = start->agreed->session,
                          .agreed = *start->agreed,
+                         .attempt = start->agreed->leg.attempt,
                          .lost_since = tf_edge_now(),
                          .silent_since = TF_NEVER,
                          .next = node->connections};
@@ -252,7 +246,7 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection
     return TF_OK;
 }
 
-/* -- the stream ---------------------------------------------------------------------------------------------------- */
+/* -- faults -------------------------------------------------------------------------------------------------------- */
 
 void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reason)
 {
@@ -276,147 +270,20 @@ void tf_connection_fail(tf_connection *c, tf_err err)
     }
 }
 
-static void take_stream_bytes(tf_connection *c)
-{
-    size_t consumed = 0;
-    if (c->stream == NULL || c->failed) {
-        return;
-    }
-    tf_err err = tf_link_recv_stream(c->link, tf_edge_now(), tf_stream_in(c->stream), &consumed);
-    tf_stream_consume(c->stream, consumed);
-    if (err != TF_OK) {
-        tf_connection_fail(c, err);
-    }
-    tf_hub_touch(c->node->rpc, c->conn);
-}
-
-static void on_readable(void *ctx, tf_stream *stream)
-{
-    (void)stream;
-    take_stream_bytes(ctx);
-}
-
-static void on_writable(void *ctx, tf_stream *stream)
-{
-    (void)stream;
-    tf_connection *c = ctx;
-    tf_hub_touch(c->node->rpc, c->conn);
-}
-
-static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
-{
-    tf_connection *c = ctx;
-    tf_log_peer who = tf_connection_log_peer(c);
-    TF_LOG(c->node->config.log, TF_LOG_INFO, "stream_ended", &who,
-           tf_log_str("reason", tf_stream_reason_name(end->reason)), tf_log_str("text", end->text));
-    TF_ASSERT(stream == c->stream);
-    c->stream = NULL;
-    tf_stream_free(stream);
-    tf_link_stream_down(c->link, tf_edge_now());
-    tf_link_probe(c->link, tf_edge_now()); /* the peer's process may be gone */
-    tf_hub_touch(c->node->rpc, c->conn);
-    if (c->peer != NULL && !c->failed) {
-        tf_peer_stream_ended(c->peer, end->text);
-    }
-}
-
-static const tf_stream_ops connection_stream_ops = {
-    .readable = on_readable, .writable = on_writable, .ended = on_ended};
-
-static tf_err make_keys(tf_connection *c)
-{
-    const tf_agreed *agreed = &c->agreed;
-    tf_node *node = c->node;
-    tf_keys *keys = NULL;
-    uint64_t pushed_out = 0;
-    tf_keys_params params = {.dialler = agreed->dialler,
-                             .cipher = agreed->cipher,
-                             .version = agreed->version,
-                             .local = *tf_identity_node_id(node->config.identity),
-                             .remote = c->peer_id,
-                             .session = c->session,
-                             .generation = agreed->generation,
-                             .local_connection_id = agreed->local_connection_id,
-                             .remote_connection_id = agreed->remote_connection_id,
-                             .limits = {.phase_packets = node->config.limits.key_phase_packets}};
-    tf_err err = tf_keys_new_from_ssl(&keys, tf_stream_ssl(c->stream), &params, node->mem, tf_edge_now());
-    if (err != TF_OK) {
-        return err;
-    }
-    err = tf_map_put(&node->connection_ids, agreed->local_connection_id, (uint64_t)(uintptr_t)c);
-    if (err != TF_OK) {
-        tf_keys_free(keys);
-        return err;
-    }
-    tf_keyring_add(c->keyring, keys, agreed->generation, agreed->local_connection_id, &pushed_out);
-    forget_id(node, pushed_out);
-    if (c->has_to) {
-        tf_link_datagram_up(c->link, tf_edge_now(), agreed->generation);
-    }
-    return TF_OK;
-}
-
-tf_err tf_connection_adopt(tf_connection *c, tf_stream **stream, const tf_agreed *agreed)
-{
-    tf_err err = TF_OK;
-    tf_log_peer who = tf_connection_log_peer(c);
-    c->agreed = *agreed;
-    c->silent_since = TF_NEVER;
-    c->tcp_checked_at = c->crawls_until = 0;
-    c->generation = agreed->generation;
-    if (c->stream != NULL) {
-        tf_stream_free(c->stream); /* the same route of the same session: the newer one has it now */
-    }
-    c->stream = *stream;
-    *stream = NULL;
-    tf_stream_set_owner(c->stream, &connection_stream_ops, c);
-    if (agreed->resumed) {
-        c->node->stats.sessions_resumed++;
-    }
-    TF_LOG(c->node->config.log, TF_LOG_INFO, "stream_up", &who, tf_log_uint("generation", agreed->generation),
-           tf_log_bool("resumed", agreed->resumed), tf_log_address("address", tf_stream_remote(c->stream)));
-    tf_link_stream_up(c->link, tf_edge_now(), agreed->generation);
-    if (c->keyring != NULL && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
-        err = make_keys(c);
-        if (err != TF_OK) {
-            TF_LOG(c->node->config.log, TF_LOG_ERROR, "datagram_keys_failed", &who,
-                   tf_log_str("reason", tf_err_text(err)));
-        }
-    }
-    take_stream_bytes(c);
-    tf_hub_touch(c->node->rpc, c->conn);
-    return err;
-}
-
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
-static void flush_stream(tf_connection *c)
+static void handle_verdict(tf_leg *leg, const tf_link_event *event)
 {
-    bool more = false;
-    while (c->stream != NULL && tf_stream_is_open(c->stream)) {
-        size_t room = tf_stream_room(c->stream);
-        if (room == 0) {
-            more = true;
-            break;
-        }
-        size_t len = tf_link_pull_stream(c->link, tf_edge_now(), c->node->scratch, room);
-        if (len == 0) {
-            break;
-        }
-        tf_stream_write(c->stream, tf_slice_of(c->node->scratch, len));
-    }
-    if (c->stream != NULL) {
-        tf_stream_want_write(c->stream, more);
-    }
-}
-
-static void handle_verdict(tf_connection *c, const tf_link_event *event)
-{
+    const tf_connection *c = leg->connection;
     tf_log_peer who = tf_connection_log_peer(c);
-    TF_LOG(c->node->config.log, TF_LOG_INFO, "route", &who, tf_log_str("route", tf_route_name(event->route)),
-           tf_log_str("verdict", tf_verdict_name(event->verdict)), tf_log_str("before", tf_verdict_name(event->before)));
+    const char *interface = tf_peer_interface(leg, event->route);
+    const tf_log_field fields[] = {tf_log_str("route", tf_route_name(event->route)),
+                                   tf_log_str("verdict", tf_verdict_name(event->verdict)),
+                                   tf_log_str("before", tf_verdict_name(event->before)), tf_log_uint("leg", event->leg),
+                                   tf_log_str("interface", interface)};
+    tf_log_write(c->node->config.log, TF_LOG_INFO, "route", &who, fields, interface[0] != '\0' ? 5 : 4);
     if (c->peer != NULL) {
-        tf_peer_verdict(c->peer, event);
+        tf_peer_verdict(leg, event);
     }
 }
 
@@ -424,20 +291,19 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
 {
     tf_log_peer who = tf_connection_log_peer(c);
     tf_log *log = c->node->config.log;
+    tf_leg *leg = tf_leg_find(c, event->leg); /* only events of the whole connection can have none */
     switch (event->type) {
     case TF_LINK_EVENT_VERDICT:
-        handle_verdict(c, event);
+        handle_verdict(leg, event);
         return;
     case TF_LINK_EVENT_CONFIRMED:
         TF_LOG(log, TF_LOG_DEBUG, "datagram_keys", &who, tf_log_uint("generation", event->generation));
         return;
     case TF_LINK_EVENT_RETIRED:
-        if (c->keyring != NULL) {
-            forget_id(c->node, tf_keyring_erase(c->keyring, event->generation));
-        }
+        tf_leg_erase_keys(leg, event->generation);
         return;
     case TF_LINK_EVENT_MOVED:
-        tf_connection_decide_candidate(c, event->moved);
+        tf_leg_decide_candidate(leg, event->moved);
         return;
     case TF_LINK_EVENT_UNREACHABLE:
         tf_log_event(log, TF_LOG_WARN, "peer_unreachable", &who);
@@ -445,7 +311,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
     case TF_LINK_EVENT_REDUNDANCY_LOST:
         TF_LOG(log, TF_LOG_WARN, "redundancy_lost", &who, tf_log_str("route", tf_route_name(event->route)));
         if (c->peer != NULL) {
-            tf_peer_redundancy_lost(c->peer, event->route);
+            tf_peer_redundancy_lost(leg, event->route);
         }
         return;
     case TF_LINK_EVENT_CLOSED:
@@ -464,14 +330,14 @@ static void watch_loss(tf_connection *c, tf_time now)
 {
     tf_routes live = tf_connection_live_routes(c);
     c->silent_since = live != 0 ? TF_NEVER : tf_time_min(c->silent_since, now);
-    c->lost_since = live != 0 || c->stream != NULL ? TF_NEVER : tf_time_min(c->lost_since, now);
+    c->lost_since = live != 0 || tf_connection_has_stream(c) ? TF_NEVER : tf_time_min(c->lost_since, now);
 }
 
 static void set_timer(tf_connection *c)
 {
     tf_time deadline = tf_time_min(tf_conn_deadline(c->conn), tf_eviction_deadline(c));
-    if (c->keyring != NULL) {
-        deadline = tf_time_min(deadline, tf_keyring_deadline(c->keyring));
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        deadline = tf_time_min(deadline, leg->keyring != NULL ? tf_keyring_deadline(leg->keyring) : TF_NEVER);
     }
     if (c->lost_since != TF_NEVER) {
         deadline = tf_time_min(deadline, tf_time_add(c->lost_since, c->node->config.limits.session_timeout));
@@ -485,9 +351,11 @@ static void over(tf_connection *c)
     if (c->peer != NULL) {
         tf_peer_session_over(c->peer, c->closed_by_peer ? c->close_code : (uint64_t)TF_CLOSE_INTERNAL, c->why);
     }
-    if (c->stream != NULL) { /* a CLOSE for which there was no room follows what was written */
-        size_t len = tf_link_pull_stream(c->link, tf_edge_now(), node->scratch, TF_STREAM_RECORD);
-        tf_pending_linger(node, &c->stream, tf_slice_of(node->scratch, len));
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        if (leg->stream != NULL) { /* a CLOSE for which there was no room follows what was written */
+            size_t len = tf_link_pull_stream(leg->link, tf_edge_now(), node->scratch, TF_STREAM_RECORD);
+            tf_pending_linger(node, &leg->stream, tf_slice_of(node->scratch, len));
+        }
     }
     connection_free(c);
 }
@@ -499,8 +367,9 @@ void tf_connection_flush(tf_connection *c)
         tf_link_probe(c->link, tf_edge_now());
     }
     c->had_rival = tf_conn_has_rival(c->conn);
-    flush_stream(c);
-    tf_connection_flush_datagrams(c);
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        tf_leg_flush(leg);
+    }
     while (tf_link_next_event(c->link, &event)) {
         handle_event(c, &event);
     }
@@ -509,7 +378,9 @@ void tf_connection_flush(tf_connection *c)
         return;
     }
     tf_time now = tf_edge_now();
-    tf_connection_check_tcp(c, now);
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        tf_leg_check_tcp(leg, now);
+    }
     watch_loss(c, now);
     if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->config.limits.session_timeout)) {
         tf_log_peer who = tf_connection_log_peer(c);
@@ -534,8 +405,9 @@ void tf_connection_flush(tf_connection *c)
 void tf_connection_close(tf_connection *c, tf_close_code code, const char *reason)
 {
     tf_link_close(c->link, tf_edge_now(), code, tf_slice_str(reason));
-    flush_stream(c);
-    tf_connection_flush_datagrams(c);
+    for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        tf_leg_flush(leg);
+    }
     c->failed = true;
     (void)snprintf(c->why, sizeof(c->why), "%s", reason);
     over(c);

@@ -6,31 +6,32 @@
 #define CHECK_OTHERWISE (100 * TF_MS)
 #define CRAWL_PAUSE (3 * TF_SECOND) /* plus two round trips: the longest gap between two signs of progress */
 
-void tf_connection_check_tcp(tf_connection *c, tf_time now)
+void tf_leg_check_tcp(tf_leg *leg, tf_time now)
 {
-    bool up = tf_link_verdict(c->link, TF_ROUTE_STREAM) == TF_VERDICT_UP;
-    if (up || c->tcp_checked_at == 0) {
-        c->mark = (tf_stream_mark){0};
+    bool up = tf_link_verdict(leg->link, TF_ROUTE_STREAM) == TF_VERDICT_UP;
+    if (up || leg->tcp_checked_at == 0) {
+        leg->mark = (tf_stream_mark){0};
     }
-    if (c->stream == NULL || now < c->tcp_checked_at + (up ? CHECK_WHILE_UP : CHECK_OTHERWISE)) {
+    if (leg->stream == NULL || now < leg->tcp_checked_at + (up ? CHECK_WHILE_UP : CHECK_OTHERWISE)) {
         return;
     }
-    tf_time rtt = tf_stream_rtt(c->stream);
-    c->tcp_checked_at = now;
-    if (!up && tf_stream_has_crawled(c->stream, &c->mark)) {
-        c->crawls_until = now + CRAWL_PAUSE + 2 * rtt;
+    tf_time rtt = tf_stream_rtt(leg->stream);
+    leg->tcp_checked_at = now;
+    if (!up && tf_stream_has_crawled(leg->stream, &leg->mark)) {
+        leg->crawls_until = now + CRAWL_PAUSE + 2 * rtt;
     }
-    tf_stream_set_timeout(c->stream, tf_dial_user_timeout(c->link, rtt, c->node->config.limits.session_timeout));
+    tf_stream_set_timeout(leg->stream,
+                          tf_dial_user_timeout(leg->link, rtt, leg->connection->node->config.limits.session_timeout));
 }
 
-bool tf_connection_is_crawling(const tf_connection *c, tf_time now)
+bool tf_leg_is_crawling(const tf_leg *leg, tf_time now)
 {
-    return c->stream != NULL && now < c->crawls_until;
+    return leg->stream != NULL && now < leg->crawls_until;
 }
 
-tf_routes tf_connection_live_routes(const tf_connection *c)
+tf_routes tf_leg_live_routes(const tf_leg *leg)
 {
-    tf_routes live = tf_link_live_routes(c->link);
-    bool crawls = (live & TF_ROUTES_STREAM) == 0 && tf_connection_is_crawling(c, tf_edge_now());
+    tf_routes live = tf_link_live_routes(leg->link);
+    bool crawls = (live & TF_ROUTES_STREAM) == 0 && tf_leg_is_crawling(leg, tf_edge_now());
     return crawls ? (tf_routes)(live | TF_ROUTES_STREAM) : live;
 }

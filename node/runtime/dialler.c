@@ -1,4 +1,4 @@
-/* How a peer is reached: one try at a time, the stream first (it brings the session and the datagram keys), again with
+/* How a leg reaches its peer: one try at a time, the stream first (it brings the session and the datagram keys), again with
  * back-off for as long as the node lives. */
 #include <stdio.h>
 
@@ -6,23 +6,24 @@
 #include "node/runtime/peer_internal.h"
 #include "proto/frame.h"
 
-static void start_dial(tf_peer *peer);
+static void start_dial(tf_dialler *d);
 
 /* -- when to dial -------------------------------------------------------------------------------------------------- */
 
-static tf_dial_view view_of(const tf_peer *peer)
+static tf_dial_view view_of(const tf_dialler *d)
 {
+    bool in_use = tf_client_is_in_use(d->peer->client) || d->peer->options.connect_timeout != TF_NEVER;
     return (tf_dial_view){.now = tf_edge_now(),
-                          .rand = peer->node->rand,
-                          .link = peer->connection != NULL ? peer->connection->link : NULL,
-                          .in_use = tf_client_is_in_use(peer->client) || peer->options.connect_timeout != TF_NEVER,
-                          .refused = peer->failure.cause == TF_WAIT_REFUSED};
+                          .rand = d->peer->node->rand,
+                          .link = d->leg != NULL ? d->leg->link : NULL,
+                          .in_use = in_use && !tf_dialler_is_costly(d),
+                          .refused = d->peer->failure.cause == TF_WAIT_REFUSED};
 }
 
-static tf_time dial_limit(const tf_peer *peer)
+static tf_time dial_limit(const tf_dialler *d)
 {
-    tf_dial_view view = view_of(peer);
-    return tf_dial_limit(&peer->policy, &view);
+    tf_dial_view view = view_of(d);
+    return tf_dial_limit(&d->policy, &view);
 }
 
 /* The peer dialled us and we took it: it is the peer's to dial again. */
@@ -31,127 +32,79 @@ static bool was_accepted(const tf_peer *peer)
     return peer->connection != NULL && !peer->connection->agreed.dialler;
 }
 
-/* Call after each change of the policy. reason: of a dial that skips the backoff, for the log; may be NULL. */
-static void follow_policy(tf_peer *peer, const char *reason)
+/* If there is no uplink at all, the first leg keeps looking for one and reports that. */
+static bool is_needed(const tf_dialler *d)
 {
-    tf_time at = peer->policy.at;
-    if (tf_peer_has_list(peer)) {
-        tf_dial_view view = view_of(peer);
-        at = tf_dial_seek(&peer->policy, &view, tf_peer_improve_at(peer, TF_ROUTE_STREAM));
-        tf_node_arm(peer->improve, tf_peer_improve_at(peer, TF_ROUTE_DATAGRAM));
+    const tf_peer *peer = d->peer;
+    bool has_work = d->id < peer->dialler_count && (d->listed.count > 0 || (d->id == 0 && peer->found.count == 0));
+    return has_work && !peer->stopped && !was_accepted(peer) && (peer->connection != NULL || !peer->node->draining);
+}
+
+/* Call after each change of the policy. reason: of a dial that skips the backoff, for the log; may be NULL. */
+static void follow_policy(tf_dialler *d, const char *reason)
+{
+    tf_time at = d->policy.at;
+    if (tf_peer_has_list(d->peer)) {
+        tf_dial_view view = view_of(d);
+        at = tf_dial_seek(&d->policy, &view, tf_dialler_improve_at(d, TF_ROUTE_STREAM));
+        tf_node_arm(d->improve, tf_dialler_improve_at(d, TF_ROUTE_DATAGRAM));
     }
-    if (peer->state != PEER_WAITING) {
+    if (d->state != PEER_WAITING) {
         return;
     }
-    bool wanted = !was_accepted(peer) && (peer->connection != NULL || !peer->node->draining);
-    tf_node_arm(peer->redial, wanted ? at : TF_NEVER);
+    bool wanted = is_needed(d);
+    tf_node_arm(d->redial, wanted ? at : TF_NEVER);
     if (wanted && reason != NULL) {
-        tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-        TF_LOG(peer->node->config.log, TF_LOG_INFO, "redial", &who, tf_log_str("reason", reason));
+        tf_log_peer who = tf_node_log_peer(d->peer->node, &d->peer->uri.node);
+        TF_LOG(d->peer->node->config.log, TF_LOG_INFO, "redial", &who, tf_log_str("reason", reason));
     }
 }
 
-static void stop_dial(tf_peer *peer)
+void tf_dialler_cancel(tf_dialler *d)
 {
-    tf_dial_view view = view_of(peer);
-    tf_stream_free(peer->dial);
-    peer->dial = NULL;
-    peer->state = PEER_WAITING;
-    tf_dial_failed(&peer->policy, &view);
-    follow_policy(peer, NULL);
+    tf_dial_view view = view_of(d);
+    tf_stream_free(d->dial);
+    d->dial = NULL;
+    d->state = PEER_WAITING;
+    tf_dial_failed(&d->policy, &view);
+    follow_policy(d, NULL);
 }
 
-static bool has_sent_hello(const tf_peer *peer)
+bool tf_dialler_has_sent_hello(const tf_dialler *d)
 {
-    return peer->dial != NULL && tf_stream_is_open(peer->dial);
+    return d->dial != NULL && tf_stream_is_open(d->dial);
 }
 
 /* A new stream would only queue behind the old one, and send its data again. */
-static bool should_keep_stream(const tf_peer *peer)
+static bool should_keep_stream(const tf_dialler *d)
 {
-    if (peer->connection == NULL || peer->policy.returning) {
+    if (d->leg == NULL || d->policy.returning) {
         return false;
     }
-    tf_connection_check_tcp(peer->connection, tf_edge_now());
-    return tf_connection_is_crawling(peer->connection, tf_edge_now());
+    tf_leg_check_tcp(d->leg, tf_edge_now());
+    return tf_leg_is_crawling(d->leg, tf_edge_now());
 }
 
-static const char *describe_failure(const tf_peer *peer, char out[TF_WHY_MAX])
+static void dial_failed(tf_dialler *d, const char *text)
 {
-    const tf_peer_failure *failure = &peer->failure;
-    if (failure->code == NULL || strcmp(failure->code, tf_close_text(TF_CLOSE_REFUSED)) == 0) {
-        return failure->cause == TF_WAIT_NONE ? "no answer in time" : failure->text;
-    }
-    (void)snprintf(out, TF_WHY_MAX, "%.32s: %s", failure->code, failure->text);
-    return out;
-}
-
-/* Nothing more is tried. */
-static void give_up(tf_peer *peer, tf_err err)
-{
-    char text[TF_WHY_MAX];
-    stop_dial(peer);
-    tf_peer_host_stop(&peer->host);
-    (void)event_del(peer->redial);
-    (void)event_del(peer->give_up);
-    peer->state = PEER_STOPPED;
-    tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, describe_failure(peer, text));
-}
-
-static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, const char *text)
-{
-    peer->failure.cause = cause;
-    peer->failure.code = code;
-    (void)snprintf(peer->failure.text, sizeof(peer->failure.text), "%s", text);
-}
-
-static bool code_is_refusal(uint64_t code)
-{
-    return code == TF_CLOSE_REFUSED || code == TF_CLOSE_KEY_IN_USE || code == TF_CLOSE_UNSUPPORTED_VERSION;
-}
-
-static bool stops_when_refused(const tf_peer *peer)
-{
-    return peer->options.stop_when_refused || (!peer->connected && peer->options.connect_timeout != TF_NEVER);
-}
-
-/* Ends the dial after set_failure. */
-static void end_dial(tf_peer *peer, bool refused)
-{
-    char text[TF_WHY_MAX];
-    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-    TF_LOG(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, tf_log_bool("refused", refused),
-           tf_log_str("reason", describe_failure(peer, text)));
-    if (refused && stops_when_refused(peer)) {
-        give_up(peer, TF_ERR_PEER_REFUSED);
-        return;
-    }
-    peer->restarted = false;
-    stop_dial(peer);
-}
-
-static void dial_failed(tf_peer *peer, const char *text)
-{
-    set_failure(peer, TF_WAIT_UNREACHABLE, NULL, text);
-    end_dial(peer, false);
+    tf_peer_dial_failed(d, TF_WAIT_UNREACHABLE, 0, text, false);
 }
 
 /* Only a peer that has proved its key can refuse. */
-static void dial_refused(tf_peer *peer, uint64_t code, const char *text)
+static void dial_refused(tf_dialler *d, uint64_t code, const char *text)
 {
-    set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), text);
-    end_dial(peer, code_is_refusal(code));
+    tf_peer_dial_failed(d, TF_WAIT_REFUSED, code, text, false);
 }
 
 static void on_redial(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
     (void)what;
-    tf_peer *peer = ctx;
-    if (peer->state == PEER_WAITING) {
-        start_dial(peer);
-    } else if (peer->state == PEER_DIALLING) {
-        dial_failed(peer, "no WELCOME in time");
+    tf_dialler *d = ctx;
+    if (d->state == PEER_WAITING) {
+        start_dial(d);
+    } else if (d->state == PEER_DIALLING) {
+        dial_failed(d, "no WELCOME in time");
     }
 }
 
@@ -159,33 +112,27 @@ static void on_improve(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
     (void)what;
-    tf_peer_improve_datagram(ctx);
+    tf_dialler_improve_datagram(ctx);
     follow_policy(ctx, NULL);
 }
 
-static void on_give_up(evutil_socket_t fd, short what, void *ctx)
+/* A reason to try at once, or as soon as the bound on dials allows one, whatever the back-off says. */
+static void dial_soon(tf_dialler *d, const char *reason)
 {
-    (void)fd;
-    (void)what;
-    tf_peer *peer = ctx;
-    if (has_sent_hello(peer) && !peer->overtime) { /* the peer has proved its key, and one round trip remains */
-        peer->overtime = true;
-        tf_node_arm(peer->give_up, tf_edge_now() + 2 * tf_stream_rtt(peer->dial));
-    } else if (!peer->connected) {
-        give_up(peer, peer->failure.cause == TF_WAIT_WRONG_HOST ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
+    follow_policy(d, tf_dial_soon(&d->policy, tf_edge_now()) ? reason : NULL);
+}
+
+void tf_dialler_hurry(tf_dialler *d, const char *reason)
+{
+    if (d->policy.at != TF_NEVER) {
+        dial_soon(d, reason);
     }
 }
 
-/* A reason to try at once, or as soon as the bound on dials allows one, whatever the back-off says. */
-static void dial_soon(tf_peer *peer, const char *reason)
+void tf_dialler_new_generation(tf_dialler *d, const char *reason)
 {
-    follow_policy(peer, tf_dial_soon(&peer->policy, tf_edge_now()) ? reason : NULL);
-}
-
-void tf_peer_new_generation(tf_peer *peer, const char *reason)
-{
-    if (peer->connection != NULL && peer->connection->agreed.dialler) {
-        follow_policy(peer, tf_dial_renew(&peer->policy, tf_edge_now()) ? reason : NULL);
+    if (d->leg != NULL) {
+        follow_policy(d, tf_dial_renew(&d->policy, tf_edge_now()) ? reason : NULL);
     }
 }
 
@@ -193,113 +140,91 @@ static void on_rehandshake(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
     (void)what;
-    tf_peer_new_generation(ctx, "keys_age"); /* without a stream it is dialled anyway */
+    tf_dialler_new_generation(ctx, "keys_age"); /* without a stream it is dialled anyway */
 }
 
 /* The next handshake for its keys' sake, not for all peers at the same moment. */
-static void plan_rehandshake(tf_peer *peer, tf_time now)
+static void plan_rehandshake(tf_dialler *d, tf_time now)
 {
-    tf_time age = peer->node->config.limits.rehandshake;
-    tf_node_arm(peer->rehandshake, tf_time_add(now, age - tf_rand_u64(peer->node->rand) % (age / 10 + 1)));
+    tf_time age = d->peer->node->config.limits.rehandshake;
+    tf_node_arm(d->rehandshake, tf_time_add(now, age - tf_rand_u64(d->peer->node->rand) % (age / 10 + 1)));
 }
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
 
-static tf_routes standby_of(const tf_peer *peer)
+static void make_hello(tf_dialler *d)
 {
-    return peer->uri.standby != 0 ? peer->uri.standby : tf_node_standby(peer->node, &peer->uri.node, 0);
-}
-
-static void make_hello(tf_peer *peer)
-{
-    const tf_connection *c = peer->connection;
-    tf_routes data = peer->options.routes;
+    const tf_connection *c = d->peer->connection;
+    tf_routes data = d->peer->options.routes;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
-    tf_node_hello(peer->node, &peer->hello, offered, data);
-    peer->hello.offer.features |= tf_negotiate_standby_features(standby_of(peer));
-    if (peer->uri.keepalive != 0) {
-        peer->hello.offer.keepalive_ms = (uint32_t)(peer->uri.keepalive / TF_MS);
+    tf_node_hello(d->peer->node, &d->hello, offered, data);
+    d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
+    if (d->peer->uri.keepalive != 0) {
+        d->hello.offer.keepalive_ms = (uint32_t)(d->peer->uri.keepalive / TF_MS);
     }
-    peer->hello_state = (tf_negotiate_session){0};
+    tf_leg_offer *leg = &d->hello.offer.leg;
+    *leg = (tf_leg_offer){.present = true, .id = d->id, .attempt = d->peer->attempt, .counter = ++d->hellos};
+    leg->copies = d->peer->uri.copies == 0 && tf_peer_has_list(d->peer) ? TF_ROUTE_COUNT : d->peer->uri.copies;
+    tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
+    d->hello_state = (tf_negotiate_session){0};
     if (c != NULL) {
-        peer->hello_state = tf_connection_state(c);
-        peer->hello.offer.resume = (tf_resume){true, c->session, peer->hello_state.receive_next};
+        d->hello_state = tf_connection_state(c, d->id);
+        d->hello.offer.resume = (tf_resume){true, c->session, d->hello_state.receive_next};
     }
 }
 
 static void dial_opened(void *ctx, tf_stream *stream)
 {
-    tf_peer *peer = ctx;
+    tf_dialler *d = ctx;
     uint8_t payload[4096];
     uint8_t buf[sizeof(payload) + TF_FRAME_HEADER];
     size_t len = 0;
     tf_writer w;
-    if (should_keep_stream(peer)) {
-        stop_dial(peer);
+    if (should_keep_stream(d)) {
+        tf_dialler_cancel(d);
         return;
     }
-    make_hello(peer);
-    tf_err err = tf_hello_encode(&peer->hello, payload, sizeof(payload), &len);
+    make_hello(d);
+    tf_err err = tf_hello_encode(&d->hello, payload, sizeof(payload), &len);
     tf_frame frame = {.type = TF_FRAME_HELLO, .u.payload = tf_slice_of(payload, len)};
     tf_wr_init(&w, buf, sizeof(buf));
     if (err != TF_OK || !tf_frame_write(&w, &frame) || tf_stream_room(stream) < tf_wr_len(&w)) {
-        dial_failed(peer, "HELLO could not be written");
+        dial_failed(d, "HELLO could not be written");
         return;
     }
     tf_stream_write(stream, tf_slice_of(buf, tf_wr_len(&w)));
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
-    peer->hello_at = tf_edge_now();
-    tf_node_arm(peer->redial, peer->hello_at + dial_limit(peer) + 2 * tf_stream_rtt(stream));
+    d->hello_at = tf_edge_now();
+    tf_node_arm(d->redial, d->hello_at + dial_limit(d) + 2 * tf_stream_rtt(stream));
 }
 
 /* The answer is good: the session goes on, or a new one begins. */
-static void welcomed(tf_peer *peer, const tf_agreed *agreed)
+static void welcomed(tf_dialler *d, const tf_agreed *agreed)
 {
-    tf_err err = TF_OK;
-    if (agreed->resumed && (peer->connection == NULL || peer->connection->session != agreed->session)) {
-        dial_failed(peer, "the session to resume ended meanwhile");
+    const char *error = tf_peer_join(d, agreed);
+    if (error != NULL) {
+        dial_failed(d, error);
         return;
     }
-    if (agreed->resumed) {
-        err = tf_link_resume(peer->connection->link, tf_edge_now(), agreed->peer_next);
-    } else {
-        if (peer->connection != NULL) {
-            tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "the peer has forgotten this session");
-        }
-        tf_connection_start start = {.peer = peer, .peer_id = peer->uri.node, .agreed = agreed};
-        start.standby = standby_of(peer);
-        err = tf_connection_new(&peer->connection, peer->node, &start);
-        if (err == TF_OK) {
-            tf_client_bind(peer->client, tf_edge_now(), peer->connection->conn);
-        }
-    }
-    if (err != TF_OK) {
-        if (peer->connection != NULL) {
-            tf_connection_close(peer->connection, tf_close_from_err(err), tf_err_text(err));
-        }
-        dial_failed(peer, tf_err_text(err));
-        return;
-    }
-    tf_stream *stream = peer->dial;
-    peer->dial = NULL;
-    peer->state = PEER_WAITING;
-    set_failure(peer, TF_WAIT_NONE, NULL, "");
-    peer->handshakes++;
-    peer->restarted = false;
-    peer->host.good = *tf_stream_remote(stream);
-    tf_peer_place_stream(peer, stream);
-    tf_dial_joined(&peer->policy, tf_edge_now(), peer->uplinks[TF_ROUTE_STREAM].fallback);
-    follow_policy(peer, NULL);
-    peer->hello_rtt = tf_edge_now() - peer->hello_at;
-    tf_link_expect_rtt(peer->connection->link, peer->hello_rtt);
-    plan_rehandshake(peer, tf_edge_now());
-    err = tf_connection_adopt(peer->connection, &stream, agreed);
+    tf_stream *stream = d->dial;
+    d->dial = NULL;
+    d->state = PEER_WAITING;
+    d->restarted = false;
+    d->peer->host.good = *tf_stream_remote(stream);
+    tf_dialler_place_stream(d, stream);
+    tf_dial_joined(&d->policy, tf_edge_now(), d->uplinks[TF_ROUTE_STREAM].fallback);
+    d->hello_rtt = tf_edge_now() - d->hello_at;
+    tf_link_expect_rtt(d->leg->link, d->hello_rtt);
+    plan_rehandshake(d, tf_edge_now());
+    tf_err err = tf_leg_adopt(d->leg, &stream, agreed);
+    tf_peer_joined(d);
+    follow_policy(d, NULL);
     if (err == TF_OK && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
-        tf_peer_find_datagram(peer);
+        tf_dialler_find_datagram(d);
     }
 }
 
-static void answered(tf_peer *peer, const tf_frame *frame)
+static void answered(tf_dialler *d, const tf_frame *frame)
 {
     tf_welcome welcome;
     tf_agreed agreed;
@@ -307,28 +232,28 @@ static void answered(tf_peer *peer, const tf_frame *frame)
     if (frame->type == TF_FRAME_CLOSE) {
         (void)snprintf(text, sizeof(text), "%.*s", (int)frame->u.close.reason.len,
                        (const char *)frame->u.close.reason.data);
-        dial_refused(peer, frame->u.close.code, text);
+        dial_refused(d, frame->u.close.code, text);
         return;
     }
-    if (peer->connection != NULL) { /* more went out by the datagram route while the HELLO was on its way */
-        peer->hello_state.send_next = tf_link_send_next(peer->connection->link);
+    if (d->peer->connection != NULL) { /* more went out by the datagram route while the HELLO was on its way */
+        d->hello_state.send_next = tf_link_send_next(d->peer->connection->link);
     }
     tf_err err = frame->type == TF_FRAME_WELCOME ? tf_welcome_decode(&welcome, frame->u.payload) : TF_ERR_PEER_STATE;
     if (err == TF_OK) {
-        err = tf_negotiate_accept(&peer->hello, &welcome, &peer->hello_state, &agreed);
+        err = tf_negotiate_accept(&d->hello, &welcome, &d->hello_state, &agreed);
     }
     if (err == TF_OK) {
-        welcomed(peer, &agreed);
+        welcomed(d, &agreed);
     } else if (err == TF_ERR_PEER_VERSION) {
-        dial_refused(peer, TF_CLOSE_UNSUPPORTED_VERSION, tf_err_text(err));
+        dial_refused(d, TF_CLOSE_UNSUPPORTED_VERSION, tf_err_text(err));
     } else {
-        dial_failed(peer, tf_err_text(err));
+        dial_failed(d, tf_err_text(err));
     }
 }
 
 static void dial_readable(void *ctx, tf_stream *stream)
 {
-    tf_peer *peer = ctx;
+    tf_dialler *d = ctx;
     tf_reader r;
     tf_frame frame;
     tf_slice in = tf_stream_in(stream);
@@ -338,276 +263,192 @@ static void dial_readable(void *ctx, tf_stream *stream)
         return;
     }
     if (err != TF_OK) {
-        dial_failed(peer, tf_err_text(err));
+        dial_failed(d, tf_err_text(err));
         return;
     }
     tf_stream_consume(stream, in.len - tf_rd_left(&r)); /* the bytes stay valid for as long as this callback */
-    answered(peer, &frame);
+    answered(d, &frame);
 }
 
 static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 {
     (void)stream;
-    tf_peer *peer = ctx;
+    tf_dialler *d = ctx;
     char key[TF_NODE_ID_TEXT_LEN + 1];
     char text[TF_STREAM_TEXT_MAX] = "another host answered, without the key in the URI (a captive portal?)";
     if (end->reason != TF_STREAM_REFUSED && end->reason != TF_STREAM_AUTH) {
-        dial_failed(peer, end->text);
+        dial_failed(d, end->text);
         return;
     }
     if (end->opened) {
-        dial_refused(peer, TF_CLOSE_REFUSED, end->text);
+        dial_refused(d, TF_CLOSE_REFUSED, end->text);
         return;
     }
     if (end->key != NULL) {
         tf_node_id_format(end->key, key);
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
     }
-    set_failure(peer, TF_WAIT_WRONG_HOST, NULL, text);
-    end_dial(peer, end->other_node && !peer->connected && peer->handshakes == 0);
+    tf_peer_dial_failed(d, TF_WAIT_WRONG_HOST, 0, text,
+                        end->other_node && !d->peer->connected && d->peer->handshakes == 0);
 }
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
 
-static void dial_addresses(tf_peer *peer)
+static void dial_addresses(tf_dialler *d)
 {
-    size_t binds = tf_peer_plan_dial(peer);
+    size_t binds = tf_dialler_plan_dial(d);
     if (binds == 0) {
-        dial_failed(peer, "no interface in uplinks= is usable");
+        dial_failed(d, "no interface in uplinks= is usable");
         return;
     }
-    tf_stream_env env = {.base = peer->node->base,
-                         .tls = peer->node->client_ctx,
-                         .mem = peer->node->mem,
-                         .buffers = &peer->node->buffers};
-    tf_stream_target target = {.addresses = peer->host.addresses,
-                               .count = peer->host.count,
-                               .pin = &peer->uri.node,
-                               .bind = &peer->dial_binds[0],
-                               .limit = dial_limit(peer),
-                               .fallbacks = &peer->dial_binds[1],
+    tf_stream_env env = {.base = d->peer->node->base,
+                         .tls = d->peer->node->client_ctx,
+                         .mem = d->peer->node->mem,
+                         .buffers = &d->peer->node->buffers};
+    tf_stream_target target = {.addresses = d->peer->host.addresses,
+                               .count = d->peer->host.count,
+                               .pin = &d->peer->uri.node,
+                               .bind = &d->dial_binds[0],
+                               .limit = dial_limit(d),
+                               .fallbacks = &d->dial_binds[1],
                                .fallback_count = binds - 1,
-                               .head_start = tf_uplinks_head_start(dial_limit(peer), binds),
-                               .max_segment = tf_dial_max_segment(&peer->policy)};
-    tf_stream_free(peer->dial);
-    peer->dial = NULL;
-    peer->state = PEER_DIALLING;
-    tf_err err = tf_stream_dial(&peer->dial, &env, &target, &dial_ops, peer);
+                               .head_start = tf_uplinks_head_start(dial_limit(d), binds),
+                               .max_segment = tf_dial_max_segment(&d->policy)};
+    tf_stream_free(d->dial);
+    d->dial = NULL;
+    d->state = PEER_DIALLING;
+    tf_err err = tf_stream_dial(&d->dial, &env, &target, &dial_ops, d);
     if (err != TF_OK) {
-        dial_failed(peer, tf_err_text(err));
+        dial_failed(d, tf_err_text(err));
     }
 }
 
-static void host_changed(tf_peer *peer, const char *error)
+void tf_dialler_host_changed(tf_dialler *d, const char *error)
 {
-    (void)tf_peer_scan_uplinks(peer);
     if (error != NULL) {
-        if (peer->state == PEER_RESOLVING) {
-            dial_failed(peer, error);
+        if (d->state == PEER_RESOLVING) {
+            dial_failed(d, error);
         }
-    } else if (peer->policy.dialling && !has_sent_hello(peer)) {
-        dial_addresses(peer);
-    } else if (peer->policy.at != TF_NEVER) {
-        dial_soon(peer, "new_address");
+    } else if (d->policy.dialling && !tf_dialler_has_sent_hello(d)) {
+        dial_addresses(d);
+    } else {
+        tf_dialler_hurry(d, "new_address");
     }
 }
 
-static void start_dial(tf_peer *peer)
+static void start_dial(tf_dialler *d)
 {
-    tf_dial_view view = view_of(peer);
-    tf_dial_begin(&peer->policy, &view);
-    if (should_keep_stream(peer)) {
-        stop_dial(peer);
+    tf_dial_view view = view_of(d);
+    tf_dial_begin(&d->policy, &view);
+    if (should_keep_stream(d)) {
+        tf_dialler_cancel(d);
         return;
     }
-    peer->dials++;
-    (void)tf_peer_scan_uplinks(peer);
-    peer->state = PEER_RESOLVING;
-    if (!peer->policy.returning && !tf_peer_host_refresh(&peer->host, &peer->uri.stream)) {
-        dial_failed(peer, "the host name could not be looked up");
-    } else if (peer->host.count > 0) {
-        dial_addresses(peer);
+    d->peer->dials++;
+    d->state = PEER_RESOLVING;
+    (void)tf_peer_scan_uplinks(d->peer);
+    bool is_known = d->policy.returning || (d->peer->dialler_count > 1 && tf_peer_is_online(d->peer));
+    if (!is_known && !tf_peer_host_refresh(&d->peer->host, &d->peer->uri.stream)) {
+        dial_failed(d, "the host name could not be looked up");
+    } else if (d->peer->host.count > 0) {
+        dial_addresses(d);
     }
 }
 
 /* -- what a connection tells --------------------------------------------------------------------------------------- */
 
 /* The fallback stream is lost, so a dial by the stream's own uplink alone is no longer enough. */
-static void cancel_return(tf_peer *peer)
+static void cancel_return(tf_dialler *d)
 {
-    if (peer->policy.returning && !has_sent_hello(peer)) {
-        stop_dial(peer);
+    if (d->policy.returning && !tf_dialler_has_sent_hello(d)) {
+        tf_dialler_cancel(d);
     }
 }
 
-static void stream_lost(tf_peer *peer)
+void tf_dialler_stream_lost(tf_dialler *d)
 {
-    cancel_return(peer);
-    tf_dial_view view = view_of(peer);
-    tf_dial_lost(&peer->policy, &view);
-    follow_policy(peer, NULL);
+    cancel_return(d);
+    tf_dial_view view = view_of(d);
+    tf_dial_lost(&d->policy, &view);
+    follow_policy(d, NULL);
 }
 
-void tf_peer_stream_ended(tf_peer *peer, const char *why)
+void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict)
 {
-    set_failure(peer, TF_WAIT_UNREACHABLE, NULL, why);
-    stream_lost(peer);
-}
-
-void tf_peer_verdict(tf_peer *peer, const tf_link_event *verdict)
-{
-    tf_peer_event_record event = {.type = TF_EVENT_ROUTE, .route = verdict->route, .verdict = verdict->verdict};
-    tf_peer_push_event(peer, &event);
     if (verdict->route == TF_ROUTE_STREAM && verdict->verdict == TF_VERDICT_DOWN) {
-        if (peer->connection != NULL && peer->connection->stream != NULL) { /* silent, not closed by the peer */
-            tf_uplinks_failed(&peer->listed, tf_edge_now(), TF_ROUTE_STREAM);
+        if (d->leg->stream != NULL) { /* silent, not closed by the peer */
+            tf_uplinks_failed(&d->listed, tf_edge_now(), TF_ROUTE_STREAM);
         }
-        cancel_return(peer);
+        cancel_return(d);
     }
-    tf_peer_datagram_verdict(peer, verdict);
-    tf_dial_view view = view_of(peer);
-    follow_policy(peer, tf_dial_verdict(&peer->policy, &view, verdict));
+    tf_dialler_datagram_verdict(d, verdict);
+    tf_dial_view view = view_of(d);
+    follow_policy(d, tf_dial_verdict(&d->policy, &view, verdict));
 }
 
-void tf_peer_redundancy_lost(tf_peer *peer, tf_route route)
+void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route)
 {
     if (route == TF_ROUTE_STREAM) {
-        tf_peer_new_generation(peer, "redundancy_lost");
+        tf_dialler_new_generation(d, "redundancy_lost");
     } else {
-        tf_peer_reopen_datagram(peer);
-        follow_policy(peer, NULL);
+        tf_dialler_reopen_datagram(d);
+        follow_policy(d, NULL);
     }
 }
 
-void tf_peer_network_changed(tf_peer *peer)
+void tf_dialler_network_changed(tf_dialler *d, bool gained)
 {
-    const tf_connection *c = peer->connection;
-    bool wanted = c == NULL || c->stream == NULL || peer->policy.displaced ||
-                  tf_link_verdict(c->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN ||
-                  !tf_address_is_here(tf_stream_local(c->stream));
-    if (peer->state == PEER_STOPPED || was_accepted(peer)) {
+    const tf_leg *leg = d->leg;
+    bool wanted = leg == NULL || leg->stream == NULL || d->policy.displaced ||
+                  tf_link_verdict(leg->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN ||
+                  !tf_address_is_here(tf_stream_local(leg->stream));
+    if (!is_needed(d)) {
         return;
     }
-    bool gained = tf_peer_scan_uplinks(peer);
-    if (tf_peer_has_list(peer) && c != NULL && c->stream != NULL && !tf_address_is_here(tf_stream_local(c->stream))) {
-        (void)tf_dial_renew(&peer->policy, tf_edge_now());
+    if (tf_peer_has_list(d->peer) && leg != NULL && leg->stream != NULL &&
+        !tf_address_is_here(tf_stream_local(leg->stream))) {
+        (void)tf_dial_renew(&d->policy, tf_edge_now());
     }
-    if (wanted && peer->state != PEER_WAITING && !peer->restarted &&
-        tf_backoff_until_allowed(&peer->policy.backoff, tf_edge_now()) == 0) {
-        stop_dial(peer); /* it may be waiting for what has gone; but not again, lest none comes to an end */
-        tf_peer_host_stop(&peer->host);
-        peer->restarted = true;
-    } else if (gained && peer->policy.dialling && !has_sent_hello(peer)) {
-        stop_dial(peer);
-        tf_peer_host_stop(&peer->host);
+    if (wanted && d->state != PEER_WAITING && !d->restarted &&
+        tf_backoff_until_allowed(&d->policy.backoff, tf_edge_now()) == 0) {
+        tf_dialler_cancel(d); /* it may be waiting for what has gone; but not again, lest none comes to an end */
+        tf_peer_host_stop(&d->peer->host);
+        d->restarted = true;
+    } else if (gained && d->policy.dialling && !tf_dialler_has_sent_hello(d)) {
+        tf_dialler_cancel(d);
+        tf_peer_host_stop(&d->peer->host);
     }
     if (wanted) {
-        dial_soon(peer, "network_changed");
+        dial_soon(d, "network_changed");
     } else {
-        tf_peer_note_uplink(peer, TF_ROUTE_STREAM, tf_stream_remote(c->stream));
+        tf_dialler_note_uplink(d, TF_ROUTE_STREAM, tf_stream_remote(leg->stream));
     }
-    tf_peer_datagram_network_changed(peer, gained);
-    if (tf_peer_has_list(peer)) {
-        follow_policy(peer, NULL);
+    tf_dialler_datagram_network_changed(d, gained);
+    if (tf_peer_has_list(d->peer)) {
+        follow_policy(d, NULL);
     }
-}
-
-void tf_peer_carrying(tf_peer *peer)
-{
-    tf_peer_event_record event = {.type = TF_EVENT_CONNECTED, .resumed = false};
-    peer->connected = true;
-    (void)event_del(peer->give_up);
-    tf_peer_push_event(peer, &event);
-}
-
-void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
-{
-    bool final = code_is_refusal(code) && stops_when_refused(peer);
-    if (peer->connected) {
-        tf_peer_push_failure(peer, TF_EVENT_DISCONNECTED, TF_ERR_CLOSED, why);
-    }
-    tf_peer_keep_stats(peer);
-    peer->connection = NULL;
-    (void)event_del(peer->rehandshake);
-    tf_peer_datagram_over(peer);
-    tf_uplinks_session_over(&peer->listed);
-    if (final) {
-        set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), why);
-        give_up(peer, TF_ERR_PEER_REFUSED);
-    } else {
-        stream_lost(peer);
-    }
-}
-
-/* -- two nodes that dial each other -------------------------------------------------------------------------------- */
-
-static tf_peer *find_peer(const tf_node *node, const tf_node_id *id)
-{
-    tf_peer *peer = node->peers;
-    while (peer != NULL && !tf_node_id_eq(&peer->uri.node, id)) {
-        peer = peer->next;
-    }
-    return peer;
-}
-
-bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing)
-{
-    const tf_peer *peer = find_peer(node, id);
-    bool dialled = existing != NULL && existing->agreed.dialler;
-    bool dialling = peer != NULL && has_sent_hello(peer);
-    return (dialled || dialling) && tf_negotiate_keeps_dial(tf_identity_node_id(node->config.identity), id);
-}
-
-bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id)
-{
-    const tf_peer *peer = find_peer(node, id);
-    return peer != NULL && peer->options.relay;
-}
-
-void tf_peer_accepted(tf_connection *c)
-{
-    tf_peer *peer = find_peer(c->node, &c->peer_id);
-    if (peer == NULL || peer->connection != NULL || peer->state == PEER_STOPPED) {
-        return;
-    }
-    c->peer = peer;
-    peer->connection = c;
-    stop_dial(peer);
-    tf_client_bind(peer->client, tf_edge_now(), c->conn);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_dialler_start(tf_peer *peer)
+tf_err tf_dialler_init(tf_dialler *d)
 {
-    tf_time now = tf_edge_now();
-    peer->host = (tf_peer_host){.peer = peer, .changed = host_changed};
-    peer->host.count = tf_endpoint_literal(&peer->uri.stream, &peer->host.addresses[0]) == TF_OK ? 1 : 0;
-    peer->datagram_host = (tf_peer_host){.peer = peer, .changed = tf_peer_datagram_host_changed};
-    peer->policy.max_wait = peer->uri.redial_max;
-    peer->redial = event_new(peer->node->base, -1, 0, on_redial, peer);
-    peer->give_up = event_new(peer->node->base, -1, 0, on_give_up, peer);
-    peer->rehandshake = event_new(peer->node->base, -1, 0, on_rehandshake, peer);
-    peer->reopen = event_new(peer->node->base, -1, 0, tf_peer_on_reopen, peer);
-    peer->improve = event_new(peer->node->base, -1, 0, on_improve, peer);
-    if (peer->redial == NULL || peer->give_up == NULL || peer->rehandshake == NULL || peer->reopen == NULL ||
-        peer->improve == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    tf_node_arm(peer->redial, now);
-    tf_node_arm(peer->give_up, tf_time_add(now, peer->options.connect_timeout));
-    return TF_OK;
+    struct event_base *base = d->peer->node->base;
+    d->policy.max_wait = d->peer->uri.redial_max;
+    d->redial = event_new(base, -1, 0, on_redial, d);
+    d->rehandshake = event_new(base, -1, 0, on_rehandshake, d);
+    d->reopen = event_new(base, -1, 0, tf_dialler_on_reopen, d);
+    d->improve = event_new(base, -1, 0, on_improve, d);
+    return d->redial == NULL || d->rehandshake == NULL || d->reopen == NULL || d->improve == NULL ? TF_ERR_NOMEM
+                                                                                                  : TF_OK;
 }
 
-void tf_dialler_stop(tf_peer *peer)
+void tf_dialler_free(tf_dialler *d)
 {
-    tf_peer_host_stop(&peer->host);
-    tf_peer_host_stop(&peer->datagram_host);
-    tf_stream_free(peer->dial);
-    tf_datagram_free(peer->socket);
-    tf_node_free_timer(peer->redial);
-    tf_node_free_timer(peer->give_up);
-    tf_node_free_timer(peer->rehandshake);
-    tf_node_free_timer(peer->reopen);
-    tf_node_free_timer(peer->improve);
+    tf_stream_free(d->dial);
+    tf_datagram_free(d->socket);
+    tf_node_free_timer(d->redial);
+    tf_node_free_timer(d->rehandshake);
+    tf_node_free_timer(d->reopen);
+    tf_node_free_timer(d->improve);
 }

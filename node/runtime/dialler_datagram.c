@@ -5,17 +5,19 @@
 
 #include "node/runtime/peer_internal.h"
 
+#define REOPEN_METERED (900 * TF_SECOND)
+
 static void datagram_packet(void *ctx, const tf_datagram_path *from, tf_slice packet)
 {
-    tf_peer *peer = ctx;
-    tf_connection_packet(peer->node, peer->socket, from, packet);
+    tf_dialler *d = ctx;
+    tf_connection_packet(d->peer->node, d->socket, from, packet);
 }
 
 static void datagram_writable(void *ctx)
 {
-    tf_peer *peer = ctx;
-    if (peer->connection != NULL) {
-        tf_hub_touch(peer->node->rpc, peer->connection->conn);
+    tf_dialler *d = ctx;
+    if (d->peer->connection != NULL) {
+        tf_hub_touch(d->peer->node->rpc, d->peer->connection->conn);
     }
 }
 
@@ -26,8 +28,8 @@ static void datagram_batch(void *ctx)
 
 static void datagram_unsent(void *ctx, const tf_address *to, int system_error, size_t len)
 {
-    tf_peer *peer = ctx;
-    tf_connection_unsent(peer->node, peer->socket, to, system_error, len);
+    tf_dialler *d = ctx;
+    tf_connection_unsent(d->peer->node, d->socket, to, system_error, len);
 }
 
 static const tf_datagram_ops peer_datagram_ops = {.packet = datagram_packet,
@@ -37,86 +39,99 @@ static const tf_datagram_ops peer_datagram_ops = {.packet = datagram_packet,
 
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
 
+/* It is ours to open it: we have dialled, both have agreed to have one, and the leg still has an uplink. */
+static bool is_ours(const tf_dialler *d)
+{
+    return d->leg != NULL && !d->leg->connection->failed && d->leg->keyring != NULL &&
+           (d->peer->dialler_count == 1 || d->listed.count > 0);
+}
+
+void tf_dialler_close_socket(tf_dialler *d)
+{
+    if (d->socket != NULL) {
+        tf_connection_forget_socket(d->peer->node, d->socket);
+        tf_datagram_free(d->socket);
+        d->socket = NULL;
+    }
+}
+
 /* False: it cannot be had now, and the old one, if any, stays. */
-static bool open_socket(tf_peer *peer, int family)
+static bool open_socket(tf_dialler *d, int family)
 {
     tf_datagram_config config = {
-        .base = peer->node->base, .mem = peer->node->mem, .ops = &peer_datagram_ops, .ctx = peer};
+        .base = d->peer->node->base, .mem = d->peer->node->mem, .ops = &peer_datagram_ops, .ctx = d};
     tf_datagram *socket = NULL;
-    unsigned interface = if_nametoindex(tf_peer_bind(peer, TF_ROUTE_DATAGRAM)->interface);
-    int fd = tf_datagram_socket(family, tf_peer_bind(peer, TF_ROUTE_DATAGRAM));
+    unsigned interface = if_nametoindex(tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface);
+    int fd = tf_datagram_socket(family, tf_dialler_bind(d, TF_ROUTE_DATAGRAM));
     if (fd < 0 || tf_datagram_open(&socket, fd, &config) != TF_OK) {
         return false;
     }
-    if (peer->socket != NULL) {
-        tf_connection_forget_socket(peer->node, peer->socket);
-        tf_datagram_free(peer->socket);
-    }
-    peer->socket = socket;
-    peer->socket_family = family;
-    peer->socket_interface = interface;
+    tf_dialler_close_socket(d);
+    d->socket = socket;
+    d->socket_family = family;
+    d->socket_interface = interface;
     return true;
 }
 
 /* The first address, from the one at datagram_at on, for which there is a socket. */
-static void use_address(tf_peer *peer)
+static void use_address(tf_dialler *d)
 {
-    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-    peer->reopened_at = tf_edge_now();
-    for (size_t tried = 0; tried < peer->datagram_count; tried++) {
-        const tf_address *to = &peer->datagram_addresses[peer->datagram_at];
-        if (open_socket(peer, to->u.any.sa_family)) {
-            TF_LOG(peer->node->config.log, TF_LOG_INFO, "datagram_socket", &who, tf_log_address("to", to),
-                   tf_log_address("from", tf_datagram_local(peer->socket)), tf_log_uint("reopened", peer->reopens));
-            tf_peer_note_uplink(peer, TF_ROUTE_DATAGRAM, to);
-            tf_connection_set_datagram(peer->connection, peer->socket, to, NULL);
-            tf_link_probe(peer->connection->link, tf_edge_now());
-            tf_hub_touch(peer->node->rpc, peer->connection->conn);
+    tf_log_peer who = tf_node_log_peer(d->peer->node, &d->peer->uri.node);
+    d->reopened_at = tf_edge_now();
+    for (size_t tried = 0; tried < d->datagram_count; tried++) {
+        const tf_address *to = &d->datagram_addresses[d->datagram_at];
+        if (open_socket(d, to->u.any.sa_family)) {
+            TF_LOG(d->peer->node->config.log, TF_LOG_INFO, "datagram_socket", &who, tf_log_address("to", to),
+                   tf_log_address("from", tf_datagram_local(d->socket)), tf_log_uint("reopened", d->reopens));
+            tf_dialler_note_uplink(d, TF_ROUTE_DATAGRAM, to);
+            tf_leg_set_datagram(d->leg, d->socket, to, NULL);
+            tf_link_probe_leg(d->leg->link, tf_edge_now());
+            tf_hub_touch(d->peer->node->rpc, d->peer->connection->conn);
             return;
         }
-        TF_LOG(peer->node->config.log, TF_LOG_WARN, "datagram_socket_failed", &who, tf_log_address("to", to));
-        peer->datagram_at = (peer->datagram_at + 1) % peer->datagram_count;
+        TF_LOG(d->peer->node->config.log, TF_LOG_WARN, "datagram_socket_failed", &who, tf_log_address("to", to));
+        d->datagram_at = (d->datagram_at + 1) % d->datagram_count;
     }
 }
 
 /* -- the addresses ------------------------------------------------------------------------------------------------- */
 
 /* 0: the host to which the stream goes; 1: its family, which has a way there; 2: any other. */
-static int rank_of(const tf_peer *peer, const tf_address *address)
+static int rank_of(const tf_dialler *d, const tf_address *address)
 {
-    const tf_stream *stream = peer->connection->stream;
+    const tf_stream *stream = d->leg->stream;
     if (stream != NULL && tf_address_same_host(address, tf_stream_remote(stream))) {
         return 0;
     }
     return stream != NULL && address->u.any.sa_family == tf_stream_remote(stream)->u.any.sa_family ? 1 : 2;
 }
 
-static bool are_known(const tf_peer *peer, const tf_address *addresses, size_t count)
+static bool are_known(const tf_dialler *d, const tf_address *addresses, size_t count)
 {
-    bool same = count == peer->datagram_count;
+    bool same = count == d->datagram_count;
     for (size_t i = 0; same && i < count; i++) {
-        same = tf_address_eq(&addresses[i], &peer->datagram_addresses[i]);
+        same = tf_address_eq(&addresses[i], &d->datagram_addresses[i]);
     }
     return same;
 }
 
 /* The best one, or the one after that which was tried last. */
-static void take_addresses(tf_peer *peer, const tf_address *found, size_t count)
+static void take_addresses(tf_dialler *d, const tf_address *found, size_t count)
 {
     tf_address sorted[TF_RESOLVE_ADDRESSES_MAX];
     size_t n = 0;
     for (int rank = 0; rank <= 2; rank++) {
         for (size_t i = 0; i < count; i++) {
-            if (rank_of(peer, &found[i]) == rank) {
+            if (rank_of(d, &found[i]) == rank) {
                 sorted[n++] = found[i];
             }
         }
     }
-    bool known = peer->connection->has_to && are_known(peer, sorted, count);
-    memcpy(peer->datagram_addresses, sorted, count * sizeof(sorted[0]));
-    peer->datagram_count = count;
-    peer->datagram_at = known ? (peer->datagram_at + 1) % count : 0;
-    use_address(peer);
+    bool known = d->leg->has_to && are_known(d, sorted, count);
+    memcpy(d->datagram_addresses, sorted, count * sizeof(sorted[0]));
+    d->datagram_count = count;
+    d->datagram_at = known ? (d->datagram_at + 1) % count : 0;
+    use_address(d);
 }
 
 void tf_peer_datagram_host_changed(tf_peer *peer, const char *error)
@@ -124,238 +139,245 @@ void tf_peer_datagram_host_changed(tf_peer *peer, const char *error)
     tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     if (error != NULL) {
         TF_LOG(peer->node->config.log, TF_LOG_WARN, "datagram_name_failed", &who, tf_log_str("reason", error));
-    } else if (peer->connection != NULL && (tf_link_live_routes(peer->connection->link) & TF_ROUTES_DATAGRAM) == 0) {
-        take_addresses(peer, peer->datagram_host.addresses, peer->datagram_host.count);
+        return;
+    }
+    for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+        if (is_ours(d) && (tf_link_live_routes(d->leg->link) & TF_ROUTES_DATAGRAM) == 0) {
+            take_addresses(d, peer->datagram_host.addresses, peer->datagram_host.count);
+        }
     }
 }
 
-static void look_up(tf_peer *peer, const tf_endpoint *endpoint)
+static void look_up(tf_dialler *d, const tf_endpoint *endpoint)
 {
-    if (tf_peer_host_refresh(&peer->datagram_host, endpoint) && peer->datagram_host.count > 0) {
-        take_addresses(peer, peer->datagram_host.addresses, peer->datagram_host.count);
+    if (tf_peer_host_refresh(&d->peer->datagram_host, endpoint) && d->peer->datagram_host.count > 0) {
+        take_addresses(d, d->peer->datagram_host.addresses, d->peer->datagram_host.count);
     }
 }
 
 /* Selects another uplink of the list, and its first address. Without one, the socket must still not be unbound. */
-static void change_uplink(tf_peer *peer, bool fresh)
+static void change_uplink(tf_dialler *d, bool fresh)
 {
-    tf_uplinks *listed = &peer->listed;
+    tf_uplinks *listed = &d->listed;
     tf_uplinks_move_datagram(listed, tf_edge_now(), fresh);
     size_t at = tf_uplinks_of(listed, TF_ROUTE_DATAGRAM);
-    const char *name = at < listed->count ? listed->list[at].name : peer->binds[TF_ROUTE_STREAM].interface;
-    memcpy(peer->binds[TF_ROUTE_DATAGRAM].interface, name, IFNAMSIZ);
-    peer->datagram_at = peer->datagram_count > 0 ? peer->datagram_count - 1 : 0;
+    const char *name = at < listed->count ? listed->list[at].name : d->binds[TF_ROUTE_STREAM].interface;
+    memcpy(d->binds[TF_ROUTE_DATAGRAM].interface, name, IFNAMSIZ);
+    d->datagram_at = d->datagram_count > 0 ? d->datagram_count - 1 : 0;
+}
+
+/* The stream has moved to another uplink, and the route must follow it. */
+static bool is_astray(const tf_dialler *d)
+{
+    return d->listed.paired && strcmp(d->binds[TF_ROUTE_STREAM].interface, d->binds[TF_ROUTE_DATAGRAM].interface) != 0;
 }
 
 /* The host that the URI names, or the peer in its WELCOME, or the addresses that were found for the stream. */
-static void find_address(tf_peer *peer)
+static void find_address(tf_dialler *d)
 {
-    const tf_agreed *agreed = &peer->connection->agreed;
+    const tf_agreed *agreed = &d->peer->connection->agreed;
     tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
-    tf_endpoint endpoint = peer->uri.datagram;
-    if (tf_peer_has_list(peer) && tf_uplinks_of(&peer->listed, TF_ROUTE_DATAGRAM) == peer->listed.count) {
-        change_uplink(peer, true);
+    tf_endpoint endpoint = d->peer->uri.datagram;
+    if (tf_peer_has_list(d->peer) &&
+        (is_astray(d) || tf_uplinks_of(&d->listed, TF_ROUTE_DATAGRAM) == d->listed.count)) {
+        change_uplink(d, true);
     }
-    if (peer->uri.has_datagram) {
-        look_up(peer, &endpoint);
+    if (d->peer->uri.has_datagram) {
+        look_up(d, &endpoint);
         return;
     }
     if (agreed->remote_host[0] != '\0') {
         (void)snprintf(endpoint.host, sizeof(endpoint.host), "%s", agreed->remote_host);
-        endpoint.port = agreed->remote_port != 0 ? agreed->remote_port : peer->uri.stream.port;
-        look_up(peer, &endpoint);
+        endpoint.port = agreed->remote_port != 0 ? agreed->remote_port : d->peer->uri.stream.port;
+        look_up(d, &endpoint);
         return;
     }
-    memcpy(addresses, peer->host.addresses, peer->host.count * sizeof(addresses[0]));
-    for (size_t i = 0; i < peer->host.count && agreed->remote_port != 0; i++) {
+    memcpy(addresses, d->peer->host.addresses, d->peer->host.count * sizeof(addresses[0]));
+    for (size_t i = 0; i < d->peer->host.count && agreed->remote_port != 0; i++) {
         tf_address_set_port(&addresses[i], agreed->remote_port);
     }
-    take_addresses(peer, addresses, peer->host.count);
+    take_addresses(d, addresses, d->peer->host.count);
 }
 
 /* -- when ---------------------------------------------------------------------------------------------------------- */
 
-/* It is ours to open it: we have dialled, and both have agreed to have one. */
-static bool is_ours(const tf_peer *peer)
+static bool is_live(const tf_dialler *d)
 {
-    const tf_connection *c = peer->connection;
-    return c != NULL && !c->failed && c->agreed.dialler && c->keyring != NULL;
-}
-
-static bool is_live(const tf_peer *peer)
-{
-    tf_verdict verdict = tf_link_verdict(peer->connection->link, TF_ROUTE_DATAGRAM);
+    tf_verdict verdict = tf_link_verdict(d->leg->link, TF_ROUTE_DATAGRAM);
     return verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED;
 }
 
 /* Beside a stream that carries messages, the route stays on its own uplink and waits for it to return. */
-static bool may_fall_back(const tf_peer *peer)
+static bool may_fall_back(const tf_dialler *d)
 {
-    const tf_connection *c = peer->connection;
-    return tf_peer_fallback(peer, TF_ROUTE_DATAGRAM) != NULL &&
+    const tf_connection *c = d->peer->connection;
+    return tf_dialler_fallback(d, TF_ROUTE_DATAGRAM) != NULL &&
            (tf_connection_live_routes(c) & c->agreed.send_routes & TF_ROUTES_STREAM) == 0;
 }
 
 /* The time that a new socket needs to get an answer. */
-static tf_time round_trips(const tf_peer *peer)
+static tf_time round_trips(const tf_dialler *d)
 {
-    const tf_link *link = peer->connection->link;
+    const tf_link *link = d->leg->link;
     return 2 * tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
 }
 
 /* Every address by every uplink. */
-static size_t path_count(const tf_peer *peer)
+static size_t path_count(const tf_dialler *d)
 {
-    return peer->datagram_count * (peer->listed.count > 0 ? peer->listed.count : 1);
+    return d->datagram_count * (d->listed.count > 0 ? d->listed.count : 1);
 }
 
 /* How long a socket that gets no answer is kept at first. */
-static tf_time first_wait(const tf_peer *peer)
+static tf_time first_wait(const tf_dialler *d)
 {
-    return peer->listed.count > 1 ? TF_REOPEN_MIN + tf_time_max(round_trips(peer), 2 * peer->hello_rtt)
+    return d->listed.count > 1 ? TF_REOPEN_MIN + tf_time_max(round_trips(d), 2 * d->hello_rtt)
                                   : TF_REOPEN_FIRST;
 }
 
 /* All paths once, then with back-off. */
-static tf_time next_wait(const tf_peer *peer)
+static tf_time next_wait(const tf_dialler *d)
 {
     tf_time wait = TF_REOPEN_MIN;
-    for (uint32_t i = (uint32_t)path_count(peer); i < peer->reopens && wait < TF_REOPEN_MAX; i++) {
+    if (d->reopens >= path_count(d) && tf_dialler_is_costly(d)) {
+        return REOPEN_METERED;
+    }
+    for (uint32_t i = (uint32_t)path_count(d); i < d->reopens && wait < TF_REOPEN_MAX; i++) {
         wait *= 2;
     }
     wait = tf_time_min(wait, TF_REOPEN_MAX);
-    return round_trips(peer) + wait - tf_rand_u64(peer->node->rand) % (wait / 2 + 1);
+    return round_trips(d) + wait - tf_rand_u64(d->peer->node->rand) % (wait / 2 + 1);
 }
 
 /* Every so often, and ever more seldom, what is new is a whole generation. */
-static bool is_generations_turn(const tf_peer *peer)
+static bool is_generations_turn(const tf_dialler *d)
 {
-    uint32_t n = peer->reopens;
-    return n > path_count(peer) && (n & (n - 1)) == 0 && peer->connection->stream != NULL;
+    uint32_t n = d->reopens;
+    bool blocked = d->peer->dialler_count > 1 && tf_link_srtt(d->leg->link, TF_ROUTE_DATAGRAM) == 0;
+    return !blocked && n > path_count(d) && (n & (n - 1)) == 0 && d->leg->stream != NULL;
 }
 
-static void reopen(tf_peer *peer)
+static void reopen(tf_dialler *d)
 {
-    peer->reopens++;
-    size_t addresses = peer->datagram_count > 0 ? peer->datagram_count : 1;
-    size_t round = peer->reopens / addresses;
-    if (tf_peer_has_list(peer) && peer->reopens % addresses == 0) {
-        tf_uplinks_failed(&peer->listed, tf_edge_now(), TF_ROUTE_DATAGRAM);
-        change_uplink(peer, round == 1);
+    d->reopens++;
+    size_t addresses = d->datagram_count > 0 ? d->datagram_count : 1;
+    size_t round = d->reopens / addresses;
+    if (tf_peer_has_list(d->peer) && d->reopens % addresses == 0) {
+        tf_uplinks_failed(&d->listed, tf_edge_now(), TF_ROUTE_DATAGRAM);
+        change_uplink(d, round == 1);
     }
-    peer->uplinks[TF_ROUTE_DATAGRAM].fallback = may_fall_back(peer) && round % 2 == 1;
-    tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), next_wait(peer)));
-    if (is_generations_turn(peer)) {
-        tf_peer_new_generation(peer, "datagram_down");
+    d->uplinks[TF_ROUTE_DATAGRAM].fallback = may_fall_back(d) && round % 2 == 1;
+    tf_node_arm(d->reopen, tf_time_add(tf_edge_now(), next_wait(d)));
+    if (is_generations_turn(d)) {
+        tf_dialler_new_generation(d, "datagram_down");
     }
-    if (!is_generations_turn(peer) || may_fall_back(peer) || tf_peer_has_list(peer)) {
-        find_address(peer);
+    if (!is_generations_turn(d) || may_fall_back(d) || tf_peer_has_list(d->peer)) {
+        find_address(d);
     }
 }
 
-void tf_peer_on_reopen(evutil_socket_t fd, short what, void *ctx)
+void tf_dialler_on_reopen(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
     (void)what;
-    tf_peer *peer = ctx;
-    if (is_ours(peer) && !is_live(peer)) {
-        reopen(peer);
+    tf_dialler *d = ctx;
+    if (is_ours(d) && !is_live(d)) {
+        reopen(d);
     }
 }
 
-void tf_peer_find_datagram(tf_peer *peer)
+void tf_dialler_find_datagram(tf_dialler *d)
 {
-    if (!is_ours(peer) || (is_live(peer) && peer->connection->socket != NULL)) {
+    if (!is_ours(d) || (is_live(d) && d->leg->socket != NULL && !is_astray(d))) {
         return;
     }
-    if (event_pending(peer->reopen, EV_TIMEOUT, NULL) == 0) {
-        tf_node_arm(peer->reopen, tf_time_add(tf_edge_now(), first_wait(peer)));
+    if (event_pending(d->reopen, EV_TIMEOUT, NULL) == 0) {
+        tf_node_arm(d->reopen, tf_time_add(tf_edge_now(), first_wait(d)));
     }
-    find_address(peer);
+    find_address(d);
 }
 
-void tf_peer_reopen_datagram(tf_peer *peer)
+void tf_dialler_reopen_datagram(tf_dialler *d)
 {
-    if (is_ours(peer) && event_pending(peer->reopen, EV_TIMEOUT, NULL) == 0) {
-        reopen(peer);
+    if (is_ours(d) && event_pending(d->reopen, EV_TIMEOUT, NULL) == 0) {
+        reopen(d);
     }
 }
 
-void tf_peer_improve_datagram(tf_peer *peer)
+void tf_dialler_improve_datagram(tf_dialler *d)
 {
-    if (tf_peer_improve_at(peer, TF_ROUTE_DATAGRAM) > tf_edge_now()) {
+    if (tf_dialler_improve_at(d, TF_ROUTE_DATAGRAM) > tf_edge_now()) {
         return;
     }
-    change_uplink(peer, true);
-    find_address(peer);
+    change_uplink(d, true);
+    find_address(d);
 }
 
 /* An uplink has begun to work, so a route that is down skips its backoff. */
-static void restart_search(tf_peer *peer)
+static void restart_search(tf_dialler *d)
 {
-    if (peer->listed.count > 1 && peer->reopens > 0 && !is_live(peer)) {
-        peer->reopens = 0;
-        tf_node_arm(peer->reopen, tf_edge_now() + first_wait(peer));
+    if (d->listed.count > 1 && d->reopens > 0 && !is_live(d)) {
+        d->reopens = 0;
+        tf_node_arm(d->reopen, tf_edge_now() + first_wait(d));
     }
 }
 
-void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event)
+void tf_dialler_datagram_verdict(tf_dialler *d, const tf_link_event *event)
 {
-    if (!is_ours(peer)) {
+    if (!is_ours(d)) {
         return;
     }
     if (event->route == TF_ROUTE_STREAM) {
-        if (peer->uplinks[TF_ROUTE_DATAGRAM].fallback && !may_fall_back(peer)) {
-            peer->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
-            find_address(peer);
-        } else if (event->verdict == TF_VERDICT_DOWN && may_fall_back(peer) && !is_live(peer)) {
-            tf_node_arm(peer->reopen, tf_edge_now() + TF_REOPEN_MIN);
+        if (d->uplinks[TF_ROUTE_DATAGRAM].fallback && !may_fall_back(d)) {
+            d->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
+            find_address(d);
+        } else if (event->verdict == TF_VERDICT_DOWN && may_fall_back(d) && !is_live(d)) {
+            tf_node_arm(d->reopen, tf_edge_now() + TF_REOPEN_MIN);
         } else if (event->verdict == TF_VERDICT_UP && event->before != TF_VERDICT_STALLED) {
-            restart_search(peer);
+            restart_search(d);
         }
     } else if (event->verdict == TF_VERDICT_UP) {
-        peer->reopens = 0;
-        peer->datagram_host.good = peer->connection->to;
-        (void)event_del(peer->reopen);
+        d->reopens = 0;
+        d->peer->datagram_host.good = d->leg->to;
+        (void)event_del(d->reopen);
     } else if (event->verdict == TF_VERDICT_DOWN) {
-        bool others = peer->reopens + 1 < peer->datagram_count;
-        tf_time wait = may_fall_back(peer) ? TF_REOPEN_MIN : first_wait(peer);
-        tf_node_arm(peer->reopen, tf_edge_now() + (others ? 0 : wait));
+        bool others = d->reopens + 1 < d->datagram_count;
+        tf_time wait = may_fall_back(d) ? TF_REOPEN_MIN : first_wait(d);
+        tf_node_arm(d->reopen, tf_edge_now() + (others ? 0 : wait));
     }
 }
 
 /* What it is bound to has gone, or is there again under another index: it would send nothing any more. */
-static bool is_stranded(const tf_peer *peer)
+static bool is_stranded(const tf_dialler *d)
 {
-    const char *name = tf_peer_bind(peer, TF_ROUTE_DATAGRAM)->interface;
-    return peer->socket == NULL || (name[0] != '\0' && if_nametoindex(name) != peer->socket_interface) ||
-           !tf_address_is_here(tf_datagram_local(peer->socket));
+    const char *name = tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface;
+    return d->socket == NULL || (name[0] != '\0' && if_nametoindex(name) != d->socket_interface) ||
+           !tf_address_is_here(tf_datagram_local(d->socket));
 }
 
-void tf_peer_datagram_network_changed(tf_peer *peer, bool gained)
+void tf_dialler_datagram_network_changed(tf_dialler *d, bool gained)
 {
     tf_time now = tf_edge_now();
-    if (!is_ours(peer)) {
+    if (!is_ours(d)) {
         return;
     }
     if (gained) {
-        restart_search(peer);
+        restart_search(d);
     }
-    if (is_live(peer) && !is_stranded(peer)) {
-        tf_peer_note_uplink(peer, TF_ROUTE_DATAGRAM, &peer->connection->to);
+    if (is_live(d) && !is_stranded(d)) {
+        tf_dialler_note_uplink(d, TF_ROUTE_DATAGRAM, &d->leg->to);
         return;
     }
-    if (now - peer->reopened_at >= TF_REOPEN_MIN) {
-        find_address(peer);
+    if (now - d->reopened_at >= TF_REOPEN_MIN) {
+        find_address(d);
     } else {
-        tf_node_arm(peer->reopen, tf_time_add(peer->reopened_at, TF_REOPEN_MIN));
+        tf_node_arm(d->reopen, tf_time_add(d->reopened_at, TF_REOPEN_MIN));
     }
 }
 
-void tf_peer_datagram_over(tf_peer *peer)
+void tf_dialler_datagram_over(tf_dialler *d)
 {
-    peer->reopens = 0;
-    (void)event_del(peer->reopen);
-    peer->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
-    tf_peer_host_stop(&peer->datagram_host);
+    d->reopens = 0;
+    (void)event_del(d->reopen);
+    d->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
 }

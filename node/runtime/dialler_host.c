@@ -45,10 +45,10 @@ bool tf_peer_host_refresh(tf_peer_host *host, const tf_endpoint *endpoint)
     }
     tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
     if (!tf_peer_has_list(peer)) {
-        memcpy(config.uplinks, peer->binds, sizeof(peer->binds));
+        memcpy(config.uplinks, peer->diallers[0].binds, sizeof(peer->diallers[0].binds));
     }
-    for (size_t i = 0; i < peer->listed.count; i++) {
-        memcpy(config.uplinks[i].interface, peer->listed.list[i].name, IFNAMSIZ);
+    for (size_t i = 0; i < peer->found.count; i++) {
+        memcpy(config.uplinks[i].interface, peer->found.items[i].name, IFNAMSIZ);
     }
     if (host->lookup != NULL) {
         return true;

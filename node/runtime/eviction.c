@@ -7,7 +7,7 @@
 /* TF_NEVER while a route is live. */
 static tf_time evictable_at(const tf_connection *c)
 {
-    return tf_time_add(c->silent_since, c->stream != NULL ? STREAM_GRACE : 0);
+    return tf_time_add(c->silent_since, tf_connection_has_stream(c) ? STREAM_GRACE : 0);
 }
 
 static tf_connection *next_of(const tf_node *node, const tf_node_id *key, const tf_connection *after)

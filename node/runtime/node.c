@@ -359,9 +359,9 @@ static void on_batch(void *ctx)
 static void on_writable(void *ctx)
 {
     tf_listen *listen = ctx;
-    for (tf_connection *c = listen->node->connections; c != NULL; c = c->next) {
-        if (c->socket == listen->socket) {
-            tf_hub_touch(listen->node->rpc, c->conn);
+    for (tf_leg *leg = NULL; (leg = tf_leg_next(listen->node, leg)) != NULL;) {
+        if (leg->socket == listen->socket) {
+            tf_hub_touch(listen->node->rpc, leg->connection->conn);
         }
     }
 }

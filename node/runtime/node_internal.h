@@ -26,6 +26,7 @@
 #include "paths/stream.h"
 
 typedef struct tf_connection tf_connection;
+typedef struct tf_leg tf_leg;
 typedef struct tf_node_object tf_node_object;
 
 /* One address that we listen on: TCP and UDP under the same number. */
@@ -79,7 +80,7 @@ struct tf_node {
     tf_rpc *rpc; /* the hub's */
     tf_listen *listens;
     tf_map sessions;       /* session -> tf_connection */
-    tf_map connection_ids; /* our datagram connection id -> tf_connection */
+    tf_map connection_ids; /* our datagram connection id -> tf_leg */
     tf_map keys;           /* the beginning of a peer's key -> tf_connection, chained */
     tf_connection *connections;
     size_t connection_count;
@@ -195,13 +196,6 @@ typedef struct tf_connection_start {
 /* A new session: registered, attached to the hub. NOMEM, LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection_start *start);
 
-/* Takes a stream whose handshake is over (the caller's pointer becomes NULL) as the generation that was agreed, and
- * makes the generation's datagram keys. On an error the stream is freed and the connection goes on without. */
-TF_MUST_CHECK tf_err tf_connection_adopt(tf_connection *c, tf_stream **stream, const tf_agreed *agreed);
-
-/* Where the datagrams of this connection go, and by which socket. */
-void tf_connection_set_datagram(tf_connection *c, tf_datagram *socket, const tf_address *to, const tf_address *from);
-
 /* Writes what the link has to say, handles its events, sets the timer. May free c when it has ended. */
 void tf_connection_flush(tf_connection *c);
 
@@ -212,31 +206,15 @@ void tf_connection_close(tf_connection *c, tf_close_code code, const char *reaso
 void tf_connection_packet(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet);
 
 /* What a handshake may resume. */
-tf_negotiate_session tf_connection_state(const tf_connection *c);
+tf_negotiate_session tf_connection_state(const tf_connection *c, unsigned leg_id);
+/* The kinds of route that are live on any leg. */
+tf_routes tf_connection_live_routes(const tf_connection *c);
+bool tf_connection_has_stream(const tf_connection *c);
 /* Its link was closed for a fault: counted, logged, freed by the next flush. */
 void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reason);
 /* Ends the session with the code that belongs to a fault of the peer's; it is freed by the next flush. */
 void tf_connection_fail(tf_connection *c, tf_err err);
 tf_log_peer tf_connection_log_peer(const tf_connection *c);
-
-/* -- connection_tcp.c ---------------------------------------------------------------------------------------------- */
-
-/* Updates the stream's TCP timers and samples its progress. Cheap if called often. */
-void tf_connection_check_tcp(tf_connection *c, tf_time now);
-/* True while the stream is too slow to answer probes in time, but TCP makes progress. */
-bool tf_connection_is_crawling(const tf_connection *c, tf_time now);
-/* The link's live routes, and a crawling stream. */
-tf_routes tf_connection_live_routes(const tf_connection *c);
-
-/* -- connection_datagram.c ----------------------------------------------------------------------------------------- */
-
-void tf_connection_flush_datagrams(tf_connection *c);
-/* The socket is about to be freed: no connection uses it any more. */
-void tf_connection_forget_socket(tf_node *node, const tf_datagram *socket);
-/* The system did not send a packet of len bytes to that address by that socket. */
-void tf_connection_unsent(tf_node *node, const tf_datagram *socket, const tf_address *to, int system_error, size_t len);
-/* The link has judged the candidate address: it is the peer's new one, or forgotten. */
-void tf_connection_decide_candidate(tf_connection *c, bool takes_it);
 
 tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session);
 /* The first connection of that instance of that peer, NULL if none; instance NULL: any. */
@@ -255,8 +233,29 @@ struct tf_connection {
     tf_link *link; /* of conn */
     tf_node_id peer_id;
     uint64_t session;
+    uint64_t attempt; /* of the HELLO that started it */
+    tf_leg *legs;
+    tf_agreed agreed;    /* in the last handshake of any leg */
+    struct event *timer;
+    tf_time lost_since; /* no route carries; TF_NEVER: one does */
+    tf_time silent_since; /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
+    tf_time probe_allowed_at; /* for eviction.c */
+    bool had_rival;     /* at the last flush */
+    bool announced;     /* peer was told that messages flow */
+    bool failed;        /* ended by an error or a CLOSE: flush, then free */
+    bool closed_by_peer;
+    uint64_t close_code; /* of the peer's CLOSE */
+    char why[TF_CLOSE_REASON_MAX + 1];
+};
+
+/* -- connection_leg.c ---------------------------------------------------------------------------------------------- */
+
+struct tf_leg {
+    tf_leg *next;
+    tf_connection *connection;
+    tf_link *link;
+    tf_leg_offer offer;  /* of its last handshake */
     uint64_t generation; /* the last one assigned */
-    tf_agreed agreed;    /* of the last generation */
     tf_stream *stream;
     struct tf_keyring *keyring; /* NULL: no datagram route */
     tf_datagram *socket;        /* borrowed */
@@ -268,32 +267,63 @@ struct tf_connection {
     tf_datagram *candidate_socket;
     uint64_t moves; /* how often the address changed */
     size_t candidate_credit; /* bytes that may still go there: 3 times what came from it */
-    struct event *timer;
-    tf_time lost_since; /* no route carries; TF_NEVER: one does */
-    tf_time silent_since; /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
-    tf_time probe_allowed_at; /* for eviction.c */
     tf_stream_mark mark;    /* this and the next two: connection_tcp.c */
     tf_time tcp_checked_at; /* 0: not yet, for this stream */
     tf_time crawls_until;
-    bool had_rival;     /* at the last flush */
-    bool announced;     /* peer was told that messages flow */
-    bool failed;        /* ended by an error or a CLOSE: flush, then free */
-    bool closed_by_peer;
-    uint64_t close_code; /* of the peer's CLOSE */
-    char why[TF_CLOSE_REASON_MAX + 1];
 };
 
-/* -- dialler.c ----------------------------------------------------------------------------------------------------- */
+/* NULL if c is NULL or has no such leg. */
+tf_leg *tf_leg_find(const tf_connection *c, unsigned id);
+/* Finds or adds the leg of a handshake, and applies the peer's ack if it resumes. NOMEM, PEER_ACK. */
+TF_MUST_CHECK tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed);
+void tf_leg_free(tf_leg *leg);
+void tf_leg_close_stream(tf_leg *leg);
+void tf_leg_tick_keys(tf_leg *leg, tf_time now);
+void tf_leg_erase_keys(tf_leg *leg, uint64_t generation);
+/* Writes what the link has for both routes. */
+void tf_leg_flush(tf_leg *leg);
+/* Iterates over the legs of all connections, starting with after = NULL. */
+tf_leg *tf_leg_next(const tf_node *node, const tf_leg *after);
+
+/* Takes a stream whose handshake is over (the caller's pointer becomes NULL) as the generation that was agreed, and
+ * makes the generation's datagram keys. On an error the stream is freed and the connection goes on without. */
+TF_MUST_CHECK tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed);
+
+/* Where the datagrams of this leg go, and by which socket. */
+void tf_leg_set_datagram(tf_leg *leg, tf_datagram *socket, const tf_address *to, const tf_address *from);
+
+/* -- connection_tcp.c ---------------------------------------------------------------------------------------------- */
+
+/* Updates the stream's TCP timers and samples its progress. Cheap if called often. */
+void tf_leg_check_tcp(tf_leg *leg, tf_time now);
+/* True while the stream is too slow to answer probes in time, but TCP makes progress. */
+bool tf_leg_is_crawling(const tf_leg *leg, tf_time now);
+/* The link's live routes, and a crawling stream. */
+tf_routes tf_leg_live_routes(const tf_leg *leg);
+
+/* -- connection_datagram.c ----------------------------------------------------------------------------------------- */
+
+void tf_leg_flush_datagrams(tf_leg *leg);
+/* The socket is about to be freed: no connection uses it any more. */
+void tf_connection_forget_socket(tf_node *node, const tf_datagram *socket);
+/* The system did not send a packet of len bytes to that address by that socket. */
+void tf_connection_unsent(tf_node *node, const tf_datagram *socket, const tf_address *to, int system_error, size_t len);
+/* The link has judged the candidate address: it is the peer's new one, or forgotten. */
+void tf_leg_decide_candidate(tf_leg *leg, bool takes_it);
+
+/* -- peer_session.c ----------------------------------------------------------------------------------------------- */
 
 /* What a connection of a dialled peer tells it. */
-void tf_peer_stream_ended(tf_peer *peer, const char *why);
-void tf_peer_verdict(tf_peer *peer, const tf_link_event *verdict);
+void tf_peer_stream_ended(tf_leg *leg, const char *why);
+void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict);
+/* The interface of a dialled route; "": unknown. */
+const char *tf_peer_interface(const tf_leg *leg, tf_route route);
 void tf_peer_carrying(tf_peer *peer);
 /* A new handshake is wanted although there is a session: its keys are used up or old, or a route of it is not believed. The
  * old stream is kept until the new one is authenticated. reason: static, for the log. */
-void tf_peer_new_generation(tf_peer *peer, const char *reason);
+void tf_peer_new_generation(tf_leg *leg, const char *reason);
 /* Everything comes by the other route while this one claims to be up. */
-void tf_peer_redundancy_lost(tf_peer *peer, tf_route route);
+void tf_peer_redundancy_lost(tf_leg *leg, tf_route route);
 /* Interfaces, addresses or routes of this machine have changed. */
 void tf_peer_network_changed_all(tf_node *node);
 /* The session is over; the connection is freed right after. code: of the peer's CLOSE or ours. */

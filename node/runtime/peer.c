@@ -207,7 +207,7 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
 static void peer_free(tf_peer *peer)
 {
     tf_node *node = peer->node;
-    tf_dialler_stop(peer);
+    tf_peer_stop_dialling(peer);
     tf_client_free(peer->client);
     while (peer->channels != NULL) {
         tf_remote *channel = peer->channels;
@@ -243,8 +243,10 @@ size_t tf_peers_with_events(const tf_node *node)
 void tf_peer_flush_all(tf_node *node)
 {
     for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        if (peer->socket != NULL) {
-            (void)tf_datagram_flush(peer->socket);
+        for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+            if (d->socket != NULL) {
+                (void)tf_datagram_flush(d->socket);
+            }
         }
     }
 }
@@ -264,10 +266,7 @@ static tf_err peer_start(tf_peer *peer)
                                .retry_limit = o->retry_limit,
                                .session_timeout = peer->node->config.limits.session_timeout};
     tf_err err = tf_client_new(&peer->client, peer->node->rpc, &config);
-    if (err == TF_OK) {
-        err = tf_peer_parse_binds(peer);
-    }
-    return err == TF_OK ? tf_dialler_start(peer) : err;
+    return err == TF_OK ? tf_peer_start_dialling(peer) : err;
 }
 
 static bool is_dialled(const tf_node *node, const tf_node_id *id)

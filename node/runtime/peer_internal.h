@@ -1,5 +1,5 @@
-/* What the files of a dialled peer share: peer.c (its events and the library's calls on it), dialler.c (how it is reached,
- * again and again) and dialler_datagram.c (its datagram route). */
+/* What the files of a dialled peer share: peer.c (its events and the library's calls on it), peer_session.c (its sessions),
+ * dialler.c (how one leg reaches it, again and again) and dialler_datagram.c (the datagram route of a leg). */
 #ifndef TF_NODE_PEER_INTERNAL_H
 #define TF_NODE_PEER_INTERNAL_H
 
@@ -7,6 +7,7 @@
 #include "node/base/uplinks.h"
 #include "node/runtime/node_internal.h"
 #include "node/sys/resolve.h"
+#include "paths/egress.h"
 
 #define PEER_EVENTS_MAX 64u
 #define PEER_CAUSES_MAX 16u
@@ -14,8 +15,7 @@
 typedef enum tf_peer_state {
     PEER_WAITING,   /* for the redial timer, or for a reason to dial */
     PEER_RESOLVING, /* the name of the stream's host */
-    PEER_DIALLING,  /* TCP, TLS, then HELLO */
-    PEER_STOPPED    /* the first connection was refused or came too late */
+    PEER_DIALLING   /* TCP, TLS, then HELLO */
 } tf_peer_state;
 
 typedef struct tf_peer_event_record {
@@ -32,6 +32,7 @@ typedef struct tf_peer_failure {
     tf_wait_cause cause; /* TF_WAIT_NONE: nothing has failed since the last handshake */
     const char *code;    /* static; NULL unless the cause is TF_WAIT_REFUSED */
     char text[TF_STREAM_TEXT_MAX];
+    unsigned leg;
 } tf_peer_failure;
 
 /* The state of peer_wait.c. */
@@ -64,21 +65,17 @@ struct tf_remote {
     size_t index; /* in the client */
 };
 
-struct tf_peer {
-    tf_peer *next;
-    tf_node *node;
-    tf_uri uri;
-    tf_connect_options options;
-    tf_client *client;
-    tf_remote *channels;
-    tf_connection *connection;
+/* Keeps one leg connected. */
+typedef struct tf_dialler {
+    tf_peer *peer;
+    tf_leg *leg; /* NULL until it has joined the current session */
+    unsigned id;
+    uint64_t hellos;
     tf_peer_state state;
     tf_bind binds[TF_ROUTE_COUNT];
     tf_peer_uplink uplinks[TF_ROUTE_COUNT];
     tf_uplinks listed;                  /* of uplinks=; `binds` then follows the placement of the routes */
     tf_bind dial_binds[TF_UPLINKS_MAX]; /* of the current dial, in order */
-    tf_peer_host host;
-    tf_peer_host datagram_host; /* used if the URI or the WELCOME names one */
     tf_dial policy;
     tf_stream *dial;
     tf_hello hello; /* the one that was sent */
@@ -99,6 +96,23 @@ struct tf_peer {
     uint32_t reopens; /* since the route was up */
     tf_time reopened_at;
     struct event *redial;
+} tf_dialler;
+
+struct tf_peer {
+    tf_peer *next;
+    tf_node *node;
+    tf_uri uri;
+    tf_connect_options options;
+    tf_client *client;
+    tf_remote *channels;
+    tf_connection *connection;
+    tf_peer_host host;
+    tf_peer_host datagram_host; /* used if the URI or the WELCOME names one */
+    tf_egress_set found; /* the uplinks that exist now */
+    tf_dialler diallers[TF_LEGS_MAX];
+    unsigned dialler_count; /* in use: 1, or all if there is a list of uplinks and the peer supports legs */
+    uint64_t attempt;
+    bool stopped; /* the first connection was refused or came too late */
     struct event *give_up;
     bool overtime; /* connect_timeout was extended for a slow handshake */
     bool connected; /* once */
@@ -119,11 +133,40 @@ void tf_peer_push_failure(tf_peer *peer, tf_node_event_type type, tf_err err, co
 /* Its session ends: what it did is added to what those before did. */
 void tf_peer_keep_stats(tf_peer *peer);
 
-/* The timers of the dialling. NOMEM. */
-TF_MUST_CHECK tf_err tf_dialler_start(tf_peer *peer);
-void tf_peer_network_changed(tf_peer *peer);
+/* -- peer_session.c ------------------------------------------------------------------------------------------------ */
+
+/* NOMEM, USAGE. */
+TF_MUST_CHECK tf_err tf_peer_start_dialling(tf_peer *peer);
 /* Nothing more is tried; frees what a try has open. */
-void tf_dialler_stop(tf_peer *peer);
+void tf_peer_stop_dialling(tf_peer *peer);
+void tf_peer_network_changed(tf_peer *peer);
+/* The standby route that we ask for. */
+tf_routes tf_peer_standby(const tf_peer *peer);
+/* True if messages can flow now. */
+bool tf_peer_is_online(const tf_peer *peer);
+/* Ends a dial. code: of a refusal. is_final: the same would happen again. */
+void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, const char *text, bool is_final);
+/* Starts or continues the session of a WELCOME and sets d->leg. Returns the reason of a failure, or NULL. */
+const char *tf_peer_join(tf_dialler *d, const tf_agreed *agreed);
+/* The leg has its stream. Starts the other legs if it is the first of its session. */
+void tf_peer_joined(const tf_dialler *d);
+
+/* -- dialler.c ----------------------------------------------------------------------------------------------------- */
+
+TF_MUST_CHECK tf_err tf_dialler_init(tf_dialler *d);
+void tf_dialler_free(tf_dialler *d);
+/* Abandons the current dial and plans the next. */
+void tf_dialler_cancel(tf_dialler *d);
+bool tf_dialler_has_sent_hello(const tf_dialler *d);
+/* If a dial is planned, skips its backoff. reason: for the log; may be NULL. */
+void tf_dialler_hurry(tf_dialler *d, const char *reason);
+void tf_dialler_new_generation(tf_dialler *d, const char *reason);
+void tf_dialler_host_changed(tf_dialler *d, const char *error);
+void tf_dialler_stream_lost(tf_dialler *d);
+void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict);
+void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route);
+/* gained: it has a new uplink. */
+void tf_dialler_network_changed(tf_dialler *d, bool gained);
 
 /* -- dialler_host.c ------------------------------------------------------------------------------------------------ */
 
@@ -138,43 +181,48 @@ static inline bool tf_peer_has_list(const tf_peer *peer)
     return peer->uri.uplinks[0] != '\0';
 }
 
-/* Updates peer->listed from the system. True if there is a new uplink. */
-bool tf_peer_scan_uplinks(tf_peer *peer);
-/* Fills peer->dial_binds and returns their number, which may be 0. */
-size_t tf_peer_plan_dial(tf_peer *peer);
+/* Updates the uplinks of all diallers from the system. Returns those that have a new one, as bits. */
+unsigned tf_peer_scan_uplinks(tf_peer *peer);
+/* Sets the rank and the cost of an interface. */
+void tf_peer_rate_uplink(const tf_peer *peer, const char *interface, tf_leg_offer *out);
+/* True if all its uplinks are metered and the session works without it. */
+bool tf_dialler_is_costly(const tf_dialler *d);
+/* Fills d->dial_binds and returns their number, which may be 0. */
+size_t tf_dialler_plan_dial(tf_dialler *d);
 /* Records the uplink of a welcomed stream. Call before tf_dial_joined. */
-void tf_peer_place_stream(tf_peer *peer, const tf_stream *stream);
+void tf_dialler_place_stream(tf_dialler *d, const tf_stream *stream);
 /* tf_uplinks_improve_at for the current session. */
-tf_time tf_peer_improve_at(const tf_peer *peer, tf_route route);
+tf_time tf_dialler_improve_at(const tf_dialler *d, tf_route route);
 /* True if the route is on the other route's uplink although the URI provides for two. */
-bool tf_peer_is_on_fallback(const tf_peer *peer, tf_route route);
-/* Fills peer->binds from the URI. TF_ERR_USAGE. */
+bool tf_dialler_is_on_fallback(const tf_dialler *d, tf_route route);
+/* Fills the first dialler's binds from the URI. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_peer_parse_binds(tf_peer *peer);
 /* NULL: the route has no fallback. */
-const tf_bind *tf_peer_fallback(const tf_peer *peer, tf_route route);
+const tf_bind *tf_dialler_fallback(const tf_dialler *d, tf_route route);
 /* The binding in use. */
-const tf_bind *tf_peer_bind(const tf_peer *peer, tf_route route);
+const tf_bind *tf_dialler_bind(const tf_dialler *d, tf_route route);
 /* Finds the route's interface and logs a change. */
-void tf_peer_note_uplink(tf_peer *peer, tf_route route, const tf_address *to);
+void tf_dialler_note_uplink(tf_dialler *d, tf_route route, const tf_address *to);
 /* True if two different bindings lead to the same interface. */
-bool tf_peer_binds_coincide(const tf_peer *peer);
+bool tf_dialler_binds_coincide(const tf_dialler *d);
 
 /* -- dialler_datagram.c -------------------------------------------------------------------------------------------- */
 
 /* A handshake is over that has the datagram route: its addresses are looked for, unless it works. */
-void tf_peer_find_datagram(tf_peer *peer);
+void tf_dialler_find_datagram(tf_dialler *d);
 /* Another socket and the next address, at once. */
-void tf_peer_reopen_datagram(tf_peer *peer);
+void tf_dialler_reopen_datagram(tf_dialler *d);
 /* Takes the verdicts of both routes. */
-void tf_peer_datagram_verdict(tf_peer *peer, const tf_link_event *event);
+void tf_dialler_datagram_verdict(tf_dialler *d, const tf_link_event *event);
 void tf_peer_datagram_host_changed(tf_peer *peer, const char *error);
 /* gained: there is a new uplink. */
-void tf_peer_datagram_network_changed(tf_peer *peer, bool gained);
+void tf_dialler_datagram_network_changed(tf_dialler *d, bool gained);
 /* Moves a live route to a better uplink if that is due. */
-void tf_peer_improve_datagram(tf_peer *peer);
+void tf_dialler_improve_datagram(tf_dialler *d);
+void tf_dialler_close_socket(tf_dialler *d);
 /* The session is over. */
-void tf_peer_datagram_over(tf_peer *peer);
+void tf_dialler_datagram_over(tf_dialler *d);
 /* Of the timer `reopen`. */
-void tf_peer_on_reopen(evutil_socket_t fd, short what, void *ctx);
+void tf_dialler_on_reopen(evutil_socket_t fd, short what, void *ctx);
 
 #endif

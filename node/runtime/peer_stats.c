@@ -1,4 +1,6 @@
 /* What the routes to a peer did, over all its sessions; and asking by each of them whether it is there. */
+#include <stdio.h>
+
 #include "node/runtime/keyring.h"
 #include "node/runtime/peer_internal.h"
 
@@ -29,32 +31,32 @@ static void add_counters(tf_route_stats *sum, const tf_route_stats *more)
     }
 }
 
-static void describe_addresses(const tf_connection *c, tf_peer_stats *out)
+static void describe_addresses(const tf_leg *leg, tf_peer_route *routes)
 {
     const tf_address none = {0};
-    const tf_stream *stream = c->stream;
-    (void)tf_address_format(stream != NULL ? tf_stream_local(stream) : &none, out->routes[TF_ROUTE_STREAM].local);
-    (void)tf_address_format(stream != NULL ? tf_stream_remote(stream) : &none, out->routes[TF_ROUTE_STREAM].remote);
+    const tf_stream *stream = leg->stream;
+    (void)tf_address_format(stream != NULL ? tf_stream_local(stream) : &none, routes[TF_ROUTE_STREAM].local);
+    (void)tf_address_format(stream != NULL ? tf_stream_remote(stream) : &none, routes[TF_ROUTE_STREAM].remote);
     const tf_address *local = &none;
-    if (c->socket != NULL) { /* the address that the peer uses; of a dialled peer's own socket it is not known */
-        local = tf_address_is_set(&c->from) ? &c->from : tf_datagram_local(c->socket);
+    if (leg->socket != NULL) { /* the address that the peer uses; of a dialled peer's own socket it is not known */
+        local = tf_address_is_set(&leg->from) ? &leg->from : tf_datagram_local(leg->socket);
     }
-    (void)tf_address_format(local, out->routes[TF_ROUTE_DATAGRAM].local);
-    (void)tf_address_format(c->has_to ? &c->to : &none, out->routes[TF_ROUTE_DATAGRAM].remote);
+    (void)tf_address_format(local, routes[TF_ROUTE_DATAGRAM].local);
+    (void)tf_address_format(leg->has_to ? &leg->to : &none, routes[TF_ROUTE_DATAGRAM].remote);
 }
 
 /* The keys in use: the newest under which a packet of ours was acked, or, before that, the newest. */
-static const tf_keys *keys_in_use(const tf_connection *c)
+static const tf_keys *keys_in_use(const tf_leg *leg)
 {
     const struct tf_keyring_entry *found = NULL;
     bool found_acked = false;
     for (size_t i = 0; i < TF_KEYRING_MAX; i++) {
-        const struct tf_keyring_entry *entry = &c->keyring->entries[i];
+        const struct tf_keyring_entry *entry = &leg->keyring->entries[i];
         uint64_t number = 0;
         if (entry->keys == NULL) {
             continue;
         }
-        bool acked = tf_link_packet_acked(c->link, entry->generation, &number);
+        bool acked = tf_link_packet_acked(leg->link, entry->generation, &number);
         bool newer = found == NULL || entry->generation > found->generation;
         if ((acked && !found_acked) || (acked == found_acked && newer)) {
             found = entry;
@@ -64,17 +66,17 @@ static const tf_keys *keys_in_use(const tf_connection *c)
     return found == NULL ? NULL : found->keys;
 }
 
-static void describe_keys(const tf_connection *c, tf_peer_stats *out)
+static void describe_keys(const tf_leg *leg, tf_peer_stats *out)
 {
     tf_keys_stats stats;
-    tf_keyring_get_stats(c->keyring, &stats);
+    tf_keyring_get_stats(leg->keyring, &stats);
     out->packets_sealed += stats.sealed;
     out->packets_opened += stats.opened;
     out->packets_forged += stats.forged;
     out->packets_replayed += stats.replayed;
     out->packets_malformed += stats.malformed + stats.misphased;
-    const tf_keys *keys = keys_in_use(c);
-    out->has_keys = keys != NULL;
+    const tf_keys *keys = keys_in_use(leg);
+    out->has_keys = out->has_keys || keys != NULL;
     if (keys != NULL) {
         tf_keys_stats_get(keys, &stats);
         out->keys_since = stats.created;
@@ -83,32 +85,85 @@ static void describe_keys(const tf_connection *c, tf_peer_stats *out)
     }
 }
 
+/* Adds a leg to the counters in *out. */
+static void add_leg(const tf_leg *leg, tf_peer_stats *out)
+{
+    tf_link_stats link;
+    tf_peer_route *routes = &out->all_routes[(size_t)leg->offer.id * TF_ROUTE_COUNT];
+    tf_link_get_stats(leg->link, &link);
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        add_counters(&link.routes[i], &routes[i].stats);
+        routes[i].stats = link.routes[i];
+        routes[i].slot = tf_link_has_slot(leg->link, (tf_route)i);
+        routes[i].metered = leg->offer.metered;
+        (void)snprintf(routes[i].interface, sizeof(routes[i].interface), "%s", tf_peer_interface(leg, (tf_route)i));
+    }
+    out->moves += leg->moves;
+    describe_addresses(leg, routes);
+    if (leg->keyring != NULL) {
+        describe_keys(leg, out);
+    }
+}
+
+/* An uplink that has not joined the session is listed as down. */
+static void describe_route(const tf_connection *c, size_t id, tf_peer_stats *out)
+{
+    tf_peer_route *route = &out->all_routes[id];
+    tf_route kind = tf_route_kind(id);
+    unsigned leg = (unsigned)(id / TF_ROUTE_COUNT);
+    const tf_dialler *d = c->peer != NULL && c->agreed.dialler ? &c->peer->diallers[leg] : NULL;
+    if (tf_leg_find(c, leg) == NULL) {
+        if (d == NULL || d->listed.count == 0) {
+            return;
+        }
+        memcpy(route->interface, d->listed.list[0].name, sizeof(route->interface));
+        route->metered = tf_egress_matches(c->peer->uri.metered, route->interface);
+        route->stats.verdict = TF_VERDICT_DOWN;
+        route->stats.since = d->policy.lost_at != 0 ? d->policy.lost_at : tf_edge_now();
+    }
+    route->agreed = (c->agreed.routes & (1u << kind)) != 0;
+    route->carries = ((c->agreed.send_routes | c->agreed.receive_routes) & (1u << kind)) != 0;
+    route->fallback = d != NULL && tf_dialler_is_on_fallback(d, kind);
+    out->route_count = id < out->route_count ? out->route_count : id + 1;
+}
+
 /* Adds a session to what is in *out. */
 static void add_session(const tf_connection *c, tf_peer_stats *out)
 {
     tf_link_stats link;
     tf_link_get_stats(c->link, &link);
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        tf_peer_route *route = &out->routes[i];
-        add_counters(&link.routes[i], &route->stats);
-        route->stats = link.routes[i];
-        route->agreed = (c->agreed.routes & (1u << i)) != 0;
-        route->carries = ((c->agreed.send_routes | c->agreed.receive_routes) & (1u << i)) != 0;
-        if (c->peer != NULL && c->agreed.dialler) {
-            memcpy(route->interface, c->peer->uplinks[i].interface, sizeof(route->interface));
-            route->fallback = tf_peer_is_on_fallback(c->peer, (tf_route)i);
-        }
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        add_leg(leg, out);
+    }
+    for (size_t id = 0; id < TF_ROUTES_MAX; id++) {
+        describe_route(c, id, out);
     }
     out->connected = true;
     out->messages_sent += link.messages_sent;
     out->messages_received += link.messages_received;
     out->resumes += link.resumes;
-    out->moves += c->moves;
     out->ring_segments = link.ring_segments;
     out->ring_bytes = link.ring_bytes;
-    describe_addresses(c, out);
-    if (c->keyring != NULL) {
-        describe_keys(c, out);
+}
+
+static int merit(const tf_peer_route *route)
+{
+    int health = route->stats.verdict == TF_VERDICT_UP ? 2 : route->stats.verdict == TF_VERDICT_STALLED ? 1 : 0;
+    return route->agreed ? 1 + 2 * health + route->slot : 0;
+}
+
+static void summarize_kinds(tf_peer_stats *out)
+{
+    memcpy(out->routes, out->all_routes, sizeof(out->routes));
+    out->route_count = out->route_count > 0 ? out->route_count : TF_ROUTE_COUNT;
+    for (size_t id = TF_ROUTE_COUNT; id < out->route_count; id++) {
+        tf_peer_route *sum = &out->routes[tf_route_kind(id)];
+        tf_peer_route other = out->all_routes[id];
+        if (merit(&other) > merit(sum)) {
+            other = *sum;
+            *sum = out->all_routes[id];
+        }
+        add_counters(&sum->stats, &other.stats);
     }
 }
 
@@ -118,19 +173,19 @@ bool tf_node_routes_next(const tf_node *node, size_t *cursor, tf_node_route *out
         return false;
     }
     for (;;) {
-        size_t position = *cursor / TF_ROUTE_COUNT;
-        size_t kind = *cursor % TF_ROUTE_COUNT;
+        size_t position = *cursor / TF_ROUTES_MAX;
+        size_t id = *cursor % TF_ROUTES_MAX;
         uint64_t session = 0;
         uint64_t value = 0;
         if (!tf_map_next(&node->sessions, &position, &session, &value)) {
             return false;
         }
-        *cursor = kind + 1 < TF_ROUTE_COUNT ? *cursor + 1 : position * TF_ROUTE_COUNT;
         const tf_connection *c = (const tf_connection *)(uintptr_t)value;
         tf_peer_stats stats = {0};
         add_session(c, &stats);
-        if (stats.routes[kind].agreed) {
-            *out = (tf_node_route){c->peer_id, session, (tf_route)kind, stats.routes[kind]};
+        *cursor = id + 1 < stats.route_count ? *cursor + 1 : position * TF_ROUTES_MAX;
+        if (stats.all_routes[id].agreed) {
+            *out = (tf_node_route){c->peer_id, session, tf_route_kind(id), stats.all_routes[id], id};
             return true;
         }
     }
@@ -148,6 +203,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     if (peer->connection != NULL) {
         add_session(peer->connection, out);
     }
+    summarize_kinds(out);
     tf_client_get_stats(peer->client, &client);
     out->now = tf_edge_now();
     out->dials = peer->dials;
@@ -161,7 +217,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     out->activities = client.activities;
     out->repeats = client.repeats;
     out->gaps = client.gaps;
-    out->binds_coincide = tf_peer_binds_coincide(peer);
+    out->binds_coincide = tf_dialler_binds_coincide(&peer->diallers[0]);
 }
 
 void tf_peer_keep_stats(tf_peer *peer)
@@ -172,9 +228,8 @@ void tf_peer_keep_stats(tf_peer *peer)
     all.has_keys = false;
     all.ring_segments = 0;
     all.ring_bytes = 0;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        all.routes[i].agreed = false;
-        all.routes[i].carries = false;
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        all.all_routes[i].agreed = all.all_routes[i].carries = all.all_routes[i].slot = false;
     }
     peer->past = all;
 }
@@ -190,24 +245,36 @@ bool tf_peer_ping(tf_peer *peer, tf_ping *out)
     }
     tf_link_probe(c->link, tf_edge_now());
     *out = (tf_ping){.session = c->session};
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        out->probes[i] = tf_link_next_probe(c->link, (tf_route)i);
+    for (unsigned id = 0; id < TF_ROUTES_MAX; id++) {
+        const tf_leg *leg = tf_leg_find(c, id / TF_ROUTE_COUNT);
+        out->probes[id] = leg != NULL ? tf_link_next_probe(leg->link, tf_route_kind(id)) : UINT64_MAX;
     }
     tf_hub_touch(peer->node->rpc, c->conn);
     return true;
 }
 
-tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route route, tf_time *rtt)
+tf_ping_state tf_peer_route_pinged(const tf_peer *peer, const tf_ping *ping, size_t id, tf_time *rtt)
 {
-    if (peer == NULL || ping == NULL || rtt == NULL || (unsigned)route >= TF_ROUTE_COUNT) {
+    if (peer == NULL || ping == NULL || rtt == NULL || id >= TF_ROUTES_MAX) {
         return TF_PING_LOST;
     }
     const tf_connection *c = peer->connection;
     if (c == NULL || c->session != ping->session) {
         return TF_PING_LOST;
     }
-    if (tf_link_probe_rtt(c->link, route, ping->probes[route], rtt)) {
-        return TF_PING_ANSWERED;
+    const tf_leg *leg = tf_leg_find(c, (unsigned)(id / TF_ROUTE_COUNT));
+    if (leg == NULL || tf_link_next_probe(leg->link, tf_route_kind(id)) <= ping->probes[id]) {
+        return TF_PING_WAITING;
     }
-    return tf_link_next_probe(c->link, route) > ping->probes[route] ? TF_PING_SENT : TF_PING_WAITING;
+    return tf_link_probe_rtt(leg->link, tf_route_kind(id), ping->probes[id], rtt) ? TF_PING_ANSWERED : TF_PING_SENT;
+}
+
+tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route route, tf_time *rtt)
+{
+    tf_ping_state best = (unsigned)route < TF_ROUTE_COUNT ? TF_PING_WAITING : TF_PING_LOST;
+    for (size_t id = route; id < TF_ROUTES_MAX && best < TF_PING_ANSWERED; id += TF_ROUTE_COUNT) {
+        tf_ping_state state = tf_peer_route_pinged(peer, ping, id, rtt);
+        best = state > best ? state : best;
+    }
+    return best;
 }

@@ -7,10 +7,13 @@
 #define CONFIRMATION (250 * TF_MS)    /* lets a process that was blocked read its sockets before it reports */
 #define REPEAT_AFTER (60 * TF_SECOND) /* a cause within a session is reported again only after it was absent so long */
 
-static bool is_online(const tf_peer *peer)
+static bool is_transferring(const tf_connection *c)
 {
-    const tf_connection *c = peer->connection;
-    return c != NULL && (tf_connection_live_routes(c) & c->agreed.send_routes) != 0;
+    bool any = tf_link_is_transferring(c->link);
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        any = any || tf_leg_is_crawling(leg, tf_edge_now());
+    }
+    return any;
 }
 
 uint32_t tf_peer_window(const tf_peer *peer)
@@ -21,7 +24,7 @@ uint32_t tf_peer_window(const tf_peer *peer)
 static tf_wait offline_wait(const tf_peer *peer)
 {
     tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch.offline_since, tf_edge_now())};
-    if (peer->connection != NULL && tf_link_live_routes(peer->connection->link) == TF_ROUTES_STREAM) {
+    if (peer->connection != NULL && tf_connection_live_routes(peer->connection) == TF_ROUTES_STREAM) {
         wait.text = tf_slice_str("no reply on the datagram route");
     } else if (peer->failure.cause == TF_WAIT_NONE) {
         wait.text = tf_slice_str("no answer");
@@ -40,14 +43,13 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
         return false;
     }
     *out = (tf_wait){.cause = TF_WAIT_NONE};
-    if (peer->state == PEER_STOPPED || !is_online(peer)) {
+    if (peer->stopped || !tf_peer_is_online(peer)) {
         *out = offline_wait(peer);
     } else if (!tf_client_get_wait(peer->client, &wait)) {
         return false;
     } else if (wait.code.len > 0) {
         *out = (tf_wait){TF_WAIT_REFUSED, wait.since, wait.code, wait.message};
-    } else if (!tf_link_is_transferring(peer->connection->link) &&
-               !tf_connection_is_crawling(peer->connection, tf_edge_now())) {
+    } else if (!is_transferring(peer->connection)) {
         out->cause = TF_WAIT_NO_ANSWER;
         out->since = tf_time_max(wait.since, peer->watch.online_since);
         out->text = tf_slice_str("connected, but a request has not been answered");
@@ -63,13 +65,13 @@ static tf_time outage_start(const tf_peer *peer, tf_time now)
         return now;
     }
     tf_time probed = now - tf_time_min(now, TF_PROBES_DOWN * TF_PROBE_MIN);
-    return tf_time_max(probed, c->stream == NULL ? peer->policy.lost_at : tf_link_heard(c->link));
+    return tf_time_max(probed, tf_connection_has_stream(c) ? tf_link_heard(c->link) : peer->diallers[0].policy.lost_at);
 }
 
 static void track_outage(tf_peer *peer, tf_time now)
 {
     tf_peer_watch *watch = &peer->watch;
-    bool online = is_online(peer);
+    bool online = tf_peer_is_online(peer);
     if (!online && watch->offline_since == TF_NEVER) {
         watch->offline_since = outage_start(peer, now);
     } else if (online && watch->offline_since != TF_NEVER) {
@@ -102,7 +104,7 @@ static tf_time look(tf_peer *peer, tf_time now)
     tf_wait wait;
     tf_time long_at = tf_peer_get_wait(peer, &wait) ? wait.since + LONG_WAIT : TF_NEVER;
     if (wait.cause == TF_WAIT_NO_ANSWER) {
-        long_at += 2 * tf_time_max(tf_link_srtt(peer->connection->link, TF_ROUTE_STREAM), peer->hello_rtt);
+        long_at += 2 * tf_time_max(tf_link_slots_srtt(peer->connection->link), peer->diallers[0].hello_rtt);
     }
     if (now < long_at) {
         watch->report_at = TF_NEVER;
@@ -124,7 +126,7 @@ tf_time tf_peers_watch(tf_node *node)
     for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
         tf_time now = tf_edge_now();
         track_outage(peer, now);
-        if (peer->options.waiting != NULL && peer->state != PEER_STOPPED) {
+        if (peer->options.waiting != NULL && !peer->stopped) {
             deadline = tf_time_min(deadline, look(peer, now));
         }
     }

@@ -99,18 +99,54 @@ static tf_err parse_duration(tf_time *out, const char *name, tf_slice value, cha
     return TF_OK;
 }
 
-static tf_err parse_uplinks(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+static tf_err parse_interfaces(char out[TF_URI_UPLINKS_MAX], const char *name, tf_slice value, char why[TF_WHY_MAX])
 {
-    if (uri->uplinks[0] != '\0') {
-        return tf_why(why, "uplinks= is given twice");
+    if (out[0] != '\0') {
+        return tf_why(why, "%s= is given twice", name);
     }
-    if (value.len >= sizeof(uri->uplinks)) {
-        return tf_why(why, "uplinks= has more than %u characters", TF_URI_UPLINKS_MAX - 1);
+    if (value.len >= TF_URI_UPLINKS_MAX) {
+        return tf_why(why, "%s= has more than %u characters", name, TF_URI_UPLINKS_MAX - 1);
     }
-    memcpy(uri->uplinks, value.data, value.len);
-    if (!tf_egress_is_list(uri->uplinks)) {
-        return tf_why(why, "uplinks= is %s: expected auto, or up to %u interface names or globs, such as wlan0,ppp*",
-                      tf_quote(value).text, TF_EGRESS_MAX);
+    memcpy(out, value.data, value.len);
+    if (!tf_egress_is_list(out)) {
+        return tf_why(why, "%s= is %s: expected %sup to %u interface names or globs, such as wlan0,ppp*", name,
+                      tf_quote(value).text, strcmp(name, "uplinks") == 0 ? "auto, or " : "", TF_EGRESS_MAX);
+    }
+    return TF_OK;
+}
+
+static tf_err parse_copies(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+{
+    if (uri->copies != 0) {
+        return tf_why(why, "copies= is given twice");
+    }
+    unsigned digit = value.len == 1 ? (unsigned)(value.data[0] - '0') : 0;
+    uri->copies = tf_slice_eq(value, tf_slice_str("all")) ? TF_ROUTES_MAX : digit;
+    if (uri->copies == 0 || uri->copies > TF_ROUTES_MAX) {
+        return tf_why(why, "copies= is %s: expected 1 to %u, or all", tf_quote(value).text, TF_ROUTES_MAX);
+    }
+    return TF_OK;
+}
+
+static tf_err check_uplinks(tf_uri *uri, char why[TF_WHY_MAX])
+{
+    if (uri->metered[0] != '\0' && uri->uplinks[0] == '\0') { /* two bound interfaces stand for the list */
+        (void)snprintf(uri->uplinks, sizeof(uri->uplinks), "%s,%s", uri->stream_bind, uri->datagram_bind);
+        if (!tf_egress_is_list(uri->uplinks) || uri->strict_bind || uri->standby != 0) {
+            return tf_why(why, "metered= needs uplinks=, as in uplinks=wlan0,wwan0&metered=wwan0");
+        }
+        memset(uri->stream_bind, 0, sizeof(uri->stream_bind));
+        memset(uri->datagram_bind, 0, sizeof(uri->datagram_bind));
+    }
+    if (!tf_egress_covers(uri->uplinks, uri->metered)) {
+        return tf_why(why,
+                      "metered= is %s: expected interfaces of uplinks=", tf_quote(tf_slice_str(uri->metered)).text);
+    }
+    bool per_route =
+        uri->stream_bind[0] != '\0' || uri->datagram_bind[0] != '\0' || uri->strict_bind || uri->standby != 0;
+    if (uri->uplinks[0] != '\0' && per_route) {
+        return tf_why(why,
+                      "uplinks= cannot be combined with stream-bind, datagram-bind, bind=strict or a standby route");
     }
     return TF_OK;
 }
@@ -150,14 +186,20 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
         return parse_duration(&uri->redial_max, "redial-max", value, why);
     }
     if (tf_slice_eq(name, tf_slice_str("uplinks"))) {
-        return parse_uplinks(uri, value, why);
+        return parse_interfaces(uri->uplinks, "uplinks", value, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("metered"))) {
+        return parse_interfaces(uri->metered, "metered", value, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("copies"))) {
+        return parse_copies(uri, value, why);
     }
     if (tf_slice_eq(name, tf_slice_str("keepalive"))) {
         return parse_duration(&uri->keepalive, "keepalive", value, why);
     }
     return tf_why(why,
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
-                  "datagram-copy, uplinks, keepalive or redial-max",
+                  "datagram-copy, uplinks, metered, copies, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -174,13 +216,7 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
         }
         options = rest;
     }
-    bool per_route =
-        uri->stream_bind[0] != '\0' || uri->datagram_bind[0] != '\0' || uri->strict_bind || uri->standby != 0;
-    if (uri->uplinks[0] != '\0' && per_route) {
-        return tf_why(why,
-                      "uplinks= cannot be combined with stream-bind, datagram-bind, bind=strict or a standby route");
-    }
-    return TF_OK;
+    return check_uplinks(uri, why);
 }
 
 static tf_err parse_node(tf_uri *uri, tf_slice text, char why[TF_WHY_MAX])
@@ -273,6 +309,9 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     append_option(out, &any, "datagram-copy", (uri->standby & TF_ROUTES_DATAGRAM) != 0 ? "standby" : "");
     append_option(out, &any, "bind", uri->strict_bind ? "strict" : "");
     append_option(out, &any, "uplinks", uri->uplinks);
+    append_option(out, &any, "metered", uri->metered);
+    const char digit[] = {(char)('0' + uri->copies), '\0'};
+    append_option(out, &any, "copies", uri->copies == 0 ? "" : uri->copies < TF_ROUTES_MAX ? digit : "all");
     append_duration(out, &any, "redial-max", uri->redial_max);
     append_duration(out, &any, "keepalive", uri->keepalive);
     return out;

@@ -3,6 +3,7 @@
  *     twofold://NODEID@HOST:PORT?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR
  *                               &stream-copy=always|standby&datagram-copy=always|standby
  *                               &bind=fallback|strict&redial-max=DURATION&keepalive=DURATION&uplinks=auto|NAME,...
+ *                               &metered=NAME,...&copies=N|all
  *
  * The node id is the pin. Options may be left out; each at most once; unknown ones are errors. Nothing is
  * percent-encoded: no part of it needs to be. Any thread. */
@@ -32,6 +33,8 @@ typedef struct tf_uri {
     tf_time keepalive;  /* of this connection, in whole seconds up to an hour; 0: the node's */
     /* "auto", or interface names and globs separated by commas; "": none. Excludes binds and standby. */
     char uplinks[TF_URI_UPLINKS_MAX];
+    char metered[TF_URI_UPLINKS_MAX]; /* uplinks that carry messages only while no other one does */
+    unsigned copies;                  /* of each message, up to TF_ROUTES_MAX (all); 0: the default of 2 */
 } tf_uri;
 
 /* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */

@@ -97,7 +97,7 @@ static tf_peer_stats some_stats(void)
 {
     tf_peer_stats stats = {.now = 100 * TF_SECOND, .connected = true, .sessions = 1, .dials = 2, .handshakes = 1};
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        tf_peer_route *route = &stats.routes[i];
+        tf_peer_route *route = &stats.all_routes[i];
         route->agreed = true;
         route->carries = true;
         route->stats.verdict = TF_VERDICT_UP;
@@ -105,13 +105,13 @@ static tf_peer_stats some_stats(void)
         (void)snprintf(route->local, sizeof(route->local), "127.0.0.2:%zu", 1000 + i);
         (void)snprintf(route->remote, sizeof(route->remote), "127.0.0.1:%zu", 2000 + i);
     }
-    tf_route_stats *stream = &stats.routes[TF_ROUTE_STREAM].stats;
+    tf_route_stats *stream = &stats.all_routes[TF_ROUTE_STREAM].stats;
     stream->sent_segments = 500;
     stream->told_first = 480;
     stream->told_repeats = 20;
     stream->only = 3;
     stream->srtt = 1500;
-    tf_route_stats *datagram = &stats.routes[TF_ROUTE_DATAGRAM].stats;
+    tf_route_stats *datagram = &stats.all_routes[TF_ROUTE_DATAGRAM].stats;
     datagram->verdict = TF_VERDICT_STALLED;
     datagram->loss_ppm = 12300;
     datagram->mtu = 1472;
@@ -122,6 +122,7 @@ static tf_peer_stats some_stats(void)
     stats.keys_since = 30 * TF_SECOND;
     stats.phase = 2;
     stats.packets_forged = 4;
+    stats.route_count = TF_ROUTE_COUNT;
     return stats;
 }
 
@@ -219,10 +220,10 @@ START_TEST(ping_line_says_who_won_and_by_how_much)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         paper p;
         paper_open(&p);
-        tf_ping_print(&rows[i].result, p.file);
+        tf_ping_print(&rows[i].result, &(tf_peer_stats){0}, p.file);
         paper_says(&p, rows[i].text);
         paper_open(&p);
-        tf_ping_print_json(&rows[i].result, p.file);
+        tf_ping_print_json(&rows[i].result, &(tf_peer_stats){0}, p.file);
         paper_says(&p, rows[i].json);
     }
 }
@@ -316,15 +317,15 @@ START_TEST(ping_verdict_is_of_all_that_was_asked)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         tf_ping_tally tally = {.pings = 5, .asked = rows[i].asked};
         tf_peer_stats stats = some_stats();
-        tf_route route = TF_ROUTE_STREAM;
+        size_t route = 0;
         stats.connected = rows[i].connected;
         for (size_t r = 0; r < TF_ROUTE_COUNT; r++) {
             tally.routes[r].answered = rows[i].answered[r];
-            stats.routes[r].stats.verdict = rows[i].verdicts[r];
+            stats.all_routes[r].stats.verdict = rows[i].verdicts[r];
         }
         ck_assert_int_eq(tf_ping_judge(&tally, &stats, &route), rows[i].verdict);
         if (rows[i].verdict == TF_PING_VERDICT_DEGRADED) {
-            ck_assert_int_eq(route, rows[i].route);
+            ck_assert_uint_eq(route, rows[i].route);
         }
     }
 }

@@ -321,10 +321,10 @@ static void fill_socket(member *relay)
 {
     const tf_connection *c = relay->node->connections;
     tf_time end = tf_edge_now() + HANG;
-    while (tf_stream_room(c->stream) > 0 && tf_edge_now() < end) {
+    while (tf_stream_room(c->legs->stream) > 0 && tf_edge_now() < end) {
         tf_node_run(relay->node, TF_MS);
     }
-    ck_assert_uint_eq(tf_stream_room(c->stream), 0);
+    ck_assert_uint_eq(tf_stream_room(c->legs->stream), 0);
 }
 
 /* P7: why it ends is told behind what waits for the socket, too. */
@@ -372,8 +372,8 @@ START_TEST(node_instance_that_is_lost_makes_room_for_another)
     member_new(&late, 2, false);
     (void)dial_by_stream(&late, &relay, TF_SECOND);
     await(&late, &relay, TF_EVENT_CONNECT_FAILED, &event);
-    tf_stream_free(clients[3].node->connections->stream); /* as its system does when it is killed */
-    clients[3].node->connections->stream = NULL;
+    tf_stream_free(clients[3].node->connections->legs->stream); /* as its system does when it is killed */
+    clients[3].node->connections->legs->stream = NULL;
     member_new(&last, 2, false);
     (void)dial_by_stream(&last, &relay, HANG);
     await(&last, &relay, TF_EVENT_CONNECTED, &event);
