@@ -460,6 +460,49 @@ START_TEST(negotiate_r9_keepalive_wish_is_adopted_within_bounds)
 }
 END_TEST
 
+START_TEST(negotiate_u9_late_hello_never_ends_the_session)
+{
+    const struct {
+        uint64_t attempt, counter, resume, session; /* session 0: refused as late */
+    } rows[] = {{5, 4, 0, OLD_SESSION}, {5, 4, 99, OLD_SESSION}, {6, 4, OLD_SESSION, OLD_SESSION}, {5, 3, 0, 0},
+                {4, 9, 0, 0},           {6, 3, OLD_SESSION, 0},  {6, 1, 0, NEW_SESSION}};
+    tf_hello acceptor = hello_of(2);
+    tf_negotiate_session state = old_session();
+    acceptor.offer.leg.present = true;
+    state.attempt = 5;
+    state.last_counter = 3;
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        tf_hello hello = hello_of(1);
+        tf_welcome welcome = {0};
+        tf_agreed agreed;
+        hello.offer.leg = (tf_leg_offer){rows[i].attempt, rows[i].counter, .id = 3, .present = true};
+        hello.offer.resume = (tf_resume){rows[i].resume != 0, rows[i].resume, 15};
+        tf_err err = tf_negotiate_answer(&hello, &acceptor, &state, &welcome, &agreed);
+        ck_assert_int_eq(err, rows[i].session != 0 ? TF_OK : TF_ERR_PEER_REPLAY);
+        ck_assert_uint_eq(welcome.session, rows[i].session);
+        ck_assert(err != TF_OK || over_the_wire(&welcome).offer.leg.id == 3);
+    }
+    const tf_agreed agreed = {.session = OLD_SESSION, .leg = {.attempt = 5}};
+    ck_assert_int_eq(tf_negotiate_outcome(&agreed, 5, 0), TF_NEGOTIATED_NEW);
+    ck_assert_int_eq(tf_negotiate_outcome(&agreed, 6, OLD_SESSION), TF_NEGOTIATED_SAME);
+    ck_assert_int_eq(tf_negotiate_outcome(&agreed, 6, NEW_SESSION), TF_NEGOTIATED_LATE);
+    ck_assert_int_eq(tf_negotiate_outcome(&agreed, 6, 0), TF_NEGOTIATED_LATE);
+}
+END_TEST
+
+START_TEST(negotiate_u8_legs_need_both_ends)
+{
+    for (unsigned ends = 0; ends < 4; ends++) {
+        tf_hello hellos[] = {hello_of(1), hello_of(2)};
+        tf_agreed agreed[2];
+        hellos[0].offer.leg.present = (ends & 1) != 0;
+        hellos[1].offer.leg.present = (ends & 2) != 0;
+        ck_assert_int_eq(agree(&hellos[0], &hellos[1], &agreed[0], &agreed[1]), TF_OK);
+        ck_assert(agreed[0].leg.present == (ends == 3) && agreed[1].leg.present == (ends == 3));
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -475,6 +518,8 @@ int main(void)
         negotiate_both_ends_agree,
         negotiate_r9_keepalive_wish_is_adopted_within_bounds,
         negotiate_dial_of_the_lower_id_is_kept,
+        negotiate_u9_late_hello_never_ends_the_session,
+        negotiate_u8_legs_need_both_ends,
         NULL,
     };
     return tf_test_run("handshake/negotiate", tests);

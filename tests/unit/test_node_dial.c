@@ -351,6 +351,25 @@ START_TEST(dial_u2_flapping_uplink_is_used_less_and_less)
 }
 END_TEST
 
+START_TEST(dial_u1_legs_keep_their_uplinks_and_one_takes_the_rest)
+{
+    static const char all[][TF_UPLINK_NAME_MAX] = {"a", "b", "c", "d", "e", "f"};
+    const char *names[] = {all[0], all[1], all[2], all[3], all[4], all[5]};
+    tf_uplinks legs[TF_LEGS_MAX] = {0};
+    tf_uplinks *const lists[] = {&legs[0], &legs[1], &legs[2], &legs[3]};
+    ck_assert(tf_uplinks_update(&legs[0], 0, names + 1, 2));
+    tf_uplinks_joined(&legs[0], 0, all[2], false);
+    ck_assert_uint_eq(tf_uplinks_share(lists, 0, names + 1, 2), 0x2);
+    ck_assert_uint_eq(tf_uplinks_share(lists, 0, names, 6), 0xc);
+    for (size_t i = 0; i < TF_LEGS_MAX; i++) {
+        ck_assert(legs[i].list[0].name[0] == "cbad"[i]);
+        ck_assert_uint_eq(legs[i].count, i < 3 ? 1 : 3);
+    }
+    ck_assert_uint_eq(tf_uplinks_share(lists, 0, names, 1), 0);
+    ck_assert(legs[2].count == 1 && legs[0].count + legs[1].count + legs[3].count == 0);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {dial_r13_backoff_is_short_while_the_peer_is_in_use,
@@ -361,6 +380,7 @@ int main(void)
                                   dial_a8_user_timeout_is_short_only_beside_another_route,
                                   dial_u4_any_working_uplink_connects_in_five_seconds_and_the_best_ones_are_used,
                                   dial_u2_flapping_uplink_is_used_less_and_less,
+                                  dial_u1_legs_keep_their_uplinks_and_one_takes_the_rest,
                                   NULL};
     return tf_test_run("node/dial", tests);
 }
