@@ -63,6 +63,9 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation);
 /* The round trip of a new stream's handshake. If it is far above the estimate of the stream, or of a route that has not
  * been measured, it replaces that estimate until the next sample. */
 void tf_link_expect_rtt(tf_link *link, tf_time rtt);
+/* The stream shares its path with the datagram route, and counts as making progress until then. If that path is narrow,
+ * the datagram route leaves a backlog to the stream, since copies would double the time. */
+void tf_link_stream_shares_path(tf_link *link, tf_time until);
 /* The socket is gone. A partial frame that came by it is the edge's to forget. */
 void tf_link_stream_down(tf_link *link, tf_time now);
 

@@ -7,6 +7,7 @@
 #define SENT_RESERVE 256u /* records kept for packets without segments */
 #define AGAIN_REPEATS 2u  /* a retransmission goes twice */
 #define QUEUE_SHORT 128u  /* segments */
+#define NARROW_RATE 16384u /* bytes a second */
 
 tf_link_generation *tf_link_datagram_sending(tf_link *link)
 {
@@ -159,6 +160,16 @@ static bool may_trickle(const tf_link *link, tf_time now)
            now - d->last_data >= tf_time_min(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, TF_TRICKLE_MAX);
 }
 
+/* Until when a backlog is left to the stream on a narrow shared path; 0: it is not. */
+static tf_time yields_until(const tf_link *link)
+{
+    tf_time rtt = tf_time_max(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, link->routes[TF_ROUTE_DATAGRAM].rtt.latest);
+    bool narrow = rtt > TF_SECOND && link->datagram.cc.window * TF_SECOND / rtt < NARROW_RATE;
+    bool yields = narrow && link->stream.shares_until != 0 && link->standby[TF_ROUTE_STREAM].released &&
+                  link->bond->ring.bytes > (size_t)TF_CWND_MIN;
+    return yields ? link->stream.shares_until + 2 * rtt : 0;
+}
+
 /* May a packet with segments go now? Notes what it waits for. */
 static bool may_send_segments(tf_link *link, tf_time now)
 {
@@ -170,6 +181,10 @@ static bool may_send_segments(tf_link *link, tf_time now)
     skip_to_shed(link);
     const tf_link_generation *sending = tf_link_datagram_sending(link);
     if (!has_segments(link) || sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
+        return false;
+    }
+    if (yields_until(link) > now) {
+        d->paced_at = yields_until(link);
         return false;
     }
     if (d->probes > 0) {

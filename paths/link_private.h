@@ -44,6 +44,7 @@ typedef struct tf_link_stream {
     uint64_t written;   /* segments, in this generation */
     uint64_t counted;   /* of these, received by the peer as it says */
     uint64_t caught_up; /* STALLED until `counted` reaches it */
+    tf_time shares_until; /* see tf_link_stream_shares_path; 0: it does not */
 } tf_link_stream;
 
 typedef enum tf_link_keys {

@@ -33,6 +33,11 @@ void tf_link_expect_rtt(tf_link *link, tf_time rtt)
     }
 }
 
+void tf_link_stream_shares_path(tf_link *link, tf_time until)
+{
+    link->stream.shares_until = until;
+}
+
 static uint64_t count_unacked(const tf_link *link, uint64_t first, uint64_t end)
 {
     uint64_t count = 0;
@@ -51,6 +56,7 @@ void tf_link_stream_down(tf_link *link, tf_time now)
     }
     tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
     stream->up = false;
+    stream->shares_until = 0;
     route->reachable = false;
     route->outstanding = false;
     tf_link_watch_reset(link, TF_ROUTE_STREAM);

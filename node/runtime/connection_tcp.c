@@ -6,6 +6,12 @@
 #define CHECK_OTHERWISE (100 * TF_MS)
 #define CRAWL_PAUSE (3 * TF_SECOND) /* plus two round trips: the longest gap between two signs of progress */
 
+static bool has_one_path(const tf_leg *leg)
+{
+    return leg->has_to && tf_address_same_host(&leg->to, tf_stream_remote(leg->stream)) &&
+           strcmp(tf_peer_interface(leg, TF_ROUTE_STREAM), tf_peer_interface(leg, TF_ROUTE_DATAGRAM)) == 0;
+}
+
 void tf_leg_check_tcp(tf_leg *leg, tf_time now)
 {
     bool up = tf_link_verdict(leg->link, TF_ROUTE_STREAM) == TF_VERDICT_UP;
@@ -19,6 +25,9 @@ void tf_leg_check_tcp(tf_leg *leg, tf_time now)
     leg->tcp_checked_at = now;
     if (!up && tf_stream_has_crawled(leg->stream, &leg->mark)) {
         leg->crawls_until = now + CRAWL_PAUSE + 2 * rtt;
+    }
+    if (up || now < leg->crawls_until) {
+        tf_link_stream_shares_path(leg->link, !has_one_path(leg) ? 0 : up ? now + CRAWL_PAUSE : leg->crawls_until);
     }
     tf_stream_set_timeout(leg->stream,
                           tf_dial_user_timeout(leg->link, rtt, leg->connection->node->config.limits.session_timeout));
