@@ -114,6 +114,12 @@ tf_library(tf_node
         client/client_sub.c
         client/client_turn.c
         client/client_wait.c
+        mesh/pipe.c
+        mesh/pipe_buffer.c
+        mesh/pipe_flight.c
+        mesh/pipe_in.c
+        mesh/pipe_out.c
+        mesh/pipe_set.c
         runtime/acceptor.c
         runtime/arguments.c
         runtime/connection.c
@@ -131,6 +137,7 @@ tf_library(tf_node
         runtime/node.c
         runtime/node_clock.c
         runtime/node_objects.c
+        runtime/node_pipes.c
         runtime/node_policy.c
         runtime/node_poll.c
         runtime/node_refs.c

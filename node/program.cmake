@@ -10,6 +10,7 @@ tf_library(tf_app
         config/config_parse.c
         config/config_report.c
         config/config_section.c
+        config/config_service.c
         config/config_value.c
         config/config_warn.c
         config/secret.c
@@ -17,6 +18,8 @@ tf_library(tf_app
         http/server.c
         spool/spool.c
         spool/spool_state.c
+        tunnel/bridge.c
+        tunnel/tcp_service.c
     LINK
         tf_node
         PkgConfig::INIH
@@ -34,6 +37,7 @@ tf_program(twofold
         cli/connect.c
         cli/data.c
         cli/data_owner.c
+        cli/forward.c
         cli/help.c
         cli/keys.c
         cli/main.c

@@ -33,6 +33,7 @@
 
 #include "handshake/public.h"
 #include "node/hub/public.h"
+#include "node/mesh/pipe_public.h"
 #include "node/rpc/public.h"
 #include "node/store/public.h"
 #include "node/sys/edge_mem.h"
@@ -359,6 +360,24 @@ TF_MUST_CHECK tf_err tf_rejection_read(tf_slice data, tf_rejection *out);
 /* Returns the encoded length, or 0 unless the code has 1 to TF_REFUSAL_CODE_MAX bytes. A long message is truncated.
  * If it is not UTF-8, its non-ASCII bytes become "?". */
 size_t tf_rejection_write(uint8_t out[TF_REJECTION_MAX], const tf_rejection *rejection);
+
+/* -- Services ------------------------------------------------------------------------------------------------------ */
+
+typedef struct tf_node_service {
+    tf_slice name;           /* written like a channel name */
+    tf_hub_access allow;     /* zeroed: the keys in the grants, even with accept_any */
+    tf_pipe_handler handler; /* receives each accepted pipe, which the program must free */
+} tf_node_service;
+
+/* Replaces the services that peers can open pipes to; at most TF_SERVICES_MAX. Open pipes keep their handlers, and fail
+ * if their peer has lost access. */
+TF_MUST_CHECK tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size_t count);
+/* Opens a pipe to a service. Without a session it waits for one, up to the peer's connect_timeout. Pipes that the
+ * program has not freed are freed with the node. TF_ERR_LIMIT_ITEMS: TF_PIPES_MAX are open. */
+TF_MUST_CHECK tf_err tf_peer_open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out);
+/* Only asks whether that would be allowed. The service sees nothing, and the pipe becomes DONE or FAILED. */
+TF_MUST_CHECK tf_err tf_peer_check_service(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler,
+                                           tf_pipe **out);
 
 /* -- Events -------------------------------------------------------------------------------------------------------- */
 

@@ -27,6 +27,9 @@ const tf_option *tf_options_of(const char *command)
     if (strcmp(command, "call") == 0) {
         return tf_call_options();
     }
+    if (strcmp(command, "forward") == 0) {
+        return tf_forward_options();
+    }
     if (strcmp(command, "ref") == 0) {
         return tf_ref_options();
     }

@@ -16,6 +16,7 @@ const tf_command tf_commands[] = {
      "inspect and manage the channels of a relay"},
     {"serve", tf_cmd_serve, "URI NAME -- COMMAND [ARGUMENT]...", "publish an object that runs a command for each call"},
     {"call", tf_cmd_call, "URI NAME METHOD [BODY]", "call a published object and print the reply"},
+    {"forward", tf_cmd_forward, "URI SERVICE [--listen HOST:PORT]", "forward a TCP port, or stdin and stdout, to a service"},
     {"ref", tf_cmd_ref, "ls URI | ls --data DIR | ls --admin PATH",
      "list the object references of this connection or of a relay"},
     {"backup", tf_cmd_backup, "[-c FILE | --data DIR] DEST", "back up the store of a running or stopped relay"},
@@ -68,7 +69,7 @@ int main(int argc, char **argv)
     event_set_log_callback(ignore_warning);
     if (argc < 2) {
         return tf_usage("", "a command is needed: relay, pub, sub, cat, channel, ping, serve, call, ref, backup, restore, "
-                            "store, keygen, pubkey, version or help");
+                            "store, forward, keygen, pubkey, version or help");
     }
     const char *name = argv[1];
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {

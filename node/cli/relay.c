@@ -10,6 +10,7 @@
 #include "node/cli/relay.h"
 #include "node/config/secret.h"
 #include "node/sys/edge_mem.h"
+#include "node/tunnel/tcp_service.h"
 #include "proto/limits.h"
 
 #define RELAY_LISTEN_DEFAULT "127.0.0.1:7420"
@@ -22,6 +23,9 @@ typedef struct relay {
     size_t listen_count;
     tf_node_id allow[64];
     size_t allow_count;
+    const char *services[TF_CONFIG_SERVICES_MAX];
+    size_t service_count;
+    tf_tcp_services *tunnel;
     bool accept_given;
     tf_accept accept;
     uint32_t max_in_flight;
@@ -45,6 +49,7 @@ static const tf_option options[] = {
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
     {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
     {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
+    {0, "service", "NAME=ADDRESS", "offer tcp:HOST:PORT to `twofold forward`; may be repeated"},
     {0, "max-in-flight", "N", "limit on unacknowledged sends per sender, announced to clients (default: 2048)"},
     {0, "print-uri", NULL, "print the relay's URI on stdout once it is ready"},
     {0, NULL, NULL, NULL},
@@ -114,6 +119,12 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
         return accept_value(r, o);
     } else if (strcmp(name, "allow") == 0) {
         return allow_value(r, o);
+    } else if (strcmp(name, "service") == 0) {
+        if (r->service_count == TF_CONFIG_SERVICES_MAX) {
+            (void)tf_usage("relay", "--service: more than %u services", TF_CONFIG_SERVICES_MAX);
+            return false;
+        }
+        r->services[r->service_count++] = o->value;
     } else if (strcmp(name, "max-in-flight") == 0) {
         if (!tf_value_count(o, "--max-in-flight", 1, TF_MAX_IN_FLIGHT_MAX, &value)) {
             return false;
@@ -156,6 +167,15 @@ static int load_config(const relay *r, tf_config **out)
         tf_config_report(errors, print_line, r->log);
     }
     free(errors);
+    for (size_t i = 0; err == TF_OK && i < r->service_count; i++) {
+        char why[TF_WHY_MAX];
+        if (tf_config_service_flag(*out, r->services[i], why) != TF_OK) {
+            tf_config_free(*out);
+            *out = NULL;
+            (void)tf_usage("relay", "--service: %s", why);
+            return TF_EXIT_USAGE;
+        }
+    }
     for (size_t i = 0; err == TF_OK && i < r->allow_count; i++) {
         err = tf_config_allow(*out, &r->allow[i]);
     }
@@ -167,6 +187,17 @@ static int load_config(const relay *r, tf_config **out)
     tf_config_free(*out);
     *out = NULL;
     return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
+}
+
+static void on_pipe(void *user, tf_pipe *pipe)
+{
+    const relay *r = user;
+    const tf_config_service *service = tf_config_find_service(r->config, tf_pipe_get_info(pipe).service);
+    if (service != NULL) {
+        tf_tcp_services_connect(r->tunnel, pipe, &service->address);
+    } else {
+        tf_pipe_free(pipe);
+    }
 }
 
 static tf_node_grant *grants_of(const tf_config *config)
@@ -299,7 +330,8 @@ static void do_reload(relay *r)
     }
     tf_node_grant *grants = grants_of(config);
     if (grants == NULL || tf_relay_set_policies(r->node, config) != TF_OK ||
-        tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) != TF_OK) {
+        tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) != TF_OK ||
+        tf_relay_set_services(r->node, config, (tf_pipe_handler){on_pipe, r}) != TF_OK) {
         tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
         tf_config_free(config);
         free(grants);
@@ -350,6 +382,8 @@ static tf_err make_node(relay *r, char why[TF_WHY_MAX])
         err = tf_node_new(&r->node, &config, why);
     }
     free(grants);
+    err = err == TF_OK ? tf_tcp_services_new(&r->tunnel, r->node, r->log) : err;
+    err = err == TF_OK ? tf_relay_set_services(r->node, r->config, (tf_pipe_handler){on_pipe, r}) : err;
     return err == TF_OK ? tf_relay_set_policies(r->node, r->config) : err;
 }
 
@@ -526,6 +560,7 @@ int tf_cmd_relay(int argc, char **argv)
         }
     }
     tf_admin_free(r.admin);
+    tf_tcp_services_free(r.tunnel);
     tf_node_free(r.node);
     tf_log_free(r.log);
     tf_identity_free(r.identity);

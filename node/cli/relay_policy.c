@@ -1,4 +1,4 @@
-/* The [channel] sections of a relay's configuration, as the node takes them. */
+/* The [channel] and [service] sections of a relay's configuration, as the node takes them. */
 #include "node/cli/relay.h"
 
 #include <stdlib.h>
@@ -61,6 +61,27 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
                                                          .rate_bytes = config->limits.rate_bytes});
 out:
     free(list);
+    free(keys);
+    return err;
+}
+
+tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_handler handler)
+{
+    tf_node_service list[TF_CONFIG_SERVICES_MAX] = {0};
+    size_t names = 0;
+    for (size_t i = 0; i < config->service_count; i++) {
+        names += config->services[i].allow.count;
+    }
+    tf_node_id *keys = calloc(names + 1, sizeof(*keys));
+    tf_node_id *at = keys;
+    if (keys == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < config->service_count; i++) {
+        const tf_config_service *service = &config->services[i];
+        list[i] = (tf_node_service){tf_slice_str(service->name), access_of(config, &service->allow, &at), handler};
+    }
+    tf_err err = tf_node_set_services(node, list, config->service_count);
     free(keys);
     return err;
 }

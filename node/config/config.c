@@ -48,6 +48,10 @@ void tf_config_free(tf_config *config)
         free_access(&config->channels[i].read);
         free_access(&config->channels[i].write);
     }
+    for (size_t i = 0; i < config->service_count; i++) {
+        free_access(&config->services[i].allow);
+    }
+    free(config->services);
     free(config->channels);
     free(config->peers);
     free(config);

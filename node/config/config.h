@@ -13,6 +13,7 @@
 #define TF_CONFIG_LISTEN_MAX 16u
 #define TF_CONFIG_NAME_MAX 40u
 #define TF_CONFIG_CHANNELS_MAX 1024u /* sections */
+#define TF_CONFIG_SERVICES_MAX 256u
 #define TF_CONFIG_FILE_MAX ((size_t)1024 * 1024)
 #define TF_CONFIG_ERRORS_MAX 64u /* more are counted, not told */
 #define TF_CONFIG_PATH_MAX 4096u
@@ -77,6 +78,13 @@ typedef struct tf_config_channel {
     tf_config_access write;
 } tf_config_channel;
 
+typedef struct tf_config_service {
+    tf_config_access allow;
+    tf_endpoint address;
+    char name[TF_CHANNEL_NAME_MAX + 1];
+    bool from_flag;
+} tf_config_service;
+
 /* Paths are "" where nothing was said: the caller's defaults (node/keyfile). */
 typedef struct tf_config {
     char data[TF_CONFIG_PATH_MAX];
@@ -88,6 +96,8 @@ typedef struct tf_config {
     size_t peer_count;
     tf_config_channel *channels; /* channel_count of them, in the order of the file */
     size_t channel_count;
+    tf_config_service *services;
+    size_t service_count;
     tf_config_store store;
     tf_config_limits limits;
     tf_log_level log_level;
@@ -121,6 +131,10 @@ TF_MUST_CHECK tf_err tf_config_parse(tf_config **out, const char *path, const ch
 /* Lets a key in without a section of its own (--allow). A key that is there already is left as it is. TF_ERR_NOMEM,
  * TF_ERR_LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_config_allow(tf_config *config, const tf_node_id *key);
+
+/* Applies --service NAME=ADDRESS. A section of that name keeps its `allow`. */
+TF_MUST_CHECK tf_err tf_config_service_flag(tf_config *config, const char *value, char why[TF_WHY_MAX]);
+tf_config_service *tf_config_find_service(const tf_config *config, tf_slice name);
 
 /* The peer with this key, or NULL. */
 const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node_id *key);

@@ -189,9 +189,10 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
     }
 }
 
-static void check_access(config_parser *p, size_t channel, const char *key, tf_config_access *access)
+static void check_access(config_parser *p, config_section section, const config_lines *lines, const char *key,
+                         tf_config_access *access)
 {
-    unsigned first = line_of(CONFIG_CHANNEL, key, &p->channel_lines[channel]);
+    unsigned first = line_of(section, key, lines);
     unsigned line = first;
     bool empty = true;
     if (access->text == NULL) {
@@ -213,8 +214,8 @@ static void check_access(config_parser *p, size_t channel, const char *key, tf_c
         }
     }
     if (empty) {
-        tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to grant no access",
-                           key);
+        tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to %s", key,
+                           section == CONFIG_SERVICE ? "allow the pinned keys" : "grant no access");
     } else if (access->any && access->count > 0) {
         tf_config_complain(p, first, "%s: \"any\" cannot be combined with peer names", key);
     }
@@ -231,8 +232,16 @@ void tf_config_check(config_parser *p)
         tf_config_channel *channel = &p->config->channels[i];
         tf_config_check_reachable(p, i);
         check_dedup_age(p, i);
-        check_access(p, i, "read", &channel->read);
-        check_access(p, i, "write", &channel->write);
+        check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "read", &channel->read);
+        check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "write", &channel->write);
+    }
+    for (size_t i = 0; i < p->config->service_count; i++) {
+        tf_config_service *service = &p->config->services[i];
+        if (service->address.port == 0) {
+            tf_config_complain(p, p->service_lines[i].head,
+                               "service \"%s\" has no address: expected address = tcp:HOST:PORT", service->name);
+        }
+        check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
     }
     check_store(p);
 }

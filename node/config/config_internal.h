@@ -10,6 +10,7 @@ typedef enum config_section {
     CONFIG_LISTEN,
     CONFIG_PEER,
     CONFIG_CHANNEL,
+    CONFIG_SERVICE,
     CONFIG_STORE,
     CONFIG_LIMITS,
     CONFIG_LOG,
@@ -20,6 +21,7 @@ typedef enum config_type {
     CONFIG_TYPE_PATH,
     CONFIG_TYPE_ACCEPT,
     CONFIG_TYPE_LISTEN,
+    CONFIG_TYPE_SERVICE,
     CONFIG_TYPE_NODE_ID,
     CONFIG_TYPE_URI,
     CONFIG_TYPE_BOOL,
@@ -74,6 +76,7 @@ typedef struct config_parser {
     config_lines lines; /* of the sections that have no name */
     config_lines *peer_lines;    /* of each peer */
     config_lines *channel_lines; /* of each channel */
+    config_lines *service_lines;
 
     char name[CONFIG_WORD_MAX]; /* the pair that is being put together */
     size_t value_len;
@@ -96,6 +99,8 @@ const char *tf_config_number(char out[CONFIG_NUMBER_MAX], config_type type, uint
 /* A new one at the end, zeroed; NULL: no memory. */
 tf_config_peer *tf_config_add_peer(tf_config *config);
 tf_config_channel *tf_config_add_channel(tf_config *config);
+TF_MUST_CHECK tf_err tf_config_add_service(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_service_address(tf_endpoint *out, tf_slice text, char why[TF_WHY_MAX]);
 
 /* Without the blanks around it. */
 tf_slice tf_config_trim(tf_slice text);

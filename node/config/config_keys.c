@@ -40,6 +40,8 @@ static const config_key keys[] = {
     {"dedup_age", CONFIG_CHANNEL, CONFIG_TYPE_DURATION, IN_CHANNEL(dedup_age), 3600 * TF_SECOND, 36500 * DAY},
     {"read", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(read), 0, 0},
     {"write", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(write), 0, 0},
+    {"address", CONFIG_SERVICE, CONFIG_TYPE_SERVICE, offsetof(tf_config_service, address), 0, 0},
+    {"allow", CONFIG_SERVICE, CONFIG_TYPE_ACCESS, offsetof(tf_config_service, allow), 0, 0},
     {"kind", CONFIG_STORE, CONFIG_TYPE_STORE_KIND, IN_STORE(kind), 0, 0},
     {"segment_size", CONFIG_STORE, CONFIG_TYPE_SIZE64, IN_STORE(segment_size), TF_LOG_SEGMENT_SIZE_MIN,
      TF_LOG_SEGMENT_SIZE_MAX},
@@ -315,6 +317,8 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
         return set_accept(field, value, why);
     case CONFIG_TYPE_LISTEN:
         return add_listen(p->config, value, why);
+    case CONFIG_TYPE_SERVICE:
+        return tf_config_service_address(field, value, why);
     case CONFIG_TYPE_NODE_ID:
         return set_node_id(field, value, why);
     case CONFIG_TYPE_URI:

@@ -193,6 +193,10 @@ static config_lines *section_at_hand(config_parser *p, void **record)
         *record = &config->channels[config->channel_count - 1];
         return &p->channel_lines[config->channel_count - 1];
     }
+    if (p->section == CONFIG_SERVICE) {
+        *record = &config->services[config->service_count - 1];
+        return &p->service_lines[config->service_count - 1];
+    }
     *record = config;
     return &p->lines;
 }
@@ -327,6 +331,7 @@ static tf_err parse(config_parser *p)
     }
     free(p->peer_lines);
     free(p->channel_lines);
+    free(p->service_lines);
     if (p->no_memory || result == -2) {
         return TF_ERR_NOMEM;
     }

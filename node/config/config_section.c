@@ -6,7 +6,8 @@
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 
-static const char *const section_names[CONFIG_SECTIONS] = {"node", "listen", "peer", "channel", "store", "limits", "log"};
+static const char *const section_names[CONFIG_SECTIONS] = {"node", "listen", "peer", "channel", "service",
+                                                           "store", "limits", "log"};
 
 const char *tf_config_section_name(config_section section)
 {
@@ -24,7 +25,8 @@ static void unknown_section(config_parser *p)
     } else {
         tf_config_complain(
             p, p->line,
-            "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", store, limits or log",
+            "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", service \"name\", "
+            "store, limits or log",
             name.text);
     }
 }
@@ -154,6 +156,21 @@ static bool begin_channel(config_parser *p)
     return true;
 }
 
+static bool begin_service(config_parser *p)
+{
+    char why[TF_WHY_MAX];
+    if (!add_lines(p, &p->service_lines, p->config->service_count)) {
+        return false;
+    }
+    tf_err err = tf_config_add_service(p->config, quoted(p->head, "service"), why);
+    if (err == TF_ERR_NOMEM) {
+        p->no_memory = true;
+    } else if (err != TF_OK) {
+        tf_config_complain(p, p->line, "[service \"NAME\"]: %s", why);
+    }
+    return err == TF_OK;
+}
+
 /* -- all ----------------------------------------------------------------------------------------------------------- */
 
 void tf_config_begin_section(config_parser *p)
@@ -167,6 +184,11 @@ void tf_config_begin_section(config_parser *p)
     if (is_named(p->head, "channel")) {
         p->section = CONFIG_CHANNEL;
         p->in_section = begin_channel(p);
+        return;
+    }
+    if (is_named(p->head, "service")) {
+        p->section = CONFIG_SERVICE;
+        p->in_section = begin_service(p);
         return;
     }
     for (int i = 0; i < CONFIG_SECTIONS; i++) {

@@ -46,6 +46,11 @@ static const tf_grant *find_grant(const tf_node *node, const tf_node_id *id)
                                   : bsearch(&key, node->grants, node->grant_count, sizeof(key), compare_grants);
 }
 
+bool tf_node_is_pinned(const tf_node *node, const tf_node_id *id)
+{
+    return find_grant(node, id) != NULL;
+}
+
 bool tf_node_allows(const tf_node *node, const tf_node_id *id)
 {
     return node->config.accept_any || find_grant(node, id) != NULL;
@@ -135,7 +140,8 @@ static tf_err make_cores(tf_node *node)
     node->rpc = tf_hub_rpc(node->hub);
     tf_node_clock_resume(node);
     tf_bloom_config bloom = {.bytes = NODE_DEDUP_BYTES, .key = tf_rand_u64(node->rand)};
-    return tf_dedup_new(&node->dedup, &bloom, node->mem);
+    err = tf_node_pipes_init(node);
+    return err != TF_OK ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
 
 /* Whoever lives is asked to answer, and whatever is down is tried again, at once. */
@@ -208,6 +214,9 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
     node->grants = copy;
     node->grant_count = count;
     node->config.accept_any = accept_any;
+    if (node->pipes.core != NULL) {
+        tf_pipes_review(node->pipes.core);
+    }
     for (tf_connection *c = node->connections; c != NULL; c = next) {
         next = c->next;
         if (c->peer == NULL && !tf_node_allows(node, &c->peer_id)) {
@@ -305,6 +314,7 @@ void tf_node_free(tf_node *node)
     }
     tf_peer_free_all(node);
     tf_locals_free(node);
+    tf_node_pipes_free(node);
     tf_acceptor_free_all(node);
     free_listens(node);
     tf_stream_buffers_clear(&node->buffers);
@@ -525,6 +535,7 @@ bool tf_node_prepare(tf_node *node)
     size_t before = tf_peers_with_events(node); /* events that the program has chosen to leave do not end a wait */
     tf_node_settle(node);
     node->awake = node->awake || tf_hub_has_app_events(node->rpc) || tf_peers_with_events(node) > before;
+    node->awake = node->awake || !tf_list_is_empty(&node->pipes.ready);
     return node->awake;
 }
 

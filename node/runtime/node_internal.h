@@ -16,6 +16,7 @@
 #include "node/client/client.h"
 #include "node/hub/hub.h"
 #include "node/rpc/conn.h"
+#include "node/runtime/node_pipes.h"
 #include "node/store/store.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/mem_cache.h"
@@ -100,6 +101,7 @@ struct tf_node {
     tf_list local_events; /* tf_local_item */
     struct tf_local_item *local_current; /* pulled last */
     tf_local_channel *local_room;        /* its TF_EVENT_ROOM comes next */
+    tf_node_pipes pipes;
     tf_node_stats stats;
     bool draining;
     bool awake;  /* the next tf_node_run does not wait */
@@ -115,6 +117,7 @@ bool tf_node_prepare(tf_node *node);
 /* Lets the timer fire at the deadline; TF_NEVER: not at all. */
 void tf_node_arm(struct event *timer, tf_time deadline);
 void tf_node_free_timer(struct event *timer); /* NULL is fine */
+bool tf_node_is_pinned(const tf_node *node, const tf_node_id *id);
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
 /* The key with its configured name, which is valid until the grants change. */

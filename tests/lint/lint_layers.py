@@ -17,7 +17,8 @@ ALLOWED = {
 }
 # The folders of node/, lowest first, with the others that each may include. All may include base, and all that are not
 # pure sys. "" is node/ itself: the API.
-CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client"]
+CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client",
+        "mesh"]
 NODE = {
     "base": [],
     "sys": [],
@@ -31,13 +32,15 @@ NODE = {
     "store/tools": ["store", "store/log", "store/index", "store/disk"],
     "hub": ["rpc", "router", "store"],
     "client": ["rpc", "router"],
-    "": ["rpc", "router", "store", "hub"],
+    "mesh": ["rpc", "router", "store", "hub", "client"],
+    "": ["rpc", "router", "store", "hub", "mesh"],
     "runtime": ["", *CORE],
     "config": ["store/log"],
     "spool": ["store/log"],
     "http": [],
     "admin": ["", "http"],
-    "cli": ["", "config", "spool", "http", "admin", "store/tools", "store/log"],
+    "tunnel": [""],
+    "cli": ["", "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log"],
     "lab/sim": CORE,
     "lab": ["", "lab/sim", *CORE],
 }
