@@ -3,6 +3,7 @@ tf_library(tf_dedup
         bloom.c
         window.c
         dedup.c
+        recent.c
         replay.c
     LINK
         tf_proto

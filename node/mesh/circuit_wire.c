@@ -1,0 +1,135 @@
+#include "node/mesh/circuit_wire.h"
+
+#include "node/mesh/circuits.h"
+#include "proto/wire.h"
+
+#define PREFIX "~circuit/"
+#define WORD(text)                                                                                                     \
+    {                                                                                                                  \
+        (const uint8_t *)(text), sizeof(text) - 1                                                                      \
+    }
+
+static const char digits[] = "0123456789abcdef";
+static const tf_slice stems[] = {[TF_SERVICE_CONNECT] = WORD(PREFIX "connect/"),
+                                 [TF_SERVICE_TRANSIT] = WORD(PREFIX "transit/"),
+                                 [TF_SERVICE_ACCEPT] = WORD(PREFIX "accept"),
+                                 [TF_SERVICE_LOOKUP] = WORD(PREFIX "lookup")};
+
+static bool starts_with(tf_slice text, tf_slice stem)
+{
+    return text.len >= stem.len && memcmp(text.data, stem.data, stem.len) == 0;
+}
+
+bool tf_circuits_is_service(tf_slice service)
+{
+    return starts_with(service, (tf_slice)WORD(PREFIX));
+}
+
+static void write_key(tf_writer *w, const tf_recent_key *key)
+{
+    tf_wr_bytes(w, tf_slice_of(key->sender.bytes, TF_NODE_ID_LEN));
+    tf_wr_u64(w, key->instance);
+    tf_wr_u64(w, key->seq);
+}
+
+static void read_id(tf_reader *r, tf_node_id *id)
+{
+    for (size_t i = 0; i < TF_NODE_ID_LEN; i++) {
+        id->bytes[i] = tf_rd_u8(r);
+    }
+}
+
+static void read_key(tf_reader *r, tf_recent_key *key)
+{
+    read_id(r, &key->sender);
+    key->instance = tf_rd_u64(r);
+    key->seq = tf_rd_u64(r);
+}
+
+tf_slice tf_circuit_name_write(const tf_circuit_name *name, uint8_t out[TF_CHANNEL_NAME_MAX])
+{
+    uint8_t bytes[sizeof(tf_recent_key)] = {0};
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    if (name->service == TF_SERVICE_CONNECT) {
+        tf_wr_bytes(&w, tf_slice_of(name->member.bytes, TF_NODE_ID_LEN));
+    } else if (name->service == TF_SERVICE_TRANSIT) {
+        write_key(&w, &name->lookup);
+    }
+    size_t len = tf_wr_len(&w);
+    tf_wr_init(&w, out, TF_CHANNEL_NAME_MAX);
+    tf_wr_bytes(&w, stems[name->service]);
+    for (size_t i = 0; i < len; i++) {
+        tf_wr_u8(&w, (uint8_t)digits[bytes[i] >> 4]);
+        tf_wr_u8(&w, (uint8_t)digits[bytes[i] & 15]);
+    }
+    return tf_slice_of(out, tf_wr_len(&w));
+}
+
+static bool read_argument(tf_slice hex, tf_circuit_name *name)
+{
+    uint8_t bytes[sizeof(tf_recent_key)] = {0};
+    if (hex.len % 2 != 0 || hex.len > 2 * sizeof(bytes)) {
+        return false;
+    }
+    for (size_t i = 0; i < hex.len; i++) {
+        const char *digit = memchr(digits, hex.data[i], sizeof(digits) - 1);
+        if (digit == NULL) {
+            return false;
+        }
+        bytes[i / 2] = (uint8_t)(bytes[i / 2] << 4 | (digit - digits));
+    }
+    tf_reader r;
+    tf_rd_init(&r, tf_slice_of(bytes, hex.len / 2));
+    if (name->service == TF_SERVICE_CONNECT) {
+        read_id(&r, &name->member);
+    } else if (name->service == TF_SERVICE_TRANSIT) {
+        read_key(&r, &name->lookup);
+    }
+    return tf_rd_end(&r) == TF_OK;
+}
+
+bool tf_circuit_name_read(tf_slice text, tf_circuit_name *out)
+{
+    for (size_t i = 0; i < sizeof(stems) / sizeof(stems[0]); i++) {
+        if (starts_with(text, stems[i])) {
+            *out = (tf_circuit_name){.service = (tf_circuit_service)i};
+            return read_argument(tf_slice_of(text.data + stems[i].len, text.len - stems[i].len), out);
+        }
+    }
+    return false;
+}
+
+tf_slice tf_lookup_record_write(const tf_lookup_record *record, uint8_t out[TF_LOOKUP_QUERY_LEN])
+{
+    tf_writer w;
+    tf_wr_init(&w, out, TF_LOOKUP_QUERY_LEN);
+    write_key(&w, &record->key);
+    if (record->result == TF_LOOKUP_PENDING) {
+        tf_wr_u8(&w, record->hops);
+        tf_wr_bytes(&w, tf_slice_of(record->target.bytes, TF_NODE_ID_LEN));
+    } else {
+        tf_wr_u8(&w, (uint8_t)record->result);
+    }
+    return tf_slice_of(out, tf_wr_len(&w));
+}
+
+bool tf_lookup_record_read(tf_slice bytes, tf_lookup_record *out)
+{
+    bool is_query = bytes.len == TF_LOOKUP_QUERY_LEN;
+    tf_reader r;
+    *out = (tf_lookup_record){.result = TF_LOOKUP_PENDING};
+    tf_rd_init(&r, bytes);
+    read_key(&r, &out->key);
+    uint8_t value = tf_rd_u8(&r);
+    if (value == 0 || value > (is_query ? TF_LOOKUP_HOPS : (unsigned)TF_LOOKUP_BUSY)) {
+        return false;
+    }
+    if (is_query) {
+        out->hops = value;
+        read_id(&r, &out->target);
+    } else {
+        out->result = (tf_lookup_result)value;
+    }
+    return tf_rd_end(&r) == TF_OK;
+}
