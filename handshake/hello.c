@@ -179,7 +179,7 @@ static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
 static size_t offer_keys(const tf_offer *offer)
 {
     return 8 + (size_t)((offer->routes & TF_ROUTES_DATAGRAM) != 0) + (size_t)offer->resume.present +
-           (size_t)offer->sparse + (size_t)offer->leg.present;
+           (size_t)offer->sparse + (size_t)offer->leg.present + (size_t)offer->join;
 }
 
 static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
@@ -201,6 +201,10 @@ static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
     (void)(offer->exclusive ? msgpack_pack_true(pk) : msgpack_pack_false(pk));
     if (offer->sparse) {
         pack_text(pk, LITERAL("sparse"));
+        (void)msgpack_pack_true(pk);
+    }
+    if (offer->join) {
+        pack_text(pk, LITERAL("join"));
         (void)msgpack_pack_true(pk);
     }
     if (offer->leg.present) {
@@ -541,6 +545,7 @@ static void read_offer(map_reader *m, bool hello, tf_offer *out)
     read_uint(m, LITERAL("instance"), UINT64_MAX, &out->instance);
     take_flag(m, LITERAL("exclusive"), &out->exclusive);
     take_flag(m, LITERAL("sparse"), &out->sparse);
+    take_flag(m, LITERAL("join"), &out->join);
     take_leg(m, &out->leg);
     take_resume(m, hello, &out->resume);
 }

@@ -81,6 +81,7 @@ static void agree_on_peer(tf_agreed *agreed, const tf_offer *ours, const tf_offe
     agreed->peer_keepalive = theirs->keepalive_ms * TF_MS;
     agreed->peer_instance = theirs->instance;
     agreed->peer_exclusive = theirs->exclusive;
+    agreed->peer_joins = theirs->exclusive && theirs->join;
     memcpy(agreed->peer_software, theirs->software, sizeof(agreed->peer_software));
 }
 

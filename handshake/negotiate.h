@@ -45,6 +45,7 @@ typedef struct tf_agreed {
     tf_time peer_keepalive;     /* how long the peer may be silent */
     uint64_t peer_instance;
     bool peer_exclusive;
+    bool peer_joins; /* as a member; only an exclusive instance can */
     char peer_software[TF_SOFTWARE_MAX + 1];
     uint64_t generation;
     uint64_t session;

@@ -25,7 +25,9 @@
 #define TF_FEATURE_MAP(X)                                                                                              \
     X(REVOKE, 0, "revoke")                 /* takes session messages of kind 4 */                                      \
     X(STREAM_STANDBY, 1, "stream-standby") /* the dialler asks the acceptor to keep this route on standby */           \
-    X(DATAGRAM_STANDBY, 2, "datagram-standby")
+    X(DATAGRAM_STANDBY, 2, "datagram-standby")                                                                         \
+    X(CIRCUITS, 3, "circuits")                                                                                         \
+    X(DIRECT, 4, "direct") /* takes ADDRESSES frames */
 
 typedef enum tf_feature {
 #define X(name, bit, text) TF_FEATURE_##name = 1 << (bit),
@@ -102,6 +104,7 @@ typedef struct tf_offer {
     uint32_t keepalive_ms; /* the longest that the sender will be silent on a route */
     uint64_t instance;
     bool exclusive;
+    bool join; /* the sender wants to be reached through the receiver */
     bool sparse; /* follows the rules for sparse traffic (L13); in a WELCOME, both ends do */
     tf_resume resume;
     tf_leg_offer leg;

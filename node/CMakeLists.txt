@@ -114,6 +114,11 @@ tf_library(tf_node
         client/client_sub.c
         client/client_turn.c
         client/client_wait.c
+        mesh/circuit_peer.c
+        mesh/circuit_splice.c
+        mesh/circuit_wire.c
+        mesh/circuits.c
+        mesh/lookup.c
         mesh/pipe.c
         mesh/pipe_buffer.c
         mesh/pipe_flight.c
@@ -122,6 +127,7 @@ tf_library(tf_node
         mesh/pipe_set.c
         runtime/acceptor.c
         runtime/arguments.c
+        runtime/circuit_end.c
         runtime/connection.c
         runtime/connection_datagram.c
         runtime/connection_leg.c
@@ -130,6 +136,8 @@ tf_library(tf_node
         runtime/dialler_datagram.c
         runtime/dialler_host.c
         runtime/dialler_uplinks.c
+        runtime/dialler_via.c
+        runtime/direct.c
         runtime/eviction.c
         runtime/keyring.c
         runtime/local.c
@@ -137,6 +145,7 @@ tf_library(tf_node
         runtime/local_queue.c
         runtime/node.c
         runtime/node_clock.c
+        runtime/node_mesh.c
         runtime/node_objects.c
         runtime/node_pipes.c
         runtime/node_policy.c
@@ -148,6 +157,7 @@ tf_library(tf_node
         runtime/peer_session.c
         runtime/peer_stats.c
         runtime/peer_wait.c
+        runtime/sockets.c
     LINK
         tf_paths
         tf_router

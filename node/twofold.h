@@ -76,6 +76,8 @@ typedef struct tf_node_grant {
     tf_routes standby; /* a route that carries our messages only while the other one fails */
     const char *name;  /* optional; the log shows its first 64 bytes */
     tf_routes always;  /* routes that carry our messages even if that node asks for standby */
+    bool transit;      /* a relay with which this node exchanges lookups and circuits */
+    bool limited;      /* it may use only the channels, objects and services whose access lists name it */
 } tf_node_grant;
 
 typedef struct tf_node_store {
@@ -125,10 +127,20 @@ typedef struct tf_node_policies {
  * After TF_ERR_NOMEM some of the policies may apply. */
 TF_MUST_CHECK tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies);
 
+typedef struct tf_node_mesh {
+    uint32_t circuits;     /* that one peer may open through this node, up to TF_PIPES_MAX; 0: none */
+    uint32_t circuit_rate; /* their bytes per second; 0: no limit */
+    bool direct;           /* try to add a direct route to connections over circuits */
+} tf_node_mesh;
+
+/* Replaces the settings, which are {TF_MESH_CIRCUITS, 0, true} at first. */
+TF_MUST_CHECK tf_err tf_node_set_mesh(tf_node *node, const tf_node_mesh *mesh);
+
 /* Listens for TCP and UDP on ADDRESS:PORT. Port 0 picks a free port. May be called for several addresses. TF_ERR_IO:
  * the address cannot be bound. `why` has `cap` bytes. */
 TF_MUST_CHECK tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap);
-/* Writes the URI of the first listener; TF_URI_TEXT_MAX bytes are enough. False: there is no listener. */
+/* Writes the URI of the first listener, or else the URI through the joined relays; TF_URI_TEXT_MAX bytes are enough.
+ * False: there is neither. */
 bool tf_node_uri(const tf_node *node, char *out, size_t cap);
 /* Starts a graceful shutdown: refuses new connections and sends, and finishes the accepted sends. */
 void tf_node_drain(tf_node *node);
@@ -165,6 +177,9 @@ typedef struct tf_connect_options {
      * tf_node_run or tf_node_timeout and must not call the node. */
     void (*waiting)(void *user, const tf_wait *wait);
     void *user;
+    /* Become a member of this relay, to be reached through it. The node must be exclusive. Without a grant, the relay is
+     * limited (see tf_node_grant), as is one that is dialled for a via=. */
+    bool join;
 } tf_connect_options;
 
 /* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
@@ -493,6 +508,8 @@ typedef struct tf_peer_route {
     bool fallback;      /* it uses the binding of the other route */
     bool slot;          /* our messages are copied to it now */
     bool metered;
+    bool circuit; /* a stream through the relay at `remote` */
+    bool direct;  /* a datagram route beside a circuit; `agreed` once it has worked */
 } tf_peer_route;
 
 /* Counters cover all sessions with the peer. Other values describe the current or last session. */

@@ -547,6 +547,14 @@ void tf_datagram_free(tf_datagram *datagram)
     }
 }
 
+void tf_datagram_set_hops(tf_datagram *datagram, int hops)
+{
+    bool v4 = datagram->local.u.any.sa_family == AF_INET;
+    (void)tf_datagram_flush(datagram);
+    (void)setsockopt(datagram->fd, v4 ? IPPROTO_IP : IPPROTO_IPV6, v4 ? IP_TTL : IPV6_UNICAST_HOPS, &hops,
+                     sizeof(hops));
+}
+
 const tf_address *tf_datagram_local(const tf_datagram *datagram)
 {
     return &datagram->local;

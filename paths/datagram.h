@@ -69,6 +69,9 @@ TF_MUST_CHECK tf_err tf_datagram_send(tf_datagram *datagram, const tf_datagram_p
 /* Sends the batch. TF_ERR_AGAIN: the socket did not take all; `writable` comes, the rest is kept. */
 tf_err tf_datagram_flush(tf_datagram *datagram);
 
+/* Flushes, and sets the hop limit of the packets that follow; -1: the default. */
+void tf_datagram_set_hops(tf_datagram *datagram, int hops);
+
 /* The bound address with its port (0.0.0.0 or :: when it is bound to none). */
 const tf_address *tf_datagram_local(const tf_datagram *datagram);
 

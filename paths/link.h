@@ -38,6 +38,7 @@ typedef struct tf_link_config {
     tf_time keepalive;         /* ours */
     tf_time peer_keepalive;    /* the peer's: a route silent for 3 of them is down */
     bool sparse;               /* both ends follow the rules for sparse traffic (L13) */
+    bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
     uint64_t first_seq;        /* 0; tests start near 2^64 */
 } tf_link_config;
 
@@ -48,6 +49,7 @@ typedef struct tf_leg_config {
     unsigned id;   /* below TF_LEGS_MAX; tf_link_new has made leg 0 */
     uint64_t rank; /* lower is preferred */
     bool metered;
+    bool relayed; /* its stream is a circuit, so its datagram route is direct and gets a slot first */
 } tf_leg_config;
 
 /* Finds or adds a leg, and sets its preference. It lasts until tf_link_free. TF_ERR_NOMEM. */

@@ -17,6 +17,8 @@ static tf_err judge_type(tf_route route, tf_frame_type type)
     case TF_FRAME_HELLO:
     case TF_FRAME_WELCOME:
         return route == TF_ROUTE_STREAM ? TF_ERR_PEER_STATE : TF_ERR_PEER_SYNTAX;
+    case TF_FRAME_ADDRESSES:
+        return TF_ERR_PEER_SYNTAX; /* where it is allowed, the owner has taken it */
     case TF_FRAME_PADDING:
     case TF_FRAME_CHALLENGE:
         return route == TF_ROUTE_DATAGRAM ? TF_OK : TF_ERR_PEER_SYNTAX;
@@ -118,6 +120,7 @@ static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_f
     case TF_FRAME_PADDING:
     case TF_FRAME_HELLO:
     case TF_FRAME_WELCOME:
+    case TF_FRAME_ADDRESSES:
     case TF_FRAME_SEGMENT:
         return;
     }
@@ -207,7 +210,12 @@ tf_err tf_link_recv_stream(tf_link *link, tf_time now, tf_slice in, size_t *cons
     tf_err err = TF_OK;
     bool any = false;
     while (err == TF_OK && link->bond->state == TF_LINK_OPEN) {
+        const tf_reader before = r;
         err = tf_frame_read(&r, &frame);
+        if (err == TF_OK && frame.type == TF_FRAME_ADDRESSES && link->bond->config.addresses) {
+            r = before;
+            break;
+        }
         if (err == TF_OK) {
             err = recv_frame(link, now, &frame);
             any = true;

@@ -37,6 +37,14 @@ static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned s
 {
     unsigned chosen = 0;
     int more_streams = 0;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        unsigned direct = leg->leg.relayed ? candidates & ids_of(leg, TF_ROUTES_DATAGRAM) : 0;
+        candidates &= ~direct;
+        if (direct != 0 && chosen == 0) {
+            chosen = direct;
+            slots--;
+        }
+    }
     for (size_t round = 0; round < TF_ROUTE_COUNT; round++) {
         for (const tf_link *leg = bond->legs; leg != NULL && slots > 0; leg = leg->next) {
             unsigned kinds = kinds_of(leg, candidates);
@@ -94,11 +102,14 @@ unsigned tf_link_slots_wanted(const tf_link_bond *bond)
 void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival)
 {
     const tf_link_config *config = &link->bond->config;
+    bool apart =
+        link->leg.relayed && tf_link_has_slot(link, TF_ROUTE_STREAM) && tf_link_has_slot(link, TF_ROUTE_DATAGRAM);
     bool preferred = true;
     bool live = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         preferred = preferred && leg != link;
-        if (leg != link && leg->stream.generation != 0 && (preferred || (config->copies != 1 && !leg->leg.metered))) {
+        bool meant = preferred || (config->copies != 1 && !leg->leg.metered);
+        if (leg != link && leg->stream.generation != 0 && meant && !apart) {
             arrival->across = true;
             live = live || (tf_link_live_routes(leg) & config->recv_data) != 0;
         }

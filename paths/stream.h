@@ -105,6 +105,10 @@ TF_MUST_CHECK tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, c
 TF_MUST_CHECK tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env, int fd, tf_time limit,
                                       const tf_stream_ops *ops, void *ctx);
 
+/* The same for the client's handshake, with the pin and the limit of the target. */
+TF_MUST_CHECK tf_err tf_stream_connect(tf_stream **out, const tf_stream_env *env, int fd,
+                                       const tf_stream_target *target, const tf_stream_ops *ops, void *ctx);
+
 /* Another owner for the callbacks from now on (after HELLO it is known whose stream it is). Bytes that wait in tf_stream_in
  * are not told to it again before more come: look at them. */
 void tf_stream_set_owner(tf_stream *stream, const tf_stream_ops *ops, void *ctx);

@@ -435,8 +435,8 @@ tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, const tf_stream
 
 /* -- accepting ----------------------------------------------------------------------------------------------------- */
 
-tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env, int fd, tf_time limit, const tf_stream_ops *ops,
-                        void *ctx)
+tf_err tf_stream_connect(tf_stream **out, const tf_stream_env *env, int fd, const tf_stream_target *target,
+                         const tf_stream_ops *ops, void *ctx)
 {
     tf_stream *stream = NULL;
     tf_err err = tf_stream_new(&stream, env, ops, ctx);
@@ -453,15 +453,22 @@ tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env, int fd, tf_ti
     tune(fd);
     note_address(fd, get_local, &stream->local);
     note_address(fd, get_remote, &stream->remote);
-    err = start_tls(&stream->io, &stream->ssl, stream, NULL, &stream->rejected);
+    err = start_tls(&stream->io, &stream->ssl, stream, target->pin, &stream->rejected);
     if (err != TF_OK) {
         goto out;
     }
-    tf_stream_set_limit(stream, limit);
+    stream->read_needs_write = !SSL_is_server(stream->ssl);
+    tf_stream_set_limit(stream, target->limit);
     tf_stream_arm(stream);
     *out = stream;
     stream = NULL; /* handed over */
 out:
     tf_stream_free(stream);
     return err;
+}
+
+tf_err tf_stream_accept(tf_stream **out, const tf_stream_env *env, int fd, tf_time limit, const tf_stream_ops *ops,
+                        void *ctx)
+{
+    return tf_stream_connect(out, env, fd, &(tf_stream_target){.limit = limit}, ops, ctx);
 }

@@ -24,6 +24,7 @@ static const frame_bounds bounds[] = {
     [TF_FRAME_CHALLENGE] = {TOKEN_LEN, TOKEN_LEN},
     [TF_FRAME_RESPONSE] = {TOKEN_LEN, TOKEN_LEN},
     [TF_FRAME_CLOSE] = {1, 8 + TF_CLOSE_REASON_MAX},
+    [TF_FRAME_ADDRESSES] = {0, TF_ADDRESSES_MAX * TF_ADDRESS_LEN},
 };
 
 /* --- reading --- */
@@ -139,6 +140,7 @@ static void read_payload(tf_reader *r, tf_frame *out)
         return;
     case TF_FRAME_HELLO:
     case TF_FRAME_WELCOME:
+    case TF_FRAME_ADDRESSES:
         out->u.payload = tf_rd_bytes(r, tf_rd_left(r));
         return;
     case TF_FRAME_SEGMENT:
@@ -235,6 +237,7 @@ static size_t payload_size(const tf_frame *frame)
     case TF_FRAME_PADDING:
     case TF_FRAME_HELLO:
     case TF_FRAME_WELCOME:
+    case TF_FRAME_ADDRESSES:
         return frame->u.payload.len;
     case TF_FRAME_SEGMENT:
         return TF_SEGMENT_HEADER + frame->u.segment.data.len;
@@ -304,6 +307,7 @@ static void write_payload(tf_writer *w, const tf_frame *frame)
     case TF_FRAME_PADDING:
     case TF_FRAME_HELLO:
     case TF_FRAME_WELCOME:
+    case TF_FRAME_ADDRESSES:
         tf_wr_bytes(w, frame->u.payload);
         return;
     case TF_FRAME_SEGMENT:

@@ -20,8 +20,12 @@ typedef enum tf_frame_type {
     TF_FRAME_PONG = 7,       /* the token of the PING, on the route on which it came */
     TF_FRAME_CHALLENGE = 8,  /* token u64; datagram only */
     TF_FRAME_RESPONSE = 9,   /* the token of the CHALLENGE; any route */
-    TF_FRAME_CLOSE = 10      /* code var, reason text: ends the session for good */
+    TF_FRAME_CLOSE = 10,     /* code var, reason text: ends the session for good */
+    TF_FRAME_ADDRESSES = 11  /* for direct routes; stream only */
 } tf_frame_type;
+
+#define TF_ADDRESS_LEN 18u /* in ADDRESSES: an IPv6 or IPv4-mapped address, and a port */
+#define TF_ADDRESSES_MAX 4u
 
 #define TF_SEGMENT_FIRST 0x01u /* first segment of a message */
 #define TF_SEGMENT_LAST 0x02u  /* last segment of a message */
@@ -77,7 +81,7 @@ typedef struct tf_close {
 typedef struct tf_frame {
     tf_frame_type type;
     union {
-        tf_slice payload; /* HELLO, WELCOME, PADDING */
+        tf_slice payload; /* HELLO, WELCOME, PADDING, ADDRESSES */
         tf_segment segment;
         tf_link_ack link_ack;
         tf_packet_ack packet_ack;

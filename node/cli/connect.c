@@ -144,6 +144,14 @@ static tf_slice without_address(tf_slice text, const char *where)
     return repeated ? tf_slice_of(text.data + len + 2, text.len - len - 2) : text;
 }
 
+static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
+{
+    char id[TF_NODE_ID_TEXT_LEN + 1];
+    tf_node_id_format(&cli->uri.node, id);
+    (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "member %s", id);
+    return cli->uri.via_count > 0 ? out : tf_endpoint_format(&cli->uri.stream, out);
+}
+
 static void on_waiting(void *user, const tf_wait *wait)
 {
     static const char *const leads[] = {[TF_WAIT_UNREACHABLE] = "cannot reach",
@@ -153,7 +161,7 @@ static void on_waiting(void *user, const tf_wait *wait)
     const tf_cli *cli = user;
     char where[TF_ENDPOINT_TEXT_MAX];
     char detail[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX + 3];
-    tf_slice text = without_address(wait->text, tf_endpoint_format(&cli->uri.stream, where));
+    tf_slice text = without_address(wait->text, peer_name(cli, where));
     bool has_code = wait->code.len > 0;
     (void)snprintf(detail, sizeof(detail), "%.*s%s%.*s", (int)wait->code.len,
                    has_code ? (const char *)wait->code.data : "", has_code ? ": " : "", (int)text.len,
@@ -248,7 +256,7 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
     tf_peer_stats stats;
     char id[TF_NODE_ID_TEXT_LEN + 1];
     char where[TF_ENDPOINT_TEXT_MAX];
-    (void)tf_endpoint_format(&cli->uri.stream, where);
+    (void)peer_name(cli, where);
     tf_slice text = without_address(event->text, where);
     tf_peer_get_stats(cli->peer, &stats);
     if (event->err != TF_ERR_PEER_REFUSED && stats.connected) { /* the stream is up, but is to carry nothing */
@@ -261,14 +269,16 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
         tf_complain(cli->command, "cannot reach %s: %.*s", where, (int)text.len, (const char *)text.data);
         return TF_EXIT_UNREACHABLE;
     }
-    tf_wait wait;
+    tf_wait wait = {.cause = TF_WAIT_NONE};
     if (tf_peer_get_wait(cli->peer, &wait) && wait.cause == TF_WAIT_WRONG_HOST) {
         tf_complain(cli->command, "this client refused %s: %.*s", where, (int)text.len, (const char *)text.data);
         return TF_EXIT_REFUSED;
     }
     tf_node_id_format(tf_identity_node_id(cli->identity), id);
-    tf_complain(cli->command, "refused by %s: %.*s. Check that the relay allows the key %s",
-                where, (int)text.len, (const char *)text.data, id);
+    bool by_relays = cli->uri.via_count > 0 && wait.cause != TF_WAIT_REFUSED;
+    tf_complain(cli->command, "refused by %s: %.*s. Check that the %s allows the key %s",
+                by_relays ? "every relay" : where, (int)text.len, (const char *)text.data,
+                cli->uri.via_count > 0 && !by_relays ? "member" : "relay", id);
     return TF_EXIT_REFUSED;
 }
 

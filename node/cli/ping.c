@@ -76,7 +76,7 @@ static bool one_option(pinger *p, const tf_options *o, const tf_option *option)
 
 static bool is_asked(const pinger *p, size_t route)
 {
-    return route < p->stats.route_count && (p->cli.routes & (1u << tf_route_kind(route))) != 0;
+    return tf_stats_has_route(&p->stats, route) && (p->cli.routes & (1u << tf_route_kind(route))) != 0;
 }
 
 static bool lives(const pinger *p, size_t route)
@@ -252,7 +252,8 @@ static int judge_uplinks(const pinger *p)
         tf_complain("ping", "degraded: there is no interface %s", missing);
         return TF_EXIT_DEGRADED;
     }
-    if (p->stats.route_count == TF_ROUTE_COUNT && strchr(p->cli.uri.uplinks, ',') != NULL &&
+    if (p->cli.uri.via_count == 0 && p->stats.route_count == TF_ROUTE_COUNT &&
+        strchr(p->cli.uri.uplinks, ',') != NULL &&
         strcmp(p->stats.routes[TF_ROUTE_STREAM].interface, p->stats.routes[TF_ROUTE_DATAGRAM].interface) == 0) {
         tf_complain("ping", "degraded: only the uplink %s is in use", p->stats.routes[TF_ROUTE_STREAM].interface);
         return TF_EXIT_DEGRADED;
@@ -280,6 +281,9 @@ static int judge(const pinger *p)
     bool several = p->stats.route_count > TF_ROUTE_COUNT;
     if (!p->stats.connected) {
         tf_complain("ping", "degraded: the session was lost; reconnecting");
+    } else if (r->circuit || r->direct) {
+        tf_complain("ping", "degraded: the %s %s does not answer", r->circuit ? "circuit via" : "direct route to",
+                    r->remote);
     } else if (!r->agreed) {
         tf_complain("ping", "degraded: the peer offers no %s route", tf_route_name(route));
     } else {

@@ -21,6 +21,9 @@ typedef struct relay {
     const char *data_flag;
     const char *listen[TF_CONFIG_LISTEN_MAX];
     size_t listen_count;
+    bool listen_none;
+    const char *joins[64];
+    size_t join_count;
     tf_node_id allow[64];
     size_t allow_count;
     const char *services[TF_CONFIG_SERVICES_MAX];
@@ -45,7 +48,8 @@ typedef struct relay {
 
 static const tf_option options[] = {
     {'c', "config", "FILE", "configuration file"},
-    {0, "listen", "HOST:PORT", "TCP and UDP address; port 0 picks a free port (default: 127.0.0.1:7420)"},
+    {0, "listen", "HOST:PORT", "TCP and UDP address, or none; port 0 picks a free port (default: 127.0.0.1:7420)"},
+    {0, "join", "URI", "become reachable through this relay; may be repeated"},
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
     {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
     {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
@@ -94,6 +98,15 @@ static bool listen_value(relay *r, const tf_options *o)
 {
     tf_endpoint endpoint;
     char why[TF_WHY_MAX];
+    bool none = strcmp(o->value, "none") == 0;
+    if (none ? r->listen_count > 0 : r->listen_none) {
+        (void)tf_usage("relay", "--listen: none cannot be combined with an address");
+        return false;
+    }
+    if (none) {
+        r->listen_none = true;
+        return true;
+    }
     if (r->listen_count == TF_CONFIG_LISTEN_MAX) {
         (void)tf_usage("relay", "--listen: more than %u addresses", TF_CONFIG_LISTEN_MAX);
         return false;
@@ -106,6 +119,22 @@ static bool listen_value(relay *r, const tf_options *o)
     return true;
 }
 
+static bool join_value(relay *r, const tf_options *o)
+{
+    tf_uri uri;
+    char why[TF_WHY_MAX] = "expected the relay's own address, without via=";
+    if (r->join_count == sizeof(r->joins) / sizeof(r->joins[0])) {
+        (void)tf_usage("relay", "--join: more than %zu relays; put them into [peer] sections", r->join_count);
+        return false;
+    }
+    if (tf_uri_parse(&uri, o->value, why) != TF_OK || uri.via_count > 0) {
+        (void)tf_usage("relay", "--join: %s", why);
+        return false;
+    }
+    r->joins[r->join_count++] = o->value;
+    return true;
+}
+
 static bool one_option(relay *r, const tf_options *o, const char *name)
 {
     uint64_t value = 0;
@@ -113,6 +142,8 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
         r->config_path = o->value;
     } else if (strcmp(name, "listen") == 0) {
         return listen_value(r, o);
+    } else if (strcmp(name, "join") == 0) {
+        return join_value(r, o);
     } else if (strcmp(name, "data") == 0) {
         r->data_flag = o->value;
     } else if (strcmp(name, "accept") == 0) {
@@ -179,6 +210,11 @@ static int load_config(const relay *r, tf_config **out)
     for (size_t i = 0; err == TF_OK && i < r->allow_count; i++) {
         err = tf_config_allow(*out, &r->allow[i]);
     }
+    for (size_t i = 0; err == TF_OK && i < r->join_count; i++) {
+        tf_uri uri;
+        err = tf_uri_parse(&uri, r->joins[i], NULL);
+        err = err != TF_OK ? err : tf_config_join(*out, &uri);
+    }
     if (err == TF_OK) {
         (*out)->accept = r->accept_given ? r->accept : (*out)->accept;
         (*out)->limits.max_in_flight = r->max_in_flight != 0 ? r->max_in_flight : (*out)->limits.max_in_flight;
@@ -207,6 +243,8 @@ static tf_node_grant *grants_of(const tf_config *config)
         const tf_config_peer *peer = &config->peers[i];
         grants[i] = (tf_node_grant){
             .id = peer->key, .relay = peer->relay, .standby = peer->standby, .always = peer->always, .name = peer->name};
+        grants[i].transit = peer->transit;
+        grants[i].limited = peer->join && !peer->allowed;
     }
     return grants;
 }
@@ -312,11 +350,26 @@ static bool stores_differ(const tf_config_store *a, const tf_config_store *b)
 
 static bool listens_differ(const tf_config *a, const tf_config *b)
 {
-    bool differ = a->listen_count != b->listen_count;
+    bool differ = a->listen_count != b->listen_count || a->listen_none != b->listen_none;
     for (size_t i = 0; !differ && i < a->listen_count; i++) {
         differ = !tf_endpoint_eq(&a->listen[i], &b->listen[i]);
     }
     return differ;
+}
+
+/* True if `a` dials or joins a peer as `b` does not. */
+static bool dials_differ(const tf_config *a, const tf_config *b)
+{
+    char texts[2][TF_URI_TEXT_MAX];
+    for (size_t i = 0; i < a->peer_count; i++) {
+        const tf_config_peer *peer = &a->peers[i];
+        const tf_config_peer *other = peer->has_uri ? tf_config_find_peer(b, &peer->key) : peer;
+        if (other == NULL || other->join != peer->join ||
+            strcmp(tf_uri_format(&peer->uri, texts[0]), tf_uri_format(&other->uri, texts[1])) != 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* What a reload cannot change is said; everything else is applied, or (a bad file) nothing. */
@@ -342,6 +395,7 @@ static void do_reload(relay *r)
     bool restart = limits_differ(&config->limits, &r->config->limits) ||
                    stores_differ(&config->store, &r->config->store) || listens_differ(config, r->config) || strcmp(config->data, r->config->data) != 0 ||
                    strcmp(config->key, r->config->key) != 0;
+    restart = restart || dials_differ(config, r->config) || dials_differ(r->config, config);
     TF_LOG(r->log, TF_LOG_INFO, "reloaded", NULL, tf_log_uint("peers", config->peer_count),
            tf_log_uint("channel_sections", config->channel_count),
            tf_log_bool("needs_restart", restart));
@@ -392,6 +446,9 @@ static int open_listeners(relay *r)
     char why[TF_WHY_MAX];
     char text[TF_ENDPOINT_TEXT_MAX];
     size_t count = r->listen_count != 0 ? r->listen_count : r->config->listen_count;
+    if (r->listen_none || (count == 0 && r->config->listen_none)) {
+        return TF_EXIT_OK;
+    }
     for (size_t i = 0; i < count || (count == 0 && i == 0); i++) {
         const char *address = RELAY_LISTEN_DEFAULT;
         if (r->listen_count != 0) {
@@ -408,13 +465,14 @@ static int open_listeners(relay *r)
     return TF_EXIT_OK;
 }
 
-static int dial_peers(relay *r)
+/* Relays are dialled before members, so that their own URIs apply. */
+static int dial_peers(relay *r, bool members)
 {
     for (size_t i = 0; i < r->config->peer_count; i++) {
         const tf_config_peer *peer = &r->config->peers[i];
         tf_peer *dialled = NULL;
-        tf_connect_options how = {.connect_timeout = TF_NEVER};
-        if (!peer->has_uri) {
+        tf_connect_options how = {.connect_timeout = TF_NEVER, .join = peer->join};
+        if (!peer->has_uri || (peer->uri.via_count > 0) != members) {
             continue;
         }
         tf_err err = tf_node_connect(r->node, &peer->uri, &how, &dialled);
@@ -438,7 +496,7 @@ static int print_uri(const relay *r)
         (void)fprintf(tf_out(), "%s\n", uri);
         return tf_out_flush("relay", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
     }
-    return TF_EXIT_OK;
+    return r->print_uri ? tf_usage("relay", "--print-uri: without a listener or --join there is no URI") : TF_EXIT_OK;
 }
 
 static bool next_ref(void *ctx, tf_node_refs_cursor *cursor, tf_node_ref *out)
@@ -527,7 +585,8 @@ static int start(relay *r)
         open_admin(r);
     }
     if (code == TF_EXIT_OK) {
-        code = dial_peers(r);
+        code = dial_peers(r, false);
+        code = code == TF_EXIT_OK ? dial_peers(r, true) : code;
     }
     return code == TF_EXIT_OK ? print_uri(r) : code;
 }

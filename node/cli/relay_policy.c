@@ -59,6 +59,9 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
                                                          .restricted = tf_config_has_rights(config),
                                                          .rate = config->limits.rate,
                                                          .rate_bytes = config->limits.rate_bytes});
+    if (err == TF_OK) {
+        err = tf_node_set_mesh(node, &(tf_node_mesh){config->circuits, config->circuit_rate, config->direct});
+    }
 out:
     free(list);
     free(keys);

@@ -100,7 +100,7 @@ static void cell_verdict(const tf_peer_stats *stats, const tf_peer_route *route,
 static void cell_address(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
 {
     (void)stats;
-    (void)snprintf(out, CELL, "%s", route->remote[0] != '\0' ? route->remote : "-");
+    (void)snprintf(out, CELL, "%s%.75s", route->circuit ? "via " : "", route->remote[0] != '\0' ? route->remote : "-");
 }
 
 static void cell_interface(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
@@ -210,11 +210,18 @@ static const row rows[] = {
     {"times down", cell_downs},
 };
 
+bool tf_stats_has_route(const tf_peer_stats *stats, size_t id)
+{
+    return id < stats->route_count && (!stats->all_routes[id].direct || stats->all_routes[id].stats.rtt_samples > 0);
+}
+
 static void print_row(const tf_peer_stats *stats, const char *name, char cells[TF_ROUTES_MAX][CELL], FILE *out)
 {
     (void)fprintf(out, "%-22s", name);
     for (size_t i = 0; i < stats->route_count; i++) {
-        (void)fprintf(out, " %24s", cells[i]);
+        if (tf_stats_has_route(stats, i)) {
+            (void)fprintf(out, " %24s", cells[i]);
+        }
     }
     (void)fputc('\n', out);
 }
@@ -222,8 +229,13 @@ static void print_row(const tf_peer_stats *stats, const char *name, char cells[T
 void tf_stats_print_name(const tf_peer_stats *stats, size_t id, FILE *out)
 {
     (void)fputs(tf_route_name(tf_route_kind(id)), out);
-    if (stats->route_count > TF_ROUTE_COUNT) {
-        (void)fprintf(out, " on %s", stats->all_routes[id].interface);
+    const tf_peer_route *route = &stats->all_routes[id];
+    if (route->circuit) {
+        (void)fprintf(out, " via %s", route->remote);
+    } else if (route->direct) {
+        (void)fputs(" direct", out);
+    } else if (stats->route_count > TF_ROUTE_COUNT && route->interface[0] != '\0') {
+        (void)fprintf(out, " on %s", route->interface);
     }
 }
 
@@ -253,7 +265,7 @@ void tf_stats_print_route(const tf_peer_stats *stats, size_t id, FILE *out)
     char cell[CELL];
     const tf_peer_route *r = &stats->all_routes[id];
     cell_verdict(stats, r, cell);
-    (void)fprintf(out, "%s, %s", cell, r->remote[0] != '\0' ? r->remote : "-");
+    (void)fprintf(out, "%s, %s%s", cell, r->circuit ? "via " : "", r->remote[0] != '\0' ? r->remote : "-");
     cell_rtt(stats, r, cell);
     (void)fprintf(out, ", round trip %s", cell);
     if (tf_route_kind(id) == TF_ROUTE_DATAGRAM) {
@@ -401,6 +413,8 @@ static void json_route(FILE *out, const tf_peer_stats *stats, size_t id)
     json_place(out, stats, id);
     field_bool(out, "slot", route->slot);
     field_bool(out, "metered", route->metered);
+    field_bool(out, "circuit", route->circuit);
+    field_bool(out, "direct", route->direct);
     field_bool(out, "fallback", route->fallback);
     field(out, "generation", r->generation);
     field(out, "rtt_us", r->srtt);
@@ -456,8 +470,10 @@ void tf_stats_print_json(const tf_peer_stats *stats, FILE *out)
     field(out, "unacked_bytes", stats->ring_bytes);
     (void)fprintf(out, ",\"routes\":[");
     for (size_t i = 0; i < stats->route_count; i++) {
-        (void)fputs(i == 0 ? "" : ",", out);
-        json_route(out, stats, i);
+        if (tf_stats_has_route(stats, i)) {
+            (void)fputs(i == 0 ? "" : ",", out);
+            json_route(out, stats, i);
+        }
     }
     (void)fputc(']', out);
     json_keys(out, stats);

@@ -15,7 +15,9 @@ const char *tf_time_text(tf_time span, char out[TF_TIME_TEXT_MAX]);
  * last one. False: there was no second copy. */
 bool tf_late_quantile(const uint64_t late[TF_LATE_BUCKETS], unsigned per_mille, tf_time *bound);
 
-/* The kind of a route, followed by its interface if there are several uplinks. */
+/* False for an id without a route, such as a direct route that has never worked. */
+bool tf_stats_has_route(const tf_peer_stats *stats, size_t id);
+/* The kind of a route, followed by its relay, or by its interface if there are several. */
 void tf_stats_print_name(const tf_peer_stats *stats, size_t id, FILE *out);
 /* Opens a JSON object with the route's kind, and its interface and id if there are several uplinks. */
 void tf_stats_open_route_json(const tf_peer_stats *stats, size_t id, FILE *out);

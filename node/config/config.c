@@ -14,6 +14,8 @@ tf_err tf_config_new(tf_config **out)
         return TF_ERR_NOMEM;
     }
     config->accept = TF_ACCEPT_PINNED;
+    config->circuits = TF_MESH_CIRCUITS;
+    config->direct = true;
     config->store = (tf_config_store){.kind = TF_CONFIG_STORE_DISK, .segment_size = TF_LOG_SEGMENT_SIZE};
     config->limits = (tf_config_limits){.max_message = TF_MESSAGE_MAX,
                                         .window_bytes = TF_WINDOW_BYTES,
@@ -97,20 +99,39 @@ bool tf_config_has_rights(const tf_config *config)
     return false;
 }
 
-tf_err tf_config_allow(tf_config *config, const tf_node_id *key)
+static tf_err find_or_add(tf_config *config, const tf_node_id *key, tf_config_peer **out)
 {
-    if (tf_config_find_peer(config, key) != NULL) {
-        return TF_OK;
-    }
-    if (config->peer_count >= TF_PEERS_MAX) {
+    const tf_config_peer *found = tf_config_find_peer(config, key);
+    if (found == NULL && config->peer_count >= TF_PEERS_MAX) {
         return TF_ERR_LIMIT_ITEMS;
     }
-    tf_config_peer *peer = tf_config_add_peer(config);
-    if (peer == NULL) {
+    *out = found != NULL ? &config->peers[found - config->peers] : tf_config_add_peer(config);
+    if (*out == NULL) {
         return TF_ERR_NOMEM;
     }
-    peer->key = *key;
+    (*out)->key = *key;
     return TF_OK;
+}
+
+tf_err tf_config_allow(tf_config *config, const tf_node_id *key)
+{
+    tf_config_peer *peer = NULL;
+    tf_err err = find_or_add(config, key, &peer);
+    if (err == TF_OK) {
+        peer->allowed = true;
+    }
+    return err;
+}
+
+tf_err tf_config_join(tf_config *config, const tf_uri *uri)
+{
+    tf_config_peer *peer = NULL;
+    tf_err err = find_or_add(config, &uri->node, &peer);
+    if (err == TF_OK) {
+        peer->uri = *uri;
+        peer->has_uri = peer->join = true;
+    }
+    return err;
 }
 
 const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node_id *key)

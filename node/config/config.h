@@ -29,6 +29,9 @@ typedef struct tf_config_peer {
     bool relay;        /* may name other origins (S1) */
     tf_routes standby; /* routes by which our copies go to it only while no other one flows, its uri's among them */
     tf_routes always;  /* routes set to `always` explicitly, which overrides the peer's request for standby */
+    bool join;
+    bool transit;
+    bool allowed; /* by --allow */
 } tf_config_peer;
 
 typedef struct tf_config_limits {
@@ -92,6 +95,10 @@ typedef struct tf_config {
     tf_accept accept;
     tf_endpoint listen[TF_CONFIG_LISTEN_MAX];
     size_t listen_count;
+    bool listen_none;
+    bool direct;
+    uint32_t circuits;
+    uint32_t circuit_rate;
     tf_config_peer *peers; /* peer_count of them */
     size_t peer_count;
     tf_config_channel *channels; /* channel_count of them, in the order of the file */
@@ -128,9 +135,10 @@ TF_MUST_CHECK tf_err tf_config_load(tf_config **out, const char *path, tf_config
 /* The same from text; `path` is only what errors call it. */
 TF_MUST_CHECK tf_err tf_config_parse(tf_config **out, const char *path, const char *text, tf_config_errors *errors);
 
-/* Lets a key in without a section of its own (--allow). A key that is there already is left as it is. TF_ERR_NOMEM,
- * TF_ERR_LIMIT_ITEMS. */
+/* Lets a key in without a section of its own (--allow). TF_ERR_NOMEM, TF_ERR_LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_config_allow(tf_config *config, const tf_node_id *key);
+/* Joins a relay, with or without a section (--join). The same errors. */
+TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_uri *uri);
 
 /* Applies --service NAME=ADDRESS. A section of that name keeps its `allow`. */
 TF_MUST_CHECK tf_err tf_config_service_flag(tf_config *config, const char *value, char why[TF_WHY_MAX]);

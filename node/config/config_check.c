@@ -27,6 +27,12 @@ static void check_peer(config_parser *p, size_t at)
     if (peer->has_uri && !tf_node_id_eq(&peer->key, &peer->uri.node)) {
         tf_config_complain(p, line, "peer \"%s\": the node id in uri does not match key", peer->name);
     }
+    if (peer->join && !peer->has_uri) {
+        tf_config_complain(p, line, "peer \"%s\": join needs the relay's uri", peer->name);
+    }
+    if ((peer->join || peer->transit) && peer->uri.via_count > 0) {
+        tf_config_complain(p, line, "peer \"%s\": join and transit need a uri without via=", peer->name);
+    }
     if (peer->standby == TF_ROUTES_BOTH) {
         tf_config_complain(p, line, "peer \"%s\": both routes are on standby: set one to always", peer->name);
     }

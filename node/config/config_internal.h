@@ -11,6 +11,7 @@ typedef enum config_section {
     CONFIG_PEER,
     CONFIG_CHANNEL,
     CONFIG_SERVICE,
+    CONFIG_MESH,
     CONFIG_STORE,
     CONFIG_LIMITS,
     CONFIG_LOG,

@@ -32,6 +32,8 @@ static const config_key keys[] = {
     {"key", CONFIG_PEER, CONFIG_TYPE_NODE_ID, IN_PEER(key), 0, 0},
     {"uri", CONFIG_PEER, CONFIG_TYPE_URI, IN_PEER(uri), 0, 0},
     {"relay", CONFIG_PEER, CONFIG_TYPE_BOOL, IN_PEER(relay), 0, 0},
+    {"join", CONFIG_PEER, CONFIG_TYPE_BOOL, IN_PEER(join), 0, 0},
+    {"transit", CONFIG_PEER, CONFIG_TYPE_BOOL, IN_PEER(transit), 0, 0},
     {"stream_copy", CONFIG_PEER, CONFIG_TYPE_COPY, IN_PEER(standby), 0, TF_ROUTES_STREAM},
     {"datagram_copy", CONFIG_PEER, CONFIG_TYPE_COPY, IN_PEER(standby), 0, TF_ROUTES_DATAGRAM},
     {"max_age", CONFIG_CHANNEL, CONFIG_TYPE_DURATION, IN_CHANNEL(max_age), TF_SECOND, 36500 * DAY},
@@ -42,6 +44,9 @@ static const config_key keys[] = {
     {"write", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(write), 0, 0},
     {"address", CONFIG_SERVICE, CONFIG_TYPE_SERVICE, offsetof(tf_config_service, address), 0, 0},
     {"allow", CONFIG_SERVICE, CONFIG_TYPE_ACCESS, offsetof(tf_config_service, allow), 0, 0},
+    {"circuits", CONFIG_MESH, CONFIG_TYPE_COUNT, IN_CONFIG(circuits), 0, 1024},
+    {"circuit_rate", CONFIG_MESH, CONFIG_TYPE_SIZE, IN_CONFIG(circuit_rate), 0, RATE_MAX},
+    {"direct", CONFIG_MESH, CONFIG_TYPE_BOOL, IN_CONFIG(direct), 0, 0},
     {"kind", CONFIG_STORE, CONFIG_TYPE_STORE_KIND, IN_STORE(kind), 0, 0},
     {"segment_size", CONFIG_STORE, CONFIG_TYPE_SIZE64, IN_STORE(segment_size), TF_LOG_SEGMENT_SIZE_MIN,
      TF_LOG_SEGMENT_SIZE_MAX},
@@ -125,6 +130,11 @@ static tf_err set_copy(tf_routes *out, const config_key *key, tf_slice value, ch
 
 static tf_err add_listen(tf_config *config, tf_slice value, char why[TF_WHY_MAX])
 {
+    bool none = tf_config_is_word(value, "none");
+    if (none || config->listen_none) {
+        config->listen_none = true;
+        return none && config->listen_count == 0 ? TF_OK : tf_why(why, "none cannot be combined with an address");
+    }
     if (config->listen_count == TF_CONFIG_LISTEN_MAX) {
         return tf_why(why, "there are more than %u addresses", TF_CONFIG_LISTEN_MAX);
     }

@@ -2,13 +2,24 @@
  * accepted stays, what waits or goes on ends with `forbidden`. */
 #include "node/hub/hub_internal.h"
 
+static bool may_do_all(const tf_port *port)
+{
+    return port->config.all_rights || (port->hub->rights == NULL && !port->config.limited);
+}
+
+static unsigned rights_by_name(const tf_port *port, tf_slice channel)
+{
+    return (port->config.limited ? tf_hub_rights_named : tf_hub_rights_of)(port->hub->rights, &port->config.id,
+                                                                           channel);
+}
+
 /* Kept per connection and channel until the rights change, so that a call costs one look-up. */
 static unsigned rights_for(tf_port *port, const tf_channel *channel)
 {
     const tf_hub *hub = port->hub;
     uint64_t rights = 0;
     if (!tf_map_get(&port->rights, channel->object.local, &rights)) {
-        rights = tf_hub_rights_of(hub->rights, &port->config.id, tf_channel_name(channel));
+        rights = rights_by_name(port, tf_channel_name(channel));
         if (port->rights.count >= hub->config.channels_per_peer ||
             tf_map_put(&port->rights, channel->object.local, rights) != TF_OK) {
             return (unsigned)rights; /* no room: looked up again next time */
@@ -19,14 +30,12 @@ static unsigned rights_for(tf_port *port, const tf_channel *channel)
 
 bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right)
 {
-    return port->hub->rights == NULL || port->config.all_rights || (rights_for(port, channel) & right) != 0;
+    return may_do_all(port) || (rights_for(port, channel) & right) != 0;
 }
 
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right)
 {
-    const tf_hub *hub = port->hub;
-    return hub->rights == NULL || port->config.all_rights ||
-           (tf_hub_rights_of(hub->rights, &port->config.id, channel) & right) != 0;
+    return may_do_all(port) || (rights_by_name(port, channel) & right) != 0;
 }
 
 /* Subscriptions and reads of what may no longer be read. */

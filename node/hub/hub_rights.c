@@ -74,7 +74,7 @@ static bool has(const key_set *set, const tf_node_id *key)
             from = middle + 1;
         }
     }
-    return set->any;
+    return false;
 }
 
 static tf_err set_keys(const tf_mem *mem, const tf_hub_access *access, key_set *out)
@@ -142,7 +142,7 @@ void tf_hub_rights_free(tf_hub_rights *rights)
 
 static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel)
 {
-    for (size_t i = 0; i < rights->count; i++) {
+    for (size_t i = 0; rights != NULL && i < rights->count; i++) {
         const rule *r = &rights->rules[i];
         if (tf_pattern_matches(tf_slice_of(r->pattern, r->pattern_len), channel)) {
             return r;
@@ -151,10 +151,17 @@ static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel)
     return NULL;
 }
 
-unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
+unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
 {
     const rule *r = rule_for(rights, channel);
     return r == NULL ? 0 : (has(&r->read, key) ? TF_RIGHT_READ : 0u) | (has(&r->write, key) ? TF_RIGHT_WRITE : 0u);
+}
+
+unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
+{
+    const rule *r = rule_for(rights, channel);
+    unsigned any = r == NULL ? 0 : (r->read.any ? TF_RIGHT_READ : 0u) | (r->write.any ? TF_RIGHT_WRITE : 0u);
+    return any | tf_hub_rights_named(rights, key, channel);
 }
 
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel)

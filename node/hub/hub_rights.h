@@ -18,6 +18,8 @@ void tf_hub_rights_free(tf_hub_rights *rights);
 /* What that key may do with the channel of that name: TF_RIGHT_ bits. A bounded number of steps: the rules, and twice
  * the logarithm of the keys. */
 unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
+/* The same without what `any` grants. */
+unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
 /* The pattern of the rule that applies; empty if there is none. */
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel);
 

@@ -58,6 +58,7 @@ typedef struct tf_port_config {
     tf_node_id id; /* origin of sends, owner of cursors, subject of access rules */
     uint64_t instance;
     bool relay;           /* may state another origin (S1) */
+    bool limited;         /* it has only the rights that name it */
     bool all_rights;      /* exempt from access rules */
     uint32_t max_message; /* the largest answer that the caller accepts */
     tf_err *error;        /* set by the hub or the binding when the port must end; the binding then frees it */

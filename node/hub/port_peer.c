@@ -191,6 +191,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
     tf_port *port = NULL;
     tf_port_config config = {.id = conn->config.link.peer,
                              .instance = conn->config.link.peer_instance,
+                             .limited = conn->config.limited,
                              .relay = conn->config.relay,
                              .max_message = conn->config.session.remote.max_message,
                              .error = &conn->error,

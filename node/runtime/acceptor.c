@@ -15,6 +15,7 @@ typedef struct tf_pending {
     tf_list_node in_list; /* node->handshakes or node->lingers */
     tf_node *node;
     tf_stream *stream;
+    const tf_peer *via;
     struct event *timer;
     bool lingers; /* nothing is read any more */
     tf_time accepted_at;
@@ -274,7 +275,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
             tf_peer_accepted(c);
         }
     }
-    err = err != TF_OK ? err : tf_leg_open(&leg, c, agreed);
+    err = err != TF_OK ? err : tf_leg_open(&leg, c, agreed, p->via);
     if (err != TF_OK || !write_welcome(p, welcome)) {
         if (err == TF_ERR_LIMIT_ITEMS) {
             refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections; see [limits] peers", NULL);
@@ -321,8 +322,8 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         refuse(p, TF_CLOSE_TOO_MANY, "too many instances of this identity; see [limits] instances");
         return;
     }
-    tf_node_hello(node, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
-    ours.offer.features |= tf_negotiate_standby_features(TF_ROUTES_BOTH);
+    tf_node_hello(node, id, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
+    ours.offer.features |= TF_FEATURE_DIRECT | tf_negotiate_standby_features(TF_ROUTES_BOTH);
     ours.offer.leg.present = true;
     const tf_connection *accepted = before != NULL && !before->agreed.dialler ? before : NULL;
     tf_negotiate_session state = session_state(node, accepted, theirs->offer.leg.id);
@@ -438,7 +439,7 @@ static bool has_gone(int fd)
     return poll(&look, 1, 0) > 0;
 }
 
-void tf_acceptor_accepted(tf_node *node, int fd)
+void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via)
 {
     tf_stream_env env = {.base = node->base, .tls = node->server_ctx, .mem = node->mem, .buffers = &node->buffers};
     node->stats.accepted++;
@@ -448,7 +449,7 @@ void tf_acceptor_accepted(tf_node *node, int fd)
         (void)evutil_closesocket(fd);
         return;
     }
-    *p = (tf_pending){.node = node};
+    *p = (tf_pending){.node = node, .via = via};
     begin_handshake(p);
     p->timer = event_new(node->base, -1, 0, on_timer, p);
     tf_err err = p->timer == NULL ? TF_ERR_NOMEM : TF_OK;

@@ -90,9 +90,19 @@ static bool uplinks_are_valid(const tf_uri *uri)
            (!per_route && is_text(uri->uplinks, sizeof(uri->uplinks)) && tf_egress_is_list(uri->uplinks));
 }
 
+static bool addresses_are_valid(const tf_uri *uri)
+{
+    bool valid = uri->via_count <= TF_URI_VIA_MAX && (uri->via_count > 0 || uri->stream.host[0] != '\0');
+    for (size_t i = 0; valid && i < uri->via_count; i++) {
+        valid = is_text(uri->via[i].address.host, sizeof(uri->via[i].address.host)) &&
+                !tf_node_id_eq(&uri->via[i].node, &uri->node);
+    }
+    return valid;
+}
+
 bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
 {
-    return uri != NULL && uri->stream.host[0] != '\0' && is_text(uri->stream.host, sizeof(uri->stream.host)) &&
+    return uri != NULL && addresses_are_valid(uri) && is_text(uri->stream.host, sizeof(uri->stream.host)) &&
            is_text(uri->datagram.host, sizeof(uri->datagram.host)) &&
            is_text(uri->stream_bind, sizeof(uri->stream_bind)) &&
            is_text(uri->datagram_bind, sizeof(uri->datagram_bind)) && uri->standby < TF_ROUTES_BOTH &&

@@ -117,7 +117,9 @@ static void connection_free(tf_connection *c)
         tf_leg_free(leg);
     }
     tf_node_free_timer(c->timer);
+    tf_direct_free(c);
     if (c->conn != NULL) {
+        TF_ASSERT(tf_circuits_set_roles(node->mesh.circuits, tf_edge_now(), c->conn, 0) == TF_OK);
         tf_hub_detach(node->rpc, tf_edge_now(), c->conn);
         tf_conn_free(c->conn);
     }
@@ -157,6 +159,7 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .recv_data = agreed->receive_routes,
                  .standby = start->standby,
                  .copies = agreed->leg.copies,
+                 .addresses = true,
                  .recv_window_segments = own->window_segments,
                  .recv_window_bytes = own->window_bytes,
                  .send_window_segments = theirs->window_segments,
@@ -190,6 +193,7 @@ static tf_err connection_start(tf_connection *c, const tf_connection_start *star
     }
     tf_conn_config config = conn_config(node, start);
     config.owner = c;
+    config.limited = c->limited = tf_node_limits_rights(node, &c->peer_id);
     tf_err err = tf_conn_new(&c->conn, &config, now);
     if (err != TF_OK) {
         return err;
@@ -329,6 +333,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
 static void watch_loss(tf_connection *c, tf_time now)
 {
     tf_routes live = tf_connection_live_routes(c);
+    tf_circuits_set_live(c->node->mesh.circuits, now, c->conn, live != 0);
     c->silent_since = live != 0 ? TF_NEVER : tf_time_min(c->silent_since, now);
     c->lost_since = live != 0 || tf_connection_has_stream(c) ? TF_NEVER : tf_time_min(c->lost_since, now);
 }
@@ -399,6 +404,7 @@ void tf_connection_flush(tf_connection *c)
             tf_peer_carrying(c->peer);
         }
     }
+    tf_direct_watch(c);
     set_timer(c);
 }
 

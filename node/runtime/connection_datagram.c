@@ -22,10 +22,13 @@ void tf_leg_set_datagram(tf_leg *leg, tf_datagram *socket, const tf_address *to,
     }
 }
 
-void tf_connection_forget_socket(tf_node *node, const tf_datagram *socket)
+bool tf_connection_forget_socket(tf_node *node, const tf_datagram *socket)
 {
+    bool unused = true;
     for (tf_leg *leg = NULL; (leg = tf_leg_next(node, leg)) != NULL;) {
-        if (leg->socket == socket) {
+        if (leg->socket == socket && leg->via != NULL) {
+            unused = false;
+        } else if (leg->socket == socket) {
             leg->socket = NULL;
         }
         if (leg->candidate_socket == socket) {
@@ -33,6 +36,7 @@ void tf_connection_forget_socket(tf_node *node, const tf_datagram *socket)
             leg->candidate_socket = NULL;
         }
     }
+    return unused;
 }
 
 /* A new address counts only once it has answered a challenge and the old one has not, so that one who races copies of
@@ -40,6 +44,9 @@ void tf_connection_forget_socket(tf_node *node, const tf_datagram *socket)
 static void moved(tf_leg *leg, tf_datagram *socket, const tf_datagram_path *from, size_t len)
 {
     if (tf_address_eq(&from->peer, &leg->to)) {
+        if (leg->via != NULL && (tf_link_live_routes(leg->link) & TF_ROUTES_DATAGRAM) == 0) {
+            tf_leg_set_datagram(leg, socket, &from->peer, &from->local); /* our own end of a direct route has moved */
+        }
         return;
     }
     if (!tf_address_is_set(&leg->candidate)) {

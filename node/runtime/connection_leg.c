@@ -21,9 +21,9 @@ tf_leg *tf_leg_next(const tf_node *node, const tf_leg *after)
     return leg;
 }
 
-tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed)
+tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, const tf_peer *via)
 {
-    const tf_leg_config config = {agreed->leg.id, agreed->leg.rank, agreed->leg.metered};
+    const tf_leg_config config = {agreed->leg.id, agreed->leg.rank, agreed->leg.metered, via != NULL};
     tf_leg *leg = tf_leg_find(c, config.id);
     tf_link *link = NULL;
     tf_err err = tf_link_open_leg(c->link, tf_edge_now(), &config, &link);
@@ -43,6 +43,10 @@ tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed)
         c->legs = leg;
     }
     leg->offer = agreed->leg;
+    leg->via = via;
+    leg->remote_connection_id = agreed->remote_connection_id;
+    leg->addresses_due = via == NULL && leg->addresses_len > 0;
+    c->relayed = c->relayed || via != NULL;
     *out = leg;
     return TF_OK;
 }
@@ -101,14 +105,33 @@ void tf_leg_close_stream(tf_leg *leg)
     tf_hub_touch(leg->connection->node->rpc, leg->connection->conn);
 }
 
+/* The link stops before a whole frame only if it is ADDRESSES. */
+static tf_err take_frames(tf_leg *leg)
+{
+    tf_err err = TF_OK;
+    while (err == TF_OK) {
+        size_t consumed = 0;
+        tf_reader r;
+        tf_frame frame;
+        err = tf_link_recv_stream(leg->link, tf_edge_now(), tf_stream_in(leg->stream), &consumed);
+        tf_stream_consume(leg->stream, consumed);
+        tf_rd_init(&r, tf_stream_in(leg->stream));
+        if (err != TF_OK || tf_frame_read(&r, &frame) != TF_OK) {
+            break;
+        }
+        tf_stream_consume(leg->stream, tf_frame_size(&frame));
+        bool agreed = (leg->connection->agreed.features & TF_FEATURE_DIRECT) != 0;
+        err = agreed ? tf_direct_take_addresses(leg, frame.u.payload) : TF_ERR_PEER_SYNTAX;
+    }
+    return err;
+}
+
 static void take_stream_bytes(tf_leg *leg)
 {
-    size_t consumed = 0;
     if (leg->stream == NULL || leg->connection->failed) {
         return;
     }
-    tf_err err = tf_link_recv_stream(leg->link, tf_edge_now(), tf_stream_in(leg->stream), &consumed);
-    tf_stream_consume(leg->stream, consumed);
+    tf_err err = take_frames(leg);
     if (err != TF_OK) {
         tf_connection_fail(leg->connection, err);
     }
@@ -206,6 +229,7 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
                    tf_log_str("reason", tf_err_text(err)));
         }
     }
+    tf_mesh_set_roles(leg->connection);
     take_stream_bytes(leg);
     tf_hub_touch(leg->connection->node->rpc, leg->connection->conn);
     return err;
@@ -214,6 +238,7 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
 void tf_leg_flush(tf_leg *leg)
 {
     bool more = false;
+    tf_direct_write(leg);
     while (leg->stream != NULL && tf_stream_is_open(leg->stream)) {
         size_t room = tf_stream_room(leg->stream);
         if (room == 0) {

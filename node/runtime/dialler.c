@@ -7,12 +7,15 @@
 #include "proto/frame.h"
 
 static void start_dial(tf_dialler *d);
+static void dial_circuit(tf_dialler *d);
 
 /* -- when to dial -------------------------------------------------------------------------------------------------- */
 
 static tf_dial_view view_of(const tf_dialler *d)
 {
-    bool in_use = tf_client_is_in_use(d->peer->client) || d->peer->options.connect_timeout != TF_NEVER;
+    const tf_grant *grant = tf_node_grant_of(d->peer->node, &d->peer->uri.node);
+    bool meshed = d->peer->carries || d->peer->options.join || (grant != NULL && grant->transit);
+    bool in_use = meshed || tf_client_is_in_use(d->peer->client) || d->peer->options.connect_timeout != TF_NEVER;
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,
                           .link = d->leg != NULL ? d->leg->link : NULL,
@@ -36,7 +39,8 @@ static bool was_accepted(const tf_peer *peer)
 static bool is_needed(const tf_dialler *d)
 {
     const tf_peer *peer = d->peer;
-    bool has_work = d->id < peer->dialler_count && (d->listed.count > 0 || (d->id == 0 && peer->found.count == 0));
+    bool has_work = d->id < peer->dialler_count &&
+                    (peer->vias != NULL || d->listed.count > 0 || (d->id == 0 && peer->found.count == 0));
     return has_work && !peer->stopped && !was_accepted(peer) && (peer->connection != NULL || !peer->node->draining);
 }
 
@@ -102,7 +106,7 @@ static void on_redial(evutil_socket_t fd, short what, void *ctx)
     (void)what;
     tf_dialler *d = ctx;
     if (d->state == PEER_WAITING) {
-        start_dial(d);
+        (tf_dialler_is_via(d) ? dial_circuit : start_dial)(d);
     } else if (d->state == PEER_DIALLING) {
         dial_failed(d, "no WELCOME in time");
     }
@@ -157,15 +161,18 @@ static void make_hello(tf_dialler *d)
     const tf_connection *c = d->peer->connection;
     tf_routes data = d->peer->options.routes;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
-    tf_node_hello(d->peer->node, &d->hello, offered, data);
+    tf_node_hello(d->peer->node, &d->peer->uri.node, &d->hello, offered, data);
     d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
     if (d->peer->uri.keepalive != 0) {
         d->hello.offer.keepalive_ms = (uint32_t)(d->peer->uri.keepalive / TF_MS);
     }
     tf_leg_offer *leg = &d->hello.offer.leg;
     *leg = (tf_leg_offer){.present = true, .id = d->id, .attempt = d->peer->attempt, .counter = ++d->hellos};
-    leg->copies = d->peer->uri.copies == 0 && tf_peer_has_list(d->peer) ? TF_ROUTE_COUNT : d->peer->uri.copies;
+    leg->copies = d->peer->uri.copies == 0 && (tf_peer_has_list(d->peer) || d->peer->vias != NULL)
+                      ? TF_ROUTE_COUNT
+                      : d->peer->uri.copies;
     tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
+    leg->rank = d->peer->vias != NULL ? d->id : leg->rank;
     d->hello_state = (tf_negotiate_session){0};
     if (c != NULL) {
         d->hello_state = tf_connection_state(c, d->id);
@@ -210,8 +217,10 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     d->dial = NULL;
     d->state = PEER_WAITING;
     d->restarted = false;
-    d->peer->host.good = *tf_stream_remote(stream);
-    tf_dialler_place_stream(d, stream);
+    if (!tf_dialler_is_via(d)) {
+        d->peer->host.good = *tf_stream_remote(stream);
+        tf_dialler_place_stream(d, stream);
+    }
     tf_dial_joined(&d->policy, tf_edge_now(), d->uplinks[TF_ROUTE_STREAM].fallback);
     d->hello_rtt = tf_edge_now() - d->hello_at;
     tf_link_expect_rtt(d->leg->link, d->hello_rtt);
@@ -294,6 +303,32 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
 
+static tf_stream_env env_of(tf_node *node)
+{
+    return (tf_stream_env){.base = node->base, .tls = node->client_ctx, .mem = node->mem, .buffers = &node->buffers};
+}
+
+static void dial_circuit(tf_dialler *d)
+{
+    tf_stream_env env = env_of(d->peer->node);
+    int fd = tf_dialler_open_circuit(d);
+    if (fd < 0) { /* tf_peer_relay_changed hurries the next try */
+        d->policy.at = tf_edge_now() + TF_BACKOFF_MAX_IN_USE;
+        follow_policy(d, NULL);
+        return;
+    }
+    tf_dial_view view = view_of(d);
+    tf_dial_begin(&d->policy, &view);
+    tf_time rtt = d->peer->vias->relays[d->via]->diallers[0].hello_rtt;
+    tf_stream_target target = {.pin = &d->peer->uri.node, .limit = TF_DIAL_LIMIT + 4 * rtt};
+    d->peer->dials++;
+    d->state = PEER_DIALLING;
+    tf_err err = tf_stream_connect(&d->dial, &env, fd, &target, &dial_ops, d);
+    if (err != TF_OK) {
+        dial_failed(d, tf_err_text(err));
+    }
+}
+
 static void dial_addresses(tf_dialler *d)
 {
     size_t binds = tf_dialler_plan_dial(d);
@@ -301,10 +336,7 @@ static void dial_addresses(tf_dialler *d)
         dial_failed(d, "no interface in uplinks= is usable");
         return;
     }
-    tf_stream_env env = {.base = d->peer->node->base,
-                         .tls = d->peer->node->client_ctx,
-                         .mem = d->peer->node->mem,
-                         .buffers = &d->peer->node->buffers};
+    tf_stream_env env = env_of(d->peer->node);
     tf_stream_target target = {.addresses = d->peer->host.addresses,
                                .count = d->peer->host.count,
                                .pin = &d->peer->uri.node,
@@ -347,7 +379,7 @@ static void start_dial(tf_dialler *d)
     d->peer->dials++;
     d->state = PEER_RESOLVING;
     (void)tf_peer_scan_uplinks(d->peer);
-    bool is_known = d->policy.returning || (d->peer->dialler_count > 1 && tf_peer_is_online(d->peer));
+    bool is_known = d->policy.returning || (d->peer->shares && tf_peer_is_online(d->peer));
     if (!is_known && !tf_peer_host_refresh(&d->peer->host, &d->peer->uri.stream)) {
         dial_failed(d, "the host name could not be looked up");
     } else if (d->peer->host.count > 0) {
@@ -402,7 +434,7 @@ void tf_dialler_network_changed(tf_dialler *d, bool gained)
     bool wanted = leg == NULL || leg->stream == NULL || d->policy.displaced ||
                   tf_link_verdict(leg->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN ||
                   !tf_address_is_here(tf_stream_local(leg->stream));
-    if (!is_needed(d)) {
+    if (!is_needed(d) || tf_dialler_is_via(d)) {
         return;
     }
     if (tf_peer_has_list(d->peer) && leg != NULL && leg->stream != NULL &&
@@ -446,7 +478,9 @@ tf_err tf_dialler_init(tf_dialler *d)
 void tf_dialler_free(tf_dialler *d)
 {
     tf_stream_free(d->dial);
-    tf_datagram_free(d->socket);
+    if (d->socket != NULL) {
+        tf_dialler_close_socket(d);
+    }
     tf_node_free_timer(d->redial);
     tf_node_free_timer(d->rehandshake);
     tf_node_free_timer(d->reopen);

@@ -7,63 +7,28 @@
 
 #define REOPEN_METERED (900 * TF_SECOND)
 
-static void datagram_packet(void *ctx, const tf_datagram_path *from, tf_slice packet)
-{
-    tf_dialler *d = ctx;
-    tf_connection_packet(d->peer->node, d->socket, from, packet);
-}
-
-static void datagram_writable(void *ctx)
-{
-    tf_dialler *d = ctx;
-    if (d->peer->connection != NULL) {
-        tf_hub_touch(d->peer->node->rpc, d->peer->connection->conn);
-    }
-}
-
-static void datagram_batch(void *ctx)
-{
-    (void)ctx; /* the turn of the loop ends in tf_node_settle */
-}
-
-static void datagram_unsent(void *ctx, const tf_address *to, int system_error, size_t len)
-{
-    tf_dialler *d = ctx;
-    tf_connection_unsent(d->peer->node, d->socket, to, system_error, len);
-}
-
-static const tf_datagram_ops peer_datagram_ops = {.packet = datagram_packet,
-                                                  .batch = datagram_batch,
-                                                  .writable = datagram_writable,
-                                                  .soft_error = datagram_unsent};
-
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
 
 /* It is ours to open it: we have dialled, both have agreed to have one, and the leg still has an uplink. */
 static bool is_ours(const tf_dialler *d)
 {
-    return d->leg != NULL && !d->leg->connection->failed && d->leg->keyring != NULL &&
-           (d->peer->dialler_count == 1 || d->listed.count > 0);
+    return d->leg != NULL && d->leg->via == NULL && !d->leg->connection->failed && d->leg->keyring != NULL &&
+           (!d->peer->shares || d->listed.count > 0);
 }
 
 void tf_dialler_close_socket(tf_dialler *d)
 {
-    if (d->socket != NULL) {
-        tf_connection_forget_socket(d->peer->node, d->socket);
-        tf_datagram_free(d->socket);
-        d->socket = NULL;
-    }
+    tf_sockets_release(d->peer->node, d->socket);
+    d->socket = NULL;
 }
 
 /* False: it cannot be had now, and the old one, if any, stays. */
 static bool open_socket(tf_dialler *d, int family)
 {
-    tf_datagram_config config = {
-        .base = d->peer->node->base, .mem = d->peer->node->mem, .ops = &peer_datagram_ops, .ctx = d};
     tf_datagram *socket = NULL;
     unsigned interface = if_nametoindex(tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface);
     int fd = tf_datagram_socket(family, tf_dialler_bind(d, TF_ROUTE_DATAGRAM));
-    if (fd < 0 || tf_datagram_open(&socket, fd, &config) != TF_OK) {
+    if (fd < 0 || tf_sockets_open(d->peer->node, fd, &socket) != TF_OK) {
         return false;
     }
     tf_dialler_close_socket(d);
@@ -253,7 +218,7 @@ static tf_time next_wait(const tf_dialler *d)
 static bool is_generations_turn(const tf_dialler *d)
 {
     uint32_t n = d->reopens;
-    bool blocked = d->peer->dialler_count > 1 && tf_link_srtt(d->leg->link, TF_ROUTE_DATAGRAM) == 0;
+    bool blocked = d->peer->shares && tf_link_srtt(d->leg->link, TF_ROUTE_DATAGRAM) == 0;
     return !blocked && n > path_count(d) && (n & (n - 1)) == 0 && d->leg->stream != NULL;
 }
 

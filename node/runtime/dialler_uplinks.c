@@ -101,7 +101,7 @@ unsigned tf_peer_scan_uplinks(tf_peer *peer)
             }
         }
     }
-    if (peer->dialler_count > 1) {
+    if (peer->shares) {
         return share_uplinks(peer, names);
     }
     tf_uplinks *listed = &peer->diallers[0].listed;

@@ -39,32 +39,27 @@ static int compare_grants(const void *a, const void *b)
     return memcmp(((const tf_grant *)a)->id.bytes, ((const tf_grant *)b)->id.bytes, TF_NODE_ID_LEN);
 }
 
-static const tf_grant *find_grant(const tf_node *node, const tf_node_id *id)
+const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id)
 {
     tf_grant key = {.id = *id};
     return node->grant_count == 0 ? NULL
                                   : bsearch(&key, node->grants, node->grant_count, sizeof(key), compare_grants);
 }
 
-bool tf_node_is_pinned(const tf_node *node, const tf_node_id *id)
-{
-    return find_grant(node, id) != NULL;
-}
-
 bool tf_node_allows(const tf_node *node, const tf_node_id *id)
 {
-    return node->config.accept_any || find_grant(node, id) != NULL;
+    return node->config.accept_any || tf_node_grant_of(node, id) != NULL;
 }
 
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
 {
-    const tf_grant *grant = find_grant(node, id);
+    const tf_grant *grant = tf_node_grant_of(node, id);
     return (grant != NULL && grant->relay) || tf_peer_is_relay(node, id);
 }
 
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish)
 {
-    const tf_grant *grant = find_grant(node, id);
+    const tf_grant *grant = tf_node_grant_of(node, id);
     if (grant == NULL) {
         return wish;
     }
@@ -73,7 +68,7 @@ tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes w
 
 tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id)
 {
-    const tf_grant *grant = find_grant(node, id);
+    const tf_grant *grant = tf_node_grant_of(node, id);
     return (tf_log_peer){.name = grant != NULL ? grant->name : NULL, .id = *id};
 }
 
@@ -82,7 +77,7 @@ static bool allow(void *ctx, const tf_node_id *id)
     return tf_node_allows(ctx, id);
 }
 
-void tf_node_hello(tf_node *node, tf_hello *hello, tf_routes routes, tf_routes data)
+void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data)
 {
     const tf_node_limits *limits = &node->config.limits;
     tf_hello_init(hello);
@@ -102,6 +97,7 @@ void tf_node_hello(tf_node *node, tf_hello *hello, tf_routes routes, tf_routes d
     offer->keepalive_ms = (uint32_t)(limits->keepalive / TF_MS);
     offer->instance = node->instance;
     offer->exclusive = node->config.exclusive;
+    tf_peer_offer_mesh(tf_peer_find(node, to), offer);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -141,6 +137,7 @@ static tf_err make_cores(tf_node *node)
     tf_node_clock_resume(node);
     tf_bloom_config bloom = {.bytes = NODE_DEDUP_BYTES, .key = tf_rand_u64(node->rand)};
     err = tf_node_pipes_init(node);
+    err = err != TF_OK ? err : tf_mesh_init(node);
     return err != TF_OK ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
 
@@ -205,7 +202,8 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
             return TF_ERR_NOMEM;
         }
         for (size_t i = 0; i < count; i++) {
-            copy[i] = (tf_grant){grants[i].id, grants[i].relay, grants[i].standby, grants[i].always, ""};
+            copy[i] = (tf_grant){grants[i].id, grants[i].relay,   grants[i].standby, grants[i].always,
+                                 "",           grants[i].transit, grants[i].limited};
             (void)snprintf(copy[i].name, sizeof(copy[i].name), "%s", grants[i].name != NULL ? grants[i].name : "");
         }
         qsort(copy, count, sizeof(*copy), compare_grants);
@@ -223,6 +221,7 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
             tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
         }
     }
+    tf_mesh_review(node);
     return TF_OK;
 }
 
@@ -298,7 +297,7 @@ static void free_listens(tf_node *node)
         tf_listen *listen = node->listens;
         node->listens = listen->next;
         tf_listener_free(listen->listener);
-        tf_datagram_free(listen->socket);
+        tf_sockets_release(node, listen->socket);
         tf_free(node->mem, listen, sizeof(*listen));
     }
 }
@@ -309,9 +308,11 @@ void tf_node_free(tf_node *node)
         return;
     }
     node->draining = true; /* nobody redials */
+    tf_mesh_close(node);
     while (node->connections != NULL) {
         tf_connection_close(node->connections, TF_CLOSE_NORMAL, "the node is shutting down");
     }
+    tf_mesh_free(node);
     tf_peer_free_all(node);
     tf_locals_free(node);
     tf_node_pipes_free(node);
@@ -346,7 +347,7 @@ static void on_accepted(void *ctx, int fd, const tf_address *peer)
 {
     (void)peer;
     tf_listen *listen = ctx;
-    tf_acceptor_accepted(listen->node, fd);
+    tf_acceptor_accepted(listen->node, fd, NULL);
 }
 
 static void on_turned_away(void *ctx)
@@ -354,36 +355,6 @@ static void on_turned_away(void *ctx)
     const tf_listen *listen = ctx;
     tf_log_event(listen->node->config.log, TF_LOG_WARN, "descriptors_used_up", NULL);
 }
-
-static void on_packet(void *ctx, const tf_datagram_path *from, tf_slice packet)
-{
-    tf_listen *listen = ctx;
-    tf_connection_packet(listen->node, listen->socket, from, packet);
-}
-
-static void on_batch(void *ctx)
-{
-    (void)ctx; /* the turn of the loop ends in tf_node_settle */
-}
-
-static void on_writable(void *ctx)
-{
-    tf_listen *listen = ctx;
-    for (tf_leg *leg = NULL; (leg = tf_leg_next(listen->node, leg)) != NULL;) {
-        if (leg->socket == listen->socket) {
-            tf_hub_touch(listen->node->rpc, leg->connection->conn);
-        }
-    }
-}
-
-static void on_unsent(void *ctx, const tf_address *to, int system_error, size_t len)
-{
-    tf_listen *listen = ctx;
-    tf_connection_unsent(listen->node, listen->socket, to, system_error, len);
-}
-
-static const tf_datagram_ops listen_datagram_ops = {
-    .packet = on_packet, .batch = on_batch, .writable = on_writable, .soft_error = on_unsent};
 
 static tf_err open_listen(tf_node *node, tf_listen *listen, const tf_address *address)
 {
@@ -400,10 +371,8 @@ static tf_err open_listen(tf_node *node, tf_listen *listen, const tf_address *ad
                                  .accepted = on_accepted,
                                  .turned_away = on_turned_away,
                                  .ctx = listen};
-    tf_datagram_config datagram = {
-        .base = node->base, .mem = node->mem, .ops = &listen_datagram_ops, .ctx = listen};
     tf_err err = tf_listener_new(&listen->listener, tcp, &config);
-    tf_err datagram_err = tf_datagram_open(&listen->socket, udp, &datagram);
+    tf_err datagram_err = tf_sockets_open(node, udp, &listen->socket);
     return err != TF_OK ? err : datagram_err;
 }
 
@@ -450,7 +419,7 @@ tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
     if (err != TF_OK) {
         listen_failed(err, listen->failure, address, why, cap);
         tf_listener_free(listen->listener);
-        tf_datagram_free(listen->socket);
+        tf_sockets_release(node, listen->socket);
         tf_free(node->mem, listen, sizeof(*listen));
         return err;
     }
@@ -461,20 +430,6 @@ tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
     *last = listen;
     TF_LOG(node->config.log, TF_LOG_INFO, "listening", NULL, tf_log_address("address", &listen->address));
     return TF_OK;
-}
-
-bool tf_node_uri(const tf_node *node, char *out, size_t cap)
-{
-    tf_uri uri = {0};
-    char text[TF_URI_TEXT_MAX];
-    if (node == NULL || out == NULL || node->listens == NULL) {
-        return false;
-    }
-    uri.node = *tf_identity_node_id(node->config.identity);
-    tf_endpoint_from_address(&uri.stream, &node->listens->address);
-    uri.datagram = uri.stream;
-    (void)snprintf(out, cap, "%s", tf_uri_format(&uri, text));
-    return true;
 }
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
@@ -498,14 +453,6 @@ void tf_node_arm(struct event *timer, tf_time deadline)
     (void)event_add(timer, &tv);
 }
 
-static void flush_sockets(tf_node *node)
-{
-    for (tf_listen *listen = node->listens; listen != NULL; listen = listen->next) {
-        (void)tf_datagram_flush(listen->socket);
-    }
-    tf_peer_flush_all(node);
-}
-
 void tf_node_settle(tf_node *node)
 {
     bool more = true;
@@ -520,8 +467,9 @@ void tf_node_settle(tf_node *node)
         while (tf_hub_next_dirty(node->rpc, &conn)) {
             tf_connection_flush(tf_conn_owner(conn));
         }
+        more = tf_mesh_run(node) || more;
     }
-    flush_sockets(node);
+    tf_sockets_flush(node);
     if (more) {
         node->awake = true;
     }

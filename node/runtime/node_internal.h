@@ -16,6 +16,7 @@
 #include "node/client/client.h"
 #include "node/hub/hub.h"
 #include "node/rpc/conn.h"
+#include "node/runtime/node_mesh.h"
 #include "node/runtime/node_pipes.h"
 #include "node/store/store.h"
 #include "node/sys/edge_mem.h"
@@ -46,6 +47,8 @@ typedef struct tf_grant {
     tf_routes standby;
     tf_routes always;
     char name[64 + 1];
+    bool transit;
+    bool limited;
 } tf_grant;
 
 struct tf_node {
@@ -80,6 +83,8 @@ struct tf_node {
     tf_hub *hub;
     tf_rpc *rpc; /* the hub's */
     tf_listen *listens;
+    struct tf_socket *sockets;
+    tf_mesh mesh;
     tf_map sessions;       /* session -> tf_connection */
     tf_map connection_ids; /* our datagram connection id -> tf_leg */
     tf_map keys;           /* the beginning of a peer's key -> tf_connection, chained */
@@ -118,7 +123,9 @@ bool tf_node_prepare(tf_node *node);
 /* Lets the timer fire at the deadline; TF_NEVER: not at all. */
 void tf_node_arm(struct event *timer, tf_time deadline);
 void tf_node_free_timer(struct event *timer); /* NULL is fine */
-bool tf_node_is_pinned(const tf_node *node, const tf_node_id *id);
+const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id); /* NULL: none */
+/* True if the key is only a relay to us: see tf_node_grant.limited. */
+bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id);
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
 /* The key with its configured name, which is valid until the grants change. */
@@ -126,7 +133,15 @@ tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id);
 /* The standby route for our copies to it: that of its grant, or else the one that it wishes. */
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish);
 /* Our HELLO, or the configuration that answers one: limits, instance, routes, a fresh connection id. */
-void tf_node_hello(tf_node *node, tf_hello *hello, tf_routes routes, tf_routes data);
+void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);
+
+/* -- sockets.c ----------------------------------------------------------------------------------------------------- */
+
+/* Takes the descriptor of a UDP socket, also on an error. */
+TF_MUST_CHECK tf_err tf_sockets_open(tf_node *node, int fd, tf_datagram **out);
+/* Gives up a socket, which may be NULL, and closes those given up that no direct route uses. */
+void tf_sockets_release(tf_node *node, const tf_datagram *datagram);
+void tf_sockets_flush(tf_node *node);
 
 /* -- node_store.c -------------------------------------------------------------------------------------------------- */
 
@@ -171,7 +186,8 @@ void tf_node_objects_free(tf_node *node); /* after the hub */
 
 /* TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_acceptor_init(tf_node *node);
-void tf_acceptor_accepted(tf_node *node, int fd);
+/* via: the relay, if it is a circuit. */
+void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via);
 /* Takes a stream (the caller's pointer becomes NULL) of which only the last bytes are still to go out: what was written, and
  * last (tf_stream_close). */
 void tf_pending_linger(tf_node *node, tf_stream **stream, tf_slice last);
@@ -243,6 +259,9 @@ struct tf_connection {
     tf_time lost_since; /* no route carries; TF_NEVER: one does */
     tf_time silent_since; /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
     tf_time probe_allowed_at; /* for eviction.c */
+    struct tf_direct *direct;
+    bool relayed; /* it has had a circuit */
+    bool limited; /* tf_node_limits_rights, at its start */
     bool had_rival;     /* at the last flush */
     bool announced;     /* peer was told that messages flow */
     bool failed;        /* ended by an error or a CLOSE: flush, then free */
@@ -273,12 +292,19 @@ struct tf_leg {
     tf_stream_mark mark;    /* this and the next two: connection_tcp.c */
     tf_time tcp_checked_at; /* 0: not yet, for this stream */
     tf_time crawls_until;
+    const tf_peer *via; /* the relay, if the stream is a circuit */
+    /* direct.c */
+    uint64_t remote_connection_id;
+    tf_address observed; /* the dialler's UDP address, as the acceptor has told it */
+    uint8_t addresses[TF_ADDRESSES_MAX * TF_ADDRESS_LEN];
+    size_t addresses_len;
+    bool addresses_due;
 };
 
 /* NULL if c is NULL or has no such leg. */
 tf_leg *tf_leg_find(const tf_connection *c, unsigned id);
 /* Finds or adds the leg of a handshake, and applies the peer's ack if it resumes. NOMEM, PEER_ACK. */
-TF_MUST_CHECK tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed);
+TF_MUST_CHECK tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, const tf_peer *via);
 void tf_leg_free(tf_leg *leg);
 void tf_leg_close_stream(tf_leg *leg);
 void tf_leg_tick_keys(tf_leg *leg, tf_time now);
@@ -307,8 +333,8 @@ tf_routes tf_leg_live_routes(const tf_leg *leg);
 /* -- connection_datagram.c ----------------------------------------------------------------------------------------- */
 
 void tf_leg_flush_datagrams(tf_leg *leg);
-/* The socket is about to be freed: no connection uses it any more. */
-void tf_connection_forget_socket(tf_node *node, const tf_datagram *socket);
+/* Only direct routes use the socket from now on. True: there is none. */
+bool tf_connection_forget_socket(tf_node *node, const tf_datagram *socket);
 /* The system did not send a packet of len bytes to that address by that socket. */
 void tf_connection_unsent(tf_node *node, const tf_datagram *socket, const tf_address *to, int system_error, size_t len);
 /* The link has judged the candidate address: it is the peer's new one, or forgotten. */
@@ -347,7 +373,8 @@ tf_slice tf_ended_text(tf_slice reason);
 tf_peer *tf_peer_next(const tf_peer *peer);
 /* Reports waits that have become long (peer_wait.c). Returns the time of the next check. */
 tf_time tf_peers_watch(tf_node *node);
-/* Sends what waits in the datagram sockets. */
-void tf_peer_flush_all(tf_node *node);
+tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id);
+/* Adds what a HELLO or WELCOME to this peer, which may be NULL, says of the mesh. */
+void tf_peer_offer_mesh(const tf_peer *peer, tf_offer *offer);
 
 #endif

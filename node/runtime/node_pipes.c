@@ -15,7 +15,8 @@ static const tf_node_service *find_service(const tf_node_service *list, size_t c
 
 static bool is_allowed(const tf_node *node, const tf_hub_access *allow, const tf_node_id *id)
 {
-    bool allowed = allow->any || (allow->count == 0 && tf_node_is_pinned(node, id));
+    bool allowed =
+        !tf_node_limits_rights(node, id) && (allow->any || (allow->count == 0 && tf_node_grant_of(node, id) != NULL));
     for (size_t i = 0; !allowed && i < allow->count; i++) {
         allowed = tf_node_id_eq(&allow->keys[i], id);
     }
@@ -25,6 +26,9 @@ static bool is_allowed(const tf_node *node, const tf_hub_access *allow, const tf
 static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_owner *owner)
 {
     tf_node *node = ctx;
+    if (tf_circuits_is_service(name)) {
+        return tf_circuits_admit(node->mesh.circuits, conn, name, owner);
+    }
     const tf_node_service *service = find_service(node->pipes.services, node->pipes.service_count, name);
     if (service == NULL) {
         return TF_REFUSAL_NOT_FOUND;
@@ -58,7 +62,8 @@ void tf_node_pipes_dispatch(tf_node *node)
 
 static bool is_valid(const tf_node_service *service)
 {
-    return tf_slice_is_valid(service->name) && tf_channel_name_is_valid(service->name) && service->handler.ready != NULL &&
+    return tf_slice_is_valid(service->name) && tf_channel_name_is_valid(service->name) &&
+           !tf_circuits_is_service(service->name) && service->handler.ready != NULL &&
            service->allow.count <= TF_PEERS_MAX && (service->allow.count == 0 || service->allow.keys != NULL);
 }
 

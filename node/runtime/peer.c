@@ -9,6 +9,9 @@
 
 void tf_peer_push_event(tf_peer *peer, const tf_peer_event_record *event)
 {
+    if (peer->hidden) {
+        return;
+    }
     if (peer->event_count == PEER_EVENTS_MAX) { /* nobody pulls: the oldest goes */
         peer->event_first = (peer->event_first + 1) % PEER_EVENTS_MAX;
         peer->event_count--;
@@ -192,6 +195,10 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
                                .route = peer->current.route,
                                .verdict = peer->current.verdict,
                                .text = tf_slice_str(peer->current.text)};
+        if (out->type == TF_EVENT_CONNECT_FAILED && peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
+            (void)tf_peer_summarize_vias(peer);
+            out->text = tf_slice_str(peer->vias->summary);
+        }
         return true;
     }
     while (tf_client_next_event(peer->client, &event)) {
@@ -240,17 +247,6 @@ size_t tf_peers_with_events(const tf_node *node)
     return count;
 }
 
-void tf_peer_flush_all(tf_node *node)
-{
-    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
-            if (d->socket != NULL) {
-                (void)tf_datagram_flush(d->socket);
-            }
-        }
-    }
-}
-
 void tf_peer_network_changed_all(tf_node *node)
 {
     for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
@@ -258,25 +254,42 @@ void tf_peer_network_changed_all(tf_node *node)
     }
 }
 
-static tf_err peer_start(tf_peer *peer)
+static tf_err apply_options(tf_peer *peer, const tf_connect_options *options)
 {
+    peer->options = options != NULL ? *options : (tf_connect_options){0};
+    if (peer->options.routes == 0) {
+        peer->options.routes = TF_ROUTES_BOTH;
+    }
+    if (peer->options.connect_timeout == 0) {
+        peer->options.connect_timeout = TF_CONNECT_TIMEOUT;
+    }
     const tf_connect_options *o = &peer->options;
     tf_client_config config = {.instance = peer->node->instance,
                                .max_in_flight = o->max_in_flight,
                                .retry_limit = o->retry_limit,
                                .session_timeout = peer->node->config.limits.session_timeout};
-    tf_err err = tf_client_new(&peer->client, peer->node->rpc, &config);
-    return err == TF_OK ? tf_peer_start_dialling(peer) : err;
+    return tf_client_new(&peer->client, peer->node->rpc, &config);
 }
 
-static bool is_dialled(const tf_node *node, const tf_node_id *id)
+/* The program connects to a relay that was dialled for a via=. The new session announces its options. */
+static tf_err reveal(tf_peer *peer, const tf_connect_options *options, tf_peer **out)
 {
-    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        if (tf_node_id_eq(&peer->uri.node, id)) {
-            return true;
-        }
+    tf_client *before = peer->client;
+    if (peer->connection != NULL) {
+        tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "reconnecting with other options");
     }
-    return false;
+    tf_err err = apply_options(peer, options);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_client_free(before);
+    peer->hidden = peer->connected = false;
+    for (size_t i = 0; i < peer->dialler_count; i++) {
+        tf_dialler_cancel(&peer->diallers[i]);
+    }
+    tf_node_arm(peer->give_up, tf_time_add(tf_edge_now(), peer->options.connect_timeout));
+    *out = peer;
+    return TF_OK;
 }
 
 tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
@@ -284,28 +297,31 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
         return TF_ERR_USAGE;
     }
-    if (tf_node_id_eq(&uri->node, tf_identity_node_id(node->config.identity)) || is_dialled(node, &uri->node)) {
+    if (tf_node_id_eq(&uri->node, tf_identity_node_id(node->config.identity)) ||
+        (options != NULL && options->join && (!node->config.exclusive || uri->via_count > 0))) {
         return TF_ERR_USAGE;
     }
-    tf_peer *peer = tf_alloc(node->mem, sizeof(*peer));
+    tf_peer *peer = tf_peer_find(node, &uri->node);
+    if (peer != NULL) {
+        return peer->hidden && uri->via_count == 0 ? reveal(peer, options, out) : TF_ERR_USAGE;
+    }
+    peer = tf_alloc(node->mem, sizeof(*peer));
     if (peer == NULL) {
         return TF_ERR_NOMEM;
     }
-    *peer = (tf_peer){.node = node, .uri = *uri, .options = options != NULL ? *options : (tf_connect_options){0}};
+    *peer = (tf_peer){.node = node, .uri = *uri};
     peer->watch = (tf_peer_watch){.offline_since = tf_edge_now(), .report_at = TF_NEVER};
-    if (peer->options.routes == 0) {
-        peer->options.routes = TF_ROUTES_BOTH;
-    }
-    if (peer->options.connect_timeout == 0) {
-        peer->options.connect_timeout = TF_CONNECT_TIMEOUT;
-    }
-    tf_err err = peer_start(peer);
+    tf_err err = apply_options(peer, options);
+    err = err != TF_OK ? err : tf_peer_start_dialling(peer);
     if (err != TF_OK) {
         peer_free(peer);
         return err;
     }
     peer->next = node->peers;
     node->peers = peer;
+    if (peer->options.join) {
+        tf_mesh_review(node);
+    }
     *out = peer;
     return TF_OK;
 }

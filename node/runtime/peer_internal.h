@@ -65,12 +65,21 @@ struct tf_remote {
     size_t index; /* in the client */
 };
 
+/* The relays of a URI with via=. */
+typedef struct tf_vias {
+    tf_peer *relays[TF_URI_VIA_MAX];
+    tf_circuit_answer answers[TF_URI_VIA_MAX];
+    char own[TF_STREAM_TEXT_MAX]; /* why the member's own address failed */
+    char summary[2048];
+} tf_vias;
+
 /* Keeps one leg connected. */
 typedef struct tf_dialler {
     tf_peer *peer;
     tf_leg *leg; /* NULL until it has joined the current session */
     unsigned id;
     uint64_t hellos;
+    size_t via; /* the relay of the current or last dial */
     tf_peer_state state;
     tf_bind binds[TF_ROUTE_COUNT];
     tf_peer_uplink uplinks[TF_ROUTE_COUNT];
@@ -110,7 +119,11 @@ struct tf_peer {
     tf_peer_host datagram_host; /* used if the URI or the WELCOME names one */
     tf_egress_set found; /* the uplinks that exist now */
     tf_dialler diallers[TF_LEGS_MAX];
-    unsigned dialler_count; /* in use: 1, or all if there is a list of uplinks and the peer supports legs */
+    unsigned dialler_count; /* in use */
+    bool shares;            /* there is a list of uplinks, and the peer supports a leg on each */
+    bool carries;           /* circuits to other peers go through it */
+    bool hidden;            /* it was dialled only for those, and the program does not know it */
+    tf_vias *vias;          /* NULL: the URI has none */
     uint64_t attempt;
     bool stopped; /* the first connection was refused or came too late */
     struct event *give_up;
@@ -151,6 +164,23 @@ const char *tf_peer_join(tf_dialler *d, const tf_agreed *agreed);
 /* The leg has its stream. Starts the other legs if it is the first of its session. */
 void tf_peer_joined(const tf_dialler *d);
 
+/* Gives up if every relay of the URI refuses this node. */
+void tf_peer_judge_vias(tf_peer *peer);
+
+/* -- dialler_via.c ------------------------------------------------------------------------------------------------- */
+
+/* Finds or dials the relays. NOMEM; USAGE: one is this node, or is itself reached through relays. */
+TF_MUST_CHECK tf_err tf_peer_start_vias(tf_peer *peer);
+bool tf_dialler_is_via(const tf_dialler *d);
+/* The socket of a circuit through the leg's next usable relay, or -1. */
+int tf_dialler_open_circuit(tf_dialler *d);
+/* Records why a dial failed. Returns the relay's answer if there is one, and otherwise the text. */
+const char *tf_dialler_via_failed(const tf_dialler *d, const char *text);
+/* Writes vias->summary. True: every way to the member is refused. */
+bool tf_peer_summarize_vias(const tf_peer *peer);
+/* A relay has connected, or has failed to. */
+void tf_peer_relay_changed(const tf_peer *relay);
+
 /* -- dialler.c ----------------------------------------------------------------------------------------------------- */
 
 TF_MUST_CHECK tf_err tf_dialler_init(tf_dialler *d);
@@ -178,7 +208,7 @@ void tf_peer_host_stop(tf_peer_host *host);
 
 static inline bool tf_peer_has_list(const tf_peer *peer)
 {
-    return peer->uri.uplinks[0] != '\0';
+    return peer->uri.uplinks[0] != '\0' && peer->uri.stream.host[0] != '\0';
 }
 
 /* Updates the uplinks of all diallers from the system. Returns those that have a new one, as bits. */

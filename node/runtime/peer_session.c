@@ -68,11 +68,24 @@ static bool stops_when_refused(const tf_peer *peer)
     return peer->options.stop_when_refused || (!peer->connected && peer->options.connect_timeout != TF_NEVER);
 }
 
+void tf_peer_judge_vias(tf_peer *peer)
+{
+    if (peer->vias != NULL && !peer->stopped && tf_peer_summarize_vias(peer) && stops_when_refused(peer) &&
+        !tf_peer_is_online(peer)) {
+        give_up(peer, TF_ERR_PEER_REFUSED);
+    }
+}
+
 void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, const char *text, bool is_final)
 {
     char reason[TF_WHY_MAX];
     tf_peer *peer = d->peer;
     const tf_peer_failure before = peer->failure;
+    if (peer->vias != NULL && cause != TF_WAIT_REFUSED) { /* only this way to the member has failed */
+        text = tf_dialler_via_failed(d, text);
+        cause = TF_WAIT_UNREACHABLE;
+        is_final = false;
+    }
     bool refused = is_final || (cause == TF_WAIT_REFUSED && code_is_refusal(code));
     tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     set_failure(peer, cause, cause == TF_WAIT_REFUSED ? tf_close_text(code) : NULL, text);
@@ -80,7 +93,7 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
     const tf_log_field fields[] = {tf_log_bool("refused", refused),
                                    tf_log_str("reason", describe_failure(peer, reason)),
                                    tf_log_str("interface", d->dial_binds[0].interface)};
-    tf_log_write(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, fields, peer->dialler_count > 1 ? 3 : 2);
+    tf_log_write(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, fields, peer->shares ? 3 : 2);
     if (refused && stops_when_refused(peer)) {
         give_up(peer, TF_ERR_PEER_REFUSED);
         return;
@@ -90,6 +103,8 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
     }
     d->restarted = false;
     tf_dialler_cancel(d);
+    tf_peer_judge_vias(peer);
+    tf_peer_relay_changed(peer);
 }
 
 static void on_give_up(evutil_socket_t fd, short what, void *ctx)
@@ -112,6 +127,7 @@ static void on_give_up(evutil_socket_t fd, short what, void *ctx)
 static void return_to_one_leg(tf_peer *peer)
 {
     peer->dialler_count = 1;
+    peer->shares = false;
     for (size_t i = 0; i < TF_LEGS_MAX; i++) {
         peer->diallers[i].listed.count = 0;
         tf_dialler_close_socket(&peer->diallers[i]);
@@ -135,7 +151,7 @@ const char *tf_peer_join(tf_dialler *d, const tf_agreed *agreed)
             tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "the peer has forgotten this session");
         }
         peer->attempt++;
-        if (!agreed->leg.present && peer->dialler_count > 1) {
+        if (!agreed->leg.present && peer->shares) {
             return_to_one_leg(peer);
             return "the peer now supports only two routes";
         }
@@ -145,7 +161,8 @@ const char *tf_peer_join(tf_dialler *d, const tf_agreed *agreed)
             tf_client_bind(peer->client, tf_edge_now(), peer->connection->conn);
         }
     }
-    err = err != TF_OK ? err : tf_leg_open(&d->leg, peer->connection, agreed);
+    const tf_peer *via = tf_dialler_is_via(d) ? peer->vias->relays[d->via] : NULL;
+    err = err != TF_OK ? err : tf_leg_open(&d->leg, peer->connection, agreed, via);
     if (err != TF_OK && peer->connection != NULL) {
         tf_connection_close(peer->connection, tf_close_from_err(err), tf_err_text(err));
     }
@@ -157,8 +174,9 @@ void tf_peer_joined(const tf_dialler *d)
     tf_peer *peer = d->peer;
     set_failure(peer, TF_WAIT_NONE, NULL, "");
     peer->handshakes++;
-    if (d->leg->offer.present && tf_peer_has_list(peer) && !peer->connection->agreed.resumed) {
+    if (d->leg->offer.present && peer->vias == NULL && tf_peer_has_list(peer) && !peer->connection->agreed.resumed) {
         peer->dialler_count = TF_LEGS_MAX;
+        peer->shares = true;
         (void)tf_peer_scan_uplinks(peer);
         hurry_dials(peer);
     }
@@ -195,6 +213,12 @@ void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict)
     tf_peer_push_event(peer, &event);
     if (dialler_of(leg) != NULL) {
         tf_dialler_verdict(dialler_of(leg), verdict);
+    }
+    if (verdict->verdict == TF_VERDICT_UP && verdict->before != TF_VERDICT_STALLED) {
+        tf_peer_relay_changed(peer);
+        if (verdict->route == TF_ROUTE_DATAGRAM && tf_address_is_set(&leg->observed)) {
+            tf_direct_restart(peer->node);
+        }
     }
     if (verdict->verdict == TF_VERDICT_DOWN && peer->uri.metered[0] != '\0' && !tf_peer_is_online(peer)) {
         hurry_dials(peer);
@@ -247,7 +271,7 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 
 /* -- two nodes that dial each other -------------------------------------------------------------------------------- */
 
-static tf_peer *find_peer(const tf_node *node, const tf_node_id *id)
+tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
 {
     tf_peer *peer = node->peers;
     while (peer != NULL && !tf_node_id_eq(&peer->uri.node, id)) {
@@ -258,7 +282,7 @@ static tf_peer *find_peer(const tf_node *node, const tf_node_id *id)
 
 bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing)
 {
-    const tf_peer *peer = find_peer(node, id);
+    const tf_peer *peer = tf_peer_find(node, id);
     bool dialled = existing != NULL && existing->agreed.dialler;
     bool dialling = false;
     for (size_t i = 0; peer != NULL && i < peer->dialler_count; i++) {
@@ -269,13 +293,13 @@ bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connec
 
 bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id)
 {
-    const tf_peer *peer = find_peer(node, id);
+    const tf_peer *peer = tf_peer_find(node, id);
     return peer != NULL && peer->options.relay;
 }
 
 void tf_peer_accepted(tf_connection *c)
 {
-    tf_peer *peer = find_peer(c->node, &c->peer_id);
+    tf_peer *peer = tf_peer_find(c->node, &c->peer_id);
     if (peer == NULL || peer->connection != NULL || peer->stopped) {
         return;
     }
@@ -291,7 +315,9 @@ static void host_changed(tf_peer *peer, const char *error)
 {
     (void)tf_peer_scan_uplinks(peer);
     for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
-        tf_dialler_host_changed(d, error);
+        if (!tf_dialler_is_via(d)) {
+            tf_dialler_host_changed(d, error);
+        }
     }
 }
 
@@ -311,7 +337,8 @@ tf_err tf_peer_start_dialling(tf_peer *peer)
     peer->dialler_count = 1;
     peer->give_up = event_new(peer->node->base, -1, 0, on_give_up, peer);
     tf_err err = peer->give_up == NULL ? TF_ERR_NOMEM : tf_peer_parse_binds(peer);
-    for (unsigned i = 0; err == TF_OK && i < (tf_peer_has_list(peer) ? TF_LEGS_MAX : 1); i++) {
+    err = err == TF_OK && peer->uri.via_count > 0 ? tf_peer_start_vias(peer) : err;
+    for (unsigned i = 0; err == TF_OK && i < (tf_peer_has_list(peer) ? TF_LEGS_MAX : peer->dialler_count); i++) {
         peer->diallers[i].peer = peer;
         peer->diallers[i].id = i;
         err = tf_dialler_init(&peer->diallers[i]);
@@ -328,6 +355,7 @@ void tf_peer_stop_dialling(tf_peer *peer)
     tf_peer_host_stop(&peer->host);
     tf_peer_host_stop(&peer->datagram_host);
     tf_node_free_timer(peer->give_up);
+    tf_free(peer->node->mem, peer->vias, sizeof(*peer->vias));
     for (size_t i = 0; i < TF_LEGS_MAX; i++) {
         tf_dialler_free(&peer->diallers[i]);
     }

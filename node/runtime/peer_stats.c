@@ -112,8 +112,22 @@ static void describe_route(const tf_connection *c, size_t id, tf_peer_stats *out
     tf_route kind = tf_route_kind(id);
     unsigned leg = (unsigned)(id / TF_ROUTE_COUNT);
     const tf_dialler *d = c->peer != NULL && c->agreed.dialler ? &c->peer->diallers[leg] : NULL;
-    if (tf_leg_find(c, leg) == NULL) {
-        if (d == NULL || d->listed.count == 0) {
+    const tf_leg *joined = tf_leg_find(c, leg);
+    const tf_peer *via = joined != NULL ? joined->via : NULL;
+    if (joined == NULL && d != NULL && leg < c->peer->dialler_count && tf_dialler_is_via(d)) {
+        via = c->peer->vias->relays[leg - (tf_dialler_is_via(c->peer->diallers) ? 0 : 1)];
+    }
+    route->circuit = via != NULL && kind == TF_ROUTE_STREAM;
+    route->direct = via != NULL && kind == TF_ROUTE_DATAGRAM;
+    if (route->direct && route->stats.rtt_samples == 0) {
+        return; /* a direct route is listed once it has worked */
+    }
+    if (via != NULL && route->circuit) {
+        char where[TF_ENDPOINT_TEXT_MAX];
+        (void)snprintf(route->remote, sizeof(route->remote), "%.79s", tf_endpoint_format(&via->uri.stream, where));
+    }
+    if (joined == NULL) {
+        if (d == NULL || leg >= c->peer->dialler_count || (d->listed.count == 0 && c->peer->vias == NULL)) {
             return;
         }
         memcpy(route->interface, d->listed.list[0].name, sizeof(route->interface));

@@ -26,6 +26,9 @@ static tf_wait offline_wait(const tf_peer *peer)
     tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch.offline_since, tf_edge_now())};
     if (peer->connection != NULL && tf_connection_live_routes(peer->connection) == TF_ROUTES_STREAM) {
         wait.text = tf_slice_str("no reply on the datagram route");
+    } else if (peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
+        (void)tf_peer_summarize_vias(peer);
+        wait.text = tf_slice_str(peer->vias->summary);
     } else if (peer->failure.cause == TF_WAIT_NONE) {
         wait.text = tf_slice_str("no answer");
     } else {

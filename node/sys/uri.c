@@ -128,6 +128,55 @@ static tf_err parse_copies(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
+static tf_err parse_node(tf_node_id *node, tf_slice text, char why[TF_WHY_MAX])
+{
+    if (tf_node_id_parse(node, text) == TF_OK) {
+        return TF_OK;
+    }
+    if (text.len != TF_NODE_ID_TEXT_LEN) {
+        return tf_why(why,
+                      "the node id %s has %zu characters: expected %u (a-z and 2-7), as printed by 'twofold pubkey'",
+                      tf_quote(text).text, text.len, TF_NODE_ID_TEXT_LEN);
+    }
+    return tf_why(why, "%s is not a node id: expected %u characters a-z and 2-7, as printed by 'twofold pubkey'",
+                  tf_quote(text).text, TF_NODE_ID_TEXT_LEN);
+}
+
+static tf_err parse_via(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+{
+    char inner[TF_WHY_MAX] = "expected RELAYID@HOST:PORT";
+    tf_slice address;
+    if (uri->via_count == TF_URI_VIA_MAX) {
+        return tf_why(why, "via= is given more than %u times", TF_URI_VIA_MAX);
+    }
+    if (value.len >= sizeof(scheme) && memcmp(value.data, scheme, sizeof(scheme) - 1) == 0) { /* a pasted URI */
+        value = tf_slice_of(value.data + sizeof(scheme) - 1, value.len - (sizeof(scheme) - 1));
+    }
+    tf_uri_via *via = &uri->via[uri->via_count++];
+    if (!cut(&value, '@', &address) || parse_node(&via->node, value, inner) != TF_OK ||
+        tf_endpoint_parse(&via->address, address, false, inner) != TF_OK) {
+        return tf_why(why, "via=: %.200s", inner);
+    }
+    for (const tf_uri_via *other = uri->via; other < via; other++) {
+        if (tf_node_id_eq(&other->node, &via->node)) {
+            return tf_why(why, "via= names the same relay twice");
+        }
+    }
+    return tf_node_id_eq(&via->node, &uri->node) ? tf_why(why, "via= names the member itself: expected a relay")
+                                                 : TF_OK;
+}
+
+static tf_err parse_direct(tf_uri *uri, tf_slice value, bool *given, char why[TF_WHY_MAX])
+{
+    bool twice = *given;
+    *given = true;
+    uri->no_direct = tf_slice_eq(value, tf_slice_str("no"));
+    if (!uri->no_direct && !tf_slice_eq(value, tf_slice_str("yes"))) {
+        return tf_why(why, "direct= is %s: expected yes or no", tf_quote(value).text);
+    }
+    return twice ? tf_why(why, "direct= is given twice") : TF_OK;
+}
+
 static tf_err check_uplinks(tf_uri *uri, char why[TF_WHY_MAX])
 {
     if (uri->metered[0] != '\0' && uri->uplinks[0] == '\0') { /* two bound interfaces stand for the list */
@@ -155,6 +204,7 @@ static tf_err check_uplinks(tf_uri *uri, char why[TF_WHY_MAX])
 typedef struct options_given {
     tf_routes copies;
     bool bind;
+    bool direct;
 } options_given;
 
 static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, char why[TF_WHY_MAX])
@@ -188,6 +238,12 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     if (tf_slice_eq(name, tf_slice_str("uplinks"))) {
         return parse_interfaces(uri->uplinks, "uplinks", value, why);
     }
+    if (tf_slice_eq(name, tf_slice_str("via"))) {
+        return parse_via(uri, value, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("direct"))) {
+        return parse_direct(uri, value, &given->direct, why);
+    }
     if (tf_slice_eq(name, tf_slice_str("metered"))) {
         return parse_interfaces(uri->metered, "metered", value, why);
     }
@@ -199,7 +255,7 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     }
     return tf_why(why,
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
-                  "datagram-copy, uplinks, metered, copies, keepalive or redial-max",
+                  "datagram-copy, uplinks, metered, copies, via, direct, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -217,20 +273,6 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
         options = rest;
     }
     return check_uplinks(uri, why);
-}
-
-static tf_err parse_node(tf_uri *uri, tf_slice text, char why[TF_WHY_MAX])
-{
-    if (tf_node_id_parse(&uri->node, text) == TF_OK) {
-        return TF_OK;
-    }
-    if (text.len != TF_NODE_ID_TEXT_LEN) {
-        return tf_why(why,
-                      "the node id %s has %zu characters: expected %u (a-z and 2-7), as printed by 'twofold pubkey'",
-                      tf_quote(text).text, text.len, TF_NODE_ID_TEXT_LEN);
-    }
-    return tf_why(why, "%s is not a node id: expected %u characters a-z and 2-7, as printed by 'twofold pubkey'",
-                  tf_quote(text).text, TF_NODE_ID_TEXT_LEN);
 }
 
 tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
@@ -252,17 +294,23 @@ tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
     }
     rest = tf_slice_of(rest.data + sizeof(scheme) - 1, rest.len - (sizeof(scheme) - 1));
     bool has_options = cut(&rest, '?', &options);
-    if (!cut(&rest, '@', &address)) {
+    bool has_address = cut(&rest, '@', &address);
+    rest.len -= !has_address && rest.len > 0 && rest.data[rest.len - 1] == '/' ? 1 : 0;
+    if (!has_address && strstr(text, "via=") == NULL && tf_node_id_parse(&uri.node, rest) != TF_OK) {
         return tf_why(why, "the node id is missing: expected %sNODEID@HOST:PORT", scheme);
     }
-    tf_err err = parse_node(&uri, rest, why);
+    tf_err err = parse_node(&uri.node, rest, why);
     if (err == TF_OK && address.len > 0 && address.data[address.len - 1] == '/') {
         address.len--; /* as browsers and scripts write it */
     }
-    err = err != TF_OK ? err : tf_endpoint_parse(&uri.stream, address, false, why);
+    err = err != TF_OK || !has_address ? err : tf_endpoint_parse(&uri.stream, address, false, why);
     err = err != TF_OK || !has_options ? err : parse_options(&uri, options, why);
     if (err != TF_OK) {
         return err;
+    }
+    if (!has_address && (uri.via_count == 0 || uri.has_datagram)) {
+        return tf_why(why, "the address is missing: expected %sNODEID@HOST:PORT%s", scheme,
+                      uri.has_datagram ? " with datagram=" : ", or ?via=RELAYID@HOST:PORT");
     }
     if (!uri.has_datagram) {
         uri.datagram = uri.stream;
@@ -300,7 +348,16 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     char datagram[TF_ENDPOINT_TEXT_MAX];
     bool any = false;
     tf_node_id_format(&uri->node, node);
-    (void)snprintf(out, TF_URI_TEXT_MAX, "%s%s@%s", scheme, node, tf_endpoint_format(&uri->stream, stream));
+    bool has_address = uri->stream.host[0] != '\0';
+    (void)snprintf(out, TF_URI_TEXT_MAX, "%s%s%s%s", scheme, node, has_address ? "@" : "",
+                   has_address ? tf_endpoint_format(&uri->stream, stream) : "");
+    for (size_t i = 0; i < uri->via_count && i < TF_URI_VIA_MAX; i++) {
+        char via[sizeof(node) + sizeof(stream)];
+        tf_node_id_format(&uri->via[i].node, node);
+        (void)snprintf(via, sizeof(via), "%s@%s", node, tf_endpoint_format(&uri->via[i].address, stream));
+        append_option(out, &any, "via", via);
+    }
+    append_option(out, &any, "direct", uri->no_direct ? "no" : "");
     bool differs = !tf_endpoint_eq(&uri->stream, &uri->datagram);
     append_option(out, &any, "datagram", differs ? tf_endpoint_format(&uri->datagram, datagram) : "");
     append_option(out, &any, "stream-bind", uri->stream_bind);

@@ -4,8 +4,9 @@
  *                               &stream-copy=always|standby&datagram-copy=always|standby
  *                               &bind=fallback|strict&redial-max=DURATION&keepalive=DURATION&uplinks=auto|NAME,...
  *                               &metered=NAME,...&copies=N|all
+ *     twofold://NODEID[@HOST:PORT]?via=RELAYID@HOST:PORT&via=...&direct=yes|no
  *
- * The node id is the pin. Options may be left out; each at most once; unknown ones are errors. Nothing is
+ * The node id is the pin. Options may be left out; each but via at most once; unknown ones are errors. Nothing is
  * percent-encoded: no part of it needs to be. Any thread. */
 #ifndef TF_NODE_URI_H
 #define TF_NODE_URI_H
@@ -20,9 +21,16 @@ TF_PUBLIC_BEGIN
 #define TF_URI_DURATION_MAX (3600 * TF_SECOND)
 #define TF_URI_TEXT_MAX 1024u
 
+#define TF_URI_VIA_MAX 8u
+
+typedef struct tf_uri_via {
+    tf_node_id node;
+    tf_endpoint address;
+} tf_uri_via;
+
 typedef struct tf_uri {
     tf_node_id node;
-    tf_endpoint stream;
+    tf_endpoint stream;                /* its host is "" if the node is reached only through relays */
     tf_endpoint datagram;              /* the same as stream unless datagram= says otherwise */
     bool has_datagram;                 /* datagram= was given */
     char stream_bind[TF_URI_BIND_MAX]; /* an address or interface, for tf_bind_parse; "": none */
@@ -35,6 +43,9 @@ typedef struct tf_uri {
     char uplinks[TF_URI_UPLINKS_MAX];
     char metered[TF_URI_UPLINKS_MAX]; /* uplinks that carry messages only while no other one does */
     unsigned copies;                  /* of each message, up to TF_ROUTES_MAX (all); 0: the default of 2 */
+    bool no_direct;                   /* circuits are not upgraded to a direct route */
+    size_t via_count;
+    tf_uri_via via[TF_URI_VIA_MAX]; /* the other options also apply to the connections to these relays */
 } tf_uri;
 
 /* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */

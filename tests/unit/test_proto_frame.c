@@ -47,6 +47,7 @@ static tf_frame sample(tf_frame_type type)
     case TF_FRAME_PADDING:
     case TF_FRAME_HELLO:
     case TF_FRAME_WELCOME:
+    case TF_FRAME_ADDRESSES:
         return (tf_frame){.type = type, .u.payload = tf_slice_of("\0\0\0", 3)};
     case TF_FRAME_SEGMENT:
         return (tf_frame){.type = type, .u.segment = {7, TF_SEGMENT_LAST, tf_slice_of("abc", 3)}};
@@ -150,6 +151,7 @@ START_TEST(frame_length_is_judged_by_the_header_alone)
         {TF_FRAME_CHALLENGE, 8, 8},
         {TF_FRAME_RESPONSE, 8, 8},
         {TF_FRAME_CLOSE, 1, 128},
+        {TF_FRAME_ADDRESSES, 0, 72},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         for (uint32_t len = 0; len <= UINT16_MAX; len++) {
@@ -162,7 +164,7 @@ START_TEST(frame_length_is_judged_by_the_header_alone)
             ck_assert_int_eq(tf_frame_read(&r, &got), rows[i].min == 0 && len == 0 ? TF_OK : want);
         }
     }
-    for (int type = TF_FRAME_CLOSE + 1; type <= UINT8_MAX; type++) {
+    for (int type = TF_FRAME_ADDRESSES + 1; type <= UINT8_MAX; type++) {
         uint8_t header[3] = {(uint8_t)type, 0, 8};
         tf_frame got;
         tf_reader r;

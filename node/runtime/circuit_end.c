@@ -1,0 +1,172 @@
+/* The end of a circuit: a socket pair in front of its pipe, so that TLS runs over it as over any stream. */
+#include <errno.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include <event2/event_struct.h>
+
+#include "node/runtime/node_internal.h"
+
+typedef struct circuit_end {
+    tf_list_node in_ends;
+    tf_node *node;
+    tf_pipe *pipe;
+    tf_circuit_answer *answer; /* NULL: accepted */
+    struct event readable;
+    struct event later;
+    int fd;
+} circuit_end;
+
+static void end_free(circuit_end *end)
+{
+    (void)event_del(&end->readable);
+    (void)event_del(&end->later);
+    /* Unread bytes would turn the close into a reset. */
+    while (recv(end->fd, end->node->scratch, sizeof(end->node->scratch), 0) > 0) {
+    }
+    (void)close(end->fd);
+    if (tf_pipe_get_info(end->pipe).room == TF_PIPE_BUFFER) { /* otherwise abort, rather than wait for credit */
+        tf_pipe_end(end->pipe);
+    }
+    tf_pipe_free(end->pipe);
+    tf_list_remove(&end->in_ends);
+    tf_free(end->node->mem, end, sizeof(*end));
+}
+
+static void set_interest(struct event *event, bool wanted)
+{
+    (void)(wanted ? event_add(event, NULL) : event_del(event));
+}
+
+static void pass_input(const circuit_end *end)
+{
+    for (tf_slice bytes; (bytes = tf_pipe_peek(end->pipe)).len > 0;) {
+        ssize_t sent = send(end->fd, bytes.data, bytes.len, MSG_NOSIGNAL);
+        if (sent < 0 && errno == EAGAIN) {
+            return;
+        }
+        tf_pipe_consume(end->pipe, sent < 0 ? bytes.len : (size_t)sent);
+    }
+}
+
+/* False: the stream has closed its socket. */
+static bool pass_output(const circuit_end *end)
+{
+    uint8_t bytes[TF_PIPE_BUFFER];
+    size_t written = 0;
+    size_t room = tf_pipe_get_info(end->pipe).room;
+    if (room == 0) {
+        return send(end->fd, "", 0, MSG_NOSIGNAL) == 0 || errno == EAGAIN;
+    }
+    ssize_t got = recv(end->fd, bytes, room, 0);
+    if (got <= 0) {
+        return got < 0 && errno == EAGAIN;
+    }
+    return tf_pipe_write(end->pipe, tf_slice_of(bytes, (size_t)got), &written) == TF_OK && written == (size_t)got;
+}
+
+static void keep_answer(tf_circuit_answer *answer, const tf_pipe_info *info)
+{
+    tf_slice text = info->text.len > 0 ? info->text : info->code;
+    answer->fresh = true;
+    answer->refused = tf_slice_eq(info->code, tf_slice_str("forbidden"));
+    (void)snprintf(answer->text, sizeof(answer->text), "%.*s", (int)text.len, (const char *)text.data);
+    for (char *at = answer->text; *at != '\0'; at++) {
+        *at = (char)(*at < ' ' || *at > '~' ? '?' : *at);
+    }
+}
+
+static void pump(circuit_end *end, bool may_read)
+{
+    pass_input(end);
+    bool closed = may_read && !pass_output(end);
+    tf_pipe_info info = tf_pipe_get_info(end->pipe);
+    bool blocked = tf_pipe_peek(end->pipe).len > 0;
+    if (closed || (!blocked && (info.input_ended || info.state == TF_PIPE_FAILED))) {
+        if (!closed && end->answer != NULL && info.state == TF_PIPE_FAILED) {
+            keep_answer(end->answer, &info);
+        }
+        end_free(end);
+        return;
+    }
+    set_interest(&end->readable, info.room > 0);
+    if (blocked || info.room == 0) { /* the timeout finds a stream that was closed behind a full pipe */
+        (void)event_del(&end->later);
+        (void)event_assign(&end->later, end->node->base, end->fd, blocked ? EV_WRITE : 0,
+                           event_get_callback(&end->readable), end);
+        tf_node_arm(&end->later, tf_edge_now() + TF_SECOND);
+    }
+}
+
+static void on_socket(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd;
+    (void)what;
+    pump(ctx, true);
+}
+
+static void on_pipe(void *user, tf_pipe *pipe)
+{
+    (void)pipe;
+    pump(user, false);
+}
+
+/* Takes the pipe. Returns the stream's socket, or -1. */
+static int end_new(tf_node *node, tf_pipe *pipe, tf_circuit_answer *answer)
+{
+    const int buffer = TF_PIPE_BUFFER;
+    int fds[2];
+    circuit_end *end = tf_alloc(node->mem, sizeof(*end));
+    if (end == NULL || socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
+        tf_free(node->mem, end, sizeof(*end));
+        tf_pipe_abort(pipe, tf_slice_str("overloaded"), tf_slice_str("the peer is out of memory or file descriptors"));
+        return -1;
+    }
+    *end = (circuit_end){.node = node, .pipe = pipe, .answer = answer, .fd = fds[0]};
+    (void)setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &buffer, sizeof(buffer));
+    (void)event_assign(&end->readable, node->base, end->fd, EV_READ | EV_PERSIST, on_socket, end);
+    (void)event_assign(&end->later, node->base, end->fd, EV_WRITE, on_socket, end);
+    tf_list_append(&node->mesh.ends, &end->in_ends);
+    tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_pipe, end});
+    pump(end, false);
+    return fds[1];
+}
+
+int tf_circuit_dial(tf_connection *relay, const tf_node_id *member, tf_circuit_answer *answer)
+{
+    tf_node *node = relay->node;
+    tf_pipe *pipe = NULL;
+    const tf_pipe_owner owner = {&node->mesh.ready, {on_pipe, NULL}};
+    tf_err err = tf_circuits_open(node->mesh.circuits, tf_edge_now(), relay->conn, member, &owner, &pipe);
+    return err == TF_OK ? end_new(node, pipe, answer) : -1;
+}
+
+void tf_circuit_end_accept(void *user, tf_pipe *pipe)
+{
+    tf_node *node = user;
+    tf_node_id relay = tf_pipe_get_info(pipe).peer;
+    if (node->full || node->draining) {
+        tf_pipe_abort(pipe, tf_slice_str("unavailable"), tf_slice_str("the member is busy or shutting down"));
+        return;
+    }
+    int fd = end_new(node, pipe, NULL);
+    if (fd >= 0) {
+        tf_acceptor_accepted(node, fd, tf_peer_find(node, &relay));
+    }
+}
+
+void tf_circuit_ends_pump(tf_node *node)
+{
+    for (tf_list_node *at = node->mesh.ends.head.next; at != &node->mesh.ends.head;) {
+        circuit_end *end = TF_CONTAINER(at, circuit_end, in_ends);
+        at = at->next;
+        pump(end, true);
+    }
+}
+
+void tf_circuit_ends_free(tf_node *node)
+{
+    for (tf_list_node *first; (first = tf_list_first(&node->mesh.ends)) != NULL;) {
+        end_free(TF_CONTAINER(first, circuit_end, in_ends));
+    }
+}

@@ -1,0 +1,57 @@
+/* The runtime of the mesh: roles (node_mesh.c), the ends of circuits (circuit_end.c) and direct routes (direct.c). */
+#ifndef TF_NODE_RUNTIME_NODE_MESH_H
+#define TF_NODE_RUNTIME_NODE_MESH_H
+
+#include "node/mesh/circuits.h"
+#include "node/twofold.h"
+#include "paths/datagram.h"
+#include "paths/stream.h"
+
+struct tf_connection;
+struct tf_leg;
+
+typedef struct tf_mesh {
+    tf_circuits *circuits;
+    tf_list ready; /* pipes of circuits that end here */
+    tf_list ends;
+    bool no_direct;
+} tf_mesh;
+
+TF_MUST_CHECK tf_err tf_mesh_init(tf_node *node);
+/* Closes the sessions that run over circuits, while the connections below them still work. */
+void tf_mesh_close(tf_node *node);
+void tf_mesh_free(tf_node *node);
+/* Call it after each run of the hub. True: run the hub again. */
+bool tf_mesh_run(tf_node *node);
+/* Tells the core what the peer is, by its last handshake and the grants. */
+void tf_mesh_set_roles(struct tf_connection *c);
+/* Applies changed grants or joins to all connections. */
+void tf_mesh_review(tf_node *node);
+
+/* A relay's last answer to a dial through it. */
+typedef struct tf_circuit_answer {
+    char text[TF_STREAM_TEXT_MAX];
+    bool refused; /* it will not serve this key */
+    bool fresh;   /* it answers the current dial */
+} tf_circuit_answer;
+
+/* Opens a circuit and returns a socket for its bytes, or -1. If the relay fails it, *answer says why. */
+int tf_circuit_dial(struct tf_connection *relay, const tf_node_id *member, tf_circuit_answer *answer);
+/* The handler of incoming circuits; user is the node. */
+void tf_circuit_end_accept(void *user, tf_pipe *pipe);
+void tf_circuit_ends_pump(tf_node *node);
+void tf_circuit_ends_free(tf_node *node);
+
+/* After a flush: starts an attempt at a direct route if one is due. */
+void tf_direct_watch(struct tf_connection *c);
+/* Writes the leg's ADDRESSES frame if one is due. */
+void tf_direct_write(struct tf_leg *leg);
+/* One of our addresses is new, so attempts that have failed may now succeed. */
+void tf_direct_restart(tf_node *node);
+/* Takes the payload of an ADDRESSES frame. TF_ERR_PEER_SYNTAX. */
+TF_MUST_CHECK tf_err tf_direct_take_addresses(struct tf_leg *leg, tf_slice payload);
+/* False: the packet is not a probe. */
+bool tf_direct_take_probe(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet);
+void tf_direct_free(struct tf_connection *c);
+
+#endif

@@ -1,0 +1,165 @@
+"""Members, circuits and transit relays on loopback."""
+import signal
+
+import lib
+from lib import DEGRADED, OK, REFUSED, UNREACHABLE, USAGE
+from mesh import Node, Publisher, member, relay, via
+
+PATIENT = ("--connect-timeout", "1h")
+
+
+def test_n5_each_relay_is_killed_frozen_and_restarted_within_one_session(world):
+    relays = [relay(world, name) for name in "ab"]
+    desk = member(world, "desk", relays)
+    assert desk.uri == via(desk.id, *relays)
+    uri = desk.uri + "&direct=no"
+    pub, sub = Publisher(world, uri), world.sub(uri, "c", "--from", "first", *PATIENT)
+    server = world.twofold("serve", "-i", world.key("sub"), uri, "echo", "-v", *PATIENT, "--", "echo")
+    server.err.wait_for("published")
+    for one in relays:
+        for fault, cure in ((one.program.kill, one.start), (lambda: one.program.signal(signal.SIGSTOP),
+                                                            lambda: one.program.signal(signal.SIGCONT))):
+            pub.send_until("circuit", 2)
+            pub.send(2000, during=fault)
+            pub.send_until("circuit", 1)
+            pub.check(sub)
+            assert world.twofold("call", "-i", world.key("pub"), uri, "echo", "hi", *PATIENT).succeeds() == b"hi\n"
+            cure()
+    stats = pub.stats()
+    assert (stats["sessions"], stats["resends"], len(stats["routes"])) == (1, 0, 2), stats
+
+
+def test_n3_member_restarts_and_starts_without_its_relay(world):
+    hub = relay(world, "a")
+    hub.program.kill()
+    desk = member(world, "desk", [hub], listen="127.0.0.1:0")
+    sub = world.sub(desk.uri, "c", "--from", "first")
+    both = via(desk.id, hub).replace("?", f"@{desk.listen}?")
+    world.pub(both, "local", "x").ends(OK)
+    assert f"circuit via {hub.listen}" in world.twofold("ping", "-i", world.key("pub"), both, "-n", "1").ends(DEGRADED)[1]
+    hub.start()
+    pub = Publisher(world, via(desk.id, hub))
+    desk.program.kill()
+    pub.send(during=desk.start)
+    pub.check(sub)
+
+
+def test_n4_more_relays_than_legs(world):
+    relays = [relay(world, name) for name in "abcdef"]
+    desk = member(world, "desk", relays[4:5])
+    world.pub(via(desk.id, *relays), "c", "x", *PATIENT).ends(OK)
+    desk.program.err.wait_for("event=session_closed")
+
+
+def test_n3_joined_relay_has_only_the_rights_that_name_it(world):
+    hub = relay(world, "a")
+    service = '[service "s"]\naddress = tcp:{}\n'.format(hub.listen)
+    rules = '[channel "named"]\nwrite = a\n[channel "*"]\nread = any\nwrite = any\n'
+    for config, named in ((service, REFUSED), (service + "allow = any\n" + rules, OK)):
+        desk = member(world, "desk", [], "--accept", "any", config=hub.section("uri = " + hub.uri, "join = yes") + config,
+                      listen="127.0.0.1:0")
+        world.pub(via(desk.id, hub), "c", "x", *PATIENT).ends(OK)
+        for command in (("pub", "c", "x"), ("sub", "c"), ("call", "o", "m"), ("forward", "s")):
+            _, err = world.twofold(command[0], "-i", world.key("a"), desk.uri, *command[1:]).ends(REFUSED)
+            assert "forbidden" in err, err
+        world.pub(desk.uri, "named", "x", key="a").ends(named)
+        desk.program.kill()
+    desk = member(world, "desk", [hub], "--allow", hub.id, listen="127.0.0.1:0")
+    desk.program.err.wait_for("event=session_started")
+    world.pub(desk.uri, "c", "x", key="a").ends(OK)
+
+
+def test_n3_client_with_the_members_key_is_not_the_member(world):
+    hub = relay(world, "a")
+    world.sub(hub.uri, "c", key="desk")
+    hub.program.err.wait_for("event=session_started")
+    pub = world.pub(via(world.id("desk"), hub), "c", "x", *PATIENT)
+    pub.err.wait_for("waiting:")
+    member(world, "desk", [hub])
+    pub.ends(OK)
+
+
+def holds(program, text):
+    """Whether the text is in the process's heap or other small private mappings."""
+    with open(f"/proc/{program.process.pid}/maps") as maps, open(f"/proc/{program.process.pid}/mem", "rb", 0) as memory:
+        for span, mode in [line.split()[:2] for line in maps]:
+            start, end = (int(part, 16) for part in span.split("-"))
+            if mode == "rw-p" and end - start < 64 << 20 and memory.seek(start) and text in memory.read(end - start):
+                return True
+    return False
+
+
+def test_n5_relay_never_has_the_plaintext(world):
+    hub = relay(world, "a")
+    desk = member(world, "desk", [hub])
+    world.pub(desk.uri + "&direct=no", "c", "for the member " * 50, *PATIENT).ends(OK)
+    world.pub(hub.uri, "c", "for the relay " * 50).ends(OK)
+    hub.program.signal(signal.SIGSTOP)
+    assert holds(hub.program, b"for the relay " * 2) and not holds(hub.program, b"for the member " * 2)
+
+
+def test_n5_refusals_name_who_refused(world):
+    good, off, closed = relay(world, "a"), relay(world, "b", config="[mesh]\ncircuits = 0\n"), Node(world, "c")
+    desk = member(world, "desk", [good, off])
+    world.pub(via(desk.id, closed, off, good), "c", "x", *PATIENT).ends(OK)
+    assert f"refused by member {desk.id}" in world.pub(desk.uri, "c", "x", *PATIENT, key="other").ends(REFUSED)[1]
+    _, err = world.pub(via(desk.id, off, closed), "c", "x", *PATIENT).ends(REFUSED)
+    assert all(word in err for word in ("every relay", f"{off.listen}: circuits are turned off", closed.listen)), err
+    _, err = world.pub(via(world.id("other"), good, closed), "c", "x", "--connect-timeout", "2s").ends(UNREACHABLE)
+    assert good.listen in err and closed.listen in err and (not lib.TIMING or "has not joined" in err), err
+
+
+def test_n3_n4_bad_options(world):
+    uri = f"twofold://{world.id('a')}@127.0.0.1:1"
+    relayed = f"twofold://{world.id('b')}?via={uri}"
+    start = ["relay", "--data", world.path("d")]
+    lib.check_rows(world, [
+        (start + ["--join", relayed], USAGE, "without via="),
+        (start + ["--listen", "none", "--listen", "127.0.0.1:0"], USAGE, "cannot be combined"),
+        (start + ["--listen", "none", "--print-uri"], USAGE, "no URI"),
+        (start + ["-c", world.write("c", f'[peer "a"]\nkey = {world.id("a")}\njoin = yes\n')], lib.BAD_CONFIG,
+         "join needs"),
+        (["ping", relayed.split("?")[0]], USAGE, "via=RELAYID"),
+        (["ping", f"{relayed}&via={uri}"], USAGE, "twice"),
+        (["ping", relayed + "&direct=maybe"], USAGE, "yes or no")])
+
+
+def transit(world, edges):
+    """Relays by letter. The later relay of each edge dials the earlier one."""
+    relays = {}
+    for name in sorted(set("".join(edges))):
+        config = ""
+        for other in (edge.replace(name, "") for edge in edges if name in edge):
+            config += f'[peer "{other}"]\nkey = {world.id(other)}\ntransit = yes\n'
+            config += f"uri = {relays[other].uri}\n" if other in relays else ""
+        relays[name] = relay(world, name, config=config)
+    return relays
+
+
+def across(world, edges, victims):
+    """From relay a to a member of relay d, while each victim is away in turn."""
+    relays = transit(world, edges.split())
+    uri = via(member(world, "desk", [relays["d"]]).id, relays["a"]) + "&direct=no"
+    pub, sub = Publisher(world, uri), world.sub(uri, "c", "--from", "first", *PATIENT)
+    for name in victims:
+        relays[name].program.kill()
+        if len(victims) > 1:
+            pub.send()
+        pub.send(during=relays[name].start)
+    pub.check(sub)
+    assert pub.stats()["sessions"] == 1
+
+
+def test_n6_line_of_four(world):
+    across(world, "ab bc cd", "b")
+
+
+def test_n6_diamond(world):
+    across(world, "ab ac bd cd", "bc")
+
+
+def test_n6_ring_of_six(world):
+    across(world, "ab bc cd de ef fa", "ce")
+
+
+lib.main(globals())

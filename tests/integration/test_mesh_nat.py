@@ -1,0 +1,95 @@
+"""Direct routes between namespaces a and b, each behind a NAT. The relays are in the namespace between. Needs root."""
+import functools
+
+import field
+import lib
+from mesh import Publisher, member, relay
+
+RELAYS = "10.99.0.1"
+
+
+def behind_nats(mode=""):
+    def decorate(test):
+        @functools.wraps(test)
+        def run(world):
+            try:
+                field.check(nat=True)
+                with field.Lab(paths=0) as lab:
+                    test(Internet(world, lab, mode))
+            except field.Unavailable as reason:
+                raise lib.Skip(str(reason)) from reason
+        return run
+    return decorate
+
+
+class Internet:
+    def __init__(self, world, lab, mode):
+        self.world, self.lab = world, lab
+        lab.add_namespace("i")
+        lab.ip("i", "addr", "add", RELAYS, "dev", "lo")
+        for number, end in enumerate("ab"):
+            lab.add_namespace("n" + end)
+            self.wire(end, "n" + end, f"192.168.{number}")
+            self.wire("n" + end, "i", f"10.70.{number}")
+            lab.nft("n" + end, "add table ip nat; add chain ip nat post { type nat hook postrouting priority 100; }\n"
+                               f"add rule ip nat post oifname out masquerade {mode}")
+        lab.nft("i", "add table ip t; add chain ip t across { type filter hook forward priority 0; }")
+        self.relays = [relay(world, name, listen=RELAYS + ":0", run=self.inside("i")) for name in ("r1", "r2")]
+
+    def wire(self, inner, outer, net):
+        self.lab.ip(inner, "link", "add", "out", "type", "veth", "peer", "name", "to-" + inner, "netns",
+                    self.lab.names[outer])
+        for end, device, host in ((inner, "out", 2), (outer, "to-" + inner, 1)):
+            self.lab.ip(end, "addr", "add", f"{net}.{host}/24", "dev", device)
+            self.lab.ip(end, "link", "set", device, "up")
+        self.lab.ip(inner, "route", "add", "default", "via", net + ".1")
+        self.lab.sysctl(outer, "net.ipv4.ip_forward=1")
+
+    def inside(self, end):
+        return functools.partial(self.lab.command, end)
+
+    def connect(self, name="desk", config=""):
+        self.desk = member(self.world, name, self.relays, config=config, run=self.inside("b"))
+        return Publisher(self.world, self.desk.uri, run=self.inside("a"))
+
+
+@behind_nats()
+def test_n7_direct_route_comes_up_and_outlives_all_relays(net):
+    shy = net.connect("shy", "[mesh]\ndirect = no\n")
+    pub = net.connect()
+    pub.send_until("direct", 1)
+    assert all(route["remote"].startswith("10.70.1.2:") and route["slot"] for route in pub.up("direct"))
+    assert not shy.up("direct")
+    log = net.desk.program.err
+    log.wait_for("route=datagram verdict=up before=", 3)
+    sockets = log.text().count("event=datagram_socket")
+    for one in net.relays:
+        one.program.kill()
+    log.wait_for("event=datagram_socket", sockets + 2)  # the connections to the relays have given up their sockets
+    pub.send(1000)
+    assert pub.stats()["sessions"] == 1
+
+
+@behind_nats()
+def test_n7_attempts_restart_when_an_address_changes(net):
+    for nat in ("na", "nb"):  # without a firewall, stray packets occupy the port until the last attempt
+        net.lab.nft(nat, "add chain ip nat wall { type filter hook input priority 0; policy drop; }")
+    pub = net.connect()
+    pub.send_until("direct", 1)
+    net.lab.ip("nb", "addr", "flush", "dev", "out")
+    net.lab.ip("nb", "addr", "add", "10.70.1.3/24", "dev", "out")
+    net.lab.ip("nb", "route", "add", "default", "via", "10.70.1.1")
+    while not any(route["remote"].startswith("10.70.1.3:") for route in pub.up("direct")):
+        pub.send()
+
+
+@behind_nats("fully-random")
+def test_n7_traffic_stays_on_circuits_behind_randomizing_nats(net):
+    net.lab.nft("i", "add rule ip t across counter")
+    pub = net.connect()
+    while int(field.run(*net.lab.command("i", ["nft", "list", "ruleset"])).split("packets ")[1].split()[0]) < 14:
+        pub.send()
+    assert all(route["circuit"] for route in pub.stats()["routes"])
+
+
+lib.main(globals())
