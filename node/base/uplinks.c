@@ -28,7 +28,7 @@ bool tf_uplinks_update(tf_uplinks *uplinks, tf_time now, const char *const *name
     return gained;
 }
 
-/* 2: the leg's stream is on one of these uplinks; 1: it lists one of them; 0: neither. */
+/* 2: the leg's stream is on one of these uplinks; 1: it lists one, or did until it became empty; 0: neither. */
 static int claim(const tf_uplinks *leg, const char *const *names, size_t count)
 {
     int most = 0;
@@ -36,6 +36,8 @@ static int claim(const tf_uplinks *leg, const char *const *names, size_t count)
         size_t at = find(leg, names[i]);
         if (at < leg->count) {
             most = at == tf_uplinks_of(leg, TF_ROUTE_STREAM) ? 2 : 1;
+        } else if (memcmp(leg->list[0].name, names[i], TF_UPLINK_NAME_MAX) == 0) {
+            most = 1;
         }
     }
     return most;

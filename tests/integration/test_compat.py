@@ -160,6 +160,25 @@ def test_this_client_with_released_relay(world):
     check_wire(world, released_binary(), lib.TWOFOLD)
 
 
+def test_u8_n5_relay_is_replaced_by_the_release_and_back(world):
+    def start(binary, listen):
+        world.programs.append(lib.Relay([binary, "relay", "-c", world.write("c", "[store]\nkind = memory\n"), "--data",
+                                         world.path("d"), "--accept", "any", "--print-uri", "--listen", listen],
+                                        world.env))
+        return world.programs[-1]
+
+    relay = start(released_binary(), "127.0.0.1:0")
+    _, err = world.pub(f"twofold://{world.id('sub')}?via={relay.uri}", "c", "x").ends(lib.REFUSED)
+    assert 'lacks the feature "circuits"' in err, err
+    pub = world.pub(relay.uri + "?uplinks=lo", "c", "--json", stdin=subprocess.PIPE)
+    for number, binary in enumerate((lib.TWOFOLD, released_binary(), lib.TWOFOLD), 1):
+        relay.kill()
+        relay = start(binary, relay.address)
+        pub.process.stdin.write(b"x\n")
+        pub.process.stdin.flush()
+        pub.out.wait_lines(number)
+
+
 def test_frozen_program(world):
     program = lib.Program([os.path.join(os.environ["TF_BUILD"], "tests", "compat", "frozen")], cwd=world.folder)
     world.programs.append(program)

@@ -1,4 +1,6 @@
 """Members, circuits and transit relays on loopback."""
+import os
+import re
 import signal
 
 import lib
@@ -36,7 +38,8 @@ def test_n3_member_restarts_and_starts_without_its_relay(world):
     sub = world.sub(desk.uri, "c", "--from", "first")
     both = via(desk.id, hub).replace("?", f"@{desk.listen}?")
     world.pub(both, "local", "x").ends(OK)
-    assert f"circuit via {hub.listen}" in world.twofold("ping", "-i", world.key("pub"), both, "-n", "1").ends(DEGRADED)[1]
+    _, err = world.twofold("ping", "-i", world.key("pub"), both, "-n", "1").ends(DEGRADED)
+    assert f"circuit via {hub.listen}" in err, err
     hub.start()
     pub = Publisher(world, via(desk.id, hub))
     desk.program.kill()
@@ -56,8 +59,8 @@ def test_n3_joined_relay_has_only_the_rights_that_name_it(world):
     service = '[service "s"]\naddress = tcp:{}\n'.format(hub.listen)
     rules = '[channel "named"]\nwrite = a\n[channel "*"]\nread = any\nwrite = any\n'
     for config, named in ((service, REFUSED), (service + "allow = any\n" + rules, OK)):
-        desk = member(world, "desk", [], "--accept", "any", config=hub.section("uri = " + hub.uri, "join = yes") + config,
-                      listen="127.0.0.1:0")
+        desk = member(world, "desk", [], "--accept", "any", listen="127.0.0.1:0",
+                      config=hub.section("uri = " + hub.uri, "join = yes") + config)
         world.pub(via(desk.id, hub), "c", "x", *PATIENT).ends(OK)
         for command in (("pub", "c", "x"), ("sub", "c"), ("call", "o", "m"), ("forward", "s")):
             _, err = world.twofold(command[0], "-i", world.key("a"), desk.uri, *command[1:]).ends(REFUSED)
@@ -122,6 +125,25 @@ def test_n3_n4_bad_options(world):
         (["ping", relayed.split("?")[0]], USAGE, "via=RELAYID"),
         (["ping", f"{relayed}&via={uri}"], USAGE, "twice"),
         (["ping", relayed + "&direct=maybe"], USAGE, "yes or no")])
+
+
+def test_commands_of_the_manual(world):
+    with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/mesh.md"), encoding="utf-8") as page:
+        join, pub, ping = re.findall(r"^    twofold (.*)", page.read(), re.M)
+    env = dict(world.env, RELAY1=relay(world, "a").uri, RELAY2=relay(world, "b").uri, CALLER_ID=world.id("pub"))
+
+    def run(line, *more):
+        world.programs.append(lib.Program(["sh", "-c", f'exec "$0" {line} "$@"', lib.TWOFOLD, *more], env=env))
+        return world.programs[-1]
+
+    env["MEMBER"] = run(join, "--data", world.path("desk")).out.wait_match(r"(.+)\n").group(1)
+    run(pub, "-i", world.key("pub"), *PATIENT).ends(OK)
+    run(ping, "-i", world.key("pub"), *PATIENT).out.wait_for("stream via 127.0.0.1", 2)
+
+
+def test_n5_another_node_at_the_members_own_address_is_only_a_failed_route(world):
+    hub, stranger = relay(world, "a"), relay(world, "b")
+    world.pub(member(world, "desk", [hub]).uri.replace("?", f"@{stranger.listen}?"), "c", "x", *PATIENT).ends(OK)
 
 
 def transit(world, edges):

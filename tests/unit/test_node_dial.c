@@ -367,6 +367,7 @@ START_TEST(dial_u1_legs_keep_their_uplinks_and_one_takes_the_rest)
     }
     ck_assert_uint_eq(tf_uplinks_share(lists, 0, names, 1), 0);
     ck_assert(legs[2].count == 1 && legs[0].count + legs[1].count + legs[3].count == 0);
+    ck_assert_uint_eq(tf_uplinks_share(lists, 0, names, 2), 0x2); /* b returns to its leg, with its statistics */
 }
 END_TEST
 

@@ -112,6 +112,7 @@ START_TEST(uri_good_texts_are_read_and_printed_the_shortest_way)
         {AT "h:1?uplinks=auto", NULL},
         {AT "h:1?uplinks=wlan0,ppp*,eth?,w[12],e,f,g,fifteen-letters", NULL},
         {AT "h:1?uplinks=wlan0,ww*&metered=wwan0&copies=all", NULL},
+        {AT "h:1?direct=no", NULL},
         {AT "h:1?copies=1", NULL},
         {AT "h:1?stream-bind=a&datagram-bind=b&metered=b", AT "h:1?uplinks=a,b&metered=b"},
         {AT "h:1/", AT "h:1"},
