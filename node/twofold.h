@@ -178,7 +178,7 @@ typedef struct tf_connect_options {
     void (*waiting)(void *user, const tf_wait *wait);
     void *user;
     /* Become a member of this relay, to be reached through it. The node must be exclusive. Without a grant, the relay is
-     * limited (see tf_node_grant), as is one that is dialled for a via=. */
+     * limited (see tf_node_grant), as is one that is dialled for a via=. connect_timeout defaults to TF_NEVER. */
     bool join;
 } tf_connect_options;
 

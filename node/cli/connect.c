@@ -275,10 +275,13 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
         return TF_EXIT_REFUSED;
     }
     tf_node_id_format(tf_identity_node_id(cli->identity), id);
-    bool by_relays = cli->uri.via_count > 0 && wait.cause != TF_WAIT_REFUSED;
-    tf_complain(cli->command, "refused by %s: %.*s. Check that the %s allows the key %s",
-                by_relays ? "every relay" : where, (int)text.len, (const char *)text.data,
-                cli->uri.via_count > 0 && !by_relays ? "member" : "relay", id);
+    if (cli->uri.via_count > 0 && wait.cause != TF_WAIT_REFUSED) {
+        tf_complain(cli->command, "refused by every relay: %.*s (this client's key is %s)", (int)text.len,
+                    (const char *)text.data, id);
+        return TF_EXIT_REFUSED;
+    }
+    tf_complain(cli->command, "refused by %s: %.*s. Check that the %s allows the key %s", where, (int)text.len,
+                (const char *)text.data, cli->uri.via_count > 0 ? "member" : "relay", id);
     return TF_EXIT_REFUSED;
 }
 

@@ -76,7 +76,8 @@ static bool one_option(pinger *p, const tf_options *o, const tf_option *option)
 
 static bool is_asked(const pinger *p, size_t route)
 {
-    return tf_stats_has_route(&p->stats, route) && (p->cli.routes & (1u << tf_route_kind(route))) != 0;
+    return tf_stats_has_route(&p->stats, route) &&
+           (p->stats.all_routes[route].circuit || (p->cli.routes & (1u << tf_route_kind(route))) != 0);
 }
 
 static bool lives(const pinger *p, size_t route)

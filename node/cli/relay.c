@@ -475,6 +475,10 @@ static int dial_peers(relay *r, bool members)
         if (!peer->has_uri || (peer->uri.via_count > 0) != members) {
             continue;
         }
+        if (peer->join && tf_node_id_eq(&peer->key, tf_identity_node_id(r->identity))) {
+            tf_complain("relay", "cannot join a relay that has this node's own key; use another --data directory");
+            return TF_EXIT_CONFIG;
+        }
         tf_err err = tf_node_connect(r->node, &peer->uri, &how, &dialled);
         if (err != TF_OK) {
             tf_complain("relay", "peer \"%s\": cannot use its uri: %s", peer->name, tf_err_text(err));

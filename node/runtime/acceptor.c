@@ -314,7 +314,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
     }
     tf_connection *c = resumable(node, id, theirs);
     tf_connection *before = c != NULL ? c : tf_connection_find(node, id, &theirs->offer.instance);
-    if (c == NULL && tf_peer_keeps_own_dial(node, id, before)) {
+    if (c == NULL && tf_peer_keeps_own_dial(node, id, before, &theirs->offer, p->via != NULL)) {
         refuse(p, TF_CLOSE_KEY_IN_USE, "this node has dialled you already");
         return;
     }

@@ -1,6 +1,6 @@
 /* One leg of a connection: its stream and its datagram keys. */
 #include "node/runtime/keyring.h"
-#include "node/runtime/node_internal.h"
+#include "node/runtime/peer_internal.h"
 
 tf_leg *tf_leg_find(const tf_connection *c, unsigned id)
 {
@@ -203,6 +203,7 @@ static tf_err make_keys(tf_leg *leg)
 
 tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
 {
+    char relay[TF_ENDPOINT_TEXT_MAX];
     tf_err err = TF_OK;
     tf_log_peer who = tf_connection_log_peer(leg->connection);
     leg->connection->agreed = *agreed;
@@ -217,7 +218,8 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
     tf_stream_set_owner(leg->stream, &connection_stream_ops, leg);
     TF_LOG(leg->connection->node->config.log, TF_LOG_INFO, "stream_up", &who,
            tf_log_uint("generation", agreed->generation), tf_log_bool("resumed", agreed->resumed),
-           tf_log_address("address", tf_stream_remote(leg->stream)));
+           leg->via != NULL ? tf_log_str("via", tf_endpoint_format(&leg->via->uri.stream, relay))
+                            : tf_log_address("address", tf_stream_remote(leg->stream)));
     tf_link_stream_up(leg->link, tf_edge_now(), agreed->generation);
     if ((agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
         if (leg->keyring == NULL) {

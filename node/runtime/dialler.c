@@ -14,7 +14,7 @@ static void dial_circuit(tf_dialler *d);
 static tf_dial_view view_of(const tf_dialler *d)
 {
     const tf_grant *grant = tf_node_grant_of(d->peer->node, &d->peer->uri.node);
-    bool meshed = d->peer->carries || d->peer->options.join || (grant != NULL && grant->transit);
+    bool meshed = tf_peer_is_meshed(d->peer) || (grant != NULL && grant->transit);
     bool in_use = meshed || tf_client_is_in_use(d->peer->client) || d->peer->options.connect_timeout != TF_NEVER;
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,

@@ -17,6 +17,11 @@ bool tf_dialler_is_via(const tf_dialler *d)
 
 tf_err tf_peer_start_vias(tf_peer *peer)
 {
+    for (size_t i = 0; i < peer->uri.via_count; i++) {
+        if (tf_node_id_eq(&peer->uri.via[i].node, tf_identity_node_id(peer->node->config.identity))) {
+            peer->uri.via_count = 0; /* the member joins this node, and that connection is used */
+        }
+    }
     tf_uri uri = peer->uri;
     const tf_connect_options options = {.routes = peer->options.routes, .connect_timeout = TF_NEVER};
     size_t legs = first_leg(peer) + uri.via_count;
@@ -24,10 +29,10 @@ tf_err tf_peer_start_vias(tf_peer *peer)
     if (peer->vias == NULL) {
         return TF_ERR_NOMEM;
     }
-    peer->dialler_count = legs < TF_LEGS_MAX ? (unsigned)legs : TF_LEGS_MAX;
+    peer->dialler_count = legs == 0 ? 1 : legs < TF_LEGS_MAX ? (unsigned)legs : TF_LEGS_MAX;
     peer->options.routes |= TF_ROUTES_STREAM;
     uri.via_count = 0;
-    uri.has_datagram = false;
+    uri.has_datagram = uri.no_direct = false;
     for (size_t i = 0; i < peer->uri.via_count; i++) {
         tf_peer *relay = tf_peer_find(peer->node, &uri.via[i].node);
         uri.node = uri.via[i].node;
@@ -65,8 +70,9 @@ static tf_circuit_answer answer_of(const tf_peer *peer, size_t via)
 bool tf_peer_summarize_vias(const tf_peer *peer)
 {
     char *out = peer->vias->summary;
-    bool refused = first_leg(peer) == 0;
-    (void)snprintf(out, sizeof(peer->vias->summary), "%s", peer->vias->own);
+    bool refused = first_leg(peer) == 0 && peer->uri.via_count > 0;
+    (void)snprintf(out, sizeof(peer->vias->summary), "%s",
+                   peer->uri.via_count == 0 ? "it has not joined this node" : peer->vias->own);
     for (size_t i = 0; i < peer->uri.via_count; i++) {
         char where[TF_ENDPOINT_TEXT_MAX];
         tf_circuit_answer answer = answer_of(peer, i);

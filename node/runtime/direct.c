@@ -151,7 +151,8 @@ static void on_timer(evutil_socket_t fd, short what, void *ctx)
 /* NULL: the connection is not to be upgraded. */
 static tf_direct *state_of(tf_connection *c)
 {
-    if (!c->relayed || c->node->mesh.no_direct || (c->agreed.features & TF_FEATURE_DIRECT) == 0) {
+    if (!c->relayed || c->node->mesh.no_direct || (c->peer != NULL && c->peer->uri.no_direct) ||
+        (c->agreed.features & TF_FEATURE_DIRECT) == 0) {
         return NULL;
     }
     if (c->direct == NULL && (c->direct = tf_alloc(c->node->mem, sizeof(*c->direct))) != NULL) {

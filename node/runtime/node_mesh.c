@@ -111,7 +111,7 @@ void tf_mesh_review(tf_node *node)
 
 void tf_peer_offer_mesh(const tf_peer *peer, tf_offer *offer)
 {
-    bool meshed = peer != NULL && (peer->options.join || peer->carries || peer->vias != NULL);
+    bool meshed = peer != NULL && tf_peer_is_meshed(peer);
     offer->join = peer != NULL && peer->options.join;
     offer->features |= TF_FEATURE_CIRCUITS | (meshed && !peer->uri.no_direct ? TF_FEATURE_DIRECT : 0u);
 }

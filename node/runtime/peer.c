@@ -261,7 +261,7 @@ static tf_err apply_options(tf_peer *peer, const tf_connect_options *options)
         peer->options.routes = TF_ROUTES_BOTH;
     }
     if (peer->options.connect_timeout == 0) {
-        peer->options.connect_timeout = TF_CONNECT_TIMEOUT;
+        peer->options.connect_timeout = peer->options.join ? TF_NEVER : TF_CONNECT_TIMEOUT;
     }
     const tf_connect_options *o = &peer->options;
     tf_client_config config = {.instance = peer->node->instance,
@@ -321,6 +321,9 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     node->peers = peer;
     if (peer->options.join) {
         tf_mesh_review(node);
+    }
+    for (tf_connection *c = NULL; peer->vias != NULL && (c = tf_connection_next_of(node, &uri->node, c)) != NULL;) {
+        tf_peer_accepted(c); /* the member may have connected to us already */
     }
     *out = peer;
     return TF_OK;

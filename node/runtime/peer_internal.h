@@ -169,7 +169,12 @@ void tf_peer_judge_vias(tf_peer *peer);
 
 /* -- dialler_via.c ------------------------------------------------------------------------------------------------- */
 
-/* Finds or dials the relays. NOMEM; USAGE: one is this node, or is itself reached through relays. */
+static inline bool tf_peer_is_meshed(const tf_peer *peer)
+{
+    return peer->options.join || peer->carries || peer->vias != NULL;
+}
+
+/* Finds or dials the relays. NOMEM; USAGE: one is itself reached through relays. */
 TF_MUST_CHECK tf_err tf_peer_start_vias(tf_peer *peer);
 bool tf_dialler_is_via(const tf_dialler *d);
 /* The socket of a circuit through the leg's next usable relay, or -1. */

@@ -58,9 +58,10 @@ static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, co
     (void)snprintf(peer->failure.text, sizeof(peer->failure.text), "%s", text);
 }
 
-static bool code_is_refusal(uint64_t code)
+static bool code_is_refusal(const tf_peer *peer, uint64_t code)
 {
-    return code == TF_CLOSE_REFUSED || code == TF_CLOSE_KEY_IN_USE || code == TF_CLOSE_UNSUPPORTED_VERSION;
+    return code == TF_CLOSE_REFUSED || (code == TF_CLOSE_KEY_IN_USE && !tf_peer_is_meshed(peer)) ||
+           code == TF_CLOSE_UNSUPPORTED_VERSION;
 }
 
 static bool stops_when_refused(const tf_peer *peer)
@@ -86,14 +87,17 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
         cause = TF_WAIT_UNREACHABLE;
         is_final = false;
     }
-    bool refused = is_final || (cause == TF_WAIT_REFUSED && code_is_refusal(code));
+    bool refused = is_final || (cause == TF_WAIT_REFUSED && code_is_refusal(peer, code));
     tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
     set_failure(peer, cause, cause == TF_WAIT_REFUSED ? tf_close_text(code) : NULL, text);
     peer->failure.leg = d->id;
+    char relay[TF_ENDPOINT_TEXT_MAX];
+    bool via = tf_dialler_is_via(d);
     const tf_log_field fields[] = {tf_log_bool("refused", refused),
                                    tf_log_str("reason", describe_failure(peer, reason)),
-                                   tf_log_str("interface", d->dial_binds[0].interface)};
-    tf_log_write(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, fields, peer->shares ? 3 : 2);
+                                   via ? tf_log_str("via", tf_endpoint_format(&peer->uri.via[d->via].address, relay))
+                                       : tf_log_str("interface", d->dial_binds[0].interface)};
+    tf_log_write(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, fields, peer->shares || via ? 3 : 2);
     if (refused && stops_when_refused(peer)) {
         give_up(peer, TF_ERR_PEER_REFUSED);
         return;
@@ -249,7 +253,7 @@ void tf_peer_carrying(tf_peer *peer)
 
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 {
-    bool final = code_is_refusal(code) && stops_when_refused(peer);
+    bool final = code_is_refusal(peer, code) && stops_when_refused(peer);
     if (peer->connected) {
         tf_peer_push_failure(peer, TF_EVENT_DISCONNECTED, TF_ERR_CLOSED, why);
     }
@@ -280,9 +284,22 @@ tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
     return peer;
 }
 
-bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing)
+/* A client that only shares the key of a member or relay must not be taken for it. */
+static bool stands_for(const tf_peer *peer, bool exclusive)
+{
+    return exclusive || !tf_peer_is_meshed(peer);
+}
+
+bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing, const tf_offer *offer,
+                            bool by_circuit)
 {
     const tf_peer *peer = tf_peer_find(node, id);
+    if (peer != NULL && (!stands_for(peer, offer->exclusive) || (offer->join && peer->vias != NULL))) {
+        return false;
+    }
+    if (peer != NULL && peer->options.join && by_circuit) { /* a join never runs over a circuit */
+        return true;
+    }
     bool dialled = existing != NULL && existing->agreed.dialler;
     bool dialling = false;
     for (size_t i = 0; peer != NULL && i < peer->dialler_count; i++) {
@@ -300,10 +317,12 @@ bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id)
 void tf_peer_accepted(tf_connection *c)
 {
     tf_peer *peer = tf_peer_find(c->node, &c->peer_id);
-    if (peer == NULL || peer->connection != NULL || peer->stopped) {
+    if (peer == NULL || peer->connection != NULL || peer->stopped || !stands_for(peer, c->agreed.peer_exclusive)) {
         return;
     }
     c->peer = peer;
+    c->announced = false;
+    tf_hub_touch(c->node->rpc, c->conn);
     peer->connection = c;
     cancel_dials(peer);
     tf_client_bind(peer->client, tf_edge_now(), c->conn);

@@ -82,6 +82,18 @@ def test_n3_client_with_the_members_key_is_not_the_member(world):
     pub.ends(OK)
 
 
+def test_n3_client_with_a_peers_key_does_not_replace_the_dial(world):
+    hub = relay(world, "a")
+    section = '[peer "desk"]\nkey = {}\nuri = {}\n'.format(world.id("desk"), via(world.id("desk"), hub))
+    depot = Node(world, "pub", config=section)
+    sub = world.sub(depot.uri, "c", "-v", key="desk")
+    sub.err.wait_for("event=session_started")
+    hub.program.kill()
+    hub.configure(section)  # a relay may be given a URI that leads through itself
+    hub.start()
+    member(world, "desk", [hub]).program.err.wait_for("role=acceptor")
+
+
 def holds(program, text):
     """Whether the text is in the process's heap or other small private mappings."""
     with open(f"/proc/{program.process.pid}/maps") as maps, open(f"/proc/{program.process.pid}/mem", "rb", 0) as memory:
