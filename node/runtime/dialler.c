@@ -29,10 +29,11 @@ static tf_time dial_limit(const tf_dialler *d)
     return tf_dial_limit(&d->policy, &view);
 }
 
-/* The peer dialled us and we took it: it is the peer's to dial again. */
+/* The peer dialled us and we took it: it is the peer's to dial again. A member that went silent may never do so. */
 static bool was_accepted(const tf_peer *peer)
 {
-    return peer->connection != NULL && !peer->connection->agreed.dialler;
+    return peer->connection != NULL && !peer->connection->agreed.dialler &&
+           (!tf_peer_is_meshed(peer) || peer->connection->legs == NULL || tf_peer_is_online(peer));
 }
 
 /* If there is no uplink at all, the first leg keeps looking for one and reports that. */
@@ -174,7 +175,7 @@ static void make_hello(tf_dialler *d)
     tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
     leg->rank = d->peer->vias != NULL ? d->id : leg->rank;
     d->hello_state = (tf_negotiate_session){0};
-    if (c != NULL) {
+    if (c != NULL && c->agreed.dialler) {
         d->hello_state = tf_connection_state(c, d->id);
         d->hello.offer.resume = (tf_resume){true, c->session, d->hello_state.receive_next};
     }

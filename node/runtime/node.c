@@ -531,6 +531,9 @@ void tf_node_drain(tf_node *node)
     }
     node->draining = true;
     tf_hub_drain(node->hub);
+    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
+        tf_mesh_set_roles(c);
+    }
     for (tf_listen *listen = node->listens; listen != NULL; listen = listen->next) {
         tf_listener_pause(listen->listener, true);
     }

@@ -77,6 +77,9 @@ static unsigned roles_of(const tf_connection *c)
         }
         return 0;
     }
+    if (c->node->draining) { /* circuits through this node end, and their callers retry */
+        return TF_CIRCUIT_CALLER | (joined ? TF_CIRCUIT_RELAY : 0u);
+    }
     unsigned own = TF_CIRCUIT_CALLER | (c->agreed.peer_joins ? TF_CIRCUIT_MEMBER : 0u);
     return (c->limited ? 0u : own) | (joined ? TF_CIRCUIT_RELAY : 0u) | (transit ? TF_CIRCUIT_TRANSIT : 0u);
 }

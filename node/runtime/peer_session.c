@@ -217,6 +217,8 @@ void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict)
     tf_peer_push_event(peer, &event);
     if (dialler_of(leg) != NULL) {
         tf_dialler_verdict(dialler_of(leg), verdict);
+    } else if (tf_peer_is_meshed(peer)) {
+        cancel_dials(peer); /* and plans new ones if no route is left */
     }
     if (verdict->verdict == TF_VERDICT_UP && verdict->before != TF_VERDICT_STALLED) {
         tf_peer_relay_changed(peer);

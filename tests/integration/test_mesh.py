@@ -94,6 +94,16 @@ def test_n3_client_with_a_peers_key_does_not_replace_the_dial(world):
     member(world, "desk", [hub]).program.err.wait_for("role=acceptor")
 
 
+def test_n4_member_that_dialled_us_is_dialled_once_it_is_silent(world):
+    near, far = relay(world, "a"), relay(world, "b")
+    section = '[peer "p"]\nkey = {0}\nuri = {1}&direct=no\n'
+    depot = member(world, "pub", [near], config=section.format(world.id("sub"), via(world.id("sub"), far)))
+    car = member(world, "sub", [near], config=section.format(depot.id, depot.uri))
+    depot.program.err.wait_for("role=acceptor")
+    car.program.kill()
+    member(world, "sub", [far]).program.err.wait_for("role=acceptor")
+
+
 def holds(program, text):
     """Whether the text is in the process's heap or other small private mappings."""
     with open(f"/proc/{program.process.pid}/maps") as maps, open(f"/proc/{program.process.pid}/mem", "rb", 0) as memory:
