@@ -53,4 +53,10 @@ struct tf_service {
     tf_list_node in_clients;
 };
 
+/* The node's pipes. They are visited first, so that sends cannot keep them out of a full queue. */
+typedef struct tf_pipe_service {
+    tf_service service;
+    tf_err (*requested)(const tf_call *call); /* the root's method `pipe` */
+} tf_pipe_service;
+
 #endif

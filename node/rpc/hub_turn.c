@@ -95,11 +95,18 @@ static void on_revoked(tf_rpc *rpc, const tf_router_event *event)
 
 static tf_err on_deliver(tf_rpc *rpc, tf_conn *conn, const tf_router_event *event)
 {
+    if (conn != NULL && event->local == conn->config.session.root && rpc->pipes != NULL &&
+        tf_slice_eq(event->method, tf_slice_str("pipe"))) {
+        return rpc->pipes->requested(&(tf_call){.rpc = rpc, .conn = conn, .event = event});
+    }
+    if (conn != NULL && conn->pipes != NULL && tf_slice_eq(event->method, tf_slice_str("data"))) {
+        tf_session_oblige_ack(conn->session, TF_SESSION_ACK_DELAY); /* paces the sender, even if its pipe is gone (N2) */
+    }
     tf_object *object = tf_hub_object(rpc, event->local);
     if (object != NULL && (conn != NULL || object->kind->without_conn)) {
         return object->kind->deliver(&(tf_call){.rpc = rpc, .conn = conn, .event = event}, object);
     }
-    if (conn == NULL) {
+    if (conn == NULL || event->result == TF_LOCAL_NONE) { /* data that crosses an abort is no bad request */
         tf_hub_abandon(rpc, event->result, TF_CODE_DISCONNECTED);
         return TF_OK;
     }

@@ -51,6 +51,9 @@ tf_err tf_rpc_attach(tf_rpc *rpc, tf_conn *conn, void *served)
 static void forget(tf_rpc *rpc, tf_conn *conn)
 {
     tf_router_detach(rpc->router, rpc->now, conn->session);
+    if (conn->pipes != NULL) {
+        rpc->pipes->service.detached(&rpc->pipes->service, conn);
+    }
     if (conn->client != NULL) {
         conn->client->detached(conn->client, conn);
     }
@@ -197,6 +200,9 @@ static tf_err visit_parts(tf_rpc *rpc, tf_conn *conn, bool *more)
     tf_err err = conn->error;
     if (err == TF_OK) {
         err = pump_out(rpc, conn); /* room for what is fed */
+    }
+    if (err == TF_OK && rpc->pipes != NULL) {
+        err = rpc->pipes->service.visit(&rpc->pipes->service, conn, more);
     }
     if (err == TF_OK && conn->client != NULL) {
         err = conn->client->visit(conn->client, conn, more);

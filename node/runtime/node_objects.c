@@ -173,6 +173,7 @@ static void shown(const tf_app_event *event, tf_node_event *out)
 bool tf_node_next_object_event(tf_node *node, tf_node_event *out)
 {
     tf_app_event event;
+    tf_node_pipes_dispatch(node);
     while (tf_hub_next_app_event(node->rpc, &event)) {
         switch (event.type) {
         case TF_APP_CALL:

@@ -1,0 +1,273 @@
+/* forward: connects a local TCP port, or stdin and stdout, to a service of a relay. */
+#include <errno.h>
+#include <fcntl.h>
+#include <signal.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <event2/event.h>
+
+#include "node/base/name.h"
+#include "node/cli/cli.h"
+#include "node/tunnel/bridge.h"
+#include "paths/listener.h"
+
+typedef struct forward {
+    tf_cli cli;
+    tf_bridges bridges;
+    const char *service;
+    tf_listener *listener; /* NULL without --listen */
+    struct event *hangup;
+    tf_address address;
+    int in; /* this and out: the original stdin and stdout */
+    int out;
+    int code; /* -1: keep running */
+    bool started;
+} forward;
+
+static const tf_option options[] = {
+    {0, "listen", "HOST:PORT", "local TCP address; port 0 picks a free port (default: use stdin and stdout)"},
+    TF_CLI_COMMON_OPTIONS,
+    TF_CLI_STATS_OPTION,
+    {0, NULL, NULL, NULL},
+};
+
+const tf_option *tf_forward_options(void)
+{
+    return options;
+}
+
+/* Returns the matching exit code. */
+static int report_failure(const forward *f, const tf_pipe_info *pipe)
+{
+    tf_refusal refusal = tf_refusal_find(pipe->code);
+    tf_complain("forward", "service %s: %.*s: %.*s", f->service, (int)pipe->code.len, (const char *)pipe->code.data,
+                (int)pipe->text.len, (const char *)pipe->text.data);
+    if (tf_refusal_is_retryable(refusal) || tf_slice_eq(pipe->code, tf_slice_str("disconnected"))) {
+        return TF_EXIT_UNREACHABLE;
+    }
+    return refusal != TF_REFUSAL_NONE || tf_slice_eq(pipe->code, tf_slice_str("unsupported")) ? TF_EXIT_REFUSED
+                                                                                              : TF_EXIT_NEGATIVE;
+}
+
+static void on_ended(void *user, const tf_pipe_info *pipe, int error)
+{
+    forward *f = user;
+    int code = pipe->state == TF_PIPE_FAILED ? report_failure(f, pipe) : TF_EXIT_OK;
+    if (f->listener != NULL) {
+        return;
+    }
+    if (error != 0 && error != EPIPE) {
+        tf_complain("forward", "cannot read stdin or write stdout: %s", strerror(error));
+        code = TF_EXIT_NEGATIVE;
+    }
+    f->code = code;
+}
+
+static void announce(forward *f)
+{
+    char text[TF_ADDRESS_TEXT_MAX];
+    bool broken_pipe = false;
+    (void)tf_address_format(tf_listener_local(f->listener), text);
+    if (f->cli.json) {
+        (void)fputs("{\"v\":1", tf_out());
+        tf_out_field("service", tf_slice_str(f->service));
+        tf_out_field("listen", tf_slice_str(text));
+    }
+    (void)fprintf(tf_out(), "%s\n", f->cli.json ? "}" : text);
+    if (!tf_out_flush("forward", &broken_pipe) && !broken_pipe) {
+        f->code = TF_EXIT_NEGATIVE;
+    }
+}
+
+/* The relay has answered the first request. No input was read before, so a refusal loses none. */
+static void on_answer(void *user, tf_pipe *pipe)
+{
+    forward *f = user;
+    tf_pipe_info info = tf_pipe_get_info(pipe);
+    if (f->listener == NULL) {
+        tf_bridge_start(&f->bridges, pipe, f->in, f->out);
+        return;
+    }
+    if (info.state == TF_PIPE_FAILED) {
+        f->code = report_failure(f, &info);
+    } else {
+        tf_listener_pause(f->listener, false);
+        announce(f);
+    }
+    tf_pipe_free(pipe);
+}
+
+static void on_accepted(void *ctx, int fd, const tf_address *from)
+{
+    (void)from;
+    forward *f = ctx;
+    tf_pipe *pipe = NULL;
+    tf_err err = tf_peer_open_pipe(f->cli.peer, tf_slice_str(f->service), &(tf_pipe_handler){on_answer, f}, &pipe);
+    if (err == TF_OK) {
+        tf_bridge_start(&f->bridges, pipe, fd, fd); /* replaces the handler */
+        return;
+    }
+    tf_complain("forward", "cannot forward a connection: %s",
+                err == TF_ERR_LIMIT_ITEMS ? "too many are open" : tf_err_text(err));
+    tf_socket_reset_on_close(fd, true);
+    (void)close(fd);
+}
+
+static void on_turned_away(void *ctx)
+{
+    (void)ctx;
+    tf_complain("forward", "cannot forward a connection: %s", strerror(EMFILE));
+}
+
+static int open_listener(forward *f)
+{
+    char text[TF_ADDRESS_TEXT_MAX];
+    struct rlimit limit;
+    tf_listener_config config = {f->bridges.base, tf_edge_mem(), on_accepted, on_turned_away, f};
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        (void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit.rlim_max, limit.rlim_max});
+    }
+    int fd = tf_listen_tcp(&f->address);
+    if (fd < 0) {
+        const char *why = strerror(errno);
+        tf_complain("forward", "cannot listen on %s: %s", tf_address_format(&f->address, text), why);
+        return TF_EXIT_NEGATIVE;
+    }
+    tf_socket_reset_on_close(fd, true); /* inherited, also by the sockets that are turned away */
+    tf_err err = tf_listener_new(&f->listener, fd, &config);
+    if (err == TF_OK) {
+        tf_listener_pause(f->listener, true);
+    }
+    return tf_cli_error(&f->cli, err);
+}
+
+/* Leaves f->out as the only descriptor of stdout, so that closing it signals EOF. */
+static int take_stdio(forward *f)
+{
+    f->in = fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    f->out = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    if (f->in < 0 || f->out < 0 || freopen("/dev/null", "w", stdout) == NULL) {
+        tf_complain("forward", "cannot use stdin and stdout: %s", strerror(errno));
+        return TF_EXIT_NEGATIVE;
+    }
+    return TF_EXIT_OK;
+}
+
+static void on_hangup(evutil_socket_t number, short what, void *ctx)
+{
+    (void)number;
+    (void)what;
+    ((tf_cli *)ctx)->interrupted = true;
+}
+
+/* ssh stops its ProxyCommand with SIGHUP. Closing the session frees it at the relay without a timeout. */
+static int watch_hangup(forward *f)
+{
+    if (signal(SIGHUP, SIG_IGN) == SIG_IGN) { /* nohup */
+        return TF_EXIT_OK;
+    }
+    f->hangup = evsignal_new(f->bridges.base, SIGHUP, on_hangup, &f->cli);
+    return tf_cli_error(&f->cli, f->hangup != NULL && event_add(f->hangup, NULL) == 0 ? TF_OK : TF_ERR_NOMEM);
+}
+
+static int handle(forward *f, const tf_node_event *event)
+{
+    if (event->type != TF_EVENT_CONNECTED || f->started) {
+        return tf_cli_event(&f->cli, event);
+    }
+    tf_pipe *pipe = NULL;
+    tf_pipe_handler handler = {on_answer, f};
+    tf_slice service = tf_slice_str(f->service);
+    f->started = true;
+    tf_err err = f->listener != NULL ? tf_peer_check_service(f->cli.peer, service, &handler, &pipe)
+                                     : tf_peer_open_pipe(f->cli.peer, service, &handler, &pipe);
+    return err == TF_OK ? -1 : tf_cli_error(&f->cli, err);
+}
+
+static int run(forward *f)
+{
+    tf_node_event event;
+    while (f->code < 0 && !f->cli.interrupted) {
+        tf_node_run(f->cli.node, TF_NEVER);
+        while (tf_node_next_event(f->cli.node, &event)) {
+            f->code = f->code < 0 ? handle(f, &event) : f->code;
+        }
+    }
+    if (f->code >= 0) {
+        return f->code;
+    }
+    return f->listener != NULL && f->cli.terminated ? TF_EXIT_OK : TF_EXIT_INTERRUPTED;
+}
+
+static bool listen_value(forward *f, const char *value)
+{
+    tf_endpoint endpoint;
+    char why[TF_WHY_MAX];
+    tf_err err = tf_address_is_set(&f->address) ? tf_why(why, "may be given only once")
+                                                : tf_endpoint_parse(&endpoint, tf_slice_str(value), true, why);
+    if (err == TF_OK && strcmp(endpoint.host, "localhost") == 0) {
+        err = tf_address_parse(&f->address, tf_slice_str("127.0.0.1"), endpoint.port);
+    } else if (err == TF_OK && tf_endpoint_literal(&endpoint, &f->address) != TF_OK) {
+        err = tf_why(why, "'%s' is a name; give an address, such as 127.0.0.1", endpoint.host);
+    }
+    if (err != TF_OK) {
+        (void)tf_usage("forward", "--listen: %s", why);
+    }
+    return err == TF_OK;
+}
+
+static int parse(forward *f, tf_options *o)
+{
+    bool ok = true;
+    for (int index; ok && (index = tf_options_next(o)) >= 0;) {
+        if (!tf_cli_common_option(&f->cli, o, &options[index], &ok)) {
+            ok = listen_value(f, o->value);
+        }
+    }
+    if (!ok || o->failed) {
+        return TF_EXIT_USAGE;
+    }
+    if (o->operand_count != 2) {
+        return tf_usage("forward", "needs a URI and a service: twofold forward twofold://NODEID@HOST:PORT SERVICE");
+    }
+    if (f->cli.json && !f->cli.stats && !tf_address_is_set(&f->address)) {
+        return tf_usage("forward", "--json needs --listen or --stats, since stdout carries the service's data");
+    }
+    f->service = o->operands[1];
+    return tf_channel_name_is_valid(tf_slice_str(f->service)) ? TF_EXIT_OK : tf_cli_bad_object_name("forward", f->service);
+}
+
+int tf_cmd_forward(int argc, char **argv)
+{
+    tf_options o;
+    forward f = {.cli = {.command = "forward"}, .bridges = {.ended = on_ended, .user = &f}, .code = -1};
+    tf_list_init(&f.bridges.list);
+    tf_options_init(&o, "forward", options, argc, argv);
+    int code = parse(&f, &o);
+    bool listens = tf_address_is_set(&f.address);
+    if (code == TF_EXIT_OK && !listens) {
+        code = take_stdio(&f);
+    }
+    if (code == TF_EXIT_OK) {
+        code = tf_cli_start(&f.cli, o.operands[0], NULL);
+    }
+    if (code == TF_EXIT_OK) {
+        f.bridges.base = tf_node_loop(f.cli.node);
+        code = watch_hangup(&f);
+    }
+    if (code == TF_EXIT_OK && listens) {
+        code = open_listener(&f);
+    }
+    if (code == TF_EXIT_OK) {
+        tf_streams_open(f.cli.node, NULL, TF_NEVER);
+        code = tf_streams_close(run(&f));
+    }
+    if (f.hangup != NULL) {
+        event_free(f.hangup);
+    }
+    tf_listener_free(f.listener);
+    tf_bridges_clear(&f.bridges);
+    tf_cli_end(&f.cli);
+    return code;
+}

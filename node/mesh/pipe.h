@@ -1,0 +1,46 @@
+/* The pipes of a node (PROTOCOL.md "Pipes"). pipe_public.h has the functions on one pipe. Run the hub after any of them.
+ *
+ * Input is buffered up to the credit that was granted, and only tf_pipe_consume renews credit. Two pipes are therefore
+ * spliced by writing the result of one's peek to the other and consuming what was written. Pure. Not thread-safe. */
+#ifndef TF_NODE_MESH_PIPE_H
+#define TF_NODE_MESH_PIPE_H
+
+#include "node/base/list.h"
+#include "node/base/refusal.h"
+#include "node/mesh/pipe_public.h"
+#include "node/rpc/rpc.h"
+
+typedef struct tf_pipes tf_pipes;
+
+/* Each user of pipes has its own list, so that none depends on another one pulling. */
+typedef struct tf_pipe_owner {
+    tf_list *ready; /* for tf_pipe_next_ready */
+    tf_pipe_handler handler;
+} tf_pipe_owner;
+
+/* Decides whether a peer may use a service, without side effects. TF_REFUSAL_NONE: it may, and *owner is set. */
+typedef tf_refusal tf_pipe_admit(void *ctx, const tf_conn *conn, tf_slice service, tf_pipe_owner *owner);
+
+TF_MUST_CHECK tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *admit, void *ctx);
+/* Frees the remaining pipes too. Call it before tf_hub_free. NULL is fine. */
+void tf_pipes_free(tf_pipes *pipes);
+/* Aborts the accepted pipes that `admit` now refuses permanently. */
+void tf_pipes_review(tf_pipes *pipes);
+/* Includes freed pipes that still have output. */
+size_t tf_pipes_count(const tf_pipes *pipes);
+
+typedef struct tf_pipe_request {
+    tf_node_id peer;
+    tf_conn *conn; /* NULL: wait for a connection that a client is bound to */
+    tf_slice service;
+    tf_pipe_owner owner;
+    tf_time patience; /* how long to wait for a connection, also if conn ends before it answers; 0: fail instead */
+    bool check_only;  /* only ask for permission: the pipe becomes DONE or FAILED */
+} tf_pipe_request;
+
+/* TF_ERR_USAGE: an invalid service name. TF_ERR_LIMIT_ITEMS, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_pipes_open(tf_pipes *pipes, tf_time now, const tf_pipe_request *request, tf_pipe **out);
+/* Takes a pipe that is new or has changed, for the caller to pass to *handler. NULL: there is none. */
+tf_pipe *tf_pipe_next_ready(tf_list *ready, tf_pipe_handler *handler);
+
+#endif

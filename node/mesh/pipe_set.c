@@ -1,0 +1,174 @@
+/* The pipes of a node, and the connections that they belong to. */
+#include "node/base/name.h"
+#include "node/mesh/pipe_internal.h"
+
+static void group_init(tf_pipe_group *group, tf_conn *conn)
+{
+    group->conn = conn;
+    tf_pipe_flight_init(&group->flight);
+    tf_list_init(&group->pipes);
+    tf_list_init(&group->due);
+    tf_list_init(&group->sending);
+}
+
+void tf_pipe_leave(tf_pipe *pipe)
+{
+    tf_pipe_release(pipe);
+    tf_list_remove(&pipe->in_due);
+    tf_list_remove(&pipe->in_group);
+    if (pipe->group != NULL) {
+        pipe->group->count--;
+        pipe->group->growth -= pipe->window - TF_PIPE_WINDOW;
+        pipe->group = NULL;
+    }
+}
+
+tf_err tf_pipe_join(tf_pipe *pipe, tf_conn *conn)
+{
+    tf_rpc *rpc = pipe->pipes->rpc;
+    if (conn != NULL && conn->pipes == NULL) {
+        conn->pipes = tf_alloc(rpc->mem, sizeof(*conn->pipes));
+        if (conn->pipes == NULL) {
+            return TF_ERR_NOMEM;
+        }
+        group_init(conn->pipes, conn);
+        tf_list_append(&pipe->pipes->groups, &conn->pipes->in_groups);
+    }
+    tf_pipe_group *group = conn != NULL ? conn->pipes : &pipe->pipes->waiting;
+    if (group->count == TF_PIPES_MAX) {
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    if (conn == NULL && pipe->give_up_at == 0) {
+        pipe->give_up_at = tf_time_add(rpc->now, pipe->patience);
+    }
+    tf_pipe_leave(pipe);
+    pipe->group = group;
+    group->count++;
+    tf_list_append(&group->pipes, &pipe->in_group);
+    tf_pipe_schedule(pipe);
+    return TF_OK;
+}
+
+static void disconnect(tf_pipe *pipe, tf_slice text)
+{
+    tf_pipe_leave(pipe);
+    tf_pipe_fail(pipe, tf_slice_str("disconnected"), text);
+    tf_pipe_finish(pipe);
+}
+
+static tf_err visit(tf_service *service, tf_conn *conn, bool *more)
+{
+    (void)more;
+    tf_list_node *head = &((tf_pipes *)(void *)service)->waiting.pipes.head;
+    for (tf_list_node *node = head->next; conn->client != NULL && node != head;) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
+        node = node->next;
+        if (tf_node_id_eq(&pipe->info.peer, tf_conn_peer(conn)) && tf_pipe_join(pipe, conn) != TF_OK) {
+            break; /* retried at the next visit */
+        }
+    }
+    return conn->pipes == NULL ? TF_OK : tf_pipe_group_send(conn->pipes);
+}
+
+static void detached(tf_service *service, tf_conn *conn)
+{
+    (void)service;
+    for (tf_list_node *node; (node = tf_list_first(&conn->pipes->pipes)) != NULL;) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
+        bool can_retry = pipe->info.state == TF_PIPE_OPENING && pipe->patience > 0; /* it has sent no data */
+        if (!can_retry || tf_pipe_join(pipe, NULL) != TF_OK) {
+            disconnect(pipe, tf_slice_str("the session with the peer has ended"));
+        }
+    }
+    tf_list_remove(&conn->pipes->in_groups);
+    tf_free(conn->rpc->mem, conn->pipes, sizeof(*conn->pipes));
+    conn->pipes = NULL;
+}
+
+static void tick(tf_service *service)
+{
+    tf_pipes *pipes = (tf_pipes *)(void *)service;
+    for (tf_list_node *node = pipes->waiting.pipes.head.next; node != &pipes->waiting.pipes.head;) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
+        node = node->next;
+        if (pipe->give_up_at <= pipes->rpc->now) {
+            disconnect(pipe, tf_slice_str("the peer could not be reached within the connect timeout"));
+        }
+    }
+}
+
+static tf_time deadline(const tf_service *service)
+{
+    const tf_list_node *head = &((const tf_pipes *)(const void *)service)->waiting.pipes.head;
+    tf_time first = TF_NEVER;
+    for (tf_list_node *node = head->next; node != head; node = node->next) {
+        first = tf_time_min(first, TF_CONTAINER(node, tf_pipe, in_group)->give_up_at);
+    }
+    return first;
+}
+
+tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *admit, void *ctx)
+{
+    tf_pipes *pipes = tf_alloc(rpc->mem, sizeof(*pipes));
+    if (pipes == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_service service = {.visit = visit, .detached = detached, .tick = tick, .deadline = deadline};
+    *pipes = (tf_pipes){.hooks = {service, tf_pipe_requested}, .rpc = rpc, .admit = admit, .ctx = ctx};
+    tf_list_init(&pipes->all);
+    tf_list_init(&pipes->groups);
+    group_init(&pipes->waiting, NULL);
+    tf_list_append(&rpc->clients, &pipes->hooks.service.in_clients);
+    rpc->pipes = &pipes->hooks;
+    *out = pipes;
+    return TF_OK;
+}
+
+void tf_pipes_free(tf_pipes *pipes)
+{
+    if (pipes == NULL) {
+        return;
+    }
+    for (tf_list_node *node; (node = tf_list_first(&pipes->groups)) != NULL;) {
+        detached(&pipes->hooks.service, TF_CONTAINER(node, tf_pipe_group, in_groups)->conn);
+    }
+    for (tf_list_node *node; (node = tf_list_first(&pipes->all)) != NULL;) {
+        tf_pipe_destroy(TF_CONTAINER(node, tf_pipe, in_all));
+    }
+    tf_list_remove(&pipes->hooks.service.in_clients);
+    pipes->rpc->pipes = NULL;
+    tf_free(pipes->rpc->mem, pipes, sizeof(*pipes));
+}
+
+void tf_pipes_review(tf_pipes *pipes)
+{
+    for (tf_list_node *node = pipes->all.head.next; node != &pipes->all.head; node = node->next) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_all);
+        tf_pipe_owner owner;
+        if (!pipe->accepted || pipe->group == NULL) {
+            continue;
+        }
+        tf_refusal refusal = pipes->admit(pipes->ctx, pipe->group->conn, pipe->info.service, &owner);
+        if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
+            tf_pipe_fail(pipe, tf_refusal_code(refusal), tf_slice_str("access to the service was withdrawn"));
+        }
+    }
+}
+
+size_t tf_pipes_count(const tf_pipes *pipes)
+{
+    return pipes->count;
+}
+
+tf_err tf_pipes_open(tf_pipes *pipes, tf_time now, const tf_pipe_request *request, tf_pipe **out)
+{
+    tf_pipe_request checked = *request;
+    if (!tf_channel_name_is_valid(request->service)) {
+        return TF_ERR_USAGE;
+    }
+    if (checked.conn != NULL && (checked.conn->failed || checked.conn->rpc == NULL)) {
+        checked.conn = NULL;
+    }
+    tf_hub_clock(pipes->rpc, now);
+    return tf_pipe_new(out, pipes, &checked);
+}

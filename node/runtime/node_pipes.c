@@ -1,0 +1,123 @@
+#include "node/runtime/node_pipes.h"
+
+#include "node/base/name.h"
+#include "node/runtime/peer_internal.h"
+
+static const tf_node_service *find_service(const tf_node_service *list, size_t count, tf_slice name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (tf_slice_eq(list[i].name, name)) {
+            return &list[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_allowed(const tf_node *node, const tf_hub_access *allow, const tf_node_id *id)
+{
+    bool allowed = allow->any || (allow->count == 0 && tf_node_is_pinned(node, id));
+    for (size_t i = 0; !allowed && i < allow->count; i++) {
+        allowed = tf_node_id_eq(&allow->keys[i], id);
+    }
+    return allowed;
+}
+
+static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_owner *owner)
+{
+    tf_node *node = ctx;
+    const tf_node_service *service = find_service(node->pipes.services, node->pipes.service_count, name);
+    if (service == NULL) {
+        return TF_REFUSAL_NOT_FOUND;
+    }
+    if (!is_allowed(node, &service->allow, tf_conn_peer(conn))) {
+        return TF_REFUSAL_FORBIDDEN;
+    }
+    *owner = (tf_pipe_owner){&node->pipes.ready, service->handler};
+    return node->draining ? TF_REFUSAL_DRAINING : TF_REFUSAL_NONE;
+}
+
+tf_err tf_node_pipes_init(tf_node *node)
+{
+    tf_list_init(&node->pipes.ready);
+    return tf_pipes_new(&node->pipes.core, node->rpc, admit, node);
+}
+
+void tf_node_pipes_free(tf_node *node)
+{
+    tf_pipes_free(node->pipes.core);
+    tf_free(node->mem, node->pipes.services, node->pipes.services_size);
+}
+
+void tf_node_pipes_dispatch(tf_node *node)
+{
+    tf_pipe_handler handler;
+    for (tf_pipe *pipe; (pipe = tf_pipe_next_ready(&node->pipes.ready, &handler)) != NULL;) {
+        handler.ready(handler.user, pipe);
+    }
+}
+
+static bool is_valid(const tf_node_service *service)
+{
+    return tf_slice_is_valid(service->name) && tf_channel_name_is_valid(service->name) && service->handler.ready != NULL &&
+           service->allow.count <= TF_PEERS_MAX && (service->allow.count == 0 || service->allow.keys != NULL);
+}
+
+static void *append(uint8_t **at, const void *bytes, size_t len)
+{
+    *at += len;
+    return len == 0 ? NULL : memcpy(*at - len, bytes, len);
+}
+
+tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size_t count)
+{
+    if (node == NULL || count > TF_SERVICES_MAX || (services == NULL && count > 0)) {
+        return TF_ERR_USAGE;
+    }
+    size_t size = (count + 1) * sizeof(*services);
+    for (size_t i = 0; i < count; i++) {
+        if (!is_valid(&services[i]) || find_service(services, i, services[i].name) != NULL) {
+            return TF_ERR_USAGE;
+        }
+        size += services[i].name.len + services[i].allow.count * sizeof(tf_node_id);
+    }
+    tf_node_service *copy = tf_alloc(node->mem, size);
+    if (copy == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    uint8_t *at = (uint8_t *)&copy[count];
+    for (size_t i = 0; i < count; i++) {
+        copy[i] = services[i];
+        copy[i].name.data = append(&at, services[i].name.data, services[i].name.len);
+        copy[i].allow.keys = append(&at, services[i].allow.keys, services[i].allow.count * sizeof(tf_node_id));
+    }
+    tf_free(node->mem, node->pipes.services, node->pipes.services_size);
+    node->pipes.services = copy;
+    node->pipes.service_count = count;
+    node->pipes.services_size = size;
+    tf_pipes_review(node->pipes.core);
+    return TF_OK;
+}
+
+static tf_err open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, bool check_only, tf_pipe **out)
+{
+    if (peer == NULL || !tf_slice_is_valid(service) || handler == NULL || handler->ready == NULL || out == NULL) {
+        return TF_ERR_USAGE;
+    }
+    tf_pipe_request request = {.peer = *tf_peer_id(peer),
+                               .conn = peer->connection != NULL ? peer->connection->conn : NULL,
+                               .service = service,
+                               .owner = {&peer->node->pipes.ready, *handler},
+                               .patience = peer->options.connect_timeout,
+                               .check_only = check_only};
+    return tf_pipes_open(peer->node->pipes.core, tf_edge_now(), &request, out);
+}
+
+tf_err tf_peer_open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out)
+{
+    return open_pipe(peer, service, handler, false, out);
+}
+
+tf_err tf_peer_check_service(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out)
+{
+    return open_pipe(peer, service, handler, true, out);
+}

@@ -1,0 +1,182 @@
+#include "node/tunnel/tcp_service.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <event2/event.h>
+
+#include "node/sys/resolve.h"
+#include "node/tunnel/bridge.h"
+
+struct tf_tcp_services {
+    tf_bridges bridges;
+    tf_list attempts;
+    tf_log *log;
+};
+
+/* A pipe whose server is not connected yet. */
+typedef struct attempt {
+    tf_list_node in_services;
+    tf_tcp_services *services;
+    tf_pipe *pipe;
+    tf_resolve *lookup;
+    struct event *connected;
+    tf_resolved found;
+    size_t tried;
+    int fd;
+} attempt;
+
+static void close_socket(attempt *a)
+{
+    if (a->connected != NULL) {
+        event_free(a->connected);
+        a->connected = NULL;
+    }
+    if (a->fd >= 0) {
+        (void)close(a->fd);
+        a->fd = -1;
+    }
+}
+
+static void attempt_free(attempt *a)
+{
+    close_socket(a);
+    tf_resolve_free(a->lookup);
+    tf_pipe_free(a->pipe);
+    tf_list_remove(&a->in_services);
+    free(a);
+}
+
+static void give_up(attempt *a, const char *why)
+{
+    char text[TF_WHY_MAX];
+    tf_pipe_info info = tf_pipe_get_info(a->pipe);
+    TF_LOG(a->services->log, TF_LOG_WARN, "service_unavailable", &(tf_log_peer){.id = info.peer},
+           tf_log_bytes("service", info.service), tf_log_str("why", why));
+    (void)snprintf(text, sizeof(text), "the relay cannot connect to the service: %s", why);
+    tf_pipe_abort(a->pipe, tf_slice_str("unavailable"), tf_slice_str(text));
+    a->pipe = NULL;
+    attempt_free(a);
+}
+
+/* The last descriptors are kept for the store, as in paths/listener.c. */
+static bool is_reserved(int fd)
+{
+    struct rlimit limit;
+    return getrlimit(RLIMIT_NOFILE, &limit) == 0 && (rlim_t)fd + TF_DESCRIPTORS_KEPT >= limit.rlim_cur &&
+           (rlim_t)fd >= limit.rlim_cur / 4 * 3;
+}
+
+static void on_connected(evutil_socket_t fd, short what, void *ctx);
+
+/* Returns 0 or an errno. */
+static int start_connect(attempt *a, const tf_address *address)
+{
+    static const struct timeval limit = {.tv_sec = TF_DIAL_LIMIT / TF_SECOND};
+    a->fd = socket(address->u.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (a->fd < 0 || is_reserved(a->fd)) {
+        return a->fd < 0 ? errno : EMFILE;
+    }
+    tf_socket_reset_on_close(a->fd, true);
+    if (connect(a->fd, &address->u.any, address->len) != 0 && errno != EINPROGRESS) {
+        return errno;
+    }
+    a->connected = event_new(a->services->bridges.base, a->fd, EV_WRITE, on_connected, a);
+    return a->connected != NULL && event_add(a->connected, &limit) == 0 ? 0 : ENOMEM;
+}
+
+static void try_next(attempt *a, const char *why)
+{
+    while (a->tried < a->found.count) {
+        close_socket(a);
+        int error = start_connect(a, &a->found.addresses[a->tried++]);
+        if (error == 0) {
+            return;
+        }
+        why = strerror(error);
+    }
+    give_up(a, why);
+}
+
+static void on_connected(evutil_socket_t fd, short what, void *ctx)
+{
+    attempt *a = ctx;
+    int error = ETIMEDOUT;
+    if ((what & EV_WRITE) != 0) {
+        (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof(error)});
+    }
+    if (error != 0) {
+        try_next(a, strerror(error));
+        return;
+    }
+    tf_bridge_start(&a->services->bridges, a->pipe, fd, fd);
+    a->pipe = NULL;
+    a->fd = -1;
+    attempt_free(a);
+}
+
+static void on_resolved(void *ctx, const tf_resolved *result)
+{
+    attempt *a = ctx;
+    if (result->complete) {
+        a->found = *result;
+        try_next(a, result->error);
+    }
+}
+
+static void on_ready(void *user, tf_pipe *pipe)
+{
+    tf_pipe_info info = tf_pipe_get_info(pipe);
+    if (info.state == TF_PIPE_FAILED && !info.input_ended) {
+        attempt_free(user);
+    }
+}
+
+void tf_tcp_services_connect(tf_tcp_services *services, tf_pipe *pipe, const tf_endpoint *server)
+{
+    tf_resolve_config resolver = {.base = services->bridges.base, .mem = tf_edge_mem()};
+    attempt *a = malloc(sizeof(*a));
+    if (a == NULL) {
+        tf_pipe_free(pipe);
+        return;
+    }
+    *a = (attempt){.services = services, .pipe = pipe, .fd = -1};
+    tf_list_append(&services->attempts, &a->in_services);
+    tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_ready, a});
+    if (tf_endpoint_literal(server, &a->found.addresses[0]) == TF_OK) {
+        a->found.count = 1;
+        try_next(a, "");
+    } else if (tf_resolve_start(&a->lookup, &resolver, server, on_resolved, a) != TF_OK) {
+        give_up(a, strerror(ENOMEM));
+    }
+}
+
+tf_err tf_tcp_services_new(tf_tcp_services **out, tf_node *node, tf_log *log)
+{
+    tf_tcp_services *services = malloc(sizeof(*services));
+    if (services == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *services = (tf_tcp_services){.bridges = {.base = tf_node_loop(node)}, .log = log};
+    tf_list_init(&services->bridges.list);
+    tf_list_init(&services->attempts);
+    *out = services;
+    return TF_OK;
+}
+
+void tf_tcp_services_free(tf_tcp_services *services)
+{
+    if (services == NULL) {
+        return;
+    }
+    for (tf_list_node *node = services->attempts.head.next; node != &services->attempts.head;) {
+        attempt *a = TF_CONTAINER(node, attempt, in_services);
+        node = node->next;
+        attempt_free(a);
+    }
+    tf_bridges_clear(&services->bridges);
+    free(services);
+}
