@@ -235,7 +235,8 @@ static int parse(forward *f, tf_options *o)
         return tf_usage("forward", "--json needs --listen or --stats, since stdout carries the service's data");
     }
     f->service = o->operands[1];
-    return tf_channel_name_is_valid(tf_slice_str(f->service)) ? TF_EXIT_OK : tf_cli_bad_object_name("forward", f->service);
+    return tf_channel_name_is_valid(tf_slice_str(f->service)) ? TF_EXIT_OK
+                                                              : tf_cli_bad_object_name("forward", f->service);
 }
 
 int tf_cmd_forward(int argc, char **argv)

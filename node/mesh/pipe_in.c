@@ -155,7 +155,8 @@ static tf_err on_input(tf_pipe *pipe, const arguments *args, bool is_end)
     if (pipe->owner.ready == NULL) { /* discarded but credited, so that two freed sides cannot block each other */
         return TF_OK;
     }
-    return tf_pipe_buffer_add(&pipe->input, pipe->pipes->rpc->mem, args->bytes) == args->bytes.len ? TF_OK : TF_ERR_NOMEM;
+    return tf_pipe_buffer_add(&pipe->input, pipe->pipes->rpc->mem, args->bytes) == args->bytes.len ? TF_OK
+                                                                                                   : TF_ERR_NOMEM;
 }
 
 static tf_err on_deliver(const tf_call *call, tf_object *object)

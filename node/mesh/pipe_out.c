@@ -4,6 +4,7 @@
 
 #define ENVELOPE 256u /* room in a message for everything but the bytes */
 #define CHUNK_MIN 1024u
+#define INTERACTIVE 512u /* output this small, such as a keystroke, does not wait for bulk data to be acked */
 #define GROWTH_SHARE 16u /* credit cannot be taken back, so one pipe gets only this fraction of what is left */
 
 static tf_time round_trip(const tf_conn *conn)
@@ -133,6 +134,10 @@ static tf_err send_control(tf_pipe *pipe)
         return send_abort(pipe);
     }
     tf_err err = pipe->info.input_ended ? TF_OK : send_credit(pipe);
+    const tf_pipe_flight *flight = &pipe->group->flight;
+    if (err == TF_OK && has_data(pipe) && pipe->output.len <= INTERACTIVE && flight->bytes < 2 * flight->budget) {
+        err = send_data(pipe, INTERACTIVE);
+    }
     if (has_data(pipe) && !tf_list_has(&pipe->in_sending)) {
         tf_list_append(&pipe->group->sending, &pipe->in_sending);
     }

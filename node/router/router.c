@@ -473,6 +473,13 @@ bool tf_router_has_events(const tf_router *r)
            r->refs.due != NULL || r->current != NULL || r->shown != NULL;
 }
 
+void tf_router_ack_soon(tf_router *r)
+{
+    if (r->turn != NULL) {
+        tf_session_oblige_ack(r->turn->session, TF_SESSION_ACK_DELAY);
+    }
+}
+
 tf_time tf_router_deadline(const tf_router *r)
 {
     return r->collect_at;

@@ -76,6 +76,8 @@ typedef struct tf_router_event {
 /* Slices and refs are valid until the next call of next_event. */
 bool tf_router_next_event(tf_router *router, tf_router_event *out);
 bool tf_router_has_events(const tf_router *router);
+/* Acks the message of the current turn, if there is one, within TF_SESSION_ACK_DELAY. */
+void tf_router_ack_soon(tf_router *router);
 
 /* When tick has something to do: dead cycles of promises are looked for once more when nothing was resolved for a while (D13).
  * TF_NEVER: nothing. After tick, events may be due. */

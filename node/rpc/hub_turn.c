@@ -100,7 +100,7 @@ static tf_err on_deliver(tf_rpc *rpc, tf_conn *conn, const tf_router_event *even
         return rpc->pipes->requested(&(tf_call){.rpc = rpc, .conn = conn, .event = event});
     }
     if (conn != NULL && conn->pipes != NULL && tf_slice_eq(event->method, tf_slice_str("data"))) {
-        tf_session_oblige_ack(conn->session, TF_SESSION_ACK_DELAY); /* paces the sender, even if its pipe is gone (N2) */
+        tf_router_ack_soon(rpc->router); /* paces the sender, even if its pipe is gone (N2) */
     }
     tf_object *object = tf_hub_object(rpc, event->local);
     if (object != NULL && (conn != NULL || object->kind->without_conn)) {

@@ -58,8 +58,9 @@ void tf_node_pipes_dispatch(tf_node *node)
 
 static bool is_valid(const tf_node_service *service)
 {
-    return tf_slice_is_valid(service->name) && tf_channel_name_is_valid(service->name) && service->handler.ready != NULL &&
-           service->allow.count <= TF_PEERS_MAX && (service->allow.count == 0 || service->allow.keys != NULL);
+    return tf_slice_is_valid(service->name) && tf_channel_name_is_valid(service->name) &&
+           service->handler.ready != NULL && service->allow.count <= TF_PEERS_MAX &&
+           (service->allow.count == 0 || service->allow.keys != NULL);
 }
 
 static void *append(uint8_t **at, const void *bytes, size_t len)

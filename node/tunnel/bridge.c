@@ -88,7 +88,8 @@ static int copy_in(bridge *b)
         if (len == 0) {
             b->in.ended = true;
             tf_pipe_end(b->pipe);
-        } else if (tf_pipe_write(b->pipe, tf_slice_of(bytes, (size_t)len), &written) != TF_OK || written < (size_t)len) {
+        } else if (tf_pipe_write(b->pipe, tf_slice_of(bytes, (size_t)len), &written) != TF_OK ||
+                   written < (size_t)len) {
             return ENOMEM;
         }
     }

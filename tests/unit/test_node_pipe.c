@@ -1,0 +1,146 @@
+/* Pipes against a peer that breaks the rules, at their limits, and through the public API. */
+#include "tests/support/pipe_pair.h"
+#include "tests/unit/library_world.h"
+
+#define OFFSET "a6 6f6666736574"
+#define ONE_BYTE "a5 6279746573 c401 78"
+
+static pipe_pair p;
+
+static tf_pipe_info info(size_t side)
+{
+    return tf_pipe_get_info(p.side[side].pipe);
+}
+
+static void put(tf_pipe *pipe, const char *text)
+{
+    size_t written = 0;
+    OK(tf_pipe_write(pipe, S(text), &written));
+    ck_assert_uint_eq(written, strlen(text));
+}
+
+START_TEST(n1_bad_messages_never_read_as_eof)
+{
+    static const struct {
+        const char *method, *args, *code;
+        tf_err failure;
+    } rows[] = {{"data", "82" OFFSET "01" ONE_BYTE, "hole", TF_OK},
+                {"end", "81" OFFSET "01", "hole", TF_OK},
+                {"abort", "c0", "aborted", TF_OK},
+                {"data", "82" OFFSET "cd8000" ONE_BYTE, "disconnected", TF_ERR_PEER_LIMIT},
+                {"data", "82" OFFSET "cfffffffffffffffff" ONE_BYTE, "disconnected", TF_ERR_PEER_LIMIT},
+                {"data", "81" OFFSET "00", "disconnected", TF_ERR_PEER_SYNTAX},
+                {"credit", "80", "disconnected", TF_ERR_PEER_SYNTAX}};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        uint8_t args[64];
+        pair_init(&p);
+        OK(pair_open(&p));
+        OK(pair_inject(&p, rows[i].method, tf_slice_of(args, tf_test_unhex(rows[i].args, args, sizeof(args)))));
+        pair_run(&p);
+        ck_assert_msg(tf_slice_eq(info(1).code, S(rows[i].code)) && !info(1).input_ended, "row %zu", i);
+        ck_assert_int_eq(p.side[1].conn->failure, rows[i].failure);
+        ck_assert(rows[i].failure != TF_OK || info(0).state == TF_PIPE_FAILED);
+        pair_free(&p);
+    }
+}
+END_TEST
+
+START_TEST(n1_data_waits_for_room_in_a_full_queue)
+{
+    pair_init(&p);
+    OK(pair_open(&p));
+    tf_err err = TF_OK;
+    for (int i = 0; i < 2; i++) { /* fills the link, then the session */
+        (void)tf_hub_run(p.side[0].hub, p.now, 1);
+        while ((err = pair_inject(&p, "other", S(""))) == TF_OK) {
+        }
+    }
+    ck_assert_int_eq(err, TF_ERR_AGAIN);
+    put(p.side[0].pipe, "kept");
+    tf_pipe_end(p.side[0].pipe);
+    pair_run(&p);
+    ck_assert(tf_slice_eq(tf_pipe_peek(p.side[1].pipe), S("kept")) && info(1).input_ended);
+    pair_free(&p);
+}
+END_TEST
+
+START_TEST(n2_unread_pipe_takes_only_its_credit)
+{
+    static const uint8_t bytes[5000];
+    size_t total = 0;
+    pair_init(&p);
+    OK(pair_open(&p));
+    for (size_t n; tf_pipe_write(p.side[0].pipe, tf_slice_of(bytes, sizeof(bytes)), &n) == TF_OK; total += n) {
+        pair_run(&p);
+    }
+    ck_assert_uint_eq(total, TF_PIPE_WINDOW + TF_PIPE_BUFFER);
+    pair_free(&p);
+}
+END_TEST
+
+START_TEST(n2_pipes_are_limited_at_both_ends)
+{
+    pair_init(&p);
+    for (size_t i = 0; i < TF_PIPES_MAX; i++) {
+        OK(pair_open(&p));
+    }
+    ck_assert_int_eq(pair_open(&p), TF_ERR_LIMIT_ITEMS);
+    tf_pipe_free(p.side[0].pipe);
+    pair_run(&p);
+    OK(pair_open(&p)); /* the other side has not freed its end */
+    ck_assert(tf_slice_eq(info(0).code, S("overloaded")));
+    pair_free(&p);
+}
+END_TEST
+
+static void reply(void *user, tf_pipe *pipe)
+{
+    if (tf_pipe_get_info(pipe).input_ended) {
+        ck_assert(tf_slice_eq(tf_pipe_peek(pipe), S("ping")));
+        ++*(int *)user;
+        put(pipe, "pong");
+        tf_pipe_end(pipe);
+        tf_pipe_free(pipe);
+    }
+}
+
+static void note_state(void *user, tf_pipe *pipe)
+{
+    *(tf_pipe_state *)user = tf_pipe_get_info(pipe).state;
+}
+
+START_TEST(n12_library_pipe_opens_before_the_connection)
+{
+    int served = 0;
+    tf_node_event event;
+    tf_pipe *pipe = NULL;
+    tf_pipe_state state = TF_PIPE_OPENING;
+    tf_node_service service = {S("s"), {.any = true}, {reply, &served}};
+    OK(tf_node_set_services(start(HOST, (tf_node_config){.accept_any = true}), &service, 1));
+    ck_assert_int_eq(tf_node_set_services(nodes[HOST], (tf_node_service[]){service, service}, 2), TF_ERR_USAGE);
+    start(GUEST, (tf_node_config){0});
+    tf_peer *peer = dial_host(NULL);
+    ck_assert_int_eq(tf_peer_open_pipe(peer, S("s"), NULL, &pipe), TF_ERR_USAGE);
+    OK(tf_peer_open_pipe(peer, S("s"), &(tf_pipe_handler){note_state, &state}, &pipe));
+    put(pipe, "ping");
+    tf_pipe_end(pipe);
+    while (state < TF_PIPE_DONE) {
+        turn();
+        while (tf_node_next_event(nodes[HOST], &event) || tf_node_next_event(nodes[GUEST], &event)) {
+        }
+    }
+    ck_assert(state == TF_PIPE_DONE && served == 1 && tf_slice_eq(tf_pipe_peek(pipe), S("pong")));
+    finish();
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {n1_bad_messages_never_read_as_eof,
+                                  n1_data_waits_for_room_in_a_full_queue,
+                                  n2_unread_pipe_takes_only_its_credit,
+                                  n2_pipes_are_limited_at_both_ends,
+                                  n12_library_pipe_opens_before_the_connection,
+                                  NULL};
+    return tf_test_run_waiting("node/pipe", tests);
+}
