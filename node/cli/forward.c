@@ -202,7 +202,7 @@ static int run(forward *f)
 
 static bool listen_value(forward *f, const char *value)
 {
-    tf_endpoint endpoint;
+    tf_endpoint endpoint = {0};
     char why[TF_WHY_MAX];
     tf_err err = tf_address_is_set(&f->address) ? tf_why(why, "may be given only once")
                                                 : tf_endpoint_parse(&endpoint, tf_slice_str(value), true, why);

@@ -13,8 +13,10 @@
 /* The pipes of one connection. It exists from the first pipe until the connection ends. */
 typedef struct tf_pipe_group {
     tf_pipe_flight flight;
+    tf_time pace_at; /* no bulk data before this time */
     tf_conn *conn;
     tf_list_node in_groups;
+    tf_list_node in_paced;
     tf_list pipes;
     tf_list due;     /* may have a message other than data to send */
     tf_list sending; /* have data and credit; served round-robin */
@@ -29,6 +31,7 @@ struct tf_pipes {
     void *ctx;
     tf_list all;
     tf_list groups;
+    tf_list paced;         /* groups that wait for their pace_at */
     tf_pipe_group waiting; /* those without a connection yet */
     size_t count;
 };

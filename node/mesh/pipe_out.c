@@ -4,6 +4,7 @@
 
 #define ENVELOPE 256u /* room in a message for everything but the bytes */
 #define CHUNK_MIN 1024u
+#define BURST (5 * TF_MS)
 #define INTERACTIVE 512u /* output this small, such as a keystroke, does not wait for bulk data to be acked */
 #define GROWTH_SHARE 16u /* credit cannot be taken back, so one pipe gets only this fraction of what is left */
 
@@ -189,16 +190,33 @@ static size_t flight_limit(const tf_pipe_group *group)
                        others > group->flight.budget ? others : group->flight.budget);
 }
 
+/* Spreads the limit over a round trip. Unpaced TCP would send it in one burst after a late ack, and lose part of it. */
+static tf_err send_paced(tf_pipe *pipe, size_t limit)
+{
+    tf_pipe_group *group = pipe->group;
+    tf_time now = pipe->pipes->rpc->now;
+    uint64_t before = pipe->sent;
+    tf_err err = send_data(pipe, CHUNK_MIN + limit / 8);
+    tf_time rtt = tf_time_min(group->flight.base, round_trip(group->conn));
+    group->pace_at = tf_time_max(group->pace_at, now - tf_time_min(now, BURST)) + (pipe->sent - before) * rtt / limit;
+    return err;
+}
+
 tf_err tf_pipe_group_send(tf_pipe_group *group)
 {
     const tf_conn *conn = group->conn;
     tf_pipe_flight *flight = &group->flight;
     tf_pipe_flight_acked(flight, conn->rpc->now, tf_session_peer_processed(conn->session), round_trip(conn));
+    tf_list_remove(&group->in_paced);
     tf_err err = send_due(group);
     size_t limit = tf_list_is_empty(&group->sending) ? 0 : flight_limit(group);
     while (err == TF_OK && !tf_list_is_empty(&group->sending) && flight->bytes < limit) {
         tf_pipe *pipe = TF_CONTAINER(group->sending.head.next, tf_pipe, in_sending);
-        err = has_data(pipe) ? send_data(pipe, CHUNK_MIN + limit / 8) : TF_OK;
+        if (group->pace_at > conn->rpc->now) {
+            tf_list_append(&pipe->pipes->paced, &group->in_paced);
+            break;
+        }
+        err = has_data(pipe) ? send_paced(pipe, limit) : TF_OK;
         tf_list_remove(&pipe->in_sending);
         if (has_data(pipe)) {
             tf_list_append(&group->sending, &pipe->in_sending);

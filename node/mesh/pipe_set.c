@@ -70,24 +70,36 @@ static tf_err visit(tf_service *service, tf_conn *conn, bool *more)
     return conn->pipes == NULL ? TF_OK : tf_pipe_group_send(conn->pipes);
 }
 
-static void detached(tf_service *service, tf_conn *conn)
+static void group_free(tf_pipe_group *group)
 {
-    (void)service;
-    for (tf_list_node *node; (node = tf_list_first(&conn->pipes->pipes)) != NULL;) {
+    for (tf_list_node *node; (node = tf_list_first(&group->pipes)) != NULL;) {
         tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
         bool can_retry = pipe->info.state == TF_PIPE_OPENING && pipe->patience > 0; /* it has sent no data */
         if (!can_retry || tf_pipe_join(pipe, NULL) != TF_OK) {
             disconnect(pipe, tf_slice_str("the session with the peer has ended"));
         }
     }
-    tf_list_remove(&conn->pipes->in_groups);
-    tf_free(conn->rpc->mem, conn->pipes, sizeof(*conn->pipes));
-    conn->pipes = NULL;
+    tf_list_remove(&group->in_groups);
+    tf_list_remove(&group->in_paced);
+    group->conn->pipes = NULL;
+    tf_free(group->conn->rpc->mem, group, sizeof(*group));
+}
+
+static void detached(tf_service *service, tf_conn *conn)
+{
+    (void)service;
+    group_free(conn->pipes);
 }
 
 static void tick(tf_service *service)
 {
     tf_pipes *pipes = (tf_pipes *)(void *)service;
+    for (tf_list_node *node = pipes->paced.head.next; node != &pipes->paced.head; node = node->next) {
+        tf_pipe_group *group = TF_CONTAINER(node, tf_pipe_group, in_paced);
+        if (group->pace_at <= pipes->rpc->now) {
+            tf_hub_wake(group->conn);
+        }
+    }
     for (tf_list_node *node = pipes->waiting.pipes.head.next; node != &pipes->waiting.pipes.head;) {
         tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
         node = node->next;
@@ -99,10 +111,14 @@ static void tick(tf_service *service)
 
 static tf_time deadline(const tf_service *service)
 {
-    const tf_list_node *head = &((const tf_pipes *)(const void *)service)->waiting.pipes.head;
+    const tf_pipes *pipes = (const tf_pipes *)(const void *)service;
+    const tf_list_node *head = &pipes->waiting.pipes.head;
     tf_time first = TF_NEVER;
     for (tf_list_node *node = head->next; node != head; node = node->next) {
         first = tf_time_min(first, TF_CONTAINER(node, tf_pipe, in_group)->give_up_at);
+    }
+    for (tf_list_node *node = pipes->paced.head.next; node != &pipes->paced.head; node = node->next) {
+        first = tf_time_min(first, TF_CONTAINER(node, tf_pipe_group, in_paced)->pace_at);
     }
     return first;
 }
@@ -117,6 +133,7 @@ tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *admit, void *ctx
     *pipes = (tf_pipes){.hooks = {service, tf_pipe_requested}, .rpc = rpc, .admit = admit, .ctx = ctx};
     tf_list_init(&pipes->all);
     tf_list_init(&pipes->groups);
+    tf_list_init(&pipes->paced);
     group_init(&pipes->waiting, NULL);
     tf_list_append(&rpc->clients, &pipes->hooks.service.in_clients);
     rpc->pipes = &pipes->hooks;
@@ -130,7 +147,7 @@ void tf_pipes_free(tf_pipes *pipes)
         return;
     }
     for (tf_list_node *node; (node = tf_list_first(&pipes->groups)) != NULL;) {
-        detached(&pipes->hooks.service, TF_CONTAINER(node, tf_pipe_group, in_groups)->conn);
+        group_free(TF_CONTAINER(node, tf_pipe_group, in_groups));
     }
     for (tf_list_node *node; (node = tf_list_first(&pipes->all)) != NULL;) {
         tf_pipe_destroy(TF_CONTAINER(node, tf_pipe, in_all));

@@ -15,7 +15,7 @@ struct tf_conn {
     tf_rpc *rpc; /* NULL: not attached */
     bool failed;
     bool has_rival;
-    struct tf_pipe_group *pipes; /* NULL: it has had none */
+    struct tf_pipe_group *pipes;
     tf_service *client; /* who uses the peer here, or NULL */
     void *served;       /* the server's state for this connection */
     tf_route via;       /* of the message in work */
@@ -40,7 +40,7 @@ struct tf_rpc {
 
     tf_time now;
     tf_router *router;
-    tf_pipe_service *pipes; /* optional */
+    tf_pipe_service *pipes;
     tf_map objects;  /* local -> tf_object */
     tf_map requests; /* promise -> tf_awaited, of all clients */
     tf_map watches;  /* local -> tf_watch, chained */
