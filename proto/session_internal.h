@@ -130,8 +130,6 @@ typedef struct tf_judgement {
 /* -- session.c -- */
 
 void tf_session_clock(tf_session *s, tf_time now);
-/* The message of this turn must be acked within `delay` (D10). */
-void tf_session_oblige_ack(tf_session *s, tf_time delay);
 /* Something is to be announced or dropped. */
 void tf_session_mark_due(tf_session *s);
 /* A message was encoded. */

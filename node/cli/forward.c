@@ -202,7 +202,7 @@ static int run(forward *f)
 
 static bool listen_value(forward *f, const char *value)
 {
-    tf_endpoint endpoint;
+    tf_endpoint endpoint = {0};
     char why[TF_WHY_MAX];
     tf_err err = tf_address_is_set(&f->address) ? tf_why(why, "may be given only once")
                                                 : tf_endpoint_parse(&endpoint, tf_slice_str(value), true, why);
@@ -235,7 +235,8 @@ static int parse(forward *f, tf_options *o)
         return tf_usage("forward", "--json needs --listen or --stats, since stdout carries the service's data");
     }
     f->service = o->operands[1];
-    return tf_channel_name_is_valid(tf_slice_str(f->service)) ? TF_EXIT_OK : tf_cli_bad_object_name("forward", f->service);
+    return tf_channel_name_is_valid(tf_slice_str(f->service)) ? TF_EXIT_OK
+                                                              : tf_cli_bad_object_name("forward", f->service);
 }
 
 int tf_cmd_forward(int argc, char **argv)
