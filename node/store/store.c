@@ -21,6 +21,25 @@ uint64_t tf_stored_bytes(const tf_stored *message)
     return (uint64_t)message->client_id.len + message->meta.len + message->body.len;
 }
 
+void tf_store_cursor_restart(tf_store_cursor *cursor, const tf_store_op *create)
+{
+    cursor->channel = create->channel;
+    cursor->epoch = ~create->epoch;
+    cursor->next = 1;
+}
+
+bool tf_store_is_gone(const tf_gaps *gaps, uint64_t first, uint64_t seq, tf_stored *out)
+{
+    const tf_store_gap *gap = seq < first ? NULL : tf_gaps_find(gaps, seq);
+    out->seq = gap != NULL ? gap->last + 1 : first;
+    return seq < first || gap != NULL;
+}
+
+bool tf_store_is_mirror(const tf_store_channel *channel)
+{
+    return channel->keys_since_ms == TF_STORE_NO_KEYS && !channel->closed;
+}
+
 bool tf_store_op_deletes(tf_store_op_kind kind)
 {
     return kind == TF_STORE_TRIM || kind == TF_STORE_FORGET || kind == TF_STORE_DELETE;

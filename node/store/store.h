@@ -9,11 +9,13 @@
 #define TF_NODE_STORE_STORE_H
 
 #include "node/base/refusal.h"
+#include "node/store/gaps.h"
 #include "node/store/public.h"
 #include "proto/limits.h"
 #include "proto/types.h"
 
-/* One stored message. seq is dense from 1 per channel; timestamps of a channel never decrease. */
+/* One stored message. seq is dense from 1 per channel, except for the gaps of a mirror;
+ * timestamps of a channel never decrease. */
 typedef struct tf_stored {
     uint64_t seq;
     uint64_t epoch; /* the numbering in which it got its seq: the two together are its id (tf_stored_id) */
@@ -38,6 +40,9 @@ typedef struct tf_store_key {
 /* Numbers of channels go from 1 and are below it: what is on a disk and says another is damaged. */
 #define TF_STORE_NUMBER_END ((uint64_t)1 << 48)
 
+/* The keys_since_ms of a mirror, which keeps no keys because its home de-duplicates (N8). */
+#define TF_STORE_NO_KEYS (INT64_MAX - 1)
+
 #define TF_STORE_TIMELINE_MAX 1024u /* bytes */
 #define TF_STORE_SEQ_LATER 0u       /* from find_time and find_bytes: not known yet */
 
@@ -53,6 +58,7 @@ typedef struct tf_store_channel {
     tf_slice name; /* valid until the next call on the store */
     tf_slice timeline; /* the last one that an append carried; valid like the name */
     uint64_t appended; /* like `bytes`, but including trimmed messages */
+    tf_gaps gaps;      /* borrowed like the name */
 } tf_store_channel;
 
 /* An estimate of a channel's stored keys. */
@@ -93,6 +99,12 @@ typedef struct tf_store_op {
     tf_stored message;  /* APPEND, complete: the hub gives seq, epoch and timestamp */
     tf_slice timeline;  /* APPEND: unless empty, replaces the channel's timeline, which only the hub interprets */
     tf_store_cursor cursor; /* CURSOR */
+    /* CREATE, unless 0: the channel that has the name now. In the same step it is closed and renamed to `archive`, and
+     * its cursors pass to the new channel (tf_store_cursor_restart). No other op of the group names it. */
+    uint64_t replaces;
+    tf_slice archive;
+    tf_skip skip;   /* APPEND to a mirror, unless NONE: a gap from `seq` to message.seq in place of a message */
+    bool is_mirror; /* CREATE */
 } tf_store_op;
 
 /* Belongs to the hub; it and all its slices stay valid until it is completed. */
@@ -109,7 +121,7 @@ typedef enum tf_store_event_type {
 typedef enum tf_store_presence {
     TF_STORE_HERE,
     TF_STORE_LATER,  /* being fetched: ask again after TF_STORE_READ_READY */
-    TF_STORE_GONE,   /* trimmed; out->seq: the next one that is kept, or head + 1 */
+    TF_STORE_GONE,   /* trimmed, or in a gap; out->seq: the first seq after that range */
     TF_STORE_DAMAGED /* its bytes are damaged; out->seq: the next one that is not, or head + 1 */
 } tf_store_presence;
 
@@ -174,6 +186,12 @@ uint64_t tf_store_digest(tf_slice body);
 size_t tf_stored_id(uint64_t epoch, uint64_t seq, uint8_t out[TF_ACTIVITY_ID_MAX]);
 /* What a message counts for in tf_store_channel.bytes. */
 uint64_t tf_stored_bytes(const tf_stored *message);
+/* Moves a cursor to the start of the channel that `create` makes, under another epoch so that its owner is told. */
+void tf_store_cursor_restart(tf_store_cursor *cursor, const tf_store_op *create);
+/* True if seq is below `first` or in a gap; then sets out->seq as for TF_STORE_GONE. */
+bool tf_store_is_gone(const tf_gaps *gaps, uint64_t first, uint64_t seq, tf_stored *out);
+/* The archive of a mirror is closed, and is not a mirror. */
+bool tf_store_is_mirror(const tf_store_channel *channel);
 /* True for the ops that remove messages or keys. */
 bool tf_store_op_deletes(tf_store_op_kind kind);
 /* Makes a store's copy of a timeline able to hold `len` bytes, keeping its content. False: out of memory. */

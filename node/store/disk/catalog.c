@@ -18,6 +18,7 @@ static void free_channel(const tf_mem *mem, tf_catalog_channel *channel)
     }
     tf_free(mem, channel->tail, channel->tail_capacity * sizeof(*channel->tail));
     tf_free(mem, channel->timeline.bytes, channel->timeline.capacity);
+    tf_gaps_clear(&channel->state.gaps, mem);
     tf_free(mem, channel, sizeof(*channel));
 }
 
@@ -104,16 +105,18 @@ void tf_tail_read(const tf_tail_entry *entry, tf_stored *out)
 
 uint64_t tf_catalog_tail_first(const tf_catalog_channel *channel)
 {
-    return channel->state.head + 1 - channel->tail_count;
+    const tf_gaps *gaps = &channel->state.gaps;
+    return tf_gaps_seq(gaps, channel->state.head + 1 - gaps->skipped - channel->tail_count);
 }
 
 const tf_tail_entry *tf_catalog_tail(const tf_catalog_channel *channel, uint64_t seq)
 {
     uint64_t first = tf_catalog_tail_first(channel);
-    if (seq < first || seq > channel->state.head) {
+    const tf_gaps *gaps = &channel->state.gaps;
+    if (seq < first || seq > channel->state.head || tf_gaps_find(gaps, seq) != NULL) {
         return NULL;
     }
-    size_t at = channel->tail_start + (size_t)(seq - first);
+    size_t at = channel->tail_start + (size_t)(tf_gaps_rank(gaps, seq) - tf_gaps_rank(gaps, first));
     return channel->tail[at & (channel->tail_capacity - 1)];
 }
 
@@ -328,32 +331,88 @@ static tf_err apply_append(tf_catalog *catalog, tf_tail_entry *entry, const tf_s
     return TF_OK;
 }
 
+static void archive(tf_catalog *catalog, tf_catalog_channel *old, tf_catalog_channel *channel, const tf_store_op *op)
+{
+    tf_chain_remove(&catalog->names, hash_name(catalog, old->state.name), &old->same_hash);
+    old->state.name = tf_slice_of(memcpy(old->name, op->archive.data, op->archive.len), op->archive.len);
+    old->state.closed = true;
+    tf_err err = tf_chain_add(&catalog->names, hash_name(catalog, op->archive), &old->same_hash);
+    TF_ASSERT(err == TF_OK); /* the new channel did not need its reserved place */
+    channel->cursors = old->cursors;
+    channel->cursor_count = old->cursor_count;
+    old->cursors = NULL;
+    old->cursor_count = 0;
+    for (tf_catalog_cursor *cursor = channel->cursors; cursor != NULL; cursor = cursor->next) {
+        tf_store_cursor_restart(&cursor->position, op);
+    }
+}
+
 static tf_err apply_create(tf_catalog *catalog, const tf_store_op *op)
 {
     tf_catalog_channel *channel = NULL;
+    tf_catalog_channel *old = tf_catalog_by_name(catalog, op->name);
     tf_store_channel state = {.number = op->channel, .epoch = op->epoch, .first = 1, .name = op->name};
-    return tf_catalog_add(catalog, &state, &channel);
+    state.keys_since_ms = op->is_mirror ? TF_STORE_NO_KEYS : 0;
+    tf_err err = tf_catalog_add(catalog, &state, &channel);
+    if (err == TF_OK && old != NULL) {
+        archive(catalog, old, channel, op);
+    }
+    return err;
 }
 
 static void apply_trim(tf_catalog *catalog, tf_catalog_channel *channel, uint64_t seq)
 {
+    tf_gaps *gaps = &channel->state.gaps;
     uint64_t end = channel->state.head + 1;
     uint64_t to = seq < end ? seq : end;
     if (to > channel->state.first) {
-        catalog->messages -= to - channel->state.first;
+        catalog->messages -= tf_gaps_rank(gaps, to) - tf_gaps_rank(gaps, channel->state.first);
         channel->state.first = to;
+        tf_gaps_trim(gaps, to);
     }
+}
+
+tf_err tf_catalog_add_gap(tf_catalog *catalog, tf_catalog_channel *channel, tf_store_gap gap)
+{
+    if (!tf_gaps_reserve(&channel->state.gaps, catalog->mem, 1)) {
+        return TF_ERR_NOMEM;
+    }
+    tf_gaps_add(&channel->state.gaps, gap);
+    catalog->messages -= gap.last + 1 - gap.first;
+    return TF_OK;
+}
+
+/* The gap also covers messages just before it that the log has lost. */
+static tf_err apply_gap(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op)
+{
+    tf_store_gap gap = {.first = channel->state.head + 1, .last = op->message.seq};
+    gap.reason = op->seq > gap.first ? TF_SKIP_DAMAGED : op->skip;
+    tf_err err = tf_catalog_add_gap(catalog, channel, gap);
+    if (err != TF_OK) {
+        return err;
+    }
+    catalog->messages += gap.last - channel->state.head;
+    channel->state.head = gap.last;
+    if (op->skip == TF_SKIP_TRIMMED && channel->state.first == gap.first) {
+        apply_trim(catalog, channel, gap.last + 1);
+    }
+    return TF_OK;
 }
 
 static tf_err apply_op(tf_catalog *catalog, tf_tail_entry *entry, const tf_store_op *op)
 {
     tf_catalog_channel *channel = tf_catalog_by_number(catalog, op->channel);
+    if (op->skip != TF_SKIP_NONE) {
+        entry->is_void = channel == NULL || op->message.seq <= channel->state.head;
+        return entry->is_void ? TF_OK : apply_gap(catalog, channel, op);
+    }
     if (op->kind == TF_STORE_APPEND) {
         return apply_append(catalog, entry, op);
     }
     if (op->kind == TF_STORE_CREATE) {
         entry->is_void = channel != NULL || op->channel == 0 || op->channel >= TF_STORE_NUMBER_END ||
-                         tf_catalog_by_name(catalog, op->name) != NULL;
+                         tf_catalog_by_name(catalog, op->name) != tf_catalog_by_number(catalog, op->replaces) ||
+                         (op->replaces != 0 && tf_catalog_by_name(catalog, op->archive) != NULL);
         return entry->is_void ? TF_OK : apply_create(catalog, op);
     }
     entry->is_void = channel == NULL;

@@ -55,7 +55,7 @@ typedef struct tf_catalog_channel {
     size_t tail_capacity; /* a power of two, or 0 */
     size_t tail_start;
     size_t reserved;   /* appends that are to come */
-    size_t tail_count; /* head - tail_count + 1 is the first seq that is in the tail */
+    size_t tail_count; /* the newest seqs that are not in a gap */
     size_t recent;     /* the place of the last block that was read from the index (disk_read.c) */
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } tf_catalog_channel;
@@ -116,6 +116,9 @@ tf_err tf_catalog_find(const tf_catalog *catalog, const tf_catalog_channel *chan
 tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name);
 /* Sets it, or deletes it (next 0). TF_ERR_NOMEM, LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor);
+
+/* Records a gap above the others and not above the head. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_catalog_add_gap(tf_catalog *catalog, tf_catalog_channel *channel, tf_store_gap gap);
 
 /* Remembers that a range is lost; what is known already is not doubled. */
 void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage);

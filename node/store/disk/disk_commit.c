@@ -33,6 +33,7 @@ static tf_refusal admit_append(tf_disk_store *store, const tf_store_op *op)
         return TF_REFUSAL_INTERNAL;
     }
     if (channel->refused_in == store->groups || tf_catalog_reserve(&store->catalog, channel) != TF_OK ||
+        (op->skip != TF_SKIP_NONE && !tf_gaps_reserve(&channel->state.gaps, store->config.mem, channel->reserved)) ||
         !tf_store_timeline_reserve(&channel->timeline, store->config.mem, op->timeline.len)) {
         channel->refused_in = store->groups;
         return TF_REFUSAL_STORE_FULL;
@@ -134,7 +135,7 @@ static void learn_keys(tf_disk_store *store, const tf_tail_block *block)
     for (size_t i = 0; i < block->count; i++) {
         const tf_tail_entry *entry = &block->entries[i];
         tf_stored message;
-        if (entry->is_message) {
+        if (entry->is_message && entry->channel->state.keys_since_ms != TF_STORE_NO_KEYS) {
             tf_tail_read(entry, &message);
             tf_disk_filter_add(store, &(tf_db_key){entry->channel->state.number, message.origin, message.client_id});
             (void)tf_map_remove(&store->lookups.by_hash, entry->hash); /* an earlier answer no longer holds */

@@ -175,7 +175,8 @@ tf_err tf_disk_find(void *ctx, uint64_t number, const tf_node_id *origin, tf_sli
 static bool is_older(const tf_catalog_channel *channel, uint64_t seq, int64_t timestamp_ms)
 {
     tf_stored stored;
-    for (; seq <= channel->state.head; seq++) {
+    const tf_gaps *gaps = &channel->state.gaps;
+    for (; seq <= channel->state.head; seq = tf_gaps_seq(gaps, tf_gaps_rank(gaps, seq + 1))) {
         const tf_tail_entry *entry = tf_catalog_tail(channel, seq);
         if (entry != NULL) {
             tf_tail_read(entry, &stored);
@@ -209,6 +210,10 @@ tf_err tf_disk_key_usage(void *ctx, uint64_t number, tf_store_key_usage *out)
     tf_err err = look_up(ctx, channel, &q, &lookup);
     if (lookup == NULL) {
         return err;
+    }
+    if (channel->state.keys_since_ms == TF_STORE_NO_KEYS) {
+        *out = (tf_store_key_usage){0};
+        return TF_OK;
     }
     uint64_t forgotten = tail_time(channel, channel->state.keys_since_ms) - 1;
     uint64_t unapplied = channel->state.head - (lookup->seq > forgotten ? lookup->seq : forgotten);
@@ -272,6 +277,8 @@ uint64_t tf_disk_find_bytes(void *ctx, uint64_t number, uint64_t bytes)
             break;
         }
         bytes -= tf_stored_bytes(&stored);
+        const tf_store_gap *gap = tf_gaps_find(&channel->state.gaps, seq - 1);
+        seq = gap != NULL ? gap->first + 1 : seq;
     }
-    return seq;
+    return seq > channel->state.first ? seq : channel->state.first;
 }

@@ -63,6 +63,20 @@ static tf_err load_cursors(tf_disk_store *store, uint64_t channel)
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
+static tf_err load_gaps(tf_disk_store *store, tf_catalog_channel *channel)
+{
+    tf_store_gap gap = {0};
+    tf_err err = TF_OK;
+    for (uint64_t after = channel->state.first - 1; err == TF_OK; after = gap.last) {
+        err = tf_db_gap_next(store->apply_db, channel->state.number, after, &gap);
+        if (err == TF_OK && gap.last <= channel->state.head) {
+            gap.first = gap.first > after ? gap.first : after + 1;
+            err = tf_catalog_add_gap(&store->catalog, channel, gap);
+        }
+    }
+    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
+}
+
 static tf_err load_holes(tf_disk_store *store, uint64_t channel)
 {
     uint64_t position = 0;
@@ -84,6 +98,9 @@ tf_err tf_disk_load_channels(tf_disk_store *store)
         err = tf_catalog_add(&store->catalog, &state, &channel);
         if (err == TF_OK) {
             err = load_cursors(store, state.number);
+        }
+        if (err == TF_OK && state.keys_since_ms == TF_STORE_NO_KEYS) {
+            err = load_gaps(store, channel);
         }
         if (err == TF_OK) {
             err = load_holes(store, state.number);
@@ -153,7 +170,7 @@ static void suspect_all(tf_disk_store *store)
 {
     for (size_t i = 0; i < store->catalog.channels.count; i++) {
         tf_catalog_channel *channel = store->catalog.channels.items[i].value;
-        channel->is_suspect = true;
+        channel->is_suspect = !tf_store_is_mirror(&channel->state); /* a mirror fetches its end again */
     }
 }
 

@@ -218,8 +218,7 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
     tf_disk_store *store = ctx;
     tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, number);
     TF_ASSERT(channel != NULL && seq >= 1 && seq <= channel->state.head);
-    if (seq < channel->state.first) {
-        out->seq = channel->state.first;
+    if (tf_store_is_gone(&channel->state.gaps, channel->state.first, seq, out)) {
         return TF_STORE_GONE;
     }
     const tf_tail_entry *entry = tf_catalog_tail(channel, seq);

@@ -111,6 +111,8 @@ TF_MUST_CHECK tf_err tf_db_find_bytes(tf_db *db, uint64_t channel, uint64_t byte
 /* The next range between the oldest kept message and head that is not there, at or after *position (starts at 0, is
  * moved behind it). TF_ERR_CLOSED: no more. */
 TF_MUST_CHECK tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_damage *out);
+/* The first gap of a mirror that ends above `after`. TF_ERR_CLOSED: there is none. */
+TF_MUST_CHECK tf_err tf_db_gap_next(tf_db *db, uint64_t channel, uint64_t after, tf_store_gap *out);
 
 /* TF_ERR_CLOSED: there is none. The name in *out is valid until the next call. */
 TF_MUST_CHECK tf_err tf_db_cursor_find(tf_db *db, uint64_t channel, const tf_node_id *owner, tf_slice name,

@@ -53,10 +53,20 @@ static tf_err set_channel(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t
     return change(db, stmt);
 }
 
+static tf_err archive(tf_db *db, const tf_store_op *op)
+{
+    tf_store_cursor moved;
+    tf_store_cursor_restart(&moved, op);
+    tf_db_args cursors = TF_DB_ARGS(op->replaces, moved.channel, moved.epoch, moved.next);
+    tf_err err = tf_db_change(db, TF_DB_CHANNEL_ARCHIVE, (tf_db_args){{op->replaces}, op->archive});
+    return err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_CURSORS_MOVE, cursors) : err;
+}
+
 static tf_err create(tf_db *db, const tf_store_op *op)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_PUT, &stmt);
+    tf_err err = op->replaces != 0 ? archive(db, op) : TF_OK;
+    err = err == TF_OK ? tf_db_use(db, TF_DB_CHANNEL_PUT, &stmt) : err;
     if (err != TF_OK) {
         return err;
     }
@@ -64,6 +74,9 @@ static tf_err create(tf_db *db, const tf_store_op *op)
     tf_db_bind_bytes(stmt, 2, op->name);
     tf_db_bind_u64(stmt, 3, op->epoch);
     err = tf_db_exec(db, stmt);
+    if (err == TF_OK && op->is_mirror) {
+        err = set_channel(db, TF_DB_CHANNEL_FORGET, op->channel, TF_STORE_NO_KEYS);
+    }
     return err == TF_OK ? tf_db_change(db, TF_DB_HIGHEST_RAISE, TF_DB_ARGS(op->channel)) : err;
 }
 
@@ -88,6 +101,27 @@ static tf_err append(tf_db *db, const tf_store_op *op)
     return err;
 }
 
+static tf_err store_appends(tf_db *db)
+{
+    tf_err err = db->append_count > 0 ? tf_db_blocks_store(db) : TF_OK;
+    if (err == TF_OK && db->append_count > 0) {
+        err = tf_db_keys_store(db);
+    }
+    db->append_count = 0;
+    return err;
+}
+
+/* Earlier messages of the batch are stored first, because the head moves past them. */
+static tf_err append_gap(tf_db *db, const tf_store_op *op)
+{
+    tf_store_gap gap = {.first = op->seq, .last = op->message.seq, .reason = op->skip};
+    tf_err err = store_appends(db);
+    if (err == TF_OK) {
+        err = tf_db_change(db, TF_DB_CHANNEL_SKIP, TF_DB_ARGS(op->channel, gap.last, op->skip == TF_SKIP_TRIMMED));
+    }
+    return err == TF_OK ? tf_db_gap_put(db, op->channel, &gap) : err;
+}
+
 /* The newest seq of a channel in the batch, which its row does not have yet; 0: none. */
 static uint64_t head_in_batch(const tf_db *db, uint64_t channel)
 {
@@ -110,7 +144,8 @@ static tf_err trim(tf_db *db, const tf_store_op *op)
     tf_db_bind_u64(stmt, 1, op->channel);
     tf_db_bind_u64(stmt, 2, op->seq);
     tf_db_bind_u64(stmt, 3, head_in_batch(db, op->channel));
-    return change(db, stmt);
+    err = change(db, stmt);
+    return err == TF_OK ? tf_db_change(db, TF_DB_GAPS_TRIM, TF_DB_ARGS(op->channel, op->seq)) : err;
 }
 
 static tf_err move_cursor(tf_db *db, const tf_store_cursor *c)
@@ -143,7 +178,7 @@ static tf_err forget(tf_db *db, uint64_t channel, int64_t before_ms)
 static tf_err delete_channel(tf_db *db, uint64_t channel)
 {
     static const tf_db_sql steps[] = {TF_DB_CHANNEL_DROP, TF_DB_CHANNEL_CURSORS_DROP, TF_DB_TIMELINE_DROP,
-                                      TF_DB_HIGHEST_RAISE, TF_DB_EXPIRY_PUT};
+                                      TF_DB_GAPS_TRIM, TF_DB_HIGHEST_RAISE, TF_DB_EXPIRY_PUT};
     size_t kept = 0;
     for (size_t i = 0; i < db->append_count; i++) {
         if (db->appends[i].channel != channel) {
@@ -165,7 +200,7 @@ tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op)
     case TF_STORE_CREATE:
         return create(db, op);
     case TF_STORE_APPEND:
-        return append(db, op);
+        return op->skip != TF_SKIP_NONE ? append_gap(db, op) : append(db, op);
     case TF_STORE_CLOSE:
         return set_channel(db, TF_DB_CHANNEL_CLOSE, op->channel, 0);
     case TF_STORE_TRIM:
@@ -258,17 +293,10 @@ tf_err tf_db_state_save(tf_db *db)
 tf_err tf_db_apply_commit(tf_db *db)
 {
     TF_ASSERT(db->in_batch);
-    tf_err err = TF_OK;
-    if (db->append_count > 0) {
-        err = tf_db_blocks_store(db);
-    }
-    if (err == TF_OK && db->append_count > 0) {
-        err = tf_db_keys_store(db);
-    }
+    tf_err err = store_appends(db);
     if (err == TF_OK) {
         err = tf_db_state_save(db);
     }
     db->in_batch = false;
-    db->append_count = 0;
     return tf_db_finish(db, err);
 }

@@ -140,6 +140,16 @@ static tf_err add_block(check *c, sums *s, const tf_db_block *block, uint64_t se
     return TF_OK;
 }
 
+static tf_err check_hole(check *c, sums *s, tf_db_finding_kind kind, uint64_t first, uint64_t last)
+{
+    tf_err err = tf_db_gaps_skip(c->db, s->number, &first);
+    if (err != TF_OK || first > last) {
+        return err;
+    }
+    s->incomplete = true;
+    return found(c, kind, s->number, first, last);
+}
+
 static tf_err check_messages(check *c, sums *s)
 {
     int64_t time_ms = INT64_MIN;
@@ -154,8 +164,7 @@ static tf_err check_messages(check *c, sums *s)
             tf_db_block_free(block);
         } else if (err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
             uint64_t last = gap.last < s->head ? gap.last : s->head;
-            s->incomplete = true;
-            err = found(c, err == TF_ERR_CLOSED ? TF_DB_LOST_MESSAGES : TF_DB_BAD_MESSAGES, s->number, seq, last);
+            err = check_hole(c, s, err == TF_ERR_CLOSED ? TF_DB_LOST_MESSAGES : TF_DB_BAD_MESSAGES, seq, last);
             seq = last + 1;
         }
     }

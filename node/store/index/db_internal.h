@@ -37,6 +37,13 @@
     X(CHANNEL_COUNT, "SELECT count(*), sum(head + 1 - first) FROM channels")                                           \
     X(CHANNEL_DROP, "DELETE FROM channels WHERE number = ?1")                                                          \
     X(CHANNEL_CURSORS_DROP, "DELETE FROM cursors WHERE channel = ?1")                                                  \
+    X(CHANNEL_ARCHIVE, "UPDATE channels SET name = ?2, closed = 1 WHERE number = ?1")                                  \
+    X(CHANNEL_CURSORS_MOVE, "UPDATE cursors SET channel = ?2, epoch = ?3, next = ?4 WHERE channel = ?1")               \
+    X(CHANNEL_SKIP, "UPDATE channels SET first = iif(?3 AND first > head, ?2 + 1, first), head = ?2 "                  \
+                    "WHERE number = ?1 AND head < ?2")                                                                 \
+    X(GAP_PUT, "REPLACE INTO gaps(channel, first, last, reason) VALUES (?1, ?2, ?3, ?4)")                              \
+    X(GAP_NEXT, "SELECT first, last, reason FROM gaps WHERE channel = ?1 AND last > ?2 ORDER BY last LIMIT 1")         \
+    X(GAPS_TRIM, "DELETE FROM gaps WHERE channel = ?1 AND last < ?2")                                                  \
     X(HIGHEST_GET, "SELECT number FROM highest")                                                                       \
     X(HIGHEST_RAISE, "UPDATE highest SET number = max(number, ?1)")                                                    \
     X(TIMELINE_GET, "SELECT sum, data FROM timelines WHERE channel = ?1")                                              \
@@ -133,7 +140,7 @@ struct tf_db {
     sqlite3 *sqlite;
     sqlite3_stmt *stmts[TF_DB_SQL_COUNT];
     bool read_only;
-    bool has_stand_ins; /* the file has version 1, and empty temporary tables stand in for the newer ones */
+    bool has_stand_ins; /* the file has an older version, and empty temporary tables stand in for the newer ones */
     bool has_old_wal;   /* the disk was too full to checkpoint the previous process's write-ahead log */
     bool is_tight;      /* see tf_db_set_tight */
     uint64_t swept;     /* parts up to this id hold no forgotten keys; UINT64_MAX: none do */
@@ -188,6 +195,10 @@ TF_MUST_CHECK tf_err tf_db_query(tf_db *db, tf_db_sql which, tf_db_args args, sq
 TF_MUST_CHECK tf_err tf_db_value(tf_db *db, tf_db_sql which, tf_db_args args, uint64_t *out);
 /* Binds a statement and runs it to its end. */
 TF_MUST_CHECK tf_err tf_db_change(tf_db *db, tf_db_sql which, tf_db_args args);
+
+TF_MUST_CHECK tf_err tf_db_gap_put(tf_db *db, uint64_t channel, const tf_store_gap *gap);
+/* Moves *seq past the gaps at it. An unreadable gap counts as missing messages. */
+TF_MUST_CHECK tf_err tf_db_gaps_skip(tf_db *db, uint64_t channel, uint64_t *seq);
 
 void tf_db_bind_u64(sqlite3_stmt *stmt, int at, uint64_t value);
 void tf_db_bind_bytes(sqlite3_stmt *stmt, int at, tf_slice bytes); /* valid until the statement has ended */

@@ -273,8 +273,12 @@ tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store
         err = place_from(db, channel, seq, &p);
         if (err == TF_ERR_CLOSED || (err == TF_OK && p.first > seq)) {
             *out = (tf_store_damage){channel, seq, err == TF_OK ? p.first - 1 : n.head};
-            *position = out->last + 1;
-            return TF_OK;
+            *position = seq = out->last + 1;
+            err = tf_db_gaps_skip(db, channel, &out->first);
+            if (err != TF_OK || out->first <= out->last) {
+                return err;
+            }
+            continue;
         }
         seq = err == TF_OK ? end_of(&p) : seq;
     }

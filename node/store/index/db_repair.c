@@ -169,14 +169,25 @@ static tf_err put_messages(repair *r, const tf_store_channel *c, const tf_db_blo
         r->report->messages++;
         *next = seq + 1;
     }
-    return err;
+    return err == TF_OK ? tf_db_gaps_skip(r->to, c->number, next) : err;
+}
+
+static tf_err put_gaps(repair *r, const tf_store_channel *c)
+{
+    tf_store_gap gap = {.last = c->first - 1};
+    tf_err err = TF_OK;
+    while (err == TF_OK && (err = tf_db_gap_next(r->from, c->number, gap.last, &gap)) == TF_OK) {
+        err = gap.last <= c->head ? tf_db_gap_put(r->to, c->number, &gap) : TF_ERR_CLOSED;
+    }
+    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
 /* What the blocks have of a channel from `first` on; c->head becomes what was found at least. */
 static tf_err put_blocks(repair *r, const piece *pieces, size_t count, tf_store_channel *c, bool *lost)
 {
     uint64_t next = c->first;
-    tf_err err = TF_OK;
+    tf_err err = put_gaps(r, c);
+    err = err == TF_OK ? tf_db_gaps_skip(r->to, c->number, &next) : err;
     for (size_t i = 0; i < count && err == TF_OK; i++) {
         tf_db_block *block = NULL;
         if (pieces[i].first + pieces[i].count <= next) {
@@ -270,8 +281,9 @@ static tf_err put_channel(repair *r, tf_store_channel *c)
     }
     bool lost = false;
     r->report->channels++;
-    tf_err err = tf_db_apply_any(
-        r->to, &(tf_store_op){.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch});
+    tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};
+    create.is_mirror = c->keys_since_ms == TF_STORE_NO_KEYS;
+    tf_err err = tf_db_apply_any(r->to, &create);
     err = err == TF_OK ? tf_db_timeline_put(r->to, c->number, c->timeline) : err;
     if (err == TF_OK) {
         err = put_blocks(r, to > from ? &r->pieces[from] : NULL, to - from, c, &lost);

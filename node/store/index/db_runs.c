@@ -80,7 +80,14 @@ tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_slice *out)
 static tf_err add_batch(tf_db *db)
 {
     tf_err err = TF_OK;
+    int64_t floor_ms = 0;
     for (size_t i = 0; i < db->append_count && err == TF_OK; i++) {
+        if (i == 0 || db->appends[i].channel != db->appends[i - 1].channel) {
+            err = tf_db_channel_floor(db, db->appends[i].channel, &floor_ms);
+        }
+        if (err != TF_OK || floor_ms == TF_STORE_NO_KEYS) {
+            continue;
+        }
         const tf_stored *m = &db->appends[i].message;
         const tf_db_entry e = {
             .hash = tf_db_entry_hash(db->key_secret, db->appends[i].channel, &m->origin, m->client_id),

@@ -13,6 +13,10 @@
     "CREATE TABLE " schema ".expiries(channel INTEGER PRIMARY KEY, before_ms INTEGER NOT NULL) STRICT;"                \
     "CREATE TABLE " schema ".highest(number INTEGER NOT NULL) STRICT; INSERT INTO " schema ".highest VALUES (0);"
 
+#define TABLES_3(schema)                                                                                               \
+    "CREATE TABLE " schema ".gaps(channel INTEGER NOT NULL, first INTEGER NOT NULL, last INTEGER NOT NULL, "           \
+    "reason INTEGER NOT NULL, PRIMARY KEY(channel, last)) STRICT, WITHOUT ROWID;"
+
 /* What brings a database of version i to version i + 1; version 0 is an empty file. */
 static const char *const steps[TF_DB_VERSION] = {
     "CREATE TABLE state(id INTEGER PRIMARY KEY CHECK(id = 1), applied_lsn INTEGER NOT NULL, key_secret INTEGER NOT NULL, "
@@ -39,6 +43,7 @@ static const char *const steps[TF_DB_VERSION] = {
     "CREATE INDEX cursors_by_channel ON cursors(channel);",
     /* Version 1 could store a floor in the future, which hid every new key. */
     TABLES_2("main") "UPDATE channels SET keys_since_ms = timestamp_ms + 1 WHERE keys_since_ms - 1 > timestamp_ms;",
+    TABLES_3("main"),
 };
 
 static tf_err exec(tf_db *db, const char *sql)
@@ -156,7 +161,8 @@ tf_err tf_db_schema_refresh(tf_db *db)
     tf_err err = db->has_stand_ins ? ask(db, "PRAGMA user_version", &version) : TF_OK;
     if (err == TF_OK && version == TF_DB_VERSION) {
         err = exec(db, "DROP TABLE IF EXISTS temp.key_spans; DROP TABLE IF EXISTS temp.timelines; "
-                       "DROP TABLE IF EXISTS temp.expiries; DROP TABLE IF EXISTS temp.highest;");
+                       "DROP TABLE IF EXISTS temp.expiries; DROP TABLE IF EXISTS temp.highest; "
+                       "DROP TABLE IF EXISTS temp.gaps;");
         db->has_stand_ins = err != TF_OK;
     }
     return err;
@@ -184,8 +190,8 @@ tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
     if (err == TF_OK && version == 0) {
         err = migrate(db, path, why);
     }
-    if (err == TF_OK && version == 1) {
-        err = exec(db, TABLES_2("temp"));
+    if (err == TF_OK && version > 0 && version < TF_DB_VERSION) {
+        err = exec(db, version == 1 ? TABLES_2("temp") TABLES_3("temp") : TABLES_3("temp"));
         db->has_stand_ins = true;
     }
     if (err == TF_OK && !db->read_only) {

@@ -16,8 +16,10 @@
  *     timelines   each channel's timeline (store.h), with its XXH3-64
  *     expiries    channels with spans, and after a delete also blocks, that are yet to be removed
  *     highest     one row: the highest channel number that version 2 has created or deleted
+ *     gaps        ranges of a mirror that its home could not supply (store/gaps.h)
  *
- * Version 2 added key_spans and the last three tables. A file of version 1 can be read without migrating it.
+ * Version 2 added key_spans, timelines, expiries and highest; version 3 added gaps. An older file can be read without
+ * migrating it.
  *
  * PRAGMA application_id and user_version (the version of the tables) name the file. */
 #ifndef TF_NODE_STORE_DB_SCHEMA_H
@@ -26,7 +28,7 @@
 #include "node/store/index/db.h"
 
 #define TF_DB_APPLICATION_ID 0x74776f66 /* "twof" */
-#define TF_DB_VERSION 2
+#define TF_DB_VERSION 3
 
 /* Makes or migrates the tables and sets the connection up; see tf_db_open for errors. */
 TF_MUST_CHECK tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX]);

@@ -6,7 +6,7 @@
 
 /* checksum(8) size(4) version(1) kind(1) lsn(8), then what the kind has (L20). */
 #define CHECKED_FROM 8u
-#define VERSION 2u
+#define VERSION 3u
 #define FLAG_EXPIRES 1u
 #define FLAG_META 2u
 #define FLAG_TIMELINE 4u
@@ -20,6 +20,7 @@
 #define KIND_EPOCH 6u
 #define KIND_CURSOR 7u
 #define KIND_DELETE 8u
+#define KIND_GAP 9u
 
 static uint64_t checksum(const uint8_t *record, size_t size, uint64_t key)
 {
@@ -34,7 +35,7 @@ size_t tf_record_bound(const tf_store_op *op)
     size_t bound = TF_RECORD_HEADER + 128u;
     switch (op->kind) {
     case TF_STORE_CREATE:
-        return bound + op->name.len;
+        return bound + op->name.len + op->archive.len;
     case TF_STORE_APPEND:
         return bound + m->client_id.len + m->meta.len + op->timeline.len + m->body.len;
     case TF_STORE_CURSOR:
@@ -75,6 +76,9 @@ static unsigned kind_number(tf_store_op_kind kind)
 /* The lowest version that can express the op (L21). */
 static uint8_t version_of(const tf_store_op *op)
 {
+    if (op->skip != TF_SKIP_NONE || op->is_mirror || op->replaces != 0) {
+        return 3;
+    }
     return op->kind == TF_STORE_DELETE || (op->kind == TF_STORE_APPEND && op->timeline.len > 0) ? 2 : 1;
 }
 
@@ -119,16 +123,39 @@ static void write_cursor(tf_writer *w, const tf_store_cursor *c)
     tf_wr_u64(w, (uint64_t)c->moved_ms);
 }
 
+static void write_create(tf_writer *w, const tf_store_op *op)
+{
+    tf_wr_u64(w, op->epoch);
+    write_name(w, op->name, TF_CHANNEL_NAME_MAX);
+    if (version_of(op) == 3) {
+        tf_wr_u8(w, op->is_mirror ? 1 : 0);
+        tf_wr_var(w, op->replaces);
+    }
+    if (op->replaces != 0) {
+        write_name(w, op->archive, TF_CHANNEL_NAME_MAX);
+    }
+}
+
+static void write_gap(tf_writer *w, const tf_store_op *op)
+{
+    tf_wr_var(w, op->seq);
+    tf_wr_var(w, op->message.seq);
+    tf_wr_u8(w, (uint8_t)op->skip);
+}
+
 static void write_fields(tf_writer *w, const tf_store_op *op)
 {
     tf_wr_var(w, op->kind == TF_STORE_CURSOR ? op->cursor.channel : op->channel);
     switch (op->kind) {
     case TF_STORE_CREATE:
-        tf_wr_u64(w, op->epoch);
-        write_name(w, op->name, TF_CHANNEL_NAME_MAX);
+        write_create(w, op);
         return;
     case TF_STORE_APPEND:
-        write_message(w, &op->message, op->timeline);
+        if (op->skip != TF_SKIP_NONE) {
+            write_gap(w, op);
+        } else {
+            write_message(w, &op->message, op->timeline);
+        }
         return;
     case TF_STORE_CLOSE:
     case TF_STORE_DELETE:
@@ -160,7 +187,7 @@ size_t tf_record_write(uint8_t *out, size_t cap, uint64_t key, uint64_t lsn, con
     tf_wr_init(&w, out + CHECKED_FROM, TF_RECORD_HEADER - CHECKED_FROM);
     tf_wr_u32(&w, (uint32_t)size);
     tf_wr_u8(&w, version_of(op));
-    tf_wr_u8(&w, (uint8_t)kind_number(op->kind));
+    tf_wr_u8(&w, (uint8_t)(op->skip != TF_SKIP_NONE ? KIND_GAP : kind_number(op->kind)));
     tf_wr_u64(&w, lsn);
     tf_wr_init(&w, out, CHECKED_FROM);
     tf_wr_u64(&w, checksum(out, size, key));
@@ -255,14 +282,43 @@ static void read_cursor(tf_reader *r, tf_store_cursor *c)
     c->moved_ms = (int64_t)tf_rd_u64(r);
 }
 
+static void read_create(tf_reader *r, tf_store_op *op)
+{
+    op->epoch = tf_rd_u64(r);
+    op->name = read_name(r, TF_CHANNEL_NAME_MAX);
+    if (tf_rd_left(r) == 0) {
+        return;
+    }
+    unsigned flags = tf_rd_u8(r);
+    op->is_mirror = flags == 1;
+    op->replaces = tf_rd_var(r);
+    op->archive = op->replaces != 0 ? read_name(r, TF_CHANNEL_NAME_MAX) : tf_slice_of(NULL, 0);
+    if (flags > 1 || version_of(op) != 3 || tf_slice_eq(op->name, op->archive)) {
+        tf_rd_fail(r);
+    }
+}
+
+static void read_gap(tf_reader *r, tf_store_op *op)
+{
+    op->seq = tf_rd_var(r);
+    op->message.seq = tf_rd_var(r);
+    op->skip = (tf_skip)tf_rd_u8(r);
+    if (!tf_store_gap_is_valid(op->seq, op->message.seq, op->skip)) {
+        tf_rd_fail(r);
+    }
+}
+
 static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
 {
     op->channel = tf_rd_var(r);
     switch (kind) {
     case KIND_CREATE:
         op->kind = TF_STORE_CREATE;
-        op->epoch = tf_rd_u64(r);
-        op->name = read_name(r, TF_CHANNEL_NAME_MAX);
+        read_create(r, op);
+        break;
+    case KIND_GAP:
+        op->kind = TF_STORE_APPEND;
+        read_gap(r, op);
         break;
     case KIND_APPEND:
         op->kind = TF_STORE_APPEND;

@@ -29,7 +29,9 @@ typedef struct channel {
     size_t cursor_count;
     size_t cursor_capacity;
     uint64_t refused_in; /* the last group in which an append was refused */
-    tf_memlog log;
+    tf_memlog log; /* numbered by rank (gaps.h) */
+    tf_gaps gaps;
+    uint64_t first;
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } channel;
@@ -104,6 +106,7 @@ static bool grow_cursors(const tf_memory_store *memory, channel *c)
 static void free_channel(const tf_mem *mem, channel *c)
 {
     tf_memlog_clear(&c->log);
+    tf_gaps_clear(&c->gaps, mem);
     tf_free(mem, c->timeline.bytes, c->timeline.capacity);
     for (size_t i = 0; i < c->cursor_count; i++) {
         tf_free(mem, c->cursors[i], sizeof(cursor));
@@ -138,10 +141,35 @@ static void tidy_some(tf_memory_store *memory, size_t budget)
 
 /* -- writing ------------------------------------------------------------------------------------------------------- */
 
+static uint64_t head_of(const channel *c)
+{
+    return c->log.head + c->gaps.skipped;
+}
+
+static void archive(tf_memory_store *memory, channel *old, channel *c, const tf_store_op *op)
+{
+    tf_chain_remove(&memory->names, hash_name(memory, op->name), &old->same_hash);
+    memory->bytes = memory->bytes - old->name_len + op->archive.len;
+    memcpy(old->name, op->archive.data, op->archive.len);
+    old->name_len = op->archive.len;
+    old->closed = true;
+    tf_err err = tf_chain_add(&memory->names, hash_name(memory, op->archive), &old->same_hash);
+    TF_ASSERT(err == TF_OK); /* the new channel did not need its reserved place */
+    c->cursors = old->cursors;
+    c->cursor_count = old->cursor_count;
+    c->cursor_capacity = old->cursor_capacity;
+    old->cursors = NULL;
+    old->cursor_count = old->cursor_capacity = 0;
+    for (size_t i = 0; i < c->cursor_count; i++) {
+        tf_store_cursor_restart(&c->cursors[i]->position, op);
+    }
+}
+
 static tf_refusal create(tf_memory_store *memory, tf_store_op *op)
 {
     uint64_t cost = CHANNEL_COST + op->name.len;
-    TF_ASSERT(op->name.len <= TF_CHANNEL_NAME_MAX && channel_by_name(memory, op->name) == NULL);
+    channel *old = channel_by_name(memory, op->name);
+    TF_ASSERT(op->name.len <= TF_CHANNEL_NAME_MAX && op->replaces == (old != NULL ? old->number : 0));
     if (memory->channels.count >= memory->config.channels_max || memory->bytes + cost > memory->config.bytes_max) {
         return TF_REFUSAL_STORE_FULL;
     }
@@ -149,8 +177,9 @@ static tf_refusal create(tf_memory_store *memory, tf_store_op *op)
     if (c == NULL) {
         return TF_REFUSAL_STORE_FULL;
     }
-    *c = (channel){.number = memory->last_number + 1, .epoch = op->epoch, .name_len = op->name.len};
+    *c = (channel){.number = memory->last_number + 1, .epoch = op->epoch, .first = 1, .name_len = op->name.len};
     tf_memlog_init(&c->log, memory->config.mem);
+    c->log.keys_since_ms = op->is_mirror ? TF_STORE_NO_KEYS : 0;
     memcpy(c->name, op->name.data, op->name.len);
     if (tf_map_reserve(&memory->names, 1) != TF_OK ||
         !tf_numbered_add(&memory->channels, memory->config.mem, c->number, c)) {
@@ -162,6 +191,9 @@ static tf_refusal create(tf_memory_store *memory, tf_store_op *op)
     memory->last_number++;
     memory->bytes += cost;
     op->channel = c->number;
+    if (old != NULL) {
+        archive(memory, old, c, op);
+    }
     return TF_REFUSAL_NONE;
 }
 
@@ -169,10 +201,12 @@ static tf_refusal append(tf_memory_store *memory, const tf_store_op *op)
 {
     channel *c = channel_by_number(memory, op->channel);
     uint64_t before = c->log.used;
+    tf_stored ranked = op->message;
+    ranked.seq -= c->gaps.skipped;
     bool fits = c->refused_in != memory->groups &&
                 memory->bytes + tf_memlog_cost(&op->message) <= memory->config.bytes_max &&
                 tf_store_timeline_reserve(&c->timeline, memory->config.mem, op->timeline.len);
-    if (!fits || !tf_memlog_append(&c->log, &memory->keys, c->number, &op->message)) {
+    if (!fits || !tf_memlog_append(&c->log, &memory->keys, c->number, &ranked)) {
         c->refused_in = memory->groups;
         memory->full = true;
         return TF_REFUSAL_STORE_FULL;
@@ -181,17 +215,38 @@ static tf_refusal append(tf_memory_store *memory, const tf_store_op *op)
     memory->messages++;
     memory->bytes += c->log.used - before;
     memory->full = false;
+    if (c->log.keys_since_ms == TF_STORE_NO_KEYS) {
+        tidy(memory, c, TIDY_OP);
+    }
     return TF_REFUSAL_NONE;
 }
 
 static void trim(tf_memory_store *memory, channel *c, uint64_t seq)
 {
-    TF_ASSERT(seq >= 1 && seq <= c->log.head + 1);
-    if (seq > c->log.first) {
-        memory->messages -= seq - c->log.first;
-        c->log.first = seq;
+    TF_ASSERT(seq >= 1 && seq <= head_of(c) + 1);
+    if (seq > c->first) {
+        uint64_t rank = tf_gaps_rank(&c->gaps, seq);
+        memory->messages -= rank - c->log.first;
+        c->log.first = rank;
+        c->first = seq;
+        tf_gaps_trim(&c->gaps, seq);
     }
     tidy(memory, c, TIDY_OWN);
+}
+
+static tf_refusal append_gap(tf_memory_store *memory, const tf_store_op *op)
+{
+    channel *c = channel_by_number(memory, op->channel);
+    if (c->refused_in == memory->groups || !tf_gaps_reserve(&c->gaps, memory->config.mem, 1)) {
+        c->refused_in = memory->groups;
+        return TF_REFUSAL_STORE_FULL;
+    }
+    TF_ASSERT(op->seq == head_of(c) + 1);
+    tf_gaps_add(&c->gaps, (tf_store_gap){.first = op->seq, .last = op->message.seq, .reason = op->skip});
+    if (op->skip == TF_SKIP_TRIMMED && c->first == op->seq) {
+        trim(memory, c, head_of(c) + 1);
+    }
+    return TF_REFUSAL_NONE;
 }
 
 static void forget(tf_memory_store *memory, channel *c, int64_t time_ms)
@@ -253,7 +308,7 @@ static void delete_channel(tf_memory_store *memory, channel *c)
     tf_numbered_remove(&memory->channels, c->number);
     c->deleted = true;
     c->log.keys_since_ms = INT64_MAX;
-    trim(memory, c, c->log.head + 1);
+    trim(memory, c, head_of(c) + 1);
 }
 
 static tf_refusal change(tf_memory_store *memory, tf_store_op *op)
@@ -262,7 +317,7 @@ static tf_refusal change(tf_memory_store *memory, tf_store_op *op)
     case TF_STORE_CREATE:
         return create(memory, op);
     case TF_STORE_APPEND:
-        return append(memory, op);
+        return op->skip != TF_SKIP_NONE ? append_gap(memory, op) : append(memory, op);
     case TF_STORE_CLOSE:
         channel_by_number(memory, op->channel)->closed = true;
         return TF_REFUSAL_NONE;
@@ -312,8 +367,9 @@ static void describe(const channel *c, tf_store_channel *out)
 {
     *out = (tf_store_channel){.number = c->number,
                               .epoch = c->epoch,
-                              .first = c->log.first,
-                              .head = c->log.head,
+                              .first = c->first,
+                              .head = head_of(c),
+                              .gaps = c->gaps,
                               .timestamp_ms = c->log.timestamp_ms,
                               .keys_since_ms = c->log.keys_since_ms,
                               .bytes = tf_memlog_bytes(&c->log),
@@ -358,23 +414,25 @@ static tf_err memory_find(void *ctx, uint64_t number, const tf_node_id *origin, 
 static tf_store_presence memory_read(void *ctx, uint64_t number, uint64_t seq, tf_stored *out)
 {
     const channel *c = channel_by_number(ctx, number);
-    TF_ASSERT(seq >= 1 && seq <= c->log.head);
-    if (seq < c->log.first) {
-        out->seq = c->log.first;
+    TF_ASSERT(seq >= 1 && seq <= head_of(c));
+    if (tf_store_is_gone(&c->gaps, c->first, seq, out)) {
         return TF_STORE_GONE;
     }
-    tf_memlog_read(&c->log, seq, out);
+    tf_memlog_read(&c->log, tf_gaps_rank(&c->gaps, seq), out);
+    out->seq = seq;
     return TF_STORE_HERE;
 }
 
 static uint64_t memory_find_time(void *ctx, uint64_t number, int64_t timestamp_ms)
 {
-    return tf_memlog_find_time(&channel_by_number(ctx, number)->log, timestamp_ms);
+    const channel *c = channel_by_number(ctx, number);
+    return tf_gaps_seq(&c->gaps, tf_memlog_find_time(&c->log, timestamp_ms));
 }
 
 static uint64_t memory_find_bytes(void *ctx, uint64_t number, uint64_t bytes)
 {
-    return tf_memlog_find_bytes(&channel_by_number(ctx, number)->log, bytes);
+    const channel *c = channel_by_number(ctx, number);
+    return tf_gaps_seq(&c->gaps, tf_memlog_find_bytes(&c->log, bytes));
 }
 
 static tf_err memory_key_usage(void *ctx, uint64_t number, tf_store_key_usage *out)

@@ -197,10 +197,10 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
     if (op->kind != TF_STORE_APPEND || op->message.seq <= head) {
         return TF_OK;
     }
-    if (op->message.seq > head + 1) {
+    if ((op->skip != TF_SKIP_NONE ? op->seq : op->message.seq) > head + 1) {
         add_log(report, record->lsn, record->lsn, "messages of a channel before this change are lost");
     }
-    report->messages++;
+    report->messages += op->skip == TF_SKIP_NONE ? 1u : 0u;
     return tf_map_put(h, op->channel, op->message.seq);
 }
 

@@ -134,6 +134,7 @@ static tf_err renew(work *w, uint64_t *position, uint64_t lsn)
         return err;
     }
     tf_store_op op = {.kind = TF_STORE_EPOCH, .channel = channel.number, .epoch = tf_rand_u64(w->config->rand)};
+    op.epoch = tf_store_is_mirror(&channel) ? channel.epoch : op.epoch; /* a mirror catches up with its home */
     return tf_db_apply_op(w->db, lsn, &op);
 }
 
