@@ -1,8 +1,9 @@
-/* sub: prints the messages of a channel. */
+/* sub: prints the messages of a channel, or of all channels that match a pattern. */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "node/base/name.h"
+#include "node/base/pattern.h"
 #include "node/cli/cli.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
@@ -10,6 +11,15 @@
 #define BATCH_BYTES 2048u /* a batch of short messages fits one atomic write, so it is printed whole or not at all */
 #define CONFIRM_EVERY (200 * TF_MS)
 #define CONFIRM_LAST TF_SECOND /* so long the end waits until the last position is known to be kept */
+
+typedef struct position {
+    tf_remote *channel;
+    uint64_t next; /* verify: the seq that must come next; 0: not known yet */
+    uint64_t dealt;     /* durable: all up to it was printed, or told as a gap */
+    uint64_t flushed;   /* of that, what has reached stdout */
+    uint64_t confirmed; /* of that, what the relay was told */
+    char label[TF_CHANNEL_NAME_MAX + 8]; /* begins its lines on stderr */
+} position;
 
 typedef struct sub {
     tf_cli cli;
@@ -26,10 +36,9 @@ typedef struct sub {
     bool verify;
     bool escape;
     uint64_t seen;
-    uint64_t next; /* verify: the seq that must come next; 0: not known yet */
-    uint64_t dealt;     /* durable: all up to it was printed, or told as a gap */
-    uint64_t flushed;   /* of that, what has reached stdout */
-    uint64_t confirmed; /* of that, what the relay was told */
+    position *positions;
+    size_t position_count;
+    const char *pattern; /* NULL: one channel */
     tf_time confirm_at; /* the next time */
     int code;      /* -1: goes on */
 } sub;
@@ -113,20 +122,42 @@ static bool one_option(sub *s, const tf_options *o, const tf_option *option)
     return true;
 }
 
-static void verify(sub *s, uint64_t seq)
+/* NULL: out of memory. */
+static position *position_of(sub *s, tf_remote *channel)
 {
-    if (s->next != 0 && seq != s->next) {
-        tf_complain("sub", "%s: received seq %llu, expected %llu", seq < s->next ? "repeat" : "gap",
-                    (unsigned long long)seq, (unsigned long long)s->next);
-        s->code = TF_EXIT_NEGATIVE;
+    for (size_t i = 0; i < s->position_count; i++) {
+        if (s->positions[i].channel == channel) {
+            return &s->positions[i];
+        }
     }
-    s->next = seq + 1;
+    position *larger = realloc(s->positions, (s->position_count + 1) * sizeof(*larger));
+    if (larger == NULL) {
+        return NULL;
+    }
+    s->positions = larger;
+    position *p = &larger[s->position_count++];
+    tf_slice name = tf_remote_name(channel);
+    *p = (position){.channel = channel, .label = "sub"};
+    if (s->pattern != NULL) {
+        (void)snprintf(p->label, sizeof(p->label), "sub: %.*s", (int)name.len, (const char *)name.data);
+    }
+    return p;
 }
 
-static void activity(sub *s, const tf_node_event *event)
+static void verify(sub *s, position *p, uint64_t seq)
+{
+    if (p->next != 0 && seq != p->next) {
+        tf_complain(p->label, "%s: received seq %llu, expected %llu", seq < p->next ? "repeat" : "gap",
+                    (unsigned long long)seq, (unsigned long long)p->next);
+        s->code = TF_EXIT_NEGATIVE;
+    }
+    p->next = seq + 1;
+}
+
+static void activity(sub *s, position *p, const tf_node_event *event)
 {
     if (s->verify) {
-        verify(s, event->seq);
+        verify(s, p, event->seq);
     }
     if (s->cli.json) {
         tf_activity shown = {.seq = event->seq,
@@ -141,67 +172,90 @@ static void activity(sub *s, const tf_node_event *event)
     } else {
         tf_out_record(event->body, !s->escape, s->null ? '\0' : '\n');
     }
-    s->dealt = event->seq;
+    p->dealt = event->seq;
     s->seen++;
     if (s->code < 0 && s->count != 0 && s->seen == s->count) {
         s->code = TF_EXIT_OK;
     }
 }
 
-static void gap(sub *s, const tf_node_event *event)
+static void gap(sub *s, position *p, const tf_node_event *event)
 {
     bool expired = tf_slice_eq(event->code, tf_slice_str("expired"));
     if (tf_slice_eq(event->code, tf_slice_str("epoch"))) {
-        tf_complain("sub", "gap: %.*s: seq %llu is next", (int)event->text.len, (const char *)event->text.data,
+        tf_complain(p->label, "gap: %.*s: seq %llu is next", (int)event->text.len, (const char *)event->text.data,
                     (unsigned long long)event->seq);
-        s->confirmed = 0; /* its numbers are others */
-        s->flushed = 0;
+        p->confirmed = 0; /* its numbers are others */
+        p->flushed = 0;
     } else {
-        tf_complain("sub", "%s: %.*s: seq %llu to %llu", expired ? "skipped" : "gap", (int)event->text.len,
+        tf_complain(p->label, "%s: %.*s: seq %llu to %llu", expired ? "skipped" : "gap", (int)event->text.len,
                     (const char *)event->text.data, (unsigned long long)event->first,
                     (unsigned long long)(event->seq - 1));
     }
-    s->next = event->seq;
-    s->dealt = event->seq - 1;
+    p->next = event->seq;
+    p->dealt = event->seq - 1;
     if (s->verify && !expired) {
         s->code = TF_EXIT_NEGATIVE;
     }
 }
 
-static void handle(sub *s, const tf_node_event *event)
+static void handle_channel(sub *s, position *p, const tf_node_event *event)
 {
-    bool missing = event->type == TF_EVENT_CHANNEL_REFUSED && !s->forget && s->next == 0 &&
+    bool missing = event->type == TF_EVENT_CHANNEL_REFUSED && !s->forget && p->next == 0 &&
                    tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
     s->missing = missing && s->wait_for_channel;
     s->code = s->missing ? TF_EXIT_REFUSED : tf_cli_event(&s->cli, event);
     if (missing) {
-        tf_complain("sub", "the channel does not exist, and this key may not create it; %s",
+        tf_complain(p->label, "the channel does not exist, and this key may not create it; %s",
                     s->missing ? "waiting for it" : "use --wait-for-channel to wait for it");
     }
     if (s->code >= 0) {
         return;
     }
     if (event->type == TF_EVENT_ACTIVITY) {
-        activity(s, event);
+        activity(s, p, event);
     } else if (event->type == TF_EVENT_GAP) {
-        gap(s, event);
-    } else if (event->type == TF_EVENT_SUBSCRIBED && s->next == 0) {
-        s->next = event->seq;
+        gap(s, p, event);
+    } else if (event->type == TF_EVENT_SUBSCRIBED && p->next == 0) {
+        p->next = event->seq;
         if (event->seq > event->head + 1) {
-            tf_complain("sub", "seq %llu is beyond the head of the channel (seq %llu); waiting for it",
+            tf_complain(p->label, "seq %llu is beyond the head of the channel (seq %llu); waiting for it",
                         (unsigned long long)event->seq, (unsigned long long)event->head);
         }
     } else if (event->type == TF_EVENT_ENDED) {
-        tf_complain("sub", "subscription ended: %.*s: %.*s", (int)event->code.len, (const char *)event->code.data,
+        tf_complain(p->label, "subscription ended: %.*s: %.*s", (int)event->code.len, (const char *)event->code.data,
                     (int)event->text.len, (const char *)event->text.data);
         s->durable = NULL; /* the position is no longer ours */
         s->code = TF_EXIT_REFUSED;
     } else if (event->type == TF_EVENT_ANSWER) { /* to --forget */
         s->code = event->code.len == 0 ? TF_EXIT_OK : TF_EXIT_REFUSED;
         if (event->code.len > 0) {
-            tf_complain("sub", "cannot delete the saved position %s: %.*s: %.*s", s->durable, (int)event->code.len,
+            tf_complain(p->label, "cannot delete the saved position %s: %.*s: %.*s", s->durable, (int)event->code.len,
                         (const char *)event->code.data, (int)event->text.len, (const char *)event->text.data);
         }
+    }
+}
+
+static void handle(sub *s, const tf_node_event *event)
+{
+    if (event->channel == NULL) {
+        s->code = tf_cli_event(&s->cli, event);
+        if (event->type == TF_EVENT_SUBSCRIBED && s->cli.verbose) {
+            tf_complain("sub", "watching %s", s->pattern);
+        }
+        return;
+    }
+    position *p = position_of(s, event->channel);
+    bool has_left = event->type == TF_EVENT_CHANNEL_REFUSED ||
+                    (event->type == TF_EVENT_ENDED && !tf_slice_eq(event->code, tf_slice_str("taken_over")));
+    if (p == NULL) {
+        s->code = tf_cli_error(&s->cli, TF_ERR_NOMEM);
+    } else if (s->pattern != NULL && has_left) { /* the other channels go on */
+        tf_complain(p->label, "%.*s: %.*s", (int)event->code.len, (const char *)event->code.data, (int)event->text.len,
+                    (const char *)event->text.data);
+        p->dealt = p->flushed = p->confirmed = 0;
+    } else {
+        handle_channel(s, p, event);
     }
 }
 
@@ -209,25 +263,37 @@ static void handle(sub *s, const tf_node_event *event)
 static void confirm(sub *s, bool now)
 {
     tf_time time = tf_edge_now();
-    if (s->durable == NULL || s->flushed <= s->confirmed || (!now && time < s->confirm_at)) {
+    if (s->durable == NULL || (!now && time < s->confirm_at)) {
         return;
     }
-    if (tf_remote_confirm(s->cli.channel, s->flushed) == TF_OK) {
-        s->confirmed = s->flushed;
-        s->confirm_at = time + CONFIRM_EVERY;
+    for (size_t i = 0; i < s->position_count; i++) {
+        position *p = &s->positions[i];
+        if (p->flushed > p->confirmed && tf_remote_confirm(p->channel, p->flushed) == TF_OK) {
+            p->confirmed = p->flushed;
+            s->confirm_at = time + CONFIRM_EVERY;
+        }
     }
+}
+
+static bool is_confirming(const sub *s)
+{
+    bool any = false;
+    for (size_t i = 0; i < s->position_count && !any; i++) {
+        any = tf_remote_is_confirming(s->positions[i].channel);
+    }
+    return any;
 }
 
 /* The last position, and a while for its answer: without it some come again, no more. */
 static void confirm_last(sub *s)
 {
     tf_node_event event;
-    if (s->durable == NULL || s->cli.channel == NULL || s->forget) {
+    if (s->durable == NULL || s->forget) {
         return;
     }
     confirm(s, true);
     tf_time end = tf_edge_now() + CONFIRM_LAST;
-    for (tf_time now = tf_edge_now(); now < end && tf_remote_is_confirming(s->cli.channel); now = tf_edge_now()) {
+    for (tf_time now = tf_edge_now(); now < end && is_confirming(s); now = tf_edge_now()) {
         tf_node_run(s->cli.node, end - now);
         while (tf_node_next_event(s->cli.node, &event)) { /* what else comes now is not printed, and comes again */
         }
@@ -236,7 +302,10 @@ static void confirm_last(sub *s)
 
 static tf_time wait_time(const sub *s, tf_time end, tf_time now)
 {
-    tf_time until = s->durable != NULL && s->flushed > s->confirmed ? tf_time_min(end, s->confirm_at) : end;
+    tf_time until = end;
+    for (size_t i = 0; s->durable != NULL && i < s->position_count; i++) {
+        until = s->positions[i].flushed > s->positions[i].confirmed ? tf_time_min(end, s->confirm_at) : until;
+    }
     return until == TF_NEVER ? TF_NEVER : until - tf_time_min(until, now);
 }
 
@@ -264,11 +333,30 @@ static int run(sub *s, tf_time end)
         if (!tf_out_flush("sub", &broken_pipe)) {
             return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
         }
-        s->flushed = tf_out_queued() == 0 ? s->dealt : s->flushed;
+        for (size_t i = s->durable != NULL && tf_out_queued() == 0 ? s->position_count : 0; i > 0; i--) {
+            s->positions[i - 1].flushed = s->positions[i - 1].dealt;
+        }
         confirm(s, false);
     }
     confirm_last(s);
     return s->code;
+}
+
+static int start_pattern(sub *s, const char *uri)
+{
+    tf_slice pattern = tf_slice_str(s->pattern);
+    if (!tf_pattern_is_valid(pattern)) {
+        return tf_usage("sub", "invalid pattern '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ - / * ?",
+                        s->pattern, TF_CHANNEL_NAME_MAX);
+    }
+    if (s->forget) {
+        return tf_usage("sub", "--forget needs one channel, not a pattern; `twofold channel ls` lists them");
+    }
+    int code = tf_cli_start(&s->cli, uri, NULL);
+    if (code != TF_EXIT_OK) {
+        return code;
+    }
+    return tf_cli_error(&s->cli, tf_peer_subscribe(s->cli.peer, pattern, s->start, s->from, tf_slice_str(s->durable)));
 }
 
 static int start(sub *s, const tf_options *o)
@@ -280,6 +368,10 @@ static int start(sub *s, const tf_options *o)
         return tf_usage("sub", "--forget requires --durable");
     }
     s->escape = tf_out_is_terminal() && !s->raw;
+    if (strpbrk(o->operands[1], "*?") != NULL) {
+        s->pattern = o->operands[1];
+        return start_pattern(s, o->operands[0]);
+    }
     s->cli.existing_only = s->forget;
     int code = tf_cli_start(&s->cli, o->operands[0], o->operands[1]);
     if (code != TF_EXIT_OK) {
@@ -309,6 +401,7 @@ static int follow(sub *s, const tf_options *o, tf_time end)
     }
     code = tf_streams_close(code);
     tf_cli_end(&s->cli);
+    free(s->positions);
     return code;
 }
 

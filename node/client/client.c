@@ -27,6 +27,7 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
         client->config.session_timeout = TF_SESSION_TIMEOUT;
     }
     tf_list_init(&client->requests);
+    tf_list_init(&client->standing);
     tf_map_init(&client->ids, rpc->mem, rpc->hash_key);
     tf_list_init(&client->active);
     tf_list_init(&client->asks);
@@ -64,6 +65,7 @@ void tf_client_free(tf_client *client)
     free_current(client);
     tf_client_asks_clear(client);
     tf_client_names_clear(client);
+    tf_client_patterns_clear(client);
     while ((node = tf_list_first(&client->events)) != NULL) {
         tf_note *note = TF_CONTAINER(node, tf_note, in_events);
         tf_list_remove(node);
@@ -121,11 +123,11 @@ static void unbind_channel(tf_client_channel *channel)
 }
 
 /* Their answers are not waited for any more. */
-static void forget_requests(tf_client *client)
+static void forget_requests(tf_client *client, tf_list *requests)
 {
     tf_rpc *rpc = client->rpc;
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&client->requests)) != NULL) {
+    while ((node = tf_list_first(requests)) != NULL) {
         tf_request *request = TF_CONTAINER(node, tf_request, in_requests);
         tf_list_remove(node);
         (void)tf_map_remove(&rpc->requests, request->promise);
@@ -141,7 +143,9 @@ void tf_client_unbind(tf_client *client, tf_time now)
     tf_hub_clock(client->rpc, now);
     client->conn->client = NULL;
     client->conn = NULL;
-    forget_requests(client);
+    forget_requests(client, &client->requests);
+    forget_requests(client, &client->standing);
+    tf_client_patterns_reset(client);
     for (size_t i = 0; i < client->channel_count; i++) {
         unbind_channel(client->channels[i]);
     }
@@ -216,7 +220,7 @@ void tf_client_deleted(tf_client_channel *channel)
     channel->creates = false;
 }
 
-static void reopen(tf_client_channel *channel)
+void tf_client_reopen(tf_client_channel *channel)
 {
     const tf_rpc *rpc = channel->client->rpc;
     if (channel->deleted && channel->open != TF_OPEN_REQUESTED) {
@@ -236,7 +240,7 @@ tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *cha
     for (size_t i = 0; i < client->channel_count; i++) {
         if (tf_slice_eq(tf_client_channel_name(client, i), name)) {
             *channel = i;
-            reopen(client->channels[i]);
+            tf_client_reopen(client->channels[i]);
             return TF_OK;
         }
     }
@@ -257,6 +261,11 @@ tf_err tf_client_open(tf_client *client, tf_time now, tf_slice name, size_t *cha
         client->channels[*channel]->creates = true;
     }
     return err;
+}
+
+size_t tf_client_channel_count(const tf_client *client)
+{
+    return client->channel_count;
 }
 
 tf_slice tf_client_channel_name(const tf_client *client, size_t channel)
@@ -363,7 +372,7 @@ bool tf_client_next_event(tf_client *client, tf_client_event *out)
         }
     }
     if (note->event.type == TF_CLIENT_ACTIVITY || note->event.type == TF_CLIENT_GAP ||
-        note->event.type == TF_CLIENT_SUBSCRIBED) {
+        (note->event.type == TF_CLIENT_SUBSCRIBED && note->event.channel != TF_CLIENT_NO_CHANNEL)) {
         tf_client_cursor_handed(client->channels[note->event.channel], &note->event);
     }
     if (note->event.type == TF_CLIENT_ACK || note->event.type == TF_CLIENT_REFUSED) {
@@ -383,7 +392,7 @@ bool tf_client_has_events(const tf_client *client)
 
 bool tf_client_is_in_use(const tf_client *client)
 {
-    return client->channel_count + client->name_count + client->ask_count > 0;
+    return client->channel_count + client->name_count + client->ask_count > 0 || client->patterns != NULL;
 }
 
 bool tf_client_has_room(const tf_client *client)

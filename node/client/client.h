@@ -17,6 +17,8 @@ typedef struct tf_client tf_client;
 
 #define TF_CLIENT_EVENT_BYTES ((uint64_t)4 * 1024 * 1024) /* and one activity */
 #define TF_CLIENT_CHANNELS_MAX 1024u
+#define TF_CLIENT_PATTERNS_MAX 64u
+#define TF_CLIENT_NO_CHANNEL SIZE_MAX /* in an event of a pattern, which is in `name` */
 
 /* A limit of 0 means its default. */
 typedef struct tf_client_config {
@@ -42,6 +44,7 @@ bool tf_client_is_bound(const tf_client *client);
 TF_MUST_CHECK tf_err tf_client_open(tf_client *client, tf_time now, tf_slice name, size_t *channel);
 /* The same, but if no handle was opened with tf_client_open a channel that is missing is not made: it is refused. */
 TF_MUST_CHECK tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *channel);
+size_t tf_client_channel_count(const tf_client *client); /* handles are numbered from 0 */
 tf_slice tf_client_channel_name(const tf_client *client, size_t channel);
 
 /* Slices are copied. */
@@ -71,6 +74,9 @@ typedef struct tf_subscribe {
 
 /* One subscription per channel handle. TF_ERR_USAGE: there is one already, or not a cursor's name. */
 TF_MUST_CHECK tf_err tf_client_subscribe(tf_client *client, tf_time now, size_t channel, const tf_subscribe *subscribe);
+/* See tf_peer_subscribe. `echo` is not used. */
+TF_MUST_CHECK tf_err tf_client_subscribe_pattern(tf_client *client, tf_time now, tf_slice text,
+                                                 const tf_subscribe *subscribe);
 /* Of a durable subscription: all up to this activity, which was handed out, is dealt with and need not come again. The
  * peer is told in this session or the next; TF_CLIENT_CONFIRMED tells how far its cursor is. What was handed out under an
  * earlier channel epoch is not confirmed any more: no-op. TF_ERR_USAGE: not durable, or not handed out. */

@@ -4,6 +4,7 @@
  * client_send.c   the queue of sends, their window, retries (S7)
  * client_sub.c    subscriptions: position, activities, gaps (P2)
  * client_cursor.c what is confirmed of a durable one (S10)
+ * client_pattern.c pattern subscriptions (N11)
  * client_ask.c    questions with one answer each
  * client_names.c  what is published at the peer
  * client_wait.c   how long and why requests have waited
@@ -33,6 +34,7 @@ typedef enum tf_request_kind {
     TF_REQUEST_CONFIRM,
     TF_REQUEST_ASK,
     TF_REQUEST_PUBLISH,
+    TF_REQUEST_WATCH,
     TF_REQUEST_SEND
 } tf_request_kind;
 
@@ -92,6 +94,7 @@ typedef struct tf_client_channel {
     bool creates; /* `open` makes the channel if it is missing */
     bool deleted; /* `remote` is a deleted channel, until the application opens the name again */
     bool has_history; /* the peer checks `seen` */
+    bool is_mirror;
     bool close_wanted;
     bool close_requested;
     /* Sends */
@@ -103,6 +106,7 @@ typedef struct tf_client_channel {
     uint32_t window;  /* grows back after a refusal; UINT32_MAX: no bound of its own */
     bool recovering;  /* a retryable refusal came: when nothing is in flight, the oldest goes alone */
     bool has_last_ack;
+    uint64_t mirror_window; /* the share of the window that a mirror allows */
     tf_time resend_at;
     tf_time resend_limit; /* a send is not sent again so long after its first time (S2); TF_NEVER: it always may */
     tf_seen last_ack; /* every unanswered send that was stored comes after it */
@@ -111,6 +115,10 @@ typedef struct tf_client_channel {
     tf_sub_state sub;
     tf_from from;
     bool echo;
+    bool is_matched;  /* a pattern made the subscription */
+    bool is_relisted; /* the pattern has found the name again since then */
+    bool is_taken_over;
+    bool is_epoch_unknown;
     bool epoch_told; /* a GAP says already that the numbering is another one */
     tf_local subscription; /* while LIVE */
     uint64_t epoch;        /* of next */
@@ -142,6 +150,8 @@ struct tf_client {
     size_t channel_count;
     size_t channel_capacity;
     tf_list requests; /* tf_request, that wait for their answer */
+    tf_list standing; /* the same, but the answer may take for ever */
+    struct tf_client_pattern *patterns;
     tf_map ids;     /* hashes of the client ids that are in flight */
     tf_list active; /* channels that may have something to send */
     tf_list asks;   /* without an answer, in the order in which they were asked */
@@ -172,6 +182,8 @@ extern const tf_object_kind tf_client_sink_kind;
 void tf_client_activate(tf_client_channel *channel);
 /* The peer has deleted the channel. A later session does not create it again by itself. */
 void tf_client_deleted(tf_client_channel *channel);
+/* Opens the name of a deleted channel again. */
+void tf_client_reopen(tf_client_channel *channel);
 void tf_client_wake_at(tf_client *client, tf_time when);
 /* A new note with `bytes` of room behind it, not queued. NULL: no memory. */
 tf_note *tf_client_note(const tf_client_channel *channel, tf_client_event_type type, size_t bytes);
@@ -232,6 +244,15 @@ TF_MUST_CHECK tf_err tf_client_cursor_request(tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_cursor_answered(tf_client_channel *channel);
 /* The numbering is another one: what was confirmed means nothing any more. */
 void tf_client_cursor_reset(tf_client_channel *channel);
+
+/* -- client_pattern.c -- */
+TF_MUST_CHECK tf_err tf_client_patterns_push(tf_client *client);
+TF_MUST_CHECK tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_client_pattern_refused(tf_request *request, const tf_result_refusal *refusal);
+/* Subscribes again if the subscription has ended and the name was listed again, in either order. */
+void tf_client_pattern_rejoin(tf_client_channel *channel);
+void tf_client_patterns_reset(tf_client *client);
+void tf_client_patterns_clear(tf_client *client);
 
 /* -- client_ask.c -- */
 /* Sends what can be asked now. Not TF_OK: the conn must fail. */

@@ -248,7 +248,8 @@ tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err)
     if (channel->recovering && !may_recover(channel)) {
         return TF_STEP_IDLE;
     }
-    if (channel->cursor == &channel->sends.head || channel->in_flight >= channel->window) {
+    if (channel->cursor == &channel->sends.head || channel->in_flight >= channel->window ||
+        (channel->is_mirror && channel->in_flight >= channel->mirror_window)) {
         return TF_STEP_IDLE;
     }
     if (client->in_flight >= tf_client_window(client)) {
@@ -393,7 +394,8 @@ static bool knows_our_keys(const tf_client_channel *channel, const tf_result_ope
 {
     const tf_seen *last = &channel->last_ack;
     bool unchanged = open->head <= last->seq && open->timestamp_ms <= last->timestamp_ms;
-    return channel->has_last_ack && open->has_history && (unchanged || open->keys_from_ms <= last->timestamp_ms);
+    return channel->has_last_ack && open->has_history && !open->is_mirror &&
+           (unchanged || open->keys_from_ms <= last->timestamp_ms);
 }
 
 void tf_client_sends_age(tf_client_channel *channel, const tf_result_open *open)

@@ -53,16 +53,22 @@ void tf_client_unsubscribe(tf_client *client, tf_time now, size_t channel)
     TF_UNREACHABLE();
 }
 
+/* A pattern may match many channels, so most of them get a smaller share. */
+static uint64_t window_of(const tf_client_channel *channel)
+{
+    return channel->is_matched && channel->index >= 8 ? TF_CLIENT_EVENT_BYTES / 32u : TF_CLIENT_EVENT_BYTES;
+}
+
 /* The peer may send what fits beside the events that wait. */
 static uint64_t limit_of(const tf_client_channel *channel)
 {
-    uint64_t room = channel->backlog < TF_CLIENT_EVENT_BYTES ? TF_CLIENT_EVENT_BYTES - channel->backlog : 0;
+    uint64_t room = channel->backlog < window_of(channel) ? window_of(channel) - channel->backlog : 0;
     return channel->received + room;
 }
 
 bool tf_client_sub_wants_more(const tf_client_channel *channel)
 {
-    return channel->sub == TF_SUB_LIVE && limit_of(channel) >= channel->limit + TF_CLIENT_EVENT_BYTES / 4u;
+    return channel->sub == TF_SUB_LIVE && limit_of(channel) >= channel->limit + window_of(channel) / 4u;
 }
 
 tf_err tf_client_sub_more(tf_client_channel *channel)
@@ -92,11 +98,12 @@ tf_err tf_client_sub_request(tf_client_channel *channel)
     channel->limit = limit_of(channel);
     tf_args_subscribe args = {.from = channel->from,
                               .echo = channel->echo,
+                              .restart = channel->is_mirror,
                               .limit = channel->limit,
                               .durable = tf_slice_of(channel->durable, channel->durable_len)};
     if (channel->next != 0) { /* it goes on where it was */
         args.from = (tf_from){TF_FROM_SEQ, channel->next};
-        args.has_epoch = true;
+        args.has_epoch = !channel->is_epoch_unknown;
         args.epoch = channel->epoch;
         args.seen = channel->has_history ? channel->seen : (tf_seen){0};
     }
@@ -149,6 +156,7 @@ static bool is_gap(const tf_client_channel *channel, const tf_result_subscribe *
 static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start)
 {
     tf_client *client = channel->client;
+    channel->epoch = channel->is_epoch_unknown ? start->epoch : channel->epoch;
     bool is_other = channel->next != 0 && (channel->epoch != start->epoch || start->rewound);
     tf_gap what = {.epoch = start->epoch, .reason = is_other ? tf_slice_str("epoch") : tf_slice_str("trimmed")};
     tf_note *note = tf_client_note(channel, TF_CLIENT_SUBSCRIBED, 0);
@@ -180,6 +188,7 @@ static tf_err begin(tf_client_channel *channel, const tf_result_subscribe *start
         channel->seen = next > start->head ? (tf_seen){start->head, start->timestamp_ms, 0} : (tf_seen){next - 1, 0, 0};
     }
     channel->epoch = start->epoch;
+    channel->is_epoch_unknown = channel->is_mirror && start->epoch == TF_EPOCH_UNKNOWN;
     channel->next = next;
     return TF_OK;
 }
@@ -311,6 +320,13 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
     if (channel->sub != TF_SUB_LIVE) {
         return TF_OK;
     }
+    if (tf_slice_eq(ended.reason, tf_slice_str("epoch"))) {
+        tf_client_unsubscribe(client, client->rpc->now, channel->index);
+        channel->confirm_sent = 0;
+        channel->sub = TF_SUB_WANTED;
+        tf_client_activate(channel);
+        return TF_OK;
+    }
     tf_note *note = tf_client_note(channel, TF_CLIENT_ENDED, ended.reason.len);
     if (note == NULL) {
         return TF_ERR_NOMEM;
@@ -325,12 +341,15 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
     tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);
     channel->subscription = TF_LOCAL_NONE;
     tf_client_cursor_reset(channel);
+    channel->is_taken_over = tf_slice_eq(ended.reason, tf_slice_str("taken_over"));
+    channel->is_relisted = channel->is_relisted && !channel->is_taken_over;
+    tf_client_pattern_rejoin(channel);
     return TF_OK;
 }
 
 void tf_client_sub_own(tf_client_channel *channel, const tf_seen *ack)
 {
-    if (channel->sub == TF_SUB_LIVE && !channel->echo && channel->next == ack->seq) {
+    if (channel->sub == TF_SUB_LIVE && !channel->echo && !channel->is_mirror && channel->next == ack->seq) {
         channel->next = ack->seq + 1;
         channel->seen = *ack;
     }

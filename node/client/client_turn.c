@@ -132,6 +132,9 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     if (asked == TF_OK) {
         asked = tf_client_names_push(client);
     }
+    if (asked == TF_OK) {
+        asked = tf_client_patterns_push(client);
+    }
     if (asked != TF_OK) {
         return asked;
     }
@@ -174,6 +177,8 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
     channel->remote = event->refs[0].local;
     channel->deleted = false;
     channel->has_history = result.has_history;
+    channel->is_mirror = result.is_mirror;
+    channel->mirror_window = result.max_in_flight > 0 ? result.max_in_flight : 1;
     tf_client_sends_age(channel, &result);
     tf_router_hold(channel->client->rpc->router, channel->remote);
     tf_client_activate(channel);
@@ -201,6 +206,7 @@ static tf_err refuse_channel(tf_client_channel *channel, const tf_result_refusal
     }
     if (err == TF_OK) {
         channel->open = TF_OPEN_REFUSED;
+        tf_client_pattern_rejoin(channel);
     }
     return err;
 }
@@ -241,6 +247,7 @@ static tf_err request_refused(tf_request *request, const tf_result_refusal *refu
         return TF_OK;
     }
     channel->sub = refusal->retryable && channel->sub == TF_SUB_REQUESTED ? TF_SUB_WANTED : TF_SUB_NONE;
+    tf_client_pattern_rejoin(channel);
     return TF_OK;
 }
 
@@ -259,6 +266,8 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
         return tf_client_ask_answered(request, event);
     case TF_REQUEST_PUBLISH:
         return tf_client_name_answered(request);
+    case TF_REQUEST_WATCH:
+        return tf_client_pattern_answered(request, event);
     case TF_REQUEST_SEND:
         return tf_client_send_acked(TF_CONTAINER(request, tf_item, request), event);
     }
@@ -282,6 +291,8 @@ static tf_err refused(tf_request *request, const tf_result_refusal *refusal)
         return tf_client_ask_refused(request, refusal);
     case TF_REQUEST_PUBLISH:
         return tf_client_name_refused(request, refusal);
+    case TF_REQUEST_WATCH:
+        return tf_client_pattern_refused(request, refusal);
     case TF_REQUEST_SEND:
         return tf_client_send_refused(TF_CONTAINER(request, tf_item, request), refusal);
     }
@@ -358,6 +369,9 @@ static void tick(tf_service *service)
     client->wake_at = TF_NEVER;
     tf_client_asks_tick(client);
     tf_client_names_tick(client);
+    if (client->patterns != NULL && client->conn != NULL) {
+        tf_hub_wake(client->conn);
+    }
     for (size_t i = 0; i < client->channel_count; i++) {
         tf_client_channel *channel = client->channels[i];
         tf_client_sends_tick(channel);

@@ -82,6 +82,7 @@ tf_slice tf_channel_name(const tf_channel *channel)
 void tf_channel_load(tf_channel *channel, const tf_store_channel *stored)
 {
     channel->stored = true;
+    channel->is_mirror = tf_store_is_mirror(stored);
     channel->number = stored->number;
     channel->epoch = stored->epoch;
     channel->first = stored->first;
@@ -90,6 +91,9 @@ void tf_channel_load(tf_channel *channel, const tf_store_channel *stored)
     channel->timestamp_ms = stored->timestamp_ms;
     channel->closed = stored->closed;
     channel->given = stored->head;
-    channel->given_ms = stored->timestamp_ms > stored->keys_since_ms ? stored->timestamp_ms : stored->keys_since_ms;
+    channel->given_ms = stored->timestamp_ms;
+    if (!channel->is_mirror && channel->given_ms < stored->keys_since_ms) {
+        channel->given_ms = stored->keys_since_ms;
+    }
     channel->has_mark = tf_timeline_last(stored->timeline, &channel->mark);
 }

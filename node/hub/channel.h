@@ -13,6 +13,12 @@ typedef struct tf_channel {
     tf_object object;
     tf_chain same_hash;
     bool stored;  /* false: its creation is being committed */
+    bool is_mirror; /* as it is stored */
+    bool renewing;  /* see tf_hub_renew */
+    tf_refusal copy_refusal;      /* the store refused a copy or a renewal */
+    struct tf_upstream *upstream; /* NULL: this node is its home */
+    uint64_t copied;              /* the last seq taken from the home */
+    uint64_t copy_bytes;          /* the cost of the copies that wait for their commit */
     uint64_t number;
     uint64_t epoch;
     uint64_t head; /* of what is committed */
@@ -23,7 +29,7 @@ typedef struct tf_channel {
     bool has_mark;
     tf_mark mark; /* the last one of its timeline, including the group with the store */
     bool deleted; /* it has given up its name, and stays only while it is in use */
-    bool deleting; /* the group with the store deletes it */
+    bool deleting; /* the group with the store deletes or renews it */
     bool closing; /* the group with the store closes it */
     bool refused; /* marked while a group is completed */
     uint64_t first; /* the oldest seq that is kept */

@@ -70,6 +70,7 @@ static void init_tables(tf_hub *hub)
     tf_list_init(&hub->gathered);
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
+    tf_list_init(&hub->watchers);
     tf_hub_names_init(hub);
 }
 

@@ -91,6 +91,9 @@ uint32_t tf_hub_max_in_flight(const tf_hub *hub);
 /* From now on the conn's messages are served. TF_ERR_NOMEM: not attached. */
 TF_MUST_CHECK tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn);
 
+/* Whether the connection was made with the relay right (S1). */
+bool tf_hub_is_relay(const tf_conn *conn);
+
 /* A bounded amount of work. wall_ms: milliseconds since 1970 UTC, for timestamps. True: there is more to do at once. */
 bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms);
 tf_time tf_hub_deadline(const tf_hub *hub);

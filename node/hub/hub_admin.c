@@ -32,7 +32,7 @@ tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const
     return err;
 }
 
-static tf_channel_state state_of(const tf_store_channel *stored)
+tf_channel_state tf_hub_state_of(const tf_store_channel *stored)
 {
     return (tf_channel_state){.name = stored->name,
                               .epoch = stored->epoch,
@@ -72,7 +72,7 @@ tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *ev
             result.next = args.after;
             break;
         }
-        tf_channel_state state = state_of(&stored);
+        tf_channel_state state = tf_hub_state_of(&stored);
         tf_channel_state_write(&items.w, &state);
         items.count++;
         args.after = position; /* of the last one that is listed */
@@ -126,12 +126,13 @@ tf_err tf_hub_info(const tf_port_call *call, tf_hub_request *request)
     if (hub->store.table->channel_find(hub->store.ctx, name, &stored) != TF_OK) {
         return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
     }
-    tf_result_info result = {.state = state_of(&stored),
+    tf_result_info result = {.state = tf_hub_state_of(&stored),
                              .keys_since_ms = (uint64_t)stored.keys_since_ms,
                              .subscriptions = call->channel->subscriptions,
                              .cursor_count = cursors,
                              .keys = err == TF_OK ? keys.count : 0,
                              .key_bytes = err == TF_OK ? keys.bytes : 0};
+    result.keys_since_ms = stored.keys_since_ms == TF_STORE_NO_KEYS ? 0 : result.keys_since_ms;
     const tf_retention *keeps = call->channel->keeps;
     if (keeps != NULL) {
         result.max_age_ms = keeps->max_age_ms;
@@ -179,6 +180,13 @@ static void find_holes(const tf_port_call *call, uint64_t from, const tf_store_c
     *found = (holes){.count = 0};
     if (stored->first > 1 && stored->first > from) {
         sort_in(found, &(tf_hole){1, stored->first - 1, tf_slice_str("trimmed")});
+    }
+    for (size_t i = 0; i < stored->gaps.count && found->count <= HOLES_MAX; i++) {
+        const tf_store_gap *gap = &stored->gaps.at[i];
+        uint64_t first = gap->first > stored->first ? gap->first : stored->first;
+        if (gap->last >= from) {
+            sort_in(found, &(tf_hole){first, gap->last, tf_skip_name(gap->reason)});
+        }
     }
     while (hub->store.table->damage_next(hub->store.ctx, &position, &damage)) {
         uint64_t first = damage.first > stored->first ? damage.first : stored->first;

@@ -1,5 +1,6 @@
 /* Changes on their way through the store: groups, acks (S5, S6). */
-#include "node/hub/hub_internal.h"
+#include "node/base/name.h"
+#include "node/hub/hub_mirror.h"
 
 /* -- a group goes -------------------------------------------------------------------------------------------------- */
 
@@ -8,15 +9,17 @@ static size_t enter_group(const tf_hub *hub, tf_pending *pending, uint8_t timeli
 {
     tf_channel *channel = pending->channel;
     channel->closing = channel->closing || pending->kind == TF_STORE_CLOSE;
-    channel->deleting = pending->kind == TF_STORE_DELETE;
-    if (pending->kind == TF_STORE_FORGET && channel->given_ms < pending->timestamp_ms) {
+    channel->deleting = pending->kind == TF_STORE_DELETE || pending->renews;
+    if (pending->kind == TF_STORE_FORGET && !channel->is_mirror && channel->given_ms < pending->timestamp_ms) {
         channel->given_ms = pending->timestamp_ms; /* later keys must not be below the floor */
     }
     if (pending->kind != TF_STORE_APPEND) {
         return 0;
     }
-    size_t len = tf_hub_stamp(hub, channel, timeline);
-    pending->seq = ++channel->given;
+    bool is_copy = pending->copy_from != 0;
+    size_t len = is_copy ? tf_hub_stamp_copy(hub, pending, timeline) : tf_hub_stamp(hub, channel, timeline);
+    pending->seq = channel->given = is_copy ? pending->seq : channel->given + 1;
+    pending->epoch = is_copy ? pending->epoch : channel->epoch;
     pending->timestamp_ms = channel->given_ms;
     return len;
 }
@@ -28,12 +31,20 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
     switch (pending->kind) {
     case TF_STORE_CREATE:
         op->name = tf_channel_name(channel);
-        op->epoch = channel->epoch;
+        op->epoch = pending->epoch;
+        op->is_mirror = pending->is_mirror;
+        op->replaces = pending->renews ? channel->number : 0;
+        op->archive = tf_hub_pending_client_id(pending);
+        return;
+    case TF_STORE_EPOCH:
+        op->epoch = pending->epoch;
         return;
     case TF_STORE_APPEND:
+        op->skip = pending->skip;
+        op->seq = pending->copy_from;
         op->message = (tf_stored){.seq = pending->seq,
                                   .timestamp_ms = pending->timestamp_ms,
-                                  .epoch = channel->epoch,
+                                  .epoch = pending->epoch,
                                   .expires_ms = pending->expires_ms,
                                   .origin = pending->origin,
                                   .instance = pending->instance,
@@ -56,7 +67,6 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
                                        .moved_ms = hub->wall_ms};
         return;
     case TF_STORE_CLOSE:
-    case TF_STORE_EPOCH:
     case TF_STORE_DELETE:
         return;
     }
@@ -73,6 +83,20 @@ static void leave_gathered(tf_pending *pending)
     tf_hub_cursor_goes(pending);
 }
 
+/* Judges a change by what has happened while it waited. */
+static tf_refusal judge_late(tf_hub *hub, tf_pending *pending)
+{
+    const tf_channel *channel = pending->channel;
+    if (channel->deleted || (pending->kind == TF_STORE_APPEND && channel->closed)) {
+        return channel->deleted ? TF_REFUSAL_CHANNEL_NOT_FOUND : TF_REFUSAL_CHANNEL_CLOSED;
+    }
+    bool follows_refused = pending->copy_from != 0 && pending->copy_from != channel->given + 1;
+    if (follows_refused || (pending->renews && hub->group.count == 0 && !tf_hub_renew_prepare(hub, pending))) {
+        return TF_REFUSAL_UNAVAILABLE;
+    }
+    return TF_REFUSAL_NONE;
+}
+
 bool tf_hub_hand_over(tf_hub *hub)
 {
     tf_list_node *node = NULL;
@@ -86,16 +110,17 @@ bool tf_hub_hand_over(tf_hub *hub)
     while ((node = tf_list_first(&hub->gathered)) != NULL && hub->group.count < TF_HUB_GROUP_OPS) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
         const tf_channel *channel = pending->channel;
-        if (channel->deleted || (pending->kind == TF_STORE_APPEND && channel->closed)) { /* it arrived behind that */
-            tf_hub_refuse_pending(hub, pending,
-                                  channel->deleted ? TF_REFUSAL_CHANNEL_NOT_FOUND : TF_REFUSAL_CHANNEL_CLOSED);
+        tf_refusal refusal = judge_late(hub, pending);
+        if (refusal != TF_REFUSAL_NONE) {
+            tf_hub_refuse_pending(hub, pending, refusal);
             refused = true;
             continue;
         }
+        bool goes_first = pending->kind == TF_STORE_DELETE || pending->renews;
         bool is_behind_close = channel->deleting || (pending->kind == TF_STORE_APPEND && channel->closing);
         if (is_behind_close || (bytes > 0 && bytes + pending->body_len > TF_HUB_GROUP_BYTES) ||
             timelines + TF_STORE_TIMELINE_MAX > TF_HUB_GROUP_TIMELINES ||
-            (pending->kind == TF_STORE_DELETE && hub->group.count > 0)) { /* earlier changes still ask the store */
+            (goes_first && hub->group.count > 0)) { /* earlier changes still ask the store */
             break;
         }
         leave_gathered(pending);
@@ -161,7 +186,7 @@ static void ack_one(batch *b, const tf_waiter *waiter, bool duplicate)
 
 static void ack_all(tf_hub *hub, batch *b, const tf_pending *pending)
 {
-    hub->stats.accepted++;
+    hub->stats.accepted += pending->copy_from == 0 ? 1u : 0u;
     ack_one(b, &pending->first, false);
     for (const tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
         hub->stats.duplicates++;
@@ -197,15 +222,45 @@ static void answer_changes(const tf_pending *pending)
     }
 }
 
+static void apply_gap(tf_hub *hub, const tf_pending *pending)
+{
+    tf_channel *channel = pending->channel;
+    uint8_t first[20];
+    uint8_t last[20];
+    tf_slice parts[] = {tf_skip_name(pending->skip), tf_slice_str(" at the home: seq "),
+                        tf_slice_of(first, tf_decimal(pending->copy_from, first)), tf_slice_str(" to "),
+                        tf_slice_of(last, tf_decimal(pending->seq, last))};
+    tf_hub_report(hub, "mirror_gap", NULL, tf_channel_name(channel), parts, sizeof(parts) / sizeof(parts[0]));
+    channel->head = pending->seq;
+    tf_hub_channel_look(hub, channel);
+    while (!tf_list_is_empty(&channel->live)) {
+        tf_hub_set_lagging(TF_CONTAINER(channel->live.head.next, tf_subscription, in_channel));
+    }
+}
+
 /* The change is durable: it is so here, too, and those who wait are told. */
 static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch *b)
 {
     tf_channel *channel = pending->channel;
     pending->done = true;
+    if (pending->renews) {
+        tf_hub_renewed(hub, pending);
+        return;
+    }
+    if (pending->skip != TF_SKIP_NONE) {
+        apply_gap(hub, pending);
+        return;
+    }
     switch (pending->kind) {
     case TF_STORE_CREATE:
         channel->stored = true;
         channel->number = op->channel;
+        channel->epoch = op->epoch;
+        channel->is_mirror = op->is_mirror;
+        if (hub->mirrors != NULL) { /* the rules may have changed meanwhile */
+            (void)hub->mirror_handlers->adopt(hub, channel);
+        }
+        tf_hub_watchers_wake(hub, channel);
         answer_changes(pending);
         return;
     case TF_STORE_CLOSE:

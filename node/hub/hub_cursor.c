@@ -53,7 +53,7 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     if (durable == NULL || err != TF_OK) {
         return durable;
     }
-    *renumbered = cursor.epoch != channel->epoch;
+    *renumbered = cursor.epoch != channel->epoch && !(channel->is_mirror && cursor.epoch == TF_EPOCH_UNKNOWN);
     if (!*renumbered) {
         durable->next = cursor.next <= channel->head ? cursor.next : channel->head + 1;
         durable->committed = durable->next;
@@ -158,6 +158,9 @@ tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *subscription, c
 {
     const tf_channel *channel = subscription->channel;
     if (subscription->over.len > 0) { /* which its subscriber is about to be told, and cannot know yet */
+        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    if (subscription->renumbered && args->next > subscription->next) { /* a position in the archive */
         return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
     }
     if (subscription->durable == NULL || args->epoch != channel->epoch || args->next - 1 > channel->head) {

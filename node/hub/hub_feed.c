@@ -1,7 +1,7 @@
 /* Subscriptions (S8, S10). Each is one position, `next`: all below is queued. While `next` is above the head it is live
  * and gets what is committed at once; else it lags and is fed from the store at its own pace, as far as the subscriber
  * said that it takes more. Nothing else is kept. */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 #define FEED_TURN 16u /* messages for one subscription before the next one's turn */
 
@@ -103,6 +103,11 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_p
     return err;
 }
 
+static bool is_expired(const tf_subscription *subscription, int64_t expires_ms)
+{
+    return !subscription->with_expired && tf_hub_has_expired(subscription->port->hub, expires_ms);
+}
+
 /* -- live ---------------------------------------------------------------------------------------------------------- */
 
 /* S8: the sender has its ack and moves over its own message by it. */
@@ -134,7 +139,7 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
     tf_channel *channel = pending->channel;
     tf_stored stored = {.seq = pending->seq,
                         .timestamp_ms = pending->timestamp_ms,
-                        .epoch = channel->epoch,
+                        .epoch = pending->epoch,
                         .expires_ms = pending->expires_ms,
                         .origin = pending->origin,
                         .client_id = tf_hub_pending_client_id(pending),
@@ -151,7 +156,7 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
         }
         if (is_own(subscription, pending)) {
             subscription->next = pending->seq + 1;
-        } else if (tf_hub_has_expired(hub, pending->expires_ms) || !takes_now(hub, subscription)) {
+        } else if (is_expired(subscription, pending->expires_ms) || !takes_now(hub, subscription)) {
             tf_hub_set_lagging(subscription);
         } else {
             delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
@@ -213,13 +218,16 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
     case TF_STORE_LATER:
         return FED_LATER;
     case TF_STORE_GONE:
-        return has_skipped ? feed_expired(subscription)
-                           : fed_of(subscription, deliver_gap(subscription, stored.seq, tf_slice_str("trimmed")));
+        if (has_skipped) {
+            return feed_expired(subscription);
+        }
+        err = deliver_gap(subscription, stored.seq, tf_hub_gone_reason(hub, channel, subscription->ahead));
+        return fed_of(subscription, err);
     case TF_STORE_DAMAGED:
         return has_skipped ? feed_expired(subscription)
                            : fed_of(subscription, deliver_gap(subscription, stored.seq, tf_slice_str("damaged")));
     case TF_STORE_HERE:
-        if (tf_hub_has_expired(hub, stored.expires_ms)) {
+        if (is_expired(subscription, stored.expires_ms)) {
             subscription->ahead++;
             subscription->ahead_ms = stored.timestamp_ms;
             return FED_ONE;

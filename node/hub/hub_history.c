@@ -20,6 +20,7 @@ tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *
     }
     tf_store_presence presence = read_at(call, seen->seq, &stored);
     tf_seen here = {.timestamp_ms = seen->seq == channel->head ? (uint64_t)channel->timestamp_ms : 0};
+    here.timestamp_ms = channel->is_mirror ? 0 : here.timestamp_ms; /* its head may be a gap */
     if (presence == TF_STORE_LATER) {
         return TF_HISTORY_LATER;
     }

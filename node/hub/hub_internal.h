@@ -21,12 +21,15 @@
  * hub_cursor.c positions of durable subscriptions (S10)
  * hub_read.c   `read`
  * hub_retention.c what is kept how long (S12)
+ * hub_watch.c  `watch`
+ * hub_copy.c, hub_renew.c, hub_forward.c mirrors (hub_mirror.h)
  * channel.c    the channels in memory */
 #ifndef TF_NODE_HUB_INTERNAL_H
 #define TF_NODE_HUB_INTERNAL_H
 
 #include "node/base/chain.h"
 #include "node/base/rate.h"
+#include "node/hub/archive.h"
 #include "node/hub/channel.h"
 #include "node/hub/guard.h"
 #include "node/hub/hub.h"
@@ -60,10 +63,11 @@ typedef struct tf_pending {
     tf_list_node in_queue; /* hub->gathered, or none once it is with the store */
     tf_chain same_hash;
     tf_store_op_kind kind;
+    tf_skip skip; /* APPEND: it is a gap */
     tf_channel *channel;
     tf_waiter first;    /* the one who asked: it alone takes a slot of the window */
     tf_waiter *resends; /* S3: at most one per connection, none of them takes a slot */
-    uint64_t hash;      /* in hub->pending */
+    uint64_t hash;      /* in hub->pending, or port->forwarded */
     tf_guard_key key;
     tf_node_id origin; /* CURSOR: the owner */
     uint64_t instance;
@@ -72,6 +76,11 @@ typedef struct tf_pending {
     bool stated;  /* the origin is not the connection's own: no echo rule here (S8) */
     bool refused; /* marked while a group is completed */
     bool done;    /* it is durable, and so here */
+    bool is_mirror; /* CREATE */
+    bool renews;    /* CREATE, EPOCH: see tf_hub_renew. The name of the archive is in the place of the client id */
+    uint64_t epoch;     /* APPEND: of its id; CREATE, EPOCH */
+    uint64_t copy_from; /* APPEND, unless 0: it comes from the home, and covers the seqs from this one to `seq` */
+    size_t copy_cost;
     struct tf_durable *durable; /* CURSOR: whose position it sets; NULL: deletes one */
     uint64_t seq; /* TRIM: what is below goes; CURSOR: the position, 0 deletes it */
     int64_t timestamp_ms; /* FORGET: keys before it */
@@ -136,6 +145,8 @@ struct tf_subscription {
     bool renumbered; /* first of all a gap "epoch" is due */
     tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
     bool echo;
+    bool with_expired;
+    bool may_restart;
     uint64_t sent;  /* bytes of activities */
     uint64_t limit; /* that it may be sent; at the limit it is in neither list */
     tf_list_node in_port;    /* port->subscriptions */
@@ -203,6 +214,11 @@ struct tf_port {
     tf_rate rates[TF_RATES]; /* of all origins */
     tf_origin self;
     uint32_t in_flight; /* of all origins */
+    bool has_due_watchers;
+    bool is_home_checked;
+    struct tf_home *home; /* that is reached through this port's connection, or NULL */
+    struct tf_hub_watcher *watchers;
+    tf_map forwarded; /* hash of origin and home -> unacked sends */
     uint64_t committing_bytes;
 };
 
@@ -245,6 +261,10 @@ struct tf_hub {
     int64_t wall_ms;
     tf_hub_clocks clock;
     tf_hub_rights *rights; /* NULL: everybody may do everything */
+    uint64_t rights_changes;
+    tf_list watchers;
+    struct tf_mirrors *mirrors; /* NULL: no channel has another home */
+    const struct tf_mirror_handlers *mirror_handlers;
     tf_object root;
     tf_names names;
     tf_channels channels;
@@ -319,6 +339,11 @@ void tf_hub_requests_clear(tf_port *port);
 /* -- hub_notice.c -- */
 /* call->port may be NULL. */
 void tf_hub_notify(const tf_port_call *call, const char *event, tf_slice reason);
+/* The reason is the parts joined, and cut to fit. peer may be NULL. */
+void tf_hub_report(tf_hub *hub, const char *event, const tf_node_id *peer, tf_slice name, const tf_slice *parts,
+                   size_t count);
+TF_MUST_CHECK tf_err tf_hub_refuse_with(const tf_port_call *call, tf_slice client_id, tf_refusal refusal,
+                                        tf_slice message);
 void tf_hub_notify_step(tf_hub *hub, int64_t step_ms);
 /* These refuse the call with a message that names the right or limit. */
 TF_MUST_CHECK tf_err tf_hub_forbid(const tf_port_call *call, unsigned right);
@@ -332,6 +357,8 @@ void tf_hub_time_tick(tf_hub *hub, tf_time now, int64_t wall_ms);
 bool tf_hub_has_expired(const tf_hub *hub, int64_t expires_ms);
 /* Sets channel->given_ms for a new message. If that needs a mark, writes the new timeline and returns its length. */
 size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX]);
+/* The same for a message from the home, which keeps its timestamp. Its age counts from now. */
+size_t tf_hub_stamp_copy(const tf_hub *hub, const tf_pending *pending, uint8_t timeline[TF_STORE_TIMELINE_MAX]);
 /* The reading of the steady clock so long ago. */
 int64_t tf_hub_ago(const tf_hub *hub, uint64_t age_ms);
 /* A timestamp below which all of a channel's messages were stored by steady_ms. The two differ for messages from before
@@ -377,6 +404,7 @@ typedef struct tf_hub_list {
     size_t bytes_max;
 } tf_hub_list;
 
+tf_channel_state tf_hub_state_of(const tf_store_channel *stored);
 tf_hub_list tf_hub_list_begin(const tf_port_call *call);
 bool tf_hub_list_has_room(const tf_hub_list *items);
 /* Sends the head that was written (at most TF_HUB_LIST_HEAD bytes), and the items. */
@@ -389,6 +417,13 @@ TF_MUST_CHECK tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router
 /* What is below `before` is to go; joins a trim that has gathered. False: no memory. */
 bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before);
 TF_MUST_CHECK tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const tf_channel *channel);
+
+/* -- hub_watch.c -- */
+TF_MUST_CHECK tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event);
+TF_MUST_CHECK tf_err tf_hub_watchers_serve(tf_port *port);
+/* created NULL: the rights have changed. */
+void tf_hub_watchers_wake(tf_hub *hub, const tf_channel *created);
+void tf_hub_watchers_clear(tf_port *port);
 
 /* -- hub_names.c -- */
 void tf_hub_names_init(tf_hub *hub);
@@ -458,6 +493,7 @@ typedef struct tf_send_key {
 
 tf_pending *tf_hub_pending_find(const tf_hub *hub, const tf_send_key *key);
 TF_MUST_CHECK tf_err tf_hub_pending_index(tf_hub *hub, tf_pending *pending);
+void tf_hub_pending_fill(tf_pending *pending, const tf_args_send *args);
 tf_slice tf_hub_pending_client_id(const tf_pending *pending);
 tf_slice tf_hub_pending_body(const tf_pending *pending);
 tf_slice tf_hub_pending_meta(const tf_pending *pending);
@@ -476,6 +512,10 @@ bool tf_hub_poll_store(tf_hub *hub);
 /* -- hub_refused.c -- */
 /* Refuses what the store refused of the group, and what of the same origins and channels has gathered behind it. */
 void tf_hub_refuse_group(tf_hub *hub);
+/* Puts an accepted send at the front of its senders' guards. */
+void tf_hub_guard_pending(tf_pending *pending, tf_refusal refusal);
+/* Updates the guard after the waiter's send was answered. */
+void tf_hub_guard_answered(const tf_waiter *waiter, bool is_retryable);
 /* Refuses one to all who wait for it, and frees it. A retryable refusal: the guards were raised before. */
 void tf_hub_refuse_pending(tf_hub *hub, tf_pending *pending, tf_refusal refusal);
 

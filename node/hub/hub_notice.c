@@ -47,6 +47,23 @@ void tf_hub_notify(const tf_port_call *call, const char *event, tf_slice reason)
     queue(call->hub, &notice);
 }
 
+void tf_hub_report(tf_hub *hub, const char *event, const tf_node_id *peer, tf_slice name, const tf_slice *parts,
+                   size_t count)
+{
+    tf_hub_notice notice = about(event, NULL, name);
+    if (peer != NULL) {
+        notice.has_peer = true;
+        notice.peer = *peer;
+    }
+    for (size_t i = 0; i < count; i++) {
+        size_t room = sizeof(notice.reason) - notice.reason_len;
+        if (parts[i].len > 0) {
+            add(&notice, tf_slice_of(parts[i].data, parts[i].len < room ? parts[i].len : room));
+        }
+    }
+    queue(hub, &notice);
+}
+
 void tf_hub_notify_step(tf_hub *hub, int64_t step_ms)
 {
     tf_hub_notice notice = {.event = "clock_stepped"};
@@ -57,11 +74,16 @@ void tf_hub_notify_step(tf_hub *hub, int64_t step_ms)
     queue(hub, &notice);
 }
 
-static tf_err refuse(const tf_port_call *call, tf_slice client_id, tf_refusal refusal, const tf_hub_notice *notice)
+tf_err tf_hub_refuse_with(const tf_port_call *call, tf_slice client_id, tf_refusal refusal, tf_slice message)
 {
     tf_result_refusal result = tf_rpc_refusal(&call->hub->rpc, client_id, refusal, 0);
-    result.message = tf_slice_of(notice->reason, notice->reason_len);
+    result.message = message;
     return call->port->binding->refused(call->port, call->promise, &result);
+}
+
+static tf_err refuse(const tf_port_call *call, tf_slice client_id, tf_refusal refusal, const tf_hub_notice *notice)
+{
+    return tf_hub_refuse_with(call, client_id, refusal, tf_slice_of(notice->reason, notice->reason_len));
 }
 
 static void add_missing_right(tf_hub_notice *notice, const tf_hub *hub, unsigned right)

@@ -39,6 +39,7 @@ void tf_hub_rates_changed(tf_port *port)
 void tf_hub_rates_init(tf_port *port)
 {
     tf_list_init(&port->idle_origins);
+    tf_map_init(&port->forwarded, port->hub->config.mem, port->hub->hash_key);
     tf_hub_rates_changed(port);
 }
 
@@ -246,6 +247,7 @@ void tf_hub_origins_clear(tf_port *port)
         }
     }
     tf_map_clear(&port->origins);
+    tf_map_clear(&port->forwarded);
     tf_list_init(&port->idle_origins);
     port->idle_count = 0;
 }

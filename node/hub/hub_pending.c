@@ -1,5 +1,5 @@
 /* Changes that wait for their commit, and who waits for them. */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 tf_slice tf_hub_pending_client_id(const tf_pending *pending)
 {
@@ -14,6 +14,24 @@ tf_slice tf_hub_pending_body(const tf_pending *pending)
 tf_slice tf_hub_pending_meta(const tf_pending *pending)
 {
     return tf_slice_of(pending->bytes + pending->client_id_len + pending->body_len, pending->meta_len);
+}
+
+void tf_hub_pending_fill(tf_pending *pending, const tf_args_send *args)
+{
+    uint8_t *at = pending->bytes;
+    memcpy(at, args->client_id.data, args->client_id.len);
+    at += args->client_id.len;
+    if (args->body.len > 0) {
+        memcpy(at, args->body.data, args->body.len);
+    }
+    at += args->body.len;
+    if (args->meta.len > 0) {
+        memcpy(at, args->meta.data, args->meta.len);
+    }
+    pending->client_id_len = args->client_id.len;
+    pending->body_len = args->body.len;
+    pending->meta_len = args->meta.len;
+    pending->expires_ms = (int64_t)args->expires_ms;
 }
 
 tf_pending *tf_hub_pending_new(tf_hub *hub, tf_port *port, tf_store_op_kind kind, tf_channel *channel, size_t bytes)
@@ -162,6 +180,8 @@ static void leave_channel(const tf_pending *pending)
     if (pending->kind == TF_STORE_FORGET) {
         channel->forgetting = false;
     }
+    channel->renewing = channel->renewing && !pending->renews;
+    channel->copy_bytes -= pending->copy_cost;
 }
 
 void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
@@ -184,6 +204,9 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
     tf_list_remove(&pending->in_queue);
     leave_channel(pending);
     tf_hub_cursor_left(hub, pending);
+    if (pending->counted && pending->channel->upstream != NULL) {
+        hub->mirror_handlers->changed(pending->channel);
+    }
     tf_hub_channel_release(hub, pending->channel);
     tf_free(mem, pending, pending->size);
 }

@@ -1,5 +1,5 @@
 /* `read`: a bounded part of a channel as an answer. Reads wait in a short queue while the connection's queue is full. */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 #define HEAD_MAX 96u /* of the answer, before its items */
 #define GAPS_MAX 8u  /* in one answer */
@@ -113,7 +113,7 @@ static void collect(const tf_hub *hub, const tf_read_request *request, items *ou
             out->later = true;
             return;
         case TF_STORE_GONE:
-            goes_on = skip(out, stored.seq, last, tf_slice_str("trimmed"));
+            goes_on = skip(out, stored.seq, last, tf_hub_gone_reason(hub, channel, out->next));
             break;
         case TF_STORE_DAMAGED:
             goes_on = skip(out, stored.seq, last, tf_slice_str("damaged"));

@@ -10,7 +10,7 @@ static void guard_waiter(const tf_waiter *waiter, tf_refusal refusal)
     if (port == NULL || tf_port_has_failed(port)) {
         return;
     }
-    tf_guard *guard = tf_hub_guard_get(port, waiter->origin, pending->channel->number);
+    tf_guard *guard = tf_hub_guard_get(port, waiter->origin, pending->channel->object.local);
     if (guard == NULL) {
         tf_port_fail(port, TF_ERR_NOMEM);
         return;
@@ -18,7 +18,7 @@ static void guard_waiter(const tf_waiter *waiter, tf_refusal refusal)
     tf_guard_refused_first(guard, pending->key, refusal);
 }
 
-static void guard_pending(tf_pending *pending, tf_refusal refusal)
+void tf_hub_guard_pending(tf_pending *pending, tf_refusal refusal)
 {
     guard_waiter(&pending->first, refusal);
     for (const tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
@@ -26,11 +26,17 @@ static void guard_pending(tf_pending *pending, tf_refusal refusal)
     }
 }
 
-/* A final refusal: it will not come back. */
-static void forget(const tf_waiter *waiter, tf_guard *guard)
+void tf_hub_guard_answered(const tf_waiter *waiter, bool is_retryable)
 {
-    tf_guard_forget(guard, waiter->pending->key);
-    tf_hub_guard_release(waiter->port, waiter->origin, waiter->pending->channel->number);
+    tf_port *port = waiter->port;
+    tf_local channel = waiter->pending->channel->object.local;
+    tf_guard *guard = tf_hub_guard_find(port, waiter->origin, channel);
+    if (guard != NULL && is_retryable) {
+        tf_guard_told(guard, port->binding->sent(port));
+    } else if (guard != NULL) {
+        tf_guard_forget(guard, waiter->pending->key);
+        tf_hub_guard_release(port, waiter->origin, channel);
+    }
 }
 
 /* One that was to begin with what is refused does not. */
@@ -47,6 +53,9 @@ static void tell(tf_waiter *waiter, tf_refusal refusal)
     const tf_pending *pending = waiter->pending;
     tf_port *port = waiter->port;
     bool is_send = pending->kind == TF_STORE_APPEND;
+    if (pending->copy_from != 0 || pending->is_mirror) {
+        pending->channel->copy_refusal = refusal;
+    }
     if (port == NULL || tf_port_has_failed(port)) {
         return;
     }
@@ -57,14 +66,8 @@ static void tell(tf_waiter *waiter, tf_refusal refusal)
         tf_port_fail(port, err);
         return; /* it ends at its next visit, and its guards with it */
     }
-    tf_guard *guard = is_send ? tf_hub_guard_find(port, waiter->origin, pending->channel->number) : NULL;
-    if (guard == NULL) {
-        return;
-    }
-    if (tf_refusal_is_retryable(refusal)) {
-        tf_guard_told(guard, port->binding->sent(port));
-    } else {
-        forget(waiter, guard);
+    if (is_send) {
+        tf_hub_guard_answered(waiter, tf_refusal_is_retryable(refusal));
     }
 }
 
@@ -80,6 +83,9 @@ void tf_hub_refuse_pending(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
 /* Is a place in one order with it, of the process that sent it or of one that has sent it again (S3)? */
 static bool is_same_order(const tf_pending *refused, const tf_pending *pending)
 {
+    if (refused->channel == pending->channel && pending->copy_from != 0) {
+        return true;
+    }
     if (refused->channel != pending->channel || !tf_node_id_eq(&refused->origin, &pending->origin)) {
         return false;
     }
@@ -124,7 +130,9 @@ static bool mark(tf_hub *hub)
         }
         if (pending->kind == TF_STORE_APPEND) {
             tf_channel *channel = pending->channel;
-            channel->given = channel->refused ? channel->given : pending->seq - 1;
+            uint64_t first = pending->copy_from != 0 ? pending->copy_from : pending->seq;
+            channel->given = channel->refused ? channel->given : first - 1;
+            channel->given_ms = pending->copy_from != 0 ? 0 : channel->given_ms; /* they come again, unchanged */
             channel->refused = true;
         }
     }
@@ -139,14 +147,14 @@ static void raise_guards(tf_hub *hub)
         tf_refusal refusal = judge_again(hub, pending);
         pending->refused = refusal != TF_REFUSAL_NONE;
         if (pending->refused && tf_refusal_is_retryable(refusal)) {
-            guard_pending(pending, refusal);
+            tf_hub_guard_pending(pending, refusal);
         }
     }
     for (size_t i = hub->group.count; i > 0; i--) {
         tf_pending *pending = hub->group_pending[i - 1];
         if (pending->refused && pending->kind == TF_STORE_APPEND &&
             tf_refusal_is_retryable(hub->group.ops[i - 1].outcome)) {
-            guard_pending(pending, hub->group.ops[i - 1].outcome);
+            tf_hub_guard_pending(pending, hub->group.ops[i - 1].outcome);
         }
     }
 }

@@ -21,6 +21,7 @@ void tf_hub_retention_clear(tf_hub *hub)
 
 const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
 {
+    name = tf_archive_original(name);
     for (size_t i = 0; i < hub->retention.count; i++) {
         if (tf_pattern_matches(hub->retention.policies[i].keeps.pattern, name)) {
             return &hub->retention.policies[i].keeps;

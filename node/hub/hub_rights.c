@@ -1,6 +1,7 @@
 #include "node/hub/hub_rights.h"
 
 #include "node/base/pattern.h"
+#include "node/hub/archive.h"
 
 /* Keys in ascending order. */
 typedef struct key_set {
@@ -142,6 +143,7 @@ void tf_hub_rights_free(tf_hub_rights *rights)
 
 static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel)
 {
+    channel = tf_archive_original(channel);
     for (size_t i = 0; i < rights->count; i++) {
         const rule *r = &rights->rules[i];
         if (tf_pattern_matches(tf_slice_of(r->pattern, r->pattern_len), channel)) {

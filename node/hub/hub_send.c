@@ -1,7 +1,7 @@
 /* The one path of a send up to its acceptance (S1 to S4, S7). The order of the checks is the rule S3: what was accepted
  * before is acked again whatever else is wrong by now. */
 #include "node/base/name.h"
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 /* One send in judgement. */
 typedef struct judged {
@@ -10,6 +10,7 @@ typedef struct judged {
     tf_origin *origin;
     tf_guard_key key;
     uint64_t acked; /* messages of ours that its sender had processed */
+    tf_slice why;   /* unless empty, the message of its refusal */
 } judged;
 
 static uint64_t size_of(const judged *send)
@@ -25,7 +26,7 @@ static tf_time rate_wait(const judged *send)
 static tf_err refuse(const judged *send, tf_refusal refusal)
 {
     tf_port *port = send->call->port;
-    uint64_t channel = send->call->channel->number;
+    uint64_t channel = send->call->channel->object.local;
     tf_guard *guard = NULL;
     if (tf_refusal_is_retryable(refusal)) {
         guard = tf_hub_guard_get(port, send->origin, channel);
@@ -41,11 +42,13 @@ static tf_err refuse(const judged *send, tf_refusal refusal)
             guard = NULL;
         }
     }
-    if (refusal == TF_REFUSAL_FORBIDDEN) {
+    if (refusal == TF_REFUSAL_FORBIDDEN && send->why.len == 0) {
         return tf_hub_forbid_name(send->call, tf_channel_name(send->call->channel), TF_RIGHT_WRITE, send->args.client_id);
     }
     uint64_t after = refusal == TF_REFUSAL_RATE_LIMITED ? (rate_wait(send) + TF_MS - 1) / TF_MS : 0;
-    tf_err err = tf_hub_refuse_after(port, send->call->promise, send->args.client_id, refusal, after);
+    tf_err err = send->why.len > 0
+                     ? tf_hub_refuse_with(send->call, send->args.client_id, refusal, send->why)
+                     : tf_hub_refuse_after(port, send->call->promise, send->args.client_id, refusal, after);
     if (guard != NULL) {
         tf_guard_told(guard, port->binding->sent(port));
     }
@@ -56,10 +59,10 @@ static tf_err refuse(const judged *send, tf_refusal refusal)
 static void forget_refusal(const judged *send)
 {
     tf_port *port = send->call->port;
-    tf_guard *guard = tf_hub_guard_find(port, send->origin, send->call->channel->number);
+    tf_guard *guard = tf_hub_guard_find(port, send->origin, send->call->channel->object.local);
     if (guard != NULL) {
         tf_guard_forget(guard, send->key);
-        tf_hub_guard_release(port, send->origin, send->call->channel->number);
+        tf_hub_guard_release(port, send->origin, send->call->channel->object.local);
     }
 }
 
@@ -138,10 +141,10 @@ static tf_refusal judge(const judged *send)
     if (send->args.body.len > call->hub->max_body || send->args.meta.len > TF_META_MAX) {
         return TF_REFUSAL_MESSAGE_TOO_LARGE;
     }
-    if (call->channel->closed) {
+    if (call->channel->closed && call->channel->upstream == NULL) {
         return TF_REFUSAL_CHANNEL_CLOSED;
     }
-    const tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->number);
+    const tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->object.local);
     if (guard != NULL && !tf_guard_allows(guard, send->key, send->acked)) {
         return guard->code;
     }
@@ -149,24 +152,6 @@ static tf_refusal judge(const judged *send)
         return TF_REFUSAL_DRAINING;
     }
     return judge_room(send);
-}
-
-static void fill(tf_pending *pending, const tf_args_send *args)
-{
-    uint8_t *at = pending->bytes;
-    memcpy(at, args->client_id.data, args->client_id.len);
-    at += args->client_id.len;
-    if (args->body.len > 0) {
-        memcpy(at, args->body.data, args->body.len);
-    }
-    at += args->body.len;
-    if (args->meta.len > 0) {
-        memcpy(at, args->meta.data, args->meta.len);
-    }
-    pending->client_id_len = args->client_id.len;
-    pending->body_len = args->body.len;
-    pending->meta_len = args->meta.len;
-    pending->expires_ms = (int64_t)args->expires_ms;
 }
 
 static tf_err accept(const judged *send)
@@ -178,34 +163,59 @@ static tf_err accept(const judged *send)
     if (pending == NULL) {
         return refuse(send, TF_REFUSAL_OVERLOADED);
     }
-    fill(pending, args);
+    tf_hub_pending_fill(pending, args);
     pending->key = send->key;
     pending->origin = send->origin->node;
     pending->instance = send->origin->instance;
     pending->stated = send->origin != &call->port->self;
-    if (tf_hub_pending_index(call->hub, pending) != TF_OK) {
+    bool is_home = call->channel->upstream == NULL;
+    tf_err err = is_home ? tf_hub_pending_index(call->hub, pending) : tf_hub_forward(pending, send->origin, args->hops);
+    if (err != TF_OK) {
         tf_hub_pending_free(call->hub, pending);
         return refuse(send, TF_REFUSAL_OVERLOADED);
     }
-    tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->number);
+    tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->object.local);
     if (guard != NULL) {
         tf_guard_accepted(guard, send->key);
-        tf_hub_guard_release(call->port, send->origin, call->channel->number);
+        tf_hub_guard_release(call->port, send->origin, call->channel->object.local);
     }
     pending->first.promise = call->promise;
     pending->first.origin = send->origin;
     tf_hub_rate_take(call->port, send->origin, size_of(send));
     send->origin->in_flight++;
     call->port->in_flight++;
-    tf_hub_gather(call->hub, pending);
+    if (is_home) {
+        tf_hub_gather(call->hub, pending);
+    }
     return TF_OK;
 }
 
-static tf_err decide(const judged *send, bool *is_waiting)
+/* Only the home knows whether it is a resend. A mirror without a home becomes a local channel at its first send. */
+static tf_err decide_mirrored(judged *send)
+{
+    const tf_port_call *call = send->call;
+    tf_refusal refusal = judge(send);
+    if (refusal == TF_REFUSAL_NONE && call->channel->upstream == NULL) {
+        (void)tf_hub_renew(call->hub, call->channel, tf_rand_u64(call->hub->config.rand));
+        refusal = TF_REFUSAL_OVERLOADED;
+    }
+    if (refusal == TF_REFUSAL_NONE) {
+        refusal = call->hub->mirror_handlers->judge(call->channel, &send->args, &send->why);
+    }
+    if (refusal == TF_REFUSAL_NONE && !tf_hub_forward_has_room(call, send->origin)) {
+        refusal = TF_REFUSAL_TOO_MANY_IN_FLIGHT;
+    }
+    return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
+}
+
+static tf_err decide(judged *send, bool *is_waiting)
 {
     const tf_port_call *call = send->call;
     const tf_node_id *node = &send->origin->node;
     tf_store_key key;
+    if (call->channel->upstream != NULL || call->channel->is_mirror || call->channel->renewing) {
+        return decide_mirrored(send);
+    }
     tf_pending *pending =
         tf_hub_pending_find(call->hub, &(tf_send_key){call->channel, node, send->args.client_id, send->key});
     if (pending != NULL) {

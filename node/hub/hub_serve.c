@@ -1,5 +1,6 @@
 /* Opening, closing and deleting channels. */
 #include "node/base/name.h"
+#include "node/hub/hub_mirror.h"
 #include "node/hub/port_peer.h"
 
 static const tf_slice nobody = {NULL, 0};
@@ -92,6 +93,13 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
                              .max_body = hub->max_body,
                              .dedup_age_ms = channel->keeps == NULL ? 0 : channel->keeps->dedup_age_ms};
     describe_history(hub, channel, &result);
+    result.may_relay = port->config.relay;
+    result.is_mirror = channel->is_mirror || channel->upstream != NULL;
+    if (channel->upstream != NULL) {
+        result.max_in_flight = tf_hub_forward_window(hub, channel);
+        bool is_known = channel->upstream->max_in_flight != 0;
+        result.dedup_age_ms = is_known ? channel->upstream->dedup_age_ms : result.dedup_age_ms;
+    }
     tf_err err = port->binding->opened(port, promise, channel, &result, &kept);
     if (err == TF_ERR_LIMIT_ITEMS || err == TF_ERR_LIMIT_BYTES) {
         return tf_port_refuse(port, promise, nobody, TF_REFUSAL_OVERLOADED);
@@ -114,7 +122,11 @@ tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out)
         return err;
     }
     err = tf_map_put(&hub->rpc.objects, local, (uintptr_t)*out);
+    if (err == TF_OK && hub->mirrors != NULL) {
+        err = hub->mirror_handlers->adopt(hub, *out);
+    }
     if (err != TF_OK) {
+        (void)tf_map_remove(&hub->rpc.objects, local);
         tf_channels_remove(&hub->channels, *out);
         return err;
     }
@@ -156,8 +168,8 @@ static tf_err change_channel(const tf_port_call *call, tf_store_op_kind kind, tf
 static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
 {
     tf_hub *hub = call->hub;
-    tf_channel *channel = NULL;
-    if (hub->config.known_channels_only || args->existing_only) {
+    tf_channel *channel = tf_channels_find(&hub->channels, args->channel); /* a mirror that is not stored yet */
+    if (hub->config.known_channels_only || args->existing_only || tf_name_is_archive(args->channel)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND);
     }
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_WRITE)) {
@@ -172,12 +184,16 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
         return tf_hub_refuse_limit(call, args->channel, TF_REFUSAL_STORE_FULL, hub->config.max_channels,
                                    tf_slice_str("channels; delete a channel or raise [limits] channels"));
     }
-    if (tf_hub_channel_bring(hub, args->channel, &channel) != TF_OK) {
+    if (channel == NULL && tf_hub_channel_bring(hub, args->channel, &channel) != TF_OK) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
-    channel->epoch = tf_rand_u64(hub->config.rand);
+    uint64_t epoch = channel->upstream != NULL ? TF_EPOCH_UNKNOWN : tf_rand_u64(hub->config.rand);
     channel->uses++; /* until it is known whether the change could be queued */
     tf_err err = change_channel(call, TF_STORE_CREATE, channel);
+    if (channel->change != NULL) {
+        channel->change->epoch = epoch;
+        channel->change->is_mirror = channel->upstream != NULL;
+    }
     tf_hub_channel_release(hub, channel);
     return err;
 }
@@ -223,7 +239,7 @@ tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
     if (channel->stored) {
         return tf_hub_answer_open(call->port, call->promise, channel);
     }
-    return tf_hub_wait_call(call, channel->change);
+    return channel->change == NULL ? create_channel(call, args) : tf_hub_wait_call(call, channel->change);
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
@@ -231,6 +247,10 @@ tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
 tf_err tf_hub_close(const tf_port_call *call, tf_hub_request *request)
 {
     (void)request;
+    if (call->channel->upstream != NULL) {
+        return tf_hub_refuse_with(call, nobody, TF_REFUSAL_FORBIDDEN,
+                                  tf_slice_str("this channel is a mirror; close it at its home"));
+    }
     if (call->channel->closed) {
         return tf_hub_answer_done(call->port, call->promise);
     }

@@ -1,5 +1,5 @@
 /* Subscriptions: their beginning, what their subscriber says to them, their end (S10). */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 /* Whoever asked for it need not wait any more. */
 static void give_up_waiting(tf_subscription *subscription)
@@ -121,6 +121,8 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
                                       .next = start->next,
                                       .start = *start,
                                       .echo = args->echo,
+                                      .with_expired = args->expired,
+                                      .may_restart = args->restart,
                                       .limit = args->limit};
     if (port->binding->bind(port, subscription, call->sink) != TF_OK) {
         tf_free(hub->config.mem, subscription, sizeof(*subscription));
@@ -215,6 +217,13 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
     return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->promise);
 }
 
+/* The subscriber's position cannot be checked until the mirror has reached it. */
+static bool is_ahead_of_mirror(const tf_channel *channel, const tf_args_subscribe *args)
+{
+    return channel->upstream != NULL && args->epoch == channel->epoch && args->seen.seq > channel->head &&
+           args->seen.seq <= channel->upstream->head;
+}
+
 static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 {
     tf_args_subscribe args = request->subscribe;
@@ -229,6 +238,10 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
         return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_OVERLOADED,
                                    call->hub->config.subscriptions_per_peer,
                                    tf_slice_str("subscriptions per connection"));
+    }
+    if (is_ahead_of_mirror(call->channel, &args)) {
+        return tf_hub_refuse_with(call, (tf_slice){NULL, 0}, TF_REFUSAL_UNAVAILABLE,
+                                  tf_slice_str("the mirror is catching up with its home"));
     }
     tf_history history = tf_hub_check_seen(call, &args);
     uint64_t carried = tf_hub_carry_cursor(call, args.durable);

@@ -48,6 +48,7 @@ static void start(tf_hub *hub, int64_t now_ms)
         tf_mark mark;
         if (tf_timeline_last(stored.timeline, &mark)) {
             int64_t passed = stored.timestamp_ms - mark.timestamp_ms - TF_TIMELINE_SLACK_MS;
+            passed = stored.keys_since_ms == TF_STORE_NO_KEYS ? 0 : passed; /* timestamps of another clock */
             time->steady_ms = later(time->steady_ms, mark.steady_ms + later(passed, 0));
         }
         newest = later(newest, earlier(stored.timestamp_ms, hub->wall_ms));
@@ -86,9 +87,17 @@ bool tf_hub_has_expired(const tf_hub *hub, int64_t expires_ms)
            (steady_ms >= clock->doubt_until_ms || expires_ms <= steady_ms + clock->trusted_skew_ms);
 }
 
-size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX])
+static size_t add_mark(const tf_hub *hub, tf_channel *channel, tf_mark now, uint8_t timeline[TF_STORE_TIMELINE_MAX])
 {
     tf_store_channel stored;
+    channel->mark = now;
+    channel->has_mark = true;
+    tf_err err = hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored);
+    return tf_timeline_add(err == TF_OK ? stored.timeline : (tf_slice){NULL, 0}, now, timeline);
+}
+
+size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX])
+{
     tf_mark now = {later(hub->wall_ms, channel->given_ms), hub->clock.time.steady_ms};
     if (channel->has_mark && tf_timeline_continues(channel->mark, now)) {
         channel->given_ms = now.timestamp_ms;
@@ -96,10 +105,21 @@ size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_
     }
     now.timestamp_ms = later(now.timestamp_ms, channel->timestamp_ms + 1);
     channel->given_ms = now.timestamp_ms;
-    channel->mark = now;
-    channel->has_mark = true;
-    tf_err err = hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored);
-    return tf_timeline_add(err == TF_OK ? stored.timeline : (tf_slice){NULL, 0}, now, timeline);
+    return add_mark(hub, channel, now, timeline);
+}
+
+/* While a mirror catches up, timestamps outrun the clock. One mark a second, and one at the end, is enough. */
+size_t tf_hub_stamp_copy(const tf_hub *hub, const tf_pending *pending, uint8_t timeline[TF_STORE_TIMELINE_MAX])
+{
+    tf_channel *channel = pending->channel;
+    int64_t least_ms = later(channel->given_ms, channel->timestamp_ms);
+    tf_mark now = {later(pending->timestamp_ms, least_ms), hub->clock.time.steady_ms};
+    channel->given_ms = now.timestamp_ms;
+    bool can_wait = pending->seq < channel->copied && now.steady_ms < channel->mark.steady_ms + TF_TIMELINE_SLACK_MS;
+    if (pending->skip != TF_SKIP_NONE || (channel->has_mark && (can_wait || tf_timeline_continues(channel->mark, now)))) {
+        return 0;
+    }
+    return add_mark(hub, channel, now, timeline);
 }
 
 int64_t tf_hub_ago(const tf_hub *hub, uint64_t age_ms)

@@ -1,6 +1,8 @@
 /* The peer binding, outbound: encodes a port's output and hands it to the router. */
 #include "node/hub/port_peer.h"
 
+#include "node/hub/hub_mirror.h"
+
 #define TF_HUB_ANSWER_BYTES 2048u /* acks in one message */
 #define TF_HUB_ANSWERS 16u
 
@@ -205,14 +207,29 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
     return err;
 }
 
+bool tf_hub_is_relay(const tf_conn *conn)
+{
+    return conn->config.relay;
+}
+
 tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)service;
-    return tf_port_serve(tf_conn_port(conn), more);
+    tf_port *port = tf_conn_port(conn);
+    tf_err err = port->hub->mirrors != NULL ? port->hub->mirror_handlers->visit(port) : TF_OK;
+    if (err == TF_OK) {
+        err = tf_hub_watchers_serve(port);
+    }
+    return err == TF_OK ? tf_port_serve(port, more) : err;
 }
 
 void tf_port_peer_detached(tf_service *service, tf_conn *conn)
 {
     (void)service;
-    tf_port_free(tf_conn_port(conn));
+    tf_port *port = tf_conn_port(conn);
+    if (port->home != NULL) {
+        port->hub->mirror_handlers->detached(port);
+    }
+    tf_hub_watchers_clear(port);
+    tf_port_free(port);
 }

@@ -31,6 +31,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
     } methods[] = {{METHOD("open"), serve_open},
                    {METHOD("publish"), tf_hub_serve_publish},
                    {METHOD("lookup"), tf_hub_serve_lookup},
+                   {METHOD("watch"), tf_hub_serve_watch},
                    {METHOD("channels"), tf_hub_serve_channels},
                    {METHOD("refs"), tf_hub_serve_refs}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {

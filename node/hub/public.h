@@ -21,6 +21,11 @@ typedef struct tf_hub_rule {
     tf_hub_access write;
 } tf_hub_rule;
 
+typedef struct tf_home_rule {
+    tf_slice pattern;
+    const tf_node_id *home; /* the node that numbers the matching channels; NULL or its own id: this node */
+} tf_home_rule;
+
 typedef struct tf_hub_stats {
     uint64_t conns;
     uint64_t channels; /* in memory */

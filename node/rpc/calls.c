@@ -104,6 +104,7 @@ typedef struct send_map {
     tf_slice origin;
     tf_slice meta;
     uint64_t expires;
+    uint64_t hops;
 } send_map;
 
 tf_err tf_args_send_read(tf_slice in, tf_args_send *out)
@@ -112,7 +113,8 @@ tf_err tf_args_send_read(tf_slice in, tf_args_send *out)
                                       {NAME("body"), BIN, false, offsetof(send_map, body)},
                                       {NAME("origin"), RAW, true, offsetof(send_map, origin)},
                                       {NAME("meta"), BIN, true, offsetof(send_map, meta)},
-                                      {NAME("expires"), UINT, true, offsetof(send_map, expires)}};
+                                      {NAME("expires"), UINT, true, offsetof(send_map, expires)},
+                                      {NAME("hops"), UINT, true, offsetof(send_map, hops)}};
     static const tf_field origin_fields[] = {{NAME("node"), NODE, false, offsetof(origin_map, node)},
                                              {NAME("instance"), UINT, false, offsetof(origin_map, instance)}};
     send_map map = {.client_id = {NULL, 0}};
@@ -134,6 +136,7 @@ tf_err tf_args_send_read(tf_slice in, tf_args_send *out)
                               .origin = origin.node,
                               .instance = origin.instance,
                               .meta = map.meta,
+                              .hops = map.hops,
                               .expires_ms = map.expires};
     }
     return err;
@@ -142,7 +145,7 @@ tf_err tf_args_send_read(tf_slice in, tf_args_send *out)
 void tf_args_send_write(tf_writer *w, const tf_args_send *args)
 {
     tf_mp_wr_map(w, 2u + (args->has_origin ? 1u : 0u) + (args->meta.len > 0 ? 1u : 0u) +
-                        (args->expires_ms != 0 ? 1u : 0u));
+                        (args->expires_ms != 0 ? 1u : 0u) + (args->hops != 0 ? 1u : 0u));
     tf_calls_write_str(w, LIT("client_id"), args->client_id);
     tf_calls_write_bin(w, LIT("body"), args->body);
     if (args->has_origin) {
@@ -156,6 +159,9 @@ void tf_args_send_write(tf_writer *w, const tf_args_send *args)
     }
     if (args->expires_ms != 0) {
         tf_calls_write_uint(w, LIT("expires"), args->expires_ms);
+    }
+    if (args->hops != 0) {
+        tf_calls_write_uint(w, LIT("hops"), args->hops);
     }
 }
 
@@ -199,6 +205,8 @@ typedef struct subscribe_map {
     tf_slice from;
     uint64_t epoch;
     bool echo;
+    bool expired;
+    bool restart;
     uint64_t limit;
     tf_slice durable;
     tf_seen seen;
@@ -218,7 +226,9 @@ tf_err tf_args_subscribe_read(tf_slice in, tf_args_subscribe *out)
                                       {NAME("durable"), STR, true, offsetof(subscribe_map, durable)},
                                       {NAME("seen"), UINT, true, offsetof(subscribe_map, seen.seq)},
                                       {NAME("seen_time"), UINT, true, offsetof(subscribe_map, seen.timestamp_ms)},
-                                      {NAME("seen_hash"), UINT, true, offsetof(subscribe_map, seen.id_hash)}};
+                                      {NAME("seen_hash"), UINT, true, offsetof(subscribe_map, seen.id_hash)},
+                                      {NAME("expired"), BOOL, true, offsetof(subscribe_map, expired)},
+                                      {NAME("restart"), BOOL, true, offsetof(subscribe_map, restart)}};
     subscribe_map map = {.limit = UINT64_MAX};
     tf_from from = {TF_FROM_NEW, 0};
     unsigned present = 0;
@@ -234,6 +244,8 @@ tf_err tf_args_subscribe_read(tf_slice in, tf_args_subscribe *out)
                                    .has_epoch = (present & 2u) != 0,
                                    .epoch = map.epoch,
                                    .echo = map.echo,
+                                   .expired = map.expired,
+                                   .restart = map.restart,
                                    .limit = map.limit,
                                    .durable = map.durable,
                                    .seen = map.seen};
@@ -266,7 +278,8 @@ void tf_args_subscribe_write(tf_writer *w, const tf_args_subscribe *args)
     bool has_limit = args->limit != UINT64_MAX;
     bool is_durable = args->durable.len > 0;
     tf_mp_wr_map(w, 1u + (args->has_epoch ? 1u : 0u) + (args->echo ? 1u : 0u) + (has_limit ? 1u : 0u) +
-                        (is_durable ? 1u : 0u) + (args->seen.seq != 0 ? 3u : 0u));
+                        (is_durable ? 1u : 0u) + (args->seen.seq != 0 ? 3u : 0u) + (args->expired ? 1u : 0u) +
+                        (args->restart ? 1u : 0u));
     tf_mp_wr_str(w, LIT("from"));
     write_from(w, &args->from);
     if (args->has_epoch) {
@@ -274,6 +287,12 @@ void tf_args_subscribe_write(tf_writer *w, const tf_args_subscribe *args)
     }
     if (args->echo) {
         tf_calls_write_bool(w, LIT("echo"), true);
+    }
+    if (args->expired) {
+        tf_calls_write_bool(w, LIT("expired"), true);
+    }
+    if (args->restart) {
+        tf_calls_write_bool(w, LIT("restart"), true);
     }
     if (has_limit) {
         tf_calls_write_uint(w, LIT("limit"), args->limit);

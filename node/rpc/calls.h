@@ -11,6 +11,8 @@
 #include "proto/limits.h"
 #include "proto/wire.h"
 
+#define TF_EPOCH_UNKNOWN 0u /* of an empty mirror that has not heard from its home yet (C23) */
+
 /* -- arguments ----------------------------------------------------------------------------------------------------- */
 
 typedef struct tf_args_open {
@@ -43,6 +45,7 @@ typedef struct tf_args_send {
     uint64_t instance;
     tf_slice meta;       /* empty: none; the hub judges its length */
     uint64_t expires_ms; /* since 1970 UTC; 0: never */
+    uint64_t hops;       /* mirrors that have forwarded it */
 } tf_args_send;
 
 typedef enum tf_from_kind { TF_FROM_NEW, TF_FROM_FIRST, TF_FROM_SEQ, TF_FROM_TIME } tf_from_kind;
@@ -66,6 +69,8 @@ typedef struct tf_args_subscribe {
     bool has_epoch; /* the seq in `from` belongs to this numbering */
     uint64_t epoch;
     bool echo;
+    bool expired; /* expired messages are delivered too */
+    bool restart; /* the subscriber subscribes again after `ended` with the reason "epoch" */
     uint64_t limit; /* bytes of activities and gaps that may come before `more`; UINT64_MAX: no limit */
     tf_slice durable; /* the name of its cursor (tf_cursor_name_is_valid); empty: none */
     tf_seen seen;
@@ -158,6 +163,34 @@ void tf_hole_write(tf_writer *w, const tf_hole *range);
 /* Upper bounds of what the writers above write: */
 #define TF_RESULT_SMALL_MAX 512u /* a result without lists, or the head of one with; an item but an activity */
 
+/* -- watch (C22) --------------------------------------------------------------------------------------------------- */
+
+/* Zero at the start of a session; afterwards copied from each result to the next call. */
+typedef struct tf_watch_place {
+    uint64_t after;
+    uint64_t rights; /* the version of the access rules */
+    bool wait;       /* the list is complete up to now */
+} tf_watch_place;
+
+typedef struct tf_args_watch {
+    tf_slice pattern;
+    tf_slice durable; /* may be empty */
+    tf_watch_place place;
+} tf_args_watch;
+
+typedef struct tf_result_watch {
+    tf_watch_place place;
+    tf_items items;
+    bool resumed; /* the caller has the cursor `durable` in one of them */
+} tf_result_watch;
+
+TF_MUST_CHECK tf_err tf_args_watch_read(tf_slice in, tf_args_watch *out);
+void tf_args_watch_write(tf_writer *w, const tf_args_watch *args);
+TF_MUST_CHECK tf_err tf_result_watch_read(tf_slice in, tf_result_watch *out);
+void tf_result_watch_write_head(tf_writer *w, const tf_result_watch *result, size_t items);
+/* The next channel. TF_ERR_CLOSED: no more. TF_ERR_PEER_SYNTAX: it is malformed or does not match. */
+TF_MUST_CHECK tf_err tf_result_watch_next(tf_result_watch *result, tf_slice pattern, tf_channel_state *out);
+
 /* -- what a sink gets ---------------------------------------------------------------------------------------------- */
 
 /* The numbers go on at `next`: what lies between cannot be had. */
@@ -170,7 +203,7 @@ typedef struct tf_gap {
 
 /* The subscription is over. */
 typedef struct tf_ended {
-    tf_slice reason; /* "taken_over", "forbidden", "deleted" */
+    tf_slice reason; /* "taken_over", "forbidden", "deleted", "epoch" */
 } tf_ended;
 
 #define TF_ACTIVITY_OVERHEAD 512u /* upper bound of an encoded activity, less its body and meta */

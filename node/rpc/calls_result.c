@@ -44,17 +44,20 @@ tf_err tf_result_open_read(tf_slice in, tf_result_open *out)
                                       {NAME("dedup_age_ms"), UINT, true, offsetof(tf_result_open, dedup_age_ms)},
                                       {NAME("head"), UINT, true, offsetof(tf_result_open, head)},
                                       {NAME("timestamp"), UINT, true, offsetof(tf_result_open, timestamp_ms)},
-                                      {NAME("keys_from"), UINT, true, offsetof(tf_result_open, keys_from_ms)}};
+                                      {NAME("keys_from"), UINT, true, offsetof(tf_result_open, keys_from_ms)},
+                                      {NAME("mirror"), BOOL, true, offsetof(tf_result_open, is_mirror)},
+                                      {NAME("relay"), BOOL, true, offsetof(tf_result_open, may_relay)}};
     *out = (tf_result_open){.dedup_age_ms = 0};
     unsigned present = 0;
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, out, &present);
-    out->has_history = present >> 4 == 7u;
+    out->has_history = (present >> 4 & 7u) == 7u;
     return err;
 }
 
 void tf_result_open_write(tf_writer *w, const tf_result_open *result)
 {
-    tf_mp_wr_map(w, (result->dedup_age_ms != 0 ? 4u : 3u) + (result->has_history ? 3u : 0u));
+    tf_mp_wr_map(w, (result->dedup_age_ms != 0 ? 4u : 3u) + (result->has_history ? 3u : 0u) +
+                        (result->is_mirror ? 1u : 0u) + (result->may_relay ? 1u : 0u));
     tf_calls_write_uint(w, LIT("epoch"), result->epoch);
     tf_calls_write_uint(w, LIT("max_in_flight"), result->max_in_flight);
     tf_calls_write_uint(w, LIT("max_body"), result->max_body);
@@ -65,6 +68,12 @@ void tf_result_open_write(tf_writer *w, const tf_result_open *result)
         tf_calls_write_uint(w, LIT("head"), result->head);
         tf_calls_write_uint(w, LIT("timestamp"), result->timestamp_ms);
         tf_calls_write_uint(w, LIT("keys_from"), result->keys_from_ms);
+    }
+    if (result->is_mirror) {
+        tf_calls_write_bool(w, LIT("mirror"), true);
+    }
+    if (result->may_relay) {
+        tf_calls_write_bool(w, LIT("relay"), true);
     }
 }
 

@@ -1,0 +1,56 @@
+/* The hub's side of mirrors (N8 to N10). node/mesh/mirror* talks to the homes; the hub stores and serves the copies. */
+#ifndef TF_NODE_HUB_MIRROR_H
+#define TF_NODE_HUB_MIRROR_H
+
+#include "node/hub/hub_internal.h"
+
+/* What is known of a channel's home. 0 means unknown. */
+typedef struct tf_upstream {
+    uint64_t home; /* a number that identifies the home within this process */
+    uint64_t head;
+    uint64_t max_in_flight;
+    uint64_t dedup_age_ms;
+} tf_upstream;
+
+/* Handlers of hub->mirrors. */
+typedef struct tf_mirror_handlers {
+    /* Sets channel->upstream if the channel has a home. TF_ERR_NOMEM. */
+    tf_err (*adopt)(tf_hub *hub, tf_channel *channel);
+    /* A change of a channel with an upstream was committed or refused. */
+    void (*changed)(tf_channel *channel);
+    /* Whether a new send can be forwarded now. May set a static *message. */
+    tf_refusal (*judge)(const tf_channel *channel, const tf_args_send *send, tf_slice *message);
+    /* Takes the send until tf_hub_forward_acked or tf_hub_forward_refused. TF_ERR_NOMEM. */
+    tf_err (*forward)(tf_pending *send, uint64_t hops);
+    tf_err (*visit)(tf_port *port);
+    void (*detached)(tf_port *port);
+} tf_mirror_handlers;
+
+/* -- hub_copy.c -- */
+/* Queue the next message or gap from the home. `cost` stays in channel->copy_bytes until the store is done with it; if
+ * the store refuses, channel->copy_refusal is set. TF_ERR_NOMEM; TF_ERR_PEER_*: it is invalid or out of order. */
+TF_MUST_CHECK tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *activity, size_t cost);
+TF_MUST_CHECK tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size_t cost);
+/* The newest stored message, for the home to compare (S10). False: the store must fetch it first. */
+bool tf_hub_copy_seen(const tf_hub *hub, const tf_channel *channel, tf_seen *out);
+/* Why a seq that the store reports as gone is missing. */
+tf_slice tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq);
+
+/* -- hub_renew.c -- */
+/* Starts the channel afresh under this epoch, as a mirror if it has an upstream. Its messages become an archive, and
+ * handles stay valid. Creates it if it is not stored. channel->renewing is set meanwhile. False: no memory. */
+bool tf_hub_renew(tf_hub *hub, tf_channel *channel, uint64_t epoch);
+/* Decides how, once all earlier changes are committed. False: the archive cannot be named. */
+bool tf_hub_renew_prepare(tf_hub *hub, tf_pending *pending);
+void tf_hub_renewed(tf_hub *hub, const tf_pending *pending);
+
+/* -- hub_forward.c -- */
+/* The unacked sends that one origin may have at the channel's home. */
+uint32_t tf_hub_forward_window(const tf_hub *hub, const tf_channel *channel);
+bool tf_hub_forward_has_room(const tf_port_call *call, const tf_origin *origin);
+TF_MUST_CHECK tf_err tf_hub_forward(tf_pending *send, const tf_origin *origin, uint64_t hops);
+/* These answer the sender and free the send. Call tf_hub_guard_pending before a retryable refusal. */
+void tf_hub_forward_acked(tf_hub *hub, tf_pending *send, const tf_result_ack *ack);
+void tf_hub_forward_refused(tf_hub *hub, tf_pending *send, const tf_result_refusal *refusal);
+
+#endif

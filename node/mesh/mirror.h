@@ -1,0 +1,19 @@
+/* Mirrors (N8 to N10): follows the channels of other nodes and forwards sends to them. It uses any connection of the
+ * hub to a home, whichever side dialled, and runs inside tf_hub_run. Pure. Not thread-safe. */
+#ifndef TF_NODE_MESH_MIRROR_H
+#define TF_NODE_MESH_MIRROR_H
+
+#include "node/hub/hub.h"
+
+/* Tells the home itself from a client that uses the home's key. */
+typedef bool tf_mirrors_serves(const tf_conn *conn);
+
+/* Replaces the rules, which are copied; the first match applies. TF_ERR_USAGE: an invalid pattern, or too many rules.
+ * After TF_ERR_NOMEM some of the rules may apply. */
+TF_MUST_CHECK tf_err tf_mirrors_set(tf_hub *hub, tf_time now, const tf_home_rule *rules, size_t count,
+                                    tf_mirrors_serves *serves);
+bool tf_mirrors_has_home(const tf_hub *hub, const tf_node_id *id);
+/* Call before tf_hub_free. NULL is fine. */
+void tf_mirrors_free(tf_hub *hub);
+
+#endif

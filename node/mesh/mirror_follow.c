@@ -1,0 +1,253 @@
+/* Follows one channel of a home. Every subscription starts at the durable head, so any failure is handled by ending the
+ * subscription and waiting for the store to settle (N8, N9). */
+#include "node/mesh/mirror_internal.h"
+
+/* Bytes between the home and our disk: the channels of a home share a budget. */
+#define HOME_CREDIT ((size_t)16 << 20)
+#define CREDIT_MOST ((size_t)2 << 20)
+#define CREDIT_LEAST ((size_t)32 << 10)
+#define FETCH_PAUSE (10 * TF_MS)
+
+void tf_mirror_activate(tf_mirror *mirror)
+{
+    tf_home *home = mirror->call.home;
+    if (!tf_list_has(&mirror->in_active)) {
+        tf_list_append(&home->active, &mirror->in_active);
+    }
+    if (home->conn != NULL) {
+        tf_hub_wake(home->conn);
+    }
+}
+
+static void pause_for(tf_mirror *mirror, tf_time delay)
+{
+    mirror->is_paused = true;
+    tf_home_retry(mirror->call.home, delay);
+}
+
+static void unsubscribe(tf_mirror *mirror)
+{
+    tf_rpc *rpc = &mirror->call.home->hub->rpc;
+    tf_home_cancel(&mirror->call);
+    (void)tf_map_remove(&rpc->objects, mirror->sink.local);
+    tf_router_release(rpc->router, rpc->now, mirror->subscription);
+    mirror->sink.local = mirror->subscription = TF_LOCAL_NONE;
+}
+
+void tf_mirror_close(tf_mirror *mirror)
+{
+    const tf_rpc *rpc = &mirror->call.home->hub->rpc;
+    unsubscribe(mirror);
+    tf_mirror_sends_reset(mirror);
+    tf_router_release(rpc->router, rpc->now, mirror->remote);
+    mirror->remote = TF_LOCAL_NONE;
+}
+
+/* After a final refusal the mirror waits until the home lists the channel again. */
+static void refused(tf_mirror *mirror, const tf_result_refusal *refusal)
+{
+    tf_home_report(mirror->call.home, tf_channel_name(mirror->channel), refusal);
+    unsubscribe(mirror);
+    if (refusal->retryable) {
+        pause_for(mirror, TF_MIRROR_RETRY);
+    } else if (mirror->remote != TF_LOCAL_NONE && tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
+        tf_mirror_close(mirror); /* the name may belong to a new channel by now */
+    } else {
+        mirror->is_wanted = false;
+    }
+}
+
+static tf_err ended(tf_mirror *mirror, tf_slice args)
+{
+    tf_ended end;
+    tf_err err = tf_ended_read(args, &end);
+    unsubscribe(mirror); /* the next attempt finds out what has changed */
+    tf_mirror_activate(mirror);
+    return err;
+}
+
+static tf_err delivered(const tf_call *call, tf_object *sink)
+{
+    tf_mirror *mirror = TF_CONTAINER(sink, tf_mirror, sink);
+    tf_hub *hub = mirror->call.home->hub;
+    tf_slice method = call->event->method;
+    tf_slice args = call->event->args;
+    tf_activity activity;
+    tf_gap gap;
+    if (call->conn != mirror->call.home->conn || call->event->result != TF_LOCAL_NONE ||
+        mirror->subscription == TF_LOCAL_NONE) {
+        return tf_hub_refuse(call->conn, call->event->result, (tf_slice){NULL, 0}, TF_REFUSAL_BAD_REQUEST);
+    }
+    if (tf_slice_eq(method, tf_slice_str("ended"))) {
+        return ended(mirror, args);
+    }
+    if (mirror->received >= mirror->limit || mirror->channel->epoch == TF_EPOCH_UNKNOWN) {
+        return TF_ERR_PEER_LIMIT;
+    }
+    mirror->received += args.len;
+    if (tf_slice_eq(method, tf_slice_str("activity")) && tf_activity_read(args, &activity) == TF_OK) {
+        return tf_hub_copy_message(hub, mirror->channel, &activity, args.len);
+    }
+    if (tf_slice_eq(method, tf_slice_str("gap")) && tf_gap_read(args, &gap) == TF_OK) {
+        return tf_hub_copy_gap(hub, mirror->channel, &gap, args.len);
+    }
+    return TF_ERR_PEER_SYNTAX;
+}
+
+static const tf_object_kind sink_kind = {.deliver = delivered};
+
+static bool hold_object(const tf_home *home, const tf_router_event *result, tf_local *out)
+{
+    if (result->ref_count != 1 || result->refs[0].kind != TF_REF_OBJECT) {
+        return false;
+    }
+    *out = result->refs[0].local;
+    tf_router_hold(home->hub->rpc.router, *out);
+    return true;
+}
+
+static tf_err subscribed(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
+{
+    tf_mirror *mirror = TF_CONTAINER(call, tf_mirror, call);
+    tf_channel *channel = mirror->channel;
+    tf_result_subscribe start;
+    tf_mirror_activate(mirror);
+    if (refusal != NULL) {
+        refused(mirror, refusal);
+        return TF_OK;
+    }
+    if (tf_result_subscribe_read(result->data, &start) != TF_OK ||
+        !hold_object(call->home, result, &mirror->subscription)) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    mirror->upstream.head = start.head;
+    channel->copied = channel->head;
+    if (start.epoch == TF_EPOCH_UNKNOWN) {
+        return TF_OK; /* the home is a mirror that has not heard from its own home; it will end the subscription */
+    }
+    if (start.epoch != channel->epoch || start.rewound) {
+        unsubscribe(mirror);
+        return tf_hub_renew(call->home->hub, channel, start.epoch) ? TF_OK : TF_ERR_NOMEM;
+    }
+    tf_gap gap = {.epoch = start.epoch, .next = start.next, .reason = tf_skip_name(TF_SKIP_TRIMMED)};
+    return start.next == channel->head + 1 ? TF_OK : tf_hub_copy_gap(call->home->hub, channel, &gap, 1);
+}
+
+/* The first credit is minimal, so that little is wasted if the histories differ. */
+static tf_err subscribe(tf_mirror *mirror)
+{
+    tf_hub *hub = mirror->call.home->hub;
+    const tf_channel *channel = mirror->channel;
+    tf_args_subscribe args = {.from = {TF_FROM_SEQ, channel->head + 1},
+                              .has_epoch = true,
+                              .epoch = channel->epoch,
+                              .echo = true,
+                              .expired = true,
+                              .restart = true,
+                              .limit = CREDIT_LEAST};
+    if (!tf_hub_copy_seen(hub, channel, &args.seen)) {
+        pause_for(mirror, FETCH_PAUSE);
+        return TF_OK;
+    }
+    mirror->received = 0;
+    mirror->limit = args.limit;
+    mirror->sink = (tf_object){&sink_kind, tf_router_new_object(hub->rpc.router)};
+    tf_mention sink = {mirror->sink.local, TF_REF_OBJECT};
+    tf_router_send send = {.target = mirror->remote, .method = tf_slice_str("subscribe"), .refs = &sink, .ref_count = 1};
+    tf_writer w = tf_home_args(mirror->call.home);
+    tf_args_subscribe_write(&w, &args);
+    tf_err err = tf_home_ask(&mirror->call, send, &w, subscribed);
+    return err == TF_OK ? tf_map_put(&hub->rpc.objects, sink.local, (uintptr_t)&mirror->sink) : err;
+}
+
+static tf_err give_credit(tf_mirror *mirror)
+{
+    const tf_home *home = mirror->call.home;
+    size_t window = HOME_CREDIT / home->channel_count;
+    window = window > CREDIT_MOST ? CREDIT_MOST : window;
+    window = window < CREDIT_LEAST ? CREDIT_LEAST : window;
+    tf_args_more more = {mirror->received + window - mirror->channel->copy_bytes};
+    if (more.limit < mirror->limit + window / 4) {
+        return TF_OK;
+    }
+    tf_writer w = tf_home_args(home);
+    tf_args_more_write(&w, &more);
+    tf_router_send send = {
+        .target = mirror->subscription, .method = tf_slice_str("more"), .args = tf_slice_of(w.start, tf_wr_len(&w))};
+    tf_err err = tf_router_deliver(home->hub->rpc.router, home->hub->rpc.now, &send, NULL);
+    mirror->limit = err == TF_OK ? more.limit : mirror->limit;
+    return err;
+}
+
+static tf_err opened(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
+{
+    tf_mirror *mirror = TF_CONTAINER(call, tf_mirror, call);
+    tf_result_open open;
+    tf_mirror_activate(mirror);
+    if (refusal != NULL) {
+        refused(mirror, refusal);
+        if (mirror->creates && !refusal->retryable) {
+            tf_mirror_sends_refuse(mirror, refusal->code, refusal->message);
+        }
+        return TF_OK;
+    }
+    if (tf_result_open_read(result->data, &open) != TF_OK || !hold_object(call->home, result, &mirror->remote)) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    mirror->may_relay = open.may_relay;
+    mirror->upstream.max_in_flight = open.max_in_flight;
+    mirror->upstream.dedup_age_ms = open.dedup_age_ms;
+    return TF_OK;
+}
+
+/* The channel is created at the home only for a client that has the write right here. */
+static tf_err open_remote(tf_mirror *mirror)
+{
+    const tf_home *home = mirror->call.home;
+    const tf_channel *channel = mirror->channel;
+    tf_writer w = tf_home_args(home);
+    mirror->creates = !tf_list_is_empty(&mirror->unsent) || (channel->stored && channel->epoch == TF_EPOCH_UNKNOWN);
+    tf_args_open_write(&w, &(tf_args_open){.channel = tf_channel_name(channel), .existing_only = !mirror->creates});
+    tf_router_send send = {.target = tf_session_peer_root(home->conn->session), .method = tf_slice_str("open")};
+    return tf_home_ask(&mirror->call, send, &w, opened);
+}
+
+static tf_err follow(tf_mirror *mirror)
+{
+    tf_hub *hub = mirror->call.home->hub;
+    tf_channel *channel = mirror->channel;
+    if (mirror->is_paused || mirror->call.promise != TF_LOCAL_NONE) {
+        return TF_OK;
+    }
+    if (mirror->is_wanted && !channel->is_mirror) {
+        return tf_hub_renew(hub, channel, mirror->listed_epoch) ? TF_OK : TF_ERR_NOMEM;
+    }
+    if (mirror->remote == TF_LOCAL_NONE) {
+        return mirror->is_wanted || !tf_list_is_empty(&mirror->unsent) ? open_remote(mirror) : TF_OK;
+    }
+    if (hub->draining) {
+        unsubscribe(mirror);
+        return TF_OK;
+    }
+    if (mirror->subscription != TF_LOCAL_NONE) {
+        return give_credit(mirror);
+    }
+    return mirror->is_wanted && channel->copy_bytes == 0 && !channel->renewing ? subscribe(mirror) : TF_OK;
+}
+
+tf_err tf_mirror_step(tf_mirror *mirror)
+{
+    tf_channel *channel = mirror->channel;
+    if (mirror->call.home->support == TF_HOME_TOO_OLD) {
+        tf_mirror_sends_refuse(mirror, tf_refusal_code(TF_REFUSAL_FORBIDDEN), tf_slice_str(TF_MIRROR_OLD_HOME));
+        return TF_OK;
+    }
+    if (channel->copy_refusal != TF_REFUSAL_NONE) {
+        refused(mirror, &(tf_result_refusal){.code = tf_refusal_code(channel->copy_refusal),
+                                             .message = tf_slice_str("this node cannot store the copy; retrying"),
+                                             .retryable = true});
+        channel->copy_refusal = TF_REFUSAL_NONE;
+    }
+    tf_err err = follow(mirror);
+    return err == TF_OK && mirror->remote != TF_LOCAL_NONE ? tf_mirror_sends_push(mirror) : err;
+}

@@ -1,0 +1,262 @@
+/* The connection to a home: calls, retries, and the search for its channels. */
+#include "node/hub/port_peer.h"
+#include "node/mesh/mirror_internal.h"
+
+tf_writer tf_home_args(const tf_home *home)
+{
+    tf_writer w;
+    tf_wr_init(&w, home->hub->rpc.scratch, home->hub->rpc.scratch_size);
+    return w;
+}
+
+static void resolved(tf_awaited *awaited, const tf_router_event *event)
+{
+    tf_home_call *call = TF_CONTAINER(awaited, tf_home_call, awaited);
+    tf_conn *conn = call->home->conn;
+    tf_result_refusal refusal;
+    tf_err err = TF_ERR_PEER_SYNTAX;
+    (void)tf_map_remove(&conn->rpc->requests, call->promise);
+    call->promise = TF_LOCAL_NONE;
+    tf_hub_wake(conn);
+    if (event->kind == TF_RESOLUTION_DATA) {
+        err = call->answered(call, event, NULL);
+    } else if (event->kind == TF_RESOLUTION_REJECTION && tf_result_refusal_read(event->data, &refusal) == TF_OK) {
+        err = call->answered(call, event, &refusal);
+    }
+    if (err != TF_OK) {
+        tf_hub_fail(conn, err);
+    }
+}
+
+tf_err tf_home_ask(tf_home_call *call, tf_router_send send, const tf_writer *args, tf_home_answered *answered)
+{
+    tf_rpc *rpc = &call->home->hub->rpc;
+    tf_local promise = TF_LOCAL_NONE;
+    TF_ASSERT(tf_wr_ok(args));
+    send.args = tf_slice_of(args->start, tf_wr_len(args));
+    send.want_result = true;
+    tf_err err = tf_map_reserve(&rpc->requests, 1);
+    err = err == TF_OK ? tf_router_deliver(rpc->router, rpc->now, &send, &promise) : err;
+    if (err != TF_OK) {
+        return err == TF_ERR_LIMIT_ITEMS ? TF_ERR_AGAIN : err;
+    }
+    *call = (tf_home_call){{resolved}, call->home, answered, promise};
+    return tf_map_put(&rpc->requests, promise, (uintptr_t)&call->awaited);
+}
+
+void tf_home_cancel(tf_home_call *call)
+{
+    if (call->promise != TF_LOCAL_NONE) {
+        tf_rpc *rpc = &call->home->hub->rpc;
+        (void)tf_map_remove(&rpc->requests, call->promise);
+        tf_router_release(rpc->router, rpc->now, call->promise);
+        call->promise = TF_LOCAL_NONE;
+    }
+}
+
+void tf_home_report(const tf_home *home, tf_slice name, const tf_result_refusal *refusal)
+{
+    tf_slice parts[] = {refusal->code, tf_slice_str(": "), refusal->message};
+    tf_hub_report(home->hub, "mirror_stalled", &home->id, name, parts, 3);
+}
+
+static void activate_all(tf_home *home)
+{
+    for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
+        tf_mirror *mirror = TF_CONTAINER(node, tf_mirror, in_home);
+        mirror->is_paused = false;
+        tf_mirror_activate(mirror);
+    }
+}
+
+static void watch_refused(tf_mirror_rule *rule, tf_result_refusal refusal)
+{
+    tf_home *home = rule->call.home;
+    rule->is_paused = true;
+    if (tf_refusal_find(refusal.code) == TF_REFUSAL_BAD_REQUEST) {
+        home->support = TF_HOME_TOO_OLD;
+        refusal.message = tf_slice_str(TF_MIRROR_OLD_HOME);
+    } else {
+        tf_home_retry(home, TF_MIRROR_RETRY);
+    }
+    tf_home_report(home, rule->watch.pattern, &refusal);
+}
+
+static tf_err listed(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
+{
+    tf_mirror_rule *rule = TF_CONTAINER(call, tf_mirror_rule, call);
+    tf_result_watch page;
+    tf_channel_state state;
+    if (refusal != NULL) {
+        watch_refused(rule, *refusal);
+        return TF_OK;
+    }
+    call->home->support = TF_HOME_SUPPORTED;
+    tf_err err = tf_result_watch_read(result->data, &page);
+    if (err == TF_OK && page.place.wait && page.items.left == 0 && rule->watch.place.after == 0) {
+        tf_slice text = tf_slice_str("the home has no matching channel yet that this node may read");
+        tf_hub_report(call->home->hub, "mirror_idle", &call->home->id, rule->watch.pattern, &text, 1);
+    }
+    while (err == TF_OK && (err = tf_result_watch_next(&page, rule->watch.pattern, &state)) == TF_OK) {
+        err = tf_mirror_found(call->home, &state);
+    }
+    if (err == TF_ERR_CLOSED) {
+        rule->watch.place = page.place;
+    } else if (err == TF_ERR_LIMIT_ITEMS) {
+        watch_refused(rule, (tf_result_refusal){.code = tf_refusal_code(TF_REFUSAL_STORE_FULL),
+                                                .message = tf_slice_str("this node has too many channels")});
+    } else {
+        return err;
+    }
+    return TF_OK;
+}
+
+static tf_err push_watches(tf_home *home)
+{
+    tf_router_send send = {.target = tf_session_peer_root(home->conn->session), .method = tf_slice_str("watch")};
+    tf_err err = TF_OK;
+    for (tf_list_node *node = home->rules.head.next; err == TF_OK && node != &home->rules.head; node = node->next) {
+        tf_mirror_rule *rule = TF_CONTAINER(node, tf_mirror_rule, in_home);
+        if (!rule->is_paused && rule->call.promise == TF_LOCAL_NONE) {
+            tf_writer args = tf_home_args(home);
+            tf_args_watch_write(&args, &rule->watch);
+            err = tf_home_ask(&rule->call, send, &args, listed);
+        }
+    }
+    return err;
+}
+
+void tf_home_relist(tf_home *home)
+{
+    for (tf_list_node *node = home->rules.head.next; node != &home->rules.head; node = node->next) {
+        tf_mirror_rule *rule = TF_CONTAINER(node, tf_mirror_rule, in_home);
+        tf_home_cancel(&rule->call);
+        rule->watch.place = (tf_watch_place){0};
+        rule->is_paused = false;
+    }
+    if (home->conn != NULL) {
+        tf_hub_wake(home->conn);
+    }
+}
+
+tf_home *tf_home_find(const tf_mirrors *mirrors, const tf_node_id *id)
+{
+    for (tf_list_node *node = mirrors->homes.head.next; node != &mirrors->homes.head; node = node->next) {
+        tf_home *home = TF_CONTAINER(node, tf_home, in_mirrors);
+        if (tf_node_id_eq(&home->id, id)) {
+            return home;
+        }
+    }
+    return NULL;
+}
+
+void tf_home_unbind(tf_home *home)
+{
+    if (home->conn == NULL) {
+        return;
+    }
+    tf_conn_port(home->conn)->home = NULL;
+    home->conn = NULL;
+    home->support = TF_HOME_UNTESTED;
+    tf_home_relist(home);
+    for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
+        tf_mirror *mirror = TF_CONTAINER(node, tf_mirror, in_home);
+        tf_mirror_close(mirror);
+        mirror->is_wanted = mirror->channel->stored && mirror->channel->epoch == TF_EPOCH_UNKNOWN;
+    }
+}
+
+void tf_home_seek(const tf_home *home)
+{
+    const tf_list *ports = &home->hub->ports;
+    for (tf_list_node *node = ports->head.next; node != &ports->head; node = node->next) {
+        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
+        if (tf_node_id_eq(&port->config.id, &home->id)) {
+            port->is_home_checked = port->is_home_checked && home->conn != NULL;
+            tf_port_wake(port);
+        }
+    }
+}
+
+void tf_home_detached(tf_port *port)
+{
+    tf_home *home = port->home;
+    tf_home_unbind(home);
+    tf_home_seek(home);
+}
+
+/* The newest session of a home replaces an older one. */
+static void check_port(tf_port *port)
+{
+    tf_home *home = tf_home_find(port->hub->mirrors, &port->config.id);
+    port->is_home_checked = true;
+    if (home != NULL && home->mirrors->serves(tf_port_owner(port))) {
+        tf_home_unbind(home);
+        home->conn = tf_port_owner(port);
+        port->home = home;
+        activate_all(home);
+    }
+}
+
+tf_err tf_home_visit(tf_port *port)
+{
+    if (!port->is_home_checked) {
+        check_port(port);
+    }
+    tf_home *home = port->home;
+    if (home == NULL) {
+        return TF_OK;
+    }
+    tf_err err = push_watches(home);
+    while (err == TF_OK && home->support != TF_HOME_UNTESTED && !tf_list_is_empty(&home->active)) {
+        tf_list_node *node = home->active.head.next;
+        err = tf_mirror_step(TF_CONTAINER(node, tf_mirror, in_active));
+        tf_list_remove(node);
+        if (err != TF_OK) {
+            tf_list_append(&home->active, node); /* the others go first next time */
+        }
+    }
+    return err == TF_ERR_AGAIN ? TF_OK : err;
+}
+
+void tf_home_retry(tf_home *home, tf_time delay)
+{
+    home->retry_at = tf_time_min(home->retry_at, home->hub->rpc.now + delay);
+    home->mirrors->retry_at = tf_time_min(home->mirrors->retry_at, home->retry_at);
+}
+
+static void resume(tf_home *home)
+{
+    home->retry_at = TF_NEVER;
+    for (tf_list_node *node = home->rules.head.next; node != &home->rules.head; node = node->next) {
+        TF_CONTAINER(node, tf_mirror_rule, in_home)->is_paused = false;
+    }
+    if (home->conn != NULL) {
+        activate_all(home);
+        tf_hub_wake(home->conn);
+    }
+}
+
+static void tick(tf_service *service)
+{
+    tf_mirrors *mirrors = TF_CONTAINER(service, tf_mirrors, service);
+    tf_time now = mirrors->hub->rpc.now;
+    if (now < mirrors->retry_at) {
+        return;
+    }
+    mirrors->retry_at = TF_NEVER;
+    for (tf_list_node *node = mirrors->homes.head.next; node != &mirrors->homes.head; node = node->next) {
+        tf_home *home = TF_CONTAINER(node, tf_home, in_mirrors);
+        if (now >= home->retry_at) {
+            resume(home);
+        }
+        mirrors->retry_at = tf_time_min(mirrors->retry_at, home->retry_at);
+    }
+}
+
+static tf_time deadline(const tf_service *service)
+{
+    return ((const tf_mirrors *)(const void *)service)->retry_at;
+}
+
+const tf_service tf_mirrors_service = {.tick = tick, .deadline = deadline};

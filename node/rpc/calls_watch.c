@@ -1,0 +1,68 @@
+/* The arguments and the result of `watch` (C22). */
+#include "node/base/name.h"
+#include "node/base/pattern.h"
+#include "node/rpc/calls.h"
+#include "node/rpc/calls_map.h"
+
+tf_err tf_args_watch_read(tf_slice in, tf_args_watch *out)
+{
+    static const tf_field fields[] = {{NAME("pattern"), STR, false, offsetof(tf_args_watch, pattern)},
+                                      {NAME("durable"), STR, true, offsetof(tf_args_watch, durable)},
+                                      {NAME("after"), UINT, true, offsetof(tf_args_watch, place.after)},
+                                      {NAME("rights"), UINT, true, offsetof(tf_args_watch, place.rights)},
+                                      {NAME("wait"), BOOL, true, offsetof(tf_args_watch, place.wait)}};
+    *out = (tf_args_watch){.place.after = 0};
+    tf_err err = tf_calls_read_map(in, FIELDS(fields), STRICT, out, NULL);
+    bool valid = err == TF_OK && tf_pattern_is_valid(out->pattern) &&
+                 (out->durable.len == 0 || tf_cursor_name_is_valid(out->durable));
+    return valid ? TF_OK : TF_ERR_PEER_SYNTAX;
+}
+
+static void write_place(tf_writer *w, const tf_watch_place *place)
+{
+    tf_calls_write_uint(w, LIT("after"), place->after);
+    tf_calls_write_uint(w, LIT("rights"), place->rights);
+    tf_calls_write_bool(w, LIT("wait"), place->wait);
+}
+
+void tf_args_watch_write(tf_writer *w, const tf_args_watch *args)
+{
+    tf_mp_wr_map(w, args->durable.len > 0 ? 5 : 4);
+    tf_calls_write_str(w, LIT("pattern"), args->pattern);
+    write_place(w, &args->place);
+    if (args->durable.len > 0) {
+        tf_calls_write_str(w, LIT("durable"), args->durable);
+    }
+}
+
+tf_err tf_result_watch_read(tf_slice in, tf_result_watch *out)
+{
+    static const tf_field fields[] = {{NAME("after"), UINT, false, offsetof(tf_result_watch, place.after)},
+                                      {NAME("rights"), UINT, false, offsetof(tf_result_watch, place.rights)},
+                                      {NAME("wait"), BOOL, false, offsetof(tf_result_watch, place.wait)},
+                                      {NAME("resumed"), BOOL, false, offsetof(tf_result_watch, resumed)}};
+    tf_result_channels page = {0};
+    tf_err err = tf_result_channels_read(in, &page);
+    out->items = page.items;
+    return err == TF_OK ? tf_calls_read_map(in, FIELDS(fields), LENIENT, out, NULL) : err;
+}
+
+void tf_result_watch_write_head(tf_writer *w, const tf_result_watch *result, size_t items)
+{
+    tf_mp_wr_map(w, 5);
+    write_place(w, &result->place);
+    tf_calls_write_bool(w, LIT("resumed"), result->resumed);
+    tf_mp_wr_str(w, LIT("items"));
+    tf_mp_wr_array(w, items);
+}
+
+tf_err tf_result_watch_next(tf_result_watch *result, tf_slice pattern, tf_channel_state *out)
+{
+    tf_slice item;
+    if (!tf_items_next(&result->items, &item)) {
+        return TF_ERR_CLOSED;
+    }
+    bool valid = tf_channel_state_read(item, out) == TF_OK && tf_channel_name_is_valid(out->name) &&
+                 tf_pattern_matches(pattern, out->name) && out->head < INT64_MAX;
+    return valid ? TF_OK : TF_ERR_PEER_SYNTAX;
+}
