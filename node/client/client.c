@@ -244,7 +244,7 @@ tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *cha
             return TF_OK;
         }
     }
-    if (client->channel_count >= TF_CLIENT_CHANNELS_MAX) {
+    if (client->channel_count >= (size_t)TF_CLIENT_CHANNELS_MAX * (client->patterns != NULL ? TF_WATCH_LIMIT_FACTOR : 1)) {
         return TF_ERR_LIMIT_ITEMS;
     }
     tf_err err = make_channel(client, name);

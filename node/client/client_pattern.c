@@ -147,7 +147,7 @@ tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *ev
     }
     if (err == TF_ERR_LIMIT_ITEMS) {
         return report(p, TF_CLIENT_CHANNEL_REFUSED, tf_refusal_code(TF_REFUSAL_OVERLOADED),
-                      tf_slice_str("reached the limit of 1024 channels per connection; use a narrower pattern"));
+                      tf_slice_str("reached the limit of 8192 channels per connection; use a narrower pattern"));
     }
     if (err == TF_ERR_CLOSED && page.place.wait && !p->is_listed) {
         err = report(p, TF_CLIENT_SUBSCRIBED, (tf_slice){NULL, 0}, (tf_slice){NULL, 0});

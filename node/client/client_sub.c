@@ -56,7 +56,10 @@ void tf_client_unsubscribe(tf_client *client, tf_time now, size_t channel)
 /* A pattern may match many channels, so most of them get a smaller share. */
 static uint64_t window_of(const tf_client_channel *channel)
 {
-    return channel->is_matched && channel->index >= 8 ? TF_CLIENT_EVENT_BYTES / 32u : TF_CLIENT_EVENT_BYTES;
+    if (!channel->is_matched || channel->index < 8) {
+        return TF_CLIENT_EVENT_BYTES;
+    }
+    return TF_CLIENT_EVENT_BYTES / (channel->index < 256 ? 16u : 128u);
 }
 
 /* The peer may send what fits beside the events that wait. */

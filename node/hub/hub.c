@@ -86,6 +86,20 @@ static tf_time deadline(const tf_service *service)
     return tf_hub_retention_deadline((const tf_hub *)(const void *)service);
 }
 
+bool tf_hub_group_resize(tf_hub *hub, size_t capacity)
+{
+    const size_t each = sizeof(tf_store_op) + sizeof(tf_pending *);
+    tf_store_op *ops = capacity == 0 ? NULL : tf_alloc(hub->config.mem, capacity * each);
+    if (ops == NULL && capacity > 0) {
+        return false;
+    }
+    tf_free(hub->config.mem, hub->group.ops, hub->group_capacity * each);
+    hub->group.ops = ops;
+    hub->group_pending = ops == NULL ? NULL : (void *)(ops + capacity);
+    hub->group_capacity = capacity;
+    return true;
+}
+
 static tf_err make_buffers(tf_hub *hub)
 {
     const tf_mem *mem = hub->config.mem;
@@ -101,12 +115,8 @@ static tf_err make_buffers(tf_hub *hub)
     if (err != TF_OK) {
         return err;
     }
-    if (hub->has_store) {
-        hub->group.ops = tf_alloc(mem, TF_HUB_GROUP_OPS * sizeof(*hub->group.ops));
-        hub->group_pending = tf_alloc(mem, TF_HUB_GROUP_OPS * sizeof(*hub->group_pending));
-        if (hub->group.ops == NULL || hub->group_pending == NULL) {
-            return TF_ERR_NOMEM;
-        }
+    if (hub->has_store && !tf_hub_group_resize(hub, TF_HUB_GROUP_OPS)) {
+        return TF_ERR_NOMEM;
     }
     hub->root = (tf_object){&tf_hub_root_kind, tf_router_new_object(hub->rpc.router)};
     return tf_map_put(&hub->rpc.objects, hub->root.local, (uintptr_t)&hub->root);
@@ -172,8 +182,7 @@ void tf_hub_free(tf_hub *hub)
     tf_hub_retention_clear(hub);
     tf_channels_clear(&hub->channels);
     tf_map_clear(&hub->pending);
-    tf_free(mem, hub->group.ops, TF_HUB_GROUP_OPS * sizeof(*hub->group.ops));
-    tf_free(mem, hub->group_pending, TF_HUB_GROUP_OPS * sizeof(*hub->group_pending));
+    (void)tf_hub_group_resize(hub, 0);
     tf_rpc_clear(&hub->rpc);
     tf_free(mem, hub, sizeof(*hub));
 }

@@ -106,8 +106,11 @@ bool tf_hub_hand_over(tf_hub *hub)
     if (hub->group_open) {
         return false;
     }
+    if (hub->mirrors != NULL && hub->committing > TF_HUB_GROUP_OPS && hub->group_capacity == TF_HUB_GROUP_OPS) {
+        (void)tf_hub_group_resize(hub, TF_HUB_GROUP_OPS_MIRRORING);
+    }
     hub->group.count = 0;
-    while ((node = tf_list_first(&hub->gathered)) != NULL && hub->group.count < TF_HUB_GROUP_OPS) {
+    while ((node = tf_list_first(&hub->gathered)) != NULL && hub->group.count < hub->group_capacity) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
         const tf_channel *channel = pending->channel;
         tf_refusal refusal = judge_late(hub, pending);

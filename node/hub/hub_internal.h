@@ -37,6 +37,7 @@
 #include "node/rpc/rpc_internal.h"
 
 #define TF_HUB_GROUP_OPS 512u                  /* of one group for the store */
+#define TF_HUB_GROUP_OPS_MIRRORING 4096u       /* fewer syncs while a mirror catches up */
 #define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
 #define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */
 #define TF_HUB_NOTICES 16u
@@ -214,6 +215,7 @@ struct tf_port {
     tf_rate rates[TF_RATES]; /* of all origins */
     tf_origin self;
     uint32_t in_flight; /* of all origins */
+    bool has_watched;
     bool has_due_watchers;
     bool is_home_checked;
     struct tf_home *home; /* that is reached through this port's connection, or NULL */
@@ -275,6 +277,7 @@ struct tf_hub {
     tf_map pending; /* hash -> tf_pending, chained */
     tf_list gathered;
     tf_store_group group;
+    size_t group_capacity;
     tf_pending **group_pending; /* [i] made group.ops[i] */
     bool group_open;            /* the store has it */
     uint64_t committing_bytes;
@@ -305,6 +308,16 @@ static inline bool tf_port_has_failed(const tf_port *port)
 {
     return *port->config.error != TF_OK;
 }
+
+/* A port that follows a pattern cannot choose its number of channels, so it gets higher limits. */
+static inline size_t tf_port_limit(const tf_port *port, uint32_t limit)
+{
+    return port->has_watched ? (size_t)limit * TF_WATCH_LIMIT_FACTOR : limit;
+}
+
+/* -- hub.c -- */
+/* No group is open. 0 frees the arrays. False: no memory, and nothing changed. */
+bool tf_hub_group_resize(tf_hub *hub, size_t capacity);
 
 /* -- port.c -- */
 /* Records the error and wakes the binding, which frees the port at its next turn. */

@@ -53,7 +53,7 @@ static void tell(tf_waiter *waiter, tf_refusal refusal)
     const tf_pending *pending = waiter->pending;
     tf_port *port = waiter->port;
     bool is_send = pending->kind == TF_STORE_APPEND;
-    if (pending->copy_from != 0 || pending->is_mirror) {
+    if ((pending->copy_from != 0 || pending->is_mirror) && pending->channel->copy_refusal == TF_REFUSAL_NONE) {
         pending->channel->copy_refusal = refusal;
     }
     if (port == NULL || tf_port_has_failed(port)) {
@@ -83,9 +83,6 @@ void tf_hub_refuse_pending(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
 /* Is a place in one order with it, of the process that sent it or of one that has sent it again (S3)? */
 static bool is_same_order(const tf_pending *refused, const tf_pending *pending)
 {
-    if (refused->channel == pending->channel && pending->copy_from != 0) {
-        return true;
-    }
     if (refused->channel != pending->channel || !tf_node_id_eq(&refused->origin, &pending->origin)) {
         return false;
     }
@@ -99,7 +96,7 @@ static bool is_same_order(const tf_pending *refused, const tf_pending *pending)
 /* S6: the guard is asked again. Is there a refused one in the group whose place in the order is before this one's? */
 static tf_refusal judge_again(const tf_hub *hub, const tf_pending *pending)
 {
-    if (pending->kind != TF_STORE_APPEND || !pending->channel->refused) {
+    if (pending->kind != TF_STORE_APPEND || !pending->channel->refused || pending->copy_from != 0) {
         return TF_REFUSAL_NONE;
     }
     for (size_t i = 0; i < hub->group.count; i++) {

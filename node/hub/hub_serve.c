@@ -80,9 +80,10 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
     if (promise == TF_LOCAL_NONE) {
         return TF_OK;
     }
-    if (is_new && port->channels.count >= hub->config.channels_per_peer) {
+    size_t limit = tf_port_limit(port, hub->config.channels_per_peer);
+    if (is_new && port->channels.count >= limit) {
         return tf_hub_refuse_limit(&(tf_port_call){.hub = hub, .port = port, .promise = promise},
-                                   tf_channel_name(channel), TF_REFUSAL_OVERLOADED, hub->config.channels_per_peer,
+                                   tf_channel_name(channel), TF_REFUSAL_OVERLOADED, limit,
                                    tf_slice_str("open channels per connection"));
     }
     if (tf_map_reserve(&port->channels, 1) != TF_OK) {

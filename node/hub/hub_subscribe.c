@@ -234,9 +234,9 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
     if (call->promise == TF_LOCAL_NONE) {
         return TF_OK; /* nothing to end it by */
     }
-    if (call->port->subscription_count >= call->hub->config.subscriptions_per_peer) {
-        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_OVERLOADED,
-                                   call->hub->config.subscriptions_per_peer,
+    size_t limit = tf_port_limit(call->port, call->hub->config.subscriptions_per_peer);
+    if (call->port->subscription_count >= limit) {
+        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_OVERLOADED, limit,
                                    tf_slice_str("subscriptions per connection"));
     }
     if (is_ahead_of_mirror(call->channel, &args)) {

@@ -92,6 +92,7 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
         count++;
     }
     *at = w;
+    call->port->has_watched = true;
     make_due(w);
     if (count < WATCHES_MAX) {
         return TF_OK;

@@ -4,7 +4,7 @@
 
 /* Bytes between the home and our disk: the channels of a home share a budget. */
 #define HOME_CREDIT ((size_t)16 << 20)
-#define CREDIT_MOST ((size_t)2 << 20)
+#define CREDIT_MOST ((size_t)4 << 20)
 #define CREDIT_LEAST ((size_t)32 << 10)
 #define FETCH_PAUSE (10 * TF_MS)
 

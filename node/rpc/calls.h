@@ -165,6 +165,8 @@ void tf_hole_write(tf_writer *w, const tf_hole *range);
 
 /* -- watch (C22) --------------------------------------------------------------------------------------------------- */
 
+#define TF_WATCH_LIMIT_FACTOR 8u /* multiplies the limits on channels and subscriptions of a connection that watches */
+
 /* Zero at the start of a session; afterwards copied from each result to the next call. */
 typedef struct tf_watch_place {
     uint64_t after;

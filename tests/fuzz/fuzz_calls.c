@@ -40,6 +40,7 @@ typedef union any {
     tf_args_refs refs;
     tf_result_refs r_refs;
     tf_ref_state ref;
+    tf_args_watch watch;
 } any;
 
 /* Reads, and writes what was read; *whole: false when an item of a list could not be read. */
@@ -59,6 +60,7 @@ typedef tf_err copy_fn(tf_slice in, tf_writer *out, bool *whole);
     }
 
 COPY(args_open, open)
+COPY(args_watch, watch)
 COPY(args_channels, channels)
 COPY(args_subscribe, subscribe)
 COPY(args_confirm, confirm)
@@ -150,6 +152,21 @@ static tf_err copy_result_channels(tf_slice in, tf_writer *out, bool *whole)
     return err;
 }
 
+static tf_err copy_result_watch(tf_slice in, tf_writer *out, bool *whole)
+{
+    tf_result_watch result;
+    tf_channel_state state;
+    tf_err err = tf_result_watch_read(in, &result);
+    if (err == TF_OK) {
+        tf_result_watch_write_head(out, &result, result.items.left);
+    }
+    while (err == TF_OK && (err = tf_result_watch_next(&result, tf_slice_str("*"), &state)) == TF_OK) {
+        tf_channel_state_write(out, &state);
+    }
+    *whole = err == TF_ERR_CLOSED;
+    return *whole ? TF_OK : err;
+}
+
 static tf_err copy_result_refs(tf_slice in, tf_writer *out, bool *whole)
 {
     tf_result_refs result;
@@ -215,7 +232,7 @@ static copy_fn *const kinds[] = {
     copy_result_info,  copy_result_trim,     copy_result_gaps,      copy_result_read,         copy_result_refusal,
     copy_channel_state, copy_cursor_state,   copy_hole,             copy_activity,            copy_gap,
     copy_ended,        copy_args_name,       copy_args_refs,        copy_result_refs,         copy_ref_state,
-    copy_args_forget_keys,
+    copy_args_forget_keys, copy_args_watch,  copy_result_watch,
 };
 
 /* Too little room is told and not overstepped. */

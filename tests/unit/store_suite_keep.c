@@ -262,14 +262,81 @@ START_TEST(store_keeps_the_last_timeline)
 }
 END_TEST
 
+static void skip_range(uint64_t channel, uint64_t first, uint64_t last, tf_skip reason)
+{
+    tf_store_op op = {.kind = TF_STORE_APPEND, .channel = channel, .seq = first, .message.seq = last, .skip = reason};
+    suite_submit_all(&op, 1);
+}
+
+START_TEST(n8_gaps_of_any_length_keep_their_neighbours)
+{
+    const uint64_t far = (uint64_t)1 << 40;
+    tf_store_op op = {.kind = TF_STORE_CREATE, .name = tf_slice_str("copy"), .is_mirror = true};
+    tf_stored stored;
+    tf_store_stats stats;
+    suite_begin();
+    suite_submit_all(&op, 1);
+    skip_range(op.channel, 1, 9, TF_SKIP_TRIMMED);
+    suite_append_range(op.channel, 10, 12, 8);
+    skip_range(op.channel, 13, far - 1, TF_SKIP_TRIMMED);
+    suite_append_range(op.channel, far, far + 1, 8);
+    skip_range(op.channel, far + 2, far + 2, TF_SKIP_TOO_LARGE);
+    for (unsigned round = 0; round < 4; round++) {
+        tf_store_channel state = suite_find_channel("copy");
+        ck_assert(tf_store_is_mirror(&state) && state.first == (round < 2 ? 10 : 500) && state.head == far + 2);
+        ck_assert(state.gaps.count == 2 && state.gaps.at[1].reason == TF_SKIP_TOO_LARGE);
+        ck_assert(suite_read_at(op.channel, 12, &stored) == (round < 2 ? TF_STORE_HERE : TF_STORE_GONE));
+        ck_assert(suite_read_at(op.channel, 1000, &stored) == TF_STORE_GONE && stored.seq == far);
+        ck_assert(suite_read_at(op.channel, far, &stored) == TF_STORE_HERE && stored.timestamp_ms == (int64_t)far * 10);
+        ck_assert(!suite_has_key(op.channel, far));
+        ck_assert(!suite_it.table->damage_next(suite_it.ctx, &(size_t){0}, &(tf_store_damage){0}));
+        uint64_t by_time = lookup_time(suite_it, op.channel, 121);
+        ck_assert(by_time > 12 && by_time <= far && lookup_bytes(suite_it, op.channel, 1000) <= far);
+        suite_it.table->get_stats(suite_it.ctx, &stats);
+        ck_assert_uint_eq(stats.messages, round < 2 ? 5 : 2);
+        if (round == 1) {
+            suite_change(TF_STORE_TRIM, op.channel, 500);
+        } else {
+            suite_again();
+        }
+    }
+    suite_end();
+}
+END_TEST
+
+START_TEST(n9_replaced_channel_becomes_an_archive)
+{
+    tf_store_op op = {.kind = TF_STORE_CREATE, .name = tf_slice_str("room"), .archive = tf_slice_str("old"), .epoch = 5};
+    tf_store_cursor moved;
+    suite_begin();
+    op.replaces = suite_make_channel("room");
+    suite_append_range(op.replaces, 1, 3, 8);
+    tf_store_op cursor = suite_cursor_op(op.replaces, 1, "reader", 3);
+    suite_submit_all(&cursor, 1);
+    suite_submit_all(&op, 1);
+    for (unsigned round = 0; round < 2; round++) {
+        tf_store_channel old = suite_find_channel("old");
+        tf_store_channel fresh = suite_find_channel("room");
+        ck_assert(old.number == op.replaces && old.closed && old.head == 3 && suite_count_cursors(old.number) == 0);
+        ck_assert(fresh.number == op.channel && !fresh.closed && fresh.head == 0 && fresh.epoch == 5);
+        ck_assert(suite_it.table->cursor_next(suite_it.ctx, fresh.number, &(size_t){0}, &moved));
+        ck_assert(moved.next == 1 && moved.epoch != 5);
+        suite_again();
+    }
+    suite_end();
+}
+END_TEST
+
 const TTest *const *suite_tests_keep(void)
 {
-    static const TTest *tests[12];
+    static const TTest *tests[14];
     const TTest *const filled[] = {
         store_trimmed_messages_are_gone_and_keep_their_keys,
         store_trim_never_goes_back,
         o9_deleted_channel_leaves_nothing,
         store_keeps_the_last_timeline,
+        n8_gaps_of_any_length_keep_their_neighbours,
+        n9_replaced_channel_becomes_an_archive,
         store_channel_of_which_all_was_trimmed_goes_on,
         store_bytes_are_of_what_is_kept,
         store_forgotten_key_is_not_found_and_its_message_is_kept,

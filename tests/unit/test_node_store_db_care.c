@@ -108,6 +108,25 @@ START_TEST(care_whole_database_has_no_findings)
 }
 END_TEST
 
+START_TEST(n8_gap_is_no_damage_after_migration_and_repair)
+{
+    tf_store_gap gap;
+    fill();
+    by_hand("DROP TABLE gaps; PRAGMA user_version = 2");
+    world_do(&(tf_store_op){
+        .kind = TF_STORE_APPEND, .channel = 1, .seq = HEAD + 1, .message.seq = 4999, .skip = TF_SKIP_TRIMMED});
+    world_store(1, 5000, 10, SIZE);
+    check(world_db);
+    ck_assert_uint_eq(found.count, 0);
+    repair();
+    ck_assert_uint_eq(found.count, 0);
+    ck_assert(tf_db_gap_next(world_db, 1, 0, &gap) == TF_OK && gap.first == HEAD + 1 && gap.last == 4999);
+    world_expect(world_db, 1, 1, HEAD, SIZE);
+    world_expect(world_db, 1, 5000, 5009, SIZE);
+    end();
+}
+END_TEST
+
 /* Each kind of damage by one statement; where it is in channel 1, the rest is saved. */
 START_TEST(care_damage_is_found_and_the_rest_saved)
 {
@@ -240,7 +259,8 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {care_whole_database_has_no_findings,
+    const TTest *const tests[] = {n8_gap_is_no_damage_after_migration_and_repair,
+                                  care_whole_database_has_no_findings,
                                   care_damage_is_found_and_the_rest_saved,
                                   care_bad_keys_are_found_and_made_again,
                                   care_channel_without_a_name_is_found_again,

@@ -70,6 +70,8 @@ static void check_op(const tf_store_op *a, const tf_store_op *b)
     ck_assert_int_eq(a->kind, b->kind);
     ck_assert_uint_eq(a->channel, b->channel);
     ck_assert(tf_slice_eq(a->name, b->name));
+    ck_assert(tf_slice_eq(a->archive, b->archive) && a->replaces == b->replaces);
+    ck_assert(a->is_mirror == b->is_mirror && a->skip == b->skip);
     ck_assert_uint_eq(a->epoch, b->epoch);
     ck_assert_uint_eq(a->seq, b->seq);
     ck_assert_int_eq(a->time_ms, b->time_ms);
@@ -90,6 +92,9 @@ static size_t all_ops(tf_store_op *ops)
     ops[n++] = (tf_store_op){.kind = TF_STORE_CREATE, .channel = 1, .name = slice(1)};
     ops[n++] = (tf_store_op){
         .kind = TF_STORE_CREATE, .channel = NUMBER_MAX, .epoch = UINT64_MAX, .name = slice(TF_CHANNEL_NAME_MAX)};
+    ops[n++] = (tf_store_op){.kind = TF_STORE_CREATE, .channel = 2, .name = slice(1), .is_mirror = true};
+    ops[n++] = (tf_store_op){.kind = TF_STORE_CREATE, .channel = 2, .name = slice(1), .replaces = 1, .archive = slice(128)};
+    ops[n++] = (tf_store_op){.kind = TF_STORE_APPEND, .channel = 2, .seq = 1, .message.seq = 99, .skip = TF_SKIP_DAMAGED};
     ops[n++] = append_of(1, 0, 0);
     ops[n++] = append_of(1, 1, 1);
     ops[n++] = append_of(20, 0, 128);
@@ -115,7 +120,7 @@ static size_t all_ops(tf_store_op *ops)
     return n;
 }
 
-#define OPS_MAX 16u
+#define OPS_MAX 24u
 
 static void fill_large(void)
 {
