@@ -116,7 +116,8 @@ size_t tf_hub_stamp_copy(const tf_hub *hub, const tf_pending *pending, uint8_t t
     tf_mark now = {later(pending->timestamp_ms, least_ms), hub->clock.time.steady_ms};
     channel->given_ms = now.timestamp_ms;
     bool can_wait = pending->seq < channel->copied && now.steady_ms < channel->mark.steady_ms + TF_TIMELINE_SLACK_MS;
-    if (pending->skip != TF_SKIP_NONE || (channel->has_mark && (can_wait || tf_timeline_continues(channel->mark, now)))) {
+    if (pending->skip != TF_SKIP_NONE ||
+        (channel->has_mark && (can_wait || tf_timeline_continues(channel->mark, now)))) {
         return 0;
     }
     return add_mark(hub, channel, now, timeline);

@@ -153,7 +153,8 @@ static tf_err subscribe(tf_mirror *mirror)
     mirror->limit = args.limit;
     mirror->sink = (tf_object){&sink_kind, tf_router_new_object(hub->rpc.router)};
     tf_mention sink = {mirror->sink.local, TF_REF_OBJECT};
-    tf_router_send send = {.target = mirror->remote, .method = tf_slice_str("subscribe"), .refs = &sink, .ref_count = 1};
+    tf_router_send send = {
+        .target = mirror->remote, .method = tf_slice_str("subscribe"), .refs = &sink, .ref_count = 1};
     tf_writer w = tf_home_args(mirror->call.home);
     tf_args_subscribe_write(&w, &args);
     tf_err err = tf_home_ask(&mirror->call, send, &w, subscribed);

@@ -69,11 +69,11 @@ typedef struct tf_args_subscribe {
     bool has_epoch; /* the seq in `from` belongs to this numbering */
     uint64_t epoch;
     bool echo;
-    bool expired; /* expired messages are delivered too */
-    bool restart; /* the subscriber subscribes again after `ended` with the reason "epoch" */
     uint64_t limit; /* bytes of activities and gaps that may come before `more`; UINT64_MAX: no limit */
     tf_slice durable; /* the name of its cursor (tf_cursor_name_is_valid); empty: none */
     tf_seen seen;
+    bool expired; /* expired messages are delivered too */
+    bool restart; /* the subscriber subscribes again after `ended` with the reason "epoch" */
 } tf_args_subscribe;
 
 /* To a durable subscription: all below `next` need not come again. */

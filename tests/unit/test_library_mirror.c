@@ -132,7 +132,9 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {n10_local_port_sends_and_subscribes_on_a_mirror, n9_local_handle_follows_a_new_epoch,
-              n10_silent_home_delays_no_other_channel, n11_pattern_over_many_mirrored_channels, n8_home_sends_one_copy_for_1000_subscribers, NULL};
+    const TTest *const tests[] = {
+        n10_local_port_sends_and_subscribes_on_a_mirror, n9_local_handle_follows_a_new_epoch,
+        n10_silent_home_delays_no_other_channel,         n11_pattern_over_many_mirrored_channels,
+        n8_home_sends_one_copy_for_1000_subscribers,     NULL};
     return tf_test_run_waiting("library/mirror", tests);
 }
