@@ -198,7 +198,8 @@ static tf_err opened(tf_home_call *call, const tf_router_event *result, const tf
     mirror->may_relay = open.may_relay;
     mirror->upstream.max_in_flight = open.max_in_flight;
     mirror->upstream.dedup_age_ms = open.dedup_age_ms;
-    return TF_OK;
+    bool differs = open.epoch != TF_EPOCH_UNKNOWN && open.epoch != mirror->channel->epoch;
+    return !differs || tf_hub_renew(call->home->hub, mirror->channel, open.epoch) ? TF_OK : TF_ERR_NOMEM;
 }
 
 /* The channel is created at the home only for a client that has the write right here. */

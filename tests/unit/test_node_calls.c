@@ -145,8 +145,8 @@ static void write_arguments(tf_writer *w, size_t index)
 {
     switch (index) {
     case 0: tf_args_open_write(w, &(tf_args_open){id, true}); break;
-    case 1: tf_args_send_write(w, &(tf_args_send){id, id, true, owner, 7, id, 9}); break;
-    case 2: tf_args_subscribe_write(w, &(tf_args_subscribe){{TF_FROM_TIME, 9}, true, 5, true, 6, id, {7, 8, 9}}); break;
+    case 1: tf_args_send_write(w, &(tf_args_send){id, id, true, owner, 7, id, 9, 1}); break;
+    case 2: tf_args_subscribe_write(w, &(tf_args_subscribe){{TF_FROM_TIME, 9}, true, 5, true, 6, id, {7, 8, 9}, true, true}); break;
     case 3: tf_args_read_write(w, &(tf_args_read){1, 1}); break;
     case 4: tf_args_more_write(w, &(tf_args_more){1}); break;
     case 5: tf_args_none_write(w); break;
@@ -205,7 +205,7 @@ static void write_list(tf_writer *w, size_t index)
 static void write_result(tf_writer *w, size_t index)
 {
     switch (index) {
-    case 13: tf_result_open_write(w, &(tf_result_open){1, 2, 3, 4, true, 5, 6, 7}); break;
+    case 13: tf_result_open_write(w, &(tf_result_open){1, 2, 3, 4, true, 5, 6, 7, true, true}); break;
     case 14: tf_result_ack_write(w, &(tf_result_ack){id, id, 1, 2, true}); break;
     case 15: tf_result_subscribe_write(w, &(tf_result_subscribe){1, 2, 3, 4, true, true, 5}); break;
     case 16: tf_result_refusal_write(w, &(tf_result_refusal){id, id, id, true, 5}); break;
@@ -318,7 +318,7 @@ static bool is_optional(size_t index, tf_slice key)
         size_t form;
         const char *keys;
     } rows[] = {
-        {13, " dedup_age_ms head timestamp keys_from "},
+        {13, " dedup_age_ms head timestamp keys_from mirror relay "},
         {14, " duplicate "},
         {15, " resumed rewound timestamp "},
         {16, " client_id message retryable retry_after_ms "},

@@ -141,7 +141,7 @@ START_TEST(protocol_md_subscribe)
         tf_args_subscribe args;
     } rows[] = {
         {"map arguments subscribe", {.from = {TF_FROM_NEW, 0}, .limit = UINT64_MAX}},
-        {"map arguments subscribe resume", {{TF_FROM_SEQ, 43}, true, EPOCH, true, 4194304, {NULL, 0}, {0}}},
+        {"map arguments subscribe resume", {{TF_FROM_SEQ, 43}, true, EPOCH, true, 4194304, {NULL, 0}, {0}, false, false}},
         {"map arguments subscribe time", {.from = {TF_FROM_TIME, TIMESTAMP}, .limit = UINT64_MAX}},
         {"map arguments subscribe durable",
          {.from = {TF_FROM_FIRST, 0}, .limit = UINT64_MAX, .durable = {(const uint8_t *)"billing", 7}}},
