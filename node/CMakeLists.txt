@@ -31,11 +31,13 @@ tf_library(tf_node
         rpc/calls.c
         rpc/calls_map.c
         rpc/calls_result.c
+        rpc/calls_watch.c
         rpc/conn.c
         rpc/hub_objects.c
         rpc/hub_objects_queue.c
         rpc/hub_turn.c
         rpc/rpc.c
+        store/gaps.c
         store/store.c
         store/memory/arena.c
         store/memory/memory.c
@@ -54,6 +56,7 @@ tf_library(tf_node
         store/index/db_blocks.c
         store/index/db_check.c
         store/index/db_collect.c
+        store/index/db_gaps.c
         store/index/db_keys.c
         store/index/db_merge.c
         store/index/db_part.c
@@ -80,14 +83,17 @@ tf_library(tf_node
         store/tools/manifest.c
         store/tools/repair.c
         store/tools/restore.c
+        hub/archive.c
         hub/channel.c
         hub/guard.c
         hub/hub.c
         hub/hub_access.c
         hub/hub_admin.c
         hub/hub_commit.c
+        hub/hub_copy.c
         hub/hub_cursor.c
         hub/hub_feed.c
+        hub/hub_forward.c
         hub/hub_history.c
         hub/hub_names.c
         hub/hub_notice.c
@@ -96,12 +102,14 @@ tf_library(tf_node
         hub/hub_queue.c
         hub/hub_read.c
         hub/hub_refused.c
+        hub/hub_renew.c
         hub/hub_retention.c
         hub/hub_rights.c
         hub/hub_send.c
         hub/hub_serve.c
         hub/hub_subscribe.c
         hub/hub_time.c
+        hub/hub_watch.c
         hub/port.c
         hub/port_peer.c
         hub/port_peer_calls.c
@@ -110,10 +118,15 @@ tf_library(tf_node
         client/client_ask.c
         client/client_cursor.c
         client/client_names.c
+        client/client_pattern.c
         client/client_send.c
         client/client_sub.c
         client/client_turn.c
         client/client_wait.c
+        mesh/mirror.c
+        mesh/mirror_follow.c
+        mesh/mirror_forward.c
+        mesh/mirror_home.c
         runtime/acceptor.c
         runtime/arguments.c
         runtime/connection.c
@@ -130,6 +143,7 @@ tf_library(tf_node
         runtime/local_queue.c
         runtime/node.c
         runtime/node_clock.c
+        runtime/node_mirror.c
         runtime/node_objects.c
         runtime/node_policy.c
         runtime/node_poll.c

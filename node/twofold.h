@@ -124,6 +124,12 @@ typedef struct tf_node_policies {
  * After TF_ERR_NOMEM some of the policies may apply. */
 TF_MUST_CHECK tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies);
 
+/* Replaces the rules that name the homes of channels; the first match applies. This node keeps a mirror of every
+ * matching channel of a home, and forwards sends to it. Either node may dial; the home must be `exclusive`. A local
+ * channel that gains a home is archived. TF_ERR_USAGE also for more than 1024 rules. After
+ * TF_ERR_NOMEM some of the rules may apply. */
+TF_MUST_CHECK tf_err tf_node_set_homes(tf_node *node, const tf_home_rule *rules, size_t count);
+
 /* Listens for TCP and UDP on ADDRESS:PORT. Port 0 picks a free port. May be called for several addresses. TF_ERR_IO:
  * the address cannot be bound. `why` has `cap` bytes. */
 TF_MUST_CHECK tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap);
@@ -212,11 +218,17 @@ size_t tf_peer_unacked(const tf_peer *peer);
 typedef enum tf_start { TF_START_NEW, TF_START_FIRST, TF_START_SEQ, TF_START_TIME } tf_start;
 
 /* Subscribes; a handle has at most one subscription. value is a seq for TF_START_SEQ, and milliseconds since 1970
- * for TF_START_TIME. While the subscription is caught up, it skips this node's own sends. */
+ * for TF_START_TIME. While the subscription is caught up, it skips this node's own sends, except on a mirror. */
 TF_MUST_CHECK tf_err tf_remote_subscribe(tf_remote *channel, tf_start start, uint64_t value);
 /* Subscribes with a position that the peer stores under `name` (at most TF_CURSOR_NAME_MAX characters, as in a
  * client id). `start` applies only if there is no such position yet. */
 TF_MUST_CHECK tf_err tf_remote_subscribe_durable(tf_remote *channel, tf_start start, uint64_t value, tf_slice name);
+/* Subscribes to every readable channel that matches a pattern (* is any text, ? one character), including channels
+ * created later; with TF_START_NEW those start at their first message. `durable` may be empty. Each channel has its own
+ * handle, order and position. Events of the pattern itself have `name` set and no channel: TF_EVENT_SUBSCRIBED once the
+ * existing channels are known, and TF_EVENT_CHANNEL_REFUSED if no more can be added. TF_ERR_LIMIT_ITEMS: 64 patterns. */
+TF_MUST_CHECK tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value,
+                                       tf_slice durable);
 /* Moves the stored position past seq, which must have been pulled or skipped by a gap. TF_EVENT_CONFIRMED reports
  * when the position is durable. */
 TF_MUST_CHECK tf_err tf_remote_confirm(tf_remote *channel, uint64_t seq);

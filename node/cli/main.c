@@ -9,7 +9,7 @@
 const tf_command tf_commands[] = {
     {"relay", tf_cmd_relay, "[-c FILE] [--listen HOST:PORT]... [options]", "run a relay in the foreground"},
     {"pub", tf_cmd_pub, "URI CHANNEL [MESSAGE]", "send messages and wait until each is acknowledged"},
-    {"sub", tf_cmd_sub, "URI CHANNEL", "subscribe to a channel and print its messages"},
+    {"sub", tf_cmd_sub, "URI CHANNEL", "print the messages of a channel, or of a pattern such as 'car/*'"},
     {"ping", tf_cmd_ping, "URI", "measure the round-trip time to a relay on each route"},
     {"cat", tf_cmd_cat, "URI CHANNEL", "print the stored messages of a channel and exit"},
     {"channel", tf_cmd_channel, "ls|info|create|close|delete|trim|gaps|forget-keys|forget-cursor URI [CHANNEL] [NAME]",

@@ -35,6 +35,19 @@ static tf_time dedup_age_of(const tf_config *config, const tf_config_channel *ch
     return tf_time_max(tf_time_max(DEDUP_AGE, channel->max_age), config->limits.session_timeout + HOUR);
 }
 
+static tf_err set_homes(tf_node *node, const tf_config *config)
+{
+    tf_home_rule *rules = calloc(config->channel_count + 1, sizeof(*rules));
+    for (size_t i = 0; rules != NULL && i < config->channel_count; i++) {
+        const tf_config_access *home = &config->channels[i].home;
+        rules[i].pattern = tf_slice_str(config->channels[i].pattern);
+        rules[i].home = home->count > 0 ? &config->peers[home->peers[0]].key : NULL;
+    }
+    tf_err err = rules == NULL ? TF_ERR_NOMEM : tf_node_set_homes(node, rules, config->channel_count);
+    free(rules);
+    return err;
+}
+
 tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
 {
     tf_err err = TF_ERR_NOMEM;
@@ -62,5 +75,5 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
 out:
     free(list);
     free(keys);
-    return err;
+    return err == TF_OK ? set_homes(node, config) : err;
 }

@@ -47,6 +47,7 @@ void tf_config_free(tf_config *config)
     for (size_t i = 0; i < config->channel_count; i++) {
         free_access(&config->channels[i].read);
         free_access(&config->channels[i].write);
+        free_access(&config->channels[i].home);
     }
     free(config->channels);
     free(config->peers);

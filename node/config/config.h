@@ -75,6 +75,7 @@ typedef struct tf_config_channel {
     tf_time dedup_age; /* TF_NEVER: forever */
     tf_config_access read;
     tf_config_access write;
+    tf_config_access home; /* at most one peer */
 } tf_config_channel;
 
 /* Paths are "" where nothing was said: the caller's defaults (node/keyfile). */

@@ -183,6 +183,8 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
     const char *nearest = tf_config_nearest(word, names, config->peer_count);
     if (nearest != NULL) {
         tf_config_complain(p, line, "%s: no [peer %s]: did you mean \"%s\"?", key, tf_quote(name).text, nearest);
+    } else if (strcmp(key, "home") == 0) {
+        tf_config_complain(p, line, "home: no [peer %s]: expected the name of a [peer] section", tf_quote(name).text);
     } else {
         tf_config_complain(p, line, "%s: no [peer %s]: expected any, or names of [peer] sections", key,
                            tf_quote(name).text);
@@ -212,7 +214,9 @@ static void check_access(config_parser *p, size_t channel, const char *key, tf_c
             empty = false;
         }
     }
-    if (empty) {
+    if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1)) {
+        tf_config_complain(p, first, "home: expected the name of one [peer] section");
+    } else if (empty) {
         tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to grant no access",
                            key);
     } else if (access->any && access->count > 0) {
@@ -233,6 +237,7 @@ void tf_config_check(config_parser *p)
         check_dedup_age(p, i);
         check_access(p, i, "read", &channel->read);
         check_access(p, i, "write", &channel->write);
+        check_access(p, i, "home", &channel->home);
     }
     check_store(p);
 }

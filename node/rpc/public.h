@@ -29,6 +29,8 @@ typedef struct tf_result_open {
     uint64_t head;
     uint64_t timestamp_ms; /* of head */
     uint64_t keys_from_ms; /* keys of messages from this timestamp on are still kept */
+    bool is_mirror;        /* another node is the channel's home */
+    bool may_relay;        /* the caller may send on behalf of other nodes */
 } tf_result_open;
 
 typedef struct tf_result_ack {

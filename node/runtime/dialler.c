@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "handshake/node_id.h"
+#include "node/mesh/mirror.h"
 #include "node/runtime/peer_internal.h"
 #include "proto/frame.h"
 
@@ -567,7 +568,8 @@ bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id)
 void tf_peer_accepted(tf_connection *c)
 {
     tf_peer *peer = find_peer(c->node, &c->peer_id);
-    if (peer == NULL || peer->connection != NULL || peer->state == PEER_STOPPED) {
+    if (peer == NULL || peer->connection != NULL || peer->state == PEER_STOPPED ||
+        (!c->agreed.peer_exclusive && tf_mirrors_has_home(c->node->hub, &c->peer_id))) {
         return;
     }
     c->peer = peer;

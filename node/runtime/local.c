@@ -189,7 +189,7 @@ tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq)
     if (local == NULL || !local->subscribed || !local->durable || seq >= local->pulled) {
         return TF_ERR_USAGE;
     }
-    if (seq < local->confirmed) {
+    if (seq < local->confirmed || local->rewinds > 0) {
         return TF_OK;
     }
     /* Consecutive confirms merge, which bounds their number. */
@@ -226,6 +226,7 @@ static void pull(tf_local_channel *local, tf_local_item *item)
         local->pulled = event->seq + 1;
     } else if (event->type == TF_EVENT_GAP || event->type == TF_EVENT_SUBSCRIBED) {
         local->pulled = event->seq;
+        local->rewinds -= tf_slice_eq(event->code, tf_slice_str("epoch")) ? 1u : 0u;
     } else if (event->type == TF_EVENT_ENDED || item->kind == TF_LOCAL_SUBSCRIBE) {
         local->subscribed = false;
     } else if (event->type == TF_EVENT_CHANNEL_REFUSED && item->kind == TF_LOCAL_CONFIRM) {

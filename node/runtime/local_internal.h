@@ -82,6 +82,7 @@ struct tf_local_channel {
     bool durable;
     uint64_t pulled; /* all seqs below it */
     uint64_t confirmed;
+    size_t rewinds; /* epoch gaps that are not pulled yet; until then confirms refer to the old history */
 };
 
 extern const tf_port_binding tf_local_binding;

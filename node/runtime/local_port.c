@@ -120,6 +120,10 @@ static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf
     item->event.code = tf_keep(&item->spare, gap->reason);
     item->event.text = tf_gap_text(item->event.code);
     local->next = gap->next;
+    if (tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
+        local->rewinds++;
+        local->confirmed = 0;
+    }
     *cost = item->size;
     tf_local_emit(item, TF_EVENT_GAP);
     return TF_OK;

@@ -91,6 +91,8 @@ void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_af
         local->open = item;
         local->refusal = refusal;
         local->error = TF_ERR_CLOSED;
+    } else if (refusal == TF_REFUSAL_NONE) { /* a forwarded send whose outcome is unknown */
+        report_unknown(item);
     } else {
         report(item, refusal);
     }
@@ -129,7 +131,8 @@ static bool is_too_old(const tf_local_channel *local, const tf_local_item *item)
 
 static void submit(tf_local_channel *local, tf_local_queue *queue, tf_local_item *item)
 {
-    if (item->kind == TF_LOCAL_CONFIRM && local->subscription == NULL) { /* TF_EVENT_ENDED is its answer */
+    if (item->kind == TF_LOCAL_CONFIRM && /* TF_EVENT_ENDED or an epoch gap is its answer */
+        (local->subscription == NULL || item->args.confirm.next > local->confirmed)) {
         tf_local_detach(item);
         tf_local_item_free(local->node, item);
     } else if (is_too_old(local, item)) {

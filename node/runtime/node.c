@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/mesh/mirror.h"
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
@@ -212,6 +213,8 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
         next = c->next;
         if (c->peer == NULL && !tf_node_allows(node, &c->peer_id)) {
             tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
+        } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
+            tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
         }
     }
     return TF_OK;
@@ -305,6 +308,7 @@ void tf_node_free(tf_node *node)
     }
     tf_peer_free_all(node);
     tf_locals_free(node);
+    tf_mirrors_free(node->hub);
     tf_acceptor_free_all(node);
     free_listens(node);
     tf_stream_buffers_clear(&node->buffers);

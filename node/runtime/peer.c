@@ -178,6 +178,8 @@ static bool translate(tf_peer *peer, const tf_client_event *in, tf_node_event *o
     TF_UNREACHABLE();
 }
 
+static tf_err remote_get(tf_peer *peer, size_t index, tf_remote **out);
+
 bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
 {
     tf_client_event event;
@@ -193,6 +195,11 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
                                .verdict = peer->current.verdict,
                                .text = tf_slice_str(peer->current.text)};
         return true;
+    }
+    for (tf_remote *made = NULL; peer->handles < tf_client_channel_count(peer->client); peer->handles++) {
+        if (remote_get(peer, peer->handles, &made) != TF_OK) { /* of a channel that a pattern has found */
+            return false;
+        }
     }
     while (tf_client_next_event(peer->client, &event)) {
         if (translate(peer, &event, out)) {

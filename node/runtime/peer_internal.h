@@ -70,6 +70,7 @@ struct tf_peer {
     tf_uri uri;
     tf_connect_options options;
     tf_client *client;
+    size_t handles; /* the client's channels below this index have a tf_remote */
     tf_remote *channels;
     tf_connection *connection;
     tf_peer_state state;

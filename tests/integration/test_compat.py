@@ -9,6 +9,7 @@ import tarfile
 
 import lib
 import machine
+import mirrors
 
 RELEASE = "0736398"
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
@@ -158,6 +159,33 @@ def test_released_client_with_this_relay(world):
 
 def test_this_client_with_released_relay(world):
     check_wire(world, released_binary(), lib.TWOFOLD)
+
+
+def test_released_relay_as_a_home(world):
+    """N10, N11: the refusals name the missing feature."""
+    config = mirrors.configure(world, "car", mirrors.peer(world, "depot", "relay = yes"))
+    car = lib.Relay([released_binary(), "relay", "-c", config, "--listen", "127.0.0.1:0", "--print-uri",
+                     "--accept", "any", "--data", world.path("car")], world.env)
+    world.programs.append(car)
+    depot = mirrors.mirror(world, car.uri)
+    depot.err.wait_for("does not support mirrors")
+    assert "does not support mirrors" in world.pub(depot.uri, mirrors.GPS, "a").ends(lib.REFUSED)[1]
+    assert "does not support pattern subscriptions" in world.sub(car.uri, "car/*").ends(lib.REFUSED)[1]
+    world.pub(depot.uri, "own", "a").succeeds()
+
+
+def test_released_clients_of_a_mirror(world):
+    """N9: a released subscriber follows a new epoch of the home."""
+    car = mirrors.home(world)
+    depot = mirrors.mirror(world, car.uri)
+    for command, *options in (("pub", "--count", "2000"), ("sub", "--from", "2000")):
+        client = lib.Program([released_binary(), command, "-i", world.key(command), depot.uri, mirrors.GPS, *options])
+        world.programs.append(client)
+        assert command == "sub" or client.wait() == lib.OK
+    client.out.wait_lines(1)
+    mirrors.send(world, mirrors.restart(world, car, "wiped"), "anew")
+    client.out.wait_for("anew")
+    client.err.wait_for("epoch")
 
 
 def test_frozen_program(world):

@@ -17,7 +17,8 @@ ALLOWED = {
 }
 # The folders of node/, lowest first, with the others that each may include. All may include base, and all that are not
 # pure sys. "" is node/ itself: the API.
-CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client"]
+CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client",
+        "mesh"]
 NODE = {
     "base": [],
     "sys": [],
@@ -31,6 +32,7 @@ NODE = {
     "store/tools": ["store", "store/log", "store/index", "store/disk"],
     "hub": ["rpc", "router", "store"],
     "client": ["rpc", "router"],
+    "mesh": ["hub", "client", "rpc", "router", "store"],
     "": ["rpc", "router", "store", "hub"],
     "runtime": ["", *CORE],
     "config": ["store/log"],

@@ -81,6 +81,13 @@ tf_program(sim_cluster SOURCES nodes/sim_cluster.c nodes/sim_cluster_world.c LIN
 tf_test(sim_cluster sim 600)
 tf_program(sim_cluster_net SOURCES nodes/sim_cluster_net.c LINK tf_sim_net PkgConfig::CHECK)
 tf_test(sim_cluster_net sim 600)
+tf_program(sim_mirror SOURCES nodes/sim_mirror.c LINK tf_sim_nodes)
+if(TF_SANITIZE)
+    tf_seeds(3 10)
+else()
+    tf_seeds(10 40)
+endif()
+tf_test(sim_mirror sim 600 ${seeds})
 tf_program(sim_nodes
     SOURCES
         callers.c
