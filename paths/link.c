@@ -269,7 +269,7 @@ static void failed(tf_link *link, tf_time now)
     }
 }
 
-static bool is_live(const tf_link *link)
+bool tf_link_is_live(const tf_link *link)
 {
     bool live = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
@@ -290,7 +290,7 @@ void tf_link_settle(tf_link *link, tf_time now)
         link->bond->failures = 0;
         link->bond->unreachable = false;
     }
-    if (is_live(link)) {
+    if (tf_link_is_live(link)) {
         link->bond->lived = true;
         link->bond->dead = false;
         link->bond->failure_at = TF_NEVER;
@@ -350,7 +350,7 @@ bool tf_link_is_quiet(const tf_link *link)
 
 bool tf_link_is_busy(const tf_link *link)
 {
-    return !tf_link_is_quiet(link) && is_live(link);
+    return !tf_link_is_quiet(link) && tf_link_is_live(link);
 }
 
 /* --- time --- */

@@ -79,6 +79,7 @@ typedef struct tf_config_channel {
     tf_time dedup_age; /* TF_NEVER: forever */
     tf_config_access read;
     tf_config_access write;
+    tf_config_access home; /* at most one peer */
 } tf_config_channel;
 
 typedef struct tf_config_service {
