@@ -46,6 +46,11 @@ static size_t find(const tf_guard *guard, tf_guard_key key)
     return guard->count;
 }
 
+bool tf_guard_lists(const tf_guard *guard, tf_guard_key key)
+{
+    return find(guard, key) < guard->count;
+}
+
 bool tf_guard_allows(const tf_guard *guard, tf_guard_key key, uint64_t acked)
 {
     if (!tf_guard_is_up(guard) || acked >= guard->acked_at) {

@@ -33,6 +33,7 @@ void tf_guard_init(tf_guard *guard, const tf_mem *mem, size_t max, size_t *room)
 void tf_guard_clear(tf_guard *guard);
 
 bool tf_guard_is_up(const tf_guard *guard);
+bool tf_guard_lists(const tf_guard *guard, tf_guard_key key);
 /* May this send be accepted? acked: how many of our messages its sender had processed when it sent it. */
 bool tf_guard_allows(const tf_guard *guard, tf_guard_key key, uint64_t acked);
 /* It was: only where tf_guard_allows said so. */

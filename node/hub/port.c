@@ -66,6 +66,73 @@ tf_err tf_port_serve(tf_port *port, bool *more)
     return err;
 }
 
+void tf_port_set_clock(tf_hub *hub, tf_time now)
+{
+    tf_hub_clock(&hub->rpc, now);
+}
+
+_Static_assert(sizeof(tf_port_rates) == TF_RATES * sizeof(tf_rate), "one bucket per rate");
+
+void tf_port_rates_init(tf_port_rates *rates, const tf_hub *hub)
+{
+    for (size_t i = 0; i < TF_RATES; i++) {
+        tf_rate_init(&rates->buckets[i], &hub->rates[i], hub->rpc.now);
+    }
+}
+
+bool tf_port_rates_are_full(const tf_port_rates *rates, const tf_hub *hub)
+{
+    bool full = true;
+    for (size_t i = 0; i < TF_RATES; i++) {
+        full = full && tf_rate_is_full(&rates->buckets[i], &hub->rates[i], hub->rpc.now);
+    }
+    return full;
+}
+
+uint32_t tf_port_in_flight(const tf_port *port)
+{
+    return port->in_flight;
+}
+
+bool tf_port_window_is_full(const tf_port *port)
+{
+    return port->binding->window_is_full != NULL && port->binding->window_is_full(port);
+}
+
+bool tf_port_guard_allows(const tf_port *port, const tf_channel *channel, tf_slice client_id)
+{
+    const tf_guard *guard = tf_hub_guard_find(port, &port->self, channel->number);
+    return guard == NULL ||
+           tf_guard_allows(guard, tf_guard_key_of(port->hub->hash_key, client_id), port->binding->processed(port));
+}
+
+bool tf_port_guard_lists(const tf_port *port, const tf_channel *channel, tf_slice client_id)
+{
+    const tf_guard *guard = tf_hub_guard_find(port, &port->self, channel->number);
+    return guard != NULL && tf_guard_lists(guard, tf_guard_key_of(port->hub->hash_key, client_id));
+}
+
+bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel)
+{
+    const tf_guard *guard = tf_hub_guard_find(port, &port->self, channel->number);
+    return guard != NULL && guard->overflowed;
+}
+
+tf_slice tf_port_meta(const tf_port *port, tf_slice meta)
+{
+    return port->config.small_meta && meta.len > TF_META_SMALL ? (tf_slice){NULL, 0} : meta;
+}
+
+uint64_t tf_subscription_next(const tf_subscription *subscription)
+{
+    return subscription->next;
+}
+
+void tf_hub_unsubscribe(tf_subscription *subscription)
+{
+    tf_hub_subscription_end(subscription->port->hub, subscription);
+}
+
 void tf_port_fail(tf_port *port, tf_err err)
 {
     *port->config.error = err;

@@ -3,6 +3,7 @@
 #ifndef TF_NODE_HUB_PORT_H
 #define TF_NODE_HUB_PORT_H
 
+#include "node/base/rate.h"
 #include "node/hub/channel.h"
 #include "node/hub/hub.h"
 #include "node/rpc/calls.h"
@@ -29,6 +30,8 @@ typedef struct tf_port_binding {
     void (*wake)(tf_port *port);
     /* While false, subscriptions and reads pause. Answers to other requests are still handed over. */
     bool (*has_room)(const tf_port *port);
+    /* Optional. A further limit on sends in flight, which may span several ports. */
+    bool (*window_is_full)(const tf_port *port);
     /* For the order guard (S7): the outputs so far, and how many of them the caller had seen at its current send. */
     uint64_t (*sent)(const tf_port *port);
     uint64_t (*processed)(const tf_port *port);
@@ -54,13 +57,23 @@ typedef struct tf_port_binding {
     tf_err (*ended)(tf_port *port, tf_subscription *subscription, const tf_ended *ended);
 } tf_port_binding;
 
+/* Rate limits that several ports share. */
+typedef struct tf_port_rates {
+    tf_rate buckets[2];
+} tf_port_rates;
+
+void tf_port_rates_init(tf_port_rates *rates, const tf_hub *hub);
+bool tf_port_rates_are_full(const tf_port_rates *rates, const tf_hub *hub);
+
 typedef struct tf_port_config {
     tf_node_id id; /* origin of sends, owner of cursors, subject of access rules */
     uint64_t instance;
     bool relay;           /* may state another origin (S1) */
     bool all_rights;      /* exempt from access rules */
+    bool small_meta;      /* the caller gets no meta above TF_META_SMALL */
     uint32_t max_message; /* the largest answer that the caller accepts */
     tf_err *error;        /* set by the hub or the binding when the port must end; the binding then frees it */
+    tf_port_rates *rates; /* borrowed; NULL: each origin has its own */
     void *owner;
 } tf_port_config;
 
@@ -73,6 +86,19 @@ void *tf_port_owner(const tf_port *port);
 /* Answers waiting reads and feeds lagging subscriptions. Call it after `wake` and when there is room again. Sets *more
  * if its budget ran out. */
 TF_MUST_CHECK tf_err tf_port_serve(tf_port *port, bool *more);
+
+/* For requests that are made between runs of the hub. */
+void tf_port_set_clock(tf_hub *hub, tf_time now);
+
+/* Queries, which handlers may call too. The guard is that of the port's own origin. */
+uint32_t tf_port_in_flight(const tf_port *port);
+bool tf_port_window_is_full(const tf_port *port);
+bool tf_port_guard_allows(const tf_port *port, const tf_channel *channel, tf_slice client_id);
+bool tf_port_guard_lists(const tf_port *port, const tf_channel *channel, tf_slice client_id);
+bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel);
+/* The meta as this port's caller may receive it. */
+tf_slice tf_port_meta(const tf_port *port, tf_slice meta);
+uint64_t tf_subscription_next(const tf_subscription *subscription);
 
 typedef struct tf_port_call {
     tf_hub *hub;
@@ -91,5 +117,6 @@ TF_MUST_CHECK tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *s
 TF_MUST_CHECK tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range);
 /* Raises the total cost that the subscription may receive. */
 void tf_hub_credit(tf_subscription *subscription, uint64_t limit);
+void tf_hub_unsubscribe(tf_subscription *subscription);
 
 #endif

@@ -1,7 +1,15 @@
 /* The API of the node's own channels. */
 #include "node/base/name.h"
 #include "node/runtime/arguments.h"
+#include "node/runtime/local_hub.h"
 #include "node/runtime/local_internal.h"
+
+tf_hub *tf_local_hub_enter(tf_node *node)
+{
+    tf_port_set_clock(node->hub, tf_edge_now());
+    node->awake = true;
+    return node->hub;
+}
 
 static void on_retry(evutil_socket_t fd, short what, void *ctx)
 {
@@ -107,7 +115,7 @@ tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send)
         (send->client_id.len > 0 && !tf_client_id_is_valid(send->client_id))) {
         return TF_ERR_USAGE;
     }
-    if (send->body.len > TF_BODY_MAX || send->meta.len > TF_META_MAX) {
+    if (!TF_SEND_FITS(send->body.len, send->meta.len, TF_BODY_MAX)) {
         return TF_ERR_LIMIT_BYTES;
     }
     if (local->error != TF_OK) {

@@ -1,0 +1,143 @@
+/* token: prints a token for a user of the WebSocket gateway. */
+#include "node/gateway/token.h"
+
+#include <sys/fsuid.h>
+#include <unistd.h>
+
+#include "node/base/pattern.h"
+#include "node/cli/cli.h"
+
+typedef struct command {
+    tf_cli_store place;
+    json_t *channels;
+    tf_time lifetime;
+    bool read_only;
+} command;
+
+static const tf_option options[] = {
+    TF_CLI_STORE_OPTIONS,
+    {0, "channel", "PATTERN", "limit the token to matching channels; may be repeated"},
+    {0, "read-only", NULL, "do not allow sending"},
+    {0, "expires", "DURATION", "lifetime of the token, or never (default: 1d)"},
+    {0, NULL, NULL, NULL},
+};
+
+const tf_option *tf_token_options(void)
+{
+    return options;
+}
+
+static int take_option(command *c, const tf_options *o, const char *name)
+{
+    if (strcmp(name, "channel") == 0) {
+        if (!tf_pattern_is_valid(tf_slice_str(o->value))) {
+            return tf_usage("token", "--channel: '%s' is not a channel name with the optional wildcards * and ?",
+                            o->value);
+        }
+        return json_array_append_new(c->channels, json_string(o->value)) == 0 ? TF_EXIT_OK : TF_EXIT_INTERNAL;
+    }
+    if (strcmp(name, "expires") == 0) {
+        c->lifetime = TF_NEVER;
+        return strcmp(o->value, "never") == 0 || tf_value_duration(o, "--expires", &c->lifetime) ? TF_EXIT_OK
+                                                                                                 : TF_EXIT_USAGE;
+    }
+    if (!tf_cli_store_option(&c->place, o, name)) {
+        c->read_only = true;
+    }
+    return TF_EXIT_OK;
+}
+
+static int find_secret(const tf_cli_store *place, char path[TF_PATH_MAX + 16])
+{
+    char why[TF_WHY_MAX];
+    tf_config *config = NULL;
+    int code = tf_cli_load_config(place->config_path, &config);
+    if (code != TF_EXIT_OK) {
+        return code;
+    }
+    const char *data = place->data != NULL && place->data[0] != '\0' ? place->data : config->data;
+    if (data[0] == '\0' && config->gateway.token_secrets.count == 0 &&
+        tf_data_default_path(config->data, why) != TF_OK) {
+        tf_complain("token", "%s", why);
+        code = TF_EXIT_NEGATIVE;
+    }
+    tf_token_secret_path(&config->gateway, data, path);
+    tf_config_free(config);
+    return code;
+}
+
+/* Root creates a missing secret as the owner of its directory, so that the relay can read it. */
+static tf_err load_secret(tf_cli_store *place, const char *path, tf_token_secret *out, char why[TF_WHY_MAX])
+{
+    if (access(path, F_OK) != 0) {
+        (void)snprintf(place->directory, sizeof(place->directory), "%.*s", (int)TF_PATH_MAX - 1, path);
+        tf_cli_note_owner(place, true);
+    }
+    if (place->uid == 0) {
+        return tf_token_secret_load(out, path, true, why);
+    }
+    (void)close(place->existing);
+    int gid = setfsgid(place->gid);
+    int uid = setfsuid(place->uid);
+    tf_err err = tf_token_secret_load(out, path, true, why);
+    (void)setfsuid((uid_t)uid);
+    (void)setfsgid((gid_t)gid);
+    return err;
+}
+
+static json_t *claims_of(const command *c, const char *user)
+{
+    json_t *claims =
+        json_pack("{ss sO* so*}", "sub", user, "channels", json_array_size(c->channels) > 0 ? c->channels : NULL,
+                  "read_only", c->read_only ? json_true() : NULL);
+    int64_t expires = (tf_edge_wall_ms() + (int64_t)(c->lifetime / TF_MS) + 999) / 1000;
+    if (c->lifetime != TF_NEVER && json_object_set_new(claims, "exp", json_integer(expires)) != 0) {
+        json_decref(claims);
+        return NULL;
+    }
+    return claims;
+}
+
+static int issue(command *c, const char *user)
+{
+    char path[TF_PATH_MAX + 16];
+    char why[TF_WHY_MAX] = "cannot sign the token";
+    char token[TF_TOKEN_MAX + 1];
+    tf_token_secret secret;
+    bool broken_pipe = false;
+    int code = find_secret(&c->place, path);
+    if (code != TF_EXIT_OK) {
+        return code;
+    }
+    tf_err err = load_secret(&c->place, path, &secret, why);
+    err = err != TF_OK ? err : tf_token_sign(claims_of(c, user), &secret, token);
+    tf_wipe(&secret, sizeof(secret));
+    if (err == TF_ERR_LIMIT_BYTES) {
+        return tf_usage("token", "the token would be longer than %u bytes; use fewer --channel patterns", TF_TOKEN_MAX);
+    }
+    if (err != TF_OK) {
+        tf_complain("token", "%s", why);
+        return TF_EXIT_NEGATIVE;
+    }
+    (void)printf("%s\n", token);
+    return tf_out_flush("token", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+}
+
+int tf_cmd_token(int argc, char **argv)
+{
+    command c = {.place.command = "token", .channels = json_array(), .lifetime = 86400 * TF_SECOND};
+    tf_options o;
+    int code = TF_EXIT_OK;
+    tf_options_init(&o, "token", options, argc, argv);
+    for (int index; code == TF_EXIT_OK && (index = tf_options_next(&o)) >= 0;) {
+        code = take_option(&c, &o, options[index].name);
+    }
+    if (o.failed) {
+        code = TF_EXIT_USAGE;
+    } else if (code == TF_EXIT_OK) {
+        bool valid = o.operand_count == 1 && tf_user_name_is_valid(tf_slice_str(o.operands[0]));
+        code = valid ? issue(&c, o.operands[0]) : tf_usage("token", "expected one USER of " TF_USER_NAME_RULE);
+    }
+    json_decref(c.channels);
+    return code;
+}

@@ -1,0 +1,152 @@
+#include "node/config/config_gateway.h"
+
+#include <ctype.h>
+#include <stdlib.h>
+
+#include "node/base/name.h"
+#include "node/config/config_internal.h"
+#include "node/sys/text.h"
+
+void tf_config_gateway_init(tf_config_gateway *gateway)
+{
+    *gateway = (tf_config_gateway){.connections = 4096, .max_text = 64 * 1024, .joins = 50};
+}
+
+void tf_config_gateway_clear(tf_config_gateway *gateway)
+{
+    tf_config_list_clear(&gateway->token_secrets);
+    tf_config_list_clear(&gateway->deny);
+    tf_config_list_clear(&gateway->addresses);
+    tf_config_list_clear(&gateway->origins);
+}
+
+tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice value, char why[TF_WHY_MAX])
+{
+    if (value.len == 0 || value.len > TF_REALM_MAX) {
+        return tf_why(why, "expected a name of 1 to %u bytes", TF_REALM_MAX);
+    }
+    memcpy(realm, value.data, value.len);
+    realm[value.len] = '\0';
+    return TF_OK;
+}
+
+bool tf_user_name_is_valid(tf_slice name)
+{
+    bool valid = name.len > 0 && name.len <= TF_USER_NAME_MAX;
+    for (size_t i = 0; valid && i < name.len; i++) {
+        valid = name.data[i] == '@' || tf_client_id_is_valid(tf_slice_of(name.data + i, 1));
+    }
+    return valid;
+}
+
+tf_err tf_config_address_parse(tf_address *out, tf_slice text, char why[TF_WHY_MAX])
+{
+    tf_endpoint endpoint;
+    tf_err err = tf_endpoint_parse(&endpoint, text, true, why);
+    if (err == TF_OK && tf_endpoint_literal(&endpoint, out) != TF_OK) {
+        return tf_why(why, "%s: expected an IP address instead of a name, such as 127.0.0.1:7480", tf_quote(text).text);
+    }
+    return err;
+}
+
+static bool is_origin(tf_slice text)
+{
+    const uint8_t *scheme_end = memmem(text.data, text.len, "://", 3);
+    size_t slashes = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        slashes += text.data[i] == '/';
+        if (!isalnum(text.data[i]) && strchr(".-_:/[]*", text.data[i]) == NULL) {
+            return false;
+        }
+    }
+    return slashes == (scheme_end != NULL ? 2 : 0);
+}
+
+static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, tf_slice item, char why[TF_WHY_MAX])
+{
+    tf_address address;
+    if ((kind == TF_LIST_ADDRESSES || kind == TF_LIST_PATHS) && list->count == TF_GATEWAY_LIST_MAX) {
+        return tf_why(why, "given more than %u times", TF_GATEWAY_LIST_MAX);
+    }
+    switch (kind) {
+    case TF_LIST_ADDRESSES:
+        return tf_config_address_parse(&address, item, why);
+    case TF_LIST_PATHS:
+        return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
+    case TF_LIST_USERS:
+        return tf_user_name_is_valid(item) ? TF_OK
+                                           : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE, tf_quote(item).text);
+    case TF_LIST_ORIGINS:
+        return is_origin(item)
+                   ? TF_OK
+                   : tf_why(why, "%s: expected a host, or an origin without a path such as https://example.com",
+                            tf_quote(item).text);
+    }
+    TF_UNREACHABLE();
+}
+
+static tf_err add_item(tf_config_list *list, tf_config_list_kind kind, tf_slice item, char why[TF_WHY_MAX])
+{
+    tf_err err = check_item(list, kind, item, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    char **items = realloc(list->items, (list->count + 1) * sizeof(*items));
+    if (items != NULL) {
+        list->items = items;
+        items[list->count] = tf_text_copy(item);
+    }
+    if (items == NULL || items[list->count] == NULL) {
+        return tf_why_failed(TF_ERR_NOMEM, "cannot store the value", why);
+    }
+    list->count++;
+    return TF_OK;
+}
+
+tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_slice value, char why[TF_WHY_MAX])
+{
+    size_t before = list->count;
+    tf_err err = TF_OK;
+    for (size_t start = 0, end = 0; err == TF_OK && end <= value.len; end++) {
+        if (end == value.len || (kind != TF_LIST_PATHS && strchr(" \t,\\", value.data[end]) != NULL)) {
+            err = end == start ? TF_OK : add_item(list, kind, tf_slice_of(value.data + start, end - start), why);
+            start = end + 1;
+        }
+    }
+    return err == TF_OK && list->count == before && kind != TF_LIST_USERS ? tf_why(why, "expected a value") : err;
+}
+
+void tf_config_list_clear(tf_config_list *list)
+{
+    for (size_t i = 0; i < list->count; i++) {
+        free(list->items[i]);
+    }
+    free(list->items);
+    *list = (tf_config_list){0};
+}
+
+bool tf_config_list_eq(const tf_config_list *a, const tf_config_list *b)
+{
+    bool equal = a->count == b->count;
+    for (size_t i = 0; equal && i < a->count; i++) {
+        equal = strcmp(a->items[i], b->items[i]) == 0;
+    }
+    return equal;
+}
+
+bool tf_config_add_user(config_parser *p, tf_config_access *access, unsigned line, tf_slice name)
+{
+    char why[TF_WHY_MAX];
+    tf_slice prefix = tf_slice_str("user:");
+    if (name.len < prefix.len || memcmp(name.data, prefix.data, prefix.len) != 0) {
+        return false;
+    }
+    tf_err err =
+        add_item(&access->users, TF_LIST_USERS, tf_slice_of(name.data + prefix.len, name.len - prefix.len), why);
+    if (err == TF_ERR_NOMEM) {
+        p->no_memory = true;
+    } else if (err != TF_OK) {
+        tf_config_complain(p, line, "%s", why);
+    }
+    return true;
+}

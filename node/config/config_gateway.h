@@ -1,0 +1,52 @@
+/* The values of the [gateway] and [websocket] sections. */
+#ifndef TF_NODE_CONFIG_CONFIG_GATEWAY_H
+#define TF_NODE_CONFIG_CONFIG_GATEWAY_H
+
+#include "node/sys/keyfile.h"
+
+#define TF_USER_NAME_MAX 64u
+#define TF_USER_NAME_RULE "1 to 64 characters from A-Z a-z 0-9 . _ : ~ - @"
+#define TF_REALM_MAX 255u
+#define TF_GATEWAY_LIST_MAX 16u /* addresses, and token secrets */
+
+typedef struct tf_config_list {
+    char **items;
+    size_t count;
+} tf_config_list;
+
+typedef enum tf_config_list_kind {
+    TF_LIST_ADDRESSES,
+    TF_LIST_PATHS,
+    TF_LIST_USERS,
+    TF_LIST_ORIGINS
+} tf_config_list_kind;
+
+/* Empty lists and strings select the defaults. */
+typedef struct tf_config_gateway {
+    tf_config_list token_secrets;
+    tf_config_list deny;
+    tf_config_list addresses;
+    tf_config_list origins;
+    uint32_t connections;
+    uint32_t max_text;
+    uint32_t joins;
+    char realm[TF_REALM_MAX + 1];
+    char tls_cert[TF_PATH_MAX];
+    char tls_key[TF_PATH_MAX];
+} tf_config_gateway;
+
+void tf_config_gateway_init(tf_config_gateway *gateway);
+void tf_config_gateway_clear(tf_config_gateway *gateway);
+TF_MUST_CHECK tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice value, char why[TF_WHY_MAX]);
+
+/* Validates and appends one path, or items separated by commas or spaces. TF_ERR_USAGE, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_slice value,
+                                        char why[TF_WHY_MAX]);
+void tf_config_list_clear(tf_config_list *list);
+bool tf_config_list_eq(const tf_config_list *a, const tf_config_list *b);
+
+bool tf_user_name_is_valid(tf_slice name);
+/* Parses a literal HOST:PORT. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_config_address_parse(tf_address *out, tf_slice text, char why[TF_WHY_MAX]);
+
+#endif

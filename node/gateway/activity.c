@@ -1,0 +1,137 @@
+/* Encodes stored messages as native frames and activitySet pushes (G5, G6). */
+#include <time.h>
+
+#include "node/gateway/internal.h"
+#include "node/http/base64.h"
+#include "proto/mp.h"
+
+static bool is_from(const tf_gateway *gateway, const tf_activity *activity, bool is_guest, tf_slice name)
+{
+    tf_node_id id = tf_user_id(gateway->realm, is_guest, name);
+    return tf_node_id_eq(&id, &activity->sender);
+}
+
+/* Any peer can write any meta, so the name counts only if it hashes to the origin. */
+static json_t *sender_of(const tf_gateway *gateway, const tf_activity *activity, const json_t *meta, bool *is_guest)
+{
+    char node[TF_NODE_ID_TEXT_LEN + 1];
+    tf_slice name = tf_json_slice(tf_json_get(meta, "user"));
+    bool is_user = tf_user_name_is_valid(name) && is_from(gateway, activity, false, name);
+    *is_guest = !is_user && tf_user_name_is_valid(name) && is_from(gateway, activity, true, name);
+    tf_node_id_format(&activity->sender, node);
+    return json_pack("{so}", "id", tf_json_string(is_user || *is_guest ? name : tf_slice_str(node)));
+}
+
+static json_t *content_of(tf_slice body, bool is_text)
+{
+    if (is_text) {
+        return json_stringn_nocheck(body.len == 0 ? "" : (const char *)body.data, body.len);
+    }
+    char *text = malloc(TF_BASE64_SIZE(body.len));
+    json_t *content = text == NULL ? NULL : json_stringn_nocheck(text, tf_base64_encode(body, text));
+    free(text);
+    return content;
+}
+
+static json_t *iso_time(uint64_t ms)
+{
+    char text[32] = "";
+    struct tm parts = {0};
+    (void)gmtime_r(&(time_t){(time_t)(ms / 1000)}, &parts);
+    (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", &parts);
+    return json_sprintf("%s.%03uZ", text, (unsigned)(ms % 1000));
+}
+
+static json_t *member_of_type(const json_t *object, const char *key, json_type type)
+{
+    json_t *value = tf_json_get(object, key);
+    return value != NULL && json_typeof(value) == type ? value : NULL;
+}
+
+static char *encode(const tf_gw_join *join, const tf_activity *activity, tf_gw_form form)
+{
+    const char *ignored = NULL;
+    bool is_guest = false;
+    bool is_text = tf_utf8_is_valid(activity->body);
+    const char *key = is_text ? "text" : "base64";
+    json_t *content = content_of(activity->body, is_text);
+    json_t *meta = tf_json_parse(activity->meta, &ignored);
+    json_t *metadata = member_of_type(meta, "metadata", JSON_OBJECT);
+    json_t *attachments = member_of_type(meta, "attachments", JSON_ARRAY);
+    json_t *sender = sender_of(join->conn->gateway, activity, meta, &is_guest);
+    json_t *message =
+        form == TF_GW_FORM_SET
+            ? json_pack("{ss so so so ss sO* sO*}", "type", "message", "from", sender, key, content, "timestamp",
+                        iso_time(activity->timestamp_ms), "conversationId", join->name, "channelData", metadata,
+                        "attachments", attachments)
+            : json_pack("{ss sI so* ss so s{so sO*} sO*}", "type", is_text ? "text" : "binary", "timestamp",
+                        (json_int_t)activity->timestamp_ms, "clientId", tf_json_string(activity->client_id), "from",
+                        form == TF_GW_FORM_OWN ? "user" : "bot", "sender", sender, "data", key, content, "attachments",
+                        attachments, "metadata", metadata);
+    json_decref(meta);
+    json_t *common = json_pack("{so sI so*}", "id", tf_json_string(activity->id), "seq", (json_int_t)activity->seq,
+                               "guest", is_guest ? json_true() : NULL);
+    if (json_object_update_new(message, common) != 0) {
+        json_decref(message);
+        return NULL;
+    }
+    return tf_json_finish(message);
+}
+
+void tf_gw_encoded_clear(tf_gw_encoded *encoded)
+{
+    for (size_t i = 0; i < TF_GW_FORMS; i++) {
+        free(encoded->forms[i]);
+        encoded->forms[i] = NULL;
+    }
+}
+
+static const char *encode_once(const tf_gw_join *join, const tf_activity *activity)
+{
+    tf_gw_encoded *last = &join->conn->gateway->encoded;
+    tf_gw_form form = tf_node_id_eq(&activity->sender, &join->conn->user->id) ? TF_GW_FORM_OWN : TF_GW_FORM_OTHERS;
+    form = join->uses_sets ? TF_GW_FORM_SET : form;
+    if (last->channel != join->channel->number || last->epoch != activity->epoch || last->seq != activity->seq) {
+        tf_gw_encoded_clear(last);
+        *last = (tf_gw_encoded){.channel = join->channel->number, .epoch = activity->epoch, .seq = activity->seq};
+    }
+    if (last->forms[form] == NULL) {
+        last->forms[form] = encode(join, activity, form);
+    }
+    return last->forms[form];
+}
+
+void tf_gw_activity_flush(tf_gw_join *join)
+{
+    char watermark[TF_GW_WATERMARK_SIZE];
+    size_t len = evbuffer_get_length(join->batch);
+    if (join->batch_count == 0) {
+        return;
+    }
+    const tf_slice parts[] = {tf_slice_str(join->push_to),
+                              tf_slice_str("\"activitySet\",{\"activities\":["),
+                              tf_slice_of(evbuffer_pullup(join->batch, -1), len - 1), /* without the last comma */
+                              tf_slice_str("],\"watermark\":\""),
+                              tf_slice_str(tf_gw_watermark(join->next - 1, watermark)),
+                              tf_slice_str("\",\"has_more\":"),
+                              tf_slice_str(join->next <= join->replay_end ? "true}]" : "false}]")};
+    tf_gw_write(join->conn, parts, sizeof(parts) / sizeof(parts[0]));
+    (void)evbuffer_drain(join->batch, len);
+    join->batch_count = 0;
+}
+
+tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity)
+{
+    const char *text = encode_once(join, activity);
+    if (text == NULL || (join->uses_sets && evbuffer_add_printf(join->batch, "%s,", text) < 0)) {
+        return TF_ERR_NOMEM;
+    }
+    join->next = activity->seq + 1;
+    if (!join->uses_sets) {
+        tf_gw_frame_text(join->conn, join, text);
+    } else if (++join->batch_count == TF_GW_REPLAY_BATCH || activity->seq >= join->replay_end ||
+               evbuffer_get_length(join->batch) >= TF_GW_OUTPUT_ROOM) {
+        tf_gw_activity_flush(join);
+    }
+    return TF_OK;
+}

@@ -1,0 +1,256 @@
+/* A client's connection: its turn in the event loop, back-pressure, timeouts and closing. */
+#include <unistd.h>
+
+#include "node/gateway/internal.h"
+
+#define HANDSHAKE_TIMEOUT (10 * TF_SECOND)
+#define LINGER (2 * TF_SECOND)  /* closing with unread input would reset the connection and may lose the close code */
+#define FINISH (10 * TF_SECOND) /* for the sends of a client that has left */
+#define ANONYMOUS_BYTES ((size_t)64 << 10)
+#define OUTPUT_MAX (4 * TF_GW_OUTPUT_ROOM) /* input pauses at this much unwritten output */
+#define SEND_BYTES_MAX ((size_t)4 << 20)   /* and at this much in unanswered sends */
+#define WAITING_MAX 1024u                  /* and at this many sends that wait for the window */
+
+void tf_gw_conn_wake(tf_gw_conn *conn)
+{
+    if (!conn->woken && !conn->in_turn) {
+        event_active(conn->turn, EV_TIMEOUT, 0);
+    }
+    conn->woken = true;
+}
+
+void tf_gw_conn_enter(tf_gw_conn *conn, tf_gw_state state)
+{
+    tf_gw_delist(conn);
+    conn->state = state;
+    tf_gw_enlist(conn);
+    tf_gw_conn_wake(conn);
+}
+
+void tf_gw_conn_close(tf_gw_conn *conn, uint16_t code, const char *reason)
+{
+    for (tf_gw_join *join = NULL; code != 0 && (join = tf_gw_join_next(conn, join)) != NULL;) {
+        join->state = TF_GW_JOIN_ENDED;
+    }
+    if (conn->state == TF_GW_CLOSING) {
+        return;
+    }
+    if (code != 0 && code != TF_GW_CLOSE_RESTART) {
+        TF_LOG(conn->gateway->log, TF_LOG_INFO, "websocket_closed", NULL, tf_log_address("address", &conn->address),
+               tf_log_str("user", conn->user != NULL ? conn->user->name : "-"), tf_log_uint("code", code),
+               tf_log_str("reason", reason));
+    }
+    if (conn->ws != NULL) {
+        tf_ws_close(conn->ws, code, reason);
+    }
+    conn->since = tf_edge_now();
+    conn->paused = false;
+    tf_gw_conn_enter(conn, TF_GW_CLOSING);
+}
+
+void tf_gw_conn_out_of_memory(tf_gw_conn *conn)
+{
+    tf_gw_conn_close(conn, TF_GW_CLOSE_INTERNAL, "out of memory");
+}
+
+static void receive(tf_gw_conn *conn, tf_time now)
+{
+    uint8_t *room = conn->gateway->input;
+    size_t cap = conn->state < TF_GW_OPEN ? TF_SOCKET_RECORD : sizeof(conn->gateway->input);
+    tf_slice bytes = {room, tf_socket_read(&conn->socket, room, cap)};
+    if (conn->state == TF_GW_HTTP && conn->socket.tls_error != NULL) {
+        tf_gw_conn_close(conn, TF_GW_CLOSE_TLS, conn->socket.tls_error);
+    }
+    if (bytes.len == 0 || conn->state == TF_GW_CLOSING) {
+        return;
+    }
+    conn->heard_at = now;
+    conn->received += bytes.len;
+    if (conn->state == TF_GW_HTTP) {
+        tf_gw_request_feed(conn, bytes);
+    } else {
+        tf_ws_feed(conn->ws, bytes);
+    }
+}
+
+static bool takes_messages(const tf_gw_conn *conn)
+{
+    for (const tf_gw_join *join = NULL; (join = tf_gw_join_next(conn, join)) != NULL;) {
+        if (join->state != TF_GW_JOIN_READY) {
+            return false;
+        }
+    }
+    return conn->send_bytes < SEND_BYTES_MAX && conn->waiting < WAITING_MAX &&
+           evbuffer_get_length(conn->socket.out) < OUTPUT_MAX;
+}
+
+/* G7: the hub does not run between the messages of one read. False: a message has to wait. */
+static bool take_messages(tf_gw_conn *conn)
+{
+    tf_slice text;
+    bool is_text = false;
+    while (conn->ws != NULL && tf_ws_peek(conn->ws, &text, &is_text)) {
+        if (conn->user == NULL && text.len > ANONYMOUS_BYTES) {
+            break;
+        }
+        text.len = is_text ? text.len : 0; /* a binary message is never valid JSON */
+        if (!takes_messages(conn) || (conn->is_phoenix && !tf_gw_phoenix_message(conn, text))) {
+            return false;
+        }
+        if (!conn->is_phoenix) {
+            tf_gw_native_message(conn, text);
+        }
+        tf_ws_pop(conn->ws);
+    }
+    return true;
+}
+
+static void handle_input(tf_gw_conn *conn)
+{
+    bool finished = take_messages(conn);
+    conn->paused = conn->state != TF_GW_CLOSING && (!finished || evbuffer_get_length(conn->socket.out) >= OUTPUT_MAX);
+    if (conn->user == NULL && conn->received > ANONYMOUS_BYTES) {
+        tf_gw_conn_close(conn, TF_GW_CLOSE_TOO_BIG, "more than 64 KiB before authentication");
+    } else if (finished && (conn->socket.input_ended || (conn->ws != NULL && tf_ws_has_ended(conn->ws)))) {
+        tf_gw_conn_close(conn, 0, "");
+    } else if (conn->gateway->draining && conn->ws != NULL && conn->submitted == 0) {
+        char reason[64];
+        (void)snprintf(reason, sizeof(reason), "{\"reason\":\"unavailable\",\"retryAfterMs\":%u}",
+                       1000 + (unsigned)(tf_rand_u64(tf_edge_rand()) % 5000));
+        tf_gw_conn_close(conn, TF_GW_CLOSE_RESTART, reason);
+    }
+}
+
+/* Acts on the timeouts that are due, and returns the next. */
+static tf_time check_time(tf_gw_conn *conn, tf_time now)
+{
+    bool is_open = conn->state == TF_GW_OPEN;
+    tf_time deadline = is_open ? conn->heard_at + TF_GW_IDLE : conn->since + HANDSHAKE_TIMEOUT;
+    int64_t valid_ms = tf_token_expires_ms(conn->claims) - tf_edge_wall_ms();
+    const tf_gw_join *join = conn->is_phoenix ? NULL : tf_gw_join_next(conn, NULL);
+    if (conn->state == TF_GW_CLOSING) {
+        return TF_NEVER;
+    }
+    if (valid_ms <= 0) {
+        tf_gw_unauthorized(conn, "token_expired", "the token has expired");
+    } else if (now >= deadline) {
+        tf_gw_conn_close(conn, TF_GW_CLOSE_TIMEOUT, is_open ? "no input for 60 s" : "no request or hello within 10 s");
+    } else if (join != NULL && join->welcomed) {
+        if (now >= conn->spoke_at + TF_GW_HEARTBEAT) {
+            tf_gw_heartbeat(join, NULL);
+            conn->spoke_at = now;
+        }
+        deadline = tf_time_min(deadline, conn->spoke_at + TF_GW_HEARTBEAT);
+    }
+    return tf_time_min(deadline, now + tf_time_min((tf_time)valid_ms, TF_GW_IDLE / TF_MS) * TF_MS);
+}
+
+static tf_time run_joins(tf_gw_conn *conn, tf_time now)
+{
+    tf_time deadline = TF_NEVER;
+    for (tf_gw_join *join = tf_gw_join_next(conn, NULL), *next = NULL; join != NULL; join = next) {
+        next = tf_gw_join_next(conn, join);
+        deadline = tf_time_min(deadline, tf_gw_join_run(join, now));
+    }
+    tf_list_node *first = tf_list_first(&conn->joins);
+    if (first != NULL) { /* joins take turns at the shared window and output */
+        tf_list_remove(first);
+        tf_list_append(&conn->joins, first);
+    }
+    return deadline;
+}
+
+static void flush(tf_gw_conn *conn, tf_time now)
+{
+    size_t before = evbuffer_get_length(conn->socket.out);
+    tf_socket_flush(&conn->socket);
+    if (evbuffer_get_length(conn->socket.out) == before) {
+        return;
+    }
+    conn->spoke_at = now;
+    if (before >= TF_GW_OUTPUT_ROOM) {
+        conn->woken = true;
+        conn->heard_at = conn->paused ? now : conn->heard_at; /* a slow reader is not idle (S10) */
+    }
+}
+
+/* Returns the time at which a closing connection is freed. */
+static tf_time linger(tf_gw_conn *conn)
+{
+    if (evbuffer_get_length(conn->socket.out) == 0) {
+        tf_socket_end_output(&conn->socket);
+    }
+    if (conn->send_bytes > 0) {
+        return conn->since + FINISH;
+    }
+    return conn->socket.input_ended && conn->socket.output_ended ? 0 : conn->since + LINGER;
+}
+
+static void on_turn(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd;
+    tf_gw_conn *conn = ctx;
+    (void)tf_local_hub_enter(conn->gateway->node);
+    tf_time now = tf_edge_now();
+    conn->in_turn = true;
+    conn->woken = false;
+    if (!conn->paused && ((what & EV_READ) != 0 || conn->socket.read_needs_write)) {
+        receive(conn, now);
+    }
+    tf_time deadline = check_time(conn, now);
+    deadline = tf_time_min(deadline, run_joins(conn, now));
+    handle_input(conn);
+    flush(conn, now);
+    tf_time end = conn->state == TF_GW_CLOSING ? linger(conn) : TF_NEVER;
+    if (now >= end) {
+        tf_gw_conn_free(conn);
+        return;
+    }
+    tf_socket_watch(&conn->socket, !conn->paused);
+    tf_node_arm(conn->turn,
+                conn->woken ? now : tf_time_min(deadline, end)); /* a timer lets the hub and others run first */
+    conn->in_turn = false;
+}
+
+void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address)
+{
+    tf_gw_conn *conn = malloc(sizeof(*conn));
+    if (conn == NULL) {
+        (void)close(fd);
+        return;
+    }
+    *conn = (tf_gw_conn){.gateway = gateway,
+                         .address = *address,
+                         .since = tf_edge_now(),
+                         .instance = tf_rand_u64(tf_edge_rand()),
+                         .head = evbuffer_new()};
+    struct event_base *base = tf_node_loop(conn->gateway->node);
+    conn->turn = evtimer_new(base, on_turn, conn);
+    tf_list_init(&conn->joins);
+    tf_gw_enlist(conn);
+    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->settings->tls, on_turn, conn) || conn->turn == NULL ||
+        conn->head == NULL) {
+        tf_gw_conn_free(conn);
+        return;
+    }
+    tf_gw_conn_wake(conn);
+}
+
+void tf_gw_conn_free(tf_gw_conn *conn)
+{
+    for (tf_gw_join *join; (join = tf_gw_join_next(conn, NULL)) != NULL;) {
+        tf_gw_join_free(join);
+    }
+    tf_gw_delist(conn);
+    tf_gw_user_release(conn);
+    tf_ws_free(conn->ws);
+    tf_socket_close(&conn->socket);
+    if (conn->turn != NULL) {
+        event_free(conn->turn);
+    }
+    if (conn->head != NULL) {
+        evbuffer_free(conn->head);
+    }
+    free(conn->origin);
+    free(conn);
+}

@@ -1,0 +1,288 @@
+/* The gateway's shared types. README.md maps the files.
+ *
+ * The hub calls a join's binding at any time; the binding only queues output and wakes the connection. Hub requests are
+ * made, and joins are freed, only in the connection's own turn. */
+#ifndef TF_NODE_GATEWAY_INTERNAL_H
+#define TF_NODE_GATEWAY_INTERNAL_H
+
+#include "node/base/list.h"
+#include "node/base/name.h"
+#include "node/gateway/gateway.h"
+#include "node/gateway/token.h"
+#include "node/http/socket.h"
+#include "node/http/websocket.h"
+#include "node/runtime/local_hub.h"
+#include "paths/listener.h"
+
+#define TF_GW_HEARTBEAT (30 * TF_SECOND)
+#define TF_GW_IDLE (60 * TF_SECOND)
+#define TF_GW_METADATA_MAX 8192u
+#define TF_GW_REPLAY_BATCH 100u
+#define TF_GW_OUTPUT_ROOM ((size_t)64 << 10) /* subscriptions pause at this much unwritten output */
+#define TF_GW_WATERMARK_SIZE 40u
+#define TF_GW_FOREIGN_ORIGIN "guests from this origin are not allowed; see [websocket] origins"
+
+enum {
+    TF_GW_CLOSE_POLICY = 1008,
+    TF_GW_CLOSE_TOO_BIG = 1009,
+    TF_GW_CLOSE_INTERNAL = 1011,
+    TF_GW_CLOSE_RESTART = 1012,
+    TF_GW_CLOSE_TLS = 1015, /* only logged */
+    TF_GW_CLOSE_BAD_REQUEST = 4400,
+    TF_GW_CLOSE_UNAUTHORIZED = 4401,
+    TF_GW_CLOSE_FORBIDDEN = 4403,
+    TF_GW_CLOSE_TIMEOUT = 4408,
+    TF_GW_CLOSE_OVERFLOW = 4503
+};
+
+/* Everything that a reload replaces. */
+typedef struct tf_gw_settings {
+    tf_token_secret secrets[TF_GATEWAY_LIST_MAX];
+    size_t secret_count;
+    struct ssl_ctx_st *tls;
+    json_t *deny; /* this and the next are sets: only the keys matter */
+    json_t *origins;
+    uint32_t connections;
+    uint32_t max_text;
+    uint32_t joins;
+    bool guests;
+} tf_gw_settings;
+
+typedef enum tf_gw_form { TF_GW_FORM_OTHERS, TF_GW_FORM_OWN, TF_GW_FORM_SET, TF_GW_FORMS } tf_gw_form;
+
+/* The latest activity, encoded once per form for all subscribers. */
+typedef struct tf_gw_encoded {
+    uint64_t channel;
+    uint64_t epoch;
+    uint64_t seq;
+    char *forms[TF_GW_FORMS];
+} tf_gw_encoded;
+
+struct tf_gateway {
+    tf_gw_encoded encoded;
+    tf_map users; /* by a prefix of the node id */
+    tf_list idle_users;
+    tf_node *node;
+    tf_hub *hub;
+    tf_log *log;
+    const char *data;
+    tf_gw_settings *settings;
+    tf_listener *listeners[TF_GATEWAY_LIST_MAX];
+    size_t listener_count;
+    tf_list open;      /* connections in TF_GW_OPEN */
+    tf_list transient; /* all others, oldest first; limited by `handshakes` */
+    size_t transient_count;
+    size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN; limited by `connections` */
+    struct event *admission;
+    uint32_t handshakes;
+    uint32_t window;
+    bool paused;
+    bool draining;
+    char realm[TF_REALM_MAX + 1];
+    uint8_t input[16 * TF_SOCKET_RECORD];
+};
+
+/* Shared by the connections of one name, and kept after the last until its rate limits have recovered (G4). */
+typedef struct tf_gw_user {
+    tf_list_node in_idle;
+    tf_port_rates rates;
+    size_t uses;
+    tf_node_id id;
+    char name[TF_USER_NAME_MAX + 1];
+} tf_gw_user;
+
+typedef enum tf_gw_state { TF_GW_HTTP, TF_GW_HELLO, TF_GW_OPEN, TF_GW_CLOSING } tf_gw_state;
+
+typedef struct tf_gw_conn {
+    tf_list_node in_gateway;
+    tf_gateway *gateway;
+    tf_socket socket;
+    struct event *turn;
+    struct evbuffer *head; /* of the HTTP request */
+    tf_ws *ws;
+    tf_gw_user *user;
+    char *token; /* NULL: a guest */
+    json_t *claims;
+    char *origin; /* NULL: no such header */
+    tf_list joins;
+    size_t join_count;
+    size_t waiting;    /* sends that are not submitted yet */
+    size_t submitted;  /* sends that the hub has not answered */
+    size_t send_bytes; /* of the sends that wait, are held or are submitted */
+    uint64_t received;
+    uint64_t instance;
+    uint64_t ids_made;
+    tf_time since; /* accepted, or began to close */
+    tf_time heard_at;
+    tf_time spoke_at;
+    tf_address address;
+    tf_gw_state state;
+    bool is_phoenix;
+    bool paused; /* a message waits, or the output is long */
+    bool in_turn;
+    bool woken;
+    char guest_name[TF_USER_NAME_MAX + 1]; /* from the query */
+} tf_gw_conn;
+
+typedef enum tf_gw_join_state {
+    TF_GW_JOIN_ASKING, /* the hub has an open or subscribe request */
+    TF_GW_JOIN_OPENED,
+    TF_GW_JOIN_READY,
+    TF_GW_JOIN_ENDED
+} tf_gw_join_state;
+
+typedef struct tf_gw_position {
+    uint64_t watermark;
+    uint64_t epoch;
+    bool has_watermark;
+    bool has_epoch;
+    bool is_invalid;
+} tf_gw_position;
+
+/* One channel on one connection, with its own hub port. */
+typedef struct tf_gw_join {
+    tf_list_node in_conn;
+    tf_gw_conn *conn;
+    tf_port *port;
+    tf_channel *channel;
+    tf_subscription *subscription;
+    json_t *ref;    /* this and the next two: Phoenix only */
+    char *push_to;  /* see tf_gw_address */
+    char *reply_to; /* of the phx_join */
+    tf_gw_position position;
+    const char *position_problem; /* reported after the welcome */
+    uint64_t next;                /* the seq asked for, then the one after the last activity */
+    uint64_t replay_end;
+    uint64_t max_body;
+    struct evbuffer *batch; /* activities of the next activitySet */
+    size_t batch_count;
+    tf_list waiting; /* sends, in order of arrival */
+    tf_list submitted;
+    tf_list held;    /* refused by the hub; the gateway retries them */
+    tf_list refused; /* refused by the hub; the client retries them */
+    size_t refused_count;
+    tf_time retry_at;
+    tf_err error;
+    tf_gw_join_state state;
+    bool uses_sets;
+    bool welcomed;
+    bool overflowed;
+    char name[TF_CHANNEL_NAME_MAX + 1];
+} tf_gw_join;
+
+/* Where and in which form a request is answered. */
+typedef struct tf_gw_request {
+    tf_gw_conn *conn;
+    tf_gw_join *join;     /* NULL before hello */
+    const char *reply_to; /* NULL: no Phoenix reply */
+    tf_slice client_id;
+    bool is_post; /* postActivity */
+} tf_gw_request;
+
+/* -- gateway.c, settings.c ----------------------------------------------------------------------------------------- */
+
+/* Adds the connection to, or removes it from, the lists and counts of its state. */
+void tf_gw_enlist(tf_gw_conn *conn);
+void tf_gw_delist(tf_gw_conn *conn);
+tf_gw_settings *tf_gw_settings_new(const tf_gateway *gateway, const tf_config *config, char why[TF_WHY_MAX]);
+void tf_gw_settings_free(tf_gw_settings *settings);
+bool tf_gw_origin_is_allowed(const tf_gw_settings *settings, const char *origin);
+
+/* -- conn.c, request.c --------------------------------------------------------------------------------------------- */
+
+void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address);
+void tf_gw_conn_free(tf_gw_conn *conn);
+void tf_gw_conn_wake(tf_gw_conn *conn);
+void tf_gw_conn_enter(tf_gw_conn *conn, tf_gw_state state);
+/* Starts to close. A code other than 0 is logged and drops the sends that the hub has not accepted. */
+void tf_gw_conn_close(tf_gw_conn *conn, uint16_t code, const char *reason);
+void tf_gw_conn_out_of_memory(tf_gw_conn *conn);
+/* Collects the HTTP head, and then upgrades or refuses the connection. */
+void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes);
+
+/* -- users.c ------------------------------------------------------------------------------------------------------- */
+
+/* Each returns NULL, or why the client is not authorized. An empty token asks for admission as a guest. */
+const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token);
+const char *tf_gw_reauthenticate(const tf_gw_conn *conn);
+bool tf_gw_set_guest_name(tf_gw_conn *conn, tf_slice name);
+void tf_gw_unauthorized(tf_gw_conn *conn, const char *code, const char *reason);
+void tf_gw_user_release(tf_gw_conn *conn);
+void tf_gw_users_clear(tf_gateway *gateway);
+
+/* -- native.c, phoenix.c ------------------------------------------------------------------------------------------- */
+
+void tf_gw_native_message(tf_gw_conn *conn, tf_slice text);
+/* Handles a native frame on a join of either binding. */
+void tf_gw_native_frame(tf_gw_request *request, const json_t *frame);
+void tf_gw_heartbeat(const tf_gw_join *join, json_t *nonce);
+bool tf_gw_protocol_is_known(const json_t *protocol);
+/* False: offer the message again in a later turn. */
+bool tf_gw_phoenix_message(tf_gw_conn *conn, tf_slice text);
+
+/* -- join.c, join_port.c ------------------------------------------------------------------------------------------- */
+
+extern const tf_port_binding tf_gw_binding;
+
+/* NULL: out of memory; the connection is closing. */
+tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, tf_gw_position position);
+void tf_gw_join_open(tf_gw_join *join);
+void tf_gw_join_free(tf_gw_join *join);
+/* Iterates over a connection's joins; start with NULL. */
+tf_gw_join *tf_gw_join_next(const tf_gw_conn *conn, const tf_gw_join *after);
+/* Does the pending work and returns the next deadline. It may free the join. */
+tf_time tf_gw_join_run(tf_gw_join *join, tf_time now);
+void tf_gw_join_sync(tf_gw_join *join, tf_gw_position position);
+void tf_gw_join_welcome(tf_gw_join *join, uint64_t head, bool can_read);
+/* Reports the error and ends the join, or on the native endpoint the connection. */
+void tf_gw_join_end(tf_gw_join *join, tf_refusal refusal, tf_slice message);
+/* Ends the join and returns false if the token does not cover its channel. */
+bool tf_gw_join_check_scope(tf_gw_join *join);
+/* Records the result of a hub call. After an error, the join ends in the next turn. */
+void tf_gw_join_note(tf_gw_join *join, tf_err err);
+tf_port_call tf_gw_join_call(const tf_gw_join *join, const void *cookie);
+
+/* -- send.c, send_queue.c ------------------------------------------------------------------------------------------ */
+
+/* Validates and queues a text frame, a binary frame or the payload of postActivity. */
+void tf_gw_send(tf_gw_request *request, const json_t *frame);
+size_t tf_gw_text_max(const tf_gw_join *join);
+void tf_gw_sends_add(const tf_gw_request *request, tf_slice body, tf_slice meta);
+tf_time tf_gw_sends_run(tf_gw_join *join, tf_time now);
+void tf_gw_sends_acked(const tf_port_ack *ack);
+void tf_gw_sends_refused(tf_local promise, const tf_result_refusal *refusal);
+/* True if a send will be answered without further input from the client. */
+bool tf_gw_sends_are_advancing(const tf_gw_join *join);
+void tf_gw_sends_clear(tf_gw_join *join);
+
+/* -- output.c; json_t arguments that are not const are consumed ---------------------------------------------------- */
+
+/* The start of a Phoenix message, `[join_ref,ref,topic,`, from an array of the three. For free(). */
+char *tf_gw_address(json_t *three);
+void tf_gw_write(tf_gw_conn *conn, const tf_slice *parts, size_t count);
+void tf_gw_push(const tf_gw_join *join, const char *event, const char *payload);
+void tf_gw_reply(tf_gw_conn *conn, const char *address, bool ok, json_t *response);
+void tf_gw_reply_error(tf_gw_conn *conn, const char *address, const char *reason);
+/* Sends a native frame, which Phoenix wraps in a push. join may be NULL on the native endpoint. */
+void tf_gw_frame(tf_gw_conn *conn, const tf_gw_join *join, json_t *frame);
+void tf_gw_frame_text(tf_gw_conn *conn, const tf_gw_join *join, const char *frame);
+const char *tf_gw_code(tf_refusal refusal);
+/* Each of these completes a request. */
+void tf_gw_done(const tf_gw_request *request);
+void tf_gw_ack(const tf_gw_request *request, const tf_result_ack *ack);
+void tf_gw_error(const tf_gw_request *request, const char *code, const char *message);
+void tf_gw_refuse(const tf_gw_request *request, const tf_result_refusal *refusal, tf_slice waiting_for);
+
+/* -- activity.c, position.c ---------------------------------------------------------------------------------------- */
+
+TF_MUST_CHECK tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity);
+/* Sends the activitySet that has been collected, if any. */
+void tf_gw_activity_flush(tf_gw_join *join);
+void tf_gw_encoded_clear(tf_gw_encoded *encoded);
+
+/* From the members `watermark` and `epoch`. */
+tf_gw_position tf_gw_position_read(const json_t *object);
+const char *tf_gw_watermark(uint64_t seq, char out[TF_GW_WATERMARK_SIZE]);
+json_t *tf_gw_hex(uint64_t value);
+
+#endif

@@ -1,0 +1,36 @@
+/* User tokens, which are HS256 JSON Web Tokens (G2), and the node ids of users (G4). */
+#ifndef TF_NODE_GATEWAY_TOKEN_H
+#define TF_NODE_GATEWAY_TOKEN_H
+
+#include "node/config/config_gateway.h"
+#include "node/gateway/json.h"
+
+#define TF_TOKEN_MAX 4096u
+#define TF_TOKEN_SECRET_MAX 1024u
+
+typedef struct tf_token_secret {
+    size_t len;
+    uint8_t bytes[TF_TOKEN_SECRET_MAX + 2]; /* with room for a line ending */
+    bool is_exposed;                        /* every user of the machine can read the file */
+} tf_token_secret;
+
+/* The path of the secret that signs. */
+void tf_token_secret_path(const tf_config_gateway *config, const char *data, char out[TF_PATH_MAX + 16]);
+/* Reads the first line of a file. With `create`, a missing file is created. The caller wipes *out. */
+TF_MUST_CHECK tf_err tf_token_secret_load(tf_token_secret *out, const char *path, bool create, char why[TF_WHY_MAX]);
+
+/* Consumes the claims. TF_ERR_LIMIT_BYTES, TF_ERR_NOMEM, TF_ERR_CRYPTO. */
+TF_MUST_CHECK tf_err tf_token_sign(json_t *claims, const tf_token_secret *secret, char out[TF_TOKEN_MAX + 1]);
+/* Returns the validated claims. NULL: *problem is a static explanation. */
+json_t *tf_token_verify(tf_slice token, const tf_token_secret *secrets, size_t count, int64_t now_ms,
+                        const char **problem);
+
+/* For these three, NULL claims (a guest's) restrict nothing. */
+int64_t tf_token_expires_ms(const json_t *claims); /* INT64_MAX: never */
+bool tf_token_allows(const json_t *claims, tf_slice channel);
+bool tf_token_is_read_only(const json_t *claims);
+
+/* The name must be valid. */
+tf_node_id tf_user_id(const char *realm, bool is_guest, tf_slice name);
+
+#endif

@@ -1,0 +1,159 @@
+#include "node/http/socket.h"
+
+#include <errno.h>
+#include <netinet/tcp.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <unistd.h>
+
+static SSL_CTX *tls_failed(SSL_CTX *tls, const char *what, const char *path, char why[TF_WHY_MAX])
+{
+    unsigned long error = ERR_peek_error();
+    const char *reason = ERR_SYSTEM_ERROR(error) ? strerror(ERR_GET_REASON(error)) : ERR_reason_error_string(error);
+    (void)tf_why(why, "cannot use %s as the %s: %s", tf_quote(tf_slice_str(path)).text, what,
+                 reason != NULL ? reason : "unknown error");
+    ERR_clear_error();
+    SSL_CTX_free(tls);
+    return NULL;
+}
+
+SSL_CTX *tf_socket_tls_new(const char *certificate, const char *key, char why[TF_WHY_MAX])
+{
+    static char no_password[] = ""; /* prevents a prompt on the terminal */
+    ERR_clear_error();
+    SSL_CTX *tls = SSL_CTX_new(TLS_server_method());
+    if (tls == NULL || SSL_CTX_set_min_proto_version(tls, TLS1_2_VERSION) != 1 ||
+        SSL_CTX_use_certificate_chain_file(tls, certificate) != 1) {
+        return tls_failed(tls, "PEM certificate (tls_cert)", certificate, why);
+    }
+    SSL_CTX_set_default_passwd_cb_userdata(tls, no_password);
+    if (SSL_CTX_use_PrivateKey_file(tls, key, SSL_FILETYPE_PEM) != 1 || SSL_CTX_check_private_key(tls) != 1) {
+        return tls_failed(tls, "certificate's unencrypted PEM key (tls_key)", key, why);
+    }
+    (void)SSL_CTX_set_options(tls, SSL_OP_NO_RENEGOTIATION | SSL_OP_IGNORE_UNEXPECTED_EOF);
+    (void)SSL_CTX_set_mode(tls, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_ENABLE_PARTIAL_WRITE |
+                                    SSL_MODE_RELEASE_BUFFERS);
+    (void)SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
+    return tls;
+}
+
+bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, SSL_CTX *tls, event_callback_fn ready,
+                    void *ctx)
+{
+    *socket = (tf_socket){.io.fd = fd,
+                          .out = evbuffer_new(),
+                          .readable = event_new(base, fd, EV_READ | EV_PERSIST, ready, ctx),
+                          .writable = event_new(base, fd, EV_WRITE, ready, ctx)};
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    if (tls != NULL) {
+        socket->tls = SSL_new(tls);
+        if (socket->tls == NULL || tf_tls_io_attach(&socket->io, socket->tls) != TF_OK) {
+            return false;
+        }
+        SSL_set_accept_state(socket->tls);
+    }
+    return socket->out != NULL && socket->readable != NULL && socket->writable != NULL;
+}
+
+void tf_socket_close(tf_socket *socket)
+{
+    if (socket->readable != NULL) {
+        event_free(socket->readable);
+    }
+    if (socket->writable != NULL) {
+        event_free(socket->writable);
+    }
+    if (socket->out != NULL) {
+        evbuffer_free(socket->out);
+    }
+    SSL_free(socket->tls);
+    (void)close(socket->io.fd);
+}
+
+/* Takes whole records only, so no input stays inside OpenSSL, where the event loop cannot see it. */
+static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
+{
+    tf_tls_result result = {.outcome = TF_TLS_DONE};
+    size_t len = 0;
+    tf_tls_io_ready(&socket->io);
+    while (result.outcome == TF_TLS_DONE && cap - len >= TF_SOCKET_RECORD) {
+        size_t done = 0;
+        result = tf_tls_read(&socket->io, socket->tls, room + len, cap - len, &done);
+        len += done;
+    }
+    socket->read_needs_write = result.outcome == TF_TLS_WANT_WRITE;
+    socket->input_ended = result.outcome == TF_TLS_ENDED;
+    if (socket->input_ended && result.reason != TF_STREAM_CLOSED) {
+        socket->tls_error = result.text;
+        socket->output_ended = true;
+    }
+    return len;
+}
+
+static bool has_failed(ssize_t result)
+{
+    return result == 0 || (result < 0 && errno != EAGAIN && errno != EINTR);
+}
+
+size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap)
+{
+    if (socket->input_ended) {
+        return 0;
+    }
+    if (socket->tls != NULL) {
+        return read_tls(socket, room, cap);
+    }
+    ssize_t got = recv(socket->io.fd, room, cap, 0);
+    socket->input_ended = has_failed(got);
+    return got > 0 ? (size_t)got : 0;
+}
+
+static size_t write_some(tf_socket *socket, size_t len)
+{
+    size_t done = 0;
+    const uint8_t *bytes = evbuffer_pullup(socket->out, (ssize_t)len);
+    if (bytes == NULL) {
+        socket->output_ended = true;
+        socket->input_ended = true;
+    } else if (socket->tls != NULL) {
+        tf_tls_outcome outcome = tf_tls_write(&socket->io, socket->tls, tf_slice_of(bytes, len), &done).outcome;
+        socket->output_ended = outcome != TF_TLS_DONE && outcome != TF_TLS_WANT_WRITE;
+    } else {
+        ssize_t sent = send(socket->io.fd, bytes, len, MSG_NOSIGNAL);
+        socket->output_ended = has_failed(sent);
+        done = sent > 0 ? (size_t)sent : 0;
+    }
+    return done;
+}
+
+void tf_socket_flush(tf_socket *socket)
+{
+    for (size_t len; (len = evbuffer_get_length(socket->out)) > 0;) {
+        size_t done = socket->output_ended ? len : write_some(socket, len < TF_SOCKET_RECORD ? len : TF_SOCKET_RECORD);
+        if (done == 0 && !socket->output_ended) {
+            return;
+        }
+        (void)evbuffer_drain(socket->out, done);
+    }
+}
+
+void tf_socket_end_output(tf_socket *socket)
+{
+    if (socket->output_ended) {
+        return;
+    }
+    if (socket->tls != NULL && SSL_is_init_finished(socket->tls)) {
+        (void)tf_tls_shutdown(&socket->io, socket->tls);
+    }
+    (void)shutdown(socket->io.fd, SHUT_WR);
+    socket->output_ended = true;
+}
+
+void tf_socket_watch(tf_socket *socket, bool reading)
+{
+    reading = reading && !socket->input_ended;
+    (void)(reading && !socket->read_needs_write ? event_add(socket->readable, NULL) : event_del(socket->readable));
+    if (evbuffer_get_length(socket->out) > 0 || (reading && socket->read_needs_write)) {
+        (void)event_add(socket->writable, NULL);
+    }
+}

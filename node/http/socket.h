@@ -1,0 +1,42 @@
+/* An accepted TCP socket with optional TLS and an output buffer. A plain struct to embed; it must not move. */
+#ifndef TF_NODE_HTTP_SOCKET_H
+#define TF_NODE_HTTP_SOCKET_H
+
+#include <event2/buffer.h>
+#include <event2/event.h>
+
+#include "node/sys/why.h"
+#include "paths/tls_io.h"
+
+#define TF_SOCKET_RECORD ((size_t)16384) /* the largest TLS record */
+
+struct ssl_ctx_st;
+
+typedef struct tf_socket {
+    struct evbuffer *out;
+    struct event *readable;
+    struct event *writable;
+    struct ssl_st *tls;
+    const char *tls_error; /* static; NULL: none */
+    tf_tls_io io;
+    bool read_needs_write;
+    bool input_ended;
+    bool output_ended; /* further output is discarded */
+} tf_socket;
+
+/* A server context for TLS 1.2 and 1.3 from PEM files. NULL: see `why`. */
+struct ssl_ctx_st *tf_socket_tls_new(const char *certificate, const char *key, char why[TF_WHY_MAX]);
+
+/* Takes over fd. tls may be NULL. False: out of memory. Call tf_socket_close in either case. */
+bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, struct ssl_ctx_st *tls, event_callback_fn ready,
+                    void *ctx);
+void tf_socket_close(tf_socket *socket);
+/* Returns the number of bytes read, possibly 0. cap is at least TF_SOCKET_RECORD. */
+size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap);
+/* Writes as much of the output as the system takes. */
+void tf_socket_flush(tf_socket *socket);
+void tf_socket_end_output(tf_socket *socket);
+/* Asks for `ready` when pending output can be written and, if `reading`, when there is input. */
+void tf_socket_watch(tf_socket *socket, bool reading);
+
+#endif
