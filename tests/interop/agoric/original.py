@@ -31,13 +31,13 @@ def contents(folder):
         return None
 
 
-def npm_ci(folder, options):
+def npm_ci(folder, options, source=HERE):
     npm = shutil.which("npm")
     if npm is None:
         raise Missing("npm is not installed")
     os.makedirs(folder, exist_ok=True)
     for name in FILES:
-        shutil.copy(os.path.join(HERE, name), folder)
+        shutil.copy(os.path.join(source, name), folder)
     command = [npm, "ci", "--ignore-scripts", "--legacy-peer-deps", "--no-audit", "--no-fund", "--fetch-retries=1"]
     try:
         run = subprocess.run([*command, *options], cwd=folder, check=False, capture_output=True, text=True,

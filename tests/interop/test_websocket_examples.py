@@ -1,0 +1,94 @@
+"""The chat page in Chromium, the clients in the manual, and the lint and type check of all their JavaScript.
+Screenshots go to tests/interop/websocket in the build folder."""
+import os
+import re
+import shutil
+import signal
+
+from websocket import ROOT
+from websocket.clients import Gateway, node, node_modules, run, text
+
+import lib
+import machine
+
+CHAT = ROOT / "deploy" / "examples" / "chat"
+PYTHON = "/usr/bin/python3"  # the one that has Debian's python3-websockets
+
+
+def example(world, language, name, port=0):
+    code = re.search(rf"```{language}\n(.*?)```", (ROOT / "deploy/docs/websocket.md").read_text(), re.S)[1]
+    return world.write(name, code.replace("7480", str(port)))
+
+
+def type_lines(program, *lines):
+    os.write(program.process.stdin.fileno(), "".join(line + "\n" for line in lines).encode())
+
+
+def test_chat_page_survives_a_killed_relay(world):
+    chromium = shutil.which("chromium")
+    if not chromium:
+        raise lib.Skip("chromium is not installed")
+    disk = machine.control(world)
+    chat = lib.Program([str(CHAT / "run"), "--outage", "0"], env=world.env)
+    try:
+        url, pid = chat.out.wait_match(r"Open (\S+) .* kill -9 (\d+)\n").groups()
+        browser = node(world, "browser.mjs", chromium, url.decode(), str(node_modules().parent))
+        for count, action in enumerate(["hold", "kill", "restart", "hold", "release"], 1):
+            browser.out.wait_lines(count)
+            assert browser.out.text().split()[-1] == action
+            if action == "kill":
+                chat.signal(signal.SIGSTOP)  # delays the restart
+                os.kill(int(pid), signal.SIGKILL)
+            elif action == "restart":
+                chat.signal(signal.SIGCONT)
+            disk.holds_syncs = action == "hold"
+            type_lines(browser, "done")
+        browser.ends(0)
+    finally:
+        chat.signal(signal.SIGCONT)
+        chat.signal(signal.SIGTERM)
+        chat.ends(0)
+
+
+def test_javascript_client_of_the_manual(world):
+    disk = machine.control(world)
+    gateway = Gateway(world, "[limits]\nrate = 100")
+    world.env["TOKEN"] = gateway.token()
+    client = node(world, example(world, "js", "client.mjs", gateway.port))
+    lines = [f"line {number}" for number in range(1, 201)]
+    type_lines(client, *lines[:70])
+    client.out.wait_lines(70)
+    disk.holds_syncs = 1
+    type_lines(client, *lines[70:80])
+    gateway.native("bob", "news", watermark=70).settle()
+    gateway.relay.kill()
+    disk.holds_syncs = 0
+    type_lines(client, *lines[80:])
+    gateway.start()
+    client.out.wait_lines(200)
+    assert client.out.text().splitlines() == [f"{seq} alice {line}" for seq, line in enumerate(lines, 1)]
+    assert gateway.stored("news") == lines
+
+
+def test_python_client_of_the_manual(world):
+    if not os.path.exists(PYTHON) or run(world, PYTHON, "-c", "import websockets").wait() != 0:
+        raise lib.Skip("python3-websockets is not installed")
+    gateway = Gateway(world)
+    world.env["TOKEN"] = gateway.token()
+    script = example(world, "python", "send.py", gateway.port)
+    gateway.native("bob", "news").send(text("a")).expect("ack")
+    assert run(world, PYTHON, script, "order-1", "hello").succeeds() == b"stored as 2\n"
+    assert run(world, PYTHON, script, "order-1", "hello").succeeds() == b"already stored as 2\n"
+    assert "different body" in run(world, PYTHON, script, "order-1", "other").ends(1)[1]
+
+
+def test_javascript_passes_eslint_and_tsc(world):
+    shutil.copytree(CHAT, world.path("chat"))
+    example(world, "js", "client.mjs")
+    tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022 chat/chat.js"
+    for command in "eslint .", tsc:
+        check = node(world, *f"node_modules/.bin/{command}".split())
+        assert check.wait() == 0, check.out.text()
+
+
+lib.main(globals())
