@@ -91,9 +91,9 @@ static const char *encode_once(const tf_gw_join *join, const tf_activity *activi
     tf_gw_encoded *last = &join->conn->gateway->encoded;
     tf_gw_form form = tf_node_id_eq(&activity->sender, &join->conn->user->id) ? TF_GW_FORM_OWN : TF_GW_FORM_OTHERS;
     form = join->uses_sets ? TF_GW_FORM_SET : form;
-    if (last->channel != join->channel->number || last->epoch != activity->epoch || last->seq != activity->seq) {
+    if (last->channel != join->channel->object.local || last->epoch != activity->epoch || last->seq != activity->seq) {
         tf_gw_encoded_clear(last);
-        *last = (tf_gw_encoded){.channel = join->channel->number, .epoch = activity->epoch, .seq = activity->seq};
+        *last = (tf_gw_encoded){.channel = join->channel->object.local, .epoch = activity->epoch, .seq = activity->seq};
     }
     if (last->forms[form] == NULL) {
         last->forms[form] = encode(join, activity, form);

@@ -11,7 +11,6 @@ typedef struct queued_send {
     tf_gw_request request;
     tf_args_send args;
     size_t size;
-    bool is_guarded; /* when held: the order guard lists it */
     uint8_t bytes[];
 } queued_send;
 
@@ -120,7 +119,9 @@ static queued_send *next_retry(const tf_gw_join *join)
 {
     for (tf_list_node *at = join->held.head.next; at != &join->held.head; at = at->next) {
         queued_send *send = send_at(at);
-        if (!send->is_guarded || tf_port_guard_allows(join->port, join->channel, send->args.client_id)) {
+        tf_slice id = send->args.client_id;
+        if (tf_port_guard_allows(join->port, join->channel, id) ||
+            !tf_port_guard_lists(join->port, join->channel, id)) {
             return send;
         }
     }
@@ -197,9 +198,9 @@ void tf_gw_sends_refused(tf_local promise, const tf_result_refusal *refusal)
     tf_slice id = send->args.client_id;
     join->overflowed = join->overflowed || tf_port_guard_has_overflowed(join->port, join->channel);
     /* The hub refuses without a guard entry when this port already waits for the same id. */
-    send->is_guarded = join->overflowed || tf_port_guard_lists(join->port, join->channel, id);
+    bool is_guarded = join->overflowed || tf_port_guard_lists(join->port, join->channel, id);
     bool waits = tf_refusal_find(refusal->code) == TF_REFUSAL_TOO_MANY_IN_FLIGHT &&
-                 (waits_for_room(&send->request) || !send->is_guarded);
+                 (waits_for_room(&send->request) || !is_guarded);
     if (refusal->retryable && (waits || send->request.client_id.len == 0)) {
         join->retry_at = tf_time_add(tf_edge_now(), tf_time_max(refusal->retry_after_ms, 1) * TF_MS);
         move(send, &join->held);

@@ -1,5 +1,4 @@
 /* Loads the reloadable part of the configuration and the files that it names. */
-#include <ctype.h>
 #include <openssl/ssl.h>
 
 #include "node/base/pattern.h"
@@ -84,7 +83,7 @@ static tf_slice lowered(const char *text, char room[ORIGIN_MAX])
 {
     size_t len = strlen(text) < ORIGIN_MAX ? strlen(text) : 0;
     for (size_t i = 0; i < len; i++) {
-        room[i] = (char)tolower((uint8_t)text[i]);
+        room[i] = (char)(text[i] >= 'A' && text[i] <= 'Z' ? text[i] - 'A' + 'a' : text[i]);
     }
     room[len] = '\0';
     return tf_slice_of(room, len);

@@ -39,7 +39,7 @@ static tf_gw_user *find_or_add(tf_gateway *gateway, const tf_node_id *id, tf_sli
         return NULL;
     }
     *user = (tf_gw_user){.id = *id};
-    memcpy(user->name, name.data, name.len);
+    (void)tf_keep(&(uint8_t *){(uint8_t *)user->name}, name);
     tf_port_rates_init(&user->rates, gateway->hub);
     return user;
 }

@@ -133,7 +133,7 @@ tf_slice tf_upgrade_parameter(const tf_upgrade *request, const char *name, uint8
 {
     for (tf_slice rest = request->query; rest.len > 0;) {
         tf_slice value = split(&rest, '&');
-        if (tf_slice_eq(split(&value, '='), tf_slice_str(name))) {
+        if (tf_slice_eq(split(&value, '='), tf_slice_of(name, strlen(name)))) {
             return unescape(value, room);
         }
     }

@@ -99,22 +99,27 @@ bool tf_port_window_is_full(const tf_port *port)
     return port->binding->window_is_full != NULL && port->binding->window_is_full(port);
 }
 
+static const tf_guard *own_guard(const tf_port *port, const tf_channel *channel)
+{
+    return tf_hub_guard_find(port, &port->self, channel->number);
+}
+
 bool tf_port_guard_allows(const tf_port *port, const tf_channel *channel, tf_slice client_id)
 {
-    const tf_guard *guard = tf_hub_guard_find(port, &port->self, channel->number);
+    const tf_guard *guard = own_guard(port, channel);
     return guard == NULL ||
            tf_guard_allows(guard, tf_guard_key_of(port->hub->hash_key, client_id), port->binding->processed(port));
 }
 
 bool tf_port_guard_lists(const tf_port *port, const tf_channel *channel, tf_slice client_id)
 {
-    const tf_guard *guard = tf_hub_guard_find(port, &port->self, channel->number);
+    const tf_guard *guard = own_guard(port, channel);
     return guard != NULL && tf_guard_lists(guard, tf_guard_key_of(port->hub->hash_key, client_id));
 }
 
 bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel)
 {
-    const tf_guard *guard = tf_hub_guard_find(port, &port->self, channel->number);
+    const tf_guard *guard = own_guard(port, channel);
     return guard != NULL && guard->overflowed;
 }
 
