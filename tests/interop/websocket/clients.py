@@ -27,6 +27,7 @@ TOPIC = "converger:conversation:"
 def node_modules():
     folder = pathlib.Path(os.environ["TF_BUILD"], "tests", "interop", "websocket")
     folder.mkdir(parents=True, exist_ok=True)
+    remaining = signal.alarm(0)  # npm has its own time limit
     with open(folder / "lock", "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
@@ -34,6 +35,7 @@ def node_modules():
                 original.npm_ci(folder, [], HERE)
         except original.Missing as reason:
             raise lib.Skip(str(reason)) from None
+    signal.alarm(remaining)
     return folder / "node_modules"
 
 
