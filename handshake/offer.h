@@ -25,7 +25,8 @@
 #define TF_FEATURE_MAP(X)                                                                                              \
     X(REVOKE, 0, "revoke")                 /* takes session messages of kind 4 */                                      \
     X(STREAM_STANDBY, 1, "stream-standby") /* the dialler asks the acceptor to keep this route on standby */           \
-    X(DATAGRAM_STANDBY, 2, "datagram-standby")
+    X(DATAGRAM_STANDBY, 2, "datagram-standby")                                                                         \
+    X(LARGE_META, 3, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {
 #define X(name, bit, text) TF_FEATURE_##name = 1 << (bit),

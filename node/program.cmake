@@ -6,6 +6,7 @@ tf_library(tf_app
         admin/socket.c
         config/config.c
         config/config_check.c
+        config/config_gateway.c
         config/config_keys.c
         config/config_parse.c
         config/config_report.c
@@ -21,6 +22,8 @@ tf_library(tf_app
         tf_node
         PkgConfig::INIH
 )
+
+include(gateway/gateway.cmake)
 
 tf_library(tf_cli SOURCES cli/ping_report.c cli/serve_child.c cli/stats.c LINK tf_app)
 
@@ -47,14 +50,17 @@ tf_program(twofold
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c
+        cli/relay_gateway.c
         cli/relay_policy.c
         cli/serve.c
         cli/store.c
         cli/streams.c
         cli/sub.c
         cli/sub_wait.c
+        cli/token.c
     LINK
         tf_cli
+        tf_gateway
         tf_node
 )
 install(TARGETS twofold RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -65,7 +65,10 @@
 #define TF_CHANNEL_NAME_MAX 128u
 #define TF_CLIENT_ID_MAX 128u
 #define TF_ACTIVITY_ID_MAX 64u
-#define TF_META_MAX 1024u
+#define TF_META_MAX 16384u
+#define TF_META_SMALL 1024u /* a larger meta counts towards the body limit and needs the feature "large-meta" */
+#define TF_SEND_FITS(body, meta, max) \
+    ((meta) <= TF_META_MAX && (body) <= (max) && ((meta) <= TF_META_SMALL || (body) + (meta) <= (max)))
 #define TF_CURSOR_NAME_MAX 64u
 #define TF_CURSORS_PER_CHANNEL 1024u
 #define TF_CHANNELS_MAX 65536u

@@ -5,7 +5,7 @@
 static uint64_t level_at(const tf_rate *rate, const tf_rate_limit *limit, tf_time now)
 {
     uint64_t most = limit->burst * UNIT;
-    uint64_t missing = most - rate->level;
+    uint64_t missing = rate->level < most ? most - rate->level : 0; /* the limit may have been lowered */
     uint64_t elapsed = now - rate->at;
     if (elapsed >= missing / limit->per_second + 1) {
         return most;

@@ -50,6 +50,7 @@ int tf_cmd_ref(int argc, char **argv);
 int tf_cmd_backup(int argc, char **argv);
 int tf_cmd_restore(int argc, char **argv);
 int tf_cmd_store(int argc, char **argv);
+int tf_cmd_token(int argc, char **argv);
 int tf_cmd_version(int argc, char **argv);
 int tf_cmd_help(int argc, char **argv);
 
@@ -101,6 +102,7 @@ const tf_option *tf_keygen_options(void);
 const tf_option *tf_backup_options(void);
 const tf_option *tf_restore_options(void);
 const tf_option *tf_store_options(void);
+const tf_option *tf_token_options(void);
 /* The table of a command, NULL when it has none. */
 const tf_option *tf_options_of(const char *command);
 
@@ -186,6 +188,8 @@ typedef struct tf_cli_store {
 bool tf_cli_store_option(tf_cli_store *s, const tf_options *o, const char *name);
 /* Fills directory and path. TF_EXIT_OK, or the code to exit with (the user was told). */
 int tf_cli_find_store(tf_cli_store *s);
+/* Reads a configuration, or with path NULL the defaults, and reports its errors. Returns an exit code. */
+int tf_cli_load_config(const char *path, tf_config **out);
 /* For root: call the first before working on a store and the second afterwards. New files and directories then belong
  * to the owner of the store or, when creating one, of the innermost existing directory. */
 void tf_cli_note_owner(tf_cli_store *s, bool creating);

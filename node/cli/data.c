@@ -9,17 +9,29 @@ static void print_line(void *file, const char *line)
     (void)fprintf(file, "%s\n", line);
 }
 
-static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
+int tf_cli_load_config(const char *path, tf_config **out)
 {
-    tf_config *config = NULL;
+    if (path == NULL) {
+        return tf_config_new(out) == TF_OK ? TF_EXIT_OK : TF_EXIT_INTERNAL;
+    }
     tf_config_errors *errors = calloc(1, sizeof(*errors));
-    tf_err err = errors == NULL ? TF_ERR_NOMEM : tf_config_load(&config, s->config_path, errors);
+    tf_err err = errors == NULL ? TF_ERR_NOMEM : tf_config_load(out, path, errors);
     if (errors != NULL) {
         tf_config_report(errors, print_line, stderr);
     }
     free(errors);
     if (err != TF_OK) {
         return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
+    }
+    return TF_EXIT_OK;
+}
+
+static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
+{
+    tf_config *config = NULL;
+    int code = tf_cli_load_config(s->config_path, &config);
+    if (code != TF_EXIT_OK) {
+        return code;
     }
     bool in_memory = config->store.kind == TF_CONFIG_STORE_MEMORY;
     (void)snprintf(data, TF_PATH_MAX, "%s", config->data);

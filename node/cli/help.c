@@ -39,6 +39,9 @@ const tf_option *tf_options_of(const char *command)
     if (strcmp(command, "store") == 0) {
         return tf_store_options();
     }
+    if (strcmp(command, "token") == 0) {
+        return tf_token_options();
+    }
     return strcmp(command, "keygen") == 0 ? tf_keygen_options() : NULL;
 }
 

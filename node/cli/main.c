@@ -24,6 +24,7 @@ const tf_command tf_commands[] = {
      "check a store for damage, or recover its readable data"},
     {"keygen", tf_cmd_keygen, "[-o FILE]", "generate an identity (a private key)"},
     {"pubkey", tf_cmd_pubkey, "[FILE]", "print the node id of an identity"},
+    {"token", tf_cmd_token, "[-c FILE | --data DIR] USER [options]", "print a token for a WebSocket client"},
     {"version", tf_cmd_version, "", "print the version"},
     {"help", tf_cmd_help, "[COMMAND]", "show help for a command"},
     {NULL, NULL, NULL, NULL},
@@ -68,7 +69,7 @@ int main(int argc, char **argv)
     event_set_log_callback(ignore_warning);
     if (argc < 2) {
         return tf_usage("", "a command is needed: relay, pub, sub, cat, channel, ping, serve, call, ref, backup, restore, "
-                            "store, keygen, pubkey, version or help");
+                            "store, keygen, pubkey, token, version or help");
     }
     const char *name = argv[1];
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {

@@ -228,7 +228,8 @@ static void bad_id(pub *p, tf_slice id)
 
 static void too_long(pub *p)
 {
-    tf_complain("pub", "message %llu is longer than %u bytes", (unsigned long long)p->input.taken + 1, TF_BODY_MAX);
+    tf_complain("pub", "message %llu is longer than %u bytes%s", (unsigned long long)p->input.taken + 1, TF_BODY_MAX,
+                tf_slice_str(p->meta).len > TF_META_SMALL ? ", including --meta" : "");
     p->input.code = TF_EXIT_REFUSED;
 }
 
@@ -263,7 +264,7 @@ static bool spool_one(pub *p, const tf_remote_send_args *send)
         bad_id(p, send->client_id);
         return false;
     }
-    if (send->body.len > TF_BODY_MAX) {
+    if (!TF_SEND_FITS(send->body.len, send->meta.len, TF_BODY_MAX)) {
         too_long(p);
         return false;
     }

@@ -8,6 +8,7 @@
 
 #include "node/admin/admin.h"
 #include "node/cli/relay.h"
+#include "node/cli/relay_gateway.h"
 #include "node/config/secret.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
@@ -33,6 +34,7 @@ typedef struct relay {
     tf_log *log;
     tf_node *node;
     tf_admin *admin; /* NULL: none */
+    tf_relay_gateway websocket;
     struct event *signals[3];
     unsigned stops; /* TERM and INT so far */
     bool interrupted;
@@ -42,6 +44,7 @@ typedef struct relay {
 static const tf_option options[] = {
     {'c', "config", "FILE", "configuration file"},
     {0, "listen", "HOST:PORT", "TCP and UDP address; port 0 picks a free port (default: 127.0.0.1:7420)"},
+    {0, "websocket", "HOST:PORT", "also serve WebSocket and Phoenix clients on this address; may be repeated"},
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
     {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
     {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
@@ -108,6 +111,8 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
         r->config_path = o->value;
     } else if (strcmp(name, "listen") == 0) {
         return listen_value(r, o);
+    } else if (strcmp(name, "websocket") == 0) {
+        return tf_relay_gateway_option(&r->websocket, o->value);
     } else if (strcmp(name, "data") == 0) {
         r->data_flag = o->value;
     } else if (strcmp(name, "accept") == 0) {
@@ -297,6 +302,11 @@ static void do_reload(relay *r)
         tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
         return;
     }
+    tf_relay_default_realm(config, r->identity);
+    if (!tf_relay_gateway_reload(&r->websocket, r->log, r->config, config)) {
+        tf_config_free(config);
+        return;
+    }
     tf_node_grant *grants = grants_of(config);
     if (grants == NULL || tf_relay_set_policies(r->node, config) != TF_OK ||
         tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) != TF_OK) {
@@ -312,7 +322,7 @@ static void do_reload(relay *r)
                    strcmp(config->key, r->config->key) != 0;
     TF_LOG(r->log, TF_LOG_INFO, "reloaded", NULL, tf_log_uint("peers", config->peer_count),
            tf_log_uint("channel_sections", config->channel_count),
-           tf_log_bool("needs_restart", restart));
+           tf_log_bool("needs_restart", restart || r->websocket.needs_restart));
     tf_config_free(r->config);
     r->config = config;
 }
@@ -442,9 +452,10 @@ static void serve(relay *r)
         if (r->stops == 1 && end == TF_NEVER) {
             tf_log_event(r->log, TF_LOG_INFO, "draining", NULL);
             tf_node_drain(r->node);
+            tf_gateway_drain(r->websocket.gateway);
             end = tf_time_add(now, RELAY_DRAIN_LIMIT);
         }
-        if (end != TF_NEVER && (now >= end || tf_node_is_drained(r->node))) {
+        if (end != TF_NEVER && (now >= end || (tf_node_is_drained(r->node) && tf_gateway_is_drained(r->websocket.gateway)))) {
             break;
         }
         tf_node_run(r->node, end == TF_NEVER ? TF_NEVER : tf_time_min(end - now, 100 * TF_MS));
@@ -480,6 +491,7 @@ static int start(relay *r)
     }
     if (code == TF_EXIT_OK) {
         char why[TF_WHY_MAX] = "out of memory";
+        tf_relay_default_realm(r->config, r->identity);
         tf_err err = make_node(r, why);
         if (err != TF_OK) {
             tf_complain("relay", "%s", why);
@@ -491,6 +503,7 @@ static int start(relay *r)
     }
     if (code == TF_EXIT_OK) {
         open_admin(r);
+        code = tf_relay_gateway_start(&r->websocket, r->node, r->log, r->config, r->data);
     }
     if (code == TF_EXIT_OK) {
         code = dial_peers(r);
@@ -525,6 +538,7 @@ int tf_cmd_relay(int argc, char **argv)
             event_free(r.signals[i]);
         }
     }
+    tf_gateway_free(r.websocket.gateway);
     tf_admin_free(r.admin);
     tf_node_free(r.node);
     tf_log_free(r.log);

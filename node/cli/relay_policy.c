@@ -3,15 +3,20 @@
 
 #include <stdlib.h>
 
+#include "node/gateway/token.h"
+
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
 
 /* Whose keys the names mean; they are put into *keys, which moves on. */
 static tf_hub_access access_of(const tf_config *config, const tf_config_access *access, tf_node_id **keys)
 {
-    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->count};
+    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->count + access->users.count};
     for (size_t i = 0; i < access->count; i++) {
         *(*keys)++ = config->peers[access->peers[i]].key;
+    }
+    for (size_t i = 0; i < access->users.count; i++) {
+        *(*keys)++ = tf_user_id(config->gateway.realm, false, tf_slice_str(access->users.items[i]));
     }
     return out;
 }
@@ -21,6 +26,7 @@ static size_t count_names(const tf_config *config)
     size_t count = 0;
     for (size_t i = 0; i < config->channel_count; i++) {
         count += config->channels[i].read.count + config->channels[i].write.count;
+        count += config->channels[i].read.users.count + config->channels[i].write.users.count;
     }
     return count;
 }

@@ -82,7 +82,7 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
     if (client_id.len > 0 && !tf_client_id_is_valid(client_id)) {
         return TF_ERR_USAGE;
     }
-    if (send->body.len > TF_BODY_MAX || send->meta.len > TF_META_MAX) {
+    if (!TF_SEND_FITS(send->body.len, send->meta.len, TF_BODY_MAX)) {
         return TF_ERR_LIMIT_BYTES;
     }
     if (ch->open == TF_OPEN_REFUSED) {

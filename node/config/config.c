@@ -27,6 +27,7 @@ tf_err tf_config_new(tf_config **out)
                                         .channels = TF_CHANNELS_MAX,
                                         .store_bytes = TF_STORE_MEMORY_BYTES,
                                         .key_phase_packets = TF_KEY_PHASE_PACKETS};
+    tf_config_gateway_init(&config->gateway);
     config->log_level = TF_LOG_INFO;
     config->log_format = TF_LOG_LOGFMT;
     *out = config;
@@ -37,6 +38,7 @@ static void free_access(tf_config_access *access)
 {
     free(access->text);
     free(access->peers);
+    tf_config_list_clear(&access->users);
 }
 
 void tf_config_free(tf_config *config)
@@ -48,6 +50,7 @@ void tf_config_free(tf_config *config)
         free_access(&config->channels[i].read);
         free_access(&config->channels[i].write);
     }
+    tf_config_gateway_clear(&config->gateway);
     free(config->channels);
     free(config->peers);
     free(config);

@@ -5,6 +5,7 @@
 #ifndef TF_NODE_CONFIG_H
 #define TF_NODE_CONFIG_H
 
+#include "node/config/config_gateway.h"
 #include "node/sys/log.h"
 #include "node/sys/uri.h"
 #include "proto/limits.h"
@@ -64,6 +65,7 @@ typedef struct tf_config_access {
     bool any;
     uint32_t *peers; /* count of them, indices of config->peers, in the order of the text */
     size_t count;
+    tf_config_list users; /* written as user:NAME */
 } tf_config_access;
 
 /* Of retention 0 means: nothing was said. */
@@ -90,6 +92,7 @@ typedef struct tf_config {
     size_t channel_count;
     tf_config_store store;
     tf_config_limits limits;
+    tf_config_gateway gateway;
     tf_log_level log_level;
     tf_log_format log_format;
 } tf_config;

@@ -171,6 +171,9 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
         access->peers[access->count++] = (uint32_t)at;
         return;
     }
+    if (tf_config_add_user(p, access, line, name)) {
+        return;
+    }
     if (tf_config_is_word(name, "any")) {
         access->any = true;
         return;
@@ -215,7 +218,7 @@ static void check_access(config_parser *p, size_t channel, const char *key, tf_c
     if (empty) {
         tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to grant no access",
                            key);
-    } else if (access->any && access->count > 0) {
+    } else if (access->any && access->count + access->users.count > 0) {
         tf_config_complain(p, first, "%s: \"any\" cannot be combined with peer names", key);
     }
 }
@@ -235,4 +238,9 @@ void tf_config_check(config_parser *p)
         check_access(p, i, "write", &channel->write);
     }
     check_store(p);
+    unsigned cert = line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
+    unsigned key = line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);
+    if ((cert == 0) != (key == 0)) {
+        tf_config_complain(p, cert + key, "tls_cert and tls_key must be set together");
+    }
 }

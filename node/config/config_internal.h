@@ -13,6 +13,8 @@ typedef enum config_section {
     CONFIG_STORE,
     CONFIG_LIMITS,
     CONFIG_LOG,
+    CONFIG_GATEWAY,
+    CONFIG_WEBSOCKET,
     CONFIG_SECTIONS
 } config_section;
 
@@ -26,6 +28,8 @@ typedef enum config_type {
     CONFIG_TYPE_COPY, /* tf_routes; max: the route */
     CONFIG_TYPE_STORE_KIND,
     CONFIG_TYPE_ACCESS,
+    CONFIG_TYPE_LIST, /* tf_config_list; max: its kind */
+    CONFIG_TYPE_REALM,
     CONFIG_TYPE_COUNT, /* uint32_t */
     CONFIG_TYPE_COUNT64,
     CONFIG_TYPE_SIZE,  /* uint32_t */
@@ -44,7 +48,7 @@ typedef struct config_key {
     uint64_t max;
 } config_key;
 
-#define CONFIG_KEYS_MAX 48u
+#define CONFIG_KEYS_MAX 64u
 #define CONFIG_NUMBER_MAX 64u /* room for a number with its unit and a NUL */
 #define CONFIG_HEAD_MAX 256u /* of a section, between its brackets */
 #define CONFIG_WORD_MAX 64u
@@ -109,6 +113,9 @@ bool tf_config_is_word(tf_slice text, const char *word);
 void tf_config_check_path(config_parser *p, const char *path, bool quoted);
 /* Warns if an earlier [channel] section matches every name that this one matches. */
 void tf_config_check_reachable(config_parser *p, size_t at);
+
+/* Handles a name of the form user:NAME in read or write. False: it has another form. */
+bool tf_config_add_user(config_parser *p, tf_config_access *access, unsigned line, tf_slice name);
 
 /* A section begins on p->line, with p->head. */
 void tf_config_begin_section(config_parser *p);

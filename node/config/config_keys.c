@@ -65,6 +65,16 @@ static const config_key keys[] = {
      TF_KEY_PHASE_PACKETS},
     {"level", CONFIG_LOG, CONFIG_TYPE_LEVEL, IN_CONFIG(log_level), 0, 0},
     {"format", CONFIG_LOG, CONFIG_TYPE_FORMAT, IN_CONFIG(log_format), 0, 0},
+    {"token_secret", CONFIG_GATEWAY, CONFIG_TYPE_LIST, IN_CONFIG(gateway.token_secrets), 0, TF_LIST_PATHS},
+    {"realm", CONFIG_GATEWAY, CONFIG_TYPE_REALM, IN_CONFIG(gateway.realm), 0, 0},
+    {"deny", CONFIG_GATEWAY, CONFIG_TYPE_LIST, IN_CONFIG(gateway.deny), 0, TF_LIST_USERS},
+    {"connections", CONFIG_GATEWAY, CONFIG_TYPE_COUNT, IN_CONFIG(gateway.connections), 1, TF_CONNECTIONS_MAX},
+    {"address", CONFIG_WEBSOCKET, CONFIG_TYPE_LIST, IN_CONFIG(gateway.addresses), 0, TF_LIST_ADDRESSES},
+    {"tls_cert", CONFIG_WEBSOCKET, CONFIG_TYPE_PATH, IN_CONFIG(gateway.tls_cert), 0, 0},
+    {"tls_key", CONFIG_WEBSOCKET, CONFIG_TYPE_PATH, IN_CONFIG(gateway.tls_key), 0, 0},
+    {"origins", CONFIG_WEBSOCKET, CONFIG_TYPE_LIST, IN_CONFIG(gateway.origins), 0, TF_LIST_ORIGINS},
+    {"max_text", CONFIG_WEBSOCKET, CONFIG_TYPE_SIZE, IN_CONFIG(gateway.max_text), 1, (uint64_t)TF_MESSAGE_MAX},
+    {"joins", CONFIG_WEBSOCKET, CONFIG_TYPE_COUNT, IN_CONFIG(gateway.joins), 1, TF_SUBSCRIPTIONS_PER_PEER},
 };
 
 _Static_assert(sizeof(keys) / sizeof(keys[0]) <= CONFIG_KEYS_MAX, "there is a place for each key");
@@ -327,6 +337,10 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
         return set_store_kind(field, value, why);
     case CONFIG_TYPE_ACCESS:
         return add_access(field, value, p->pair_line);
+    case CONFIG_TYPE_LIST:
+        return tf_config_list_add(field, (tf_config_list_kind)key->max, value, why);
+    case CONFIG_TYPE_REALM:
+        return tf_config_realm_set(field, value, why);
     case CONFIG_TYPE_COUNT:
     case CONFIG_TYPE_COUNT64:
     case CONFIG_TYPE_SIZE:

@@ -203,7 +203,8 @@ static void set_key(config_parser *p, const config_key *key)
     char why[TF_WHY_MAX];
     void *record = NULL;
     unsigned *seen = &section_at_hand(p, &record)->keys[key - tf_config_keys(&count)];
-    if (*seen != 0 && key->type != CONFIG_TYPE_LISTEN && key->type != CONFIG_TYPE_ACCESS) {
+    if (*seen != 0 && key->type != CONFIG_TYPE_LISTEN && key->type != CONFIG_TYPE_ACCESS &&
+        key->type != CONFIG_TYPE_LIST) {
         tf_config_complain(p, p->pair_line, "%s is given twice, first on line %u", key->name, *seen);
         return;
     }

@@ -6,7 +6,8 @@
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 
-static const char *const section_names[CONFIG_SECTIONS] = {"node", "listen", "peer", "channel", "store", "limits", "log"};
+static const char *const section_names[CONFIG_SECTIONS] = {"node", "listen", "peer", "channel", "store", "limits", "log",
+                                                           "gateway", "websocket"};
 
 const char *tf_config_section_name(config_section section)
 {
@@ -24,7 +25,8 @@ static void unknown_section(config_parser *p)
     } else {
         tf_config_complain(
             p, p->line,
-            "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", store, limits or log",
+            "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", store, gateway, "
+            "websocket, limits or log",
             name.text);
     }
 }

@@ -100,7 +100,7 @@ static bool skip(items *out, uint64_t next, uint64_t last, tf_slice reason)
     return true;
 }
 
-static void collect(const tf_hub *hub, const tf_read_request *request, items *out)
+static void collect(const tf_hub *hub, const tf_port *port, const tf_read_request *request, items *out)
 {
     const tf_channel *channel = request->channel;
     uint64_t last = request->range.to < channel->head ? request->range.to : channel->head;
@@ -119,6 +119,7 @@ static void collect(const tf_hub *hub, const tf_read_request *request, items *ou
             goes_on = skip(out, stored.seq, last, tf_slice_str("damaged"));
             break;
         case TF_STORE_HERE:
+            stored.meta = tf_port_meta(port, stored.meta);
             goes_on = add(channel, &stored, out);
             break;
         }
@@ -158,7 +159,7 @@ static tf_err answer(tf_hub *hub, tf_port *port, const tf_read_request *request)
     size_t peer_max = announced < TF_MESSAGE_MAX ? announced : TF_MESSAGE_MAX;
     items found = {.bytes_max = peer_max - 256u - HEAD_MAX};
     tf_wr_init(&found.w, hub->rpc.scratch + HEAD_MAX, hub->rpc.scratch_size - HEAD_MAX);
-    collect(hub, request, &found);
+    collect(hub, port, request, &found);
     if (found.later) {
         return TF_ERR_AGAIN;
     }

@@ -118,7 +118,7 @@ static tf_refusal judge_room(const judged *send)
     const tf_hub *hub = send->call->hub;
     const tf_port *port = send->call->port;
     uint32_t total = port->config.relay ? TF_MAX_IN_FLIGHT_MAX : hub->config.max_in_flight;
-    if (send->origin->in_flight >= hub->config.max_in_flight || port->in_flight >= total) {
+    if (send->origin->in_flight >= hub->config.max_in_flight || port->in_flight >= total || tf_port_window_is_full(port)) {
         return TF_REFUSAL_TOO_MANY_IN_FLIGHT;
     }
     uint64_t bytes = size_of(send);
@@ -135,7 +135,7 @@ static tf_refusal judge(const judged *send)
     if (!tf_hub_may(call->port, call->channel, TF_RIGHT_WRITE)) {
         return TF_REFUSAL_FORBIDDEN;
     }
-    if (send->args.body.len > call->hub->max_body || send->args.meta.len > TF_META_MAX) {
+    if (!TF_SEND_FITS(send->args.body.len, send->args.meta.len, call->hub->max_body)) {
         return TF_REFUSAL_MESSAGE_TOO_LARGE;
     }
     if (call->channel->closed) {

@@ -141,6 +141,13 @@ static tf_err deliver(const tf_port *port, const tf_subscription *subscription, 
 
 static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
 {
+    tf_port_delivery reduced;
+    if (tf_port_meta(port, delivery->activity.meta).len < delivery->activity.meta.len) {
+        reduced = (tf_port_delivery){.activity = delivery->activity};
+        reduced.activity.meta.len = 0;
+        delivery->encoded.len = 0; /* the scratch buffer is overwritten */
+        delivery = &reduced;
+    }
     if (delivery->encoded.len == 0) {
         tf_writer w;
         tf_wr_init(&w, port->hub->rpc.scratch, port->hub->rpc.scratch_size);
@@ -192,6 +199,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
     tf_port_config config = {.id = conn->config.link.peer,
                              .instance = conn->config.link.peer_instance,
                              .relay = conn->config.relay,
+                             .small_meta = conn->config.small_meta,
                              .max_message = conn->config.session.remote.max_message,
                              .error = &conn->error,
                              .owner = conn};

@@ -166,6 +166,7 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .sparse = agreed->sparse,
                  .keepalive = agreed->keepalive,
                  .peer_keepalive = agreed->peer_keepalive},
+        .small_meta = (agreed->features & TF_FEATURE_LARGE_META) == 0,
         .session = {.side = side,
                     .local = {own->max_message, own->max_refs, own->max_promises, own->max_results},
                     .remote = {theirs->max_message, theirs->max_refs, theirs->max_promises, theirs->max_results},

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "handshake/key_formats.h"
+#include "node/sys/secret_file.h"
 
 #ifndef RENAME_NOREPLACE /* musl has neither this flag nor a wrapper for renameat2 */
 #define RENAME_NOREPLACE 1
@@ -218,16 +219,6 @@ static bool write_all(int fd, const char *text, size_t len)
     return true;
 }
 
-static bool write_identity(int fd, const tf_identity *identity)
-{
-    char text[TF_IDENTITY_TEXT_LEN + 2];
-    tf_identity_format(identity, text);
-    text[TF_IDENTITY_TEXT_LEN] = '\n';
-    bool ok = write_all(fd, text, TF_IDENTITY_TEXT_LEN + 1) && fsync(fd) == 0;
-    tf_wipe(text, sizeof(text));
-    return ok;
-}
-
 /* For file systems without hard links. */
 static bool rename_new(const char *from, const char *to)
 {
@@ -235,14 +226,14 @@ static bool rename_new(const char *from, const char *to)
 }
 
 /* Under a name of its own; linked, not renamed, so that a file that is there is never replaced. */
-static tf_err write_and_link(const char *path, char *temporary, const tf_identity *identity, char why[TF_WHY_MAX])
+static tf_err write_and_link(const char *path, char *temporary, tf_slice text, char why[TF_WHY_MAX])
 {
     tf_err err = TF_OK;
     int fd = mkostemp(temporary, O_CLOEXEC); /* mode 0600 */
     if (fd < 0) {
         return failed(why, "cannot write", temporary);
     }
-    if (!write_identity(fd, identity)) {
+    if (!write_all(fd, (const char *)text.data, text.len) || fsync(fd) != 0) {
         err = failed(why, "cannot write", temporary);
     } else if (link(temporary, path) != 0 && !rename_new(temporary, path)) {
         err = errno == EEXIST
@@ -259,10 +250,20 @@ tf_err tf_keyfile_create(const char *path, const tf_identity *identity, char why
     if (path == NULL || identity == NULL) {
         return tf_why(why, "a required argument is NULL");
     }
+    char text[TF_IDENTITY_TEXT_LEN + 1];
+    tf_identity_format(identity, text);
+    text[TF_IDENTITY_TEXT_LEN] = '\n';
+    tf_err err = tf_secret_file_create(path, tf_slice_of(text, sizeof(text)), why);
+    tf_wipe(text, sizeof(text));
+    return err;
+}
+
+tf_err tf_secret_file_create(const char *path, tf_slice text, char why[TF_WHY_MAX])
+{
     char temporary[TF_PATH_MAX];
     tf_err err = join(temporary, path, strlen(path), ".XXXXXX", why);
     err = err != TF_OK ? err : make_parent(path, why);
-    err = err != TF_OK ? err : write_and_link(path, temporary, identity, why);
+    err = err != TF_OK ? err : write_and_link(path, temporary, text, why);
     if (err == TF_OK) {
         sync_parent(path);
     }

@@ -132,6 +132,25 @@ def released_binary():
     return binary
 
 
+def test_released_client_gets_a_message_without_its_large_meta(world):
+    """G5"""
+    relay = world.relay()
+    world.pub(relay.uri, "c", "small", "--meta", "m" * 1024).succeeds()
+
+    def read(binary, command, *options):
+        arguments = [command, "-i", world.key("sub"), relay.uri, "c", "--json", *options]
+        world.programs.append(lib.Program([binary, *arguments]))
+        world.programs[-1].out.wait_lines(1)
+        return world.programs[-1]
+
+    binaries = [lib.TWOFOLD, released_binary(), lib.TWOFOLD]
+    readers = [read(binary, "sub", "--from", "first", "-n", "2") for binary in binaries]
+    world.pub(relay.uri, "c", "large", "--meta", "m" * 16384).succeeds()
+    for reader in readers + [read(binary, "cat") for binary in binaries]:
+        sizes = [len(message.get("meta", "")) for message in objects(reader.succeeds())]
+        assert sizes == [1024, 16384 if reader.command[0] == lib.TWOFOLD else 0], sizes
+
+
 def check_wire(world, relay_binary, client_binary):
     relay = lib.Relay([relay_binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any",
                        "--data", world.path("relay")], world.env)

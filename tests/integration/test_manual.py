@@ -152,6 +152,10 @@ def test_backup_page(world):
     assert machine.run('twofold cat "${URI%:*}:7421" news') == "hello\n"
 
 
+def test_websocket_page(world):
+    follow("deploy/docs/websocket.md", Machine(world, "server"))
+
+
 def test_lab_page(world):
     machine = Machine(world, "server")
     docs = os.path.join(machine.home, "deploy", "docs")

@@ -37,7 +37,8 @@ NODE = {
     "spool": ["store/log"],
     "http": [],
     "admin": ["", "http"],
-    "cli": ["", "config", "spool", "http", "admin", "store/tools", "store/log"],
+    "gateway": ["", "config", "http", "runtime"],
+    "cli": ["", "gateway", "config", "spool", "http", "admin", "store/tools", "store/log"],
     "lab/sim": CORE,
     "lab": ["", "lab/sim", *CORE],
 }

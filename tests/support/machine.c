@@ -1,4 +1,4 @@
-/* A preloaded library that lets a test move a program's clocks and hold its disk reads (integration/machine.py). */
+/* A preloaded library that lets a test move a program's clocks and hold its disk I/O (integration/machine.py). */
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -14,6 +14,7 @@ static struct {
     _Atomic int64_t passed_s;  /* added to the wall clock and the boot clock */
     _Atomic int64_t holds_reads;
     _Atomic int64_t reads_held;
+    _Atomic int64_t holds_syncs;
 } unset, *control = &unset;
 
 __attribute__((constructor)) static void attach(void)
@@ -44,5 +45,14 @@ static ssize_t held_read(int fd, void *out, size_t len, off64_t offset)
     return syscall(SYS_pread64, fd, out, len, offset);
 }
 
+static int held_sync(int fd)
+{
+    while (control->holds_syncs != 0) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+    return (int)syscall(SYS_fdatasync, fd);
+}
+
+__attribute__((alias("held_sync"), visibility("default"))) __typeof__(fdatasync) fdatasync;
 __attribute__((alias("moved_clock"), visibility("default"))) __typeof__(clock_gettime) clock_gettime;
 __attribute__((alias("held_read"), visibility("default"))) __typeof__(pread64) pread64;

@@ -5,7 +5,7 @@
 #include "tests/unit/hub_world.h"
 
 typedef struct raw_args {
-    uint8_t bytes[2048];
+    uint8_t bytes[TF_META_MAX + 1024];
     tf_writer w;
 } raw_args;
 
