@@ -177,6 +177,9 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
         access->peers[access->count++] = (uint32_t)at;
         return;
     }
+    if (tf_config_add_user(p, access, line, name)) {
+        return;
+    }
     if (tf_config_is_word(name, "any")) {
         access->any = true;
         return;
@@ -221,12 +224,14 @@ static void check_access(config_parser *p, config_section section, const config_
             empty = false;
         }
     }
-    if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1)) {
+    if (access->users.count > 0 && (section == CONFIG_SERVICE || strcmp(key, "home") == 0)) {
+        tf_config_complain(p, first, "%s: user:NAME is allowed only in read and write", key);
+    } else if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1)) {
         tf_config_complain(p, first, "home: expected the name of one [peer] section");
     } else if (empty) {
         tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to %s", key,
                            section == CONFIG_SERVICE ? "allow the pinned keys" : "grant no access");
-    } else if (access->any && access->count > 0) {
+    } else if (access->any && access->count + access->users.count > 0) {
         tf_config_complain(p, first, "%s: \"any\" cannot be combined with peer names", key);
     }
 }
@@ -255,4 +260,9 @@ void tf_config_check(config_parser *p)
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
     }
     check_store(p);
+    unsigned cert = line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
+    unsigned key = line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);
+    if ((cert == 0) != (key == 0)) {
+        tf_config_complain(p, cert + key, "tls_cert and tls_key must be set together");
+    }
 }

@@ -10,7 +10,7 @@
 
 static tf_time round_trip(const tf_conn *conn)
 {
-    tf_time rtt = tf_time_max(tf_link_srtt(conn->link, TF_ROUTE_STREAM), tf_link_srtt(conn->link, TF_ROUTE_DATAGRAM));
+    tf_time rtt = tf_link_slots_srtt(conn->link);
     return rtt != 0 ? rtt : TF_RTT_INITIAL;
 }
 
