@@ -34,6 +34,7 @@ tf_library(tf_scenario
         scenario.c
         scenario_parse.c
         scenario_timeline.c
+        scenario_uplinks.c
         scenario_words.c
         verdict.c
     LINK
@@ -49,6 +50,7 @@ tf_program(twofold-lab
         lab_forwarders.c
         lab_namespaces.c
         lab_player.c
+        lab_portal.c
         lab_process.c
         lab_reader.c
         lab_run.c

@@ -65,6 +65,7 @@ typedef struct tf_lab_shared_client {
     tf_lab_sample *samples;
     size_t capacity;
     _Atomic size_t count;
+    tf_lab_route routes[TF_SCENARIO_ROUTES_MAX]; /* as of the last sample; read once the client has ended */
     atomic_bool ready;
     char error[TF_LAB_TEXT_MAX]; /* why it ended by itself */
 } tf_lab_shared_client;
@@ -88,11 +89,11 @@ void tf_lab_shared_free(tf_lab_shared *shared);
 typedef struct tf_lab_timeline {
     const tf_scenario *s;
     /* Of clients that are not direct, when something changes. */
-    void (*apply)(void *ctx, uint32_t node, tf_route route, tf_scenario_way way, const tf_scenario_state *state);
+    void (*apply)(void *ctx, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state);
     void (*act)(void *ctx, const tf_scenario_act *act);
     void *ctx;
     tf_time changed; /* for when the routes are as they should be; TF_NEVER: as before the start */
-    tf_scenario_state states[TF_SCENARIO_NODES_MAX][TF_ROUTE_COUNT][TF_WAY_COUNT]; /* as they were applied */
+    tf_scenario_state states[TF_SCENARIO_NODES_MAX][TF_SCENARIO_ROUTES_MAX][TF_WAY_COUNT]; /* as they were applied */
     bool applied;
     uint32_t next_act;
 } tf_lab_timeline;
@@ -154,7 +155,8 @@ typedef struct tf_lab_net_kind {
     bool (*enter)(const tf_lab_net *net, uint32_t node);
     /* Where a client finds the relay: HOST:PORT of the stream and of the datagrams. */
     void (*addresses)(const tf_lab_net *net, uint32_t node, char stream[64], char datagram[64]);
-    void (*apply)(tf_lab_net *net, uint32_t node, tf_route route, tf_scenario_way way, const tf_scenario_state *state);
+    /* False: an interface could not be created; see errno. */
+    bool (*apply)(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state);
     void (*rebind)(tf_lab_net *net, uint32_t node);
 } tf_lab_net_kind;
 

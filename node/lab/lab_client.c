@@ -77,6 +77,7 @@ static bool begin(client *c)
         return false;
     }
     uri.standby = options.routes == TF_ROUTES_BOTH ? role->s->nodes[role->node].standby : 0;
+    uri.keepalive = role->s->nodes[role->node].keepalive;
     config.log = c->log;
     return options.routes != 0 && tf_node_new(&c->node, &config, why) == TF_OK &&
            tf_node_connect(c->node, &uri, &options, &c->peer) == TF_OK && make_channels(c);

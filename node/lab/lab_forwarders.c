@@ -23,6 +23,10 @@ struct tf_lab_net {
 
 static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
 {
+    if (tf_scenario_has_uplinks(s)) {
+        (void)snprintf(why, TF_WHY_MAX, "a scenario with uplinks needs --mode sim or --mode namespaces");
+        return NULL;
+    }
     tf_lab_net *net = calloc(1, sizeof(*net));
     if (net == NULL) {
         (void)snprintf(why, TF_WHY_MAX, "out of memory");
@@ -122,17 +126,17 @@ static void apply_datagram(tf_fwd_udp *udp, tf_fwd_directions way, const uint64_
     tf_fwd_udp_fault(udp, way, TF_FWD_CUT, cut ? 1 : 0);
 }
 
-static void apply(tf_lab_net *net, uint32_t node, tf_route route, tf_scenario_way way, const tf_scenario_state *state)
+static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
     client_route *client = &net->clients[node];
     tf_fwd_directions direction = 1u << (way == TF_WAY_OUT ? TF_FWD_UP : TF_FWD_DOWN);
     const uint64_t *value = state->value;
     if (!client->exists) {
-        return;
+        return true;
     }
     if (route == TF_ROUTE_DATAGRAM) {
         apply_datagram(client->udp, direction, value);
-        return;
+        return true;
     }
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         if (rows[i].of_stream) {
@@ -141,6 +145,7 @@ static void apply(tf_lab_net *net, uint32_t node, tf_route route, tf_scenario_wa
     }
     tf_fwd_tcp_stall(client->tcp, direction, (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0);
     tf_fwd_tcp_cut(client->tcp, value[TF_FAULT_CUT] != 0);
+    return true;
 }
 
 static void rebind(tf_lab_net *net, uint32_t node)

@@ -3,7 +3,10 @@
  * this process carries the packets between them, so that no kernel needs netem. The namespaces have no names: they are
  * gone with the last process that uses them.
  *
- * Client i has 10.80.i.1 and 10.81.i.1 (stream and datagram), the relay 10.80.i.2 and 10.81.i.2. */
+ * Client i has 10.80.i.1 and 10.81.i.1 (stream and datagram), the relay 10.80.i.2 and 10.81.i.2.
+ *
+ * A client with uplinks has one link for each, which carries both TCP and UDP to RELAY_HOST. On uplink u its address is
+ * 10.(80 + u).i.1, which a NAT translates to 10.(90 + u).i.1. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <event2/event.h>
@@ -16,12 +19,13 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "node/lab/lab.h"
+#include "node/lab/lab_portal.h"
 #include "node/lab/path.h"
 
 #define NS_PER_US 1000u
 #define LINK_MTU 1500
 #define QUEUE_LENGTH 1000
+#define RELAY_HOST "10.99.0.1"
 #define RELAY_END 1 /* of a link; the client's is 0 */
 _Static_assert(TF_PATH_NAT_END != RELAY_END, "it is the client that is behind the NAT");
 
@@ -32,6 +36,9 @@ typedef struct link_path {
     char names[TF_PATH_WAYS][IFNAMSIZ];
     struct event *readable[TF_PATH_WAYS];
     struct event *timer;
+    tf_path_gateway gateway;                                       /* of an uplink */
+    bool cuts[TF_ROUTE_COUNT];                                     /* likewise */
+    uint64_t faults[TF_ROUTE_COUNT][TF_PATH_WAYS][TF_PATH_FAULTS]; /* likewise */
 } link_path;
 
 typedef struct space {
@@ -45,7 +52,8 @@ struct tf_lab_net {
     int home;
     uint16_t port;
     space spaces[TF_SCENARIO_NODES_MAX]; /* by node */
-    link_path links[TF_SCENARIO_NODES_MAX][TF_ROUTE_COUNT];
+    link_path links[TF_SCENARIO_NODES_MAX][TF_SCENARIO_UPLINKS_MAX]; /* by uplink, or by route */
+    tf_lab_portal *portal;
 };
 
 static bool has_space(const tf_scenario *s, uint32_t node)
@@ -81,6 +89,16 @@ static void on_readable(evutil_socket_t fd, short what, void *ctx)
     (void)what;
     tf_path_read(&link->path, fd == link->path.ends[0] ? 0 : 1);
     deliver(link);
+}
+
+/* TCP and UDP share an uplink's queue, but each has the faults of its own route. */
+static bool pass_uplink(void *ctx, size_t end, uint8_t *packet, size_t len)
+{
+    link_path *link = ctx;
+    unsigned protocol = tf_path_gateway_pass(&link->gateway, end != RELAY_END, packet, len);
+    tf_route route = protocol == IPPROTO_TCP ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+    memcpy(link->path.ways[end].faults, link->faults[route][end], sizeof(link->path.ways[end].faults));
+    return protocol != 0 && !link->cuts[route];
 }
 
 /* -- namespaces ---------------------------------------------------------------------------------------------------- */
@@ -120,9 +138,9 @@ static bool set_address(int control, unsigned long what, const char *device, con
     return ioctl(control, what, &request) == 0;
 }
 
-static void address_of(uint32_t node, tf_route route, size_t end, char out[32])
+static void address_of(uint32_t node, unsigned index, size_t end, char out[32])
 {
-    (void)snprintf(out, 32, "10.%d.%u.%d", 80 + (int)route, (unsigned)node, end == RELAY_END ? 2 : 1);
+    (void)snprintf(out, 32, "10.%d.%u.%d", 80 + (int)index, (unsigned)node, end == RELAY_END ? 2 : 1);
 }
 
 static int open_device(const char *name)
@@ -151,15 +169,23 @@ static bool configure(int control, const char *device, const char *mine, const c
            set_address(control, SIOCSIFNETMASK, device, "255.255.255.255") && set_up_down(control, device, true);
 }
 
-static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, tf_route route, size_t end)
+static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, unsigned index, size_t end)
 {
     const space *in = &net->spaces[end == RELAY_END ? net->s->relay : node];
     char mine[32];
     char other[32];
-    (void)snprintf(link->names[end], IFNAMSIZ, "%s%u", route == TF_ROUTE_STREAM ? "stream" : "datagram",
-                   (unsigned)node);
-    address_of(node, route, end, mine);
-    address_of(node, route, 1 - end, other);
+    address_of(node, index, end, mine);
+    address_of(node, index, 1 - end, other);
+    if (net->s->nodes[node].uplink_count == 0) {
+        (void)snprintf(link->names[end], IFNAMSIZ, "%s%u", tf_route_name((tf_route)index), (uint8_t)node);
+    } else if (end == RELAY_END) {
+        (void)snprintf(link->names[end], IFNAMSIZ, "nat%u-%u", (uint8_t)node, (uint8_t)index);
+        (void)snprintf(mine, sizeof(mine), RELAY_HOST);
+        (void)inet_ntop(AF_INET, link->gateway.outside, other, sizeof(other));
+    } else {
+        (void)snprintf(link->names[end], IFNAMSIZ, "%s", net->s->nodes[node].uplinks[index]);
+        (void)snprintf(other, sizeof(other), RELAY_HOST);
+    }
     if (setns(in->fd, CLONE_NEWNET) != 0) {
         return false;
     }
@@ -174,10 +200,30 @@ static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, tf_route r
     return link->readable[end] != NULL && event_add(link->readable[end], NULL) == 0;
 }
 
-static bool link_new(tf_lab_net *net, uint32_t node, tf_route route)
+/* Deletes the device. */
+static void close_end(link_path *link, size_t end)
 {
-    link_path *link = &net->links[node][route];
-    uint64_t seed = (net->s->seed * TF_SCENARIO_NODES_MAX + node) * TF_ROUTE_COUNT + (uint64_t)route;
+    if (link->readable[end] != NULL) {
+        event_free(link->readable[end]);
+        link->readable[end] = NULL;
+    }
+    if (link->path.ends[end] >= 0) {
+        (void)close(link->path.ends[end]);
+        link->path.ends[end] = -1;
+    }
+}
+
+static bool link_new(tf_lab_net *net, uint32_t node, unsigned index)
+{
+    link_path *link = &net->links[node][index];
+    uint64_t seed = (net->s->seed * TF_SCENARIO_NODES_MAX + node) * TF_SCENARIO_UPLINKS_MAX + index;
+    if (net->s->nodes[node].uplink_count > 0) {
+        link->gateway = (tf_path_gateway){.inside = {10, (uint8_t)(80 + index), (uint8_t)node, 1},
+                                          .outside = {10, (uint8_t)(90 + index), (uint8_t)node, 1}};
+        link->path.filter = pass_uplink;
+        link->path.ctx = link;
+        tf_path_nat_rebind(&link->path.nat);
+    }
     link->exists = true;
     link->path.ends[0] = -1;
     link->path.ends[1] = -1;
@@ -185,7 +231,7 @@ static bool link_new(tf_lab_net *net, uint32_t node, tf_route route)
         tf_test_random_init(&link->path.ways[i].random, TF_PATH_WAYS * seed + i);
     }
     link->timer = evtimer_new(net->base, on_timer, link);
-    return link->timer != NULL && open_end(net, link, node, route, 0) && open_end(net, link, node, route, RELAY_END);
+    return link->timer != NULL && open_end(net, link, node, index, 0) && open_end(net, link, node, index, RELAY_END);
 }
 
 static void link_free(link_path *link)
@@ -195,12 +241,7 @@ static void link_free(link_path *link)
     }
     for (size_t i = 0; i < TF_PATH_WAYS; i++) {
         tf_path_way_free(&link->path.ways[i]);
-        if (link->readable[i] != NULL) {
-            event_free(link->readable[i]);
-        }
-        if (link->path.ends[i] >= 0) {
-            (void)close(link->path.ends[i]);
-        }
+        close_end(link, i);
     }
     if (link->timer != NULL) {
         event_free(link->timer);
@@ -220,11 +261,13 @@ static void destroy(tf_lab_net *net)
         return;
     }
     for (uint32_t i = 0; i < TF_SCENARIO_NODES_MAX; i++) {
-        link_free(&net->links[i][TF_ROUTE_STREAM]);
-        link_free(&net->links[i][TF_ROUTE_DATAGRAM]);
+        for (size_t k = 0; k < TF_SCENARIO_UPLINKS_MAX; k++) {
+            link_free(&net->links[i][k]);
+        }
         close_fd(net->spaces[i].fd);
         close_fd(net->spaces[i].control);
     }
+    tf_lab_portal_free(net->portal);
     close_fd(net->home);
     free(net);
 }
@@ -254,6 +297,21 @@ static void become_root(void)
     (void)write_text("/proc/self/gid_map", map);
 }
 
+static bool link_client(tf_lab_net *net, uint32_t node)
+{
+    uint32_t uplinks = net->s->nodes[node].uplink_count;
+    bool good = true;
+    if (uplinks > 0) { /* an inherited strict filter would drop replies on all uplinks but one */
+        good = setns(net->spaces[node].fd, CLONE_NEWNET) == 0;
+        (void)(good && write_text("/proc/sys/net/ipv4/conf/all/rp_filter", "2"));
+        good = setns(net->home, CLONE_NEWNET) == 0 && good;
+    }
+    for (unsigned i = 0; good && i < (uplinks > 0 ? uplinks : TF_ROUTE_COUNT); i++) {
+        good = link_new(net, node, i);
+    }
+    return good;
+}
+
 static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
 {
     become_root();
@@ -269,7 +327,7 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
     }
     for (uint32_t i = 0; i < net->s->node_count; i++) {
         bool linked = has_space(net->s, i) && i != net->s->relay;
-        if (linked && !(link_new(net, i, TF_ROUTE_STREAM) && link_new(net, i, TF_ROUTE_DATAGRAM))) {
+        if (linked && !link_client(net, i)) {
             (void)snprintf(why, TF_WHY_MAX, "cannot create a TUN device for %s: %s (needs /dev/net/tun)",
                            net->s->nodes[i].name, strerror(errno));
             return false;
@@ -300,8 +358,17 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
 
 static bool open_all(tf_lab_net *net, uint16_t port, char why[TF_WHY_MAX])
 {
-    (void)why;
     net->port = port;
+    if (!tf_scenario_has_uplinks(net->s)) {
+        return true;
+    }
+    if (setns(net->spaces[net->s->relay].fd, CLONE_NEWNET) == 0) {
+        net->portal = tf_lab_portal_new(net->base);
+    }
+    if (setns(net->home, CLONE_NEWNET) != 0 || net->portal == NULL) {
+        (void)snprintf(why, TF_WHY_MAX, "cannot start the captive portal: %s", strerror(errno));
+        return false;
+    }
     return true;
 }
 
@@ -313,9 +380,9 @@ static bool enter(const tf_lab_net *net, uint32_t node)
 
 static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], char datagram[64])
 {
-    if (!has_space(net->s, node)) {
-        (void)snprintf(stream, 64, "127.0.0.1:%u", (unsigned)net->port);
-        (void)snprintf(datagram, 64, "127.0.0.1:%u", (unsigned)net->port);
+    if (!has_space(net->s, node) || net->s->nodes[node].uplink_count > 0) {
+        (void)snprintf(stream, 64, "%s:%u", has_space(net->s, node) ? RELAY_HOST : "127.0.0.1", (unsigned)net->port);
+        (void)snprintf(datagram, 64, "%s", stream);
         return;
     }
     char host[32];
@@ -325,17 +392,9 @@ static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], cha
     (void)snprintf(datagram, 64, "%s:%u", host, (unsigned)net->port);
 }
 
-/* Out is from the client's end, which is way 0. The path's jitter goes both ways about its delay. A cut takes the
- * client's device down, so that its kernel knows. */
-static void apply(tf_lab_net *net, uint32_t node, tf_route route, tf_scenario_way way, const tf_scenario_state *state)
+/* The path's jitter goes both ways about its delay. */
+static void set_faults(uint64_t faults[TF_PATH_FAULTS], const uint64_t value[TF_FAULT_COUNT])
 {
-    link_path *link = &net->links[node][route];
-    const uint64_t *value = state->value;
-    bool down = value[TF_FAULT_CUT] != 0;
-    if (!link->exists) {
-        return;
-    }
-    uint64_t *faults = link->path.ways[way == TF_WAY_OUT ? 0 : 1].faults;
     faults[TF_PATH_JITTER] = value[TF_FAULT_JITTER] * NS_PER_US / 2;
     faults[TF_PATH_DELAY] = value[TF_FAULT_DELAY] * NS_PER_US + faults[TF_PATH_JITTER];
     faults[TF_PATH_LOSS] = value[TF_FAULT_LOSS];
@@ -346,15 +405,54 @@ static void apply(tf_lab_net *net, uint32_t node, tf_route route, tf_scenario_wa
     faults[TF_PATH_BLOAT] = value[TF_FAULT_BLOAT] * NS_PER_US;
     faults[TF_PATH_MTU] = value[TF_FAULT_MTU];
     faults[TF_PATH_HOLE] = (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0 ? 1 : 0;
+}
+
+/* A cut takes the client's device down, so that its kernel knows. */
+static void set_cut(const tf_lab_net *net, uint32_t node, link_path *link, bool down)
+{
     if (down != link->is_down) {
         link->is_down = down;
         (void)set_up_down(net->spaces[node].control, link->names[0], !down);
     }
 }
 
+static bool set_condition(tf_lab_net *net, uint32_t node, unsigned uplink, uint64_t condition)
+{
+    link_path *link = &net->links[node][uplink];
+    link->gateway.port = net->port;
+    link->gateway.redirect = condition == TF_CONDITION_PORTAL ? TF_LAB_PORTAL_PORT : 0;
+    if (condition == TF_CONDITION_ABSENT) {
+        close_end(link, 0);
+        link->is_down = false;
+        return true;
+    }
+    if (link->path.ends[0] < 0 && !open_end(net, link, node, uplink, 0)) {
+        return false;
+    }
+    set_cut(net, node, link, link->cuts[TF_ROUTE_STREAM] && link->cuts[TF_ROUTE_DATAGRAM]);
+    return true;
+}
+
+static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
+{
+    size_t from = way == TF_WAY_OUT ? 0 : RELAY_END;
+    bool cut = state->value[TF_FAULT_CUT] != 0;
+    if (net->s->nodes[node].uplink_count == 0) {
+        set_faults(net->links[node][route].path.ways[from].faults, state->value);
+        set_cut(net, node, &net->links[node][route], cut);
+        return true;
+    }
+    link_path *link = &net->links[node][route / TF_ROUTE_COUNT];
+    set_faults(link->faults[route % TF_ROUTE_COUNT][from], state->value);
+    link->cuts[route % TF_ROUTE_COUNT] = cut;
+    return set_condition(net, node, route / TF_ROUTE_COUNT, state->condition);
+}
+
 static void rebind(tf_lab_net *net, uint32_t node)
 {
-    tf_path_nat_rebind(&net->links[node][TF_ROUTE_DATAGRAM].path.nat);
+    for (size_t i = 0; i < TF_SCENARIO_UPLINKS_MAX; i++) {
+        tf_path_nat_rebind(&net->links[node][i].path.nat);
+    }
 }
 
 const tf_lab_net_kind tf_lab_namespaces = {

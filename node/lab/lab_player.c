@@ -21,6 +21,8 @@ void tf_lab_player_init(tf_lab_player *p, const tf_scenario *s, uint32_t node, t
     if (count > 0) {
         p->before = p->own->samples[count - 1];
     }
+    p->before.has_uplinks = s->nodes[node].uplink_count > 0;
+    memcpy(p->routes_before, p->own->routes, sizeof(p->routes_before));
 }
 
 void tf_lab_player_fail(tf_lab_player *p, const char *what, tf_slice text)
@@ -143,12 +145,22 @@ static void add_route(tf_lab_route *out, const tf_route_stats *r)
     }
 }
 
+static void add_routes(tf_lab_sample *sums, tf_lab_route each[TF_SCENARIO_ROUTES_MAX], const tf_lab_counts *counts)
+{
+    for (size_t i = 0; i < TF_SCENARIO_ROUTES_MAX; i++) {
+        const tf_route_stats *r = counts->routes[i];
+        if (r != NULL) {
+            add_route(&each[i], r);
+            add_route(&sums->routes[i % TF_ROUTE_COUNT], r);
+            sums->uplink_wins[i / TF_ROUTE_COUNT] += r->first + r->told_first;
+        }
+    }
+}
+
 void tf_lab_player_keep(tf_lab_player *p, const tf_lab_counts *counts)
 {
     p->before.resumes += counts->resumes;
-    for (int i = 0; i < TF_ROUTE_COUNT; i++) {
-        add_route(&p->before.routes[i], counts->routes[i]);
-    }
+    add_routes(&p->before, p->routes_before, counts);
 }
 
 void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time start, tf_time now)
@@ -158,9 +170,8 @@ void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time
     s.at = start != 0 && now > start ? now - start : 0;
     s.sessions += counts->sessions;
     s.resumes += counts->resumes;
-    for (int i = 0; i < TF_ROUTE_COUNT; i++) {
-        add_route(&s.routes[i], counts->routes[i]);
-    }
+    memcpy(p->own->routes, p->routes_before, sizeof(p->routes_before));
+    add_routes(&s, p->own->routes, counts);
     if (count < p->own->capacity) {
         p->own->samples[count] = s;
         atomic_store(&p->own->count, count + 1);
@@ -172,9 +183,10 @@ void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time
 
 static bool has_all_routes(const tf_lab_player *p, const tf_lab_counts *counts)
 {
-    for (int i = 0; i < TF_ROUTE_COUNT; i++) {
-        bool wanted = (p->routes & (1u << i)) != 0 || i == TF_ROUTE_STREAM; /* the stream is there in any case */
-        if (wanted && counts->routes[i]->verdict != TF_VERDICT_UP) {
+    for (unsigned i = 0; i < tf_scenario_route_count(&p->s->nodes[p->node]); i++) {
+        unsigned kind = i % TF_ROUTE_COUNT;
+        bool wanted = (p->routes & (1u << kind)) != 0 || kind == TF_ROUTE_STREAM; /* the stream is there in any case */
+        if (wanted && (counts->routes[i] == NULL || counts->routes[i]->verdict != TF_VERDICT_UP)) {
             return false;
         }
     }

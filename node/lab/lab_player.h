@@ -23,6 +23,7 @@ typedef struct tf_lab_player {
     tf_time connected_at; /* TF_NEVER: not yet */
     tf_time sample_at;    /* the next one */
     tf_lab_sample before; /* what earlier lives of this client had counted */
+    tf_lab_route routes_before[TF_SCENARIO_ROUTES_MAX];
     uint8_t body[TF_SCENARIO_BODY_MAX];
 } tf_lab_player;
 
@@ -45,7 +46,7 @@ void tf_lab_player_heard(tf_lab_player *p, uint32_t sub, uint64_t seq, tf_slice 
 
 /* What this life counted so far. */
 typedef struct tf_lab_counts {
-    const tf_route_stats *routes[TF_ROUTE_COUNT];
+    const tf_route_stats *routes[TF_SCENARIO_ROUTES_MAX]; /* NULL: the client has no such route */
     uint64_t sessions;
     uint64_t resumes;
     bool connected;

@@ -36,7 +36,7 @@ void tf_lab_fail(tf_lab *lab, const char *format, ...)
 static void become(const tf_lab *lab, uint32_t node, int out_fd)
 {
     char path[PATH_MAX_BYTES];
-    static const int signals[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP};
+    static const int signals[] = {SIGCHLD, SIGINT, SIGTERM, SIGHUP, SIGPIPE};
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++) {
         (void)signal(signals[i], SIG_DFL);
@@ -86,6 +86,18 @@ static void run_relay(const tf_lab *lab)
     _exit(127);
 }
 
+/* Appends the option with the names of the uplinks in `set`, unless there are none. */
+static void add_uplinks(char uri[TF_URI_TEXT_MAX], const char *option, const tf_scenario_node *client, uint32_t set)
+{
+    for (uint32_t i = 0; i < client->uplink_count; i++) {
+        if ((set & 1u << i) != 0) {
+            size_t len = strlen(uri);
+            (void)snprintf(uri + len, TF_URI_TEXT_MAX - len, "%s%s", option, client->uplinks[i]);
+            option = ",";
+        }
+    }
+}
+
 static void run_client(const tf_lab *lab, uint32_t node)
 {
     char uri[TF_URI_TEXT_MAX];
@@ -93,6 +105,8 @@ static void run_client(const tf_lab *lab, uint32_t node)
     char datagram[64];
     lab->kind->addresses(lab->net, node, stream, datagram);
     (void)snprintf(uri, sizeof(uri), "twofold://%s@%s?datagram=%s", lab->relay_id, stream, datagram);
+    add_uplinks(uri, "&uplinks=", &lab->s->nodes[node], UINT32_MAX);
+    add_uplinks(uri, "&metered=", &lab->s->nodes[node], lab->s->nodes[node].metered);
     tf_lab_role role = {.s = lab->s,
                         .node = node,
                         .uri = uri,

@@ -51,7 +51,7 @@ void tf_lab_reader_read(tf_lab_reader *r)
 bool tf_lab_reader_is_ready(const tf_lab_reader *r)
 {
     for (uint32_t i = 0; i < r->s->node_count; i++) {
-        if (i != r->s->relay && !atomic_load(&r->shared->clients[i].ready)) {
+        if (i != r->s->relay && !r->s->nodes[i].is_cold && !atomic_load(&r->shared->clients[i].ready)) {
             return false;
         }
     }
@@ -88,5 +88,8 @@ const tf_lab_results *tf_lab_reader_end(tf_lab_reader *r, tf_time ended)
 {
     tf_time end = r->complete_at != 0 ? r->complete_at : ended;
     read_messages(r);
+    for (uint32_t i = 0; i < r->s->node_count; i++) {
+        tf_lab_verdict_routes(r->verdict, i, r->shared->clients[i].routes);
+    }
     return tf_lab_verdict_end(r->verdict, r->start != 0 && end > r->start ? end - r->start : 0);
 }

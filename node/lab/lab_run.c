@@ -25,10 +25,12 @@ typedef struct run {
 
 /* -- routes and acts ----------------------------------------------------------------------------------------------- */
 
-static void apply(void *ctx, uint32_t node, tf_route route, tf_scenario_way way, const tf_scenario_state *state)
+static void apply(void *ctx, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
-    const run *r = ctx;
-    r->lab.kind->apply(r->lab.net, node, route, way, state);
+    run *r = ctx;
+    if (!r->lab.kind->apply(r->lab.net, node, route, way, state)) {
+        tf_lab_fail(&r->lab, "cannot restore an interface of %s: %s", r->lab.s->nodes[node].name, strerror(errno));
+    }
 }
 
 static void rebind(const run *r, uint32_t node)
@@ -276,7 +278,7 @@ static void start_clients(run *r)
 {
     tf_lab_timeline_begin(&r->timeline);
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
-        if (i != r->lab.s->relay) {
+        if (i != r->lab.s->relay && !r->lab.s->nodes[i].is_cold) {
             tf_lab_start(&r->lab, i);
         }
     }

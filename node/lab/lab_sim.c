@@ -51,7 +51,7 @@ static sim_node *node_of(const sim *m, uint32_t node)
 
 /* -- routes and acts ----------------------------------------------------------------------------------------------- */
 
-static void apply(void *ctx, uint32_t node, tf_route route, tf_scenario_way way, const tf_scenario_state *state)
+static void apply(void *ctx, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
     sim *m = ctx;
     tf_lab_sim_routes_apply(&m->clients[node].routes, route, way, state, cluster_random(m->cluster),
@@ -299,6 +299,7 @@ static void make_client(sim *m, uint32_t node)
     sim_node_config config = {.name = m->s->nodes[node].name,
                               .routes = p->routes,
                               .standby = p->routes == TF_ROUTES_BOTH ? m->s->nodes[node].standby : 0,
+                              .keepalive = m->s->nodes[node].keepalive,
                               .user = c};
     c->node = cluster_client(m->cluster, &config);
     tf_lab_sim_routes_init(&c->routes, cluster_join(m->cluster, c->node, m->relay));
@@ -335,8 +336,11 @@ static void run(sim *m)
     tf_time now = cluster_now(m->cluster);
     m->set_up_until = now + TF_LAB_SETUP;
     m->drains_until = TF_NEVER;
-    for (size_t i = 0; i < cluster_node_count(m->cluster); i++) {
-        cluster_start(m->cluster, cluster_node(m->cluster, i));
+    cluster_start(m->cluster, m->relay);
+    for (uint32_t i = 0; i < m->s->node_count; i++) {
+        if (!m->s->nodes[i].is_cold) {
+            cluster_start(m->cluster, node_of(m, i));
+        }
     }
     cluster_call_at(m->cluster, now);
     while (!cluster_run(m->cluster, cluster_now(m->cluster) + TF_SECOND)) {

@@ -3,14 +3,14 @@
 
 static void apply_client(tf_lab_timeline *t, uint32_t node, tf_time now)
 {
-    for (int route = 0; route < TF_ROUTE_COUNT; route++) {
+    for (unsigned route = 0; route < tf_scenario_route_count(&t->s->nodes[node]); route++) {
         for (int way = 0; way < TF_WAY_COUNT; way++) {
             tf_scenario_state state;
             tf_scenario_state *before = &t->states[node][route][way];
-            tf_scenario_state_at(t->s, node, (tf_route)route, (tf_scenario_way)way, now, &state);
+            tf_scenario_state_at(t->s, node, route, (tf_scenario_way)way, now, &state);
             if (!t->applied || memcmp(&state, before, sizeof(state)) != 0) {
                 *before = state;
-                t->apply(t->ctx, node, (tf_route)route, (tf_scenario_way)way, &state);
+                t->apply(t->ctx, node, route, (tf_scenario_way)way, &state);
             }
         }
     }
@@ -35,8 +35,14 @@ void tf_lab_timeline_begin(tf_lab_timeline *t)
 tf_time tf_lab_timeline_play(tf_lab_timeline *t, tf_time now)
 {
     const tf_scenario *s = t->s;
-    if (t->changed == TF_NEVER || tf_scenario_next_change(s, t->changed) <= now) {
+    bool is_first = t->changed == TF_NEVER;
+    if (is_first || tf_scenario_next_change(s, t->changed) <= now) {
         apply_all(t, now);
+    }
+    for (uint32_t i = 0; is_first && i < s->node_count; i++) {
+        if (s->nodes[i].is_cold) {
+            t->act(t->ctx, &(tf_scenario_act){.kind = TF_ACT_START, .node = i});
+        }
     }
     while (t->next_act < s->act_count && s->acts[t->next_act].at <= now) {
         t->act(t->ctx, &s->acts[t->next_act++]);

@@ -78,6 +78,9 @@ typedef struct tf_path {
     tf_path_way ways[TF_PATH_WAYS];
     tf_path_nat nat;        /* at TF_PATH_NAT_END */
     int ends[TF_PATH_WAYS]; /* TUN devices, not blocking; way i comes out of end i and goes to the other */
+    /* Optional. Sees each packet before its way does, and may change both. False: drop the packet. */
+    bool (*filter)(void *ctx, size_t end, uint8_t *packet, size_t len);
+    void *ctx;
 } tf_path;
 
 /* CLOCK_MONOTONIC. */

@@ -28,7 +28,9 @@ void tf_path_read(tf_path *path, size_t end)
         if (end == TF_PATH_NAT_END) {
             tf_path_nat_map(&path->nat, bytes, (size_t)len);
         }
-        tf_path_way_admit(&path->ways[end], now, tf_slice_of(bytes, (size_t)len));
+        if (path->filter == NULL || path->filter(path->ctx, end, bytes, (size_t)len)) {
+            tf_path_way_admit(&path->ways[end], now, tf_slice_of(bytes, (size_t)len));
+        }
     }
 }
 

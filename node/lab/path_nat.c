@@ -5,6 +5,7 @@
 #define IP4_HEADER 20u
 #define IP4_FRAGMENT 6u
 #define IP4_PROTOCOL 9u
+#define IP4_CHECKSUM 10u
 #define IP4_SOURCE 12u
 #define IP4_TARGET 16u
 #define IP6_HEADER 40u
@@ -16,6 +17,10 @@
 #define UDP_SOURCE 0u
 #define UDP_TARGET 2u
 #define UDP_CHECKSUM 6u
+#define TCP_HEADER 20u
+#define TCP_SOURCE 0u
+#define TCP_TARGET 2u
+#define TCP_CHECKSUM 16u
 
 _Static_assert(TF_PATH_NAT_PORTS % TF_PATH_NAT_FLOWS == 0 && TF_PATH_NAT_PORT_FIRST + TF_PATH_NAT_PORTS <= 32768,
                "a flow's number gives its place and its port, which is no ephemeral one");
@@ -74,17 +79,21 @@ static bool find_udp(const uint8_t *packet, size_t len, udp_places *out)
     return version == 4 ? find_udp4(packet, len, out) : version == 6 && find_udp6(packet, len, out);
 }
 
-/* With the checksum, which need not be reckoned anew (RFC 1624); 0: there is none. */
+/* Updates a checksum for one changed word (RFC 1624). The result is never 0, which UDP reads as no checksum. */
+static void adjust(uint8_t *checksum, uint16_t before, uint16_t after)
+{
+    uint32_t sum = (uint32_t)(0xffffu - get16(checksum)) + (0xffffu - before) + after;
+    sum = (sum & 0xffffu) + (sum >> 16);
+    sum = (sum & 0xffffu) + (sum >> 16);
+    put16(checksum, sum == 0xffffu ? 0xffffu : (uint16_t)(0xffffu - sum));
+}
+
 static void set_port(uint8_t *udp, size_t which, uint16_t port)
 {
-    uint16_t checksum = get16(udp + UDP_CHECKSUM);
-    uint32_t sum = (uint32_t)(0xffffu - checksum) + (0xffffu - get16(udp + which)) + port;
-    put16(udp + which, port);
-    if (checksum != 0) {
-        sum = (sum & 0xffffu) + (sum >> 16);
-        sum = (sum & 0xffffu) + (sum >> 16);
-        put16(udp + UDP_CHECKSUM, sum == 0xffffu ? 0xffffu : (uint16_t)(0xffffu - sum));
+    if (get16(udp + UDP_CHECKSUM) != 0) {
+        adjust(udp + UDP_CHECKSUM, get16(udp + which), port);
     }
+    put16(udp + which, port);
 }
 
 static uint16_t port_of(uint64_t number)
@@ -155,4 +164,42 @@ bool tf_path_nat_unmap(const tf_path_nat *nat, uint8_t *packet, size_t len)
         }
     }
     return false;
+}
+
+/* False: the packet comes from the server that the redirection hides. */
+static bool redirect(const tf_path_gateway *gateway, bool outbound, uint8_t *tcp)
+{
+    uint8_t *port = tcp + (outbound ? TCP_TARGET : TCP_SOURCE);
+    uint16_t from = outbound ? gateway->port : gateway->redirect;
+    uint16_t to = outbound ? gateway->redirect : gateway->port;
+    if (get16(port) != from) {
+        return get16(port) != gateway->port;
+    }
+    adjust(tcp + TCP_CHECKSUM, from, to);
+    put16(port, to);
+    return true;
+}
+
+unsigned tf_path_gateway_pass(const tf_path_gateway *gateway, bool outbound, uint8_t *packet, size_t len)
+{
+    const uint8_t *from = outbound ? gateway->inside : gateway->outside;
+    const uint8_t *to = outbound ? gateway->outside : gateway->inside;
+    size_t address = outbound ? IP4_SOURCE : IP4_TARGET;
+    if (len < IP4_HEADER || packet[0] >> 4 != 4 || memcmp(packet + address, from, sizeof(gateway->inside)) != 0) {
+        return 0;
+    }
+    size_t header = (size_t)4 * (packet[0] & 0x0fu);
+    bool begins = (get16(packet + IP4_FRAGMENT) & 0x1fffu) == 0;
+    bool tcp = begins && packet[IP4_PROTOCOL] == IPPROTO_TCP && len >= header + TCP_HEADER;
+    udp_places at;
+    bool summed = tcp || (find_udp4(packet, len, &at) && get16(packet + header + UDP_CHECKSUM) != 0);
+    for (size_t i = 0; i < sizeof(gateway->inside); i += 2) {
+        adjust(packet + IP4_CHECKSUM, get16(from + i), get16(to + i));
+        if (summed) {
+            adjust(packet + header + (tcp ? TCP_CHECKSUM : UDP_CHECKSUM), get16(from + i), get16(to + i));
+        }
+    }
+    memcpy(packet + address, to, sizeof(gateway->inside));
+    bool hidden = tcp && gateway->redirect != 0 && !redirect(gateway, outbound, packet + header);
+    return hidden ? 0 : packet[IP4_PROTOCOL];
 }

@@ -34,4 +34,15 @@ void tf_path_nat_map(tf_path_nat *nat, uint8_t *packet, size_t len);
 /* A packet to the client. False: it is for a port that is nobody's, and is to be dropped. */
 TF_MUST_CHECK bool tf_path_nat_unmap(const tf_path_nat *nat, uint8_t *packet, size_t len);
 
+/* The gateway of an uplink. It translates the IPv4 address of its one client, and can redirect one TCP port. */
+typedef struct tf_path_gateway {
+    uint8_t inside[4];
+    uint8_t outside[4];
+    uint16_t port;
+    uint16_t redirect; /* TCP to `port` goes to this port instead; 0: no redirection */
+} tf_path_gateway;
+
+/* Translates a packet from the client (outbound) or to it, in place. Returns its IP protocol, or 0 to drop it. */
+unsigned tf_path_gateway_pass(const tf_path_gateway *gateway, bool outbound, uint8_t *packet, size_t len);
+
 #endif

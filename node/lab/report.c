@@ -112,23 +112,31 @@ static const char *late_text(const uint64_t late[TF_LATE_BUCKETS], unsigned perc
     return out;
 }
 
-static void table_routes(const tf_lab_report *report, FILE *out)
+static void table_route(const tf_lab_report *report, uint32_t client, unsigned route, FILE *out)
 {
     char p50[TEXT];
     char p99[TEXT];
-    (void)fprintf(out, "\n%-12s %-9s %9s %9s %9s %9s %7s %7s %11s %11s\n", "client", "route", "copies", "first",
-                  "rescues", "second", "lost", "shed", "lag p50", "p99");
+    tf_lab_sample last;
+    tf_route kind = (tf_route)(route % TF_ROUTE_COUNT);
+    const char *interface = report->s->nodes[client].uplinks[route / TF_ROUTE_COUNT];
+    tf_lab_verdict_uplink(report->verdict, client, route / TF_ROUTE_COUNT, &last);
+    const tf_lab_route *r = &last.routes[kind];
+    (void)fprintf(out,
+                  "%-12s %-9s %9" PRIu64 " %9" PRIu64 " %9" PRIu64 " %9" PRIu64 " %7" PRIu64 " %7" PRIu64 " %11s %11s",
+                  node_name(report, client), tf_route_name(kind), r->sent + r->received, tf_lab_wins(&last, kind),
+                  tf_lab_rescues(&last, kind), r->repeats + r->told_repeats, r->lost, r->shed,
+                  late_text(r->late, 50, p50), late_text(r->late, 99, p99));
+    (void)fprintf(out, "%s%s\n", *interface != '\0' ? CELL_GAP : "", interface);
+}
+
+static void table_routes(const tf_lab_report *report, FILE *out)
+{
+    (void)fprintf(out, "\n%-12s %-9s %9s %9s %9s %9s %7s %7s %11s %11s%s\n", "client", "route", "copies", "first",
+                  "rescues", "second", "lost", "shed", "lag p50", "p99",
+                  tf_scenario_has_uplinks(report->s) ? CELL_GAP "interface" : "");
     for (uint32_t i = 0; i < report->s->node_count; i++) {
-        tf_lab_sample last;
-        tf_lab_verdict_sample_at(report->verdict, i, TF_NEVER, &last);
-        for (int k = 0; k < TF_ROUTE_COUNT && i != report->s->relay; k++) {
-            const tf_lab_route *r = &last.routes[k];
-            (void)fprintf(
-                out,
-                "%-12s %-9s %9" PRIu64 " %9" PRIu64 " %9" PRIu64 " %9" PRIu64 " %7" PRIu64 " %7" PRIu64 " %11s %11s\n",
-                node_name(report, i), tf_route_name((tf_route)k), r->sent + r->received,
-                tf_lab_wins(&last, (tf_route)k), tf_lab_rescues(&last, (tf_route)k), r->repeats + r->told_repeats,
-                r->lost, r->shed, late_text(r->late, 50, p50), late_text(r->late, 99, p99));
+        for (unsigned k = 0; k < tf_scenario_route_count(&report->s->nodes[i]) && i != report->s->relay; k++) {
+            table_route(report, i, k, out);
         }
     }
 }
@@ -289,6 +297,23 @@ static void json_route(const tf_lab_sample *sample, tf_route route, FILE *out)
     (void)fputs("]}", out);
 }
 
+static void json_uplinks(const tf_lab_report *report, uint32_t client, FILE *out)
+{
+    const tf_scenario_node *node = &report->s->nodes[client];
+    (void)fputs(",\"uplinks\":[", out);
+    for (uint32_t i = 0; i < node->uplink_count; i++) {
+        tf_lab_sample last;
+        tf_lab_verdict_uplink(report->verdict, client, i, &last);
+        (void)fputs(i == 0 ? "{\"interface\":" : ",{\"interface\":", out);
+        json_text(node->uplinks[i], out);
+        (void)fprintf(out, ",\"metered\":%s", (node->metered & 1u << i) != 0 ? "true" : "false");
+        json_route(&last, TF_ROUTE_STREAM, out);
+        json_route(&last, TF_ROUTE_DATAGRAM, out);
+        (void)fputc('}', out);
+    }
+    (void)fputc(']', out);
+}
+
 static void json_clients(const tf_lab_report *report, FILE *out)
 {
     bool first = true;
@@ -305,6 +330,7 @@ static void json_clients(const tf_lab_report *report, FILE *out)
         json_number("resumes", last.resumes, out);
         json_route(&last, TF_ROUTE_STREAM, out);
         json_route(&last, TF_ROUTE_DATAGRAM, out);
+        json_uplinks(report, i, out);
         (void)fputc('}', out);
         first = false;
     }

@@ -18,6 +18,7 @@
 #define TEXT 32
 
 static const char *const colours[TF_ROUTE_COUNT] = {"#2b6cb0", "#dd8a1f"};
+static const char *const uplink_colours[TF_SCENARIO_UPLINKS_MAX] = {"#2f855a", "#805ad5", "#d53f8c", "#0bc5ea"};
 
 typedef struct picture {
     const tf_lab_report *report;
@@ -82,7 +83,11 @@ static void shade(const picture *p, uint32_t client, double top, double height)
     for (uint32_t i = 0; i < s->step_count; i++) {
         const tf_scenario_step *step = &s->steps[i];
         bool meets = client == UINT32_MAX || step->client == UINT32_MAX || step->client == client;
-        if (step->is_baseline || !meets || step->from >= p->end ||
+        if (meets && client != UINT32_MAX && step->uplink[0] != '\0') {
+            meets = tf_scenario_uplink_of(&s->nodes[client], step->uplink) < s->nodes[client].uplink_count;
+        }
+        bool heals = step->is_condition && step->value == TF_CONDITION_HEALTHY;
+        if (step->is_baseline || heals || !meets || step->from >= p->end ||
             (client != UINT32_MAX && s->nodes[client].is_direct)) {
             continue;
         }
@@ -111,28 +116,40 @@ static void frame(const picture *p, const char *name, const char *scale)
     label(p, LEFT - 6, p->y + STRIP, "font-size=\"10\" text-anchor=\"end\"", "0");
 }
 
-/* First copies by a route within a bucket. */
-static uint64_t won(const picture *p, uint32_t client, size_t bucket, tf_route route)
+/* First copies within a bucket, by one uplink or, for a client without uplinks, by one route. */
+static uint64_t won(const picture *p, uint32_t client, size_t bucket, uint32_t series)
 {
     tf_lab_sample from;
     tf_lab_sample to;
     tf_lab_verdict_sample_at(p->report->verdict, client, bucket * p->bucket, &from);
     tf_lab_verdict_sample_at(p->report->verdict, client, (bucket + 1) * p->bucket, &to);
-    uint64_t before = tf_lab_wins(&from, route);
-    uint64_t after = tf_lab_wins(&to, route);
+    bool by_uplink = p->report->s->nodes[client].uplink_count > 0;
+    uint64_t before = by_uplink ? from.uplink_wins[series] : tf_lab_wins(&from, (tf_route)series);
+    uint64_t after = by_uplink ? to.uplink_wins[series] : tf_lab_wins(&to, (tf_route)series);
     return after > before ? after - before : 0;
+}
+
+static void legend(const picture *p, double x, double y, const char *colour, const char *name)
+{
+    (void)fprintf(p->out, "<rect x=\"%.1f\" y=\"%.1f\" width=\"10\" height=\"10\" fill=\"%s\"/>\n", x, y - 9, colour);
+    label(p, x + 14, y, "font-size=\"12\"", name);
 }
 
 static void strip_of_client(picture *p, uint32_t client)
 {
-    uint64_t wins[BUCKETS_MAX][TF_ROUTE_COUNT];
+    const tf_scenario_node *node = &p->report->s->nodes[client];
+    uint32_t series = node->uplink_count > 0 ? node->uplink_count : TF_ROUTE_COUNT;
+    uint64_t wins[BUCKETS_MAX][TF_SCENARIO_UPLINKS_MAX];
     uint64_t most = 1;
     char name[128];
     char scale[TEXT];
     for (size_t i = 0; i < p->buckets; i++) {
-        wins[i][0] = won(p, client, i, TF_ROUTE_STREAM);
-        wins[i][1] = won(p, client, i, TF_ROUTE_DATAGRAM);
-        most = wins[i][0] + wins[i][1] > most ? wins[i][0] + wins[i][1] : most;
+        uint64_t sum = 0;
+        for (uint32_t k = 0; k < series; k++) {
+            wins[i][k] = won(p, client, i, k);
+            sum += wins[i][k];
+        }
+        most = sum > most ? sum : most;
     }
     (void)snprintf(name, sizeof(name), "%s: first copies per %.0f ms", p->report->s->nodes[client].name,
                    (double)p->bucket / (double)TF_MS);
@@ -140,11 +157,14 @@ static void strip_of_client(picture *p, uint32_t client)
     shade(p, client, p->y, STRIP);
     for (size_t i = 0; i < p->buckets; i++) {
         double bottom = p->y + STRIP;
-        for (int route = 0; route < TF_ROUTE_COUNT; route++) {
-            double height = STRIP * (double)wins[i][route] / (double)most;
+        for (uint32_t k = 0; k < series; k++) {
+            double height = STRIP * (double)wins[i][k] / (double)most;
             bottom -= height;
-            bar(p, i, bottom, height, colours[route]);
+            bar(p, i, bottom, height, node->uplink_count > 0 ? uplink_colours[k] : colours[k]);
         }
+    }
+    for (uint32_t k = 0; k < node->uplink_count; k++) {
+        legend(p, LEFT + PLOT - 130.0 * (series - k), p->y - 5, uplink_colours[k], node->uplinks[k]);
     }
     frame(p, name, scale);
     p->y += STRIP + GAP;
@@ -182,10 +202,7 @@ static void head(picture *p)
                    tf_lab_routes_name(report->routes));
     label(p, LEFT, p->y + 20, "font-size=\"15\" font-weight=\"bold\"", text);
     for (int route = 0; route < TF_ROUTE_COUNT; route++) {
-        double x = LEFT + PLOT - 150 + 75 * route;
-        (void)fprintf(p->out, "<rect x=\"%.1f\" y=\"%.1f\" width=\"10\" height=\"10\" fill=\"%s\"/>\n", x, p->y + 11,
-                      colours[route]);
-        label(p, x + 14, p->y + 20, "font-size=\"12\"", tf_route_name((tf_route)route));
+        legend(p, LEFT + PLOT - 150 + 75 * route, p->y + 20, colours[route], tf_route_name((tf_route)route));
     }
     size_t row = 0;
     for (size_t i = 0; i < report->results->phase_count; i++) {

@@ -17,6 +17,7 @@ const char *tf_scenario_key_name(tf_scenario_key key)
         [TF_KEY_SESSIONS] = "sessions",
         [TF_KEY_RESUMES] = "resumes",
         [TF_KEY_COPIES] = "copies",
+        [TF_KEY_METERED] = "metered-copies",
         [TF_KEY_LONGEST_GAP] = "longest-gap",
         [TF_KEY_LONGEST_DELAY] = "longest-delay",
     };
@@ -44,12 +45,30 @@ tf_time tf_scenario_due(const tf_scenario *s, uint32_t flow, uint32_t number)
     return s->flows[flow].from + (tf_time)((double)number / s->flows[flow].rate * (double)TF_SECOND);
 }
 
+unsigned tf_scenario_route_count(const tf_scenario_node *client)
+{
+    return (client->uplink_count > 0 ? client->uplink_count : 1) * TF_ROUTE_COUNT;
+}
+
+bool tf_scenario_has_uplinks(const tf_scenario *s)
+{
+    for (uint32_t i = 0; i < s->node_count; i++) {
+        if (s->nodes[i].uplink_count > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* -- what is wrong when -------------------------------------------------------------------------------------------- */
 
-static bool step_meets(const tf_scenario_step *step, uint32_t client, tf_route route, tf_scenario_way way)
+static bool step_meets(const tf_scenario *s, const tf_scenario_step *step, uint32_t client, unsigned route,
+                       tf_scenario_way way)
 {
-    return (step->client == UINT32_MAX || step->client == client) && (step->routes & (1u << route)) != 0 &&
-           (step->ways & (1u << way)) != 0;
+    const char *uplink = s->nodes[client].uplinks[route / TF_ROUTE_COUNT];
+    return (step->client == UINT32_MAX || step->client == client) &&
+           (step->routes & (1u << route % TF_ROUTE_COUNT)) != 0 && (step->ways & (1u << way)) != 0 &&
+           (step->uplink[0] == '\0' || strcmp(step->uplink, uplink) == 0);
 }
 
 static bool step_is_on(const tf_scenario_step *step, tf_time now)
@@ -60,14 +79,16 @@ static bool step_is_on(const tf_scenario_step *step, tf_time now)
 /* A flap begins with the blackhole. One of the baseline flaps from 0 on. */
 static void apply(const tf_scenario_step *step, tf_time now, tf_scenario_state *out)
 {
-    if (step->fault != TF_FAULT_FLAP) {
+    if (step->is_condition) {
+        out->condition = step->value;
+    } else if (step->fault != TF_FAULT_FLAP) {
         out->value[step->fault] = step->value;
     } else if (now != TF_NEVER && (now - step->from) / step->value % 2 == 0) {
         out->value[TF_FAULT_BLACKHOLE] = 1;
     }
 }
 
-void tf_scenario_state_at(const tf_scenario *s, uint32_t client, tf_route route, tf_scenario_way way, tf_time now,
+void tf_scenario_state_at(const tf_scenario *s, uint32_t client, unsigned route, tf_scenario_way way, tf_time now,
                           tf_scenario_state *out)
 {
     memset(out, 0, sizeof(*out));
@@ -77,10 +98,15 @@ void tf_scenario_state_at(const tf_scenario *s, uint32_t client, tf_route route,
     for (int baseline = 1; baseline >= 0; baseline--) { /* so that the timeline counts over the baseline */
         for (uint32_t i = 0; i < s->step_count; i++) {
             const tf_scenario_step *step = &s->steps[i];
-            if (step->is_baseline == (baseline == 1) && step_meets(step, client, route, way) && step_is_on(step, now)) {
+            if (step->is_baseline == (baseline == 1) && step_meets(s, step, client, route, way) &&
+                step_is_on(step, now)) {
                 apply(step, now, out);
             }
         }
+    }
+    bool passes_tcp = out->condition == TF_CONDITION_TCP_ONLY || out->condition == TF_CONDITION_PORTAL;
+    if (out->condition != TF_CONDITION_HEALTHY && !(passes_tcp && route % TF_ROUTE_COUNT == TF_ROUTE_STREAM)) {
+        out->value[TF_FAULT_BLACKHOLE] = 1;
     }
 }
 

@@ -10,6 +10,8 @@
 #include "proto/types.h"
 
 #define TF_SCENARIO_NODES_MAX 17u /* the relay and 16 clients */
+#define TF_SCENARIO_UPLINKS_MAX 4u
+#define TF_SCENARIO_ROUTES_MAX 8u /* of a client; a route's number is uplink * TF_ROUTE_COUNT + its tf_route */
 #define TF_SCENARIO_FLOWS_MAX 16u
 #define TF_SCENARIO_SUBS_MAX 16u
 #define TF_SCENARIO_STEPS_MAX 256u
@@ -17,6 +19,7 @@
 #define TF_SCENARIO_EXPECTS_MAX 32u
 #define TF_SCENARIO_PHASES_MAX (2u * (TF_SCENARIO_STEPS_MAX + TF_SCENARIO_ACTS_MAX) + 1u)
 #define TF_SCENARIO_NAME_MAX 32u /* with the NUL; the next ones too */
+#define TF_SCENARIO_UPLINK_NAME_MAX 16u
 #define TF_SCENARIO_TITLE_MAX 160u
 #define TF_SCENARIO_STEP_TEXT_MAX 64u
 #define TF_SCENARIO_LINE_MAX 512u
@@ -45,6 +48,14 @@ typedef enum tf_scenario_fault {
     TF_FAULT_COUNT
 } tf_scenario_fault;
 
+typedef enum tf_scenario_condition {
+    TF_CONDITION_HEALTHY,
+    TF_CONDITION_DEAD,     /* the uplink drops every packet */
+    TF_CONDITION_ABSENT,   /* its interface does not exist */
+    TF_CONDITION_TCP_ONLY, /* it drops UDP */
+    TF_CONDITION_PORTAL    /* it drops UDP, and a TLS server with another key answers TCP */
+} tf_scenario_condition;
+
 /* Directions of a client's route. */
 typedef enum tf_scenario_way { TF_WAY_OUT, TF_WAY_IN, TF_WAY_COUNT } tf_scenario_way;
 
@@ -54,9 +65,14 @@ typedef struct tf_scenario_node {
     bool is_direct;   /* a client beside the relay: nothing is wrong with its routes */
     tf_routes routes; /* of a client that may carry its messages */
     tf_routes standby;
-    uint32_t max_in_flight; /* of the relay; and the next two. 0: the default */
+    uint32_t max_in_flight; /* of the relay, as is the next. 0: the default */
     tf_time session_timeout;
     tf_time keepalive;
+    char uplinks[TF_SCENARIO_UPLINKS_MAX][TF_SCENARIO_UPLINK_NAME_MAX];
+    uint32_t uplink_count; /* 0: the client has one link for each kind of route */
+    uint32_t metered;      /* bit 1 << uplink */
+    uint32_t copies;       /* 0: the default */
+    bool is_cold;          /* the client starts at time 0 instead of connecting beforehand */
 } tf_scenario_node;
 
 /* Messages that one client sends to one channel; message i is due at from + i / rate. */
@@ -79,6 +95,8 @@ typedef struct tf_scenario_sub {
 typedef struct tf_scenario_step {
     unsigned line;
     bool is_baseline;
+    bool is_condition;                        /* `value` is a tf_scenario_condition, and `fault` is unused */
+    char uplink[TF_SCENARIO_UPLINK_NAME_MAX]; /* "": all */
     tf_time from;
     tf_time to;
     tf_routes routes;
@@ -121,6 +139,7 @@ typedef enum tf_scenario_key {
     TF_KEY_SESSIONS,
     TF_KEY_RESUMES,
     TF_KEY_COPIES,      /* sent and got by clients that are not direct, repeats among them */
+    TF_KEY_METERED,     /* copies on metered uplinks */
     TF_KEY_LONGEST_GAP, /* this and the next: us */
     TF_KEY_LONGEST_DELAY,
     TF_KEY_COUNT
@@ -177,9 +196,15 @@ bool tf_scenario_parse(tf_scenario *out, tf_slice text, tf_scenario_errors *erro
  * set: it is a blackhole now, or not. */
 typedef struct tf_scenario_state {
     uint64_t value[TF_FAULT_COUNT];
+    uint64_t condition; /* tf_scenario_condition of the uplink; if that drops this route, blackhole is set too */
 } tf_scenario_state;
 
-void tf_scenario_state_at(const tf_scenario *s, uint32_t client, tf_route route, tf_scenario_way way, tf_time now,
+/* The index of the client's uplink with this name, or uplink_count. */
+uint32_t tf_scenario_uplink_of(const tf_scenario_node *client, const char *name);
+unsigned tf_scenario_route_count(const tf_scenario_node *client);
+bool tf_scenario_has_uplinks(const tf_scenario *s);
+
+void tf_scenario_state_at(const tf_scenario *s, uint32_t client, unsigned route, tf_scenario_way way, tf_time now,
                           tf_scenario_state *out);
 /* The next time after now at which some state changes; TF_NEVER: none does any more. */
 tf_time tf_scenario_next_change(const tf_scenario *s, tf_time now);

@@ -25,6 +25,7 @@ typedef struct tf_scenario_parser {
     tf_scenario_section section;
     tf_routes routes; /* of a [route] section */
     uint32_t client;
+    char uplink[TF_SCENARIO_UPLINK_NAME_MAX]; /* of an [uplink] section; otherwise "" */
     char text[TF_SCENARIO_LINE_MAX]; /* of the line, cut up */
     char *words[TF_SCENARIO_WORDS_MAX];
     size_t count;
@@ -67,6 +68,13 @@ uint32_t tf_scenario_node_of(const tf_scenario *s, const char *name);
 tf_routes tf_scenario_routes_of(const char *word);
 /* An error unless the line is used up. */
 void tf_scenario_line_end(tf_scenario_parser *p);
+
+/* These two return false, without an error, if the next word is not theirs. */
+bool tf_scenario_take_uplink_option(tf_scenario_parser *p, tf_scenario_node *client);
+bool tf_scenario_take_condition(tf_scenario_parser *p, tf_scenario_step *step);
+/* Copies the name if that client (TF_SCENARIO_ALL: any client) has such an uplink; otherwise reports an error. */
+bool tf_scenario_check_uplink(tf_scenario_parser *p, const char *name, uint32_t client,
+                              char out[TF_SCENARIO_UPLINK_NAME_MAX]);
 
 /* One line of that section. */
 void tf_scenario_parse_node(tf_scenario_parser *p);

@@ -34,12 +34,27 @@ static void parse_relay(tf_scenario_parser *p, tf_scenario_node *node)
     }
 }
 
+static bool take_client_option(tf_scenario_parser *p, tf_scenario_node *node)
+{
+    static const uint64_t keepalives[2] = {TF_SECOND, 3600 * TF_SECOND};
+    if (tf_scenario_take(p, "direct")) {
+        node->is_direct = true;
+    } else if (tf_scenario_take(p, "cold")) {
+        node->is_cold = true;
+    } else if (!tf_scenario_take(p, "keepalive")) {
+        return tf_scenario_take_uplink_option(p, node);
+    } else if (tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, keepalives, &node->keepalive) &&
+               node->keepalive % TF_SECOND != 0) {
+        tf_scenario_error(p, "keepalive: a client needs whole seconds");
+    }
+    return true;
+}
+
 static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
 {
     while (p->at < p->count) {
         tf_routes *set = NULL;
-        if (tf_scenario_take(p, "direct")) {
-            node->is_direct = true;
+        if (take_client_option(p, node)) {
             continue;
         }
         if (tf_scenario_take(p, "routes")) {
@@ -48,8 +63,8 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
             set = &node->standby;
         } else {
             tf_scenario_error(p,
-                              "'%.60s': unknown client option; expected direct, routes stream|datagram|both or standby "
-                              "stream|datagram",
+                              "'%.60s': unknown client option; expected direct, cold, routes stream|datagram|both, "
+                              "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES or copies N",
                               tf_scenario_next(p));
             return;
         }
@@ -58,6 +73,11 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
             tf_scenario_error(p, "%s: expected stream or datagram%s", set == &node->routes ? "routes" : "standby",
                               set == &node->routes ? " or both" : "");
         }
+    }
+    if (node->uplink_count > 0 && (node->is_direct || node->standby != 0)) {
+        tf_scenario_error(p, "'uplinks' cannot be combined with 'direct' or 'standby'");
+    } else if (node->uplink_count == 0 && node->copies != 0) {
+        tf_scenario_error(p, "'copies' needs 'uplinks'");
     }
 }
 
@@ -300,13 +320,15 @@ static void parse_scenario(tf_scenario_parser *p)
     tf_scenario_line_end(p);
 }
 
-/* "[route stream A]", of which the brackets are gone. */
-static void begin_route(tf_scenario_parser *p)
+/* "[route stream A]" or "[uplink wlan0 A]", without the brackets. */
+static void begin_route(tf_scenario_parser *p, bool is_uplink)
 {
-    p->routes = tf_scenario_routes_of(tf_scenario_next(p));
+    const char *name = tf_scenario_next(p);
+    p->routes = is_uplink ? TF_ROUTES_BOTH : tf_scenario_routes_of(name);
+    p->uplink[0] = '\0';
     p->client = TF_SCENARIO_ALL;
     if (p->routes == 0 || p->count > p->at + 1) {
-        tf_scenario_error(p, "expected " ROUTE_SECTIONS);
+        tf_scenario_error(p, "expected %s", is_uplink ? "[uplink NAME] or [uplink NAME CLIENT]" : ROUTE_SECTIONS);
         p->section = TF_SECTION_BAD;
         return;
     }
@@ -316,7 +338,11 @@ static void begin_route(tf_scenario_parser *p)
             tf_scenario_error(p, "'%.60s': expected a client defined earlier in [nodes] without 'direct'",
                               p->words[p->at]);
             p->section = TF_SECTION_BAD;
+            return;
         }
+    }
+    if (is_uplink && !tf_scenario_check_uplink(p, name, p->client, p->uplink)) {
+        p->section = TF_SECTION_BAD;
     }
 }
 
@@ -328,6 +354,7 @@ static void begin_section(tf_scenario_parser *p)
     } sections[] = {
         {"scenario", TF_SECTION_SCENARIO}, {"nodes", TF_SECTION_NODES},       {"traffic", TF_SECTION_TRAFFIC},
         {"route", TF_SECTION_ROUTE},       {"timeline", TF_SECTION_TIMELINE}, {"expect", TF_SECTION_EXPECT},
+        {"uplink", TF_SECTION_ROUTE},
     };
     const char *name = tf_scenario_next(p);
     p->section = TF_SECTION_BAD;
@@ -337,10 +364,12 @@ static void begin_section(tf_scenario_parser *p)
         }
     }
     if (p->section == TF_SECTION_ROUTE) {
-        begin_route(p);
+        begin_route(p, tf_scenario_is_word(name, "uplink"));
     } else if (p->section == TF_SECTION_BAD) {
         tf_scenario_error(
-            p, "[%.60s]: unknown section; expected [scenario], [nodes], [traffic], [route ...], [timeline] or [expect]",
+            p,
+            "[%.60s]: unknown section; expected [scenario], [nodes], [traffic], [route ...], [uplink ...], "
+            "[timeline] or [expect]",
             name);
     } else {
         tf_scenario_line_end(p);

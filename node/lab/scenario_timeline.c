@@ -45,13 +45,17 @@ static void unknown_fault(tf_scenario_parser *p, const char *word)
 {
     tf_scenario_error(p,
                       "'%.40s': unknown fault; expected delay, jitter, loss, burst, repeat, rate, queue, bufferbloat, "
-                      "mtu, blackhole, stall, cut or flap",
+                      "mtu, blackhole, stall, cut or flap; for an uplink also healthy, dead, absent, tcp-only "
+                      "or portal",
                       word);
 }
 
 /* FAULT [VALUE] [in|out], to the end of the line. False: an error was told. */
 static bool parse_fault(tf_scenario_parser *p, tf_scenario_step *step)
 {
+    if (tf_scenario_take_condition(p, step)) {
+        return true;
+    }
     const char *word = tf_scenario_next(p);
     int fault = 0;
     while (fault < TF_FAULT_COUNT && !tf_scenario_is_word(word, rows[fault].name)) {
@@ -110,6 +114,7 @@ void tf_scenario_parse_baseline(tf_scenario_parser *p)
 {
     tf_scenario_step step = {
         .line = p->line, .is_baseline = true, .to = TF_NEVER, .routes = p->routes, .client = p->client};
+    memcpy(step.uplink, p->uplink, sizeof(step.uplink));
     join(p, 0, step.text);
     if (parse_fault(p, &step)) {
         add_step(p, &step);
@@ -182,7 +187,7 @@ static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time spa
     }
 }
 
-/* ROUTE [CLIENT] FAULT ... */
+/* ROUTE [CLIENT] FAULT ..., or uplink NAME [CLIENT] FAULT ... */
 static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
 {
     tf_scenario_step step = {.line = p->line,
@@ -191,12 +196,15 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
                              .routes = tf_scenario_routes_of(tf_scenario_peek(p)),
                              .client = TF_SCENARIO_ALL};
     join(p, p->at, step.text);
-    if (step.routes == 0) {
-        tf_scenario_error(p, "'%.40s': expected stream, datagram, both, kill, term, start, pause or rebind",
+    bool is_uplink = tf_scenario_take(p, "uplink");
+    if (is_uplink) {
+        step.routes = TF_ROUTES_BOTH;
+    } else if (step.routes == 0) {
+        tf_scenario_error(p, "'%.40s': expected stream, datagram, both, uplink, kill, term, start, pause or rebind",
                           tf_scenario_peek(p));
         return;
     }
-    (void)tf_scenario_next(p);
+    const char *name = tf_scenario_next(p);
     uint32_t node = tf_scenario_node_of(p->s, tf_scenario_peek(p));
     if (node != UINT32_MAX) {
         if (node == p->s->relay || p->s->nodes[node].is_direct) {
@@ -206,7 +214,7 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
         (void)tf_scenario_next(p);
         step.client = node;
     }
-    if (parse_fault(p, &step)) {
+    if ((!is_uplink || tf_scenario_check_uplink(p, name, step.client, step.uplink)) && parse_fault(p, &step)) {
         add_step(p, &step);
     }
 }

@@ -22,6 +22,7 @@ typedef struct pair_data {
 typedef struct client_data {
     tf_lab_sample *samples;
     size_t count;
+    tf_lab_route routes[TF_SCENARIO_ROUTES_MAX];
 } client_data;
 
 struct tf_lab_verdict {
@@ -196,18 +197,43 @@ void tf_lab_verdict_sample_at(const tf_lab_verdict *v, uint32_t client, tf_time 
     }
 }
 
+void tf_lab_verdict_routes(tf_lab_verdict *v, uint32_t client, const tf_lab_route routes[TF_SCENARIO_ROUTES_MAX])
+{
+    memcpy(v->clients[client].routes, routes, sizeof(v->clients[client].routes));
+}
+
+void tf_lab_verdict_uplink(const tf_lab_verdict *v, uint32_t client, uint32_t uplink, tf_lab_sample *out)
+{
+    tf_lab_verdict_sample_at(v, client, TF_NEVER, out);
+    if (out->has_uplinks) {
+        memcpy(out->routes, &v->clients[client].routes[(size_t)uplink * TF_ROUTE_COUNT], sizeof(out->routes));
+    }
+}
+
+static uint64_t metered_copies(const tf_lab_verdict *v, uint32_t client)
+{
+    uint64_t copies = 0;
+    for (unsigned i = 0; i < TF_SCENARIO_ROUTES_MAX; i++) {
+        if ((v->s->nodes[client].metered & 1u << i / TF_ROUTE_COUNT) != 0) {
+            copies += v->clients[client].routes[i].sent + v->clients[client].routes[i].received;
+        }
+    }
+    return copies;
+}
+
 uint64_t tf_lab_wins(const tf_lab_sample *sample, tf_route route)
 {
     return sample->routes[route].first + sample->routes[route].told_first;
 }
 
 /* What the relay got is told as first and second copies: first ones by a route that no second one by the other
- * followed. */
+ * followed. With more than two routes these sums cannot be paired, so only the client's own count is used. */
 uint64_t tf_lab_rescues(const tf_lab_sample *sample, tf_route route)
 {
     const tf_lab_route *r = &sample->routes[route];
     const tf_lab_route *other = &sample->routes[1 - (int)route];
-    return r->only + (r->told_first > other->told_repeats ? r->told_first - other->told_repeats : 0);
+    return r->only +
+           (!sample->has_uplinks && r->told_first > other->told_repeats ? r->told_first - other->told_repeats : 0);
 }
 
 static uint64_t grown(uint64_t from, uint64_t to)
@@ -401,6 +427,7 @@ const tf_lab_results *tf_lab_verdict_end(tf_lab_verdict *v, tf_time end)
             r->totals[TF_KEY_RESCUES] += tf_lab_rescues(&last, (tf_route)route);
             r->totals[TF_KEY_COPIES] += last.routes[route].sent + last.routes[route].received;
         }
+        r->totals[TF_KEY_METERED] += metered_copies(v, client);
         r->totals[TF_KEY_SESSIONS] += last.sessions;
         r->totals[TF_KEY_RESUMES] += last.resumes;
     }

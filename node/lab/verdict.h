@@ -28,9 +28,11 @@ typedef struct tf_lab_route {
 
 typedef struct tf_lab_sample {
     tf_time at;
-    tf_lab_route routes[TF_ROUTE_COUNT];
+    tf_lab_route routes[TF_ROUTE_COUNT]; /* summed over the uplinks */
+    uint64_t uplink_wins[TF_SCENARIO_UPLINKS_MAX];
     uint64_t sessions;
     uint64_t resumes;
+    bool has_uplinks;
 } tf_lab_sample;
 
 /* One flow as one subscription got it. */
@@ -89,6 +91,8 @@ void tf_lab_verdict_delivered(tf_lab_verdict *v, uint32_t sub, uint32_t flow, ui
 /* What a client's routes have counted by now, in the order of time. What there is no room for takes the place of the
  * one before. */
 void tf_lab_verdict_sample(tf_lab_verdict *v, uint32_t client, const tf_lab_sample *sample);
+/* The final counts of each route of a client. */
+void tf_lab_verdict_routes(tf_lab_verdict *v, uint32_t client, const tf_lab_route routes[TF_SCENARIO_ROUTES_MAX]);
 /* Everything a subscription is to get has come. */
 bool tf_lab_verdict_is_complete(const tf_lab_verdict *v, uint32_t sub);
 
@@ -97,6 +101,8 @@ const tf_lab_results *tf_lab_verdict_end(tf_lab_verdict *v, tf_time end);
 
 /* What a client's routes had counted at that time; all 0 before the first sample. */
 void tf_lab_verdict_sample_at(const tf_lab_verdict *v, uint32_t client, tf_time at, tf_lab_sample *out);
+/* The last sample, limited to the two routes of one uplink. A client without uplinks has only uplink 0. */
+void tf_lab_verdict_uplink(const tf_lab_verdict *v, uint32_t client, uint32_t uplink, tf_lab_sample *out);
 /* First copies by a route, both directions; and of these what would have been lost without it. */
 uint64_t tf_lab_wins(const tf_lab_sample *sample, tf_route route);
 uint64_t tf_lab_rescues(const tf_lab_sample *sample, tf_route route);

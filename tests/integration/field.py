@@ -9,6 +9,7 @@ conntrack. Everything is named after this process and removed at the end; what a
 
 Ends: `a` has the addresses 10.80.0.1 and 10.81.0.1, `b` 10.80.0.2 and 10.81.0.2; path N is 10.8N.0.0/24.
 """
+import itertools
 import os
 import re
 import shutil
@@ -16,6 +17,7 @@ import subprocess
 
 PATH = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
 PREFIX = "tf-field-"
+SERVERS = "10.99.0.0/24"
 NAT_PORTS = 1000  # from which the NAT chooses; the next rebinding uses the next so many
 
 
@@ -55,7 +57,7 @@ def check(nat=False):
         raise Unavailable("network namespaces need root")
     if not os.path.exists("/dev/net/tun"):
         raise Unavailable("there is no /dev/net/tun")
-    name = f"{PREFIX}{os.getpid()}-probe"
+    name = f"{PREFIX}{os.getpid()}-probe{next(Lab.serials)}"
     try:
         run("ip", "netns", "add", name)
         run("ip", "netns", "del", name)
@@ -105,11 +107,13 @@ class Lab:
     """Namespaces and paths, from the constructor to close() or the end of the `with` block. delay: milliseconds, one
     way. nat: path 1 of namespace a leads through a third namespace, n, which masquerades UDP. seed: of all faults.
     prefix: of every command, for instance chrt."""
+    serials = itertools.count()
 
     def __init__(self, delay=10.0, paths=2, nat=False, seed=1, prefix=()):
         check(nat)
         sweep()
         self.prefix = list(prefix)
+        self.serial = next(self.serials)
         self.names = {}
         self.paths = []
         self.nat_base = 40000
@@ -132,7 +136,7 @@ class Lab:
         self.close()
 
     def add_namespace(self, end):
-        name = f"{PREFIX}{os.getpid()}-{end}"
+        name = f"{PREFIX}{os.getpid()}-{end}_{self.serial}"
         run("ip", "netns", "add", name)
         self.names[end] = name
         run("ip", "-n", name, "link", "set", "lo", "up")
@@ -149,8 +153,8 @@ class Lab:
     def ip(self, end, *arguments):
         return run("ip", "-n", self.names[end], *arguments)
 
-    def add_path(self, number, seed, left):
-        ends = [(left, f"pa{number}"), ("b", f"pb{number}")]
+    def add_path(self, number, seed, left, right="b"):
+        ends = [(left, f"pa{number}"), (right, f"pb{number}")]
         self.paths.append(Path([f"{self.names[end]}:{device}" for end, device in ends], seed, self.prefix))
         for (end, device), mine, other in zip(ends, (1, 2), (2, 1)):
             net = f"10.8{number}.0"
@@ -192,3 +196,29 @@ class Lab:
         for name in self.names.values():
             subprocess.run(["ip", "netns", "del", name], check=False, env={**os.environ, "PATH": PATH})
         self.names = {}
+
+
+class Uplinks(Lab):
+    """Namespace a has the uplinks pa0, pa1 and so on, with default routes in that order. Each leads through its path and
+    a NAT of its own to the interface pb0, pb1 and so on of namespace b, which has every address in `servers`."""
+
+    def __init__(self, servers, **options):
+        check(nat=True)
+        super().__init__(**options)
+        for address in servers:
+            self.ip("b", "addr", "add", address, "dev", "lo")
+
+    def add_path(self, number, seed, left, right="b"):
+        nat, outside = f"n{number}", f"10.9{number}.0"
+        self.add_namespace(nat)
+        super().add_path(number, seed, left, nat)
+        self.ip(nat, "link", "add", "wan", "type", "veth", "peer", "name", f"pb{number}", "netns", self.names[right])
+        for end, device, host in ((nat, "wan", 1), (right, f"pb{number}", 2)):
+            self.ip(end, "addr", "add", f"{outside}.{host}/24", "dev", device)
+            self.ip(end, "link", "set", device, "up")
+        self.ip(left, "route", "add", "default", "dev", f"pa{number}", "metric", str(number + 1))
+        self.ip(nat, "route", "add", "default", "dev", f"pb{number}")
+        self.ip(nat, "route", "add", SERVERS, "via", f"{outside}.2")
+        self.sysctl(nat, "net.ipv4.ip_forward=1")
+        self.nft(nat, "add table ip nat; add chain ip nat post { type nat hook postrouting priority 100; }\n"
+                      "add rule ip nat post oifname wan masquerade random")

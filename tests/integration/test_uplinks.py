@@ -1,4 +1,4 @@
-"""A client with the uplinks pa0 (the default route), pa1 and pa2, which all reach one relay address. Needs root."""
+"""A client with the uplinks pa0 (the default route), pa1 and pa2, each behind its own NAT. Needs root."""
 import functools
 import json
 import os
@@ -21,10 +21,6 @@ class Site:
 
     def __init__(self, world, lab):
         self.world, self.lab, self.paths = world, lab, lab.paths
-        for address in (RELAY, DNS, SECOND_DNS):
-            lab.ip("b", "addr", "add", address, "dev", "lo")
-        for number in range(len(self.paths)):
-            lab.ip("a", "route", "add", "default", "dev", f"pa{number}", "metric", str(number + 1))
         world.write("resolv.conf", f"nameserver {DNS}\nnameserver {SECOND_DNS}\n")
         self.relay = self.start_relay()
 
@@ -91,7 +87,7 @@ def on_site(test, paths=2):
     @functools.wraps(test)
     def run(world):
         try:
-            with field.Lab(delay=5, paths=paths) as lab:
+            with field.Uplinks((RELAY, DNS, SECOND_DNS), delay=5, paths=paths) as lab:
                 test(Site(world, lab))
         except field.Unavailable as reason:
             raise lib.Skip(str(reason)) from reason

@@ -1,0 +1,15 @@
+/* A captive portal: a TLS server with its own key, which does not speak the twofold protocol. */
+#ifndef TF_NODE_LAB_PORTAL_H
+#define TF_NODE_LAB_PORTAL_H
+
+#include "node/lab/lab.h"
+
+#define TF_LAB_PORTAL_PORT 443u
+
+typedef struct tf_lab_portal tf_lab_portal;
+
+/* Listens in the current network namespace. NULL on failure. */
+tf_lab_portal *tf_lab_portal_new(struct event_base *base);
+void tf_lab_portal_free(tf_lab_portal *portal);
+
+#endif

@@ -1,0 +1,117 @@
+/* Parses a client's uplinks and the conditions that they can be in. */
+#include "node/lab/scenario_internal.h"
+
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
+
+uint32_t tf_scenario_uplink_of(const tf_scenario_node *client, const char *name)
+{
+    uint32_t i = 0;
+    while (i < client->uplink_count && !tf_scenario_is_word(client->uplinks[i], name)) {
+        i++;
+    }
+    return i;
+}
+
+static bool is_reserved(const char *name)
+{
+    static const char *const names[] = {"lo", "all", "default", "auto"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (tf_scenario_is_word(name, names[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Takes one name from a comma-separated list. *list becomes NULL after the last one. */
+static bool take_name(tf_scenario_parser *p, const char **list, char out[TF_SCENARIO_UPLINK_NAME_MAX])
+{
+    size_t len = strcspn(*list, ",");
+    if (len == 0 || len >= TF_SCENARIO_UPLINK_NAME_MAX || strspn(*list, NAME_CHARACTERS) != len) {
+        tf_scenario_error(p, "'%.40s': expected interface names of 1 to %u letters, digits and -_, as in wlan0,wwan0",
+                          *list, TF_SCENARIO_UPLINK_NAME_MAX - 1);
+        return false;
+    }
+    memset(out, 0, TF_SCENARIO_UPLINK_NAME_MAX);
+    memcpy(out, *list, len);
+    *list = (*list)[len] == ',' ? *list + len + 1 : NULL;
+    return true;
+}
+
+static void parse_uplinks(tf_scenario_parser *p, tf_scenario_node *client)
+{
+    char name[TF_SCENARIO_UPLINK_NAME_MAX];
+    for (const char *list = tf_scenario_next(p); list != NULL && take_name(p, &list, name);) {
+        if (is_reserved(name) || tf_scenario_uplink_of(client, name) < client->uplink_count) {
+            tf_scenario_error(p, "'%s': %s uplink name", name, is_reserved(name) ? "reserved" : "duplicate");
+        } else if (client->uplink_count == TF_SCENARIO_UPLINKS_MAX) {
+            tf_scenario_error(p, "too many uplinks: the maximum is %u", TF_SCENARIO_UPLINKS_MAX);
+            return;
+        } else {
+            memcpy(client->uplinks[client->uplink_count++], name, sizeof(name));
+        }
+    }
+}
+
+static void parse_metered(tf_scenario_parser *p, tf_scenario_node *client)
+{
+    char name[TF_SCENARIO_UPLINK_NAME_MAX];
+    for (const char *list = tf_scenario_next(p); list != NULL && take_name(p, &list, name);) {
+        uint32_t uplink = tf_scenario_uplink_of(client, name);
+        if (uplink == client->uplink_count) {
+            tf_scenario_error(p, "metered %s: not listed earlier on this line after 'uplinks'", name);
+        }
+        client->metered |= 1u << uplink;
+    }
+}
+
+bool tf_scenario_take_uplink_option(tf_scenario_parser *p, tf_scenario_node *client)
+{
+    static const uint64_t range[2] = {1, TF_SCENARIO_ROUTES_MAX};
+    uint64_t copies = TF_SCENARIO_ROUTES_MAX;
+    if (tf_scenario_take(p, "uplinks")) {
+        parse_uplinks(p, client);
+    } else if (tf_scenario_take(p, "metered")) {
+        parse_metered(p, client);
+    } else if (!tf_scenario_take(p, "copies")) {
+        return false;
+    } else if (tf_scenario_take(p, "all") || tf_scenario_take_number(p, "copies", TF_UNIT_COUNT, range, &copies)) {
+        client->copies = (uint32_t)copies;
+    }
+    return true;
+}
+
+bool tf_scenario_check_uplink(tf_scenario_parser *p, const char *name, uint32_t client,
+                              char out[TF_SCENARIO_UPLINK_NAME_MAX])
+{
+    for (uint32_t i = 0; i < p->s->node_count; i++) {
+        const tf_scenario_node *node = &p->s->nodes[i];
+        uint32_t uplink = tf_scenario_uplink_of(node, name);
+        if ((client == TF_SCENARIO_ALL || client == i) && uplink < node->uplink_count) {
+            memcpy(out, node->uplinks[uplink], TF_SCENARIO_UPLINK_NAME_MAX);
+            return true;
+        }
+    }
+    tf_scenario_error(p, "'%.40s': not an uplink of %s defined earlier in [nodes]", name,
+                      client == TF_SCENARIO_ALL ? "any client" : p->s->nodes[client].name);
+    return false;
+}
+
+bool tf_scenario_take_condition(tf_scenario_parser *p, tf_scenario_step *step)
+{
+    static const char *const names[] = {[TF_CONDITION_HEALTHY] = "healthy",
+                                        [TF_CONDITION_DEAD] = "dead",
+                                        [TF_CONDITION_ABSENT] = "absent",
+                                        [TF_CONDITION_TCP_ONLY] = "tcp-only",
+                                        [TF_CONDITION_PORTAL] = "portal"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]) && step->uplink[0] != '\0'; i++) {
+        if (tf_scenario_take(p, names[i])) {
+            step->is_condition = true;
+            step->value = i;
+            step->ways = (1u << TF_WAY_OUT) | (1u << TF_WAY_IN);
+            tf_scenario_line_end(p);
+            return true;
+        }
+    }
+    return false;
+}

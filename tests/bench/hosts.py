@@ -1,0 +1,53 @@
+"""Servers and clients of one benchmark case, in the network namespaces of tests/integration/field.py."""
+import os
+import subprocess
+import sys
+import tempfile
+
+import bench
+
+sys.path.insert(0, os.path.join(bench.ROOT, "tests", "integration"))
+import field  # noqa: E402
+
+SERVER = "10.99.0.1"
+
+
+class Hosts:
+    """The server runs in namespace b. Closing `stack` kills the processes and removes their folder."""
+
+    def __init__(self, stack, lab, port):
+        self.stack, self.lab, self.port = stack, lab, port
+        self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tf-bench-"))
+        self.processes = []
+
+    def spawn(self, end, command, output):
+        with open(os.path.join(self.folder, output), "wb") as file:
+            process = subprocess.Popen(self.lab.command(end, command), cwd=self.folder, stdin=subprocess.PIPE,
+                                       bufsize=0, stdout=file, stderr=subprocess.DEVNULL)
+        self.stack.enter_context(process)
+        self.stack.callback(process.kill)
+        self.processes.append(process)
+        return process
+
+    def read(self, output):
+        with open(os.path.join(self.folder, output), encoding="utf-8") as file:
+            return file.read()
+
+    def start_mosquitto(self):
+        """Returns the commands of a publisher and a subscriber, at QoS 1 over TLS."""
+        field.run("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=bench", "-addext",
+                  f"subjectAltName=IP:{SERVER}", "-keyout", f"{self.folder}/key", "-out", f"{self.folder}/cert")
+        with open(os.path.join(self.folder, "conf"), "w", encoding="ascii") as file:
+            file.write(f"listener {self.port} {SERVER}\ncertfile cert\nkeyfile key\ntls_version tlsv1.3\n"
+                       "allow_anonymous true\nuser root\nlog_dest file server\n")
+        server = self.spawn("b", [field.tool("mosquitto"), "-c", "conf"], "server")
+        bench.wait_until(lambda: "running" in self.read("server"), server, "mosquitto")
+        common = ["-h", SERVER, "-p", str(self.port), "--cafile", "cert", "-q", "1", "-t", "c"]
+        return [field.tool("mosquitto_pub"), *common, "-l"], [field.tool("mosquitto_sub"), *common]
+
+    def start_relay(self, twofold):
+        """Returns its URI."""
+        server = self.spawn("b", [twofold, "relay", "--listen", f"{SERVER}:{self.port}", "--data", "data", "--accept",
+                                  "any", "--print-uri"], "server")
+        bench.wait_until(lambda: "\n" in self.read("server"), server, "the relay")
+        return self.read("server").strip()
