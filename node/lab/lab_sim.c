@@ -54,15 +54,16 @@ static sim_node *node_of(const sim *m, uint32_t node)
 static void apply(void *ctx, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
     sim *m = ctx;
-    tf_lab_sim_routes_apply(&m->clients[node].routes, route, way, state, cluster_random(m->cluster),
-                            cluster_now(m->cluster));
+    tf_lab_sim_routes_apply(&m->clients[node].uplinks[route / TF_ROUTE_COUNT], (tf_route)(route % TF_ROUTE_COUNT), way,
+                            state, cluster_random(m->cluster), cluster_now(m->cluster));
 }
 
 static void rebind(sim *m, uint32_t node)
 {
     for (uint32_t i = 0; i < m->s->node_count; i++) {
-        if ((node == UINT32_MAX || node == i) && i != m->s->relay && !m->s->nodes[i].is_direct) {
-            bearer_rebind(m->clients[i].routes.bearer);
+        bool meant = (node == UINT32_MAX || node == i) && !m->s->nodes[i].is_direct;
+        for (unsigned k = 0; meant && k < m->clients[i].uplink_count; k++) {
+            bearer_rebind(m->clients[i].uplinks[k].bearer);
         }
     }
 }
@@ -70,8 +71,8 @@ static void rebind(sim *m, uint32_t node)
 static void accept_all(sim *m, bool on)
 {
     for (uint32_t i = 0; i < m->s->node_count; i++) {
-        if (i != m->s->relay) {
-            tf_lab_sim_routes_close(&m->clients[i].routes, !on);
+        for (unsigned k = 0; k < m->clients[i].uplink_count; k++) {
+            tf_lab_sim_routes_close(&m->clients[i].uplinks[k], !on);
         }
     }
 }
@@ -291,6 +292,19 @@ static sim_node *make_relay(sim *m)
     return cluster_relay(m->cluster, &config);
 }
 
+static void make_uplinks(tf_lab_sim_client *c, const tf_scenario_node *client, bearer *b)
+{
+    bearer_set_uplinks(
+        b, &(bearer_uplinks){.count = client->uplink_count, .metered = client->metered, .copies = client->copies});
+    c->uplink_count = tf_scenario_route_count(client) / TF_ROUTE_COUNT;
+    for (unsigned i = 0; i < c->uplink_count; i++) {
+        tf_lab_sim_routes_init(&c->uplinks[i], bearer_uplink(b, i));
+        if (client->uplink_count > 0) {
+            net_share_line(bearer_net(c->uplinks[i].bearer));
+        }
+    }
+}
+
 static void make_client(sim *m, uint32_t node)
 {
     tf_lab_sim_client *c = &m->clients[node];
@@ -302,7 +316,7 @@ static void make_client(sim *m, uint32_t node)
                               .keepalive = m->s->nodes[node].keepalive,
                               .user = c};
     c->node = cluster_client(m->cluster, &config);
-    tf_lab_sim_routes_init(&c->routes, cluster_join(m->cluster, c->node, m->relay));
+    make_uplinks(c, &m->s->nodes[node], cluster_join(m->cluster, c->node, m->relay));
     if (p->routes == 0) {
         tf_lab_player_fail(p, "cannot start", tf_slice_str("no route is enabled"));
     }

@@ -8,7 +8,7 @@
 
 /* -- routes -------------------------------------------------------------------------------------------------------- */
 
-/* What a client's routes are like. */
+/* The two routes of one uplink. */
 typedef struct tf_lab_sim_routes {
     bearer *bearer;
     tf_scenario_state states[TF_ROUTE_COUNT][TF_WAY_COUNT];
@@ -27,7 +27,8 @@ void tf_lab_sim_routes_close(tf_lab_sim_routes *r, bool closed);
 typedef struct tf_lab_sim_client {
     tf_lab_player player;
     sim_node *node;
-    tf_lab_sim_routes routes;
+    tf_lab_sim_routes uplinks[TF_SCENARIO_UPLINKS_MAX];
+    unsigned uplink_count;               /* 1 if the scenario names none; 0 for the relay */
     size_t flows[TF_SCENARIO_FLOWS_MAX]; /* channels */
     size_t subs[TF_SCENARIO_SUBS_MAX];
 } tf_lab_sim_client;

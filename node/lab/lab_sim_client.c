@@ -14,7 +14,7 @@ static tf_err send_on(void *ctx, uint32_t flow, const tf_remote_send_args *send)
                     .was_sent = send->was_sent,
                     .sent_ago = send->sent_ago,
                     .cookie = send->cookie};
-    return tf_client_send(client_of(c), net_now(bearer_net(c->routes.bearer)), c->flows[flow], &what);
+    return tf_client_send(client_of(c), net_now(bearer_net(c->uplinks[0].bearer)), c->flows[flow], &what);
 }
 
 /* -- the beginning ------------------------------------------------------------------------------------------------- */
@@ -104,32 +104,33 @@ void tf_lab_sim_client_hear(tf_lab_sim_client *c, tf_time now)
 
 /* -- what it tells ------------------------------------------------------------------------------------------------- */
 
-static void count(const tf_lab_sim_client *c, tf_link_stats *link, tf_lab_counts *out)
+static void count(const tf_lab_sim_client *c, tf_link_stats legs[TF_SCENARIO_UPLINKS_MAX], tf_lab_counts *out)
 {
     tf_client_stats client;
-    tf_conn *conn = bearer_conn(c->routes.bearer, 0);
     tf_client_get_stats(client_of(c), &client);
-    *link = (tf_link_stats){.resumes = 0};
-    if (conn != NULL) {
-        tf_link_get_stats(tf_conn_link(conn), link);
-    }
-    *out = (tf_lab_counts){.sessions = client.sessions, .resumes = link->resumes, .connected = conn != NULL};
-    for (int i = 0; i < TF_ROUTE_COUNT; i++) {
-        out->routes[i] = &link->routes[i];
+    *out = (tf_lab_counts){.sessions = client.sessions, .connected = bearer_conn(c->uplinks[0].bearer, 0) != NULL};
+    for (size_t i = 0; i < c->uplink_count; i++) {
+        const tf_link *link = bearer_link(c->uplinks[i].bearer, 0);
+        if (link != NULL) {
+            tf_link_get_stats(link, &legs[i]);
+            out->resumes = legs[i].resumes;
+            out->routes[i * TF_ROUTE_COUNT + TF_ROUTE_STREAM] = &legs[i].routes[TF_ROUTE_STREAM];
+            out->routes[i * TF_ROUTE_COUNT + TF_ROUTE_DATAGRAM] = &legs[i].routes[TF_ROUTE_DATAGRAM];
+        }
     }
 }
 
 void tf_lab_sim_client_sample(tf_lab_sim_client *c, tf_time start, tf_time now)
 {
-    tf_link_stats link;
+    tf_link_stats legs[TF_SCENARIO_UPLINKS_MAX];
     tf_lab_counts counts;
-    count(c, &link, &counts);
+    count(c, legs, &counts);
     tf_lab_player_sample(&c->player, &counts, start, now);
 }
 
 void tf_lab_sim_client_session(tf_lab_sim_client *c, bearer_event_type type, tf_time now)
 {
-    tf_link_stats link;
+    tf_link_stats legs[TF_SCENARIO_UPLINKS_MAX];
     tf_lab_counts counts;
     switch (type) {
     case BEARER_OPENED:
@@ -138,7 +139,7 @@ void tf_lab_sim_client_session(tf_lab_sim_client *c, bearer_event_type type, tf_
     case BEARER_RESUMED:
         return;
     case BEARER_LOST:
-        count(c, &link, &counts);
+        count(c, legs, &counts);
         tf_lab_player_keep(&c->player, &counts);
         return;
     }
@@ -148,13 +149,13 @@ void tf_lab_sim_client_session(tf_lab_sim_client *c, bearer_event_type type, tf_
 
 tf_time tf_lab_sim_client_go_on(tf_lab_sim_client *c, tf_time start, tf_time now)
 {
-    tf_link_stats link;
+    tf_link_stats legs[TF_SCENARIO_UPLINKS_MAX];
     tf_lab_counts counts;
     if (c->node->state != NODE_UP || c->player.failed) {
         return TF_NEVER;
     }
     if (!atomic_load(&c->player.own->ready)) {
-        count(c, &link, &counts);
+        count(c, legs, &counts);
         tf_lab_player_look(&c->player, &counts, now);
     }
     if (now >= c->player.sample_at) {

@@ -108,6 +108,8 @@ void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_w
         return;
     }
     set_pipe(n, end_of(way), state->value, now);
+    bearer_set_portal(r->bearer, state->condition == TF_CONDITION_PORTAL);
+    bearer_set_absent(r->bearer, state->condition == TF_CONDITION_ABSENT);
     if (is_cut(r) && !was_cut) {
         cut(r->bearer, random);
     }

@@ -41,6 +41,7 @@ tf_library(tf_sim_nodes
         bearer_dial.c
         bearer_older.c
         bearer_stream.c
+        bearer_uplinks.c
         cluster.c
         cluster_node.c
     LINK

@@ -29,14 +29,14 @@ tf_time bearer_delay(bearer *b, unsigned from)
 
 void bearer_touch(bearer *b, unsigned end)
 {
-    if (b->ends[end].conn != NULL) {
-        tf_hub_touch(tf_hub_rpc(b->ends[end].side->hub), b->ends[end].conn);
+    if (b->ends[end].session->conn != NULL) {
+        tf_hub_touch(tf_hub_rpc(b->ends[end].side->hub), b->ends[end].session->conn);
     }
 }
 
 void bearer_fault(bearer *b, unsigned end, const char *what)
 {
-    b->handlers.fault(b->handlers.ctx, b, end, what);
+    b->all->handlers.fault(b->all->handlers.ctx, b->all->first, end, what);
 }
 
 void bearer_append(bearer_bytes *to, tf_slice bytes)
@@ -55,8 +55,8 @@ void bearer_append(bearer_bytes *to, tf_slice bytes)
 static void tell(bearer *b, unsigned end, bearer_event_type type, const char *why)
 {
     net_mix(b->net, (uint64_t)type * NET_ENDS + end);
-    if (b->handlers.event != NULL) {
-        b->handlers.event(b->handlers.ctx, b, end, type, why);
+    if (b->all->handlers.event != NULL) {
+        b->all->handlers.event(b->all->handlers.ctx, b->all->first, end, type, why);
     }
 }
 
@@ -83,6 +83,7 @@ static tf_conn_config conn_config(bearer *b, unsigned end, const tf_agreed *agre
                  .send_data = agreed->send_routes,
                  .recv_data = agreed->receive_routes,
                  .standby = own->standby != 0 ? own->standby : tf_negotiate_standby(agreed->features),
+                 .copies = agreed->leg.copies,
                  .recv_window_segments = agreed->own_limits.window_segments,
                  .recv_window_bytes = agreed->own_limits.window_bytes,
                  .send_window_segments = agreed->peer_limits.window_segments,
@@ -102,7 +103,7 @@ static tf_conn_config conn_config(bearer *b, unsigned end, const tf_agreed *agre
                     .mem = own->mem},
         .relay = peer->is_relay,
         .peer_max_in_flight = agreed->peer_limits.max_in_flight,
-        .owner = b,
+        .owner = b->all->first,
         .mem = own->mem,
     };
 }
@@ -111,25 +112,47 @@ void bearer_begin(bearer *b, unsigned end, const tf_agreed *agreed)
 {
     bearer_end *e = &b->ends[end];
     tf_conn_config config = conn_config(b, end, agreed);
-    tf_err err = tf_conn_new(&e->conn, &config, bearer_now(b));
+    tf_err err = tf_conn_new(&e->session->conn, &config, bearer_now(b));
     if (err == TF_OK) {
-        e->link = tf_conn_link(e->conn);
-        err = tf_hub_attach(e->side->hub, bearer_now(b), e->conn);
+        e->session->agreed = *agreed;
+        err = tf_hub_attach(e->side->hub, bearer_now(b), e->session->conn);
     }
     if (err != TF_OK) {
         bearer_fault(b, end, tf_err_text(err));
         return;
     }
-    e->closed = false;
-    e->lost_since = bearer_now(b);
-    e->timer_at = TF_NEVER;
-    b->stats.sessions += end;
+    e->session->closed = false;
+    e->session->lost_since = bearer_now(b);
+    e->session->timer_at = TF_NEVER;
+    b->all->stats.sessions += end;
     tell(b, end, BEARER_OPENED, "");
+}
+
+static void clear_end(bearer_end *e)
+{
+    e->link = NULL;
+    e->stream = false;
+    e->broke = false;
+    e->breaks_at = TF_NEVER;
+    e->in.len = 0;
+    memset(e->keys, 0, sizeof(e->keys));
+    e->to = 0;
+    e->candidate = 0;
+    bearer_drop_packets(e);
 }
 
 void bearer_adopt(bearer *b, unsigned end, const tf_agreed *agreed)
 {
     bearer_end *e = &b->ends[end];
+    const tf_leg_config config = {.id = agreed->leg.id, .rank = agreed->leg.rank, .metered = agreed->leg.metered};
+    bearer *before = bearer_leg_of(b, end, config.id);
+    if (before != NULL && before != b) { /* its WELCOME was lost, and another uplink has won the race since */
+        clear_end(&before->ends[end]);
+    }
+    if (tf_link_open_leg(tf_conn_link(e->session->conn), bearer_now(b), &config, &e->link) != TF_OK) {
+        bearer_fault(b, end, "no memory for a leg");
+        return;
+    }
     e->agreed = *agreed;
     e->stream = true;
     e->stream_id = b->stream_id;
@@ -140,7 +163,7 @@ void bearer_adopt(bearer *b, unsigned end, const tf_agreed *agreed)
         e->in.len = 0; /* of the stream before; the dialler's may have come with the WELCOME */
     }
     if (agreed->resumed) {
-        b->stats.resumes += end;
+        b->all->stats.resumes += end;
         tell(b, end, BEARER_RESUMED, "");
     }
     tf_link_expect_rtt(e->link, net_pipe_of(b->net, 0)->delay + net_pipe_of(b->net, 1)->delay);
@@ -152,61 +175,54 @@ void bearer_adopt(bearer *b, unsigned end, const tf_agreed *agreed)
     bearer_touch(b, end);
 }
 
-/* The end has no session any more. */
-static void clear_end(bearer *b, unsigned end)
+static void clear_session(bearer *b, unsigned end)
 {
-    bearer_end *e = &b->ends[end];
-    e->conn = NULL;
-    e->link = NULL;
-    e->stream = false;
-    e->broke = false;
-    e->breaks_at = TF_NEVER;
-    e->timer_at = TF_NEVER;
-    e->in.len = 0;
-    memset(e->keys, 0, sizeof(e->keys));
-    e->to = 0;
-    e->candidate = 0;
-    bearer_drop_packets(e);
+    *b->ends[end].session = (bearer_session){.lost_since = TF_NEVER, .timer_at = TF_NEVER};
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        clear_end(&leg->ends[end]);
+        if (end == 0) {
+            bearer_dial_session_over(leg);
+        }
+    }
 }
 
 static void forget(bearer *b, unsigned end, const char *why)
 {
     bearer_end *e = &b->ends[end];
     tell(b, end, BEARER_LOST, why);
-    tf_hub_detach(tf_hub_rpc(e->side->hub), bearer_now(b), e->conn);
-    tf_conn_free(e->conn);
-    clear_end(b, end);
-    if (end == 0) {
-        bearer_dial_session_over(b);
-    }
+    tf_hub_detach(tf_hub_rpc(e->side->hub), bearer_now(b), e->session->conn);
+    tf_conn_free(e->session->conn);
+    clear_session(b, end);
 }
 
 void bearer_set_aside(bearer *b)
 {
     tell(b, 1, BEARER_LOST, "the peer has restarted");
     bearer_keep_older(b);
-    clear_end(b, 1);
+    clear_session(b, 1);
 }
 
 void bearer_over(bearer *b, unsigned end, const char *why)
 {
-    const bearer_end *e = &b->ends[end];
-    bool whole = e->stream && e->stream_id == b->stream_id;
-    forget(b, end, why);
-    if (whole) {
-        net_finish(b->net, end);
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        if (leg->ends[end].stream && leg->ends[end].stream_id == leg->stream_id) {
+            net_finish(leg->net, end);
+        }
     }
+    forget(b, end, why);
 }
 
 static void flush(bearer *b, unsigned end)
 {
-    bearer_flush_stream(b, end);
-    bearer_flush_packets(b, end);
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        bearer_flush_stream(leg, end);
+        bearer_flush_packets(leg, end);
+    }
 }
 
 void bearer_close(bearer *b, unsigned end, tf_close_code code, const char *why)
 {
-    tf_link_close(b->ends[end].link, bearer_now(b), code, tf_slice_str(why));
+    tf_link_close(tf_conn_link(bearer_conn(b, end)), bearer_now(b), code, tf_slice_str(why));
     flush(b, end);
     bearer_over(b, end, why);
 }
@@ -215,7 +231,7 @@ void bearer_lose(bearer *b, unsigned end, bearer_ending how)
 {
     static const size_t nothing[NET_ENDS] = {0, 0};
     static const tf_time never[NET_ENDS] = {TF_NEVER, TF_NEVER};
-    bool has_session = b->ends[end].conn != NULL;
+    bool has_session = b->ends[end].session->conn != NULL;
     switch (how) {
     case BEARER_CLOSES:
         if (has_session) {
@@ -228,16 +244,18 @@ void bearer_lose(bearer *b, unsigned end, bearer_ending how)
         }
         break;
     case BEARER_VANISHES:
-        if (net_is_open(b->net)) {
-            net_cut(b->net, nothing, never);
+        for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+            net_cut(leg->net, nothing, never);
         }
         if (has_session) {
             forget(b, end, "power failure");
         }
         break;
     }
-    bearer_drop_packets(&b->ends[end]);
-    b->ends[end].waits = false;
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        bearer_drop_packets(&leg->ends[end]);
+        leg->ends[end].waits = false;
+    }
     if (end == 1) {
         bearer_drop_older(b);
     }
@@ -294,25 +312,35 @@ static void tick_end(bearer *b, unsigned end)
     if (e->waits) {
         catch_up(b, end);
     }
-    if (e->conn != NULL && e->timer_at <= bearer_now(b)) {
-        e->timer_at = TF_NEVER;
-        tf_conn_tick(e->conn, bearer_now(b));
+    if (e->session->conn != NULL && e->session->timer_at <= bearer_now(b)) {
+        e->session->timer_at = TF_NEVER;
+        tf_conn_tick(e->session->conn, bearer_now(b));
         bearer_touch(b, end);
+    }
+}
+
+void bearer_move(bearer *b, tf_time now)
+{
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        net_move(leg->net, now);
     }
 }
 
 void bearer_advance(bearer *b, tf_time now)
 {
     net_event event;
-    while (net_next(b->net, now, &event)) {
-        handle(b, &event);
+    bearer_move(b, now);
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        while (net_next(leg->net, now, &event)) {
+            handle(leg, &event);
+        }
+        tick_end(leg, 0);
+        tick_end(leg, 1);
+        bearer_dial_tick(leg);
     }
-    tick_end(b, 0);
-    tick_end(b, 1);
     if (!b->ends[1].side->paused) {
         bearer_tick_older(b);
     }
-    bearer_dial_tick(b);
 }
 
 static tf_time end_deadline(const bearer *b, unsigned end)
@@ -322,16 +350,17 @@ static tf_time end_deadline(const bearer *b, unsigned end)
     if (e->side->paused) {
         return at;
     }
-    return e->waits ? bearer_now(b) : tf_time_min(at, e->timer_at);
+    return e->waits ? bearer_now(b) : tf_time_min(at, e->session->timer_at);
 }
 
 tf_time bearer_deadline(const bearer *b)
 {
-    tf_time at = tf_time_min(net_peek(b->net), bearer_dial_deadline(b));
-    if (!b->ends[1].side->paused) {
-        at = tf_time_min(at, bearer_older_deadline(b));
+    tf_time at = b->ends[1].side->paused ? TF_NEVER : bearer_older_deadline(b);
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        at = tf_time_min(at, tf_time_min(net_peek(leg->net), bearer_dial_deadline(leg)));
+        at = tf_time_min(at, tf_time_min(end_deadline(leg, 0), end_deadline(leg, 1)));
     }
-    return tf_time_min(at, tf_time_min(end_deadline(b, 0), end_deadline(b, 1)));
+    return at;
 }
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
@@ -340,7 +369,7 @@ static void take_closed(bearer *b, unsigned end, const tf_link_event *event)
 {
     char text[TF_CLOSE_REASON_MAX + 64];
     int shown = event->reason.len < TF_CLOSE_REASON_MAX ? (int)event->reason.len : (int)TF_CLOSE_REASON_MAX;
-    b->ends[end].closed = true;
+    b->ends[end].session->closed = true;
     if (event->code != TF_CLOSE_NORMAL && event->code != TF_CLOSE_DRAINING) {
         (void)snprintf(text, sizeof(text), "closed by the peer: %s: %.*s", tf_close_text(event->code), shown,
                        (const char *)event->reason.data);
@@ -380,11 +409,14 @@ static void take_event(bearer *b, unsigned end, const tf_link_event *event)
     TF_UNREACHABLE();
 }
 
-tf_time bearer_lost_since(const tf_link *link, bool stream, tf_time before, tf_time now)
+static bool has_route(const bearer *b, unsigned end)
 {
-    tf_verdict datagram = tf_link_verdict(link, TF_ROUTE_DATAGRAM);
-    bool carries = stream || datagram == TF_VERDICT_UP || datagram == TF_VERDICT_STALLED;
-    return carries ? TF_NEVER : tf_time_min(before, now);
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        if (leg->ends[end].stream || bearer_datagram_is_live(leg->ends[end].link)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void pull_end(bearer *b, unsigned end)
@@ -392,20 +424,21 @@ static void pull_end(bearer *b, unsigned end)
     bearer_end *e = &b->ends[end];
     tf_link_event event;
     flush(b, end);
-    while (tf_link_next_event(e->link, &event)) {
-        take_event(b, end, &event);
+    while (tf_link_next_event(tf_conn_link(e->session->conn), &event)) {
+        bearer *leg = bearer_leg_of(b, end, event.leg);
+        take_event(leg != NULL ? leg : b, end, &event);
     }
-    if (e->closed) {
+    if (e->session->closed) {
         bearer_over(b, end, "the peer has closed the session");
         return;
     }
-    e->lost_since = bearer_lost_since(e->link, e->stream, e->lost_since, bearer_now(b));
-    tf_time timeout_at = tf_time_add(e->lost_since, e->side->session_timeout);
+    e->session->lost_since = has_route(b, end) ? TF_NEVER : tf_time_min(e->session->lost_since, bearer_now(b));
+    tf_time timeout_at = tf_time_add(e->session->lost_since, e->side->session_timeout);
     if (timeout_at <= bearer_now(b)) {
         bearer_over(b, end, "session timeout");
         return;
     }
-    e->timer_at = tf_time_min(tf_conn_deadline(e->conn), timeout_at);
+    e->session->timer_at = tf_time_min(tf_conn_deadline(e->session->conn), timeout_at);
 }
 
 void bearer_pull(bearer *b, const tf_conn *conn, tf_time now)
@@ -414,8 +447,8 @@ void bearer_pull(bearer *b, const tf_conn *conn, tf_time now)
     if (b->ends[end].side->paused) {
         return;
     }
-    net_move(b->net, now);
-    if (b->ends[end].conn == conn) {
+    bearer_move(b, now);
+    if (b->ends[end].session->conn == conn) {
         pull_end(b, end);
     } else {
         bearer_pull_older(b, conn);
@@ -424,18 +457,26 @@ void bearer_pull(bearer *b, const tf_conn *conn, tf_time now)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-bearer *bearer_new(uint64_t seed, bearer_side *const sides[NET_ENDS], const bearer_handlers *handlers, void *user)
+bearer *bearer_leg_new(bearer_shared *all, uint64_t seed, bearer_side *const sides[NET_ENDS])
 {
     bearer *b = bearer_must(calloc(1, sizeof(*b)));
+    b->all = all;
     b->net = net_new(seed);
-    b->handlers = *handlers;
-    b->user = user;
     for (unsigned end = 0; end < NET_ENDS; end++) {
-        b->ends[end] = (bearer_end){
-            .side = sides[end], .lost_since = TF_NEVER, .timer_at = TF_NEVER, .breaks_at = TF_NEVER};
+        b->ends[end] = (bearer_end){.side = sides[end], .session = &all->sessions[end], .breaks_at = TF_NEVER};
     }
-    b->dial = (bearer_dial){.at = TF_NEVER, .rehandshake_at = TF_NEVER, .reopen_at = TF_NEVER, .address = 1};
+    b->dial = (bearer_dial){
+        .at = TF_NEVER, .stray_at = TF_NEVER, .rehandshake_at = TF_NEVER, .reopen_at = TF_NEVER, .address = 1};
     return b;
+}
+
+bearer *bearer_new(uint64_t seed, bearer_side *const sides[NET_ENDS], const bearer_handlers *handlers, void *user)
+{
+    const bearer_session none = {.lost_since = TF_NEVER, .timer_at = TF_NEVER};
+    bearer_shared *all = bearer_must(malloc(sizeof(*all)));
+    *all = (bearer_shared){.handlers = *handlers, .user = user, .sessions = {none, none}};
+    all->first = bearer_leg_new(all, seed, sides);
+    return all->first;
 }
 
 void bearer_free(bearer *b)
@@ -443,19 +484,25 @@ void bearer_free(bearer *b)
     if (b == NULL) {
         return;
     }
-    for (unsigned end = 0; end < NET_ENDS; end++) {
-        TF_ASSERT(b->ends[end].conn == NULL);
-        bearer_drop_packets(&b->ends[end]);
-        free(b->ends[end].in.data);
+    bearer_shared *all = b->all;
+    TF_ASSERT(all->sessions[0].conn == NULL && all->sessions[1].conn == NULL);
+    while (all->first != NULL) {
+        bearer *leg = all->first;
+        all->first = leg->next;
+        for (unsigned end = 0; end < NET_ENDS; end++) {
+            bearer_drop_packets(&leg->ends[end]);
+            free(leg->ends[end].in.data);
+        }
+        free(leg->dial.in.data);
+        net_free(leg->net);
+        free(leg);
     }
-    free(b->dial.in.data);
-    net_free(b->net);
-    free(b);
+    free(all);
 }
 
 void *bearer_user(const bearer *b)
 {
-    return b->user;
+    return b->all->user;
 }
 
 net *bearer_net(bearer *b)
@@ -470,34 +517,46 @@ void bearer_set_closed(bearer *b, bool closed)
 
 tf_conn *bearer_conn(const bearer *b, unsigned end)
 {
-    return b->ends[end].conn;
+    return b->ends[end].session->conn;
+}
+
+tf_link *bearer_link(const bearer *b, unsigned end)
+{
+    return b->ends[end].link;
 }
 
 unsigned bearer_end_of(const bearer *b, const tf_conn *conn)
 {
-    return b->ends[0].conn == conn ? 0 : 1;
+    return b->ends[0].session->conn == conn ? 0 : 1;
 }
 
 bool bearer_is_carrying(const bearer *b)
 {
-    const bearer_end *ends = b->ends;
+    const bearer_session *ends = b->all->sessions;
     return ends[0].conn != NULL && ends[1].conn != NULL && ends[0].agreed.session == ends[1].agreed.session &&
-           tf_link_is_carrying(ends[0].link) && tf_link_is_carrying(ends[1].link);
+           tf_link_is_carrying(tf_conn_link(ends[0].conn)) && tf_link_is_carrying(tf_conn_link(ends[1].conn));
 }
 
 void bearer_get_stats(const bearer *b, bearer_stats *out)
 {
-    *out = b->stats;
-    out->older = b->older_count;
+    *out = b->all->stats;
+    out->older = b->all->older_count;
 }
 
 uint64_t bearer_written(const bearer *b)
 {
-    return net_written(b->net, 0) + net_written(b->net, 1) + net_sent(b->net, 0) + net_sent(b->net, 1) +
-           b->vain_bytes;
+    uint64_t written = b->all->vain_bytes;
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        written += net_written(leg->net, 0) + net_written(leg->net, 1) + net_sent(leg->net, 0) + net_sent(leg->net, 1);
+    }
+    return written;
 }
 
 uint64_t bearer_trace(const bearer *b)
 {
-    return net_trace(b->net);
+    uint64_t trace = 0;
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        trace = 31 * trace + net_trace(leg->net);
+    }
+    return trace;
 }

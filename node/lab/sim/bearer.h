@@ -19,7 +19,12 @@
  *  - A stream in which nothing moves for tf_dial_user_timeout breaks. A node that was killed closes its sockets; one whose
  *    power is gone leaves its peer with half a stream.
  *
- * Not modelled: TLS and keys as such (packets go as they are, with their numbers), two nodes that dial each other,
+ * With bearer_set_uplinks the connection has one leg, with a net of its own, on each uplink. A bearer is then the handle of
+ * one uplink: bearer_net, _link, _cut, _rebind and _set_closed, _absent and _portal apply to it alone, and all other calls to
+ * the whole connection. Handlers get the first uplink.
+ *
+ * Not modelled: name lookups, uplinks to a peer without legs, legs that change uplinks when interfaces come and go,
+ * TLS and keys as such (packets go as they are, with their numbers), two nodes that dial each other,
  * `exclusive` places.
  *
  * Not thread-safe. Everything follows from the net's seed and the calls. */
@@ -77,6 +82,8 @@ typedef struct bearer_stats {
     uint64_t resumes;
     uint64_t dials;
     uint64_t failed_dials;
+    uint64_t joins;       /* HELLOs that joined the session which another leg had started */
+    uint64_t late_hellos; /* refused because a newer one had overtaken them */
     uint64_t sockets; /* addresses from which the dialler has sent datagrams */
     uint64_t moves;   /* of the dialler's address, as the acceptor saw it */
     size_t older;     /* sessions that the acceptor has now with instances of the dialler that are gone */
@@ -88,6 +95,16 @@ void bearer_free(bearer *b); /* both ends have lost their sessions */
 void *bearer_user(const bearer *b);
 net *bearer_net(bearer *b); /* its paths and pipes are the host's to change, and to heal */
 
+typedef struct bearer_uplinks {
+    unsigned count;   /* up to TF_LEGS_MAX, in order of preference */
+    unsigned metered; /* bit 1 << index */
+    unsigned copies;  /* 0: the default */
+} bearer_uplinks;
+
+/* Call at most once, before the dialler starts. */
+void bearer_set_uplinks(bearer *b, const bearer_uplinks *uplinks);
+bearer *bearer_uplink(const bearer *b, unsigned index); /* NULL: there is none */
+
 /* -- what happens to it; the clock of the net is that of the world (bearer_advance, bearer_pull, net_move) --------- */
 
 /* The dialler dials from now on (its node is up), or not any more. */
@@ -98,11 +115,16 @@ void bearer_lose(bearer *b, unsigned end, bearer_ending how);
 void bearer_cut(bearer *b, const size_t keep[NET_ENDS], const tf_time learns[NET_ENDS]);
 /* While closed new streams are refused at once (a port that nobody listens on). */
 void bearer_set_closed(bearer *b, bool closed);
+/* The interface does not exist; a captive portal answers its dials. The host sets the holes in the net itself. */
+void bearer_set_absent(bearer *b, bool on);
+void bearer_set_portal(bearer *b, bool on);
 /* A NAT forgets the dialler: its datagrams come from another address, those to the old one are lost. */
 void bearer_rebind(bearer *b);
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
+/* net_move for every uplink. */
+void bearer_move(bearer *b, tf_time now);
 /* Takes all events of the net up to now, and does what is due: dials, ticks, time-outs. Before the hubs run. */
 void bearer_advance(bearer *b, tf_time now);
 /* Pulls what a conn has to send and arms its timer: after its hub ran, if it gave this one out as dirty. */
@@ -111,6 +133,7 @@ void bearer_pull(bearer *b, const tf_conn *conn, tf_time now);
 tf_time bearer_deadline(const bearer *b);
 
 tf_conn *bearer_conn(const bearer *b, unsigned end); /* NULL: no session. Its owner is the bearer */
+tf_link *bearer_link(const bearer *b, unsigned end); /* NULL: this uplink has not joined the session */
 unsigned bearer_end_of(const bearer *b, const tf_conn *conn); /* also of older sessions */
 bool bearer_is_carrying(const bearer *b); /* both ends have the session, and messages can flow both ways */
 void bearer_get_stats(const bearer *b, bearer_stats *out);

@@ -102,7 +102,7 @@ void bearer_decide_candidate(bearer *b, unsigned end, bool takes_it)
     }
     if (takes_it) {
         e->to = e->candidate;
-        b->stats.moves++;
+        b->all->stats.moves++;
     }
     e->candidate = 0;
     e->credit = 0;
@@ -111,7 +111,7 @@ void bearer_decide_candidate(bearer *b, unsigned end, bool takes_it)
 static void take_packet(bearer *b, unsigned end, uint64_t id, uint64_t number, tf_slice packet)
 {
     bearer_end *e = &b->ends[end];
-    bearer_key *key = e->conn == NULL ? NULL : key_by_id(e, id);
+    bearer_key *key = e->link == NULL ? NULL : key_by_id(e, id);
     uint64_t own = number & NUMBER_MASK;
     uint64_t address = number >> NUMBER_BITS;
     if (key == NULL || tf_replay_check(&key->replay, own) != TF_REPLAY_NEW) {
@@ -232,22 +232,21 @@ void bearer_flush_packets(bearer *b, unsigned end)
 static bool has_route(const bearer *b)
 {
     const bearer_end *e = &b->ends[0];
-    return e->conn != NULL && (e->agreed.routes & TF_ROUTES_DATAGRAM) != 0;
+    return e->link != NULL && (e->agreed.routes & TF_ROUTES_DATAGRAM) != 0;
 }
 
-static bool is_live(const bearer *b)
+bool bearer_datagram_is_live(const tf_link *link)
 {
-    tf_verdict verdict = tf_link_verdict(b->ends[0].link, TF_ROUTE_DATAGRAM);
-    return verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED;
+    return link != NULL && (tf_link_live_routes(link) & TF_ROUTES_DATAGRAM) != 0;
 }
 
 static void take_socket(bearer *b)
 {
     b->dial.address++;
-    b->stats.sockets++;
+    b->all->stats.sockets++;
     bearer_drop_packets(&b->ends[0]);
     set_address(b, 0, 1);
-    tf_link_probe(b->ends[0].link, bearer_now(b));
+    tf_link_probe_leg(b->ends[0].link, bearer_now(b));
     bearer_touch(b, 0);
 }
 
@@ -282,14 +281,14 @@ static void reopen(bearer *b)
 void bearer_reopen(bearer *b)
 {
     b->dial.reopen_at = TF_NEVER;
-    if (has_route(b) && !is_live(b)) {
+    if (has_route(b) && !bearer_datagram_is_live(b->ends[0].link)) {
         reopen(b);
     }
 }
 
 void bearer_find_datagram(bearer *b)
 {
-    if (!has_route(b) || (is_live(b) && b->ends[0].to != 0)) {
+    if (!has_route(b) || (bearer_datagram_is_live(b->ends[0].link) && b->ends[0].to != 0)) {
         return;
     }
     if (b->dial.reopen_at == TF_NEVER) {

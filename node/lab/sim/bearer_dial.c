@@ -9,21 +9,21 @@
 #define TRIP_HELLO 4u   /* those between are TLS */
 #define AGAIN_CONNECT (1 * TF_SECOND) /* what is lost goes again after so long */
 #define AGAIN (200 * TF_MS)
+#define STRAY_SPAN (10 * TF_SECOND) /* an abandoned HELLO is retransmitted once within this time */
 
 /* -- when to dial -------------------------------------------------------------------------------------------------- */
 
 static tf_dial_view view_of(const bearer *b)
 {
     const bearer_end *e = &b->ends[0];
-    return (tf_dial_view){
-        .now = bearer_now(b), .rand = e->side->rand, .link = e->conn != NULL ? e->link : NULL, .in_use = true};
+    return (tf_dial_view){.now = bearer_now(b), .rand = e->side->rand, .link = e->link, .in_use = true};
 }
 
 static void begin_dial(bearer *b)
 {
     bearer_dial *d = &b->dial;
     tf_dial_view view = view_of(b);
-    b->stats.dials++;
+    b->all->stats.dials++;
     tf_dial_begin(&d->policy, &view);
     d->state = DIAL_TRIPS;
     d->trip = TRIP_CONNECT;
@@ -36,7 +36,7 @@ static void begin_dial(bearer *b)
 
 void bearer_new_generation(bearer *b)
 {
-    if (b->ends[0].conn != NULL) {
+    if (b->ends[0].session->conn != NULL) {
         (void)tf_dial_renew(&b->dial.policy, bearer_now(b));
     }
 }
@@ -50,25 +50,54 @@ static void drop_dial(bearer *b)
     b->dial.in.len = 0;
 }
 
+bool bearer_has_sent_hello(const bearer *b)
+{
+    return b->dial.state == DIAL_ANSWER || (b->dial.state == DIAL_TRIPS && b->dial.trip >= TRIP_HELLO);
+}
+
 void bearer_dial_failed(bearer *b)
 {
-    b->stats.failed_dials++;
-    net_mix(b->net, b->stats.failed_dials);
+    bearer_dial *d = &b->dial;
+    if (bearer_has_uplinks(b) && d->state == DIAL_TRIPS && d->trip == TRIP_HELLO && !d->refused) {
+        d->stray = d->hello;
+        d->stray_to = d->accepted;
+        d->stray_at = bearer_now(b) + tf_test_random_below(net_random(b->net), STRAY_SPAN);
+    }
+    b->all->stats.failed_dials++;
+    net_mix(b->net, b->all->stats.failed_dials);
     drop_dial(b);
     tf_dial_view view = view_of(b);
     b->dial.state = DIAL_WAITING;
     tf_dial_failed(&b->dial.policy, &view);
 }
 
-void bearer_set_dialling(bearer *b, bool on)
+void bearer_dial_now(bearer *b)
+{
+    if (b->dial.state == DIAL_TRIPS && b->dial.trip == TRIP_CONNECT && !b->dial.departed) {
+        bearer_dial_failed(b);
+    }
+    (void)tf_dial_soon(&b->dial.policy, bearer_now(b));
+}
+
+static void set_dialling(bearer *b, bool on)
 {
     bearer_dial *d = &b->dial;
     drop_dial(b);
-    d->policy = (tf_dial){.at = bearer_now(b)};
+    d->policy = (tf_dial){.at = bearer_now(b) + bearer_head_start(b)};
+    d->stray_at = TF_NEVER;
     d->state = on ? DIAL_WAITING : DIAL_OFF;
     d->rehandshake_at = TF_NEVER;
     d->reopen_at = TF_NEVER;
     d->reopens = 0;
+}
+
+void bearer_set_dialling(bearer *b, bool on)
+{
+    b->all->attempt = 0;
+    b->all->legs_known = false;
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        set_dialling(leg, on);
+    }
 }
 
 /* -- what the session tells ---------------------------------------------------------------------------------------- */
@@ -119,17 +148,22 @@ static void make_hello(const bearer_side *side, tf_hello *hello)
     offer->instance = side->instance;
 }
 
-static tf_negotiate_session state_of(const bearer_end *e)
+static tf_negotiate_session state_of(const bearer *b, unsigned end, unsigned id)
 {
-    if (e->conn == NULL) {
+    const bearer_session *s = b->ends[end].session;
+    const bearer *leg = bearer_leg_of(b, end, id);
+    if (s->conn == NULL) {
         return (tf_negotiate_session){0};
     }
+    const tf_link *link = tf_conn_link(s->conn);
     return (tf_negotiate_session){.resumable = true,
-                                  .session = e->agreed.session,
-                                  .last_generation = e->agreed.generation,
-                                  .receive_next = tf_link_next_expected(e->link),
-                                  .send_floor = tf_link_send_floor(e->link),
-                                  .send_next = tf_link_send_next(e->link)};
+                                  .session = s->agreed.session,
+                                  .attempt = s->agreed.leg.attempt,
+                                  .last_generation = leg != NULL ? leg->ends[end].agreed.generation : 0,
+                                  .last_counter = leg != NULL ? leg->ends[end].agreed.leg.counter : 0,
+                                  .receive_next = tf_link_next_expected(link),
+                                  .send_floor = tf_link_send_floor(link),
+                                  .send_next = tf_link_send_next(link)};
 }
 
 static void write_hello(bearer *b)
@@ -137,9 +171,10 @@ static void write_hello(bearer *b)
     const bearer_end *e = &b->ends[0];
     make_hello(e->side, &b->dial.hello);
     b->dial.hello.offer.features |= tf_negotiate_standby_features(e->side->standby);
-    b->dial.hello_state = state_of(e);
-    if (e->conn != NULL) {
-        b->dial.hello.offer.resume = (tf_resume){true, e->agreed.session, b->dial.hello_state.receive_next};
+    b->dial.hello.offer.leg = bearer_leg_offer(b);
+    b->dial.hello_state = state_of(b, 0, b->dial.hello.offer.leg.id);
+    if (e->session->conn != NULL) {
+        b->dial.hello.offer.resume = (tf_resume){true, e->session->agreed.session, b->dial.hello_state.receive_next};
     }
 }
 
@@ -147,14 +182,15 @@ static void write_hello(bearer *b)
 static void begin_or_resume(bearer *b, unsigned end, const tf_agreed *agreed)
 {
     bearer_end *e = &b->ends[end];
-    if (agreed->resumed) {
-        tf_err err = tf_link_resume(e->link, bearer_now(b), agreed->peer_next);
+    if (e->session->agreed.session == agreed->session) {
+        tf_err err =
+            agreed->resumed ? tf_link_resume(tf_conn_link(e->session->conn), bearer_now(b), agreed->peer_next) : TF_OK;
         if (err != TF_OK) {
             bearer_fault(b, end, tf_err_text(err));
         }
         return;
     }
-    if (e->conn != NULL) {
+    if (e->session->conn != NULL) {
         bearer_close(b, end, TF_CLOSE_NORMAL, end == 0 ? "the peer has forgotten this session"
                                                        : "a new session replaces this one");
     }
@@ -190,32 +226,33 @@ static void open_stream(bearer *b)
 }
 
 /* The HELLO has come. False: it is refused. */
-static bool answer(bearer *b)
+static bool answer(bearer *b, const tf_hello *theirs)
 {
     bearer_end *e = &b->ends[1];
-    const tf_hello *theirs = &b->dial.hello;
     tf_hello ours;
     tf_welcome welcome;
     tf_agreed agreed;
-    bool known = e->conn != NULL && e->agreed.peer_instance == theirs->offer.instance;
+    bool known = e->session->conn != NULL && e->session->agreed.peer_instance == theirs->offer.instance;
     if (!known && !bearer_has_room_for_instance(b)) {
         return false;
     }
-    tf_negotiate_session state = known ? state_of(e) : (tf_negotiate_session){0};
-    state.new_session = b->session + 1;
+    tf_negotiate_session state = known ? state_of(b, 1, theirs->offer.leg.id) : (tf_negotiate_session){0};
+    state.new_session = b->all->session + 1;
     make_hello(e->side, &ours);
     ours.offer.features |= tf_negotiate_standby_features(TF_ROUTES_BOTH);
-    if (tf_negotiate_answer(theirs, &ours, &state, &welcome, &agreed) != TF_OK) {
+    ours.offer.leg.present = true;
+    tf_err err = tf_negotiate_answer(theirs, &ours, &state, &welcome, &agreed);
+    if (err != TF_OK) {
+        b->all->stats.late_hellos += err == TF_ERR_PEER_REPLAY ? 1 : 0;
         return false;
     }
-    if (e->conn != NULL && !known) {
+    b->all->stats.joins += agreed.joined ? 1 : 0;
+    if (e->session->conn != NULL && !known) {
         bearer_set_aside(b);
     }
     begin_or_resume(b, 1, &agreed);
-    b->session = agreed.session;
+    b->all->session = agreed.session;
     open_stream(b);
-    b->dial.state = DIAL_ANSWER;
-    b->dial.stream_id = b->stream_id;
     write_welcome(b, &welcome);
     bearer_adopt(b, 1, &agreed);
     return true;
@@ -231,7 +268,8 @@ static void welcomed(bearer *b, const tf_agreed *agreed)
 {
     bearer_dial *d = &b->dial;
     bearer_end *e = &b->ends[0];
-    if (agreed->resumed && (e->conn == NULL || e->agreed.session != agreed->session)) {
+    tf_negotiated outcome = tf_negotiate_outcome(agreed, b->all->attempt, e->session->agreed.session);
+    if (outcome == TF_NEGOTIATED_LATE) {
         bearer_dial_failed(b);
         return;
     }
@@ -245,6 +283,13 @@ static void welcomed(bearer *b, const tf_agreed *agreed)
     plan_rehandshake(b);
     bearer_adopt(b, 0, agreed);
     bearer_find_datagram(b);
+    b->all->legs_known = true;
+    b->all->attempt += outcome == TF_NEGOTIATED_NEW ? 1 : 0;
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        if (leg != b && outcome == TF_NEGOTIATED_NEW) {
+            (void)tf_dial_soon(&leg->dial.policy, bearer_now(b));
+        }
+    }
 }
 
 void bearer_dial_answered(bearer *b)
@@ -262,8 +307,9 @@ void bearer_dial_answered(bearer *b)
     if (err == TF_OK) {
         err = frame.type == TF_FRAME_WELCOME ? tf_welcome_decode(&welcome, frame.u.payload) : TF_ERR_PEER_STATE;
     }
-    if (b->ends[0].conn != NULL) { /* more went out by the datagram route meanwhile */
-        d->hello_state.send_next = tf_link_send_next(b->ends[0].link);
+    if (d->hello_state.resumable &&
+        b->ends[0].session->agreed.session == d->hello_state.session) { /* more went out meanwhile */
+        d->hello_state.send_next = tf_link_send_next(tf_conn_link(bearer_conn(b, 0)));
     }
     if (err == TF_OK) {
         err = tf_negotiate_accept(&d->hello, &welcome, &d->hello_state, &agreed);
@@ -311,16 +357,19 @@ static void at_acceptor(bearer *b)
         d->accepted = side->instance;
         d->refused = d->refused || b->closed;
     }
-    d->refused = d->refused || side->hub == NULL || side->instance != d->accepted;
+    d->refused =
+        d->refused || (b->portal && d->trip != TRIP_CONNECT) || side->hub == NULL || side->instance != d->accepted;
     if (d->trip == TRIP_HELLO && !d->refused) {
-        d->refused = !answer(b);
+        d->refused = !answer(b, &d->hello);
+        d->state = d->refused ? DIAL_TRIPS : DIAL_ANSWER;
+        d->stream_id = b->stream_id;
     }
 }
 
 /* What happens at the dialler. */
 static void at_dialler(bearer *b)
 {
-    if (b->dial.refused) {
+    if (b->dial.refused || (b->dial.trip + 1 == TRIP_HELLO && !bearer_take_turn(b))) {
         bearer_dial_failed(b);
     } else if (b->dial.trip + 1 == TRIP_HELLO) {
         tf_dial_view view = view_of(b);
@@ -348,6 +397,17 @@ static void make_trip(bearer *b)
     }
 }
 
+static void deliver_stray(bearer *b)
+{
+    const bearer_side *side = b->ends[1].side;
+    bool passes = !net_pipe_of(b->net, 0)->hole && !b->portal;
+    b->dial.stray_at = TF_NEVER;
+    if (passes && side->hub != NULL && !side->paused && side->instance == b->dial.stray_to &&
+        answer(b, &b->dial.stray)) {
+        net_finish(b->net, 0);
+    }
+}
+
 void bearer_dial_tick(bearer *b)
 {
     bearer_dial *d = &b->dial;
@@ -359,10 +419,13 @@ void bearer_dial_tick(bearer *b)
         d->rehandshake_at = TF_NEVER;
         bearer_new_generation(b);
     }
+    if (d->stray_at <= now) {
+        deliver_stray(b);
+    }
     if (d->reopen_at <= now) {
         bearer_reopen(b);
     }
-    if (d->state == DIAL_WAITING && d->policy.at <= now) {
+    if (d->state == DIAL_WAITING && d->policy.at <= now && !b->absent) {
         begin_dial(b);
     }
     if (d->state == DIAL_TRIPS && d->at <= now && !waits_for_process(b)) {
@@ -376,7 +439,7 @@ void bearer_dial_tick(bearer *b)
 tf_time bearer_dial_deadline(const bearer *b)
 {
     const bearer_dial *d = &b->dial;
-    tf_time at = tf_time_min(d->rehandshake_at, d->reopen_at);
+    tf_time at = tf_time_min(d->stray_at, tf_time_min(d->rehandshake_at, d->reopen_at));
     if (b->ends[0].side->paused) {
         return TF_NEVER;
     }
@@ -384,7 +447,7 @@ tf_time bearer_dial_deadline(const bearer *b)
     case DIAL_OFF:
         return TF_NEVER;
     case DIAL_WAITING:
-        return tf_time_min(at, d->policy.at);
+        return b->absent ? at : tf_time_min(at, d->policy.at);
     case DIAL_TRIPS:
         return tf_time_min(at, waits_for_process(b) ? d->limit_at : tf_time_min(d->at, d->limit_at));
     case DIAL_ANSWER:

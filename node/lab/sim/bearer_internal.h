@@ -32,15 +32,21 @@ typedef struct bearer_bytes {
     size_t room;
 } bearer_bytes;
 
-/* One end, as node/connection has it. */
-typedef struct bearer_end {
-    bearer_side *side;
-    tf_conn *conn; /* NULL: no session */
-    tf_link *link; /* its */
-    tf_agreed agreed; /* in the latest handshake */
-    bool closed;      /* by the peer */
+/* The session of one end. */
+typedef struct bearer_session {
+    tf_conn *conn;      /* NULL: none */
+    tf_agreed agreed;   /* in its first handshake */
+    bool closed;        /* by the peer */
     tf_time lost_since; /* without any route; TF_NEVER: there is one */
     tf_time timer_at;
+} bearer_session;
+
+/* One end of a leg. */
+typedef struct bearer_end {
+    bearer_side *side;
+    bearer_session *session;
+    tf_link *link;    /* NULL: the leg is not part of a session */
+    tf_agreed agreed; /* in its latest handshake */
     bool waits; /* something came while it was paused */
     /* the stream */
     bool stream;        /* it believes to have one */
@@ -63,7 +69,7 @@ typedef struct bearer_end {
 /* A session of the acceptor with an instance of the dialler that is gone. */
 typedef struct bearer_older {
     tf_conn *conn;
-    bool sends; /* datagrams, to where it was */
+    tf_link *links[TF_LEGS_MAX]; /* the legs that still send datagrams; others are NULL */
     tf_time lost_since;
     tf_time timer_at;
 } bearer_older;
@@ -90,6 +96,9 @@ typedef struct bearer_dial {
     bearer_bytes in;
     tf_hello hello;
     tf_negotiate_session hello_state;
+    tf_hello stray;    /* of an abandoned dial; the kernel still tries to deliver it */
+    uint64_t stray_to; /* the acceptor's instance */
+    tf_time stray_at;  /* TF_NEVER: there is none */
     tf_dial policy;
     tf_time rehandshake_at;
     uint64_t address; /* of the datagram socket, seen from the acceptor; from 1 */
@@ -97,19 +106,35 @@ typedef struct bearer_dial {
     uint32_t reopens;
 } bearer_dial;
 
-struct bearer {
-    net *net;
+/* The state that the legs of a connection share. */
+typedef struct bearer_shared {
+    bearer *first;
     bearer_handlers handlers;
     void *user;
-    bearer_end ends[NET_ENDS]; /* dialler, acceptor */
+    bearer_session sessions[NET_ENDS];
     bearer_older older[BEARER_OLDER_MAX]; /* oldest first */
     size_t older_count;
     uint64_t vain_bytes; /* sent by them */
-    bearer_dial dial;
-    uint64_t stream_id;   /* of the newest stream */
-    uint64_t session;     /* of the newest session */
-    bool closed;
+    uint64_t session;    /* of the newest session */
+    uint64_t attempt;
+    uint64_t hellos;
     bearer_stats stats;
+    bearer_uplinks uplinks;
+    unsigned winner; /* the uplink that won the first race, and so has leg 0 */
+    bool legs_known; /* the dialler has had a WELCOME */
+} bearer_shared;
+
+struct bearer {
+    bearer_shared *all;
+    bearer *next;
+    net *net;
+    bearer_end ends[NET_ENDS]; /* dialler, acceptor */
+    bearer_dial dial;
+    uint64_t stream_id; /* of the newest stream */
+    unsigned index;
+    bool closed;
+    bool absent;
+    bool portal;
 };
 
 void *bearer_must(void *memory);
@@ -121,6 +146,7 @@ void bearer_append(bearer_bytes *to, tf_slice bytes);
 
 /* -- bearer.c ------------------------------------------------------------------------------------------------------ */
 
+bearer *bearer_leg_new(bearer_shared *all, uint64_t seed, bearer_side *const sides[NET_ENDS]);
 /* A new session at an end that has none. */
 void bearer_begin(bearer *b, unsigned end, const tf_agreed *agreed);
 /* A handshake is over: the end takes the stream, and keys. */
@@ -131,8 +157,18 @@ void bearer_over(bearer *b, unsigned end, const char *why);
 void bearer_close(bearer *b, unsigned end, tf_close_code code, const char *why);
 /* The acceptor's session is one of an instance that is gone from now on. */
 void bearer_set_aside(bearer *b);
-/* Since when a link has no route, when it has been `before`. */
-tf_time bearer_lost_since(const tf_link *link, bool stream, tf_time before, tf_time now);
+bool bearer_datagram_is_live(const tf_link *link); /* false for NULL */
+
+/* -- bearer_uplinks.c ---------------------------------------------------------------------------------------------- */
+
+bool bearer_has_uplinks(const bearer *b);
+/* The delay of this uplink's first dial. */
+tf_time bearer_head_start(const bearer *b);
+/* Asks to send a HELLO. Until the first WELCOME, only one uplink at a time may. */
+bool bearer_take_turn(bearer *b);
+tf_leg_offer bearer_leg_offer(bearer *b);
+/* The uplink that has this leg at that end; NULL: none. */
+bearer *bearer_leg_of(const bearer *b, unsigned end, unsigned id);
 
 /* -- bearer_older.c ------------------------------------------------------------------------------------------------ */
 
@@ -177,6 +213,9 @@ void bearer_dial_stream_ended(bearer *b);
 void bearer_dial_session_over(bearer *b);
 void bearer_new_generation(bearer *b);
 void bearer_dial_failed(bearer *b);
+bool bearer_has_sent_hello(const bearer *b);
+/* Skips the backoff, and restarts a dial that has not reached the peer. */
+void bearer_dial_now(bearer *b);
 /* Bytes of the answer came. */
 void bearer_dial_answered(bearer *b);
 void bearer_dial_tick(bearer *b);

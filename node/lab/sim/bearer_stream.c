@@ -31,7 +31,7 @@ static void write_to_half(bearer *b, unsigned end)
     e->unheard += len;
     if (e->breaks_at == TF_NEVER) {
         bool hole = net_pipe_of(b->net, 0)->hole || net_pipe_of(b->net, 1)->hole;
-        bool answers = !b->ends[1 - end].side->dark && !hole;
+        bool answers = !b->ends[1 - end].side->dark && !hole && !(b->portal && end == 1);
         e->breaks_at = bearer_now(b) + (answers ? bearer_delay(b, 0) + bearer_delay(b, 1) : user_timeout(e));
     }
 }
@@ -117,7 +117,7 @@ void bearer_broke(bearer *b, unsigned end, uint64_t stream_id)
     e->breaks_at = TF_NEVER;
     e->in.len = 0;
     tf_link_stream_down(e->link, bearer_now(b));
-    tf_link_probe(e->link, bearer_now(b));
+    tf_link_probe_leg(e->link, bearer_now(b));
     bearer_touch(b, end);
     if (end == 0) {
         bearer_dial_stream_ended(b);

@@ -163,7 +163,7 @@ sim_node *cluster_end(const cluster *c, const bearer *b, unsigned end)
 void cluster_move_nets(cluster *c)
 {
     for (size_t i = 0; i < c->bearer_count; i++) {
-        net_move(bearer_net(c->bearers[i]), c->now);
+        bearer_move(c->bearers[i], c->now);
     }
 }
 

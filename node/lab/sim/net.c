@@ -85,6 +85,17 @@ bool net_happens(net *n, unsigned odds, unsigned of)
     return tf_test_random_chance(&n->random, odds, of == 0 ? ODDS : of);
 }
 
+void net_share_line(net *n)
+{
+    n->shared = true;
+}
+
+tf_time net_line_free_at(const net *n, unsigned end, tf_time own)
+{
+    bool shared = n->shared && n->paths[end].set.rate != 0 && n->pipes[end].set.rate != 0;
+    return tf_time_max(n->now, shared ? tf_time_max(n->paths[end].busy_until, n->pipes[end].busy_until) : own);
+}
+
 tf_time net_transmission(uint64_t rate, size_t len)
 {
     return rate == 0 ? 0 : (tf_time)len * TF_SECOND / rate;

@@ -77,6 +77,9 @@ void net_mix(net *n, uint64_t value); /* into the trace */
 net_path *net_path_of(net *n, unsigned end);
 net_pipe *net_pipe_of(net *n, unsigned end);
 
+/* From now on the stream and the datagrams wait for each other in each direction in which both have a rate. */
+void net_share_line(net *n);
+
 /* The next event not after `until`; false: none, and the clock stands at `until`. */
 bool net_next(net *n, tf_time until, net_event *out);
 /* When the next event is; TF_NEVER: there is none. */

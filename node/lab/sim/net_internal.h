@@ -80,6 +80,7 @@ struct net {
     path_state paths[NET_ENDS];
     pipe_state pipes[NET_ENDS]; /* by the writing end */
     bool open;
+    bool shared;
     uint64_t generation;
     uint8_t *lent;
 };
@@ -89,6 +90,8 @@ void net_fail(const char *what);
 void *net_must(void *memory);
 /* One of the net's odds. */
 bool net_happens(net *n, unsigned odds, unsigned of);
+/* When a sender whose own line is busy until `own` can start to transmit. */
+tf_time net_line_free_at(const net *n, unsigned end, tf_time own);
 /* How long so many bytes take at a rate. */
 tf_time net_transmission(uint64_t rate, size_t len);
 /* When so many bytes have left a queue that others fill; TF_NEVER: it is full. */

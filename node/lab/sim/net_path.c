@@ -18,7 +18,7 @@ void net_clear_path(path_state *path)
 static tf_time leave(net *n, path_state *path, size_t len)
 {
     const net_path *set = &path->set;
-    tf_time start = tf_time_max(n->now, path->busy_until);
+    tf_time start = net_line_free_at(n, (unsigned)(path - n->paths), path->busy_until);
     if (set->bloat != 0 || path->bloat.is_on) {
         return net_bloated(n, &path->bloat, set->bloat, set->rate, len);
     }

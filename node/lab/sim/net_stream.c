@@ -99,7 +99,7 @@ static tf_time pass_queue(net *n, unsigned end, size_t len)
 {
     pipe_state *pipe = &n->pipes[end];
     if (pipe->set.bloat == 0 && !pipe->bloat.is_on) {
-        pipe->busy_until = tf_time_max(n->now, pipe->busy_until) + net_transmission(pipe->set.rate, len);
+        pipe->busy_until = net_line_free_at(n, end, pipe->busy_until) + net_transmission(pipe->set.rate, len);
         return 0;
     }
     tf_time left = net_bloated(n, &pipe->bloat, pipe->set.bloat, pipe->set.rate, len);

@@ -1,0 +1,101 @@
+/* The uplinks of a bearer: their interfaces, and the race of the first connection. */
+#include "node/base/uplinks.h"
+#include "node/lab/sim/bearer_internal.h"
+
+bool bearer_has_uplinks(const bearer *b)
+{
+    return b->all->uplinks.count > 0;
+}
+
+void bearer_set_uplinks(bearer *b, const bearer_uplinks *uplinks)
+{
+    TF_ASSERT(!bearer_has_uplinks(b) && uplinks->count <= TF_LEGS_MAX);
+    b->all->uplinks = *uplinks;
+    for (; b->index + 1 < uplinks->count; b = b->next) {
+        bearer_side *const sides[NET_ENDS] = {b->ends[0].side, b->ends[1].side};
+        b->next = bearer_leg_new(b->all, tf_test_random_u64(net_random(b->net)), sides);
+        b->next->index = b->index + 1;
+    }
+}
+
+bearer *bearer_uplink(const bearer *b, unsigned index)
+{
+    bearer *leg = b->all->first;
+    while (leg != NULL && leg->index != index) {
+        leg = leg->next;
+    }
+    return leg;
+}
+
+void bearer_set_portal(bearer *b, bool on)
+{
+    static const size_t nothing[NET_ENDS] = {0, 0};
+    static const tf_time never[NET_ENDS] = {TF_NEVER, TF_NEVER};
+    if (on && !b->portal) {
+        bearer_cut(b, nothing, never);
+    }
+    b->portal = on;
+}
+
+void bearer_set_absent(bearer *b, bool on)
+{
+    static const size_t nothing[NET_ENDS] = {0, 0};
+    static const tf_time learns[NET_ENDS] = {0, TF_NEVER};
+    if (on == b->absent) {
+        return;
+    }
+    b->absent = on;
+    if (on) {
+        bearer_cut(b, nothing, learns);
+    } else {
+        bearer_dial_now(b);
+    }
+}
+
+tf_time bearer_head_start(const bearer *b)
+{
+    size_t present = 0;
+    size_t before = 0;
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        before = leg == b ? present : before;
+        present += leg->absent ? 0 : 1;
+    }
+    return before == 0 ? 0 : before * tf_uplinks_head_start(TF_DIAL_LIMIT, present);
+}
+
+bool bearer_take_turn(bearer *b)
+{
+    if (b->all->legs_known) {
+        return true;
+    }
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        if (bearer_has_sent_hello(leg)) {
+            return false;
+        }
+    }
+    b->all->winner = b->index;
+    return true;
+}
+
+tf_leg_offer bearer_leg_offer(bearer *b)
+{
+    bearer_shared *all = b->all;
+    unsigned id = b->index == all->winner ? 0 : b->index + (b->index < all->winner ? 1 : 0);
+    unsigned copies = all->uplinks.copies != 0 ? all->uplinks.copies : TF_ROUTE_COUNT;
+    return (tf_leg_offer){.present = true,
+                          .id = id,
+                          .attempt = all->attempt,
+                          .counter = ++all->hellos,
+                          .rank = b->index,
+                          .copies = bearer_has_uplinks(b) ? copies : 0,
+                          .metered = (all->uplinks.metered >> b->index & 1u) != 0};
+}
+
+bearer *bearer_leg_of(const bearer *b, unsigned end, unsigned id)
+{
+    bearer *leg = b->all->first;
+    while (leg != NULL && (leg->ends[end].link == NULL || leg->ends[end].agreed.leg.id != id)) {
+        leg = leg->next;
+    }
+    return leg;
+}
