@@ -286,6 +286,7 @@ static void json_route(const tf_lab_sample *sample, tf_route route, FILE *out)
     json_number("copies_received", r->received, out);
     json_number("first", tf_lab_wins(sample, route), out);
     json_number("rescues", tf_lab_rescues(sample, route), out);
+    json_number("rescues_in", r->only, out);
     json_number("second", r->repeats + r->told_repeats, out);
     json_number("lost", r->lost, out);
     json_number("shed", r->shed, out);

@@ -94,7 +94,7 @@ static tf_time act(void *ctx, tf_time now)
             send_number(a, ++a->sent, false);
         }
     }
-    return w->flows ? now + FLOW_STEP : TF_NEVER;
+    return w->flows ? now + w->step : TF_NEVER;
 }
 
 static void session(void *ctx, bearer *b, unsigned end, bearer_event_type type, const char *why)
@@ -137,6 +137,7 @@ void world_make(world *w, uint64_t seed, const sim_node_config *config, tf_time 
         .ctx = w, .started = started, .turn = turn, .act = act, .session = session, .failed = failed};
     memset(w, 0, sizeof(*w));
     the_world = w;
+    w->step = FLOW_STEP;
     tf_test_heap_init(&w->heap);
     w->disk = disk_new(DISK_SLOW, "R", seed, &w->heap.mem);
     disk_set_weather(w->disk, TF_SECOND, &(disk_weather){.least = TF_MS, .spread = 5 * TF_MS});

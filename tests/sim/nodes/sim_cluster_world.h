@@ -28,7 +28,8 @@ typedef struct world {
     disk *disk;
     sim_node *relay;
     app apps[APPS];
-    bool flows; /* every client sends each FLOW_STEP */
+    bool flows;   /* every client sends once per step */
+    tf_time step; /* FLOW_STEP unless it is changed */
 } world;
 
 #define FLOW_STEP (10 * TF_MS)

@@ -1,0 +1,191 @@
+/* Clients with several uplinks over hours of virtual time (P3, U3, U9). The world checks that each message arrives once
+ * and in order. TF_UPLINK_SEEDS sets the number of random runs, and TF_UPLINK_SEED the first seed. */
+#include <stdlib.h>
+
+#include "tests/sim/nodes/sim_cluster_world.h"
+
+#define MINUTE (60 * TF_SECOND)
+#define RECOVERY (5 * TF_SECOND)
+
+typedef enum condition { HEALTHY, TCP_ONLY, DEAD, ABSENT, PORTAL, DEAF, MUTE, CONDITIONS } condition;
+
+static world w;
+
+static bearer *uplink(unsigned index)
+{
+    return bearer_uplink(w.apps[0].bearer, index);
+}
+
+static uint64_t below(uint64_t bound)
+{
+    return tf_test_random_below(cluster_random(w.cluster), bound);
+}
+
+static void set_delay(unsigned index, tf_time delay)
+{
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_path_of(bearer_net(uplink(index)), end)->delay = delay;
+        net_pipe_of(bearer_net(uplink(index)), end)->delay = delay;
+    }
+}
+
+static void set_condition(unsigned index, condition c)
+{
+    net *n = bearer_net(uplink(index));
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        bool hole = c == DEAD || c == ABSENT || c == (end == 0 ? MUTE : DEAF);
+        net_path_of(n, end)->hole = hole || c == TCP_ONLY || c == PORTAL;
+        if (hole) {
+            net_pipe_of(n, end)->hole = true;
+        } else if (net_pipe_of(n, end)->hole) {
+            net_heal_stream(n, end);
+        }
+    }
+    bearer_set_portal(uplink(index), c == PORTAL);
+    bearer_set_absent(uplink(index), c == ABSENT);
+}
+
+static void begin(uint64_t seed, const sim_node_config *config, const bearer_uplinks *uplinks)
+{
+    world_make(&w, seed, config, 10 * TF_MS);
+    w.step = 250 * TF_MS;
+    bearer_set_uplinks(w.apps[0].bearer, uplinks);
+    for (unsigned i = 0; i < uplinks->count; i++) {
+        set_delay(i, (5 + below(50)) * TF_MS);
+    }
+    world_start(&w);
+    world_flow(&w, true);
+    world_run(&w, 2 * TF_SECOND);
+}
+
+static void restart(sim_node *node, void (*end)(cluster *, sim_node *))
+{
+    end(w.cluster, node);
+    cluster_start(w.cluster, node);
+}
+
+/* Within `span` the first client must have an ack for a new message, and receive one. */
+static bool flows_within(tf_time span)
+{
+    unsigned sent = w.apps[0].sent;
+    world_run(&w, span);
+    return w.apps[0].acked > sent && w.apps[0].got[0] > sent;
+}
+
+static void disturb(condition conditions[TF_LEGS_MAX], unsigned count)
+{
+    unsigned index = (unsigned)below(count);
+    uint64_t dice = below(100);
+    if (dice < 3) {
+        restart(w.relay, dice == 0 ? cluster_stop : dice == 1 ? cluster_kill : cluster_crash);
+    } else if (dice == 3) {
+        restart(w.apps[0].node, cluster_stop);
+    } else if (dice < 10) {
+        bearer_rebind(uplink(index));
+    } else {
+        conditions[index] = dice < 30 ? HEALTHY : (condition)below(CONDITIONS);
+        set_condition(index, conditions[index]);
+    }
+}
+
+static uint64_t flap(unsigned seed, tf_time span)
+{
+    static const unsigned copies[] = {0, 0, 1, 3, TF_ROUTES_MAX};
+    const bearer_uplinks uplinks = {
+        .count = 2 + seed % 3, .metered = seed % 4 == 0 ? 2 : 0, .copies = copies[seed % 5]};
+    condition conditions[TF_LEGS_MAX] = {HEALTHY};
+    begin(seed, &(sim_node_config){.session_timeout = seed % 7 == 0 ? 5 * TF_SECOND : 0}, &uplinks);
+    while (cluster_now(w.cluster) < span) {
+        bool passes = false;
+        disturb(conditions, uplinks.count);
+        for (unsigned i = 0; i < uplinks.count; i++) {
+            passes = passes || conditions[i] <= TCP_ONLY;
+        }
+        if (passes && below(4) == 0) {
+            ck_assert_msg(flows_within(RECOVERY), "seed %u: no flow in the 5 s before %.3f s", seed,
+                          (double)cluster_now(w.cluster) / TF_SECOND);
+        } else {
+            world_run(&w, below(below(2) == 0 ? 300 * TF_MS : 8 * TF_SECOND));
+        }
+    }
+    set_condition(0, TCP_ONLY);
+    return world_finish(&w, MINUTE);
+}
+
+static unsigned setting(const char *name, unsigned otherwise)
+{
+    const char *text = getenv(name);
+    return text != NULL ? (unsigned)strtoul(text, NULL, 10) : otherwise;
+}
+
+START_TEST(uplinks_p3_messages_flow_through_random_flapping)
+{
+    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", 12); i++) {
+        (void)flap(setting("TF_UPLINK_SEED", 1) + i, 10 * MINUTE);
+    }
+    ck_assert_uint_eq(flap(1, MINUTE), flap(1, MINUTE));
+}
+END_TEST
+
+START_TEST(uplinks_u9_hellos_of_one_attempt_yield_one_session)
+{
+    begin(1, &(sim_node_config){0}, &(bearer_uplinks){.count = TF_LEGS_MAX});
+    for (unsigned restarts = 1; restarts <= 20; restarts++) {
+        restart(w.relay, cluster_kill);
+        ck_assert(flows_within(3 * RECOVERY));
+        ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).sessions, 1 + restarts);
+    }
+    ck_assert_uint_gt(world_bearer_stats(&w.apps[0]).joins, 0);
+    (void)world_finish(&w, RECOVERY);
+}
+END_TEST
+
+/* The second uplink delays each step of a handshake in turn until the client has given up on that dial. */
+START_TEST(uplinks_u9_late_hello_does_not_end_the_session)
+{
+    begin(1, &(sim_node_config){0}, &(bearer_uplinks){.count = 2});
+    for (tf_time lead = 0; lead < 300 * TF_MS; lead += 10 * TF_MS) {
+        set_condition(1, ABSENT);
+        world_run(&w, RECOVERY);
+        set_condition(1, HEALTHY);
+        set_delay(1, 50 * TF_MS);
+        world_run(&w, lead);
+        set_delay(1, MINUTE);
+        world_run(&w, 50 * TF_MS);
+        set_delay(1, 50 * TF_MS);
+        ck_assert(flows_within(30 * TF_SECOND));
+    }
+    ck_assert_uint_gt(world_bearer_stats(&w.apps[0]).late_hellos, 0);
+    ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).sessions, 1);
+    (void)world_finish(&w, RECOVERY);
+}
+END_TEST
+
+static uint64_t payload_bytes(unsigned index)
+{
+    const net *n = bearer_net(uplink(index));
+    return net_written(n, 0) + net_written(n, 1) + net_sent(n, 0) + net_sent(n, 1);
+}
+
+/* The net does not count IP, TCP, UDP and TLS headers, which take about half of the 40 kB an hour. */
+START_TEST(uplinks_u7_metered_standby_is_cheap)
+{
+    for (unsigned c = HEALTHY; c <= TCP_ONLY; c++) {
+        begin(1, &(sim_node_config){.keepalive = MINUTE}, &(bearer_uplinks){.count = 2, .metered = 2});
+        set_condition(0, (condition)c);
+        world_run(&w, MINUTE);
+        uint64_t before = payload_bytes(1);
+        world_run(&w, 15 * MINUTE);
+        ck_assert_uint_le(4 * (payload_bytes(1) - before), 20000);
+        (void)world_finish(&w, RECOVERY);
+    }
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {
+        uplinks_p3_messages_flow_through_random_flapping, uplinks_u9_hellos_of_one_attempt_yield_one_session,
+        uplinks_u9_late_hello_does_not_end_the_session, uplinks_u7_metered_standby_is_cheap, NULL};
+    return tf_test_run("tests/sim/uplinks", tests);
+}
