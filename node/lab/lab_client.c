@@ -78,6 +78,7 @@ static bool begin(client *c)
     }
     uri.standby = options.routes == TF_ROUTES_BOTH ? role->s->nodes[role->node].standby : 0;
     uri.keepalive = role->s->nodes[role->node].keepalive;
+    uri.copies = role->s->nodes[role->node].copies;
     config.log = c->log;
     return options.routes != 0 && tf_node_new(&c->node, &config, why) == TF_OK &&
            tf_node_connect(c->node, &uri, &options, &c->peer) == TF_OK && make_channels(c);
@@ -152,8 +153,12 @@ static void count(const client *c, tf_peer_stats *stats, tf_lab_counts *out)
 {
     tf_peer_get_stats(c->peer, stats);
     *out = (tf_lab_counts){.sessions = stats->sessions, .resumes = stats->resumes, .connected = stats->connected};
-    for (int i = 0; i < TF_ROUTE_COUNT; i++) {
-        out->routes[i] = &stats->routes[i].stats;
+    const tf_scenario_node *node = &c->role->s->nodes[c->role->node];
+    for (size_t id = 0; id < stats->route_count; id++) {
+        out->uplinks[id] = tf_scenario_uplink_of(node, stats->all_routes[id].interface);
+        if (node->uplink_count == 0 || out->uplinks[id] < node->uplink_count) {
+            out->routes[id] = &stats->all_routes[id].stats;
+        }
     }
 }
 

@@ -22,7 +22,6 @@ void tf_lab_player_init(tf_lab_player *p, const tf_scenario *s, uint32_t node, t
         p->before = p->own->samples[count - 1];
     }
     p->before.has_uplinks = s->nodes[node].uplink_count > 0;
-    memcpy(p->routes_before, p->own->routes, sizeof(p->routes_before));
 }
 
 void tf_lab_player_fail(tf_lab_player *p, const char *what, tf_slice text)
@@ -128,31 +127,34 @@ void tf_lab_player_heard(tf_lab_player *p, uint32_t sub, uint64_t seq, tf_slice 
 
 /* -- what it tells ------------------------------------------------------------------------------------------------- */
 
-static void add_route(tf_lab_route *out, const tf_route_stats *r)
+static void add_route(tf_lab_route *out, const tf_route_stats *r, const tf_route_stats *before)
 {
-    out->sent += r->sent_segments;
-    out->received += r->received_segments;
-    out->first += r->first;
-    out->repeats += r->repeats;
-    out->only += r->only;
-    out->told_first += r->told_first;
-    out->told_repeats += r->told_repeats;
-    out->shed += r->shed;
-    out->lost += r->lost;
-    out->downs += r->downs;
+    out->sent += r->sent_segments - before->sent_segments;
+    out->received += r->received_segments - before->received_segments;
+    out->first += r->first - before->first;
+    out->repeats += r->repeats - before->repeats;
+    out->only += r->only - before->only;
+    out->told_first += r->told_first - before->told_first;
+    out->told_repeats += r->told_repeats - before->told_repeats;
+    out->shed += r->shed - before->shed;
+    out->lost += r->lost - before->lost;
+    out->downs += r->downs - before->downs;
     for (size_t i = 0; i < TF_LATE_BUCKETS; i++) {
-        out->late[i] += r->late[i];
+        out->late[i] += r->late[i] - before->late[i];
     }
 }
 
-static void add_routes(tf_lab_sample *sums, tf_lab_route each[TF_SCENARIO_ROUTES_MAX], const tf_lab_counts *counts)
+/* A route id can move to another interface, so only the growth of its counters is credited to its current uplink. */
+static void add_routes(tf_lab_player *p, const tf_lab_counts *counts)
 {
-    for (size_t i = 0; i < TF_SCENARIO_ROUTES_MAX; i++) {
-        const tf_route_stats *r = counts->routes[i];
+    for (size_t id = 0; id < TF_ROUTES_MAX; id++) {
+        const tf_route_stats *r = counts->routes[id];
+        tf_route_stats *before = &p->counted[id];
         if (r != NULL) {
-            add_route(&each[i], r);
-            add_route(&sums->routes[i % TF_ROUTE_COUNT], r);
-            sums->uplink_wins[i / TF_ROUTE_COUNT] += r->first + r->told_first;
+            add_route(&p->own->routes[counts->uplinks[id] * TF_ROUTE_COUNT + tf_route_kind(id)], r, before);
+            add_route(&p->before.routes[tf_route_kind(id)], r, before);
+            p->before.uplink_wins[counts->uplinks[id]] += r->first + r->told_first - before->first - before->told_first;
+            *before = *r;
         }
     }
 }
@@ -160,18 +162,18 @@ static void add_routes(tf_lab_sample *sums, tf_lab_route each[TF_SCENARIO_ROUTES
 void tf_lab_player_keep(tf_lab_player *p, const tf_lab_counts *counts)
 {
     p->before.resumes += counts->resumes;
-    add_routes(&p->before, p->routes_before, counts);
+    add_routes(p, counts);
+    memset(p->counted, 0, sizeof(p->counted));
 }
 
 void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time start, tf_time now)
 {
+    add_routes(p, counts);
     tf_lab_sample s = p->before;
     size_t count = atomic_load(&p->own->count);
     s.at = start != 0 && now > start ? now - start : 0;
     s.sessions += counts->sessions;
     s.resumes += counts->resumes;
-    memcpy(p->own->routes, p->routes_before, sizeof(p->routes_before));
-    add_routes(&s, p->own->routes, counts);
     if (count < p->own->capacity) {
         p->own->samples[count] = s;
         atomic_store(&p->own->count, count + 1);
@@ -183,14 +185,12 @@ void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time
 
 static bool has_all_routes(const tf_lab_player *p, const tf_lab_counts *counts)
 {
-    for (unsigned i = 0; i < tf_scenario_route_count(&p->s->nodes[p->node]); i++) {
-        unsigned kind = i % TF_ROUTE_COUNT;
-        bool wanted = (p->routes & (1u << kind)) != 0 || kind == TF_ROUTE_STREAM; /* the stream is there in any case */
-        if (wanted && (counts->routes[i] == NULL || counts->routes[i]->verdict != TF_VERDICT_UP)) {
-            return false;
-        }
+    unsigned wanted = tf_scenario_route_count(&p->s->nodes[p->node]);
+    unsigned up = 0;
+    for (size_t id = 0; id < TF_ROUTES_MAX; id++) {
+        up += counts->routes[id] != NULL && counts->routes[id]->verdict == TF_VERDICT_UP ? 1 : 0;
     }
-    return counts->connected;
+    return counts->connected && up >= (p->routes == TF_ROUTES_STREAM ? wanted / TF_ROUTE_COUNT : wanted);
 }
 
 void tf_lab_player_look(tf_lab_player *p, const tf_lab_counts *counts, tf_time now)

@@ -22,8 +22,8 @@ typedef struct tf_lab_player {
     bool failed;          /* own->error says why */
     tf_time connected_at; /* TF_NEVER: not yet */
     tf_time sample_at;    /* the next one */
-    tf_lab_sample before; /* what earlier lives of this client had counted */
-    tf_lab_route routes_before[TF_SCENARIO_ROUTES_MAX];
+    tf_lab_sample before; /* route counts so far; sessions and resumes of earlier lives */
+    tf_route_stats counted[TF_ROUTES_MAX]; /* by route id: the counters that `before` already includes */
     uint8_t body[TF_SCENARIO_BODY_MAX];
 } tf_lab_player;
 
@@ -46,7 +46,8 @@ void tf_lab_player_heard(tf_lab_player *p, uint32_t sub, uint64_t seq, tf_slice 
 
 /* What this life counted so far. */
 typedef struct tf_lab_counts {
-    const tf_route_stats *routes[TF_SCENARIO_ROUTES_MAX]; /* NULL: the client has no such route */
+    const tf_route_stats *routes[TF_ROUTES_MAX]; /* by route id; NULL: there is no such route */
+    uint32_t uplinks[TF_ROUTES_MAX];             /* the uplink that each is on now */
     uint64_t sessions;
     uint64_t resumes;
     bool connected;

@@ -109,13 +109,14 @@ static void count(const tf_lab_sim_client *c, tf_link_stats legs[TF_SCENARIO_UPL
     tf_client_stats client;
     tf_client_get_stats(client_of(c), &client);
     *out = (tf_lab_counts){.sessions = client.sessions, .connected = bearer_conn(c->uplinks[0].bearer, 0) != NULL};
-    for (size_t i = 0; i < c->uplink_count; i++) {
+    for (uint32_t id = 0; id < c->uplink_count * TF_ROUTE_COUNT; id++) {
+        uint32_t i = id / TF_ROUTE_COUNT;
         const tf_link *link = bearer_link(c->uplinks[i].bearer, 0);
         if (link != NULL) {
             tf_link_get_stats(link, &legs[i]);
             out->resumes = legs[i].resumes;
-            out->routes[i * TF_ROUTE_COUNT + TF_ROUTE_STREAM] = &legs[i].routes[TF_ROUTE_STREAM];
-            out->routes[i * TF_ROUTE_COUNT + TF_ROUTE_DATAGRAM] = &legs[i].routes[TF_ROUTE_DATAGRAM];
+            out->routes[id] = &legs[i].routes[tf_route_kind(id)];
+            out->uplinks[id] = i;
         }
     }
 }

@@ -10,8 +10,8 @@
 #include "proto/types.h"
 
 #define TF_SCENARIO_NODES_MAX 17u /* the relay and 16 clients */
-#define TF_SCENARIO_UPLINKS_MAX 4u
-#define TF_SCENARIO_ROUTES_MAX 8u /* of a client; a route's number is uplink * TF_ROUTE_COUNT + its tf_route */
+#define TF_SCENARIO_UPLINKS_MAX TF_LEGS_MAX
+#define TF_SCENARIO_ROUTES_MAX TF_ROUTES_MAX /* a route's number is uplink * TF_ROUTE_COUNT + its tf_route */
 #define TF_SCENARIO_FLOWS_MAX 16u
 #define TF_SCENARIO_SUBS_MAX 16u
 #define TF_SCENARIO_STEPS_MAX 256u

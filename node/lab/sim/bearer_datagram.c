@@ -4,6 +4,7 @@
 #include "node/lab/sim/bearer_internal.h"
 
 #define OVERHEAD (TF_PACKET_HEADER + TF_PACKET_TAG)
+#define REOPEN_METERED (900 * TF_SECOND)
 #define INBOX_BYTES ((size_t)208 * 1024) /* of a socket, as Linux has it unasked */
 /* The net knows packets by one number: the dialler's address (from which, or to which), and the packet's own. */
 #define NUMBER_BITS 40u
@@ -156,7 +157,7 @@ static void keep_packet(bearer_end *e, uint64_t id, uint64_t number, tf_slice pa
 void bearer_came_packet(bearer *b, unsigned end, uint64_t id, uint64_t number, tf_slice packet)
 {
     bearer_end *e = &b->ends[end];
-    if (end == 0 && number >> NUMBER_BITS != b->dial.address) {
+    if (end == 0 && (e->to == 0 || number >> NUMBER_BITS != b->dial.address)) {
         return; /* nobody is there any more */
     }
     if (e->side->paused) {
@@ -232,7 +233,7 @@ void bearer_flush_packets(bearer *b, unsigned end)
 static bool has_route(const bearer *b)
 {
     const bearer_end *e = &b->ends[0];
-    return e->link != NULL && (e->agreed.routes & TF_ROUTES_DATAGRAM) != 0;
+    return e->link != NULL && !b->absent && (e->agreed.routes & TF_ROUTES_DATAGRAM) != 0;
 }
 
 bool bearer_datagram_is_live(const tf_link *link)
@@ -253,6 +254,9 @@ static void take_socket(bearer *b)
 static tf_time next_wait(const bearer *b)
 {
     tf_time wait = TF_REOPEN_MIN;
+    if (bearer_is_costly(b)) {
+        return REOPEN_METERED;
+    }
     for (uint32_t i = 1; i < b->dial.reopens && wait < TF_REOPEN_MAX; i++) {
         wait *= 2;
     }
@@ -264,7 +268,8 @@ static tf_time next_wait(const bearer *b)
 static bool is_generations_turn(const bearer *b)
 {
     uint32_t n = b->dial.reopens;
-    return n > 1 && (n & (n - 1)) == 0 && b->ends[0].stream;
+    bool blocked = bearer_has_uplinks(b) && tf_link_srtt(b->ends[0].link, TF_ROUTE_DATAGRAM) == 0;
+    return !blocked && n > 1 && (n & (n - 1)) == 0 && b->ends[0].stream;
 }
 
 static void reopen(bearer *b)

@@ -16,7 +16,7 @@
 static tf_dial_view view_of(const bearer *b)
 {
     const bearer_end *e = &b->ends[0];
-    return (tf_dial_view){.now = bearer_now(b), .rand = e->side->rand, .link = e->link, .in_use = true};
+    return (tf_dial_view){.now = bearer_now(b), .rand = e->side->rand, .link = e->link, .in_use = !bearer_is_costly(b)};
 }
 
 static void begin_dial(bearer *b)
@@ -71,12 +71,13 @@ void bearer_dial_failed(bearer *b)
     tf_dial_failed(&b->dial.policy, &view);
 }
 
-void bearer_dial_now(bearer *b)
+static void hurry_dials(bearer *b)
 {
-    if (b->dial.state == DIAL_TRIPS && b->dial.trip == TRIP_CONNECT && !b->dial.departed) {
-        bearer_dial_failed(b);
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        if (leg->dial.policy.at != TF_NEVER) {
+            (void)tf_dial_soon(&leg->dial.policy, bearer_now(b));
+        }
     }
-    (void)tf_dial_soon(&b->dial.policy, bearer_now(b));
 }
 
 static void set_dialling(bearer *b, bool on)
@@ -115,6 +116,9 @@ void bearer_dial_verdict(bearer *b, const tf_link_event *event)
         bearer_datagram_verdict(b, event->verdict);
     }
     (void)tf_dial_verdict(&b->dial.policy, &view, event);
+    if (event->verdict == TF_VERDICT_DOWN && b->all->uplinks.metered != 0 && !bearer_is_online(b)) {
+        hurry_dials(b);
+    }
 }
 
 void bearer_dial_session_over(bearer *b)
@@ -284,11 +288,9 @@ static void welcomed(bearer *b, const tf_agreed *agreed)
     bearer_adopt(b, 0, agreed);
     bearer_find_datagram(b);
     b->all->legs_known = true;
-    b->all->attempt += outcome == TF_NEGOTIATED_NEW ? 1 : 0;
-    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
-        if (leg != b && outcome == TF_NEGOTIATED_NEW) {
-            (void)tf_dial_soon(&leg->dial.policy, bearer_now(b));
-        }
+    if (outcome == TF_NEGOTIATED_NEW) {
+        b->all->attempt++;
+        hurry_dials(b);
     }
 }
 

@@ -162,6 +162,9 @@ bool bearer_datagram_is_live(const tf_link *link); /* false for NULL */
 /* -- bearer_uplinks.c ---------------------------------------------------------------------------------------------- */
 
 bool bearer_has_uplinks(const bearer *b);
+/* The uplink is metered, and messages can flow without a new dial. */
+bool bearer_is_costly(const bearer *b);
+bool bearer_is_online(const bearer *b);
 /* The delay of this uplink's first dial. */
 tf_time bearer_head_start(const bearer *b);
 /* Asks to send a HELLO. Until the first WELCOME, only one uplink at a time may. */
@@ -214,8 +217,6 @@ void bearer_dial_session_over(bearer *b);
 void bearer_new_generation(bearer *b);
 void bearer_dial_failed(bearer *b);
 bool bearer_has_sent_hello(const bearer *b);
-/* Skips the backoff, and restarts a dial that has not reached the peer. */
-void bearer_dial_now(bearer *b);
 /* Bytes of the answer came. */
 void bearer_dial_answered(bearer *b);
 void bearer_dial_tick(bearer *b);

@@ -2,9 +2,33 @@
 #include "node/base/uplinks.h"
 #include "node/lab/sim/bearer_internal.h"
 
+static const size_t nothing[NET_ENDS] = {0, 0};
+static const tf_time never[NET_ENDS] = {TF_NEVER, TF_NEVER};
+
 bool bearer_has_uplinks(const bearer *b)
 {
     return b->all->uplinks.count > 0;
+}
+
+static bool is_metered(const bearer *b)
+{
+    return (b->all->uplinks.metered >> b->index & 1u) != 0;
+}
+
+bool bearer_is_online(const bearer *b)
+{
+    for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        const bearer_end *e = &leg->ends[0];
+        if (e->link != NULL && (tf_link_live_routes(e->link) & e->agreed.send_routes) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool bearer_is_costly(const bearer *b)
+{
+    return is_metered(b) && bearer_is_online(b);
 }
 
 void bearer_set_uplinks(bearer *b, const bearer_uplinks *uplinks)
@@ -29,8 +53,6 @@ bearer *bearer_uplink(const bearer *b, unsigned index)
 
 void bearer_set_portal(bearer *b, bool on)
 {
-    static const size_t nothing[NET_ENDS] = {0, 0};
-    static const tf_time never[NET_ENDS] = {TF_NEVER, TF_NEVER};
     if (on && !b->portal) {
         bearer_cut(b, nothing, never);
     }
@@ -39,16 +61,23 @@ void bearer_set_portal(bearer *b, bool on)
 
 void bearer_set_absent(bearer *b, bool on)
 {
-    static const size_t nothing[NET_ENDS] = {0, 0};
-    static const tf_time learns[NET_ENDS] = {0, TF_NEVER};
     if (on == b->absent) {
         return;
     }
     b->absent = on;
-    if (on) {
-        bearer_cut(b, nothing, learns);
-    } else {
-        bearer_dial_now(b);
+    if (!on) {
+        (void)tf_dial_soon(&b->dial.policy, bearer_now(b));
+        return;
+    }
+    bearer_cut(b, nothing, never);
+    if (b->dial.policy.dialling) {
+        bearer_dial_failed(b);
+    }
+    if (b->ends[0].link != NULL) {
+        b->ends[0].to = 0;
+        tf_link_datagram_down(b->ends[0].link, bearer_now(b));
+        bearer_broke(b, 0, b->ends[0].stream_id);
+        bearer_touch(b, 0);
     }
 }
 
@@ -57,7 +86,8 @@ tf_time bearer_head_start(const bearer *b)
     size_t present = 0;
     size_t before = 0;
     for (const bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
-        before = leg == b ? present : before;
+        bool precedes = is_metered(leg) != is_metered(b) ? is_metered(b) : leg->index < b->index;
+        before += precedes && !leg->absent ? 1 : 0;
         present += leg->absent ? 0 : 1;
     }
     return before == 0 ? 0 : before * tf_uplinks_head_start(TF_DIAL_LIMIT, present);
@@ -88,7 +118,7 @@ tf_leg_offer bearer_leg_offer(bearer *b)
                           .counter = ++all->hellos,
                           .rank = b->index,
                           .copies = bearer_has_uplinks(b) ? copies : 0,
-                          .metered = (all->uplinks.metered >> b->index & 1u) != 0};
+                          .metered = is_metered(b)};
 }
 
 bearer *bearer_leg_of(const bearer *b, unsigned end, unsigned id)
