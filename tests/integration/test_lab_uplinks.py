@@ -98,7 +98,8 @@ def test_u3_the_same_with_one_copy_and_a_metered_uplink(world):
 
 
 def test_p3_a_sample_with_the_kernels_tcp_behind_nats(world):
-    rows = [("dead", "healthy"), ("portal", "tcp-only"), ("absent", "portal", "healthy"), ("absent", "absent")]
+    rows = [("dead", "healthy"), ("portal", "tcp-only"), ("absent", "portal", "healthy"), ("absent", "absent"),
+            ("dead", "portal")]
     check_matrix(world, rows, mode="namespaces")
 
 
@@ -161,7 +162,7 @@ def test_r11_rescues_count_lost_and_shed_copies(world):
     for options, faults in itertools.product(("", "uplinks a,b"), ("", "loss 10% in", "[route both]\ndelay 300ms")):
         run = simulate(world, f"[nodes]\nrelay R\nclient A {options}\nclient B direct\n[route both]\ndelay 10ms\n"
                               f"[route datagram]\n{faults}\n[traffic]\nB -> c rate 1000/s for 4s from 3s\nc -> A\n"
-                              "[timeline]\nat 11s datagram loss 0\n")
+                              "[timeline]\nat 12s datagram loss 0\n")
         stream, datagram = (run["clients"][0][kind] for kind in KINDS)
         alone = stream["copies_received"] - datagram["copies_received"]
         if abs(stream["rescues_in"] - alone) > max(0.02 * alone, 5):  # a few segments precede the second route

@@ -269,7 +269,7 @@ static bool is_generations_turn(const bearer *b)
 {
     uint32_t n = b->dial.reopens;
     bool blocked = bearer_has_uplinks(b) && tf_link_srtt(b->ends[0].link, TF_ROUTE_DATAGRAM) == 0;
-    return !blocked && n > 1 && (n & (n - 1)) == 0 && b->ends[0].stream;
+    return !blocked && b->all->uplinks.metered == 0 && n > 1 && (n & (n - 1)) == 0 && b->ends[0].stream;
 }
 
 static void reopen(bearer *b)

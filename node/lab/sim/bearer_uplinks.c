@@ -53,8 +53,9 @@ bearer *bearer_uplink(const bearer *b, unsigned index)
 
 void bearer_set_portal(bearer *b, bool on)
 {
-    if (on && !b->portal) {
-        bearer_cut(b, nothing, never);
+    if (on && !b->portal) { /* it resets the stream when the dialler next sends, and a handshake at once */
+        const tf_time learns[NET_ENDS] = {b->dial.state == DIAL_ANSWER ? 0 : TF_NEVER, TF_NEVER};
+        bearer_cut(b, nothing, learns);
     }
     b->portal = on;
 }

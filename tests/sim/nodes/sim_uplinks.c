@@ -187,5 +187,5 @@ int main(void)
     const TTest *const tests[] = {
         uplinks_p3_messages_flow_through_random_flapping, uplinks_u9_hellos_of_one_attempt_yield_one_session,
         uplinks_u9_late_hello_does_not_end_the_session, uplinks_u7_metered_standby_is_cheap, NULL};
-    return tf_test_run("tests/sim/uplinks", tests);
+    return tf_test_run_waiting("tests/sim/uplinks", tests);
 }
