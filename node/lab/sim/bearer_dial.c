@@ -375,7 +375,8 @@ static void at_dialler(bearer *b)
         bearer_dial_failed(b);
     } else if (b->dial.trip + 1 == TRIP_HELLO) {
         tf_dial_view view = view_of(b);
-        b->dial.limit_at = view.now + tf_dial_limit(&b->dial.policy, &view);
+        tf_time rtt = tf_time_min(bearer_delay(b, 0) + bearer_delay(b, 1), view.now - b->dial.policy.began_at);
+        b->dial.limit_at = view.now + tf_dial_hello(&b->dial.policy, &view, rtt, bearer_has_uplinks(b));
         write_hello(b);
     }
 }
