@@ -65,6 +65,7 @@ def leaves_nothing(world):
 def test_each_bad_day_ends_well(world):
     names = sorted(os.path.splitext(os.path.basename(path))[0] for path in glob.glob(SCENARIOS + "/*.scenario"))
     assert len(names) > 15, names
+    names = [name for name in names if not name.startswith("uplinks-")]  # forwarders have no interfaces
 
     def run(name):
         return name, lab(world, "--json", os.path.join(SCENARIOS, name + ".scenario"))

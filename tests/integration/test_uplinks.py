@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 
 import field
 import lib
@@ -14,6 +15,7 @@ from lib import DEGRADED, OK, REFUSED, UNREACHABLE
 RELAY, DNS, SECOND_DNS = "10.99.0.1", "10.99.0.53", "10.99.0.54"
 A = "stream-bind=pa0&datagram-bind=pa1"
 B = "stream-bind=pa1&datagram-bind=pa0"
+STATS = re.compile(r'\{"v":1,"type":"stats".*\n')
 
 
 class Site:
@@ -38,6 +40,10 @@ class Site:
     def restart_relay(self, **more):
         self.relay.kill()
         self.relay = self.start_relay(**more)
+
+    def only(self, working):
+        for number, path in enumerate(self.paths):
+            path.set(f"hole {int(number != working)}")
 
     def rename(self, number, name):
         self.lab.ip("a", "link", "set", f"pa{number}", "down")
@@ -70,7 +76,7 @@ class Site:
                           "--connect-timeout", timeout, *arguments, **more)
 
     def publisher(self, options, *arguments, **more):
-        pub = self.client("pub", options, "c", "--json", "-v", *arguments, stdin=subprocess.PIPE, **more)
+        pub = self.client("pub", options, "c", "--json", "--stats", "-v", *arguments, stdin=subprocess.PIPE, **more)
         send(pub)
         return pub
 
@@ -99,13 +105,23 @@ def on_three_uplinks(test):
 
 
 def send_until_on(pub, *interfaces):
-    """Keeps the routes busy until they are up and use exactly these interfaces."""
+    """Keeps the routes busy until two have a slot, are up and use exactly these interfaces. Returns their kinds."""
     while True:
         send(pub)
-        places, verdicts = (dict(re.findall(rf"route=(\w+) {key}=(\w+)", pub.err.text()))
-                            for key in ("interface", "verdict"))
-        if set(places.values()) == set(interfaces) and set(verdicts.values()) == {"up"}:
-            return
+        reports = pub.err.text().count('"type":"stats"')
+        pub.signal(signal.SIGUSR1)
+        pub.err.wait(lambda: len(STATS.findall(pub.err.text())) > reports, "statistics")
+        slots = [route for route in json.loads(STATS.findall(pub.err.text())[-1])["routes"] if route["slot"]]
+        kinds = {route["interface"]: route["route"] for route in slots}
+        if set(kinds) == set(interfaces) and [route["verdict"] for route in slots] == ["up", "up"]:
+            return [kinds[interface] for interface in interfaces]
+
+
+def within_five_seconds(action, *arguments, **more):
+    start = time.monotonic()
+    result = action(*arguments, **more)
+    assert not lib.TIMING or time.monotonic() - start <= 5, time.monotonic() - start
+    return result
 
 
 def slow(test):
@@ -288,7 +304,7 @@ def test_r11_messages_during_an_outage_count_as_rescued(site):
         send(pub)
     sub.out.wait_lines(pub.out.lines)
     sub.signal(signal.SIGUSR1)
-    stream = json.loads(sub.err.wait_match(r'\{"v":1,"type":"stats".*\n').group())["routes"][0]
+    stream = json.loads(sub.err.wait_match(STATS.pattern).group())["routes"][0]
     assert 20 <= stream["only"] <= stream["first"], stream
 
 
@@ -333,8 +349,7 @@ def test_u4_only_the_last_uplink_passes_tcp(site):
 def test_u2_stream_takes_the_uplink_that_blocks_udp(site):
     site.intercept(1, "udp dport 7420 drop")
     pub = site.publisher("uplinks=pa0,pa1")
-    pub.err.wait_for("route=stream interface=pa1")
-    send_until_on(pub, "pa0", "pa1")
+    assert send_until_on(pub, "pa0", "pa1")[1] == "stream"
 
 
 @on_three_uplinks
@@ -360,15 +375,38 @@ def test_u3_unlisted_interfaces_are_never_used(site):
     site.client("ping", "uplinks=wlan0,ppp*", "-n", "1").ends(DEGRADED)
 
 
+@on_three_uplinks
+def test_p3_one_working_uplink_is_enough_by_name_and_by_address(site):
+    site.name_server()
+    for working in (2, 0, 1):
+        site.only(working)
+        pubs = [within_five_seconds(site.publisher, "uplinks=pa0,pa1,pa2", host=host) for host in (RELAY, "relay.test")]
+        for change in (functools.partial(site.only, (working + 1) % 3), site.restart_relay):
+            change()
+            within_five_seconds(list, map(send, pubs))
+        for pub in pubs:
+            pub.kill()
+
+
 @on_site
-def test_wifi_and_lte_command_of_the_manual(site):
-    with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/connections.md"), encoding="utf-8") as page:
-        command = re.search(r"## Wi-Fi and LTE\n.*?\n    twofold (.*?)\n", page.read(), re.S).group(1)
+def test_wifi_and_lte_commands_of_the_manual(site):
+    with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/wifi-and-lte.md"), encoding="utf-8") as page:
+        setup, *commands = "".join(re.findall(r"```sh\n(.*?)```", page.read(), re.S)).splitlines()
+    setup = setup.replace("RELAY_ID@relay.example", f"{site.relay.node}@{RELAY}")
+    setup += '; key=$1; twofold() { "$0" "$@" -i "$key"; }'
     site.rename(0, "wlan0")
     site.rename(1, "wwan0")
-    site.paths[0].set("hole 1")
-    command = command.replace("RELAY_ID@relay.example", f"{site.relay.node}@{RELAY}")
-    site.start("a", "sh", "-c", f'exec "$0" {command} -i "$1"', lib.TWOFOLD, site.world.key("pub")).ends(OK)
+    for wifi_dead in (0, 1):
+        site.paths[0].set(f"hole {wifi_dead}")
+        for command in commands:
+            program = site.start("a", "sh", "-c", f"{setup}; {command}", lib.TWOFOLD, site.world.key("pub"),
+                                 cwd=site.world.folder)
+            if " ping " not in command:
+                program.ends(OK)
+                continue
+            assert program.wait() == (DEGRADED if wifi_dead else OK) or not lib.TIMING, program.err.text()
+            assert "wlan0" in program.out.text() and "wwan0" in program.out.text(), program.out.text()
+    assert site.client("cat", "uplinks=wwan0", "telemetry").ends(OK)[0] == b"hello\n" * 6
 
 
 lib.main(globals())

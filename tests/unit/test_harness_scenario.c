@@ -7,6 +7,7 @@
 #include "tests/support/check_main.h"
 
 #define NODES "[nodes]\nrelay R\nclient A\nclient B direct\n"
+#define UPLINKS "[nodes]\nclient C cold uplinks a,b metered b copies all keepalive 1m\n"
 #define TRAFFIC "[traffic]\nA -> c rate 100/s count 10\nc -> B\n"
 
 static tf_scenario s;
@@ -137,6 +138,20 @@ START_TEST(scenario_mistake_in_what_goes_wrong_is_told)
         {"[timeline]\nat 5s for 1s start A\n", "cannot be used with 'for'"},
         {"[timeline]\nat 5s pause A\n", "needs a duration"},
         {"[timeline]\nat 5s rebind R\n", "not a client"},
+        {"[nodes]\nclient C uplinks a,,b\n", "wlan0,wwan0"},
+        {"[nodes]\nclient C uplinks sixteen_letters_\n", "1 to 15"},
+        {"[nodes]\nclient C uplinks a,a\n", "duplicate"},
+        {"[nodes]\nclient C uplinks lo\n", "reserved"},
+        {"[nodes]\nclient C uplinks a,b,c,d,e\n", "maximum is 4"},
+        {"[nodes]\nclient C uplinks a metered b\n", "not listed"},
+        {"[nodes]\nclient C uplinks a copies 9\n", "8 is the maximum"},
+        {"[nodes]\nclient C uplinks a direct\n", "cannot be combined"},
+        {"[nodes]\nclient C copies 1\n", "needs 'uplinks'"},
+        {"[nodes]\nclient C keepalive 1.5s\n", "whole seconds"},
+        {UPLINKS "[uplink c]\n", "not an uplink of any client"},
+        {UPLINKS "[uplink a]\ndead in\n", "unexpected word"},
+        {UPLINKS "[uplink a]\n[route both]\nportal\n", "for an uplink"},
+        {UPLINKS "[timeline]\nat 1s uplink a A dead\n", "not an uplink of A"},
         {"[expect]\nloss 0\n", "lost, repeated"},
         {"[expect]\nlost\n", "<="},
         {"[expect]\nlost == 0\n", "<="},
@@ -328,8 +343,9 @@ END_TEST
 START_TEST(scenario_random_bytes_do_no_harm)
 {
     static const char good[] =
-        NODES TRAFFIC "[scenario]\nseed 5\n[route stream A]\nloss 5% in\ndelay 1.5ms\n[timeline]\n"
-                      "at 1s for 2s both flap 300ms\nat 5s for 1s kill R\n[expect]\nlost <= 5\n";
+        NODES TRAFFIC UPLINKS "[uplink a C]\nportal\n[timeline]\nat 1s uplink b absent\n"
+                              "[scenario]\nseed 5\n[route stream A]\nloss 5% in\ndelay 1.5ms\n[timeline]\n"
+                              "at 1s for 2s both flap 300ms\nat 5s for 1s kill R\n[expect]\nlost <= 5\n";
     static const char alphabet[] = " \n\t#[]->=<.%0159amskit/\\\"\r";
     static tf_scenario_phase phases[TF_SCENARIO_PHASES_MAX];
     tf_test_random random;
