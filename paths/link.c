@@ -361,6 +361,7 @@ tf_time tf_link_deadline(const tf_link *link)
         return TF_NEVER;
     }
     tf_time due = tf_time_min(link->bond->failure_at, link->bond->trim_at);
+    due = tf_time_min(due, tf_link_recv_deadline(&link->bond->recv));
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         due = tf_time_min(due, tf_link_leg_deadline(leg));
     }
@@ -397,6 +398,7 @@ void tf_link_tick(tf_link *link, tf_time now)
     if (link->bond->failure_at <= now) {
         failed(link, now);
     }
+    tf_link_recv_tick(&link->bond->recv, now);
     trim(link, now);
     tf_link_settle(link, now);
 }

@@ -153,6 +153,7 @@ void tf_link_datagram_proved(tf_link *link, tf_time now)
     }
     if (revived) {
         tf_link_congestion_restart(&d->cc);
+        link->routes[TF_ROUTE_DATAGRAM].mapped_at = now;
         tf_link_mtu_restart(&d->mtu);
     }
     if (route->verdict == TF_VERDICT_STALLED) {

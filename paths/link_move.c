@@ -52,6 +52,7 @@ static void decide(tf_link *link, bool moved)
     if (moved) {
         tf_link_congestion_restart(&link->datagram.cc);
         link->routes[TF_ROUTE_DATAGRAM].rtt.measured = false; /* the next sample starts it anew (RFC 9000 9.4) */
+        link->routes[TF_ROUTE_DATAGRAM].mapped_at = link->bond->now;
         tf_link_mtu_restart(&link->datagram.mtu);
     }
 }

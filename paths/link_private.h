@@ -225,6 +225,7 @@ void tf_link_leg_tick(tf_link *link, tf_time now);
 
 /* The routes that should carry our messages now, as bits by route id. */
 unsigned tf_link_slots_wanted(const tf_link_bond *bond);
+tf_time tf_link_slots_deadline(const tf_link *leg, tf_route kind);
 /* Sets where a second copy of the arriving segments is expected. */
 void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival);
 

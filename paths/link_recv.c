@@ -218,6 +218,7 @@ static void settle_recent(tf_link_recv *recv, size_t i)
 {
     if (is_alone(recv->recent[i])) {
         recv->routes[recv->recent[i] & RECENT_ROUTE]->only++;
+        recv->waiting--;
         recv->recent[i] |= RECENT_SECOND;
     }
 }
@@ -227,6 +228,28 @@ void tf_link_recv_heard(tf_link_recv *recv, unsigned route)
     recv->routes[route]->resting = recv->news - recv->routes[route]->lately > LATELY;
 }
 
+static void sweep(tf_link_recv *recv, tf_time now, bool all)
+{
+    recv->sweep_at = now + SECOND_COPY_WAIT;
+    for (size_t i = 0; i < TF_LINK_RECENT && recv->waiting > 0; i++) {
+        if (is_alone(recv->recent[i]) && (all || is_overdue(recv, i, now))) {
+            settle_recent(recv, i);
+        }
+    }
+}
+
+tf_time tf_link_recv_deadline(const tf_link_recv *recv)
+{
+    return recv->waiting > 0 ? recv->sweep_at : TF_NEVER;
+}
+
+void tf_link_recv_tick(tf_link_recv *recv, tf_time now)
+{
+    if (tf_link_recv_deadline(recv) <= now) {
+        sweep(recv, now, false);
+    }
+}
+
 /* Settles overdue segments now and then. While the other route is down, none waits: a copy that its old socket delivers
  * later comes too late. */
 static void settle_due(tf_link_recv *recv, const tf_link_arrival *arrival, size_t newest)
@@ -234,12 +257,7 @@ static void settle_due(tf_link_recv *recv, const tf_link_arrival *arrival, size_
     tf_link_received *received = recv->routes[id_of(arrival)];
     bool alone = arrival->other == TF_VERDICT_DOWN;
     if (arrival->now >= recv->sweep_at || (alone && !received->alone)) {
-        recv->sweep_at = arrival->now + SECOND_COPY_WAIT;
-        for (size_t i = 0; i < TF_LINK_RECENT; i++) {
-            if (is_alone(recv->recent[i]) && (alone || is_overdue(recv, i, arrival->now))) {
-                settle_recent(recv, i);
-            }
-        }
+        sweep(recv, arrival->now, alone);
     } else if (alone) {
         settle_recent(recv, newest);
     }
@@ -256,6 +274,7 @@ static void count_first(tf_link_recv *recv, const tf_link_arrival *arrival, uint
     bool expected = arrival->across || (arrival->other != TF_VERDICT_ABSENT && copies);
     recv->recent[i] = (uint8_t)(id_of(arrival) | RECENT_KNOWN | (expected ? 0u : RECENT_SECOND) |
                                 (arrival->across ? RECENT_ACROSS : 0u));
+    recv->waiting += expected ? 1 : 0;
     settle_due(recv, arrival, i);
     recv->news++;
     tf_link_received *received = recv->routes[id_of(arrival)];
@@ -284,6 +303,7 @@ static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uin
         unsigned first = state & RECENT_ROUTE;
         bool apart = (state & RECENT_ACROSS) != 0 ? first / TF_ROUTE_COUNT != arrival->leg : first != id_of(arrival);
         if ((state & (RECENT_KNOWN | RECENT_LATE)) == RECENT_KNOWN && apart) {
+            recv->waiting -= is_alone(state) ? 1 : 0;
             recv->recent[i] |= RECENT_SECOND | RECENT_LATE;
             uint32_t at = (uint32_t)(arrival->now / RECENT_UNIT);
             count_late(received, (tf_time)(at - recv->first_at[i]) * RECENT_UNIT);

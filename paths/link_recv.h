@@ -70,6 +70,7 @@ typedef struct tf_link_recv {
     tf_link_received *routes[TF_ROUTES_MAX]; /* by route id; each leg lends its own */
     uint8_t recent[TF_LINK_RECENT];    /* by seq: RECENT_* */
     uint32_t first_at[TF_LINK_RECENT]; /* when the first copy came, in units of 32 us, modulo 2^32 */
+    size_t waiting;                    /* recent segments whose second copy is still expected */
     tf_time sweep_at;                  /* `recent` is next searched for overdue second copies */
     uint64_t news; /* first copies */
     uint64_t messages;
@@ -134,6 +135,10 @@ bool tf_link_recv_next(tf_link_recv *recv, tf_slice *message, tf_route *via);
 
 /* Counts of the route with this id start anew with a newer generation. */
 void tf_link_recv_generation(tf_link_recv *recv, unsigned route, uint64_t generation);
+
+/* Counts the segments whose second copy is overdue, also when no further segment arrives. */
+void tf_link_recv_tick(tf_link_recv *recv, tf_time now);
+tf_time tf_link_recv_deadline(const tf_link_recv *recv);
 
 /* Something came by a route that is up. */
 void tf_link_recv_heard(tf_link_recv *recv, unsigned route);

@@ -1,6 +1,8 @@
 #include "paths/link_route.h"
 
 #define IDLE_KEEPALIVES 3u
+/* A Linux NAT keeps a UDP flow for 120 s instead of 30 s once it has seen a packet more than 2 s after the first. */
+#define NAT_CONFIRM (5 * TF_SECOND)
 #define WARY_DOUBLINGS 3u
 _Static_assert(TF_WARY_MIN << WARY_DOUBLINGS == TF_WARY_MAX, "it doubles up to the maximum");
 #define CLEAN_SPAN (5 * TF_SECOND) /* without a clean round trip for so long any other is better than none */
@@ -212,6 +214,10 @@ static tf_time probe_due(const tf_link_route *route)
         return TF_NEVER;
     }
     tf_time due = tf_time_add(route->last_sent, route->keepalive);
+    if (route->keepalive > TF_KEEPALIVE && route->mapped_at != 0 &&
+        tf_time_max(route->last_sent, route->probe_at) < route->mapped_at + NAT_CONFIRM) {
+        due = route->mapped_at + NAT_CONFIRM;
+    }
     if (route->probing || route->traffic || route->awaits_ack) {
         due = tf_time_min(due, route->probe_at + tf_link_rtt_probe(&route->rtt));
     }

@@ -41,6 +41,7 @@ typedef struct tf_link_route {
     uint64_t probes;
     tf_time probe_times[TF_LINK_PROBE_TIMES];
     tf_time probe_rtts[TF_LINK_PROBE_TIMES]; /* TF_NEVER: not answered */
+    tf_time mapped_at;                       /* when a datagram route got a new NAT mapping; 0: never */
     tf_time clean_at; /* when an answer last told a round trip that no hole has stretched */
     bool stretched;   /* the round trip known is one that a hole may have stretched */
     /* probes of the peer */

@@ -1,5 +1,7 @@
 #include "paths/link_rtt.h"
 
+#define STEP_MAX (500 * TF_MS)
+
 void tf_link_rtt_init(tf_link_rtt *rtt)
 {
     *rtt = (tf_link_rtt){.smoothed = TF_RTT_INITIAL, .variation = TF_RTT_INITIAL / 2, .latest = TF_RTT_INITIAL};
@@ -26,9 +28,11 @@ void tf_link_rtt_add(tf_link_rtt *rtt, tf_time sample, tf_time delay)
     rtt->least = tf_time_min(rtt->least, sample);
     delay = tf_time_min(delay, TF_LINK_ACK_DELAY);
     rtt->latest = sample >= rtt->least + delay ? sample - delay : sample;
-    tf_time off = rtt->smoothed > rtt->latest ? rtt->smoothed - rtt->latest : rtt->latest - rtt->smoothed;
+    /* an answer that waited in a hole measures the hole; a real increase shows in many samples */
+    sample = tf_time_min(rtt->latest, 2 * rtt->smoothed + STEP_MAX);
+    tf_time off = rtt->smoothed > sample ? rtt->smoothed - sample : sample - rtt->smoothed;
     rtt->variation = (3 * rtt->variation + off) / 4;
-    rtt->smoothed = (7 * rtt->smoothed + rtt->latest) / 8;
+    rtt->smoothed = (7 * rtt->smoothed + sample) / 8;
 }
 
 tf_time tf_link_rtt_pto(const tf_link_rtt *rtt)

@@ -1,6 +1,8 @@
 /* Chooses the routes that carry our messages (PROTOCOL.md L14). Sets of routes are bits by route id. */
 #include "paths/link_private.h"
 
+#define OVERDUE (1500 * TF_MS)
+
 typedef struct survey {
     unsigned open;    /* may carry messages, and has a socket or keys */
     unsigned live;    /* of these: up or stalled */
@@ -19,12 +21,31 @@ static unsigned kinds_of(const tf_link *leg, unsigned ids)
     return ids >> tf_link_route_id(leg, 0) & TF_ROUTES_BOTH;
 }
 
+/* Answers that waited in a hole inflate the RTT, and so the stall timer, so this limit uses the leg's least RTT. */
+static tf_time overdue_at(const tf_link *leg, tf_route kind)
+{
+    const tf_link_route *route = &leg->routes[kind];
+    tf_time span = TF_NEVER;
+    for (size_t i = 0; i < TF_ROUTE_COUNT && route->verdict == TF_VERDICT_UP && route->outstanding; i++) {
+        const tf_link_rtt *rtt = &leg->routes[i].rtt;
+        span = rtt->measured ? tf_time_min(span, OVERDUE + 4 * rtt->least) : span;
+    }
+    return tf_time_add(route->progress_at, span);
+}
+
+tf_time tf_link_slots_deadline(const tf_link *leg, tf_route kind)
+{
+    tf_time at = overdue_at(leg, kind);
+    return leg->bond->config.copies != 0 && at > leg->bond->now ? at : TF_NEVER;
+}
+
 static void survey_route(survey *s, const tf_link *leg, tf_route kind)
 {
     const tf_link_route *route = &leg->routes[kind];
     const tf_link_route *other = &leg->routes[kind ^ 1u];
     unsigned bit = tf_link_may_send_data(leg, kind) && route->reachable ? ids_of(leg, 1u << kind) : 0;
     bool suspect = other->verdict == TF_VERDICT_STALLED && route->heard_at <= other->progress_at;
+    suspect = suspect || overdue_at(leg, kind) <= leg->bond->now;
     s->open |= bit;
     s->live |= tf_link_route_is_live(route) ? bit : 0;
     s->flowing |= route->shown == TF_VERDICT_UP ? bit : 0;

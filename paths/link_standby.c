@@ -93,6 +93,7 @@ tf_time tf_link_standby_deadline(const tf_link *link)
     tf_time due = TF_NEVER;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         due = tf_time_min(due, link->standby[i].back_at);
+        due = tf_time_min(due, tf_link_slots_deadline(link, (tf_route)i));
     }
     return due;
 }

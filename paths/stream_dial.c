@@ -150,7 +150,8 @@ static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
         dial->other_nodes |= 1u << (attempt->number / dial->count);
         stream->other_node = dial->other_nodes + 1 == 1u << (dial->total / dial->count);
     }
-    dial->retry[attempt->number] = result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED;
+    dial->retry[attempt->number] = /* a captive portal may open while another uplink is still silent */
+        dial->total > dial->count || (result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED);
     stop_attempt(attempt);
     tf_stream_again(stream);
 }

@@ -34,6 +34,16 @@ tf_time tf_dial_limit(const tf_dial *dial, const tf_dial_view *view)
     return doubled(TF_DIAL_LIMIT_REDUNDANT, dial->timeouts, LIMIT_GROWN_MAX) + trips;
 }
 
+tf_time tf_dial_hello(tf_dial *dial, const tf_dial_view *view, tf_time rtt, bool has_list)
+{
+    tf_time limit = tf_dial_limit(dial, view);
+    if (has_list && !dial->unwelcomed) {
+        limit = tf_time_min(limit, TF_DIAL_LIMIT_REDUNDANT + 2 * rtt);
+    }
+    dial->unwelcomed = true;
+    return limit + 2 * rtt;
+}
+
 unsigned tf_dial_max_segment(const tf_dial *dial)
 {
     if (dial->stuck == 0) {
@@ -115,7 +125,7 @@ void tf_dial_joined(tf_dial *dial, tf_time now, bool by_fallback)
     tf_backoff_up(&dial->backoff, now);
     dial->joined_at = now;
     dial->timeouts = 0;
-    dial->dialling = dial->returning = dial->renewing = dial->counted = false;
+    dial->dialling = dial->returning = dial->renewing = dial->counted = dial->unwelcomed = false;
     dial->displaced = by_fallback;
     dial->at = by_fallback ? now + doubled(TF_DIAL_SPACING, dial->stuck, TF_BACKOFF_MAX) : TF_NEVER;
 }

@@ -20,6 +20,7 @@ typedef struct tf_dial {
     unsigned timeouts; /* dials that ran out of time since the last handshake */
     unsigned stuck;    /* streams that stopped answering right after their handshake */
     bool counted;      /* the current stream is one of them */
+    bool unwelcomed;   /* the last HELLO has had no WELCOME */
     bool dialling;
     bool renewing;  /* a handshake is wanted even if the stream works */
     bool displaced; /* the stream is not on the uplink where it belongs */
@@ -36,8 +37,11 @@ typedef struct tf_dial_view {
 } tf_dial_view;
 
 void tf_dial_begin(tf_dial *dial, const tf_dial_view *view);
-/* The time allowed for the TCP connection and the TLS handshake, and again for the WELCOME. */
+/* The time allowed for the TCP connection and the TLS handshake. */
 tf_time tf_dial_limit(const tf_dial *dial, const tf_dial_view *view);
+/* A HELLO was sent; returns the time allowed for the WELCOME. A client with a list of uplinks waits briefly the first
+ * time, because this uplink may just have died while the others wait for it. */
+tf_time tf_dial_hello(tf_dial *dial, const tf_dial_view *view, tf_time rtt, bool has_list);
 /* The TCP_MAXSEG of the next stream; 0: the system's. */
 unsigned tf_dial_max_segment(const tf_dial *dial);
 /* The dial failed or was abandoned. */

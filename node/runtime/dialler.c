@@ -203,7 +203,9 @@ static void dial_opened(void *ctx, tf_stream *stream)
     tf_stream_write(stream, tf_slice_of(buf, tf_wr_len(&w)));
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
     d->hello_at = tf_edge_now();
-    tf_node_arm(d->redial, d->hello_at + dial_limit(d) + 2 * tf_stream_rtt(stream));
+    tf_dial_view view = view_of(d);
+    tf_node_arm(d->redial,
+                d->hello_at + tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer)));
 }
 
 /* The answer is good: the session goes on, or a new one begins. */

@@ -219,7 +219,8 @@ static bool is_generations_turn(const tf_dialler *d)
 {
     uint32_t n = d->reopens;
     bool blocked = d->peer->shares && tf_link_srtt(d->leg->link, TF_ROUTE_DATAGRAM) == 0;
-    return !blocked && n > path_count(d) && (n & (n - 1)) == 0 && d->leg->stream != NULL;
+    bool costly = d->peer->uri.metered[0] != '\0'; /* the metered uplink would carry while the stream is replaced */
+    return !blocked && !costly && n > path_count(d) && (n & (n - 1)) == 0 && d->leg->stream != NULL;
 }
 
 static void reopen(tf_dialler *d)

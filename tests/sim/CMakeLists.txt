@@ -79,6 +79,8 @@ tf_seeds(15)
 tf_test(sim_disk sim 600 ${seeds})
 tf_program(sim_cluster SOURCES nodes/sim_cluster.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)
 tf_test(sim_cluster sim 600)
+tf_program(sim_uplinks SOURCES nodes/sim_uplinks.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)
+tf_test(sim_uplinks sim 600)
 tf_program(sim_cluster_net SOURCES nodes/sim_cluster_net.c LINK tf_sim_net PkgConfig::CHECK)
 tf_test(sim_cluster_net sim 600)
 tf_program(sim_nodes
