@@ -4,6 +4,7 @@
 #include "node/lab/sim/bearer_internal.h"
 
 #define OVERHEAD (TF_PACKET_HEADER + TF_PACKET_TAG)
+#define REOPEN_METERED (900 * TF_SECOND)
 #define INBOX_BYTES ((size_t)208 * 1024) /* of a socket, as Linux has it unasked */
 /* The net knows packets by one number: the dialler's address (from which, or to which), and the packet's own. */
 #define NUMBER_BITS 40u
@@ -102,7 +103,7 @@ void bearer_decide_candidate(bearer *b, unsigned end, bool takes_it)
     }
     if (takes_it) {
         e->to = e->candidate;
-        b->stats.moves++;
+        b->all->stats.moves++;
     }
     e->candidate = 0;
     e->credit = 0;
@@ -111,7 +112,7 @@ void bearer_decide_candidate(bearer *b, unsigned end, bool takes_it)
 static void take_packet(bearer *b, unsigned end, uint64_t id, uint64_t number, tf_slice packet)
 {
     bearer_end *e = &b->ends[end];
-    bearer_key *key = e->conn == NULL ? NULL : key_by_id(e, id);
+    bearer_key *key = e->link == NULL ? NULL : key_by_id(e, id);
     uint64_t own = number & NUMBER_MASK;
     uint64_t address = number >> NUMBER_BITS;
     if (key == NULL || tf_replay_check(&key->replay, own) != TF_REPLAY_NEW) {
@@ -156,7 +157,7 @@ static void keep_packet(bearer_end *e, uint64_t id, uint64_t number, tf_slice pa
 void bearer_came_packet(bearer *b, unsigned end, uint64_t id, uint64_t number, tf_slice packet)
 {
     bearer_end *e = &b->ends[end];
-    if (end == 0 && number >> NUMBER_BITS != b->dial.address) {
+    if (end == 0 && (e->to == 0 || number >> NUMBER_BITS != b->dial.address)) {
         return; /* nobody is there any more */
     }
     if (e->side->paused) {
@@ -232,28 +233,30 @@ void bearer_flush_packets(bearer *b, unsigned end)
 static bool has_route(const bearer *b)
 {
     const bearer_end *e = &b->ends[0];
-    return e->conn != NULL && (e->agreed.routes & TF_ROUTES_DATAGRAM) != 0;
+    return e->link != NULL && !b->absent && (e->agreed.routes & TF_ROUTES_DATAGRAM) != 0;
 }
 
-static bool is_live(const bearer *b)
+bool bearer_datagram_is_live(const tf_link *link)
 {
-    tf_verdict verdict = tf_link_verdict(b->ends[0].link, TF_ROUTE_DATAGRAM);
-    return verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED;
+    return link != NULL && (tf_link_live_routes(link) & TF_ROUTES_DATAGRAM) != 0;
 }
 
 static void take_socket(bearer *b)
 {
     b->dial.address++;
-    b->stats.sockets++;
+    b->all->stats.sockets++;
     bearer_drop_packets(&b->ends[0]);
     set_address(b, 0, 1);
-    tf_link_probe(b->ends[0].link, bearer_now(b));
+    tf_link_probe_leg(b->ends[0].link, bearer_now(b));
     bearer_touch(b, 0);
 }
 
 static tf_time next_wait(const bearer *b)
 {
     tf_time wait = TF_REOPEN_MIN;
+    if (bearer_is_costly(b)) {
+        return REOPEN_METERED;
+    }
     for (uint32_t i = 1; i < b->dial.reopens && wait < TF_REOPEN_MAX; i++) {
         wait *= 2;
     }
@@ -265,7 +268,8 @@ static tf_time next_wait(const bearer *b)
 static bool is_generations_turn(const bearer *b)
 {
     uint32_t n = b->dial.reopens;
-    return n > 1 && (n & (n - 1)) == 0 && b->ends[0].stream;
+    bool blocked = bearer_has_uplinks(b) && tf_link_srtt(b->ends[0].link, TF_ROUTE_DATAGRAM) == 0;
+    return !blocked && b->all->uplinks.metered == 0 && n > 1 && (n & (n - 1)) == 0 && b->ends[0].stream;
 }
 
 static void reopen(bearer *b)
@@ -282,14 +286,14 @@ static void reopen(bearer *b)
 void bearer_reopen(bearer *b)
 {
     b->dial.reopen_at = TF_NEVER;
-    if (has_route(b) && !is_live(b)) {
+    if (has_route(b) && !bearer_datagram_is_live(b->ends[0].link)) {
         reopen(b);
     }
 }
 
 void bearer_find_datagram(bearer *b)
 {
-    if (!has_route(b) || (is_live(b) && b->ends[0].to != 0)) {
+    if (!has_route(b) || (bearer_datagram_is_live(b->ends[0].link) && b->ends[0].to != 0)) {
         return;
     }
     if (b->dial.reopen_at == TF_NEVER) {
