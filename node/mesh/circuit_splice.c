@@ -23,7 +23,7 @@ typedef struct circuit {
     tf_lookup *lookup;
     side opener;
     side onward;
-    bool draining; /* a pipe has failed, and its last input is being passed on */
+    bool draining; /* a pipe is closed, and its last input is being passed on */
     bool judged;   /* see judge_path */
 } circuit;
 
@@ -35,6 +35,11 @@ static side *opposite(const side *s)
 static bool has_failed(const side *s)
 {
     return s->pipe != NULL && s->pipe->info.state == TF_PIPE_FAILED;
+}
+
+static bool is_closed(const side *s)
+{
+    return has_failed(s) || (s->pipe != NULL && s->pipe->info.state == TF_PIPE_DONE);
 }
 
 static void attach(side *s, tf_circuit_peer *peer, tf_circuit_role role)
@@ -269,7 +274,7 @@ static void route(circuit *c)
     }
 }
 
-/* Frees the quota. False: the opener has too many aborted circuits to keep this one. */
+/* Frees the quota. False: the opener has too many draining circuits to keep this one. */
 static bool start_draining(circuit *c)
 {
     c->draining = true;
@@ -287,7 +292,7 @@ static void on_ready(void *user, tf_pipe *pipe)
     if (c->onward.pipe == NULL && !has_failed(&c->opener)) {
         route(c);
     }
-    if (!c->draining && (has_failed(&c->opener) || has_failed(&c->onward))) {
+    if (!c->draining && (is_closed(&c->opener) || is_closed(&c->onward))) {
         over = !start_draining(c) || c->onward.pipe == NULL;
     }
     if (c->onward.pipe != NULL) {

@@ -6,7 +6,7 @@
 #include "node/mesh/pipe.h"
 
 #define TF_CIRCUIT_GRACE (3 * TF_SECOND) /* circuits outlast an outage of a connection that is shorter */
-#define TF_CIRCUIT_DRAIN (5 * TF_SECOND) /* the last bytes of an aborted circuit wait this long for a reader */
+#define TF_CIRCUIT_DRAIN (5 * TF_SECOND) /* the last bytes of a closed circuit wait this long for a reader */
 #define TF_TRANSIT_FACTOR 8u             /* a transit peer's limits, as a multiple of a caller's */
 #define TF_LOOKUP_HOPS 8u
 #define TF_LOOKUP_TIMEOUT (4 * TF_SECOND)
