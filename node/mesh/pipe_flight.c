@@ -11,7 +11,7 @@
 
 void tf_pipe_flight_init(tf_pipe_flight *flight)
 {
-    *flight = (tf_pipe_flight){.base = TF_NEVER, .cycle_base = TF_NEVER, .budget = BUDGET_INITIAL};
+    *flight = (tf_pipe_flight){.base = TF_NEVER, .cycle_base = TF_NEVER, .budget = BUDGET_INITIAL, .starting = true};
 }
 
 void tf_pipe_flight_sent(tf_pipe_flight *flight, tf_time now, uint64_t messages, size_t bytes)
@@ -26,41 +26,55 @@ void tf_pipe_flight_sent(tf_pipe_flight *flight, tf_time now, uint64_t messages,
     *mark = (tf_pipe_mark){messages, now, mark->bytes + bytes, flight->bytes};
 }
 
-static void next_round(tf_pipe_flight *flight, tf_time now)
+static size_t larger(size_t a, size_t b)
 {
-    if (flight->late || flight->round == DRAIN_ROUND) { /* otherwise a low estimate only means little data */
-        flight->budget = flight->round_budget > flight->budget / 2 ? flight->round_budget : flight->budget / 2;
-    }
+    return a > b ? a : b;
+}
+
+static size_t scale(uint64_t bytes, tf_time target, tf_time delay)
+{
+    return tf_pipe_min(TF_WINDOW_BYTES_MAX, bytes * target / delay);
+}
+
+/* Single samples overestimate the rate when acks come in bunches. The mean underestimates it for bursts, and the peak
+ * after a loss, so the larger of those two counts. */
+static void next_round(tf_pipe_flight *flight, tf_time now, tf_time target)
+{
+    const tf_pipe_samples *s = &flight->samples;
+    size_t estimate = larger(scale(s->flight_sum, target, s->delay_sum), scale(s->flight_max, target, s->delay_max));
+    size_t least = s->delay_max > target ? flight->budget / 4 * 3 : flight->budget; /* or there was just little data */
+    flight->budget = larger(tf_pipe_min(estimate, 2 * s->flight_max), least);
     flight->round = (flight->round + 1) % CYCLE_ROUNDS;
-    if (flight->round == DRAIN_ROUND) {
-        flight->budget /= 3;
+    if (flight->round == DRAIN_ROUND && !flight->starting) {
+        flight->budget /= 2;
     } else if (flight->round == 0) {
         flight->base = flight->cycle_base;
         flight->cycle_base = TF_NEVER;
     }
-    flight->budget = flight->budget > BUDGET_MIN ? flight->budget : BUDGET_MIN;
+    flight->budget = larger(flight->budget, BUDGET_MIN);
     flight->round_at = now;
-    flight->round_budget = 0;
-    flight->late = false;
+    flight->samples = (tf_pipe_samples){0};
 }
 
 static void sample(tf_pipe_flight *flight, tf_time now, const tf_pipe_mark *mark, tf_time rtt)
 {
+    tf_pipe_samples *s = &flight->samples;
     tf_time delay = tf_time_max(now - mark->sent_at, 1);
     flight->cycle_base = tf_time_min(flight->cycle_base, delay);
     flight->base = tf_time_min(flight->base, delay);
     /* The link's RTT excludes the peer's queue. Without that bound, two senders would raise each other's base. */
-    tf_time target = tf_time_min(flight->base, 2 * rtt) * 3 / 2 + SLACK;
-    size_t estimate = tf_pipe_min(2 * mark->flight, mark->flight * target / delay);
-    flight->late = flight->late || delay > target;
-    if (estimate > flight->round_budget) {
-        flight->round_budget = estimate;
-    }
-    if (estimate > flight->budget && flight->round != DRAIN_ROUND) {
-        flight->budget = estimate;
+    tf_time base = tf_time_min(flight->base, 2 * rtt);
+    tf_time target = base + tf_time_max(base * 2 / 3, SLACK);
+    s->flight_sum += mark->flight;
+    s->flight_max = larger((size_t)s->flight_max, mark->flight);
+    s->delay_sum += delay;
+    s->delay_max = tf_time_max(s->delay_max, delay);
+    flight->starting = flight->starting && delay <= target;
+    if (flight->starting) {
+        flight->budget = larger(flight->budget, tf_pipe_min(2 * mark->flight, scale(mark->flight, target, delay)));
     }
     if (mark->sent_at >= flight->round_at) {
-        next_round(flight, now);
+        next_round(flight, now, target);
     }
 }
 

@@ -16,8 +16,17 @@ typedef struct tf_pipe_mark {
     size_t flight;
 } tf_pipe_mark;
 
+/* The marks that were acknowledged during one round trip. */
+typedef struct tf_pipe_samples {
+    uint64_t flight_sum;
+    uint64_t flight_max;
+    tf_time delay_sum;
+    tf_time delay_max;
+} tf_pipe_samples;
+
 typedef struct tf_pipe_flight {
     tf_pipe_mark marks[TF_PIPE_MARKS];
+    tf_pipe_samples samples;
     tf_time base;       /* the delay without a queue */
     tf_time cycle_base; /* the shortest delay of this cycle of rounds */
     tf_time round_at;
@@ -25,9 +34,8 @@ typedef struct tf_pipe_flight {
     size_t count;
     size_t bytes; /* unacknowledged */
     size_t budget;
-    size_t round_budget; /* the highest estimate of this round */
     unsigned round;
-    bool late; /* a delay of this round exceeded the target */
+    bool starting; /* no delay has exceeded the target yet: the budget grows with every sample */
 } tf_pipe_flight;
 
 void tf_pipe_flight_init(tf_pipe_flight *flight);

@@ -1,4 +1,5 @@
 #include "node/router/router_internal.h"
+void tf_router_ack_soon(tf_router *r); void tf_session_oblige_ack(tf_session *s, tf_time d);
 
 #include "proto/clist.h"
 
@@ -471,6 +472,13 @@ bool tf_router_has_events(const tf_router *r)
 {
     return r->ready != NULL || r->noted != NULL || r->turn != NULL || r->ended_turn != NULL || r->settling != NULL || r->refs.idle != NULL ||
            r->refs.due != NULL || r->current != NULL || r->shown != NULL;
+}
+
+void tf_router_ack_soon(tf_router *r)
+{
+    if (r->turn != NULL) {
+        tf_session_oblige_ack(r->turn->session, TF_SESSION_ACK_DELAY);
+    }
 }
 
 tf_time tf_router_deadline(const tf_router *r)

@@ -1,5 +1,6 @@
 /* Events of the router: which object, which method; answers and refusals. */
 #include "node/rpc/rpc_internal.h"
+void tf_router_ack_soon(tf_router *r); void tf_session_oblige_ack(tf_session *s, tf_time d);
 
 #define REFUSAL_BYTES 1024u
 
@@ -98,6 +99,9 @@ static tf_err on_deliver(tf_rpc *rpc, tf_conn *conn, const tf_router_event *even
     if (conn != NULL && event->local == conn->config.session.root && rpc->pipes != NULL &&
         tf_slice_eq(event->method, tf_slice_str("pipe"))) {
         return rpc->pipes->requested(&(tf_call){.rpc = rpc, .conn = conn, .event = event});
+    }
+    if (conn != NULL && conn->pipes != NULL && tf_slice_eq(event->method, tf_slice_str("data"))) {
+        tf_router_ack_soon(rpc->router); /* paces the sender, even if its pipe is gone (N2) */
     }
     tf_object *object = tf_hub_object(rpc, event->local);
     if (object != NULL && (conn != NULL || object->kind->without_conn)) {

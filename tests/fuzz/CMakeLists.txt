@@ -26,6 +26,7 @@ endfunction()
 set(cli ${PROJECT_SOURCE_DIR}/node/cli)
 
 tf_fuzz(calls VARIATIONS 2000 LINK tf_node)
+tf_fuzz(circuit LINK tf_node)
 tf_fuzz(config VARIATIONS 1000 LINK tf_app)
 tf_fuzz(frame LINK tf_proto)
 tf_fuzz(key VARIATIONS 1000 LINK tf_app)

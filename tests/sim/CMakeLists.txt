@@ -81,6 +81,10 @@ tf_program(sim_cluster SOURCES nodes/sim_cluster.c nodes/sim_cluster_world.c LIN
 tf_test(sim_cluster sim 600)
 tf_program(sim_cluster_net SOURCES nodes/sim_cluster_net.c LINK tf_sim_net PkgConfig::CHECK)
 tf_test(sim_cluster_net sim 600)
+foreach(program sim_mesh sim_mesh_cases sim_mesh_flood)
+    tf_program(${program} SOURCES mesh/${program}.c mesh/shape.c LINK tf_sim_nodes PkgConfig::CHECK)
+    tf_test(${program} sim 600)
+endforeach()
 tf_program(sim_nodes
     SOURCES
         callers.c

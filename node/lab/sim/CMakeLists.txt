@@ -43,6 +43,8 @@ tf_library(tf_sim_nodes
         bearer_stream.c
         cluster.c
         cluster_node.c
+        mesh.c
+        mesh_call.c
     LINK
         tf_sim_net
         tf_sim_disk

@@ -20,7 +20,7 @@
 #include "node/lab/sim/disk.h"
 #include "node/rpc/hub_objects.h"
 
-#define CLUSTER_NODES_MAX 64u
+#define CLUSTER_NODES_MAX 128u
 #define CLUSTER_BEARERS_MAX 256u
 #define CLUSTER_PEERS_MAX 8u /* of a dialling node */
 #define CLUSTER_DISK_RETRY (1 * TF_SECOND) /* a store that could not be opened is tried again after so long */
