@@ -93,6 +93,10 @@ else()
     tf_seeds(10 40)
 endif()
 tf_test(sim_mirror sim 600 ${seeds})
+foreach(program sim_mesh sim_mesh_cases sim_mesh_flood)
+    tf_program(${program} SOURCES mesh/${program}.c mesh/shape.c LINK tf_sim_nodes PkgConfig::CHECK)
+    tf_test(${program} sim 600)
+endforeach()
 tf_program(sim_nodes
     SOURCES
         callers.c
