@@ -78,7 +78,7 @@ def check_prefix(world, flags):
     cc = ["cc", "-std=c11", *STRICT, *flags]
     shared = shlex.split(run(world, "pkg-config", "--cflags", "--libs", "twofold")) + ["-Wl,-rpath," + libdir]
     os.mkdir(world.path("by-pkg-config"))
-    for name in ("embedded", "pipeline", "pubsub"):
+    for name in ("embedded", "pipeline", "pubsub", "talk"):
         run(world, *cc, f"{examples}/{name}.c", "-o", "by-pkg-config/" + name, *shared)
     check_examples(world, world.path("by-pkg-config"))
 
@@ -122,7 +122,8 @@ def test_readme_install_outlives_its_checkout(world):
 
 
 def test_quickstart(world):
-    run(world, "deploy/quickstart", cwd=clone(world))
+    output = run(world, "deploy/quickstart", cwd=clone(world))
+    assert "relay 1 killed" in output and output.count("none lost, none repeated") == 2, output
 
 
 test_readme_install_outlives_its_checkout.hang = test_quickstart.hang = 800
