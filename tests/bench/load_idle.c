@@ -52,7 +52,7 @@ static bool start(load_idle *idle, const tf_load_options *options)
 {
     *idle = (load_idle){.options = options, .status = -1};
     int status = tf_load_start(&idle->client, options);
-    if (status == TF_LOAD_OK && tf_remote_subscribe(idle->client.channel, TF_START_NEW, 0) != TF_OK) {
+    if (status == TF_LOAD_OK && !options->join && tf_remote_subscribe(idle->client.channel, TF_START_NEW, 0) != TF_OK) {
         status = TF_LOAD_INTERNAL;
     }
     if (status != TF_LOAD_OK) {
@@ -64,7 +64,7 @@ static bool start(load_idle *idle, const tf_load_options *options)
         idle->status = TF_LOAD_INTERNAL;
         return false;
     }
-    while (idle->status < 0 && !idle->over && !(idle->subscribed && tf_load_settled(&idle->client))) {
+    while (idle->status < 0 && !idle->over && !((idle->subscribed || options->join) && tf_load_settled(&idle->client))) {
         turn(idle, tf_load_wait(&idle->client, TF_NEVER));
         if (tf_load_is_over(&idle->client)) {
             (void)fprintf(stderr, "tf-load: not connected in time\n");
