@@ -4,7 +4,7 @@ install(FILES relay.conf.example DESTINATION ${CMAKE_INSTALL_DOCDIR})
 install(DIRECTORY docs examples DESTINATION ${CMAKE_INSTALL_DOCDIR})
 
 if(TF_TESTS) # compile the examples with the project's warnings, too
-    foreach(name embedded pipeline pubsub)
+    foreach(name embedded pipeline pubsub talk)
         tf_program(example_${name} SOURCES examples/${name}.c LINK twofold::twofold)
     endforeach()
 endif()

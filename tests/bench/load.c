@@ -33,6 +33,7 @@ static const char usage_text[] =
     "  -w, --max-in-flight N    pub: at most so many without an ack, on each connection\n"
     "  -T, --seconds S          pub: sends for so long, or until it has sent N\n"
     "  -S, --slice SECONDS      pub: prints the acks of each such part of the run, too\n"
+    "      --join               idle: joins the relay instead of subscribing\n"
     "common: --routes stream|datagram|both (both)   -i, --identity FILE (default: new keys)\n"
     "        -t, --limit SECONDS of the whole run (60)   --settle SECONDS to wait for all routes (2)\n"
     "        --keepalive SECONDS (10)\n";
@@ -58,13 +59,15 @@ int tf_load_start(tf_load_client *client, const tf_load_options *options)
     tf_err err = load_identity(client);
     if (err == TF_OK) {
         tf_node_config config = {.identity = client->identity, .limits = {.keepalive = options->keepalive}};
+        config.exclusive = options->join;
         err = tf_node_new(&client->node, &config, NULL);
     }
     if (err == TF_OK) {
         tf_connect_options connect = {.routes = options->routes, .max_in_flight = options->max_in_flight};
+        connect.join = options->join;
         err = tf_node_connect(client->node, &options->uri, &connect, &client->peer);
     }
-    if (err == TF_OK) {
+    if (err == TF_OK && !options->join) {
         err = tf_remote_open(client->peer, tf_slice_str(options->channel), &client->channel);
     }
     if (err == TF_OK) {
@@ -154,7 +157,7 @@ bool tf_load_touch(const char *path)
 
 /* -- options ------------------------------------------------------------------------------------------------------- */
 
-enum { OPTION_ROUTES = 256, OPTION_SETTLE, OPTION_KEEPALIVE };
+enum { OPTION_ROUTES = 256, OPTION_SETTLE, OPTION_KEEPALIVE, OPTION_JOIN };
 
 static const struct option long_options[] = {
     {"count", required_argument, NULL, 'n'},
@@ -171,6 +174,7 @@ static const struct option long_options[] = {
     {"routes", required_argument, NULL, OPTION_ROUTES},
     {"settle", required_argument, NULL, OPTION_SETTLE},
     {"keepalive", required_argument, NULL, OPTION_KEEPALIVE},
+    {"join", no_argument, NULL, OPTION_JOIN},
     {NULL, 0, NULL, 0},
 };
 
@@ -261,6 +265,9 @@ static bool one_option(tf_load_options *options, int option, const char *text)
     case 'i':
         options->identity = text;
         return true;
+    case OPTION_JOIN:
+        options->join = true;
+        return true;
     case OPTION_ROUTES:
         return routes_value(options, text);
     default:
@@ -280,7 +287,7 @@ static bool parse(tf_load_options *options, int argc, char **argv)
     if (options->count == 0 && options->send_time > 0 && strcmp(argv[0], "pub") == 0) {
         options->count = UINT64_MAX;
     }
-    if (argc - optind != 2 || options->count == 0) {
+    if (argc - optind != 2 || options->count == 0 || (options->join && strcmp(argv[0], "idle") != 0)) {
         return false;
     }
     options->channel = argv[optind + 1];
