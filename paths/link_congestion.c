@@ -17,7 +17,7 @@ void tf_link_congestion_init(tf_link_congestion *cc)
 
 void tf_link_congestion_restart(tf_link_congestion *cc)
 {
-    cc->window = WINDOW_INITIAL;
+    cc->window = cc->narrow ? 2 * WINDOW_MIN : WINDOW_INITIAL;
     cc->threshold = SIZE_MAX;
     cc->missed = 0;
     cc->unproved = 0;

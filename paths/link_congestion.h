@@ -19,6 +19,7 @@ typedef struct tf_link_congestion {
     size_t before_threshold; /* and this, too */
     bool limited;            /* the window, not the sender, was the bound since the last ack */
     tf_time pace_at;         /* the next packet may go then */
+    bool narrow; /* the path may be too slow for a full initial window */
 } tf_link_congestion;
 
 void tf_link_congestion_init(tf_link_congestion *cc);

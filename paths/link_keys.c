@@ -2,6 +2,8 @@
  * the keys of an old one can be erased. RTT and congestion state belong to the slot, not to them. */
 #include "paths/link_private.h"
 
+#define NARROW_CHALLENGE (400 * TF_MS) /* a padded challenge takes longer at 24 kbit/s or less */
+
 size_t tf_link_datagram_find(const tf_link *link, uint64_t number)
 {
     size_t i = 0;
@@ -90,6 +92,7 @@ void tf_link_datagram_confirm(tf_link *link, tf_time now, size_t index)
         if (old != NULL) {
             old->keys = TF_LINK_KEYS_RETIRING;
         }
+        link->datagram.cc.narrow = link->stream.up && now - generation->challenge_since > NARROW_CHALLENGE;
         generation->keys = TF_LINK_KEYS_CURRENT;
         link->events.confirmed = true;
         link->events.confirmed_generation = generation->generation;

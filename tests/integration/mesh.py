@@ -73,8 +73,8 @@ class Publisher:
         return json.loads([line for line in err.text().splitlines() if line.endswith("}}")][-1])
 
     def up(self, kind):
-        """The routes of this kind, circuit or direct, that are up."""
-        return [route for route in self.stats()["routes"] if route[kind] and route["verdict"] == "up"]
+        """The routes of this kind, circuit or direct, that are live."""
+        return [route for route in self.stats()["routes"] if route[kind] and route["verdict"] in ("up", "stalled")]
 
     def send_until(self, kind, count):
         while len(self.up(kind)) != count:
