@@ -42,6 +42,9 @@ const tf_option *tf_options_of(const char *command)
     if (strcmp(command, "store") == 0) {
         return tf_store_options();
     }
+    if (strcmp(command, "token") == 0) {
+        return tf_token_options();
+    }
     return strcmp(command, "keygen") == 0 ? tf_keygen_options() : NULL;
 }
 
@@ -58,6 +61,7 @@ static void print_all(void)
     }
     (void)printf("\n"
                  "A relay's URI is twofold://NODEID@HOST:PORT; `twofold relay --print-uri` prints it.\n"
+                 "A member's is twofold://NODEID?via=RELAYID@HOST:PORT&via=...\n"
                  "URI options: ?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR\n"
                  "             &stream-copy=always|standby&datagram-copy=always|standby\n"
                  "%sSee `twofold help COMMAND`.\n",

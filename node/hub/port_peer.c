@@ -1,6 +1,8 @@
 /* The peer binding, outbound: encodes a port's output and hands it to the router. */
 #include "node/hub/port_peer.h"
 
+#include "node/hub/hub_mirror.h"
+
 #define TF_HUB_ANSWER_BYTES 2048u /* acks in one message */
 #define TF_HUB_ANSWERS 16u
 
@@ -141,6 +143,13 @@ static tf_err deliver(const tf_port *port, const tf_subscription *subscription, 
 
 static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
 {
+    tf_port_delivery reduced;
+    if (tf_port_meta(port, delivery->activity.meta).len < delivery->activity.meta.len) {
+        reduced = (tf_port_delivery){.activity = delivery->activity};
+        reduced.activity.meta.len = 0;
+        delivery->encoded.len = 0; /* the scratch buffer is overwritten */
+        delivery = &reduced;
+    }
     if (delivery->encoded.len == 0) {
         tf_writer w;
         tf_wr_init(&w, port->hub->rpc.scratch, port->hub->rpc.scratch_size);
@@ -193,6 +202,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
                              .instance = conn->config.link.peer_instance,
                              .limited = conn->config.limited,
                              .relay = conn->config.relay,
+                             .small_meta = conn->config.small_meta,
                              .max_message = conn->config.session.remote.max_message,
                              .error = &conn->error,
                              .owner = conn};
@@ -206,14 +216,29 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
     return err;
 }
 
+bool tf_hub_is_relay(const tf_conn *conn)
+{
+    return conn->config.relay;
+}
+
 tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)service;
-    return tf_port_serve(tf_conn_port(conn), more);
+    tf_port *port = tf_conn_port(conn);
+    tf_err err = port->hub->mirrors != NULL ? port->hub->mirror_handlers->visit(port) : TF_OK;
+    if (err == TF_OK) {
+        err = tf_hub_watchers_serve(port);
+    }
+    return err == TF_OK ? tf_port_serve(port, more) : err;
 }
 
 void tf_port_peer_detached(tf_service *service, tf_conn *conn)
 {
     (void)service;
-    tf_port_free(tf_conn_port(conn));
+    tf_port *port = tf_conn_port(conn);
+    if (port->home != NULL) {
+        port->hub->mirror_handlers->detached(port);
+    }
+    tf_hub_watchers_clear(port);
+    tf_port_free(port);
 }

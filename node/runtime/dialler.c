@@ -14,7 +14,7 @@ static void dial_circuit(tf_dialler *d);
 static tf_dial_view view_of(const tf_dialler *d)
 {
     const tf_grant *grant = tf_node_grant_of(d->peer->node, &d->peer->uri.node);
-    bool meshed = d->peer->carries || d->peer->options.join || (grant != NULL && grant->transit);
+    bool meshed = tf_peer_is_meshed(d->peer) || (grant != NULL && grant->transit);
     bool in_use = meshed || tf_client_is_in_use(d->peer->client) || d->peer->options.connect_timeout != TF_NEVER;
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,
@@ -29,10 +29,11 @@ static tf_time dial_limit(const tf_dialler *d)
     return tf_dial_limit(&d->policy, &view);
 }
 
-/* The peer dialled us and we took it: it is the peer's to dial again. */
+/* The peer dialled us and we took it: it is the peer's to dial again. A member that went silent may never do so. */
 static bool was_accepted(const tf_peer *peer)
 {
-    return peer->connection != NULL && !peer->connection->agreed.dialler;
+    return peer->connection != NULL && !peer->connection->agreed.dialler &&
+           (!tf_peer_is_meshed(peer) || peer->connection->legs == NULL || tf_peer_is_online(peer));
 }
 
 /* If there is no uplink at all, the first leg keeps looking for one and reports that. */
@@ -174,7 +175,7 @@ static void make_hello(tf_dialler *d)
     tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
     leg->rank = d->peer->vias != NULL ? d->id : leg->rank;
     d->hello_state = (tf_negotiate_session){0};
-    if (c != NULL) {
+    if (c != NULL && c->agreed.dialler) {
         d->hello_state = tf_connection_state(c, d->id);
         d->hello.offer.resume = (tf_resume){true, c->session, d->hello_state.receive_next};
     }
@@ -202,7 +203,9 @@ static void dial_opened(void *ctx, tf_stream *stream)
     tf_stream_write(stream, tf_slice_of(buf, tf_wr_len(&w)));
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
     d->hello_at = tf_edge_now();
-    tf_node_arm(d->redial, d->hello_at + dial_limit(d) + 2 * tf_stream_rtt(stream));
+    tf_dial_view view = view_of(d);
+    tf_node_arm(d->redial,
+                d->hello_at + tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer)));
 }
 
 /* The answer is good: the session goes on, or a new one begins. */

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/mesh/mirror.h"
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
@@ -83,7 +84,7 @@ void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_rout
     tf_hello_init(hello);
     tf_offer *offer = &hello->offer;
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
-    offer->features = TF_FEATURE_REVOKE;
+    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META;
     offer->routes = routes;
     offer->data = (tf_data_routes){data, data};
     while (offer->datagram.connection_id == 0 ||
@@ -219,6 +220,8 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
         next = c->next;
         if (c->peer == NULL && !tf_node_allows(node, &c->peer_id)) {
             tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
+        } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
+            tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
         }
     }
     tf_mesh_review(node);
@@ -316,6 +319,7 @@ void tf_node_free(tf_node *node)
     tf_peer_free_all(node);
     tf_locals_free(node);
     tf_node_pipes_free(node);
+    tf_mirrors_free(node->hub);
     tf_acceptor_free_all(node);
     free_listens(node);
     tf_stream_buffers_clear(&node->buffers);
@@ -531,6 +535,9 @@ void tf_node_drain(tf_node *node)
     }
     node->draining = true;
     tf_hub_drain(node->hub);
+    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
+        tf_mesh_set_roles(c);
+    }
     for (tf_listen *listen = node->listens; listen != NULL; listen = listen->next) {
         tf_listener_pause(listen->listener, true);
     }

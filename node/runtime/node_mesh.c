@@ -77,6 +77,9 @@ static unsigned roles_of(const tf_connection *c)
         }
         return 0;
     }
+    if (c->node->draining) { /* circuits through this node end, and their callers retry */
+        return TF_CIRCUIT_CALLER | (joined ? TF_CIRCUIT_RELAY : 0u);
+    }
     unsigned own = TF_CIRCUIT_CALLER | (c->agreed.peer_joins ? TF_CIRCUIT_MEMBER : 0u);
     return (c->limited ? 0u : own) | (joined ? TF_CIRCUIT_RELAY : 0u) | (transit ? TF_CIRCUIT_TRANSIT : 0u);
 }
@@ -111,7 +114,7 @@ void tf_mesh_review(tf_node *node)
 
 void tf_peer_offer_mesh(const tf_peer *peer, tf_offer *offer)
 {
-    bool meshed = peer != NULL && (peer->options.join || peer->carries || peer->vias != NULL);
+    bool meshed = peer != NULL && tf_peer_is_meshed(peer);
     offer->join = peer != NULL && peer->options.join;
     offer->features |= TF_FEATURE_CIRCUITS | (meshed && !peer->uri.no_direct ? TF_FEATURE_DIRECT : 0u);
 }

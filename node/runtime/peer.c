@@ -181,6 +181,8 @@ static bool translate(tf_peer *peer, const tf_client_event *in, tf_node_event *o
     TF_UNREACHABLE();
 }
 
+static tf_err remote_get(tf_peer *peer, size_t index, tf_remote **out);
+
 bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
 {
     tf_client_event event;
@@ -200,6 +202,11 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
             out->text = tf_slice_str(peer->vias->summary);
         }
         return true;
+    }
+    for (tf_remote *made = NULL; peer->handles < tf_client_channel_count(peer->client); peer->handles++) {
+        if (remote_get(peer, peer->handles, &made) != TF_OK) { /* of a channel that a pattern has found */
+            return false;
+        }
     }
     while (tf_client_next_event(peer->client, &event)) {
         if (translate(peer, &event, out)) {
@@ -261,7 +268,7 @@ static tf_err apply_options(tf_peer *peer, const tf_connect_options *options)
         peer->options.routes = TF_ROUTES_BOTH;
     }
     if (peer->options.connect_timeout == 0) {
-        peer->options.connect_timeout = TF_CONNECT_TIMEOUT;
+        peer->options.connect_timeout = peer->options.join ? TF_NEVER : TF_CONNECT_TIMEOUT;
     }
     const tf_connect_options *o = &peer->options;
     tf_client_config config = {.instance = peer->node->instance,
@@ -321,6 +328,9 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     node->peers = peer;
     if (peer->options.join) {
         tf_mesh_review(node);
+    }
+    for (tf_connection *c = NULL; peer->vias != NULL && (c = tf_connection_next_of(node, &uri->node, c)) != NULL;) {
+        tf_peer_accepted(c); /* the member may have connected to us already */
     }
     *out = peer;
     return TF_OK;

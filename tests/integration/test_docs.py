@@ -23,7 +23,7 @@ def test_manual_has_every_option_and_no_other(world):
     manual = text_of("deploy", "man", "twofold.1").replace("\\-", "-")
     known = {"--help", "--name", "-x"}
     for command in ("relay", "pub", "sub", "cat", "channel", "ping", "serve", "call", "ref", "backup", "restore",
-                    "store", "keygen"):
+                    "store", "keygen", "forward", "token"):
         options = options_in_help(world, command)
         assert options, command
         for option in options:
@@ -45,7 +45,7 @@ def test_example_configuration_is_good(world):
     text = text_of("deploy", "relay.conf.example")
     text = re.sub(r"^;(?=\w+ = |\[)", "", text, flags=re.M)
     for key, value in {"data": world.path("data"), "key": world.path("data/key"), "address": "127.0.0.1:0"}.items():
-        text, count = re.subn(rf"^{key} = /?[^\s5]\S*$", f"{key} = {value}", text, flags=re.M)
+        text, count = re.subn(rf"^{key} = (?!tcp:)/?[^\s5]\S*$", f"{key} = {value}", text, flags=re.M)
         assert count == 1, key
     text = text.replace("52 characters a-z and 2-7", world.id("alice"))
     text = text.replace("NODEID@relay.example:7420", world.id("alice") + "@127.0.0.1:1")

@@ -41,8 +41,11 @@ tf_library(tf_sim_nodes
         bearer_dial.c
         bearer_older.c
         bearer_stream.c
+        bearer_uplinks.c
         cluster.c
         cluster_node.c
+        mesh.c
+        mesh_call.c
     LINK
         tf_sim_net
         tf_sim_disk
