@@ -87,7 +87,8 @@ static const char *check_position(const tf_gw_join *join, const tf_gw_position *
     if (position->is_invalid) {
         return "the watermark or epoch is malformed";
     }
-    if (position->has_epoch && position->epoch != join->channel->epoch) {
+    /* a new mirror has no epoch until it hears from its home (C23) */
+    if (position->has_epoch && position->epoch != TF_EPOCH_UNKNOWN && position->epoch != join->channel->epoch) {
         return "the watermark belongs to another epoch of this conversation";
     }
     return position->watermark > join->channel->head ? "the watermark is beyond the last message" : NULL;

@@ -101,7 +101,7 @@ bool tf_port_window_is_full(const tf_port *port)
 
 static const tf_guard *own_guard(const tf_port *port, const tf_channel *channel)
 {
-    return tf_hub_guard_find(port, &port->self, channel->number);
+    return tf_hub_guard_find(port, &port->self, channel->object.local);
 }
 
 bool tf_port_guard_allows(const tf_port *port, const tf_channel *channel, tf_slice client_id)

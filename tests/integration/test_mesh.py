@@ -2,6 +2,8 @@
 import os
 import re
 import signal
+import socket
+import subprocess
 
 import lib
 from lib import DEGRADED, OK, REFUSED, UNREACHABLE, USAGE
@@ -102,6 +104,27 @@ def test_n4_member_that_dialled_us_is_dialled_once_it_is_silent(world):
     depot.program.err.wait_for("role=acceptor")
     car.program.kill()
     member(world, "sub", [far]).program.err.wait_for("role=acceptor")
+
+
+def test_n8_n12_mirror_and_pipe_over_circuits_outlast_the_first_relay(world):
+    relays = [relay(world, name) for name in "ab"]
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        car = member(world, "car", relays, "--service", f"s=tcp:127.0.0.1:{server.getsockname()[1]}",
+                     config=f'[mesh]\ndirect = no\n[peer "depot"]\nkey = {world.id("depot")}\nrelay = yes\n')
+        depot = relay(world, "depot", config=car.section("uri = " + car.uri) + '[channel "c"]\nhome = car\n')
+        pub, sub = Publisher(world, depot.uri), world.sub(depot.uri, "c", "--from", "first")
+        pipe = world.twofold("forward", "-i", world.key("pub"), car.uri, "s", *PATIENT, stdin=subprocess.PIPE)
+        depot.program.err.wait_for("event=stream_up peer=car", 2)
+        data = os.urandom(2 << 20)
+        with server.accept()[0] as connection:
+            connection.sendall(data)
+            pub.send(500, during=relays[0].program.kill)
+            connection.sendall(data)
+        depot.program.err.wait_match("peer=car .*route=stream verdict=down")
+    pipe.process.stdin.close()
+    assert pipe.succeeds() == data + data
+    pub.send()
+    pub.check(sub)
 
 
 def holds(program, text):

@@ -9,6 +9,7 @@ from websocket.clients import TOPIC, Gateway, text
 
 import lib
 import machine
+import mirrors
 
 V1 = "converger/1"
 
@@ -211,6 +212,22 @@ def test_peers_and_websockets_share_channels(world):
     alice.expect("text", text="peer", sender={"id": world.id("pub")}, **{"from": "bot"})
     bob.send(text("a", "cut \ud83d"))
     alice.expect("text", text="cut \ufffd", sender={"id": "bob"})
+    gateway.stop()
+
+
+def test_peers_and_websockets_share_channels_through_a_mirror(world):
+    """N8, N10"""
+    home = mirrors.home(world)
+    gateway = Gateway(world, f"[node]\nkey = {world.key('depot')}\n" + mirrors.mirroring(world, "car", home.uri))
+    gateway.relay.err.wait_for("event=mirror_idle")
+    alice = gateway.phoenix("alice", mirrors.GPS)
+    alice.push("postActivity", {"text": "up", "clientId": "a"}).expect("ok", seq=1)
+    assert alice.expect("activitySet")["activities"][0]["from"] == {"id": "alice"}
+    alice.push("postActivity", {"text": "up", "clientId": "a"}).expect("ok", seq=1, duplicate=True)
+    assert world.sub(home.uri, mirrors.GPS, "--from", "first", "-n", "1").succeeds() == b"up\n"
+    mirrors.send(world, home, "down")
+    assert alice.expect("activitySet")["activities"][0]["text"] == "down"
+    gateway.native("bob", mirrors.GPS, watermark=1, epoch=alice.welcome["epoch"]).expect("text", text="down")
     gateway.stop()
 
 
