@@ -80,6 +80,8 @@ void tf_link_free(tf_link *link)
         bond->legs = leg->next;
         tf_link_leg_free(leg);
     }
+    tf_link_flow_out_free(bond);
+    tf_link_flow_in_free(bond);
     tf_free(mem, bond->waiting, bond->waiting_len);
     tf_link_recv_free(&bond->recv);
     tf_link_ring_free(&bond->ring);
@@ -397,6 +399,8 @@ void tf_link_tick(tf_link *link, tf_time now)
     if (link->bond->failure_at <= now) {
         failed(link, now);
     }
+    tf_link_flow_out_expire(link->bond->flow_out, now);
+    tf_link_flow_in_expire(link->bond->flow_in, now);
     trim(link, now);
     tf_link_settle(link, now);
 }

@@ -12,6 +12,7 @@
 #define TF_PATHS_LINK_H
 
 #include "dedup/dedup.h"
+#include "paths/link_flow_queue.h"
 #include "paths/public.h"
 #include "proto/frame.h"
 #include "proto/types.h"
@@ -39,6 +40,7 @@ typedef struct tf_link_config {
     tf_time peer_keepalive;    /* the peer's: a route silent for 3 of them is down */
     bool sparse;               /* both ends follow the rules for sparse traffic (L13) */
     bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
+    bool flows;                /* both ends take FLOW frames */
     uint64_t first_seq;        /* 0; tests start near 2^64 */
 } tf_link_config;
 
@@ -130,6 +132,14 @@ bool tf_link_pull_packet(tf_link *link, tf_time now, uint8_t *buf, size_t cap, t
 
 /* Ends the session for good: a CLOSE frame goes out once by each route that is up (pull them), then nothing more. */
 void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reason);
+
+/* -- flows --------------------------------------------------------------------------------------------------------- */
+
+/* Takes a datagram of at most TF_FLOW_SIZE_MAX bytes, which every slot sends once (L15). It is dropped if it waits too
+ * long, if memory runs out, or if flows were not negotiated. */
+void tf_link_flow_send(tf_link *link, tf_time now, uint64_t flow, tf_flow_datagram *datagram);
+/* The next datagram in order of arrival, for the caller to unref. NULL: there is none. */
+tf_flow_datagram *tf_link_flow_next(tf_link *link);
 
 /* -- resume -------------------------------------------------------------------------------------------------------- */
 

@@ -170,8 +170,8 @@ static tf_time yields_until(const tf_link *link)
     return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 
-/* May a packet with segments go now? Notes what it waits for. */
-static bool may_send_segments(tf_link *link, tf_time now)
+/* May a packet with segments or fragments go now? Notes what it waits for. */
+static bool may_send_data(tf_link *link, tf_time now)
 {
     tf_link_datagram *d = &link->datagram;
     if (!tf_link_datagram_can_send(link) || tf_link_standby_holds(link, TF_ROUTE_DATAGRAM)) {
@@ -180,10 +180,12 @@ static bool may_send_segments(tf_link *link, tf_time now)
     skip_and_shed(link, now);
     skip_to_shed(link);
     const tf_link_generation *sending = tf_link_datagram_sending(link);
-    if (!has_segments(link) || sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
+    bool fragments = tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
+    if (!(fragments || has_segments(link)) ||
+        sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
         return false;
     }
-    if (yields_until(link) > now) {
+    if (!fragments && yields_until(link) > now) {
         d->paced_at = yields_until(link);
         return false;
     }
@@ -220,6 +222,8 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
     stats->repaired += entry->sent[link->leg.id] ? 1 : 0;
     entry->sent[link->leg.id] = true;
     entry->legs[link->leg.id].flying++;
+    packet->data = true;
+    tf_link_flow_give_turn(link, TF_ROUTE_DATAGRAM);
     return true;
 }
 
@@ -283,13 +287,15 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         tf_link_route_outstanding(route, now, true);
         d->last_eliciting = now;
     }
-    if (packet->runs_used > 0) {
+    if (packet->data) {
         d->with_data++;
         d->last_data = now;
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);
         tf_link_sparse_sent(link, now, TF_ROUTE_DATAGRAM);
+    }
+    if (packet->runs_used > 0) {
         tf_link_mtu_used(&d->mtu, now);
     }
     if (!packet->eliciting) {
@@ -416,8 +422,8 @@ static bool ask(tf_writer *w)
 static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generation, uint8_t *buf, tf_link_packet *out)
 {
     tf_link_datagram *d = &link->datagram;
-    bool segments = may_send_segments(link, now);
-    if (!segments && d->probes == 0 && !tf_link_control_waits(link, TF_ROUTE_DATAGRAM)) {
+    bool data = may_send_data(link, now);
+    if (!data && d->probes == 0 && !tf_link_control_waits(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
     bound_unanswered(link, generation);
@@ -425,18 +431,21 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
         d->paced_at = now + BLOCKED_DELAY;
         return false;
     }
-    tf_writer w;
-    tf_wr_init(&w, buf, plain_max(link, generation));
+    bool fragments = data && tf_link_flow_has_turn(link, TF_ROUTE_DATAGRAM, has_segments(link));
+    tf_writer w; /* fragments are never repaired, so they must not depend on the path's MTU */
+    tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, generation));
     tf_link_sent_packet packet = {0};
     bool asks = false;
     packet.eliciting = tf_link_control_write(link, now, TF_ROUTE_DATAGRAM, &w);
-    if (segments) {
+    if (fragments) {
+        packet.data = tf_link_flow_write(link, TF_ROUTE_DATAGRAM, &w) > 0;
+    } else if (data) {
         write_segments(link, &w, &packet);
-        packet.eliciting = packet.eliciting || packet.runs_used > 0;
         asks = d->carrying && packet.runs_used > 0 && (d->probes > 0 || !has_segments(link));
     }
+    packet.eliciting = packet.eliciting || packet.data;
     if (d->probes > 0) {
-        d->probes = segments && has_segments(link) ? d->probes - 1 : 0;
+        d->probes = data && has_segments(link) ? d->probes - 1 : 0;
         if (!packet.eliciting) {
             packet.eliciting = tf_link_control_probe(link, now, TF_ROUTE_DATAGRAM, &w);
             TF_ASSERT(packet.eliciting);

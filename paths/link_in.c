@@ -6,6 +6,7 @@
 /* What a packet, or one frame of the stream, was made of. */
 typedef struct contents {
     unsigned segments;
+    bool data;     /* segments or fragments */
     bool obliging; /* more than acks, padding or close */
     bool asking;   /* a probe, challenge or padding: the answer does not wait */
 } contents;
@@ -23,6 +24,7 @@ static tf_err judge_type(tf_route route, tf_frame_type type)
     case TF_FRAME_CHALLENGE:
         return route == TF_ROUTE_DATAGRAM ? TF_OK : TF_ERR_PEER_SYNTAX;
     case TF_FRAME_SEGMENT:
+    case TF_FRAME_FLOW:
     case TF_FRAME_LINK_ACK:
     case TF_FRAME_PACKET_ACK:
     case TF_FRAME_PING:
@@ -39,6 +41,9 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
     tf_err err = judge_type(route, frame->type);
     if (err != TF_OK) {
         return err;
+    }
+    if (frame->type == TF_FRAME_FLOW) {
+        return link->bond->config.flows ? TF_OK : TF_ERR_PEER_SYNTAX;
     }
     if (frame->type == TF_FRAME_LINK_ACK) {
         return tf_link_ack_judge(link, &frame->u.link_ack);
@@ -88,7 +93,7 @@ static void challenged(tf_link *link, uint64_t token)
     link->responses[link->response_count++] = token;
 }
 
-/* All but segments. */
+/* All but segments and fragments. */
 static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_frame *frame)
 {
     switch (frame->type) {
@@ -122,6 +127,7 @@ static void apply_control(tf_link *link, tf_time now, tf_route route, const tf_f
     case TF_FRAME_WELCOME:
     case TF_FRAME_ADDRESSES:
     case TF_FRAME_SEGMENT:
+    case TF_FRAME_FLOW:
         return;
     }
     TF_UNREACHABLE();
@@ -133,6 +139,12 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
                    frame->type == TF_FRAME_PADDING;
     seen->obliging = seen->obliging || (frame->type != TF_FRAME_LINK_ACK && frame->type != TF_FRAME_PACKET_ACK &&
                                         frame->type != TF_FRAME_PADDING && frame->type != TF_FRAME_CLOSE);
+    seen->data = seen->data || frame->type == TF_FRAME_SEGMENT || frame->type == TF_FRAME_FLOW;
+    if (frame->type == TF_FRAME_FLOW) {
+        bool first = tf_link_flow_accept(link->bond, &frame->u.fragment);
+        tf_link_recv_count(&link->bond->recv, arrival, frame->u.fragment.data.len, first);
+        return TF_OK;
+    }
     if (frame->type == TF_FRAME_SEGMENT) {
         return tf_link_recv_accept(&link->bond->recv, arrival, &frame->u.segment,
                                    &link->bond->judged[seen->segments++]);
@@ -187,7 +199,7 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
     }
     contents seen = {0};
     err = apply(link, now, &arrival, frame, &seen);
-    if (err == TF_OK && segments > 0) {
+    if (err == TF_OK && seen.data) {
         err = tf_link_recv_judge_commit(&link->bond->recv, &j);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
@@ -195,8 +207,8 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
     }
     if (reply) {
         tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + TF_REPLY_ACK_DELAY);
-    } else if (segments > 0 || seen.asking) {
-        tf_link_ack_owe(link, now, TF_ROUTE_STREAM, seen.segments, seen.asking);
+    } else if (seen.data || seen.asking) {
+        tf_link_ack_owe(link, now, TF_ROUTE_STREAM, seen.data ? 1 : 0, seen.asking);
     }
     return err;
 }
@@ -288,11 +300,11 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
         tf_link_ack_owe_packet(link, index);
     }
     bool at_once = seen->asking;
-    if (at_once && seen->segments > 0 && tf_link_sparse_applies(link, TF_ROUTE_DATAGRAM)) {
+    if (at_once && seen->data && tf_link_sparse_applies(link, TF_ROUTE_DATAGRAM)) {
         at_once = false; /* a quick reply can carry the ack before the sender's PTO expires */
         tf_link_ack_owe_by(link, TF_ROUTE_DATAGRAM, now + TF_ASKED_DELAY - TF_GRANULARITY);
     }
-    tf_link_ack_owe(link, now, TF_ROUTE_DATAGRAM, seen->segments > 0 ? 1 : 0, at_once || out_of_order);
+    tf_link_ack_owe(link, now, TF_ROUTE_DATAGRAM, seen->data ? 1 : 0, at_once || out_of_order);
 }
 
 tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint64_t number, tf_slice plain)
@@ -309,7 +321,7 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_DATAGRAM, generation);
     contents seen = {0};
     err = apply_packet(link, now, &arrival, plain, &seen);
-    if (err == TF_OK && seen.segments > 0) {
+    if (err == TF_OK && seen.data) {
         err = tf_link_recv_judge_commit(&link->bond->recv, &j);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_watch_received(link, now, TF_ROUTE_DATAGRAM);

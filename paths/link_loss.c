@@ -218,7 +218,7 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
             if (packet->small) {
                 tf_link_datagram_stirred(link, now);
             }
-            if (packet->runs_used > 0) {
+            if (packet->data) {
                 tf_link_watch_arrived(link, TF_ROUTE_DATAGRAM);
             }
         }

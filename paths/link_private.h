@@ -155,6 +155,9 @@ typedef enum tf_link_state {
     TF_LINK_CLOSED
 } tf_link_state;
 
+typedef struct tf_link_flow_in tf_link_flow_in;
+typedef struct tf_link_flow_out tf_link_flow_out;
+
 /* What the legs of a connection share. */
 typedef struct tf_link_bond {
     tf_link *legs; /* in order of preference, metered ones last */
@@ -164,6 +167,8 @@ typedef struct tf_link_bond {
     tf_link_pool pool;
     tf_link_ring ring;
     tf_link_recv recv;
+    tf_link_flow_in *flow_in; /* this and flow_out: NULL until first used */
+    tf_link_flow_out *flow_out;
     /* a message larger than the window, on its way into the ring */
     uint8_t *waiting;
     size_t waiting_len;
@@ -244,6 +249,26 @@ static inline bool tf_link_may_send_data(const tf_link *link, tf_route route)
 {
     return (link->bond->config.send_data & (1u << route)) != 0;
 }
+
+/* --- link_flow_out.c and link_flow_in.c --- */
+
+/* True if the route has a slot and datagrams to send. */
+bool tf_link_flow_waits(tf_link *link, tf_route route);
+/* True if its next packet or record is for them. They alternate with waiting `segments`, so that neither starves. */
+bool tf_link_flow_has_turn(tf_link *link, tf_route route, bool segments);
+/* A segment was written. */
+void tf_link_flow_give_turn(tf_link *link, tf_route route);
+/* Fills w with waiting fragments and returns their number. */
+size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w);
+/* The route is about to get a slot. It starts with the datagrams that a failing slot may have lost. */
+void tf_link_flow_take_over(tf_link *link, tf_route route);
+/* False: the fragment was dropped. */
+bool tf_link_flow_accept(tf_link_bond *bond, const tf_fragment *fragment);
+/* These free stale datagrams. NULL is fine. */
+void tf_link_flow_out_expire(tf_link_flow_out *out, tf_time now);
+void tf_link_flow_in_expire(tf_link_flow_in *in, tf_time now);
+void tf_link_flow_out_free(tf_link_bond *bond);
+void tf_link_flow_in_free(tf_link_bond *bond);
 
 /* --- link_ack.c --- */
 

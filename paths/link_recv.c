@@ -257,12 +257,6 @@ static void count_first(tf_link_recv *recv, const tf_link_arrival *arrival, uint
     recv->recent[i] = (uint8_t)(id_of(arrival) | RECENT_KNOWN | (expected ? 0u : RECENT_SECOND) |
                                 (arrival->across ? RECENT_ACROSS : 0u));
     settle_due(recv, arrival, i);
-    recv->news++;
-    tf_link_received *received = recv->routes[id_of(arrival)];
-    received->total_first++;
-    if (arrival->generation == received->generation) {
-        received->first++;
-    }
 }
 
 static void count_late(tf_link_received *received, tf_time late)
@@ -288,10 +282,6 @@ static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uin
             uint32_t at = (uint32_t)(arrival->now / RECENT_UNIT);
             count_late(received, (tf_time)(at - recv->first_at[i]) * RECENT_UNIT);
         }
-    }
-    received->total_repeats++;
-    if (arrival->generation == received->generation) {
-        received->repeats++;
     }
 }
 
@@ -333,15 +323,23 @@ tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arrival *arrival, c
         }
         count_first(recv, arrival, segment->seq);
     }
+    tf_link_recv_count(recv, arrival, segment->data.len, !judged->repeat);
+    return TF_OK;
+}
+
+void tf_link_recv_count(tf_link_recv *recv, const tf_link_arrival *arrival, size_t len, bool first)
+{
     tf_link_received *received = recv->routes[id_of(arrival)];
-    received->total_bytes += segment->data.len;
+    recv->news += first ? 1 : 0;
+    *(first ? &received->total_first : &received->total_repeats) += 1;
+    received->total_bytes += len;
     received->total_segments++;
     received->lately = recv->news;
     received->resting = false;
     if (arrival->generation == received->generation) {
-        received->bytes += segment->data.len;
+        *(first ? &received->first : &received->repeats) += 1;
+        received->bytes += len;
     }
-    return TF_OK;
 }
 
 static tf_err reserve_message(tf_link_recv *recv, size_t length)

@@ -129,6 +129,9 @@ TF_MUST_CHECK tf_err tf_link_recv_accept(tf_link_recv *recv, const tf_link_arriv
 /* NOMEM as above. */
 TF_MUST_CHECK tf_err tf_link_recv_judge_commit(tf_link_recv *recv, const tf_link_judgement *j);
 
+/* Counts a copy of a segment or fragment of len bytes for its route. tf_link_recv_accept does this itself. */
+void tf_link_recv_count(tf_link_recv *recv, const tf_link_arrival *arrival, size_t len, bool first);
+
 /* The next whole message; valid until the next call of this, accept, commit or trim. */
 bool tf_link_recv_next(tf_link_recv *recv, tf_slice *message, tf_route *via);
 

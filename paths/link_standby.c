@@ -35,6 +35,7 @@ bool tf_link_is_delivering(const tf_link *link, tf_route route)
 /* It begins with what is unacked now: what was acked meanwhile was never meant for it. */
 static void release(tf_link *link, tf_time now, tf_route route)
 {
+    tf_link_flow_take_over(link, route);
     link->standby[route].released = true;
     uint64_t *next = route == TF_ROUTE_STREAM ? &link->stream.next : &link->datagram.next;
     if (*next < link->bond->ring.floor) {

@@ -127,6 +127,7 @@ static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
     tf_link_stream *stream = &link->stream;
     tf_route_stats *stats = &link->stats[TF_ROUTE_STREAM];
     stream->written++;
+    tf_link_flow_give_turn(link, TF_ROUTE_STREAM);
     stats->sent_segments++;
     stats->sent_bytes += frame.u.segment.data.len;
     if (seq < stream->high) {
@@ -154,6 +155,14 @@ static void write_segments(tf_link *link, bool reply, tf_writer *w)
     }
 }
 
+/* The peer counts fragments like segments, and acks them promptly even behind a reply. */
+static void write_fragments(tf_link *link, tf_time now, tf_writer *w)
+{
+    tf_link_route *route = &link->routes[TF_ROUTE_STREAM];
+    link->stream.written += tf_link_flow_write(link, TF_ROUTE_STREAM, w);
+    route->progress_at = tf_time_min(route->progress_at, now);
+}
+
 static bool has_segments(const tf_link *link)
 {
     return tf_link_may_send_data(link, TF_ROUTE_STREAM) && link->bond->state == TF_LINK_OPEN &&
@@ -168,20 +177,26 @@ size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)
     }
     tf_writer w;
     tf_wr_init(&w, buf, cap < TF_STREAM_RECORD ? cap : TF_STREAM_RECORD);
-    bool segments = has_segments(link);
-    bool reply = segments && tf_link_sparse_is_reply(link, tf_wr_left(&w));
-    if (segments || tf_link_control_waits(link, TF_ROUTE_STREAM)) {
+    bool fragments = tf_link_flow_has_turn(link, TF_ROUTE_STREAM, has_segments(link));
+    bool data = fragments || has_segments(link);
+    bool reply = data && !tf_link_flow_waits(link, TF_ROUTE_STREAM) && tf_link_sparse_is_reply(link, tf_wr_left(&w));
+    if (data || tf_link_control_waits(link, TF_ROUTE_STREAM)) {
         tf_link_control_write(link, now, TF_ROUTE_STREAM, &w);
     }
-    if (segments) {
+    if (data && !fragments) {
         write_segments(link, reply, &w);
+    }
+    if (fragments || (!has_segments(link) && tf_link_flow_waits(link, TF_ROUTE_STREAM))) {
+        write_fragments(link, now, &w);
+    }
+    if (data) {
         tf_link_stream_outstanding(link, now);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_standby_measure(link, now);
     }
     if (reply) {
         tf_link_route_progress(&link->routes[TF_ROUTE_STREAM], now + TF_REPLY_ACK_DELAY);
-    } else if (segments) {
+    } else if (data) {
         tf_link_watch_sent(link, now, TF_ROUTE_STREAM);
         tf_link_sparse_sent(link, now, TF_ROUTE_STREAM);
     }

@@ -5,6 +5,10 @@
 #define TOKEN_LEN 8u
 #define LINK_ACK_MIN 10u  /* floor(8), no routes, no ranges */
 #define PACKET_ACK_MIN 5u /* generation, delay, largest, one range */
+#define FLOW_FIXED 7u     /* time(4), size(2), index(1) */
+#define FLOW_MAX (8u + 8u + FLOW_FIXED + TF_FRAGMENT_MAX)
+
+_Static_assert(TF_FRAME_HEADER + FLOW_MAX <= TF_PACKET_PLAIN_BASE, "a fragment fits a base packet");
 
 /* W2: the payload lengths that a frame type may have at all; judged from the header alone. */
 typedef struct frame_bounds {
@@ -25,6 +29,7 @@ static const frame_bounds bounds[] = {
     [TF_FRAME_RESPONSE] = {TOKEN_LEN, TOKEN_LEN},
     [TF_FRAME_CLOSE] = {1, 8 + TF_CLOSE_REASON_MAX},
     [TF_FRAME_ADDRESSES] = {0, TF_ADDRESSES_MAX * TF_ADDRESS_LEN},
+    [TF_FRAME_FLOW] = {2 + FLOW_FIXED, FLOW_MAX},
 };
 
 /* --- reading --- */
@@ -132,6 +137,20 @@ static void read_close(tf_reader *r, tf_close *out)
     }
 }
 
+/* L15 */
+static void read_fragment(tf_reader *r, tf_fragment *out)
+{
+    out->seq = tf_rd_var(r);
+    out->flow = tf_rd_var(r);
+    out->time_ms = tf_rd_u32(r);
+    out->size = tf_rd_u16(r);
+    out->index = tf_rd_u8(r);
+    out->data = tf_rd_bytes(r, tf_rd_left(r));
+    if (out->index >= tf_fragment_count(out->size) || out->data.len != tf_fragment_len(out->size, out->index)) {
+        tf_rd_fail(r);
+    }
+}
+
 static void read_payload(tf_reader *r, tf_frame *out)
 {
     switch (out->type) {
@@ -145,6 +164,9 @@ static void read_payload(tf_reader *r, tf_frame *out)
         return;
     case TF_FRAME_SEGMENT:
         read_segment(r, &out->u.segment);
+        return;
+    case TF_FRAME_FLOW:
+        read_fragment(r, &out->u.fragment);
         return;
     case TF_FRAME_LINK_ACK:
         read_link_ack(r, &out->u.link_ack);
@@ -241,6 +263,9 @@ static size_t payload_size(const tf_frame *frame)
         return frame->u.payload.len;
     case TF_FRAME_SEGMENT:
         return TF_SEGMENT_HEADER + frame->u.segment.data.len;
+    case TF_FRAME_FLOW:
+        return tf_var_len(frame->u.fragment.seq) + tf_var_len(frame->u.fragment.flow) + FLOW_FIXED +
+               frame->u.fragment.data.len;
     case TF_FRAME_LINK_ACK:
         TF_ASSERT(frame->u.link_ack.range_count <= TF_ACK_RANGES_MAX);
         TF_ASSERT(frame->u.link_ack.route_count <= TF_ROUTE_COUNT);
@@ -314,6 +339,14 @@ static void write_payload(tf_writer *w, const tf_frame *frame)
         tf_wr_u64(w, frame->u.segment.seq);
         tf_wr_u8(w, frame->u.segment.flags);
         tf_wr_bytes(w, frame->u.segment.data);
+        return;
+    case TF_FRAME_FLOW:
+        tf_wr_var(w, frame->u.fragment.seq);
+        tf_wr_var(w, frame->u.fragment.flow);
+        tf_wr_u32(w, frame->u.fragment.time_ms);
+        tf_wr_u16(w, frame->u.fragment.size);
+        tf_wr_u8(w, frame->u.fragment.index);
+        tf_wr_bytes(w, frame->u.fragment.data);
         return;
     case TF_FRAME_LINK_ACK:
         write_link_ack(w, &frame->u.link_ack);

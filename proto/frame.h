@@ -21,7 +21,8 @@ typedef enum tf_frame_type {
     TF_FRAME_CHALLENGE = 8,  /* token u64; datagram only */
     TF_FRAME_RESPONSE = 9,   /* the token of the CHALLENGE; any route */
     TF_FRAME_CLOSE = 10,     /* code var, reason text: ends the session for good */
-    TF_FRAME_ADDRESSES = 11  /* for direct routes; stream only */
+    TF_FRAME_ADDRESSES = 11, /* for direct routes; stream only */
+    TF_FRAME_FLOW = 12       /* a fragment of a forwarded datagram */
 } tf_frame_type;
 
 #define TF_ADDRESS_LEN 18u /* in ADDRESSES: an IPv6 or IPv4-mapped address, and a port */
@@ -37,6 +38,30 @@ typedef struct tf_segment {
     uint8_t flags;
     tf_slice data;
 } tf_segment;
+
+#define TF_FLOW_ID_MAX (((uint64_t)1 << 62) - 1)
+#define TF_FLOW_SIZE_MAX 65535u
+#define TF_FRAGMENT_MAX 1145u /* fits a base packet with the longest header */
+
+/* Part `index` of a datagram of `size` bytes. All parts but the last have TF_FRAGMENT_MAX bytes. */
+typedef struct tf_fragment {
+    uint64_t seq; /* this and flow: below 2^62 */
+    uint64_t flow;
+    tf_slice data;
+    uint32_t time_ms; /* the sender's clock, from any origin */
+    uint16_t size;
+    uint8_t index;
+} tf_fragment;
+
+static inline size_t tf_fragment_count(size_t size)
+{
+    return size == 0 ? 1 : (size + TF_FRAGMENT_MAX - 1) / TF_FRAGMENT_MAX;
+}
+
+static inline size_t tf_fragment_len(size_t size, size_t index)
+{
+    return index + 1 < tf_fragment_count(size) ? TF_FRAGMENT_MAX : size - index * TF_FRAGMENT_MAX;
+}
 
 /* first..last, both included. */
 typedef struct tf_range {
@@ -83,6 +108,7 @@ typedef struct tf_frame {
     union {
         tf_slice payload; /* HELLO, WELCOME, PADDING, ADDRESSES */
         tf_segment segment;
+        tf_fragment fragment;
         tf_link_ack link_ack;
         tf_packet_ack packet_ack;
         uint64_t token; /* PING, PONG, CHALLENGE, RESPONSE */

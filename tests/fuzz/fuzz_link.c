@@ -12,7 +12,7 @@
 #define WINDOW_BYTES 4000u
 #define MESSAGE_MAX 5000u
 #define FIRST_SEQ UINT64_C(1000)
-#define MEMORY_MAX ((size_t)4 * 1024 * 1024)
+#define MEMORY_MAX ((size_t)8 * 1024 * 1024)
 #define GENERATIONS 256u
 
 typedef struct world {
@@ -24,6 +24,7 @@ typedef struct world {
     uint64_t generation;
     uint64_t numbers[GENERATIONS]; /* the next of ours and of the peer's, by generation */
     uint64_t peer_numbers[GENERATIONS];
+    bool delivered[UINT8_MAX + 1]; /* datagrams, by seq */
     bool ended; /* by a PEER_ error or out of memory */
 } world;
 
@@ -84,6 +85,13 @@ static void take(world *w)
         TF_ASSERT(message.len <= MESSAGE_MAX && via < TF_ROUTE_COUNT);
         for (size_t i = 0; i < message.len; i++) {
             sum ^= message.data[i];
+        }
+    }
+    for (tf_flow_datagram *d; (d = tf_link_flow_next(w->link)) != NULL; tf_flow_datagram_unref(d)) {
+        TF_ASSERT(d->len <= TF_FLOW_SIZE_MAX && d->missing == 0);
+        if (d->seq <= UINT8_MAX) {
+            TF_ASSERT(!w->delivered[d->seq]);
+            w->delivered[d->seq] = true;
         }
     }
     tf_link_event event;
@@ -163,6 +171,27 @@ static void give_segment(world *w)
     frame.u.segment.seq = tf_link_next_expected(w->link) + at % 16 - (at >= 0xc0 ? 8 : 0);
     frame.u.segment.flags = (how & 0x10u) == 0 ? TF_SEGMENT_FIRST | TF_SEGMENT_LAST : how & 3u;
     frame.u.segment.data = tf_slice_of(text, 1 + (how & 0x80u ? how % 50u : frame.u.segment.seq % 50u));
+    give_frame(w, &frame);
+}
+
+/* Sends a datagram, or receives a fragment of one. */
+static void use_flow(world *w, bool sends)
+{
+    static const uint8_t zeroes[TF_FLOW_SIZE_MAX];
+    size_t root = tf_fuzz_u8(&w->input);
+    tf_frame frame = {.type = TF_FRAME_FLOW, .u.fragment.size = (uint16_t)(root * (root + 2))};
+    tf_fragment *f = &frame.u.fragment;
+    if (sends) {
+        tf_flow_datagram *datagram = tf_flow_datagram_new(&w->heap.mem, w->now, tf_slice_of(zeroes, f->size));
+        if (datagram != NULL) {
+            tf_link_flow_send(w->link, w->now, 1, datagram);
+        }
+        return;
+    }
+    f->seq = tf_fuzz_u8(&w->input);
+    f->index = (uint8_t)(tf_fuzz_u8(&w->input) % tf_fragment_count(f->size));
+    f->time_ms = tf_fuzz_u32(&w->input);
+    f->data = tf_slice_of(zeroes, tf_fragment_len(f->size, f->index));
     give_frame(w, &frame);
 }
 
@@ -285,6 +314,10 @@ static void step(world *w)
         tf_test_heap_fail_at(&w->heap, operation - 0xf0u, (tf_fuzz_u8(&w->input) & 1u) != 0);
         return;
     }
+    if (operation >= 0xe8) {
+        use_flow(w, operation >= 0xec);
+        return;
+    }
     operations[operation % (sizeof(operations) / sizeof(operations[0]))](w);
     tf_link_event event;
     while (tf_link_next_event(w->link, &event)) {
@@ -316,6 +349,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .keepalive = TF_KEEPALIVE,
         .peer_keepalive = TF_KEEPALIVE,
         .sparse = true,
+        .flows = true,
         .first_seq = FIRST_SEQ,
     };
     TF_ASSERT(tf_link_new(&w->link, &config, w->now) == TF_OK);

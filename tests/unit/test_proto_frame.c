@@ -51,6 +51,8 @@ static tf_frame sample(tf_frame_type type)
         return (tf_frame){.type = type, .u.payload = tf_slice_of("\0\0\0", 3)};
     case TF_FRAME_SEGMENT:
         return (tf_frame){.type = type, .u.segment = {7, TF_SEGMENT_LAST, tf_slice_of("abc", 3)}};
+    case TF_FRAME_FLOW:
+        return (tf_frame){.type = type, .u.fragment = {VAR_MAX, 2, tf_slice_of("abc", 3), 9, TF_FRAGMENT_MAX + 3, 1}};
     case TF_FRAME_LINK_ACK:
         return (tf_frame){.type = type,
                           .u.link_ack = {.floor = 10,
@@ -77,7 +79,7 @@ static tf_frame sample(tf_frame_type type)
 
 START_TEST(frame_cut_anywhere_waits_for_more)
 {
-    for (int type = 0; type <= TF_FRAME_CLOSE; type++) {
+    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
         tf_frame frame = sample((tf_frame_type)type);
         size_t len = write_frame(&frame);
         for (size_t cut = 0; cut <= len; cut++) {
@@ -92,7 +94,7 @@ END_TEST
 
 START_TEST(frame_without_room_is_not_written)
 {
-    for (int type = 0; type <= TF_FRAME_CLOSE; type++) {
+    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
         tf_frame frame = sample((tf_frame_type)type);
         size_t len = tf_frame_size(&frame);
         for (size_t cap = 1; cap < len; cap++) {
@@ -113,13 +115,13 @@ START_TEST(frame_one_behind_the_other_are_read_in_order)
 {
     tf_writer w;
     tf_wr_init(&w, out, sizeof(out));
-    for (int type = 0; type <= TF_FRAME_CLOSE; type++) {
+    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
         tf_frame frame = sample((tf_frame_type)type);
         ck_assert(tf_frame_write(&w, &frame));
     }
     tf_reader r;
     tf_rd_init(&r, tf_slice_of(out, tf_wr_len(&w)));
-    for (int type = 0; type <= TF_FRAME_CLOSE; type++) {
+    for (int type = 0; type <= TF_FRAME_FLOW; type++) {
         tf_frame got;
         ck_assert_int_eq(tf_frame_read(&r, &got), TF_OK);
         ck_assert_int_eq((int)got.type, type);
@@ -152,6 +154,7 @@ START_TEST(frame_length_is_judged_by_the_header_alone)
         {TF_FRAME_RESPONSE, 8, 8},
         {TF_FRAME_CLOSE, 1, 128},
         {TF_FRAME_ADDRESSES, 0, 72},
+        {TF_FRAME_FLOW, 9, 1168},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         for (uint32_t len = 0; len <= UINT16_MAX; len++) {
@@ -164,7 +167,7 @@ START_TEST(frame_length_is_judged_by_the_header_alone)
             ck_assert_int_eq(tf_frame_read(&r, &got), rows[i].min == 0 && len == 0 ? TF_OK : want);
         }
     }
-    for (int type = TF_FRAME_ADDRESSES + 1; type <= UINT8_MAX; type++) {
+    for (int type = TF_FRAME_FLOW + 1; type <= UINT8_MAX; type++) {
         uint8_t header[3] = {(uint8_t)type, 0, 8};
         tf_frame got;
         tf_reader r;
@@ -446,9 +449,20 @@ START_TEST(frame_largest_acks_fit_one_packet)
 }
 END_TEST
 
+START_TEST(frame_fragment_must_match_its_size_and_index)
+{
+    ck_assert_int_eq(read_hex("0c0009 00 02 00000000 0000 00"), TF_OK);
+    ck_assert_int_eq(read_hex("0c000a 00 02 00000000 047a 01 61"), TF_OK);
+    ck_assert_int_eq(read_hex("0c000a 00 02 00000000 047a 00 61"), TF_ERR_PEER_SYNTAX);
+    ck_assert_int_eq(read_hex("0c000a 00 02 00000000 0000 00 61"), TF_ERR_PEER_SYNTAX);
+    ck_assert_int_eq(read_hex("0c0009 00 02 00000000 0479 01"), TF_ERR_PEER_SYNTAX);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
+        frame_fragment_must_match_its_size_and_index,
         frame_cut_anywhere_waits_for_more,
         frame_without_room_is_not_written,
         frame_one_behind_the_other_are_read_in_order,

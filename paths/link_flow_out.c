@@ -1,0 +1,175 @@
+/* Sends the datagrams of flows (PROTOCOL.md L15). All slots read one queue, each at its own pace. */
+#include "paths/link_private.h"
+
+typedef struct cursor {
+    tf_flow_datagram *next;    /* in the queue; NULL: at its end */
+    tf_flow_datagram *current; /* referenced, so that an overloaded route still sends whole datagrams */
+    size_t index;              /* of its next fragment */
+    bool yields;               /* segments have the next turn */
+} cursor;
+
+struct tf_link_flow_out {
+    tf_time epoch;
+    uint64_t next_seq;
+    uint64_t unsent; /* one past the highest seq that any route has started */
+    tf_flow_queue queue;
+    cursor cursors[TF_ROUTES_MAX];
+};
+
+static void drop_oldest(tf_link_flow_out *out)
+{
+    tf_flow_datagram *oldest = tf_flow_queue_pop(&out->queue);
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        if (out->cursors[i].next == oldest) {
+            out->cursors[i].next = out->queue.first;
+        }
+    }
+    tf_flow_datagram_unref(oldest);
+}
+
+static void drop_current(cursor *c)
+{
+    tf_flow_datagram_unref(c->current);
+    c->current = NULL;
+    c->index = 0;
+}
+
+void tf_link_flow_out_expire(tf_link_flow_out *out, tf_time now)
+{
+    if (out == NULL) {
+        return;
+    }
+    while (out->queue.first != NULL &&
+           (out->queue.bytes > TF_FLOW_QUEUE_BYTES || now - out->queue.first->at >= TF_FLOW_SEND_AGE)) {
+        drop_oldest(out);
+    }
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        if (out->cursors[i].current != NULL && now - out->cursors[i].current->at >= TF_FLOW_STALE) {
+            drop_current(&out->cursors[i]);
+        }
+    }
+}
+
+void tf_link_flow_out_free(tf_link_bond *bond)
+{
+    tf_link_flow_out_expire(bond->flow_out, TF_NEVER);
+    tf_free(bond->config.mem, bond->flow_out, sizeof(*bond->flow_out));
+}
+
+void tf_link_flow_send(tf_link *link, tf_time now, uint64_t flow, tf_flow_datagram *datagram)
+{
+    tf_link_bond *bond = link->bond;
+    tf_link_enter(link, now);
+    TF_ASSERT(datagram->len <= TF_FLOW_SIZE_MAX && flow <= TF_FLOW_ID_MAX);
+    if (bond->flow_out == NULL && bond->config.flows) {
+        bond->flow_out = tf_alloc(bond->config.mem, sizeof(*bond->flow_out));
+    }
+    tf_link_flow_out *out = bond->flow_out;
+    if (out == NULL) {
+        tf_flow_datagram_unref(datagram);
+        return;
+    }
+    out->epoch = out->next_seq == 0 ? now : out->epoch;
+    datagram->flow = flow;
+    datagram->seq = out->next_seq++;
+    datagram->at = now;
+    tf_flow_queue_push(&out->queue, datagram, SIZE_MAX);
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        if (out->cursors[i].next == NULL) {
+            out->cursors[i].next = datagram;
+        }
+    }
+    tf_link_flow_out_expire(out, now);
+}
+
+/* True if every slot has made progress well after this time. */
+static bool is_covered(const tf_link_bond *bond, tf_time sent_at)
+{
+    bool all = true;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            const tf_link_route *r = &leg->routes[i];
+            all = all && (!leg->standby[i].released || sent_at + tf_link_rtt_stall(&r->rtt) < r->progress_at);
+        }
+    }
+    return all;
+}
+
+void tf_link_flow_take_over(tf_link *link, tf_route route)
+{
+    tf_link_flow_out *out = link->bond->flow_out;
+    if (out == NULL) {
+        return;
+    }
+    cursor *c = &out->cursors[tf_link_route_id(link, route)];
+    while (c->next != NULL && c->next->seq < out->unsent && is_covered(link->bond, c->next->at)) {
+        c->next = c->next->next;
+    }
+}
+
+bool tf_link_flow_waits(tf_link *link, tf_route route)
+{
+    tf_link_flow_out *out = link->bond->flow_out;
+    if (out == NULL || link->bond->state != TF_LINK_OPEN || !link->standby[route].released) {
+        return false;
+    }
+    tf_link_flow_out_expire(out, link->bond->now);
+    const cursor *c = &out->cursors[tf_link_route_id(link, route)];
+    return c->current != NULL || c->next != NULL;
+}
+
+bool tf_link_flow_has_turn(tf_link *link, tf_route route, bool segments)
+{
+    return tf_link_flow_waits(link, route) &&
+           !(segments && link->bond->flow_out->cursors[tf_link_route_id(link, route)].yields);
+}
+
+void tf_link_flow_give_turn(tf_link *link, tf_route route)
+{
+    if (link->bond->flow_out != NULL) {
+        link->bond->flow_out->cursors[tf_link_route_id(link, route)].yields = false;
+    }
+}
+
+static bool write_fragment(tf_link_flow_out *out, cursor *c, tf_writer *w, tf_route_stats *stats)
+{
+    tf_flow_datagram *datagram = c->current != NULL ? c->current : c->next;
+    if (datagram == NULL) {
+        return false;
+    }
+    size_t len = tf_fragment_len(datagram->len, c->index);
+    tf_frame frame;
+    frame.type = TF_FRAME_FLOW;
+    frame.u.fragment = (tf_fragment){.seq = datagram->seq,
+                                     .flow = datagram->flow,
+                                     .time_ms = (uint32_t)((datagram->at - out->epoch) / TF_MS),
+                                     .size = (uint16_t)datagram->len,
+                                     .index = (uint8_t)c->index,
+                                     .data = tf_slice_of(datagram->data + c->index * TF_FRAGMENT_MAX, len)};
+    if (!tf_frame_write(w, &frame)) {
+        return false;
+    }
+    stats->sent_segments++;
+    stats->sent_bytes += len;
+    out->unsent = datagram->seq < out->unsent ? out->unsent : datagram->seq + 1;
+    if (c->current == NULL) {
+        datagram->refs++;
+        c->current = datagram;
+        c->next = datagram->next;
+    }
+    if (++c->index == tf_fragment_count(datagram->len)) {
+        drop_current(c);
+    }
+    return true;
+}
+
+size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w)
+{
+    cursor *c = &link->bond->flow_out->cursors[tf_link_route_id(link, route)];
+    size_t count = 0;
+    while (write_fragment(link->bond->flow_out, c, w, &link->stats[route])) {
+        c->yields = true;
+        count++;
+    }
+    return count;
+}

@@ -1,0 +1,204 @@
+"""UDP forwarding (N13): udp: services and `twofold forward`."""
+import itertools
+import json
+import random
+import re
+import select
+import signal
+import socket
+
+import field
+import lib
+import mesh
+
+DATA = random.Random(1).randbytes(65507)
+
+
+def udp_socket():
+    made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    made.bind(("127.0.0.1", 0))
+    return made
+
+
+def offer(server, host="127.0.0.1"):
+    return "--service", f"svc=udp:{host}:{server.getsockname()[1]}"
+
+
+class Tunnel:
+    """`forward --listen` between a client socket and the server socket behind the service "svc"."""
+
+    def __init__(self, world, server, uri, *options, host="127.0.0.1"):
+        self.program = world.twofold("forward", "-i", world.key("pub"), uri, "svc", "--listen", f"{host}:0", "-v",
+                                     "--connect-timeout", "1h", *options)
+        self.port = int(self.program.out.wait_match(r":(\d+)\n")[1])
+        self.server, self.client, self.numbers = server, self.connect(), itertools.count()
+
+    def connect(self, host="127.0.0.1"):
+        client = udp_socket()
+        client.connect((host, self.port))
+        return client
+
+    def echo(self, *datagrams, client=None):
+        """Each must arrive exactly once in each direction. Returns the source address that the server sees."""
+        client = client or self.client
+        for datagram in datagrams:
+            client.send(datagram)
+        for _ in datagrams:
+            datagram, source = self.server.recvfrom(65536)
+            self.server.sendto(datagram, source)
+        assert sorted(client.recv(65536) for _ in datagrams) == sorted(datagrams)
+        return source
+
+    def numbered(self):
+        return self.echo(*(b"%01500d" % next(self.numbers) for _ in range(4)))
+
+    def count(self, route, verdicts):
+        latest = re.findall(rf"route={route} verdict=(\w+) before=\w+ leg=(\d)", self.program.err.text())
+        return sum(verdict in verdicts for verdict in {leg: verdict for verdict, leg in latest}.values())
+
+    def numbered_until(self, route, count, verdicts=("up",)):
+        self.numbered()
+        while self.count(route, verdicts) != count:
+            self.numbered()
+
+    def insist(self, client):
+        """Repeats a datagram until one arrives, as UDP clients do."""
+        while not select.select([self.server], [], [], 0.1)[0]:
+            client.send(b"again")
+        assert self.server.recv(100) == b"again"
+
+
+def test_n13_sizes_sources_and_reply_address(world):
+    server = udp_socket()
+    relay = world.relay(*offer(server, "localhost"))
+    for routes in ("both", "stream", "datagram"):
+        tunnel = Tunnel(world, server, relay.uri, "--routes", routes, host="0.0.0.0")
+        sources = {tunnel.echo(DATA[:size]) for size in (0, 1, 1145, 1146, 1500, 9000, len(DATA))}
+        assert len(sources) == 1 and tunnel.echo(b"other", client=tunnel.connect("127.0.0.2")) not in sources
+    for program in (relay, tunnel.program):
+        program.signal(signal.SIGTERM)
+        program.ends(lib.OK)
+
+
+def test_n13_numbered_datagrams_survive_each_route_cut(world):
+    server = udp_socket()
+    relay = world.relay(*offer(server))
+    faults = world.forwarder(relay)
+    tunnel = Tunnel(world, server, relay.uri_via(faults))
+    source = tunnel.numbered()
+    tunnel.numbered_until("datagram", 1)
+    for route, fault, cure in (("stream", "stall", "flow"), ("datagram", "cut", "heal"), ("stream", "cut", "heal")):
+        faults.command(f"{route} {fault}")
+        tunnel.numbered_until(route, 1, ["down"])
+        faults.command(f"{route} {cure}")
+        tunnel.numbered_until(route, 1)
+    assert tunnel.numbered() == source
+
+
+def test_n13_circuits_and_direct_routes(world):
+    server = udp_socket()
+    relays = [mesh.relay(world, name) for name in "ab"]
+    desk = mesh.member(world, "desk", relays, *offer(server))
+    tunnel = Tunnel(world, server, desk.uri + "&direct=no")
+    for relay in relays:
+        tunnel.numbered_until("stream", 2)
+        relay.program.kill()
+        tunnel.numbered_until("stream", 1, ["down"])
+        relay.start()
+    tunnel = Tunnel(world, server, desk.uri)
+    while tunnel.count("datagram", ["up"]) == 0:
+        tunnel.numbered()
+    for relay in relays:
+        relay.program.kill()
+    tunnel.numbered_until("stream", 0)
+
+
+def test_n13_idle_flow_closes_its_socket(world):
+    server = udp_socket()
+    tunnel = Tunnel(world, server, world.relay(*offer(server)).uri, "--flow-timeout", "1s")
+    entry = ":%04X 0100007F:%04X " % (tunnel.numbered()[1], server.getsockname()[1])
+    while entry in field.run("cat", "/proc/net/udp"):
+        assert not select.select([server], [], [], 0.1)[0]
+    tunnel.numbered()
+
+
+def test_n13_limit_replaces_only_silent_flows(world):
+    server = udp_socket()
+    tunnel = Tunnel(world, server, world.relay(*offer(server)).uri, "--max-flows", "1")
+    source, other = tunnel.numbered(), tunnel.connect()
+    other.send(b"dropped")
+    tunnel.program.err.wait_for("too many flows")
+    assert tunnel.numbered() == source
+    tunnel.insist(other)
+
+
+def test_n13_section_restart_and_withdrawn_access(world):
+    server = udp_socket()
+    section = f'[service "svc"]\naddress = udp:127.0.0.1:{server.getsockname()[1]}\n'
+    relay = mesh.relay(world, "a", config=section + "allow = any\n")
+    tunnel = Tunnel(world, server, relay.uri)
+    tunnel.numbered()
+    relay.program.kill()
+    relay.start()
+    tunnel.insist(tunnel.client)
+    relay.configure(section)
+    relay.program.signal(signal.SIGHUP)
+    while "forbidden" not in tunnel.program.err.text():
+        tunnel.client.send(b"x")
+        assert not select.select([tunnel.client], [], [], 0.1)[0]
+
+
+def test_n13_bad_input(world):
+    server = udp_socket()
+    forward = ["forward", "-i", world.key("pub"), world.relay(*offer(server)).uri, "svc"]
+    lib.check_rows(world, [
+        (forward, lib.REFUSED, "UDP", "--listen"),
+        ([*forward, "--listen", "%s:%d" % server.getsockname()], lib.NEGATIVE, "cannot listen"),
+        ([*forward, "--max-flows", "1001"], lib.USAGE, "--max-flows"),
+        ([*forward, "--flow-timeout", "0"], lib.USAGE, "--flow-timeout")])
+
+
+def iperf3_with_cuts(world, lab):
+    def start(end, *command):
+        world.programs.append(lib.Program(lab.command(end, command), env=world.env))
+        return world.programs[-1]
+
+    def wait_for_routes(number, verdict):
+        def reached():
+            latest = re.findall(rf"route=(\w+) verdict=(\w+) .*interface=pa{number}", udp.err.data.decode())
+            return dict(latest) == {"stream": verdict, "datagram": verdict}
+        udp.err.wait(reached, f"pa{number} {verdict}")
+
+    lab.ip("b", "addr", "add", "10.99.0.1", "dev", "lo")
+    for number in range(2):
+        lab.ip("a", "route", "add", "default", "dev", f"pa{number}", "metric", str(number + 1))
+    iperf3 = [field.tool("iperf3"), "--forceflush"]
+    server = start("b", *iperf3, "-s", "-B", "127.0.0.1")
+    server.out.wait_for("listening")
+    relay = mesh.Node(world, "a", "--allow", world.id("pub"), "--service", "udp=udp:127.0.0.1:5201", "--service",
+                      "tcp=tcp:127.0.0.1:5201", listen="10.99.0.1:7420", run=lambda command: lab.command("b", command))
+    udp, tcp = (start("a", lib.TWOFOLD, "forward", "-v", "-i", world.key("pub"), relay.uri + "?uplinks=pa0,pa1", name,
+                      "--listen", "127.0.0.1:5201") for name in ("udp", "tcp"))
+    for number, program in enumerate((udp, tcp)):
+        program.out.wait_lines(1)
+        wait_for_routes(number, "up")
+    for number, path in enumerate(lab.paths):
+        client = start("a", *iperf3, "-c", "127.0.0.1", "-u", "-b", "1M", "-l", "1500", "-t", "3", "--bidir", "--json")
+        server.out.wait_for(" connected to ", 2 * (number + 1))
+        path.set("hole 1")
+        for stream in json.loads(client.ends(lib.OK)[0])["end"]["streams"]:
+            assert stream["udp"]["packets"] > 0 and stream["udp"]["lost_packets"] == 0, stream
+        wait_for_routes(number, "down")
+        path.set("hole 0")
+        wait_for_routes(number, "up")
+
+
+def test_n13_iperf3_survives_each_uplink_cut(world):
+    try:
+        with field.Lab(delay=5) as lab:
+            iperf3_with_cuts(world, lab)
+    except field.Unavailable as reason:
+        raise lib.Skip(str(reason)) from reason
+
+
+lib.main(globals())
