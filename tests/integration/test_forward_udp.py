@@ -31,6 +31,7 @@ class Tunnel:
         self.program = world.twofold("forward", "-i", world.key("pub"), uri, "svc", "--listen", f"{host}:0", "-v",
                                      "--connect-timeout", "1h", *options)
         self.port = int(self.program.out.wait_match(r":(\d+)\n")[1])
+        self.peer = uri.removeprefix("twofold://")[:8]
         self.server, self.client, self.numbers = server, self.connect(), itertools.count()
 
     def connect(self, host="127.0.0.1"):
@@ -53,7 +54,7 @@ class Tunnel:
         return self.echo(*(b"%01500d" % next(self.numbers) for _ in range(4)))
 
     def count(self, route, verdicts):
-        latest = re.findall(rf"route={route} verdict=(\w+) before=\w+ leg=(\d)", self.program.err.text())
+        latest = re.findall(rf"{self.peer} route={route} verdict=(\w+) \S+ leg=(\d)", self.program.err.text())
         return sum(verdict in verdicts for verdict in {leg: verdict for verdict, leg in latest}.values())
 
     def numbered_until(self, route, count, verdicts=("up",)):

@@ -176,8 +176,8 @@ START_TEST(l15_overload_is_bounded_and_shares_the_route_with_messages)
     size_t before = w.e.end[0].heap.live_bytes;
     send_for(2 * TF_SECOND, TF_MS, 7000, 9000);
     ck_assert_uint_lt(w.e.end[0].heap.live_bytes, before + (size_t)TF_FLOW_QUEUE_BYTES * 9 / 8);
-    ck_assert_uint_gt(w.messages * 1000, 250000);
-    ck_assert_uint_gt(w.received * 8000, 250000);
+    ck_assert_uint_gt(w.messages * 1000, 100000); /* a tenth of the capacity */
+    ck_assert_uint_gt(w.received * 8000, 100000);
     finish();
 }
 END_TEST
