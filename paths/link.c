@@ -271,7 +271,7 @@ static void failed(tf_link *link, tf_time now)
     }
 }
 
-static bool is_live(const tf_link *link)
+bool tf_link_is_live(const tf_link *link)
 {
     bool live = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
@@ -292,7 +292,7 @@ void tf_link_settle(tf_link *link, tf_time now)
         link->bond->failures = 0;
         link->bond->unreachable = false;
     }
-    if (is_live(link)) {
+    if (tf_link_is_live(link)) {
         link->bond->lived = true;
         link->bond->dead = false;
         link->bond->failure_at = TF_NEVER;
@@ -352,7 +352,7 @@ bool tf_link_is_quiet(const tf_link *link)
 
 bool tf_link_is_busy(const tf_link *link)
 {
-    return !tf_link_is_quiet(link) && is_live(link);
+    return !tf_link_is_quiet(link) && tf_link_is_live(link);
 }
 
 /* --- time --- */
@@ -363,6 +363,7 @@ tf_time tf_link_deadline(const tf_link *link)
         return TF_NEVER;
     }
     tf_time due = tf_time_min(link->bond->failure_at, link->bond->trim_at);
+    due = tf_time_min(due, tf_link_recv_deadline(&link->bond->recv));
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         due = tf_time_min(due, tf_link_leg_deadline(leg));
     }
@@ -401,6 +402,7 @@ void tf_link_tick(tf_link *link, tf_time now)
     }
     tf_link_flow_out_expire(link->bond->flow_out, now);
     tf_link_flow_in_expire(link->bond->flow_in, now);
+    tf_link_recv_tick(&link->bond->recv, now);
     trim(link, now);
     tf_link_settle(link, now);
 }

@@ -188,6 +188,8 @@ bool tf_link_next_event(tf_link *link, tf_link_event *out);
 tf_verdict tf_link_verdict(const tf_link *link, tf_route route);
 /* The routes of this leg that are up or stalled. */
 tf_routes tf_link_live_routes(const tf_link *link);
+/* True if any leg has one. */
+bool tf_link_is_live(const tf_link *link);
 /* True while more than one segment's worth of data is unacked, or a message has arrived in part. */
 bool tf_link_is_transferring(const tf_link *link);
 /* Smoothed RTT of a route, 0 when not measured. */

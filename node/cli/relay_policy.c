@@ -3,15 +3,20 @@
 
 #include <stdlib.h>
 
+#include "node/gateway/token.h"
+
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
 
 /* Whose keys the names mean; they are put into *keys, which moves on. */
 static tf_hub_access access_of(const tf_config *config, const tf_config_access *access, tf_node_id **keys)
 {
-    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->count};
+    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->count + access->users.count};
     for (size_t i = 0; i < access->count; i++) {
         *(*keys)++ = config->peers[access->peers[i]].key;
+    }
+    for (size_t i = 0; i < access->users.count; i++) {
+        *(*keys)++ = tf_user_id(config->gateway.realm, false, tf_slice_str(access->users.items[i]));
     }
     return out;
 }
@@ -21,6 +26,7 @@ static size_t count_names(const tf_config *config)
     size_t count = 0;
     for (size_t i = 0; i < config->channel_count; i++) {
         count += config->channels[i].read.count + config->channels[i].write.count;
+        count += config->channels[i].read.users.count + config->channels[i].write.users.count;
     }
     return count;
 }
@@ -33,6 +39,19 @@ static tf_time dedup_age_of(const tf_config *config, const tf_config_channel *ch
         return channel->dedup_age == TF_NEVER ? 0 : channel->dedup_age;
     }
     return tf_time_max(tf_time_max(DEDUP_AGE, channel->max_age), config->limits.session_timeout + HOUR);
+}
+
+static tf_err set_homes(tf_node *node, const tf_config *config)
+{
+    tf_home_rule *rules = calloc(config->channel_count + 1, sizeof(*rules));
+    for (size_t i = 0; rules != NULL && i < config->channel_count; i++) {
+        const tf_config_access *home = &config->channels[i].home;
+        rules[i].pattern = tf_slice_str(config->channels[i].pattern);
+        rules[i].home = home->count > 0 ? &config->peers[home->peers[0]].key : NULL;
+    }
+    tf_err err = rules == NULL ? TF_ERR_NOMEM : tf_node_set_homes(node, rules, config->channel_count);
+    free(rules);
+    return err;
 }
 
 tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
@@ -65,7 +84,7 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
 out:
     free(list);
     free(keys);
-    return err;
+    return err == TF_OK ? set_homes(node, config) : err;
 }
 
 tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_handler handler)

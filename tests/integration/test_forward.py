@@ -1,5 +1,4 @@
 """TCP forwarding (N1, N12): `relay --service`, [service] sections and `twofold forward`."""
-import concurrent.futures
 import getpass
 import json
 import os
@@ -20,20 +19,16 @@ CUTS = [["stream stall"], ["stream flow", "datagram cut"], ["datagram heal", "st
 
 
 def tool(name):
-    return shutil.which(name, path=os.environ["PATH"] + ":/usr/sbin") or skip(f"{name} is not installed")
-
-
-def skip(why):
-    raise lib.Skip(why)
+    path = shutil.which(name, path=os.environ["PATH"] + ":/usr/sbin")
+    if path is None:
+        raise lib.Skip(f"{name} is not installed")
+    return path
 
 
 def run(world, *command, **more):
-    world.programs.append(lib.Program(list(command), env={"HOME": world.folder, **sanitizers()}, **more))
+    env = {name: value for name, value in world.env.items() if name == "HOME" or name.endswith("SAN_OPTIONS")}
+    world.programs.append(lib.Program(list(command), env=env, **more))
     return world.programs[-1]
-
-
-def sanitizers():
-    return {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
 
 
 def forward(world, uri, *options, service="svc", key="pub", **more):
@@ -185,13 +180,11 @@ def test_n2_unread_connection_blocks_no_other(world):
     tunnel = Tunnel(world)
     stuck, unread = tunnel.pair()
     send_and_end(stuck, DATA * 24)
-
-    def exchange(number, pair):
-        pair[0].sendall(DATA[number:50000])
-        pair[0].close()
-        return read_all(pair[1]) == DATA[number:50000]
-    with concurrent.futures.ThreadPoolExecutor(16) as pool:
-        assert all(pool.map(exchange, range(100), [tunnel.pair() for _ in range(100)]))
+    pairs = [tunnel.pair() for _ in range(100)]
+    for number, (client, _) in enumerate(pairs):
+        send_and_end(client, DATA[number:50000])
+    for number, (_, served) in enumerate(pairs):
+        assert read_all(served) == DATA[number:50000]
     assert read_all(unread) == DATA * 24
 
 

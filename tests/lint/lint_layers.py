@@ -39,8 +39,9 @@ NODE = {
     "spool": ["store/log"],
     "http": [],
     "admin": ["", "http"],
+    "gateway": ["", "config", "http", "runtime"],
     "tunnel": [""],
-    "cli": ["", "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log"],
+    "cli": ["", "tunnel", "gateway", "config", "spool", "http", "admin", "store/tools", "store/log"],
     "lab/sim": CORE,
     "lab": ["", "lab/sim", *CORE],
 }
