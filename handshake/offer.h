@@ -28,6 +28,7 @@
     X(DATAGRAM_STANDBY, 2, "datagram-standby")                                                                         \
     X(CIRCUITS, 3, "circuits")                                                                                         \
     X(DIRECT, 4, "direct")         /* takes ADDRESSES frames */                                                        \
+    X(FLOWS, 6, "flows")           /* takes FLOW frames */                                                             \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {

@@ -131,6 +131,7 @@ tf_library(tf_node
         mesh/circuit_splice.c
         mesh/circuit_wire.c
         mesh/circuits.c
+        mesh/flow.c
         mesh/lookup.c
         mesh/pipe.c
         mesh/pipe_buffer.c

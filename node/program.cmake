@@ -21,6 +21,8 @@ tf_library(tf_app
         spool/spool_state.c
         tunnel/bridge.c
         tunnel/tcp_service.c
+        tunnel/udp_bridge.c
+        tunnel/udp_port.c
     LINK
         tf_node
         PkgConfig::INIH

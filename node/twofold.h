@@ -394,6 +394,7 @@ typedef struct tf_node_service {
     tf_slice name;           /* written like a channel name */
     tf_hub_access allow;     /* zeroed: the keys in the grants, even with accept_any */
     tf_pipe_handler handler; /* receives each accepted pipe, which the program must free */
+    bool datagrams;          /* it accepts flows instead of byte streams */
 } tf_node_service;
 
 /* Replaces the services that peers can open pipes to; at most TF_SERVICES_MAX. Open pipes keep their handlers, and fail
@@ -405,6 +406,16 @@ TF_MUST_CHECK tf_err tf_peer_open_pipe(tf_peer *peer, tf_slice service, const tf
 /* Only asks whether that would be allowed. The service sees nothing, and the pipe becomes DONE or FAILED. */
 TF_MUST_CHECK tf_err tf_peer_check_service(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler,
                                            tf_pipe **out);
+
+/* Opens a flow: a pipe that carries datagrams. Each arrives at most once, in any order, and may be lost. The flow fails
+ * with "idle" after `idle` without a datagram in either direction (0: never). Otherwise like tf_peer_open_pipe. */
+TF_MUST_CHECK tf_err tf_peer_open_flow(tf_peer *peer, tf_slice service, tf_time idle, const tf_pipe_handler *handler,
+                                       tf_pipe **out);
+/* Queues a copy, also while the flow is opening. A full queue drops its oldest datagram. TF_ERR_LIMIT_BYTES: longer
+ * than TF_FLOW_DATAGRAM_MAX. TF_ERR_CLOSED: the flow has ended. TF_ERR_USAGE: the pipe is not a flow. */
+TF_MUST_CHECK tf_err tf_flow_send(tf_pipe *flow, tf_slice datagram);
+/* Takes the next datagram, which may be empty. It is valid until the next call or tf_pipe_free. False: none. */
+bool tf_flow_receive(tf_pipe *flow, tf_slice *datagram);
 
 /* -- Events -------------------------------------------------------------------------------------------------------- */
 

@@ -8,6 +8,9 @@ tf_library(tf_paths
         link_congestion.c
         link_control.c
         link_datagram.c
+        link_flow_in.c
+        link_flow_out.c
+        link_flow_queue.c
         link_in.c
         link_keys.c
         link_leg.c

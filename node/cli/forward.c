@@ -1,4 +1,4 @@
-/* forward: connects a local TCP port, or stdin and stdout, to a service of a relay. */
+/* forward: connects a local TCP or UDP port, or stdin and stdout, to a service of a relay. */
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -10,13 +10,17 @@
 #include "node/base/name.h"
 #include "node/cli/cli.h"
 #include "node/tunnel/bridge.h"
+#include "node/tunnel/udp.h"
 #include "paths/listener.h"
 
 typedef struct forward {
     tf_cli cli;
     tf_bridges bridges;
     const char *service;
-    tf_listener *listener; /* NULL without --listen */
+    tf_listener *listener; /* with --listen, this or port, once the kind of the service is known */
+    tf_udp_port *port;
+    tf_time flow_timeout;
+    uint64_t max_flows;
     struct event *hangup;
     tf_address address;
     int in; /* this and out: the original stdin and stdout */
@@ -26,7 +30,9 @@ typedef struct forward {
 } forward;
 
 static const tf_option options[] = {
-    {0, "listen", "HOST:PORT", "local TCP address; port 0 picks a free port (default: use stdin and stdout)"},
+    {0, "listen", "HOST:PORT", "local address; port 0 picks a free port (default: use stdin and stdout)"},
+    {0, "flow-timeout", "DURATION", "UDP: close the flow of a source address after this idle time (default: 2m)"},
+    {0, "max-flows", "N", "UDP: source addresses at a time, up to 1000 (default: 512)"},
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
     {0, NULL, NULL, NULL},
@@ -68,7 +74,7 @@ static void announce(forward *f)
 {
     char text[TF_ADDRESS_TEXT_MAX];
     bool broken_pipe = false;
-    (void)tf_address_format(tf_listener_local(f->listener), text);
+    (void)tf_address_format(f->port != NULL ? &f->address : tf_listener_local(f->listener), text);
     if (f->cli.json) {
         (void)fputs("{\"v\":1", tf_out());
         tf_out_field("service", tf_slice_str(f->service));
@@ -80,19 +86,25 @@ static void announce(forward *f)
     }
 }
 
+static int open_listener(forward *f);
+static int open_port(forward *f);
+
 /* The relay has answered the first request. No input was read before, so a refusal loses none. */
 static void on_answer(void *user, tf_pipe *pipe)
 {
     forward *f = user;
     tf_pipe_info info = tf_pipe_get_info(pipe);
-    if (f->listener == NULL) {
+    if (!tf_address_is_set(&f->address)) {
         tf_bridge_start(&f->bridges, pipe, f->in, f->out);
         return;
     }
-    if (info.state == TF_PIPE_FAILED) {
-        f->code = report_failure(f, &info);
+    int code = info.state == TF_PIPE_FAILED ? report_failure(f, &info) : TF_EXIT_OK;
+    if (code == TF_EXIT_OK) { /* only now, since another forward may need the same port of the other protocol */
+        code = info.datagrams ? open_port(f) : open_listener(f);
+    }
+    if (code != TF_EXIT_OK) {
+        f->code = code;
     } else {
-        tf_listener_pause(f->listener, false);
         announce(f);
     }
     tf_pipe_free(pipe);
@@ -120,9 +132,34 @@ static void on_turned_away(void *ctx)
     tf_complain("forward", "cannot forward a connection: %s", strerror(EMFILE));
 }
 
-static int open_listener(forward *f)
+static int cannot_listen(const forward *f)
 {
     char text[TF_ADDRESS_TEXT_MAX];
+    const char *why = strerror(errno);
+    tf_complain("forward", "cannot listen on %s: %s", tf_address_format(&f->address, text), why);
+    return TF_EXIT_NEGATIVE;
+}
+
+static void on_flow_failed(void *user, const tf_pipe_info *why)
+{
+    (void)report_failure(user, why);
+}
+
+static int open_port(forward *f)
+{
+    tf_udp_port_config config = {.idle = f->flow_timeout,
+                                 .base = f->bridges.base,
+                                 .peer = f->cli.peer,
+                                 .service = tf_slice_str(f->service),
+                                 .max_flows = (size_t)f->max_flows,
+                                 .failed = on_flow_failed,
+                                 .user = f};
+    f->port = tf_udp_port_new(&config, &f->address);
+    return f->port != NULL ? TF_EXIT_OK : cannot_listen(f);
+}
+
+static int open_listener(forward *f)
+{
     struct rlimit limit;
     tf_listener_config config = {f->bridges.base, tf_edge_mem(), on_accepted, on_turned_away, f};
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
@@ -130,16 +167,10 @@ static int open_listener(forward *f)
     }
     int fd = tf_listen_tcp(&f->address);
     if (fd < 0) {
-        const char *why = strerror(errno);
-        tf_complain("forward", "cannot listen on %s: %s", tf_address_format(&f->address, text), why);
-        return TF_EXIT_NEGATIVE;
+        return cannot_listen(f);
     }
     tf_socket_reset_on_close(fd, true); /* inherited, also by the sockets that are turned away */
-    tf_err err = tf_listener_new(&f->listener, fd, &config);
-    if (err == TF_OK) {
-        tf_listener_pause(f->listener, true);
-    }
-    return tf_cli_error(&f->cli, err);
+    return tf_cli_error(&f->cli, tf_listener_new(&f->listener, fd, &config));
 }
 
 /* Leaves f->out as the only descriptor of stdout, so that closing it signals EOF. */
@@ -180,8 +211,8 @@ static int handle(forward *f, const tf_node_event *event)
     tf_pipe_handler handler = {on_answer, f};
     tf_slice service = tf_slice_str(f->service);
     f->started = true;
-    tf_err err = f->listener != NULL ? tf_peer_check_service(f->cli.peer, service, &handler, &pipe)
-                                     : tf_peer_open_pipe(f->cli.peer, service, &handler, &pipe);
+    tf_err err = tf_address_is_set(&f->address) ? tf_peer_check_service(f->cli.peer, service, &handler, &pipe)
+                                                : tf_peer_open_pipe(f->cli.peer, service, &handler, &pipe);
     return err == TF_OK ? -1 : tf_cli_error(&f->cli, err);
 }
 
@@ -197,7 +228,7 @@ static int run(forward *f)
     if (f->code >= 0) {
         return f->code;
     }
-    return f->listener != NULL && f->cli.terminated ? TF_EXIT_OK : TF_EXIT_INTERRUPTED;
+    return tf_address_is_set(&f->address) && f->cli.terminated ? TF_EXIT_OK : TF_EXIT_INTERRUPTED;
 }
 
 static bool listen_value(forward *f, const char *value)
@@ -220,8 +251,14 @@ static bool listen_value(forward *f, const char *value)
 static int parse(forward *f, tf_options *o)
 {
     bool ok = true;
+    f->flow_timeout = TF_UDP_IDLE;
+    f->max_flows = TF_UDP_SOURCES;
     for (int index; ok && (index = tf_options_next(o)) >= 0;) {
-        if (!tf_cli_common_option(&f->cli, o, &options[index], &ok)) {
+        if (strcmp(options[index].name, "flow-timeout") == 0) {
+            ok = tf_value_duration(o, "--flow-timeout", &f->flow_timeout);
+        } else if (strcmp(options[index].name, "max-flows") == 0) {
+            ok = tf_value_count(o, "--max-flows", 1, TF_UDP_SOURCES_MAX, &f->max_flows);
+        } else if (!tf_cli_common_option(&f->cli, o, &options[index], &ok)) {
             ok = listen_value(f, o->value);
         }
     }
@@ -257,9 +294,6 @@ int tf_cmd_forward(int argc, char **argv)
         f.bridges.base = tf_node_loop(f.cli.node);
         code = watch_hangup(&f);
     }
-    if (code == TF_EXIT_OK && listens) {
-        code = open_listener(&f);
-    }
     if (code == TF_EXIT_OK) {
         tf_streams_open(f.cli.node, NULL, TF_NEVER);
         code = tf_streams_close(run(&f));
@@ -267,6 +301,7 @@ int tf_cmd_forward(int argc, char **argv)
     if (f.hangup != NULL) {
         event_free(f.hangup);
     }
+    tf_udp_port_free(f.port);
     tf_listener_free(f.listener);
     tf_bridges_clear(&f.bridges);
     tf_cli_end(&f.cli);

@@ -16,7 +16,7 @@ const tf_command tf_commands[] = {
      "inspect and manage the channels of a relay"},
     {"serve", tf_cmd_serve, "URI NAME -- COMMAND [ARGUMENT]...", "publish an object that runs a command for each call"},
     {"call", tf_cmd_call, "URI NAME METHOD [BODY]", "call a published object and print the reply"},
-    {"forward", tf_cmd_forward, "URI SERVICE [--listen HOST:PORT]", "forward a TCP port, or stdin and stdout, to a service"},
+    {"forward", tf_cmd_forward, "URI SERVICE [--listen HOST:PORT]", "forward a local port, or stdin and stdout, to a service"},
     {"ref", tf_cmd_ref, "ls URI | ls --data DIR | ls --admin PATH",
      "list the object references of this connection or of a relay"},
     {"backup", tf_cmd_backup, "[-c FILE | --data DIR] DEST", "back up the store of a running or stopped relay"},

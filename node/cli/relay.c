@@ -56,7 +56,7 @@ static const tf_option options[] = {
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
     {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
     {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
-    {0, "service", "NAME=ADDRESS", "offer tcp:HOST:PORT to `twofold forward`; may be repeated"},
+    {0, "service", "NAME=ADDRESS", "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"},
     {0, "max-in-flight", "N", "limit on unacknowledged sends per sender, announced to clients (default: 2048)"},
     {0, "print-uri", NULL, "print the relay's URI on stdout once it is ready"},
     {0, NULL, NULL, NULL},

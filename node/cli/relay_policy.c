@@ -101,7 +101,8 @@ tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_han
     }
     for (size_t i = 0; i < config->service_count; i++) {
         const tf_config_service *service = &config->services[i];
-        list[i] = (tf_node_service){tf_slice_str(service->name), access_of(config, &service->allow, &at), handler};
+        list[i] = (tf_node_service){tf_slice_str(service->name), access_of(config, &service->allow, &at), handler,
+                                    service->udp};
     }
     tf_err err = tf_node_set_services(node, list, config->service_count);
     free(keys);

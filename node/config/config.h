@@ -88,6 +88,7 @@ typedef struct tf_config_service {
     tf_config_access allow;
     tf_endpoint address;
     char name[TF_CHANNEL_NAME_MAX + 1];
+    bool udp;
     bool from_flag;
 } tf_config_service;
 

@@ -255,7 +255,8 @@ void tf_config_check(config_parser *p)
         tf_config_service *service = &p->config->services[i];
         if (service->address.port == 0) {
             tf_config_complain(p, p->service_lines[i].head,
-                               "service \"%s\" has no address: expected address = tcp:HOST:PORT", service->name);
+                               "service \"%s\" has no address: expected address = tcp:HOST:PORT or udp:HOST:PORT",
+                               service->name);
         }
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
     }

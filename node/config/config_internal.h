@@ -105,7 +105,7 @@ const char *tf_config_number(char out[CONFIG_NUMBER_MAX], config_type type, uint
 tf_config_peer *tf_config_add_peer(tf_config *config);
 tf_config_channel *tf_config_add_channel(tf_config *config);
 TF_MUST_CHECK tf_err tf_config_add_service(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
-TF_MUST_CHECK tf_err tf_config_service_address(tf_endpoint *out, tf_slice text, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_service_address(tf_config_service *out, tf_slice text, char why[TF_WHY_MAX]);
 
 /* Without the blanks around it. */
 tf_slice tf_config_trim(tf_slice text);

@@ -43,7 +43,7 @@ static const config_key keys[] = {
     {"read", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(read), 0, 0},
     {"write", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(write), 0, 0},
     {"home", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(home), 0, 0},
-    {"address", CONFIG_SERVICE, CONFIG_TYPE_SERVICE, offsetof(tf_config_service, address), 0, 0},
+    {"address", CONFIG_SERVICE, CONFIG_TYPE_SERVICE, 0, 0, 0},
     {"allow", CONFIG_SERVICE, CONFIG_TYPE_ACCESS, offsetof(tf_config_service, allow), 0, 0},
     {"circuits", CONFIG_MESH, CONFIG_TYPE_COUNT, IN_CONFIG(circuits), 0, 1024},
     {"circuit_rate", CONFIG_MESH, CONFIG_TYPE_SIZE, IN_CONFIG(circuit_rate), 0, RATE_MAX},

@@ -37,20 +37,21 @@ tf_err tf_config_add_service(tf_config *config, tf_slice name, char why[TF_WHY_M
     return TF_OK;
 }
 
-tf_err tf_config_service_address(tf_endpoint *out, tf_slice text, char why[TF_WHY_MAX])
+tf_err tf_config_service_address(tf_config_service *out, tf_slice text, char why[TF_WHY_MAX])
 {
     size_t prefix = strlen("tcp:");
-    if (text.len < prefix || strncasecmp((const char *)text.data, "tcp:", prefix) != 0) {
-        return tf_why(why, "%s: expected tcp:HOST:PORT", tf_quote(text).text);
+    out->udp = text.len >= prefix && strncasecmp((const char *)text.data, "udp:", prefix) == 0;
+    if (!out->udp && (text.len < prefix || strncasecmp((const char *)text.data, "tcp:", prefix) != 0)) {
+        return tf_why(why, "%s: expected tcp:HOST:PORT or udp:HOST:PORT", tf_quote(text).text);
     }
-    return tf_endpoint_parse(out, tf_slice_of(text.data + prefix, text.len - prefix), false, why);
+    return tf_endpoint_parse(&out->address, tf_slice_of(text.data + prefix, text.len - prefix), false, why);
 }
 
 tf_err tf_config_service_flag(tf_config *config, const char *value, char why[TF_WHY_MAX])
 {
     tf_slice name = tf_slice_of(value, strcspn(value, "="));
     if (value[name.len] != '=') {
-        return tf_why(why, "%s: expected NAME=tcp:HOST:PORT", tf_quote(name).text);
+        return tf_why(why, "%s: expected NAME=tcp:HOST:PORT or NAME=udp:HOST:PORT", tf_quote(name).text);
     }
     tf_config_service *service = tf_config_find_service(config, name);
     if (service == NULL || service->from_flag) {
@@ -61,5 +62,5 @@ tf_err tf_config_service_flag(tf_config *config, const char *value, char why[TF_
         service = &config->services[config->service_count - 1];
     }
     service->from_flag = true;
-    return tf_config_service_address(&service->address, tf_slice_str(value + name.len + 1), why);
+    return tf_config_service_address(service, tf_slice_str(value + name.len + 1), why);
 }

@@ -220,7 +220,7 @@ static void refuse(tf_circuits *circuits, tf_pipe *pipe, tf_slice code, tf_slice
 static void extend(circuit *c, tf_circuit_peer *peer, const tf_circuit_name *name)
 {
     tf_circuits *circuits = c->circuits;
-    tf_pipe_owner owner = {&circuits->ready, {on_ready, c}};
+    tf_pipe_owner owner = {.ready = &circuits->ready, {on_ready, c}};
     if (tf_circuits_open_pipe(circuits, peer->conn, name, &owner, &c->onward.pipe) != TF_OK) {
         refuse(circuits, c->opener.pipe, LIT("overloaded"),
                LIT("the relay has no room for more circuits to the member"));

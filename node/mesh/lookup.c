@@ -159,7 +159,7 @@ static void answer(const tf_neighbour *to, const tf_recent_key *key, tf_lookup_r
 static void ask(tf_circuits *circuits, branch *b)
 {
     tf_neighbour *to = b->neighbour;
-    tf_pipe_owner owner = {&circuits->ready, {on_ready, to}};
+    tf_pipe_owner owner = {.ready = &circuits->ready, {on_ready, to}};
     tf_circuit_name name = {.service = TF_SERVICE_LOOKUP};
     bool has_pipe = to->ours.pipe != NULL ||
                     tf_circuits_open_pipe(circuits, to->peer->conn, &name, &owner, &to->ours.pipe) == TF_OK;

@@ -28,6 +28,8 @@ tf_err tf_pipe_new(tf_pipe **out, tf_pipes *pipes, const tf_pipe_request *reques
                       .owner = request->owner,
                       .info = {.peer = request->peer, .code = tf_slice_str(""), .text = tf_slice_str("")},
                       .check_only = request->check_only};
+    pipe->info.datagrams = request->owner.datagrams;
+    pipe->flow.idle = request->idle;
     pipe->info.service = keep(pipe->service, sizeof(pipe->service), request->service);
     tf_list_append(&pipes->all, &pipe->in_all);
     pipes->count++;
@@ -68,6 +70,7 @@ void tf_pipe_destroy(tf_pipe *pipe)
     (void)tf_map_remove(&rpc->objects, pipe->object.local);
     tf_pipe_buffer_drop(&pipe->input, rpc->mem, SIZE_MAX);
     tf_pipe_buffer_drop(&pipe->output, rpc->mem, SIZE_MAX);
+    tf_flow_clear(&pipe->flow);
     tf_free(rpc->mem, pipe, sizeof(*pipe));
 }
 

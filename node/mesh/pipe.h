@@ -16,6 +16,7 @@ typedef struct tf_pipes tf_pipes;
 typedef struct tf_pipe_owner {
     tf_list *ready; /* for tf_pipe_next_ready */
     tf_pipe_handler handler;
+    bool datagrams; /* it takes flows instead of byte streams */
 } tf_pipe_owner;
 
 /* Decides whether a peer may use a service, without side effects. TF_REFUSAL_NONE: it may, and *owner is set. */
@@ -35,6 +36,7 @@ typedef struct tf_pipe_request {
     tf_slice service;
     tf_pipe_owner owner;
     tf_time patience; /* how long to wait for a connection, also if conn ends before it answers; 0: fail instead */
+    tf_time idle;     /* a flow fails after this long without a datagram; 0: never */
     bool check_only;  /* only ask for permission: the pipe becomes DONE or FAILED */
 } tf_pipe_request;
 

@@ -5,13 +5,16 @@
 
 typedef struct arguments {
     uint64_t offset;
+    uint64_t flow;
     tf_slice bytes;
     tf_slice service;
     bool check;
 } arguments;
 
 static const tf_field open_fields[] = {{NAME("service"), STR, false, offsetof(arguments, service)},
+                                       {NAME("flow"), UINT, true, offsetof(arguments, flow)},
                                        {NAME("check"), BOOL, true, offsetof(arguments, check)}};
+static const tf_field check_fields[] = {{NAME("datagrams"), BOOL, true, offsetof(tf_pipe_info, datagrams)}};
 static const tf_field stream_fields[] = {{NAME("offset"), UINT, false, offsetof(arguments, offset)},
                                          {NAME("bytes"), BIN, true, offsetof(arguments, bytes)}};
 
@@ -63,13 +66,26 @@ static tf_err refuse(const tf_call *call, tf_refusal refusal)
     return tf_rpc_send_refusal(call->rpc, call->event->result, &result);
 }
 
-static tf_err answer(const tf_call *call, const tf_mention *object)
+static tf_err refuse_kind(const tf_call *call, bool datagrams)
 {
-    static const uint8_t empty_map = 0x80;
-    return tf_hub_answer(call->conn, call->event->result, tf_slice_of(&empty_map, 1), object, object != NULL ? 1 : 0);
+    tf_result_refusal result = tf_rpc_refusal(call->rpc, LIT(""), TF_REFUSAL_BAD_REQUEST, 0);
+    result.code = LIT("unsupported");
+    result.message = datagrams ? LIT("a UDP service needs a local port (--listen), or a flow in libtwofold")
+                               : LIT("the service carries a byte stream, not datagrams");
+    return tf_rpc_send_refusal(call->rpc, call->event->result, &result);
 }
 
-static tf_err accept_pipe(tf_pipes *pipes, const tf_call *call, const tf_pipe_request *request)
+static tf_err answer(const tf_call *call, const tf_mention *object, bool datagrams)
+{
+    uint8_t map[16];
+    tf_writer w;
+    tf_wr_init(&w, map, sizeof(map));
+    tf_mp_wr_map(&w, 1);
+    tf_calls_write_bool(&w, LIT("datagrams"), datagrams);
+    return tf_hub_answer(call->conn, call->event->result, tf_slice_of(map, tf_wr_len(&w)), object, object != NULL);
+}
+
+static tf_err accept_pipe(tf_pipes *pipes, const tf_call *call, const tf_pipe_request *request, uint64_t flow)
 {
     tf_pipe *pipe = NULL;
     tf_err err = tf_pipe_new(&pipe, pipes, request);
@@ -77,9 +93,10 @@ static tf_err accept_pipe(tf_pipes *pipes, const tf_call *call, const tf_pipe_re
         return err;
     }
     pipe->accepted = true;
-    err = establish(pipe, call->event->refs[0].local);
+    err = tf_flow_bind(pipe, flow);
+    err = err == TF_OK ? establish(pipe, call->event->refs[0].local) : err;
     if (err == TF_OK) {
-        err = answer(call, &(tf_mention){pipe->object.local, TF_REF_OBJECT});
+        err = answer(call, &(tf_mention){pipe->object.local, TF_REF_OBJECT}, flow != 0);
     }
     if (err != TF_OK) {
         tf_pipe_destroy(pipe);
@@ -94,6 +111,7 @@ tf_err tf_pipe_requested(const tf_call *call)
     arguments args = {0};
     if (tf_calls_read_map(event->args, FIELDS(open_fields), STRICT, &args, NULL) != TF_OK ||
         !tf_channel_name_is_valid(args.service) || event->result == TF_LOCAL_NONE ||
+        (args.flow != 0 && !tf_flow_id_is_valid(call->conn, args.flow)) ||
         !(args.check ? event->ref_count == 0 : has_peer_object(call->conn, event))) {
         return refuse(call, TF_REFUSAL_BAD_REQUEST);
     }
@@ -102,7 +120,11 @@ tf_err tf_pipe_requested(const tf_call *call)
     if (refusal != TF_REFUSAL_NONE) {
         return refuse(call, refusal);
     }
-    tf_err err = args.check ? answer(call, NULL) : accept_pipe(pipes, call, &request);
+    bool datagrams = request.owner.datagrams;
+    if (!args.check && datagrams != (args.flow != 0)) {
+        return refuse_kind(call, datagrams);
+    }
+    tf_err err = args.check ? answer(call, NULL, datagrams) : accept_pipe(pipes, call, &request, args.flow);
     return err == TF_ERR_LIMIT_ITEMS ? refuse(call, TF_REFUSAL_OVERLOADED) : err;
 }
 
@@ -126,6 +148,9 @@ void tf_pipe_answered(tf_awaited *awaited, const tf_router_event *event)
     if (event->kind == TF_RESOLUTION_REJECTION) {
         rejected(pipe, event->data);
     } else if (pipe->check_only) {
+        if (tf_calls_read_map(event->data, FIELDS(check_fields), LENIENT, &pipe->info, NULL) != TF_OK) {
+            tf_pipe_fail(pipe, LIT("aborted"), LIT("the peer's answer is malformed"));
+        }
         tf_pipe_finish(pipe);
     } else if (event->kind != TF_RESOLUTION_DATA || !has_peer_object(pipe->group->conn, event)) {
         broken(pipe, LIT("aborted"), LIT("the peer's answer has no pipe"));

@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MESH_PIPE_INTERNAL_H
 #define TF_NODE_MESH_PIPE_INTERNAL_H
 
+#include "node/mesh/flow.h"
 #include "node/mesh/pipe.h"
 #include "node/mesh/pipe_buffer.h"
 #include "node/mesh/pipe_flight.h"
@@ -14,6 +15,8 @@
 typedef struct tf_pipe_group {
     tf_pipe_flight flight;
     tf_time pace_at; /* no bulk data before this time */
+    tf_map flows; /* pipes by flow id */
+    uint64_t flows_opened;
     tf_conn *conn;
     tf_list_node in_groups;
     tf_list_node in_paced;
@@ -26,6 +29,7 @@ typedef struct tf_pipe_group {
 
 struct tf_pipes {
     tf_pipe_service hooks;
+    tf_time sweep_at; /* the next search for idle flows */
     tf_rpc *rpc;
     tf_pipe_admit *admit;
     void *ctx;
@@ -48,6 +52,7 @@ struct tf_pipe {
     uint64_t receive_limit; /* as announced */
     uint64_t tuned_offset;  /* input consumed at tuned_at */
     tf_time tuned_at;
+    tf_flow flow;
     size_t window; /* reserved; at least the buffered input plus the unused credit */
     tf_awaited answer;
     tf_pipes *pipes;

@@ -39,8 +39,14 @@ static tf_err send_offset(const tf_pipe *pipe, tf_slice method, uint64_t offset)
 static tf_err send_open(tf_pipe *pipe)
 {
     tf_rpc *rpc = pipe->pipes->rpc;
-    tf_writer w = begin(pipe, 2);
+    if (tf_flow_bind(pipe, 0) != TF_OK) {
+        return TF_ERR_NOMEM;
+    }
+    tf_writer w = begin(pipe, pipe->info.datagrams ? 3 : 2);
     tf_calls_write_str(&w, LIT("service"), pipe->info.service);
+    if (pipe->info.datagrams) {
+        tf_calls_write_uint(&w, LIT("flow"), pipe->flow.id);
+    }
     tf_calls_write_bool(&w, LIT("check"), pipe->check_only);
     tf_router_send send = {.target = tf_hub_peer_root(pipe->group->conn),
                            .method = LIT("pipe"),
@@ -131,6 +137,7 @@ static tf_err send_control(tf_pipe *pipe)
     if (pipe->remote.local == TF_LOCAL_NONE) {
         return pipe->info.state == TF_PIPE_OPENING && pipe->promise == TF_LOCAL_NONE ? send_open(pipe) : TF_OK;
     }
+    tf_flow_flush(pipe);
     if (pipe->info.state == TF_PIPE_FAILED) {
         return send_abort(pipe);
     }

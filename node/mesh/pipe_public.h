@@ -10,6 +10,7 @@ TF_PUBLIC_BEGIN
 #define TF_PIPES_MAX 1024u    /* per connection */
 #define TF_PIPE_BUFFER 32768u /* bytes that were written and wait to be sent */
 #define TF_SERVICES_MAX 256u
+#define TF_FLOW_DATAGRAM_MAX 65535u
 
 typedef struct tf_pipe tf_pipe;
 
@@ -36,6 +37,7 @@ typedef struct tf_pipe_info {
     size_t room; /* bytes that tf_pipe_write would take */
     tf_pipe_state state;
     bool input_ended; /* all input has arrived; it is EOF once tf_pipe_peek is empty */
+    bool datagrams;   /* it is a flow; after tf_peer_check_service: the service takes flows */
 } tf_pipe_info;
 
 tf_pipe_info tf_pipe_get_info(const tf_pipe *pipe);

@@ -17,6 +17,7 @@ void tf_pipe_leave(tf_pipe *pipe)
     tf_list_remove(&pipe->in_due);
     tf_list_remove(&pipe->in_group);
     if (pipe->group != NULL) {
+        tf_flow_unbind(pipe);
         pipe->group->count--;
         pipe->group->growth -= pipe->window - TF_PIPE_WINDOW;
         pipe->group = NULL;
@@ -67,6 +68,7 @@ static tf_err visit(tf_service *service, tf_conn *conn, bool *more)
             break; /* retried at the next visit */
         }
     }
+    tf_flows_deliver(conn);
     return conn->pipes == NULL ? TF_OK : tf_pipe_group_send(conn->pipes);
 }
 
@@ -100,6 +102,7 @@ static void tick(tf_service *service)
             tf_hub_wake(group->conn);
         }
     }
+    tf_flows_tick(pipes);
     for (tf_list_node *node = pipes->waiting.pipes.head.next; node != &pipes->waiting.pipes.head;) {
         tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
         node = node->next;
@@ -113,7 +116,7 @@ static tf_time deadline(const tf_service *service)
 {
     const tf_pipes *pipes = (const tf_pipes *)(const void *)service;
     const tf_list_node *head = &pipes->waiting.pipes.head;
-    tf_time first = TF_NEVER;
+    tf_time first = pipes->sweep_at;
     for (tf_list_node *node = head->next; node != head; node = node->next) {
         first = tf_time_min(first, TF_CONTAINER(node, tf_pipe, in_group)->give_up_at);
     }
@@ -131,6 +134,7 @@ tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *admit, void *ctx
     }
     tf_service service = {.visit = visit, .detached = detached, .tick = tick, .deadline = deadline};
     *pipes = (tf_pipes){.hooks = {service, tf_pipe_requested}, .rpc = rpc, .admit = admit, .ctx = ctx};
+    pipes->sweep_at = TF_NEVER;
     tf_list_init(&pipes->all);
     tf_list_init(&pipes->groups);
     tf_list_init(&pipes->paced);

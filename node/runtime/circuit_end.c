@@ -136,7 +136,7 @@ int tf_circuit_dial(tf_connection *relay, const tf_node_id *member, tf_circuit_a
 {
     tf_node *node = relay->node;
     tf_pipe *pipe = NULL;
-    const tf_pipe_owner owner = {&node->mesh.ready, {on_pipe, NULL}};
+    const tf_pipe_owner owner = {.ready = &node->mesh.ready, {on_pipe, NULL}};
     tf_err err = tf_circuits_open(node->mesh.circuits, tf_edge_now(), relay->conn, member, &owner, &pipe);
     return err == TF_OK ? end_new(node, pipe, answer) : -1;
 }

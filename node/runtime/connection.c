@@ -160,6 +160,7 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .standby = start->standby,
                  .copies = agreed->leg.copies,
                  .addresses = true,
+                 .flows = (agreed->features & TF_FEATURE_FLOWS) != 0,
                  .recv_window_segments = own->window_segments,
                  .recv_window_bytes = own->window_bytes,
                  .send_window_segments = theirs->window_segments,

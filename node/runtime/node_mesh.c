@@ -12,7 +12,7 @@ tf_err tf_mesh_init(tf_node *node)
                                        .rpc = node->rpc,
                                        .pipes = node->pipes.core,
                                        .rand = node->rand,
-                                       .incoming = {&node->mesh.ready, {tf_circuit_end_accept, node}}};
+                                       .incoming = {.ready = &node->mesh.ready, {tf_circuit_end_accept, node}}};
     tf_err err = tf_circuits_new(&node->mesh.circuits, &config);
     return err != TF_OK ? err : tf_node_set_mesh(node, &(tf_node_mesh){.circuits = TF_MESH_CIRCUITS, .direct = true});
 }

@@ -1,6 +1,7 @@
 #include "node/runtime/node_pipes.h"
 
 #include "node/base/name.h"
+#include "node/mesh/flow.h"
 #include "node/runtime/peer_internal.h"
 
 static const tf_node_service *find_service(const tf_node_service *list, size_t count, tf_slice name)
@@ -36,7 +37,7 @@ static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_o
     if (!is_allowed(node, &service->allow, tf_conn_peer(conn))) {
         return TF_REFUSAL_FORBIDDEN;
     }
-    *owner = (tf_pipe_owner){&node->pipes.ready, service->handler};
+    *owner = (tf_pipe_owner){&node->pipes.ready, service->handler, service->datagrams};
     return node->draining ? TF_REFUSAL_DRAINING : TF_REFUSAL_NONE;
 }
 
@@ -103,26 +104,42 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
     return TF_OK;
 }
 
-static tf_err open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, bool check_only, tf_pipe **out)
+static tf_err open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe_request request,
+                        tf_pipe **out)
 {
     if (peer == NULL || !tf_slice_is_valid(service) || handler == NULL || handler->ready == NULL || out == NULL) {
         return TF_ERR_USAGE;
     }
-    tf_pipe_request request = {.peer = *tf_peer_id(peer),
-                               .conn = peer->connection != NULL ? peer->connection->conn : NULL,
-                               .service = service,
-                               .owner = {&peer->node->pipes.ready, *handler},
-                               .patience = peer->options.connect_timeout,
-                               .check_only = check_only};
+    request.peer = *tf_peer_id(peer);
+    request.conn = peer->connection != NULL ? peer->connection->conn : NULL;
+    request.service = service;
+    request.owner.ready = &peer->node->pipes.ready;
+    request.owner.handler = *handler;
+    request.patience = peer->options.connect_timeout;
     return tf_pipes_open(peer->node->pipes.core, tf_edge_now(), &request, out);
 }
 
 tf_err tf_peer_open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out)
 {
-    return open_pipe(peer, service, handler, false, out);
+    return open_pipe(peer, service, handler, (tf_pipe_request){0}, out);
 }
 
 tf_err tf_peer_check_service(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out)
 {
-    return open_pipe(peer, service, handler, true, out);
+    return open_pipe(peer, service, handler, (tf_pipe_request){.check_only = true}, out);
+}
+
+tf_err tf_peer_open_flow(tf_peer *peer, tf_slice service, tf_time idle, const tf_pipe_handler *handler, tf_pipe **out)
+{
+    return open_pipe(peer, service, handler, (tf_pipe_request){.owner.datagrams = true, .idle = idle}, out);
+}
+
+tf_err tf_flow_send(tf_pipe *flow, tf_slice datagram)
+{
+    return tf_flow_send_at(flow, tf_edge_now(), datagram);
+}
+
+bool tf_flow_receive(tf_pipe *flow, tf_slice *datagram)
+{
+    return tf_flow_receive_at(flow, tf_edge_now(), datagram);
 }

@@ -10,9 +10,11 @@
 
 #include "node/sys/resolve.h"
 #include "node/tunnel/bridge.h"
+#include "node/tunnel/udp.h"
 
 struct tf_tcp_services {
     tf_bridges bridges;
+    tf_list udp_bridges;
     tf_list attempts;
     tf_log *log;
 };
@@ -76,7 +78,8 @@ static void on_connected(evutil_socket_t fd, short what, void *ctx);
 static int start_connect(attempt *a, const tf_address *address)
 {
     static const struct timeval limit = {.tv_sec = TF_DIAL_LIMIT / TF_SECOND};
-    a->fd = socket(address->u.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int type = tf_pipe_get_info(a->pipe).datagrams ? SOCK_DGRAM : SOCK_STREAM;
+    a->fd = socket(address->u.any.sa_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (a->fd < 0 || is_reserved(a->fd)) {
         return a->fd < 0 ? errno : EMFILE;
     }
@@ -112,7 +115,11 @@ static void on_connected(evutil_socket_t fd, short what, void *ctx)
         try_next(a, strerror(error));
         return;
     }
-    tf_bridge_start(&a->services->bridges, a->pipe, fd, fd);
+    if (tf_pipe_get_info(a->pipe).datagrams) {
+        tf_udp_bridge_start(&a->services->udp_bridges, a->services->bridges.base, a->pipe, fd);
+    } else {
+        tf_bridge_start(&a->services->bridges, a->pipe, fd, fd);
+    }
     a->pipe = NULL;
     a->fd = -1;
     attempt_free(a);
@@ -123,6 +130,9 @@ static void on_resolved(void *ctx, const tf_resolved *result)
     attempt *a = ctx;
     if (result->complete) {
         a->found = *result;
+        if (tf_pipe_get_info(a->pipe).datagrams) {
+            tf_udp_prefer_ipv4(a->found.addresses, a->found.count);
+        }
         try_next(a, result->error);
     }
 }
@@ -162,6 +172,7 @@ tf_err tf_tcp_services_new(tf_tcp_services **out, tf_node *node, tf_log *log)
     }
     *services = (tf_tcp_services){.bridges = {.base = tf_node_loop(node)}, .log = log};
     tf_list_init(&services->bridges.list);
+    tf_list_init(&services->udp_bridges);
     tf_list_init(&services->attempts);
     *out = services;
     return TF_OK;
@@ -178,5 +189,6 @@ void tf_tcp_services_free(tf_tcp_services *services)
         attempt_free(a);
     }
     tf_bridges_clear(&services->bridges);
+    tf_udp_bridges_clear(&services->udp_bridges);
     free(services);
 }

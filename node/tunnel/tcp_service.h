@@ -1,4 +1,4 @@
-/* The serving side of forwarding (N12): connects accepted pipes to TCP servers. */
+/* The serving side of forwarding (N12): connects accepted pipes to TCP servers, and flows to UDP servers. */
 #ifndef TF_NODE_TUNNEL_TCP_SERVICE_H
 #define TF_NODE_TUNNEL_TCP_SERVICE_H
 

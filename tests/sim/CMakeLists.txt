@@ -60,6 +60,8 @@ tf_program(sim_link_repair SOURCES sim_link_repair.c traffic.c redial.c ends.c L
 tf_test(sim_link_repair sim 600)
 tf_program(sim_link_mtu SOURCES sim_link_mtu.c traffic.c redial.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
 tf_test(sim_link_mtu sim 600)
+tf_program(sim_link_flows SOURCES sim_link_flows.c ends.c LINK tf_sim_net tf_support tf_paths PkgConfig::CHECK)
+tf_test(sim_link_flows sim 600)
 tf_program(sim_conn SOURCES sim_conn.c faults.c redial.c ends.c LINK tf_sim_net tf_sim_refs tf_support tf_paths)
 tf_seeds(40)
 tf_test(sim_conn sim 600 ${seeds})

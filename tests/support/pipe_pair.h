@@ -23,8 +23,8 @@ typedef struct pipe_pair {
 static inline tf_refusal pair_admit(void *ctx, const tf_conn *conn, tf_slice service, tf_pipe_owner *owner)
 {
     (void)conn;
-    *owner = (tf_pipe_owner){.ready = ctx};
-    return tf_slice_eq(service, tf_slice_str("s")) ? TF_REFUSAL_NONE : TF_REFUSAL_NOT_FOUND;
+    *owner = (tf_pipe_owner){.ready = ctx, .datagrams = tf_slice_eq(service, tf_slice_str("u"))};
+    return owner->datagrams || tf_slice_eq(service, tf_slice_str("s")) ? TF_REFUSAL_NONE : TF_REFUSAL_NOT_FOUND;
 }
 
 static inline void pair_init(pipe_pair *p)
@@ -41,6 +41,7 @@ static inline void pair_init(pipe_pair *p)
         c.link.recv_window_segments = c.link.send_window_segments = TF_WINDOW_SEGMENTS;
         c.link.recv_window_bytes = c.link.send_window_bytes = TF_WINDOW_BYTES;
         c.link.keepalive = c.link.peer_keepalive = TF_KEEPALIVE;
+        c.link.flows = true;
         c.link.recv_max_message = TF_MESSAGE_MAX;
         c.session.local = (tf_session_limits){TF_MESSAGE_MAX, TF_REFS_MAX, TF_PROMISES_MAX, TF_RESULTS_MAX};
         c.session.remote = c.session.local;

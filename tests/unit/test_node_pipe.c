@@ -115,7 +115,7 @@ START_TEST(n12_library_pipe_opens_before_the_connection)
     tf_node_event event;
     tf_pipe *pipe = NULL;
     tf_pipe_state state = TF_PIPE_OPENING;
-    tf_node_service service = {S("s"), {.any = true}, {reply, &served}};
+    tf_node_service service = {S("s"), {.any = true}, {reply, &served}, false};
     OK(tf_node_set_services(start(HOST, (tf_node_config){.accept_any = true}), &service, 1));
     ck_assert_int_eq(tf_node_set_services(nodes[HOST], (tf_node_service[]){service, service}, 2), TF_ERR_USAGE);
     start(GUEST, (tf_node_config){0});

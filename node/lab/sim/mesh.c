@@ -59,7 +59,7 @@ static void on_started(void *ctx, sim_node *node)
                                  .rpc = rpc,
                                  .pipes = place->open.pipes,
                                  .rand = node->side.rand,
-                                 .incoming = {&place->open.ready, {on_circuit, place}}};
+                                 .incoming = {.ready = &place->open.ready, {on_circuit, place}}};
     mesh_require(place, tf_circuits_new(&place->open.circuits, &config));
     tf_circuits_set_limits(place->open.circuits, CIRCUITS_PER_PEER, 0);
     for (size_t i = 0; i < m->call_count; i++) {

@@ -297,7 +297,7 @@ static void dial(mesh_call *call, uint8_t id, tf_conn *relay)
 {
     call_end *e = &call->caller;
     stream *s = new_stream(e);
-    tf_pipe_owner owner = {&e->place->open.ready, {on_ready, s}};
+    tf_pipe_owner owner = {.ready = &e->place->open.ready, {on_ready, s}};
     const tf_node_id *member = &call->member.place->node->side.id;
     mesh_require(e->place, tf_circuits_open(e->place->open.circuits, now_of(e), relay, member, &owner, &s->pipe));
     e->legs[id].stream = s;

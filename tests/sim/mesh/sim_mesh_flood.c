@@ -31,7 +31,7 @@ static uint64_t run(const shape *s, unsigned rounds, bool with_lookups)
     mesh_node *caller = mesh_node_of(s->mesh, s->nodes['a']);
     uint64_t before = cluster_written(s->cluster) - bearer_written(access);
     unsigned refusals = 0;
-    tf_pipe_owner owner = {&caller->ready, {on_ready, &refusals}};
+    tf_pipe_owner owner = {.ready = &caller->ready, {on_ready, &refusals}};
     for (unsigned i = 0; i < rounds; i++) {
         tf_pipe *pipe = NULL;
         TF_ASSERT(!with_lookups || tf_circuits_open(caller->circuits, cluster_now(s->cluster), bearer_conn(access, 0),
