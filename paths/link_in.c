@@ -5,7 +5,7 @@
 
 /* What a packet, or one frame of the stream, was made of. */
 typedef struct contents {
-    unsigned segments;
+    const tf_link_judged *judged; /* of the next segment */
     bool data;     /* segments or fragments */
     bool obliging; /* more than acks, padding or close */
     bool asking;   /* a probe, challenge or padding: the answer does not wait */
@@ -36,7 +36,7 @@ static tf_err judge_type(tf_route route, tf_frame_type type)
     TF_UNREACHABLE();
 }
 
-static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_link_judgement *j, size_t *segments)
+static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_link_judgement *j, tf_link_judged **judged)
 {
     tf_err err = judge_type(route, frame->type);
     if (err != TF_OK) {
@@ -55,8 +55,7 @@ static tf_err judge(tf_link *link, tf_route route, const tf_frame *frame, tf_lin
         if ((frame->u.segment.flags & TF_SEGMENT_REPLY) != 0) {
             return TF_ERR_PEER_SYNTAX; /* take_reply_flag has removed it where it is allowed */
         }
-        TF_ASSERT(*segments < TF_PACKET_SEGMENTS);
-        return tf_link_recv_judge(&link->bond->recv, j, &frame->u.segment, &link->bond->judged[(*segments)++]);
+        return tf_link_recv_judge(&link->bond->recv, j, &frame->u.segment, (*judged)++);
     }
     return TF_OK;
 }
@@ -146,8 +145,7 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
         return TF_OK;
     }
     if (frame->type == TF_FRAME_SEGMENT) {
-        return tf_link_recv_accept(&link->bond->recv, arrival, &frame->u.segment,
-                                   &link->bond->judged[seen->segments++]);
+        return tf_link_recv_accept(&link->bond->recv, arrival, &frame->u.segment, seen->judged++);
     }
     apply_control(link, now, arrival->route, frame);
     return TF_OK;
@@ -192,12 +190,12 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
     bool reply = take_reply_flag(link, frame);
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_STREAM, link->stream.generation);
     tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
-    size_t segments = 0;
-    tf_err err = judge(link, TF_ROUTE_STREAM, frame, &j, &segments);
+    tf_link_judged judged = {0};
+    tf_err err = judge(link, TF_ROUTE_STREAM, frame, &j, &(tf_link_judged *){&judged});
     if (err != TF_OK) {
         return err;
     }
-    contents seen = {0};
+    contents seen = {.judged = &judged};
     err = apply(link, now, &arrival, frame, &seen);
     if (err == TF_OK && seen.data) {
         err = tf_link_recv_judge_commit(&link->bond->recv, &j);
@@ -243,11 +241,11 @@ tf_err tf_link_recv_stream(tf_link *link, tf_time now, tf_slice in, size_t *cons
 
 /* --- packets --- */
 
-static tf_err judge_packet(tf_link *link, tf_slice plain, tf_link_judgement *j)
+static tf_err judge_packet(tf_link *link, tf_slice plain, tf_link_judgement *j,
+                           tf_link_judged judged[TF_PACKET_SEGMENTS])
 {
     tf_reader r;
     tf_rd_init(&r, plain);
-    size_t segments = 0;
     bool closed = false; /* what follows a CLOSE is read, and ignored */
     if (plain.len == 0 || plain.len > TF_PACKET_PLAIN_MAX) {
         return TF_ERR_PEER_SYNTAX;
@@ -256,7 +254,7 @@ static tf_err judge_packet(tf_link *link, tf_slice plain, tf_link_judgement *j)
         tf_frame frame;
         tf_err err = tf_frame_read(&r, &frame);
         if (err == TF_OK && !closed) {
-            err = judge(link, TF_ROUTE_DATAGRAM, &frame, j, &segments);
+            err = judge(link, TF_ROUTE_DATAGRAM, &frame, j, &judged);
         }
         if (err != TF_OK) {
             return err == TF_ERR_AGAIN ? TF_ERR_PEER_SYNTAX : err;
@@ -314,12 +312,13 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
         return TF_OK;
     }
     tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
-    tf_err err = judge_packet(link, plain, &j);
+    tf_link_judged judged[TF_PACKET_SEGMENTS];
+    tf_err err = judge_packet(link, plain, &j, judged);
     if (err != TF_OK) {
         return err;
     }
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_DATAGRAM, generation);
-    contents seen = {0};
+    contents seen = {.judged = judged};
     err = apply_packet(link, now, &arrival, plain, &seen);
     if (err == TF_OK && seen.data) {
         err = tf_link_recv_judge_commit(&link->bond->recv, &j);

@@ -189,7 +189,6 @@ typedef struct tf_link_bond {
     tf_time trim_at;
     uint64_t messages_sent;
     uint64_t resumes;
-    tf_link_judged judged[TF_PACKET_SEGMENTS];
 } tf_link_bond;
 
 struct tf_link {
