@@ -140,7 +140,8 @@ tf_refusal tf_circuits_admit(tf_circuits *circuits, const tf_conn *conn, tf_slic
         tf_circuits_find_peer(circuits, conn, ends_here ? TF_CIRCUIT_RELAY : TF_CIRCUIT_TRANSIT) == NULL) {
         return TF_REFUSAL_FORBIDDEN;
     }
-    *owner = ends_here ? circuits->config.incoming : (tf_pipe_owner){.ready = &circuits->ready, {on_new_pipe, circuits}};
+    *owner =
+        ends_here ? circuits->config.incoming : (tf_pipe_owner){.ready = &circuits->ready, {on_new_pipe, circuits}};
     return TF_REFUSAL_NONE;
 }
 

@@ -15,7 +15,7 @@
 typedef struct tf_pipe_group {
     tf_pipe_flight flight;
     tf_time pace_at; /* no bulk data before this time */
-    tf_map flows; /* pipes by flow id */
+    tf_map flows;    /* pipes by flow id */
     uint64_t flows_opened;
     tf_conn *conn;
     tf_list_node in_groups;
