@@ -108,6 +108,9 @@ typedef struct tf_session_event {
  * of what this side has dropped no event comes (D7). */
 bool tf_session_next_event(tf_session *s, tf_session_event *out);
 
+/* The message of this turn must be acked within `delay` (D10). */
+void tf_session_oblige_ack(tf_session *s, tf_time delay);
+
 /* Ends the turn: the message is processed. */
 void tf_session_done(tf_session *s, tf_time now);
 

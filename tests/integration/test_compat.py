@@ -158,6 +158,9 @@ def test_released_client_with_this_relay(world):
 
 def test_this_client_with_released_relay(world):
     check_wire(world, released_binary(), lib.TWOFOLD)
+    relay = world.programs[0]
+    for mode in ((), ("--listen", "127.0.0.1:0")):
+        assert 'lacks the feature "pipes"' in world.twofold("forward", relay.uri, "ssh", *mode).ends(lib.REFUSED)[1]
 
 
 def test_frozen_program(world):
