@@ -170,6 +170,15 @@ static tf_time yields_until(const tf_link *link)
     return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 
+/* A bulk transfer has built a queue on the path that it shares with a flowing stream. Copies would only slow it. */
+static bool is_crowded(const tf_link *link)
+{
+    const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
+    return link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_STREAM) &&
+           link->bond->ring.bytes > (size_t)2 * TF_CWND_INITIAL && link->bond->ring.queued[link->leg.id] == 0 &&
+           rtt->least > TF_COPY_WAIT && rtt->smoothed > rtt->least + tf_time_max(rtt->least / 8, TF_COPY_WAIT);
+}
+
 /* May a packet with segments or fragments go now? Notes what it waits for. */
 static bool may_send_data(tf_link *link, tf_time now)
 {
@@ -191,6 +200,9 @@ static bool may_send_data(tf_link *link, tf_time now)
     }
     if (d->probes > 0) {
         return true;
+    }
+    if (!fragments && is_crowded(link)) {
+        return may_trickle(link, now);
     }
     if (!tf_link_congestion_has_room(&d->cc)) {
         d->cc.limited = true;
