@@ -1,6 +1,5 @@
 /* Events of the router: which object, which method; answers and refusals. */
 #include "node/rpc/rpc_internal.h"
-void tf_router_ack_soon(tf_router *r); void tf_session_oblige_ack(tf_session *s, tf_time d);
 
 #define REFUSAL_BYTES 1024u
 
