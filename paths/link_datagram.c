@@ -98,7 +98,8 @@ static void skip_and_shed(tf_link *link, tf_time now)
         tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, d->next);
         if (entry->data == NULL) {
             stats->retired++;
-        } else if (!d->carrying && now - entry->queued_at >= TF_COPY_WAIT && is_with_a_stream(link, d->next)) {
+        } else if (!d->carrying && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
+                   is_with_a_stream(link, d->next)) {
             entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
             stats->shed++;
         } else {
@@ -192,6 +193,9 @@ static bool may_send_data(tf_link *link, tf_time now)
     bool fragments = tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
     if (!(fragments || has_segments(link)) ||
         sending->sent.next - sending->sent.oldest >= TF_LINK_SENT_MAX - SENT_RESERVE) {
+        return false;
+    }
+    if (!fragments && tf_link_sparse_holds_reply(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
     if (!fragments && yields_until(link) > now) {

@@ -199,6 +199,7 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
     err = apply(link, now, &arrival, frame, &seen);
     if (err == TF_OK && seen.data) {
         err = tf_link_recv_judge_commit(&link->bond->recv, &j);
+        tf_link_sparse_requested(link, now, TF_ROUTE_STREAM);
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
         tf_link_sparse_failed_over(link, now, TF_ROUTE_STREAM);
@@ -322,6 +323,7 @@ tf_err tf_link_recv_packet(tf_link *link, tf_time now, uint64_t generation, uint
     err = apply_packet(link, now, &arrival, plain, &seen);
     if (err == TF_OK && seen.data) {
         err = tf_link_recv_judge_commit(&link->bond->recv, &j);
+        tf_link_sparse_requested(link, now, TF_ROUTE_DATAGRAM);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_watch_received(link, now, TF_ROUTE_DATAGRAM);
         tf_link_sparse_failed_over(link, now, TF_ROUTE_DATAGRAM);

@@ -104,6 +104,7 @@ typedef struct tf_link_datagram {
     uint64_t next;     /* the first segment not yet copied or shed */
     uint64_t shed;     /* the first that may have been shed, not been queued again and is not acked; at most `next` */
     tf_time last_data; /* when a packet with segments went out */
+    tf_time held_until; /* the latest request_due: waiting for that is no reason to shed */
     tf_time last_eliciting;
     bool asked;            /* that one is to be acked at once */
     uint64_t eliciting;    /* packets that oblige an ack, ever, */
@@ -303,6 +304,10 @@ void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route);
 /* Whether the waiting segments share a record of `room` bytes with an ack that the peer is waiting for. The peer then
  * detects their loss, and we need no prompt ack. */
 bool tf_link_sparse_is_reply(const tf_link *link, size_t room);
+/* Segments came by the route; call it before tf_link_data. A slower route then holds our reply until it has brought its
+ * own copy, so that one packet carries the reply and the ack. */
+void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route);
+bool tf_link_sparse_holds_reply(const tf_link *link, tf_route route);
 /* Segments came by the route. If it is on standby, the peer has failed over and may have missed our reply. */
 void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route);
 

@@ -227,6 +227,7 @@ static tf_time probe_due(const tf_link_route *route)
 tf_time tf_link_route_deadline(const tf_link_route *route)
 {
     tf_time due = tf_time_min(probe_due(route), route->wary_until);
+    due = route->request_due != 0 ? tf_time_min(due, route->request_due) : due;
     if (tf_link_route_is_live(route)) {
         due = tf_time_min(due, tf_time_add(route->last_received, route->idle_limit));
     }
@@ -262,6 +263,7 @@ static void tick_live(tf_link_route *route, tf_time now)
 
 void tf_link_route_tick(tf_link_route *route, tf_time now)
 {
+    route->request_due = route->request_due > now ? route->request_due : 0;
     if (route->wary_until <= now) {
         route->wary_until = TF_NEVER;
         show(route, now);

@@ -51,6 +51,7 @@ typedef struct tf_link_route {
     bool outstanding;    /* the peer has not told that it received all that went here */
     tf_time progress_at; /* when it last told of more, or when there was first something outstanding; in the
                             future while the peer may defer its ack */
+    tf_time request_due; /* a reply waits until then for the copy of its request; 0: none is expected */
     uint64_t downs;
 } tf_link_route;
 

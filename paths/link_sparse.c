@@ -4,6 +4,7 @@
 
 #define SETTLING (1 * TF_SECOND) /* a route that has just come up is probed and acked in full */
 #define REPLY_SEGMENTS 4u
+#define LONE_SPACING (200 * TF_MS) /* only a request after so much silence delays its reply on a slower route */
 #define RTT_SAMPLES 12u  /* a deferred ack gives no RTT sample, so none is deferred before the estimate has settled, */
 #define RTT_REFRESH 128u /* and one in this many is prompt */
 
@@ -92,6 +93,30 @@ bool tf_link_sparse_is_reply(const tf_link *link, size_t room)
     bool measured = link->routes[TF_ROUTE_STREAM].rtt.samples >= RTT_SAMPLES && link->stream.written % RTT_REFRESH != 0;
     return acks_request && measured && small && wide && tf_link_sparse_applies(link, TF_ROUTE_STREAM) &&
            !is_ambiguous(link);
+}
+
+void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route)
+{
+    link->routes[route].request_due = 0;
+    if (now - link->bond->data_at < LONE_SPACING || !tf_link_is_delivering(link, route)) {
+        return;
+    }
+    tf_time own = link->routes[route].rtt.smoothed;
+    for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            tf_link_route *r = &leg->routes[i];
+            if (r->rtt.smoothed > own && leg->received[i].lately + 1 == link->bond->recv.news &&
+                tf_link_sparse_applies(leg, (tf_route)i)) {
+                r->request_due = now + tf_time_min(r->rtt.smoothed - own, LONE_SPACING / 2);
+                leg->datagram.held_until = leg->routes[TF_ROUTE_DATAGRAM].request_due;
+            }
+        }
+    }
+}
+
+bool tf_link_sparse_holds_reply(const tf_link *link, tf_route route)
+{
+    return link->routes[route].request_due > link->bond->now && link->bond->ring.bytes <= TF_SEGMENT_DATA_MAX;
 }
 
 void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route)

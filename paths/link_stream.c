@@ -166,7 +166,8 @@ static void write_fragments(tf_link *link, tf_time now, tf_writer *w)
 static bool has_segments(const tf_link *link)
 {
     return tf_link_may_send_data(link, TF_ROUTE_STREAM) && link->bond->state == TF_LINK_OPEN &&
-           !tf_link_standby_holds(link, TF_ROUTE_STREAM) && link->stream.next < link->bond->ring.next;
+           !tf_link_standby_holds(link, TF_ROUTE_STREAM) && link->stream.next < link->bond->ring.next &&
+           !tf_link_sparse_holds_reply(link, TF_ROUTE_STREAM);
 }
 
 size_t tf_link_pull_stream(tf_link *link, tf_time now, uint8_t *buf, size_t cap)

@@ -109,6 +109,24 @@ START_TEST(link_r9_a_message_costs_at_most_twice_mqtt)
 }
 END_TEST
 
+START_TEST(link_u7_a_slower_route_costs_no_more)
+{
+    tf_route slow = (tf_route)_i;
+    begin(0, 60 * TF_SECOND, true);
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        *(slow == TF_ROUTE_STREAM ? &net_pipe_of(t->ends.net, end)->delay : &net_path_of(t->ends.net, end)->delay) =
+            RTT;
+    }
+    (void)exchange(60, TF_SECOND);
+    uint64_t before = ip_bytes(slow);
+    ck_assert_uint_le(exchange(600, TF_SECOND), RTT + 5 * TF_MS);
+    ck_assert_uint_le((ip_bytes(slow) - before) / 600, (uint64_t)2 * MOSQUITTO);
+    hole(other_than(slow), true);
+    ck_assert_uint_le(exchange(1, TF_SECOND), 2 * RTT + 5 * TF_MS);
+    traffic_free(t);
+}
+END_TEST
+
 START_TEST(link_r9_standby_costs_40_kb_an_hour_beside_dense_traffic)
 {
     tf_route route = (tf_route)_i;
@@ -215,6 +233,7 @@ int main(void)
     TCase *tcase = tcase_create("paths/link, bytes");
     suite_add_tcase(suite, tcase);
     tcase_add_loop_test(tcase, link_r9_a_message_costs_at_most_twice_mqtt, 0, 3);
+    tcase_add_loop_test(tcase, link_u7_a_slower_route_costs_no_more, 0, 2);
     tcase_add_loop_test(tcase, link_r9_standby_costs_40_kb_an_hour_beside_dense_traffic, 0, 2);
     tcase_add_loop_test(tcase, link_r9_dead_route_gets_small_probes_and_recovers, 0, 2);
     tcase_add_loop_test(tcase, link_r9_deferred_acks_cause_no_stall_at_any_interval, 0, 3);
