@@ -28,6 +28,7 @@ typedef struct tf_negotiate_session {
 /* The outcome, the same on both ends (seen from each). */
 typedef struct tf_agreed {
     bool dialler;
+    bool sparse;                /* both ends follow L13 */
     uint32_t version;
     tf_features features;
     tf_routes routes;
@@ -40,7 +41,6 @@ typedef struct tf_agreed {
     char remote_host[TF_HOST_MAX + 1];
     tf_peer_limits peer_limits; /* what we keep to: the peer's, cut to our own upper bounds */
     tf_peer_limits own_limits;  /* what the peer keeps to */
-    bool sparse;                /* both ends follow L13 */
     tf_time keepalive;          /* we probe a route after this much silence of our own */
     tf_time peer_keepalive;     /* how long the peer may be silent */
     uint64_t peer_instance;
@@ -50,8 +50,8 @@ typedef struct tf_agreed {
     uint64_t generation;
     uint64_t session;
     bool resumed;       /* false: a new session; what was known of an older one with this instance is over (D14) */
-    uint64_t peer_next; /* resumed: the peer holds our segments below this */
     bool joined;        /* acceptor: not resumed, but another HELLO of this attempt has started the session */
+    uint64_t peer_next; /* resumed: the peer holds our segments below this */
     tf_leg_offer leg;   /* the dialler's; `present` only if both ends support legs */
 } tf_agreed;
 

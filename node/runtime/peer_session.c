@@ -205,9 +205,8 @@ const char *tf_peer_interface(const tf_leg *leg, tf_route route)
 void tf_peer_stream_ended(tf_leg *leg, const char *why)
 {
     tf_peer *peer = leg->connection->peer;
-    tf_dialler *d = dialler_of(leg);
     set_failure(peer, TF_WAIT_UNREACHABLE, NULL, why);
-    tf_dialler_stream_lost(d != NULL ? d : peer->diallers);
+    tf_dialler_stream_lost(&peer->diallers[leg->connection->agreed.dialler ? leg->offer.id : 0]);
 }
 
 void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict)
