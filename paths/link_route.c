@@ -247,15 +247,17 @@ static void tick_down(tf_link_route *route, tf_time now)
 
 static void tick_live(tf_link_route *route, tf_time now)
 {
-    if (route->probing && now - route->probe_at >= tf_link_rtt_probe(&route->rtt)) {
+    bool waiting = route->probing && now - route->probe_at < tf_link_rtt_probe(&route->rtt);
+    bool keepalive = now - route->last_sent >= route->keepalive;
+    if (route->probing && !waiting) {
         route->unanswered++;
         if (route->unanswered >= TF_PROBES_DOWN) {
             tf_link_route_set(route, now, TF_VERDICT_DOWN);
             return;
         }
     }
-    tf_link_route_probe(route, now);
-    if (now - route->last_sent >= route->keepalive) {
+    tf_link_route_probe(route, waiting && keepalive ? route->probe_at : now); /* the timeout keeps running */
+    if (keepalive) {
         route->last_sent = now; /* asked for: the next one is due a whole interval later, sent or not */
     }
 }

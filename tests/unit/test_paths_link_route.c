@@ -439,9 +439,24 @@ START_TEST(route_progress_counts_from_what_was_outstanding_first)
 }
 END_TEST
 
+START_TEST(route_goes_down_when_keepalives_are_faster_than_the_probe_timeout)
+{
+    const tf_link_config config = {.rand = tf_test_rand(1), .keepalive = 100 * TF_MS, .peer_keepalive = TF_KEEPALIVE};
+    tf_link_route dead;
+    tf_link_route_init(&dead, &config, 0);
+    dead.reachable = true;
+    tf_link_route_start(&dead, 0, TF_VERDICT_UP);
+    while (tf_link_route_is_live(&dead)) {
+        tf_link_route_tick(&dead, tf_link_route_deadline(&dead));
+    }
+    ck_assert_uint_eq(dead.since, TF_PROBES_DOWN * tf_link_rtt_probe(&dead.rtt));
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
+        route_goes_down_when_keepalives_are_faster_than_the_probe_timeout,
         route_that_comes_up_is_probed_at_once,
         route_without_traffic_is_probed_once_a_keepalive,
         route_keepalive_that_cannot_go_is_due_a_keepalive_later,
