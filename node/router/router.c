@@ -1,5 +1,4 @@
 #include "node/router/router_internal.h"
-void tf_router_ack_soon(tf_router *r); void tf_session_oblige_ack(tf_session *s, tf_time d);
 
 #include "proto/clist.h"
 
