@@ -246,7 +246,8 @@ def test_n12_bad_input(world):
         (["forward", tunnel.uri, "a b"], lib.USAGE, "invalid name"),
         (["forward", tunnel.uri, "svc", "--json"], lib.USAGE, "--listen"),
         (["forward", tunnel.uri, "svc", "--listen", "22"], lib.USAGE, "--listen"),
-        (["forward", tunnel.uri, "svc", "--listen", f"127.0.0.1:{tunnel.port}"], lib.NEGATIVE, "in use"),
+        (["forward", "-i", world.key("pub"), tunnel.uri, "svc", "--listen", f"127.0.0.1:{tunnel.port}"],
+         lib.NEGATIVE, "in use"),
         *[([*relay, "-c", world.write(f"{number}.conf", text)], lib.BAD_CONFIG, *words)
           for number, (text, *words) in enumerate(files)]])
 
