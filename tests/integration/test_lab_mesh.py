@@ -40,9 +40,10 @@ def reports(world, text, status=lib.OK):
 def test_n5_relays_that_fail_in_turn_cause_no_pause(world):
     with open(os.path.join(SCENARIOS, "mesh-relays-in-turn.scenario"), encoding="utf-8") as file:
         text = file.read() + "longest-gap < 20ms\n"
-    table, _ = start(world, "sim", text, "--svg", world.path("mesh.svg")).ends(lib.OK)
+    table = start(world, "sim", text, "--svg", world.path("mesh.svg")).ends(lib.OK)[0].decode()
     assert re.findall(r"^(\w) +stream .* (R\d)$", table, re.M) == [(c, r) for c in "AB" for r in ("R1", "R2")], table
-    labels = [text.firstChild.data for text in xml.dom.minidom.parse(world.path("mesh.svg")).getElementsByTagName("text")]
+    picture = xml.dom.minidom.parse(world.path("mesh.svg"))
+    labels = [label.firstChild.data for label in picture.getElementsByTagName("text")]
     assert labels.count("R1") == labels.count("R2") == 2, labels
 
 
