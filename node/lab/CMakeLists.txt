@@ -32,6 +32,7 @@ tf_library(tf_scenario
         report.c
         report_svg.c
         scenario.c
+        scenario_mesh.c
         scenario_parse.c
         scenario_timeline.c
         scenario_uplinks.c
@@ -48,6 +49,7 @@ tf_program(twofold-lab
         lab.c
         lab_client.c
         lab_forwarders.c
+        lab_mesh.c
         lab_namespaces.c
         lab_player.c
         lab_portal.c
@@ -57,6 +59,7 @@ tf_program(twofold-lab
         lab_shared.c
         lab_sim.c
         lab_sim_client.c
+        lab_sim_mesh.c
         lab_sim_routes.c
         lab_timeline.c
     LINK

@@ -9,10 +9,12 @@
 #define TF_TESTS_HARNESS_LAB_H
 
 #include <stdatomic.h>
+#include <stdio.h>
 #include <sys/types.h>
 
 #include "handshake/identity.h"
 #include "node/lab/verdict.h"
+#include "node/sys/uri.h"
 #include "node/sys/why.h"
 
 struct event;
@@ -149,8 +151,8 @@ typedef struct tf_lab_net_kind {
     tf_lab_net *(*create)(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX]);
     void (*destroy)(tf_lab_net *net);
     const char *listen_host; /* of the relay */
-    /* Once the relay's port is known. */
-    bool (*open)(tf_lab_net *net, uint16_t port, char why[TF_WHY_MAX]);
+    /* Once the relays' ports are known. They are indexed by node and outlive the net. */
+    bool (*open)(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX]);
     /* In the child that becomes that node. False: it cannot. */
     bool (*enter)(const tf_lab_net *net, uint32_t node);
     /* Where a client finds the relay: HOST:PORT of the stream and of the datagrams. */
@@ -162,6 +164,8 @@ typedef struct tf_lab_net_kind {
 
 extern const tf_lab_net_kind tf_lab_forwarders;
 extern const tf_lab_net_kind tf_lab_namespaces;
+/* The port that a client dials for one leg, on a net of tf_lab_forwarders. */
+unsigned tf_lab_forwarders_port(const tf_lab_net *net, uint32_t node, uint32_t leg);
 
 /* -- processes ----------------------------------------------------------------------------------------------------- */
 
@@ -180,7 +184,7 @@ typedef struct tf_lab {
     tf_lab_shared *shared;
     char folder[TF_LAB_FOLDER_MAX];
     char relay_id[64]; /* node id, as text */
-    uint16_t port;
+    uint16_t ports[TF_SCENARIO_NODES_MAX];
     tf_identity *identities[TF_SCENARIO_NODES_MAX];
     tf_lab_process processes[TF_SCENARIO_NODES_MAX]; /* by node */
     char failure[TF_LAB_TEXT_MAX];                   /* what went wrong with the laboratory itself; "": nothing */
@@ -188,14 +192,17 @@ typedef struct tf_lab {
 
 /* Keeps the first one. */
 __attribute__((format(printf, 2, 3))) void tf_lab_fail(tf_lab *lab, const char *format, ...);
-/* Starts the relay for the first time and waits until it says its URI. */
-bool tf_lab_start_relay(tf_lab *lab);
+/* Starts a relay for the first time and waits until it says its URI. */
+bool tf_lab_start_relay(tf_lab *lab, uint32_t node);
 /* Starts a node, again or for the first time. */
 void tf_lab_start(tf_lab *lab, uint32_t node);
 void tf_lab_signal(tf_lab *lab, uint32_t node, int number);
 /* Looks who has ended; starts again who is to. Ends of their own accord are failures. */
 void tf_lab_reap(tf_lab *lab);
 bool tf_lab_runs_any(const tf_lab *lab, bool clients_only);
+/* Appends the key and peers of a relay or member to its configuration. False: the reason is on stderr. */
+bool tf_lab_mesh_configure(const tf_lab *lab, uint32_t node, FILE *file);
+void tf_lab_mesh_uri(const tf_lab *lab, uint32_t client, char uri[TF_URI_TEXT_MAX]);
 
 /* -- a run --------------------------------------------------------------------------------------------------------- */
 

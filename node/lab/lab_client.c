@@ -155,7 +155,8 @@ static void count(const client *c, tf_peer_stats *stats, tf_lab_counts *out)
     *out = (tf_lab_counts){.sessions = stats->sessions, .resumes = stats->resumes, .connected = stats->connected};
     const tf_scenario_node *node = &c->role->s->nodes[c->role->node];
     for (size_t id = 0; id < stats->route_count; id++) {
-        out->uplinks[id] = tf_scenario_uplink_of(node, stats->all_routes[id].interface);
+        out->uplinks[id] = node->via_count > 0 ? (uint32_t)(id / TF_ROUTE_COUNT)
+                                               : tf_scenario_uplink_of(node, stats->all_routes[id].interface);
         if (node->uplink_count == 0 || out->uplinks[id] < node->uplink_count) {
             out->routes[id] = &stats->all_routes[id].stats;
         }

@@ -1,4 +1,4 @@
-/* Routes of user-space forwarders on loopback: no rights are needed. Each client has one, for both of its routes. */
+/* Routes of user-space forwarders on loopback: no rights are needed. Each client has one for each of its relays. */
 #include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,8 +17,8 @@ typedef struct client_route {
 
 struct tf_lab_net {
     const tf_scenario *s;
-    uint16_t port;
-    client_route clients[TF_SCENARIO_NODES_MAX]; /* by node */
+    const uint16_t *ports;
+    client_route clients[TF_SCENARIO_NODES_MAX][TF_LEGS_MAX]; /* by node and leg */
 };
 
 static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
@@ -34,8 +34,10 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
     }
     net->s = s;
     for (uint32_t i = 0; i < s->node_count; i++) {
-        net->clients[i].common.base = base;
-        net->clients[i].exists = !s->nodes[i].is_relay && !s->nodes[i].is_direct;
+        for (uint32_t k = 0; k < tf_scenario_route_count(&s->nodes[i]) / TF_ROUTE_COUNT; k++) {
+            net->clients[i][k].common.base = base;
+            net->clients[i][k].exists = !s->nodes[i].is_relay && !s->nodes[i].is_direct;
+        }
     }
     return net;
 }
@@ -46,8 +48,10 @@ static void destroy(tf_lab_net *net)
         return;
     }
     for (uint32_t i = 0; i < net->s->node_count; i++) {
-        tf_fwd_tcp_free(net->clients[i].tcp);
-        tf_fwd_udp_free(net->clients[i].udp);
+        for (uint32_t k = 0; k < TF_LEGS_MAX; k++) {
+            tf_fwd_tcp_free(net->clients[i][k].tcp);
+            tf_fwd_udp_free(net->clients[i][k].udp);
+        }
     }
     free(net);
 }
@@ -76,11 +80,24 @@ static bool open_client(client_route *client, uint64_t seed, uint16_t port)
     return client->tcp != NULL && client->udp != NULL;
 }
 
-static bool open_all(tf_lab_net *net, uint16_t port, char why[TF_WHY_MAX])
+static uint16_t relay_port(const tf_lab_net *net, uint32_t node, uint32_t leg)
 {
-    net->port = port;
-    for (uint32_t i = 0; i < net->s->node_count; i++) {
-        if (net->clients[i].exists && !open_client(&net->clients[i], net->s->seed + i, port)) {
+    return net->ports[tf_scenario_is_mesh(net->s) ? net->s->nodes[node].vias[leg] : net->s->relay];
+}
+
+unsigned tf_lab_forwarders_port(const tf_lab_net *net, uint32_t node, uint32_t leg)
+{
+    const client_route *client = &net->clients[node][leg];
+    return client->exists ? tf_fwd_port(&client->common.listen) : relay_port(net, node, leg);
+}
+
+static bool open_all(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX])
+{
+    net->ports = ports;
+    for (uint32_t n = 0; n < net->s->node_count * TF_LEGS_MAX; n++) {
+        uint32_t i = n % net->s->node_count;
+        uint32_t k = n / net->s->node_count;
+        if (net->clients[i][k].exists && !open_client(&net->clients[i][k], net->s->seed + n, relay_port(net, i, k))) {
             (void)snprintf(why, TF_WHY_MAX, "cannot open sockets on 127.0.0.1 for the forwarder of %s",
                            net->s->nodes[i].name);
             return false;
@@ -98,8 +115,7 @@ static bool enter(const tf_lab_net *net, uint32_t node)
 
 static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], char datagram[64])
 {
-    const client_route *client = &net->clients[node];
-    unsigned port = client->exists ? tf_fwd_port(&client->common.listen) : net->port;
+    unsigned port = tf_lab_forwarders_port(net, node, 0);
     (void)snprintf(stream, 64, "127.0.0.1:%u", port);
     (void)snprintf(datagram, 64, "127.0.0.1:%u", port);
 }
@@ -128,13 +144,13 @@ static void apply_datagram(tf_fwd_udp *udp, tf_fwd_directions way, const uint64_
 
 static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
-    client_route *client = &net->clients[node];
+    client_route *client = &net->clients[node][route / TF_ROUTE_COUNT];
     tf_fwd_directions direction = 1u << (way == TF_WAY_OUT ? TF_FWD_UP : TF_FWD_DOWN);
     const uint64_t *value = state->value;
     if (!client->exists) {
         return true;
     }
-    if (route == TF_ROUTE_DATAGRAM) {
+    if (tf_route_kind(route) == TF_ROUTE_DATAGRAM) {
         apply_datagram(client->udp, direction, value);
         return true;
     }
@@ -150,8 +166,8 @@ static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_wa
 
 static void rebind(tf_lab_net *net, uint32_t node)
 {
-    if (net->clients[node].exists) {
-        tf_fwd_udp_rebind(net->clients[node].udp);
+    for (uint32_t k = 0; k < TF_LEGS_MAX && net->clients[node][k].exists; k++) {
+        tf_fwd_udp_rebind(net->clients[node][k].udp);
     }
 }
 

@@ -338,6 +338,10 @@ static bool build(tf_lab_net *net, char why[TF_WHY_MAX])
 
 static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char why[TF_WHY_MAX])
 {
+    if (tf_scenario_is_mesh(s)) {
+        (void)snprintf(why, TF_WHY_MAX, "a scenario with a member needs --mode sim or --mode forwarders");
+        return NULL;
+    }
     tf_lab_net *net = calloc(1, sizeof(*net));
     if (net == NULL) {
         (void)snprintf(why, TF_WHY_MAX, "out of memory");
@@ -356,8 +360,9 @@ static tf_lab_net *create(const tf_scenario *s, struct event_base *base, char wh
     return net;
 }
 
-static bool open_all(tf_lab_net *net, uint16_t port, char why[TF_WHY_MAX])
+static bool open_all(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX])
 {
+    uint16_t port = ports[net->s->relay];
     net->port = port;
     if (!tf_scenario_has_uplinks(net->s)) {
         return true;

@@ -21,7 +21,7 @@ void tf_lab_player_init(tf_lab_player *p, const tf_scenario *s, uint32_t node, t
     if (count > 0) {
         p->before = p->own->samples[count - 1];
     }
-    p->before.has_uplinks = s->nodes[node].uplink_count > 0;
+    p->before.has_uplinks = tf_scenario_leg_count(&s->nodes[node]) > 0;
 }
 
 void tf_lab_player_fail(tf_lab_player *p, const char *what, tf_slice text)
@@ -190,7 +190,8 @@ static bool has_all_routes(const tf_lab_player *p, const tf_lab_counts *counts)
     for (size_t id = 0; id < TF_ROUTES_MAX; id++) {
         up += counts->routes[id] != NULL && counts->routes[id]->verdict == TF_VERDICT_UP ? 1 : 0;
     }
-    return counts->connected && up >= (p->routes == TF_ROUTES_STREAM ? wanted / TF_ROUTE_COUNT : wanted);
+    bool only_streams = p->routes == TF_ROUTES_STREAM || tf_scenario_is_mesh(p->s);
+    return counts->connected && up >= (only_streams ? wanted / TF_ROUTE_COUNT : wanted);
 }
 
 void tf_lab_player_look(tf_lab_player *p, const tf_lab_counts *counts, tf_time now)

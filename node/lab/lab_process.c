@@ -51,10 +51,9 @@ static void become(const tf_lab *lab, uint32_t node, int out_fd)
     (void)close_range(STDERR_FILENO + 1, ~0u, 0);
 }
 
-static void write_config(const tf_lab *lab, char path[PATH_MAX_BYTES])
+static void write_config(const tf_lab *lab, uint32_t node, const char *path)
 {
-    const tf_scenario_node *relay = &lab->s->nodes[lab->s->relay];
-    (void)snprintf(path, PATH_MAX_BYTES, "%s/relay.conf", lab->folder);
+    const tf_scenario_node *relay = &lab->s->nodes[node];
     FILE *file = fopen(path, "we");
     if (file == NULL) {
         _exit(70);
@@ -67,19 +66,24 @@ static void write_config(const tf_lab *lab, char path[PATH_MAX_BYTES])
     if (relay->keepalive != 0) {
         (void)fprintf(file, "keepalive = %llums\n", (unsigned long long)(relay->keepalive / TF_MS));
     }
-    if (fclose(file) != 0) {
+    if ((tf_scenario_is_mesh(lab->s) && !tf_lab_mesh_configure(lab, node, file)) || fclose(file) != 0) {
         _exit(70);
     }
 }
 
-static void run_relay(const tf_lab *lab)
+static void run_relay(const tf_lab *lab, uint32_t node)
 {
-    char config[PATH_MAX_BYTES];
+    char config[PATH_MAX_BYTES + sizeof(".conf")];
     char data[PATH_MAX_BYTES];
-    char listen[80];
-    write_config(lab, config);
-    (void)snprintf(data, sizeof(data), "%s/relay", lab->folder);
-    (void)snprintf(listen, sizeof(listen), "%s:%u", lab->kind->listen_host, (unsigned)lab->port);
+    char listen[80] = "none";
+    bool has_channels = node == lab->s->relay;
+    (void)snprintf(data, sizeof(data), "%s/relay%s%s", lab->folder, has_channels ? "" : "-",
+                   has_channels ? "" : lab->s->nodes[node].name);
+    (void)snprintf(config, sizeof(config), "%s.conf", data);
+    write_config(lab, node, config);
+    if (!lab->s->nodes[node].is_member) {
+        (void)snprintf(listen, sizeof(listen), "%s:%u", lab->kind->listen_host, (unsigned)lab->ports[node]);
+    }
     (void)execl(lab->options->twofold, "twofold", "relay", "-c", config, "--data", data, "--listen", listen, "--accept",
                 "any", "--print-uri", (char *)NULL);
     (void)fprintf(stderr, "%s: %s\n", lab->options->twofold, strerror(errno));
@@ -103,8 +107,12 @@ static void run_client(const tf_lab *lab, uint32_t node)
     char uri[TF_URI_TEXT_MAX];
     char stream[64];
     char datagram[64];
-    lab->kind->addresses(lab->net, node, stream, datagram);
-    (void)snprintf(uri, sizeof(uri), "twofold://%s@%s?datagram=%s", lab->relay_id, stream, datagram);
+    if (tf_scenario_is_mesh(lab->s)) {
+        tf_lab_mesh_uri(lab, node, uri);
+    } else {
+        lab->kind->addresses(lab->net, node, stream, datagram);
+        (void)snprintf(uri, sizeof(uri), "twofold://%s@%s?datagram=%s", lab->relay_id, stream, datagram);
+    }
     add_uplinks(uri, "&uplinks=", &lab->s->nodes[node], UINT32_MAX);
     add_uplinks(uri, "&metered=", &lab->s->nodes[node], lab->s->nodes[node].metered);
     tf_lab_role role = {.s = lab->s,
@@ -123,8 +131,8 @@ static bool spawn(tf_lab *lab, uint32_t node, int out_fd)
     pid_t pid = fork();
     if (pid == 0) {
         become(lab, node, out_fd);
-        if (node == lab->s->relay) {
-            run_relay(lab);
+        if (lab->s->nodes[node].is_relay) {
+            run_relay(lab, node);
         } else {
             run_client(lab, node);
         }
@@ -194,7 +202,7 @@ static bool read_line(int fd, char *line, size_t cap)
     return false;
 }
 
-bool tf_lab_start_relay(tf_lab *lab)
+bool tf_lab_start_relay(tf_lab *lab, uint32_t node)
 {
     char line[TF_URI_TEXT_MAX];
     char why[TF_WHY_MAX] = "";
@@ -205,18 +213,19 @@ bool tf_lab_start_relay(tf_lab *lab)
         tf_lab_fail(lab, "cannot create a pipe: %s", strerror(errno));
         return false;
     }
-    bool good = spawn(lab, lab->s->relay, ends[1]);
+    bool good = spawn(lab, node, ends[1]);
     (void)close(ends[1]);
     good = good && read_line(ends[0], line, sizeof(line)) && tf_uri_parse(&uri, line, why) == TF_OK;
     (void)close(ends[0]);
     if (!good) {
         tf_lab_fail(lab, "%s failed to start: %s", lab->options->twofold,
-                    why[0] != '\0' ? why : last_words(lab, lab->s->relay, words));
+                    why[0] != '\0' ? why : last_words(lab, node, words));
         return false;
     }
-    const char *id = line + strlen("twofold://");
-    (void)snprintf(lab->relay_id, sizeof(lab->relay_id), "%.*s", (int)strcspn(id, "@"), id);
-    lab->port = (uint16_t)strtoul(strrchr(line, ':') + 1, NULL, 10);
+    if (node == lab->s->relay) {
+        tf_node_id_format(&uri.node, lab->relay_id);
+    }
+    lab->ports[node] = uri.stream.port;
     return true;
 }
 
@@ -264,7 +273,7 @@ void tf_lab_reap(tf_lab *lab)
 bool tf_lab_runs_any(const tf_lab *lab, bool clients_only)
 {
     for (uint32_t i = 0; i < lab->s->node_count; i++) {
-        if (lab->processes[i].pid != 0 && !(clients_only && i == lab->s->relay)) {
+        if (lab->processes[i].pid != 0 && !(clients_only && lab->s->nodes[i].is_relay)) {
             return true;
         }
     }

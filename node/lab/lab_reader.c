@@ -51,7 +51,7 @@ void tf_lab_reader_read(tf_lab_reader *r)
 bool tf_lab_reader_is_ready(const tf_lab_reader *r)
 {
     for (uint32_t i = 0; i < r->s->node_count; i++) {
-        if (i != r->s->relay && !r->s->nodes[i].is_cold && !atomic_load(&r->shared->clients[i].ready)) {
+        if (!r->s->nodes[i].is_relay && !r->s->nodes[i].is_cold && !atomic_load(&r->shared->clients[i].ready)) {
             return false;
         }
     }

@@ -86,14 +86,14 @@ static void begin_end(run *r, tf_time now)
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
         r->is_one_gone = r->is_one_gone || r->lab.processes[i].pid == 0;
         r->lab.processes[i].starts_again = false;
-        r->lab.processes[i].is_ending = r->lab.processes[i].is_ending || i != r->lab.s->relay;
+        r->lab.processes[i].is_ending = r->lab.processes[i].is_ending || !r->lab.s->nodes[i].is_relay;
     }
 }
 
 static void signal_all(run *r, int number, bool clients_only)
 {
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
-        if (!(clients_only && i == r->lab.s->relay)) {
+        if (!(clients_only && r->lab.s->nodes[i].is_relay)) {
             tf_lab_signal(&r->lab, i, number);
         }
     }
@@ -109,7 +109,9 @@ static bool go_on_ending(run *r, tf_time now)
         tf_lab_fail(&r->lab, "a process did not exit and was killed");
         signal_all(r, SIGKILL, false);
     } else if (!tf_lab_runs_any(&r->lab, true)) {
-        if (!r->lab.processes[r->lab.s->relay].is_ending) {
+        if (r->lab.processes[r->lab.s->relay].pid == 0) {
+            signal_all(r, SIGKILL, false); /* the relays of a mesh, which store nothing */
+        } else if (!r->lab.processes[r->lab.s->relay].is_ending) {
             tf_lab_signal(&r->lab, r->lab.s->relay, r->is_one_gone ? SIGKILL : SIGTERM);
         }
     } else if (now > r->ends_at + TF_LAB_GRACE) {
@@ -264,10 +266,12 @@ static bool open_run(run *r)
         tf_lab_fail(lab, "%s", why);
         return false;
     }
-    if (!tf_lab_start_relay(lab)) {
-        return false;
+    for (uint32_t i = 0; i < lab->s->node_count; i++) {
+        if (lab->s->nodes[i].is_relay && !tf_lab_start_relay(lab, i)) {
+            return false;
+        }
     }
-    if (!lab->kind->open(lab->net, lab->port, why)) {
+    if (!lab->kind->open(lab->net, lab->ports, why)) {
         tf_lab_fail(lab, "%s", why);
         return false;
     }
@@ -278,7 +282,7 @@ static void start_clients(run *r)
 {
     tf_lab_timeline_begin(&r->timeline);
     for (uint32_t i = 0; i < r->lab.s->node_count; i++) {
-        if (i != r->lab.s->relay && !r->lab.s->nodes[i].is_cold) {
+        if (!r->lab.s->nodes[i].is_relay && !r->lab.s->nodes[i].is_cold) {
             tf_lab_start(&r->lab, i);
         }
     }

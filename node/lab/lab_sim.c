@@ -18,6 +18,7 @@ typedef struct sim {
     const tf_scenario *s;
     const tf_lab_options *options;
     cluster *cluster;
+    mesh *mesh; /* if not NULL, it owns the cluster */
     disk *disk;
     tf_lab_shared *shared;
     tf_lab_reader reader;
@@ -46,7 +47,7 @@ static tf_lab_sim_client *client_of(sim *m, const sim_node *node)
 
 static sim_node *node_of(const sim *m, uint32_t node)
 {
-    return node == m->s->relay ? m->relay : m->clients[node].node;
+    return m->clients[node].node;
 }
 
 /* -- routes and acts ----------------------------------------------------------------------------------------------- */
@@ -191,7 +192,7 @@ static tf_time clients_go_on(sim *m, tf_time now)
 {
     tf_time next = TF_NEVER;
     for (uint32_t i = 0; i < m->s->node_count; i++) {
-        if (i != m->s->relay) {
+        if (!m->s->nodes[i].is_relay) {
             next = tf_time_min(next, tf_lab_sim_client_go_on(&m->clients[i], m->reader.start, now));
         }
     }
@@ -261,7 +262,7 @@ static void on_session(void *ctx, bearer *b, unsigned end, bearer_event_type typ
 {
     sim *m = ctx;
     (void)why;
-    if (end == 0) {
+    if (end == 0 && m->mesh == NULL) {
         tf_lab_sim_client_session(client_of(m, cluster_end(m->cluster, b, 0)), type, cluster_now(m->cluster));
     }
 }
@@ -316,7 +317,9 @@ static void make_client(sim *m, uint32_t node)
                               .keepalive = m->s->nodes[node].keepalive,
                               .user = c};
     c->node = cluster_client(m->cluster, &config);
-    make_uplinks(c, &m->s->nodes[node], cluster_join(m->cluster, c->node, m->relay));
+    if (m->mesh == NULL) {
+        make_uplinks(c, &m->s->nodes[node], cluster_join(m->cluster, c->node, m->relay));
+    }
     if (p->routes == 0) {
         tf_lab_player_fail(p, "cannot start", tf_slice_str("no route is enabled"));
     }
@@ -332,14 +335,21 @@ static void make_world(sim *m)
                                  .session = on_session,
                                  .failed = on_failed};
     disk_weather weather = {.least = SYNC_LEAST, .spread = SYNC_SPREAD};
-    m->cluster = cluster_new(m->s->seed, &handlers);
+    m->mesh = tf_scenario_is_mesh(m->s) ? mesh_new(m->s->seed, &handlers) : NULL;
+    m->cluster = m->mesh != NULL ? mesh_cluster(m->mesh) : cluster_new(m->s->seed, &handlers);
     m->disk = disk_new(DISK_REAL, "lab", m->s->seed, tf_edge_mem());
     disk_set_weather(m->disk, cluster_now(m->cluster), &weather);
     m->relay = make_relay(m);
     for (uint32_t i = 0; i < m->s->node_count; i++) {
-        if (i != m->s->relay) {
+        if (!m->s->nodes[i].is_relay) {
             make_client(m, i);
+        } else {
+            sim_node_config config = {.name = m->s->nodes[i].name};
+            m->clients[i].node = i == m->s->relay ? m->relay : cluster_relay(m->cluster, &config);
         }
+    }
+    if (m->mesh != NULL) {
+        tf_lab_sim_mesh_connect(m->mesh, m->s, m->clients);
     }
     m->timeline = (tf_lab_timeline){.s = m->s, .apply = apply, .act = act, .ctx = m};
     tf_lab_timeline_begin(&m->timeline);
@@ -367,7 +377,7 @@ static void end(sim *m)
 {
     for (uint32_t i = 0; i < m->s->node_count; i++) {
         tf_lab_sim_client *c = &m->clients[i];
-        if (i != m->s->relay && c->node->state == NODE_UP) {
+        if (!m->s->nodes[i].is_relay && c->node->state == NODE_UP) {
             tf_lab_sim_client_sample(c, m->reader.start, m->ends_at);
             cluster_stop(m->cluster, c->node);
         }
@@ -397,7 +407,11 @@ bool tf_lab_sim_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_
     run(m);
     end(m);
     *results = tf_lab_reader_end(&m->reader, m->ends_at);
-    cluster_free(m->cluster);
+    if (m->mesh != NULL) {
+        mesh_free(m->mesh);
+    } else {
+        cluster_free(m->cluster);
+    }
     disk_free(m->disk);
     (void)snprintf(why, TF_LAB_TEXT_MAX, "%s", m->failure);
     if (m->failure[0] == '\0') {

@@ -4,7 +4,7 @@
 #define TF_TESTS_HARNESS_LAB_SIM_H
 
 #include "node/lab/lab_player.h"
-#include "node/lab/sim/cluster.h"
+#include "node/lab/sim/mesh.h"
 
 /* -- routes -------------------------------------------------------------------------------------------------------- */
 
@@ -27,6 +27,7 @@ void tf_lab_sim_routes_close(tf_lab_sim_routes *r, bool closed);
 typedef struct tf_lab_sim_client {
     tf_lab_player player;
     sim_node *node;
+    mesh_call *call; /* NULL outside a mesh; in one, `uplinks` are the connections to the relays */
     tf_lab_sim_routes uplinks[TF_SCENARIO_UPLINKS_MAX];
     unsigned uplink_count;               /* 1 if the scenario names none; 0 for the relay */
     size_t flows[TF_SCENARIO_FLOWS_MAX]; /* channels */
@@ -42,5 +43,8 @@ tf_time tf_lab_sim_client_go_on(tf_lab_sim_client *c, tf_time start, tf_time now
 void tf_lab_sim_client_sample(tf_lab_sim_client *c, tf_time start, tf_time now);
 /* A session began, or is about to be forgotten. */
 void tf_lab_sim_client_session(tf_lab_sim_client *c, bearer_event_type type, tf_time now);
+
+/* Once every node exists. */
+void tf_lab_sim_mesh_connect(mesh *m, const tf_scenario *s, tf_lab_sim_client nodes[TF_SCENARIO_NODES_MAX]);
 
 #endif

@@ -3,7 +3,7 @@
 
 static tf_client *client_of(const tf_lab_sim_client *c)
 {
-    return c->node->clients[0];
+    return c->call != NULL ? mesh_call_client(c->call) : c->node->clients[0];
 }
 
 static tf_err send_on(void *ctx, uint32_t flow, const tf_remote_send_args *send)
@@ -111,7 +111,7 @@ static void count(const tf_lab_sim_client *c, tf_link_stats legs[TF_SCENARIO_UPL
     *out = (tf_lab_counts){.sessions = client.sessions, .connected = bearer_conn(c->uplinks[0].bearer, 0) != NULL};
     for (uint32_t id = 0; id < c->uplink_count * TF_ROUTE_COUNT; id++) {
         uint32_t i = id / TF_ROUTE_COUNT;
-        const tf_link *link = bearer_link(c->uplinks[i].bearer, 0);
+        const tf_link *link = c->call != NULL ? mesh_call_link(c->call, i) : bearer_link(c->uplinks[i].bearer, 0);
         if (link != NULL) {
             tf_link_get_stats(link, &legs[i]);
             out->resumes = legs[i].resumes;

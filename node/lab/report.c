@@ -118,7 +118,7 @@ static void table_route(const tf_lab_report *report, uint32_t client, unsigned r
     char p99[TEXT];
     tf_lab_sample last;
     tf_route kind = (tf_route)(route % TF_ROUTE_COUNT);
-    const char *interface = report->s->nodes[client].uplinks[route / TF_ROUTE_COUNT];
+    const char *interface = tf_scenario_leg_name(report->s, client, route / TF_ROUTE_COUNT);
     tf_lab_verdict_uplink(report->verdict, client, route / TF_ROUTE_COUNT, &last);
     const tf_lab_route *r = &last.routes[kind];
     (void)fprintf(out,
@@ -131,11 +131,14 @@ static void table_route(const tf_lab_report *report, uint32_t client, unsigned r
 
 static void table_routes(const tf_lab_report *report, FILE *out)
 {
+    bool is_mesh = tf_scenario_is_mesh(report->s);
+    unsigned step = is_mesh ? TF_ROUTE_COUNT : 1; /* a circuit is only a stream */
+    const char *legs = tf_scenario_has_uplinks(report->s) ? CELL_GAP "interface" : "";
     (void)fprintf(out, "\n%-12s %-9s %9s %9s %9s %9s %7s %7s %11s %11s%s\n", "client", "route", "copies", "first",
-                  "rescues", "second", "lost", "shed", "lag p50", "p99",
-                  tf_scenario_has_uplinks(report->s) ? CELL_GAP "interface" : "");
+                  "rescues", "second", "lost", "shed", "lag p50", "p99", is_mesh ? CELL_GAP "via" : legs);
     for (uint32_t i = 0; i < report->s->node_count; i++) {
-        for (unsigned k = 0; k < tf_scenario_route_count(&report->s->nodes[i]) && i != report->s->relay; k++) {
+        const tf_scenario_node *node = &report->s->nodes[i];
+        for (unsigned k = 0; k < tf_scenario_route_count(node) && !node->is_relay; k += step) {
             table_route(report, i, k, out);
         }
     }
@@ -315,13 +318,27 @@ static void json_uplinks(const tf_lab_report *report, uint32_t client, FILE *out
     (void)fputc(']', out);
 }
 
+static void json_circuits(const tf_lab_report *report, uint32_t client, FILE *out)
+{
+    (void)fputs(",\"circuits\":[", out);
+    for (uint32_t i = 0; i < report->s->nodes[client].via_count; i++) {
+        tf_lab_sample last;
+        tf_lab_verdict_uplink(report->verdict, client, i, &last);
+        (void)fputs(i == 0 ? "{\"via\":" : ",{\"via\":", out);
+        json_text(tf_scenario_leg_name(report->s, client, i), out);
+        json_route(&last, TF_ROUTE_STREAM, out);
+        (void)fputc('}', out);
+    }
+    (void)fputc(']', out);
+}
+
 static void json_clients(const tf_lab_report *report, FILE *out)
 {
     bool first = true;
     (void)fputs(",\"clients\":[", out);
     for (uint32_t i = 0; i < report->s->node_count; i++) {
         tf_lab_sample last;
-        if (i == report->s->relay) {
+        if (report->s->nodes[i].is_relay) {
             continue;
         }
         tf_lab_verdict_sample_at(report->verdict, i, TF_NEVER, &last);
@@ -332,6 +349,7 @@ static void json_clients(const tf_lab_report *report, FILE *out)
         json_route(&last, TF_ROUTE_STREAM, out);
         json_route(&last, TF_ROUTE_DATAGRAM, out);
         json_uplinks(report, i, out);
+        json_circuits(report, i, out);
         (void)fputc('}', out);
         first = false;
     }

@@ -98,7 +98,8 @@ static void shade(const picture *p, uint32_t client, double top, double height)
     }
     for (uint32_t i = 0; i < s->act_count; i++) {
         const tf_scenario_act *act = &s->acts[i];
-        bool meets = client == UINT32_MAX || act->node == client || act->node == s->relay || act->node == UINT32_MAX;
+        bool meets =
+            client == UINT32_MAX || act->node == client || act->node == UINT32_MAX || s->nodes[act->node].is_relay;
         if (meets && act->at <= p->end) {
             (void)fprintf(p->out, "<line x1=\"%.2f\" y1=\"%.2f\" x2=\"%.2f\" y2=\"%.2f\" stroke=\"#c53030\"/>\n",
                           x_of(p, act->at), top, x_of(p, act->at), top + height);
@@ -123,7 +124,7 @@ static uint64_t won(const picture *p, uint32_t client, size_t bucket, uint32_t s
     tf_lab_sample to;
     tf_lab_verdict_sample_at(p->report->verdict, client, bucket * p->bucket, &from);
     tf_lab_verdict_sample_at(p->report->verdict, client, (bucket + 1) * p->bucket, &to);
-    bool by_uplink = p->report->s->nodes[client].uplink_count > 0;
+    bool by_uplink = tf_scenario_leg_count(&p->report->s->nodes[client]) > 0;
     uint64_t before = by_uplink ? from.uplink_wins[series] : tf_lab_wins(&from, (tf_route)series);
     uint64_t after = by_uplink ? to.uplink_wins[series] : tf_lab_wins(&to, (tf_route)series);
     return after > before ? after - before : 0;
@@ -137,8 +138,8 @@ static void legend(const picture *p, double x, double y, const char *colour, con
 
 static void strip_of_client(picture *p, uint32_t client)
 {
-    const tf_scenario_node *node = &p->report->s->nodes[client];
-    uint32_t series = node->uplink_count > 0 ? node->uplink_count : TF_ROUTE_COUNT;
+    uint32_t legs = tf_scenario_leg_count(&p->report->s->nodes[client]);
+    uint32_t series = legs > 0 ? legs : TF_ROUTE_COUNT;
     uint64_t wins[BUCKETS_MAX][TF_SCENARIO_UPLINKS_MAX];
     uint64_t most = 1;
     char name[128];
@@ -160,11 +161,12 @@ static void strip_of_client(picture *p, uint32_t client)
         for (uint32_t k = 0; k < series; k++) {
             double height = STRIP * (double)wins[i][k] / (double)most;
             bottom -= height;
-            bar(p, i, bottom, height, node->uplink_count > 0 ? uplink_colours[k] : colours[k]);
+            bar(p, i, bottom, height, legs > 0 ? uplink_colours[k] : colours[k]);
         }
     }
-    for (uint32_t k = 0; k < node->uplink_count; k++) {
-        legend(p, LEFT + PLOT - 130.0 * (series - k), p->y - 5, uplink_colours[k], node->uplinks[k]);
+    for (uint32_t k = 0; k < legs; k++) {
+        legend(p, LEFT + PLOT - 130.0 * (series - k), p->y - 5, uplink_colours[k],
+               tf_scenario_leg_name(p->report->s, client, k));
     }
     frame(p, name, scale);
     p->y += STRIP + GAP;
@@ -242,7 +244,10 @@ static void axis(picture *p)
 
 static double height_of(const tf_lab_report *report)
 {
-    size_t strips = report->s->node_count - 1 + report->results->pair_count;
+    size_t strips = report->results->pair_count;
+    for (uint32_t i = 0; i < report->s->node_count; i++) {
+        strips += report->s->nodes[i].is_relay ? 0 : 1;
+    }
     return HEAD + (double)strips * (STRIP + GAP) + FOOT;
 }
 
@@ -252,7 +257,7 @@ static void draw(picture *p)
     head(p);
     p->y += 10;
     for (uint32_t i = 0; i < report->s->node_count; i++) {
-        if (i != report->s->relay) {
+        if (!report->s->nodes[i].is_relay) {
             strip_of_client(p, i);
         }
     }

@@ -45,9 +45,21 @@ tf_time tf_scenario_due(const tf_scenario *s, uint32_t flow, uint32_t number)
     return s->flows[flow].from + (tf_time)((double)number / s->flows[flow].rate * (double)TF_SECOND);
 }
 
+uint32_t tf_scenario_leg_count(const tf_scenario_node *client)
+{
+    return client->uplink_count + client->via_count;
+}
+
+const char *tf_scenario_leg_name(const tf_scenario *s, uint32_t client, uint32_t leg)
+{
+    const tf_scenario_node *node = &s->nodes[client];
+    return node->via_count > 0 ? s->nodes[node->vias[leg]].name : node->uplinks[leg];
+}
+
 unsigned tf_scenario_route_count(const tf_scenario_node *client)
 {
-    return (client->uplink_count > 0 ? client->uplink_count : 1) * TF_ROUTE_COUNT;
+    uint32_t legs = tf_scenario_leg_count(client);
+    return (legs > 0 ? legs : 1) * TF_ROUTE_COUNT;
 }
 
 bool tf_scenario_has_uplinks(const tf_scenario *s)

@@ -61,7 +61,11 @@ typedef enum tf_scenario_way { TF_WAY_OUT, TF_WAY_IN, TF_WAY_COUNT } tf_scenario
 
 typedef struct tf_scenario_node {
     char name[TF_SCENARIO_NAME_MAX];
-    bool is_relay;
+    unsigned line;
+    uint32_t vias[TF_LEGS_MAX]; /* in a mesh: the relays that it dials, all of them earlier nodes */
+    uint32_t via_count;
+    bool is_relay; /* it runs `twofold relay`, as a member does too */
+    bool is_member;
     bool is_direct;   /* a client beside the relay: nothing is wrong with its routes */
     tf_routes routes; /* of a client that may carry its messages */
     tf_routes standby;
@@ -167,7 +171,7 @@ typedef struct tf_scenario {
     tf_time patience; /* waits at most so long after the traffic and the timeline for what is still to come */
     tf_scenario_node nodes[TF_SCENARIO_NODES_MAX];
     uint32_t node_count;
-    uint32_t relay; /* node */
+    uint32_t relay; /* the node that holds the channels: in a mesh, the member */
     tf_scenario_flow flows[TF_SCENARIO_FLOWS_MAX];
     uint32_t flow_count;
     tf_scenario_sub subs[TF_SCENARIO_SUBS_MAX];
@@ -203,6 +207,12 @@ typedef struct tf_scenario_state {
 uint32_t tf_scenario_uplink_of(const tf_scenario_node *client, const char *name);
 unsigned tf_scenario_route_count(const tf_scenario_node *client);
 bool tf_scenario_has_uplinks(const tf_scenario *s);
+bool tf_scenario_is_mesh(const tf_scenario *s);
+/* Bit 1 << node for each of its vias. */
+uint32_t tf_scenario_via_set(const tf_scenario_node *node);
+/* A client's legs are its uplinks or, in a mesh, its relays. 0: it has only one, whose name is "". */
+uint32_t tf_scenario_leg_count(const tf_scenario_node *client);
+const char *tf_scenario_leg_name(const tf_scenario *s, uint32_t client, uint32_t leg);
 
 void tf_scenario_state_at(const tf_scenario *s, uint32_t client, unsigned route, tf_scenario_way way, tf_time now,
                           tf_scenario_state *out);

@@ -76,6 +76,11 @@ bool tf_scenario_take_condition(tf_scenario_parser *p, tf_scenario_step *step);
 bool tf_scenario_check_uplink(tf_scenario_parser *p, const char *name, uint32_t client,
                               char out[TF_SCENARIO_UPLINK_NAME_MAX]);
 
+/* The list of relays after via, join or transit. */
+void tf_scenario_parse_vias(tf_scenario_parser *p, tf_scenario_node *node);
+/* After the last line. Changes p->line. */
+void tf_scenario_check_mesh(tf_scenario_parser *p);
+
 /* One line of that section. */
 void tf_scenario_parse_node(tf_scenario_parser *p);
 void tf_scenario_parse_traffic(tf_scenario_parser *p);

@@ -24,10 +24,15 @@ static void parse_relay(tf_scenario_parser *p, tf_scenario_node *node)
             (void)tf_scenario_take_number(p, "session-timeout", TF_UNIT_TIME, timeouts, &node->session_timeout);
         } else if (tf_scenario_take(p, "keepalive")) {
             (void)tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, timeouts, &node->keepalive);
+        } else if (tf_scenario_take(p, node->is_member ? "join" : "transit")) {
+            tf_scenario_parse_vias(p, node);
+        } else if (node->is_member) {
+            tf_scenario_error(p, "'%.60s': unknown member option; expected join RELAYS", tf_scenario_next(p));
+            return;
         } else {
             tf_scenario_error(p,
-                              "'%.60s': unknown relay option; expected max-in-flight N, session-timeout DURATION or "
-                              "keepalive DURATION",
+                              "'%.60s': unknown relay option; expected max-in-flight N, session-timeout DURATION, "
+                              "keepalive DURATION or transit RELAYS",
                               tf_scenario_next(p));
             return;
         }
@@ -41,6 +46,8 @@ static bool take_client_option(tf_scenario_parser *p, tf_scenario_node *node)
         node->is_direct = true;
     } else if (tf_scenario_take(p, "cold")) {
         node->is_cold = true;
+    } else if (tf_scenario_take(p, "via")) {
+        tf_scenario_parse_vias(p, node);
     } else if (!tf_scenario_take(p, "keepalive")) {
         return tf_scenario_take_uplink_option(p, node);
     } else if (tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, keepalives, &node->keepalive) &&
@@ -64,7 +71,8 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
         } else {
             tf_scenario_error(p,
                               "'%.60s': unknown client option; expected direct, cold, routes stream|datagram|both, "
-                              "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES or copies N",
+                              "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N "
+                              "or via RELAYS",
                               tf_scenario_next(p));
             return;
         }
@@ -84,13 +92,14 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
 void tf_scenario_parse_node(tf_scenario_parser *p)
 {
     tf_scenario *s = p->s;
-    bool is_relay = tf_scenario_take(p, "relay");
-    tf_scenario_node node = {.routes = TF_ROUTES_BOTH};
+    tf_scenario_node node = {.line = p->line, .is_member = tf_scenario_take(p, "member"), .routes = TF_ROUTES_BOTH};
+    bool is_relay = node.is_member || tf_scenario_take(p, "relay");
     if (!is_relay && !tf_scenario_take(p, "client")) {
-        tf_scenario_error(p, "'%.60s': expected 'relay NAME' or 'client NAME' in [nodes]", tf_scenario_next(p));
+        tf_scenario_error(p, "'%.60s': expected 'relay NAME', 'member NAME' or 'client NAME' in [nodes]",
+                          tf_scenario_next(p));
         return;
     }
-    if (!tf_scenario_name(p, is_relay ? "relay" : "client", tf_scenario_next(p), node.name)) {
+    if (!tf_scenario_name(p, p->words[0], tf_scenario_next(p), node.name)) {
         return;
     }
     if (tf_scenario_node_of(s, node.name) != UINT32_MAX) {
@@ -102,13 +111,11 @@ void tf_scenario_parse_node(tf_scenario_parser *p)
     } else {
         parse_client(p, &node);
     }
-    if (is_relay && s->relay != UINT32_MAX) {
-        tf_scenario_error(p, "relay %s: only one relay is allowed, and %s is already defined", node.name,
-                          s->nodes[s->relay].name);
-    } else if (s->node_count == TF_SCENARIO_NODES_MAX) {
+    if (s->node_count == TF_SCENARIO_NODES_MAX) {
         tf_scenario_error(p, "too many nodes: the maximum is %u", TF_SCENARIO_NODES_MAX);
     } else {
-        s->relay = is_relay ? s->node_count : s->relay;
+        bool has_channels = node.is_member ? !tf_scenario_is_mesh(s) : is_relay && s->relay == UINT32_MAX;
+        s->relay = has_channels ? s->node_count : s->relay;
         s->nodes[s->node_count++] = node;
     }
 }
@@ -122,7 +129,7 @@ static void parse_subs(tf_scenario_parser *p, const char *channel)
     while (p->at < p->count) {
         const char *name = tf_scenario_next(p);
         tf_scenario_sub sub = {.client = tf_scenario_node_of(s, name)};
-        if (sub.client == UINT32_MAX || sub.client == s->relay) {
+        if (sub.client == UINT32_MAX || s->nodes[sub.client].is_relay) {
             tf_scenario_error(
                 p, "'%.60s': not a client defined earlier in [nodes]; to subscribe, write 'CHANNEL -> CLIENT...'",
                 name);
@@ -208,8 +215,8 @@ void tf_scenario_parse_traffic(tf_scenario_parser *p)
     uint32_t client = tf_scenario_node_of(p->s, from);
     if (!tf_scenario_take(p, "->") || p->at == p->count) {
         tf_scenario_error(p, "expected 'CLIENT -> CHANNEL rate N/s count N' or 'CHANNEL -> CLIENT...' in [traffic]");
-    } else if (client != UINT32_MAX && client == p->s->relay) {
-        tf_scenario_error(p, "'%s' is the relay; only clients can send and subscribe", from);
+    } else if (client != UINT32_MAX && p->s->nodes[client].is_relay) {
+        tf_scenario_error(p, "'%s' is a relay or member; only clients can send and subscribe", from);
     } else if (client != UINT32_MAX) {
         parse_flow(p, client);
     } else {
@@ -334,7 +341,7 @@ static void begin_route(tf_scenario_parser *p, bool is_uplink)
     }
     if (p->at < p->count) {
         p->client = tf_scenario_node_of(p->s, p->words[p->at]);
-        if (p->client == UINT32_MAX || p->client == p->s->relay || p->s->nodes[p->client].is_direct) {
+        if (p->client == UINT32_MAX || p->s->nodes[p->client].is_relay || p->s->nodes[p->client].is_direct) {
             tf_scenario_error(p, "'%.60s': expected a client defined earlier in [nodes] without 'direct'",
                               p->words[p->at]);
             p->section = TF_SECTION_BAD;
@@ -488,6 +495,7 @@ static void check_sub(tf_scenario_parser *p, uint32_t sub)
 /* What no single line can show. */
 static void check_whole(tf_scenario_parser *p)
 {
+    tf_scenario_check_mesh(p);
     p->line = 0;
     if (p->s->relay == UINT32_MAX) {
         tf_scenario_error(p, "there is no relay: [nodes] needs a line 'relay NAME'");

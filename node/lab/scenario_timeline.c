@@ -144,7 +144,7 @@ static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
     const char *name = tf_scenario_next(p);
     act->node = tf_scenario_node_of(p->s, name);
     if (act->kind == TF_ACT_REBIND) {
-        bool fits = *name == '\0' || (act->node != UINT32_MAX && act->node != p->s->relay);
+        bool fits = *name == '\0' || (act->node != UINT32_MAX && !p->s->nodes[act->node].is_relay);
         if (!fits) {
             tf_scenario_error(p, "rebind %.40s: not a client defined earlier in [nodes]", name);
         }
@@ -207,7 +207,7 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
     const char *name = tf_scenario_next(p);
     uint32_t node = tf_scenario_node_of(p->s, tf_scenario_peek(p));
     if (node != UINT32_MAX) {
-        if (node == p->s->relay || p->s->nodes[node].is_direct) {
+        if (p->s->nodes[node].is_relay || p->s->nodes[node].is_direct) {
             tf_scenario_error(p, "'%s': route faults apply only to clients without 'direct'", tf_scenario_peek(p));
             return;
         }

@@ -48,6 +48,11 @@ mesh_call *mesh_add_call(mesh *m, sim_node *caller, sim_node *member);
 /* NULL while the caller is down. It is new in the `started` handler. */
 tf_client *mesh_call_client(const mesh_call *call);
 unsigned mesh_call_live_legs(const mesh_call *call);
+/* The caller's end of a leg; NULL until the leg has joined the current session. */
+const tf_link *mesh_call_link(const mesh_call *call, unsigned leg);
+/* Reports the caller's sessions: BEARER_OPENED, and BEARER_LOST while the links still exist. */
+typedef void mesh_call_watcher(void *ctx, bearer_event_type type, tf_time now);
+void mesh_call_watch(mesh_call *call, mesh_call_watcher *watcher, void *ctx);
 /* Ends the session at both ends, for good. */
 void mesh_hang_up(mesh_call *call);
 

@@ -25,6 +25,7 @@ typedef struct call_leg {
     uint64_t counter;
     tf_time dial_at;
     stream *stream;
+    const tf_link *link; /* outlives the stream */
 } call_leg;
 
 typedef struct call_end {
@@ -35,6 +36,8 @@ typedef struct call_end {
     mesh_place *place;
     tf_conn *conn;
     tf_list streams;
+    mesh_call_watcher *watcher;
+    void *watcher_ctx;
 } call_end;
 
 struct mesh_call {
@@ -73,14 +76,23 @@ static void close_stream(stream *s)
 
 /* -- sessions ------------------------------------------------------------------------------------------------------ */
 
+static void notify(const call_end *e, bearer_event_type type)
+{
+    if (e->watcher != NULL && e->conn != NULL) {
+        e->watcher(e->watcher_ctx, type, now_of(e));
+    }
+}
+
 static void end_session(call_end *e)
 {
+    notify(e, BEARER_LOST);
     for (call_leg *leg = e->legs; leg < e->legs + TF_LEGS_MAX; leg++) {
         if (leg->stream != NULL && leg->stream->link != NULL) {
             close_stream(leg->stream);
         }
         leg->generation = 0;
         leg->counter = 0;
+        leg->link = NULL;
     }
     if (e->conn != NULL) {
         tf_hub_detach(rpc_of(e), now_of(e), e->conn);
@@ -123,6 +135,7 @@ static void begin_session(call_end *e, const tf_agreed *agreed)
     if (agreed->dialler) {
         e->attempt++;
         tf_client_bind(e->call->client, now_of(e), e->conn);
+        notify(e, BEARER_OPENED);
     }
 }
 
@@ -141,6 +154,7 @@ static void adopt(stream *s, const tf_agreed *agreed)
     *leg = (call_leg){.generation = agreed->generation, .counter = agreed->leg.counter, .stream = s};
     tf_leg_config config = {.id = agreed->leg.id, .rank = agreed->leg.id};
     mesh_require(e->place, tf_link_open_leg(tf_conn_link(e->conn), now_of(e), &config, &s->link));
+    leg->link = s->link;
     tf_link_stream_up(s->link, now_of(e), agreed->generation);
     s->give_up_at = TF_NEVER;
 }
@@ -442,6 +456,17 @@ mesh_call *mesh_add_call(mesh *m, sim_node *caller, sim_node *member)
 tf_client *mesh_call_client(const mesh_call *call)
 {
     return call->client;
+}
+
+const tf_link *mesh_call_link(const mesh_call *call, unsigned leg)
+{
+    return call->caller.legs[leg].link;
+}
+
+void mesh_call_watch(mesh_call *call, mesh_call_watcher *watcher, void *ctx)
+{
+    call->caller.watcher = watcher;
+    call->caller.watcher_ctx = ctx;
 }
 
 unsigned mesh_call_live_legs(const mesh_call *call)
