@@ -36,7 +36,7 @@ def simulate(world, text):
 
 
 def scenario(clients, timeline="", traffic="rate 100/s for 6s"):
-    """clients: (number of uplinks, options) for c0, c1 and so on. Each sends to the client `office` and hears from it."""
+    """clients: (number of uplinks, options) for c0, c1 and so on. Each exchanges messages with `office`."""
     nodes = flows = links = ""
     for number, (count, options) in enumerate(clients):
         names = list(UPLINKS)[:count]
@@ -74,7 +74,8 @@ def check_matrix(world, rows, options="", mode="sim"):
         programs = [start(world, text, "--json", mode=mode) for text, _ in cases]
         for moment, (_, outages), run in zip(MOMENTS, cases, map(report, programs)):
             for row, outage, client in zip(part, outages, run["clients"]):
-                delay = max(flow["delay_max_us"] for flow in run["flows"] if client["name"] in (flow["from"], flow["to"]))
+                delay = max(flow["delay_max_us"] for flow in run["flows"]
+                            if client["name"] in (flow["from"], flow["to"]))
                 if delay > (outage + 5) * 1e6 or client["sessions"] != 1 + (moment == "relay restart"):
                     late.append(f"{moment}, {row}: {delay / 1e6 - outage:.1f} s, {client['sessions']} sessions")
                 for condition, uplink in zip(row, client["uplinks"] if moment == "cold start" and not outage else []):
@@ -177,7 +178,8 @@ def test_reports_name_the_interfaces_and_forwarders_refuse_uplinks(world):
     table = start(world, text, "--svg", picture).ends(lib.OK)[0].decode()
     rows = [line.split() for line in table.split("interface\n")[1].splitlines() if line.startswith("c0")]
     assert [(row[-1], row[1]) for row in rows] == list(itertools.product(UPLINKS, KINDS)), table
-    assert set(UPLINKS) <= {label.firstChild.data for label in xml.dom.minidom.parse(picture).getElementsByTagName("text")}
+    labels = xml.dom.minidom.parse(picture).getElementsByTagName("text")
+    assert set(UPLINKS) <= {label.firstChild.data for label in labels}
     assert "--mode sim or --mode namespaces" in start(world, text, mode="forwarders").ends(lib.UNREACHABLE)[1]
 
 
