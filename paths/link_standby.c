@@ -35,6 +35,7 @@ bool tf_link_is_delivering(const tf_link *link, tf_route route)
 /* It begins with what is unacked now: what was acked meanwhile was never meant for it. */
 static void release(tf_link *link, tf_time now, tf_route route)
 {
+    tf_link_flow_take_over(link, route);
     link->standby[route].released = true;
     uint64_t *next = route == TF_ROUTE_STREAM ? &link->stream.next : &link->datagram.next;
     if (*next < link->bond->ring.floor) {
@@ -93,6 +94,7 @@ tf_time tf_link_standby_deadline(const tf_link *link)
     tf_time due = TF_NEVER;
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         due = tf_time_min(due, link->standby[i].back_at);
+        due = tf_time_min(due, tf_link_slots_deadline(link, (tf_route)i));
     }
     return due;
 }

@@ -9,14 +9,14 @@
 const tf_command tf_commands[] = {
     {"relay", tf_cmd_relay, "[-c FILE] [--listen HOST:PORT]... [options]", "run a relay in the foreground"},
     {"pub", tf_cmd_pub, "URI CHANNEL [MESSAGE]", "send messages and wait until each is acknowledged"},
-    {"sub", tf_cmd_sub, "URI CHANNEL", "subscribe to a channel and print its messages"},
+    {"sub", tf_cmd_sub, "URI CHANNEL", "print the messages of a channel, or of a pattern such as 'car/*'"},
     {"ping", tf_cmd_ping, "URI", "measure the round-trip time to a relay on each route"},
     {"cat", tf_cmd_cat, "URI CHANNEL", "print the stored messages of a channel and exit"},
     {"channel", tf_cmd_channel, "ls|info|create|close|delete|trim|gaps|forget-keys|forget-cursor URI [CHANNEL] [NAME]",
      "inspect and manage the channels of a relay"},
     {"serve", tf_cmd_serve, "URI NAME -- COMMAND [ARGUMENT]...", "publish an object that runs a command for each call"},
     {"call", tf_cmd_call, "URI NAME METHOD [BODY]", "call a published object and print the reply"},
-    {"forward", tf_cmd_forward, "URI SERVICE [--listen HOST:PORT]", "forward a TCP port, or stdin and stdout, to a service"},
+    {"forward", tf_cmd_forward, "URI SERVICE [--listen HOST:PORT]", "forward a local port, or stdin and stdout, to a service"},
     {"ref", tf_cmd_ref, "ls URI | ls --data DIR | ls --admin PATH",
      "list the object references of this connection or of a relay"},
     {"backup", tf_cmd_backup, "[-c FILE | --data DIR] DEST", "back up the store of a running or stopped relay"},
@@ -25,6 +25,7 @@ const tf_command tf_commands[] = {
      "check a store for damage, or recover its readable data"},
     {"keygen", tf_cmd_keygen, "[-o FILE]", "generate an identity (a private key)"},
     {"pubkey", tf_cmd_pubkey, "[FILE]", "print the node id of an identity"},
+    {"token", tf_cmd_token, "[-c FILE | --data DIR] USER [options]", "print a token for a WebSocket client"},
     {"version", tf_cmd_version, "", "print the version"},
     {"help", tf_cmd_help, "[COMMAND]", "show help for a command"},
     {NULL, NULL, NULL, NULL},
@@ -69,7 +70,7 @@ int main(int argc, char **argv)
     event_set_log_callback(ignore_warning);
     if (argc < 2) {
         return tf_usage("", "a command is needed: relay, pub, sub, cat, channel, ping, serve, call, ref, backup, restore, "
-                            "store, forward, keygen, pubkey, version or help");
+                            "store, forward, keygen, pubkey, token, version or help");
     }
     const char *name = argv[1];
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {

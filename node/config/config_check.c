@@ -177,6 +177,9 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
         access->peers[access->count++] = (uint32_t)at;
         return;
     }
+    if (tf_config_add_user(p, access, line, name)) {
+        return;
+    }
     if (tf_config_is_word(name, "any")) {
         access->any = true;
         return;
@@ -189,6 +192,8 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
     const char *nearest = tf_config_nearest(word, names, config->peer_count);
     if (nearest != NULL) {
         tf_config_complain(p, line, "%s: no [peer %s]: did you mean \"%s\"?", key, tf_quote(name).text, nearest);
+    } else if (strcmp(key, "home") == 0) {
+        tf_config_complain(p, line, "home: no [peer %s]: expected the name of a [peer] section", tf_quote(name).text);
     } else {
         tf_config_complain(p, line, "%s: no [peer %s]: expected any, or names of [peer] sections", key,
                            tf_quote(name).text);
@@ -219,10 +224,14 @@ static void check_access(config_parser *p, config_section section, const config_
             empty = false;
         }
     }
-    if (empty) {
+    if (access->users.count > 0 && (section == CONFIG_SERVICE || strcmp(key, "home") == 0)) {
+        tf_config_complain(p, first, "%s: user:NAME is allowed only in read and write", key);
+    } else if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1)) {
+        tf_config_complain(p, first, "home: expected the name of one [peer] section");
+    } else if (empty) {
         tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to %s", key,
                            section == CONFIG_SERVICE ? "allow the pinned keys" : "grant no access");
-    } else if (access->any && access->count > 0) {
+    } else if (access->any && access->count + access->users.count > 0) {
         tf_config_complain(p, first, "%s: \"any\" cannot be combined with peer names", key);
     }
 }
@@ -240,14 +249,21 @@ void tf_config_check(config_parser *p)
         check_dedup_age(p, i);
         check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "read", &channel->read);
         check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "write", &channel->write);
+        check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "home", &channel->home);
     }
     for (size_t i = 0; i < p->config->service_count; i++) {
         tf_config_service *service = &p->config->services[i];
         if (service->address.port == 0) {
             tf_config_complain(p, p->service_lines[i].head,
-                               "service \"%s\" has no address: expected address = tcp:HOST:PORT", service->name);
+                               "service \"%s\" has no address: expected address = tcp:HOST:PORT or udp:HOST:PORT",
+                               service->name);
         }
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
     }
     check_store(p);
+    unsigned cert = line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
+    unsigned key = line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);
+    if ((cert == 0) != (key == 0)) {
+        tf_config_complain(p, cert + key, "tls_cert and tls_key must be set together");
+    }
 }

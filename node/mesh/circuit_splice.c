@@ -23,7 +23,7 @@ typedef struct circuit {
     tf_lookup *lookup;
     side opener;
     side onward;
-    bool draining; /* a pipe has failed, and its last input is being passed on */
+    bool draining; /* a pipe is closed, and its last input is being passed on */
     bool judged;   /* see judge_path */
 } circuit;
 
@@ -35,6 +35,11 @@ static side *opposite(const side *s)
 static bool has_failed(const side *s)
 {
     return s->pipe != NULL && s->pipe->info.state == TF_PIPE_FAILED;
+}
+
+static bool is_closed(const side *s)
+{
+    return has_failed(s) || (s->pipe != NULL && s->pipe->info.state == TF_PIPE_DONE);
 }
 
 static void attach(side *s, tf_circuit_peer *peer, tf_circuit_role role)
@@ -215,7 +220,7 @@ static void refuse(tf_circuits *circuits, tf_pipe *pipe, tf_slice code, tf_slice
 static void extend(circuit *c, tf_circuit_peer *peer, const tf_circuit_name *name)
 {
     tf_circuits *circuits = c->circuits;
-    tf_pipe_owner owner = {&circuits->ready, {on_ready, c}};
+    tf_pipe_owner owner = {.ready = &circuits->ready, {on_ready, c}};
     if (tf_circuits_open_pipe(circuits, peer->conn, name, &owner, &c->onward.pipe) != TF_OK) {
         refuse(circuits, c->opener.pipe, LIT("overloaded"),
                LIT("the relay has no room for more circuits to the member"));
@@ -269,7 +274,7 @@ static void route(circuit *c)
     }
 }
 
-/* Frees the quota. False: the opener has too many aborted circuits to keep this one. */
+/* Frees the quota. False: the opener has too many draining circuits to keep this one. */
 static bool start_draining(circuit *c)
 {
     c->draining = true;
@@ -287,7 +292,7 @@ static void on_ready(void *user, tf_pipe *pipe)
     if (c->onward.pipe == NULL && !has_failed(&c->opener)) {
         route(c);
     }
-    if (!c->draining && (has_failed(&c->opener) || has_failed(&c->onward))) {
+    if (!c->draining && (is_closed(&c->opener) || is_closed(&c->onward))) {
         over = !start_draining(c) || c->onward.pipe == NULL;
     }
     if (c->onward.pipe != NULL) {

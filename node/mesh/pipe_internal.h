@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MESH_PIPE_INTERNAL_H
 #define TF_NODE_MESH_PIPE_INTERNAL_H
 
+#include "node/mesh/flow.h"
 #include "node/mesh/pipe.h"
 #include "node/mesh/pipe_buffer.h"
 #include "node/mesh/pipe_flight.h"
@@ -13,8 +14,12 @@
 /* The pipes of one connection. It exists from the first pipe until the connection ends. */
 typedef struct tf_pipe_group {
     tf_pipe_flight flight;
+    tf_time pace_at; /* no bulk data before this time */
+    tf_map flows;    /* pipes by flow id */
+    uint64_t flows_opened;
     tf_conn *conn;
     tf_list_node in_groups;
+    tf_list_node in_paced;
     tf_list pipes;
     tf_list due;     /* may have a message other than data to send */
     tf_list sending; /* have data and credit; served round-robin */
@@ -24,11 +29,13 @@ typedef struct tf_pipe_group {
 
 struct tf_pipes {
     tf_pipe_service hooks;
+    tf_time sweep_at; /* the next search for idle flows */
     tf_rpc *rpc;
     tf_pipe_admit *admit;
     void *ctx;
     tf_list all;
     tf_list groups;
+    tf_list paced;         /* groups that wait for their pace_at */
     tf_pipe_group waiting; /* those without a connection yet */
     size_t count;
 };
@@ -45,6 +52,7 @@ struct tf_pipe {
     uint64_t receive_limit; /* as announced */
     uint64_t tuned_offset;  /* input consumed at tuned_at */
     tf_time tuned_at;
+    tf_flow flow;
     size_t window; /* reserved; at least the buffered input plus the unused credit */
     tf_awaited answer;
     tf_pipes *pipes;

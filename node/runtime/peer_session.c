@@ -1,6 +1,7 @@
 /* The sessions of a dialled peer: starts and ends them, and coordinates the diallers of their legs. */
 #include <stdio.h>
 
+#include "node/mesh/mirror.h"
 #include "node/runtime/peer_internal.h"
 
 tf_routes tf_peer_standby(const tf_peer *peer)
@@ -286,10 +287,10 @@ tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
     return peer;
 }
 
-/* A client that only shares the key of a member or relay must not be taken for it. */
+/* A client that only shares the key of a member, relay or home must not be taken for it. */
 static bool stands_for(const tf_peer *peer, bool exclusive)
 {
-    return exclusive || !tf_peer_is_meshed(peer);
+    return exclusive || !(tf_peer_is_meshed(peer) || tf_mirrors_has_home(peer->node->hub, &peer->uri.node));
 }
 
 bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing, const tf_offer *offer,
