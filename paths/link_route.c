@@ -227,6 +227,7 @@ static tf_time probe_due(const tf_link_route *route)
 tf_time tf_link_route_deadline(const tf_link_route *route)
 {
     tf_time due = tf_time_min(probe_due(route), route->wary_until);
+    due = route->request_due != 0 ? tf_time_min(due, route->request_due) : due;
     if (tf_link_route_is_live(route)) {
         due = tf_time_min(due, tf_time_add(route->last_received, route->idle_limit));
     }
@@ -247,21 +248,24 @@ static void tick_down(tf_link_route *route, tf_time now)
 
 static void tick_live(tf_link_route *route, tf_time now)
 {
-    if (route->probing && now - route->probe_at >= tf_link_rtt_probe(&route->rtt)) {
+    bool waiting = route->probing && now - route->probe_at < tf_link_rtt_probe(&route->rtt);
+    bool keepalive = now - route->last_sent >= route->keepalive;
+    if (route->probing && !waiting) {
         route->unanswered++;
         if (route->unanswered >= TF_PROBES_DOWN) {
             tf_link_route_set(route, now, TF_VERDICT_DOWN);
             return;
         }
     }
-    tf_link_route_probe(route, now);
-    if (now - route->last_sent >= route->keepalive) {
+    tf_link_route_probe(route, waiting && keepalive ? route->probe_at : now); /* the timeout keeps running */
+    if (keepalive) {
         route->last_sent = now; /* asked for: the next one is due a whole interval later, sent or not */
     }
 }
 
 void tf_link_route_tick(tf_link_route *route, tf_time now)
 {
+    route->request_due = route->request_due > now ? route->request_due : 0;
     if (route->wary_until <= now) {
         route->wary_until = TF_NEVER;
         show(route, now);
