@@ -166,9 +166,7 @@ def test_r11_rescues_count_lost_and_shed_copies(world):
                               "[timeline]\nat 12s datagram loss 0\n")
         stream, datagram = (run["clients"][0][kind] for kind in KINDS)
         alone = stream["copies_received"] - datagram["copies_received"]
-        # A known limit: with one uplink, a route that sheds 64 copies in a row looks like one on standby.
-        tolerance = 0.1 if "delay" in faults and not options else 0.02
-        if abs(stream["rescues_in"] - alone) > max(tolerance * alone, 5):  # a few segments precede the second route
+        if abs(stream["rescues_in"] - alone) > max(0.02 * alone, 5):  # a few segments precede the second route
             wrong.append(f"{options}, {faults!r}: {stream['rescues_in']} rescues for {alone} segments")
     assert not wrong, "\n".join(wrong)
 
