@@ -38,6 +38,7 @@ typedef struct tf_link_received {
     uint64_t total_repeats;
     uint64_t only;
     uint64_t lately; /* `news` when a segment last came */
+    tf_time last_at; /* of that segment */
     bool resting;    /* it works but brings no segments: the peer has it on standby */
     bool alone;      /* the other route was down at the last first copy */
     uint64_t late[TF_LATE_BUCKETS];
