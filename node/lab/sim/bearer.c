@@ -180,9 +180,9 @@ static void clear_session(bearer *b, unsigned end)
     *b->ends[end].session = (bearer_session){.lost_since = TF_NEVER, .timer_at = TF_NEVER};
     for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
         clear_end(&leg->ends[end]);
-        if (end == 0) {
-            bearer_dial_session_over(leg);
-        }
+    }
+    for (bearer *leg = b->all->first; end == 0 && leg != NULL; leg = leg->next) {
+        bearer_dial_session_over(leg); /* it looks at the other legs */
     }
 }
 
