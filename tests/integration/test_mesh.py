@@ -157,6 +157,20 @@ def test_n5_refusals_name_who_refused(world):
     assert good.listen in err and closed.listen in err and (not lib.TIMING or "has not joined" in err), err
 
 
+def test_n5_u4_relay_that_stalls_or_cuts_handshakes_cannot_refuse_for_the_member(world):
+    slow, good = relay(world, "a", config="[mesh]\ncircuit_rate = 1\n"), relay(world, "b")
+    desk = member(world, "desk", [slow, good])
+    world.pub(desk.uri, "c", "x", *PATIENT).ends(OK)
+    pub = world.pub(via(desk.id, slow), "c", "x", "-v", *PATIENT)
+    for sessions in range(1, 5):
+        pub.err.wait_for("event=session_started", sessions)
+        slow.program.kill()
+        if sessions == 4:
+            slow.configure("")
+        slow.start()
+    pub.ends(OK)
+
+
 def test_n3_n4_bad_options(world):
     uri = f"twofold://{world.id('a')}@127.0.0.1:1"
     relayed = f"twofold://{world.id('b')}?via={uri}"
