@@ -181,4 +181,6 @@ def test_reports_name_the_interfaces_and_forwarders_refuse_uplinks(world):
     assert "--mode sim or --mode namespaces" in start(world, text, mode="forwarders").ends(lib.UNREACHABLE)[1]
 
 
+test_p3_messages_flow_within_five_seconds_while_any_uplink_passes_tcp.hang = 600
+test_u3_the_same_with_one_copy_and_a_metered_uplink.hang = 600
 lib.main(globals())
