@@ -165,7 +165,9 @@ static void heard(tf_link *link, tf_time now, tf_route route)
     tf_link_route_received(r, now);
     tf_link_watch_heard(link, route);
     tf_link_sparse_heard(link, now, route);
-    if (r->verdict == TF_VERDICT_UP) {
+    /* a route that only sheds copies, unlike one on standby, brings some in every round trip */
+    bool sheds = !link->received[route].resting && now - link->received[route].last_at < 2 * r->rtt.smoothed;
+    if (r->verdict == TF_VERDICT_UP && !sheds) {
         tf_link_recv_heard(&link->bond->recv, tf_link_route_id(link, route));
     }
     if (r->verdict == TF_VERDICT_DOWN && r->reachable && now - r->probe_at >= DOWN_PROBE_SPACING) {

@@ -355,6 +355,7 @@ void tf_link_recv_count(tf_link_recv *recv, const tf_link_arrival *arrival, size
     received->total_bytes += len;
     received->total_segments++;
     received->lately = recv->news;
+    received->last_at = arrival->now;
     received->resting = false;
     if (arrival->generation == received->generation) {
         *(first ? &received->first : &received->repeats) += 1;
