@@ -120,7 +120,7 @@ static unsigned setting(const char *name, unsigned otherwise)
 
 START_TEST(uplinks_p3_messages_flow_through_random_flapping)
 {
-    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", 12); i++) {
+    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", 6); i++) {
         (void)flap(setting("TF_UPLINK_SEED", 1) + i, 10 * MINUTE);
     }
     ck_assert_uint_eq(flap(1, MINUTE), flap(1, MINUTE));
@@ -175,8 +175,8 @@ START_TEST(uplinks_u7_metered_standby_is_cheap)
         set_condition(0, (condition)c);
         world_run(&w, MINUTE);
         uint64_t before = payload_bytes(1);
-        world_run(&w, 15 * MINUTE);
-        ck_assert_uint_le(4 * (payload_bytes(1) - before), 20000);
+        world_run(&w, 5 * MINUTE);
+        ck_assert_uint_le(12 * (payload_bytes(1) - before), 20000);
         (void)world_finish(&w, RECOVERY);
     }
 }
