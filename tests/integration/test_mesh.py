@@ -120,7 +120,7 @@ def test_n8_n12_mirror_and_pipe_over_circuits_outlast_the_first_relay(world):
             connection.sendall(data)
             pub.send(500, during=relays[0].program.kill)
             connection.sendall(data)
-        depot.program.err.wait_match("peer=car .*route=stream verdict=down")
+        depot.program.err.wait_for("event=peer_unreachable")
     pipe.process.stdin.close()
     assert pipe.succeeds() == data + data
     pub.send()

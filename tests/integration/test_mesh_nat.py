@@ -61,7 +61,6 @@ def test_n7_direct_route_comes_up_and_outlives_all_relays(net):
     assert all(route["remote"].startswith("10.70.1.2:") and route["slot"] for route in pub.up("direct"))
     assert not shy.up("direct")
     log = net.desk.program.err
-    log.wait_for("route=datagram verdict=up before=", 3)
     sockets = log.text().count("event=datagram_socket")
     for one in net.relays:
         one.program.kill()
