@@ -176,7 +176,7 @@ static bool is_crowded(const tf_link *link)
 {
     const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
     return link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_STREAM) &&
-           link->bond->ring.bytes > (size_t)2 * TF_CWND_INITIAL && link->bond->ring.queued[link->leg.id] == 0 &&
+           link->bond->ring.bytes > 2 * (size_t)TF_CWND_INITIAL && link->bond->ring.queued[link->leg.id] == 0 &&
            rtt->least > TF_COPY_WAIT && rtt->smoothed > rtt->least + tf_time_max(rtt->least / 8, TF_COPY_WAIT);
 }
 
