@@ -113,7 +113,7 @@ static tap *open_service(int from, const tf_circuit_name *name)
     tap *t = new_tap(NULL);
     tf_pipe_request request = {.conn = bearer_conn(s.nodes[from]->dialled[0], 0),
                                .service = tf_circuit_name_write(name, text),
-                               .owner = {&at(from)->ready, {pump, t}}};
+                               .owner = {.ready = &at(from)->ready, .handler = {pump, t}}};
     ck_assert_int_eq(tf_pipes_open(at(from)->pipes, cluster_now(s.cluster), &request, &t->pipe), TF_OK);
     return t;
 }
