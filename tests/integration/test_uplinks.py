@@ -192,7 +192,7 @@ def test_r5_another_node_on_only_one_uplink_is_retried(site):
 
 
 @on_site
-def test_r2_a2_names_resolve_by_any_uplink_and_known_addresses_need_no_lookup(site):
+def test_u5_r2_a2_names_resolve_by_any_uplink_and_known_addresses_need_no_lookup(site):
     server = site.name_server()
     site.paths[0].set("hole 1")
     pub = site.publisher(B, host="relay.test")
@@ -247,7 +247,7 @@ def test_r7_slow_uplink_rejoins_beside_a_fast_one(site):
 
 @slow
 @on_site
-def test_r8_a8_round_trip_of_four_seconds(site):
+def test_u6_r8_a8_round_trip_of_four_seconds(site):
     for path in site.paths:
         path.set("delay 2000")
     pub = site.publisher(B)
@@ -256,7 +256,7 @@ def test_r8_a8_round_trip_of_four_seconds(site):
 
 @slow
 @on_site
-def test_r8_a8_slow_stream_is_not_replaced(site):
+def test_u6_r8_a8_slow_stream_is_not_replaced(site):
     site.paths[0].set("rate 20")
     pub = site.publisher("", "--routes", "stream")
     send(pub, 30000)
