@@ -13,6 +13,11 @@ LOG_LINES_MAX = 20  # fewer than that, whatever a stranger does
 LOG_BUCKETS, LOG_BURST, LOG_SUMMARY = 1024, 5, 30  # node/sys/log.h: peers that have lines of their own, lines, seconds
 
 
+def log_lines(relay):
+    """Counts the relay's log lines, except the route changes that a pause of any process can cause."""
+    return sum(not re.search(r" event=(route |stream_up .*resumed=true)", line) for line in relay.err.text().splitlines())
+
+
 class Traffic:
     """A subscriber and a publisher that are at work while the relay is attacked."""
 

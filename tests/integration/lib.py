@@ -39,6 +39,11 @@ class Skip(Exception):
     """Raised by a test that cannot run here; the text says why."""
 
 
+def without_notices(err):
+    """Removes the notices of a long wait, which any client may print on a busy machine."""
+    return re.sub(r"(?m)^twofold [a-z ]+: waiting: .*\n", "", err)
+
+
 class Output:
     """What a program writes to one descriptor, as it comes."""
 
@@ -127,15 +132,15 @@ class Program:
         return status
 
     def ends(self, status):
-        """Asserts the exit status; what it wrote to stdout and stderr."""
+        """Asserts the exit status; what it wrote to stdout, and to stderr without waiting notices."""
         got = self.wait()
         assert got == status, f"{self.shown()} ended with {got}, not {status}; stderr: {self.err.tail()}"
-        return b"" if self.out is None else bytes(self.out.data), self.err.text()
+        return b"" if self.out is None else bytes(self.out.data), without_notices(self.err.text())
 
     def succeeds(self):
         """Exit 0 and nothing but waiting notices on stderr; what it wrote to stdout."""
         out, err = self.ends(OK)
-        assert re.sub(r"(?m)^twofold [a-z ]+: waiting: .*\n", "", err) == "", f"{self.shown()} said: {err[:2000]}"
+        assert err == "", f"{self.shown()} said: {err[:2000]}"
         return out
 
     def is_running(self):
@@ -301,7 +306,7 @@ def check_rows(world, rows):
         programs += [world.twofold(*row[0]) for row in rows[len(programs):number + 4]]
         program = programs[number]
         got = program.wait()
-        err = program.err.text()
+        err = without_notices(program.err.text())
         missing = [word for word in words if word not in err]
         if got != status or missing or (status == OK) != (err == ""):
             wrong.append(f"{' '.join(arguments)!r}: status {got} (not {status}), without {missing}: {err!r}")

@@ -8,13 +8,9 @@ import subprocess
 import time
 
 import lib
-from hostile import LOG_LINES_MAX, Traffic, client_hello
+from hostile import LOG_LINES_MAX, Traffic, client_hello, log_lines
 
 SEED = 20
-
-
-def log_lines(relay):
-    return relay.err.lines
 
 
 def connect(relay):

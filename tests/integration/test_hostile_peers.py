@@ -8,7 +8,7 @@ import signal
 import socket
 
 import lib
-from hostile import LOG_BURST, LOG_LINES_MAX, Hostile, Traffic, client_hello, sockets
+from hostile import LOG_BURST, LOG_LINES_MAX, Hostile, Traffic, client_hello, log_lines, sockets
 
 HANDSHAKES = 16         # [limits] handshakes in these tests
 REFS_MAX = 131072       # TF_REFS_MAX
@@ -77,7 +77,7 @@ def holds_places(world, data):
     relay = relay_with(world, f"handshakes = {HANDSHAKES}")
     traffic = Traffic(world, relay)
     traffic.send()
-    before, lines = sockets(relay), relay.err.lines
+    before, lines = sockets(relay), log_lines(relay)
     attackers = Attackers(relay, 2 * HANDSHAKES, data)
     relay.err.wait_for("event=handshakes_full")
     client = world.pub(relay.uri, "other", "hello", "--connect-timeout", "2m")
@@ -90,7 +90,7 @@ def holds_places(world, data):
     attackers.end()
     traffic.ends_well()
     assert most <= HANDSHAKES + 1, f"{most} sockets of strangers and a client; {HANDSHAKES} handshakes are the limit"
-    assert relay.err.lines - lines < LOG_LINES_MAX, relay.err.text()
+    assert log_lines(relay) - lines < LOG_LINES_MAX, relay.err.text()
 
 
 def test_half_open_connections_hold_no_place_for_long(world):
@@ -105,7 +105,7 @@ def test_who_has_gone_before_it_is_accepted_costs_no_handshake(world):
     relay = world.relay()
     traffic = Traffic(world, relay)
     traffic.send()
-    lines = relay.err.lines
+    lines = log_lines(relay)
     hello = client_hello()
     relay.signal(signal.SIGSTOP)
     for _ in range(300):
@@ -115,14 +115,14 @@ def test_who_has_gone_before_it_is_accepted_costs_no_handshake(world):
     world.pub(relay.uri, "other", "hello").succeeds()
     traffic.ends_well()
     assert not relay.events("handshake_failed"), relay.err.text()
-    assert relay.err.lines - lines < LOG_LINES_MAX, relay.err.text()
+    assert log_lines(relay) - lines < LOG_LINES_MAX, relay.err.text()
 
 
 def test_peer_that_never_acks_gets_its_window_and_no_more(world):
     relay = world.relay("--accept", "any")
     traffic = Traffic(world, relay)
     traffic.send()
-    lines = relay.err.lines
+    lines = log_lines(relay)
     hostile = Hostile(world, "never-ack", relay.uri, "--window-bytes", str(WINDOW))
     hostile.go()
     hostile.wait_served()
@@ -131,7 +131,7 @@ def test_peer_that_never_acks_gets_its_window_and_no_more(world):
     assert counts["bytes"] <= WINDOW and counts["up"] == 1, counts
     hostile.kill()
     traffic.ends_well()
-    assert relay.err.lines - lines < LOG_LINES_MAX, relay.err.text()
+    assert log_lines(relay) - lines < LOG_LINES_MAX, relay.err.text()
 
 
 def ends_with(world, code, mode, *options):
@@ -139,7 +139,7 @@ def ends_with(world, code, mode, *options):
     relay = world.relay("--accept", "any")
     traffic = Traffic(world, relay)
     traffic.send()
-    lines = relay.err.lines
+    lines = log_lines(relay)
     hostile = Hostile(world, mode, relay.uri, *options)
     hostile.go()
     closed = hostile.out.wait_match(rf"closed code=(\w+) said=(\d+)\n")
@@ -148,7 +148,7 @@ def ends_with(world, code, mode, *options):
     traffic.ends_well()
     assert closed.group(1).decode() == code, closed.group(0)
     assert len(relay.events("session_failed")) == 1, relay.err.text()
-    assert relay.err.lines - lines < LOG_LINES_MAX, relay.err.text()
+    assert log_lines(relay) - lines < LOG_LINES_MAX, relay.err.text()
     return int(closed.group(2))
 
 
@@ -174,7 +174,7 @@ def test_a_hundred_thousand_refs_are_served_beside_others(world):
     relay = relay_with(world, "session_timeout = 20s", "--accept", "any")
     traffic = Traffic(world, relay)
     traffic.send()
-    lines = relay.err.lines
+    lines = log_lines(relay)
     hostile = Hostile(world, "refs", relay.uri, "--count", "100000")
     hostile.go()
     hostile.wait_counts(lambda now: now["said"] == 100000, "all refs were mentioned")
@@ -184,14 +184,14 @@ def test_a_hundred_thousand_refs_are_served_beside_others(world):
     hostile.leaves()
     relay.err.wait_match("event=session_(closed|timeout)")  # its exit can reset the stream before the CLOSE is read
     traffic.ends_well()
-    assert relay.err.lines - lines < LOG_LINES_MAX, relay.err.text()
+    assert log_lines(relay) - lines < LOG_LINES_MAX, relay.err.text()
 
 
 def test_more_connections_than_peers_are_refused_until_others_have_gone(world):
     relay = relay_with(world, "peers = 6", "--accept", "any")
     traffic = Traffic(world, relay)
     traffic.send()
-    before, lines = sockets(relay), relay.err.lines
+    before, lines = sockets(relay), log_lines(relay)
     first = Hostile(world, "hold", relay.uri, "--peers", "4")
     first.go()
     first.wait_served()
@@ -208,14 +208,14 @@ def test_more_connections_than_peers_are_refused_until_others_have_gone(world):
     refused = relay.events("hello_refused")
     assert refused and all("code=too_many" in line for line in refused if "suppressed" not in line), relay.err.text()
     # of 4 + 4 peers that were let in: four events, when they come, when they are slow, and when they go
-    assert relay.err.lines - lines < LOG_LINES_MAX + 8 * 4 * LOG_BURST, relay.err.text()
+    assert log_lines(relay) - lines < LOG_LINES_MAX + 8 * 4 * LOG_BURST, relay.err.text()
 
 
 def test_one_key_has_no_more_than_its_instances(world):
     relay = world.relay("--accept", "any")
     traffic = Traffic(world, relay)
     traffic.send()
-    lines = relay.err.lines
+    lines = log_lines(relay)
     hostile = Hostile(world, "hold", relay.uri, "--peers", str(2 * INSTANCES_PER_PEER), "-i", world.key("greedy"))
     hostile.go()
     counts = hostile.wait_counts(lambda now: now["failed"] >= 2 * INSTANCES_PER_PEER, "the others were refused")
@@ -223,7 +223,7 @@ def test_one_key_has_no_more_than_its_instances(world):
     traffic.send(10)
     hostile.leaves()
     traffic.ends_well()
-    assert relay.err.lines - lines < LOG_LINES_MAX + 5 * LOG_BURST, relay.err.text()  # of five events about that peer
+    assert log_lines(relay) - lines < LOG_LINES_MAX + 5 * LOG_BURST, relay.err.text()  # of five events about that peer
 
 
 def test_without_descriptors_the_store_goes_on_and_who_comes_later_is_served(world):
@@ -232,7 +232,7 @@ def test_without_descriptors_the_store_goes_on_and_who_comes_later_is_served(wor
     resource.prlimit(relay.process.pid, resource.RLIMIT_NOFILE, (descriptors, descriptors))
     traffic = Traffic(world, relay)
     traffic.send()
-    lines = relay.err.lines
+    lines = log_lines(relay)
     hostile = Hostile(world, "hold", relay.uri, "--peers", "300")
     hostile.go()
     relay.err.wait_for("event=descriptors_used_up", 2)
@@ -241,7 +241,7 @@ def test_without_descriptors_the_store_goes_on_and_who_comes_later_is_served(wor
     assert 0 < counts["up"] < descriptors, counts
     for bad in ("store_", "error"):
         assert not re.search(rf"level=error|event={bad}(?!opened)", relay.err.text()), relay.err.text()
-    before = relay.err.lines
+    before = log_lines(relay)
     hostile.leaves()
     world.pub(relay.uri, "other", "hello").succeeds()
     traffic.ends_well()
