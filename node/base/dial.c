@@ -194,10 +194,10 @@ tf_time tf_dial_seek(tf_dial *dial, const tf_dial_view *view, tf_time improve_at
     return tf_time_max(dial->at, improve_at);
 }
 
-tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout)
+tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout, bool crawling)
 {
     tf_time base = TF_TCP_USER_TIMEOUT_MS * TF_MS;
-    if (!datagram_is_up(link)) {
+    if (crawling || !datagram_is_up(link)) {
         base = tf_time_max(base, tf_time_min(TF_IDLE_LIMIT, session_timeout / 20)); /* it delays that timeout */
     }
     return base + 4 * tf_time_max(rtt, longest_rtt(link));

@@ -60,7 +60,8 @@ bool tf_dial_renew(tf_dial *dial, tf_time now);
 /* For a list of uplinks: takes tf_uplinks_improve_at of the stream, and returns the time to use in place of `at`. */
 tf_time tf_dial_seek(tf_dial *dial, const tf_dial_view *view, tf_time improve_at);
 
-/* How long TCP may go without an ack before its socket is closed. rtt: the kernel's estimate, or 0. */
-tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout);
+/* How long TCP may go without an ack before its socket is closed. rtt: the kernel's estimate, or 0.
+ * crawling: bytes still move, so acks may be waiting in a queue that grows faster than the estimates. */
+tf_time tf_dial_user_timeout(const tf_link *link, tf_time rtt, tf_time session_timeout, bool crawling);
 
 #endif

@@ -110,9 +110,10 @@ START_TEST(dial_a8_user_timeout_is_short_only_beside_another_route)
     link_peer p;
     tf_dial dial = {0};
     (void)join(&p, &dial, false);
-    ck_assert_uint_eq(tf_dial_user_timeout(p.link, TF_SECOND, TF_SESSION_TIMEOUT), 7 * TF_SECOND);
+    ck_assert_uint_eq(tf_dial_user_timeout(p.link, TF_SECOND, TF_SESSION_TIMEOUT, false), 7 * TF_SECOND);
+    ck_assert_uint_eq(tf_dial_user_timeout(p.link, TF_SECOND, TF_SESSION_TIMEOUT, true), 34 * TF_SECOND);
     tf_link_datagram_down(p.link, p.now);
-    ck_assert_uint_eq(tf_dial_user_timeout(p.link, TF_SECOND, TF_SESSION_TIMEOUT), 34 * TF_SECOND);
+    ck_assert_uint_eq(tf_dial_user_timeout(p.link, TF_SECOND, TF_SESSION_TIMEOUT, false), 34 * TF_SECOND);
     link_peer_free(&p);
 }
 END_TEST

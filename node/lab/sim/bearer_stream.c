@@ -5,7 +5,7 @@
 
 static tf_time user_timeout(const bearer_end *e)
 {
-    return tf_dial_user_timeout(e->link, 0, e->side->session_timeout);
+    return tf_dial_user_timeout(e->link, 0, e->side->session_timeout, false);
 }
 
 /* The stream that an end believes in is there. */
