@@ -2,6 +2,7 @@
 
     name_server.py LISTEN_ADDRESS ANSWER [plain | silent | truncate | drop-aaaa]
 """
+import contextlib
 import socket
 import struct
 import sys
@@ -23,18 +24,24 @@ def reply(query, address, truncated=False):
     return header + question_of(query) + (record if found else b"")
 
 
+def serve_client(client, address):
+    with client, contextlib.suppress(ConnectionError):
+        while length := client.recv(2, socket.MSG_WAITALL):
+            answer = reply(client.recv(int.from_bytes(length, "big"), socket.MSG_WAITALL), address)
+            client.sendall(struct.pack("!H", len(answer)) + answer)
+
+
 def serve_tcp(listener, address):
     while True:
-        with listener.accept()[0] as client:
-            while length := client.recv(2, socket.MSG_WAITALL):
-                answer = reply(client.recv(int.from_bytes(length, "big"), socket.MSG_WAITALL), address)
-                client.sendall(struct.pack("!H", len(answer)) + answer)
+        threading.Thread(target=serve_client, args=(listener.accept()[0], address), daemon=True).start()
 
 
 def main(listen, address, mode="plain"):
     udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     udp.bind((listen, 53))
-    threading.Thread(target=serve_tcp, args=(socket.create_server((listen, 53)), address), daemon=True).start()
+    tcp = socket.create_server((listen, 53))
+    if mode != "silent":
+        threading.Thread(target=serve_tcp, args=(tcp, address), daemon=True).start()
     print("ready", flush=True)
     while True:
         query, client = udp.recvfrom(2048)

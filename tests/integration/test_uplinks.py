@@ -1,7 +1,9 @@
 """A client with the uplinks pa0 (the default route), pa1 and pa2, each behind its own NAT. Needs root."""
 import functools
+import itertools
 import json
 import os
+import random
 import re
 import signal
 import subprocess
@@ -13,6 +15,7 @@ import lib
 from lib import DEGRADED, OK, REFUSED, UNREACHABLE
 
 RELAY, DNS, SECOND_DNS = "10.99.0.1", "10.99.0.53", "10.99.0.54"
+CONDITIONS = ("healthy", "tcp-only", "dead", "absent", "portal")
 A = "stream-bind=pa0&datagram-bind=pa1"
 B = "stream-bind=pa1&datagram-bind=pa0"
 STATS = re.compile(r'\{"v":1,"type":"stats".*\n')
@@ -384,6 +387,46 @@ def test_p3_one_working_uplink_is_enough_by_name_and_by_address(site):
         for change in (functools.partial(site.only, (working + 1) % 3), site.restart_relay):
             change()
             within_five_seconds(list, map(send, pubs))
+        for pub in pubs:
+            pub.kill()
+
+
+def set_conditions(site, conditions):
+    """A portal answers every lookup with its own address, and every TCP connection with its own certificate."""
+    site.lab.nft("b", "flush ruleset")
+    for number, condition in enumerate(conditions):
+        site.paths[number].set(f"hole {int(condition == 'dead')}")
+        site.lab.ip("a", "link", "set", f"pa{number}", "down" if condition == "absent" else "up")
+        if condition != "absent":
+            site.lab.ip("a", "route", "replace", "default", "dev", f"pa{number}", "metric", str(number + 1))
+        if condition == "tcp-only":
+            site.intercept(number, "meta l4proto udp drop")
+        if condition == "portal":
+            site.intercept(number, f"meta l4proto {{ tcp, udp }} th dport 53 dnat to {SECOND_DNS}", "nat")
+            site.intercept(number, f"tcp dport 7420 dnat to {RELAY}:7421", "nat")
+            site.intercept(number, "th dport 7420 drop")
+
+
+@on_three_uplinks
+def test_p3_u5_matrix_of_conditions_by_name(site):
+    """The simulator has no DNS, so TF_LONG=1 runs every combination here."""
+    cases = [case for count in (2, 3) for case in itertools.product(CONDITIONS, repeat=count)
+             if {"healthy", "tcp-only"} & set(case)]
+    site.world.write("resolv.conf", f"nameserver {DNS}\n")
+    site.name_server()
+    site.name_server(listen=SECOND_DNS, answer=SECOND_DNS)
+    site.portal(7421)
+    for case in cases if lib.LONG else [("portal", "dead", "tcp-only"), *random.Random(1).sample(cases, 2)]:
+        print("    " + ", ".join(case), flush=True)
+        signal.alarm(lib.HANG)
+        options = "uplinks=" + ",".join(f"pa{number}" for number in range(len(case)))
+        set_conditions(site, (("healthy",) * len(case) + ("absent",))[:3])
+        pubs = [site.publisher(options, host="relay.test")]
+        set_conditions(site, case)
+        within_five_seconds(send, pubs[0])
+        pubs.append(within_five_seconds(site.publisher, options, host="relay.test"))
+        site.restart_relay()
+        within_five_seconds(list, map(send, pubs))
         for pub in pubs:
             pub.kill()
 
