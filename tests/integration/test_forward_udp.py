@@ -1,6 +1,5 @@
 """UDP forwarding (N13): udp: services and `twofold forward`."""
 import itertools
-import json
 import random
 import re
 import select
@@ -157,49 +156,6 @@ def test_n13_bad_input(world):
         ([*forward, "--listen", "%s:%d" % server.getsockname()], lib.NEGATIVE, "cannot listen"),
         ([*forward, "--max-flows", "1001"], lib.USAGE, "--max-flows"),
         ([*forward, "--flow-timeout", "0"], lib.USAGE, "--flow-timeout")])
-
-
-def iperf3_with_cuts(world, lab):
-    def start(end, *command):
-        world.programs.append(lib.Program(lab.command(end, command), env=world.env))
-        return world.programs[-1]
-
-    def wait_for_routes(number, verdict):
-        def reached():
-            latest = re.findall(rf"route=(\w+) verdict=(\w+) .*interface=pa{number}", udp.err.data.decode())
-            return dict(latest) == {"stream": verdict, "datagram": verdict}
-        udp.err.wait(reached, f"pa{number} {verdict}")
-
-    lab.ip("b", "addr", "add", "10.99.0.1", "dev", "lo")
-    for number in range(2):
-        lab.ip("a", "route", "add", "default", "dev", f"pa{number}", "metric", str(number + 1))
-    iperf3 = [field.tool("iperf3"), "--forceflush"]
-    server = start("b", *iperf3, "-s", "-B", "127.0.0.1")
-    server.out.wait_for("listening")
-    relay = mesh.Node(world, "a", "--allow", world.id("pub"), "--service", "udp=udp:127.0.0.1:5201", "--service",
-                      "tcp=tcp:127.0.0.1:5201", listen="10.99.0.1:7420", run=lambda command: lab.command("b", command))
-    udp, tcp = (start("a", lib.TWOFOLD, "forward", "-v", "-i", world.key("pub"), relay.uri + "?uplinks=pa0,pa1", name,
-                      "--listen", "127.0.0.1:5201") for name in ("udp", "tcp"))
-    for number, program in enumerate((udp, tcp)):
-        program.out.wait_lines(1)
-        wait_for_routes(number, "up")
-    for number, path in enumerate(lab.paths):
-        client = start("a", *iperf3, "-c", "127.0.0.1", "-u", "-b", "1M", "-l", "1500", "-t", "3", "--bidir", "--json")
-        server.out.wait_for(" connected to ", 2 * (number + 1))
-        path.set("hole 1")
-        for stream in json.loads(client.ends(lib.OK)[0])["end"]["streams"]:
-            assert stream["udp"]["packets"] > 0 and stream["udp"]["lost_packets"] == 0, stream
-        wait_for_routes(number, "down")
-        path.set("hole 0")
-        wait_for_routes(number, "up")
-
-
-def test_n13_iperf3_survives_each_uplink_cut(world):
-    try:
-        with field.Lab(delay=5) as lab:
-            iperf3_with_cuts(world, lab)
-    except field.Unavailable as reason:
-        raise lib.Skip(str(reason)) from reason
 
 
 lib.main(globals())

@@ -29,7 +29,7 @@ def test_n8_home_dials_and_a_mirror_is_mirrored(world):
 
 
 def test_n9_catches_up_through_kill_of_either_side(world):
-    count = 12000 if lib.QUICK else 60000
+    count = 1000000 if lib.LONG else 12000 if lib.QUICK else 60000
     car = home(world)
     world.pub(car.uri, GPS, "--count", str(count)).ends(lib.OK)
     link = world.forwarder(car, "--tcp-delay", "40", "--udp-delay", "40")

@@ -262,6 +262,15 @@ def test_watermarks_replay_and_gaps(world):
     gateway.stop()
 
 
+def test_join_with_a_protocol_gets_native_frames(world):
+    """G6"""
+    gateway = Gateway(world)
+    client = gateway.phoenix(protocol=V1)
+    client.send(text("own")).answer("ack", seq=1)
+    gateway.native("bob").send(text("other"))
+    client.expect("text", seq=2, text="other")  # and no echo before it
+
+
 def test_phoenix_channel_events(world):
     client = Gateway(world, "[websocket]\njoins = 1", "--accept", "any").raw(raw.PHOENIX).upgraded()
     topic = TOPIC + "c"
