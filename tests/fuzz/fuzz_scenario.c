@@ -1,0 +1,19 @@
+/* A scenario is either refused with a cause, or has phases that follow each other without a gap. Input: the file. */
+#include "node/lab/scenario.h"
+#include "tests/fuzz/fuzz.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static tf_scenario scenario;
+    static tf_scenario_errors errors;
+    static tf_scenario_phase phases[TF_SCENARIO_PHASES_MAX];
+    if (!tf_scenario_parse(&scenario, tf_slice_of(data, size), &errors)) {
+        TF_ASSERT(errors.count > 0 && errors.list[0].text[0] != '\0');
+        return 0;
+    }
+    size_t count = tf_scenario_phases(&scenario, tf_scenario_length(&scenario), phases);
+    for (size_t i = 0; i < count; i++) {
+        TF_ASSERT(phases[i].from == (i == 0 ? 0 : phases[i - 1].to) && phases[i].from <= phases[i].to);
+    }
+    return 0;
+}
