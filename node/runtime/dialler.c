@@ -13,9 +13,10 @@ static void dial_circuit(tf_dialler *d);
 
 static tf_dial_view view_of(const tf_dialler *d)
 {
-    const tf_grant *grant = tf_node_grant_of(d->peer->node, &d->peer->uri.node);
-    bool meshed = tf_peer_is_meshed(d->peer) || (grant != NULL && grant->transit);
-    bool in_use = meshed || tf_client_is_in_use(d->peer->client) || d->peer->options.connect_timeout != TF_NEVER;
+    /* A node that serves its peer, such as a home or a mirror, cannot tell when the peer needs it. */
+    bool serves = d->peer->node->config.exclusive || tf_node_grant_of(d->peer->node, &d->peer->uri.node) != NULL;
+    bool in_use = serves || tf_peer_is_meshed(d->peer) || tf_client_is_in_use(d->peer->client) ||
+                  d->peer->options.connect_timeout != TF_NEVER;
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,
                           .link = d->leg != NULL ? d->leg->link : NULL,

@@ -3,6 +3,8 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
+import time
 
 import lib
 import machine
@@ -43,6 +45,23 @@ def test_n9_catches_up_through_kill_of_either_side(world):
     expected = cat(world, car).succeeds()
     car.kill()
     assert sub.succeeds() == expected == cat(world, restart(world, depot)).succeeds()
+
+
+def test_n9_u6_resumes_promptly_after_a_long_outage(world):
+    car = home(world)
+    send(world, car, "a")
+    car.kill()
+    with socket.create_server(("127.0.0.1", car.port)) as broken:
+        depot = mirror(world, car.uri)
+        sub = world.sub(depot.uri, GPS, "--from", "first", "-n", "1")
+        for _ in range(10 if lib.TIMING else 3):  # ten dials exhaust the backoff
+            began = time.monotonic()
+            broken.accept()[0].close()
+            assert not lib.TIMING or time.monotonic() - began < 4
+    restart(world, car).err.wait_for("event=session_started")
+    began = time.monotonic()
+    assert sub.succeeds() == b"a\n"
+    assert not lib.TIMING or time.monotonic() - began < 1
 
 
 def test_n8_one_copy_crosses_the_link(world):
