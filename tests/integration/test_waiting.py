@@ -142,7 +142,8 @@ def test_o8_retried_refusals_are_named(world):
     world.pub(relay.uri, "second", "x").err.wait_match(r"refused.*: [a-z_]+: ")
     full.err.wait_match("waiting: .*store_full: ")
     full.signal(signal.SIGINT)
-    assert full.ends(INTERRUPTED)[1].count("refused for now") == 1, full.err.text()
+    full.ends(INTERRUPTED)
+    assert full.err.text().count("refused for now") == 1, full.err.text()
 
 
 def test_o16_both_ends_name_the_key_that_they_refuse(world):
