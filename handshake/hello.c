@@ -165,7 +165,11 @@ static void pack_resume(msgpack_packer *pk, const tf_resume *resume, bool hello)
 static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
 {
     pack_text(pk, LITERAL("leg"));
-    (void)msgpack_pack_map(pk, 6);
+    (void)msgpack_pack_map(pk, 6 + (size_t)leg->multipath);
+    if (leg->multipath) {
+        pack_text(pk, LITERAL("multipath"));
+        (void)msgpack_pack_true(pk);
+    }
     pack_uint(pk, LITERAL("id"), leg->id);
     pack_uint(pk, LITERAL("attempt"), leg->attempt);
     pack_uint(pk, LITERAL("counter"), leg->counter);
@@ -519,6 +523,7 @@ static void take_leg(map_reader *m, tf_leg_offer *out)
     (void)take_uint(&leg, LITERAL("rank"), UINT64_MAX, &out->rank);
     (void)take_uint(&leg, LITERAL("copies"), UINT8_MAX, &copies);
     take_flag(&leg, LITERAL("metered"), &out->metered);
+    take_flag(&leg, LITERAL("multipath"), &out->multipath);
     out->id = (unsigned)id;
     out->copies = (unsigned)copies;
     out->present = true;

@@ -37,7 +37,7 @@ typedef struct sender {
 } sender;
 
 typedef struct receiver {
-    aead previous;
+    aead previous;              /* has no context during the first phase */
     aead current;
     aead next;                  /* ready, so that a trial of it costs no more than any */
     uint8_t secret[SECRET_LEN]; /* of the phase after `next` */
@@ -146,7 +146,6 @@ static void aead_free(aead *key)
 static tf_err aeads_init(tf_keys *keys)
 {
     tf_err err = aead_init(&keys->send.key, keys->cipher, true);
-    err = err != TF_OK ? err : aead_init(&keys->receive.previous, keys->cipher, false);
     err = err != TF_OK ? err : aead_init(&keys->receive.current, keys->cipher, false);
     err = err != TF_OK ? err : aead_init(&keys->receive.next, keys->cipher, false);
     err = err != TF_OK ? err : aead_ratchet(&keys->send.key, keys->key_len, keys->send.secret);
@@ -283,7 +282,8 @@ static void receive_advance(tf_keys *keys, tf_time now)
     receive->previous_from = receive->before_next;
     receive->before_next = tf_replay_next(&receive->replay);
     receive->previous_until = tf_time_add(now, keys->grace);
-    if (aead_ratchet(&receive->next, keys->key_len, receive->secret) != TF_OK) {
+    if ((receive->next.ctx == NULL && aead_init(&receive->next, keys->cipher, false) != TF_OK) ||
+        aead_ratchet(&receive->next, keys->key_len, receive->secret) != TF_OK) {
         keys->exhausted = true;
     }
     if (keys->send.phase < receive->phase) {

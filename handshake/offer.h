@@ -29,6 +29,7 @@
     X(CIRCUITS, 3, "circuits")                                                                                         \
     X(DIRECT, 4, "direct")         /* takes ADDRESSES frames */                                                        \
     X(FLOWS, 6, "flows")           /* takes FLOW frames */                                                             \
+    X(BATCH, 7, "batch")           /* takes `sends` and `activities` */                                                \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {
@@ -92,6 +93,7 @@ typedef struct tf_leg_offer {
     unsigned id;      /* below TF_LEGS_MAX */
     unsigned copies;  /* as in tf_link_config */
     bool metered;
+    bool multipath; /* the dialler wants more than one leg */
     bool present;
 } tf_leg_offer;
 

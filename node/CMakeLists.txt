@@ -28,6 +28,7 @@ tf_library(tf_node
         sys/resolve.c
         sys/uri.c
         sys/why.c
+        rpc/batch.c
         rpc/calls.c
         rpc/calls_map.c
         rpc/calls_result.c
@@ -113,9 +114,11 @@ tf_library(tf_node
         hub/port.c
         hub/port_peer.c
         hub/port_peer_calls.c
+        hub/port_peer_sends.c
         hub/timeline.c
         client/client.c
         client/client_ask.c
+        client/client_batch.c
         client/client_cursor.c
         client/client_names.c
         client/client_pattern.c

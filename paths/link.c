@@ -335,6 +335,23 @@ tf_time tf_link_srtt(const tf_link *link, tf_route route)
     return link->routes[route].rtt.measured ? link->routes[route].rtt.smoothed : 0;
 }
 
+tf_time tf_link_distance(const tf_link *link)
+{
+    tf_time longest = 0;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (const tf_link_route *route = leg->routes; route < leg->routes + TF_ROUTE_COUNT; route++) {
+            tf_time unknown = tf_link_route_is_live(route) ? TF_NEVER : 0;
+            longest = tf_time_max(longest, route->rtt.measured ? route->rtt.least : unknown);
+        }
+    }
+    return longest;
+}
+
+uint64_t tf_link_acked_below(const tf_link *link)
+{
+    return link->bond->ring.floor;
+}
+
 bool tf_link_is_carrying(const tf_link *link)
 {
     bool any = false;

@@ -196,6 +196,10 @@ bool tf_link_is_transferring(const tf_link *link);
 tf_time tf_link_srtt(const tf_link *link, tf_route route);
 /* The longest smoothed RTT of the routes that have a slot, on any leg; 0: none is measured. */
 tf_time tf_link_slots_srtt(const tf_link *link);
+/* The longest of the least RTTs of all routes and legs, on standby too. TF_NEVER: a live route is not measured yet. */
+tf_time tf_link_distance(const tf_link *link);
+/* The link seq below which the peer has acked everything. */
+uint64_t tf_link_acked_below(const tf_link *link);
 /* Asks the peer by every route that can be asked, now: whoever lives answers within a round trip. */
 void tf_link_probe(tf_link *link, tf_time now);
 /* The same by this leg alone. */
@@ -228,5 +232,7 @@ typedef struct tf_link_stats {
 } tf_link_stats;
 
 void tf_link_get_stats(const tf_link *link, tf_link_stats *out);
+/* Datagrams of flows that were discarded before any route sent them. */
+uint64_t tf_link_flow_dropped(const tf_link *link);
 
 #endif

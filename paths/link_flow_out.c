@@ -12,6 +12,7 @@ struct tf_link_flow_out {
     tf_time epoch;
     uint64_t next_seq;
     uint64_t unsent; /* one past the highest seq that any route has started */
+    uint64_t dropped;
     tf_flow_queue queue;
     cursor cursors[TF_ROUTES_MAX];
 };
@@ -19,6 +20,7 @@ struct tf_link_flow_out {
 static void drop_oldest(tf_link_flow_out *out)
 {
     tf_flow_datagram *oldest = tf_flow_queue_pop(&out->queue);
+    out->dropped += oldest->seq >= out->unsent;
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         if (out->cursors[i].next == oldest) {
             out->cursors[i].next = out->queue.first;
@@ -48,6 +50,11 @@ void tf_link_flow_out_expire(tf_link_flow_out *out, tf_time now)
             drop_current(&out->cursors[i]);
         }
     }
+}
+
+uint64_t tf_link_flow_dropped(const tf_link *link)
+{
+    return link->bond->flow_out != NULL ? link->bond->flow_out->dropped : 0;
 }
 
 void tf_link_flow_out_free(tf_link_bond *bond)

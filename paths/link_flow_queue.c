@@ -20,15 +20,17 @@ void tf_flow_datagram_unref(tf_flow_datagram *datagram)
     }
 }
 
-void tf_flow_queue_push(tf_flow_queue *queue, tf_flow_datagram *datagram, size_t limit)
+size_t tf_flow_queue_push(tf_flow_queue *queue, tf_flow_datagram *datagram, size_t limit)
 {
+    size_t dropped = 0;
     queue->bytes += sizeof(*datagram) + datagram->len;
-    while (queue->first != NULL && queue->bytes > limit) {
+    for (; queue->first != NULL && queue->bytes > limit; dropped++) {
         tf_flow_datagram_unref(tf_flow_queue_pop(queue));
     }
     datagram->next = NULL;
     *(queue->last != NULL ? &queue->last->next : &queue->first) = datagram;
     queue->last = datagram;
+    return dropped;
 }
 
 void tf_flow_queue_remove(tf_flow_queue *queue, const tf_flow_datagram *datagram)
@@ -51,9 +53,11 @@ tf_flow_datagram *tf_flow_queue_pop(tf_flow_queue *queue)
     return datagram;
 }
 
-void tf_flow_queue_expire(tf_flow_queue *queue, tf_time now, tf_time age)
+size_t tf_flow_queue_expire(tf_flow_queue *queue, tf_time now, tf_time age)
 {
-    while (queue->first != NULL && queue->first->at + age <= now) {
+    size_t dropped = 0;
+    for (; queue->first != NULL && queue->first->at + age <= now; dropped++) {
         tf_flow_datagram_unref(tf_flow_queue_pop(queue));
     }
+    return dropped;
 }

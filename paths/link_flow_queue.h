@@ -31,13 +31,13 @@ tf_flow_datagram *tf_flow_datagram_new(const tf_mem *mem, tf_time now, tf_slice 
 /* NULL is fine. */
 void tf_flow_datagram_unref(tf_flow_datagram *datagram);
 
-/* Takes the reference, and drops older datagrams until the queue holds at most `limit` bytes. */
-void tf_flow_queue_push(tf_flow_queue *queue, tf_flow_datagram *datagram, size_t limit);
+/* Takes the reference, and drops older datagrams until the queue holds at most `limit` bytes. Returns their number. */
+size_t tf_flow_queue_push(tf_flow_queue *queue, tf_flow_datagram *datagram, size_t limit);
 /* Removes a member and passes its reference to the caller. */
 void tf_flow_queue_remove(tf_flow_queue *queue, const tf_flow_datagram *datagram);
 /* Removes and returns the oldest; NULL if the queue is empty. */
 tf_flow_datagram *tf_flow_queue_pop(tf_flow_queue *queue);
-/* Drops the datagrams that are at least `age` old. With now = TF_NEVER that is all of them. */
-void tf_flow_queue_expire(tf_flow_queue *queue, tf_time now, tf_time age);
+/* Drops the datagrams that are at least `age` old. With now = TF_NEVER that is all of them. Returns their number. */
+size_t tf_flow_queue_expire(tf_flow_queue *queue, tf_time now, tf_time age);
 
 #endif

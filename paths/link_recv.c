@@ -1,6 +1,6 @@
 #include "paths/link_recv.h"
 
-#define CAPACITY_MIN 64u
+#define CAPACITY_MIN 4u
 #define MESSAGE_ROOM_MIN 4096u
 
 /* States of a recent segment. */
@@ -9,6 +9,7 @@
 #define RECENT_SECOND 0x20u /* the other copy came, or could not be expected */
 #define RECENT_LATE 0x08u   /* it came: its lateness was counted */
 #define RECENT_ACROSS 0x40u /* only a copy by another leg counts as the second */
+#define RECENT_SIZE 5u      /* bytes of a state and a time */
 #define LATELY 64u          /* first copies */
 #define RECENT_UNIT 32u     /* us: a 32-bit number of them lasts for more than a day */
 #define SECOND_COPY_WAIT (2 * TF_SECOND)
@@ -69,6 +70,7 @@ void tf_link_recv_free(tf_link_recv *recv)
     }
     tf_free(recv->mem, recv->held, recv->capacity * sizeof(*recv->held));
     tf_free(recv->mem, recv->message, recv->message_room);
+    tf_free(recv->mem, recv->first_at, recv->recent_len * RECENT_SIZE);
     tf_dedup_stream_free(recv->seen);
 }
 
@@ -198,6 +200,30 @@ static tf_err reserve_held(tf_link_recv *recv, uint64_t seq)
     return TF_OK;
 }
 
+static bool reserve_recent(tf_link_recv *recv, uint64_t seq)
+{
+    size_t len = recv->recent_len;
+    while (seq % TF_LINK_RECENT >= len) {
+        len = len == 0 ? TF_LINK_RECENT / 64 : 2 * len;
+    }
+    if (len == recv->recent_len) {
+        return true;
+    }
+    uint32_t *first_at = tf_alloc(recv->mem, len * RECENT_SIZE);
+    if (first_at == NULL) {
+        return false;
+    }
+    if (recv->recent_len > 0) {
+        memcpy(first_at, recv->first_at, recv->recent_len * sizeof(*first_at));
+        memcpy(first_at + len, recv->recent, recv->recent_len);
+    }
+    tf_free(recv->mem, recv->first_at, recv->recent_len * RECENT_SIZE);
+    recv->first_at = first_at;
+    recv->recent = (uint8_t *)(first_at + len);
+    recv->recent_len = len;
+    return true;
+}
+
 static unsigned id_of(const tf_link_arrival *arrival)
 {
     return arrival->leg * TF_ROUTE_COUNT + (unsigned)arrival->route;
@@ -231,7 +257,7 @@ void tf_link_recv_heard(tf_link_recv *recv, unsigned route)
 static void sweep(tf_link_recv *recv, tf_time now, bool all)
 {
     recv->sweep_at = now + SECOND_COPY_WAIT;
-    for (size_t i = 0; i < TF_LINK_RECENT && recv->waiting > 0; i++) {
+    for (size_t i = 0; i < recv->recent_len && recv->waiting > 0; i++) {
         if (is_alone(recv->recent[i]) && (all || is_overdue(recv, i, now))) {
             settle_recent(recv, i);
         }
@@ -293,7 +319,7 @@ static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uin
     uint64_t end = tf_window_end(tf_dedup_stream_window(recv->seen));
     if (seq < end && end - seq <= TF_LINK_RECENT) {
         size_t i = (size_t)(seq % TF_LINK_RECENT);
-        uint8_t state = recv->recent[i];
+        uint8_t state = i < recv->recent_len ? recv->recent[i] : 0;
         unsigned first = state & RECENT_ROUTE;
         bool apart = (state & RECENT_ACROSS) != 0 ? first / TF_ROUTE_COUNT != arrival->leg : first != id_of(arrival);
         if ((state & (RECENT_KNOWN | RECENT_LATE)) == RECENT_KNOWN && apart) {
@@ -307,7 +333,7 @@ static void count_repeat(tf_link_recv *recv, const tf_link_arrival *arrival, uin
 
 static tf_err hold(tf_link_recv *recv, tf_route route, const tf_segment *segment, uint32_t tag)
 {
-    tf_err err = reserve_held(recv, segment->seq);
+    tf_err err = reserve_recent(recv, segment->seq) ? reserve_held(recv, segment->seq) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         return err;
     }
@@ -453,10 +479,13 @@ void tf_link_recv_fill_ack(const tf_link_recv *recv, tf_link_ack *ack)
 void tf_link_recv_trim(tf_link_recv *recv)
 {
     release_lent(recv);
-    for (size_t i = 0; i < TF_LINK_RECENT; i++) {
+    for (size_t i = 0; i < recv->recent_len; i++) {
         settle_recent(recv, i);
-        recv->recent[i] = 0;
     }
+    tf_free(recv->mem, recv->first_at, recv->recent_len * RECENT_SIZE);
+    recv->first_at = NULL;
+    recv->recent = NULL;
+    recv->recent_len = 0;
     tf_dedup_stream_trim(recv->seen);
     if (recv->held_segments == 0) {
         tf_free(recv->mem, recv->held, recv->capacity * sizeof(*recv->held));

@@ -69,8 +69,9 @@ typedef struct tf_link_recv {
     size_t lent_len;
     /* counts */
     tf_link_received *routes[TF_ROUTES_MAX]; /* by route id; each leg lends its own */
-    uint8_t recent[TF_LINK_RECENT];    /* by seq: RECENT_* */
-    uint32_t first_at[TF_LINK_RECENT]; /* when the first copy came, in units of 32 us, modulo 2^32 */
+    uint8_t *recent;                   /* by seq: RECENT_*; in the block of first_at */
+    uint32_t *first_at;                /* when the first copy came, in units of 32 us, modulo 2^32 */
+    size_t recent_len;                 /* of both; grows to TF_LINK_RECENT */
     size_t waiting;                    /* recent segments whose second copy is still expected */
     tf_time sweep_at;                  /* `recent` is next searched for overdue second copies */
     uint64_t news; /* first copies */

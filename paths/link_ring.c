@@ -1,6 +1,6 @@
 #include "paths/link_ring.h"
 
-#define CAPACITY_MIN 64u
+#define CAPACITY_MIN 4u
 
 void tf_link_ring_init(tf_link_ring *ring, const tf_mem *mem, tf_link_pool *pool, uint64_t first)
 {

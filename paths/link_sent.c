@@ -1,6 +1,6 @@
 #include "paths/link_sent.h"
 
-#define CAPACITY_MIN 16u
+#define CAPACITY_MIN 4u
 
 void tf_link_sent_init(tf_link_sent *sent, const tf_mem *mem)
 {

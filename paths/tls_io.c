@@ -199,17 +199,25 @@ tf_tls_result tf_tls_handshake(tf_tls_io *io, SSL *ssl)
     return outcome_of(io, ssl, SSL_do_handshake(ssl));
 }
 
+/* Clearing visits every slot of the queue, even if it is empty. */
+static void clear_errors(void)
+{
+    if (ERR_peek_error() != 0) {
+        ERR_clear_error();
+    }
+}
+
 tf_tls_result tf_tls_read(tf_tls_io *io, SSL *ssl, uint8_t *buf, size_t cap, size_t *done)
 {
     *done = 0;
-    ERR_clear_error();
+    clear_errors();
     return outcome_of(io, ssl, SSL_read_ex(ssl, buf, cap, done));
 }
 
 tf_tls_result tf_tls_write(tf_tls_io *io, SSL *ssl, tf_slice bytes, size_t *done)
 {
     *done = 0;
-    ERR_clear_error();
+    clear_errors();
     return outcome_of(io, ssl, SSL_write_ex(ssl, bytes.data, bytes.len, done));
 }
 

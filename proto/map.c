@@ -1,6 +1,6 @@
 #include "proto/map.h"
 
-#define CAPACITY_MIN 8u
+#define CAPACITY_MIN 4u
 #define CAPACITY_KEPT 256u /* not shrunk below, */
 #define REMOVALS_KEPT 8u   /* nor before that many removals for each slot: a table that fills and empties must not be moved */
 

@@ -22,7 +22,7 @@ typedef struct mp_head {
     uint64_t value; /* UINT, BOOL: the value; INT: its two's complement; STR, BIN: bytes; ARRAY, MAP: elements, pairs */
 } mp_head;
 
-static mp_head head_of_fix(uint8_t byte)
+static inline mp_head head_of_fix(uint8_t byte)
 {
     if (byte < 0x80) {
         return (mp_head){TF_MP_UINT, byte};
@@ -55,16 +55,9 @@ static uint64_t rd_width(tf_reader *r, uint8_t width)
     }
 }
 
-/* Reads a head; type TF_MP_END and a bad reader when there is none. */
-static mp_head rd_head(tf_reader *r)
+/* The rest of a head whose first byte is in the table. */
+static mp_head rd_long_head(tf_reader *r, uint8_t byte)
 {
-    uint8_t byte = tf_rd_u8(r);
-    if (!tf_rd_ok(r)) {
-        return (mp_head){TF_MP_END, 0};
-    }
-    if (byte < 0xc0 || byte > 0xdf) {
-        return head_of_fix(byte);
-    }
     mp_format format = formats[byte - 0xc0];
     mp_head head = {(tf_mp_type)format.type, rd_width(r, format.width)};
     if (head.type == TF_MP_END) {
@@ -82,8 +75,22 @@ static mp_head rd_head(tf_reader *r)
     return head;
 }
 
+/* Reads a head; type TF_MP_END and a bad reader when there is none. */
+static inline mp_head rd_head(tf_reader *r)
+{
+    if (tf_rd_left(r) == 0) {
+        tf_rd_fail(r);
+        return (mp_head){TF_MP_END, 0};
+    }
+    uint8_t byte = tf_rd_u8(r);
+    if (byte == 0xc4 && tf_rd_left(r) > 0) {
+        return (mp_head){TF_MP_BIN, tf_rd_u8(r)}; /* a small body */
+    }
+    return byte < 0xc0 || byte > 0xdf ? head_of_fix(byte) : rd_long_head(r, byte);
+}
+
 /* Reads a head that must be of that type and of at most max. */
-static uint64_t rd_typed(tf_reader *r, tf_mp_type type, uint64_t max)
+static inline uint64_t rd_typed(tf_reader *r, tf_mp_type type, uint64_t max)
 {
     mp_head head = rd_head(r);
     if (head.type != type || head.value > max) {

@@ -1,6 +1,6 @@
 #include "proto/retire.h"
 
-#define CAPACITY_MIN 16u
+#define CAPACITY_MIN 4u
 #define CAPACITY_KEPT 1024u
 
 void tf_retire_init(tf_retire *t, const tf_mem *mem)

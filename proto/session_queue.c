@@ -1,5 +1,6 @@
 #include "proto/session_internal.h"
 
+#define QUEUE_FIRST 512u /* enough for a connection that subscribes and then idles */
 #define QUEUE_MIN 4096u
 #define QUEUE_KEPT                                                                                                     \
     ((size_t)1 << 20) /* an empty queue that is larger is given back; smaller ones when the session is idle */
@@ -17,7 +18,7 @@ tf_err tf_scratch_reserve(tf_scratch *scratch, const tf_mem *mem, size_t capacit
     if (capacity <= scratch->capacity) {
         return TF_OK;
     }
-    size_t wanted = capacity > SIZE_MAX / 2 ? capacity : capacity + capacity / 2 + 8;
+    size_t wanted = capacity > SIZE_MAX / 2 ? capacity : capacity + capacity / 2;
     if (wanted > SIZE_MAX / scratch->size) {
         return TF_ERR_NOMEM;
     }
@@ -85,6 +86,9 @@ static tf_err reserve_bytes(tf_session_queue *q, const tf_mem *mem, size_t len)
         return TF_OK;
     }
     size_t capacity = q->capacity < QUEUE_MIN ? QUEUE_MIN : q->capacity;
+    if (q->capacity == 0 && need <= QUEUE_FIRST) {
+        capacity = QUEUE_FIRST;
+    }
     while (capacity - used < need || used > capacity / 2) {
         if (capacity > SIZE_MAX / 2) {
             return TF_ERR_NOMEM;

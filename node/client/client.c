@@ -132,6 +132,9 @@ static void forget_requests(tf_client *client, tf_list *requests)
         tf_list_remove(node);
         (void)tf_map_remove(&rpc->requests, request->promise);
         tf_router_release(rpc->router, rpc->now, request->promise);
+        if (request->is_batch) {
+            tf_client_batch_free(request);
+        }
     }
 }
 
@@ -309,7 +312,9 @@ tf_note *tf_client_note(const tf_client_channel *channel, tf_client_event_type t
 {
     tf_note *note = tf_alloc(channel->client->rpc->mem, sizeof(*note) + bytes);
     if (note != NULL) {
-        *note = (tf_note){.event = {.type = type, .channel = channel->index}, .size = sizeof(*note) + bytes};
+        note->event.type = type; /* the block is zeroed already */
+        note->event.channel = channel->index;
+        note->size = sizeof(*note) + bytes;
     }
     return note;
 }

@@ -2,6 +2,7 @@
  *
  * client.c        life, channels, binding, events
  * client_send.c   the queue of sends, their window, retries (S7)
+ * client_batch.c  sends that share one request (C27)
  * client_sub.c    subscriptions: position, activities, gaps (P2)
  * client_cursor.c what is confirmed of a durable one (S10)
  * client_pattern.c pattern subscriptions (N11)
@@ -14,6 +15,7 @@
 
 #include "node/base/keep.h"
 #include "node/client/client.h"
+#include "node/rpc/batch.h"
 #include "node/rpc/rpc_internal.h"
 
 struct tf_client_channel;
@@ -42,6 +44,7 @@ typedef enum tf_request_kind {
 typedef struct tf_request {
     tf_awaited awaited; /* first */
     tf_request_kind kind;
+    bool is_batch; /* of sends: client_batch.c owns it */
     struct tf_client_channel *channel; /* NULL: of none */
     /* While it is asked: */
     struct tf_client *client;
@@ -60,6 +63,7 @@ typedef struct tf_item {
     tf_time refused_since; /* TF_NEVER: never refused */
     tf_refusal refused_for; /* the last time */
     uint64_t cookie;
+    uint64_t id_hash; /* in client->ids while it is in flight. Two with one hash go one after the other */
     uint8_t id[TF_ACTIVITY_ID_MAX]; /* of the ack */
     int64_t expires_ms;
     size_t client_id_len;
@@ -67,6 +71,11 @@ typedef struct tf_item {
     size_t body_len;
     uint8_t bytes[]; /* client id, meta, body */
 } tf_item;
+
+static inline tf_slice tf_item_client_id(const tf_item *item)
+{
+    return tf_slice_of(item->bytes, item->client_id_len);
+}
 
 typedef enum tf_open_state { TF_OPEN_NONE, TF_OPEN_REQUESTED, TF_OPEN_DONE, TF_OPEN_REFUSED } tf_open_state;
 
@@ -176,6 +185,7 @@ struct tf_client {
 /* -- client_turn.c: the handlers that the dispatcher calls -- */
 extern const tf_service tf_client_service;
 extern const tf_object_kind tf_client_sink_kind;
+TF_MUST_CHECK tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal);
 
 /* -- client.c -- */
 /* The channel may have something to send: it is looked at when the hub runs. */
@@ -197,6 +207,13 @@ tf_time tf_client_retry_at(const tf_client *client, const tf_result_refusal *ref
 TF_MUST_CHECK tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_type type,
                                             const tf_result_refusal *refusal, tf_note **out);
 
+/* -- client_batch.c -- */
+/* As tf_client_request, for the sends from the channel's cursor on. */
+TF_MUST_CHECK tf_err tf_client_batch_request(tf_client_channel *channel, const tf_batch *sends);
+/* Frees the request, unless it waits for another result. */
+TF_MUST_CHECK tf_err tf_client_batch_resolved(tf_request *request, const tf_router_event *event);
+void tf_client_batch_free(tf_request *request);
+
 /* -- client_wait.c -- */
 /* Call before a request is added. */
 void tf_client_wait_begin(tf_client *client);
@@ -207,9 +224,11 @@ void tf_client_wait_refused(const tf_request *request, const tf_result_refusal *
 /* -- client_send.c -- */
 typedef enum tf_step { TF_STEP_SENT, TF_STEP_IDLE, TF_STEP_BLOCKED, TF_STEP_ERROR } tf_step;
 
-/* Sends the next send of the channel if it may go. */
+/* Sends the next send of the channel if it may go, in a batch with those that are ready behind it. */
 tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err);
 TF_MUST_CHECK tf_err tf_client_send_acked(tf_item *item, const tf_router_event *event);
+/* Reports the ack, whose client id is not used. */
+void tf_client_send_done(tf_item *item, const tf_result_ack *ack);
 TF_MUST_CHECK tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal);
 /* A new session, or none: all goes again. */
 void tf_client_sends_reset(tf_client_channel *channel);
@@ -227,7 +246,7 @@ bool tf_client_sub_wants_more(const tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_sub_more(tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_sub_request(tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_sub_answered(tf_client_channel *channel, const tf_router_event *event);
-TF_MUST_CHECK tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice args);
+TF_MUST_CHECK tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice method, tf_slice args);
 TF_MUST_CHECK tf_err tf_client_sub_gap(tf_client_channel *channel, tf_slice args);
 TF_MUST_CHECK tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args);
 /* S8: an own send was acked. */

@@ -7,11 +7,6 @@
 #include "node/base/name.h"
 #include "node/client/client_internal.h"
 
-static tf_slice client_id_of(const tf_item *item)
-{
-    return tf_slice_of(item->bytes, item->client_id_len);
-}
-
 static tf_slice meta_of(const tf_item *item)
 {
     return tf_slice_of(item->bytes + item->client_id_len, item->meta_len);
@@ -20,12 +15,6 @@ static tf_slice meta_of(const tf_item *item)
 static tf_slice body_of(const tf_item *item)
 {
     return tf_slice_of(item->bytes + item->client_id_len + item->meta_len, item->body_len);
-}
-
-/* In client->ids while it is in flight. Two with one hash go one after the other, no more. */
-static uint64_t hash_of(const tf_item *item)
-{
-    return XXH3_64bits_withSeed(item->bytes, item->client_id_len, item->request.channel->id_seed);
 }
 
 static tf_item *item_at(tf_list_node *node)
@@ -48,17 +37,20 @@ static tf_item *make_item(tf_client_channel *channel, tf_time now, tf_slice clie
     if (item == NULL) {
         return NULL;
     }
-    *item = (tf_item){.note = {.event = {.channel = channel->index, .cookie = send->cookie}, .size = size, .weight = size},
-                      .request = {.kind = TF_REQUEST_SEND, .channel = channel},
-                      .was_sent = send->was_sent,
-                      .sent_since = now,
-                      .sent_before = send->sent_ago,
-                      .refused_since = TF_NEVER,
-                      .cookie = send->cookie,
-                      .expires_ms = send->expires_ms,
-                      .client_id_len = client_id.len,
-                      .meta_len = send->meta.len,
-                      .body_len = send->body.len};
+    item->note.event.channel = channel->index; /* the block is zeroed already */
+    item->note.event.cookie = item->cookie = send->cookie;
+    item->note.size = item->note.weight = size;
+    item->request.kind = TF_REQUEST_SEND;
+    item->request.channel = channel;
+    item->was_sent = send->was_sent;
+    item->sent_since = now;
+    item->sent_before = send->sent_ago;
+    item->refused_since = TF_NEVER;
+    item->id_hash = XXH3_64bits_withSeed(client_id.data, client_id.len, channel->id_seed);
+    item->expires_ms = send->expires_ms;
+    item->client_id_len = client_id.len;
+    item->meta_len = send->meta.len;
+    item->body_len = send->body.len;
     uint8_t *at = item->bytes;
     (void)tf_keep(&at, client_id);
     (void)tf_keep(&at, send->meta);
@@ -129,7 +121,7 @@ static void land(tf_item *item)
         item->in_flight = false;
         channel->in_flight--;
         channel->client->in_flight--;
-        (void)tf_map_remove(&channel->client->ids, hash_of(item));
+        (void)tf_map_remove(&channel->client->ids, item->id_hash);
     }
 }
 
@@ -139,7 +131,7 @@ static tf_err report_refused(tf_item *item, const tf_result_refusal *refusal)
     tf_client *client = channel->client;
     tf_result_refusal told = *refusal;
     tf_note *note = NULL;
-    told.client_id = client_id_of(item);
+    told.client_id = tf_item_client_id(item);
     tf_err err = tf_client_note_refusal(channel, TF_CLIENT_REFUSED, &told, &note);
     if (err != TF_OK) {
         return err;
@@ -197,15 +189,20 @@ static bool may_recover(tf_client_channel *channel)
     return true;
 }
 
+static tf_args_send args_of(const tf_item *item)
+{
+    return (tf_args_send){.client_id = tf_item_client_id(item),
+                          .body = body_of(item),
+                          .meta = meta_of(item),
+                          .expires_ms = (uint64_t)item->expires_ms};
+}
+
 /* TF_ERR_LIMIT_BYTES: never, nor anything larger. */
 static tf_err encode_and_send(tf_client *client, tf_item *item)
 {
     tf_rpc *rpc = client->rpc;
     tf_writer w;
-    tf_args_send args = {.client_id = client_id_of(item),
-                         .body = body_of(item),
-                         .meta = meta_of(item),
-                         .expires_ms = (uint64_t)item->expires_ms};
+    tf_args_send args = args_of(item);
     TF_ASSERT(tf_args_send_bound(&args) <= rpc->scratch_size);
     tf_wr_init(&w, rpc->scratch, rpc->scratch_size);
     tf_args_send_write(&w, &args);
@@ -228,6 +225,8 @@ static void sent(tf_item *item)
 {
     tf_client_channel *channel = item->request.channel;
     tf_client *client = channel->client;
+    tf_err err = tf_map_put(&client->ids, item->id_hash, 1);
+    TF_ASSERT(err == TF_OK); /* reserved */
     client->stats.sent++;
     if (item->was_sent) {
         client->stats.resent++;
@@ -241,6 +240,70 @@ static void sent(tf_item *item)
     channel->cursor = item->in_channel.next;
 }
 
+static bool is_window_full(const tf_client_channel *channel, size_t more)
+{
+    size_t in_flight = channel->in_flight + more;
+    return in_flight >= channel->window || (channel->is_mirror && in_flight >= channel->mirror_window);
+}
+
+/* Whether it could be sent now if the `before` sends between the cursor and it were in flight. */
+static bool may_follow(const tf_item *item, const uint64_t *id_hashes, size_t before)
+{
+    const tf_client_channel *channel = item->request.channel;
+    const tf_client *client = channel->client;
+    tf_result_refusal refusal;
+    for (size_t i = 0; i < before; i++) {
+        if (id_hashes[i] == item->id_hash) {
+            return false;
+        }
+    }
+    return !is_window_full(channel, before) && client->in_flight + before < tf_client_window(client) &&
+           !tf_map_get(&client->ids, item->id_hash, NULL) && client->rpc->now < gives_up_at(item, &refusal);
+}
+
+static void gather(const tf_client_channel *channel, tf_batch *batch)
+{
+    uint64_t id_hashes[TF_BATCH_ITEMS];
+    size_t count = 0;
+    for (tf_list_node *node = channel->cursor; node != &channel->sends.head; node = node->next) {
+        const tf_item *item = item_at(node);
+        tf_args_send args = args_of(item);
+        if ((count > 0 && !may_follow(item, id_hashes, count)) || !tf_batch_add_send(batch, &args)) {
+            return;
+        }
+        id_hashes[count++] = item->id_hash;
+    }
+}
+
+/* Each send of a batch may need a promise of the peer's and a result of its own (C28). */
+static bool may_batch(const tf_client *client)
+{
+    const tf_conn_config *config = &client->conn->config;
+    uint32_t window = tf_client_window(client);
+    return window <= config->session.local.max_promises / 2 && window <= config->session.remote.max_results;
+}
+
+/* Sends the item at the cursor, and those that can share its message. */
+static tf_err send_ready(tf_client_channel *channel)
+{
+    tf_client *client = channel->client;
+    tf_item *first = item_at(channel->cursor);
+    tf_batch batch;
+    tf_batch_init(&batch, tf_conn_batch_size(client->conn, client->rpc->now));
+    if (first->in_channel.next != &channel->sends.head && may_batch(client)) {
+        gather(channel, &batch);
+    }
+    size_t count = batch.count > 1 ? batch.count : 1;
+    tf_err err = tf_map_reserve(&client->ids, count);
+    if (err == TF_OK) {
+        err = count > 1 ? tf_client_batch_request(channel, &batch) : encode_and_send(client, first);
+    }
+    for (size_t i = 0; i < count && err == TF_OK; i++) {
+        sent(item_at(channel->cursor));
+    }
+    return err;
+}
+
 tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err)
 {
     tf_client *client = channel->client;
@@ -248,24 +311,20 @@ tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err)
     if (channel->recovering && !may_recover(channel)) {
         return TF_STEP_IDLE;
     }
-    if (channel->cursor == &channel->sends.head || channel->in_flight >= channel->window ||
-        (channel->is_mirror && channel->in_flight >= channel->mirror_window)) {
+    if (channel->cursor == &channel->sends.head || is_window_full(channel, 0)) {
         return TF_STEP_IDLE;
     }
     if (client->in_flight >= tf_client_window(client)) {
         return TF_STEP_BLOCKED;
     }
     tf_item *item = item_at(channel->cursor);
-    if (tf_map_get(&client->ids, hash_of(item), NULL)) {
+    if (tf_map_get(&client->ids, item->id_hash, NULL)) {
         return TF_STEP_IDLE; /* one at a time under one client id: the answer of the one before comes first */
     }
     if (client->rpc->now >= gives_up_at(item, &refusal)) {
         return give_up(item, &refusal, err);
     }
-    *err = tf_map_reserve(&client->ids, 1);
-    if (*err == TF_OK) {
-        *err = encode_and_send(client, item);
-    }
+    *err = send_ready(channel);
     if (*err == TF_ERR_AGAIN) {
         return TF_STEP_BLOCKED;
     }
@@ -273,34 +332,34 @@ tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err)
         refusal = own_refusal(TF_REFUSAL_MESSAGE_TOO_LARGE);
         return give_up(item, &refusal, err);
     }
-    if (*err != TF_OK) {
-        return TF_STEP_ERROR;
-    }
-    *err = tf_map_put(&client->ids, hash_of(item), 1);
-    TF_ASSERT(*err == TF_OK);
-    sent(item);
-    return TF_STEP_SENT;
+    return *err == TF_OK ? TF_STEP_SENT : TF_STEP_ERROR;
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
 
 tf_err tf_client_send_acked(tf_item *item, const tf_router_event *event)
 {
-    tf_client_channel *channel = item->request.channel;
-    tf_client *client = channel->client;
     tf_result_ack ack;
     if (event->kind != TF_RESOLUTION_DATA || tf_result_ack_read(event->data, &ack) != TF_OK ||
-        !tf_slice_eq(ack.client_id, client_id_of(item))) {
+        !tf_slice_eq(ack.client_id, tf_item_client_id(item))) {
         return TF_ERR_PEER_SYNTAX;
     }
-    memcpy(item->id, ack.id.data, ack.id.len);
+    tf_client_send_done(item, &ack);
+    return TF_OK;
+}
+
+void tf_client_send_done(tf_item *item, const tf_result_ack *ack)
+{
+    tf_client_channel *channel = item->request.channel;
+    tf_client *client = channel->client;
+    memcpy(item->id, ack->id.data, ack->id.len);
     tf_client_event *out = &item->note.event;
     out->type = TF_CLIENT_ACK;
-    out->client_id = client_id_of(item);
-    out->id = tf_slice_of(item->id, ack.id.len);
-    out->seq = ack.seq;
-    out->timestamp_ms = (int64_t)ack.timestamp_ms;
-    out->duplicate = ack.duplicate;
+    out->client_id = tf_item_client_id(item);
+    out->id = tf_slice_of(item->id, ack->id.len);
+    out->seq = ack->seq;
+    out->timestamp_ms = (int64_t)ack->timestamp_ms;
+    out->duplicate = ack->duplicate;
     out->via = client->conn->via;
     land(item);
     unlink_item(item);
@@ -310,14 +369,13 @@ tf_err tf_client_send_acked(tf_item *item, const tf_router_event *event)
         channel->window = UINT32_MAX;
     }
     client->stats.acked++;
-    client->stats.duplicates += ack.duplicate ? 1u : 0u;
+    client->stats.duplicates += ack->duplicate ? 1u : 0u;
     tf_client_queue(client, &item->note);
-    if (!ack.duplicate) {
-        channel->last_ack = tf_seen_of(ack.seq, ack.timestamp_ms, ack.client_id);
+    if (!ack->duplicate) {
+        channel->last_ack = tf_seen_of(ack->seq, ack->timestamp_ms, out->client_id);
         tf_client_sub_own(channel, &channel->last_ack);
     }
     tf_client_activate(channel);
-    return TF_OK;
 }
 
 tf_err tf_client_send_refused(tf_item *item, const tf_result_refusal *refusal)

@@ -249,19 +249,9 @@ static tf_err queue_activity(tf_client_channel *channel, const tf_activity *acti
     return TF_OK;
 }
 
-tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice args)
+static tf_err accept_activity(tf_client_channel *channel, const tf_activity *activity, size_t cost)
 {
-    tf_activity activity;
-    if (tf_activity_read(args, &activity) != TF_OK) {
-        return TF_ERR_PEER_SYNTAX;
-    }
-    if (channel->sub != TF_SUB_LIVE) {
-        return TF_OK; /* of a subscription that we have ended */
-    }
-    if (!take(channel, args.len)) {
-        return TF_ERR_PEER_LIMIT;
-    }
-    if (activity.epoch == channel->epoch && activity.seq < channel->next) {
+    if (activity->epoch == channel->epoch && activity->seq < channel->next) {
         channel->client->stats.repeats++;
         if (tf_client_sub_wants_more(channel)) {
             tf_client_activate(channel);
@@ -269,14 +259,30 @@ tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice args)
         return TF_OK;
     }
     /* A hole that nobody announced: never passed on. A new session reads it again. */
-    if (activity.epoch != channel->epoch || activity.seq != channel->next) {
+    if (activity->epoch != channel->epoch || activity->seq != channel->next) {
         return TF_ERR_PEER_STATE;
     }
-    tf_err err = queue_activity(channel, &activity, args.len);
+    tf_err err = queue_activity(channel, activity, cost);
     if (err == TF_OK) {
-        channel->next = activity.seq + 1;
-        channel->seen = tf_seen_of(activity.seq, activity.timestamp_ms, activity.client_id);
+        channel->next = activity->seq + 1;
+        channel->seen = tf_seen_of(activity->seq, activity->timestamp_ms, activity->client_id);
         channel->client->stats.activities++;
+    }
+    return err;
+}
+
+tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice method, tf_slice args)
+{
+    tf_activities run;
+    if (tf_activities_read(method, args, &run) != TF_OK) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    if (channel->sub != TF_SUB_LIVE) {
+        return TF_OK; /* of a subscription that we have ended */
+    }
+    tf_err err = take(channel, run.cost) ? TF_OK : TF_ERR_PEER_LIMIT;
+    for (size_t i = 0; i < run.count && err == TF_OK; i++) {
+        err = accept_activity(channel, &run.items[i], run.costs[i]);
     }
     return err;
 }

@@ -274,7 +274,7 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
     TF_UNREACHABLE();
 }
 
-static tf_err refused(tf_request *request, const tf_result_refusal *refusal)
+tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
 {
     tf_client_wait_refused(request, refusal);
     if (request->channel != NULL && request->channel->open == TF_OPEN_DONE &&
@@ -305,11 +305,15 @@ static tf_err tf_client_resolved(tf_request *request, const tf_router_event *eve
     tf_list_remove(&request->in_requests);
     (void)tf_map_remove(&request->client->rpc->requests, event->local);
     tf_hub_wake(request->client->conn); /* an answer makes room for the next request */
+    if (request->is_batch) {
+        return tf_client_batch_resolved(request, event);
+    }
     if (event->kind != TF_RESOLUTION_REJECTION) {
         tf_client_wait_reset(request->client);
         return answered(request, event);
     }
-    return tf_result_refusal_read(event->data, &refusal) == TF_OK ? refused(request, &refusal) : TF_ERR_PEER_SYNTAX;
+    return tf_result_refusal_read(event->data, &refusal) == TF_OK ? tf_client_refused(request, &refusal)
+                                                                  : TF_ERR_PEER_SYNTAX;
 }
 
 static void on_resolved(tf_awaited *awaited, const tf_router_event *event)
@@ -327,8 +331,9 @@ static tf_err tf_client_delivered(const tf_call *call, tf_object *sink)
     tf_client_channel *channel = (tf_client_channel *)sink;
     const tf_router_event *event = call->event;
     if (channel->client->conn == call->conn && event->result == TF_LOCAL_NONE) {
-        if (tf_slice_eq(event->method, tf_slice_str("activity"))) {
-            return tf_client_sub_activity(channel, event->args);
+        if (tf_slice_eq(event->method, tf_slice_str("activity")) ||
+            (call->conn->config.batches && tf_slice_eq(event->method, tf_slice_str("activities")))) {
+            return tf_client_sub_activity(channel, event->method, event->args);
         }
         if (tf_slice_eq(event->method, tf_slice_str("gap"))) {
             return tf_client_sub_gap(channel, event->args);

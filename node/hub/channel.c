@@ -47,6 +47,7 @@ tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_
     memcpy(channel->name, name.data, name.len);
     tf_list_init(&channel->live);
     tf_list_init(&channel->durables);
+    tf_list_init(&channel->subscribers);
     channel->first = 1;
     tf_err err = tf_chain_add(&channels->by_name, hash, &channel->same_hash);
     if (err != TF_OK) {

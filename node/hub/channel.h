@@ -43,6 +43,7 @@ typedef struct tf_channel {
     struct tf_pending *trim;   /* the trim that has gathered: it may still grow */
     size_t uses;  /* connections that have it open, subscriptions, changes that wait, that somebody refers to it */
     size_t subscriptions;
+    tf_list subscribers; /* all of them */
     tf_list live; /* subscriptions that get what is committed at once */
     tf_list durables; /* positions of durable subscriptions (S10) */
     size_t name_len;

@@ -42,15 +42,7 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
     case TF_STORE_APPEND:
         op->skip = pending->skip;
         op->seq = pending->copy_from;
-        op->message = (tf_stored){.seq = pending->seq,
-                                  .timestamp_ms = pending->timestamp_ms,
-                                  .epoch = pending->epoch,
-                                  .expires_ms = pending->expires_ms,
-                                  .origin = pending->origin,
-                                  .instance = pending->instance,
-                                  .client_id = tf_hub_pending_client_id(pending),
-                                  .meta = tf_hub_pending_meta(pending),
-                                  .body = tf_hub_pending_body(pending)};
+        op->message = tf_hub_pending_message(pending);
         return;
     case TF_STORE_TRIM:
         op->seq = pending->seq <= channel->head ? pending->seq : channel->head + 1;
@@ -333,11 +325,7 @@ static void complete_run(tf_hub *hub, size_t first, size_t end)
         }
     }
     flush(&b);
-    for (size_t i = first; i < end; i++) {
-        if (hub->group_pending[i] != NULL && hub->group_pending[i]->kind == TF_STORE_APPEND) {
-            tf_hub_fan_out(hub, hub->group_pending[i]);
-        }
-    }
+    tf_hub_fan_out(hub, hub->group_pending + first, end - first);
 }
 
 static void complete(tf_hub *hub)

@@ -3,7 +3,7 @@
  * said that it takes more. Nothing else is kept. */
 #include "node/hub/hub_mirror.h"
 
-#define FEED_TURN 16u /* messages for one subscription before the next one's turn */
+#define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
 
 bool tf_hub_has_room(const tf_port *port)
 {
@@ -14,7 +14,7 @@ void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t
 {
     *out = (tf_activity){.epoch = channel->epoch,
                          .seq = stored->seq,
-                         .id = tf_slice_of(id, tf_stored_id(stored->epoch, stored->seq, id)),
+                         .id = tf_slice_of(id, id == NULL ? 0 : tf_stored_id(stored->epoch, stored->seq, id)),
                          .sender = stored->origin,
                          .client_id = stored->client_id,
                          .timestamp_ms = (uint64_t)stored->timestamp_ms,
@@ -108,6 +108,47 @@ static bool is_expired(const tf_subscription *subscription, int64_t expires_ms)
     return !subscription->with_expired && tf_hub_has_expired(subscription->port->hub, expires_ms);
 }
 
+/* -- runs (C29) ---------------------------------------------------------------------------------------------------- */
+
+/* Consecutive messages of a channel, encoded once for all who get them. */
+typedef struct run {
+    uint64_t id_epoch;
+    tf_batch batch;
+} run;
+
+static size_t run_size(const tf_port *port)
+{
+    return port->binding->run_size == NULL ? 0 : port->binding->run_size(port);
+}
+
+/* A run holds only messages that look the same to every subscriber. */
+static bool run_add(run *r, const tf_subscription *subscription, const tf_stored *stored)
+{
+    uint8_t id[TF_ACTIVITY_ID_MAX];
+    tf_activity activity;
+    bool is_first = r->batch.count == 0;
+    bool suits = is_first || stored->epoch == r->id_epoch;
+    if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->port->hub, stored->expires_ms)) {
+        return false;
+    }
+    r->id_epoch = stored->epoch;
+    tf_hub_activity(subscription->channel, stored, is_first ? id : NULL, &activity);
+    return tf_batch_add_activity(&r->batch, &activity);
+}
+
+/* The run starts at the subscription's position. */
+static tf_err deliver_run(tf_subscription *subscription, const run *r)
+{
+    tf_port *port = subscription->port;
+    tf_err err = port->binding->activities(port, subscription, &r->batch);
+    if (err == TF_OK) {
+        subscription->next += r->batch.count;
+        subscription->sent += tf_batch_cost(&r->batch);
+        port->hub->stats.delivered += r->batch.count;
+    }
+    return err;
+}
+
 /* -- live ---------------------------------------------------------------------------------------------------------- */
 
 /* S8: the sender has its ack and moves over its own message by it. */
@@ -123,10 +164,9 @@ static bool takes_now(const tf_hub *hub, const tf_subscription *subscription)
     return hub->fan_out_left > 0 && subscription->sent < subscription->limit && tf_hub_has_room(subscription->port);
 }
 
-static void deliver_live(tf_hub *hub, tf_subscription *subscription, uint64_t seq, tf_port_delivery *delivery)
+static void delivered_live(tf_hub *hub, tf_subscription *subscription, size_t work, tf_err err)
 {
-    tf_err err = deliver_activity(subscription, seq, delivery);
-    hub->fan_out_left--;
+    hub->fan_out_left -= work < hub->fan_out_left ? work : hub->fan_out_left;
     if (err == TF_ERR_AGAIN) {
         tf_hub_set_lagging(subscription);
     } else if (err != TF_OK) {
@@ -134,17 +174,10 @@ static void deliver_live(tf_hub *hub, tf_subscription *subscription, uint64_t se
     }
 }
 
-void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
+static void fan_out_one(tf_hub *hub, const tf_pending *pending)
 {
     tf_channel *channel = pending->channel;
-    tf_stored stored = {.seq = pending->seq,
-                        .timestamp_ms = pending->timestamp_ms,
-                        .epoch = pending->epoch,
-                        .expires_ms = pending->expires_ms,
-                        .origin = pending->origin,
-                        .client_id = tf_hub_pending_client_id(pending),
-                        .meta = tf_hub_pending_meta(pending),
-                        .body = tf_hub_pending_body(pending)};
+    tf_stored stored = tf_hub_pending_message(pending);
     tf_port_delivery room;
     tf_port_delivery *delivery = NULL;
     tf_list_node *node = channel->live.head.next;
@@ -152,7 +185,7 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_channel);
         node = node->next;
         if (subscription->next > pending->seq) {
-            continue; /* begins later */
+            continue; /* begins later, or got it in a run */
         }
         if (is_own(subscription, pending)) {
             subscription->next = pending->seq + 1;
@@ -160,8 +193,83 @@ void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending)
             tf_hub_set_lagging(subscription);
         } else {
             delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
-            deliver_live(hub, subscription, pending->seq, delivery);
+            delivered_live(hub, subscription, 1, deliver_activity(subscription, pending->seq, delivery));
         }
+    }
+}
+
+static bool is_message(const tf_pending *change)
+{
+    return change != NULL && change->kind == TF_STORE_APPEND && change->skip == TF_SKIP_NONE;
+}
+
+/* False: the run is empty. */
+static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *const *changes, size_t count)
+{
+    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->channel; i++) {
+        tf_stored stored = tf_hub_pending_message(changes[i]);
+        if (!run_add(r, subscription, &stored)) {
+            break;
+        }
+    }
+    return r->batch.count > 0;
+}
+
+/* Delivers a run from the start of the changes, which all come from one port, to the subscribers that take this size.
+ * Returns its length, or 0 if nobody got one. Sets *has_others if a live subscriber may still need its messages. */
+static size_t offer_run(tf_hub *hub, tf_pending *const *changes, size_t count, size_t size, bool *has_others)
+{
+    const tf_pending *first = changes[0];
+    const tf_list_node *end = &first->channel->live.head;
+    run r;
+    tf_batch_init(&r.batch, size);
+    *has_others = count == 1;
+    for (tf_list_node *node = end->next; count > 1 && node != end;) {
+        tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_channel);
+        node = node->next;
+        if (subscription->next != first->seq || run_size(subscription->port) != size ||
+            (subscription->port == first->first.port && !subscription->echo) || !takes_now(hub, subscription)) {
+            *has_others = true;
+            continue;
+        }
+        if (r.batch.count == 0 && !gather_run(&r, subscription, changes, count)) {
+            *has_others = true;
+            break;
+        }
+        size_t segments = 1 + tf_batch_args(&r.batch).len / TF_SEGMENT_DATA_MAX;
+        delivered_live(hub, subscription, segments, deliver_run(subscription, &r));
+    }
+    return r.batch.count;
+}
+
+/* Delivers a small run, and its messages singly to those who do not take it. Returns their number, at least 1. */
+static size_t fan_out_small(tf_hub *hub, tf_pending *const *changes, size_t count)
+{
+    bool has_others = false;
+    size_t len = offer_run(hub, changes, count, TF_BATCH_SMALL, &has_others);
+    len = len > 0 ? len : 1;
+    for (size_t i = 0; has_others && i < len; i++) {
+        fan_out_one(hub, changes[i]);
+    }
+    return len;
+}
+
+/* The same with a large run, which the others get in small ones. */
+static size_t fan_out_large(tf_hub *hub, tf_pending *const *changes, size_t count)
+{
+    bool has_others = false;
+    size_t len = offer_run(hub, changes, count, TF_BATCH_LARGE, &has_others);
+    for (size_t i = 0; has_others && i < len;) {
+        i += fan_out_small(hub, changes + i, len - i);
+    }
+    return len > 0 ? len : fan_out_small(hub, changes, count);
+}
+
+void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count)
+{
+    for (size_t i = 0; i < count;) {
+        bool is_wanted = is_message(changes[i]) && !tf_list_is_empty(&changes[i]->channel->live);
+        i += is_wanted ? fan_out_large(hub, changes + i, count - i) : 1;
     }
 }
 
@@ -207,12 +315,32 @@ static fed feed_expired(tf_subscription *subscription)
     return fed_of(subscription, deliver_gap(subscription, subscription->ahead, tf_slice_str("expired")));
 }
 
+/* Delivers a message from the store, in a run with those that follow it and can be read at once. */
+static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_stored *stored)
+{
+    const tf_channel *channel = subscription->channel;
+    run r;
+    size_t size = run_size(subscription->port);
+    tf_batch_init(&r.batch, size);
+    bool goes_on = size > 0;
+    while (goes_on && run_add(&r, subscription, stored)) {
+        goes_on = stored->seq < channel->head && tf_batch_cost(&r.batch) < subscription->limit - subscription->sent &&
+                  hub->store.table->read(hub->store.ctx, channel->number, stored->seq + 1, stored) == TF_STORE_HERE;
+    }
+    tf_port_delivery room;
+    tf_err err = r.batch.count > 0 ? deliver_run(subscription, &r)
+                                   : deliver_activity(subscription, stored->seq, prepare(&room, channel, stored));
+    if (err == TF_OK) {
+        hub->stats.from_store += r.batch.count > 0 ? r.batch.count : 1;
+    }
+    return err;
+}
+
 static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
 {
     const tf_channel *channel = subscription->channel;
     bool has_skipped = subscription->ahead > subscription->next;
     tf_stored stored;
-    tf_port_delivery room;
     tf_err err = TF_OK;
     switch (hub->store.table->read(hub->store.ctx, channel->number, subscription->ahead, &stored)) {
     case TF_STORE_LATER:
@@ -235,9 +363,7 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
         if (has_skipped) {
             return feed_expired(subscription);
         }
-        err = deliver_activity(subscription, stored.seq, prepare(&room, channel, &stored));
-        hub->stats.from_store += err == TF_OK ? 1u : 0u;
-        return fed_of(subscription, err);
+        return fed_of(subscription, feed_messages(hub, subscription, &stored));
     }
     TF_UNREACHABLE();
 }
@@ -268,8 +394,10 @@ static fed feed_turn(tf_hub *hub, tf_subscription *subscription, size_t *fed_cou
     const tf_port *port = subscription->port;
     fed result = FED_ONE;
     for (size_t i = 0; i < FEED_TURN && result == FED_ONE && tf_hub_has_room(port); i++) {
+        uint64_t before = hub->stats.from_store;
         result = feed_one(hub, subscription);
-        *fed_count += result == FED_ONE ? 1u : 0u;
+        size_t messages = (size_t)(hub->stats.from_store - before);
+        *fed_count += messages == 0 && result == FED_ONE ? 1u : messages;
     }
     return result;
 }

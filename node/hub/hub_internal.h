@@ -153,6 +153,7 @@ struct tf_subscription {
     tf_list_node in_port;    /* port->subscriptions */
     tf_list_node in_channel; /* channel->live, while next is above the head */
     tf_list_node in_lagging; /* port->lagging, else */
+    tf_list_node in_subscribers;
 };
 
 /* A `read` that waits for room, or for the store. */
@@ -220,6 +221,7 @@ struct tf_port {
     bool is_home_checked;
     struct tf_home *home; /* that is reached through this port's connection, or NULL */
     struct tf_hub_watcher *watchers;
+    tf_map batches;   /* port_peer_sends.c: first promise -> current promise and open sends */
     tf_map forwarded; /* hash of origin and home -> unacked sends */
     uint64_t committing_bytes;
 };
@@ -510,6 +512,7 @@ void tf_hub_pending_fill(tf_pending *pending, const tf_args_send *args);
 tf_slice tf_hub_pending_client_id(const tf_pending *pending);
 tf_slice tf_hub_pending_body(const tf_pending *pending);
 tf_slice tf_hub_pending_meta(const tf_pending *pending);
+tf_stored tf_hub_pending_message(const tf_pending *pending);
 /* One more who waits for it. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_hub_wait(tf_port *port, tf_pending *pending, tf_local promise, tf_origin *origin);
 /* The port waits for nothing any more. */
@@ -545,14 +548,14 @@ TF_MUST_CHECK tf_err tf_hub_subscription_begin(const tf_waiter *waiter);
 void tf_hub_set_live(tf_subscription *subscription);
 void tf_hub_set_lagging(tf_subscription *subscription);
 void tf_hub_set_off(tf_subscription *subscription);
-/* A committed message: to its live subscribers. */
-void tf_hub_fan_out(tf_hub *hub, const tf_pending *pending);
+/* Delivers the messages among these committed changes to their live subscribers. Entries may be NULL. */
+void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count);
 /* Feeds the lagging subscriptions of the port while its queue has room; about `budget` messages. False: the budget ended
  * it. */
 bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget);
 /* May optional messages be queued for it? */
 bool tf_hub_has_room(const tf_port *port);
-/* id: where its id is put; *out points there. */
+/* id: where its id is put; *out points there. NULL: the id is left empty. */
 void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out);
 
 /* -- hub_retention.c -- */

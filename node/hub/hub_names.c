@@ -308,7 +308,7 @@ tf_err tf_hub_serve_refs(const tf_port_call *call, const tf_router_event *event)
     tf_writer head;
     tf_args_refs args;
     tf_session_entry entry;
-    tf_result_refs result = {.next = 0};
+    tf_result_refs result = {.time_ms = call->hub->wall_ms > 0 ? (uint64_t)call->hub->wall_ms : 0};
     if (tf_args_refs_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }

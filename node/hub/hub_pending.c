@@ -16,6 +16,19 @@ tf_slice tf_hub_pending_meta(const tf_pending *pending)
     return tf_slice_of(pending->bytes + pending->client_id_len + pending->body_len, pending->meta_len);
 }
 
+tf_stored tf_hub_pending_message(const tf_pending *pending)
+{
+    return (tf_stored){.seq = pending->seq,
+                       .timestamp_ms = pending->timestamp_ms,
+                       .epoch = pending->epoch,
+                       .expires_ms = pending->expires_ms,
+                       .origin = pending->origin,
+                       .instance = pending->instance,
+                       .client_id = tf_hub_pending_client_id(pending),
+                       .meta = tf_hub_pending_meta(pending),
+                       .body = tf_hub_pending_body(pending)};
+}
+
 void tf_hub_pending_fill(tf_pending *pending, const tf_args_send *args)
 {
     uint8_t *at = pending->bytes;
@@ -40,7 +53,9 @@ tf_pending *tf_hub_pending_new(tf_hub *hub, tf_port *port, tf_store_op_kind kind
     if (pending == NULL) {
         return NULL;
     }
-    *pending = (tf_pending){.kind = kind, .channel = channel, .size = sizeof(*pending) + bytes};
+    pending->kind = kind; /* the block is zeroed already */
+    pending->channel = channel;
+    pending->size = sizeof(*pending) + bytes;
     pending->first.port = port;
     pending->first.pending = pending;
     if (port != NULL) {

@@ -18,6 +18,7 @@ void tf_hub_subscription_end(tf_hub *hub, tf_subscription *subscription)
     tf_port *port = subscription->port;
     give_up_waiting(subscription);
     tf_list_remove(&subscription->in_port);
+    tf_list_remove(&subscription->in_subscribers);
     tf_hub_set_off(subscription);
     if (subscription->durable != NULL) {
         subscription->durable->subscription = NULL;
@@ -133,6 +134,7 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
     port->subscription_count++;
     hub->subscription_count++;
     tf_list_append(&port->subscriptions, &subscription->in_port);
+    tf_list_append(&call->channel->subscribers, &subscription->in_subscribers);
     return subscription;
 }
 

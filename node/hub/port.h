@@ -6,7 +6,7 @@
 #include "node/base/rate.h"
 #include "node/hub/channel.h"
 #include "node/hub/hub.h"
-#include "node/rpc/calls.h"
+#include "node/rpc/batch.h"
 
 typedef struct tf_port tf_port;
 typedef struct tf_subscription tf_subscription;
@@ -53,6 +53,9 @@ typedef struct tf_port_binding {
     /* *cost is charged to the subscription's credit. After TF_ERR_AGAIN the output is offered again. An activity that
      * gets TF_ERR_LIMIT_BYTES becomes a gap. */
     tf_err (*activity)(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost);
+    /* Optional, both or neither: the size of the runs that the caller takes now, which may be 0, and their delivery. */
+    size_t (*run_size)(const tf_port *port);
+    tf_err (*activities)(tf_port *port, tf_subscription *subscription, const tf_batch *run);
     tf_err (*gap)(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost);
     tf_err (*ended)(tf_port *port, tf_subscription *subscription, const tf_ended *ended);
 } tf_port_binding;

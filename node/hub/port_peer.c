@@ -3,9 +3,6 @@
 
 #include "node/hub/hub_mirror.h"
 
-#define TF_HUB_ANSWER_BYTES 2048u /* acks in one message */
-#define TF_HUB_ANSWERS 16u
-
 static tf_conn *conn_of(const tf_port *port)
 {
     return port->config.owner;
@@ -63,39 +60,9 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
     return err;
 }
 
-static tf_err acked(tf_port *port, const tf_port_ack *acks, size_t count)
-{
-    const tf_rpc *rpc = &port->hub->rpc;
-    tf_err err = TF_OK;
-    for (size_t i = 0; i < count && err == TF_OK;) {
-        tf_answer answers[TF_HUB_ANSWERS];
-        uint8_t bytes[TF_HUB_ANSWER_BYTES];
-        size_t n = 0;
-        for (size_t used = 0; i < count && n < TF_HUB_ANSWERS && used + TF_RESULT_SMALL_MAX <= sizeof(bytes); i++) {
-            tf_writer w;
-            tf_wr_init(&w, bytes + used, sizeof(bytes) - used);
-            tf_result_ack_write(&w, &acks[i].result);
-            answers[n++] = (tf_answer){.promise = acks[i].promise, .kind = TF_RESOLUTION_DATA, .data = written(&w)};
-            used += tf_wr_len(&w);
-        }
-        err = tf_router_resolve(rpc->router, rpc->now, answers, n);
-    }
-    return err;
-}
-
 static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
 {
     return tf_hub_answer(conn_of(port), promise, data, NULL, 0);
-}
-
-static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *refusal)
-{
-    return tf_rpc_send_refusal(&port->hub->rpc, promise, refusal);
-}
-
-static void abandoned(tf_port *port, tf_local promise)
-{
-    tf_hub_abandon(&port->hub->rpc, promise, TF_CODE_DISCONNECTED);
 }
 
 static void sink_revoked(tf_rpc *rpc, tf_watch *sink)
@@ -160,6 +127,17 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
     return deliver(port, subscription, tf_slice_str("activity"), delivery->encoded);
 }
 
+static size_t run_size(const tf_port *port)
+{
+    return tf_conn_batch_size(conn_of(port), port->hub->rpc.now);
+}
+
+static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf_batch *run)
+{
+    tf_slice method = run->count == 1 ? tf_slice_str("activity") : tf_slice_str("activities");
+    return deliver(port, subscription, method, tf_batch_args(run));
+}
+
 static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
@@ -184,14 +162,16 @@ static const tf_port_binding peer_binding = {.wake = wake,
                                              .sent = sent,
                                              .processed = processed,
                                              .opened = opened,
-                                             .acked = acked,
+                                             .acked = tf_port_peer_acked,
                                              .answered = answered,
-                                             .refused = refused,
-                                             .abandoned = abandoned,
+                                             .refused = tf_port_peer_refused,
+                                             .abandoned = tf_port_peer_abandoned,
                                              .bind = bind_sink,
                                              .unbind = unbind_sink,
                                              .subscribed = subscribed,
                                              .activity = deliver_activity,
+                                             .run_size = run_size,
+                                             .activities = deliver_run,
                                              .gap = deliver_gap,
                                              .ended = deliver_ended};
 

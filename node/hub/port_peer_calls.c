@@ -115,6 +115,7 @@ static tf_err tf_hub_serve_channel(const tf_port_call *call, const tf_router_eve
         unsigned right; /* 0: it asks by itself */
         tf_err (*serve)(const tf_port_call *call, const tf_router_event *event);
     } methods[] = {{METHOD("send"), 0, tf_hub_serve_send},
+                   {METHOD("sends"), 0, tf_port_peer_serve_sends},
                    {METHOD("subscribe"), TF_RIGHT_READ, serve_subscribe},
                    {METHOD("read"), TF_RIGHT_READ, serve_read},
                    {METHOD("info"), TF_RIGHT_READ, serve_info},

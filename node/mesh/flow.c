@@ -8,7 +8,8 @@ _Static_assert(TF_FLOW_DATAGRAM_MAX == TF_FLOW_SIZE_MAX, "the API's limit is the
 static void enqueue(tf_pipe *pipe, tf_flow_queue *queue, tf_flow_datagram *datagram)
 {
     pipe->flow.used_at = pipe->pipes->rpc->now;
-    tf_flow_queue_push(queue, datagram, tf_pipe_min(TF_FLOW_QUEUE_BYTES, SHARED_BYTES / pipe->group->count));
+    pipe->pipes->dropped +=
+        tf_flow_queue_push(queue, datagram, tf_pipe_min(TF_FLOW_QUEUE_BYTES, SHARED_BYTES / pipe->group->count));
 }
 
 tf_err tf_flow_send_at(tf_pipe *pipe, tf_time now, tf_slice bytes)
@@ -39,7 +40,7 @@ bool tf_flow_receive_at(tf_pipe *pipe, tf_time now, tf_slice *out)
     }
     tf_flow *flow = &pipe->flow;
     tf_flow_datagram_unref(flow->lent);
-    tf_flow_queue_expire(&flow->input, now, TF_FLOW_STALE);
+    pipe->pipes->dropped += tf_flow_queue_expire(&flow->input, now, TF_FLOW_STALE);
     flow->lent = tf_flow_queue_pop(&flow->input);
     if (flow->lent != NULL) {
         *out = tf_slice_of(flow->lent->data, flow->lent->len);
@@ -107,7 +108,7 @@ void tf_flow_flush(tf_pipe *pipe)
     tf_time now = pipe->pipes->rpc->now;
     pipe->pipes->sweep_at = tf_time_min(pipe->pipes->sweep_at, idle_at(pipe));
     /* the first datagrams have waited a round trip for the flow to open */
-    tf_flow_queue_expire(&pipe->flow.output, now, TF_FLOW_STALE + tf_link_slots_srtt(link));
+    pipe->pipes->dropped += tf_flow_queue_expire(&pipe->flow.output, now, TF_FLOW_STALE + tf_link_slots_srtt(link));
     for (tf_flow_datagram *datagram; (datagram = tf_flow_queue_pop(&pipe->flow.output)) != NULL;) {
         tf_link_flow_send(link, now, pipe->flow.id, datagram);
     }

@@ -72,7 +72,7 @@ static tf_err delivered(const tf_call *call, tf_object *sink)
     tf_hub *hub = mirror->call.home->hub;
     tf_slice method = call->event->method;
     tf_slice args = call->event->args;
-    tf_activity activity;
+    tf_activities run;
     tf_gap gap;
     if (call->conn != mirror->call.home->conn || call->event->result != TF_LOCAL_NONE ||
         mirror->subscription == TF_LOCAL_NONE) {
@@ -84,10 +84,15 @@ static tf_err delivered(const tf_call *call, tf_object *sink)
     if (mirror->received >= mirror->limit || mirror->channel->epoch == TF_EPOCH_UNKNOWN) {
         return TF_ERR_PEER_LIMIT;
     }
-    mirror->received += args.len;
-    if (tf_slice_eq(method, tf_slice_str("activity")) && tf_activity_read(args, &activity) == TF_OK) {
-        return tf_hub_copy_message(hub, mirror->channel, &activity, args.len);
+    if (tf_activities_read(method, args, &run) == TF_OK) {
+        tf_err err = TF_OK;
+        mirror->received += run.cost;
+        for (size_t i = 0; i < run.count && err == TF_OK; i++) {
+            err = tf_hub_copy_message(hub, mirror->channel, &run.items[i], run.costs[i]);
+        }
+        return err;
     }
+    mirror->received += args.len;
     if (tf_slice_eq(method, tf_slice_str("gap")) && tf_gap_read(args, &gap) == TF_OK) {
         return tf_hub_copy_gap(hub, mirror->channel, &gap, args.len);
     }

@@ -30,6 +30,7 @@ typedef struct tf_pipe_group {
 struct tf_pipes {
     tf_pipe_service hooks;
     tf_time sweep_at; /* the next search for idle flows */
+    uint64_t dropped; /* datagrams that overflowed or expired in the queues of flows */
     tf_rpc *rpc;
     tf_pipe_admit *admit;
     void *ctx;

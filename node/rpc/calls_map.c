@@ -50,8 +50,12 @@ static void read_value(tf_reader *r, const tf_field *f, void *out)
     store(out, f->offset, &bytes, sizeof(bytes));
 }
 
-static size_t field_of(const tf_field *fields, size_t count, tf_slice key)
+/* Our writers keep the order of the fields, so `likely` is tried first. */
+static size_t field_of(const tf_field *fields, size_t count, size_t likely, tf_slice key)
 {
+    if (likely < count && tf_slice_eq(key, tf_slice_of(fields[likely].name, fields[likely].name_len))) {
+        return likely;
+    }
     size_t i = 0;
     while (i < count && !tf_slice_eq(key, tf_slice_of(fields[i].name, fields[i].name_len))) {
         i++;
@@ -64,13 +68,16 @@ tf_err tf_calls_read_map(tf_slice in, const tf_field *fields, size_t count, bool
     tf_reader r;
     unsigned seen = 0;
     size_t items_max = strict ? ARGS_ITEMS_MAX : RESULT_ITEMS_MAX;
-    if (tf_mp_check(in, DEPTH_MAX, items_max) != TF_OK) {
-        return TF_ERR_PEER_SYNTAX;
-    }
+    bool is_checked = false;
     tf_rd_init(&r, in);
     size_t pairs = tf_mp_rd_map(&r, items_max);
     for (size_t i = 0; i < pairs && tf_rd_ok(&r); i++) {
-        size_t index = field_of(fields, count, tf_mp_rd_str(&r, TF_CALLS_TEXT_MAX));
+        size_t index = field_of(fields, count, i, tf_mp_rd_str(&r, TF_CALLS_TEXT_MAX));
+        bool may_nest = index == count || fields[index].type == RAW; /* other values are checked by reading them */
+        if (may_nest && !is_checked && tf_mp_check(in, DEPTH_MAX, items_max) != TF_OK) {
+            return TF_ERR_PEER_SYNTAX;
+        }
+        is_checked = is_checked || may_nest;
         if (index == count) {
             if (strict) {
                 return TF_ERR_PEER_SYNTAX;

@@ -111,22 +111,28 @@ void tf_channel_state_write(tf_writer *w, const tf_channel_state *state)
 
 typedef struct page_map {
     uint64_t next;
+    uint64_t time_ms;
     tf_slice items;
 } page_map;
 
-static tf_err read_page(tf_slice in, uint64_t *next, tf_items *items)
+static tf_err read_page(tf_slice in, uint64_t *next, uint64_t *time_ms, tf_items *items)
 {
     static const tf_field fields[] = {{NAME("next"), UINT, true, offsetof(page_map, next)},
+                                      {NAME("time"), UINT, true, offsetof(page_map, time_ms)},
                                       {NAME("items"), RAW, false, offsetof(page_map, items)}};
     page_map map = {.next = 0};
     tf_err err = tf_calls_read_map(in, FIELDS(fields), LENIENT, &map, NULL);
     *next = map.next;
+    *time_ms = map.time_ms;
     return err == TF_OK ? read_items(map.items, items) : err;
 }
 
-static void write_page(tf_writer *w, uint64_t next, size_t items)
+static void write_page(tf_writer *w, uint64_t next, uint64_t time_ms, size_t items)
 {
-    tf_mp_wr_map(w, next != 0 ? 2 : 1);
+    tf_mp_wr_map(w, 1u + (next != 0) + (time_ms != 0));
+    if (time_ms != 0) {
+        tf_calls_write_uint(w, LIT("time"), time_ms);
+    }
     if (next != 0) {
         tf_calls_write_uint(w, LIT("next"), next);
     }
@@ -139,12 +145,12 @@ tf_err tf_result_channels_read(tf_slice in, tf_result_channels *out)
     if (out == NULL || !tf_slice_is_valid(in)) {
         return TF_ERR_USAGE;
     }
-    return read_page(in, &out->next, &out->items);
+    return read_page(in, &out->next, &(uint64_t){0}, &out->items);
 }
 
 void tf_result_channels_write_head(tf_writer *w, const tf_result_channels *result, size_t items)
 {
-    write_page(w, result->next, items);
+    write_page(w, result->next, 0, items);
 }
 
 tf_err tf_result_refs_read(tf_slice in, tf_result_refs *out)
@@ -152,12 +158,12 @@ tf_err tf_result_refs_read(tf_slice in, tf_result_refs *out)
     if (out == NULL || !tf_slice_is_valid(in)) {
         return TF_ERR_USAGE;
     }
-    return read_page(in, &out->next, &out->items);
+    return read_page(in, &out->next, &out->time_ms, &out->items);
 }
 
 void tf_result_refs_write_head(tf_writer *w, const tf_result_refs *result, size_t items)
 {
-    write_page(w, result->next, items);
+    write_page(w, result->next, result->time_ms, items);
 }
 
 typedef struct ref_map {
@@ -345,12 +351,12 @@ tf_err tf_result_gaps_read(tf_slice in, tf_result_gaps *out)
     if (out == NULL || !tf_slice_is_valid(in)) {
         return TF_ERR_USAGE;
     }
-    return read_page(in, &out->next, &out->items);
+    return read_page(in, &out->next, &(uint64_t){0}, &out->items);
 }
 
 void tf_result_gaps_write_head(tf_writer *w, const tf_result_gaps *result, size_t items)
 {
-    write_page(w, result->next, items);
+    write_page(w, result->next, 0, items);
 }
 
 typedef struct read_map {

@@ -81,8 +81,9 @@ typedef struct tf_ref_state {
 } tf_ref_state;
 
 typedef struct tf_result_refs {
-    uint64_t next;  /* the `after` of the next page; 0: this was the last */
-    tf_items items; /* tf_ref_state */
+    uint64_t next;    /* the `after` of the next page; 0: this was the last */
+    tf_items items;   /* tf_ref_state */
+    uint64_t time_ms; /* the peer's clock, since 1970; 0: not reported */
 } tf_result_refs;
 
 /* An item of `info`. */

@@ -169,6 +169,7 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .sparse = agreed->sparse,
                  .keepalive = agreed->keepalive,
                  .peer_keepalive = agreed->peer_keepalive},
+        .batches = (agreed->features & TF_FEATURE_BATCH) != 0,
         .small_meta = (agreed->features & TF_FEATURE_LARGE_META) == 0,
         .session = {.side = side,
                     .local = {own->max_message, own->max_refs, own->max_promises, own->max_results},
@@ -278,6 +279,13 @@ void tf_connection_fail(tf_connection *c, tf_err err)
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
+static void notify_observer(const tf_connection *c, bool ends)
+{
+    if (c->node->observe != NULL) {
+        c->node->observe(c->node->observer, c, ends);
+    }
+}
+
 static void handle_verdict(tf_leg *leg, const tf_link_event *event)
 {
     const tf_connection *c = leg->connection;
@@ -301,6 +309,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
     switch (event->type) {
     case TF_LINK_EVENT_VERDICT:
         handle_verdict(leg, event);
+        notify_observer(c, false);
         return;
     case TF_LINK_EVENT_CONFIRMED:
         TF_LOG(log, TF_LOG_DEBUG, "datagram_keys", &who, tf_log_uint("generation", event->generation));
@@ -310,6 +319,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         return;
     case TF_LINK_EVENT_MOVED:
         tf_leg_decide_candidate(leg, event->moved);
+        notify_observer(c, false);
         return;
     case TF_LINK_EVENT_UNREACHABLE:
         tf_log_event(log, TF_LOG_WARN, "peer_unreachable", &who);
@@ -355,6 +365,7 @@ static void set_timer(tf_connection *c)
 static void over(tf_connection *c)
 {
     tf_node *node = c->node;
+    notify_observer(c, true);
     if (c->peer != NULL) {
         tf_peer_session_over(c->peer, c->closed_by_peer ? c->close_code : (uint64_t)TF_CLOSE_INTERNAL, c->why);
     }

@@ -175,6 +175,8 @@ static void make_hello(tf_dialler *d)
                       : d->peer->uri.copies;
     tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
     leg->rank = d->peer->vias != NULL ? d->id : leg->rank;
+    leg->multipath = d->peer->vias != NULL ? d->peer->dialler_count > 1
+                                           : d->peer->found.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL;
     d->hello_state = (tf_negotiate_session){0};
     if (c != NULL && c->agreed.dialler) {
         d->hello_state = tf_connection_state(c, d->id);

@@ -38,7 +38,7 @@ static size_t class_of(size_t size, size_t *rounded)
         return 0;
     }
     size_t step = ((size_t)1 << power) / STEPS;
-    size_t steps = (wanted - ((size_t)1 << power) + step - 1) / step; /* 1 to STEPS */
+    size_t steps = (wanted - ((size_t)1 << power) + step - 1) * STEPS >> power; /* 1 to STEPS */
     *rounded = ((size_t)1 << power) + steps * step;
     return (power - 5u) * STEPS + steps;
 }

@@ -8,7 +8,7 @@
 
 #include "proto/types.h"
 
-#define TF_MEM_CACHE_BYTES ((size_t)1 << 20)
+#define TF_MEM_CACHE_BYTES ((size_t)4 << 20) /* a default window of sends of 1 KiB */
 #define TF_MEM_CACHE_SMALL ((size_t)4096) /* the largest block that is kept */
 
 typedef struct tf_mem_cache tf_mem_cache;

@@ -8,7 +8,7 @@ PACKETS = 1000
 
 
 def test_key_phase_each_1000_packets_loses_and_repeats_nothing(world):
-    lines = lib.numbered_lines(LINES, size=32)
+    lines = lib.numbered_lines(LINES, size=200)
     relay = world.relay("-c", world.write("phases.ini", f"[limits]\nkey_phase_packets = {PACKETS}\n".encode()))
     faults = ("--udp-drop", "5", "--udp-reorder", "10")
     forwarders = [world.forwarder(relay, *faults, "--seed", str(seed)) for seed in (1, 2)]

@@ -18,7 +18,7 @@ def table(err):
 
 def test_stats_tell_what_each_route_did(world):
     relay = world.relay()
-    _, err = world.pub(relay.uri, "c", "--count", "500", "--stats").ends(OK)
+    _, err = world.pub(relay.uri, "c", "--count", "500", "--size", "1200", "--stats").ends(OK)  # a segment each
     rows = table(err)
     assert rows["route"] == ("stream", "datagram") and all(cell.startswith("up for ") for cell in rows["state"]), err
     assert rows["address"] == (relay.address, relay.address), err
@@ -76,7 +76,7 @@ def test_stats_tell_which_route_rescued_the_other(world):
     sub = world.sub(relay.uri_via(forwarder), "c", "--from", "first", "-v", "--stats", "--json")
     sub.err.wait_match(r"event=route peer=\S+ route=datagram verdict=up")
     forwarder.command("udp-drop 50 down")
-    world.pub(relay.uri, "c", "--count", "4000").succeeds()
+    world.pub(relay.uri, "c", "--count", "4000", "--size", "1200").succeeds()
     sub.out.wait_lines(4000)
     sub.signal(signal.SIGINT)
     _, routes = stats_of(sub, INTERRUPTED)
@@ -88,7 +88,8 @@ def test_stats_tell_which_route_rescued_the_other(world):
 def test_stats_are_of_all_sessions(world):
     relay = world.relay()
     forwarder = world.forwarder(relay)
-    pub = world.pub(relay.uri_via(forwarder), "c", "-v", "--stats", "--json", stdin=subprocess.PIPE)
+    pub = world.pub(relay.uri_via(forwarder), "c", "-v", "--stats", "--json", "--max-in-flight", "1",
+                    stdin=subprocess.PIPE)
     for part in range(2):
         pub.process.stdin.write(b"m\n" * 50)
         pub.process.stdin.flush()

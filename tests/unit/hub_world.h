@@ -56,6 +56,7 @@ typedef struct world {
     uint32_t max_message;
     bool relay; /* the dialler has the relay right */
     uint32_t max_in_flight; /* told to clients; 0: the hub's */
+    bool raw_batches; /* raw ends have the feature "batch" too */
     uint8_t raw_id; /* number of the node id of raw ends; 0: 99 */
 } world;
 
@@ -111,6 +112,7 @@ static inline tf_conn *world_make(world *w, world_end *end, const world_end *pee
     tf_conn_config config = {.relay = w->relay && side == TF_SIDE_ACCEPTOR, .mem = &w->heap.mem};
     tf_node_id raw_id = world_id(w->raw_id != 0 ? w->raw_id : 99);
     tf_session_limits limits = {w->max_message, TF_REFS_MAX, TF_PROMISES_MAX, TF_RESULTS_MAX};
+    config.batches = w->raw_batches || (end->node != NULL && peer->node != NULL);
     config.peer_max_in_flight = w->max_in_flight != 0 ? w->max_in_flight
                                 : peer->node != NULL  ? tf_hub_max_in_flight(peer->node->hub)
                                                       : TF_MAX_IN_FLIGHT;

@@ -260,8 +260,8 @@ START_TEST(channel_subscriber_that_cannot_keep_up_is_fed_at_its_pace)
     static client_world cw;
     tf_hub_stats stats;
     cw_begin(&cw, 8, &(tf_hub_config){.out_queue_items = 64, .out_queue_bytes = 16384});
-    cw.w.window_bytes = 65536;
     for (size_t i = 0; i < 3; i++) {
+        cw.w.window_bytes = i == 1 ? 8192 : 65536;
         (void)cw_client(&cw, NULL);
         ck_assert_uint_eq(cw_open(&cw, i, "room"), 0);
         cw_connect(&cw, i);
@@ -283,7 +283,7 @@ START_TEST(channel_subscriber_that_cannot_keep_up_is_fed_at_its_pace)
     ck_assert_uint_eq(cw.logs[1].activities, 0);
     cw.pairs[1]->end[0].blocked = false;
     cw_settle(&cw);
-    cw_pass(&cw, 50);
+    cw_pass(&cw, 200);
     ck_assert(log_got(&cw.logs[1], 1, 2000));
     tf_hub_get_stats(cw.server->hub, &stats);
     ck_assert_uint_gt(stats.from_store, 0);

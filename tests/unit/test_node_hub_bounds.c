@@ -241,7 +241,7 @@ START_TEST(channel_fan_out_of_one_run_is_bounded_and_nobody_misses_anything)
 {
     static client_world cw;
     tf_hub_stats stats;
-    cw_begin(&cw, 23, &(tf_hub_config){.fan_out = 5});
+    cw_begin(&cw, 23, &(tf_hub_config){.fan_out = 2});
     for (size_t i = 0; i < 3; i++) {
         (void)cw_client(&cw, NULL);
         ck_assert_uint_eq(cw_open(&cw, i, "room"), 0);

@@ -251,8 +251,8 @@ static size_t moves_of(size_t rounds, size_t members, size_t *live_bytes)
 START_TEST(map_filled_and_emptied_again_and_again_is_seldom_moved)
 {
     size_t bytes = 0;
-    size_t first = moves_of(1, 1024, &bytes); /* 8, 16, 32 ... 2048 */
-    ck_assert_uint_eq(first, 9);
+    size_t first = moves_of(1, 1024, &bytes); /* 4, 8, 16 ... 2048 */
+    ck_assert_uint_eq(first, 10);
     ck_assert_uint_le(moves_of(160, 1024, &bytes), first + 160 / 8); /* 163 840 removals, 2 048 slots */
 }
 END_TEST

@@ -108,7 +108,7 @@ START_TEST(session_queue_that_stays_short_stays_small)
         push(100, 0, (uint8_t)i);
         pop(100, (uint8_t)(i - 1));
     }
-    ck_assert_uint_eq(heap.peak_bytes, 4096);
+    ck_assert_uint_eq(heap.peak_bytes, 512);
     ck_assert_uint_eq(heap.calls, 1);
     end();
 }

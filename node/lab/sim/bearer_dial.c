@@ -138,7 +138,7 @@ static void make_hello(const bearer_side *side, tf_hello *hello)
 {
     tf_hello_init(hello);
     tf_offer *offer = &hello->offer;
-    offer->features = TF_FEATURE_REVOKE;
+    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_BATCH;
     offer->routes = (side->routes & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     offer->data = (tf_data_routes){side->routes, side->routes};
     while (offer->datagram.connection_id == 0) {

@@ -127,6 +127,7 @@ static void begin_session(call_end *e, const tf_agreed *agreed)
     config.session.local = config.session.remote =
         (tf_session_limits){limits->max_message, limits->max_refs, limits->max_promises, limits->max_results};
     config.session.sparse = link->sparse = agreed->sparse;
+    config.batches = (agreed->features & TF_FEATURE_BATCH) != 0;
     end_session(e);
     mesh_require(e->place, tf_conn_new(&e->conn, &config, now_of(e)));
     mesh_require(e->place, tf_hub_attach(node->side.hub, now_of(e), e->conn));
