@@ -1,9 +1,26 @@
 # Parts of the twofold program that are not in libtwofold.
+tf_require(JANSSON libjansson-dev jansson>=2.13)
+
+# Debian ships no pkg-config file for these two.
+foreach(name wslay http_parser)
+    find_library(TF_LIB_${name} ${name})
+    if(NOT TF_LIB_${name})
+        string(REPLACE "_" "-" package lib${name}-dev)
+        message(FATAL_ERROR "The library ${name} is missing. On Debian 12: apt-get install ${package}")
+    endif()
+endforeach()
+
+include(admin/page.cmake)
+
 tf_library(tf_app
     SOURCES
+        admin/access.c
         admin/admin.c
+        admin/metrics.c
+        admin/metrics_node.c
         admin/ref_line.c
         admin/socket.c
+        admin/status.c
         config/config.c
         config/config_check.c
         config/config_gateway.c
@@ -15,8 +32,14 @@ tf_library(tf_app
         config/config_value.c
         config/config_warn.c
         config/secret.c
+        http/base64.c
         http/http.c
         http/server.c
+        monitor/channels.c
+        monitor/events.c
+        monitor/health.c
+        monitor/peers.c
+        monitor/summary.c
         spool/spool.c
         spool/spool_state.c
         tunnel/bridge.c
@@ -26,6 +49,8 @@ tf_library(tf_app
     LINK
         tf_node
         PkgConfig::INIH
+        PkgConfig::JANSSON
+        ${TF_LIB_http_parser}
 )
 
 include(gateway/gateway.cmake)
@@ -39,9 +64,14 @@ tf_program(twofold
         cli/call.c
         cli/cat.c
         cli/channel.c
+        cli/check.c
+        cli/completion.c
         cli/connect.c
         cli/data.c
         cli/data_owner.c
+        cli/doctor.c
+        cli/doctor_probe.c
+        cli/doctor_report.c
         cli/forward.c
         cli/help.c
         cli/keys.c
@@ -50,15 +80,22 @@ tf_program(twofold
         cli/outlet.c
         cli/output.c
         cli/ping.c
+        cli/progress.c
         cli/pub.c
         cli/pub_input.c
         cli/pub_refused.c
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c
+        cli/relay_admin.c
         cli/relay_gateway.c
+        cli/relay_notify.c
         cli/relay_policy.c
+        cli/relay_restart.c
+        cli/reload.c
         cli/serve.c
+        cli/status.c
+        cli/status_text.c
         cli/store.c
         cli/streams.c
         cli/sub.c

@@ -1,13 +1,19 @@
 #include "node/admin/admin.h"
 
+#include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "node/admin/page_text.h"
 #include "node/admin/ref_line.h"
 #include "node/admin/socket.h"
-#include "node/http/server.h"
+#include "paths/listener.h"
 #include "proto/version.h"
 
-#define NDJSON "application/x-ndjson"
+#define TCP_CONNECTIONS 64u
+#define TYPE(name) "Content-Type: " name "\r\n"
+#define PAGE_POLICY                                                                                                    \
+    "Content-Security-Policy: default-src 'self'; img-src data:; base-uri 'none'; frame-ancestors 'none'\r\n"
 
 struct tf_admin {
     tf_admin_config config;
@@ -15,50 +21,161 @@ struct tf_admin {
     tf_admin_socket socket;
 };
 
-/* One piece of GET /refs; the next one when this has gone out. */
-static size_t tell_refs(void *ctx, void *cursor, char text[TF_HTTP_PIECE], bool *last)
+typedef struct refs {
+    tf_node_refs_cursor cursor;
+    const tf_admin_source *source;
+} refs;
+
+static tf_err refs_step(void *state, struct evbuffer *out)
 {
-    const tf_admin_source *source = ctx;
+    refs *r = state;
+    char text[TF_REF_LINE_MAX];
     tf_node_ref ref;
-    size_t len = 0;
-    while (!*last && TF_HTTP_PIECE - len >= TF_REF_LINE_MAX) {
-        if (source->next_ref(source->ctx, cursor, &ref)) {
-            len += tf_ref_line(text + len, &ref);
-            continue;
-        }
-        tf_router_stats stats;
-        source->refs_stats(source->ctx, &stats);
-        len += tf_ref_last_line(text + len, &stats);
-        *last = true;
+    tf_router_stats stats;
+    if (r->source->next_ref(r->source->ctx, &r->cursor, &ref)) {
+        return evbuffer_add(out, text, tf_ref_line(text, &ref)) == 0 ? TF_ERR_AGAIN : TF_ERR_NOMEM;
     }
-    return len;
+    r->source->refs_stats(r->source->ctx, &stats);
+    return evbuffer_add(out, text, tf_ref_last_line(text, &stats)) == 0 ? TF_OK : TF_ERR_NOMEM;
 }
 
-static tf_http_reply answer(const tf_http_request *request)
+static tf_http_reply get_refs(const tf_admin_config *config, const tf_http_request *request)
 {
-    if (!tf_slice_eq(request->method, tf_slice_str("GET"))) {
-        return (tf_http_reply){"405 Method Not Allowed", "Allow: GET\r\n", "only GET\n", NULL};
+    (void)request;
+    refs *r = malloc(sizeof(*r));
+    if (r != NULL) {
+        *r = (refs){.source = &config->source};
     }
-    if (tf_slice_eq(request->path, tf_slice_str("/version"))) {
-        return (tf_http_reply){"200 OK", "", "twofold " TF_VERSION "\n", NULL};
+    return (tf_http_reply){"200 OK", TYPE("application/x-ndjson"), NULL, {refs_step, free, r}};
+}
+
+static tf_err line_step(void *text, struct evbuffer *out)
+{
+    return evbuffer_add_printf(out, "%s\n", (const char *)text) > 0 ? TF_OK : TF_ERR_NOMEM;
+}
+
+/* Consumes the report. The status is `failure` unless its member `key` is true. */
+static tf_http_reply report_reply(json_t *report, const char *key, const char *failure)
+{
+    const char *status = json_is_true(json_object_get(report, key)) ? "200 OK" : failure;
+    char *text = json_dumps(report, JSON_COMPACT);
+    json_decref(report);
+    return (tf_http_reply){status, TYPE("application/json"), NULL, {line_step, free, text}};
+}
+
+static tf_http_reply get_ready(const tf_admin_config *config, const tf_http_request *request)
+{
+    (void)request;
+    return report_reply(tf_admin_readiness(config->view), "ready", "503 Service Unavailable");
+}
+
+static tf_http_reply post_reload(const tf_admin_config *config, const tf_http_request *request)
+{
+    (void)request;
+    return report_reply(config->reload(config->ctx), "ok", "422 Unprocessable Content");
+}
+
+static tf_http_reply get_metrics(const tf_admin_config *config, const tf_http_request *request)
+{
+    (void)request;
+    return (tf_http_reply){"200 OK", TYPE("text/plain; version=0.0.4; charset=utf-8"), NULL,
+                           tf_admin_metrics(config->view)};
+}
+
+static tf_http_reply get_status(const tf_admin_config *config, const tf_http_request *request)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    uint64_t limit = UINT64_MAX;
+    tf_slice text = tf_http_parameter(request, "limit", room);
+    if (text.len > 0 && tf_count_parse(&limit, text) != TF_OK) {
+        return tf_http_text("400 Bad Request", "limit: expected a number\n");
     }
-    if (tf_slice_eq(request->path, tf_slice_str("/refs"))) {
-        return (tf_http_reply){"200 OK", "Content-Type: " NDJSON "\r\n", NULL, tell_refs};
+    tf_slice match = tf_http_parameter(request, "match", room);
+    return (tf_http_reply){"200 OK", TYPE("application/json"), NULL, tf_admin_status(config->view, match, limit)};
+}
+
+typedef struct route {
+    const char *path;
+    const char *fields; /* this and the next: a fixed reply */
+    const void *text;
+    tf_http_reply (*handle)(const tf_admin_config *config, const tf_http_request *request);
+    bool is_private; /* not served on TCP */
+    bool is_post;
+} route;
+
+static const route routes[] = {
+    {.path = "/", .fields = TYPE("text/html; charset=utf-8") PAGE_POLICY, .text = page_html},
+    {.path = "/status.css", .fields = TYPE("text/css; charset=utf-8"), .text = page_css},
+    {.path = "/status.js", .fields = TYPE("text/javascript; charset=utf-8"), .text = page_js},
+    {.path = "/version", .fields = TF_HTTP_TEXT, .text = "twofold " TF_VERSION "\n"},
+    {.path = "/healthz", .fields = TF_HTTP_TEXT, .text = "ok\n"},
+    {.path = "/readyz", .handle = get_ready},
+    {.path = "/metrics", .handle = get_metrics},
+    {.path = "/api/v1/status", .handle = get_status},
+    {.path = "/api/v1/reload", .handle = post_reload, .is_private = true, .is_post = true},
+    {.path = "/refs", .handle = get_refs, .is_private = true},
+};
+
+static tf_http_reply follow(const route *r, const tf_admin_config *config, const tf_http_request *request)
+{
+    if (r->is_private && config->directory == NULL) {
+        return tf_http_text("403 Forbidden", "available only on " TF_ADMIN_NAME " in the data directory\n");
     }
-    return (tf_http_reply){"404 Not Found", "", "not found; use /refs or /version\n", NULL};
+    if (strcmp(request->method, r->is_post ? "POST" : "GET") != 0) {
+        return (tf_http_reply){.status = "405 Method Not Allowed",
+                               .fields = r->is_post ? TF_HTTP_TEXT "Allow: POST\r\n" : TF_HTTP_TEXT "Allow: GET\r\n",
+                               .text = r->is_post ? "only POST\n" : "only GET\n"};
+    }
+    return r->handle != NULL ? r->handle(config, request)
+                             : (tf_http_reply){.status = "200 OK", .fields = r->fields, .text = r->text};
+}
+
+static tf_http_reply answer(void *ctx, const tf_http_request *request)
+{
+    const tf_admin_config *config = ctx;
+    tf_http_reply refusal;
+    if (config->directory == NULL && !tf_admin_admits(config->view, request, &refusal)) {
+        return refusal;
+    }
+    for (size_t i = 0; i < sizeof(routes) / sizeof(routes[0]); i++) {
+        if (tf_slice_eq(request->path, tf_slice_str(routes[i].path))) {
+            return follow(&routes[i], config, request);
+        }
+    }
+    return tf_http_text("404 Not Found",
+                        "not found; use /, /healthz, /readyz, /metrics, /api/v1/status, /refs or /version\n");
 }
 
 static tf_err start(tf_admin *admin)
 {
+    bool is_tcp = admin->config.directory == NULL;
     tf_http_server_config config = {.base = admin->config.base,
                                     .mem = admin->config.mem,
                                     .fd = admin->socket.fd,
-                                    .connections = TF_ADMIN_CONNECTIONS,
+                                    .evicts = is_tcp,
+                                    .connections = is_tcp ? TCP_CONNECTIONS : TF_ADMIN_CONNECTIONS,
                                     .span = TF_ADMIN_SPAN,
-                                    .cursor_size = sizeof(tf_node_refs_cursor),
                                     .route = answer,
-                                    .ctx = &admin->config.source};
+                                    .ctx = &admin->config};
     return tf_http_server_new(&admin->server, &config);
+}
+
+static tf_err listen_tcp(tf_admin *admin, char why[TF_WHY_MAX])
+{
+    char text[TF_ADDRESS_TEXT_MAX];
+    struct sockaddr_storage bound;
+    socklen_t len = sizeof(bound);
+    (void)tf_address_format(&admin->config.address, text);
+    admin->socket.fd = tf_listen_tcp(&admin->config.address);
+    if (admin->socket.fd < 0 || getsockname(admin->socket.fd, (struct sockaddr *)&bound, &len) != 0) {
+        return tf_why(why, "cannot listen for admin requests on %s: %s", text, strerror(errno));
+    }
+    return tf_address_from_sockaddr(&admin->config.address, (struct sockaddr *)&bound, len);
+}
+
+const tf_address *tf_admin_address(const tf_admin *admin)
+{
+    return &admin->config.address;
 }
 
 tf_err tf_admin_new(tf_admin **out, const tf_admin_config *config, char why[TF_WHY_MAX])
@@ -69,7 +186,9 @@ tf_err tf_admin_new(tf_admin **out, const tf_admin_config *config, char why[TF_W
         return TF_ERR_NOMEM;
     }
     *admin = (tf_admin){.config = *config, .socket = {.fd = -1}};
-    tf_err err = tf_admin_socket_open(&admin->socket, config->directory, TF_ADMIN_NAME, why);
+    tf_err err = config->directory == NULL
+                     ? listen_tcp(admin, why)
+                     : tf_admin_socket_open(&admin->socket, config->directory, TF_ADMIN_NAME, why);
     if (err == TF_OK) {
         err = start(admin);
     }

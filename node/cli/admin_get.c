@@ -1,14 +1,16 @@
 #include "node/cli/admin_get.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/time.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "node/cli/cli.h"
+#include "node/admin/admin.h"
 
 #define WAIT_SECONDS 10
+#define SERVICE_SOCKET "/var/lib/twofold/" TF_ADMIN_NAME
 #define HEAD_LINES_MAX 64
 
 static int cannot_reach(const char *command, const char *path, int error)
@@ -18,12 +20,13 @@ static int cannot_reach(const char *command, const char *path, int error)
 }
 
 /* A stream to read the answer from; NULL: *code says why not. */
-static FILE *ask(const char *command, const char *path, const char *resource, int *code)
+static FILE *ask(const char *command, const char *path, const char *method, const char *resource, int *code)
 {
     static const struct timeval wait = {.tv_sec = WAIT_SECONDS};
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     char request[256];
-    size_t len = (size_t)snprintf(request, sizeof(request), "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n", resource);
+    size_t len =
+        (size_t)snprintf(request, sizeof(request), "%s %s HTTP/1.0\r\nHost: localhost\r\n\r\n", method, resource);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if ((size_t)snprintf(address.sun_path, sizeof(address.sun_path), "%s", path) >= sizeof(address.sun_path)) {
         errno = ENAMETOOLONG;
@@ -53,11 +56,12 @@ static bool next_line(FILE *stream, char buf[TF_ADMIN_LINE_MAX], size_t *len)
     return *len > 0 && buf[*len - 1] == '\n';
 }
 
-/* True: the answer is a good one, and its lines follow. */
+/* True: the answer is a result or the report of a failed reload, and its lines follow. */
 static bool read_head(FILE *stream, char buf[TF_ADMIN_LINE_MAX])
 {
     size_t len = 0;
-    if (!next_line(stream, buf, &len) || strncmp(buf, "HTTP/1.", 7) != 0 || strncmp(buf + 8, " 200 ", 5) != 0) {
+    if (!next_line(stream, buf, &len) || strncmp(buf, "HTTP/1.", 7) != 0 ||
+        (strncmp(buf + 8, " 200 ", 5) != 0 && strncmp(buf + 8, " 422 ", 5) != 0)) {
         return false;
     }
     for (int i = 0; i < HEAD_LINES_MAX && next_line(stream, buf, &len); i++) {
@@ -73,7 +77,7 @@ int tf_admin_get(const char *command, const char *path, const char *resource, tf
     char buf[TF_ADMIN_LINE_MAX];
     size_t len = 0;
     int code = TF_EXIT_OK;
-    FILE *stream = ask(command, path, resource, &code);
+    FILE *stream = ask(command, path, "GET", resource, &code);
     if (stream == NULL) {
         return code;
     }
@@ -89,6 +93,77 @@ int tf_admin_get(const char *command, const char *path, const char *resource, tf
         tf_complain(command, "%s: %s", path, strerror(errno));
         code = TF_EXIT_NEGATIVE;
     }
+    (void)fclose(stream);
+    return code;
+}
+
+static int find_socket(tf_admin_client *client, const tf_cli_store *where)
+{
+    char data[TF_PATH_MAX] = "";
+    char why[TF_WHY_MAX];
+    tf_config *config = NULL;
+    int code = tf_cli_load_config(where->data == NULL ? where->config_path : NULL, &config);
+    if (code != TF_EXIT_OK) {
+        return code;
+    }
+    (void)snprintf(data, sizeof(data), "%s", where->data != NULL ? where->data : config->data);
+    tf_config_free(config);
+    bool is_default = data[0] == '\0';
+    if (is_default && tf_data_default_path(data, why) != TF_OK) {
+        tf_complain(client->command, "%s", why);
+        return TF_EXIT_NEGATIVE;
+    }
+    (void)snprintf(client->path, sizeof(client->path), "%s/" TF_ADMIN_NAME, data);
+    if (is_default && access(client->path, F_OK) != 0 && (access(SERVICE_SOCKET, F_OK) == 0 || errno == EACCES)) {
+        (void)snprintf(client->path, sizeof(client->path), SERVICE_SOCKET);
+    }
+    return TF_EXIT_OK;
+}
+
+int tf_admin_client_init(tf_admin_client *client, const tf_option *options, int argc, char **argv)
+{
+    tf_options o;
+    tf_cli_store where = {0};
+    *client = (tf_admin_client){.command = argv[0]};
+    tf_options_init(&o, client->command, options, argc, argv);
+    for (int index; (index = tf_options_next(&o)) >= 0;) {
+        (void)tf_cli_store_option(&where, &o, options[index].name);
+        client->json |= strcmp(options[index].name, "json") == 0;
+        client->watch |= strcmp(options[index].name, "watch") == 0;
+    }
+    if (!o.failed && o.operand_count > 0) {
+        return tf_usage(client->command, "unexpected argument '%s'; use --data to name the data directory",
+                        o.operands[0]);
+    }
+    return o.failed ? TF_EXIT_USAGE : find_socket(client, &where);
+}
+
+int tf_admin_client_ask(const tf_admin_client *client, const char *method, const char *resource, json_t **out)
+{
+    char head[TF_ADMIN_LINE_MAX];
+    char *text = NULL;
+    size_t cap = 0;
+    int code = TF_EXIT_OK;
+    FILE *stream = ask(client->command, client->path, method, resource, &code);
+    *out = NULL;
+    if (stream == NULL) {
+        return code;
+    }
+    if (read_head(stream, head) && getline(&text, &cap, stream) > 0) {
+        *out = json_loads(text, JSON_DECODE_INT_AS_REAL | JSON_ALLOW_NUL, NULL);
+    }
+    if (*out == NULL && ferror(stream) != 0 && errno == EAGAIN) {
+        tf_complain(client->command, "no response from %s within %d s", client->path, WAIT_SECONDS);
+        code = TF_EXIT_TIMEOUT;
+    } else if (*out == NULL) {
+        tf_complain(client->command,
+                    "unexpected response from %s: the relay is busy, stopping or too old for this command",
+                    client->path);
+        code = TF_EXIT_NEGATIVE;
+    } else if (client->json) {
+        (void)fputs(text, tf_out());
+    }
+    free(text);
     (void)fclose(stream);
     return code;
 }

@@ -1,10 +1,11 @@
-/* Asks a relay on this machine, by its admin.sock (node/admin): one GET, an answer of lines. Blocks; 10 s without a
+/* Asks a relay on this machine, by its admin.sock (node/admin): one request, an answer of lines. Blocks; 10 s without a
  * byte end it. */
 #ifndef TF_NODE_CLI_ADMIN_GET_H
 #define TF_NODE_CLI_ADMIN_GET_H
 
-#include <stdbool.h>
-#include <stddef.h>
+#include <jansson.h>
+
+#include "node/cli/cli.h"
 
 #define TF_ADMIN_LINE_MAX 4096u
 
@@ -13,5 +14,17 @@ typedef bool tf_admin_line(void *ctx, const char *line, size_t len);
 
 /* The exit code: OK, or UNREACHABLE (nobody listens at that path), NEGATIVE (the answer is none); the user was told. */
 int tf_admin_get(const char *command, const char *path, const char *resource, tf_admin_line *line, void *ctx);
+
+typedef struct tf_admin_client {
+    const char *command;
+    char path[TF_PATH_MAX + 16];
+    bool json;
+    bool watch;
+} tf_admin_client;
+
+/* Both report their errors and return an exit code. The first parses the command line and finds the socket. */
+int tf_admin_client_init(tf_admin_client *client, const tf_option *options, int argc, char **argv);
+/* Fetches a JSON document, and prints it if --json was given. All numbers in *out are reals. */
+int tf_admin_client_ask(const tf_admin_client *client, const char *method, const char *resource, json_t **out);
 
 #endif

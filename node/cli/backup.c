@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/cli/cli.h"
+#include "node/cli/progress.h"
 #include "node/store/tools/backup.h"
 #include "node/sys/edge_mem.h"
 
@@ -95,7 +96,9 @@ int tf_cmd_backup(int argc, char **argv)
     }
     const tf_backup_config config = config_of(&b);
     tf_cli_note_owner(&b.store, false);
+    tf_progress_begin("backing up");
     tf_err err = tf_backup_write(&config, &manifest, &check, why);
+    tf_progress_end();
     tf_cli_restore_owner(&b.store, true);
     tf_cli_tell_findings("backup", &check);
     if (err != TF_OK) {
@@ -117,7 +120,9 @@ int tf_cmd_restore(int argc, char **argv)
     const tf_backup_config config = config_of(&b);
     tf_cli_note_owner(&b.store, true);
     tf_err err = tf_directory_make(b.store.directory, why);
+    tf_progress_begin("restoring");
     err = err != TF_OK ? err : tf_backup_restore(&config, &manifest, why);
+    tf_progress_end();
     tf_cli_restore_owner(&b.store, err == TF_OK);
     if (err != TF_OK) {
         tf_complain("restore", "%s", why);

@@ -37,11 +37,16 @@ typedef struct tf_command {
 extern const tf_command tf_commands[];
 
 int tf_cmd_relay(int argc, char **argv);
+int tf_cmd_status(int argc, char **argv);
+int tf_cmd_reload(int argc, char **argv);
 int tf_cmd_keygen(int argc, char **argv);
 int tf_cmd_pubkey(int argc, char **argv);
 int tf_cmd_pub(int argc, char **argv);
 int tf_cmd_sub(int argc, char **argv);
 int tf_cmd_ping(int argc, char **argv);
+int tf_cmd_doctor(int argc, char **argv);
+int tf_cmd_check(int argc, char **argv);
+int tf_cmd_completion(int argc, char **argv);
 int tf_cmd_channel(int argc, char **argv);
 int tf_cmd_cat(int argc, char **argv);
 int tf_cmd_serve(int argc, char **argv);
@@ -91,9 +96,13 @@ int tf_options_next(tf_options *o);
 /* Prints the table for `twofold help COMMAND`. */
 void tf_options_print(const tf_option *table, FILE *out);
 const tf_option *tf_relay_options(void);
+const tf_option *tf_status_options(void);
+const tf_option *tf_reload_options(void);
 const tf_option *tf_pub_options(void);
 const tf_option *tf_sub_options(void);
 const tf_option *tf_ping_options(void);
+const tf_option *tf_doctor_options(void);
+const tf_option *tf_check_options(void);
 const tf_option *tf_channel_options(void);
 const tf_option *tf_cat_options(void);
 const tf_option *tf_serve_options(void);
@@ -240,10 +249,14 @@ void tf_streams_open(tf_node *node, const tf_cli *waiter, tf_time deadline);
 int tf_streams_close(int code);
 /* False: stdout cannot be written; *broken_pipe says that its reader went away (then nothing is told). */
 bool tf_out_flush(const char *command, bool *broken_pipe);
+/* Flushes stdout. Returns `code`, or TF_EXIT_NEGATIVE after a write error other than a closed pipe. */
+int tf_out_finish(const char *command, int code);
 size_t tf_out_queued(void);
 bool tf_out_reader_is_gone(void);
 /* The stream for one diagnostic, which tf_err_end sends. NULL: the queue is full, and it counts as dropped. */
 FILE *tf_err_begin(void);
 void tf_err_end(void);
+/* Keeps a line of text below the diagnostics; "" erases it. stderr must be a terminal. */
+void tf_err_set_status(const char *text);
 
 #endif

@@ -6,6 +6,12 @@ const tf_option *tf_options_of(const char *command)
     if (strcmp(command, "relay") == 0) {
         return tf_relay_options();
     }
+    if (strcmp(command, "status") == 0) {
+        return tf_status_options();
+    }
+    if (strcmp(command, "reload") == 0) {
+        return tf_reload_options();
+    }
     if (strcmp(command, "pub") == 0) {
         return tf_pub_options();
     }
@@ -14,6 +20,12 @@ const tf_option *tf_options_of(const char *command)
     }
     if (strcmp(command, "ping") == 0) {
         return tf_ping_options();
+    }
+    if (strcmp(command, "doctor") == 0) {
+        return tf_doctor_options();
+    }
+    if (strcmp(command, "check") == 0) {
+        return tf_check_options();
     }
     if (strcmp(command, "channel") == 0) {
         return tf_channel_options();
@@ -57,7 +69,7 @@ static void print_all(void)
     (void)printf("twofold: send messages over two routes and deliver each once, in order.\n\n"
                  "Usage: twofold COMMAND [arguments]\n\n");
     for (const tf_command *command = tf_commands; command->name != NULL; command++) {
-        (void)printf("  %-9s %s\n", command->name, command->summary);
+        (void)printf("  %-10s %s\n", command->name, command->summary);
     }
     (void)printf("\n"
                  "A relay's URI is twofold://NODEID@HOST:PORT; `twofold relay --print-uri` prints it.\n"
@@ -81,18 +93,17 @@ static void print_one(const tf_command *command)
 
 int tf_cmd_help(int argc, char **argv)
 {
-    bool broken_pipe = false;
     if (argc > 2) {
         return tf_usage("help", "unexpected argument '%s'; give one command name", argv[2]);
     }
     if (argc < 2) {
         print_all();
-        return tf_out_flush("help", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+        return tf_out_finish("help", TF_EXIT_OK);
     }
     for (const tf_command *command = tf_commands; command->name != NULL; command++) {
         if (strcmp(command->name, argv[1]) == 0) {
             print_one(command);
-            return tf_out_flush("help", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+            return tf_out_finish("help", TF_EXIT_OK);
         }
     }
     return tf_usage("", "unknown command '%s'", argv[1]);

@@ -8,9 +8,12 @@
 
 const tf_command tf_commands[] = {
     {"relay", tf_cmd_relay, "[-c FILE] [--listen HOST:PORT]... [options]", "run a relay in the foreground"},
+    {"status", tf_cmd_status, "[-c FILE | --data DIR] [--watch]", "show the peers, routes and channels of a running relay"},
+    {"reload", tf_cmd_reload, "[-c FILE | --data DIR]", "make a running relay reread its configuration"},
     {"pub", tf_cmd_pub, "URI CHANNEL [MESSAGE]", "send messages and wait until each is acknowledged"},
     {"sub", tf_cmd_sub, "URI CHANNEL", "print the messages of a channel, or of a pattern such as 'car/*'"},
     {"ping", tf_cmd_ping, "URI", "measure the round-trip time to a relay on each route"},
+    {"doctor", tf_cmd_doctor, "URI", "diagnose the connection to a relay and suggest remedies"},
     {"cat", tf_cmd_cat, "URI CHANNEL", "print the stored messages of a channel and exit"},
     {"channel", tf_cmd_channel, "ls|info|create|close|delete|trim|gaps|forget-keys|forget-cursor URI [CHANNEL] [NAME]",
      "inspect and manage the channels of a relay"},
@@ -19,6 +22,7 @@ const tf_command tf_commands[] = {
     {"forward", tf_cmd_forward, "URI SERVICE [--listen HOST:PORT]", "forward a local port, or stdin and stdout, to a service"},
     {"ref", tf_cmd_ref, "ls URI | ls --data DIR | ls --admin PATH",
      "list the object references of this connection or of a relay"},
+    {"check", tf_cmd_check, "-c FILE", "validate the configuration of a relay"},
     {"backup", tf_cmd_backup, "[-c FILE | --data DIR] DEST", "back up the store of a running or stopped relay"},
     {"restore", tf_cmd_restore, "[-c FILE | --data DIR] SRC", "restore a backup into a new store"},
     {"store", tf_cmd_store, "check|repair [-c FILE | --data DIR]",
@@ -26,14 +30,11 @@ const tf_command tf_commands[] = {
     {"keygen", tf_cmd_keygen, "[-o FILE]", "generate an identity (a private key)"},
     {"pubkey", tf_cmd_pubkey, "[FILE]", "print the node id of an identity"},
     {"token", tf_cmd_token, "[-c FILE | --data DIR] USER [options]", "print a token for a WebSocket client"},
+    {"completion", tf_cmd_completion, "bash|zsh|fish", "print a shell completion script"},
     {"version", tf_cmd_version, "", "print the version"},
     {"help", tf_cmd_help, "[COMMAND]", "show help for a command"},
     {NULL, NULL, NULL, NULL},
 };
-
-/* Names that later versions use; not to be taken by anything else. */
-static const char *const reserved[] = {"status", "top",    "doctor", "bench", "check",     "reload",
-                                       "drain",  "peer",   "acl",    "events", "trace", "completion"};
 
 int tf_cmd_version(int argc, char **argv)
 {
@@ -42,18 +43,7 @@ int tf_cmd_version(int argc, char **argv)
         return tf_usage("version", "takes no arguments");
     }
     (void)printf("twofold %s\n", TF_VERSION);
-    bool broken_pipe = false;
-    return tf_out_flush("version", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
-}
-
-static int unknown_command(const char *name)
-{
-    for (size_t i = 0; i < sizeof(reserved) / sizeof(reserved[0]); i++) {
-        if (strcmp(reserved[i], name) == 0) {
-            return tf_usage("", "'%s' is not available in this version (%s)", name, TF_VERSION);
-        }
-    }
-    return tf_usage("", "unknown command '%s'", name);
+    return tf_out_finish("version", TF_EXIT_OK);
 }
 
 /* libevent warns on stderr, in a form of its own, of what it also returns as an error. */
@@ -69,8 +59,7 @@ int main(int argc, char **argv)
     (void)setvbuf(stderr, NULL, _IOLBF, 0);
     event_set_log_callback(ignore_warning);
     if (argc < 2) {
-        return tf_usage("", "a command is needed: relay, pub, sub, cat, channel, ping, serve, call, ref, backup, restore, "
-                            "store, forward, keygen, pubkey, token, version or help");
+        return tf_usage("", "a command is needed, such as relay, pub or sub");
     }
     const char *name = argv[1];
     if (strcmp(name, "--help") == 0 || strcmp(name, "-h") == 0) {
@@ -90,5 +79,5 @@ int main(int argc, char **argv)
         }
         return command->run(argc - 1, argv + 1);
     }
-    return unknown_command(argv[1]);
+    return tf_usage("", "unknown command '%s'", argv[1]);
 }

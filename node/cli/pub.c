@@ -1,9 +1,11 @@
 /* pub: sends messages and waits until each is acked. */
 #include <stdlib.h>
+#include <unistd.h>
 
 #include <openssl/sha.h>
 
 #include "node/base/name.h"
+#include "node/cli/progress.h"
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_spool.h"
 #include "node/sys/edge_mem.h"
@@ -17,7 +19,9 @@ typedef struct pub {
     tf_cli cli;
     tf_pub_input input;
     tf_pub_spool spool;
+    tf_spool_meter meter;
     pub_ids ids;
+    bool shows_progress;
     const char *id;
     const char *meta;
     tf_time expires; /* after it was read; 0: never */
@@ -488,6 +492,9 @@ static void turn(pub *p)
 {
     tf_node_event event;
     tf_time wait = feed(p);
+    if (p->shows_progress && (tf_pub_input_is_over(&p->input) || !isatty(p->input.fd))) { /* nobody is typing */
+        wait = tf_time_min(wait, tf_progress_spool(&p->meter, p->acked, pending(p)));
+    }
     if (p->code < 0 && p->input.code >= 0 && pending(p) == 0) { /* the messages before the bad one are done */
         p->code = p->input.code;
     } else if (p->code < 0 && p->connected && is_all_answered(p)) {
@@ -540,6 +547,7 @@ static int start(pub *p, const tf_options *o)
     }
     if (code == TF_EXIT_OK && p->spool.dir != NULL) {
         code = tf_pub_spool_open(&p->spool, &p->cli);
+        p->shows_progress = isatty(STDERR_FILENO) && !p->cli.verbose && !p->cli.json;
     }
     if (code == TF_EXIT_OK && !tf_pub_input_watch(&p->input, p->cli.node)) {
         tf_complain("pub", "out of memory");

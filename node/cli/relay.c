@@ -6,8 +6,8 @@
 
 #include <event2/event.h>
 
-#include "node/admin/admin.h"
 #include "node/cli/relay.h"
+#include "node/cli/relay_admin.h"
 #include "node/cli/relay_gateway.h"
 #include "node/config/secret.h"
 #include "node/sys/edge_mem.h"
@@ -15,6 +15,7 @@
 #include "proto/limits.h"
 
 #define RELAY_LISTEN_DEFAULT "127.0.0.1:7420"
+#define RELAY_READY "READY=1\nSTATUS=Running"
 #define RELAY_DRAIN_LIMIT (10 * TF_SECOND)
 
 typedef struct relay {
@@ -37,10 +38,11 @@ typedef struct relay {
     char data[TF_PATH_MAX];
     char store[TF_PATH_MAX + 8]; /* its directory */
     tf_config *config;
+    tf_config *first_config; /* holds the settings that need a restart */
     tf_identity *identity;
     tf_log *log;
     tf_node *node;
-    tf_admin *admin; /* NULL: none */
+    tf_relay_admin admin;
     tf_relay_gateway websocket;
     struct event *signals[3];
     unsigned stops; /* TERM and INT so far */
@@ -53,6 +55,7 @@ static const tf_option options[] = {
     {0, "listen", "HOST:PORT", "TCP and UDP address, or none; port 0 picks a free port (default: 127.0.0.1:7420)"},
     {0, "join", "URI", "become reachable through this relay; may be repeated"},
     {0, "websocket", "HOST:PORT", "also serve WebSocket and Phoenix clients on this address; may be repeated"},
+    {0, "admin", "HOST:PORT", "serve the status page, metrics and health checks on this address; may be repeated"},
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
     {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
     {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
@@ -138,6 +141,16 @@ static bool join_value(relay *r, const tf_options *o)
     return true;
 }
 
+static bool address_value(tf_config_list *list, const tf_options *o, const char *name)
+{
+    char why[TF_WHY_MAX];
+    if (tf_config_list_add(list, TF_LIST_ADDRESSES, tf_slice_str(o->value), why) != TF_OK) {
+        (void)tf_usage("relay", "--%s: %s", name, why);
+        return false;
+    }
+    return true;
+}
+
 static bool one_option(relay *r, const tf_options *o, const char *name)
 {
     uint64_t value = 0;
@@ -148,7 +161,9 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
     } else if (strcmp(name, "join") == 0) {
         return join_value(r, o);
     } else if (strcmp(name, "websocket") == 0) {
-        return tf_relay_gateway_option(&r->websocket, o->value);
+        return address_value(&r->websocket.addresses, o, name);
+    } else if (strcmp(name, "admin") == 0) {
+        return address_value(&r->admin.addresses, o, name);
     } else if (strcmp(name, "data") == 0) {
         r->data_flag = o->value;
     } else if (strcmp(name, "accept") == 0) {
@@ -186,8 +201,13 @@ static void log_warning(void *log, const char *text)
     TF_LOG(log, TF_LOG_WARN, "config_warning", NULL, tf_log_str("why", text));
 }
 
+static void collect_line(void *array, const char *text)
+{
+    (void)json_array_append_new(array, tf_admin_string(text));
+}
+
 /* The file with what the flags say on top. TF_EXIT_OK or the exit code; the user was told. */
-static int load_config(const relay *r, tf_config **out)
+static int load_config(const relay *r, tf_config **out, json_t *messages)
 {
     tf_config_errors *errors = calloc(1, sizeof(*errors));
     tf_err err = errors == NULL ? TF_ERR_NOMEM : TF_OK;
@@ -201,6 +221,9 @@ static int load_config(const relay *r, tf_config **out)
         tf_log_set(r->log, current->log_level, current->log_format);
     } else if (errors != NULL) {
         tf_config_report(errors, print_line, r->log);
+    }
+    if (errors != NULL && messages != NULL) {
+        tf_config_report(errors, collect_line, messages);
     }
     free(errors);
     for (size_t i = 0; err == TF_OK && i < r->service_count; i++) {
@@ -338,79 +361,72 @@ static bool watch_signals(relay *r)
     return true;
 }
 
-static bool limits_differ(const tf_config_limits *a, const tf_config_limits *b)
+static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
 {
-    return a->max_in_flight != b->max_in_flight || a->max_message != b->max_message ||
-           a->window_bytes != b->window_bytes || a->window_segments != b->window_segments ||
-           a->session_timeout != b->session_timeout || a->keepalive != b->keepalive ||
-           a->rehandshake != b->rehandshake || a->peers != b->peers || a->handshakes != b->handshakes ||
-           a->channels != b->channels || a->instances != b->instances ||
-           a->store_bytes != b->store_bytes || a->key_phase_packets != b->key_phase_packets;
+    tf_token_secret token;
+    tf_node_grant *grants = grants_of(config);
+    tf_err err = grants == NULL ? TF_ERR_NOMEM : tf_relay_admin_read_token(&r->admin, config, &token, why);
+    err = err == TF_OK ? tf_relay_gateway_reload(&r->websocket, r->config, config, why) : err;
+    err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
+    err = err == TF_OK ? tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) : err;
+    err = err == TF_OK ? tf_relay_set_services(r->node, config, (tf_pipe_handler){on_pipe, r}) : err;
+    err = err == TF_OK ? tf_relay_admin_apply(&r->admin, config, &token) : err;
+    tf_wipe(&token, sizeof(token));
+    free(grants);
+    return err;
 }
 
-static bool stores_differ(const tf_config_store *a, const tf_config_store *b)
+static void replace_config(relay *r, tf_config *config)
 {
-    return a->kind != b->kind || a->segment_size != b->segment_size || a->log_size != b->log_size;
-}
-
-static bool listens_differ(const tf_config *a, const tf_config *b)
-{
-    bool differ = a->listen_count != b->listen_count || a->listen_none != b->listen_none;
-    for (size_t i = 0; !differ && i < a->listen_count; i++) {
-        differ = !tf_endpoint_eq(&a->listen[i], &b->listen[i]);
+    if (r->config != r->first_config) {
+        tf_config_free(r->config);
     }
-    return differ;
-}
-
-/* True if `a` dials or joins a peer as `b` does not. */
-static bool dials_differ(const tf_config *a, const tf_config *b)
-{
-    char texts[2][TF_URI_TEXT_MAX];
-    for (size_t i = 0; i < a->peer_count; i++) {
-        const tf_config_peer *peer = &a->peers[i];
-        const tf_config_peer *other = peer->has_uri ? tf_config_find_peer(b, &peer->key) : peer;
-        if (other == NULL || other->join != peer->join ||
-            strcmp(tf_uri_format(&peer->uri, texts[0]), tf_uri_format(&other->uri, texts[1])) != 0) {
-            return true;
-        }
-    }
-    return false;
+    r->config = config;
 }
 
 /* What a reload cannot change is said; everything else is applied, or (a bad file) nothing. */
-static void do_reload(relay *r)
+static bool try_reload(relay *r, json_t *messages, json_t *pending)
 {
+    char why[TF_WHY_MAX] = "out of memory";
     tf_config *config = NULL;
-    r->reload = false;
-    if (load_config(r, &config) != TF_EXIT_OK) {
+    if (load_config(r, &config, messages) != TF_EXIT_OK) {
         tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
-        return;
+        return false;
     }
     tf_relay_default_realm(config, r->identity);
-    if (!tf_relay_gateway_reload(&r->websocket, r->log, r->config, config)) {
+    bool restart = tf_relay_needs_restart(config, r->config, NULL);
+    (void)tf_relay_needs_restart(config, r->first_config, pending);
+    if (apply_config(r, config, why) != TF_OK) {
+        TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", why));
+        collect_line(messages, why);
+        (void)json_array_clear(pending);
         tf_config_free(config);
-        return;
+        return false;
     }
-    tf_node_grant *grants = grants_of(config);
-    if (grants == NULL || tf_relay_set_policies(r->node, config) != TF_OK ||
-        tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) != TF_OK ||
-        tf_relay_set_services(r->node, config, (tf_pipe_handler){on_pipe, r}) != TF_OK) {
-        tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
-        tf_config_free(config);
-        free(grants);
-        return;
-    }
-    free(grants);
     tf_log_set(r->log, config->log_level, config->log_format);
-    bool restart = limits_differ(&config->limits, &r->config->limits) ||
-                   stores_differ(&config->store, &r->config->store) || listens_differ(config, r->config) || strcmp(config->data, r->config->data) != 0 ||
-                   strcmp(config->key, r->config->key) != 0;
-    restart = restart || dials_differ(config, r->config) || dials_differ(r->config, config);
     TF_LOG(r->log, TF_LOG_INFO, "reloaded", NULL, tf_log_uint("peers", config->peer_count),
-           tf_log_uint("channel_sections", config->channel_count),
-           tf_log_bool("needs_restart", restart || r->websocket.needs_restart));
-    tf_config_free(r->config);
-    r->config = config;
+           tf_log_uint("channel_sections", config->channel_count), tf_log_bool("needs_restart", restart));
+    replace_config(r, config);
+    return true;
+}
+
+/* Returns the report for `twofold reload`. */
+static json_t *do_reload(void *ctx)
+{
+    relay *r = ctx;
+    json_t *messages = json_array();
+    json_t *pending = json_array();
+    r->reload = false;
+    if (r->stops == 0) {
+        tf_relay_notify_reloading();
+    }
+    bool ok = try_reload(r, messages, pending);
+    tf_relay_admin_count_reload(&r->admin, ok, json_array_size(pending) > 0);
+    if (r->stops == 0) {
+        tf_relay_notify(ok ? RELAY_READY : RELAY_READY " with the previous configuration: the reload failed");
+    }
+    tf_node_wake(r->node);
+    return json_pack("{si sb so so}", "v", 1, "ok", ok, "messages", messages, "needs_restart", pending);
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -513,40 +529,20 @@ static int print_uri(const relay *r)
     return r->print_uri ? tf_usage("relay", "--print-uri: without a listener or --join there is no URI") : TF_EXIT_OK;
 }
 
-static bool next_ref(void *ctx, tf_node_refs_cursor *cursor, tf_node_ref *out)
-{
-    return tf_node_refs_next(ctx, cursor, out);
-}
-
-static void refs_stats(void *ctx, tf_router_stats *out)
-{
-    tf_node_refs_stats(ctx, out);
-}
-
-/* Without it a relay is one all the same: it says why there is none, and goes on. */
-static void open_admin(relay *r)
-{
-    char why[TF_WHY_MAX];
-    tf_admin_config config = {.base = tf_node_loop(r->node),
-                              .mem = tf_edge_mem(),
-                              .directory = r->data,
-                              .source = {.next_ref = next_ref, .refs_stats = refs_stats, .ctx = r->node}};
-    if (tf_admin_new(&r->admin, &config, why) != TF_OK) {
-        TF_LOG(r->log, TF_LOG_WARN, "no_admin_socket", NULL, tf_log_str("why", why));
-    }
-}
-
 static void serve(relay *r)
 {
     tf_node_event event;
     tf_time end = TF_NEVER;
+    struct event *watchdog = tf_relay_watchdog(r->node);
+    tf_relay_notify(RELAY_READY);
     while (r->stops < 2) {
         tf_time now = tf_edge_now();
         if (r->reload) {
-            do_reload(r);
+            json_decref(do_reload(r));
         }
         if (r->stops == 1 && end == TF_NEVER) {
             tf_log_event(r->log, TF_LOG_INFO, "draining", NULL);
+            tf_relay_notify("STOPPING=1\nSTATUS=Draining");
             tf_node_drain(r->node);
             tf_gateway_drain(r->websocket.gateway);
             end = tf_time_add(now, RELAY_DRAIN_LIMIT);
@@ -558,6 +554,9 @@ static void serve(relay *r)
         while (tf_node_next_event(r->node, &event)) {
             continue; /* what its peers' connections do is in the log */
         }
+    }
+    if (watchdog != NULL) {
+        event_free(watchdog);
     }
     TF_LOG(r->log, TF_LOG_INFO, "stopped", NULL, tf_log_bool("drained", tf_node_is_drained(r->node)));
 }
@@ -581,13 +580,16 @@ static void allow_descriptors(const relay *r)
 static int start(relay *r)
 {
     tf_log_config log = {.fd = STDERR_FILENO, .priorities = tf_log_is_journal(STDERR_FILENO)};
-    int code = tf_log_new(&r->log, &log) == TF_OK ? load_config(r, &r->config) : TF_EXIT_INTERNAL;
+    bool logs = tf_log_new(&r->log, &log) == TF_OK && tf_events_open(&r->admin.view.events, r->log) == TF_OK;
+    int code = logs ? load_config(r, &r->config, NULL) : TF_EXIT_INTERNAL;
+    r->first_config = r->config;
     if (code == TF_EXIT_OK) {
         code = load_identity(r);
     }
     if (code == TF_EXIT_OK) {
         char why[TF_WHY_MAX] = "out of memory";
         tf_relay_default_realm(r->config, r->identity);
+        tf_relay_notify("STATUS=Opening the store\nEXTEND_TIMEOUT_USEC=3600000000");
         tf_err err = make_node(r, why);
         if (err != TF_OK) {
             tf_complain("relay", "%s", why);
@@ -598,24 +600,27 @@ static int start(relay *r)
         code = watch_signals(r) ? open_listeners(r) : TF_EXIT_INTERNAL;
     }
     if (code == TF_EXIT_OK) {
-        open_admin(r);
         code = tf_relay_gateway_start(&r->websocket, r->node, r->log, r->config, r->data);
     }
     if (code == TF_EXIT_OK) {
         code = dial_peers(r, false);
         code = code == TF_EXIT_OK ? dial_peers(r, true) : code;
     }
+    if (code == TF_EXIT_OK) {
+        r->admin.view.node = r->node;
+        r->admin.view.data = r->data;
+        code = tf_relay_admin_start(&r->admin, r->log, r->config, do_reload, r);
+    }
     return code == TF_EXIT_OK ? print_uri(r) : code;
 }
 
-int tf_cmd_relay(int argc, char **argv)
+static int parse_options(relay *r, int argc, char **argv)
 {
     tf_options o;
-    relay r = {.print_uri = false};
     int index = 0;
     tf_options_init(&o, "relay", options, argc, argv);
     while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&r, &o, options[index].name)) {
+        if (!one_option(r, &o, options[index].name)) {
             return TF_EXIT_USAGE;
         }
     }
@@ -624,7 +629,14 @@ int tf_cmd_relay(int argc, char **argv)
                    ? TF_EXIT_USAGE
                    : tf_usage("relay", "unexpected argument '%s'; use -c to name a configuration file", o.operands[0]);
     }
-    int code = start(&r);
+    return TF_EXIT_OK;
+}
+
+int tf_cmd_relay(int argc, char **argv)
+{
+    relay r = {.print_uri = false};
+    int code = parse_options(&r, argc, argv);
+    code = code == TF_EXIT_OK ? start(&r) : code;
     if (code == TF_EXIT_OK) {
         serve(&r);
         code = r.interrupted ? TF_EXIT_INTERRUPTED : TF_EXIT_OK;
@@ -636,11 +648,13 @@ int tf_cmd_relay(int argc, char **argv)
         }
     }
     tf_gateway_free(r.websocket.gateway);
-    tf_admin_free(r.admin);
+    tf_config_list_clear(&r.websocket.addresses);
+    tf_relay_admin_stop(&r.admin);
     tf_tcp_services_free(r.tunnel);
     tf_node_free(r.node);
     tf_log_free(r.log);
     tf_identity_free(r.identity);
-    tf_config_free(r.config);
+    replace_config(&r, NULL);
+    tf_config_free(r.first_config);
     return code;
 }

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/cli/cli.h"
+#include "node/cli/progress.h"
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 
@@ -92,7 +93,9 @@ static int check(const tf_cli_store *s, bool json)
 {
     static tf_check_report report;
     char why[TF_WHY_MAX] = "out of memory";
+    tf_progress_begin("checking");
     tf_err err = tf_check_store(s->path, tf_edge_mem(), &report, why);
+    tf_progress_end();
     if (err != TF_OK) {
         tf_complain("store", "%s", why);
         return tf_cli_store_exit(err);
@@ -134,7 +137,9 @@ static int repair(const tf_cli_store *s, bool json)
     bool broken_pipe = false;
     const tf_repair_config config = {
         .directory = s->path, .segment_size = s->segment_size, .mem = tf_edge_mem(), .rand = tf_edge_rand()};
+    tf_progress_begin("repairing");
     tf_err err = tf_repair_store(&config, &report, why);
+    tf_progress_end();
     if (err != TF_OK) {
         tf_cli_tell_findings("store", report.after.found > 0 ? &report.after : &report.before);
         tf_complain("store", "%s", why);

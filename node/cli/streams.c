@@ -7,6 +7,7 @@
 #include "node/cli/outlet.h"
 #include "node/config/secret.h"
 
+#define ERASE_LINE "\r\033[K"
 #define EXIT_WAIT TF_SECOND /* for a slow reader, once the command must exit */
 
 static struct {
@@ -16,6 +17,7 @@ static struct {
     tf_time deadline;
     bool abandoned; /* a signal or the deadline ended the wait for stdout */
     size_t dropped; /* diagnostics */
+    char status[128];
 } streams;
 
 void tf_streams_open(tf_node *node, const tf_cli *waiter, tf_time deadline)
@@ -27,12 +29,20 @@ void tf_streams_open(tf_node *node, const tf_cli *waiter, tf_time deadline)
     streams.deadline = deadline;
 }
 
+static FILE *err_stream(void)
+{
+    return streams.err.stream != NULL ? streams.err.stream : stderr;
+}
+
 FILE *tf_err_begin(void)
 {
-    FILE *err = streams.err.stream != NULL ? streams.err.stream : stderr;
+    FILE *err = err_stream();
     if (!tf_outlet_write(&streams.err) && streams.err.len >= TF_CLI_QUEUE_MAX) {
         streams.dropped++;
         return NULL;
+    }
+    if (streams.status[0] != '\0') {
+        (void)fputs(ERASE_LINE, err);
     }
     if (streams.dropped > 0) {
         (void)fprintf(err, "twofold: dropped %zu diagnostics while stderr was not read\n", streams.dropped);
@@ -43,11 +53,24 @@ FILE *tf_err_begin(void)
 
 void tf_err_end(void)
 {
+    (void)fputs(streams.status, err_stream());
+    (void)fflush(stderr);
     (void)tf_outlet_write(&streams.err);
+}
+
+void tf_err_set_status(const char *text)
+{
+    bool stalled = text[0] != '\0' && !tf_outlet_write(&streams.err);
+    if (!stalled && strcmp(text, streams.status) != 0) {
+        (void)snprintf(streams.status, sizeof(streams.status), "%s", text);
+        (void)fputs(ERASE_LINE, err_stream());
+        tf_err_end();
+    }
 }
 
 int tf_streams_close(int code)
 {
+    tf_err_set_status("");
     if (!streams.abandoned) {
         (void)tf_outlet_drain(&streams.out, EXIT_WAIT);
     } else if (code == TF_EXIT_OK && tf_out_queued() > 0) {
@@ -99,6 +122,12 @@ bool tf_out_flush(const char *command, bool *broken_pipe)
         tf_complain(command, "cannot write to stdout: %s", strerror(errno));
     }
     return ok;
+}
+
+int tf_out_finish(const char *command, int code)
+{
+    bool broken_pipe = false;
+    return tf_out_flush(command, &broken_pipe) || broken_pipe ? code : TF_EXIT_NEGATIVE;
 }
 
 __attribute__((format(printf, 3, 0))) static void report(const char *command, bool usage, const char *format,

@@ -58,6 +58,9 @@ void tf_config_free(tf_config *config)
     }
     free(config->services);
     tf_config_gateway_clear(&config->gateway);
+    tf_config_list_clear(&config->admin.addresses);
+    tf_config_list_clear(&config->admin.hosts);
+    tf_config_list_clear(&config->admin.channels);
     free(config->channels);
     free(config->peers);
     free(config);

@@ -92,6 +92,13 @@ typedef struct tf_config_service {
     bool from_flag;
 } tf_config_service;
 
+typedef struct tf_config_admin {
+    tf_config_list addresses;
+    tf_config_list hosts;
+    tf_config_list channels; /* those with metrics of their own */
+    char token_file[TF_CONFIG_PATH_MAX];
+} tf_config_admin;
+
 /* Paths are "" where nothing was said: the caller's defaults (node/keyfile). */
 typedef struct tf_config {
     char data[TF_CONFIG_PATH_MAX];
@@ -112,6 +119,7 @@ typedef struct tf_config {
     tf_config_store store;
     tf_config_limits limits;
     tf_config_gateway gateway;
+    tf_config_admin admin;
     tf_log_level log_level;
     tf_log_format log_format;
 } tf_config;

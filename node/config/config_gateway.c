@@ -62,6 +62,31 @@ static bool is_origin(tf_slice text)
     return slashes == (scheme_end != NULL ? 2 : 0);
 }
 
+static tf_err check_host(tf_slice text, char why[TF_WHY_MAX])
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (!isalnum(text.data[i]) && strchr(".-_", text.data[i]) == NULL) {
+            return tf_why(why, "%s: expected a host name without a port", tf_quote(text).text);
+        }
+    }
+    return TF_OK;
+}
+
+static tf_err check_channel(const tf_config_list *list, tf_slice name, char why[TF_WHY_MAX])
+{
+    if (list->count == TF_CONFIG_CHANNELS_MAX) {
+        return tf_why(why, "more than %u channels", TF_CONFIG_CHANNELS_MAX);
+    }
+    for (size_t i = 0; i < list->count; i++) {
+        if (tf_slice_eq(name, tf_slice_str(list->items[i]))) {
+            return tf_why(why, "%s is listed twice", tf_quote(name).text);
+        }
+    }
+    return tf_channel_name_is_valid(name)
+               ? TF_OK
+               : tf_why(why, "%s: expected a channel name, without wildcards", tf_quote(name).text);
+}
+
 static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, tf_slice item, char why[TF_WHY_MAX])
 {
     tf_address address;
@@ -71,6 +96,10 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
     switch (kind) {
     case TF_LIST_ADDRESSES:
         return tf_config_address_parse(&address, item, why);
+    case TF_LIST_HOSTS:
+        return check_host(item, why);
+    case TF_LIST_CHANNELS:
+        return check_channel(list, item, why);
     case TF_LIST_PATHS:
         return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
     case TF_LIST_USERS:

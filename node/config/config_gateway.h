@@ -16,6 +16,8 @@ typedef struct tf_config_list {
 
 typedef enum tf_config_list_kind {
     TF_LIST_ADDRESSES,
+    TF_LIST_HOSTS,
+    TF_LIST_CHANNELS,
     TF_LIST_PATHS,
     TF_LIST_USERS,
     TF_LIST_ORIGINS

@@ -17,6 +17,7 @@ typedef enum config_section {
     CONFIG_LOG,
     CONFIG_GATEWAY,
     CONFIG_WEBSOCKET,
+    CONFIG_ADMIN,
     CONFIG_SECTIONS
 } config_section;
 

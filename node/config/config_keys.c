@@ -83,6 +83,10 @@ static const config_key keys[] = {
     {"origins", CONFIG_WEBSOCKET, CONFIG_TYPE_LIST, IN_CONFIG(gateway.origins), 0, TF_LIST_ORIGINS},
     {"max_text", CONFIG_WEBSOCKET, CONFIG_TYPE_SIZE, IN_CONFIG(gateway.max_text), 1, (uint64_t)TF_MESSAGE_MAX},
     {"joins", CONFIG_WEBSOCKET, CONFIG_TYPE_COUNT, IN_CONFIG(gateway.joins), 1, TF_SUBSCRIPTIONS_PER_PEER},
+    {"address", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.addresses), 0, TF_LIST_ADDRESSES},
+    {"token_file", CONFIG_ADMIN, CONFIG_TYPE_PATH, IN_CONFIG(admin.token_file), 0, 0},
+    {"hosts", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.hosts), 0, TF_LIST_HOSTS},
+    {"metrics_channels", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.channels), 0, TF_LIST_CHANNELS},
 };
 
 _Static_assert(sizeof(keys) / sizeof(keys[0]) <= CONFIG_KEYS_MAX, "there is a place for each key");

@@ -7,7 +7,7 @@
 #include "node/config/config_internal.h"
 
 static const char *const section_names[CONFIG_SECTIONS] = {"node", "listen", "peer", "channel", "service",
-                                                           "mesh", "store", "limits", "log", "gateway", "websocket"};
+                                                           "mesh", "store", "limits", "log", "gateway", "websocket", "admin"};
 
 const char *tf_config_section_name(config_section section)
 {
@@ -26,7 +26,7 @@ static void unknown_section(config_parser *p)
         tf_config_complain(
             p, p->line,
             "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", service \"name\", "
-            "mesh, store, gateway, websocket, limits or log",
+            "mesh, store, gateway, websocket, admin, limits or log",
             name.text);
     }
 }

@@ -27,13 +27,13 @@ static bool strip(tf_slice *text, const char *prefix)
 }
 
 /* Other authorization schemes are ignored: they belong to a proxy. */
-static tf_slice find_token(const tf_upgrade *request, uint8_t room[TF_HTTP_HEAD_MAX])
+static tf_slice find_token(const tf_http_request *request, uint8_t room[TF_HTTP_HEAD_MAX])
 {
     tf_slice token = request->authorization;
     if (strip(&token, "Bearer ")) {
         return token;
     }
-    token = tf_upgrade_parameter(request, "token", room);
+    token = tf_http_parameter(request, "token", room);
     for (size_t i = 0; token.len == 0 && i < request->protocol_count; i++) {
         tf_slice offer = request->protocols[i];
         if (strip(&offer, "base64url.bearer.phx.") && !tf_base64_decode(offer, room, TF_HTTP_HEAD_MAX, &token)) {
@@ -43,7 +43,7 @@ static tf_slice find_token(const tf_upgrade *request, uint8_t room[TF_HTTP_HEAD_
     return token;
 }
 
-static const char *select_protocol(const tf_gw_conn *conn, const tf_upgrade *request)
+static const char *select_protocol(const tf_gw_conn *conn, const tf_http_request *request)
 {
     static const char *const native[] = {"converger.v1", "converger.v1+json", NULL};
     static const char *const phoenix[] = {"phoenix", NULL};
@@ -54,7 +54,7 @@ static const char *select_protocol(const tf_gw_conn *conn, const tf_upgrade *req
     return *name;
 }
 
-static bool check_endpoint(tf_gw_conn *conn, const tf_upgrade *request)
+static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
 {
     const tf_gateway *gateway = conn->gateway;
     uint8_t room[TF_HTTP_HEAD_MAX];
@@ -65,7 +65,7 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_upgrade *request)
     if (!request->is_websocket) {
         return refuse(conn, 426, "this endpoint requires an upgrade to WebSocket version 13");
     }
-    if (conn->is_phoenix && !tf_slice_eq(tf_upgrade_parameter(request, "vsn", room), tf_slice_str("2.0.0"))) {
+    if (conn->is_phoenix && !tf_slice_eq(tf_http_parameter(request, "vsn", room), tf_slice_str("2.0.0"))) {
         return refuse(conn, 400, "the Phoenix endpoint requires vsn=2.0.0");
     }
     if (request->protocol_count > 0 && select_protocol(conn, request) == NULL) {
@@ -78,11 +78,11 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_upgrade *request)
     return true;
 }
 
-static bool check_guest(tf_gw_conn *conn, const tf_upgrade *request)
+static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
 {
     const tf_gw_settings *settings = conn->gateway->settings;
     uint8_t room[TF_HTTP_HEAD_MAX];
-    tf_slice name = tf_upgrade_parameter(request, "userId", room);
+    tf_slice name = tf_http_parameter(request, "userId", room);
     if (name.len > 0 && !tf_gw_set_guest_name(conn, name)) {
         return refuse(conn, 400, "userId must have " TF_USER_NAME_RULE);
     }
@@ -100,9 +100,9 @@ static bool check_guest(tf_gw_conn *conn, const tf_upgrade *request)
  * reveal the HTTP status. */
 static bool upgrade(tf_gw_conn *conn, tf_slice head)
 {
-    tf_upgrade request;
+    tf_http_request request;
     uint8_t room[TF_HTTP_HEAD_MAX];
-    if (!tf_upgrade_parse(head, &request)) {
+    if (!tf_http_parse(head, &request)) {
         return refuse(conn, 400, "malformed HTTP request or WebSocket handshake");
     }
     tf_slice token = find_token(&request, room);

@@ -1,4 +1,4 @@
-/* The head of an HTTP/1 request, as far as `admin` needs it: which method, which path, which version. Pure. Any thread.
+/* Parses the head of an HTTP/1 request. No I/O.
  *
  * (evhttp of libevent 2.1 does not tell how many connections it has, so they could not be bounded.) */
 #ifndef TF_NODE_ADMIN_HTTP_H
@@ -7,15 +7,27 @@
 #include "proto/types.h"
 
 #define TF_HTTP_HEAD_MAX 8192u
+#define TF_UPGRADE_KEY_LEN 24u
+#define TF_UPGRADE_PROTOCOLS 16u
 
+/* Slices point into the head. An absent header has data NULL. */
 typedef struct tf_http_request {
-    tf_slice method;
-    tf_slice path;  /* as it was sent, a query included */
-    unsigned minor; /* of the version: HTTP/1.minor; 0 or 1 */
+    const char *method;
+    tf_slice path;
+    tf_slice query;
+    tf_slice host;
+    tf_slice origin;
+    tf_slice authorization;
+    tf_slice key;
+    tf_slice protocols[TF_UPGRADE_PROTOCOLS];
+    size_t protocol_count;
+    unsigned minor;    /* HTTP/1.minor */
+    bool is_websocket; /* the request asks for version 13 of the protocol */
 } tf_http_request;
 
-/* head: all up to the empty line, included. Slices point into it. False: no request of HTTP/1. Header lines are not
- * looked at: a request has no body here, and each is the last of its connection. */
+/* The head includes its empty line. False: the request is malformed. */
 bool tf_http_parse(tf_slice head, tf_http_request *out);
+/* Percent-decodes a query parameter into `room`. Empty if it is absent. */
+tf_slice tf_http_parameter(const tf_http_request *request, const char *name, uint8_t room[TF_HTTP_HEAD_MAX]);
 
 #endif

@@ -9,9 +9,8 @@
 
 #include "node/base/list.h"
 
-#define TEXT "text/plain; charset=utf-8"
-#define REPLY_HEAD_MAX 512u
-#define CHUNK_HEAD_MAX 16u
+#define PIECE_BYTES 8192u /* with the next, bounds the work for one client in a turn of the loop */
+#define PIECE_STEPS 64u
 
 struct tf_http_server {
     tf_http_server_config config;
@@ -35,114 +34,106 @@ typedef struct connection {
     struct event *late; /* the request is not there in time */
     connection_state state;
     bool chunked;
-    tf_http_next_piece *next_piece;
-    uint64_t cursor[];
+    tf_http_body body;
 } connection;
 
 static void connection_free(connection *c)
 {
     tf_list_remove(&c->in_server);
     c->server->count--;
+    if (c->body.state != NULL) {
+        c->body.free(c->body.state);
+    }
     if (c->stream != NULL) {
         bufferevent_free(c->stream);
     }
     if (c->late != NULL) {
         event_free(c->late);
     }
-    tf_free(c->server->config.mem, c, sizeof(*c) + c->server->config.cursor_size);
+    tf_free(c->server->config.mem, c, sizeof(*c));
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
 
-/* How much more goes out is not told: the end of the connection, or the last chunk, is the end. */
-static void put_head(const connection *c, const char *status, const char *fields)
+static bool put_piece(connection *c, struct evbuffer *piece)
 {
-    char head[REPLY_HEAD_MAX];
-    int len = snprintf(head, sizeof(head), "HTTP/1.1 %s\r\n%sCache-Control: no-store\r\nConnection: close\r\n\r\n",
-                       status, fields);
-    TF_ASSERT(len > 0 && (size_t)len < sizeof(head));
-    (void)bufferevent_write(c->stream, head, (size_t)len);
-}
-
-static void put_short(connection *c, const char *status, const char *extra, const char *body)
-{
-    char fields[REPLY_HEAD_MAX / 2];
-    (void)snprintf(fields, sizeof(fields), "Content-Type: " TEXT "\r\nContent-Length: %zu\r\n%s", strlen(body), extra);
-    put_head(c, status, fields);
-    (void)bufferevent_write(c->stream, body, strlen(body));
-    c->state = CONNECTION_ENDING;
-}
-
-static void put_chunk(const connection *c, const char *text, size_t len)
-{
-    char head[CHUNK_HEAD_MAX];
-    if (c->chunked) {
-        int head_len = snprintf(head, sizeof(head), "%zx\r\n", len);
-        (void)bufferevent_write(c->stream, head, (size_t)head_len);
+    struct evbuffer *out = bufferevent_get_output(c->stream);
+    tf_err err = TF_ERR_AGAIN;
+    for (unsigned i = 0; err == TF_ERR_AGAIN && i < PIECE_STEPS && evbuffer_get_length(piece) < PIECE_BYTES; i++) {
+        err = c->body.step(c->body.state, piece);
     }
-    (void)bufferevent_write(c->stream, text, len);
-    if (c->chunked) {
-        (void)bufferevent_write(c->stream, "\r\n", 2);
+    c->state = err == TF_OK ? CONNECTION_ENDING : CONNECTION_TELLING;
+    if (err != TF_OK && err != TF_ERR_AGAIN) {
+        return false;
     }
+    if (c->chunked && (evbuffer_add_printf(out, "%zx\r\n", evbuffer_get_length(piece)) < 0 ||
+                       evbuffer_add_printf(piece, "\r\n%s", err == TF_OK ? "0\r\n\r\n" : "") < 0)) {
+        return false;
+    }
+    return evbuffer_add_buffer(out, piece) == 0;
 }
 
 /* One piece of a long answer; the next one when this has gone out. */
-static void tell(connection *c)
+static bool tell(connection *c)
 {
-    char text[TF_HTTP_PIECE];
-    bool last = false;
-    size_t len = c->next_piece(c->server->config.ctx, c->cursor, text, &last);
-    c->state = last ? CONNECTION_ENDING : CONNECTION_TELLING;
-    put_chunk(c, text, len);
-    if (last && c->chunked) {
-        (void)bufferevent_write(c->stream, "0\r\n\r\n", 5);
+    struct evbuffer *piece = evbuffer_new();
+    if (piece == NULL) {
+        return false;
     }
+    bool ok = put_piece(c, piece);
+    evbuffer_free(piece);
+    return ok;
 }
 
-static void answer(connection *c, const tf_http_request *request)
+static bool answer(connection *c, tf_http_reply reply)
 {
-    char fields[REPLY_HEAD_MAX / 2];
-    tf_http_reply reply = c->server->config.route(request);
-    if (reply.next_piece == NULL) {
-        put_short(c, reply.status, reply.fields, reply.text);
-        return;
+    char framing[48] = "";
+    if (reply.text == NULL && reply.body.state == NULL) {
+        reply = tf_http_text("503 Service Unavailable", "out of memory\n");
     }
-    c->next_piece = reply.next_piece;
-    c->chunked = request->minor > 0;
-    (void)snprintf(fields, sizeof(fields), "%s%s", reply.fields, c->chunked ? "Transfer-Encoding: chunked\r\n" : "");
-    put_head(c, reply.status, fields);
-    tell(c);
+    if (reply.text != NULL) {
+        (void)snprintf(framing, sizeof(framing), "Content-Length: %zu\r\n", strlen(reply.text));
+    } else if (c->chunked) {
+        (void)snprintf(framing, sizeof(framing), "Transfer-Encoding: chunked\r\n");
+    }
+    c->body = reply.body;
+    c->state = reply.text != NULL ? CONNECTION_ENDING : CONNECTION_TELLING;
+    return evbuffer_add_printf(bufferevent_get_output(c->stream),
+                               "HTTP/1.1 %s\r\nX-Content-Type-Options: nosniff\r\n%s%s"
+                               "Cache-Control: no-store\r\nConnection: close\r\n\r\n%s",
+                               reply.status, reply.fields, framing, reply.text != NULL ? reply.text : "") > 0;
 }
 
 /* -- connections --------------------------------------------------------------------------------------------------- */
 
-static void read_request(connection *c, struct evbuffer *input)
+/* False: out of memory. */
+static bool read_request(connection *c, struct evbuffer *input)
 {
     struct evbuffer_ptr end = evbuffer_search(input, "\r\n\r\n", 4, NULL);
     size_t len = end.pos < 0 ? evbuffer_get_length(input) : (size_t)end.pos + 4;
     tf_http_request request;
     if (end.pos < 0 && len < TF_HTTP_HEAD_MAX) {
-        return;
+        return true;
     }
     (void)event_del(c->late);
     const uint8_t *head = len > TF_HTTP_HEAD_MAX || end.pos < 0 ? NULL : evbuffer_pullup(input, (ev_ssize_t)len);
     if (len > TF_HTTP_HEAD_MAX || end.pos < 0) {
-        put_short(c, "431 Request Header Fields Too Large", "", "the request is too long\n");
-    } else if (head == NULL || !tf_http_parse(tf_slice_of(head, len), &request)) {
-        put_short(c, "400 Bad Request", "", "not an HTTP/1 request\n");
-    } else {
-        answer(c, &request);
+        return answer(c, tf_http_text("431 Request Header Fields Too Large", "the request is too long\n"));
     }
+    if (head == NULL || !tf_http_parse(tf_slice_of(head, len), &request)) {
+        return answer(c, tf_http_text("400 Bad Request", "not an HTTP/1 request\n"));
+    }
+    c->chunked = request.minor > 0;
+    return answer(c, c->server->config.route(c->server->config.ctx, &request));
 }
 
 static void on_read(struct bufferevent *stream, void *ctx)
 {
     connection *c = ctx;
     struct evbuffer *input = bufferevent_get_input(stream);
-    if (c->state == CONNECTION_READING) {
-        read_request(c, input);
-    }
-    if (c->state != CONNECTION_READING) {
+    if (c->state == CONNECTION_READING && !read_request(c, input)) {
+        connection_free(c);
+    } else if (c->state != CONNECTION_READING) {
         (void)evbuffer_drain(input, evbuffer_get_length(input)); /* what else it says is not looked at */
     }
 }
@@ -151,9 +142,7 @@ static void on_written(struct bufferevent *stream, void *ctx)
 {
     connection *c = ctx;
     (void)stream;
-    if (c->state == CONNECTION_TELLING) {
-        tell(c);
-    } else if (c->state == CONNECTION_ENDING) {
+    if (c->state == CONNECTION_ENDING || (c->state == CONNECTION_TELLING && !tell(c))) {
         connection_free(c);
     }
 }
@@ -175,15 +164,27 @@ static void on_late(evutil_socket_t fd, short what, void *ctx)
     connection_free(ctx);
 }
 
+static void evict(tf_http_server *server)
+{
+    for (tf_list_node *at = server->connections.head.next; at != &server->connections.head; at = at->next) {
+        connection *c = TF_CONTAINER(at, connection, in_server);
+        if (c->state == CONNECTION_READING) {
+            connection_free(c);
+            return;
+        }
+    }
+}
+
 static void on_accepted(struct evconnlistener *listener, evutil_socket_t fd, struct sockaddr *from, int len, void *ctx)
 {
     tf_http_server *server = ctx;
     (void)listener;
     (void)from;
     (void)len;
-    connection *c = server->count < server->config.connections
-                        ? tf_alloc(server->config.mem, sizeof(*c) + server->config.cursor_size)
-                        : NULL;
+    if (server->config.evicts && server->count == server->config.connections) {
+        evict(server);
+    }
+    connection *c = server->count < server->config.connections ? tf_alloc(server->config.mem, sizeof(*c)) : NULL;
     if (c == NULL) {
         (void)close(fd);
         return;

@@ -3,31 +3,42 @@
 #ifndef TF_NODE_HTTP_SERVER_H
 #define TF_NODE_HTTP_SERVER_H
 
-#include "node/http/http.h"
+#include <event2/buffer.h>
 
-#define TF_HTTP_PIECE 16384u
+#include "node/http/http.h"
 
 typedef struct tf_http_server tf_http_server;
 
-/* Writes the next piece of an answer and returns its length, at least 1. The cursor starts zeroed. */
-typedef size_t tf_http_next_piece(void *ctx, void *cursor, char text[TF_HTTP_PIECE], bool *last);
+typedef struct tf_http_body {
+    /* Appends at least one byte. TF_OK: that was the end. TF_ERR_AGAIN: more follows. Other errors abort the reply. */
+    tf_err (*step)(void *state, struct evbuffer *out);
+    void (*free)(void *state);
+    void *state; /* NULL: out of memory */
+} tf_http_body;
 
 typedef struct tf_http_reply {
     const char *status; /* such as "200 OK" */
     const char *fields; /* header lines, each ending in CRLF */
-    const char *text;   /* a plain-text body, used if next_piece is NULL */
-    tf_http_next_piece *next_piece;
+    const char *text;   /* NULL: use `body` */
+    tf_http_body body;
 } tf_http_reply;
+
+#define TF_HTTP_TEXT "Content-Type: text/plain; charset=utf-8\r\n"
+
+static inline tf_http_reply tf_http_text(const char *status, const char *text)
+{
+    return (tf_http_reply){.status = status, .fields = TF_HTTP_TEXT, .text = text};
+}
 
 typedef struct tf_http_server_config {
     struct event_base *base;
     const tf_mem *mem;
     int fd;             /* listening and non-blocking; borrowed */
+    bool evicts;        /* at the limit, the oldest unfinished request makes room */
     size_t connections; /* further ones are closed at once */
     tf_time span;       /* timeout for a request, and for a client that stops reading */
-    size_t cursor_size;
-    tf_http_reply (*route)(const tf_http_request *request);
-    void *ctx; /* for next_piece */
+    tf_http_reply (*route)(void *ctx, const tf_http_request *request);
+    void *ctx;
 } tf_http_server_config;
 
 /* TF_ERR_NOMEM. */

@@ -109,6 +109,9 @@ struct tf_node {
     tf_local_channel *local_room;        /* its TF_EVENT_ROOM comes next */
     tf_node_pipes pipes;
     tf_node_stats stats;
+    /* Optional. A route of the connection has changed, or its session ends. */
+    void (*observe)(void *observer, const tf_connection *c, bool ends);
+    void *observer;
     bool draining;
     bool awake;  /* the next tf_node_run does not wait */
     uint8_t scratch[TF_STREAM_RECORD];
@@ -148,8 +151,7 @@ void tf_sockets_flush(tf_node *node);
 /* Opens the store that the configuration names; why says what was wrong. */
 TF_MUST_CHECK tf_err tf_node_store_open(tf_node *node, char why[TF_WHY_MAX]);
 void tf_node_store_close(tf_node *node); /* no-op when there is none */
-/* Before the loop waits: looks for the end of a commit that is near, while the sockets are served. True: there is no reason
- * to wait. */
+/* Before the loop waits: makes the store signal its descriptor. True: there is no reason to wait. */
 bool tf_node_store_watch(tf_node *node);
 /* Makes the store signal its descriptor from now on. True: it has news already. */
 bool tf_node_store_sleep(tf_node *node);
@@ -234,6 +236,8 @@ void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reas
 /* Ends the session with the code that belongs to a fault of the peer's; it is freed by the next flush. */
 void tf_connection_fail(tf_connection *c, tf_err err);
 tf_log_peer tf_connection_log_peer(const tf_connection *c);
+/* Adds the session to *out (peer_stats.c). Addresses and keys are described only if `detailed`. */
+void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out);
 
 tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session);
 /* The first connection of that instance of that peer, NULL if none; instance NULL: any. */

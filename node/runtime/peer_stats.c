@@ -86,7 +86,7 @@ static void describe_keys(const tf_leg *leg, tf_peer_stats *out)
 }
 
 /* Adds a leg to the counters in *out. */
-static void add_leg(const tf_leg *leg, tf_peer_stats *out)
+static void add_leg(const tf_leg *leg, bool detailed, tf_peer_stats *out)
 {
     tf_link_stats link;
     tf_peer_route *routes = &out->all_routes[(size_t)leg->offer.id * TF_ROUTE_COUNT];
@@ -99,6 +99,9 @@ static void add_leg(const tf_leg *leg, tf_peer_stats *out)
         (void)snprintf(routes[i].interface, sizeof(routes[i].interface), "%s", tf_peer_interface(leg, (tf_route)i));
     }
     out->moves += leg->moves;
+    if (!detailed) {
+        return;
+    }
     describe_addresses(leg, routes);
     if (leg->keyring != NULL) {
         describe_keys(leg, out);
@@ -141,13 +144,12 @@ static void describe_route(const tf_connection *c, size_t id, tf_peer_stats *out
     out->route_count = id < out->route_count ? out->route_count : id + 1;
 }
 
-/* Adds a session to what is in *out. */
-static void add_session(const tf_connection *c, tf_peer_stats *out)
+void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out)
 {
     tf_link_stats link;
     tf_link_get_stats(c->link, &link);
     for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-        add_leg(leg, out);
+        add_leg(leg, detailed, out);
     }
     for (size_t id = 0; id < TF_ROUTES_MAX; id++) {
         describe_route(c, id, out);
@@ -196,7 +198,7 @@ bool tf_node_routes_next(const tf_node *node, size_t *cursor, tf_node_route *out
         }
         const tf_connection *c = (const tf_connection *)(uintptr_t)value;
         tf_peer_stats stats = {0};
-        add_session(c, &stats);
+        tf_connection_add_stats(c, true, &stats);
         *cursor = id + 1 < stats.route_count ? *cursor + 1 : position * TF_ROUTES_MAX;
         if (stats.all_routes[id].agreed) {
             *out = (tf_node_route){c->peer_id, session, tf_route_kind(id), stats.all_routes[id], id};
@@ -215,7 +217,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     tf_client_stats client;
     *out = peer->past;
     if (peer->connection != NULL) {
-        add_session(peer->connection, out);
+        tf_connection_add_stats(peer->connection, true, out);
     }
     summarize_kinds(out);
     tf_client_get_stats(peer->client, &client);

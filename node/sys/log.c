@@ -8,6 +8,7 @@
 
 #include "handshake/node_id.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/log_copy.h"
 #include "node/sys/log_queue.h"
 
 #define RETRY (100 * TF_MS) /* of lines that wait for the descriptor */
@@ -31,6 +32,7 @@ struct tf_log {
     tf_log_config config;
     tf_log_callback *callback; /* NULL: lines go to config.fd */
     void *user;
+    tf_log *copy;
     unsigned burst;
     tf_time next_due;               /* the earliest of the buckets'; TF_NEVER */
     bucket buckets[TF_LOG_BUCKETS]; /* of known peers: whoever fills them shares those below */
@@ -554,13 +556,15 @@ void tf_log_line(tf_log *log, const char *text)
     }
 }
 
-void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
-                  const tf_log_field *fields, size_t count)
+void tf_log_set_copy(tf_log *log, tf_log *copy)
+{
+    log->copy = copy;
+}
+
+static void write_event(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
+                        const tf_log_field *fields, size_t count)
 {
     line l;
-    if (log == NULL || event == NULL || level > log->config.level || !admit(log, level, event, peer)) {
-        return;
-    }
     line_begin(&l, log, level, event);
     if (peer != NULL) {
         put_peer(&l, peer->name, &peer->id);
@@ -569,4 +573,16 @@ void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_l
         put_whole(&l, &fields[i]);
     }
     line_end(&l, log);
+}
+
+void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
+                  const tf_log_field *fields, size_t count)
+{
+    if (log == NULL || event == NULL || level > log->config.level || !admit(log, level, event, peer)) {
+        return;
+    }
+    write_event(log, level, event, peer, fields, count);
+    if (log->copy != NULL && level <= log->copy->config.level) {
+        write_event(log->copy, level, event, peer, fields, count);
+    }
 }

@@ -67,7 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
     const char *problem = NULL;
-    tf_upgrade request;
+    tf_http_request request;
     tf_slice input = {data, size};
     tf_slice decoded;
     size_t step = 1u + tf_fuzz_u8(&input);
@@ -75,8 +75,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     TF_ASSERT(parse_frames(input, step, out) == parse_frames(input, SIZE_MAX, out));
     check_json(input);
     TF_ASSERT(!tf_base64_decode(input, room, step, &decoded) || decoded.len <= step);
-    if (tf_upgrade_parse(input, &request) && request.is_websocket) {
-        TF_ASSERT(tf_token_verify(tf_upgrade_parameter(&request, "token", room), &secret, 1, 0, &problem) == NULL);
+    if (tf_http_parse(input, &request) && request.is_websocket) {
+        TF_ASSERT(tf_token_verify(tf_http_parameter(&request, "token", room), &secret, 1, 0, &problem) == NULL);
         TF_ASSERT(tf_upgrade_accept(&request, tf_upgrade_offers(&request, "phoenix") ? "phoenix" : NULL, out));
     }
     evbuffer_free(out);

@@ -15,7 +15,6 @@ from lib import BAD_CONFIG, INTERRUPTED, NEGATIVE, OK, REFUSED, TIMEOUT, UNREACH
 
 ID = "a" * 52
 URI = f"twofold://{ID}@127.0.0.1:1"
-RESERVED = "status top doctor bench check reload drain peer acl events trace completion".split()
 
 
 def test_commands_that_are_none(world):
@@ -28,7 +27,7 @@ def test_commands_that_are_none(world):
             (["version", "extra"], USAGE, "takes no arguments"),
             (["keygen", "extra"], USAGE, "'extra'", "-o"),
             (["pubkey", "one", "two"], USAGE, "'two'")]
-    rows += [([name], USAGE, f"'{name}' is not available in this version", "twofold help") for name in RESERVED]
+    rows += [([name], USAGE, f"unknown command '{name}'") for name in "top bench drain peer acl events trace".split()]
     check_rows(world, rows)
 
 

@@ -131,8 +131,8 @@ START_TEST(admin_requests_get_their_answers)
     answer_has("GET /refs HTTP/1.1\r\n\r\n", "HTTP/1.1 200 ", "chunked\r\n");
     answer_has("GET /refs HTTP/1.1\r\n\r\n", "HTTP/1.1 200 ", "\"records\":77");
     answer_has("GET /refs HTTP/1.1\r\n\r\n", "HTTP/1.1 200 ", "}\n\r\n0\r\n\r\n");
-    answer_has("GET / HTTP/1.1\r\n\r\n", "HTTP/1.1 404 ", "/refs");
-    answer_has("GET /refs?all HTTP/1.1\r\n\r\n", "HTTP/1.1 404 ", "/refs");
+    answer_has("GET /ref HTTP/1.1\r\n\r\n", "HTTP/1.1 404 ", "/refs");
+    answer_has("GET /refs?all HTTP/1.1\r\n\r\n", "HTTP/1.1 200 ", "records");
     answer_has("POST /refs HTTP/1.1\r\nContent-Length: 4\r\n\r\nbody", "HTTP/1.1 405 ", "Allow: GET\r\n");
     answer_has("HEAD /refs HTTP/1.1\r\n\r\n", "HTTP/1.1 405 ", "Allow: GET\r\n");
     answer_has("nonsense\r\n\r\n", "HTTP/1.1 400 ", "HTTP/1");

@@ -1,0 +1,77 @@
+# Alert rules for twofold relays. operations.md in the manual says what to do about each.
+groups:
+  - name: twofold
+    rules:
+      - alert: TwofoldPeerDegraded
+        expr: twofold_peer_degraded == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.peer }} has lost its redundancy"}
+
+      - alert: TwofoldPeerUnstable
+        expr: rate(twofold_peer_single_leg_seconds_total[15m]) > 0.2 and changes(twofold_peer_degraded[15m]) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.peer }} keeps losing its redundancy"}
+
+      - alert: TwofoldPathDown
+        expr: twofold_peer_paths_down > 0 unless twofold_peer_degraded == 1
+        for: 15m
+        labels: {severity: info}
+        annotations: {summary: "{{ $labels.peer }} has lost a path but is still redundant"}
+
+      - alert: TwofoldPeerDown
+        expr: twofold_peer_down == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.peer }} is unreachable"}
+
+      - alert: TwofoldRouteLossy
+        expr: >-
+          sum without (route) (rate(twofold_route_rescues_total[5m]))
+          > 0.2 * sum without (route) (rate(twofold_route_first_arrivals_total[5m]))
+          unless twofold_peer_degraded == 1
+        for: 15m
+        labels: {severity: info}
+        annotations: {summary: "Over 20% of the data from {{ $labels.peer }} arrives on one route only"}
+
+      - alert: TwofoldRelayDown
+        expr: up{job="twofold"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "The relay cannot be scraped"}
+
+      - alert: TwofoldNotReady
+        expr: twofold_ready == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "The relay is not ready"}
+
+      - alert: TwofoldStoreFilling
+        expr: twofold_store_free_bytes < 0.1 * twofold_store_bytes or predict_linear(twofold_store_free_bytes[1h], 4 * 3600) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "The store is running out of space"}
+
+      - alert: TwofoldStoreErrors
+        expr: twofold_store_damaged_ranges > 0 or increase(twofold_store_write_errors_total[15m]) > 0
+        labels: {severity: critical}
+        annotations: {summary: "The store is damaged or a write has failed"}
+
+      - alert: TwofoldSubscriberLagging
+        expr: twofold_subscriber_lag_messages_max > 10000
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A subscriber is over 10,000 messages behind"}
+
+      - alert: TwofoldMirrorDisconnected
+        expr: sum without (state) (twofold_mirror_homes{state="down"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A mirror cannot reach its home"}
+
+      - alert: TwofoldReloadFailed
+        expr: twofold_config_last_reload_successful == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The relay has rejected its configuration"}

@@ -1,0 +1,122 @@
+# promtool test rules alerts_test.yml. Samples are one minute apart. Each check lists all alerts that fire.
+rule_files: [alerts.yml]
+tests:
+  - name: a lasting loss of redundancy, and the recovery
+    interval: 1m
+    input_series:
+      - {series: 'twofold_peer_degraded{peer="car"}', values: 0x4 1x20 0x20}
+      - {series: 'twofold_peer_paths_down{peer="car"}', values: 0x4 1x20 0x20}
+      - {series: 'twofold_peer_single_leg_seconds_total{peer="car"}', values: 0x4 0+60x20 1260x20}
+    promql_expr_test:
+      - expr: &firing count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TwofoldPeerDegraded"}', value: 1}
+      - expr: *firing
+        eval_time: 27m
+        exp_samples: []
+  - name: a flapping route
+    interval: 1m
+    input_series:
+      - {series: 'twofold_peer_degraded{peer="car"}', values: 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0x20}
+      - {series: 'twofold_peer_single_leg_seconds_total{peer="car"}', values: 0+30x19 600x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="TwofoldPeerUnstable"}', value: 1}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples: []
+  - name: one of three uplinks fails and another is lossy
+    interval: 1m
+    input_series:
+      - {series: 'twofold_peer_degraded{peer="car"}', values: 0x40}
+      - {series: 'twofold_peer_paths_down{peer="car"}', values: 1x20 0x20}
+      - {series: 'twofold_route_rescues_total{peer="car",route="stream"}', values: 0+30x20 605+5x20}
+      - {series: 'twofold_route_first_arrivals_total{peer="car",route="stream"}', values: 0+100x41}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TwofoldPathDown"}', value: 1}
+          - {labels: '{alertname="TwofoldRouteLossy"}', value: 1}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples: []
+  - name: the home of a mirror goes away
+    interval: 1m
+    input_series:
+      - {series: 'twofold_peer_down{peer="car"}', values: 1x20 0}
+      - {series: 'twofold_mirror_homes{state="down"}', values: 1x20 0}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TwofoldPeerDown"}', value: 1}
+          - {labels: '{alertname="TwofoldMirrorDisconnected"}', value: 1}
+      - expr: *firing
+        eval_time: 21m
+        exp_samples: []
+  - name: the disk fills
+    interval: 1m
+    input_series:
+      - {series: 'twofold_store_free_bytes', values: 3000-100x30 0x10}
+      - {series: 'twofold_store_bytes', values: 0+100x30 3000x10}
+      - {series: 'twofold_ready', values: 1x29 0x10}
+      - {series: 'twofold_store_write_errors_total', values: 0x29 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TwofoldStoreFilling"}', value: 1}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="TwofoldStoreFilling"}', value: 1}
+          - {labels: '{alertname="TwofoldNotReady"}', value: 1}
+          - {labels: '{alertname="TwofoldStoreErrors"}', value: 1}
+  - name: a slow subscriber and a bad configuration
+    interval: 1m
+    input_series:
+      - {series: 'twofold_subscriber_lag_messages_max', values: 20000x20 500}
+      - {series: 'twofold_config_last_reload_successful', values: 0x20 1}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TwofoldSubscriberLagging"}', value: 1}
+          - {labels: '{alertname="TwofoldReloadFailed"}', value: 1}
+      - expr: *firing
+        eval_time: 21m
+        exp_samples: []
+  - name: a restart, then an outage
+    interval: 1m
+    input_series:
+      - {series: 'up{job="twofold"}', values: 1 0 1 0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="TwofoldRelayDown"}', value: 1}

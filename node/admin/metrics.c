@@ -1,0 +1,134 @@
+/* GET /metrics. The series of peers are written from one survey, a peer per step. */
+#include "node/admin/metrics.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define AT(field) offsetof(tf_account, field)
+
+typedef enum presence { ALWAYS, IF_CONNECTED_ONCE, IF_ROUTE_IS_USED, IF_MEASURED } presence;
+
+typedef struct family {
+    const char *name;
+    const char *help;
+    size_t offset; /* of a uint64_t in tf_account */
+    size_t stride; /* from one kind of route to the next; 0: there is no route label */
+    presence presence;
+    bool is_time;
+} family;
+
+#define ROUTE_COUNTER(field, name, help)                                                                               \
+    {"twofold_route_" name "_total", help, AT(routes[0].field), sizeof(tf_route_totals), IF_CONNECTED_ONCE, false},
+
+static const family families[] = {
+    {"twofold_peer_up", "Whether a session of the peer has a working route.", AT(now.up), 0, ALWAYS, false},
+    {"twofold_peer_degraded", "Whether a session of the peer has lost its redundancy.", AT(now.degraded), 0, ALWAYS,
+     false},
+    {"twofold_peer_down", "Whether the peer is unreachable although it should be connected.", AT(now.down), 0, ALWAYS,
+     false},
+    {"twofold_peer_paths_down", "Failed paths of the sessions that still work.", AT(now.paths_down), 0,
+     IF_CONNECTED_ONCE, false},
+    {"twofold_peer_route_up", "Whether a route of this kind works.", AT(now.route_up), sizeof(uint64_t),
+     IF_ROUTE_IS_USED, false},
+    {"twofold_peer_single_leg_seconds_total", "Time that sessions were degraded.", AT(degraded_time), 0,
+     IF_CONNECTED_ONCE, true},
+    {"twofold_peer_sessions_total", "Sessions started.", AT(sessions), 0, ALWAYS, false},
+    {"twofold_route_rtt_seconds", "Smoothed round-trip time.", AT(now.rtt), sizeof(tf_time), IF_MEASURED, true},
+    {"twofold_route_rtt_min_seconds", "Minimum round-trip time.", AT(now.rtt_min), sizeof(tf_time), IF_MEASURED, true},
+    {"twofold_datagram_path_mtu_bytes", "Largest UDP payload in use.", AT(now.mtu), 0, IF_MEASURED, false},
+    {"twofold_datagram_lost_total", "Sent packets that were declared lost.", AT(routes[TF_ROUTE_DATAGRAM].lost), 0,
+     IF_CONNECTED_ONCE, false},
+    TF_ROUTE_COUNTERS(ROUTE_COUNTER)};
+
+typedef struct scrape {
+    tf_survey survey;
+    const tf_admin_view *view;
+    size_t position; /* counts the accounts of each family in turn */
+} scrape;
+
+static bool is_present(const family *f, const tf_account *account, size_t kind, uint64_t value)
+{
+    switch (f->presence) {
+    case ALWAYS:
+        return true;
+    case IF_CONNECTED_ONCE:
+        return account->sessions > 0 || account->now.sessions > 0;
+    case IF_ROUTE_IS_USED:
+        return (account->now.routes & 1u << kind) != 0;
+    case IF_MEASURED:
+        return value != 0;
+    }
+    TF_UNREACHABLE();
+}
+
+/* Of the characters that a label must escape, a peer's name can contain only the backslash. */
+static const char *escape(const char *name, char *out)
+{
+    char *end = out;
+    do {
+        if (*name == '\\') {
+            *end++ = '\\';
+        }
+        *end++ = *name;
+    } while (*name++ != '\0');
+    return out;
+}
+
+static bool put_series(struct evbuffer *out, const family *f, const tf_account *account, size_t kind)
+{
+    static const char *const routes[] = {
+        [TF_ROUTE_STREAM] = ",route=\"stream\"", [TF_ROUTE_DATAGRAM] = ",route=\"datagram\""};
+    char label[2 * sizeof(account->label)];
+    char fraction[8] = "";
+    uint64_t value = 0;
+    memcpy(&value, (const char *)account + f->offset + kind * f->stride, sizeof(value));
+    if (!is_present(f, account, kind, value)) {
+        return true;
+    }
+    if (f->is_time) {
+        (void)snprintf(fraction, sizeof(fraction), ".%06u", (unsigned)(value % TF_SECOND));
+        value /= TF_SECOND;
+    }
+    return evbuffer_add_printf(out, "%s{peer=\"%s\"%s} %" PRIu64 "%s\n", f->name, escape(account->label, label),
+                               f->stride != 0 ? routes[kind] : "", value, fraction) > 0;
+}
+
+static tf_err step(void *state, struct evbuffer *out)
+{
+    scrape *s = state;
+    size_t count = s->survey.account_count;
+    for (size_t before = evbuffer_get_length(out); evbuffer_get_length(out) == before; s->position++) {
+        if (s->position / count == sizeof(families) / sizeof(families[0])) {
+            return tf_metrics_node(out, s->view, &s->survey) ? TF_OK : TF_ERR_NOMEM;
+        }
+        const family *f = &families[s->position / count];
+        const tf_account *account = &s->survey.accounts[s->position % count];
+        if ((s->position % count == 0 && !tf_metrics_head(out, f->name, f->help)) ||
+            !put_series(out, f, account, TF_ROUTE_STREAM) ||
+            (f->stride != 0 && !put_series(out, f, account, TF_ROUTE_DATAGRAM))) {
+            return TF_ERR_NOMEM;
+        }
+    }
+    return TF_ERR_AGAIN;
+}
+
+static void scrape_free(void *state)
+{
+    scrape *s = state;
+    tf_survey_clear(&s->survey);
+    free(s);
+}
+
+tf_http_body tf_admin_metrics(const tf_admin_view *view)
+{
+    scrape *s = calloc(1, sizeof(*s));
+    if (s == NULL) {
+        return (tf_http_body){0};
+    }
+    s->view = view;
+    if (tf_monitor_survey(view->monitor, &s->survey) != TF_OK) {
+        scrape_free(s);
+        s = NULL;
+    }
+    return (tf_http_body){step, scrape_free, s};
+}

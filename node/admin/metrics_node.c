@@ -1,0 +1,186 @@
+/* The metrics without a peer label. */
+#include <inttypes.h>
+#include <openssl/crypto.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "node/admin/metrics.h"
+#include "node/monitor/channels.h"
+#include "node/monitor/summary.h"
+#include "proto/version.h"
+
+#define PUT_ALL(out, table) put_all(out, table, sizeof(table) / sizeof((table)[0]))
+
+typedef struct series {
+    const char *name; /* with its labels */
+    const char *help; /* NULL: the family of the row above */
+    uint64_t value;
+} series;
+
+bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help)
+{
+    int len = (int)strcspn(name, "{");
+    return evbuffer_add_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", len, name, help, len, name,
+                               strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
+}
+
+static bool put_all(struct evbuffer *out, const series *rows, size_t count)
+{
+    bool ok = true;
+    for (size_t i = 0; ok && i < count; i++) {
+        ok = (rows[i].help == NULL || tf_metrics_head(out, rows[i].name, rows[i].help)) &&
+             evbuffer_add_printf(out, "%s %" PRIu64 "\n", rows[i].name, rows[i].value) > 0;
+    }
+    return ok;
+}
+
+static bool put_relay(struct evbuffer *out, const tf_admin_view *view, const tf_summary *s)
+{
+    char build[256];
+    (void)snprintf(build, sizeof(build), "twofold_build_info{version=\"" TF_VERSION "\",tls=\"%s\",store=\"%s\"}",
+                   OpenSSL_version(OPENSSL_VERSION_STRING), s->store_kind);
+    const series rows[] = {
+        {build, "Versions of twofold and OpenSSL, and the kind of store.", 1},
+        {"twofold_start_time_seconds", "When the relay started.", (uint64_t)view->started_ms / 1000},
+        {"twofold_ready", "Whether /readyz succeeds.", s->ready},
+        {"twofold_config_last_reload_successful", "Whether the last reload succeeded.", !view->reload_failed},
+        {"twofold_config_last_reload_success_timestamp_seconds", "When the configuration was loaded.",
+         (uint64_t)view->loaded_ms / 1000},
+        {"twofold_config_needs_restart", "Whether a changed setting waits for a restart.", view->needs_restart},
+        {"twofold_config_reloads_total{result=\"success\"}", "Reloads.", view->reloads_succeeded},
+        {"twofold_config_reloads_total{result=\"failure\"}", NULL, view->reloads_failed},
+        {"twofold_log_messages_total{level=\"error\"}", "Events logged.", view->events.by_level[TF_LOG_ERROR]},
+        {"twofold_log_messages_total{level=\"warn\"}", NULL, view->events.by_level[TF_LOG_WARN]},
+        {"twofold_log_messages_total{level=\"info\"}", NULL, view->events.by_level[TF_LOG_INFO]},
+    };
+    return PUT_ALL(out, rows);
+}
+
+static bool put_network(struct evbuffer *out, const tf_survey *survey, const tf_summary *s)
+{
+    const series rows[] = {
+        {"twofold_peers{state=\"up\"}", "Sessions, and configured peers without one.", survey->states[TF_HEALTH_UP]},
+        {"twofold_peers{state=\"degraded\"}", NULL, survey->states[TF_HEALTH_DEGRADED]},
+        {"twofold_peers{state=\"down\"}", NULL, survey->states[TF_HEALTH_DOWN]},
+        {"twofold_peers{state=\"offline\"}", NULL, survey->states[TF_HEALTH_OFFLINE]},
+        {"twofold_connections", "Current sessions.", s->node.sessions_now},
+        {"twofold_accept_paused", "Whether the limit on handshakes is reached.", s->accept_paused},
+        {"twofold_handshake_failures_total{reason=\"unauthorized\"}", "Failed handshakes.", s->node.handshakes_refused},
+        {"twofold_handshake_failures_total{reason=\"invalid\"}", NULL, s->node.handshakes_failed},
+        {"twofold_datagram_received_total", "UDP packets received.", s->node.packets_received},
+        {"twofold_datagram_auth_failures_total", "Packets that failed authentication.", s->node.packets_forged},
+        {"twofold_datagram_replays_rejected_total", "Packets that had arrived before.", s->node.packets_replayed},
+        {"twofold_forward_datagrams_dropped_total", "Forwarded UDP datagrams that overflowed or expired in a queue.",
+         survey->datagrams_dropped},
+        {"twofold_members", "Nodes that have joined this relay.", s->circuits.members},
+        {"twofold_circuits", "Open circuits through this relay.", s->circuits.circuits},
+        {"twofold_circuit_requests_total{result=\"opened\"}", "Requests for circuits.", s->circuits.spliced},
+        {"twofold_circuit_requests_total{result=\"refused\"}", NULL, s->circuits.refused},
+        {"twofold_circuit_bytes_total", "Bytes carried by circuits.", s->circuits.bytes},
+    };
+    return PUT_ALL(out, rows);
+}
+
+static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_summary *s)
+{
+    const series rows[] = {
+        {"twofold_sends_total{result=\"accepted\"}", "Sends. Refusals include other requests.", s->hub.accepted},
+        {"twofold_sends_total{result=\"duplicate\"}", NULL, s->hub.duplicates},
+        {"twofold_sends_total{result=\"refused\"}", NULL, s->refused},
+        {"twofold_sends_in_flight", "Sends that wait for their commit.", s->hub.committing},
+        {"twofold_deliveries_total", "Messages passed to subscribers.", s->hub.delivered},
+        {"twofold_channels", "Stored channels.", s->store.channels},
+        {"twofold_subscribers", "Current subscriptions.", s->hub.subscriptions},
+        {"twofold_subscriber_lag_messages_max", "Messages not yet sent to the slowest subscriber.",
+         s->hub.lagging > 0 ? tf_monitor_highest_lag(node) : 0},
+        {"twofold_refs", "Objects and promises that the relay tracks.", s->hub.refs.records},
+        {"twofold_store_writable", "Whether the store accepts messages.", s->store.state == TF_STORE_WRITABLE},
+        {"twofold_store_bytes", "Size of the store.", s->store.bytes},
+        {"twofold_store_free_bytes", "Space left for the store.", s->free_bytes},
+        {"twofold_store_messages", "Retained messages.", s->store.messages},
+        {"twofold_store_commits_total", "Committed batches.", s->store.groups},
+        {"twofold_store_write_errors_total", "Failed writes and syncs.", s->store.commits_failed},
+        {"twofold_store_damaged_ranges", "Ranges of messages known to be unreadable.", s->damaged_ranges},
+    };
+    bool ok =
+        PUT_ALL(out, rows) && tf_metrics_head(out, "twofold_send_refusals_total", "Refused sends and other requests.");
+    for (int code = TF_REFUSAL_NONE + 1; ok && code < TF_REFUSAL_COUNT; code++) {
+        ok = evbuffer_add_printf(out, "twofold_send_refusals_total{code=\"%s\"} %" PRIu64 "\n",
+                                 tf_refusal_name((tf_refusal)code), s->hub.refused[code]) > 0;
+    }
+    return ok;
+}
+
+static bool put_mirrors(struct evbuffer *out, const tf_node *node)
+{
+    series rows[] = {
+        {"twofold_mirror_homes{state=\"up\"}", "Relays whose channels are mirrored here.", 0},
+        {"twofold_mirror_homes{state=\"down\"}", NULL, 0},
+        {"twofold_mirror_lag_messages", "Messages known to be at a home and not yet copied.", 0},
+    };
+    tf_home_row home;
+    for (void *position = NULL; tf_monitor_next_home(node, &position, &home);) {
+        rows[home.up ? 0 : 1].value++;
+        rows[2].value += home.lag;
+    }
+    return PUT_ALL(out, rows);
+}
+
+static bool put_channels(struct evbuffer *out, const tf_admin_view *view, bool sizes)
+{
+    const char *name = sizes ? "twofold_channel_bytes" : "twofold_channel_last_sequence";
+    const tf_config_list *list = &view->config->channels;
+    bool ok = tf_metrics_head(out, name, sizes ? "Size of the retained messages." : "Number of the newest message.");
+    for (size_t i = 0; ok && i < list->count; i++) {
+        tf_channel_row row;
+        ok = !tf_monitor_find_channel(view->node, list->items[i], &row) ||
+             evbuffer_add_printf(out, "%s{channel=\"%s\"} %" PRIu64 "\n", name, list->items[i],
+                                 sizes ? row.bytes : row.head) > 0;
+    }
+    return ok;
+}
+
+static uint64_t resident_bytes(void)
+{
+    char line[128];
+    FILE *file = fopen("/proc/self/statm", "re");
+    if (file == NULL) {
+        return 0;
+    }
+    const char *second = fgets(line, sizeof(line), file) != NULL ? strchr(line, ' ') : NULL;
+    (void)fclose(file);
+    return second != NULL ? strtoull(second, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+}
+
+/* Values that the system does not supply are left out. The size of /proc/self/fd needs Linux 6.2. */
+static bool put_process(struct evbuffer *out)
+{
+    struct timespec cpu = {0};
+    struct rlimit limit;
+    struct stat fds;
+    const series rows[] = {
+        {"process_resident_memory_bytes", "Resident memory.", resident_bytes()},
+        {"process_open_fds", "Open file descriptors.", stat("/proc/self/fd", &fds) == 0 ? (uint64_t)fds.st_size : 0},
+        {"process_max_fds", "Limit on file descriptors.", getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : 0},
+    };
+    (void)clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu);
+    bool ok = tf_metrics_head(out, "process_cpu_seconds_total", "User and system CPU time.") &&
+              evbuffer_add_printf(out, "process_cpu_seconds_total %.6f\n",
+                                  (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9) > 0;
+    for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
+        ok = rows[i].value == 0 || put_all(out, &rows[i], 1);
+    }
+    return ok;
+}
+
+bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_survey *survey)
+{
+    tf_summary summary;
+    tf_monitor_summarize(view->node, &summary);
+    return put_relay(out, view, &summary) && put_network(out, survey, &summary) &&
+           put_messages(out, view->node, &summary) && put_mirrors(out, view->node) && put_channels(out, view, false) &&
+           put_channels(out, view, true) && put_process(out);
+}

@@ -1,0 +1,256 @@
+// Polls api/v1/status and draws it. Data enters the document only as text nodes and attribute values.
+
+/**
+ * @typedef {Node | string} Content
+ * @typedef {Record<"route" | "via" | "interface" | "address" | "state", string>
+ *   & Record<"leg" | "sent_bytes" | "received_bytes" | "first_arrivals" | "rescues", number>
+ *   & {metered: boolean, rtt_seconds: number | null, loss: number | null}} Route
+ * @typedef {Record<"id" | "name" | "software" | "state" | "reason", string>
+ *   & {session: string | null, state_seconds: number, routes: Route[]}} Peer
+ * @typedef {Record<"head" | "messages" | "bytes" | "subscribers" | "lag", number>
+ *   & {name: string, mirror: boolean, closed: boolean}} Channel
+ * @typedef {object} Status
+ * @property {string} version
+ * @property {string} id
+ * @property {string} uri
+ * @property {number} uptime_seconds
+ * @property {{ok: boolean, reason?: string}[]} checks
+ * @property {{reload_failed: boolean, needs_restart: boolean}} config
+ * @property {Record<"up" | "degraded" | "down" | "offline", number>} peer_states
+ * @property {Record<"accepted" | "delivered", number>} totals
+ * @property {{kind: string} & Record<"channels" | "messages" | "bytes" | "free_bytes" | "write_errors"
+ *   | "damaged_ranges", number>} store
+ * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
+ * @property {{name: string, state: string, channels: number, lag: number, forwards: number}[]} mirrors
+ * @property {Peer[]} peers
+ * @property {Channel[]} channels
+ * @property {Record<string, string>[]} events
+ */
+
+const PERIOD_MS = 1000;
+const SAMPLES = 60;
+const PAGE = 20;
+
+const filter = /** @type {HTMLInputElement} */ (document.getElementById("filter"));
+/** @type {Map<string, {at: number, total: number, values: number[]}>} */
+const plots = new Map();
+let limit = PAGE;
+let uptime = 0;
+
+/** @param {number} value */
+const count = (value) => Math.round(value).toLocaleString("en");
+/** @param {number} value */
+const perSecond = (value) => `${count(value)}/s`;
+/** @param {number} value */
+const bytesPerSecond = (value) => `${bytes(value)}/s`;
+/** @param {number} value */
+const milliseconds = (value) => `${(value * 1000).toFixed(value < 0.1 ? 1 : 0)} ms`;
+
+/** @param {number} value */
+function bytes(value) {
+  const unit = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  const scaled = value / 1024 ** unit;
+  return `${scaled.toFixed(unit && scaled < 100 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][unit]}`;
+}
+
+/** @param {number} seconds */
+function duration(seconds) {
+  const [unit, size] = Object.entries({ d: 86400, h: 3600, min: 60 }).find(([, n]) => seconds >= 2 * n) ?? ["s", 1];
+  return `${Math.floor(seconds / size)} ${unit}`;
+}
+
+/** @param {string} selector a tag and its classes @param {Content[]} children */
+function element(selector, ...children) {
+  const [tag, ...classes] = selector.split(".");
+  const made = document.createElement(tag);
+  made.classList.add(...classes);
+  made.append(...children);
+  return made;
+}
+
+/** @param {string} state @param {string} selector @param {Content[]} children */
+function colored(state, selector, ...children) {
+  const made = element(selector, ...children);
+  made.dataset.state = state;
+  return made;
+}
+
+/** @param {string} state */
+const badge = (state) => colored(state, "span.state", state);
+
+/** Replaces only the children that changed, so that selection and focus survive.
+ * @param {Node} parent @param {Node[]} children */
+function update(parent, children) {
+  children.forEach((child, index) => {
+    const old = parent.childNodes[index];
+    if (!old) parent.appendChild(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) update(old, [...child.childNodes]);
+    else old.replaceWith(child);
+  });
+  while (parent.childNodes.length > children.length) parent.lastChild?.remove();
+}
+
+/** @param {string} id @param {Content[]} children */
+function fill(id, ...children) {
+  update(/** @type {Node} */ (document.getElementById(id)), [...element("div", ...children).childNodes]);
+}
+
+/** Records a sample, and returns it with a plot of the earlier ones. NaN leaves a gap.
+ * @param {string} key @param {number} value @param {(value: number) => string} format */
+function plot(key, value, format, total = NaN) {
+  const values = [...(plots.get(key)?.values ?? []), value].slice(-SAMPLES);
+  plots.set(key, { at: uptime, total, values });
+  const top = Math.max(...values.filter(Number.isFinite), 1e-9);
+  const step = 100 / Math.max(values.length - 1, 1);
+  const [svg, path] = ["svg", "path"].map((tag) => document.createElementNS("http://www.w3.org/2000/svg", tag));
+  svg.setAttribute("viewBox", "0 0 100 100");
+  svg.setAttribute("preserveAspectRatio", "none");
+  path.setAttribute("d", values.map((y, x) =>
+    Number.isFinite(y) ? `${Number.isFinite(values[x - 1]) ? "L" : "M"}${x * step} ${95 - 85 * y / top}` : "").join(""));
+  svg.append(path);
+  const both = new DocumentFragment();
+  both.append(Number.isFinite(value) ? format(value) : "–", svg);
+  return both;
+}
+
+/** Plots the growth of a counter.
+ * @param {string} key @param {number} total @param {(value: number) => string} format */
+function rate(key, total, format) {
+  const last = plots.get(key);
+  const continues = last && total >= last.total && uptime > last.at;
+  return plot(key, continues ? (total - last.total) / (uptime - last.at) : NaN, format, total);
+}
+
+/** @param {Record<string, Content>[]} rows cells by the title of their column */
+function table(rows) {
+  const body = rows.map((row) => element("tr", ...Object.entries(row).map(([title, content]) => {
+    const cell = element("td", content);
+    cell.dataset.label = title;
+    return cell;
+  })));
+  return element("table", element("tr", ...Object.keys(rows[0]).map((title) => element("th", title))), ...body);
+}
+
+/** @param {Record<string, Content>[]} rows */
+const card = (rows, empty = "") => rows.length ? element("div.card", table(rows)) : element("div.card.muted", empty);
+
+/** @param {string} name @param {(string | false)[]} notes */
+const annotated = (name, ...notes) => element("span", name, " ", element("small.muted", notes.filter(Boolean).join(" · ")));
+
+/** @param {Peer} peer @param {Route} route */
+function routeRow(peer, route) {
+  const key = `${peer.session} ${route.leg} ${route.route}`;
+  const uplink = route.interface || (peer.routes.some((other) => other.leg > 0) && `uplink ${route.leg}`);
+  return {
+    Route: annotated(route.route, route.via === "uplink" ? uplink : route.via, route.metered && "metered", route.address),
+    State: badge(route.state),
+    RTT: plot(`rtt ${key}`, route.rtt_seconds ?? NaN, milliseconds),
+    Loss: route.loss === null ? "–" : `${(100 * route.loss).toFixed(1)}%`,
+    Wins: count(route.first_arrivals),
+    Rescues: count(route.rescues),
+    Received: bytes(route.received_bytes),
+    Sent: bytes(route.sent_bytes),
+    Traffic: rate(`traffic ${key}`, route.sent_bytes + route.received_bytes, bytesPerSecond),
+  };
+}
+
+/** @param {Peer} peer */
+function peerCard(peer) {
+  const name = element("b", peer.name || peer.id.slice(0, 8));
+  name.title = peer.id;
+  const heading = element("div.heading", name, badge(peer.state),
+    element("span.muted", `for ${duration(peer.state_seconds)}`, peer.reason && `: ${peer.reason}`),
+    element("span.muted", [peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · ")));
+  const routes = peer.routes.map((route) => routeRow(peer, route));
+  return colored(peer.state, "div.card.peer", heading, routes.length ? table(routes) : "");
+}
+
+/** @param {number} shown @param {number} total */
+function more(shown, total) {
+  const button = element("button", filter.value ? "Show more" : `Show more (${count(shown)} of ${count(total)})`);
+  button.onclick = () => (limit *= 4);
+  return shown >= PAGE && shown < total && (shown >= limit || !filter.value) ? button : "";
+}
+
+/** @param {Status} status */
+function drawNotices({ checks, config, store, mirrors, peer_states: { degraded, down } }) {
+  const errors = [
+    ...checks.map((check) => !check.ok && `Not ready: ${check.reason}.`),
+    store.damaged_ranges && "The store is damaged.",
+    down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down.`,
+  ].filter(Boolean).join(" ");
+  const warnings = [
+    degraded && `${count(degraded)} ${degraded > 1 ? "peers have lost their" : "peer has lost its"} redundancy.`,
+    mirrors.some((home) => home.state === "down") && "A mirror cannot reach its home.",
+    config.reload_failed && "The last reload failed.",
+    config.needs_restart && "Changed settings need a restart.",
+  ].filter(Boolean).join(" ");
+  fill("notices", errors && colored("error", "p.notice", errors), warnings && colored("warn", "p.notice", warnings),
+    errors || warnings ? "" : colored("up", "p.notice", "Ready. No peer is degraded or down."));
+  document.title = errors || warnings ? `twofold: ${errors || warnings}` : "twofold";
+}
+
+/** @param {Record<string, string>} entry */
+function eventRow({ time, level, event, ...fields }) {
+  const state = { peer_degraded: "degraded", peer_down: "down", peer_recovered: "up" }[event] ?? level;
+  delete fields.instance; // too large for a JavaScript number
+  return element("div.event", element("span.muted", new Date(time).toLocaleString()), colored(state, "span.state", event),
+    element("span", Object.entries(fields).map((field) => field.join("=")).join(" ")));
+}
+
+/** @param {Status} status */
+function draw(status) {
+  const { peers, channels, store, circuits, totals, peer_states: states } = status;
+  const expected = states.up + states.degraded + states.down;
+  uptime = status.uptime_seconds;
+  drawNotices(status);
+  fill("relay", `relay ${status.id.slice(0, 8)} · ${status.version} · running for ${duration(uptime)}`);
+  fill("uri", status.uri);
+  fill("tiles", ...Object.entries({
+    "Peers up": `${count(states.up)} of ${count(expected)}`,
+    "Messages in": rate("accepted", totals.accepted, perSecond),
+    "Messages out": rate("delivered", totals.delivered, perSecond),
+    "Free space": bytes(store.free_bytes),
+  }).map(([title, value]) => element("div.card", element("span.muted", title), element("b", value))));
+  fill("peers", ...peers.map(peerCard), more(peers.length, expected + states.offline),
+    peers.length ? "" : card([], filter.value ? "No peer matches." : "No peer is connected."));
+  fill("channels", card(channels.map((channel) => ({
+    Channel: annotated(channel.name, channel.mirror && "mirror", channel.closed && "closed"),
+    Rate: rate(`channel ${channel.name}`, channel.head, perSecond),
+    Messages: count(channel.messages), Size: bytes(channel.bytes),
+    Subscribers: count(channel.subscribers), Lag: count(channel.lag),
+  })), filter.value ? "No channel matches." : "There are no channels yet."), more(channels.length, store.channels));
+  fill("mirrors", card(status.mirrors.map((home) => ({
+    Home: home.name, State: badge(home.state), Channels: count(home.channels), Lag: count(home.lag),
+    "Sends waiting": count(home.forwards),
+  })), "This relay mirrors no channels."));
+  fill("circuits", card(circuits.members + circuits.bytes + circuits.refused ? [{
+    Circuits: `${count(circuits.open)} open`, Traffic: rate("circuits", circuits.bytes, bytesPerSecond),
+    Carried: bytes(circuits.bytes), Members: count(circuits.members), Refused: count(circuits.refused),
+  }] : [], "No node has joined this relay."));
+  fill("store", card([{
+    Kind: store.kind, Size: bytes(store.bytes), Free: bytes(store.free_bytes), Channels: count(store.channels),
+    Messages: count(store.messages), "Write errors": count(store.write_errors),
+  }]));
+  fill("events", ...status.events.map(eventRow), status.events.length ? "" : "Nothing has been logged.");
+  plots.forEach(({ at }, key) => at !== uptime && plots.delete(key));
+}
+
+async function poll() {
+  const query = new URLSearchParams({ limit: String(limit), match: filter.value.trim() });
+  const url = new URL(`api/v1/status?${query}`, location.origin + location.pathname);
+  try {
+    const response = await fetch(url, { signal: AbortSignal.timeout(10000) });
+    if (!response.ok) throw new Error(await response.text());
+    draw(await response.json());
+    document.body.className = "";
+  } catch (error) {
+    document.body.className = "stale";
+    document.title = "twofold: no response";
+    const cause = /** @type {Error} */ (error).message.trim();
+    fill("notices", colored("error", "p.notice", `Cannot get the relay's status (${cause}). Retrying.`));
+  }
+  setTimeout(poll, PERIOD_MS);
+}
+
+poll();

@@ -1,0 +1,174 @@
+/* check: validates a configuration and the files that it names. It creates no file and opens no port. */
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/ssl.h>
+
+#include "node/cli/cli.h"
+#include "node/config/secret.h"
+#include "node/gateway/token.h"
+#include "node/http/socket.h"
+
+typedef struct checker {
+    const char *path;
+    tf_config *config;
+    tf_config_errors errors;
+} checker;
+
+static const tf_option options[] = {
+    {'c', "config", "FILE", "configuration file to validate"},
+    {0, "json", NULL, "print one JSON object on stdout (v = 1)"},
+    {0, NULL, NULL, NULL},
+};
+
+const tf_option *tf_check_options(void)
+{
+    return options;
+}
+
+/* Used only for a file that has parsed, so the list has room. */
+static void add_error(checker *c, const char *key, char why[TF_WHY_MAX])
+{
+    TF_ASSERT(c->errors.count < TF_CONFIG_ERRORS_MAX);
+    (void)tf_withhold_secrets(why, true);
+    (void)snprintf(c->errors.list[c->errors.count++].text, TF_CONFIG_TEXT_MAX, "%.160s: %.30s: %.310s", c->path, key,
+                   why);
+}
+
+static bool is_missing(const char *path)
+{
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+static void check_data(checker *c)
+{
+    struct stat status;
+    char why[TF_WHY_MAX];
+    if (stat(c->config->data, &status) == 0 ? !S_ISDIR(status.st_mode) : errno == ENOTDIR) {
+        (void)tf_why(why, "%s is not a directory", c->config->data);
+        add_error(c, "[node] data", why);
+    }
+}
+
+/* The relay creates a missing key. Its data directory is usually closed to other users, which is no error. */
+static void check_identity(checker *c)
+{
+    const tf_config *config = c->config;
+    char path[TF_PATH_MAX + 8];
+    char why[TF_WHY_MAX];
+    tf_identity *identity = NULL;
+    bool named = config->key[0] != '\0';
+    (void)snprintf(path, sizeof(path), "%s%s", named ? config->key : config->data, named ? "" : "/key");
+    if (named ? is_missing(path) : (config->data[0] == '\0' || access(path, F_OK) != 0)) {
+        return;
+    }
+    if (tf_keyfile_load(&identity, path, why) != TF_OK) {
+        add_error(c, "[node] key", why);
+        return;
+    }
+    const tf_config_peer *self = tf_config_find_peer(config, tf_identity_node_id(identity));
+    if (self != NULL && self->has_uri) {
+        (void)tf_why(why, "peer \"%s\" has this relay's own key, so it cannot be dialled", self->name);
+        add_error(c, "[peer] uri", why);
+    }
+    tf_identity_free(identity);
+}
+
+static void check_secret(checker *c, const char *key, const char *path, bool is_created_if_missing)
+{
+    char why[TF_WHY_MAX];
+    tf_token_secret secret;
+    if (!(is_created_if_missing && is_missing(path)) && tf_token_secret_load(&secret, path, false, why) != TF_OK) {
+        add_error(c, key, why);
+    }
+    tf_wipe(&secret, sizeof(secret));
+}
+
+static void check_gateway(checker *c)
+{
+    const tf_config_gateway *gateway = &c->config->gateway;
+    char why[TF_WHY_MAX];
+    for (size_t i = 0; i < gateway->token_secrets.count; i++) {
+        check_secret(c, "[gateway] token_secret", gateway->token_secrets.items[i], i == 0);
+    }
+    if (gateway->tls_cert[0] != '\0') {
+        SSL_CTX *tls = tf_socket_tls_new(gateway->tls_cert, gateway->tls_key, why);
+        if (tls == NULL) {
+            add_error(c, "[websocket] tls_cert, tls_key", why);
+        }
+        SSL_CTX_free(tls);
+    }
+}
+
+static void print_line(void *file, const char *line)
+{
+    tf_put_escaped(file, tf_slice_str(line), false);
+    (void)fputc('\n', file);
+}
+
+static void print_json(const tf_config_errors *errors)
+{
+    (void)printf("{\"v\":1,\"valid\":%s,\"error_count\":%zu,\"warning_count\":%zu,\"findings\":[",
+                 errors->count == 0 ? "true" : "false", errors->count + errors->more, errors->warning_count);
+    for (size_t i = 0; i < errors->count; i++) {
+        (void)printf("%s{\"level\":\"error\",\"line\":%u", i > 0 ? "," : "", errors->list[i].line);
+        tf_out_bytes_field("text", tf_slice_str(errors->list[i].text));
+        (void)putchar('}');
+    }
+    for (size_t i = 0; i < errors->warning_count && i < TF_CONFIG_ERRORS_MAX; i++) {
+        (void)printf("%s{\"level\":\"warning\"", i + errors->count > 0 ? "," : "");
+        tf_out_bytes_field("text", tf_slice_str(errors->warnings[i]));
+        (void)putchar('}');
+    }
+    (void)puts("]}");
+}
+
+static int check(checker *c, bool json)
+{
+    tf_err err = tf_config_load(&c->config, c->path, &c->errors);
+    if (err == TF_OK) {
+        check_data(c);
+        check_identity(c);
+        check_gateway(c);
+        if (c->config->admin.token_file[0] != '\0') {
+            check_secret(c, "[admin] token_file", c->config->admin.token_file, true);
+        }
+        tf_config_free(c->config);
+    } else if (err != TF_ERR_USAGE) {
+        tf_complain("check", "%s", tf_err_text(err));
+        return TF_EXIT_INTERNAL;
+    }
+    if (json) {
+        print_json(&c->errors);
+    } else {
+        tf_config_report(&c->errors, print_line, stderr);
+    }
+    if (!json && c->errors.count == 0) {
+        tf_put_escaped(stdout, tf_slice_str(c->path), false);
+        (void)puts(": ok");
+    }
+    return tf_out_finish("check", c->errors.count == 0 ? TF_EXIT_OK : TF_EXIT_CONFIG);
+}
+
+int tf_cmd_check(int argc, char **argv)
+{
+    static checker c;
+    tf_options o;
+    bool json = false;
+    tf_options_init(&o, "check", options, argc, argv);
+    for (int index; (index = tf_options_next(&o)) >= 0;) {
+        if (options[index].letter == 'c') {
+            c.path = o.value;
+        } else {
+            json = true;
+        }
+    }
+    if (o.failed) {
+        return TF_EXIT_USAGE;
+    }
+    if (c.path == NULL || o.operand_count > 0) {
+        return tf_usage("check", "name the configuration file with -c FILE; for a store, use `twofold store check`");
+    }
+    return check(&c, json);
+}

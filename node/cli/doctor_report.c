@@ -1,0 +1,139 @@
+/* The findings of doctor, with their stable ids and their remedies, as text and JSON. */
+#include <stdarg.h>
+
+#include "node/cli/doctor.h"
+
+typedef enum level { OK, WARNING, ERROR } level;
+
+static const char *const level_names[] = {[OK] = "ok", [WARNING] = "warning", [ERROR] = "error"};
+
+static const struct kind {
+    level level;
+    const char *check;
+    const char *id;
+    const char *remedy;
+} kinds[] = {
+    [TF_FINDING_DNS_OK] = {OK, "dns", "dns_ok", NULL},
+    [TF_FINDING_DNS_FAILED] =
+        {ERROR, "dns", "dns_failed",
+         "Check the host name and the servers in /etc/resolv.conf, or put an IP address in the URI."},
+    [TF_FINDING_UPLINK_UNAVAILABLE] =
+        {ERROR, "uplink", "uplink_unavailable",
+         "Compare the URI with `ip address` and `ip route`. An uplink must be up, with an address and a route."},
+    [TF_FINDING_UPLINK_FALLBACK] =
+        {ERROR, "uplink", "uplink_fallback",
+         "Check this uplink's link and its route to the relay. Add bind=strict to the URI to see its error."},
+    [TF_FINDING_SHARED_INTERFACE] =
+        {WARNING, "uplink", "shared_interface",
+         "If the relay is remote and you have two uplinks, name their interfaces in the URI: ?uplinks=wlan0,wwan0"},
+    [TF_FINDING_STREAM_OK] = {OK, "stream", "stream_ok", NULL},
+    [TF_FINDING_PORT_CLOSED] =
+        {ERROR, "stream", "port_closed",
+         "Start the relay, and check its port and [listen] address. By default it listens only on 127.0.0.1."},
+    [TF_FINDING_TCP_UNREACHABLE] = {ERROR, "stream", "tcp_unreachable",
+                                    "Check the link and `ip route`, and allow TCP to this port in every firewall. On a "
+                                    "slow link, raise --connect-timeout."},
+    [TF_FINDING_WRONG_KEY] = {ERROR, "key", "wrong_key",
+                              "Compare the URI with `twofold pubkey DATA_DIR/key` on the relay. If they match, check "
+                              "the address, and look for a captive portal or TLS proxy."},
+    [TF_FINDING_NOT_AUTHORIZED] =
+        {ERROR, "key", "not_authorized",
+         "Add this key to a [peer] section of the refusing node and reload it, or select another key with -i."},
+    [TF_FINDING_RELAY_BUSY] = {ERROR, "stream", "relay_busy",
+                               "Try again later, or raise peers or instances in the relay's [limits]."},
+    [TF_FINDING_NO_ANSWER] = {ERROR, "stream", "no_answer",
+                              "Check the relay's log and load, and watch the link with `twofold ping -n 0`."},
+    [TF_FINDING_DATAGRAM_OK] = {OK, "datagram", "datagram_ok", NULL},
+    [TF_FINDING_UDP_BLOCKED] = {ERROR, "datagram", "udp_blocked",
+                                "Allow UDP to this port in every firewall and port forward. The path's MTU must also "
+                                "fit 1200 bytes of payload."},
+    [TF_FINDING_MTU_OK] = {OK, "mtu", "mtu_ok", NULL},
+    [TF_FINDING_MTU_REDUCED] = {WARNING, "mtu", "mtu_reduced",
+                                "This is normal for tunnels and mobile links, and twofold adapts. If TCP stalls, lower "
+                                "the interface's MTU or clamp the MSS on the router."},
+    [TF_FINDING_MTU_TOO_SMALL] = {ERROR, "mtu", "mtu_too_small",
+                                  "Raise the MTU of the interface or tunnel to at least 1280, or use --routes stream."},
+    [TF_FINDING_CIRCUIT_OK] = {OK, "circuit", "circuit_ok", NULL},
+    [TF_FINDING_CIRCUIT_FAILED] =
+        {ERROR, "circuit", "circuit_failed",
+         "Check the member's node id, that it has joined this relay, and that [mesh] circuits is not 0 there."},
+    [TF_FINDING_DIRECT_OK] = {OK, "direct", "direct_ok", NULL},
+    [TF_FINDING_NO_DIRECT_ROUTE] =
+        {WARNING, "direct", "no_direct_route",
+         "Allow UDP at both ends and check [mesh] direct. If the NATs permit no direct route, use two relays."},
+    [TF_FINDING_CLOCK_OK] = {OK, "clock", "clock_ok", NULL},
+    [TF_FINDING_CLOCK_OFFSET] =
+        {WARNING, "clock", "clock_offset",
+         "Synchronize both clocks, for example with `timedatectl set-ntp true`. Message expiry depends on them."},
+    [TF_FINDING_CLOCK_UNKNOWN] = {WARNING, "clock", "clock_unknown",
+                                  "Upgrade the relay, or compare `date -u` on both machines."},
+};
+
+static void print_json(const tf_doctor *d, const struct kind *kind, const char *uplink, const char *text)
+{
+    (void)printf("{\"v\":1,\"type\":\"finding\",\"level\":\"%s\",\"check\":\"%s\",\"id\":\"%s\"",
+                 level_names[kind->level], kind->check, kind->id);
+    tf_out_bytes_field("target", tf_slice_str(d->target));
+    if (uplink[0] != '\0') {
+        tf_out_bytes_field("uplink", tf_slice_str(uplink));
+    }
+    tf_out_bytes_field("text", tf_slice_str(text));
+    if (kind->remedy != NULL) {
+        tf_out_field("remedy", tf_slice_str(kind->remedy));
+    }
+    (void)puts("}");
+}
+
+static void print_text(const struct kind *kind, const char *uplink, const char *text)
+{
+    (void)printf("%-8s %-9s ", level_names[kind->level], kind->check);
+    tf_put_escaped(stdout, tf_slice_str(uplink), false);
+    (void)fputs(uplink[0] != '\0' ? ": " : "", stdout);
+    tf_put_escaped(stdout, tf_slice_str(text), false);
+    (void)putchar('\n');
+    if (kind->remedy != NULL) {
+        (void)printf("%-8s %-9s %s\n", "", "remedy:", kind->remedy);
+    }
+}
+
+void tf_doctor_report(tf_doctor *d, tf_finding finding, const char *uplink, const char *format, ...)
+{
+    const struct kind *kind = &kinds[finding];
+    char text[1024];
+    va_list arguments;
+    if (d->abort_code != TF_EXIT_OK) {
+        return;
+    }
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    d->errors += kind->level == ERROR;
+    d->warnings += kind->level == WARNING;
+    d->refused = d->refused || finding == TF_FINDING_WRONG_KEY || finding == TF_FINDING_NOT_AUTHORIZED;
+    if (d->options.json) {
+        print_json(d, kind, uplink, text);
+    } else {
+        print_text(kind, uplink, text);
+    }
+    d->abort_code = tf_out_finish("doctor", TF_EXIT_OK);
+}
+
+int tf_doctor_summarize(const tf_doctor *d, bool reached)
+{
+    static const char *const verdicts[] = {[TF_EXIT_OK] = "ok",
+                                           [TF_EXIT_DEGRADED] = "degraded",
+                                           [TF_EXIT_REFUSED] = "refused",
+                                           [TF_EXIT_UNREACHABLE] = "unreachable"};
+    int code = d->refused ? TF_EXIT_REFUSED : TF_EXIT_UNREACHABLE;
+    if (reached) {
+        code = d->errors > 0 ? TF_EXIT_DEGRADED : TF_EXIT_OK;
+    }
+    if (d->options.json) {
+        (void)printf("{\"v\":1,\"type\":\"summary\",\"verdict\":\"%s\",\"errors\":%u,\"warnings\":%u}\n",
+                     verdicts[code], d->errors, d->warnings);
+    } else {
+        (void)printf("%s: %u error%s, %u warning%s\n", verdicts[code], d->errors, d->errors == 1 ? "" : "s",
+                     d->warnings, d->warnings == 1 ? "" : "s");
+    }
+    return tf_out_finish("doctor", code);
+}

@@ -1,0 +1,153 @@
+#include "node/cli/status_text.h"
+
+#include "node/cli/cli.h"
+#include "node/cli/stats.h"
+
+typedef struct cell {
+    char text[TF_TIME_TEXT_MAX];
+} cell;
+
+static const char *text(const json_t *object, const char *key)
+{
+    const char *value = json_string_value(json_object_get(object, key));
+    return value != NULL ? value : "";
+}
+
+static double number(const json_t *object, const char *key)
+{
+    return json_number_value(json_object_get(object, key));
+}
+
+static const char *when(const json_t *object, const char *key, const char *words)
+{
+    return json_is_true(json_object_get(object, key)) ? words : "";
+}
+
+static cell span(const json_t *object, const char *key)
+{
+    cell out;
+    (void)tf_time_text((tf_time)(number(object, key) * (double)TF_SECOND), out.text);
+    return out;
+}
+
+static cell size(const json_t *object, const char *key)
+{
+    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB"};
+    cell out;
+    double value = number(object, key);
+    size_t unit = 0;
+    for (; value >= 1024 && unit + 1 < sizeof(units) / sizeof(units[0]); unit++) {
+        value /= 1024;
+    }
+    (void)snprintf(out.text, sizeof(out.text), "%.*f %s", unit > 0, value, units[unit]);
+    return out;
+}
+
+/* Prints nothing for an empty member. */
+static void print_text(const char *prefix, const json_t *object, const char *key, FILE *out)
+{
+    if (text(object, key)[0] != '\0') {
+        (void)fputs(prefix, out);
+        tf_put_escaped(out, tf_slice_str(text(object, key)), false);
+    }
+}
+
+static void print_state(const json_t *object, bool color, FILE *out)
+{
+    const char *state = text(object, "state");
+    bool warns = strcmp(state, "degraded") == 0 || strcmp(state, "stalled") == 0;
+    const char *code = strcmp(state, "up") == 0 ? "\033[32m" : strcmp(state, "down") == 0 ? "\033[1;31m" : "";
+    (void)fprintf(out, ": %s%s%s", !color ? "" : warns ? "\033[1;33m" : code, state, color ? "\033[m" : "");
+}
+
+static void print_route(const json_t *route, bool color, FILE *out)
+{
+    (void)fprintf(out, "  %s, %s %.0f", text(route, "route"), text(route, "via"), number(route, "leg"));
+    print_text(" ", route, "interface", out);
+    (void)fputs(when(route, "metered", " (metered)"), out);
+    print_state(route, color, out);
+    print_text(", ", route, "address", out);
+    if (json_is_number(json_object_get(route, "rtt_seconds"))) {
+        (void)fprintf(out, ", rtt %s", span(route, "rtt_seconds").text);
+    }
+    if (json_is_number(json_object_get(route, "loss"))) {
+        (void)fprintf(out, ", loss %.1f%%", 100 * number(route, "loss"));
+    }
+    (void)fprintf(out, "\n    %s received, %s sent, wins %.0f, rescues %.0f\n", size(route, "received_bytes").text,
+                  size(route, "sent_bytes").text, number(route, "first_arrivals"), number(route, "rescues"));
+}
+
+static void print_each(const json_t *list, void (*print)(const json_t *, bool, FILE *), bool color, FILE *out)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        print(json_array_get(list, i), color, out);
+    }
+}
+
+static void print_peer(const json_t *peer, bool color, FILE *out)
+{
+    (void)fputs("\npeer:", out);
+    print_text(" ", peer, "name", out);
+    (void)fprintf(out, " %s\n  state", text(peer, "id"));
+    print_state(peer, color, out);
+    (void)fprintf(out, " for %s", span(peer, "state_seconds").text);
+    print_text(": ", peer, "reason", out);
+    print_text("\n  software: ", peer, "software", out);
+    (void)fputc('\n', out);
+    print_each(json_object_get(peer, "routes"), print_route, color, out);
+}
+
+static void print_mirror(const json_t *home, bool color, FILE *out)
+{
+    print_text("  mirror of ", home, "name", out);
+    print_state(home, color, out);
+    (void)fprintf(out, ", channels %.0f, lag %.0f, sends waiting %.0f\n", number(home, "channels"), number(home, "lag"),
+                  number(home, "forwards"));
+}
+
+static void print_channel(const json_t *channel, bool color, FILE *out)
+{
+    (void)color;
+    print_text("\nchannel: ", channel, "name", out);
+    (void)fprintf(out, "%s%s\n  head %.0f, messages %.0f (%s), subscribers %.0f, lag %.0f\n",
+                  when(channel, "mirror", " (mirror)"), when(channel, "closed", " (closed)"), number(channel, "head"),
+                  number(channel, "messages"), size(channel, "bytes").text, number(channel, "subscribers"),
+                  number(channel, "lag"));
+}
+
+static void print_check(const json_t *check, bool color, FILE *out)
+{
+    (void)color;
+    print_text("; ", check, "reason", out);
+}
+
+void tf_status_print(const json_t *status, bool color, FILE *out)
+{
+    const json_t *config = json_object_get(status, "config");
+    const json_t *peers = json_object_get(status, "peer_states");
+    const json_t *totals = json_object_get(status, "totals");
+    const json_t *store = json_object_get(status, "store");
+    const json_t *circuits = json_object_get(status, "circuits");
+    print_text("relay: ", status, text(status, "uri")[0] != '\0' ? "uri" : "id", out);
+    (void)fprintf(out, "\n  version: %s, running for %s\n  state: %s", text(status, "version"),
+                  span(status, "uptime_seconds").text,
+                  json_is_true(json_object_get(status, "ready")) ? "ready" : "not ready");
+    print_each(json_object_get(status, "checks"), print_check, color, out);
+    (void)fprintf(out, "%s%s%s\n", when(config, "reload_failed", "; the last reload failed"),
+                  when(config, "needs_restart", "; changed settings need a restart"),
+                  number(store, "damaged_ranges") > 0 ? "; the store is damaged" : "");
+    (void)fprintf(out, "  peers: %.0f up, %.0f degraded, %.0f down, %.0f offline\n", number(peers, "up"),
+                  number(peers, "degraded"), number(peers, "down"), number(peers, "offline"));
+    (void)fprintf(out, "  messages: %.0f accepted, %.0f duplicate, %.0f refused, %.0f delivered\n",
+                  number(totals, "accepted"), number(totals, "duplicate"), number(totals, "refused"),
+                  number(totals, "delivered"));
+    (void)fprintf(out, "  store: %s, %s used, %s free\n", text(store, "kind"), size(store, "bytes").text,
+                  size(store, "free_bytes").text);
+    if (number(circuits, "members") + number(circuits, "bytes") > 0) {
+        (void)fprintf(out, "  circuits: %.0f open, %s carried, members %.0f\n", number(circuits, "open"),
+                      size(circuits, "bytes").text, number(circuits, "members"));
+    }
+    print_each(json_object_get(status, "mirrors"), print_mirror, color, out);
+    print_each(json_object_get(status, "peers"), print_peer, color, out);
+    print_each(json_object_get(status, "channels"), print_channel, color, out);
+}

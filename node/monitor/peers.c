@@ -1,0 +1,295 @@
+#include "node/monitor/peers.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "node/mesh/pipe_internal.h"
+#include "node/runtime/peer_internal.h"
+
+#define START_GRACE (3 * TF_SECOND) /* for the second route of a new session to come up */
+
+typedef struct session {
+    tf_route_totals counted[TF_ROUTE_COUNT]; /* already added to an account */
+    uint64_t dropped;
+    tf_time seen_at;
+    tf_time since;
+    tf_time grace_until; /* 0: over */
+    tf_health health;
+    bool was_whole;  /* both routes have been up together */
+    bool was_spread; /* and they came from different hosts then */
+} session;
+
+struct tf_monitor {
+    tf_map sessions;
+    uint64_t dropped;
+    tf_account other;
+    tf_node *node;
+    tf_account *accounts; /* sorted by id */
+    size_t count;
+};
+
+static int compare_ids(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(tf_node_id));
+}
+
+static tf_account *account_of(tf_monitor *m, const tf_node_id *id)
+{
+    tf_account *found = m->count == 0 ? NULL : bsearch(id, m->accounts, m->count, sizeof(*found), compare_ids);
+    return found != NULL ? found : &m->other;
+}
+
+static session *session_of(tf_monitor *m, const tf_connection *c, tf_time now)
+{
+    uint64_t found = 0;
+    if (tf_map_get(&m->sessions, c->session, &found)) {
+        return (session *)(uintptr_t)found;
+    }
+    session *s = tf_alloc(m->sessions.mem, sizeof(*s));
+    if (s == NULL || tf_map_put(&m->sessions, c->session, (uintptr_t)s) != TF_OK) {
+        tf_free(m->sessions.mem, s, sizeof(*s));
+        return NULL;
+    }
+    *s = (session){.since = now, .grace_until = now + START_GRACE, .health = {.reason = "", .state = TF_HEALTH_UP}};
+    tf_account *account = account_of(m, &c->peer_id);
+    account->sessions++;
+    account->newest_session = c->session;
+    account->lost = false;
+    return s;
+}
+
+/* A dialler that binds each route to an uplink does not announce a fallback, but its addresses show it. */
+static bool wants_two_legs(session *s, const tf_connection *c, const tf_peer_stats *stats)
+{
+    const tf_leg *leg = tf_leg_find(c, 0);
+    if (c->agreed.leg.multipath || c->agreed.dialler || c->relayed) {
+        return c->agreed.leg.multipath && c->agreed.leg.present;
+    }
+    if (leg == NULL || leg->stream == NULL || stats->all_routes[TF_ROUTE_STREAM].stats.verdict != TF_VERDICT_UP ||
+        stats->all_routes[TF_ROUTE_DATAGRAM].stats.verdict != TF_VERDICT_UP) {
+        return false;
+    }
+    bool spread = !tf_address_same_host(tf_stream_remote(leg->stream), &leg->to);
+    s->was_spread = s->was_whole ? s->was_spread : spread;
+    s->was_whole = true;
+    return s->was_spread && !spread;
+}
+
+static void judge(session *s, const tf_connection *c, const tf_peer_stats *stats, tf_time now)
+{
+    static const char *const events[] = {
+        [TF_HEALTH_DEGRADED] = "peer_degraded", [TF_HEALTH_DOWN] = "peer_down", [TF_HEALTH_UP] = "peer_recovered"};
+    tf_health health = tf_health_judge(stats, wants_two_legs(s, c, stats));
+    if (health.state != TF_HEALTH_UP && now < s->grace_until) {
+        health.state = TF_HEALTH_UP;
+        health.reason = "";
+    } else {
+        if (health.state != s->health.state) {
+            tf_log_peer who = tf_connection_log_peer(c);
+            tf_log_field reason = tf_log_str("reason", health.reason);
+            tf_log_write(c->node->config.log, TF_LOG_INFO, events[health.state], &who, &reason,
+                         health.state != TF_HEALTH_UP);
+            s->since = s->grace_until != 0 ? s->grace_until : now;
+        }
+        s->grace_until = 0;
+    }
+    s->health = health;
+}
+
+static void count_routes(session *s, const tf_peer_stats *stats, tf_account *account)
+{
+    for (size_t kind = 0; kind < TF_ROUTE_COUNT; kind++) {
+        tf_route_totals sum = {0};
+        for (size_t id = kind; id < stats->route_count; id += TF_ROUTE_COUNT) {
+#define TF_X(field, name, help) sum.field += stats->all_routes[id].stats.field;
+            TF_ROUTE_COUNTERS(TF_X)
+#undef TF_X
+            sum.lost += stats->all_routes[id].stats.lost;
+        }
+#define TF_X(field, name, help) account->routes[kind].field += sum.field - s->counted[kind].field;
+        TF_ROUTE_COUNTERS(TF_X)
+#undef TF_X
+        account->routes[kind].lost += sum.lost - s->counted[kind].lost;
+        s->counted[kind] = sum;
+    }
+}
+
+/* Brings a session and the totals of its account up to date. NULL: out of memory. */
+static session *update(tf_monitor *m, const tf_connection *c, tf_account *account, tf_peer_stats *stats)
+{
+    tf_time now = tf_edge_now();
+    session *s = session_of(m, c, now);
+    if (s == NULL) {
+        return NULL;
+    }
+    *stats = (tf_peer_stats){0};
+    tf_connection_add_stats(c, false, stats);
+    count_routes(s, stats, account);
+    m->dropped += tf_link_flow_dropped(c->link) - s->dropped;
+    s->dropped = tf_link_flow_dropped(c->link);
+    bool was_degraded = s->health.state == TF_HEALTH_DEGRADED;
+    if (!c->failed) {
+        judge(s, c, stats, now);
+    }
+    if (was_degraded || s->health.state == TF_HEALTH_DEGRADED) {
+        account->degraded_time += now - (was_degraded ? s->seen_at : s->since);
+    }
+    s->seen_at = now;
+    return s;
+}
+
+static void observe(void *observer, const tf_connection *c, bool ends)
+{
+    tf_monitor *m = observer;
+    tf_peer_stats stats;
+    tf_account *account = account_of(m, &c->peer_id);
+    session *s = update(m, c, account, &stats);
+    if (s == NULL || !ends) {
+        return;
+    }
+    if (account->newest_session == c->session && account != &m->other) {
+        account->lost = s->health.state == TF_HEALTH_DOWN && !c->closed_by_peer;
+        account->ended_at = account->lost ? s->since : s->seen_at;
+    }
+    (void)tf_map_remove(&m->sessions, c->session);
+    tf_free(m->sessions.mem, s, sizeof(*s));
+}
+
+tf_monitor *tf_monitor_new(tf_node *node)
+{
+    tf_monitor *m = malloc(sizeof(*m));
+    if (m != NULL) {
+        *m = (tf_monitor){.node = node, .other = {.label = TF_MONITOR_OTHER}};
+        tf_map_init(&m->sessions, node->mem, tf_rand_u64(node->rand));
+        node->observe = observe;
+        node->observer = m;
+    }
+    return m;
+}
+
+void tf_monitor_free(tf_monitor *m)
+{
+    uint64_t key = 0;
+    uint64_t value = 0;
+    if (m == NULL) {
+        return;
+    }
+    m->node->observe = NULL;
+    for (size_t at = 0; tf_map_next(&m->sessions, &at, &key, &value);) {
+        tf_free(m->sessions.mem, (session *)(uintptr_t)value, sizeof(session));
+    }
+    tf_map_clear(&m->sessions);
+    free(m->accounts);
+    free(m);
+}
+
+tf_err tf_monitor_configure(tf_monitor *m)
+{
+    tf_account *accounts = calloc(m->node->grant_count + 1, sizeof(*accounts));
+    if (accounts == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < m->node->grant_count; i++) {
+        const tf_grant *grant = &m->node->grants[i];
+        const tf_account *old = account_of(m, &grant->id);
+        accounts[i] = old != &m->other ? *old : (tf_account){.id = grant->id, .ended_at = tf_edge_now()};
+        accounts[i].dialled = tf_peer_find(m->node, &grant->id);
+        accounts[i].named = grant->name[0] != '\0';
+        memcpy(accounts[i].label, grant->name, sizeof(accounts[i].label));
+        if (!accounts[i].named) {
+            tf_node_id_format(&grant->id, accounts[i].label);
+        }
+    }
+    free(m->accounts);
+    m->accounts = accounts;
+    m->count = m->node->grant_count;
+    return TF_OK;
+}
+
+static void add_gauges(tf_account_state *now, const tf_health *health, const tf_peer_stats *stats)
+{
+    now->sessions++;
+    now->degraded |= health->state == TF_HEALTH_DEGRADED;
+    if (health->state != TF_HEALTH_DOWN) {
+        now->up = 1;
+        now->paths_down += health->paths - health->paths_up;
+    }
+    for (size_t id = 0; id < stats->route_count; id++) {
+        const tf_peer_route *route = &stats->all_routes[id];
+        tf_route kind = tf_route_kind(id);
+        now->routes |= (tf_routes)(route->carries ? 1u << kind : 0);
+        if (!route->carries || route->stats.verdict != TF_VERDICT_UP) {
+            continue;
+        }
+        now->route_up[kind] = 1;
+        now->rtt[kind] = tf_time_max(now->rtt[kind], route->stats.srtt);
+        now->rtt_min[kind] = tf_time_max(now->rtt_min[kind], route->stats.rtt_min);
+        if (kind == TF_ROUTE_DATAGRAM && (now->mtu == 0 || route->stats.mtu < now->mtu)) {
+            now->mtu = route->stats.mtu;
+        }
+    }
+}
+
+static void add_row(tf_survey *survey, tf_peer_row row)
+{
+    survey->states[row.health.state]++;
+    survey->rows[survey->row_count++] = row;
+}
+
+/* Completes the copy of a configured account, which already has the gauges of its sessions. */
+static void add_account(tf_survey *survey, size_t index, const tf_account *account)
+{
+    tf_account_state now = survey->accounts[index].now;
+    now.down = !now.up && (now.down || account->lost || account->dialled != NULL);
+    survey->accounts[index] = *account;
+    survey->accounts[index].now = now;
+    if (now.sessions == 0 && index + 1 < survey->account_count) {
+        tf_health health = {.reason = "not connected", .state = now.down ? TF_HEALTH_DOWN : TF_HEALTH_OFFLINE};
+        add_row(survey,
+                (tf_peer_row){.id = account->id, .since = account->ended_at, .health = health, .account = index});
+    }
+}
+
+tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
+{
+    *out = (tf_survey){.accounts = calloc(m->count + 1, sizeof(tf_account)),
+                       .account_count = m->count + 1,
+                       .rows = calloc(m->count + m->node->connection_count + 1, sizeof(tf_peer_row))};
+    if (out->accounts == NULL || out->rows == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (const tf_connection *c = m->node->connections; c != NULL; c = c->next) {
+        tf_peer_stats stats;
+        tf_account *account = account_of(m, &c->peer_id);
+        size_t index = account == &m->other ? m->count : (size_t)(account - m->accounts);
+        const session *s = update(m, c, account, &stats);
+        if (s == NULL) {
+            return TF_ERR_NOMEM;
+        }
+        add_gauges(&out->accounts[index].now, &s->health, &stats);
+        out->accounts[index].now.down |= index < m->count && s->health.state == TF_HEALTH_DOWN;
+        add_row(out, (tf_peer_row){c->peer_id, c->session, s->since, s->health, index, true});
+    }
+    for (size_t i = 0; i <= m->count; i++) {
+        add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);
+    }
+    out->datagrams_dropped = m->dropped + m->node->pipes.core->dropped;
+    return TF_OK;
+}
+
+void tf_survey_clear(tf_survey *survey)
+{
+    free(survey->accounts);
+    free(survey->rows);
+}
+
+const char *tf_monitor_describe(const tf_monitor *m, const tf_peer_row *row, tf_peer_stats *out)
+{
+    const tf_connection *c = row->has_session ? tf_connection_by_session(m->node, row->session) : NULL;
+    *out = (tf_peer_stats){0};
+    if (c == NULL) {
+        return "";
+    }
+    tf_connection_add_stats(c, true, out);
+    return c->agreed.peer_software;
+}

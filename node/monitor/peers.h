@@ -1,0 +1,89 @@
+/* Follows the state of a node's sessions, and keeps totals per configured key that outlast them. It sets no timer. */
+#ifndef TF_NODE_MONITOR_PEERS_H
+#define TF_NODE_MONITOR_PEERS_H
+
+#include "node/monitor/health.h"
+
+#define TF_MONITOR_OTHER "(other keys)" /* the account of all keys that are not configured */
+
+/* Field of tf_route_stats, name in metrics and JSON, description. */
+#define TF_ROUTE_COUNTERS(X)                                                                                           \
+    X(sent_bytes, "sent_bytes", "Payload bytes sent, including retransmissions.")                                      \
+    X(received_bytes, "received_bytes", "Payload bytes received.")                                                     \
+    X(sent_segments, "sent_messages", "Copies of segments sent.")                                                      \
+    X(received_segments, "received_messages", "Copies of segments received.")                                          \
+    X(first, "first_arrivals", "Copies that arrived first.")                                                           \
+    X(repeats, "duplicate_arrivals", "Copies that arrived second.")                                                    \
+    X(only, "rescues", "Segments that no other route delivered in time.")                                              \
+    X(downs, "downs", "Times that the route went down.")
+
+typedef struct tf_route_totals {
+#define TF_X(field, name, help) uint64_t field;
+    TF_ROUTE_COUNTERS(TF_X)
+#undef TF_X
+    uint64_t lost;
+} tf_route_totals;
+
+/* Gauges over the current sessions of an account. */
+typedef struct tf_account_state {
+    uint64_t up; /* this and the next three: 0 or 1 */
+    uint64_t degraded;
+    uint64_t down;
+    uint64_t route_up[TF_ROUTE_COUNT];
+    uint64_t paths_down;
+    tf_time rtt[TF_ROUTE_COUNT]; /* this and the next: the highest among working routes */
+    tf_time rtt_min[TF_ROUTE_COUNT];
+    uint64_t mtu; /* the lowest */
+    size_t sessions;
+    tf_routes routes; /* the kinds that may carry messages */
+} tf_account_state;
+
+typedef struct tf_account {
+    tf_node_id id; /* first */
+    tf_route_totals routes[TF_ROUTE_COUNT];
+    tf_account_state now;
+    tf_time degraded_time;
+    uint64_t sessions;
+    uint64_t newest_session;
+    tf_time ended_at; /* of the last session */
+    const tf_peer *dialled;
+    char label[64 + 1]; /* the name, or else the node id */
+    bool named;
+    bool lost; /* its newest session ended while it was down */
+} tf_account;
+
+/* A session, or a configured peer that has none. */
+typedef struct tf_peer_row {
+    tf_node_id id;
+    uint64_t session;
+    tf_time since;
+    tf_health health;
+    size_t account; /* its index; the last account is TF_MONITOR_OTHER */
+    bool has_session;
+} tf_peer_row;
+
+/* A copy that stays valid while the node runs. */
+typedef struct tf_survey {
+    uint64_t states[TF_HEALTH_STATES]; /* numbers of rows */
+    uint64_t datagrams_dropped;        /* of forwarded UDP */
+    tf_account *accounts;
+    size_t account_count;
+    tf_peer_row *rows;
+    size_t row_count;
+} tf_survey;
+
+typedef struct tf_monitor tf_monitor;
+
+/* Create it before the node first runs, call tf_monitor_configure, and free it before the node. NULL: out of memory. */
+tf_monitor *tf_monitor_new(tf_node *node);
+void tf_monitor_free(tf_monitor *monitor);
+/* Adopts the node's grants and dialled peers. TF_ERR_NOMEM: nothing changed. */
+TF_MUST_CHECK tf_err tf_monitor_configure(tf_monitor *monitor);
+
+/* TF_ERR_NOMEM. Clear the survey in either case. */
+TF_MUST_CHECK tf_err tf_monitor_survey(tf_monitor *monitor, tf_survey *out);
+void tf_survey_clear(tf_survey *survey);
+/* Fills in the current routes of a row, and returns the peer's software: "" if there is no session. */
+const char *tf_monitor_describe(const tf_monitor *monitor, const tf_peer_row *row, tf_peer_stats *out);
+
+#endif

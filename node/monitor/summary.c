@@ -1,0 +1,46 @@
+#include "node/monitor/summary.h"
+
+#include <sys/statvfs.h>
+
+#include "node/runtime/peer_internal.h"
+
+static bool is_reachable(const tf_node *node)
+{
+    bool joins = false;
+    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        if (peer->options.join && tf_peer_is_online(peer)) {
+            return true;
+        }
+        joins = joins || peer->options.join;
+    }
+    return node->listens != NULL || !joins;
+}
+
+static uint64_t free_bytes(const char *directory, const tf_store_stats *store)
+{
+    struct statvfs disk;
+    if (directory == NULL) {
+        return store->bytes_max > store->bytes ? store->bytes_max - store->bytes : 0;
+    }
+    return statvfs(directory, &disk) == 0 ? (uint64_t)disk.f_bavail * disk.f_frsize : 0;
+}
+
+void tf_monitor_summarize(const tf_node *node, tf_summary *out)
+{
+    const char *directory = node->config.store.directory;
+    *out = (tf_summary){.id = *tf_identity_node_id(node->config.identity),
+                        .circuits = tf_circuits_get_stats(node->mesh.circuits),
+                        .damaged_ranges = node->store_damage,
+                        .store_kind = directory != NULL ? "disk" : "memory",
+                        .accept_paused = node->full,
+                        .draining = node->draining,
+                        .reachable = is_reachable(node)};
+    tf_node_get_stats(node, &out->node);
+    tf_node_get_hub_stats(node, &out->hub);
+    tf_node_get_store_stats(node, &out->store);
+    for (size_t i = 0; i < TF_REFUSAL_COUNT; i++) {
+        out->refused += out->hub.refused[i];
+    }
+    out->free_bytes = free_bytes(directory, &out->store);
+    out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;
+}

@@ -1,0 +1,26 @@
+/* The figures of a node as a whole. */
+#ifndef TF_NODE_MONITOR_SUMMARY_H
+#define TF_NODE_MONITOR_SUMMARY_H
+
+#include "node/mesh/circuits.h"
+#include "node/twofold.h"
+
+typedef struct tf_summary {
+    tf_node_id id;
+    tf_node_stats node;
+    tf_hub_stats hub;
+    tf_store_stats store;
+    tf_circuits_stats circuits;
+    uint64_t refused; /* requests */
+    uint64_t free_bytes;
+    uint64_t damaged_ranges;
+    const char *store_kind;
+    bool accept_paused;
+    bool draining;
+    bool reachable; /* false: it has no listener, and none of the relays that it joins is connected */
+    bool ready;
+} tf_summary;
+
+void tf_monitor_summarize(const tf_node *node, tf_summary *out);
+
+#endif

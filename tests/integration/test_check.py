@@ -1,0 +1,58 @@
+"""`twofold check` agrees with the relay about a configuration, and changes nothing."""
+import json
+import os
+
+import lib
+from lib import BAD_CONFIG, OK, USAGE
+
+
+def check(world, text, status):
+    """Returns the findings, which must be the same as text and as JSON."""
+    world.write("relay.conf", text)
+    out, err = world.twofold("check", "-c", "relay.conf").ends(status)
+    result = json.loads(world.twofold("check", "-c", "relay.conf", "--json").ends(status)[0])
+    assert out == (b"relay.conf: ok\n" if status == OK else b"") and result["valid"] == (status == OK)
+    assert sorted(err.splitlines()) == sorted(finding["text"] for finding in result["findings"]), (err, result)
+    return result["findings"]
+
+
+def test_valid_file_creates_nothing(world):
+    text = "[node]\ndata = data\nkey = key\n[gateway]\ntoken_secret = secret\n[websocket]\naddress = 127.0.0.1:0\n"
+    assert check(world, text, OK) == []
+    assert os.listdir(world.folder) == ["relay.conf"]
+
+
+def test_every_error_is_reported_as_by_the_relay(world):
+    findings = check(world, '[node]\nacept = any\n[limits]\npeers = "many"\n', BAD_CONFIG)
+    _, err = world.twofold("relay", "-c", "relay.conf").ends(BAD_CONFIG)
+    assert [finding["line"] for finding in findings] == [2, 4]
+    assert [finding["text"] for finding in findings] == err.splitlines()
+
+
+def test_warnings_do_not_fail(world):
+    findings = check(world, '[channel "*"]\nmax_count = 1\n[channel "a"]\nmax_count = 2\n', OK)
+    assert {finding["level"] for finding in findings} == {"warning"}
+
+
+def test_named_files_are_loaded(world):
+    os.chmod(world.write("junk", "\n"), 0o600)
+    gateway = "[websocket]\naddress = 127.0.0.1:0\n"
+    own = f'[peer "me"]\nkey = {world.id("me")}\nuri = twofold://{world.id("me")}@127.0.0.1:1\n'
+    for text, word in (("[node]\nkey = junk\n", "junk"), ("[node]\ndata = junk/data\n", "not a directory"),
+                       ("[node]\nkey = me.key\n" + own, "own key"), ("[admin]\ntoken_file = junk\n", "token_file"),
+                       (gateway + "tls_cert = junk\ntls_key = junk\n", "tls_cert"),
+                       (gateway + "[gateway]\ntoken_secret = new\ntoken_secret = absent\n", "absent")):
+        finding, = check(world, text + "[store]\nkind = memory\n", BAD_CONFIG)
+        assert word in finding["text"], finding
+        assert world.twofold("relay", "-c", "relay.conf", "--listen", "127.0.0.1:0").wait() != OK
+
+
+def test_bad_input(world):
+    world.write("binary", b"[node]\n" + b"\x1b[2J\xff = 1\n" * 100)
+    assert "\x1b" not in world.twofold("check", "-c", "binary").ends(BAD_CONFIG)[1]
+    assert json.loads(world.twofold("check", "-c", "binary", "--json").ends(BAD_CONFIG)[0])["error_count"] > 0
+    lib.check_rows(world, [(["check"], USAGE, "-c FILE"), (["check", "binary"], USAGE, "-c FILE"),
+                           (["check", "-c", "absent"], BAD_CONFIG, "absent"), (["check", "-c", "."], BAD_CONFIG)])
+
+
+lib.main(globals())

@@ -1,0 +1,172 @@
+"""Builds the Debian packages and follows install.md in a clean Debian 12 root, under its systemd. Needs root."""
+# takes long
+import contextlib
+import glob
+import os
+import re
+import shutil
+import signal
+import sys
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests" / "integration"))
+
+import lib  # noqa: E402
+from machine import until  # noqa: E402
+
+PRELUDE = ('export HOME=/root PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive; unset TMPDIR; cd\n'
+           'sudo() { "$@"; }\n')
+URI = "twofold://$(twofold pubkey /var/lib/twofold/key)@127.0.0.1:7420"
+CAT = f"twofold cat -i alice.key {URI} news"
+
+
+def start(world, *command):
+    world.programs.append(lib.Program([str(part) for part in command], cwd=world.folder))
+    return world.programs[-1]
+
+
+def finish(program, status=0):
+    assert program.wait() == status, f"{program.command}:\n{program.out.tail()}\n{program.err.tail()}"
+    return program.out.text()
+
+
+def shell(world, *enter):
+    def run(script, status=0):
+        return finish(start(world, *enter, "bash", "-eo", "pipefail", "-c", PRELUDE + script), status)
+    return run
+
+
+def bootstrap(world):
+    """Uses the Debian 12 mirror from this machine's apt sources."""
+    mirrors = finish(start(world, "apt-get", "indextargets", "--format", "$(REPO_URI)", "Origin: Debian",
+                           "Codename: bookworm")).split()
+    if not mirrors:
+        raise lib.Skip("apt has no source for Debian 12")
+    proxies = world.write("apt.conf", "".join(re.findall(r"(?im)^Acquire::https?::Proxy.*\n",
+                                                         finish(start(world, "apt-config", "dump")))))
+    # The mount namespace keeps an interrupted run from leaving mounts in the directory that is then deleted.
+    return start(world, "unshare", "--mount", "mmdebstrap", "--variant=apt", "--include=systemd,iproute2",
+                 "--dpkgopt=force-unsafe-io", "--aptopt", proxies, "--skip=cleanup/apt/lists", "bookworm", "root",
+                 mirrors[0])
+
+
+@contextlib.contextmanager
+def booted(world):
+    """Yields a shell in the running system."""
+    mount = re.search(r"(?m)^\S+ (\S+) cgroup2 rw", Path("/proc/mounts").read_text())
+    if not mount:
+        raise lib.Skip("systemd needs a writable cgroup2 file system")
+    own = re.search(r"(?m)^0::(.*)", Path("/proc/self/cgroup").read_text())[1]
+    cgroup = tempfile.mkdtemp(prefix="twofold-test-", dir=mount[1] + own)
+    holder = start(world, "sh", ROOT / "tests/interop/container.sh", world.path("root"), cgroup)
+    try:
+        holder.out.wait_lines(1)
+        init = finish(start(world, "pgrep", "-P", holder.process.pid)).strip()
+        run = shell(world, "nsenter", "--all", "--target", init)
+        run("until systemctl is-active sysinit.target; do sleep 0.1; done")
+        try:
+            yield run
+        except AssertionError:
+            print(run("journalctl -u twofold -n 30"))
+            raise
+    finally:
+        holder.signal(signal.SIGKILL)
+        until(lambda: "populated 0" in Path(cgroup, "cgroup.events").read_text())
+        for folder, _, _ in os.walk(cgroup, topdown=False):
+            os.rmdir(folder)
+
+
+def state(run, name):
+    return run(f"systemctl show twofold --value -p {name}").strip()
+
+
+def check_manual(run):
+    assert state(run, "UnitFileState") == "disabled"
+    _, enable, send = re.findall(r"```sh\n(.*?)```", (ROOT / "deploy/docs/install.md").read_text(), re.S)
+    run(enable)
+    assert set(re.findall(r"\S+:\d+", run("ss -Hlntu"))) == {"127.0.0.1:7420"}
+    run(f"twofold pub {URI} news stranger", lib.REFUSED)
+    assert run(send).endswith("\nhello\n")
+    assert run("stat -c '%U %a' /var/lib/twofold /var/lib/twofold/key") == "twofold 700\ntwofold 600\n"
+    assert run(f"./pubsub alice.key {URI} library linked") == '1 "linked"\n'
+    assert "2 messages" in run("twofold backup -c /etc/twofold/relay.conf backup")
+
+
+def check_supervision(run):
+    pid = state(run, "MainPID")
+    run("echo nonsense >> /etc/twofold/relay.conf; systemctl reload twofold", 1)
+    run("sed -i /nonsense/d /etc/twofold/relay.conf")
+    fed = state(run, "WatchdogTimestampMonotonic")
+    run(f"while systemctl show twofold | grep -x WatchdogTimestampMonotonic={fed}; do sleep 1; done")
+    assert state(run, "MainPID") == pid
+    run(f"kill -KILL {pid}")
+    until(lambda: state(run, "NRestarts") == "1" and state(run, "SubState") == "running")
+    assert run(CAT) == "hello\n"
+
+
+def check_sandbox(run):
+    """The relay can listen on port 443, and finds and uses an uplink that appears later."""
+    run("""twofold keygen -o far/key
+        printf '[listen]\naddress = 127.0.0.1:443\n[peer "far"]\nkey = %s\nuri = twofold://%s@%s\n' \
+            $(twofold pubkey far/key) $(twofold pubkey far/key) '10.9.0.2:7420?uplinks=auto' >> /etc/twofold/relay.conf
+        systemctl restart twofold
+        ip netns add far
+        ip link add wan0 up type veth peer name far0 netns far
+        ip -n far address add 10.9.0.2/24 dev far0
+        ip -n far link set far0 up
+        ip netns exec far twofold relay --data far --accept any --listen 10.9.0.2:7420 &> far.log &
+        ip address add 10.9.0.1/24 dev wan0""")
+    assert run(CAT.replace(":7420", ":443")) == "hello\n"
+    until(lambda: "%wan0" in run("ss -Hnt") and "%wan0" in run("ss -Hnua"))
+
+
+def check_upgrade_and_removal(run):
+    pid = state(run, "MainPID")
+    run("dpkg -i twofold_*.deb")
+    assert state(run, "MainPID") not in (pid, "0") and run(CAT) == "hello\n"
+    identity = run(f"echo {URI}")
+    run("cp /etc/twofold/relay.conf .; dpkg --remove twofold; cmp relay.conf /etc/twofold/relay.conf")
+    assert state(run, "ActiveState") == "inactive"
+    run("dpkg --purge twofold libtwofold0 libtwofold-dev; test ! -e /etc/twofold; dpkg -i twofold_*.deb")
+    assert state(run, "ActiveState") == "inactive"
+    run("cp relay.conf /etc/twofold; systemctl start twofold")
+    assert run(f"echo {URI}") == identity and run(CAT) == "hello\n"
+
+
+def test_packages_install_run_and_keep_the_data_when_removed(world):
+    if lib.QUICK:
+        raise lib.Skip("builds packages and a Debian root; runs without TF_QUICK")
+    if os.geteuid() != 0 or not all(map(shutil.which, ("dh", "lintian", "mmdebstrap"))):
+        raise lib.Skip("needs root, debhelper, lintian and mmdebstrap")
+    root = bootstrap(world)
+    finish(start(world, ROOT / "deploy/build-packages", "packages"))
+    packages = [path for path in glob.glob(world.path("packages/*.deb")) if "dbgsym" not in path]
+    assert {os.path.basename(path).split("_")[0] for path in packages} == {"twofold", "libtwofold0", "libtwofold-dev"}
+    lintian = start(world, "lintian", "--allow-root", "--fail-on", "error", *packages)
+    finish(root)
+    for path in packages:
+        shutil.copy(path, world.path("root/root"))
+    shutil.copy("/etc/hosts", world.path("root/etc"))
+    run = shell(world, "unshare", "--pid", "--kill-child", "--root=root", "--mount-proc")
+    run("""apt-get install -y --no-install-recommends ./twofold_*.deb
+        twofold version
+        apt-get install -y --no-install-recommends ./libtwofold*.deb gcc libc6-dev pkgconf
+        cc -o pubsub /usr/share/doc/twofold/examples/pubsub.c $(pkg-config --cflags --libs twofold)
+        cd /usr/share
+        ls bash-completion/completions/twofold.bash zsh/vendor-completions/_twofold fish/*/twofold.fish""")
+    report = run("SYSTEMD_COLORS=0 systemd-analyze security --offline=true /lib/systemd/system/twofold.service")
+    exposure = float(re.search(r"exposure level for \S+ ([\d.]+)", report)[1])
+    print(f"{finish(lintian)}exposure: {exposure}")
+    assert exposure < 2.5, report
+    with booted(world) as run:
+        check_manual(run)
+        check_supervision(run)
+        check_sandbox(run)
+        check_upgrade_and_removal(run)
+
+
+test_packages_install_run_and_keep_the_data_when_removed.hang = 850
+
+lib.main(globals())

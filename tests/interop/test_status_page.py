@@ -1,0 +1,135 @@
+"""The status page in Chromium, and the metrics and alerts in Prometheus.
+Screenshots go to tests/interop/websocket in the build folder."""
+# takes long
+import json
+import os
+import pathlib
+import re
+import shutil
+
+from websocket import ROOT
+from websocket.clients import node, node_modules, run
+
+import admin
+import lib
+import mesh
+import mirrors
+from machine import until
+
+RULES = ROOT / "deploy" / "prometheus"
+MARKUP = "<img src>"
+
+
+def installed(name):
+    if not shutil.which(name):
+        raise lib.Skip(f"{name} is not installed")
+    return shutil.which(name)
+
+
+def check(program):
+    assert program.wait() == 0, program.out.text() + program.err.text()
+
+
+def open_page(world, port, enter=list):
+    """Returns a function that runs a command of status_page.mjs."""
+    check(node(world, "--check", "status_page.mjs"))
+    arguments = installed("chromium"), f"http://127.0.0.1:{port}/", str(node_modules().parent)
+    browser = run(world, *enter(["node", "status_page.mjs", *arguments]))
+
+    def ask(*words):
+        replies = browser.out.lines
+        os.write(browser.process.stdin.fileno(), json.dumps(words).encode() + b"\n")
+        browser.out.wait_lines(replies + 1)
+        return json.loads(browser.out.text().splitlines()[-1])
+    return ask
+
+
+def start_prometheus(world, port, enter):
+    """Uses the shipped rules without their delays. Returns a function that evaluates a query."""
+    rules = world.write("rules.yml", re.sub(r"for: \w+", "for: 0s", (RULES / "alerts.yml").read_text()))
+    job = {"job_name": "twofold", "static_configs": [{"targets": [f"127.0.0.1:{port}"]}],
+           "authorization": {"credentials_file": world.path("token")}}
+    world.write("prometheus.yml", json.dumps({"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+                                              "rule_files": [rules], "scrape_configs": [job]}))
+    server = run(world, *enter([installed("prometheus"), "--config.file=prometheus.yml", "--storage.tsdb.path=tsdb",
+                                "--web.listen-address=127.0.0.1:9090"]))
+    server.err.wait_for("Server is ready")
+    curl = enter(["curl", "-sS", "--noproxy", "*", "http://127.0.0.1:9090/api/v1/query", "--data-urlencode"])
+    return lambda query: json.loads(run(world, *curl, "query=" + query).succeeds())["data"]["result"]
+
+
+def test_cut_uplink_shows_in_page_status_metrics_and_alert(world):
+    """U1"""
+    config = mirrors.peer(world, "pub").replace('"pub"', '"truck-7"') + mirrors.peer(world, "office")
+    config += "[admin]\ntoken_file = " + world.write("token", "secret\n")
+    with admin.two_uplinks() as lab:
+        def server(command):
+            return lab.command("b", command)
+        relay = mesh.Node(world, "relay", *admin.LISTEN, config=config, listen=admin.SERVER + ":7420", run=server)
+        local, port = admin.Admin(world, "relay.data"), admin.port_of(relay.program)
+        query, page = start_prometheus(world, port, server), open_page(world, port, server)
+        pub = mesh.Publisher(world, relay.uri + "?uplinks=pa0,pa1&keepalive=1s", lambda words: lab.command("a", words))
+        sub = run(world, *server([lib.TWOFOLD, "sub", "-i", world.key("office"), relay.uri, "c", "--from", "first"]))
+        until(lambda: len(local.wait_peer("pub", "up", pub.send)["routes"]) == 4)
+        for cut, state in (0, "up"), (1, "degraded"), (0, "up"):
+            lab.paths[0].set(f"hole {cut}")
+            local.wait_peer("pub", state, pub.send)
+            until(lambda: pub.send() or query(f'twofold_peer_degraded{{peer="truck-7"}} == {cut}'))
+            until(lambda: pub.send() or len(query('ALERTS{alertname="TwofoldPeerDegraded",peer="truck-7"}')) == cut)
+            until(lambda: f"{world.id('pub')}\n  state: {state}" in local.command("status").succeeds().decode())
+            page("wait", f".peer[data-state={state}]" + ":first-child" * cut, "truck-7")
+            if cut:
+                page("screenshots", "degraded")
+        page("close")
+        pub.check(sub)
+        until(lambda: query(f'twofold_sends_total{{result="accepted"}} == {pub.sent}'))
+
+
+def test_page_with_no_peers_with_many_and_with_markup(world):
+    count = 100 if lib.QUICK else 1000
+    relay = world.relay("-c", mirrors.configure(world, "relay", ""), "--accept", "any", *admin.LISTEN, allow=())
+    local, page = admin.Admin(world), open_page(world, admin.port_of(relay))
+    page("wait", "#peers", "No peer is connected")
+    page("screenshots", "empty")
+
+    admin.crowd(world, relay, count)
+    page("wait", "#peers button", f"20 of {count:,})")
+    page("screenshots", "crowd")
+    page("click", "#peers button")
+    until(lambda: page("count", ".peer") == 80)
+    assert local.command("status").succeeds().count(b"\npeer: ") == count and len(local.metrics()) < 150
+
+    name = r"<img/>\'"
+    mirrors.configure(world, "relay", f'[peer "{name}"]\nkey = {world.id("sub")}')
+    local.command("reload").succeeds()
+    binary = pathlib.Path(lib.TWOFOLD).read_bytes().replace(b"twofold/%s\0", f'"{MARKUP}\0'.encode())
+    os.chmod(world.write("client", binary), 0o700)  # announces markup as its software
+    run(world, "./client", "sub", "-i", world.key("sub"), relay.uri, "crowd")
+    page("filter", name)
+    page("wait", ".peer:only-child", MARKUP)
+    page("wait", ".peer b", name)
+    check(lib.Program([installed("promtool"), "check", "metrics"], stdin=local.get("/metrics").encode()))
+    page("filter", "")
+    page("taint", MARKUP * 8)
+    page("wait", "#channels", MARKUP)
+    assert page("count", "img") == 0
+    page("screenshots", "markup")
+    page("untaint")
+    relay.kill()
+    page("wait", "#notices", "Retrying")
+    page("close")
+
+
+def test_alert_rules_pass_their_tests_and_match_the_manual(world):
+    check(run(world, installed("promtool"), "test", "rules", str(RULES / "alerts_test.yml")))
+    world.relay()
+    rules, manual = (RULES / "alerts.yml").read_text(), (ROOT / "deploy/docs/operations.md").read_text()
+    metrics = set(re.findall(r"# TYPE twofold_(\w+)", admin.Admin(world).get("/metrics")))
+    alerts = set(re.findall(r"alert: (\w+)", rules))
+    assert set(re.findall(r"twofold_(\w+)", rules)) <= metrics
+    assert set(re.findall(r"Twofold\w+", (RULES / "alerts_test.yml").read_text())) == alerts
+    missing = (metrics | alerts) - set(re.findall(r"`(\w+)", manual))
+    assert not missing, missing
+
+
+lib.main(globals())
