@@ -57,14 +57,17 @@ tf_library(tf_node
         store/index/db_blocks.c
         store/index/db_check.c
         store/index/db_collect.c
+        store/index/db_data.c
         store/index/db_gaps.c
         store/index/db_keys.c
         store/index/db_merge.c
         store/index/db_part.c
         store/index/db_read.c
+        store/index/db_ref.c
         store/index/db_repair.c
         store/index/db_runs.c
         store/index/db_schema.c
+        store/index/db_segments.c
         store/index/db_span.c
         store/index/db_spans.c
         store/disk/catalog.c

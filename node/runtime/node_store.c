@@ -6,7 +6,6 @@
 #include "node/store/disk/disk.h"
 #include "node/store/memory/memory.h"
 
-#define BRISK_SPAN (300 * TF_MS / 1000) /* a commit on a good disk takes less */
 
 /* -- what is told -------------------------------------------------------------------------------------------------- */
 
@@ -129,20 +128,8 @@ tf_err tf_node_store_open(tf_node *node, char why[TF_WHY_MAX])
 
 bool tf_node_store_watch(tf_node *node)
 {
-    tf_time end = 0;
-    if (node->disk == NULL) {
-        return false;
-    }
-    while (tf_disk_store_is_brisk(node->disk) && !node->awake && !tf_hub_has_work(node->rpc)) {
-        tf_time now = tf_edge_now();
-        end = end == 0 ? tf_time_add(now, BRISK_SPAN) : end;
-        if (now >= end) {
-            break;
-        }
-        (void)event_base_loop(node->base, EVLOOP_ONCE | EVLOOP_NONBLOCK);
-    }
-    return tf_node_store_sleep(node) || node->awake || tf_hub_has_work(node->rpc) ||
-           !tf_list_is_empty(&node->locals_ready);
+    return node->disk != NULL &&
+           (tf_node_store_sleep(node) || tf_hub_has_work(node->rpc) || !tf_list_is_empty(&node->locals_ready));
 }
 
 bool tf_node_store_sleep(tf_node *node)

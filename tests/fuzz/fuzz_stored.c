@@ -13,6 +13,7 @@
 #include "node/lab/sim/support.h"
 #include "node/store/index/db_block.h"
 #include "node/store/index/db_part.h"
+#include "node/store/index/db_ref.h"
 #include "node/store/index/db_span.h"
 #include "node/store/log/log_segment.h"
 #include "node/store/log/record.h"
@@ -237,6 +238,23 @@ static void run_span(uint8_t *bytes, size_t len)
     }
 }
 
+static void run_ref(uint8_t *bytes, size_t len)
+{
+    uint8_t out[TF_DB_REF_BYTES];
+    tf_db_ref ref = {0};
+    tf_db_ref again = {0};
+    if (len >= SUM_LEN) {
+        put_u64(bytes + len - SUM_LEN, XXH3_64bits(bytes, len - SUM_LEN));
+    }
+    if (tf_db_ref_read(tf_slice_of(bytes, len), &ref)) {
+        TF_ASSERT(ref.bytes <= TF_RECORD_MAX && ref.extent_count >= 1 && ref.extent_count <= ref.count);
+        TF_ASSERT(tf_db_ref_read(tf_slice_of(out, tf_db_ref_write(&ref, out)), &again));
+        TF_ASSERT(again.channel == ref.channel && again.first == ref.first && again.count == ref.count);
+        TF_ASSERT(again.segment == ref.segment && again.key == ref.key);
+        TF_ASSERT(memcmp(again.extents, ref.extents, sizeof(ref.extents)) == 0);
+    }
+}
+
 static void run_timeline(tf_slice timeline)
 {
     uint8_t out[TF_STORE_TIMELINE_MAX];
@@ -308,6 +326,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         break;
     case 3:
         run_block(exact, input.len);
+        run_ref(exact, input.len);
         break;
     case 4:
         run_part(exact, input.len);

@@ -64,6 +64,14 @@ def flip(path, needle):
         file.write(bytes([data[at] ^ 1]))
 
 
+def damage_message(world, body):
+    """In the index if that has a copy, and otherwise in its segment."""
+    try:
+        flip(world.path("relay/store/index.db"), body)
+    except ValueError:
+        flip(log_with(world, body), body)
+
+
 class Publisher:
     """pub that sends for as long as it is let."""
 
@@ -212,7 +220,7 @@ def test_check_of_what_is_sound(world):
 
 def test_damage_has_a_name(world):
     filled(world)
-    flip(world.path("relay/store/index.db"), b"%0999d" % 150)
+    damage_message(world, b"%0999d" % 150)
     program = check(world)
     program.ends(DAMAGED)
     findings, summary = found(program)
@@ -304,7 +312,7 @@ def epoch_of(activity):
 
 def test_repair_saves_what_can_be_read(world):
     filled(world)
-    flip(world.path("relay/store/index.db"), b"%0999d" % 150)
+    damage_message(world, b"%0999d" % 150)
     program = check(world)
     program.ends(DAMAGED)
     damaged = found(program)[0][0]

@@ -23,8 +23,8 @@ def objects(out):
     return [json.loads(line) for line in out.splitlines()]
 
 
-def unpack(world):
-    with tarfile.open(os.path.join(ROOT, "tests", "compat", RELEASE + ".tar.xz")) as archive:
+def unpack(world, name=RELEASE):
+    with tarfile.open(os.path.join(ROOT, "tests", "compat", name + ".tar.xz")) as archive:
         archive.extractall(world.folder)
     with open(world.path("expected.json"), encoding="utf-8") as file:
         return json.load(file)
@@ -48,8 +48,8 @@ def check_messages(world, relay, expected, ignored=()):
     assert "forbidden" in world.pub(relay.uri, "news", "denied", key="sub").ends(lib.REFUSED)[1]
 
 
-def check_store(world, name):
-    expected = unpack(world)[name]
+def check_store(world, name, expected=None):
+    expected = expected or unpack(world)[name]
     relay = start(world, name)
     assert relay.node == expected["node"]
     check_messages(world, relay, expected)
@@ -65,6 +65,28 @@ def test_store_stopped_cleanly(world):
 
 def test_store_killed_with_unapplied_log(world):
     check_store(world, "killed")
+
+
+def test_stores_and_backup_with_database_version_3(world):
+    expected = unpack(world, "version-3")
+    for name in ("clean", "killed"):
+        world.twofold("store", "check", "--data", name).ends(lib.OK)
+        check_store(world, name, expected[name])
+    world.twofold("restore", "--data", "restored", "backup").ends(lib.OK)
+    check_messages(world, start(world, "restored"), expected["clean"], ignored=("epoch",))
+
+
+def test_kill_during_migration(world):
+    """P1. Killed as the migration's pages appear; test_node_store_crash stops at every single operation."""
+    expected = unpack(world)["clean"]
+    for size in (1, 20000, 40000):
+        name = shutil.copytree(world.path("clean"), world.path(f"copy-{size}"))
+        wal = world.write(f"copy-{size}/store/index.db-wal", b"")
+        relay = world.twofold("relay", "-c", "relay.conf", "--listen", "127.0.0.1:0", "--data", name, "--print-uri")
+        while not relay.out.data and not (os.path.exists(wal) and os.path.getsize(wal) >= size):
+            pass
+        relay.kill()
+        check_store(world, name, expected)
 
 
 def test_backup(world):
@@ -150,6 +172,14 @@ def test_released_client_gets_a_message_without_its_large_meta(world):
     for reader in readers + [read(binary, "cat") for binary in binaries]:
         sizes = [len(message.get("meta", "")) for message in objects(reader.succeeds())]
         assert sizes == [1024, 16384 if reader.command[0] == lib.TWOFOLD else 0], sizes
+
+
+def test_doctor_works_with_a_released_relay(world):
+    relay = lib.Relay([released_binary(), "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any"],
+                      world.env)
+    world.programs.append(relay)
+    found = {line.get("id") for line in objects(world.twofold("doctor", "--json", relay.uri).succeeds())}
+    assert {"stream_ok", "datagram_ok", "clock_unknown"} <= found, found
 
 
 def check_wire(world, relay_binary, client_binary):

@@ -153,9 +153,9 @@ def corrupt(path, where, count=64):
         file.write(b"\xa5" * count)
 
 
-def filled_and_stopped(world, end, count=4000):
-    relay = world.relay()
-    world.pub(relay.uri, "c", "--count", str(count), "--size", "300").succeeds()
+def filled_and_stopped(world, end, count=4000, options=()):
+    relay = world.relay(*options)
+    world.pub(relay.uri, "c", "--count", str(count), "--size", "250").succeeds()
     relay.signal(end)
     relay.wait()
     return relay
@@ -187,8 +187,8 @@ def check_gap(world, relay, count):
 
 
 def test_damaged_index_serves_the_rest_and_names_what_is_lost(world):
-    count = 4000
-    relay = filled_and_stopped(world, signal.SIGTERM, count)
+    count = 2500
+    relay = filled_and_stopped(world, signal.SIGTERM, count, ("--max-in-flight", "1"))  # small groups are copied
     index = world.path("relay/store/index.db")
     data = open(index, "rb").read()
     where = data.find(b"2000" + b"." * 200)  # the body of a message in the middle
@@ -196,6 +196,17 @@ def test_damaged_index_serves_the_rest_and_names_what_is_lost(world):
     corrupt(index, where)
     relay = world.relay(listen=relay.address)
     check_gap(world, relay, count)
+
+
+def test_damaged_segment_serves_the_rest_and_names_what_is_lost(world):
+    """L30: a flipped byte, a truncated file and a missing file."""
+    relay = filled_and_stopped(world, signal.SIGTERM, 8000,
+                               ("-c", world.write("small.conf", SMALL), "--max-in-flight", "64"))
+    kept = sorted(glob.glob(world.path("relay/store/log/*.seg")))
+    corrupt(kept[0], 8000, 600)
+    os.truncate(kept[1], 8000)
+    os.unlink(kept[2])
+    check_gap(world, world.relay(listen=relay.address), 8000)
 
 
 def test_damaged_log_serves_the_rest_and_names_what_is_lost(world):

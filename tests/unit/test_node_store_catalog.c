@@ -90,8 +90,7 @@ static tf_err find(fixture *f, uint64_t number, const char *client_id, tf_store_
 {
     const tf_catalog_channel *channel = tf_catalog_by_number(&f->catalog, number);
     tf_slice id = tf_slice_str(client_id);
-    uint64_t hash = tf_catalog_key_hash(&f->catalog, number, &origin, id);
-    return tf_catalog_find(&f->catalog, channel, &origin, id, hash, out);
+    return tf_catalog_find(&f->catalog, channel, &origin, id, out);
 }
 
 static tf_catalog_channel *room(fixture *f)

@@ -76,8 +76,7 @@ static uint64_t found_in_catalog(const tf_catalog *catalog, uint64_t number, con
 {
     tf_store_key key;
     tf_slice id = tf_slice_str(client_id);
-    uint64_t hash = tf_catalog_key_hash(catalog, number, from, id);
-    tf_err err = tf_catalog_find(catalog, tf_catalog_by_number(catalog, number), from, id, hash, &key);
+    tf_err err = tf_catalog_find(catalog, tf_catalog_by_number(catalog, number), from, id, &key);
     return err == TF_OK ? key.seq : 0;
 }
 

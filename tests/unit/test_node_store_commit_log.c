@@ -1,5 +1,5 @@
 /* node/store/commit_log: what was acked is replayed, exactly and in order, whatever happened to the disk. */
-#include "node/store/log/log_segment.h"
+#include "node/store/log/log_file.h"
 #include "tests/unit/log_world.h"
 
 /* Appends, releases and recycles over more than three segments, sometimes with what was prepared long before; ends at the
@@ -399,6 +399,26 @@ START_TEST(commit_log_retries_that_fail_leave_no_files)
 }
 END_TEST
 
+/* L19 */
+START_TEST(commit_log_group_is_erased_on_the_disk_after_a_failed_attempt)
+{
+    for (uint64_t seed = 0; seed < 16; seed++) {
+        static log_world w;
+        tf_lossy_files *lossy = world_begin(&w);
+        ck_assert_int_eq(world_append(&w, 1, 10, false), TF_OK);
+        const tf_log_place place = tf_commit_log_place(w.log);
+        const tf_log_files log = {w.files, tf_test_mem(), place.key};
+        world_close(&w);
+        tf_lossy_files_seed(lossy, seed);
+        tf_lossy_files_fail_sync_at(lossy, 0);
+        ck_assert_int_eq(tf_log_file_void(&log, place.segment, 1), TF_ERR_IO);
+        ck_assert_int_eq(tf_log_file_void(&log, place.segment, 1), TF_OK);
+        ck_assert_uint_eq(tf_log_file_missing(&log, place.segment, (tf_log_range){1, 1}).first, 1);
+        tf_lossy_files_free(lossy);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {commit_log_appends_are_replayed_after_a_restart,
@@ -413,6 +433,7 @@ int main(void)
                                   commit_log_retry_counts_whatever_number_its_segment_has,
                                   commit_log_retry_names_what_was_acked_and_cannot_be_read_back,
                                   commit_log_retries_that_fail_leave_no_files,
+                                  commit_log_group_is_erased_on_the_disk_after_a_failed_attempt,
                                   NULL};
     return tf_test_run_waiting("node/store/commit_log", tests);
 }

@@ -2,6 +2,7 @@
  * history in turn. Then every change that was reported durable is there, once, in order, and nothing is there in part
  * (P1, S6, S11). */
 #include <poll.h>
+#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -10,13 +11,14 @@
 #include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/store/disk/disk.h"
+#include "node/store/index/db.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/store_lookup.h"
 
 #define VFS "lossy-crash"
 
-enum { CHANNELS = 2, GROUPS = 14, GROUP_MAX = 6, MESSAGES_MAX = GROUPS * GROUP_MAX };
+enum { CHANNELS = 2, GROUPS = 14, GROUP_MAX = 6, MESSAGES_MAX = GROUPS * GROUP_MAX, BULK = 30000 };
 
 /* What the store has acked, and what it was asked. */
 typedef struct ledger {
@@ -39,6 +41,7 @@ typedef struct bench_disk {
 
 static const char *const names[CHANNELS] = {"one", "two"};
 static const tf_node_id origin = {{7}};
+static size_t padding; /* of every body: 0, or BULK so that messages stay in their segments */
 
 static tf_err open_store(bench_disk *d)
 {
@@ -99,7 +102,7 @@ static size_t body_of(unsigned channel, uint64_t seq, char *out, size_t cap)
 {
     int len = snprintf(out, cap, "%s message %llu", names[channel], (unsigned long long)seq);
     /* Some are larger, so that groups differ and segments fill. */
-    size_t size = (size_t)len + (seq % 5 == 0 ? 900u : seq % 7);
+    size_t size = (size_t)len + padding + (seq % 5 == 0 ? 900u : seq % 7);
     memset(out + len, '.', size - (size_t)len);
     return size;
 }
@@ -125,7 +128,7 @@ static bool create_all(bench_disk *d, ledger *l)
 /* One group of appends to both channels. */
 static bool append_group(bench_disk *d, ledger *l, unsigned number)
 {
-    static char bodies[GROUP_MAX][1200];
+    static char bodies[GROUP_MAX][BULK + 1200];
     char ids[GROUP_MAX][16];
     tf_store_op ops[GROUP_MAX];
     size_t count = 1 + number % GROUP_MAX;
@@ -221,7 +224,7 @@ static tf_store_presence read_waiting(bench_disk *d, uint64_t channel, uint64_t 
 
 static void check_message(bench_disk *d, const ledger *l, unsigned channel, uint64_t seq)
 {
-    static char body[1200];
+    static char body[BULK + 1200];
     char id[16];
     tf_stored stored;
     tf_store_key key;
@@ -279,6 +282,7 @@ static void plug_in(bench_disk *d)
     *d = (bench_disk){.lossy = tf_lossy_files_new(UINT64_MAX)};
     d->files = tf_lossy_files_get(d->lossy);
     d->vfs = tf_files_vfs_new(VFS, d->files);
+    padding = 0;
 }
 
 static void unplug(bench_disk *d)
@@ -327,9 +331,111 @@ START_TEST(disk_failed_sync_is_made_good_or_told)
 }
 END_TEST
 
+/* Does not count as an operation of the disk. */
+static size_t kept_segments(const bench_disk *d)
+{
+    size_t kept = 0;
+    for (uint64_t number = 1; number < 32; number++) {
+        tf_file_name name;
+        tf_log_kept_name(number, &name);
+        kept += tf_lossy_files_bytes(d->lossy, name.text).len > 0 ? 1u : 0u;
+    }
+    return kept;
+}
+
+/* False: the power is off. */
+static bool await_kept(const bench_disk *d, size_t least, size_t most)
+{
+    while (!is_off(d) && (kept_segments(d) < least || kept_segments(d) > most)) {
+        (void)poll(NULL, 0, 1);
+    }
+    return !is_off(d);
+}
+
+/* Trims the first channel, and waits until the segments that it shared with the second are freed. */
+static void trim_and_free(bench_disk *d, ledger *l)
+{
+    l->trim_asked[0] = l->acked[0] + 1;
+    tf_store_op op = {.kind = TF_STORE_TRIM, .channel = l->numbers[0], .seq = l->trim_asked[0]};
+    if (commit(d, &op, 1) && op.outcome == TF_REFUSAL_NONE) {
+        l->trimmed[0] = op.seq;
+    }
+    tf_disk_store_close(d->store);
+    if (open_store(d) == TF_OK) {
+        (void)await_kept(d, 0, 2);
+    }
+}
+
+/* L30 to L32 */
+START_TEST(disk_power_off_while_segments_are_kept_copied_and_deleted_loses_nothing)
+{
+    bool was_off = true;
+    for (uint64_t n = 0; was_off; n += 13) {
+        bench_disk d;
+        ledger l = {.cursor = 0};
+        plug_in(&d);
+        padding = BULK;
+        tf_lossy_files_stop_at(d.lossy, n);
+        bool on = open_store(&d) == TF_OK && create_all(&d, &l);
+        for (unsigned i = 0; i < 28 && on; i++) {
+            on = append_group(&d, &l, 1);
+        }
+        if (on && await_kept(&d, 4, 32)) {
+            trim_and_free(&d, &l);
+        }
+        tf_disk_store_close(d.store);
+        was_off = is_off(&d);
+        tf_lossy_files_crash(d.lossy, n);
+        check_all(&d, &l);
+        unplug(&d);
+    }
+}
+END_TEST
+
+/* Small groups with chosen client ids need none of the later tables. */
+static void make_version_1(bench_disk *d, ledger *l)
+{
+    static const char sql[] = "DROP TABLE refs; DROP TABLE segments; DROP TABLE gaps; DROP TABLE key_spans; "
+                              "DROP TABLE timelines; DROP TABLE expiries; DROP TABLE highest; PRAGMA user_version = 1";
+    sqlite3 *db = NULL;
+    ck_assert(run_history(d, l));
+    ck_assert_int_eq(sqlite3_open_v2("index.db", &db, SQLITE_OPEN_READWRITE, VFS), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(db, sql, NULL, NULL, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
+    tf_lossy_files_settle(d->lossy);
+}
+
+/* P1 */
+START_TEST(disk_kill_or_power_off_at_every_operation_of_a_migration_loses_nothing)
+{
+    bool was_off = true;
+    for (uint64_t n = 0; was_off; n++) {
+        bench_disk d;
+        ledger l = {.cursor = 0};
+        tf_db *db = NULL;
+        plug_in(&d);
+        make_version_1(&d, &l);
+        tf_lossy_files_stop_at(d.lossy, n / 2);
+        tf_err err = tf_db_open(&db, &(tf_db_config){.path = "index.db", .vfs = VFS, .mem = tf_edge_mem()}, NULL);
+        was_off = is_off(&d);
+        ck_assert(err == TF_OK || was_off);
+        tf_db_free(db);
+        if (n % 2 == 0) {
+            tf_lossy_files_kill(d.lossy);
+        } else {
+            tf_lossy_files_crash(d.lossy, n);
+        }
+        check_all(&d, &l);
+        unplug(&d);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {disk_power_off_at_every_operation_keeps_what_was_acked,
+                                  disk_power_off_while_segments_are_kept_copied_and_deleted_loses_nothing,
+                                  disk_kill_or_power_off_at_every_operation_of_a_migration_loses_nothing,
                                   disk_failed_sync_is_made_good_or_told, NULL};
     return tf_test_run_waiting("node/store/crash", tests);
 }

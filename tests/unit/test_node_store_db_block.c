@@ -168,7 +168,7 @@ START_TEST(block_is_described_only_if_its_sum_is_right)
     memcpy(copy, bytes.data, bytes.len);
     ck_assert(tf_db_block_describe(bytes, &of[0], &of[1], &of[2]) && of[0] == 3 && of[1] == 9 && of[2] == 2);
     ck_assert(!tf_db_block_describe(tf_slice_of(copy, HEADER_LEN + 7), &of[0], &of[1], &of[2]));
-    copy[0]++;
+    copy[0] = 3; /* an unknown version */
     ck_assert(!tf_db_block_describe(tf_slice_of(copy, bytes.len), &of[0], &of[1], &of[2]));
     sum_again(copy, bytes.len);
     ck_assert(!tf_db_block_describe(tf_slice_of(copy, bytes.len), &of[0], &of[1], &of[2]));

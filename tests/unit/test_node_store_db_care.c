@@ -112,7 +112,7 @@ START_TEST(n8_gap_is_no_damage_after_migration_and_repair)
 {
     tf_store_gap gap;
     fill();
-    by_hand("DROP TABLE gaps; PRAGMA user_version = 2");
+    by_hand("DROP TABLE gaps; DROP TABLE refs; DROP TABLE segments; PRAGMA user_version = 2");
     world_do(&(tf_store_op){
         .kind = TF_STORE_APPEND, .channel = 1, .seq = HEAD + 1, .message.seq = 4999, .skip = TF_SKIP_TRIMMED});
     world_store(1, 5000, 10, SIZE);

@@ -61,7 +61,7 @@ START_TEST(db_version_from_the_future_is_refused_and_untouched)
         ck_assert_ptr_nonnull(strstr(world_why, "version 99"));
         ck_assert_ptr_nonnull(strstr(world_why, ours));
     }
-    by_hand("PRAGMA user_version = 3");
+    by_hand("PRAGMA user_version = 4");
     world_db = world_open(false);
     world_expect(world_db, 1, 1, 5, 5);
     world_tear_down();

@@ -1,5 +1,6 @@
 /* The disk store's key filter never calls a stored key new, and shrinks when keys are forgotten (P4, P7). */
 #include "node/base/name.h"
+#include "node/lab/sim/support.h"
 #include "node/store/disk/disk_internal.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
@@ -50,9 +51,8 @@ static void append_group(uint64_t head)
     commit(ops, GROUP);
 }
 
-START_TEST(o1_filter_stays_exact_and_small_while_keys_expire)
+static tf_disk_store *open_store(char *path)
 {
-    char path[] = "/tmp/twofold-filter-XXXXXX";
     char why[TF_WHY_MAX];
     tf_disk_store *disk = NULL;
     tf_disk_store_config config = {.directory = mkdtemp(path),
@@ -64,6 +64,13 @@ START_TEST(o1_filter_stays_exact_and_small_while_keys_expire)
     ck_assert(tf_disk_store_open(&disk, &config, why) == TF_OK);
     store = tf_disk_store_get(disk);
     commit(&(tf_store_op){.kind = TF_STORE_CREATE, .name = tf_slice_str("c")}, 1);
+    return disk;
+}
+
+START_TEST(o1_filter_stays_exact_and_small_while_keys_expire)
+{
+    char path[] = "/tmp/twofold-filter-XXXXXX";
+    tf_disk_store *disk = open_store(path);
     for (uint64_t head = 0; head < KEYS; head += GROUP) {
         uint64_t oldest = head > KEPT ? head - KEPT : 0;
         ck_assert(!is_stored(head + 10));
@@ -82,8 +89,57 @@ START_TEST(o1_filter_stays_exact_and_small_while_keys_expire)
 }
 END_TEST
 
+enum { SENDERS = 8, COUNTERS = 1500, RUNS = 3, RUN = 20 };
+
+/* Looks up a run of ids, compares each answer with `seqs`, and adds the new ones to the group. The bits of the sender
+ * choose the channel, the origin and the instance. */
+static void send_run(tf_store_group *group, uint64_t sender, uint64_t counter)
+{
+    static uint64_t seqs[SENDERS][COUNTERS + RUN];
+    static uint64_t heads[2];
+    static uint8_t ids[RUNS * RUN][TF_CLIENT_ID_MAX];
+    for (uint64_t end = counter + RUN; counter < end; counter++) {
+        tf_store_op op = {.kind = TF_STORE_APPEND, .channel = 1 + sender % 2, .message.origin = {{sender & 2}}};
+        tf_store_key key = {0};
+        op.message.client_id =
+            tf_slice_of(ids[group->count], tf_client_id_make(sender & 4, counter, ids[group->count]));
+        tf_err err = lookup_key(store, op.channel, &op.message.origin, op.message.client_id, &key);
+        ck_assert_uint_eq(err == TF_ERR_CLOSED ? 0 : key.seq, seqs[sender][counter]);
+        if (err == TF_ERR_CLOSED) {
+            op.message.seq = seqs[sender][counter] = ++heads[sender % 2];
+            group->ops[group->count++] = op;
+        }
+    }
+}
+
+START_TEST(s3_runs_of_generated_ids_are_found_exactly_in_any_order)
+{
+    char path[] = "/tmp/twofold-filter-XXXXXX";
+    tf_disk_store *disk = open_store(path);
+    tf_test_random random;
+    tf_test_random_init(&random, 1);
+    commit(&(tf_store_op){.kind = TF_STORE_CREATE, .name = tf_slice_str("d")}, 1);
+    for (unsigned round = 0; round < 300; round++) {
+        static tf_store_op ops[RUNS * RUN];
+        tf_store_group group = {ops, 0};
+        uint64_t sender = tf_test_random_below(&random, SENDERS);
+        uint64_t counter = 1 + tf_test_random_below(&random, COUNTERS - RUNS * RUN);
+        for (uint64_t i = 0; i < RUNS; i++) {
+            send_run(&group, sender, counter + i * RUN);
+            sender ^= tf_test_random_below(&random, 5);
+        }
+        if (group.count > 0) {
+            commit(ops, group.count);
+        }
+    }
+    tf_disk_store_close(disk);
+    ck_assert(tf_test_remove_tree(path) == 0);
+}
+END_TEST
+
 int main(void)
 {
-    const TTest *const tests[] = {o1_filter_stays_exact_and_small_while_keys_expire, NULL};
+    const TTest *const tests[] = {o1_filter_stays_exact_and_small_while_keys_expire,
+                                  s3_runs_of_generated_ids_are_found_exactly_in_any_order, NULL};
     return tf_test_run_waiting("node/store/disk filter", tests);
 }

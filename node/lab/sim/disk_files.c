@@ -186,6 +186,7 @@ tf_files disk_files_get(disk_files *f)
         .size = files_size,
         .set_size = files_set_size,
         .allocate = files_allocate,
+        .reserve = files_allocate,
         .uncache = files_uncache,
         .remove = files_remove,
         .rename = files_rename,

@@ -173,6 +173,7 @@ static bool open_peek(disk *d)
 {
     char path[TF_DISK_PATH_MAX];
     tf_db_config config = {.path = tf_disk_index_path(d->real->store, path),
+                           .files = &d->real->store->files,
                            .vfs = d->name,
                            .read_only = true,
                            .mem = tf_edge_mem()};

@@ -405,6 +405,7 @@ tf_files tf_lossy_files_get(tf_lossy_files *lossy)
         .size = lossy_size,
         .set_size = lossy_set_size,
         .allocate = lossy_allocate,
+        .reserve = lossy_allocate,
         .uncache = lossy_uncache,
         .remove = lossy_remove,
         .rename = lossy_rename,

@@ -2,6 +2,17 @@
 
 #include <xxhash.h>
 
+#include "node/base/name.h"
+
+#define GROUPED_ID_LEAST 19u /* instance, hyphen and two digits */
+
+/* The last message with a generated id in the block that is being applied. */
+typedef struct run {
+    tf_tail_entry *entry;
+    tf_node_id origin;
+    tf_slice client_id;
+} run;
+
 void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key)
 {
     *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key};
@@ -95,6 +106,27 @@ uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const 
     return XXH3_64bits_withSeed(bytes, sizeof(channel) + TF_NODE_ID_LEN + client_id.len, catalog->hash_key);
 }
 
+tf_key_group tf_catalog_key_group(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
+{
+    uint64_t name[3] = {0}; /* the zero bytes keep it apart from every client id */
+    uint64_t counter = 0;
+    if (!tf_client_id_split(client_id, &name[0], &counter)) {
+        return (tf_key_group){.hash = tf_catalog_key_hash(catalog, channel, origin, client_id)};
+    }
+    name[1] = counter / 100;
+    return (tf_key_group){tf_catalog_key_hash(catalog, channel, origin, tf_slice_of(name, sizeof(name))), name[0], counter};
+}
+
+bool tf_key_follows(tf_slice generated, tf_slice id)
+{
+    if (id.len != generated.len || id.len < GROUPED_ID_LEAST || memcmp(id.data, generated.data, id.len - 2) != 0) {
+        return false;
+    }
+    const uint8_t *was = generated.data + id.len - 2;
+    const uint8_t *is = id.data + id.len - 2;
+    return is[0] <= '9' && is[1] >= '0' && is[1] <= '9' && (is[0] > was[0] || (is[0] == was[0] && is[1] > was[1]));
+}
+
 void tf_tail_read(const tf_tail_entry *entry, tf_stored *out)
 {
     tf_log_record record;
@@ -169,7 +201,7 @@ static void pop(tf_catalog_channel *channel, const tf_tail_entry *entry)
 static bool is_key(const tf_tail_entry *entry, const tf_catalog_channel *channel, const tf_node_id *origin,
                    tf_slice client_id, tf_stored *out)
 {
-    if (entry->channel != channel) {
+    if (entry->channel != channel || client_id.len == 0 || entry->id_end != client_id.data[client_id.len - 1]) {
         return false;
     }
     tf_tail_read(entry, out);
@@ -177,24 +209,37 @@ static bool is_key(const tf_tail_entry *entry, const tf_catalog_channel *channel
 }
 
 tf_err tf_catalog_find(const tf_catalog *catalog, const tf_catalog_channel *channel, const tf_node_id *origin,
-                       tf_slice client_id, uint64_t hash, tf_store_key *out)
+                       tf_slice client_id, tf_store_key *out)
 {
     tf_stored stored;
-    tf_chain *at = tf_chain_first(&catalog->keys, hash);
-    while (at != NULL && !is_key(TF_CONTAINER(at, tf_tail_entry, same_hash), channel, origin, client_id, &stored)) {
-        at = at->next; /* the newest comes first */
+    uint64_t hash = tf_catalog_key_group(catalog, channel->state.number, origin, client_id).hash;
+    for (tf_chain *at = tf_chain_first(&catalog->keys, hash); at != NULL; at = at->next) { /* the newest comes first */
+        const tf_tail_entry *entry = TF_CONTAINER(at, tf_tail_entry, same_hash);
+        do {
+            if (is_key(entry, channel, origin, client_id, &stored)) {
+                *out = (tf_store_key){stored.seq, stored.epoch, stored.timestamp_ms, tf_store_digest(stored.body)};
+                return TF_OK;
+            }
+        } while (entry++->is_followed);
     }
-    if (at == NULL) {
-        return TF_ERR_CLOSED;
-    }
-    *out = (tf_store_key){stored.seq, stored.epoch, stored.timestamp_ms, tf_store_digest(stored.body)};
-    return TF_OK;
+    return TF_ERR_CLOSED;
 }
 
-static void index_key(tf_catalog *catalog, tf_tail_entry *entry)
+static void index_key(tf_catalog *catalog, tf_tail_entry *entry, const tf_stored *m, run *last)
 {
+    entry->id_end = m->client_id.data[m->client_id.len - 1];
+    if (last->entry != NULL && last->entry + 1 == entry && last->entry->channel == entry->channel &&
+        tf_key_follows(last->client_id, m->client_id) && tf_node_id_eq(&last->origin, &m->origin)) {
+        last->entry->is_followed = entry->follows = true;
+        last->entry = entry;
+        last->client_id = m->client_id;
+        return;
+    }
+    tf_key_group group = tf_catalog_key_group(catalog, entry->channel->state.number, &m->origin, m->client_id);
+    entry->hash = group.hash;
     tf_err err = tf_chain_add(&catalog->keys, entry->hash, &entry->same_hash);
     TF_ASSERT(err == TF_OK); /* reserved */
+    *last = (run){group.counter != 0 ? entry : NULL, m->origin, m->client_id};
 }
 
 /* -- cursors ------------------------------------------------------------------------------------------------------- */
@@ -320,8 +365,6 @@ static tf_err apply_append(tf_catalog *catalog, tf_tail_entry *entry, const tf_s
     push(channel, entry);
     entry->is_message = true;
     entry->channel = channel;
-    entry->hash = tf_catalog_key_hash(catalog, number, &m->origin, m->client_id);
-    index_key(catalog, entry);
     channel->is_suspect = false;
     channel->state.head = m->seq;
     channel->state.timestamp_ms = m->timestamp_ms;
@@ -366,7 +409,9 @@ static void apply_trim(tf_catalog *catalog, tf_catalog_channel *channel, uint64_
     uint64_t end = channel->state.head + 1;
     uint64_t to = seq < end ? seq : end;
     if (to > channel->state.first) {
-        catalog->messages -= tf_gaps_rank(gaps, to) - tf_gaps_rank(gaps, channel->state.first);
+        uint64_t count = tf_gaps_rank(gaps, to) - tf_gaps_rank(gaps, channel->state.first);
+        catalog->messages -= count;
+        catalog->trimmed_bytes += count * (channel->state.appended / channel->state.head);
         channel->state.first = to;
         tf_gaps_trim(gaps, to);
     }
@@ -475,6 +520,7 @@ void tf_catalog_unreserve(tf_catalog *catalog, tf_catalog_channel *channel)
 tf_err tf_catalog_apply(tf_catalog *catalog, tf_tail_block *block)
 {
     tf_err result = TF_OK;
+    run last = {0};
     push_block(catalog, block);
     for (size_t i = 0; i < block->count; i++) {
         tf_tail_entry *entry = &block->entries[i];
@@ -483,6 +529,9 @@ tf_err tf_catalog_apply(tf_catalog *catalog, tf_tail_block *block)
         TF_ASSERT(err == TF_OK);
         err = apply_op(catalog, entry, &record.op);
         result = err != TF_OK ? err : result;
+        if (entry->is_message) {
+            index_key(catalog, entry, &record.op.message, &last);
+        }
     }
     return result;
 }
@@ -502,8 +551,10 @@ tf_tail_block *tf_catalog_evict(tf_catalog *catalog)
     TF_ASSERT(block != NULL);
     for (size_t i = 0; i < block->count; i++) {
         tf_tail_entry *entry = &block->entries[i];
-        if (entry->is_message) {
+        if (entry->is_message && !entry->follows) {
             tf_chain_remove(&catalog->keys, entry->hash, &entry->same_hash);
+        }
+        if (entry->is_message) {
             pop(entry->channel, entry);
             free_empty_tail(catalog, entry->channel);
         } else if (entry->is_delete) {

@@ -8,6 +8,7 @@
 
 #include "node/base/chain.h"
 #include "node/base/numbered.h"
+#include "node/store/log/log_segment.h"
 #include "node/store/log/record.h"
 
 struct tf_catalog_channel;
@@ -19,7 +20,10 @@ typedef struct tf_tail_entry {
     bool is_message;
     bool is_void;  /* it changes nothing: what it names was lost, or is newer */
     bool is_delete; /* it owns its channel, to which older entries still point */
-    uint64_t hash; /* of its key */
+    bool is_followed;
+    uint8_t id_end; /* the last byte of its client id */
+    bool follows;   /* its key follows that of the previous entry (tf_key_follows), which is in the map for both */
+    uint64_t hash;  /* of its key's group, unless it follows */
     tf_chain same_hash;
     struct tf_catalog_channel *channel;
 } tf_tail_entry;
@@ -29,6 +33,7 @@ typedef struct tf_tail_block {
     struct tf_tail_block *next_to_apply;
     uint64_t first_lsn;
     uint64_t last_lsn;
+    tf_log_place place; /* of its records; unknown after a recovery */
     size_t size; /* of this block, in all */
     uint8_t *bytes; /* the records, one after the other; in this block */
     size_t len;
@@ -73,6 +78,7 @@ typedef struct tf_catalog {
     size_t tail_blocks;
     size_t reserved;   /* of all channels */
     uint64_t messages; /* that are kept */
+    uint64_t trimmed_bytes; /* an estimate of what trims have removed since the owner reset it */
     tf_store_damage *damage; /* sorted by nothing */
     size_t damage_count;
     size_t damage_capacity;
@@ -89,8 +95,18 @@ TF_MUST_CHECK tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel 
 tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name);
 tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t number);
 
-/* The hash of a key of S2, for the tail and the filter. */
+/* The hash of a key of S2, for lookups. */
 uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id);
+/* The same for the tail and the filter, in which generated client ids that differ only in the last two digits of their
+ * counter form a group with one hash. */
+typedef struct tf_key_group {
+    uint64_t hash;
+    uint64_t instance;
+    uint64_t counter; /* 0: the id is not a generated one */
+} tf_key_group;
+tf_key_group tf_catalog_key_group(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id);
+/* True only if `id` is a later id in the group of `generated`. Much cheaper than computing the group. */
+bool tf_key_follows(tf_slice generated, tf_slice id);
 
 /* Makes room for one more append to that channel, beside those that were reserved and not applied yet, so that applying
  * it cannot fail. TF_ERR_NOMEM. */
@@ -110,7 +126,7 @@ const tf_tail_entry *tf_catalog_tail(const tf_catalog_channel *channel, uint64_t
 uint64_t tf_catalog_tail_first(const tf_catalog_channel *channel);
 /* TF_OK; TF_ERR_CLOSED: not in the tail. */
 tf_err tf_catalog_find(const tf_catalog *catalog, const tf_catalog_channel *channel, const tf_node_id *origin,
-                       tf_slice client_id, uint64_t hash, tf_store_key *out);
+                       tf_slice client_id, tf_store_key *out);
 
 /* Where the pointer to that cursor is, or would be. */
 tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name);

@@ -26,16 +26,11 @@ void tf_disk_notify(const tf_disk_store *store)
     (void)written; /* EAGAIN: it can be read from anyway */
 }
 
-int64_t tf_disk_now_us(void)
+int64_t tf_disk_now_ms(void)
 {
     struct timespec now;
     (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
-}
-
-int64_t tf_disk_now_ms(void)
-{
-    return tf_disk_now_us() / 1000;
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 void tf_disk_wait(tf_disk_store *store, pthread_cond_t *condition, int64_t until_ms)
@@ -173,11 +168,6 @@ int tf_disk_store_fd(const tf_disk_store *store)
 uint64_t tf_disk_store_turns(const tf_disk_store *store)
 {
     return atomic_load(&store->turns);
-}
-
-bool tf_disk_store_is_brisk(const tf_disk_store *store)
-{
-    return atomic_load(&store->phase) == TF_DISK_SUBMITTED && store->group->count <= TF_DISK_BRISK_OPS;
 }
 
 bool tf_disk_store_has_news(const tf_disk_store *store)

@@ -1,10 +1,11 @@
 /* The applier thread: moves what is committed into SQLite, frees the log, makes segments ready, deletes what is no longer
  * kept.
  *
- * Room for freeing room (S11): a file `spare` holds as much as a checkpoint and a trim may need. When the disk is full and
- * something was trimmed, it is removed; the trims go into the index out of turn, what they free is deleted, and the spare
- * is made again before the log may grow. Without a spare nothing is applied that takes room, unless a trim has just made
- * some. When space is tight, a checkpoint precedes every transaction, so the spare is always enough for the next one. */
+ * Room for freeing room (S11): a file `spare` holds as much as a checkpoint, a trim and the copy of one segment's
+ * messages (L32) may need. When the disk is full and something was trimmed, it is removed; the trims go into the index
+ * out of turn, what they free is deleted, and the spare is made again before the log may grow. Without a spare nothing
+ * is applied that takes room, unless a trim has just made some. When space is tight, a checkpoint precedes every
+ * transaction, so the spare is always enough for the next one. */
 #include <errno.h>
 #include <string.h>
 
@@ -14,6 +15,7 @@
 #define TIGHT_STEP_BYTES ((size_t)128 * 1024) /* or, when space is tight, one for so much of the apply unit */
 #define TIGHT_UNITS 16u  /* space is tight below so many apply units */
 #define OWED_STEPS 4u    /* steps of deletion that go before the next batch, so that it keeps up under load */
+#define BULK_GROUP_BYTES 16384u /* groups of this average size gain little from pre-written segments */
 
 typedef struct applier {
     tf_disk_store *store;
@@ -23,10 +25,12 @@ typedef struct applier {
     bool rescued;         /* trims made room: what waits is tried without a spare, until it fails */
     bool at_bound;        /* of the log: no segment can be made before something is released */
     bool may_free;        /* batches since the last rescue may have brought in data that is already trimmed */
+    bool cramped;         /* a segment cannot be freed without the room of the spare */
     unsigned owed;
     uint64_t floors_seen;
     int64_t retry_ms;     /* of a batch, after a failure; INT64_MAX: none */
     int64_t prepare_ms;   /* of a segment or the spare, after a failure */
+    int64_t collect_ms;   /* of deleting a segment that a reader was using */
 } applier;
 
 /* -- one batch ----------------------------------------------------------------------------------------------------- */
@@ -47,7 +51,8 @@ static tf_err check_space(const applier *a, size_t bytes, unsigned *step)
     bool tight = free_bytes < TIGHT_UNITS * (uint64_t)store->apply_unit;
     *step = tight ? (unsigned)(store->apply_unit / TIGHT_STEP_BYTES) : COLLECT_STEP;
     tf_db_set_tight(store->apply_db, tight);
-    if (err == TF_OK && !a->spare && free_bytes < store->apply_unit + 3 * (uint64_t)bytes) {
+    if (err == TF_OK && !a->spare &&
+        free_bytes < store->apply_unit + 3 * (uint64_t)bytes + tf_db_segment_live_max(store->apply_db)) {
         return TF_ERR_FULL; /* what is left of the spare is needed for the next rescue */
     }
     return err == TF_OK && tight ? tf_db_checkpoint(store->apply_db, false) : err;
@@ -70,8 +75,9 @@ static void measure_trims(tf_db *db, const tf_tail_block *first, const tf_tail_b
 }
 
 /* *lsn: of the last op that was applied. */
-static tf_err apply_block(tf_db *db, const tf_tail_block *block, uint64_t *lsn)
+static tf_err apply_block(tf_db *db, const tf_tail_block *block, bool refers, uint64_t *lsn)
 {
+    tf_log_place place = refers ? block->place : (tf_log_place){0};
     for (size_t i = 0; i < block->count; i++) {
         const tf_tail_entry *entry = &block->entries[i];
         tf_log_record record;
@@ -80,7 +86,9 @@ static tf_err apply_block(tf_db *db, const tf_tail_block *block, uint64_t *lsn)
         }
         tf_err err = tf_record_read_trusted(tf_slice_of(entry->record, entry->size), &record);
         TF_ASSERT(err == TF_OK);
-        err = tf_db_apply_op(db, record.lsn, &record.op);
+        place.offset = block->place.offset + (uint32_t)(entry->record - block->bytes);
+        place.size = entry->size;
+        err = tf_db_apply_record(db, record.lsn, &record.op, &place);
         if (err != TF_OK) {
             return err;
         }
@@ -90,19 +98,71 @@ static tf_err apply_block(tf_db *db, const tf_tail_block *block, uint64_t *lsn)
 }
 
 /* From the first block on, up to the last: whole blocks. An error has ended the batch. */
-static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_block *last, uint64_t *lsn)
+static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_block *last, bool refers, uint64_t *lsn)
 {
     tf_err err = tf_db_apply_begin(db);
     if (err != TF_OK) {
         return err;
     }
     for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
-        err = apply_block(db, block, lsn);
+        err = apply_block(db, block, refers, lsn);
         if (err != TF_OK) {
             return err;
         }
     }
     return tf_db_apply_commit(db);
+}
+
+/* False: the disk is too full to keep segments, or the spare cannot grow by what freeing one of this size may need. */
+static bool make_room_to_keep(const tf_disk_store *store, uint64_t segment_size)
+{
+    const tf_files *files = &store->files;
+    uint64_t wanted = 2 * (uint64_t)store->apply_unit + segment_size;
+    uint64_t size = 0;
+    tf_file *spare = NULL;
+    bool ok = files->table->free_bytes(files->ctx, &size) == TF_OK &&
+              size >= TIGHT_UNITS * (uint64_t)store->apply_unit + 2 * segment_size &&
+              tf_files_open(files, TF_DISK_SPARE, TF_FILE_WRITE, &spare) == TF_OK &&
+              files->table->size(files->ctx, spare, &size) == TF_OK &&
+              (size >= wanted || files->table->reserve(files->ctx, spare, wanted) == TF_OK);
+    tf_files_close(files, spare);
+    return ok;
+}
+
+/* True: the messages of the batch stay in their segments. Small groups are copied, because they are mostly padding. */
+static bool plan_batch(const applier *a, const tf_tail_block *first, const tf_tail_block *last, uint64_t bytes)
+{
+    uint64_t span = 0;
+    uint64_t groups = 0;
+    uint32_t largest = 0;
+    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
+        span += tf_log_group_span(block->len);
+        largest = block->place.segment_size > largest ? block->place.segment_size : largest;
+        groups++;
+    }
+    bool refers = a->spare && bytes >= span - span / 5 && first->first_lsn >= atomic_load(&a->store->unsure_lsn) &&
+                  make_room_to_keep(a->store, largest);
+    tf_commit_log_set_bulk(a->store->log, refers && bytes >= groups * BULK_GROUP_BYTES);
+    return refers;
+}
+
+/* Asks the index, because an earlier attempt at the batch may have been committed in spite of an error. */
+static tf_err hold_segments(tf_disk_store *store, const tf_tail_block *first, const tf_tail_block *last)
+{
+    uint64_t segment = 0;
+    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
+        if (block->place.segment == segment) {
+            continue;
+        }
+        segment = block->place.segment;
+        tf_err err = tf_db_segment_find(store->apply_db, segment);
+        if (err == TF_OK) {
+            tf_commit_log_hold(store->log, segment);
+        } else if (err != TF_ERR_CLOSED) {
+            return err;
+        }
+    }
+    return TF_OK;
 }
 
 /* The last block of the next batch. The mutex is held; there is one. */
@@ -129,6 +189,7 @@ static void batch_applied(tf_disk_store *store, tf_tail_block *last)
         store->to_apply_count -= block->count;
     }
     store->to_apply_since_ms = tf_disk_now_ms();
+    store->is_urgent = store->is_urgent && store->to_apply != NULL;
     store->db_state = TF_STORE_WRITABLE;
     store->freed++;
     atomic_store(&store->applied_lsn, lsn); /* from here on the blocks may be freed */
@@ -161,8 +222,9 @@ static void apply_batch(applier *a)
     (void)pthread_mutex_unlock(&store->mutex);
     tf_err err = check_space(a, bytes, &step);
     if (err == TF_OK) {
-        err = apply_blocks(store->apply_db, first, last, &lsn);
+        err = apply_blocks(store->apply_db, first, last, plan_batch(a, first, last, bytes), &lsn);
     }
+    err = err == TF_OK ? hold_segments(store, first, last) : err;
     if (err == TF_OK && lsn != 0) {
         measure_trims(store->apply_db, first, last);
         tf_commit_log_release(store->log, lsn);
@@ -195,13 +257,18 @@ static uint64_t spare_size(const tf_disk_store *store)
     return size;
 }
 
+static uint64_t spare_needed(const tf_disk_store *store)
+{
+    return 2 * (uint64_t)store->apply_unit + tf_db_segment_live_max(store->apply_db);
+}
+
 /* TF_ERR_FULL: there is no room for all of it. With `partly` it then takes what there is, before another program does.
  * Without the mutex. */
 static tf_err make_spare(tf_disk_store *store, bool partly)
 {
     tf_file *file = NULL;
     uint64_t free_bytes = 0;
-    uint64_t size = 2 * store->apply_unit;
+    uint64_t size = spare_needed(store);
     const tf_files_table *table = store->files.table;
     tf_err err = table->free_bytes(store->files.ctx, &free_bytes);
     uint64_t room = free_bytes + spare_size(store);
@@ -215,7 +282,7 @@ static tf_err make_spare(tf_disk_store *store, bool partly)
         err = table->set_size(store->files.ctx, file, 0);
     }
     if (err == TF_OK) {
-        err = table->allocate(store->files.ctx, file, room < size ? room : size);
+        err = table->reserve(store->files.ctx, file, room < size ? room : size);
     }
     tf_files_close(&store->files, file);
     if (err != TF_OK) {
@@ -264,6 +331,19 @@ static tf_err delete_trimmed(const tf_disk_store *store)
     return err;
 }
 
+/* Until disk space is no longer tight. */
+static tf_err free_segments(const tf_disk_store *store)
+{
+    uint64_t free_bytes = 0;
+    tf_err err = TF_OK;
+    while (err == TF_OK && free_bytes < 2 * (uint64_t)TIGHT_UNITS * store->apply_unit && !atomic_load(&store->fill_stop)) {
+        err = tf_db_segments_collect(store->apply_db, (unsigned)(store->apply_unit / TIGHT_STEP_BYTES));
+        try_checkpoint(store->apply_db, err == TF_ERR_CLOSED || err == TF_ERR_FULL);
+        (void)store->files.table->free_bytes(store->files.ctx, &free_bytes);
+    }
+    return err == TF_ERR_AGAIN || err == TF_ERR_IO ? err : TF_OK;
+}
+
 /* The disk is full, but something was trimmed. The mutex is held, and again at the end. */
 static void rescue(applier *a)
 {
@@ -282,8 +362,10 @@ static void rescue(applier *a)
     if (err == TF_OK) {
         err = delete_trimmed(store);
     }
+    err = err == TF_OK ? free_segments(store) : err;
     (void)pthread_mutex_lock(&store->mutex);
     a->rescued = err == TF_OK;
+    a->cramped = a->cramped && err != TF_OK;
     a->may_free = a->may_free && err != TF_OK;
     a->floors_seen = err == TF_OK ? floors : a->floors_seen;
     a->retry_ms = err == TF_OK ? 0 : tf_disk_now_ms() + TF_DISK_RETRY_MS;
@@ -300,8 +382,11 @@ static void collect(applier *a)
     if (err == TF_OK) {
         err = tf_db_collect(store->apply_db, step, &more);
     }
+    tf_err freed = err == TF_OK ? tf_db_segments_collect(store->apply_db, step) : err;
     (void)pthread_mutex_lock(&store->mutex);
-    a->collecting = err == TF_OK && more;
+    a->collecting = err == TF_OK && (more || freed == TF_OK);
+    a->cramped = freed == TF_ERR_FULL;
+    a->collect_ms = freed == TF_ERR_AGAIN ? tf_disk_now_ms() + TF_DISK_RETRY_MS : INT64_MAX;
     a->owed -= a->owed > 0 ? 1u : 0u;
 }
 
@@ -328,6 +413,7 @@ static void prepare(applier *a)
         store->db_state = TF_STORE_WRITABLE;
     }
     a->at_bound = err == TF_ERR_AGAIN;
+    a->collecting = true; /* a segment may have left the log */
     a->prepare_ms = err == TF_OK || a->at_bound ? INT64_MAX : tf_disk_now_ms() + TF_DISK_RETRY_MS;
     store->freed += err == TF_OK ? 1u : 0u;
     (void)pthread_cond_signal(&store->to_writer);
@@ -365,7 +451,7 @@ static int64_t apply_when(const applier *a)
         return a->retry_ms;
     }
     bool now = store->stop || store->writer_waits || store->to_apply_bytes >= store->apply_unit;
-    return now ? 0 : store->to_apply_since_ms + TF_DISK_APPLY_DELAY_MS;
+    return now ? 0 : store->to_apply_since_ms + (store->is_urgent ? TF_DISK_APPLY_DELAY_MS : TF_DISK_LAZY_DELAY_MS);
 }
 
 static int64_t prepare_when(const applier *a)
@@ -380,13 +466,17 @@ static int64_t prepare_when(const applier *a)
 /* Something was trimmed that could make room, and room is wanted. */
 static bool wants_rescue(const applier *a)
 {
-    return (a->floors_seen != a->store->floors || a->may_free) && (a->full || !a->spare);
+    return (a->floors_seen != a->store->floors || a->may_free) && (a->full || a->cramped || !a->spare);
 }
 
 /* One piece of work; false: nothing is due. The mutex is held. */
 static bool work(applier *a)
 {
     tf_disk_store *store = a->store;
+    if (is_due(a->collect_ms)) {
+        a->collect_ms = INT64_MAX;
+        a->collecting = true;
+    }
     bool collects = a->collecting && a->spare && !store->stop;
     if (store->clock_changed) {
         write_clock(store);
@@ -417,6 +507,7 @@ static int64_t next_time(const applier *a)
     int64_t apply = apply_when(a);
     int64_t prepare = prepare_when(a);
     int64_t soonest = apply < prepare ? apply : prepare;
+    soonest = a->collect_ms < soonest ? a->collect_ms : soonest;
     return wants_rescue(a) && a->retry_ms < soonest ? a->retry_ms : soonest;
 }
 
@@ -424,7 +515,8 @@ void *tf_disk_applier_main(void *ctx)
 {
     tf_disk_store *store = ctx;
     applier a = {.store = store, .collecting = true, .retry_ms = INT64_MAX, .prepare_ms = INT64_MAX};
-    a.spare = spare_size(store) == 2 * store->apply_unit;
+    a.spare = spare_size(store) >= spare_needed(store);
+    a.collect_ms = INT64_MAX;
     (void)pthread_mutex_lock(&store->mutex);
     for (;;) {
         bool did = work(&a);

@@ -4,6 +4,8 @@
 
 #include "node/store/disk/disk_internal.h"
 
+#define URGENT_TRIM_BYTES (64u << 10) /* a trim of this size is worth a transaction */
+
 /* -- blocks, which change threads ---------------------------------------------------------------------------------- */
 
 tf_tail_block *tf_tail_block_new(size_t count, size_t bytes)
@@ -91,13 +93,20 @@ void tf_disk_submit(void *ctx, tf_store_group *group)
     store->work = group;
     bool sleeps = store->writer_sleeps;
     (void)pthread_mutex_unlock(&store->mutex);
-    atomic_store(&store->has_work, true);
     if (sleeps) {
         (void)pthread_cond_signal(&store->to_writer); /* without the mutex, which it would have to wait for */
     }
 }
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
+
+void tf_disk_hurry(tf_disk_store *store)
+{
+    (void)pthread_mutex_lock(&store->mutex);
+    store->is_urgent = true;
+    (void)pthread_cond_signal(&store->to_applier);
+    (void)pthread_mutex_unlock(&store->mutex);
+}
 
 static void queue_apply(tf_disk_store *store, tf_tail_block *block)
 {
@@ -115,6 +124,9 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
     store->to_apply_bytes += block->len;
     store->to_apply_count += block->count;
     bool wakes = was_empty || (was_low && store->to_apply_bytes >= store->apply_unit);
+    if (!store->is_urgent && store->to_apply_bytes >= store->apply_unit / 4) {
+        store->is_urgent = wakes = true;
+    }
     (void)pthread_mutex_unlock(&store->mutex);
     if (wakes) {
         (void)pthread_cond_signal(&store->to_applier);
@@ -132,13 +144,20 @@ void tf_disk_evict(tf_disk_store *store)
 
 static void learn_keys(tf_disk_store *store, const tf_tail_block *block)
 {
-    for (size_t i = 0; i < block->count; i++) {
-        const tf_tail_entry *entry = &block->entries[i];
-        tf_stored message;
-        if (entry->is_message && entry->channel->state.keys_since_ms != TF_STORE_NO_KEYS) {
-            tf_tail_read(entry, &message);
-            tf_disk_filter_add(store, &(tf_db_key){entry->channel->state.number, message.origin, message.client_id});
-            (void)tf_map_remove(&store->lookups.by_hash, entry->hash); /* an earlier answer no longer holds */
+    for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
+        tf_map *answers = &store->lookups.by_hash;
+        tf_stored m;
+        if (!entry->is_message || entry->channel->state.keys_since_ms == TF_STORE_NO_KEYS ||
+            (entry->is_followed && answers->count == 0)) {
+            continue;
+        }
+        uint64_t channel = entry->channel->state.number;
+        tf_tail_read(entry, &m);
+        if (!entry->is_followed) { /* the highest key of a group covers the others */
+            tf_disk_filter_add(store, &(tf_db_key){channel, m.origin, m.client_id});
+        }
+        if (answers->count > 0) { /* an earlier answer no longer holds */
+            (void)tf_map_remove(answers, tf_catalog_key_hash(&store->catalog, channel, &m.origin, m.client_id));
         }
     }
 }
@@ -149,6 +168,7 @@ tf_err tf_disk_restore_block(tf_disk_store *store, tf_tail_block *block)
     learn_keys(store, block);
     queue_apply(store, block);
     store->floors++; /* there may be trims in it */
+    store->is_urgent = true;
     return err;
 }
 
@@ -185,6 +205,10 @@ static void complete(tf_disk_store *store)
     }
     for (size_t i = 0; i < store->group->count; i++) {
         finish_op(store, &store->group->ops[i]);
+    }
+    if (store->catalog.trimmed_bytes >= URGENT_TRIM_BYTES) {
+        store->catalog.trimmed_bytes = 0;
+        tf_disk_hurry(store);
     }
     store->group = NULL;
     atomic_store(&store->phase, TF_DISK_IDLE);

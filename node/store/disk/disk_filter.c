@@ -1,13 +1,11 @@
 /* Tells which keys are certainly new, so that most sends need no lookup (S3, P4).
  *
- * Generated client ids enter the Bloom filters in groups of 64 consecutive counters. For the group that a sender is
+ * Generated client ids enter the Bloom filters in groups of 100 consecutive counters. For the group that a sender is
  * filling, a table holds the highest stored counter. Bloom filters cannot delete, so once keys were forgotten and the
  * entries have doubled, the filler thread builds a new filter from the index. */
-#include "node/base/name.h"
 #include "node/store/disk/disk_internal.h"
 #include "node/sys/edge_mem.h"
 
-#define GROUP_BITS 6u
 #define TOPS 16384u
 #define REBUILD_LEAST 65536u /* entries */
 
@@ -25,16 +23,9 @@ typedef struct place {
 
 static place place_of(const tf_disk_store *store, const tf_db_key *key)
 {
-    uint64_t group[3] = {0}; /* the zero bytes keep it apart from every client id */
-    place at = {0};
-    tf_slice id = key->client_id;
-    if (tf_client_id_split(id, &group[0], &at.counter)) {
-        group[1] = at.counter >> GROUP_BITS;
-        id = tf_slice_of(group, sizeof(group));
-        at.top = &store->filter.tops[(group[0] + key->channel) % TOPS];
-    }
-    at.hash = tf_catalog_key_hash(&store->catalog, key->channel, &key->origin, id);
-    return at;
+    tf_key_group group = tf_catalog_key_group(&store->catalog, key->channel, &key->origin, key->client_id);
+    tf_disk_top *top = &store->filter.tops[(group.instance + key->channel) % TOPS];
+    return (place){group.hash, group.counter, group.counter != 0 ? top : NULL};
 }
 
 static bool has_top(const place *at)
@@ -70,8 +61,18 @@ static void insert(tf_key_filter *filter, uint64_t hash, uint64_t *count)
 
 bool tf_disk_filter_is_new(tf_disk_store *store, const tf_db_key *key)
 {
+    tf_disk_filter *filter = &store->filter;
+    if (key->channel == filter->fresh.channel && tf_key_follows(filter->fresh.client_id, key->client_id) &&
+        tf_node_id_eq(&key->origin, &filter->fresh.origin)) {
+        return true;
+    }
     place at = place_of(store, key);
-    return is_new(&store->filter, &at);
+    bool result = is_new(filter, &at);
+    if (result && at.top != NULL) {
+        filter->fresh = *key;
+        filter->fresh.client_id.data = memcpy(filter->fresh_id, key->client_id.data, key->client_id.len);
+    }
+    return result;
 }
 
 void tf_disk_filter_add(tf_disk_store *store, const tf_db_key *key)
@@ -81,6 +82,7 @@ void tf_disk_filter_add(tf_disk_store *store, const tf_db_key *key)
         *at.top = (tf_disk_top){at.hash, at.counter};
     }
     insert(&store->filter.recent, at.hash, &store->filter.recent_count);
+    store->filter.fresh.channel = 0;
 }
 
 void tf_disk_filter_tick(tf_disk_store *store)

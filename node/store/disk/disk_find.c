@@ -160,7 +160,7 @@ tf_err tf_disk_find(void *ctx, uint64_t number, const tf_node_id *origin, tf_sli
     }
     const tf_catalog_channel *channel = channel_of(store, number);
     q.hash = tf_catalog_key_hash(&store->catalog, number, origin, client_id);
-    tf_err err = tf_catalog_find(&store->catalog, channel, origin, client_id, q.hash, out);
+    tf_err err = tf_catalog_find(&store->catalog, channel, origin, client_id, out);
     if (err == TF_ERR_CLOSED && tf_catalog_tail_first(channel) > 1) {
         err = look_up(store, channel, &q, &lookup);
     }

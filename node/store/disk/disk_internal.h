@@ -29,8 +29,7 @@
 #define TF_DISK_CACHE_BLOCKS 256u
 #define TF_DISK_APPLY_UNIT ((size_t)4 * 1024 * 1024) /* of records: so many, or a segment, are applied at once, */
 #define TF_DISK_APPLY_DELAY_MS 500                   /* or what is there after so long */
-#define TF_DISK_BRISK_OPS 4u                         /* of a group that somebody waits for, rather than a stream */
-#define TF_DISK_BRISK_US 300                         /* the writer looks so long for the next one of these */
+#define TF_DISK_LAZY_DELAY_MS 60000                  /* the delay for a few small changes, to spare the disk */
 #define TF_DISK_RETRY_MS 500                         /* after a failure */
 
 typedef enum tf_disk_phase {
@@ -74,6 +73,8 @@ typedef struct tf_disk_filter {
     tf_key_filter recent;
     tf_key_filter next;   /* the filler's, while it runs */
     struct tf_disk_top *tops;
+    tf_db_key fresh; /* a generated key that is new, like all that follow it in its group; channel 0: none */
+    uint8_t fresh_id[TF_CLIENT_ID_MAX];
     uint64_t built_count; /* the filler's, while it runs */
     uint64_t recent_count;
     uint64_t frozen_lsn;  /* the rebuild waits until this is applied */
@@ -122,6 +123,7 @@ struct tf_disk_store {
     int last_errno;
     bool stop;
     bool clock_changed;
+    bool is_urgent;     /* the queued blocks are applied after the shorter delay */
     bool writer_waits;  /* for released segments */
     bool writer_sleeps; /* until there is work */
 
@@ -129,8 +131,8 @@ struct tf_disk_store {
     tf_tail_block *made_last;
     _Atomic uint64_t turns;       /* how often log_state changed */
     _Atomic uint64_t applied_lsn;
+    _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
     _Atomic int phase;            /* tf_disk_phase */
-    _Atomic bool has_work;        /* a hint for the writer */
     _Atomic bool caller_sleeps;   /* it wants to be told by event_fd; else it looks by itself */
     _Atomic bool reads_done;      /* a fetch or lookup was finished */
     _Atomic bool fill_stop;
@@ -150,7 +152,6 @@ struct tf_disk_store {
 const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH_MAX]);
 void tf_disk_notify(const tf_disk_store *store);
 int64_t tf_disk_now_ms(void); /* CLOCK_MONOTONIC */
-int64_t tf_disk_now_us(void); /* the same clock */
 /* Waits for the condition until then (INT64_MAX: for ever). The mutex is held. */
 void tf_disk_wait(tf_disk_store *store, pthread_cond_t *condition, int64_t until_ms);
 
@@ -168,6 +169,8 @@ bool tf_disk_poll(void *ctx, tf_store_event_type *out);
 TF_MUST_CHECK tf_err tf_disk_restore_block(tf_disk_store *store, tf_tail_block *block);
 /* Blocks that the index has leave the memory, but for the newest tail_bytes. */
 void tf_disk_evict(tf_disk_store *store);
+/* Sets is_urgent. Any thread, without the mutex. */
+void tf_disk_hurry(tf_disk_store *store);
 tf_tail_block *tf_tail_block_new(size_t count, size_t bytes);
 void tf_tail_block_free(tf_tail_block *block);
 

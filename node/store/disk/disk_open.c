@@ -41,6 +41,7 @@ tf_err tf_disk_open_index(tf_disk_store *store, char why[TF_WHY_MAX])
     tf_db_config config = {
         .path = tf_disk_index_path(store, path),
         .vfs = store->config.vfs,
+        .files = &store->files,
         .keeps_files = true,
         .checkpoint_bytes = store->apply_unit,
         .mem = tf_edge_mem()};
@@ -200,6 +201,11 @@ static tf_err replay_log(tf_disk_store *store)
     return err;
 }
 
+static tf_err find_held(void *db, uint64_t segment)
+{
+    return tf_db_segment_find(db, segment);
+}
+
 tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     uint64_t applied = 0;
@@ -208,6 +214,8 @@ tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX])
                                    .rand = store->config.rand,
                                    .segment_size = store->config.segment_size,
                                    .segments_max = store->config.segments_max,
+                                   .find_held = find_held,
+                                   .ctx = store->apply_db,
                                    .keep_free = 2 * store->apply_unit,
                                    .keep_free_from = 3 * store->config.segment_size}; /* current, next, reserve */
     tf_err err = tf_db_applied(store->apply_db, &applied);

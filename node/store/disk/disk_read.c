@@ -213,6 +213,16 @@ void *tf_disk_reader_main(void *ctx)
 
 /* -- one message --------------------------------------------------------------------------------------------------- */
 
+/* Fetches the next block while a subscriber reads this one. */
+static void read_ahead(tf_disk_store *store, tf_catalog_channel *channel, const tf_db_block *block)
+{
+    uint64_t next = tf_db_block_last(block) + 1;
+    if (next < tf_catalog_tail_first(channel) && tf_db_block_size(block) <= store->config.cache_bytes / TF_DISK_READS &&
+        tf_gaps_find(&channel->state.gaps, next) == NULL && find_cached(store, channel, next) == NULL) {
+        request(store, channel->state.number, next);
+    }
+}
+
 tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stored *out)
 {
     tf_disk_store *store = ctx;
@@ -231,6 +241,9 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
         cached->used = ++store->reads;
         bool found = tf_db_block_message(cached->block, seq, out);
         TF_ASSERT(found);
+        if (seq == tf_db_block_first(cached->block)) {
+            read_ahead(store, channel, cached->block);
+        }
         return TF_STORE_HERE;
     }
     const tf_store_damage *damage = tf_catalog_damage_at(&store->catalog, number, seq);

@@ -1,10 +1,11 @@
 /* The writer thread: encodes a group, makes it durable, says what became of it (S6). */
 #include <errno.h>
-#include <sched.h>
 #include <unistd.h>
 
 #include "node/store/disk/disk_internal.h"
 #include "node/store/log/log_segment.h"
+
+#define BACKLOG_MAX (32u << 20) /* bytes in memory that await the index; beyond it, a group waits for the next batch */
 
 /* A group on its way: ops are written in chunks that fit a segment. */
 typedef struct batch {
@@ -128,10 +129,12 @@ static bool wait_for_release(tf_disk_store *store)
  * verified. False: the store is being closed meanwhile. */
 static bool retry_until_known(tf_disk_store *store)
 {
+    atomic_store(&store->unsure_lsn, tf_commit_log_next_lsn(store->log));
     for (;;) {
         tf_log_range lost = {0, 0};
         set_state(store, TF_STORE_UNAVAILABLE);
         if (tf_commit_log_retry(store->log, &lost) == TF_OK) {
+            tf_disk_hurry(store);
             return true; /* what was lost of earlier groups is in the tail, and goes to the index from there */
         }
         (void)pthread_mutex_lock(&store->mutex);
@@ -240,6 +243,7 @@ static bool write_chunk(batch *b)
             set_state(b->store, TF_STORE_WRITABLE);
         }
         TF_ASSERT(block != NULL);
+        block->place = tf_commit_log_place(b->store->log);
         hand_back(b->store, block);
         b->at = end;
         return true;
@@ -264,16 +268,6 @@ static bool write_group(tf_disk_store *store, tf_store_group *group)
     return true;
 }
 
-/* After a group of few changes the next one is near, when somebody sends one at a time: to look for it saves a change of
- * threads. The mutex is not held. */
-static void look_for_work(tf_disk_store *store)
-{
-    int64_t end = tf_disk_now_us() + TF_DISK_BRISK_US;
-    while (!atomic_load(&store->has_work) && tf_disk_now_us() < end) {
-        (void)sched_yield();
-    }
-}
-
 /* Waits for a group; NULL: the store is closed. The mutex is held. */
 static tf_store_group *next_group(tf_disk_store *store)
 {
@@ -284,7 +278,6 @@ static tf_store_group *next_group(tf_disk_store *store)
     }
     tf_store_group *group = store->stop ? NULL : store->work;
     store->work = NULL;
-    atomic_store(&store->has_work, false);
     return group;
 }
 
@@ -293,10 +286,16 @@ void *tf_disk_writer_main(void *ctx)
     tf_disk_store *store = ctx;
     tf_store_group *group = NULL;
     (void)pthread_mutex_lock(&store->mutex);
-    while ((group = next_group(store)) != NULL) {
+    for (bool is_first = true; (group = next_group(store)) != NULL; is_first = false) {
+        bool is_ahead = store->to_apply_bytes > BACKLOG_MAX;
         (void)pthread_mutex_unlock(&store->mutex);
-        bool is_brisk = group->count <= TF_DISK_BRISK_OPS;
+        if (is_ahead) {
+            (void)wait_for_release(store);
+        }
         if (write_group(store, group)) {
+            if (is_first) { /* one message must not cost a segment of zeros; later the applier decides */
+                tf_commit_log_set_bulk(store->log, true);
+            }
             atomic_store(&store->phase, TF_DISK_DONE);
             if (atomic_load(&store->caller_sleeps)) {
                 tf_disk_notify(store);
@@ -306,9 +305,6 @@ void *tf_disk_writer_main(void *ctx)
             (void)pthread_mutex_lock(&store->mutex);
             (void)pthread_cond_signal(&store->to_applier);
             (void)pthread_mutex_unlock(&store->mutex);
-        }
-        if (is_brisk) {
-            look_for_work(store);
         }
         (void)pthread_mutex_lock(&store->mutex);
     }

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 
 #include "node/store/index/db_internal.h"
@@ -214,6 +215,17 @@ tf_err tf_db_grow(const tf_mem *mem, void **array, size_t count, size_t *capacit
     return TF_OK;
 }
 
+void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const void *, const void *))
+{
+    const uint8_t *items = array;
+    for (size_t i = 1; i < count; i++) {
+        if (compare(items + (i - 1) * size, items + i * size) > 0) {
+            qsort(array, count, size, compare);
+            return;
+        }
+    }
+}
+
 tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra)
 {
     while (buffer->len + extra > buffer->capacity) {
@@ -287,6 +299,7 @@ tf_err tf_db_open(tf_db **out, const tf_db_config *config, char why[TF_WHY_MAX])
     db->mem = config->mem;
     db->read_only = config->read_only;
     db->vfs = config->vfs;
+    db->files = config->files;
     db->checkpoint_bytes = config->checkpoint_bytes != 0 ? config->checkpoint_bytes : TF_DB_CHECKPOINT_BYTES;
     db->entries.mem = config->mem;
     tf_db_block_writer_init(&db->writer, config->mem);

@@ -15,6 +15,7 @@
 #define TF_NODE_STORE_DB_H
 
 #include "node/store/index/db_block.h"
+#include "node/store/log/log_file.h"
 #include "node/store/store.h"
 #include "node/sys/why.h"
 
@@ -26,6 +27,7 @@ typedef struct tf_db tf_db;
 typedef struct tf_db_config {
     const char *path;
     const char *vfs; /* SQLite's name of one; NULL: the default */
+    const tf_files *files; /* of the directory with the log; outlives it. NULL: references (db_ref.h) read as damaged */
     bool read_only;  /* the file must exist */
     bool keeps_files; /* keep the -shm file after closing, so that a full disk cannot prevent the next start */
     uint64_t checkpoint_bytes; /* of the write-ahead log, after which an apply moves it into the database; it can grow beyond, by
@@ -52,6 +54,8 @@ TF_MUST_CHECK tf_err tf_db_apply_begin(tf_db *db);
  * LSN that was applied is skipped. CREATE: op->channel is its number. TF_ERR_DAMAGED: the op does not fit (an unknown channel, a
  * seq or a time that goes back). On an error the batch has ended, as by _abort. */
 TF_MUST_CHECK tf_err tf_db_apply_op(tf_db *db, uint64_t lsn, const tf_store_op *op);
+/* The same with the position of its record, to which the index may then refer instead of copying the message. */
+TF_MUST_CHECK tf_err tf_db_apply_record(tf_db *db, uint64_t lsn, const tf_store_op *op, const tf_log_place *place);
 /* Ends the batch. TF_OK: it is durable. An error: nothing of it has happened (after TF_ERR_IO it may have: ask
  * tf_db_applied). */
 TF_MUST_CHECK tf_err tf_db_apply_commit(tf_db *db);
@@ -74,6 +78,14 @@ TF_MUST_CHECK tf_err tf_db_collect(tf_db *db, unsigned budget, bool *more);
 TF_MUST_CHECK tf_err tf_db_reclaim(tf_db *db, unsigned budget, bool *more);
 /* While disk space is tight, batches leave all merging to tf_db_collect, so they write little more than their size. */
 void tf_db_set_tight(tf_db *db, bool tight);
+
+/* TF_OK: the index refers to the segment, or is too damaged to tell. TF_ERR_CLOSED: it does not. */
+TF_MUST_CHECK tf_err tf_db_segment_find(tf_db *db, uint64_t segment);
+/* The most bytes that have to be copied to free one segment; 0 on an error. */
+uint64_t tf_db_segment_live_max(tf_db *db);
+/* Deletes an unused kept segment, or copies up to `budget` blocks out of a sparse one (L31, L32). TF_ERR_CLOSED: there is
+ * nothing to do; TF_ERR_AGAIN: a reader may still need the segment. */
+TF_MUST_CHECK tf_err tf_db_segments_collect(tf_db *db, unsigned budget);
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
 

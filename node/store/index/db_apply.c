@@ -32,25 +32,16 @@ void tf_db_apply_abort(tf_db *db)
     (void)err; /* the one that was given */
 }
 
-/* Runs a statement that has to change the row of a channel. */
-static tf_err change(tf_db *db, sqlite3_stmt *stmt)
+/* Runs a statement that has to change one row. */
+static tf_err change(tf_db *db, tf_db_sql which, tf_db_args args)
 {
-    tf_err err = tf_db_exec(db, stmt);
+    tf_err err = tf_db_change(db, which, args);
     return err == TF_OK && sqlite3_changes64(db->sqlite) != 1 ? TF_ERR_DAMAGED : err;
 }
 
 static tf_err set_channel(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t value)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, which, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    if (which != TF_DB_CHANNEL_CLOSE) {
-        tf_db_bind_u64(stmt, 2, value);
-    }
-    return change(db, stmt);
+    return change(db, which, TF_DB_ARGS(channel, value));
 }
 
 static tf_err archive(tf_db *db, const tf_store_op *op)
@@ -95,7 +86,7 @@ static tf_err append(tf_db *db, const tf_store_op *op)
     tf_err err = tf_db_grow(db->mem, &array, db->append_count, &db->append_capacity, sizeof(*db->appends));
     db->appends = array;
     if (err == TF_OK) {
-        db->appends[db->append_count++] = (tf_db_append){op->channel, op->message};
+        db->appends[db->append_count++] = (tf_db_append){.channel = op->channel, .message = op->message};
         err = tf_db_timeline_put(db, op->channel, op->timeline);
     }
     return err;
@@ -136,15 +127,7 @@ static uint64_t head_in_batch(const tf_db *db, uint64_t channel)
  * below `first` would be gone at once. */
 static tf_err trim(tf_db *db, const tf_store_op *op)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_TRIM, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, op->channel);
-    tf_db_bind_u64(stmt, 2, op->seq);
-    tf_db_bind_u64(stmt, 3, head_in_batch(db, op->channel));
-    err = change(db, stmt);
+    tf_err err = change(db, TF_DB_CHANNEL_TRIM, TF_DB_ARGS(op->channel, op->seq, head_in_batch(db, op->channel)));
     return err == TF_OK ? tf_db_change(db, TF_DB_GAPS_TRIM, TF_DB_ARGS(op->channel, op->seq)) : err;
 }
 
@@ -232,6 +215,16 @@ tf_err tf_db_apply_op(tf_db *db, uint64_t lsn, const tf_store_op *op)
     return TF_OK;
 }
 
+tf_err tf_db_apply_record(tf_db *db, uint64_t lsn, const tf_store_op *op, const tf_log_place *place)
+{
+    size_t before = db->append_count;
+    tf_err err = tf_db_apply_op(db, lsn, op);
+    if (db->append_count > before) {
+        db->appends[before].place = *place;
+    }
+    return err;
+}
+
 tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op)
 {
     TF_ASSERT(db->in_batch);
@@ -255,10 +248,7 @@ tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op)
 tf_err tf_db_state_load(tf_db *db)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_GET_STATE, &stmt);
-    if (err == TF_OK) {
-        err = tf_db_row(db, stmt);
-    }
+    tf_err err = tf_db_query(db, TF_DB_GET_STATE, TF_DB_ARGS(0), &stmt);
     if (err == TF_OK) {
         db->applied = tf_db_u64(stmt, 0);
         db->key_secret = tf_db_u64(stmt, 1);
@@ -280,14 +270,7 @@ tf_err tf_db_state_load(tf_db *db)
 
 tf_err tf_db_state_save(tf_db *db)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_SET_STATE, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, db->applied);
-    tf_db_bind_u64(stmt, 2, db->next_part);
-    return change(db, stmt);
+    return change(db, TF_DB_SET_STATE, TF_DB_ARGS(db->applied, db->next_part));
 }
 
 tf_err tf_db_apply_commit(tf_db *db)

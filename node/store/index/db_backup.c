@@ -41,11 +41,26 @@ static tf_err copy_to(tf_db *db, const char *path, char why[TF_WHY_MAX])
     return err;
 }
 
+tf_err tf_db_pin(tf_db *db)
+{
+    tf_err err = tf_db_begin(db, false);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = tf_db_state_load(db); /* the first read takes the snapshot */
+    return err == TF_OK ? TF_OK : tf_db_finish(db, err);
+}
+
+void tf_db_unpin(tf_db *db)
+{
+    tf_err ignored = tf_db_finish(db, TF_OK); /* nothing was written */
+    (void)ignored;
+}
+
 tf_err tf_db_backup(tf_db *db, const char *path, char why[TF_WHY_MAX])
 {
     sqlite3_vfs *vfs = sqlite3_vfs_find(db->vfs);
     int exists = 0;
-    uint64_t lsn = 0;
     TF_ASSERT(vfs != NULL);
     int code = vfs->xAccess(vfs, path, SQLITE_ACCESS_EXISTS, &exists);
     if (code != SQLITE_OK) {
@@ -54,16 +69,12 @@ tf_err tf_db_backup(tf_db *db, const char *path, char why[TF_WHY_MAX])
     if (exists != 0) {
         return tf_why(why, "%s already exists; a backup never overwrites a file", path);
     }
-    tf_err err = tf_db_begin(db, false);
+    tf_err err = tf_db_pin(db);
     if (err != TF_OK) {
         return err;
     }
-    err = tf_db_applied(db, &lsn); /* the first read makes the moment */
-    if (err == TF_OK) {
-        err = copy_to(db, path, why);
-    }
-    tf_err end = tf_db_finish(db, TF_OK);
-    err = err == TF_OK ? end : err;
+    err = copy_to(db, path, why);
+    tf_db_unpin(db);
     if (err != TF_OK) {
         (void)vfs->xDelete(vfs, path, 0); /* as far as it can be */
     }

@@ -2,6 +2,8 @@
 
 #include <xxhash.h>
 
+#include "node/store/index/db_ref.h"
+#include "node/store/log/record.h"
 #include "proto/wire.h"
 
 #define BLOCK_VERSION 1u
@@ -270,6 +272,40 @@ static bool read_all(tf_db_block *block, tf_slice bytes)
     return ok && tf_rd_end(&r) == TF_OK;
 }
 
+/* Points *bytes at the block's own copy of them. */
+static tf_db_block *new_block(const tf_mem *mem, uint64_t channel, uint64_t first, size_t count, tf_slice *bytes)
+{
+    size_t size = sizeof(tf_db_block) + count * sizeof(tf_stored) + bytes->len;
+    tf_db_block *block = tf_alloc(mem, size);
+    if (block != NULL) {
+        *block = (tf_db_block){.mem = mem, .channel = channel, .first = first, .count = count, .size = size};
+        bytes->data = memcpy(&block->messages[count], bytes->data, bytes->len);
+    }
+    return block;
+}
+
+tf_err tf_db_block_read_records(tf_db_block **out, const tf_mem *mem, const tf_db_ref *ref, tf_slice records)
+{
+    tf_db_block *block = new_block(mem, ref->channel, ref->first, ref->count, &records);
+    if (block == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < block->count; i++) {
+        tf_log_record record;
+        const tf_store_op *op = &record.op;
+        if (tf_record_read(records, ref->key, &record) != TF_OK || op->kind != TF_STORE_APPEND ||
+            op->skip != TF_SKIP_NONE || op->channel != ref->channel || op->message.seq != ref->first + i ||
+            (i > 0 && op->message.timestamp_ms < block->messages[i - 1].timestamp_ms)) {
+            tf_db_block_free(block);
+            return TF_ERR_DAMAGED;
+        }
+        block->messages[i] = op->message;
+        records = tf_slice_of(records.data + record.size, records.len - record.size);
+    }
+    *out = block;
+    return TF_OK;
+}
+
 tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint64_t channel, uint64_t first, uint64_t count,
                         tf_slice bytes)
 {
@@ -277,19 +313,11 @@ tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint64_t channel, 
         bytes.len < HEADER_LEN + SUM_LEN || !sum_is_right(bytes)) {
         return TF_ERR_DAMAGED;
     }
-    size_t size = sizeof(tf_db_block) + (size_t)count * sizeof(tf_stored) + bytes.len;
-    tf_db_block *block = tf_alloc(mem, size);
+    tf_db_block *block = new_block(mem, channel, first, (size_t)count, &bytes);
     if (block == NULL) {
         return TF_ERR_NOMEM;
     }
-    uint8_t *copy = (uint8_t *)&block->messages[count];
-    memcpy(copy, bytes.data, bytes.len);
-    block->mem = mem;
-    block->channel = channel;
-    block->first = first;
-    block->count = (size_t)count;
-    block->size = size;
-    if (!read_all(block, tf_slice_of(copy, bytes.len - SUM_LEN))) {
+    if (!read_all(block, tf_slice_of(bytes.data, bytes.len - SUM_LEN))) {
         tf_db_block_free(block);
         return TF_ERR_DAMAGED;
     }
@@ -304,11 +332,11 @@ bool tf_db_block_describe(tf_slice bytes, uint64_t *channel, uint64_t *first, ui
     }
     tf_reader r;
     tf_rd_init(&r, bytes);
-    bool ours = tf_rd_u8(&r) == BLOCK_VERSION;
+    unsigned version = tf_rd_u8(&r);
     *channel = tf_rd_u64(&r);
     *first = tf_rd_u64(&r);
     *count = tf_rd_u32(&r);
-    return ours;
+    return version == BLOCK_VERSION || version == TF_DB_REF_VERSION;
 }
 
 void tf_db_block_free(tf_db_block *block)

@@ -1,12 +1,11 @@
 /* How the messages of a batch become blocks. A short block at the end of a channel is taken up into the new one, when it
  * is not much longer than what is added: so a channel that gets one message a batch still ends up in long blocks, and each
  * message is written again a few times only (as often as its block doubles). */
-#include <stdlib.h>
-
 #include "node/store/index/db_internal.h"
 
 #define SHORT_BLOCK 2048u /* is always taken up */
 #define PULLED_MAX 16u
+#define REFER_LEAST 8192u /* bytes of a channel's records in a batch; fewer are copied, to keep its blocks long */
 
 /* A channel that is added to. */
 typedef struct target {
@@ -32,12 +31,7 @@ static int by_channel(const void *a, const void *b)
 static tf_err open_target(tf_db *db, target *t)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, t->channel);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(t->channel), &stmt);
     if (err == TF_OK) {
         t->head = tf_db_u64(stmt, 1);
         t->timestamp_ms = (int64_t)tf_db_u64(stmt, 2);
@@ -49,16 +43,7 @@ static tf_err open_target(tf_db *db, target *t)
 
 static tf_err close_target(tf_db *db, const target *t)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_APPEND, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, t->channel);
-    tf_db_bind_u64(stmt, 2, t->head);
-    tf_db_bind_u64(stmt, 3, (uint64_t)t->timestamp_ms);
-    tf_db_bind_u64(stmt, 4, t->bytes);
-    return tf_db_exec(db, stmt);
+    return tf_db_change(db, TF_DB_CHANNEL_APPEND, TF_DB_ARGS(t->channel, t->head, (uint64_t)t->timestamp_ms, t->bytes));
 }
 
 /* -- short blocks -------------------------------------------------------------------------------------------------- */
@@ -74,12 +59,7 @@ typedef struct tail {
 static tf_err get_tail(tf_db *db, uint64_t channel, tail *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_BLOCK_TAIL, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_BLOCK_TAIL, TF_DB_ARGS(channel), &stmt);
     if (err == TF_OK) {
         *out = (tail){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), tf_db_u64(stmt, 3), tf_db_u64(stmt, 4),
                       (size_t)tf_db_u64(stmt, 5)};
@@ -90,22 +70,8 @@ static tf_err get_tail(tf_db *db, uint64_t channel, tail *out)
 
 static tf_err drop_tail(tf_db *db, uint64_t channel, const tail *from)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_BLOCK_DROP, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    tf_db_bind_u64(stmt, 2, from->first);
-    err = tf_db_exec(db, stmt);
-    if (err == TF_OK) {
-        err = tf_db_use(db, TF_DB_DATA_DROP, &stmt);
-    }
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, from->data);
-    return tf_db_exec(db, stmt);
+    tf_err err = tf_db_change(db, TF_DB_BLOCK_DROP, TF_DB_ARGS(channel, from->first));
+    return err == TF_OK ? tf_db_data_drop(db, from->data) : err;
 }
 
 /* Takes the last block up, if that is worth it: TF_ERR_CLOSED: it is not. A damaged one stays as it is. */
@@ -121,18 +87,7 @@ static tf_err pull(tf_db *db, target *t, uint64_t next, size_t added)
         (last.len > size && last.len > SHORT_BLOCK)) {
         return TF_ERR_CLOSED;
     }
-    sqlite3_stmt *stmt = NULL;
-    err = tf_db_use(db, TF_DB_DATA_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, last.data);
-    err = tf_db_row(db, stmt);
-    if (err == TF_OK) {
-        err = tf_db_block_read(&t->pulled[t->pulled_count], db->mem, t->channel, last.first, last.count,
-                               tf_db_bytes(stmt, 0));
-        tf_db_end(stmt);
-    }
+    err = tf_db_data_load(db, last.data, t->channel, last.first, last.count, &t->pulled[t->pulled_count]);
     if (err != TF_OK) {
         return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
     }
@@ -163,40 +118,17 @@ static tf_err pull_all(tf_db *db, target *t, const tf_db_append *appends, size_t
 static tf_err flush(tf_db *db, target *t)
 {
     tf_db_block_writer *w = &db->writer;
-    sqlite3_stmt *stmt = NULL;
-    tf_slice bytes;
+    uint64_t id = 0;
+    size_t len = 0;
     if (w->count == 0) {
         return TF_OK;
     }
-    tf_err err = tf_db_block_writer_end(w, &bytes);
-    if (err == TF_OK) {
-        err = tf_db_use(db, TF_DB_DATA_PUT, &stmt);
-    }
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_bytes(stmt, 1, bytes);
-    err = tf_db_exec(db, stmt);
-    if (err == TF_OK) {
-        err = tf_db_use(db, TF_DB_BLOCK_PUT, &stmt);
-    }
-    if (err != TF_OK) {
-        return err;
-    }
-    const uint64_t values[] = {t->channel,
-                               w->first,
-                               w->count,
-                               (uint64_t)w->time_first,
-                               (uint64_t)w->time_last,
-                               t->bytes,
-                               bytes.len,
-                               (uint64_t)sqlite3_last_insert_rowid(db->sqlite)};
-    for (int i = 0; i < (int)(sizeof(values) / sizeof(*values)); i++) {
-        tf_db_bind_u64(stmt, i + 1, values[i]);
-    }
+    tf_err err = tf_db_data_put(db, &id, &len);
+    tf_db_args row =
+        TF_DB_ARGS(t->channel, w->first, w->count, (uint64_t)w->time_first, (uint64_t)w->time_last, t->bytes, len, id);
     t->bytes += w->content;
     tf_db_block_writer_start(w, t->channel);
-    return tf_db_exec(db, stmt);
+    return err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_PUT, row) : err;
 }
 
 static tf_err write_one(tf_db *db, target *t, const tf_stored *m)
@@ -231,18 +163,50 @@ static tf_err write_pulled(tf_db *db, target *t)
     return err;
 }
 
+/* Stores one reference to the messages from *at on, and moves *at past those that fit. */
+static tf_err write_ref(tf_db *db, target *t, const tf_db_append **at, const tf_db_append *end)
+{
+    const tf_db_append *first = *at;
+    const tf_db_append *next = first;
+    tf_db_ref ref = {.channel = t->channel, .first = first->message.seq};
+    uint64_t bytes_before = t->bytes;
+    uint64_t id = 0;
+    for (; next < end && next->message.seq == ref.first + ref.count && tf_db_ref_add(&ref, &next->place); next++) {
+        t->bytes += tf_stored_bytes(&next->message);
+    }
+    *at = next;
+    tf_err err = tf_db_data_put_ref(db, &ref, first->place.segment_size, &id);
+    tf_db_args row = TF_DB_ARGS(t->channel, ref.first, ref.count, (uint64_t)first->message.timestamp_ms,
+                                (uint64_t)next[-1].message.timestamp_ms, bytes_before, ref.bytes, id);
+    return err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_PUT, row) : err;
+}
+
+static bool is_worth_refs(const tf_db_append *appends, size_t count)
+{
+    uint64_t bytes = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (appends[i].place.segment == 0) {
+            return false;
+        }
+        bytes += appends[i].place.size;
+    }
+    return bytes >= REFER_LEAST;
+}
+
 /* Numbers and times only grow; the hub and the log see to that. */
-static tf_err write_added(tf_db *db, target *t, const tf_db_append *appends, size_t count)
+static tf_err write_added(tf_db *db, target *t, const tf_db_append *appends, size_t count, bool refers)
 {
     tf_err err = TF_OK;
-    for (size_t i = 0; i < count && err == TF_OK; i++) {
+    for (size_t i = 0; i < count; i++) {
         const tf_stored *m = &appends[i].message;
         if (m->seq <= t->head || m->timestamp_ms < t->timestamp_ms) {
             return TF_ERR_DAMAGED;
         }
-        err = write_one(db, t, m);
         t->head = m->seq;
         t->timestamp_ms = m->timestamp_ms;
+    }
+    for (const tf_db_append *at = appends; at < appends + count && err == TF_OK;) {
+        err = refers ? write_ref(db, t, &at, appends + count) : write_one(db, t, &at++->message);
     }
     return err == TF_OK ? flush(db, t) : err;
 }
@@ -250,8 +214,9 @@ static tf_err write_added(tf_db *db, target *t, const tf_db_append *appends, siz
 static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count)
 {
     target t = {.channel = appends[0].channel};
+    bool refers = is_worth_refs(appends, count);
     tf_err err = open_target(db, &t);
-    if (err == TF_OK && appends[0].message.seq == t.head + 1) {
+    if (err == TF_OK && !refers && appends[0].message.seq == t.head + 1) {
         err = pull_all(db, &t, appends, count);
     }
     tf_db_block_writer_start(&db->writer, t.channel);
@@ -259,7 +224,7 @@ static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count
         err = write_pulled(db, &t);
     }
     if (err == TF_OK) {
-        err = write_added(db, &t, appends, count);
+        err = write_added(db, &t, appends, count, refers);
     }
     if (err == TF_OK) {
         err = close_target(db, &t);
@@ -272,7 +237,7 @@ static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count
 
 tf_err tf_db_blocks_store(tf_db *db)
 {
-    qsort(db->appends, db->append_count, sizeof(*db->appends), by_channel);
+    tf_db_sort(db->appends, db->append_count, sizeof(*db->appends), by_channel);
     tf_err err = TF_OK;
     for (size_t i = 0, first = 0; first < db->append_count && err == TF_OK; first = i) {
         while (i < db->append_count && db->appends[i].channel == db->appends[first].channel) {

@@ -52,6 +52,11 @@ TF_MUST_CHECK tf_err tf_db_check(tf_db *db, tf_db_report *report);
 /* A consistent copy of the database as of one moment, durable when TF_OK is returned. TF_ERR_USAGE: `path` exists already.
  * After an error there is nothing at `path`. why (may be NULL) says more. */
 TF_MUST_CHECK tf_err tf_db_backup(tf_db *db, const char *path, char why[TF_WHY_MAX]);
+/* Until tf_db_unpin, the connection sees the present state, and no segment that this state refers to is deleted. */
+TF_MUST_CHECK tf_err tf_db_pin(tf_db *db);
+void tf_db_unpin(tf_db *db);
+/* Copies all readable messages from segments into the database, which then needs no other file. */
+TF_MUST_CHECK tf_err tf_db_absorb(tf_db *db);
 
 /* Saves what can be read into a new database in the place of the old one, which is kept as `path`.damaged-N (its name is
  * put into aside). Keys of messages that were lost are saved, too: a resend of such a message is still acked as what it

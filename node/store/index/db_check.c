@@ -100,6 +100,16 @@ static tf_err check_structure(check *c)
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
+static tf_err check_segments(check *c)
+{
+    uint64_t row = 0;
+    tf_err err = tf_db_value(c->db, TF_DB_SEGMENTS_CHECK, TF_DB_ARGS(0), &row);
+    if (err == TF_OK || err == TF_ERR_DAMAGED) {
+        return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, "the table of log segments is inconsistent");
+    }
+    return err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
 static uint64_t number_of(uint64_t hash, const tf_store_key *key)
 {
     static const uint64_t odd = 0x9e3779b97f4a7c15u;
@@ -307,6 +317,7 @@ static tf_err name_bad_keys(check *c, const sums *s)
 static tf_err check_all(check *c)
 {
     tf_err err = check_structure(c);
+    err = err == TF_OK ? check_segments(c) : err;
     if (err == TF_OK) {
         err = check_channels(c);
     }

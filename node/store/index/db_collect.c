@@ -10,10 +10,7 @@ typedef struct trimmed {
 static tf_err find_trimmed(tf_db *db, trimmed *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_TRIMMED, &stmt);
-    if (err == TF_OK) {
-        err = tf_db_row(db, stmt);
-    }
+    tf_err err = tf_db_query(db, TF_DB_CHANNEL_TRIMMED, TF_DB_ARGS(0), &stmt);
     if (err == TF_OK) {
         *out = (trimmed){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1)};
         tf_db_end(stmt);
@@ -23,7 +20,7 @@ static tf_err find_trimmed(tf_db *db, trimmed *out)
 
 static tf_err drop(tf_db *db, const trimmed *t, uint64_t first, uint64_t data)
 {
-    tf_err err = tf_db_change(db, TF_DB_DATA_DROP, TF_DB_ARGS(data));
+    tf_err err = tf_db_data_drop(db, data);
     return err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_DROP, TF_DB_ARGS(t->channel, first)) : err;
 }
 
@@ -31,13 +28,7 @@ static tf_err drop(tf_db *db, const trimmed *t, uint64_t first, uint64_t data)
 static tf_err drop_oldest(tf_db *db, const trimmed *t)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_BLOCK_AFTER, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, t->channel);
-    tf_db_bind_u64(stmt, 2, 0);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_BLOCK_AFTER, TF_DB_ARGS(t->channel, 0), &stmt);
     if (err != TF_OK) {
         return err;
     }
@@ -109,10 +100,7 @@ static tf_err merge(tf_db *db, size_t *budget)
 static tf_err cut_file(tf_db *db, size_t *budget)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_FREE_PAGES, &stmt);
-    if (err == TF_OK) {
-        err = tf_db_row(db, stmt);
-    }
+    tf_err err = tf_db_query(db, TF_DB_FREE_PAGES, TF_DB_ARGS(0), &stmt);
     if (err != TF_OK) {
         return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
     }

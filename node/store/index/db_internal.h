@@ -6,6 +6,7 @@
 
 #include "node/store/index/db.h"
 #include "node/store/index/db_part.h"
+#include "node/store/index/db_ref.h"
 
 #define TF_DB_SPARE_PAGES 256u /* that are free are kept for what comes */
 #define TF_DB_VACUUM_PAGES 16  /* are cut off at a time */
@@ -77,6 +78,25 @@
     X(DATA_PUT, "INSERT INTO block_data(data) VALUES (?1)")                                                            \
     X(DATA_DROP, "DELETE FROM block_data WHERE id = ?1")                                                               \
     X(DATA_NEXT, "SELECT id, data FROM block_data WHERE id > ?1 ORDER BY id LIMIT 1")                                  \
+    X(BLOCK_MOVE, "UPDATE blocks SET len = ?4, data = ?5 WHERE channel = ?1 AND first = ?2 AND data = ?3")             \
+    X(REF_PUT, "REPLACE INTO refs(data, segment, bytes) VALUES (?1, ?2, ?3)")                                          \
+    X(REF_GET, "SELECT segment, bytes FROM refs WHERE data = ?1")                                                      \
+    X(REF_NEXT, "SELECT data FROM refs WHERE data > ?1 ORDER BY data LIMIT 1")                                         \
+    X(REF_IN, "SELECT data FROM refs WHERE segment = ?1 LIMIT 1")                                                      \
+    X(REF_DROP, "DELETE FROM refs WHERE data = ?1")                                                                    \
+    X(REFS_CLEAR, "DELETE FROM refs")                                                                                  \
+    X(SEGMENT_ADD, "INSERT INTO segments VALUES (?1, ?2, ?3, 0) ON CONFLICT DO UPDATE SET live = live + ?3")           \
+    X(SEGMENT_SUBTRACT, "UPDATE segments SET live = live - ?2 WHERE number = ?1")                                      \
+    X(SEGMENT_GET, "SELECT live FROM segments WHERE number = ?1")                                                      \
+    X(SEGMENT_DAMAGED, "UPDATE segments SET damaged = 1 WHERE number = ?1")                                            \
+    X(SEGMENT_DROP, "DELETE FROM segments WHERE number = ?1")                                                          \
+    X(SEGMENTS_LIVE_MAX, "SELECT max(live) FROM segments")                                                             \
+    X(SEGMENTS_SPARSE, "SELECT number, live FROM segments WHERE live * 16 <= size * 15 AND live * 16 <= size * ?1 "    \
+                       "AND (NOT damaged OR NOT EXISTS (SELECT 1 FROM refs WHERE segment = number) AND live = 0) "     \
+                       "ORDER BY live")                                                                                \
+    X(SEGMENTS_CHECK, "SELECT 1 FROM segments WHERE live <> (SELECT total(bytes) FROM refs WHERE segment = number) "   \
+                      "UNION ALL SELECT 1 FROM refs WHERE segment NOT IN (SELECT number FROM segments)")               \
+    X(SEGMENTS_CLEAR, "DELETE FROM segments")                                                                          \
     X(CHANNEL_RAISE, "UPDATE channels SET head = max(head, ?2), timestamp_ms = max(timestamp_ms, ?3) "                 \
                      "WHERE number = ?1")                                                                              \
     X(STRUCTURE_CHECK, "PRAGMA integrity_check(100)")                                                                  \
@@ -126,6 +146,7 @@ typedef enum tf_db_sql {
 typedef struct tf_db_append {
     uint64_t channel;
     tf_stored message;
+    tf_log_place place;
 } tf_db_append;
 
 /* Bytes that grow. */
@@ -145,6 +166,7 @@ struct tf_db {
     bool is_tight;      /* see tf_db_set_tight */
     uint64_t swept;     /* parts up to this id hold no forgotten keys; UINT64_MAX: none do */
     const char *vfs;
+    const tf_files *files;
     unsigned depth; /* transactions for reading within the open one */
     uint64_t checkpoint_bytes;
     uint64_t key_secret;
@@ -183,7 +205,7 @@ TF_MUST_CHECK tf_err tf_db_do(tf_db *db, tf_db_sql which);
 
 /* The parameters of a statement: numbers, then a blob unless it is empty. */
 typedef struct tf_db_args {
-    uint64_t numbers[7];
+    uint64_t numbers[8];
     tf_slice blob;
 } tf_db_args;
 
@@ -215,6 +237,8 @@ TF_MUST_CHECK tf_err tf_db_finish(tf_db *db, tf_err err);
 TF_MUST_CHECK tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra);
 /* A larger array for one more item of that size, if it is full. */
 TF_MUST_CHECK tf_err tf_db_grow(const tf_mem *mem, void **array, size_t count, size_t *capacity, size_t size);
+/* qsort, for arrays that are usually in order already. */
+void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const void *, const void *));
 
 struct tf_db_keys {
     const tf_mem *mem;
@@ -310,5 +334,18 @@ TF_MUST_CHECK tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice ti
 
 /* Stores the messages of the appends of the batch. */
 TF_MUST_CHECK tf_err tf_db_blocks_store(tf_db *db);
+
+/* -- db_data.c ----------------------------------------------------------------------------------------------------- */
+
+/* Each adds a row to block_data: the block in db->writer, or a reference. */
+TF_MUST_CHECK tf_err tf_db_data_put(tf_db *db, uint64_t *id, size_t *len);
+TF_MUST_CHECK tf_err tf_db_data_put_ref(tf_db *db, const tf_db_ref *ref, uint32_t segment_size, uint64_t *id);
+/* The messages of either kind of row. TF_ERR_DAMAGED: also if it is missing, or holds others than these. */
+TF_MUST_CHECK tf_err tf_db_data_load(tf_db *db, uint64_t id, uint64_t channel, uint64_t first, uint64_t count,
+                                     tf_db_block **out);
+TF_MUST_CHECK tf_err tf_db_data_drop(tf_db *db, uint64_t id);
+/* Replaces a reference by a copy of its messages, and adds their size to *bytes. TF_ERR_CLOSED: they are damaged, and
+ * nothing has changed. */
+TF_MUST_CHECK tf_err tf_db_data_absorb(tf_db *db, uint64_t id, size_t *bytes);
 
 #endif

@@ -150,10 +150,7 @@ tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *at, tf_db_keys **out)
 static tf_err ask(tf_db *db, tf_db_sql which, uint64_t *a, uint64_t *b)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, which, &stmt);
-    if (err == TF_OK) {
-        err = tf_db_row(db, stmt);
-    }
+    tf_err err = tf_db_query(db, which, TF_DB_ARGS(0), &stmt);
     if (err == TF_OK) {
         *a = tf_db_u64(stmt, 0);
         if (b != NULL) {

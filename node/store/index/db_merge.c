@@ -97,16 +97,7 @@ static int by_channel(const void *a, const void *b)
 
 static tf_err add_count(tf_db *db, uint64_t run, const count *c)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_COUNT_ADD, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, run);
-    tf_db_bind_u64(stmt, 2, c->channel);
-    tf_db_bind_u64(stmt, 3, c->keys);
-    tf_db_bind_u64(stmt, 4, (uint64_t)c->time_last);
-    return tf_db_exec(db, stmt);
+    return tf_db_change(db, TF_DB_COUNT_ADD, TF_DB_ARGS(run, c->channel, c->keys, (uint64_t)c->time_last));
 }
 
 static tf_err add_counts(tf_db *db, uint64_t run, const tf_db_entries *entries)
@@ -138,15 +129,7 @@ static tf_err add_counts(tf_db *db, uint64_t run, const tf_db_entries *entries)
 
 static tf_err set_progress(tf_db *db, const tf_db_run *run)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_RUN_PROGRESS, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, run->id);
-    tf_db_bind_u64(stmt, 2, run->parts_done);
-    tf_db_bind_u64(stmt, 3, run->keys);
-    return tf_db_exec(db, stmt);
+    return tf_db_change(db, TF_DB_RUN_PROGRESS, TF_DB_ARGS(run->id, run->parts_done, run->keys));
 }
 
 tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, uint64_t to)
@@ -191,10 +174,7 @@ tf_err tf_db_run_drop(tf_db *db, const tf_db_run *run)
 static tf_err drop_garbage(tf_db *db, size_t *budget)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_GARBAGE_GET, &stmt);
-    if (err == TF_OK) {
-        err = tf_db_row(db, stmt);
-    }
+    tf_err err = tf_db_query(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), &stmt);
     if (err != TF_OK) {
         return err;
     }
@@ -208,14 +188,7 @@ static tf_err drop_garbage(tf_db *db, size_t *budget)
     if (err != TF_OK || now == parts) {
         return err == TF_OK ? tf_db_change(db, TF_DB_GARBAGE_DROP, TF_DB_ARGS(id)) : err;
     }
-    err = tf_db_use(db, TF_DB_GARBAGE_CUT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, id);
-    tf_db_bind_u64(stmt, 2, first + now);
-    tf_db_bind_u64(stmt, 3, parts - now);
-    return tf_db_exec(db, stmt);
+    return tf_db_change(db, TF_DB_GARBAGE_CUT, TF_DB_ARGS(id, first + now, parts - now));
 }
 
 /* -- a merge ------------------------------------------------------------------------------------------------------- */
@@ -311,10 +284,7 @@ static bool find_id(const tf_db_runs *runs, uint64_t id, merge *m)
 static tf_err find_dead(tf_db *db, const tf_db_runs *runs, merge *m)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_RUN_DEAD, &stmt);
-    if (err == TF_OK) {
-        err = tf_db_row(db, stmt);
-    }
+    tf_err err = tf_db_query(db, TF_DB_RUN_DEAD, TF_DB_ARGS(0), &stmt);
     if (err != TF_OK) {
         return err;
     }

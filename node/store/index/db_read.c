@@ -24,13 +24,7 @@ static uint64_t end_of(const place *p)
 static tf_err get_place(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t seq, place *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, which, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    tf_db_bind_u64(stmt, 2, seq < INT64_MAX ? seq : INT64_MAX);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, which, TF_DB_ARGS(channel, seq < INT64_MAX ? seq : INT64_MAX), &stmt);
     if (err == TF_OK) {
         *out = (place){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), (int64_t)tf_db_u64(stmt, 2), tf_db_u64(stmt, 3),
                        tf_db_u64(stmt, 4)};
@@ -61,12 +55,7 @@ typedef struct numbers {
 static tf_err get_numbers(tf_db *db, uint64_t channel, numbers *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel), &stmt);
     if (err == TF_OK) {
         *out = (numbers){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), tf_db_u64(stmt, 3)};
         tf_db_end(stmt);
@@ -106,12 +95,7 @@ static tf_err load_timeline(tf_db *db, tf_store_channel *c)
 tf_err tf_db_channel_next(tf_db *db, uint64_t *position, tf_store_channel *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_NEXT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, *position);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_CHANNEL_NEXT, TF_DB_ARGS(*position), &stmt);
     if (err != TF_OK) {
         return err;
     }
@@ -159,19 +143,7 @@ tf_err tf_db_last_number(tf_db *db, uint64_t *number)
 /* The block at a place; TF_ERR_DAMAGED also when there is none, since the index says so. */
 static tf_err read_block(tf_db *db, uint64_t channel, const place *p, tf_db_block **out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_DATA_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, p->data);
-    err = tf_db_row(db, stmt);
-    if (err != TF_OK) {
-        return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
-    }
-    err = tf_db_block_read(out, db->mem, channel, p->first, p->count, tf_db_bytes(stmt, 0));
-    tf_db_end(stmt);
-    return err;
+    return tf_db_data_load(db, p->data, channel, p->first, p->count, out);
 }
 
 /* What is missing around a seq that no block holds. */
@@ -468,13 +440,7 @@ tf_err tf_db_cursor_find(tf_db *db, uint64_t channel, const tf_node_id *owner, t
 tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CURSOR_NEXT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    tf_db_bind_u64(stmt, 2, *position);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_CURSOR_NEXT, TF_DB_ARGS(channel, *position), &stmt);
     if (err == TF_OK) {
         *position = tf_db_u64(stmt, 0);
         err = give_cursor(db, stmt, out);

@@ -45,12 +45,7 @@ static tf_err report(repair *r, tf_db_finding_kind kind, uint64_t channel, uint6
 static tf_err next_block(repair *r, uint64_t after, piece *out, bool *found)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(r->from, TF_DB_DATA_NEXT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, after);
-    err = tf_db_row(r->from, stmt);
+    tf_err err = tf_db_query(r->from, TF_DB_DATA_NEXT, TF_DB_ARGS(after), &stmt);
     if (err == TF_OK) {
         out->id = tf_db_u64(stmt, 0);
         *found = tf_db_block_describe(tf_db_bytes(stmt, 1), &out->channel, &out->first, &out->count);
@@ -132,18 +127,7 @@ static tf_err find_blocks(repair *r)
 
 static tf_err load_piece(repair *r, const piece *p, tf_db_block **out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(r->from, TF_DB_DATA_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, p->id);
-    err = tf_db_row(r->from, stmt);
-    if (err == TF_OK) {
-        err = tf_db_block_read(out, r->from->mem, p->channel, p->first, p->count, tf_db_bytes(stmt, 0));
-        tf_db_end(stmt);
-    }
-    return err;
+    return tf_db_data_load(r->from, p->id, p->channel, p->first, p->count, out);
 }
 
 /* -- batches of the new one ---------------------------------------------------------------------------------------- */
@@ -220,15 +204,7 @@ static tf_err put_blocks(repair *r, const piece *pieces, size_t count, tf_store_
 
 static tf_err raise(repair *r, const tf_store_channel *c)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(r->to, TF_DB_CHANNEL_RAISE, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, c->number);
-    tf_db_bind_u64(stmt, 2, c->head);
-    tf_db_bind_u64(stmt, 3, (uint64_t)c->timestamp_ms);
-    return tf_db_exec(r->to, stmt);
+    return tf_db_change(r->to, TF_DB_CHANNEL_RAISE, TF_DB_ARGS(c->number, c->head, (uint64_t)c->timestamp_ms));
 }
 
 /* Cursors that cannot be read are lost; the first such ends the list. */

@@ -54,12 +54,7 @@ void tf_db_runs_free(tf_db *db, tf_db_runs *runs)
 tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_slice *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_PART_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, id);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_PART_GET, TF_DB_ARGS(id), &stmt);
     if (err != TF_OK) {
         return err;
     }
@@ -158,12 +153,7 @@ tf_err tf_db_keys_store(tf_db *db)
 tf_err tf_db_channel_floor(tf_db *db, uint64_t channel, int64_t *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CHANNEL_SINCE, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_CHANNEL_SINCE, TF_DB_ARGS(channel), &stmt);
     if (err == TF_OK) {
         *out = (int64_t)tf_db_u64(stmt, 0);
         tf_db_end(stmt);
@@ -175,12 +165,7 @@ tf_err tf_db_channel_floor(tf_db *db, uint64_t channel, int64_t *out)
 static tf_err find_in(tf_db *db, const tf_db_run *run, const tf_db_entry *wanted, tf_store_key *out)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_PART_GET, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, run->first_part + tf_db_run_part(run, wanted->hash));
-    err = tf_db_row(db, stmt);
+    tf_err err = tf_db_query(db, TF_DB_PART_GET, TF_DB_ARGS(run->first_part + tf_db_run_part(run, wanted->hash)), &stmt);
     if (err == TF_OK) {
         err = tf_db_part_find(tf_db_bytes(stmt, 0), wanted, out);
         tf_db_end(stmt);

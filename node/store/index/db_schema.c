@@ -17,6 +17,13 @@
     "CREATE TABLE " schema ".gaps(channel INTEGER NOT NULL, first INTEGER NOT NULL, last INTEGER NOT NULL, "           \
     "reason INTEGER NOT NULL, PRIMARY KEY(channel, last)) STRICT, WITHOUT ROWID;"
 
+#define TABLES_4(schema)                                                                                               \
+    "CREATE TABLE " schema ".refs(data INTEGER PRIMARY KEY, segment INTEGER NOT NULL, bytes INTEGER NOT NULL) STRICT;" \
+    "CREATE INDEX " schema ".refs_by_segment ON refs(segment);"                                                        \
+    "CREATE TABLE " schema ".segments(number INTEGER PRIMARY KEY, size INTEGER NOT NULL, live INTEGER NOT NULL, "      \
+    "damaged INTEGER NOT NULL) STRICT;"                                                                                \
+    "CREATE INDEX " schema ".segments_sparse ON segments(live) WHERE live * 16 <= size * 15;"
+
 /* What brings a database of version i to version i + 1; version 0 is an empty file. */
 static const char *const steps[TF_DB_VERSION] = {
     "CREATE TABLE state(id INTEGER PRIMARY KEY CHECK(id = 1), applied_lsn INTEGER NOT NULL, key_secret INTEGER NOT NULL, "
@@ -44,6 +51,7 @@ static const char *const steps[TF_DB_VERSION] = {
     /* Version 1 could store a floor in the future, which hid every new key. */
     TABLES_2("main") "UPDATE channels SET keys_since_ms = timestamp_ms + 1 WHERE keys_since_ms - 1 > timestamp_ms;",
     TABLES_3("main"),
+    TABLES_4("main"),
 };
 
 static tf_err exec(tf_db *db, const char *sql)
@@ -162,7 +170,8 @@ tf_err tf_db_schema_refresh(tf_db *db)
     if (err == TF_OK && version == TF_DB_VERSION) {
         err = exec(db, "DROP TABLE IF EXISTS temp.key_spans; DROP TABLE IF EXISTS temp.timelines; "
                        "DROP TABLE IF EXISTS temp.expiries; DROP TABLE IF EXISTS temp.highest; "
-                       "DROP TABLE IF EXISTS temp.gaps;");
+                       "DROP TABLE IF EXISTS temp.gaps; DROP TABLE IF EXISTS temp.refs; "
+                       "DROP TABLE IF EXISTS temp.segments;");
         db->has_stand_ins = err != TF_OK;
     }
     return err;
@@ -190,8 +199,9 @@ tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
     if (err == TF_OK && version == 0) {
         err = migrate(db, path, why);
     }
-    if (err == TF_OK && version > 0 && version < TF_DB_VERSION) {
-        err = exec(db, version == 1 ? TABLES_2("temp") TABLES_3("temp") : TABLES_3("temp"));
+    for (int64_t i = version; err == TF_OK && i > 0 && i < TF_DB_VERSION; i++) {
+        static const char *const stand_ins[TF_DB_VERSION] = {NULL, TABLES_2("temp"), TABLES_3("temp"), TABLES_4("temp")};
+        err = exec(db, stand_ins[i]);
         db->has_stand_ins = true;
     }
     if (err == TF_OK && !db->read_only) {

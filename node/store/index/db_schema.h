@@ -4,7 +4,9 @@
  *     channels    `bytes` counts all that was ever appended; `collected`: blocks below were deleted
  *     blocks      the index of a channel's messages: which block holds them (db_block.h), their times, and the bytes of
  *                 the channel before them, so that a time or an amount of bytes is found by bisection
- *     block_data  the blocks
+ *     block_data  the blocks, or references to their messages in log segments (db_ref.h)
+ *     refs        the rows of block_data that are references, with their segment and the bytes that they use in it
+ *     segments    `live` is the sum of these bytes; `damaged`: its messages could not be copied out
  *     key_spans   the dedup keys (S2) of generated client ids (db_span.h); `series` is a hash of tf_db_series
  *     key_runs    the other dedup keys: a run is a set of keys, sorted by hash, cut into 1 << bits parts (db_part.h) by
  *                 the upper bits; a batch makes a run, TF_DB_FANOUT runs of a level are merged into one of the next.
@@ -18,8 +20,8 @@
  *     highest     one row: the highest channel number that version 2 has created or deleted
  *     gaps        ranges of a mirror that its home could not supply (store/gaps.h)
  *
- * Version 2 added key_spans, timelines, expiries and highest; version 3 added gaps. An older file can be read without
- * migrating it.
+ * Version 2 added key_spans, timelines, expiries and highest; version 3 added gaps; version 4 added refs and segments.
+ * An older file can be read without migrating it.
  *
  * PRAGMA application_id and user_version (the version of the tables) name the file. */
 #ifndef TF_NODE_STORE_DB_SCHEMA_H
@@ -28,7 +30,7 @@
 #include "node/store/index/db.h"
 
 #define TF_DB_APPLICATION_ID 0x74776f66 /* "twof" */
-#define TF_DB_VERSION 3
+#define TF_DB_VERSION 4
 
 /* Makes or migrates the tables and sets the connection up; see tf_db_open for errors. */
 TF_MUST_CHECK tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX]);

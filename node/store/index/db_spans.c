@@ -1,7 +1,5 @@
 /* The table of spans. The spans of a series cover disjoint ranges of counters. A key that does not fit, such as one
  * inside an existing range, is left for the runs, so a lookup must try both. */
-#include <stdlib.h>
-
 #include "node/base/name.h"
 #include "node/store/index/db_internal.h"
 #include "node/store/index/db_span.h"
@@ -136,7 +134,7 @@ tf_err tf_db_spans_store(tf_db *db, tf_db_entries *entries)
         members[count].entry = &entries->at[i];
         count += split(&entries->at[i], &members[count]) ? 1u : 0u;
     }
-    qsort(members, count, sizeof(*members), by_series);
+    tf_db_sort(members, count, sizeof(*members), by_series);
     tf_err err = TF_OK;
     for (const member *at = members; at < members + count && err == TF_OK;) {
         err = store_span(db, &at, members + count);

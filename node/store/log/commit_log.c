@@ -26,6 +26,7 @@ struct tf_commit_log {
     phase phase;           /* of the writer */
     tf_log_reader *reader; /* RECOVERING */
     tf_log_report report;
+    size_t added;          /* files of the reader that the room has */
     uint64_t applied;      /* when it was opened */
     torn *torn;            /* TORN: in the order of L15 */
     size_t torn_count;
@@ -36,6 +37,7 @@ struct tf_commit_log {
     uint64_t first;  /* LSN that is the first one in current */
     uint64_t offset; /* of the next group in current */
     tf_commit_group pending;
+    tf_log_place place;
     pthread_mutex_t lock; /* over what follows */
     uint64_t next_lsn;
     uint64_t last; /* handed to append */
@@ -100,6 +102,7 @@ static tf_err init_room(tf_commit_log *log)
                                        .reserve = log->config.reserve,
                                        .ahead = log->config.ahead,
                                        .spare = log->config.spare,
+                                       .last_kept = tf_log_reader_last_kept(log->reader),
                                        .keep_free = log->config.keep_free,
                                        .keep_free_from = log->config.keep_free_from};
     uint64_t key = 0;
@@ -167,10 +170,11 @@ tf_err tf_commit_log_open(tf_commit_log **out, const tf_commit_log_config *confi
 
 /* A file without a group may be written if it is as it should be; what has groups is used until they are released. One
  * with groups that were left out is used until these are overwritten. */
-static void add_file(tf_commit_log *log, const tf_log_file *file, uint64_t last)
+static void add_file(tf_commit_log *log, const tf_log_file *file, uint64_t last, bool is_held)
 {
     tf_log_segment segment = {.number = file->number, .size = file->size, .last = file->last, .bad = !file->good};
-    bool usual = file->good && file->size == log->config.segment_size;
+    bool usual = file->good && file->size == log->config.segment_size && !is_held;
+    segment.is_held = is_held;
     if (file->last > last) {
         log->torn[log->torn_count++] = (torn){.number = file->number, .last = file->first > last ? 0 : last};
         segment.last = UINT64_MAX;
@@ -200,8 +204,13 @@ static tf_err finish_recovery(tf_commit_log *log)
     if (err != TF_OK) {
         return err;
     }
-    for (size_t i = 0; i < count; i++) {
-        add_file(log, &files[i], last);
+    for (; log->added < count; log->added++) {
+        const tf_log_file *file = &files[log->added];
+        err = log->config.find_held == NULL ? TF_ERR_CLOSED : log->config.find_held(log->config.ctx, file->number);
+        if (err != TF_OK && err != TF_ERR_CLOSED) {
+            return err;
+        }
+        add_file(log, file, last, err == TF_OK);
     }
     tf_log_room_release(&log->room, log->applied);
     log->next_lsn = last + 1;
@@ -278,6 +287,11 @@ bool tf_commit_log_is_pending(const tf_commit_log *log)
     return log->phase == PENDING;
 }
 
+tf_log_place tf_commit_log_place(const tf_commit_log *log)
+{
+    return log->place;
+}
+
 static uint64_t last_of(const tf_commit_log *log, const tf_commit_group *group)
 {
     return log->next_lsn + group->count - 1;
@@ -315,6 +329,11 @@ static tf_err write_group(tf_commit_log *log, const tf_commit_group *group, cons
 
 static void written(tf_commit_log *log, const tf_commit_group *group)
 {
+    log->place = (tf_log_place){.segment = log->current.number,
+                                .key = log->files.key,
+                                .segment_size = (uint32_t)log->current.size,
+                                .offset = (uint32_t)log->offset + TF_LOG_GROUP_HEADER,
+                                .size = (uint32_t)group->records.len};
     log->offset += tf_log_group_span(group->records.len);
     lock(log);
     log->current.last = last_of(log, group);
@@ -473,6 +492,16 @@ int tf_commit_log_errno(tf_commit_log *log)
 void tf_commit_log_release(tf_commit_log *log, uint64_t lsn)
 {
     tf_log_room_release(&log->room, lsn);
+}
+
+void tf_commit_log_hold(tf_commit_log *log, uint64_t segment)
+{
+    tf_log_room_hold(&log->room, segment);
+}
+
+void tf_commit_log_set_bulk(tf_commit_log *log, bool is_bulk)
+{
+    tf_log_room_set_bulk(&log->room, is_bulk);
 }
 
 bool tf_commit_log_wants_prepare(tf_commit_log *log)

@@ -33,6 +33,9 @@ typedef struct tf_commit_log_config {
     uint64_t spare;        /* released segments that are kept to be recycled; 0: TF_LOG_SPARE */
     uint64_t keep_free;    /* bytes of the disk that new segments leave to others (the index); else TF_ERR_FULL */
     uint64_t keep_free_from; /* the log may grow to this size regardless of keep_free */
+    /* The recovery asks it about each segment. TF_OK: hold it (tf_commit_log_hold); TF_ERR_CLOSED: do not. May be NULL. */
+    tf_err (*find_held)(void *ctx, uint64_t segment);
+    void *ctx;
 } tf_commit_log_config;
 
 /* Opens or makes the log and finds what it holds. The caller holds the lock of the data directory. `applied_lsn`: all up
@@ -80,6 +83,8 @@ typedef struct tf_commit_group {
  * stay valid and unchanged until retry said TF_OK, and nothing else is appended until then. */
 TF_MUST_CHECK tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group);
 bool tf_commit_log_is_pending(const tf_commit_log *log);
+/* Where the records of the last durable group are. */
+tf_log_place tf_commit_log_place(const tf_commit_log *log);
 /* For when even the reserve is used up: makes a place for a group with so many bytes of records, if need be in a new
  * segment of just that size, regardless of segments_max and keep_free. TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM. */
 tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes);
@@ -98,6 +103,10 @@ int tf_commit_log_errno(tf_commit_log *log);
 /* Everything up to lsn is durable in the index: segments that hold nothing else are free. Only marks them: prepare
  * does the work. An lsn that is not above the last one changes nothing. */
 void tf_commit_log_release(tf_commit_log *log, uint64_t lsn);
+/* Call it before the segment is released. It then leaves the log as a kept segment instead of being recycled (L30). */
+void tf_commit_log_hold(tf_commit_log *log, uint64_t segment);
+/* While true, new segments are not pre-written. That halves the bytes written, and adds a metadata update to each sync. */
+void tf_commit_log_set_bulk(tf_commit_log *log, bool is_bulk);
 
 /* True while prepare has something to do. */
 bool tf_commit_log_wants_prepare(tf_commit_log *log);

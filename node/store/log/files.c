@@ -12,7 +12,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#define ZEROS (64u << 10) /* written at a time */
+/* Written at a time. Larger writes make the kernel cache the file in larger units, and every commit dirties a whole one. */
+#define ZEROS 4096u
 
 struct tf_file {
     int fd;
@@ -208,10 +209,16 @@ static tf_err disk_allocate(void *ctx, tf_file *file, uint64_t size)
     return TF_OK;
 }
 
+static tf_err disk_reserve(void *ctx, tf_file *file, uint64_t size)
+{
+    return posix_fallocate(file->fd, 0, (off_t)size) == 0 ? TF_OK : disk_allocate(ctx, file, size);
+}
+
 static void disk_uncache(void *ctx, tf_file *file)
 {
     (void)ctx;
     (void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
+    (void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_RANDOM); /* read-ahead would use large units; see ZEROS */
 }
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
@@ -385,6 +392,7 @@ tf_files tf_disk_files_get(tf_disk_files *disk)
         .size = disk_size,
         .set_size = disk_set_size,
         .allocate = disk_allocate,
+        .reserve = disk_reserve,
         .uncache = disk_uncache,
         .remove = disk_remove,
         .rename = disk_rename,

@@ -46,6 +46,9 @@ typedef struct tf_files_table {
     /* Makes an empty file `size` bytes of zeros that have their blocks and were really written: a commit into them needs
      * no change of the file's metadata. Slow. On an error the file has some size. */
     tf_err (*allocate)(void *ctx, tf_file *file, uint64_t size);
+    /* Grows a file to `size` bytes that have their blocks. Quick where the system need not write them. The file's content
+     * may become zeros. */
+    tf_err (*reserve)(void *ctx, tf_file *file, uint64_t size);
     /* The next reads come from the disk and not from a cache, as far as the system can do that. Not for unsynced bytes. */
     void (*uncache)(void *ctx, tf_file *file);
     tf_err (*remove)(void *ctx, const char *name);

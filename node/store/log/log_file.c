@@ -17,6 +17,20 @@ void tf_log_file_name(uint64_t number, tf_file_name *out)
     (void)snprintf(out->text, sizeof(out->text), TF_LOG_FOLDER "/%016llx.log", (unsigned long long)number);
 }
 
+void tf_log_kept_name(uint64_t number, tf_file_name *out)
+{
+    (void)snprintf(out->text, sizeof(out->text), TF_LOG_FOLDER "/%016llx.seg", (unsigned long long)number);
+}
+
+tf_err tf_log_file_find(const tf_files *files, uint64_t number, tf_file **out)
+{
+    tf_file_name name;
+    tf_log_file_name(number, &name);
+    tf_err err = tf_files_open(files, name.text, TF_FILE_READ, out);
+    tf_log_kept_name(number, &name);
+    return err == TF_ERR_CLOSED ? tf_files_open(files, name.text, TF_FILE_READ, out) : err;
+}
+
 tf_err tf_log_file_open(const tf_log_files *log, uint64_t number, tf_file_how how, tf_file **out)
 {
     tf_file_name name;
@@ -38,14 +52,14 @@ static tf_err write_header(const tf_log_files *log, tf_file *file, uint64_t numb
     return err == TF_OK ? tf_files_sync(&log->files, file) : err;
 }
 
-tf_err tf_log_file_make(const tf_log_files *log, uint64_t number, uint64_t size)
+tf_err tf_log_file_make(const tf_log_files *log, uint64_t number, uint64_t size, bool prewrite)
 {
     tf_file *file = NULL;
     tf_err err = tf_log_file_open(log, number, TF_FILE_CREATE, &file);
     if (err != TF_OK) {
         return err;
     }
-    err = log->files.table->allocate(log->files.ctx, file, size);
+    err = (prewrite ? log->files.table->allocate : log->files.table->reserve)(log->files.ctx, file, size);
     if (err == TF_OK) {
         err = write_header(log, file, number, size);
     }
@@ -158,6 +172,7 @@ tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, uint64_t from)
     if (err != TF_OK) {
         return err;
     }
+    log->files.table->uncache(log->files.ctx, file); /* after a failed attempt, only the cache has the zeros */
     err = load(log, file, &content);
     if (err == TF_OK) {
         err = void_groups(log, file, tf_slice_of(content.bytes, content.size), number, from);

@@ -18,13 +18,17 @@ typedef struct tf_log_files {
 
 /* Below the directory of `files`. */
 void tf_log_file_name(uint64_t number, tf_file_name *out);
+/* The name of a segment that has left the log and still holds messages (L30). */
+void tf_log_kept_name(uint64_t number, tf_file_name *out);
+/* Opens a segment for reading under either name, also while it is being renamed. */
+TF_MUST_CHECK tf_err tf_log_file_find(const tf_files *files, uint64_t number, tf_file **out);
 TF_MUST_CHECK tf_err tf_log_file_open(const tf_log_files *log, uint64_t number, tf_file_how how, tf_file **out);
 
 /* The first `size` bytes of a file; what cannot be read is zeros. True: all of it could. */
 bool tf_log_file_read(const tf_files *files, tf_file *file, uint8_t *out, size_t size);
 
 /* Makes a segment of zeros; it and its name are durable after TF_OK. On an error it was removed, if that could be done. */
-TF_MUST_CHECK tf_err tf_log_file_make(const tf_log_files *log, uint64_t number, uint64_t size);
+TF_MUST_CHECK tf_err tf_log_file_make(const tf_log_files *log, uint64_t number, uint64_t size, bool prewrite);
 
 /* Gives a segment another number, so that nothing in it is believed any more; durable after TF_OK. On an error *number is
  * what its file is called now, and *touched tells whether anything was written. */

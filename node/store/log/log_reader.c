@@ -6,12 +6,14 @@
 #include "node/store/log/log_file.h"
 
 #define LATE_FILES 64u /* that come while a log is listed that is being written */
+#define FOLDER_FILES_MAX (1u << 24) /* kept segments included: 4 TiB of the smallest size */
 
 struct tf_log_reader {
     tf_log_reader_config config;
     tf_log_file *files;
     size_t count;
     size_t capacity; /* of files */
+    uint64_t last_kept;
     uint64_t key;
     bool has_key;
     uint64_t durable; /* the highest LSN that any group, or the caller, says was durable */
@@ -32,11 +34,11 @@ struct tf_log_reader {
 /* -- names --------------------------------------------------------------------------------------------------------- */
 
 /* Of a name without its folder. */
-static bool number_of(const char *name, uint64_t *out)
+static bool number_of(const char *name, void (*format)(uint64_t, tf_file_name *), uint64_t *out)
 {
     tf_file_name same;
     *out = strtoull(name, NULL, 16);
-    tf_log_file_name(*out, &same);
+    format(*out, &same);
     return strcmp(same.text + sizeof(TF_LOG_FOLDER), name) == 0;
 }
 
@@ -78,7 +80,9 @@ static tf_err take_names(tf_log_reader *reader, const tf_file_name *names, size_
     reader->capacity = count;
     for (size_t i = 0; i < count; i++) {
         uint64_t number = 0;
-        if (number_of(names[i].text, &number)) {
+        bool is_kept = number_of(names[i].text, tf_log_kept_name, &number);
+        reader->last_kept = is_kept && number > reader->last_kept ? number : reader->last_kept;
+        if (is_kept ? reader->config.with_kept : number_of(names[i].text, tf_log_file_name, &number)) {
             reader->files[reader->count++].number = number;
         }
     }
@@ -94,7 +98,7 @@ static tf_err list_files(tf_log_reader *reader, char why[TF_WHY_MAX])
     if (err != TF_OK || count == 0) {
         return err == TF_ERR_CLOSED ? TF_OK : err;
     }
-    if (count > TF_LOG_FILES_MAX) {
+    if (count > FOLDER_FILES_MAX) {
         return tf_why(why, "the directory %s has %zu files, too many for a commit log", TF_LOG_FOLDER, count);
     }
     const size_t room = count + LATE_FILES;
@@ -114,9 +118,7 @@ static tf_err list_files(tf_log_reader *reader, char why[TF_WHY_MAX])
 
 static tf_err open_file(const tf_log_reader *reader, const tf_log_file *file, tf_file **out)
 {
-    tf_file_name name;
-    tf_log_file_name(file->number, &name);
-    tf_err err = tf_files_open(&reader->config.files, name.text, TF_FILE_READ, out);
+    tf_err err = tf_log_file_find(&reader->config.files, file->number, out);
     if (err == TF_ERR_CLOSED) {
         return reader->config.live ? TF_ERR_AGAIN : TF_ERR_IO;
     }
@@ -536,6 +538,11 @@ size_t tf_log_reader_files(const tf_log_reader *reader, const tf_log_file **out)
 {
     *out = reader->files;
     return reader->count;
+}
+
+uint64_t tf_log_reader_last_kept(const tf_log_reader *reader)
+{
+    return reader->last_kept;
 }
 
 bool tf_log_reader_key(const tf_log_reader *reader, uint64_t *out)

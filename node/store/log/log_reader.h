@@ -11,7 +11,7 @@
 #include "node/store/log/record.h"
 #include "node/sys/why.h"
 
-#define TF_LOG_FILES_MAX 65536u             /* more are not looked at: TF_ERR_USAGE */
+#define TF_LOG_FILES_MAX 65536u             /* without the kept segments */
 #define TF_LOG_FILE_BYTES_MAX (128u << 20) /* a larger file is none of ours */
 #define TF_LOG_RANGES 32u
 
@@ -56,6 +56,7 @@ typedef struct tf_log_reader_config {
     const tf_mem *mem;
     uint64_t from; /* records with a greater LSN are wanted, and the first missing one is damage */
     bool live;     /* the log is being written: stop at the first group that is not whole; do not name what is not there */
+    bool with_kept; /* also read the kept segments (L30) */
 } tf_log_reader_config;
 
 /* TF_ERR_USAGE: a later version wrote it (why, may be NULL); TF_ERR_NOMEM; TF_ERR_IO: the folder cannot be read.
@@ -73,6 +74,8 @@ const tf_log_report *tf_log_reader_report(const tf_log_reader *reader);
 
 /* The files, ascending by their first LSN (those without one first), then by number. */
 size_t tf_log_reader_files(const tf_log_reader *reader, const tf_log_file **out);
+/* The highest number of a kept segment; 0: there is none. */
+uint64_t tf_log_reader_last_kept(const tf_log_reader *reader);
 /* The log's key: false: no file has a valid header. */
 bool tf_log_reader_key(const tf_log_reader *reader, uint64_t *out);
 /* The highest LSN that was known durable when the files were looked at (`from` at least): what is missing up to it is

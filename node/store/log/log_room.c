@@ -70,7 +70,7 @@ static void take_at(tf_log_room *room, size_t index, tf_log_segment *out)
 
 static bool is_usual(const tf_log_room *room, const tf_log_segment *segment)
 {
-    return !segment->bad && segment->size == room->config.segment_size;
+    return !segment->bad && !segment->is_held && segment->size == room->config.segment_size;
 }
 
 static uint64_t count_state(const tf_log_room *room, tf_log_segment_state state)
@@ -127,11 +127,22 @@ static tf_err count_failure(tf_log_room *room, tf_err err)
     return err == TF_ERR_FULL || err == TF_ERR_NOMEM ? err : TF_ERR_IO;
 }
 
-static tf_err remove_segment(tf_log_room *room, const tf_log_segment *segment)
+static tf_err retire_file(const tf_files *files, const tf_log_segment *segment)
 {
     tf_file_name name;
+    tf_file_name kept;
     tf_log_file_name(segment->number, &name);
-    tf_err err = room->log.files.table->remove(room->log.files.ctx, name.text);
+    if (!segment->is_held) {
+        return files->table->remove(files->ctx, name.text);
+    }
+    tf_log_kept_name(segment->number, &kept);
+    tf_err err = files->table->rename(files->ctx, name.text, kept.text);
+    return err == TF_OK ? files->table->sync_dir(files->ctx, TF_LOG_FOLDER) : err;
+}
+
+static tf_err remove_segment(tf_log_room *room, const tf_log_segment *segment)
+{
+    tf_err err = retire_file(&room->log.files, segment);
     bool gone = err == TF_OK || err == TF_ERR_CLOSED;
     tf_log_segment left = *segment;
     left.state = TF_LOG_SEGMENT_FREE;
@@ -188,6 +199,7 @@ static tf_err make_file(tf_log_room *room, uint64_t size, tf_log_segment *out)
 {
     lock(room);
     bool entry = reserve_entries(room, 1);
+    bool prewrite = !room->is_bulk;
     *out = (tf_log_segment){.number = room->next_number++, .size = size, .state = TF_LOG_SEGMENT_READY};
     room->taken += entry ? 1 : 0;
     unlock(room);
@@ -196,7 +208,7 @@ static tf_err make_file(tf_log_room *room, uint64_t size, tf_log_segment *out)
     }
     tf_err err = check_disk(room, size);
     if (err == TF_OK) {
-        err = tf_log_file_make(&room->log, out->number, size);
+        err = tf_log_file_make(&room->log, out->number, size, prewrite);
     }
     lock(room);
     room->taken -= err == TF_OK ? 0 : 1;
@@ -349,6 +361,7 @@ void tf_log_room_keep(tf_log_room *room, const tf_log_segment *segment, tf_file 
     tf_files_close(&room->log.files, file);
     lock(room);
     kept.state = kept.last <= room->released ? TF_LOG_SEGMENT_FREE : TF_LOG_SEGMENT_USED;
+    kept.is_held = kept.number == room->held;
     put(room, &kept);
     unlock(room);
 }
@@ -371,6 +384,28 @@ void tf_log_room_release(tf_log_room *room, uint64_t lsn)
             segment->state = TF_LOG_SEGMENT_FREE;
         }
     }
+    unlock(room);
+}
+
+void tf_log_room_hold(tf_log_room *room, uint64_t number)
+{
+    size_t i = 0;
+    lock(room);
+    while (i < room->count && room->segments[i].number != number) {
+        i++;
+    }
+    if (i < room->count) {
+        room->segments[i].is_held = true;
+    } else {
+        room->held = number;
+    }
+    unlock(room);
+}
+
+void tf_log_room_set_bulk(tf_log_room *room, bool is_bulk)
+{
+    lock(room);
+    room->is_bulk = is_bulk;
     unlock(room);
 }
 
@@ -453,7 +488,7 @@ void tf_log_room_get_counts(tf_log_room *room, tf_log_room_counts *out)
 
 tf_err tf_log_room_init(tf_log_room *room, const tf_log_files *log, const tf_log_room_config *config)
 {
-    *room = (tf_log_room){.log = *log, .config = *config, .next_number = 1};
+    *room = (tf_log_room){.log = *log, .config = *config, .next_number = config->last_kept + 1};
     if (pthread_mutex_init(&room->lock, NULL) != 0) {
         return TF_ERR_NOMEM;
     }

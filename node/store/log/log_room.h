@@ -17,6 +17,7 @@ typedef struct tf_log_room_config {
     uint64_t spare;     /* free files that are kept */
     uint64_t keep_free; /* bytes of the disk that new files leave */
     uint64_t keep_free_from;
+    uint64_t last_kept; /* new segments get higher numbers */
 } tf_log_room_config;
 
 typedef enum tf_log_segment_state {
@@ -31,6 +32,7 @@ typedef struct tf_log_segment {
     uint64_t last; /* USED: the highest LSN in it */
     tf_log_segment_state state;
     bool bad; /* it is not to be written again, but removed when it is free */
+    bool is_held; /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
 } tf_log_segment;
 
 /* Embed it; members are private. */
@@ -45,6 +47,8 @@ typedef struct tf_log_room {
     size_t taken;
     uint64_t bytes; /* of all files, the writer's included */
     uint64_t next_number;
+    uint64_t held; /* the number of the writer's segment, if that is held */
+    bool is_bulk;
     uint64_t released;
     uint64_t failures;
     int error;
@@ -86,6 +90,8 @@ void tf_log_room_keep(tf_log_room *room, const tf_log_segment *segment, tf_file 
 void tf_log_room_drop(tf_log_room *room, const tf_log_segment *segment, tf_file *file);
 
 void tf_log_room_release(tf_log_room *room, uint64_t lsn);
+void tf_log_room_hold(tf_log_room *room, uint64_t number);
+void tf_log_room_set_bulk(tf_log_room *room, bool is_bulk);
 bool tf_log_room_wants_prepare(tf_log_room *room);
 TF_MUST_CHECK tf_err tf_log_room_prepare(tf_log_room *room);
 void tf_log_room_shrink(tf_log_room *room, bool reserve_too);

@@ -33,6 +33,15 @@ typedef struct tf_log_range {
     uint64_t last;
 } tf_log_range;
 
+/* The position of records in the log. */
+typedef struct tf_log_place {
+    uint64_t segment; /* 0: unknown */
+    uint64_t key;
+    uint32_t segment_size;
+    uint32_t offset;
+    uint32_t size;
+} tf_log_place;
+
 static inline uint64_t tf_log_group_last(const tf_log_group *group)
 {
     return group->first + group->count - 1;

@@ -113,7 +113,7 @@ static void drop_copy(work *w)
 static tf_err copy_once(work *w, uint64_t *reached, char why[TF_WHY_MAX])
 {
     tf_log_apply_report log = {.last = 0};
-    const tf_db_config config = {.path = w->copy, .mem = w->config->mem};
+    const tf_db_config config = {.path = w->copy, .files = &w->from, .mem = w->config->mem};
     (void)tf_why(why, "%s cannot be copied", w->index);
     tf_err err = tf_db_backup(w->live, w->copy, why);
     if (err == TF_OK) {
@@ -124,6 +124,24 @@ static tf_err copy_once(work *w, uint64_t *reached, char why[TF_WHY_MAX])
         err = tf_log_apply(w->db, &w->from, w->config->mem, &log, why);
     }
     *reached = log.last;
+    return err;
+}
+
+/* The same, with the messages that the copy refers to. The relay deletes none of their segments meanwhile (L31). */
+static tf_err copy_pinned(work *w, uint64_t *reached, char why[TF_WHY_MAX])
+{
+    (void)tf_why(why, "%s cannot be read", w->index);
+    tf_err err = tf_db_pin(w->live);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = copy_once(w, reached, why);
+    if (err == TF_OK && (*reached >= w->needed || w->config->damaged_too)) {
+        err = tf_db_absorb(w->db);
+        (void)tf_why(why, "the messages cannot be copied: %s", tf_db_error_text(w->db));
+        err = err == TF_ERR_DAMAGED ? TF_OK : err; /* the check of the copy reports what is missing */
+    }
+    tf_db_unpin(w->live);
     return err;
 }
 
@@ -141,7 +159,7 @@ static tf_err copy_all(work *w, char why[TF_WHY_MAX])
     uint64_t applied = 0;
     tf_err err = TF_OK;
     for (int i = 0; i < TRIES && err == TF_OK; i++) {
-        err = copy_once(w, &reached, why);
+        err = copy_pinned(w, &reached, why);
         if (err != TF_OK || reached >= w->needed) {
             return err;
         }

@@ -53,7 +53,7 @@ tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem
         tf_check_add_text(report, TF_CHECK_INDEX, INDEX_NAME " is missing");
         return TF_OK;
     }
-    const tf_db_config config = {.path = path, .read_only = true, .mem = mem};
+    const tf_db_config config = {.path = path, .files = files, .read_only = true, .mem = mem};
     tf_err err = tf_db_open(&db, &config, why);
     if (err == TF_ERR_DAMAGED) {
         tf_check_add_text(report, TF_CHECK_INDEX, why);

@@ -156,6 +156,7 @@ tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_
         err = load_heads(db, &b.heads);
     }
     if (err == TF_OK) {
+        config.with_kept = config.from == 0;
         err = apply_log(&b, &config, report, why);
     }
     tf_free(mem, b.bytes, b.capacity);

@@ -1,9 +1,12 @@
 #include "node/store/tools/repair.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
 #include <unistd.h>
+
+#include "node/store/tools/log_apply.h"
 
 #define INDEX_NAME "index.db"
 #define ASIDE_TRIES 1000
@@ -66,6 +69,50 @@ static void take_saved(tf_check_report *before, tf_db *db, const tf_db_report *s
     tf_check_take(before, db, saved);
 }
 
+/* Makes a new index from the segments, up to the first missing record. It gets its name only when it is complete. */
+static tf_err rebuild(tf_db_config config, tf_repair_report *report, char why[TF_WHY_MAX])
+{
+    static const char *const stale[] = {INDEX_NAME ".new", INDEX_NAME ".new-wal", INDEX_NAME "-wal", INDEX_NAME "-shm"};
+    const tf_files *files = config.files;
+    const char *path = config.path;
+    char fresh[TF_REPAIR_PATH_MAX];
+    tf_db *db = NULL;
+    tf_log_apply_report log = {0};
+    for (size_t i = 0; i < sizeof(stale) / sizeof(*stale); i++) {
+        (void)files->table->remove(files->ctx, stale[i]);
+    }
+    (void)snprintf(fresh, sizeof(fresh), "%s.new", path);
+    config.path = fresh;
+    tf_err err = tf_db_open(&db, &config, why);
+    if (err == TF_OK) {
+        (void)tf_why(why, "the index cannot be rebuilt from the commit log; check the free disk space");
+        err = tf_log_apply(db, files, config.mem, &log, why);
+    }
+    report->replayed = log.records;
+    tf_db_free(db);
+    err = err == TF_OK ? move_parts(fresh, path, why) : err;
+    return err == TF_OK ? files->table->sync_dir(files->ctx, "") : err;
+}
+
+/* The new index refers to no segment. The kept ones belong to the old index, and are renamed for the user to delete. */
+static void set_segments_aside(const char *directory)
+{
+    char name[TF_REPAIR_PATH_MAX];
+    (void)snprintf(name, sizeof(name), "%s/" TF_LOG_FOLDER, directory);
+    DIR *dir = opendir(name);
+    if (dir == NULL) {
+        return;
+    }
+    for (const struct dirent *entry = readdir(dir); entry != NULL; entry = readdir(dir)) {
+        const char *suffix = strrchr(entry->d_name, '.');
+        if (suffix != NULL && strcmp(suffix, ".seg") == 0) {
+            (void)snprintf(name, sizeof(name), "%s.damaged", entry->d_name);
+            (void)renameat(dirfd(dir), entry->d_name, dirfd(dir), name);
+        }
+    }
+    (void)closedir(dir);
+}
+
 static tf_err save_index(const tf_repair_config *config, const tf_files *files, tf_repair_report *report,
                          char why[TF_WHY_MAX])
 {
@@ -73,10 +120,10 @@ static tf_err save_index(const tf_repair_config *config, const tf_files *files, 
     char aside[TF_DB_ASIDE_MAX] = "";
     tf_db *db = NULL;
     tf_db_report saved;
-    tf_db_config db_config = {.path = path, .mem = config->mem};
+    tf_db_config db_config = {.path = path, .files = files, .mem = config->mem};
     (void)snprintf(path, sizeof(path), "%s/" INDEX_NAME, config->directory);
     if (access(path, F_OK) != 0) {
-        return TF_OK; /* a new one is made */
+        return rebuild(db_config, report, why);
     }
     if (strlen(path) + 16 >= TF_DB_ASIDE_MAX) {
         return tf_why(why, "%s: the name is too long", path);
@@ -87,6 +134,7 @@ static tf_err save_index(const tf_repair_config *config, const tf_files *files, 
         tf_check_add_text(&report->before, TF_CHECK_INDEX,
                           "the index is unreadable; rebuilding it from the commit log");
         err = set_aside(files, path, report->aside, why);
+        err = err == TF_OK ? rebuild(db_config, report, why) : err;
     } else if (err == TF_OK) {
         (void)snprintf(report->aside, sizeof(report->aside), "%s", aside);
         db_config.read_only = true;
@@ -119,6 +167,9 @@ static tf_err save_parts(const tf_repair_config *config, tf_repair_report *repor
     report->needed = index || tf_check_has(&report->before, TF_CHECK_LOG);
     if (index) {
         err = save_index(config, &files, report, why);
+    }
+    if (index && err == TF_OK) {
+        set_segments_aside(config->directory);
     }
     tf_files_close(&files, lock);
     tf_disk_files_free(disk);
@@ -160,7 +211,7 @@ static tf_err replay(const tf_repair_config *config, tf_repair_report *report, c
     if (err != TF_OK) {
         return err;
     }
-    report->replayed = tf_disk_store_report(store)->replayed;
+    report->replayed += tf_disk_store_report(store)->replayed;
     report->new_epochs = tf_disk_store_report(store)->new_epochs;
     err = wait_applied(store, why);
     tf_disk_store_close(store);

@@ -307,7 +307,7 @@ static void fall_silent(sim *s)
 {
     tf_store_stats stats;
     tf_store store = store_of(s);
-    run_until(s, s->now + 2 * PATIENCE);
+    run_until(s, s->now + 4 * PATIENCE); /* the index may wait for a minute */
     store.table->get_stats(store.ctx, &stats);
     require(s, stats.state == TF_STORE_WRITABLE ? NULL : "it does not become writable again");
     require(s, stats.unapplied == 0 ? NULL : "something stays out of the index");

@@ -1,0 +1,129 @@
+/* The rows of block_data: blocks that hold their messages, and references to messages in log segments. */
+#include <errno.h>
+
+#include "node/store/index/db_internal.h"
+
+#define NEAR_BYTES 4096u        /* extents this close together are read with one call, */
+#define READ_BYTES (256u << 10) /* up to this size */
+
+static tf_err put(tf_db *db, tf_slice bytes, uint64_t *id)
+{
+    tf_err err = tf_db_change(db, TF_DB_DATA_PUT, (tf_db_args){.blob = bytes});
+    *id = (uint64_t)sqlite3_last_insert_rowid(db->sqlite);
+    return err;
+}
+
+tf_err tf_db_data_put(tf_db *db, uint64_t *id, size_t *len)
+{
+    tf_slice bytes = {0};
+    tf_err err = tf_db_block_writer_end(&db->writer, &bytes);
+    *len = bytes.len;
+    return err == TF_OK ? put(db, bytes, id) : err;
+}
+
+tf_err tf_db_data_put_ref(tf_db *db, const tf_db_ref *ref, uint32_t segment_size, uint64_t *id)
+{
+    uint8_t bytes[TF_DB_REF_BYTES];
+    tf_err err = put(db, tf_slice_of(bytes, tf_db_ref_write(ref, bytes)), id);
+    err = err == TF_OK ? tf_db_change(db, TF_DB_REF_PUT, TF_DB_ARGS(*id, ref->segment, ref->bytes)) : err;
+    return err == TF_OK ? tf_db_change(db, TF_DB_SEGMENT_ADD, TF_DB_ARGS(ref->segment, segment_size, ref->bytes)) : err;
+}
+
+tf_err tf_db_data_drop(tf_db *db, uint64_t id)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_REF_GET, TF_DB_ARGS(id), &stmt);
+    if (err == TF_OK) {
+        tf_db_args share = TF_DB_ARGS(tf_db_u64(stmt, 0), tf_db_u64(stmt, 1));
+        tf_db_end(stmt);
+        err = tf_db_change(db, TF_DB_SEGMENT_SUBTRACT, share);
+        err = err == TF_OK ? tf_db_change(db, TF_DB_REF_DROP, TF_DB_ARGS(id)) : err;
+    }
+    return err == TF_OK || err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_DATA_DROP, TF_DB_ARGS(id)) : err;
+}
+
+/* Appends the extent *at and those near it to db->read, and moves *at past them. */
+static tf_err read_extents(tf_db *db, tf_file *file, const tf_db_extent **at, const tf_db_extent *end)
+{
+    const tf_db_extent *last = *at;
+    uint32_t start = last->start;
+    size_t got = 0;
+    while (last + 1 < end && last[1].start - last->end <= NEAR_BYTES && last[1].end - start <= READ_BYTES) {
+        last++;
+    }
+    tf_err err = tf_db_buffer_room(db, &db->read, last->end - start);
+    if (err != TF_OK) {
+        return err;
+    }
+    uint8_t *bytes = db->read.bytes + db->read.len;
+    err = tf_files_read(db->files, file, start, bytes, last->end - start, &got);
+    if (err != TF_OK) {
+        /* A bad sector is damage, as it is to SQLite's default VFS. */
+        return errno == EIO && db->vfs == NULL ? TF_ERR_DAMAGED : err;
+    }
+    for (; *at <= last; ++*at) {
+        size_t len = (*at)->end - (*at)->start;
+        memmove(db->read.bytes + db->read.len, bytes + ((*at)->start - start), len);
+        db->read.len += len;
+    }
+    return got == last->end - start ? TF_OK : TF_ERR_DAMAGED;
+}
+
+static tf_err follow(tf_db *db, const tf_db_ref *ref, tf_db_block **out)
+{
+    tf_file *file = NULL;
+    tf_err err = db->files == NULL ? TF_ERR_CLOSED : tf_log_file_find(db->files, ref->segment, &file);
+    const tf_db_extent *end = ref->extents + ref->extent_count;
+    db->read.len = 0;
+    for (const tf_db_extent *at = ref->extents; at < end && err == TF_OK;) {
+        err = read_extents(db, file, &at, end);
+    }
+    if (db->files != NULL) {
+        tf_files_close(db->files, file);
+    }
+    if (err == TF_ERR_IO) {
+        (void)tf_why(db->error, "log segment %016llx: %s", (unsigned long long)ref->segment, strerror(errno));
+    }
+    return err == TF_OK ? tf_db_block_read_records(out, db->mem, ref, tf_slice_of(db->read.bytes, db->read.len)) : err;
+}
+
+tf_err tf_db_data_load(tf_db *db, uint64_t id, uint64_t channel, uint64_t first, uint64_t count, tf_db_block **out)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_db_ref ref;
+    tf_err err = tf_db_query(db, TF_DB_DATA_GET, TF_DB_ARGS(id), &stmt);
+    if (err == TF_OK) {
+        tf_slice bytes = tf_db_bytes(stmt, 0);
+        bool is_ref = tf_db_ref_read(bytes, &ref) && ref.channel == channel && ref.first == first && ref.count == count;
+        err = is_ref ? follow(db, &ref, out) : tf_db_block_read(out, db->mem, channel, first, count, bytes);
+        tf_db_end(stmt);
+    }
+    return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
+}
+
+tf_err tf_db_data_absorb(tf_db *db, uint64_t id, size_t *bytes)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_db_block *block = NULL;
+    tf_db_ref ref;
+    tf_stored message;
+    uint64_t copy = 0;
+    size_t len = 0;
+    tf_err err = tf_db_query(db, TF_DB_DATA_GET, TF_DB_ARGS(id), &stmt);
+    if (err == TF_OK) {
+        err = tf_db_ref_read(tf_db_bytes(stmt, 0), &ref) ? follow(db, &ref, &block) : TF_ERR_DAMAGED;
+        tf_db_end(stmt);
+    }
+    if (err != TF_OK) {
+        return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
+    }
+    tf_db_block_writer_start(&db->writer, ref.channel);
+    for (uint64_t seq = ref.first; err == TF_OK && tf_db_block_message(block, seq, &message); seq++) {
+        err = tf_db_block_writer_add(&db->writer, &message);
+    }
+    tf_db_block_free(block);
+    *bytes += ref.bytes;
+    err = err == TF_OK ? tf_db_data_put(db, &copy, &len) : err;
+    err = err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_MOVE, TF_DB_ARGS(ref.channel, ref.first, id, len, copy)) : err;
+    return err == TF_OK ? tf_db_data_drop(db, id) : err;
+}

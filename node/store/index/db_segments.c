@@ -1,0 +1,145 @@
+/* Frees the log segments that the index refers to (L31, L32). */
+#include "node/store/index/db_care.h"
+#include "node/store/index/db_internal.h"
+
+#define SPARSE 12u       /* sixteenths: a segment with no more live bytes is worth copying */
+#define SPARSE_TIGHT 15u /* the same while disk space is tight */
+#define SPARSE_LEFT 2u   /* so many are left alone, because retention is usually about to empty them */
+#define ABSORB_BYTES (4u << 20)
+
+typedef struct victim {
+    uint64_t number;
+    uint64_t live;
+} victim;
+
+tf_err tf_db_segment_find(tf_db *db, uint64_t segment)
+{
+    uint64_t value = 0;
+    tf_err err = tf_db_value(db, TF_DB_SEGMENT_GET, TF_DB_ARGS(segment), &value);
+    err = err == TF_ERR_CLOSED ? tf_db_value(db, TF_DB_REF_IN, TF_DB_ARGS(segment), &value) : err;
+    return err == TF_ERR_DAMAGED ? TF_OK : err;
+}
+
+uint64_t tf_db_segment_live_max(tf_db *db)
+{
+    uint64_t live = 0;
+    tf_err err = tf_db_value(db, TF_DB_SEGMENTS_LIVE_MAX, TF_DB_ARGS(0), &live);
+    return err == TF_OK && live <= TF_LOG_SEGMENT_SIZE_MAX ? live : 0;
+}
+
+static bool has_left_log(const tf_db *db, uint64_t number)
+{
+    tf_file *file = NULL;
+    tf_err err = tf_log_file_open(&(tf_log_files){.files = *db->files}, number, TF_FILE_READ, &file);
+    tf_files_close(db->files, file);
+    return err == TF_ERR_CLOSED;
+}
+
+/* The kept segment with the fewest live bytes. TF_ERR_CLOSED: none is worth freeing. */
+static tf_err choose(tf_db *db, victim *out)
+{
+    sqlite3_stmt *stmt = NULL;
+    unsigned count = 0;
+    tf_err err = tf_db_query(db, TF_DB_SEGMENTS_SPARSE, TF_DB_ARGS(db->is_tight ? SPARSE_TIGHT : SPARSE), &stmt);
+    for (; err == TF_OK; err = tf_db_row(db, stmt)) {
+        victim row = {tf_db_u64(stmt, 0), tf_db_u64(stmt, 1)};
+        if (!has_left_log(db, row.number)) {
+            continue;
+        }
+        if (count++ == 0) {
+            *out = row;
+        }
+        if (row.live == 0 || db->is_tight || count > SPARSE_LEFT) {
+            tf_db_end(stmt);
+            break;
+        }
+    }
+    return err;
+}
+
+/* A checkpoint is complete only if no reader, in any process, has an older snapshot. */
+static tf_err delete_segment(tf_db *db, uint64_t number)
+{
+    const tf_files *files = db->files;
+    tf_file_name name;
+    int frames = 0;
+    int copied = 0;
+    int code = sqlite3_wal_checkpoint_v2(db->sqlite, "main", SQLITE_CHECKPOINT_PASSIVE, &frames, &copied);
+    if (code != SQLITE_OK || copied != frames) {
+        return code != SQLITE_OK ? tf_db_fail(db, code) : TF_ERR_AGAIN;
+    }
+    tf_log_kept_name(number, &name);
+    tf_err err = files->table->remove(files->ctx, name.text);
+    err = err == TF_OK || err == TF_ERR_CLOSED ? files->table->sync_dir(files->ctx, TF_LOG_FOLDER) : err;
+    return err == TF_OK ? tf_db_change(db, TF_DB_SEGMENT_DROP, TF_DB_ARGS(number)) : err;
+}
+
+/* A segment with a damaged block or a wrong count is marked, and stays until it is trimmed or repaired. */
+static tf_err copy_out(tf_db *db, uint64_t number, size_t bytes_max)
+{
+    uint64_t id = 0;
+    tf_err err = TF_OK;
+    for (size_t bytes = 0; bytes < bytes_max && err == TF_OK;) {
+        err = tf_db_value(db, TF_DB_REF_IN, TF_DB_ARGS(number), &id);
+        if (err == TF_ERR_CLOSED && bytes > 0) {
+            return TF_OK;
+        }
+        err = err == TF_OK ? tf_db_data_absorb(db, id, &bytes) : err;
+    }
+    return err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_SEGMENT_DAMAGED, TF_DB_ARGS(number)) : err;
+}
+
+tf_err tf_db_segments_collect(tf_db *db, unsigned budget)
+{
+    victim v = {0};
+    uint64_t value = 0;
+    tf_err err = choose(db, &v);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (v.live == 0 && tf_db_value(db, TF_DB_REF_IN, TF_DB_ARGS(v.number), &value) == TF_ERR_CLOSED) {
+        return delete_segment(db, v.number);
+    }
+    if (tf_db_value(db, TF_DB_CHANNEL_TRIMMED, TF_DB_ARGS(0), &value) == TF_OK ||
+        tf_db_value(db, TF_DB_EXPIRY_FROM, TF_DB_ARGS(0), &value) == TF_OK) {
+        return TF_ERR_CLOSED; /* tf_db_collect goes first, so that no trimmed block is copied */
+    }
+    err = db->files->table->free_bytes(db->files->ctx, &value);
+    if (err == TF_OK && (db->has_old_wal || value < v.live + db->checkpoint_bytes / 2)) {
+        return TF_ERR_FULL; /* a partial copy would only use up space */
+    }
+    err = err == TF_OK ? tf_db_begin(db, true) : err;
+    return err == TF_OK ? tf_db_finish(db, copy_out(db, v.number, (size_t)budget * TF_DB_BLOCK_BYTES)) : err;
+}
+
+/* *id: the last reference that was tried; 0 at the start, and again at the end. */
+static tf_err absorb_some(tf_db *db, uint64_t *id)
+{
+    tf_err err = TF_OK;
+    for (size_t bytes = 0; bytes < ABSORB_BYTES && err == TF_OK;) {
+        uint64_t after = *id;
+        err = tf_db_value(db, TF_DB_REF_NEXT, TF_DB_ARGS(after), id);
+        if (err == TF_ERR_CLOSED) {
+            *id = 0;
+            err = tf_db_do(db, TF_DB_REFS_CLEAR);
+            return err == TF_OK ? tf_db_do(db, TF_DB_SEGMENTS_CLEAR) : err;
+        }
+        if (err == TF_OK) {
+            err = *id > after ? tf_db_data_absorb(db, *id, &bytes) : TF_ERR_DAMAGED;
+        }
+        err = err == TF_ERR_CLOSED ? TF_OK : err;
+    }
+    return err;
+}
+
+tf_err tf_db_absorb(tf_db *db)
+{
+    uint64_t id = 0;
+    tf_err err = TF_OK;
+    do {
+        err = tf_db_begin(db, true);
+        err = err == TF_OK ? tf_db_finish(db, absorb_some(db, &id)) : err;
+    } while (err == TF_OK && id != 0);
+    db->files = NULL;
+    return err;
+}
