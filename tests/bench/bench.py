@@ -209,9 +209,9 @@ class Listening(Server):
 class Relay(Server):
     """twofold relay on a free port; .uri is its address."""
 
-    def __init__(self, build, *options, folder=None):
+    def __init__(self, build, *options, folder=None, listen="127.0.0.1:0"):
         super().__init__(folder)
-        self.command = [os.path.join(build, "node", "twofold"), "relay", "--listen", "127.0.0.1:0", "--data",
+        self.command = [os.path.join(build, "node", "twofold"), "relay", "--listen", listen, "--data",
                         self.path("data"), "--accept", "any", "--print-uri", *options]
         self.uri = ""
 
