@@ -21,3 +21,11 @@ function(tf_program name)
     target_include_directories(${name} PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR}/generated)
     target_link_libraries(${name} PRIVATE tf_flags ${PROGRAM_LINK})
 endfunction()
+
+# tf_embed(<variable> <array> <file>): appends the definition of a NUL-terminated C array with the file's bytes.
+function(tf_embed variable array source)
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
+    file(READ ${source} bytes HEX)
+    string(REGEX REPLACE "(..)" "0x\\1,\n" bytes "${bytes}")
+    set(${variable} "${${variable}}static const unsigned char ${array}[] = {${bytes}0};\n" PARENT_SCOPE)
+endfunction()

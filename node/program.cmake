@@ -54,6 +54,7 @@ tf_library(tf_app
 )
 
 include(gateway/gateway.cmake)
+include(store/postgres/postgres.cmake)
 
 tf_library(tf_cli SOURCES cli/ping_report.c cli/serve_child.c cli/stats.c LINK tf_app)
 
@@ -92,11 +93,13 @@ tf_program(twofold
         cli/relay_notify.c
         cli/relay_policy.c
         cli/relay_restart.c
+        cli/relay_store.c
         cli/reload.c
         cli/serve.c
         cli/status.c
         cli/status_text.c
         cli/store.c
+        cli/store_copy.c
         cli/streams.c
         cli/sub.c
         cli/sub_wait.c
@@ -104,6 +107,7 @@ tf_program(twofold
     LINK
         tf_cli
         tf_gateway
+        tf_postgres
         tf_node
 )
 install(TARGETS twofold RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -99,14 +99,14 @@ static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_sum
         {"twofold_refs", "Objects and promises that the relay tracks.", s->hub.refs.records},
         {"twofold_store_writable", "Whether the store accepts messages.", s->store.state == TF_STORE_WRITABLE},
         {"twofold_store_bytes", "Size of the store.", s->store.bytes},
-        {"twofold_store_free_bytes", "Space left for the store.", s->free_bytes},
         {"twofold_store_messages", "Retained messages.", s->store.messages},
         {"twofold_store_commits_total", "Committed batches.", s->store.groups},
         {"twofold_store_write_errors_total", "Failed writes and syncs.", s->store.commits_failed},
         {"twofold_store_damaged_ranges", "Ranges of messages known to be unreadable.", s->damaged_ranges},
     };
-    bool ok =
-        PUT_ALL(out, rows) && tf_metrics_head(out, "twofold_send_refusals_total", "Refused sends and other requests.");
+    const series space = {"twofold_store_free_bytes", "Space left for the store.", s->free_bytes};
+    bool ok = PUT_ALL(out, rows) && (s->is_shared || put_all(out, &space, 1)) &&
+        tf_metrics_head(out, "twofold_send_refusals_total", "Refused sends and other requests.");
     for (int code = TF_REFUSAL_NONE + 1; ok && code < TF_REFUSAL_COUNT; code++) {
         ok = evbuffer_add_printf(out, "twofold_send_refusals_total{code=\"%s\"} %" PRIu64 "\n",
                                  tf_refusal_name((tf_refusal)code), s->hub.refused[code]) > 0;

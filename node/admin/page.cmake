@@ -1,10 +1,6 @@
 # Turns the files of the status page into NUL-terminated C arrays.
 set(arrays "")
 foreach(type html css js)
-    set(source ${CMAKE_CURRENT_LIST_DIR}/page/status.${type})
-    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${source})
-    file(READ ${source} bytes HEX)
-    string(REGEX REPLACE "(..)" "0x\\1,\n" bytes "${bytes}")
-    string(APPEND arrays "static const unsigned char page_${type}[] = {${bytes}0};\n")
+    tf_embed(arrays page_${type} ${CMAKE_CURRENT_LIST_DIR}/page/status.${type})
 endforeach()
 file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/admin/page_text.h CONTENT "${arrays}")

@@ -86,8 +86,7 @@ static json_t *check_json(const char *name, bool ok, const char *reason)
 static json_t *checks_json(const tf_summary *s)
 {
     return json_pack("[ooo]",
-                     check_json("store", s->store.state == TF_STORE_WRITABLE,
-                                s->store.state == TF_STORE_FULL ? "the store is full" : "the store cannot be written"),
+                     check_json("store", s->store.state == TF_STORE_WRITABLE, s->store_problem),
                      check_json("reachable", s->reachable, "there is no listener, and no joined relay is connected"),
                      check_json("running", !s->draining, "the relay is draining"));
 }
@@ -129,6 +128,9 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
         json_pack("{ss sI sI sI sI sI sI}", "kind", s.store_kind, "channels", INT(s.store.channels), "messages",
                   INT(s.store.messages), "bytes", INT(s.store.bytes), "free_bytes", INT(s.free_bytes), "write_errors",
                   INT(s.store.commits_failed), "damaged_ranges", INT(s.damaged_ranges));
+    if (s.is_shared) {
+        (void)json_object_del(store, "free_bytes");
+    }
     json_t *circuits = json_pack("{sI sI sI sI}", "members", INT(s.circuits.members), "open", INT(s.circuits.circuits),
                                  "refused", INT(s.circuits.refused), "bytes", INT(s.circuits.bytes));
     return json_pack("{si ss so so sf sb so so so so so so so}", "v", 1, "version", TF_VERSION, "id", id_json(&s.id),

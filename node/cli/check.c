@@ -9,6 +9,7 @@
 #include "node/config/secret.h"
 #include "node/gateway/token.h"
 #include "node/http/socket.h"
+#include "node/store/postgres/postgres.h"
 
 typedef struct checker {
     const char *path;
@@ -48,6 +49,9 @@ static void check_data(checker *c)
     if (stat(c->config->data, &status) == 0 ? !S_ISDIR(status.st_mode) : errno == ENOTDIR) {
         (void)tf_why(why, "%s is not a directory", c->config->data);
         add_error(c, "[node] data", why);
+    }
+    if (c->config->store.kind == TF_CONFIG_STORE_POSTGRES && tf_postgres_check_url(c->config->store.url, why) != TF_OK) {
+        add_error(c, "[store] url", why);
     }
 }
 

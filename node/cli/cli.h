@@ -183,6 +183,7 @@ typedef struct tf_cli_store {
     const char *config_path; /* NULL: none */
     const char *data;        /* --data; NULL: as the config says, or the default */
     uint64_t segment_size;   /* of the config; 0: the default */
+    char *url;               /* unless NULL, TF_CONFIG_URL_MAX bytes that receive [store] url, which is then allowed */
     char directory[TF_PATH_MAX]; /* of the data */
     char path[TF_PATH_MAX + 8];  /* of the store in it */
     uid_t uid;                   /* the owner that new files get; 0: leave them */
@@ -199,6 +200,10 @@ typedef struct tf_cli_store {
 bool tf_cli_store_option(tf_cli_store *s, const tf_options *o, const char *name);
 /* Fills directory and path. TF_EXIT_OK, or the code to exit with (the user was told). */
 int tf_cli_find_store(tf_cli_store *s);
+/* Checks and copies a PostgreSQL URL, and erases the argument, where other users could read its password. */
+bool tf_cli_take_url(char url[TF_CONFIG_URL_MAX], const char *argument, char why[TF_WHY_MAX]);
+/* `store copy` (store_copy.c). With url NULL, the configuration names the database. Returns an exit code. */
+int tf_cli_store_copy(tf_cli_store *s, const char *url, bool json);
 /* Reads a configuration, or with path NULL the defaults, and reports its errors. Returns an exit code. */
 int tf_cli_load_config(const char *path, tf_config **out);
 /* For root: call the first before working on a store and the second afterwards. New files and directories then belong

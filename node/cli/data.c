@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include "node/cli/cli.h"
+#include "node/store/postgres/postgres.h"
 
 static void print_line(void *file, const char *line)
 {
@@ -26,6 +27,18 @@ int tf_cli_load_config(const char *path, tf_config **out)
     return TF_EXIT_OK;
 }
 
+bool tf_cli_take_url(char url[TF_CONFIG_URL_MAX], const char *argument, char why[TF_WHY_MAX])
+{
+    size_t len = strlen(argument);
+    if (len >= TF_CONFIG_URL_MAX) {
+        (void)tf_why(why, "the URL is longer than %u bytes", TF_CONFIG_URL_MAX - 1);
+        return false;
+    }
+    memcpy(url, argument, len + 1);
+    memset((char *)(uintptr_t)argument, 'x', len);
+    return tf_postgres_check_url(url, why) == TF_OK;
+}
+
 static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
 {
     tf_config *config = NULL;
@@ -35,8 +48,17 @@ static int from_config(tf_cli_store *s, char data[TF_PATH_MAX])
     }
     bool in_memory = config->store.kind == TF_CONFIG_STORE_MEMORY;
     (void)snprintf(data, TF_PATH_MAX, "%s", config->data);
+    bool in_database = config->store.kind == TF_CONFIG_STORE_POSTGRES;
     s->segment_size = config->store.segment_size;
+    if (s->url != NULL) {
+        memcpy(s->url, config->store.url, TF_CONFIG_URL_MAX);
+    }
     tf_config_free(config);
+    if (in_database && s->url == NULL) {
+        tf_complain(s->command, "%s sets kind = postgres in [store]; use the tools of PostgreSQL, such as pg_dump",
+                    s->config_path);
+        return TF_EXIT_NEGATIVE;
+    }
     if (in_memory) {
         tf_complain(s->command, "%s sets kind = memory in [store], so there is no store on disk", s->config_path);
         return TF_EXIT_NEGATIVE;

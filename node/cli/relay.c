@@ -9,6 +9,7 @@
 #include "node/cli/relay.h"
 #include "node/cli/relay_admin.h"
 #include "node/cli/relay_gateway.h"
+#include "node/cli/relay_store.h"
 #include "node/config/secret.h"
 #include "node/sys/edge_mem.h"
 #include "node/tunnel/tcp_service.h"
@@ -42,6 +43,7 @@ typedef struct relay {
     tf_identity *identity;
     tf_log *log;
     tf_node *node;
+    tf_relay_store database;
     tf_relay_admin admin;
     tf_relay_gateway websocket;
     struct event *signals[3];
@@ -57,6 +59,7 @@ static const tf_option options[] = {
     {0, "websocket", "HOST:PORT", "also serve WebSocket and Phoenix clients on this address; may be repeated"},
     {0, "admin", "HOST:PORT", "serve the status page, metrics and health checks on this address; may be repeated"},
     {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
+    {0, "store", "URL", "keep channels in PostgreSQL, shared with other relays: postgresql://USER@HOST/DATABASE"},
     {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
     {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
     {0, "service", "NAME=ADDRESS", "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"},
@@ -166,6 +169,8 @@ static bool one_option(relay *r, const tf_options *o, const char *name)
         return address_value(&r->admin.addresses, o, name);
     } else if (strcmp(name, "data") == 0) {
         r->data_flag = o->value;
+    } else if (strcmp(name, "store") == 0) {
+        return tf_relay_store_option(&r->database, o);
     } else if (strcmp(name, "accept") == 0) {
         return accept_value(r, o);
     } else if (strcmp(name, "allow") == 0) {
@@ -226,8 +231,12 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
         tf_config_report(errors, collect_line, messages);
     }
     free(errors);
+    char why[TF_WHY_MAX];
+    if (err == TF_OK && (err = tf_relay_store_configure(&r->database, *out, why)) != TF_OK) {
+        print_line(r->log, why);
+        collect_line(messages, why);
+    }
     for (size_t i = 0; err == TF_OK && i < r->service_count; i++) {
-        char why[TF_WHY_MAX];
         if (tf_config_service_flag(*out, r->services[i], why) != TF_OK) {
             tf_config_free(*out);
             *out = NULL;
@@ -393,7 +402,7 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
         tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
         return false;
     }
-    tf_relay_default_realm(config, r->identity);
+    tf_relay_default_realm(config, &r->database, r->identity);
     bool restart = tf_relay_needs_restart(config, r->config, NULL);
     (void)tf_relay_needs_restart(config, r->first_config, pending);
     if (apply_config(r, config, why) != TF_OK) {
@@ -459,9 +468,10 @@ static tf_err make_node(relay *r, char why[TF_WHY_MAX])
                                        .log_bytes = r->config->store.log_size},
                              .log = r->log};
     if (err == TF_OK) {
-        err = tf_node_new(&r->node, &config, why);
+        err = tf_relay_store_make_node(&r->database, r->config, &config, &r->node, why);
     }
     free(grants);
+    tf_relay_default_realm(r->config, &r->database, r->identity);
     err = err == TF_OK ? tf_tcp_services_new(&r->tunnel, r->node, r->log) : err;
     err = err == TF_OK ? tf_relay_set_services(r->node, r->config, (tf_pipe_handler){on_pipe, r}) : err;
     return err == TF_OK ? tf_relay_set_policies(r->node, r->config) : err;
@@ -588,7 +598,6 @@ static int start(relay *r)
     }
     if (code == TF_EXIT_OK) {
         char why[TF_WHY_MAX] = "out of memory";
-        tf_relay_default_realm(r->config, r->identity);
         tf_relay_notify("STATUS=Opening the store\nEXTEND_TIMEOUT_USEC=3600000000");
         tf_err err = make_node(r, why);
         if (err != TF_OK) {
@@ -652,6 +661,7 @@ int tf_cmd_relay(int argc, char **argv)
     tf_relay_admin_stop(&r.admin);
     tf_tcp_services_free(r.tunnel);
     tf_node_free(r.node);
+    tf_postgres_close(&r.database.shared);
     tf_log_free(r.log);
     tf_identity_free(r.identity);
     replace_config(&r, NULL);

@@ -2,13 +2,6 @@
 
 #include "node/cli/cli.h"
 
-void tf_relay_default_realm(tf_config *config, const tf_identity *identity)
-{
-    if (config->gateway.realm[0] == '\0') {
-        tf_node_id_format(tf_identity_node_id(identity), config->gateway.realm);
-    }
-}
-
 int tf_relay_gateway_start(tf_relay_gateway *r, tf_node *node, tf_log *log, const tf_config *config, const char *data)
 {
     char why[TF_WHY_MAX];

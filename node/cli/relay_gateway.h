@@ -9,8 +9,6 @@ typedef struct tf_relay_gateway {
     tf_gateway *gateway;      /* NULL: no address is set */
 } tf_relay_gateway;
 
-/* Fills in the default realm. Rights for users depend on it, even without a listener. */
-void tf_relay_default_realm(tf_config *config, const tf_identity *identity);
 /* Returns an exit code. */
 int tf_relay_gateway_start(tf_relay_gateway *r, tf_node *node, tf_log *log, const tf_config *config, const char *data);
 /* Gives `config` the realm in use, and applies it. An error changes nothing. */

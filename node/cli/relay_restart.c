@@ -13,7 +13,8 @@ static bool limits_differ(const tf_config_limits *a, const tf_config_limits *b)
 
 static bool stores_differ(const tf_config_store *a, const tf_config_store *b)
 {
-    return a->kind != b->kind || a->segment_size != b->segment_size || a->log_size != b->log_size;
+    return a->kind != b->kind || a->segment_size != b->segment_size || a->log_size != b->log_size ||
+           strcmp(a->url, b->url) != 0;
 }
 
 static bool listens_differ(const tf_config *a, const tf_config *b)

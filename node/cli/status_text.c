@@ -141,8 +141,11 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     (void)fprintf(out, "  messages: %.0f accepted, %.0f duplicate, %.0f refused, %.0f delivered\n",
                   number(totals, "accepted"), number(totals, "duplicate"), number(totals, "refused"),
                   number(totals, "delivered"));
-    (void)fprintf(out, "  store: %s, %s used, %s free\n", text(store, "kind"), size(store, "bytes").text,
-                  size(store, "free_bytes").text);
+    (void)fprintf(out, "  store: %s, %s used", text(store, "kind"), size(store, "bytes").text);
+    if (json_object_get(store, "free_bytes") != NULL) {
+        (void)fprintf(out, ", %s free", size(store, "free_bytes").text);
+    }
+    (void)fputc('\n', out);
     if (number(circuits, "members") + number(circuits, "bytes") > 0) {
         (void)fprintf(out, "  circuits: %.0f open, %s carried, members %.0f\n", number(circuits, "open"),
                       size(circuits, "bytes").text, number(circuits, "members"));

@@ -53,12 +53,19 @@ typedef struct tf_config_limits {
     uint32_t key_phase_packets;
 } tf_config_limits;
 
-typedef enum tf_config_store_kind { TF_CONFIG_STORE_DISK, TF_CONFIG_STORE_MEMORY } tf_config_store_kind;
+#define TF_CONFIG_URL_MAX 1024u /* with its NUL */
+
+typedef enum tf_config_store_kind {
+    TF_CONFIG_STORE_DISK,
+    TF_CONFIG_STORE_MEMORY,
+    TF_CONFIG_STORE_POSTGRES
+} tf_config_store_kind;
 
 typedef struct tf_config_store {
     tf_config_store_kind kind;
     uint64_t segment_size; /* of the commit log: a multiple of 4096 */
     uint64_t log_size;     /* all its segments; 0: nothing was said */
+    char url[TF_CONFIG_URL_MAX]; /* may hold a password */
 } tf_config_store;
 
 /* Who may do it, of those that are let in at all. */
@@ -169,5 +176,8 @@ TF_MUST_CHECK tf_err tf_size_parse(uint64_t *out, tf_slice text);
 TF_MUST_CHECK tf_err tf_count_parse(uint64_t *out, tf_slice text);
 /* True if the text has an "M" that could mean minutes or months. */
 bool tf_duration_is_ambiguous(tf_slice text);
+
+/* NULL, or why the settings of [store] cannot be used with each other or with the channels. */
+const char *tf_config_store_conflict(const tf_config *config);
 
 #endif

@@ -100,6 +100,20 @@ static void check_dedup_age(config_parser *p, size_t at)
                        tf_config_number(least, CONFIG_TYPE_DURATION, timeout + DEDUP_EXTRA));
 }
 
+const char *tf_config_store_conflict(const tf_config *config)
+{
+    bool is_postgres = config->store.kind == TF_CONFIG_STORE_POSTGRES;
+    if (is_postgres != (config->store.url[0] != '\0')) {
+        return "kind = postgres and url must be set together in [store]";
+    }
+    for (size_t i = 0; is_postgres && i < config->channel_count; i++) {
+        if (config->channels[i].home.count > 0) {
+            return "a PostgreSQL store cannot hold mirrors; remove home from [channel], or use a disk store";
+        }
+    }
+    return NULL;
+}
+
 static void check_store(config_parser *p)
 {
     const tf_config_store *store = &p->config->store;
@@ -261,6 +275,12 @@ void tf_config_check(config_parser *p)
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
     }
     check_store(p);
+    const char *conflict = tf_config_store_conflict(p->config);
+    if (conflict != NULL) {
+        unsigned url = line_of(CONFIG_STORE, "url", &p->lines);
+        tf_config_complain(p, url != 0 && p->config->store.url[0] != '\0' ? url : line_of(CONFIG_STORE, "kind", &p->lines),
+                           "%s", conflict);
+    }
     unsigned cert = line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
     unsigned key = line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);
     if ((cert == 0) != (key == 0)) {

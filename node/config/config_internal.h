@@ -31,6 +31,7 @@ typedef enum config_type {
     CONFIG_TYPE_BOOL,
     CONFIG_TYPE_COPY, /* tf_routes; max: the route */
     CONFIG_TYPE_STORE_KIND,
+    CONFIG_TYPE_URL,
     CONFIG_TYPE_ACCESS,
     CONFIG_TYPE_LIST, /* tf_config_list; max: its kind */
     CONFIG_TYPE_REALM,

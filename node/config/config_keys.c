@@ -49,6 +49,7 @@ static const config_key keys[] = {
     {"circuit_rate", CONFIG_MESH, CONFIG_TYPE_SIZE, IN_CONFIG(circuit_rate), 0, RATE_MAX},
     {"direct", CONFIG_MESH, CONFIG_TYPE_BOOL, IN_CONFIG(direct), 0, 0},
     {"kind", CONFIG_STORE, CONFIG_TYPE_STORE_KIND, IN_STORE(kind), 0, 0},
+    {"url", CONFIG_STORE, CONFIG_TYPE_URL, IN_STORE(url), 0, 0},
     {"segment_size", CONFIG_STORE, CONFIG_TYPE_SIZE64, IN_STORE(segment_size), TF_LOG_SEGMENT_SIZE_MIN,
      TF_LOG_SEGMENT_SIZE_MAX},
     {"log_size", CONFIG_STORE, CONFIG_TYPE_SIZE64, IN_STORE(log_size), LOG_SIZE_MIN, TIB},
@@ -182,9 +183,13 @@ static tf_err set_node_id(tf_node_id *out, tf_slice value, char why[TF_WHY_MAX])
 
 static tf_err set_store_kind(tf_config_store_kind *out, tf_slice value, char why[TF_WHY_MAX])
 {
+    if (tf_config_is_word(value, "postgres") || tf_config_is_word(value, "postgresql")) {
+        *out = TF_CONFIG_STORE_POSTGRES;
+        return TF_OK;
+    }
     bool memory = tf_config_is_word(value, "memory");
     if (!memory && !tf_config_is_word(value, "disk")) {
-        return tf_why(why, "%s: expected disk or memory", tf_quote(value).text);
+        return tf_why(why, "%s: expected disk or memory, or postgres with a url", tf_quote(value).text);
     }
     *out = memory ? TF_CONFIG_STORE_MEMORY : TF_CONFIG_STORE_DISK;
     return TF_OK;
@@ -327,11 +332,23 @@ static tf_err unwrap(tf_slice *value, char why[TF_WHY_MAX])
                : tf_why(why, "unexpected %s after the closing quote", tf_quote(rest).text);
 }
 
+/* The value may hold a password, so no error quotes it. */
+static tf_err set_url(char out[TF_CONFIG_URL_MAX], tf_slice value, char why[TF_WHY_MAX])
+{
+    if (unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= TF_CONFIG_URL_MAX) {
+        return tf_why(why, "expected a URL of 1 to %u bytes, with or without quotes", TF_CONFIG_URL_MAX - 1);
+    }
+    memcpy(out, value.data, value.len);
+    out[value.len] = '\0';
+    return TF_OK;
+}
+
 tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
     void *field = (uint8_t *)record + key->offset;
     bool quoted = value.len > 0 && value.data[0] == '"';
-    bool literal = key->type == CONFIG_TYPE_ACCESS || (key->type == CONFIG_TYPE_PATH && !quoted); /* may hold # and ' */
+    bool literal = key->type == CONFIG_TYPE_ACCESS || key->type == CONFIG_TYPE_URL ||
+                   (key->type == CONFIG_TYPE_PATH && !quoted); /* may hold # and ' */
     if (!literal && unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
@@ -354,6 +371,8 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
         return set_copy(field, key, value, why);
     case CONFIG_TYPE_STORE_KIND:
         return set_store_kind(field, value, why);
+    case CONFIG_TYPE_URL:
+        return set_url(field, value, why);
     case CONFIG_TYPE_ACCESS:
         return add_access(field, value, p->pair_line);
     case CONFIG_TYPE_LIST:

@@ -42,9 +42,30 @@ static size_t secret_length(const char *text, size_t run, bool fragments)
     return secret ? run + strspn(text + run, "=") : 0;
 }
 
-bool tf_withhold_secrets(char *text, bool fragments)
+/* Cuts database URLs that may hold a password down to their scheme. */
+static bool withhold_urls(char *text)
 {
     bool found = false;
+    while ((text = strcasestr(text, "postgres")) != NULL) {
+        text += strspn(text, "postgreqlPOSTGREQL");
+        if (!begins(text, "://")) {
+            continue;
+        }
+        text += 3;
+        size_t len = strcspn(text, "\"'");
+        size_t word = strcspn(text, " \"'");
+        if (word >= 3 && strcspn(text, ":=") < word && !begins(text, "USER@")) {
+            memset(text, '.', 3);
+            memmove(text + 3, text + len, strlen(text + len) + 1);
+            found = true;
+        }
+    }
+    return found;
+}
+
+bool tf_withhold_secrets(char *text, bool fragments)
+{
+    bool found = withhold_urls(text);
     while (*text != '\0') {
         size_t run = strspn(text, BASE64);
         size_t len = secret_length(text, run, fragments);

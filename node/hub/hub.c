@@ -137,6 +137,7 @@ tf_err tf_hub_new(tf_hub **out, const tf_hub_config *config)
     if (config->store != NULL) {
         hub->store = *config->store;
         hub->config.store = &hub->store;
+        hub->sharing = hub->store.table->sharing;
     }
     hub->burst = or_default(config->max_in_flight, TF_MAX_IN_FLIGHT);
     init_tables(hub);

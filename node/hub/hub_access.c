@@ -77,7 +77,7 @@ tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, siz
     tf_hub_rights_free(hub->rights);
     hub->rights = rights;
     hub->rights_changes++;
-    tf_hub_watchers_wake(hub, NULL);
+    tf_hub_watchers_wake(hub, (tf_slice){NULL, 0});
     tf_hub_end_reading(hub);
     return TF_OK;
 }

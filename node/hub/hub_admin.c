@@ -45,17 +45,14 @@ tf_channel_state tf_hub_state_of(const tf_store_channel *stored)
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
 
-tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *event)
+static tf_err list_channels(const tf_port_call *call, tf_hub_request *request)
 {
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     const tf_hub *hub = call->hub;
-    tf_args_channels args;
+    tf_args_channels args = request->listing;
     tf_store_channel stored;
     tf_result_channels result = {.next = 0};
-    if (tf_args_channels_read(event->args, &args) != TF_OK || event->ref_count != 0) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
     if (!tf_hub_has_room(call->port)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
@@ -80,6 +77,15 @@ tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *ev
     tf_wr_init(&head, bytes, sizeof(bytes));
     tf_result_channels_write_head(&head, &result, items.count);
     return tf_hub_list_finish(call, &head, &items);
+}
+
+tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *event)
+{
+    tf_hub_request request = {.attempt = list_channels};
+    if (tf_args_channels_read(event->args, &request.listing) != TF_OK || event->ref_count != 0) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    return tf_hub_request_query(call, &request);
 }
 
 /* -- info ---------------------------------------------------------------------------------------------------------- */

@@ -43,9 +43,11 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
         op->skip = pending->skip;
         op->seq = pending->copy_from;
         op->message = tf_hub_pending_message(pending);
+        op->if_new = pending->if_new;
         return;
     case TF_STORE_TRIM:
         op->seq = pending->seq <= channel->head ? pending->seq : channel->head + 1;
+        op->epoch = hub->sharing != NULL ? channel->epoch : 0;
         return;
     case TF_STORE_FORGET:
         op->time_ms = pending->timestamp_ms;
@@ -79,7 +81,8 @@ static void leave_gathered(tf_pending *pending)
 static tf_refusal judge_late(tf_hub *hub, tf_pending *pending)
 {
     const tf_channel *channel = pending->channel;
-    if (channel->deleted || (pending->kind == TF_STORE_APPEND && channel->closed)) {
+    /* In a shared store the send may be a duplicate, which is acked even after the close. */
+    if (channel->deleted || (pending->kind == TF_STORE_APPEND && channel->closed && hub->sharing == NULL)) {
         return channel->deleted ? TF_REFUSAL_CHANNEL_NOT_FOUND : TF_REFUSAL_CHANNEL_CLOSED;
     }
     bool follows_refused = pending->copy_from != 0 && pending->copy_from != channel->given + 1;
@@ -169,7 +172,7 @@ static void ack_one(batch *b, const tf_waiter *waiter, bool duplicate)
         flush(b);
     }
     uint8_t *id = b->ids[b->count];
-    size_t id_len = tf_stored_id(pending->channel->epoch, pending->seq, id);
+    size_t id_len = tf_stored_id(pending->epoch, pending->seq, id);
     b->port = waiter->port;
     b->acks[b->count++] = (tf_port_ack){.promise = waiter->promise,
                                         .result = {.client_id = tf_hub_pending_client_id(pending),
@@ -179,10 +182,11 @@ static void ack_one(batch *b, const tf_waiter *waiter, bool duplicate)
                                                    .duplicate = duplicate}};
 }
 
-static void ack_all(tf_hub *hub, batch *b, const tf_pending *pending)
+static void ack_all(tf_hub *hub, batch *b, const tf_pending *pending, bool duplicate)
 {
-    hub->stats.accepted += pending->copy_from == 0 ? 1u : 0u;
-    ack_one(b, &pending->first, false);
+    hub->stats.accepted += pending->copy_from == 0 && !duplicate ? 1u : 0u;
+    hub->stats.duplicates += duplicate ? 1u : 0u;
+    ack_one(b, &pending->first, duplicate);
     for (const tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
         hub->stats.duplicates++;
         ack_one(b, waiter, true);
@@ -228,9 +232,40 @@ static void apply_gap(tf_hub *hub, const tf_pending *pending)
     tf_hub_report(hub, "mirror_gap", NULL, tf_channel_name(channel), parts, sizeof(parts) / sizeof(parts[0]));
     channel->head = pending->seq;
     tf_hub_channel_look(hub, channel);
-    while (!tf_list_is_empty(&channel->live)) {
-        tf_hub_set_lagging(TF_CONTAINER(channel->live.head.next, tf_subscription, in_channel));
+    tf_hub_set_all_lagging(channel);
+}
+
+static void apply_create(tf_hub *hub, tf_channel *channel, const tf_store_op *op)
+{
+    tf_store_channel stored;
+    channel->stored = true;
+    channel->number = op->channel;
+    channel->epoch = op->epoch;
+    channel->is_mirror = op->is_mirror;
+    if (hub->sharing != NULL &&
+        hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored) == TF_OK) {
+        tf_channel_load(channel, &stored); /* another hub may have created it first */
     }
+    if (hub->mirrors != NULL) { /* the rules may have changed meanwhile */
+        (void)hub->mirror_handlers->adopt(hub, channel);
+    }
+    tf_hub_watchers_wake(hub, tf_channel_name(channel));
+}
+
+static void apply_append(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch *b)
+{
+    tf_channel *channel = pending->channel;
+    if (hub->sharing != NULL) {
+        tf_hub_shared_appended(pending, op);
+    }
+    ack_all(hub, b, pending, op->is_duplicate);
+    if (pending->is_behind) {
+        return;
+    }
+    TF_ASSERT(pending->seq == channel->head + 1);
+    channel->head = pending->seq;
+    channel->timestamp_ms = pending->timestamp_ms;
+    tf_hub_retention_appended(hub, channel, (uint64_t)pending->client_id_len + pending->body_len + pending->meta_len);
 }
 
 /* The change is durable: it is so here, too, and those who wait are told. */
@@ -248,14 +283,7 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
     }
     switch (pending->kind) {
     case TF_STORE_CREATE:
-        channel->stored = true;
-        channel->number = op->channel;
-        channel->epoch = op->epoch;
-        channel->is_mirror = op->is_mirror;
-        if (hub->mirrors != NULL) { /* the rules may have changed meanwhile */
-            (void)hub->mirror_handlers->adopt(hub, channel);
-        }
-        tf_hub_watchers_wake(hub, channel);
+        apply_create(hub, channel, op);
         answer_changes(pending);
         return;
     case TF_STORE_CLOSE:
@@ -264,7 +292,9 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         answer_changes(pending);
         return;
     case TF_STORE_DELETE:
-        tf_channels_unlist(&hub->channels, channel);
+        if (!channel->deleted) { /* a shared store may have reported it already */
+            tf_channels_unlist(&hub->channels, channel);
+        }
         tf_hub_end_reading(hub);
         tf_hub_notify(&(tf_port_call){.hub = hub, .port = pending->first.port, .channel = channel}, "channel_deleted",
                       tf_slice_str("on request"));
@@ -280,12 +310,7 @@ static void apply(tf_hub *hub, tf_pending *pending, const tf_store_op *op, batch
         answer_changes(pending);
         return;
     case TF_STORE_APPEND:
-        TF_ASSERT(pending->seq == channel->head + 1);
-        channel->head = pending->seq;
-        channel->timestamp_ms = pending->timestamp_ms;
-        ack_all(hub, b, pending);
-        tf_hub_retention_appended(hub, channel,
-                                  (uint64_t)pending->client_id_len + pending->body_len + pending->meta_len);
+        apply_append(hub, pending, op, b);
         return;
     }
     TF_UNREACHABLE();
@@ -354,6 +379,11 @@ bool tf_hub_poll_store(tf_hub *hub)
         any = true;
         if (type == TF_STORE_GROUP_DONE) {
             complete(hub);
+        }
+        if (hub->sharing != NULL) {
+            tf_hub_shared_follow(hub);
+        }
+        if (type == TF_STORE_GROUP_DONE) {
             continue;
         }
         tf_list_node *node = NULL;

@@ -37,10 +37,13 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     tf_store_cursor cursor;
     size_t count = 0;
     tf_durable *durable = find(channel, owner, name, &count);
+    tf_err err = hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor);
     if (durable != NULL) {
+        if (hub->sharing != NULL && err == TF_OK && cursor.epoch == channel->epoch && cursor.next > durable->next) {
+            durable->next = durable->committed = cursor.next; /* moved on another hub */
+        }
         return durable;
     }
-    tf_err err = hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor);
     *refusal = err == TF_OK || err == TF_ERR_CLOSED ? TF_REFUSAL_OVERLOADED : TF_REFUSAL_UNAVAILABLE;
     size_t last = TF_CURSORS_PER_CHANNEL - 1;
     if (err == TF_ERR_CLOSED && hub->store.table->cursor_next(hub->store.ctx, channel->number, &last, &cursor)) {
@@ -182,6 +185,16 @@ static void disown(tf_durable *durable)
     }
     durable->next = 0;
     durable->committed = 0;
+}
+
+void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel)
+{
+    for (tf_list_node *node = channel->durables.head.next; node != &channel->durables.head;) {
+        tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
+        node = node->next;
+        disown(durable);
+        tf_hub_durable_release(hub, durable);
+    }
 }
 
 tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event)

@@ -64,6 +64,13 @@ void tf_hub_set_lagging(tf_subscription *subscription)
     tf_port_wake(subscription->port);
 }
 
+void tf_hub_set_all_lagging(tf_channel *channel)
+{
+    while (!tf_list_is_empty(&channel->live)) {
+        tf_hub_set_lagging(TF_CONTAINER(channel->live.head.next, tf_subscription, in_channel));
+    }
+}
+
 static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_slice reason)
 {
     tf_port *port = subscription->port;
@@ -200,7 +207,7 @@ static void fan_out_one(tf_hub *hub, const tf_pending *pending)
 
 static bool is_message(const tf_pending *change)
 {
-    return change != NULL && change->kind == TF_STORE_APPEND && change->skip == TF_SKIP_NONE;
+    return change != NULL && change->kind == TF_STORE_APPEND && change->skip == TF_SKIP_NONE && !change->is_behind;
 }
 
 /* False: the run is empty. */

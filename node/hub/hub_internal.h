@@ -22,6 +22,7 @@
  * hub_read.c   `read`
  * hub_retention.c what is kept how long (S12)
  * hub_watch.c  `watch`
+ * hub_shared.c changes that other hubs make to a shared store (S13)
  * hub_copy.c, hub_renew.c, hub_forward.c mirrors (hub_mirror.h)
  * channel.c    the channels in memory */
 #ifndef TF_NODE_HUB_INTERNAL_H
@@ -78,6 +79,8 @@ typedef struct tf_pending {
     bool refused; /* marked while a group is completed */
     bool done;    /* it is durable, and so here */
     bool is_mirror; /* CREATE */
+    bool is_behind; /* APPEND to a shared store: subscribers get it from the store, or have it already */
+    tf_refusal if_new; /* see tf_store_op */
     bool renews;    /* CREATE, EPOCH: see tf_hub_renew. The name of the archive is in the place of the client id */
     uint64_t epoch;     /* APPEND: of its id; CREATE, EPOCH */
     uint64_t copy_from; /* APPEND, unless 0: it comes from the home, and covers the seqs from this one to `seq` */
@@ -258,6 +261,7 @@ struct tf_hub {
     tf_rpc rpc;
     tf_hub_config config;
     tf_store store;
+    const tf_store_sharing *sharing; /* the store's */
     bool has_store;
     bool draining;
     uint32_t max_body;
@@ -343,11 +347,20 @@ typedef struct tf_hub_request {
     bool is_waiting;
     bool is_shed;      /* a send whose content was not kept */
     uint64_t acked;    /* a send: what its sender had processed (S7) */
+    uint64_t ticket;   /* unless 0, it first waits for this sync of a shared store */
     tf_args_send send; /* with its effective origin */
     tf_args_subscribe subscribe;
+    tf_args_open open;
+    tf_args_read range;
+    tf_args_channels listing;
 } tf_hub_request;
 
+/* call->channel may be NULL. */
 TF_MUST_CHECK tf_err tf_hub_request_run(const tf_port_call *call, tf_hub_request *request);
+/* The same for a request whose answer must reflect all that other hubs have committed so far (S13). */
+TF_MUST_CHECK tf_err tf_hub_request_synced(const tf_port_call *call, tf_hub_request *request);
+/* Like tf_hub_request_synced with a shared store. Otherwise the request is served at once, ahead of the queue. */
+TF_MUST_CHECK tf_err tf_hub_request_query(const tf_port_call *call, tf_hub_request *request);
 TF_MUST_CHECK tf_err tf_hub_requests_resume(tf_port *port);
 void tf_hub_requests_clear(tf_port *port);
 
@@ -436,9 +449,15 @@ TF_MUST_CHECK tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const t
 /* -- hub_watch.c -- */
 TF_MUST_CHECK tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_watchers_serve(tf_port *port);
-/* created NULL: the rights have changed. */
-void tf_hub_watchers_wake(tf_hub *hub, const tf_channel *created);
+/* created: the name of a new channel. Empty: any channel may be new to a watcher. */
+void tf_hub_watchers_wake(tf_hub *hub, tf_slice created);
 void tf_hub_watchers_clear(tf_port *port);
+
+/* -- hub_shared.c -- */
+/* Applies the changes that the store reports. */
+void tf_hub_shared_follow(tf_hub *hub);
+/* Takes over the numbers that the store gave to a send. */
+void tf_hub_shared_appended(tf_pending *pending, const tf_store_op *op);
 
 /* -- hub_names.c -- */
 void tf_hub_names_init(tf_hub *hub);
@@ -453,6 +472,8 @@ TF_MUST_CHECK tf_err tf_hub_serve_refs(const tf_port_call *call, const tf_router
 tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal);
 /* Frees it if nothing needs it. */
 void tf_hub_durable_release(tf_hub *hub, tf_durable *durable);
+/* Forgets the positions in memory, which belong to an earlier epoch. */
+void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel);
 /* Where it begins is its position, if it has none yet. NULL: no memory. Else the op with which that becomes durable. */
 tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next);
 TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event);
@@ -548,6 +569,8 @@ TF_MUST_CHECK tf_err tf_hub_subscription_begin(const tf_waiter *waiter);
 void tf_hub_set_live(tf_subscription *subscription);
 void tf_hub_set_lagging(tf_subscription *subscription);
 void tf_hub_set_off(tf_subscription *subscription);
+/* The head moves without a fan-out: all live subscriptions continue from the store. */
+void tf_hub_set_all_lagging(tf_channel *channel);
 /* Delivers the messages among these committed changes to their live subscribers. Entries may be NULL. */
 void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count);
 /* Feeds the lagging subscriptions of the port while its queue has room; about `budget` messages. False: the budget ended
@@ -567,6 +590,8 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name);
 /* A bounded part of the walk, if it is due. */
 void tf_hub_retention_tick(tf_hub *hub);
 tf_time tf_hub_retention_deadline(const tf_hub *hub);
+/* Schedules a walk if the channel has a policy. */
+void tf_hub_retention_changed(tf_hub *hub, tf_slice name);
 /* So many bytes were appended. */
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);
 

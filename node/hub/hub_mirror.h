@@ -43,6 +43,8 @@ bool tf_hub_renew(tf_hub *hub, tf_channel *channel, uint64_t epoch);
 /* Decides how, once all earlier changes are committed. False: the archive cannot be named. */
 bool tf_hub_renew_prepare(tf_hub *hub, tf_pending *pending);
 void tf_hub_renewed(tf_hub *hub, const tf_pending *pending);
+/* Reloads a channel that has a new epoch in the store, and restarts its subscriptions. The caller holds a use of it. */
+void tf_hub_restart_channel(tf_hub *hub, tf_channel *channel);
 
 /* -- hub_forward.c -- */
 /* The unacked sends that one origin may have at the channel's home. */

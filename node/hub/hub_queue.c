@@ -30,7 +30,9 @@ static void release(queued *entry)
     if (entry->call.sink != TF_LOCAL_NONE) {
         tf_hub_unwatch(&hub->rpc, &entry->sink);
     }
-    tf_hub_channel_release(hub, entry->call.channel);
+    if (entry->call.channel != NULL) {
+        tf_hub_channel_release(hub, entry->call.channel);
+    }
     tf_free(hub->config.mem, entry, entry->size);
 }
 
@@ -51,7 +53,7 @@ static void prefetch(const queued *entry)
     const tf_store *store = &entry->call.hub->store;
     const tf_args_send *send = &entry->request.send;
     tf_store_key key;
-    if (send->client_id.len > 0 && !entry->call.channel->deleted) {
+    if (send->client_id.len > 0 && entry->call.hub->sharing == NULL && !entry->call.channel->deleted) {
         (void)store->table->find(store->ctx, entry->call.channel->number, &send->origin, send->client_id, &key);
     }
 }
@@ -70,8 +72,8 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
         send->body.len = 0;
         send->meta.len = 0;
     }
-    size_t size =
-        sizeof(queued) + send->client_id.len + send->body.len + send->meta.len + request->subscribe.durable.len;
+    size_t size = sizeof(queued) + send->client_id.len + send->body.len + send->meta.len +
+                  request->subscribe.durable.len + request->open.channel.len;
     queued *entry = tf_alloc(hub->config.mem, size);
     if (entry == NULL) {
         return TF_ERR_NOMEM;
@@ -86,8 +88,11 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     entry->request.send.body = tf_keep(&at, send->body);
     entry->request.send.meta = tf_keep(&at, send->meta);
     entry->request.subscribe.durable = tf_keep(&at, request->subscribe.durable);
+    entry->request.open.channel = tf_keep(&at, request->open.channel);
     tf_list_append(&port->queued, &entry->in_port);
-    call->channel->uses++;
+    if (call->channel != NULL) {
+        call->channel->uses++;
+    }
     port->queued_bytes += size;
     hub->queued_bytes += size;
     if (++port->queued_count <= PREFETCH && !request->is_waiting) {
@@ -98,11 +103,17 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
 
 static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 {
+    const tf_hub *hub = call->hub;
     request->is_waiting = false;
-    if (call->channel->deleted) {
+    if (call->channel != NULL && call->channel->deleted) {
         return tf_port_refuse(call->port, call->promise, request->send.client_id, TF_REFUSAL_CHANNEL_NOT_FOUND);
     }
-    tf_err err = request->attempt(call, request);
+    tf_err synced = request->ticket == 0 ? TF_OK : hub->sharing->is_synced(hub->store.ctx, request->ticket);
+    if (synced == TF_ERR_IO) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    request->is_waiting = synced == TF_ERR_AGAIN;
+    tf_err err = request->is_waiting ? TF_OK : request->attempt(call, request);
     if (request->is_waiting) {
         tf_port_await_store(call->port);
     }
@@ -116,6 +127,18 @@ tf_err tf_hub_request_run(const tf_port_call *call, tf_hub_request *request)
     }
     tf_err err = attempt(call, request);
     return request->is_waiting ? enqueue(call, request) : err;
+}
+
+tf_err tf_hub_request_synced(const tf_port_call *call, tf_hub_request *request)
+{
+    const tf_hub *hub = call->hub;
+    request->ticket = hub->sharing != NULL ? hub->sharing->sync(hub->store.ctx) : 0;
+    return tf_hub_request_run(call, request);
+}
+
+tf_err tf_hub_request_query(const tf_port_call *call, tf_hub_request *request)
+{
+    return call->hub->sharing != NULL ? tf_hub_request_synced(call, request) : request->attempt(call, request);
 }
 
 tf_err tf_hub_requests_resume(tf_port *port)

@@ -191,7 +191,7 @@ tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port)
     return TF_OK;
 }
 
-tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range)
+static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
 {
     tf_port *port = call->port;
     if (call->promise == TF_LOCAL_NONE) {
@@ -208,10 +208,15 @@ tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range)
         return TF_ERR_NOMEM;
     }
     *request =
-        (tf_read_request){.channel = call->channel, .promise = call->promise, .range = *range};
+        (tf_read_request){.channel = call->channel, .promise = call->promise, .range = asked->range};
     call->channel->uses++;
     port->read_count++;
     tf_list_append(&port->reads, &request->in_port);
     tf_port_wake(port);
     return TF_OK;
+}
+
+tf_err tf_hub_read(const tf_port_call *call, const tf_args_read *range)
+{
+    return tf_hub_request_query(call, &(tf_hub_request){.attempt = attempt, .range = *range});
 }

@@ -60,7 +60,10 @@ static void tell(tf_waiter *waiter, tf_refusal refusal)
         return;
     }
     tf_slice client_id = is_send ? tf_hub_pending_client_id(pending) : (tf_slice){NULL, 0};
-    tf_err err = tf_port_refuse(port, waiter->promise, client_id, refusal);
+    tf_port_call call = {.hub = port->hub, .port = port, .channel = pending->channel, .promise = waiter->promise};
+    tf_err err = refusal == TF_REFUSAL_FORBIDDEN && pending->if_new == refusal
+                     ? tf_hub_forbid_name(&call, tf_channel_name(pending->channel), TF_RIGHT_WRITE, client_id)
+                     : tf_port_refuse(port, waiter->promise, client_id, refusal);
     end_subscription(waiter);
     if (err != TF_OK) {
         tf_port_fail(port, err);
@@ -101,8 +104,8 @@ static tf_refusal judge_again(const tf_hub *hub, const tf_pending *pending)
     }
     for (size_t i = 0; i < hub->group.count; i++) {
         const tf_store_op *op = &hub->group.ops[i];
-        if (op->outcome != TF_REFUSAL_NONE && op->kind == TF_STORE_APPEND &&
-            is_same_order(hub->group_pending[i], pending)) {
+        bool blocks = hub->sharing != NULL ? tf_refusal_is_retryable(op->outcome) : op->outcome != TF_REFUSAL_NONE;
+        if (blocks && op->kind == TF_STORE_APPEND && is_same_order(hub->group_pending[i], pending)) {
             return op->outcome;
         }
     }

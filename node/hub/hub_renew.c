@@ -42,13 +42,13 @@ bool tf_hub_renew_prepare(tf_hub *hub, tf_pending *pending)
     return false;
 }
 
-/* Queued trims and cursor moves refer to the old numbers. */
+/* Queued trims, cursor moves and copies refer to the old numbers. Sends to a shared store have none yet. */
 static void refuse_queued(tf_hub *hub, const tf_channel *channel)
 {
     for (tf_list_node *node = hub->gathered.head.next; node != &hub->gathered.head;) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
         node = node->next;
-        if (pending->channel == channel) {
+        if (pending->channel == channel && (hub->sharing == NULL || pending->kind != TF_STORE_APPEND)) {
             tf_hub_refuse_pending(hub, pending, TF_REFUSAL_UNAVAILABLE);
         }
     }
@@ -73,12 +73,10 @@ static void restart(tf_hub *hub, tf_subscription *subscription, bool had_epoch)
     }
 }
 
-void tf_hub_renewed(tf_hub *hub, const tf_pending *pending)
+void tf_hub_restart_channel(tf_hub *hub, tf_channel *channel)
 {
-    tf_channel *channel = pending->channel;
     bool had_epoch = channel->epoch != TF_EPOCH_UNKNOWN;
     tf_store_channel stored;
-    channel->deleting = false;
     if (hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored) == TF_OK) {
         tf_channel_load(channel, &stored);
     }
@@ -92,6 +90,13 @@ void tf_hub_renewed(tf_hub *hub, const tf_pending *pending)
             }
         }
     }
+}
+
+void tf_hub_renewed(tf_hub *hub, const tf_pending *pending)
+{
+    tf_channel *channel = pending->channel;
+    channel->deleting = false;
+    tf_hub_restart_channel(hub, channel);
     if (pending->kind == TF_STORE_CREATE) {
         tf_slice parts[] = {tf_slice_str("a new history begins; the earlier messages are in "),
                             tf_hub_pending_client_id(pending)};

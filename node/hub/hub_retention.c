@@ -230,6 +230,13 @@ tf_time tf_hub_retention_deadline(const tf_hub *hub)
     return hub->has_store ? hub->retention.next : TF_NEVER;
 }
 
+void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
+{
+    if (tf_hub_retention_of(hub, name) != NULL) {
+        due(&hub->retention, hub->rpc.now + SOON);
+    }
+}
+
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
 {
     const tf_retention *keeps = channel->keeps;

@@ -11,6 +11,7 @@ typedef struct judged {
     tf_guard_key key;
     uint64_t acked; /* messages of ours that its sender had processed */
     tf_slice why;   /* unless empty, the message of its refusal */
+    tf_refusal if_new; /* unless NONE, a shared store only looks up its key */
 } judged;
 
 static uint64_t size_of(const judged *send)
@@ -168,14 +169,20 @@ static tf_err accept(const judged *send)
     pending->origin = send->origin->node;
     pending->instance = send->origin->instance;
     pending->stated = send->origin != &call->port->self;
+    pending->if_new = send->if_new;
     bool is_home = call->channel->upstream == NULL;
-    tf_err err = is_home ? tf_hub_pending_index(call->hub, pending) : tf_hub_forward(pending, send->origin, args->hops);
+    tf_err err = TF_OK;
+    if (send->if_new == TF_REFUSAL_NONE) {
+        err = is_home ? tf_hub_pending_index(call->hub, pending) : tf_hub_forward(pending, send->origin, args->hops);
+    }
     if (err != TF_OK) {
         tf_hub_pending_free(call->hub, pending);
         return refuse(send, TF_REFUSAL_OVERLOADED);
     }
     tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->object.local);
-    if (guard != NULL) {
+    if (send->if_new != TF_REFUSAL_NONE) {
+        forget_refusal(send);
+    } else if (guard != NULL) {
         tf_guard_accepted(guard, send->key);
         tf_hub_guard_release(call->port, send->origin, call->channel->object.local);
     }
@@ -208,6 +215,21 @@ static tf_err decide_mirrored(judged *send)
     return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
 }
 
+/* Only the store knows whether it is a resend, so a final refusal waits for a lookup (S3, S13). */
+static tf_err decide_shared(judged *send)
+{
+    const tf_hub *hub = send->call->hub;
+    if (!hub->sharing->is_reachable(hub->store.ctx)) {
+        return refuse(send, TF_REFUSAL_UNAVAILABLE);
+    }
+    tf_refusal refusal = judge(send);
+    if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
+        send->if_new = refusal;
+        refusal = hub->draining ? TF_REFUSAL_DRAINING : judge_room(send);
+    }
+    return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
+}
+
 static tf_err decide(judged *send, bool *is_waiting)
 {
     const tf_port_call *call = send->call;
@@ -220,6 +242,9 @@ static tf_err decide(judged *send, bool *is_waiting)
         tf_hub_pending_find(call->hub, &(tf_send_key){call->channel, node, send->args.client_id, send->key});
     if (pending != NULL) {
         return join(send, pending);
+    }
+    if (call->hub->sharing != NULL) {
+        return decide_shared(send);
     }
     tf_err err = call->hub->store.table->find(call->hub->store.ctx, call->channel->number, node, send->args.client_id,
                                               &key);

@@ -225,11 +225,9 @@ static tf_err open_stored(const tf_port_call *call, const tf_args_open *args)
     return err;
 }
 
-tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
+static tf_err attempt_open(const tf_port_call *call, tf_hub_request *request)
 {
-    if (!tf_channel_name_is_valid(args->channel)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
+    const tf_args_open *args = &request->open;
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_READ | TF_RIGHT_WRITE)) {
         return tf_hub_forbid_name(call, args->channel, TF_RIGHT_READ | TF_RIGHT_WRITE, nobody);
     }
@@ -241,6 +239,14 @@ tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
         return tf_hub_answer_open(call->port, call->promise, channel);
     }
     return channel->change == NULL ? create_channel(call, args) : tf_hub_wait_call(call, channel->change);
+}
+
+tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
+{
+    if (!tf_channel_name_is_valid(args->channel)) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    return tf_hub_request_query(call, &(tf_hub_request){.attempt = attempt_open, .open = *args});
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */

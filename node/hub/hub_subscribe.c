@@ -267,7 +267,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 
 tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_subscribe *args)
 {
-    return tf_hub_request_run(call, &(tf_hub_request){.attempt = attempt, .subscribe = *args});
+    return tf_hub_request_synced(call, &(tf_hub_request){.attempt = attempt, .subscribe = *args});
 }
 
 /* -- what its subscriber says to it -------------------------------------------------------------------------------- */

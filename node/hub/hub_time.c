@@ -98,6 +98,10 @@ static size_t add_mark(const tf_hub *hub, tf_channel *channel, tf_mark now, uint
 
 size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX])
 {
+    if (hub->sharing != NULL) {
+        channel->given_ms = later(hub->sharing->now_ms(hub->store.ctx), channel->given_ms);
+        return 0;
+    }
     tf_mark now = {later(hub->wall_ms, channel->given_ms), hub->clock.time.steady_ms};
     if (channel->has_mark && tf_timeline_continues(channel->mark, now)) {
         channel->given_ms = now.timestamp_ms;
@@ -131,6 +135,11 @@ int64_t tf_hub_ago(const tf_hub *hub, uint64_t age_ms)
 int64_t tf_hub_keys_floor(const tf_hub *hub, const tf_store_channel *stored, int64_t steady_ms)
 {
     int64_t all = stored->timestamp_ms + 1;
+    if (hub->sharing != NULL) { /* timestamps are readings of the store's clock */
+        int64_t age_ms = hub->clock.time.steady_ms - steady_ms;
+        int64_t floor_ms = hub->sharing->now_ms(hub->store.ctx) - age_ms - TF_TIMELINE_SLACK_MS;
+        return stored->head > 0 ? later(earlier(floor_ms, all), 0) : 0;
+    }
     if (stored->timeline.len == 0) {
         return stored->head > 0 && steady_ms >= hub->clock.time.origin_ms ? all : 0;
     }
@@ -139,6 +148,9 @@ int64_t tf_hub_keys_floor(const tf_hub *hub, const tf_store_channel *stored, int
 
 int64_t tf_hub_messages_floor(const tf_hub *hub, const tf_store_channel *stored, int64_t steady_ms)
 {
+    if (hub->sharing != NULL) {
+        return tf_hub_keys_floor(hub, stored, steady_ms);
+    }
     tf_mark first = {.timestamp_ms = stored->timestamp_ms + 1};
     (void)tf_timeline_first(stored->timeline, &first);
     return later(tf_hub_keys_floor(hub, stored, steady_ms), earlier(steady_ms, first.timestamp_ms));

@@ -121,12 +121,12 @@ tf_err tf_hub_watchers_serve(tf_port *port)
     return TF_OK;
 }
 
-void tf_hub_watchers_wake(tf_hub *hub, const tf_channel *created)
+void tf_hub_watchers_wake(tf_hub *hub, tf_slice created)
 {
     for (tf_list_node *node = hub->watchers.head.next; node != &hub->watchers.head;) {
         watcher *w = TF_CONTAINER(node, watcher, in_hub);
         node = node->next;
-        if (created == NULL || is_listed(w, tf_channel_name(created))) {
+        if (created.len == 0 || is_listed(w, created)) {
             make_due(w);
         }
     }

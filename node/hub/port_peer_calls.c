@@ -57,7 +57,7 @@ static tf_err serve_plain(const tf_port_call *call, const tf_router_event *event
     if (tf_args_none_read(event->args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    return tf_hub_request_run(call, request);
+    return tf_hub_request_synced(call, request);
 }
 
 static tf_err serve_info(const tf_port_call *call, const tf_router_event *event)

@@ -41,6 +41,10 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
     for (size_t i = 0; i < TF_REFUSAL_COUNT; i++) {
         out->refused += out->hub.refused[i];
     }
+    out->is_shared = node->store.table->sharing != NULL;
+    out->store_kind = out->is_shared ? "postgres" : out->store_kind;
+    out->store_problem = out->store.state == TF_STORE_FULL ? "the store is full" : "the store cannot be written";
+    out->store_problem = out->is_shared ? node->store.table->sharing->problem(node->store.ctx) : out->store_problem;
     out->free_bytes = free_bytes(directory, &out->store);
     out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;
 }

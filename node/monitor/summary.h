@@ -15,6 +15,8 @@ typedef struct tf_summary {
     uint64_t free_bytes;
     uint64_t damaged_ranges;
     const char *store_kind;
+    const char *store_problem; /* meaningful while the store is not writable */
+    bool is_shared;            /* the store's free space is unknown */
     bool accept_paused;
     bool draining;
     bool reachable; /* false: it has no listener, and none of the relays that it joins is connected */

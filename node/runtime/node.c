@@ -6,6 +6,7 @@
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
+#include "node/runtime/node_shared.h"
 #include "proto/version.h"
 
 #define NODE_DEDUP_BYTES ((size_t)128 << 10) /* of each half of the shared filter: 64 Ki segments */
@@ -228,7 +229,7 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
     return TF_OK;
 }
 
-static tf_err make_node(tf_node **out, const tf_node_config *config, char reason[TF_WHY_MAX])
+static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_store *shared, char reason[TF_WHY_MAX])
 {
     tf_mem_cache *cache = NULL;
     tf_err err = tf_mem_cache_new(&cache);
@@ -265,7 +266,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, char reason
         err = make_edges(node);
     }
     if (err == TF_OK) {
-        err = tf_node_store_open(node, reason);
+        err = tf_node_store_open(node, shared, reason);
     }
     if (err == TF_OK) {
         err = make_cores(node);
@@ -280,13 +281,18 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, char reason
 
 tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
 {
+    return tf_node_new_shared(out, config, NULL, why);
+}
+
+tf_err tf_node_new_shared(tf_node **out, const tf_node_config *config, const tf_store *shared, char why[TF_WHY_MAX])
+{
     char reason[TF_WHY_MAX] = "";
     if (out == NULL || config == NULL) {
         return tf_why(why, "out and config are required");
     }
     tf_err err = tf_node_config_check(config, reason);
     if (err == TF_OK) {
-        err = make_node(out, config, reason);
+        err = make_node(out, config, shared, reason);
     }
     if (err != TF_OK) {
         (void)tf_why(why, "%s", reason[0] != '\0' ? reason : tf_err_text(err));

@@ -72,7 +72,7 @@ struct tf_node {
     tf_dedup *dedup;
     tf_stream_buffers buffers;
     uint64_t instance;
-    struct tf_memory_store *memory; /* one of the two */
+    struct tf_memory_store *memory; /* one of the two, unless the store is shared */
     struct tf_disk_store *disk;
     struct event *store_event;
     tf_store_state store_state; /* that was told last */
@@ -148,8 +148,8 @@ void tf_sockets_flush(tf_node *node);
 
 /* -- node_store.c -------------------------------------------------------------------------------------------------- */
 
-/* Opens the store that the configuration names; why says what was wrong. */
-TF_MUST_CHECK tf_err tf_node_store_open(tf_node *node, char why[TF_WHY_MAX]);
+/* Takes the shared store, or with NULL opens the one that the configuration names; why says what was wrong. */
+TF_MUST_CHECK tf_err tf_node_store_open(tf_node *node, const tf_store *shared, char why[TF_WHY_MAX]);
 void tf_node_store_close(tf_node *node); /* no-op when there is none */
 /* Before the loop waits: makes the store signal its descriptor. True: there is no reason to wait. */
 bool tf_node_store_watch(tf_node *node);

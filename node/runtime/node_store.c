@@ -1,11 +1,10 @@
-/* The store of a node: in memory, or on disk with what its threads have to tell. */
+/* The store of a node: in memory, on disk with what its threads have to tell, or shared with other relays. */
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "node/runtime/node_internal.h"
 #include "node/store/disk/disk.h"
 #include "node/store/memory/memory.h"
-
 
 /* -- what is told -------------------------------------------------------------------------------------------------- */
 
@@ -40,9 +39,10 @@ static void tell_state(tf_node *node)
         return;
     }
     bool good = stats.state == TF_STORE_WRITABLE;
+    const char *reason = node->disk != NULL ? strerror(tf_disk_store_errno(node->disk))
+                                            : node->store.table->sharing->problem(node->store.ctx);
     TF_LOG(node->config.log, good ? TF_LOG_INFO : TF_LOG_ERROR, good ? "store_writable" : "store_not_writable", NULL,
-           tf_log_str("state", state_name(stats.state)),
-           tf_log_str("reason", good ? "" : strerror(tf_disk_store_errno(node->disk))),
+           tf_log_str("state", state_name(stats.state)), tf_log_str("reason", good ? "" : reason),
            tf_log_uint("failures", stats.commits_failed));
     node->store_state = stats.state;
 }
@@ -78,6 +78,9 @@ bool tf_node_run_hub(tf_node *node)
         tf_log_write(node->config.log, TF_LOG_WARN, notice->event, notice->has_peer ? &peer : NULL, fields,
                      notice->name_len > 0 ? 2 : 1);
     }
+    if (node->store.table->sharing != NULL) {
+        tell_state(node);
+    }
     tf_node_clock_save(node, now, false);
     return more;
 }
@@ -97,6 +100,12 @@ static tf_err open_memory(tf_node *node)
     return err;
 }
 
+static tf_err watch_store(tf_node *node, int fd, event_callback_fn callback)
+{
+    node->store_event = event_new(node->base, fd, EV_READ | EV_PERSIST, callback, node);
+    return node->store_event != NULL && event_add(node->store_event, NULL) == 0 ? TF_OK : TF_ERR_NOMEM;
+}
+
 static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
 {
     tf_node_store *store = &node->config.store;
@@ -113,16 +122,34 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
         return err;
     }
     node->store = tf_disk_store_get(node->disk);
-    node->store_event = event_new(node->base, tf_disk_store_fd(node->disk), EV_READ | EV_PERSIST, on_store, node);
-    if (node->store_event == NULL || event_add(node->store_event, NULL) != 0) {
-        return TF_ERR_NOMEM;
-    }
     tell_opened(node);
-    return TF_OK;
+    return watch_store(node, tf_disk_store_fd(node->disk), on_store);
 }
 
-tf_err tf_node_store_open(tf_node *node, char why[TF_WHY_MAX])
+/* It only ends the loop's wait: the turn that follows polls the store. */
+static void on_shared_store(evutil_socket_t fd, short what, void *ctx)
 {
+    (void)fd, (void)what, (void)ctx;
+}
+
+static tf_err take_shared(tf_node *node, const tf_store *shared)
+{
+    const tf_store_sharing *sharing = shared->table->sharing;
+    tf_store_stats stats;
+    node->store = *shared;
+    node->config.store = (tf_node_store){0};
+    /*ID*/
+    shared->table->get_stats(shared->ctx, &stats);
+    TF_LOG(node->config.log, TF_LOG_INFO, "store_opened", NULL, tf_log_uint("channels", stats.channels),
+           tf_log_uint("messages", stats.messages));
+    return watch_store(node, sharing->fd(shared->ctx), on_shared_store);
+}
+
+tf_err tf_node_store_open(tf_node *node, const tf_store *shared, char why[TF_WHY_MAX])
+{
+    if (shared != NULL) {
+        return take_shared(node, shared);
+    }
     return node->config.store.directory == NULL ? open_memory(node) : open_disk(node, why);
 }
 

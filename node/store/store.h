@@ -4,7 +4,7 @@
  * `poll`; a group whose outcome is not known yet (a failed fsync, a lost reply) is not completed until it is. No call
  * waits for a disk. A call that cannot answer yet says so; repeat it with the same arguments after TF_STORE_READ_READY.
  * The hub serializes all calls; nothing calls back. Functions may not be NULL. Implementations: node/store/memory/memory.h,
- * node/store/disk/disk.h. */
+ * node/store/disk/disk.h, and node/store/postgres/postgres.h, which several hubs share (tf_store_sharing). */
 #ifndef TF_NODE_STORE_STORE_H
 #define TF_NODE_STORE_STORE_H
 
@@ -105,6 +105,10 @@ typedef struct tf_store_op {
     tf_slice archive;
     tf_skip skip;   /* APPEND to a mirror, unless NONE: a gap from `seq` to message.seq in place of a message */
     bool is_mirror; /* CREATE */
+    /* APPEND to a shared store: */
+    bool is_duplicate;  /* out: nothing was stored, because the key exists */
+    tf_refusal if_new;  /* unless NONE, the op only looks up its key, and this is its outcome if there is none */
+    tf_store_key key;   /* out, if the outcome is NONE or CLIENT_ID_CONFLICT: the stored key */
 } tf_store_op;
 
 /* Belongs to the hub; it and all its slices stay valid until it is completed. */
@@ -131,6 +135,36 @@ typedef struct tf_store_damage {
     uint64_t first;
     uint64_t last;
 } tf_store_damage;
+
+#define TF_SHARED_STORE_ID_LEN 16u
+
+/* The additional functions of a store that other hubs write too (S13). It differs from the others as follows.
+ *
+ * - It assigns the seq and epoch of an APPEND, raises its timestamp to that of the channel if necessary, and checks its
+ *   key. It has no `find`. It also refuses with CLIENT_ID_CONFLICT, CHANNEL_CLOSED and CHANNEL_NOT_FOUND; these refusals
+ *   concern that op alone.
+ * - The appends of a group take effect before its other ops. CREATE returns the channel if it exists already. A cursor
+ *   never moves back within an epoch. A TRIM that names an epoch applies only to that epoch.
+ * - It holds no mirrors, archives or timelines.
+ * - Channels and cursors are read from a local copy, which changes only in `poll`. After TF_STORE_GROUP_DONE the copy
+ *   includes that group. */
+typedef struct tf_store_sharing {
+    /* After each event of `poll`: the next channel that has changed or was deleted; false at the end. The name
+     * is valid until the next `poll`. */
+    bool (*changed_next)(void *ctx, tf_slice *name, bool *is_new);
+    /* Starts to bring the copy up to date with everything that is committed now. Returns a ticket above 0. */
+    uint64_t (*sync)(void *ctx);
+    /* TF_OK: that is done. TF_ERR_AGAIN: ask after TF_STORE_READ_READY. TF_ERR_IO: the store is unreachable. */
+    tf_err (*is_synced)(void *ctx, uint64_t ticket);
+    bool (*is_reachable)(void *ctx);
+    /* The clock that all hubs use for timestamps and ages, in milliseconds since 1970 UTC. */
+    int64_t (*now_ms)(void *ctx);
+    /* For the runtime: a descriptor that is readable when `poll` has work, the identity of the store
+     * (TF_SHARED_STORE_ID_LEN bytes), and the reason why it is not writable. */
+    int (*fd)(void *ctx);
+    const uint8_t *(*id)(void *ctx);
+    const char *(*problem)(void *ctx);
+} tf_store_sharing;
 
 typedef struct tf_store_table {
     /* Takes a group (never while another is open). Every op is committed or refused by itself, with two rules: after a
@@ -166,6 +200,7 @@ typedef struct tf_store_table {
     /* Damaged ranges that are known, of all channels: as cursor_next. */
     bool (*damage_next)(void *ctx, size_t *position, tf_store_damage *out);
     void (*get_stats)(void *ctx, tf_store_stats *out);
+    const tf_store_sharing *sharing; /* NULL: the hub is its only writer */
 } tf_store_table;
 
 typedef struct tf_store {

@@ -30,6 +30,7 @@ NODE = {
     "store/index": ["store", "store/log"],
     "store/disk": ["store", "store/log", "store/index"],
     "store/tools": ["store", "store/log", "store/index", "store/disk"],
+    "store/postgres": ["store", "store/log", "store/index", "store/disk"],
     "hub": ["rpc", "router", "store"],
     "client": ["rpc", "router"],
     "mesh": ["rpc", "router", "store", "hub", "client"],
@@ -42,7 +43,8 @@ NODE = {
     "admin": ["", "config", "http", "monitor"],
     "gateway": ["", "config", "http", "runtime"],
     "tunnel": [""],
-    "cli": ["", "tunnel", "gateway", "config", "spool", "http", "admin", "store/tools", "store/log"],
+    "cli": ["", "tunnel", "gateway", "config", "spool", "http", "admin", "store/tools", "store/log",
+            "store/postgres", "runtime"],
     "lab/sim": CORE,
     "lab": ["", "lab/sim", *CORE],
 }

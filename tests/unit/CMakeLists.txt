@@ -165,6 +165,9 @@ tf_library(tf_store_suite
     LINK tf_node tf_support PkgConfig::CHECK)
 tf_unit_test(test_node_store_memory tf_store_suite tf_node)
 tf_unit_test(test_node_store_disk tf_store_suite tf_node)
+if(TARGET PkgConfig::LIBPQ) # needs a server, so a script of tests/integration runs it
+    tf_program(test_node_store_postgres SOURCES test_node_store_postgres.c LINK tf_store_suite tf_postgres)
+endif()
 tf_unit_test(test_node_store_crash tf_lossy_files)
 tf_unit_test(test_node_store_disk_faults tf_lossy_files)
 tf_unit_test(test_paths_link tf_paths)

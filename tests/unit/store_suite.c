@@ -7,6 +7,11 @@
 const suite_store *suite_impl;
 tf_store suite_it;
 
+bool suite_is_shared(void)
+{
+    return suite_impl->is_shared;
+}
+
 void suite_begin(void)
 {
     suite_it = suite_impl->open(suite_impl->ctx);
@@ -134,7 +139,15 @@ void suite_change(tf_store_op_kind kind, uint64_t channel, uint64_t value)
 tf_err suite_find_key(uint64_t channel, uint8_t origin, tf_slice client_id, tf_store_key *out)
 {
     tf_node_id id = suite_node_of(origin);
-    return lookup_key(suite_it, channel, &id, client_id, out);
+    if (!suite_is_shared()) {
+        return lookup_key(suite_it, channel, &id, client_id, out);
+    }
+    tf_store_op op = suite_append_op(channel, 0, origin, client_id, tf_slice_str(""));
+    op.if_new = TF_REFUSAL_FORBIDDEN;
+    suite_submit(&op, 1);
+    ck_assert(op.is_duplicate || op.outcome == TF_REFUSAL_FORBIDDEN);
+    *out = op.key;
+    return op.is_duplicate ? TF_OK : TF_ERR_CLOSED;
 }
 
 /* The key of c-<seq> of origin 1: there, and of that message? */
@@ -192,6 +205,7 @@ size_t suite_count_cursors(uint64_t channel)
 int store_suite_run(const char *module, const suite_store *tested)
 {
     static const TTest *all[TESTS_MAX + 1];
+    suite_impl = tested;
     const TTest *const *const parts[] = {suite_tests_basic(), suite_tests_keep(), suite_tests_room(),
                                          suite_tests_model()};
     size_t count = 0;
@@ -204,6 +218,5 @@ int store_suite_run(const char *module, const suite_store *tested)
         }
     }
     all[count] = NULL;
-    suite_impl = tested;
     return tf_test_run_waiting(module, all);
 }

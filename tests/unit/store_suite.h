@@ -20,6 +20,7 @@ typedef struct suite_store {
     void (*settle)(void *ctx);
     /* By how many messages bytes, and the answer of find_bytes, may be off: those of a block. */
     uint64_t block;
+    bool is_shared; /* it has tf_store_sharing */
 } suite_store;
 
 /* Runs all of them; gives the exit status of the program. */

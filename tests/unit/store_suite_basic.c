@@ -104,6 +104,9 @@ START_TEST(store_message_comes_back_as_it_was)
     op.message.expires_ms = INT64_MAX - 1;
     op.message.meta = tf_slice_str("meta");
     op.message.epoch = UINT64_MAX;
+    if (suite_is_shared()) {
+        suite_change(TF_STORE_EPOCH, channel, UINT64_MAX);
+    }
     suite_submit_all(&op, 1);
     for (unsigned round = 0; round < 2; round++) {
         tf_node_id origin = suite_node_of(7);

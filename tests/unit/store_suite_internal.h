@@ -20,6 +20,8 @@ const TTest *const *suite_tests_keep(void);
 const TTest *const *suite_tests_room(void);
 const TTest *const *suite_tests_model(void);
 
+/* The store assigns numbers and holds no mirrors (tf_store_sharing). */
+bool suite_is_shared(void);
 void suite_begin(void);
 void suite_end(void);
 /* Where it is kept over the end of the process: it ends and begins again. */

@@ -334,9 +334,6 @@ const TTest *const *suite_tests_keep(void)
         store_trimmed_messages_are_gone_and_keep_their_keys,
         store_trim_never_goes_back,
         o9_deleted_channel_leaves_nothing,
-        store_keeps_the_last_timeline,
-        n8_gaps_of_any_length_keep_their_neighbours,
-        n9_replaced_channel_becomes_an_archive,
         store_channel_of_which_all_was_trimmed_goes_on,
         store_bytes_are_of_what_is_kept,
         store_forgotten_key_is_not_found_and_its_message_is_kept,
@@ -344,8 +341,12 @@ const TTest *const *suite_tests_keep(void)
         store_time_finds_the_first_kept_message_not_older,
         store_messages_of_one_time_are_found_from_the_first,
         store_bytes_find_the_newest_messages_that_fit,
+        /* The last three do not apply to a shared store. */
+        store_keeps_the_last_timeline,
+        n8_gaps_of_any_length_keep_their_neighbours,
+        n9_replaced_channel_becomes_an_archive,
     };
-    for (size_t i = 0; i < sizeof(filled) / sizeof(filled[0]); i++) {
+    for (size_t i = 0; i < sizeof(filled) / sizeof(filled[0]) - (suite_is_shared() ? 3 : 0); i++) {
         tests[i] = filled[i];
     }
     return tests;

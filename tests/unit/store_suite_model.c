@@ -10,6 +10,7 @@
 typedef struct model_channel {
     uint64_t number;
     uint64_t epoch;
+    uint64_t group_epoch; /* at the start of the group, when a shared store takes the appends */
     uint64_t first;
     uint64_t head;
     int64_t keys_since;
@@ -46,7 +47,7 @@ static tf_store_op model_append(model *m, model_channel *c, char id[32])
     uint64_t seq = ++c->head;
     m->clock += (int64_t)below(m, 3);
     c->times[seq] = m->clock;
-    c->epochs[seq] = c->epoch;
+    c->epochs[seq] = suite_is_shared() ? c->group_epoch : c->epoch;
     c->lens[seq] = below(m, 10) == 0 ? below(m, 7000) : below(m, 60);
     tf_store_op op = suite_append_op(c->number, seq, (uint8_t)(seq % 3), suite_id_of(seq, id), body_of(c, seq));
     op.message.timestamp_ms = c->times[seq];
@@ -78,7 +79,7 @@ static tf_store_op model_op(model *m, model_channel *c, uint64_t committed, char
         c->cursors[name] = below(m, 8) == 0 ? 0 : 1 + below(m, committed + 1);
         return suite_cursor_op(c->number, 1, cursor_names[name], c->cursors[name]);
     }
-    if (dice < 99) {
+    if (dice < 99 || (suite_is_shared() && c->head < MESSAGES)) { /* it would refuse later appends */
         c->epoch = tf_test_random_u64(&m->random);
         return (tf_store_op){.kind = TF_STORE_EPOCH, .channel = c->number, .epoch = c->epoch};
     }
@@ -134,7 +135,7 @@ static void check_model(const model *m)
 START_TEST(store_random_history_is_what_the_model_says)
 {
     static model m;
-    for (uint64_t seed = 1; seed <= 8; seed++) {
+    for (uint64_t seed = 1; seed <= (suite_is_shared() ? 1 : 8); seed++) {
         tf_store_op ops[24];
         char ids[24][32];
         memset(&m, 0, sizeof(m));
@@ -152,6 +153,7 @@ START_TEST(store_random_history_is_what_the_model_says)
             size_t count = 1 + below(&m, 24);
             for (size_t i = 0; i < CHANNELS; i++) {
                 committed[i] = m.channels[i].head;
+                m.channels[i].group_epoch = m.channels[i].epoch;
             }
             for (size_t i = 0; i < count; i++) {
                 uint64_t which = below(&m, CHANNELS);

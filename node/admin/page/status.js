@@ -201,6 +201,7 @@ function eventRow({ time, level, event, ...fields }) {
 /** @param {Status} status */
 function draw(status) {
   const { peers, channels, store, circuits, totals, peer_states: states } = status;
+  const freeSpace = store.kind === "postgres" ? "unknown" : bytes(store.free_bytes);
   const expected = states.up + states.degraded + states.down;
   uptime = status.uptime_seconds;
   drawNotices(status);
@@ -210,7 +211,7 @@ function draw(status) {
     "Peers up": `${count(states.up)} of ${count(expected)}`,
     "Messages in": rate("accepted", totals.accepted, perSecond),
     "Messages out": rate("delivered", totals.delivered, perSecond),
-    "Free space": bytes(store.free_bytes),
+    "Free space": freeSpace,
   }).map(([title, value]) => element("div.card", element("span.muted", title), element("b", value))));
   fill("peers", ...peers.map(peerCard), more(peers.length, expected + states.offline),
     peers.length ? "" : card([], filter.value ? "No peer matches." : "No peer is connected."));
@@ -229,7 +230,7 @@ function draw(status) {
     Carried: bytes(circuits.bytes), Members: count(circuits.members), Refused: count(circuits.refused),
   }] : [], "No node has joined this relay."));
   fill("store", card([{
-    Kind: store.kind, Size: bytes(store.bytes), Free: bytes(store.free_bytes), Channels: count(store.channels),
+    Kind: store.kind, Size: bytes(store.bytes), Free: freeSpace, Channels: count(store.channels),
     Messages: count(store.messages), "Write errors": count(store.write_errors),
   }]));
   fill("events", ...status.events.map(eventRow), status.events.length ? "" : "Nothing has been logged.");

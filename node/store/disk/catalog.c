@@ -93,6 +93,15 @@ tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_cat
     return TF_OK;
 }
 
+void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel)
+{
+    TF_ASSERT(channel->tail_count == 0);
+    catalog->messages -= channel->state.head + 1 - channel->state.first;
+    tf_chain_remove(&catalog->names, hash_name(catalog, channel->state.name), &channel->same_hash);
+    tf_numbered_remove(&catalog->channels, channel->state.number);
+    free_channel(catalog->mem, channel);
+}
+
 /* -- the tail ------------------------------------------------------------------------------------------------------ */
 
 uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
@@ -252,6 +261,33 @@ tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const t
         at = &(*at)->next;
     }
     return at;
+}
+
+tf_err tf_catalog_cursor_find(const tf_catalog *catalog, uint64_t number, const tf_node_id *owner, tf_slice name,
+                              tf_store_cursor *out)
+{
+    tf_catalog_channel *channel = tf_catalog_by_number(catalog, number);
+    const tf_catalog_cursor *found = channel == NULL ? NULL : *tf_catalog_cursor_place(channel, owner, name);
+    if (found == NULL) {
+        return TF_ERR_CLOSED;
+    }
+    *out = found->position;
+    return TF_OK;
+}
+
+bool tf_catalog_cursor_next(const tf_catalog *catalog, uint64_t number, size_t *position, tf_store_cursor *out)
+{
+    const tf_catalog_channel *channel = tf_catalog_by_number(catalog, number);
+    const tf_catalog_cursor *at = channel == NULL ? NULL : channel->cursors;
+    for (size_t i = 0; at != NULL && i < *position; i++) {
+        at = at->next;
+    }
+    if (at == NULL) {
+        return false;
+    }
+    *out = at->position;
+    ++*position;
+    return true;
 }
 
 tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor)

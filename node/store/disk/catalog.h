@@ -91,6 +91,8 @@ void tf_catalog_clear(tf_catalog *catalog);
 
 /* A channel with that state (state->number says which). TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_catalog_channel **out);
+/* Frees a channel that has no tail. */
+void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel);
 /* NULL: there is none. */
 tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name);
 tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t number);
@@ -130,6 +132,10 @@ tf_err tf_catalog_find(const tf_catalog *catalog, const tf_catalog_channel *chan
 
 /* Where the pointer to that cursor is, or would be. */
 tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name);
+/* As in tf_store_table. */
+tf_err tf_catalog_cursor_find(const tf_catalog *catalog, uint64_t number, const tf_node_id *owner, tf_slice name,
+                              tf_store_cursor *out);
+bool tf_catalog_cursor_next(const tf_catalog *catalog, uint64_t number, size_t *position, tf_store_cursor *out);
 /* Sets it, or deletes it (next 0). TF_ERR_NOMEM, LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor);
 

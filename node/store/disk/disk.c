@@ -82,30 +82,14 @@ static bool disk_channel_next(void *ctx, uint64_t *position, tf_store_channel *o
 
 static tf_err disk_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
 {
-    tf_disk_store *store = ctx;
-    tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, number);
-    const tf_catalog_cursor *found = channel == NULL ? NULL : *tf_catalog_cursor_place(channel, owner, name);
-    if (found == NULL) {
-        return TF_ERR_CLOSED;
-    }
-    *out = found->position;
-    return TF_OK;
+    const tf_disk_store *store = ctx;
+    return tf_catalog_cursor_find(&store->catalog, number, owner, name, out);
 }
 
 static bool disk_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out)
 {
-    tf_disk_store *store = ctx;
-    const tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, number);
-    const tf_catalog_cursor *at = channel == NULL ? NULL : channel->cursors;
-    for (size_t i = 0; at != NULL && i < *position; i++) {
-        at = at->next;
-    }
-    if (at == NULL) {
-        return false;
-    }
-    *out = at->position;
-    ++*position;
-    return true;
+    const tf_disk_store *store = ctx;
+    return tf_catalog_cursor_next(&store->catalog, number, position, out);
 }
 
 static bool disk_damage_next(void *ctx, size_t *position, tf_store_damage *out)

@@ -1,0 +1,159 @@
+#include "node/store/postgres/connect.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/store/postgres/schema_text.h"
+
+#define SCHEMA_LOCK "32782417525894244" /* "twofold" */
+
+tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX])
+{
+    if (strncmp(url, "postgresql://", 13) != 0 && strncmp(url, "postgres://", 11) != 0) {
+        return tf_why(why, "expected a URL of the form postgresql://USER@HOST/DATABASE");
+    }
+    /* libpq would take the rest of such a password for a host or port, and name it in its errors. */
+    const char *rest = strstr(url, "://") + 3;
+    const char *at = strrchr(rest, '@');
+    if (at != NULL && at != rest + strcspn(rest, "@/")) {
+        return tf_why(why, "in the URL's user, password and options, write @ as %%40 and / as %%2F");
+    }
+    PQconninfoOption *options = PQconninfoParse(url, NULL); /* its messages quote the URL */
+    PQconninfoFree(options);
+    return options != NULL ? TF_OK
+                           : tf_why(why, "the URL is malformed or has an unknown option; expected "
+                                         "postgresql://USER@HOST:PORT/DATABASE?OPTION=VALUE, with %% written as %%25");
+}
+
+tf_err tf_pg_explain(const PGconn *conn, const PGresult *result, char why[TF_WHY_MAX])
+{
+    const char *text = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+    text = text != NULL ? text : PQerrorMessage(conn);
+    size_t len = (size_t)snprintf(why, TF_WHY_MAX, "PostgreSQL: %s", *text == '\0' ? "out of memory" : "");
+    for (; *text != '\0' && len + 1 < TF_WHY_MAX; text++) {
+        bool is_blank = *text == ' ' || iscntrl((uint8_t)*text);
+        if (!is_blank) {
+            why[len++] = *text;
+        } else if (why[len - 1] != ' ') {
+            why[len++] = ' ';
+        }
+    }
+    why[why[len - 1] == ' ' ? len - 1 : len] = '\0';
+    return TF_ERR_IO;
+}
+
+static void ignore_notice(void *ctx, const char *text)
+{
+    (void)ctx, (void)text;
+}
+
+PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX])
+{
+    /* The URL comes last and overrides these. */
+    const char *const keys[] = {"fallback_application_name", "target_session_attrs", "connect_timeout",
+                                "tcp_user_timeout", "dbname", NULL};
+    const char *const values[] = {"twofold", "read-write", "5", "5000", url, NULL};
+    PGconn *conn = PQconnectdbParams(keys, values, 1);
+    if (PQstatus(conn) != CONNECTION_OK) {
+        (void)tf_pg_explain(conn, NULL, why);
+        PQfinish(conn);
+        return NULL;
+    }
+    (void)PQsetNoticeProcessor(conn, ignore_notice, NULL);
+    return conn;
+}
+
+/* Waits for the end of what was sent, and keeps its last result or its first error. */
+static tf_err collect(PGconn *conn, PGresult **out, char why[TF_WHY_MAX])
+{
+    PGresult *kept = NULL;
+    for (PGresult *result; (result = PQgetResult(conn)) != NULL;) {
+        bool replaces = kept == NULL || tf_pg_succeeded(kept);
+        PQclear(replaces ? kept : result);
+        kept = replaces ? result : kept;
+    }
+    tf_err err = tf_pg_succeeded(kept) ? TF_OK : tf_pg_explain(conn, kept, why);
+    if (err == TF_OK && out != NULL) {
+        *out = kept;
+    } else {
+        PQclear(kept);
+    }
+    return err;
+}
+
+tf_err tf_pg_run(PGconn *conn, const char *sql, const tf_pg_args *args, PGresult **out, char why[TF_WHY_MAX])
+{
+    return tf_pg_send(conn, sql, args) ? collect(conn, out, why) : tf_pg_explain(conn, NULL, why);
+}
+
+static tf_err run_script(PGconn *conn, const char *sql, char why[TF_WHY_MAX])
+{
+    return PQsendQuery(conn, sql) == 1 ? collect(conn, NULL, why) : tf_pg_explain(conn, NULL, why);
+}
+
+/* An administrator may have created the empty schema for a role that cannot create one. */
+static tf_err create_if_missing(PGconn *conn, char why[TF_WHY_MAX])
+{
+    char cause[TF_WHY_MAX] = "";
+    PGresult *found = NULL;
+    tf_err err = tf_pg_run(conn,
+                           "SELECT count(DISTINCT n.oid) + count(c.oid) FROM pg_namespace n LEFT JOIN pg_class c "
+                           "ON c.relnamespace = n.oid AND c.relname = 'store' WHERE n.nspname = 'twofold'",
+                           NULL, &found, why);
+    uint64_t parts = tf_pg_scalar(found);
+    PQclear(found);
+    if (err != TF_OK || parts == 2) {
+        return err;
+    }
+    err = parts == 0 ? run_script(conn, "CREATE SCHEMA twofold", cause) : TF_OK;
+    err = err == TF_OK ? run_script(conn, (const char *)schema_sql, cause) : err;
+    if (err != TF_OK) {
+        (void)tf_why(why, "cannot create the schema twofold, which needs the CREATE right: %s", cause);
+    }
+    return err;
+}
+
+static tf_err read_schema(PGconn *conn, tf_pg_schema *out, char why[TF_WHY_MAX])
+{
+    PGresult *found = NULL;
+    tf_err err = tf_pg_run(conn,
+                           "SELECT version::bigint, id, current_setting('fsync')::boolean::integer::bigint "
+                           "FROM twofold.store",
+                           NULL, &found, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_pg_row row = {.result = found};
+    uint64_t version = tf_pg_get(&row);
+    tf_slice id = tf_pg_get_bytes(&row);
+    out->fsync = tf_pg_get(&row) != 0;
+    if (version > TF_PG_SCHEMA_VERSION) {
+        err = tf_why(why, "the schema twofold has version %" PRIu64 ", newer than this program's %u; upgrade twofold",
+                     version, TF_PG_SCHEMA_VERSION);
+    } else if (version == 0 || id.len != sizeof(out->id)) {
+        err = tf_why(why, "the table twofold.store does not describe a twofold store");
+    } else {
+        memcpy(out->id, id.data, id.len);
+    }
+    PQclear(found);
+    return err;
+}
+
+tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why[TF_WHY_MAX])
+{
+    tf_err err = tf_postgres_check_url(url, why);
+    *conn = err == TF_OK ? tf_pg_connect(url, why) : NULL;
+    if (*conn == NULL) {
+        return err != TF_OK ? err : TF_ERR_IO;
+    }
+    if (PQserverVersion(*conn) < 140000) {
+        return tf_why(why, "the server is older than PostgreSQL 14");
+    }
+    err = run_script(*conn, TF_PG_SESSION_SQL, why);
+    err = err == TF_OK ? run_script(*conn, "BEGIN; SET LOCAL lock_timeout = '60s'; "
+                                           "SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")", why) : err;
+    err = err == TF_OK ? create_if_missing(*conn, why) : err;
+    err = err == TF_OK ? read_schema(*conn, out, why) : err;
+    return err == TF_OK ? run_script(*conn, "COMMIT", why) : err;
+}

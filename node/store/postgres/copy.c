@@ -1,0 +1,273 @@
+/* Copies an embedded store into the database. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "node/store/disk/disk.h"
+#include "node/store/index/db.h"
+#include "node/store/postgres/connect.h"
+#include "node/sys/edge_mem.h"
+#include "node/sys/keyfile.h"
+#include "proto/map.h"
+
+typedef struct work {
+    tf_postgres_copy *copy;
+    char *why;
+    tf_disk_store *store; /* open for its lock and its catalog */
+    tf_disk_files *directory;
+    tf_files files;
+    tf_db *db;
+    PGconn *conn;
+    tf_pg_args args;
+    tf_map ids; /* number in the embedded store -> id in the database */
+} work;
+
+/* -- the source ---------------------------------------------------------------------------------------------------- */
+
+/* Opening and closing the store moves all that its log holds into its index. */
+static tf_err open_source(work *w)
+{
+    char path[TF_PATH_MAX + 32];
+    tf_store_stats stats;
+    const tf_disk_store_config config = {.directory = w->copy->directory,
+                                         .mem = tf_edge_mem(),
+                                         .rand = tf_edge_rand(),
+                                         .segment_size = w->copy->segment_size};
+    (void)snprintf(path, sizeof(path), "%s/index.db", config.directory);
+    if (access(path, F_OK) != 0) {
+        return tf_why(w->why, "there is no store in %s", config.directory);
+    }
+    tf_err err = tf_disk_store_open(&w->store, &config, w->why);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_disk_store_close(w->store);
+    w->store = NULL;
+    err = tf_disk_store_open(&w->store, &config, w->why);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_store source = tf_disk_store_get(w->store);
+    source.table->get_stats(source.ctx, &stats);
+    if (stats.unapplied > 0 || tf_disk_store_report(w->store)->replayed > 0) {
+        return tf_why(w->why, "the index of %s cannot be brought up to date; is the disk full?", config.directory);
+    }
+    err = tf_disk_files_new(&w->directory, config.directory, config.mem);
+    if (err != TF_OK) {
+        return tf_why_failed(err, config.directory, w->why);
+    }
+    w->files = tf_disk_files_get(w->directory);
+    return tf_db_open(&w->db, &(tf_db_config){.path = path, .files = &w->files, .read_only = true, .mem = config.mem},
+                      w->why);
+}
+
+static tf_err unreadable(const work *w, tf_err err)
+{
+    (void)tf_why(w->why, "the store cannot be read (%s); run `twofold store check`", tf_err_text(err));
+    return err;
+}
+
+/* -- rows ---------------------------------------------------------------------------------------------------------- */
+
+static tf_err insert(work *w, const char *sql)
+{
+    return tf_pg_run(w->conn, sql, &w->args, NULL, w->why);
+}
+
+static void put_node(work *w, const tf_node_id *id)
+{
+    tf_pg_put_bytes(&w->args, tf_slice_of(id->bytes, sizeof(id->bytes)));
+}
+
+/* Moves *seq past the block, and adds its size to *bytes. */
+static tf_err copy_block(work *w, const tf_db_block *block, uint64_t id, uint64_t *seq, uint64_t *bytes)
+{
+    tf_stored m;
+    tf_pg_args_begin(&w->args, "iIIIIIIBBBB");
+    tf_pg_put(&w->args, id);
+    for (; tf_db_block_message(block, *seq, &m); ++*seq) {
+        tf_pg_seek(&w->args, 1);
+        tf_pg_put(&w->args, m.seq);
+        tf_pg_put(&w->args, m.epoch);
+        tf_pg_put(&w->args, (uint64_t)m.timestamp_ms);
+        tf_pg_put(&w->args, (uint64_t)m.expires_ms);
+        tf_pg_put(&w->args, m.instance);
+        tf_pg_put(&w->args, *bytes);
+        put_node(w, &m.origin);
+        tf_pg_put_bytes(&w->args, m.client_id);
+        tf_pg_put_bytes(&w->args, m.meta);
+        tf_pg_put_bytes(&w->args, m.body);
+        *bytes += tf_stored_bytes(&m);
+        w->copy->messages++;
+    }
+    return insert(w, "INSERT INTO twofold.message SELECT $1, * FROM unnest($2, $3, $4, $5, $6, $7, $8, $9, $10, $11)");
+}
+
+/* A range that a repair has given up stays a hole, and readers get a gap for it as before. */
+static tf_err copy_messages(work *w, const tf_store_channel *channel, uint64_t id, uint64_t *bytes)
+{
+    tf_err err = TF_OK;
+    for (uint64_t seq = channel->first; err == TF_OK && seq <= channel->head;) {
+        tf_db_block *block = NULL;
+        tf_db_gap gap;
+        err = tf_db_load(w->db, channel->number, seq, &block, &gap);
+        if (err == TF_ERR_CLOSED) {
+            seq = (gap.last < channel->head ? gap.last : channel->head) + 1;
+            err = TF_OK;
+        } else {
+            err = err == TF_OK ? copy_block(w, block, id, &seq, bytes) : unreadable(w, err);
+            tf_db_block_free(block);
+        }
+    }
+    return err;
+}
+
+static tf_err copy_cursors(work *w, uint64_t number, uint64_t id)
+{
+    tf_store source = tf_disk_store_get(w->store);
+    tf_store_cursor cursor;
+    size_t count = 0;
+    tf_pg_args_begin(&w->args, "iIIIBB");
+    tf_pg_put(&w->args, id);
+    while (source.table->cursor_next(source.ctx, number, &count, &cursor)) {
+        tf_pg_seek(&w->args, 1);
+        tf_pg_put(&w->args, cursor.epoch);
+        tf_pg_put(&w->args, cursor.next);
+        tf_pg_put(&w->args, (uint64_t)cursor.moved_ms);
+        put_node(w, &cursor.owner);
+        tf_pg_put_bytes(&w->args, cursor.name);
+    }
+    w->copy->cursors += count;
+    return insert(w, "INSERT INTO twofold.cursor (channel, epoch, next, moved_ms, owner, name) "
+                     "SELECT $1, * FROM unnest($2, $3, $4, $5, $6)");
+}
+
+static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id)
+{
+    PGresult *added = NULL;
+    tf_pg_args_begin(&w->args, "iiiiiib");
+    tf_pg_put(&w->args, channel->epoch);
+    tf_pg_put(&w->args, channel->first);
+    tf_pg_put(&w->args, channel->head);
+    tf_pg_put(&w->args, (uint64_t)channel->timestamp_ms);
+    tf_pg_put(&w->args, (uint64_t)channel->keys_since_ms);
+    tf_pg_put(&w->args, channel->closed);
+    tf_pg_put_bytes(&w->args, channel->name);
+    tf_err err = tf_pg_run(w->conn,
+                           "INSERT INTO twofold.channel (id, epoch, first_seq, head, head_ms, keys_since_ms, closed, name) "
+                           "VALUES (twofold.next_channel(), $1, $2, $3, $4, $5, $6 = 1, encode($7, 'escape')) "
+                           "ON CONFLICT DO NOTHING RETURNING id",
+                           &w->args, &added, w->why);
+    *id = tf_pg_scalar(added);
+    PQclear(added);
+    if (err == TF_OK && *id == 0) {
+        return tf_why(w->why, "the channel %s exists in the database already; nothing was copied",
+                      tf_quote(channel->name).text);
+    }
+    return err;
+}
+
+static tf_err copy_channel(work *w, const tf_store_channel *channel)
+{
+    uint64_t id = 0;
+    uint64_t bytes = 0;
+    w->copy->channels++;
+    tf_err err = add_channel(w, channel, &id);
+    err = err == TF_OK ? tf_map_put(&w->ids, channel->number, id) : err;
+    err = err == TF_OK ? copy_messages(w, channel, id, &bytes) : err;
+    err = err == TF_OK ? copy_cursors(w, channel->number, id) : err;
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_pg_args_begin(&w->args, "ii");
+    tf_pg_put(&w->args, id);
+    tf_pg_put(&w->args, bytes);
+    return insert(w, "UPDATE twofold.channel SET appended_bytes = $2 WHERE id = $1");
+}
+
+/* The list may hold forgotten keys, and a key twice. */
+static tf_err copy_chunk(work *w, const tf_db_keys *keys)
+{
+    tf_pg_args_begin(&w->args, "IIIIIBB");
+    for (size_t i = 0; i < tf_db_keys_count(keys); i++) {
+        tf_db_key name;
+        tf_store_key key;
+        uint64_t id = 0;
+        tf_db_keys_get(keys, i, &name);
+        tf_err err = tf_map_get(&w->ids, name.channel, &id)
+                         ? tf_db_find_key(w->db, name.channel, &name.origin, name.client_id, &key)
+                         : TF_ERR_CLOSED;
+        if (err == TF_ERR_CLOSED) {
+            continue;
+        }
+        if (err != TF_OK) {
+            return unreadable(w, err);
+        }
+        tf_pg_seek(&w->args, 0);
+        tf_pg_put(&w->args, id);
+        tf_pg_put(&w->args, key.seq);
+        tf_pg_put(&w->args, key.epoch);
+        tf_pg_put(&w->args, (uint64_t)key.timestamp_ms);
+        tf_pg_put(&w->args, key.digest);
+        put_node(w, &name.origin);
+        tf_pg_put_bytes(&w->args, name.client_id);
+    }
+    PGresult *added = NULL;
+    tf_err err = tf_pg_run(w->conn,
+                           "WITH added AS (INSERT INTO twofold.key (batch, channel, seq, epoch, stored_ms, digest, origin, "
+                           "client_id) SELECT 0, * FROM unnest($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING "
+                           "RETURNING 1) SELECT count(*) FROM added",
+                           &w->args, &added, w->why);
+    w->copy->keys += tf_pg_scalar(added);
+    PQclear(added);
+    return err;
+}
+
+static tf_err copy_keys(work *w)
+{
+    tf_db_keys_position position = {0};
+    tf_err err = TF_OK;
+    while (err == TF_OK) {
+        tf_db_keys *keys = NULL;
+        err = tf_db_keys_load(w->db, &position, &keys);
+        if (err == TF_ERR_CLOSED) {
+            return TF_OK;
+        }
+        err = err == TF_OK ? copy_chunk(w, keys) : unreadable(w, err);
+        tf_db_keys_free(keys);
+    }
+    return err;
+}
+
+static tf_err copy_all(work *w)
+{
+    tf_store source = tf_disk_store_get(w->store);
+    tf_store_channel channel;
+    tf_err err = tf_pg_run(w->conn, "BEGIN", NULL, NULL, w->why);
+    for (uint64_t number = 0; err == TF_OK && source.table->channel_next(source.ctx, &number, &channel);) {
+        if (tf_store_is_mirror(&channel)) {
+            w->copy->mirrors++;
+        } else {
+            err = copy_channel(w, &channel);
+        }
+    }
+    err = err == TF_OK ? copy_keys(w) : err;
+    return err == TF_OK ? tf_pg_run(w->conn, "COMMIT", NULL, NULL, w->why) : err;
+}
+
+tf_err tf_postgres_copy_store(tf_postgres_copy *copy, char why[TF_WHY_MAX])
+{
+    work w = {.copy = copy, .why = why};
+    tf_pg_schema schema;
+    tf_map_init(&w.ids, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
+    tf_err err = open_source(&w);
+    err = err == TF_OK ? tf_pg_prepare(&w.conn, copy->url, &schema, why) : err;
+    err = err == TF_OK ? copy_all(&w) : err;
+    PQfinish(w.conn);
+    tf_pg_args_clear(&w.args);
+    tf_map_clear(&w.ids);
+    tf_db_free(w.db);
+    tf_disk_files_free(w.directory);
+    tf_disk_store_close(w.store);
+    return err;
+}

@@ -1,0 +1,106 @@
+#include "node/store/postgres/group.h"
+
+#define FIRST_OF_APPENDS 1u /* parameter */
+#define FIRST_OF_OTHERS 11u
+
+/* As in the type twofold.result. */
+enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED };
+
+static void write_append(const tf_store_op *op, tf_pg_args *args)
+{
+    const tf_stored *m = &op->message;
+    bool is_lookup = op->if_new != TF_REFUSAL_NONE;
+    tf_pg_seek(args, FIRST_OF_APPENDS);
+    tf_pg_put(args, op->channel);
+    tf_pg_put(args, is_lookup);
+    tf_pg_put(args, m->instance);
+    tf_pg_put(args, tf_store_digest(m->body));
+    tf_pg_put(args, (uint64_t)m->timestamp_ms);
+    tf_pg_put(args, (uint64_t)m->expires_ms);
+    tf_pg_put_bytes(args, tf_slice_of(m->origin.bytes, sizeof(m->origin.bytes)));
+    tf_pg_put_bytes(args, m->client_id);
+    tf_pg_put_bytes(args, tf_slice_of(m->meta.data, is_lookup ? 0 : m->meta.len));
+    tf_pg_put_bytes(args, tf_slice_of(m->body.data, is_lookup ? 0 : m->body.len));
+}
+
+static void write_other(const tf_store_op *op, tf_pg_args *args)
+{
+    static const char *const kinds[] = {
+        [TF_STORE_CREATE] = "create", [TF_STORE_CLOSE] = "close",   [TF_STORE_TRIM] = "trim",
+        [TF_STORE_FORGET] = "forget", [TF_STORE_EPOCH] = "epoch",   [TF_STORE_CURSOR] = "cursor",
+        [TF_STORE_DELETE] = "delete"};
+    const tf_store_cursor *cursor = &op->cursor;
+    bool is_cursor = op->kind == TF_STORE_CURSOR;
+    uint64_t value = op->kind == TF_STORE_FORGET ? (uint64_t)op->time_ms : op->seq;
+    tf_pg_seek(args, FIRST_OF_OTHERS);
+    tf_pg_put_bytes(args, tf_slice_str(kinds[op->kind]));
+    tf_pg_put(args, op->channel);
+    tf_pg_put(args, is_cursor ? cursor->epoch : op->epoch);
+    tf_pg_put(args, is_cursor ? cursor->next : value);
+    tf_pg_put(args, (uint64_t)cursor->moved_ms);
+    tf_pg_put_bytes(args, tf_slice_of(cursor->owner.bytes, sizeof(cursor->owner.bytes)));
+    tf_pg_put_bytes(args, is_cursor ? cursor->name : op->name);
+}
+
+void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *args)
+{
+    tf_pg_args_begin(args, "iIIIIIIBBBBBIIIIBB");
+    tf_pg_put(args, batch);
+    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        TF_ASSERT(!op->is_mirror && op->replaces == 0 && op->skip == TF_SKIP_NONE);
+        if (op->kind == TF_STORE_APPEND) {
+            write_append(op, args);
+        } else {
+            write_other(op, args);
+        }
+    }
+}
+
+static tf_refusal refusal_of(const tf_store_op *op, uint64_t outcome)
+{
+    switch (outcome) {
+    case DONE:
+        return TF_REFUSAL_NONE;
+    case DUPLICATE:
+        return op->key.digest == tf_store_digest(op->message.body) ? TF_REFUSAL_NONE : TF_REFUSAL_CLIENT_ID_CONFLICT;
+    case CLOSED:
+        return op->if_new != TF_REFUSAL_NONE ? op->if_new : TF_REFUSAL_CHANNEL_CLOSED;
+    case NO_CHANNEL:
+        return TF_REFUSAL_CHANNEL_NOT_FOUND;
+    case LIMIT_REACHED:
+        return TF_REFUSAL_STORE_FULL;
+    default:
+        return TF_REFUSAL_INTERNAL;
+    }
+}
+
+static void read_op(tf_store_op *op, tf_pg_row row)
+{
+    uint64_t outcome = tf_pg_get(&row);
+    op->key.seq = tf_pg_get(&row);
+    op->key.epoch = tf_pg_get(&row);
+    op->key.timestamp_ms = (int64_t)tf_pg_get(&row);
+    op->key.digest = tf_pg_get(&row);
+    op->is_duplicate = outcome == DUPLICATE;
+    op->outcome = refusal_of(op, outcome);
+    if (op->kind == TF_STORE_CREATE) {
+        op->channel = op->key.seq;
+        op->epoch = op->key.epoch;
+    }
+}
+
+bool tf_pg_group_read(tf_store_group *group, const PGresult *result)
+{
+    if ((size_t)PQntuples(result) != group->count) {
+        return false;
+    }
+    int next_append = 0;
+    int next_other = 0;
+    for (size_t i = 0; i < group->count; i++) {
+        next_other += group->ops[i].kind == TF_STORE_APPEND;
+    }
+    for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        read_op(op, (tf_pg_row){.result = result, .index = op->kind == TF_STORE_APPEND ? next_append++ : next_other++});
+    }
+    return true;
+}

@@ -1,0 +1,98 @@
+#include "node/store/postgres/link.h"
+
+#include <sys/epoll.h>
+
+#include "node/sys/edge_mem.h"
+
+static bool watch(tf_pg_link *link, int operation)
+{
+    struct epoll_event event = {.events = link->is_writing ? EPOLLIN | EPOLLOUT : EPOLLIN, .data.ptr = link};
+    return epoll_ctl(link->epoll, operation, PQsocket(link->conn), &event) == 0;
+}
+
+void tf_pg_link_open(tf_pg_link *link, PGconn *conn, int epoll)
+{
+    *link = (tf_pg_link){.conn = conn, .epoll = epoll};
+    link->failed = PQsetnonblocking(conn, 1) != 0 || PQenterPipelineMode(conn) != 1 || !watch(link, EPOLL_CTL_ADD);
+}
+
+void tf_pg_link_close(tf_pg_link *link)
+{
+    tf_pg_link_end_job(link);
+    PQfinish(link->conn); /* closing the socket takes it out of the epoll set */
+    *link = (tf_pg_link){0};
+}
+
+static void flush(tf_pg_link *link)
+{
+    int status = PQflush(link->conn);
+    link->failed = link->failed || status < 0;
+    if (!link->failed && link->is_writing != (status == 1)) {
+        link->is_writing = status == 1;
+        link->failed = !watch(link, EPOLL_CTL_MOD);
+    }
+}
+
+void tf_pg_link_send(tf_pg_link *link, const char *sql, const tf_pg_args *args)
+{
+    TF_ASSERT(link->sent < TF_PG_JOB_MAX);
+    link->since = tf_edge_now();
+    link->sent++;
+    link->failed = link->failed || !tf_pg_send(link->conn, sql, args) || PQpipelineSync(link->conn) != 1;
+    flush(link);
+}
+
+/* A statement's result does not mean that it is committed: an error can still follow before the sync. */
+static void take_result(tf_pg_link *link, PGresult *result)
+{
+    PGresult **place = &link->results[link->ended];
+    if (PQresultStatus(result) == PGRES_PIPELINE_SYNC) {
+        link->failed = link->failed || *place == NULL;
+        link->ended++;
+    } else if (*place == NULL || tf_pg_succeeded(*place)) {
+        PQclear(*place);
+        *place = result;
+        return;
+    }
+    PQclear(result);
+}
+
+void tf_pg_link_pump(tf_pg_link *link)
+{
+    flush(link);
+    link->failed = PQconsumeInput(link->conn) != 1 || link->failed;
+    /* One NULL separates the results of two statements; a second one means that libpq has no more. */
+    for (unsigned nulls = 0; link->ended < link->sent && nulls < 2 && PQisBusy(link->conn) == 0 &&
+                             PQstatus(link->conn) == CONNECTION_OK;) {
+        PGresult *result = PQgetResult(link->conn);
+        nulls = result == NULL ? nulls + 1 : 0;
+        if (result != NULL) {
+            take_result(link, result);
+        }
+    }
+    link->failed = link->failed || PQstatus(link->conn) != CONNECTION_OK;
+}
+
+bool tf_pg_link_is_done(const tf_pg_link *link)
+{
+    return !link->failed && link->sent > 0 && link->ended == link->sent;
+}
+
+void tf_pg_link_end_job(tf_pg_link *link)
+{
+    for (size_t i = 0; i < link->sent; i++) {
+        PQclear(link->results[i]);
+        link->results[i] = NULL;
+    }
+    link->sent = link->ended = 0;
+}
+
+const PGresult *tf_pg_link_error(const tf_pg_link *link)
+{
+    for (size_t i = 0; i < link->sent; i++) {
+        if (link->results[i] != NULL && !tf_pg_succeeded(link->results[i])) {
+            return link->results[i];
+        }
+    }
+    return NULL;
+}

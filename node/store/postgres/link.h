@@ -1,0 +1,34 @@
+/* One connection that never blocks. It runs a job of a few statements at a time, each in its own transaction. */
+#ifndef TF_NODE_STORE_POSTGRES_LINK_H
+#define TF_NODE_STORE_POSTGRES_LINK_H
+
+#include "node/store/postgres/connect.h"
+
+#define TF_PG_JOB_MAX 16u
+
+/* Zero-initialize it. */
+typedef struct tf_pg_link {
+    PGconn *conn;
+    int epoll;
+    size_t sent;   /* statements of the job; 0: idle */
+    size_t ended;  /* those whose transaction has ended */
+    tf_time since; /* when the job was sent */
+    bool is_writing;
+    bool failed;
+    PGresult *results[TF_PG_JOB_MAX];
+} tf_pg_link;
+
+/* Takes the connection and adds it to the epoll set, with the link as its data. Sets `failed` on an error. */
+void tf_pg_link_open(tf_pg_link *link, PGconn *conn, int epoll);
+void tf_pg_link_close(tf_pg_link *link);
+/* Adds a statement to the job. Sets `failed` on an error. */
+void tf_pg_link_send(tf_pg_link *link, const char *sql, const tf_pg_args *args);
+/* Reads and writes what the socket allows. Sets `failed` on an error. */
+void tf_pg_link_pump(tf_pg_link *link);
+/* True: `results` holds the result or error of every statement, until tf_pg_link_end_job. */
+bool tf_pg_link_is_done(const tf_pg_link *link);
+void tf_pg_link_end_job(tf_pg_link *link);
+/* The first result of the job that is an error, or NULL. */
+const PGresult *tf_pg_link_error(const tf_pg_link *link);
+
+#endif

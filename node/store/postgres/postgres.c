@@ -1,0 +1,277 @@
+/* The store's table of functions. None waits: each answers from the replica or the cache, or leaves work to the session. */
+#include "node/store/postgres/postgres.h"
+
+#include <stdlib.h>
+
+#include "node/store/postgres/session.h"
+#include "node/sys/edge_mem.h"
+
+#define MESSAGE_ROW_BYTES 160u /* estimates with their indexes, for statistics */
+#define KEY_ROW_BYTES 240u
+
+static void submit(void *ctx, tf_store_group *group)
+{
+    tf_pg_session *s = ctx;
+    TF_ASSERT(s->group == NULL);
+    s->group = group;
+    s->batch = tf_rand_u64(tf_edge_rand());
+    tf_pg_session_wake(s);
+}
+
+static bool poll_events(void *ctx, tf_store_event_type *out)
+{
+    tf_pg_session *s = ctx;
+    if (!s->group_done && !s->read_ready && !s->has_worked) {
+        tf_pg_session_work(s, 0);
+    }
+    *out = s->group_done ? TF_STORE_GROUP_DONE : TF_STORE_READ_READY;
+    bool *pending = s->group_done ? &s->group_done : &s->read_ready;
+    s->has_worked = *pending; /* the hub polls until there is no event, and must get its turn then */
+    *pending = false;
+    return s->has_worked;
+}
+
+/* -- the replica --------------------------------------------------------------------------------------------------- */
+
+static const tf_catalog *catalog_of(const void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return &s->replica.catalog;
+}
+
+static tf_err channel_find(void *ctx, tf_slice name, tf_store_channel *out)
+{
+    const tf_catalog_channel *channel = tf_catalog_by_name(catalog_of(ctx), name);
+    if (channel == NULL) {
+        return TF_ERR_CLOSED;
+    }
+    *out = channel->state;
+    return TF_OK;
+}
+
+static bool channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
+{
+    const tf_catalog_channel *channel = tf_numbered_next(&catalog_of(ctx)->channels, position);
+    if (channel != NULL) {
+        *out = channel->state;
+    }
+    return channel != NULL;
+}
+
+static tf_err cursor_find(void *ctx, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
+{
+    return tf_catalog_cursor_find(catalog_of(ctx), channel, owner, name, out);
+}
+
+static bool cursor_next(void *ctx, uint64_t channel, size_t *position, tf_store_cursor *out)
+{
+    return tf_catalog_cursor_next(catalog_of(ctx), channel, position, out);
+}
+
+/* A missing or invalid row is reported to its reader, but not recorded. */
+static bool damage_next(void *ctx, size_t *position, tf_store_damage *out)
+{
+    (void)ctx, (void)position, (void)out;
+    return false;
+}
+
+/* -- questions ----------------------------------------------------------------------------------------------------- */
+
+static tf_store_presence read_message(void *ctx, uint64_t number, uint64_t seq, tf_stored *out)
+{
+    tf_pg_session *s = ctx;
+    const tf_catalog_channel *channel = tf_catalog_by_number(catalog_of(ctx), number);
+    if (channel == NULL || seq < channel->state.first) {
+        out->seq = channel == NULL ? seq + 1 : channel->state.first;
+        return TF_STORE_GONE;
+    }
+    tf_store_presence presence = tf_pg_reads_message(&s->reads, &channel->state, seq, out);
+    if (presence == TF_STORE_LATER) {
+        tf_pg_session_wake(s);
+    }
+    return presence;
+}
+
+static bool ask(tf_pg_session *s, tf_pg_kind kind, uint64_t channel, uint64_t value, uint64_t *out)
+{
+    bool is_answered = tf_pg_reads_number(&s->reads, kind, channel, value, out);
+    if (!is_answered) {
+        tf_pg_session_wake(s);
+    }
+    return is_answered;
+}
+
+/* The database may be ahead of the replica, so the answer is moved into the range that the hub knows. */
+static uint64_t find_seq(tf_pg_session *s, tf_pg_kind kind, uint64_t number, uint64_t value)
+{
+    const tf_catalog_channel *channel = tf_catalog_by_number(catalog_of(s), number);
+    uint64_t seq = 0;
+    if (channel == NULL) {
+        return 1;
+    }
+    if (!ask(s, kind, number, value, &seq)) {
+        return TF_STORE_SEQ_LATER;
+    }
+    seq = seq <= channel->state.head ? seq : channel->state.head + 1;
+    return seq > channel->state.first ? seq : channel->state.first;
+}
+
+static uint64_t find_time(void *ctx, uint64_t channel, int64_t timestamp_ms)
+{
+    return find_seq(ctx, TF_PG_TIME, channel, (uint64_t)timestamp_ms);
+}
+
+static uint64_t find_bytes(void *ctx, uint64_t channel, uint64_t bytes)
+{
+    return find_seq(ctx, TF_PG_BYTES, channel, bytes < INT64_MAX ? bytes : INT64_MAX);
+}
+
+static tf_err key_usage(void *ctx, uint64_t channel, tf_store_key_usage *out)
+{
+    if (!ask(ctx, TF_PG_KEYS, channel, 0, &out->count)) {
+        return TF_ERR_AGAIN;
+    }
+    out->bytes = out->count * KEY_ROW_BYTES;
+    return TF_OK;
+}
+
+/* -- sharing ------------------------------------------------------------------------------------------------------- */
+
+static bool changed_next(void *ctx, tf_slice *name, bool *is_new)
+{
+    tf_pg_session *s = ctx;
+    return tf_pg_replica_changed_next(&s->replica, name, is_new);
+}
+
+static uint64_t start_sync(void *ctx)
+{
+    tf_pg_session *s = ctx;
+    s->syncs_wanted = s->syncs_sent + 1;
+    tf_pg_session_wake(s);
+    return s->syncs_wanted;
+}
+
+static bool is_reachable(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->phase == TF_PG_UP && !s->is_stalled;
+}
+
+static tf_err is_synced(void *ctx, uint64_t ticket)
+{
+    const tf_pg_session *s = ctx;
+    if (!is_reachable(ctx)) {
+        return TF_ERR_IO;
+    }
+    return s->syncs_done >= ticket ? TF_OK : TF_ERR_AGAIN;
+}
+
+static int64_t now_ms(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->replica.clock_ms + (int64_t)((tf_edge_now() - s->replica.clock_at) / TF_MS);
+}
+
+static int descriptor(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->epoll;
+}
+
+static const uint8_t *identity(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->schema.id;
+}
+
+static const char *problem(void *ctx)
+{
+    const tf_pg_session *s = ctx;
+    return s->problem;
+}
+
+static void get_stats(void *ctx, tf_store_stats *out)
+{
+    const tf_pg_session *s = ctx;
+    const tf_catalog *catalog = catalog_of(ctx);
+    tf_store_state state = s->full_until != 0 && tf_edge_now() < s->full_until ? TF_STORE_FULL : TF_STORE_WRITABLE;
+    *out = (tf_store_stats){.state = is_reachable(ctx) ? state : TF_STORE_UNAVAILABLE,
+                            .channels = catalog->channels.count,
+                            .messages = catalog->messages,
+                            .bytes = s->replica.bytes + catalog->messages * (MESSAGE_ROW_BYTES + KEY_ROW_BYTES),
+                            .groups = s->groups,
+                            .commits_failed = s->failures};
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static tf_store store_of(tf_pg_session *s)
+{
+    static const tf_store_sharing sharing = {.changed_next = changed_next,
+                                             .sync = start_sync,
+                                             .is_synced = is_synced,
+                                             .is_reachable = is_reachable,
+                                             .now_ms = now_ms,
+                                             .fd = descriptor,
+                                             .id = identity,
+                                             .problem = problem};
+    static const tf_store_table table = {.submit = submit,
+                                         .poll = poll_events,
+                                         .channel_find = channel_find,
+                                         .channel_next = channel_next,
+                                         .read = read_message,
+                                         .find_time = find_time,
+                                         .find_bytes = find_bytes,
+                                         .key_usage = key_usage,
+                                         .cursor_find = cursor_find,
+                                         .cursor_next = cursor_next,
+                                         .damage_next = damage_next,
+                                         .get_stats = get_stats,
+                                         .sharing = &sharing};
+    return (tf_store){&table, s};
+}
+
+tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF_WHY_MAX])
+{
+    PGconn *conn = NULL;
+    tf_pg_schema schema;
+    tf_err err = tf_pg_prepare(&conn, url, &schema, why);
+    PQfinish(conn);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_pg_session *s = calloc(1, sizeof(*s));
+    if (s == NULL) {
+        return tf_why_failed(TF_ERR_NOMEM, "PostgreSQL", why);
+    }
+    tf_store store = store_of(s);
+    s->log = log;
+    s->schema = schema;
+    err = tf_pg_session_start(s, url);
+    if (err != TF_OK) {
+        (void)tf_why_failed(err, "PostgreSQL", s->problem);
+    }
+    while (s->phase == TF_PG_CONNECTING || s->phase == TF_PG_RESUMING) {
+        tf_pg_session_work(s, -1);
+    }
+    if (s->phase != TF_PG_UP) {
+        (void)tf_why(why, "%s", s->problem);
+        tf_postgres_close(&store);
+        return TF_ERR_IO;
+    }
+    if (!schema.fsync) {
+        TF_LOG(log, TF_LOG_WARN, "store_not_durable", NULL,
+               tf_log_str("reason", "PostgreSQL runs with fsync = off, so a power failure can lose acked messages"));
+    }
+    *out = store;
+    return TF_OK;
+}
+
+void tf_postgres_close(tf_store *store)
+{
+    if (store->ctx != NULL) {
+        tf_pg_session_stop(store->ctx);
+        free(store->ctx);
+    }
+    *store = (tf_store){0};
+}

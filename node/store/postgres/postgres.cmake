@@ -1,0 +1,28 @@
+# The PostgreSQL store. It is built if libpq 14 or later is found, unless TF_POSTGRES is off.
+option(TF_POSTGRES "Build the PostgreSQL store if libpq is found" ON)
+if(TF_POSTGRES)
+    pkg_check_modules(LIBPQ QUIET IMPORTED_TARGET GLOBAL libpq>=14)
+endif()
+if(NOT TARGET PkgConfig::LIBPQ)
+    message(STATUS "Building without the PostgreSQL store, which needs libpq-dev")
+    tf_library(tf_postgres SOURCES store/postgres/absent.c LINK tf_node)
+    return()
+endif()
+
+tf_embed(schema schema_sql ${CMAKE_CURRENT_LIST_DIR}/schema.sql)
+file(GENERATE OUTPUT ${PROJECT_BINARY_DIR}/generated/node/store/postgres/schema_text.h CONTENT "${schema}")
+tf_library(tf_postgres
+    SOURCES
+        store/postgres/connect.c
+        store/postgres/copy.c
+        store/postgres/group.c
+        store/postgres/link.c
+        store/postgres/postgres.c
+        store/postgres/reads.c
+        store/postgres/replica.c
+        store/postgres/session.c
+        store/postgres/values.c
+    LINK
+        tf_node
+        PkgConfig::LIBPQ
+)

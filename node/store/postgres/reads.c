@@ -1,0 +1,177 @@
+#include "node/store/postgres/reads.h"
+
+#define CACHE_BYTES ((size_t)32 << 20) /* more than the pages of one job */
+#define OPEN_MAX (2 * (size_t)TF_PG_JOB_MAX)
+
+static void drop(tf_pg_reads *reads, tf_pg_question *q)
+{
+    reads->bytes -= q->answer != NULL ? PQresultMemorySize(q->answer) : 0;
+    reads->open_count -= q->stage == TF_PG_WANTED || q->stage == TF_PG_ASKED;
+    PQclear(q->answer);
+    *q = (tf_pg_question){0};
+}
+
+void tf_pg_reads_clear(tf_pg_reads *reads)
+{
+    for (size_t i = 0; i < TF_PG_QUESTIONS; i++) {
+        drop(reads, &reads->questions[i]);
+    }
+    reads->asked_count = 0;
+}
+
+/* NULL: no question is at that stage. */
+static tf_pg_question *oldest(tf_pg_reads *reads, tf_pg_stage stage)
+{
+    tf_pg_question *found = NULL;
+    for (tf_pg_question *q = reads->questions; q < reads->questions + TF_PG_QUESTIONS; q++) {
+        found = q->stage == stage && (found == NULL || q->used < found->used) ? q : found;
+    }
+    return found;
+}
+
+static bool matches(const tf_pg_question *q, tf_pg_kind kind, uint64_t channel, uint64_t value)
+{
+    return q->stage != TF_PG_UNUSED && q->kind == kind && q->channel == channel &&
+           (q->value == value || value - q->value < q->covered);
+}
+
+/* The answered question, or NULL. Then it is open, unless too many are: the caller asks again after each answer. */
+static tf_pg_question *ask(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel, uint64_t value)
+{
+    bool is_open = false;
+    for (size_t i = 0; i < TF_PG_QUESTIONS; i++) {
+        tf_pg_question *q = &reads->questions[(reads->last_page + i) % TF_PG_QUESTIONS];
+        if (matches(q, kind, channel, value) && q->stage == TF_PG_ANSWERED) {
+            q->used = ++reads->uses;
+            return q;
+        }
+        is_open = is_open || matches(q, kind, channel, value);
+    }
+    if (!is_open && (reads->open_count < OPEN_MAX || kind == TF_PG_SWEEP)) {
+        tf_pg_question *q = oldest(reads, TF_PG_UNUSED);
+        q = q != NULL ? q : oldest(reads, TF_PG_ANSWERED);
+        TF_ASSERT(q != NULL);
+        drop(reads, q);
+        *q = (tf_pg_question){
+            .stage = TF_PG_WANTED, .kind = kind, .channel = channel, .value = value, .used = ++reads->uses};
+        reads->open_count++;
+    }
+    return NULL;
+}
+
+static bool read_message(tf_pg_row *row, tf_stored *out)
+{
+    out->epoch = tf_pg_get(row);
+    out->timestamp_ms = (int64_t)tf_pg_get(row);
+    out->expires_ms = (int64_t)tf_pg_get(row);
+    out->instance = tf_pg_get(row);
+    bool has_origin = tf_pg_get_node(row, &out->origin);
+    out->client_id = tf_pg_get_bytes(row);
+    out->meta = tf_pg_get_bytes(row);
+    out->body = tf_pg_get_bytes(row);
+    return has_origin && out->client_id.len >= 1 && out->client_id.len <= TF_CLIENT_ID_MAX && out->timestamp_ms >= 0 &&
+           out->expires_ms >= 0 && TF_SEND_FITS(out->body.len, out->meta.len, TF_BODY_MAX);
+}
+
+tf_store_presence tf_pg_reads_message(tf_pg_reads *reads, const tf_store_channel *channel, uint64_t seq, tf_stored *out)
+{
+    const tf_pg_question *page = ask(reads, TF_PG_PAGE, channel->number, seq);
+    if (page == NULL) {
+        return TF_STORE_LATER;
+    }
+    reads->last_page = (size_t)(page - reads->questions);
+    tf_pg_row row = {.result = page->answer, .index = (int)(seq - page->value)};
+    uint64_t first = tf_pg_get(&row);
+    out->seq = tf_pg_get(&row);
+    if (out->seq == seq && read_message(&row, out)) {
+        return TF_STORE_HERE;
+    }
+    uint64_t next = seq < first ? first : out->seq + (out->seq == seq);
+    out->seq = next > seq && next <= channel->head ? next : channel->head + 1;
+    return seq < first ? TF_STORE_GONE : TF_STORE_DAMAGED;
+}
+
+bool tf_pg_reads_number(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel, uint64_t value, uint64_t *out)
+{
+    tf_pg_question *q = ask(reads, kind, channel, value);
+    if (q != NULL) {
+        *out = tf_pg_scalar(q->answer);
+        drop(reads, q);
+    }
+    return q != NULL;
+}
+
+void tf_pg_reads_sweep(tf_pg_reads *reads)
+{
+    (void)ask(reads, TF_PG_SWEEP, 0, 0);
+}
+
+void tf_pg_reads_send(tf_pg_reads *reads, tf_pg_link *link, tf_pg_args *args)
+{
+    static const char *const statements[] = {
+        [TF_PG_PAGE] = "SELECT * FROM twofold.read_page($1, $2)",
+        [TF_PG_TIME] = "SELECT twofold.find_seq($1, $2, false)",
+        [TF_PG_BYTES] = "SELECT twofold.find_seq($1, $2, true)",
+        [TF_PG_KEYS] = "SELECT twofold.count_keys($1)",
+        [TF_PG_SWEEP] = "SELECT twofold.sweep(), set_config('synchronous_commit', 'off', true)"};
+    tf_pg_question *q = NULL;
+    while (reads->asked_count < reads->open_count && reads->asked_count < TF_PG_JOB_MAX &&
+           (q = oldest(reads, TF_PG_WANTED)) != NULL) {
+        q->stage = TF_PG_ASKED;
+        reads->asked[reads->asked_count++] = q;
+        tf_pg_args_begin(args, "ii");
+        tf_pg_put(args, q->channel);
+        tf_pg_put(args, q->value);
+        tf_pg_link_send(link, statements[q->kind], args);
+    }
+}
+
+static uint64_t consecutive_rows(const tf_pg_question *page)
+{
+    int count = 0;
+    while (tf_pg_get(&(tf_pg_row){page->answer, count, 1}) == page->value + (uint64_t)count) {
+        count++;
+    }
+    return (uint64_t)count;
+}
+
+bool tf_pg_reads_take(tf_pg_reads *reads, tf_pg_link *link)
+{
+    bool any = false;
+    bool sweeps_on = false;
+    for (size_t i = 0; i < reads->asked_count; i++) {
+        tf_pg_question *q = reads->asked[i];
+        if (q->kind == TF_PG_SWEEP) {
+            sweeps_on = tf_pg_scalar(link->results[i]) != 0;
+            any = any || reads->open_count >= OPEN_MAX; /* a question may have found no place */
+            drop(reads, q);
+            continue;
+        }
+        any = true;
+        q->answer = link->results[i];
+        link->results[i] = NULL;
+        q->stage = TF_PG_ANSWERED;
+        q->covered = q->kind == TF_PG_PAGE ? consecutive_rows(q) : 0;
+        q->used = ++reads->uses;
+        reads->open_count--;
+        reads->bytes += PQresultMemorySize(q->answer);
+    }
+    reads->asked_count = 0;
+    for (tf_pg_question *q; reads->bytes > CACHE_BYTES && (q = oldest(reads, TF_PG_ANSWERED)) != NULL;) {
+        drop(reads, q);
+    }
+    if (sweeps_on) {
+        tf_pg_reads_sweep(reads);
+    }
+    return any;
+}
+
+void tf_pg_reads_tick(tf_pg_reads *reads)
+{
+    for (tf_pg_question *q = reads->questions; q < reads->questions + TF_PG_QUESTIONS; q++) {
+        if (q->stage == TF_PG_ANSWERED && q->used <= reads->uses_at_tick) {
+            drop(reads, q);
+        }
+    }
+    reads->uses_at_tick = reads->uses;
+}

@@ -1,0 +1,41 @@
+/* The relay's copy of the channels and cursors, kept current with the rows of twofold.changes. */
+#ifndef TF_NODE_STORE_POSTGRES_REPLICA_H
+#define TF_NODE_STORE_POSTGRES_REPLICA_H
+
+#include "node/store/disk/catalog.h"
+#include "node/store/postgres/values.h"
+
+/* $1: the snapshot from tf_pg_replica_ask. With $2 = 1 it also wakes the other relays. That happens outside the commit
+ * of the group, because PostgreSQL serializes the commits of transactions that notify. */
+#define TF_PG_CHANGES_SQL                                                                                              \
+    "SELECT c.* FROM (SELECT set_config('synchronous_commit', 'off', true), "                                          \
+    "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
+    "twofold.changes(encode($1, 'escape')::pg_snapshot) c"
+#define TF_PG_RESUME_SQL "SELECT twofold.resume($1, $2, $3, $4, $5, $6)"
+
+typedef struct tf_pg_replica {
+    tf_catalog catalog;
+    tf_catalog replaced; /* by the last full load, until its names have been reported */
+    uint64_t replaced_number; /* the last of these */
+    PGresult *changes;   /* the last ones */
+    int reported;        /* rows of them */
+    uint64_t known_number; /* the highest before them */
+    uint64_t bytes;        /* of all kept messages */
+    int64_t clock_ms;      /* of the database at the last changes, */
+    tf_time clock_at;      /* and when they arrived */
+    bool has_garbage;
+} tf_pg_replica;
+
+void tf_pg_replica_init(tf_pg_replica *replica);
+void tf_pg_replica_clear(tf_pg_replica *replica);
+/* The parameters of TF_PG_CHANGES_SQL: for all rows, or for those that have changed. */
+void tf_pg_replica_ask(const tf_pg_replica *replica, bool all, bool notify, tf_pg_args *args);
+/* Adds the last four parameters of TF_PG_RESUME_SQL. */
+void tf_pg_replica_put_heads(const tf_pg_replica *replica, tf_pg_args *args);
+/* Takes the result. After an error, all rows must be loaded again. TF_ERR_TIMEOUT: the copy is older than the record of
+ * deletions; TF_ERR_DAMAGED: a row is invalid; TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all);
+/* As in tf_store_sharing. */
+bool tf_pg_replica_changed_next(tf_pg_replica *replica, tf_slice *name, bool *is_new);
+
+#endif
