@@ -262,11 +262,17 @@ tf_err tf_welcome_encode(const tf_welcome *welcome, uint8_t *buf, size_t cap, si
     tf_wr_init(&w, buf, cap);
     msgpack_packer pk;
     msgpack_packer_init(&pk, &w, write_bounded);
-    (void)msgpack_pack_map(&pk, 3 + offer_keys(&welcome->offer));
+    bool has_store = tf_store_id_is_set(welcome->store_id);
+    (void)msgpack_pack_map(&pk, 3 + offer_keys(&welcome->offer) + (size_t)has_store);
     pack_uint(&pk, LITERAL("version"), welcome->version);
     pack_offer(&pk, &welcome->offer, false);
     pack_uint(&pk, LITERAL("generation"), welcome->generation);
     pack_uint(&pk, LITERAL("session"), welcome->session);
+    if (has_store) {
+        pack_text(&pk, LITERAL("store"));
+        (void)msgpack_pack_bin(&pk, TF_STORE_ID_LEN);
+        (void)msgpack_pack_bin_body(&pk, welcome->store_id, TF_STORE_ID_LEN);
+    }
     return pack_end(&w, len);
 }
 
@@ -530,6 +536,16 @@ static void take_leg(map_reader *m, tf_leg_offer *out)
     m->bad = leg.bad;
 }
 
+static void take_store_id(map_reader *m, uint8_t out[TF_STORE_ID_LEN])
+{
+    const msgpack_object *value = take(m, LITERAL("store"), MSGPACK_OBJECT_BIN);
+    if (value != NULL && value->via.bin.size == TF_STORE_ID_LEN) {
+        memcpy(out, value->via.bin.ptr, TF_STORE_ID_LEN);
+    } else if (value != NULL) {
+        m->bad = true;
+    }
+}
+
 static void read_offer(map_reader *m, bool hello, tf_offer *out)
 {
     uint32_t routes = 0;
@@ -587,6 +603,7 @@ static tf_err welcome_read(const msgpack_object *value, tf_welcome *out)
     read_offer(&m, false, &out->offer);
     read_uint(&m, LITERAL("generation"), TF_GENERATION_MAX, &out->generation);
     read_uint(&m, LITERAL("session"), UINT64_MAX, &out->session);
+    take_store_id(&m, out->store_id);
     out->version = (uint32_t)version;
     return m.bad ? TF_ERR_PEER_SYNTAX : tf_welcome_judge(out);
 }

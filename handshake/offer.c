@@ -108,3 +108,9 @@ void tf_hello_init(tf_hello *hello)
     tf_offer_init(&hello->offer);
     hello->offer.sparse = true;
 }
+
+bool tf_store_id_is_set(const uint8_t id[TF_STORE_ID_LEN])
+{
+    static const uint8_t none[TF_STORE_ID_LEN];
+    return memcmp(id, none, sizeof(none)) != 0;
+}

@@ -11,6 +11,7 @@
 #define TF_VERSIONS_MAX 16u
 #define TF_SOFTWARE_MAX 64u
 #define TF_HOST_MAX 255u
+#define TF_STORE_ID_LEN 16u
 #define TF_WINDOW_SEGMENTS_MIN 64u
 #define TF_WINDOW_BYTES_MIN (64u * 1024u)
 #define TF_REFS_MIN 64u
@@ -127,7 +128,10 @@ typedef struct tf_welcome {
     uint64_t generation; /* from 1 */
     uint64_t session;    /* not 0 */
     tf_offer offer;      /* without offer.resume: a new session */
+    uint8_t store_id[TF_STORE_ID_LEN]; /* of the acceptor's store (H14); all zero: none */
 } tf_welcome;
+
+bool tf_store_id_is_set(const uint8_t id[TF_STORE_ID_LEN]);
 
 /* A HELLO with every field at its default: this version, both routes (with all ciphers) for all data, the limits and the
  * keepalive of proto/limits.h, no resume. software, instance and connection_id are the caller's to fill in. */

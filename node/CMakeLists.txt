@@ -175,6 +175,7 @@ tf_library(tf_node
         runtime/node_rejection.c
         runtime/node_store.c
         runtime/peer.c
+        runtime/peer_failover.c
         runtime/peer_session.c
         runtime/peer_stats.c
         runtime/peer_wait.c

@@ -189,9 +189,15 @@ typedef struct tf_connect_options {
 } tf_connect_options;
 
 /* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
- * names this node, a peer that is already dialled, or an invalid binding. */
+ * names this node, a peer that is already dialled, or an invalid binding.
+ *
+ * With or= in the URI, the peer is whichever of those relays is in use. A move to another one looks like a restart:
+ * TF_EVENT_DISCONNECTED, then TF_EVENT_CONNECTED, and sends and subscriptions continue. The peer counts as refusing
+ * only when every relay does. A relay with another store is skipped, and reported at once to `waiting` as
+ * TF_WAIT_WRONG_HOST with the code "other_store". TF_ERR_USAGE: or= with an exclusive node, or with `relay`. */
 TF_MUST_CHECK tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options,
                                      tf_peer **out);
+/* With or=, the id changes when the peer moves to another relay. */
 const tf_node_id *tf_peer_id(const tf_peer *peer);
 /* Tells why the node is waiting for the peer. False: it is not. Calls to objects do not count as waiting. The slices
  * are valid until the node runs. */

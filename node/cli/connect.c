@@ -147,6 +147,10 @@ static tf_slice without_address(tf_slice text, const char *where)
 static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
 {
     char id[TF_NODE_ID_TEXT_LEN + 1];
+    if (cli->uri.alternative_count > 0) {
+        (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "the relay");
+        return out;
+    }
     tf_node_id_format(&cli->uri.node, id);
     (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "member %s", id);
     return cli->uri.via_count > 0 ? out : tf_endpoint_format(&cli->uri.stream, out);
@@ -162,6 +166,12 @@ static void on_waiting(void *user, const tf_wait *wait)
     char where[TF_ENDPOINT_TEXT_MAX];
     char detail[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX + 3];
     tf_slice text = without_address(wait->text, peer_name(cli, where));
+    if (cli->uri.alternative_count > 0 && (wait->cause == TF_WAIT_UNREACHABLE || wait->cause == TF_WAIT_WRONG_HOST)) {
+        tf_complain(cli->command, "waiting: %s: %.*s", /* the text names the relays */
+                    wait->cause == TF_WAIT_UNREACHABLE ? "no usable relay" : "this client refused a relay",
+                    (int)text.len, (const char *)text.data);
+        return;
+    }
     bool has_code = wait->code.len > 0;
     (void)snprintf(detail, sizeof(detail), "%.*s%s%.*s", (int)wait->code.len,
                    has_code ? (const char *)wait->code.data : "", has_code ? ": " : "", (int)text.len,
@@ -260,9 +270,15 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
     tf_slice text = without_address(event->text, where);
     tf_peer_get_stats(cli->peer, &stats);
     if (event->err != TF_ERR_PEER_REFUSED && stats.connected) { /* the stream is up, but is to carry nothing */
-        (void)tf_endpoint_format(&cli->uri.datagram, where);
+        if (cli->uri.alternative_count == 0) {
+            (void)tf_endpoint_format(&cli->uri.datagram, where);
+        }
         tf_complain(cli->command, "cannot reach %s: no reply on the datagram route; check that UDP is not blocked",
                     where);
+        return TF_EXIT_UNREACHABLE;
+    }
+    if (event->err != TF_ERR_PEER_REFUSED && cli->uri.alternative_count > 0) {
+        tf_complain(cli->command, "no usable relay: %.*s", (int)text.len, (const char *)text.data);
         return TF_EXIT_UNREACHABLE;
     }
     if (event->err != TF_ERR_PEER_REFUSED) {
@@ -275,7 +291,7 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
         return TF_EXIT_REFUSED;
     }
     tf_node_id_format(tf_identity_node_id(cli->identity), id);
-    if (cli->uri.via_count > 0 && wait.cause != TF_WAIT_REFUSED) {
+    if (cli->uri.via_count + cli->uri.alternative_count > 0 && wait.cause != TF_WAIT_REFUSED) {
         tf_complain(cli->command, "refused by every relay: %.*s (this client's key is %s)", (int)text.len,
                     (const char *)text.data, id);
         return TF_EXIT_REFUSED;

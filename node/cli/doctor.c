@@ -155,7 +155,7 @@ static bool check_host(tf_doctor *d, tf_uri uri)
     }
     (void)tf_endpoint_format(&uri.stream, d->target);
     d->clock_reported = false;
-    uri.via_count = 0;
+    uri.via_count = uri.alternative_count = 0;
     uri.no_direct = false;
     uri.standby = 0; /* a route discovers its MTU only if it carries messages */
     uri.copies = 0;
@@ -173,17 +173,23 @@ static bool check_host(tf_doctor *d, tf_uri uri)
     return reached;
 }
 
+/* Checks a relay of via= or or= with the options of the URI. */
+static bool check_relay(tf_doctor *d, tf_uri uri, const tf_uri_via *relay)
+{
+    uri.node = relay->node;
+    uri.stream = relay->address;
+    uri.has_datagram = false;
+    return check_host(d, uri);
+}
+
 /* Checks one relay of a member, and then the circuit through it. */
 static bool check_via(tf_doctor *d, const tf_uri *member, const tf_uri_via *via)
 {
     tf_uri uri = *member;
-    uri.node = via->node;
-    uri.stream = via->address;
-    uri.has_datagram = false;
-    if (!check_host(d, uri)) {
+    if (!check_relay(d, uri, via)) {
         return false;
     }
-    uri.node = member->node;
+    uri.has_datagram = false;
     uri.stream = uri.datagram = (tf_endpoint){.port = 0};
     uri.via[0] = *via;
     uri.via_count = 1;
@@ -196,6 +202,9 @@ static int diagnose(tf_doctor *d, const tf_uri *uri)
     bool reached = uri->stream.host[0] != '\0' && check_host(d, *uri);
     for (size_t i = 0; i < uri->via_count; i++) {
         reached |= check_via(d, uri, &uri->via[i]);
+    }
+    for (size_t i = 0; i < uri->alternative_count; i++) {
+        reached |= check_relay(d, *uri, &uri->alternatives[i]);
     }
     if (d->errors == 0 && d->interface[0] != '\0' && !d->several_interfaces) {
         tf_doctor_report(d, TF_FINDING_SHARED_INTERFACE, d->interface,

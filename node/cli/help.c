@@ -74,6 +74,7 @@ static void print_all(void)
     (void)printf("\n"
                  "A relay's URI is twofold://NODEID@HOST:PORT; `twofold relay --print-uri` prints it.\n"
                  "A member's is twofold://NODEID?via=RELAYID@HOST:PORT&via=...\n"
+                 "To fail over between relays that share a store, add ?or=NODEID@HOST:PORT&or=...\n"
                  "URI options: ?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR\n"
                  "             &stream-copy=always|standby&datagram-copy=always|standby\n"
                  "%sSee `twofold help COMMAND`.\n",

@@ -292,7 +292,7 @@ static int judge(const pinger *p)
         tf_complain("ping", "degraded: the %s route%s%s has been %s for %s; check that %s traffic can reach %s",
                     tf_route_name(route), several ? " on " : "", several ? r->interface : "",
                     tf_verdict_name(r->stats.verdict), tf_time_text(p->stats.now - r->stats.since, age),
-                    route == TF_ROUTE_STREAM ? "TCP" : "UDP", where);
+                    route == TF_ROUTE_STREAM ? "TCP" : "UDP", p->cli.uri.alternative_count > 0 ? "the relay" : where);
     }
     return TF_EXIT_DEGRADED;
 }

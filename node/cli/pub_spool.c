@@ -33,6 +33,10 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
 {
     char why[TF_WHY_MAX] = "";
     tf_spool_stats stats;
+    tf_node_id alternatives[TF_URI_OR_MAX];
+    for (size_t i = 0; i < cli->uri.alternative_count; i++) {
+        alternatives[i] = cli->uri.alternatives[i].node;
+    }
     tf_err err = open_directory(s, why);
     if (err == TF_OK) {
         tf_spool_config config = {.files = s->files,
@@ -41,7 +45,9 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
                                   .bytes_max = s->bytes_max,
                                   .owner = {.identity = *tf_identity_node_id(cli->identity),
                                             .relay = cli->uri.node,
-                                            .channel = tf_remote_name(cli->channel)}};
+                                            .channel = tf_remote_name(cli->channel),
+                                            .alternatives = alternatives,
+                                            .alternative_count = cli->uri.alternative_count}};
         err = tf_spool_open(&s->spool, &config, why);
     }
     if (err != TF_OK) {

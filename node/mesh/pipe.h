@@ -27,6 +27,8 @@ TF_MUST_CHECK tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *ad
 void tf_pipes_free(tf_pipes *pipes);
 /* Aborts the accepted pipes that `admit` now refuses permanently. */
 void tf_pipes_review(tf_pipes *pipes);
+/* The pipes that wait for a connection to `from` wait for one to `to` instead. */
+void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id *to);
 /* Includes freed pipes that still have output. */
 size_t tf_pipes_count(const tf_pipes *pipes);
 

@@ -72,6 +72,16 @@ static tf_err visit(tf_service *service, tf_conn *conn, bool *more)
     return conn->pipes == NULL ? TF_OK : tf_pipe_group_send(conn->pipes);
 }
 
+void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id *to)
+{
+    for (tf_list_node *node = pipes->waiting.pipes.head.next; node != &pipes->waiting.pipes.head; node = node->next) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
+        if (tf_node_id_eq(&pipe->info.peer, from)) {
+            pipe->info.peer = *to;
+        }
+    }
+}
+
 static void group_free(tf_pipe_group *group)
 {
     for (tf_list_node *node; (node = tf_list_first(&group->pipes)) != NULL;) {

@@ -336,6 +336,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         refuse(p, err == TF_ERR_PEER_VERSION ? TF_CLOSE_UNSUPPORTED_VERSION : TF_CLOSE_REFUSED, tf_err_text(err));
         return;
     }
+    memcpy(welcome.store_id, node->store_id, sizeof(welcome.store_id));
     start_or_resume(p, id, before, &welcome, &agreed);
 }
 

@@ -97,6 +97,11 @@ static bool addresses_are_valid(const tf_uri *uri)
         valid = is_text(uri->via[i].address.host, sizeof(uri->via[i].address.host)) &&
                 !tf_node_id_eq(&uri->via[i].node, &uri->node);
     }
+    valid = valid && uri->alternative_count <= (uri->via_count > 0 ? 0 : TF_URI_OR_MAX);
+    for (size_t i = 0; valid && i < uri->alternative_count; i++) {
+        const tf_endpoint *address = &uri->alternatives[i].address;
+        valid = address->host[0] != '\0' && is_text(address->host, sizeof(address->host));
+    }
     return valid;
 }
 

@@ -24,6 +24,7 @@ void tf_leg_check_tcp(tf_leg *leg, tf_time now)
     tf_time rtt = tf_stream_rtt(leg->stream);
     leg->tcp_checked_at = now;
     if (!up && tf_stream_has_crawled(leg->stream, &leg->mark)) {
+        leg->crawled_at = now;
         leg->crawls_until = now + CRAWL_PAUSE + 2 * rtt;
     }
     if (up || now < leg->crawls_until) {

@@ -72,8 +72,16 @@ void tf_dialler_cancel(tf_dialler *d)
     tf_stream_free(d->dial);
     d->dial = NULL;
     d->state = PEER_WAITING;
-    tf_dial_failed(&d->policy, &view);
+    if (d->candidate == NULL) { /* a try at another relay must not delay the next dial of the current one */
+        tf_dial_failed(&d->policy, &view);
+    }
+    d->candidate = NULL;
     follow_policy(d, NULL);
+}
+
+const tf_node_id *tf_dialler_target(const tf_dialler *d)
+{
+    return d->candidate != NULL ? &d->candidate->where.node : &d->peer->uri.node;
 }
 
 bool tf_dialler_has_sent_hello(const tf_dialler *d)
@@ -84,7 +92,7 @@ bool tf_dialler_has_sent_hello(const tf_dialler *d)
 /* A new stream would only queue behind the old one, and send its data again. */
 static bool should_keep_stream(const tf_dialler *d)
 {
-    if (d->leg == NULL || d->policy.returning) {
+    if (d->leg == NULL || d->policy.returning || d->candidate != NULL) {
         return false;
     }
     tf_leg_check_tcp(d->leg, tf_edge_now());
@@ -163,7 +171,7 @@ static void make_hello(tf_dialler *d)
     const tf_connection *c = d->peer->connection;
     tf_routes data = d->peer->options.routes;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
-    tf_node_hello(d->peer->node, &d->peer->uri.node, &d->hello, offered, data);
+    tf_node_hello(d->peer->node, tf_dialler_target(d), &d->hello, offered, data);
     d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
     if (d->peer->uri.keepalive != 0) {
         d->hello.offer.keepalive_ms = (uint32_t)(d->peer->uri.keepalive / TF_MS);
@@ -178,7 +186,7 @@ static void make_hello(tf_dialler *d)
     leg->multipath = d->peer->vias != NULL ? d->peer->dialler_count > 1
                                            : d->peer->found.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL;
     d->hello_state = (tf_negotiate_session){0};
-    if (c != NULL && c->agreed.dialler) {
+    if (c != NULL && c->agreed.dialler && d->candidate == NULL) {
         d->hello_state = tf_connection_state(c, d->id);
         d->hello.offer.resume = (tf_resume){true, c->session, d->hello_state.receive_next};
     }
@@ -258,7 +266,9 @@ static void answered(tf_dialler *d, const tf_frame *frame)
         err = tf_negotiate_accept(&d->hello, &welcome, &d->hello_state, &agreed);
     }
     if (err == TF_OK) {
-        welcomed(d, &agreed);
+        if (d->peer->failover == NULL || tf_failover_welcomed(d, welcome.store_id)) {
+            welcomed(d, &agreed);
+        }
     } else if (err == TF_ERR_PEER_VERSION) {
         dial_refused(d, TF_CLOSE_UNSUPPORTED_VERSION, tf_err_text(err));
     } else {
@@ -309,14 +319,27 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
 
-static tf_stream_env env_of(tf_node *node)
+void tf_dialler_adopt(tf_dialler *d, tf_alternative *candidate, tf_stream *stream)
+{
+    if (d->state != PEER_WAITING) {
+        tf_dialler_cancel(d);
+    }
+    d->state = PEER_DIALLING;
+    d->candidate = candidate;
+    d->dial = stream;
+    memcpy(d->dial_binds, candidate->binds, sizeof(d->dial_binds));
+    tf_stream_set_owner(stream, &dial_ops, d);
+    dial_opened(d, stream);
+}
+
+tf_stream_env tf_dialler_env(tf_node *node)
 {
     return (tf_stream_env){.base = node->base, .tls = node->client_ctx, .mem = node->mem, .buffers = &node->buffers};
 }
 
 static void dial_circuit(tf_dialler *d)
 {
-    tf_stream_env env = env_of(d->peer->node);
+    tf_stream_env env = tf_dialler_env(d->peer->node);
     int fd = tf_dialler_open_circuit(d);
     if (fd < 0) { /* tf_peer_relay_changed hurries the next try */
         d->policy.at = tf_edge_now() + TF_BACKOFF_MAX_IN_USE;
@@ -342,7 +365,7 @@ static void dial_addresses(tf_dialler *d)
         dial_failed(d, "no interface in uplinks= is usable");
         return;
     }
-    tf_stream_env env = env_of(d->peer->node);
+    tf_stream_env env = tf_dialler_env(d->peer->node);
     tf_stream_target target = {.addresses = d->peer->host.addresses,
                                .count = d->peer->host.count,
                                .pin = &d->peer->uri.node,

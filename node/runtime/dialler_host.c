@@ -29,7 +29,7 @@ static void on_resolved(void *ctx, const tf_resolved *result)
     if (result->complete) {
         tf_peer_host_stop(host);
     }
-    if (news || error != NULL) {
+    if (host->changed != NULL && (news || error != NULL)) {
         host->changed(host->peer, error);
     }
 }

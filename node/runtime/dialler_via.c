@@ -44,7 +44,7 @@ tf_err tf_peer_start_vias(tf_peer *peer)
             }
             relay->hidden = true;
         }
-        if (relay->vias != NULL) {
+        if (relay->vias != NULL || relay->failover != NULL) {
             return TF_ERR_USAGE;
         }
         relay->carries = true;

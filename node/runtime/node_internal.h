@@ -72,6 +72,7 @@ struct tf_node {
     tf_dedup *dedup;
     tf_stream_buffers buffers;
     uint64_t instance;
+    uint8_t store_id[TF_STORE_ID_LEN]; /* announced in WELCOME; all zero: none */
     struct tf_memory_store *memory; /* one of the two */
     struct tf_disk_store *disk;
     struct event *store_event;
@@ -296,6 +297,7 @@ struct tf_leg {
     tf_stream_mark mark;    /* this and the next two: connection_tcp.c */
     tf_time tcp_checked_at; /* 0: not yet, for this stream */
     tf_time crawls_until;
+    tf_time crawled_at; /* when TCP last made progress while the stream was not up */
     const tf_peer *via; /* the relay, if the stream is a circuit */
     /* direct.c */
     uint64_t remote_connection_id;

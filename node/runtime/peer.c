@@ -200,6 +200,8 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
         if (out->type == TF_EVENT_CONNECT_FAILED && peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
             (void)tf_peer_summarize_vias(peer);
             out->text = tf_slice_str(peer->vias->summary);
+        } else if (out->type == TF_EVENT_CONNECT_FAILED && peer->failover != NULL) {
+            out->text = tf_slice_str(tf_failover_summarize(peer->failover));
         }
         return true;
     }
@@ -299,9 +301,31 @@ static tf_err reveal(tf_peer *peer, const tf_connect_options *options, tf_peer *
     return TF_OK;
 }
 
+static bool is_alternative(const tf_node *node, const tf_node_id *id)
+{
+    bool found = false;
+    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        found = found || (peer->failover != NULL && tf_failover_has_relay(peer->failover, id));
+    }
+    return found;
+}
+
+/* A relay belongs to one peer. Membership, homes and trust are tied to one key, so they cannot move to another relay. */
+static bool alternatives_are_usable(const tf_node *node, const tf_uri *uri, const tf_connect_options *options)
+{
+    bool usable = !is_alternative(node, &uri->node);
+    for (size_t i = 0; usable && i < uri->alternative_count; i++) {
+        const tf_node_id *id = &uri->alternatives[i].node;
+        usable = !node->config.exclusive && (options == NULL || !options->relay) && !is_alternative(node, id) &&
+                 tf_peer_find(node, id) == NULL && !tf_node_id_eq(id, tf_identity_node_id(node->config.identity));
+    }
+    return usable;
+}
+
 tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
 {
-    if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
+    if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options) ||
+        !alternatives_are_usable(node, uri, options)) {
         return TF_ERR_USAGE;
     }
     if (tf_node_id_eq(&uri->node, tf_identity_node_id(node->config.identity)) ||
@@ -310,7 +334,8 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     }
     tf_peer *peer = tf_peer_find(node, &uri->node);
     if (peer != NULL) {
-        return peer->hidden && uri->via_count == 0 ? reveal(peer, options, out) : TF_ERR_USAGE;
+        bool is_plain = uri->via_count == 0 && uri->alternative_count == 0;
+        return peer->hidden && is_plain ? reveal(peer, options, out) : TF_ERR_USAGE;
     }
     peer = tf_alloc(node->mem, sizeof(*peer));
     if (peer == NULL) {

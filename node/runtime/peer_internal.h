@@ -47,7 +47,7 @@ typedef struct tf_peer_watch {
 
 typedef struct tf_peer_host {
     tf_peer *peer;
-    void (*changed)(tf_peer *peer, const char *error); /* there is a new address, or the lookup has failed */
+    void (*changed)(tf_peer *peer, const char *error); /* there is a new address, or the lookup has failed; or NULL */
     tf_resolve *lookup;
     tf_address good; /* worked last; kept whatever a lookup says */
     tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
@@ -73,6 +73,34 @@ typedef struct tf_vias {
     char summary[2048];
 } tf_vias;
 
+/* One relay of a URI with or=. */
+typedef struct tf_alternative {
+    tf_peer *peer;
+    tf_uri_via where;
+    tf_peer_host host;
+    tf_dial policy;
+    tf_stream *dial;               /* until its TLS handshake ends */
+    size_t address_count;          /* of that dial */
+    tf_bind binds[TF_UPLINKS_MAX]; /* likewise */
+    char failure[TF_WHY_MAX];      /* of the last try since the peer was connected; "": none */
+    bool refused;                  /* that failure would happen again */
+    bool reported;                 /* the program knows that it has another store */
+} tf_alternative;
+
+/* The state of peer_failover.c. */
+typedef struct tf_failover {
+    tf_alternative relays[1 + TF_URI_OR_MAX];
+    size_t count;
+    size_t current;                    /* the one whose id and address are in peer->uri */
+    tf_endpoint datagram;              /* datagram= of the URI, which belongs to the first relay */
+    bool has_datagram;
+    uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
+    bool draining;                     /* the relay of this session has refused a request with "draining" */
+    bool searching;
+    tf_time patience; /* how long an unanswered HELLO holds back the other relays */
+    char summary[2048];
+} tf_failover;
+
 /* Keeps one leg connected. */
 typedef struct tf_dialler {
     tf_peer *peer;
@@ -80,6 +108,7 @@ typedef struct tf_dialler {
     unsigned id;
     uint64_t hellos;
     size_t via; /* the relay of the current or last dial */
+    tf_alternative *candidate; /* the current dial goes to this relay instead of the current one; or NULL */
     tf_peer_state state;
     tf_bind binds[TF_ROUTE_COUNT];
     tf_peer_uplink uplinks[TF_ROUTE_COUNT];
@@ -125,6 +154,7 @@ struct tf_peer {
     bool carries;           /* circuits to other peers go through it */
     bool hidden;            /* it was dialled only for those, and the program does not know it */
     tf_vias *vias;          /* NULL: the URI has none */
+    tf_failover *failover;  /* NULL: the URI has no or= */
     uint64_t attempt;
     bool stopped; /* the first connection was refused or came too late */
     struct event *give_up;
@@ -167,6 +197,24 @@ void tf_peer_joined(const tf_dialler *d);
 
 /* Gives up if every relay of the URI refuses this node. */
 void tf_peer_judge_vias(tf_peer *peer);
+/* Records that a relay of a URI with or= has failed, and gives up if all of them refuse this node. */
+void tf_peer_alternative_failed(tf_alternative *relay, const char *text, bool refused);
+/* Ends the session and the dials of all legs, except for the stream that `d` is dialling. */
+void tf_peer_leave_relay(tf_dialler *d);
+
+/* -- peer_failover.c ----------------------------------------------------------------------------------------------- */
+
+/* TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_failover_new(tf_peer *peer);
+void tf_failover_free(tf_peer *peer); /* no-op without or= */
+/* True if one of the relays has this id. */
+bool tf_failover_has_relay(const tf_failover *f, const tf_node_id *id);
+/* Starts, continues or ends the search for another relay. Returns the time of the next call. */
+tf_time tf_failover_run(tf_peer *peer, tf_time now);
+/* Takes each valid WELCOME, and moves the peer if it comes from a candidate. False: the dial was ended instead. */
+bool tf_failover_welcomed(tf_dialler *d, const uint8_t store_id[TF_STORE_ID_LEN]);
+/* Lists why each relay is not in use. The text is valid until the next call. */
+const char *tf_failover_summarize(tf_failover *f);
 
 /* -- dialler_via.c ------------------------------------------------------------------------------------------------- */
 
@@ -193,6 +241,11 @@ TF_MUST_CHECK tf_err tf_dialler_init(tf_dialler *d);
 void tf_dialler_free(tf_dialler *d);
 /* Abandons the current dial and plans the next. */
 void tf_dialler_cancel(tf_dialler *d);
+/* Replaces the current dial with an open stream to another relay, and sends HELLO on it. Takes the stream. */
+void tf_dialler_adopt(tf_dialler *d, tf_alternative *candidate, tf_stream *stream);
+/* The node that the current dial goes to. */
+const tf_node_id *tf_dialler_target(const tf_dialler *d);
+tf_stream_env tf_dialler_env(tf_node *node);
 bool tf_dialler_has_sent_hello(const tf_dialler *d);
 /* If a dial is planned, skips its backoff. reason: for the log; may be NULL. */
 void tf_dialler_hurry(tf_dialler *d, const char *reason);

@@ -78,6 +78,24 @@ void tf_peer_judge_vias(tf_peer *peer)
     }
 }
 
+void tf_peer_alternative_failed(tf_alternative *relay, const char *text, bool refused)
+{
+    tf_peer *peer = relay->peer;
+    (void)snprintf(relay->failure, sizeof(relay->failure), "%s", text);
+    relay->refused = refused;
+    for (size_t i = 0; i < peer->failover->count; i++) {
+        refused = refused && peer->failover->relays[i].refused;
+    }
+    if (refused && !peer->stopped && stops_when_refused(peer)) {
+        give_up(peer, TF_ERR_PEER_REFUSED);
+    }
+}
+
+static tf_alternative *current_relay(const tf_peer *peer)
+{
+    return &peer->failover->relays[peer->failover->current];
+}
+
 void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, const char *text, bool is_final)
 {
     char reason[TF_WHY_MAX];
@@ -89,7 +107,7 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
         is_final = false;
     }
     bool refused = is_final || (cause == TF_WAIT_REFUSED && code_is_refusal(peer, code));
-    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
+    tf_log_peer who = tf_node_log_peer(peer->node, tf_dialler_target(d));
     set_failure(peer, cause, cause == TF_WAIT_REFUSED ? tf_close_text(code) : NULL, text);
     peer->failure.leg = d->id;
     char relay[TF_ENDPOINT_TEXT_MAX];
@@ -99,7 +117,11 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
                                    via ? tf_log_str("via", tf_endpoint_format(&peer->uri.via[d->via].address, relay))
                                        : tf_log_str("interface", d->dial_binds[0].interface)};
     tf_log_write(peer->node->config.log, TF_LOG_WARN, "dial_failed", &who, fields, peer->shares || via ? 3 : 2);
-    if (refused && stops_when_refused(peer)) {
+    if (peer->failover != NULL) {
+        tf_peer_alternative_failed(d->candidate != NULL ? d->candidate : current_relay(peer),
+                                   describe_failure(peer, reason), refused);
+        peer->failure = d->candidate != NULL ? before : peer->failure;
+    } else if (refused && stops_when_refused(peer)) {
         give_up(peer, TF_ERR_PEER_REFUSED);
         return;
     }
@@ -122,13 +144,14 @@ static void on_give_up(evutil_socket_t fd, short what, void *ctx)
         peer->overtime = true;
         tf_node_arm(peer->give_up, tf_edge_now() + 2 * tf_stream_rtt(d->dial));
     } else if (!peer->connected) {
-        give_up(peer, peer->failure.cause == TF_WAIT_WRONG_HOST ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
+        bool wrong_host = peer->failure.cause == TF_WAIT_WRONG_HOST && peer->failover == NULL;
+        give_up(peer, wrong_host ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
     }
 }
 
 /* -- a WELCOME ----------------------------------------------------------------------------------------------------- */
 
-/* The peer was replaced by a release without legs, where one HELLO ends the session of another. */
+/* For another relay, and for a peer replaced by a release without legs, where one HELLO ends the session of another. */
 static void return_to_one_leg(tf_peer *peer)
 {
     peer->dialler_count = 1;
@@ -140,6 +163,20 @@ static void return_to_one_leg(tf_peer *peer)
     }
     (void)tf_peer_scan_uplinks(peer);
     hurry_dials(peer);
+}
+
+void tf_peer_leave_relay(tf_dialler *d)
+{
+    tf_peer *peer = d->peer;
+    tf_stream *stream = d->dial;
+    d->dial = NULL;
+    if (peer->connection != NULL) {
+        tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "moving to another relay");
+    }
+    if (peer->shares) {
+        return_to_one_leg(peer);
+    }
+    d->dial = stream;
 }
 
 const char *tf_peer_join(tf_dialler *d, const tf_agreed *agreed)
@@ -269,7 +306,10 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
         tf_uplinks_session_over(&d->listed);
         tf_dialler_stream_lost(d);
     }
-    if (final) {
+    if (peer->failover != NULL) {
+        peer->failover->draining = false;
+        tf_peer_alternative_failed(current_relay(peer), why, code_is_refusal(peer, code));
+    } else if (final) {
         set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), why);
         give_up(peer, TF_ERR_PEER_REFUSED);
     }
@@ -359,6 +399,7 @@ tf_err tf_peer_start_dialling(tf_peer *peer)
     peer->give_up = event_new(peer->node->base, -1, 0, on_give_up, peer);
     tf_err err = peer->give_up == NULL ? TF_ERR_NOMEM : tf_peer_parse_binds(peer);
     err = err == TF_OK && peer->uri.via_count > 0 ? tf_peer_start_vias(peer) : err;
+    err = err == TF_OK && peer->uri.alternative_count > 0 ? tf_failover_new(peer) : err;
     for (unsigned i = 0; err == TF_OK && i < (tf_peer_has_list(peer) ? TF_LEGS_MAX : peer->dialler_count); i++) {
         peer->diallers[i].peer = peer;
         peer->diallers[i].id = i;
@@ -377,6 +418,7 @@ void tf_peer_stop_dialling(tf_peer *peer)
     tf_peer_host_stop(&peer->datagram_host);
     tf_node_free_timer(peer->give_up);
     tf_free(peer->node->mem, peer->vias, sizeof(*peer->vias));
+    tf_failover_free(peer);
     for (size_t i = 0; i < TF_LEGS_MAX; i++) {
         tf_dialler_free(&peer->diallers[i]);
     }

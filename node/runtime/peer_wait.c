@@ -26,6 +26,8 @@ static tf_wait offline_wait(const tf_peer *peer)
     tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch.offline_since, tf_edge_now())};
     if (peer->connection != NULL && tf_connection_live_routes(peer->connection) == TF_ROUTES_STREAM) {
         wait.text = tf_slice_str("no reply on the datagram route");
+    } else if (peer->failover != NULL) {
+        wait.text = tf_slice_str(tf_failover_summarize(peer->failover));
     } else if (peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
         (void)tf_peer_summarize_vias(peer);
         wait.text = tf_slice_str(peer->vias->summary);
@@ -129,6 +131,9 @@ tf_time tf_peers_watch(tf_node *node)
     for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
         tf_time now = tf_edge_now();
         track_outage(peer, now);
+        if (peer->failover != NULL) {
+            deadline = tf_time_min(deadline, tf_failover_run(peer, now));
+        }
         if (peer->options.waiting != NULL && !peer->stopped) {
             deadline = tf_time_min(deadline, look(peer, now));
         }

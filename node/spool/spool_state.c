@@ -119,11 +119,20 @@ static tf_err write_first(tf_spool_state *state, const tf_spool_owner *owner)
     return err;
 }
 
+static bool has_relay(const tf_spool_owner *owner, const tf_node_id *relay)
+{
+    bool found = tf_node_id_eq(&owner->relay, relay);
+    for (size_t i = 0; i < owner->alternative_count; i++) {
+        found = found || tf_node_id_eq(&owner->alternatives[i], relay);
+    }
+    return found;
+}
+
 static tf_err not_ours(const tf_spool_owner *found, const tf_spool_owner *owner, char why[TF_WHY_MAX])
 {
     char had[TF_NODE_ID_TEXT_LEN + 1];
     char wanted[TF_NODE_ID_TEXT_LEN + 1];
-    bool other_relay = !tf_node_id_eq(&found->relay, &owner->relay);
+    bool other_relay = !has_relay(owner, &found->relay);
     if (!tf_slice_eq(found->channel, owner->channel)) {
         return tf_why(why, "belongs to channel '%.*s', not '%.*s'", (int)found->channel.len,
                       (const char *)found->channel.data, (int)owner->channel.len, (const char *)owner->channel.data);
@@ -145,7 +154,7 @@ static tf_err check_owner(const uint8_t block[BLOCK], const tf_spool_owner *owne
         (void)tf_why(why, "file %s is damaged", TF_SPOOL_STATE_FILE);
         return err;
     }
-    bool same = tf_node_id_eq(&found.identity, &owner->identity) && tf_node_id_eq(&found.relay, &owner->relay) &&
+    bool same = tf_node_id_eq(&found.identity, &owner->identity) && has_relay(owner, &found.relay) &&
                 tf_slice_eq(found.channel, owner->channel);
     return same ? TF_OK : not_ours(&found, owner, why);
 }

@@ -22,6 +22,8 @@ typedef struct tf_spool_owner {
     tf_node_id identity;
     tf_node_id relay;
     tf_slice channel;
+    const tf_node_id *alternatives; /* relays equivalent to `relay`: a spool made for one of them is accepted too */
+    size_t alternative_count;
 } tf_spool_owner;
 
 /* How far its messages are; their numbers go from 1. */

@@ -142,20 +142,43 @@ static tf_err parse_node(tf_node_id *node, tf_slice text, char why[TF_WHY_MAX])
                   tf_quote(text).text, TF_NODE_ID_TEXT_LEN);
 }
 
-static tf_err parse_via(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+static tf_err parse_relay(tf_uri_via *out, const char *name, tf_slice value, char why[TF_WHY_MAX])
 {
     char inner[TF_WHY_MAX] = "expected RELAYID@HOST:PORT";
     tf_slice address;
-    if (uri->via_count == TF_URI_VIA_MAX) {
-        return tf_why(why, "via= is given more than %u times", TF_URI_VIA_MAX);
-    }
     if (value.len >= sizeof(scheme) && memcmp(value.data, scheme, sizeof(scheme) - 1) == 0) { /* a pasted URI */
         value = tf_slice_of(value.data + sizeof(scheme) - 1, value.len - (sizeof(scheme) - 1));
     }
+    if (!cut(&value, '@', &address) || parse_node(&out->node, value, inner) != TF_OK ||
+        tf_endpoint_parse(&out->address, address, false, inner) != TF_OK) {
+        return tf_why(why, "%s=: %.200s", name, inner);
+    }
+    return TF_OK;
+}
+
+static tf_err parse_or(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+{
+    if (uri->alternative_count == TF_URI_OR_MAX) {
+        return tf_why(why, "or= is given more than %u times", TF_URI_OR_MAX);
+    }
+    tf_uri_via *relay = &uri->alternatives[uri->alternative_count++];
+    tf_err err = parse_relay(relay, "or", value, why);
+    bool twice = tf_node_id_eq(&uri->node, &relay->node) && tf_endpoint_eq(&uri->stream, &relay->address);
+    for (const tf_uri_via *other = uri->alternatives; other < relay; other++) {
+        twice = twice || (tf_node_id_eq(&other->node, &relay->node) && tf_endpoint_eq(&other->address, &relay->address));
+    }
+    return err == TF_OK && twice ? tf_why(why, "or= names the same relay and address twice") : err;
+}
+
+static tf_err parse_via(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+{
+    if (uri->via_count == TF_URI_VIA_MAX) {
+        return tf_why(why, "via= is given more than %u times", TF_URI_VIA_MAX);
+    }
     tf_uri_via *via = &uri->via[uri->via_count++];
-    if (!cut(&value, '@', &address) || parse_node(&via->node, value, inner) != TF_OK ||
-        tf_endpoint_parse(&via->address, address, false, inner) != TF_OK) {
-        return tf_why(why, "via=: %.200s", inner);
+    tf_err err = parse_relay(via, "via", value, why);
+    if (err != TF_OK) {
+        return err;
     }
     for (const tf_uri_via *other = uri->via; other < via; other++) {
         if (tf_node_id_eq(&other->node, &via->node)) {
@@ -241,6 +264,9 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     if (tf_slice_eq(name, tf_slice_str("via"))) {
         return parse_via(uri, value, why);
     }
+    if (tf_slice_eq(name, tf_slice_str("or"))) {
+        return parse_or(uri, value, why);
+    }
     if (tf_slice_eq(name, tf_slice_str("direct"))) {
         return parse_direct(uri, value, &given->direct, why);
     }
@@ -255,7 +281,7 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     }
     return tf_why(why,
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
-                  "datagram-copy, uplinks, metered, copies, via, direct, keepalive or redial-max",
+                  "datagram-copy, uplinks, metered, copies, or, via, direct, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -271,6 +297,9 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
             return err;
         }
         options = rest;
+    }
+    if (uri->alternative_count > 0 && uri->via_count > 0) {
+        return tf_why(why, "or= cannot be combined with via=: to reach a member through several relays, repeat via=");
     }
     return check_uplinks(uri, why);
 }
@@ -338,6 +367,16 @@ static void append_duration(char out[TF_URI_TEXT_MAX], bool *any, const char *na
     append_option(out, any, name, span != 0 ? text : "");
 }
 
+static void append_relay(char out[TF_URI_TEXT_MAX], bool *any, const char *name, const tf_uri_via *relay)
+{
+    char node[TF_NODE_ID_TEXT_LEN + 1];
+    char address[TF_ENDPOINT_TEXT_MAX];
+    char text[sizeof(node) + sizeof(address)];
+    tf_node_id_format(&relay->node, node);
+    (void)snprintf(text, sizeof(text), "%s@%s", node, tf_endpoint_format(&relay->address, address));
+    append_option(out, any, name, text);
+}
+
 const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
 {
     if (uri == NULL || out == NULL) {
@@ -352,10 +391,10 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     (void)snprintf(out, TF_URI_TEXT_MAX, "%s%s%s%s", scheme, node, has_address ? "@" : "",
                    has_address ? tf_endpoint_format(&uri->stream, stream) : "");
     for (size_t i = 0; i < uri->via_count && i < TF_URI_VIA_MAX; i++) {
-        char via[sizeof(node) + sizeof(stream)];
-        tf_node_id_format(&uri->via[i].node, node);
-        (void)snprintf(via, sizeof(via), "%s@%s", node, tf_endpoint_format(&uri->via[i].address, stream));
-        append_option(out, &any, "via", via);
+        append_relay(out, &any, "via", &uri->via[i]);
+    }
+    for (size_t i = 0; i < uri->alternative_count && i < TF_URI_OR_MAX; i++) {
+        append_relay(out, &any, "or", &uri->alternatives[i]);
     }
     append_option(out, &any, "direct", uri->no_direct ? "no" : "");
     bool differs = !tf_endpoint_eq(&uri->stream, &uri->datagram);

@@ -5,9 +5,10 @@
  *                               &bind=fallback|strict&redial-max=DURATION&keepalive=DURATION&uplinks=auto|NAME,...
  *                               &metered=NAME,...&copies=N|all
  *     twofold://NODEID[@HOST:PORT]?via=RELAYID@HOST:PORT&via=...&direct=yes|no
+ *     twofold://NODEID@HOST:PORT?or=NODEID@HOST:PORT&or=...
  *
- * The node id is the pin. Options may be left out; each but via at most once; unknown ones are errors. Nothing is
- * percent-encoded: no part of it needs to be. Any thread. */
+ * The node id is the pin. Options may be left out; each but via= and or= at most once; unknown ones are errors.
+ * Nothing is percent-encoded: no part of it needs to be. Any thread. */
 #ifndef TF_NODE_URI_H
 #define TF_NODE_URI_H
 
@@ -22,6 +23,7 @@ TF_PUBLIC_BEGIN
 #define TF_URI_TEXT_MAX 1024u
 
 #define TF_URI_VIA_MAX 8u
+#define TF_URI_OR_MAX 7u
 
 typedef struct tf_uri_via {
     tf_node_id node;
@@ -46,6 +48,9 @@ typedef struct tf_uri {
     bool no_direct;                   /* circuits are not upgraded to a direct route */
     size_t via_count;
     tf_uri_via via[TF_URI_VIA_MAX]; /* the other options also apply to the connections to these relays */
+    size_t alternative_count;
+    /* or=: relays that are equivalent to the first. All options except datagram= apply to them too. Excludes via. */
+    tf_uri_via alternatives[TF_URI_OR_MAX];
 } tf_uri;
 
 /* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */

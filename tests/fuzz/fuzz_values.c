@@ -107,6 +107,7 @@ static void run_uri(tf_slice in)
     TF_ASSERT(tf_node_id_eq(&value.node, &again.node) && tf_endpoint_eq(&value.stream, &again.stream));
     TF_ASSERT(tf_endpoint_eq(&value.datagram, &again.datagram) && value.standby == again.standby);
     TF_ASSERT(strcmp(value.uplinks, again.uplinks) == 0 && value.keepalive == again.keepalive);
+    TF_ASSERT(value.alternative_count == again.alternative_count);
     TF_ASSERT(strcmp(value.stream_bind, again.stream_bind) == 0);
     TF_ASSERT(strcmp(value.datagram_bind, again.datagram_bind) == 0);
     TF_ASSERT(strcmp(out[0], tf_uri_format(&again, out[1])) == 0);

@@ -24,6 +24,8 @@ MAP_EDGES = {
     "limits_low": "84" + LEAST + "a66c696d69747381ab6d61785f6d65737361676501",
     "limits_high": "84" + LEAST + "a66c696d69747381ab6d61785f6d657373616765cfffffffffffffffff",
     "welcome_least": "85" + LEAST[23:] + "a776657273696f6e01 aa67656e65726174696f6e01 a773657373696f6e4d",
+    "welcome_store": "86" + LEAST[23:] + "a776657273696f6e01 aa67656e65726174696f6e01 a773657373696f6e4d"
+                     "a573746f7265c410" + "07" * 16,
     "trailing": "80c0",
 }
 

@@ -75,7 +75,7 @@ START_TEST(hello_welcome_comes_back_as_it_was)
 {
     uint8_t buf[TF_FRAME_PAYLOAD_MAX];
     size_t len = 0;
-    tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer};
+    tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}};
     tf_welcome back;
     welcome.offer.resume.session = 0; /* not in a WELCOME: the session has a key of its own */
     ck_assert_int_eq(tf_welcome_encode(&welcome, buf, sizeof(buf), &len), TF_OK);
@@ -84,6 +84,33 @@ START_TEST(hello_welcome_comes_back_as_it_was)
     ck_assert_uint_eq(back.generation, welcome.generation);
     ck_assert_uint_eq(back.session, welcome.session);
     assert_same_offer(&back.offer, &welcome.offer);
+}
+END_TEST
+
+START_TEST(hello_store_id_is_one_optional_key_of_16_bytes)
+{
+    static const uint8_t key[] = {0xa5, 's', 't', 'o', 'r', 'e', 0xc4, TF_STORE_ID_LEN};
+    uint8_t plain[2048];
+    uint8_t buf[2048];
+    size_t plain_len = 0;
+    size_t len = 0;
+    tf_welcome welcome = {1, 1, 1, full_hello().offer, {0}};
+    tf_welcome back;
+    ck_assert_int_eq(tf_welcome_encode(&welcome, plain, sizeof(plain), &plain_len), TF_OK);
+    welcome.store_id[TF_STORE_ID_LEN - 1] = 7;
+    ck_assert_int_eq(tf_welcome_encode(&welcome, buf, sizeof(buf), &len), TF_OK);
+    ck_assert_uint_eq(len, plain_len + sizeof(key) + TF_STORE_ID_LEN);
+    ck_assert_mem_eq(buf + plain_len, key, sizeof(key));
+    ck_assert_int_eq(tf_welcome_decode(&back, tf_slice_of(buf, len)), TF_OK);
+    ck_assert_mem_eq(back.store_id, welcome.store_id, TF_STORE_ID_LEN);
+    ck_assert_int_eq(tf_welcome_decode(&back, tf_slice_of(plain, plain_len)), TF_OK);
+    ck_assert(!tf_store_id_is_set(back.store_id));
+    uint8_t *size = buf + plain_len + sizeof(key) - 1;
+    *size = TF_STORE_ID_LEN - 1;
+    ck_assert_int_eq(tf_welcome_decode(&back, tf_slice_of(buf, len - 1)), TF_ERR_PEER_SYNTAX);
+    *size = TF_STORE_ID_LEN + 1;
+    buf[len] = 0;
+    ck_assert_int_eq(tf_welcome_decode(&back, tf_slice_of(buf, len + 1)), TF_ERR_PEER_SYNTAX);
 }
 END_TEST
 
@@ -136,7 +163,7 @@ START_TEST(hello_welcome_out_of_bounds_is_not_written)
     uint8_t buf[2048];
     size_t len = 0;
     for (size_t i = 0; i < 4; i++) {
-        tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer};
+        tf_welcome welcome = {TF_VERSION_MAX, TF_GENERATION_MAX, UINT64_MAX, full_hello().offer, {0}};
         welcome.offer.resume.session = 0;
         welcome.version = i == 1 ? 0 : welcome.version;
         welcome.offer.datagram.ciphers = i == 2 ? 0 : welcome.offer.datagram.ciphers; /* no cipher that is known */
@@ -382,6 +409,7 @@ START_TEST(hello_welcome_that_is_malformed_is_refused)
         WELCOME_OF("1", "281474976710657", "1"),
         WELCOME_OF("1", "1", "0"),
         WELCOME_OF("1", "1", "-1"),
+        WELCOME_OF("1", "1", "1, \"store\": \"0123456789abcdef\""),
         "{" LEAST "}",
         "{" LEAST ", \"version\": 1, \"session\": 1}",
         "{" LEAST ", \"version\": 1, \"generation\": 1}",
@@ -520,6 +548,7 @@ int main(void)
     const TTest *const tests[] = {
         hello_comes_back_as_it_was,
         hello_welcome_comes_back_as_it_was,
+        hello_store_id_is_one_optional_key_of_16_bytes,
         hello_without_room_is_an_error,
         hello_out_of_bounds_is_not_written,
         hello_welcome_out_of_bounds_is_not_written,

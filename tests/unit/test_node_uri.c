@@ -8,6 +8,8 @@
 
 #define ID "baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 #define AT "twofold://" ID "@"
+#define OR "or=caaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa@"
+#define SEVEN OR "h:1&" OR "h:2&" OR "h:3&" OR "h:4&" OR "h:5&" OR "h:6&" OR "h:7"
 
 static char why[TF_WHY_MAX];
 
@@ -114,6 +116,9 @@ START_TEST(uri_good_texts_are_read_and_printed_the_shortest_way)
         {AT "h:1?uplinks=wlan0,ww*&metered=wwan0&copies=all", NULL},
         {AT "h:1?direct=no", NULL},
         {AT "h:1?copies=1", NULL},
+        {AT "h:1?" OR "relay.example:2&" OR "[2001:db8::1]:3&keepalive=1s", NULL},
+        {AT "h:1?datagram=h:3&or=twofold://" ID "@h:2", AT "h:1?or=" ID "@h:2&datagram=h:3"},
+        {AT "h:1?" SEVEN, NULL},
         {AT "h:1?stream-bind=a&datagram-bind=b&metered=b", AT "h:1?uplinks=a,b&metered=b"},
         {AT "h:1/", AT "h:1"},
         {AT "h:1?datagram=h:1", AT "h:1"},
@@ -209,6 +214,15 @@ START_TEST(uri_bad_texts_say_what_is_wrong)
         {AT "h:1?metered=a", "needs uplinks="},
         {AT "h:1?uplinks=a,b&metered=c", "expected interfaces of uplinks="},
         {AT "h:1?uplinks=auto&metered=auto", "expected interfaces of uplinks="},
+        {AT "h:1?or=", "or=: expected RELAYID@HOST:PORT"},
+        {AT "h:1?or=h:2", "or=: expected RELAYID@HOST:PORT"},
+        {AT "h:1?or=b@h:2", "or=: the node id"},
+        {AT "h:1?" OR "h", "or=: \"h\" has no port"},
+        {AT "h:1?or=" ID "@h:1", "the same relay and address twice"},
+        {AT "h:1?" OR "h:2&" OR "h:2", "the same relay and address twice"},
+        {AT "h:1?" SEVEN "&" OR "h:8", "or= is given more than 7 times"},
+        {AT "h:1?or=" ID "@h:2&via=daaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa@h:3", "cannot be combined"},
+        {"twofold://" ID "?" OR "h:2", "the address is missing"},
         {AT "h:1?copies=0", "expected 1 to 8"},
         {AT "h:1?copies=9", "expected 1 to 8"},
         {AT "h:1?copies=1&copies=1", "twice"},
