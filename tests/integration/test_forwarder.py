@@ -98,8 +98,10 @@ def test_tcp_unreachable_relay_ends_the_client():
     listener, address = tcp_listener()
     listener.close()
     with Forwarder(address) as forwarder:
-        client = socket.create_connection(("127.0.0.1", forwarder.port), HANG)
-        assert ends(client)
+        try:
+            assert ends(socket.create_connection(("127.0.0.1", forwarder.port), HANG))
+        except ConnectionResetError:
+            pass  # the reset came before connect() returned
         assert forwarder.stats()["stream_refused"] == 1
 
 
