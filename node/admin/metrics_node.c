@@ -106,7 +106,7 @@ static bool put_messages(struct evbuffer *out, const tf_node *node, const tf_sum
     };
     const series space = {"twofold_store_free_bytes", "Space left for the store.", s->free_bytes};
     bool ok = PUT_ALL(out, rows) && (s->is_shared || put_all(out, &space, 1)) &&
-        tf_metrics_head(out, "twofold_send_refusals_total", "Refused sends and other requests.");
+              tf_metrics_head(out, "twofold_send_refusals_total", "Refused sends and other requests.");
     for (int code = TF_REFUSAL_NONE + 1; ok && code < TF_REFUSAL_COUNT; code++) {
         ok = evbuffer_add_printf(out, "twofold_send_refusals_total{code=\"%s\"} %" PRIu64 "\n",
                                  tf_refusal_name((tf_refusal)code), s->hub.refused[code]) > 0;

@@ -85,8 +85,7 @@ static json_t *check_json(const char *name, bool ok, const char *reason)
 
 static json_t *checks_json(const tf_summary *s)
 {
-    return json_pack("[ooo]",
-                     check_json("store", s->store.state == TF_STORE_WRITABLE, s->store_problem),
+    return json_pack("[ooo]", check_json("store", s->store.state == TF_STORE_WRITABLE, s->store_problem),
                      check_json("reachable", s->reachable, "there is no listener, and no joined relay is connected"),
                      check_json("running", !s->draining, "the relay is draining"));
 }

@@ -50,7 +50,8 @@ static void check_data(checker *c)
         (void)tf_why(why, "%s is not a directory", c->config->data);
         add_error(c, "[node] data", why);
     }
-    if (c->config->store.kind == TF_CONFIG_STORE_POSTGRES && tf_postgres_check_url(c->config->store.url, why) != TF_OK) {
+    if (c->config->store.kind == TF_CONFIG_STORE_POSTGRES &&
+        tf_postgres_check_url(c->config->store.url, why) != TF_OK) {
         add_error(c, "[store] url", why);
     }
 }

@@ -27,6 +27,9 @@ static void check_peer(config_parser *p, size_t at)
     if (peer->has_uri && !tf_node_id_eq(&peer->key, &peer->uri.node)) {
         tf_config_complain(p, line, "peer \"%s\": the node id in uri does not match key", peer->name);
     }
+    if (peer->has_uri && peer->uri.alternative_count > 0) {
+        tf_config_complain(p, line, "peer \"%s\": uri cannot have or=; give each relay its own section", peer->name);
+    }
     if (peer->join && !peer->has_uri) {
         tf_config_complain(p, line, "peer \"%s\": join needs the relay's uri", peer->name);
     }

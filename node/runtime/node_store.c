@@ -138,7 +138,8 @@ static tf_err take_shared(tf_node *node, const tf_store *shared)
     tf_store_stats stats;
     node->store = *shared;
     node->config.store = (tf_node_store){0};
-    /*ID*/
+    _Static_assert(sizeof(node->store_id) == TF_SHARED_STORE_ID_LEN, "the identity is announced as it is");
+    memcpy(node->store_id, sharing->id(shared->ctx), sizeof(node->store_id));
     shared->table->get_stats(shared->ctx, &stats);
     TF_LOG(node->config.log, TF_LOG_INFO, "store_opened", NULL, tf_log_uint("channels", stats.channels),
            tf_log_uint("messages", stats.messages));

@@ -1,8 +1,8 @@
 /* Moves a dialled peer between the equivalent relays of a URI with or= (PROTOCOL.md H14).
  *
- * The diallers serve the current relay as they do without or=. While that relay has no live route, or is draining, this
- * file also dials the others. The first dialler sends HELLO on a stream that completes its TLS handshake. The peer moves
- * only on a WELCOME with the right store, so the old session can resume until then. */
+ * The diallers serve the current relay as they do without or=. While that relay has no live route, is draining or
+ * has lost its store, this file also dials the others. The first dialler sends HELLO on a stream that completes its TLS
+ * handshake. The peer moves only on a WELCOME with the right store, so the old session can resume until then. */
 #include <stdio.h>
 
 #include "node/base/refusal.h"
@@ -10,6 +10,7 @@
 #include "proto/frame.h"
 
 #define PATIENCE_FIRST (1 * TF_SECOND)
+#define UNAVAILABLE_FOR (3 * TF_SECOND) /* before the other relays are tried */
 #define CRAWL_GAP (TF_PROBES_DOWN * TF_PROBE_MIN)
 
 /* -- dials --------------------------------------------------------------------------------------------------------- */
@@ -61,7 +62,8 @@ static tf_time needed_at(const tf_peer *peer)
     if (peer->stopped || peer->node->draining) {
         return TF_NEVER;
     }
-    for (const tf_leg *leg = c != NULL && !peer->failover->draining ? c->legs : NULL; leg != NULL; leg = leg->next) {
+    bool refuses = peer->failover->draining || peer->failover->unavailable;
+    for (const tf_leg *leg = c != NULL && !refuses ? c->legs : NULL; leg != NULL; leg = leg->next) {
         if (tf_link_live_routes(leg->link) != 0) {
             return TF_NEVER;
         }
@@ -209,10 +211,11 @@ tf_time tf_failover_run(tf_peer *peer, tf_time now)
 {
     tf_failover *f = peer->failover;
     tf_client_wait wait;
-    if (peer->connection != NULL && tf_client_get_wait(peer->client, &wait) &&
-        tf_refusal_find(wait.code) == TF_REFUSAL_DRAINING) {
-        f->draining = true;
-    }
+    bool waits = peer->connection != NULL && tf_client_get_wait(peer->client, &wait);
+    tf_refusal refusal = waits ? tf_refusal_find(wait.code) : TF_REFUSAL_NONE;
+    f->draining = f->draining || refusal == TF_REFUSAL_DRAINING;
+    f->unavailable = refusal == TF_REFUSAL_UNAVAILABLE && tf_store_id_is_set(f->store_id) &&
+                     now >= tf_time_max(wait.since, f->welcomed_at) + UNAVAILABLE_FOR;
     tf_time at = needed_at(peer);
     if (now < at) {
         stop_search(f);
@@ -322,6 +325,8 @@ bool tf_failover_welcomed(tf_dialler *d, const uint8_t store_id[TF_STORE_ID_LEN]
         move_to(d, relay);
     }
     memcpy(f->store_id, store_id, sizeof(f->store_id));
+    f->welcomed_at = tf_edge_now();
+    f->unavailable = false;
     for (size_t i = 0; i < f->count; i++) {
         f->relays[i].failure[0] = '\0';
         f->relays[i].refused = false;

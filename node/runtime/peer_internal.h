@@ -96,7 +96,9 @@ typedef struct tf_failover {
     bool has_datagram;
     uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
     bool draining;                     /* the relay of this session has refused a request with "draining" */
+    bool unavailable;                  /* it has refused with "unavailable" for a while, and still does */
     bool searching;
+    tf_time welcomed_at;
     tf_time patience; /* how long an unanswered HELLO holds back the other relays */
     char summary[2048];
 } tf_failover;

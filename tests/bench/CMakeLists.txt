@@ -37,3 +37,6 @@ if(TF_HIREDIS_FOUND)
     tf_program(peer-redis SOURCES peers/redis.c peers/peer.c acks.c measure.c
         LINK tf_proto PkgConfig::TF_HIREDIS PkgConfig::OPENSSL)
 endif()
+if(TARGET PkgConfig::LIBPQ)
+    tf_program(peer-postgres SOURCES peers/postgres.c measure.c LINK tf_postgres)
+endif()

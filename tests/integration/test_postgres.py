@@ -31,7 +31,7 @@ def test_s3_resend_on_another_relay_gets_the_original_ack(world, start):
     server = start()
     a, b = relays(world, server.url, 2)
     read_only = world.relay("--store", server.url, "-c", world.write(
-        "read.conf", f"[peer other]\nkey = {world.id('other')}\n[channel c]\nread = any\nwrite = other\n"))
+        "read.conf", f"[peer \"other\"]\nkey = {world.id('other')}\n[channel \"c\"]\nread = any\nwrite = other\n"))
     ack = json.loads(world.pub(a.uri, "c", "--id", "one", "body", "--json").succeeds())
     assert not ack["duplicate"]
 
@@ -48,16 +48,6 @@ def test_s3_resend_on_another_relay_gets_the_original_ack(world, start):
     resend(b)
     assert "channel_closed" in world.pub(b.uri, "c", "new").ends(lib.REFUSED)[1]
     assert machine.info(world, b)["head"] == 1
-
-
-@with_servers
-def test_conflict_does_not_refuse_the_sends_behind_it(world, start):
-    a, b = relays(world, start().url, 2)
-    world.pub(a.uri, "c", "--id-from", "line", stdin=b"first\n").succeeds()
-    pub = world.pub(b.uri, "c", "--id-from", "line", "--json", stdin=b"other\n" + b"more\n" * 2000)
-    assert pub.wait() == lib.REFUSED and pub.err.text().count("client_id_conflict") <= 1
-    refusals = [line for line in objects(pub.out.data) if "code" in line]
-    assert [line["code"] for line in refusals] == ["client_id_conflict"], refusals[:3]
 
 
 @with_servers
@@ -106,8 +96,8 @@ def test_deletion_reaches_every_relay_and_frees_the_rows(world, start):
 def test_retention_trims_by_count_size_and_age_and_forgets_keys(world, start):
     server = start()
     rights = "read = any\nwrite = any\n"
-    config = world.write("keep.conf", f"[channel count]\n{rights}max_count = 100\n[channel size]\n{rights}"
-                                      f"max_bytes = 100kB\n[channel age]\n{rights}max_age = 1d\ndedup_age = 2d\n")
+    config = world.write("keep.conf", f'[channel "count"]\n{rights}max_count = 100\n[channel "size"]\n{rights}'
+                                      f'max_bytes = 100kB\n[channel "age"]\n{rights}max_age = 1d\ndedup_age = 2d\n')
     a, b = relays(world, server.url, 2, "-c", config)
     for name in "count", "size":
         world.pub(a.uri, name, "--count", "1000", "--size", "1000").succeeds()

@@ -92,7 +92,6 @@ def test_racing_clients_through_kills_and_a_promotion(world, start):
 
     for number in range(3):
         race.during(race.relays[number].kill)
-        machine.until(lambda: primary.psql("SELECT 1").returncode == 0)
         race.restart(number)
     race.during(lambda: primary.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
                                     "WHERE application_name = 'twofold'"))
@@ -136,11 +135,24 @@ def test_client_does_not_fail_over_to_another_store(world, start):
     pub = world.pub(any_of(first, other), "c", "--json", stdin=subprocess.PIPE)
     write(pub, b"one")
     pub.out.wait_lines(1)
-    stored, absent = (first, other) if machine.channel(world, first, "ls").succeeds().count(b"\nc ") else (other, first)
+    stored, absent = (first, other) if machine.channel(world, first, "ls", "--json").succeeds() else (other, first)
     stored.kill()
     write(pub, b"two")
-    pub.err.wait_match("(?i)(different|another) store")
+    pub.err.wait_match("does not share a store")
     assert objects(machine.channel(world, absent, "ls", "--json").succeeds()) == []
+
+
+@with_servers
+def test_publisher_leaves_a_relay_that_has_lost_the_database(world, start):
+    server = start()
+    server.sql("CREATE ROLE cut LOGIN SUPERUSER")
+    cut = world.relay("--store", postgres.url(server, user="cut"))
+    healthy, = relays(world, server.url, 1)
+    server.sql("ALTER ROLE cut NOLOGIN; COMMIT; SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+               "WHERE usename = 'cut'")
+    cut.err.wait_for("event=store_not_writable")
+    world.pub(any_of(cut, healthy), "c", "m").succeeds()
+    assert cat(world, healthy) == b"m\n"
 
 
 @with_servers

@@ -69,7 +69,7 @@ def test_errors_at_the_start_name_their_cause(world, start):
 
 def test_configuration_errors(world):
     postgres.require_support()
-    peer = f"[peer depot]\nkey = {world.id('pub')}\n[channel a/*]\nhome = depot\n"
+    peer = f"[peer \"depot\"]\nkey = {world.id('pub')}\n[channel \"a/*\"]\nhome = depot\n"
     for text, word in (("[store]\nkind = postgres\n", "url"), ("[store]\nurl = postgresql:///db\n", "kind = postgres"),
                        ("[store]\nkind = postgres\nurl = db\n", "postgresql://"),
                        (peer + "[store]\nkind = postgres\nurl = postgresql:///db\n", "mirrors")):
@@ -141,7 +141,8 @@ def test_copy_keeps_epochs_keys_and_cursors(world, start):
     old.kill()
     report = json.loads(world.twofold("store", "copy", "--data", "relay", "--json", server.url).succeeds())
     assert report == {"v": 1, "channels": 3, "messages": 2995, "keys": 3004, "cursors": 1, "mirrors_skipped": 0}
-    config = world.write("pg.conf", f"[node]\ndata = {world.path('relay')}\n[store]\nkind = postgres\nurl = {server.url}\n")
+    config = world.write("pg.conf", f"[node]\ndata = {world.path('relay')}\n"
+                                    f"[store]\nkind = postgres\nurl = {server.url}\n")
     assert "exists in the database" in world.twofold("store", "copy", "-c", config).ends(lib.NEGATIVE)[1]
     new = world.relay("-c", config)
     assert describe(world, new) == before

@@ -132,7 +132,8 @@ void suite_append_range(uint64_t channel, uint64_t from, uint64_t to, size_t bod
 
 void suite_change(tf_store_op_kind kind, uint64_t channel, uint64_t value)
 {
-    tf_store_op op = {.kind = kind, .channel = channel, .seq = value, .time_ms = (int64_t)value, .epoch = value};
+    tf_store_op op = {.kind = kind, .channel = channel, .seq = value, .time_ms = (int64_t)value};
+    op.epoch = kind == TF_STORE_EPOCH ? value : 0;
     suite_submit_all(&op, 1);
 }
 

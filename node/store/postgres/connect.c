@@ -51,8 +51,8 @@ static void ignore_notice(void *ctx, const char *text)
 PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX])
 {
     /* The URL comes last and overrides these. */
-    const char *const keys[] = {"fallback_application_name", "target_session_attrs", "connect_timeout",
-                                "tcp_user_timeout", "dbname", NULL};
+    const char *const keys[] = {
+        "fallback_application_name", "target_session_attrs", "connect_timeout", "tcp_user_timeout", "dbname", NULL};
     const char *const values[] = {"twofold", "read-write", "5", "5000", url, NULL};
     PGconn *conn = PQconnectdbParams(keys, values, 1);
     if (PQstatus(conn) != CONNECTION_OK) {
@@ -151,8 +151,11 @@ tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why
         return tf_why(why, "the server is older than PostgreSQL 14");
     }
     err = run_script(*conn, TF_PG_SESSION_SQL, why);
-    err = err == TF_OK ? run_script(*conn, "BEGIN; SET LOCAL lock_timeout = '60s'; "
-                                           "SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")", why) : err;
+    err = err == TF_OK ? run_script(*conn,
+                                    "BEGIN; SET LOCAL lock_timeout = '60s'; "
+                                    "SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")",
+                                    why)
+                       : err;
     err = err == TF_OK ? create_if_missing(*conn, why) : err;
     err = err == TF_OK ? read_schema(*conn, out, why) : err;
     return err == TF_OK ? run_script(*conn, "COMMIT", why) : err;

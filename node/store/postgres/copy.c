@@ -1,5 +1,5 @@
 /* Copies an embedded store into the database. */
-#include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -9,6 +9,9 @@
 #include "node/sys/edge_mem.h"
 #include "node/sys/keyfile.h"
 #include "proto/map.h"
+
+#define INDEX_POLL_MS 20
+#define INDEX_POLLS 1500u
 
 typedef struct work {
     tf_postgres_copy *copy;
@@ -24,11 +27,26 @@ typedef struct work {
 
 /* -- the source ---------------------------------------------------------------------------------------------------- */
 
-/* Opening and closing the store moves all that its log holds into its index. */
+/* Waits until the index has all that the log holds. False: it has stopped making progress. */
+static bool await_index(tf_store source)
+{
+    tf_store_stats stats;
+    uint64_t before = UINT64_MAX;
+    for (unsigned idle = 0; idle < INDEX_POLLS; idle++) {
+        source.table->get_stats(source.ctx, &stats);
+        if (stats.unapplied == 0) {
+            return true;
+        }
+        idle = stats.unapplied < before ? 0 : idle;
+        before = stats.unapplied;
+        (void)poll(NULL, 0, INDEX_POLL_MS);
+    }
+    return false;
+}
+
 static tf_err open_source(work *w)
 {
     char path[TF_PATH_MAX + 32];
-    tf_store_stats stats;
     const tf_disk_store_config config = {.directory = w->copy->directory,
                                          .mem = tf_edge_mem(),
                                          .rand = tf_edge_rand(),
@@ -41,15 +59,7 @@ static tf_err open_source(work *w)
     if (err != TF_OK) {
         return err;
     }
-    tf_disk_store_close(w->store);
-    w->store = NULL;
-    err = tf_disk_store_open(&w->store, &config, w->why);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_store source = tf_disk_store_get(w->store);
-    source.table->get_stats(source.ctx, &stats);
-    if (stats.unapplied > 0 || tf_disk_store_report(w->store)->replayed > 0) {
+    if (!await_index(tf_disk_store_get(w->store))) {
         return tf_why(w->why, "the index of %s cannot be brought up to date; is the disk full?", config.directory);
     }
     err = tf_disk_files_new(&w->directory, config.directory, config.mem);
@@ -153,11 +163,12 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
     tf_pg_put(&w->args, (uint64_t)channel->keys_since_ms);
     tf_pg_put(&w->args, channel->closed);
     tf_pg_put_bytes(&w->args, channel->name);
-    tf_err err = tf_pg_run(w->conn,
-                           "INSERT INTO twofold.channel (id, epoch, first_seq, head, head_ms, keys_since_ms, closed, name) "
-                           "VALUES (twofold.next_channel(), $1, $2, $3, $4, $5, $6 = 1, encode($7, 'escape')) "
-                           "ON CONFLICT DO NOTHING RETURNING id",
-                           &w->args, &added, w->why);
+    tf_err err =
+        tf_pg_run(w->conn,
+                  "INSERT INTO twofold.channel (id, epoch, first_seq, head, head_ms, keys_since_ms, closed, name) "
+                  "VALUES (twofold.next_channel(), $1, $2, $3, $4, $5, $6 = 1, encode($7, 'escape')) "
+                  "ON CONFLICT DO NOTHING RETURNING id",
+                  &w->args, &added, w->why);
     *id = tf_pg_scalar(added);
     PQclear(added);
     if (err == TF_OK && *id == 0) {
@@ -213,11 +224,12 @@ static tf_err copy_chunk(work *w, const tf_db_keys *keys)
         tf_pg_put_bytes(&w->args, name.client_id);
     }
     PGresult *added = NULL;
-    tf_err err = tf_pg_run(w->conn,
-                           "WITH added AS (INSERT INTO twofold.key (batch, channel, seq, epoch, stored_ms, digest, origin, "
-                           "client_id) SELECT 0, * FROM unnest($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING "
-                           "RETURNING 1) SELECT count(*) FROM added",
-                           &w->args, &added, w->why);
+    tf_err err =
+        tf_pg_run(w->conn,
+                  "WITH added AS (INSERT INTO twofold.key (batch, channel, seq, epoch, stored_ms, digest, origin, "
+                  "client_id) SELECT 0, * FROM unnest($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING "
+                  "RETURNING 1) SELECT count(*) FROM added",
+                  &w->args, &added, w->why);
     w->copy->keys += tf_pg_scalar(added);
     PQclear(added);
     return err;

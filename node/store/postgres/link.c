@@ -62,8 +62,8 @@ void tf_pg_link_pump(tf_pg_link *link)
     flush(link);
     link->failed = PQconsumeInput(link->conn) != 1 || link->failed;
     /* One NULL separates the results of two statements; a second one means that libpq has no more. */
-    for (unsigned nulls = 0; link->ended < link->sent && nulls < 2 && PQisBusy(link->conn) == 0 &&
-                             PQstatus(link->conn) == CONNECTION_OK;) {
+    for (unsigned nulls = 0;
+         link->ended < link->sent && nulls < 2 && PQisBusy(link->conn) == 0 && PQstatus(link->conn) == CONNECTION_OK;) {
         PGresult *result = PQgetResult(link->conn);
         nulls = result == NULL ? nulls + 1 : 0;
         if (result != NULL) {

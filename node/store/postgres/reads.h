@@ -33,7 +33,8 @@ typedef struct tf_pg_reads {
 
 void tf_pg_reads_clear(tf_pg_reads *reads);
 /* As `read` in tf_store_table, for a seq that the channel keeps. */
-tf_store_presence tf_pg_reads_message(tf_pg_reads *reads, const tf_store_channel *channel, uint64_t seq, tf_stored *out);
+tf_store_presence tf_pg_reads_message(tf_pg_reads *reads, const tf_store_channel *channel, uint64_t seq,
+                                      tf_stored *out);
 /* The answer to any other question, which is given only once. False: not yet. */
 bool tf_pg_reads_number(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel, uint64_t value, uint64_t *out);
 void tf_pg_reads_sweep(tf_pg_reads *reads);

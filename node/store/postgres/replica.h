@@ -15,14 +15,14 @@
 
 typedef struct tf_pg_replica {
     tf_catalog catalog;
-    tf_catalog replaced; /* by the last full load, until its names have been reported */
+    tf_catalog replaced;      /* by the last full load, until its names have been reported */
     uint64_t replaced_number; /* the last of these */
-    PGresult *changes;   /* the last ones */
-    int reported;        /* rows of them */
-    uint64_t known_number; /* the highest before them */
-    uint64_t bytes;        /* of all kept messages */
-    int64_t clock_ms;      /* of the database at the last changes, */
-    tf_time clock_at;      /* and when they arrived */
+    PGresult *changes;        /* the last ones */
+    int reported;             /* rows of them */
+    uint64_t known_number;    /* the highest before them */
+    uint64_t bytes;           /* of all kept messages */
+    int64_t clock_ms;         /* of the database at the last changes, */
+    tf_time clock_at;         /* and when they arrived */
     bool has_garbage;
 } tf_pg_replica;
 

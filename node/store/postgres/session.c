@@ -85,7 +85,8 @@ static void start_dial(tf_pg_session *s)
 
 static void ask_changes(tf_pg_session *s)
 {
-    tf_pg_replica_ask(&s->replica, s->phase == TF_PG_RESUMING, s->is_committing || s->phase == TF_PG_RESUMING, &s->args);
+    tf_pg_replica_ask(&s->replica, s->phase == TF_PG_RESUMING, s->is_committing || s->phase == TF_PG_RESUMING,
+                      &s->args);
     tf_pg_link_send(&s->writer, TF_PG_CHANGES_SQL, &s->args);
     s->syncs_sent++;
 }

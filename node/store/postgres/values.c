@@ -4,7 +4,7 @@
 
 #include "proto/wire.h"
 
-#define ARRAY_HEAD 20u   /* dimensions, flags, element type, length, lower bound */
+#define ARRAY_HEAD 20u     /* dimensions, flags, element type, length, lower bound */
 #define KEPT_BYTES 262144u /* larger buffers are freed between statements */
 
 enum { OID_BYTEA = 17, OID_INT8 = 20, OID_BYTEA_ARRAY = 1001, OID_INT8_ARRAY = 1016 };
