@@ -100,9 +100,12 @@ static void subscribe(tf_gw_join *join)
     tf_args_subscribe args = {.from.kind = TF_FROM_NEW, .echo = join->uses_sets, .limit = UINT64_MAX};
     join->position_problem = check_position(join, &join->position);
     join->next = UINT64_MAX;
+    join->asked_epoch = TF_EPOCH_UNKNOWN;
     if (join->position.has_watermark && join->position_problem == NULL) {
         join->next = join->position.watermark + 1;
         args.from = (tf_from){.kind = TF_FROM_SEQ, .value = join->next};
+        args.epoch = join->asked_epoch = join->channel->epoch;
+        args.has_epoch = args.epoch != TF_EPOCH_UNKNOWN;
     }
     join->state = TF_GW_JOIN_ASKING;
     tf_gw_join_note(join, tf_hub_subscribe(&call, &args));

@@ -116,7 +116,10 @@ static tf_err on_subscribed(tf_port *port, tf_subscription *subscription, tf_loc
     tf_gw_join *join = join_of(port);
     join->replay_end = start->head;
     tf_gw_join_welcome(join, start->head, true);
-    if (start->next > join->next) {
+    if (join->asked_epoch != TF_EPOCH_UNKNOWN && join->asked_epoch != start->epoch) { /* while the request waited */
+        tf_gap gap = {.epoch = start->epoch, .next = start->next, .reason = tf_slice_str("epoch")};
+        send_gap(join, start->next, &gap);
+    } else if (start->next > join->next) {
         send_gap(join, join->next, &(tf_gap){.next = start->next, .reason = tf_slice_str("trimmed")});
     }
     return TF_OK;

@@ -13,7 +13,7 @@ static size_t enter_group(const tf_hub *hub, tf_pending *pending, uint8_t timeli
     if (pending->kind == TF_STORE_FORGET && !channel->is_mirror && channel->given_ms < pending->timestamp_ms) {
         channel->given_ms = pending->timestamp_ms; /* later keys must not be below the floor */
     }
-    if (pending->kind != TF_STORE_APPEND) {
+    if (pending->kind != TF_STORE_APPEND || hub->sharing != NULL) {
         return 0;
     }
     bool is_copy = pending->copy_from != 0;
@@ -27,6 +27,8 @@ static size_t enter_group(const tf_hub *hub, tf_pending *pending, uint8_t timeli
 static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *op)
 {
     const tf_channel *channel = pending->channel;
+    uint64_t head = hub->sharing != NULL ? INT64_MAX - 1 : channel->head; /* a shared store knows its head better */
+    uint64_t only_epoch = hub->sharing != NULL ? channel->epoch : 0;
     *op = (tf_store_op){.kind = pending->kind, .channel = channel->number, .outcome = TF_REFUSAL_NONE};
     switch (pending->kind) {
     case TF_STORE_CREATE:
@@ -46,13 +48,14 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
         op->if_new = pending->if_new;
         return;
     case TF_STORE_TRIM:
-        op->seq = pending->seq <= channel->head ? pending->seq : channel->head + 1;
-        op->epoch = hub->sharing != NULL ? channel->epoch : 0;
+        op->seq = pending->seq <= head ? pending->seq : head + 1;
+        op->epoch = only_epoch;
         return;
     case TF_STORE_FORGET:
         op->time_ms = pending->timestamp_ms;
         return;
     case TF_STORE_CURSOR:
+        op->epoch = pending->seq != 0 ? only_epoch : 0;
         op->cursor = (tf_store_cursor){.channel = channel->number,
                                        .owner = pending->origin,
                                        .name = tf_hub_pending_client_id(pending),
@@ -388,6 +391,10 @@ bool tf_hub_poll_store(tf_hub *hub)
         }
         tf_list_node *node = NULL;
         hub->retention.next = hub->retention.waits_for != 0 ? hub->rpc.now : hub->retention.next;
+        if (hub->sharing != NULL && (node = tf_list_first(&hub->later)) != NULL) {
+            tf_list_remove(node); /* ports take turns at asking first, because the store limits its open reads */
+            tf_list_append(&hub->later, node);
+        }
         while ((node = tf_list_first(&hub->later)) != NULL) {
             tf_list_remove(node);
             tf_port_wake(TF_CONTAINER(node, tf_port, in_later));

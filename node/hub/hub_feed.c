@@ -412,27 +412,28 @@ static fed feed_turn(tf_hub *hub, tf_subscription *subscription, size_t *fed_cou
 bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget)
 {
     size_t count = 0;
-    size_t waiting = 0; /* subscriptions in a row that wait for the store */
+    const tf_subscription *first_waiting = NULL; /* of those in a row that wait for the store */
     tf_list_node *node = NULL;
     while ((node = tf_list_first(&port->lagging)) != NULL && tf_hub_has_room(port)) {
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_lagging);
         if (count >= budget) {
             return false;
         }
+        if (subscription == first_waiting) {
+            tf_port_await_store(port);
+            return true;
+        }
         fed result = feed_turn(hub, subscription, &count);
         if (result == FED_STOP) {
             return true;
         }
         if (result == FED_OUT) {
-            waiting = 0;
             continue;
         }
         tf_list_remove(&subscription->in_lagging);
         tf_list_append(&port->lagging, &subscription->in_lagging);
-        waiting = result == FED_LATER ? waiting + 1 : 0;
-        if (waiting > port->subscription_count) {
-            tf_port_await_store(port);
-            return true;
+        if (result != FED_LATER || first_waiting == NULL) {
+            first_waiting = result == FED_LATER ? subscription : NULL;
         }
     }
     return true;

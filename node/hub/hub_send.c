@@ -170,6 +170,7 @@ static tf_err accept(const judged *send)
     pending->instance = send->origin->instance;
     pending->stated = send->origin != &call->port->self;
     pending->if_new = send->if_new;
+    pending->timestamp_ms = call->hub->sharing != NULL ? call->hub->sharing->now_ms(call->hub->store.ctx) : 0;
     bool is_home = call->channel->upstream == NULL;
     tf_err err = TF_OK;
     if (send->if_new == TF_REFUSAL_NONE) {

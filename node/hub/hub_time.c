@@ -98,10 +98,6 @@ static size_t add_mark(const tf_hub *hub, tf_channel *channel, tf_mark now, uint
 
 size_t tf_hub_stamp(const tf_hub *hub, tf_channel *channel, uint8_t timeline[TF_STORE_TIMELINE_MAX])
 {
-    if (hub->sharing != NULL) {
-        channel->given_ms = later(hub->sharing->now_ms(hub->store.ctx), channel->given_ms);
-        return 0;
-    }
     tf_mark now = {later(hub->wall_ms, channel->given_ms), hub->clock.time.steady_ms};
     if (channel->has_mark && tf_timeline_continues(channel->mark, now)) {
         channel->given_ms = now.timestamp_ms;

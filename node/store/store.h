@@ -142,9 +142,9 @@ typedef struct tf_store_damage {
  *
  * - It assigns the seq and epoch of an APPEND, raises its timestamp to that of the channel if necessary, and checks its
  *   key. It has no `find`. It also refuses with CLIENT_ID_CONFLICT, CHANNEL_CLOSED and CHANNEL_NOT_FOUND; these refusals
- *   concern that op alone.
+ *   concern that op alone. An APPEND that has waited so long that its key may be forgotten is refused UNAVAILABLE.
  * - The appends of a group take effect before its other ops. CREATE returns the channel if it exists already. A cursor
- *   never moves back within an epoch. A TRIM that names an epoch applies only to that epoch.
+ *   never moves back within an epoch. A TRIM or CURSOR with `epoch` set applies only to that epoch of the channel.
  * - It holds no mirrors, archives or timelines.
  * - Channels and cursors are read from a local copy, which changes only in `poll`. After TF_STORE_GROUP_DONE the copy
  *   includes that group. */

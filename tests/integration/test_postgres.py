@@ -135,6 +135,20 @@ def test_lost_notification_only_delays_a_message(world, start):
 
 
 @with_servers
+def test_late_commits_of_an_earlier_history_are_ignored(world, start):
+    """A relay repeats a group after the channel got a new epoch, or after its keys were forgotten."""
+    server = start()
+    relay, = relays(world, server.url, 1)
+    world.pub(relay.uri, "c", "one").succeeds()
+    machine.channel(world, relay, "forget-keys", "c").succeeds()
+    outcomes = server.sql("SELECT (twofold.commit_group(1, ARRAY[id], '{0}', '{0}', '{0}', ARRAY[head_ms - 3600000], "
+                          "'{0}', '{o}', '{id}', '{m}', '{two}', '{confirm,trim}', ARRAY[id, id], '{7,7}', '{2,2}', "
+                          "'{0,0}', '{o,o}', '{d,d}')).outcome FROM twofold.channel")
+    assert outcomes.split() == ["5", "0", "0"]
+    assert cat(world, relay) == b"one\n" and not machine.info(world, relay)["cursors"]
+
+
+@with_servers
 def test_missing_row_is_a_gap(world, start):
     server = start()
     relay, = relays(world, server.url, 1)

@@ -194,7 +194,9 @@ def test_send_with_an_unknown_outcome_waits_until_the_store_knows(world, start):
     primary.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
     assert primary.sql("SELECT count(*) FROM twofold.message") == "2"
     primary.wait_sql(WAITING, "t")
-    machine.until(lambda: "synchronous standby" in readiness(world)[1])
+    assert readiness(world)[0] == 503
+    primary.sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+    machine.until(lambda: "does not answer" in readiness(world)[1])
     assert pub.out.lines == 1 and "refused" not in pub.err.text()
     standby.start()
     pub.out.wait_lines(2)
@@ -211,7 +213,9 @@ def lose_commits(world, start, overwritten):
     standby.wait_sql("SELECT count(*) FROM twofold.message", 2)
     standby.stop(signal.SIGINT)
     sub = world.sub(relay.uri, "c", "--from", "first", "--durable", "d")
-    world.pub(relay.uri, "c", "lost").succeeds()
+    for channel in "c", "young":
+        world.pub(relay.uri, channel, "lost").succeeds()
+    epochs["young"] = machine.info(world, relay, "young")["epoch"]
     sub.out.wait_lines(2)
     relay.signal(signal.SIGSTOP)
     primary.stop()
@@ -220,14 +224,13 @@ def lose_commits(world, start, overwritten):
     if overwritten:
         world.pub(world.relay("--store", standby.url).uri, "c", stdin=b"x\ny\n").succeeds()
     relay.signal(signal.SIGCONT)
-    relay.err.wait_match("event=commits_lost channels=1 ")
+    relay.err.wait_match("event=commits_lost channels=2 ")
     sub.err.wait_for("epoch")
     ack = json.loads(world.pub(relay.uri, "c", "new", "--json").succeeds())
     sub.out.wait_for("new\n")
     assert sub.out.data == b"kept\nlost\nkept\n" + (b"x\ny\n" if overwritten else b"") + b"new\n", sub.out.data
     assert ack["seq"] == (4 if overwritten else 2)
-    assert machine.info(world, relay)["epoch"] != epochs["c"]
-    assert machine.info(world, relay, "whole")["epoch"] == epochs["whole"]
+    assert [name for name, epoch in epochs.items() if machine.info(world, relay, name)["epoch"] == epoch] == ["whole"]
     machine.stop(relay)
 
 

@@ -100,6 +100,7 @@ def test_password_is_never_shown(world, start):
     refused(world, f"postgresql://relay:{PASSWORD}x@{place}", lib.NEGATIVE, "password authentication failed")
     for password in PASSWORD + "%zz", PASSWORD + "/x", "x@" + PASSWORD:
         refused(world, f"postgresql://relay:{password}@{place}", lib.USAGE, "%")
+    refused(world, f"postgresql://127.0.0.1:{port}?password=x@{PASSWORD}", lib.USAGE, "%40")
     good = f"postgresql://relay:{PASSWORD}@{place}"
     for arguments in (["relay", good], ["relay", "--stor=" + good], ["store", "check", "--json=" + good],
                       ["check", "-c", world.write("a.conf", f"[store]\nkind = {good}\n")],

@@ -16,8 +16,8 @@ tf_err tf_postgres_check_url(const char *url, char why[TF_WHY_MAX])
     /* libpq would take the rest of such a password for a host or port, and name it in its errors. */
     const char *rest = strstr(url, "://") + 3;
     const char *at = strrchr(rest, '@');
-    if (at != NULL && at != rest + strcspn(rest, "@/")) {
-        return tf_why(why, "in the URL's user, password and options, write @ as %%40 and / as %%2F");
+    if (at != NULL && at != rest + strcspn(rest, "@/?")) {
+        return tf_why(why, "in the URL's user, password and options, write @ as %%40, / as %%2F and ? as %%3F");
     }
     PQconninfoOption *options = PQconninfoParse(url, NULL); /* its messages quote the URL */
     PQconninfoFree(options);

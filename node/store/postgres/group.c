@@ -4,7 +4,7 @@
 #define FIRST_OF_OTHERS 11u
 
 /* As in the type twofold.result. */
-enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED };
+enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED, STALE };
 
 static void write_append(const tf_store_op *op, tf_pg_args *args)
 {
@@ -33,7 +33,7 @@ static void write_other(const tf_store_op *op, tf_pg_args *args)
     bool is_cursor = op->kind == TF_STORE_CURSOR;
     uint64_t value = op->kind == TF_STORE_FORGET ? (uint64_t)op->time_ms : op->seq;
     tf_pg_seek(args, FIRST_OF_OTHERS);
-    tf_pg_put_bytes(args, tf_slice_str(kinds[op->kind]));
+    tf_pg_put_bytes(args, tf_slice_str(is_cursor && op->epoch != 0 ? "confirm" : kinds[op->kind]));
     tf_pg_put(args, op->channel);
     tf_pg_put(args, is_cursor ? cursor->epoch : op->epoch);
     tf_pg_put(args, is_cursor ? cursor->next : value);
@@ -69,6 +69,8 @@ static tf_refusal refusal_of(const tf_store_op *op, uint64_t outcome)
         return TF_REFUSAL_CHANNEL_NOT_FOUND;
     case LIMIT_REACHED:
         return TF_REFUSAL_STORE_FULL;
+    case STALE:
+        return TF_REFUSAL_UNAVAILABLE;
     default:
         return TF_REFUSAL_INTERNAL;
     }

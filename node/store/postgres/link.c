@@ -10,9 +10,20 @@ static bool watch(tf_pg_link *link, int operation)
     return epoll_ctl(link->epoll, operation, PQsocket(link->conn), &event) == 0;
 }
 
+/* If the wait for a synchronous standby is cancelled, the commit succeeds with only a warning. */
+static void on_notice(void *ctx, const PGresult *notice)
+{
+    tf_pg_link *link = ctx;
+    const char *source = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
+    if (source != NULL && strcmp(source, "SyncRepWaitForLSN") == 0) {
+        link->failed = link->is_unreplicated = true;
+    }
+}
+
 void tf_pg_link_open(tf_pg_link *link, PGconn *conn, int epoll)
 {
     *link = (tf_pg_link){.conn = conn, .epoll = epoll};
+    (void)PQsetNoticeReceiver(conn, on_notice, link);
     link->failed = PQsetnonblocking(conn, 1) != 0 || PQenterPipelineMode(conn) != 1 || !watch(link, EPOLL_CTL_ADD);
 }
 

@@ -15,6 +15,7 @@ typedef struct tf_pg_link {
     tf_time since; /* when the job was sent */
     bool is_writing;
     bool failed;
+    bool is_unreplicated; /* it failed because a commit stopped waiting for the standby */
     PGresult *results[TF_PG_JOB_MAX];
 } tf_pg_link;
 

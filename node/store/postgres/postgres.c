@@ -154,7 +154,7 @@ static uint64_t start_sync(void *ctx)
 static bool is_reachable(void *ctx)
 {
     const tf_pg_session *s = ctx;
-    return s->phase == TF_PG_UP && !s->is_stalled;
+    return s->phase == TF_PG_UP && !s->is_stalled && !s->is_in_doubt;
 }
 
 static tf_err is_synced(void *ctx, uint64_t ticket)

@@ -60,6 +60,7 @@ void tf_pg_replica_ask(const tf_pg_replica *replica, bool all, bool notify, tf_p
 
 void tf_pg_replica_put_heads(const tf_pg_replica *replica, tf_pg_args *args)
 {
+    tf_pg_put(args, (uint64_t)replica->clock_ms);
     size_t first = args->next;
     uint64_t number = 0;
     for (const tf_catalog_channel *c; (c = tf_numbered_next(&replica->catalog.channels, &number)) != NULL;) {
@@ -68,6 +69,7 @@ void tf_pg_replica_put_heads(const tf_pg_replica *replica, tf_pg_args *args)
         tf_pg_put(args, c->state.epoch);
         tf_pg_put(args, c->state.head);
         tf_pg_put(args, (uint64_t)c->state.timestamp_ms);
+        tf_pg_put_bytes(args, c->state.name);
     }
 }
 

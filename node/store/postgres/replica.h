@@ -11,7 +11,7 @@
     "SELECT c.* FROM (SELECT set_config('synchronous_commit', 'off', true), "                                          \
     "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
     "twofold.changes(encode($1, 'escape')::pg_snapshot) c"
-#define TF_PG_RESUME_SQL "SELECT twofold.resume($1, $2, $3, $4, $5, $6)"
+#define TF_PG_RESUME_SQL "SELECT twofold.resume($1, $2, $3, $4, $5, $6, $7, $8)"
 
 typedef struct tf_pg_replica {
     tf_catalog catalog;
@@ -30,7 +30,7 @@ void tf_pg_replica_init(tf_pg_replica *replica);
 void tf_pg_replica_clear(tf_pg_replica *replica);
 /* The parameters of TF_PG_CHANGES_SQL: for all rows, or for those that have changed. */
 void tf_pg_replica_ask(const tf_pg_replica *replica, bool all, bool notify, tf_pg_args *args);
-/* Adds the last four parameters of TF_PG_RESUME_SQL. */
+/* Adds the last six parameters of TF_PG_RESUME_SQL. */
 void tf_pg_replica_put_heads(const tf_pg_replica *replica, tf_pg_args *args);
 /* Takes the result. After an error, all rows must be loaded again. TF_ERR_TIMEOUT: the copy is older than the record of
  * deletions; TF_ERR_DAMAGED: a row is invalid; TF_ERR_NOMEM. */

@@ -94,29 +94,36 @@ CREATE FUNCTION twofold.next_channel() RETURNS bigint LANGUAGE sql AS $$
     UPDATE twofold.store SET last_channel = greatest(last_channel + 1, twofold.now_ms() * 16) RETURNING last_channel
 $$;
 
--- The result of one op. outcome: 0 done, 1 duplicate, 2 closed (or, for a lookup, no key), 3 no channel, 4 limit reached.
+-- The result of one op. outcome: 0 done, 1 duplicate, 2 closed (or, for a lookup, no key), 3 no channel, 4 limit reached,
+-- 5 accepted so long ago that it may be stored with its key forgotten.
 CREATE TYPE twofold.result AS (outcome bigint, seq bigint, epoch bigint, stored_ms bigint, digest bigint);
 
-CREATE FUNCTION twofold.append(this_batch bigint, channels bigint[], lookups bigint[], instances bigint[],
+-- Without `checks` it assumes that every key is new, and fails if one is not.
+CREATE FUNCTION twofold.append(checks boolean, this_batch bigint, channels bigint[], lookups bigint[], instances bigint[],
                                digests bigint[], times bigint[], expiries bigint[], origins bytea[],
                                client_ids bytea[], metas bytea[], bodies bytea[])
 RETURNS SETOF twofold.result LANGUAGE plpgsql SET enable_nestloop = off SET work_mem = '32MB' AS $$
 BEGIN
     RETURN QUERY
-    WITH op AS MATERIALIZED (
-        SELECT o.*, (SELECT k FROM twofold.key k
-                     WHERE k.channel = o.channel AND k.origin = o.origin AND k.client_id = o.client_id) AS prior
+    WITH target AS MATERIALIZED (
+        SELECT *, times[array_position(channels, id)] < least(keys_since_ms, twofold.now_ms() - 60000) AS is_stale
+        FROM twofold.channel WHERE id = ANY (channels) AND NOT deleted
+    ), op AS (
+        SELECT o.*, CASE WHEN checks OR is_lookup THEN (
+            SELECT k FROM twofold.key k WHERE k.channel = o.channel AND k.origin = o.origin AND k.client_id = o.client_id
+        ) END AS prior
         FROM (SELECT generate_series(1, cardinality(channels)) AS n, unnest(channels) AS channel,
                      unnest(lookups) <> 0 AS is_lookup, unnest(instances) AS instance, unnest(digests) AS digest,
                      unnest(times) AS proposed_ms, unnest(expiries) AS expires_ms, unnest(origins) AS origin,
                      unnest(client_ids) AS client_id, unnest(metas) AS meta, unnest(bodies) AS body) o
+        OFFSET 0
     ), judged AS MATERIALIZED (
         SELECT op.*, c.epoch, c.head, c.appended_bytes, greatest(c.head_ms, c.keys_since_ms) AS least_ms,
                length(client_id) + length(meta) + length(body) AS size,
-               CASE WHEN c.id IS NULL THEN 3 WHEN (prior).stored_ms >= c.keys_since_ms THEN 1
-                    WHEN c.closed OR is_lookup THEN 2 ELSE 0 END AS outcome
-        FROM op LEFT JOIN twofold.channel c
-             ON c.id = op.channel AND c.id = ANY (channels) AND NOT c.deleted
+               CASE WHEN c.id IS NULL THEN 3
+                    WHEN (prior).stored_ms >= c.keys_since_ms OR (prior).batch = this_batch THEN 1
+                    WHEN c.closed OR is_lookup THEN 2 WHEN c.is_stale THEN 5 ELSE 0 END AS outcome
+        FROM op LEFT JOIN target c ON c.id = op.channel
     ), fresh AS MATERIALIZED (
         SELECT n, channel, epoch, instance, digest, expires_ms, origin, client_id, meta, body, size,
                (prior).seq IS NOT NULL AS replaces, head + row_number() OVER w AS seq,
@@ -236,14 +243,27 @@ DECLARE
     c twofold.channel;
     kind text;
     outcome bigint;
+    is_appended boolean := false;
 BEGIN
     IF 'create'::bytea = ANY (op_kinds) THEN
         PERFORM FROM twofold.store FOR NO KEY UPDATE;
     END IF;
     PERFORM FROM twofold.channel WHERE id = ANY (channels || op_channels) ORDER BY id FOR NO KEY UPDATE;
-    IF cardinality(channels) > 0 THEN
-        RETURN QUERY SELECT * FROM twofold.append(this_batch, channels, lookups, instances, digests, times, expiries,
-                                                  origins, client_ids, metas, bodies);
+    -- Duplicates are rare, so a large group first tries without looking up its keys, if nothing else can refuse it.
+    IF cardinality(channels) >= 64 AND NOT EXISTS (
+        SELECT FROM twofold.channel
+        WHERE id = ANY (channels) AND (closed OR keys_since_ms > times[array_position(channels, id)])
+    ) THEN
+        BEGIN
+            RETURN QUERY SELECT * FROM twofold.append(false, this_batch, channels, lookups, instances, digests, times,
+                                                      expiries, origins, client_ids, metas, bodies);
+            is_appended := true;
+        EXCEPTION WHEN unique_violation THEN
+        END;
+    END IF;
+    IF cardinality(channels) > 0 AND NOT is_appended THEN
+        RETURN QUERY SELECT * FROM twofold.append(true, this_batch, channels, lookups, instances, digests, times,
+                                                  expiries, origins, client_ids, metas, bodies);
     END IF;
     FOR i IN 1 .. cardinality(op_kinds) LOOP
         kind := encode(op_kinds[i], 'escape');
@@ -255,7 +275,9 @@ BEGIN
         SELECT * INTO c FROM twofold.channel WHERE id = op_channels[i];
         IF NOT FOUND OR c.deleted THEN
             outcome := CASE kind WHEN 'delete' THEN 0 ELSE 3 END;
-        ELSIF kind = 'cursor' THEN
+        ELSIF kind = 'confirm' AND op_epochs[i] <> c.epoch THEN
+            NULL; -- a position in a history that was lost
+        ELSIF kind IN ('cursor', 'confirm') THEN
             outcome := twofold.set_cursor(c.id, op_owners[i], op_names[i], op_epochs[i], op_values[i], op_times[i]);
         ELSE
             PERFORM twofold.change_channel(c, kind, op_epochs[i], op_values[i]);
@@ -298,12 +320,14 @@ BEGIN
 END $$;
 
 -- A relay calls this whenever it connects, with the store and the heads that it has seen. A channel whose head is gone
--- or different has lost commits, and gets a new epoch. Returns the number of these channels.
-CREATE FUNCTION twofold.resume(known_version bigint, known_id bytea, ids bigint[], epochs bigint[], heads bigint[],
-                               times bigint[])
+-- or different has lost commits, and gets a new epoch. So has one that vanished without a deleted row, unless the relay
+-- was away for long enough to have missed that row. Returns the number of these channels.
+CREATE FUNCTION twofold.resume(known_version bigint, known_id bytea, known_ms bigint, ids bigint[], epochs bigint[],
+                               heads bigint[], times bigint[], names bytea[])
 RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     lost bigint[];
+    vanished bigint;
 BEGIN
     IF NOT EXISTS (SELECT FROM twofold.store WHERE uuid_send(id) = known_id) THEN
         RAISE 'the database now holds a different store; restart the relay to use it';
@@ -326,7 +350,15 @@ BEGIN
                (SELECT m.stored_ms FROM twofold.message m WHERE m.channel = c.id AND m.seq = seen.head) <> seen.ms)
         ORDER BY c.id FOR NO KEY UPDATE OF c);
     UPDATE twofold.channel SET epoch = twofold.random_epoch(), changed = pg_current_xact_id() WHERE id = ANY (lost);
-    RETURN cardinality(lost);
+    WITH missing AS (
+        SELECT * FROM unnest(ids, names) AS seen (id, name)
+        WHERE known_ms > twofold.now_ms() - 86400000 AND NOT EXISTS (SELECT FROM twofold.channel c WHERE c.id = seen.id)
+    ), again AS (
+        INSERT INTO twofold.channel (id, epoch, name)
+        SELECT id, twofold.random_epoch(), encode(name, 'escape') FROM missing ORDER BY id ON CONFLICT DO NOTHING
+    )
+    SELECT count(*) INTO vanished FROM missing;
+    RETURN cardinality(lost) + vanished;
 END $$;
 
 -- Up to 512 messages from `start` on, of about 256 KiB. Without any, one row tells the channel's first seq.

@@ -107,7 +107,7 @@ static void end_dial(tf_pg_session *s)
     tf_pg_link_send(&s->reader, TF_PG_SESSION_SQL, NULL);
     tf_pg_link_send(&s->writer, TF_PG_SESSION_SQL, NULL);
     tf_pg_link_send(&s->writer, "LISTEN twofold", NULL);
-    tf_pg_args_begin(&s->args, "ibIIII");
+    tf_pg_args_begin(&s->args, "ibiIIIIB");
     tf_pg_put(&s->args, TF_PG_SCHEMA_VERSION);
     tf_pg_put_bytes(&s->args, tf_slice_of(s->schema.id, sizeof(s->schema.id)));
     tf_pg_replica_put_heads(&s->replica, &s->args);
@@ -259,6 +259,9 @@ static void send_wanted(tf_pg_session *s)
     const tf_pg_link *failed = s->writer.failed ? &s->writer : &s->reader;
     if (failed->failed) {
         (void)tf_pg_explain(failed->conn, tf_pg_link_error(failed), s->problem);
+        if (failed->is_unreplicated) {
+            (void)tf_why(s->problem, "PostgreSQL: a commit was not confirmed by the synchronous standby");
+        }
         go_down(s);
     }
     if (s->phase != TF_PG_UP && s->group != NULL && !s->is_in_doubt) {
