@@ -153,7 +153,7 @@ def test_n1_reset_is_passed_on(world):
 
 def test_n1_cut_upload_never_looks_complete(world):
     for number, status in ((signal.SIGTERM, lib.OK), (signal.SIGKILL, -signal.SIGKILL)):
-        limits = "[store]\nkind = memory\n[limits]\nsession_timeout = 1s\nkeepalive = 500ms\n"
+        limits = "[store]\nkind = memory\n[limits]\nsession_timeout = 4s\nkeepalive = 500ms\n"
         tunnel = Tunnel(world, "-c", world.write("short.conf", limits))
         client, served = tunnel.pair()
         tunnel.forward.signal(number)

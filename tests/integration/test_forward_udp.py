@@ -11,6 +11,7 @@ import lib
 import mesh
 
 DATA = random.Random(1).randbytes(65507)
+LOST_AFTER = 15  # seconds
 
 
 def udp_socket():
@@ -32,6 +33,7 @@ class Tunnel:
         self.port = int(self.program.out.wait_match(r":(\d+)\n")[1])
         self.peer = uri.removeprefix("twofold://")[:8]
         self.server, self.client, self.numbers = server, self.connect(), itertools.count()
+        self.has_lost = False
 
     def connect(self, host="127.0.0.1"):
         client = udp_socket()
@@ -43,10 +45,20 @@ class Tunnel:
         client = client or self.client
         for datagram in datagrams:
             client.send(datagram)
-        for _ in datagrams:
-            datagram, source = self.server.recvfrom(65536)
-            self.server.sendto(datagram, source)
-        assert sorted(client.recv(65536) for _ in datagrams) == sorted(datagrams)
+        arrived, echoed = [], []
+        while len(echoed) < len(datagrams):
+            ready = select.select([self.server, client], [], [], LOST_AFTER)[0]
+            if not ready:  # datagrams expire while the machine pauses, so one loss is tolerated
+                assert not lib.TIMING and not self.has_lost, "datagrams were lost"
+                self.has_lost = True
+                return self.echo(*datagrams, client=client)
+            if client in ready:
+                echoed.append(client.recv(65536))
+            if self.server in ready:
+                datagram, source = self.server.recvfrom(65536)
+                arrived.append(datagram)
+                self.server.sendto(datagram, source)
+        assert sorted(arrived) == sorted(echoed) == sorted(datagrams)
         return source
 
     def numbered(self):

@@ -6,6 +6,7 @@ import socket
 import subprocess
 
 import lib
+from admin import Admin
 from lib import DEGRADED, OK, REFUSED, UNREACHABLE, USAGE
 from mesh import Node, Publisher, member, relay, via
 
@@ -40,7 +41,7 @@ def test_n3_member_restarts_and_starts_without_its_relay(world):
     sub = world.sub(desk.uri, "c", "--from", "first")
     both = via(desk.id, hub).replace("?", f"@{desk.listen}?")
     world.pub(both, "local", "x").ends(OK)
-    _, err = world.twofold("ping", "-i", world.key("pub"), both, "-n", "1").ends(DEGRADED)
+    _, err = world.twofold("ping", "-i", world.key("pub"), both, "-n", "3").ends(DEGRADED)
     assert f"circuit via {hub.listen}" in err, err
     hub.start()
     pub = Publisher(world, via(desk.id, hub))
@@ -218,7 +219,7 @@ def transit(world, edges):
 
 
 def across(world, edges, victims):
-    """From relay a to a member of relay d, while each victim is away in turn."""
+    """From relay a to a member of relay d, while each victim is killed and then cut off in turn."""
     relays = transit(world, edges.split())
     uri = via(member(world, "desk", [relays["d"]]).id, relays["a"]) + "&direct=no"
     pub, sub = Publisher(world, uri), world.sub(uri, "c", "--from", "first", *PATIENT)
@@ -227,8 +228,18 @@ def across(world, edges, victims):
         if len(victims) > 1:
             pub.send()
         pub.send(during=relays[name].start)
+    for name in victims:
+        relays[name].program.signal(signal.SIGSTOP)
+        if len(victims) > 1:
+            pub.send()
+        pub.send(during=lambda: relays[name].program.signal(signal.SIGCONT))
     pub.check(sub)
     assert pub.stats()["sessions"] == 1
+    for client in pub.program, sub:
+        client.signal(signal.SIGTERM)
+        client.wait()
+    for name in relays:
+        Admin(world, name + ".data").wait_metric("circuits", 0)
 
 
 def test_n6_line_of_four(world):

@@ -1,5 +1,7 @@
 """Several relays serve the same channels from PostgreSQL (S13)."""
 import json
+import os
+import random
 import signal
 import subprocess
 
@@ -116,6 +118,65 @@ def test_retention_trims_by_count_size_and_age_and_forgets_keys(world, start):
     assert machine.is_duplicate(world, a, "old", "age") and not machine.is_duplicate(world, a, "oldest", "age")
     machine.channel(world, a, "forget-keys", "age").succeeds()
     assert not machine.is_duplicate(world, b, "new", "age")
+
+
+class Model:
+    """One channel, and commands whose results must not depend on the relay."""
+
+    def __init__(self, world, dice):
+        self.world, self.dice = world, dice
+        self.reset()
+
+    def reset(self):
+        self.bodies, self.keys, self.first, self.cursor, self.closed = [], {}, 1, None, False
+
+    def send(self, relay):
+        start = self.dice.randrange(300)
+        ids = [str(number) for number in range(start, start + self.dice.choice((1, 5, 150)))]
+        pub = self.world.pub(relay.uri, "c", "--id-from", "line", "--json", stdin="\n".join([*ids, ""]).encode())
+        new = [each for each in ids if each not in self.keys]
+        if self.closed and new:
+            pub.ends(lib.REFUSED)
+            return
+        self.keys.update((each, seq) for seq, each in enumerate(new, len(self.bodies) + 1))
+        self.bodies += new
+        acks = {ack["client_id"]: (ack["seq"], ack["duplicate"]) for ack in objects(pub.succeeds())}
+        assert acks == {each: (self.keys[each], each not in new) for each in ids}
+
+    def read(self, relay):
+        assert cat(self.world, relay).decode().split() == self.bodies[self.first - 1:]
+
+    def consume(self, relay):
+        seq = self.cursor or self.first
+        if self.first <= seq <= len(self.bodies):
+            sub = self.world.sub(relay.uri, "c", "--durable", "d", "--from", "first", "-n", "1")
+            assert sub.succeeds().decode().split() == [self.bodies[seq - 1]]
+            self.cursor = seq + 1
+
+    def change(self, relay):
+        verb = self.dice.choice(("trim", "trim", "forget-keys", "close", "delete"))
+        before = self.dice.randint(self.first, len(self.bodies) + 1)
+        machine.channel(self.world, relay, verb, "c", *(["--before", str(before)] if verb == "trim" else [])).succeeds()
+        self.first = before if verb == "trim" else self.first
+        self.keys = {} if verb == "forget-keys" else self.keys
+        self.closed = self.closed or verb == "close"
+        if verb == "delete":
+            self.reset()
+            machine.channel(self.world, relay, "create", "c").succeeds()
+
+
+@with_servers
+def test_random_commands_on_random_relays_match_a_model(world, start):
+    dice = random.Random(int(os.environ.get("TF_SEED", "1")))
+    cluster = relays(world, start().url, 3)
+    model = Model(world, dice)
+    machine.channel(world, cluster[0], "create", "c").succeeds()
+    for relay in cluster:  # these keep the channel in each relay's memory
+        world.sub(relay.uri, "*", "--from", "first")
+    for _ in range(80):
+        dice.choice((model.send, model.send, model.read, model.consume, model.change))(dice.choice(cluster))
+    for relay in cluster:
+        machine.stop(relay)
 
 
 @with_servers

@@ -53,7 +53,7 @@ def slow(test):
 def test_r1_stream_falls_back_at_the_start_and_after_a_restart_and_returns(site):
     site.paths[0].set("hole 1")
     strict = site.client("pub", A + "&bind=strict", "c", "x", timeout="2s")
-    ping = site.client("ping", A, "-n", "1")
+    ping = site.client("ping", A, "-n", "3")
     pub = site.publisher(A)
     pub.err.wait_for("route=stream interface=pa1 fallback=true")
     ping.ends(DEGRADED)
@@ -229,12 +229,12 @@ def test_r11_messages_during_an_outage_count_as_rescued(site):
 
 @on_site
 def test_r14_ping_shows_the_interfaces_and_warns_when_binds_share_one(site):
-    ping = site.client("ping", "stream-bind=10.80.0.1&datagram-bind=10.81.0.1", "-n", "1")
+    ping = site.client("ping", "stream-bind=10.80.0.1&datagram-bind=10.81.0.1", "-n", "3")
     ping.out.wait_for("interface pa0", 2)
     ping.err.wait_for("same interface, pa0")
     site.lab.ip("a", "rule", "add", "from", "10.81.0.1", "table", "7")
     site.lab.ip("a", "route", "add", "default", "dev", "pa1", "table", "7")
-    ping = site.client("ping", "stream-bind=10.80.0.1&datagram-bind=10.81.0.1", "-n", "1")
+    ping = site.client("ping", "stream-bind=10.80.0.1&datagram-bind=10.81.0.1", "-n", "3")
     ping.wait()
     assert "interface pa1" in ping.out.text() and "same interface" not in ping.err.text(), ping.err.text()
 
@@ -291,7 +291,7 @@ def test_u3_unlisted_interfaces_are_never_used(site):
     send(pub)
     assert pub.err.text().count("no interface wlan0") == 1
     assert site.paths[0].stats()["ab_in"] == 0  # checked before exit: the kernel answers for closed sockets by pa0
-    site.client("ping", "uplinks=wlan0,ppp*", "-n", "1").ends(DEGRADED)
+    site.client("ping", "uplinks=wlan0,ppp*", "-n", "3").ends(DEGRADED)
 
 
 @on_three_uplinks

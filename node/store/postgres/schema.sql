@@ -98,8 +98,34 @@ $$;
 -- 5 accepted so long ago that it may be stored with its key forgotten.
 CREATE TYPE twofold.result AS (outcome bigint, seq bigint, epoch bigint, stored_ms bigint, digest bigint);
 
--- Without `checks` it assumes that every key is new, and fails if one is not.
-CREATE FUNCTION twofold.append(checks boolean, this_batch bigint, channels bigint[], lookups bigint[], instances bigint[],
+-- The fast way for new messages of one open channel. It fails with unique_violation if a key exists.
+CREATE FUNCTION twofold.append_new(c twofold.channel, this_batch bigint, instances bigint[], digests bigint[],
+                                   times bigint[], expiries bigint[], origins bytea[], client_ids bytea[],
+                                   metas bytea[], bodies bytea[])
+RETURNS SETOF twofold.result LANGUAGE plpgsql AS $$
+DECLARE
+    last bigint := c.head + cardinality(times);
+    ms bigint := greatest(c.head_ms, (SELECT max(t) FROM unnest(times) t));
+    total bigint;
+BEGIN
+    INSERT INTO twofold.key
+    SELECT c.id, generate_series(c.head + 1, last), c.epoch, ms, unnest(digests), this_batch, unnest(origins),
+           unnest(client_ids);
+    INSERT INTO twofold.message
+    SELECT c.id, seq, c.epoch, ms, expires_ms, instance,
+           c.appended_bytes + sum(length(client_id) + length(meta) + length(body)) OVER (ROWS UNBOUNDED PRECEDING) -
+           (length(client_id) + length(meta) + length(body)), origin, client_id, meta, body
+    FROM (SELECT generate_series(c.head + 1, last) AS seq, unnest(expiries) AS expires_ms, unnest(instances) AS instance,
+                 unnest(origins) AS origin, unnest(client_ids) AS client_id, unnest(metas) AS meta,
+                 unnest(bodies) AS body) o;
+    SELECT bytes_before + length(client_id) + length(meta) + length(body) INTO total
+    FROM twofold.message WHERE channel = c.id AND seq = last;
+    UPDATE twofold.channel SET head = last, head_ms = ms, appended_bytes = total, changed = pg_current_xact_id()
+    WHERE id = c.id;
+    RETURN QUERY SELECT 0::bigint, generate_series(c.head + 1, last), c.epoch, ms, unnest(digests);
+END $$;
+
+CREATE FUNCTION twofold.append(this_batch bigint, channels bigint[], lookups bigint[], instances bigint[],
                                digests bigint[], times bigint[], expiries bigint[], origins bytea[],
                                client_ids bytea[], metas bytea[], bodies bytea[])
 RETURNS SETOF twofold.result LANGUAGE plpgsql SET enable_nestloop = off SET work_mem = '32MB' AS $$
@@ -109,9 +135,8 @@ BEGIN
         SELECT *, times[array_position(channels, id)] < least(keys_since_ms, twofold.now_ms() - 60000) AS is_stale
         FROM twofold.channel WHERE id = ANY (channels) AND NOT deleted
     ), op AS (
-        SELECT o.*, CASE WHEN checks OR is_lookup THEN (
-            SELECT k FROM twofold.key k WHERE k.channel = o.channel AND k.origin = o.origin AND k.client_id = o.client_id
-        ) END AS prior
+        SELECT o.*, (SELECT k FROM twofold.key k
+                     WHERE k.channel = o.channel AND k.origin = o.origin AND k.client_id = o.client_id) AS prior
         FROM (SELECT generate_series(1, cardinality(channels)) AS n, unnest(channels) AS channel,
                      unnest(lookups) <> 0 AS is_lookup, unnest(instances) AS instance, unnest(digests) AS digest,
                      unnest(times) AS proposed_ms, unnest(expiries) AS expires_ms, unnest(origins) AS origin,
@@ -249,21 +274,21 @@ BEGIN
         PERFORM FROM twofold.store FOR NO KEY UPDATE;
     END IF;
     PERFORM FROM twofold.channel WHERE id = ANY (channels || op_channels) ORDER BY id FOR NO KEY UPDATE;
-    -- Duplicates are rare, so a large group first tries without looking up its keys, if nothing else can refuse it.
-    IF cardinality(channels) >= 64 AND NOT EXISTS (
-        SELECT FROM twofold.channel
-        WHERE id = ANY (channels) AND (closed OR keys_since_ms > times[array_position(channels, id)])
-    ) THEN
+    IF cardinality(channels) >= 16 AND channels[1] = ALL (channels) AND 0 = ALL (lookups) THEN
+        SELECT * INTO c FROM twofold.channel
+        WHERE id = channels[1] AND NOT closed AND NOT deleted AND keys_since_ms <= times[1];
+    END IF;
+    IF c.id IS NOT NULL THEN
         BEGIN
-            RETURN QUERY SELECT * FROM twofold.append(false, this_batch, channels, lookups, instances, digests, times,
-                                                      expiries, origins, client_ids, metas, bodies);
+            RETURN QUERY SELECT * FROM twofold.append_new(c, this_batch, instances, digests, times, expiries, origins,
+                                                          client_ids, metas, bodies);
             is_appended := true;
         EXCEPTION WHEN unique_violation THEN
         END;
     END IF;
     IF cardinality(channels) > 0 AND NOT is_appended THEN
-        RETURN QUERY SELECT * FROM twofold.append(true, this_batch, channels, lookups, instances, digests, times,
-                                                  expiries, origins, client_ids, metas, bodies);
+        RETURN QUERY SELECT * FROM twofold.append(this_batch, channels, lookups, instances, digests, times, expiries,
+                                                  origins, client_ids, metas, bodies);
     END IF;
     FOR i IN 1 .. cardinality(op_kinds) LOOP
         kind := encode(op_kinds[i], 'escape');

@@ -46,6 +46,10 @@ static void expect_pong(SSL *ssl)
         size_t done = 0;
         tf_peer_must(SSL_read_ex(ssl, pong + have, sizeof(pong) - have, &done) == 1, "no PONG");
         have += done;
+        if (have == sizeof(pong) && memcmp(pong, "PING\r\n", sizeof(pong)) == 0) { // the server's own
+            write_all(ssl, "PONG\r\n", sizeof(pong));
+            have = 0;
+        }
     }
     tf_peer_must(memcmp(pong, "PONG\r\n", sizeof(pong)) == 0, "something else than PONG");
 }
