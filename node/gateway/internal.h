@@ -152,7 +152,7 @@ typedef struct tf_gw_join {
     tf_gw_position position;
     const char *position_problem; /* reported after the welcome */
     uint64_t next;                /* the seq asked for, then the one after the last activity */
-    uint64_t asked_epoch; /* of the watermark that it subscribes from; TF_EPOCH_UNKNOWN: none */
+    uint64_t asked_epoch;         /* of the watermark that it subscribes from; TF_EPOCH_UNKNOWN: none */
     uint64_t replay_end;
     uint64_t max_body;
     struct evbuffer *batch; /* activities of the next activitySet */
