@@ -22,7 +22,8 @@ def commands(tree):
     for path, command in entries.items():
         if not path.startswith("tests/"):
             compilers = COMPILERS[:1] if path.startswith("node/lab/") else COMPILERS  # no lab with musl
-            flags = [word for word in shlex.split(command) if word.startswith(("-D", "-I", "-W", "-std"))]
+            words = shlex.split(command.replace("-isystem ", "-isystem"))
+            flags = [word for word in words if word.startswith(("-D", "-I", "-isystem", "-W", "-std"))]
             yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in compilers)
 
 
