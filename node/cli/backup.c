@@ -60,7 +60,6 @@ static int arguments(backup *b, const tf_option *table, int argc, char **argv)
 
 static int print(const backup *b, const tf_manifest *m, const char *what)
 {
-    bool broken_pipe = false;
     if (b->json) {
         (void)fputs("{\"v\":1", stdout);
         tf_out_field("created", tf_slice_str(m->created));
@@ -72,7 +71,7 @@ static int print(const backup *b, const tf_manifest *m, const char *what)
         (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels, %" PRIu64 " bytes\n", what, m->messages,
                      m->channels, m->size);
     }
-    return tf_out_flush(b->store.command, &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+    return tf_out_finish(b->store.command, TF_EXIT_OK);
 }
 
 static tf_backup_config config_of(const backup *b)

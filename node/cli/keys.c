@@ -13,18 +13,12 @@ static const tf_option keygen_options[] = {
 };
 static const tf_option no_options[] = {{0, NULL, NULL, NULL}};
 
-static int finish(const char *command)
-{
-    bool broken_pipe = false;
-    return tf_out_flush(command, &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
-}
-
 static int print_secret(const tf_identity *identity)
 {
     char text[TF_IDENTITY_TEXT_LEN + 1];
     tf_identity_format(identity, text);
     (void)printf("%s\n", text);
-    int code = finish("keygen");
+    int code = tf_out_finish("keygen", TF_EXIT_OK);
     tf_wipe(text, sizeof(text));
     return code;
 }
@@ -98,7 +92,7 @@ int tf_cmd_pubkey(int argc, char **argv)
     tf_node_id_format(tf_identity_node_id(identity), text);
     (void)printf("%s\n", text);
     tf_identity_free(identity);
-    return finish("pubkey");
+    return tf_out_finish("pubkey", TF_EXIT_OK);
 }
 
 const tf_option *tf_keygen_options(void)

@@ -527,14 +527,13 @@ static int dial_peers(relay *r, bool members)
 static int print_uri(const relay *r)
 {
     char uri[TF_URI_TEXT_MAX];
-    bool broken_pipe = false;
     if (r->print_uri && tf_node_uri(r->node, uri, sizeof(uri))) {
         if (strstr(uri, "@0.0.0.0:") != NULL || strstr(uri, "@[::]:") != NULL) {
             TF_LOG(r->log, TF_LOG_WARN, "wildcard_uri", NULL, tf_log_str("uri", uri),
                    tf_log_str("hint", "on other machines, replace the host with this machine's name or address"));
         }
         (void)fprintf(tf_out(), "%s\n", uri);
-        return tf_out_flush("relay", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+        return tf_out_finish("relay", TF_EXIT_OK);
     }
     return r->print_uri ? tf_usage("relay", "--print-uri: without a listener or --join there is no URI") : TF_EXIT_OK;
 }

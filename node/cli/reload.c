@@ -23,7 +23,6 @@ int tf_cmd_reload(int argc, char **argv)
 {
     tf_admin_client client;
     json_t *result = NULL;
-    bool broken_pipe = false;
     int code = tf_admin_client_init(&client, options, argc, argv);
     code = code == TF_EXIT_OK ? tf_admin_client_ask(&client, "POST", "/api/v1/reload", &result) : code;
     if (code != TF_EXIT_OK) {
@@ -40,5 +39,5 @@ int tf_cmd_reload(int argc, char **argv)
         }
     }
     json_decref(result);
-    return tf_out_flush("reload", &broken_pipe) || broken_pipe ? code : TF_EXIT_NEGATIVE;
+    return tf_out_finish("reload", code);
 }

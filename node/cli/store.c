@@ -134,7 +134,6 @@ static int repair(const tf_cli_store *s, bool json)
 {
     static tf_repair_report report;
     char why[TF_WHY_MAX] = "out of memory";
-    bool broken_pipe = false;
     const tf_repair_config config = {
         .directory = s->path, .segment_size = s->segment_size, .mem = tf_edge_mem(), .rand = tf_edge_rand()};
     tf_progress_begin("repairing");
@@ -146,7 +145,7 @@ static int repair(const tf_cli_store *s, bool json)
         return tf_cli_store_exit(err);
     }
     print_repair(&report, json);
-    return tf_out_flush("store", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+    return tf_out_finish("store", TF_EXIT_OK);
 }
 
 int tf_cmd_store(int argc, char **argv)

@@ -104,7 +104,6 @@ static int issue(command *c, const char *user)
     char why[TF_WHY_MAX] = "cannot sign the token";
     char token[TF_TOKEN_MAX + 1];
     tf_token_secret secret;
-    bool broken_pipe = false;
     int code = find_secret(&c->place, path);
     if (code != TF_EXIT_OK) {
         return code;
@@ -120,7 +119,7 @@ static int issue(command *c, const char *user)
         return TF_EXIT_NEGATIVE;
     }
     (void)printf("%s\n", token);
-    return tf_out_flush("token", &broken_pipe) || broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+    return tf_out_finish("token", TF_EXIT_OK);
 }
 
 int tf_cmd_token(int argc, char **argv)
