@@ -2,6 +2,7 @@
  * commit log on real files keeps what it acked, whichever call fails with whatever error, and owes no descriptor. The linker
  * puts the calls below in place of the C library's (CMakeLists.txt). */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -21,6 +22,8 @@ static unsigned failed;
 static size_t most; /* bytes of one read or write; 0: all */
 static bool interrupted; /* each second one is, first */
 static unsigned turn;
+static unsigned direct_writes;
+static bool refuses_direct; /* like a device with larger sectors */
 
 ssize_t real_pread(int fd, void *bytes, size_t len, off_t offset) __asm__("__real_pread64");
 ssize_t real_pwritev(int fd, const struct iovec *parts, int count, off_t offset) __asm__("__real_pwritev64");
@@ -66,6 +69,13 @@ ssize_t faulty_pwritev(int fd, const struct iovec *parts, int count, off_t offse
     struct iovec first = parts[0];
     if (is_interrupted() || fails()) {
         return -1;
+    }
+    if ((fcntl(fd, F_GETFL) & O_DIRECT) != 0) {
+        direct_writes++;
+        if (refuses_direct) {
+            errno = EINVAL;
+            return -1;
+        }
     }
     if (most == 0) {
         return real_pwritev(fd, parts, count, offset);
@@ -150,6 +160,62 @@ START_TEST(files_cut_and_interrupted_calls_move_everything)
         ck_assert_uint_eq(got, sizeof(bytes));
         ck_assert_int_eq(memcmp(read, bytes, sizeof(bytes)), 0);
         tf_files_close(&w.files, file);
+        end(&w);
+    }
+}
+END_TEST
+
+static bool supports_direct(const world *w)
+{
+    _Alignas(512) static const uint8_t sector[512];
+    char path[80];
+    (void)snprintf(path, sizeof(path), "%s/probe", w->folder);
+    int fd = open(path, O_WRONLY | O_CREAT | O_DIRECT, 0600);
+    bool works = fd >= 0 && pwrite(fd, sector, sizeof(sector), 512) == sizeof(sector);
+    (void)close(fd);
+    return works;
+}
+
+/* A reader keeps the whole file in the cache, while commits of all sizes go through the cache or past it. */
+static void commit_and_read(const world *w)
+{
+    static const size_t sizes[] = {512, 512, 16384, 16896, 1024, 700, 324, 512, 65536, 512};
+    static uint8_t expected[128u << 10];
+    static uint8_t read[sizeof(expected)];
+    tf_file *reader = NULL;
+    tf_file *writer = NULL;
+    size_t at = 0;
+    size_t got = 0;
+    memset(expected, 0, sizeof(expected));
+    ck_assert_int_eq(tf_files_open(&w->files, "f", TF_FILE_CREATE, &reader), TF_OK);
+    ck_assert_int_eq(w->files.table->reserve(w->files.ctx, reader, sizeof(expected)), TF_OK);
+    ck_assert_int_eq(tf_files_open(&w->files, "f", TF_FILE_COMMITS, &writer), TF_OK);
+    for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); at += sizes[i++]) {
+        memset(expected + at, (int)i + 1, sizes[i]);
+        const tf_slice parts[] = {{expected + at, 48}, {expected + at + 48, sizes[i] - 48}};
+        ck_assert_int_eq(w->files.table->write_at(w->files.ctx, writer, at, parts, 2), TF_OK);
+        ck_assert_int_eq(tf_files_sync(&w->files, writer), TF_OK);
+        ck_assert_int_eq(tf_files_read(&w->files, reader, 0, read, sizeof(read), &got), TF_OK);
+        ck_assert_msg(got == sizeof(read) && memcmp(read, expected, got) == 0, "after commit %zu", i);
+    }
+    tf_files_close(&w->files, writer);
+    tf_files_close(&w->files, reader);
+}
+
+START_TEST(small_commits_bypass_the_cache_where_they_can_and_are_read_back)
+{
+    for (unsigned mode = 0; mode < 3; mode++) {
+        world w;
+        begin(&w);
+        direct_writes = 0;
+        refuses_direct = mode == 1;
+        most = mode == 2 ? 1000 : 0;
+        commit_and_read(&w);
+        if (mode < 2 && supports_direct(&w)) {
+            ck_assert_uint_eq(direct_writes, refuses_direct ? 1 : 6);
+        }
+        refuses_direct = false;
+        most = 0;
         end(&w);
     }
 }
@@ -244,6 +310,7 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {files_cut_and_interrupted_calls_move_everything,
+                                  small_commits_bypass_the_cache_where_they_can_and_are_read_back,
                                   log_on_real_files_keeps_what_it_acked_whichever_call_fails, NULL};
     return tf_test_run_waiting("node/store/files_faults", tests);
 }

@@ -12,11 +12,17 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "proto/wire.h"
+
 /* Written at a time. Larger writes make the kernel cache the file in larger units, and every commit dirties a whole one. */
 #define ZEROS 4096u
+#define SECTOR 512u
+#define DIRECT_MAX 16384u /* larger commits gain little, and are likely to be read again from the cache */
 
 struct tf_file {
     int fd;
+    bool may_be_direct;
+    bool is_direct; /* O_DIRECT is set */
 };
 
 struct tf_disk_files {
@@ -73,6 +79,7 @@ static int flags_of(tf_file_how how)
     case TF_FILE_READ:
         return O_RDONLY;
     case TF_FILE_WRITE:
+    case TF_FILE_COMMITS:
         return O_RDWR;
     case TF_FILE_CREATE:
         return O_RDWR | O_CREAT | O_EXCL;
@@ -96,6 +103,7 @@ static tf_err disk_open(void *ctx, const char *name, tf_file_how how, tf_file **
         tf_free(disk->mem, file, sizeof(*file));
         return err;
     }
+    file->may_be_direct = how == TF_FILE_COMMITS;
     *out = file;
     return TF_OK;
 }
@@ -141,14 +149,8 @@ static size_t advance(struct iovec *parts, size_t first, size_t count, size_t wr
     return first;
 }
 
-static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_slice *parts, size_t count)
+static tf_err write_all(const tf_file *file, uint64_t offset, struct iovec *left, size_t count)
 {
-    (void)ctx;
-    struct iovec left[TF_FILE_PARTS_MAX];
-    TF_ASSERT(count <= TF_FILE_PARTS_MAX);
-    for (size_t i = 0; i < count; i++) {
-        left[i] = (struct iovec){.iov_base = (void *)(uintptr_t)parts[i].data, .iov_len = parts[i].len};
-    }
     size_t first = advance(left, 0, count, 0);
     while (first < count) {
         ssize_t n = pwritev(file->fd, left + first, (int)(count - first), (off_t)offset);
@@ -163,6 +165,46 @@ static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_
         first = advance(left, first, count, (size_t)n);
     }
     return TF_OK;
+}
+
+static bool set_direct(tf_file *file, bool direct)
+{
+    if (file->is_direct != direct && fcntl(file->fd, F_SETFL, direct ? O_DIRECT : 0) == 0) {
+        file->is_direct = direct;
+    }
+    return file->is_direct == direct;
+}
+
+/* Fails with errno EINVAL if the file system or the device does not support it. */
+static tf_err write_direct(tf_file *file, uint64_t offset, const tf_slice *parts, size_t count)
+{
+    _Alignas(SECTOR) uint8_t bytes[DIRECT_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    for (size_t i = 0; i < count; i++) {
+        tf_wr_bytes(&w, parts[i]);
+    }
+    return set_direct(file, true) ? write_all(file, offset, &(struct iovec){bytes, tf_wr_len(&w)}, 1) : failed();
+}
+
+static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_slice *parts, size_t count)
+{
+    (void)ctx;
+    struct iovec left[TF_FILE_PARTS_MAX];
+    size_t len = 0;
+    TF_ASSERT(count <= TF_FILE_PARTS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        left[i] = (struct iovec){.iov_base = (void *)(uintptr_t)parts[i].data, .iov_len = parts[i].len};
+        len += parts[i].len;
+    }
+    if (file->may_be_direct && len <= DIRECT_MAX && len % SECTOR == 0 && offset % SECTOR == 0) {
+        tf_err err = write_direct(file, offset, parts, count);
+        if (err == TF_OK || errno != EINVAL) {
+            return err;
+        }
+        file->may_be_direct = false;
+    }
+    return set_direct(file, false) ? write_all(file, offset, left, count) : failed();
 }
 
 static tf_err disk_sync(void *ctx, tf_file *file)

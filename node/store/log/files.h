@@ -28,6 +28,7 @@ typedef struct tf_file_name {
 typedef enum tf_file_how {
     TF_FILE_READ,   /* must exist; for reading only */
     TF_FILE_WRITE,  /* must exist */
+    TF_FILE_COMMITS, /* must exist; not for reading. Small writes of whole sectors bypass the cache, which writes pages */
     TF_FILE_CREATE, /* must not exist: TF_ERR_USAGE */
     TF_FILE_ANY     /* is made if it does not exist */
 } tf_file_how;

@@ -330,7 +330,7 @@ static tf_err take_own(tf_log_room *room, uint64_t span, tf_log_segment *out)
 
 static tf_err open_taken(tf_log_room *room, const tf_log_segment *out, tf_file **file)
 {
-    tf_err err = tf_log_file_open(&room->log, out->number, TF_FILE_WRITE, file);
+    tf_err err = tf_log_file_open(&room->log, out->number, TF_FILE_COMMITS, file);
     if (err != TF_OK) {
         err = count_failure(room, err);
         lock(room);
