@@ -7,9 +7,10 @@ target_compile_definitions(tf_flags INTERFACE _GNU_SOURCE _FILE_OFFSET_BITS=64)
 # Assertions name their file relative to the source tree.
 target_compile_options(tf_flags INTERFACE "-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=")
 
+# -mstringop-strategy (gcc, x86): memset clears a struct of a few hundred bytes faster than the inline `rep stos`.
 foreach(flag -Wall -Wextra -Wpedantic -Wconversion -Wsign-conversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes
              -Wundef -Wvla -Wformat=2 -Wcast-qual -Wcast-align -Wnull-dereference -Wimplicit-fallthrough
-             -fvisibility=hidden -fno-semantic-interposition)
+             -fvisibility=hidden -fno-semantic-interposition -mstringop-strategy=libcall)
     string(MAKE_C_IDENTIFIER "TF_HAS${flag}" known)
     set(CMAKE_REQUIRED_FLAGS -Werror)
     check_c_compiler_flag(${flag} ${known})

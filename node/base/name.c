@@ -1,5 +1,9 @@
 #include "node/base/name.h"
 
+#include "proto/wire.h"
+
+#define EACH_BYTE UINT64_C(0x0101010101010101)
+
 /* The alphabet of S2, a bit for each byte. */
 static const uint64_t id_bytes[4] = {UINT64_C(0x07ff600000000000), UINT64_C(0x47fffffe87fffffe), 0, 0};
 
@@ -38,13 +42,32 @@ bool tf_channel_name_is_valid(tf_slice name)
     return name.len >= 1 && name.len <= TF_CHANNEL_NAME_MAX;
 }
 
+/* Computes the eight digits side by side, one in each byte of a word. */
+static void hex8(uint32_t value, uint8_t out[8])
+{
+    uint64_t word = value;
+    word = (word | word << 16) & UINT64_C(0x0000ffff0000ffff);
+    word = (word | word << 8) & UINT64_C(0x00ff00ff00ff00ff);
+    word = (word | word << 4) & 15u * EACH_BYTE;
+    uint64_t letters = (word + 6u * EACH_BYTE) >> 4 & EACH_BYTE;
+    tf_writer w;
+    tf_wr_init(&w, out, 8);
+    tf_wr_u64(&w, word + '0' * EACH_BYTE + letters * ('a' - '0' - 10));
+}
+
 void tf_hex16(uint64_t value, uint8_t out[16])
 {
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 16; i > 0; i--) {
-        out[i - 1] = (uint8_t)digits[value & 15u];
-        value >>= 4;
-    }
+    hex8((uint32_t)(value >> 32), out);
+    hex8((uint32_t)value, out + 8);
+}
+
+/* The inverse of hex8. Other characters give an arbitrary value. */
+static uint64_t unhex8(uint64_t word)
+{
+    word = ((word & 15u * EACH_BYTE) + 9u * (word >> 6 & EACH_BYTE)) & 15u * EACH_BYTE;
+    word = (word | word >> 4) & UINT64_C(0x00ff00ff00ff00ff);
+    word = (word | word >> 8) & UINT64_C(0x0000ffff0000ffff);
+    return (word | word >> 16) & UINT32_MAX;
 }
 
 size_t tf_decimal(uint64_t value, uint8_t out[20])
@@ -73,16 +96,14 @@ bool tf_client_id_split(tf_slice id, uint64_t *instance, uint64_t *counter)
     if (id.len < 18 || id.len > 17 + 18 || id.data[16] != '-' || id.data[17] == '0') {
         return false;
     }
-    bool valid = true;
+    uint8_t again[16];
+    tf_reader r;
+    tf_rd_init(&r, id);
+    *instance = unhex8(tf_rd_u64(&r)) << 32;
+    *instance |= unhex8(tf_rd_u64(&r));
+    tf_hex16(*instance, again);
+    bool valid = memcmp(again, id.data, sizeof(again)) == 0;
     uint64_t number = 0;
-    for (size_t i = 0; i < 16; i++) {
-        unsigned digit = id.data[i] - (unsigned)'0';
-        unsigned letter = id.data[i] - (unsigned)'a';
-        valid = valid && (digit < 10 || letter < 6);
-        number = number << 4 | (digit < 10 ? digit : letter + 10);
-    }
-    *instance = number;
-    number = 0;
     for (size_t i = 17; i < id.len; i++) {
         unsigned digit = id.data[i] - (unsigned)'0';
         valid = valid && digit < 10;

@@ -1,5 +1,6 @@
 /* O1: keys of generated client ids are exact, small and freed (S2). */
 #include <sqlite3.h>
+#include <stdlib.h>
 
 #include "node/base/name.h"
 #include "node/store/index/db_care.h"
@@ -76,6 +77,24 @@ START_TEST(only_the_exact_generated_form_is_split)
     ck_assert(instance == 0x0123456789abcdef && counter == 70);
     for (size_t i = 0; i < sizeof(others) / sizeof(*others); i++) {
         ck_assert(!tf_client_id_split(tf_slice_str(others[i]), &instance, &counter));
+    }
+}
+END_TEST
+
+START_TEST(an_instance_is_sixteen_lower_case_hex_digits)
+{
+    for (size_t at = 0; at < 16; at++) {
+        for (unsigned byte = 0; byte < 256; byte++) {
+            char id[] = "f0e1d2c3b4a59687-1";
+            uint8_t again[TF_CLIENT_ID_MAX];
+            uint64_t instance = 0;
+            uint64_t counter = 0;
+            id[at] = (char)byte;
+            bool is_hex = strspn(id, "0123456789abcdef") == 16;
+            ck_assert(tf_client_id_split(tf_slice_of(id, 18), &instance, &counter) == is_hex);
+            ck_assert(!is_hex || instance == strtoull(id, NULL, 16));
+            ck_assert(!is_hex || (tf_client_id_make(instance, counter, again) == 18 && memcmp(again, id, 18) == 0));
+        }
     }
 }
 END_TEST
@@ -179,7 +198,8 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {
-        only_the_exact_generated_form_is_split, keys_match_a_model_through_forgetting_and_repair,
+        only_the_exact_generated_form_is_split, an_instance_is_sixteen_lower_case_hex_digits,
+        keys_match_a_model_through_forgetting_and_repair,
         o1_a_key_takes_at_most_24_bytes_until_its_channel_is_deleted, damaged_span_is_reported_and_repaired, NULL};
     return tf_test_run_waiting("node/store/db_spans", tests);
 }

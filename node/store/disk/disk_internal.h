@@ -42,6 +42,8 @@ typedef enum tf_disk_phase {
 typedef struct tf_disk_cached {
     tf_db_block *block; /* NULL: the place is free */
     uint64_t channel;
+    uint64_t first; /* copied from the block, so that a search stays in this table */
+    uint64_t last;
     uint64_t used; /* when, in reads */
 } tf_disk_cached;
 

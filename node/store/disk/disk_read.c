@@ -5,8 +5,7 @@
 
 static bool holds(const tf_disk_cached *cached, uint64_t channel, uint64_t seq)
 {
-    return cached->block != NULL && cached->channel == channel && tf_db_block_first(cached->block) <= seq &&
-           seq <= tf_db_block_last(cached->block);
+    return cached->block != NULL && cached->channel == channel && cached->first <= seq && seq <= cached->last;
 }
 
 static tf_disk_cached *find_cached(tf_disk_store *store, tf_catalog_channel *channel, uint64_t seq)
@@ -66,7 +65,8 @@ static void cache(tf_disk_store *store, tf_db_block *block)
 {
     size_t bytes = tf_db_block_size(block);
     tf_disk_cached *place = cache_place(store, bytes);
-    *place = (tf_disk_cached){block, tf_db_block_channel(block), ++store->reads};
+    *place = (tf_disk_cached){block, tf_db_block_channel(block), tf_db_block_first(block), tf_db_block_last(block),
+                              ++store->reads};
     store->cached_bytes += bytes;
 }
 
@@ -241,7 +241,7 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
         cached->used = ++store->reads;
         bool found = tf_db_block_message(cached->block, seq, out);
         TF_ASSERT(found);
-        if (seq == tf_db_block_first(cached->block)) {
+        if (seq == cached->first) {
             read_ahead(store, channel, cached->block);
         }
         return TF_STORE_HERE;
