@@ -95,6 +95,8 @@ foreach(program sim_mesh sim_mesh_cases sim_mesh_flood)
     tf_program(${program} SOURCES mesh/${program}.c mesh/shape.c LINK tf_sim_nodes PkgConfig::CHECK)
     tf_test(${program} sim 600)
 endforeach()
+tf_program(sim_mesh_calls SOURCES mesh/sim_mesh_calls.c mesh/shape.c callers.c LINK tf_sim_nodes)
+tf_test(sim_mesh_calls sim 600)
 tf_program(sim_nodes
     SOURCES
         callers.c

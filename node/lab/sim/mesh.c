@@ -236,13 +236,15 @@ static const char *node_leftover(const mesh_node *node)
     return tf_pipes_count(node->pipes) != 0 ? "a pipe is left" : NULL;
 }
 
-static const char *session_leftover(const tf_conn *conn)
+bool mesh_conn_has_references(const tf_conn *conn)
 {
     tf_session_stats stats;
+    if (conn == NULL) {
+        return false;
+    }
     tf_session_get_stats(tf_conn_session(conn), &stats);
     bool only_roots = stats.imports == 1 && stats.exports == 1;
-    return only_roots && stats.promises_ours + stats.promises_theirs + stats.retirements == 0 ? NULL
-                                                                                              : "a reference is left";
+    return !only_roots || stats.promises_ours + stats.promises_theirs + stats.retirements != 0;
 }
 
 const char *mesh_find_leftover(const mesh *m)
@@ -253,7 +255,7 @@ const char *mesh_find_leftover(const mesh *m)
     }
     for (size_t i = 0; found == NULL && i < m->cluster->bearer_count * NET_ENDS; i++) {
         const tf_conn *conn = bearer_conn(m->cluster->bearers[i / NET_ENDS], i % NET_ENDS);
-        found = conn != NULL ? session_leftover(conn) : NULL;
+        found = mesh_conn_has_references(conn) ? "a reference is left" : NULL;
     }
     return found;
 }

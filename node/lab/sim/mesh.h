@@ -48,6 +48,8 @@ mesh_call *mesh_add_call(mesh *m, sim_node *caller, sim_node *member);
 /* NULL while the caller is down. It is new in the `started` handler. */
 tf_client *mesh_call_client(const mesh_call *call);
 unsigned mesh_call_live_legs(const mesh_call *call);
+/* Whether either end has more than the two root objects. */
+bool mesh_call_has_references(const mesh_call *call);
 /* The caller's end of a leg; NULL until the leg has joined the current session. */
 const tf_link *mesh_call_link(const mesh_call *call, unsigned leg);
 /* Reports the caller's sessions: BEARER_OPENED, and BEARER_LOST while the links still exist. */

@@ -479,3 +479,8 @@ unsigned mesh_call_live_legs(const mesh_call *call)
     }
     return count;
 }
+
+bool mesh_call_has_references(const mesh_call *call)
+{
+    return mesh_conn_has_references(call->caller.conn) || mesh_conn_has_references(call->member.conn);
+}

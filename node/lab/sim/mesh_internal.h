@@ -25,6 +25,8 @@ struct mesh {
 
 /* Fails the simulation unless err is TF_OK. */
 void mesh_require(const mesh_place *place, tf_err err);
+/* False for NULL. */
+bool mesh_conn_has_references(const tf_conn *conn);
 
 /* These do nothing at a node that is neither end of the call. */
 void mesh_call_start(mesh_call *call, const mesh_place *place);
