@@ -1,4 +1,5 @@
 """Members, circuits and transit relays on loopback."""
+import json
 import os
 import re
 import signal
@@ -32,6 +33,54 @@ def test_n5_each_relay_is_killed_frozen_and_restarted_within_one_session(world):
             cure()
     stats = pub.stats()
     assert (stats["sessions"], stats["resends"], len(stats["routes"])) == (1, 0, 2), stats
+
+
+def test_n5_calls_in_flight_are_answered_once_and_their_references_are_released(world):
+    def references():
+        lines = world.twofold("ref", "ls", "--json", "--data", world.path("desk.data")).succeeds().splitlines()
+        return [line["kind"] for line in map(json.loads, lines)
+                if line["type"] == "ref" and line["peer"] in (world.id("pub"), world.id("sub"))]
+
+    relays = [relay(world, name) for name in "ab"]
+    uri = member(world, "desk", relays).uri + "&direct=no"
+    for name in "started", "answer":
+        os.mkfifo(world.path(name))
+    server = world.twofold("serve", "-i", world.key("sub"), uri, "o", "-v", *PATIENT, "--", "sh", "-c",
+                           'echo "$0" | tee -a calls >started; cat answer')
+    server.err.wait_for("published")
+    methods = []
+    for one, fault in zip(relays * 2, [signal.SIGKILL] * 2 + [signal.SIGSTOP] * 2):
+        methods.append(f"m{len(methods)}")
+        call = world.twofold("call", "-i", world.key("pub"), uri, "o", methods[-1], "", *PATIENT)
+        with open(world.path("started"), encoding="ascii") as started:
+            assert started.read().split() == methods[-1:]
+        assert "promise" in references()
+        one.program.signal(fault)
+        world.write("answer", methods[-1])
+        assert call.ends(OK)[0].decode() == methods[-1]
+        while references() != ["object"] * 3:  # the published object and the two roots of its session
+            assert server.is_running()
+        one.program.kill()
+        one.start()
+    with open(world.path("calls"), encoding="ascii") as calls:
+        assert calls.read().split() == methods
+    assert server.err.text().count("published") == 1
+
+
+def test_n3_second_instance_of_a_member_waits_until_the_first_is_silent(world):
+    hub = relay(world, "a")
+    first = member(world, "desk", [hub])
+    world.pub(first.uri, "c", "first", *PATIENT).ends(OK)
+    second = world.twofold("relay", "-c", first.config, "--data", world.path("second"), "--listen", "none",
+                           *first.options)
+    second.err.wait_for("key_in_use: another instance")
+    assert world.sub(first.uri, "c", "--from", "first", "-n", "1", *PATIENT).succeeds() == b"first\n"
+    first.program.signal(signal.SIGSTOP)
+    second.err.wait_for("event=session_started")
+    world.pub(first.uri, "c", "second", *PATIENT).ends(OK)
+    first.program.signal(signal.SIGCONT)
+    first.program.err.wait_for("key_in_use: another instance")
+    assert world.sub(first.uri, "c", "--from", "first", "-n", "1", *PATIENT).succeeds() == b"second\n"
 
 
 def test_n3_member_restarts_and_starts_without_its_relay(world):
