@@ -77,7 +77,7 @@ static void report_route(const probe *p, tf_route kind, tf_finding finding, cons
     tf_doctor *d = p->doctor;
     const tf_peer_route *route = &p->routes[kind];
     char rtt[TF_TIME_TEXT_MAX];
-    if (route->fallback && !is_circuit(p)) {
+    if (route->fallback) {
         tf_doctor_report(d, TF_FINDING_UPLINK_FALLBACK, uplink_of(p, kind), "the %s route has fallen back to %s",
                          tf_route_name(kind), route->interface);
         return;

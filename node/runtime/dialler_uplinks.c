@@ -148,7 +148,7 @@ tf_time tf_dialler_improve_at(const tf_dialler *d, tf_route route)
 
 bool tf_dialler_is_on_fallback(const tf_dialler *d, tf_route route)
 {
-    bool several = d->listed.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL;
+    bool several = !tf_dialler_is_via(d) && (d->listed.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL);
     if (several && !d->listed.together && !d->listed.paired && route == TF_ROUTE_STREAM) {
         return strcmp(d->binds[TF_ROUTE_STREAM].interface, d->binds[TF_ROUTE_DATAGRAM].interface) == 0;
     }

@@ -1,11 +1,13 @@
-"""Direct routes between namespaces a and b, each behind a NAT. The relays are in the namespace between. Needs root."""
+"""Members and callers behind NATs: direct routes, and circuits over several uplinks. Needs root."""
 import functools
 
 import field
 import lib
-from mesh import Publisher, member, relay
+from mesh import Publisher, member, relay, via
+from uplink_site import on_site
 
 RELAYS = "10.99.0.1"
+UPLINKS = "uplinks=pa1,pa2"  # pa0 has the default route
 
 
 def behind_nats(mode=""):
@@ -23,6 +25,8 @@ def behind_nats(mode=""):
 
 
 class Internet:
+    """Namespaces a and b, each behind a NAT. The relays are in the namespace between."""
+
     def __init__(self, world, lab, mode):
         self.world, self.lab = world, lab
         lab.add_namespace("i")
@@ -89,6 +93,44 @@ def test_n7_traffic_stays_on_circuits_behind_randomizing_nats(net):
     while int(field.run(*net.lab.command("i", ["nft", "list", "ruleset"])).split("packets ")[1].split()[0]) < 14:
         pub.send()
     assert all(route["circuit"] for route in pub.stats()["routes"])
+
+
+def across_uplinks(site, uri, end):
+    """Each uplink of namespace a is cut in turn, with messages in flight."""
+    pub = Publisher(site.world, uri, run=functools.partial(site.lab.command, end))
+    pub.send_until("circuit", 2)
+    assert site.paths[0].stats()["ab_in"] == 0  # later, the kernel may answer for closed sockets by pa0
+    for working in (2, 1):
+        pub.send(200, during=lambda: site.only(working))
+        pub.send()
+    stats = pub.stats()
+    assert (stats["sessions"], stats["resends"]) == (1, 0), stats
+    assert not any(route["fallback"] for route in stats["routes"] if route["circuit"]), stats
+
+
+def two_relays(site):
+    return [relay(site.world, name, listen=RELAYS + ":0", run=functools.partial(site.lab.command, "b"))
+            for name in ("r1", "r2")]
+
+
+@functools.partial(on_site, paths=3)
+def test_n4_caller_reaches_the_relays_by_its_uplinks(site):
+    desk = member(site.world, "desk", two_relays(site), run=functools.partial(site.lab.command, "b"))
+    across_uplinks(site, desk.uri + "&" + UPLINKS, "a")
+
+
+@functools.partial(on_site, paths=3)
+def test_n4_caller_reaches_the_members_own_address_by_its_uplinks(site):
+    relays = two_relays(site)
+    desk = member(site.world, "desk", relays, listen=RELAYS + ":0", run=functools.partial(site.lab.command, "b"))
+    across_uplinks(site, via(desk.id, *relays).replace("?", f"@{desk.listen}?") + "&" + UPLINKS, "a")
+
+
+@functools.partial(on_site, paths=3)
+def test_n3_member_joins_by_its_uplinks(site):
+    joins = [word for one in two_relays(site) for word in ("--join", one.uri + "?" + UPLINKS)]
+    car = member(site.world, "car", [], *joins, run=functools.partial(site.lab.command, "a"))
+    across_uplinks(site, car.uri, "b")
 
 
 lib.main(globals())
