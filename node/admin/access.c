@@ -1,24 +1,12 @@
 /* Access control for the TCP listeners. */
 #include <openssl/crypto.h>
-#include <strings.h>
 
 #include "node/admin/view.h"
 #include "node/http/base64.h"
 
-/* Removes a prefix, without regard to case. */
-static bool skip(tf_slice *text, const char *prefix)
-{
-    size_t len = strlen(prefix);
-    if (text->len < len || strncasecmp((const char *)text->data, prefix, len) != 0) {
-        return false;
-    }
-    *text = tf_slice_of(text->data + len, text->len - len);
-    return true;
-}
-
 static bool is_name(tf_slice host, const char *name)
 {
-    return skip(&host, name) && host.len == 0;
+    return tf_http_skip(&host, name) && host.len == 0;
 }
 
 /* A web page can point its own name at this listener (DNS rebinding), but cannot make the browser send another name. */
@@ -28,7 +16,7 @@ static bool host_is_allowed(const tf_config_list *names, tf_slice host)
     if (host.len == 0) {
         return true; /* every browser sends one */
     }
-    bool bracketed = skip(&host, "[");
+    bool bracketed = tf_http_skip(&host, "[");
     const uint8_t *end = memchr(host.data, bracketed ? ']' : ':', host.len);
     host.len = end != NULL ? (size_t)(end - host.data) : host.len;
     bool allowed = is_name(host, "localhost") || tf_address_parse(&address, host, 0) == TF_OK;
@@ -41,14 +29,14 @@ static bool host_is_allowed(const tf_config_list *names, tf_slice host)
 static bool has_token(tf_slice given, tf_slice token)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
-    if (skip(&given, "Basic ")) {
+    if (tf_http_skip(&given, "Basic ")) {
         const uint8_t *colon =
             tf_base64_decode(given, room, sizeof(room), &given) ? memchr(room, ':', given.len) : NULL;
         if (colon == NULL) {
             return false;
         }
         given = tf_slice_of(colon + 1, given.len - (size_t)(colon + 1 - room));
-    } else if (!skip(&given, "Bearer ")) {
+    } else if (!tf_http_skip(&given, "Bearer ")) {
         return false;
     }
     return given.len == token.len && CRYPTO_memcmp(given.data, token.data, token.len) == 0;

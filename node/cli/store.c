@@ -165,11 +165,11 @@ int tf_cmd_store(int argc, char **argv)
         return tf_cli_store_copy(&store, o.operand_count == 2 ? o.operands[1] : NULL, json);
     }
     if (o.operand_count != 1) {
-        return tf_usage("store", "expected one subcommand: check or repair, or copy with one URL");
+        return tf_usage("store", "expected one subcommand: check, repair or copy URL");
     }
     bool checks = strcmp(o.operands[0], "check") == 0;
     if (!checks && strcmp(o.operands[0], "repair") != 0) {
-        return tf_usage("store", "unknown subcommand '%s': expected check or repair, or copy", o.operands[0]);
+        return tf_usage("store", "unknown subcommand '%s': expected check, repair or copy", o.operands[0]);
     }
     int code = tf_cli_find_store(&store);
     if (code != TF_EXIT_OK) {

@@ -1,6 +1,4 @@
 /* The HTTP request that opens a connection: endpoint, subprotocol and credentials. */
-#include <strings.h>
-
 #include "node/gateway/internal.h"
 #include "node/http/base64.h"
 #include "node/http/upgrade.h"
@@ -16,27 +14,17 @@ static bool refuse(tf_gw_conn *conn, uint16_t status, const char *reason)
     return false;
 }
 
-static bool strip(tf_slice *text, const char *prefix)
-{
-    size_t len = strlen(prefix);
-    if (text->len < len || strncasecmp((const char *)text->data, prefix, len) != 0) {
-        return false;
-    }
-    *text = tf_slice_of(text->data + len, text->len - len);
-    return true;
-}
-
 /* Other authorization schemes are ignored: they belong to a proxy. */
 static tf_slice find_token(const tf_http_request *request, uint8_t room[TF_HTTP_HEAD_MAX])
 {
     tf_slice token = request->authorization;
-    if (strip(&token, "Bearer ")) {
+    if (tf_http_skip(&token, "Bearer ")) {
         return token;
     }
     token = tf_http_parameter(request, "token", room);
     for (size_t i = 0; token.len == 0 && i < request->protocol_count; i++) {
         tf_slice offer = request->protocols[i];
-        if (strip(&offer, "base64url.bearer.phx.") && !tf_base64_decode(offer, room, TF_HTTP_HEAD_MAX, &token)) {
+        if (tf_http_skip(&offer, "base64url.bearer.phx.") && !tf_base64_decode(offer, room, TF_HTTP_HEAD_MAX, &token)) {
             return request->protocols[i]; /* a wrong credential, not a missing one */
         }
     }

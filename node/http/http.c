@@ -129,6 +129,16 @@ static tf_slice unescape(tf_slice text, uint8_t *room)
     return tf_slice_of(room, len);
 }
 
+bool tf_http_skip(tf_slice *text, const char *prefix)
+{
+    size_t len = strlen(prefix);
+    if (text->len < len || strncasecmp((const char *)text->data, prefix, len) != 0) {
+        return false;
+    }
+    *text = tf_slice_of(text->data + len, text->len - len);
+    return true;
+}
+
 tf_slice tf_http_parameter(const tf_http_request *request, const char *name, uint8_t room[TF_HTTP_HEAD_MAX])
 {
     for (tf_slice rest = request->query; rest.len > 0;) {

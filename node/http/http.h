@@ -27,6 +27,8 @@ typedef struct tf_http_request {
 
 /* The head includes its empty line. False: the request is malformed. */
 bool tf_http_parse(tf_slice head, tf_http_request *out);
+/* Removes a prefix, without regard to case. False: the text does not begin with it. */
+bool tf_http_skip(tf_slice *text, const char *prefix);
 /* Percent-decodes a query parameter into `room`. Empty if it is absent. */
 tf_slice tf_http_parameter(const tf_http_request *request, const char *name, uint8_t room[TF_HTTP_HEAD_MAX]);
 
