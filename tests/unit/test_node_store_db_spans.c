@@ -197,9 +197,11 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {
-        only_the_exact_generated_form_is_split, an_instance_is_sixteen_lower_case_hex_digits,
-        keys_match_a_model_through_forgetting_and_repair,
-        o1_a_key_takes_at_most_24_bytes_until_its_channel_is_deleted, damaged_span_is_reported_and_repaired, NULL};
+    const TTest *const tests[] = {only_the_exact_generated_form_is_split,
+                                  an_instance_is_sixteen_lower_case_hex_digits,
+                                  keys_match_a_model_through_forgetting_and_repair,
+                                  o1_a_key_takes_at_most_24_bytes_until_its_channel_is_deleted,
+                                  damaged_span_is_reported_and_repaired,
+                                  NULL};
     return tf_test_run_waiting("node/store/db_spans", tests);
 }
