@@ -85,8 +85,10 @@ void tf_link_datagram_refused(tf_link *link, tf_time now, size_t size);
 
 /* A packet that opened, with the highest number so far, came from an address that is not the one in use: both are
  * challenged now. TF_LINK_EVENT_MOVED gives the verdict: the new address, unless the old one answers within 3 PTO (at most
- * 1 s) or the new one does not. No-op while a test is going on. */
+ * 1 s) or the new one does not. No-op while a test is going on, unless its address is stale. */
 void tf_link_datagram_moved(tf_link *link, tf_time now);
+/* The test was postponed (L10) and the new address has not answered. A still newer one then takes its place. */
+bool tf_link_datagram_move_is_stale(const tf_link *link);
 /* Whether the new address has answered, so that the peer can be reached there, while the old one may still do so. */
 bool tf_link_datagram_move_answered(const tf_link *link);
 

@@ -2,6 +2,9 @@
  * old one wins if it answers. Who copies packets to both meanwhile is the edge. */
 #include "paths/link_private.h"
 
+/* One address in so many of a series is tested anyway: the probe that follows a test may make the NAT keep it. */
+#define SERIES_TESTED 64u
+
 /* RFC 9000 8.2.4: what was measured may have been measured through one who stands nearer than the peer and passes packets
  * on, so the old address has at least as long as it would have before any measurement. */
 static tf_time span(tf_time pto)
@@ -21,16 +24,12 @@ static void want(tf_link *link, size_t address)
     }
 }
 
-void tf_link_datagram_moved(tf_link *link, tf_time now)
+static void begin_test(tf_link *link, tf_time now, bool postponed)
 {
-    tf_link_enter(link, now);
-    tf_link_move *move = &link->datagram.move;
-    if (move->testing || link->bond->state != TF_LINK_OPEN || tf_link_datagram_sending(link) == NULL) {
-        return;
-    }
     tf_time pto = tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
-    *move = (tf_link_move){
+    link->datagram.move = (tf_link_move){
         .testing = true,
+        .postponed = postponed,
         .tokens = {tf_rand_u64(link->bond->config.rand), tf_rand_u64(link->bond->config.rand)},
         .again_at = now + pto,
         .ends_at = now + span(pto),
@@ -38,6 +37,37 @@ void tf_link_datagram_moved(tf_link *link, tf_time now)
     want(link, TF_LINK_MOVE_OLD);
     want(link, TF_LINK_MOVE_NEW);
     tf_link_datagram_challenge(link, now);
+}
+
+/* The route carries only keepalives, each byte is paid for, and a failover would use the stream. */
+static bool may_postpone(const tf_link *link)
+{
+    return link->leg.metered && tf_link_standby_holds(link, TF_ROUTE_DATAGRAM) &&
+           tf_link_is_flowing(link, TF_ROUTE_STREAM) && link->routes[TF_ROUTE_DATAGRAM].verdict == TF_VERDICT_UP;
+}
+
+/* Behind a NAT that forgets idle flows, each keepalive comes from a new address. Testing them all would triple the cost. */
+void tf_link_datagram_moved(tf_link *link, tf_time now)
+{
+    tf_link_enter(link, now);
+    tf_link_datagram *d = &link->datagram;
+    if ((d->move.testing && !tf_link_datagram_move_is_stale(link)) || link->bond->state != TF_LINK_OPEN ||
+        tf_link_datagram_sending(link) == NULL) {
+        return;
+    }
+    tf_time keepalive = link->bond->config.peer_keepalive;
+    d->series = now < d->settles_at ? d->series + 1 : 0;
+    d->settles_at = tf_time_add(tf_time_add(now, keepalive), keepalive / 2);
+    if (d->series % SERIES_TESTED != 0 && may_postpone(link)) {
+        d->move = (tf_link_move){.postponed = true};
+    } else {
+        begin_test(link, now, false);
+    }
+}
+
+bool tf_link_datagram_move_is_stale(const tf_link *link)
+{
+    return link->datagram.move.postponed && !link->datagram.move.answered;
 }
 
 bool tf_link_datagram_move_answered(const tf_link *link)
@@ -83,18 +113,23 @@ void tf_link_move_response(tf_link *link, tf_time now, uint64_t token)
 tf_time tf_link_move_deadline(const tf_link *link)
 {
     const tf_link_move *move = &link->datagram.move;
+    if (move->postponed && !move->testing) {
+        return may_postpone(link) ? link->datagram.settles_at : link->bond->now;
+    }
     return move->testing ? tf_time_min(move->again_at, move->ends_at) : TF_NEVER;
 }
 
 void tf_link_move_tick(tf_link *link, tf_time now)
 {
     tf_link_move *move = &link->datagram.move;
-    if (!move->testing) {
+    if (tf_link_move_deadline(link) > now) {
         return;
     }
-    if (move->ends_at <= now) {
+    if (!move->testing) {
+        begin_test(link, now, true);
+    } else if (move->ends_at <= now) {
         decide(link, move->answered);
-    } else if (move->again_at <= now) {
+    } else {
         move->again_at = now + tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
         want(link, TF_LINK_MOVE_OLD);
         if (!move->answered) {

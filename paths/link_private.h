@@ -76,6 +76,7 @@ typedef struct tf_link_generation {
 /* The test of a new peer address. */
 typedef struct tf_link_move {
     bool testing;
+    bool postponed;     /* the test did not begin when the address appeared, so the address may be gone */
     uint64_t tokens[2]; /* for the old and the new address */
     bool wanted[2][TF_LINK_GENERATIONS]; /* a challenge goes under these keys with the next pull */
     bool answered;                       /* by the new one */
@@ -119,6 +120,8 @@ typedef struct tf_link_datagram {
     tf_time paced_at; /* a packet waits for the pacer (or for memory) until then */
     bool carrying;    /* else it copies */
     tf_link_move move;
+    tf_time settles_at; /* a new address before then is one of a series */
+    unsigned series;    /* new addresses since the first of the series */
     tf_link_reorder reorder;
 } tf_link_datagram;
 

@@ -49,7 +49,8 @@ static void moved(tf_leg *leg, tf_datagram *socket, const tf_datagram_path *from
         }
         return;
     }
-    if (!tf_address_is_set(&leg->candidate)) {
+    if (!tf_address_is_set(&leg->candidate) ||
+        (tf_link_datagram_move_is_stale(leg->link) && !tf_address_eq(&from->peer, &leg->candidate))) {
         leg->candidate = from->peer;
         leg->candidate_from = from->local;
         leg->candidate_socket = socket;

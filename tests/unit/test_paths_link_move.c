@@ -312,6 +312,48 @@ START_TEST(link_move_measures_no_round_trips_meanwhile)
 }
 END_TEST
 
+/* The link of `p` is a metered leg on standby, whose peer has shown two new addresses within one keepalive. */
+static void make_postponed(link_peer *p)
+{
+    tf_link *other = NULL;
+    tf_link_event event;
+    link_peer_defaults(p);
+    p->config.copies = 2;
+    link_peer_new(p);
+    ck_assert_int_eq(tf_link_open_leg(p->link, p->now, &(tf_leg_config){.metered = true}, &p->link), TF_OK);
+    ck_assert_int_eq(tf_link_open_leg(p->link, p->now, &(tf_leg_config){.id = 1}, &other), TF_OK);
+    tf_link_stream_up(other, p->now, 1);
+    link_peer_up(p, 1);
+    tf_link_datagram_moved(p->link, p->now);
+    const challenges first = pull(p);
+    respond(p, &first.current[1]);
+    ck_assert(take_event(p, TF_LINK_EVENT_MOVED, &event));
+    tf_link_datagram_moved(p->link, p->now);
+    ck_assert_uint_eq(pull(p).candidate[1].count, 0);
+    ck_assert(tf_link_datagram_move_is_stale(p->link));
+}
+
+START_TEST(link_move_postponed_test_begins_when_needed_and_yields_to_a_newer_address)
+{
+    link_peer p;
+    make_postponed(&p);
+    tf_link_stream_down(p.link, p.now);
+    ck_assert_uint_le(tf_link_deadline(p.link), p.now);
+    link_peer_wait(&p, 0);
+    const challenges late = pull(&p);
+    ck_assert_uint_eq(late.candidate[1].count, 1);
+    ck_assert(tf_link_datagram_move_is_stale(p.link));
+    tf_link_datagram_moved(p.link, p.now);
+    const challenges newer = pull(&p);
+    ck_assert(!tf_link_datagram_move_is_stale(p.link));
+    respond(&p, &late.candidate[1]); /* says nothing about the newer address */
+    ck_assert(!tf_link_datagram_move_answered(p.link));
+    respond(&p, &newer.candidate[1]);
+    ck_assert(tf_link_datagram_move_answered(p.link));
+    link_peer_free(&p);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -326,6 +368,7 @@ int main(void)
         link_move_small_packet_that_is_acked_revives_no_route,
         link_move_answer_without_a_test_moves_nothing,
         link_move_measures_no_round_trips_meanwhile,
+        link_move_postponed_test_begins_when_needed_and_yields_to_a_newer_address,
         NULL,
     };
     return tf_test_run("paths/link, a new address", tests);

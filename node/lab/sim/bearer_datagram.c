@@ -85,7 +85,7 @@ static void moved(bearer *b, bearer_end *e, uint64_t from, size_t len)
     if (from == e->to) {
         return;
     }
-    if (e->candidate == 0) {
+    if (e->candidate == 0 || (tf_link_datagram_move_is_stale(e->link) && from != e->candidate)) {
         e->candidate = from;
         e->credit = 0;
         tf_link_datagram_moved(e->link, bearer_now(b));

@@ -115,5 +115,8 @@ void net_heal_stream(net *n, unsigned end);
 uint64_t net_written(const net *n, unsigned end);
 /* Bytes of the packets sent from `end`, lost ones included. */
 uint64_t net_sent(const net *n, unsigned end);
+/* Both of these from both ends, plus the IPv4, UDP, TCP and TLS headers of sparse traffic: each write is one packet, and
+ * those of end 1 get a bare TCP ack. */
+uint64_t net_ip_bytes(const net *n);
 
 #endif

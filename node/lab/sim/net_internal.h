@@ -74,6 +74,7 @@ struct net {
     tf_time now;
     uint64_t sequence;
     uint64_t trace;
+    uint64_t ip_bytes;
     net_queued *heap;
     size_t count;
     size_t room;

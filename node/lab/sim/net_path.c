@@ -3,6 +3,8 @@
 
 #include "node/lab/sim/net_internal.h"
 
+#define UDP_HEADERS 28u
+
 void net_clear_path(path_state *path)
 {
     while (path->first != NULL) {
@@ -94,6 +96,7 @@ void net_send(net *n, unsigned end, uint64_t generation, uint64_t number, tf_sli
     bool repeated = net_happens(n, set->repeat, set->of);
     size_t len = packet.len + TF_PACKET_HEADER + TF_PACKET_TAG;
     path->sent += len;
+    n->ip_bytes += UDP_HEADERS + len;
     if (set->hole || lost || (set->mtu != 0 && len > set->mtu)) {
         return;
     }
@@ -119,4 +122,9 @@ void net_heal_path(net *n, unsigned end)
 uint64_t net_sent(const net *n, unsigned end)
 {
     return n->paths[end].sent;
+}
+
+uint64_t net_ip_bytes(const net *n)
+{
+    return n->ip_bytes;
 }

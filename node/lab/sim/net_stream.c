@@ -7,6 +7,8 @@
 #define REPAIR_SEEN (5 * TF_MS)
 #define REPAIR_TIMER_MIN (200 * TF_MS)
 #define REPAIR_TIMER_MAX (1 * TF_SECOND)
+#define TCP_HEADERS 52u
+#define TLS_RECORD 22u
 
 void net_clear_pipe(pipe_state *pipe)
 {
@@ -137,6 +139,7 @@ void net_write(net *n, unsigned end, tf_slice bytes)
     pipe->stuck_since = tf_time_min(pipe->stuck_since, n->now);
     pipe->unconfirmed += bytes.len;
     pipe->written += bytes.len;
+    n->ip_bytes += (1 + end) * TCP_HEADERS + TLS_RECORD + bytes.len;
     append(n, end, c);
 }
 

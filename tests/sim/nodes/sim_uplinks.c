@@ -6,6 +6,8 @@
 
 #define MINUTE (60 * TF_SECOND)
 #define RECOVERY (5 * TF_SECOND)
+#define NAT_BRIEF (30 * TF_SECOND)
+#define STANDBY_BUDGET 40000u /* IP bytes an hour */
 
 typedef enum condition { HEALTHY, TCP_ONLY, DEAD, ABSENT, PORTAL, DEAF, MUTE, CONDITIONS } condition;
 
@@ -161,22 +163,68 @@ START_TEST(uplinks_u9_late_hello_does_not_end_the_session)
 }
 END_TEST
 
-static uint64_t payload_bytes(unsigned index)
+/* Runs while the NAT of the second uplink forgets a UDP flow that is idle for `timeout`. Returns its IP bytes an hour. */
+static uint64_t run_behind_nat(tf_time span, tf_time timeout)
 {
-    const net *n = bearer_net(uplink(index));
-    return net_written(n, 0) + net_written(n, 1) + net_sent(n, 0) + net_sent(n, 1);
+    const net *n = bearer_net(uplink(1));
+    uint64_t before = net_ip_bytes(n);
+    tf_time idle = 0;
+    for (tf_time passed = 0; passed < span; passed += TF_SECOND) {
+        uint64_t sent = net_sent(n, 0);
+        world_run(&w, TF_SECOND);
+        idle = net_sent(n, 0) == sent ? idle + TF_SECOND : 0;
+        if (idle == timeout) {
+            bearer_rebind(uplink(1));
+        }
+    }
+    return (net_ip_bytes(n) - before) * (60 * MINUTE) / span;
 }
 
-/* The net does not count IP, TCP, UDP and TLS headers, which take about half of the 40 kB an hour. */
+static void begin_metered(void)
+{
+    begin(1, &(sim_node_config){.keepalive = MINUTE}, &(bearer_uplinks){.count = 2, .metered = 2});
+}
+
 START_TEST(uplinks_u7_metered_standby_is_cheap)
 {
     for (unsigned c = HEALTHY; c <= TCP_ONLY; c++) {
-        begin(1, &(sim_node_config){.keepalive = MINUTE}, &(bearer_uplinks){.count = 2, .metered = 2});
+        begin_metered();
         set_condition(0, (condition)c);
         world_run(&w, MINUTE);
-        uint64_t before = payload_bytes(1);
-        world_run(&w, 5 * MINUTE);
-        ck_assert_uint_le(12 * (payload_bytes(1) - before), 20000);
+        ck_assert_uint_le(run_behind_nat(5 * MINUTE, TF_NEVER), STANDBY_BUDGET);
+        (void)world_finish(&w, RECOVERY);
+    }
+}
+END_TEST
+
+/* The relay validates the first address, one in the hour after it, and the one that finally lasts. */
+START_TEST(uplinks_u7_metered_standby_is_cheap_behind_a_forgetful_nat)
+{
+    begin_metered();
+    w.step = TF_SECOND;
+    (void)run_behind_nat(5 * MINUTE, NAT_BRIEF);
+    ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).moves, 1);
+    uint64_t cost = run_behind_nat(60 * MINUTE, NAT_BRIEF);
+    ck_assert_uint_le(cost, STANDBY_BUDGET);
+    ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).moves, 2);
+    (void)run_behind_nat(3 * MINUTE, TF_NEVER);
+    ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).moves, 3);
+    (void)world_finish(&w, RECOVERY);
+}
+END_TEST
+
+/* The first uplink dies while the NAT has a mapping that is not validated, or none. The metered stream may die with it. */
+START_TEST(uplinks_u7_failover_behind_a_forgetful_nat)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        begin_metered();
+        (void)run_behind_nat(3 * MINUTE + (10 + i % 2 * 30) * TF_SECOND, NAT_BRIEF);
+        set_condition(0, DEAD);
+        for (unsigned end = 0; end < NET_ENDS; end++) {
+            net_pipe_of(bearer_net(uplink(1)), end)->hole = i >= 2;
+        }
+        ck_assert(flows_within(TF_SECOND));
+        set_condition(1, HEALTHY);
         (void)world_finish(&w, RECOVERY);
     }
 }
@@ -185,7 +233,13 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {
-        uplinks_p3_messages_flow_through_random_flapping, uplinks_u9_hellos_of_one_attempt_yield_one_session,
-        uplinks_u9_late_hello_does_not_end_the_session, uplinks_u7_metered_standby_is_cheap, NULL};
+        uplinks_p3_messages_flow_through_random_flapping,
+        uplinks_u9_hellos_of_one_attempt_yield_one_session,
+        uplinks_u9_late_hello_does_not_end_the_session,
+        uplinks_u7_metered_standby_is_cheap,
+        uplinks_u7_metered_standby_is_cheap_behind_a_forgetful_nat,
+        uplinks_u7_failover_behind_a_forgetful_nat,
+        NULL,
+    };
     return tf_test_run_waiting("tests/sim/uplinks", tests);
 }
