@@ -166,8 +166,9 @@ static tf_time yields_until(const tf_link *link)
 {
     tf_time rtt = tf_time_max(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, link->routes[TF_ROUTE_DATAGRAM].rtt.latest);
     bool narrow = rtt > TF_SECOND && link->datagram.cc.window * TF_SECOND / rtt < NARROW_RATE;
-    bool yields = narrow && link->stream.shares_until != 0 && link->standby[TF_ROUTE_STREAM].released &&
-                  link->bond->ring.bytes > (size_t)TF_CWND_MIN;
+    /* a stream that has lost its slot fills the path until TCP has delivered what was written */
+    bool in_use = link->standby[TF_ROUTE_STREAM].released || link->routes[TF_ROUTE_STREAM].outstanding;
+    bool yields = narrow && link->stream.shares_until != 0 && in_use && link->bond->ring.bytes > (size_t)TF_CWND_MIN;
     return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 

@@ -242,6 +242,31 @@ START_TEST(standby_stream_that_is_new_is_on_standby_at_once)
 }
 END_TEST
 
+/* Copies would compete with the bytes that TCP still has to deliver, and take a share of a path that is already full. */
+START_TEST(standby_stream_with_a_backlog_keeps_a_narrow_shared_path)
+{
+    static const uint8_t bytes[6000];
+    link_peer p;
+    link_peer_defaults(&p);
+    p.config.standby = TF_ROUTES_STREAM;
+    link_peer_new(&p);
+    tf_link_stream_up(p.link, p.now, 1);
+    ck_assert_int_eq(tf_link_send(p.link, p.now, tf_slice_of(bytes, sizeof(bytes))), TF_OK);
+    ck_assert_uint_gt(pulled(&p, TF_ROUTE_STREAM), 0);
+    tf_link_datagram_up(p.link, p.now, 1);
+    link_peer_drain(&p);
+    p.now += 3 * TF_SECOND;
+    ck_assert_int_eq(link_peer_send_packet_one(&p, 1, link_peer_packet_ack(1, 0, p.packet.number)), TF_OK);
+    link_peer_wait(&p, TF_STANDBY_BACK);
+    ck_assert(!tf_link_has_slot(p.link, TF_ROUTE_STREAM));
+    tf_link_stream_shares_path(p.link, p.now);
+    ck_assert_uint_eq(pulled(&p, TF_ROUTE_DATAGRAM), 0);
+    p.now += 6 * TF_SECOND; /* two round trips without progress of TCP */
+    ck_assert_uint_gt(pulled(&p, TF_ROUTE_DATAGRAM), 0);
+    link_peer_free(&p);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -253,6 +278,7 @@ int main(void)
         standby_route_is_probed_once_a_second_while_there_is_traffic,
         standby_route_goes_back_at_its_time_where_nothing_else_is_due,
         standby_stream_that_is_new_is_on_standby_at_once,
+        standby_stream_with_a_backlog_keeps_a_narrow_shared_path,
         NULL,
     };
     return tf_test_run("paths/link, standby", tests);
