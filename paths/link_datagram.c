@@ -73,6 +73,7 @@ void tf_link_datagram_choose(tf_link *link, tf_time now)
     }
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         set_carrying(leg, now, !flows);
+        tf_link_move_resume(leg, now);
     }
 }
 

@@ -65,6 +65,14 @@ void tf_link_datagram_moved(tf_link *link, tf_time now)
     }
 }
 
+void tf_link_move_resume(tf_link *link, tf_time now)
+{
+    const tf_link_datagram *d = &link->datagram;
+    if (d->move.postponed && !d->move.testing && (d->settles_at <= now || !may_postpone(link))) {
+        begin_test(link, now, true);
+    }
+}
+
 bool tf_link_datagram_move_is_stale(const tf_link *link)
 {
     return link->datagram.move.postponed && !link->datagram.move.answered;
@@ -113,23 +121,21 @@ void tf_link_move_response(tf_link *link, tf_time now, uint64_t token)
 tf_time tf_link_move_deadline(const tf_link *link)
 {
     const tf_link_move *move = &link->datagram.move;
-    if (move->postponed && !move->testing) {
-        return may_postpone(link) ? link->datagram.settles_at : link->bond->now;
+    if (move->testing) {
+        return tf_time_min(move->again_at, move->ends_at);
     }
-    return move->testing ? tf_time_min(move->again_at, move->ends_at) : TF_NEVER;
+    return move->postponed ? link->datagram.settles_at : TF_NEVER;
 }
 
 void tf_link_move_tick(tf_link *link, tf_time now)
 {
     tf_link_move *move = &link->datagram.move;
-    if (tf_link_move_deadline(link) > now) {
+    if (!move->testing) {
         return;
     }
-    if (!move->testing) {
-        begin_test(link, now, true);
-    } else if (move->ends_at <= now) {
+    if (move->ends_at <= now) {
         decide(link, move->answered);
-    } else {
+    } else if (move->again_at <= now) {
         move->again_at = now + tf_link_rtt_pto(&link->routes[TF_ROUTE_DATAGRAM].rtt);
         want(link, TF_LINK_MOVE_OLD);
         if (!move->answered) {

@@ -390,6 +390,8 @@ void tf_link_datagram_tick(tf_link *link, tf_time now);
 
 /* --- link_move.c: the peer's address --- */
 
+/* Begins a postponed test if the address has lasted or the route may be needed. */
+void tf_link_move_resume(tf_link *link, tf_time now);
 void tf_link_move_response(tf_link *link, tf_time now, uint64_t token);
 tf_time tf_link_move_deadline(const tf_link *link);
 void tf_link_move_tick(tf_link *link, tf_time now);

@@ -338,8 +338,6 @@ START_TEST(link_move_postponed_test_begins_when_needed_and_yields_to_a_newer_add
     link_peer p;
     make_postponed(&p);
     tf_link_stream_down(p.link, p.now);
-    ck_assert_uint_le(tf_link_deadline(p.link), p.now);
-    link_peer_wait(&p, 0);
     const challenges late = pull(&p);
     ck_assert_uint_eq(late.candidate[1].count, 1);
     ck_assert(tf_link_datagram_move_is_stale(p.link));
