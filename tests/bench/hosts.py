@@ -10,6 +10,17 @@ sys.path.insert(0, os.path.join(bench.ROOT, "tests", "integration"))
 import field  # noqa: E402
 
 SERVER = "10.99.0.1"
+TCP_RECEIVER = """import socket, sys
+listener = socket.create_server((sys.argv[1], int(sys.argv[2])))
+print("listening", flush=True)
+connection = listener.accept()[0]
+connection.sendall(b"%d" % len(connection.makefile("rb").read()))"""
+TCP_SENDER = """import socket, sys
+payload = sys.stdin.buffer.read()
+connection = socket.create_connection((sys.argv[1], int(sys.argv[2])))
+connection.sendall(payload)
+connection.shutdown(socket.SHUT_WR)
+sys.exit(int(connection.recv(20)) != len(payload))"""
 
 
 class Hosts:
@@ -32,6 +43,12 @@ class Hosts:
     def read(self, output):
         with open(os.path.join(self.folder, output), encoding="utf-8") as file:
             return file.read()
+
+    def start_tcp(self):
+        """Returns a command that sends its input by plain TCP, and exits when the receiver has confirmed the length."""
+        server = self.spawn("b", [sys.executable, "-c", TCP_RECEIVER, SERVER, str(self.port)], "server")
+        bench.wait_until(lambda: "\n" in self.read("server"), server, "the TCP receiver")
+        return [sys.executable, "-c", TCP_SENDER, SERVER, str(self.port)]
 
     def start_mosquitto(self):
         """Returns the commands of a publisher and a subscriber, at QoS 1 over TLS."""
