@@ -13,6 +13,7 @@
 #include <fcntl.h>
 #include <linux/if_tun.h>
 #include <net/if.h>
+#include <pthread.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -36,6 +37,9 @@ typedef struct link_path {
     char names[TF_PATH_WAYS][IFNAMSIZ];
     struct event *readable[TF_PATH_WAYS];
     struct event *timer;
+    bool is_deleting; /* `deleter` closes the device `deleted` */
+    int deleted;
+    pthread_t deleter;
     tf_path_gateway gateway;                                       /* of an uplink */
     bool cuts[TF_ROUTE_COUNT];                                     /* likewise */
     uint64_t faults[TF_ROUTE_COUNT][TF_PATH_WAYS][TF_PATH_FAULTS]; /* likewise */
@@ -169,6 +173,14 @@ static bool configure(int control, const char *device, const char *mine, const c
            set_address(control, SIOCSIFNETMASK, device, "255.255.255.255") && set_up_down(control, device, true);
 }
 
+static void await_deletion(link_path *link)
+{
+    if (link->is_deleting) {
+        (void)pthread_join(link->deleter, NULL);
+        link->is_deleting = false;
+    }
+}
+
 static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, unsigned index, size_t end)
 {
     const space *in = &net->spaces[end == RELAY_END ? net->s->relay : node];
@@ -186,6 +198,7 @@ static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, unsigned i
         (void)snprintf(link->names[end], IFNAMSIZ, "%s", net->s->nodes[node].uplinks[index]);
         (void)snprintf(other, sizeof(other), RELAY_HOST);
     }
+    await_deletion(link);
     if (setns(in->fd, CLONE_NEWNET) != 0) {
         return false;
     }
@@ -200,7 +213,14 @@ static bool open_end(tf_lab_net *net, link_path *link, uint32_t node, unsigned i
     return link->readable[end] != NULL && event_add(link->readable[end], NULL) == 0;
 }
 
-/* Deletes the device. */
+static void *delete_device(void *ctx)
+{
+    const link_path *link = ctx;
+    (void)close(link->deleted);
+    return NULL;
+}
+
+/* Deletes the device in another thread. That takes tens of milliseconds, during which the other links must carry on. */
 static void close_end(link_path *link, size_t end)
 {
     if (link->readable[end] != NULL) {
@@ -208,8 +228,13 @@ static void close_end(link_path *link, size_t end)
         link->readable[end] = NULL;
     }
     if (link->path.ends[end] >= 0) {
-        (void)close(link->path.ends[end]);
+        await_deletion(link);
+        link->deleted = link->path.ends[end];
         link->path.ends[end] = -1;
+        link->is_deleting = pthread_create(&link->deleter, NULL, delete_device, link) == 0;
+        if (!link->is_deleting) {
+            (void)delete_device(link);
+        }
     }
 }
 
@@ -243,6 +268,7 @@ static void link_free(link_path *link)
         tf_path_way_free(&link->path.ways[i]);
         close_end(link, i);
     }
+    await_deletion(link);
     if (link->timer != NULL) {
         event_free(link->timer);
     }
