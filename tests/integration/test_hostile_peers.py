@@ -199,7 +199,8 @@ def test_more_connections_than_peers_are_refused_until_others_have_gone(world):
     second.go()
     counts = second.wait_counts(lambda now: now["failed"] >= 80, "they were refused, twice each")
     assert counts["up"] == 0, counts
-    assert sockets(relay) - before <= 4 + 40, f"{sockets(relay)} sockets, {before} before"
+    # A refused socket lingers, and may overlap the same peer's next attempt.
+    second.wait_counts(lambda now: sockets(relay) - before <= 4 + 40, "the refused sockets are closed")
     traffic.send(10)
     first.leaves()
     second.wait_counts(lambda now: now["up"] == 4, "there is room again")
