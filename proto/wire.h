@@ -8,14 +8,9 @@
 #include "proto/public.h"
 #include "proto/types.h"
 
-/* The small ones are inline: a message is a dozen of them. */
-static inline void tf_rd_init(tf_reader *r, tf_slice in)
-{
-    TF_ASSERT(in.data != NULL || in.len == 0);
-    const uint8_t *data = in.data != NULL ? in.data : (const uint8_t *)""; /* arithmetic on NULL is undefined */
-    *r = (tf_reader){.at = data, .end = data + in.len, .bad = false};
-}
+void tf_rd_init(tf_reader *r, tf_slice in);
 
+/* The small ones are inline: a message is a dozen of them. */
 static inline size_t tf_rd_left(const tf_reader *r)
 {
     return (size_t)(r->end - r->at);
@@ -88,11 +83,7 @@ typedef struct tf_writer {
     bool full;
 } tf_writer;
 
-static inline void tf_wr_init(tf_writer *w, uint8_t *buf, size_t cap)
-{
-    TF_ASSERT(buf != NULL);
-    *w = (tf_writer){.start = buf, .at = buf, .end = buf + cap, .full = false};
-}
+void tf_wr_init(tf_writer *w, uint8_t *buf, size_t cap);
 
 static inline size_t tf_wr_len(const tf_writer *w)
 {
