@@ -153,6 +153,8 @@ typedef struct tf_lab_net_kind {
     const char *listen_host; /* of the relay */
     /* Once the relays' ports are known. They are indexed by node and outlive the net. */
     bool (*open)(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX]);
+    /* Before a fork, since a child would inherit the locks of other threads. May be NULL. */
+    void (*join_threads)(tf_lab_net *net);
     /* In the child that becomes that node. False: it cannot. */
     bool (*enter)(const tf_lab_net *net, uint32_t node);
     /* Where a client finds the relay: HOST:PORT of the stream and of the datagrams. */

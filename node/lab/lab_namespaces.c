@@ -403,6 +403,15 @@ static bool open_all(tf_lab_net *net, const uint16_t *ports, char why[TF_WHY_MAX
     return true;
 }
 
+static void join_threads(tf_lab_net *net)
+{
+    for (uint32_t i = 0; i < net->s->node_count; i++) {
+        for (size_t k = 0; k < TF_SCENARIO_UPLINKS_MAX; k++) {
+            await_deletion(&net->links[i][k]);
+        }
+    }
+}
+
 static bool enter(const tf_lab_net *net, uint32_t node)
 {
     const space *in = &net->spaces[has_space(net->s, node) ? node : net->s->relay];
@@ -492,6 +501,7 @@ const tf_lab_net_kind tf_lab_namespaces = {
     .destroy = destroy,
     .listen_host = "0.0.0.0",
     .open = open_all,
+    .join_threads = join_threads,
     .enter = enter,
     .addresses = addresses,
     .apply = apply,

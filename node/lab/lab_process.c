@@ -128,6 +128,9 @@ static void run_client(const tf_lab *lab, uint32_t node)
 
 static bool spawn(tf_lab *lab, uint32_t node, int out_fd)
 {
+    if (lab->kind->join_threads != NULL) {
+        lab->kind->join_threads(lab->net);
+    }
     pid_t pid = fork();
     if (pid == 0) {
         become(lab, node, out_fd);
