@@ -165,7 +165,11 @@ static void pack_resume(msgpack_packer *pk, const tf_resume *resume, bool hello)
 static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
 {
     pack_text(pk, LITERAL("leg"));
-    (void)msgpack_pack_map(pk, 6 + (size_t)leg->multipath);
+    (void)msgpack_pack_map(pk, 6 + (size_t)leg->multipath + (size_t)(leg->relays.len > 0));
+    if (leg->relays.len > 0) {
+        pack_text(pk, LITERAL("relays"));
+        (void)msgpack_pack_bin_with_body(pk, leg->relays.bytes, leg->relays.len);
+    }
     if (leg->multipath) {
         pack_text(pk, LITERAL("multipath"));
         (void)msgpack_pack_true(pk);
@@ -530,6 +534,10 @@ static void take_leg(map_reader *m, tf_leg_offer *out)
     (void)take_uint(&leg, LITERAL("copies"), UINT8_MAX, &copies);
     take_flag(&leg, LITERAL("metered"), &out->metered);
     take_flag(&leg, LITERAL("multipath"), &out->multipath);
+    value = take(&leg, LITERAL("relays"), MSGPACK_OBJECT_BIN);
+    if (value != NULL && !tf_relay_tags_read(tf_slice_of(value->via.bin.ptr, value->via.bin.size), &out->relays)) {
+        leg.bad = true;
+    }
     out->id = (unsigned)id;
     out->copies = (unsigned)copies;
     out->present = true;

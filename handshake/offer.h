@@ -5,6 +5,7 @@
 #define TF_HANDSHAKE_OFFER_H
 
 #include "proto/limits.h"
+#include "proto/relay_tags.h"
 #include "proto/types.h"
 
 #define TF_PROTOCOL_VERSION 1u
@@ -96,6 +97,7 @@ typedef struct tf_leg_offer {
     bool metered;
     bool multipath; /* the dialler wants more than one leg */
     bool present;
+    tf_relay_tags relays;
 } tf_leg_offer;
 
 /* What both HELLO and WELCOME say. In a WELCOME features, routes, data and ciphers are what both ends have. */

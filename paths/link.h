@@ -15,6 +15,7 @@
 #include "paths/link_flow_queue.h"
 #include "paths/public.h"
 #include "proto/frame.h"
+#include "proto/relay_tags.h"
 #include "proto/types.h"
 
 typedef struct tf_link tf_link;
@@ -52,6 +53,7 @@ typedef struct tf_leg_config {
     uint64_t rank; /* lower is preferred */
     bool metered;
     bool relayed; /* its stream is a circuit, so its datagram route is direct and gets a slot first */
+    tf_relay_tags relays;
 } tf_leg_config;
 
 /* Finds or adds a leg, and sets its preference. It lasts until tf_link_free. TF_ERR_NOMEM. */

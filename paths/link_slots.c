@@ -1,4 +1,6 @@
 /* Chooses the routes that carry our messages (PROTOCOL.md L14). Sets of routes are bits by route id. */
+#include <limits.h>
+
 #include "paths/link_private.h"
 
 #define OVERDUE (1500 * TF_MS)
@@ -53,6 +55,42 @@ static void survey_route(survey *s, const tf_link *leg, tf_route kind)
     s->metered |= leg->leg.metered ? bit : 0;
 }
 
+/* How often two of these routes pass through the same relay. */
+static unsigned count_shared(const tf_link *legs, unsigned ids)
+{
+    unsigned shared = 0;
+    for (const tf_link *a = legs; a != NULL; a = a->next) {
+        for (const tf_link *b = a->next; b != NULL && kinds_of(a, ids) != 0; b = b->next) {
+            shared += kinds_of(b, ids) != 0 ? tf_relay_tags_count_shared(&a->leg.relays, &b->leg.relays) : 0;
+        }
+    }
+    return shared;
+}
+
+/* If there are more legs than slots, keeps those that share the fewest relays. Ties go to the preferred legs. */
+static unsigned keep_apart(const tf_link *legs, unsigned candidates, unsigned slots)
+{
+    unsigned best = candidates;
+    unsigned least = count_shared(legs, candidates) == 0 ? 0 : UINT_MAX;
+    /* The most preferred leg is the highest bit of a subset. */
+    for (unsigned subset = (1u << TF_LEGS_MAX) - 1; subset > 0 && least > 0; subset--) {
+        unsigned ids = 0;
+        unsigned count = 0;
+        unsigned bit = 1u << (TF_LEGS_MAX - 1);
+        for (const tf_link *leg = legs; leg != NULL; leg = leg->next, bit >>= 1) {
+            unsigned own = (subset & bit) != 0 ? candidates & ids_of(leg, TF_ROUTES_BOTH) : 0;
+            ids |= own;
+            count += own != 0 ? 1 : 0;
+        }
+        unsigned shared = count == slots ? count_shared(legs, ids) : UINT_MAX;
+        if (shared < least) {
+            least = shared;
+            best = ids;
+        }
+    }
+    return best;
+}
+
 /* Gives one slot to each leg before any gets a second, and balances the two kinds. */
 static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned slots)
 {
@@ -66,6 +104,7 @@ static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned s
             slots--;
         }
     }
+    candidates = keep_apart(bond->legs, candidates, slots);
     for (size_t round = 0; round < TF_ROUTE_COUNT; round++) {
         for (const tf_link *leg = bond->legs; leg != NULL && slots > 0; leg = leg->next) {
             unsigned kinds = kinds_of(leg, candidates);

@@ -1,5 +1,8 @@
 /* One circuit in a relay: the opener's pipe, spliced to a pipe towards the member. It has no buffer of its own. */
+#include <xxhash.h>
+
 #include "node/mesh/circuit_internal.h"
+#include "proto/wire.h"
 
 #define TURNED_OFF LIT("circuits are turned off on the relay ([mesh] circuits = 0)")
 /* Both relays can reach this limit and still open their lookup pipes. */
@@ -274,6 +277,25 @@ static void route(circuit *c)
     }
 }
 
+/* Reports this relay and those behind it to the opener, once. A next relay that sends data first has no report. */
+static void report_relays(const circuit *c)
+{
+    tf_pipe *to = c->opener.pipe;
+    const tf_pipe *from = c->onward.pipe;
+    if (to->relays.len > 0 || (c->onward.role == TF_CIRCUIT_TRANSIT && from->relays.len == 0 && from->received == 0)) {
+        return;
+    }
+    const tf_node_id pair[] = {c->circuits->config.self, c->member};
+    size_t behind = c->onward.role == TF_CIRCUIT_TRANSIT ? from->relays.len : 0;
+    tf_writer w;
+    tf_wr_init(&w, to->relays.bytes, sizeof(to->relays.bytes));
+    tf_wr_u32(&w, (uint32_t)XXH3_64bits(pair, sizeof(pair)));
+    tf_wr_bytes(&w, tf_slice_of(from->relays.bytes, tf_pipe_min(behind, sizeof(to->relays.bytes) - TF_RELAY_TAG_LEN)));
+    to->relays.len = (uint8_t)tf_wr_len(&w);
+    to->relays_due = true;
+    tf_pipe_schedule(to);
+}
+
 /* Frees the quota. False: the opener has too many draining circuits to keep this one. */
 static bool start_draining(circuit *c)
 {
@@ -296,6 +318,7 @@ static void on_ready(void *user, tf_pipe *pipe)
         over = !start_draining(c) || c->onward.pipe == NULL;
     }
     if (c->onward.pipe != NULL) {
+        report_relays(c);
         bool flushed = forward(&c->opener);
         flushed = forward(&c->onward) && flushed;
         over = over || (c->draining && flushed) || (c->opener.pipe->output_ended && c->onward.pipe->output_ended);

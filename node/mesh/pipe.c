@@ -142,6 +142,11 @@ tf_pipe_info tf_pipe_get_info(const tf_pipe *pipe)
     return info;
 }
 
+const tf_relay_tags *tf_pipe_relays(const tf_pipe *pipe)
+{
+    return &pipe->relays;
+}
+
 void tf_pipe_set_handler(tf_pipe *pipe, const tf_pipe_handler *handler)
 {
     if (pipe != NULL && handler != NULL && handler->ready != NULL) {

@@ -9,6 +9,7 @@
 #include "node/base/refusal.h"
 #include "node/mesh/pipe_public.h"
 #include "node/rpc/rpc.h"
+#include "proto/relay_tags.h"
 
 typedef struct tf_pipes tf_pipes;
 
@@ -44,6 +45,8 @@ typedef struct tf_pipe_request {
 
 /* TF_ERR_USAGE: an invalid service name. TF_ERR_LIMIT_ITEMS, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_pipes_open(tf_pipes *pipes, tf_time now, const tf_pipe_request *request, tf_pipe **out);
+/* The relays that the acceptor has reported. A report arrives before any input. */
+const tf_relay_tags *tf_pipe_relays(const tf_pipe *pipe);
 /* Takes a pipe that is new or has changed, for the caller to pass to *handler. NULL: there is none. */
 tf_pipe *tf_pipe_next_ready(tf_list *ready, tf_pipe_handler *handler);
 

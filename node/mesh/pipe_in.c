@@ -17,6 +17,7 @@ static const tf_field open_fields[] = {{NAME("service"), STR, false, offsetof(ar
 static const tf_field check_fields[] = {{NAME("datagrams"), BOOL, true, offsetof(tf_pipe_info, datagrams)}};
 static const tf_field stream_fields[] = {{NAME("offset"), UINT, false, offsetof(arguments, offset)},
                                          {NAME("bytes"), BIN, true, offsetof(arguments, bytes)}};
+static const tf_field relays_fields[] = {{NAME("tags"), BIN, false, offsetof(arguments, bytes)}};
 
 static void broken(tf_pipe *pipe, tf_slice code, tf_slice text)
 {
@@ -184,6 +185,20 @@ static tf_err on_input(tf_pipe *pipe, const arguments *args, bool is_end)
                                                                                                    : TF_ERR_NOMEM;
 }
 
+static tf_err on_relays(tf_pipe *pipe, tf_slice map)
+{
+    arguments args = {0};
+    if (pipe->accepted || pipe->relays.len > 0) {
+        return TF_OK;
+    }
+    if (tf_calls_read_map(map, FIELDS(relays_fields), LENIENT, &args, NULL) != TF_OK ||
+        !tf_relay_tags_read(args.bytes, &pipe->relays)) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    tf_pipe_notify(pipe);
+    return TF_OK;
+}
+
 static tf_err on_deliver(const tf_call *call, tf_object *object)
 {
     tf_pipe *pipe = (tf_pipe *)object;
@@ -198,6 +213,9 @@ static tf_err on_deliver(const tf_call *call, tf_object *object)
     if (tf_slice_eq(event->method, LIT("abort"))) {
         rejected(pipe, event->args);
         return TF_OK;
+    }
+    if (tf_slice_eq(event->method, LIT("relays"))) {
+        return on_relays(pipe, event->args);
     }
     bool is_data = tf_slice_eq(event->method, LIT("data"));
     bool is_credit = tf_slice_eq(event->method, LIT("credit"));

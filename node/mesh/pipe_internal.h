@@ -71,6 +71,8 @@ struct tf_pipe {
     bool check_only;
     bool output_ended;
     bool end_sent;
+    bool relays_due;
+    tf_relay_tags relays; /* of a circuit; they travel from the acceptor to the opener */
     uint8_t service[TF_CHANNEL_NAME_MAX];
     uint8_t code[TF_REFUSAL_CODE_MAX];
     uint8_t text[TF_REFUSAL_MESSAGE_MAX];

@@ -58,6 +58,15 @@ static tf_err send_open(tf_pipe *pipe)
     return err == TF_OK ? tf_map_put(&rpc->requests, pipe->promise, (uintptr_t)&pipe->answer) : err;
 }
 
+static tf_err send_relays(tf_pipe *pipe)
+{
+    tf_writer w = begin(pipe, 1);
+    tf_calls_write_bin(&w, LIT("tags"), tf_slice_of(pipe->relays.bytes, pipe->relays.len));
+    tf_err err = deliver(pipe, LIT("relays"), &w);
+    pipe->relays_due = err != TF_OK;
+    return err;
+}
+
 static bool has_data(const tf_pipe *pipe)
 {
     return pipe->output.len > 0 && pipe->sent < pipe->send_limit;
@@ -141,7 +150,11 @@ static tf_err send_control(tf_pipe *pipe)
     if (pipe->info.state == TF_PIPE_FAILED) {
         return send_abort(pipe);
     }
-    tf_err err = pipe->info.input_ended ? TF_OK : send_credit(pipe);
+    tf_err err = pipe->relays_due ? send_relays(pipe) : TF_OK;
+    if (err != TF_OK) {
+        return err;
+    }
+    err = pipe->info.input_ended ? TF_OK : send_credit(pipe);
     const tf_pipe_flight *flight = &pipe->group->flight;
     if (err == TF_OK && has_data(pipe) && pipe->output.len <= INTERACTIVE && flight->bytes < 2 * flight->budget) {
         err = send_data(pipe, INTERACTIVE);

@@ -15,6 +15,7 @@ typedef struct circuit_end {
     struct event readable;
     struct event later;
     int fd;
+    bool has_input; /* so its relays were copied to the answer, which a later circuit may reuse */
 } circuit_end;
 
 static void end_free(circuit_end *end)
@@ -78,6 +79,10 @@ static void keep_answer(tf_circuit_answer *answer, const tf_pipe_info *info)
 
 static void pump(circuit_end *end, bool may_read)
 {
+    if (end->answer != NULL && !end->has_input && tf_pipe_peek(end->pipe).len > 0) {
+        end->has_input = true;
+        end->answer->relays = *tf_pipe_relays(end->pipe);
+    }
     pass_input(end);
     bool closed = may_read && !pass_output(end);
     tf_pipe_info info = tf_pipe_get_info(end->pipe);

@@ -33,9 +33,11 @@ typedef struct tf_circuit_answer {
     char text[TF_STREAM_TEXT_MAX];
     bool refused; /* it will not serve this key */
     bool fresh;   /* it answers the current dial */
+    tf_relay_tags relays;
 } tf_circuit_answer;
 
-/* Opens a circuit and returns a socket for its bytes, or -1. If the relay fails it, *answer says why. */
+/* Opens a circuit and returns a socket for its bytes, or -1. *answer gets the relays on its path, or the reason if it
+ * fails. */
 int tf_circuit_dial(struct tf_connection *relay, const tf_node_id *member, tf_circuit_answer *answer);
 /* The handler of incoming circuits; user is the node. */
 void tf_circuit_end_accept(void *user, tf_pipe *pipe);

@@ -27,6 +27,8 @@ static void step(pipe_pair *p, tf_slice *input)
         tf_test_heap_fail_at(&s->heap, amount / 2, amount % 2 == 1);
     } else if (op == 11) {
         (void)pair_open(p);
+    } else if (op == 15) {
+        (void)pair_inject_from(p, s, "relays", tf_fuzz_bytes(input, amount));
     } else {
         pair_run(p);
     }

@@ -303,4 +303,24 @@ def test_n6_ring_of_six(world):
     across(world, "ab bc cd de ef fa", "ce")
 
 
+def test_n5_both_ends_give_their_slots_to_circuits_that_share_no_relay(world):
+    def slots():
+        ours = [route["slot"] for route in pub.stats()["routes"] if route["circuit"]]
+        status = json.loads(world.twofold("status", "--json", "--data", world.path("desk.data")).succeeds())
+        caller, = (peer for peer in status["peers"] if peer["id"] == world.id("pub"))
+        return ours, {route["leg"] for route in caller["routes"] if route["state"] == "up"}
+
+    relays = transit(world, ["ad", "bd"])
+    apart = relay(world, "c")
+    desk = member(world, "desk", [relays["d"], apart])
+    uri = via(desk.id, relays["a"], relays["b"], apart) + "&direct=no"
+    pub, sub = Publisher(world, uri), world.sub(uri, "c", "--from", "first", *PATIENT)
+    pub.send_until("circuit", 3)
+    while slots() != ([True, False, True], {0, 2}):
+        pub.send()
+    pub.send(2000, during=relays["d"].program.kill)
+    pub.check(sub)
+    assert pub.stats()["sessions"] == 1
+
+
 lib.main(globals())

@@ -84,10 +84,9 @@ static inline tf_err pair_open(pipe_pair *p)
     return err;
 }
 
-/* Sends from side 0: `pipe` to the root with a new object, other methods to the pipe. */
-static inline tf_err pair_inject(pipe_pair *p, const char *method, tf_slice args)
+/* Sends `pipe` to the root with a new object, other methods to the pipe. */
+static inline tf_err pair_inject_from(const pipe_pair *p, const pipe_side *s, const char *method, tf_slice args)
 {
-    const pipe_side *s = p->side;
     tf_rpc *rpc = tf_hub_rpc(s->hub);
     tf_local promise = TF_LOCAL_NONE;
     bool opens = strcmp(method, "pipe") == 0;
@@ -101,6 +100,11 @@ static inline tf_err pair_inject(pipe_pair *p, const char *method, tf_slice args
                            .ref_count = opens ? 1 : 0,
                            .want_result = opens};
     return tf_hub_call(rpc, p->now, &send, NULL, &promise);
+}
+
+static inline tf_err pair_inject(const pipe_pair *p, const char *method, tf_slice args)
+{
+    return pair_inject_from(p, &p->side[0], method, args);
 }
 
 static inline void pair_free(pipe_pair *p)

@@ -503,6 +503,28 @@ START_TEST(negotiate_u8_legs_need_both_ends)
 }
 END_TEST
 
+START_TEST(negotiate_n5_relay_tags_reach_the_acceptor)
+{
+    for (uint8_t len = 0; len <= TF_RELAY_TAGS_MAX * TF_RELAY_TAG_LEN; len++) {
+        uint8_t buf[TF_FRAME_PAYLOAD_MAX];
+        size_t size = 0;
+        tf_hello hellos[] = {hello_of(1), hello_of(2)};
+        tf_hello read;
+        tf_agreed agreed[2];
+        hellos[0].offer.leg = hellos[1].offer.leg = (tf_leg_offer){.counter = 1, .present = true};
+        hellos[0].offer.leg.relays.len = len;
+        memset(hellos[0].offer.leg.relays.bytes, 7, len);
+        ck_assert_int_eq(tf_hello_encode(&hellos[0], buf, sizeof(buf), &size), TF_OK);
+        tf_err err = tf_hello_decode(&read, tf_slice_of(buf, size));
+        ck_assert_int_eq(err, len % TF_RELAY_TAG_LEN == 0 ? TF_OK : TF_ERR_PEER_SYNTAX);
+        if (err == TF_OK) {
+            ck_assert_int_eq(agree(&read, &hellos[1], &agreed[0], &agreed[1]), TF_OK);
+            ck_assert_mem_eq(&agreed[1].leg.relays, &hellos[0].offer.leg.relays, sizeof(tf_relay_tags));
+        }
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -520,6 +542,7 @@ int main(void)
         negotiate_dial_of_the_lower_id_is_kept,
         negotiate_u9_late_hello_never_ends_the_session,
         negotiate_u8_legs_need_both_ends,
+        negotiate_n5_relay_tags_reach_the_acceptor,
         NULL,
     };
     return tf_test_run("handshake/negotiate", tests);

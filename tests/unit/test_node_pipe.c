@@ -45,6 +45,26 @@ START_TEST(n1_bad_messages_never_read_as_eof)
 }
 END_TEST
 
+START_TEST(n5_only_the_acceptors_first_valid_report_counts)
+{
+    static const size_t lengths[] = {4, 36, 0, 5, 40};
+    for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
+        uint8_t args[48] = {0x81, 0xa4, 't', 'a', 'g', 's', 0xc4, (uint8_t)lengths[i]};
+        pair_init(&p);
+        OK(pair_open(&p));
+        OK(pair_inject(&p, "relays", tf_slice_of(args, 8 + lengths[i])));
+        OK(pair_inject_from(&p, &p.side[1], "relays", tf_slice_of(args, 8 + lengths[i])));
+        args[7] = 8;
+        OK(pair_inject_from(&p, &p.side[1], "relays", tf_slice_of(args, 16)));
+        pair_run(&p);
+        ck_assert_int_eq(p.side[0].conn->failure, i < 2 ? TF_OK : TF_ERR_PEER_SYNTAX);
+        ck_assert_uint_eq(tf_pipe_relays(p.side[0].pipe)->len, i < 2 ? lengths[i] : 0);
+        ck_assert_uint_eq(tf_pipe_relays(p.side[1].pipe)->len, 0);
+        pair_free(&p);
+    }
+}
+END_TEST
+
 START_TEST(n1_data_waits_for_room_in_a_full_queue)
 {
     pair_init(&p);
@@ -140,6 +160,7 @@ int main(void)
                                   n1_data_waits_for_room_in_a_full_queue,
                                   n2_unread_pipe_takes_only_its_credit,
                                   n2_pipes_are_limited_at_both_ends,
+                                  n5_only_the_acceptors_first_valid_report_counts,
                                   n12_library_pipe_opens_before_the_connection,
                                   NULL};
     return tf_test_run_waiting("node/pipe", tests);

@@ -153,7 +153,7 @@ static void adopt(stream *s, const tf_agreed *agreed)
         close_stream(leg->stream);
     }
     *leg = (call_leg){.generation = agreed->generation, .counter = agreed->leg.counter, .stream = s};
-    tf_leg_config config = {.id = agreed->leg.id, .rank = agreed->leg.id};
+    tf_leg_config config = {.id = agreed->leg.id, .rank = agreed->leg.id, .relays = agreed->leg.relays};
     mesh_require(e->place, tf_link_open_leg(tf_conn_link(e->conn), now_of(e), &config, &s->link));
     leg->link = s->link;
     tf_link_stream_up(s->link, now_of(e), agreed->generation);
@@ -267,10 +267,26 @@ static bool take_input(stream *s)
     return true;
 }
 
+/* The first relay's report stands in for the round trip of TLS. */
+static void send_hello(stream *s)
+{
+    call_end *e = s->end;
+    tf_leg_offer *leg = &s->hello.offer.leg;
+    s->state = session_state(e, &e->legs[leg->id]);
+    leg->attempt = e->attempt;
+    leg->counter = ++e->call->counter;
+    leg->relays = *tf_pipe_relays(s->pipe);
+    s->hello.offer.resume = (tf_resume){s->state.resumable, e->session, s->state.receive_next};
+    put_greeting(s, NULL);
+}
+
 static void on_ready(void *user, tf_pipe *pipe)
 {
     stream *s = user;
     bool keep = true;
+    if (tf_pipe_relays(pipe)->len > s->hello.offer.leg.relays.len) {
+        send_hello(s);
+    }
     for (tf_slice in; keep && (in = tf_pipe_peek(pipe)).len > 0;) {
         size_t len = in.len < sizeof(s->input) - s->len ? in.len : sizeof(s->input) - s->len;
         memcpy(s->input + s->len, in.data, len);
@@ -316,13 +332,9 @@ static void dial(mesh_call *call, uint8_t id, tf_conn *relay)
     const tf_node_id *member = &call->member.place->node->side.id;
     mesh_require(e->place, tf_circuits_open(e->place->open.circuits, now_of(e), relay, member, &owner, &s->pipe));
     e->legs[id].stream = s;
-    s->state = session_state(e, &e->legs[id]);
     make_offer(e, &s->hello);
-    s->hello.offer.leg =
-        (tf_leg_offer){.present = true, .id = id, .copies = 2, .attempt = e->attempt, .counter = ++call->counter};
-    s->hello.offer.resume = (tf_resume){s->state.resumable, e->session, s->state.receive_next};
+    s->hello.offer.leg = (tf_leg_offer){.present = true, .id = id, .copies = 2};
     put(s, &call->index, 1);
-    put_greeting(s, NULL);
 }
 
 static tf_time dial_missing_legs(mesh_call *call)
