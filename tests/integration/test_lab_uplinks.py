@@ -104,6 +104,14 @@ def test_p3_a_sample_with_the_kernels_tcp_behind_nats(world):
     check_matrix(world, rows, mode="namespaces")
 
 
+def test_clients_start_while_the_lab_deletes_their_absent_uplinks(world):
+    names = range(8)
+    timeline = "".join(f"at 0 uplink {uplink} c{number} absent\n" for number in names for uplink in ("wlan0", "sat0"))
+    text = scenario([(3, "cold") for _ in names], timeline, "rate 5/s for 400ms")
+    for client in report(start(world, text, "--json", mode="namespaces"))["clients"][:len(names)]:
+        assert carriers(client, "copies_received") <= {"wwan0 stream", "wwan0 datagram"}, client
+
+
 def test_u2_losing_a_slot_adds_at_most_5_ms_to_the_longest_gap(world):
     wrong = []
     for udp, count in itertools.product(("", "[route datagram]\nblackhole"), (2,) if lib.QUICK else (2, 3)):
