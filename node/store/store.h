@@ -77,6 +77,7 @@ typedef struct tf_store_cursor {
     int64_t moved_ms; /* when it was set last */
 } tf_store_cursor;
 
+/* The order is part of the log's format (L22). */
 typedef enum tf_store_op_kind {
     TF_STORE_CREATE,
     TF_STORE_APPEND,

@@ -12,14 +12,9 @@
 #define FLAG_TIMELINE 4u
 
 /* Numbers of kinds on the disk (L22): they never change their meaning. */
-#define KIND_CREATE 1u
-#define KIND_APPEND 2u
-#define KIND_CLOSE 3u
-#define KIND_TRIM 4u
-#define KIND_FORGET 5u
-#define KIND_EPOCH 6u
-#define KIND_CURSOR 7u
-#define KIND_DELETE 8u
+_Static_assert(TF_STORE_CREATE == 0 && TF_STORE_APPEND == 1 && TF_STORE_CLOSE == 2 && TF_STORE_TRIM == 3 &&
+                   TF_STORE_FORGET == 4 && TF_STORE_EPOCH == 5 && TF_STORE_CURSOR == 6 && TF_STORE_DELETE == 7,
+               "the kind of a record is that of its op plus 1");
 #define KIND_GAP 9u
 
 static uint64_t checksum(const uint8_t *record, size_t size, uint64_t key)
@@ -32,45 +27,8 @@ static uint64_t checksum(const uint8_t *record, size_t size, uint64_t key)
 size_t tf_record_bound(const tf_store_op *op)
 {
     const tf_stored *m = &op->message;
-    size_t bound = TF_RECORD_HEADER + 128u;
-    switch (op->kind) {
-    case TF_STORE_CREATE:
-        return bound + op->name.len + op->archive.len;
-    case TF_STORE_APPEND:
-        return bound + m->client_id.len + m->meta.len + op->timeline.len + m->body.len;
-    case TF_STORE_CURSOR:
-        return bound + op->cursor.name.len;
-    case TF_STORE_CLOSE:
-    case TF_STORE_TRIM:
-    case TF_STORE_FORGET:
-    case TF_STORE_EPOCH:
-    case TF_STORE_DELETE:
-        return bound;
-    }
-    TF_UNREACHABLE();
-}
-
-static unsigned kind_number(tf_store_op_kind kind)
-{
-    switch (kind) {
-    case TF_STORE_CREATE:
-        return KIND_CREATE;
-    case TF_STORE_APPEND:
-        return KIND_APPEND;
-    case TF_STORE_CLOSE:
-        return KIND_CLOSE;
-    case TF_STORE_TRIM:
-        return KIND_TRIM;
-    case TF_STORE_FORGET:
-        return KIND_FORGET;
-    case TF_STORE_EPOCH:
-        return KIND_EPOCH;
-    case TF_STORE_CURSOR:
-        return KIND_CURSOR;
-    case TF_STORE_DELETE:
-        return KIND_DELETE;
-    }
-    TF_UNREACHABLE();
+    return TF_RECORD_HEADER + 128u + op->name.len + op->archive.len + op->cursor.name.len + m->client_id.len +
+           m->meta.len + op->timeline.len + m->body.len;
 }
 
 /* The lowest version that can express the op (L21). */
@@ -187,7 +145,7 @@ size_t tf_record_write(uint8_t *out, size_t cap, uint64_t key, uint64_t lsn, con
     tf_wr_init(&w, out + CHECKED_FROM, TF_RECORD_HEADER - CHECKED_FROM);
     tf_wr_u32(&w, (uint32_t)size);
     tf_wr_u8(&w, version_of(op));
-    tf_wr_u8(&w, (uint8_t)(op->skip != TF_SKIP_NONE ? KIND_GAP : kind_number(op->kind)));
+    tf_wr_u8(&w, (uint8_t)(op->skip != TF_SKIP_NONE ? KIND_GAP : (unsigned)op->kind + 1));
     tf_wr_u64(&w, lsn);
     tf_wr_init(&w, out, CHECKED_FROM);
     tf_wr_u64(&w, checksum(out, size, key));
@@ -310,45 +268,38 @@ static void read_gap(tf_reader *r, tf_store_op *op)
 
 static tf_err read_fields(tf_reader *r, unsigned kind, tf_store_op *op)
 {
+    if (kind == 0 || kind > KIND_GAP) {
+        return TF_ERR_DAMAGED;
+    }
+    op->kind = kind == KIND_GAP ? TF_STORE_APPEND : (tf_store_op_kind)(kind - 1);
     op->channel = tf_rd_var(r);
-    switch (kind) {
-    case KIND_CREATE:
-        op->kind = TF_STORE_CREATE;
+    switch (op->kind) {
+    case TF_STORE_CREATE:
         read_create(r, op);
         break;
-    case KIND_GAP:
-        op->kind = TF_STORE_APPEND;
-        read_gap(r, op);
+    case TF_STORE_APPEND:
+        if (kind == KIND_GAP) {
+            read_gap(r, op);
+        } else {
+            read_message(r, &op->message, &op->timeline);
+        }
         break;
-    case KIND_APPEND:
-        op->kind = TF_STORE_APPEND;
-        read_message(r, &op->message, &op->timeline);
+    case TF_STORE_CLOSE:
+    case TF_STORE_DELETE:
         break;
-    case KIND_CLOSE:
-        op->kind = TF_STORE_CLOSE;
-        break;
-    case KIND_TRIM:
-        op->kind = TF_STORE_TRIM;
+    case TF_STORE_TRIM:
         op->seq = tf_rd_var(r);
         break;
-    case KIND_FORGET:
-        op->kind = TF_STORE_FORGET;
+    case TF_STORE_FORGET:
         op->time_ms = (int64_t)tf_rd_u64(r);
         break;
-    case KIND_EPOCH:
-        op->kind = TF_STORE_EPOCH;
+    case TF_STORE_EPOCH:
         op->epoch = tf_rd_u64(r);
         break;
-    case KIND_CURSOR:
-        op->kind = TF_STORE_CURSOR;
+    case TF_STORE_CURSOR:
         op->cursor.channel = op->channel;
         read_cursor(r, &op->cursor);
         break;
-    case KIND_DELETE:
-        op->kind = TF_STORE_DELETE;
-        break;
-    default: /* a number from the disk, no enumeration */
-        return TF_ERR_DAMAGED;
     }
     return tf_rd_end(r) == TF_OK ? TF_OK : TF_ERR_DAMAGED;
 }
