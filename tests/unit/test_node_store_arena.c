@@ -30,10 +30,8 @@ START_TEST(arena_pieces_are_zeroed_aligned_and_apart)
         }
         ck_assert(kept);
     }
-    ck_assert_uint_eq(tf_arena_bytes(&arena), heap.live_bytes);
     tf_arena_clear(&arena);
     ck_assert_uint_eq(heap.live_blocks, 0);
-    ck_assert_uint_eq(tf_arena_bytes(&arena), 0);
     ck_assert_ptr_nonnull(tf_arena_take(&arena, 1));
     tf_arena_clear(&arena);
     ck_assert_uint_eq(heap.live_blocks, 0);
@@ -66,14 +64,14 @@ START_TEST(arena_without_memory_changes_nothing)
     tf_arena arena;
     tf_arena_init(&arena, &heap.mem);
     ck_assert_ptr_nonnull(tf_arena_take(&arena, 100));
-    size_t bytes = tf_arena_bytes(&arena);
+    size_t bytes = heap.live_bytes;
     for (size_t i = 0; i < sizeof(sizes) / sizeof(sizes[0]); i++) {
         ck_assert_ptr_null(tf_arena_take(&arena, sizes[i]));
-        ck_assert_uint_eq(tf_arena_bytes(&arena), bytes);
+        ck_assert_uint_eq(heap.live_bytes, bytes);
     }
     ck_assert_ptr_null(tf_arena_take(&arena, 64u << 10));
     ck_assert_ptr_nonnull(tf_arena_take(&arena, 100)); /* the block is still good */
-    ck_assert_uint_eq(tf_arena_bytes(&arena), bytes);
+    ck_assert_uint_eq(heap.live_bytes, bytes);
     tf_arena_clear(&arena);
 }
 END_TEST

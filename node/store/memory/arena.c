@@ -55,12 +55,3 @@ void *tf_arena_take(tf_arena *arena, size_t size)
     arena->left -= wanted;
     return taken;
 }
-
-size_t tf_arena_bytes(const tf_arena *arena)
-{
-    size_t bytes = 0;
-    for (const tf_arena_block *block = arena->blocks; block != NULL; block = block->next) {
-        bytes += sizeof(*block) + block->size;
-    }
-    return bytes;
-}

@@ -21,7 +21,5 @@ void tf_arena_init(tf_arena *arena, const tf_mem *mem);
 void tf_arena_clear(tf_arena *arena);
 /* Zeroed, aligned for any type. NULL: no memory, nothing changed. */
 void *tf_arena_take(tf_arena *arena, size_t size);
-/* What it has from its allocator, in bytes. */
-size_t tf_arena_bytes(const tf_arena *arena);
 
 #endif
