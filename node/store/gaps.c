@@ -1,5 +1,7 @@
 #include "node/store/gaps.h"
 
+#include "node/store/store.h"
+
 tf_slice tf_skip_name(tf_skip reason)
 {
     if (reason == TF_SKIP_TRIMMED) {
@@ -30,19 +32,10 @@ void tf_gaps_clear(tf_gaps *gaps, const tf_mem *mem)
 bool tf_gaps_reserve(tf_gaps *gaps, const tf_mem *mem, size_t extra)
 {
     size_t needed = gaps->count + extra;
-    if (needed <= gaps->capacity || needed > TF_STORE_GAPS_MAX) {
-        return needed <= TF_STORE_GAPS_MAX;
+    if (needed > gaps->capacity && needed <= TF_STORE_GAPS_MAX) {
+        gaps->at = tf_store_grow(mem, gaps->at, &gaps->capacity, 2 * needed, sizeof(*gaps->at));
     }
-    tf_gaps larger = {tf_alloc(mem, 2 * needed * sizeof(*gaps->at)), gaps->count, 2 * needed, gaps->skipped};
-    if (larger.at == NULL) {
-        return false;
-    }
-    for (size_t i = 0; i < gaps->count; i++) {
-        larger.at[i] = gaps->at[i];
-    }
-    tf_gaps_clear(gaps, mem);
-    *gaps = larger;
-    return true;
+    return needed <= gaps->capacity && needed <= TF_STORE_GAPS_MAX;
 }
 
 void tf_gaps_add(tf_gaps *gaps, tf_store_gap gap)

@@ -68,3 +68,17 @@ void tf_store_timeline_set(tf_store_timeline *timeline, tf_slice bytes)
         timeline->len = bytes.len;
     }
 }
+
+void *tf_store_grow(const tf_mem *mem, void *array, size_t *capacity, size_t wanted, size_t item_size)
+{
+    void *larger = tf_alloc(mem, wanted * item_size);
+    if (larger == NULL) {
+        return array;
+    }
+    if (*capacity > 0) {
+        memcpy(larger, array, *capacity * item_size);
+    }
+    tf_free(mem, array, *capacity * item_size);
+    *capacity = wanted;
+    return larger;
+}

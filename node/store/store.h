@@ -230,6 +230,9 @@ bool tf_store_is_gone(const tf_gaps *gaps, uint64_t first, uint64_t seq, tf_stor
 bool tf_store_is_mirror(const tf_store_channel *channel);
 /* True for the ops that remove messages or keys. */
 bool tf_store_op_deletes(tf_store_op_kind kind);
+/* Moves an array of *capacity items to a new one of `wanted` items, and returns that. Without memory it returns the old
+ * array and leaves *capacity unchanged. */
+void *tf_store_grow(const tf_mem *mem, void *array, size_t *capacity, size_t wanted, size_t item_size);
 /* Makes a store's copy of a timeline able to hold `len` bytes, keeping its content. False: out of memory. */
 TF_MUST_CHECK bool tf_store_timeline_reserve(tf_store_timeline *timeline, const tf_mem *mem, size_t len);
 /* Replaces the content within the reserved size. Empty bytes change nothing. */

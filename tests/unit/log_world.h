@@ -130,9 +130,9 @@ static inline tf_err world_append(log_world *w, uint32_t count, size_t size, boo
     return err;
 }
 
-static inline tf_err world_retry(log_world *w, tf_log_range *lost)
+static inline tf_err world_retry(log_world *w)
 {
-    tf_err err = tf_commit_log_retry(w->log, lost);
+    tf_err err = tf_commit_log_retry(w->log);
     if (err == TF_OK) {
         world_acked(w, w->maybe);
     }

@@ -37,7 +37,6 @@ START_TEST(commit_log_appends_are_replayed_after_a_restart)
         ck_assert_int_eq(history(&w), TF_OK);
         tf_commit_log_get_stats(w.log, &stats);
         ck_assert_uint_eq(stats.durable_lsn, w.acked);
-        ck_assert_uint_eq(stats.groups, stats.syncs);
         ck_assert_uint_eq(stats.released_lsn, w.applied);
         world_close(&w);
         tf_lossy_files_crash(lossy, (uint64_t)round);
@@ -140,10 +139,8 @@ static void stubborn_append(log_world *w, uint32_t count, size_t size)
 {
     tf_err err = TF_ERR_IO;
     for (int tries = 0; err != TF_OK && tries < 4; tries++) {
-        tf_log_range lost = {1, 1};
         if (tf_commit_log_is_pending(w->log)) {
-            err = world_retry(w, &lost);
-            ck_assert(err != TF_OK || lost.first == 0);
+            err = world_retry(w);
         } else {
             (void)world_prepare(w);
             err = world_append(w, count, size, false);
@@ -227,7 +224,7 @@ static bool crash_after_failed_sync(uint64_t n, uint64_t seed)
     ck_assert_int_eq(world_append(&w, 40, 50, false), TF_ERR_IO); /* some of them in each block */
     ck_assert(tf_commit_log_is_pending(w.log));
     tf_lossy_files_stop_at(lossy, n);
-    tf_err err = world_retry(&w, NULL);
+    tf_err err = world_retry(&w);
     for (int i = 0; err == TF_OK && i < 3; i++) {
         err = world_append(&w, 1, 500, false);
     }
@@ -267,7 +264,7 @@ START_TEST(commit_log_removed_retries_do_not_come_back_under_given_lsns)
         ck_assert_int_eq(world_append(&w, 2, (size_t)seed, false), TF_ERR_IO);
         for (int i = 0; i < 2; i++) { /* the second takes the last of three */
             tf_lossy_files_fail_sync_at(lossy, 0);
-            ck_assert_int_eq(world_retry(&w, NULL), TF_ERR_IO);
+            ck_assert_int_eq(world_retry(&w), TF_ERR_IO);
         }
         restart(&w, lossy, KILL, 0);
         ck_assert_int_eq(world_append(&w, 1, 900, true), TF_OK); /* into what is ready */
@@ -290,7 +287,7 @@ static bool crash_after_failed_retry(uint64_t fault, uint64_t n, uint64_t seed)
     tf_lossy_files_fail_sync_at(lossy, 0);
     ck_assert_int_eq(world_append(&w, 40, 50, false), TF_ERR_IO);
     tf_lossy_files_fail_at(lossy, fault, TF_LOSSY_ERROR, true);
-    tf_err err = world_retry(&w, NULL);
+    tf_err err = world_retry(&w);
     restart(&w, lossy, KILL, 0);
     tf_lossy_files_stop_at(lossy, n);
     err = world_append(&w, 1, 900, true);
@@ -328,7 +325,7 @@ START_TEST(commit_log_retry_counts_whatever_number_its_segment_has)
         stubborn_append(&w, 2, 110000);
         tf_lossy_files_fail_sync_at(lossy, 0);
         ck_assert_int_eq(world_append(&w, 20, 5000, false), TF_ERR_IO); /* does not fit beside it */
-        ck_assert_int_eq(world_retry(&w, NULL), TF_OK);
+        ck_assert_int_eq(world_retry(&w), TF_OK);
         for (uint64_t i = 0; i < seed % 3; i++) {
             ck_assert_int_eq(world_append(&w, 1, 500, false), TF_OK);
         }
@@ -339,10 +336,9 @@ START_TEST(commit_log_retry_counts_whatever_number_its_segment_has)
 }
 END_TEST
 
-START_TEST(commit_log_retry_names_what_was_acked_and_cannot_be_read_back)
+START_TEST(commit_log_retry_gives_up_the_segment_that_failed)
 {
     log_world w;
-    tf_log_range lost = {0, 0};
     tf_commit_log_stats stats;
     tf_lossy_files *lossy = world_begin(&w);
     stubborn_append(&w, 2, 100);
@@ -354,9 +350,7 @@ START_TEST(commit_log_retry_names_what_was_acked_and_cannot_be_read_back)
     ck_assert_int_eq(tf_commit_log_errno(w.log), EIO);
     /* In the second group: behind the 512 bytes of the first one, in the body of 4. */
     ck_assert(tf_lossy_files_rot(lossy, "log/0000000000000001.log", TF_LOG_SEGMENT_HEADER + 512 + 700, 1));
-    ck_assert_int_eq(world_retry(&w, &lost), TF_OK);
-    ck_assert_uint_eq(lost.first, 4);
-    ck_assert_uint_eq(lost.last, 7);
+    ck_assert_int_eq(world_retry(&w), TF_OK);
     tf_commit_log_get_stats(w.log, &stats);
     ck_assert_uint_eq(stats.given_up, 1);
     ck_assert_uint_eq(stats.durable_lsn, 8);
@@ -386,7 +380,7 @@ START_TEST(commit_log_retries_that_fail_leave_no_files)
     tf_lossy_files_get_counts(lossy, &before);
     for (int i = 0; i < 20; i++) {
         tf_lossy_files_fail_sync_at(lossy, 0);
-        ck_assert_int_eq(world_retry(&w, NULL), TF_ERR_IO);
+        ck_assert_int_eq(world_retry(&w), TF_ERR_IO);
         ck_assert(tf_commit_log_is_pending(w.log));
         tf_commit_log_get_stats(w.log, &stats);
         ck_assert_uint_eq(stats.free, 0);
@@ -394,10 +388,23 @@ START_TEST(commit_log_retries_that_fail_leave_no_files)
     }
     tf_lossy_files_get_counts(lossy, &after);
     ck_assert_uint_eq(after.bytes, before.bytes);
-    ck_assert_int_eq(world_retry(&w, NULL), TF_OK);
+    ck_assert_int_eq(world_retry(&w), TF_OK);
     world_end(&w, lossy, 5);
 }
 END_TEST
+
+static bool has_group_on_disk(const tf_log_files *log, uint64_t number)
+{
+    static uint8_t bytes[WORLD_SEGMENT];
+    uint64_t offset = TF_LOG_SEGMENT_HEADER;
+    tf_log_group group;
+    tf_file *file = NULL;
+    ck_assert_int_eq(tf_log_file_open(log, number, TF_FILE_READ, &file), TF_OK);
+    log->files.table->uncache(log->files.ctx, file);
+    ck_assert(tf_log_file_read(&log->files, file, bytes, sizeof(bytes)));
+    tf_files_close(&log->files, file);
+    return tf_log_group_find(tf_slice_of(bytes, sizeof(bytes)), log->key, number, &offset, &group) && group.count > 0;
+}
 
 /* L19 */
 START_TEST(commit_log_group_is_erased_on_the_disk_after_a_failed_attempt)
@@ -409,11 +416,12 @@ START_TEST(commit_log_group_is_erased_on_the_disk_after_a_failed_attempt)
         const tf_log_place place = tf_commit_log_place(w.log);
         const tf_log_files log = {w.files, tf_test_mem(), place.key};
         world_close(&w);
+        ck_assert(has_group_on_disk(&log, place.segment));
         tf_lossy_files_seed(lossy, seed);
         tf_lossy_files_fail_sync_at(lossy, 0);
         ck_assert_int_eq(tf_log_file_void(&log, place.segment, 1), TF_ERR_IO);
         ck_assert_int_eq(tf_log_file_void(&log, place.segment, 1), TF_OK);
-        ck_assert_uint_eq(tf_log_file_missing(&log, place.segment, (tf_log_range){1, 1}).first, 1);
+        ck_assert(!has_group_on_disk(&log, place.segment));
         tf_lossy_files_free(lossy);
     }
 }
@@ -431,7 +439,7 @@ int main(void)
                                   commit_log_removed_retries_do_not_come_back_under_given_lsns,
                                   commit_log_what_was_left_out_does_not_come_back_while_it_is_overwritten,
                                   commit_log_retry_counts_whatever_number_its_segment_has,
-                                  commit_log_retry_names_what_was_acked_and_cannot_be_read_back,
+                                  commit_log_retry_gives_up_the_segment_that_failed,
                                   commit_log_retries_that_fail_leave_no_files,
                                   commit_log_group_is_erased_on_the_disk_after_a_failed_attempt,
                                   NULL};

@@ -126,7 +126,7 @@ START_TEST(commit_log_read_only_disk_is_read_and_refuses)
     tf_err err = world_append(&w, 1, 10, false);
     ck_assert_int_eq(err, TF_ERR_IO);
     tf_lossy_files_fail_at(lossy, UINT64_MAX, TF_LOSSY_READ_ONLY, false);
-    err = tf_commit_log_is_pending(w.log) ? world_retry(&w, NULL) : world_append(&w, 1, 10, false);
+    err = tf_commit_log_is_pending(w.log) ? world_retry(&w) : world_append(&w, 1, 10, false);
     ck_assert_int_eq(err, TF_OK);
     world_end(&w, lossy, 3);
 }
@@ -168,7 +168,6 @@ START_TEST(commit_log_config_out_of_bounds_is_refused_with_the_reason)
         {{.segment_size = TF_LOG_SEGMENT_SIZE_MAX + 4096}, "262144 to 67108864"},
         {{.segment_size = TF_LOG_SEGMENT_SIZE_MIN + 1}, "multiple of 4096"},
         {{.segments_max = 3}, "3 segments"},
-        {{.segments_max = 8, .reserve = 5}, "5 in reserve"},
         {{.segments_max = 8, .ahead = 5}, "5 preallocated"},
     };
     tf_lossy_files *lossy = tf_lossy_files_new(UINT64_MAX);
@@ -264,8 +263,7 @@ static void *housekeeper(void *arg)
         }
         tf_commit_log_get_stats(c->log, &stats);
         ck_assert_uint_ge(stats.durable_lsn, durable);
-        ck_assert_uint_le(stats.durable_lsn, stats.last_lsn);
-        ck_assert_uint_lt(stats.last_lsn, tf_commit_log_next_lsn(c->log) + 1);
+        ck_assert_uint_lt(stats.durable_lsn, tf_commit_log_next_lsn(c->log));
     }
     return NULL;
 }

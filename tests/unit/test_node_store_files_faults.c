@@ -254,7 +254,7 @@ static uint64_t append_some(tf_commit_log *log)
         size_t len = tf_record_write(record, sizeof(record), tf_commit_log_key(log), tf_commit_log_next_lsn(log), &op);
         tf_err err = tf_commit_log_append(log, &(tf_commit_group){tf_slice_of(record, len), 1, false});
         for (int again = 0; err != TF_OK && tf_commit_log_is_pending(log) && again < 3; again++) {
-            err = tf_commit_log_retry(log, NULL);
+            err = tf_commit_log_retry(log);
         }
         if (err != TF_OK) {
             return acked;

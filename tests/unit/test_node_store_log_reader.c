@@ -254,7 +254,7 @@ START_TEST(log_reader_group_that_was_written_again_counts_there_alone)
         ck_assert_int_eq(world_append(&s.world, 2, 1500, false), TF_OK);
         tf_lossy_files_fail_sync_at(s.lossy, 0);
         ck_assert_int_eq(world_append(&s.world, 6, 1500, false), TF_ERR_IO);
-        ck_assert_int_eq(world_retry(&s.world, NULL), TF_OK);
+        ck_assert_int_eq(world_retry(&s.world), TF_OK);
         ck_assert_int_eq(world_append(&s.world, 1, 100, false), TF_OK);
         world_close(&s.world);
         tf_lossy_files_crash(s.lossy, seed);

@@ -125,15 +125,14 @@ static bool wait_for_release(tf_disk_store *store)
     return hopeful;
 }
 
-/* A write or sync failed: nobody knows what is on the disk, and nobody is told anything until it is written anew and
- * verified. False: the store is being closed meanwhile. */
+/* A write or sync failed: nobody knows what is on the disk, and nobody is told anything until it is written anew.
+ * False: the store is being closed meanwhile. */
 static bool retry_until_known(tf_disk_store *store)
 {
     atomic_store(&store->unsure_lsn, tf_commit_log_next_lsn(store->log));
     for (;;) {
-        tf_log_range lost = {0, 0};
         set_state(store, TF_STORE_UNAVAILABLE);
-        if (tf_commit_log_retry(store->log, &lost) == TF_OK) {
+        if (tf_commit_log_retry(store->log) == TF_OK) {
             tf_disk_hurry(store);
             return true; /* what was lost of earlier groups is in the tail, and goes to the index from there */
         }

@@ -28,8 +28,8 @@ typedef struct tf_commit_log_config {
     uint64_t segment_size; /* 0: TF_LOG_SEGMENT_SIZE; from TF_LOG_SEGMENT_SIZE_MIN to .._MAX, a multiple of 4096 */
     uint64_t segments_max; /* bound of the log's files, in segments of segment_size, but never less than the reserve and
                               one largest group need; 0: TF_LOG_SEGMENTS; TF_LOG_SEGMENTS_MIN at least */
-    uint64_t reserve;      /* prepared segments that only what frees room may take; 0: 1; below segments_max / 2 */
-    uint64_t ahead;        /* prepared segments beyond the reserve that prepare keeps ready; 0: 1; likewise */
+    uint64_t ahead;        /* segments that prepare keeps ready, besides one in reserve for groups that free room; 0: 1;
+                              at most segments_max / 2 */
     uint64_t spare;        /* released segments that are kept to be recycled; 0: TF_LOG_SPARE */
     uint64_t keep_free;    /* bytes of the disk that new segments leave to others (the index); else TF_ERR_FULL */
     uint64_t keep_free_from; /* the log may grow to this size regardless of keep_free */
@@ -89,11 +89,10 @@ tf_log_place tf_commit_log_place(const tf_commit_log *log);
  * segment of just that size, regardless of segments_max and keep_free. TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM. */
 tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes);
 
-/* Writes the pending group again, into a fresh segment (also one of the reserve), and reads back what the segment that
- * failed holds of earlier groups that are not released. TF_OK: the group is durable; *lost (may be NULL) is the range of
- * earlier, acked LSNs that could not be read back ({0, 0}: none): apply these to the index before they leave the memory.
+/* Writes the pending group again, into a fresh segment (also the reserve). TF_OK: the group is durable. Earlier groups in
+ * the segment that failed may be unreadable: apply them to the index from memory.
  * Any other error, as append has them: still pending; call again, after some time. */
-TF_MUST_CHECK tf_err tf_commit_log_retry(tf_commit_log *log, tf_log_range *lost);
+TF_MUST_CHECK tf_err tf_commit_log_retry(tf_commit_log *log);
 
 /* errno of the last write, sync or other call on the disk that failed for the writer or prepare; 0: none has. */
 int tf_commit_log_errno(tf_commit_log *log);
@@ -120,14 +119,11 @@ void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too);
 typedef struct tf_commit_log_stats {
     uint64_t bytes;      /* of all its files */
     uint64_t bytes_max;
-    uint64_t used;       /* segments that hold what is not released; the current one included */
     uint64_t ready;      /* prepared segments */
     uint64_t free;       /* released, to be recycled or removed */
     uint64_t given_up;   /* segments that were given up after a failed write or sync, ever */
     uint64_t groups;     /* durable since open */
-    uint64_t syncs;      /* of groups */
     uint64_t failures;   /* writes, syncs and preparations that failed */
-    uint64_t last_lsn;   /* of the last group that was written, durable or not */
     uint64_t durable_lsn;
     uint64_t released_lsn;
 } tf_commit_log_stats;

@@ -39,8 +39,4 @@ TF_MUST_CHECK tf_err tf_log_file_renumber(const tf_log_files *log, uint64_t *num
  * durable after TF_OK. */
 TF_MUST_CHECK tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, uint64_t from);
 
-/* Reads from the disk, not from its cache, and gives the range of those LSNs of `wanted` that are not there: {0, 0}: all
- * of them are. */
-tf_log_range tf_log_file_missing(const tf_log_files *log, uint64_t number, tf_log_range wanted);
-
 #endif

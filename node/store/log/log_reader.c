@@ -534,29 +534,17 @@ const tf_log_report *tf_log_reader_report(const tf_log_reader *reader)
     return &reader->report;
 }
 
-size_t tf_log_reader_files(const tf_log_reader *reader, const tf_log_file **out)
+tf_log_contents tf_log_reader_contents(const tf_log_reader *reader)
 {
-    *out = reader->files;
-    return reader->count;
-}
-
-uint64_t tf_log_reader_last_kept(const tf_log_reader *reader)
-{
-    return reader->last_kept;
-}
-
-bool tf_log_reader_key(const tf_log_reader *reader, uint64_t *out)
-{
-    *out = reader->key;
-    return reader->has_key;
+    return (tf_log_contents){.files = reader->files,
+                             .count = reader->count,
+                             .last_kept = reader->last_kept,
+                             .has_key = reader->has_key,
+                             .key = reader->key,
+                             .last = reader->expected - 1};
 }
 
 uint64_t tf_log_reader_durable(const tf_log_reader *reader)
 {
     return reader->durable;
-}
-
-uint64_t tf_log_reader_last(const tf_log_reader *reader)
-{
-    return reader->expected - 1;
 }

@@ -72,15 +72,18 @@ const tf_log_report *tf_log_reader_report(const tf_log_reader *reader);
 
 /* -- for the recovery ---------------------------------------------------------------------------------------------- */
 
-/* The files, ascending by their first LSN (those without one first), then by number. */
-size_t tf_log_reader_files(const tf_log_reader *reader, const tf_log_file **out);
-/* The highest number of a kept segment; 0: there is none. */
-uint64_t tf_log_reader_last_kept(const tf_log_reader *reader);
-/* The log's key: false: no file has a valid header. */
-bool tf_log_reader_key(const tf_log_reader *reader, uint64_t *out);
+typedef struct tf_log_contents {
+    const tf_log_file *files; /* in the order of L15; those without a group come first */
+    size_t count;
+    uint64_t last_kept; /* the highest number of a kept segment; 0: there is none */
+    bool has_key;       /* false: no file has a valid header */
+    uint64_t key;
+    uint64_t last; /* after next returned TF_ERR_CLOSED: the highest LSN that was handed out, is damaged or was skipped */
+} tf_log_contents;
+
+tf_log_contents tf_log_reader_contents(const tf_log_reader *reader);
 /* The highest LSN that was known durable when the files were looked at (`from` at least): what is missing up to it is
  * damage, or (live) was recycled. */
 uint64_t tf_log_reader_durable(const tf_log_reader *reader);
-/* After next said TF_ERR_CLOSED: the highest LSN that was handed out, is damaged or was asked to be passed over. */
-uint64_t tf_log_reader_last(const tf_log_reader *reader);
+
 #endif

@@ -2,130 +2,108 @@
 
 #include <errno.h>
 
-#define PAGE 4096u
+typedef enum state {
+    READY,      /* for the writer to take */
+    USED,       /* it holds records that are not released, or groups to erase */
+    RECYCLABLE, /* free, and it can become a ready segment */
+    REMOVABLE   /* free, but it can only leave the log */
+} state;
 
-static void lock(tf_log_room *room)
+tf_err tf_log_room_failed(tf_commit_log *log, tf_err err)
 {
-    int result = pthread_mutex_lock(&room->lock);
-    TF_ASSERT(result == 0);
+    log->error = errno;
+    log->failures++;
+    return err == TF_ERR_FULL || err == TF_ERR_NOMEM ? err : TF_ERR_IO;
 }
 
-static void unlock(tf_log_room *room)
-{
-    int result = pthread_mutex_unlock(&room->lock);
-    TF_ASSERT(result == 0);
-}
+/* -- the list of segments ------------------------------------------------------------------------------------------ */
 
-static void lock_making(tf_log_room *room)
+/* The lock is held. */
+static state state_of(const tf_commit_log *log, const tf_log_segment *segment)
 {
-    int result = pthread_mutex_lock(&room->making);
-    TF_ASSERT(result == 0);
-}
-
-static void unlock_making(tf_log_room *room)
-{
-    int result = pthread_mutex_unlock(&room->making);
-    TF_ASSERT(result == 0);
-}
-
-/* -- the list, under the lock --------------------------------------------------------------------------------------- */
-
-/* Room for so many segments more than there are. */
-static bool reserve_entries(tf_log_room *room, size_t more)
-{
-    size_t wanted = room->count + room->taken + more;
-    if (wanted <= room->capacity) {
-        return true;
+    if (segment->is_ready) {
+        return READY;
     }
-    size_t capacity = room->capacity == 0 ? 16 : room->capacity * 2;
-    capacity = capacity < wanted ? wanted : capacity;
-    tf_log_segment *larger = tf_alloc(room->log.mem, capacity * sizeof(*larger));
-    if (larger == NULL) {
+    if (segment->last > log->released || segment->torn > log->torn_erased) {
+        return USED;
+    }
+    return !segment->bad && !segment->is_held && segment->size == log->config.segment_size ? RECYCLABLE : REMOVABLE;
+}
+
+static size_t count(tf_commit_log *log, state wanted)
+{
+    size_t found = 0;
+    (void)pthread_mutex_lock(&log->lock);
+    for (size_t i = 0; i < log->count; i++) {
+        found += state_of(log, &log->segments[i]) == wanted ? 1 : 0;
+    }
+    (void)pthread_mutex_unlock(&log->lock);
+    return found;
+}
+
+/* Takes the first segment in that state out of the list, if `leave` such segments remain. */
+static bool take(tf_commit_log *log, state wanted, size_t leave, tf_log_segment *out)
+{
+    size_t first = 0;
+    size_t found = 0;
+    (void)pthread_mutex_lock(&log->lock);
+    for (size_t i = 0; i < log->count; i++) {
+        if (state_of(log, &log->segments[i]) == wanted && found++ == 0) {
+            first = i;
+        }
+    }
+    if (found > leave) {
+        *out = log->segments[first];
+        log->segments[first] = log->segments[--log->count];
+        log->taken++;
+    }
+    (void)pthread_mutex_unlock(&log->lock);
+    return found > leave;
+}
+
+/* Reserves a place in the list for a new segment, which counts as taken. TF_ERR_NOMEM. */
+static tf_err take_new(tf_commit_log *log)
+{
+    (void)pthread_mutex_lock(&log->lock);
+    if (log->count + log->taken == log->capacity) {
+        size_t capacity = log->capacity == 0 ? 16 : log->capacity * 2;
+        log->segments = tf_store_grow(log->config.mem, log->segments, &log->capacity, capacity, sizeof(*log->segments));
+    }
+    bool fits = log->count + log->taken < log->capacity;
+    log->taken += fits ? 1 : 0;
+    (void)pthread_mutex_unlock(&log->lock);
+    if (!fits) {
         errno = ENOMEM;
-        return false;
     }
-    if (room->count > 0) {
-        memcpy(larger, room->segments, room->count * sizeof(*larger));
-    }
-    tf_free(room->log.mem, room->segments, room->capacity * sizeof(*larger));
-    room->segments = larger;
-    room->capacity = capacity;
-    return true;
+    return fits ? TF_OK : TF_ERR_NOMEM;
 }
 
-/* What was taken comes back. */
-static void put(tf_log_room *room, const tf_log_segment *segment)
+/* Returns a taken segment to the list. NULL: its file is gone. */
+static void put(tf_commit_log *log, const tf_log_segment *segment)
 {
-    TF_ASSERT(room->taken > 0 && room->count < room->capacity);
-    room->taken--;
-    room->segments[room->count++] = *segment;
-}
-
-static void take_at(tf_log_room *room, size_t index, tf_log_segment *out)
-{
-    *out = room->segments[index];
-    room->segments[index] = room->segments[--room->count];
-    room->taken++;
-}
-
-static bool is_usual(const tf_log_room *room, const tf_log_segment *segment)
-{
-    return !segment->bad && !segment->is_held && segment->size == room->config.segment_size;
-}
-
-static uint64_t count_state(const tf_log_room *room, tf_log_segment_state state)
-{
-    uint64_t count = 0;
-    for (size_t i = 0; i < room->count; i++) {
-        count += room->segments[i].state == state ? 1 : 0;
+    (void)pthread_mutex_lock(&log->lock);
+    TF_ASSERT(log->taken > 0 && log->count < log->capacity);
+    log->taken--;
+    if (segment != NULL) {
+        tf_log_segment *listed = &log->segments[log->count++];
+        *listed = *segment;
+        listed->is_held = segment->is_held || (log->held != 0 && segment->number == log->held);
     }
-    return count;
+    (void)pthread_mutex_unlock(&log->lock);
 }
 
-/* A free segment: one to be recycled, or (usual false) one that can only be removed. */
-static bool take_free(tf_log_room *room, bool usual, tf_log_segment *out)
+tf_err tf_log_room_add(tf_commit_log *log, const tf_log_segment *segment)
 {
-    for (size_t i = 0; i < room->count; i++) {
-        if (room->segments[i].state == TF_LOG_SEGMENT_FREE && is_usual(room, &room->segments[i]) == usual) {
-            take_at(room, i, out);
-            return true;
-        }
+    if (take_new(log) != TF_OK) {
+        return TF_ERR_NOMEM;
     }
-    return false;
-}
-
-static bool take_ready(tf_log_room *room, bool frees_room, tf_log_segment *out)
-{
-    if (count_state(room, TF_LOG_SEGMENT_READY) <= (frees_room ? 0 : room->config.reserve)) {
-        return false;
-    }
-    for (size_t i = 0; i < room->count; i++) {
-        if (room->segments[i].state == TF_LOG_SEGMENT_READY) {
-            take_at(room, i, out);
-            return true;
-        }
-    }
-    return false;
-}
-
-static uint64_t count_unusual_free(const tf_log_room *room)
-{
-    uint64_t count = 0;
-    for (size_t i = 0; i < room->count; i++) {
-        const tf_log_segment *segment = &room->segments[i];
-        count += segment->state == TF_LOG_SEGMENT_FREE && !is_usual(room, segment) ? 1 : 0;
-    }
-    return count;
+    put(log, segment);
+    log->bytes += segment->size;
+    log->next_number = segment->number >= log->next_number ? segment->number + 1 : log->next_number;
+    return TF_OK;
 }
 
 /* -- making, under `making` ----------------------------------------------------------------------------------------- */
-
-/* What is none of ours, or of a folder that is gone, is IO to the caller. */
-static tf_err count_failure(tf_log_room *room, tf_err err)
-{
-    tf_log_room_failed(room, errno);
-    return err == TF_ERR_FULL || err == TF_ERR_NOMEM ? err : TF_ERR_IO;
-}
 
 static tf_err retire_file(const tf_files *files, const tf_log_segment *segment)
 {
@@ -140,394 +118,279 @@ static tf_err retire_file(const tf_files *files, const tf_log_segment *segment)
     return err == TF_OK ? files->table->sync_dir(files->ctx, TF_LOG_FOLDER) : err;
 }
 
-static tf_err remove_segment(tf_log_room *room, const tf_log_segment *segment)
+static tf_err remove_segment(tf_commit_log *log, tf_log_segment segment)
 {
-    tf_err err = retire_file(&room->log.files, segment);
-    bool gone = err == TF_OK || err == TF_ERR_CLOSED;
-    tf_log_segment left = *segment;
-    left.state = TF_LOG_SEGMENT_FREE;
-    left.bad = true;
-    err = gone ? TF_OK : count_failure(room, err);
-    lock(room);
-    if (gone) {
-        room->taken--;
-        room->bytes -= segment->size;
-    } else {
-        put(room, &left);
+    tf_err err = retire_file(&log->config.files, &segment);
+    if (err == TF_OK || err == TF_ERR_CLOSED) {
+        put(log, NULL);
+        log->bytes -= segment.size;
+        return TF_OK;
     }
-    unlock(room);
-    return err;
+    segment.is_ready = false;
+    segment.bad = true;
+    put(log, &segment);
+    return tf_log_room_failed(log, err);
 }
 
 /* Removes a free segment, one that cannot be recycled first. TF_ERR_AGAIN: there is none. */
-static tf_err remove_one(tf_log_room *room)
+static tf_err remove_one(tf_commit_log *log)
 {
     tf_log_segment segment;
-    lock(room);
-    bool found = take_free(room, false, &segment) || take_free(room, true, &segment);
-    unlock(room);
-    return found ? remove_segment(room, &segment) : TF_ERR_AGAIN;
+    bool found = take(log, REMOVABLE, 0, &segment) || take(log, RECYCLABLE, 0, &segment);
+    return found ? remove_segment(log, segment) : TF_ERR_AGAIN;
 }
 
-static bool within_bound(tf_log_room *room, uint64_t size)
+static tf_err check_disk(const tf_commit_log *log, uint64_t size)
 {
-    lock(room);
-    bool fits = room->bytes + size <= room->config.bytes_max;
-    unlock(room);
-    return fits;
-}
-
-static tf_err check_disk(tf_log_room *room, uint64_t size)
-{
+    const tf_commit_log_config *config = &log->config;
     uint64_t free_bytes = 0;
-    tf_err err = room->log.files.table->free_bytes(room->log.files.ctx, &free_bytes);
-    if (err != TF_OK) {
-        return err;
-    }
-    lock(room);
-    bool is_needed = size < room->config.segment_size || room->bytes + size <= room->config.keep_free_from;
-    unlock(room);
-    if (free_bytes < size || (!is_needed && free_bytes - size < room->config.keep_free)) {
+    tf_err err = config->files.table->free_bytes(config->files.ctx, &free_bytes);
+    bool is_needed = size < config->segment_size || log->bytes + size <= config->keep_free_from;
+    if (err == TF_OK && (free_bytes < size || (!is_needed && free_bytes - size < config->keep_free))) {
         errno = ENOSPC;
         return TF_ERR_FULL;
     }
-    return TF_OK;
-}
-
-/* A new file, which counts as taken. */
-static tf_err make_file(tf_log_room *room, uint64_t size, tf_log_segment *out)
-{
-    lock(room);
-    bool entry = reserve_entries(room, 1);
-    bool prewrite = !room->is_bulk;
-    *out = (tf_log_segment){.number = room->next_number++, .size = size, .state = TF_LOG_SEGMENT_READY};
-    room->taken += entry ? 1 : 0;
-    unlock(room);
-    if (!entry) {
-        return TF_ERR_NOMEM;
-    }
-    tf_err err = check_disk(room, size);
-    if (err == TF_OK) {
-        err = tf_log_file_make(&room->log, out->number, size, prewrite);
-    }
-    lock(room);
-    room->taken -= err == TF_OK ? 0 : 1;
-    room->bytes += err == TF_OK ? size : 0;
-    unlock(room);
     return err;
 }
 
-/* The same, for which free files give way if need be. */
-static tf_err make_new(tf_log_room *room, uint64_t size, tf_log_segment *out)
+/* A new file, which counts as taken. */
+static tf_err make_file(tf_commit_log *log, uint64_t size, tf_log_segment *out)
 {
-    tf_err err = TF_OK;
-    while (err == TF_OK && !within_bound(room, size)) {
-        err = remove_one(room);
+    *out = (tf_log_segment){.number = log->next_number++, .size = size, .is_ready = true};
+    if (take_new(log) != TF_OK) {
+        return TF_ERR_NOMEM;
+    }
+    tf_err err = check_disk(log, size);
+    if (err == TF_OK) {
+        err = tf_log_file_make(&log->files, out->number, size, !log->is_bulk);
     }
     if (err != TF_OK) {
+        put(log, NULL);
         return err;
     }
-    err = make_file(room, size, out);
-    while (err == TF_ERR_FULL && remove_one(room) == TF_OK) {
-        err = make_file(room, size, out);
-    }
-    return err == TF_OK ? TF_OK : count_failure(room, err);
+    log->bytes += size;
+    return TF_OK;
 }
 
-static tf_err recycle(tf_log_room *room, tf_log_segment *segment)
+/* The same, for which free files give way if need be. */
+static tf_err make_new(tf_commit_log *log, uint64_t size, tf_log_segment *out)
+{
+    while (log->bytes + size > log->bytes_max) {
+        tf_err err = remove_one(log);
+        if (err != TF_OK) {
+            return err;
+        }
+    }
+    tf_err err = make_file(log, size, out);
+    while (err == TF_ERR_FULL && remove_one(log) == TF_OK) {
+        err = make_file(log, size, out);
+    }
+    return err == TF_OK ? TF_OK : tf_log_room_failed(log, err);
+}
+
+static tf_err recycle(tf_commit_log *log, tf_log_segment segment)
 {
     bool touched = false;
-    lock(room);
-    uint64_t number = room->next_number++;
-    unlock(room);
-    tf_err err = tf_log_file_renumber(&room->log, &segment->number, number, segment->size, &touched);
-    segment->bad = err != TF_OK && touched;
-    segment->state = err == TF_OK ? TF_LOG_SEGMENT_READY : TF_LOG_SEGMENT_FREE;
-    return err == TF_OK ? TF_OK : count_failure(room, err);
+    tf_err err = tf_log_file_renumber(&log->files, &segment.number, log->next_number++, segment.size, &touched);
+    segment.bad = err != TF_OK && touched;
+    segment.is_ready = err == TF_OK;
+    put(log, &segment);
+    return err == TF_OK ? TF_OK : tf_log_room_failed(log, err);
 }
 
 /* One more ready segment. TF_ERR_AGAIN: the bound is met. */
-static tf_err make_ready(tf_log_room *room)
+static tf_err make_ready(tf_commit_log *log)
 {
     tf_log_segment segment;
-    tf_err err = TF_OK;
-    lock(room);
-    bool found = take_free(room, true, &segment);
-    unlock(room);
-    if (found) {
-        err = recycle(room, &segment);
-    } else {
-        err = make_new(room, room->config.segment_size, &segment);
+    if (take(log, RECYCLABLE, 0, &segment)) {
+        return recycle(log, segment);
     }
-    if (found || err == TF_OK) {
-        lock(room);
-        put(room, &segment);
-        unlock(room);
+    tf_err err = make_new(log, log->config.segment_size, &segment);
+    if (err == TF_OK) {
+        put(log, &segment);
     }
     return err;
 }
 
 /* -- the writer ---------------------------------------------------------------------------------------------------- */
 
-static bool is_reserve_whole(tf_log_room *room)
+/* What was never acked must not be found again under LSNs that are given to other records now (L19). A group that was
+ * written again may be whole in its first segment and torn in the second, which hides the first: that one goes first, so
+ * that it does not come back when the power goes off in between. */
+static tf_err erase_next_torn(tf_commit_log *log)
 {
-    lock(room);
-    bool whole = count_state(room, TF_LOG_SEGMENT_READY) >= room->config.reserve;
-    unlock(room);
-    return whole;
+    uint64_t number = 0;
+    (void)pthread_mutex_lock(&log->lock);
+    for (size_t i = 0; i < log->count; i++) {
+        number = log->segments[i].torn == log->torn_erased + 1 ? log->segments[i].number : number;
+    }
+    (void)pthread_mutex_unlock(&log->lock);
+    tf_err err = tf_log_file_void(&log->files, number, log->next_lsn);
+    if (err != TF_OK) {
+        return tf_log_room_failed(log, err == TF_ERR_NOMEM ? err : TF_ERR_IO);
+    }
+    log->torn_erased++;
+    return TF_OK;
 }
 
-tf_err tf_log_room_admit(tf_log_room *room, bool frees_room)
+/* Makes segments until so many are ready. Does not wait for another thread if they already are. */
+static tf_err ensure_ready(tf_commit_log *log, size_t wanted)
 {
     tf_err err = TF_OK;
-    if (frees_room || is_reserve_whole(room)) {
+    if (count(log, READY) >= wanted) {
         return TF_OK;
     }
-    lock_making(room);
-    while (err == TF_OK && !is_reserve_whole(room)) {
-        err = make_ready(room);
+    (void)pthread_mutex_lock(&log->making);
+    while (err == TF_OK && count(log, READY) < wanted) {
+        err = make_ready(log);
     }
-    unlock_making(room);
+    (void)pthread_mutex_unlock(&log->making);
     return err;
 }
 
-static bool try_take(tf_log_room *room, bool frees_room, tf_log_segment *out)
-{
-    lock(room);
-    bool found = take_ready(room, frees_room, out);
-    unlock(room);
-    return found;
-}
-
-static tf_err take_usual(tf_log_room *room, bool frees_room, tf_log_segment *out)
+tf_err tf_log_room_admit(tf_commit_log *log, bool frees_room)
 {
     tf_err err = TF_OK;
-    if (try_take(room, frees_room, out)) {
-        return TF_OK;
+    while (err == TF_OK && log->torn_erased < log->torn_count) {
+        err = erase_next_torn(log);
     }
-    lock_making(room);
-    bool found = try_take(room, frees_room, out);
-    while (err == TF_OK && !found) {
-        err = make_ready(room);
-        found = err == TF_OK && try_take(room, frees_room, out);
-    }
-    unlock_making(room);
-    return err;
+    return err != TF_OK || frees_room ? err : ensure_ready(log, TF_LOG_RESERVE);
 }
 
 static uint64_t size_for(uint64_t span)
 {
-    return (TF_LOG_SEGMENT_HEADER + span + PAGE - 1) / PAGE * PAGE;
+    return (TF_LOG_SEGMENT_HEADER + span + TF_LOG_PAGE - 1) / TF_LOG_PAGE * TF_LOG_PAGE;
 }
 
-static tf_err take_own(tf_log_room *room, uint64_t span, tf_log_segment *out)
+static tf_err open_taken(tf_commit_log *log, tf_log_segment *segment)
 {
-    lock_making(room);
-    tf_err err = make_new(room, size_for(span), out);
-    unlock_making(room);
-    return err;
-}
-
-static tf_err open_taken(tf_log_room *room, const tf_log_segment *out, tf_file **file)
-{
-    tf_err err = tf_log_file_open(&room->log, out->number, TF_FILE_COMMITS, file);
+    tf_err err = tf_log_file_open(&log->files, segment->number, TF_FILE_COMMITS, &segment->file);
     if (err != TF_OK) {
-        err = count_failure(room, err);
-        lock(room);
-        put(room, out);
-        unlock(room);
-    }
-    return err;
-}
-
-tf_err tf_log_room_take(tf_log_room *room, uint64_t span, bool frees_room, tf_log_segment *out, tf_file **file)
-{
-    bool usual = span <= room->config.segment_size - TF_LOG_SEGMENT_HEADER;
-    tf_err err = usual ? take_usual(room, frees_room, out) : take_own(room, span, out);
-    return err == TF_OK ? open_taken(room, out, file) : err;
-}
-
-tf_err tf_log_room_take_extra(tf_log_room *room, uint64_t span, tf_log_segment *out, tf_file **file)
-{
-    lock_making(room);
-    tf_err err = make_file(room, size_for(span), out);
-    unlock_making(room);
-    return err == TF_OK ? open_taken(room, out, file) : count_failure(room, err);
-}
-
-void tf_log_room_keep(tf_log_room *room, const tf_log_segment *segment, tf_file *file)
-{
-    tf_log_segment kept = *segment;
-    tf_files_close(&room->log.files, file);
-    lock(room);
-    kept.state = kept.last <= room->released ? TF_LOG_SEGMENT_FREE : TF_LOG_SEGMENT_USED;
-    kept.is_held = kept.number == room->held;
-    put(room, &kept);
-    unlock(room);
-}
-
-void tf_log_room_drop(tf_log_room *room, const tf_log_segment *segment, tf_file *file)
-{
-    tf_files_close(&room->log.files, file);
-    (void)remove_segment(room, segment); /* what cannot be removed now stays in the list, to be removed later */
-}
-
-/* -- room ---------------------------------------------------------------------------------------------------------- */
-
-void tf_log_room_release(tf_log_room *room, uint64_t lsn)
-{
-    lock(room);
-    room->released = lsn > room->released ? lsn : room->released;
-    for (size_t i = 0; i < room->count; i++) {
-        tf_log_segment *segment = &room->segments[i];
-        if (segment->state == TF_LOG_SEGMENT_USED && segment->last <= room->released) {
-            segment->state = TF_LOG_SEGMENT_FREE;
-        }
-    }
-    unlock(room);
-}
-
-void tf_log_room_hold(tf_log_room *room, uint64_t number)
-{
-    size_t i = 0;
-    lock(room);
-    while (i < room->count && room->segments[i].number != number) {
-        i++;
-    }
-    if (i < room->count) {
-        room->segments[i].is_held = true;
-    } else {
-        room->held = number;
-    }
-    unlock(room);
-}
-
-void tf_log_room_set_bulk(tf_log_room *room, bool is_bulk)
-{
-    lock(room);
-    room->is_bulk = is_bulk;
-    unlock(room);
-}
-
-static bool lacks_ready(tf_log_room *room)
-{
-    return count_state(room, TF_LOG_SEGMENT_READY) < room->config.reserve + room->config.ahead;
-}
-
-static bool has_excess(tf_log_room *room)
-{
-    uint64_t unusual = count_unusual_free(room);
-    return unusual > 0 || count_state(room, TF_LOG_SEGMENT_FREE) - unusual > room->config.spare;
-}
-
-bool tf_log_room_wants_prepare(tf_log_room *room)
-{
-    lock(room);
-    bool wants = lacks_ready(room) || has_excess(room);
-    unlock(room);
-    return wants;
-}
-
-tf_err tf_log_room_prepare(tf_log_room *room)
-{
-    tf_err err = TF_OK;
-    lock_making(room);
-    lock(room);
-    bool lacks = lacks_ready(room);
-    bool excess = has_excess(room);
-    unlock(room);
-    if (lacks) {
-        err = make_ready(room);
-    } else if (excess) {
-        err = remove_one(room);
-    }
-    unlock_making(room);
-    return err;
-}
-
-void tf_log_room_shrink(tf_log_room *room, bool reserve_too)
-{
-    tf_log_segment segment;
-    tf_err err = TF_OK;
-    lock_making(room);
-    while (err == TF_OK) {
-        err = reserve_too && try_take(room, true, &segment) ? remove_segment(room, &segment) : remove_one(room);
-    }
-    unlock_making(room);
-}
-
-/* -- life ---------------------------------------------------------------------------------------------------------- */
-
-void tf_log_room_failed(tf_log_room *room, int error)
-{
-    lock(room);
-    room->failures++;
-    room->error = error;
-    unlock(room);
-}
-
-int tf_log_room_errno(tf_log_room *room)
-{
-    lock(room);
-    int error = room->error;
-    unlock(room);
-    return error;
-}
-
-void tf_log_room_get_counts(tf_log_room *room, tf_log_room_counts *out)
-{
-    lock(room);
-    *out = (tf_log_room_counts){.used = count_state(room, TF_LOG_SEGMENT_USED),
-                                .ready = count_state(room, TF_LOG_SEGMENT_READY),
-                                .free = count_state(room, TF_LOG_SEGMENT_FREE),
-                                .bytes = room->bytes,
-                                .failures = room->failures,
-                                .released = room->released};
-    unlock(room);
-}
-
-tf_err tf_log_room_init(tf_log_room *room, const tf_log_files *log, const tf_log_room_config *config)
-{
-    *room = (tf_log_room){.log = *log, .config = *config, .next_number = config->last_kept + 1};
-    if (pthread_mutex_init(&room->lock, NULL) != 0) {
-        return TF_ERR_NOMEM;
-    }
-    if (pthread_mutex_init(&room->making, NULL) != 0) {
-        (void)pthread_mutex_destroy(&room->lock);
-        return TF_ERR_NOMEM;
+        put(log, segment);
+        return tf_log_room_failed(log, err);
     }
     return TF_OK;
 }
 
-void tf_log_room_clear(tf_log_room *room)
+tf_err tf_log_room_take(tf_commit_log *log, uint64_t span, bool frees_room, tf_log_segment *out)
 {
-    tf_free(room->log.mem, room->segments, room->capacity * sizeof(*room->segments));
-    (void)pthread_mutex_destroy(&room->making);
-    (void)pthread_mutex_destroy(&room->lock);
-}
-
-tf_err tf_log_room_reserve(tf_log_room *room, size_t count)
-{
-    return reserve_entries(room, count) ? TF_OK : TF_ERR_NOMEM;
-}
-
-void tf_log_room_add(tf_log_room *room, const tf_log_segment *segment)
-{
-    room->taken++;
-    put(room, segment);
-    room->bytes += segment->size;
-    room->next_number = segment->number >= room->next_number ? segment->number + 1 : room->next_number;
-}
-
-void tf_log_room_settle(tf_log_room *room, uint64_t number, uint64_t last)
-{
-    lock(room);
-    for (size_t i = 0; i < room->count; i++) {
-        tf_log_segment *segment = &room->segments[i];
-        if (segment->number == number) {
-            segment->last = last;
-            segment->state = last <= room->released ? TF_LOG_SEGMENT_FREE : TF_LOG_SEGMENT_USED;
+    tf_err err = TF_OK;
+    if (span > log->config.segment_size - TF_LOG_SEGMENT_HEADER) {
+        (void)pthread_mutex_lock(&log->making);
+        err = make_new(log, size_for(span), out);
+        (void)pthread_mutex_unlock(&log->making);
+    } else {
+        size_t leave = frees_room ? 0 : TF_LOG_RESERVE;
+        while (err == TF_OK && !take(log, READY, leave, out)) {
+            err = ensure_ready(log, leave + 1);
         }
     }
-    unlock(room);
+    return err == TF_OK ? open_taken(log, out) : err;
+}
+
+tf_err tf_log_room_take_extra(tf_commit_log *log, uint64_t span, tf_log_segment *out)
+{
+    (void)pthread_mutex_lock(&log->making);
+    tf_err err = make_file(log, size_for(span), out);
+    (void)pthread_mutex_unlock(&log->making);
+    return err == TF_OK ? open_taken(log, out) : tf_log_room_failed(log, err);
+}
+
+void tf_log_room_keep(tf_commit_log *log, tf_log_segment segment)
+{
+    tf_files_close(&log->config.files, segment.file);
+    segment.is_ready = false;
+    put(log, &segment);
+}
+
+void tf_log_room_drop(tf_commit_log *log, tf_log_segment segment)
+{
+    tf_files_close(&log->config.files, segment.file);
+    (void)remove_segment(log, segment); /* what cannot be removed now stays in the list, to be removed later */
+}
+
+/* -- room (commit_log.h) ------------------------------------------------------------------------------------------- */
+
+void tf_commit_log_release(tf_commit_log *log, uint64_t lsn)
+{
+    (void)pthread_mutex_lock(&log->lock);
+    log->released = lsn > log->released ? lsn : log->released;
+    (void)pthread_mutex_unlock(&log->lock);
+}
+
+void tf_commit_log_hold(tf_commit_log *log, uint64_t segment)
+{
+    size_t i = 0;
+    (void)pthread_mutex_lock(&log->lock);
+    while (i < log->count && log->segments[i].number != segment) {
+        i++;
+    }
+    if (i < log->count) {
+        log->segments[i].is_held = true;
+    } else {
+        log->held = segment;
+    }
+    (void)pthread_mutex_unlock(&log->lock);
+}
+
+void tf_commit_log_set_bulk(tf_commit_log *log, bool is_bulk)
+{
+    log->is_bulk = is_bulk;
+}
+
+static bool lacks_ready(tf_commit_log *log)
+{
+    return count(log, READY) < TF_LOG_RESERVE + log->config.ahead;
+}
+
+static bool has_excess(tf_commit_log *log)
+{
+    return count(log, REMOVABLE) > 0 || count(log, RECYCLABLE) > log->config.spare;
+}
+
+bool tf_commit_log_wants_prepare(tf_commit_log *log)
+{
+    return lacks_ready(log) || has_excess(log);
+}
+
+tf_err tf_commit_log_prepare(tf_commit_log *log)
+{
+    tf_err err = TF_OK;
+    (void)pthread_mutex_lock(&log->making);
+    if (lacks_ready(log)) {
+        err = make_ready(log);
+    } else if (has_excess(log)) {
+        err = remove_one(log);
+    }
+    (void)pthread_mutex_unlock(&log->making);
+    return err;
+}
+
+void tf_commit_log_shrink(tf_commit_log *log, bool reserve_too)
+{
+    tf_log_segment segment;
+    tf_err err = TF_OK;
+    (void)pthread_mutex_lock(&log->making);
+    while (err == TF_OK) {
+        err = reserve_too && take(log, READY, 0, &segment) ? remove_segment(log, segment) : remove_one(log);
+    }
+    (void)pthread_mutex_unlock(&log->making);
+}
+
+int tf_commit_log_errno(tf_commit_log *log)
+{
+    return log->error;
+}
+
+void tf_commit_log_get_stats(tf_commit_log *log, tf_commit_log_stats *out)
+{
+    *out = (tf_commit_log_stats){.bytes = log->bytes,
+                                 .bytes_max = log->bytes_max,
+                                 .ready = count(log, READY),
+                                 .free = count(log, RECYCLABLE) + count(log, REMOVABLE),
+                                 .given_up = log->given_up,
+                                 .groups = log->groups,
+                                 .failures = log->failures,
+                                 .durable_lsn = log->next_lsn - 1,
+                                 .released_lsn = log->released};
 }

@@ -1,104 +1,81 @@
-/* The segment files of a commit log that are not being written: those that are used (hold what is not released), ready
- * (to be taken by the writer) and free (to be recycled or removed), within a bound of bytes and with a reserve.
+/* The state of a commit log, shared by its two files. commit_log.c recovers and writes groups. log_room.c manages the
+ * segment files that are not being written: it keeps them within a bound of bytes, and keeps one ready in reserve.
  *
- * Threads: as commit_log.h says for the functions of the same names; init, reserve, add and clear: one thread, alone. */
+ * Threads: see commit_log.h. The functions below are for the recovery and the writer. */
 #ifndef TF_NODE_STORE_LOG_ROOM_H
 #define TF_NODE_STORE_LOG_ROOM_H
 
 #include <pthread.h>
 
+#include "node/store/log/commit_log.h"
 #include "node/store/log/log_file.h"
 
-typedef struct tf_log_room_config {
-    uint64_t segment_size;
-    uint64_t bytes_max;
-    uint64_t reserve;
-    uint64_t ahead;
-    uint64_t spare;     /* free files that are kept */
-    uint64_t keep_free; /* bytes of the disk that new files leave */
-    uint64_t keep_free_from;
-    uint64_t last_kept; /* new segments get higher numbers */
-} tf_log_room_config;
-
-typedef enum tf_log_segment_state {
-    TF_LOG_SEGMENT_USED,
-    TF_LOG_SEGMENT_READY,
-    TF_LOG_SEGMENT_FREE
-} tf_log_segment_state;
+#define TF_LOG_PAGE 4096u /* the size of a segment is a multiple of it */
+#define TF_LOG_RESERVE 1u /* ready segments that only a group that frees room may take */
 
 typedef struct tf_log_segment {
     uint64_t number;
     uint64_t size;
-    uint64_t last; /* USED: the highest LSN in it */
-    tf_log_segment_state state;
+    uint64_t last; /* the highest LSN in it; 0: none */
+    tf_file *file; /* open while the writer has the segment */
+    size_t torn;   /* unless 0: it has groups to erase (L19), and this is its position among such segments */
+    bool is_ready;
     bool bad; /* it is not to be written again, but removed when it is free */
     bool is_held; /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
 } tf_log_segment;
 
-/* Embed it; members are private. */
-typedef struct tf_log_room {
-    tf_log_files log;
-    tf_log_room_config config;
-    pthread_mutex_t lock;   /* over what follows; never held over a call on the disk */
+struct tf_commit_log {
+    tf_commit_log_config config;
+    tf_log_files files;
+    uint64_t bytes_max;
+
+    /* The writer's. */
+    tf_log_reader *reader; /* NULL: the recovery is over */
+    tf_log_report report;
+    size_t torn_count; /* segments */
+    tf_log_segment current;  /* number 0: none yet */
+    uint64_t offset;         /* of the next group in current */
+    tf_commit_group pending; /* the group whose outcome is unknown; count 0: none */
+    tf_log_place place;
+
+    _Atomic uint64_t next_lsn; /* all LSNs below it are durable */
+    _Atomic uint64_t released; /* changed under the lock */
+    _Atomic uint64_t bytes;    /* of all files, the writer's included */
+    _Atomic size_t torn_erased;
+    _Atomic uint64_t groups;
+    _Atomic uint64_t given_up;
+    _Atomic uint64_t failures;
+    _Atomic int error;
+    _Atomic bool is_bulk;
+
     pthread_mutex_t making; /* held while one makes, recycles or removes a file; taken before lock */
+    uint64_t next_number;
+    pthread_mutex_t lock; /* over what follows; never held over a call on the disk */
     tf_log_segment *segments;
     size_t count;
     size_t capacity; /* count + taken at least: what was taken can always be given back */
     size_t taken;
-    uint64_t bytes; /* of all files, the writer's included */
-    uint64_t next_number;
     uint64_t held; /* the number of the writer's segment, if that is held */
-    bool is_bulk;
-    uint64_t released;
-    uint64_t failures;
-    int error;
-} tf_log_room;
+};
 
-typedef struct tf_log_room_counts {
-    uint64_t used;
-    uint64_t ready;
-    uint64_t free;
-    uint64_t bytes;
-    uint64_t failures;
-    uint64_t released;
-} tf_log_room_counts;
+/* Counts a failure and records errno. Returns TF_ERR_FULL and TF_ERR_NOMEM unchanged, and TF_ERR_IO for all others. */
+tf_err tf_log_room_failed(tf_commit_log *log, tf_err err);
 
-/* TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_log_room_init(tf_log_room *room, const tf_log_files *log, const tf_log_room_config *config);
-void tf_log_room_clear(tf_log_room *room);
+/* Adds a segment that the recovery has found. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_log_room_add(tf_commit_log *log, const tf_log_segment *segment);
 
-/* Room in the list for so many files more. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_log_room_reserve(tf_log_room *room, size_t count);
-/* A file that is there; there was room for it. */
-void tf_log_room_add(tf_log_room *room, const tf_log_segment *segment);
-/* Of a used segment that was added: the highest LSN in it is another. Any thread. */
-void tf_log_room_settle(tf_log_room *room, uint64_t number, uint64_t last);
-
-/* May something be appended now? Something that does not free room may, as long as the reserve is whole; it is made whole
- * if it is not. Errors as tf_commit_log_append has them. */
-TF_MUST_CHECK tf_err tf_log_room_admit(tf_log_room *room, bool frees_room);
+/* Prepares an append: erases the groups that the recovery left out and, unless the append frees room, refills the
+ * reserve. Errors as for tf_commit_log_append. */
+TF_MUST_CHECK tf_err tf_log_room_admit(tf_commit_log *log, bool frees_room);
 
 /* A ready segment with room for a group of `span` bytes (tf_log_group_span), open for writing. It is the caller's until
  * tf_log_room_keep or tf_log_room_drop. */
-TF_MUST_CHECK tf_err tf_log_room_take(tf_log_room *room, uint64_t span, bool frees_room, tf_log_segment *out,
-                                      tf_file **file);
+TF_MUST_CHECK tf_err tf_log_room_take(tf_commit_log *log, uint64_t span, bool frees_room, tf_log_segment *out);
 /* Likewise, but a new segment of the smallest size, regardless of bytes_max and keep_free. */
-TF_MUST_CHECK tf_err tf_log_room_take_extra(tf_log_room *room, uint64_t span, tf_log_segment *out, tf_file **file);
-/* Takes back a segment that was written; `file` is closed. */
-void tf_log_room_keep(tf_log_room *room, const tf_log_segment *segment, tf_file *file);
-/* Takes back one that holds nothing that counts, and removes its file. */
-void tf_log_room_drop(tf_log_room *room, const tf_log_segment *segment, tf_file *file);
-
-void tf_log_room_release(tf_log_room *room, uint64_t lsn);
-void tf_log_room_hold(tf_log_room *room, uint64_t number);
-void tf_log_room_set_bulk(tf_log_room *room, bool is_bulk);
-bool tf_log_room_wants_prepare(tf_log_room *room);
-TF_MUST_CHECK tf_err tf_log_room_prepare(tf_log_room *room);
-void tf_log_room_shrink(tf_log_room *room, bool reserve_too);
-
-/* Counts a failure and remembers its errno. */
-void tf_log_room_failed(tf_log_room *room, int error);
-int tf_log_room_errno(tf_log_room *room);
-void tf_log_room_get_counts(tf_log_room *room, tf_log_room_counts *out);
+TF_MUST_CHECK tf_err tf_log_room_take_extra(tf_commit_log *log, uint64_t span, tf_log_segment *out);
+/* Closes and takes back a segment that was written. */
+void tf_log_room_keep(tf_commit_log *log, tf_log_segment segment);
+/* Closes one that holds nothing that counts, and removes its file. */
+void tf_log_room_drop(tf_commit_log *log, tf_log_segment segment);
 
 #endif
