@@ -38,6 +38,7 @@ tf_library(tf_node
         rpc/hub_objects_queue.c
         rpc/hub_turn.c
         rpc/rpc.c
+        store/catalog.c
         store/gaps.c
         store/store.c
         store/memory/arena.c
@@ -70,7 +71,6 @@ tf_library(tf_node
         store/index/db_segments.c
         store/index/db_span.c
         store/index/db_spans.c
-        store/disk/catalog.c
         store/disk/disk.c
         store/disk/disk_applier.c
         store/disk/disk_commit.c
@@ -80,6 +80,7 @@ tf_library(tf_node
         store/disk/disk_read.c
         store/disk/disk_writer.c
         store/disk/key_filter.c
+        store/disk/tail.c
         store/tools/backup.c
         store/tools/check.c
         store/tools/check_store.c

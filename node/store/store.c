@@ -45,30 +45,6 @@ bool tf_store_op_deletes(tf_store_op_kind kind)
     return kind == TF_STORE_TRIM || kind == TF_STORE_FORGET || kind == TF_STORE_DELETE;
 }
 
-bool tf_store_timeline_reserve(tf_store_timeline *timeline, const tf_mem *mem, size_t len)
-{
-    if (len <= timeline->capacity) {
-        return true;
-    }
-    tf_store_timeline larger = {.bytes = tf_alloc(mem, len), .capacity = len};
-    if (larger.bytes == NULL) {
-        return false;
-    }
-    tf_store_timeline_set(&larger, tf_slice_of(timeline->bytes, timeline->len));
-    tf_free(mem, timeline->bytes, timeline->capacity);
-    *timeline = larger;
-    return true;
-}
-
-void tf_store_timeline_set(tf_store_timeline *timeline, tf_slice bytes)
-{
-    TF_ASSERT(bytes.len <= timeline->capacity);
-    if (bytes.len > 0) {
-        memcpy(timeline->bytes, bytes.data, bytes.len);
-        timeline->len = bytes.len;
-    }
-}
-
 void *tf_store_grow(const tf_mem *mem, void *array, size_t *capacity, size_t wanted, size_t item_size)
 {
     void *larger = tf_alloc(mem, wanted * item_size);

@@ -209,13 +209,6 @@ typedef struct tf_store {
     void *ctx;
 } tf_store;
 
-/* A store's copy of a channel's timeline. */
-typedef struct tf_store_timeline {
-    uint8_t *bytes;
-    size_t len;
-    size_t capacity;
-} tf_store_timeline;
-
 /* What a key remembers of a body (XXH3, 64 bits, without a secret: only a sender's own sends are compared by it). */
 uint64_t tf_store_digest(tf_slice body);
 /* The id of a message (S1): the epoch in hexadecimal, '-', the seq in decimal. Returns its length. */
@@ -233,9 +226,5 @@ bool tf_store_op_deletes(tf_store_op_kind kind);
 /* Moves an array of *capacity items to a new one of `wanted` items, and returns that. Without memory it returns the old
  * array and leaves *capacity unchanged. */
 void *tf_store_grow(const tf_mem *mem, void *array, size_t *capacity, size_t wanted, size_t item_size);
-/* Makes a store's copy of a timeline able to hold `len` bytes, keeping its content. False: out of memory. */
-TF_MUST_CHECK bool tf_store_timeline_reserve(tf_store_timeline *timeline, const tf_mem *mem, size_t len);
-/* Replaces the content within the reserved size. Empty bytes change nothing. */
-void tf_store_timeline_set(tf_store_timeline *timeline, tf_slice bytes);
 
 #endif

@@ -1,9 +1,9 @@
-/* node/store/catalog: what committed records make of the channels in memory, and what a replay must survive. */
+/* node/store/catalog and disk/tail: what committed records make of the channels in memory, and what a replay must survive. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "node/lab/sim/support.h"
-#include "node/store/disk/catalog.h"
+#include "node/store/disk/tail.h"
 #include "tests/support/check_main.h"
 
 #define KEY 11u
@@ -11,6 +11,7 @@
 typedef struct fixture {
     tf_test_heap heap;
     tf_catalog catalog;
+    tf_tail tail;
     uint64_t lsn;
 } fixture;
 
@@ -20,23 +21,23 @@ static void begin(fixture *f)
 {
     tf_test_heap_init(&f->heap);
     f->lsn = 1;
-    tf_catalog_init(&f->catalog, &f->heap.mem, 9);
+    tf_tail_init(&f->tail, &f->catalog, &f->heap.mem, 9);
 }
 
 static void evict_one(fixture *f)
 {
-    tf_tail_block *block = tf_catalog_evict(&f->catalog);
+    tf_tail_block *block = tf_tail_evict(&f->tail);
     free(block);
 }
 
 static void end(fixture *f)
 {
-    while (f->catalog.oldest != NULL) {
+    while (f->tail.oldest != NULL) {
         evict_one(f);
     }
-    ck_assert_uint_eq(f->catalog.tail_bytes, 0);
-    ck_assert_uint_eq(f->catalog.keys.count, 0);
-    tf_catalog_clear(&f->catalog);
+    ck_assert_uint_eq(f->tail.bytes, 0);
+    ck_assert_uint_eq(f->tail.keys.count, 0);
+    tf_tail_clear(&f->tail);
     ck_assert_uint_eq(f->heap.live_blocks, 0);
 }
 
@@ -65,7 +66,7 @@ static tf_tail_block *make_block(fixture *f, const tf_store_op *ops, size_t coun
 static const tf_tail_block *apply(fixture *f, const tf_store_op *ops, size_t count)
 {
     tf_tail_block *block = make_block(f, ops, count);
-    ck_assert_int_eq(tf_catalog_apply(&f->catalog, block), TF_OK);
+    ck_assert_int_eq(tf_tail_apply(&f->tail, block), TF_OK);
     return block;
 }
 
@@ -90,7 +91,7 @@ static tf_err find(fixture *f, uint64_t number, const char *client_id, tf_store_
 {
     const tf_catalog_channel *channel = tf_catalog_by_number(&f->catalog, number);
     tf_slice id = tf_slice_str(client_id);
-    return tf_catalog_find(&f->catalog, channel, &origin, id, out);
+    return tf_tail_find(&f->tail, channel, &origin, id, out);
 }
 
 static tf_catalog_channel *room(fixture *f)
@@ -116,8 +117,8 @@ START_TEST(catalog_appends_are_read_and_found_until_they_leave_the_tail)
         (void)apply(&f, &op, 1);
     }
     ck_assert(channel->state.head == 100 && channel->state.first == 1 && channel->state.timestamp_ms == 1000);
-    ck_assert_uint_eq(tf_catalog_tail_first(channel), 1);
-    tf_tail_read(tf_catalog_tail(channel, 42), &stored);
+    ck_assert_uint_eq(tf_tail_first(channel), 1);
+    tf_tail_read(tf_tail_at(channel, 42), &stored);
     ck_assert(stored.seq == 42 && tf_slice_eq(stored.client_id, tf_slice_str("id-42")));
     ck_assert_int_eq(find(&f, 1, "id-42", &key), TF_OK);
     ck_assert(key.seq == 42 && key.digest == tf_store_digest(tf_slice_str("body")));
@@ -125,9 +126,9 @@ START_TEST(catalog_appends_are_read_and_found_until_they_leave_the_tail)
     for (size_t i = 0; i < 51; i++) { /* the creation, and 50 messages */
         evict_one(&f);
     }
-    ck_assert_uint_eq(tf_catalog_tail_first(channel), 51);
-    ck_assert_ptr_null(tf_catalog_tail(channel, 50));
-    ck_assert_ptr_null(tf_catalog_tail(channel, 101));
+    ck_assert_uint_eq(tf_tail_first(channel), 51);
+    ck_assert_ptr_null(tf_tail_at(channel, 50));
+    ck_assert_ptr_null(tf_tail_at(channel, 101));
     ck_assert_int_eq(find(&f, 1, "id-50", &key), TF_ERR_CLOSED);
     ck_assert_int_eq(find(&f, 1, "id-51", &key), TF_OK);
     end(&f);
@@ -163,7 +164,7 @@ START_TEST(catalog_number_that_cannot_be_is_void)
         const tf_tail_block *block = apply(&f, ops, 2);
         ck_assert(!block->entries[0].is_void && block->entries[1].is_void);
         ck_assert_uint_eq(channel->state.head, 1);
-        ck_assert_uint_eq(channel->tail_count, 1);
+        ck_assert_uint_eq(tf_tail_of(channel)->count, 1);
         end(&f);
     }
 }
@@ -194,8 +195,8 @@ START_TEST(catalog_lost_records_leave_a_named_hole)
     const tf_store_damage *damage = tf_catalog_damage_at(&f.catalog, 1, 3);
     ck_assert_ptr_nonnull(damage);
     ck_assert(damage->first == 2 && damage->last == 4);
-    ck_assert_ptr_null(tf_catalog_tail(channel, 3));
-    ck_assert_ptr_nonnull(tf_catalog_tail(channel, 5));
+    ck_assert_ptr_null(tf_tail_at(channel, 3));
+    ck_assert_ptr_nonnull(tf_tail_at(channel, 5));
     ck_assert_ptr_null(tf_catalog_damage_at(&f.catalog, 1, 5));
     tf_catalog_add_damage(&f.catalog, &(tf_store_damage){1, 4, 5}); /* joins what it touches */
     ck_assert_uint_eq(f.catalog.damage_count, 1);
@@ -253,7 +254,7 @@ START_TEST(catalog_reserved_appends_need_no_memory)
     begin(&f);
     tf_catalog_channel *channel = room(&f);
     for (size_t i = 0; i < 50; i++) {
-        ck_assert_int_eq(tf_catalog_reserve(&f.catalog, channel), TF_OK);
+        ck_assert_int_eq(tf_tail_reserve(&f.tail, channel), TF_OK);
     }
     tf_test_heap_fail_at(&f.heap, 0, true);
     for (uint64_t seq = 1; seq <= 50; seq++) {
@@ -263,8 +264,8 @@ START_TEST(catalog_reserved_appends_need_no_memory)
         (void)apply(&f, &op, 1);
     }
     tf_test_heap_fail_never(&f.heap);
-    tf_catalog_unreserve(&f.catalog, channel);
-    ck_assert_uint_eq(f.catalog.reserved, 0);
+    tf_tail_unreserve(&f.tail, channel);
+    ck_assert_uint_eq(f.tail.reserved, 0);
     ck_assert_uint_eq(channel->state.head, 50);
     end(&f);
 }
@@ -283,13 +284,13 @@ START_TEST(catalog_failed_allocation_leaves_what_can_be_applied_again)
         begin(&f);
         tf_tail_block *block = make_block(&f, ops, 3);
         tf_test_heap_fail_at(&f.heap, k, false);
-        tf_err err = tf_catalog_apply(&f.catalog, block);
+        tf_err err = tf_tail_apply(&f.tail, block);
         failed = f.heap.failures > 0;
         tf_test_heap_fail_never(&f.heap);
         ck_assert(err == (failed ? TF_ERR_NOMEM : TF_OK) || (err == TF_OK && f.catalog.damage_count == 0));
         (void)apply(&f, ops, 3);
         const tf_catalog_channel *channel = tf_catalog_by_name(&f.catalog, tf_slice_str("room"));
-        ck_assert(channel->state.head == 2 && channel->cursor_count == 1 && channel->tail_count == 2);
+        ck_assert(channel->state.head == 2 && channel->cursor_count == 1 && tf_tail_of(channel)->count == 2);
         end(&f);
     }
     ck_assert_uint_gt(k, 5);

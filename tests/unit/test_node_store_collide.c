@@ -4,7 +4,7 @@
 
 #include "node/hub/channel.h"
 #include "node/lab/sim/support.h"
-#include "node/store/disk/catalog.h"
+#include "node/store/disk/tail.h"
 #include "node/store/memory/memory.h"
 #include "tests/support/check_main.h"
 
@@ -44,7 +44,7 @@ END_TEST
 
 /* -- node/store/catalog -------------------------------------------------------------------------------------------- */
 
-static void apply(tf_catalog *catalog, const tf_store_op *op)
+static void apply(tf_tail *tail, const tf_store_op *op)
 {
     static uint64_t lsn = 1;
     size_t bytes = tf_record_bound(op);
@@ -57,7 +57,7 @@ static void apply(tf_catalog *catalog, const tf_store_op *op)
     block->count = 1;
     block->len = tf_record_write(block->bytes, bytes, 0, lsn++, op);
     block->entries[0] = (tf_tail_entry){.record = block->bytes, .size = (uint32_t)block->len};
-    ck_assert_int_eq(tf_catalog_apply(catalog, block), TF_OK);
+    ck_assert_int_eq(tf_tail_apply(tail, block), TF_OK);
 }
 
 static tf_store_op append_op(uint64_t channel, uint64_t seq, const char *client_id)
@@ -72,11 +72,11 @@ static tf_store_op append_op(uint64_t channel, uint64_t seq, const char *client_
                                      .body = tf_slice_str("body")}};
 }
 
-static uint64_t found_in_catalog(const tf_catalog *catalog, uint64_t number, const tf_node_id *from, const char *client_id)
+static uint64_t found_in_catalog(const tf_tail *tail, uint64_t number, const tf_node_id *from, const char *client_id)
 {
     tf_store_key key;
     tf_slice id = tf_slice_str(client_id);
-    tf_err err = tf_catalog_find(catalog, tf_catalog_by_number(catalog, number), from, id, &key);
+    tf_err err = tf_tail_find(tail, tf_catalog_by_number(tail->catalog, number), from, id, &key);
     return err == TF_OK ? key.seq : 0;
 }
 
@@ -85,33 +85,34 @@ START_TEST(catalog_names_and_keys_of_one_hash_are_told_apart)
     static const tf_node_id other = {{2}};
     tf_test_heap heap;
     tf_catalog catalog;
+    tf_tail tail;
     tf_test_heap_init(&heap);
-    tf_catalog_init(&catalog, &heap.mem, 0);
+    tf_tail_init(&tail, &catalog, &heap.mem, 0);
     for (uint64_t number = 1; number <= 3; number++) {
-        apply(&catalog, &(tf_store_op){
+        apply(&tail, &(tf_store_op){
                             .kind = TF_STORE_CREATE, .channel = number, .name = tf_slice_str(same[number - 1]), .epoch = 5});
     }
     for (uint64_t seq = 1; seq <= 3; seq++) {
         for (uint64_t number = 1; number <= 2; number++) {
             tf_store_op op = append_op(number, seq, same[seq - 1]);
-            apply(&catalog, &op);
+            apply(&tail, &op);
         }
     }
     for (uint64_t number = 1; number <= 3; number++) {
         ck_assert_uint_eq(tf_catalog_by_name(&catalog, tf_slice_str(same[number - 1]))->state.number, number);
     }
     ck_assert_ptr_null(tf_catalog_by_name(&catalog, tf_slice_str("g")));
-    ck_assert_uint_eq(found_in_catalog(&catalog, 2, &other, "c"), 0);
-    ck_assert_uint_eq(found_in_catalog(&catalog, 3, &origin, "c"), 0);
-    ck_assert_uint_eq(found_in_catalog(&catalog, 1, &origin, "g"), 0);
+    ck_assert_uint_eq(found_in_catalog(&tail, 2, &other, "c"), 0);
+    ck_assert_uint_eq(found_in_catalog(&tail, 3, &origin, "c"), 0);
+    ck_assert_uint_eq(found_in_catalog(&tail, 1, &origin, "g"), 0);
     for (size_t evicted = 0; evicted < 9; evicted++) { /* 3 channels, 6 messages */
         for (uint64_t seq = 1; seq <= 3; seq++) {
-            ck_assert_uint_eq(found_in_catalog(&catalog, 1, &origin, same[seq - 1]), evicted < 2 + seq * 2 ? seq : 0);
-            ck_assert_uint_eq(found_in_catalog(&catalog, 2, &origin, same[seq - 1]), evicted < 3 + seq * 2 ? seq : 0);
+            ck_assert_uint_eq(found_in_catalog(&tail, 1, &origin, same[seq - 1]), evicted < 2 + seq * 2 ? seq : 0);
+            ck_assert_uint_eq(found_in_catalog(&tail, 2, &origin, same[seq - 1]), evicted < 3 + seq * 2 ? seq : 0);
         }
-        free(tf_catalog_evict(&catalog));
+        free(tf_tail_evict(&tail));
     }
-    tf_catalog_clear(&catalog);
+    tf_tail_clear(&tail);
     ck_assert_uint_eq(heap.live_blocks, 0);
 }
 END_TEST

@@ -185,7 +185,7 @@ bool disk_real_peek(disk *d, uint64_t number, uint64_t seq, tf_stored *out)
     disk_real *r = d->real;
     tf_db_gap gap;
     const tf_catalog_channel *channel = tf_catalog_by_number(&r->store->catalog, number);
-    const tf_tail_entry *entry = channel == NULL ? NULL : tf_catalog_tail(channel, seq);
+    const tf_tail_entry *entry = channel == NULL ? NULL : tf_tail_at(channel, seq);
     if (entry != NULL) {
         tf_tail_read(entry, out);
         return true;

@@ -52,56 +52,6 @@ const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH
 
 /* -- what the table answers at once -------------------------------------------------------------------------------- */
 
-static void describe(tf_catalog_channel *channel, tf_store_channel *out)
-{
-    *out = channel->state;
-    out->bytes = out->first > out->head ? 0 : out->appended - atomic_load(&channel->trimmed);
-    out->timeline = tf_slice_of(channel->timeline.bytes, channel->timeline.len);
-}
-
-static tf_err disk_channel_find(void *ctx, tf_slice name, tf_store_channel *out)
-{
-    tf_disk_store *store = ctx;
-    tf_catalog_channel *channel = tf_catalog_by_name(&store->catalog, name);
-    if (channel == NULL) {
-        return TF_ERR_CLOSED;
-    }
-    describe(channel, out);
-    return TF_OK;
-}
-
-static bool disk_channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
-{
-    tf_disk_store *store = ctx;
-    tf_catalog_channel *channel = tf_numbered_next(&store->catalog.channels, position);
-    if (channel != NULL) {
-        describe(channel, out);
-    }
-    return channel != NULL;
-}
-
-static tf_err disk_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
-{
-    const tf_disk_store *store = ctx;
-    return tf_catalog_cursor_find(&store->catalog, number, owner, name, out);
-}
-
-static bool disk_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out)
-{
-    const tf_disk_store *store = ctx;
-    return tf_catalog_cursor_next(&store->catalog, number, position, out);
-}
-
-static bool disk_damage_next(void *ctx, size_t *position, tf_store_damage *out)
-{
-    tf_disk_store *store = ctx;
-    if (*position >= store->catalog.damage_count) {
-        return false;
-    }
-    *out = store->catalog.damage[(*position)++];
-    return true;
-}
-
 static void disk_get_stats(void *ctx, tf_store_stats *out)
 {
     tf_disk_store *store = ctx;
@@ -124,16 +74,16 @@ tf_store tf_disk_store_get(tf_disk_store *store)
     static const tf_store_table table = {
         .submit = tf_disk_submit,
         .poll = tf_disk_poll,
-        .channel_find = disk_channel_find,
-        .channel_next = disk_channel_next,
+        .channel_find = tf_catalog_channel_find,
+        .channel_next = tf_catalog_channel_next,
         .find = tf_disk_find,
         .read = tf_disk_read,
         .find_time = tf_disk_find_time,
         .find_bytes = tf_disk_find_bytes,
         .key_usage = tf_disk_key_usage,
-        .cursor_find = disk_cursor_find,
-        .cursor_next = disk_cursor_next,
-        .damage_next = disk_damage_next,
+        .cursor_find = tf_catalog_cursor_find,
+        .cursor_next = tf_catalog_cursor_next,
+        .damage_next = tf_catalog_damage_next,
         .get_stats = disk_get_stats,
     };
     return (tf_store){&table, store};
@@ -318,7 +268,7 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     if (config->segment_size != 0 && config->segment_size < TF_DISK_APPLY_UNIT) {
         store->apply_unit = (size_t)config->segment_size;
     }
-    tf_catalog_init(&store->catalog, config->mem, tf_rand_u64(config->rand));
+    tf_tail_init(&store->tail, &store->catalog, config->mem, tf_rand_u64(config->rand));
     tf_err err = open_sync(store);
     if (err != TF_OK) {
         tf_free(config->mem, store, sizeof(*store));
@@ -380,10 +330,10 @@ void tf_disk_store_close(tf_disk_store *store)
         tf_tail_block_free(store->made);
         store->made = next;
     }
-    while (store->catalog.oldest != NULL) {
-        tf_tail_block_free(tf_catalog_evict(&store->catalog));
+    while (store->tail.oldest != NULL) {
+        tf_tail_block_free(tf_tail_evict(&store->tail));
     }
-    tf_catalog_clear(&store->catalog);
+    tf_tail_clear(&store->tail);
     tf_disk_filter_clear(store);
     tf_disk_lookups_clear(store);
     tf_files_close(&store->files, store->lock);

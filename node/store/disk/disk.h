@@ -1,5 +1,5 @@
 /* The embedded store of a relay (S11): a commit log in front (commit_log.h), SQLite behind it (db.h), and in memory the
- * channels, the newest messages and what tells new keys from old ones (catalog.h, key_filter.h).
+ * channels, the newest messages and what tells new keys from old ones (catalog.h, tail.h, key_filter.h).
  *
  * The caller's thread never waits for the disk. Four threads do: the writer commits groups, the applier moves them into
  * SQLite and frees the log, the reader fetches blocks and answers lookups, and the filler builds the filter of keys.

@@ -34,9 +34,10 @@ static tf_refusal admit_append(tf_disk_store *store, const tf_store_op *op)
     if (channel == NULL) {
         return TF_REFUSAL_INTERNAL;
     }
-    if (channel->refused_in == store->groups || tf_catalog_reserve(&store->catalog, channel) != TF_OK ||
-        (op->skip != TF_SKIP_NONE && !tf_gaps_reserve(&channel->state.gaps, store->config.mem, channel->reserved)) ||
-        !tf_store_timeline_reserve(&channel->timeline, store->config.mem, op->timeline.len)) {
+    if (channel->refused_in == store->groups || tf_tail_reserve(&store->tail, channel) != TF_OK ||
+        (op->skip != TF_SKIP_NONE &&
+         !tf_gaps_reserve(&channel->state.gaps, store->config.mem, tf_tail_of(channel)->reserved)) ||
+        !tf_catalog_reserve_timeline(&store->catalog, channel, op->timeline.len)) {
         channel->refused_in = store->groups;
         return TF_REFUSAL_STORE_FULL;
     }
@@ -136,9 +137,9 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
 void tf_disk_evict(tf_disk_store *store)
 {
     uint64_t applied = atomic_load(&store->applied_lsn);
-    while (store->catalog.oldest != NULL && store->catalog.oldest->last_lsn <= applied &&
-           (store->catalog.tail_bytes > store->config.tail_bytes || store->catalog.tail_blocks > TF_DISK_TAIL_BLOCKS)) {
-        tf_tail_block_free(tf_catalog_evict(&store->catalog));
+    while (store->tail.oldest != NULL && store->tail.oldest->last_lsn <= applied &&
+           (store->tail.bytes > store->config.tail_bytes || store->tail.blocks > TF_DISK_TAIL_BLOCKS)) {
+        tf_tail_block_free(tf_tail_evict(&store->tail));
     }
 }
 
@@ -164,7 +165,7 @@ static void learn_keys(tf_disk_store *store, const tf_tail_block *block)
 
 tf_err tf_disk_restore_block(tf_disk_store *store, tf_tail_block *block)
 {
-    tf_err err = tf_catalog_apply(&store->catalog, block);
+    tf_err err = tf_tail_apply(&store->tail, block);
     learn_keys(store, block);
     queue_apply(store, block);
     store->floors++; /* there may be trims in it */
@@ -180,7 +181,7 @@ static void finish_op(tf_disk_store *store, const tf_store_op *op)
     }
     tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, op->channel);
     if (op->kind == TF_STORE_APPEND && channel != NULL) {
-        tf_catalog_unreserve(&store->catalog, channel);
+        tf_tail_unreserve(&store->tail, channel);
     } else if (tf_store_op_deletes(op->kind) && op->outcome == TF_REFUSAL_NONE) {
         store->filter.is_stale = store->filter.is_stale || op->kind != TF_STORE_TRIM;
         (void)pthread_mutex_lock(&store->mutex);
@@ -197,7 +198,7 @@ static void complete(tf_disk_store *store)
     store->made_last = NULL;
     while (block != NULL) {
         tf_tail_block *next = block->next;
-        tf_err err = tf_catalog_apply(&store->catalog, block);
+        tf_err err = tf_tail_apply(&store->tail, block);
         (void)err; /* what was not reserved: a channel or cursor that the memory has no room for; it is stored all the same */
         learn_keys(store, block);
         queue_apply(store, block);

@@ -23,7 +23,7 @@ typedef struct place {
 
 static place place_of(const tf_disk_store *store, const tf_db_key *key)
 {
-    tf_key_group group = tf_catalog_key_group(&store->catalog, key->channel, &key->origin, key->client_id);
+    tf_key_group group = tf_key_group_of(&store->catalog, key->channel, &key->origin, key->client_id);
     tf_disk_top *top = &store->filter.tops[(group.instance + key->channel) % TOPS];
     return (place){group.hash, group.counter, group.counter != 0 ? top : NULL};
 }
@@ -89,10 +89,10 @@ void tf_disk_filter_tick(tf_disk_store *store)
 {
     tf_disk_filter *filter = &store->filter;
     int fill = atomic_load(&filter->fill);
-    if (fill == TF_FILL_IDLE && (filter->is_stale || filter->built.saturated) && store->catalog.newest != NULL &&
+    if (fill == TF_FILL_IDLE && (filter->is_stale || filter->built.saturated) && store->tail.newest != NULL &&
         filter->recent_count >= REBUILD_LEAST && filter->recent_count >= filter->built_count) {
         filter->frozen = filter->recent;
-        filter->frozen_lsn = store->catalog.newest->last_lsn;
+        filter->frozen_lsn = store->tail.newest->last_lsn;
         filter->recent_count = 0;
         filter->is_stale = false;
         tf_key_filter_init(&filter->recent, filter->frozen.mem, filter->frozen.key);

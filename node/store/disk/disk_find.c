@@ -124,7 +124,7 @@ static tf_err ask(tf_disk_store *store, const tf_catalog_channel *channel, const
         return TF_ERR_IO;
     }
     *lookup = (tf_disk_lookup){
-        .asked = *q, .tail_first = tf_catalog_tail_first(channel), .appended = channel->state.appended};
+        .asked = *q, .tail_first = tf_tail_first(channel), .appended = channel->state.appended};
     uint8_t *room = lookup->client_id;
     lookup->asked.key.client_id = tf_keep(&room, q->key.client_id);
     (void)pthread_mutex_lock(&store->mutex);
@@ -160,8 +160,8 @@ tf_err tf_disk_find(void *ctx, uint64_t number, const tf_node_id *origin, tf_sli
     }
     const tf_catalog_channel *channel = channel_of(store, number);
     q.hash = tf_catalog_key_hash(&store->catalog, number, origin, client_id);
-    tf_err err = tf_catalog_find(&store->catalog, channel, origin, client_id, out);
-    if (err == TF_ERR_CLOSED && tf_catalog_tail_first(channel) > 1) {
+    tf_err err = tf_tail_find(&store->tail, channel, origin, client_id, out);
+    if (err == TF_ERR_CLOSED && tf_tail_first(channel) > 1) {
         err = look_up(store, channel, &q, &lookup);
     }
     if (lookup != NULL) {
@@ -177,7 +177,7 @@ static bool is_older(const tf_catalog_channel *channel, uint64_t seq, int64_t ti
     tf_stored stored;
     const tf_gaps *gaps = &channel->state.gaps;
     for (; seq <= channel->state.head; seq = tf_gaps_seq(gaps, tf_gaps_rank(gaps, seq + 1))) {
-        const tf_tail_entry *entry = tf_catalog_tail(channel, seq);
+        const tf_tail_entry *entry = tf_tail_at(channel, seq);
         if (entry != NULL) {
             tf_tail_read(entry, &stored);
             return stored.timestamp_ms < timestamp_ms;
@@ -189,7 +189,7 @@ static bool is_older(const tf_catalog_channel *channel, uint64_t seq, int64_t ti
 /* The first seq of the tail that is not older; head + 1: all are. */
 static uint64_t tail_time(const tf_catalog_channel *channel, int64_t timestamp_ms)
 {
-    uint64_t low = tf_catalog_tail_first(channel);
+    uint64_t low = tf_tail_first(channel);
     uint64_t high = channel->state.head + 1;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
@@ -244,7 +244,7 @@ uint64_t tf_disk_find_time(void *ctx, uint64_t number, int64_t timestamp_ms)
     if (seq <= channel->state.first) {
         return channel->state.first;
     }
-    if (seq > tf_catalog_tail_first(channel) || timestamp_ms > channel->state.timestamp_ms) {
+    if (seq > tf_tail_first(channel) || timestamp_ms > channel->state.timestamp_ms) {
         return seq;
     }
     question q = question_of(ctx, LOOKUP_TIME, number, (uint64_t)timestamp_ms);
@@ -265,9 +265,9 @@ uint64_t tf_disk_find_bytes(void *ctx, uint64_t number, uint64_t bytes)
         return seq;
     }
     for (seq = channel->state.head + 1; seq > channel->state.first; seq--) {
-        const tf_tail_entry *entry = tf_catalog_tail(channel, seq - 1);
+        const tf_tail_entry *entry = tf_tail_at(channel, seq - 1);
         tf_stored stored = {.seq = 0};
-        if (seq == tf_catalog_tail_first(channel)) {
+        if (seq == tf_tail_first(channel)) {
             return position_of(channel, ask(ctx, channel, &q), NULL);
         }
         if (entry != NULL) {

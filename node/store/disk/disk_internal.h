@@ -16,9 +16,9 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "node/store/disk/catalog.h"
 #include "node/store/disk/disk.h"
 #include "node/store/disk/key_filter.h"
+#include "node/store/disk/tail.h"
 #include "node/store/index/db.h"
 
 #define TF_DISK_INDEX "index.db"
@@ -85,12 +85,13 @@ typedef struct tf_disk_filter {
 } tf_disk_filter;
 
 struct tf_disk_store {
+    tf_catalog catalog; /* first: some functions of the table are the catalog's */
     tf_disk_store_config config;
     tf_disk_files *own_files; /* NULL: given */
     tf_files files;
     tf_file *lock;
     tf_disk_report report;
-    tf_catalog catalog;
+    tf_tail tail;
     tf_disk_filter filter;
     tf_disk_lookups lookups;
     tf_store_group *group;

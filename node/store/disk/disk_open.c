@@ -171,7 +171,7 @@ static void suspect_all(tf_disk_store *store)
 {
     for (size_t i = 0; i < store->catalog.channels.count; i++) {
         tf_catalog_channel *channel = store->catalog.channels.items[i].value;
-        channel->is_suspect = !tf_store_is_mirror(&channel->state); /* a mirror fetches its end again */
+        tf_tail_of(channel)->is_suspect = !tf_store_is_mirror(&channel->state); /* a mirror fetches its end again */
     }
 }
 
@@ -242,7 +242,7 @@ tf_err tf_disk_renew_epochs(tf_disk_store *store)
     for (size_t i = 0; i < store->catalog.channels.count && err == TF_OK; i++) {
         tf_catalog_channel *channel = store->catalog.channels.items[i].value;
         uint64_t number = channel->state.number;
-        if (!channel->is_suspect) {
+        if (!tf_tail_of(channel)->is_suspect) {
             continue;
         }
         tf_store_op op = {.kind = TF_STORE_EPOCH, .channel = number, .epoch = tf_rand_u64(store->config.rand)};
@@ -260,7 +260,7 @@ tf_err tf_disk_renew_epochs(tf_disk_store *store)
             tf_tail_block_free(block);
             return err;
         }
-        channel->is_suspect = false;
+        tf_tail_of(channel)->is_suspect = false;
         store->report.new_epochs++;
         err = tf_disk_restore_block(store, block);
     }

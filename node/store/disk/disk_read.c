@@ -11,12 +11,12 @@ static bool holds(const tf_disk_cached *cached, uint64_t channel, uint64_t seq)
 static tf_disk_cached *find_cached(tf_disk_store *store, tf_catalog_channel *channel, uint64_t seq)
 {
     uint64_t number = channel->state.number;
-    if (channel->recent < TF_DISK_CACHE_BLOCKS && holds(&store->cached[channel->recent], number, seq)) {
-        return &store->cached[channel->recent];
+    if (tf_tail_of(channel)->recent < TF_DISK_CACHE_BLOCKS && holds(&store->cached[tf_tail_of(channel)->recent], number, seq)) {
+        return &store->cached[tf_tail_of(channel)->recent];
     }
     for (size_t i = 0; i < TF_DISK_CACHE_BLOCKS; i++) {
         if (holds(&store->cached[i], number, seq)) {
-            channel->recent = i;
+            tf_tail_of(channel)->recent = i;
             return &store->cached[i];
         }
     }
@@ -109,7 +109,7 @@ static void take_fetch(tf_disk_store *store, const tf_disk_fetch *fetch)
         return; /* asked for again */
     }
     /* What is not in the index and not trimmed is lost, up to where the tail begins. */
-    uint64_t tail = tf_catalog_tail_first(channel);
+    uint64_t tail = tf_tail_first(channel);
     uint64_t first = fetch->gap.first > channel->state.first ? fetch->gap.first : channel->state.first;
     uint64_t last = fetch->gap.last < tail - 1 ? fetch->gap.last : tail - 1;
     if (first <= last) {
@@ -217,7 +217,7 @@ void *tf_disk_reader_main(void *ctx)
 static void read_ahead(tf_disk_store *store, tf_catalog_channel *channel, const tf_db_block *block)
 {
     uint64_t next = tf_db_block_last(block) + 1;
-    if (next < tf_catalog_tail_first(channel) && tf_db_block_size(block) <= store->config.cache_bytes / TF_DISK_READS &&
+    if (next < tf_tail_first(channel) && tf_db_block_size(block) <= store->config.cache_bytes / TF_DISK_READS &&
         tf_gaps_find(&channel->state.gaps, next) == NULL && find_cached(store, channel, next) == NULL) {
         request(store, channel->state.number, next);
     }
@@ -231,7 +231,7 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
     if (tf_store_is_gone(&channel->state.gaps, channel->state.first, seq, out)) {
         return TF_STORE_GONE;
     }
-    const tf_tail_entry *entry = tf_catalog_tail(channel, seq);
+    const tf_tail_entry *entry = tf_tail_at(channel, seq);
     if (entry != NULL) {
         tf_tail_read(entry, out);
         return TF_STORE_HERE;

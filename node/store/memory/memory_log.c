@@ -1,6 +1,6 @@
 #include "node/store/memory/memory_log.h"
 
-#include <xxhash.h>
+#include "node/base/keep.h"
 
 #define PAGE 256u       /* messages */
 #define LARGE 2048u     /* texts of so many bytes are blocks of their own, so that a few do not keep a page's worth */
@@ -18,7 +18,6 @@ struct tf_memlog_page {
 
 void tf_memkeys_init(tf_memkeys *keys, const tf_mem *mem, uint64_t hash_key)
 {
-    keys->hash_key = hash_key;
     for (size_t i = 0; i < TF_KEY_SHARDS; i++) {
         tf_map_init(&keys->shards[i], mem, hash_key);
     }
@@ -31,26 +30,15 @@ void tf_memkeys_clear(tf_memkeys *keys)
     }
 }
 
-/* A tuple, each part of a fixed length or at the end, so that no two tuples have the same bytes. */
-static uint64_t hash_key(const tf_memkeys *keys, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
-{
-    uint8_t bytes[sizeof(channel) + TF_NODE_ID_LEN + TF_CLIENT_ID_MAX];
-    TF_ASSERT(client_id.len <= TF_CLIENT_ID_MAX);
-    memcpy(bytes, &channel, sizeof(channel));
-    memcpy(bytes + sizeof(channel), origin->bytes, TF_NODE_ID_LEN);
-    memcpy(bytes + sizeof(channel) + TF_NODE_ID_LEN, client_id.data, client_id.len);
-    return XXH3_64bits_withSeed(bytes, sizeof(channel) + TF_NODE_ID_LEN + client_id.len, keys->hash_key);
-}
-
 /* The upper bits: the table places by a hash of all. */
 static tf_map *shard_of(tf_memkeys *keys, uint64_t hash)
 {
     return &keys->shards[hash >> 58];
 }
 
-const tf_memlog_entry *tf_memkeys_find(tf_memkeys *keys, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
+const tf_memlog_entry *tf_memkeys_find(tf_memkeys *keys, uint64_t hash, uint64_t channel, const tf_node_id *origin,
+                                       tf_slice client_id)
 {
-    uint64_t hash = hash_key(keys, channel, origin, client_id);
     for (tf_chain *at = tf_chain_first(shard_of(keys, hash), hash); at != NULL; at = at->next) {
         const tf_memlog_entry *record = TF_CONTAINER(at, tf_memlog_entry, same_hash);
         if (record->channel == channel && tf_node_id_eq(&record->origin, origin) &&
@@ -117,7 +105,6 @@ static tf_memlog_page *reserve_page(tf_memlog *log)
     if (page == NULL) {
         return NULL;
     }
-    *page = (tf_memlog_page){.text_bytes = 0};
     tf_arena_init(&page->records, log->mem);
     tf_arena_init(&page->texts, log->mem);
     if (log->begin == log->end) {
@@ -163,37 +150,6 @@ uint64_t tf_memlog_cost(const tf_stored *message)
     return sizeof(tf_memlog_entry) + RECORD_COST + tf_stored_bytes(message);
 }
 
-static uint8_t *take_text(const tf_memlog *log, tf_memlog_page *page, const tf_stored *message)
-{
-    size_t len = message->meta.len + message->body.len;
-    uint8_t *text = len >= LARGE ? tf_alloc(log->mem, len) : tf_arena_take(&page->texts, len);
-    if (text == NULL) {
-        return NULL;
-    }
-    if (message->meta.len > 0) {
-        memcpy(text, message->meta.data, message->meta.len);
-    }
-    if (message->body.len > 0) {
-        memcpy(text + message->meta.len, message->body.data, message->body.len);
-    }
-    return text;
-}
-
-static void fill(tf_memlog_entry *record, const tf_stored *message)
-{
-    record->seq = message->seq;
-    record->epoch = message->epoch;
-    record->timestamp_ms = message->timestamp_ms;
-    record->expires_ms = message->expires_ms;
-    record->instance = message->instance;
-    record->origin = message->origin;
-    record->digest = tf_store_digest(message->body);
-    record->client_id_len = (uint32_t)message->client_id.len;
-    record->meta_len = (uint32_t)message->meta.len;
-    record->body_len = (uint32_t)message->body.len;
-    memcpy(record->client_id, message->client_id.data, message->client_id.len);
-}
-
 static void count_in(tf_memlog *log, tf_memlog_page *page, const tf_memlog_entry *record)
 {
     size_t size = sizeof(*record) + RECORD_COST + record->client_id_len;
@@ -201,39 +157,41 @@ static void count_in(tf_memlog *log, tf_memlog_page *page, const tf_memlog_entry
     page->text_bytes += text_len(record) < LARGE ? text_len(record) : 0;
     log->used += size + text_len(record);
     log->appended += (uint64_t)record->client_id_len + text_len(record);
-    log->timestamp_ms = record->timestamp_ms;
-    log->head = record->seq;
 }
 
-bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t channel, const tf_stored *message)
+bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t hash, uint64_t channel, const tf_stored *message)
 {
-    TF_ASSERT(message->seq == log->head + 1);
-    uint64_t hash = hash_key(keys, channel, &message->origin, message->client_id);
-    tf_map *shard = shard_of(keys, hash);
+    size_t len = message->meta.len + message->body.len;
     tf_memlog_page *page = reserve_page(log);
-    if (page == NULL || tf_map_reserve(shard, 1) != TF_OK) {
+    if (page == NULL || tf_map_reserve(shard_of(keys, hash), 1) != TF_OK) {
         return false;
     }
-    uint8_t *text = take_text(log, page, message);
-    if (text == NULL) {
-        return false;
-    }
-    tf_memlog_entry *record = tf_arena_take(&page->records, sizeof(*record) + message->client_id.len);
+    uint8_t *text = len >= LARGE ? tf_alloc(log->mem, len) : tf_arena_take(&page->texts, len);
+    tf_memlog_entry *record = text == NULL ? NULL : tf_arena_take(&page->records, sizeof(*record) + message->client_id.len);
     if (record == NULL) {
-        size_t len = message->meta.len + message->body.len;
-        if (len >= LARGE) {
-            tf_free(log->mem, text, len);
-        }
+        tf_free(log->mem, len >= LARGE ? text : NULL, len);
         return false;
     }
-    fill(record, message);
-    record->channel = channel;
-    record->text = text;
-    record->before = log->appended;
-    record->hash = hash;
-    tf_err err = tf_chain_add(shard, hash, &record->same_hash);
+    *record = (tf_memlog_entry){.channel = channel,
+                                .seq = message->seq,
+                                .epoch = message->epoch,
+                                .timestamp_ms = message->timestamp_ms,
+                                .expires_ms = message->expires_ms,
+                                .instance = message->instance,
+                                .hash = hash,
+                                .digest = tf_store_digest(message->body),
+                                .before = log->appended,
+                                .origin = message->origin,
+                                .text = text,
+                                .client_id_len = (uint32_t)message->client_id.len,
+                                .meta_len = (uint32_t)message->meta.len,
+                                .body_len = (uint32_t)message->body.len};
+    memcpy(record->client_id, message->client_id.data, message->client_id.len);
+    (void)tf_keep(&text, message->meta);
+    (void)tf_keep(&text, message->body);
+    tf_err err = tf_chain_add(shard_of(keys, hash), hash, &record->same_hash);
     TF_ASSERT(err == TF_OK); /* there was room */
-    page->at[(message->seq - 1) % PAGE] = record;
+    page->at[log->head++ % PAGE] = record;
     count_in(log, page, record);
     return true;
 }
@@ -301,28 +259,13 @@ uint64_t tf_memlog_bytes(const tf_memlog *log)
     return bytes_from(log, log->first);
 }
 
-uint64_t tf_memlog_find_time(const tf_memlog *log, int64_t timestamp_ms)
+uint64_t tf_memlog_find(const tf_memlog *log, int64_t timestamp_ms, uint64_t bytes)
 {
     uint64_t low = log->first;
     uint64_t high = log->head + 1;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
-        if (record_at(log, middle)->timestamp_ms < timestamp_ms) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low;
-}
-
-uint64_t tf_memlog_find_bytes(const tf_memlog *log, uint64_t bytes)
-{
-    uint64_t low = log->first;
-    uint64_t high = log->head + 1;
-    while (low < high) {
-        uint64_t middle = low + (high - low) / 2;
-        if (bytes_from(log, middle) > bytes) {
+        if (record_at(log, middle)->timestamp_ms < timestamp_ms || bytes_from(log, middle) > bytes) {
             low = middle + 1;
         } else {
             high = middle;

@@ -31,14 +31,14 @@ typedef struct tf_memlog_entry {
 
 /* The keys of all channels: hash -> tf_memlog_entry, chained by same_hash, the newest first. */
 typedef struct tf_memkeys {
-    uint64_t hash_key;
     tf_map shards[TF_KEY_SHARDS];
 } tf_memkeys;
 
 void tf_memkeys_init(tf_memkeys *keys, const tf_mem *mem, uint64_t hash_key);
 void tf_memkeys_clear(tf_memkeys *keys);
-/* The newest record of that key; NULL: none. */
-const tf_memlog_entry *tf_memkeys_find(tf_memkeys *keys, uint64_t channel, const tf_node_id *origin, tf_slice client_id);
+/* The newest record of that key, which has that hash; NULL: none. */
+const tf_memlog_entry *tf_memkeys_find(tf_memkeys *keys, uint64_t hash, uint64_t channel, const tf_node_id *origin,
+                                       tf_slice client_id);
 
 typedef struct tf_memlog_page tf_memlog_page;
 
@@ -54,7 +54,6 @@ typedef struct tf_memlog {
     uint64_t texts_from;   /* the texts below are freed; follows first */
     uint64_t keys_from;    /* the keys below are forgotten; follows keys_since_ms */
     int64_t keys_since_ms;
-    int64_t timestamp_ms;  /* of head */
     uint64_t appended;     /* bytes, ever */
     uint64_t used;         /* memory, about */
 } tf_memlog;
@@ -64,15 +63,14 @@ void tf_memlog_clear(tf_memlog *log); /* its keys have gone before */
 
 /* What an append of that message takes, about. */
 uint64_t tf_memlog_cost(const tf_stored *message);
-/* Its seq is head + 1. False: no memory, nothing changed. */
-bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t channel, const tf_stored *message);
+/* Stores it at head + 1, whatever its own seq is. `hash`: of its key. False: no memory, nothing changed. */
+bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t hash, uint64_t channel, const tf_stored *message);
 /* first <= seq <= head */
 void tf_memlog_read(const tf_memlog *log, uint64_t seq, tf_stored *out);
 /* Bytes of what is kept. */
 uint64_t tf_memlog_bytes(const tf_memlog *log);
-/* As in tf_store_table. */
-uint64_t tf_memlog_find_time(const tf_memlog *log, int64_t timestamp_ms);
-uint64_t tf_memlog_find_bytes(const tf_memlog *log, uint64_t bytes);
+/* The first kept seq that is not older than timestamp_ms, and from which on the messages have at most so many bytes. */
+uint64_t tf_memlog_find(const tf_memlog *log, int64_t timestamp_ms, uint64_t bytes);
 /* Gives back what is no longer needed after first or keys_since_ms have moved: of at most so many messages. True: there is
  * more. */
 bool tf_memlog_tidy(tf_memlog *log, tf_memkeys *keys, size_t budget);

@@ -33,9 +33,9 @@ static bool poll_events(void *ctx, tf_store_event_type *out)
 
 /* -- the replica --------------------------------------------------------------------------------------------------- */
 
-static const tf_catalog *catalog_of(const void *ctx)
+static tf_catalog *catalog_of(void *ctx)
 {
-    const tf_pg_session *s = ctx;
+    tf_pg_session *s = ctx;
     return &s->replica.catalog;
 }
 

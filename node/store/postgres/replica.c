@@ -40,7 +40,7 @@ static change change_at(const PGresult *result, int index)
 void tf_pg_replica_init(tf_pg_replica *replica)
 {
     *replica = (tf_pg_replica){0};
-    tf_catalog_init(&replica->catalog, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
+    tf_catalog_init(&replica->catalog, tf_edge_mem(), tf_rand_u64(tf_edge_rand()), 0);
     replica->replaced = replica->catalog;
 }
 
@@ -94,6 +94,7 @@ static tf_err apply_channel(tf_pg_replica *replica, const change *c)
     }
     if (is_deleted) {
         tf_catalog_remove(catalog, known);
+        tf_catalog_free_channel(catalog, known);
         return TF_OK;
     }
     tf_slice name = known->state.name;
@@ -141,7 +142,6 @@ tf_err tf_pg_replica_apply(tf_pg_replica *replica, PGresult **result, bool all)
     tf_catalog_clear(&replica->replaced);
     replica->replaced_number = 0;
     if (all) {
-        tf_catalog_init(&replica->replaced, replica->catalog.mem, replica->catalog.hash_key);
         swap_catalogs(replica);
         replica->bytes = 0;
     }

@@ -2,7 +2,7 @@
 #ifndef TF_NODE_STORE_POSTGRES_REPLICA_H
 #define TF_NODE_STORE_POSTGRES_REPLICA_H
 
-#include "node/store/disk/catalog.h"
+#include "node/store/catalog.h"
 #include "node/store/postgres/values.h"
 
 /* $1: the snapshot from tf_pg_replica_ask. With $2 = 1 it also wakes the other relays. That happens outside the commit

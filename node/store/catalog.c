@@ -1,0 +1,367 @@
+#include "node/store/catalog.h"
+
+#include <xxhash.h>
+
+void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, size_t extra_size)
+{
+    *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key, .extra_size = extra_size};
+    tf_map_init(&catalog->names, mem, hash_key);
+}
+
+void tf_catalog_free_channel(const tf_catalog *catalog, tf_catalog_channel *channel)
+{
+    while (channel->cursors != NULL) {
+        tf_catalog_cursor *next = channel->cursors->next;
+        tf_free(catalog->mem, channel->cursors, sizeof(*channel->cursors));
+        channel->cursors = next;
+    }
+    tf_free(catalog->mem, channel->timeline, channel->timeline_capacity);
+    tf_gaps_clear(&channel->state.gaps, catalog->mem);
+    tf_free(catalog->mem, channel, sizeof(*channel) + catalog->extra_size);
+}
+
+void tf_catalog_clear(tf_catalog *catalog)
+{
+    for (size_t i = 0; i < catalog->channels.count; i++) {
+        tf_catalog_free_channel(catalog, catalog->channels.items[i].value);
+    }
+    tf_numbered_clear(&catalog->channels, catalog->mem);
+    tf_free(catalog->mem, catalog->damage, catalog->damage_capacity * sizeof(*catalog->damage));
+    tf_map_clear(&catalog->names);
+    tf_catalog_init(catalog, catalog->mem, catalog->hash_key, catalog->extra_size);
+}
+
+/* -- channels ------------------------------------------------------------------------------------------------------ */
+
+static uint64_t hash_name(const tf_catalog *catalog, tf_slice name)
+{
+    return XXH3_64bits_withSeed(name.data, name.len, catalog->hash_key);
+}
+
+tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name)
+{
+    for (tf_chain *at = tf_chain_first(&catalog->names, hash_name(catalog, name)); at != NULL; at = at->next) {
+        tf_catalog_channel *channel = TF_CONTAINER(at, tf_catalog_channel, same_hash);
+        if (tf_slice_eq(channel->state.name, name)) {
+            return channel;
+        }
+    }
+    return NULL;
+}
+
+tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t number)
+{
+    return tf_numbered_find(&catalog->channels, number);
+}
+
+/* A place in `names` is reserved. */
+static void set_name(tf_catalog *catalog, tf_catalog_channel *channel, tf_slice name)
+{
+    channel->state.name = tf_slice_of(memcpy(channel->name, name.data, name.len), name.len);
+    tf_err err = tf_chain_add(&catalog->names, hash_name(catalog, name), &channel->same_hash);
+    TF_ASSERT(err == TF_OK);
+}
+
+bool tf_catalog_reserve_timeline(const tf_catalog *catalog, tf_catalog_channel *channel, size_t len)
+{
+    if (len > channel->timeline_capacity) {
+        channel->timeline = tf_store_grow(catalog->mem, channel->timeline, &channel->timeline_capacity, len, 1);
+        channel->state.timeline.data = channel->timeline;
+    }
+    return len <= channel->timeline_capacity;
+}
+
+/* An empty timeline changes nothing. */
+static void set_timeline(tf_catalog_channel *channel, tf_slice timeline)
+{
+    TF_ASSERT(timeline.len <= channel->timeline_capacity);
+    if (timeline.len > 0) {
+        channel->state.timeline = tf_slice_of(memcpy(channel->timeline, timeline.data, timeline.len), timeline.len);
+    }
+}
+
+tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_catalog_channel **out)
+{
+    TF_ASSERT(state->number >= 1 && state->name.len <= TF_CHANNEL_NAME_MAX);
+    tf_catalog_channel *channel = tf_alloc(catalog->mem, sizeof(*channel) + catalog->extra_size);
+    if (channel == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *channel = (tf_catalog_channel){.state = *state, .trimmed = state->appended - state->bytes, .extra = channel + 1};
+    channel->state.timeline = tf_slice_of(NULL, 0);
+    if (!tf_catalog_reserve_timeline(catalog, channel, state->timeline.len) ||
+        tf_map_reserve(&catalog->names, 1) != TF_OK ||
+        !tf_numbered_add(&catalog->channels, catalog->mem, state->number, channel)) {
+        tf_catalog_free_channel(catalog, channel);
+        return TF_ERR_NOMEM;
+    }
+    set_timeline(channel, state->timeline);
+    set_name(catalog, channel, state->name);
+    catalog->last_number = state->number > catalog->last_number ? state->number : catalog->last_number;
+    catalog->messages += state->head + 1 - state->first;
+    *out = channel;
+    return TF_OK;
+}
+
+void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel)
+{
+    catalog->messages -= channel->state.head + 1 - channel->state.first;
+    tf_chain_remove(&catalog->names, hash_name(catalog, channel->state.name), &channel->same_hash);
+    tf_numbered_remove(&catalog->channels, channel->state.number);
+}
+
+static bool describe(const tf_catalog_channel *channel, tf_store_channel *out)
+{
+    if (channel != NULL) {
+        *out = channel->state;
+        out->bytes = out->first > out->head ? 0 : out->appended - channel->trimmed;
+    }
+    return channel != NULL;
+}
+
+tf_err tf_catalog_channel_find(void *ctx, tf_slice name, tf_store_channel *out)
+{
+    return describe(tf_catalog_by_name(ctx, name), out) ? TF_OK : TF_ERR_CLOSED;
+}
+
+bool tf_catalog_channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
+{
+    const tf_catalog *catalog = ctx;
+    return describe(tf_numbered_next(&catalog->channels, position), out);
+}
+
+uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
+{
+    /* A tuple, each part of a fixed length or at the end, so that no two tuples have the same bytes. */
+    uint8_t bytes[sizeof(channel) + TF_NODE_ID_LEN + TF_CLIENT_ID_MAX];
+    TF_ASSERT(client_id.len <= TF_CLIENT_ID_MAX);
+    memcpy(bytes, &channel, sizeof(channel));
+    memcpy(bytes + sizeof(channel), origin->bytes, TF_NODE_ID_LEN);
+    memcpy(bytes + sizeof(channel) + TF_NODE_ID_LEN, client_id.data, client_id.len);
+    return XXH3_64bits_withSeed(bytes, sizeof(channel) + TF_NODE_ID_LEN + client_id.len, catalog->hash_key);
+}
+
+/* -- cursors ------------------------------------------------------------------------------------------------------- */
+
+tf_catalog_cursor **tf_catalog_cursor_place(tf_catalog_channel *channel, const tf_node_id *owner, tf_slice name)
+{
+    tf_catalog_cursor **at = &channel->cursors;
+    while (*at != NULL && !(tf_node_id_eq(&(*at)->position.owner, owner) && tf_slice_eq((*at)->position.name, name))) {
+        at = &(*at)->next;
+    }
+    return at;
+}
+
+tf_err tf_catalog_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
+{
+    tf_catalog_channel *channel = tf_catalog_by_number(ctx, number);
+    const tf_catalog_cursor *found = channel == NULL ? NULL : *tf_catalog_cursor_place(channel, owner, name);
+    if (found == NULL) {
+        return TF_ERR_CLOSED;
+    }
+    *out = found->position;
+    return TF_OK;
+}
+
+bool tf_catalog_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out)
+{
+    const tf_catalog_channel *channel = tf_catalog_by_number(ctx, number);
+    const tf_catalog_cursor *at = channel == NULL ? NULL : channel->cursors;
+    for (size_t i = 0; at != NULL && i < *position; i++) {
+        at = at->next;
+    }
+    if (at == NULL) {
+        return false;
+    }
+    *out = at->position;
+    ++*position;
+    return true;
+}
+
+tf_err tf_catalog_set_cursor(tf_catalog *catalog, const tf_store_cursor *cursor)
+{
+    tf_catalog_channel *channel = tf_catalog_by_number(catalog, cursor->channel);
+    if (channel == NULL || cursor->name.len > TF_CURSOR_NAME_MAX) {
+        return TF_OK; /* of a channel that was lost */
+    }
+    tf_catalog_cursor **at = tf_catalog_cursor_place(channel, &cursor->owner, cursor->name);
+    tf_catalog_cursor *found = *at;
+    if (cursor->next == 0) {
+        if (found != NULL) {
+            *at = found->next;
+            channel->cursor_count--;
+            tf_free(catalog->mem, found, sizeof(*found));
+        }
+        return TF_OK;
+    }
+    if (found == NULL) {
+        if (channel->cursor_count >= TF_CURSORS_PER_CHANNEL) {
+            return TF_ERR_LIMIT_ITEMS;
+        }
+        found = tf_alloc(catalog->mem, sizeof(*found));
+        if (found == NULL) {
+            return TF_ERR_NOMEM;
+        }
+        memcpy(found->name, cursor->name.data, cursor->name.len);
+        *at = found;
+        channel->cursor_count++;
+    }
+    found->position = *cursor;
+    found->position.name = tf_slice_of(found->name, cursor->name.len);
+    return TF_OK;
+}
+
+/* -- damage -------------------------------------------------------------------------------------------------------- */
+
+const tf_store_damage *tf_catalog_damage_at(const tf_catalog *catalog, uint64_t channel, uint64_t seq)
+{
+    for (size_t i = 0; i < catalog->damage_count; i++) {
+        const tf_store_damage *damage = &catalog->damage[i];
+        if (damage->channel == channel && damage->first <= seq && seq <= damage->last) {
+            return damage;
+        }
+    }
+    return NULL;
+}
+
+bool tf_catalog_damage_next(void *ctx, size_t *position, tf_store_damage *out)
+{
+    const tf_catalog *catalog = ctx;
+    if (*position >= catalog->damage_count) {
+        return false;
+    }
+    *out = catalog->damage[(*position)++];
+    return true;
+}
+
+void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
+{
+    for (size_t i = 0; i < catalog->damage_count; i++) {
+        tf_store_damage *known = &catalog->damage[i];
+        if (known->channel == damage->channel && known->first <= damage->last + 1 && damage->first <= known->last + 1) {
+            known->first = damage->first < known->first ? damage->first : known->first;
+            known->last = damage->last > known->last ? damage->last : known->last;
+            return;
+        }
+    }
+    if (catalog->damage_count == catalog->damage_capacity && catalog->damage_count < TF_CATALOG_DAMAGE_MAX) {
+        size_t wanted = catalog->damage_count == 0 ? 16 : catalog->damage_count * 2;
+        catalog->damage =
+            tf_store_grow(catalog->mem, catalog->damage, &catalog->damage_capacity, wanted, sizeof(*damage));
+    }
+    if (catalog->damage_count < catalog->damage_capacity) {
+        catalog->damage[catalog->damage_count++] = *damage;
+    }
+}
+
+/* -- ops ----------------------------------------------------------------------------------------------------------- */
+
+static void archive(tf_catalog *catalog, tf_catalog_channel *old, tf_catalog_channel *channel, const tf_store_op *op)
+{
+    tf_chain_remove(&catalog->names, hash_name(catalog, old->state.name), &old->same_hash);
+    set_name(catalog, old, op->archive); /* the new channel did not need its reserved place */
+    old->state.closed = true;
+    channel->cursors = old->cursors;
+    channel->cursor_count = old->cursor_count;
+    old->cursors = NULL;
+    old->cursor_count = 0;
+    for (tf_catalog_cursor *cursor = channel->cursors; cursor != NULL; cursor = cursor->next) {
+        tf_store_cursor_restart(&cursor->position, op);
+    }
+}
+
+tf_err tf_catalog_create(tf_catalog *catalog, const tf_store_op *op, tf_catalog_channel **out)
+{
+    tf_catalog_channel *old = tf_catalog_by_name(catalog, op->name);
+    tf_store_channel state = {.number = op->channel, .epoch = op->epoch, .first = 1, .name = op->name};
+    state.keys_since_ms = op->is_mirror ? TF_STORE_NO_KEYS : 0;
+    tf_err err = tf_catalog_add(catalog, &state, out);
+    if (err == TF_OK && old != NULL) {
+        archive(catalog, old, *out, op);
+    }
+    return err;
+}
+
+static void apply_trim(tf_catalog *catalog, tf_catalog_channel *channel, uint64_t seq)
+{
+    tf_gaps *gaps = &channel->state.gaps;
+    uint64_t end = channel->state.head + 1;
+    uint64_t to = seq < end ? seq : end;
+    if (to > channel->state.first) {
+        uint64_t count = tf_gaps_rank(gaps, to) - tf_gaps_rank(gaps, channel->state.first);
+        catalog->messages -= count;
+        catalog->trimmed_bytes += count * (channel->state.appended / channel->state.head);
+        channel->state.first = to;
+        tf_gaps_trim(gaps, to);
+    }
+}
+
+tf_err tf_catalog_add_gap(tf_catalog *catalog, tf_catalog_channel *channel, tf_store_gap gap)
+{
+    if (!tf_gaps_reserve(&channel->state.gaps, catalog->mem, 1)) {
+        return TF_ERR_NOMEM;
+    }
+    tf_gaps_add(&channel->state.gaps, gap);
+    catalog->messages -= gap.last + 1 - gap.first;
+    return TF_OK;
+}
+
+/* The gap also covers messages just before it that the log has lost. */
+static tf_err apply_gap(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op)
+{
+    tf_store_gap gap = {.first = channel->state.head + 1, .last = op->message.seq};
+    gap.reason = op->seq > gap.first ? TF_SKIP_DAMAGED : op->skip;
+    tf_err err = tf_catalog_add_gap(catalog, channel, gap);
+    if (err != TF_OK) {
+        return err;
+    }
+    catalog->messages += gap.last - channel->state.head;
+    channel->state.head = gap.last;
+    if (op->skip == TF_SKIP_TRIMMED && channel->state.first == gap.first) {
+        apply_trim(catalog, channel, gap.last + 1);
+    }
+    return TF_OK;
+}
+
+static void apply_message(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op)
+{
+    catalog->messages += op->message.seq - channel->state.head;
+    channel->state.head = op->message.seq;
+    channel->state.timestamp_ms = op->message.timestamp_ms;
+    channel->state.appended += tf_stored_bytes(&op->message);
+    set_timeline(channel, op->timeline);
+}
+
+tf_err tf_catalog_apply(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op)
+{
+    tf_store_channel *state = &channel->state;
+    switch (op->kind) {
+    case TF_STORE_APPEND:
+        if (op->skip != TF_SKIP_NONE) {
+            return apply_gap(catalog, channel, op);
+        }
+        apply_message(catalog, channel, op);
+        return TF_OK;
+    case TF_STORE_CLOSE:
+        state->closed = true;
+        return TF_OK;
+    case TF_STORE_TRIM:
+        apply_trim(catalog, channel, op->seq);
+        return TF_OK;
+    case TF_STORE_FORGET:
+        state->keys_since_ms = op->time_ms > state->keys_since_ms ? op->time_ms : state->keys_since_ms;
+        return TF_OK;
+    case TF_STORE_EPOCH:
+        state->epoch = op->epoch;
+        return TF_OK;
+    case TF_STORE_CURSOR:
+        return tf_catalog_set_cursor(catalog, &op->cursor);
+    case TF_STORE_DELETE:
+        apply_trim(catalog, channel, UINT64_MAX);
+        tf_catalog_remove(catalog, channel);
+        return TF_OK;
+    case TF_STORE_CREATE:
+        break;
+    }
+    TF_UNREACHABLE();
+}
