@@ -183,8 +183,9 @@ static tf_err write_at(tf_commit_log *log, const tf_log_segment *segment, uint64
 static tf_err write_group(tf_commit_log *log, const tf_log_segment *segment, uint64_t offset,
                           const tf_commit_group *group)
 {
-    bool ok = write_at(log, segment, offset, group) == TF_OK && tf_files_sync(&log->config.files, segment->file) == TF_OK;
-    return ok ? TF_OK : tf_log_room_failed(log, TF_ERR_IO);
+    tf_err err = write_at(log, segment, offset, group);
+    err = err == TF_OK ? tf_files_sync(&log->config.files, segment->file) : err;
+    return err == TF_OK ? TF_OK : tf_log_room_failed(log, err);
 }
 
 static void written(tf_commit_log *log, const tf_commit_group *group)

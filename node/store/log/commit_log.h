@@ -89,8 +89,8 @@ tf_log_place tf_commit_log_place(const tf_commit_log *log);
  * segment of just that size, regardless of segments_max and keep_free. TF_ERR_FULL, TF_ERR_IO, TF_ERR_NOMEM. */
 tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes);
 
-/* Writes the pending group again, into a fresh segment (also the reserve). TF_OK: the group is durable. Earlier groups in
- * the segment that failed may be unreadable: apply them to the index from memory.
+/* Writes the pending group again, into a fresh segment (also the reserve). TF_OK: the group is durable. Earlier groups
+ * in the segment that failed may be unreadable: apply them to the index from memory.
  * Any other error, as append has them: still pending; call again, after some time. */
 TF_MUST_CHECK tf_err tf_commit_log_retry(tf_commit_log *log);
 

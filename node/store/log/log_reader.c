@@ -19,7 +19,6 @@ struct tf_log_reader {
     uint64_t durable; /* the highest LSN that any group, or the caller, says was durable */
     uint8_t *buffer;
     size_t room;        /* of the buffer */
-    size_t loaded;      /* 1 + the index of the file that is in the buffer; 0: none */
     size_t at;          /* the file that is being read */
     uint64_t offset;    /* where its next group is looked for; 0: it is to be loaded */
     tf_log_group group; /* the group that is being read; count 0: none */
@@ -216,15 +215,9 @@ static tf_err read_file(tf_log_reader *reader, tf_log_file *file, tf_file *open)
 }
 
 /* Takes a file into the buffer. Live: TF_ERR_AGAIN if it is not what it was. */
-static tf_err load(tf_log_reader *reader, size_t index)
+static tf_err load(tf_log_reader *reader, tf_log_file *file)
 {
-    tf_log_file *file = &reader->files[index];
     tf_file *open = NULL;
-    bool live = reader->config.live;
-    if (reader->loaded == index + 1 && !live) {
-        return TF_OK;
-    }
-    reader->loaded = 0;
     tf_err err = open_file(reader, file, &open);
     if (err != TF_OK) {
         return err;
@@ -232,19 +225,13 @@ static tf_err load(tf_log_reader *reader, size_t index)
     bool was_good = file->good;
     err = read_file(reader, file, open);
     tf_files_close(&reader->config.files, open);
-    if (err != TF_OK) {
-        return err;
-    }
-    if (live && was_good && !file->good) {
-        return TF_ERR_AGAIN;
-    }
-    reader->loaded = index + 1;
-    return TF_OK;
+    return err == TF_OK && reader->config.live && was_good && !file->good ? TF_ERR_AGAIN : err;
 }
 
-static tf_slice loaded_bytes(const tf_log_reader *reader)
+/* In the file that was loaded last. */
+static bool find_header(const tf_log_reader *reader, const tf_log_file *file, uint64_t *offset, tf_log_group *out)
 {
-    return tf_slice_of(reader->buffer, (size_t)reader->files[reader->loaded - 1].size);
+    return tf_log_group_find(tf_slice_of(reader->buffer, (size_t)file->size), reader->key, file->number, offset, out);
 }
 
 /* -- records ------------------------------------------------------------------------------------------------------- */
@@ -305,16 +292,15 @@ static bool is_whole(tf_log_reader *reader, uint64_t offset, const tf_log_group 
 }
 
 /* First and last LSN of a file, and what its groups know to be durable. */
-static tf_err survey(tf_log_reader *reader, size_t index)
+static tf_err survey(tf_log_reader *reader, tf_log_file *file)
 {
-    tf_log_file *file = &reader->files[index];
     uint64_t offset = TF_LOG_SEGMENT_HEADER;
     tf_log_group group;
-    tf_err err = load(reader, index);
+    tf_err err = load(reader, file);
     if (err != TF_OK) {
         return err;
     }
-    while (tf_log_group_find(loaded_bytes(reader), reader->key, file->number, &offset, &group)) {
+    while (find_header(reader, file, &offset, &group)) {
         if (file->first == 0 && group.count > 0) {
             file->first = group.first;
             file->begins_whole = is_whole(reader, offset, &group);
@@ -334,7 +320,7 @@ static tf_err survey_all(tf_log_reader *reader, char why[TF_WHY_MAX])
         err = look_at_header(reader, &reader->files[i], why);
     }
     for (size_t i = 0; err == TF_OK && i < reader->count; i++) {
-        err = survey(reader, i);
+        err = survey(reader, &reader->files[i]);
     }
     if (err != TF_OK) {
         return err;
@@ -342,7 +328,6 @@ static tf_err survey_all(tf_log_reader *reader, char why[TF_WHY_MAX])
     if (reader->count > 0) {
         qsort(reader->files, reader->count, sizeof(*reader->files), compare_lsns);
     }
-    reader->loaded = 0;
     for (size_t i = 0; i < reader->count; i++) {
         reader->files[i].end = i + 1 < reader->count ? reader->files[i + 1].first : UINT64_MAX;
     }
@@ -366,7 +351,7 @@ static tf_err find_group(tf_log_reader *reader)
 {
     const tf_log_file *file = &reader->files[reader->at];
     tf_log_group *group = &reader->group;
-    while (tf_log_group_find(loaded_bytes(reader), reader->key, file->number, &reader->offset, group)) {
+    while (find_header(reader, file, &reader->offset, group)) {
         tf_err err = TF_ERR_DAMAGED;
         bool wanted = group->count > 0 && tf_log_group_last(group) >= reader->expected && group->first < file->end;
         if (wanted) {
@@ -390,13 +375,13 @@ static tf_err find_group(tf_log_reader *reader)
 static tf_err next_group(tf_log_reader *reader)
 {
     for (; reader->at < reader->count; reader->at++, reader->offset = 0) {
-        const tf_log_file *file = &reader->files[reader->at];
+        tf_log_file *file = &reader->files[reader->at];
         if (file->first == 0 || file->end <= reader->expected || file->end == file->first ||
             (file->last < reader->expected && !reader->config.live)) {
             continue;
         }
         if (reader->offset == 0) {
-            tf_err err = load(reader, reader->at);
+            tf_err err = load(reader, file);
             if (err != TF_OK) {
                 return err;
             }

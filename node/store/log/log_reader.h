@@ -78,7 +78,7 @@ typedef struct tf_log_contents {
     uint64_t last_kept; /* the highest number of a kept segment; 0: there is none */
     bool has_key;       /* false: no file has a valid header */
     uint64_t key;
-    uint64_t last; /* after next returned TF_ERR_CLOSED: the highest LSN that was handed out, is damaged or was skipped */
+    uint64_t last; /* after the last item: the highest LSN that was handed out, is damaged or was skipped */
 } tf_log_contents;
 
 tf_log_contents tf_log_reader_contents(const tf_log_reader *reader);
