@@ -39,7 +39,10 @@ static channel *channel_by_number(const tf_memory_store *memory, uint64_t number
 /* The memory of a channel without its messages. NULL is fine. */
 static uint64_t cost_of(const tf_catalog_channel *listed)
 {
-    return listed == NULL ? 0 : CHANNEL_COST + listed->state.name.len + listed->cursor_count * sizeof(tf_catalog_cursor);
+    if (listed == NULL) {
+        return 0;
+    }
+    return CHANNEL_COST + listed->state.name.len + listed->cursor_count * sizeof(tf_catalog_cursor);
 }
 
 /* -- what is given back -------------------------------------------------------------------------------------------- */

@@ -74,24 +74,15 @@ static size_t text_len(const tf_memlog_entry *record)
 /* Room in the table for one more page: what was freed at its begin is used again before it grows. */
 static bool reserve_place(tf_memlog *log)
 {
-    size_t count = log->end - log->begin;
-    if (log->end < log->capacity) {
-        return true;
+    if (log->end == log->capacity && log->begin > log->capacity / 2) {
+        log->end -= log->begin;
+        memmove(log->pages, log->pages + log->begin, log->end * sizeof(*log->pages));
+        log->begin = 0;
+    } else if (log->end == log->capacity) {
+        size_t wanted = log->capacity == 0 ? 4 : log->capacity * 2;
+        log->pages = tf_store_grow(log->mem, log->pages, &log->capacity, wanted, sizeof(*log->pages));
     }
-    size_t capacity = count < log->capacity / 2 ? log->capacity : log->capacity == 0 ? 4 : log->capacity * 2;
-    tf_memlog_page **pages = tf_alloc(log->mem, capacity * sizeof(*pages));
-    if (pages == NULL) {
-        return false;
-    }
-    for (size_t i = 0; i < count; i++) {
-        pages[i] = log->pages[log->begin + i];
-    }
-    tf_free(log->mem, log->pages, log->capacity * sizeof(*pages));
-    log->pages = pages;
-    log->capacity = capacity;
-    log->begin = 0;
-    log->end = count;
-    return true;
+    return log->end < log->capacity;
 }
 
 /* The page of head + 1. NULL: no memory. One that was made for an append that then failed is found again. */
@@ -167,7 +158,8 @@ bool tf_memlog_append(tf_memlog *log, tf_memkeys *keys, uint64_t hash, uint64_t 
         return false;
     }
     uint8_t *text = len >= LARGE ? tf_alloc(log->mem, len) : tf_arena_take(&page->texts, len);
-    tf_memlog_entry *record = text == NULL ? NULL : tf_arena_take(&page->records, sizeof(*record) + message->client_id.len);
+    tf_memlog_entry *record =
+        text == NULL ? NULL : tf_arena_take(&page->records, sizeof(*record) + message->client_id.len);
     if (record == NULL) {
         tf_free(log->mem, len >= LARGE ? text : NULL, len);
         return false;
