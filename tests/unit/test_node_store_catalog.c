@@ -1,4 +1,5 @@
-/* node/store/catalog and disk/tail: what committed records make of the channels in memory, and what a replay must survive. */
+/* node/store/catalog and disk/tail: what committed records make of the channels in memory, and what a replay must
+ * survive. */
 #include <stdio.h>
 #include <stdlib.h>
 

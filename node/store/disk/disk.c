@@ -15,8 +15,6 @@
 #define TAIL_BYTES ((uint64_t)16 << 20)
 #define CACHE_BYTES ((uint64_t)16 << 20)
 
-enum { THREAD_WRITER = 1, THREAD_APPLIER = 2, THREAD_READER = 4, THREAD_FILLER = 8 };
-
 /* -- for the threads ----------------------------------------------------------------------------------------------- */
 
 void tf_disk_notify(const tf_disk_store *store)
@@ -43,6 +41,14 @@ void tf_disk_wait(tf_disk_store *store, pthread_cond_t *condition, int64_t until
     (void)pthread_cond_timedwait(condition, &store->mutex, &until);
 }
 
+void tf_disk_pause(tf_disk_store *store, pthread_cond_t *condition)
+{
+    int64_t until = tf_disk_now_ms() + TF_DISK_RETRY_MS;
+    while (!store->stop && tf_disk_now_ms() < until) {
+        tf_disk_wait(store, condition, until);
+    }
+}
+
 const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH_MAX])
 {
     const char *directory = store->config.directory;
@@ -58,8 +64,7 @@ static void disk_get_stats(void *ctx, tf_store_stats *out)
     tf_commit_log_stats log;
     tf_commit_log_get_stats(store->log, &log);
     (void)pthread_mutex_lock(&store->mutex);
-    tf_store_state state = store->log_state;
-    *out = (tf_store_stats){.state = state,
+    *out = (tf_store_stats){.state = store->log_state,
                             .channels = store->catalog.channels.count,
                             .messages = store->catalog.messages,
                             .bytes = log.bytes,
@@ -106,7 +111,7 @@ uint64_t tf_disk_store_turns(const tf_disk_store *store)
 
 bool tf_disk_store_has_news(const tf_disk_store *store)
 {
-    return atomic_load(&store->phase) == TF_DISK_DONE;
+    return atomic_load(&store->group_done);
 }
 
 void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping)
@@ -116,10 +121,7 @@ void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping)
 
 int tf_disk_store_errno(tf_disk_store *store)
 {
-    (void)pthread_mutex_lock(&store->mutex);
-    int last = store->last_errno;
-    (void)pthread_mutex_unlock(&store->mutex);
-    return last;
+    return store->last_errno;
 }
 
 void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
@@ -135,22 +137,19 @@ void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
 
 static tf_err open_files(tf_disk_store *store, char why[TF_WHY_MAX])
 {
-    tf_err err = TF_OK;
     if (store->config.files != NULL) {
         store->files = *store->config.files;
     } else {
-        err = tf_disk_files_new(&store->own_files, store->config.directory, tf_edge_mem());
-        store->files = err == TF_OK ? tf_disk_files_get(store->own_files) : store->files;
-    }
-    if (err != TF_OK) {
-        (void)tf_why(why, "%s cannot be used: %s", store->config.directory, strerror(errno));
-        return err;
-    }
-    if (store->own_files != NULL) {
+        tf_err err = tf_disk_files_new(&store->own_files, store->config.directory, tf_edge_mem());
+        if (err != TF_OK) {
+            (void)tf_why(why, "%s cannot be used: %s", store->config.directory, strerror(errno));
+            return err;
+        }
+        store->files = tf_disk_files_get(store->own_files);
         tf_disk_files_overwrite_in_place(store->own_files, ".");
         tf_disk_files_overwrite_in_place(store->own_files, "log");
     }
-    err = store->files.table->lock(store->files.ctx, LOCK_NAME, &store->lock);
+    tf_err err = store->files.table->lock(store->files.ctx, LOCK_NAME, &store->lock);
     if (err == TF_ERR_USAGE) {
         return tf_why(why, "%s is in use by another relay; each relay needs its own data directory",
                       store->config.directory);
@@ -189,30 +188,23 @@ static tf_err open_sync(tf_disk_store *store)
     return TF_OK;
 }
 
-static bool start_thread(tf_disk_store *store, pthread_t *thread, void *(*run)(void *), unsigned bit)
-{
-    if (pthread_create(thread, NULL, run, store) != 0) {
-        return false;
-    }
-    store->threads |= bit;
-    return true;
-}
-
 /* The threads inherit a full signal mask, so that signals go only to the program's own threads. */
 static tf_err start_threads(tf_disk_store *store)
 {
+    void *(*const mains[TF_DISK_THREADS])(void *) = {tf_disk_writer_main, tf_disk_applier_main, tf_disk_reader_main,
+                                                     tf_disk_filler_main};
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
     (void)sigdelset(&all, SIGSEGV); /* crash reporters need these two */
     (void)sigdelset(&all, SIGBUS);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool ok = start_thread(store, &store->writer, tf_disk_writer_main, THREAD_WRITER) &&
-              start_thread(store, &store->applier, tf_disk_applier_main, THREAD_APPLIER) &&
-              start_thread(store, &store->reader, tf_disk_reader_main, THREAD_READER) &&
-              start_thread(store, &store->filler, tf_disk_filler_main, THREAD_FILLER);
+    while (store->thread_count < TF_DISK_THREADS &&
+           pthread_create(&store->threads[store->thread_count], NULL, mains[store->thread_count], store) == 0) {
+        store->thread_count++;
+    }
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return ok ? TF_OK : TF_ERR_NOMEM;
+    return store->thread_count == TF_DISK_THREADS ? TF_OK : TF_ERR_NOMEM;
 }
 
 static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
@@ -224,25 +216,8 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
     tf_err err = open_files(store, why);
     if (err == TF_OK) {
         read_clock(store);
-        err = tf_disk_open_index(store, why);
+        err = tf_disk_recover(store, why);
     }
-    if (err != TF_OK) {
-        return err;
-    }
-    (void)tf_why(why,
-                 "%s cannot be read; run `twofold store check` to list the damage and `twofold store repair` to "
-                 "recover the rest",
-                 store->config.directory);
-    err = tf_disk_load_channels(store);
-    if (err == TF_OK) {
-        err = tf_disk_open_log(store, why);
-    }
-    if (err == TF_OK) {
-        err = tf_disk_renew_epochs(store);
-    }
-    store->next_number = store->catalog.last_number + 1;
-    store->report.channels = store->catalog.channels.count;
-    store->report.messages = store->catalog.messages;
     return err == TF_OK ? start_threads(store) : err;
 }
 
@@ -264,10 +239,8 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     *store = (tf_disk_store){.config = *config};
     atomic_store(&store->caller_sleeps, true);
     set_defaults(&store->config);
-    store->apply_unit = TF_DISK_APPLY_UNIT;
-    if (config->segment_size != 0 && config->segment_size < TF_DISK_APPLY_UNIT) {
-        store->apply_unit = (size_t)config->segment_size;
-    }
+    store->apply_unit = store->config.segment_size < TF_DISK_APPLY_UNIT ? (size_t)store->config.segment_size
+                                                                        : TF_DISK_APPLY_UNIT;
     tf_tail_init(&store->tail, &store->catalog, config->mem, tf_rand_u64(config->rand));
     tf_err err = open_sync(store);
     if (err != TF_OK) {
@@ -288,23 +261,13 @@ static void stop_threads(tf_disk_store *store)
 {
     (void)pthread_mutex_lock(&store->mutex);
     store->stop = true;
-    atomic_store(&store->fill_stop, true);
     (void)pthread_cond_broadcast(&store->to_writer);
     (void)pthread_cond_broadcast(&store->to_applier);
     (void)pthread_cond_broadcast(&store->to_reader);
     (void)pthread_cond_broadcast(&store->to_filler);
     (void)pthread_mutex_unlock(&store->mutex);
-    if (store->threads & THREAD_WRITER) {
-        (void)pthread_join(store->writer, NULL);
-    }
-    if (store->threads & THREAD_APPLIER) {
-        (void)pthread_join(store->applier, NULL);
-    }
-    if (store->threads & THREAD_READER) {
-        (void)pthread_join(store->reader, NULL);
-    }
-    if (store->threads & THREAD_FILLER) {
-        (void)pthread_join(store->filler, NULL);
+    for (size_t i = 0; i < store->thread_count; i++) {
+        (void)pthread_join(store->threads[i], NULL);
     }
 }
 
@@ -317,9 +280,6 @@ void tf_disk_store_close(tf_disk_store *store)
     if (store->apply_db != NULL) {
         tf_err err = tf_db_checkpoint(store->apply_db, true);
         (void)err; /* only the size of a file depends on it */
-    }
-    for (size_t i = 0; i < TF_DISK_READS; i++) {
-        tf_db_block_free(store->fetches[i].channel != 0 ? store->fetches[i].block : NULL);
     }
     tf_disk_cache_clear(store);
     tf_db_free(store->read_db);

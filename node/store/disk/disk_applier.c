@@ -17,6 +17,12 @@
 #define OWED_STEPS 4u    /* steps of deletion that go before the next batch, so that it keeps up under load */
 #define BULK_GROUP_BYTES 16384u /* groups of this average size gain little from pre-written segments */
 
+typedef enum apply_mode {
+    COPY,      /* the messages into the index */
+    REFER,     /* to the messages in their segments */
+    TRIMS_ONLY /* out of turn, ahead of records that could not be applied */
+} apply_mode;
+
 typedef struct applier {
     tf_disk_store *store;
     bool collecting;      /* there may be more to delete */
@@ -34,6 +40,11 @@ typedef struct applier {
 } applier;
 
 /* -- one batch ----------------------------------------------------------------------------------------------------- */
+
+static const tf_tail_block *next_of(const tf_tail_block *block, const tf_tail_block *last)
+{
+    return block == last ? NULL : block->next_to_apply;
+}
 
 /* A checkpoint that finds no room may succeed after more was deleted. */
 static void try_checkpoint(tf_db *db, bool truncate)
@@ -61,7 +72,7 @@ static tf_err check_space(const applier *a, size_t bytes, unsigned *step)
 /* Tells the catalog how many bytes the trims in these blocks have removed. */
 static void measure_trims(tf_db *db, const tf_tail_block *first, const tf_tail_block *last)
 {
-    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
+    for (const tf_tail_block *block = first; block != NULL; block = next_of(block, last)) {
         for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
             tf_log_record record;
             tf_store_channel indexed;
@@ -75,20 +86,19 @@ static void measure_trims(tf_db *db, const tf_tail_block *first, const tf_tail_b
 }
 
 /* *lsn: of the last op that was applied. */
-static tf_err apply_block(tf_db *db, const tf_tail_block *block, bool refers, uint64_t *lsn)
+static tf_err apply_block(tf_db *db, const tf_tail_block *block, apply_mode mode, uint64_t *lsn)
 {
-    tf_log_place place = refers ? block->place : (tf_log_place){0};
-    for (size_t i = 0; i < block->count; i++) {
-        const tf_tail_entry *entry = &block->entries[i];
+    tf_log_place place = mode == REFER ? block->place : (tf_log_place){0};
+    for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
         tf_log_record record;
-        if (entry->is_void) {
+        if (entry->is_void || (mode == TRIMS_ONLY && entry->is_message)) {
             continue;
         }
-        tf_err err = tf_record_read_trusted(tf_slice_of(entry->record, entry->size), &record);
-        TF_ASSERT(err == TF_OK);
+        tf_tail_record(entry, &record);
         place.offset = block->place.offset + (uint32_t)(entry->record - block->bytes);
         place.size = entry->size;
-        err = tf_db_apply_record(db, record.lsn, &record.op, &place);
+        tf_err err = mode == TRIMS_ONLY ? tf_db_apply_early(db, &record.op)
+                                        : tf_db_apply_record(db, record.lsn, &record.op, &place);
         if (err != TF_OK) {
             return err;
         }
@@ -97,20 +107,16 @@ static tf_err apply_block(tf_db *db, const tf_tail_block *block, bool refers, ui
     return TF_OK;
 }
 
-/* From the first block on, up to the last: whole blocks. An error has ended the batch. */
-static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_block *last, bool refers, uint64_t *lsn)
+/* One transaction for the blocks from first to last. The mutex is not held: only this thread takes blocks off the
+ * queue, and the caller's thread only appends to it. */
+static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_block *last, apply_mode mode,
+                           uint64_t *lsn)
 {
     tf_err err = tf_db_apply_begin(db);
-    if (err != TF_OK) {
-        return err;
+    for (const tf_tail_block *block = first; block != NULL && err == TF_OK; block = next_of(block, last)) {
+        err = apply_block(db, block, mode, lsn);
     }
-    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
-        err = apply_block(db, block, refers, lsn);
-        if (err != TF_OK) {
-            return err;
-        }
-    }
-    return tf_db_apply_commit(db);
+    return err == TF_OK ? tf_db_apply_commit(db) : err;
 }
 
 /* False: the disk is too full to keep segments, or the spare cannot grow by what freeing one of this size may need. */
@@ -129,13 +135,13 @@ static bool make_room_to_keep(const tf_disk_store *store, uint64_t segment_size)
     return ok;
 }
 
-/* True: the messages of the batch stay in their segments. Small groups are copied, because they are mostly padding. */
-static bool plan_batch(const applier *a, const tf_tail_block *first, const tf_tail_block *last, uint64_t bytes)
+/* Small groups are copied, because they are mostly padding. */
+static apply_mode plan_batch(const applier *a, const tf_tail_block *first, const tf_tail_block *last, uint64_t bytes)
 {
     uint64_t span = 0;
     uint64_t groups = 0;
     uint32_t largest = 0;
-    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
+    for (const tf_tail_block *block = first; block != NULL; block = next_of(block, last)) {
         span += tf_log_group_span(block->len);
         largest = block->place.segment_size > largest ? block->place.segment_size : largest;
         groups++;
@@ -143,14 +149,14 @@ static bool plan_batch(const applier *a, const tf_tail_block *first, const tf_ta
     bool refers = a->spare && bytes >= span - span / 5 && first->first_lsn >= atomic_load(&a->store->unsure_lsn) &&
                   make_room_to_keep(a->store, largest);
     tf_commit_log_set_bulk(a->store->log, refers && bytes >= groups * BULK_GROUP_BYTES);
-    return refers;
+    return refers ? REFER : COPY;
 }
 
 /* Asks the index, because an earlier attempt at the batch may have been committed in spite of an error. */
 static tf_err hold_segments(tf_disk_store *store, const tf_tail_block *first, const tf_tail_block *last)
 {
     uint64_t segment = 0;
-    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
+    for (const tf_tail_block *block = first; block != NULL; block = next_of(block, last)) {
         if (block->place.segment == segment) {
             continue;
         }
@@ -292,39 +298,12 @@ static tf_err make_spare(tf_disk_store *store, bool partly)
     return err == TF_OK && room < size ? TF_ERR_FULL : err;
 }
 
-/* Puts the trims that wait behind what could not be applied into the index. The mutex is not held: only this thread takes
- * blocks off the row, and the caller's thread only appends to it. */
-static tf_err apply_trims(applier *a, const tf_tail_block *first, const tf_tail_block *last)
-{
-    tf_db *db = a->store->apply_db;
-    tf_err err = tf_db_apply_begin(db);
-    if (err != TF_OK) {
-        return err;
-    }
-    for (const tf_tail_block *block = first; block != NULL; block = block == last ? NULL : block->next_to_apply) {
-        for (size_t i = 0; i < block->count; i++) {
-            const tf_tail_entry *entry = &block->entries[i];
-            tf_log_record record;
-            if (entry->is_void || entry->is_message) {
-                continue;
-            }
-            err = tf_record_read_trusted(tf_slice_of(entry->record, entry->size), &record);
-            TF_ASSERT(err == TF_OK);
-            err = tf_db_apply_early(db, &record.op);
-            if (err != TF_OK) {
-                return err;
-            }
-        }
-    }
-    return tf_db_apply_commit(db);
-}
-
 /* In small steps, each of which needs little room to begin with. */
 static tf_err delete_trimmed(const tf_disk_store *store)
 {
     bool more = true;
     tf_err err = TF_OK;
-    while (err == TF_OK && more && !atomic_load(&store->fill_stop)) {
+    while (err == TF_OK && more && !store->stop) {
         err = tf_db_reclaim(store->apply_db, (unsigned)(store->apply_unit / TIGHT_STEP_BYTES), &more);
         try_checkpoint(store->apply_db, !more);
     }
@@ -336,7 +315,7 @@ static tf_err free_segments(const tf_disk_store *store)
 {
     uint64_t free_bytes = 0;
     tf_err err = TF_OK;
-    while (err == TF_OK && free_bytes < 2 * (uint64_t)TIGHT_UNITS * store->apply_unit && !atomic_load(&store->fill_stop)) {
+    while (err == TF_OK && free_bytes < 2 * (uint64_t)TIGHT_UNITS * store->apply_unit && !store->stop) {
         err = tf_db_segments_collect(store->apply_db, (unsigned)(store->apply_unit / TIGHT_STEP_BYTES));
         try_checkpoint(store->apply_db, err == TF_ERR_CLOSED || err == TF_ERR_FULL);
         (void)store->files.table->free_bytes(store->files.ctx, &free_bytes);
@@ -351,6 +330,7 @@ static void rescue(applier *a)
     const tf_tail_block *first = store->to_apply;
     const tf_tail_block *last = store->to_apply_last;
     uint64_t floors = store->floors;
+    uint64_t lsn = 0;
     (void)pthread_mutex_unlock(&store->mutex);
     (void)store->files.table->remove(store->files.ctx, TF_DISK_SPARE);
     a->spare = false;
@@ -358,7 +338,7 @@ static void rescue(applier *a)
     (void)store->files.table->free_bytes(store->files.ctx, &free_bytes);
     tf_commit_log_shrink(store->log, free_bytes < store->apply_unit / 2); /* the spare was lost */
     try_checkpoint(store->apply_db, false);
-    tf_err err = first == NULL ? TF_OK : apply_trims(a, first, last);
+    tf_err err = first == NULL ? TF_OK : apply_blocks(store->apply_db, first, last, TRIMS_ONLY, &lsn);
     if (err == TF_OK) {
         err = delete_trimmed(store);
     }
@@ -480,25 +460,18 @@ static bool work(applier *a)
     bool collects = a->collecting && a->spare && !store->stop;
     if (store->clock_changed) {
         write_clock(store);
-        return true;
-    }
-    if (is_due(prepare_when(a))) {
+    } else if (is_due(prepare_when(a))) {
         prepare(a);
-        return true;
-    }
-    if (wants_rescue(a) && (a->retry_ms == INT64_MAX || is_due(a->retry_ms))) {
+    } else if (wants_rescue(a) && (a->retry_ms == INT64_MAX || is_due(a->retry_ms))) {
         rescue(a);
-        return true;
-    }
-    if (is_due(apply_when(a)) && !(collects && a->owed > 0)) {
+    } else if (is_due(apply_when(a)) && !(collects && a->owed > 0)) {
         apply_batch(a);
-        return true;
-    }
-    if (collects) {
+    } else if (collects) {
         collect(a);
-        return true;
+    } else {
+        return false;
     }
-    return false;
+    return true;
 }
 
 /* When there may be work without anybody saying so. The mutex is held. */

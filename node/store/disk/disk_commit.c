@@ -28,55 +28,42 @@ void tf_tail_block_free(tf_tail_block *block)
 
 /* -- a group goes -------------------------------------------------------------------------------------------------- */
 
-static tf_refusal admit_append(tf_disk_store *store, const tf_store_op *op)
+static bool admit_append(tf_disk_store *store, tf_catalog_channel *channel, const tf_store_op *op)
 {
-    tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, op->channel);
-    if (channel == NULL) {
-        return TF_REFUSAL_INTERNAL;
-    }
     if (channel->refused_in == store->groups || tf_tail_reserve(&store->tail, channel) != TF_OK ||
         (op->skip != TF_SKIP_NONE &&
          !tf_gaps_reserve(&channel->state.gaps, store->config.mem, tf_tail_of(channel)->reserved)) ||
         !tf_catalog_reserve_timeline(&store->catalog, channel, op->timeline.len)) {
         channel->refused_in = store->groups;
-        return TF_REFUSAL_STORE_FULL;
+        return false;
     }
-    return TF_REFUSAL_NONE;
+    return true;
 }
 
-static tf_refusal admit_cursor(tf_disk_store *store, const tf_store_cursor *cursor)
+static bool admit_cursor(tf_catalog_channel *channel, const tf_store_cursor *cursor)
 {
-    tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, cursor->channel);
-    if (channel == NULL) {
-        return TF_REFUSAL_INTERNAL;
-    }
-    bool is_new = cursor->next != 0 && *tf_catalog_cursor_place(channel, &cursor->owner, cursor->name) == NULL;
-    return is_new && channel->cursor_count >= TF_CURSORS_PER_CHANNEL ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_NONE;
+    return channel->cursor_count < TF_CURSORS_PER_CHANNEL || cursor->next == 0 ||
+           *tf_catalog_cursor_place(channel, &cursor->owner, cursor->name) != NULL;
 }
 
 /* What the catalog has to say about an op before it is written. */
 static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created)
 {
-    switch (op->kind) {
-    case TF_STORE_CREATE:
+    if (op->kind == TF_STORE_CREATE) {
         if (store->catalog.channels.count + *created >= store->config.channels_max) {
             return TF_REFUSAL_STORE_FULL;
         }
-        op->channel = store->next_number + *created;
-        ++*created;
+        op->channel = store->next_number + (*created)++;
         return TF_REFUSAL_NONE;
-    case TF_STORE_APPEND:
-        return admit_append(store, op);
-    case TF_STORE_CURSOR:
-        return admit_cursor(store, &op->cursor);
-    case TF_STORE_CLOSE:
-    case TF_STORE_TRIM:
-    case TF_STORE_FORGET:
-    case TF_STORE_EPOCH:
-    case TF_STORE_DELETE:
-        return tf_catalog_by_number(&store->catalog, op->channel) == NULL ? TF_REFUSAL_INTERNAL : TF_REFUSAL_NONE;
     }
-    TF_UNREACHABLE();
+    bool is_cursor = op->kind == TF_STORE_CURSOR;
+    tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, is_cursor ? op->cursor.channel : op->channel);
+    if (channel == NULL) {
+        return TF_REFUSAL_INTERNAL;
+    }
+    bool fits = op->kind == TF_STORE_APPEND ? admit_append(store, channel, op)
+                                            : !is_cursor || admit_cursor(channel, &op->cursor);
+    return fits ? TF_REFUSAL_NONE : TF_REFUSAL_STORE_FULL;
 }
 
 void tf_disk_submit(void *ctx, tf_store_group *group)
@@ -86,17 +73,14 @@ void tf_disk_submit(void *ctx, tf_store_group *group)
     TF_ASSERT(store->group == NULL);
     store->group = group;
     store->groups++;
+    store->made_end = &store->made;
     for (size_t i = 0; i < group->count; i++) {
         group->ops[i].outcome = admit(store, &group->ops[i], &created);
     }
-    atomic_store(&store->phase, TF_DISK_SUBMITTED);
     (void)pthread_mutex_lock(&store->mutex);
     store->work = group;
-    bool sleeps = store->writer_sleeps;
     (void)pthread_mutex_unlock(&store->mutex);
-    if (sleeps) {
-        (void)pthread_cond_signal(&store->to_writer); /* without the mutex, which it would have to wait for */
-    }
+    (void)pthread_cond_signal(&store->to_writer); /* without the mutex, which it would have to wait for */
 }
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
@@ -134,7 +118,8 @@ static void queue_apply(tf_disk_store *store, tf_tail_block *block)
     }
 }
 
-void tf_disk_evict(tf_disk_store *store)
+/* Blocks that the index has leave the memory, but for the newest tail_bytes. */
+static void evict(tf_disk_store *store)
 {
     uint64_t applied = atomic_load(&store->applied_lsn);
     while (store->tail.oldest != NULL && store->tail.oldest->last_lsn <= applied &&
@@ -163,13 +148,11 @@ static void learn_keys(tf_disk_store *store, const tf_tail_block *block)
     }
 }
 
-tf_err tf_disk_restore_block(tf_disk_store *store, tf_tail_block *block)
+tf_err tf_disk_take_block(tf_disk_store *store, tf_tail_block *block)
 {
     tf_err err = tf_tail_apply(&store->tail, block);
     learn_keys(store, block);
     queue_apply(store, block);
-    store->floors++; /* there may be trims in it */
-    store->is_urgent = true;
     return err;
 }
 
@@ -193,16 +176,11 @@ static void finish_op(tf_disk_store *store, const tf_store_op *op)
 
 static void complete(tf_disk_store *store)
 {
-    tf_tail_block *block = store->made;
-    store->made = NULL;
-    store->made_last = NULL;
-    while (block != NULL) {
-        tf_tail_block *next = block->next;
-        tf_err err = tf_tail_apply(&store->tail, block);
+    while (store->made != NULL) {
+        tf_tail_block *block = store->made;
+        store->made = block->next;
+        tf_err err = tf_disk_take_block(store, block);
         (void)err; /* what was not reserved: a channel or cursor that the memory has no room for; it is stored all the same */
-        learn_keys(store, block);
-        queue_apply(store, block);
-        block = next;
     }
     for (size_t i = 0; i < store->group->count; i++) {
         finish_op(store, &store->group->ops[i]);
@@ -212,16 +190,16 @@ static void complete(tf_disk_store *store)
         tf_disk_hurry(store);
     }
     store->group = NULL;
-    atomic_store(&store->phase, TF_DISK_IDLE);
+    atomic_store(&store->group_done, false);
 }
 
 bool tf_disk_poll(void *ctx, tf_store_event_type *out)
 {
     tf_disk_store *store = ctx;
-    if (atomic_load(&store->phase) == TF_DISK_DONE) {
+    if (atomic_load(&store->group_done)) {
         complete(store);
         tf_disk_filter_tick(store);
-        tf_disk_evict(store);
+        evict(store);
         *out = TF_STORE_GROUP_DONE;
         return true;
     }

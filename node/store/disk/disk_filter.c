@@ -116,7 +116,7 @@ static void build(tf_disk_store *store)
         .path = tf_disk_index_path(store, path), .vfs = store->config.vfs, .read_only = true, .mem = tf_edge_mem()};
     tf_err err = tf_db_open(&db, &config, NULL);
     filter->built_count = 0;
-    while (err == TF_OK && !atomic_load(&store->fill_stop)) {
+    while (err == TF_OK && !store->stop) {
         tf_db_keys *keys = NULL;
         err = tf_db_keys_load(db, &position, &keys);
         for (size_t i = 0; err == TF_OK && i < tf_db_keys_count(keys); i++) {

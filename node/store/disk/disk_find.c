@@ -98,7 +98,7 @@ static tf_err recall(tf_disk_store *store, const question *q, const tf_disk_look
         !tf_node_id_eq(&asked->key.origin, &q->key.origin) || !tf_slice_eq(asked->key.client_id, q->key.client_id)) {
         return TF_ERR_CLOSED;
     }
-    if (serial >= store->lookups.taken) {
+    if (serial >= store->lookups.queue.taken) {
         return TF_ERR_AGAIN;
     }
     if (q->kind != LOOKUP_KEY || (lookup->err != TF_OK && lookup->err != TF_ERR_CLOSED)) {
@@ -112,25 +112,22 @@ static tf_err recall(tf_disk_store *store, const question *q, const tf_disk_look
 static tf_err ask(tf_disk_store *store, const tf_catalog_channel *channel, const question *q)
 {
     tf_disk_lookups *lookups = &store->lookups;
-    tf_disk_lookup *lookup = &lookups->ring[lookups->asked % LOOKUPS];
+    tf_disk_queue *queue = &lookups->queue;
+    tf_disk_lookup *lookup = &lookups->ring[queue->asked % LOOKUPS];
     uint64_t serial = 0;
-    if (lookups->asked - lookups->taken >= LOOKUPS / 4) { /* the rest of the ring keeps answers for their callers */
+    if (queue->asked - queue->taken >= LOOKUPS / 4) { /* the rest of the ring keeps answers for their callers */
         return TF_ERR_AGAIN;
     }
-    if (tf_map_get(&lookups->by_hash, lookup->asked.hash, &serial) && serial + LOOKUPS == lookups->asked) {
+    if (tf_map_get(&lookups->by_hash, lookup->asked.hash, &serial) && serial + LOOKUPS == queue->asked) {
         (void)tf_map_remove(&lookups->by_hash, lookup->asked.hash);
     }
-    if (tf_map_put(&lookups->by_hash, q->hash, lookups->asked) != TF_OK) {
+    if (tf_map_put(&lookups->by_hash, q->hash, queue->asked) != TF_OK) {
         return TF_ERR_IO;
     }
-    *lookup = (tf_disk_lookup){
-        .asked = *q, .tail_first = tf_tail_first(channel), .appended = channel->state.appended};
+    *lookup = (tf_disk_lookup){.asked = *q, .tail_first = tf_tail_first(channel), .appended = channel->state.appended};
     uint8_t *room = lookup->client_id;
     lookup->asked.key.client_id = tf_keep(&room, q->key.client_id);
-    (void)pthread_mutex_lock(&store->mutex);
-    lookups->asked++;
-    (void)pthread_mutex_unlock(&store->mutex);
-    (void)pthread_cond_signal(&store->to_reader);
+    tf_disk_ask(store, queue);
     return TF_ERR_AGAIN;
 }
 

@@ -27,43 +27,38 @@
 #define TF_DISK_TAIL_BLOCKS 1024u   /* groups kept in memory after they were applied */
 #define TF_DISK_READS 64u           /* fetches from the index that wait or are done */
 #define TF_DISK_CACHE_BLOCKS 256u
+#define TF_DISK_THREADS 4u
 #define TF_DISK_APPLY_UNIT ((size_t)4 * 1024 * 1024) /* of records: so many, or a segment, are applied at once, */
 #define TF_DISK_APPLY_DELAY_MS 500                   /* or what is there after so long */
 #define TF_DISK_LAZY_DELAY_MS 60000                  /* the delay for a few small changes, to spare the disk */
 #define TF_DISK_RETRY_MS 500                         /* after a failure */
 
-typedef enum tf_disk_phase {
-    TF_DISK_IDLE,
-    TF_DISK_SUBMITTED, /* the writer has the group */
-    TF_DISK_DONE       /* poll may take it */
-} tf_disk_phase;
-
 /* A block that was read from the index. */
 typedef struct tf_disk_cached {
     tf_db_block *block; /* NULL: the place is free */
     uint64_t channel;
-    uint64_t first; /* copied from the block, so that a search stays in this table */
-    uint64_t last;
     uint64_t used; /* when, in reads */
 } tf_disk_cached;
 
 typedef struct tf_disk_fetch {
     uint64_t channel;
     uint64_t seq;
-    bool done;
-    bool taken; /* the reader has it */
     tf_err err;
-    tf_db_block *block;
+    tf_db_block *block; /* err OK */
     tf_db_gap gap; /* err CLOSED or DAMAGED */
 } tf_disk_fetch;
 
-/* A ring of lookups. The counters only grow: taken <= answered <= asked. */
-typedef struct tf_disk_lookups {
-    struct tf_disk_lookup *ring;
-    tf_map by_hash;    /* hash of a question -> its serial number, while its answer is valid */
+/* The positions in a ring of requests to the reader thread. They only grow: taken <= answered <= asked. */
+typedef struct tf_disk_queue {
     uint64_t asked;    /* written under the mutex */
     uint64_t answered; /* under the mutex */
     uint64_t taken;    /* the caller's thread may read the answers below it */
+} tf_disk_queue;
+
+typedef struct tf_disk_lookups {
+    struct tf_disk_lookup *ring;
+    tf_map by_hash; /* hash of a question -> its serial number, while its answer is valid */
+    tf_disk_queue queue;
 } tf_disk_lookups;
 
 typedef enum tf_disk_fill { TF_FILL_RUNNING, TF_FILL_DONE, TF_FILL_IDLE, TF_FILL_WAITING } tf_disk_fill;
@@ -94,6 +89,8 @@ struct tf_disk_store {
     tf_tail tail;
     tf_disk_filter filter;
     tf_disk_lookups lookups;
+    tf_disk_fetch fetches[TF_DISK_READS]; /* a ring */
+    tf_disk_queue fetch_queue;
     tf_store_group *group;
     uint64_t groups;
     uint64_t next_number; /* of a new channel */
@@ -120,32 +117,26 @@ struct tf_disk_store {
     uint64_t freed;            /* bumped when room may have come: trims, releases */
     uint64_t failures;
     uint64_t floors; /* bumped by each committed op that deletes data */
-    tf_disk_fetch fetches[TF_DISK_READS];
     tf_store_state log_state;
     tf_store_state db_state;
-    int last_errno;
-    bool stop;
+    _Atomic bool stop; /* may be read without the mutex */
     bool clock_changed;
     bool is_urgent;     /* the queued blocks are applied after the shorter delay */
     bool writer_waits;  /* for released segments */
-    bool writer_sleeps; /* until there is work */
 
-    tf_tail_block *made; /* by the writer, oldest first: to the catalog when the group is taken. Handed over by phase */
-    tf_tail_block *made_last;
+    tf_tail_block *made; /* the writer's blocks, oldest first; the caller's thread takes them after group_done */
+    tf_tail_block **made_end;
     _Atomic uint64_t turns;       /* how often log_state changed */
     _Atomic uint64_t applied_lsn;
     _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
-    _Atomic int phase;            /* tf_disk_phase */
+    _Atomic int last_errno;
+    _Atomic bool group_done;      /* poll may take the group */
     _Atomic bool caller_sleeps;   /* it wants to be told by event_fd; else it looks by itself */
     _Atomic bool reads_done;      /* a fetch or lookup was finished */
-    _Atomic bool fill_stop;
-    unsigned threads; /* that were started: bits in the order below */
     tf_db *apply_db;
     tf_db *read_db;
-    pthread_t writer;
-    pthread_t applier;
-    pthread_t reader;
-    pthread_t filler;
+    pthread_t threads[TF_DISK_THREADS];
+    size_t thread_count; /* that were started */
 };
 
 #define TF_DISK_PATH_MAX 4200u
@@ -157,31 +148,32 @@ void tf_disk_notify(const tf_disk_store *store);
 int64_t tf_disk_now_ms(void); /* CLOCK_MONOTONIC */
 /* Waits for the condition until then (INT64_MAX: for ever). The mutex is held. */
 void tf_disk_wait(tf_disk_store *store, pthread_cond_t *condition, int64_t until_ms);
+/* Waits TF_DISK_RETRY_MS after a failure, or until the store closes. The mutex is held. */
+void tf_disk_pause(tf_disk_store *store, pthread_cond_t *condition);
 
-/* -- disk_open.c: in this order -- */
-TF_MUST_CHECK tf_err tf_disk_open_index(tf_disk_store *store, char why[TF_WHY_MAX]);
-TF_MUST_CHECK tf_err tf_disk_load_channels(tf_disk_store *store);
-TF_MUST_CHECK tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX]);
-/* S10: a numbering whose end may be lost is not gone on with under its old name. Written before anything else is. */
-TF_MUST_CHECK tf_err tf_disk_renew_epochs(tf_disk_store *store);
+/* -- disk_open.c -- */
+/* Opens the index and the log, and loads their content. */
+TF_MUST_CHECK tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX]);
 
 /* -- disk_commit.c -- */
 void tf_disk_submit(void *ctx, tf_store_group *group);
 bool tf_disk_poll(void *ctx, tf_store_event_type *out);
-/* A block of the log, at the start: into the catalog, and before the applier. */
-TF_MUST_CHECK tf_err tf_disk_restore_block(tf_disk_store *store, tf_tail_block *block);
-/* Blocks that the index has leave the memory, but for the newest tail_bytes. */
-void tf_disk_evict(tf_disk_store *store);
+/* Applies a durable block to the catalog, and queues it for the applier. */
+TF_MUST_CHECK tf_err tf_disk_take_block(tf_disk_store *store, tf_tail_block *block);
 /* Sets is_urgent. Any thread, without the mutex. */
 void tf_disk_hurry(tf_disk_store *store);
 tf_tail_block *tf_tail_block_new(size_t count, size_t bytes);
 void tf_tail_block_free(tf_tail_block *block);
 
 /* -- disk_writer.c, disk_applier.c, disk_read.c -- */
+/* The records of the first `count` ops that are not refused, whose bounds add up to `bytes`. NULL: out of memory. */
+tf_tail_block *tf_disk_encode(tf_commit_log *log, const tf_store_op *ops, size_t count, size_t bytes);
 void *tf_disk_writer_main(void *ctx);
 void *tf_disk_applier_main(void *ctx);
 void *tf_disk_reader_main(void *ctx);
 tf_store_presence tf_disk_read(void *ctx, uint64_t channel, uint64_t seq, tf_stored *out);
+/* Passes the request at queue->asked to the reader thread. */
+void tf_disk_ask(tf_disk_store *store, tf_disk_queue *queue);
 /* Takes finished fetches into the cache. True: there were some. */
 bool tf_disk_take_fetches(tf_disk_store *store);
 void tf_disk_cache_clear(tf_disk_store *store);

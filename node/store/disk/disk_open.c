@@ -5,7 +5,8 @@
 #include "node/store/disk/disk_internal.h"
 #include "node/sys/edge_mem.h"
 
-#define REPLAY_BLOCK ((size_t)256 * 1024) /* of records in one block of the tail */
+#define REPLAY_BYTES ((size_t)256 * 1024 + TF_RECORD_MAX) /* of records in one block of the tail */
+#define REPLAY_RECORDS 4096u
 
 /* -- what the index has ----------------------------------------------------------------------------------- */
 
@@ -28,7 +29,7 @@ static tf_err open_writable(tf_disk_store *store, tf_db_config *config, char why
     return err;
 }
 
-tf_err tf_disk_open_index(tf_disk_store *store, char why[TF_WHY_MAX])
+static tf_err open_index(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     char path[TF_DISK_PATH_MAX];
     tf_file *file = NULL;
@@ -89,7 +90,7 @@ static tf_err load_holes(tf_disk_store *store, uint64_t channel)
     return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
-tf_err tf_disk_load_channels(tf_disk_store *store)
+static tf_err load_channels(tf_disk_store *store)
 {
     uint64_t position = 0;
     tf_store_channel state;
@@ -106,9 +107,6 @@ tf_err tf_disk_load_channels(tf_disk_store *store)
         if (err == TF_OK) {
             err = load_holes(store, state.number);
         }
-        if (err != TF_OK) {
-            return err;
-        }
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -119,13 +117,17 @@ tf_err tf_disk_load_channels(tf_disk_store *store)
 typedef struct replay {
     tf_disk_store *store;
     uint8_t *bytes;
-    uint32_t sizes[4096];
     size_t len;
-    size_t capacity;
     size_t count;
     uint64_t first_lsn;
-    bool damaged; /* something before was */
 } replay;
+
+static tf_err restore_block(tf_disk_store *store, tf_tail_block *block)
+{
+    store->floors++; /* there may be trims in it */
+    store->is_urgent = true;
+    return tf_disk_take_block(store, block);
+}
 
 static tf_err flush_replay(replay *r)
 {
@@ -137,23 +139,22 @@ static tf_err flush_replay(replay *r)
         return TF_ERR_NOMEM;
     }
     memcpy(block->bytes, r->bytes, r->len);
-    block->len = r->len;
     block->first_lsn = r->first_lsn;
-    block->last_lsn = r->first_lsn + r->count - 1;
-    const uint8_t *at = block->bytes;
-    for (size_t i = 0; i < r->count; i++) {
-        block->entries[block->count++] = (tf_tail_entry){.record = at, .size = r->sizes[i]};
-        at += r->sizes[i];
+    while (block->count < r->count) {
+        size_t size = 0;
+        uint64_t lsn = 0;
+        bool is_record = tf_record_peek(tf_slice_of(r->bytes + block->len, r->len - block->len), &size, &lsn);
+        TF_ASSERT(is_record && lsn == block->first_lsn + block->count);
+        tf_tail_block_add(block, size);
     }
     r->count = 0;
     r->len = 0;
-    return tf_disk_restore_block(r->store, block);
+    return restore_block(r->store, block);
 }
 
 static tf_err add_record(replay *r, const tf_log_item *item)
 {
-    bool fits = r->count < sizeof(r->sizes) / sizeof(r->sizes[0]) && r->len + item->bytes.len <= r->capacity;
-    tf_err err = fits && item->record.lsn == r->first_lsn + r->count ? TF_OK : flush_replay(r);
+    tf_err err = r->count < REPLAY_RECORDS && r->len + item->bytes.len <= REPLAY_BYTES ? TF_OK : flush_replay(r);
     if (err != TF_OK) {
         return err;
     }
@@ -161,7 +162,7 @@ static tf_err add_record(replay *r, const tf_log_item *item)
         r->first_lsn = item->record.lsn;
     }
     memcpy(r->bytes + r->len, item->bytes.data, item->bytes.len);
-    r->sizes[r->count++] = (uint32_t)item->bytes.len;
+    r->count++;
     r->len += item->bytes.len;
     return TF_OK;
 }
@@ -177,27 +178,21 @@ static void suspect_all(tf_disk_store *store)
 
 static tf_err replay_log(tf_disk_store *store)
 {
-    replay *r = tf_alloc(store->config.mem, sizeof(*r));
-    size_t capacity = REPLAY_BLOCK + TF_RECORD_MAX;
-    uint8_t *bytes = tf_alloc(store->config.mem, capacity);
+    replay r = {.store = store, .bytes = tf_alloc(store->config.mem, REPLAY_BYTES)};
     tf_log_item item;
-    tf_err err = r == NULL || bytes == NULL ? TF_ERR_NOMEM : TF_OK;
-    if (err == TF_OK) {
-        *r = (replay){.store = store, .bytes = bytes, .capacity = capacity};
-    }
+    tf_err err = r.bytes == NULL ? TF_ERR_NOMEM : TF_OK;
     while (err == TF_OK && (err = tf_commit_log_next(store->log, &item)) == TF_OK) {
         if (item.type == TF_LOG_RECORD) {
-            err = add_record(r, &item);
+            err = add_record(&r, &item);
         } else {
-            err = flush_replay(r);
+            err = flush_replay(&r);
             suspect_all(store);
         }
     }
     if (err == TF_ERR_CLOSED) {
-        err = flush_replay(r);
+        err = flush_replay(&r);
     }
-    tf_free(store->config.mem, bytes, capacity);
-    tf_free(store->config.mem, r, sizeof(*r));
+    tf_free(store->config.mem, r.bytes, REPLAY_BYTES);
     return err;
 }
 
@@ -206,7 +201,7 @@ static tf_err find_held(void *db, uint64_t segment)
     return tf_db_segment_find(db, segment);
 }
 
-tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX])
+static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     uint64_t applied = 0;
     tf_commit_log_config config = {.files = store->files,
@@ -236,7 +231,7 @@ tf_err tf_disk_open_log(tf_disk_store *store, char why[TF_WHY_MAX])
 }
 
 /* S10: a numbering whose end may be lost is not gone on with under its old name. Written before anything else is. */
-tf_err tf_disk_renew_epochs(tf_disk_store *store)
+static tf_err renew_epochs(tf_disk_store *store)
 {
     tf_err err = TF_OK;
     for (size_t i = 0; i < store->catalog.channels.count && err == TF_OK; i++) {
@@ -246,14 +241,10 @@ tf_err tf_disk_renew_epochs(tf_disk_store *store)
             continue;
         }
         tf_store_op op = {.kind = TF_STORE_EPOCH, .channel = number, .epoch = tf_rand_u64(store->config.rand)};
-        size_t bound = tf_record_bound(&op);
-        tf_tail_block *block = tf_tail_block_new(1, bound);
+        tf_tail_block *block = tf_disk_encode(store->log, &op, 1, tf_record_bound(&op));
         if (block == NULL) {
             return TF_ERR_NOMEM;
         }
-        block->first_lsn = block->last_lsn = tf_commit_log_next_lsn(store->log);
-        block->len = tf_record_write(block->bytes, bound, tf_commit_log_key(store->log), block->first_lsn, &op);
-        block->entries[block->count++] = (tf_tail_entry){.record = block->bytes, .size = (uint32_t)block->len};
         err = tf_commit_log_append(store->log,
                                    &(tf_commit_group){tf_slice_of(block->bytes, block->len), 1, true});
         if (err != TF_OK) {
@@ -262,7 +253,30 @@ tf_err tf_disk_renew_epochs(tf_disk_store *store)
         }
         tf_tail_of(channel)->is_suspect = false;
         store->report.new_epochs++;
-        err = tf_disk_restore_block(store, block);
+        err = restore_block(store, block);
     }
+    return err;
+}
+
+tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
+{
+    tf_err err = open_index(store, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    (void)tf_why(why,
+                 "%s cannot be read; run `twofold store check` to list the damage and `twofold store repair` to "
+                 "recover the rest",
+                 store->config.directory);
+    err = load_channels(store);
+    if (err == TF_OK) {
+        err = open_log(store, why);
+    }
+    if (err == TF_OK) {
+        err = renew_epochs(store);
+    }
+    store->next_number = store->catalog.last_number + 1;
+    store->report.channels = store->catalog.channels.count;
+    store->report.messages = store->catalog.messages;
     return err;
 }

@@ -5,18 +5,20 @@
 
 static bool holds(const tf_disk_cached *cached, uint64_t channel, uint64_t seq)
 {
-    return cached->block != NULL && cached->channel == channel && cached->first <= seq && seq <= cached->last;
+    return cached->block != NULL && cached->channel == channel && tf_db_block_first(cached->block) <= seq &&
+           seq <= tf_db_block_last(cached->block);
 }
 
 static tf_disk_cached *find_cached(tf_disk_store *store, tf_catalog_channel *channel, uint64_t seq)
 {
     uint64_t number = channel->state.number;
-    if (tf_tail_of(channel)->recent < TF_DISK_CACHE_BLOCKS && holds(&store->cached[tf_tail_of(channel)->recent], number, seq)) {
-        return &store->cached[tf_tail_of(channel)->recent];
+    size_t *recent = &tf_tail_of(channel)->recent;
+    if (holds(&store->cached[*recent], number, seq)) {
+        return &store->cached[*recent];
     }
     for (size_t i = 0; i < TF_DISK_CACHE_BLOCKS; i++) {
         if (holds(&store->cached[i], number, seq)) {
-            tf_tail_of(channel)->recent = i;
+            *recent = i;
             return &store->cached[i];
         }
     }
@@ -36,6 +38,10 @@ void tf_disk_cache_clear(tf_disk_store *store)
         if (store->cached[i].block != NULL) {
             drop_cached(store, &store->cached[i]);
         }
+    }
+    for (uint64_t i = store->fetch_queue.taken; i < store->fetch_queue.answered; i++) {
+        const tf_disk_fetch *fetch = &store->fetches[i % TF_DISK_READS];
+        tf_db_block_free(fetch->err == TF_OK ? fetch->block : NULL);
     }
 }
 
@@ -65,37 +71,34 @@ static void cache(tf_disk_store *store, tf_db_block *block)
 {
     size_t bytes = tf_db_block_size(block);
     tf_disk_cached *place = cache_place(store, bytes);
-    *place = (tf_disk_cached){block, tf_db_block_channel(block), tf_db_block_first(block), tf_db_block_last(block),
-                              ++store->reads};
+    *place = (tf_disk_cached){block, tf_db_block_channel(block), ++store->reads};
     store->cached_bytes += bytes;
 }
 
 /* -- fetches ------------------------------------------------------------------------------------------------------- */
 
-static bool is_free(const tf_disk_fetch *fetch)
+void tf_disk_ask(tf_disk_store *store, tf_disk_queue *queue)
 {
-    return fetch->channel == 0;
+    (void)pthread_mutex_lock(&store->mutex);
+    queue->asked++;
+    (void)pthread_mutex_unlock(&store->mutex);
+    (void)pthread_cond_signal(&store->to_reader);
 }
 
 /* Asks the reader, unless it was asked, or has too much to do: then the caller comes again all the same. */
 static void request(tf_disk_store *store, uint64_t channel, uint64_t seq)
 {
-    tf_disk_fetch *place = NULL;
-    (void)pthread_mutex_lock(&store->mutex);
-    for (size_t i = 0; i < TF_DISK_READS; i++) {
-        tf_disk_fetch *fetch = &store->fetches[i];
-        if (is_free(fetch)) {
-            place = fetch;
-        } else if (fetch->channel == channel && fetch->seq == seq) {
-            (void)pthread_mutex_unlock(&store->mutex);
+    tf_disk_queue *queue = &store->fetch_queue;
+    for (uint64_t i = queue->taken; i < queue->asked; i++) {
+        const tf_disk_fetch *fetch = &store->fetches[i % TF_DISK_READS];
+        if (fetch->channel == channel && fetch->seq == seq) {
             return;
         }
     }
-    if (place != NULL) {
-        *place = (tf_disk_fetch){.channel = channel, .seq = seq};
-        (void)pthread_cond_signal(&store->to_reader);
+    if (queue->asked - queue->taken < TF_DISK_READS) {
+        store->fetches[queue->asked % TF_DISK_READS] = (tf_disk_fetch){.channel = channel, .seq = seq};
+        tf_disk_ask(store, queue);
     }
-    (void)pthread_mutex_unlock(&store->mutex);
 }
 
 static void take_fetch(tf_disk_store *store, const tf_disk_fetch *fetch)
@@ -119,93 +122,63 @@ static void take_fetch(tf_disk_store *store, const tf_disk_fetch *fetch)
 
 bool tf_disk_take_fetches(tf_disk_store *store)
 {
-    tf_disk_fetch done[TF_DISK_READS];
-    size_t count = 0;
+    tf_disk_queue *lookups = &store->lookups.queue;
+    uint64_t next = store->fetch_queue.taken;
     (void)pthread_mutex_lock(&store->mutex);
     atomic_store(&store->reads_done, false);
-    bool has_answers = store->lookups.taken < store->lookups.answered;
-    store->lookups.taken = store->lookups.answered;
-    for (size_t i = 0; i < TF_DISK_READS; i++) {
-        if (!is_free(&store->fetches[i]) && store->fetches[i].done) {
-            done[count++] = store->fetches[i];
-            store->fetches[i].channel = 0;
-        }
-    }
+    bool has_answers = lookups->taken < lookups->answered || next < store->fetch_queue.answered;
+    lookups->taken = lookups->answered;
+    store->fetch_queue.taken = store->fetch_queue.answered;
     (void)pthread_mutex_unlock(&store->mutex);
-    for (size_t i = 0; i < count; i++) {
-        take_fetch(store, &done[i]);
+    for (; next < store->fetch_queue.taken; next++) {
+        take_fetch(store, &store->fetches[next % TF_DISK_READS]);
     }
-    return count > 0 || has_answers;
+    return has_answers;
 }
 
-/* The next one that nobody has taken; NULL: none. The mutex is held. */
-static tf_disk_fetch *next_fetch(tf_disk_store *store)
-{
-    for (size_t i = 0; i < TF_DISK_READS; i++) {
-        tf_disk_fetch *fetch = &store->fetches[i];
-        if (!is_free(fetch) && !fetch->taken) {
-            return fetch;
-        }
-    }
-    return NULL;
-}
+/* -- the reader thread --------------------------------------------------------------------------------------------- */
 
-/* A disk that cannot be read just now is not asked without a break. The mutex is held. */
-static void pause_reading(tf_disk_store *store)
+/* After an I/O error the block will be requested again, so the reader pauses first. */
+static void answer_fetch(tf_disk_store *store, uint64_t serial)
 {
-    int64_t until = tf_disk_now_ms() + TF_DISK_RETRY_MS;
-    while (!store->stop && tf_disk_now_ms() < until) {
-        tf_disk_wait(store, &store->to_reader, until);
+    tf_disk_fetch *fetch = &store->fetches[serial % TF_DISK_READS];
+    fetch->gap = (tf_db_gap){fetch->seq, fetch->seq};
+    fetch->err = tf_db_load(store->read_db, fetch->channel, fetch->seq, &fetch->block, &fetch->gap);
+    if (fetch->err != TF_OK && fetch->err != TF_ERR_CLOSED && fetch->err != TF_ERR_DAMAGED) {
+        (void)pthread_mutex_lock(&store->mutex);
+        tf_disk_pause(store, &store->to_reader);
+        (void)pthread_mutex_unlock(&store->mutex);
     }
 }
 
-/* False: no lookup waits. The mutex is held. */
-static bool answer_next(tf_disk_store *store)
+/* False: no request waits. The mutex is held, except during `answer`. */
+static bool answer_next(tf_disk_store *store, tf_disk_queue *queue, void (*answer)(tf_disk_store *, uint64_t))
 {
-    uint64_t serial = store->lookups.answered;
-    if (serial == store->lookups.asked) {
+    uint64_t serial = queue->answered;
+    if (serial == queue->asked) {
         return false;
     }
     (void)pthread_mutex_unlock(&store->mutex);
-    tf_disk_answer(store, serial);
+    answer(store, serial);
     (void)pthread_mutex_lock(&store->mutex);
-    store->lookups.answered++;
+    queue->answered++;
     if (!atomic_exchange(&store->reads_done, true)) {
         tf_disk_notify(store);
     }
     return true;
 }
 
+/* Lookups and fetches take turns, so that an ack does not wait for all readers. */
 void *tf_disk_reader_main(void *ctx)
 {
     tf_disk_store *store = ctx;
     (void)pthread_mutex_lock(&store->mutex);
     while (!store->stop) {
-        bool answered = answer_next(store);
-        tf_disk_fetch *fetch = next_fetch(store);
-        if (fetch == NULL && !answered) {
+        bool looked_up = answer_next(store, &store->lookups.queue, tf_disk_answer);
+        bool fetched = answer_next(store, &store->fetch_queue, answer_fetch);
+        if (!looked_up && !fetched) {
             tf_disk_wait(store, &store->to_reader, INT64_MAX);
         }
-        if (fetch == NULL) {
-            continue;
-        }
-        fetch->taken = true;
-        uint64_t channel = fetch->channel;
-        uint64_t seq = fetch->seq;
-        (void)pthread_mutex_unlock(&store->mutex);
-        tf_db_block *block = NULL;
-        tf_db_gap gap = {seq, seq};
-        tf_err err = tf_db_load(store->read_db, channel, seq, &block, &gap);
-        (void)pthread_mutex_lock(&store->mutex);
-        if (err != TF_OK && err != TF_ERR_CLOSED && err != TF_ERR_DAMAGED) {
-            pause_reading(store); /* it will be asked for again */
-        }
-        fetch->err = err;
-        fetch->block = block;
-        fetch->gap = gap;
-        fetch->done = true;
-        atomic_store(&store->reads_done, true);
-        tf_disk_notify(store);
     }
     (void)pthread_mutex_unlock(&store->mutex);
     return NULL;
@@ -241,7 +214,7 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
         cached->used = ++store->reads;
         bool found = tf_db_block_message(cached->block, seq, out);
         TF_ASSERT(found);
-        if (seq == cached->first) {
+        if (seq == tf_db_block_first(cached->block)) {
             read_ahead(store, channel, cached->block);
         }
         return TF_STORE_HERE;

@@ -16,6 +16,13 @@ typedef struct batch {
     bool is_last_resort;    /* the reserve is used up: only what deletes data is written, to a small extra segment */
 } batch;
 
+typedef struct chunk {
+    size_t end;   /* the index after its last op */
+    size_t count; /* of its ops that are not refused */
+    size_t bytes; /* an upper bound for their records */
+    bool frees_room;
+} chunk;
+
 static bool frees_room(const tf_store_op *op)
 {
     return op->kind != TF_STORE_APPEND && op->kind != TF_STORE_CREATE;
@@ -31,60 +38,42 @@ static bool is_wanted(batch *b, tf_store_op *op)
     return op->outcome == TF_REFUSAL_NONE;
 }
 
-/* The ops from `at` on that go into one append: *end is behind them. */
-static void measure(batch *b, size_t *end, size_t *count, size_t *bytes)
+/* The ops from `at` on that go into one append. */
+static chunk measure(batch *b)
 {
     size_t usual = tf_commit_log_group_usual(b->store->log);
-    size_t i = b->at;
-    *count = 0;
-    *bytes = 0;
-    for (; i < b->group->count; i++) {
-        tf_store_op *op = &b->group->ops[i];
+    chunk c = {.end = b->at, .frees_room = true};
+    for (; c.end < b->group->count; c.end++) {
+        tf_store_op *op = &b->group->ops[c.end];
         if (!is_wanted(b, op)) {
             continue;
         }
         size_t bound = tf_record_bound(op);
-        if (*count > 0 && *bytes + bound > usual) {
+        if (c.count > 0 && c.bytes + bound > usual) {
             break;
         }
-        *bytes += bound;
-        ++*count;
+        c.bytes += bound;
+        c.count++;
+        c.frees_room = c.frees_room && frees_room(op);
     }
-    *end = i;
+    return c;
 }
 
-static tf_tail_block *encode(const batch *b, size_t end, size_t count, size_t bytes)
+tf_tail_block *tf_disk_encode(tf_commit_log *log, const tf_store_op *ops, size_t count, size_t bytes)
 {
-    tf_commit_log *log = b->store->log;
     tf_tail_block *block = tf_tail_block_new(count, bytes);
     uint64_t key = tf_commit_log_key(log);
     if (block == NULL) {
         return NULL;
     }
     block->first_lsn = tf_commit_log_next_lsn(log);
-    block->last_lsn = block->first_lsn + count - 1;
-    for (size_t i = b->at; i < end; i++) {
-        const tf_store_op *op = &b->group->ops[i];
-        if (op->outcome != TF_REFUSAL_NONE) {
-            continue;
+    for (const tf_store_op *op = ops; block->count < count; op++) {
+        if (op->outcome == TF_REFUSAL_NONE) {
+            uint64_t lsn = block->first_lsn + block->count;
+            tf_tail_block_add(block, tf_record_write(block->bytes + block->len, bytes - block->len, key, lsn, op));
         }
-        uint8_t *at = block->bytes + block->len;
-        size_t size = tf_record_write(at, bytes - block->len, key, block->first_lsn + block->count, op);
-        block->entries[block->count++] = (tf_tail_entry){.record = at, .size = (uint32_t)size};
-        block->len += size;
     }
-    TF_ASSERT(block->count == count);
     return block;
-}
-
-static bool only_frees_room(const batch *b, size_t end)
-{
-    for (size_t i = b->at; i < end; i++) {
-        if (b->group->ops[i].outcome == TF_REFUSAL_NONE && !frees_room(&b->group->ops[i])) {
-            return false;
-        }
-    }
-    return true;
 }
 
 /* The writer alone sets it, so it may look without the mutex. */
@@ -138,13 +127,9 @@ static bool retry_until_known(tf_disk_store *store)
         }
         (void)pthread_mutex_lock(&store->mutex);
         store->failures++;
-        int64_t until = tf_disk_now_ms() + TF_DISK_RETRY_MS;
-        while (!store->stop && tf_disk_now_ms() < until) {
-            tf_disk_wait(store, &store->to_writer, until);
-        }
-        bool stop = store->stop;
+        tf_disk_pause(store, &store->to_writer);
         (void)pthread_mutex_unlock(&store->mutex);
-        if (stop) {
+        if (store->stop) {
             return false;
         }
     }
@@ -174,18 +159,6 @@ static outcome failed(batch *b, bool frees, tf_err err)
         return OUTCOME_AGAIN;
     }
     return frees ? OUTCOME_REFUSED : OUTCOME_AGAIN;
-}
-
-/* The row belongs to the writer until the phase says that the group is done, and then to the caller's thread. */
-static void hand_back(tf_disk_store *store, tf_tail_block *block)
-{
-    block->next = NULL;
-    if (store->made == NULL) {
-        store->made = block;
-    } else {
-        store->made_last->next = block;
-    }
-    store->made_last = block;
 }
 
 static void refuse_chunk(batch *b, size_t end)
@@ -218,39 +191,37 @@ static void extend_log(tf_disk_store *store, size_t bytes)
 /* One chunk. False: its outcome stays unknown. */
 static bool write_chunk(batch *b)
 {
-    size_t end = 0;
-    size_t count = 0;
-    size_t bytes = 0;
-    measure(b, &end, &count, &bytes);
-    if (count == 0) {
-        b->at = end;
+    tf_disk_store *store = b->store;
+    chunk c = measure(b);
+    if (c.count == 0) {
+        b->at = c.end;
         return true;
     }
-    tf_tail_block *block = encode(b, end, count, bytes);
-    bool frees = only_frees_room(b, end);
+    tf_tail_block *block = tf_disk_encode(store->log, &b->group->ops[b->at], c.count, c.bytes);
     tf_err err = TF_ERR_NOMEM;
     if (block != NULL && b->is_last_resort) {
-        extend_log(b->store, block->len);
+        extend_log(store, block->len);
     }
     if (block != NULL) {
-        tf_commit_group group = {tf_slice_of(block->bytes, block->len), (uint32_t)block->count, frees};
-        err = tf_commit_log_append(b->store->log, &group);
+        tf_commit_group group = {tf_slice_of(block->bytes, block->len), (uint32_t)block->count, c.frees_room};
+        err = tf_commit_log_append(store->log, &group);
     }
-    outcome what = err == TF_OK ? OUTCOME_DURABLE : failed(b, frees, err);
+    outcome what = err == TF_OK ? OUTCOME_DURABLE : failed(b, c.frees_room, err);
     if (what == OUTCOME_DURABLE) {
         if (b->refuse_rest == TF_REFUSAL_NONE) {
-            set_state(b->store, TF_STORE_WRITABLE);
+            set_state(store, TF_STORE_WRITABLE);
         }
         TF_ASSERT(block != NULL);
-        block->place = tf_commit_log_place(b->store->log);
-        hand_back(b->store, block);
-        b->at = end;
+        block->place = tf_commit_log_place(store->log);
+        *store->made_end = block;
+        store->made_end = &block->next;
+        b->at = c.end;
         return true;
     }
     tf_tail_block_free(block);
     if (what == OUTCOME_REFUSED) {
-        refuse_chunk(b, end);
-        b->at = end;
+        refuse_chunk(b, c.end);
+        b->at = c.end;
     }
     return what != OUTCOME_UNKNOWN;
 }
@@ -271,9 +242,7 @@ static bool write_group(tf_disk_store *store, tf_store_group *group)
 static tf_store_group *next_group(tf_disk_store *store)
 {
     while (!store->stop && store->work == NULL) {
-        store->writer_sleeps = true;
         tf_disk_wait(store, &store->to_writer, INT64_MAX);
-        store->writer_sleeps = false;
     }
     tf_store_group *group = store->stop ? NULL : store->work;
     store->work = NULL;
@@ -295,17 +264,16 @@ void *tf_disk_writer_main(void *ctx)
             if (is_first) { /* one message must not cost a segment of zeros; later the applier decides */
                 tf_commit_log_set_bulk(store->log, true);
             }
-            atomic_store(&store->phase, TF_DISK_DONE);
+            atomic_store(&store->group_done, true);
             if (atomic_load(&store->caller_sleeps)) {
                 tf_disk_notify(store);
             }
         }
-        if (tf_commit_log_wants_prepare(store->log)) {
-            (void)pthread_mutex_lock(&store->mutex);
-            (void)pthread_cond_signal(&store->to_applier);
-            (void)pthread_mutex_unlock(&store->mutex);
-        }
+        bool wants_prepare = tf_commit_log_wants_prepare(store->log);
         (void)pthread_mutex_lock(&store->mutex);
+        if (wants_prepare) {
+            (void)pthread_cond_signal(&store->to_applier);
+        }
     }
     (void)pthread_mutex_unlock(&store->mutex);
     return NULL;
