@@ -15,8 +15,6 @@
 #define TAIL_BYTES ((uint64_t)16 << 20)
 #define CACHE_BYTES ((uint64_t)16 << 20)
 
-enum { THREAD_WRITER = 1, THREAD_APPLIER = 2, THREAD_READER = 4, THREAD_FILLER = 8 };
-
 /* -- for the threads ----------------------------------------------------------------------------------------------- */
 
 void tf_disk_notify(const tf_disk_store *store)
@@ -43,6 +41,14 @@ void tf_disk_wait(tf_disk_store *store, pthread_cond_t *condition, int64_t until
     (void)pthread_cond_timedwait(condition, &store->mutex, &until);
 }
 
+void tf_disk_pause(tf_disk_store *store, pthread_cond_t *condition)
+{
+    int64_t until = tf_disk_now_ms() + TF_DISK_RETRY_MS;
+    while (!store->stop && tf_disk_now_ms() < until) {
+        tf_disk_wait(store, condition, until);
+    }
+}
+
 const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH_MAX])
 {
     const char *directory = store->config.directory;
@@ -52,64 +58,13 @@ const char *tf_disk_index_path(const tf_disk_store *store, char out[TF_DISK_PATH
 
 /* -- what the table answers at once -------------------------------------------------------------------------------- */
 
-static void describe(tf_catalog_channel *channel, tf_store_channel *out)
-{
-    *out = channel->state;
-    out->bytes = out->first > out->head ? 0 : out->appended - atomic_load(&channel->trimmed);
-    out->timeline = tf_slice_of(channel->timeline.bytes, channel->timeline.len);
-}
-
-static tf_err disk_channel_find(void *ctx, tf_slice name, tf_store_channel *out)
-{
-    tf_disk_store *store = ctx;
-    tf_catalog_channel *channel = tf_catalog_by_name(&store->catalog, name);
-    if (channel == NULL) {
-        return TF_ERR_CLOSED;
-    }
-    describe(channel, out);
-    return TF_OK;
-}
-
-static bool disk_channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
-{
-    tf_disk_store *store = ctx;
-    tf_catalog_channel *channel = tf_numbered_next(&store->catalog.channels, position);
-    if (channel != NULL) {
-        describe(channel, out);
-    }
-    return channel != NULL;
-}
-
-static tf_err disk_cursor_find(void *ctx, uint64_t number, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
-{
-    const tf_disk_store *store = ctx;
-    return tf_catalog_cursor_find(&store->catalog, number, owner, name, out);
-}
-
-static bool disk_cursor_next(void *ctx, uint64_t number, size_t *position, tf_store_cursor *out)
-{
-    const tf_disk_store *store = ctx;
-    return tf_catalog_cursor_next(&store->catalog, number, position, out);
-}
-
-static bool disk_damage_next(void *ctx, size_t *position, tf_store_damage *out)
-{
-    tf_disk_store *store = ctx;
-    if (*position >= store->catalog.damage_count) {
-        return false;
-    }
-    *out = store->catalog.damage[(*position)++];
-    return true;
-}
-
 static void disk_get_stats(void *ctx, tf_store_stats *out)
 {
     tf_disk_store *store = ctx;
     tf_commit_log_stats log;
     tf_commit_log_get_stats(store->log, &log);
     (void)pthread_mutex_lock(&store->mutex);
-    tf_store_state state = store->log_state;
-    *out = (tf_store_stats){.state = state,
+    *out = (tf_store_stats){.state = store->log_state,
                             .channels = store->catalog.channels.count,
                             .messages = store->catalog.messages,
                             .bytes = log.bytes,
@@ -124,16 +79,16 @@ tf_store tf_disk_store_get(tf_disk_store *store)
     static const tf_store_table table = {
         .submit = tf_disk_submit,
         .poll = tf_disk_poll,
-        .channel_find = disk_channel_find,
-        .channel_next = disk_channel_next,
+        .channel_find = tf_catalog_channel_find,
+        .channel_next = tf_catalog_channel_next,
         .find = tf_disk_find,
         .read = tf_disk_read,
         .find_time = tf_disk_find_time,
         .find_bytes = tf_disk_find_bytes,
         .key_usage = tf_disk_key_usage,
-        .cursor_find = disk_cursor_find,
-        .cursor_next = disk_cursor_next,
-        .damage_next = disk_damage_next,
+        .cursor_find = tf_catalog_cursor_find,
+        .cursor_next = tf_catalog_cursor_next,
+        .damage_next = tf_catalog_damage_next,
         .get_stats = disk_get_stats,
     };
     return (tf_store){&table, store};
@@ -156,7 +111,7 @@ uint64_t tf_disk_store_turns(const tf_disk_store *store)
 
 bool tf_disk_store_has_news(const tf_disk_store *store)
 {
-    return atomic_load(&store->phase) == TF_DISK_DONE;
+    return atomic_load(&store->group_done);
 }
 
 void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping)
@@ -166,10 +121,7 @@ void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping)
 
 int tf_disk_store_errno(tf_disk_store *store)
 {
-    (void)pthread_mutex_lock(&store->mutex);
-    int last = store->last_errno;
-    (void)pthread_mutex_unlock(&store->mutex);
-    return last;
+    return store->last_errno;
 }
 
 void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
@@ -185,22 +137,19 @@ void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
 
 static tf_err open_files(tf_disk_store *store, char why[TF_WHY_MAX])
 {
-    tf_err err = TF_OK;
     if (store->config.files != NULL) {
         store->files = *store->config.files;
     } else {
-        err = tf_disk_files_new(&store->own_files, store->config.directory, tf_edge_mem());
-        store->files = err == TF_OK ? tf_disk_files_get(store->own_files) : store->files;
-    }
-    if (err != TF_OK) {
-        (void)tf_why(why, "%s cannot be used: %s", store->config.directory, strerror(errno));
-        return err;
-    }
-    if (store->own_files != NULL) {
+        tf_err err = tf_disk_files_new(&store->own_files, store->config.directory, tf_edge_mem());
+        if (err != TF_OK) {
+            (void)tf_why(why, "%s cannot be used: %s", store->config.directory, strerror(errno));
+            return err;
+        }
+        store->files = tf_disk_files_get(store->own_files);
         tf_disk_files_overwrite_in_place(store->own_files, ".");
         tf_disk_files_overwrite_in_place(store->own_files, "log");
     }
-    err = store->files.table->lock(store->files.ctx, LOCK_NAME, &store->lock);
+    tf_err err = store->files.table->lock(store->files.ctx, LOCK_NAME, &store->lock);
     if (err == TF_ERR_USAGE) {
         return tf_why(why, "%s is in use by another relay; each relay needs its own data directory",
                       store->config.directory);
@@ -239,30 +188,23 @@ static tf_err open_sync(tf_disk_store *store)
     return TF_OK;
 }
 
-static bool start_thread(tf_disk_store *store, pthread_t *thread, void *(*run)(void *), unsigned bit)
-{
-    if (pthread_create(thread, NULL, run, store) != 0) {
-        return false;
-    }
-    store->threads |= bit;
-    return true;
-}
-
 /* The threads inherit a full signal mask, so that signals go only to the program's own threads. */
 static tf_err start_threads(tf_disk_store *store)
 {
+    void *(*const mains[TF_DISK_THREADS])(void *) = {tf_disk_writer_main, tf_disk_applier_main, tf_disk_reader_main,
+                                                     tf_disk_filler_main};
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
     (void)sigdelset(&all, SIGSEGV); /* crash reporters need these two */
     (void)sigdelset(&all, SIGBUS);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool ok = start_thread(store, &store->writer, tf_disk_writer_main, THREAD_WRITER) &&
-              start_thread(store, &store->applier, tf_disk_applier_main, THREAD_APPLIER) &&
-              start_thread(store, &store->reader, tf_disk_reader_main, THREAD_READER) &&
-              start_thread(store, &store->filler, tf_disk_filler_main, THREAD_FILLER);
+    while (store->thread_count < TF_DISK_THREADS &&
+           pthread_create(&store->threads[store->thread_count], NULL, mains[store->thread_count], store) == 0) {
+        store->thread_count++;
+    }
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return ok ? TF_OK : TF_ERR_NOMEM;
+    return store->thread_count == TF_DISK_THREADS ? TF_OK : TF_ERR_NOMEM;
 }
 
 static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
@@ -274,25 +216,8 @@ static tf_err open_parts(tf_disk_store *store, char why[TF_WHY_MAX])
     tf_err err = open_files(store, why);
     if (err == TF_OK) {
         read_clock(store);
-        err = tf_disk_open_index(store, why);
+        err = tf_disk_recover(store, why);
     }
-    if (err != TF_OK) {
-        return err;
-    }
-    (void)tf_why(why,
-                 "%s cannot be read; run `twofold store check` to list the damage and `twofold store repair` to "
-                 "recover the rest",
-                 store->config.directory);
-    err = tf_disk_load_channels(store);
-    if (err == TF_OK) {
-        err = tf_disk_open_log(store, why);
-    }
-    if (err == TF_OK) {
-        err = tf_disk_renew_epochs(store);
-    }
-    store->next_number = store->catalog.last_number + 1;
-    store->report.channels = store->catalog.channels.count;
-    store->report.messages = store->catalog.messages;
     return err == TF_OK ? start_threads(store) : err;
 }
 
@@ -314,11 +239,9 @@ tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *confi
     *store = (tf_disk_store){.config = *config};
     atomic_store(&store->caller_sleeps, true);
     set_defaults(&store->config);
-    store->apply_unit = TF_DISK_APPLY_UNIT;
-    if (config->segment_size != 0 && config->segment_size < TF_DISK_APPLY_UNIT) {
-        store->apply_unit = (size_t)config->segment_size;
-    }
-    tf_catalog_init(&store->catalog, config->mem, tf_rand_u64(config->rand));
+    store->apply_unit = store->config.segment_size < TF_DISK_APPLY_UNIT ? (size_t)store->config.segment_size
+                                                                        : TF_DISK_APPLY_UNIT;
+    tf_tail_init(&store->tail, &store->catalog, config->mem, tf_rand_u64(config->rand));
     tf_err err = open_sync(store);
     if (err != TF_OK) {
         tf_free(config->mem, store, sizeof(*store));
@@ -338,23 +261,13 @@ static void stop_threads(tf_disk_store *store)
 {
     (void)pthread_mutex_lock(&store->mutex);
     store->stop = true;
-    atomic_store(&store->fill_stop, true);
     (void)pthread_cond_broadcast(&store->to_writer);
     (void)pthread_cond_broadcast(&store->to_applier);
     (void)pthread_cond_broadcast(&store->to_reader);
     (void)pthread_cond_broadcast(&store->to_filler);
     (void)pthread_mutex_unlock(&store->mutex);
-    if (store->threads & THREAD_WRITER) {
-        (void)pthread_join(store->writer, NULL);
-    }
-    if (store->threads & THREAD_APPLIER) {
-        (void)pthread_join(store->applier, NULL);
-    }
-    if (store->threads & THREAD_READER) {
-        (void)pthread_join(store->reader, NULL);
-    }
-    if (store->threads & THREAD_FILLER) {
-        (void)pthread_join(store->filler, NULL);
+    for (size_t i = 0; i < store->thread_count; i++) {
+        (void)pthread_join(store->threads[i], NULL);
     }
 }
 
@@ -368,9 +281,6 @@ void tf_disk_store_close(tf_disk_store *store)
         tf_err err = tf_db_checkpoint(store->apply_db, true);
         (void)err; /* only the size of a file depends on it */
     }
-    for (size_t i = 0; i < TF_DISK_READS; i++) {
-        tf_db_block_free(store->fetches[i].channel != 0 ? store->fetches[i].block : NULL);
-    }
     tf_disk_cache_clear(store);
     tf_db_free(store->read_db);
     tf_db_free(store->apply_db);
@@ -380,10 +290,10 @@ void tf_disk_store_close(tf_disk_store *store)
         tf_tail_block_free(store->made);
         store->made = next;
     }
-    while (store->catalog.oldest != NULL) {
-        tf_tail_block_free(tf_catalog_evict(&store->catalog));
+    while (store->tail.oldest != NULL) {
+        tf_tail_block_free(tf_tail_evict(&store->tail));
     }
-    tf_catalog_clear(&store->catalog);
+    tf_tail_clear(&store->tail);
     tf_disk_filter_clear(store);
     tf_disk_lookups_clear(store);
     tf_files_close(&store->files, store->lock);

@@ -98,7 +98,7 @@ static tf_err recall(tf_disk_store *store, const question *q, const tf_disk_look
         !tf_node_id_eq(&asked->key.origin, &q->key.origin) || !tf_slice_eq(asked->key.client_id, q->key.client_id)) {
         return TF_ERR_CLOSED;
     }
-    if (serial >= store->lookups.taken) {
+    if (serial >= store->lookups.queue.taken) {
         return TF_ERR_AGAIN;
     }
     if (q->kind != LOOKUP_KEY || (lookup->err != TF_OK && lookup->err != TF_ERR_CLOSED)) {
@@ -112,25 +112,22 @@ static tf_err recall(tf_disk_store *store, const question *q, const tf_disk_look
 static tf_err ask(tf_disk_store *store, const tf_catalog_channel *channel, const question *q)
 {
     tf_disk_lookups *lookups = &store->lookups;
-    tf_disk_lookup *lookup = &lookups->ring[lookups->asked % LOOKUPS];
+    tf_disk_queue *queue = &lookups->queue;
+    tf_disk_lookup *lookup = &lookups->ring[queue->asked % LOOKUPS];
     uint64_t serial = 0;
-    if (lookups->asked - lookups->taken >= LOOKUPS / 4) { /* the rest of the ring keeps answers for their callers */
+    if (queue->asked - queue->taken >= LOOKUPS / 4) { /* the rest of the ring keeps answers for their callers */
         return TF_ERR_AGAIN;
     }
-    if (tf_map_get(&lookups->by_hash, lookup->asked.hash, &serial) && serial + LOOKUPS == lookups->asked) {
+    if (tf_map_get(&lookups->by_hash, lookup->asked.hash, &serial) && serial + LOOKUPS == queue->asked) {
         (void)tf_map_remove(&lookups->by_hash, lookup->asked.hash);
     }
-    if (tf_map_put(&lookups->by_hash, q->hash, lookups->asked) != TF_OK) {
+    if (tf_map_put(&lookups->by_hash, q->hash, queue->asked) != TF_OK) {
         return TF_ERR_IO;
     }
-    *lookup = (tf_disk_lookup){
-        .asked = *q, .tail_first = tf_catalog_tail_first(channel), .appended = channel->state.appended};
+    *lookup = (tf_disk_lookup){.asked = *q, .tail_first = tf_tail_first(channel), .appended = channel->state.appended};
     uint8_t *room = lookup->client_id;
     lookup->asked.key.client_id = tf_keep(&room, q->key.client_id);
-    (void)pthread_mutex_lock(&store->mutex);
-    lookups->asked++;
-    (void)pthread_mutex_unlock(&store->mutex);
-    (void)pthread_cond_signal(&store->to_reader);
+    tf_disk_ask(store, queue);
     return TF_ERR_AGAIN;
 }
 
@@ -160,8 +157,8 @@ tf_err tf_disk_find(void *ctx, uint64_t number, const tf_node_id *origin, tf_sli
     }
     const tf_catalog_channel *channel = channel_of(store, number);
     q.hash = tf_catalog_key_hash(&store->catalog, number, origin, client_id);
-    tf_err err = tf_catalog_find(&store->catalog, channel, origin, client_id, out);
-    if (err == TF_ERR_CLOSED && tf_catalog_tail_first(channel) > 1) {
+    tf_err err = tf_tail_find(&store->tail, channel, origin, client_id, out);
+    if (err == TF_ERR_CLOSED && tf_tail_first(channel) > 1) {
         err = look_up(store, channel, &q, &lookup);
     }
     if (lookup != NULL) {
@@ -177,7 +174,7 @@ static bool is_older(const tf_catalog_channel *channel, uint64_t seq, int64_t ti
     tf_stored stored;
     const tf_gaps *gaps = &channel->state.gaps;
     for (; seq <= channel->state.head; seq = tf_gaps_seq(gaps, tf_gaps_rank(gaps, seq + 1))) {
-        const tf_tail_entry *entry = tf_catalog_tail(channel, seq);
+        const tf_tail_entry *entry = tf_tail_at(channel, seq);
         if (entry != NULL) {
             tf_tail_read(entry, &stored);
             return stored.timestamp_ms < timestamp_ms;
@@ -189,7 +186,7 @@ static bool is_older(const tf_catalog_channel *channel, uint64_t seq, int64_t ti
 /* The first seq of the tail that is not older; head + 1: all are. */
 static uint64_t tail_time(const tf_catalog_channel *channel, int64_t timestamp_ms)
 {
-    uint64_t low = tf_catalog_tail_first(channel);
+    uint64_t low = tf_tail_first(channel);
     uint64_t high = channel->state.head + 1;
     while (low < high) {
         uint64_t middle = low + (high - low) / 2;
@@ -244,7 +241,7 @@ uint64_t tf_disk_find_time(void *ctx, uint64_t number, int64_t timestamp_ms)
     if (seq <= channel->state.first) {
         return channel->state.first;
     }
-    if (seq > tf_catalog_tail_first(channel) || timestamp_ms > channel->state.timestamp_ms) {
+    if (seq > tf_tail_first(channel) || timestamp_ms > channel->state.timestamp_ms) {
         return seq;
     }
     question q = question_of(ctx, LOOKUP_TIME, number, (uint64_t)timestamp_ms);
@@ -265,9 +262,9 @@ uint64_t tf_disk_find_bytes(void *ctx, uint64_t number, uint64_t bytes)
         return seq;
     }
     for (seq = channel->state.head + 1; seq > channel->state.first; seq--) {
-        const tf_tail_entry *entry = tf_catalog_tail(channel, seq - 1);
+        const tf_tail_entry *entry = tf_tail_at(channel, seq - 1);
         tf_stored stored = {.seq = 0};
-        if (seq == tf_catalog_tail_first(channel)) {
+        if (seq == tf_tail_first(channel)) {
             return position_of(channel, ask(ctx, channel, &q), NULL);
         }
         if (entry != NULL) {
