@@ -3,6 +3,7 @@
 #ifndef TF_TESTS_UNIT_DB_WORLD_H
 #define TF_TESTS_UNIT_DB_WORLD_H
 
+#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -209,6 +210,52 @@ static inline tf_store_channel world_channel(tf_db *db, uint64_t number)
     ck_assert_int_eq(tf_db_channel_next(db, &position, &c), TF_OK);
     ck_assert_uint_eq(c.number, number);
     return c;
+}
+
+/* TF_ERR_CLOSED: the channel has no such cursor. */
+static inline tf_err world_cursor(tf_db *db, uint64_t channel, const tf_node_id *owner, tf_slice name,
+                                  tf_store_cursor *out)
+{
+    uint64_t position = 0;
+    tf_err err = TF_OK;
+    do {
+        err = tf_db_cursor_next(db, channel, &position, out);
+    } while (err == TF_OK && !(tf_node_id_eq(&out->owner, owner) && tf_slice_eq(out->name, name)));
+    return err;
+}
+
+typedef struct world_stats {
+    uint64_t channels;
+    uint64_t messages; /* not trimmed */
+    uint64_t bytes;    /* of the used pages */
+    uint64_t free_bytes;
+    uint64_t key_runs;
+    uint64_t keys; /* in runs, including expired keys that are not yet collected */
+} world_stats;
+
+static inline uint64_t world_query(const char *sql)
+{
+    sqlite3 *sqlite = NULL;
+    sqlite3_stmt *stmt = NULL;
+    ck_assert_int_eq(sqlite3_open_v2(world_path, &sqlite, SQLITE_OPEN_READONLY, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_prepare_v2(sqlite, sql, -1, &stmt, NULL), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_step(stmt), SQLITE_ROW);
+    uint64_t value = (uint64_t)sqlite3_column_int64(stmt, 0);
+    ck_assert_int_eq(sqlite3_finalize(stmt), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_close(sqlite), SQLITE_OK);
+    return value;
+}
+
+static inline world_stats world_get_stats(void)
+{
+    uint64_t page_size = world_query("PRAGMA page_size");
+    uint64_t free_pages = world_query("PRAGMA freelist_count");
+    return (world_stats){.channels = world_query("SELECT count(*) FROM channels"),
+                         .messages = world_query("SELECT sum(head + 1 - first) FROM channels"),
+                         .bytes = (world_query("PRAGMA page_count") - free_pages) * page_size,
+                         .free_bytes = free_pages * page_size,
+                         .key_runs = world_query("SELECT count(*) FROM key_runs WHERE parts_done = (1 << bits)"),
+                         .keys = world_query("SELECT sum(keys) FROM key_runs WHERE parts_done = (1 << bits)")};
 }
 
 #endif

@@ -7,11 +7,10 @@ START_TEST(db_new_is_empty)
     uint64_t lsn = 1;
     uint64_t position = 0;
     tf_store_channel c;
-    tf_db_stats stats;
     ck_assert_int_eq(tf_db_applied(world_db, &lsn), TF_OK);
     ck_assert_uint_eq(lsn, 0);
     ck_assert_int_eq(tf_db_channel_next(world_db, &position, &c), TF_ERR_CLOSED);
-    ck_assert_int_eq(tf_db_get_stats(world_db, &stats), TF_OK);
+    world_stats stats = world_get_stats();
     ck_assert(stats.channels == 0 && stats.messages == 0 && stats.keys == 0 && stats.bytes > 0);
     world_tear_down();
 }
@@ -168,8 +167,7 @@ START_TEST(db_trickle_ends_up_in_long_blocks)
     world_expect(world_db, 1, 1, 600, 100);
     world_expect_keys(world_db, 1, 1, 600, 100);
     world_expect_keys(world_db, 2, 1, 600, 10);
-    tf_db_stats stats;
-    ck_assert_int_eq(tf_db_get_stats(world_db, &stats), TF_OK);
+    world_stats stats = world_get_stats();
     ck_assert_uint_eq(stats.keys, 1200);
     ck_assert_uint_le(stats.key_runs, 16);
     world_tear_down();
@@ -192,9 +190,7 @@ START_TEST(db_trimmed_goes_and_the_file_shrinks)
     for (uint64_t i = 0; i < 20; i++) {
         world_store(1, i * 100 + 1, 100, 2000);
     }
-    tf_db_stats before;
-    tf_db_stats after;
-    ck_assert_int_eq(tf_db_get_stats(world_db, &before), TF_OK);
+    world_stats before = world_get_stats();
     uint64_t bytes = world_channel(world_db, 1).bytes;
     world_do(&(tf_store_op){.kind = TF_STORE_TRIM, .channel = 1, .seq = 1801});
     world_do(&(tf_store_op){.kind = TF_STORE_TRIM, .channel = 1, .seq = 500}); /* never moves back */
@@ -202,7 +198,7 @@ START_TEST(db_trimmed_goes_and_the_file_shrinks)
     ck_assert_uint_eq(c.first, 1801);
     ck_assert_uint_le(c.bytes, bytes / 9);
     collect_all();
-    ck_assert_int_eq(tf_db_get_stats(world_db, &after), TF_OK);
+    world_stats after = world_get_stats();
     ck_assert_uint_le(after.bytes, before.bytes / 4);
     ck_assert_uint_le(after.free_bytes, before.bytes / 3);
     ck_assert_uint_eq(after.messages, 200);
@@ -343,7 +339,7 @@ START_TEST(db_cursors_are_kept_moved_and_deleted)
     tf_store_cursor c = {.channel = 1, .name = tf_slice_str("mine"), .epoch = UINT64_MAX, .next = 5, .moved_ms = 123};
     tf_store_cursor got;
     memset(c.owner.bytes, 9, TF_NODE_ID_LEN);
-    ck_assert_int_eq(tf_db_cursor_find(world_db, 1, &c.owner, c.name, &got), TF_ERR_CLOSED);
+    ck_assert_int_eq(world_cursor(world_db, 1, &c.owner, c.name, &got), TF_ERR_CLOSED);
     world_do(&(tf_store_op){.kind = TF_STORE_CURSOR, .channel = 1, .cursor = c});
     c.next = 6;
     world_do(&(tf_store_op){.kind = TF_STORE_CURSOR, .channel = 1, .cursor = c});
@@ -352,7 +348,7 @@ START_TEST(db_cursors_are_kept_moved_and_deleted)
     other.next = 77;
     world_do(&(tf_store_op){.kind = TF_STORE_CURSOR, .channel = 1, .cursor = other});
     world_reopen();
-    ck_assert_int_eq(tf_db_cursor_find(world_db, 1, &c.owner, c.name, &got), TF_OK);
+    ck_assert_int_eq(world_cursor(world_db, 1, &c.owner, c.name, &got), TF_OK);
     ck_assert(got.channel == 1 && tf_node_id_eq(&got.owner, &c.owner) && tf_slice_eq(got.name, c.name) &&
               got.epoch == UINT64_MAX && got.next == 6 && got.moved_ms == 123);
     uint64_t position = 0;
@@ -363,8 +359,8 @@ START_TEST(db_cursors_are_kept_moved_and_deleted)
     ck_assert_uint_eq(sum, 83);
     c.next = 0;
     world_do(&(tf_store_op){.kind = TF_STORE_CURSOR, .channel = 1, .cursor = c});
-    ck_assert_int_eq(tf_db_cursor_find(world_db, 1, &c.owner, c.name, &got), TF_ERR_CLOSED);
-    ck_assert_int_eq(tf_db_cursor_find(world_db, 1, &c.owner, other.name, &got), TF_OK);
+    ck_assert_int_eq(world_cursor(world_db, 1, &c.owner, c.name, &got), TF_ERR_CLOSED);
+    ck_assert_int_eq(world_cursor(world_db, 1, &c.owner, other.name, &got), TF_OK);
     world_tear_down();
 }
 END_TEST

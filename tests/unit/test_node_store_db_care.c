@@ -83,7 +83,7 @@ static void expect_all_but(tf_db *db, uint64_t lost_first, uint64_t lost_last)
     }
     tf_store_cursor cursor;
     tf_node_id nobody = {{0}};
-    ck_assert_int_eq(tf_db_cursor_find(db, 2, &nobody, tf_slice_str("mine"), &cursor), TF_OK);
+    ck_assert_int_eq(world_cursor(db, 2, &nobody, tf_slice_str("mine"), &cursor), TF_OK);
     ck_assert(cursor.next == 77 && cursor.epoch == 5);
     uint64_t lsn = 0;
     ck_assert_int_eq(tf_db_applied(db, &lsn), TF_OK);

@@ -141,7 +141,7 @@ static void expect_state(uint64_t batches)
     tf_store_key key;
     ck_assert_int_eq(world_find(db, 1, head_of(1, batches) + 1, &key), TF_ERR_CLOSED);
     ck_assert_int_eq(world_find(db, 2, head_of(2, batches) + 1, &key), TF_ERR_CLOSED);
-    ck_assert_int_eq(tf_db_cursor_find(db, 1, &nobody, tf_slice_str("c"), &cursor), TF_OK);
+    ck_assert_int_eq(world_cursor(db, 1, &nobody, tf_slice_str("c"), &cursor), TF_OK);
     ck_assert_uint_eq(cursor.next, batches);
 }
 

@@ -3,13 +3,6 @@
 
 #define NEVER 1000000u /* no message has such a seq */
 
-static tf_db_stats stats_of(tf_db *db)
-{
-    tf_db_stats stats;
-    ck_assert_int_eq(tf_db_get_stats(db, &stats), TF_OK);
-    return stats;
-}
-
 static void collect_all(void)
 {
     bool more = true;
@@ -33,14 +26,14 @@ START_TEST(db_keys_are_found_through_merges)
         world_commit();
         head += count;
     }
-    tf_db_stats stats = stats_of(world_db);
+    world_stats stats = world_get_stats();
     ck_assert_uint_eq(stats.keys, 2 * head);
     ck_assert_uint_lt(stats.key_runs, 30);
     world_expect_keys(world_db, 1, 1, head, 4);
     world_expect_keys(world_db, 2, 1, head, 4);
     collect_all();
-    ck_assert_uint_eq(stats_of(world_db).keys, 2 * head);
-    ck_assert_uint_lt(stats_of(world_db).key_runs, 3 * 8);
+    ck_assert_uint_eq(world_get_stats().keys, 2 * head);
+    ck_assert_uint_lt(world_get_stats().key_runs, 3 * 8);
     world_reopen();
     world_expect_keys(world_db, 1, 1, head, 4);
     tf_store_key key;
@@ -99,7 +92,7 @@ START_TEST(db_forgotten_keys_go_and_may_come_again)
     world_expect_keys(world_db, 1, 1000, 2000, 4);
     forget_below(1, 1900);
     collect_all();
-    ck_assert_uint_lt(stats_of(world_db).keys, 1200); /* half of them at least is gone */
+    ck_assert_uint_lt(world_get_stats().keys, 1200); /* half of them at least is gone */
     world_expect_keys(world_db, 1, 1900, 2000, 4);
     world_expect_keys(world_db, 2, 1, 200, 4);
     made m; /* the client id of a forgotten one: accepted anew */
@@ -116,8 +109,8 @@ START_TEST(db_forgotten_keys_go_and_may_come_again)
     forget_below(1, 20000);
     forget_below(2, 20000);
     collect_all();
-    ck_assert_uint_eq(stats_of(world_db).keys, 0);
-    ck_assert_uint_eq(stats_of(world_db).key_runs, 0);
+    ck_assert_uint_eq(world_get_stats().keys, 0);
+    ck_assert_uint_eq(world_get_stats().key_runs, 0);
     world_tear_down();
 }
 END_TEST
@@ -181,7 +174,7 @@ START_TEST(db_merge_goes_on_after_reopening)
         }
     }
     collect_all();
-    ck_assert_uint_eq(stats_of(world_db).keys, head);
+    ck_assert_uint_eq(world_get_stats().keys, head);
     world_expect_keys(world_db, 1, 1, 3000, 0);
     world_expect_keys(world_db, 1, head - 3000, head, 0);
     world_tear_down();

@@ -36,12 +36,10 @@ static uint64_t find(uint64_t instance, uint64_t counter)
 
 static uint64_t collected_size(bool is_full)
 {
-    tf_db_stats stats;
     for (bool more = true; more;) {
         ck_assert((is_full ? tf_db_reclaim : tf_db_collect)(world_db, 8, &more) == TF_OK);
     }
-    ck_assert(tf_db_get_stats(world_db, &stats) == TF_OK);
-    return stats.bytes;
+    return world_get_stats().bytes;
 }
 
 static size_t findings(void)

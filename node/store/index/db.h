@@ -126,9 +126,6 @@ TF_MUST_CHECK tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *posi
 /* The first gap of a mirror that ends above `after`. TF_ERR_CLOSED: there is none. */
 TF_MUST_CHECK tf_err tf_db_gap_next(tf_db *db, uint64_t channel, uint64_t after, tf_store_gap *out);
 
-/* TF_ERR_CLOSED: there is none. The name in *out is valid until the next call. */
-TF_MUST_CHECK tf_err tf_db_cursor_find(tf_db *db, uint64_t channel, const tf_node_id *owner, tf_slice name,
-                                       tf_store_cursor *out);
 /* As tf_db_channel_next; cursors that are made, moved or deleted meanwhile may come or not. */
 TF_MUST_CHECK tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out);
 
@@ -154,16 +151,5 @@ size_t tf_db_keys_count(const tf_db_keys *keys);
 /* index < count; the slice lives as long as the chunk. */
 void tf_db_keys_get(const tf_db_keys *keys, size_t index, tf_db_key *out);
 void tf_db_keys_free(tf_db_keys *keys);
-
-typedef struct tf_db_stats {
-    uint64_t channels;
-    uint64_t messages;   /* that are kept */
-    uint64_t bytes;      /* of the database file, what is free in it left out */
-    uint64_t free_bytes; /* of the database file */
-    uint64_t key_runs;
-    uint64_t keys; /* in runs, some of which may be forgotten and not yet collected */
-} tf_db_stats;
-
-TF_MUST_CHECK tf_err tf_db_get_stats(tf_db *db, tf_db_stats *out);
 
 #endif

@@ -35,7 +35,6 @@
     X(CHANNEL_SINCE, "SELECT keys_since_ms FROM channels WHERE number = ?1")                                           \
     X(CHANNEL_TRIMMED, "SELECT number, first FROM channels WHERE collected < first ORDER BY number LIMIT 1")           \
     X(CHANNEL_COLLECTED, "UPDATE channels SET collected = ?2 WHERE number = ?1")                                       \
-    X(CHANNEL_COUNT, "SELECT count(*), sum(head + 1 - first) FROM channels")                                           \
     X(CHANNEL_DROP, "DELETE FROM channels WHERE number = ?1")                                                          \
     X(CHANNEL_CURSORS_DROP, "DELETE FROM cursors WHERE channel = ?1")                                                  \
     X(CHANNEL_ARCHIVE, "UPDATE channels SET name = ?2, closed = 1 WHERE number = ?1")                                  \
@@ -100,8 +99,6 @@
     X(CHANNEL_RAISE, "UPDATE channels SET head = max(head, ?2), timestamp_ms = max(timestamp_ms, ?3) "                 \
                      "WHERE number = ?1")                                                                              \
     X(STRUCTURE_CHECK, "PRAGMA integrity_check(100)")                                                                  \
-    X(CURSOR_FIND, "SELECT id, channel, owner, name, epoch, next, moved_ms FROM cursors "                              \
-                   "WHERE channel = ?1 AND owner = ?2 AND name = ?3")                                                  \
     X(CURSOR_NEXT, "SELECT id, channel, owner, name, epoch, next, moved_ms FROM cursors "                              \
                    "WHERE channel = ?1 AND id > ?2 ORDER BY id LIMIT 1")                                               \
     X(CURSOR_PUT, "INSERT INTO cursors(channel, owner, name, epoch, next, moved_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6) "  \
@@ -129,11 +126,8 @@
     X(GARBAGE_PUT, "INSERT INTO key_garbage(first_part, parts) VALUES (?1, ?2)")                                       \
     X(GARBAGE_CUT, "UPDATE key_garbage SET first_part = ?2, parts = ?3 WHERE id = ?1")                                 \
     X(GARBAGE_DROP, "DELETE FROM key_garbage WHERE id = ?1")                                                           \
-    X(RUN_COUNT, "SELECT count(*), sum(keys) FROM key_runs WHERE parts_done = (1 << bits)")                            \
     X(VACUUM, "PRAGMA incremental_vacuum(" TF_DB_TEXT(TF_DB_VACUUM_PAGES) ")")                                         \
-    X(FREE_PAGES, "SELECT freelist_count FROM pragma_freelist_count")                                                  \
-    X(PAGE_COUNT, "SELECT page_count FROM pragma_page_count")                                                          \
-    X(PAGE_SIZE, "SELECT page_size FROM pragma_page_size")
+    X(FREE_PAGES, "SELECT freelist_count FROM pragma_freelist_count")
 
 typedef enum tf_db_sql {
 #define X(name, text) TF_DB_##name,

@@ -147,20 +147,6 @@ tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *at, tf_db_keys **out)
 
 /* -- counts -------------------------------------------------------------------------------------------------------- */
 
-static tf_err ask(tf_db *db, tf_db_sql which, uint64_t *a, uint64_t *b)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, which, TF_DB_ARGS(0), &stmt);
-    if (err == TF_OK) {
-        *a = tf_db_u64(stmt, 0);
-        if (b != NULL) {
-            *b = tf_db_u64(stmt, 1);
-        }
-        tf_db_end(stmt);
-    }
-    return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
-}
-
 static tf_err key_usage(tf_db *db, tf_db_args args, tf_store_key_usage *out, uint64_t *head)
 {
     sqlite3_stmt *stmt = NULL;
@@ -184,34 +170,4 @@ tf_err tf_db_key_usage(tf_db *db, uint64_t channel, int64_t since_ms, tf_store_k
     *head = 0;
     tf_err err = tf_db_begin(db, false);
     return err == TF_OK ? tf_db_finish(db, key_usage(db, TF_DB_ARGS(channel, (uint64_t)since_ms), out, head)) : err;
-}
-
-static tf_err get_stats(tf_db *db, tf_db_stats *out)
-{
-    uint64_t pages = 0;
-    uint64_t free_pages = 0;
-    uint64_t page_size = 0;
-    tf_err err = ask(db, TF_DB_PAGE_COUNT, &pages, NULL);
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_FREE_PAGES, &free_pages, NULL);
-    }
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_PAGE_SIZE, &page_size, NULL);
-    }
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_CHANNEL_COUNT, &out->channels, &out->messages);
-    }
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_RUN_COUNT, &out->key_runs, &out->keys);
-    }
-    out->bytes = (pages - free_pages) * page_size;
-    out->free_bytes = free_pages * page_size;
-    return err;
-}
-
-tf_err tf_db_get_stats(tf_db *db, tf_db_stats *out)
-{
-    *out = (tf_db_stats){0};
-    tf_err err = tf_db_begin(db, false);
-    return err == TF_OK ? tf_db_finish(db, get_stats(db, out)) : err;
 }

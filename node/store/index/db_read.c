@@ -405,8 +405,14 @@ tf_err tf_db_find_bytes(tf_db *db, uint64_t channel, uint64_t bytes, uint64_t *s
 
 /* -- cursors ------------------------------------------------------------------------------------------------------- */
 
-static tf_err give_cursor(tf_db *db, sqlite3_stmt *stmt, tf_store_cursor *out)
+tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out)
 {
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_CURSOR_NEXT, TF_DB_ARGS(channel, *position), &stmt);
+    if (err != TF_OK) {
+        return err;
+    }
+    *position = tf_db_u64(stmt, 0);
     tf_slice owner = tf_db_bytes(stmt, 2);
     tf_slice name = tf_db_bytes(stmt, 3);
     bool fits = owner.len == TF_NODE_ID_LEN && name.len <= TF_CURSOR_NAME_MAX;
@@ -421,29 +427,4 @@ static tf_err give_cursor(tf_db *db, sqlite3_stmt *stmt, tf_store_cursor *out)
     }
     tf_db_end(stmt);
     return fits ? TF_OK : TF_ERR_DAMAGED;
-}
-
-tf_err tf_db_cursor_find(tf_db *db, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CURSOR_FIND, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    tf_db_bind_bytes(stmt, 2, tf_slice_of(owner->bytes, TF_NODE_ID_LEN));
-    tf_db_bind_bytes(stmt, 3, name);
-    err = tf_db_row(db, stmt);
-    return err == TF_OK ? give_cursor(db, stmt, out) : err;
-}
-
-tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CURSOR_NEXT, TF_DB_ARGS(channel, *position), &stmt);
-    if (err == TF_OK) {
-        *position = tf_db_u64(stmt, 0);
-        err = give_cursor(db, stmt, out);
-    }
-    return err;
 }
