@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 
 #include "node/store/index/db_internal.h"
 #include "node/store/index/db_schema.h"
@@ -55,20 +54,6 @@ const char *tf_db_error_text(const tf_db *db)
 
 /* -- statements ---------------------------------------------------------------------------------------------------- */
 
-tf_err tf_db_use(tf_db *db, tf_db_sql which, sqlite3_stmt **out)
-{
-    *out = NULL;
-    if (db->stmts[which] == NULL) {
-        int code = sqlite3_prepare_v3(db->sqlite, sql_texts[which], -1, SQLITE_PREPARE_PERSISTENT, &db->stmts[which],
-                                      NULL);
-        if (code != SQLITE_OK) {
-            return tf_db_fail(db, code);
-        }
-    }
-    *out = db->stmts[which];
-    return TF_OK;
-}
-
 void tf_db_end(sqlite3_stmt *stmt)
 {
     (void)sqlite3_reset(stmt); /* tells again what the last step told */
@@ -86,70 +71,65 @@ tf_err tf_db_row(tf_db *db, sqlite3_stmt *stmt)
     return err;
 }
 
-tf_err tf_db_exec(tf_db *db, sqlite3_stmt *stmt)
+static void bind_args(sqlite3_stmt *stmt, const tf_db_args *args)
 {
-    tf_err err = tf_db_row(db, stmt);
-    while (err == TF_OK) { /* incremental_vacuum frees one page per step */
-        err = tf_db_row(db, stmt);
+    int blobs = (args->blobs[0] != NULL) + (args->blobs[1] != NULL);
+    int numbers = sqlite3_bind_parameter_count(stmt) - blobs;
+    int code = SQLITE_OK;
+    TF_ASSERT((size_t)numbers <= sizeof(args->numbers) / sizeof(args->numbers[0]));
+    for (int i = 0; i < numbers; i++) {
+        code |= sqlite3_bind_int64(stmt, i + 1, (int64_t)args->numbers[i]);
     }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
-}
-
-tf_err tf_db_do(tf_db *db, tf_db_sql which)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, which, &stmt);
-    return err == TF_OK ? tf_db_exec(db, stmt) : err;
+    for (int i = 0; i < blobs; i++) {
+        const void *data = args->blobs[i]->len == 0 ? (const void *)"" : args->blobs[i]->data;
+        code |= sqlite3_bind_blob64(stmt, numbers + i + 1, data, args->blobs[i]->len, SQLITE_STATIC);
+    }
+    TF_ASSERT(code == SQLITE_OK);
 }
 
 tf_err tf_db_query(tf_db *db, tf_db_sql which, tf_db_args args, sqlite3_stmt **out)
 {
-    tf_err err = tf_db_use(db, which, out);
+    sqlite3_stmt **stmt = &db->stmts[which];
+    if (*stmt == NULL) {
+        int code = sqlite3_prepare_v3(db->sqlite, sql_texts[which], -1, SQLITE_PREPARE_PERSISTENT, stmt, NULL);
+        if (code != SQLITE_OK) {
+            return tf_db_fail(db, code);
+        }
+    }
+    *out = *stmt;
+    bind_args(*stmt, &args);
+    return tf_db_row(db, *stmt);
+}
+
+tf_err tf_db_get(tf_db *db, tf_db_sql which, tf_db_args args, tf_db_into into)
+{
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, which, args, &stmt);
     if (err != TF_OK) {
         return err;
     }
-    int count = sqlite3_bind_parameter_count(*out);
-    if (args.blob.len > 0) {
-        tf_db_bind_bytes(*out, count--, args.blob);
+    for (size_t i = 0; i < sizeof(into.columns) / sizeof(into.columns[0]); i++) {
+        if (into.columns[i] != NULL) {
+            *into.columns[i] = tf_db_u64(stmt, (int)i);
+        }
     }
-    TF_ASSERT((size_t)count <= sizeof(args.numbers) / sizeof(args.numbers[0]));
-    for (int i = 0; i < count; i++) {
-        tf_db_bind_u64(*out, i + 1, args.numbers[i]);
-    }
-    return tf_db_row(db, *out);
+    tf_db_end(stmt);
+    return TF_OK;
 }
 
 tf_err tf_db_value(tf_db *db, tf_db_sql which, tf_db_args args, uint64_t *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, which, args, &stmt);
-    if (err == TF_OK) {
-        *out = tf_db_u64(stmt, 0);
-        tf_db_end(stmt);
-    }
-    return err;
+    return tf_db_get(db, which, args, TF_DB_INTO(out));
 }
 
 tf_err tf_db_change(tf_db *db, tf_db_sql which, tf_db_args args)
 {
     sqlite3_stmt *stmt = NULL;
     tf_err err = tf_db_query(db, which, args, &stmt);
-    if (err == TF_OK) {
-        return tf_db_exec(db, stmt);
+    while (err == TF_OK) { /* incremental_vacuum frees one page per step */
+        err = tf_db_row(db, stmt);
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
-}
-
-void tf_db_bind_u64(sqlite3_stmt *stmt, int at, uint64_t value)
-{
-    int code = sqlite3_bind_int64(stmt, at, (int64_t)value);
-    TF_ASSERT(code == SQLITE_OK);
-}
-
-void tf_db_bind_bytes(sqlite3_stmt *stmt, int at, tf_slice bytes)
-{
-    int code = sqlite3_bind_blob64(stmt, at, bytes.len == 0 ? (const void *)"" : bytes.data, bytes.len, SQLITE_STATIC);
-    TF_ASSERT(code == SQLITE_OK);
 }
 
 uint64_t tf_db_u64(sqlite3_stmt *stmt, int column)
@@ -169,7 +149,7 @@ tf_err tf_db_begin(tf_db *db, bool write)
     TF_ASSERT(db->depth == 0 || !write);
     tf_err err = db->depth > 0 ? TF_OK : tf_db_schema_refresh(db);
     if (err == TF_OK && db->depth == 0) {
-        err = tf_db_do(db, write ? TF_DB_BEGIN_WRITE : TF_DB_BEGIN_READ);
+        err = tf_db_change(db, write ? TF_DB_BEGIN_WRITE : TF_DB_BEGIN_READ, TF_DB_ARGS(0));
     }
     db->depth += err == TF_OK ? 1u : 0u;
     return err;
@@ -182,12 +162,12 @@ tf_err tf_db_finish(tf_db *db, tf_err err)
         return err;
     }
     if (err == TF_OK) {
-        err = tf_db_do(db, TF_DB_COMMIT);
+        err = tf_db_change(db, TF_DB_COMMIT, TF_DB_ARGS(0));
     }
     if (err != TF_OK && sqlite3_get_autocommit(db->sqlite) == 0) {
         char kept[sizeof(db->error)];
         memcpy(kept, db->error, sizeof(kept));
-        tf_err undone = tf_db_do(db, TF_DB_ROLLBACK);
+        tf_err undone = tf_db_change(db, TF_DB_ROLLBACK, TF_DB_ARGS(0));
         (void)undone; /* what could not be rolled back is, when the file is opened again */
         memcpy(db->error, kept, sizeof(kept));
     }
@@ -243,14 +223,6 @@ tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra)
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
-
-static tf_err explain(tf_db *db, tf_err err, const char *path, char why[TF_WHY_MAX])
-{
-    if (err != TF_OK && err != TF_ERR_USAGE) {
-        (void)tf_why(why, "%s: %s", path, db->error[0] != '\0' ? db->error : tf_err_text(err));
-    }
-    return err;
-}
 
 /* What of a hostile or damaged file could make SQLite work for longer or take more than we ever ask of it. */
 static void set_limits(sqlite3 *sqlite)
@@ -308,7 +280,9 @@ tf_err tf_db_open(tf_db **out, const tf_db_config *config, char why[TF_WHY_MAX])
         err = tf_db_schema_prepare(db, config->path, why);
     }
     if (err != TF_OK) {
-        err = explain(db, err, config->path, why);
+        if (err != TF_ERR_USAGE) {
+            (void)tf_why(why, "%s: %s", config->path, db->error[0] != '\0' ? db->error : tf_err_text(err));
+        }
         tf_db_free(db);
         return err;
     }

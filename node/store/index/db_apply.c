@@ -39,34 +39,22 @@ static tf_err change(tf_db *db, tf_db_sql which, tf_db_args args)
     return err == TF_OK && sqlite3_changes64(db->sqlite) != 1 ? TF_ERR_DAMAGED : err;
 }
 
-static tf_err set_channel(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t value)
-{
-    return change(db, which, TF_DB_ARGS(channel, value));
-}
-
 static tf_err archive(tf_db *db, const tf_store_op *op)
 {
     tf_store_cursor moved;
     tf_store_cursor_restart(&moved, op);
     tf_db_args cursors = TF_DB_ARGS(op->replaces, moved.channel, moved.epoch, moved.next);
-    tf_err err = tf_db_change(db, TF_DB_CHANNEL_ARCHIVE, (tf_db_args){{op->replaces}, op->archive});
+    tf_err err = tf_db_change(db, TF_DB_CHANNEL_ARCHIVE, (tf_db_args){{op->replaces}, {&op->archive}});
     return err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_CURSORS_MOVE, cursors) : err;
 }
 
 static tf_err create(tf_db *db, const tf_store_op *op)
 {
-    sqlite3_stmt *stmt = NULL;
+    tf_db_args row = {{op->channel, op->epoch}, {&op->name}};
     tf_err err = op->replaces != 0 ? archive(db, op) : TF_OK;
-    err = err == TF_OK ? tf_db_use(db, TF_DB_CHANNEL_PUT, &stmt) : err;
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, op->channel);
-    tf_db_bind_bytes(stmt, 2, op->name);
-    tf_db_bind_u64(stmt, 3, op->epoch);
-    err = tf_db_exec(db, stmt);
+    err = err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_PUT, row) : err;
     if (err == TF_OK && op->is_mirror) {
-        err = set_channel(db, TF_DB_CHANNEL_FORGET, op->channel, TF_STORE_NO_KEYS);
+        err = change(db, TF_DB_CHANNEL_FORGET, TF_DB_ARGS(op->channel, TF_STORE_NO_KEYS));
     }
     return err == TF_OK ? tf_db_change(db, TF_DB_HIGHEST_RAISE, TF_DB_ARGS(op->channel)) : err;
 }
@@ -76,7 +64,7 @@ tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice timeline)
     if (timeline.len == 0) {
         return TF_OK;
     }
-    tf_db_args args = {{channel, XXH3_64bits(timeline.data, timeline.len)}, timeline};
+    tf_db_args args = {{channel, XXH3_64bits(timeline.data, timeline.len)}, {&timeline}};
     return tf_db_change(db, TF_DB_TIMELINE_PUT, args);
 }
 
@@ -133,25 +121,14 @@ static tf_err trim(tf_db *db, const tf_store_op *op)
 
 static tf_err move_cursor(tf_db *db, const tf_store_cursor *c)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, c->next == 0 ? TF_DB_CURSOR_DROP : TF_DB_CURSOR_PUT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, c->channel);
-    tf_db_bind_bytes(stmt, 2, tf_slice_of(c->owner.bytes, TF_NODE_ID_LEN));
-    tf_db_bind_bytes(stmt, 3, c->name);
-    if (c->next != 0) {
-        tf_db_bind_u64(stmt, 4, c->epoch);
-        tf_db_bind_u64(stmt, 5, c->next);
-        tf_db_bind_u64(stmt, 6, (uint64_t)c->moved_ms);
-    }
-    return tf_db_exec(db, stmt);
+    tf_slice owner = tf_slice_of(c->owner.bytes, TF_NODE_ID_LEN);
+    tf_db_args row = {{c->channel, c->epoch, c->next, (uint64_t)c->moved_ms}, {&owner, &c->name}};
+    return tf_db_change(db, c->next == 0 ? TF_DB_CURSOR_DROP : TF_DB_CURSOR_PUT, row);
 }
 
 static tf_err forget(tf_db *db, uint64_t channel, int64_t before_ms)
 {
-    tf_err err = set_channel(db, TF_DB_CHANNEL_FORGET, channel, (uint64_t)before_ms);
+    tf_err err = change(db, TF_DB_CHANNEL_FORGET, TF_DB_ARGS(channel, (uint64_t)before_ms));
     uint64_t expiry = (uint64_t)before_ms == TF_DB_DELETED ? TF_DB_DELETED - 1 : (uint64_t)before_ms;
     db->swept = 0;
     return err == TF_OK ? tf_db_change(db, TF_DB_EXPIRY_PUT, TF_DB_ARGS(channel, expiry)) : err;
@@ -185,13 +162,13 @@ tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op)
     case TF_STORE_APPEND:
         return op->skip != TF_SKIP_NONE ? append_gap(db, op) : append(db, op);
     case TF_STORE_CLOSE:
-        return set_channel(db, TF_DB_CHANNEL_CLOSE, op->channel, 0);
+        return change(db, TF_DB_CHANNEL_CLOSE, TF_DB_ARGS(op->channel));
     case TF_STORE_TRIM:
         return trim(db, op);
     case TF_STORE_FORGET:
         return forget(db, op->channel, op->time_ms);
     case TF_STORE_EPOCH:
-        return set_channel(db, TF_DB_CHANNEL_EPOCH, op->channel, op->epoch);
+        return change(db, TF_DB_CHANNEL_EPOCH, TF_DB_ARGS(op->channel, op->epoch));
     case TF_STORE_CURSOR:
         return move_cursor(db, &op->cursor);
     case TF_STORE_DELETE:
@@ -247,14 +224,7 @@ tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op)
 
 tf_err tf_db_state_load(tf_db *db)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_GET_STATE, TF_DB_ARGS(0), &stmt);
-    if (err == TF_OK) {
-        db->applied = tf_db_u64(stmt, 0);
-        db->key_secret = tf_db_u64(stmt, 1);
-        db->next_part = tf_db_u64(stmt, 2);
-        tf_db_end(stmt);
-    }
+    tf_err err = tf_db_get(db, TF_DB_GET_STATE, TF_DB_ARGS(0), TF_DB_INTO(&db->applied, &db->key_secret, &db->next_part));
     if (err == TF_OK && db->applied > TF_LOG_LSN_MAX) { /* from where no log goes on */
         (void)snprintf(db->error, sizeof(db->error), "the applied log position %" PRIu64 " is out of range",
                        db->applied);

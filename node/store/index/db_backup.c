@@ -1,8 +1,6 @@
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
-#define PAGES_AT_A_TIME 256
-
 static tf_err fail(tf_db *db, sqlite3 *copy, int code, const char *path, char why[TF_WHY_MAX])
 {
     tf_err err = tf_db_fail(db, code);
@@ -17,10 +15,7 @@ static int copy_pages(tf_db *db, sqlite3 *copy)
     if (backup == NULL) {
         return sqlite3_extended_errcode(copy);
     }
-    int code = SQLITE_OK;
-    while (code == SQLITE_OK) {
-        code = sqlite3_backup_step(backup, PAGES_AT_A_TIME);
-    }
+    int code = sqlite3_backup_step(backup, -1);
     int end = sqlite3_backup_finish(backup);
     return code == SQLITE_DONE ? end : code;
 }

@@ -30,20 +30,15 @@ static int by_channel(const void *a, const void *b)
 
 static tf_err open_target(tf_db *db, target *t)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(t->channel), &stmt);
-    if (err == TF_OK) {
-        t->head = tf_db_u64(stmt, 1);
-        t->timestamp_ms = (int64_t)tf_db_u64(stmt, 2);
-        t->bytes = tf_db_u64(stmt, 3);
-        tf_db_end(stmt);
-    }
+    tf_db_into row = TF_DB_INTO(NULL, &t->head, (uint64_t *)&t->timestamp_ms, &t->bytes);
+    tf_err err = tf_db_get(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(t->channel), row);
     return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
 }
 
-static tf_err close_target(tf_db *db, const target *t)
+tf_err tf_db_blocks_drop(tf_db *db, uint64_t channel, uint64_t first, uint64_t data)
 {
-    return tf_db_change(db, TF_DB_CHANNEL_APPEND, TF_DB_ARGS(t->channel, t->head, (uint64_t)t->timestamp_ms, t->bytes));
+    tf_err err = tf_db_change(db, TF_DB_BLOCK_DROP, TF_DB_ARGS(channel, first));
+    return err == TF_OK ? tf_db_data_drop(db, data) : err;
 }
 
 /* -- short blocks -------------------------------------------------------------------------------------------------- */
@@ -53,32 +48,15 @@ typedef struct tail {
     uint64_t count;
     uint64_t bytes_before;
     uint64_t data;
-    size_t len;
+    uint64_t len;
 } tail;
-
-static tf_err get_tail(tf_db *db, uint64_t channel, tail *out)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_BLOCK_TAIL, TF_DB_ARGS(channel), &stmt);
-    if (err == TF_OK) {
-        *out = (tail){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), tf_db_u64(stmt, 3), tf_db_u64(stmt, 4),
-                      (size_t)tf_db_u64(stmt, 5)};
-        tf_db_end(stmt);
-    }
-    return err;
-}
-
-static tf_err drop_tail(tf_db *db, uint64_t channel, const tail *from)
-{
-    tf_err err = tf_db_change(db, TF_DB_BLOCK_DROP, TF_DB_ARGS(channel, from->first));
-    return err == TF_OK ? tf_db_data_drop(db, from->data) : err;
-}
 
 /* Takes the last block up, if that is worth it: TF_ERR_CLOSED: it is not. A damaged one stays as it is. */
 static tf_err pull(tf_db *db, target *t, uint64_t next, size_t added)
 {
-    tail last;
-    tf_err err = get_tail(db, t->channel, &last);
+    tail last = {0};
+    tf_db_into row = TF_DB_INTO(&last.first, &last.count, &last.bytes_before, &last.data, &last.len);
+    tf_err err = tf_db_get(db, TF_DB_BLOCK_TAIL, TF_DB_ARGS(t->channel), row);
     if (err != TF_OK) {
         return err;
     }
@@ -92,9 +70,9 @@ static tf_err pull(tf_db *db, target *t, uint64_t next, size_t added)
         return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
     }
     t->pulled_count++;
-    t->pulled_len += last.len;
+    t->pulled_len += (size_t)last.len;
     t->bytes = last.bytes_before;
-    return drop_tail(db, t->channel, &last);
+    return tf_db_blocks_drop(db, t->channel, last.first, last.data);
 }
 
 static tf_err pull_all(tf_db *db, target *t, const tf_db_append *appends, size_t count)
@@ -227,7 +205,7 @@ static tf_err store_channel(tf_db *db, const tf_db_append *appends, size_t count
         err = write_added(db, &t, appends, count, refers);
     }
     if (err == TF_OK) {
-        err = close_target(db, &t);
+        err = tf_db_change(db, TF_DB_CHANNEL_APPEND, TF_DB_ARGS(t.channel, t.head, (uint64_t)t.timestamp_ms, t.bytes));
     }
     for (size_t i = 0; i < t.pulled_count; i++) {
         tf_db_block_free(t.pulled[i]);

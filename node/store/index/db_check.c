@@ -84,14 +84,15 @@ static tf_err found(check *c, tf_db_finding_kind kind, uint64_t channel, uint64_
 static tf_err check_structure(check *c)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(c->db, TF_DB_STRUCTURE_CHECK, &stmt);
-    while (err == TF_OK && (err = tf_db_row(c->db, stmt)) == TF_OK) {
+    tf_err err = tf_db_query(c->db, TF_DB_STRUCTURE_CHECK, TF_DB_ARGS(0), &stmt);
+    for (; err == TF_OK; err = tf_db_row(c->db, stmt)) {
         const char *text = (const char *)sqlite3_column_text(stmt, 0);
         if (text != NULL && strcmp(text, "ok") != 0) {
             err = tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, text);
         }
         if (err != TF_OK) {
             tf_db_end(stmt);
+            break;
         }
     }
     if (err == TF_ERR_DAMAGED) {

@@ -1,80 +1,50 @@
 /* Giving room back, in short transactions: first what makes room at once, then what needs some to make more. */
 #include "node/store/index/db_internal.h"
 
-typedef struct trimmed {
-    uint64_t channel;
-    uint64_t floor;
-} trimmed;
-
-/* A channel with blocks below its floor. TF_ERR_CLOSED: there is none. */
-static tf_err find_trimmed(tf_db *db, trimmed *out)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CHANNEL_TRIMMED, TF_DB_ARGS(0), &stmt);
-    if (err == TF_OK) {
-        *out = (trimmed){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1)};
-        tf_db_end(stmt);
-    }
-    return err;
-}
-
-static tf_err drop(tf_db *db, const trimmed *t, uint64_t first, uint64_t data)
-{
-    tf_err err = tf_db_data_drop(db, data);
-    return err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_DROP, TF_DB_ARGS(t->channel, first)) : err;
-}
-
 /* Deletes the oldest block if it is wholly below the floor. TF_ERR_CLOSED: it is not. */
-static tf_err drop_oldest(tf_db *db, const trimmed *t)
+static tf_err drop_oldest(tf_db *db, uint64_t channel, uint64_t floor)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_BLOCK_AFTER, TF_DB_ARGS(t->channel, 0), &stmt);
+    uint64_t first = 0;
+    uint64_t count = 0;
+    uint64_t data = 0;
+    tf_err err = tf_db_get(db, TF_DB_BLOCK_AFTER, TF_DB_ARGS(channel, 0), TF_DB_INTO(&first, &count, NULL, NULL, &data));
     if (err != TF_OK) {
         return err;
     }
-    uint64_t first = tf_db_u64(stmt, 0);
-    uint64_t end = first + tf_db_u64(stmt, 1);
-    uint64_t data = tf_db_u64(stmt, 4);
-    tf_db_end(stmt);
-    return end <= t->floor ? drop(db, t, first, data) : TF_ERR_CLOSED;
+    return first + count <= floor ? tf_db_blocks_drop(db, channel, first, data) : TF_ERR_CLOSED;
 }
 
 static tf_err drop_blocks(tf_db *db, size_t *budget)
 {
-    trimmed t;
+    uint64_t channel = 0;
+    uint64_t floor = 0;
     tf_err err = TF_OK;
     while (err == TF_OK && *budget > 0) {
-        err = find_trimmed(db, &t);
-        tf_err dropped = err;
-        while (dropped == TF_OK && *budget > 0) {
-            dropped = drop_oldest(db, &t);
-            (*budget)--;
+        err = tf_db_get(db, TF_DB_CHANNEL_TRIMMED, TF_DB_ARGS(0), TF_DB_INTO(&channel, &floor));
+        if (err == TF_ERR_CLOSED) {
+            return TF_OK;
         }
-        if (err == TF_OK && dropped == TF_ERR_CLOSED) {
-            err = tf_db_change(db, TF_DB_CHANNEL_COLLECTED, TF_DB_ARGS(t.channel, t.floor));
-        } else if (err == TF_OK) {
-            err = dropped;
+        for (; err == TF_OK && *budget > 0; (*budget)--) {
+            err = drop_oldest(db, channel, floor);
+        }
+        if (err == TF_ERR_CLOSED) {
+            err = tf_db_change(db, TF_DB_CHANNEL_COLLECTED, TF_DB_ARGS(channel, floor));
         }
     }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return err;
 }
 
 /* Removes a few expired spans, or a block of a deleted channel. TF_ERR_CLOSED: no channel has any. */
 static tf_err expire_some(tf_db *db)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_EXPIRY_FROM, TF_DB_ARGS(0), &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    uint64_t channel = tf_db_u64(stmt, 0);
-    uint64_t before_ms = tf_db_u64(stmt, 1);
-    tf_db_end(stmt);
-    err = tf_db_change(db, TF_DB_SPAN_DROP, TF_DB_ARGS(channel, before_ms));
+    uint64_t channel = 0;
+    uint64_t before_ms = 0;
+    tf_err err = tf_db_get(db, TF_DB_EXPIRY_FROM, TF_DB_ARGS(0), TF_DB_INTO(&channel, &before_ms));
+    err = err == TF_OK ? tf_db_change(db, TF_DB_SPAN_DROP, TF_DB_ARGS(channel, before_ms)) : err;
     if (err != TF_OK || sqlite3_changes(db->sqlite) > 0) {
         return err;
     }
-    err = before_ms == TF_DB_DELETED ? drop_oldest(db, &(trimmed){channel, UINT64_MAX}) : TF_ERR_CLOSED;
+    err = before_ms == TF_DB_DELETED ? drop_oldest(db, channel, UINT64_MAX) : TF_ERR_CLOSED;
     return err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_EXPIRY_DROP, TF_DB_ARGS(channel)) : err;
 }
 
@@ -99,19 +69,13 @@ static tf_err merge(tf_db *db, size_t *budget)
 /* Free pages at the end of the file are cut off; TF_DB_SPARE_PAGES are kept unless space is tight. */
 static tf_err cut_file(tf_db *db, size_t *budget)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_FREE_PAGES, TF_DB_ARGS(0), &stmt);
-    if (err != TF_OK) {
-        return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
-    }
-    uint64_t free_pages = tf_db_u64(stmt, 0);
-    tf_db_end(stmt);
-    err = tf_db_use(db, TF_DB_VACUUM, &stmt);
+    uint64_t free_pages = 0;
+    tf_err err = tf_db_value(db, TF_DB_FREE_PAGES, TF_DB_ARGS(0), &free_pages);
     for (; err == TF_OK && *budget > 0 && free_pages > (db->is_tight ? 0 : TF_DB_SPARE_PAGES); (*budget)--) {
-        err = tf_db_exec(db, stmt);
+        err = tf_db_change(db, TF_DB_VACUUM, TF_DB_ARGS(0));
         free_pages -= free_pages < TF_DB_VACUUM_PAGES ? free_pages : TF_DB_VACUUM_PAGES;
     }
-    return err;
+    return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
 }
 
 /* One transaction. */

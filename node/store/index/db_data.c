@@ -8,7 +8,7 @@
 
 static tf_err put(tf_db *db, tf_slice bytes, uint64_t *id)
 {
-    tf_err err = tf_db_change(db, TF_DB_DATA_PUT, (tf_db_args){.blob = bytes});
+    tf_err err = tf_db_change(db, TF_DB_DATA_PUT, (tf_db_args){.blobs = {&bytes}});
     *id = (uint64_t)sqlite3_last_insert_rowid(db->sqlite);
     return err;
 }
@@ -31,12 +31,11 @@ tf_err tf_db_data_put_ref(tf_db *db, const tf_db_ref *ref, uint32_t segment_size
 
 tf_err tf_db_data_drop(tf_db *db, uint64_t id)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_REF_GET, TF_DB_ARGS(id), &stmt);
+    uint64_t segment = 0;
+    uint64_t bytes = 0;
+    tf_err err = tf_db_get(db, TF_DB_REF_GET, TF_DB_ARGS(id), TF_DB_INTO(&segment, &bytes));
     if (err == TF_OK) {
-        tf_db_args share = TF_DB_ARGS(tf_db_u64(stmt, 0), tf_db_u64(stmt, 1));
-        tf_db_end(stmt);
-        err = tf_db_change(db, TF_DB_SEGMENT_SUBTRACT, share);
+        err = tf_db_change(db, TF_DB_SEGMENT_SUBTRACT, TF_DB_ARGS(segment, bytes));
         err = err == TF_OK ? tf_db_change(db, TF_DB_REF_DROP, TF_DB_ARGS(id)) : err;
     }
     return err == TF_OK || err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_DATA_DROP, TF_DB_ARGS(id)) : err;

@@ -8,14 +8,12 @@ tf_err tf_db_gap_put(tf_db *db, uint64_t channel, const tf_store_gap *gap)
 
 tf_err tf_db_gap_next(tf_db *db, uint64_t channel, uint64_t after, tf_store_gap *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_GAP_NEXT, TF_DB_ARGS(channel, after), &stmt);
+    uint64_t reason = 0;
+    tf_err err = tf_db_get(db, TF_DB_GAP_NEXT, TF_DB_ARGS(channel, after), TF_DB_INTO(&out->first, &out->last, &reason));
     if (err != TF_OK) {
         return err;
     }
-    uint64_t reason = tf_db_u64(stmt, 2);
-    *out = (tf_store_gap){.first = tf_db_u64(stmt, 0), .last = tf_db_u64(stmt, 1), .reason = (tf_skip)reason};
-    tf_db_end(stmt);
+    out->reason = (tf_skip)reason;
     return out->last > after && tf_store_gap_is_valid(out->first, out->last, reason) ? TF_OK : TF_ERR_DAMAGED;
 }
 

@@ -25,7 +25,7 @@
     X(CHANNEL_NEXT, "SELECT number, epoch, first, head, timestamp_ms, keys_since_ms, bytes, closed, name "             \
                     "FROM channels WHERE number > ?1 ORDER BY number LIMIT 1")                                         \
     X(CHANNEL_GET, "SELECT first, head, timestamp_ms, bytes FROM channels WHERE number = ?1")                          \
-    X(CHANNEL_PUT, "INSERT INTO channels(number, name, epoch, first, head, timestamp_ms, keys_since_ms, bytes, "       \
+    X(CHANNEL_PUT, "INSERT INTO channels(number, epoch, name, first, head, timestamp_ms, keys_since_ms, bytes, "       \
                    "closed, collected) VALUES (?1, ?2, ?3, 1, 0, 0, 0, 0, 0, 1)")                                      \
     X(CHANNEL_APPEND, "UPDATE channels SET head = ?2, timestamp_ms = ?3, bytes = ?4 WHERE number = ?1")                \
     X(CHANNEL_CLOSE, "UPDATE channels SET closed = 1 WHERE number = ?1")                                               \
@@ -68,7 +68,7 @@
                 "WHERE channel = ?1 AND first <= ?2 ORDER BY first DESC LIMIT 1")                                      \
     X(BLOCK_AFTER, "SELECT first, count, time_last, bytes_before, data FROM blocks "                                   \
                    "WHERE channel = ?1 AND first > ?2 ORDER BY first LIMIT 1")                                         \
-    X(BLOCK_TAIL, "SELECT first, count, time_last, bytes_before, data, len FROM blocks "                               \
+    X(BLOCK_TAIL, "SELECT first, count, bytes_before, data, len FROM blocks "                                          \
                   "WHERE channel = ?1 ORDER BY first DESC LIMIT 1")                                                    \
     X(BLOCK_PUT, "INSERT INTO blocks(channel, first, count, time_first, time_last, bytes_before, len, data) "          \
                  "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")                                                            \
@@ -101,13 +101,13 @@
     X(STRUCTURE_CHECK, "PRAGMA integrity_check(100)")                                                                  \
     X(CURSOR_NEXT, "SELECT id, channel, owner, name, epoch, next, moved_ms FROM cursors "                              \
                    "WHERE channel = ?1 AND id > ?2 ORDER BY id LIMIT 1")                                               \
-    X(CURSOR_PUT, "INSERT INTO cursors(channel, owner, name, epoch, next, moved_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6) "  \
-                  "ON CONFLICT(channel, owner, name) DO UPDATE SET epoch = ?4, next = ?5, moved_ms = ?6")              \
+    X(CURSOR_PUT, "INSERT INTO cursors(channel, epoch, next, moved_ms, owner, name) VALUES (?1, ?2, ?3, ?4, ?5, ?6) "  \
+                  "ON CONFLICT(channel, owner, name) DO UPDATE SET epoch = ?2, next = ?3, moved_ms = ?4")              \
     X(CURSOR_DROP, "DELETE FROM cursors WHERE channel = ?1 AND owner = ?2 AND name = ?3")                              \
     X(RUN_LIST, "SELECT id, level, bits, keys, first_part, parts_done, merged_into, damaged, "                         \
                 "(SELECT next_part FROM state) FROM key_runs ORDER BY id DESC")                                        \
-    X(RUN_PUT, "INSERT INTO key_runs(level, bits, keys, first_part, parts_done, merged_into, damaged) "                \
-               "VALUES (?1, ?2, ?3, ?4, ?5, 0, 0)")                                                                    \
+    X(RUN_PUT, "INSERT INTO key_runs(level, bits, first_part, keys, parts_done, merged_into, damaged) "                \
+               "VALUES (?1, ?2, ?3, 0, 0, 0, 0)")                                                                      \
     X(RUN_PROGRESS, "UPDATE key_runs SET parts_done = ?2, keys = ?3 WHERE id = ?1")                                    \
     X(RUN_MERGED_INTO, "UPDATE key_runs SET merged_into = ?2 WHERE id = ?1")                                           \
     X(RUN_DAMAGED, "UPDATE key_runs SET damaged = 1 WHERE id = ?1")                                                    \
@@ -187,27 +187,29 @@ struct tf_db {
 /* The error for a result code of SQLite, with its text kept. */
 tf_err tf_db_fail(tf_db *db, int code);
 
-/* The statement, reset and ready to be bound. On an error *out is NULL. */
-TF_MUST_CHECK tf_err tf_db_use(tf_db *db, tf_db_sql which, sqlite3_stmt **out);
-/* One row: TF_OK, and the statement is to be ended with tf_db_end; TF_ERR_CLOSED: there is none (more), it has ended. */
-TF_MUST_CHECK tf_err tf_db_row(tf_db *db, sqlite3_stmt *stmt);
-void tf_db_end(sqlite3_stmt *stmt);
-/* Runs a statement without rows to its end. */
-TF_MUST_CHECK tf_err tf_db_exec(tf_db *db, sqlite3_stmt *stmt);
-/* The same for one without parameters. */
-TF_MUST_CHECK tf_err tf_db_do(tf_db *db, tf_db_sql which);
-
-/* The parameters of a statement: numbers, then a blob unless it is empty. */
+/* The parameters of a statement: numbers, then up to two blobs, whose bytes stay valid until the statement has ended. */
 typedef struct tf_db_args {
     uint64_t numbers[8];
-    tf_slice blob;
+    const tf_slice *blobs[2];
 } tf_db_args;
 
 #define TF_DB_ARGS(...) ((tf_db_args){.numbers = {__VA_ARGS__}})
 
+/* The variables that receive the integer columns of a row. NULL skips a column. */
+typedef struct tf_db_into {
+    uint64_t *columns[6];
+} tf_db_into;
+
+#define TF_DB_INTO(...) ((tf_db_into){{__VA_ARGS__}})
+
+/* One row: TF_OK, and the statement is to be ended with tf_db_end; TF_ERR_CLOSED: there is none (more), it has ended. */
+TF_MUST_CHECK tf_err tf_db_row(tf_db *db, sqlite3_stmt *stmt);
+void tf_db_end(sqlite3_stmt *stmt);
 /* Binds and runs a statement up to its first row, with the results of tf_db_row. */
 TF_MUST_CHECK tf_err tf_db_query(tf_db *db, tf_db_sql which, tf_db_args args, sqlite3_stmt **out);
-/* The first column of the first row. TF_ERR_CLOSED: there is no row, and *out is unchanged. */
+/* Reads the first row and ends the statement. TF_ERR_CLOSED: there is no row, and the variables are unchanged. */
+TF_MUST_CHECK tf_err tf_db_get(tf_db *db, tf_db_sql which, tf_db_args args, tf_db_into into);
+/* The same for the first column only. */
 TF_MUST_CHECK tf_err tf_db_value(tf_db *db, tf_db_sql which, tf_db_args args, uint64_t *out);
 /* Binds a statement and runs it to its end. */
 TF_MUST_CHECK tf_err tf_db_change(tf_db *db, tf_db_sql which, tf_db_args args);
@@ -216,8 +218,6 @@ TF_MUST_CHECK tf_err tf_db_gap_put(tf_db *db, uint64_t channel, const tf_store_g
 /* Moves *seq past the gaps at it. An unreadable gap counts as missing messages. */
 TF_MUST_CHECK tf_err tf_db_gaps_skip(tf_db *db, uint64_t channel, uint64_t *seq);
 
-void tf_db_bind_u64(sqlite3_stmt *stmt, int at, uint64_t value);
-void tf_db_bind_bytes(sqlite3_stmt *stmt, int at, tf_slice bytes); /* valid until the statement has ended */
 uint64_t tf_db_u64(sqlite3_stmt *stmt, int column);
 tf_slice tf_db_bytes(sqlite3_stmt *stmt, int column); /* valid until the statement goes on */
 
@@ -328,6 +328,8 @@ TF_MUST_CHECK tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice ti
 
 /* Stores the messages of the appends of the batch. */
 TF_MUST_CHECK tf_err tf_db_blocks_store(tf_db *db);
+/* Deletes a block and its row of block_data. */
+TF_MUST_CHECK tf_err tf_db_blocks_drop(tf_db *db, uint64_t channel, uint64_t first, uint64_t data);
 
 /* -- db_data.c ----------------------------------------------------------------------------------------------------- */
 

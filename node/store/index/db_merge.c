@@ -49,37 +49,20 @@ tf_err tf_db_run_put(tf_db *db, tf_db_run *run)
 {
     run->first_part = db->next_part;
     db->next_part += (uint64_t)1 << run->bits;
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_RUN_PUT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, run->level);
-    tf_db_bind_u64(stmt, 2, run->bits);
-    tf_db_bind_u64(stmt, 3, 0);
-    tf_db_bind_u64(stmt, 4, run->first_part);
-    tf_db_bind_u64(stmt, 5, 0);
-    err = tf_db_exec(db, stmt);
+    tf_err err = tf_db_change(db, TF_DB_RUN_PUT, TF_DB_ARGS(run->level, run->bits, run->first_part));
     run->id = (uint64_t)sqlite3_last_insert_rowid(db->sqlite);
     return err;
 }
 
 static tf_err write_part(tf_db *db, uint64_t id, const tf_db_entry *entries, size_t count)
 {
-    db->part.len = 0;
     size_t room = tf_db_part_room(count);
-    sqlite3_stmt *stmt = NULL;
     tf_err err = tf_db_buffer_room(db, &db->part, room);
-    if (err == TF_OK) {
-        err = tf_db_use(db, TF_DB_PART_PUT, &stmt);
-    }
     if (err != TF_OK) {
         return err;
     }
-    size_t len = tf_db_part_write(entries, count, db->part.bytes, room);
-    tf_db_bind_u64(stmt, 1, id);
-    tf_db_bind_bytes(stmt, 2, tf_slice_of(db->part.bytes, len));
-    return tf_db_exec(db, stmt);
+    tf_slice bytes = tf_slice_of(db->part.bytes, tf_db_part_write(entries, count, db->part.bytes, room));
+    return tf_db_change(db, TF_DB_PART_PUT, (tf_db_args){{id}, {&bytes}});
 }
 
 typedef struct count {
@@ -173,15 +156,13 @@ tf_err tf_db_run_drop(tf_db *db, const tf_db_run *run)
 /* Drops up to *budget parts of garbage. TF_ERR_CLOSED: there is none. */
 static tf_err drop_garbage(tf_db *db, size_t *budget)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), &stmt);
+    uint64_t id = 0;
+    uint64_t first = 0;
+    uint64_t parts = 0;
+    tf_err err = tf_db_get(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), TF_DB_INTO(&id, &first, &parts));
     if (err != TF_OK) {
         return err;
     }
-    uint64_t id = tf_db_u64(stmt, 0);
-    uint64_t first = tf_db_u64(stmt, 1);
-    uint64_t parts = tf_db_u64(stmt, 2);
-    tf_db_end(stmt);
     uint64_t now = parts < *budget ? parts : *budget;
     *budget -= (size_t)now;
     err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(first, first + now));
@@ -268,29 +249,20 @@ static bool find_begun(const tf_db_runs *runs, uint64_t level, merge *m)
     return false;
 }
 
-static bool find_id(const tf_db_runs *runs, uint64_t id, merge *m)
-{
-    m->count = 0;
-    m->bits = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        if (runs->at[i].id == id) {
-            add_source(m, &runs->at[i]);
-        }
-    }
-    return m->count == 1;
-}
-
 /* A run half of which was forgotten is written again without that half. TF_ERR_CLOSED: there is none. */
 static tf_err find_dead(tf_db *db, const tf_db_runs *runs, merge *m)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_RUN_DEAD, TF_DB_ARGS(0), &stmt);
-    if (err != TF_OK) {
-        return err;
+    uint64_t id = 0;
+    tf_err err = tf_db_value(db, TF_DB_RUN_DEAD, TF_DB_ARGS(0), &id);
+    for (size_t i = 0; i < runs->count && err == TF_OK; i++) {
+        if (runs->at[i].id == id) {
+            m->from[0] = &runs->at[i];
+            m->count = 1;
+            m->bits = runs->at[i].bits;
+            return TF_OK;
+        }
     }
-    uint64_t id = tf_db_u64(stmt, 0);
-    tf_db_end(stmt);
-    return find_id(runs, id, m) ? TF_OK : TF_ERR_CLOSED;
+    return err == TF_OK ? TF_ERR_CLOSED : err;
 }
 
 /* The merge of the lowest level that goes on or can begin: short ones do not wait for long ones. `fresh` is where a new

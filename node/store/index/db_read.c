@@ -23,17 +23,13 @@ static uint64_t end_of(const place *p)
 
 static tf_err get_place(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t seq, place *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, which, TF_DB_ARGS(channel, seq < INT64_MAX ? seq : INT64_MAX), &stmt);
-    if (err == TF_OK) {
-        *out = (place){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), (int64_t)tf_db_u64(stmt, 2), tf_db_u64(stmt, 3),
-                       tf_db_u64(stmt, 4)};
-        tf_db_end(stmt);
-        err = out->first == 0 || out->first > INT64_MAX || out->count == 0 || out->count > TF_DB_BLOCK_MESSAGES
-                  ? TF_ERR_DAMAGED
-                  : TF_OK;
+    tf_db_into row = TF_DB_INTO(&out->first, &out->count, (uint64_t *)&out->time_last, &out->bytes_before, &out->data);
+    tf_err err = tf_db_get(db, which, TF_DB_ARGS(channel, seq < INT64_MAX ? seq : INT64_MAX), row);
+    if (err != TF_OK) {
+        return err;
     }
-    return err;
+    bool valid = out->first >= 1 && out->first <= INT64_MAX && out->count >= 1 && out->count <= TF_DB_BLOCK_MESSAGES;
+    return valid ? TF_OK : TF_ERR_DAMAGED;
 }
 
 /* The block that holds the seq, or the next one behind it. TF_ERR_CLOSED: neither. */
@@ -54,13 +50,7 @@ typedef struct numbers {
 
 static tf_err get_numbers(tf_db *db, uint64_t channel, numbers *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel), &stmt);
-    if (err == TF_OK) {
-        *out = (numbers){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), tf_db_u64(stmt, 3)};
-        tf_db_end(stmt);
-    }
-    return err;
+    return tf_db_get(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel), TF_DB_INTO(&out->first, &out->head, NULL, &out->bytes));
 }
 
 /* What is kept has together so many bytes; a damaged index leaves the sum of all. */

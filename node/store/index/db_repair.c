@@ -294,13 +294,10 @@ static tf_err put_nameless(repair *r, uint64_t number, uint64_t first)
 /* Its blocks are only waiting to be collected. */
 static bool is_deleted(const repair *r, uint64_t number)
 {
-    sqlite3_stmt *stmt = NULL;
-    if (tf_db_query(r->from, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), &stmt) != TF_OK) {
-        return false;
-    }
-    bool deleted = tf_db_u64(stmt, 0) == number && tf_db_u64(stmt, 1) == TF_DB_DELETED;
-    tf_db_end(stmt);
-    return deleted;
+    uint64_t channel = 0;
+    uint64_t before_ms = 0;
+    tf_err err = tf_db_get(r->from, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), TF_DB_INTO(&channel, &before_ms));
+    return err == TF_OK && channel == number && before_ms == TF_DB_DELETED;
 }
 
 /* The row of a channel may be unreadable alone, or with its neighbours. Moves *next on, past unused numbers. */

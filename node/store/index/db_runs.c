@@ -17,8 +17,8 @@ tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
 {
     *out = (tf_db_runs){0};
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_RUN_LIST, &stmt);
-    while (err == TF_OK && (err = tf_db_row(db, stmt)) == TF_OK) {
+    tf_err err = tf_db_query(db, TF_DB_RUN_LIST, TF_DB_ARGS(0), &stmt);
+    for (; err == TF_OK; err = tf_db_row(db, stmt)) {
         tf_db_run run = {.id = tf_db_u64(stmt, 0),
                          .level = tf_db_u64(stmt, 1),
                          .bits = tf_db_u64(stmt, 2),
@@ -32,11 +32,11 @@ tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
                   ? tf_db_grow(db->mem, &array, out->count, &out->capacity, sizeof(*out->at))
                   : TF_ERR_DAMAGED;
         out->at = array;
-        if (err == TF_OK) {
-            out->at[out->count++] = run;
-        } else {
+        if (err != TF_OK) {
             tf_db_end(stmt);
+            break;
         }
+        out->at[out->count++] = run;
     }
     if (err == TF_ERR_CLOSED) {
         return TF_OK;
@@ -152,13 +152,7 @@ tf_err tf_db_keys_store(tf_db *db)
 
 tf_err tf_db_channel_floor(tf_db *db, uint64_t channel, int64_t *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CHANNEL_SINCE, TF_DB_ARGS(channel), &stmt);
-    if (err == TF_OK) {
-        *out = (int64_t)tf_db_u64(stmt, 0);
-        tf_db_end(stmt);
-    }
-    return err;
+    return tf_db_value(db, TF_DB_CHANNEL_SINCE, TF_DB_ARGS(channel), (uint64_t *)out);
 }
 
 /* The key in one run: TF_ERR_CLOSED: not there. */

@@ -94,28 +94,24 @@ static tf_err set_up(tf_db *db, bool is_new)
     return exec(db, sql);
 }
 
-/* Whose file this is, and of which version: *version < 0: of another program. A new file belongs to whoever comes. */
-static tf_err identify(tf_db *db, int64_t *version)
+/* Reads the version of the file, which is 0 if it is new. TF_ERR_USAGE: this program cannot use the file. */
+static tf_err identify(tf_db *db, const char *path, int64_t *out, char why[TF_WHY_MAX])
 {
     int64_t application = 0;
     int64_t tables = 0;
-    tf_err err = ask(db, "PRAGMA user_version", version);
+    tf_err err = ask(db, "PRAGMA user_version", out);
     if (err == TF_OK) {
         err = ask(db, "PRAGMA application_id", &application);
     }
     if (err == TF_OK) {
         err = ask(db, "SELECT count(*) FROM sqlite_schema", &tables);
     }
-    bool is_new = application == 0 && *version == 0 && tables == 0;
-    if (err == TF_OK && !is_new && application != TF_DB_APPLICATION_ID) {
-        *version = -1;
+    if (err != TF_OK) {
+        return err;
     }
-    return err;
-}
-
-static tf_err judge(const tf_db *db, const char *path, int64_t version, char why[TF_WHY_MAX])
-{
-    if (version < 0) {
+    int64_t version = *out;
+    bool is_new = application == 0 && version == 0 && tables == 0;
+    if (version < 0 || (!is_new && application != TF_DB_APPLICATION_ID)) {
         return tf_why(why, "%s belongs to another program: not a twofold store (version %d)", path, TF_DB_VERSION);
     }
     if (version > TF_DB_VERSION) {
@@ -137,10 +133,7 @@ static tf_err migrate(tf_db *db, const char *path, char why[TF_WHY_MAX])
     if (err != TF_OK) {
         return err;
     }
-    err = identify(db, &version); /* again: someone else may have been faster */
-    if (err == TF_OK) {
-        err = judge(db, path, version, why);
-    }
+    err = identify(db, path, &version, why); /* again: someone else may have been faster */
     for (size_t i = 0; i < TF_DB_VERSION && err == TF_OK; i++) {
         err = version <= (int64_t)i ? exec(db, steps[i]) : TF_OK;
     }
@@ -189,10 +182,7 @@ tf_err tf_db_finish_open(tf_db *db)
 tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
 {
     int64_t version = 0;
-    tf_err err = identify(db, &version); /* before anything is changed */
-    if (err == TF_OK) {
-        err = judge(db, path, version, why);
-    }
+    tf_err err = identify(db, path, &version, why); /* before anything is changed */
     if (err == TF_OK) {
         err = set_up(db, version == 0);
     }

@@ -121,8 +121,8 @@ static tf_err absorb_some(tf_db *db, uint64_t *id)
         err = tf_db_value(db, TF_DB_REF_NEXT, TF_DB_ARGS(after), id);
         if (err == TF_ERR_CLOSED) {
             *id = 0;
-            err = tf_db_do(db, TF_DB_REFS_CLEAR);
-            return err == TF_OK ? tf_db_do(db, TF_DB_SEGMENTS_CLEAR) : err;
+            err = tf_db_change(db, TF_DB_REFS_CLEAR, TF_DB_ARGS(0));
+            return err == TF_OK ? tf_db_change(db, TF_DB_SEGMENTS_CLEAR, TF_DB_ARGS(0)) : err;
         }
         if (err == TF_OK) {
             err = *id > after ? tf_db_data_absorb(db, *id, &bytes) : TF_ERR_DAMAGED;

@@ -67,10 +67,10 @@ tf_err tf_db_spans_find(tf_db *db, const tf_db_entry *wanted, tf_store_key *out)
 static tf_err save(tf_db *db, uint64_t id, const tf_db_span *span)
 {
     uint8_t bytes[TF_DB_SPAN_BYTES];
-    size_t len = tf_db_span_write(span, bytes);
-    tf_db_args args = TF_DB_ARGS(id, (uint64_t)span->keys[span->count - 1].timestamp_ms, span->count, len,
+    tf_slice data = tf_slice_of(bytes, tf_db_span_write(span, bytes));
+    tf_db_args args = TF_DB_ARGS(id, (uint64_t)span->keys[span->count - 1].timestamp_ms, span->count, data.len,
                                  span->series.channel, hash_of(db, &span->series), span->counters[0]);
-    args.blob = tf_slice_of(bytes, len);
+    args.blobs[0] = &data;
     return tf_db_change(db, id == 0 ? TF_DB_SPAN_PUT : TF_DB_SPAN_SET, args);
 }
 
