@@ -125,11 +125,10 @@ static void run_groups(uint8_t *bytes, size_t len)
 
 static void end_block(tf_db_block_writer *writer, const tf_db_block *original)
 {
-    tf_slice bytes;
+    tf_slice bytes = tf_db_block_writer_end(writer);
     tf_db_block *block = NULL;
     tf_stored m;
     tf_stored n;
-    TF_ASSERT(tf_db_block_writer_end(writer, &bytes) == TF_OK);
     TF_ASSERT(tf_db_block_read(&block, tf_test_mem(), writer->channel, writer->first, writer->count, bytes) == TF_OK);
     for (uint64_t seq = writer->first; seq < writer->first + writer->count; seq++) {
         TF_ASSERT(tf_db_block_message(original, seq, &m) && tf_db_block_message(block, seq, &n));

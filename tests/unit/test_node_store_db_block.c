@@ -20,7 +20,7 @@ static tf_slice write_block(uint64_t channel, uint64_t first, size_t count, size
         ck_assert_int_eq(tf_db_block_writer_add(&writer, &m.stored), TF_OK);
         free(m.body);
     }
-    ck_assert_int_eq(tf_db_block_writer_end(&writer, &bytes), TF_OK);
+    bytes = tf_db_block_writer_end(&writer);
     return bytes;
 }
 
@@ -59,7 +59,7 @@ START_TEST(block_full_changes_nothing)
     size_t len = bytes.len;
     world_make(&m, 1, TF_DB_BLOCK_MESSAGES + 1, 0);
     ck_assert_int_eq(tf_db_block_writer_add(&writer, &m.stored), TF_ERR_LIMIT_ITEMS);
-    ck_assert_int_eq(tf_db_block_writer_end(&writer, &bytes), TF_OK);
+    bytes = tf_db_block_writer_end(&writer);
     ck_assert_uint_eq(bytes.len, len);
     free(m.body);
     (void)write_block(1, 1, 2, 1000); /* a large one behind small ones gets a block of its own */
@@ -122,7 +122,7 @@ static tf_slice write_two(int64_t apart, const char *client_id)
         tf_stored m = {.seq = seq, .epoch = 5, .timestamp_ms = seq == 9 ? 0 : apart, .client_id = tf_slice_str(client_id)};
         ck_assert_int_eq(tf_db_block_writer_add(&writer, &m), TF_OK);
     }
-    ck_assert_int_eq(tf_db_block_writer_end(&writer, &bytes), TF_OK);
+    bytes = tf_db_block_writer_end(&writer);
     return bytes;
 }
 
@@ -196,7 +196,7 @@ START_TEST(block_writer_without_memory_changes_nothing)
             ck_assert(err == TF_OK || tf_db_block_writer_add(&own, &m) == TF_OK);
         }
         tf_test_heap_fail_at(&heap, 0, false);
-        ck_assert_int_eq(tf_db_block_writer_end(&own, &bytes), TF_OK); /* what comes at the end has its room */
+        bytes = tf_db_block_writer_end(&own); /* what comes at the end has its room */
         tf_test_heap_fail_never(&heap);
         ck_assert_int_eq(tf_db_block_read(&block, tf_test_mem(), 3, 9, 32, bytes), TF_OK);
         tf_db_block_free(block);

@@ -176,25 +176,6 @@ tf_err tf_db_finish(tf_db *db, tf_err err)
 
 /* -- memory -------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_db_grow(const tf_mem *mem, void **array, size_t count, size_t *capacity, size_t size)
-{
-    if (count < *capacity) {
-        return TF_OK;
-    }
-    size_t wanted = *capacity == 0 ? 64 : *capacity * 2;
-    void *larger = tf_alloc(mem, wanted * size);
-    if (larger == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    if (count > 0) {
-        memcpy(larger, *array, count * size);
-    }
-    tf_free(mem, *array, *capacity * size);
-    *array = larger;
-    *capacity = wanted;
-    return TF_OK;
-}
-
 void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const void *, const void *))
 {
     const uint8_t *items = array;
@@ -208,17 +189,11 @@ void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const voi
 
 tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra)
 {
-    while (buffer->len + extra > buffer->capacity) {
-        void *bytes = buffer->bytes;
-        size_t capacity = buffer->capacity;
-        size_t filled = capacity; /* so that it is moved whole, and grows */
-        tf_err err = tf_db_grow(db->mem, &bytes, filled, &capacity, 1);
-        if (err != TF_OK) {
-            return err;
-        }
-        buffer->bytes = bytes;
-        buffer->capacity = capacity;
+    uint8_t *bytes = tf_db_grow(db->mem, buffer->bytes, &buffer->capacity, buffer->len + extra, 1);
+    if (bytes == NULL) {
+        return TF_ERR_NOMEM;
     }
+    buffer->bytes = bytes;
     return TF_OK;
 }
 

@@ -70,14 +70,13 @@ tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice timeline)
 
 static tf_err append(tf_db *db, const tf_store_op *op)
 {
-    void *array = db->appends;
-    tf_err err = tf_db_grow(db->mem, &array, db->append_count, &db->append_capacity, sizeof(*db->appends));
-    db->appends = array;
-    if (err == TF_OK) {
-        db->appends[db->append_count++] = (tf_db_append){.channel = op->channel, .message = op->message};
-        err = tf_db_timeline_put(db, op->channel, op->timeline);
+    tf_db_append *all = tf_db_grow(db->mem, db->appends, &db->append_capacity, db->append_count + 1, sizeof(*all));
+    if (all == NULL) {
+        return TF_ERR_NOMEM;
     }
-    return err;
+    db->appends = all;
+    db->appends[db->append_count++] = (tf_db_append){.channel = op->channel, .message = op->message};
+    return tf_db_timeline_put(db, op->channel, op->timeline);
 }
 
 static tf_err store_appends(tf_db *db)

@@ -1,20 +1,16 @@
 #include "node/store/index/db_block.h"
 
-#include <xxhash.h>
-
+#include "node/store/index/db_bytes.h"
 #include "node/store/index/db_ref.h"
 #include "node/store/log/record.h"
-#include "proto/wire.h"
 
 #define BLOCK_VERSION 1u
 #define COUNT_AT (1u + 8u + 8u)
 #define HEADER_LEN (COUNT_AT + 4u + 8u)
-#define SUM_LEN 8u
 #define HAS_EXPIRES 1u
 #define HAS_META 2u
 /* What a message takes at most beside its client id, meta and body. */
 #define MESSAGE_OVERHEAD (1u + 8u + TF_NODE_ID_LEN + 8u + 8u + 8u + 8u + 8u + 1u + 8u + 8u)
-#define ROOM_MIN (16u << 10)
 
 struct tf_db_block {
     const tf_mem *mem;
@@ -52,29 +48,6 @@ void tf_db_block_writer_start(tf_db_block_writer *writer, uint64_t channel)
     writer->content = 0;
     writer->origins = 0;
     writer->epochs = 0;
-}
-
-static tf_err make_room(tf_db_block_writer *writer, size_t extra)
-{
-    size_t wanted = writer->len + extra;
-    if (wanted <= writer->capacity) {
-        return TF_OK;
-    }
-    size_t capacity = writer->capacity < ROOM_MIN ? ROOM_MIN : writer->capacity;
-    while (capacity < wanted) {
-        capacity *= 2;
-    }
-    uint8_t *bytes = tf_alloc(writer->mem, capacity);
-    if (bytes == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    if (writer->len > 0) {
-        memcpy(bytes, writer->bytes, writer->len);
-    }
-    tf_free(writer->mem, writer->bytes, writer->capacity);
-    writer->bytes = bytes;
-    writer->capacity = capacity;
-    return TF_OK;
 }
 
 static void write_origin(tf_db_block_writer *writer, tf_writer *w, const tf_stored *m)
@@ -151,10 +124,11 @@ tf_err tf_db_block_writer_add(tf_db_block_writer *writer, const tf_stored *m)
     if (writer->count > 0 && writer->len + most > TF_DB_BLOCK_BYTES + (TF_DB_BLOCK_BYTES >> 2)) {
         return TF_ERR_LIMIT_ITEMS; /* a large one gets a block of its own */
     }
-    tf_err err = make_room(writer, most);
-    if (err != TF_OK) {
-        return err;
+    uint8_t *bytes = tf_db_grow(writer->mem, writer->bytes, &writer->capacity, writer->len + most + TF_DB_SUM_LEN, 1);
+    if (bytes == NULL) {
+        return TF_ERR_NOMEM;
     }
+    writer->bytes = bytes;
     tf_writer w;
     tf_wr_init(&w, writer->bytes + writer->len, writer->capacity - writer->len);
     if (writer->count == 0) {
@@ -170,20 +144,15 @@ tf_err tf_db_block_writer_add(tf_db_block_writer *writer, const tf_stored *m)
     return TF_OK;
 }
 
-tf_err tf_db_block_writer_end(tf_db_block_writer *writer, tf_slice *out)
+tf_slice tf_db_block_writer_end(tf_db_block_writer *writer)
 {
     TF_ASSERT(writer->count > 0);
-    tf_err err = make_room(writer, SUM_LEN);
-    if (err != TF_OK) {
-        return err;
-    }
     tf_writer w;
     tf_wr_init(&w, writer->bytes + COUNT_AT, 4);
     tf_wr_u32(&w, (uint32_t)writer->count);
-    tf_wr_init(&w, writer->bytes + writer->len, SUM_LEN);
-    tf_wr_u64(&w, XXH3_64bits(writer->bytes, writer->len));
-    *out = tf_slice_of(writer->bytes, writer->len + SUM_LEN);
-    return TF_OK;
+    tf_wr_init(&w, writer->bytes, writer->capacity);
+    w.at += writer->len;
+    return tf_slice_of(writer->bytes, tf_db_seal(&w));
 }
 
 /* -- reading ------------------------------------------------------------------------------------------------------- */
@@ -242,23 +211,16 @@ static void read_message(tf_reader *r, known *k, tf_stored *m)
     m->body = tf_rd_bytes(r, tf_rd_len(r, TF_MESSAGE_MAX));
 }
 
-static bool sum_is_right(tf_slice bytes)
-{
-    tf_reader r;
-    tf_rd_init(&r, tf_slice_of(bytes.data + bytes.len - SUM_LEN, SUM_LEN));
-    return tf_rd_u64(&r) == XXH3_64bits(bytes.data, bytes.len - SUM_LEN);
-}
-
-/* The sum was right, so what fails here was written by another version or by a fault of ours. */
 static bool read_all(tf_db_block *block, tf_slice bytes)
 {
     known k;
     k.origins = 0;
     k.epochs = 0;
     tf_reader r;
-    tf_rd_init(&r, bytes);
-    bool ok = tf_rd_u8(&r) == BLOCK_VERSION;
-    ok = tf_rd_u64(&r) == block->channel && ok;
+    if (!tf_db_unseal(bytes, BLOCK_VERSION, &r)) {
+        return false;
+    }
+    bool ok = tf_rd_u64(&r) == block->channel;
     ok = tf_rd_u64(&r) == block->first && ok;
     ok = tf_rd_u32(&r) == block->count && ok;
     int64_t time = (int64_t)tf_rd_u64(&r);
@@ -310,14 +272,14 @@ tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint64_t channel, 
                         tf_slice bytes)
 {
     if (count == 0 || count > TF_DB_BLOCK_MESSAGES || first == 0 || first > UINT64_MAX - count ||
-        bytes.len < HEADER_LEN + SUM_LEN || !sum_is_right(bytes)) {
+        bytes.len < HEADER_LEN + TF_DB_SUM_LEN) {
         return TF_ERR_DAMAGED;
     }
     tf_db_block *block = new_block(mem, channel, first, (size_t)count, &bytes);
     if (block == NULL) {
         return TF_ERR_NOMEM;
     }
-    if (!read_all(block, tf_slice_of(bytes.data, bytes.len - SUM_LEN))) {
+    if (!read_all(block, bytes)) {
         tf_db_block_free(block);
         return TF_ERR_DAMAGED;
     }
@@ -327,16 +289,14 @@ tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint64_t channel, 
 
 bool tf_db_block_describe(tf_slice bytes, uint64_t *channel, uint64_t *first, uint64_t *count)
 {
-    if (bytes.len < HEADER_LEN + SUM_LEN || !sum_is_right(bytes)) {
+    tf_reader r;
+    if (!tf_db_unseal(bytes, BLOCK_VERSION, &r) && !tf_db_unseal(bytes, TF_DB_REF_VERSION, &r)) {
         return false;
     }
-    tf_reader r;
-    tf_rd_init(&r, bytes);
-    unsigned version = tf_rd_u8(&r);
     *channel = tf_rd_u64(&r);
     *first = tf_rd_u64(&r);
     *count = tf_rd_u32(&r);
-    return version == BLOCK_VERSION || version == TF_DB_REF_VERSION;
+    return bytes.len >= HEADER_LEN + TF_DB_SUM_LEN;
 }
 
 void tf_db_block_free(tf_db_block *block)

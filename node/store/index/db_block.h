@@ -43,8 +43,8 @@ void tf_db_block_writer_start(tf_db_block_writer *writer, uint64_t channel);
 /* seq: the one after the last; timestamp: not below the last; sizes within TF_..._MAX. All asserted.
  * TF_ERR_LIMIT_ITEMS: the block is full, nothing changed; TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_db_block_writer_add(tf_db_block_writer *writer, const tf_stored *message);
-/* Ends a block of at least one message; the bytes are valid until the next call. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_db_block_writer_end(tf_db_block_writer *writer, tf_slice *out);
+/* Ends a block of at least one message; the bytes are valid until the next call. */
+tf_slice tf_db_block_writer_end(tf_db_block_writer *writer);
 
 typedef struct tf_db_block tf_db_block;
 

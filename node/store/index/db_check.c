@@ -22,13 +22,13 @@ tf_err tf_db_report_add(tf_db_report *report, const tf_db_finding *finding)
         report->left_out++;
         return TF_OK;
     }
-    void *array = report->findings;
-    tf_err err = tf_db_grow(report->mem, &array, report->count, &report->capacity, sizeof(*finding));
-    report->findings = array;
-    if (err == TF_OK) {
-        report->findings[report->count++] = *finding;
+    tf_db_finding *all = tf_db_grow(report->mem, report->findings, &report->capacity, report->count + 1, sizeof(*all));
+    if (all == NULL) {
+        return TF_ERR_NOMEM;
     }
-    return err;
+    report->findings = all;
+    report->findings[report->count++] = *finding;
+    return TF_OK;
 }
 
 tf_err tf_db_report_range(tf_db_report *report, tf_db_finding_kind kind, const tf_store_damage *range, const char *text)
@@ -194,19 +194,18 @@ static tf_err check_channels(check *c)
     tf_store_channel channel;
     tf_err err = TF_OK;
     while ((err = tf_db_channel_next(c->db, &position, &channel)) == TF_OK) {
-        void *array = c->channels;
-        err = tf_db_grow(c->db->mem, &array, c->count, &c->capacity, sizeof(*c->channels));
-        c->channels = array;
-        if (err == TF_OK) {
-            sums *s = &c->channels[c->count++];
-            *s = (sums){.number = channel.number,
-                        .first = channel.first,
-                        .head = channel.head,
-                        .timestamp_ms = channel.timestamp_ms,
-                        .since_ms = channel.keys_since_ms};
-            c->report->channels++;
-            err = check_messages(c, s);
+        sums *all = tf_db_grow(c->db->mem, c->channels, &c->capacity, c->count + 1, sizeof(*all));
+        if (all == NULL) {
+            return TF_ERR_NOMEM;
         }
+        c->channels = all;
+        all[c->count] = (sums){.number = channel.number,
+                               .first = channel.first,
+                               .head = channel.head,
+                               .timestamp_ms = channel.timestamp_ms,
+                               .since_ms = channel.keys_since_ms};
+        c->report->channels++;
+        err = check_messages(c, &all[c->count++]);
         if (err != TF_OK) {
             return err;
         }

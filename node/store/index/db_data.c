@@ -15,10 +15,9 @@ static tf_err put(tf_db *db, tf_slice bytes, uint64_t *id)
 
 tf_err tf_db_data_put(tf_db *db, uint64_t *id, size_t *len)
 {
-    tf_slice bytes = {0};
-    tf_err err = tf_db_block_writer_end(&db->writer, &bytes);
+    tf_slice bytes = tf_db_block_writer_end(&db->writer);
     *len = bytes.len;
-    return err == TF_OK ? put(db, bytes, id) : err;
+    return put(db, bytes, id);
 }
 
 tf_err tf_db_data_put_ref(tf_db *db, const tf_db_ref *ref, uint32_t segment_size, uint64_t *id)

@@ -5,6 +5,7 @@
 #include <sqlite3.h>
 
 #include "node/store/index/db.h"
+#include "node/store/index/db_bytes.h"
 #include "node/store/index/db_part.h"
 #include "node/store/index/db_ref.h"
 
@@ -229,8 +230,6 @@ TF_MUST_CHECK tf_err tf_db_finish(tf_db *db, tf_err err);
 
 /* Room for `extra` more bytes behind len; the bytes may move. */
 TF_MUST_CHECK tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra);
-/* A larger array for one more item of that size, if it is full. */
-TF_MUST_CHECK tf_err tf_db_grow(const tf_mem *mem, void **array, size_t count, size_t *capacity, size_t size);
 /* qsort, for arrays that are usually in order already. */
 void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const void *, const void *));
 

@@ -1,11 +1,8 @@
 #include "node/store/index/db_part.h"
 
-#include <xxhash.h>
-
-#include "proto/wire.h"
+#include "node/store/index/db_bytes.h"
 
 #define PART_VERSION 1u
-#define SUM_LEN 8u
 #define ENTRY_MAX (6u * 8u + 8u + TF_NODE_ID_LEN + 1u + TF_CLIENT_ID_MAX)
 #define ORIGINS_MAX 256u /* that are remembered; one that is met later is written again */
 
@@ -30,7 +27,7 @@ bool tf_db_entry_is_same(const tf_db_entry *a, const tf_db_entry *b)
 
 size_t tf_db_part_room(size_t count)
 {
-    return 1u + count * ENTRY_MAX + SUM_LEN;
+    return 1u + count * ENTRY_MAX + TF_DB_SUM_LEN;
 }
 
 /* The origins met so far in a part. */
@@ -73,26 +70,16 @@ size_t tf_db_part_write(const tf_db_entry *entries, size_t count, uint8_t *out, 
         tf_wr_u8(&w, (uint8_t)e->client_id.len);
         tf_wr_bytes(&w, e->client_id);
     }
-    tf_wr_u64(&w, XXH3_64bits(out, tf_wr_len(&w)));
-    TF_ASSERT(tf_wr_ok(&w));
-    return tf_wr_len(&w);
+    return tf_db_seal(&w);
 }
 
 tf_err tf_db_entries_add(tf_db_entries *entries, const tf_db_entry *entry)
 {
-    if (entries->count == entries->capacity) {
-        size_t capacity = entries->capacity == 0 ? 4 * (size_t)TF_DB_PART_KEYS : entries->capacity * 2;
-        tf_db_entry *larger = tf_alloc(entries->mem, capacity * sizeof(*larger));
-        if (larger == NULL) {
-            return TF_ERR_NOMEM;
-        }
-        if (entries->count > 0) {
-            memcpy(larger, entries->at, entries->count * sizeof(*larger));
-        }
-        tf_free(entries->mem, entries->at, entries->capacity * sizeof(*larger));
-        entries->at = larger;
-        entries->capacity = capacity;
+    tf_db_entry *at = tf_db_grow(entries->mem, entries->at, &entries->capacity, entries->count + 1, sizeof(*at));
+    if (at == NULL) {
+        return TF_ERR_NOMEM;
     }
+    entries->at = at;
     entries->at[entries->count++] = *entry;
     return TF_OK;
 }
@@ -128,24 +115,12 @@ static void read_entry(tf_reader *r, known *k, tf_db_entry *e)
     }
 }
 
-/* A reader of the entries of a part whose sum is right. */
-static bool open_part(tf_slice bytes, tf_reader *out)
-{
-    if (bytes.len < 1 + SUM_LEN) {
-        return false;
-    }
-    tf_reader sum;
-    tf_rd_init(&sum, tf_slice_of(bytes.data + bytes.len - SUM_LEN, SUM_LEN));
-    tf_rd_init(out, tf_slice_of(bytes.data, bytes.len - SUM_LEN));
-    return tf_rd_u64(&sum) == XXH3_64bits(bytes.data, bytes.len - SUM_LEN) && tf_rd_u8(out) == PART_VERSION;
-}
-
 tf_err tf_db_part_read(tf_slice bytes, tf_db_entries *out)
 {
     known k;
     k.count = 0;
     tf_reader r;
-    if (!open_part(bytes, &r)) {
+    if (!tf_db_unseal(bytes, PART_VERSION, &r)) {
         return TF_ERR_DAMAGED;
     }
     tf_err err = TF_OK;
@@ -154,7 +129,7 @@ tf_err tf_db_part_read(tf_slice bytes, tf_db_entries *out)
         read_entry(&r, &k, &e);
         err = tf_rd_ok(&r) ? tf_db_entries_add(out, &e) : TF_ERR_DAMAGED;
     }
-    return err == TF_OK && !tf_rd_ok(&r) ? TF_ERR_DAMAGED : err;
+    return err;
 }
 
 tf_err tf_db_part_find(tf_slice bytes, const tf_db_entry *wanted, tf_store_key *out)
@@ -162,7 +137,7 @@ tf_err tf_db_part_find(tf_slice bytes, const tf_db_entry *wanted, tf_store_key *
     known k;
     k.count = 0;
     tf_reader r;
-    if (!open_part(bytes, &r)) {
+    if (!tf_db_unseal(bytes, PART_VERSION, &r)) {
         return TF_ERR_DAMAGED;
     }
     while (tf_rd_left(&r) > 0) {
@@ -176,5 +151,5 @@ tf_err tf_db_part_find(tf_slice bytes, const tf_db_entry *wanted, tf_store_key *
             return TF_OK;
         }
     }
-    return tf_rd_ok(&r) ? TF_ERR_CLOSED : TF_ERR_DAMAGED;
+    return TF_ERR_CLOSED;
 }

@@ -1,11 +1,8 @@
 #include "node/store/index/db_ref.h"
 
-#include <xxhash.h>
-
+#include "node/store/index/db_bytes.h"
 #include "node/store/log/record.h"
-#include "proto/wire.h"
 
-#define SUM_LEN 8u
 #define OFFSET_END (1u << 30)
 
 bool tf_db_ref_add(tf_db_ref *ref, const tf_log_place *record)
@@ -41,16 +38,15 @@ size_t tf_db_ref_write(const tf_db_ref *ref, uint8_t out[TF_DB_REF_BYTES])
         tf_wr_var(&w, ref->extents[i].start - (i == 0 ? 0 : ref->extents[i - 1].end));
         tf_wr_var(&w, ref->extents[i].end - ref->extents[i].start);
     }
-    tf_wr_u64(&w, XXH3_64bits(out, tf_wr_len(&w)));
-    TF_ASSERT(tf_wr_ok(&w));
-    return tf_wr_len(&w);
+    return tf_db_seal(&w);
 }
 
 bool tf_db_ref_read(tf_slice bytes, tf_db_ref *out)
 {
     tf_reader r;
-    tf_rd_init(&r, bytes);
-    bool valid = tf_rd_u8(&r) == TF_DB_REF_VERSION;
+    if (!tf_db_unseal(bytes, TF_DB_REF_VERSION, &r)) {
+        return false;
+    }
     out->channel = tf_rd_u64(&r);
     out->first = tf_rd_u64(&r);
     out->count = tf_rd_u32(&r);
@@ -58,14 +54,13 @@ bool tf_db_ref_read(tf_slice bytes, tf_db_ref *out)
     out->key = tf_rd_u64(&r);
     out->bytes = 0;
     out->extent_count = 0;
-    valid = valid && out->count <= TF_DB_BLOCK_MESSAGES && out->first >= 1 && out->first <= INT64_MAX;
-    for (uint32_t end = 0; valid && out->extent_count < out->count && tf_rd_left(&r) > SUM_LEN;) {
+    bool valid = out->count <= TF_DB_BLOCK_MESSAGES && out->first >= 1 && out->first <= INT64_MAX;
+    for (uint32_t end = 0; valid && out->extent_count < out->count && tf_rd_left(&r) > 0;) {
         uint32_t start = end + (uint32_t)tf_rd_len(&r, OFFSET_END);
         end = start + (uint32_t)tf_rd_len(&r, TF_RECORD_MAX);
         out->extents[out->extent_count++] = (tf_db_extent){start, end};
         out->bytes += end - start;
         valid = start < end && end < OFFSET_END && (out->count == 1 || out->bytes <= TF_DB_BLOCK_BYTES);
     }
-    uint64_t sum = tf_rd_u64(&r);
-    return valid && out->bytes > 0 && tf_rd_end(&r) == TF_OK && sum == XXH3_64bits(bytes.data, bytes.len - SUM_LEN);
+    return valid && out->bytes > 0 && tf_rd_end(&r) == TF_OK;
 }

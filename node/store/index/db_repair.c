@@ -109,11 +109,11 @@ static tf_err find_blocks(repair *r)
             continue;
         }
         if (err == TF_OK && found) {
-            void *array = r->pieces;
-            err = tf_db_grow(r->from->mem, &array, r->count, &r->capacity, sizeof(*r->pieces));
-            r->pieces = array;
-        }
-        if (err == TF_OK && found) {
+            piece *all = tf_db_grow(r->from->mem, r->pieces, &r->capacity, r->count + 1, sizeof(*all));
+            if (all == NULL) {
+                return TF_ERR_NOMEM;
+            }
+            r->pieces = all;
             r->pieces[r->count++] = p;
             r->channel_last = p.channel > r->channel_last ? p.channel : r->channel_last;
         }

@@ -27,15 +27,14 @@ tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
                          .parts_done = tf_db_u64(stmt, 5),
                          .merged_into = tf_db_u64(stmt, 6),
                          .damaged = tf_db_u64(stmt, 7) != 0};
-        void *array = out->at;
-        err = can_be(db, &run, tf_db_u64(stmt, 8))
-                  ? tf_db_grow(db->mem, &array, out->count, &out->capacity, sizeof(*out->at))
-                  : TF_ERR_DAMAGED;
-        out->at = array;
-        if (err != TF_OK) {
+        bool valid = can_be(db, &run, tf_db_u64(stmt, 8));
+        tf_db_run *at = valid ? tf_db_grow(db->mem, out->at, &out->capacity, out->count + 1, sizeof(*at)) : NULL;
+        if (at == NULL) {
             tf_db_end(stmt);
+            err = valid ? TF_ERR_NOMEM : TF_ERR_DAMAGED;
             break;
         }
+        out->at = at;
         out->at[out->count++] = run;
     }
     if (err == TF_ERR_CLOSED) {

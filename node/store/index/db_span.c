@@ -1,11 +1,8 @@
 #include "node/store/index/db_span.h"
 
-#include <xxhash.h>
-
-#include "proto/wire.h"
+#include "node/store/index/db_bytes.h"
 
 #define VERSION 1u
-#define SUM_LEN 8u
 
 bool tf_db_span_add(tf_db_span *span, uint64_t counter, const tf_store_key *key)
 {
@@ -39,30 +36,30 @@ size_t tf_db_span_write(const tf_db_span *span, uint8_t out[TF_DB_SPAN_BYTES])
         tf_wr_u64(&w, span->keys[i].digest);
         last = span->keys[i];
     }
-    tf_wr_u64(&w, XXH3_64bits(out, tf_wr_len(&w)));
-    TF_ASSERT(tf_wr_ok(&w));
-    return tf_wr_len(&w);
+    return tf_db_seal(&w);
 }
 
 tf_err tf_db_span_read(tf_slice bytes, tf_db_span *out)
 {
     tf_reader r;
-    tf_rd_init(&r, bytes);
-    bool valid = tf_rd_u8(&r) == VERSION;
+    if (!tf_db_unseal(bytes, VERSION, &r)) {
+        return TF_ERR_DAMAGED;
+    }
     out->series.channel = tf_rd_u64(&r);
     tf_slice origin = tf_rd_bytes(&r, TF_NODE_ID_LEN);
     out->series.instance = tf_rd_u64(&r);
     out->count = 0;
     tf_store_key key = {.epoch = tf_rd_u64(&r)};
-    for (uint64_t counter = 0; valid && tf_rd_left(&r) > SUM_LEN;) {
+    for (uint64_t counter = 0; tf_rd_left(&r) > 0;) {
         counter += tf_rd_var(&r);
         key.seq += tf_rd_var(&r);
         key.timestamp_ms += (int64_t)tf_rd_var(&r);
         key.digest = tf_rd_u64(&r);
-        valid = tf_db_span_add(out, counter, &key);
+        if (!tf_db_span_add(out, counter, &key)) {
+            return TF_ERR_DAMAGED;
+        }
     }
-    uint64_t sum = tf_rd_u64(&r);
-    if (!valid || out->count == 0 || tf_rd_end(&r) != TF_OK || sum != XXH3_64bits(bytes.data, bytes.len - SUM_LEN)) {
+    if (out->count == 0 || tf_rd_end(&r) != TF_OK) {
         return TF_ERR_DAMAGED;
     }
     memcpy(out->series.origin.bytes, origin.data, TF_NODE_ID_LEN);
