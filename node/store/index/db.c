@@ -187,13 +187,13 @@ void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const voi
     }
 }
 
-tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra)
+tf_err tf_db_buffer_room(tf_db *db, size_t size)
 {
-    uint8_t *bytes = tf_db_grow(db->mem, buffer->bytes, &buffer->capacity, buffer->len + extra, 1);
-    if (bytes == NULL) {
+    uint8_t *buffer = tf_db_grow(db->mem, db->buffer, &db->buffer_capacity, size, 1);
+    if (buffer == NULL) {
         return TF_ERR_NOMEM;
     }
-    buffer->bytes = bytes;
+    db->buffer = buffer;
     return TF_OK;
 }
 
@@ -280,8 +280,7 @@ void tf_db_free(tf_db *db)
     TF_ASSERT(code == SQLITE_OK); /* every statement was ours */
     tf_db_block_writer_clear(&db->writer);
     tf_db_entries_clear(&db->entries);
-    tf_free(db->mem, db->read.bytes, db->read.capacity);
-    tf_free(db->mem, db->part.bytes, db->part.capacity);
+    tf_free(db->mem, db->buffer, db->buffer_capacity);
     tf_free(db->mem, db->appends, db->append_capacity * sizeof(*db->appends));
     tf_free(db->mem, db, sizeof(*db));
 }

@@ -40,8 +40,8 @@ tf_err tf_db_data_drop(tf_db *db, uint64_t id)
     return err == TF_OK || err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_DATA_DROP, TF_DB_ARGS(id)) : err;
 }
 
-/* Appends the extent *at and those near it to db->read, and moves *at past them. */
-static tf_err read_extents(tf_db *db, tf_file *file, const tf_db_extent **at, const tf_db_extent *end)
+/* Appends the extent *at and those near it to the *len bytes in db->buffer, and moves *at past them. */
+static tf_err read_extents(tf_db *db, tf_file *file, const tf_db_extent **at, const tf_db_extent *end, size_t *len)
 {
     const tf_db_extent *last = *at;
     uint32_t start = last->start;
@@ -49,20 +49,20 @@ static tf_err read_extents(tf_db *db, tf_file *file, const tf_db_extent **at, co
     while (last + 1 < end && last[1].start - last->end <= NEAR_BYTES && last[1].end - start <= READ_BYTES) {
         last++;
     }
-    tf_err err = tf_db_buffer_room(db, &db->read, last->end - start);
+    tf_err err = tf_db_buffer_room(db, *len + (last->end - start));
     if (err != TF_OK) {
         return err;
     }
-    uint8_t *bytes = db->read.bytes + db->read.len;
+    uint8_t *bytes = db->buffer + *len;
     err = tf_files_read(db->files, file, start, bytes, last->end - start, &got);
     if (err != TF_OK) {
         /* A bad sector is damage, as it is to SQLite's default VFS. */
         return errno == EIO && db->vfs == NULL ? TF_ERR_DAMAGED : err;
     }
     for (; *at <= last; ++*at) {
-        size_t len = (*at)->end - (*at)->start;
-        memmove(db->read.bytes + db->read.len, bytes + ((*at)->start - start), len);
-        db->read.len += len;
+        size_t size = (*at)->end - (*at)->start;
+        memmove(db->buffer + *len, bytes + ((*at)->start - start), size);
+        *len += size;
     }
     return got == last->end - start ? TF_OK : TF_ERR_DAMAGED;
 }
@@ -72,9 +72,9 @@ static tf_err follow(tf_db *db, const tf_db_ref *ref, tf_db_block **out)
     tf_file *file = NULL;
     tf_err err = db->files == NULL ? TF_ERR_CLOSED : tf_log_file_find(db->files, ref->segment, &file);
     const tf_db_extent *end = ref->extents + ref->extent_count;
-    db->read.len = 0;
+    size_t len = 0;
     for (const tf_db_extent *at = ref->extents; at < end && err == TF_OK;) {
-        err = read_extents(db, file, &at, end);
+        err = read_extents(db, file, &at, end, &len);
     }
     if (db->files != NULL) {
         tf_files_close(db->files, file);
@@ -82,7 +82,7 @@ static tf_err follow(tf_db *db, const tf_db_ref *ref, tf_db_block **out)
     if (err == TF_ERR_IO) {
         (void)tf_why(db->error, "log segment %016llx: %s", (unsigned long long)ref->segment, strerror(errno));
     }
-    return err == TF_OK ? tf_db_block_read_records(out, db->mem, ref, tf_slice_of(db->read.bytes, db->read.len)) : err;
+    return err == TF_OK ? tf_db_block_read_records(out, db->mem, ref, tf_slice_of(db->buffer, len)) : err;
 }
 
 tf_err tf_db_data_load(tf_db *db, uint64_t id, uint64_t channel, uint64_t first, uint64_t count, tf_db_block **out)

@@ -144,13 +144,6 @@ typedef struct tf_db_append {
     tf_log_place place;
 } tf_db_append;
 
-/* Bytes that grow. */
-typedef struct tf_db_buffer {
-    uint8_t *bytes;
-    size_t len;
-    size_t capacity;
-} tf_db_buffer;
-
 struct tf_db {
     const tf_mem *mem;
     sqlite3 *sqlite;
@@ -177,8 +170,8 @@ struct tf_db {
 
     tf_db_block_writer writer;
     tf_db_entries entries; /* of the part of a run that is made */
-    tf_db_buffer read;     /* parts that are merged, which the entries refer to */
-    tf_db_buffer part;     /* where a part is written */
+    uint8_t *buffer;       /* for the records of a reference, or for a part that is being written */
+    size_t buffer_capacity;
     uint8_t name[TF_CHANNEL_NAME_MAX]; /* of the channel or cursor given last */
     uint8_t timeline[TF_STORE_TIMELINE_MAX];
 };
@@ -228,15 +221,13 @@ TF_MUST_CHECK tf_err tf_db_begin(tf_db *db, bool write);
 /* Commits if err is TF_OK, else rolls back; gives err, or what went wrong at the commit. */
 TF_MUST_CHECK tf_err tf_db_finish(tf_db *db, tf_err err);
 
-/* Room for `extra` more bytes behind len; the bytes may move. */
-TF_MUST_CHECK tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra);
+/* Grows db->buffer to at least `size` > 0 bytes, which may move it. */
+TF_MUST_CHECK tf_err tf_db_buffer_room(tf_db *db, size_t size);
 /* qsort, for arrays that are usually in order already. */
 void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const void *, const void *));
 
 struct tf_db_keys {
-    const tf_mem *mem;
     tf_db_entries entries;
-    tf_db_buffer bytes;
 };
 
 /* Takes applied_lsn and next_part from the database, and puts them back. */
@@ -250,7 +241,7 @@ TF_MUST_CHECK tf_err tf_db_spans_store(tf_db *db, tf_db_entries *entries);
 /* TF_ERR_CLOSED: the key is in no span. */
 TF_MUST_CHECK tf_err tf_db_spans_find(tf_db *db, const tf_db_entry *wanted, tf_store_key *out);
 /* Fills an empty chunk from the spans after *position, which becomes UINT64_MAX at the end. */
-TF_MUST_CHECK tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *damaged);
+TF_MUST_CHECK tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_entries *entries, bool *damaged);
 
 /* -- db_runs.c ----------------------------------------------------------------------------------------------------- */
 
@@ -296,15 +287,10 @@ TF_MUST_CHECK tf_err tf_db_keys_store(tf_db *db);
 
 /* -- db_merge.c ---------------------------------------------------------------------------------------------------- */
 
-/* Enters a new run (level and bits are given) and its numbers; no part of it is written. */
-TF_MUST_CHECK tf_err tf_db_run_put(tf_db *db, tf_db_run *run);
-/* Writes the parts from run->parts_done to `to` of a run, of entries sorted by their hashes that all belong there, and
- * counts them. */
-TF_MUST_CHECK tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, uint64_t to);
-/* A copy of a part, behind what db->read holds, until db->read.len is set back. TF_ERR_CLOSED: the part is empty. */
-TF_MUST_CHECK tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_slice *out);
-/* Sorts by hash; of entries with the same key the newest stays. */
-void tf_db_entries_sort(tf_db_entries *entries);
+/* Stores the entries, of which there is at least one, as a new run. Their order changes. */
+TF_MUST_CHECK tf_err tf_db_run_store(tf_db *db, tf_db_entries *entries);
+/* Adds the keys of a part to the list. An empty part has no row, and adds none. */
+TF_MUST_CHECK tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_db_entries *entries);
 /* The bits of a run of so many keys. */
 uint64_t tf_db_run_bits(uint64_t keys);
 /* The run is no more; its parts are garbage to be collected. */

@@ -9,8 +9,7 @@ void tf_db_keys_free(tf_db_keys *keys)
 {
     if (keys != NULL) {
         tf_db_entries_clear(&keys->entries);
-        tf_free(keys->mem, keys->bytes.bytes, keys->bytes.capacity);
-        tf_free(keys->mem, keys, sizeof(*keys));
+        tf_free(keys->entries.mem, keys, sizeof(*keys));
     }
 }
 
@@ -46,67 +45,37 @@ static range chunk_at(const tf_db_runs *runs, uint64_t position)
     return (range){position, last};
 }
 
-/* The bytes of the parts first, since they move while others come. *damaged: some could not be read. */
-static tf_err load_parts(tf_db *db, const tf_db_run *run, const range *r, tf_db_keys *keys, bool *damaged)
+/* *damaged: some parts could not be read. */
+static tf_err load_parts(tf_db *db, const tf_db_run *run, const range *r, tf_db_entries *entries, bool *damaged)
 {
     tf_err err = TF_OK;
     uint64_t last = tf_db_run_part(run, r->last);
     for (uint64_t part = tf_db_run_part(run, r->first); part <= last && err == TF_OK; part++) {
-        tf_slice bytes;
-        db->read.len = 0;
-        err = tf_db_part_load(db, run->first_part + part, &bytes);
-        *damaged = *damaged || err == TF_ERR_DAMAGED;
-        if (err == TF_OK) {
-            err = tf_db_buffer_room(db, &keys->bytes, sizeof(uint32_t) + bytes.len);
-        } else {
-            err = err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED ? TF_OK : err;
-            continue;
-        }
-        if (err == TF_OK) {
-            uint32_t len = (uint32_t)bytes.len;
-            memcpy(keys->bytes.bytes + keys->bytes.len, &len, sizeof(len));
-            memcpy(keys->bytes.bytes + keys->bytes.len + sizeof(len), bytes.data, len);
-            keys->bytes.len += sizeof(len) + len;
-        }
-    }
-    return err;
-}
-
-static tf_err read_parts(const range *r, tf_db_keys *keys, bool *damaged)
-{
-    tf_err err = TF_OK;
-    for (size_t at = 0; at < keys->bytes.len && err == TF_OK;) {
-        uint32_t len = 0;
-        memcpy(&len, keys->bytes.bytes + at, sizeof(len));
-        err = tf_db_part_read(tf_slice_of(keys->bytes.bytes + at + sizeof(len), len), &keys->entries);
+        err = tf_db_part_load(db, run->first_part + part, entries);
         *damaged = *damaged || err == TF_ERR_DAMAGED;
         err = err == TF_ERR_DAMAGED ? TF_OK : err;
-        at += sizeof(len) + len;
     }
-    size_t kept = 0;
-    for (size_t i = 0; i < keys->entries.count; i++) {
-        if (keys->entries.at[i].hash >= r->first && keys->entries.at[i].hash <= r->last) {
-            keys->entries.at[kept++] = keys->entries.at[i];
-        }
-    }
-    keys->entries.count = kept;
     return err;
 }
 
-static tf_err load_chunk(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *damaged)
+static tf_err load_chunk(tf_db *db, uint64_t *position, tf_db_entries *entries, bool *damaged)
 {
     tf_db_runs runs;
     tf_err err = tf_db_runs_list(db, &runs);
     range r = chunk_at(&runs, *position);
     for (size_t i = 0; i < runs.count && err == TF_OK; i++) {
         if (tf_db_run_is_whole(&runs.at[i])) {
-            err = load_parts(db, &runs.at[i], &r, keys, damaged);
+            err = load_parts(db, &runs.at[i], &r, entries, damaged);
         }
     }
     tf_db_runs_free(db, &runs);
-    if (err == TF_OK) {
-        err = read_parts(&r, keys, damaged);
+    size_t kept = 0;
+    for (size_t i = 0; i < entries->count; i++) {
+        if (entries->at[i].hash >= r.first && entries->at[i].hash <= r.last) {
+            entries->at[kept++] = entries->at[i];
+        }
     }
+    entries->count = kept;
     if (err == TF_OK) {
         *position = r.last == UINT64_MAX ? UINT64_MAX : r.last + 1;
     }
@@ -125,12 +94,11 @@ tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *at, tf_db_keys **out)
     if (keys == NULL) {
         return TF_ERR_NOMEM;
     }
-    keys->mem = db->mem;
     keys->entries.mem = db->mem;
     bool damaged = false;
     tf_err err = tf_db_begin(db, false);
     if (err == TF_OK) {
-        err = tf_db_finish(db, (in_runs ? load_chunk : tf_db_spans_load)(db, position, keys, &damaged));
+        err = tf_db_finish(db, (in_runs ? load_chunk : tf_db_spans_load)(db, position, &keys->entries, &damaged));
     }
     if (err == TF_ERR_DAMAGED) { /* not even which runs there are can be read */
         *position = UINT64_MAX;

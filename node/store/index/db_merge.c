@@ -26,7 +26,8 @@ static int by_hash(const void *a, const void *b)
     return (x->key.seq < y->key.seq) - (x->key.seq > y->key.seq);
 }
 
-void tf_db_entries_sort(tf_db_entries *entries)
+/* Sorts by hash, and keeps the newest of the entries with the same key. */
+static void sort_entries(tf_db_entries *entries)
 {
     qsort(entries->at, entries->count, sizeof(*entries->at), by_hash);
     size_t kept = 0;
@@ -45,7 +46,8 @@ void tf_db_entries_sort(tf_db_entries *entries)
 
 /* -- writing a run ------------------------------------------------------------------------------------------------- */
 
-tf_err tf_db_run_put(tf_db *db, tf_db_run *run)
+/* Adds a run with the given level and bits, and reserves the ids of its parts. */
+static tf_err put_run(tf_db *db, tf_db_run *run)
 {
     run->first_part = db->next_part;
     db->next_part += (uint64_t)1 << run->bits;
@@ -57,65 +59,39 @@ tf_err tf_db_run_put(tf_db *db, tf_db_run *run)
 static tf_err write_part(tf_db *db, uint64_t id, const tf_db_entry *entries, size_t count)
 {
     size_t room = tf_db_part_room(count);
-    tf_err err = tf_db_buffer_room(db, &db->part, room);
+    tf_err err = tf_db_buffer_room(db, room);
     if (err != TF_OK) {
         return err;
     }
-    tf_slice bytes = tf_slice_of(db->part.bytes, tf_db_part_write(entries, count, db->part.bytes, room));
+    tf_slice bytes = tf_slice_of(db->buffer, tf_db_part_write(entries, count, db->buffer, room));
     return tf_db_change(db, TF_DB_PART_PUT, (tf_db_args){{id}, {&bytes}});
 }
 
-typedef struct count {
-    uint64_t channel;
-    uint64_t keys;
-    int64_t time_last;
-} count;
-
 static int by_channel(const void *a, const void *b)
 {
-    const count *x = a;
-    const count *y = b;
+    const tf_db_entry *x = a;
+    const tf_db_entry *y = b;
     return (x->channel > y->channel) - (x->channel < y->channel);
 }
 
-static tf_err add_count(tf_db *db, uint64_t run, const count *c)
+static tf_err add_counts(tf_db *db, uint64_t run, tf_db_entries *entries)
 {
-    return tf_db_change(db, TF_DB_COUNT_ADD, TF_DB_ARGS(run, c->channel, c->keys, (uint64_t)c->time_last));
-}
-
-static tf_err add_counts(tf_db *db, uint64_t run, const tf_db_entries *entries)
-{
-    if (entries->count == 0) {
-        return TF_OK;
-    }
-    count *all = tf_alloc(db->mem, entries->count * sizeof(*all));
-    if (all == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    for (size_t i = 0; i < entries->count; i++) {
-        all[i] = (count){entries->at[i].channel, 1, entries->at[i].key.timestamp_ms};
-    }
-    qsort(all, entries->count, sizeof(*all), by_channel);
+    const tf_db_entry *at = entries->at;
     tf_err err = TF_OK;
-    for (size_t i = 0; i < entries->count && err == TF_OK; i++) {
-        bool ends = i + 1 == entries->count || all[i + 1].channel != all[i].channel;
-        if (ends) {
-            err = add_count(db, run, &all[i]);
-        } else {
-            all[i + 1].keys += all[i].keys;
-            all[i + 1].time_last = all[i + 1].time_last > all[i].time_last ? all[i + 1].time_last : all[i].time_last;
+    tf_db_sort(entries->at, entries->count, sizeof(*at), by_channel);
+    for (size_t first = 0, i = 0; first < entries->count && err == TF_OK; first = i) {
+        int64_t newest = INT64_MIN;
+        for (; i < entries->count && at[i].channel == at[first].channel; i++) {
+            newest = at[i].key.timestamp_ms > newest ? at[i].key.timestamp_ms : newest;
         }
+        err = tf_db_change(db, TF_DB_COUNT_ADD, TF_DB_ARGS(run, at[first].channel, i - first, (uint64_t)newest));
     }
-    tf_free(db->mem, all, entries->count * sizeof(*all));
     return err;
 }
 
-static tf_err set_progress(tf_db *db, const tf_db_run *run)
-{
-    return tf_db_change(db, TF_DB_RUN_PROGRESS, TF_DB_ARGS(run->id, run->parts_done, run->keys));
-}
-
-tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, uint64_t to)
+/* Writes the parts from run->parts_done up to `to`. The entries are sorted by hash and all belong there; afterwards they
+ * are sorted by channel. */
+static tf_err write_run(tf_db *db, tf_db_run *run, tf_db_entries *entries, uint64_t to)
 {
     tf_err err = TF_OK;
     for (size_t first = 0, i = 0; first < entries->count && err == TF_OK; first = i) {
@@ -132,9 +108,17 @@ tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, 
     if (err == TF_OK) {
         run->parts_done = to;
         run->keys += entries->count;
-        err = set_progress(db, run);
+        err = tf_db_change(db, TF_DB_RUN_PROGRESS, TF_DB_ARGS(run->id, run->parts_done, run->keys));
     }
     return err;
+}
+
+tf_err tf_db_run_store(tf_db *db, tf_db_entries *entries)
+{
+    sort_entries(entries);
+    tf_db_run run = {.bits = tf_db_run_bits(entries->count)};
+    tf_err err = put_run(db, &run);
+    return err == TF_OK ? write_run(db, &run, entries, (uint64_t)1 << run.bits) : err;
 }
 
 /* -- garbage ------------------------------------------------------------------------------------------------------- */
@@ -153,23 +137,22 @@ tf_err tf_db_run_drop(tf_db *db, const tf_db_run *run)
                       : tf_db_change(db, TF_DB_GARBAGE_PUT, TF_DB_ARGS(run->first_part, parts));
 }
 
-/* Drops up to *budget parts of garbage. TF_ERR_CLOSED: there is none. */
+/* Drops up to *budget parts of garbage. */
 static tf_err drop_garbage(tf_db *db, size_t *budget)
 {
     uint64_t id = 0;
     uint64_t first = 0;
     uint64_t parts = 0;
-    tf_err err = tf_db_get(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), TF_DB_INTO(&id, &first, &parts));
-    if (err != TF_OK) {
-        return err;
+    tf_db_into row = TF_DB_INTO(&id, &first, &parts);
+    tf_err err = TF_OK;
+    while (err == TF_OK && *budget > 0 && (err = tf_db_get(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), row)) == TF_OK) {
+        uint64_t now = parts < *budget ? parts : *budget;
+        tf_db_sql update = now == parts ? TF_DB_GARBAGE_DROP : TF_DB_GARBAGE_CUT;
+        *budget -= (size_t)now;
+        err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(first, first + now));
+        err = err == TF_OK ? tf_db_change(db, update, TF_DB_ARGS(id, first + now, parts - now)) : err;
     }
-    uint64_t now = parts < *budget ? parts : *budget;
-    *budget -= (size_t)now;
-    err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(first, first + now));
-    if (err != TF_OK || now == parts) {
-        return err == TF_OK ? tf_db_change(db, TF_DB_GARBAGE_DROP, TF_DB_ARGS(id)) : err;
-    }
-    return tf_db_change(db, TF_DB_GARBAGE_CUT, TF_DB_ARGS(id, first + now, parts - now));
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 /* -- a merge ------------------------------------------------------------------------------------------------------- */
@@ -202,7 +185,7 @@ static tf_err start(tf_db *db, tf_db_run *to, merge *m)
     }
     uint64_t bits = tf_db_run_bits(keys);
     *to = (tf_db_run){.level = m->from[0]->level + (m->count > 1 ? 1u : 0u), .bits = bits > m->bits ? bits : m->bits};
-    tf_err err = tf_db_run_put(db, to);
+    tf_err err = put_run(db, to);
     for (size_t i = 0; i < m->count && err == TF_OK; i++) {
         err = tf_db_change(db, TF_DB_RUN_MERGED_INTO, TF_DB_ARGS(m->from[i]->id, to->id));
     }
@@ -330,24 +313,12 @@ static tf_err sift(tf_db *db, merge *m, uint64_t prefix)
 /* The entries of one grain, of all sources. *bad is the source that is damaged, on TF_ERR_DAMAGED. */
 static tf_err gather(tf_db *db, merge *m, uint64_t prefix, const tf_db_run **bad)
 {
-    size_t end[TF_DB_FANOUT];
-    db->read.len = 0;
-    db->entries.count = 0;
     tf_err err = TF_OK;
+    tf_db_entries_reset(&db->entries);
     for (size_t i = 0; i < m->count && err == TF_OK; i++) {
         const tf_db_run *from = m->from[i];
-        tf_slice bytes; /* moves with the next one */
         *bad = from;
-        err = tf_db_part_load(db, from->first_part + (prefix >> (m->bits - from->bits)), &bytes);
-        err = err == TF_ERR_CLOSED ? TF_OK : err;
-        end[i] = db->read.len;
-    }
-    for (size_t i = 0, at = 0; i < m->count && err == TF_OK; i++) {
-        *bad = m->from[i];
-        if (end[i] > at) {
-            err = tf_db_part_read(tf_slice_of(db->read.bytes + at, end[i] - at), &db->entries);
-        }
-        at = end[i];
+        err = tf_db_part_load(db, from->first_part + (prefix >> (m->bits - from->bits)), &db->entries);
     }
     return err == TF_OK ? sift(db, m, prefix) : err;
 }
@@ -385,8 +356,8 @@ static tf_err go_on(tf_db *db, merge *m, size_t *budget)
             return give_up(db, m, bad);
         }
         if (err == TF_OK) {
-            tf_db_entries_sort(&db->entries);
-            err = tf_db_run_write(db, m->to, &db->entries, (prefix + 1) << grain);
+            sort_entries(&db->entries);
+            err = write_run(db, m->to, &db->entries, (prefix + 1) << grain);
         }
         *budget -= cost < *budget ? cost : *budget;
     }
@@ -416,15 +387,12 @@ static tf_err merge_some(tf_db *db, bool dead, size_t *budget)
 /* A damaged part stays as it is. TF_ERR_CLOSED: there are no more parts. */
 static tf_err sweep_part(tf_db *db, merge *m, bool *changed)
 {
-    tf_slice bytes;
     tf_err err = tf_db_value(db, TF_DB_PART_NEXT, TF_DB_ARGS(db->swept), &db->swept);
     if (err != TF_OK) {
         return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
     }
-    db->read.len = 0;
-    db->entries.count = 0;
-    err = tf_db_part_load(db, db->swept, &bytes);
-    err = err == TF_OK ? tf_db_part_read(bytes, &db->entries) : err;
+    tf_db_entries_reset(&db->entries);
+    err = tf_db_part_load(db, db->swept, &db->entries);
     size_t before = db->entries.count;
     err = err == TF_OK ? sift(db, m, 0) : err;
     *changed = err == TF_OK && db->entries.count < before;
@@ -439,11 +407,7 @@ tf_err tf_db_sweep(tf_db *db, size_t *budget)
 {
     size_t parts = *budget * 8;
     merge m = {.to = NULL};
-    tf_err err = TF_OK;
-    while (err == TF_OK && parts > 0) {
-        err = drop_garbage(db, &parts);
-    }
-    err = err == TF_ERR_CLOSED ? TF_OK : err;
+    tf_err err = drop_garbage(db, &parts);
     tf_map_init(&m.floors, db->mem, db->key_secret);
     while (err == TF_OK && parts > 0 && db->swept != UINT64_MAX) {
         bool changed = false;
@@ -458,11 +422,7 @@ tf_err tf_db_sweep(tf_db *db, size_t *budget)
 
 tf_err tf_db_merge(tf_db *db, bool dead, size_t *budget)
 {
-    tf_err err = TF_OK;
-    while (err == TF_OK && *budget > 0) {
-        err = drop_garbage(db, budget);
-    }
-    err = err == TF_ERR_CLOSED ? TF_OK : err;
+    tf_err err = drop_garbage(db, budget);
     while (err == TF_OK && *budget > 0) {
         err = merge_some(db, dead, budget);
     }

@@ -84,8 +84,36 @@ tf_err tf_db_entries_add(tf_db_entries *entries, const tf_db_entry *entry)
     return TF_OK;
 }
 
+struct tf_db_storage {
+    struct tf_db_storage *next;
+    size_t size;
+    uint8_t bytes[];
+};
+
+uint8_t *tf_db_entries_alloc(tf_db_entries *entries, size_t size)
+{
+    struct tf_db_storage *storage = tf_alloc(entries->mem, sizeof(*storage) + size);
+    if (storage == NULL) {
+        return NULL;
+    }
+    *storage = (struct tf_db_storage){entries->storage, sizeof(*storage) + size};
+    entries->storage = storage;
+    return storage->bytes;
+}
+
+void tf_db_entries_reset(tf_db_entries *entries)
+{
+    while (entries->storage != NULL) {
+        struct tf_db_storage *storage = entries->storage;
+        entries->storage = storage->next;
+        tf_free(entries->mem, storage, storage->size);
+    }
+    entries->count = 0;
+}
+
 void tf_db_entries_clear(tf_db_entries *entries)
 {
+    tf_db_entries_reset(entries);
     tf_free(entries->mem, entries->at, entries->capacity * sizeof(*entries->at));
     *entries = (tf_db_entries){.mem = entries->mem};
 }

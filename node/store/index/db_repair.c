@@ -356,10 +356,7 @@ static tf_err put_chunk(repair *r, const tf_db_keys *keys)
     r->report->keys += missing.count;
     err = err == TF_OK ? tf_db_spans_store(to, &missing) : err;
     if (err == TF_OK && missing.count > 0) {
-        tf_db_entries_sort(&missing);
-        tf_db_run run = {.bits = tf_db_run_bits(missing.count)};
-        err = tf_db_run_put(to, &run);
-        err = err == TF_OK ? tf_db_run_write(to, &run, &missing, (uint64_t)1 << run.bits) : err;
+        err = tf_db_run_store(to, &missing);
     }
     tf_db_entries_clear(&missing);
     size_t budget = 2 * (keys->entries.count / TF_DB_PART_KEYS) + TF_DB_FANOUT;

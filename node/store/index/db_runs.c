@@ -1,4 +1,5 @@
 /* The dedup keys: a batch becomes a run, a key is looked for in all of them. */
+#include "node/base/keep.h"
 #include "node/store/index/db_internal.h"
 
 #define MERGE_FACTOR 8u /* parts that are merged for each part that is added: as many as there are levels is enough */
@@ -50,23 +51,18 @@ void tf_db_runs_free(tf_db *db, tf_db_runs *runs)
     *runs = (tf_db_runs){0};
 }
 
-tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_slice *out)
+tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_db_entries *entries)
 {
     sqlite3_stmt *stmt = NULL;
     tf_err err = tf_db_query(db, TF_DB_PART_GET, TF_DB_ARGS(id), &stmt);
     if (err != TF_OK) {
-        return err;
+        return err == TF_ERR_CLOSED ? TF_OK : err;
     }
     tf_slice bytes = tf_db_bytes(stmt, 0);
-    err = tf_db_buffer_room(db, &db->read, bytes.len);
-    if (err == TF_OK && bytes.len > 0) {
-        uint8_t *at = db->read.bytes + db->read.len;
-        memcpy(at, bytes.data, bytes.len);
-        db->read.len += bytes.len;
-        *out = tf_slice_of(at, bytes.len);
-    }
+    uint8_t *copy = tf_db_entries_alloc(entries, bytes.len);
+    err = copy == NULL ? TF_ERR_NOMEM : tf_db_part_read(tf_keep(&copy, bytes), entries);
     tf_db_end(stmt);
-    return err == TF_OK && bytes.len == 0 ? TF_ERR_DAMAGED : err;
+    return err;
 }
 
 /* -- storing ------------------------------------------------------------------------------------------------------- */
@@ -107,14 +103,10 @@ static tf_err take_up(tf_db *db)
     size_t count = db->entries.count;
     tf_err err = tf_db_runs_list(db, &runs);
     if (err == TF_OK && runs.count > 0 && has_room(&runs.at[0], count)) {
-        tf_slice bytes;
-        err = tf_db_part_load(db, runs.at[0].first_part, &bytes);
-        if (err == TF_OK) {
-            err = tf_db_part_read(bytes, &db->entries);
-        }
-        if (err == TF_OK) {
+        err = tf_db_part_load(db, runs.at[0].first_part, &db->entries);
+        if (err == TF_OK && db->entries.count > count) {
             err = tf_db_run_drop(db, &runs.at[0]);
-        } else if (err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED) {
+        } else if (err == TF_ERR_DAMAGED) {
             db->entries.count = count; /* it stays as it is */
             err = TF_OK;
         }
@@ -125,8 +117,7 @@ static tf_err take_up(tf_db *db)
 
 tf_err tf_db_keys_store(tf_db *db)
 {
-    db->read.len = 0;
-    db->entries.count = 0;
+    tf_db_entries_reset(&db->entries);
     tf_err err = add_batch(db);
     if (err == TF_OK) {
         err = tf_db_spans_store(db, &db->entries);
@@ -137,12 +128,7 @@ tf_err tf_db_keys_store(tf_db *db)
     size_t budget = db->is_tight ? 0 : MERGE_LEAST + MERGE_FACTOR * (db->entries.count / TF_DB_PART_KEYS);
     err = take_up(db);
     if (err == TF_OK) {
-        tf_db_entries_sort(&db->entries);
-        tf_db_run run = {.bits = tf_db_run_bits(db->entries.count)};
-        err = tf_db_run_put(db, &run);
-        if (err == TF_OK) {
-            err = tf_db_run_write(db, &run, &db->entries, (uint64_t)1 << run.bits);
-        }
+        err = tf_db_run_store(db, &db->entries);
     }
     return err == TF_OK ? tf_db_merge(db, false, &budget) : err;
 }

@@ -150,34 +150,35 @@ tf_err tf_db_spans_store(tf_db *db, tf_db_entries *entries)
     return err;
 }
 
-static tf_err expand(const tf_db *db, const tf_db_span *span, tf_db_keys *keys)
+static tf_err expand(const tf_db *db, const tf_db_span *span, tf_db_entries *entries)
 {
     const tf_db_series *series = &span->series;
-    tf_db_entry entry = {.channel = series->channel};
+    uint8_t *bytes = tf_db_entries_alloc(entries, TF_NODE_ID_LEN + span->count * ID_ROOM);
+    if (bytes == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_db_entry entry = {.channel = series->channel, .origin = memcpy(bytes, series->origin.bytes, TF_NODE_ID_LEN)};
     tf_err err = TF_OK;
-    entry.origin = memcpy(keys->bytes.bytes + keys->bytes.len, series->origin.bytes, TF_NODE_ID_LEN);
-    keys->bytes.len += TF_NODE_ID_LEN;
     for (size_t i = 0; i < span->count && err == TF_OK; i++) {
-        uint8_t *id = keys->bytes.bytes + keys->bytes.len;
+        uint8_t *id = bytes + TF_NODE_ID_LEN + i * ID_ROOM;
         entry.client_id = tf_slice_of(id, tf_client_id_make(series->instance, span->counters[i], id));
         entry.hash = tf_db_entry_hash(db->key_secret, series->channel, &series->origin, entry.client_id);
         entry.key = span->keys[i];
-        keys->bytes.len += entry.client_id.len;
-        err = tf_db_entries_add(&keys->entries, &entry);
+        err = tf_db_entries_add(entries, &entry);
     }
     return err;
 }
 
-tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *damaged)
+tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_entries *entries, bool *damaged)
 {
     uint64_t skip = 1;
-    tf_err err = tf_db_buffer_room(db, &keys->bytes, (size_t)CHUNK_SPANS * (TF_DB_SPAN_KEYS + 1) * ID_ROOM);
+    tf_err err = TF_OK;
     for (size_t loaded = 0; loaded < CHUNK_SPANS && err == TF_OK;) {
         tf_db_span span;
         uint64_t id = 0;
         err = *position >= INT64_MAX ? TF_ERR_CLOSED : load(db, TF_DB_SPAN_NEXT, TF_DB_ARGS(*position), &id, &span);
         if (err == TF_OK && id > *position) {
-            err = expand(db, &span, keys);
+            err = expand(db, &span, entries);
             *position = id;
             loaded++;
         } else if (err == TF_OK || err == TF_ERR_DAMAGED) { /* an unreadable page is passed in growing steps */
