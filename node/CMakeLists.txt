@@ -82,7 +82,6 @@ tf_library(tf_node
         store/disk/key_filter.c
         store/tools/backup.c
         store/tools/check.c
-        store/tools/check_store.c
         store/tools/log_apply.c
         store/tools/manifest.c
         store/tools/repair.c

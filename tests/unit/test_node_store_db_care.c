@@ -8,7 +8,7 @@
 #define HEAD 900u
 #define SIZE 400u
 
-static tf_db_report found;
+static tf_check_report found;
 static char aside[TF_DB_ASIDE_MAX];
 
 static void fill(void)
@@ -28,13 +28,6 @@ static void fill(void)
     world_do(&(tf_store_op){.kind = TF_STORE_CURSOR, .channel = 2, .cursor = c});
     world_do(&(tf_store_op){.kind = TF_STORE_TRIM, .channel = 3, .seq = 333});
     world_do(&(tf_store_op){.kind = TF_STORE_CLOSE, .channel = 3});
-    tf_db_report_init(&found, tf_test_mem());
-}
-
-static void end(void)
-{
-    tf_db_report_clear(&found);
-    world_tear_down();
 }
 
 /* As a fault of the disk would. */
@@ -52,7 +45,7 @@ static void by_hand(const char *sql)
 
 static void check(tf_db *db)
 {
-    tf_db_report_clear(&found);
+    memset(&found, 0, sizeof(found));
     ck_assert_msg(tf_db_check(db, &found) == TF_OK, "%s", tf_db_error_text(db));
 }
 
@@ -60,7 +53,7 @@ static void repair(void)
 {
     tf_db_free(world_db);
     world_db = NULL;
-    tf_db_report_clear(&found);
+    memset(&found, 0, sizeof(found));
     const tf_db_config config = {.path = world_path, .mem = tf_test_mem()};
     ck_assert_msg(tf_db_repair(&config, &found, aside, world_why) == TF_OK, "%s", world_why);
     ck_assert_int_eq(access(aside, F_OK), 0);
@@ -104,7 +97,7 @@ START_TEST(care_whole_database_has_no_findings)
     ck_assert_uint_eq(world_channel(world_db, 1).epoch, WORLD_EPOCH + 1);
     check(world_db);
     ck_assert_uint_eq(found.count, 0);
-    end();
+    world_tear_down();
 }
 END_TEST
 
@@ -123,7 +116,7 @@ START_TEST(n8_gap_is_no_damage_after_migration_and_repair)
     ck_assert(tf_db_gap_next(world_db, 1, 0, &gap) == TF_OK && gap.first == HEAD + 1 && gap.last == 4999);
     world_expect(world_db, 1, 1, HEAD, SIZE);
     world_expect(world_db, 1, 5000, 5009, SIZE);
-    end();
+    world_tear_down();
 }
 END_TEST
 
@@ -132,39 +125,39 @@ START_TEST(care_damage_is_found_and_the_rest_saved)
 {
     static const struct {
         const char *sql;
-        tf_db_finding_kind kind;
+        tf_check_kind kind;
         bool lost; /* messages of channel 1 */
     } cases[] = {
         {"UPDATE block_data SET data = CAST(substr(data, 1, 99) || x'00' || substr(data, 101) AS BLOB) "
          "WHERE id = (SELECT data FROM blocks WHERE channel = 1 AND first > 300 LIMIT 1)",
-         TF_DB_BAD_MESSAGES, true},
+         TF_CHECK_DAMAGED, true},
         {"DELETE FROM block_data WHERE id = (SELECT data FROM blocks WHERE channel = 1 AND first > 300 LIMIT 1)",
-         TF_DB_BAD_MESSAGES, true},
-        {"DELETE FROM blocks WHERE channel = 1 AND first > 300 AND first < 500", TF_DB_LOST_MESSAGES, false},
-        {"UPDATE blocks SET first = first + 1 WHERE channel = 1 AND first = 1", TF_DB_LOST_MESSAGES, false},
-        {"UPDATE channels SET head = 850 WHERE number = 1", TF_DB_BAD_NUMBERS, false},
+         TF_CHECK_DAMAGED, true},
+        {"DELETE FROM blocks WHERE channel = 1 AND first > 300 AND first < 500", TF_CHECK_LOST, false},
+        {"UPDATE blocks SET first = first + 1 WHERE channel = 1 AND first = 1", TF_CHECK_LOST, false},
+        {"UPDATE channels SET head = 850 WHERE number = 1", TF_CHECK_NUMBERS, false},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         fill();
         by_hand(cases[i].sql);
         check(world_db);
         ck_assert_uint_ge(found.count, 1);
-        tf_db_finding first = found.findings[0];
-        ck_assert_msg(first.kind == cases[i].kind && first.channel == 1, "case %zu: %s", i, first.text);
+        tf_check_finding first = found.findings[0];
+        ck_assert_msg(first.kind == cases[i].kind && strcmp(first.channel, "channel/1") == 0, "case %zu: %s", i, first.text);
         ck_assert(first.first >= 1 && first.last >= first.first && first.last <= HEAD);
         repair();
         ck_assert_uint_eq(found.count, cases[i].lost ? 2 : 0);
         if (cases[i].lost) {
-            ck_assert(found.findings[0].kind == TF_DB_LOST_MESSAGES && found.findings[0].first == first.first &&
+            ck_assert(found.findings[0].kind == TF_CHECK_LOST && found.findings[0].first == first.first &&
                       found.findings[0].last == first.last);
-            ck_assert(found.findings[1].kind == TF_DB_NEW_EPOCH && found.findings[1].channel == 1);
+            ck_assert(found.findings[1].kind == TF_CHECK_EPOCH && strcmp(found.findings[1].channel, "channel/1") == 0);
             expect_all_but(world_db, first.first, first.last);
         } else {
             expect_all_but(world_db, HEAD + 1, HEAD);
         }
         ck_assert_int_eq(world_channel(world_db, 1).epoch == WORLD_EPOCH + 1, !cases[i].lost);
         world_store(2, HEAD + 1, 100, SIZE); /* it goes on */
-        end();
+        world_tear_down();
     }
 }
 END_TEST
@@ -183,8 +176,8 @@ START_TEST(care_bad_keys_are_found_and_made_again)
         check(world_db);
         ck_assert_uint_ge(found.count, 1);
         for (size_t k = 0; k < found.count; k++) {
-            ck_assert_msg(found.findings[k].kind == TF_DB_BAD_KEYS, "%s", found.findings[k].text);
-            ck_assert_int_eq(found.findings[k].channel == 0, i == 1);
+            ck_assert_msg(found.findings[k].kind == TF_CHECK_KEYS, "%s", found.findings[k].text);
+            ck_assert_int_eq(found.findings[k].channel[0] == '\0', i == 1);
         }
         repair();
         ck_assert_uint_eq(found.count, i); /* a part that is missing is not seen to be */
@@ -193,7 +186,7 @@ START_TEST(care_bad_keys_are_found_and_made_again)
         world_expect_keys(world_db, 3, 333, HEAD, SIZE);
         check(world_db);
         ck_assert_uint_eq(found.count, 0);
-        end();
+        world_tear_down();
     }
 }
 END_TEST
@@ -204,12 +197,12 @@ START_TEST(care_channel_without_a_name_is_found_again)
     by_hand("DELETE FROM channels WHERE number = 2");
     repair();
     ck_assert_uint_eq(found.count, 1);
-    ck_assert(found.findings[0].kind == TF_DB_NEW_NAME && found.findings[0].channel == 2);
+    ck_assert(found.findings[0].kind == TF_CHECK_NAME && strcmp(found.findings[0].channel, "lost-found/2") == 0);
     tf_store_channel c = world_channel(world_db, 2);
     ck_assert(tf_slice_eq(c.name, tf_slice_str("lost-found/2")) && c.head == HEAD);
     world_expect(world_db, 2, 1, HEAD, SIZE);
     world_expect_keys(world_db, 2, 1, HEAD, SIZE);
-    end();
+    world_tear_down();
 }
 END_TEST
 
@@ -227,7 +220,7 @@ START_TEST(care_repair_of_no_database_changes_nothing)
     const tf_db_config config = {.path = world_path, .mem = tf_test_mem()};
     ck_assert_int_eq(tf_db_repair(&config, &found, aside, world_why), TF_ERR_DAMAGED);
     ck_assert_int_eq(access(world_path, F_OK), 0);
-    end();
+    world_tear_down();
 }
 END_TEST
 
@@ -253,7 +246,7 @@ START_TEST(care_backup_is_one_moment_while_others_write)
     tf_db_free(copy);
     (void)snprintf(copy_path, sizeof(copy_path), "%s/none/copy.db", world_dir);
     ck_assert_int_eq(tf_db_backup(world_db, copy_path, world_why), TF_ERR_IO);
-    end();
+    world_tear_down();
 }
 END_TEST
 

@@ -10,6 +10,7 @@
 #define COUNTERS 400u
 
 static const tf_node_id origin = {{1}};
+static tf_check_report report;
 
 static int64_t time_of(uint64_t seq)
 {
@@ -44,23 +45,18 @@ static uint64_t collected_size(bool is_full)
 
 static size_t findings(void)
 {
-    tf_db_report report;
-    tf_db_report_init(&report, tf_test_mem());
+    memset(&report, 0, sizeof(report));
     ck_assert(tf_db_check(world_db, &report) == TF_OK);
-    size_t count = report.count;
-    tf_db_report_clear(&report);
-    return count;
+    return report.count;
 }
 
 static void repair(void)
 {
     char aside[TF_DB_ASIDE_MAX];
-    tf_db_report report;
-    tf_db_report_init(&report, tf_test_mem());
+    memset(&report, 0, sizeof(report));
     tf_db_free(world_db);
     ck_assert(tf_db_repair(&(tf_db_config){.path = world_path, .mem = tf_test_mem()}, &report, aside, world_why) ==
               TF_OK);
-    tf_db_report_clear(&report);
     world_db = world_open(false);
 }
 

@@ -1,49 +1,46 @@
+#include <inttypes.h>
 #include <stdio.h>
 
+#include "node/base/name.h"
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
 /* -- the report ---------------------------------------------------------------------------------------------------- */
 
-void tf_db_report_init(tf_db_report *report, const tf_mem *mem)
+void tf_check_add(tf_check_report *report, const tf_check_finding *finding)
 {
-    *report = (tf_db_report){.mem = mem};
-}
-
-void tf_db_report_clear(tf_db_report *report)
-{
-    tf_free(report->mem, report->findings, report->capacity * sizeof(*report->findings));
-    *report = (tf_db_report){.mem = report->mem};
-}
-
-tf_err tf_db_report_add(tf_db_report *report, const tf_db_finding *finding)
-{
-    if (report->count == TF_DB_FINDINGS_MAX) {
-        report->left_out++;
-        return TF_OK;
+    report->found++;
+    report->kinds |= 1u << finding->kind;
+    if (report->count < TF_CHECK_FINDINGS) {
+        report->findings[report->count++] = *finding;
     }
-    tf_db_finding *all = tf_db_grow(report->mem, report->findings, &report->capacity, report->count + 1, sizeof(*all));
-    if (all == NULL) {
-        return TF_ERR_NOMEM;
+}
+
+void tf_check_add_text(tf_check_report *report, tf_check_kind kind, uint64_t first, uint64_t last, const char *text)
+{
+    tf_check_finding finding = {.kind = kind, .first = first, .last = last};
+    (void)tf_why(finding.text, "%s", text);
+    tf_check_add(report, &finding);
+}
+
+void tf_check_add_range(tf_check_report *report, tf_check_kind kind, const tf_store_channel *channel, uint64_t first,
+                        uint64_t last)
+{
+    static const char *const texts[] = {
+        [TF_CHECK_DAMAGED] = "unreadable messages",
+        [TF_CHECK_LOST] = "missing messages",
+        [TF_CHECK_NUMBERS] = "the channel's head or timestamps do not match its messages",
+        [TF_CHECK_KEYS] = "missing or incorrect deduplication keys: resent messages may be stored again",
+        [TF_CHECK_NAME] = "the channel was renamed because its name was lost",
+        [TF_CHECK_EPOCH] = "the channel starts a new epoch because messages were lost"};
+    tf_check_finding finding = {.kind = kind, .first = first, .last = last};
+    if (tf_channel_name_is_valid(channel->name)) {
+        memcpy(finding.channel, channel->name.data, channel->name.len);
+    } else {
+        (void)snprintf(finding.channel, sizeof(finding.channel), "#%" PRIu64, channel->number);
     }
-    report->findings = all;
-    report->findings[report->count++] = *finding;
-    return TF_OK;
-}
-
-tf_err tf_db_report_range(tf_db_report *report, tf_db_finding_kind kind, const tf_store_damage *range, const char *text)
-{
-    tf_db_finding f = {.kind = kind, .channel = range->channel, .first = range->first, .last = range->last};
-    (void)snprintf(f.text, sizeof(f.text), "channel %llu, %llu to %llu: %s", (unsigned long long)range->channel,
-                   (unsigned long long)range->first, (unsigned long long)range->last, text);
-    return tf_db_report_add(report, &f);
-}
-
-tf_err tf_db_report_text(tf_db_report *report, tf_db_finding_kind kind, const char *text)
-{
-    tf_db_finding f = {.kind = kind};
-    (void)snprintf(f.text, sizeof(f.text), "%s", text);
-    return tf_db_report_add(report, &f);
+    (void)tf_why(finding.text, "%s", texts[kind]);
+    tf_check_add(report, &finding);
 }
 
 /* -- the check ----------------------------------------------------------------------------------------------------- */
@@ -62,23 +59,34 @@ typedef struct sums {
 
 typedef struct check {
     tf_db *db;
-    tf_db_report *report;
+    tf_check_report *report;
     sums *channels; /* by number */
     size_t count;
     size_t capacity;
     bool keys_unknown; /* a part of them cannot be read */
+
+    /* Of the channel that is being read: */
+    int64_t time_ms;    /* the previous message's timestamp */
+    uint64_t bad_first; /* the range of wrong keys that is not yet reported; 0: none */
+    uint64_t bad_last;
 } check;
 
-static tf_err found(check *c, tf_db_finding_kind kind, uint64_t channel, uint64_t first, uint64_t last)
+static void found(check *c, tf_check_kind kind, uint64_t number, uint64_t first, uint64_t last)
 {
-    static const char *const texts[] = {"",
-                                        "unreadable messages",
-                                        "missing messages",
-                                        "head or timestamps do not match the messages",
-                                        "missing or incorrect deduplication keys",
-                                        "channel name was lost",
-                                        "channel starts a new epoch"};
-    return tf_db_report_range(c->report, kind, &(tf_store_damage){channel, first, last}, texts[kind]);
+    tf_store_channel channel;
+    if (tf_db_channel_get(c->db, number, &channel) != TF_OK) {
+        channel = (tf_store_channel){.number = number};
+    }
+    tf_check_add_range(c->report, kind, &channel, first, last);
+}
+
+/* Ends a scan of a table: damage becomes a finding, and the end of the rows is success. */
+static tf_err end_scan(check *c, tf_err err, const char *damage)
+{
+    if (err == TF_ERR_DAMAGED) {
+        tf_check_add_text(c->report, TF_CHECK_INDEX, 0, 0, damage);
+    }
+    return err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 static tf_err check_structure(check *c)
@@ -88,27 +96,17 @@ static tf_err check_structure(check *c)
     for (; err == TF_OK; err = tf_db_row(c->db, stmt)) {
         const char *text = (const char *)sqlite3_column_text(stmt, 0);
         if (text != NULL && strcmp(text, "ok") != 0) {
-            err = tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, text);
-        }
-        if (err != TF_OK) {
-            tf_db_end(stmt);
-            break;
+            tf_check_add_text(c->report, TF_CHECK_INDEX, 0, 0, text);
         }
     }
-    if (err == TF_ERR_DAMAGED) {
-        return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, tf_db_error_text(c->db));
-    }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return end_scan(c, err, tf_db_error_text(c->db));
 }
 
 static tf_err check_segments(check *c)
 {
     uint64_t row = 0;
     tf_err err = tf_db_value(c->db, TF_DB_SEGMENTS_CHECK, TF_DB_ARGS(0), &row);
-    if (err == TF_OK || err == TF_ERR_DAMAGED) {
-        return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, "the table of log segments is inconsistent");
-    }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return end_scan(c, err == TF_OK ? TF_ERR_DAMAGED : err, "the table of log segments is inconsistent");
 }
 
 static uint64_t number_of(uint64_t hash, const tf_store_key *key)
@@ -122,67 +120,71 @@ static uint64_t number_of(uint64_t hash, const tf_store_key *key)
     return n ^ n >> 32;
 }
 
-static uint64_t hash_of(const check *c, uint64_t channel, const tf_stored *m)
-{
-    return tf_db_entry_hash(c->db->key_secret, channel, &m->origin, m->client_id);
-}
-
 static tf_store_key key_of(const tf_stored *m)
 {
     return (tf_store_key){m->seq, m->epoch, m->timestamp_ms, tf_store_digest(m->body)};
 }
 
-/* What a block holds from `seq` on. Times that go back are found. */
-static tf_err add_block(check *c, sums *s, const tf_db_block *block, uint64_t seq, int64_t *time_ms)
-{
-    tf_stored m;
-    for (; seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
-        c->report->messages++;
-        if (m.timestamp_ms >= s->since_ms) {
-            const tf_store_key key = key_of(&m);
-            s->messages += number_of(hash_of(c, s->number, &m), &key);
-        }
-        if (m.timestamp_ms < *time_ms || m.timestamp_ms > s->timestamp_ms) {
-            s->incomplete = true;
-            return found(c, TF_DB_BAD_NUMBERS, s->number, seq, seq);
-        }
-        *time_ms = m.timestamp_ms;
-    }
-    return TF_OK;
-}
-
-static tf_err check_hole(check *c, sums *s, tf_db_finding_kind kind, uint64_t first, uint64_t last)
+static tf_err check_hole(check *c, sums *s, tf_check_kind kind, uint64_t first, uint64_t last)
 {
     tf_err err = tf_db_gaps_skip(c->db, s->number, &first);
-    if (err != TF_OK || first > last) {
-        return err;
+    if (err == TF_OK && first <= last) {
+        s->incomplete = true;
+        found(c, kind, s->number, first, last);
     }
-    s->incomplete = true;
-    return found(c, kind, s->number, first, last);
+    return err;
 }
 
-static tf_err check_messages(check *c, sums *s)
+/* Calls `visit` for each readable block of a channel, with the first seq to look at. */
+static tf_err walk(check *c, sums *s, tf_err (*visit)(check *, sums *, const tf_db_block *, uint64_t), bool report_holes)
 {
-    int64_t time_ms = INT64_MIN;
     tf_err err = TF_OK;
     for (uint64_t seq = s->first; seq <= s->head && err == TF_OK;) {
         tf_db_block *block = NULL;
         tf_db_gap gap;
         err = tf_db_load(c->db, s->number, seq, &block, &gap);
         if (err == TF_OK) {
-            err = add_block(c, s, block, seq, &time_ms);
+            err = visit(c, s, block, seq);
             seq = tf_db_block_last(block) + 1;
             tf_db_block_free(block);
         } else if (err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
             uint64_t last = gap.last < s->head ? gap.last : s->head;
-            err = check_hole(c, s, err == TF_ERR_CLOSED ? TF_DB_LOST_MESSAGES : TF_DB_BAD_MESSAGES, seq, last);
+            tf_check_kind kind = err == TF_ERR_CLOSED ? TF_CHECK_LOST : TF_CHECK_DAMAGED;
+            err = report_holes ? check_hole(c, s, kind, seq, last) : TF_OK;
             seq = last + 1;
         }
     }
+    return err;
+}
+
+/* What a block holds from `seq` on. Times that go back are found. */
+static tf_err add_block(check *c, sums *s, const tf_db_block *block, uint64_t seq)
+{
+    tf_stored m;
+    for (; seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
+        c->report->messages++;
+        if (m.timestamp_ms >= s->since_ms) {
+            const tf_store_key key = key_of(&m);
+            s->messages += number_of(tf_db_entry_hash(c->db->key_secret, s->number, &m.origin, m.client_id), &key);
+        }
+        if (m.timestamp_ms < c->time_ms || m.timestamp_ms > s->timestamp_ms) {
+            s->incomplete = true;
+            found(c, TF_CHECK_NUMBERS, s->number, seq, seq);
+            break;
+        }
+        c->time_ms = m.timestamp_ms;
+    }
+    return TF_OK;
+}
+
+static tf_err check_messages(check *c, sums *s)
+{
     tf_db_block *beyond = NULL;
     tf_db_gap gap;
+    c->time_ms = INT64_MIN;
+    tf_err err = walk(c, s, add_block, true);
     if (err == TF_OK && tf_db_load(c->db, s->number, s->head + 1, &beyond, &gap) == TF_OK) {
-        err = found(c, TF_DB_BAD_NUMBERS, s->number, s->head + 1, tf_db_block_last(beyond));
+        found(c, TF_CHECK_NUMBERS, s->number, s->head + 1, tf_db_block_last(beyond));
         tf_db_block_free(beyond);
     }
     return err;
@@ -211,10 +213,7 @@ static tf_err check_channels(check *c)
         }
     }
     err = err == TF_ERR_CLOSED ? tf_db_last_number(c->db, &position) : err;
-    if (err == TF_ERR_DAMAGED) {
-        return tf_db_report_text(c->report, TF_DB_BAD_STRUCTURE, "part of the channel table is unreadable");
-    }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return end_scan(c, err, "part of the channel table is unreadable");
 }
 
 static sums *sums_of(const check *c, uint64_t number)
@@ -254,62 +253,46 @@ static tf_err read_keys(check *c)
         add_keys(c, keys);
         tf_db_keys_free(keys);
     }
-    if (err != TF_ERR_CLOSED && err != TF_ERR_DAMAGED) {
-        return err;
-    }
     if (c->keys_unknown) {
-        return tf_db_report_text(c->report, TF_DB_BAD_KEYS, "some deduplication keys are unreadable");
+        tf_check_add_text(c->report, TF_CHECK_KEYS, 0, 0, "some deduplication keys are unreadable");
+    }
+    return err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
+/* The keys of the messages of a block, one by one. Ranges that are next to each other become one. */
+static tf_err check_keys_of(check *c, sums *s, const tf_db_block *block, uint64_t seq)
+{
+    tf_stored m;
+    for (; seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
+        if (m.timestamp_ms < s->since_ms) {
+            continue;
+        }
+        tf_store_key key;
+        const tf_store_key wanted = key_of(&m);
+        tf_err err = tf_db_find_key(c->db, s->number, &m.origin, m.client_id, &key);
+        if (err != TF_OK && err != TF_ERR_CLOSED) {
+            return err;
+        }
+        if (err == TF_OK && key.seq == wanted.seq && key.epoch == wanted.epoch && key.digest == wanted.digest) {
+            continue;
+        }
+        if (c->bad_first != 0 && c->bad_last + 1 != seq) {
+            found(c, TF_CHECK_KEYS, s->number, c->bad_first, c->bad_last);
+            c->bad_first = 0;
+        }
+        c->bad_first = c->bad_first == 0 ? seq : c->bad_first;
+        c->bad_last = seq;
     }
     return TF_OK;
 }
 
-/* The keys of the messages of a block, one by one. Ranges that are next to each other become one. */
-static tf_err check_keys_of(check *c, const sums *s, const tf_db_block *block, uint64_t *bad_first, uint64_t *bad_last)
+static tf_err name_bad_keys(check *c, sums *s)
 {
-    tf_stored m;
-    uint64_t seq = tf_db_block_first(block) > s->first ? tf_db_block_first(block) : s->first;
-    tf_err err = TF_OK;
-    for (; err == TF_OK && seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
-        tf_store_key key;
-        const tf_store_key wanted = key_of(&m);
-        err = m.timestamp_ms < s->since_ms ? TF_ERR_CLOSED
-                                           : tf_db_find_key(c->db, s->number, &m.origin, m.client_id, &key);
-        bool good = m.timestamp_ms < s->since_ms ||
-                    (err == TF_OK && key.seq == wanted.seq && key.epoch == wanted.epoch && key.digest == wanted.digest);
-        err = err == TF_ERR_CLOSED ? TF_OK : err;
-        if (err != TF_OK || good) {
-            continue;
-        }
-        if (*bad_first != 0 && *bad_last + 1 != seq) {
-            err = found(c, TF_DB_BAD_KEYS, s->number, *bad_first, *bad_last);
-            *bad_first = 0;
-        }
-        *bad_first = *bad_first == 0 ? seq : *bad_first;
-        *bad_last = seq;
-    }
-    return err;
-}
-
-static tf_err name_bad_keys(check *c, const sums *s)
-{
-    uint64_t bad_first = 0;
-    uint64_t bad_last = 0;
-    tf_err err = TF_OK;
-    for (uint64_t seq = s->first; seq <= s->head && err == TF_OK;) {
-        tf_db_block *block = NULL;
-        tf_db_gap gap;
-        err = tf_db_load(c->db, s->number, seq, &block, &gap);
-        if (err == TF_OK) {
-            err = check_keys_of(c, s, block, &bad_first, &bad_last);
-            seq = tf_db_block_last(block) + 1;
-            tf_db_block_free(block);
-        } else if (err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
-            seq = gap.last < s->head ? gap.last + 1 : s->head + 1;
-            err = TF_OK;
-        }
-    }
-    if (err == TF_OK && (bad_first != 0 || !s->incomplete)) {
-        err = found(c, TF_DB_BAD_KEYS, s->number, bad_first, bad_last); /* 0 to 0: keys of no message */
+    c->bad_first = 0;
+    c->bad_last = 0;
+    tf_err err = walk(c, s, check_keys_of, false);
+    if (err == TF_OK && (c->bad_first != 0 || !s->incomplete)) {
+        found(c, TF_CHECK_KEYS, s->number, c->bad_first, c->bad_last); /* 0 to 0: keys of no message */
     }
     return err;
 }
@@ -332,14 +315,17 @@ static tf_err check_all(check *c)
     return err;
 }
 
-tf_err tf_db_check(tf_db *db, tf_db_report *report)
+tf_err tf_db_check(tf_db *db, tf_check_report *report)
 {
     check c = {.db = db, .report = report};
-    tf_err err = tf_db_begin(db, false);
-    if (err != TF_OK) {
-        return err;
-    }
-    err = tf_db_finish(db, check_all(&c));
+    uint64_t applied = 0;
+    tf_err err = tf_db_applied(db, &applied);
+    err = err == TF_OK ? tf_db_begin(db, false) : err;
+    err = err == TF_OK ? tf_db_finish(db, check_all(&c)) : err;
     tf_free(db->mem, c.channels, c.capacity * sizeof(*c.channels));
-    return err;
+    if (err != TF_OK) {
+        memset(report, 0, sizeof(*report)); /* it is incomplete */
+    }
+    report->applied_lsn = applied;
+    return end_scan(&c, err, tf_db_error_text(db));
 }

@@ -23,7 +23,7 @@ typedef struct piece {
 typedef struct repair {
     tf_db *from;
     tf_db *to;
-    tf_db_report *report;
+    tf_check_report *report;
     piece *pieces;
     size_t count;
     size_t capacity;
@@ -32,12 +32,6 @@ typedef struct repair {
     tf_db_block *batch[BATCH_BLOCKS]; /* whose messages are in the open batch */
     size_t batch_count;
 } repair;
-
-static tf_err report(repair *r, tf_db_finding_kind kind, uint64_t channel, uint64_t first, uint64_t last)
-{
-    static const char *const texts[] = {"", "could not be read", "are missing", "", "", "name lost", "new epoch"};
-    return tf_db_report_range(r->report, kind, &(tf_store_damage){channel, first, last}, texts[kind]);
-}
 
 /* -- finding the blocks -------------------------------------------------------------------------------------------- */
 
@@ -125,11 +119,6 @@ static tf_err find_blocks(repair *r)
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
-static tf_err load_piece(repair *r, const piece *p, tf_db_block **out)
-{
-    return tf_db_data_load(r->from, p->id, p->channel, p->first, p->count, out);
-}
-
 /* -- batches of the new one ---------------------------------------------------------------------------------------- */
 
 /* Ends the open batch (LSNs are set at the end of all) and opens another. */
@@ -180,31 +169,24 @@ static tf_err put_blocks(repair *r, const piece *pieces, size_t count, tf_store_
         if (r->batch_count == BATCH_BLOCKS && (err = next_batch(r)) != TF_OK) {
             return err;
         }
-        err = load_piece(r, &pieces[i], &block);
-        if (err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED) {
-            err = TF_OK; /* reported as the hole that it leaves */
+        err = tf_db_data_load(r->from, pieces[i].id, c->number, pieces[i].first, pieces[i].count, &block);
+        if (err != TF_OK) {
+            err = err == TF_ERR_DAMAGED ? TF_OK : err; /* reported as the hole that it leaves */
             continue;
         }
-        if (err == TF_OK) {
-            r->batch[r->batch_count++] = block;
-            if (pieces[i].first > next) {
-                err = report(r, TF_DB_LOST_MESSAGES, c->number, next, pieces[i].first - 1);
-                *lost = true;
-            }
+        r->batch[r->batch_count++] = block;
+        if (pieces[i].first > next) {
+            tf_check_add_range(r->report, TF_CHECK_LOST, c, next, pieces[i].first - 1);
+            *lost = true;
         }
-        err = err == TF_OK ? put_messages(r, c, block, &next) : err;
+        err = put_messages(r, c, block, &next);
     }
     if (err == TF_OK && next <= c->head) {
-        err = report(r, TF_DB_LOST_MESSAGES, c->number, next, c->head);
+        tf_check_add_range(r->report, TF_CHECK_LOST, c, next, c->head);
         *lost = true;
     }
     c->head = next > c->head + 1 ? next - 1 : c->head;
     return err;
-}
-
-static tf_err raise(repair *r, const tf_store_channel *c)
-{
-    return tf_db_change(r->to, TF_DB_CHANNEL_RAISE, TF_DB_ARGS(c->number, c->head, (uint64_t)c->timestamp_ms));
 }
 
 /* Cursors that cannot be read are lost; the first such ends the list. */
@@ -221,9 +203,9 @@ static tf_err put_cursors(repair *r, uint64_t channel)
         }
     }
     if (err == TF_ERR_DAMAGED) {
-        return tf_db_report_text(r->report, TF_DB_BAD_STRUCTURE, "cursors of a channel could not be read");
+        tf_check_add_text(r->report, TF_CHECK_INDEX, 0, 0, "cursors of a channel could not be read");
     }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
@@ -231,23 +213,20 @@ static tf_err put_cursors(repair *r, uint64_t channel)
 /* What is true of a channel beside its messages. */
 static tf_err put_state(repair *r, const tf_store_channel *c)
 {
-    tf_store_op op = {.kind = TF_STORE_TRIM, .channel = c->number, .seq = c->first};
-    tf_err err = tf_db_apply_any(r->to, &op);
-    if (err == TF_OK) {
-        op = (tf_store_op){.kind = TF_STORE_FORGET, .channel = c->number, .time_ms = c->keys_since_ms};
-        err = tf_db_apply_any(r->to, &op);
-    }
-    if (err == TF_OK) {
-        op = (tf_store_op){.kind = TF_STORE_EPOCH, .channel = c->number, .epoch = c->epoch};
-        err = tf_db_apply_any(r->to, &op);
+    const tf_store_op ops[] = {{.kind = TF_STORE_TRIM, .channel = c->number, .seq = c->first},
+                               {.kind = TF_STORE_FORGET, .channel = c->number, .time_ms = c->keys_since_ms},
+                               {.kind = TF_STORE_EPOCH, .channel = c->number, .epoch = c->epoch}};
+    tf_err err = tf_db_change(r->to, TF_DB_CHANNEL_RAISE, TF_DB_ARGS(c->number, c->head, (uint64_t)c->timestamp_ms));
+    for (size_t i = 0; i < sizeof(ops) / sizeof(*ops) && err == TF_OK; i++) {
+        err = tf_db_apply_any(r->to, &ops[i]);
     }
     if (err == TF_OK && c->closed) {
-        op = (tf_store_op){.kind = TF_STORE_CLOSE, .channel = c->number};
-        err = tf_db_apply_any(r->to, &op);
+        err = tf_db_apply_any(r->to, &(tf_store_op){.kind = TF_STORE_CLOSE, .channel = c->number});
     }
     return err;
 }
 
+/* c->name may belong to r->from: it is last used before the cursors are read. */
 static tf_err put_channel(repair *r, tf_store_channel *c)
 {
     size_t from = r->at;
@@ -267,16 +246,11 @@ static tf_err put_channel(repair *r, tf_store_channel *c)
     if (err == TF_OK) {
         err = next_batch(r); /* so that what was appended does not lower what follows */
     }
-    if (err == TF_OK) {
-        err = raise(r, c);
-    }
     if (lost) {
         sqlite3_randomness(sizeof(c->epoch), &c->epoch);
+        tf_check_add_range(r->report, TF_CHECK_EPOCH, c, c->first, c->head);
     }
     err = err == TF_OK ? put_state(r, c) : err;
-    if (err == TF_OK && lost) {
-        err = report(r, TF_DB_NEW_EPOCH, c->number, c->first, c->head);
-    }
     return err == TF_OK ? put_cursors(r, c->number) : err;
 }
 
@@ -287,8 +261,8 @@ static tf_err put_nameless(repair *r, uint64_t number, uint64_t first)
     (void)snprintf(name, sizeof(name), "lost-found/%llu", (unsigned long long)number);
     tf_store_channel c = {.number = number, .first = first, .head = first - 1, .name = tf_slice_str(name)};
     sqlite3_randomness(sizeof(c.epoch), &c.epoch);
-    tf_err err = report(r, TF_DB_NEW_NAME, number, first, first);
-    return err == TF_OK ? put_channel(r, &c) : err;
+    tf_check_add_range(r->report, TF_CHECK_NAME, &c, first, first);
+    return put_channel(r, &c);
 }
 
 /* Its blocks are only waiting to be collected. */
@@ -312,11 +286,6 @@ static tf_err put_one(repair *r, uint64_t *next, bool *more)
     }
     *more = number < r->channel_last || err == TF_OK;
     if (err == TF_OK && c.number == number) {
-        uint8_t name[TF_CHANNEL_NAME_MAX]; /* the next call on the old one takes it away */
-        if (c.name.len > 0) {
-            memcpy(name, c.name.data, c.name.len);
-        }
-        c.name.data = name;
         return put_channel(r, &c);
     }
     if (err == TF_OK || err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
@@ -381,23 +350,13 @@ static tf_err put_keys(repair *r)
         }
     }
     if (err == TF_ERR_CLOSED && damaged) {
-        return tf_db_report_text(r->report, TF_DB_BAD_KEYS,
-                                 "unreadable deduplication keys: trimmed messages may be stored again if resent");
+        tf_check_add_text(r->report, TF_CHECK_KEYS, 0, 0,
+                          "unreadable deduplication keys: trimmed messages may be stored again if resent");
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 /* -- all of it ----------------------------------------------------------------------------------------------------- */
-
-static tf_err put_channels(repair *r)
-{
-    bool more = true;
-    tf_err err = TF_OK;
-    for (uint64_t number = 1; more && err == TF_OK && number < TF_STORE_NUMBER_END;) {
-        err = put_one(r, &number, &more);
-    }
-    return err;
-}
 
 static tf_err salvage(repair *r)
 {
@@ -412,7 +371,10 @@ static tf_err salvage(repair *r)
     if (err != TF_OK) {
         return err;
     }
-    err = put_channels(r);
+    bool more = true;
+    for (uint64_t number = 1; more && err == TF_OK && number < TF_STORE_NUMBER_END;) {
+        err = put_one(r, &number, &more);
+    }
     if (err == TF_OK) {
         err = next_batch(r);
     }
@@ -490,7 +452,7 @@ static void remove_all(const char *path)
     }
 }
 
-tf_err tf_db_repair(const tf_db_config *config, tf_db_report *out, char aside[TF_DB_ASIDE_MAX], char why[TF_WHY_MAX])
+tf_err tf_db_repair(const tf_db_config *config, tf_check_report *out, char aside[TF_DB_ASIDE_MAX], char why[TF_WHY_MAX])
 {
     TF_ASSERT(config->vfs == NULL && strlen(config->path) + 16 < TF_DB_ASIDE_MAX);
     char fresh[TF_DB_ASIDE_MAX];

@@ -175,7 +175,7 @@ static tf_err copy_all(work *w, char why[TF_WHY_MAX])
 
 static tf_err check_copy(work *w, tf_check_report *check, tf_manifest *m, char why[TF_WHY_MAX])
 {
-    tf_err err = tf_check_db(w->db, check);
+    tf_err err = tf_db_check(w->db, check);
     if (err != TF_OK) {
         (void)tf_why(why, "%s: %s", w->copy, tf_db_error_text(w->db));
         return err;
@@ -314,7 +314,7 @@ tf_err tf_backup_write(const tf_backup_config *config, tf_manifest *out, tf_chec
 {
     work w = {.config = config};
     *out = (tf_manifest){.size = 0};
-    *check = (tf_check_report){.mem = config->mem};
+    memset(check, 0, sizeof(*check));
     tf_err err = write_all(&w, out, check, why);
     if (err != TF_OK && w.started) {
         undo(&w);

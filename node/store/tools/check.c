@@ -1,138 +1,102 @@
 #include "node/store/tools/check.h"
 
-#include <inttypes.h>
+#include <errno.h>
 #include <stdio.h>
+#include <unistd.h>
 
-#include "node/base/name.h"
+#include "node/store/tools/log_apply.h"
 
-void tf_check_add(tf_check_report *report, const tf_check_finding *finding)
-{
-    report->found++;
-    report->kinds |= 1u << finding->kind;
-    if (report->count < TF_CHECK_FINDINGS) {
-        report->findings[report->count++] = *finding;
-    }
-}
-
-void tf_check_add_text(tf_check_report *report, tf_check_kind kind, const char *text)
-{
-    tf_check_finding finding = {.kind = kind};
-    (void)tf_why(finding.text, "%s", text);
-    tf_check_add(report, &finding);
-}
+#define INDEX_NAME "index.db"
+#define LOCK_NAME "lock"
+#define PATH_ROOM 4200u
 
 const char *tf_check_kind_name(tf_check_kind kind)
 {
-    switch (kind) {
-    case TF_CHECK_DAMAGED:
-        return "damaged";
-    case TF_CHECK_LOST:
-        return "lost";
-    case TF_CHECK_NUMBERS:
-        return "numbers";
-    case TF_CHECK_KEYS:
-        return "keys";
-    case TF_CHECK_INDEX:
-        return "index";
-    case TF_CHECK_LOG:
-        return "log";
-    case TF_CHECK_NAME:
-        return "name";
-    case TF_CHECK_EPOCH:
-        return "epoch";
-    }
-    TF_UNREACHABLE();
+    static const char *const names[] = {
+        [TF_CHECK_DAMAGED] = "damaged", [TF_CHECK_LOST] = "lost", [TF_CHECK_NUMBERS] = "numbers",
+        [TF_CHECK_KEYS] = "keys",       [TF_CHECK_INDEX] = "index", [TF_CHECK_LOG] = "log",
+        [TF_CHECK_NAME] = "name",       [TF_CHECK_EPOCH] = "epoch"};
+    return names[kind];
 }
 
-/* -- what the index has found -------------------------------------------------------------------------------------- */
-
-static tf_check_kind kind_of(tf_db_finding_kind kind)
+tf_err tf_check_lock(const char *directory, const tf_files *files, tf_file **out, char why[TF_WHY_MAX])
 {
-    switch (kind) {
-    case TF_DB_BAD_STRUCTURE:
-        return TF_CHECK_INDEX;
-    case TF_DB_BAD_MESSAGES:
-        return TF_CHECK_DAMAGED;
-    case TF_DB_LOST_MESSAGES:
-        return TF_CHECK_LOST;
-    case TF_DB_BAD_NUMBERS:
-        return TF_CHECK_NUMBERS;
-    case TF_DB_BAD_KEYS:
-        return TF_CHECK_KEYS;
-    case TF_DB_NEW_NAME:
-        return TF_CHECK_NAME;
-    case TF_DB_NEW_EPOCH:
-        return TF_CHECK_EPOCH;
+    tf_err err = files->table->lock(files->ctx, LOCK_NAME, out);
+    if (err == TF_ERR_USAGE) {
+        return tf_why(why,
+                      "%s is in use by a running relay; stop it first, or use `twofold backup`, which checks its copy",
+                      directory);
     }
-    TF_UNREACHABLE();
+    if (err != TF_OK) {
+        (void)tf_why(why, "%s/" LOCK_NAME " cannot be locked: %s", directory, strerror(errno));
+    }
+    return err;
 }
 
-static const char *text_of(const tf_db_finding *finding)
+tf_err tf_check_open(const char *directory, const tf_mem *mem, tf_disk_files **out, char why[TF_WHY_MAX])
 {
-    switch (finding->kind) {
-    case TF_DB_BAD_STRUCTURE:
-        return finding->text;
-    case TF_DB_BAD_MESSAGES:
-        return "unreadable messages";
-    case TF_DB_LOST_MESSAGES:
-        return "missing messages";
-    case TF_DB_BAD_NUMBERS:
-        return "the channel's head or timestamps do not match its messages";
-    case TF_DB_BAD_KEYS:
-        return finding->channel == 0 ? finding->text
-                                     : "missing or incorrect deduplication keys: resent messages may be stored again";
-    case TF_DB_NEW_NAME:
-        return "the channel was renamed because its name was lost";
-    case TF_DB_NEW_EPOCH:
-        return "the channel starts a new epoch because messages were lost";
+    char path[PATH_ROOM];
+    tf_err err = TF_ERR_CLOSED;
+    static const char *const parts[] = {INDEX_NAME, "log"};
+    for (size_t i = 0; i < 2 && err == TF_ERR_CLOSED; i++) {
+        (void)snprintf(path, sizeof(path), "%s/%s", directory, parts[i]);
+        err = access(path, F_OK) == 0 ? TF_OK : TF_ERR_CLOSED;
     }
-    TF_UNREACHABLE();
+    if (err == TF_ERR_CLOSED) {
+        return tf_why(why, "there is no store in %s", directory);
+    }
+    err = tf_disk_files_new(out, directory, mem);
+    if (err != TF_OK) {
+        (void)tf_why(why, "%s: %s", directory, strerror(errno));
+    }
+    return err;
 }
 
-static void name_channel(tf_db *db, uint64_t number, char out[TF_CHANNEL_NAME_MAX + 1])
+tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem *mem, tf_check_report *report,
+                          char why[TF_WHY_MAX])
 {
-    uint64_t position = number - 1;
-    tf_store_channel channel;
-    bool found = db != NULL && tf_db_channel_next(db, &position, &channel) == TF_OK && channel.number == number;
-    if (found && tf_channel_name_is_valid(channel.name)) {
-        memcpy(out, channel.name.data, channel.name.len);
-        out[channel.name.len] = '\0';
-    } else {
-        (void)snprintf(out, TF_CHANNEL_NAME_MAX + 1, "#%" PRIu64, number);
+    char path[PATH_ROOM];
+    tf_db *db = NULL;
+    (void)snprintf(path, sizeof(path), "%s/" INDEX_NAME, directory);
+    if (access(path, F_OK) != 0) {
+        tf_check_add_text(report, TF_CHECK_INDEX, 0, 0, INDEX_NAME " is missing");
+        return TF_OK;
     }
-}
-
-void tf_check_take(tf_check_report *report, tf_db *db, const tf_db_report *found)
-{
-    for (size_t i = 0; i < found->count; i++) {
-        const tf_db_finding *f = &found->findings[i];
-        tf_check_finding finding = {.kind = kind_of(f->kind), .first = f->first, .last = f->last};
-        if (f->channel != 0) {
-            name_channel(db, f->channel, finding.channel);
-        }
-        (void)tf_why(finding.text, "%s", text_of(f));
-        tf_check_add(report, &finding);
-    }
-    report->found += found->left_out;
-}
-
-tf_err tf_check_db(tf_db *db, tf_check_report *report)
-{
-    tf_db_report found;
-    tf_db_report_init(&found, report->mem);
-    tf_err err = tf_db_applied(db, &report->applied_lsn);
-    if (err == TF_OK) {
-        err = tf_db_check(db, &found);
-    }
-    if (err == TF_OK) {
-        tf_check_take(report, db, &found);
-        report->channels = found.channels;
-        report->messages = found.messages;
-    }
+    const tf_db_config config = {.path = path, .files = files, .read_only = true, .mem = mem};
+    tf_err err = tf_db_open(&db, &config, why);
     if (err == TF_ERR_DAMAGED) {
-        tf_check_add_text(report, TF_CHECK_INDEX, tf_db_error_text(db));
-        err = TF_OK;
+        tf_check_add_text(report, TF_CHECK_INDEX, 0, 0, why);
+        return TF_OK;
     }
-    tf_db_report_clear(&found);
+    if (err == TF_OK) {
+        err = tf_db_check(db, report);
+        if (err != TF_OK) {
+            (void)tf_why(why, "cannot read %s: %s", path, tf_db_error_text(db));
+        }
+    }
+    if (err == TF_OK) {
+        (void)tf_why(why, "the commit log cannot be read");
+        err = tf_log_check(db, files, mem, report, why);
+    }
+    tf_db_free(db);
+    return err;
+}
+
+tf_err tf_check_store(const char *directory, const tf_mem *mem, tf_check_report *report, char why[TF_WHY_MAX])
+{
+    tf_disk_files *disk = NULL;
+    tf_file *lock = NULL;
+    memset(report, 0, sizeof(*report));
+    tf_err err = tf_check_open(directory, mem, &disk, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_files files = tf_disk_files_get(disk);
+    err = tf_check_lock(directory, &files, &lock, why);
+    if (err == TF_OK) {
+        err = tf_check_parts(directory, &files, mem, report, why);
+    }
+    tf_files_close(&files, lock);
+    tf_disk_files_free(disk);
     return err;
 }

@@ -166,13 +166,6 @@ tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_
 
 /* -- the check ----------------------------------------------------------------------------------------------------- */
 
-static void add_log(tf_check_report *report, uint64_t first, uint64_t last, const char *text)
-{
-    tf_check_finding finding = {.kind = TF_CHECK_LOG, .first = first, .last = last};
-    (void)tf_why(finding.text, "%s", text);
-    tf_check_add(report, &finding);
-}
-
 /* A record that the index does not have yet: does it fit there? */
 static tf_err check_record(heads *h, const tf_log_record *record, tf_check_report *report)
 {
@@ -180,7 +173,7 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
     uint64_t head = head_of(h, op->channel);
     report->log_records++;
     if (op->kind == TF_STORE_CREATE && !can_be(op->channel)) {
-        add_log(report, record->lsn, record->lsn, "invalid channel number");
+        tf_check_add_text(report, TF_CHECK_LOG, record->lsn, record->lsn, "invalid channel number");
         return TF_OK;
     }
     if (op->kind == TF_STORE_CREATE) {
@@ -188,7 +181,7 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
         return head == NO_CHANNEL ? tf_map_put(h, op->channel, 0) : TF_OK;
     }
     if (head == NO_CHANNEL) {
-        add_log(report, record->lsn, record->lsn, "a change refers to an unknown channel");
+        tf_check_add_text(report, TF_CHECK_LOG, record->lsn, record->lsn, "a change refers to an unknown channel");
         return TF_OK;
     }
     if (op->kind == TF_STORE_DELETE) {
@@ -199,7 +192,7 @@ static tf_err check_record(heads *h, const tf_log_record *record, tf_check_repor
         return TF_OK;
     }
     if ((op->skip != TF_SKIP_NONE ? op->seq : op->message.seq) > head + 1) {
-        add_log(report, record->lsn, record->lsn, "messages of a channel before this change are lost");
+        tf_check_add_text(report, TF_CHECK_LOG, record->lsn, record->lsn, "messages of a channel before this change are lost");
     }
     report->messages += op->skip == TF_SKIP_NONE ? 1u : 0u;
     return tf_map_put(h, op->channel, op->message.seq);
@@ -211,7 +204,7 @@ static tf_err check_items(tf_log_reader *reader, heads *h, tf_check_report *repo
     tf_err err = TF_OK;
     while (err == TF_OK && (err = tf_log_reader_next(reader, &item)) == TF_OK) {
         if (item.type == TF_LOG_DAMAGE) {
-            add_log(report, item.damage.first, item.damage.last, "unreadable changes");
+            tf_check_add_text(report, TF_CHECK_LOG, item.damage.first, item.damage.last, "unreadable changes");
         } else {
             err = check_record(h, &item.record, report);
         }
@@ -236,7 +229,7 @@ tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_chec
             err = check_items(reader, &h, report);
         }
         if (err == TF_OK && tf_log_reader_report(reader)->unreadable > 0) {
-            add_log(report, 0, 0, "unreadable segment");
+            tf_check_add_text(report, TF_CHECK_LOG, 0, 0, "unreadable segment");
         }
     } else if (err == TF_ERR_DAMAGED) {
         err = TF_OK; /* of the index, which was told: nothing can be compared with it */

@@ -53,20 +53,22 @@ static tf_err set_aside(const tf_files *files, const char *path, char aside[TF_R
 
 /* -- the index ----------------------------------------------------------------------------------------------------- */
 
-/* What was found in saving it replaces what the check had found in the index; of the log it stays. */
-static void take_saved(tf_check_report *before, tf_db *db, const tf_db_report *saved)
+/* Saves the readable part of the index. On success its findings replace those of the check, except the ones about the log
+ * and SQLite's file. They are collected in report->after, which is not yet in use. */
+static tf_err salvage(const tf_db_config *config, tf_repair_report *report, char *aside, char why[TF_WHY_MAX])
 {
-    size_t count = before->count;
-    before->count = 0;
-    before->found = 0;
-    before->kinds = 0;
-    for (size_t i = 0; i < count; i++) {
-        const tf_check_finding finding = before->findings[i];
-        if (finding.kind == TF_CHECK_LOG || finding.kind == TF_CHECK_INDEX) {
-            tf_check_add(before, &finding);
+    for (size_t i = 0; i < report->before.count; i++) {
+        const tf_check_finding *finding = &report->before.findings[i];
+        if (finding->kind == TF_CHECK_LOG || finding->kind == TF_CHECK_INDEX) {
+            tf_check_add(&report->after, finding);
         }
     }
-    tf_check_take(before, db, saved);
+    tf_err err = tf_db_repair(config, &report->after, aside, why);
+    if (err == TF_OK) {
+        report->before = report->after;
+    }
+    memset(&report->after, 0, sizeof(report->after));
+    return err;
 }
 
 /* Makes a new index from the segments, up to the first missing record. It gets its name only when it is complete. */
@@ -118,8 +120,6 @@ static tf_err save_index(const tf_repair_config *config, const tf_files *files, 
 {
     char path[TF_REPAIR_PATH_MAX - 32];
     char aside[TF_DB_ASIDE_MAX] = "";
-    tf_db *db = NULL;
-    tf_db_report saved;
     tf_db_config db_config = {.path = path, .files = files, .mem = config->mem};
     (void)snprintf(path, sizeof(path), "%s/" INDEX_NAME, config->directory);
     if (access(path, F_OK) != 0) {
@@ -128,23 +128,15 @@ static tf_err save_index(const tf_repair_config *config, const tf_files *files, 
     if (strlen(path) + 16 >= TF_DB_ASIDE_MAX) {
         return tf_why(why, "%s: the name is too long", path);
     }
-    tf_db_report_init(&saved, config->mem);
-    tf_err err = tf_db_repair(&db_config, &saved, aside, why);
+    tf_err err = salvage(&db_config, report, aside, why);
     if (err == TF_ERR_DAMAGED) {
-        tf_check_add_text(&report->before, TF_CHECK_INDEX,
+        tf_check_add_text(&report->before, TF_CHECK_INDEX, 0, 0,
                           "the index is unreadable; rebuilding it from the commit log");
         err = set_aside(files, path, report->aside, why);
         err = err == TF_OK ? rebuild(db_config, report, why) : err;
     } else if (err == TF_OK) {
         (void)snprintf(report->aside, sizeof(report->aside), "%s", aside);
-        db_config.read_only = true;
-        err = tf_db_open(&db, &db_config, why);
-        if (err == TF_OK) {
-            take_saved(&report->before, db, &saved);
-        }
-        tf_db_free(db);
     }
-    tf_db_report_clear(&saved);
     return err;
 }
 
@@ -220,7 +212,7 @@ static tf_err replay(const tf_repair_config *config, tf_repair_report *report, c
 
 tf_err tf_repair_store(const tf_repair_config *config, tf_repair_report *report, char why[TF_WHY_MAX])
 {
-    *report = (tf_repair_report){.before = {.mem = config->mem}};
+    memset(report, 0, sizeof(*report));
     tf_err err = save_parts(config, report, why);
     if (err == TF_OK && report->needed) {
         err = replay(config, report, why);
