@@ -82,6 +82,7 @@ tf_library(tf_node
         store/disk/key_filter.c
         store/tools/backup.c
         store/tools/check.c
+        store/tools/folder.c
         store/tools/log_apply.c
         store/tools/manifest.c
         store/tools/repair.c

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "node/lab/sim/support.h"
-#include "node/store/index/db.h"
+#include "node/store/index/db_care.h"
 #include "tests/support/check_main.h"
 #include "tests/support/remove_tree.h"
 
@@ -77,6 +77,23 @@ static inline void world_reopen(void)
 {
     tf_db_free(world_db);
     world_db = world_open(false);
+}
+
+/* Closes the database and repairs it. On success the repaired one takes its place and is opened. */
+static inline tf_err world_repair(tf_check_report *report)
+{
+    char fresh[sizeof(world_path) + 8];
+    const tf_db_config config = {.path = world_path, .mem = tf_test_mem()};
+    (void)snprintf(fresh, sizeof(fresh), "%s.repair", world_path);
+    memset(report, 0, sizeof(*report));
+    tf_db_free(world_db);
+    world_db = NULL;
+    tf_err err = tf_db_repair(&config, fresh, report, world_why);
+    if (err == TF_OK) {
+        ck_assert_int_eq(rename(fresh, world_path), 0);
+        world_db = world_open(false);
+    }
+    return err;
 }
 
 /* Message `seq` of a channel; 3 origins; every 5th has a meta, every 7th expires. Free m->body. */

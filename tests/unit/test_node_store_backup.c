@@ -234,6 +234,7 @@ START_TEST(check_names_what_keeps_a_store_from_starting_and_repair_saves_the_res
         const tf_repair_config config = {.directory = store, .mem = tf_test_mem(), .rand = tf_edge_rand()};
         ck_assert_msg(tf_repair_store(&config, &repaired, why) == TF_OK, "%s: %s", rows[i].change, why);
         ck_assert(repaired.needed);
+        ck_assert_int_eq(access(repaired.aside, F_OK), 0);
         ck_assert_int_eq(tf_check_store(store, tf_test_mem(), &found, why), TF_OK);
         ck_assert(!tf_check_has(&found, TF_CHECK_INDEX));
         ck_assert_uint_eq(found.messages, rows[i].messages);
@@ -246,17 +247,13 @@ END_TEST
 START_TEST(store_that_is_locked_is_neither_checked_nor_repaired)
 {
     set_up();
-    tf_disk_files *disk = NULL;
-    tf_file *lock = NULL;
+    tf_folder locked = {0};
     const tf_repair_config config = {.directory = store, .mem = tf_test_mem(), .rand = tf_edge_rand()};
-    ck_assert_int_eq(tf_check_open(store, tf_test_mem(), &disk, why), TF_OK);
-    tf_files files = tf_disk_files_get(disk);
-    ck_assert_int_eq(tf_check_lock(store, &files, &lock, why), TF_OK);
+    ck_assert_int_eq(tf_check_open(&locked, store, tf_test_mem(), why), TF_OK);
     ck_assert_int_eq(tf_check_store(store, tf_test_mem(), &found, why), TF_ERR_USAGE);
     ck_assert_int_eq(tf_repair_store(&config, &repaired, why), TF_ERR_USAGE);
     ck_assert_int_eq(back_up(), TF_OK); /* which needs no lock */
-    tf_files_close(&files, lock);
-    tf_disk_files_free(disk);
+    tf_folder_close(&locked);
     tear_down();
 }
 END_TEST

@@ -9,7 +9,6 @@
 #define SIZE 400u
 
 static tf_check_report found;
-static char aside[TF_DB_ASIDE_MAX];
 
 static void fill(void)
 {
@@ -51,13 +50,7 @@ static void check(tf_db *db)
 
 static void repair(void)
 {
-    tf_db_free(world_db);
-    world_db = NULL;
-    memset(&found, 0, sizeof(found));
-    const tf_db_config config = {.path = world_path, .mem = tf_test_mem()};
-    ck_assert_msg(tf_db_repair(&config, &found, aside, world_why) == TF_OK, "%s", world_why);
-    ck_assert_int_eq(access(aside, F_OK), 0);
-    world_db = world_open(false);
+    ck_assert_msg(world_repair(&found) == TF_OK, "%s", world_why);
 }
 
 /* All of it, but for messages lost_first to lost_last of channel 1. */
@@ -217,8 +210,7 @@ START_TEST(care_repair_of_no_database_changes_nothing)
         ck_assert_int_eq(fputc('x', file), 'x');
     }
     ck_assert_int_eq(fclose(file), 0);
-    const tf_db_config config = {.path = world_path, .mem = tf_test_mem()};
-    ck_assert_int_eq(tf_db_repair(&config, &found, aside, world_why), TF_ERR_DAMAGED);
+    ck_assert_int_eq(world_repair(&found), TF_ERR_DAMAGED);
     ck_assert_int_eq(access(world_path, F_OK), 0);
     world_tear_down();
 }

@@ -52,12 +52,7 @@ static size_t findings(void)
 
 static void repair(void)
 {
-    char aside[TF_DB_ASIDE_MAX];
-    memset(&report, 0, sizeof(report));
-    tf_db_free(world_db);
-    ck_assert(tf_db_repair(&(tf_db_config){.path = world_path, .mem = tf_test_mem()}, &report, aside, world_why) ==
-              TF_OK);
-    world_db = world_open(false);
+    ck_assert(world_repair(&report) == TF_OK);
 }
 
 START_TEST(only_the_exact_generated_form_is_split)

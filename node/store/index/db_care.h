@@ -61,14 +61,10 @@ void tf_db_unpin(tf_db *db);
 /* Copies all readable messages from segments into the database, which then needs no other file. */
 TF_MUST_CHECK tf_err tf_db_absorb(tf_db *db);
 
-/* Saves what can be read into a new database in the place of the old one, which is kept as `path`.damaged-N (its name is
- * put into aside). Keys of messages that were lost are saved, too: a resend of such a message is still acked as what it
- * is. What was lost is reported as TF_CHECK_LOST.
- * Nobody else may have the database open; config->vfs is NULL and path a real file, asserted. TF_ERR_DAMAGED: nothing can
- * be read of it at all. After an error the old one is as it was (the new one, if there is something of it, is
- * `path`.repair). */
-#define TF_DB_ASIDE_MAX 512u
-TF_MUST_CHECK tf_err tf_db_repair(const tf_db_config *config, tf_check_report *report, char aside[TF_DB_ASIDE_MAX],
+/* Saves what can be read into a new database at `fresh`, which must not exist, and leaves the old one unchanged. The keys
+ * of lost messages are saved too, so a resend is still recognized. The losses are added to the report.
+ * Nobody else may have the database open. TF_ERR_DAMAGED: none of it can be read. */
+TF_MUST_CHECK tf_err tf_db_repair(const tf_db_config *config, const char *fresh, tf_check_report *report,
                                   char why[TF_WHY_MAX]);
 
 #endif

@@ -1,16 +1,12 @@
 /* Salvage. Blocks and parts of keys say themselves what they hold, and carry checksums: so the new database is made of
  * them, and of what can be read of the tables of channels and cursors; no index of the old one is believed. */
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
 #define BATCH_BLOCKS 64u
-#define ASIDE_TRIES 1000
 
 /* A block that was found. */
 typedef struct piece {
@@ -391,73 +387,8 @@ static tf_err salvage(repair *r)
     return err == TF_OK ? tf_db_checkpoint(r->to, true) : err;
 }
 
-static tf_err move(const char *from, const char *to, char why[TF_WHY_MAX])
+tf_err tf_db_repair(const tf_db_config *config, const char *fresh, tf_check_report *out, char why[TF_WHY_MAX])
 {
-    if (rename(from, to) == 0 || errno == ENOENT) {
-        return TF_OK;
-    }
-    (void)tf_why(why, "%s cannot be renamed to %s: %s", from, to, strerror(errno));
-    return TF_ERR_IO;
-}
-
-static tf_err sync_folder_of(const char *path)
-{
-    char folder[TF_DB_ASIDE_MAX];
-    const char *slash = strrchr(path, '/');
-    int len = slash == NULL ? 1 : slash == path ? 1 : (int)(slash - path);
-    (void)snprintf(folder, sizeof(folder), "%.*s", len, slash == NULL ? "." : path);
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && fsync(fd) == 0;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return ok ? TF_OK : TF_ERR_IO;
-}
-
-/* The old one gets a second name, its write-ahead log goes with it, and then the new one takes the place at once: there
- * is a database at `path` at any time. */
-static tf_err change_places(const char *path, const char *fresh, char aside[TF_DB_ASIDE_MAX], char why[TF_WHY_MAX])
-{
-    char wal[TF_DB_ASIDE_MAX];
-    char wal_aside[TF_DB_ASIDE_MAX + 8];
-    int n = 1;
-    for (; n < ASIDE_TRIES; n++) {
-        (void)snprintf(aside, TF_DB_ASIDE_MAX, "%s.damaged-%d", path, n);
-        if (link(path, aside) == 0) {
-            break;
-        }
-        if (errno != EEXIST) {
-            (void)tf_why(why, "%s cannot be kept as %s: %s", path, aside, strerror(errno));
-            return TF_ERR_IO;
-        }
-    }
-    (void)snprintf(wal, sizeof(wal), "%s-wal", path);
-    (void)snprintf(wal_aside, sizeof(wal_aside), "%s-wal", aside);
-    tf_err err = move(wal, wal_aside, why);
-    if (err == TF_OK) {
-        (void)snprintf(wal, sizeof(wal), "%s-shm", path);
-        err = unlink(wal) == 0 || errno == ENOENT ? TF_OK : TF_ERR_IO;
-    }
-    err = err == TF_OK ? move(fresh, path, why) : err;
-    return err == TF_OK ? sync_folder_of(path) : err;
-}
-
-static void remove_all(const char *path)
-{
-    static const char *const ends[] = {"", "-wal", "-shm", "-journal"};
-    for (size_t i = 0; i < sizeof(ends) / sizeof(*ends); i++) {
-        char name[TF_DB_ASIDE_MAX];
-        (void)snprintf(name, sizeof(name), "%s%s", path, ends[i]);
-        (void)unlink(name); /* what an interrupted repair left, if it did */
-    }
-}
-
-tf_err tf_db_repair(const tf_db_config *config, tf_check_report *out, char aside[TF_DB_ASIDE_MAX], char why[TF_WHY_MAX])
-{
-    TF_ASSERT(config->vfs == NULL && strlen(config->path) + 16 < TF_DB_ASIDE_MAX);
-    char fresh[TF_DB_ASIDE_MAX];
-    (void)snprintf(fresh, sizeof(fresh), "%s.repair", config->path);
-    remove_all(fresh);
     tf_db_config old = *config;
     tf_db_config new = *config;
     old.read_only = true;
@@ -480,5 +411,5 @@ tf_err tf_db_repair(const tf_db_config *config, tf_check_report *out, char aside
     }
     tf_db_free(r.from);
     tf_db_free(r.to);
-    return err == TF_OK ? change_places(config->path, fresh, aside, why) : err;
+    return err;
 }

@@ -33,7 +33,4 @@ TF_MUST_CHECK tf_err tf_backup_write(const tf_backup_config *config, tf_manifest
  * nothing is left behind but, after a crash, one beside it ("NAME.new") that the next call takes. */
 TF_MUST_CHECK tf_err tf_backup_restore(const tf_backup_config *config, tf_manifest *out, char why[TF_WHY_MAX]);
 
-/* True: it is a directory without entries, or there is nothing of that name (*exists tells). */
-bool tf_backup_is_empty(const char *path, bool *exists);
-
 #endif

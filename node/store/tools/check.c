@@ -6,10 +6,6 @@
 
 #include "node/store/tools/log_apply.h"
 
-#define INDEX_NAME "index.db"
-#define LOCK_NAME "lock"
-#define PATH_ROOM 4200u
-
 const char *tf_check_kind_name(tf_check_kind kind)
 {
     static const char *const names[] = {
@@ -19,50 +15,38 @@ const char *tf_check_kind_name(tf_check_kind kind)
     return names[kind];
 }
 
-tf_err tf_check_lock(const char *directory, const tf_files *files, tf_file **out, char why[TF_WHY_MAX])
+tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem, char why[TF_WHY_MAX])
 {
-    tf_err err = files->table->lock(files->ctx, LOCK_NAME, out);
+    char log[TF_FOLDER_PATH_MAX];
+    (void)snprintf(log, sizeof(log), "%s/" TF_LOG_FOLDER, directory);
+    tf_err err = tf_folder_open(store, directory, TF_FOLDER_INDEX, mem, why);
+    if (access(store->db_path, F_OK) != 0 && access(log, F_OK) != 0) {
+        return tf_why(why, "there is no store in %s", directory);
+    }
+    if (err != TF_OK) {
+        return err;
+    }
+    err = store->files.table->lock(store->files.ctx, TF_FOLDER_LOCK, &store->lock);
     if (err == TF_ERR_USAGE) {
         return tf_why(why,
                       "%s is in use by a running relay; stop it first, or use `twofold backup`, which checks its copy",
                       directory);
     }
     if (err != TF_OK) {
-        (void)tf_why(why, "%s/" LOCK_NAME " cannot be locked: %s", directory, strerror(errno));
+        (void)tf_why(why, "%s/" TF_FOLDER_LOCK " cannot be locked: %s", directory, strerror(errno));
     }
     return err;
 }
 
-tf_err tf_check_open(const char *directory, const tf_mem *mem, tf_disk_files **out, char why[TF_WHY_MAX])
+tf_err tf_check_parts(const tf_folder *store, const tf_mem *mem, tf_check_report *report, char why[TF_WHY_MAX])
 {
-    char path[PATH_ROOM];
-    tf_err err = TF_ERR_CLOSED;
-    static const char *const parts[] = {INDEX_NAME, "log"};
-    for (size_t i = 0; i < 2 && err == TF_ERR_CLOSED; i++) {
-        (void)snprintf(path, sizeof(path), "%s/%s", directory, parts[i]);
-        err = access(path, F_OK) == 0 ? TF_OK : TF_ERR_CLOSED;
-    }
-    if (err == TF_ERR_CLOSED) {
-        return tf_why(why, "there is no store in %s", directory);
-    }
-    err = tf_disk_files_new(out, directory, mem);
-    if (err != TF_OK) {
-        (void)tf_why(why, "%s: %s", directory, strerror(errno));
-    }
-    return err;
-}
-
-tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem *mem, tf_check_report *report,
-                          char why[TF_WHY_MAX])
-{
-    char path[PATH_ROOM];
+    const char *path = store->db_path;
     tf_db *db = NULL;
-    (void)snprintf(path, sizeof(path), "%s/" INDEX_NAME, directory);
     if (access(path, F_OK) != 0) {
-        tf_check_add_text(report, TF_CHECK_INDEX, 0, 0, INDEX_NAME " is missing");
+        tf_check_add_text(report, TF_CHECK_INDEX, 0, 0, TF_FOLDER_INDEX " is missing");
         return TF_OK;
     }
-    const tf_db_config config = {.path = path, .files = files, .read_only = true, .mem = mem};
+    const tf_db_config config = {.path = path, .files = &store->files, .read_only = true, .mem = mem};
     tf_err err = tf_db_open(&db, &config, why);
     if (err == TF_ERR_DAMAGED) {
         tf_check_add_text(report, TF_CHECK_INDEX, 0, 0, why);
@@ -76,7 +60,7 @@ tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem
     }
     if (err == TF_OK) {
         (void)tf_why(why, "the commit log cannot be read");
-        err = tf_log_check(db, files, mem, report, why);
+        err = tf_log_check(db, &store->files, mem, report, why);
     }
     tf_db_free(db);
     return err;
@@ -84,19 +68,12 @@ tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem
 
 tf_err tf_check_store(const char *directory, const tf_mem *mem, tf_check_report *report, char why[TF_WHY_MAX])
 {
-    tf_disk_files *disk = NULL;
-    tf_file *lock = NULL;
+    tf_folder store = {0};
     memset(report, 0, sizeof(*report));
-    tf_err err = tf_check_open(directory, mem, &disk, why);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_files files = tf_disk_files_get(disk);
-    err = tf_check_lock(directory, &files, &lock, why);
+    tf_err err = tf_check_open(&store, directory, mem, why);
     if (err == TF_OK) {
-        err = tf_check_parts(directory, &files, mem, report, why);
+        err = tf_check_parts(&store, mem, report, why);
     }
-    tf_files_close(&files, lock);
-    tf_disk_files_free(disk);
+    tf_folder_close(&store);
     return err;
 }

@@ -5,7 +5,7 @@
 #define TF_NODE_STORE_CHECK_H
 
 #include "node/store/index/db_care.h"
-#include "node/store/log/files.h"
+#include "node/store/tools/folder.h"
 
 static inline bool tf_check_has(const tf_check_report *report, tf_check_kind kind)
 {
@@ -20,10 +20,9 @@ const char *tf_check_kind_name(tf_check_kind kind);
 TF_MUST_CHECK tf_err tf_check_store(const char *directory, const tf_mem *mem, tf_check_report *report,
                                     char why[TF_WHY_MAX]);
 
-/* The steps of that: the files of a directory that has a store; its lock; the check. Errors as above. */
-TF_MUST_CHECK tf_err tf_check_open(const char *directory, const tf_mem *mem, tf_disk_files **out, char why[TF_WHY_MAX]);
-TF_MUST_CHECK tf_err tf_check_lock(const char *directory, const tf_files *files, tf_file **out, char why[TF_WHY_MAX]);
-TF_MUST_CHECK tf_err tf_check_parts(const char *directory, const tf_files *files, const tf_mem *mem,
-                                    tf_check_report *report, char why[TF_WHY_MAX]);
+/* The steps of that: opening and locking the store, which the caller closes even after an error; and the check. */
+TF_MUST_CHECK tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_check_parts(const tf_folder *store, const tf_mem *mem, tf_check_report *report,
+                                    char why[TF_WHY_MAX]);
 
 #endif

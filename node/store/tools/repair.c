@@ -8,7 +8,6 @@
 
 #include "node/store/tools/log_apply.h"
 
-#define INDEX_NAME "index.db"
 #define ASIDE_TRIES 1000
 #define APPLY_LOOK_MS 500 /* the store tells when it has applied; a failure is looked for */
 
@@ -19,51 +18,71 @@ static bool index_is_damaged(const tf_check_report *report)
            tf_check_has(report, TF_CHECK_KEYS) || tf_check_has(report, TF_CHECK_INDEX);
 }
 
-/* -- an index of which nothing can be read ------------------------------------------------------------------------- */
+/* -- files --------------------------------------------------------------------------------------------------------- */
 
-static tf_err move_parts(const char *path, const char *aside, char why[TF_WHY_MAX])
+/* Renames the file with that suffix, if there is one. */
+static tf_err move(const char *from, const char *to, const char *suffix, char why[TF_WHY_MAX])
 {
-    static const char *const ends[] = {"-wal", "-shm", ""};
-    for (size_t i = 0; i < sizeof(ends) / sizeof(*ends); i++) {
-        char from[TF_REPAIR_PATH_MAX + 8];
-        char to[TF_REPAIR_PATH_MAX + 8];
-        (void)snprintf(from, sizeof(from), "%s%s", path, ends[i]);
-        (void)snprintf(to, sizeof(to), "%s%s", aside, ends[i]);
-        if (rename(from, to) != 0 && errno != ENOENT) {
-            (void)tf_why(why, "%s cannot be kept as %s: %s", from, to, strerror(errno));
-            return TF_ERR_IO;
-        }
+    char old_name[TF_REPAIR_PATH_MAX + 8];
+    char new_name[TF_REPAIR_PATH_MAX + 8];
+    (void)snprintf(old_name, sizeof(old_name), "%s%s", from, suffix);
+    (void)snprintf(new_name, sizeof(new_name), "%s%s", to, suffix);
+    if (rename(old_name, new_name) != 0 && errno != ENOENT) {
+        (void)tf_why(why, "%s cannot be renamed to %s: %s", old_name, new_name, strerror(errno));
+        return TF_ERR_IO;
     }
     return TF_OK;
 }
 
-static tf_err set_aside(const tf_files *files, const char *path, char aside[TF_REPAIR_PATH_MAX], char why[TF_WHY_MAX])
+/* Renames a database of the store with its side files, durably. */
+static tf_err move_db(const tf_folder *store, const char *from, const char *to, char why[TF_WHY_MAX])
+{
+    tf_err err = move(from, to, "-wal", why);
+    err = err == TF_OK ? move(from, to, "-shm", why) : err;
+    err = err == TF_OK ? move(from, to, "", why) : err;
+    return err == TF_OK ? store->files.table->sync_dir(store->files.ctx, "") : err;
+}
+
+static void choose_aside(const char *path, char aside[TF_REPAIR_PATH_MAX])
 {
     int n = 1;
     do {
         (void)snprintf(aside, TF_REPAIR_PATH_MAX, "%s.damaged-%d", path, n);
         n++;
     } while (n < ASIDE_TRIES && access(aside, F_OK) == 0);
-    tf_err err = move_parts(path, aside, why);
-    if (err == TF_OK) {
-        err = files->table->sync_dir(files->ctx, "");
+}
+
+/* The old index gets a second name, and its write-ahead log goes with it. Then the new one replaces it in one step, so
+ * the store has an index at all times. */
+static tf_err replace_index(const tf_folder *store, const char *fresh, const char *aside, char why[TF_WHY_MAX])
+{
+    if (link(store->db_path, aside) != 0) {
+        (void)tf_why(why, "%s cannot be kept as %s: %s", store->db_path, aside, strerror(errno));
+        return TF_ERR_IO;
     }
-    return err;
+    tf_err err = move(store->db_path, aside, "-wal", why);
+    err = err == TF_OK ? store->files.table->remove(store->files.ctx, TF_FOLDER_INDEX "-shm") : err;
+    return err == TF_OK || err == TF_ERR_CLOSED ? move_db(store, fresh, store->db_path, why) : err;
 }
 
 /* -- the index ----------------------------------------------------------------------------------------------------- */
 
 /* Saves the readable part of the index. On success its findings replace those of the check, except the ones about the log
  * and SQLite's file. They are collected in report->after, which is not yet in use. */
-static tf_err salvage(const tf_db_config *config, tf_repair_report *report, char *aside, char why[TF_WHY_MAX])
+static tf_err salvage(const tf_folder *store, const tf_mem *mem, tf_repair_report *report, char why[TF_WHY_MAX])
 {
+    char fresh[TF_REPAIR_PATH_MAX];
+    const tf_db_config config = {.path = store->db_path, .files = &store->files, .mem = mem};
     for (size_t i = 0; i < report->before.count; i++) {
         const tf_check_finding *finding = &report->before.findings[i];
         if (finding->kind == TF_CHECK_LOG || finding->kind == TF_CHECK_INDEX) {
             tf_check_add(&report->after, finding);
         }
     }
-    tf_err err = tf_db_repair(config, &report->after, aside, why);
+    (void)snprintf(fresh, sizeof(fresh), "%s.repair", store->db_path);
+    tf_folder_remove(store, TF_FOLDER_INDEX ".repair"); /* left by an interrupted repair */
+    tf_err err = tf_db_repair(&config, fresh, &report->after, why);
+    err = err == TF_OK ? replace_index(store, fresh, report->aside, why) : err;
     if (err == TF_OK) {
         report->before = report->after;
     }
@@ -72,28 +91,23 @@ static tf_err salvage(const tf_db_config *config, tf_repair_report *report, char
 }
 
 /* Makes a new index from the segments, up to the first missing record. It gets its name only when it is complete. */
-static tf_err rebuild(tf_db_config config, tf_repair_report *report, char why[TF_WHY_MAX])
+static tf_err rebuild(const tf_folder *store, const tf_mem *mem, tf_repair_report *report, char why[TF_WHY_MAX])
 {
-    static const char *const stale[] = {INDEX_NAME ".new", INDEX_NAME ".new-wal", INDEX_NAME "-wal", INDEX_NAME "-shm"};
-    const tf_files *files = config.files;
-    const char *path = config.path;
     char fresh[TF_REPAIR_PATH_MAX];
+    const tf_db_config config = {.path = fresh, .files = &store->files, .mem = mem};
     tf_db *db = NULL;
     tf_log_apply_report log = {0};
-    for (size_t i = 0; i < sizeof(stale) / sizeof(*stale); i++) {
-        (void)files->table->remove(files->ctx, stale[i]);
-    }
-    (void)snprintf(fresh, sizeof(fresh), "%s.new", path);
-    config.path = fresh;
+    (void)snprintf(fresh, sizeof(fresh), "%s.new", store->db_path);
+    tf_folder_remove(store, TF_FOLDER_INDEX ".new");
+    tf_folder_remove(store, TF_FOLDER_INDEX); /* only its side files can be left */
     tf_err err = tf_db_open(&db, &config, why);
     if (err == TF_OK) {
         (void)tf_why(why, "the index cannot be rebuilt from the commit log; check the free disk space");
-        err = tf_log_apply(db, files, config.mem, &log, why);
+        err = tf_log_apply(db, &store->files, mem, &log, why);
     }
     report->replayed = log.records;
     tf_db_free(db);
-    err = err == TF_OK ? move_parts(fresh, path, why) : err;
-    return err == TF_OK ? files->table->sync_dir(files->ctx, "") : err;
+    return err == TF_OK ? move_db(store, fresh, store->db_path, why) : err;
 }
 
 /* The new index refers to no segment. The kept ones belong to the old index, and are renamed for the user to delete. */
@@ -115,27 +129,18 @@ static void set_segments_aside(const char *directory)
     (void)closedir(dir);
 }
 
-static tf_err save_index(const tf_repair_config *config, const tf_files *files, tf_repair_report *report,
-                         char why[TF_WHY_MAX])
+static tf_err save_index(const tf_folder *store, const tf_mem *mem, tf_repair_report *report, char why[TF_WHY_MAX])
 {
-    char path[TF_REPAIR_PATH_MAX - 32];
-    char aside[TF_DB_ASIDE_MAX] = "";
-    tf_db_config db_config = {.path = path, .files = files, .mem = config->mem};
-    (void)snprintf(path, sizeof(path), "%s/" INDEX_NAME, config->directory);
-    if (access(path, F_OK) != 0) {
-        return rebuild(db_config, report, why);
+    if (access(store->db_path, F_OK) != 0) {
+        return errno == ENOENT ? rebuild(store, mem, report, why) : tf_why_failed(TF_ERR_IO, store->db_path, why);
     }
-    if (strlen(path) + 16 >= TF_DB_ASIDE_MAX) {
-        return tf_why(why, "%s: the name is too long", path);
-    }
-    tf_err err = salvage(&db_config, report, aside, why);
+    choose_aside(store->db_path, report->aside);
+    tf_err err = salvage(store, mem, report, why);
     if (err == TF_ERR_DAMAGED) {
         tf_check_add_text(&report->before, TF_CHECK_INDEX, 0, 0,
                           "the index is unreadable; rebuilding it from the commit log");
-        err = set_aside(files, path, report->aside, why);
-        err = err == TF_OK ? rebuild(db_config, report, why) : err;
-    } else if (err == TF_OK) {
-        (void)snprintf(report->aside, sizeof(report->aside), "%s", aside);
+        err = move_db(store, store->db_path, report->aside, why);
+        err = err == TF_OK ? rebuild(store, mem, report, why) : err;
     }
     return err;
 }
@@ -144,27 +149,20 @@ static tf_err save_index(const tf_repair_config *config, const tf_files *files, 
 
 static tf_err save_parts(const tf_repair_config *config, tf_repair_report *report, char why[TF_WHY_MAX])
 {
-    tf_disk_files *disk = NULL;
-    tf_file *lock = NULL;
-    tf_err err = tf_check_open(config->directory, config->mem, &disk, why);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_files files = tf_disk_files_get(disk);
-    err = tf_check_lock(config->directory, &files, &lock, why);
+    tf_folder store = {0};
+    tf_err err = tf_check_open(&store, config->directory, config->mem, why);
     if (err == TF_OK) {
-        err = tf_check_parts(config->directory, &files, config->mem, &report->before, why);
+        err = tf_check_parts(&store, config->mem, &report->before, why);
     }
     bool index = err == TF_OK && index_is_damaged(&report->before);
     report->needed = index || tf_check_has(&report->before, TF_CHECK_LOG);
     if (index) {
-        err = save_index(config, &files, report, why);
+        err = save_index(&store, config->mem, report, why);
     }
     if (index && err == TF_OK) {
         set_segments_aside(config->directory);
     }
-    tf_files_close(&files, lock);
-    tf_disk_files_free(disk);
+    tf_folder_close(&store);
     return err;
 }
 
