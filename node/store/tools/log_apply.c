@@ -3,40 +3,34 @@
 #include "node/store/log/log_reader.h"
 #include "proto/map.h"
 
-#define BATCH_BYTES ((size_t)4 * 1024 * 1024) /* of records in one transaction */
-
-/* The heads of the channels of the index, by number; NO_CHANNEL: there is none. */
+#define BATCH_BYTES ((size_t)4 * 1024 * 1024 + TF_RECORD_MAX) /* of records in one transaction */
 #define NO_CHANNEL UINT64_MAX
 
-typedef tf_map heads;
-
-/* A batch: the bytes of its records, whose slices the index needs until it is committed. */
-typedef struct batch {
+/* One pass over the log. */
+typedef struct pass {
     tf_db *db;
-    heads heads;
-    uint8_t *bytes;
-    size_t len;
-    size_t capacity;
-    bool open;
-} batch;
+    tf_map heads;           /* channel number -> head, in the index and the records so far */
+    tf_check_report *check; /* when checking */
+    uint8_t *batch;         /* when applying: the records whose slices the index needs until the commit */
+    size_t batch_len;       /* 0: no batch is open */
+} pass;
 
-static uint64_t head_of(const heads *h, uint64_t number)
+static uint64_t head_of(const pass *p, uint64_t number)
 {
     uint64_t head = NO_CHANNEL;
-    (void)tf_map_get(h, number, &head);
+    (void)tf_map_get(&p->heads, number, &head);
     return head;
 }
 
-static tf_err load_heads(tf_db *db, heads *h)
+/* Loads the heads and the applied LSN of the index. */
+static tf_err load_index(pass *p, const tf_mem *mem, uint64_t *applied)
 {
     uint64_t position = 0;
     tf_store_channel channel;
-    tf_err err = TF_OK;
-    while ((err = tf_db_channel_next(db, &position, &channel)) == TF_OK) {
-        err = tf_map_put(h, channel.number, channel.head);
-        if (err != TF_OK) {
-            return err;
-        }
+    tf_map_init(&p->heads, mem, 0);
+    tf_err err = tf_db_applied(p->db, applied);
+    while (err == TF_OK && (err = tf_db_channel_next(p->db, &position, &channel)) == TF_OK) {
+        err = tf_map_put(&p->heads, channel.number, channel.head);
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -47,60 +41,31 @@ static bool can_be(uint64_t number)
 }
 
 /* Does it change anything? */
-static bool is_void(const heads *h, const tf_store_op *op)
+static bool is_void(const pass *p, const tf_store_op *op)
 {
-    uint64_t head = head_of(h, op->channel);
+    uint64_t head = head_of(p, op->channel);
     if (op->kind == TF_STORE_CREATE) {
         return head != NO_CHANNEL || !can_be(op->channel);
     }
     return head == NO_CHANNEL || (op->kind == TF_STORE_APPEND && op->message.seq <= head);
 }
 
-static tf_err commit(batch *b)
+/* Updates the heads for an op that is not void. */
+static tf_err track(pass *p, const tf_store_op *op)
 {
-    b->len = 0;
-    if (!b->open) {
-        return TF_OK;
+    if (op->kind == TF_STORE_CREATE || op->kind == TF_STORE_APPEND) {
+        return tf_map_put(&p->heads, op->channel, op->kind == TF_STORE_CREATE ? 0 : op->message.seq);
     }
-    b->open = false;
-    return tf_db_apply_commit(b->db);
+    if (op->kind == TF_STORE_DELETE) {
+        (void)tf_map_remove(&p->heads, op->channel);
+    }
+    return TF_OK;
 }
 
-/* The record's bytes stay until the commit: it is read again from the copy. */
-static tf_err apply_record(batch *b, const tf_log_item *item)
-{
-    tf_log_record record;
-    if (is_void(&b->heads, &item->record.op)) {
-        return TF_OK;
-    }
-    tf_err err = b->len + item->bytes.len > b->capacity ? commit(b) : TF_OK;
-    if (err == TF_OK && !b->open) {
-        err = tf_db_apply_begin(b->db);
-        b->open = err == TF_OK;
-    }
-    if (err != TF_OK) {
-        return err;
-    }
-    memcpy(b->bytes + b->len, item->bytes.data, item->bytes.len);
-    err = tf_record_read_trusted(tf_slice_of(b->bytes + b->len, item->bytes.len), &record);
-    TF_ASSERT(err == TF_OK); /* the reader has read it */
-    b->len += item->bytes.len;
-    err = tf_db_apply_op(b->db, item->record.lsn, &record.op);
-    b->open = err == TF_OK;
-    if (err != TF_OK) {
-        return err;
-    }
-    if (record.op.kind == TF_STORE_CREATE || record.op.kind == TF_STORE_APPEND) {
-        uint64_t head = record.op.kind == TF_STORE_CREATE ? 0 : record.op.message.seq;
-        err = tf_map_put(&b->heads, record.op.channel, head);
-    } else if (record.op.kind == TF_STORE_DELETE) {
-        (void)tf_map_remove(&b->heads, record.op.channel);
-    }
-    return err;
-}
-
-/* b NULL: only looks, and passes over what is damaged. TF_ERR_AGAIN: what is read is being recycled. */
-static tf_err read_log(batch *b, const tf_log_reader_config *config, tf_log_apply_report *report, char why[TF_WHY_MAX])
+/* Passes each record or damaged range to `visit` (may be NULL), which stops the pass with TF_ERR_CLOSED. TF_ERR_AGAIN: a
+ * segment was recycled while it was read. */
+static tf_err read_log(pass *p, tf_err (*visit)(pass *, const tf_log_item *), const tf_log_reader_config *config,
+                       tf_log_apply_report *report, char why[TF_WHY_MAX])
 {
     tf_log_reader *reader = NULL;
     tf_log_item item = {.type = TF_LOG_RECORD};
@@ -111,11 +76,8 @@ static tf_err read_log(batch *b, const tf_log_reader_config *config, tf_log_appl
     }
     report->durable = tf_log_reader_durable(reader);
     while (err == TF_OK && (err = tf_log_reader_next(reader, &item)) == TF_OK) {
-        if (item.type == TF_LOG_DAMAGE && b != NULL) {
-            break;
-        }
+        err = visit == NULL ? TF_OK : visit(p, &item);
         if (item.type == TF_LOG_RECORD) {
-            err = b == NULL ? TF_OK : apply_record(b, &item);
             report->records++;
             report->last = item.record.lsn;
         }
@@ -123,6 +85,7 @@ static tf_err read_log(batch *b, const tf_log_reader_config *config, tf_log_appl
     if (err == TF_ERR_USAGE) {
         (void)tf_why(why, "the commit log has records written by a newer version");
     }
+    report->unreadable = tf_log_reader_report(reader)->unreadable;
     tf_log_reader_free(reader);
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -131,110 +94,116 @@ tf_err tf_log_look(uint64_t applied, const tf_files *files, const tf_mem *mem, t
                    char why[TF_WHY_MAX])
 {
     const tf_log_reader_config config = {.files = *files, .mem = mem, .from = applied, .live = true};
-    return read_log(NULL, &config, report, why);
+    return read_log(NULL, NULL, &config, report, why);
 }
 
-static tf_err apply_log(batch *b, const tf_log_reader_config *config, tf_log_apply_report *report, char why[TF_WHY_MAX])
+/* -- applying ------------------------------------------------------------------------------------------------------ */
+
+static tf_err commit(pass *p)
 {
-    tf_err err = read_log(b, config, report, why);
-    if (err != TF_OK && err != TF_ERR_AGAIN && b->open) {
-        tf_db_apply_abort(b->db);
-        b->open = false;
+    bool is_open = p->batch_len > 0;
+    p->batch_len = 0;
+    return is_open ? tf_db_apply_commit(p->db) : TF_OK;
+}
+
+/* The record's bytes stay until the commit: it is read again from the copy. */
+static tf_err apply_item(pass *p, const tf_log_item *item)
+{
+    tf_log_record record;
+    if (item->type == TF_LOG_DAMAGE) {
+        return TF_ERR_CLOSED;
     }
-    return err == TF_OK || err == TF_ERR_AGAIN ? commit(b) : err;
+    if (is_void(p, &item->record.op)) {
+        return TF_OK;
+    }
+    tf_err err = p->batch_len + item->bytes.len > BATCH_BYTES ? commit(p) : TF_OK;
+    if (err == TF_OK && p->batch_len == 0) {
+        err = tf_db_apply_begin(p->db);
+    }
+    if (err != TF_OK) {
+        return err;
+    }
+    uint8_t *copy = memcpy(p->batch + p->batch_len, item->bytes.data, item->bytes.len);
+    err = tf_record_read_trusted(tf_slice_of(copy, item->bytes.len), &record);
+    TF_ASSERT(err == TF_OK); /* the reader has read it */
+    err = tf_db_apply_op(p->db, item->record.lsn, &record.op);
+    p->batch_len = err == TF_OK ? p->batch_len + item->bytes.len : 0; /* an error ends the batch */
+    return err == TF_OK ? track(p, &record.op) : err;
 }
 
 tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_apply_report *report,
                     char why[TF_WHY_MAX])
 {
-    batch b = {.db = db, .capacity = BATCH_BYTES + TF_RECORD_MAX};
-    tf_log_reader_config config = {.files = *files, .mem = mem, .live = true};
-    tf_map_init(&b.heads, mem, 0);
-    b.bytes = tf_alloc(mem, b.capacity);
-    tf_err err = b.bytes == NULL ? TF_ERR_NOMEM : tf_db_applied(db, &config.from);
-    if (err == TF_OK) {
-        err = load_heads(db, &b.heads);
+    pass p = {.db = db, .batch = tf_alloc(mem, BATCH_BYTES)};
+    if (p.batch == NULL) {
+        return TF_ERR_NOMEM;
     }
+    tf_log_reader_config config = {.files = *files, .mem = mem, .live = true};
+    tf_err err = load_index(&p, mem, &config.from);
     if (err == TF_OK) {
         config.with_kept = config.from == 0;
-        err = apply_log(&b, &config, report, why);
+        err = read_log(&p, apply_item, &config, report, why);
+        err = err == TF_OK || err == TF_ERR_AGAIN ? commit(&p) : err;
     }
-    tf_free(mem, b.bytes, b.capacity);
-    tf_map_clear(&b.heads);
+    if (p.batch_len > 0) {
+        tf_db_apply_abort(db);
+    }
+    tf_free(mem, p.batch, BATCH_BYTES);
+    tf_map_clear(&p.heads);
     return err;
 }
 
 /* -- the check ----------------------------------------------------------------------------------------------------- */
 
-/* A record that the index does not have yet: does it fit there? */
-static tf_err check_record(heads *h, const tf_log_record *record, tf_check_report *report)
+/* Why a record does not fit the index and the records before it. NULL: it does. */
+static const char *misfit(const pass *p, const tf_store_op *op)
 {
-    const tf_store_op *op = &record->op;
-    uint64_t head = head_of(h, op->channel);
-    report->log_records++;
-    if (op->kind == TF_STORE_CREATE && !can_be(op->channel)) {
-        tf_check_add_text(report, TF_CHECK_LOG, record->lsn, record->lsn, "invalid channel number");
-        return TF_OK;
-    }
+    uint64_t head = head_of(p, op->channel);
     if (op->kind == TF_STORE_CREATE) {
-        report->channels += head == NO_CHANNEL ? 1 : 0;
-        return head == NO_CHANNEL ? tf_map_put(h, op->channel, 0) : TF_OK;
+        return can_be(op->channel) ? NULL : "invalid channel number";
     }
     if (head == NO_CHANNEL) {
-        tf_check_add_text(report, TF_CHECK_LOG, record->lsn, record->lsn, "a change refers to an unknown channel");
-        return TF_OK;
+        return "a change refers to an unknown channel";
     }
-    if (op->kind == TF_STORE_DELETE) {
-        report->channels--;
-        (void)tf_map_remove(h, op->channel);
-    }
-    if (op->kind != TF_STORE_APPEND || op->message.seq <= head) {
-        return TF_OK;
-    }
-    if ((op->skip != TF_SKIP_NONE ? op->seq : op->message.seq) > head + 1) {
-        tf_check_add_text(report, TF_CHECK_LOG, record->lsn, record->lsn, "messages of a channel before this change are lost");
-    }
-    report->messages += op->skip == TF_SKIP_NONE ? 1u : 0u;
-    return tf_map_put(h, op->channel, op->message.seq);
+    bool skips = op->kind == TF_STORE_APPEND && (op->skip != TF_SKIP_NONE ? op->seq : op->message.seq) > head + 1;
+    return skips ? "messages of a channel before this change are lost" : NULL;
 }
 
-static tf_err check_items(tf_log_reader *reader, heads *h, tf_check_report *report)
+static tf_err check_item(pass *p, const tf_log_item *item)
 {
-    tf_log_item item;
-    tf_err err = TF_OK;
-    while (err == TF_OK && (err = tf_log_reader_next(reader, &item)) == TF_OK) {
-        if (item.type == TF_LOG_DAMAGE) {
-            tf_check_add_text(report, TF_CHECK_LOG, item.damage.first, item.damage.last, "unreadable changes");
-        } else {
-            err = check_record(h, &item.record, report);
-        }
+    if (item->type == TF_LOG_DAMAGE) {
+        tf_check_add_text(p->check, TF_CHECK_LOG, item->damage.first, item->damage.last, "unreadable changes");
+        return TF_OK;
     }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    const tf_store_op *op = &item->record.op;
+    const char *problem = misfit(p, op);
+    if (problem != NULL) {
+        tf_check_add_text(p->check, TF_CHECK_LOG, item->record.lsn, item->record.lsn, problem);
+    }
+    if (is_void(p, op)) {
+        return TF_OK;
+    }
+    p->check->channels += op->kind == TF_STORE_CREATE ? 1u : 0u;
+    p->check->channels -= op->kind == TF_STORE_DELETE ? 1u : 0u;
+    p->check->messages += op->kind == TF_STORE_APPEND && op->skip == TF_SKIP_NONE ? 1u : 0u;
+    return track(p, op);
 }
 
-tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_check_report *report,
-                    char why[TF_WHY_MAX])
+tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_check_report *report, char why[TF_WHY_MAX])
 {
-    heads h;
-    tf_map_init(&h, mem, 0);
-    tf_log_reader *reader = NULL;
+    pass p = {.db = db, .check = report};
+    tf_log_apply_report log = {0};
     tf_log_reader_config config = {.files = *files, .mem = mem};
-    tf_err err = tf_db_applied(db, &config.from);
+    tf_err err = load_index(&p, mem, &config.from);
     if (err == TF_OK) {
-        err = load_heads(db, &h);
-    }
-    if (err == TF_OK) {
-        err = tf_log_reader_new(&reader, &config, why);
-        if (err == TF_OK) {
-            err = check_items(reader, &h, report);
-        }
-        if (err == TF_OK && tf_log_reader_report(reader)->unreadable > 0) {
-            tf_check_add_text(report, TF_CHECK_LOG, 0, 0, "unreadable segment");
-        }
+        err = read_log(&p, check_item, &config, &log, why);
     } else if (err == TF_ERR_DAMAGED) {
         err = TF_OK; /* of the index, which was told: nothing can be compared with it */
     }
-    tf_log_reader_free(reader);
-    tf_map_clear(&h);
+    report->log_records = log.records;
+    if (err == TF_OK && log.unreadable > 0) {
+        tf_check_add_text(report, TF_CHECK_LOG, 0, 0, "unreadable segment");
+    }
+    tf_map_clear(&p.heads);
     return err;
 }

@@ -12,6 +12,7 @@ typedef struct tf_log_apply_report {
     uint64_t records;
     uint64_t last;    /* LSN up to which the index has all */
     uint64_t durable; /* LSN up to which the log, as it was found, should have had all */
+    uint64_t unreadable; /* segments */
 } tf_log_apply_report;
 
 /* `files`: of the directory that has the folder of the log; db: open for writing; `mem`: of the tf_db. Applies in order and
