@@ -281,6 +281,7 @@ void tf_db_free(tf_db *db)
     tf_db_block_writer_clear(&db->writer);
     tf_db_entries_clear(&db->entries);
     tf_free(db->mem, db->buffer, db->buffer_capacity);
+    tf_free(db->mem, db->runs, db->run_capacity * sizeof(*db->runs));
     tf_free(db->mem, db->appends, db->append_capacity * sizeof(*db->appends));
     tf_free(db->mem, db, sizeof(*db));
 }

@@ -144,6 +144,17 @@ typedef struct tf_db_append {
     tf_log_place place;
 } tf_db_append;
 
+typedef struct tf_db_run {
+    uint64_t id;
+    uint64_t level;
+    uint64_t bits; /* it has 1 << bits parts, by the upper bits of the hash */
+    uint64_t keys;
+    uint64_t first_part;
+    uint64_t parts_done; /* fewer than it has: it is being made */
+    uint64_t merged_into; /* the run that is made of it; 0: none */
+    bool damaged;         /* it cannot be merged */
+} tf_db_run;
+
 struct tf_db {
     const tf_mem *mem;
     sqlite3 *sqlite;
@@ -168,6 +179,9 @@ struct tf_db {
     size_t append_count;
     size_t append_capacity;
 
+    tf_db_run *runs; /* see tf_db_runs_load */
+    size_t run_count;
+    size_t run_capacity;
     tf_db_block_writer writer;
     tf_db_entries entries; /* of the part of a run that is made */
     uint8_t *buffer;       /* for the records of a reference, or for a part that is being written */
@@ -247,26 +261,8 @@ TF_MUST_CHECK tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_entri
 
 #define TF_DB_FANOUT 8u /* so many runs of a level are merged into one of the next */
 
-typedef struct tf_db_run {
-    uint64_t id;
-    uint64_t level;
-    uint64_t bits; /* it has 1 << bits parts, by the upper bits of the hash */
-    uint64_t keys;
-    uint64_t first_part;
-    uint64_t parts_done; /* fewer than it has: it is being made */
-    uint64_t merged_into; /* the run that is made of it; 0: none */
-    bool damaged;         /* it cannot be merged */
-} tf_db_run;
-
-/* The runs, newest first: an array of db->mem, the caller's (tf_db_runs_free). */
-typedef struct tf_db_runs {
-    tf_db_run *at;
-    size_t count;
-    size_t capacity;
-} tf_db_runs;
-
-TF_MUST_CHECK tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out);
-void tf_db_runs_free(tf_db *db, tf_db_runs *runs);
+/* Reads the runs into db->runs, newest first. After an error the list is empty. */
+TF_MUST_CHECK tf_err tf_db_runs_load(tf_db *db);
 
 static inline bool tf_db_run_is_whole(const tf_db_run *run)
 {

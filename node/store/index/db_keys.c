@@ -33,11 +33,11 @@ typedef struct range {
     uint64_t last;
 } range;
 
-static range chunk_at(const tf_db_runs *runs, uint64_t position)
+static range chunk_at(const tf_db *db, uint64_t position)
 {
     uint64_t keys = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        keys += runs->at[i].keys;
+    for (size_t i = 0; i < db->run_count; i++) {
+        keys += db->runs[i].keys;
     }
     uint64_t bits = tf_db_run_bits(keys);
     bits -= bits < CHUNK_PARTS_BITS ? bits : CHUNK_PARTS_BITS;
@@ -60,15 +60,13 @@ static tf_err load_parts(tf_db *db, const tf_db_run *run, const range *r, tf_db_
 
 static tf_err load_chunk(tf_db *db, uint64_t *position, tf_db_entries *entries, bool *damaged)
 {
-    tf_db_runs runs;
-    tf_err err = tf_db_runs_list(db, &runs);
-    range r = chunk_at(&runs, *position);
-    for (size_t i = 0; i < runs.count && err == TF_OK; i++) {
-        if (tf_db_run_is_whole(&runs.at[i])) {
-            err = load_parts(db, &runs.at[i], &r, entries, damaged);
+    tf_err err = tf_db_runs_load(db);
+    range r = chunk_at(db, *position);
+    for (size_t i = 0; i < db->run_count && err == TF_OK; i++) {
+        if (tf_db_run_is_whole(&db->runs[i])) {
+            err = load_parts(db, &db->runs[i], &r, entries, damaged);
         }
     }
-    tf_db_runs_free(db, &runs);
     size_t kept = 0;
     for (size_t i = 0; i < entries->count; i++) {
         if (entries->at[i].hash >= r.first && entries->at[i].hash <= r.last) {

@@ -193,55 +193,51 @@ static tf_err start(tf_db *db, tf_db_run *to, merge *m)
     return err;
 }
 
-/* The sources of a run that is being made. */
-static void find_sources(const tf_db_runs *runs, tf_db_run *to, merge *m)
-{
-    m->to = to;
-    m->count = 0;
-    m->bits = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        if (runs->at[i].merged_into == to->id) {
-            add_source(m, &runs->at[i]);
-        }
-    }
-}
-
 /* The oldest runs of a level, if there are enough. */
-static bool find_group(const tf_db_runs *runs, uint64_t level, merge *m)
+static bool find_group(const tf_db *db, uint64_t level, merge *m)
 {
     m->count = 0;
     m->bits = 0;
-    for (size_t i = runs->count; i-- > 0 && m->count < TF_DB_FANOUT;) {
-        if (runs->at[i].level == level && is_free(&runs->at[i])) {
-            add_source(m, &runs->at[i]);
+    for (size_t i = db->run_count; i-- > 0 && m->count < TF_DB_FANOUT;) {
+        if (db->runs[i].level == level && is_free(&db->runs[i])) {
+            add_source(m, &db->runs[i]);
         }
     }
     return m->count == TF_DB_FANOUT;
 }
 
-static bool find_begun(const tf_db_runs *runs, uint64_t level, merge *m)
+/* A run that is being made, whose sources are of that level. */
+static bool find_begun(const tf_db *db, uint64_t level, merge *m)
 {
-    for (size_t i = 0; i < runs->count; i++) {
-        if (!tf_db_run_is_whole(&runs->at[i])) {
-            find_sources(runs, &runs->at[i], m);
-            if (m->count > 0 && m->from[0]->level == level) {
-                return true;
+    for (size_t i = 0; i < db->run_count; i++) {
+        if (tf_db_run_is_whole(&db->runs[i])) {
+            continue;
+        }
+        m->to = &db->runs[i];
+        m->count = 0;
+        m->bits = 0;
+        for (size_t k = 0; k < db->run_count; k++) {
+            if (db->runs[k].merged_into == m->to->id) {
+                add_source(m, &db->runs[k]);
             }
+        }
+        if (m->count > 0 && m->from[0]->level == level) {
+            return true;
         }
     }
     return false;
 }
 
 /* A run half of which was forgotten is written again without that half. TF_ERR_CLOSED: there is none. */
-static tf_err find_dead(tf_db *db, const tf_db_runs *runs, merge *m)
+static tf_err find_dead(tf_db *db, merge *m)
 {
     uint64_t id = 0;
     tf_err err = tf_db_value(db, TF_DB_RUN_DEAD, TF_DB_ARGS(0), &id);
-    for (size_t i = 0; i < runs->count && err == TF_OK; i++) {
-        if (runs->at[i].id == id) {
-            m->from[0] = &runs->at[i];
+    for (size_t i = 0; i < db->run_count && err == TF_OK; i++) {
+        if (db->runs[i].id == id) {
+            m->from[0] = &db->runs[i];
             m->count = 1;
-            m->bits = runs->at[i].bits;
+            m->bits = db->runs[i].bits;
             return TF_OK;
         }
     }
@@ -250,21 +246,21 @@ static tf_err find_dead(tf_db *db, const tf_db_runs *runs, merge *m)
 
 /* The merge of the lowest level that goes on or can begin: short ones do not wait for long ones. `fresh` is where a new
  * run is described. TF_ERR_CLOSED: there is nothing to merge. */
-static tf_err choose(tf_db *db, tf_db_runs *runs, bool dead, tf_db_run *fresh, merge *m)
+static tf_err choose(tf_db *db, bool dead, tf_db_run *fresh, merge *m)
 {
     uint64_t levels = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        levels = runs->at[i].level >= levels ? runs->at[i].level + 1 : levels;
+    for (size_t i = 0; i < db->run_count; i++) {
+        levels = db->runs[i].level >= levels ? db->runs[i].level + 1 : levels;
     }
     for (uint64_t level = 0; level < levels; level++) {
-        if (find_begun(runs, level, m)) {
+        if (find_begun(db, level, m)) {
             return TF_OK;
         }
-        if (find_group(runs, level, m)) {
+        if (find_group(db, level, m)) {
             return start(db, fresh, m);
         }
     }
-    tf_err err = dead ? find_dead(db, runs, m) : TF_ERR_CLOSED;
+    tf_err err = dead ? find_dead(db, m) : TF_ERR_CLOSED;
     return err == TF_OK ? start(db, fresh, m) : err;
 }
 
@@ -367,20 +363,18 @@ static tf_err go_on(tf_db *db, merge *m, size_t *budget)
 /* TF_ERR_CLOSED: there is nothing to merge. */
 static tf_err merge_some(tf_db *db, bool dead, size_t *budget)
 {
-    tf_db_runs runs;
     tf_db_run fresh;
-    tf_err err = tf_db_runs_list(db, &runs);
+    tf_err err = tf_db_runs_load(db);
     if (err != TF_OK) {
         return err;
     }
     merge m = {.to = NULL};
     tf_map_init(&m.floors, db->mem, db->key_secret);
-    err = choose(db, &runs, dead, &fresh, &m);
+    err = choose(db, dead, &fresh, &m);
     if (err == TF_OK) {
         err = go_on(db, &m, budget);
     }
     tf_map_clear(&m.floors);
-    tf_db_runs_free(db, &runs);
     return err;
 }
 

@@ -14,9 +14,9 @@ static bool can_be(const tf_db *db, const tf_db_run *run, uint64_t next_part)
            run->keys >> run->bits <= TF_DB_PART_KEYS;
 }
 
-tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
+tf_err tf_db_runs_load(tf_db *db)
 {
-    *out = (tf_db_runs){0};
+    size_t count = 0;
     sqlite3_stmt *stmt = NULL;
     tf_err err = tf_db_query(db, TF_DB_RUN_LIST, TF_DB_ARGS(0), &stmt);
     for (; err == TF_OK; err = tf_db_row(db, stmt)) {
@@ -29,26 +29,17 @@ tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
                          .merged_into = tf_db_u64(stmt, 6),
                          .damaged = tf_db_u64(stmt, 7) != 0};
         bool valid = can_be(db, &run, tf_db_u64(stmt, 8));
-        tf_db_run *at = valid ? tf_db_grow(db->mem, out->at, &out->capacity, out->count + 1, sizeof(*at)) : NULL;
+        tf_db_run *at = valid ? tf_db_grow(db->mem, db->runs, &db->run_capacity, count + 1, sizeof(*at)) : NULL;
         if (at == NULL) {
             tf_db_end(stmt);
             err = valid ? TF_ERR_NOMEM : TF_ERR_DAMAGED;
             break;
         }
-        out->at = at;
-        out->at[out->count++] = run;
+        db->runs = at;
+        db->runs[count++] = run;
     }
-    if (err == TF_ERR_CLOSED) {
-        return TF_OK;
-    }
-    tf_db_runs_free(db, out);
-    return err;
-}
-
-void tf_db_runs_free(tf_db *db, tf_db_runs *runs)
-{
-    tf_free(db->mem, runs->at, runs->capacity * sizeof(*runs->at));
-    *runs = (tf_db_runs){0};
+    db->run_count = err == TF_ERR_CLOSED ? count : 0;
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_db_entries *entries)
@@ -99,20 +90,17 @@ static bool has_room(const tf_db_run *run, size_t count)
 
 static tf_err take_up(tf_db *db)
 {
-    tf_db_runs runs;
     size_t count = db->entries.count;
-    tf_err err = tf_db_runs_list(db, &runs);
-    if (err == TF_OK && runs.count > 0 && has_room(&runs.at[0], count)) {
-        err = tf_db_part_load(db, runs.at[0].first_part, &db->entries);
-        if (err == TF_OK && db->entries.count > count) {
-            err = tf_db_run_drop(db, &runs.at[0]);
-        } else if (err == TF_ERR_DAMAGED) {
-            db->entries.count = count; /* it stays as it is */
-            err = TF_OK;
-        }
+    tf_err err = tf_db_runs_load(db);
+    if (db->run_count == 0 || !has_room(&db->runs[0], count)) {
+        return err;
     }
-    tf_db_runs_free(db, &runs);
-    return err;
+    err = tf_db_part_load(db, db->runs[0].first_part, &db->entries);
+    if (err == TF_ERR_DAMAGED) {
+        db->entries.count = count; /* it stays as it is */
+        return TF_OK;
+    }
+    return err == TF_OK && db->entries.count > count ? tf_db_run_drop(db, &db->runs[0]) : err;
 }
 
 tf_err tf_db_keys_store(tf_db *db)
@@ -152,31 +140,30 @@ static tf_err find_in(tf_db *db, const tf_db_run *run, const tf_db_entry *wanted
     return err;
 }
 
+/* A lookup ends at an unexpired key, or at an error other than damage. */
+static bool is_final(tf_err err, const tf_store_key *key, int64_t floor_ms)
+{
+    return err == TF_OK ? key->timestamp_ms >= floor_ms : err != TF_ERR_CLOSED && err != TF_ERR_DAMAGED;
+}
+
 /* One that was forgotten and given again is in two runs for a while; only one of the two is above the floor. */
 static tf_err find_live(tf_db *db, const tf_db_entry *wanted, int64_t floor_ms, tf_store_key *out)
 {
-    tf_db_runs runs;
-    tf_err found = tf_db_spans_find(db, wanted, out);
-    bool damaged = found == TF_ERR_DAMAGED;
-    if (found == TF_OK ? out->timestamp_ms >= floor_ms : found != TF_ERR_CLOSED && !damaged) {
-        return found;
-    }
-    found = TF_ERR_CLOSED;
-    tf_err err = tf_db_runs_list(db, &runs);
-    for (size_t i = 0; err == TF_OK && found != TF_OK && i < runs.count; i++) {
-        if (!tf_db_run_is_whole(&runs.at[i])) {
-            continue;
-        }
-        found = find_in(db, &runs.at[i], wanted, out);
-        if (found == TF_OK && out->timestamp_ms < floor_ms) {
-            found = TF_ERR_CLOSED;
-        }
-        damaged = damaged || found == TF_ERR_DAMAGED;
-        err = found == TF_OK || found == TF_ERR_CLOSED || found == TF_ERR_DAMAGED ? TF_OK : found;
-    }
-    tf_db_runs_free(db, &runs);
-    if (err != TF_OK || found == TF_OK) {
+    tf_err err = tf_db_spans_find(db, wanted, out);
+    bool damaged = err == TF_ERR_DAMAGED;
+    if (is_final(err, out, floor_ms)) {
         return err;
+    }
+    err = tf_db_runs_load(db);
+    if (err != TF_OK) {
+        return err;
+    }
+    for (size_t i = 0; i < db->run_count; i++) {
+        err = tf_db_run_is_whole(&db->runs[i]) ? find_in(db, &db->runs[i], wanted, out) : TF_ERR_CLOSED;
+        damaged = damaged || err == TF_ERR_DAMAGED;
+        if (is_final(err, out, floor_ms)) {
+            return err;
+        }
     }
     return damaged ? TF_ERR_DAMAGED : TF_ERR_CLOSED;
 }
