@@ -136,7 +136,8 @@ START_TEST(care_damage_is_found_and_the_rest_saved)
         check(world_db);
         ck_assert_uint_ge(found.count, 1);
         tf_check_finding first = found.findings[0];
-        ck_assert_msg(first.kind == cases[i].kind && strcmp(first.channel, "channel/1") == 0, "case %zu: %s", i, first.text);
+        ck_assert_msg(first.kind == cases[i].kind && strcmp(first.channel, "channel/1") == 0, "case %zu: %s", i,
+                      first.text);
         ck_assert(first.first >= 1 && first.last >= first.first && first.last <= HEAD);
         repair();
         ck_assert_uint_eq(found.count, cases[i].lost ? 2 : 0);

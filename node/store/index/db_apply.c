@@ -223,7 +223,8 @@ tf_err tf_db_apply_early(tf_db *db, const tf_store_op *op)
 
 tf_err tf_db_state_load(tf_db *db)
 {
-    tf_err err = tf_db_get(db, TF_DB_GET_STATE, TF_DB_ARGS(0), TF_DB_INTO(&db->applied, &db->key_secret, &db->next_part));
+    tf_db_into row = TF_DB_INTO(&db->applied, &db->key_secret, &db->next_part);
+    tf_err err = tf_db_get(db, TF_DB_GET_STATE, TF_DB_ARGS(0), row);
     if (err == TF_OK && db->applied > TF_LOG_LSN_MAX) { /* from where no log goes on */
         (void)snprintf(db->error, sizeof(db->error), "the applied log position %" PRIu64 " is out of range",
                        db->applied);

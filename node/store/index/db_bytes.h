@@ -1,4 +1,4 @@
-/* Growing arrays, and the frame that blocks, references, parts and spans share: version u8 | ... | XXH3-64 u64. Pure. */
+/* Growing arrays, and the frame of blocks, references, parts and spans: version u8 | ... | XXH3-64 u64. Pure. */
 #ifndef TF_NODE_STORE_DB_BYTES_H
 #define TF_NODE_STORE_DB_BYTES_H
 

@@ -48,8 +48,8 @@ void tf_check_add_range(tf_check_report *report, tf_check_kind kind, const tf_st
                         uint64_t last);
 
 /* Reads everything, as of one moment: the structure, every block and part with its checksum, whether seqs are dense and
- * times do not go back, whether each kept message has its key. Damage is added to the report, which must be empty, and is
- * not an error. TF_OK: the report is complete; without findings all is well. */
+ * times do not go back, whether each kept message has its key. Damage is not an error: it is added to the report, which
+ * must be empty. TF_OK: the report is complete; without findings all is well. */
 TF_MUST_CHECK tf_err tf_db_check(tf_db *db, tf_check_report *report);
 
 /* A consistent copy of the database as of one moment, durable when TF_OK is returned. TF_ERR_USAGE: `path` exists already.
@@ -61,8 +61,8 @@ void tf_db_unpin(tf_db *db);
 /* Copies all readable messages from segments into the database, which then needs no other file. */
 TF_MUST_CHECK tf_err tf_db_absorb(tf_db *db);
 
-/* Saves what can be read into a new database at `fresh`, which must not exist, and leaves the old one unchanged. The keys
- * of lost messages are saved too, so a resend is still recognized. The losses are added to the report.
+/* Saves what can be read into a new database at `fresh`, which must not exist, and leaves the old one unchanged. The
+ * keys of lost messages are saved too, so a resend is still recognized. The losses are added to the report.
  * Nobody else may have the database open. TF_ERR_DAMAGED: none of it can be read. */
 TF_MUST_CHECK tf_err tf_db_repair(const tf_db_config *config, const char *fresh, tf_check_report *report,
                                   char why[TF_WHY_MAX]);

@@ -136,7 +136,8 @@ static tf_err check_hole(check *c, sums *s, tf_check_kind kind, uint64_t first, 
 }
 
 /* Calls `visit` for each readable block of a channel, with the first seq to look at. */
-static tf_err walk(check *c, sums *s, tf_err (*visit)(check *, sums *, const tf_db_block *, uint64_t), bool report_holes)
+static tf_err walk(check *c, sums *s, tf_err (*visit)(check *, sums *, const tf_db_block *, uint64_t),
+                   bool report_holes)
 {
     tf_err err = TF_OK;
     for (uint64_t seq = s->first; seq <= s->head && err == TF_OK;) {

@@ -7,7 +7,8 @@ static tf_err drop_oldest(tf_db *db, uint64_t channel, uint64_t floor)
     uint64_t first = 0;
     uint64_t count = 0;
     uint64_t data = 0;
-    tf_err err = tf_db_get(db, TF_DB_BLOCK_AFTER, TF_DB_ARGS(channel, 0), TF_DB_INTO(&first, &count, NULL, NULL, &data));
+    tf_err err =
+        tf_db_get(db, TF_DB_BLOCK_AFTER, TF_DB_ARGS(channel, 0), TF_DB_INTO(&first, &count, NULL, NULL, &data));
     if (err != TF_OK) {
         return err;
     }

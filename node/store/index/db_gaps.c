@@ -9,7 +9,8 @@ tf_err tf_db_gap_put(tf_db *db, uint64_t channel, const tf_store_gap *gap)
 tf_err tf_db_gap_next(tf_db *db, uint64_t channel, uint64_t after, tf_store_gap *out)
 {
     uint64_t reason = 0;
-    tf_err err = tf_db_get(db, TF_DB_GAP_NEXT, TF_DB_ARGS(channel, after), TF_DB_INTO(&out->first, &out->last, &reason));
+    tf_err err =
+        tf_db_get(db, TF_DB_GAP_NEXT, TF_DB_ARGS(channel, after), TF_DB_INTO(&out->first, &out->last, &reason));
     if (err != TF_OK) {
         return err;
     }

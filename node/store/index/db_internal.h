@@ -195,7 +195,7 @@ struct tf_db {
 /* The error for a result code of SQLite, with its text kept. */
 tf_err tf_db_fail(tf_db *db, int code);
 
-/* The parameters of a statement: numbers, then up to two blobs, whose bytes stay valid until the statement has ended. */
+/* The parameters of a statement: numbers, then up to two blobs, which stay valid until the statement has ended. */
 typedef struct tf_db_args {
     uint64_t numbers[8];
     const tf_slice *blobs[2];

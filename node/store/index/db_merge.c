@@ -89,8 +89,8 @@ static tf_err add_counts(tf_db *db, uint64_t run, tf_db_entries *entries)
     return err;
 }
 
-/* Writes the parts from run->parts_done up to `to`. The entries are sorted by hash and all belong there; afterwards they
- * are sorted by channel. */
+/* Writes the parts from run->parts_done up to `to`. The entries are sorted by hash and all belong there; afterwards
+ * they are sorted by channel. */
 static tf_err write_run(tf_db *db, tf_db_run *run, tf_db_entries *entries, uint64_t to)
 {
     tf_err err = TF_OK;

@@ -42,7 +42,7 @@ typedef struct tf_db_entries {
 } tf_db_entries;
 
 TF_MUST_CHECK tf_err tf_db_entries_add(tf_db_entries *entries, const tf_db_entry *entry); /* TF_ERR_NOMEM */
-/* Memory for entries to refer to. It does not move, and lasts until the list is reset or cleared. NULL: out of memory. */
+/* Memory for entries to refer to. It stays in place until the list is reset or cleared. NULL: out of memory. */
 uint8_t *tf_db_entries_alloc(tf_db_entries *entries, size_t size);
 void tf_db_entries_reset(tf_db_entries *entries); /* empties the list, and keeps its capacity */
 void tf_db_entries_clear(tf_db_entries *entries); /* frees */

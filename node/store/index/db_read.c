@@ -50,7 +50,8 @@ typedef struct numbers {
 
 static tf_err get_numbers(tf_db *db, uint64_t channel, numbers *out)
 {
-    return tf_db_get(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel), TF_DB_INTO(&out->first, &out->head, NULL, &out->bytes));
+    return tf_db_get(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel),
+                     TF_DB_INTO(&out->first, &out->head, NULL, &out->bytes));
 }
 
 /* What is kept has together so many bytes; a damaged index leaves the sum of all. */

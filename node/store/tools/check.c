@@ -9,7 +9,7 @@
 const char *tf_check_kind_name(tf_check_kind kind)
 {
     static const char *const names[] = {
-        [TF_CHECK_DAMAGED] = "damaged", [TF_CHECK_LOST] = "lost", [TF_CHECK_NUMBERS] = "numbers",
+        [TF_CHECK_DAMAGED] = "damaged", [TF_CHECK_LOST] = "lost",   [TF_CHECK_NUMBERS] = "numbers",
         [TF_CHECK_KEYS] = "keys",       [TF_CHECK_INDEX] = "index", [TF_CHECK_LOG] = "log",
         [TF_CHECK_NAME] = "name",       [TF_CHECK_EPOCH] = "epoch"};
     return names[kind];

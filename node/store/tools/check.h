@@ -15,8 +15,8 @@ static inline bool tf_check_has(const tf_check_report *report, tf_check_kind kin
 /* "damaged", "lost", ... */
 const char *tf_check_kind_name(tf_check_kind kind);
 
-/* A whole store, whose lock it takes. TF_ERR_USAGE: there is none, a relay uses it, or a later version wrote it; TF_ERR_IO,
- * TF_ERR_AGAIN, TF_ERR_NOMEM. Damage is in the report. why says what was wrong. */
+/* A whole store, whose lock it takes. TF_ERR_USAGE: there is none, a relay uses it, or a later version wrote it;
+ * TF_ERR_IO, TF_ERR_AGAIN, TF_ERR_NOMEM. Damage is in the report. why says what was wrong. */
 TF_MUST_CHECK tf_err tf_check_store(const char *directory, const tf_mem *mem, tf_check_report *report,
                                     char why[TF_WHY_MAX]);
 

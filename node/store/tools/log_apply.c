@@ -62,8 +62,8 @@ static tf_err track(pass *p, const tf_store_op *op)
     return TF_OK;
 }
 
-/* Passes each record or damaged range to `visit` (may be NULL), which stops the pass with TF_ERR_CLOSED. TF_ERR_AGAIN: a
- * segment was recycled while it was read. */
+/* Passes each record or damaged range to `visit` (may be NULL), which stops the pass with TF_ERR_CLOSED. TF_ERR_AGAIN:
+ * a segment was recycled while it was read. */
 static tf_err read_log(pass *p, tf_err (*visit)(pass *, const tf_log_item *), const tf_log_reader_config *config,
                        tf_log_apply_report *report, char why[TF_WHY_MAX])
 {

@@ -54,7 +54,7 @@ static const char *take_number(const char *text, const char *key, uint64_t *out)
     return rest;
 }
 
-/* The fields are read leniently. Formatting them must then reproduce the input, which verifies its syntax and its sum. */
+/* The fields are read leniently. Formatting them must then reproduce the input, which verifies its syntax and sum. */
 tf_err tf_manifest_parse(tf_manifest *out, tf_slice bytes, char why[TF_WHY_MAX])
 {
     static const char magic[] = "twofold-backup ";

@@ -67,7 +67,7 @@ static tf_err replace_index(const tf_folder *store, const char *fresh, const cha
 
 /* -- the index ----------------------------------------------------------------------------------------------------- */
 
-/* Saves the readable part of the index. On success its findings replace those of the check, except the ones about the log
+/* Saves the readable part of the index. On success its findings replace those of the check, except those about the log
  * and SQLite's file. They are collected in report->after, which is not yet in use. */
 static tf_err salvage(const tf_folder *store, const tf_mem *mem, tf_repair_report *report, char why[TF_WHY_MAX])
 {

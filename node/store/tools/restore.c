@@ -93,7 +93,7 @@ static tf_err copy(work *w, const tf_manifest *m, char why[TF_WHY_MAX])
 
 /* -- new epochs ---------------------------------------------------------------------------------------------------- */
 
-/* Gives each channel a new epoch, as the changes after `lsn`. A mirror keeps its epoch, and catches up with its home. */
+/* Gives each channel a new epoch, as the changes after `lsn`. A mirror keeps its own, and catches up with its home. */
 static tf_err renew_all(tf_db *db, const tf_rand *rand, uint64_t lsn)
 {
     uint64_t position = 0;
