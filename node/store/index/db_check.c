@@ -34,7 +34,7 @@ void tf_check_add_range(tf_check_report *report, tf_check_kind kind, const tf_st
         [TF_CHECK_NAME] = "the channel was renamed because its name was lost",
         [TF_CHECK_EPOCH] = "the channel starts a new epoch because messages were lost"};
     tf_check_finding finding = {.kind = kind, .first = first, .last = last};
-    if (tf_channel_name_is_valid(channel->name)) {
+    if (channel->name.data != NULL && tf_channel_name_is_valid(channel->name)) {
         memcpy(finding.channel, channel->name.data, channel->name.len);
     } else {
         (void)snprintf(finding.channel, sizeof(finding.channel), "#%" PRIu64, channel->number);

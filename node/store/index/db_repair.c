@@ -152,27 +152,28 @@ static tf_err put_gaps(repair *r, const tf_store_channel *c)
 }
 
 /* What the blocks have of a channel from `first` on; c->head becomes what was found at least. */
-static tf_err put_blocks(repair *r, const piece *pieces, size_t count, tf_store_channel *c, bool *lost)
+static tf_err put_blocks(repair *r, tf_store_channel *c, bool *lost)
 {
     uint64_t next = c->first;
     tf_err err = put_gaps(r, c);
     err = err == TF_OK ? tf_db_gaps_skip(r->to, c->number, &next) : err;
-    for (size_t i = 0; i < count && err == TF_OK; i++) {
+    for (size_t i = r->at; i < r->count && r->pieces[i].channel == c->number && err == TF_OK; i++) {
+        const piece *p = &r->pieces[i];
         tf_db_block *block = NULL;
-        if (pieces[i].first + pieces[i].count <= next) {
+        if (p->first + p->count <= next) {
             continue;
         }
         if (r->batch_count == BATCH_BLOCKS && (err = next_batch(r)) != TF_OK) {
             return err;
         }
-        err = tf_db_data_load(r->from, pieces[i].id, c->number, pieces[i].first, pieces[i].count, &block);
+        err = tf_db_data_load(r->from, p->id, c->number, p->first, p->count, &block);
         if (err != TF_OK) {
             err = err == TF_ERR_DAMAGED ? TF_OK : err; /* reported as the hole that it leaves */
             continue;
         }
         r->batch[r->batch_count++] = block;
-        if (pieces[i].first > next) {
-            tf_check_add_range(r->report, TF_CHECK_LOST, c, next, pieces[i].first - 1);
+        if (p->first > next) {
+            tf_check_add_range(r->report, TF_CHECK_LOST, c, next, p->first - 1);
             *lost = true;
         }
         err = put_messages(r, c, block, &next);
@@ -225,11 +226,6 @@ static tf_err put_state(repair *r, const tf_store_channel *c)
 /* c->name may belong to r->from: it is last used before the cursors are read. */
 static tf_err put_channel(repair *r, tf_store_channel *c)
 {
-    size_t from = r->at;
-    size_t to = from;
-    while (to < r->count && r->pieces[to].channel == c->number) {
-        to++;
-    }
     bool lost = false;
     r->report->channels++;
     tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};
@@ -237,7 +233,7 @@ static tf_err put_channel(repair *r, tf_store_channel *c)
     tf_err err = tf_db_apply_any(r->to, &create);
     err = err == TF_OK ? tf_db_timeline_put(r->to, c->number, c->timeline) : err;
     if (err == TF_OK) {
-        err = put_blocks(r, to > from ? &r->pieces[from] : NULL, to - from, c, &lost);
+        err = put_blocks(r, c, &lost);
     }
     if (err == TF_OK) {
         err = next_batch(r); /* so that what was appended does not lower what follows */
