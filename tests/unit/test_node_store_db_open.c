@@ -117,6 +117,7 @@ START_TEST(db_without_memory_says_so)
     for (uint64_t k = 0;; k++) {
         made m;
         world_make(&m, 1, k + 1, 3000);
+        world_reopen(); /* so that the arrays that a connection reuses are allocated again */
         tf_test_heap_fail_at(heap, k, false);
         uint64_t before = heap->failures;
         tf_err err = tf_db_apply_begin(world_db);
