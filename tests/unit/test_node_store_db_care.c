@@ -217,6 +217,31 @@ START_TEST(care_repair_of_no_database_changes_nothing)
 }
 END_TEST
 
+START_TEST(care_repair_ends_when_rows_are_out_of_order)
+{
+    world_set_up();
+    for (uint64_t channel = 1; channel <= 2; channel++) {
+        world_create(channel);
+        world_store(channel, 1, 1, SIZE);
+    }
+    uint64_t page = world_query("SELECT rootpage FROM sqlite_schema WHERE name = 'block_data'");
+    long at = (long)((page - 1) * world_query("PRAGMA page_size") + 8); /* the two cell pointers of that leaf */
+    uint16_t cells[2] = {0, 0};
+    tf_db_free(world_db);
+    world_db = NULL;
+    FILE *file = fopen(world_path, "r+");
+    ck_assert_ptr_nonnull(file);
+    ck_assert(fseek(file, at, SEEK_SET) == 0 && fread(cells, sizeof(cells), 1, file) == 1);
+    const uint16_t swapped[2] = {cells[1], cells[0]};
+    ck_assert(fseek(file, at, SEEK_SET) == 0 && fwrite(swapped, sizeof(swapped), 1, file) == 1);
+    ck_assert_int_eq(fclose(file), 0);
+    repair();
+    world_expect(world_db, 2, 1, 1, SIZE);
+    ck_assert(found.count > 0 && found.findings[0].kind == TF_CHECK_LOST);
+    world_tear_down();
+}
+END_TEST
+
 START_TEST(care_backup_is_one_moment_while_others_write)
 {
     char copy_path[160];
@@ -251,6 +276,7 @@ int main(void)
                                   care_bad_keys_are_found_and_made_again,
                                   care_channel_without_a_name_is_found_again,
                                   care_repair_of_no_database_changes_nothing,
+                                  care_repair_ends_when_rows_are_out_of_order,
                                   care_backup_is_one_moment_while_others_write,
                                   NULL};
     return tf_test_run_waiting("node/store/db_care", tests);

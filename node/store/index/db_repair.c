@@ -40,6 +40,7 @@ static tf_err next_block(repair *r, uint64_t after, piece *out, bool *found)
         out->id = tf_db_u64(stmt, 0);
         *found = tf_db_block_describe(tf_db_bytes(stmt, 1), &out->channel, &out->first, &out->count);
         tf_db_end(stmt);
+        err = (int64_t)out->id > (int64_t)after ? TF_OK : TF_ERR_DAMAGED; /* ids out of order would repeat forever */
     }
     return err;
 }
