@@ -83,7 +83,7 @@ tf_library(tf_node
         store/disk/tail.c
         store/tools/backup.c
         store/tools/check.c
-        store/tools/check_store.c
+        store/tools/folder.c
         store/tools/log_apply.c
         store/tools/manifest.c
         store/tools/repair.c

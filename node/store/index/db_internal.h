@@ -5,6 +5,7 @@
 #include <sqlite3.h>
 
 #include "node/store/index/db.h"
+#include "node/store/index/db_bytes.h"
 #include "node/store/index/db_part.h"
 #include "node/store/index/db_ref.h"
 
@@ -25,7 +26,7 @@
     X(CHANNEL_NEXT, "SELECT number, epoch, first, head, timestamp_ms, keys_since_ms, bytes, closed, name "             \
                     "FROM channels WHERE number > ?1 ORDER BY number LIMIT 1")                                         \
     X(CHANNEL_GET, "SELECT first, head, timestamp_ms, bytes FROM channels WHERE number = ?1")                          \
-    X(CHANNEL_PUT, "INSERT INTO channels(number, name, epoch, first, head, timestamp_ms, keys_since_ms, bytes, "       \
+    X(CHANNEL_PUT, "INSERT INTO channels(number, epoch, name, first, head, timestamp_ms, keys_since_ms, bytes, "       \
                    "closed, collected) VALUES (?1, ?2, ?3, 1, 0, 0, 0, 0, 0, 1)")                                      \
     X(CHANNEL_APPEND, "UPDATE channels SET head = ?2, timestamp_ms = ?3, bytes = ?4 WHERE number = ?1")                \
     X(CHANNEL_CLOSE, "UPDATE channels SET closed = 1 WHERE number = ?1")                                               \
@@ -35,7 +36,6 @@
     X(CHANNEL_SINCE, "SELECT keys_since_ms FROM channels WHERE number = ?1")                                           \
     X(CHANNEL_TRIMMED, "SELECT number, first FROM channels WHERE collected < first ORDER BY number LIMIT 1")           \
     X(CHANNEL_COLLECTED, "UPDATE channels SET collected = ?2 WHERE number = ?1")                                       \
-    X(CHANNEL_COUNT, "SELECT count(*), sum(head + 1 - first) FROM channels")                                           \
     X(CHANNEL_DROP, "DELETE FROM channels WHERE number = ?1")                                                          \
     X(CHANNEL_CURSORS_DROP, "DELETE FROM cursors WHERE channel = ?1")                                                  \
     X(CHANNEL_ARCHIVE, "UPDATE channels SET name = ?2, closed = 1 WHERE number = ?1")                                  \
@@ -69,7 +69,7 @@
                 "WHERE channel = ?1 AND first <= ?2 ORDER BY first DESC LIMIT 1")                                      \
     X(BLOCK_AFTER, "SELECT first, count, time_last, bytes_before, data FROM blocks "                                   \
                    "WHERE channel = ?1 AND first > ?2 ORDER BY first LIMIT 1")                                         \
-    X(BLOCK_TAIL, "SELECT first, count, time_last, bytes_before, data, len FROM blocks "                               \
+    X(BLOCK_TAIL, "SELECT first, count, bytes_before, data, len FROM blocks "                                          \
                   "WHERE channel = ?1 ORDER BY first DESC LIMIT 1")                                                    \
     X(BLOCK_PUT, "INSERT INTO blocks(channel, first, count, time_first, time_last, bytes_before, len, data) "          \
                  "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)")                                                            \
@@ -100,17 +100,15 @@
     X(CHANNEL_RAISE, "UPDATE channels SET head = max(head, ?2), timestamp_ms = max(timestamp_ms, ?3) "                 \
                      "WHERE number = ?1")                                                                              \
     X(STRUCTURE_CHECK, "PRAGMA integrity_check(100)")                                                                  \
-    X(CURSOR_FIND, "SELECT id, channel, owner, name, epoch, next, moved_ms FROM cursors "                              \
-                   "WHERE channel = ?1 AND owner = ?2 AND name = ?3")                                                  \
     X(CURSOR_NEXT, "SELECT id, channel, owner, name, epoch, next, moved_ms FROM cursors "                              \
                    "WHERE channel = ?1 AND id > ?2 ORDER BY id LIMIT 1")                                               \
-    X(CURSOR_PUT, "INSERT INTO cursors(channel, owner, name, epoch, next, moved_ms) VALUES (?1, ?2, ?3, ?4, ?5, ?6) "  \
-                  "ON CONFLICT(channel, owner, name) DO UPDATE SET epoch = ?4, next = ?5, moved_ms = ?6")              \
+    X(CURSOR_PUT, "INSERT INTO cursors(channel, epoch, next, moved_ms, owner, name) VALUES (?1, ?2, ?3, ?4, ?5, ?6) "  \
+                  "ON CONFLICT(channel, owner, name) DO UPDATE SET epoch = ?2, next = ?3, moved_ms = ?4")              \
     X(CURSOR_DROP, "DELETE FROM cursors WHERE channel = ?1 AND owner = ?2 AND name = ?3")                              \
     X(RUN_LIST, "SELECT id, level, bits, keys, first_part, parts_done, merged_into, damaged, "                         \
                 "(SELECT next_part FROM state) FROM key_runs ORDER BY id DESC")                                        \
-    X(RUN_PUT, "INSERT INTO key_runs(level, bits, keys, first_part, parts_done, merged_into, damaged) "                \
-               "VALUES (?1, ?2, ?3, ?4, ?5, 0, 0)")                                                                    \
+    X(RUN_PUT, "INSERT INTO key_runs(level, bits, first_part, keys, parts_done, merged_into, damaged) "                \
+               "VALUES (?1, ?2, ?3, 0, 0, 0, 0)")                                                                      \
     X(RUN_PROGRESS, "UPDATE key_runs SET parts_done = ?2, keys = ?3 WHERE id = ?1")                                    \
     X(RUN_MERGED_INTO, "UPDATE key_runs SET merged_into = ?2 WHERE id = ?1")                                           \
     X(RUN_DAMAGED, "UPDATE key_runs SET damaged = 1 WHERE id = ?1")                                                    \
@@ -129,11 +127,8 @@
     X(GARBAGE_PUT, "INSERT INTO key_garbage(first_part, parts) VALUES (?1, ?2)")                                       \
     X(GARBAGE_CUT, "UPDATE key_garbage SET first_part = ?2, parts = ?3 WHERE id = ?1")                                 \
     X(GARBAGE_DROP, "DELETE FROM key_garbage WHERE id = ?1")                                                           \
-    X(RUN_COUNT, "SELECT count(*), sum(keys) FROM key_runs WHERE parts_done = (1 << bits)")                            \
     X(VACUUM, "PRAGMA incremental_vacuum(" TF_DB_TEXT(TF_DB_VACUUM_PAGES) ")")                                         \
-    X(FREE_PAGES, "SELECT freelist_count FROM pragma_freelist_count")                                                  \
-    X(PAGE_COUNT, "SELECT page_count FROM pragma_page_count")                                                          \
-    X(PAGE_SIZE, "SELECT page_size FROM pragma_page_size")
+    X(FREE_PAGES, "SELECT freelist_count FROM pragma_freelist_count")
 
 typedef enum tf_db_sql {
 #define X(name, text) TF_DB_##name,
@@ -149,12 +144,16 @@ typedef struct tf_db_append {
     tf_log_place place;
 } tf_db_append;
 
-/* Bytes that grow. */
-typedef struct tf_db_buffer {
-    uint8_t *bytes;
-    size_t len;
-    size_t capacity;
-} tf_db_buffer;
+typedef struct tf_db_run {
+    uint64_t id;
+    uint64_t level;
+    uint64_t bits; /* it has 1 << bits parts, by the upper bits of the hash */
+    uint64_t keys;
+    uint64_t first_part;
+    uint64_t parts_done; /* fewer than it has: it is being made */
+    uint64_t merged_into; /* the run that is made of it; 0: none */
+    bool damaged;         /* it cannot be merged */
+} tf_db_run;
 
 struct tf_db {
     const tf_mem *mem;
@@ -180,10 +179,13 @@ struct tf_db {
     size_t append_count;
     size_t append_capacity;
 
+    tf_db_run *runs; /* see tf_db_runs_load */
+    size_t run_count;
+    size_t run_capacity;
     tf_db_block_writer writer;
     tf_db_entries entries; /* of the part of a run that is made */
-    tf_db_buffer read;     /* parts that are merged, which the entries refer to */
-    tf_db_buffer part;     /* where a part is written */
+    uint8_t *buffer;       /* for the records of a reference, or for a part that is being written */
+    size_t buffer_capacity;
     uint8_t name[TF_CHANNEL_NAME_MAX]; /* of the channel or cursor given last */
     uint8_t timeline[TF_STORE_TIMELINE_MAX];
 };
@@ -193,27 +195,29 @@ struct tf_db {
 /* The error for a result code of SQLite, with its text kept. */
 tf_err tf_db_fail(tf_db *db, int code);
 
-/* The statement, reset and ready to be bound. On an error *out is NULL. */
-TF_MUST_CHECK tf_err tf_db_use(tf_db *db, tf_db_sql which, sqlite3_stmt **out);
-/* One row: TF_OK, and the statement is to be ended with tf_db_end; TF_ERR_CLOSED: there is none (more), it has ended. */
-TF_MUST_CHECK tf_err tf_db_row(tf_db *db, sqlite3_stmt *stmt);
-void tf_db_end(sqlite3_stmt *stmt);
-/* Runs a statement without rows to its end. */
-TF_MUST_CHECK tf_err tf_db_exec(tf_db *db, sqlite3_stmt *stmt);
-/* The same for one without parameters. */
-TF_MUST_CHECK tf_err tf_db_do(tf_db *db, tf_db_sql which);
-
-/* The parameters of a statement: numbers, then a blob unless it is empty. */
+/* The parameters of a statement: numbers, then up to two blobs, which stay valid until the statement has ended. */
 typedef struct tf_db_args {
     uint64_t numbers[8];
-    tf_slice blob;
+    const tf_slice *blobs[2];
 } tf_db_args;
 
 #define TF_DB_ARGS(...) ((tf_db_args){.numbers = {__VA_ARGS__}})
 
+/* The variables that receive the integer columns of a row. NULL skips a column. */
+typedef struct tf_db_into {
+    uint64_t *columns[6];
+} tf_db_into;
+
+#define TF_DB_INTO(...) ((tf_db_into){{__VA_ARGS__}})
+
+/* One row: TF_OK, and the statement is to be ended with tf_db_end; TF_ERR_CLOSED: there is none (more), it has ended. */
+TF_MUST_CHECK tf_err tf_db_row(tf_db *db, sqlite3_stmt *stmt);
+void tf_db_end(sqlite3_stmt *stmt);
 /* Binds and runs a statement up to its first row, with the results of tf_db_row. */
 TF_MUST_CHECK tf_err tf_db_query(tf_db *db, tf_db_sql which, tf_db_args args, sqlite3_stmt **out);
-/* The first column of the first row. TF_ERR_CLOSED: there is no row, and *out is unchanged. */
+/* Reads the first row and ends the statement. TF_ERR_CLOSED: there is no row, and the variables are unchanged. */
+TF_MUST_CHECK tf_err tf_db_get(tf_db *db, tf_db_sql which, tf_db_args args, tf_db_into into);
+/* The same for the first column only. */
 TF_MUST_CHECK tf_err tf_db_value(tf_db *db, tf_db_sql which, tf_db_args args, uint64_t *out);
 /* Binds a statement and runs it to its end. */
 TF_MUST_CHECK tf_err tf_db_change(tf_db *db, tf_db_sql which, tf_db_args args);
@@ -222,8 +226,6 @@ TF_MUST_CHECK tf_err tf_db_gap_put(tf_db *db, uint64_t channel, const tf_store_g
 /* Moves *seq past the gaps at it. An unreadable gap counts as missing messages. */
 TF_MUST_CHECK tf_err tf_db_gaps_skip(tf_db *db, uint64_t channel, uint64_t *seq);
 
-void tf_db_bind_u64(sqlite3_stmt *stmt, int at, uint64_t value);
-void tf_db_bind_bytes(sqlite3_stmt *stmt, int at, tf_slice bytes); /* valid until the statement has ended */
 uint64_t tf_db_u64(sqlite3_stmt *stmt, int column);
 tf_slice tf_db_bytes(sqlite3_stmt *stmt, int column); /* valid until the statement goes on */
 
@@ -233,17 +235,13 @@ TF_MUST_CHECK tf_err tf_db_begin(tf_db *db, bool write);
 /* Commits if err is TF_OK, else rolls back; gives err, or what went wrong at the commit. */
 TF_MUST_CHECK tf_err tf_db_finish(tf_db *db, tf_err err);
 
-/* Room for `extra` more bytes behind len; the bytes may move. */
-TF_MUST_CHECK tf_err tf_db_buffer_room(tf_db *db, tf_db_buffer *buffer, size_t extra);
-/* A larger array for one more item of that size, if it is full. */
-TF_MUST_CHECK tf_err tf_db_grow(const tf_mem *mem, void **array, size_t count, size_t *capacity, size_t size);
+/* Grows db->buffer to at least `size` > 0 bytes, which may move it. */
+TF_MUST_CHECK tf_err tf_db_buffer_room(tf_db *db, size_t size);
 /* qsort, for arrays that are usually in order already. */
 void tf_db_sort(void *array, size_t count, size_t size, int (*compare)(const void *, const void *));
 
 struct tf_db_keys {
-    const tf_mem *mem;
     tf_db_entries entries;
-    tf_db_buffer bytes;
 };
 
 /* Takes applied_lsn and next_part from the database, and puts them back. */
@@ -257,32 +255,14 @@ TF_MUST_CHECK tf_err tf_db_spans_store(tf_db *db, tf_db_entries *entries);
 /* TF_ERR_CLOSED: the key is in no span. */
 TF_MUST_CHECK tf_err tf_db_spans_find(tf_db *db, const tf_db_entry *wanted, tf_store_key *out);
 /* Fills an empty chunk from the spans after *position, which becomes UINT64_MAX at the end. */
-TF_MUST_CHECK tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *damaged);
+TF_MUST_CHECK tf_err tf_db_spans_load(tf_db *db, uint64_t *position, tf_db_entries *entries, bool *damaged);
 
 /* -- db_runs.c ----------------------------------------------------------------------------------------------------- */
 
 #define TF_DB_FANOUT 8u /* so many runs of a level are merged into one of the next */
 
-typedef struct tf_db_run {
-    uint64_t id;
-    uint64_t level;
-    uint64_t bits; /* it has 1 << bits parts, by the upper bits of the hash */
-    uint64_t keys;
-    uint64_t first_part;
-    uint64_t parts_done; /* fewer than it has: it is being made */
-    uint64_t merged_into; /* the run that is made of it; 0: none */
-    bool damaged;         /* it cannot be merged */
-} tf_db_run;
-
-/* The runs, newest first: an array of db->mem, the caller's (tf_db_runs_free). */
-typedef struct tf_db_runs {
-    tf_db_run *at;
-    size_t count;
-    size_t capacity;
-} tf_db_runs;
-
-TF_MUST_CHECK tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out);
-void tf_db_runs_free(tf_db *db, tf_db_runs *runs);
+/* Reads the runs into db->runs, newest first. After an error the list is empty. */
+TF_MUST_CHECK tf_err tf_db_runs_load(tf_db *db);
 
 static inline bool tf_db_run_is_whole(const tf_db_run *run)
 {
@@ -303,15 +283,10 @@ TF_MUST_CHECK tf_err tf_db_keys_store(tf_db *db);
 
 /* -- db_merge.c ---------------------------------------------------------------------------------------------------- */
 
-/* Enters a new run (level and bits are given) and its numbers; no part of it is written. */
-TF_MUST_CHECK tf_err tf_db_run_put(tf_db *db, tf_db_run *run);
-/* Writes the parts from run->parts_done to `to` of a run, of entries sorted by their hashes that all belong there, and
- * counts them. */
-TF_MUST_CHECK tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, uint64_t to);
-/* A copy of a part, behind what db->read holds, until db->read.len is set back. TF_ERR_CLOSED: the part is empty. */
-TF_MUST_CHECK tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_slice *out);
-/* Sorts by hash; of entries with the same key the newest stays. */
-void tf_db_entries_sort(tf_db_entries *entries);
+/* Stores the entries, of which there is at least one, as a new run. Their order changes. */
+TF_MUST_CHECK tf_err tf_db_run_store(tf_db *db, tf_db_entries *entries);
+/* Adds the keys of a part to the list. An empty part has no row, and adds none. */
+TF_MUST_CHECK tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_db_entries *entries);
 /* The bits of a run of so many keys. */
 uint64_t tf_db_run_bits(uint64_t keys);
 /* The run is no more; its parts are garbage to be collected. */
@@ -334,6 +309,8 @@ TF_MUST_CHECK tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice ti
 
 /* Stores the messages of the appends of the batch. */
 TF_MUST_CHECK tf_err tf_db_blocks_store(tf_db *db);
+/* Deletes a block and its row of block_data. */
+TF_MUST_CHECK tf_err tf_db_blocks_drop(tf_db *db, uint64_t channel, uint64_t first, uint64_t data);
 
 /* -- db_data.c ----------------------------------------------------------------------------------------------------- */
 

@@ -9,8 +9,7 @@ void tf_db_keys_free(tf_db_keys *keys)
 {
     if (keys != NULL) {
         tf_db_entries_clear(&keys->entries);
-        tf_free(keys->mem, keys->bytes.bytes, keys->bytes.capacity);
-        tf_free(keys->mem, keys, sizeof(*keys));
+        tf_free(keys->entries.mem, keys, sizeof(*keys));
     }
 }
 
@@ -34,11 +33,11 @@ typedef struct range {
     uint64_t last;
 } range;
 
-static range chunk_at(const tf_db_runs *runs, uint64_t position)
+static range chunk_at(const tf_db *db, uint64_t position)
 {
     uint64_t keys = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        keys += runs->at[i].keys;
+    for (size_t i = 0; i < db->run_count; i++) {
+        keys += db->runs[i].keys;
     }
     uint64_t bits = tf_db_run_bits(keys);
     bits -= bits < CHUNK_PARTS_BITS ? bits : CHUNK_PARTS_BITS;
@@ -46,67 +45,35 @@ static range chunk_at(const tf_db_runs *runs, uint64_t position)
     return (range){position, last};
 }
 
-/* The bytes of the parts first, since they move while others come. *damaged: some could not be read. */
-static tf_err load_parts(tf_db *db, const tf_db_run *run, const range *r, tf_db_keys *keys, bool *damaged)
+/* *damaged: some parts could not be read. */
+static tf_err load_parts(tf_db *db, const tf_db_run *run, const range *r, tf_db_entries *entries, bool *damaged)
 {
     tf_err err = TF_OK;
     uint64_t last = tf_db_run_part(run, r->last);
     for (uint64_t part = tf_db_run_part(run, r->first); part <= last && err == TF_OK; part++) {
-        tf_slice bytes;
-        db->read.len = 0;
-        err = tf_db_part_load(db, run->first_part + part, &bytes);
-        *damaged = *damaged || err == TF_ERR_DAMAGED;
-        if (err == TF_OK) {
-            err = tf_db_buffer_room(db, &keys->bytes, sizeof(uint32_t) + bytes.len);
-        } else {
-            err = err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED ? TF_OK : err;
-            continue;
-        }
-        if (err == TF_OK) {
-            uint32_t len = (uint32_t)bytes.len;
-            memcpy(keys->bytes.bytes + keys->bytes.len, &len, sizeof(len));
-            memcpy(keys->bytes.bytes + keys->bytes.len + sizeof(len), bytes.data, len);
-            keys->bytes.len += sizeof(len) + len;
-        }
-    }
-    return err;
-}
-
-static tf_err read_parts(const range *r, tf_db_keys *keys, bool *damaged)
-{
-    tf_err err = TF_OK;
-    for (size_t at = 0; at < keys->bytes.len && err == TF_OK;) {
-        uint32_t len = 0;
-        memcpy(&len, keys->bytes.bytes + at, sizeof(len));
-        err = tf_db_part_read(tf_slice_of(keys->bytes.bytes + at + sizeof(len), len), &keys->entries);
+        err = tf_db_part_load(db, run->first_part + part, entries);
         *damaged = *damaged || err == TF_ERR_DAMAGED;
         err = err == TF_ERR_DAMAGED ? TF_OK : err;
-        at += sizeof(len) + len;
     }
-    size_t kept = 0;
-    for (size_t i = 0; i < keys->entries.count; i++) {
-        if (keys->entries.at[i].hash >= r->first && keys->entries.at[i].hash <= r->last) {
-            keys->entries.at[kept++] = keys->entries.at[i];
-        }
-    }
-    keys->entries.count = kept;
     return err;
 }
 
-static tf_err load_chunk(tf_db *db, uint64_t *position, tf_db_keys *keys, bool *damaged)
+static tf_err load_chunk(tf_db *db, uint64_t *position, tf_db_entries *entries, bool *damaged)
 {
-    tf_db_runs runs;
-    tf_err err = tf_db_runs_list(db, &runs);
-    range r = chunk_at(&runs, *position);
-    for (size_t i = 0; i < runs.count && err == TF_OK; i++) {
-        if (tf_db_run_is_whole(&runs.at[i])) {
-            err = load_parts(db, &runs.at[i], &r, keys, damaged);
+    tf_err err = tf_db_runs_load(db);
+    range r = chunk_at(db, *position);
+    for (size_t i = 0; i < db->run_count && err == TF_OK; i++) {
+        if (tf_db_run_is_whole(&db->runs[i])) {
+            err = load_parts(db, &db->runs[i], &r, entries, damaged);
         }
     }
-    tf_db_runs_free(db, &runs);
-    if (err == TF_OK) {
-        err = read_parts(&r, keys, damaged);
+    size_t kept = 0;
+    for (size_t i = 0; i < entries->count; i++) {
+        if (entries->at[i].hash >= r.first && entries->at[i].hash <= r.last) {
+            entries->at[kept++] = entries->at[i];
+        }
     }
+    entries->count = kept;
     if (err == TF_OK) {
         *position = r.last == UINT64_MAX ? UINT64_MAX : r.last + 1;
     }
@@ -125,12 +92,11 @@ tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *at, tf_db_keys **out)
     if (keys == NULL) {
         return TF_ERR_NOMEM;
     }
-    keys->mem = db->mem;
     keys->entries.mem = db->mem;
     bool damaged = false;
     tf_err err = tf_db_begin(db, false);
     if (err == TF_OK) {
-        err = tf_db_finish(db, (in_runs ? load_chunk : tf_db_spans_load)(db, position, keys, &damaged));
+        err = tf_db_finish(db, (in_runs ? load_chunk : tf_db_spans_load)(db, position, &keys->entries, &damaged));
     }
     if (err == TF_ERR_DAMAGED) { /* not even which runs there are can be read */
         *position = UINT64_MAX;
@@ -146,20 +112,6 @@ tf_err tf_db_keys_load(tf_db *db, tf_db_keys_position *at, tf_db_keys **out)
 }
 
 /* -- counts -------------------------------------------------------------------------------------------------------- */
-
-static tf_err ask(tf_db *db, tf_db_sql which, uint64_t *a, uint64_t *b)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, which, TF_DB_ARGS(0), &stmt);
-    if (err == TF_OK) {
-        *a = tf_db_u64(stmt, 0);
-        if (b != NULL) {
-            *b = tf_db_u64(stmt, 1);
-        }
-        tf_db_end(stmt);
-    }
-    return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
-}
 
 static tf_err key_usage(tf_db *db, tf_db_args args, tf_store_key_usage *out, uint64_t *head)
 {
@@ -184,34 +136,4 @@ tf_err tf_db_key_usage(tf_db *db, uint64_t channel, int64_t since_ms, tf_store_k
     *head = 0;
     tf_err err = tf_db_begin(db, false);
     return err == TF_OK ? tf_db_finish(db, key_usage(db, TF_DB_ARGS(channel, (uint64_t)since_ms), out, head)) : err;
-}
-
-static tf_err get_stats(tf_db *db, tf_db_stats *out)
-{
-    uint64_t pages = 0;
-    uint64_t free_pages = 0;
-    uint64_t page_size = 0;
-    tf_err err = ask(db, TF_DB_PAGE_COUNT, &pages, NULL);
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_FREE_PAGES, &free_pages, NULL);
-    }
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_PAGE_SIZE, &page_size, NULL);
-    }
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_CHANNEL_COUNT, &out->channels, &out->messages);
-    }
-    if (err == TF_OK) {
-        err = ask(db, TF_DB_RUN_COUNT, &out->key_runs, &out->keys);
-    }
-    out->bytes = (pages - free_pages) * page_size;
-    out->free_bytes = free_pages * page_size;
-    return err;
-}
-
-tf_err tf_db_get_stats(tf_db *db, tf_db_stats *out)
-{
-    *out = (tf_db_stats){0};
-    tf_err err = tf_db_begin(db, false);
-    return err == TF_OK ? tf_db_finish(db, get_stats(db, out)) : err;
 }

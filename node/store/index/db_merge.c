@@ -26,7 +26,8 @@ static int by_hash(const void *a, const void *b)
     return (x->key.seq < y->key.seq) - (x->key.seq > y->key.seq);
 }
 
-void tf_db_entries_sort(tf_db_entries *entries)
+/* Sorts by hash, and keeps the newest of the entries with the same key. */
+static void sort_entries(tf_db_entries *entries)
 {
     qsort(entries->at, entries->count, sizeof(*entries->at), by_hash);
     size_t kept = 0;
@@ -45,94 +46,52 @@ void tf_db_entries_sort(tf_db_entries *entries)
 
 /* -- writing a run ------------------------------------------------------------------------------------------------- */
 
-tf_err tf_db_run_put(tf_db *db, tf_db_run *run)
+/* Adds a run with the given level and bits, and reserves the ids of its parts. */
+static tf_err put_run(tf_db *db, tf_db_run *run)
 {
     run->first_part = db->next_part;
     db->next_part += (uint64_t)1 << run->bits;
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_RUN_PUT, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, run->level);
-    tf_db_bind_u64(stmt, 2, run->bits);
-    tf_db_bind_u64(stmt, 3, 0);
-    tf_db_bind_u64(stmt, 4, run->first_part);
-    tf_db_bind_u64(stmt, 5, 0);
-    err = tf_db_exec(db, stmt);
+    tf_err err = tf_db_change(db, TF_DB_RUN_PUT, TF_DB_ARGS(run->level, run->bits, run->first_part));
     run->id = (uint64_t)sqlite3_last_insert_rowid(db->sqlite);
     return err;
 }
 
 static tf_err write_part(tf_db *db, uint64_t id, const tf_db_entry *entries, size_t count)
 {
-    db->part.len = 0;
     size_t room = tf_db_part_room(count);
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_buffer_room(db, &db->part, room);
-    if (err == TF_OK) {
-        err = tf_db_use(db, TF_DB_PART_PUT, &stmt);
-    }
+    tf_err err = tf_db_buffer_room(db, room);
     if (err != TF_OK) {
         return err;
     }
-    size_t len = tf_db_part_write(entries, count, db->part.bytes, room);
-    tf_db_bind_u64(stmt, 1, id);
-    tf_db_bind_bytes(stmt, 2, tf_slice_of(db->part.bytes, len));
-    return tf_db_exec(db, stmt);
+    tf_slice bytes = tf_slice_of(db->buffer, tf_db_part_write(entries, count, db->buffer, room));
+    return tf_db_change(db, TF_DB_PART_PUT, (tf_db_args){{id}, {&bytes}});
 }
-
-typedef struct count {
-    uint64_t channel;
-    uint64_t keys;
-    int64_t time_last;
-} count;
 
 static int by_channel(const void *a, const void *b)
 {
-    const count *x = a;
-    const count *y = b;
+    const tf_db_entry *x = a;
+    const tf_db_entry *y = b;
     return (x->channel > y->channel) - (x->channel < y->channel);
 }
 
-static tf_err add_count(tf_db *db, uint64_t run, const count *c)
+static tf_err add_counts(tf_db *db, uint64_t run, tf_db_entries *entries)
 {
-    return tf_db_change(db, TF_DB_COUNT_ADD, TF_DB_ARGS(run, c->channel, c->keys, (uint64_t)c->time_last));
-}
-
-static tf_err add_counts(tf_db *db, uint64_t run, const tf_db_entries *entries)
-{
-    if (entries->count == 0) {
-        return TF_OK;
-    }
-    count *all = tf_alloc(db->mem, entries->count * sizeof(*all));
-    if (all == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    for (size_t i = 0; i < entries->count; i++) {
-        all[i] = (count){entries->at[i].channel, 1, entries->at[i].key.timestamp_ms};
-    }
-    qsort(all, entries->count, sizeof(*all), by_channel);
+    const tf_db_entry *at = entries->at;
     tf_err err = TF_OK;
-    for (size_t i = 0; i < entries->count && err == TF_OK; i++) {
-        bool ends = i + 1 == entries->count || all[i + 1].channel != all[i].channel;
-        if (ends) {
-            err = add_count(db, run, &all[i]);
-        } else {
-            all[i + 1].keys += all[i].keys;
-            all[i + 1].time_last = all[i + 1].time_last > all[i].time_last ? all[i + 1].time_last : all[i].time_last;
+    tf_db_sort(entries->at, entries->count, sizeof(*at), by_channel);
+    for (size_t first = 0, i = 0; first < entries->count && err == TF_OK; first = i) {
+        int64_t newest = INT64_MIN;
+        for (; i < entries->count && at[i].channel == at[first].channel; i++) {
+            newest = at[i].key.timestamp_ms > newest ? at[i].key.timestamp_ms : newest;
         }
+        err = tf_db_change(db, TF_DB_COUNT_ADD, TF_DB_ARGS(run, at[first].channel, i - first, (uint64_t)newest));
     }
-    tf_free(db->mem, all, entries->count * sizeof(*all));
     return err;
 }
 
-static tf_err set_progress(tf_db *db, const tf_db_run *run)
-{
-    return tf_db_change(db, TF_DB_RUN_PROGRESS, TF_DB_ARGS(run->id, run->parts_done, run->keys));
-}
-
-tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, uint64_t to)
+/* Writes the parts from run->parts_done up to `to`. The entries are sorted by hash and all belong there; afterwards
+ * they are sorted by channel. */
+static tf_err write_run(tf_db *db, tf_db_run *run, tf_db_entries *entries, uint64_t to)
 {
     tf_err err = TF_OK;
     for (size_t first = 0, i = 0; first < entries->count && err == TF_OK; first = i) {
@@ -149,9 +108,17 @@ tf_err tf_db_run_write(tf_db *db, tf_db_run *run, const tf_db_entries *entries, 
     if (err == TF_OK) {
         run->parts_done = to;
         run->keys += entries->count;
-        err = set_progress(db, run);
+        err = tf_db_change(db, TF_DB_RUN_PROGRESS, TF_DB_ARGS(run->id, run->parts_done, run->keys));
     }
     return err;
+}
+
+tf_err tf_db_run_store(tf_db *db, tf_db_entries *entries)
+{
+    sort_entries(entries);
+    tf_db_run run = {.bits = tf_db_run_bits(entries->count)};
+    tf_err err = put_run(db, &run);
+    return err == TF_OK ? write_run(db, &run, entries, (uint64_t)1 << run.bits) : err;
 }
 
 /* -- garbage ------------------------------------------------------------------------------------------------------- */
@@ -170,25 +137,22 @@ tf_err tf_db_run_drop(tf_db *db, const tf_db_run *run)
                       : tf_db_change(db, TF_DB_GARBAGE_PUT, TF_DB_ARGS(run->first_part, parts));
 }
 
-/* Drops up to *budget parts of garbage. TF_ERR_CLOSED: there is none. */
+/* Drops up to *budget parts of garbage. */
 static tf_err drop_garbage(tf_db *db, size_t *budget)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), &stmt);
-    if (err != TF_OK) {
-        return err;
+    uint64_t id = 0;
+    uint64_t first = 0;
+    uint64_t parts = 0;
+    tf_db_into row = TF_DB_INTO(&id, &first, &parts);
+    tf_err err = TF_OK;
+    while (err == TF_OK && *budget > 0 && (err = tf_db_get(db, TF_DB_GARBAGE_GET, TF_DB_ARGS(0), row)) == TF_OK) {
+        uint64_t now = parts < *budget ? parts : *budget;
+        tf_db_sql update = now == parts ? TF_DB_GARBAGE_DROP : TF_DB_GARBAGE_CUT;
+        *budget -= (size_t)now;
+        err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(first, first + now));
+        err = err == TF_OK ? tf_db_change(db, update, TF_DB_ARGS(id, first + now, parts - now)) : err;
     }
-    uint64_t id = tf_db_u64(stmt, 0);
-    uint64_t first = tf_db_u64(stmt, 1);
-    uint64_t parts = tf_db_u64(stmt, 2);
-    tf_db_end(stmt);
-    uint64_t now = parts < *budget ? parts : *budget;
-    *budget -= (size_t)now;
-    err = tf_db_change(db, TF_DB_PART_DROP, TF_DB_ARGS(first, first + now));
-    if (err != TF_OK || now == parts) {
-        return err == TF_OK ? tf_db_change(db, TF_DB_GARBAGE_DROP, TF_DB_ARGS(id)) : err;
-    }
-    return tf_db_change(db, TF_DB_GARBAGE_CUT, TF_DB_ARGS(id, first + now, parts - now));
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 /* -- a merge ------------------------------------------------------------------------------------------------------- */
@@ -221,7 +185,7 @@ static tf_err start(tf_db *db, tf_db_run *to, merge *m)
     }
     uint64_t bits = tf_db_run_bits(keys);
     *to = (tf_db_run){.level = m->from[0]->level + (m->count > 1 ? 1u : 0u), .bits = bits > m->bits ? bits : m->bits};
-    tf_err err = tf_db_run_put(db, to);
+    tf_err err = put_run(db, to);
     for (size_t i = 0; i < m->count && err == TF_OK; i++) {
         err = tf_db_change(db, TF_DB_RUN_MERGED_INTO, TF_DB_ARGS(m->from[i]->id, to->id));
     }
@@ -229,87 +193,74 @@ static tf_err start(tf_db *db, tf_db_run *to, merge *m)
     return err;
 }
 
-/* The sources of a run that is being made. */
-static void find_sources(const tf_db_runs *runs, tf_db_run *to, merge *m)
-{
-    m->to = to;
-    m->count = 0;
-    m->bits = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        if (runs->at[i].merged_into == to->id) {
-            add_source(m, &runs->at[i]);
-        }
-    }
-}
-
 /* The oldest runs of a level, if there are enough. */
-static bool find_group(const tf_db_runs *runs, uint64_t level, merge *m)
+static bool find_group(const tf_db *db, uint64_t level, merge *m)
 {
     m->count = 0;
     m->bits = 0;
-    for (size_t i = runs->count; i-- > 0 && m->count < TF_DB_FANOUT;) {
-        if (runs->at[i].level == level && is_free(&runs->at[i])) {
-            add_source(m, &runs->at[i]);
+    for (size_t i = db->run_count; i-- > 0 && m->count < TF_DB_FANOUT;) {
+        if (db->runs[i].level == level && is_free(&db->runs[i])) {
+            add_source(m, &db->runs[i]);
         }
     }
     return m->count == TF_DB_FANOUT;
 }
 
-static bool find_begun(const tf_db_runs *runs, uint64_t level, merge *m)
+/* A run that is being made, whose sources are of that level. */
+static bool find_begun(const tf_db *db, uint64_t level, merge *m)
 {
-    for (size_t i = 0; i < runs->count; i++) {
-        if (!tf_db_run_is_whole(&runs->at[i])) {
-            find_sources(runs, &runs->at[i], m);
-            if (m->count > 0 && m->from[0]->level == level) {
-                return true;
+    for (size_t i = 0; i < db->run_count; i++) {
+        if (tf_db_run_is_whole(&db->runs[i])) {
+            continue;
+        }
+        m->to = &db->runs[i];
+        m->count = 0;
+        m->bits = 0;
+        for (size_t k = 0; k < db->run_count; k++) {
+            if (db->runs[k].merged_into == m->to->id) {
+                add_source(m, &db->runs[k]);
             }
+        }
+        if (m->count > 0 && m->from[0]->level == level) {
+            return true;
         }
     }
     return false;
 }
 
-static bool find_id(const tf_db_runs *runs, uint64_t id, merge *m)
+/* A run half of which was forgotten is written again without that half. TF_ERR_CLOSED: there is none. */
+static tf_err find_dead(tf_db *db, merge *m)
 {
-    m->count = 0;
-    m->bits = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        if (runs->at[i].id == id) {
-            add_source(m, &runs->at[i]);
+    uint64_t id = 0;
+    tf_err err = tf_db_value(db, TF_DB_RUN_DEAD, TF_DB_ARGS(0), &id);
+    for (size_t i = 0; i < db->run_count && err == TF_OK; i++) {
+        if (db->runs[i].id == id) {
+            m->from[0] = &db->runs[i];
+            m->count = 1;
+            m->bits = db->runs[i].bits;
+            return TF_OK;
         }
     }
-    return m->count == 1;
-}
-
-/* A run half of which was forgotten is written again without that half. TF_ERR_CLOSED: there is none. */
-static tf_err find_dead(tf_db *db, const tf_db_runs *runs, merge *m)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_RUN_DEAD, TF_DB_ARGS(0), &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    uint64_t id = tf_db_u64(stmt, 0);
-    tf_db_end(stmt);
-    return find_id(runs, id, m) ? TF_OK : TF_ERR_CLOSED;
+    return err == TF_OK ? TF_ERR_CLOSED : err;
 }
 
 /* The merge of the lowest level that goes on or can begin: short ones do not wait for long ones. `fresh` is where a new
  * run is described. TF_ERR_CLOSED: there is nothing to merge. */
-static tf_err choose(tf_db *db, tf_db_runs *runs, bool dead, tf_db_run *fresh, merge *m)
+static tf_err choose(tf_db *db, bool dead, tf_db_run *fresh, merge *m)
 {
     uint64_t levels = 0;
-    for (size_t i = 0; i < runs->count; i++) {
-        levels = runs->at[i].level >= levels ? runs->at[i].level + 1 : levels;
+    for (size_t i = 0; i < db->run_count; i++) {
+        levels = db->runs[i].level >= levels ? db->runs[i].level + 1 : levels;
     }
     for (uint64_t level = 0; level < levels; level++) {
-        if (find_begun(runs, level, m)) {
+        if (find_begun(db, level, m)) {
             return TF_OK;
         }
-        if (find_group(runs, level, m)) {
+        if (find_group(db, level, m)) {
             return start(db, fresh, m);
         }
     }
-    tf_err err = dead ? find_dead(db, runs, m) : TF_ERR_CLOSED;
+    tf_err err = dead ? find_dead(db, m) : TF_ERR_CLOSED;
     return err == TF_OK ? start(db, fresh, m) : err;
 }
 
@@ -358,24 +309,12 @@ static tf_err sift(tf_db *db, merge *m, uint64_t prefix)
 /* The entries of one grain, of all sources. *bad is the source that is damaged, on TF_ERR_DAMAGED. */
 static tf_err gather(tf_db *db, merge *m, uint64_t prefix, const tf_db_run **bad)
 {
-    size_t end[TF_DB_FANOUT];
-    db->read.len = 0;
-    db->entries.count = 0;
     tf_err err = TF_OK;
+    tf_db_entries_reset(&db->entries);
     for (size_t i = 0; i < m->count && err == TF_OK; i++) {
         const tf_db_run *from = m->from[i];
-        tf_slice bytes; /* moves with the next one */
         *bad = from;
-        err = tf_db_part_load(db, from->first_part + (prefix >> (m->bits - from->bits)), &bytes);
-        err = err == TF_ERR_CLOSED ? TF_OK : err;
-        end[i] = db->read.len;
-    }
-    for (size_t i = 0, at = 0; i < m->count && err == TF_OK; i++) {
-        *bad = m->from[i];
-        if (end[i] > at) {
-            err = tf_db_part_read(tf_slice_of(db->read.bytes + at, end[i] - at), &db->entries);
-        }
-        at = end[i];
+        err = tf_db_part_load(db, from->first_part + (prefix >> (m->bits - from->bits)), &db->entries);
     }
     return err == TF_OK ? sift(db, m, prefix) : err;
 }
@@ -413,8 +352,8 @@ static tf_err go_on(tf_db *db, merge *m, size_t *budget)
             return give_up(db, m, bad);
         }
         if (err == TF_OK) {
-            tf_db_entries_sort(&db->entries);
-            err = tf_db_run_write(db, m->to, &db->entries, (prefix + 1) << grain);
+            sort_entries(&db->entries);
+            err = write_run(db, m->to, &db->entries, (prefix + 1) << grain);
         }
         *budget -= cost < *budget ? cost : *budget;
     }
@@ -424,35 +363,30 @@ static tf_err go_on(tf_db *db, merge *m, size_t *budget)
 /* TF_ERR_CLOSED: there is nothing to merge. */
 static tf_err merge_some(tf_db *db, bool dead, size_t *budget)
 {
-    tf_db_runs runs;
     tf_db_run fresh;
-    tf_err err = tf_db_runs_list(db, &runs);
+    tf_err err = tf_db_runs_load(db);
     if (err != TF_OK) {
         return err;
     }
     merge m = {.to = NULL};
     tf_map_init(&m.floors, db->mem, db->key_secret);
-    err = choose(db, &runs, dead, &fresh, &m);
+    err = choose(db, dead, &fresh, &m);
     if (err == TF_OK) {
         err = go_on(db, &m, budget);
     }
     tf_map_clear(&m.floors);
-    tf_db_runs_free(db, &runs);
     return err;
 }
 
 /* A damaged part stays as it is. TF_ERR_CLOSED: there are no more parts. */
 static tf_err sweep_part(tf_db *db, merge *m, bool *changed)
 {
-    tf_slice bytes;
     tf_err err = tf_db_value(db, TF_DB_PART_NEXT, TF_DB_ARGS(db->swept), &db->swept);
     if (err != TF_OK) {
         return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
     }
-    db->read.len = 0;
-    db->entries.count = 0;
-    err = tf_db_part_load(db, db->swept, &bytes);
-    err = err == TF_OK ? tf_db_part_read(bytes, &db->entries) : err;
+    tf_db_entries_reset(&db->entries);
+    err = tf_db_part_load(db, db->swept, &db->entries);
     size_t before = db->entries.count;
     err = err == TF_OK ? sift(db, m, 0) : err;
     *changed = err == TF_OK && db->entries.count < before;
@@ -467,11 +401,7 @@ tf_err tf_db_sweep(tf_db *db, size_t *budget)
 {
     size_t parts = *budget * 8;
     merge m = {.to = NULL};
-    tf_err err = TF_OK;
-    while (err == TF_OK && parts > 0) {
-        err = drop_garbage(db, &parts);
-    }
-    err = err == TF_ERR_CLOSED ? TF_OK : err;
+    tf_err err = drop_garbage(db, &parts);
     tf_map_init(&m.floors, db->mem, db->key_secret);
     while (err == TF_OK && parts > 0 && db->swept != UINT64_MAX) {
         bool changed = false;
@@ -486,11 +416,7 @@ tf_err tf_db_sweep(tf_db *db, size_t *budget)
 
 tf_err tf_db_merge(tf_db *db, bool dead, size_t *budget)
 {
-    tf_err err = TF_OK;
-    while (err == TF_OK && *budget > 0) {
-        err = drop_garbage(db, budget);
-    }
-    err = err == TF_ERR_CLOSED ? TF_OK : err;
+    tf_err err = drop_garbage(db, budget);
     while (err == TF_OK && *budget > 0) {
         err = merge_some(db, dead, budget);
     }

@@ -23,17 +23,13 @@ static uint64_t end_of(const place *p)
 
 static tf_err get_place(tf_db *db, tf_db_sql which, uint64_t channel, uint64_t seq, place *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, which, TF_DB_ARGS(channel, seq < INT64_MAX ? seq : INT64_MAX), &stmt);
-    if (err == TF_OK) {
-        *out = (place){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), (int64_t)tf_db_u64(stmt, 2), tf_db_u64(stmt, 3),
-                       tf_db_u64(stmt, 4)};
-        tf_db_end(stmt);
-        err = out->first == 0 || out->first > INT64_MAX || out->count == 0 || out->count > TF_DB_BLOCK_MESSAGES
-                  ? TF_ERR_DAMAGED
-                  : TF_OK;
+    tf_db_into row = TF_DB_INTO(&out->first, &out->count, (uint64_t *)&out->time_last, &out->bytes_before, &out->data);
+    tf_err err = tf_db_get(db, which, TF_DB_ARGS(channel, seq < INT64_MAX ? seq : INT64_MAX), row);
+    if (err != TF_OK) {
+        return err;
     }
-    return err;
+    bool valid = out->first >= 1 && out->first <= INT64_MAX && out->count >= 1 && out->count <= TF_DB_BLOCK_MESSAGES;
+    return valid ? TF_OK : TF_ERR_DAMAGED;
 }
 
 /* The block that holds the seq, or the next one behind it. TF_ERR_CLOSED: neither. */
@@ -54,13 +50,8 @@ typedef struct numbers {
 
 static tf_err get_numbers(tf_db *db, uint64_t channel, numbers *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel), &stmt);
-    if (err == TF_OK) {
-        *out = (numbers){tf_db_u64(stmt, 0), tf_db_u64(stmt, 1), tf_db_u64(stmt, 3)};
-        tf_db_end(stmt);
-    }
-    return err;
+    return tf_db_get(db, TF_DB_CHANNEL_GET, TF_DB_ARGS(channel),
+                     TF_DB_INTO(&out->first, &out->head, NULL, &out->bytes));
 }
 
 /* What is kept has together so many bytes; a damaged index leaves the sum of all. */
@@ -405,8 +396,14 @@ tf_err tf_db_find_bytes(tf_db *db, uint64_t channel, uint64_t bytes, uint64_t *s
 
 /* -- cursors ------------------------------------------------------------------------------------------------------- */
 
-static tf_err give_cursor(tf_db *db, sqlite3_stmt *stmt, tf_store_cursor *out)
+tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out)
 {
+    sqlite3_stmt *stmt = NULL;
+    tf_err err = tf_db_query(db, TF_DB_CURSOR_NEXT, TF_DB_ARGS(channel, *position), &stmt);
+    if (err != TF_OK) {
+        return err;
+    }
+    *position = tf_db_u64(stmt, 0);
     tf_slice owner = tf_db_bytes(stmt, 2);
     tf_slice name = tf_db_bytes(stmt, 3);
     bool fits = owner.len == TF_NODE_ID_LEN && name.len <= TF_CURSOR_NAME_MAX;
@@ -421,29 +418,4 @@ static tf_err give_cursor(tf_db *db, sqlite3_stmt *stmt, tf_store_cursor *out)
     }
     tf_db_end(stmt);
     return fits ? TF_OK : TF_ERR_DAMAGED;
-}
-
-tf_err tf_db_cursor_find(tf_db *db, uint64_t channel, const tf_node_id *owner, tf_slice name, tf_store_cursor *out)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_CURSOR_FIND, &stmt);
-    if (err != TF_OK) {
-        return err;
-    }
-    tf_db_bind_u64(stmt, 1, channel);
-    tf_db_bind_bytes(stmt, 2, tf_slice_of(owner->bytes, TF_NODE_ID_LEN));
-    tf_db_bind_bytes(stmt, 3, name);
-    err = tf_db_row(db, stmt);
-    return err == TF_OK ? give_cursor(db, stmt, out) : err;
-}
-
-tf_err tf_db_cursor_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_cursor *out)
-{
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CURSOR_NEXT, TF_DB_ARGS(channel, *position), &stmt);
-    if (err == TF_OK) {
-        *position = tf_db_u64(stmt, 0);
-        err = give_cursor(db, stmt, out);
-    }
-    return err;
 }

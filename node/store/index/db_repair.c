@@ -1,16 +1,12 @@
 /* Salvage. Blocks and parts of keys say themselves what they hold, and carry checksums: so the new database is made of
  * them, and of what can be read of the tables of channels and cursors; no index of the old one is believed. */
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
 #define BATCH_BLOCKS 64u
-#define ASIDE_TRIES 1000
 
 /* A block that was found. */
 typedef struct piece {
@@ -23,7 +19,7 @@ typedef struct piece {
 typedef struct repair {
     tf_db *from;
     tf_db *to;
-    tf_db_report *report;
+    tf_check_report *report;
     piece *pieces;
     size_t count;
     size_t capacity;
@@ -32,12 +28,6 @@ typedef struct repair {
     tf_db_block *batch[BATCH_BLOCKS]; /* whose messages are in the open batch */
     size_t batch_count;
 } repair;
-
-static tf_err report(repair *r, tf_db_finding_kind kind, uint64_t channel, uint64_t first, uint64_t last)
-{
-    static const char *const texts[] = {"", "could not be read", "are missing", "", "", "name lost", "new epoch"};
-    return tf_db_report_range(r->report, kind, &(tf_store_damage){channel, first, last}, texts[kind]);
-}
 
 /* -- finding the blocks -------------------------------------------------------------------------------------------- */
 
@@ -50,6 +40,7 @@ static tf_err next_block(repair *r, uint64_t after, piece *out, bool *found)
         out->id = tf_db_u64(stmt, 0);
         *found = tf_db_block_describe(tf_db_bytes(stmt, 1), &out->channel, &out->first, &out->count);
         tf_db_end(stmt);
+        err = (int64_t)out->id > (int64_t)after ? TF_OK : TF_ERR_DAMAGED; /* ids out of order would repeat forever */
     }
     return err;
 }
@@ -109,11 +100,11 @@ static tf_err find_blocks(repair *r)
             continue;
         }
         if (err == TF_OK && found) {
-            void *array = r->pieces;
-            err = tf_db_grow(r->from->mem, &array, r->count, &r->capacity, sizeof(*r->pieces));
-            r->pieces = array;
-        }
-        if (err == TF_OK && found) {
+            piece *all = tf_db_grow(r->from->mem, r->pieces, &r->capacity, r->count + 1, sizeof(*all));
+            if (all == NULL) {
+                return TF_ERR_NOMEM;
+            }
+            r->pieces = all;
             r->pieces[r->count++] = p;
             r->channel_last = p.channel > r->channel_last ? p.channel : r->channel_last;
         }
@@ -123,11 +114,6 @@ static tf_err find_blocks(repair *r)
         qsort(r->pieces, r->count, sizeof(*r->pieces), by_place);
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
-}
-
-static tf_err load_piece(repair *r, const piece *p, tf_db_block **out)
-{
-    return tf_db_data_load(r->from, p->id, p->channel, p->first, p->count, out);
 }
 
 /* -- batches of the new one ---------------------------------------------------------------------------------------- */
@@ -167,44 +153,38 @@ static tf_err put_gaps(repair *r, const tf_store_channel *c)
 }
 
 /* What the blocks have of a channel from `first` on; c->head becomes what was found at least. */
-static tf_err put_blocks(repair *r, const piece *pieces, size_t count, tf_store_channel *c, bool *lost)
+static tf_err put_blocks(repair *r, tf_store_channel *c, bool *lost)
 {
     uint64_t next = c->first;
     tf_err err = put_gaps(r, c);
     err = err == TF_OK ? tf_db_gaps_skip(r->to, c->number, &next) : err;
-    for (size_t i = 0; i < count && err == TF_OK; i++) {
+    for (size_t i = r->at; i < r->count && r->pieces[i].channel == c->number && err == TF_OK; i++) {
+        const piece *p = &r->pieces[i];
         tf_db_block *block = NULL;
-        if (pieces[i].first + pieces[i].count <= next) {
+        if (p->first + p->count <= next) {
             continue;
         }
         if (r->batch_count == BATCH_BLOCKS && (err = next_batch(r)) != TF_OK) {
             return err;
         }
-        err = load_piece(r, &pieces[i], &block);
-        if (err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED) {
-            err = TF_OK; /* reported as the hole that it leaves */
+        err = tf_db_data_load(r->from, p->id, c->number, p->first, p->count, &block);
+        if (err != TF_OK) {
+            err = err == TF_ERR_DAMAGED ? TF_OK : err; /* reported as the hole that it leaves */
             continue;
         }
-        if (err == TF_OK) {
-            r->batch[r->batch_count++] = block;
-            if (pieces[i].first > next) {
-                err = report(r, TF_DB_LOST_MESSAGES, c->number, next, pieces[i].first - 1);
-                *lost = true;
-            }
+        r->batch[r->batch_count++] = block;
+        if (p->first > next) {
+            tf_check_add_range(r->report, TF_CHECK_LOST, c, next, p->first - 1);
+            *lost = true;
         }
-        err = err == TF_OK ? put_messages(r, c, block, &next) : err;
+        err = put_messages(r, c, block, &next);
     }
     if (err == TF_OK && next <= c->head) {
-        err = report(r, TF_DB_LOST_MESSAGES, c->number, next, c->head);
+        tf_check_add_range(r->report, TF_CHECK_LOST, c, next, c->head);
         *lost = true;
     }
     c->head = next > c->head + 1 ? next - 1 : c->head;
     return err;
-}
-
-static tf_err raise(repair *r, const tf_store_channel *c)
-{
-    return tf_db_change(r->to, TF_DB_CHANNEL_RAISE, TF_DB_ARGS(c->number, c->head, (uint64_t)c->timestamp_ms));
 }
 
 /* Cursors that cannot be read are lost; the first such ends the list. */
@@ -221,9 +201,9 @@ static tf_err put_cursors(repair *r, uint64_t channel)
         }
     }
     if (err == TF_ERR_DAMAGED) {
-        return tf_db_report_text(r->report, TF_DB_BAD_STRUCTURE, "cursors of a channel could not be read");
+        tf_check_add_text(r->report, TF_CHECK_INDEX, 0, 0, "cursors of a channel could not be read");
     }
-    return err == TF_ERR_CLOSED ? TF_OK : err;
+    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
@@ -231,30 +211,22 @@ static tf_err put_cursors(repair *r, uint64_t channel)
 /* What is true of a channel beside its messages. */
 static tf_err put_state(repair *r, const tf_store_channel *c)
 {
-    tf_store_op op = {.kind = TF_STORE_TRIM, .channel = c->number, .seq = c->first};
-    tf_err err = tf_db_apply_any(r->to, &op);
-    if (err == TF_OK) {
-        op = (tf_store_op){.kind = TF_STORE_FORGET, .channel = c->number, .time_ms = c->keys_since_ms};
-        err = tf_db_apply_any(r->to, &op);
-    }
-    if (err == TF_OK) {
-        op = (tf_store_op){.kind = TF_STORE_EPOCH, .channel = c->number, .epoch = c->epoch};
-        err = tf_db_apply_any(r->to, &op);
+    const tf_store_op ops[] = {{.kind = TF_STORE_TRIM, .channel = c->number, .seq = c->first},
+                               {.kind = TF_STORE_FORGET, .channel = c->number, .time_ms = c->keys_since_ms},
+                               {.kind = TF_STORE_EPOCH, .channel = c->number, .epoch = c->epoch}};
+    tf_err err = tf_db_change(r->to, TF_DB_CHANNEL_RAISE, TF_DB_ARGS(c->number, c->head, (uint64_t)c->timestamp_ms));
+    for (size_t i = 0; i < sizeof(ops) / sizeof(*ops) && err == TF_OK; i++) {
+        err = tf_db_apply_any(r->to, &ops[i]);
     }
     if (err == TF_OK && c->closed) {
-        op = (tf_store_op){.kind = TF_STORE_CLOSE, .channel = c->number};
-        err = tf_db_apply_any(r->to, &op);
+        err = tf_db_apply_any(r->to, &(tf_store_op){.kind = TF_STORE_CLOSE, .channel = c->number});
     }
     return err;
 }
 
+/* c->name may belong to r->from: it is last used before the cursors are read. */
 static tf_err put_channel(repair *r, tf_store_channel *c)
 {
-    size_t from = r->at;
-    size_t to = from;
-    while (to < r->count && r->pieces[to].channel == c->number) {
-        to++;
-    }
     bool lost = false;
     r->report->channels++;
     tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};
@@ -262,21 +234,16 @@ static tf_err put_channel(repair *r, tf_store_channel *c)
     tf_err err = tf_db_apply_any(r->to, &create);
     err = err == TF_OK ? tf_db_timeline_put(r->to, c->number, c->timeline) : err;
     if (err == TF_OK) {
-        err = put_blocks(r, to > from ? &r->pieces[from] : NULL, to - from, c, &lost);
+        err = put_blocks(r, c, &lost);
     }
     if (err == TF_OK) {
         err = next_batch(r); /* so that what was appended does not lower what follows */
     }
-    if (err == TF_OK) {
-        err = raise(r, c);
-    }
     if (lost) {
         sqlite3_randomness(sizeof(c->epoch), &c->epoch);
+        tf_check_add_range(r->report, TF_CHECK_EPOCH, c, c->first, c->head);
     }
     err = err == TF_OK ? put_state(r, c) : err;
-    if (err == TF_OK && lost) {
-        err = report(r, TF_DB_NEW_EPOCH, c->number, c->first, c->head);
-    }
     return err == TF_OK ? put_cursors(r, c->number) : err;
 }
 
@@ -287,20 +254,17 @@ static tf_err put_nameless(repair *r, uint64_t number, uint64_t first)
     (void)snprintf(name, sizeof(name), "lost-found/%llu", (unsigned long long)number);
     tf_store_channel c = {.number = number, .first = first, .head = first - 1, .name = tf_slice_str(name)};
     sqlite3_randomness(sizeof(c.epoch), &c.epoch);
-    tf_err err = report(r, TF_DB_NEW_NAME, number, first, first);
-    return err == TF_OK ? put_channel(r, &c) : err;
+    tf_check_add_range(r->report, TF_CHECK_NAME, &c, first, first);
+    return put_channel(r, &c);
 }
 
 /* Its blocks are only waiting to be collected. */
 static bool is_deleted(const repair *r, uint64_t number)
 {
-    sqlite3_stmt *stmt = NULL;
-    if (tf_db_query(r->from, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), &stmt) != TF_OK) {
-        return false;
-    }
-    bool deleted = tf_db_u64(stmt, 0) == number && tf_db_u64(stmt, 1) == TF_DB_DELETED;
-    tf_db_end(stmt);
-    return deleted;
+    uint64_t channel = 0;
+    uint64_t before_ms = 0;
+    tf_err err = tf_db_get(r->from, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), TF_DB_INTO(&channel, &before_ms));
+    return err == TF_OK && channel == number && before_ms == TF_DB_DELETED;
 }
 
 /* The row of a channel may be unreadable alone, or with its neighbours. Moves *next on, past unused numbers. */
@@ -315,11 +279,6 @@ static tf_err put_one(repair *r, uint64_t *next, bool *more)
     }
     *more = number < r->channel_last || err == TF_OK;
     if (err == TF_OK && c.number == number) {
-        uint8_t name[TF_CHANNEL_NAME_MAX]; /* the next call on the old one takes it away */
-        if (c.name.len > 0) {
-            memcpy(name, c.name.data, c.name.len);
-        }
-        c.name.data = name;
         return put_channel(r, &c);
     }
     if (err == TF_OK || err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
@@ -359,10 +318,7 @@ static tf_err put_chunk(repair *r, const tf_db_keys *keys)
     r->report->keys += missing.count;
     err = err == TF_OK ? tf_db_spans_store(to, &missing) : err;
     if (err == TF_OK && missing.count > 0) {
-        tf_db_entries_sort(&missing);
-        tf_db_run run = {.bits = tf_db_run_bits(missing.count)};
-        err = tf_db_run_put(to, &run);
-        err = err == TF_OK ? tf_db_run_write(to, &run, &missing, (uint64_t)1 << run.bits) : err;
+        err = tf_db_run_store(to, &missing);
     }
     tf_db_entries_clear(&missing);
     size_t budget = 2 * (keys->entries.count / TF_DB_PART_KEYS) + TF_DB_FANOUT;
@@ -387,23 +343,13 @@ static tf_err put_keys(repair *r)
         }
     }
     if (err == TF_ERR_CLOSED && damaged) {
-        return tf_db_report_text(r->report, TF_DB_BAD_KEYS,
-                                 "unreadable deduplication keys: trimmed messages may be stored again if resent");
+        tf_check_add_text(r->report, TF_CHECK_KEYS, 0, 0,
+                          "unreadable deduplication keys: trimmed messages may be stored again if resent");
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 /* -- all of it ----------------------------------------------------------------------------------------------------- */
-
-static tf_err put_channels(repair *r)
-{
-    bool more = true;
-    tf_err err = TF_OK;
-    for (uint64_t number = 1; more && err == TF_OK && number < TF_STORE_NUMBER_END;) {
-        err = put_one(r, &number, &more);
-    }
-    return err;
-}
 
 static tf_err salvage(repair *r)
 {
@@ -418,7 +364,10 @@ static tf_err salvage(repair *r)
     if (err != TF_OK) {
         return err;
     }
-    err = put_channels(r);
+    bool more = true;
+    for (uint64_t number = 1; more && err == TF_OK && number < TF_STORE_NUMBER_END;) {
+        err = put_one(r, &number, &more);
+    }
     if (err == TF_OK) {
         err = next_batch(r);
     }
@@ -435,73 +384,8 @@ static tf_err salvage(repair *r)
     return err == TF_OK ? tf_db_checkpoint(r->to, true) : err;
 }
 
-static tf_err move(const char *from, const char *to, char why[TF_WHY_MAX])
+tf_err tf_db_repair(const tf_db_config *config, const char *fresh, tf_check_report *out, char why[TF_WHY_MAX])
 {
-    if (rename(from, to) == 0 || errno == ENOENT) {
-        return TF_OK;
-    }
-    (void)tf_why(why, "%s cannot be renamed to %s: %s", from, to, strerror(errno));
-    return TF_ERR_IO;
-}
-
-static tf_err sync_folder_of(const char *path)
-{
-    char folder[TF_DB_ASIDE_MAX];
-    const char *slash = strrchr(path, '/');
-    int len = slash == NULL ? 1 : slash == path ? 1 : (int)(slash - path);
-    (void)snprintf(folder, sizeof(folder), "%.*s", len, slash == NULL ? "." : path);
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd >= 0 && fsync(fd) == 0;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return ok ? TF_OK : TF_ERR_IO;
-}
-
-/* The old one gets a second name, its write-ahead log goes with it, and then the new one takes the place at once: there
- * is a database at `path` at any time. */
-static tf_err change_places(const char *path, const char *fresh, char aside[TF_DB_ASIDE_MAX], char why[TF_WHY_MAX])
-{
-    char wal[TF_DB_ASIDE_MAX];
-    char wal_aside[TF_DB_ASIDE_MAX + 8];
-    int n = 1;
-    for (; n < ASIDE_TRIES; n++) {
-        (void)snprintf(aside, TF_DB_ASIDE_MAX, "%s.damaged-%d", path, n);
-        if (link(path, aside) == 0) {
-            break;
-        }
-        if (errno != EEXIST) {
-            (void)tf_why(why, "%s cannot be kept as %s: %s", path, aside, strerror(errno));
-            return TF_ERR_IO;
-        }
-    }
-    (void)snprintf(wal, sizeof(wal), "%s-wal", path);
-    (void)snprintf(wal_aside, sizeof(wal_aside), "%s-wal", aside);
-    tf_err err = move(wal, wal_aside, why);
-    if (err == TF_OK) {
-        (void)snprintf(wal, sizeof(wal), "%s-shm", path);
-        err = unlink(wal) == 0 || errno == ENOENT ? TF_OK : TF_ERR_IO;
-    }
-    err = err == TF_OK ? move(fresh, path, why) : err;
-    return err == TF_OK ? sync_folder_of(path) : err;
-}
-
-static void remove_all(const char *path)
-{
-    static const char *const ends[] = {"", "-wal", "-shm", "-journal"};
-    for (size_t i = 0; i < sizeof(ends) / sizeof(*ends); i++) {
-        char name[TF_DB_ASIDE_MAX];
-        (void)snprintf(name, sizeof(name), "%s%s", path, ends[i]);
-        (void)unlink(name); /* what an interrupted repair left, if it did */
-    }
-}
-
-tf_err tf_db_repair(const tf_db_config *config, tf_db_report *out, char aside[TF_DB_ASIDE_MAX], char why[TF_WHY_MAX])
-{
-    TF_ASSERT(config->vfs == NULL && strlen(config->path) + 16 < TF_DB_ASIDE_MAX);
-    char fresh[TF_DB_ASIDE_MAX];
-    (void)snprintf(fresh, sizeof(fresh), "%s.repair", config->path);
-    remove_all(fresh);
     tf_db_config old = *config;
     tf_db_config new = *config;
     old.read_only = true;
@@ -524,5 +408,5 @@ tf_err tf_db_repair(const tf_db_config *config, tf_db_report *out, char aside[TF
     }
     tf_db_free(r.from);
     tf_db_free(r.to);
-    return err == TF_OK ? change_places(config->path, fresh, aside, why) : err;
+    return err;
 }

@@ -1,4 +1,5 @@
 /* The dedup keys: a batch becomes a run, a key is looked for in all of them. */
+#include "node/base/keep.h"
 #include "node/store/index/db_internal.h"
 
 #define MERGE_FACTOR 8u /* parts that are merged for each part that is added: as many as there are levels is enough */
@@ -13,12 +14,12 @@ static bool can_be(const tf_db *db, const tf_db_run *run, uint64_t next_part)
            run->keys >> run->bits <= TF_DB_PART_KEYS;
 }
 
-tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
+tf_err tf_db_runs_load(tf_db *db)
 {
-    *out = (tf_db_runs){0};
+    size_t count = 0;
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_use(db, TF_DB_RUN_LIST, &stmt);
-    while (err == TF_OK && (err = tf_db_row(db, stmt)) == TF_OK) {
+    tf_err err = tf_db_query(db, TF_DB_RUN_LIST, TF_DB_ARGS(0), &stmt);
+    for (; err == TF_OK; err = tf_db_row(db, stmt)) {
         tf_db_run run = {.id = tf_db_u64(stmt, 0),
                          .level = tf_db_u64(stmt, 1),
                          .bits = tf_db_u64(stmt, 2),
@@ -27,47 +28,32 @@ tf_err tf_db_runs_list(tf_db *db, tf_db_runs *out)
                          .parts_done = tf_db_u64(stmt, 5),
                          .merged_into = tf_db_u64(stmt, 6),
                          .damaged = tf_db_u64(stmt, 7) != 0};
-        void *array = out->at;
-        err = can_be(db, &run, tf_db_u64(stmt, 8))
-                  ? tf_db_grow(db->mem, &array, out->count, &out->capacity, sizeof(*out->at))
-                  : TF_ERR_DAMAGED;
-        out->at = array;
-        if (err == TF_OK) {
-            out->at[out->count++] = run;
-        } else {
+        bool valid = can_be(db, &run, tf_db_u64(stmt, 8));
+        tf_db_run *at = valid ? tf_db_grow(db->mem, db->runs, &db->run_capacity, count + 1, sizeof(*at)) : NULL;
+        if (at == NULL) {
             tf_db_end(stmt);
+            err = valid ? TF_ERR_NOMEM : TF_ERR_DAMAGED;
+            break;
         }
+        db->runs = at;
+        db->runs[count++] = run;
     }
-    if (err == TF_ERR_CLOSED) {
-        return TF_OK;
-    }
-    tf_db_runs_free(db, out);
-    return err;
+    db->run_count = err == TF_ERR_CLOSED ? count : 0;
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
-void tf_db_runs_free(tf_db *db, tf_db_runs *runs)
-{
-    tf_free(db->mem, runs->at, runs->capacity * sizeof(*runs->at));
-    *runs = (tf_db_runs){0};
-}
-
-tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_slice *out)
+tf_err tf_db_part_load(tf_db *db, uint64_t id, tf_db_entries *entries)
 {
     sqlite3_stmt *stmt = NULL;
     tf_err err = tf_db_query(db, TF_DB_PART_GET, TF_DB_ARGS(id), &stmt);
     if (err != TF_OK) {
-        return err;
+        return err == TF_ERR_CLOSED ? TF_OK : err;
     }
     tf_slice bytes = tf_db_bytes(stmt, 0);
-    err = tf_db_buffer_room(db, &db->read, bytes.len);
-    if (err == TF_OK && bytes.len > 0) {
-        uint8_t *at = db->read.bytes + db->read.len;
-        memcpy(at, bytes.data, bytes.len);
-        db->read.len += bytes.len;
-        *out = tf_slice_of(at, bytes.len);
-    }
+    uint8_t *copy = tf_db_entries_alloc(entries, bytes.len);
+    err = copy == NULL ? TF_ERR_NOMEM : tf_db_part_read(tf_keep(&copy, bytes), entries);
     tf_db_end(stmt);
-    return err == TF_OK && bytes.len == 0 ? TF_ERR_DAMAGED : err;
+    return err;
 }
 
 /* -- storing ------------------------------------------------------------------------------------------------------- */
@@ -104,30 +90,22 @@ static bool has_room(const tf_db_run *run, size_t count)
 
 static tf_err take_up(tf_db *db)
 {
-    tf_db_runs runs;
     size_t count = db->entries.count;
-    tf_err err = tf_db_runs_list(db, &runs);
-    if (err == TF_OK && runs.count > 0 && has_room(&runs.at[0], count)) {
-        tf_slice bytes;
-        err = tf_db_part_load(db, runs.at[0].first_part, &bytes);
-        if (err == TF_OK) {
-            err = tf_db_part_read(bytes, &db->entries);
-        }
-        if (err == TF_OK) {
-            err = tf_db_run_drop(db, &runs.at[0]);
-        } else if (err == TF_ERR_DAMAGED || err == TF_ERR_CLOSED) {
-            db->entries.count = count; /* it stays as it is */
-            err = TF_OK;
-        }
+    tf_err err = tf_db_runs_load(db);
+    if (db->run_count == 0 || !has_room(&db->runs[0], count)) {
+        return err;
     }
-    tf_db_runs_free(db, &runs);
-    return err;
+    err = tf_db_part_load(db, db->runs[0].first_part, &db->entries);
+    if (err == TF_ERR_DAMAGED) {
+        db->entries.count = count; /* it stays as it is */
+        return TF_OK;
+    }
+    return err == TF_OK && db->entries.count > count ? tf_db_run_drop(db, &db->runs[0]) : err;
 }
 
 tf_err tf_db_keys_store(tf_db *db)
 {
-    db->read.len = 0;
-    db->entries.count = 0;
+    tf_db_entries_reset(&db->entries);
     tf_err err = add_batch(db);
     if (err == TF_OK) {
         err = tf_db_spans_store(db, &db->entries);
@@ -138,12 +116,7 @@ tf_err tf_db_keys_store(tf_db *db)
     size_t budget = db->is_tight ? 0 : MERGE_LEAST + MERGE_FACTOR * (db->entries.count / TF_DB_PART_KEYS);
     err = take_up(db);
     if (err == TF_OK) {
-        tf_db_entries_sort(&db->entries);
-        tf_db_run run = {.bits = tf_db_run_bits(db->entries.count)};
-        err = tf_db_run_put(db, &run);
-        if (err == TF_OK) {
-            err = tf_db_run_write(db, &run, &db->entries, (uint64_t)1 << run.bits);
-        }
+        err = tf_db_run_store(db, &db->entries);
     }
     return err == TF_OK ? tf_db_merge(db, false, &budget) : err;
 }
@@ -152,13 +125,7 @@ tf_err tf_db_keys_store(tf_db *db)
 
 tf_err tf_db_channel_floor(tf_db *db, uint64_t channel, int64_t *out)
 {
-    sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(db, TF_DB_CHANNEL_SINCE, TF_DB_ARGS(channel), &stmt);
-    if (err == TF_OK) {
-        *out = (int64_t)tf_db_u64(stmt, 0);
-        tf_db_end(stmt);
-    }
-    return err;
+    return tf_db_value(db, TF_DB_CHANNEL_SINCE, TF_DB_ARGS(channel), (uint64_t *)out);
 }
 
 /* The key in one run: TF_ERR_CLOSED: not there. */
@@ -173,31 +140,30 @@ static tf_err find_in(tf_db *db, const tf_db_run *run, const tf_db_entry *wanted
     return err;
 }
 
+/* A lookup ends at an unexpired key, or at an error other than damage. */
+static bool is_final(tf_err err, const tf_store_key *key, int64_t floor_ms)
+{
+    return err == TF_OK ? key->timestamp_ms >= floor_ms : err != TF_ERR_CLOSED && err != TF_ERR_DAMAGED;
+}
+
 /* One that was forgotten and given again is in two runs for a while; only one of the two is above the floor. */
 static tf_err find_live(tf_db *db, const tf_db_entry *wanted, int64_t floor_ms, tf_store_key *out)
 {
-    tf_db_runs runs;
-    tf_err found = tf_db_spans_find(db, wanted, out);
-    bool damaged = found == TF_ERR_DAMAGED;
-    if (found == TF_OK ? out->timestamp_ms >= floor_ms : found != TF_ERR_CLOSED && !damaged) {
-        return found;
-    }
-    found = TF_ERR_CLOSED;
-    tf_err err = tf_db_runs_list(db, &runs);
-    for (size_t i = 0; err == TF_OK && found != TF_OK && i < runs.count; i++) {
-        if (!tf_db_run_is_whole(&runs.at[i])) {
-            continue;
-        }
-        found = find_in(db, &runs.at[i], wanted, out);
-        if (found == TF_OK && out->timestamp_ms < floor_ms) {
-            found = TF_ERR_CLOSED;
-        }
-        damaged = damaged || found == TF_ERR_DAMAGED;
-        err = found == TF_OK || found == TF_ERR_CLOSED || found == TF_ERR_DAMAGED ? TF_OK : found;
-    }
-    tf_db_runs_free(db, &runs);
-    if (err != TF_OK || found == TF_OK) {
+    tf_err err = tf_db_spans_find(db, wanted, out);
+    bool damaged = err == TF_ERR_DAMAGED;
+    if (is_final(err, out, floor_ms)) {
         return err;
+    }
+    err = tf_db_runs_load(db);
+    if (err != TF_OK) {
+        return err;
+    }
+    for (size_t i = 0; i < db->run_count; i++) {
+        err = tf_db_run_is_whole(&db->runs[i]) ? find_in(db, &db->runs[i], wanted, out) : TF_ERR_CLOSED;
+        damaged = damaged || err == TF_ERR_DAMAGED;
+        if (is_final(err, out, floor_ms)) {
+            return err;
+        }
     }
     return damaged ? TF_ERR_DAMAGED : TF_ERR_CLOSED;
 }
