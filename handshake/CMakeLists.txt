@@ -6,6 +6,7 @@ tf_library(tf_handshake
         offer.c
         hello.c
         negotiate.c
+        aead.c
         keys.c
     LINK
         tf_dedup

@@ -11,22 +11,14 @@
 #include "proto/wire.h"
 
 #define SECRET_LEN 32u /* of one direction and phase */
-#define KEY_MAX 32u
-#define IV_LEN 12u
 #define FLAGS_FIXED 0x40u
 #define FLAGS_PHASE 0x03u
 #define GRACE_DEFAULT (1 * TF_SECOND)
 
 _Static_assert(TF_KEYS_SECRET_LEN == 2 * SECRET_LEN, "one secret a direction");
 
-/* A key in use: the cipher's context is made once and keyed anew for each phase. */
-typedef struct aead {
-    EVP_CIPHER_CTX *ctx;
-    uint8_t iv[IV_LEN];
-} aead;
-
 typedef struct sender {
-    aead key;
+    tf_aead_key key;
     uint8_t secret[SECRET_LEN]; /* of the phase after this one */
     uint64_t phase;
     uint64_t phase_first; /* the lowest packet number of this phase */
@@ -37,9 +29,9 @@ typedef struct sender {
 } sender;
 
 typedef struct receiver {
-    aead previous;              /* has no context during the first phase */
-    aead current;
-    aead next;                  /* ready, so that a trial of it costs no more than any */
+    tf_aead_key previous;
+    tf_aead_key current;
+    tf_aead_key next;           /* derived in advance, so that a trial of it costs no key derivation */
     uint8_t secret[SECRET_LEN]; /* of the phase after `next` */
     uint64_t phase;             /* of current */
     uint64_t current_lowest;    /* lowest number opened under current; UINT64_MAX: none */
@@ -51,6 +43,8 @@ typedef struct receiver {
 
 struct tf_keys {
     const tf_mem *mem;
+    tf_aead *aead;
+    bool owns_aead;
     tf_cipher cipher;
     size_t key_len;
     uint64_t local_connection_id;
@@ -90,32 +84,17 @@ static tf_err expand(const uint8_t secret[SECRET_LEN], tf_slice label, uint8_t *
     return ok ? TF_OK : TF_ERR_CRYPTO;
 }
 
-static tf_err aead_set(aead *key, const uint8_t bytes[KEY_MAX], const uint8_t iv[IV_LEN])
-{
-    memcpy(key->iv, iv, IV_LEN);
-    return EVP_CipherInit_ex(key->ctx, NULL, NULL, bytes, NULL, -1) == 1 ? TF_OK : TF_ERR_CRYPTO;
-}
-
-/* Overwrites the key schedule with that of a key of zeros. */
-static void aead_erase(aead *key)
-{
-    static const uint8_t zeros[KEY_MAX] = {0};
-    if (aead_set(key, zeros, zeros) != TF_OK) {
-        (void)EVP_CIPHER_CTX_reset(key->ctx);
-    }
-}
-
 /* Keys `key` with the phase whose secret this is, and replaces the secret by the one of the next phase. On an error
  * neither may be used again. */
-static tf_err aead_ratchet(aead *key, size_t key_len, uint8_t secret[SECRET_LEN])
+static tf_err aead_ratchet(const tf_keys *keys, tf_aead_key *key, uint8_t secret[SECRET_LEN])
 {
-    uint8_t bytes[KEY_MAX];
-    uint8_t iv[IV_LEN];
+    uint8_t bytes[TF_AEAD_KEY_MAX] = {0};
+    uint8_t iv[TF_AEAD_IV_LEN];
     uint8_t next[SECRET_LEN];
-    tf_err err = expand(secret, tf_slice_str("key"), bytes, key_len);
+    tf_err err = expand(secret, tf_slice_str("key"), bytes, keys->key_len);
     err = err != TF_OK ? err : expand(secret, tf_slice_str("iv"), iv, sizeof(iv));
     err = err != TF_OK ? err : expand(secret, tf_slice_str("next"), next, sizeof(next));
-    err = err != TF_OK ? err : aead_set(key, bytes, iv);
+    err = err != TF_OK ? err : tf_aead_key_set(keys->aead, key, keys->cipher, bytes, iv);
     if (err == TF_OK) {
         memcpy(secret, next, SECRET_LEN);
     }
@@ -127,30 +106,16 @@ static tf_err aead_ratchet(aead *key, size_t key_len, uint8_t secret[SECRET_LEN]
 
 /* -- making and freeing -------------------------------------------------------------------------------------------- */
 
-static tf_err aead_init(aead *key, tf_cipher cipher, bool seals)
-{
-    const EVP_CIPHER *type = cipher == TF_CIPHER_AES_128_GCM ? EVP_aes_128_gcm() : EVP_chacha20_poly1305();
-    key->ctx = EVP_CIPHER_CTX_new();
-    if (key->ctx == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    return EVP_CipherInit_ex(key->ctx, type, NULL, NULL, NULL, seals ? 1 : 0) == 1 ? TF_OK : TF_ERR_CRYPTO;
-}
-
-static void aead_free(aead *key)
-{
-    EVP_CIPHER_CTX_free(key->ctx); /* wipes the key schedule */
-    key->ctx = NULL;
-}
-
 static tf_err aeads_init(tf_keys *keys)
 {
-    tf_err err = aead_init(&keys->send.key, keys->cipher, true);
-    err = err != TF_OK ? err : aead_init(&keys->receive.current, keys->cipher, false);
-    err = err != TF_OK ? err : aead_init(&keys->receive.next, keys->cipher, false);
-    err = err != TF_OK ? err : aead_ratchet(&keys->send.key, keys->key_len, keys->send.secret);
-    err = err != TF_OK ? err : aead_ratchet(&keys->receive.current, keys->key_len, keys->receive.secret);
-    err = err != TF_OK ? err : aead_ratchet(&keys->receive.next, keys->key_len, keys->receive.secret);
+    tf_err err = TF_OK;
+    if (keys->aead == NULL) {
+        err = tf_aead_new(&keys->aead, keys->mem);
+        keys->owns_aead = true;
+    }
+    err = err != TF_OK ? err : aead_ratchet(keys, &keys->send.key, keys->send.secret);
+    err = err != TF_OK ? err : aead_ratchet(keys, &keys->receive.current, keys->receive.secret);
+    err = err != TF_OK ? err : aead_ratchet(keys, &keys->receive.next, keys->receive.secret);
     return err;
 }
 
@@ -179,6 +144,7 @@ tf_err tf_keys_new_from_secret(tf_keys **out, const uint8_t secret[TF_KEYS_SECRE
         return TF_ERR_NOMEM;
     }
     *keys = (tf_keys){.mem = mem,
+                      .aead = params->aead,
                       .cipher = params->cipher,
                       .key_len = params->cipher == TF_CIPHER_AES_128_GCM ? 16 : 32,
                       .local_connection_id = params->local_connection_id,
@@ -244,10 +210,13 @@ void tf_keys_free(tf_keys *keys)
         return;
     }
     const tf_mem *mem = keys->mem;
-    aead_free(&keys->send.key);
-    aead_free(&keys->receive.previous);
-    aead_free(&keys->receive.current);
-    aead_free(&keys->receive.next);
+    tf_aead_key_erase(keys->aead, &keys->send.key);
+    tf_aead_key_erase(keys->aead, &keys->receive.previous);
+    tf_aead_key_erase(keys->aead, &keys->receive.current);
+    tf_aead_key_erase(keys->aead, &keys->receive.next);
+    if (keys->owns_aead) {
+        tf_aead_free(keys->aead);
+    }
     tf_wipe(keys, sizeof(*keys));
     tf_free(mem, keys, sizeof(*keys));
 }
@@ -257,7 +226,7 @@ void tf_keys_free(tf_keys *keys)
 static void send_advance(tf_keys *keys, tf_time now)
 {
     sender *send = &keys->send;
-    if (aead_ratchet(&send->key, keys->key_len, send->secret) != TF_OK) {
+    if (aead_ratchet(keys, &send->key, send->secret) != TF_OK) {
         keys->exhausted = true;
         return;
     }
@@ -273,17 +242,16 @@ static void send_advance(tf_keys *keys, tf_time now)
 static void receive_advance(tf_keys *keys, tf_time now)
 {
     receiver *receive = &keys->receive;
-    aead oldest = receive->previous;
+    tf_aead_key_erase(keys->aead, &receive->previous);
     receive->previous = receive->current;
     receive->current = receive->next;
-    receive->next = oldest;
+    receive->next = (tf_aead_key){0};
     receive->phase++;
     receive->current_lowest = UINT64_MAX;
     receive->previous_from = receive->before_next;
     receive->before_next = tf_replay_next(&receive->replay);
     receive->previous_until = tf_time_add(now, keys->grace);
-    if ((receive->next.ctx == NULL && aead_init(&receive->next, keys->cipher, false) != TF_OK) ||
-        aead_ratchet(&receive->next, keys->key_len, receive->secret) != TF_OK) {
+    if (aead_ratchet(keys, &receive->next, receive->secret) != TF_OK) {
         keys->exhausted = true;
     }
     if (keys->send.phase < receive->phase) {
@@ -320,7 +288,7 @@ tf_time tf_keys_deadline(const tf_keys *keys)
 void tf_keys_tick(tf_keys *keys, tf_time now)
 {
     if (keys->receive.previous_until != TF_NEVER && now >= keys->receive.previous_until) {
-        aead_erase(&keys->receive.previous);
+        tf_aead_key_erase(keys->aead, &keys->receive.previous);
         keys->receive.previous_until = TF_NEVER;
     }
 }
@@ -331,44 +299,6 @@ bool tf_keys_is_exhausted(const tf_keys *keys)
 }
 
 /* -- packets (K3 to K5) -------------------------------------------------------------------------------------------- */
-
-static void nonce_of(const aead *key, uint64_t pn, uint8_t out[IV_LEN])
-{
-    memcpy(out, key->iv, IV_LEN);
-    for (unsigned i = 0; i < 8; i++) {
-        out[IV_LEN - 1 - i] ^= (uint8_t)(pn >> (8 * i));
-    }
-}
-
-/* out: header, then room for the sealed bytes and the tag. */
-static bool aead_seal(const aead *key, uint64_t pn, tf_slice plain, uint8_t *out)
-{
-    uint8_t nonce[IV_LEN];
-    int len = 0;
-    uint8_t *sealed = out + TF_PACKET_HEADER;
-    nonce_of(key, pn, nonce);
-    return EVP_EncryptInit_ex(key->ctx, NULL, NULL, NULL, nonce) == 1 &&
-           EVP_EncryptUpdate(key->ctx, NULL, &len, out, (int)TF_PACKET_HEADER) == 1 &&
-           EVP_EncryptUpdate(key->ctx, sealed, &len, plain.data, (int)plain.len) == 1 && (size_t)len == plain.len &&
-           EVP_EncryptFinal_ex(key->ctx, sealed + plain.len, &len) == 1 && len == 0 &&
-           EVP_CIPHER_CTX_ctrl(key->ctx, EVP_CTRL_AEAD_GET_TAG, (int)TF_PACKET_TAG, sealed + plain.len) == 1;
-}
-
-/* packet is at least TF_PACKET_MIN long. */
-static bool aead_open(const aead *key, uint64_t pn, tf_slice packet, uint8_t *out)
-{
-    uint8_t nonce[IV_LEN];
-    uint8_t tag[TF_PACKET_TAG];
-    int len = 0;
-    size_t plain_len = packet.len - TF_PACKET_OVERHEAD;
-    memcpy(tag, packet.data + packet.len - TF_PACKET_TAG, TF_PACKET_TAG);
-    nonce_of(key, pn, nonce);
-    return EVP_DecryptInit_ex(key->ctx, NULL, NULL, NULL, nonce) == 1 &&
-           EVP_CIPHER_CTX_ctrl(key->ctx, EVP_CTRL_AEAD_SET_TAG, (int)TF_PACKET_TAG, tag) == 1 &&
-           EVP_DecryptUpdate(key->ctx, NULL, &len, packet.data, (int)TF_PACKET_HEADER) == 1 &&
-           EVP_DecryptUpdate(key->ctx, out, &len, packet.data + TF_PACKET_HEADER, (int)plain_len) == 1 &&
-           (size_t)len == plain_len && EVP_DecryptFinal_ex(key->ctx, out + plain_len, &len) == 1;
-}
 
 static void header_write(const tf_keys *keys, uint64_t pn, uint8_t out[TF_PACKET_HEADER])
 {
@@ -399,7 +329,7 @@ tf_err tf_keys_seal(tf_keys *keys, tf_time now, uint64_t pn, tf_slice plain, uin
     send->next = pn + 1; /* whatever comes: a nonce is used once */
     send->phase_sealed++;
     header_write(keys, pn, out);
-    if (!aead_seal(&send->key, pn, plain, out)) {
+    if (!tf_aead_seal(keys->aead, &send->key, pn, plain, out)) {
         ERR_clear_error();
         return TF_ERR_CRYPTO;
     }
@@ -452,7 +382,7 @@ static uint64_t number_of(uint64_t expected, uint32_t short_pn)
 typedef enum phase_step { STEP_CURRENT = 0, STEP_NEXT = 1, STEP_FAR = 2, STEP_PREVIOUS = 3 } phase_step;
 
 /* The key for a packet of that phase and number; NULL when no honest peer would send it (K8). */
-static const aead *key_for(const receiver *receive, phase_step step, uint64_t pn)
+static const tf_aead_key *key_for(const receiver *receive, phase_step step, uint64_t pn)
 {
     switch (step) {
     case STEP_CURRENT:
@@ -517,12 +447,12 @@ tf_err tf_keys_open(tf_keys *keys, tf_time now, tf_slice packet, uint8_t *out, s
         return TF_ERR_PEER_REPLAY;
     }
     phase_step step = (phase_step)((head.phase_bits - receive->phase) & FLAGS_PHASE);
-    const aead *key = key_for(receive, step, pn);
+    const tf_aead_key *key = key_for(receive, step, pn);
     if (key == NULL) {
         keys->stats.misphased++;
         return TF_ERR_PEER_STATE;
     }
-    if (!aead_open(key, pn, packet, out)) {
+    if (!tf_aead_open(keys->aead, key, pn, packet, out)) {
         count_forgery(keys);
         return TF_ERR_PEER_AUTH;
     }

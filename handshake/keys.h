@@ -9,10 +9,11 @@
  * its age or the forgeries say so and the peer has followed the last move; and it follows the peer. A phase's secret is
  * erased when the phase begins (only the next one is kept), its receive key `grace` after the next one began.
  *
- * No allocation after _new. One thread at a time. */
+ * Only a change of phase may allocate after _new. One thread at a time, for all keys that share a tf_aead. */
 #ifndef TF_HANDSHAKE_KEYS_H
 #define TF_HANDSHAKE_KEYS_H
 
+#include "handshake/aead.h"
 #include "handshake/offer.h"
 #include "proto/limits.h"
 #include "proto/types.h"
@@ -44,6 +45,7 @@ typedef struct tf_keys_params {
     uint64_t local_connection_id;  /* in packets to us */
     uint64_t remote_connection_id; /* in packets to the peer */
     tf_keys_limits limits;
+    tf_aead *aead; /* shared cipher contexts, which must outlive the keys; NULL: the keys make their own */
 } tf_keys_params;
 
 /* Keys from a finished TLS 1.3 handshake. TF_ERR_USAGE: not finished; TF_ERR_NOMEM, TF_ERR_CRYPTO. */

@@ -179,6 +179,9 @@ static tf_err make_edges(tf_node *node)
     make_netwatch(node);
     tf_err err = tf_acceptor_init(node);
     if (err == TF_OK) {
+        err = tf_aead_new(&node->aead, node->mem);
+    }
+    if (err == TF_OK) {
         err = tf_identity_ssl_ctx(&node->server_ctx, node->config.identity, true, allow, node);
     }
     return err != TF_OK ? err : tf_identity_ssl_ctx(&node->client_ctx, node->config.identity, false, NULL, NULL);
@@ -338,6 +341,7 @@ void tf_node_free(tf_node *node)
     tf_map_clear(&node->keys);
     SSL_CTX_free(node->server_ctx);
     SSL_CTX_free(node->client_ctx);
+    tf_aead_free(node->aead);
     tf_netwatch_free(node->netwatch);
     tf_node_free_timer(node->wait);
     tf_node_free_timer(node->hub_timer);

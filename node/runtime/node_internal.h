@@ -10,6 +10,7 @@
 #include <openssl/ssl.h>
 
 #include "dedup/dedup.h"
+#include "handshake/aead.h"
 #include "handshake/identity.h"
 #include "handshake/negotiate.h"
 #include "node/base/chain.h"
@@ -69,6 +70,7 @@ struct tf_node {
     tf_netwatch *netwatch; /* NULL: this system has none */
     SSL_CTX *server_ctx;
     SSL_CTX *client_ctx;
+    tf_aead *aead; /* cipher contexts for the datagram keys of all connections */
     tf_dedup *dedup;
     tf_stream_buffers buffers;
     uint64_t instance;
