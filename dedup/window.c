@@ -19,7 +19,9 @@ typedef struct ring_entry {
 
 /* The ring has a power of two of entries, one for SEQS seqs, so that an index stays right when the seqs run over 2^64.
  * It spans at least twice the window: an entry is taken over by a new block only when the old one lies whole below the
- * floor (the assertions below). */
+ * floor (the assertions below).
+ *
+ * While only the floor's block is in use, as on an idle link, the ring is the one entry `single`. */
 struct tf_window {
     const tf_mem *mem;
     uint64_t first;
@@ -30,6 +32,7 @@ struct tf_window {
     size_t ring_len;
     size_t block_count;
     ring_entry *ring;
+    ring_entry single;
 };
 
 /* Block b takes the entry of block b - ring_len, whose last seq is (b - ring_len) * SEQS + SEQS - 1; b has a seq below
@@ -60,14 +63,25 @@ tf_err tf_window_new(tf_window **out, uint64_t first, size_t segments, const tf_
         return TF_ERR_NOMEM;
     }
     *window = (tf_window){.mem = mem, .first = first, .floor = first, .end = first, .segments = segments};
-    window->ring_len = ring_len_for(segments);
-    window->ring = tf_alloc(mem, window->ring_len * sizeof(*window->ring));
-    if (window->ring == NULL) {
-        tf_window_free(window);
-        return TF_ERR_NOMEM;
-    }
+    window->ring_len = 1;
+    window->ring = &window->single;
     *out = window;
     return TF_OK;
+}
+
+/* Bytes allocated for the ring. */
+static size_t ring_bytes(const tf_window *window)
+{
+    return window->ring == &window->single ? 0 : window->ring_len * sizeof(*window->ring);
+}
+
+static void free_ring(tf_window *window)
+{
+    if (window->ring != &window->single) {
+        tf_free(window->mem, window->ring, ring_bytes(window));
+        window->ring = &window->single;
+        window->ring_len = 1;
+    }
 }
 
 void tf_window_free(tf_window *window)
@@ -75,10 +89,10 @@ void tf_window_free(tf_window *window)
     if (window == NULL) {
         return;
     }
-    for (size_t i = 0; window->ring != NULL && i < window->ring_len; i++) {
+    for (size_t i = 0; i < window->ring_len; i++) {
         tf_free(window->mem, window->ring[i].block, sizeof(tag_block));
     }
-    tf_free(window->mem, window->ring, window->ring_len * sizeof(*window->ring));
+    free_ring(window);
     tf_free(window->mem, window, sizeof(*window));
 }
 
@@ -104,12 +118,13 @@ static bool is_below(const tf_window *window, uint64_t seq)
 
 static bool bit_is_set(const tf_window *window, uint64_t seq)
 {
-    return (entry_of(window, seq)->bits & bit_of(seq)) != 0;
+    /* A ring of one entry does not span the window, so bits are valid only up to the end. */
+    return seq - window->floor < window->end - window->floor && (entry_of(window, seq)->bits & bit_of(seq)) != 0;
 }
 
 bool tf_window_is_held(const tf_window *window, uint64_t seq)
 {
-    return is_below(window, seq) || (is_open(window, seq) && bit_is_set(window, seq));
+    return is_below(window, seq) || bit_is_set(window, seq);
 }
 
 /* seq was accepted: REPEAT, or CONFLICT where its tag is kept and differs. */
@@ -129,9 +144,35 @@ tf_window_verdict tf_window_test(const tf_window *window, uint64_t seq, uint32_t
     return is_open(window, seq) ? TF_WINDOW_NEW : TF_WINDOW_BEYOND;
 }
 
+/* Allocates the full ring if seq does not fit the single entry. False: no memory. */
+static bool reserve_ring(tf_window *window, uint64_t seq)
+{
+    const tag_block *block = window->single.block;
+
+    if (window->ring != &window->single ||
+        (seq / SEQS == window->floor / SEQS && (block == NULL || block->number == seq / SEQS))) {
+        return true;
+    }
+    size_t len = ring_len_for((size_t)window->segments);
+    ring_entry *ring = tf_alloc(window->mem, len * sizeof(*ring));
+    if (ring == NULL) {
+        return false;
+    }
+    window->ring = ring;
+    window->ring_len = len;
+    if (block != NULL) {
+        *entry_of(window, block->number * SEQS) = window->single;
+    }
+    window->single = (ring_entry){0};
+    return true;
+}
+
 /* The tag block of seq, made where there is none. NULL: no memory. */
 static tag_block *block_for(tf_window *window, uint64_t seq)
 {
+    if (!reserve_ring(window, seq)) {
+        return NULL;
+    }
     ring_entry *entry = entry_of(window, seq);
 
     if (entry->block == NULL) {
@@ -253,9 +294,14 @@ void tf_window_trim(tf_window *window)
             window->block_count--;
         }
     }
+    ring_entry at_floor = *entry_of(window, window->floor);
+    if (window->block_count == (at_floor.block != NULL ? 1u : 0u)) {
+        window->single = at_floor;
+        free_ring(window);
+    }
 }
 
 size_t tf_window_memory(const tf_window *window)
 {
-    return sizeof(*window) + window->ring_len * sizeof(*window->ring) + window->block_count * sizeof(tag_block);
+    return sizeof(*window) + ring_bytes(window) + window->block_count * sizeof(tag_block);
 }

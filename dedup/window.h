@@ -8,6 +8,7 @@
  * Seqs are compared as distances from the floor and the first seq, so a window may run over 2^64.
  * Memory: 1/2 to 1 byte a segment of the window, plus 264 bytes for every 64 seqs whose tags are kept (none when nothing has
  * come, at most 2 * segments of tags). An idle link calls tf_window_trim and keeps at most one block below the floor.
+ * The per-segment part is allocated when a second block is needed, and tf_window_trim frees it again.
  * Not for: authentication (only authenticated segments come here), order, the segments themselves. Pure. One thread. */
 #ifndef TF_DEDUP_WINDOW_H
 #define TF_DEDUP_WINDOW_H

@@ -153,7 +153,7 @@ START_TEST(window_idle_memory_is_small)
     static const size_t all[] = {1, 64, TF_WINDOW_SEGMENTS, TF_WINDOW_SEGMENTS_MAX};
     for (size_t i = 0; i < COUNT(all); i++) {
         size_t before = tf_test_heap_shared()->live_bytes;
-        size_t idle = (all[i] > TF_WINDOW_SEGMENTS ? 34u : 3u) * 1024u;
+        const size_t idle = 512;
         tf_window *window = window_of(5, all[i]);
         HOLDS(tf_window_memory(window) < idle);
         for (uint64_t seq = 5; seq < 5 + 3 * TF_WINDOW_SEGMENTS_MAX; seq++) {
@@ -443,6 +443,34 @@ START_TEST(window_floor_waits_for_the_first_of_a_word)
 }
 END_TEST
 
+START_TEST(window_ring_is_allocated_for_a_second_block_and_freed_by_trim)
+{
+    for (size_t i = 0; i < COUNT(firsts); i++) {
+        uint64_t first = firsts[i];
+        tf_window *window = window_of(first, TF_WINDOW_SEGMENTS);
+        accept(window, first);
+        size_t small = tf_window_memory(window);
+        HOLDS(small < 512);
+        HOLDS(tf_window_test(window, first + 128, 0) == TF_WINDOW_NEW); /* has the same bit as `first` */
+        accept(window, first + 128);
+        tf_window_trim(window);
+        HOLDS(tf_window_memory(window) > small);
+        HOLDS(tf_window_is_held(window, first + 128) && !tf_window_is_held(window, first + 64));
+        for (uint64_t k = 1; k < 128; k++) {
+            accept(window, first + k);
+        }
+        accept(window, first + 129);
+        accept(window, first + 131);
+        tf_window_trim(window);
+        HOLDS(tf_window_memory(window) == small);
+        HOLDS(tf_window_test(window, first + 131, tag_of(first + 131) ^ 1) == TF_WINDOW_CONFLICT);
+        accept(window, first + 130);
+        HOLDS(tf_window_floor(window) == first + 132);
+        tf_window_free(window);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -459,6 +487,7 @@ int main(void)
         window_random_seqs_agree_with_a_naive_set,
         window_trim_at_the_end_of_a_block_leaves_none,
         window_floor_waits_for_the_first_of_a_word,
+        window_ring_is_allocated_for_a_second_block_and_freed_by_trim,
         NULL,
     };
     return tf_test_run("dedup/window", tests);
