@@ -35,4 +35,22 @@ void tf_replay_commit(tf_replay *replay, uint64_t number);
  * expanded (RFC 9000 A.3). A packet with number >= this is newer than all before. Stays at 2^64 - 1 at the end. */
 uint64_t tf_replay_next(const tf_replay *replay);
 
+#define TF_REPLAY_MISSING_MAX 12u
+
+/* The same window in less memory, for packet numbers that count up from 0. It lists the numbers that are missing from
+ * the window, and allocates a tf_replay only when the list overflows. A zeroed struct is an empty window. */
+typedef struct tf_replay_compact {
+    tf_replay *full; /* once allocated, it replaces the other fields */
+    uint64_t next;   /* as tf_replay_next */
+    size_t missing_count;
+    uint64_t missing[TF_REPLAY_MISSING_MAX]; /* ascending, below next */
+} tf_replay_compact;
+
+/* Frees the bitmap and empties the window. */
+void tf_replay_compact_clear(tf_replay_compact *replay, const tf_mem *mem);
+tf_replay_verdict tf_replay_compact_check(const tf_replay_compact *replay, uint64_t number);
+/* As tf_replay_commit. TF_ERR_NOMEM: the number is still new, and no other verdict has changed. */
+TF_MUST_CHECK tf_err tf_replay_compact_commit(tf_replay_compact *replay, const tf_mem *mem, uint64_t number);
+uint64_t tf_replay_compact_next(const tf_replay_compact *replay);
+
 #endif

@@ -38,7 +38,7 @@ typedef struct receiver {
     uint64_t before_next;       /* above every number opened under a phase before current */
     uint64_t previous_from;     /* above every number opened under a phase before previous */
     tf_time previous_until;     /* TF_NEVER: previous holds no key */
-    tf_replay replay;
+    tf_replay_compact replay;
 } receiver;
 
 struct tf_keys {
@@ -154,7 +154,6 @@ tf_err tf_keys_new_from_secret(tf_keys **out, const uint8_t secret[TF_KEYS_SECRE
                       .send = {.phase_started = now},
                       .receive = {.current_lowest = UINT64_MAX, .previous_until = TF_NEVER},
                       .stats = {.created = now}};
-    tf_replay_init(&keys->receive.replay);
     memcpy(keys->send.secret, secret + (params->dialler ? 0 : SECRET_LEN), SECRET_LEN);
     memcpy(keys->receive.secret, secret + (params->dialler ? SECRET_LEN : 0), SECRET_LEN);
     tf_err err = aeads_init(keys);
@@ -217,6 +216,7 @@ void tf_keys_free(tf_keys *keys)
     if (keys->owns_aead) {
         tf_aead_free(keys->aead);
     }
+    tf_replay_compact_clear(&keys->receive.replay, mem);
     tf_wipe(keys, sizeof(*keys));
     tf_free(mem, keys, sizeof(*keys));
 }
@@ -238,8 +238,8 @@ static void send_advance(tf_keys *keys, tf_time now)
 }
 
 /* The next phase becomes the current one; the current one is kept for the grace, the one before it is overwritten. The
- * send phase follows. */
-static void receive_advance(tf_keys *keys, tf_time now)
+ * send phase follows. opened_below: above every number opened under the phases so far. */
+static void receive_advance(tf_keys *keys, tf_time now, uint64_t opened_below)
 {
     receiver *receive = &keys->receive;
     tf_aead_key_erase(keys->aead, &receive->previous);
@@ -249,7 +249,7 @@ static void receive_advance(tf_keys *keys, tf_time now)
     receive->phase++;
     receive->current_lowest = UINT64_MAX;
     receive->previous_from = receive->before_next;
-    receive->before_next = tf_replay_next(&receive->replay);
+    receive->before_next = opened_below;
     receive->previous_until = tf_time_add(now, keys->grace);
     if (aead_ratchet(keys, &receive->next, receive->secret) != TF_OK) {
         keys->exhausted = true;
@@ -271,7 +271,8 @@ static bool phase_is_over(const tf_keys *keys, tf_time now)
 void tf_keys_acked(tf_keys *keys, tf_time now, uint64_t pn)
 {
     if (keys->send.phase > keys->receive.phase && pn >= keys->send.phase_first && pn < keys->send.next) {
-        receive_advance(keys, now); /* it opened a packet of this phase, so it has followed (K7) */
+        /* it opened a packet of this phase, so it has followed (K7) */
+        receive_advance(keys, now, tf_replay_compact_next(&keys->receive.replay));
     }
 }
 
@@ -388,7 +389,7 @@ static const tf_aead_key *key_for(const receiver *receive, phase_step step, uint
     case STEP_CURRENT:
         return pn >= receive->before_next ? &receive->current : NULL;
     case STEP_NEXT:
-        return pn >= tf_replay_next(&receive->replay) ? &receive->next : NULL;
+        return pn >= tf_replay_compact_next(&receive->replay) ? &receive->next : NULL;
     case STEP_PREVIOUS:
         return receive->previous_until != TF_NEVER && pn >= receive->previous_from && pn < receive->current_lowest
                    ? &receive->previous
@@ -409,19 +410,24 @@ static void count_forgery(tf_keys *keys)
 }
 
 /* The packet is authentic: only from here on anything but counters moves. */
-static void accept(tf_keys *keys, tf_time now, phase_step step, uint64_t pn)
+static tf_err accept(tf_keys *keys, tf_time now, phase_step step, uint64_t pn)
 {
     receiver *receive = &keys->receive;
+    uint64_t opened_below = tf_replay_compact_next(&receive->replay);
+    tf_err err = tf_replay_compact_commit(&receive->replay, keys->mem, pn);
+    if (err != TF_OK) {
+        return err;
+    }
     if (step == STEP_NEXT) {
-        receive_advance(keys, now);
+        receive_advance(keys, now, opened_below);
     }
     if (step == STEP_PREVIOUS) {
         receive->before_next = pn >= receive->before_next ? pn + 1 : receive->before_next;
     } else {
         receive->current_lowest = pn < receive->current_lowest ? pn : receive->current_lowest;
     }
-    tf_replay_commit(&receive->replay, pn);
     keys->stats.opened++;
+    return TF_OK;
 }
 
 tf_err tf_keys_open(tf_keys *keys, tf_time now, tf_slice packet, uint8_t *out, size_t cap, tf_opened *opened)
@@ -440,9 +446,9 @@ tf_err tf_keys_open(tf_keys *keys, tf_time now, tf_slice packet, uint8_t *out, s
     if (plain_len > cap) {
         return TF_ERR_LIMIT_BYTES;
     }
-    uint64_t newest = tf_replay_next(&receive->replay);
+    uint64_t newest = tf_replay_compact_next(&receive->replay);
     uint64_t pn = number_of(newest, head.short_pn);
-    if (tf_replay_check(&receive->replay, pn) != TF_REPLAY_NEW) {
+    if (tf_replay_compact_check(&receive->replay, pn) != TF_REPLAY_NEW) {
         keys->stats.replayed++;
         return TF_ERR_PEER_REPLAY;
     }
@@ -456,7 +462,10 @@ tf_err tf_keys_open(tf_keys *keys, tf_time now, tf_slice packet, uint8_t *out, s
         count_forgery(keys);
         return TF_ERR_PEER_AUTH;
     }
-    accept(keys, now, step, pn);
+    tf_err err = accept(keys, now, step, pn);
+    if (err != TF_OK) {
+        return err;
+    }
     *opened = (tf_opened){.pn = pn, .plain = tf_slice_of(out, plain_len), .newest = pn >= newest};
     return TF_OK;
 }

@@ -9,7 +9,8 @@
  * its age or the forgeries say so and the peer has followed the last move; and it follows the peer. A phase's secret is
  * erased when the phase begins (only the next one is kept), its receive key `grace` after the next one began.
  *
- * Only a change of phase may allocate after _new. One thread at a time, for all keys that share a tf_aead. */
+ * After _new, only a change of phase and the replay window (once, when packets are missing) may allocate. One thread at
+ * a time, for all keys that share a tf_aead. */
 #ifndef TF_HANDSHAKE_KEYS_H
 #define TF_HANDSHAKE_KEYS_H
 
@@ -83,7 +84,7 @@ typedef struct tf_opened {
 /* Opens a packet into out (cap bytes; out may be packet.data + TF_PACKET_HEADER). On an error *opened is untouched,
  * nothing but a counter has moved, and out is of no use. TF_ERR_PEER_SYNTAX: too short or not for these keys;
  * TF_ERR_PEER_REPLAY: seen before or too old; TF_ERR_PEER_STATE: a key phase that cannot be; TF_ERR_PEER_AUTH: does not
- * open; TF_ERR_LIMIT_BYTES: out is too small; TF_ERR_CLOSED: exhausted. */
+ * open; TF_ERR_LIMIT_BYTES: out is too small; TF_ERR_CLOSED: exhausted; TF_ERR_NOMEM: treat the packet as lost. */
 TF_MUST_CHECK tf_err tf_keys_open(tf_keys *keys, tf_time now, tf_slice packet, uint8_t *out, size_t cap,
                                   tf_opened *opened);
 

@@ -95,7 +95,7 @@ static void count_bad_packet(tf_node *node, tf_err err)
         node->stats.packets_replayed++;
     } else if (err == TF_ERR_PEER_SYNTAX) {
         node->stats.packets_unknown++;
-    } else {
+    } else if (err != TF_ERR_NOMEM) {
         node->stats.packets_forged++;
     }
 }

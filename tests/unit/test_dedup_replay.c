@@ -143,12 +143,105 @@ START_TEST(replay_random_numbers_agree_with_a_naive_set)
 }
 END_TEST
 
+static void compare_with_bitmap(const tf_replay_compact *compact, const tf_replay *bitmap)
+{
+    uint64_t next = tf_replay_next(bitmap);
+    HOLDS(tf_replay_compact_next(compact) == next);
+    for (uint64_t number = next > W + 70 ? next - W - 70 : 0; number < next + 70; number++) {
+        HOLDS(tf_replay_compact_check(compact, number) == tf_replay_check(bitmap, number));
+    }
+}
+
+/* One packet in `rarity` is skipped, and some of those arrive late. Returns whether the bitmap was allocated. */
+static bool run_with_losses(uint64_t seed, uint64_t rarity)
+{
+    tf_test_random random;
+    tf_test_random_init(&random, seed);
+    tf_replay_compact compact = {0};
+    tf_replay bitmap = {0};
+    uint64_t skipped = 0;
+    for (uint64_t step = 0; step < 8 * W; step++) {
+        uint64_t number = tf_replay_next(&bitmap);
+        if (tf_test_random_chance(&random, 1, rarity)) {
+            skipped = number;
+            number += 1 + tf_test_random_below(&random, 2);
+        } else if (tf_test_random_chance(&random, 1, 2 * rarity)) {
+            number = skipped;
+        }
+        HOLDS(tf_replay_compact_check(&compact, number) == tf_replay_check(&bitmap, number));
+        if (tf_replay_check(&bitmap, number) != TF_REPLAY_NEW) {
+            continue;
+        }
+        const tf_replay *before = compact.full;
+        HOLDS(tf_replay_compact_commit(&compact, tf_test_mem(), number) == TF_OK);
+        tf_replay_commit(&bitmap, number);
+        if (compact.full != before || step % 500 == 0) {
+            compare_with_bitmap(&compact, &bitmap);
+        }
+    }
+    bool allocated = compact.full != NULL;
+    tf_replay_compact_clear(&compact, tf_test_mem());
+    return allocated;
+}
+
+START_TEST(replay_compact_agrees_with_the_bitmap)
+{
+    for (uint64_t seed = 1; seed <= 8; seed++) {
+        HOLDS(run_with_losses(seed, 10));
+        (void)run_with_losses(seed, 1200); /* the list overflows late, or never */
+        HOLDS(!run_with_losses(seed, 10000));
+    }
+}
+END_TEST
+
+START_TEST(replay_compact_missing_number_is_new_until_it_is_late)
+{
+    tf_replay_compact replay = {0};
+    for (uint64_t number = 1; number < W; number++) {
+        HOLDS(tf_replay_compact_commit(&replay, tf_test_mem(), number) == TF_OK);
+        HOLDS(tf_replay_compact_check(&replay, 0) == TF_REPLAY_NEW);
+    }
+    HOLDS(tf_replay_compact_commit(&replay, tf_test_mem(), W) == TF_OK);
+    HOLDS(tf_replay_compact_check(&replay, 0) == TF_REPLAY_LATE);
+    HOLDS(tf_replay_compact_check(&replay, 1) == TF_REPLAY_REPEAT);
+    HOLDS(tf_replay_compact_commit(&replay, tf_test_mem(), W + 1 + TF_REPLAY_MISSING_MAX) == TF_OK);
+    ck_assert_ptr_null(replay.full); /* number 0 has left the list */
+    HOLDS(tf_replay_compact_commit(&replay, tf_test_mem(), UINT64_MAX) == TF_OK);
+    HOLDS(tf_replay_compact_check(&replay, UINT64_MAX) == TF_REPLAY_REPEAT);
+    tf_replay_compact_clear(&replay, tf_test_mem());
+}
+END_TEST
+
+START_TEST(replay_compact_without_memory_changes_nothing)
+{
+    tf_replay_compact compact = {0};
+    tf_replay bitmap = {0};
+    const uint64_t fits = TF_REPLAY_MISSING_MAX;
+    tf_test_heap_fail_at(tf_test_heap_shared(), 0, true);
+    HOLDS(tf_replay_compact_commit(&compact, tf_test_mem(), fits) == TF_OK);
+    tf_replay_commit(&bitmap, fits);
+    HOLDS(tf_replay_compact_commit(&compact, tf_test_mem(), fits + 2) == TF_ERR_NOMEM);
+    compare_with_bitmap(&compact, &bitmap);
+    tf_test_heap_fail_never(tf_test_heap_shared());
+    HOLDS(tf_replay_compact_commit(&compact, tf_test_mem(), fits + 2) == TF_OK);
+    tf_replay_commit(&bitmap, fits + 2);
+    compare_with_bitmap(&compact, &bitmap);
+    tf_replay_compact_clear(&compact, tf_test_mem());
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
-        replay_first_number_is_new_whatever_it_is,    replay_window_is_whole_at_every_offset,
-        replay_jump_forgets_what_it_passes_only,      replay_check_changes_nothing,
-        replay_random_numbers_agree_with_a_naive_set, NULL,
+        replay_first_number_is_new_whatever_it_is,
+        replay_window_is_whole_at_every_offset,
+        replay_jump_forgets_what_it_passes_only,
+        replay_check_changes_nothing,
+        replay_random_numbers_agree_with_a_naive_set,
+        replay_compact_agrees_with_the_bitmap,
+        replay_compact_missing_number_is_new_until_it_is_late,
+        replay_compact_without_memory_changes_nothing,
+        NULL,
     };
     return tf_test_run("dedup/replay", tests);
 }

@@ -264,11 +264,35 @@ START_TEST(keys_out_of_memory_is_passed_up)
     uint8_t secret[TF_KEYS_SECRET_LEN] = {0};
     tf_keys *keys = NULL;
     tf_keys_params params = params_of(true, (tf_keys_limits){0});
-    tf_test_heap_fail_at(tf_test_heap_shared(), 0, false);
-    ck_assert_int_eq(tf_keys_new_from_secret(&keys, secret, &params, tf_test_mem(), 0), TF_ERR_NOMEM);
-    ck_assert_ptr_null(keys);
+    for (uint64_t k = 0; k < 2; k++) {
+        tf_test_heap_fail_at(tf_test_heap_shared(), k, false);
+        ck_assert_int_eq(tf_keys_new_from_secret(&keys, secret, &params, tf_test_mem(), 0), TF_ERR_NOMEM);
+        ck_assert_ptr_null(keys);
+    }
     tf_test_heap_fail_never(tf_test_heap_shared());
     tf_keys_free(NULL);
+}
+END_TEST
+
+START_TEST(keys_open_without_memory_changes_nothing)
+{
+    tf_keys *a = keys_of(true, (tf_keys_limits){.phase_packets = 1});
+    tf_keys *b = keys_of(false, (tf_keys_limits){0});
+    packet first = seal(a, 0, 0);
+    packet after_gap = seal(a, 0, 1000); /* in the next phase */
+    tf_test_heap_fail_at(tf_test_heap_shared(), 0, true);
+    ck_assert_int_eq(open_only(b, 0, &first), TF_OK);
+    ck_assert_int_eq(open_only(b, 0, &after_gap), TF_ERR_NOMEM);
+    ck_assert_uint_eq(stats_of(b).opened, 1);
+    ck_assert_uint_eq(stats_of(b).forged, 0);
+    ck_assert_uint_eq(stats_of(b).receive_phase, 0);
+    tf_test_heap_fail_never(tf_test_heap_shared());
+    ck_assert_int_eq(open_only(b, 0, &after_gap), TF_OK);
+    ck_assert_uint_eq(stats_of(b).receive_phase, 1);
+    ck_assert_int_eq(open_only(b, 0, &after_gap), TF_ERR_PEER_REPLAY);
+    ck_assert_int_eq(open_only(b, 0, &first), TF_ERR_PEER_REPLAY);
+    tf_keys_free(a);
+    tf_keys_free(b);
 }
 END_TEST
 
@@ -286,6 +310,7 @@ int main(void)
         keys_quarter_of_the_forgery_limit_ends_the_phase,
         keys_forgery_limit_ends_the_generation,
         keys_out_of_memory_is_passed_up,
+        keys_open_without_memory_changes_nothing,
         NULL,
     };
     return tf_test_run("handshake/keys", tests);
