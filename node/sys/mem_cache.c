@@ -2,9 +2,10 @@
 
 #include <stdlib.h>
 
-#define STEPS ((size_t)4) /* sizes between two powers of two: at most a quarter of a block is waste */
-#define SIZE_MIN 32u
-#define CLASSES 29u /* 32, 40, 48, 56, 64, 80 ... 4096 */
+/* Block sizes are 24, 40, 56 and so on. glibc's allocator uses the same sizes, so rounding up to them wastes nothing. */
+#define STEP ((size_t)16)
+#define SIZE_MIN ((size_t)24)
+#define CLASSES ((TF_MEM_CACHE_SMALL - SIZE_MIN + STEP - 1) / STEP + 1)
 
 #if defined(__SANITIZE_ADDRESS__)
 #define KEEPS false
@@ -31,16 +32,9 @@ struct tf_mem_cache {
 /* The class of a size up to TF_MEM_CACHE_SMALL, and the size that its blocks have. */
 static size_t class_of(size_t size, size_t *rounded)
 {
-    size_t wanted = size < SIZE_MIN ? SIZE_MIN : size;
-    unsigned power = 63u - (unsigned)__builtin_clzll((unsigned long long)(wanted - 1)); /* 2^power < wanted <= 2^(power + 1) */
-    if (wanted == SIZE_MIN) {
-        *rounded = SIZE_MIN;
-        return 0;
-    }
-    size_t step = ((size_t)1 << power) / STEPS;
-    size_t steps = (wanted - ((size_t)1 << power) + step - 1) * STEPS >> power; /* 1 to STEPS */
-    *rounded = ((size_t)1 << power) + steps * step;
-    return (power - 5u) * STEPS + steps;
+    size_t i = size <= SIZE_MIN ? 0 : (size - SIZE_MIN + STEP - 1) / STEP;
+    *rounded = SIZE_MIN + i * STEP;
+    return i;
 }
 
 static void *cache_alloc(void *ctx, size_t size)

@@ -37,6 +37,20 @@ START_TEST(mem_cache_blocks_of_every_size_are_zeroed_again_and_again)
 }
 END_TEST
 
+START_TEST(mem_cache_rounds_up_by_less_than_16_bytes)
+{
+    tf_mem_cache *cache = NULL;
+    ck_assert_int_eq(tf_mem_cache_new(&cache), TF_OK);
+    const tf_mem *mem = tf_mem_cache_get(cache);
+    for (size_t size = 9; size <= TF_MEM_CACHE_SMALL; size++) {
+        tf_free(mem, take(mem, size), size);
+        ck_assert_uint_lt(tf_mem_cache_kept(cache), size + 16);
+        tf_mem_cache_trim(cache);
+    }
+    tf_mem_cache_free(cache);
+}
+END_TEST
+
 START_TEST(mem_cache_large_blocks_come_and_go)
 {
     tf_mem_cache *cache = NULL;
@@ -88,7 +102,10 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {mem_cache_blocks_of_every_size_are_zeroed_again_and_again,
-                                  mem_cache_large_blocks_come_and_go, mem_cache_keeps_no_more_than_it_may,
-                                  mem_cache_trimmed_keeps_nothing_and_goes_on, NULL};
+                                  mem_cache_large_blocks_come_and_go,
+                                  mem_cache_keeps_no_more_than_it_may,
+                                  mem_cache_trimmed_keeps_nothing_and_goes_on,
+                                  mem_cache_rounds_up_by_less_than_16_bytes,
+                                  NULL};
     return tf_test_run("node/mem_cache", tests);
 }
