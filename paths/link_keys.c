@@ -33,6 +33,7 @@ static void retire(tf_link *link, tf_time now, tf_link_generation *generation)
     tf_link_loss_all(link, now, generation);
     tf_link_mtu_forget(&link->datagram.mtu);
     tf_link_sent_free(&generation->sent);
+    tf_link_numbers_free(&generation->received);
     TF_ASSERT(link->events.retired_count < TF_LINK_RETIRED);
     link->events.retired[link->events.retired_count++] = generation->generation;
     uint8_t mask = (uint8_t) ~(1u << (size_t)(generation - link->datagram.generations));
@@ -62,6 +63,7 @@ void tf_link_datagram_up(tf_link *link, tf_time now, uint64_t number)
         .retire_at = TF_NEVER,
     };
     tf_link_sent_init(&generation->sent, link->bond->config.mem);
+    tf_link_numbers_init(&generation->received, link->bond->config.mem);
     if (number > link->datagram.newest) {
         link->datagram.newest = number;
     }

@@ -64,24 +64,27 @@ tf_err tf_link_open_leg(tf_link *link, tf_time now, const tf_leg_config *config,
     return leg == NULL ? TF_ERR_NOMEM : TF_OK;
 }
 
-static void for_each_sent(tf_link *link, void (*action)(tf_link_sent *sent))
-{
-    for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
-        if (link->datagram.generations[i].keys != TF_LINK_KEYS_NONE) {
-            action(&link->datagram.generations[i].sent);
-        }
-    }
-}
-
 void tf_link_leg_free(tf_link *link)
 {
-    for_each_sent(link, tf_link_sent_free);
+    for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
+        tf_link_generation *generation = &link->datagram.generations[i];
+        if (generation->keys != TF_LINK_KEYS_NONE) {
+            tf_link_sent_free(&generation->sent);
+            tf_link_numbers_free(&generation->received);
+        }
+    }
     tf_free(link->bond->config.mem, link, sizeof(*link));
 }
 
 void tf_link_leg_trim(tf_link *link)
 {
-    for_each_sent(link, tf_link_sent_trim);
+    for (size_t i = 0; i < TF_LINK_GENERATIONS; i++) {
+        tf_link_generation *generation = &link->datagram.generations[i];
+        if (generation->keys != TF_LINK_KEYS_NONE) {
+            tf_link_sent_trim(&generation->sent);
+            tf_link_numbers_trim(&generation->received);
+        }
+    }
 }
 
 tf_time tf_link_leg_deadline(const tf_link *link)

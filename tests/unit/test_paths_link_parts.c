@@ -29,13 +29,18 @@ END_TEST
 
 /* --- packet numbers --- */
 
+static const tf_range *range_at(const tf_link_numbers *numbers, size_t i)
+{
+    return numbers->many != NULL ? &numbers->many[i].range : &numbers->few[i].range;
+}
+
 /* Exactly what was seen, from the top down to where the oldest ranges were forgotten. */
 static bool is_set_of(const tf_link_numbers *numbers, const bool *seen)
 {
     bool good = true;
-    uint64_t above = numbers->ranges[0].last + 1;
+    uint64_t above = range_at(numbers, 0)->last + 1;
     for (size_t k = 0; k < numbers->count; k++) {
-        const tf_range *range = &numbers->ranges[k];
+        const tf_range *range = range_at(numbers, k);
         for (uint64_t n = range->last + 1; k > 0 && n < above; n++) {
             good = good && !seen[n];
         }
@@ -54,7 +59,8 @@ START_TEST(numbers_are_a_set_of_the_latest)
     memset(seen, 0, sizeof(seen));
     tf_test_random random;
     tf_test_random_init(&random, (uint64_t)_i);
-    tf_link_numbers numbers = {0};
+    tf_link_numbers numbers;
+    tf_link_numbers_init(&numbers, tf_test_mem());
     uint64_t largest = 0;
     for (unsigned i = 0; i < 3000 && largest + 4 < sizeof(seen); i++) {
         uint64_t number = largest + tf_test_random_below(&random, 4);
@@ -65,15 +71,63 @@ START_TEST(numbers_are_a_set_of_the_latest)
         seen[number] = true;
         largest = number > largest ? number : largest;
         ck_assert_uint_le(numbers.count, TF_ACK_RANGES_MAX);
-        ck_assert_uint_eq(numbers.ranges[0].last, largest);
+        ck_assert_uint_eq(range_at(&numbers, 0)->last, largest);
         ck_assert(is_set_of(&numbers, seen));
     }
+    tf_link_numbers_free(&numbers);
+}
+END_TEST
+
+START_TEST(numbers_table_is_allocated_for_many_ranges_and_freed_by_trim)
+{
+    const tf_test_heap *heap = tf_test_heap_shared();
+    size_t blocks = heap->live_blocks;
+    tf_link_numbers numbers;
+    tf_packet_ack ack;
+    tf_link_numbers_init(&numbers, tf_test_mem());
+    for (uint64_t i = 0; i <= TF_ACK_RANGES_MAX; i++) {
+        (void)tf_link_numbers_add(&numbers, 0, 2 * i);
+        tf_link_numbers_trim(&numbers);
+        ck_assert_uint_eq(heap->live_blocks, blocks + (i < TF_LINK_NUMBERS_INLINE ? 0 : 1));
+    }
+    ck_assert_uint_eq(numbers.count, TF_ACK_RANGES_MAX);
+    for (uint64_t i = 2; i < TF_ACK_RANGES_MAX; i++) {
+        (void)tf_link_numbers_add(&numbers, 0, 2 * i + 1);
+    }
+    tf_link_numbers_trim(&numbers);
+    ck_assert_uint_eq(heap->live_blocks, blocks);
+    tf_link_numbers_fill(&numbers, 0, &ack);
+    ck_assert_uint_eq(ack.range_count, 2);
+    ck_assert(ack.ranges[0].first == 4 && ack.ranges[0].last == (uint64_t)2 * TF_ACK_RANGES_MAX);
+    ck_assert(ack.ranges[1].first == 2 && ack.ranges[1].last == 2);
+    tf_link_numbers_free(&numbers);
+}
+END_TEST
+
+START_TEST(numbers_without_memory_forget_the_oldest_range)
+{
+    tf_link_numbers numbers;
+    tf_packet_ack ack;
+    tf_link_numbers_init(&numbers, tf_test_mem());
+    tf_test_heap_fail_at(tf_test_heap_shared(), 0, true);
+    for (uint64_t number = 2; number <= 8; number += 2) {
+        (void)tf_link_numbers_add(&numbers, 0, number);
+    }
+    (void)tf_link_numbers_add(&numbers, 0, 0);
+    tf_link_numbers_fill(&numbers, 0, &ack);
+    ck_assert_uint_eq(ack.range_count, 2);
+    ck_assert(ack.ranges[0].first == 8 && ack.ranges[1].first == 6);
+    tf_test_heap_fail_never(tf_test_heap_shared());
+    (void)tf_link_numbers_add(&numbers, 0, 10);
+    ck_assert_uint_eq(numbers.count, 3);
+    tf_link_numbers_free(&numbers);
 }
 END_TEST
 
 START_TEST(numbers_told_often_enough_are_left_out)
 {
-    tf_link_numbers numbers = {0};
+    tf_link_numbers numbers;
+    tf_link_numbers_init(&numbers, tf_test_mem());
     (void)tf_link_numbers_add(&numbers, 0, 0);
     (void)tf_link_numbers_add(&numbers, 5, 2);
     tf_packet_ack ack;
@@ -89,6 +143,7 @@ START_TEST(numbers_told_often_enough_are_left_out)
     ck_assert(tf_link_numbers_add(&numbers, 200, 0)); /* a repeat of what is forgotten does no harm */
     tf_link_numbers_fill(&numbers, 200, &ack);
     ck_assert_uint_eq(ack.range_count, 2);
+    tf_link_numbers_free(&numbers);
 }
 END_TEST
 
@@ -148,7 +203,8 @@ END_TEST
 
 START_TEST(numbers_delay_is_that_of_the_largest)
 {
-    tf_link_numbers numbers = {0};
+    tf_link_numbers numbers;
+    tf_link_numbers_init(&numbers, tf_test_mem());
     tf_packet_ack ack;
     for (uint64_t number = 0; number < 20; number += 4) {
         const tf_time came = 100 + number;
@@ -160,6 +216,7 @@ START_TEST(numbers_delay_is_that_of_the_largest)
         tf_link_numbers_fill(&numbers, came + 3, &ack);
         ck_assert_uint_eq(ack.delay, 3);
     }
+    tf_link_numbers_free(&numbers);
 }
 END_TEST
 
@@ -170,6 +227,8 @@ int main(void)
     suite_add_tcase(suite, tcase);
     tcase_add_test(tcase, pool_buffer_given_back_is_used_again);
     tcase_add_loop_test(tcase, numbers_are_a_set_of_the_latest, 0, 8);
+    tcase_add_test(tcase, numbers_table_is_allocated_for_many_ranges_and_freed_by_trim);
+    tcase_add_test(tcase, numbers_without_memory_forget_the_oldest_range);
     tcase_add_test(tcase, numbers_told_often_enough_are_left_out);
     tcase_add_test(tcase, sent_records_move_and_are_bounded);
     tcase_add_test(tcase, sent_packet_holds_runs_of_segments);
