@@ -90,7 +90,7 @@ static bool is_with_a_stream(const tf_link *link, uint64_t seq)
 static void skip_and_shed(tf_link *link, tf_time now)
 {
     tf_link_datagram *d = &link->datagram;
-    tf_route_stats *stats = &link->stats[TF_ROUTE_DATAGRAM];
+    tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
     if (d->next < link->bond->ring.floor) {
         stats->retired += link->bond->ring.floor - d->next;
         d->next = link->bond->ring.floor;
@@ -234,7 +234,7 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
     }
     TF_ASSERT(tf_frame_write(w, &frame));
     tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, seq);
-    tf_route_stats *stats = &link->stats[TF_ROUTE_DATAGRAM];
+    tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
     stats->sent_segments++;
     stats->sent_bytes += entry->len;
     stats->repaired += entry->sent[link->leg.id] ? 1 : 0;

@@ -138,7 +138,7 @@ void tf_link_flow_give_turn(tf_link *link, tf_route route)
     }
 }
 
-static bool write_fragment(tf_link_flow_out *out, cursor *c, tf_writer *w, tf_route_stats *stats)
+static bool write_fragment(tf_link_flow_out *out, cursor *c, tf_writer *w, tf_link_counters *stats)
 {
     tf_flow_datagram *datagram = c->current != NULL ? c->current : c->next;
     if (datagram == NULL) {

@@ -73,6 +73,7 @@ void tf_link_leg_free(tf_link *link)
             tf_link_numbers_free(&generation->received);
         }
     }
+    tf_free(link->bond->config.mem, link->datagram.reorder.missed, TF_LINK_MISSED * sizeof(uint64_t));
     tf_free(link->bond->config.mem, link, sizeof(*link));
 }
 

@@ -93,8 +93,14 @@ void tf_link_loss_refused(tf_link *link, tf_time now, size_t size)
     update_outstanding(link, now);
 }
 
-static void note_missed(tf_link_reorder *r, uint64_t generation, uint64_t number)
+static void note_missed(tf_link_reorder *r, const tf_mem *mem, uint64_t generation, uint64_t number)
 {
+    if (r->missed == NULL) {
+        r->missed = tf_alloc(mem, TF_LINK_MISSED * sizeof(*r->missed));
+    }
+    if (r->missed == NULL) {
+        return; /* a late ack of this packet will not be recognized as reordering */
+    }
     if (r->generation != generation) {
         r->generation = generation;
         r->missed_count = 0;
@@ -155,7 +161,7 @@ static void detect(tf_link *link, tf_time now, tf_link_generation *generation)
             latest = packet->at;
             tf_link_mtu_lost(&d->mtu, now, packet->size, packet->at);
             packet_lost(link, packet);
-            note_missed(&d->reorder, generation->generation, number);
+            note_missed(&d->reorder, link->bond->config.mem, generation->generation, number);
         } else {
             d->loss_at = tf_time_min(d->loss_at, packet->at + delay);
         }

@@ -36,6 +36,18 @@ typedef struct tf_link_told {
     uint64_t before_repeats;
 } tf_link_told;
 
+/* The fields of tf_route_stats that are not derived from other state. */
+typedef struct tf_link_counters {
+    uint64_t sent_segments;
+    uint64_t sent_bytes;
+    uint64_t sent_packets;
+    uint64_t lost;
+    uint64_t shed;
+    uint64_t retired;
+    uint64_t repaired;
+    uint64_t probes;
+} tf_link_counters;
+
 typedef struct tf_link_stream {
     bool up;
     uint64_t generation;
@@ -93,7 +105,7 @@ typedef struct tf_link_reorder {
     unsigned level; /* how much more */
     tf_time raised_at;
     uint64_t generation;
-    uint64_t missed[TF_LINK_MISSED]; /* the latest that counted as lost, in this generation */
+    uint64_t *missed; /* the latest TF_LINK_MISSED that counted as lost, in this generation; NULL before the first */
     size_t missed_count;
 } tf_link_reorder;
 
@@ -200,7 +212,7 @@ struct tf_link {
     tf_link *next;
     tf_leg_config leg;
     tf_link_route routes[TF_ROUTE_COUNT];
-    tf_route_stats stats[TF_ROUTE_COUNT];
+    tf_link_counters stats[TF_ROUTE_COUNT];
     tf_link_received received[TF_ROUTE_COUNT];
     tf_link_owed owed[TF_ROUTE_COUNT];
     tf_link_told told[TF_ROUTE_COUNT];

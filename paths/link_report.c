@@ -165,6 +165,18 @@ static void fill_measured(const tf_link_rtt *rtt, tf_route_stats *stats)
     }
 }
 
+static void fill_counters(const tf_link_counters *counters, tf_route_stats *stats)
+{
+    stats->sent_segments = counters->sent_segments;
+    stats->sent_bytes = counters->sent_bytes;
+    stats->sent_packets = counters->sent_packets;
+    stats->lost = counters->lost;
+    stats->shed = counters->shed;
+    stats->retired = counters->retired;
+    stats->repaired = counters->repaired;
+    stats->probes = counters->probes;
+}
+
 static void fill_received(const tf_link_received *received, tf_route_stats *stats)
 {
     stats->received_segments = received->total_segments;
@@ -189,7 +201,7 @@ void tf_link_get_stats(const tf_link *link, tf_link_stats *out)
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         const tf_link_route *route = &link->routes[i];
         tf_route_stats *stats = &out->routes[i];
-        *stats = link->stats[i];
+        fill_counters(&link->stats[i], stats);
         stats->verdict = route->shown;
         stats->since = route->shown_since;
         stats->generation = i == TF_ROUTE_STREAM ? link->stream.generation : link->datagram.newest;

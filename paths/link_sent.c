@@ -1,6 +1,7 @@
 #include "paths/link_sent.h"
 
-#define CAPACITY_MIN 4u
+#define CAPACITY_FIRST 2u /* enough for an idle link */
+#define CAPACITY_MIN 4u   /* a larger table is trimmed to this while packets are open */
 
 void tf_link_sent_init(tf_link_sent *sent, const tf_mem *mem)
 {
@@ -45,7 +46,7 @@ bool tf_link_sent_reserve(tf_link_sent *sent)
     if (sent->next - sent->oldest < sent->capacity) {
         return true;
     }
-    size_t capacity = sent->capacity == 0 ? CAPACITY_MIN : sent->capacity * 2;
+    size_t capacity = sent->capacity == 0 ? CAPACITY_FIRST : sent->capacity * 2;
     return capacity <= TF_LINK_SENT_MAX && resize(sent, capacity);
 }
 

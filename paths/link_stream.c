@@ -125,7 +125,7 @@ static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
         return false;
     }
     tf_link_stream *stream = &link->stream;
-    tf_route_stats *stats = &link->stats[TF_ROUTE_STREAM];
+    tf_link_counters *stats = &link->stats[TF_ROUTE_STREAM];
     stream->written++;
     tf_link_flow_give_turn(link, TF_ROUTE_STREAM);
     stats->sent_segments++;

@@ -111,6 +111,28 @@ static bool is_lost_by(link_peer *p, uint64_t count, uint64_t *first)
     return link_peer_stats(p, TF_ROUTE_DATAGRAM).lost > before;
 }
 
+START_TEST(loss_is_detected_without_memory_to_record_it)
+{
+    link_peer p;
+    unsigned packets = 0;
+    make(&p, TF_ROUTES_DATAGRAM, 20 * TF_MS);
+    const uint64_t first = send_one(&p);
+    for (unsigned i = 0; i < 3; i++) {
+        (void)send_one(&p);
+    }
+    p.now += 20 * TF_MS;
+    const uint64_t failures = tf_test_heap_shared()->failures;
+    tf_test_heap_fail_at(tf_test_heap_shared(), 0, true);
+    ack_packets(&p, first + 3, first + 3);
+    tf_test_heap_fail_never(tf_test_heap_shared());
+    ck_assert_uint_gt(tf_test_heap_shared()->failures, failures);
+    ck_assert_uint_eq(link_peer_stats(&p, TF_ROUTE_DATAGRAM).lost, 1);
+    ck_assert_uint_gt(pull_segments(&p, &packets), 0);
+    ack_all(&p);
+    link_peer_free(&p);
+}
+END_TEST
+
 /* What counted as lost and came after all: four times as many numbers are allowed for, up to three times, for 10 s. */
 START_TEST(loss_allows_for_more_where_packets_are_overtaken)
 {
@@ -466,6 +488,7 @@ int main(void)
 {
     const TTest *const tests[] = {
         loss_is_seen_by_three_later_numbers_or_by_time,
+        loss_is_detected_without_memory_to_record_it,
         loss_allows_for_more_where_packets_are_overtaken,
         loss_that_was_none_gives_the_window_back,
         loss_forgets_packets_of_a_route_that_is_down,
