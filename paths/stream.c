@@ -91,8 +91,16 @@ void tf_stream_arm(tf_stream *stream)
 static void report_end(tf_stream *stream)
 {
     bool has_key = stream->failure.reason == TF_STREAM_AUTH && !tf_node_id_eq(&stream->rejected, &(tf_node_id){{0}});
-    const tf_stream_end end = {stream->failure.reason, stream->has_opened, stream->failure.system_error,
-                               stream->failure.text, has_key ? &stream->rejected : NULL, stream->other_node};
+    int error = stream->failure.system_error;
+    char text[TF_STREAM_TEXT_MAX];
+    (void)snprintf(text, sizeof(text), "%s%s%s", stream->failure.text != NULL ? stream->failure.text : "",
+                   error != 0 ? ": " : "", error != 0 ? strerror(error) : "");
+    const tf_stream_end end = {.reason = stream->failure.reason,
+                               .opened = stream->has_opened,
+                               .system_error = error,
+                               .text = text,
+                               .key = has_key ? &stream->rejected : NULL,
+                               .other_node = stream->other_node};
     stream->ops->ended(stream->ctx, stream, &end);
 }
 
@@ -498,6 +506,7 @@ void tf_stream_begin(tf_stream *stream)
     tf_stream_dial_stop(stream);
     tf_free(stream->mem, stream->dial, sizeof(*stream->dial));
     stream->dial = NULL;
+    stream->failure.text = NULL; /* it may point into the dial */
     (void)event_del(&stream->limit);
     stream->read_needs_write = false;
     stream->has_opened = true;

@@ -114,9 +114,9 @@ static void note_failure(tf_stream *stream, const tf_address *remote, const tf_t
         return;
     }
     char address[TF_ADDRESS_TEXT_MAX];
-    char whole[TF_STREAM_TEXT_MAX];
-    (void)snprintf(whole, sizeof(whole), "%s: %s", tf_address_format(remote, address), result->text);
-    tf_stream_set_failure(stream, result->reason, result->system_error, whole);
+    (void)snprintf(dial->failure_text, sizeof(dial->failure_text), "%s: %s", tf_address_format(remote, address),
+                   result->text);
+    tf_stream_set_failure(stream, result->reason, result->system_error, dial->failure_text);
     dial->failed = true;
 }
 

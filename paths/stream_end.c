@@ -1,5 +1,4 @@
 #include <errno.h>
-#include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -36,10 +35,7 @@ const char *tf_stream_reason_name(tf_stream_reason reason)
 
 void tf_stream_set_failure(tf_stream *stream, tf_stream_reason reason, int system_error, const char *text)
 {
-    stream->failure.reason = reason;
-    stream->failure.system_error = system_error;
-    (void)snprintf(stream->failure.text, sizeof(stream->failure.text), "%s%s%s", text, system_error != 0 ? ": " : "",
-                   system_error != 0 ? strerror(system_error) : "");
+    stream->failure = (stream_failure){reason, system_error, text};
 }
 
 void tf_stream_finish(tf_stream *stream)

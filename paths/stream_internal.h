@@ -22,7 +22,7 @@ typedef enum stream_state {
 typedef struct stream_failure {
     tf_stream_reason reason;
     int system_error;
-    char text[TF_STREAM_TEXT_MAX];
+    const char *text; /* static, or the failure_text of the dial; NULL: no failure yet */
 } stream_failure;
 
 /* One address that is being tried. */
@@ -56,6 +56,7 @@ typedef struct stream_dial {
     unsigned max_segment;
     tf_time deadline;
     bool failed; /* `failure` of the stream is that of the address which got furthest */
+    char failure_text[TF_STREAM_TEXT_MAX];
 } stream_dial;
 
 struct tf_stream {
@@ -127,6 +128,7 @@ void tf_stream_use_socket(tf_stream *stream, int fd);
 
 /* -- stream_end.c -------------------------------------------------------------------------------------------------- */
 
+/* text is not copied; see stream_failure. */
 void tf_stream_set_failure(tf_stream *stream, tf_stream_reason reason, int system_error, const char *text);
 /* The end: `ended` will be called with what _set_failure said. */
 void tf_stream_finish(tf_stream *stream);
