@@ -182,9 +182,10 @@ static void make_hello(tf_dialler *d)
                       ? TF_ROUTE_COUNT
                       : d->peer->uri.copies;
     tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
-    leg->rank = d->peer->vias != NULL ? d->id : leg->rank;
-    if (tf_dialler_is_via(d)) {
-        leg->relays = d->peer->vias->answers[d->via].relays;
+    const tf_vias *vias = d->peer->vias;
+    if (vias != NULL) {
+        leg->rank = d->id;
+        leg->relays = tf_dialler_is_via(d) ? vias->answers[d->via].relays : (tf_relay_tags){0};
     }
     leg->multipath = d->peer->vias != NULL ? d->peer->dialler_count > 1
                                            : d->peer->found.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL;
