@@ -4,6 +4,7 @@
 
 #include <xxhash.h>
 
+#include "node/store/store.h"
 #include "proto/wire.h"
 
 #define TF_DB_SUM_LEN 8u
@@ -19,15 +20,8 @@ static inline void *tf_db_grow(const tf_mem *mem, void *array, size_t *capacity,
     while (count < wanted) {
         count *= 2;
     }
-    void *larger = tf_alloc(mem, count * item_size);
-    if (larger != NULL) {
-        if (array != NULL) {
-            memcpy(larger, array, *capacity * item_size);
-        }
-        tf_free(mem, array, *capacity * item_size);
-        *capacity = count;
-    }
-    return larger;
+    void *larger = tf_store_grow(mem, array, capacity, count, item_size);
+    return *capacity == count ? larger : NULL;
 }
 
 /* Appends the checksum of everything written, and returns the total length. */
