@@ -1,38 +1,97 @@
-"""Records the data that a released twofold writes, for tests/integration/test_compat.py.
+"""Records the data and interfaces of a release, for tests/integration/test_compat.py.
 
-    TWOFOLD=path/to/released/twofold python3 tests/compat/record.py tests/compat/COMMIT.tar.xz
+    TF_BUILD=BUILD TWOFOLD=BUILD/node/twofold python3 tests/compat/record.py COMMIT
 
-The keys in the archive protect nothing else.
+BUILD is a build of COMMIT with PostgreSQL support. The result is tests/compat/COMMIT.tar.xz. The keys and secrets in
+the archive protect nothing else.
 """
+import configparser
+import glob
 import json
 import os
-import signal
+import re
 import sqlite3
+import subprocess
 import sys
 import tarfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "integration"))
 import lib  # noqa: E402
+import machine  # noqa: E402
+import mirrors  # noqa: E402
+import postgres  # noqa: E402
+import release_surface  # noqa: E402
+from releases import ROOT, lines, run  # noqa: E402
 
-CONFIG = """[node]
+COMMIT = sys.argv[1]
+ARCHIVED = """backup car.key cert.pem clean clean-home every-key.conf examples expected.json key.pem killed killed-home
+    postgres.conf postgres.sql pub.key relay.conf spool sub.key""".split()
+
+# The stores have no age limits, so that their contents do not depend on the date.
+PEERS = """[peer "pub"]
+key = {pub}
+[peer "sub"]
+key = {sub}
+"""
+RIGHTS = """[channel "*"]
+read = any
+write = pub, user:alice
+"""
+POSTGRES = PEERS + RIGHTS + """[store]
+kind = postgres
+url = postgresql:///postgres?user=postgres
+"""
+RELAY = PEERS + """[peer "car"]
+key = {car}
+[channel "car/*"]
+home = car
+read = any
+write = pub
+""" + RIGHTS + """[store]
+segment_size = 256KiB
+log_size = 4MiB
+[limits]
+max_in_flight = 16
+max_message = 64KiB
+"""
+# Every key except [store] url, which cannot be combined with a mirror and is in POSTGRES.
+EVERY_KEY = """[node]
+data = observed
+key = observed.key
 accept = pinned
 [listen]
 address = 127.0.0.1:0
+[peer "car"]
+key = {car}
+uri = twofold://{car}@{home}
+relay = yes
+join = yes
+transit = yes
 [peer "pub"]
 key = {pub}
-relay = no
 stream_copy = always
 datagram_copy = standby
 [peer "sub"]
 key = {sub}
-[channel "recent/*"]
+[channel "car/*"]
+home = car
+read = any
+[channel "*"]
 max_age = 7d
 max_bytes = 10GiB
 max_count = 1000000
-dedup_age = 1d
-[channel "*"]
+dedup_age = 7d
 read = any
-write = pub
+write = pub, user:alice
+[service "ssh"]
+address = tcp:127.0.0.1:22
+allow = pub
+[service "wg"]
+address = udp:127.0.0.1:51820
+[mesh]
+circuits = 32
+circuit_rate = 1MiB
+direct = no
 [store]
 kind = disk
 segment_size = 256KiB
@@ -46,56 +105,157 @@ session_timeout = 10m
 keepalive = 10s
 rehandshake = 1d
 peers = 100
+instances = 8
 handshakes = 50
 channels = 100
-rate = 0
-rate_bytes = 0
+rate = 1000
+rate_bytes = 1MiB
 store_bytes = 1GiB
 key_phase_packets = 4194304
 [log]
 level = info
-format = logfmt
+format = json
+[gateway]
+token_secret = clean/token.secret
+realm = example.com
+deny = mallory, trudy
+connections = 100
+[websocket]
+address = 127.0.0.1:0
+tls_cert = cert.pem
+tls_key = key.pem
+origins = localhost https://*.example.com
+max_text = 16KiB
+joins = 10
+[admin]
+address = 127.0.0.1:0
+token_file = admin.token
+hosts = relay.example.com
+metrics_channels = car/gps
 """
 
 
-def lines(count):
-    return b"".join(b"line-%d\n" % number for number in range(1, count + 1))
+def git(*arguments):
+    return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=True).stdout
+
+
+def write_configurations(world):
+    """Fails unless the files together have every key of the release's table."""
+    found = set()
+    for name, text in (("relay.conf", RELAY), ("postgres.conf", POSTGRES), ("every-key.conf", EVERY_KEY)):
+        ids = {key: world.id(key) for key in ("pub", "sub", "car")}
+        parser = configparser.ConfigParser()
+        parser.read(world.write(name, text.format(home=release_surface.HOME_ADDRESS, **ids)))
+        found |= {(key, section.split()[0].upper()) for section in parser.sections() for key in parser[section]}
+    table = set(re.findall(r'\{"(\w+)", CONFIG_(\w+), CONFIG_TYPE', git("show", COMMIT + ":node/config/config_keys.c")))
+    assert found == table, found ^ table
+    run(world, *"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem"
+        " -subj /CN=localhost -days 36500".split()).ends(0)
+
+
+def start(world, data):
+    return world.relay("-c", world.path("relay.conf"), "--websocket", "127.0.0.1:0", allow=(), data=data)
 
 
 def fill(world, relay):
-    """Writes messages, a cursor, a trim and a close. Returns what a reader must find."""
-    world.pub(relay.uri, "news", "--id-from", "line", "--meta", "m", stdin=lines(100)).succeeds()
+    """Writes messages, a cursor, a trim and a close."""
+    world.pub(relay.uri, "news", "--id-from", "line", "--meta", "m", stdin=lines(1, 100)).succeeds()
     world.sub(relay.uri, "news", "--durable", "reader", "--from", "first", "-n", "40").succeeds()
-    world.pub(relay.uri, "ended", stdin=lines(10)).succeeds()
-    world.twofold("channel", "trim", "-i", world.key("pub"), relay.uri, "ended", "--before", "4").succeeds()
-    world.twofold("channel", "close", "-i", world.key("pub"), relay.uri, "ended").succeeds()
-    found = {"node": relay.node}
-    for name in ("news", "ended"):
-        out, _ = world.twofold("cat", "-i", world.key("sub"), relay.uri, name, "--json").ends(lib.OK)
-        found[name] = [json.loads(line) for line in out.splitlines()]
+    world.pub(relay.uri, "ended", stdin=lines(1, 10)).succeeds()
+    machine.channel(world, relay, "trim", "ended", "--before", "4").succeeds()
+    machine.channel(world, relay, "close", "ended").succeeds()
+
+
+def fill_segment(world, relay):
+    world.pub(relay.uri, "bulk", stdin=b"".join(b"%07999d\n" % number for number in range(40))).succeeds()
+
+
+def fill_mirror(world, relay, data):
+    """Leaves an archive, and a mirror with a gap for a message above max_message."""
+    home = release_surface.start_home(world, data + "-home", relay)
+    mirrors.send(world, home, "old history")
+    mirrors.caught_up(world, home, relay)
+    machine.channel(world, home, "delete", mirrors.GPS).succeeds()
+    mirrors.send(world, home, f"before {'x' * 70000} after")
+    mirrors.caught_up(world, home, relay)
+    machine.stop(home)
+    assert mirrors.GPS + "~archive.1" in mirrors.states(world, relay)
+
+
+def start_with_segments(world, data):
+    relay = start(world, data)
+    fill_segment(world, relay)
+    fill_segment(world, relay)
+    machine.until(lambda: glob.glob(world.path(data + "/store/log/*.seg")))
+    return relay
+
+
+def describe(world, relay):
+    return {"node": relay.node, "channels": release_surface.contents(world, relay)}
+
+
+def record_clean(world):
+    """Records a store, its backup, tokens for its secret and a spool for its relay."""
+    def token(*options):
+        return world.twofold("token", "--data", "clean", "alice", *options).ends(lib.OK)[0].decode().strip()
+
+    relay = start_with_segments(world, "clean")
+    fill(world, relay)
+    fill_mirror(world, relay, "clean")
+    tokens = {"full": token("--expires", "never"),
+              "read_only": token("--expires", "50y", "--read-only", "--channel", "ch*")}
+    assert release_surface.send_as_user(relay, tokens["full"], "chat")["type"] == "ack"
+    found = describe(world, relay)
+    world.twofold("backup", "--data", "clean", "backup").ends(lib.OK)
+    machine.stop(relay)
+    world.pub(relay.uri, "spooled", "--spool", "spool", "--connect-timeout", "1s",
+              stdin=lines(1, 50)).ends(lib.UNREACHABLE)
+    return {"clean": found, "tokens": tokens}
+
+
+def record_killed(world):
+    machine.stop(start_with_segments(world, "killed"))
+    relay = start(world, "killed")
+    index = sqlite3.connect(world.path("killed/store/index.db"), isolation_level=None)
+    index.execute("BEGIN IMMEDIATE")  # the write lock keeps every further record out of the index
+    fill_segment(world, relay)
+    fill(world, relay)
+    fill_mirror(world, relay, "killed")
+    found = describe(world, relay)
+    relay.kill()
+    assert index.execute("SELECT count(*) FROM channels").fetchone() == (1,)
+    index.close()
     return found
 
 
-def record(world):
-    config = world.write("relay.conf", CONFIG.format(pub=world.id("pub"), sub=world.id("sub")))
-    relay = world.relay("-c", config, allow=(), data="clean")
-    expected = {"clean": fill(world, relay)}
-    world.twofold("backup", "--data", "clean", "backup").ends(lib.OK)
-    relay.signal(signal.SIGTERM)
-    relay.ends(lib.OK)
-    world.pub(relay.uri, "spooled", "--spool", "spool", "--connect-timeout", "1s",
-              stdin=lines(50)).ends(lib.UNREACHABLE)
+def record_postgres(world, server):
+    relay = release_surface.start_on_postgres(world, server)
+    fill(world, relay)
+    found = describe(world, relay)
+    machine.stop(relay)
+    dump = run(world, postgres.program("pg_dump"), "--no-owner", server.url).succeeds()
+    world.write("postgres.sql", re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", dump))  # older psql lacks these commands
+    return found
 
-    relay = world.relay("-c", config, allow=(), data="killed")
-    index = sqlite3.connect(world.path("killed/store/index.db"), isolation_level=None)
-    index.execute("BEGIN IMMEDIATE")  # the write lock keeps every record out of the index
-    expected["killed"] = fill(world, relay)
-    relay.kill()
-    assert index.execute("SELECT count(*) FROM channels").fetchone() == (0,)
-    index.close()
+
+def copy_examples(world):
+    os.mkdir(world.path("examples"))
+    for name in git("ls-tree", "--name-only", COMMIT + ":deploy/examples").split():
+        if name.endswith(".c"):
+            world.write("examples/" + name, git("show", f"{COMMIT}:deploy/examples/{name}"))
+
+
+@postgres.with_servers
+def record(world, start_server):
+    write_configurations(world)
+    copy_examples(world)
+    expected = {**record_clean(world), "killed": record_killed(world),
+                "postgres": record_postgres(world, start_server()), "symbols": release_surface.symbols(world),
+                **release_surface.observe(world)}
+    assert all(family["series"] for family in expected["metrics"].values()), expected["metrics"]
     world.write("expected.json", json.dumps(expected))
-    with tarfile.open(sys.argv[1], "w:xz") as archive:
-        for name in sorted(os.listdir(world.folder)):
+    with tarfile.open(os.path.join(ROOT, "tests", "compat", COMMIT + ".tar.xz"), "w:xz") as archive:
+        for name in ARCHIVED:
             archive.add(world.path(name), name)
 
 

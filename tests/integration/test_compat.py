@@ -1,5 +1,6 @@
-"""Data, peers and programs of the released commit work with this build (tests/compat/README.md)."""
+"""Data, configurations and programs of releases 0.1 and 0.2 work with this build (tests/compat/README.md)."""
 # takes long
+import glob
 import json
 import os
 import shutil
@@ -9,29 +10,20 @@ import tarfile
 
 import lib
 import machine
-import mirrors
-
-RELEASE = "0736398"
-ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
-
-
-def lines(first, last):
-    return b"".join(b"line-%d\n" % number for number in range(first, last + 1))
+import postgres
+import release_surface
+from releases import RELEASE_0_1, RELEASE_0_2, ROOT, lines, objects, run
 
 
-def objects(out):
-    return [json.loads(line) for line in out.splitlines()]
-
-
-def unpack(world, name=RELEASE):
+def unpack(world, name=RELEASE_0_1):
     with tarfile.open(os.path.join(ROOT, "tests", "compat", name + ".tar.xz")) as archive:
         archive.extractall(world.folder)
     with open(world.path("expected.json"), encoding="utf-8") as file:
         return json.load(file)
 
 
-def start(world, data):
-    return world.relay("-c", world.path("relay.conf"), allow=(), data=data)
+def start(world, data, *options):
+    return world.relay("-c", world.path("relay.conf"), *options, allow=(), data=data)
 
 
 def check_messages(world, relay, expected, ignored=()):
@@ -139,131 +131,163 @@ def test_migration_waits_for_room_on_a_full_disk(world):
         world.twofold("store", "check", "--data", "disk/relay").ends(lib.OK)
 
 
-def released_binary():
-    """Builds the release from the git history, once per build folder."""
-    source = os.path.join(os.environ["TF_BUILD"], "release-" + RELEASE)
-    binary = os.path.join(source, "build", "node", "twofold")
-    if not os.path.exists(binary):
-        archive = subprocess.run(["git", "-C", ROOT, "archive", RELEASE], capture_output=True)
-        if archive.returncode != 0:
-            raise lib.Skip(f"commit {RELEASE} is not in this checkout's history")
-        os.makedirs(source, exist_ok=True)
-        subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
-        for arguments in (["-B", "build", "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
-                          ["--build", "build", "-j2", "--target", "twofold"]):
-            lib.Program(["cmake", *arguments], cwd=source).ends(0)
-    return binary
-
-
-def test_released_client_gets_a_message_without_its_large_meta(world):
-    """G5"""
-    relay = world.relay()
-    world.pub(relay.uri, "c", "small", "--meta", "m" * 1024).succeeds()
-
-    def read(binary, command, *options):
-        arguments = [command, "-i", world.key("sub"), relay.uri, "c", "--json", *options]
-        world.programs.append(lib.Program([binary, *arguments]))
-        world.programs[-1].out.wait_lines(1)
-        return world.programs[-1]
-
-    binaries = [lib.TWOFOLD, released_binary(), lib.TWOFOLD]
-    readers = [read(binary, "sub", "--from", "first", "-n", "2") for binary in binaries]
-    world.pub(relay.uri, "c", "large", "--meta", "m" * 16384).succeeds()
-    for reader in readers + [read(binary, "cat") for binary in binaries]:
-        sizes = [len(message.get("meta", "")) for message in objects(reader.succeeds())]
-        assert sizes == [1024, 16384 if reader.command[0] == lib.TWOFOLD else 0], sizes
-
-
-def test_doctor_works_with_a_released_relay(world):
-    relay = lib.Relay([released_binary(), "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any"],
-                      world.env)
-    world.programs.append(relay)
-    found = {line.get("id") for line in objects(world.twofold("doctor", "--json", relay.uri).succeeds())}
-    assert {"stream_ok", "datagram_ok", "clock_unknown"} <= found, found
-
-
-def check_wire(world, relay_binary, client_binary):
-    relay = lib.Relay([relay_binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any",
-                       "--data", world.path("relay")], world.env)
-    world.programs.append(relay)
-
-    def client(command, *arguments, key="pub", stdin=None):
-        program = lib.Program([client_binary, command, "-i", world.key(key), relay.uri, *arguments],
-                              stdin=stdin, env=world.env)
-        world.programs.append(program)
-        return program
-
-    for routes in ("both", "stream", "datagram"):
-        sub = client("sub", routes, "--routes", routes, "--durable", "d", "--from", "first", "-n", "500", key="sub")
-        client("pub", routes, "--routes", routes, stdin=lines(1, 500)).succeeds()
-        assert sub.succeeds() == lines(1, 500)
-        assert client("cat", routes).succeeds() == lines(1, 500)
-    client("serve", "echo", "-v", "--", "echo", key="sub").err.wait_for("published")
-    assert client("call", "echo", "hello").succeeds() == b"hello\n"
-
-
-def test_released_client_with_this_relay(world):
-    check_wire(world, lib.TWOFOLD, released_binary())
-
-
-def test_this_client_with_released_relay(world):
-    check_wire(world, released_binary(), lib.TWOFOLD)
-    relay = world.programs[0]
-    for mode in ((), ("--listen", "127.0.0.1:0")):
-        assert 'lacks the feature "pipes"' in world.twofold("forward", relay.uri, "ssh", *mode).ends(lib.REFUSED)[1]
-
-
-def test_u8_n5_relay_is_replaced_by_the_release_and_back(world):
-    def start(binary, listen):
-        world.programs.append(lib.Relay([binary, "relay", "-c", world.write("c", "[store]\nkind = memory\n"), "--data",
-                                         world.path("d"), "--accept", "any", "--print-uri", "--listen", listen],
-                                        world.env))
-        return world.programs[-1]
-
-    relay = start(released_binary(), "127.0.0.1:0")
-    _, err = world.pub(f"twofold://{world.id('sub')}?via={relay.uri}", "c", "x").ends(lib.REFUSED)
-    assert 'lacks the feature "circuits"' in err, err
-    pub = world.pub(relay.uri + "?uplinks=lo", "c", "--json", stdin=subprocess.PIPE)
-    for number, binary in enumerate((lib.TWOFOLD, released_binary(), lib.TWOFOLD), 1):
-        relay.kill()
-        relay = start(binary, relay.address)
-        pub.process.stdin.write(b"x\n")
-        pub.process.stdin.flush()
-        pub.out.wait_lines(number)
-
-
-def test_released_relay_as_a_home(world):
-    """N10, N11: the refusals name the missing feature."""
-    config = mirrors.configure(world, "car", mirrors.peer(world, "depot", "relay = yes"))
-    car = lib.Relay([released_binary(), "relay", "-c", config, "--listen", "127.0.0.1:0", "--print-uri",
-                     "--accept", "any", "--data", world.path("car")], world.env)
-    world.programs.append(car)
-    depot = mirrors.mirror(world, car.uri)
-    depot.err.wait_for("does not support mirrors")
-    assert "does not support mirrors" in world.pub(depot.uri, mirrors.GPS, "a").ends(lib.REFUSED)[1]
-    assert "does not support pattern subscriptions" in world.sub(car.uri, "car/*").ends(lib.REFUSED)[1]
-    world.pub(depot.uri, "own", "a").succeeds()
-
-
-def test_released_clients_of_a_mirror(world):
-    """N9: a released subscriber follows a new epoch of the home."""
-    car = mirrors.home(world)
-    depot = mirrors.mirror(world, car.uri)
-    for command, *options in (("pub", "--count", "2000"), ("sub", "--from", "2000")):
-        client = lib.Program([released_binary(), command, "-i", world.key(command), depot.uri, mirrors.GPS, *options])
-        world.programs.append(client)
-        assert command == "sub" or client.wait() == lib.OK
-    client.out.wait_lines(1)
-    mirrors.send(world, mirrors.restart(world, car, "wiped"), "anew")
-    client.out.wait_for("anew")
-    client.err.wait_for("epoch")
-
-
 def test_frozen_program(world):
     program = lib.Program([os.path.join(os.environ["TF_BUILD"], "tests", "compat", "frozen")], cwd=world.folder)
     world.programs.append(program)
     assert program.succeeds() == b"ack 1\nmessage hello\nhead 1\nanswer ping\n"
 
 
-test_released_client_with_this_relay.hang = test_this_client_with_released_relay.hang = 600
+def check_contents(world, relay, expected, ignored=()):
+    """The relay has exactly the recorded channels, with their messages and gaps."""
+    found = release_surface.contents(world, relay)
+    assert found.keys() == expected["channels"].keys(), found.keys()
+    for name, recorded in expected["channels"].items():
+        for part, wanted in recorded.items():
+            assert len(found[name][part]) == len(wanted), (name, part, len(found[name][part]), len(wanted))
+            for have, want in zip(found[name][part], wanted):
+                changed = {key: (have.get(key), want[key]) for key in want
+                           if key not in ignored and (key not in have or have[key] != want[key])}
+                assert not changed, (name, part, want.get("seq"), changed)
+
+
+def check_all(world, relay, expected, ignored=()):
+    """Checks the contents, then the client ids, rights and cursor."""
+    check_contents(world, relay, expected, ignored)
+    check_messages(world, relay, {name: expected["channels"][name]["messages"] for name in ("news", "ended")}, ignored)
+    out, _ = world.sub(relay.uri, "news", "--durable", "reader", "-n", "61").ends(lib.OK)
+    assert out == lines(41, 101)
+
+
+def check_mirror_resumes(world, relay, name):
+    """The copy continues from the home's recorded store, without a new archive."""
+    def read():
+        return release_surface.read(world, relay, "car/gps")["messages"]
+
+    before = read()
+    sub = world.sub(relay.uri, "car/gps", "--from", str(before[-1]["seq"] + 1), "-n", "1")
+    release_surface.start_home(world, name + "-home", relay)
+    world.pub(relay.uri, "car/gps", "resumed").succeeds()
+    assert sub.succeeds() == b"resumed\n"
+    assert read()[:-1] == before
+    assert [name for name in release_surface.states(world, relay) if "~" in name] == ["car/gps~archive.1"]
+
+
+def check_0_2_store(world, name):
+    expected = unpack(world, RELEASE_0_2)[name]
+    assert glob.glob(world.path(name + "/store/log/*.seg"))
+    world.twofold("store", "check", "--data", name).ends(lib.OK)
+    relay = start(world, name)
+    assert relay.node == expected["node"]
+    check_all(world, relay, expected)
+    check_mirror_resumes(world, relay, name)
+    machine.stop(relay)
+    world.twofold("store", "check", "--data", name).ends(lib.OK)
+
+
+def test_0_2_store_stopped_cleanly(world):
+    check_0_2_store(world, "clean")
+
+
+def test_0_2_store_killed_with_unapplied_log(world):
+    check_0_2_store(world, "killed")
+
+
+def test_0_2_backup(world):
+    expected = unpack(world, RELEASE_0_2)["clean"]
+    world.twofold("restore", "--data", "restored", "backup").ends(lib.OK)
+    check_all(world, start(world, "restored"), expected, ignored=("epoch",))
+
+
+def test_0_2_killed_store_is_backed_up_without_a_relay(world):
+    expected = unpack(world, RELEASE_0_2)["killed"]
+    world.twofold("backup", "--data", "killed", "again").ends(lib.OK)
+    world.twofold("restore", "--data", "restored", "again").ends(lib.OK)
+    check_contents(world, start(world, "restored"), expected, ignored=("epoch",))
+
+
+def test_0_2_spool(world):
+    unpack(world, RELEASE_0_2)
+    relay = start(world, "clean")
+    world.pub(relay.uri, "spooled", "--spool", "spool").ends(lib.OK)
+    assert world.twofold("cat", "-i", world.key("sub"), relay.uri, "spooled").succeeds() == lines(1, 50)
+
+
+@postgres.with_servers
+def test_0_2_postgres_dump(world, start_server):
+    expected = unpack(world, RELEASE_0_2)["postgres"]
+    server = start_server()
+    run(world, postgres.program("psql"), "-Xq", "-v", "ON_ERROR_STOP=1", "-f", "postgres.sql", server.url).ends(0)
+    check_all(world, release_surface.start_on_postgres(world, server), expected)
+
+
+def test_0_2_configurations_with_every_key_are_valid(world):
+    unpack(world, RELEASE_0_2)
+    for name in ("every-key.conf", "relay.conf"):
+        result = json.loads(world.twofold("check", "-c", name, "--json").ends(lib.OK)[0])
+        assert result["valid"] and result["error_count"] == 0, result
+
+
+def test_0_2_tokens_keep_their_user_and_rights(world):
+    tokens = unpack(world, RELEASE_0_2)["tokens"]
+    relay = start(world, "clean", "--websocket", "127.0.0.1:0")
+    ack = release_surface.send_as_user(relay, tokens["full"], "chat")
+    assert (ack["type"], ack["seq"], ack["duplicate"]) == ("ack", 1, True), ack
+    assert release_surface.send_as_user(relay, tokens["read_only"], "chat")["data"]["code"] == "forbidden"
+    for token, answer in (("full", "welcome"), ("read_only", "error")):
+        assert release_surface.hello(relay, tokens[token], "news")[1]["type"] == answer
+
+
+def test_0_2_metrics_and_status_fields_are_kept(world):
+    expected = unpack(world, RELEASE_0_2)
+    found = release_surface.observe(world)
+    if os.stat("/proc/self/fd").st_size == 0:  # before Linux 6.2
+        del expected["metrics"]["process_open_fds"]
+    for name, want in expected["metrics"].items():
+        have = found["metrics"].get(name)
+        assert have and have["type"] == want["type"], (name, have)
+        if name == "twofold_build_info":  # its values change, and it may gain labels
+            assert have["series"][0].keys() >= want["series"][0].keys(), have
+        else:
+            assert all(labels in have["series"] for labels in want["series"]), (name, have, want)
+    changed = {field: (found["status"].get(field), types) for field, types in expected["status"].items()
+               if found["status"].get(field) != types}
+    assert not changed, changed
+
+
+def test_0_2_symbols_are_exported(world):
+    frozen = unpack(world, RELEASE_0_2)["symbols"]
+    missing = set(frozen) - set(release_surface.symbols(world))
+    assert "tf_node_new" in frozen and not missing, missing
+
+
+def compile_example(world, name):
+    """Compiles the frozen copy with this build's public header and shared library."""
+    build = os.environ["TF_BUILD"]
+    with open(build + "/CMakeCache.txt", encoding="utf-8") as file:
+        flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in file.read() else []
+    run(world, "cc", "-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags, f"examples/{name}.c", "-o", name,
+        f"-I{build}/include", f"-L{build}", f"-Wl,-rpath,{build}", "-ltwofold").ends(0)
+    return world.path(name)
+
+
+def test_0_2_examples_compile_and_run(world):
+    unpack(world, RELEASE_0_2)
+    embedded, pipeline, pubsub, talk = (compile_example(world, name.removesuffix(".c"))
+                                        for name in sorted(os.listdir(world.path("examples"))))
+    relay, key = world.relay(), world.key("pub")
+    assert run(world, pubsub, key, relay.uri, "news", "one").succeeds() == b'1 "one"\n'
+    assert run(world, pipeline, key, relay.uri).succeeds() == b'count "1"\ncount "2"\ncount "3"\n'
+
+    node = run(world, embedded, world.key("sub"), "store", "127.0.0.1:0", world.id("pub"), stdin=subprocess.PIPE)
+    node.out.wait_lines(1)
+    world.pub(node.out.text().strip(), "chat", "remote").succeeds()
+    node.process.stdin.write(b"local\n")
+    node.process.stdin.close()
+    assert node.ends(0)[0].endswith(b'\n1 "remote"\n2 "local"\n')
+
+    listener = run(world, talk, world.key("sub"), world.id("pub"), relay.uri, stdin=subprocess.PIPE)
+    run(world, talk, key, world.id("sub"), relay.uri, stdin=b"hello\n").ends(0)
+    listener.out.wait_for("> hello\n")
+
+
 lib.main(globals())

@@ -1,0 +1,76 @@
+"""The earlier releases, and checks that the compatibility tests share (tests/compat/README.md)."""
+import fcntl
+import json
+import os
+import shutil
+import subprocess
+
+import lib
+
+RELEASE_0_1, RELEASE_0_2 = "0736398", "953e50c"
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+BUILD_SECONDS = 600
+
+
+def lines(first, last):
+    return b"".join(b"line-%d\n" % number for number in range(first, last + 1))
+
+
+def objects(out):
+    return [json.loads(line) for line in out.splitlines()]
+
+
+def run(world, *command, stdin=None):
+    world.programs.append(lib.Program(list(command), stdin=stdin, env=world.env, cwd=world.folder))
+    return world.programs[-1]
+
+
+def build(world, commit, source):
+    archive = shutil.which("git") and subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
+    if not archive or archive.returncode != 0:
+        raise lib.Skip(f"commit {commit} is not in this checkout's history")
+    os.makedirs(source, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+    for arguments in (["-B", "build", "-DCMAKE_BUILD_TYPE=None", "-DTF_TESTS=OFF", "-DTF_WERROR=OFF"],
+                      ["--build", "build", "-j2", "--target", "twofold"]):
+        world.programs.append(lib.Program(["cmake", *arguments], cwd=source))
+        world.programs[-1].ends(0)
+
+
+def binary(world, commit):
+    """Builds the release from the git history, once per build folder. Concurrent tests wait for that build."""
+    source = os.path.join(os.environ["TF_BUILD"], "release-" + commit)
+    path = os.path.join(source, "build", "node", "twofold")
+    with open(source + ".lock", "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(path):
+            build(world, commit, source)
+    return path
+
+
+def allow_build_time(names):
+    """Extends the hang limit of a script's tests, since any of them may be the one that builds the release."""
+    for name, test in names.items():
+        if name.startswith("test_"):
+            test.hang = BUILD_SECONDS + lib.HANG
+
+
+def check_wire(world, relay_binary, client_binary):
+    relay = lib.Relay([relay_binary, "relay", "--listen", "127.0.0.1:0", "--print-uri", "--accept", "any",
+                       "--data", world.path("relay")], world.env)
+    world.programs.append(relay)
+
+    def client(command, *arguments, key="pub", stdin=None):
+        program = lib.Program([client_binary, command, "-i", world.key(key), relay.uri, *arguments],
+                              stdin=stdin, env=world.env)
+        world.programs.append(program)
+        return program
+
+    for routes in ("both", "stream", "datagram"):
+        sub = client("sub", routes, "--routes", routes, "--durable", "d", "--from", "first", "-n", "500", key="sub")
+        client("pub", routes, "--routes", routes, stdin=lines(1, 500)).succeeds()
+        assert sub.succeeds() == lines(1, 500)
+        assert client("cat", routes).succeeds() == lines(1, 500)
+    client("serve", "echo", "-v", "--", "echo", key="sub").err.wait_for("published")
+    assert client("call", "echo", "hello").succeeds() == b"hello\n"
+    return relay

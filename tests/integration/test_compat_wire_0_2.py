@@ -1,0 +1,167 @@
+"""The client, relay and mesh member of release 0.2 work with this build's (tests/compat/README.md)."""
+# takes long
+import random
+import socket
+
+import lib
+import mesh
+import mirrors
+import releases
+from releases import check_wire, lines, run
+
+NEW = lib.TWOFOLD
+DATA = random.Random(1).randbytes(200000)
+PATIENT = ("--connect-timeout", "1h")
+
+
+def old(world):
+    return releases.binary(world, releases.RELEASE_0_2)
+
+
+def using(binary):
+    """For the `run` argument of the mesh module."""
+    return lambda command: [binary, *command[1:]]
+
+
+def client(world, binary, command, uri, *arguments, key="pub", stdin=None):
+    return run(world, binary, command, "-i", world.key(key), uri, *arguments, *PATIENT, stdin=stdin)
+
+
+class Services:
+    """A TCP and a UDP socket, and the options with which a relay offers them."""
+
+    def __init__(self):
+        self.tcp = socket.create_server(("127.0.0.1", 0))
+        self.udp = socket.socket(type=socket.SOCK_DGRAM)
+        self.udp.bind(("127.0.0.1", 0))
+        self.options = ("--service", f"tcp=tcp:127.0.0.1:{self.tcp.getsockname()[1]}",
+                        "--service", f"udp=udp:127.0.0.1:{self.udp.getsockname()[1]}")
+
+    def check(self, world, binary, uri):
+        forward = client(world, binary, "forward", uri, "tcp", stdin=DATA)
+        with self.tcp.accept()[0] as served, served.makefile("rb") as file:
+            assert file.read() == DATA
+            served.sendall(DATA[::-1])
+        assert forward.succeeds() == DATA[::-1]
+
+        forward = client(world, binary, "forward", uri, "udp", "--listen", "127.0.0.1:0")
+        with socket.socket(type=socket.SOCK_DGRAM) as near:
+            near.connect(("127.0.0.1", int(forward.out.wait_match(r":(\d+)\n")[1])))
+            source = deliver(lambda: near.send(DATA[:3000]), self.udp, DATA[:3000])
+            deliver(lambda: self.udp.sendto(DATA[-3000:], source), near, DATA[-3000:])
+        forward.kill()
+
+
+def deliver(send, receiver, expected):
+    """Repeats the send, because datagrams expire on a busy machine. Returns the source address."""
+    receiver.settimeout(1)
+    while True:
+        send()
+        try:
+            datagram, source = receiver.recvfrom(65536)
+        except socket.timeout:
+            continue
+        assert datagram == expected
+        return source
+
+
+def check_forward(world, relay_binary, client_binary):
+    services = Services()
+    relay = mesh.Node(world, "relay", "--allow", world.id("pub"), *services.options, run=using(relay_binary))
+    services.check(world, client_binary, relay.uri)
+
+
+def test_released_client_with_this_relay(world):
+    check_wire(world, NEW, old(world))
+
+
+def test_this_client_with_released_relay(world):
+    check_wire(world, old(world), NEW)
+
+
+def test_released_client_forwards_through_this_relay(world):
+    check_forward(world, NEW, old(world))
+
+
+def test_this_client_forwards_through_released_relay(world):
+    check_forward(world, old(world), NEW)
+
+
+def check_mirror(world, home_binary, mirror_binary):
+    """Each relay's clients are of the other release."""
+    car = mesh.relay(world, "car", config=mirrors.peer(world, "depot", "relay = yes"), run=using(home_binary))
+    client(world, mirror_binary, "pub", car.uri, mirrors.GPS, stdin=lines(1, 200)).succeeds()
+    depot = mesh.relay(world, "depot", config=mirrors.mirroring(world, "car", car.uri), run=using(mirror_binary))
+    sub = client(world, home_binary, "sub", depot.uri, "car/*", "--from", "first", key="sub")
+    client(world, home_binary, "pub", depot.uri, mirrors.GPS, stdin=lines(201, 400)).succeeds()
+    sub.out.wait_lines(400)
+    assert sub.out.data == lines(1, 400)
+    mirrors.check_same(world, car, depot)
+
+    depot.program.kill()
+    mirrors.send(world, car, "meanwhile")
+    depot.start()
+    mirrors.check_same(world, car, depot)
+    assert list(mirrors.states(world, depot)) == [mirrors.GPS]
+
+    mirrors.channel(world, car, "delete", mirrors.GPS).succeeds()
+    mirrors.send(world, car, "anew")
+    mirrors.check_same(world, car, depot)
+    assert mirrors.cat(world, depot, name=mirrors.GPS + "~archive.1").succeeds() == lines(1, 400) + b"meanwhile\n"
+
+
+def test_released_mirror_of_this_home(world):
+    check_mirror(world, NEW, old(world))
+
+
+def test_this_mirror_of_released_home(world):
+    check_mirror(world, old(world), NEW)
+
+
+def check_circuits(world, relay_binaries, member_binary, caller_binary):
+    """Uses a member through two relays, and then through each relay alone."""
+    services = Services()
+    relays = [mesh.relay(world, name, run=using(binary)) for name, binary in zip("ab", relay_binaries)]
+    uri = mesh.member(world, "desk", relays, *services.options, run=using(member_binary)).uri + "&direct=no"
+    pub = mesh.Publisher(world, uri, run=using(caller_binary))
+    sub = client(world, caller_binary, "sub", uri, "c", "--from", "first", key="sub")
+    client(world, member_binary, "serve", uri, "echo", "-v", "--", "echo", key="sub").err.wait_for("published")
+    assert client(world, caller_binary, "call", uri, "echo", "hello").succeeds() == b"hello\n"
+    services.check(world, caller_binary, uri)
+    for relay in relays:
+        pub.send_until("circuit", 2)
+        pub.send(200, during=relay.program.kill)
+        pub.send_until("circuit", 1)
+        relay.start()
+    pub.check(sub)
+    assert pub.stats()["sessions"] == 1
+
+
+def test_these_members_through_released_relays(world):
+    check_circuits(world, [old(world)] * 2, NEW, NEW)
+
+
+def test_released_members_through_these_relays(world):
+    check_circuits(world, [NEW] * 2, old(world), old(world))
+
+
+def test_released_caller_and_this_member_through_a_relay_of_each_release(world):
+    check_circuits(world, [old(world), NEW], NEW, old(world))
+
+
+def test_this_caller_and_released_member_through_a_relay_of_each_release(world):
+    check_circuits(world, [old(world), NEW], old(world), NEW)
+
+
+def test_circuits_cross_transit_relays_of_both_releases(world):
+    binaries = old(world), NEW
+    first = mesh.relay(world, "a", config=mirrors.peer(world, "b", "transit = yes"), run=using(binaries[0]))
+    second = mesh.relay(world, "b", config=first.section("transit = yes", f"uri = {first.uri}"))
+    for name, binary, joined, entry in (("car", binaries[0], second, first), ("desk", binaries[1], first, second)):
+        uri = mesh.via(mesh.member(world, name, [joined], run=using(binary)).id, entry) + "&direct=no"
+        client(world, binaries[0], "pub", uri, "c", stdin=lines(1, 100)).succeeds()
+        assert client(world, binaries[1], "cat", uri, "c").succeeds() == lines(1, 100)
+
+
+releases.allow_build_time(globals())
+lib.main(globals())
