@@ -16,6 +16,7 @@ from releases import RELEASE_0_1, RELEASE_0_2, ROOT, lines, objects, run
 
 
 def unpack(world, name=RELEASE_0_1):
+    """Returns the recorded values. The archive has its own keys pub, sub and car, whose ids world.id does not know."""
     with tarfile.open(os.path.join(ROOT, "tests", "compat", name + ".tar.xz")) as archive:
         archive.extractall(world.folder)
     with open(world.path("expected.json"), encoding="utf-8") as file:
@@ -274,19 +275,19 @@ def test_0_2_examples_compile_and_run(world):
     unpack(world, RELEASE_0_2)
     embedded, pipeline, pubsub, talk = (compile_example(world, name.removesuffix(".c"))
                                         for name in sorted(os.listdir(world.path("examples"))))
-    relay, key = world.relay(), world.key("pub")
+    relay, key = world.relay(allow=("alice", "bob")), world.key("alice")
     assert run(world, pubsub, key, relay.uri, "news", "one").succeeds() == b'1 "one"\n'
     assert run(world, pipeline, key, relay.uri).succeeds() == b'count "1"\ncount "2"\ncount "3"\n'
 
-    node = run(world, embedded, world.key("sub"), "store", "127.0.0.1:0", world.id("pub"), stdin=subprocess.PIPE)
+    node = run(world, embedded, world.key("bob"), "store", "127.0.0.1:0", world.id("alice"), stdin=subprocess.PIPE)
     node.out.wait_lines(1)
-    world.pub(node.out.text().strip(), "chat", "remote").succeeds()
+    world.pub(node.out.text().strip(), "chat", "remote", key="alice").succeeds()
     node.process.stdin.write(b"local\n")
     node.process.stdin.close()
     assert node.ends(0)[0].endswith(b'\n1 "remote"\n2 "local"\n')
 
-    listener = run(world, talk, world.key("sub"), world.id("pub"), relay.uri, stdin=subprocess.PIPE)
-    run(world, talk, key, world.id("sub"), relay.uri, stdin=b"hello\n").ends(0)
+    listener = run(world, talk, world.key("bob"), world.id("alice"), relay.uri, stdin=subprocess.PIPE)
+    run(world, talk, key, world.id("bob"), relay.uri, stdin=b"hello\n").ends(0)
     listener.out.wait_for("> hello\n")
 
 

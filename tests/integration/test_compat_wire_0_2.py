@@ -24,7 +24,7 @@ def using(binary):
 
 
 def client(world, binary, command, uri, *arguments, key="pub", stdin=None):
-    return run(world, binary, command, "-i", world.key(key), uri, *arguments, *PATIENT, stdin=stdin)
+    return run(world, binary, command, "-i", world.key(key), uri, *PATIENT, *arguments, stdin=stdin)
 
 
 class Services:
