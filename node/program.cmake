@@ -110,4 +110,5 @@ tf_program(twofold
         tf_postgres
         tf_node
 )
+set_source_files_properties(cli/main.c PROPERTIES COMPILE_DEFINITIONS TF_COMMIT="${tf_commit}")
 install(TARGETS twofold RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

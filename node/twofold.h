@@ -44,6 +44,9 @@
 
 TF_PUBLIC_BEGIN
 
+/* The version of the library in use, such as "0.3.0". TF_VERSION is that of the header. */
+const char *tf_version(void);
+
 /* -- Nodes --------------------------------------------------------------------------------------------------------- */
 
 struct event_base;

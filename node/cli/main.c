@@ -4,7 +4,6 @@
 #include <event2/event.h>
 
 #include "node/cli/cli.h"
-#include "proto/version.h"
 
 const tf_command tf_commands[] = {
     {"relay", tf_cmd_relay, "[-c FILE] [--listen HOST:PORT]... [options]", "run a relay in the foreground"},
@@ -31,7 +30,7 @@ const tf_command tf_commands[] = {
     {"pubkey", tf_cmd_pubkey, "[FILE]", "print the node id of an identity"},
     {"token", tf_cmd_token, "[-c FILE | --data DIR] USER [options]", "print a token for a WebSocket client"},
     {"completion", tf_cmd_completion, "bash|zsh|fish", "print a shell completion script"},
-    {"version", tf_cmd_version, "", "print the version"},
+    {"version", tf_cmd_version, "", "print the version and the commit that was built"},
     {"help", tf_cmd_help, "[COMMAND]", "show help for a command"},
     {NULL, NULL, NULL, NULL},
 };
@@ -42,7 +41,7 @@ int tf_cmd_version(int argc, char **argv)
     if (argc > 1) {
         return tf_usage("version", "takes no arguments");
     }
-    (void)printf("twofold %s\n", TF_VERSION);
+    (void)printf("twofold %s (commit %s)\n", tf_version(), TF_COMMIT);
     return tf_out_finish("version", TF_EXIT_OK);
 }
 

@@ -282,6 +282,11 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_st
     return TF_OK;
 }
 
+const char *tf_version(void)
+{
+    return TF_VERSION;
+}
+
 tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
 {
     return tf_node_new_shared(out, config, NULL, why);

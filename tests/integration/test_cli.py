@@ -1,4 +1,5 @@
 """The command line: what each command says and returns, rightly and wrongly used. First what needs no relay."""
+# takes long
 import base64
 import hashlib
 import json
@@ -44,7 +45,8 @@ def test_help_and_version(world):
     assert "--verify" in world.twofold("help", "sub").succeeds().decode()
     for each in ("--help", "-h"):
         assert world.twofold(each).succeeds().decode() == overview
-    assert re.fullmatch(r"twofold \d+\.\d+\.\d+\n", world.twofold("version").succeeds().decode())
+    assert re.fullmatch(r"twofold \d+\.\d+\.\d+ \(commit ([0-9a-f]{7,}|unknown)\)\n",
+                        world.twofold("version").succeeds().decode())
     assert world.twofold("--version").succeeds() == world.twofold("version").succeeds()
 
 
