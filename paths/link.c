@@ -224,6 +224,32 @@ void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reas
     tf_link_control_closing(link->bond);
 }
 
+/* One bit for each leg whose route of this kind works and has been given every segment. */
+static unsigned legs_with_all_segments(const tf_link_bond *bond, tf_route route)
+{
+    unsigned legs = 0;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        uint64_t next = route == TF_ROUTE_STREAM ? leg->stream.next : leg->datagram.next;
+        legs |= tf_link_is_delivering(leg, route) && next >= bond->ring.next ? 1u << leg->leg.id : 0;
+    }
+    return legs;
+}
+
+void tf_link_close_in_order(tf_link *link, tf_time now, tf_close_code code, tf_slice reason)
+{
+    tf_link_bond *bond = link->bond;
+    tf_route route = legs_with_all_segments(bond, TF_ROUTE_STREAM) != 0 ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
+    unsigned legs = legs_with_all_segments(bond, route);
+    bool restricted = bond->state == TF_LINK_OPEN && bond->ring.floor < bond->ring.next && legs != 0;
+    tf_link_close(link, now, code, reason);
+    for (tf_link *leg = bond->legs; restricted && leg != NULL; leg = leg->next) {
+        leg->close_to &= (tf_routes)((legs >> leg->leg.id & 1u) << route);
+    }
+    if (restricted) {
+        tf_link_control_closing(bond);
+    }
+}
+
 uint64_t tf_link_next_expected(const tf_link *link)
 {
     return link->bond->recv.floor;

@@ -136,6 +136,9 @@ bool tf_link_pull_packet(tf_link *link, tf_time now, uint8_t *buf, size_t cap, t
 
 /* Ends the session for good: a CLOSE frame goes out once by each route that is up (pull them), then nothing more. */
 void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reason);
+/* Like tf_link_close, but while messages are unacked the CLOSE takes only routes that carried them, streams if possible.
+ * The peer ignores whatever a CLOSE has overtaken. */
+void tf_link_close_in_order(tf_link *link, tf_time now, tf_close_code code, tf_slice reason);
 
 /* -- flows --------------------------------------------------------------------------------------------------------- */
 

@@ -325,9 +325,10 @@ void tf_node_free(tf_node *node)
         return;
     }
     node->draining = true; /* nobody redials */
+    tf_peers_retract_hellos(node);
     tf_mesh_close(node);
     while (node->connections != NULL) {
-        tf_connection_close(node->connections, TF_CLOSE_NORMAL, "the node is shutting down");
+        tf_connection_close(node->connections, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
     }
     tf_mesh_free(node);
     tf_peer_free_all(node);

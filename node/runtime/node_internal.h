@@ -366,6 +366,9 @@ void tf_peer_network_changed_all(tf_node *node);
 /* The session is over; the connection is freed right after. code: of the peer's CLOSE or ours. */
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why);
 void tf_peer_free_all(tf_node *node);
+/* At shutdown: ends the dials whose HELLO is unanswered. */
+void tf_peers_retract_hellos(tf_node *node);
+#define TF_SHUTDOWN_REASON "the node is shutting down"
 /* The peer `id` dials us: is our own dial to it kept instead? existing: our connection to that instance, or NULL. */
 bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing,
                             const tf_offer *offer, bool by_circuit);

@@ -30,17 +30,21 @@ tf_err tf_node_set_mesh(tf_node *node, const tf_node_mesh *mesh)
 void tf_mesh_close(tf_node *node)
 {
     tf_connection *next = NULL;
-    bool any = false;
+    if (node->mesh.circuits == NULL || tf_list_is_empty(&node->mesh.ends)) {
+        return;
+    }
     for (tf_connection *c = node->connections; c != NULL; c = next) {
         next = c->next;
         if (c->relayed) {
-            any = true;
-            tf_connection_close(c, TF_CLOSE_NORMAL, "the node is shutting down");
+            tf_connection_close(c, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
         }
     }
-    if (any) {
-        tf_circuit_ends_pump(node);
-        tf_node_settle(node);
+    tf_acceptor_free_all(node); /* closing streams write their last bytes */
+    tf_circuit_ends_pump(node);
+    tf_circuit_ends_free(node); /* an aborted pipe sends its output without pacing */
+    tf_node_settle(node);
+    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
+        tf_link_close_in_order(c->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON));
     }
 }
 

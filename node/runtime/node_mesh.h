@@ -18,7 +18,7 @@ typedef struct tf_mesh {
 } tf_mesh;
 
 TF_MUST_CHECK tf_err tf_mesh_init(tf_node *node);
-/* Closes the sessions that run over circuits, while the connections below them still work. */
+/* Closes the sessions that run over circuits, then the links below them, so that no CLOSE overtakes another. */
 void tf_mesh_close(tf_node *node);
 void tf_mesh_free(tf_node *node);
 /* Call it after each run of the hub. True: run the hub again. */

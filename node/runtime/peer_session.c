@@ -3,6 +3,7 @@
 
 #include "node/mesh/mirror.h"
 #include "node/runtime/peer_internal.h"
+#include "proto/frame.h"
 
 tf_routes tf_peer_standby(const tf_peer *peer)
 {
@@ -410,6 +411,24 @@ tf_err tf_peer_start_dialling(tf_peer *peer)
         tf_node_arm(peer->give_up, tf_time_add(tf_edge_now(), peer->options.connect_timeout));
     }
     return err;
+}
+
+/* A HELLO that arrives after the session has closed starts a new one, so a CLOSE must follow it on the same stream. */
+void tf_peers_retract_hellos(tf_node *node)
+{
+    uint8_t bytes[TF_CLOSE_REASON_MAX];
+    tf_writer w;
+    const tf_frame frame = {.type = TF_FRAME_CLOSE, .u.close = {TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON)}};
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    TF_ASSERT(tf_frame_write(&w, &frame));
+    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+            if (tf_dialler_has_sent_hello(d)) {
+                tf_pending_linger(node, &d->dial, tf_slice_of(bytes, tf_wr_len(&w)));
+                tf_dialler_cancel(d);
+            }
+        }
+    }
 }
 
 void tf_peer_stop_dialling(tf_peer *peer)
