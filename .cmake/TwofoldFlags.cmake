@@ -34,11 +34,18 @@ if(TF_SANITIZE)
     endif()
     # Less optimisation for readable reports; gcc's flow warnings see null where only its own checks look (gcc manual,
     # -fsanitize), so they are left to the release build.
-    target_compile_options(tf_flags INTERFACE ${sanitize} -g1 -O1)
+    target_compile_options(tf_flags INTERFACE ${sanitize} -g1 $<IF:$<BOOL:$<TARGET_PROPERTY:TF_UNOPTIMIZED>>,-O0,-O1>)
     if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
         target_compile_options(tf_flags INTERFACE -Wno-null-dereference -Wno-maybe-uninitialized)
     endif()
     target_link_options(tf_flags INTERFACE ${sanitize})
+    # The tests are over 200 programs, which gold links in less than half the time.
+    set(CMAKE_REQUIRED_LINK_OPTIONS -fuse-ld=gold)
+    check_c_source_compiles("int main(void) { return 0; }" TF_HAS_GOLD)
+    unset(CMAKE_REQUIRED_LINK_OPTIONS)
+    if(TF_HAS_GOLD)
+        target_link_options(tf_flags INTERFACE -fuse-ld=gold)
+    endif()
 else()
     # No _FORTIFY_SOURCE and no stack protector here: packages bring them (dpkg-buildflags), and the object files of a
     # plain build show what the pure modules call.

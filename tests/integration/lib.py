@@ -9,6 +9,7 @@ and waits that end with the event they wait for. Limits on waits (HANG) only end
 
     lib.main(globals())
 """
+import contextlib
 import os
 import re
 import shutil
@@ -37,6 +38,29 @@ OK, NEGATIVE, USAGE, UNREACHABLE, REFUSED, TIMEOUT, DEGRADED, DAMAGED, BAD_CONFI
 
 class Skip(Exception):
     """Raised by a test that cannot run here; the text says why."""
+
+
+class Hang(AssertionError):
+    """Raised wherever a test is when its time is up."""
+
+
+@contextlib.contextmanager
+def waiting(describe):
+    """Adds describe() to the message if the test's time runs out in this block."""
+    try:
+        yield
+    except Hang as error:
+        raise Hang(f"{error}, waiting {describe()}").with_traceback(error.__traceback__) from None
+
+
+def until(look, accept=bool):
+    """Polls look() for a state that no output announces, and returns the value that accept() takes."""
+    seen, pause = "nothing yet", 0.02
+    with waiting(lambda: f"for a state; the last one seen was: {seen!r:.2000}"):
+        while not accept(seen := look()):
+            time.sleep(pause)
+            pause = min(pause * 1.5, 0.5)  # most looks start a process
+    return seen
 
 
 def without_notices(err):
@@ -76,7 +100,8 @@ class Output:
         with self.changed:
             while not condition():
                 assert not self.ended, f"the output ended without {what}; it was: {self.tail()}"
-                self.changed.wait(HANG)
+                with waiting(lambda: f"for {what}; the output was: {self.tail()}"):
+                    self.changed.wait(HANG)
 
     def wait_for(self, text, count=1):
         """Until text is there, count times."""
@@ -125,7 +150,8 @@ class Program:
 
     def wait(self):
         """Its exit status, with all output there."""
-        status = self.process.wait()
+        with waiting(lambda: f"for the end of {self.shown()}"):
+            status = self.process.wait()
         self.err.wait_end()
         if self.out is not None:
             self.out.wait_end()
@@ -160,7 +186,7 @@ class Program:
                 pass
 
     def shown(self):
-        return " ".join(["twofold" if part == TWOFOLD else part for part in self.command])[:300]
+        return " ".join(["twofold" if part == TWOFOLD else part for part in map(str, self.command)])[:300]
 
 
 class Relay(Program):
@@ -209,6 +235,14 @@ class World:
             file.write(data if isinstance(data, bytes) else data.encode())
         return self.path(name)
 
+    def clone(self):
+        """A fresh clone of the last commit."""
+        root = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+        if not os.path.exists(os.path.join(root, ".git")):
+            raise Skip("this is not a git checkout")
+        subprocess.run(["git", "clone", "-q", "--depth=1", "file://" + root, self.path("clone")], check=True)
+        return self.path("clone")
+
     def twofold(self, *arguments, stdin=None, env=None, cwd=None, stdout=None):
         program = Program([TWOFOLD, *arguments], stdin=stdin, env={**self.env, **(env or {})},
                           cwd=cwd or self.folder, stdout=stdout)
@@ -251,13 +285,15 @@ class World:
         return self.twofold("sub", "-i", self.key(key), uri, channel, *arguments, **more)
 
     def close(self, failed):
+        shown = [program for program in self.programs[:-4] if program.is_running()][-8:] + self.programs[-4:]
         for program in self.programs:
             program.kill()
-        if failed:
-            for program in self.programs[-8:]:
-                program.err.wait_end()
-                print(f"    -- stderr of {program.shown()} (status {program.process.returncode})")
-                print("".join(f"    | {line}\n" for line in program.err.tail().splitlines()[-25:]), end="")
+        for program in shown if failed else ():
+            program.err.wait_end()
+            print(f"    -- {program.shown()} (status {program.process.returncode})")
+            for mark, output, count in ((">", program.out, 8), ("|", program.err, 25)):
+                for line in output.tail().splitlines()[-count:] if output else ():
+                    print(f"    {mark} {line}")
         for forwarder in self.forwarders:
             forwarder.process.kill()
             forwarder.close()
@@ -318,7 +354,7 @@ def check_rows(world, rows):
 
 
 def hang(_number, _frame):
-    raise AssertionError(f"it did not end within {HANG} s")
+    raise Hang("it did not end in time")
 
 
 def terminate(_number, _frame):

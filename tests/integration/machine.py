@@ -6,12 +6,12 @@ import mmap
 import os
 import signal
 import subprocess
-import time
 
 import lib
 
 HOUR = 3600
 DAY = 24 * HOUR
+until = lib.until
 
 
 class Controls(ctypes.Structure):
@@ -52,12 +52,6 @@ def fill_disk(world):
     with open(world.path("disk/filler"), "ab", buffering=0) as file, contextlib.suppress(OSError):
         while True:
             file.write(bytes(4096))
-
-
-def until(condition):
-    """Polls for a state that no output announces."""
-    while not condition():
-        time.sleep(0.05)
 
 
 def stop(relay):

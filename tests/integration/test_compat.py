@@ -77,7 +77,7 @@ def test_kill_during_migration(world):
         wal = world.write(f"copy-{size}/store/index.db-wal", b"")
         relay = world.twofold("relay", "-c", "relay.conf", "--listen", "127.0.0.1:0", "--data", name, "--print-uri")
         while not relay.out.data and not (os.path.exists(wal) and os.path.getsize(wal) >= size):
-            pass
+            os.sched_yield()
         relay.kill()
         check_store(world, name, expected)
 

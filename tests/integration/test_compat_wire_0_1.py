@@ -1,5 +1,6 @@
 """The client and relay of release 0.1 work with this build's (tests/compat/README.md)."""
 # takes long
+# only in: extra
 import subprocess
 
 import lib

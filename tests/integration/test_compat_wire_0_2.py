@@ -1,5 +1,6 @@
 """The client, relay and mesh member of release 0.2 work with this build's (tests/compat/README.md)."""
 # takes long
+# only in: ci extra
 import random
 import socket
 

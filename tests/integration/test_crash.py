@@ -13,7 +13,7 @@ import lib
 
 CHANNELS = ("alpha", "beta", "gamma")
 SEED = int(os.environ.get("TF_SEED", "1"))
-KILLS = 200 if lib.LONG else 8 if lib.QUICK else 20
+KILLS = 200 if lib.LONG else 4 if lib.QUICK else 20
 
 
 class Publisher:

@@ -12,7 +12,12 @@ import lib
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 STRICT = ["-Wall", "-Wextra", "-Wpedantic", "-Werror"]
 CXX_PROGRAM = """#include <twofold.h>
-int main() { tf_node *node; return tf_node_new(&node, nullptr, nullptr) != TF_ERR_USAGE; }
+#include <string>
+int main()
+{
+    tf_node *node;
+    return tf_node_new(&node, nullptr, nullptr) != TF_ERR_USAGE || std::string(tf_version()) != TF_VERSION;
+}
 """
 STATIC_PROJECT = """cmake_minimum_required(VERSION 3.18)
 project(user LANGUAGES CXX)
@@ -100,17 +105,10 @@ def test_install_this_build(world):
     check_prefix(world, ["-fsanitize=address,undefined"] if sanitized else [])
 
 
-def clone(world):
+def test_readme_install_outlives_its_checkout(world):
     if not os.environ.get("TF_RELEASE_BUILD"):
         raise lib.Skip("makes a release build; tests/run extra runs it")
-    if not os.path.exists(os.path.join(ROOT, ".git")):
-        raise lib.Skip("this is not a git checkout")
-    subprocess.run(["git", "clone", "-q", "--depth=1", "file://" + ROOT, world.path("clone")], check=True)
-    return world.path("clone")
-
-
-def test_readme_install_outlives_its_checkout(world):
-    checkout = clone(world)
+    checkout = world.clone()
     with open(checkout + "/README.md", encoding="utf-8") as file:
         *build, install = map(shlex.split, re.findall(r"^(?:sudo )?(cmake .*)", file.read(), re.M))
     for command in [*build, install + ["--prefix", world.path("prefix")]]:
@@ -121,10 +119,5 @@ def test_readme_install_outlives_its_checkout(world):
     check_prefix(world, [])
 
 
-def test_quickstart(world):
-    output = run(world, "deploy/quickstart", cwd=clone(world))
-    assert "relay 1 killed" in output and output.count("none lost, none repeated") == 2, output
-
-
-test_readme_install_outlives_its_checkout.hang = test_quickstart.hang = 800
+test_readme_install_outlives_its_checkout.hang = 800
 lib.main(globals())

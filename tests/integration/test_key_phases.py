@@ -3,7 +3,7 @@ import re
 
 import lib
 
-LINES = 60000 if lib.QUICK else 200000
+LINES = 30000 if lib.QUICK else 200000
 PACKETS = 1000
 
 

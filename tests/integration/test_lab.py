@@ -1,5 +1,6 @@
 """twofold-lab: the bad days of node/lab/scenarios end well, and a day that does not end well is told as such. No
 verdict depends on speed: the scenarios that run here expect no times."""
+# takes long
 import concurrent.futures
 import glob
 import json
@@ -66,6 +67,7 @@ def test_each_bad_day_ends_well(world):
     names = sorted(os.path.splitext(os.path.basename(path))[0] for path in glob.glob(SCENARIOS + "/*.scenario"))
     assert len(names) > 15, names
     names = [name for name in names if not name.startswith("uplinks-")]  # forwarders have no interfaces
+    names = names[3::4] if lib.QUICK else names
 
     def run(name):
         return name, lab(world, "--json", os.path.join(SCENARIOS, name + ".scenario"))

@@ -91,11 +91,11 @@ def carriers(client, key):
 
 
 def test_p3_messages_flow_within_five_seconds_while_any_uplink_passes_tcp(world):
-    check_matrix(world, MATRIX[::11] if lib.QUICK else MATRIX)
+    check_matrix(world, MATRIX[::23] if lib.QUICK else MATRIX)
 
 
 def test_u3_the_same_with_one_copy_and_a_metered_uplink(world):
-    check_matrix(world, MATRIX[::11] if lib.QUICK else MATRIX, "copies 1 metered wwan0 keepalive 60s")
+    check_matrix(world, MATRIX[11::23] if lib.QUICK else MATRIX, "copies 1 metered wwan0 keepalive 60s")
 
 
 def test_p3_a_sample_with_the_kernels_tcp_behind_nats(world):

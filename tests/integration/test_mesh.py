@@ -1,4 +1,5 @@
 """Members, circuits and transit relays on loopback."""
+# takes long
 import json
 import os
 import re
@@ -58,8 +59,9 @@ def test_n5_calls_in_flight_are_answered_once_and_their_references_are_released(
         one.program.signal(fault)
         world.write("answer", methods[-1])
         assert call.ends(OK)[0].decode() == methods[-1]
-        while references() != ["object"] * 3:  # the published object and the two roots of its session
-            assert server.is_running()
+        # The published object and the two roots of its session remain.
+        lib.until(references, lambda kinds: kinds == ["object"] * 3 or not server.is_running())
+        assert server.is_running()
         one.program.kill()
         one.start()
     with open(world.path("calls"), encoding="ascii") as calls:

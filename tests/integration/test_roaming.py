@@ -2,6 +2,7 @@
 one-way holes, addresses that do not answer, a path that flaps (P3, P9). In a network namespace of its own, joined to
 another one, where the relay is, by two pairs of interfaces: near0 10.97.0.1 - far0 10.97.0.2, near1 10.97.1.1 - far1
 10.97.1.2. Needs root."""
+# takes long
 import json
 import os
 import re

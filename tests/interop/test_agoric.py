@@ -24,7 +24,7 @@ from vat_end import Vats  # noqa: E402
 STEPS = 150
 SHAPES = {"vv": 15, "vn": 40, "nv": 40, "vnv": 80, "vnn": 40}  # how many seeds CI runs of each
 if os.environ.get("TF_QUICK"):
-    SHAPES = {shape: count // 5 for shape, count in SHAPES.items()}
+    SHAPES = {shape: count // 8 for shape, count in SHAPES.items()}
 
 
 class Runner:

@@ -7,6 +7,7 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASE = "0736398"
+LAST_RELEASE = "953e50c"
 SKIPPED_FOLDERS = re.compile(r"^(build.*|out|__pycache__|\..*)$")
 
 
@@ -36,6 +37,16 @@ class Tree:
             run = subprocess.run(["git", *command], cwd=self.root, check=False, capture_output=True, text=True)
             added.update(run.stdout.splitlines())
         return [path for path in self.files if path in added]
+
+    def changed_files(self):
+        """Files that differ from the last release, committed or not. None without the git history."""
+        runs = [subprocess.run(["git", *command], cwd=self.root, check=False, capture_output=True, text=True)
+                for command in (["diff", "--name-only", "--no-renames", LAST_RELEASE, "--"],
+                                ["ls-files", "--others", "--exclude-standard"])]
+        if any(run.returncode != 0 for run in runs):
+            return None
+        changed = {line for run in runs for line in run.stdout.splitlines()}
+        return [path for path in self.files if path in changed]
 
     def is_pure(self, path):
         stem = os.path.splitext(path)[0]

@@ -1,42 +1,105 @@
-"""Runs clang-tidy on the product, tests/harness and all new files. TF_TIDY_ALL=1 adds the simulator and the older tests,
-except unit tests. Needs compile_commands.json in $TF_LINT_BUILD, which tests/run provides."""
+"""Runs clang-tidy on the product, tests/harness and all new files. Needs compile_commands.json in $TF_LINT_BUILD, which
+tests/run provides.
+
+TF_TIDY=changed limits it to files that differ from the last release; a changed header is checked through one source
+that includes it. TF_TIDY=all adds the simulator and the older tests, except unit tests.
+
+A clean result is remembered in ~/.cache/twofold/tidy, under a hash of everything that clang-tidy reads for that source."""
 import concurrent.futures
+import functools
+import hashlib
 import json
 import os
+import shlex
 import shutil
 import subprocess
 
 import lint
 
+MODE = os.environ.get("TF_TIDY")
+CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "twofold", "tidy")
+
 
 def sources(tree, build):
+    """The compile command of each source that is subject to clang-tidy."""
     with open(os.path.join(build, "compile_commands.json"), encoding="utf-8") as file:
-        paths = {os.path.relpath(os.path.join(entry["directory"], entry["file"]), tree.root) for entry in json.load(file)}
-    left_out = ("..", "tests/unit/") if os.environ.get("TF_TIDY_ALL") == "1" else ("..", "tests/", "node/lab/sim/")
+        entries = {os.path.relpath(os.path.join(entry["directory"], entry["file"]), tree.root): entry
+                   for entry in json.load(file)}
+    left_out = ("..", "tests/unit/") if MODE == "all" else ("..", "tests/", "node/lab/sim/")
     always = ("tests/harness/", "node/lab/sim/bloat.c", *tree.new_files())
-    return sorted(path for path in paths if path.startswith(always) or not path.startswith(left_out))
+    return {path: entries[path] for path in sorted(entries) if path.startswith(always) or not path.startswith(left_out)}
 
 
-def tidy(tree, build, path):
+def inputs(entry):
+    """The source and every header that it includes. Empty if it does not preprocess."""
+    words = shlex.split(entry["command"])
+    del words[words.index("-o"):words.index("-o") + 2]
+    run = subprocess.run([*words, "-M", "-w"], cwd=entry["directory"], check=False, capture_output=True, text=True)
+    names = shlex.split(run.stdout.replace("\\\n", " "))[1:] if run.returncode == 0 else []
+    return [os.path.normpath(os.path.join(entry["directory"], name)) for name in names]
+
+
+def only_changed(tree, read):
+    changed = tree.changed_files()
+    if changed is None:
+        print(f"commit {lint.LAST_RELEASE} is not in this checkout's history, so every source is checked")
+        return list(read)
+    chosen = [path for path in read if path in changed or not read[path]]
+    for header in (os.path.join(tree.root, path) for path in changed if path.endswith(".h")):
+        if not any(header in read[path] for path in chosen):
+            own = os.path.relpath(header, tree.root)[:-1] + "c"
+            chosen += sorted((path for path in read if header in read[path]), key=lambda path: path != own)[:1]
+    return chosen
+
+
+@functools.cache
+def digest(path):
+    with open(path, "rb") as file:
+        return hashlib.sha256(file.read()).hexdigest()
+
+
+def cache_entry(tree, build, entry, files):
+    """The name does not depend on where the checkout is."""
+    settings = [os.path.join(tree.root, path) for path in (".clang-tidy", *tree.ending("/.clang-tidy"))]
+    text = "\n".join([entry["command"], *(f"{path} {digest(path)}" for path in
+                                          (os.path.realpath(shutil.which("clang-tidy")), *settings, *files))])
+    return os.path.join(CACHE, hashlib.sha256(text.replace(build, "").replace(tree.root, "").encode()).hexdigest())
+
+
+def tidy(tree, build, path, remembered):
+    """The findings. `remembered` is the file to create if there are none, or None."""
     command = ["clang-tidy", "-p", build, "--quiet", path]
     run = subprocess.run(command, cwd=tree.root, check=False, capture_output=True, text=True)
-    errors = [line for line in run.stdout.splitlines() if ": error: " in line]
-    return run.returncode, errors or (run.stdout + run.stderr).splitlines()
+    if run.returncode != 0:
+        errors = [line for line in run.stdout.splitlines() if ": error: " in line]
+        return errors or (run.stdout + run.stderr).splitlines() or [f"clang-tidy exited with {run.returncode}"]
+    if remembered:
+        try:
+            os.makedirs(CACHE, exist_ok=True)
+            open(remembered, "wb").close()
+        except OSError as error:
+            print(f"the result is not cached: {error}")
+    return []
 
 
 def main():
     if not shutil.which("clang-tidy"):
         lint.skip("clang-tidy is not installed")
     tree = lint.Tree()
-    build = os.environ.get("TF_LINT_BUILD", os.path.join(tree.root, "build", "clang-release"))
+    build = os.path.abspath(os.environ.get("TF_LINT_BUILD", os.path.join(tree.root, "build", "clang-release")))
     if not os.path.exists(os.path.join(build, "compile_commands.json")):
-        print(f"{build} has no compile_commands.json; run tests/run extra")
+        print(f"{build} has no compile_commands.json; run tests/run ci")
         raise SystemExit(1)
-    paths = sources(tree, build)
+    entries = sources(tree, build)
     with concurrent.futures.ThreadPoolExecutor(int(os.environ.get("TF_JOBS", "2"))) as pool:
-        for path, (status, said) in zip(paths, pool.map(lambda path: tidy(tree, build, path), paths)):
-            if status != 0:
+        read = dict(zip(entries, pool.map(inputs, entries.values())))
+        paths = only_changed(tree, read) if MODE == "changed" else list(entries)
+        names = {path: read[path] and cache_entry(tree, build, entries[path], read[path]) for path in paths}
+        due = [path for path in paths if not (names[path] and os.path.exists(names[path]))]
+        for path, said in zip(due, pool.map(lambda path: tidy(tree, build, path, names[path]), due)):
+            if said:
                 tree.found(path, 1, "\n    ".join(said))
+    print(f"checked {len(due)} sources; {len(paths) - len(due)} more were clean in an earlier run")
     if tree.findings:
         print(f"(with its reasons: clang-tidy -p {build} FILE)")
     tree.end()

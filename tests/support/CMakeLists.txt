@@ -6,16 +6,23 @@ function(tf_test name label seconds)
     if(TF_SANITIZE)
         list(APPEND environment CK_FORK=no)
     endif()
+    if(quick)
+        list(APPEND environment TF_QUICK=1)
+    endif()
     set_tests_properties(${name} PROPERTIES SKIP_RETURN_CODE 77 LABELS ${label} TIMEOUT ${seconds} ENVIRONMENT "${environment}")
 endfunction()
 
 tf_library(tf_support
     SOURCES
+        no_marks.c
         protocol_md.c
     LINK
         tf_sim_support
 )
 target_compile_definitions(tf_support PUBLIC TF_PROTOCOL_MD="${PROJECT_SOURCE_DIR}/proto/PROTOCOL.md")
+if(TF_SANITIZE)
+    target_link_options(tf_support INTERFACE LINKER:--wrap=_mark_point)
+endif()
 
 tf_library(tf_ref_nodes SOURCES ref_chain.c ref_nodes.c LINK tf_router tf_support)
 tf_library(tf_session_pair SOURCES session_pair.c LINK tf_router tf_support)

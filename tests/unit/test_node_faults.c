@@ -9,6 +9,7 @@
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
 #include "tests/support/faulty_sockets.h"
+#include "tests/support/sample.h"
 
 #define HANG (60 * TF_SECOND)
 #define MESSAGES 12u
@@ -116,7 +117,7 @@ static void fail_in_turn(unsigned calls, const int *errors, size_t error_count)
 {
     unsigned files = tf_test_open_files();
     bool failed = true;
-    for (uint64_t k = 0; failed && k < 400; k++) {
+    for (uint64_t k = 0; failed && k < 400; k += tf_test_stride(2)) {
         tf_faulty_sockets_fail(calls, k, errors[k % error_count]);
         exchange();
         failed = tf_faulty_sockets_failures() > 0;

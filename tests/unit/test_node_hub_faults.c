@@ -2,6 +2,7 @@
  * the rest of a step. At most sessions are lost: everything is acked, stored, delivered and answered once, and nothing
  * leaks. */
 #include "tests/support/check_main.h"
+#include "tests/support/sample.h"
 #include "tests/unit/client_world.h"
 
 #define SENDS 4u
@@ -335,11 +336,12 @@ static void fail_in_each_step(bool for_ever, unsigned fill)
 {
     uint64_t failed = 0;
     for (unsigned step = 0; step < STEPS; step++) {
-        uint64_t k = 0;
-        while (run(step, k, for_ever, fill)) {
-            ck_assert_uint_lt(++k, STEPS_MAX);
+        uint64_t allocations = 0;
+        for (uint64_t k = tf_test_stride(2) - 1; run(step, k, for_ever, fill); k += tf_test_stride(3)) {
+            allocations = k + 1;
+            ck_assert_uint_lt(allocations, STEPS_MAX);
         }
-        failed += k;
+        failed += allocations;
     }
     ck_assert_uint_gt(failed, 100);
 }

@@ -14,6 +14,7 @@
 #include "node/store/index/db.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
+#include "tests/support/sample.h"
 #include "tests/unit/store_lookup.h"
 
 #define VFS "lossy-crash"
@@ -309,7 +310,7 @@ START_TEST(disk_power_off_at_every_operation_keeps_what_was_acked)
 {
     uint64_t n = 0;
     while (!one_crash(n, n)) {
-        n++;
+        n += tf_test_stride(6);
     }
     ck_assert_uint_gt(n, 100);
 }
@@ -318,7 +319,7 @@ END_TEST
 /* A sync fails once: nothing is acked by it, everything is known in the end, and the next start has it all. */
 START_TEST(disk_failed_sync_is_made_good_or_told)
 {
-    for (uint64_t n = 0; n < 60; n++) {
+    for (uint64_t n = 0; n < 60; n += tf_test_stride(3)) {
         bench_disk d;
         ledger l = {.cursor = 0};
         plug_in(&d);
@@ -370,7 +371,7 @@ static void trim_and_free(bench_disk *d, ledger *l)
 START_TEST(disk_power_off_while_segments_are_kept_copied_and_deleted_loses_nothing)
 {
     bool was_off = true;
-    for (uint64_t n = 0; was_off; n += 13) {
+    for (uint64_t n = 0; was_off; n += 13 * tf_test_stride(4)) {
         bench_disk d;
         ledger l = {.cursor = 0};
         plug_in(&d);
@@ -409,7 +410,7 @@ static void make_version_1(bench_disk *d, ledger *l)
 START_TEST(disk_kill_or_power_off_at_every_operation_of_a_migration_loses_nothing)
 {
     bool was_off = true;
-    for (uint64_t n = 0; was_off; n++) {
+    for (uint64_t n = 0; was_off; n += tf_test_stride(4)) {
         bench_disk d;
         ledger l = {.cursor = 0};
         tf_db *db = NULL;

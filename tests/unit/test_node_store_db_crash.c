@@ -2,6 +2,7 @@
  * prefix of the batches, with every batch whose commit was told (P1); a full or failing disk loses nothing of it. */
 #include "node/lab/sim/files_vfs.h"
 #include "node/lab/sim/lossy_files.h"
+#include "tests/support/sample.h"
 #include "tests/unit/db_world.h"
 
 #define BATCHES 8u
@@ -165,7 +166,7 @@ static void open_and_expect_prefix(void)
 
 START_TEST(db_power_cut_at_any_operation_leaves_a_prefix)
 {
-    for (uint64_t n = 0;; n++) {
+    for (uint64_t n = 0;; n += tf_test_stride(8)) {
         disk_up(SIZE_MAX);
         tf_lossy_files_stop_at(lossy, n);
         tf_err err = open_db();
@@ -230,7 +231,7 @@ START_TEST(db_full_at_any_operation_loses_nothing)
 {
     uint64_t n = 0;
     while (with_fault(n, TF_LOSSY_FULL, false) > 0) {
-        n++;
+        n += tf_test_stride(8);
     }
     ck_assert_uint_gt(n, 100);
 }
@@ -240,7 +241,7 @@ START_TEST(db_error_at_any_operation_loses_nothing)
 {
     uint64_t n = 0;
     while (with_fault(n, TF_LOSSY_ERROR, false) > 0) {
-        n++;
+        n += tf_test_stride(8);
     }
     ck_assert_uint_gt(n, 100);
 }

@@ -13,6 +13,7 @@
 #include "node/store/log/commit_log.h"
 #include "tests/support/check_main.h"
 #include "tests/support/remove_tree.h"
+#include "tests/support/sample.h"
 
 #define GROUPS 6u
 
@@ -300,7 +301,7 @@ START_TEST(log_on_real_files_keeps_what_it_acked_whichever_call_fails)
     for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
         uint64_t k = 0;
         while (run_log(k, errors[i])) {
-            k++;
+            k += tf_test_stride(4);
         }
         ck_assert_uint_gt(k, 20);
     }

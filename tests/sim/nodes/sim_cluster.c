@@ -346,7 +346,7 @@ static uint64_t run_all(uint64_t seed)
 
 START_TEST(cluster_seed_gives_the_same_again)
 {
-    for (uint64_t seed = 1; seed <= 3; seed++) {
+    for (uint64_t seed = 1; seed <= (getenv("TF_QUICK") != NULL ? 1 : 3); seed++) {
         ck_assert_uint_eq(run_all(seed), run_all(seed));
     }
     ck_assert_uint_ne(run_all(1), run_all(2));

@@ -122,7 +122,7 @@ static unsigned setting(const char *name, unsigned otherwise)
 
 START_TEST(uplinks_p3_messages_flow_through_random_flapping)
 {
-    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", 6); i++) {
+    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", getenv("TF_QUICK") != NULL ? 2 : 6); i++) {
         (void)flap(setting("TF_UPLINK_SEED", 1) + i, 10 * MINUTE);
     }
     ck_assert_uint_eq(flap(1, MINUTE), flap(1, MINUTE));
