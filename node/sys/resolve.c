@@ -1,41 +1,64 @@
+/* Each attempt is a c-ares channel of its own with a single server. This file decides when to retry, because recent
+ * versions of c-ares close a query's socket when they retry it, and so never get an answer from a slow server. */
 #include "node/sys/resolve.h"
 
 #define CARES_NO_DEPRECATED /* the replacements are newer than c-ares 1.18 */
 #include <ares.h>
 #include <event2/event.h>
 #include <event2/event_struct.h>
+#include <stdlib.h>
 
-#define SOCKETS_MAX 16u /* per uplink: UDP and TCP for each server */
-#define FIRST_TIMEOUT_MS 1000
-#define TCP_TIMEOUT_MS 2500
-#define TCP_AFTER_TICKS 3 /* without an answer over UDP */
-#define TRIES 3
-#define TICK (250 * TF_MS)       /* of the retransmission timers */
+#include "node/sys/edge_mem.h"
+#include "node/sys/name_servers.h"
+
+#define SOCKETS_MAX 6u /* per attempt */
+#define ANSWER_TIMEOUT_MS 5000
+#define TRIES 3                    /* of c-ares within an attempt, mostly after a server's error */
+#define UDP_SPACING TF_SECOND      /* of attempts; doubles after each round of the servers */
+#define TCP_SPACING (2500 * TF_MS) /* likewise */
+#define TCP_AFTER (750 * TF_MS)    /* without an answer over UDP */
+#define TICK (250 * TF_MS)
 #define REPORT_DELAY (50 * TF_MS) /* for the other address family, RFC 8305 */
 #define UPLINKS (1 + TF_RESOLVE_UPLINKS_MAX)
-#define CHANNELS ((size_t)2 * UPLINKS)
 
-/* The queries that leave by one uplink, over UDP or over TCP. */
+enum { UDP, TCP, TRANSPORTS };
+enum { IPV4, IPV6, FAMILIES };
+
+/* The attempts by one uplink and transport. */
+typedef struct schedule {
+    uint32_t wanted[FAMILIES]; /* bits of the servers that are still worth asking; 0 once one has answered */
+    size_t position;           /* of the next attempt in the repeated list of servers */
+    tf_time next_at;
+} schedule;
+
 typedef struct uplink {
-    tf_resolve *resolve;
-    ares_channel channel; /* NULL: unused */
     tf_bind bind;
-    struct event *sockets[SOCKETS_MAX];
-    bool tcp;
-    bool unanswered; /* UDP: TCP may still be needed, which counts as a pending query */
-    bool refused;
+    schedule schedules[TRANSPORTS];
 } uplink;
+
+typedef struct attempt {
+    struct attempt *next;
+    tf_resolve *resolve;
+    uplink *by;
+    int transport;
+    size_t server;
+    ares_channel channel;
+    struct event *sockets[SOCKETS_MAX];
+    struct query {
+        struct attempt *attempt; /* NULL: not pending */
+        int family;
+    } queries[FAMILIES];
+} attempt;
 
 struct tf_resolve {
     const tf_mem *mem;
     struct event_base *base;
     tf_resolve_callback *callback;
     void *ctx;
-    uplink uplinks[CHANNELS]; /* UDP, then TCP */
-    const char *servers;
     tf_endpoint endpoint;
-    unsigned ticks;
-    unsigned pending; /* queries */
+    tf_name_servers servers;
+    uplink uplinks[UPLINKS]; /* the first follows the system's routes */
+    attempt *attempts;
     struct event report;
     struct event tick;
     struct event limit;
@@ -48,17 +71,27 @@ static void arm(struct event *timer, tf_time span)
 }
 
 /* Must not be called from inside c-ares. */
+static void free_attempt(attempt **at)
+{
+    attempt *a = *at;
+    *at = a->next;
+    ares_destroy(a->channel);
+    tf_free(a->resolve->mem, a, sizeof(*a));
+}
+
 static void stop(tf_resolve *resolve)
 {
-    for (size_t i = 0; i < CHANNELS; i++) {
-        if (resolve->uplinks[i].channel != NULL) {
-            ares_destroy(resolve->uplinks[i].channel);
-            resolve->uplinks[i].channel = NULL;
-        }
+    while (resolve->attempts != NULL) {
+        free_attempt(&resolve->attempts);
     }
     (void)event_del(&resolve->report);
     (void)event_del(&resolve->tick);
     (void)event_del(&resolve->limit);
+}
+
+static uint32_t wanted_servers(const schedule *s)
+{
+    return s->wanted[IPV4] | s->wanted[IPV6];
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
@@ -67,17 +100,14 @@ static void on_report(evutil_socket_t fd, short what, void *arg)
 {
     (void)fd, (void)what;
     tf_resolve *resolve = arg;
-    resolve->result.complete = resolve->pending == 0;
-    if (resolve->result.complete) {
-        stop(resolve);
-    }
     resolve->callback(resolve->ctx, &resolve->result);
 }
 
-static void on_limit(evutil_socket_t fd, short what, void *arg)
+static void on_complete(evutil_socket_t fd, short what, void *arg)
 {
     tf_resolve *resolve = arg;
-    resolve->pending = 0;
+    resolve->result.complete = true;
+    stop(resolve);
     on_report(fd, what, resolve);
 }
 
@@ -96,171 +126,263 @@ static void add_address(tf_resolve *resolve, const struct ares_addrinfo_node *no
     }
 }
 
-static void query_ended(tf_resolve *resolve)
+static void on_addresses(void *resolve, int status, int timeouts, struct ares_addrinfo *info)
 {
-    if (resolve->pending > 0 && --resolve->pending == 0) {
-        arm(&resolve->report, 0);
-    }
-}
-
-static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *info)
-{
-    (void)timeouts;
-    uplink *by = arg;
-    tf_resolve *resolve = by->resolve;
+    (void)status, (void)timeouts;
     if (info != NULL) {
         for (const struct ares_addrinfo_node *node = info->nodes; node != NULL; node = node->ai_next) {
             add_address(resolve, node);
         }
         ares_freeaddrinfo(info);
     }
+}
+
+static void note_answer(uplink *by, int family)
+{
+    schedule *tcp = &by->schedules[TCP];
+    by->schedules[UDP].wanted[family] = tcp->wanted[family] = 0;
+    if (tcp->position == 0) { /* UDP works */
+        tcp->wanted[IPV4] = tcp->wanted[IPV6] = 0;
+    }
+}
+
+/* Rules the server out, and lets the next one be asked at once. */
+static void note_failure(const attempt *a, int family)
+{
+    schedule *s = &a->by->schedules[a->transport];
+    s->wanted[family] &= ~(1u << a->server);
+    if ((wanted_servers(s) >> a->server & 1u) == 0) {
+        s->next_at = 0;
+    }
+}
+
+static void on_answer(void *arg, int status, int timeouts, struct ares_addrinfo *info)
+{
+    struct query *query = arg;
+    const attempt *a = query->attempt;
+    tf_resolve *resolve = a->resolve;
     bool no_address = status == ARES_ENOTFOUND || status == ARES_ENODATA || status == ARES_EBADNAME;
-    by->refused = status == ARES_ECONNREFUSED;
-    if (no_address) {
+    query->attempt = NULL;
+    on_addresses(resolve, status, timeouts, info);
+    if (no_address || status == ARES_SUCCESS) {
         resolve->result.error = "the host name has no address";
-    } else if (by->refused && !by->tcp && !tf_bind_is_set(&by->bind)) {
-        resolve->result.error = "name lookup failed: no usable name server";
+        note_answer(a->by, query->family);
+    } else if (status != ARES_EDESTRUCTION) {
+        note_failure(a, query->family);
     }
-    if (by->unanswered && (no_address || status == ARES_SUCCESS)) {
-        by->unanswered = false;
-        query_ended(resolve);
-    }
-    query_ended(resolve);
+    arm(&resolve->tick, 0);
 }
 
 /* -- sockets ------------------------------------------------------------------------------------------------------- */
 
 static void on_ready(evutil_socket_t fd, short what, void *arg)
 {
-    const uplink *by = arg;
-    ares_process_fd(by->channel, (what & EV_READ) != 0 ? fd : ARES_SOCKET_BAD,
+    const attempt *a = arg;
+    ares_process_fd(a->channel, (what & EV_READ) != 0 ? fd : ARES_SOCKET_BAD,
                     (what & EV_WRITE) != 0 ? fd : ARES_SOCKET_BAD);
 }
 
 /* A socket that cannot be watched times out. */
 static void watch_socket(void *arg, ares_socket_t fd, int readable, int writable)
 {
-    uplink *by = arg;
+    attempt *a = arg;
     struct event **unused = NULL;
     for (size_t i = 0; i < SOCKETS_MAX; i++) {
-        if (by->sockets[i] != NULL && event_get_fd(by->sockets[i]) == fd) {
-            event_free(by->sockets[i]);
-            by->sockets[i] = NULL;
+        if (a->sockets[i] != NULL && event_get_fd(a->sockets[i]) == fd) {
+            event_free(a->sockets[i]);
+            a->sockets[i] = NULL;
         }
-        unused = by->sockets[i] == NULL ? &by->sockets[i] : unused;
+        unused = a->sockets[i] == NULL ? &a->sockets[i] : unused;
     }
     int what = (readable ? EV_READ : 0) | (writable ? EV_WRITE : 0);
     if (what != 0 && unused != NULL) {
-        *unused = event_new(by->resolve->base, fd, (short)(what | EV_PERSIST), on_ready, by);
+        *unused = event_new(a->resolve->base, fd, (short)(what | EV_PERSIST), on_ready, a);
         if (*unused != NULL) {
             (void)event_add(*unused, NULL);
         }
     }
 }
 
+/* The interface index of a link-local address, or 0. */
+static unsigned scope_of(const tf_address *address)
+{
+    return address->u.any.sa_family == AF_INET6 ? address->u.v6.sin6_scope_id : 0;
+}
+
+/* c-ares gets a link-local server without its scope, so the socket is bound to that interface instead. */
 static int bind_socket(ares_socket_t fd, int type, void *arg)
 {
     (void)type;
-    const uplink *by = arg;
-    int family = AF_UNSPEC;
-    (void)getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &family, &(socklen_t){sizeof(family)});
-    return tf_bind_apply(&by->bind, fd, family) == 0 ? 0 : -1;
+    const attempt *a = arg;
+    const tf_address *server = &a->resolve->servers.addresses[a->server];
+    tf_bind bind = a->by->bind;
+    if (scope_of(server) != 0 && if_indextoname(scope_of(server), bind.interface) == NULL) {
+        return -1;
+    }
+    return tf_bind_apply(&bind, fd, server->u.any.sa_family) == 0 ? 0 : -1;
 }
 
 /* -- queries ------------------------------------------------------------------------------------------------------- */
 
-/* source: 'f' for the hosts file, 'b' for DNS. */
-static bool open_channel(uplink *by, char source, const char *servers)
+/* Explicit flags turn off EDNS, which some servers drop and which addresses do not need. */
+static bool open_channel(attempt *a)
 {
-    char lookups[] = {source, '\0'};
-    struct ares_options options = {.flags = ARES_FLAG_USEVC,
-                                   .timeout = by->tcp ? TCP_TIMEOUT_MS : FIRST_TIMEOUT_MS,
+    char dns_only[] = "b";
+    const tf_address *address = &a->resolve->servers.addresses[a->server];
+    struct ares_addr_port_node server = {.family = address->u.any.sa_family};
+    struct ares_options options = {.flags = a->transport == TCP ? ARES_FLAG_USEVC : 0,
+                                   .timeout = ANSWER_TIMEOUT_MS,
                                    .tries = TRIES,
-                                   .lookups = lookups,
+                                   .lookups = dns_only,
                                    .sock_state_cb = watch_socket,
-                                   .sock_state_cb_data = by};
-    int mask = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB;
-    if (ares_init_options(&by->channel, &options, mask | (by->tcp ? ARES_OPT_FLAGS : 0)) != ARES_SUCCESS) {
-        by->channel = NULL;
-        by->resolve->result.error = "cannot start a name lookup";
+                                   .sock_state_cb_data = a};
+    int mask = ARES_OPT_FLAGS | ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB;
+    server.udp_port = server.tcp_port = tf_address_port(address);
+    if (server.family == AF_INET) {
+        server.addr.addr4 = address->u.v4.sin_addr;
+    } else {
+        memcpy(&server.addr.addr6, &address->u.v6.sin6_addr, sizeof(server.addr.addr6));
+    }
+    if (ares_init_options(&a->channel, &options, mask) != ARES_SUCCESS) {
         return false;
     }
-    ares_set_socket_configure_callback(by->channel, bind_socket, by);
-    return servers == NULL || ares_set_servers_ports_csv(by->channel, servers) == ARES_SUCCESS;
-}
-
-static void ask(uplink *by, int family)
-{
-    const struct ares_addrinfo_hints hints = {
-        .ai_flags = ARES_AI_NOSORT | ARES_AI_ENVHOSTS, .ai_family = family, .ai_socktype = SOCK_STREAM};
-    by->resolve->pending++;
-    ares_getaddrinfo(by->channel, by->resolve->endpoint.host, NULL, &hints, on_answer, by);
-}
-
-static bool read_hosts(tf_resolve *resolve)
-{
-    uplink by = {.resolve = resolve};
-    if (open_channel(&by, 'f', NULL)) {
-        ask(&by, AF_UNSPEC);
-        ares_destroy(by.channel);
+    ares_set_socket_configure_callback(a->channel, bind_socket, a);
+    if (ares_set_servers_ports(a->channel, &server) != ARES_SUCCESS) {
+        ares_destroy(a->channel);
+        return false;
     }
-    return resolve->result.count > 0;
+    return true;
 }
 
 /* The families are asked separately, because c-ares would hold back one answer until the other has come. */
-static void ask_by(uplink *by)
+static void start_attempt(tf_resolve *resolve, uplink *by, int transport, size_t server)
 {
-    if (open_channel(by, 'b', by->resolve->servers)) {
-        ask(by, AF_INET);
-        ask(by, AF_INET6);
+    attempt *a = tf_alloc(resolve->mem, sizeof(*a));
+    if (a != NULL) {
+        *a = (attempt){
+            .next = resolve->attempts, .resolve = resolve, .by = by, .transport = transport, .server = server};
+    }
+    if (a == NULL || !open_channel(a)) {
+        tf_free(resolve->mem, a, sizeof(*a));
+        resolve->result.error = "cannot start a name lookup";
+        return;
+    }
+    resolve->attempts = a;
+    for (int family = 0; family < FAMILIES; family++) {
+        const struct ares_addrinfo_hints hints = {
+            .ai_flags = ARES_AI_NOSORT, .ai_family = family == IPV4 ? AF_INET : AF_INET6, .ai_socktype = SOCK_STREAM};
+        if ((by->schedules[transport].wanted[family] >> server & 1u) != 0) {
+            a->queries[family] = (struct query){a, family};
+            ares_getaddrinfo(a->channel, resolve->endpoint.host, NULL, &hints, on_answer, &a->queries[family]);
+        }
     }
 }
 
-/* An uplink that blocks UDP may still pass TCP. The queries over UDP continue. */
-static void fall_back_to_tcp(uplink *udp)
+/* Starts the next attempt if it is due; earlier ones go on. False: there is nothing left to wait for. */
+static bool follow_schedule(tf_resolve *resolve, uplink *by, int transport, tf_time now)
 {
-    uplink *tcp = udp + UPLINKS;
-    *tcp = (uplink){.resolve = udp->resolve, .bind = udp->bind, .tcp = true};
-    udp->unanswered = false;
-    ask_by(tcp);
-    query_ended(udp->resolve);
+    schedule *s = &by->schedules[transport];
+    size_t count = resolve->servers.count;
+    if (wanted_servers(s) != 0 && now >= s->next_at) {
+        while ((wanted_servers(s) >> s->position % count & 1u) == 0) {
+            s->position++;
+        }
+        size_t round = s->position / count;
+        s->next_at = now + ((transport == UDP ? UDP_SPACING : TCP_SPACING) << (round < 3 ? round : 3));
+        start_attempt(resolve, by, transport, s->position++ % count);
+    }
+    return wanted_servers(s) != 0;
+}
+
+/* An uplink that blocks UDP may still pass TCP. */
+static bool run_uplink(tf_resolve *resolve, uplink *by, tf_time now)
+{
+    bool waits = follow_schedule(resolve, by, UDP, now);
+    if (!waits && by->schedules[TCP].position == 0) {
+        by->schedules[TCP].next_at = now;
+    }
+    return follow_schedule(resolve, by, TCP, now) || waits;
 }
 
 static void on_tick(evutil_socket_t fd, short what, void *arg)
 {
-    (void)fd, (void)what;
     tf_resolve *resolve = arg;
-    resolve->ticks++;
-    for (size_t i = 0; i < CHANNELS; i++) {
-        uplink *by = &resolve->uplinks[i];
-        if (by->channel != NULL) {
-            ares_process_fd(by->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
-        }
-        if (by->unanswered && (by->refused || resolve->ticks >= TCP_AFTER_TICKS)) {
-            fall_back_to_tcp(by);
+    tf_time now = tf_edge_now();
+    bool waits = false;
+    arm(&resolve->tick, TICK);
+    for (attempt **at = &resolve->attempts; *at != NULL;) {
+        ares_process_fd((*at)->channel, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
+        if ((*at)->queries[IPV4].attempt == NULL && (*at)->queries[IPV6].attempt == NULL) {
+            free_attempt(at);
+        } else {
+            at = &(*at)->next;
         }
     }
-    arm(&resolve->tick, TICK);
+    for (size_t i = 0; i < UPLINKS; i++) {
+        waits |= run_uplink(resolve, &resolve->uplinks[i], now);
+    }
+    if (resolve->result.error == NULL && wanted_servers(&resolve->uplinks[0].schedules[UDP]) == 0) {
+        resolve->result.error = "name lookup failed: no usable name server";
+    }
+    if (!waits) {
+        on_complete(fd, what, resolve);
+    }
 }
 
-static void ask_servers(tf_resolve *resolve, const tf_resolve_config *config)
+static void on_limit(evutil_socket_t fd, short what, void *arg)
 {
-    resolve->result.error = "name lookup timed out";
-    resolve->servers = config->servers;
+    tf_resolve *resolve = arg;
+    if (resolve->result.error == NULL) {
+        resolve->result.error = "name lookup timed out";
+    }
+    on_complete(fd, what, resolve);
+}
+
+/* An uplink reaches neither a server on this machine nor one on the link of another interface. */
+static bool can_reach(const tf_bind *bind, const tf_address *server)
+{
+    unsigned scope = scope_of(server);
+    return tf_bind_is_set(bind) && !tf_address_is_loopback(server) &&
+           (scope == 0 || scope == if_nametoindex(bind->interface));
+}
+
+static void plan_queries(tf_resolve *resolve, const tf_resolve_config *config)
+{
+    if (config->servers != NULL) {
+        tf_name_servers_add(&resolve->servers, config->servers);
+    } else {
+        resolve->servers = tf_name_servers_of_system();
+    }
     for (size_t i = 0; i < UPLINKS; i++) {
         uplink *by = &resolve->uplinks[i];
-        by->resolve = resolve;
+        uint32_t servers = 0;
         if (i > 0) {
             by->bind = config->uplinks[i - 1];
         }
-        if (i == 0 || tf_bind_is_set(&by->bind)) {
-            by->unanswered = true;
-            resolve->pending++;
-            ask_by(by);
+        for (size_t s = 0; s < resolve->servers.count; s++) {
+            servers |= i == 0 || can_reach(&by->bind, &resolve->servers.addresses[s]) ? 1u << s : 0;
         }
+        by->schedules[UDP] = (schedule){.wanted = {servers, servers}};
+        by->schedules[TCP] = (schedule){.wanted = {servers, servers}, .next_at = tf_edge_now() + TCP_AFTER};
     }
-    arm(&resolve->tick, TICK);
     arm(&resolve->limit, config->limit != 0 ? config->limit : TF_RESOLVE_LIMIT);
+}
+
+/* With ARES_AI_ENVHOSTS and no CARES_HOSTS, c-ares 1.27 and later read no hosts file at all. */
+static bool read_hosts(tf_resolve *resolve)
+{
+    char file_only[] = "f";
+    const char *path = getenv("CARES_HOSTS");
+    const struct ares_addrinfo_hints hints = {
+        .ai_flags = ARES_AI_NOSORT | (path != NULL && path[0] != '\0' ? ARES_AI_ENVHOSTS : 0),
+        .ai_family = AF_UNSPEC,
+        .ai_socktype = SOCK_STREAM};
+    ares_channel channel = NULL;
+    if (ares_init_options(&channel, &(struct ares_options){.lookups = file_only}, ARES_OPT_LOOKUPS) == ARES_SUCCESS) {
+        ares_getaddrinfo(channel, resolve->endpoint.host, NULL, &hints, on_addresses, resolve);
+        ares_destroy(channel);
+    }
+    return resolve->result.count > 0;
 }
 
 tf_err tf_resolve_start(tf_resolve **out, const tf_resolve_config *config, const tf_endpoint *endpoint,
@@ -270,18 +392,17 @@ tf_err tf_resolve_start(tf_resolve **out, const tf_resolve_config *config, const
     if (resolve == NULL) {
         return TF_ERR_NOMEM;
     }
-    *resolve = (tf_resolve){
-        .mem = config->mem, .base = config->base, .callback = callback, .ctx = ctx, .endpoint = *endpoint};
+    *resolve =
+        (tf_resolve){.mem = config->mem, .base = config->base, .callback = callback, .ctx = ctx, .endpoint = *endpoint};
     TF_ASSERT(evtimer_assign(&resolve->report, config->base, on_report, resolve) == 0);
     TF_ASSERT(evtimer_assign(&resolve->tick, config->base, on_tick, resolve) == 0);
     TF_ASSERT(evtimer_assign(&resolve->limit, config->base, on_limit, resolve) == 0);
-    resolve->pending = 1; /* a query that ends at once does not complete the lookup */
     if (tf_endpoint_literal(endpoint, &resolve->result.addresses[0]) == TF_OK) {
         resolve->result.count = 1;
     } else if (!read_hosts(resolve)) {
-        ask_servers(resolve, config);
+        plan_queries(resolve, config);
     }
-    query_ended(resolve);
+    arm(&resolve->tick, 0);
     *out = resolve;
     return TF_OK;
 }

@@ -29,7 +29,7 @@ typedef void tf_resolve_callback(void *ctx, const tf_resolved *result);
 typedef struct tf_resolve_config {
     struct event_base *base;
     const tf_mem *mem;
-    const char *servers; /* ADDRESS:PORT, separated by commas; must outlive the lookup. NULL: those of /etc/resolv.conf */
+    const char *servers; /* ADDRESS:PORT, separated by commas. NULL: those of /etc/resolv.conf */
     tf_time limit;       /* 0: TF_RESOLVE_LIMIT */
     tf_bind uplinks[TF_RESOLVE_UPLINKS_MAX]; /* queries leave by those that are set, and by the system's routes */
 } tf_resolve_config;
