@@ -6,6 +6,8 @@
 #include <netinet/udp.h>
 #include <unistd.h>
 
+#include "paths/egress.h"
+
 #define RECEIVE_MESSAGES 8u       /* in one system call; each may hold many packets (UDP_GRO) */
 #define RECEIVE_SIZE 65536u       /* of one of them */
 #define SEGMENTS_MAX 64u          /* packets in one message to send (UDP_SEGMENT) */
@@ -39,6 +41,8 @@ struct tf_datagram {
     void *ctx;
     int fd;
     tf_address local;
+    tf_bind bind;
+    tf_address source; /* see choose_source */
     struct event readable;
     struct event writable;
     struct event tell; /* soft errors, a turn later */
@@ -80,13 +84,26 @@ static void put_control(struct msghdr *message, int level, int type, const void 
     message->msg_controllen += (socklen_t)CMSG_SPACE(len);
 }
 
-static void put_source(struct msghdr *message, const tf_datagram_path *to)
+/* Without a source address, IPv4 matches no "from" rule for a socket that is bound to an interface, and assumes that
+ * the peer is on the link. So the socket sends from the address that a connected one would have. True: it changed. */
+static bool choose_source(tf_datagram *datagram, const tf_address *peer)
 {
-    if (!tf_address_is_set(&to->local) || to->local.u.any.sa_family != to->peer.u.any.sa_family) {
+    const tf_address before = datagram->source;
+    if (datagram->bind.interface[0] != '\0' && peer->u.any.sa_family == AF_INET &&
+        tf_address_is_any(&datagram->local)) {
+        datagram->source = tf_egress_source(&datagram->bind, peer);
+    }
+    return !tf_address_same_host(&before, &datagram->source);
+}
+
+static void put_source(struct msghdr *message, const tf_datagram_path *to, const tf_address *fallback)
+{
+    const tf_address *local = tf_address_is_set(&to->local) ? &to->local : fallback;
+    if (!tf_address_is_set(local) || local->u.any.sa_family != to->peer.u.any.sa_family) {
         return;
     }
-    if (to->local.u.any.sa_family == AF_INET) {
-        struct in_pktinfo info = {.ipi_spec_dst = to->local.u.v4.sin_addr};
+    if (local->u.any.sa_family == AF_INET) {
+        struct in_pktinfo info = {.ipi_spec_dst = local->u.v4.sin_addr};
         put_control(message, IPPROTO_IP, IP_PKTINFO, &info, sizeof(info));
         return;
     }
@@ -141,7 +158,7 @@ static void burst_build(tf_datagram *datagram, send_burst *burst)
                                  .msg_iov = &burst->pieces[base],
                                  .msg_iovlen = (uint16_t)n, /* an int in musl, a size_t in glibc */
                                  .msg_control = &burst->controls[m]};
-        put_source(&message, &head->to);
+        put_source(&message, &head->to, &datagram->source);
         if (n > 1) {
             uint16_t size = (uint16_t)head->len;
             put_control(&message, IPPROTO_UDP, UDP_SEGMENT, &size, sizeof(size));
@@ -195,6 +212,9 @@ static bool send_failed(tf_datagram *datagram, int error, size_t n)
 {
     if (error == EAGAIN || error == EINTR) {
         return false;
+    }
+    if (error != EMSGSIZE && choose_source(datagram, &datagram->out[datagram->first].to.peer)) {
+        return true;
     }
     if (n > 1) { /* perhaps it is only the segmentation; EIO and EOPNOTSUPP: the device cannot */
         datagram->segments = error != EIO && error != EOPNOTSUPP;
@@ -261,6 +281,9 @@ tf_err tf_datagram_send(tf_datagram *datagram, const tf_datagram_path *to, tf_sl
         datagram->refused = true;
         datagram->stats.refused++;
         return TF_ERR_AGAIN;
+    }
+    if (!tf_address_is_set(&datagram->source)) {
+        (void)choose_source(datagram, &to->peer);
     }
     outgoing *out = &datagram->out[datagram->count++];
     out->to = *to;
@@ -492,6 +515,11 @@ static tf_err prepare(tf_datagram *datagram)
         tf_address_from_sockaddr(&datagram->local, (struct sockaddr *)&storage, len) != TF_OK) {
         return TF_ERR_IO;
     }
+    (void)getsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, datagram->bind.interface, &(socklen_t){IFNAMSIZ});
+    if (!tf_address_is_any(&datagram->local)) {
+        datagram->bind.address = datagram->local;
+        tf_address_set_port(&datagram->bind.address, 0);
+    }
     bool v4 = datagram->local.u.any.sa_family == AF_INET;
     bool ok =
         v4 ? set_option(fd, IPPROTO_IP, IP_PKTINFO, 1) && set_option(fd, IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
@@ -558,6 +586,11 @@ void tf_datagram_set_hops(tf_datagram *datagram, int hops)
 const tf_address *tf_datagram_local(const tf_datagram *datagram)
 {
     return &datagram->local;
+}
+
+const tf_bind *tf_datagram_bind(const tf_datagram *datagram)
+{
+    return &datagram->bind;
 }
 
 void tf_datagram_get_stats(const tf_datagram *datagram, tf_datagram_stats *out)

@@ -74,6 +74,8 @@ void tf_datagram_set_hops(tf_datagram *datagram, int hops);
 
 /* The bound address with its port (0.0.0.0 or :: when it is bound to none). */
 const tf_address *tf_datagram_local(const tf_datagram *datagram);
+/* The address or interface that it is bound to. */
+const tf_bind *tf_datagram_bind(const tf_datagram *datagram);
 
 typedef struct tf_datagram_stats {
     uint64_t received;

@@ -3,7 +3,9 @@
 #include <fnmatch.h>
 #include <ifaddrs.h>
 #include <linux/rtnetlink.h>
+#include <stdio.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 typedef struct route_message {
     struct nlmsghdr header;
@@ -13,6 +15,7 @@ typedef struct route_message {
 
 #define HEAD offsetof(route_message, attributes)
 #define NO_MATCH UINT64_MAX
+#define SOURCE_ROUTED ((uint64_t)1 << 40) /* ranks after every other route */
 
 static void add_attribute(route_message *message, uint16_t type, const void *value, size_t len)
 {
@@ -32,39 +35,49 @@ static uint8_t add_address(route_message *message, uint16_t type, const tf_addre
     return (uint8_t)(8 * len);
 }
 
-/* 0: the answer lacks the attribute. */
-static uint32_t number_of(const route_message *message, uint16_t type)
+/* Empty if the answer lacks the attribute. */
+static tf_slice attribute_of(const route_message *message, uint16_t type)
 {
     struct rtattr attribute;
-    uint32_t value = 0;
     size_t len = message->header.nlmsg_len - HEAD;
-    for (size_t at = 0; at + sizeof(attribute) + sizeof(value) <= len; at += RTA_ALIGN(attribute.rta_len)) {
+    for (size_t at = 0; at + sizeof(attribute) <= len; at += RTA_ALIGN(attribute.rta_len)) {
         memcpy(&attribute, message->attributes + at, sizeof(attribute));
-        if (attribute.rta_len < sizeof(attribute)) {
+        if (attribute.rta_len < sizeof(attribute) || attribute.rta_len > len - at) {
             break;
         }
         if (attribute.rta_type == type) {
-            memcpy(&value, message->attributes + at + sizeof(attribute), sizeof(value));
+            return tf_slice_of(message->attributes + at + sizeof(attribute), attribute.rta_len - sizeof(attribute));
         }
+    }
+    return tf_slice_of(message->attributes, 0);
+}
+
+/* 0: the answer lacks the attribute. */
+static uint32_t number_of(const route_message *message, uint16_t type)
+{
+    uint32_t value = 0;
+    tf_slice bytes = attribute_of(message, type);
+    if (bytes.len == sizeof(value)) {
+        memcpy(&value, bytes.data, sizeof(value));
     }
     return value;
 }
 
-/* by: an interface index, or 0 for any. False: there is no route. */
-static bool get_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by)
+/* by: an interface index, or 0 for any. flags: RTM_F_FIB_MATCH asks for the table's entry; without it, IPv4 assumes
+ * that any host is on the link of `by`. False: there is no route. */
+static bool get_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by, unsigned flags)
 {
     int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_ROUTE);
     if (fd < 0) {
         return false;
     }
     *message = (route_message){.header = {.nlmsg_len = HEAD, .nlmsg_type = RTM_GETROUTE, .nlmsg_flags = NLM_F_REQUEST},
-                               .route = {.rtm_family = (uint8_t)to->u.any.sa_family}};
+                               .route = {.rtm_family = (uint8_t)to->u.any.sa_family, .rtm_flags = flags}};
     message->route.rtm_dst_len = add_address(message, RTA_DST, to);
     if (tf_address_is_set(from)) {
         message->route.rtm_src_len = add_address(message, RTA_SRC, from);
     }
     if (by != 0) {
-        message->route.rtm_flags = RTM_F_FIB_MATCH; /* otherwise IPv4 assumes that any host is on the link */
         add_attribute(message, RTA_OIF, &by, sizeof(by));
     }
     /* The kernel answers before write returns. */
@@ -74,11 +87,65 @@ static bool get_route(route_message *message, const tf_address *to, const tf_add
     return got > (ssize_t)HEAD && message->header.nlmsg_type == RTM_NEWROUTE;
 }
 
+/* The table's entry for packets from this source. IPv6 takes `by` as a mere hint if there is a source. */
+static bool get_source_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by)
+{
+    if (!tf_address_is_set(from) || from->u.any.sa_family != to->u.any.sa_family ||
+        !get_route(message, to, from, by, RTM_F_FIB_MATCH)) {
+        return false;
+    }
+    return by == 0 || to->u.any.sa_family == AF_INET || number_of(message, RTA_OIF) == by;
+}
+
+static bool get_plain_route(route_message *message, const tf_address *to, uint32_t by)
+{
+    return get_route(message, to, &(tf_address){.len = 0}, by, RTM_F_FIB_MATCH);
+}
+
+tf_address tf_egress_source(const tf_bind *bind, const tf_address *to)
+{
+    struct sockaddr_storage local;
+    socklen_t len = sizeof(local);
+    tf_address source = {.len = 0};
+    int fd = socket(to->u.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return source;
+    }
+    if (tf_bind_apply(bind, fd, to->u.any.sa_family) == 0 && connect(fd, &to->u.any, to->len) == 0 &&
+        getsockname(fd, (struct sockaddr *)&local, &len) == 0 &&
+        tf_address_from_sockaddr(&source, (struct sockaddr *)&local, len) == TF_OK) {
+        tf_address_set_port(&source, 0);
+    }
+    (void)close(fd);
+    return source;
+}
+
+uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, const tf_address *to)
+{
+    static const uint16_t next_hop[] = {RTA_OIF, RTA_GATEWAY, RTA_VIA, RTA_MULTIPATH};
+    route_message answer;
+    tf_address source = tf_address_is_set(from) ? *from : tf_egress_source(bind, to);
+    uint32_t by = bind->interface[0] != '\0' ? if_nametoindex(bind->interface) : 0;
+    if (!tf_address_is_set(&source) || !tf_address_is_here(&source) || (bind->interface[0] != '\0' && by == 0)) {
+        return 1;
+    }
+    tf_address_set_port(&source, 0);
+    uint64_t hash = XXH3_64bits_withSeed(&source.u, source.len, by);
+    if (get_source_route(&answer, to, &source, by) || get_plain_route(&answer, to, by)) {
+        hash ^= answer.route.rtm_flags & (RTNH_F_DEAD | RTNH_F_LINKDOWN);
+        for (size_t i = 0; i < sizeof(next_hop) / sizeof(next_hop[0]); i++) {
+            tf_slice value = attribute_of(&answer, next_hop[i]);
+            hash = XXH3_64bits_withSeed(value.data, value.len, hash);
+        }
+    }
+    return hash;
+}
+
 void tf_egress_find(const tf_bind *bind, const tf_address *to, char out[IFNAMSIZ])
 {
     route_message answer;
     memcpy(out, bind->interface, IFNAMSIZ);
-    if (out[0] == '\0' && get_route(&answer, to, &bind->address, 0)) {
+    if (out[0] == '\0' && get_route(&answer, to, &bind->address, 0, 0)) {
         (void)if_indextoname(number_of(&answer, RTA_OIF), out);
     }
 }
@@ -155,19 +222,84 @@ bool tf_egress_covers(const char *list, const char *part)
     return true;
 }
 
-/* The longest prefix comes first, then the lowest metric. */
+/* Replaces an empty list by documentation addresses, which only a default route covers. */
+static const tf_address *or_anywhere(const tf_address *to, size_t *count, tf_address anywhere[2])
+{
+    if (*count == 0 && tf_address_parse(&anywhere[0], tf_slice_str("203.0.113.1"), 0) == TF_OK &&
+        tf_address_parse(&anywhere[1], tf_slice_str("2001:db8::1"), 0) == TF_OK) {
+        *count = 2;
+        return anywhere;
+    }
+    return to;
+}
+
+/* The longest prefix comes first, then the lowest metric. Metrics of different tables cannot be compared, so a route
+ * that only a source rule selects comes last. */
 static uint64_t rank_by_route(const char *name, const tf_address *to, size_t count)
 {
     route_message answer;
+    tf_bind bind = {.interface = ""};
     uint64_t best = NO_MATCH;
     uint32_t index = if_nametoindex(name);
+    (void)snprintf(bind.interface, sizeof(bind.interface), "%s", name);
     for (size_t i = 0; index != 0 && i < count; i++) {
-        if (get_route(&answer, &to[i], &(tf_address){.len = 0}, index)) {
-            uint64_t rank = (uint64_t)(UINT8_MAX - answer.route.rtm_dst_len) << 32 | number_of(&answer, RTA_PRIORITY);
-            best = rank < best ? rank : best;
+        uint64_t rank = 0;
+        if (!get_plain_route(&answer, &to[i], index)) {
+            const tf_address source = tf_egress_source(&bind, &to[i]);
+            rank = get_source_route(&answer, &to[i], &source, index) ? SOURCE_ROUTED : NO_MATCH;
         }
+        if (rank != NO_MATCH) {
+            rank |= (uint64_t)(UINT8_MAX - answer.route.rtm_dst_len) << 32 | number_of(&answer, RTA_PRIORITY);
+        }
+        best = rank < best ? rank : best;
     }
     return best;
+}
+
+/* A digit, or EOF. */
+static int rp_filter_of(const char *name)
+{
+    char path[64];
+    (void)snprintf(path, sizeof(path), "/proc/sys/net/ipv4/conf/%s/rp_filter", name);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) {
+        return EOF;
+    }
+    int mode = fgetc(file);
+    (void)fclose(file);
+    return mode;
+}
+
+/* The kernel accepts a packet only if the route back to its sender includes the interface. An entry with several next
+ * hops has no RTA_OIF, and is given the benefit of the doubt. */
+static bool replies_are_dropped(const char *name, const tf_address *from)
+{
+    route_message answer;
+    tf_bind bind = {.interface = ""};
+    (void)snprintf(bind.interface, sizeof(bind.interface), "%s", name);
+    const tf_address source = tf_egress_source(&bind, from);
+    uint32_t back = get_source_route(&answer, from, &source, 0) ? number_of(&answer, RTA_OIF) : 0;
+    return back != 0 && back != if_nametoindex(name) && answer.route.rtm_type == RTN_UNICAST;
+}
+
+bool tf_egress_is_filtered(const char *name, const tf_address *to, size_t count)
+{
+    tf_address anywhere[2];
+    int all = rp_filter_of("all");
+    int own = rp_filter_of(name);
+    bool dropped = false;
+    if (own == EOF || (all > own ? all : own) != '1') {
+        return false;
+    }
+    to = or_anywhere(to, &count, anywhere);
+    for (size_t i = 0; i < count; i++) {
+        if (to[i].u.any.sa_family == AF_INET && replies_are_dropped(name, &to[i])) {
+            dropped = true;
+        } else if (rank_by_route(name, &to[i], 1) != NO_MATCH) {
+            return false;
+        }
+    }
+    return dropped;
 }
 
 /* Keeps the set sorted, and drops its last item if it is full. */
@@ -206,12 +338,8 @@ static bool is_usable(const struct ifaddrs *entry)
 bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, size_t count)
 {
     struct ifaddrs *entries = NULL;
-    tf_address anywhere[2]; /* documentation addresses, which only a default route covers */
-    if (count == 0 && tf_address_parse(&anywhere[0], tf_slice_str("203.0.113.1"), 0) == TF_OK &&
-        tf_address_parse(&anywhere[1], tf_slice_str("2001:db8::1"), 0) == TF_OK) {
-        to = anywhere;
-        count = 2;
-    }
+    tf_address anywhere[2];
+    to = or_anywhere(to, &count, anywhere);
     if (getifaddrs(&entries) != 0) {
         return false;
     }

@@ -9,6 +9,17 @@
 /* The interface of a socket with this binding that sends to `to`; "": unknown. */
 void tf_egress_find(const tf_bind *bind, const tf_address *to, char out[IFNAMSIZ]);
 
+/* The source address that the kernel chooses for such a socket; not set if there is none. Sends nothing. */
+tf_address tf_egress_source(const tf_bind *bind, const tf_address *to);
+/* A hash of the interface, its carrier, the source address and the next hop. from: the source, if it is fixed. */
+uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, const tf_address *to);
+
+#define TF_EGRESS_FILTERED "strict reverse-path filtering (rp_filter=1) drops the IPv4 replies"
+#define TF_EGRESS_FILTER_REMEDY "sysctl -w net.ipv4.conf.all.rp_filter=2"
+
+/* True if that filter leaves the interface no way to any of `to` (to hosts behind a default route if count is 0). */
+bool tf_egress_is_filtered(const char *name, const tf_address *to, size_t count);
+
 /* A list is "auto", or 1 to TF_EGRESS_MAX interface names and globs separated by commas. */
 bool tf_egress_is_list(const char *list);
 /* True if a name or glob of the list matches the name. */

@@ -208,6 +208,8 @@ uint64_t tf_link_acked_below(const tf_link *link);
 void tf_link_probe(tf_link *link, tf_time now);
 /* The same by this leg alone. */
 void tf_link_probe_leg(tf_link *link, tf_time now);
+/* The same by one route of this leg. */
+void tf_link_probe_route(tf_link *link, tf_time now, tf_route route);
 /* Probes of a route are numbered from 0: the number of the next one, so that those below it have gone out. */
 uint64_t tf_link_next_probe(const tf_link *link, tf_route route);
 /* The round trip of one of the last few (8) probes: from the pull that brought it to the answer, which nothing delays.

@@ -99,11 +99,17 @@ void tf_link_probe(tf_link *link, tf_time now)
 
 void tf_link_probe_leg(tf_link *link, tf_time now)
 {
+    tf_link_probe_route(link, now, TF_ROUTE_STREAM);
+    tf_link_probe_route(link, now, TF_ROUTE_DATAGRAM);
+}
+
+void tf_link_probe_route(tf_link *link, tf_time now, tf_route route)
+{
     tf_link_enter(link, now);
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        tf_link_route_probe(&link->routes[i], now);
+    tf_link_route_probe(&link->routes[route], now);
+    if (route == TF_ROUTE_DATAGRAM) {
+        tf_link_datagram_challenge(link, now);
     }
-    tf_link_datagram_challenge(link, now);
 }
 
 uint64_t tf_link_next_probe(const tf_link *link, tf_route route)

@@ -40,7 +40,8 @@ def make_lte_ipv6_only(site):
     """Returns the relay's IPv6 address."""
     ip(site, "a", "addr del 10.2.0.2/24 dev wwan0", "addr add fd02::2/64 dev wwan0 nodad",
        "-6 route add default via fd02::1")
-    ip(site, "b", "addr add fd02::1/64 dev pb1 nodad", "addr add fd99::1 dev lo nodad", "addr add fd99::53 dev lo nodad")
+    ip(site, "b", "addr add fd02::1/64 dev pb1 nodad", "addr add fd99::1 dev lo nodad",
+       "addr add fd99::53 dev lo nodad")
     site.relay.kill()
     command = [*site.relay.command, "--listen", "[fd99::1]:7420"]
     site.relay = lib.Relay(command, site.world.env)
