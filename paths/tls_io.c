@@ -196,7 +196,12 @@ tf_tls_result tf_tls_handshake(tf_tls_io *io, SSL *ssl)
 {
     tf_tls_io_ready(io);
     ERR_clear_error();
-    return outcome_of(io, ssl, SSL_do_handshake(ssl));
+    tf_tls_result result = outcome_of(io, ssl, SSL_do_handshake(ssl));
+    if (result.outcome == TF_TLS_ENDED && result.reason == TF_STREAM_PROTOCOL &&
+        SSL_get_state(ssl) == TLS_ST_CW_CLNT_HELLO) { /* the first answer was no ServerHello */
+        result.text = TF_TLS_OTHER_SERVICE;
+    }
+    return result;
 }
 
 /* Clearing visits every slot of the queue, even if it is empty. */

@@ -7,6 +7,9 @@
 
 #include "paths/stream.h"
 
+/* The text of a failed handshake with a server that does not speak TLS 1.3. */
+#define TF_TLS_OTHER_SERVICE "another service answered; this port is not a relay's [listen] port"
+
 /* The socket as OpenSSL sees it. Lives longer than the SSL it was given to. */
 typedef struct tf_tls_io {
     int fd;

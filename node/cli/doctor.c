@@ -3,12 +3,12 @@
 
 #include <event2/event.h>
 
-#include "node/sys/resolve.h"
 #include "paths/egress.h"
 
 typedef struct lookup {
     struct event_base *base;
     tf_resolved result;
+    size_t uplinks; /* with uplinks=auto: the number that have a default route */
 } lookup;
 
 static const tf_option options[] = {TF_CLI_COMMON_OPTIONS, {0, NULL, NULL, NULL}};
@@ -20,11 +20,16 @@ const tf_option *tf_doctor_options(void)
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
 
+/* uplinks=auto omits an interface that reaches only an address of a later answer, such as IPv6-only LTE with DNS64. */
 static void on_resolved(void *ctx, const tf_resolved *result)
 {
     lookup *l = ctx;
+    tf_egress_set found = {.count = 0};
     l->result = *result;
-    (void)event_base_loopbreak(l->base);
+    (void)tf_egress_scan(&found, "auto", result->addresses, result->count);
+    if (result->complete || found.count >= l->uplinks) {
+        (void)event_base_loopbreak(l->base);
+    }
 }
 
 static bool parse_binds(const tf_uri *uri, tf_bind out[TF_ROUTE_COUNT])
@@ -48,6 +53,7 @@ static tf_resolved look_up(const tf_uri *uri, const tf_endpoint *endpoint)
         for (size_t i = 0; i < found.count; i++) {
             memcpy(config.uplinks[i].interface, found.items[i].name, IFNAMSIZ);
         }
+        l.uplinks = strcmp(uri->uplinks, "auto") == 0 ? found.count : 0;
     }
     if (tf_resolve_start(&resolve, &config, endpoint, on_resolved, &l) == TF_OK) {
         (void)event_base_dispatch(l.base);
@@ -57,8 +63,8 @@ static tf_resolved look_up(const tf_uri *uri, const tf_endpoint *endpoint)
     return l.result;
 }
 
-/* Replaces a name by its address if it has only one. Among several, each connection chooses for itself. */
-static tf_resolved check_name(tf_doctor *d, const tf_uri *uri, tf_endpoint *endpoint)
+/* Each connection starts with these addresses, and adds those that its own uplink's name server gives. */
+static tf_resolved check_name(tf_doctor *d, const tf_uri *uri, const tf_endpoint *endpoint)
 {
     tf_resolved result = {.count = 1};
     tf_endpoint first;
@@ -73,9 +79,6 @@ static tf_resolved check_name(tf_doctor *d, const tf_uri *uri, tf_endpoint *endp
     tf_endpoint_from_address(&first, &result.addresses[0]);
     tf_doctor_report(d, TF_FINDING_DNS_OK, "", "%s resolves to %s%s", endpoint->host, first.host,
                      result.count > 1 ? ", among others" : "");
-    if (result.count == 1) {
-        *endpoint = first;
-    }
     return result;
 }
 
@@ -107,12 +110,12 @@ static bool probe_uplink(tf_doctor *d, const tf_uri *uri, const char *uplink)
     return tf_doctor_probe(d, &bound);
 }
 
-static bool check_uplink_list(tf_doctor *d, const tf_uri *uri, const tf_resolved *host)
+static bool check_uplink_list(tf_doctor *d, const tf_uri *uri)
 {
     char list[TF_URI_UPLINKS_MAX];
     tf_egress_set found = {.count = 0};
     bool reached = false;
-    (void)tf_egress_scan(&found, uri->uplinks, host->addresses, host->count);
+    (void)tf_egress_scan(&found, uri->uplinks, d->host.addresses, d->host.count);
     memcpy(list, uri->uplinks, sizeof(list));
     if (strcmp(list, "auto") != 0) {
         for (char *rest = list; rest != NULL;) {
@@ -159,16 +162,18 @@ static bool check_host(tf_doctor *d, tf_uri uri)
     uri.no_direct = false;
     uri.standby = 0; /* a route discovers its MTU only if it carries messages */
     uri.copies = 0;
-    const tf_resolved host = check_name(d, &uri, &uri.stream);
-    if (host.count == 0) {
+    d->host = check_name(d, &uri, &uri.stream);
+    d->datagram_host.count = 0;
+    if (d->host.count == 0) {
         return false;
     }
     if (!uri.has_datagram) {
         uri.datagram = uri.stream;
-    } else if (routes != TF_ROUTES_STREAM && check_name(d, &uri, &uri.datagram).count == 0) {
-        d->options.routes = TF_ROUTES_STREAM;
+    } else if (routes != TF_ROUTES_STREAM) {
+        d->datagram_host = check_name(d, &uri, &uri.datagram);
+        d->options.routes = d->datagram_host.count > 0 ? routes : TF_ROUTES_STREAM;
     }
-    bool reached = uri.uplinks[0] != '\0' ? check_uplink_list(d, &uri, &host) : check_binds(d, &uri);
+    bool reached = uri.uplinks[0] != '\0' ? check_uplink_list(d, &uri) : check_binds(d, &uri);
     d->options.routes = routes;
     return reached;
 }

@@ -6,16 +6,20 @@
 #include <net/if.h>
 
 #include "node/cli/cli.h"
+#include "node/sys/resolve.h"
 
 typedef enum tf_finding {
     TF_FINDING_DNS_OK,
     TF_FINDING_DNS_FAILED,
     TF_FINDING_UPLINK_UNAVAILABLE,
     TF_FINDING_UPLINK_FALLBACK,
+    TF_FINDING_UPLINK_FILTERED,
     TF_FINDING_SHARED_INTERFACE,
     TF_FINDING_STREAM_OK,
     TF_FINDING_PORT_CLOSED,
     TF_FINDING_TCP_UNREACHABLE,
+    TF_FINDING_NOT_A_RELAY,
+    TF_FINDING_HANDSHAKE_FAILED,
     TF_FINDING_WRONG_KEY,
     TF_FINDING_NOT_AUTHORIZED,
     TF_FINDING_RELAY_BUSY,
@@ -37,6 +41,8 @@ typedef enum tf_finding {
 typedef struct tf_doctor {
     tf_cli options;                    /* never started; each probe works on a copy */
     char target[TF_ENDPOINT_TEXT_MAX]; /* the host under test */
+    tf_resolved host;                  /* its addresses, by whichever uplink answered first */
+    tf_resolved datagram_host;         /* likewise, for datagram= */
     char interface[IFNAMSIZ];          /* of the last working route */
     unsigned errors;
     unsigned warnings;

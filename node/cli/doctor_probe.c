@@ -5,13 +5,16 @@
 
 #include "node/cli/doctor.h"
 #include "node/cli/stats.h"
+#include "node/runtime/network.h"
 #include "paths/address.h"
+#include "paths/tls_io.h"
 
 #define ROUND_PAUSE (200 * TF_MS)
 #define JOIN_ROUNDS 20u    /* for the datagram route to come up */
 #define MTU_ROUNDS 30u     /* after that, for MTU discovery to try every size */
 #define FULL_PAYLOAD 1452u /* of a 1500-byte IPv6 packet */
 #define IPV4_UDP_HEADERS 28u
+#define DIAL_GRACE (250 * TF_MS) /* lets a dial with the same time limit report how far it got */
 #define CLOCK_TOLERANCE_S 1.0
 
 typedef struct probe {
@@ -48,6 +51,36 @@ static const char *uplink_of(const probe *p, tf_route route)
 
 /* -- findings ------------------------------------------------------------------------------------------------------ */
 
+/* Reports strict reverse-path filtering if it explains why a route fails on its own uplink. */
+static bool report_filter(const probe *p, tf_route route)
+{
+    tf_doctor *d = p->doctor;
+    const char *uplink = uplink_of(p, route);
+    const tf_resolved *host = route == TF_ROUTE_DATAGRAM && d->datagram_host.count > 0 ? &d->datagram_host : &d->host;
+    bool filtered = tf_egress_is_filtered(uplink, host->addresses, host->count);
+    if (filtered) {
+        tf_doctor_report(d, TF_FINDING_UPLINK_FILTERED, uplink, TF_EGRESS_FILTERED " from %s", d->target);
+    }
+    return filtered;
+}
+
+/* The library tells how far a dial got only in words. */
+static void report_dial(const probe *p, const char *text)
+{
+    tf_doctor *d = p->doctor;
+    const char *uplink = uplink_of(p, TF_ROUTE_STREAM);
+    if (strstr(text, TF_TLS_OTHER_SERVICE) != NULL) {
+        tf_doctor_report(d, TF_FINDING_NOT_A_RELAY, uplink, "TCP to %s works, but " TF_TLS_OTHER_SERVICE, d->target);
+    } else if (strstr(text, " TLS ") != NULL || strstr(text, strerror(ECONNRESET)) != NULL) {
+        tf_doctor_report(d, TF_FINDING_HANDSHAKE_FAILED, uplink, "TCP to %s works, but no relay answers (%s)",
+                         d->target, text);
+    } else if (!report_filter(p, TF_ROUTE_STREAM)) {
+        bool closed = strstr(text, strerror(ECONNREFUSED)) != NULL;
+        tf_doctor_report(d, closed ? TF_FINDING_PORT_CLOSED : TF_FINDING_TCP_UNREACHABLE, uplink,
+                         "TCP to %s failed, so UDP is untested (%s)", d->target, text);
+    }
+}
+
 static void report_failure(probe *p, const tf_node_event *event)
 {
     tf_doctor *d = p->doctor;
@@ -66,9 +99,7 @@ static void report_failure(probe *p, const tf_node_event *event)
     } else if (is_circuit(p)) {
         tf_doctor_report(d, TF_FINDING_CIRCUIT_FAILED, uplink, "cannot reach the member: %s", text);
     } else {
-        bool closed = strstr(text, strerror(ECONNREFUSED)) != NULL;
-        tf_doctor_report(d, closed ? TF_FINDING_PORT_CLOSED : TF_FINDING_TCP_UNREACHABLE, uplink,
-                         "TCP to %s failed, so UDP is untested (%s)", d->target, text);
+        report_dial(p, text);
     }
 }
 
@@ -80,6 +111,7 @@ static void report_route(const probe *p, tf_route kind, tf_finding finding, cons
     if (route->fallback) {
         tf_doctor_report(d, TF_FINDING_UPLINK_FALLBACK, uplink_of(p, kind), "the %s route has fallen back to %s",
                          tf_route_name(kind), route->interface);
+        (void)report_filter(p, kind);
         return;
     }
     tf_doctor_report(d, finding, uplink_of(p, kind), "%s %s works, round trip %s", lead, route->remote,
@@ -124,7 +156,7 @@ static void report_missing_datagrams(const probe *p)
     } else if (mtu > 0 && mtu < TF_PACKET_BASE + IPV4_UDP_HEADERS) {
         tf_doctor_report(p->doctor, TF_FINDING_MTU_TOO_SMALL, uplink,
                          "the path's MTU is %u; the datagram route needs %u", mtu, TF_PACKET_BASE + IPV4_UDP_HEADERS);
-    } else {
+    } else if (!report_filter(p, TF_ROUTE_DATAGRAM)) {
         tf_doctor_report(p->doctor, TF_FINDING_UDP_BLOCKED, uplink, "UDP to %s gets no reply, although TCP works",
                          tf_endpoint_format(&p->cli.uri.datagram, where));
     }
@@ -247,7 +279,11 @@ bool tf_doctor_probe(tf_doctor *d, const tf_uri *uri)
     if (d->abort_code != TF_EXIT_OK) {
         return false;
     }
+    p.cli.connect_timeout = tf_time_add(p.cli.connect_timeout, DIAL_GRACE);
     d->abort_code = tf_cli_start(&p.cli, tf_uri_format(uri, text), NULL);
+    if (d->abort_code == TF_EXIT_OK && !is_circuit(&p)) {
+        tf_network_suggest_addresses(p.cli.peer, &d->host, &d->datagram_host);
+    }
     bool answered = d->abort_code == TF_EXIT_OK && measure(&p);
     if (answered) {
         report_route(&p, TF_ROUTE_STREAM, is_circuit(&p) ? TF_FINDING_CIRCUIT_OK : TF_FINDING_STREAM_OK,

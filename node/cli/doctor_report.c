@@ -2,6 +2,7 @@
 #include <stdarg.h>
 
 #include "node/cli/doctor.h"
+#include "paths/egress.h"
 
 typedef enum level { OK, WARNING, ERROR } level;
 
@@ -23,6 +24,9 @@ static const struct kind {
     [TF_FINDING_UPLINK_FALLBACK] =
         {ERROR, "uplink", "uplink_fallback",
          "Check this uplink's link and its route to the relay. Add bind=strict to the URI to see its error."},
+    [TF_FINDING_UPLINK_FILTERED] = {ERROR, "uplink", "uplink_filtered",
+                                    "Run `" TF_EGRESS_FILTER_REMEDY "` and keep the setting in /etc/sysctl.d, or give "
+                                    "the uplink a routing table and a source rule."},
     [TF_FINDING_SHARED_INTERFACE] =
         {WARNING, "uplink", "shared_interface",
          "If the relay is remote and you have two uplinks, name their interfaces in the URI: ?uplinks=wlan0,wwan0"},
@@ -33,9 +37,15 @@ static const struct kind {
     [TF_FINDING_TCP_UNREACHABLE] = {ERROR, "stream", "tcp_unreachable",
                                     "Check the link and `ip route`, and allow TCP to this port in every firewall. On a "
                                     "slow link, raise --connect-timeout."},
+    [TF_FINDING_NOT_A_RELAY] = {ERROR, "stream", "not_a_relay",
+                                "Use the relay's [listen] port, not its WebSocket or admin port. If the port is right, "
+                                "look for a captive portal or a wrong port forward."},
+    [TF_FINDING_HANDSHAKE_FAILED] = {ERROR, "stream", "handshake_failed",
+                                     "Check that this is the relay's [listen] port, the relay's log, and any proxy or "
+                                     "port forward on the way. A path that drops large packets looks the same."},
     [TF_FINDING_WRONG_KEY] = {ERROR, "key", "wrong_key",
                               "Compare the URI with `twofold pubkey DATA_DIR/key` on the relay. If they match, check "
-                              "the address, and look for a captive portal or TLS proxy."},
+                              "that this is its [listen] port, and look for a captive portal or TLS proxy."},
     [TF_FINDING_NOT_AUTHORIZED] =
         {ERROR, "key", "not_authorized",
          "Add this key to a [peer] section of the refusing node and reload it, or select another key with -i."},

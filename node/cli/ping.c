@@ -9,6 +9,8 @@
 #define PING_INTERVAL (200 * TF_MS)
 #define PING_INTERVAL_MIN (10 * TF_MS)
 #define PING_PATIENCE TF_SECOND /* and twice the round trip: no answer, or not joined, by then */
+#define PING_RTT_MAX (4 * TF_SECOND) /* assumed for a path that has not been measured */
+#define PING_JOIN_LIMIT (3 * PING_RTT_MAX + PING_PATIENCE) /* TCP, TLS and HELLO */
 
 typedef enum ping_state {
     PING_CONNECTING,
@@ -25,6 +27,10 @@ typedef struct pinger {
     tf_time wait;  /* TF_NEVER: no limit */
     tf_time until; /* the state ends then at the latest */
     tf_time next;  /* the next question */
+    tf_time since;      /* JOINING: when a route last came up; ASKED: when the ping was sent */
+    tf_time join_until; /* the end of the wait for other paths */
+    size_t living;      /* routes, while JOINING */
+    bool told;          /* the user knows of that wait */
     tf_ping ping;
     bool has_ping; /* there was a session to ask in */
     tf_ping_tally tally;
@@ -91,20 +97,47 @@ static tf_time patience(const pinger *p)
 {
     tf_time longest = 0;
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        longest = tf_time_max(longest, p->stats.all_routes[i].stats.srtt);
+        const tf_route_stats *route = &p->stats.all_routes[i].stats;
+        bool unmeasured = p->state == PING_ASKED && lives(p, i) && route->rtt_samples == 0;
+        longest = tf_time_max(longest, unmeasured ? PING_RTT_MAX : route->srtt);
     }
     return PING_PATIENCE + 2 * longest;
 }
 
-/* All that was asked for and agreed is there. */
-static bool has_joined(const pinger *p)
+/* The round trips measured so far say nothing about a stream that has yet to connect, or about another interface. */
+static bool has_own_path(const pinger *p, size_t route)
 {
+    size_t stream = route - tf_route_kind(route);
+    const tf_peer_route *routes = p->stats.all_routes;
+    return !lives(p, stream) || strcmp(routes[route].interface, routes[stream].interface) != 0;
+}
+
+/* The end of the wait for the routes that were asked for and agreed; 0: all are there. */
+static tf_time join_deadline(pinger *p, tf_time now)
+{
+    size_t living = 0;
+    bool missing = false;
+    bool unmeasured = false;
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        living += lives(p, i) ? 1 : 0;
         if (is_asked(p, i) && p->stats.all_routes[i].agreed && !lives(p, i)) {
-            return false;
+            missing = true;
+            unmeasured = unmeasured || has_own_path(p, i);
         }
     }
-    return true;
+    if (living > p->living) {
+        p->living = living;
+        p->since = now;
+    }
+    tf_time usual = p->since + patience(p);
+    if (!unmeasured || p->join_until <= usual) {
+        return missing ? usual : 0;
+    }
+    if (now >= usual && !p->told) {
+        p->told = true;
+        tf_complain("ping", "waiting: some routes have not connected yet");
+    }
+    return p->told ? p->join_until : usual;
 }
 
 static tf_ping_answer answer_of(const pinger *p, size_t route)
@@ -146,6 +179,7 @@ static void ask(pinger *p, tf_time now)
 {
     p->state = PING_ASKED;
     p->has_ping = tf_peer_ping(p->cli.peer, &p->ping);
+    p->since = now;
     p->until = now + patience(p);
     p->next = now + p->interval;
 }
@@ -172,7 +206,10 @@ static void step(pinger *p)
 {
     tf_time now = tf_edge_now();
     tf_peer_get_stats(p->cli.peer, &p->stats);
-    if (p->state == PING_JOINING && (has_joined(p) || now >= p->until)) {
+    if (p->state == PING_JOINING || p->state == PING_ASKED) {
+        p->until = p->state == PING_JOINING ? join_deadline(p, now) : p->since + patience(p);
+    }
+    if (p->state == PING_JOINING && now >= p->until) {
         ask(p, now);
     } else if (p->state == PING_ASKED && (is_answered(p) || now >= p->until)) {
         report(p);
@@ -189,9 +226,10 @@ static void handle(pinger *p, const tf_node_event *event)
 {
     p->code = tf_cli_event(&p->cli, event);
     if (event->type == TF_EVENT_CONNECTED && p->state == PING_CONNECTING) {
-        tf_peer_get_stats(p->cli.peer, &p->stats);
+        tf_time limit = tf_time_min(p->cli.connect_timeout != 0 ? p->cli.connect_timeout : TF_NEVER, PING_JOIN_LIMIT);
         p->state = PING_JOINING;
-        p->until = tf_edge_now() + patience(p);
+        p->since = tf_edge_now();
+        p->join_until = p->count == 0 ? 0 : p->since + tf_time_min(limit, p->wait / 2);
     }
 }
 
