@@ -373,10 +373,10 @@ static bool read_hosts(tf_resolve *resolve)
 {
     char file_only[] = "f";
     const char *path = getenv("CARES_HOSTS");
-    const struct ares_addrinfo_hints hints = {
-        .ai_flags = ARES_AI_NOSORT | (path != NULL && path[0] != '\0' ? ARES_AI_ENVHOSTS : 0),
-        .ai_family = AF_UNSPEC,
-        .ai_socktype = SOCK_STREAM};
+    const struct ares_addrinfo_hints hints = {.ai_flags = ARES_AI_NOSORT |
+                                                          (path != NULL && path[0] != '\0' ? ARES_AI_ENVHOSTS : 0),
+                                              .ai_family = AF_UNSPEC,
+                                              .ai_socktype = SOCK_STREAM};
     ares_channel channel = NULL;
     if (ares_init_options(&channel, &(struct ares_options){.lookups = file_only}, ARES_OPT_LOOKUPS) == ARES_SUCCESS) {
         ares_getaddrinfo(channel, resolve->endpoint.host, NULL, &hints, on_addresses, resolve);
