@@ -25,6 +25,7 @@ tf_library(tf_node
         sys/log.c
         sys/log_queue.c
         sys/mem_cache.c
+        sys/name_servers.c
         sys/resolve.c
         sys/uri.c
         sys/why.c
@@ -165,6 +166,7 @@ tf_library(tf_node
         runtime/local.c
         runtime/local_port.c
         runtime/local_queue.c
+        runtime/network.c
         runtime/node.c
         runtime/node_clock.c
         runtime/node_mesh.c

@@ -8,6 +8,7 @@
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
 #include "node/cli/stats.h"
+#include "node/runtime/network.h"
 #include "node/sys/edge_mem.h"
 #include "paths/egress.h"
 
@@ -198,6 +199,17 @@ static bool check_bind(const tf_cli *cli, const char *option, const char *value)
     return true;
 }
 
+static void warn_of_filters(const tf_cli *cli)
+{
+    tf_address relay;
+    size_t count = tf_endpoint_literal(&cli->uri.stream, &relay) == TF_OK ? 1 : 0;
+    const tf_egress_set set = tf_network_filtered_uplinks(&cli->uri, &relay, count);
+    for (size_t i = 0; i < set.count; i++) {
+        tf_complain(cli->command, "warning: %s: " TF_EGRESS_FILTERED "; run " TF_EGRESS_FILTER_REMEDY,
+                    set.items[i].name);
+    }
+}
+
 int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
 {
     char why[TF_WHY_MAX];
@@ -214,6 +226,7 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
             return TF_EXIT_USAGE;
         }
     }
+    warn_of_filters(cli);
     int code = load_identity(cli);
     if (code != TF_EXIT_OK) {
         return code;

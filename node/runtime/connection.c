@@ -296,6 +296,9 @@ static void handle_verdict(tf_leg *leg, const tf_link_event *event)
                                    tf_log_str("before", tf_verdict_name(event->before)), tf_log_uint("leg", event->leg),
                                    tf_log_str("interface", interface)};
     tf_log_write(c->node->config.log, TF_LOG_INFO, "route", &who, fields, interface[0] != '\0' ? 5 : 4);
+    if (event->verdict == TF_VERDICT_UP && event->before != TF_VERDICT_STALLED) {
+        (void)tf_network_note_route(leg, event->route);
+    }
     if (c->peer != NULL) {
         tf_peer_verdict(leg, event);
     }

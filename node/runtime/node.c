@@ -143,23 +143,11 @@ static tf_err make_cores(tf_node *node)
     return err != TF_OK ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
 
-/* Whoever lives is asked to answer, and whatever is down is tried again, at once. */
-static void on_network_changed(void *ctx)
-{
-    tf_node *node = ctx;
-    tf_log_event(node->config.log, TF_LOG_INFO, "network_changed", NULL);
-    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
-        tf_link_probe(c->link, tf_edge_now());
-        tf_hub_touch(node->rpc, c->conn);
-    }
-    tf_peer_network_changed_all(node);
-}
-
 /* Without one a route that is lost is noticed by its probes alone. */
 static void make_netwatch(tf_node *node)
 {
     const tf_netwatch_config config = {
-        .base = node->base, .mem = node->mem, .changed = on_network_changed, .ctx = node};
+        .base = node->base, .mem = node->mem, .changed = tf_network_changed, .ctx = node};
     int fd = tf_netwatch_socket();
     if (fd < 0 || tf_netwatch_new(&node->netwatch, fd, &config) != TF_OK) {
         node->netwatch = NULL;

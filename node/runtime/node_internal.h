@@ -17,6 +17,7 @@
 #include "node/client/client.h"
 #include "node/hub/hub.h"
 #include "node/rpc/conn.h"
+#include "node/runtime/network.h"
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/node_pipes.h"
 #include "node/store/store.h"
@@ -301,6 +302,7 @@ struct tf_leg {
     tf_time crawls_until;
     tf_time crawled_at; /* when TCP last made progress while the stream was not up */
     const tf_peer *via; /* the relay, if the stream is a circuit */
+    uint64_t ways[TF_ROUTE_COUNT]; /* network.c */
     /* direct.c */
     uint64_t remote_connection_id;
     tf_address observed; /* the dialler's UDP address, as the acceptor has told it */

@@ -124,6 +124,7 @@ typedef struct tf_dialler {
     tf_negotiate_session hello_state;
     bool restarted; /* the dial that is under way: one before it was given up since the network had changed */
     struct event *rehandshake;
+    uint64_t ways; /* network.c */
     /* the datagram route */
     tf_datagram *socket;
     int socket_family;
@@ -167,6 +168,7 @@ struct tf_peer {
     tf_peer_stats past; /* of the sessions that are over */
     tf_peer_failure failure;
     tf_peer_watch watch;
+    uint64_t filtered; /* network.c */
     tf_peer_event_record events[PEER_EVENTS_MAX];
     size_t event_first;
     size_t event_count;

@@ -110,6 +110,7 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
     tf_log_peer who = tf_node_log_peer(peer->node, tf_dialler_target(d));
     set_failure(peer, cause, cause == TF_WAIT_REFUSED ? tf_close_text(code) : NULL, text);
     peer->failure.leg = d->id;
+    tf_network_warn_of_filters(peer);
     char relay[TF_ENDPOINT_TEXT_MAX];
     bool via = tf_dialler_is_via(d);
     const tf_log_field fields[] = {tf_log_bool("refused", refused),
@@ -216,6 +217,7 @@ void tf_peer_joined(const tf_dialler *d)
     tf_peer *peer = d->peer;
     set_failure(peer, TF_WAIT_NONE, NULL, "");
     peer->handshakes++;
+    tf_network_warn_of_filters(peer);
     if (d->leg->offer.present && peer->vias == NULL && tf_peer_has_list(peer) && !peer->connection->agreed.resumed) {
         peer->dialler_count = TF_LEGS_MAX;
         peer->shares = true;
@@ -386,8 +388,11 @@ void tf_peer_network_changed(tf_peer *peer)
 {
     unsigned gained = tf_peer_scan_uplinks(peer);
     for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
-        tf_dialler_network_changed(d, (gained >> d->id & 1u) != 0);
+        if (tf_network_note_dialler(d) || (gained >> d->id & 1u) != 0) {
+            tf_dialler_network_changed(d, (gained >> d->id & 1u) != 0);
+        }
     }
+    tf_network_warn_of_filters(peer);
 }
 
 tf_err tf_peer_start_dialling(tf_peer *peer)
