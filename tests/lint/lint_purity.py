@@ -1,4 +1,4 @@
-"""Compiles each pure core plain (-O2, or -Og with TF_QUICK; no sanitizer, no hardening) and looks at the object: it may refer only to tf_*
+"""Compiles each pure core plain (-O2, no sanitizer, no hardening) and looks at the object: it may refer only to tf_*
 (of another pure core), mem*, bcmp, msgpack_* and XXH*, and it has no writable data of its own."""
 import concurrent.futures
 import os
@@ -29,8 +29,8 @@ def library_flags():
 def compile_one(tree, path, flags, folder):
     """(what the compiler said, symbols referred to, symbols defined, writable objects)"""
     result = os.path.join(folder, path.replace("/", "-") + ".o")
-    command = [os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-fno-stack-protector",
-               "-Og" if os.environ.get("TF_QUICK") else "-O2", "-I", tree.root, "-I", folder, *flags, "-c", os.path.join(tree.root, path), "-o", result]
+    command = [os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-U_FORTIFY_SOURCE", "-fno-stack-protector", "-O2",
+               "-I", tree.root, "-I", folder, *flags, "-c", os.path.join(tree.root, path), "-o", result]
     run = subprocess.run(command, check=False, capture_output=True, text=True)
     if run.returncode != 0:
         return run.stderr.strip(), set(), set(), []
