@@ -9,9 +9,13 @@
 
 #include "node/base/name.h"
 #include "node/cli/cli.h"
+#include "node/runtime/node_pipes.h"
 #include "node/tunnel/bridge.h"
 #include "node/tunnel/udp.h"
 #include "paths/listener.h"
+
+/* A timeout that never expires. TF_NEVER would also select the slow redials of an idle client. */
+#define NO_CONNECT_LIMIT (TF_NEVER - 1)
 
 typedef struct forward {
     tf_cli cli;
@@ -59,6 +63,9 @@ static int report_failure(const forward *f, const tf_pipe_info *pipe)
 static void on_ended(void *user, const tf_pipe_info *pipe, int error)
 {
     forward *f = user;
+    if (f->code >= 0) { /* the session's end was reported, with its cause */
+        return;
+    }
     int code = pipe->state == TF_PIPE_FAILED ? report_failure(f, pipe) : TF_EXIT_OK;
     if (f->listener != NULL) {
         return;
@@ -97,6 +104,9 @@ static void on_answer(void *user, tf_pipe *pipe)
     if (!tf_address_is_set(&f->address)) {
         tf_bridge_start(&f->bridges, pipe, f->in, f->out);
         return;
+    }
+    if (f->cli.connect_timeout == NO_CONNECT_LIMIT) { /* local clients do not wait without limit */
+        tf_node_set_pipe_patience(f->cli.node, TF_CONNECT_TIMEOUT);
     }
     int code = info.state == TF_PIPE_FAILED ? report_failure(f, &info) : TF_EXIT_OK;
     if (code == TF_EXIT_OK) { /* only now, since another forward may need the same port of the other protocol */
@@ -284,6 +294,9 @@ int tf_cmd_forward(int argc, char **argv)
     tf_options_init(&o, "forward", options, argc, argv);
     int code = parse(&f, &o);
     bool listens = tf_address_is_set(&f.address);
+    if (listens && f.cli.connect_timeout == 0) {
+        f.cli.connect_timeout = NO_CONNECT_LIMIT;
+    }
     if (code == TF_EXIT_OK && !listens) {
         code = take_stdio(&f);
     }

@@ -11,6 +11,7 @@
 #include "node/cli/relay_gateway.h"
 #include "node/cli/relay_store.h"
 #include "node/config/secret.h"
+#include "node/runtime/node_dials.h"
 #include "node/sys/edge_mem.h"
 #include "node/tunnel/tcp_service.h"
 #include "proto/limits.h"
@@ -286,6 +287,31 @@ static tf_node_grant *grants_of(const tf_config *config)
     return grants;
 }
 
+/* The peers that have a URI; the caller frees out->list. TF_ERR_USAGE: one cannot be dialled. */
+static tf_err dials_of(const relay *r, const tf_config *config, tf_node_dials *out, char why[TF_WHY_MAX])
+{
+    *out = (tf_node_dials){.list = calloc(config->peer_count + 1, sizeof(*out->list))};
+    if (out->list == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < config->peer_count; i++) {
+        if (config->peers[i].has_uri) {
+            out->list[out->count++] = (tf_node_dial){&config->peers[i].uri, config->peers[i].join};
+        }
+    }
+    for (size_t i = 0; i < config->peer_count; i++) {
+        const tf_config_peer *peer = &config->peers[i];
+        if (peer->join && tf_node_id_eq(&peer->key, tf_identity_node_id(r->identity))) {
+            return tf_why(why, "cannot join a relay that has this node's own key; use another --data directory");
+        }
+        const char *reason = peer->has_uri ? tf_node_check_dial(r->node, out, &peer->uri) : NULL;
+        if (reason != NULL) {
+            return tf_why(why, "peer \"%s\": cannot use its uri: %s", peer->name, reason);
+        }
+    }
+    return TF_OK;
+}
+
 static void warn_if_store_exists(const relay *r, const char *key_path)
 {
     char path[sizeof(r->store) + 16];
@@ -374,13 +400,20 @@ static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
 {
     tf_token_secret token;
     tf_node_grant *grants = grants_of(config);
-    tf_err err = grants == NULL ? TF_ERR_NOMEM : tf_relay_admin_read_token(&r->admin, config, &token, why);
+    tf_node_dials dials = {0};
+    tf_err err = grants == NULL ? TF_ERR_NOMEM : dials_of(r, config, &dials, why);
+    err = err == TF_OK ? tf_relay_admin_read_token(&r->admin, config, &token, why) : err;
     err = err == TF_OK ? tf_relay_gateway_reload(&r->websocket, r->config, config, why) : err;
-    err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
     err = err == TF_OK ? tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) : err;
+    err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
     err = err == TF_OK ? tf_relay_set_services(r->node, config, (tf_pipe_handler){on_pipe, r}) : err;
+    if (err == TF_OK && (err = tf_node_set_dials(r->node, &dials)) != TF_OK) {
+        tf_err ignored = tf_monitor_configure(r->admin.view.monitor); /* it must forget the peers that were freed */
+        (void)ignored;
+    }
     err = err == TF_OK ? tf_relay_admin_apply(&r->admin, config, &token) : err;
     tf_wipe(&token, sizeof(token));
+    free(dials.list);
     free(grants);
     return err;
 }
@@ -501,25 +534,16 @@ static int open_listeners(relay *r)
     return TF_EXIT_OK;
 }
 
-/* Relays are dialled before members, so that their own URIs apply. */
-static int dial_peers(relay *r, bool members)
+static int dial_peers(relay *r)
 {
-    for (size_t i = 0; i < r->config->peer_count; i++) {
-        const tf_config_peer *peer = &r->config->peers[i];
-        tf_peer *dialled = NULL;
-        tf_connect_options how = {.connect_timeout = TF_NEVER, .join = peer->join};
-        if (!peer->has_uri || (peer->uri.via_count > 0) != members) {
-            continue;
-        }
-        if (peer->join && tf_node_id_eq(&peer->key, tf_identity_node_id(r->identity))) {
-            tf_complain("relay", "cannot join a relay that has this node's own key; use another --data directory");
-            return TF_EXIT_CONFIG;
-        }
-        tf_err err = tf_node_connect(r->node, &peer->uri, &how, &dialled);
-        if (err != TF_OK) {
-            tf_complain("relay", "peer \"%s\": cannot use its uri: %s", peer->name, tf_err_text(err));
-            return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
-        }
+    char why[TF_WHY_MAX] = "";
+    tf_node_dials dials;
+    tf_err err = dials_of(r, r->config, &dials, why);
+    err = err == TF_OK ? tf_node_set_dials(r->node, &dials) : err;
+    free(dials.list);
+    if (err != TF_OK) {
+        tf_complain("relay", "%s", why[0] != '\0' ? why : tf_err_text(err));
+        return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
     }
     return TF_EXIT_OK;
 }
@@ -611,8 +635,7 @@ static int start(relay *r)
         code = tf_relay_gateway_start(&r->websocket, r->node, r->log, r->config, r->data);
     }
     if (code == TF_EXIT_OK) {
-        code = dial_peers(r, false);
-        code = code == TF_EXIT_OK ? dial_peers(r, true) : code;
+        code = dial_peers(r);
     }
     if (code == TF_EXIT_OK) {
         r->admin.view.node = r->node;

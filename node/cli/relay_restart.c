@@ -26,21 +26,6 @@ static bool listens_differ(const tf_config *a, const tf_config *b)
     return differ;
 }
 
-/* True if `a` dials or joins a peer as `b` does not. */
-static bool dials_differ(const tf_config *a, const tf_config *b)
-{
-    char texts[2][TF_URI_TEXT_MAX];
-    for (size_t i = 0; i < a->peer_count; i++) {
-        const tf_config_peer *peer = &a->peers[i];
-        const tf_config_peer *other = peer->has_uri ? tf_config_find_peer(b, &peer->key) : peer;
-        if (other == NULL || other->join != peer->join ||
-            strcmp(tf_uri_format(&peer->uri, texts[0]), tf_uri_format(&other->uri, texts[1])) != 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool tf_relay_needs_restart(const tf_config *a, const tf_config *b, json_t *names)
 {
     const struct {
@@ -50,7 +35,6 @@ bool tf_relay_needs_restart(const tf_config *a, const tf_config *b, json_t *name
         {"[node] data", strcmp(a->data, b->data) != 0},
         {"[node] key", strcmp(a->key, b->key) != 0},
         {"[listen]", listens_differ(a, b)},
-        {"[peer] uri or join", dials_differ(a, b) || dials_differ(b, a)},
         {"[store]", stores_differ(&a->store, &b->store)},
         {"[limits]", limits_differ(&a->limits, &b->limits)},
         {"[gateway] realm", strcmp(a->gateway.realm, b->gateway.realm) != 0},

@@ -72,8 +72,15 @@ TF_MUST_CHECK tf_err tf_hub_new(tf_hub **out, const tf_hub_config *config);
 void tf_hub_free(tf_hub *hub);
 
 /* Who may do what from now on; rules NULL: everybody everything, as at the start. What was accepted stays; subscriptions to
- * what may no longer be read end (`forbidden`), reads of it are refused. TF_ERR_NOMEM: nothing changed. */
+ * what may no longer be read end (`forbidden`), reads of it are refused. Names that their publishers may no longer write
+ * are withdrawn. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, size_t count);
+/* True if the session has published or looked up a name, and no longer has the right to. References cannot be traced
+ * to a name, so only closing the session ends them. */
+bool tf_hub_has_lost_name(const tf_conn *conn);
+/* Withdraws the names of the publishers that `keeps` rejects. A name can outlast the session that published it. */
+typedef bool tf_hub_keeps_names(void *ctx, const tf_node_id *publisher, bool was_limited);
+void tf_hub_review_publishers(tf_hub *hub, tf_time now, tf_hub_keeps_names *keeps, void *ctx);
 
 /* What is kept, and how much origins may send, from now on, in place of what the config said. Buckets begin full.
  * TF_ERR_NOMEM, TF_ERR_USAGE (a pattern that is none, or too many): nothing changed. */

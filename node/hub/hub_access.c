@@ -1,6 +1,16 @@
 /* What the peers of connections may do with channels (node/hub/hub_rights.h), and what changes when that does: what is
  * accepted stays, what waits or goes on ends with `forbidden`. */
-#include "node/hub/hub_internal.h"
+#include <xxhash.h>
+
+#include "node/hub/port_peer.h"
+
+#define TRACKED_NAMES_MAX 2048u /* per session; beyond it, the session ends whenever access rules are set */
+
+typedef struct tracked_name {
+    unsigned rights;
+    size_t len;
+    uint8_t bytes[];
+} tracked_name;
 
 static bool may_do_all(const tf_port *port)
 {
@@ -36,6 +46,66 @@ bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right)
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right)
 {
     return may_do_all(port) || (rights_by_name(port, channel) & right) != 0;
+}
+
+bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right)
+{
+    return (hub->rights == NULL && !limited) ||
+           ((limited ? tf_hub_rights_named : tf_hub_rights_of)(hub->rights, id, name) & right) != 0;
+}
+
+static tracked_name *add_tracked(tf_port *port, uint64_t hash, tf_slice name)
+{
+    const tf_mem *mem = port->hub->config.mem;
+    tracked_name *made = port->names.count < TRACKED_NAMES_MAX ? tf_alloc(mem, sizeof(*made) + name.len) : NULL;
+    if (made == NULL || tf_map_put(&port->names, hash, (uintptr_t)made) != TF_OK) {
+        tf_free(mem, made, sizeof(*made) + name.len);
+        return NULL;
+    }
+    made->len = name.len;
+    memcpy(made->bytes, name.data, name.len);
+    return made;
+}
+
+void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right)
+{
+    uint64_t hash = XXH3_64bits_withSeed(name.data, name.len, port->hub->hash_key);
+    uint64_t value = 0;
+    tracked_name *tracked =
+        tf_map_get(&port->names, hash, &value) ? (tracked_name *)(uintptr_t)value : add_tracked(port, hash, name);
+    if (tracked != NULL && tf_slice_eq(tf_slice_of(tracked->bytes, tracked->len), name)) {
+        tracked->rights |= right;
+    } else {
+        port->has_untracked_names = true;
+    }
+}
+
+void tf_hub_tracked_names_clear(tf_port *port)
+{
+    uint64_t hash = 0;
+    uint64_t value = 0;
+    for (size_t at = 0; tf_map_next(&port->names, &at, &hash, &value);) {
+        tracked_name *tracked = (tracked_name *)(uintptr_t)value;
+        tf_free(port->hub->config.mem, tracked, sizeof(*tracked) + tracked->len);
+    }
+    tf_map_clear(&port->names);
+}
+
+static bool has_lost_name(const tf_port *port)
+{
+    uint64_t hash = 0;
+    uint64_t value = 0;
+    bool lost = port->has_untracked_names;
+    for (size_t at = 0; !lost && tf_map_next(&port->names, &at, &hash, &value);) {
+        const tracked_name *tracked = (const tracked_name *)(uintptr_t)value;
+        lost = (tracked->rights & ~rights_by_name(port, tf_slice_of(tracked->bytes, tracked->len))) != 0;
+    }
+    return lost && !may_do_all(port);
+}
+
+bool tf_hub_has_lost_name(const tf_conn *conn)
+{
+    return tf_conn_port(conn) != NULL && tf_conn_port(conn)->has_lost_name;
 }
 
 /* Subscriptions and reads of what may no longer be read. */
@@ -79,5 +149,10 @@ tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, siz
     hub->rights_changes++;
     tf_hub_watchers_wake(hub, (tf_slice){NULL, 0});
     tf_hub_end_reading(hub);
+    tf_hub_names_review(hub);
+    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
+        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
+        port->has_lost_name = has_lost_name(port);
+    }
     return TF_OK;
 }

@@ -172,6 +172,7 @@ typedef struct tf_name {
     tf_watch object;
     tf_chain same_hash;
     struct tf_publisher *publisher;
+    struct tf_name *next_lost; /* during a review */
     uint64_t hash;
     size_t len;
     uint8_t bytes[];
@@ -182,6 +183,7 @@ typedef struct tf_publisher {
     tf_node_id id;
     uint64_t hash;
     size_t count; /* names; above 0 */
+    bool limited; /* as its port was */
 } tf_publisher;
 
 /* What is published: hash -> tf_name, tf_publisher, chained. */
@@ -209,6 +211,7 @@ struct tf_port {
     size_t read_count;
     tf_map channels; /* local -> channel: the channels that the peer holds */
     tf_map rights; /* local -> TF_RIGHT_ bits: of channels, as far as they were asked for */
+    tf_map names;  /* hash -> a name that it has published or looked up (hub_access.c) */
     tf_map origins; /* hash -> tf_origin; only of a relay */
     tf_map guards;  /* hash -> tf_origin_guard */
     size_t guard_count;
@@ -219,6 +222,8 @@ struct tf_port {
     tf_rate rates[TF_RATES]; /* of all origins */
     tf_origin self;
     uint32_t in_flight; /* of all origins */
+    bool has_untracked_names;
+    bool has_lost_name;
     bool has_watched;
     bool has_due_watchers;
     bool is_home_checked;
@@ -462,6 +467,8 @@ void tf_hub_shared_appended(tf_pending *pending, const tf_store_op *op);
 /* -- hub_names.c -- */
 void tf_hub_names_init(tf_hub *hub);
 void tf_hub_names_clear(tf_hub *hub);
+/* Withdraws the names that their publishers may no longer write. */
+void tf_hub_names_review(tf_hub *hub);
 TF_MUST_CHECK tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_serve_refs(const tf_port_call *call, const tf_router_event *event);
@@ -485,6 +492,10 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending);
 /* Has the port's peer any of these rights? Remembered, but not by name. */
 bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right);
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
+bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right);
+/* Records that references of the port's session rest on this right to a name: see tf_hub_has_lost_name. */
+void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right);
+void tf_hub_tracked_names_clear(tf_port *port);
 /* Ends the subscriptions and reads of channels that were deleted or may no longer be read. */
 void tf_hub_end_reading(tf_hub *hub);
 

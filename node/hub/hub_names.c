@@ -158,6 +158,41 @@ void tf_hub_names_clear(tf_hub *hub)
     hub->names.count = 0;
 }
 
+/* Withdrawing a name changes the table, so the names are collected first. */
+static void withdraw_where(tf_hub *hub, tf_hub_keeps_names *keeps, void *ctx)
+{
+    tf_name *lost = NULL;
+    uint64_t hash = 0;
+    uint64_t value = 0;
+    for (size_t position = 0; tf_map_next(&hub->names.by_name, &position, &hash, &value);) {
+        for (tf_chain *at = tf_chain_of(value); at != NULL; at = at->next) {
+            tf_name *name = TF_CONTAINER(at, tf_name, same_hash);
+            const tf_publisher *by = name->publisher;
+            if (keeps != NULL
+                    ? !keeps(ctx, &by->id, by->limited)
+                    : !tf_hub_key_may(hub, &by->id, by->limited, tf_slice_of(name->bytes, name->len), TF_RIGHT_WRITE)) {
+                name->next_lost = lost;
+                lost = name;
+            }
+        }
+    }
+    for (tf_name *next = NULL; lost != NULL; lost = next) {
+        next = lost->next_lost;
+        withdraw(hub, lost);
+    }
+}
+
+void tf_hub_names_review(tf_hub *hub)
+{
+    withdraw_where(hub, NULL, NULL);
+}
+
+void tf_hub_review_publishers(tf_hub *hub, tf_time now, tf_hub_keeps_names *keeps, void *ctx)
+{
+    tf_hub_clock(&hub->rpc, now);
+    withdraw_where(hub, keeps, ctx);
+}
+
 /* False: no memory. */
 static bool add(tf_hub *hub, tf_slice text, tf_publisher *publisher, tf_local object)
 {
@@ -200,15 +235,16 @@ static bool withdraw_own(const tf_port_call *call, tf_name *name, const tf_conn 
     return any;
 }
 
-static tf_refusal publish_new(tf_hub *hub, const tf_node_id *id, tf_slice text, tf_local object)
+static tf_refusal publish_new(tf_hub *hub, const tf_port *port, tf_slice text, tf_local object)
 {
     if (hub->names.count >= TF_PUBLISHED_MAX) {
         return TF_REFUSAL_OVERLOADED;
     }
-    tf_publisher *publisher = get_publisher(hub, id);
+    tf_publisher *publisher = get_publisher(hub, &port->config.id);
     if (publisher == NULL) {
         return TF_REFUSAL_OVERLOADED;
     }
+    publisher->limited = port->config.limited;
     bool done = publisher->count < TF_PUBLISHED_PER_PEER && add(hub, text, publisher, object);
     put_publisher(hub, publisher);
     return done ? TF_REFUSAL_NONE : TF_REFUSAL_OVERLOADED;
@@ -246,7 +282,7 @@ static tf_refusal publish(const tf_port_call *call, const tf_router_event *event
         return TF_REFUSAL_BAD_REQUEST; /* nobody would tell any more that it is */
     }
     if (name == NULL) {
-        return publish_new(hub, id, text, object);
+        return publish_new(hub, call->port, text, object);
     }
     if (!add(hub, text, name->publisher, object)) {
         return TF_REFUSAL_OVERLOADED;
@@ -273,6 +309,9 @@ tf_err tf_hub_serve_publish(const tf_port_call *call, const tf_router_event *eve
     if (refusal != TF_REFUSAL_NONE) {
         return tf_hub_refuse_call(call, refusal);
     }
+    if (event->ref_count > 0) {
+        tf_hub_track_name(call->port, args.name, TF_RIGHT_WRITE);
+    }
     return tf_hub_answer_done(call->port, event->result);
 }
 
@@ -291,6 +330,7 @@ tf_err tf_hub_serve_lookup(const tf_port_call *call, const tf_router_event *even
     if (name == NULL) {
         return tf_hub_refuse_call(call, TF_REFUSAL_NOT_FOUND);
     }
+    tf_hub_track_name(call->port, args.name, TF_RIGHT_READ);
     tf_mention object = {name->object.local, TF_REF_OBJECT};
     tf_conn *conn = tf_port_owner(call->port);
     tf_err err = tf_hub_answer(conn, call->promise, tf_slice_of(empty_map, sizeof(empty_map)), &object, 1);

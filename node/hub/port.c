@@ -25,6 +25,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     tf_list_init(&port->queued);
     tf_map_init(&port->channels, mem, hub->hash_key);
     tf_map_init(&port->rights, mem, hub->hash_key);
+    tf_map_init(&port->names, mem, hub->hash_key);
     tf_map_init(&port->origins, mem, hub->hash_key);
     tf_map_init(&port->guards, mem, hub->hash_key);
     tf_map_init(&port->batches, mem, hub->hash_key);
@@ -45,6 +46,7 @@ void tf_port_free(tf_port *port)
     tf_hub_waiters_clear(port);
     tf_hub_origins_clear(port);
     tf_hub_ports_clear(port);
+    tf_hub_tracked_names_clear(port);
     tf_map_clear(&port->batches);
     tf_list_remove(&port->in_later);
     tf_list_remove(&port->in_ports);

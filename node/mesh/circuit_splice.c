@@ -76,6 +76,23 @@ void tf_circuit_abort_all(tf_circuit_peer *peer, unsigned roles)
     }
 }
 
+void tf_circuits_withdraw(tf_circuits *circuits, const tf_conn *conn)
+{
+    const tf_circuit_peer *peer = tf_circuits_find_peer(circuits, conn, TF_CIRCUIT_CALLER | TF_CIRCUIT_MEMBER);
+    if (peer == NULL) {
+        return;
+    }
+    for (tf_list_node *node = peer->sides.head.next; node != &peer->sides.head; node = node->next) {
+        const side *s = TF_CONTAINER(node, side, in_peer);
+        tf_pipe *other = opposite(s)->pipe; /* aborted directly, so that no queued bytes of this peer follow */
+        if (s->role != TF_CIRCUIT_TRANSIT && other != NULL) {
+            tf_pipe_fail(other, LIT(TF_CIRCUIT_WITHDRAWN),
+                         s->role == TF_CIRCUIT_MEMBER ? LIT("the relay no longer authorizes the member")
+                                                      : LIT("the relay no longer authorizes the caller"));
+        }
+    }
+}
+
 /* Codes that the receiver would take as a statement about this relay are replaced. */
 static void pass_failure(const side *from, tf_pipe *to)
 {

@@ -16,6 +16,8 @@
 #define TF_LOOKUP_TRANSIT_RATE 200u /* new lookups a second from one transit peer */
 #define TF_LOOKUP_TRANSIT_BURST 512u
 
+#define TF_CIRCUIT_WITHDRAWN "withdrawn" /* the code of an abort: a relay no longer authorizes the other end */
+
 typedef struct tf_circuits tf_circuits;
 
 typedef struct tf_circuits_config {
@@ -42,6 +44,8 @@ void tf_circuits_free(tf_circuits *circuits);
 void tf_circuits_set_limits(tf_circuits *circuits, uint32_t per_peer, uint32_t rate);
 /* Sets the roles of an attached connection. Set them to 0, which cannot fail, before tf_hub_detach. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_circuits_set_roles(tf_circuits *circuits, tf_time now, tf_conn *conn, unsigned roles);
+/* Aborts the circuits of which this peer is the caller or the member, with TF_CIRCUIT_WITHDRAWN. */
+void tf_circuits_withdraw(tf_circuits *circuits, const tf_conn *conn);
 /* Whether a route of the connection is live, as it is at first. Cheap if nothing has changed. */
 void tf_circuits_set_live(tf_circuits *circuits, tf_time now, tf_conn *conn, bool live);
 

@@ -16,6 +16,7 @@ typedef struct tf_pending {
     tf_node *node;
     tf_stream *stream;
     const tf_peer *via;
+    uint64_t circuit;
     struct event *timer;
     bool lingers; /* nothing is read any more */
     tf_time accepted_at;
@@ -126,6 +127,17 @@ void tf_acceptor_free_all(tf_node *node)
     }
     for (tf_pending *p = NULL; (p = first_of(&node->lingers)) != NULL;) {
         pending_free(p);
+    }
+}
+
+void tf_acceptor_drop_via(tf_node *node, const tf_peer *via)
+{
+    for (tf_list_node *at = node->handshakes.head.next; at != &node->handshakes.head;) {
+        tf_pending *p = TF_CONTAINER(at, tf_pending, in_list);
+        at = at->next;
+        if (p->via == via) {
+            pending_free(p);
+        }
     }
 }
 
@@ -287,6 +299,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         return;
     }
+    leg->circuit = p->circuit;
     tf_link_expect_rtt(leg->link, tf_edge_now() - p->accepted_at);
     tf_stream *stream = p->stream;
     p->stream = NULL;
@@ -305,6 +318,10 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
     tf_agreed agreed;
     if (node->draining) {
         refuse_as(p, TF_CLOSE_DRAINING, "this node is shutting down", NULL);
+        return;
+    }
+    if (!tf_node_allows(node, id)) { /* the grants have changed since its TLS handshake */
+        refuse(p, TF_CLOSE_REFUSED, "this key is no longer authorized");
         return;
     }
     tf_connection *holder = holder_of_place(node, id, theirs);
@@ -440,7 +457,7 @@ static bool has_gone(int fd)
     return poll(&look, 1, 0) > 0;
 }
 
-void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via)
+void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit)
 {
     tf_stream_env env = {.base = node->base, .tls = node->server_ctx, .mem = node->mem, .buffers = &node->buffers};
     node->stats.accepted++;
@@ -450,7 +467,7 @@ void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via)
         (void)evutil_closesocket(fd);
         return;
     }
-    *p = (tf_pending){.node = node, .via = via};
+    *p = (tf_pending){.node = node, .via = via, .circuit = circuit};
     begin_handshake(p);
     p->timer = event_new(node->base, -1, 0, on_timer, p);
     tf_err err = p->timer == NULL ? TF_ERR_NOMEM : TF_OK;

@@ -5,13 +5,14 @@
 
 #include <event2/event_struct.h>
 
-#include "node/runtime/node_internal.h"
+#include "node/runtime/peer_internal.h"
 
 typedef struct circuit_end {
     tf_list_node in_ends;
     tf_node *node;
     tf_pipe *pipe;
-    tf_circuit_answer *answer; /* NULL: accepted */
+    tf_circuit_answer *answer; /* NULL: accepted, or its peer was freed */
+    uint64_t number;           /* 0: dialled */
     struct event readable;
     struct event later;
     int fd;
@@ -110,10 +111,40 @@ static void on_socket(evutil_socket_t fd, short what, void *ctx)
     pump(ctx, true);
 }
 
+static bool was_dialled_by(const circuit_end *end, const tf_peer *member)
+{
+    bool found = false;
+    for (size_t i = 0; member != NULL && member->vias != NULL && i < TF_URI_VIA_MAX; i++) {
+        found = found || end->answer == &member->vias->answers[i];
+    }
+    return found;
+}
+
+/* NULL: the circuit carries no session. */
+static tf_leg *leg_of(const circuit_end *end, const tf_node_id *relay)
+{
+    for (tf_leg *leg = NULL; (leg = tf_leg_next(end->node, leg)) != NULL;) {
+        const tf_connection *c = leg->connection;
+        if (leg->via != NULL && tf_node_id_eq(&leg->via->uri.node, relay) && leg->circuit == end->number &&
+            (end->number != 0 || was_dialled_by(end, c->peer))) {
+            return leg;
+        }
+    }
+    return NULL;
+}
+
 static void on_pipe(void *user, tf_pipe *pipe)
 {
-    (void)pipe;
-    pump(user, false);
+    circuit_end *end = user;
+    tf_pipe_info info = tf_pipe_get_info(pipe);
+    bool withdrawn = info.state == TF_PIPE_FAILED && tf_slice_eq(info.code, tf_slice_str(TF_CIRCUIT_WITHDRAWN));
+    tf_leg *leg = withdrawn ? leg_of(end, &info.peer) : NULL;
+    if (leg != NULL && end->number != 0) {
+        tf_mesh_withdraw_leg(leg, TF_CLOSE_REFUSED, "the relay no longer authorizes the caller's key");
+    } else if (leg != NULL) {
+        tf_mesh_withdraw_leg(leg, TF_CLOSE_NORMAL, "the relay no longer authorizes the member's key");
+    }
+    pump(end, false);
 }
 
 /* Takes the pipe. Returns the stream's socket, or -1. */
@@ -131,6 +162,7 @@ static int end_new(tf_node *node, tf_pipe *pipe, tf_circuit_answer *answer)
     (void)setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &buffer, sizeof(buffer));
     (void)event_assign(&end->readable, node->base, end->fd, EV_READ | EV_PERSIST, on_socket, end);
     (void)event_assign(&end->later, node->base, end->fd, EV_WRITE, on_socket, end);
+    end->number = answer == NULL ? ++node->mesh.accepted : 0;
     tf_list_append(&node->mesh.ends, &end->in_ends);
     tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_pipe, end});
     pump(end, false);
@@ -150,13 +182,14 @@ void tf_circuit_end_accept(void *user, tf_pipe *pipe)
 {
     tf_node *node = user;
     tf_node_id relay = tf_pipe_get_info(pipe).peer;
-    if (node->full || node->draining) {
+    const tf_peer *via = tf_peer_find(node, &relay);
+    if (via == NULL || node->full || node->draining) {
         tf_pipe_abort(pipe, tf_slice_str("unavailable"), tf_slice_str("the member is busy or shutting down"));
         return;
     }
     int fd = end_new(node, pipe, NULL);
     if (fd >= 0) {
-        tf_acceptor_accepted(node, fd, tf_peer_find(node, &relay));
+        tf_acceptor_accepted(node, fd, via, node->mesh.accepted);
     }
 }
 
@@ -166,6 +199,14 @@ void tf_circuit_ends_pump(tf_node *node)
         circuit_end *end = TF_CONTAINER(at, circuit_end, in_ends);
         at = at->next;
         pump(end, true);
+    }
+}
+
+void tf_circuit_ends_forget(tf_node *node, const tf_peer *member)
+{
+    for (tf_list_node *at = node->mesh.ends.head.next; at != &node->mesh.ends.head; at = at->next) {
+        circuit_end *end = TF_CONTAINER(at, circuit_end, in_ends);
+        end->answer = was_dialled_by(end, member) ? NULL : end->answer;
     }
 }
 

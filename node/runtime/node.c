@@ -200,7 +200,6 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
         return TF_ERR_USAGE;
     }
     tf_grant *copy = NULL;
-    tf_connection *next = NULL;
     if (count > 0) {
         copy = tf_alloc(node->mem, count * sizeof(*copy));
         if (copy == NULL) {
@@ -213,22 +212,15 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
         }
         qsort(copy, count, sizeof(*copy), compare_grants);
     }
+    tf_node_note_grants(node);
     free_grants(node);
     node->grants = copy;
     node->grant_count = count;
     node->config.accept_any = accept_any;
-    if (node->pipes.core != NULL) {
+    if (node->hub != NULL) {
         tf_pipes_review(node->pipes.core);
+        tf_node_review_rights(node);
     }
-    for (tf_connection *c = node->connections; c != NULL; c = next) {
-        next = c->next;
-        if (c->peer == NULL && !tf_node_allows(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
-        } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
-        }
-    }
-    tf_mesh_review(node);
     return TF_OK;
 }
 
@@ -361,7 +353,7 @@ static void on_accepted(void *ctx, int fd, const tf_address *peer)
 {
     (void)peer;
     tf_listen *listen = ctx;
-    tf_acceptor_accepted(listen->node, fd, NULL);
+    tf_acceptor_accepted(listen->node, fd, NULL, 0);
 }
 
 static void on_turned_away(void *ctx)

@@ -104,6 +104,7 @@ struct tf_node {
     size_t linger_count;
     uint64_t turns; /* of the loop */
     tf_peer *peers;
+    uint64_t first_attempt; /* of a new peer; above those of the peers that were freed */
     tf_list objects; /* of the program (node_objects.c) */
     tf_list locals;       /* tf_local_channel */
     tf_list locals_ready; /* those with work to do */
@@ -130,8 +131,6 @@ bool tf_node_prepare(tf_node *node);
 void tf_node_arm(struct event *timer, tf_time deadline);
 void tf_node_free_timer(struct event *timer); /* NULL is fine */
 const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id); /* NULL: none */
-/* True if the key is only a relay to us: see tf_node_grant.limited. */
-bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id);
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
 /* The key with its configured name, which is valid until the grants change. */
@@ -140,6 +139,15 @@ tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id);
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish);
 /* Our HELLO, or the configuration that answers one: limits, instance, routes, a fresh connection id. */
 void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);
+
+/* -- node_rights.c ------------------------------------------------------------------------------------------------- */
+
+/* True if the key has only the rights that name it: see tf_node_grant.limited. */
+bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id);
+/* Call it before the grants change, so that a dialled peer that loses its grant becomes limited. */
+void tf_node_note_grants(tf_node *node);
+/* Applies changed grants, policies or joins to all sessions and names. */
+void tf_node_review_rights(tf_node *node);
 
 /* -- sockets.c ----------------------------------------------------------------------------------------------------- */
 
@@ -191,8 +199,10 @@ void tf_node_objects_free(tf_node *node); /* after the hub */
 
 /* TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_acceptor_init(tf_node *node);
-/* via: the relay, if it is a circuit. */
-void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via);
+/* via and circuit: the relay and the number of a circuit; otherwise NULL and 0. */
+void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit);
+/* Ends the handshakes that run over circuits of this relay. */
+void tf_acceptor_drop_via(tf_node *node, const tf_peer *via);
 /* Takes a stream (the caller's pointer becomes NULL) of which only the last bytes are still to go out: what was written, and
  * last (tf_stream_close). */
 void tf_pending_linger(tf_node *node, tf_stream **stream, tf_slice last);
@@ -301,6 +311,8 @@ struct tf_leg {
     tf_time crawls_until;
     tf_time crawled_at; /* when TCP last made progress while the stream was not up */
     const tf_peer *via; /* the relay, if the stream is a circuit */
+    uint64_t circuit;   /* the number of that circuit, if it was accepted; otherwise 0 */
+    uint64_t withdrawn_generation; /* see tf_mesh_withdraw_leg; 0: none */
     /* direct.c */
     uint64_t remote_connection_id;
     tf_address observed; /* the dialler's UDP address, as the acceptor has told it */
@@ -365,6 +377,8 @@ void tf_peer_redundancy_lost(tf_leg *leg, tf_route route);
 void tf_peer_network_changed_all(tf_node *node);
 /* The session is over; the connection is freed right after. code: of the peer's CLOSE or ours. */
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why);
+/* The peer has no session, and is not in node->peers. */
+void tf_peer_free(tf_peer *peer);
 void tf_peer_free_all(tf_node *node);
 /* The peer `id` dials us: is our own dial to it kept instead? existing: our connection to that instance, or NULL. */
 bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing,

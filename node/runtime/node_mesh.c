@@ -92,24 +92,19 @@ void tf_mesh_set_roles(tf_connection *c)
     }
 }
 
-bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id)
+void tf_mesh_withdraw_leg(tf_leg *leg, tf_close_code code, const char *reason)
 {
-    const tf_grant *grant = tf_node_grant_of(node, id);
-    const tf_peer *peer = tf_peer_find(node, id);
-    return grant != NULL ? grant->limited : peer != NULL && (peer->options.join || peer->hidden);
-}
-
-void tf_mesh_review(tf_node *node)
-{
-    tf_connection *next = NULL;
-    for (tf_connection *c = node->connections; c != NULL; c = next) {
-        next = c->next;
-        if (c->limited != tf_node_limits_rights(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_NORMAL, "the rights of this key have changed");
-        } else {
-            tf_mesh_set_roles(c);
+    leg->withdrawn_generation = leg->generation;
+    for (const tf_leg *other = leg->connection->legs; other != NULL; other = other->next) {
+        if (other->withdrawn_generation == other->generation) {
+            continue;
         }
+        if (other->stream != NULL) {
+            return;
+        }
+        code = TF_CLOSE_NORMAL; /* that way may work again */
     }
+    tf_connection_close(leg->connection, code, reason);
 }
 
 void tf_peer_offer_mesh(const tf_peer *peer, tf_offer *offer)
@@ -131,7 +126,7 @@ bool tf_node_uri(const tf_node *node, char *out, size_t cap)
         tf_endpoint_from_address(&uri.stream, &node->listens->address);
         uri.datagram = uri.stream;
     }
-    for (const tf_peer *peer = node->peers; node->listens == NULL && peer != NULL; peer = peer->next) {
+    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
         if (peer->options.join) { /* the list has the newest first */
             memmove(&uri.via[1], &uri.via[0], (TF_URI_VIA_MAX - 1) * sizeof(uri.via[0]));
             uri.via[0] = (tf_uri_via){peer->uri.node, peer->uri.stream};

@@ -14,6 +14,7 @@ typedef struct tf_mesh {
     tf_circuits *circuits;
     tf_list ready; /* pipes of circuits that end here */
     tf_list ends;
+    uint64_t accepted; /* circuits so far */
     bool no_direct;
 } tf_mesh;
 
@@ -25,8 +26,8 @@ void tf_mesh_free(tf_node *node);
 bool tf_mesh_run(tf_node *node);
 /* Tells the core what the peer is, by its last handshake and the grants. */
 void tf_mesh_set_roles(struct tf_connection *c);
-/* Applies changed grants or joins to all connections. */
-void tf_mesh_review(tf_node *node);
+/* The leg's circuit is no longer authorized. Closes the session, direct route included, unless another leg has a stream. */
+void tf_mesh_withdraw_leg(struct tf_leg *leg, tf_close_code code, const char *reason);
 
 /* A relay's last answer to a dial through it. */
 typedef struct tf_circuit_answer {
@@ -42,6 +43,8 @@ int tf_circuit_dial(struct tf_connection *relay, const tf_node_id *member, tf_ci
 /* The handler of incoming circuits; user is the node. */
 void tf_circuit_end_accept(void *user, tf_pipe *pipe);
 void tf_circuit_ends_pump(tf_node *node);
+/* Call it before freeing a peer that has via=. Its circuits still deliver their last bytes. */
+void tf_circuit_ends_forget(tf_node *node, const tf_peer *member);
 void tf_circuit_ends_free(tf_node *node);
 
 /* After a flush: starts an attempt at a direct route if one is due. */

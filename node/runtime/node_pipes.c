@@ -53,6 +53,11 @@ void tf_node_pipes_free(tf_node *node)
     tf_free(node->mem, node->pipes.services, node->pipes.services_size);
 }
 
+void tf_node_set_pipe_patience(tf_node *node, tf_time patience)
+{
+    node->pipes.patience = patience;
+}
+
 void tf_node_pipes_dispatch(tf_node *node)
 {
     tf_pipe_handler handler;
@@ -115,7 +120,7 @@ static tf_err open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *
     request.service = service;
     request.owner.ready = &peer->node->pipes.ready;
     request.owner.handler = *handler;
-    request.patience = peer->options.connect_timeout;
+    request.patience = peer->node->pipes.patience != 0 ? peer->node->pipes.patience : peer->options.connect_timeout;
     return tf_pipes_open(peer->node->pipes.core, tf_edge_now(), &request, out);
 }
 

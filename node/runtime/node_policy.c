@@ -44,6 +44,7 @@ tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies)
     }
     tf_free(node->mem, rules, rules_size);
     tf_free(node->mem, list, list_size);
+    tf_node_review_rights(node);
     node->awake = true; /* what ended is told, what is not kept goes */
     return err;
 }

@@ -220,7 +220,7 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
 
 /* -- the library --------------------------------------------------------------------------------------------------- */
 
-static void peer_free(tf_peer *peer)
+void tf_peer_free(tf_peer *peer)
 {
     tf_node *node = peer->node;
     tf_peer_stop_dialling(peer);
@@ -238,7 +238,7 @@ void tf_peer_free_all(tf_node *node)
     while (node->peers != NULL) {
         tf_peer *peer = node->peers;
         node->peers = peer->next;
-        peer_free(peer);
+        tf_peer_free(peer);
     }
 }
 
@@ -341,18 +341,18 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     if (peer == NULL) {
         return TF_ERR_NOMEM;
     }
-    *peer = (tf_peer){.node = node, .uri = *uri};
+    *peer = (tf_peer){.node = node, .uri = *uri, .attempt = node->first_attempt};
     peer->watch = (tf_peer_watch){.offline_since = tf_edge_now(), .report_at = TF_NEVER};
     tf_err err = apply_options(peer, options);
     err = err != TF_OK ? err : tf_peer_start_dialling(peer);
     if (err != TF_OK) {
-        peer_free(peer);
+        tf_peer_free(peer);
         return err;
     }
     peer->next = node->peers;
     node->peers = peer;
     if (peer->options.join) {
-        tf_mesh_review(node);
+        tf_node_review_rights(node);
     }
     for (tf_connection *c = NULL; peer->vias != NULL && (c = tf_connection_next_of(node, &uri->node, c)) != NULL;) {
         tf_peer_accepted(c); /* the member may have connected to us already */

@@ -157,6 +157,8 @@ struct tf_peer {
     bool hidden;            /* it was dialled only for those, and the program does not know it */
     tf_vias *vias;          /* NULL: the URI has none */
     tf_failover *failover;  /* NULL: the URI has no or= */
+    bool had_grant;         /* before some change of the grants */
+    uint64_t plan_hash;     /* for node_dials.c */
     uint64_t attempt;
     bool stopped; /* the first connection was refused or came too late */
     struct event *give_up;

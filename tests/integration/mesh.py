@@ -27,7 +27,7 @@ class Node:
         self.program.out.wait_lines(1)
         self.uri = self.program.out.text().strip()
         if self.listen != "none":
-            self.listen = self.uri.split("@")[1]
+            self.listen = self.uri.split("?")[0].split("@")[1]
 
     def section(self, *lines):
         return "\n".join([f'[peer "{self.name}"]', f"key = {self.id}", *lines, ""])
