@@ -100,14 +100,15 @@ def test_subscribers_mirrors_and_senders_stop_when_their_rules_change(world):
     pub = world.pub(depot.uri, "orders", stdin=subprocess.PIPE)
     pub.process.stdin.write(b"direct\n")
     pub.process.stdin.flush()
-    subs = [world.sub(relay.uri, "orders", "--from", "first") for relay in (depot, car)]
-    subs[1].out.wait_lines(1)
+    copy = world.sub(car.uri, "orders", "--from", "first")
+    copy.out.wait_lines(1)
+    sub = world.sub(depot.uri, "orders", "--from", "first")  # the channel exists now; this key may not create it
     world.pub(car.uri, "orders", "forwarded").ends(OK)
-    for sub in subs:
-        sub.out.wait_lines(2)
+    for reader in sub, copy:
+        reader.out.wait_lines(2)
 
     depot.reload(config("yes", "pub", "car pub"))
-    assert subs[0].ends(REFUSED)[0] == b"direct\nforwarded\n"
+    assert sub.ends(REFUSED)[0] == b"direct\nforwarded\n"
     car.program.err.wait_for("event=mirror_stalled")
     depot.reload(config("no", "car", "car"))
     assert "forbidden" in world.pub(car.uri, "orders", "refused").ends(REFUSED)[1]
