@@ -167,6 +167,7 @@ tf_library(tf_node
         runtime/local_queue.c
         runtime/node.c
         runtime/node_clock.c
+        runtime/node_dials.c
         runtime/node_mesh.c
         runtime/node_mirror.c
         runtime/node_objects.c
@@ -175,6 +176,7 @@ tf_library(tf_node
         runtime/node_poll.c
         runtime/node_refs.c
         runtime/node_rejection.c
+        runtime/node_rights.c
         runtime/node_store.c
         runtime/peer.c
         runtime/peer_failover.c

@@ -103,7 +103,8 @@ TF_MUST_CHECK tf_err tf_node_new(tf_node **out, const tf_node_config *config, ch
 /* Closes all sessions and frees the node with its handles. Sends that are not acked yet may or may not be stored. */
 void tf_node_free(tf_node *node);
 
-/* Replaces the grants, and closes the sessions of nodes that are no longer authorized. */
+/* Replaces the grants, and closes the sessions of nodes that are no longer authorized. A dialled peer that loses its grant
+ * is dialled again, but is limited (see tf_node_grant). One that never had a grant is not affected. */
 TF_MUST_CHECK tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any);
 
 /* Access and retention for the channels that match a pattern. */
@@ -123,7 +124,8 @@ typedef struct tf_node_policies {
     uint32_t rate_bytes;        /* bytes per second and sender; 0: no limit */
 } tf_node_policies;
 
-/* Replaces the policies. By default everything is kept and allowed. Subscriptions that lose their read right end.
+/* Replaces the policies. By default everything is kept and allowed. Subscriptions that lose their read right end. So does
+ * a session that has published or looked up a name and loses that right; its peer reconnects.
  * After TF_ERR_NOMEM some of the policies may apply. */
 TF_MUST_CHECK tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies);
 
@@ -145,7 +147,7 @@ TF_MUST_CHECK tf_err tf_node_set_homes(tf_node *node, const tf_home_rule *rules,
 /* Listens for TCP and UDP on ADDRESS:PORT. Port 0 picks a free port. May be called for several addresses. TF_ERR_IO:
  * the address cannot be bound. `why` has `cap` bytes. */
 TF_MUST_CHECK tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap);
-/* Writes the URI of the first listener, or else the URI through the joined relays; TF_URI_TEXT_MAX bytes are enough.
+/* Writes a URI with the first listener and the joined relays; TF_URI_TEXT_MAX bytes are enough.
  * False: there is neither. */
 bool tf_node_uri(const tf_node *node, char *out, size_t cap);
 /* Starts a graceful shutdown: refuses new connections and sends, and finishes the accepted sends. */

@@ -187,6 +187,9 @@ tf_err tf_monitor_configure(tf_monitor *m)
 {
     tf_account *accounts = calloc(m->node->grant_count + 1, sizeof(*accounts));
     if (accounts == NULL) {
+        for (size_t i = 0; i < m->count; i++) { /* dialled peers may have been freed */
+            m->accounts[i].dialled = tf_peer_find(m->node, &m->accounts[i].id);
+        }
         return TF_ERR_NOMEM;
     }
     for (size_t i = 0; i < m->node->grant_count; i++) {
