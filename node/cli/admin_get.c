@@ -10,7 +10,7 @@
 #include "node/admin/admin.h"
 
 #define WAIT_SECONDS 10
-#define SERVICE_SOCKET "/var/lib/twofold/" TF_ADMIN_NAME
+#define SERVICE_DATA "/var/lib/twofold"
 #define HEAD_LINES_MAX 64
 
 static int cannot_reach(const char *command, const char *path, int error)
@@ -97,10 +97,24 @@ int tf_admin_get(const char *command, const char *path, const char *resource, tf
     return code;
 }
 
+int tf_admin_default_data(const char *command, char data[TF_PATH_MAX])
+{
+    char path[TF_PATH_MAX + 16];
+    char why[TF_WHY_MAX];
+    if (tf_data_default_path(data, why) != TF_OK) {
+        tf_complain(command, "%s", why);
+        return TF_EXIT_NEGATIVE;
+    }
+    (void)snprintf(path, sizeof(path), "%s/" TF_ADMIN_NAME, data);
+    if (access(path, F_OK) != 0 && (access(SERVICE_DATA "/" TF_ADMIN_NAME, F_OK) == 0 || errno == EACCES)) {
+        (void)snprintf(data, TF_PATH_MAX, SERVICE_DATA);
+    }
+    return TF_EXIT_OK;
+}
+
 static int find_socket(tf_admin_client *client, const tf_cli_store *where)
 {
     char data[TF_PATH_MAX] = "";
-    char why[TF_WHY_MAX];
     tf_config *config = NULL;
     int code = tf_cli_load_config(where->data == NULL ? where->config_path : NULL, &config);
     if (code != TF_EXIT_OK) {
@@ -108,16 +122,9 @@ static int find_socket(tf_admin_client *client, const tf_cli_store *where)
     }
     (void)snprintf(data, sizeof(data), "%s", where->data != NULL ? where->data : config->data);
     tf_config_free(config);
-    bool is_default = data[0] == '\0';
-    if (is_default && tf_data_default_path(data, why) != TF_OK) {
-        tf_complain(client->command, "%s", why);
-        return TF_EXIT_NEGATIVE;
-    }
+    code = data[0] == '\0' ? tf_admin_default_data(client->command, data) : TF_EXIT_OK;
     (void)snprintf(client->path, sizeof(client->path), "%s/" TF_ADMIN_NAME, data);
-    if (is_default && access(client->path, F_OK) != 0 && (access(SERVICE_SOCKET, F_OK) == 0 || errno == EACCES)) {
-        (void)snprintf(client->path, sizeof(client->path), SERVICE_SOCKET);
-    }
-    return TF_EXIT_OK;
+    return code;
 }
 
 int tf_admin_client_init(tf_admin_client *client, const tf_option *options, int argc, char **argv)

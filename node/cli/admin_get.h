@@ -15,6 +15,9 @@ typedef bool tf_admin_line(void *ctx, const char *line, size_t len);
 /* The exit code: OK, or UNREACHABLE (nobody listens at that path), NEGATIVE (the answer is none); the user was told. */
 int tf_admin_get(const char *command, const char *path, const char *resource, tf_admin_line *line, void *ctx);
 
+/* The default data directory, or that of the system service if only that one has a relay. Returns an exit code. */
+int tf_admin_default_data(const char *command, char data[TF_PATH_MAX]);
+
 typedef struct tf_admin_client {
     const char *command;
     char path[TF_PATH_MAX + 16];

@@ -5,13 +5,15 @@
 #include <unistd.h>
 
 #include "node/base/pattern.h"
-#include "node/cli/cli.h"
+#include "node/cli/admin_get.h"
 
 typedef struct command {
     tf_cli_store place;
     json_t *channels;
     tf_time lifetime;
     bool read_only;
+    bool is_noted; /* the relay has named the secret, so it is not created here */
+    char audience[TF_REALM_MAX + 1];
 } command;
 
 static const tf_option options[] = {
@@ -47,20 +49,26 @@ static int take_option(command *c, const tf_options *o, const char *name)
     return TF_EXIT_OK;
 }
 
-static int find_secret(const tf_cli_store *place, char path[TF_PATH_MAX + 16])
+/* Without a configuration file, the relay's note in the data directory supplies the secret and the audience. */
+static int find_secret(command *c, char path[TF_PATH_MAX + 16])
 {
     char why[TF_WHY_MAX];
     tf_config *config = NULL;
+    const tf_cli_store *place = &c->place;
     int code = tf_cli_load_config(place->config_path, &config);
     if (code != TF_EXIT_OK) {
         return code;
     }
     const char *data = place->data != NULL && place->data[0] != '\0' ? place->data : config->data;
-    if (data[0] == '\0' && config->gateway.token_secrets.count == 0 &&
-        tf_data_default_path(config->data, why) != TF_OK) {
+    if (data[0] == '\0' && config->gateway.token_secrets.count == 0) {
+        code = tf_admin_default_data("token", config->data);
+    }
+    if (code == TF_EXIT_OK && place->config_path == NULL && tf_token_note_read(&config->gateway, data, why) != TF_OK) {
         tf_complain("token", "%s", why);
         code = TF_EXIT_NEGATIVE;
     }
+    c->is_noted = place->config_path == NULL && config->gateway.token_secrets.count > 0;
+    memcpy(c->audience, config->gateway.audience, sizeof(c->audience));
     tf_token_secret_path(&config->gateway, data, path);
     tf_config_free(config);
     return code;
@@ -87,9 +95,9 @@ static tf_err load_secret(tf_cli_store *place, const char *path, tf_token_secret
 
 static json_t *claims_of(const command *c, const char *user)
 {
-    json_t *claims =
-        json_pack("{ss sO* so*}", "sub", user, "channels", json_array_size(c->channels) > 0 ? c->channels : NULL,
-                  "read_only", c->read_only ? json_true() : NULL);
+    json_t *claims = json_pack("{ss ss* sO* so*}", "sub", user, "aud", c->audience[0] != '\0' ? c->audience : NULL,
+                               "channels", json_array_size(c->channels) > 0 ? c->channels : NULL, "read_only",
+                               c->read_only ? json_true() : NULL);
     int64_t expires = (tf_edge_wall_ms() + (int64_t)(c->lifetime / TF_MS) + 999) / 1000;
     if (c->lifetime != TF_NEVER && json_object_set_new(claims, "exp", json_integer(expires)) != 0) {
         json_decref(claims);
@@ -104,11 +112,17 @@ static int issue(command *c, const char *user)
     char why[TF_WHY_MAX] = "cannot sign the token";
     char token[TF_TOKEN_MAX + 1];
     tf_token_secret secret;
-    int code = find_secret(&c->place, path);
+    int code = find_secret(c, path);
     if (code != TF_EXIT_OK) {
         return code;
     }
-    tf_err err = load_secret(&c->place, path, &secret, why);
+    bool is_missing = access(path, F_OK) != 0;
+    tf_err err =
+        c->is_noted ? tf_token_secret_load(&secret, path, false, why) : load_secret(&c->place, path, &secret, why);
+    if (err == TF_OK && is_missing) {
+        tf_complain("token", "created the new secret %s; if the relay uses another one, name its --data DIR or -c FILE",
+                    path);
+    }
     err = err != TF_OK ? err : tf_token_sign(claims_of(c, user), &secret, token);
     tf_wipe(&secret, sizeof(secret));
     if (err == TF_ERR_LIMIT_BYTES) {

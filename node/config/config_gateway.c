@@ -15,6 +15,7 @@ void tf_config_gateway_init(tf_config_gateway *gateway)
 void tf_config_gateway_clear(tf_config_gateway *gateway)
 {
     tf_config_list_clear(&gateway->token_secrets);
+    tf_config_list_clear(&gateway->token_keys);
     tf_config_list_clear(&gateway->deny);
     tf_config_list_clear(&gateway->addresses);
     tf_config_list_clear(&gateway->origins);
@@ -34,9 +35,17 @@ bool tf_user_name_is_valid(tf_slice name)
 {
     bool valid = name.len > 0 && name.len <= TF_USER_NAME_MAX;
     for (size_t i = 0; valid && i < name.len; i++) {
-        valid = name.data[i] == '@' || tf_client_id_is_valid(tf_slice_of(name.data + i, 1));
+        uint8_t c = name.data[i];
+        valid = c == '@' || c == '+' || c == '|' || tf_client_id_is_valid(tf_slice_of(name.data + i, 1));
     }
     return valid;
+}
+
+tf_slice tf_user_name_unprefixed(tf_slice text)
+{
+    size_t skip = strlen("user:");
+    return text.len >= skip && memcmp(text.data, "user:", skip) == 0 ? tf_slice_of(text.data + skip, text.len - skip)
+                                                                     : text;
 }
 
 tf_err tf_config_address_parse(tf_address *out, tf_slice text, char why[TF_WHY_MAX])
@@ -103,8 +112,11 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
     case TF_LIST_PATHS:
         return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
     case TF_LIST_USERS:
-        return tf_user_name_is_valid(item) ? TF_OK
-                                           : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE, tf_quote(item).text);
+    case TF_LIST_DENIED:
+        return tf_user_name_is_valid(item) ||
+                       (kind == TF_LIST_DENIED && tf_user_name_is_valid(tf_user_name_unprefixed(item)))
+                   ? TF_OK
+                   : tf_why(why, "%s: a user name has " TF_USER_NAME_RULE, tf_quote(item).text);
     case TF_LIST_ORIGINS:
         return is_origin(item)
                    ? TF_OK
@@ -142,7 +154,7 @@ tf_err tf_config_list_add(tf_config_list *list, tf_config_list_kind kind, tf_sli
             start = end + 1;
         }
     }
-    return err == TF_OK && list->count == before && kind != TF_LIST_USERS ? tf_why(why, "expected a value") : err;
+    return err == TF_OK && list->count == before && kind != TF_LIST_DENIED ? tf_why(why, "expected a value") : err;
 }
 
 void tf_config_list_clear(tf_config_list *list)
@@ -166,12 +178,11 @@ bool tf_config_list_eq(const tf_config_list *a, const tf_config_list *b)
 bool tf_config_add_user(config_parser *p, tf_config_access *access, unsigned line, tf_slice name)
 {
     char why[TF_WHY_MAX];
-    tf_slice prefix = tf_slice_str("user:");
-    if (name.len < prefix.len || memcmp(name.data, prefix.data, prefix.len) != 0) {
+    tf_slice user = tf_user_name_unprefixed(name);
+    if (user.len == name.len) {
         return false;
     }
-    tf_err err =
-        add_item(&access->users, TF_LIST_USERS, tf_slice_of(name.data + prefix.len, name.len - prefix.len), why);
+    tf_err err = add_item(&access->users, TF_LIST_USERS, user, why);
     if (err == TF_ERR_NOMEM) {
         p->no_memory = true;
     } else if (err != TF_OK) {

@@ -5,9 +5,9 @@
 #include "node/sys/keyfile.h"
 
 #define TF_USER_NAME_MAX 64u
-#define TF_USER_NAME_RULE "1 to 64 characters from A-Z a-z 0-9 . _ : ~ - @"
+#define TF_USER_NAME_RULE "1 to 64 characters from A-Z a-z 0-9 . _ : ~ - @ + |"
 #define TF_REALM_MAX 255u
-#define TF_GATEWAY_LIST_MAX 16u /* addresses, and token secrets */
+#define TF_GATEWAY_LIST_MAX 16u /* addresses, token secrets and token keys */
 
 typedef struct tf_config_list {
     char **items;
@@ -20,12 +20,14 @@ typedef enum tf_config_list_kind {
     TF_LIST_CHANNELS,
     TF_LIST_PATHS,
     TF_LIST_USERS,
+    TF_LIST_DENIED,
     TF_LIST_ORIGINS
 } tf_config_list_kind;
 
 /* Empty lists and strings select the defaults. */
 typedef struct tf_config_gateway {
     tf_config_list token_secrets;
+    tf_config_list token_keys;
     tf_config_list deny;
     tf_config_list addresses;
     tf_config_list origins;
@@ -33,6 +35,7 @@ typedef struct tf_config_gateway {
     uint32_t max_text;
     uint32_t joins;
     char realm[TF_REALM_MAX + 1];
+    char audience[TF_REALM_MAX + 1];
     char tls_cert[TF_PATH_MAX];
     char tls_key[TF_PATH_MAX];
 } tf_config_gateway;
@@ -48,6 +51,8 @@ void tf_config_list_clear(tf_config_list *list);
 bool tf_config_list_eq(const tf_config_list *a, const tf_config_list *b);
 
 bool tf_user_name_is_valid(tf_slice name);
+/* NAME for user:NAME. Any other text is returned unchanged. */
+tf_slice tf_user_name_unprefixed(tf_slice text);
 /* Parses a literal HOST:PORT. TF_ERR_USAGE. */
 TF_MUST_CHECK tf_err tf_config_address_parse(tf_address *out, tf_slice text, char why[TF_WHY_MAX]);
 

@@ -5,6 +5,8 @@
 #include "node/http/base64.h"
 #include "proto/mp.h"
 
+#define ENVELOPE_MAX 128u /* of a Phoenix push, without its address and messages */
+
 static bool is_from(const tf_gateway *gateway, const tf_activity *activity, bool is_guest, tf_slice name)
 {
     tf_node_id id = tf_user_id(gateway->realm, is_guest, name);
@@ -61,9 +63,10 @@ static char *encode(const tf_gw_join *join, const tf_activity *activity, tf_gw_f
     json_t *sender = sender_of(join->conn->gateway, activity, meta, &is_guest);
     json_t *message =
         form == TF_GW_FORM_SET
-            ? json_pack("{ss so so so ss sO* sO*}", "type", "message", "from", sender, key, content, "timestamp",
-                        iso_time(activity->timestamp_ms), "conversationId", join->name, "channelData", metadata,
-                        "attachments", attachments)
+            ? json_pack("{ss so so so ss so so}", "type", "message", "from", sender, key, content, "timestamp",
+                        iso_time(activity->timestamp_ms), "conversationId", join->name, "channelData",
+                        metadata != NULL ? json_incref(metadata) : json_object(), "attachments",
+                        attachments != NULL ? json_incref(attachments) : json_array())
             : json_pack("{ss sI so* ss so s{so sO*} sO*}", "type", is_text ? "text" : "binary", "timestamp",
                         (json_int_t)activity->timestamp_ms, "clientId", tf_json_string(activity->client_id), "from",
                         form == TF_GW_FORM_OWN ? "user" : "bot", "sender", sender, "data", key, content, "attachments",
@@ -71,11 +74,10 @@ static char *encode(const tf_gw_join *join, const tf_activity *activity, tf_gw_f
     json_decref(meta);
     json_t *common = json_pack("{so sI so*}", "id", tf_json_string(activity->id), "seq", (json_int_t)activity->seq,
                                "guest", is_guest ? json_true() : NULL);
-    if (json_object_update_new(message, common) != 0) {
-        json_decref(message);
-        return NULL;
-    }
-    return tf_json_finish(message);
+    tf_slice source = metadata != NULL || attachments != NULL ? activity->meta : tf_slice_of(NULL, 0);
+    char *text = json_object_update_new(message, common) == 0 ? tf_json_write(message, source) : NULL;
+    json_decref(message);
+    return text;
 }
 
 void tf_gw_encoded_clear(tf_gw_encoded *encoded)
@@ -123,7 +125,17 @@ void tf_gw_activity_flush(tf_gw_join *join)
 tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity)
 {
     const char *text = encode_once(join, activity);
-    if (text == NULL || (join->uses_sets && evbuffer_add_printf(join->batch, "%s,", text) < 0)) {
+    if (text == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    size_t frame = strlen(text) + (join->push_to != NULL ? strlen(join->push_to) + ENVELOPE_MAX : 0);
+    if (frame > join->max_frame) {
+        return TF_ERR_LIMIT_BYTES;
+    }
+    if (frame + evbuffer_get_length(join->batch) > join->max_frame) {
+        tf_gw_activity_flush(join);
+    }
+    if (join->uses_sets && evbuffer_add_printf(join->batch, "%s,", text) < 0) {
         return TF_ERR_NOMEM;
     }
     join->next = activity->seq + 1;

@@ -36,9 +36,7 @@ void tf_gw_conn_close(tf_gw_conn *conn, uint16_t code, const char *reason)
         return;
     }
     if (code != 0 && code != TF_GW_CLOSE_RESTART) {
-        TF_LOG(conn->gateway->log, TF_LOG_INFO, "websocket_closed", NULL, tf_log_address("address", &conn->address),
-               tf_log_str("user", conn->user != NULL ? conn->user->name : "-"), tf_log_uint("code", code),
-               tf_log_str("reason", reason));
+        tf_gw_report_close(conn, code, reason);
     }
     if (conn->ws != NULL) {
         tf_ws_close(conn->ws, code, reason);
@@ -121,26 +119,39 @@ static void handle_input(tf_gw_conn *conn)
     }
 }
 
+/* Returns the time of the next heartbeat or ping. The ping keeps a client whose script is throttled from seeming idle. */
+static tf_time keep_alive(tf_gw_conn *conn, tf_time now)
+{
+    tf_gw_join *join = conn->is_phoenix ? NULL : tf_gw_join_next(conn, NULL);
+    bool has_heartbeat = join != NULL && join->welcomed;
+    if (has_heartbeat && now >= conn->spoke_at + TF_GW_HEARTBEAT) {
+        tf_gw_heartbeat(&(tf_gw_request){.conn = conn, .join = join}, NULL);
+        conn->spoke_at = now;
+    }
+    if (now >= tf_time_max(conn->heard_at, conn->pinged_at) + TF_GW_HEARTBEAT) {
+        tf_ws_ping(conn->ws);
+        conn->pinged_at = now;
+    }
+    return tf_time_min(tf_time_max(conn->heard_at, conn->pinged_at), has_heartbeat ? conn->spoke_at : now) +
+           TF_GW_HEARTBEAT;
+}
+
 /* Acts on the timeouts that are due, and returns the next. */
 static tf_time check_time(tf_gw_conn *conn, tf_time now)
 {
     bool is_open = conn->state == TF_GW_OPEN;
     tf_time deadline = is_open ? conn->heard_at + TF_GW_IDLE : conn->since + HANDSHAKE_TIMEOUT;
     int64_t valid_ms = tf_token_expires_ms(conn->claims) - tf_edge_wall_ms();
-    const tf_gw_join *join = conn->is_phoenix ? NULL : tf_gw_join_next(conn, NULL);
     if (conn->state == TF_GW_CLOSING) {
         return TF_NEVER;
     }
     if (valid_ms <= 0) {
+        conn->cause = TF_GW_CAUSE_TOKEN_EXPIRED;
         tf_gw_unauthorized(conn, "token_expired", "the token has expired");
     } else if (now >= deadline) {
         tf_gw_conn_close(conn, TF_GW_CLOSE_TIMEOUT, is_open ? "no input for 60 s" : "no request or hello within 10 s");
-    } else if (join != NULL && join->welcomed) {
-        if (now >= conn->spoke_at + TF_GW_HEARTBEAT) {
-            tf_gw_heartbeat(join, NULL);
-            conn->spoke_at = now;
-        }
-        deadline = tf_time_min(deadline, conn->spoke_at + TF_GW_HEARTBEAT);
+    } else if (is_open) {
+        deadline = tf_time_min(deadline, keep_alive(conn, now));
     }
     return tf_time_min(deadline, now + tf_time_min((tf_time)valid_ms, TF_GW_IDLE / TF_MS) * TF_MS);
 }
@@ -251,6 +262,7 @@ void tf_gw_conn_free(tf_gw_conn *conn)
     if (conn->head != NULL) {
         evbuffer_free(conn->head);
     }
+    json_decref(conn->query);
     free(conn->origin);
     free(conn);
 }

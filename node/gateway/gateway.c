@@ -40,6 +40,7 @@ static void on_crowded(evutil_socket_t fd, short what, void *ctx)
     (void)tf_local_hub_enter(gateway->node);
     TF_LOG(gateway->log, TF_LOG_WARN, "handshakes_full", NULL, tf_log_str("gateway", "websocket"),
            tf_log_uint("handshakes", gateway->transient_count));
+    gateway->refusals[TF_GW_CAUSE_HANDSHAKES]++;
     tf_gw_conn_free(conn_at(gateway->transient.head.next));
 }
 
@@ -80,6 +81,7 @@ tf_err tf_gateway_new(tf_gateway **out, tf_node *node, tf_log *log, const tf_con
     memcpy(gateway->realm, config->gateway.realm, sizeof(gateway->realm));
     tf_list_init(&gateway->open);
     tf_list_init(&gateway->transient);
+    tf_list_init(&gateway->active_users);
     tf_list_init(&gateway->idle_users);
     tf_map_init(&gateway->users, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
     tf_err err = tf_gateway_reload(gateway, config, why);
@@ -142,12 +144,17 @@ static void check_credentials(tf_gw_conn *conn)
 
 tf_err tf_gateway_reload(tf_gateway *gateway, const tf_config *config, char why[TF_WHY_MAX])
 {
+    char note_problem[TF_WHY_MAX];
     tf_gw_settings *settings = tf_gw_settings_new(gateway, config, why);
     if (settings == NULL) {
         return TF_ERR_USAGE;
     }
     tf_gw_settings_free(gateway->settings);
     gateway->settings = settings;
+    if (tf_token_note_write(&config->gateway, gateway->data, note_problem) != TF_OK) {
+        TF_LOG(gateway->log, TF_LOG_WARN, "token_note_failed", NULL, tf_log_str("why", note_problem),
+               tf_log_str("remedy", "run `twofold token` with -c FILE"));
+    }
     for (size_t i = 0; i < gateway->listener_count; i++) {
         warn_if_plain(gateway, gateway->listeners[i]);
     }

@@ -10,11 +10,14 @@ tf_library(tf_gateway
         gateway/output.c
         gateway/phoenix.c
         gateway/position.c
+        gateway/report.c
         gateway/request.c
         gateway/send.c
         gateway/send_queue.c
         gateway/settings.c
         gateway/token.c
+        gateway/token_key.c
+        gateway/token_note.c
         gateway/token_secret.c
         gateway/users.c
         http/socket.c

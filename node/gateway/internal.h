@@ -17,9 +17,11 @@
 #define TF_GW_HEARTBEAT (30 * TF_SECOND)
 #define TF_GW_IDLE (60 * TF_SECOND)
 #define TF_GW_METADATA_MAX 8192u
+#define TF_GW_FRAME_LIMIT_MIN 1024
 #define TF_GW_REPLAY_BATCH 100u
 #define TF_GW_OUTPUT_ROOM ((size_t)64 << 10) /* subscriptions pause at this much unwritten output */
 #define TF_GW_WATERMARK_SIZE 40u
+#define TF_GW_FULL "the limit [gateway] connections is reached"
 #define TF_GW_FOREIGN_ORIGIN "guests from this origin are not allowed; see [websocket] origins"
 
 enum {
@@ -35,10 +37,31 @@ enum {
     TF_GW_CLOSE_OVERFLOW = 4503
 };
 
+/* Why the relay refused or closed a connection. Each cause has a counter, and a rate limit in the log. */
+typedef enum tf_gw_cause {
+    TF_GW_CAUSE_NONE,
+    TF_GW_CAUSE_BAD_REQUEST,
+    TF_GW_CAUSE_NOT_FOUND,
+    TF_GW_CAUSE_TLS,
+    TF_GW_CAUSE_TIMEOUT,
+    TF_GW_CAUSE_FULL,
+    TF_GW_CAUSE_HANDSHAKES,
+    TF_GW_CAUSE_DRAINING,
+    TF_GW_CAUSE_ORIGIN,
+    TF_GW_CAUSE_TOKEN_MISSING,
+    TF_GW_CAUSE_TOKEN_INVALID,
+    TF_GW_CAUSE_TOKEN_EXPIRED,
+    TF_GW_CAUSE_AUDIENCE,
+    TF_GW_CAUSE_DENIED,
+    TF_GW_CAUSE_FORBIDDEN,
+    TF_GW_CAUSE_OVERFLOW,
+    TF_GW_CAUSE_INTERNAL,
+    TF_GW_CAUSES
+} tf_gw_cause;
+
 /* Everything that a reload replaces. */
 typedef struct tf_gw_settings {
-    tf_token_secret secrets[TF_GATEWAY_LIST_MAX];
-    size_t secret_count;
+    tf_token_trust trust;
     struct ssl_ctx_st *tls;
     json_t *deny; /* this and the next are sets: only the keys matter */
     json_t *origins;
@@ -46,6 +69,7 @@ typedef struct tf_gw_settings {
     uint32_t max_text;
     uint32_t joins;
     bool guests;
+    bool warned_of_audience;
 } tf_gw_settings;
 
 typedef enum tf_gw_form { TF_GW_FORM_OTHERS, TF_GW_FORM_OWN, TF_GW_FORM_SET, TF_GW_FORMS } tf_gw_form;
@@ -61,6 +85,7 @@ typedef struct tf_gw_encoded {
 struct tf_gateway {
     tf_gw_encoded encoded;
     tf_map users; /* by a prefix of the node id */
+    tf_list active_users;
     tf_list idle_users;
     tf_node *node;
     tf_hub *hub;
@@ -73,6 +98,8 @@ struct tf_gateway {
     tf_list transient; /* all others, oldest first; limited by `handshakes` */
     size_t transient_count;
     size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN; limited by `connections` */
+    uint64_t refusals[TF_GW_CAUSES];
+    uint64_t failed_joins;
     struct event *admission;
     uint32_t handshakes;
     uint32_t window;
@@ -84,10 +111,11 @@ struct tf_gateway {
 
 /* Shared by the connections of one name, and kept after the last until its rate limits have recovered (G4). */
 typedef struct tf_gw_user {
-    tf_list_node in_idle;
+    tf_list_node in_list; /* of the active or the idle users */
     tf_port_rates rates;
     size_t uses;
     tf_node_id id;
+    bool is_guest;
     char name[TF_USER_NAME_MAX + 1];
 } tf_gw_user;
 
@@ -103,7 +131,8 @@ typedef struct tf_gw_conn {
     tf_gw_user *user;
     char *token; /* NULL: a guest */
     json_t *claims;
-    char *origin; /* NULL: no such header */
+    char *origin;  /* NULL: no such header */
+    json_t *query; /* members of hello that the query has given, until the hello */
     tf_list joins;
     size_t join_count;
     size_t waiting;    /* sends that are not submitted yet */
@@ -115,13 +144,19 @@ typedef struct tf_gw_conn {
     tf_time since; /* accepted, or began to close */
     tf_time heard_at;
     tf_time spoke_at;
+    tf_time pinged_at;
     tf_address address;
     tf_gw_state state;
+    tf_gw_cause cause; /* set just before a close whose code does not tell the cause */
+    bool is_head;      /* the method of the HTTP request */
     bool is_phoenix;
-    bool paused; /* a message waits, or the output is long */
+    bool lost_join; /* the relay has ended a join, and asked the client to join again */
+    bool paused;    /* a message waits, or the output is long */
     bool in_turn;
     bool woken;
     char guest_name[TF_USER_NAME_MAX + 1]; /* from the query */
+    char tried_name[TF_USER_NAME_MAX + 1]; /* of the last authentication, if known; for the log */
+    char forwarded_for[48];                /* as the request claims; for the log */
 } tf_gw_conn;
 
 typedef enum tf_gw_join_state {
@@ -136,6 +171,7 @@ typedef struct tf_gw_position {
     uint64_t epoch;
     bool has_watermark;
     bool has_epoch;
+    bool is_new; /* the watermark "new" */
     bool is_invalid;
 } tf_gw_position;
 
@@ -155,6 +191,7 @@ typedef struct tf_gw_join {
     uint64_t asked_epoch;         /* of the watermark that it subscribes from; TF_EPOCH_UNKNOWN: none */
     uint64_t replay_end;
     uint64_t max_body;
+    size_t max_frame;       /* a message that needs a larger frame becomes a gap */
     struct evbuffer *batch; /* activities of the next activitySet */
     size_t batch_count;
     tf_list waiting; /* sends, in order of arrival */
@@ -177,7 +214,8 @@ typedef struct tf_gw_request {
     tf_gw_join *join;     /* NULL before hello */
     const char *reply_to; /* NULL: no Phoenix reply */
     tf_slice client_id;
-    bool is_post; /* postActivity */
+    tf_slice source; /* the text that the request was parsed from, while it is being dispatched */
+    bool is_post;    /* postActivity */
 } tf_gw_request;
 
 /* -- gateway.c, settings.c ----------------------------------------------------------------------------------------- */
@@ -188,6 +226,11 @@ void tf_gw_delist(tf_gw_conn *conn);
 tf_gw_settings *tf_gw_settings_new(const tf_gateway *gateway, const tf_config *config, char why[TF_WHY_MAX]);
 void tf_gw_settings_free(tf_gw_settings *settings);
 bool tf_gw_origin_is_allowed(const tf_gw_settings *settings, const char *origin);
+
+/* -- report.c ------------------------------------------------------------------------------------------------------ */
+
+/* Counts and logs a connection that the relay closes with an HTTP status or a close code. */
+void tf_gw_report_close(const tf_gw_conn *conn, uint16_t code, const char *reason);
 
 /* -- conn.c, request.c --------------------------------------------------------------------------------------------- */
 
@@ -205,7 +248,7 @@ void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes);
 
 /* Each returns NULL, or why the client is not authorized. An empty token asks for admission as a guest. */
 const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token);
-const char *tf_gw_reauthenticate(const tf_gw_conn *conn);
+const char *tf_gw_reauthenticate(tf_gw_conn *conn);
 bool tf_gw_set_guest_name(tf_gw_conn *conn, tf_slice name);
 void tf_gw_unauthorized(tf_gw_conn *conn, const char *code, const char *reason);
 void tf_gw_user_release(tf_gw_conn *conn);
@@ -216,7 +259,9 @@ void tf_gw_users_clear(tf_gateway *gateway);
 void tf_gw_native_message(tf_gw_conn *conn, tf_slice text);
 /* Handles a native frame on a join of either binding. */
 void tf_gw_native_frame(tf_gw_request *request, const json_t *frame);
-void tf_gw_heartbeat(const tf_gw_join *join, json_t *nonce);
+/* Refuses a malformed frame, and names its client id if possible. `frame` may be NULL. */
+void tf_gw_native_refuse(tf_gw_request *request, const json_t *frame, const char *problem);
+void tf_gw_heartbeat(const tf_gw_request *request, json_t *nonce);
 bool tf_gw_protocol_is_known(const json_t *protocol);
 /* False: offer the message again in a later turn. */
 bool tf_gw_phoenix_message(tf_gw_conn *conn, tf_slice text);
@@ -225,8 +270,10 @@ bool tf_gw_phoenix_message(tf_gw_conn *conn, tf_slice text);
 
 extern const tf_port_binding tf_gw_binding;
 
-/* NULL: out of memory; the connection is closing. */
-tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, tf_gw_position position);
+/* The member `maxFrameBytes` of a hello or join. SIZE_MAX: it is absent. 0: it is invalid. */
+size_t tf_gw_frame_limit(const json_t *parameters);
+/* `parameters` is the hello or the payload of the join. NULL: out of memory; the connection is closing. */
+tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, const json_t *parameters);
 void tf_gw_join_open(tf_gw_join *join);
 void tf_gw_join_free(tf_gw_join *join);
 /* Iterates over a connection's joins; start with NULL. */
@@ -247,6 +294,10 @@ tf_port_call tf_gw_join_call(const tf_gw_join *join, const void *cookie);
 
 /* Validates and queues a text frame, a binary frame or the payload of postActivity. */
 void tf_gw_send(tf_gw_request *request, const json_t *frame);
+/* Takes the client id from a frame or the payload of postActivity. False: it has an invalid one. */
+bool tf_gw_send_read_id(tf_gw_request *request, const json_t *frame);
+/* Refuses and counts a send that does not reach the hub. */
+void tf_gw_send_refuse(const tf_gw_request *request, tf_refusal refusal, const char *message);
 size_t tf_gw_text_max(const tf_gw_join *join);
 void tf_gw_sends_add(const tf_gw_request *request, tf_slice body, tf_slice meta);
 tf_time tf_gw_sends_run(tf_gw_join *join, tf_time now);
@@ -276,6 +327,7 @@ void tf_gw_refuse(const tf_gw_request *request, const tf_result_refusal *refusal
 
 /* -- activity.c, position.c ---------------------------------------------------------------------------------------- */
 
+/* TF_ERR_LIMIT_BYTES: it needs a frame above the join's limit. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity);
 /* Sends the activitySet that has been collected, if any. */
 void tf_gw_activity_flush(tf_gw_join *join);

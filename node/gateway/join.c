@@ -21,7 +21,17 @@ void tf_gw_join_note(tf_gw_join *join, tf_err err)
     }
 }
 
-tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, tf_gw_position position)
+size_t tf_gw_frame_limit(const json_t *parameters)
+{
+    const json_t *limit = tf_json_get(parameters, "maxFrameBytes");
+    json_int_t bytes = json_integer_value(limit);
+    if (limit == NULL || bytes > INT32_MAX) {
+        return SIZE_MAX;
+    }
+    return bytes >= TF_GW_FRAME_LIMIT_MIN ? (size_t)bytes : 0;
+}
+
+tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, const json_t *parameters)
 {
     tf_gw_join *join = malloc(sizeof(*join));
     struct evbuffer *batch = join == NULL ? NULL : evbuffer_new();
@@ -30,7 +40,10 @@ tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, tf_gw_position posit
         tf_gw_conn_out_of_memory(conn);
         return NULL;
     }
-    *join = (tf_gw_join){.conn = conn, .position = position, .batch = batch};
+    *join = (tf_gw_join){.conn = conn,
+                         .position = tf_gw_position_read(parameters),
+                         .max_frame = tf_gw_frame_limit(parameters),
+                         .batch = batch};
     memcpy(join->name, name.data, name.len);
     tf_list_init(&join->waiting);
     tf_list_init(&join->submitted);
@@ -168,6 +181,7 @@ void tf_gw_join_end(tf_gw_join *join, tf_refusal refusal, tf_slice message)
                                .retryable = tf_refusal_is_retryable(refusal),
                                .retry_after_ms = tf_refusal_retry_after_ms(refusal)};
     join->state = TF_GW_JOIN_ENDED;
+    conn->gateway->failed_joins += !join->welcomed;
     if (conn->is_phoenix && !join->welcomed) {
         tf_gw_reply_error(conn, join->reply_to, forbidden ? "unauthorized" : tf_gw_code(refusal));
         return;
@@ -175,6 +189,7 @@ void tf_gw_join_end(tf_gw_join *join, tf_refusal refusal, tf_slice message)
     tf_gw_activity_flush(join);
     tf_gw_refuse(&(tf_gw_request){.conn = conn, .join = join}, &error, tf_slice_of(NULL, 0));
     if (conn->is_phoenix) {
+        conn->lost_join = conn->lost_join || error.retryable;
         tf_gw_push(join, error.retryable ? "phx_error" : "phx_close", "{}");
     } else if (join->overflowed) {
         tf_gw_conn_close(conn, TF_GW_CLOSE_OVERFLOW, "too many refused sends");
@@ -186,6 +201,16 @@ void tf_gw_join_end(tf_gw_join *join, tf_refusal refusal, tf_slice message)
 static bool is_working(const tf_gw_join *join)
 {
     return join->error == TF_OK && join->state != TF_GW_JOIN_ENDED;
+}
+
+/* The hub ends a subscription whose right or channel is gone. A join without one rests on the write right alone. */
+static void check_writer(tf_gw_join *join)
+{
+    if (join->channel->deleted) {
+        tf_gw_join_end(join, TF_REFUSAL_CHANNEL_NOT_FOUND, tf_slice_str("the conversation was deleted"));
+    } else if (!tf_port_may_send(join->port, join->channel) || tf_token_is_read_only(join->conn->claims)) {
+        tf_gw_join_end(join, TF_REFUSAL_FORBIDDEN, tf_slice_str("the write right was withdrawn"));
+    }
 }
 
 tf_time tf_gw_join_run(tf_gw_join *join, tf_time now)
@@ -200,6 +225,10 @@ tf_time tf_gw_join_run(tf_gw_join *join, tf_time now)
     }
     if (more) {
         tf_gw_conn_wake(join->conn);
+    }
+    if (is_working(join) && join->state == TF_GW_JOIN_READY && join->subscription == NULL &&
+        tf_list_is_empty(&join->submitted)) {
+        check_writer(join);
     }
     if (is_working(join) && join->overflowed && tf_list_is_empty(&join->submitted)) {
         tf_gw_join_end(join, TF_REFUSAL_UNAVAILABLE,

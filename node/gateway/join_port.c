@@ -67,6 +67,9 @@ static tf_err on_refused(tf_port *port, tf_local promise, const tf_result_refusa
 {
     tf_gw_join *join = join_of(port);
     tf_refusal code = tf_refusal_find(refusal->code);
+    if (promise == (uintptr_t)join) {
+        tf_hub_uncount_refusal(join->conn->gateway->hub, code);
+    }
     if (promise != (uintptr_t)join) {
         tf_gw_sends_refused(promise, refusal);
     } else if (code == TF_REFUSAL_FORBIDDEN && join->channel != NULL && !join->welcomed &&

@@ -9,11 +9,23 @@
 #define TF_JSON_DEPTH_MAX 32u
 #define TF_JSON_VALUES_MAX 4096u
 
-/* Parses an object or array. Escaped lone surrogates become U+FFFD. NULL: *problem is a static explanation. */
+/* The parsers accept an object or array and replace escaped lone surrogates by U+FFFD. A *problem is a static text.
+ *
+ * Numbers are never rounded. One that is not a 64-bit integer is parsed as a real that holds its offset in the text.
+ * Read it with tf_json_number, and write it with tf_json_write. */
+
+/* Parses a meta or a part of a token. NULL: see *problem. */
 json_t *tf_json_parse(tf_slice text, const char **problem);
-/* Parses a Phoenix message, an array of five elements, and applies the limits to the last. If only that element is
- * unacceptable, it is left out and *problem is set. NULL: the message is malformed. */
+/* Parses a native frame and applies the limits. With a *problem, the result is NULL or has only the plain members of the
+ * frame, so that the error can name the client id. */
+json_t *tf_json_parse_frame(tf_slice text, const char **problem);
+/* Parses a Phoenix message, an array of five elements, and treats the last as a frame. NULL: the message is malformed. */
 json_t *tf_json_parse_envelope(tf_slice text, const char **problem);
+
+/* The text of a number in the source that was parsed as a real. Empty for any other value. */
+tf_slice tf_json_number(const json_t *value, tf_slice source);
+/* Returns compact text for free(), with the numbers as the source has them. NULL: out of memory, or no value. */
+char *tf_json_write(const json_t *value, tf_slice source);
 
 /* A member of an object. NULL if it is absent or null. */
 json_t *tf_json_get(const json_t *object, const char *key);

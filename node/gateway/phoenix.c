@@ -41,7 +41,7 @@ static const char *check_join(const tf_gw_conn *conn, const message *m)
     if (m->channel.len == 0) {
         return "invalid_topic";
     }
-    if (m->problem != NULL) {
+    if (m->problem != NULL || tf_gw_frame_limit(m->payload) == 0) {
         return "bad_request";
     }
     if (!tf_gw_protocol_is_known(tf_json_get(m->payload, "protocol"))) {
@@ -57,7 +57,7 @@ static void begin_join(const tf_gw_request *request, const message *m)
         tf_gw_reply_error(request->conn, request->reply_to, reason);
         return;
     }
-    tf_gw_join *join = tf_gw_join_new(request->conn, m->channel, tf_gw_position_read(m->payload));
+    tf_gw_join *join = tf_gw_join_new(request->conn, m->channel, m->payload);
     if (join != NULL) {
         join->uses_sets = tf_json_get(m->payload, "protocol") == NULL;
         join->ref = json_incref(m->join_ref);
@@ -86,6 +86,14 @@ static bool join_or_leave(const tf_gw_request *request, const message *m, bool j
     return true;
 }
 
+/* Pushes that were under way when the relay ended their join can be retried after the next join. */
+static void refuse_unmatched(const tf_gw_request *request)
+{
+    json_t *after = request->conn->lost_join ? json_integer(tf_refusal_retry_after_ms(TF_REFUSAL_UNAVAILABLE)) : NULL;
+    tf_gw_reply(request->conn, request->reply_to, false,
+                json_pack("{ss so*}", "reason", "unmatched topic", "retry_after_ms", after));
+}
+
 static bool dispatch(tf_gw_request *request, const message *m)
 {
     bool joining = tf_json_is(m->event, "phx_join");
@@ -100,11 +108,11 @@ static bool dispatch(tf_gw_request *request, const message *m)
     if (tf_json_is(m->topic, "phoenix") && tf_json_is(m->event, "heartbeat")) {
         tf_gw_done(request);
     } else if (request->join == NULL) {
-        tf_gw_reply_error(request->conn, request->reply_to, "unmatched topic");
+        refuse_unmatched(request);
     } else if (!request->is_post && !tf_json_is(m->event, "frame")) {
         tf_gw_reply_error(request->conn, request->reply_to, "bad_request");
     } else if (m->problem != NULL) {
-        tf_gw_error(request, "bad_request", m->problem);
+        tf_gw_native_refuse(request, m->payload, m->problem);
     } else if (request->is_post) {
         tf_gw_send(request, m->payload);
     } else {
@@ -132,8 +140,9 @@ bool tf_gw_phoenix_message(tf_gw_conn *conn, tf_slice text)
         tf_gw_conn_out_of_memory(conn);
     } else {
         m.channel = channel_of(tf_json_slice(m.topic));
-        handled =
-            dispatch(&(tf_gw_request){.conn = conn, .join = find_join(conn, m.channel), .reply_to = reply_to}, &m);
+        tf_gw_request request = {
+            .conn = conn, .join = find_join(conn, m.channel), .reply_to = reply_to, .source = text};
+        handled = dispatch(&request, &m);
     }
     free(reply_to);
     json_decref(array);

@@ -35,8 +35,9 @@ tf_gw_position tf_gw_position_read(const json_t *object)
 {
     const json_t *watermark = tf_json_get(object, "watermark");
     const json_t *epoch = tf_json_get(object, "epoch");
-    tf_gw_position position = {.has_watermark = watermark != NULL, .has_epoch = epoch != NULL};
-    position.is_invalid = (watermark != NULL && !read_watermark(watermark, &position.watermark)) ||
+    tf_gw_position position = {.is_new = tf_json_is(watermark, "new"), .has_epoch = epoch != NULL};
+    position.has_watermark = watermark != NULL && !position.is_new;
+    position.is_invalid = (position.has_watermark && !read_watermark(watermark, &position.watermark)) ||
                           (epoch != NULL && !read_number(tf_json_slice(epoch), true, &position.epoch));
     return position;
 }

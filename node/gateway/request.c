@@ -1,4 +1,4 @@
-/* The HTTP request that opens a connection: endpoint, subprotocol and credentials. */
+/* The HTTP request that opens a connection: endpoint, subprotocol and credentials. Also the health checks. */
 #include "node/gateway/internal.h"
 #include "node/http/base64.h"
 #include "node/http/upgrade.h"
@@ -9,9 +9,55 @@
 
 static bool refuse(tf_gw_conn *conn, uint16_t status, const char *reason)
 {
-    tf_upgrade_refuse(status, reason, conn->socket.out);
+    tf_upgrade_answer(status, reason, conn->is_head, conn->socket.out);
     tf_gw_conn_close(conn, status, reason);
     return false;
+}
+
+/* Returns why no WebSocket is admitted now, or NULL. */
+static const char *admission_problem(const tf_gateway *gateway)
+{
+    if (gateway->draining) {
+        return "the relay is shutting down";
+    }
+    return gateway->websocket_count >= gateway->settings->connections ? TF_GW_FULL : NULL;
+}
+
+/* Health checks need no token, and are neither logged nor counted. False: the request is none. */
+static bool answer_health_check(tf_gw_conn *conn, const tf_http_request *request)
+{
+    const char *problem = NULL;
+    if (tf_slice_eq(request->path, tf_slice_str("/readyz"))) {
+        tf_store_stats store;
+        tf_node_get_store_stats(conn->gateway->node, &store);
+        problem = store.state != TF_STORE_WRITABLE ? "the store cannot be written" : admission_problem(conn->gateway);
+    } else if (!tf_slice_eq(request->path, tf_slice_str("/healthz"))) {
+        return false;
+    }
+    tf_upgrade_answer(problem == NULL ? 200 : 503, problem == NULL ? "ok" : problem, conn->is_head, conn->socket.out);
+    tf_gw_conn_close(conn, 0, "");
+    return true;
+}
+
+/* Keeps the parts of the request that outlive it. False: out of memory. */
+static bool keep_details(tf_gw_conn *conn, const tf_http_request *request)
+{
+    static const char *const names[] = {"conversationId", "watermark", "epoch"};
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    tf_slice client = request->forwarded_for;
+    conn->is_head = strcmp(request->method, "HEAD") == 0;
+    if (client.len > 0 && client.len < sizeof(conn->forwarded_for)) {
+        memcpy(conn->forwarded_for, client.data, client.len);
+    }
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        tf_slice value = tf_http_parameter(request, names[i], room);
+        conn->query = value.len > 0 && conn->query == NULL ? json_object() : conn->query;
+        if (value.len > 0 &&
+            json_object_set_new(conn->query, names[i], json_stringn_nocheck((const char *)room, value.len)) != 0) {
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Other authorization schemes are ignored: they belong to a proxy. */
@@ -59,9 +105,9 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
     if (request->protocol_count > 0 && select_protocol(conn, request) == NULL) {
         return refuse(conn, 400, "none of the offered subprotocols is supported");
     }
-    if (gateway->draining || gateway->websocket_count >= gateway->settings->connections) {
-        return refuse(conn, 503,
-                      gateway->draining ? "the relay is shutting down" : "the limit [gateway] connections is reached");
+    if (admission_problem(gateway) != NULL) {
+        conn->cause = gateway->draining ? TF_GW_CAUSE_DRAINING : TF_GW_CAUSE_FULL;
+        return refuse(conn, 503, admission_problem(gateway));
     }
     return true;
 }
@@ -80,8 +126,11 @@ static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
             return refuse(conn, 503, "out of memory");
         }
     }
-    return !settings->guests || tf_gw_origin_is_allowed(settings, conn->origin) ||
-           refuse(conn, 403, TF_GW_FOREIGN_ORIGIN);
+    if (settings->guests && !tf_gw_origin_is_allowed(settings, conn->origin)) {
+        conn->cause = TF_GW_CAUSE_ORIGIN;
+        return refuse(conn, 403, TF_GW_FOREIGN_ORIGIN);
+    }
+    return true;
 }
 
 /* The Phoenix client backs off only if the upgrade fails. Native clients get an error frame, since a browser does not
@@ -93,8 +142,12 @@ static bool upgrade(tf_gw_conn *conn, tf_slice head)
     if (!tf_http_parse(head, &request)) {
         return refuse(conn, 400, "malformed HTTP request or WebSocket handshake");
     }
+    if (!keep_details(conn, &request)) {
+        return refuse(conn, 503, "out of memory");
+    }
     tf_slice token = find_token(&request, room);
-    if (!check_endpoint(conn, &request) || (token.len == 0 && !check_guest(conn, &request))) {
+    if (answer_health_check(conn, &request) || !check_endpoint(conn, &request) ||
+        (token.len == 0 && !check_guest(conn, &request))) {
         return false;
     }
     const char *problem = conn->is_phoenix || token.len > 0 ? tf_gw_authenticate(conn, token) : NULL;
@@ -123,7 +176,9 @@ void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes)
         return;
     }
     size_t len = evbuffer_get_length(conn->head);
-    const uint8_t *end = memmem(start, len < TF_HTTP_HEAD_MAX ? len : TF_HTTP_HEAD_MAX, "\r\n\r\n", 4);
+    size_t searched = len - bytes.len > 3 ? len - bytes.len - 3 : 0;
+    const uint8_t *end =
+        memmem(start + searched, (len < TF_UPGRADE_HEAD_MAX ? len : TF_UPGRADE_HEAD_MAX) - searched, "\r\n\r\n", 4);
     if (start[0] < 'A' || start[0] > 'z') {
         (void)refuse(conn, 400, "not an HTTP request; wss:// requires tls_cert and tls_key");
     } else if (end != NULL) {
@@ -132,7 +187,7 @@ void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes)
             tf_ws_feed(conn->ws, tf_slice_of(start + head_len, len - head_len));
         }
         (void)evbuffer_drain(conn->head, len);
-    } else if (len >= TF_HTTP_HEAD_MAX) {
-        (void)refuse(conn, 431, "the HTTP head is longer than 8 KiB");
+    } else if (len >= TF_UPGRADE_HEAD_MAX) {
+        (void)refuse(conn, 431, "the HTTP head is longer than 32 KiB");
     }
 }

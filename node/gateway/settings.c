@@ -8,11 +8,14 @@
 #define SECRET_ADVISED 32u
 #define ORIGIN_MAX 300u
 
-static json_t *set_of(const tf_config_list *list)
+/* An item user:NAME also stands for NAME. */
+static json_t *set_of(const tf_config_list *list, bool of_users)
 {
     json_t *set = json_object();
     for (size_t i = 0; i < list->count; i++) {
-        if (json_object_set_new(set, list->items[i], json_true()) != 0) {
+        const char *name = (const char *)tf_user_name_unprefixed(tf_slice_str(list->items[i])).data;
+        if (json_object_set_new(set, list->items[i], json_true()) != 0 ||
+            (of_users && json_object_set_new(set, name, json_true()) != 0)) {
             json_decref(set);
             return NULL;
         }
@@ -26,7 +29,7 @@ static bool load_secrets(tf_gw_settings *settings, const tf_gateway *gateway, co
     char first[TF_PATH_MAX + 16];
     tf_token_secret_path(config, gateway->data, first);
     for (size_t i = 0; i == 0 || i < config->token_secrets.count; i++) {
-        tf_token_secret *secret = &settings->secrets[settings->secret_count++];
+        tf_token_secret *secret = &settings->trust.secrets[settings->trust.secret_count++];
         const char *path = i == 0 ? first : config->token_secrets.items[i];
         if (tf_token_secret_load(secret, path, i == 0, why) != TF_OK) {
             return false;
@@ -39,6 +42,18 @@ static bool load_secrets(tf_gw_settings *settings, const tf_gateway *gateway, co
     return true;
 }
 
+static bool load_certificate(tf_gw_settings *settings, const tf_gateway *gateway, const tf_config_gateway *config,
+                             char why[TF_WHY_MAX])
+{
+    settings->tls = tf_socket_tls_new(config->tls_cert, config->tls_key, why);
+    const char *problem = settings->tls == NULL ? NULL : tf_socket_tls_problem(settings->tls, tf_edge_wall_ms());
+    if (problem != NULL) {
+        TF_LOG(gateway->log, TF_LOG_WARN, "certificate_invalid", NULL, tf_log_str("file", config->tls_cert),
+               tf_log_str("why", problem));
+    }
+    return settings->tls != NULL;
+}
+
 tf_gw_settings *tf_gw_settings_new(const tf_gateway *gateway, const tf_config *config, char why[TF_WHY_MAX])
 {
     const tf_config_gateway *own = &config->gateway;
@@ -48,19 +63,17 @@ tf_gw_settings *tf_gw_settings_new(const tf_gateway *gateway, const tf_config *c
         return NULL;
     }
     *settings =
-        (tf_gw_settings){.deny = set_of(&own->deny),
-                         .origins = own->origins.count > 0 ? set_of(&own->origins)
+        (tf_gw_settings){.deny = set_of(&own->deny, true),
+                         .origins = own->origins.count > 0 ? set_of(&own->origins, false)
                                                            : json_pack("{snsnsn}", "localhost", "127.0.0.1", "[::1]"),
                          .connections = own->connections,
                          .max_text = own->max_text,
                          .joins = own->joins,
                          .guests = config->accept == TF_ACCEPT_ANY};
-    bool loaded = settings->deny != NULL && settings->origins != NULL && load_secrets(settings, gateway, own, why);
-    if (loaded && own->tls_cert[0] != '\0') {
-        settings->tls = tf_socket_tls_new(own->tls_cert, own->tls_key, why);
-        loaded = settings->tls != NULL;
-    }
-    if (!loaded) {
+    memcpy(settings->trust.audience, own->audience, sizeof(own->audience));
+    if (settings->deny == NULL || settings->origins == NULL || !load_secrets(settings, gateway, own, why) ||
+        tf_token_keys_load(&settings->trust.keys, &own->token_keys, why) != TF_OK ||
+        (own->tls_cert[0] != '\0' && !load_certificate(settings, gateway, own, why))) {
         (void)tf_withhold_secrets(why, true);
         tf_gw_settings_free(settings);
         return NULL;
@@ -72,6 +85,7 @@ void tf_gw_settings_free(tf_gw_settings *settings)
 {
     if (settings != NULL) {
         SSL_CTX_free(settings->tls);
+        tf_token_keys_clear(&settings->trust.keys);
         json_decref(settings->deny);
         json_decref(settings->origins);
         tf_wipe(settings, sizeof(*settings));

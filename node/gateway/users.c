@@ -15,12 +15,12 @@ static uint64_t key_of(const tf_node_id *id)
 static void prune(tf_gateway *gateway, size_t max)
 {
     for (tf_list_node *at = gateway->idle_users.head.next; at != &gateway->idle_users.head;) {
-        tf_gw_user *user = TF_CONTAINER(at, tf_gw_user, in_idle);
+        tf_gw_user *user = TF_CONTAINER(at, tf_gw_user, in_list);
         if (gateway->users.count <= max && !tf_port_rates_are_full(&user->rates, gateway->hub)) {
             return;
         }
         at = at->next;
-        tf_list_remove(&user->in_idle);
+        tf_list_remove(&user->in_list);
         (void)tf_map_remove(&gateway->users, key_of(&user->id));
         tf_free(tf_edge_mem(), user, sizeof(*user));
     }
@@ -54,30 +54,54 @@ static const char *become(tf_gw_conn *conn, bool is_guest, tf_slice name)
     if (conn->user == NULL) {
         return "the relay has no room for this user";
     }
+    conn->user->is_guest = is_guest;
     conn->user->uses++;
-    tf_list_remove(&conn->user->in_idle);
+    tf_list_remove(&conn->user->in_list);
+    tf_list_append(&conn->gateway->active_users, &conn->user->in_list);
     return NULL;
 }
 
-static const char *name_of(const tf_gw_conn *conn, const json_t *claims)
+static const char *refuse(tf_gw_conn *conn, tf_gw_cause cause, const char *problem)
 {
-    return claims == NULL ? conn->guest_name : json_string_value(tf_json_get(claims, "sub"));
+    conn->cause = cause;
+    return problem;
 }
 
-/* The caller frees *claims in either case. */
-static const char *check(const tf_gw_conn *conn, tf_slice token, json_t **claims)
+static const char *check_token(tf_gw_conn *conn, tf_slice token, json_t **claims)
+{
+    static const tf_gw_cause causes[] = {[TF_TOKEN_INVALID] = TF_GW_CAUSE_TOKEN_INVALID,
+                                         [TF_TOKEN_EXPIRED] = TF_GW_CAUSE_TOKEN_EXPIRED,
+                                         [TF_TOKEN_FOREIGN] = TF_GW_CAUSE_AUDIENCE};
+    tf_gw_settings *settings = conn->gateway->settings;
+    tf_token_verdict verdict;
+    *claims = tf_token_verify(token, &settings->trust, tf_edge_wall_ms(), &verdict);
+    memcpy(conn->tried_name, verdict.user, sizeof(verdict.user));
+    if (tf_json_get(*claims, "aud") != NULL && settings->trust.audience[0] == '\0' && !settings->warned_of_audience) {
+        settings->warned_of_audience = true;
+        TF_LOG(conn->gateway->log, TF_LOG_WARN, "token_audience_unchecked", NULL, tf_log_str("user", verdict.user),
+               tf_log_str("why",
+                          "the token has an aud claim and may be meant for another service; set [gateway] audience"));
+    }
+    return *claims == NULL ? refuse(conn, causes[verdict.fault], verdict.problem) : NULL;
+}
+
+static const char *check_guest(tf_gw_conn *conn)
 {
     const tf_gw_settings *settings = conn->gateway->settings;
-    const char *problem = NULL;
-    if (token.len > 0) {
-        *claims = tf_token_verify(token, settings->secrets, settings->secret_count, tf_edge_wall_ms(), &problem);
-    } else if (!settings->guests) {
-        problem = "a token is required; create one with `twofold token`";
-    } else if (!tf_gw_origin_is_allowed(settings, conn->origin)) {
-        problem = TF_GW_FOREIGN_ORIGIN;
+    if (!settings->guests) {
+        return refuse(conn, TF_GW_CAUSE_TOKEN_MISSING, "a token is required; create one with `twofold token`");
     }
-    bool denied = problem == NULL && json_object_get(settings->deny, name_of(conn, *claims)) != NULL;
-    return denied ? "this user is denied" : problem;
+    memcpy(conn->tried_name, conn->guest_name, sizeof(conn->guest_name));
+    return tf_gw_origin_is_allowed(settings, conn->origin) ? NULL
+                                                           : refuse(conn, TF_GW_CAUSE_ORIGIN, TF_GW_FOREIGN_ORIGIN);
+}
+
+/* Sets tried_name. The caller frees *claims in either case. */
+static const char *check(tf_gw_conn *conn, tf_slice token, json_t **claims)
+{
+    const char *problem = token.len > 0 ? check_token(conn, token, claims) : check_guest(conn);
+    bool denied = problem == NULL && json_object_get(conn->gateway->settings->deny, conn->tried_name) != NULL;
+    return denied ? refuse(conn, TF_GW_CAUSE_DENIED, "this user is denied") : problem;
 }
 
 const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token)
@@ -93,7 +117,7 @@ const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token)
         problem = copy == NULL ? "out of memory" : NULL;
     }
     if (problem == NULL) {
-        problem = become(conn, claims == NULL, tf_slice_str(name_of(conn, claims)));
+        problem = become(conn, claims == NULL, tf_slice_str(conn->tried_name));
     }
     if (problem != NULL) {
         free(copy);
@@ -107,7 +131,7 @@ const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token)
     return NULL;
 }
 
-const char *tf_gw_reauthenticate(const tf_gw_conn *conn)
+const char *tf_gw_reauthenticate(tf_gw_conn *conn)
 {
     json_t *claims = NULL;
     const char *problem = check(conn, tf_slice_str(conn->token), &claims);
@@ -136,7 +160,8 @@ void tf_gw_unauthorized(tf_gw_conn *conn, const char *code, const char *reason)
 void tf_gw_user_release(tf_gw_conn *conn)
 {
     if (conn->user != NULL && --conn->user->uses == 0) {
-        tf_list_append(&conn->gateway->idle_users, &conn->user->in_idle);
+        tf_list_remove(&conn->user->in_list);
+        tf_list_append(&conn->gateway->idle_users, &conn->user->in_list);
         prune(conn->gateway, 2 * (size_t)conn->gateway->settings->connections);
     }
     free(conn->token);

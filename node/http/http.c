@@ -78,6 +78,9 @@ static int on_value(http_parser *parser, const char *at, size_t len)
             return repeated;
         }
     }
+    while (value.len > 0 && is_word(p->field, "x-forwarded-for")) {
+        request->forwarded_for = trim(split(&value, ','));
+    }
     while (value.len > 0 && is_word(p->field, "sec-websocket-protocol")) {
         if (request->protocol_count == TF_UPGRADE_PROTOCOLS) {
             return 1;
@@ -107,9 +110,9 @@ bool tf_http_parse(tf_slice head, tf_http_request *out)
     tf_slice key;
     *out = (tf_http_request){0};
     http_parser_init(&parser, HTTP_REQUEST);
-    if (head.len > TF_HTTP_HEAD_MAX ||
+    if (head.len > TF_UPGRADE_HEAD_MAX ||
         http_parser_execute(&parser, &settings, (const char *)head.data, head.len) != head.len || !p.complete ||
-        parser.http_errno != HPE_OK || parser.http_major != 1) {
+        parser.http_errno != HPE_OK || parser.http_major != 1 || out->query.len > TF_HTTP_HEAD_MAX) {
         return false;
     }
     return !out->is_websocket ||
@@ -134,6 +137,9 @@ bool tf_http_skip(tf_slice *text, const char *prefix)
     size_t len = strlen(prefix);
     if (text->len < len || strncasecmp((const char *)text->data, prefix, len) != 0) {
         return false;
+    }
+    while (len > 0 && len < text->len && text->data[len - 1] == ' ' && text->data[len] == ' ') {
+        len++;
     }
     *text = tf_slice_of(text->data + len, text->len - len);
     return true;

@@ -6,7 +6,8 @@
 
 #include "proto/types.h"
 
-#define TF_HTTP_HEAD_MAX 8192u
+#define TF_HTTP_HEAD_MAX 8192u     /* also limits the query of an upgrade */
+#define TF_UPGRADE_HEAD_MAX 32768u /* a browser sends all cookies of the host */
 #define TF_UPGRADE_KEY_LEN 24u
 #define TF_UPGRADE_PROTOCOLS 16u
 
@@ -18,6 +19,7 @@ typedef struct tf_http_request {
     tf_slice host;
     tf_slice origin;
     tf_slice authorization;
+    tf_slice forwarded_for; /* the last entry, which the nearest proxy has added */
     tf_slice key;
     tf_slice protocols[TF_UPGRADE_PROTOCOLS];
     size_t protocol_count;
@@ -27,7 +29,8 @@ typedef struct tf_http_request {
 
 /* The head includes its empty line. False: the request is malformed. */
 bool tf_http_parse(tf_slice head, tf_http_request *out);
-/* Removes a prefix, without regard to case. False: the text does not begin with it. */
+/* Removes a prefix, without regard to case. A space at its end matches one or more. False: the text does not begin with
+ * the prefix. */
 bool tf_http_skip(tf_slice *text, const char *prefix);
 /* Percent-decodes a query parameter into `room`. Empty if it is absent. */
 tf_slice tf_http_parameter(const tf_http_request *request, const char *name, uint8_t room[TF_HTTP_HEAD_MAX]);

@@ -4,12 +4,16 @@
 #include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
+#include <time.h>
 #include <unistd.h>
 
 static SSL_CTX *tls_failed(SSL_CTX *tls, const char *what, const char *path, char why[TF_WHY_MAX])
 {
     unsigned long error = ERR_peek_error();
     const char *reason = ERR_SYSTEM_ERROR(error) ? strerror(ERR_GET_REASON(error)) : ERR_reason_error_string(error);
+    if (ERR_GET_LIB(error) == ERR_LIB_SSL && ERR_GET_REASON(error) == SSL_R_NO_CERTIFICATE_ASSIGNED) {
+        reason = "the key does not match the certificate, which is for another type of key";
+    }
     (void)tf_why(why, "cannot use %s as the %s: %s", tf_quote(tf_slice_str(path)).text, what,
                  reason != NULL ? reason : "unknown error");
     ERR_clear_error();
@@ -35,6 +39,33 @@ SSL_CTX *tf_socket_tls_new(const char *certificate, const char *key, char why[TF
                                     SSL_MODE_RELEASE_BUFFERS);
     (void)SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     return tls;
+}
+
+static int64_t seconds_of(const ASN1_TIME *time)
+{
+    struct tm parts;
+    return ASN1_TIME_to_tm(time, &parts) == 1 ? (int64_t)timegm(&parts) : 0;
+}
+
+int64_t tf_socket_tls_expiry(SSL_CTX *tls)
+{
+    STACK_OF(X509) *chain = NULL;
+    int64_t first = seconds_of(X509_get0_notAfter(SSL_CTX_get0_certificate(tls)));
+    (void)SSL_CTX_get0_chain_certs(tls, &chain);
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        int64_t end = seconds_of(X509_get0_notAfter(sk_X509_value(chain, i)));
+        first = end < first ? end : first;
+    }
+    return first;
+}
+
+const char *tf_socket_tls_problem(SSL_CTX *tls, int64_t now_ms)
+{
+    if (now_ms / 1000 > tf_socket_tls_expiry(tls)) {
+        return "the certificate has expired";
+    }
+    bool is_early = now_ms / 1000 < seconds_of(X509_get0_notBefore(SSL_CTX_get0_certificate(tls)));
+    return is_early ? "the certificate is not valid yet" : NULL;
 }
 
 bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, SSL_CTX *tls, event_callback_fn ready,

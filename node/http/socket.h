@@ -26,6 +26,10 @@ typedef struct tf_socket {
 
 /* A server context for TLS 1.2 and 1.3 from PEM files. NULL: see `why`. */
 struct ssl_ctx_st *tf_socket_tls_new(const char *certificate, const char *key, char why[TF_WHY_MAX]);
+/* The earliest end of validity in the certificate chain, in seconds since 1970. */
+int64_t tf_socket_tls_expiry(struct ssl_ctx_st *tls);
+/* NULL, or a static explanation if clients reject the certificate chain at this time. */
+const char *tf_socket_tls_problem(struct ssl_ctx_st *tls, int64_t now_ms);
 
 /* Takes over fd. tls may be NULL. False: out of memory. Call tf_socket_close in either case. */
 bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, struct ssl_ctx_st *tls, event_callback_fn ready,

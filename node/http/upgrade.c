@@ -34,11 +34,12 @@ bool tf_upgrade_accept(const tf_http_request *request, const char *protocol, str
                                protocol != NULL ? protocol : "") > 0;
 }
 
-void tf_upgrade_refuse(int status, const char *reason, struct evbuffer *out)
+void tf_upgrade_answer(int status, const char *text, bool is_head, struct evbuffer *out)
 {
     const char *fields =
         status == HTTP_STATUS_UPGRADE_REQUIRED ? "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" : "";
     (void)evbuffer_add_printf(
-        out, "HTTP/1.1 %d %s\r\n%sConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %zu\r\n\r\n%s\n",
-        status, http_status_str((enum http_status)status), fields, strlen(reason) + 1, reason);
+        out, "HTTP/1.1 %d %s\r\n%sConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %zu\r\n\r\n%s%s",
+        status, http_status_str((enum http_status)status), fields, strlen(text) + 1, is_head ? "" : text,
+        is_head ? "" : "\n");
 }

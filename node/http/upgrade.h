@@ -10,6 +10,7 @@ bool tf_upgrade_offers(const tf_http_request *request, const char *protocol);
 
 /* Appends the response. protocol may be NULL. False: out of memory. */
 bool tf_upgrade_accept(const tf_http_request *request, const char *protocol, struct evbuffer *out);
-void tf_upgrade_refuse(int status, const char *reason, struct evbuffer *out);
+/* Appends a response with one line of text. The response to HEAD only announces the text. */
+void tf_upgrade_answer(int status, const char *text, bool is_head, struct evbuffer *out);
 
 #endif

@@ -10,6 +10,8 @@
 #define SHORT_MAX 125u
 #define HEADER_MAX 10u
 #define MASK_LEN 4u
+#define NEWER_CODE_FIRST 1012u /* close codes that IANA has registered and wslay rejects */
+#define NEWER_CODE_LAST 1014u
 
 typedef struct entry {
     uint32_t len;
@@ -25,7 +27,10 @@ struct tf_ws {
     uint64_t fed;
     uint64_t next_frame; /* offset in the input */
     uint32_t partial;
-    uint16_t failure;                    /* a close code that wslay does not know of */
+    uint16_t failure;    /* a close code that wslay does not know of */
+    uint16_t close_code; /* of the client's close frame */
+    uint8_t close_len;   /* of that frame's payload */
+    uint8_t close_read;
     uint8_t tail[HEADER_MAX + MASK_LEN]; /* the last bytes fed */
     bool in_control;
     bool closed;
@@ -66,10 +71,23 @@ static void on_frame(wslay_event_context_ptr parser, const struct wslay_event_on
     uint64_t len = frame->payload_length;
     ws->next_frame += (len > UINT16_MAX ? HEADER_MAX : 2u + 2u * (len > SHORT_MAX)) + MASK_LEN + len;
     ws->in_control = wslay_is_ctrl_frame(frame->opcode);
-    if (frame->opcode == WSLAY_CONNECTION_CLOSE && len == 1) {
+    ws->close_len = frame->opcode == WSLAY_CONNECTION_CLOSE ? (uint8_t)len : 0;
+    if (ws->close_len == 1) {
         fail(ws, WSLAY_CODE_PROTOCOL_ERROR);
     } else if (!ws->in_control && len > TF_WS_MESSAGE_MAX - ws->partial) {
         fail(ws, WSLAY_CODE_MESSAGE_TOO_BIG);
+    }
+}
+
+static void read_close(tf_ws *ws, tf_slice chunk)
+{
+    for (size_t i = 0; i < chunk.len; i++) {
+        if (ws->close_read++ < sizeof(ws->close_code)) {
+            ws->close_code = (uint16_t)(ws->close_code * 256u + chunk.data[i]);
+        }
+    }
+    if (ws->close_read == ws->close_len && ws->close_code >= NEWER_CODE_FIRST && ws->close_code <= NEWER_CODE_LAST) {
+        fail(ws, ws->close_code);
     }
 }
 
@@ -77,6 +95,9 @@ static void on_chunk(wslay_event_context_ptr parser, const struct wslay_event_on
 {
     (void)parser;
     tf_ws *ws = ctx;
+    if (ws->close_len > 0 && ws->failure == 0) {
+        read_close(ws, tf_slice_of(chunk->data, chunk->data_length));
+    }
     if (ws->in_control || ws->failure != 0) {
         return;
     }
@@ -227,6 +248,11 @@ void tf_ws_send(tf_ws *ws, const tf_slice *parts, size_t count)
     if (!put_frame(ws, WSLAY_TEXT_FRAME, parts, count)) {
         tf_ws_close(ws, WSLAY_CODE_INTERNAL_SERVER_ERROR, "out of memory");
     }
+}
+
+void tf_ws_ping(tf_ws *ws)
+{
+    (void)put_frame(ws, WSLAY_PING, NULL, 0);
 }
 
 void tf_ws_close(tf_ws *ws, uint16_t code, const char *reason)

@@ -26,6 +26,8 @@ bool tf_ws_has_ended(const tf_ws *ws);
 /* Sends the concatenation of the parts as one text message. A part with data NULL stands for a failed allocation and
  * closes the connection with 1011, so a message is never skipped. */
 void tf_ws_send(tf_ws *ws, const tf_slice *parts, size_t count);
+/* Sends a ping, which browsers answer without running a script. */
+void tf_ws_ping(tf_ws *ws);
 /* Sends the last frame. Code 0: the code that explains tf_ws_has_ended. */
 void tf_ws_close(tf_ws *ws, uint16_t code, const char *reason);
 

@@ -288,3 +288,18 @@ tf_err tf_hub_send(const tf_port_call *call, const tf_args_send *args)
     }
     return tf_hub_request_run(call, &request);
 }
+
+bool tf_port_may_send(tf_port *port, const tf_channel *channel)
+{
+    return tf_hub_may(port, channel, TF_RIGHT_WRITE);
+}
+
+void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal)
+{
+    hub->rpc.refused[refusal]++;
+}
+
+void tf_hub_uncount_refusal(tf_hub *hub, tf_refusal refusal)
+{
+    hub->rpc.refused[refusal] -= hub->rpc.refused[refusal] > 0;
+}

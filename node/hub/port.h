@@ -97,12 +97,18 @@ void tf_port_set_clock(tf_hub *hub, tf_time now);
 /* Queries, which handlers may call too. The guard is that of the port's own origin. */
 uint32_t tf_port_in_flight(const tf_port *port);
 bool tf_port_window_is_full(const tf_port *port);
+bool tf_port_may_send(tf_port *port, const tf_channel *channel);
 bool tf_port_guard_allows(const tf_port *port, const tf_channel *channel, tf_slice client_id);
 bool tf_port_guard_lists(const tf_port *port, const tf_channel *channel, tf_slice client_id);
 bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel);
 /* The meta as this port's caller may receive it. */
 tf_slice tf_port_meta(const tf_port *port, tf_slice meta);
 uint64_t tf_subscription_next(const tf_subscription *subscription);
+
+/* The hub counts its refusals of all requests as refused sends. A binding adds the sends that it refuses itself, and can
+ * take another request out of the count from its `refused` handler. */
+void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal);
+void tf_hub_uncount_refusal(tf_hub *hub, tf_refusal refusal);
 
 typedef struct tf_port_call {
     tf_hub *hub;

@@ -19,6 +19,7 @@
 /* How often an event was seen about one peer. */
 typedef struct bucket {
     const char *event; /* NULL: unused. Literals: the same event need not have the same address */
+    const char *cause; /* a literal; "": none */
     bool has_peer;
     tf_node_id peer;
     char name[64 + 1];
@@ -348,21 +349,21 @@ static size_t hash_of(const char *event, const tf_log_peer *peer)
     return (size_t)(hash ^ hash >> 32);
 }
 
-static bool is_of(const bucket *b, const char *event, const tf_log_peer *peer)
+static bool is_of(const bucket *b, const char *event, const char *cause, const tf_log_peer *peer)
 {
     return b->event != NULL && b->has_peer == (peer != NULL) && strcmp(b->event, event) == 0 &&
-           (peer == NULL || tf_node_id_eq(&b->peer, &peer->id));
+           strcmp(b->cause, cause) == 0 && (peer == NULL || tf_node_id_eq(&b->peer, &peer->id));
 }
 
 /* NULL: there is no place left for a new one. */
-static bucket *find(tf_log *log, const char *event, const tf_log_peer *peer)
+static bucket *find(tf_log *log, const char *event, const char *cause, const tf_log_peer *peer)
 {
     size_t at = hash_of(event, peer);
     size_t probes = peer != NULL ? PROBES : EVENTS;
     bucket *unused = NULL;
     for (size_t i = 0; i < probes; i++) {
         bucket *b = peer != NULL ? &log->buckets[(at + i) % TF_LOG_BUCKETS] : &log->events[(at + i) % EVENTS];
-        if (is_of(b, event, peer)) {
+        if (is_of(b, event, cause, peer)) {
             return b;
         }
         if (b->event == NULL && unused == NULL) {
@@ -370,7 +371,7 @@ static bucket *find(tf_log *log, const char *event, const tf_log_peer *peer)
         }
     }
     if (unused != NULL) {
-        *unused = (bucket){.event = event, .has_peer = peer != NULL};
+        *unused = (bucket){.event = event, .cause = cause, .has_peer = peer != NULL};
         unused->due = tf_time_add(log->config.now(), TF_LOG_SUMMARY);
         log->next_due = tf_time_min(log->next_due, unused->due);
         if (peer != NULL) {
@@ -382,11 +383,11 @@ static bucket *find(tf_log *log, const char *event, const tf_log_peer *peer)
 }
 
 /* Whether a line may be written; else it is counted. */
-static bool admit(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer)
+static bool admit(tf_log *log, tf_log_level level, const char *event, const char *cause, const tf_log_peer *peer)
 {
-    bucket *b = find(log, event, peer);
+    bucket *b = find(log, event, cause, peer);
     if (b == NULL && peer != NULL) {
-        b = find(log, event, NULL);
+        b = find(log, event, cause, NULL);
     }
     if (b == NULL) {
         return true; /* an embedding program has more event names than the table holds */
@@ -406,6 +407,10 @@ static void summarise(tf_log *log, const bucket *b)
     line_begin(&l, log, b->level, b->event);
     if (b->has_peer) {
         put_peer(&l, b->name, &b->peer);
+    }
+    if (b->cause[0] != '\0') {
+        const tf_log_field cause = tf_log_str("cause", b->cause);
+        put_whole(&l, &cause);
     }
     const tf_log_field suppressed = tf_log_uint("suppressed", b->suppressed);
     put_whole(&l, &suppressed);
@@ -575,14 +580,27 @@ static void write_event(tf_log *log, tf_log_level level, const char *event, cons
     line_end(&l, log);
 }
 
-void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
-                  const tf_log_field *fields, size_t count)
+static void write_and_copy(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
+                           const tf_log_field *fields, size_t count)
 {
-    if (log == NULL || event == NULL || level > log->config.level || !admit(log, level, event, peer)) {
-        return;
-    }
     write_event(log, level, event, peer, fields, count);
     if (log->copy != NULL && level <= log->copy->config.level) {
         write_event(log->copy, level, event, peer, fields, count);
+    }
+}
+
+void tf_log_write(tf_log *log, tf_log_level level, const char *event, const tf_log_peer *peer,
+                  const tf_log_field *fields, size_t count)
+{
+    if (log != NULL && event != NULL && level <= log->config.level && admit(log, level, event, "", peer)) {
+        write_and_copy(log, level, event, peer, fields, count);
+    }
+}
+
+void tf_log_write_by_cause(tf_log *log, tf_log_level level, const char *event, const char *cause,
+                           const tf_log_field *fields, size_t count)
+{
+    if (log != NULL && level <= log->config.level && admit(log, level, event, cause, NULL)) {
+        write_and_copy(log, level, event, NULL, fields, count);
     }
 }

@@ -1,4 +1,6 @@
-/* The gateway's parsers: WebSocket frames, their JSON, the HTTP upgrade and tokens. The first byte sets the size of reads. */
+/* The gateway's parsers: WebSocket frames, their JSON, the HTTP upgrade, tokens and their keys. The first byte sets the
+ * size of reads. */
+#include <openssl/hmac.h>
 #include <xxhash.h>
 
 #include "node/gateway/internal.h"
@@ -7,36 +9,62 @@
 #include "proto/mp.h"
 #include "tests/fuzz/fuzz.h"
 
-static const tf_token_secret secret = {.len = 3, .bytes = "key"};
+static const tf_token_trust trust = {.secrets = {{.len = 3, .bytes = "key"}}, .secret_count = 1};
 
-static void check_claims(json_t *claims)
+/* Signs the text as it is, since the numbers of parsed claims refer to it. */
+static void check_claims(tf_slice text)
 {
-    char token[TF_TOKEN_MAX + 1];
-    const char *problem = NULL;
-    if (tf_token_sign(json_incref(claims), &secret, token) == TF_OK) {
-        json_t *verified = tf_token_verify(tf_slice_str(token), &secret, 1, 1000, &problem);
-        TF_ASSERT(verified == NULL ? problem != NULL
-                                   : json_equal(verified, claims) && tf_token_expires_ms(claims) > 1000);
-        json_decref(verified);
+    char token[2 * TF_TOKEN_MAX];
+    uint8_t mac[32];
+    tf_token_verdict verdict;
+    if (text.len <= TF_TOKEN_MAX) {
+        size_t len = tf_base64url_encode(tf_slice_str("{\"alg\":\"HS256\"}"), token);
+        token[len++] = '.';
+        len += tf_base64url_encode(text, token + len);
+        TF_ASSERT(HMAC(EVP_sha256(), "key", 3, (const uint8_t *)token, len, mac, NULL) != NULL);
+        token[len++] = '.';
+        (void)tf_base64url_encode(tf_slice_of(mac, sizeof(mac)), token + len);
+        json_t *claims = tf_token_verify(tf_slice_str(token), &trust, 1000, &verdict);
+        TF_ASSERT(claims == NULL
+                      ? verdict.problem != NULL
+                      : tf_user_name_is_valid(tf_slice_str(verdict.user)) && tf_token_expires_ms(claims) > 1000);
+        json_decref(claims);
     }
 }
 
-/* Repairing surrogates must not change a text that Jansson accepts as it is. */
+/* A text that Jansson accepts as it is must keep its value when it is parsed and written. */
 static void check_json(tf_slice text)
 {
     const char *problem = NULL;
     json_t *value = tf_json_parse(text, &problem);
     TF_ASSERT((value == NULL) == (problem != NULL));
     if (value != NULL) {
-        json_t *plain = json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL, NULL);
-        TF_ASSERT(plain == NULL || json_equal(plain, value));
+        char *written = tf_json_write(value, text);
+        json_t *again = json_loads(written, JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, NULL);
+        json_t *plain = json_loadb((const char *)text.data, text.len, JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, NULL);
+        TF_ASSERT(again != NULL && (plain == NULL || json_equal(plain, again)));
         tf_gw_position position = tf_gw_position_read(value);
         TF_ASSERT(position.is_invalid || position.watermark <= INT64_MAX);
-        check_claims(value);
+        check_claims(text);
+        free(written);
+        json_decref(again);
         json_decref(plain);
         json_decref(value);
     }
+    json_decref(tf_json_parse_frame(text, &problem));
     json_decref(tf_json_parse_envelope(text, &problem));
+}
+
+/* The input is a PEM file, and also the signature that no key may accept. */
+static void check_keys(tf_slice input)
+{
+    tf_token_keys keys = {0};
+    TF_ASSERT(tf_token_keys_add(&keys, input) != NULL || keys.count > 0);
+    for (size_t i = 0; i < keys.count; i++) {
+        TF_ASSERT(
+            !tf_token_key_verifies(&keys.list[i], input, tf_slice_of(input.data, input.len < 64 ? input.len : 64)));
+    }
+    tf_token_keys_clear(&keys);
 }
 
 /* Returns a hash of the messages. */
@@ -66,7 +94,7 @@ static uint64_t parse_frames(tf_slice input, size_t step, struct evbuffer *out)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
-    const char *problem = NULL;
+    tf_token_verdict verdict;
     tf_http_request request;
     tf_slice input = {data, size};
     tf_slice decoded;
@@ -74,9 +102,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct evbuffer *out = evbuffer_new();
     TF_ASSERT(parse_frames(input, step, out) == parse_frames(input, SIZE_MAX, out));
     check_json(input);
+    check_keys(input);
     TF_ASSERT(!tf_base64_decode(input, room, step, &decoded) || decoded.len <= step);
     if (tf_http_parse(input, &request) && request.is_websocket) {
-        TF_ASSERT(tf_token_verify(tf_http_parameter(&request, "token", room), &secret, 1, 0, &problem) == NULL);
+        TF_ASSERT(tf_token_verify(tf_http_parameter(&request, "token", room), &trust, 0, &verdict) == NULL);
         TF_ASSERT(tf_upgrade_accept(&request, tf_upgrade_offers(&request, "phoenix") ? "phoenix" : NULL, out));
     }
     evbuffer_free(out);
