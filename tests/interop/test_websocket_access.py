@@ -1,25 +1,16 @@
 """Tokens, rights, guests, TLS and the configuration of the gateway."""
 import base64
 import hashlib
-import hmac
 import json
 import os
 import pathlib
 import time
 
 from websocket import raw
-from websocket.clients import Gateway, run, text
+from websocket.clients import Gateway, jwt, run, text
 
 import lib
 import machine
-
-
-def jwt(key, alg="HS256", **claims):
-    def encode(data):
-        return base64.urlsafe_b64encode(data).rstrip(b"=")
-
-    signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": alg}, {"sub": "alice", **claims}))
-    return (signed + b"." + encode(hmac.digest(key, signed, "sha256"))).decode()
 
 
 def test_bad_tokens_are_refused(world):
@@ -79,7 +70,7 @@ def test_expiry_refresh_rotation_and_deny(world):
     alice, bob, carol, dave = map(gateway.native, ["alice", "bob", "carol", "dave"])
     for client in alice, bob:
         token = gateway.token(client.welcome["userId"], "--expires", "never")
-        client.send({"type": "auth", "token": token}).expect("tokenRefreshed", data={"expiresAt": None})
+        client.send({"type": "auth", "token": token}).expect("tokenRefreshed", data={"expiresAt": 253402300799000})
     dave.send({"type": "auth", "token": token}).is_closed("unauthorized", 4401)
     clock.stepped_s = machine.DAY + 2
     carol.send(text("late")).is_closed("token_expired", 4401)
@@ -161,7 +152,7 @@ def test_root_creates_the_secret_for_the_owner_of_the_directory(world):
     if os.geteuid() != 0:
         raise lib.Skip("needs root")
     os.chown(world.folder, 12345, 12345)
-    world.twofold("token", "--data", "new", "alice").succeeds()
+    world.twofold("token", "--data", "new", "alice").ends(lib.OK)
     assert os.stat(world.path("new/token.secret")).st_uid == 12345
 
 

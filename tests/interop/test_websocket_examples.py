@@ -1,27 +1,16 @@
 """The chat page in Chromium, the clients in the manual, and the lint and type check of all their JavaScript.
 Screenshots go to tests/interop/websocket in the build folder."""
 import os
-import re
 import shutil
 import signal
 
 from websocket import ROOT
-from websocket.clients import Gateway, node, node_modules, run, text
+from websocket.clients import PYTHON, Gateway, example, node, node_modules, run, text, type_lines
 
 import lib
 import machine
 
 CHAT = ROOT / "deploy" / "examples" / "chat"
-PYTHON = "/usr/bin/python3"  # the one that has Debian's python3-websockets
-
-
-def example(world, language, name, port=0):
-    code = re.search(rf"```{language}\n(.*?)```", (ROOT / "deploy/docs/websocket.md").read_text(), re.S)[1]
-    return world.write(name, code.replace("7480", str(port)))
-
-
-def type_lines(program, *lines):
-    os.write(program.process.stdin.fileno(), "".join(line + "\n" for line in lines).encode())
 
 
 def test_chat_page_survives_a_killed_relay(world):

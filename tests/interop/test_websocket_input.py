@@ -36,8 +36,8 @@ def test_http_errors(world):
                 (request(Sec_WebSocket_Key="x"), 400), (request(Host=None), 400), (request(host="twice"), 400),
                 (request(PHOENIX.replace("2.0", "1.0")), 400), (request(Sec_WebSocket_Protocol="mqtt"), 400),
                 (request(NATIVE + "?userId=%00"), 400), (request("/"), 404), (request(Upgrade=None), 426),
-                (request(Sec_WebSocket_Version=8), 426), (request(Cookie="x" * 8192), 431),
-                (request(Cookie="x" * 8000), 101), (request(PHOENIX + "&token=x"), 403),
+                (request(Sec_WebSocket_Version=8), 426), (request(Cookie="x" * 32768), 431),
+                (request(Cookie="x" * 32000), 101), (request(PHOENIX + "&token=x"), 403),
                 (request(Origin="http://[::1]:81"), 101), (request(Origin="https://LOCALHOST"), 101),
                 (request(Origin="http://localhost.example"), 403), (request(PHOENIX, Origin="null"), 403),
                 (request(f"{NATIVE}?token={gateway.token()}", Origin="https://a.example"), 101)]:

@@ -26,7 +26,7 @@ def test_one_client_id_is_stored_once_on_every_binding(world):
     own, = sender.expect("activitySet", watermark="c2VxOjE", has_more=False)["activities"]
     assert round(datetime.datetime.fromisoformat(own.pop("timestamp")).timestamp() * 1000) == ack["timestamp"]
     assert own == {"type": "message", "id": ack["id"], "seq": 1, "from": {"id": "alice"}, "text": "a",
-                   "conversationId": "c"}
+                   "conversationId": "c", "attachments": [], "channelData": {}}
 
     def resend():
         phoenix, native = gateway.phoenix(), gateway.native(watermark=1)

@@ -12,6 +12,7 @@
  */
 
 const PING_MS = 20000;
+const MAX_FRAME_BYTES = 200000; // at 100 kbit/s, a larger message would not arrive between two pings
 
 export class Conversation {
   /** @type {Map<string, string>} Texts by client id, oldest first. */
@@ -53,7 +54,9 @@ export class Conversation {
   #connect() {
     let heard = false;
     const socket = (this.#socket = new WebSocket(this.url, "converger.v1"));
-    socket.onopen = () => this.#write({ type: "hello", ...this.hello, watermark: this.#watermark, epoch: this.#epoch });
+    socket.onopen = () => this.#write({
+      type: "hello", ...this.hello, watermark: this.#watermark, epoch: this.#epoch, maxFrameBytes: MAX_FRAME_BYTES,
+    });
     socket.onclose = () => this.#reconnect();
     socket.onmessage = (event) => {
       heard = true;
@@ -85,7 +88,7 @@ export class Conversation {
   #receive(frame) {
     const { type, data } = frame;
     if (type === "welcome") {
-      this.#epoch = data.epoch;
+      if (this.#watermark === 0) this.#epoch = data.epoch; // any other watermark keeps the epoch that it came with
       this.#maxBytes = data.limits.maxTextBytes;
       this.#failures = 0;
       this.listener.status("Connected");

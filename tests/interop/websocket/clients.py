@@ -5,11 +5,14 @@
     client.send(text("id-1", "hello")).expect("ack", seq=1)
     client.expect("text", data={"text": "from a peer"})
 """
+import base64
 import fcntl
 import functools
+import hmac
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -21,6 +24,7 @@ from . import ROOT, raw
 
 HERE = ROOT / "tests" / "interop" / "websocket"
 TOPIC = "converger:conversation:"
+PYTHON = "/usr/bin/python3"  # the one that has Debian's python3-websockets
 
 
 @functools.cache
@@ -52,6 +56,26 @@ def run(world, *command):
     """Starts a program that is not affected by machine.control."""
     world.programs.append(lib.Program(command, subprocess.PIPE, {**world.env, "LD_PRELOAD": ""}, world.folder))
     return world.programs[-1]
+
+
+def example(world, language, name, port=0):
+    """Writes a program of the manual to a file."""
+    code = re.search(rf"```{language}\n(.*?)```", (ROOT / "deploy/docs/websocket.md").read_text(), re.S)[1]
+    return world.write(name, code.replace("7480", str(port)))
+
+
+def type_lines(program, *lines):
+    program.process.stdin.write("".join(line + "\n" for line in lines).encode())
+    program.process.stdin.flush()
+
+
+def jwt(key, alg="HS256", **claims):
+    """key: an HMAC secret, or a function that signs."""
+    def encode(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+    signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": alg}, {"sub": "alice", **claims}))
+    return (signed + b"." + encode(key(signed) if callable(key) else hmac.digest(key, signed, "sha256"))).decode()
 
 
 def text(client_id, body=None, **more):
@@ -173,6 +197,13 @@ class Gateway:
 
     def raw(self, path=raw.NATIVE, **headers):
         return raw.Raw(self.port, raw.request(path, **headers))
+
+    def secret(self):
+        return pathlib.Path(self.world.path(self.data), "token.secret").read_bytes().strip()
+
+    def user(self, name="alice", channel="c", **fields):
+        """A raw native client of a user, after its welcome."""
+        return self.raw().hello(channel, token=jwt(self.secret(), sub=name), **fields)
 
     def stored(self, channel="c"):
         cat = self.world.twofold("cat", "-i", self.world.key("sub"), self.relay.uri, channel)

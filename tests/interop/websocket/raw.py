@@ -27,8 +27,11 @@ def frame(payload, first=0x81):
 
 class Raw:
     def __init__(self, port, head=request()):
-        self.socket = socket.create_connection(("127.0.0.1", port))
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        """port: on loopback, or a connected socket."""
+        self.socket = port
+        if isinstance(port, int):
+            self.socket = socket.create_connection(("127.0.0.1", port))
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
         self.socket.sendall(head)
 
@@ -42,9 +45,20 @@ class Raw:
         assert self.status() == 101
         return self
 
-    def hello(self, channel="c"):
-        assert self.upgraded().send({"type": "hello", "conversationId": channel}).json()["type"] == "welcome"
+    def hello(self, channel="c", **fields):
+        answer = self.upgraded().send({"type": "hello", "conversationId": channel, **fields}).json()
+        assert answer["type"] == "welcome", answer
+        self.welcome = answer["data"]
         return self
+
+    def join(self, channel="c", **params):
+        answer = self.upgraded().send(["1", "1", "converger:conversation:" + channel, "phx_join", params]).json()
+        assert answer[4]["status"] == "ok", answer
+        return self
+
+    def settle(self):
+        """Asserts that a native connection is open and has nothing else to read."""
+        assert self.send({"type": "ping"}).json()["type"] == "heartbeat"
 
     def send(self, *payloads):
         self.socket.sendall(b"".join(map(frame, payloads)))
