@@ -17,7 +17,8 @@ TF_MUST_CHECK tf_err tf_gateway_listen(tf_gateway *gateway, const char *address,
 /* Reloads secrets, keys, certificate and limits, and closes connections that are no longer authorized. An error changes nothing. */
 TF_MUST_CHECK tf_err tf_gateway_reload(tf_gateway *gateway, const tf_config *config, char why[TF_WHY_MAX]);
 
-/* Appends the gateway's metrics in the text format of Prometheus. False: out of memory. */
+/* Appends the gateway's metrics in the text format of Prometheus; for NULL, only their descriptions. False: out
+ * of memory. */
 bool tf_gateway_metrics(const tf_gateway *gateway, struct evbuffer *out);
 /* The member `websocket` of the status document. It lists at most `limit` users, whose names contain `match`. */
 json_t *tf_gateway_status(const tf_gateway *gateway, tf_slice match, uint64_t limit);

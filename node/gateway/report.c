@@ -79,27 +79,36 @@ static bool put_head(struct evbuffer *out, const char *name, const char *help)
                                name, strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
 }
 
-static bool put_metric(struct evbuffer *out, const char *name, const char *help, int64_t value)
+static bool put_metric(struct evbuffer *out, const char *name, const char *help, bool exists, int64_t value)
 {
-    return put_head(out, name, help) && evbuffer_add_printf(out, "twofold_websocket_%s %" PRId64 "\n", name, value) > 0;
+    return put_head(out, name, help) &&
+           (!exists || evbuffer_add_printf(out, "twofold_websocket_%s %" PRId64 "\n", name, value) > 0);
 }
 
 bool tf_gateway_metrics(const tf_gateway *gateway, struct evbuffer *out)
 {
-    const tf_gw_settings *settings = gateway->settings;
-    bool ok = put_metric(out, "connections", "Open WebSockets.", (int64_t)gateway->websocket_count) &&
-              put_metric(out, "connections_max", "The limit on open WebSockets.", settings->connections) &&
-              put_metric(out, "users", "Connected users and guests.", (int64_t)count_users(gateway)) &&
-              put_metric(out, "accept_paused", "Whether the limit on handshakes is reached.", gateway->paused) &&
-              put_metric(out, "failed_joins_total", "Refused joins.", (int64_t)gateway->failed_joins) &&
-              put_head(out, "refusals_total", "Connections that the relay has refused or closed.");
-    for (size_t i = TF_GW_CAUSE_NONE + 1; ok && i < TF_GW_CAUSES; i++) {
+    bool on = gateway != NULL;
+    struct ssl_ctx_st *tls = on ? gateway->settings->tls : NULL;
+    const struct {
+        const char *name;
+        const char *help;
+        uint64_t value;
+    } rows[] = {{"connections", "Open WebSockets.", on ? gateway->websocket_count : 0},
+                {"connections_max", "The limit on open WebSockets.", on ? gateway->settings->connections : 0},
+                {"users", "Connected users and guests.", on ? count_users(gateway) : 0},
+                {"accept_paused", "Whether the limit on handshakes is reached.", on && gateway->paused},
+                {"failed_joins_total", "Refused joins.", on ? gateway->failed_joins : 0}};
+    bool ok = put_metric(out, "certificate_expiry_timestamp_seconds", "When the certificate expires.", tls != NULL,
+                         tls != NULL ? tf_socket_tls_expiry(tls) : 0);
+    for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
+        ok = put_metric(out, rows[i].name, rows[i].help, on, (int64_t)rows[i].value);
+    }
+    ok = ok && put_head(out, "refusals_total", "Connections that the relay has refused or closed.");
+    for (size_t i = TF_GW_CAUSE_NONE + 1; ok && on && i < TF_GW_CAUSES; i++) {
         ok = evbuffer_add_printf(out, "twofold_websocket_refusals_total{reason=\"%s\"} %" PRIu64 "\n", cause_names[i],
                                  gateway->refusals[i]) > 0;
     }
-    return ok &&
-           (settings->tls == NULL || put_metric(out, "certificate_expiry_timestamp_seconds",
-                                                "When the certificate expires.", tf_socket_tls_expiry(settings->tls)));
+    return ok;
 }
 
 static bool comes_before(const tf_gw_user *a, const tf_gw_user *b)
