@@ -70,6 +70,18 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A mirror cannot reach its home"}
 
+      - alert: TwofoldWebSocketsNearLimit
+        expr: twofold_websocket_connections >= 0.9 * twofold_websocket_connections_max
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The gateway is close to its limit on connections"}
+
+      - alert: TwofoldCertificateExpiring
+        expr: twofold_websocket_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The gateway's certificate has expired or expires within 7 days"}
+
       - alert: TwofoldReloadFailed
         expr: twofold_config_last_reload_successful == 0
         for: 5m

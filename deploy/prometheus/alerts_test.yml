@@ -120,3 +120,18 @@ tests:
         eval_time: 6m
         exp_samples:
           - {labels: '{alertname="TwofoldRelayDown"}', value: 1}
+  - name: a crowded gateway whose certificate is about to expire
+    interval: 1m
+    input_series:
+      - {series: twofold_websocket_connections, values: 89x9 90x30}
+      - {series: twofold_websocket_connections_max, values: 100x40}
+      - {series: twofold_websocket_certificate_expiry_timestamp_seconds, values: 605400x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TwofoldWebSocketsNearLimit"}', value: 1}
+          - {labels: '{alertname="TwofoldCertificateExpiring"}', value: 1}

@@ -182,5 +182,6 @@ bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_s
     tf_monitor_summarize(view->node, &summary);
     return put_relay(out, view, &summary) && put_network(out, survey, &summary) &&
            put_messages(out, view->node, &summary) && put_mirrors(out, view->node) && put_channels(out, view, false) &&
-           put_channels(out, view, true) && put_process(out);
+           put_channels(out, view, true) && put_process(out) &&
+           (view->gateway_metrics == NULL || view->gateway_metrics(view->gateway, out));
 }

@@ -270,6 +270,12 @@ static tf_err put_relay(status *s, struct evbuffer *out)
         put(out, "{", relay_json(s->view, &s->survey), JSON_EMBED) != TF_ERR_AGAIN) {
         return TF_ERR_NOMEM;
     }
+    const tf_admin_view *view = s->view;
+    if (view->gateway != NULL &&
+        put(out, ",\"websocket\":", view->gateway_status(view->gateway, tf_slice_of(s->match, s->match_len), s->limit),
+            0) != TF_ERR_AGAIN) {
+        return TF_ERR_NOMEM;
+    }
     s->part = put_peer;
     return put_text(out, ",\"peers\":[");
 }

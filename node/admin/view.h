@@ -18,6 +18,9 @@ typedef struct tf_admin_view {
     uint64_t reloads_failed;
     tf_node *node;
     tf_monitor *monitor;
+    const struct tf_gateway *gateway; /* NULL: none; the next two are its reports */
+    bool (*gateway_metrics)(const struct tf_gateway *gateway, struct evbuffer *out);
+    json_t *(*gateway_status)(const struct tf_gateway *gateway, tf_slice match, uint64_t limit);
     const char *data;
     const tf_config_admin *config;
     tf_slice token;     /* empty: none is required */

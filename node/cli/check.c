@@ -97,10 +97,20 @@ static void check_gateway(checker *c)
     for (size_t i = 0; i < gateway->token_secrets.count; i++) {
         check_secret(c, "[gateway] token_secret", gateway->token_secrets.items[i], i == 0);
     }
+    tf_token_keys keys = {0};
+    if (tf_token_keys_load(&keys, &gateway->token_keys, why) != TF_OK) {
+        add_error(c, "[gateway] token_key", why);
+    }
+    tf_token_keys_clear(&keys);
     if (gateway->tls_cert[0] != '\0') {
         SSL_CTX *tls = tf_socket_tls_new(gateway->tls_cert, gateway->tls_key, why);
         if (tls == NULL) {
             add_error(c, "[websocket] tls_cert, tls_key", why);
+        }
+        const char *problem = tls == NULL ? NULL : tf_socket_tls_problem(tls, tf_edge_wall_ms());
+        if (problem != NULL && c->errors.warning_count++ < TF_CONFIG_ERRORS_MAX) {
+            (void)snprintf(c->errors.warnings[c->errors.warning_count - 1], TF_CONFIG_TEXT_MAX,
+                           "%.200s: warning: [websocket] tls_cert: %s", c->path, problem);
         }
         SSL_CTX_free(tls);
     }

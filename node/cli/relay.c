@@ -617,6 +617,9 @@ static int start(relay *r)
     if (code == TF_EXIT_OK) {
         r->admin.view.node = r->node;
         r->admin.view.data = r->data;
+        r->admin.view.gateway = r->websocket.gateway;
+        r->admin.view.gateway_metrics = tf_gateway_metrics;
+        r->admin.view.gateway_status = tf_gateway_status;
         code = tf_relay_admin_start(&r->admin, r->log, r->config, do_reload, r);
     }
     return code == TF_EXIT_OK ? print_uri(r) : code;

@@ -121,6 +121,24 @@ static void print_check(const json_t *check, bool color, FILE *out)
     print_text("; ", check, "reason", out);
 }
 
+static void print_user(const json_t *user, bool color, FILE *out)
+{
+    (void)color;
+    print_text("  user ", user, "name", out);
+    (void)fprintf(out, "%s, connections %.0f\n", when(user, "guest", " (guest)"), number(user, "connections"));
+}
+
+static void print_gateway(const json_t *gateway, bool color, FILE *out)
+{
+    if (gateway != NULL) {
+        (void)fprintf(out, "\nwebsocket: %.0f of %.0f connections, users %.0f", number(gateway, "connections"),
+                      number(gateway, "connections_max"), number(gateway, "user_count"));
+        print_text("; ", gateway, "problem", out);
+        (void)fputc('\n', out);
+        print_each(json_object_get(gateway, "users"), print_user, color, out);
+    }
+}
+
 void tf_status_print(const json_t *status, bool color, FILE *out)
 {
     const json_t *config = json_object_get(status, "config");
@@ -153,4 +171,5 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     print_each(json_object_get(status, "mirrors"), print_mirror, color, out);
     print_each(json_object_get(status, "peers"), print_peer, color, out);
     print_each(json_object_get(status, "channels"), print_channel, color, out);
+    print_gateway(json_object_get(status, "websocket"), color, out);
 }

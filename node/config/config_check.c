@@ -289,4 +289,8 @@ void tf_config_check(config_parser *p)
     if ((cert == 0) != (key == 0)) {
         tf_config_complain(p, cert + key, "tls_cert and tls_key must be set together");
     }
+    if (p->config->gateway.token_keys.count > 0 && line_of(CONFIG_GATEWAY, "audience", &p->lines) == 0) {
+        tf_config_complain(p, line_of(CONFIG_GATEWAY, "token_key", &p->lines),
+                           "token_key requires audience, or tokens for the issuer's other services would be accepted");
+    }
 }

@@ -22,6 +22,8 @@
  *   | "damaged_ranges", number>} store
  * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
  * @property {{name: string, state: string, channels: number, lag: number, forwards: number}[]} mirrors
+ * @property {Record<"connections" | "connections_max" | "user_count", number> & {problem?: string,
+ *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
  * @property {Peer[]} peers
  * @property {Channel[]} channels
  * @property {Record<string, string>[]} events
@@ -173,10 +175,11 @@ function more(shown, total) {
 }
 
 /** @param {Status} status */
-function drawNotices({ checks, config, store, mirrors, peer_states: { degraded, down } }) {
+function drawNotices({ checks, config, store, mirrors, websocket, peer_states: { degraded, down } }) {
   const errors = [
     ...checks.map((check) => !check.ok && `Not ready: ${check.reason}.`),
     store.damaged_ranges && "The store is damaged.",
+    websocket?.problem && `WebSocket clients cannot connect: ${websocket.problem}.`,
     down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down.`,
   ].filter(Boolean).join(" ");
   const warnings = [
@@ -200,7 +203,7 @@ function eventRow({ time, level, event, ...fields }) {
 
 /** @param {Status} status */
 function draw(status) {
-  const { peers, channels, store, circuits, totals, peer_states: states } = status;
+  const { peers, channels, store, circuits, totals, websocket, peer_states: states } = status;
   const freeSpace = store.kind === "postgres" ? "unknown" : bytes(store.free_bytes);
   const expected = states.up + states.degraded + states.down;
   uptime = status.uptime_seconds;
@@ -229,6 +232,13 @@ function draw(status) {
     Circuits: `${count(circuits.open)} open`, Traffic: rate("circuits", circuits.bytes, bytesPerSecond),
     Carried: bytes(circuits.bytes), Members: count(circuits.members), Refused: count(circuits.refused),
   }] : [], "No node has joined this relay."));
+  fill("websocket", card(websocket ? [{
+    Connections: `${count(websocket.connections)} of ${count(websocket.connections_max)}`,
+    Users: count(websocket.user_count),
+    Refused: Object.entries(websocket.refusals).filter(([, n]) => n).map((pair) => pair.join(" ")).join(", ") || "0",
+  }] : [], "The gateway is off."), websocket?.users.length ? card(websocket.users.map((user) => ({
+    User: annotated(user.name, user.guest && "guest"), Connections: count(user.connections),
+  }))) : "");
   fill("store", card([{
     Kind: store.kind, Size: bytes(store.bytes), Free: freeSpace, Channels: count(store.channels),
     Messages: count(store.messages), "Write errors": count(store.write_errors),
