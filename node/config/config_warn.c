@@ -8,6 +8,7 @@
 #include "node/config/secret.h"
 
 #define SAMPLES 3u
+#define COMMON_NAME_MAX (2 * TF_CHANNEL_NAME_MAX + 1)
 
 static bool is_key(const char *path)
 {
@@ -63,20 +64,119 @@ static tf_slice sample_of(const char *pattern, size_t width, char *out)
     return len == 0 ? tf_slice_str("?") : tf_slice_of(out, len);
 }
 
+/* True if `outer` matches every name that `inner` matches. */
+static bool covers(const char *outer, const char *inner)
+{
+    char text[SAMPLES * TF_CHANNEL_NAME_MAX];
+    size_t width = 0;
+    while (width < SAMPLES && tf_pattern_matches(tf_slice_str(outer), sample_of(inner, width, text))) {
+        width++;
+    }
+    return width == SAMPLES;
+}
+
+/* The lengths of a pattern's text before its first "*" and after its last. */
+typedef struct ends {
+    size_t len;
+    size_t head;
+    size_t tail;
+} ends;
+
+static ends ends_of(const char *pattern)
+{
+    const char *last = strrchr(pattern, '*');
+    size_t len = strlen(pattern);
+    return (ends){len, strcspn(pattern, "*"), last != NULL ? strlen(last + 1) : len};
+}
+
+/* Fixes the "?" of a name to the characters of a part of a pattern. False: they contradict each other. */
+static bool overlay(char *name, const char *part, size_t len)
+{
+    for (size_t i = 0; i < len; i++) {
+        if (name[i] == '?') {
+            name[i] = part[i];
+        } else if (part[i] != '?' && part[i] != name[i]) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Builds a name that both patterns match, with wildcards where any text will do: their merged beginnings, both middles
+ * and their merged ends. A pattern without "*" gives the name its length. */
+static bool common_name(const char *a, const char *b, char name[COMMON_NAME_MAX])
+{
+    ends x = ends_of(a);
+    ends y = ends_of(b);
+    size_t len = x.head == x.len ? x.len : y.len;
+    memset(name, '?', COMMON_NAME_MAX);
+    if (x.head < x.len && y.head < y.len) {
+        len = x.head > y.head ? x.head : y.head;
+        memcpy(name + len, a + x.head, x.len - x.head - x.tail);
+        len += x.len - x.head - x.tail - 1; /* one "*" serves both middles */
+        memcpy(name + len, b + y.head, y.len - y.head - y.tail);
+        len += y.len - y.head - y.tail + (x.tail > y.tail ? x.tail : y.tail);
+    }
+    name[len] = '\0';
+    return x.head <= len && x.tail <= len && y.head <= len && y.tail <= len && overlay(name, a, x.head) &&
+           overlay(name, b, y.head) && overlay(name + len - x.tail, a + x.len - x.tail, x.tail) &&
+           overlay(name + len - y.tail, b + y.len - y.tail, y.tail) &&
+           tf_pattern_matches(tf_slice_str(a), tf_slice_str(name)) &&
+           tf_pattern_matches(tf_slice_str(b), tf_slice_str(name));
+}
+
+static bool omits(const tf_config_access *first, const tf_config_access *later)
+{
+    return first->text == NULL && later->text != NULL;
+}
+
+/* A section that lies within a later one, and has its own value, is a deliberate exception. */
+static bool hides_home(const tf_config_channel *first, const tf_config_channel *later)
+{
+    return omits(&first->home, &later->home) ||
+           (later->home.text != NULL && strcmp(first->home.text, later->home.text) != 0 &&
+            !covers(later->pattern, first->pattern));
+}
+
+static bool hides_rights(const tf_config_channel *first, const tf_config_channel *later)
+{
+    bool has_none = first->read.text == NULL && first->write.text == NULL;
+    return (omits(&first->read, &later->read) || omits(&first->write, &later->write)) &&
+           (has_none || !covers(later->pattern, first->pattern));
+}
+
+/* Reports the first later section whose `what` the section `at` hides. */
+static void check_hiding(config_parser *p, size_t at, const char *what,
+                         bool (*hides)(const tf_config_channel *first, const tf_config_channel *later))
+{
+    const tf_config_channel *channels = p->config->channels;
+    char name[COMMON_NAME_MAX];
+    for (size_t i = at + 1; i < p->config->channel_count; i++) {
+        if (!common_name(channels[at].pattern, channels[i].pattern, name) || !hides(&channels[at], &channels[i]) ||
+            covers(channels[at].pattern, channels[i].pattern)) { /* then it is reported as never applying */
+            continue;
+        }
+        size_t first = 0;
+        while (!tf_pattern_matches(tf_slice_str(channels[first].pattern), tf_slice_str(name))) {
+            first++;
+        }
+        if (first == at) {
+            tf_config_warn(p, p->channel_lines[at].head,
+                           "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only the first "
+                           "matching section applies; repeat the %s in a section for \"%s\"",
+                           channels[at].pattern, what, channels[i].pattern, p->channel_lines[i].head, what, name);
+            return;
+        }
+    }
+}
+
 void tf_config_check_reachable(config_parser *p, size_t at)
 {
     const tf_config_channel *channels = p->config->channels;
-    char text[SAMPLES][SAMPLES * TF_CHANNEL_NAME_MAX];
-    tf_slice samples[SAMPLES];
-    for (size_t width = 0; width < SAMPLES; width++) {
-        samples[width] = sample_of(channels[at].pattern, width, text[width]);
-    }
+    check_hiding(p, at, "home", hides_home);
+    check_hiding(p, at, "rights", hides_rights);
     for (size_t i = 0; i < at; i++) {
-        size_t matched = 0;
-        while (matched < SAMPLES && tf_pattern_matches(tf_slice_str(channels[i].pattern), samples[matched])) {
-            matched++;
-        }
-        if (matched == SAMPLES) {
+        if (covers(channels[i].pattern, channels[at].pattern)) {
             tf_config_warn(p, p->channel_lines[at].head,
                            "[channel \"%s\"] never applies, because [channel \"%s\"] on line %u matches first; move it "
                            "above that section",
