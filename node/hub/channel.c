@@ -91,6 +91,7 @@ void tf_channel_load(tf_channel *channel, const tf_store_channel *stored)
     channel->bytes = stored->bytes;
     channel->timestamp_ms = stored->timestamp_ms;
     channel->closed = stored->closed;
+    channel->seen = (tf_seen){0};
     channel->given = stored->head;
     channel->given_ms = stored->timestamp_ms;
     if (!channel->is_mirror && channel->given_ms < stored->keys_since_ms) {

@@ -5,6 +5,7 @@
 
 #include "node/base/chain.h"
 #include "node/hub/timeline.h"
+#include "node/rpc/calls.h"
 #include "node/rpc/handlers.h"
 #include "node/store/store.h"
 #include "proto/ref.h"
@@ -19,6 +20,7 @@ typedef struct tf_channel {
     struct tf_upstream *upstream; /* NULL: this node is its home */
     uint64_t copied;              /* the last seq taken from the home */
     uint64_t copy_bytes;          /* the cost of the copies that wait for their commit */
+    tf_seen seen;                 /* the last result of tf_hub_copy_seen */
     uint64_t number;
     uint64_t epoch;
     uint64_t head; /* of what is committed */

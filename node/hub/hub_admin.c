@@ -1,5 +1,5 @@
 /* What there is, and what is kept of it: channels, info, gaps; trim. Answers are bounded, and lists go on in the next. */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 #define HOLES_MAX 64u /* of one answer */
 #define LOOKS_MAX 1024u /* at channels that are not listed, for one answer */
@@ -98,6 +98,9 @@ static uint64_t list_cursors(const tf_port_call *call, tf_hub_list *items)
     size_t position = 0;
     uint64_t all = 0;
     while (hub->store.table->cursor_next(hub->store.ctx, call->channel->number, &position, &cursor)) {
+        if (tf_hub_is_head_cursor(&cursor.owner)) {
+            continue;
+        }
         all++;
         if (tf_hub_list_has_room(items)) {
             tf_cursor_state_write(&items->w, &(tf_cursor_state){.name = cursor.name,
@@ -247,6 +250,12 @@ tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const tf_channel *cha
 
 bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
 {
+    if (channel->is_mirror && before > channel->head) {
+        before = channel->head + 1; /* a later head would go without being saved */
+        if (channel->first < before && channel->trim_to < before && !tf_hub_copy_save_head(hub, channel)) {
+            return false;
+        }
+    }
     if (channel->trim == NULL) {
         tf_pending *pending = tf_hub_pending_new(hub, NULL, TF_STORE_TRIM, channel, 0);
         if (pending == NULL) {
@@ -264,19 +273,32 @@ bool tf_hub_trim(tf_hub *hub, tf_channel *channel, uint64_t before)
     return true;
 }
 
+static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
+{
+    tf_channel *channel = call->channel;
+    uint64_t before = request->range.from;
+    tf_seen head;
+    if (before <= channel->first) {
+        return tf_hub_answer_trim(call->port, call->promise, channel);
+    }
+    if (channel->is_mirror && before > channel->head && !tf_hub_copy_seen(call->hub, channel, &head)) {
+        request->is_waiting = true;
+        return TF_OK;
+    }
+    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX || !tf_hub_trim(call->hub, channel, before)) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
+    }
+    return tf_hub_wait_call(call, channel->trim);
+}
+
 tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event)
 {
     tf_args_trim args;
     if (tf_args_trim_read(event->args, &args) != TF_OK || event->ref_count != 0) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
-    if (args.before <= call->channel->first) {
-        return tf_hub_answer_trim(call->port, call->promise, call->channel);
-    }
-    if (call->port->waiting_opens >= TF_HUB_OPENS_MAX || !tf_hub_trim(call->hub, call->channel, args.before)) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
-    }
-    return tf_hub_wait_call(call, call->channel->trim);
+    tf_hub_request request = {.attempt = attempt_trim, .range.from = args.before};
+    return call->channel->is_mirror ? tf_hub_request_run(call, &request) : attempt_trim(call, &request);
 }
 
 tf_err tf_hub_serve_forget_keys(const tf_port_call *call, const tf_router_event *event)

@@ -62,6 +62,10 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
                                        .epoch = channel->epoch,
                                        .next = pending->seq,
                                        .moved_ms = hub->wall_ms};
+        if (tf_hub_is_head_cursor(&pending->origin)) {
+            op->cursor.epoch = pending->epoch;
+            op->cursor.moved_ms = pending->timestamp_ms;
+        }
         return;
     case TF_STORE_CLOSE:
     case TF_STORE_DELETE:
@@ -232,7 +236,9 @@ static void apply_gap(tf_hub *hub, const tf_pending *pending)
     tf_slice parts[] = {tf_skip_name(pending->skip), tf_slice_str(" at the home: seq "),
                         tf_slice_of(first, tf_decimal(pending->copy_from, first)), tf_slice_str(" to "),
                         tf_slice_of(last, tf_decimal(pending->seq, last))};
-    tf_hub_report(hub, "mirror_gap", NULL, tf_channel_name(channel), parts, sizeof(parts) / sizeof(parts[0]));
+    if (channel->upstream == NULL || pending->seq != channel->upstream->archived.seq) {
+        tf_hub_report(hub, "mirror_gap", NULL, tf_channel_name(channel), parts, sizeof(parts) / sizeof(parts[0]));
+    }
     channel->head = pending->seq;
     tf_hub_channel_look(hub, channel);
     tf_hub_set_all_lagging(channel);

@@ -1,8 +1,14 @@
-/* Stores a home's messages and gaps under the home's numbers (N8). */
+/* Stores a home's messages and gaps under the home's numbers (N8).
+ *
+ * A rollback of the home shows only in the timestamp and id hash of the copy's head. When the head is trimmed or is a
+ * gap, they are saved in a cursor of the all-zero key: `next` is head + 1, `epoch` the hash, `moved_ms` the timestamp. */
 #include "node/base/name.h"
 #include "node/hub/hub_mirror.h"
 
 #define TIMESTAMP_END ((uint64_t)1 << 52) /* the range of a timeline */
+#define HEAD_CURSOR tf_slice_str("head")
+
+static const tf_node_id nobody;
 
 static tf_pending *new_copy(tf_hub *hub, tf_channel *channel, uint64_t last, size_t bytes, size_t cost)
 {
@@ -51,13 +57,34 @@ tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *
     return TF_OK;
 }
 
-tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size_t cost)
+bool tf_hub_is_head_cursor(const tf_node_id *owner)
 {
-    tf_skip reason = tf_skip_of(gap->reason);
-    if (gap->epoch != channel->epoch || !tf_store_gap_is_valid(channel->copied + 1, gap->next - 1, reason)) {
-        return TF_ERR_PEER_STATE;
+    return tf_node_id_eq(owner, &nobody);
+}
+
+static bool save_head(tf_hub *hub, tf_channel *channel, tf_seen head)
+{
+    tf_pending *pending = tf_hub_pending_new(hub, NULL, TF_STORE_CURSOR, channel, HEAD_CURSOR.len);
+    if (pending == NULL) {
+        return false;
     }
-    tf_pending *pending = new_copy(hub, channel, gap->next - 1, 0, cost);
+    tf_hub_pending_fill(pending, &(tf_args_send){.client_id = HEAD_CURSOR});
+    pending->seq = head.seq + 1;
+    pending->epoch = head.id_hash;
+    pending->timestamp_ms = head.timestamp_ms < TIMESTAMP_END ? (int64_t)head.timestamp_ms : 0;
+    tf_hub_gather(hub, pending);
+    return true;
+}
+
+bool tf_hub_copy_save_head(tf_hub *hub, tf_channel *channel)
+{
+    tf_seen head;
+    return !tf_hub_copy_seen(hub, channel, &head) || save_head(hub, channel, head);
+}
+
+static tf_err skip_to(tf_hub *hub, tf_channel *channel, tf_seen last, tf_skip reason, size_t cost)
+{
+    tf_pending *pending = save_head(hub, channel, last) ? new_copy(hub, channel, last.seq, 0, cost) : NULL;
     if (pending == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -66,18 +93,54 @@ tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size
     return TF_OK;
 }
 
-bool tf_hub_copy_seen(const tf_hub *hub, const tf_channel *channel, tf_seen *out)
+tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size_t cost)
 {
+    tf_skip reason = tf_skip_of(gap->reason);
+    if (gap->epoch != channel->epoch || !tf_store_gap_is_valid(channel->copied + 1, gap->next - 1, reason)) {
+        return TF_ERR_PEER_STATE;
+    }
+    tf_seen last = {.seq = gap->next - 1, .timestamp_ms = reason == TF_SKIP_DAMAGED ? 0 : gap->timestamp_ms};
+    return skip_to(hub, channel, last, reason, cost);
+}
+
+tf_err tf_hub_copy_skip_archived(tf_hub *hub, tf_channel *channel)
+{
+    channel->copied = 0;
+    return skip_to(hub, channel, channel->upstream->archived, TF_SKIP_TRIMMED, 1);
+}
+
+bool tf_hub_stored_seen(const tf_hub *hub, tf_slice name, tf_seen *out)
+{
+    const tf_store *store = &hub->store;
+    tf_store_channel channel;
+    tf_store_cursor saved;
     tf_stored stored;
-    *out = (tf_seen){.seq = channel->head};
-    if (channel->head == 0) {
+    *out = (tf_seen){0};
+    if (store->table->channel_find(store->ctx, name, &channel) != TF_OK || channel.head == 0) {
         return true;
     }
-    tf_store_presence presence = hub->store.table->read(hub->store.ctx, channel->number, channel->head, &stored);
+    out->seq = channel.head;
+    bool is_trimmed = channel.first > channel.head;
+    tf_store_presence presence = store->table->read(store->ctx, channel.number, channel.head, &stored);
     if (presence == TF_STORE_HERE) {
         *out = tf_seen_of(stored.seq, (uint64_t)stored.timestamp_ms, stored.client_id);
+    } else if (store->table->cursor_find(store->ctx, channel.number, &nobody, HEAD_CURSOR, &saved) == TF_OK &&
+               saved.next == channel.head + 1) {
+        *out = (tf_seen){channel.head, (uint64_t)saved.moved_ms, saved.epoch};
+    } else if (is_trimmed) { /* by release 0.2, or there was no room for the cursor */
+        out->timestamp_ms = (uint64_t)channel.timestamp_ms;
     }
     return presence != TF_STORE_LATER;
+}
+
+bool tf_hub_copy_seen(const tf_hub *hub, tf_channel *channel, tf_seen *out)
+{
+    *out = channel->seen;
+    if (out->seq != channel->head && !tf_hub_stored_seen(hub, tf_channel_name(channel), out)) {
+        return false;
+    }
+    channel->seen = *out;
+    return true;
 }
 
 tf_slice tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq)

@@ -1,6 +1,6 @@
 /* Checks that a subscriber's position belongs to the stored history (S10). A store that was put back from a snapshot
  * keeps its epochs, so only the messages themselves can tell. */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 static tf_store_presence read_at(const tf_port_call *call, uint64_t seq, tf_stored *out)
 {
@@ -11,6 +11,7 @@ tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *
 {
     const tf_channel *channel = call->channel;
     const tf_seen *seen = &args->seen;
+    tf_seen saved;
     tf_stored stored;
     if (seen->seq == 0 || !args->has_epoch || args->epoch != channel->epoch) {
         return TF_HISTORY_SAME;
@@ -28,6 +29,9 @@ tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *
         here = tf_seen_of(stored.seq, (uint64_t)stored.timestamp_ms, stored.client_id);
     } else if (presence == TF_STORE_DAMAGED) {
         return TF_HISTORY_SAME;
+    } else if (channel->is_mirror && seen->seq == channel->head &&
+               tf_hub_copy_seen(call->hub, call->channel, &saved) && saved.id_hash != 0) {
+        here = saved;
     }
     bool differs = (seen->timestamp_ms != 0 && here.timestamp_ms != 0 && seen->timestamp_ms != here.timestamp_ms) ||
                    (seen->id_hash != 0 && here.id_hash != 0 && seen->id_hash != here.id_hash);

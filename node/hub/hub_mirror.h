@@ -10,6 +10,7 @@ typedef struct tf_upstream {
     uint64_t head;
     uint64_t max_in_flight;
     uint64_t dedup_age_ms;
+    tf_seen archived; /* an archive holds the home's history up to this message, so the copy starts after it */
 } tf_upstream;
 
 /* Handlers of hub->mirrors. */
@@ -31,8 +32,16 @@ typedef struct tf_mirror_handlers {
  * the store refuses, channel->copy_refusal is set. TF_ERR_NOMEM; TF_ERR_PEER_*: it is invalid or out of order. */
 TF_MUST_CHECK tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *activity, size_t cost);
 TF_MUST_CHECK tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size_t cost);
-/* The newest stored message, for the home to compare (S10). False: the store must fetch it first. */
-bool tf_hub_copy_seen(const tf_hub *hub, const tf_channel *channel, tf_seen *out);
+/* Makes an empty copy start after upstream->archived. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_hub_copy_skip_archived(tf_hub *hub, tf_channel *channel);
+/* Identifies the head of a copy or an archive, even if it was trimmed, for the home to compare (S10). False: the store
+ * must fetch it first. */
+bool tf_hub_copy_seen(const tf_hub *hub, tf_channel *channel, tf_seen *out);
+bool tf_hub_stored_seen(const tf_hub *hub, tf_slice name, tf_seen *out);
+/* Call before the head of a copy is trimmed, and after tf_hub_copy_seen has succeeded. False: no memory. */
+bool tf_hub_copy_save_head(tf_hub *hub, tf_channel *channel);
+/* True for the cursor in which a copy saves the identity of its head. It belongs to no subscriber. */
+bool tf_hub_is_head_cursor(const tf_node_id *owner);
 /* Why a seq that the store reports as gone is missing. */
 tf_slice tf_hub_gone_reason(const tf_hub *hub, const tf_channel *channel, uint64_t seq);
 
@@ -45,6 +54,13 @@ bool tf_hub_renew_prepare(tf_hub *hub, tf_pending *pending);
 void tf_hub_renewed(tf_hub *hub, const tf_pending *pending);
 /* Reloads a channel that has a new epoch in the store, and restarts its subscriptions. The caller holds a use of it. */
 void tf_hub_restart_channel(tf_hub *hub, tf_channel *channel);
+/* The newest archive of the channel that has this epoch and a store number below *number, which is set to its own.
+ * Returns its name, or an empty slice. */
+tf_slice tf_hub_find_archive(const tf_hub *hub, const tf_channel *channel, uint64_t epoch, uint64_t *number,
+                             uint8_t room[TF_CHANNEL_NAME_MAX]);
+#define TF_HUB_UNREAD_MAX 320u
+/* The text of an "epoch" gap, if the durable subscriber has unread messages in archives; otherwise empty. Logs it. */
+tf_slice tf_hub_report_unread(const tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX]);
 
 /* -- hub_forward.c -- */
 /* The unacked sends that one origin may have at the channel's home. */

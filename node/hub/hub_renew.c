@@ -1,5 +1,8 @@
 /* Starts a channel afresh when its history cannot be continued, and keeps the old messages as an archive (N9). */
+#include "node/base/name.h"
 #include "node/hub/hub_mirror.h"
+
+#define MISSES_MAX 64u /* deleted archives in a row that a search looks past */
 
 bool tf_hub_renew(tf_hub *hub, tf_channel *channel, uint64_t epoch)
 {
@@ -102,4 +105,92 @@ void tf_hub_renewed(tf_hub *hub, const tf_pending *pending)
                             tf_hub_pending_client_id(pending)};
         tf_hub_report(hub, "channel_archived", NULL, tf_channel_name(channel), parts, 2);
     }
+}
+
+/* Start with *suffix = 0. out->name is in `room`. */
+static bool next_archive(const tf_hub *hub, const tf_channel *channel, uint64_t *suffix, tf_store_channel *out,
+                         uint8_t room[TF_CHANNEL_NAME_MAX])
+{
+    for (unsigned misses = 0; misses <= MISSES_MAX; misses++) {
+        tf_slice name = tf_archive_name(tf_channel_name(channel), ++*suffix, room);
+        if (hub->store.table->channel_find(hub->store.ctx, name, out) == TF_OK) {
+            out->name = name;
+            return true;
+        }
+    }
+    return false;
+}
+
+tf_slice tf_hub_find_archive(const tf_hub *hub, const tf_channel *channel, uint64_t epoch, uint64_t *number,
+                             uint8_t room[TF_CHANNEL_NAME_MAX])
+{
+    tf_store_channel archive;
+    uint64_t below = *number;
+    uint64_t found = 0;
+    *number = 0;
+    for (uint64_t suffix = 0; next_archive(hub, channel, &suffix, &archive, room);) {
+        if (archive.epoch == epoch && archive.number < below && archive.number > *number) {
+            *number = archive.number;
+            found = suffix;
+        }
+    }
+    return found == 0 ? tf_slice_of(NULL, 0) : tf_archive_name(tf_channel_name(channel), found, room);
+}
+
+/* Above the head if the subscriber has read the whole archive, or has no cursor there. */
+static uint64_t first_unread(const tf_hub *hub, const tf_durable *durable, const tf_store_channel *archive)
+{
+    tf_store_cursor cursor;
+    tf_slice name = tf_slice_of(durable->name, durable->name_len);
+    if (hub->store.table->cursor_find(hub->store.ctx, archive->number, &durable->owner, name, &cursor) != TF_OK) {
+        return UINT64_MAX;
+    }
+    return cursor.next > archive->first ? cursor.next : archive->first;
+}
+
+static void write_range(tf_writer *w, uint64_t first, const tf_store_channel *archive)
+{
+    uint8_t digits[20];
+    tf_wr_bytes(w, tf_slice_str("seq "));
+    tf_wr_bytes(w, tf_slice_of(digits, tf_decimal(first, digits)));
+    tf_wr_bytes(w, tf_slice_str(" to "));
+    tf_wr_bytes(w, tf_slice_of(digits, tf_decimal(archive->head, digits)));
+    tf_wr_bytes(w, tf_slice_str(" in "));
+    tf_wr_bytes(w, archive->name);
+}
+
+tf_slice tf_hub_report_unread(const tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX])
+{
+    static const size_t range_max = 72; /* without its name, and with the end of the text */
+    tf_port *port = subscription->port;
+    uint8_t name[TF_CHANNEL_NAME_MAX];
+    tf_store_channel archive;
+    tf_writer w;
+    if (subscription->durable == NULL || !tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
+        return tf_slice_of(NULL, 0);
+    }
+    tf_wr_init(&w, room, TF_HUB_UNREAD_MAX);
+    tf_wr_bytes(&w, tf_slice_str("another channel epoch begins (unread: "));
+    size_t start = tf_wr_len(&w);
+    for (uint64_t suffix = 0; next_archive(port->hub, subscription->channel, &suffix, &archive, name);) {
+        uint64_t first = first_unread(port->hub, subscription->durable, &archive);
+        if (first > archive.head) {
+            continue;
+        }
+        if (tf_wr_len(&w) + range_max + archive.name.len > TF_HUB_UNREAD_MAX) {
+            tf_wr_bytes(&w, tf_slice_str(", and more"));
+            break;
+        }
+        tf_wr_bytes(&w, tf_slice_of(", ", tf_wr_len(&w) > start ? 2 : 0));
+        write_range(&w, first, &archive);
+    }
+    if (tf_wr_len(&w) == start) {
+        return tf_slice_of(NULL, 0);
+    }
+    tf_slice parts[] = {tf_slice_of(subscription->durable->name, subscription->durable->name_len),
+                        tf_slice_str(" has not read "), tf_slice_of(room + start, tf_wr_len(&w) - start)};
+    tf_hub_report(port->hub, "archive_unread", &port->config.id, tf_channel_name(subscription->channel), parts, 3);
+    tf_wr_bytes(&w, tf_slice_str(")"));
+    TF_ASSERT(tf_wr_ok(&w));
+    return tf_slice_of(room, tf_wr_len(&w));
 }

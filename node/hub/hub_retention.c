@@ -3,7 +3,7 @@
  * Nothing falls due where nothing is kept, so without messages, or policies, nobody is woken (P9). */
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
 #define OPS_MAX ((size_t)2 * TF_HUB_GROUP_OPS) /* that wait for the store: more are not added by the walk */
@@ -172,7 +172,9 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     memcpy(name, found->name.data, found->name.len); /* what follows asks the store */
     stored.name = tf_slice_of(name, found->name.len);
     uint64_t first = first_wanted(hub, &stored, keeps);
-    if (first == TF_STORE_SEQ_LATER) {
+    tf_channel *copy = tf_store_is_mirror(&stored) ? tf_channels_find(&hub->channels, stored.name) : NULL;
+    bool may_lose_head = copy != NULL && (first == TF_STORE_SEQ_LATER || first > stored.head);
+    if ((may_lose_head && !tf_hub_copy_seen(hub, copy, &(tf_seen){0})) || first == TF_STORE_SEQ_LATER) {
         return false;
     }
     int64_t since = keys_wanted(hub, &stored, keeps);

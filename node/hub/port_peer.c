@@ -141,9 +141,10 @@ static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf
 static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
+    uint8_t text[TF_HUB_UNREAD_MAX];
     tf_writer w;
     tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_gap_write(&w, gap);
+    tf_gap_write_with_message(&w, gap, tf_hub_report_unread(subscription, gap, text));
     *cost = tf_wr_len(&w);
     return deliver(port, subscription, tf_slice_str("gap"), written(&w));
 }

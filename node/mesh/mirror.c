@@ -122,7 +122,13 @@ static void prune(tf_home *home)
     for (tf_list_node *node = home->channels.head.next; node != &home->channels.head;) {
         tf_mirror *mirror = TF_CONTAINER(node, tf_mirror, in_home);
         node = node->next;
-        if (home_of(home->mirrors, tf_channel_name(mirror->channel)) != home) {
+        tf_slice name = tf_channel_name(mirror->channel);
+        const tf_home *next = home_of(home->mirrors, name);
+        if (next == NULL && mirror->channel->is_mirror) {
+            tf_slice text = tf_slice_str("the channel no longer has a home; the next send starts a local channel");
+            tf_hub_report(home->hub, "mirror_ended", &home->id, name, &text, 1);
+        }
+        if (next != home) {
             tf_mirror_free(mirror);
         }
     }
@@ -186,7 +192,10 @@ static tf_err adopt_stored(tf_hub *hub)
             continue;
         }
         err = bring(hub, stored.name, &channel);
-        if (err == TF_OK && !channel->is_mirror && !tf_hub_renew(hub, channel, TF_EPOCH_UNKNOWN)) {
+        if (err == TF_OK && channel->is_mirror) {
+            tf_mirror_of(channel)->is_wanted = true;
+            tf_mirror_activate(tf_mirror_of(channel));
+        } else if (err == TF_OK && !tf_hub_renew(hub, channel, TF_EPOCH_UNKNOWN)) {
             err = TF_ERR_NOMEM;
         }
     }

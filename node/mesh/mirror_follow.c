@@ -7,6 +7,7 @@
 #define CREDIT_MOST ((size_t)4 << 20)
 #define CREDIT_LEAST ((size_t)32 << 10)
 #define FETCH_PAUSE (10 * TF_MS)
+#define SEARCH_TRIES 16u /* archives compared with one history */
 
 void tf_mirror_activate(tf_mirror *mirror)
 {
@@ -41,20 +42,70 @@ void tf_mirror_close(tf_mirror *mirror)
     tf_mirror_sends_reset(mirror);
     tf_router_release(rpc->router, rpc->now, mirror->remote);
     mirror->remote = TF_LOCAL_NONE;
+    mirror->search.is_active = false;
 }
 
 /* After a final refusal the mirror waits until the home lists the channel again. */
 static void refused(tf_mirror *mirror, const tf_result_refusal *refusal)
 {
-    tf_home_report(mirror->call.home, tf_channel_name(mirror->channel), refusal);
+    bool is_missing = tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
+    tf_home_report(mirror->call.home, tf_channel_name(mirror->channel), refusal, &mirror->stall);
+    mirror->stalled_head = mirror->channel->head;
+    if (is_missing && mirror->channel->epoch == TF_EPOCH_UNKNOWN) {
+        mirror->stall.len = 0; /* a client waits for a channel that has never existed */
+    }
     unsubscribe(mirror);
+    mirror->search.is_active = false;
     if (refusal->retryable) {
         pause_for(mirror, TF_MIRROR_RETRY);
-    } else if (mirror->remote != TF_LOCAL_NONE && tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
+    } else if (mirror->remote != TF_LOCAL_NONE && is_missing) {
         tf_mirror_close(mirror); /* the name may belong to a new channel by now */
     } else {
         mirror->is_wanted = false;
     }
+}
+
+/* Archives the copy. If an archive has matched, the new copy starts after it. */
+static tf_err renew(tf_mirror *mirror)
+{
+    tf_mirror_search *search = &mirror->search;
+    unsubscribe(mirror);
+    search->is_active = false;
+    mirror->upstream.archived = search->has_matched ? search->head : (tf_seen){0};
+    return tf_hub_renew(mirror->call.home->hub, mirror->channel, search->epoch) ? TF_OK : TF_ERR_NOMEM;
+}
+
+/* A copy that is new, or was deleted, fetches everything regardless of the archives. */
+static tf_err history_differs(tf_mirror *mirror, uint64_t epoch)
+{
+    const tf_channel *channel = mirror->channel;
+    unsubscribe(mirror);
+    if (channel->renewing) {
+        return TF_OK; /* the new copy is compared next */
+    }
+    mirror->search = (tf_mirror_search){.epoch = epoch, .archive = UINT64_MAX, .is_active = true};
+    return channel->is_mirror && channel->epoch != TF_EPOCH_UNKNOWN ? TF_OK : renew(mirror);
+}
+
+/* The home's answer about an archive. After a match, the copy stays until the home has something new. */
+static tf_err compared(tf_mirror *mirror, const tf_result_subscribe *start)
+{
+    tf_home *home = mirror->call.home;
+    tf_mirror_search *search = &mirror->search;
+    bool is_unproven = start->epoch == mirror->channel->epoch && start->first > search->head.seq;
+    search->has_matched = !start->rewound && !is_unproven;
+    if (!search->has_matched) {
+        unsubscribe(mirror);
+        return TF_OK;
+    }
+    tf_slice text = tf_slice_str("the home has returned to an archived history; two nodes probably share its key");
+    tf_hub_report(home->hub, "key_conflict", &home->id, tf_channel_name(mirror->channel), &text, 1);
+    home->returned_at = home->hub->rpc.now;
+    if (start->head > search->head.seq) {
+        return renew(mirror);
+    }
+    mirror->upstream.head = mirror->channel->head;
+    return TF_OK;
 }
 
 static tf_err ended(tf_mirror *mirror, tf_slice args)
@@ -62,6 +113,7 @@ static tf_err ended(tf_mirror *mirror, tf_slice args)
     tf_ended end;
     tf_err err = tf_ended_read(args, &end);
     unsubscribe(mirror); /* the next attempt finds out what has changed */
+    mirror->search.is_active = false;
     tf_mirror_activate(mirror);
     return err;
 }
@@ -81,6 +133,9 @@ static tf_err delivered(const tf_call *call, tf_object *sink)
     if (tf_slice_eq(method, tf_slice_str("ended"))) {
         return ended(mirror, args);
     }
+    if (mirror->search.is_active) {
+        return renew(mirror);
+    }
     if (mirror->received >= mirror->limit || mirror->channel->epoch == TF_EPOCH_UNKNOWN) {
         return TF_ERR_PEER_LIMIT;
     }
@@ -94,6 +149,7 @@ static tf_err delivered(const tf_call *call, tf_object *sink)
     }
     mirror->received += args.len;
     if (tf_slice_eq(method, tf_slice_str("gap")) && tf_gap_read(args, &gap) == TF_OK) {
+        gap.timestamp_ms = mirror->is_home_mirror ? 0 : gap.timestamp_ms;
         return tf_hub_copy_gap(hub, mirror->channel, &gap, args.len);
     }
     return TF_ERR_PEER_SYNTAX;
@@ -130,30 +186,29 @@ static tf_err subscribed(tf_home_call *call, const tf_router_event *result, cons
     if (start.epoch == TF_EPOCH_UNKNOWN) {
         return TF_OK; /* the home is a mirror that has not heard from its own home; it will end the subscription */
     }
+    if (mirror->search.is_active) {
+        return start.epoch == mirror->search.epoch ? compared(mirror, &start) : history_differs(mirror, start.epoch);
+    }
     if (start.epoch != channel->epoch || start.rewound) {
-        unsubscribe(mirror);
-        return tf_hub_renew(call->home->hub, channel, start.epoch) ? TF_OK : TF_ERR_NOMEM;
+        return history_differs(mirror, start.epoch);
     }
     tf_gap gap = {.epoch = start.epoch, .next = start.next, .reason = tf_skip_name(TF_SKIP_TRIMMED)};
+    gap.timestamp_ms = start.next > start.head && !mirror->is_home_mirror ? start.timestamp_ms : 0;
     return start.next == channel->head + 1 ? TF_OK : tf_hub_copy_gap(call->home->hub, channel, &gap, 1);
 }
 
 /* The first credit is minimal, so that little is wasted if the histories differ. */
-static tf_err subscribe(tf_mirror *mirror)
+static tf_err subscribe_after(tf_mirror *mirror, uint64_t epoch, tf_seen head)
 {
     tf_hub *hub = mirror->call.home->hub;
-    const tf_channel *channel = mirror->channel;
-    tf_args_subscribe args = {.from = {TF_FROM_SEQ, channel->head + 1},
+    tf_args_subscribe args = {.from = {TF_FROM_SEQ, head.seq + 1},
                               .has_epoch = true,
-                              .epoch = channel->epoch,
+                              .epoch = epoch,
+                              .seen = head,
                               .echo = true,
                               .expired = true,
                               .restart = true,
                               .limit = CREDIT_LEAST};
-    if (!tf_hub_copy_seen(hub, channel, &args.seen)) {
-        pause_for(mirror, FETCH_PAUSE);
-        return TF_OK;
-    }
     mirror->received = 0;
     mirror->limit = args.limit;
     mirror->sink = (tf_object){&sink_kind, tf_router_new_object(hub->rpc.router)};
@@ -164,6 +219,52 @@ static tf_err subscribe(tf_mirror *mirror)
     tf_args_subscribe_write(&w, &args);
     tf_err err = tf_home_ask(&mirror->call, send, &w, subscribed);
     return err == TF_OK ? tf_map_put(&hub->rpc.objects, sink.local, (uintptr_t)&mirror->sink) : err;
+}
+
+static tf_err compare_next_archive(tf_mirror *mirror)
+{
+    const tf_hub *hub = mirror->call.home->hub;
+    tf_mirror_search *search = &mirror->search;
+    uint8_t room[TF_CHANNEL_NAME_MAX];
+    while (search->tries < SEARCH_TRIES) {
+        uint64_t number = search->archive;
+        tf_slice name = tf_hub_find_archive(hub, mirror->channel, search->epoch, &number, room);
+        if (name.len == 0) {
+            break;
+        }
+        if (!tf_hub_stored_seen(hub, name, &search->head)) {
+            pause_for(mirror, FETCH_PAUSE);
+            return TF_OK;
+        }
+        tf_err err = search->head.timestamp_ms == 0 ? TF_OK : subscribe_after(mirror, search->epoch, search->head);
+        if (err != TF_OK) {
+            return err;
+        }
+        search->archive = number;
+        search->tries++;
+        if (mirror->call.promise != TF_LOCAL_NONE) {
+            return TF_OK;
+        }
+    }
+    return renew(mirror);
+}
+
+static tf_err subscribe(tf_mirror *mirror)
+{
+    tf_hub *hub = mirror->call.home->hub;
+    tf_channel *channel = mirror->channel;
+    tf_seen head;
+    if (mirror->search.is_active) {
+        return compare_next_archive(mirror);
+    }
+    if (channel->head == 0 && mirror->upstream.archived.seq != 0 && channel->epoch == mirror->search.epoch) {
+        return tf_hub_copy_skip_archived(hub, channel);
+    }
+    if (!tf_hub_copy_seen(hub, channel, &head)) {
+        pause_for(mirror, FETCH_PAUSE);
+        return TF_OK;
+    }
+    return subscribe_after(mirror, channel->epoch, head);
 }
 
 static tf_err give_credit(tf_mirror *mirror)
@@ -201,10 +302,11 @@ static tf_err opened(tf_home_call *call, const tf_router_event *result, const tf
         return TF_ERR_PEER_SYNTAX;
     }
     mirror->may_relay = open.may_relay;
+    mirror->is_home_mirror = open.is_mirror;
     mirror->upstream.max_in_flight = open.max_in_flight;
     mirror->upstream.dedup_age_ms = open.dedup_age_ms;
     bool differs = open.epoch != TF_EPOCH_UNKNOWN && open.epoch != mirror->channel->epoch;
-    return !differs || tf_hub_renew(call->home->hub, mirror->channel, open.epoch) ? TF_OK : TF_ERR_NOMEM;
+    return differs ? history_differs(mirror, open.epoch) : TF_OK;
 }
 
 /* The channel is created at the home only for a client that has the write right here. */
@@ -237,7 +339,9 @@ static tf_err follow(tf_mirror *mirror)
         return TF_OK;
     }
     if (mirror->subscription != TF_LOCAL_NONE) {
-        return give_credit(mirror);
+        bool advances = channel->head != mirror->stalled_head || channel->head >= mirror->upstream.head;
+        mirror->stall.len = advances ? 0 : mirror->stall.len;
+        return mirror->search.is_active ? TF_OK : give_credit(mirror);
     }
     return mirror->is_wanted && channel->copy_bytes == 0 && !channel->renewing ? subscribe(mirror) : TF_OK;
 }

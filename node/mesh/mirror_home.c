@@ -1,4 +1,5 @@
 /* The connection to a home: calls, retries, and the search for its channels. */
+#include "node/base/keep.h"
 #include "node/hub/port_peer.h"
 #include "node/mesh/mirror_internal.h"
 
@@ -54,10 +55,16 @@ void tf_home_cancel(tf_home_call *call)
     }
 }
 
-void tf_home_report(const tf_home *home, tf_slice name, const tf_result_refusal *refusal)
+void tf_home_report(const tf_home *home, tf_slice name, const tf_result_refusal *refusal, tf_mirror_stall *stall)
 {
     tf_slice parts[] = {refusal->code, tf_slice_str(": "), refusal->message};
     tf_hub_report(home->hub, "mirror_stalled", &home->id, name, parts, 3);
+    uint8_t *at = stall->text;
+    stall->len = 0;
+    for (size_t i = 0; i < 3; i++) {
+        size_t room = sizeof(stall->text) - stall->len;
+        stall->len += tf_keep(&at, tf_slice_of(parts[i].data, parts[i].len < room ? parts[i].len : room)).len;
+    }
 }
 
 static void activate_all(tf_home *home)
@@ -79,7 +86,7 @@ static void watch_refused(tf_mirror_rule *rule, tf_result_refusal refusal)
     } else {
         tf_home_retry(home, TF_MIRROR_RETRY);
     }
-    tf_home_report(home, rule->watch.pattern, &refusal);
+    tf_home_report(home, rule->watch.pattern, &refusal, &rule->stall);
 }
 
 static tf_err listed(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
@@ -94,7 +101,7 @@ static tf_err listed(tf_home_call *call, const tf_router_event *result, const tf
     call->home->support = TF_HOME_SUPPORTED;
     tf_err err = tf_result_watch_read(result->data, &page);
     if (err == TF_OK && page.place.wait && page.items.left == 0 && rule->watch.place.after == 0) {
-        tf_slice text = tf_slice_str("the home has no matching channel yet that this node may read");
+        tf_slice text = tf_slice_str(TF_MIRROR_IDLE);
         tf_hub_report(call->home->hub, "mirror_idle", &call->home->id, rule->watch.pattern, &text, 1);
     }
     while (err == TF_OK && (err = tf_result_watch_next(&page, rule->watch.pattern, &state)) == TF_OK) {
@@ -102,6 +109,7 @@ static tf_err listed(tf_home_call *call, const tf_router_event *result, const tf
     }
     if (err == TF_ERR_CLOSED) {
         rule->watch.place = page.place;
+        rule->stall.len = 0;
     } else if (err == TF_ERR_LIMIT_ITEMS) {
         watch_refused(rule, (tf_result_refusal){.code = tf_refusal_code(TF_REFUSAL_STORE_FULL),
                                                 .message = tf_slice_str("this node has too many channels")});
@@ -162,7 +170,8 @@ void tf_home_unbind(tf_home *home)
     for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
         tf_mirror *mirror = TF_CONTAINER(node, tf_mirror, in_home);
         tf_mirror_close(mirror);
-        mirror->is_wanted = mirror->channel->stored && mirror->channel->epoch == TF_EPOCH_UNKNOWN;
+        mirror->is_wanted = mirror->channel->is_mirror; /* if the home no longer lists it, its refusal says why */
+        mirror->stall.len = mirror->is_wanted ? mirror->stall.len : 0;
     }
 }
 

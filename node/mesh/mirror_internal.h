@@ -10,6 +10,7 @@
 
 #define TF_MIRROR_RETRY TF_SECOND
 #define TF_MIRROR_OLD_HOME "the home does not support mirrors; upgrade it"
+#define TF_MIRROR_IDLE "the home has no matching channel yet that this node may read"
 
 typedef struct tf_home tf_home;
 typedef struct tf_home_call tf_home_call;
@@ -24,10 +25,17 @@ struct tf_home_call {
     tf_local promise; /* TF_LOCAL_NONE: not in flight */
 };
 
+/* The refusal that keeps a channel, or the search for channels, from being copied. */
+typedef struct tf_mirror_stall {
+    size_t len; /* 0: none */
+    uint8_t text[160];
+} tf_mirror_stall;
+
 typedef struct tf_mirror_rule {
     tf_home_call call; /* its home is NULL if the channels are this node's own */
     tf_list_node in_home;
     tf_args_watch watch;
+    tf_mirror_stall stall;
     bool is_paused;
     uint8_t pattern[TF_CHANNEL_NAME_MAX];
 } tf_mirror_rule;
@@ -53,6 +61,7 @@ struct tf_home {
     tf_node_id id;
     uint64_t number;
     tf_time retry_at; /* of paused rules and channels */
+    tf_time returned_at; /* when the home last came back with an archived history; 0: never */
     tf_list rules;
     tf_list channels; /* tf_mirror */
     tf_list active;   /* those that may have something to send */
@@ -61,6 +70,17 @@ struct tf_home {
     size_t forward_bytes;
     tf_home_support support;
 };
+
+/* The home's history differs from the copy's. The archives are compared with it, newest first, before the copy is
+ * replaced: two nodes with one key would otherwise be fetched in full each time they take turns. */
+typedef struct tf_mirror_search {
+    uint64_t epoch;   /* the home's */
+    uint64_t archive; /* the store's number of the archive being compared, or last compared */
+    tf_seen head;     /* of that archive */
+    unsigned tries;
+    bool is_active;
+    bool has_matched;
+} tf_mirror_search;
 
 typedef struct tf_mirror {
     tf_upstream upstream;
@@ -76,6 +96,10 @@ typedef struct tf_mirror {
     uint64_t limit;
     tf_list unsent; /* forwarded sends, all newer than those in `sent` */
     tf_list sent;
+    tf_mirror_search search;
+    tf_mirror_stall stall;
+    uint64_t stalled_head;
+    bool is_home_mirror; /* the timestamps of its gaps may be those of earlier messages */
     bool is_wanted; /* there is a reason to subscribe */
     bool is_paused;
     bool may_relay;
@@ -103,7 +127,8 @@ void tf_home_relist(tf_home *home);
 /* Makes the connections of the home's key offer themselves again. */
 void tf_home_seek(const tf_home *home);
 void tf_home_retry(tf_home *home, tf_time delay);
-void tf_home_report(const tf_home *home, tf_slice name, const tf_result_refusal *refusal);
+/* Logs the refusal, and keeps it in *stall. */
+void tf_home_report(const tf_home *home, tf_slice name, const tf_result_refusal *refusal, tf_mirror_stall *stall);
 /* A writer on the hub's scratch space, for the arguments of the next call. */
 tf_writer tf_home_args(const tf_home *home);
 /* TF_ERR_AGAIN: the connection has no room now. TF_ERR_LIMIT_BYTES: too large for the home. */

@@ -211,6 +211,9 @@ typedef struct tf_ended {
 #define TF_ACTIVITY_OVERHEAD 512u /* upper bound of an encoded activity, less its body and meta */
 
 TF_MUST_CHECK tf_err tf_gap_read(tf_slice in, tf_gap *out);
+/* A gap may carry a message for people. Empty: it has none. */
+tf_slice tf_gap_message(tf_slice in);
+void tf_gap_write_with_message(tf_writer *w, const tf_gap *gap, tf_slice message);
 TF_MUST_CHECK tf_err tf_ended_read(tf_slice in, tf_ended *out);
 void tf_activity_write(tf_writer *w, const tf_activity *activity);
 void tf_gap_write(tf_writer *w, const tf_gap *gap);

@@ -1,4 +1,5 @@
 /* The port binding of local channels: turns the hub's output into events. */
+#include "node/hub/hub_mirror.h"
 #include "node/runtime/local_internal.h"
 
 static void wake(tf_port *port)
@@ -108,9 +109,10 @@ static void unbind_subscription(tf_port *port, tf_subscription *subscription)
 
 static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
 {
-    (void)subscription;
+    uint8_t room[TF_HUB_UNREAD_MAX];
+    tf_slice unread = tf_hub_report_unread(subscription, gap, room);
     tf_local_channel *local = tf_port_owner(port);
-    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, gap->reason.len);
+    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, gap->reason.len + unread.len);
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -118,7 +120,7 @@ static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf
     item->event.first = local->next;
     item->event.seq = gap->next;
     item->event.code = tf_keep(&item->spare, gap->reason);
-    item->event.text = tf_gap_text(item->event.code);
+    item->event.text = unread.len > 0 ? tf_keep(&item->spare, unread) : tf_gap_text(item->event.code);
     local->next = gap->next;
     if (tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
         local->rewinds++;

@@ -256,18 +256,21 @@ void tf_catalog_add_damage(tf_catalog *catalog, const tf_store_damage *damage)
 
 /* -- ops ----------------------------------------------------------------------------------------------------------- */
 
-static void archive(tf_catalog *catalog, tf_catalog_channel *old, tf_catalog_channel *channel, const tf_store_op *op)
+/* After TF_ERR_NOMEM the old channel is unchanged. */
+static tf_err archive(tf_catalog *catalog, tf_catalog_channel *old, const tf_store_op *op)
 {
+    for (const tf_catalog_cursor *cursor = old->cursors; cursor != NULL; cursor = cursor->next) {
+        tf_store_cursor copy = cursor->position;
+        tf_store_cursor_restart(&copy, op);
+        tf_err err = tf_catalog_set_cursor(catalog, &copy);
+        if (err != TF_OK) {
+            return err;
+        }
+    }
     tf_chain_remove(&catalog->names, hash_name(catalog, old->state.name), &old->same_hash);
     set_name(catalog, old, op->archive); /* the new channel did not need its reserved place */
     old->state.closed = true;
-    channel->cursors = old->cursors;
-    channel->cursor_count = old->cursor_count;
-    old->cursors = NULL;
-    old->cursor_count = 0;
-    for (tf_catalog_cursor *cursor = channel->cursors; cursor != NULL; cursor = cursor->next) {
-        tf_store_cursor_restart(&cursor->position, op);
-    }
+    return TF_OK;
 }
 
 tf_err tf_catalog_create(tf_catalog *catalog, const tf_store_op *op, tf_catalog_channel **out)
@@ -276,8 +279,10 @@ tf_err tf_catalog_create(tf_catalog *catalog, const tf_store_op *op, tf_catalog_
     tf_store_channel state = {.number = op->channel, .epoch = op->epoch, .first = 1, .name = op->name};
     state.keys_since_ms = op->is_mirror ? TF_STORE_NO_KEYS : 0;
     tf_err err = tf_catalog_add(catalog, &state, out);
-    if (err == TF_OK && old != NULL) {
-        archive(catalog, old, *out, op);
+    if (err == TF_OK && old != NULL && (err = archive(catalog, old, op)) != TF_OK) {
+        tf_catalog_remove(catalog, *out);
+        tf_catalog_free_channel(catalog, *out);
+        *out = NULL;
     }
     return err;
 }

@@ -101,7 +101,7 @@ typedef struct tf_store_op {
     tf_slice timeline;  /* APPEND: unless empty, replaces the channel's timeline, which only the hub interprets */
     tf_store_cursor cursor; /* CURSOR */
     /* CREATE, unless 0: the channel that has the name now. In the same step it is closed and renamed to `archive`, and
-     * its cursors pass to the new channel (tf_store_cursor_restart). No other op of the group names it. */
+     * the new channel gets copies of its cursors (tf_store_cursor_restart). No other op of the group names it. */
     uint64_t replaces;
     tf_slice archive;
     tf_skip skip;   /* APPEND to a mirror, unless NONE: a gap from `seq` to message.seq in place of a message */

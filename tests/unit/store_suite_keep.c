@@ -317,7 +317,8 @@ START_TEST(n9_replaced_channel_becomes_an_archive)
     for (unsigned round = 0; round < 2; round++) {
         tf_store_channel old = suite_find_channel("old");
         tf_store_channel fresh = suite_find_channel("room");
-        ck_assert(old.number == op.replaces && old.closed && old.head == 3 && suite_count_cursors(old.number) == 0);
+        ck_assert(old.number == op.replaces && old.closed && old.head == 3 && suite_count_cursors(old.number) == 1);
+        ck_assert(suite_it.table->cursor_next(suite_it.ctx, old.number, &(size_t){0}, &moved) && moved.next == 3);
         ck_assert(fresh.number == op.channel && !fresh.closed && fresh.head == 0 && fresh.epoch == 5);
         ck_assert(suite_it.table->cursor_next(suite_it.ctx, fresh.number, &(size_t){0}, &moved));
         ck_assert(moved.next == 1 && moved.epoch != 5);
