@@ -70,6 +70,17 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A mirror cannot reach its home"}
 
+      - alert: TwofoldMirrorStalled
+        expr: sum without (state) (twofold_mirror_homes{state="stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A mirror reaches its home but is not copying a channel"}
+
+      - alert: TwofoldKeyConflict
+        expr: twofold_peer_key_conflict == 1
+        labels: {severity: warning}
+        annotations: {summary: "Two nodes use the key of {{ $labels.peer }}"}
+
       - alert: TwofoldReloadFailed
         expr: twofold_config_last_reload_successful == 0
         for: 5m

@@ -70,6 +70,24 @@ tests:
       - expr: *firing
         eval_time: 21m
         exp_samples: []
+  - name: a mirror stalls, and a vehicle was cloned
+    interval: 1m
+    input_series:
+      - {series: 'twofold_mirror_homes{state="stalled"}', values: 1x10 0x10}
+      - {series: 'twofold_peer_key_conflict{peer="car"}', values: 1x10 stale}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="TwofoldKeyConflict"}', value: 1}
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="TwofoldKeyConflict"}', value: 1}
+          - {labels: '{alertname="TwofoldMirrorStalled"}', value: 1}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples: []
   - name: the disk fills
     interval: 1m
     input_series:

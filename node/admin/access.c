@@ -26,23 +26,33 @@ static bool host_is_allowed(const tf_config_list *names, tf_slice host)
     return allowed;
 }
 
+static bool skip_scheme(tf_slice *given, const char *scheme)
+{
+    bool found = tf_http_skip(given, scheme);
+    for (bool has_space = found; has_space;) {
+        has_space = tf_http_skip(given, " ");
+    }
+    return found;
+}
+
 static bool has_token(tf_slice given, tf_slice token)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
-    if (tf_http_skip(&given, "Basic ")) {
+    if (skip_scheme(&given, "Basic ")) {
         const uint8_t *colon =
             tf_base64_decode(given, room, sizeof(room), &given) ? memchr(room, ':', given.len) : NULL;
         if (colon == NULL) {
             return false;
         }
         given = tf_slice_of(colon + 1, given.len - (size_t)(colon + 1 - room));
-    } else if (!tf_http_skip(&given, "Bearer ")) {
+    } else if (!skip_scheme(&given, "Bearer ")) {
         return false;
     }
     return given.len == token.len && CRYPTO_memcmp(given.data, token.data, token.len) == 0;
 }
 
-bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, tf_http_reply *refusal)
+bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, bool needs_token,
+                     tf_http_reply *refusal)
 {
     if (!host_is_allowed(&view->config->hosts, request->host)) {
         *refusal = tf_http_text("403 Forbidden", "unknown Host; use an IP address, or add the name to [admin] hosts\n");
@@ -51,5 +61,5 @@ bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, 
     *refusal = (tf_http_reply){.status = "401 Unauthorized",
                                .fields = TF_HTTP_TEXT "WWW-Authenticate: Basic realm=\"twofold\"\r\n",
                                .text = "send the admin token as a bearer token, or as the password of any user\n"};
-    return view->token.len == 0 || has_token(request->authorization, view->token);
+    return !needs_token || view->token.len == 0 || has_token(request->authorization, view->token);
 }

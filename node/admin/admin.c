@@ -65,8 +65,9 @@ static tf_http_reply report_reply(json_t *report, const char *key, const char *f
 
 static tf_http_reply get_ready(const tf_admin_config *config, const tf_http_request *request)
 {
-    (void)request;
-    return report_reply(tf_admin_readiness(config->view), "ready", "503 Service Unavailable");
+    tf_http_reply unused;
+    bool is_authorized = config->directory != NULL || tf_admin_admits(config->view, request, true, &unused);
+    return report_reply(tf_admin_readiness(config->view, is_authorized), "ready", "503 Service Unavailable");
 }
 
 static tf_http_reply post_reload(const tf_admin_config *config, const tf_http_request *request)
@@ -101,6 +102,7 @@ typedef struct route {
     tf_http_reply (*handle)(const tf_admin_config *config, const tf_http_request *request);
     bool is_private; /* not served on TCP */
     bool is_post;
+    bool is_check; /* for load balancers: needs no token, and answers OPTIONS like GET */
 } route;
 
 static const route routes[] = {
@@ -108,23 +110,38 @@ static const route routes[] = {
     {.path = "/status.css", .fields = TYPE("text/css; charset=utf-8"), .text = page_css},
     {.path = "/status.js", .fields = TYPE("text/javascript; charset=utf-8"), .text = page_js},
     {.path = "/version", .fields = TF_HTTP_TEXT, .text = "twofold " TF_VERSION "\n"},
-    {.path = "/healthz", .fields = TF_HTTP_TEXT, .text = "ok\n"},
-    {.path = "/readyz", .handle = get_ready},
+    {.path = "/healthz", .fields = TF_HTTP_TEXT, .text = "ok\n", .is_check = true},
+    {.path = "/readyz", .handle = get_ready, .is_check = true},
     {.path = "/metrics", .handle = get_metrics},
     {.path = "/api/v1/status", .handle = get_status},
     {.path = "/api/v1/reload", .handle = post_reload, .is_private = true, .is_post = true},
     {.path = "/refs", .handle = get_refs, .is_private = true},
 };
 
+/* Returns the header fields of a refusal, or NULL if the route takes the method. */
+static const char *refuse_method(const route *r, const char *method)
+{
+    if (r->is_post) {
+        return strcmp(method, "POST") == 0 ? NULL : TF_HTTP_TEXT "Allow: POST\r\n";
+    }
+    if (strcmp(method, "GET") == 0 || (!r->is_private && strcmp(method, "HEAD") == 0)) {
+        return NULL;
+    }
+    if (r->is_check) {
+        return strcmp(method, "OPTIONS") == 0 ? NULL : TF_HTTP_TEXT "Allow: GET, HEAD, OPTIONS\r\n";
+    }
+    return r->is_private ? TF_HTTP_TEXT "Allow: GET\r\n" : TF_HTTP_TEXT "Allow: GET, HEAD\r\n";
+}
+
 static tf_http_reply follow(const route *r, const tf_admin_config *config, const tf_http_request *request)
 {
     if (r->is_private && config->directory == NULL) {
         return tf_http_text("403 Forbidden", "available only on " TF_ADMIN_NAME " in the data directory\n");
     }
-    if (strcmp(request->method, r->is_post ? "POST" : "GET") != 0) {
-        return (tf_http_reply){.status = "405 Method Not Allowed",
-                               .fields = r->is_post ? TF_HTTP_TEXT "Allow: POST\r\n" : TF_HTTP_TEXT "Allow: GET\r\n",
-                               .text = r->is_post ? "only POST\n" : "only GET\n"};
+    const char *fields = refuse_method(r, request->method);
+    if (fields != NULL) {
+        return (tf_http_reply){
+            .status = "405 Method Not Allowed", .fields = fields, .text = r->is_post ? "use POST\n" : "use GET\n"};
     }
     return r->handle != NULL ? r->handle(config, request)
                              : (tf_http_reply){.status = "200 OK", .fields = r->fields, .text = r->text};
@@ -134,13 +151,15 @@ static tf_http_reply answer(void *ctx, const tf_http_request *request)
 {
     const tf_admin_config *config = ctx;
     tf_http_reply refusal;
-    if (config->directory == NULL && !tf_admin_admits(config->view, request, &refusal)) {
+    const route *r = NULL;
+    for (size_t i = 0; r == NULL && i < sizeof(routes) / sizeof(routes[0]); i++) {
+        r = tf_slice_eq(request->path, tf_slice_str(routes[i].path)) ? &routes[i] : NULL;
+    }
+    if (config->directory == NULL && !tf_admin_admits(config->view, request, r == NULL || !r->is_check, &refusal)) {
         return refusal;
     }
-    for (size_t i = 0; i < sizeof(routes) / sizeof(routes[0]); i++) {
-        if (tf_slice_eq(request->path, tf_slice_str(routes[i].path))) {
-            return follow(&routes[i], config, request);
-        }
+    if (r != NULL) {
+        return follow(r, config, request);
     }
     return tf_http_text("404 Not Found",
                         "not found; use /, /healthz, /readyz, /metrics, /api/v1/status, /refs or /version\n");

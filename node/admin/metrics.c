@@ -26,6 +26,8 @@ static const family families[] = {
      false},
     {"twofold_peer_down", "Whether the peer is unreachable although it should be connected.", AT(now.down), 0, ALWAYS,
      false},
+    {"twofold_peer_key_conflict", "Present if two nodes used the peer's key within the last hour.",
+     AT(now.key_conflict), 0, IF_MEASURED, false},
     {"twofold_peer_paths_down", "Failed paths of the sessions that still work.", AT(now.paths_down), 0,
      IF_CONNECTED_ONCE, false},
     {"twofold_peer_route_up", "Whether a route of this kind works.", AT(now.route_up), sizeof(uint64_t),

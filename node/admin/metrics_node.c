@@ -118,13 +118,14 @@ static bool put_mirrors(struct evbuffer *out, const tf_node *node)
 {
     series rows[] = {
         {"twofold_mirror_homes{state=\"up\"}", "Relays whose channels are mirrored here.", 0},
+        {"twofold_mirror_homes{state=\"stalled\"}", NULL, 0},
         {"twofold_mirror_homes{state=\"down\"}", NULL, 0},
         {"twofold_mirror_lag_messages", "Messages known to be at a home and not yet copied.", 0},
     };
     tf_home_row home;
     for (void *position = NULL; tf_monitor_next_home(node, &position, &home);) {
-        rows[home.up ? 0 : 1].value++;
-        rows[2].value += home.lag;
+        rows[home.state].value++;
+        rows[TF_HOME_DOWN + 1].value += home.lag;
     }
     return PUT_ALL(out, rows);
 }

@@ -1,6 +1,7 @@
 /* GET /api/v1/status: one line of JSON, written a peer or channel per step. */
 #include <inttypes.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "node/admin/view.h"
 #include "node/monitor/channels.h"
@@ -73,7 +74,12 @@ static tf_err put_text(struct evbuffer *out, const char *text)
 
 static bool matches(const status *s, tf_slice text)
 {
-    return s->match_len == 0 || memmem(text.data, text.len, s->match, s->match_len) != NULL;
+    for (size_t at = 0; at + s->match_len <= text.len; at++) {
+        if (strncasecmp((const char *)text.data + at, (const char *)s->match, s->match_len) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* -- the relay -- */
@@ -90,22 +96,28 @@ static json_t *checks_json(const tf_summary *s)
                      check_json("running", !s->draining, "the relay is draining"));
 }
 
-json_t *tf_admin_readiness(const tf_admin_view *view)
+json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized)
 {
     tf_summary s;
     tf_monitor_summarize(view->node, &s);
+    if (s.is_shared && !is_authorized) { /* the database's error may name its hosts and users */
+        s.store_problem = "the store cannot be written";
+    }
     return json_pack("{si sb so}", "v", 1, "ready", s.ready, "checks", checks_json(&s));
 }
 
 static json_t *mirrors_json(const tf_node *node)
 {
+    static const char *const states[] = {[TF_HOME_UP] = "up", [TF_HOME_STALLED] = "stalled", [TF_HOME_DOWN] = "down"};
     json_t *list = json_array();
     tf_home_row home;
     for (void *position = NULL; tf_monitor_next_home(node, &position, &home);) {
-        (void)json_array_append_new(list, json_pack("{so ss ss sI sI sI}", "id", id_json(&home.peer.id), "name",
-                                                    home.peer.name != NULL ? home.peer.name : "", "state",
-                                                    home.up ? "up" : "down", "channels", INT(home.channels), "lag",
-                                                    INT(home.lag), "forwards", INT(home.forwards)));
+        json_t *row = json_pack("{so ss ss sI sI sI sI so so}", "id", id_json(&home.peer.id), "name",
+                                home.peer.name != NULL ? home.peer.name : "", "state", states[home.state], "channels",
+                                INT(home.channels), "lag", INT(home.lag), "forwards", INT(home.forwards), "stalled",
+                                INT(home.stalled), "subject", slice_json(home.subject), "reason",
+                                slice_json(home.reason));
+        (void)json_array_append_new(list, row);
     }
     return list;
 }
@@ -187,18 +199,20 @@ static json_t *peer_json(const tf_monitor *monitor, const tf_peer_row *row, cons
         wait.text = tf_slice_str(row->health.reason);
     }
     (void)snprintf(session, sizeof(session), "%016" PRIx64, row->session);
-    return json_pack("{so ss ss? so ss so sf sI sI so}", "id", id_json(&row->id), "name",
+    return json_pack("{so ss ss? so ss so sf sI sI sb so}", "id", id_json(&row->id), "name",
                      account->named ? account->label : "", "session", row->has_session ? session : NULL, "software",
                      tf_admin_string(software), "state", tf_health_name(row->health.state), "reason",
                      slice_json(wait.text), "state_seconds", seconds(tf_edge_now() - row->since), "paths",
-                     INT(row->health.paths), "paths_up", INT(row->health.paths_up), "routes", routes);
+                     INT(row->health.paths), "paths_up", INT(row->health.paths_up), "key_conflict",
+                     row->has_key_conflict, "routes", routes);
 }
 
 static int compare_peers(const void *left, const void *right)
 {
     const listed *a = left;
     const listed *b = right;
-    int order = (int)a->row->health.state - (int)b->row->health.state;
+    int order = b->row->has_key_conflict - a->row->has_key_conflict;
+    order = order != 0 ? order : (int)a->row->health.state - (int)b->row->health.state;
     order = order != 0 ? order : b->account->named - a->account->named;
     order = order != 0 ? order : strcmp(a->account->label, b->account->label);
     order = order != 0 ? order : memcmp(&a->row->id, &b->row->id, sizeof(tf_node_id));
@@ -271,7 +285,8 @@ static tf_err put_relay(status *s, struct evbuffer *out)
         return TF_ERR_NOMEM;
     }
     s->part = put_peer;
-    return put_text(out, ",\"peers\":[");
+    int len = evbuffer_add_printf(out, ",\"key_conflicts\":%" PRIu64 ",\"peers\":[", s->survey.key_conflicts);
+    return len > 0 ? TF_ERR_AGAIN : TF_ERR_NOMEM;
 }
 
 static tf_err step(void *state, struct evbuffer *out)

@@ -25,13 +25,14 @@ typedef struct tf_admin_view {
     bool needs_restart;
 } tf_admin_view;
 
-/* Checks the Host header and the token of a request that came by TCP. */
-bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, tf_http_reply *refusal);
+/* Checks the Host header of a request that came by TCP, and its token if it needs one. */
+bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, bool needs_token,
+                     tf_http_reply *refusal);
 
 tf_http_body tf_admin_metrics(const tf_admin_view *view);
-/* Lists at most `limit` peers and as many channels, whose name or id contains `match`. */
+/* Lists at most `limit` peers and as many channels, whose name or id contains `match` in any case. */
 tf_http_body tf_admin_status(const tf_admin_view *view, tf_slice match, uint64_t limit);
-json_t *tf_admin_readiness(const tf_admin_view *view);
+json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized);
 /* If the text is not UTF-8, its non-ASCII bytes become "?". */
 json_t *tf_admin_string(const char *text);
 

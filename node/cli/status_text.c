@@ -92,6 +92,7 @@ static void print_peer(const json_t *peer, bool color, FILE *out)
     print_state(peer, color, out);
     (void)fprintf(out, " for %s", span(peer, "state_seconds").text);
     print_text(": ", peer, "reason", out);
+    (void)fputs(when(peer, "key_conflict", "\n  warning: two nodes use this key; give each its own"), out);
     print_text("\n  software: ", peer, "software", out);
     (void)fputc('\n', out);
     print_each(json_object_get(peer, "routes"), print_route, color, out);
@@ -101,8 +102,16 @@ static void print_mirror(const json_t *home, bool color, FILE *out)
 {
     print_text("  mirror of ", home, "name", out);
     print_state(home, color, out);
-    (void)fprintf(out, ", channels %.0f, lag %.0f, sends waiting %.0f\n", number(home, "channels"), number(home, "lag"),
+    (void)fprintf(out, ", channels %.0f", number(home, "channels"));
+    if (number(home, "stalled") > 0) {
+        (void)fprintf(out, " (%.0f stalled)", number(home, "stalled"));
+    }
+    (void)fprintf(out, ", lag %s%.0f, sends waiting %.0f",
+                  strcmp(text(home, "state"), "stalled") == 0 ? "at least " : "", number(home, "lag"),
                   number(home, "forwards"));
+    print_text("\n    ", home, "subject", out);
+    print_text(text(home, "subject")[0] != '\0' ? ": " : "\n    ", home, "reason", out);
+    (void)fputc('\n', out);
 }
 
 static void print_channel(const json_t *channel, bool color, FILE *out)

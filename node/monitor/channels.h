@@ -15,12 +15,17 @@ typedef struct tf_channel_row {
     bool closed;
 } tf_channel_row;
 
+typedef enum tf_home_state { TF_HOME_UP, TF_HOME_STALLED, TF_HOME_DOWN } tf_home_state;
+
 typedef struct tf_home_row {
     tf_log_peer peer;
     uint64_t channels;
     uint64_t lag; /* messages known to be at the home and not yet here */
     uint64_t forwards;
-    bool up;
+    uint64_t stalled; /* channels */
+    tf_slice subject; /* the channel or pattern that the reason is about; may be empty */
+    tf_slice reason;  /* why something is not copied; may be empty */
+    tf_home_state state;
 } tf_home_row;
 
 /* Start with *position = 0. The node may run in between. False: no more. */

@@ -4,11 +4,26 @@
 
 #include "node/sys/log_copy.h"
 
+/* Every session logs several of these, and they would push out the events that need attention. */
+static bool is_routine(tf_log_level level, const char *line)
+{
+    static const char *const events[] = {"\"event\":\"route\"", "\"event\":\"route_up\"", "\"event\":\"stream_up\"",
+                                         "\"event\":\"datagram_socket\""};
+    bool found = false;
+    for (size_t i = 0; level == TF_LOG_INFO && !found && i < sizeof(events) / sizeof(events[0]); i++) {
+        found = strstr(line, events[i]) != NULL;
+    }
+    return found;
+}
+
 static void keep(void *user, tf_log_level level, const char *line)
 {
     tf_events *events = user;
-    char **slot = &events->lines[events->count++ % TF_EVENTS_KEPT];
     events->by_level[level]++;
+    if (is_routine(level, line)) {
+        return;
+    }
+    char **slot = &events->lines[events->count++ % TF_EVENTS_KEPT];
     free(*slot);
     *slot = strdup(line);
 }

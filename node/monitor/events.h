@@ -1,4 +1,4 @@
-/* The last events of a log, as JSON objects. A plain struct to embed; it must not move. */
+/* The last events of a log except routine ones, as JSON objects. A plain struct to embed; it must not move. */
 #ifndef TF_NODE_MONITOR_EVENTS_H
 #define TF_NODE_MONITOR_EVENTS_H
 

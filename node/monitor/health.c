@@ -8,7 +8,7 @@ typedef struct paths {
 
 const char *tf_health_name(tf_health_state state)
 {
-    static const char *const names[TF_HEALTH_STATES] = {"degraded", "down", "up", "offline"};
+    static const char *const names[TF_HEALTH_STATES] = {"down", "degraded", "up", "offline"};
     return names[state];
 }
 

@@ -6,8 +6,8 @@
 
 /* In the order in which peers are listed. */
 typedef enum tf_health_state {
-    TF_HEALTH_DEGRADED,
     TF_HEALTH_DOWN,
+    TF_HEALTH_DEGRADED,
     TF_HEALTH_UP,
     TF_HEALTH_OFFLINE,
     TF_HEALTH_STATES

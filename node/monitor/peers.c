@@ -3,10 +3,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "node/mesh/mirror_internal.h"
 #include "node/mesh/pipe_internal.h"
 #include "node/runtime/peer_internal.h"
 
 #define START_GRACE (3 * TF_SECOND) /* for the second route of a new session to come up */
+#define CONFLICT_SHOWN (3600 * TF_SECOND)
 
 typedef struct session {
     tf_route_totals counted[TF_ROUTE_COUNT]; /* already added to an account */
@@ -125,6 +127,7 @@ static session *update(tf_monitor *m, const tf_connection *c, tf_account *accoun
     *stats = (tf_peer_stats){0};
     tf_connection_add_stats(c, false, stats);
     count_routes(s, stats, account);
+    account->conflict_at = tf_time_max(account->conflict_at, c->contested_at);
     m->dropped += tf_link_flow_dropped(c->link) - s->dropped;
     s->dropped = tf_link_flow_dropped(c->link);
     bool was_degraded = s->health.state == TF_HEALTH_DEGRADED;
@@ -236,17 +239,37 @@ static void add_row(tf_survey *survey, tf_peer_row row)
     survey->rows[survey->row_count++] = row;
 }
 
+static bool is_recent(tf_time conflict_at)
+{
+    return conflict_at != 0 && tf_edge_now() - conflict_at < CONFLICT_SHOWN;
+}
+
+/* Nodes that share a key and take turns show only in the histories of their channels. */
+static void note_returned_homes(tf_monitor *m)
+{
+    const tf_mirrors *mirrors = m->node->hub->mirrors;
+    if (mirrors == NULL) {
+        return;
+    }
+    for (tf_list_node *at = mirrors->homes.head.next; at != &mirrors->homes.head; at = at->next) {
+        const tf_home *home = TF_CONTAINER(at, tf_home, in_mirrors);
+        tf_account *account = account_of(m, &home->id);
+        account->conflict_at = tf_time_max(account->conflict_at, home->returned_at);
+    }
+}
+
 /* Completes the copy of a configured account, which already has the gauges of its sessions. */
 static void add_account(tf_survey *survey, size_t index, const tf_account *account)
 {
     tf_account_state now = survey->accounts[index].now;
     now.down = !now.up && (now.down || account->lost || account->dialled != NULL);
+    now.key_conflict = is_recent(account->conflict_at);
+    survey->key_conflicts += now.key_conflict;
     survey->accounts[index] = *account;
     survey->accounts[index].now = now;
     if (now.sessions == 0 && index + 1 < survey->account_count) {
         tf_health health = {.reason = "not connected", .state = now.down ? TF_HEALTH_DOWN : TF_HEALTH_OFFLINE};
-        add_row(survey,
-                (tf_peer_row){.id = account->id, .since = account->ended_at, .health = health, .account = index});
+        add_row(survey, (tf_peer_row){account->id, 0, account->ended_at, health, index, false, now.key_conflict != 0});
     }
 }
 
@@ -258,6 +281,7 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
     if (out->accounts == NULL || out->rows == NULL) {
         return TF_ERR_NOMEM;
     }
+    note_returned_homes(m);
     for (const tf_connection *c = m->node->connections; c != NULL; c = c->next) {
         tf_peer_stats stats;
         tf_account *account = account_of(m, &c->peer_id);
@@ -268,7 +292,8 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
         }
         add_gauges(&out->accounts[index].now, &s->health, &stats);
         out->accounts[index].now.down |= index < m->count && s->health.state == TF_HEALTH_DOWN;
-        add_row(out, (tf_peer_row){c->peer_id, c->session, s->since, s->health, index, true});
+        bool has_conflict = is_recent(index < m->count ? account->conflict_at : c->contested_at);
+        add_row(out, (tf_peer_row){c->peer_id, c->session, s->since, s->health, index, true, has_conflict});
     }
     for (size_t i = 0; i <= m->count; i++) {
         add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);

@@ -26,9 +26,10 @@ typedef struct tf_route_totals {
 
 /* Gauges over the current sessions of an account. */
 typedef struct tf_account_state {
-    uint64_t up; /* this and the next three: 0 or 1 */
+    uint64_t up; /* this and the next four: 0 or 1 */
     uint64_t degraded;
     uint64_t down;
+    uint64_t key_conflict;
     uint64_t route_up[TF_ROUTE_COUNT];
     uint64_t paths_down;
     tf_time rtt[TF_ROUTE_COUNT]; /* this and the next: the highest among working routes */
@@ -46,6 +47,7 @@ typedef struct tf_account {
     uint64_t sessions;
     uint64_t newest_session;
     tf_time ended_at; /* of the last session */
+    tf_time conflict_at; /* the last sign that two nodes use the key; 0: none */
     const tf_peer *dialled;
     char label[64 + 1]; /* the name, or else the node id */
     bool named;
@@ -60,12 +62,14 @@ typedef struct tf_peer_row {
     tf_health health;
     size_t account; /* its index; the last account is TF_MONITOR_OTHER */
     bool has_session;
+    bool has_key_conflict;
 } tf_peer_row;
 
 /* A copy that stays valid while the node runs. */
 typedef struct tf_survey {
     uint64_t states[TF_HEALTH_STATES]; /* numbers of rows */
     uint64_t datagrams_dropped;        /* of forwarded UDP */
+    uint64_t key_conflicts;            /* number of accounts */
     tf_account *accounts;
     size_t account_count;
     tf_peer_row *rows;

@@ -79,6 +79,7 @@ def test_cut_uplink_shows_in_page_status_metrics_and_alert(world):
             until(lambda: f"{world.id('pub')}\n  state: {state}" in local.command("status").succeeds().decode())
             page("wait", f".peer[data-state={state}]" + ":first-child" * cut, "truck-7")
             if cut:
+                page("wait", "#notices", "redundancy: truck-7.")
                 page("screenshots", "degraded")
         page("close")
         pub.check(sub)
@@ -94,6 +95,9 @@ def test_page_with_no_peers_with_many_and_with_markup(world):
 
     admin.crowd(world, relay, count)
     page("wait", "#peers button", f"20 of {count:,})")
+    assert page("count", ".peer table:visible") == 0
+    page("click", ".peer summary")
+    page("wait", ".peer table", "stream")
     page("screenshots", "crowd")
     page("click", "#peers button")
     until(lambda: page("count", ".peer") == 80)

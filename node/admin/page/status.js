@@ -6,7 +6,7 @@
  *   & Record<"leg" | "sent_bytes" | "received_bytes" | "first_arrivals" | "rescues", number>
  *   & {metered: boolean, rtt_seconds: number | null, loss: number | null}} Route
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason", string>
- *   & {session: string | null, state_seconds: number, routes: Route[]}} Peer
+ *   & {session: string | null, state_seconds: number, key_conflict: boolean, routes: Route[]}} Peer
  * @typedef {Record<"head" | "messages" | "bytes" | "subscribers" | "lag", number>
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
  * @typedef {object} Status
@@ -21,7 +21,9 @@
  * @property {{kind: string} & Record<"channels" | "messages" | "bytes" | "free_bytes" | "write_errors"
  *   | "damaged_ranges", number>} store
  * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
- * @property {{name: string, state: string, channels: number, lag: number, forwards: number}[]} mirrors
+ * @property {(Record<"name" | "state" | "subject" | "reason", string>
+ *   & Record<"channels" | "lag" | "forwards", number>)[]} mirrors
+ * @property {number} key_conflicts
  * @property {Peer[]} peers
  * @property {Channel[]} channels
  * @property {Record<string, string>[]} events
@@ -34,6 +36,8 @@ const PAGE = 20;
 const filter = /** @type {HTMLInputElement} */ (document.getElementById("filter"));
 /** @type {Map<string, {at: number, total: number, values: number[]}>} */
 const plots = new Map();
+/** @type {Set<string>} the sessions whose routes the user has unfolded */
+const unfolded = new Set();
 let limit = PAGE;
 let uptime = 0;
 
@@ -154,15 +158,32 @@ function routeRow(peer, route) {
   };
 }
 
-/** @param {Peer} peer */
+/** A peer that needs no attention takes one row, which unfolds to its routes.
+ * @param {Peer} peer */
 function peerCard(peer) {
   const name = element("b", peer.name || peer.id.slice(0, 8));
   name.title = peer.id;
-  const heading = element("div.heading", name, badge(peer.state),
+  const heading = [name, badge(peer.state), peer.key_conflict ? colored("warn", "span.state", "key used twice") : "",
     element("span.muted", `for ${duration(peer.state_seconds)}`, peer.reason && `: ${peer.reason}`),
-    element("span.muted", [peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · ")));
-  const routes = peer.routes.map((route) => routeRow(peer, route));
-  return colored(peer.state, "div.card.peer", heading, routes.length ? table(routes) : "");
+    element("span.muted", [peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · "))];
+  const rows = peer.routes.map((route) => routeRow(peer, route));
+  const routes = rows.length ? table(rows) : "";
+  if (peer.state !== "up") return colored(peer.state, "div.card.peer", element("div.heading", ...heading), routes);
+  const row = colored(peer.state, "details.card.peer", element("summary.heading", ...heading), routes);
+  const key = `${peer.id} ${peer.session}`;
+  row.dataset.key = key;
+  row.toggleAttribute("open", unfolded.has(key));
+  row.ontoggle = () => row.hasAttribute("open") ? unfolded.add(key) : unfolded.delete(key);
+  return row;
+}
+
+/** Lists the first few; the filter and the limit may leave fewer than the total.
+ * @param {{name: string, id?: string}[]} items */
+function names(items, total = items.length) {
+  const all = items.map((item) => item.name || item.id?.slice(0, 8));
+  const shown = [...new Set(all)].slice(0, 3);
+  const rest = total - all.filter((name) => shown.includes(name)).length;
+  return shown.length ? `: ${shown.join(", ")}${rest > 0 ? ` and ${count(rest)} more` : ""}.` : ".";
 }
 
 /** @param {number} shown @param {number} total */
@@ -173,15 +194,21 @@ function more(shown, total) {
 }
 
 /** @param {Status} status */
-function drawNotices({ checks, config, store, mirrors, peer_states: { degraded, down } }) {
+function drawNotices({ checks, config, store, mirrors, peers, key_conflicts: conflicts, peer_states: { degraded, down } }) {
+  /** @template {{state: string}} T @param {T[]} items @param {string} state */
+  const only = (items, state) => items.filter((item) => item.state === state);
+  const [away, stalled] = [only(mirrors, "down"), only(mirrors, "stalled")];
   const errors = [
     ...checks.map((check) => !check.ok && `Not ready: ${check.reason}.`),
     store.damaged_ranges && "The store is damaged.",
-    down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down.`,
+    down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down${names(only(peers, "down"), down)}`,
   ].filter(Boolean).join(" ");
   const warnings = [
-    degraded && `${count(degraded)} ${degraded > 1 ? "peers have lost their" : "peer has lost its"} redundancy.`,
-    mirrors.some((home) => home.state === "down") && "A mirror cannot reach its home.",
+    degraded && `${count(degraded)} ${degraded > 1 ? "peers have lost their" : "peer has lost its"} redundancy`
+      + names(only(peers, "degraded"), degraded),
+    conflicts && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
+    away.length && `A mirror cannot reach its home${names(away)}`,
+    stalled.length && `A mirror is stalled${names(stalled)}`,
     config.reload_failed && "The last reload failed.",
     config.needs_restart && "Changed settings need a restart.",
   ].filter(Boolean).join(" ");
@@ -222,7 +249,8 @@ function draw(status) {
     Subscribers: count(channel.subscribers), Lag: count(channel.lag),
   })), filter.value ? "No channel matches." : "There are no channels yet."), more(channels.length, store.channels));
   fill("mirrors", card(status.mirrors.map((home) => ({
-    Home: home.name, State: badge(home.state), Channels: count(home.channels), Lag: count(home.lag),
+    Home: annotated(home.name, home.subject, home.reason), State: badge(home.state), Channels: count(home.channels),
+    Lag: `${home.state === "stalled" ? "≥ " : ""}${count(home.lag)}`,
     "Sends waiting": count(home.forwards),
   })), "This relay mirrors no channels."));
   fill("circuits", card(circuits.members + circuits.bytes + circuits.refused ? [{
