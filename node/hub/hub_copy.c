@@ -1,7 +1,7 @@
 /* Stores a home's messages and gaps under the home's numbers (N8).
  *
  * A rollback of the home shows only in the timestamp and id hash of the copy's head. When the head is trimmed or is a
- * gap, they are saved in a cursor of the all-zero key: `next` is head + 1, `epoch` the hash, `moved_ms` the timestamp. */
+ * gap, they are saved in a cursor of the all-zero key: `next` is head + 1, `epoch` the hash, `moved_ms` the time. */
 #include "node/base/name.h"
 #include "node/hub/hub_mirror.h"
 

@@ -29,8 +29,8 @@ tf_history tf_hub_check_seen(const tf_port_call *call, const tf_args_subscribe *
         here = tf_seen_of(stored.seq, (uint64_t)stored.timestamp_ms, stored.client_id);
     } else if (presence == TF_STORE_DAMAGED) {
         return TF_HISTORY_SAME;
-    } else if (channel->is_mirror && seen->seq == channel->head &&
-               tf_hub_copy_seen(call->hub, call->channel, &saved) && saved.id_hash != 0) {
+    } else if (channel->is_mirror && seen->seq == channel->head && tf_hub_copy_seen(call->hub, call->channel, &saved) &&
+               saved.id_hash != 0) {
         here = saved;
     }
     bool differs = (seen->timestamp_ms != 0 && here.timestamp_ms != 0 && seen->timestamp_ms != here.timestamp_ms) ||

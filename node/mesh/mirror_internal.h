@@ -60,7 +60,7 @@ struct tf_home {
     tf_conn *conn; /* NULL: no session */
     tf_node_id id;
     uint64_t number;
-    tf_time retry_at; /* of paused rules and channels */
+    tf_time retry_at;    /* of paused rules and channels */
     tf_time returned_at; /* when the home last came back with an archived history; 0: never */
     tf_list rules;
     tf_list channels; /* tf_mirror */
@@ -100,7 +100,7 @@ typedef struct tf_mirror {
     tf_mirror_stall stall;
     uint64_t stalled_head;
     bool is_home_mirror; /* the timestamps of its gaps may be those of earlier messages */
-    bool is_wanted; /* there is a reason to subscribe */
+    bool is_wanted;      /* there is a reason to subscribe */
     bool is_paused;
     bool may_relay;
     bool creates; /* the last `open` asked for that */

@@ -46,7 +46,7 @@ typedef struct tf_account {
     tf_time degraded_time;
     uint64_t sessions;
     uint64_t newest_session;
-    tf_time ended_at; /* of the last session */
+    tf_time ended_at;    /* of the last session */
     tf_time conflict_at; /* the last sign that two nodes use the key; 0: none */
     const tf_peer *dialled;
     char label[64 + 1]; /* the name, or else the node id */

@@ -67,7 +67,8 @@ def test_check_warns_when_a_section_hides_a_home_or_rights(world):
     ]:
         text = "".join(f'[channel "{pattern}"]\n{lines}\n' for pattern, lines in sections.items())
         path = configure(world, "depot", peer(world, "car") + peer(world, "bus") + text)
-        found = [item["text"] for item in json.loads(world.twofold("check", "-c", path, "--json").succeeds())["findings"]]
+        result = json.loads(world.twofold("check", "-c", path, "--json").succeeds())
+        found = [finding["text"] for finding in result["findings"]]
         assert len(found) == len(hidden), (sections, found)
         for line, (what, name) in zip(found, hidden):
             assert f"hides the {what} of" in line and line.endswith(f'"{name}"'), (sections, line)
@@ -82,6 +83,10 @@ def test_reload_warns_when_it_ends_a_mirror(world):
     err = Admin(world, "depot").command("reload").ends(lib.OK)[1]
     assert 'warning: [channel "*/gps"] hides the home of [channel "car/*"] on line 10' in err, err
     depot.err.wait_match("event=mirror_ended .*" + GPS)
+    send(world, car, "b", name="car/speed")
+    caught_up(world, car, depot, "car/speed")
+    machine.stop(depot)
+    assert depot.err.text().count("event=mirror_ended") == 1
 
 
 lib.main(globals())

@@ -163,8 +163,9 @@ function routeRow(peer, route) {
 function peerCard(peer) {
   const name = element("b", peer.name || peer.id.slice(0, 8));
   name.title = peer.id;
+  const reason = peer.state !== "offline" && peer.reason ? `: ${peer.reason}` : "";
   const heading = [name, badge(peer.state), peer.key_conflict ? colored("warn", "span.state", "key used twice") : "",
-    element("span.muted", `for ${duration(peer.state_seconds)}`, peer.reason && `: ${peer.reason}`),
+    element("span.muted", `for ${duration(peer.state_seconds)}`, reason),
     element("span.muted", [peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · "))];
   const rows = peer.routes.map((route) => routeRow(peer, route));
   const routes = rows.length ? table(rows) : "";
