@@ -34,6 +34,7 @@ typedef struct connection {
     struct event *late; /* the request is not there in time */
     connection_state state;
     bool chunked;
+    bool is_head;
     tf_http_body body;
 } connection;
 
@@ -97,6 +98,7 @@ static bool answer(connection *c, tf_http_reply reply)
         (void)snprintf(framing, sizeof(framing), "Transfer-Encoding: chunked\r\n");
     }
     c->body = reply.body;
+    reply.text = c->is_head ? "" : reply.text;
     c->state = reply.text != NULL ? CONNECTION_ENDING : CONNECTION_TELLING;
     return evbuffer_add_printf(bufferevent_get_output(c->stream),
                                "HTTP/1.1 %s\r\nX-Content-Type-Options: nosniff\r\n%s%s"
@@ -124,6 +126,7 @@ static bool read_request(connection *c, struct evbuffer *input)
         return answer(c, tf_http_text("400 Bad Request", "not an HTTP/1 request\n"));
     }
     c->chunked = request.minor > 0;
+    c->is_head = strcmp(request.method, "HEAD") == 0;
     return answer(c, c->server->config.route(c->server->config.ctx, &request));
 }
 

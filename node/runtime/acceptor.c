@@ -347,6 +347,10 @@ static void place_decided(tf_pending *p)
     tf_connection *holder = tf_connection_by_session(p->node, p->holder);
     p->waits = false;
     if (holder != NULL && tf_link_heard(holder->link) >= p->asked_at) {
+        tf_log_peer who = tf_connection_log_peer(holder);
+        TF_LOG(p->node->config.log, TF_LOG_WARN, "key_conflict", &who,
+               tf_log_str("reason", "two running nodes use this key; the second was refused"));
+        holder->contested_at = tf_edge_now();
         refuse(p, TF_CLOSE_KEY_IN_USE, "another instance of this identity is connected");
         return;
     }

@@ -266,6 +266,7 @@ struct tf_connection {
     tf_time lost_since; /* no route carries; TF_NEVER: one does */
     tf_time silent_since; /* no route answers, although the stream's socket may be open; TF_NEVER: one does */
     tf_time probe_allowed_at; /* for eviction.c */
+    tf_time contested_at;     /* when another instance with its key was last refused; 0: never */
     struct tf_direct *direct;
     bool relayed; /* it has had a circuit */
     bool limited; /* tf_node_limits_rights, at its start */

@@ -153,7 +153,7 @@ static bool translate(tf_peer *peer, const tf_client_event *in, tf_node_event *o
         out->type = TF_EVENT_GAP;
         out->first = in->expected;
         out->seq = in->got;
-        out->text = tf_gap_text(in->code);
+        out->text = in->message.len > 0 ? in->message : tf_gap_text(in->code);
         return true;
     case TF_CLIENT_ENDED:
         out->type = TF_EVENT_ENDED;

@@ -45,7 +45,7 @@ static tf_err archive(tf_db *db, const tf_store_op *op)
     tf_store_cursor_restart(&moved, op);
     tf_db_args cursors = TF_DB_ARGS(op->replaces, moved.channel, moved.epoch, moved.next);
     tf_err err = tf_db_change(db, TF_DB_CHANNEL_ARCHIVE, (tf_db_args){{op->replaces}, {&op->archive}});
-    return err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_CURSORS_MOVE, cursors) : err;
+    return err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_CURSORS_COPY, cursors) : err;
 }
 
 static tf_err create(tf_db *db, const tf_store_op *op)

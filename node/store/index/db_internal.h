@@ -39,7 +39,8 @@
     X(CHANNEL_DROP, "DELETE FROM channels WHERE number = ?1")                                                          \
     X(CHANNEL_CURSORS_DROP, "DELETE FROM cursors WHERE channel = ?1")                                                  \
     X(CHANNEL_ARCHIVE, "UPDATE channels SET name = ?2, closed = 1 WHERE number = ?1")                                  \
-    X(CHANNEL_CURSORS_MOVE, "UPDATE cursors SET channel = ?2, epoch = ?3, next = ?4 WHERE channel = ?1")               \
+    X(CHANNEL_CURSORS_COPY, "REPLACE INTO cursors(channel, epoch, next, moved_ms, owner, name) "                       \
+                            "SELECT ?2, ?3, ?4, moved_ms, owner, name FROM cursors WHERE channel = ?1 ORDER BY id")    \
     X(CHANNEL_SKIP, "UPDATE channels SET first = iif(?3 AND first > head, ?2 + 1, first), head = ?2 "                  \
                     "WHERE number = ?1 AND head < ?2")                                                                 \
     X(GAP_PUT, "REPLACE INTO gaps(channel, first, last, reason) VALUES (?1, ?2, ?3, ?4)")                              \
