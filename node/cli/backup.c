@@ -3,6 +3,7 @@
 
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
+#include "node/cli/store_copy.h"
 #include "node/store/tools/backup.h"
 #include "node/sys/edge_mem.h"
 
@@ -92,6 +93,9 @@ int tf_cmd_backup(int argc, char **argv)
     int code = arguments(&b, backup_options, argc, argv);
     if (code != TF_EXIT_OK) {
         return code;
+    }
+    if (tf_moved_refuses(&b.store)) {
+        return TF_EXIT_NEGATIVE;
     }
     const tf_backup_config config = config_of(&b);
     tf_cli_note_owner(&b.store, false);

@@ -1,5 +1,6 @@
 #include "node/cli/relay_store.h"
 
+#include "node/cli/store_copy.h"
 #include "node/runtime/node_shared.h"
 
 bool tf_relay_store_option(tf_relay_store *store, const tf_options *o)
@@ -33,10 +34,18 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
                                 tf_node **out, char why[TF_WHY_MAX])
 {
     if (config->store.kind != TF_CONFIG_STORE_POSTGRES) {
-        return tf_node_new(out, settings, why);
+        tf_err err = tf_node_new(out, settings, why);
+        if (err == TF_OK && settings->store.directory != NULL) {
+            tf_moved_unmark(settings->store.directory, settings->log);
+        }
+        return err;
     }
     tf_err err = tf_postgres_open(&store->shared, config->store.url, settings->log, why);
-    return err == TF_OK ? tf_node_new_shared(out, settings, &store->shared, why) : err;
+    if (err != TF_OK) {
+        return err;
+    }
+    tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
+    return tf_node_new_shared(out, settings, &store->shared, why);
 }
 
 void tf_relay_default_realm(tf_config *config, const tf_relay_store *store, const tf_identity *identity)

@@ -7,6 +7,7 @@
 
 typedef struct tf_relay_store {
     char url[TF_CONFIG_URL_MAX]; /* of --store */
+    const char *directory;       /* of the embedded store, whether or not it is used */
     tf_store shared;             /* zero unless it is open */
 } tf_relay_store;
 

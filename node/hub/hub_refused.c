@@ -48,6 +48,17 @@ static void end_subscription(tf_waiter *waiter)
     }
 }
 
+/* The usual text of store_full advises a trim, which is no help to a refused trim. */
+static tf_err refuse(const tf_waiter *waiter, tf_slice client_id, tf_refusal refusal)
+{
+    tf_port *port = waiter->port;
+    tf_result_refusal result = tf_rpc_refusal(&port->hub->rpc, client_id, refusal, 0);
+    if (refusal == TF_REFUSAL_STORE_FULL && tf_store_op_deletes(waiter->pending->kind)) {
+        result.message = tf_slice_str("the store is too full to record a deletion; free space on its disk");
+    }
+    return port->binding->refused(port, waiter->promise, &result);
+}
+
 static void tell(tf_waiter *waiter, tf_refusal refusal)
 {
     const tf_pending *pending = waiter->pending;
@@ -63,7 +74,7 @@ static void tell(tf_waiter *waiter, tf_refusal refusal)
     tf_port_call call = {.hub = port->hub, .port = port, .channel = pending->channel, .promise = waiter->promise};
     tf_err err = refusal == TF_REFUSAL_FORBIDDEN && pending->if_new == refusal
                      ? tf_hub_forbid_name(&call, tf_channel_name(pending->channel), TF_RIGHT_WRITE, client_id)
-                     : tf_port_refuse(port, waiter->promise, client_id, refusal);
+                     : refuse(waiter, client_id, refusal);
     end_subscription(waiter);
     if (err != TF_OK) {
         tf_port_fail(port, err);

@@ -7,6 +7,7 @@ import subprocess
 
 import lib
 import machine
+import mirrors
 import postgres
 from admin import Admin
 from postgres import cat, objects, relays, with_servers
@@ -152,6 +153,55 @@ def test_copy_keeps_epochs_keys_and_cursors(world, start):
     assert objects(world.sub(new.uri, "c", "--durable", "d", "-n", "1", "--json").succeeds())[0]["seq"] == 15
     assert objects(world.pub(new.uri, "c", "next", "--json").succeeds())[0]["seq"] == 3002
     assert "no store" in world.twofold("store", "copy", "--data", "nowhere", server.url).ends(lib.NEGATIVE)[1]
+
+
+@with_servers
+def test_copy_turns_mirrors_into_ordinary_channels(world, start):
+    server = start()
+    car = mirrors.home(world)
+    for client_id, body in ("a", "a"), ("large", "x" * 5000), ("b", "b"):
+        world.pub(car.uri, mirrors.GPS, "--id", client_id, body).succeeds()
+    depot = mirrors.mirror(world, car.uri, "[limits]\nmax_message = 4KiB\n")
+    mirrors.caught_up(world, car, depot)
+    world.sub(depot.uri, mirrors.GPS, "--durable", "d", "--from", "first", "-n", "1").succeeds()
+    before = machine.info(world, depot, mirrors.GPS)
+    machine.stop(depot)
+    report = json.loads(world.twofold("store", "copy", "--data", "depot", "--json", server.url).succeeds())
+    assert report == {"v": 1, "channels": 1, "messages": 2, "keys": 2, "cursors": 1, "mirrors_skipped": 0,
+                      "mirrors": 1, "missing": 1}
+    new = world.relay("--store", server.url, data="depot")
+    after = machine.info(world, new, mirrors.GPS)
+    assert all(after[key] == before[key] for key in ("epoch", "first", "head", "cursors"))
+    home, copy = (objects(mirrors.cat(world, relay, "--json").out.wait_end()) for relay in (car, new))
+    assert [line for line in copy if "body" in line] == [home[0], home[2]]
+    assert machine.is_duplicate(world, new, "b", mirrors.GPS)
+    ack = json.loads(world.pub(new.uri, mirrors.GPS, "next", "--json").succeeds())
+    assert ack["seq"] == 4 and not ack["duplicate"]
+
+
+@with_servers
+def test_backup_refuses_a_store_that_was_moved(world, start):
+    server = start()
+
+    def backup(name):
+        return world.twofold("backup", "--data", "relay", name)
+
+    def warns(event, *options):
+        relay = world.relay(*options)
+        world.pub(relay.uri, "old" if not options else "new", "m").succeeds()
+        machine.stop(relay)
+        return bool(relay.events(event))
+
+    assert not warns("store_was_moved")
+    assert warns("store_ignored", "--store", server.url)
+    assert "moved to PostgreSQL" in backup("uncopied").ends(lib.NEGATIVE)[1]
+    assert warns("store_was_moved")
+    backup("current").succeeds()
+    world.twofold("store", "copy", "--data", "relay", server.url).succeeds()
+    assert "pg_dump" in backup("stale").ends(lib.NEGATIVE)[1] and not os.path.exists(world.path("stale"))
+    assert not warns("store_ignored", "--store", server.url)
+    os.remove(world.path("relay/store/moved-to-postgres"))
+    backup("old").succeeds()
 
 
 @with_servers

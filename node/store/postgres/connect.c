@@ -43,6 +43,12 @@ tf_err tf_pg_explain(const PGconn *conn, const PGresult *result, char why[TF_WHY
     return TF_ERR_IO;
 }
 
+bool tf_pg_is_unreplicated(const PGresult *notice)
+{
+    const char *source = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
+    return source != NULL && strcmp(source, "SyncRepWaitForLSN") == 0;
+}
+
 static void ignore_notice(void *ctx, const char *text)
 {
     (void)ctx, (void)text;
@@ -117,18 +123,16 @@ static tf_err create_if_missing(PGconn *conn, char why[TF_WHY_MAX])
 static tf_err read_schema(PGconn *conn, tf_pg_schema *out, char why[TF_WHY_MAX])
 {
     PGresult *found = NULL;
-    tf_err err = tf_pg_run(conn,
-                           "SELECT version::bigint, id, current_setting('fsync')::boolean::integer::bigint "
-                           "FROM twofold.store",
-                           NULL, &found, why);
+    tf_err err = tf_pg_run(conn, "SELECT version::bigint, id FROM twofold.store LIMIT 2", NULL, &found, why);
     if (err != TF_OK) {
         return err;
     }
     tf_pg_row row = {.result = found};
     uint64_t version = tf_pg_get(&row);
     tf_slice id = tf_pg_get_bytes(&row);
-    out->fsync = tf_pg_get(&row) != 0;
-    if (version > TF_PG_SCHEMA_VERSION) {
+    if (PQntuples(found) > 1) {
+        err = tf_why(why, TF_PG_SEVERAL_STORES);
+    } else if (version > TF_PG_SCHEMA_VERSION) {
         err = tf_why(why, "the schema twofold has version %" PRIu64 ", newer than this program's %u; upgrade twofold",
                      version, TF_PG_SCHEMA_VERSION);
     } else if (version == 0 || id.len != sizeof(out->id)) {
@@ -138,6 +142,16 @@ static tf_err read_schema(PGconn *conn, tf_pg_schema *out, char why[TF_WHY_MAX])
     }
     PQclear(found);
     return err;
+}
+
+/* Failures are ignored: the store works without these steps, and a relay repeats the upgrade. The insert gives the table
+ * its first page, so that a trim can be recorded on a full disk. */
+static void improve_schema(PGconn *conn)
+{
+    char why[TF_WHY_MAX];
+    (void)run_script(conn, TF_PG_UPGRADE_SQL, why);
+    (void)run_script(conn, "BEGIN; INSERT INTO twofold.garbage (channel, kind) VALUES (0, 'messages')", why);
+    (void)run_script(conn, "ROLLBACK", why);
 }
 
 tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why[TF_WHY_MAX])
@@ -152,11 +166,15 @@ tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why
     }
     err = run_script(*conn, TF_PG_SESSION_SQL, why);
     err = err == TF_OK ? run_script(*conn,
-                                    "BEGIN; SET LOCAL lock_timeout = '60s'; "
+                                    "BEGIN; SET LOCAL lock_timeout = '60s'; " TF_PG_DURABLE_SQL "; "
                                     "SELECT pg_advisory_xact_lock(" SCHEMA_LOCK ")",
                                     why)
                        : err;
     err = err == TF_OK ? create_if_missing(*conn, why) : err;
     err = err == TF_OK ? read_schema(*conn, out, why) : err;
-    return err == TF_OK ? run_script(*conn, "COMMIT", why) : err;
+    err = err == TF_OK ? run_script(*conn, "COMMIT", why) : err;
+    if (err == TF_OK) {
+        improve_schema(*conn);
+    }
+    return err;
 }

@@ -7,26 +7,51 @@
 
 #define TF_PG_SCHEMA_VERSION 1u
 
-/* The first statement of every session. It overrides server defaults under which an acked send could be lost. */
+/* The first statement of every session. It overrides the defaults that would end the session or fail its statements,
+ * now or after a reload of the server. It skips a setting that this version of the server does not have. */
 #define TF_PG_SESSION_SQL                                                                                              \
-    "SELECT set_config('default_transaction_isolation', 'read committed', false), "                                    \
-    "set_config('lock_timeout', '10s', false), set_config('tcp_user_timeout', '10s', false), "                         \
-    "CASE WHEN current_setting('synchronous_commit') IN ('off', 'local', 'remote_write') "                             \
-    "THEN set_config('synchronous_commit', 'on', false) END"
+    "SELECT set_config(name, value, false) FROM (VALUES ('default_transaction_isolation', 'read committed'), "         \
+    "('lock_timeout', '10s'), ('tcp_user_timeout', '10s'), ('statement_timeout', '0'), "                               \
+    "('transaction_timeout', '0'), ('idle_session_timeout', '0'), ('idle_in_transaction_session_timeout', '0'), "      \
+    "('exit_on_error', 'off'), ('client_min_messages', 'warning')) s (name, value) "                                   \
+    "WHERE current_setting(name, true) IS NOT NULL"
+
+/* Makes the commit of the current transaction durable, whatever backend runs it and whatever its settings are. The
+ * warning of tf_pg_is_unreplicated must not be hidden. TF_PG_DURABLY adds this to a SELECT. */
+#define TF_PG_DURABLE_SQL                                                                                              \
+    "SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'remote_apply' "          \
+    "THEN 'remote_apply' ELSE 'on' END, true) || set_config('client_min_messages', 'warning', true)"
+#define TF_PG_DURABLY " WHERE (" TF_PG_DURABLE_SQL ") IS NOT NULL"
+
+/* Release 0.2 created two tables without a replica identity. The upgrade keeps the schema's version, so that relays of
+ * that release can go on. It gives up quickly, because all relays queue behind its lock. */
+#define TF_PG_OUTDATED_SQL                                                                                             \
+    "SELECT oid::regclass FROM pg_class WHERE oid = ANY ('{twofold.store, twofold.garbage}'::regclass[]) "             \
+    "AND relreplident IN ('d', 'n')"
+#define TF_PG_UPGRADABLE_SQL TF_PG_OUTDATED_SQL " AND pg_has_role(relowner, 'USAGE')"
+#define TF_PG_UPGRADE_SQL                                                                                              \
+    "DO $$ DECLARE t regclass; BEGIN SET LOCAL lock_timeout = '100ms'; SET LOCAL synchronous_commit = off; "           \
+    "FOR t IN " TF_PG_UPGRADABLE_SQL " ORDER BY relname DESC LOOP "                                                    \
+    "EXECUTE format('ALTER TABLE %s REPLICA IDENTITY FULL, SET (vacuum_truncate = off)', t); END LOOP; END $$"
+
+#define TF_PG_SEVERAL_STORES                                                                                           \
+    "the table twofold.store has several rows, as after a restore into a database that a relay had started on; "       \
+    "stop all relays, drop the schema twofold and restore again"
 
 typedef struct tf_pg_schema {
     uint8_t id[TF_SHARED_STORE_ID_LEN];
-    bool fsync; /* the server's setting */
 } tf_pg_schema;
 
 /* NULL: why says what failed. Any thread. */
 PGconn *tf_pg_connect(const char *url, char why[TF_WHY_MAX]);
 /* The error of a result, or with NULL that of the connection, as one line. Returns TF_ERR_IO. */
 tf_err tf_pg_explain(const PGconn *conn, const PGresult *result, char why[TF_WHY_MAX]);
+/* True for the warning that a commit has stopped waiting for the synchronous standby. The commit itself succeeds. */
+bool tf_pg_is_unreplicated(const PGresult *notice);
 /* Runs one statement. args and out may be NULL; the caller frees *out. TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_pg_run(PGconn *conn, const char *sql, const tf_pg_args *args, PGresult **out,
                                char why[TF_WHY_MAX]);
-/* Connects, and creates the schema if it is missing, safely against others that do the same. The caller frees *conn,
+/* Connects, and creates or upgrades the schema, safely against others that do the same. The caller frees *conn,
  * also after an error. TF_ERR_USAGE: a bad URL or a newer schema; TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_pg_prepare(PGconn **conn, const char *url, tf_pg_schema *out, char why[TF_WHY_MAX]);
 

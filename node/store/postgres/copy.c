@@ -12,6 +12,7 @@
 
 #define INDEX_POLL_MS 20
 #define INDEX_POLLS 1500u
+#define KEY_TYPES "IIIIIBB"
 
 typedef struct work {
     tf_postgres_copy *copy;
@@ -23,6 +24,7 @@ typedef struct work {
     PGconn *conn;
     tf_pg_args args;
     tf_map ids; /* number in the embedded store -> id in the database */
+    bool is_unreplicated;
 } work;
 
 /* -- the source ---------------------------------------------------------------------------------------------------- */
@@ -58,6 +60,10 @@ static tf_err open_source(work *w)
     tf_err err = tf_disk_store_open(&w->store, &config, w->why);
     if (err != TF_OK) {
         return err;
+    }
+    if (tf_disk_store_report(w->store)->damaged > 0) {
+        (void)tf_why(w->why, "the commit log is damaged, so nothing was copied; run `twofold store check`");
+        return TF_ERR_DAMAGED;
     }
     if (!await_index(tf_disk_store_get(w->store))) {
         return tf_why(w->why, "the index of %s cannot be brought up to date; is the disk full?", config.directory);
@@ -113,7 +119,44 @@ static tf_err copy_block(work *w, const tf_db_block *block, uint64_t id, uint64_
     return insert(w, "INSERT INTO twofold.message SELECT $1, * FROM unnest($2, $3, $4, $5, $6, $7, $8, $9, $10, $11)");
 }
 
-/* A range that a repair has given up stays a hole, and readers get a gap for it as before. */
+static tf_err insert_keys(work *w)
+{
+    PGresult *added = NULL;
+    tf_err err =
+        tf_pg_run(w->conn,
+                  "WITH added AS (INSERT INTO twofold.key (batch, channel, seq, epoch, stored_ms, digest, origin, "
+                  "client_id) SELECT 0, * FROM unnest($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING "
+                  "RETURNING 1) SELECT count(*) FROM added",
+                  &w->args, &added, w->why);
+    w->copy->keys += tf_pg_scalar(added);
+    PQclear(added);
+    return err;
+}
+
+static void put_key(work *w, uint64_t id, const tf_store_key *key, const tf_node_id *origin, tf_slice client_id)
+{
+    tf_pg_seek(&w->args, 0);
+    tf_pg_put(&w->args, id);
+    tf_pg_put(&w->args, key->seq);
+    tf_pg_put(&w->args, key->epoch);
+    tf_pg_put(&w->args, (uint64_t)key->timestamp_ms);
+    tf_pg_put(&w->args, key->digest);
+    put_node(w, origin);
+    tf_pg_put_bytes(&w->args, client_id);
+}
+
+/* A mirror has no keys. As an ordinary channel it needs them to recognize a resend. */
+static tf_err derive_keys(work *w, const tf_db_block *block, uint64_t id, uint64_t seq)
+{
+    tf_stored m;
+    tf_pg_args_begin(&w->args, KEY_TYPES);
+    for (; tf_db_block_message(block, seq, &m); seq++) {
+        put_key(w, id, &(tf_store_key){m.seq, m.epoch, m.timestamp_ms, tf_store_digest(m.body)}, &m.origin, m.client_id);
+    }
+    return insert_keys(w);
+}
+
+/* A gap of a mirror, or a range that a repair has given up, stays a hole, and readers get a gap for it. */
 static tf_err copy_messages(work *w, const tf_store_channel *channel, uint64_t id, uint64_t *bytes)
 {
     tf_err err = TF_OK;
@@ -122,26 +165,31 @@ static tf_err copy_messages(work *w, const tf_store_channel *channel, uint64_t i
         tf_db_gap gap;
         err = tf_db_load(w->db, channel->number, seq, &block, &gap);
         if (err == TF_ERR_CLOSED) {
-            seq = (gap.last < channel->head ? gap.last : channel->head) + 1;
+            uint64_t next = (gap.last < channel->head ? gap.last : channel->head) + 1;
+            w->copy->missing += next - seq;
+            seq = next;
             err = TF_OK;
+        } else if (err != TF_OK) {
+            err = unreadable(w, err);
         } else {
-            err = err == TF_OK ? copy_block(w, block, id, &seq, bytes) : unreadable(w, err);
+            err = tf_store_is_mirror(channel) ? derive_keys(w, block, id, seq) : TF_OK;
+            err = err == TF_OK ? copy_block(w, block, id, &seq, bytes) : err;
             tf_db_block_free(block);
         }
     }
     return err;
 }
 
-static tf_err copy_cursors(work *w, uint64_t number, uint64_t id)
+static tf_err copy_cursors(work *w, const tf_store_channel *channel, uint64_t id)
 {
     tf_store source = tf_disk_store_get(w->store);
     tf_store_cursor cursor;
     size_t count = 0;
     tf_pg_args_begin(&w->args, "iIIIBB");
     tf_pg_put(&w->args, id);
-    while (source.table->cursor_next(source.ctx, number, &count, &cursor)) {
+    while (source.table->cursor_next(source.ctx, channel->number, &count, &cursor)) {
         tf_pg_seek(&w->args, 1);
-        tf_pg_put(&w->args, cursor.epoch);
+        tf_pg_put(&w->args, cursor.epoch == 0 && tf_store_is_mirror(channel) ? channel->epoch : cursor.epoch);
         tf_pg_put(&w->args, cursor.next);
         tf_pg_put(&w->args, (uint64_t)cursor.moved_ms);
         put_node(w, &cursor.owner);
@@ -160,7 +208,7 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
     tf_pg_put(&w->args, channel->first);
     tf_pg_put(&w->args, channel->head);
     tf_pg_put(&w->args, (uint64_t)channel->timestamp_ms);
-    tf_pg_put(&w->args, (uint64_t)channel->keys_since_ms);
+    tf_pg_put(&w->args, channel->keys_since_ms == TF_STORE_NO_KEYS ? 0 : (uint64_t)channel->keys_since_ms);
     tf_pg_put(&w->args, channel->closed);
     tf_pg_put_bytes(&w->args, channel->name);
     tf_err err =
@@ -186,7 +234,7 @@ static tf_err copy_channel(work *w, const tf_store_channel *channel)
     tf_err err = add_channel(w, channel, &id);
     err = err == TF_OK ? tf_map_put(&w->ids, channel->number, id) : err;
     err = err == TF_OK ? copy_messages(w, channel, id, &bytes) : err;
-    err = err == TF_OK ? copy_cursors(w, channel->number, id) : err;
+    err = err == TF_OK ? copy_cursors(w, channel, id) : err;
     if (err != TF_OK) {
         return err;
     }
@@ -199,7 +247,7 @@ static tf_err copy_channel(work *w, const tf_store_channel *channel)
 /* The list may hold forgotten keys, and a key twice. */
 static tf_err copy_chunk(work *w, const tf_db_keys *keys)
 {
-    tf_pg_args_begin(&w->args, "IIIIIBB");
+    tf_pg_args_begin(&w->args, KEY_TYPES);
     for (size_t i = 0; i < tf_db_keys_count(keys); i++) {
         tf_db_key name;
         tf_store_key key;
@@ -214,25 +262,9 @@ static tf_err copy_chunk(work *w, const tf_db_keys *keys)
         if (err != TF_OK) {
             return unreadable(w, err);
         }
-        tf_pg_seek(&w->args, 0);
-        tf_pg_put(&w->args, id);
-        tf_pg_put(&w->args, key.seq);
-        tf_pg_put(&w->args, key.epoch);
-        tf_pg_put(&w->args, (uint64_t)key.timestamp_ms);
-        tf_pg_put(&w->args, key.digest);
-        put_node(w, &name.origin);
-        tf_pg_put_bytes(&w->args, name.client_id);
+        put_key(w, id, &key, &name.origin, name.client_id);
     }
-    PGresult *added = NULL;
-    tf_err err =
-        tf_pg_run(w->conn,
-                  "WITH added AS (INSERT INTO twofold.key (batch, channel, seq, epoch, stored_ms, digest, origin, "
-                  "client_id) SELECT 0, * FROM unnest($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING "
-                  "RETURNING 1) SELECT count(*) FROM added",
-                  &w->args, &added, w->why);
-    w->copy->keys += tf_pg_scalar(added);
-    PQclear(added);
-    return err;
+    return insert_keys(w);
 }
 
 static tf_err copy_keys(work *w)
@@ -251,30 +283,50 @@ static tf_err copy_keys(work *w)
     return err;
 }
 
+static void on_notice(void *ctx, const PGresult *notice)
+{
+    work *w = ctx;
+    w->is_unreplicated = w->is_unreplicated || tf_pg_is_unreplicated(notice);
+}
+
+static tf_err commit(work *w)
+{
+    (void)PQsetNoticeReceiver(w->conn, on_notice, w);
+    tf_err err = tf_pg_run(w->conn, TF_PG_DURABLE_SQL, NULL, NULL, w->why);
+    err = err == TF_OK ? tf_pg_run(w->conn, "COMMIT", NULL, NULL, w->why) : err;
+    if (w->is_unreplicated) {
+        (void)tf_why(w->why, "the copy is committed, but the synchronous standby has not confirmed it; keep the "
+                             "embedded store until the standby has caught up");
+        return TF_ERR_IO;
+    }
+    return err;
+}
+
 static tf_err copy_all(work *w)
 {
     tf_store source = tf_disk_store_get(w->store);
     tf_store_channel channel;
     tf_err err = tf_pg_run(w->conn, "BEGIN", NULL, NULL, w->why);
     for (uint64_t number = 0; err == TF_OK && source.table->channel_next(source.ctx, &number, &channel);) {
-        if (tf_store_is_mirror(&channel)) {
-            w->copy->mirrors++;
-        } else {
-            err = copy_channel(w, &channel);
+        w->copy->mirrors += tf_store_is_mirror(&channel);
+        if (tf_store_is_mirror(&channel) && channel.epoch == 0) { /* it has never reached its home */
+            channel.epoch = tf_rand_u64(tf_edge_rand());
         }
+        err = copy_channel(w, &channel);
     }
     err = err == TF_OK ? copy_keys(w) : err;
-    return err == TF_OK ? tf_pg_run(w->conn, "COMMIT", NULL, NULL, w->why) : err;
+    return err == TF_OK ? commit(w) : err;
 }
 
 tf_err tf_postgres_copy_store(tf_postgres_copy *copy, char why[TF_WHY_MAX])
 {
     work w = {.copy = copy, .why = why};
-    tf_pg_schema schema;
+    tf_pg_schema schema = {0};
     tf_map_init(&w.ids, tf_edge_mem(), tf_rand_u64(tf_edge_rand()));
     tf_err err = open_source(&w);
     err = err == TF_OK ? tf_pg_prepare(&w.conn, copy->url, &schema, why) : err;
     err = err == TF_OK ? copy_all(&w) : err;
+    memcpy(copy->store_id, schema.id, sizeof(schema.id));
     PQfinish(w.conn);
     tf_pg_args_clear(&w.args);
     tf_map_clear(&w.ids);

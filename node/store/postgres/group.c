@@ -48,6 +48,9 @@ void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *
     tf_pg_put(args, batch);
     for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
         TF_ASSERT(!op->is_mirror && op->replaces == 0 && op->skip == TF_SKIP_NONE);
+        if (op->outcome != TF_REFUSAL_NONE) {
+            continue;
+        }
         if (op->kind == TF_STORE_APPEND) {
             write_append(op, args);
         } else {
@@ -93,16 +96,46 @@ static void read_op(tf_store_op *op, tf_pg_row row)
 
 bool tf_pg_group_read(tf_store_group *group, const PGresult *result)
 {
-    if ((size_t)PQntuples(result) != group->count) {
-        return false;
-    }
+    int count = 0;
     int next_append = 0;
     int next_other = 0;
-    for (size_t i = 0; i < group->count; i++) {
-        next_other += group->ops[i].kind == TF_STORE_APPEND;
+    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        count += op->outcome == TF_REFUSAL_NONE;
+        next_other += op->outcome == TF_REFUSAL_NONE && op->kind == TF_STORE_APPEND;
+    }
+    if (PQntuples(result) != count) {
+        return false;
     }
     for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
-        read_op(op, (tf_pg_row){.result = result, .index = op->kind == TF_STORE_APPEND ? next_append++ : next_other++});
+        if (op->outcome == TF_REFUSAL_NONE) {
+            read_op(op, (tf_pg_row){result, op->kind == TF_STORE_APPEND ? next_append++ : next_other++, 0});
+        }
     }
     return true;
+}
+
+/* 0 for an op that is refused already. */
+static unsigned space_rank(const tf_store_op *op)
+{
+    if (op->outcome != TF_REFUSAL_NONE) {
+        return 0;
+    }
+    if (op->kind == TF_STORE_APPEND || op->kind == TF_STORE_CREATE) {
+        return 3;
+    }
+    return tf_store_op_deletes(op->kind) ? 1 : 2;
+}
+
+bool tf_pg_group_shed(tf_store_group *group)
+{
+    unsigned highest = 0;
+    bool any_left = false;
+    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        highest = space_rank(op) > highest ? space_rank(op) : highest;
+    }
+    for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        op->outcome = space_rank(op) == highest ? TF_REFUSAL_STORE_FULL : op->outcome;
+        any_left = any_left || op->outcome == TF_REFUSAL_NONE;
+    }
+    return any_left;
 }

@@ -1,17 +1,20 @@
-/* Turns a group of ops into a call of twofold.commit_group, and its rows into their outcomes. */
+/* Turns a group of ops into a call of twofold.commit_group, and its rows into their outcomes. Ops that have been refused
+ * already are left out. */
 #ifndef TF_NODE_STORE_POSTGRES_GROUP_H
 #define TF_NODE_STORE_POSTGRES_GROUP_H
 
-#include "node/store/postgres/values.h"
+#include "node/store/postgres/connect.h"
 #include "node/store/store.h"
 
 #define TF_PG_COMMIT_SQL                                                                                               \
     "SELECT * FROM twofold.commit_group($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, "  \
-    "$18)"
+    "$18)" TF_PG_DURABLY
 
 /* `batch` is random, and the same for every attempt at this group. */
 void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *args);
 /* False: the result does not match the group. */
 TF_MUST_CHECK bool tf_pg_group_read(tf_store_group *group, const PGresult *result);
+/* After a commit has failed on a full disk: refuses the ops that need the most space. True: others remain to be tried. */
+bool tf_pg_group_shed(tf_store_group *group);
 
 #endif

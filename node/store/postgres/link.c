@@ -1,5 +1,6 @@
 #include "node/store/postgres/link.h"
 
+#include <dlfcn.h>
 #include <sys/epoll.h>
 
 #include "node/sys/edge_mem.h"
@@ -10,19 +11,29 @@ static bool watch(tf_pg_link *link, int operation)
     return epoll_ctl(link->epoll, operation, PQsocket(link->conn), &event) == 0;
 }
 
-/* If the wait for a synchronous standby is cancelled, the commit succeeds with only a warning. */
 static void on_notice(void *ctx, const PGresult *notice)
 {
     tf_pg_link *link = ctx;
-    const char *source = PQresultErrorField(notice, PG_DIAG_SOURCE_FUNCTION);
-    if (source != NULL && strcmp(source, "SyncRepWaitForLSN") == 0) {
+    if (tf_pg_is_unreplicated(notice)) {
         link->failed = link->is_unreplicated = true;
+    }
+}
+
+/* libpq may use another version of OpenSSL than this program, so the function is looked up through libpq. */
+static void find_ssl_pending(tf_pg_link *link)
+{
+    void *libpq = dlopen("libpq.so.5", RTLD_LAZY | RTLD_NOLOAD);
+    void *function = dlsym(libpq != NULL ? libpq : RTLD_DEFAULT, "SSL_pending");
+    memcpy((void *)&link->ssl_pending, (const void *)&function, sizeof(function));
+    if (libpq != NULL) {
+        (void)dlclose(libpq);
     }
 }
 
 void tf_pg_link_open(tf_pg_link *link, PGconn *conn, int epoll)
 {
     *link = (tf_pg_link){.conn = conn, .epoll = epoll};
+    find_ssl_pending(link);
     (void)PQsetNoticeReceiver(conn, on_notice, link);
     link->failed = PQsetnonblocking(conn, 1) != 0 || PQenterPipelineMode(conn) != 1 || !watch(link, EPOLL_CTL_ADD);
 }
@@ -68,10 +79,22 @@ static void take_result(tf_pg_link *link, PGresult *result)
     PQclear(result);
 }
 
+/* Some versions of libpq leave the end of a large TLS record in OpenSSL, where epoll cannot see it. */
+static bool consume(const tf_pg_link *link)
+{
+    while (PQconsumeInput(link->conn) == 1) {
+        const void *ssl = PQsslStruct(link->conn, "OpenSSL");
+        if (ssl == NULL || link->ssl_pending == NULL || link->ssl_pending(ssl) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void tf_pg_link_pump(tf_pg_link *link)
 {
     flush(link);
-    link->failed = PQconsumeInput(link->conn) != 1 || link->failed;
+    link->failed = !consume(link) || link->failed;
     /* One NULL separates the results of two statements; a second one means that libpq has no more. */
     for (unsigned nulls = 0;
          link->ended < link->sent && nulls < 2 && PQisBusy(link->conn) == 0 && PQstatus(link->conn) == CONNECTION_OK;) {

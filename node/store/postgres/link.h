@@ -4,7 +4,7 @@
 
 #include "node/store/postgres/connect.h"
 
-#define TF_PG_JOB_MAX 16u
+#define TF_PG_JOB_MAX 20u
 
 /* Zero-initialize it. */
 typedef struct tf_pg_link {
@@ -13,6 +13,7 @@ typedef struct tf_pg_link {
     size_t sent;   /* statements of the job; 0: idle */
     size_t ended;  /* those whose transaction has ended */
     tf_time since; /* when the job was sent */
+    int (*ssl_pending)(const void *ssl);
     bool is_writing;
     bool failed;
     bool is_unreplicated; /* it failed because a commit stopped waiting for the standby */

@@ -13,6 +13,9 @@ static void submit(void *ctx, tf_store_group *group)
 {
     tf_pg_session *s = ctx;
     TF_ASSERT(s->group == NULL);
+    for (size_t i = 0; i < group->count; i++) {
+        group->ops[i].outcome = TF_REFUSAL_NONE;
+    }
     s->group = group;
     s->batch = tf_rand_u64(tf_edge_rand());
     tf_pg_session_wake(s);
@@ -258,10 +261,6 @@ tf_err tf_postgres_open(tf_store *out, const char *url, tf_log *log, char why[TF
         (void)tf_why(why, "%s", s->problem);
         tf_postgres_close(&store);
         return TF_ERR_IO;
-    }
-    if (!schema.fsync) {
-        TF_LOG(log, TF_LOG_WARN, "store_not_durable", NULL,
-               tf_log_str("reason", "PostgreSQL runs with fsync = off, so a power failure can lose acked messages"));
     }
     *out = store;
     return TF_OK;

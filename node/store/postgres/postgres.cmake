@@ -16,13 +16,16 @@ tf_library(tf_postgres
         store/postgres/connect.c
         store/postgres/copy.c
         store/postgres/group.c
+        store/postgres/health.c
         store/postgres/link.c
         store/postgres/postgres.c
         store/postgres/reads.c
         store/postgres/replica.c
         store/postgres/session.c
+        store/postgres/upkeep.c
         store/postgres/values.c
     LINK
         tf_node
         PkgConfig::LIBPQ
+        ${CMAKE_DL_LIBS}
 )

@@ -26,7 +26,9 @@ typedef struct tf_postgres_copy {
     uint64_t messages;
     uint64_t keys;
     uint64_t cursors;
-    uint64_t mirrors; /* channels that were left out because their home is another relay */
+    uint64_t mirrors; /* among the channels; they have become ordinary ones */
+    uint64_t missing; /* seqs without a message: gaps of mirrors, and losses that a repair has recorded */
+    uint8_t store_id[TF_SHARED_STORE_ID_LEN];
 } tf_postgres_copy;
 
 /* Copies an embedded store into the database in one transaction. TF_ERR_USAGE: there is no store, it is in use, or one

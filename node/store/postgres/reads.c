@@ -1,7 +1,7 @@
 #include "node/store/postgres/reads.h"
 
 #define CACHE_BYTES ((size_t)32 << 20) /* more than the pages of one job */
-#define OPEN_MAX (2 * (size_t)TF_PG_JOB_MAX)
+#define OPEN_MAX (2 * (size_t)TF_PG_ASKED_MAX)
 
 static void drop(tf_pg_reads *reads, tf_pg_question *q)
 {
@@ -47,7 +47,7 @@ static tf_pg_question *ask(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel
         }
         is_open = is_open || matches(q, kind, channel, value);
     }
-    if (!is_open && (reads->open_count < OPEN_MAX || kind == TF_PG_SWEEP)) {
+    if (!is_open && reads->open_count < OPEN_MAX) {
         tf_pg_question *q = oldest(reads, TF_PG_UNUSED);
         q = q != NULL ? q : oldest(reads, TF_PG_ANSWERED);
         TF_ASSERT(q != NULL);
@@ -101,21 +101,14 @@ bool tf_pg_reads_number(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel, u
     return q != NULL;
 }
 
-void tf_pg_reads_sweep(tf_pg_reads *reads)
-{
-    (void)ask(reads, TF_PG_SWEEP, 0, 0);
-}
-
 void tf_pg_reads_send(tf_pg_reads *reads, tf_pg_link *link, tf_pg_args *args)
 {
-    static const char *const statements[] = {
-        [TF_PG_PAGE] = "SELECT * FROM twofold.read_page($1, $2)",
-        [TF_PG_TIME] = "SELECT twofold.find_seq($1, $2, false)",
-        [TF_PG_BYTES] = "SELECT twofold.find_seq($1, $2, true)",
-        [TF_PG_KEYS] = "SELECT twofold.count_keys($1)",
-        [TF_PG_SWEEP] = "SELECT twofold.sweep(), set_config('synchronous_commit', 'off', true)"};
+    static const char *const statements[] = {[TF_PG_PAGE] = "SELECT * FROM twofold.read_page($1, $2)",
+                                             [TF_PG_TIME] = "SELECT twofold.find_seq($1, $2, false)",
+                                             [TF_PG_BYTES] = "SELECT twofold.find_seq($1, $2, true)",
+                                             [TF_PG_KEYS] = "SELECT twofold.count_keys($1)"};
     tf_pg_question *q = NULL;
-    while (reads->asked_count < reads->open_count && reads->asked_count < TF_PG_JOB_MAX &&
+    while (reads->asked_count < reads->open_count && reads->asked_count < TF_PG_ASKED_MAX &&
            (q = oldest(reads, TF_PG_WANTED)) != NULL) {
         q->stage = TF_PG_ASKED;
         reads->asked[reads->asked_count++] = q;
@@ -137,17 +130,9 @@ static uint64_t consecutive_rows(const tf_pg_question *page)
 
 bool tf_pg_reads_take(tf_pg_reads *reads, tf_pg_link *link)
 {
-    bool any = false;
-    bool sweeps_on = false;
+    bool any = reads->asked_count > 0;
     for (size_t i = 0; i < reads->asked_count; i++) {
         tf_pg_question *q = reads->asked[i];
-        if (q->kind == TF_PG_SWEEP) {
-            sweeps_on = tf_pg_scalar(link->results[i]) != 0;
-            any = any || reads->open_count >= OPEN_MAX; /* a question may have found no place */
-            drop(reads, q);
-            continue;
-        }
-        any = true;
         q->answer = link->results[i];
         link->results[i] = NULL;
         q->stage = TF_PG_ANSWERED;
@@ -159,9 +144,6 @@ bool tf_pg_reads_take(tf_pg_reads *reads, tf_pg_link *link)
     reads->asked_count = 0;
     for (tf_pg_question *q; reads->bytes > CACHE_BYTES && (q = oldest(reads, TF_PG_ANSWERED)) != NULL;) {
         drop(reads, q);
-    }
-    if (sweeps_on) {
-        tf_pg_reads_sweep(reads);
     }
     return any;
 }

@@ -1,12 +1,13 @@
-/* Questions for the database and a bounded cache of their answers: pages of messages, searches and sweeps. */
+/* Questions for the database and a bounded cache of their answers: pages of messages and searches. */
 #ifndef TF_NODE_STORE_POSTGRES_READS_H
 #define TF_NODE_STORE_POSTGRES_READS_H
 
 #include "node/store/postgres/link.h"
 
 #define TF_PG_QUESTIONS 256u
+#define TF_PG_ASKED_MAX 16u /* in one job */
 
-typedef enum tf_pg_kind { TF_PG_PAGE, TF_PG_TIME, TF_PG_BYTES, TF_PG_KEYS, TF_PG_SWEEP } tf_pg_kind;
+typedef enum tf_pg_kind { TF_PG_PAGE, TF_PG_TIME, TF_PG_BYTES, TF_PG_KEYS } tf_pg_kind;
 typedef enum tf_pg_stage { TF_PG_UNUSED, TF_PG_WANTED, TF_PG_ASKED, TF_PG_ANSWERED } tf_pg_stage;
 
 typedef struct tf_pg_question {
@@ -22,7 +23,7 @@ typedef struct tf_pg_question {
 /* Zero-initialize it. */
 typedef struct tf_pg_reads {
     tf_pg_question questions[TF_PG_QUESTIONS];
-    tf_pg_question *asked[TF_PG_JOB_MAX];
+    tf_pg_question *asked[TF_PG_ASKED_MAX];
     size_t asked_count;
     size_t open_count; /* wanted or asked */
     size_t last_page;  /* the index of the last page that was read */
@@ -37,7 +38,6 @@ tf_store_presence tf_pg_reads_message(tf_pg_reads *reads, const tf_store_channel
                                       tf_stored *out);
 /* The answer to any other question, which is given only once. False: not yet. */
 bool tf_pg_reads_number(tf_pg_reads *reads, tf_pg_kind kind, uint64_t channel, uint64_t value, uint64_t *out);
-void tf_pg_reads_sweep(tf_pg_reads *reads);
 /* Sends the oldest wanted questions on an idle link. */
 void tf_pg_reads_send(tf_pg_reads *reads, tf_pg_link *link, tf_pg_args *args);
 /* Takes the results of that job. True: there is an answer for the hub. */

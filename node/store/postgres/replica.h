@@ -3,15 +3,18 @@
 #define TF_NODE_STORE_POSTGRES_REPLICA_H
 
 #include "node/store/catalog.h"
-#include "node/store/postgres/values.h"
+#include "node/store/postgres/connect.h"
 
 /* $1: the snapshot from tf_pg_replica_ask. With $2 = 1 it also wakes the other relays. That happens outside the commit
- * of the group, because PostgreSQL serializes the commits of transactions that notify. */
+ * of the group, because PostgreSQL serializes the commits of transactions that notify. The backend and the start
+ * of its server follow the columns of twofold.changes. */
+#define TF_PG_CHANGES_COLUMNS 12
 #define TF_PG_CHANGES_SQL                                                                                              \
-    "SELECT c.* FROM (SELECT set_config('synchronous_commit', 'off', true), "                                          \
+    "SELECT c.*, pg_backend_pid()::bigint, pg_postmaster_start_time() "                                                \
+    "FROM (SELECT set_config('synchronous_commit', 'off', true), "                                                     \
     "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
     "twofold.changes(encode($1, 'escape')::pg_snapshot) c"
-#define TF_PG_RESUME_SQL "SELECT twofold.resume($1, $2, $3, $4, $5, $6, $7, $8)"
+#define TF_PG_RESUME_SQL "SELECT twofold.resume($1, $2, $3, $4, $5, $6, $7, $8)" TF_PG_DURABLY
 
 typedef struct tf_pg_replica {
     tf_catalog catalog;

@@ -10,6 +10,8 @@ CREATE TABLE twofold.store (
     id uuid NOT NULL DEFAULT gen_random_uuid(),
     last_channel bigint NOT NULL DEFAULT 0
 );
+-- A table in a publication cannot be updated without a primary key or another replica identity.
+ALTER TABLE twofold.store REPLICA IDENTITY FULL;
 INSERT INTO twofold.store (version) VALUES (1);
 
 -- `changed` is the last transaction that wrote the row. A deleted row stays for a day, so that every relay sees it.
@@ -80,7 +82,8 @@ CREATE TABLE twofold.garbage (
     low bigint,
     high bigint,
     due timestamptz NOT NULL DEFAULT now()
-);
+) WITH (vacuum_truncate = off); -- it keeps its pages, so that a trim needs no free space
+ALTER TABLE twofold.garbage REPLICA IDENTITY FULL;
 CREATE INDEX garbage_due ON twofold.garbage (due);
 
 CREATE FUNCTION twofold.now_ms() RETURNS bigint LANGUAGE sql

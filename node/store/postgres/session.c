@@ -16,6 +16,9 @@
 #define GIVE_UP (20 * TF_SECOND)
 #define FULL_FOR (5 * TF_SECOND)
 #define EVENTS 5 /* one for each descriptor */
+#define SNAPSHOT_GROUPS 1000u /* a snapshot that stays open for so many commits is reported */
+
+_Static_assert(TF_PG_ASKED_MAX + TF_PG_TASKS <= TF_PG_JOB_MAX, "questions and tasks share the reader's job");
 
 static void arm(const tf_pg_session *s, tf_time wait)
 {
@@ -36,7 +39,9 @@ static void end_group(tf_pg_session *s, tf_refusal refusal)
     for (size_t i = 0; refusal != TF_REFUSAL_NONE && i < s->group->count; i++) {
         s->group->ops[i].outcome = refusal;
     }
-    s->groups += refusal == TF_REFUSAL_NONE;
+    if (refusal == TF_REFUSAL_NONE && ++s->groups % SNAPSHOT_GROUPS == 0) {
+        tf_pg_upkeep_want(&s->upkeep, TF_PG_SNAPSHOTS);
+    }
     s->group = NULL;
     s->is_in_doubt = false;
     s->group_done = true;
@@ -55,6 +60,8 @@ static void go_down(tf_pg_session *s)
     tf_pg_link_close(&s->writer);
     tf_pg_link_close(&s->reader);
     tf_pg_reads_clear(&s->reads);
+    s->upkeep = (tf_pg_upkeep){0};
+    s->health.backend = 0;
     arm(s, s->backoff);
     s->backoff = tf_time_min(2 * s->backoff, TICK);
 }
@@ -107,6 +114,7 @@ static void end_dial(tf_pg_session *s)
     tf_pg_link_send(&s->reader, TF_PG_SESSION_SQL, NULL);
     tf_pg_link_send(&s->writer, TF_PG_SESSION_SQL, NULL);
     tf_pg_link_send(&s->writer, "LISTEN twofold", NULL);
+    tf_pg_health_ask(&s->writer);
     tf_pg_args_begin(&s->args, "ibiIIIIB");
     tf_pg_put(&s->args, TF_PG_SCHEMA_VERSION);
     tf_pg_put_bytes(&s->args, tf_slice_of(s->schema.id, sizeof(s->schema.id)));
@@ -130,7 +138,9 @@ static bool refuse_group(tf_pg_session *s, const PGresult *error)
     s->full_until = is_full ? tf_edge_now() + FULL_FOR : 0;
     s->is_committing = false;
     s->failures++;
-    end_group(s, is_full ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE);
+    if (!is_full || !tf_pg_group_shed(s->group)) {
+        end_group(s, is_full ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE);
+    }
     return is_full;
 }
 
@@ -141,7 +151,8 @@ static bool finish_group(tf_pg_session *s)
         return false;
     }
     for (tf_store_op *op = s->group->ops; op < s->group->ops + s->group->count; op++) {
-        if (op->kind == TF_STORE_CREATE && tf_catalog_by_number(&s->replica.catalog, op->channel) == NULL) {
+        if (op->kind == TF_STORE_CREATE && op->outcome == TF_REFUSAL_NONE &&
+            tf_catalog_by_number(&s->replica.catalog, op->channel) == NULL) {
             op->outcome = TF_REFUSAL_UNAVAILABLE; /* deleted again already */
         }
     }
@@ -158,6 +169,21 @@ static void resumed(tf_pg_session *s)
                tf_log_str("reason", "the database has lost committed messages; these channels start a new epoch"));
     }
     s->phase = TF_PG_UP;
+    tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
+}
+
+static bool may_apply_changes(tf_pg_session *s)
+{
+    const tf_pg_link *link = &s->writer;
+    bool is_first = s->phase == TF_PG_RESUMING;
+    if (is_first && !tf_pg_health_take(&s->health, link->results[link->sent - 3], s->problem)) {
+        return false;
+    }
+    if (!tf_pg_health_same_server(&s->health, link->results[link->sent - 1], is_first)) {
+        (void)tf_why(s->problem, "PostgreSQL: the server behind the pooler was restarted or replaced");
+        return false;
+    }
+    return true;
 }
 
 /* A group is complete only with the changes that follow it, so the replica knows every message that was acked. */
@@ -170,6 +196,9 @@ static bool take_changes(tf_pg_session *s)
         s->syncs_sent--;
         return s->is_committing && error == link->results[0] && refuse_group(s, error);
     }
+    if (!may_apply_changes(s)) {
+        return false;
+    }
     tf_err err = tf_pg_replica_apply(&s->replica, &link->results[link->sent - 1], s->phase == TF_PG_RESUMING);
     if (err != TF_OK) {
         (void)tf_why_failed(err, "PostgreSQL: cannot update the list of channels", s->problem);
@@ -181,7 +210,7 @@ static bool take_changes(tf_pg_session *s)
         s->backoff = BACKOFF_FIRST;
     }
     if (s->replica.has_garbage) {
-        tf_pg_reads_sweep(&s->reads);
+        tf_pg_upkeep_want(&s->upkeep, TF_PG_SWEEP);
     }
     s->syncs_done = s->syncs_sent;
     s->is_stalled = false;
@@ -191,6 +220,9 @@ static bool take_changes(tf_pg_session *s)
 
 static bool take_answers(tf_pg_session *s)
 {
+    if (!tf_pg_upkeep_take(&s->upkeep, &s->reader, &s->health, s->problem)) {
+        return false;
+    }
     const PGresult *error = tf_pg_link_error(&s->reader);
     if (error != NULL) {
         (void)tf_pg_explain(s->reader.conn, error, s->problem);
@@ -231,6 +263,7 @@ static void tick(tf_pg_session *s)
     }
     arm(s, TICK);
     tf_pg_reads_tick(&s->reads);
+    tf_pg_upkeep_want(&s->upkeep, TF_PG_CHECK);
     s->syncs_wanted = s->syncs_sent + 1;
     bool gives_up = busy_for(&s->writer) > GIVE_UP || busy_for(&s->reader) > GIVE_UP;
     if (gives_up || (busy_for(&s->writer) > STALLED && !s->is_stalled)) {
@@ -255,6 +288,7 @@ static void send_wanted(tf_pg_session *s)
     }
     if (s->phase == TF_PG_UP && s->reader.sent == 0) {
         tf_pg_reads_send(&s->reads, &s->reader, &s->args);
+        tf_pg_upkeep_send(&s->upkeep, &s->reader);
     }
     const tf_pg_link *failed = s->writer.failed ? &s->writer : &s->reader;
     if (failed->failed) {
@@ -308,6 +342,7 @@ tf_err tf_pg_session_start(tf_pg_session *s, const char *url)
 {
     int *sources[] = {&s->timer, &s->wake, &s->dial.done};
     tf_pg_replica_init(&s->replica);
+    tf_pg_health_init(&s->health, s->log);
     s->backoff = BACKOFF_FIRST;
     s->epoll = epoll_create1(EPOLL_CLOEXEC);
     s->timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);

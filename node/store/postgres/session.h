@@ -9,6 +9,7 @@
 
 #include "node/store/postgres/reads.h"
 #include "node/store/postgres/replica.h"
+#include "node/store/postgres/upkeep.h"
 
 typedef enum tf_pg_phase { TF_PG_DOWN, TF_PG_CONNECTING, TF_PG_RESUMING, TF_PG_UP } tf_pg_phase;
 
@@ -36,6 +37,8 @@ typedef struct tf_pg_session {
     tf_pg_args args;
     tf_pg_replica replica;
     tf_pg_reads reads;
+    tf_pg_upkeep upkeep;
+    tf_pg_health health;
     tf_store_group *group;
     uint64_t batch;
     bool is_committing; /* the writer's job holds the group */

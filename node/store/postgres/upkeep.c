@@ -1,0 +1,80 @@
+#include "node/store/postgres/upkeep.h"
+
+#include "node/sys/edge_mem.h"
+
+#define BACKOFF_MAX (60 * TF_SECOND)
+
+static const struct {
+    const char *sql;
+    const char *failure;
+} kinds[] = {
+    [TF_PG_CHECK] = {NULL, "store_check_failed"},
+    [TF_PG_SWEEP] = {"SELECT twofold.sweep(), set_config('synchronous_commit', 'off', true)", "store_sweep_failed"},
+    [TF_PG_UPGRADE] = {TF_PG_UPGRADE_SQL, "store_upgrade_failed"},
+    /* Autovacuum has no user, and its snapshots keep no rows. The feedback of a standby has no database. */
+    [TF_PG_SNAPSHOTS] = {"SELECT min(backend_xmin::text::bigint) FROM pg_stat_activity "
+                         "WHERE usesysid IS NOT NULL AND coalesce(datname = current_database(), true)",
+                         "store_check_failed"}};
+
+void tf_pg_upkeep_want(tf_pg_upkeep *upkeep, tf_pg_task_kind kind)
+{
+    upkeep->tasks[kind].is_wanted = true;
+}
+
+void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link)
+{
+    for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
+        tf_pg_task *task = &upkeep->tasks[kind];
+        if (!task->is_wanted || tf_edge_now() < task->retry_at) {
+            continue;
+        }
+        if (kind == TF_PG_CHECK) {
+            tf_pg_health_ask(link);
+        } else {
+            tf_pg_link_send(link, kinds[kind].sql, NULL);
+        }
+        task->is_wanted = false;
+        task->place = link->sent;
+    }
+}
+
+/* While a snapshot is open, every commit leaves a version of the channel's row that later commits must skip. */
+static void take_snapshot(tf_pg_upkeep *upkeep, uint64_t oldest, tf_log *log)
+{
+    if (oldest != 0 && oldest == upkeep->oldest_snapshot) {
+        TF_LOG(log, TF_LOG_WARN, "store_slowed", NULL,
+               tf_log_str("reason", "a long transaction in PostgreSQL, such as pg_dump, makes each commit slower than "
+                                    "the last; see pg_stat_activity, and dump from a standby"));
+    }
+    upkeep->oldest_snapshot = oldest;
+}
+
+bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *health, char why[TF_WHY_MAX])
+{
+    bool is_usable = true;
+    for (size_t kind = 0; kind < TF_PG_TASKS; kind++) {
+        tf_pg_task *task = &upkeep->tasks[kind];
+        if (task->place == 0) {
+            continue;
+        }
+        PGresult **result = &link->results[task->place - 1];
+        task->place = 0;
+        task->backoff = tf_pg_succeeded(*result) ? 0 : tf_time_min(2 * task->backoff + TF_SECOND, BACKOFF_MAX);
+        task->retry_at = tf_edge_now() + task->backoff;
+        if (task->backoff != 0) {
+            char cause[TF_WHY_MAX];
+            (void)tf_pg_explain(link->conn, *result, cause);
+            TF_LOG(health->log, TF_LOG_WARN, kinds[kind].failure, NULL, tf_log_str("reason", cause));
+        } else if (kind == TF_PG_CHECK) {
+            is_usable = tf_pg_health_take(health, *result, why);
+            upkeep->tasks[TF_PG_UPGRADE].is_wanted = tf_pg_health_wants_upgrade(health);
+        } else if (kind == TF_PG_SWEEP) {
+            task->is_wanted = task->is_wanted || tf_pg_scalar(*result) != 0;
+        } else if (kind == TF_PG_SNAPSHOTS) {
+            take_snapshot(upkeep, tf_pg_scalar(*result), health->log);
+        }
+        PQclear(*result);
+        *result = NULL;
+    }
+    return is_usable;
+}

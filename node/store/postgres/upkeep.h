@@ -1,0 +1,35 @@
+/* Background statements on the reader, which no client waits for. One that fails is logged and retried later. */
+#ifndef TF_NODE_STORE_POSTGRES_UPKEEP_H
+#define TF_NODE_STORE_POSTGRES_UPKEEP_H
+
+#include "node/store/postgres/health.h"
+
+typedef enum tf_pg_task_kind {
+    TF_PG_CHECK,     /* of health.h */
+    TF_PG_SWEEP,     /* deletes trimmed rows */
+    TF_PG_UPGRADE,   /* of a schema that was in use at the start, or was restored since */
+    TF_PG_SNAPSHOTS, /* looks for an old snapshot */
+    TF_PG_TASKS
+} tf_pg_task_kind;
+
+typedef struct tf_pg_task {
+    bool is_wanted;
+    size_t place; /* in the link's job, from 1; 0: not sent */
+    tf_time retry_at;
+    tf_time backoff;
+} tf_pg_task;
+
+/* Zero-initialize it. */
+typedef struct tf_pg_upkeep {
+    tf_pg_task tasks[TF_PG_TASKS];
+    uint64_t oldest_snapshot;
+} tf_pg_upkeep;
+
+void tf_pg_upkeep_want(tf_pg_upkeep *upkeep, tf_pg_task_kind kind);
+/* Adds the tasks that are due to a job that was just started, or starts one. They take up to TF_PG_TASKS places. */
+void tf_pg_upkeep_send(tf_pg_upkeep *upkeep, tf_pg_link *link);
+/* Removes their results from the finished job. False: the database must not be used, and `why` says why. */
+TF_MUST_CHECK bool tf_pg_upkeep_take(tf_pg_upkeep *upkeep, tf_pg_link *link, tf_pg_health *health,
+                                     char why[TF_WHY_MAX]);
+
+#endif
