@@ -144,8 +144,8 @@ static tf_err read_schema(PGconn *conn, tf_pg_schema *out, char why[TF_WHY_MAX])
     return err;
 }
 
-/* Failures are ignored: the store works without these steps, and a relay repeats the upgrade. The insert gives the table
- * its first page, so that a trim can be recorded on a full disk. */
+/* Failures are ignored: the store works without these steps, and a relay repeats the upgrade. The insert gives the
+ * table its first page, so that a trim can be recorded on a full disk. */
 static void improve_schema(PGconn *conn)
 {
     char why[TF_WHY_MAX];

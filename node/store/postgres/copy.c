@@ -151,7 +151,8 @@ static tf_err derive_keys(work *w, const tf_db_block *block, uint64_t id, uint64
     tf_stored m;
     tf_pg_args_begin(&w->args, KEY_TYPES);
     for (; tf_db_block_message(block, seq, &m); seq++) {
-        put_key(w, id, &(tf_store_key){m.seq, m.epoch, m.timestamp_ms, tf_store_digest(m.body)}, &m.origin, m.client_id);
+        put_key(w, id, &(tf_store_key){m.seq, m.epoch, m.timestamp_ms, tf_store_digest(m.body)}, &m.origin,
+                m.client_id);
     }
     return insert_keys(w);
 }

@@ -1,5 +1,5 @@
-/* Turns a group of ops into a call of twofold.commit_group, and its rows into their outcomes. Ops that have been refused
- * already are left out. */
+/* Turns a group of ops into a call of twofold.commit_group, and its rows into their outcomes. Refused ops are left
+ * out. */
 #ifndef TF_NODE_STORE_POSTGRES_GROUP_H
 #define TF_NODE_STORE_POSTGRES_GROUP_H
 
@@ -14,7 +14,7 @@
 void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *args);
 /* False: the result does not match the group. */
 TF_MUST_CHECK bool tf_pg_group_read(tf_store_group *group, const PGresult *result);
-/* After a commit has failed on a full disk: refuses the ops that need the most space. True: others remain to be tried. */
+/* After a commit has failed on a full disk, refuses the ops that need the most space. True: others remain. */
 bool tf_pg_group_shed(tf_store_group *group);
 
 #endif

@@ -15,7 +15,7 @@
 #define STALLED (5 * TF_SECOND)
 #define GIVE_UP (20 * TF_SECOND)
 #define FULL_FOR (5 * TF_SECOND)
-#define EVENTS 5 /* one for each descriptor */
+#define EVENTS 5              /* one for each descriptor */
 #define SNAPSHOT_GROUPS 1000u /* a snapshot that stays open for so many commits is reported */
 
 _Static_assert(TF_PG_ASKED_MAX + TF_PG_TASKS <= TF_PG_JOB_MAX, "questions and tasks share the reader's job");
