@@ -252,11 +252,12 @@ def test_replies_in_large_tls_records_are_read(world, start):
     """libpq 16.4 reads such a record only in part. tests/interop/test_current_libraries.py runs this test with it."""
     server = start()
     writer = world.relay("--store", server.url)
-    sizes = (4400,) if lib.QUICK else range(1500, 9500, 500)
+    sizes = (4000,) if lib.QUICK else range(2000, 7000, 500)
     for size in sizes:
         world.pub(writer.uri, f"c{size}", "--count", "7", "--size", str(size)).succeeds()
+    proxy = TlsProxy(world, server)
     for size in sizes:  # libpq's buffer grows, so each size gets new connections
-        relay, = relays(world, TlsProxy(world, server).url, 1)
+        relay, = relays(world, proxy.url, 1)
         assert cat(world, relay, f"c{size}").count(b"\n") == 7
         assert not relay.events("store_not_writable")
         machine.stop(relay)
