@@ -319,6 +319,7 @@ static int load_identity(relay *r)
     }
     (void)snprintf(path, sizeof(path), "%s/key", data);
     (void)snprintf(r->store, sizeof(r->store), "%s/store", data);
+    r->database.directory = r->store;
     if (err == TF_OK && r->config->store.kind == TF_CONFIG_STORE_DISK) {
         err = tf_directory_make(r->store, why);
     }
