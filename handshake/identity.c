@@ -24,14 +24,15 @@ void tf_wipe(void *secret, size_t len)
 static tf_err certificate_fill(X509 *certificate, EVP_PKEY *key)
 {
     static const unsigned char name[] = "twofold";
-    X509_NAME *subject = X509_get_subject_name(certificate);
-    bool ok = X509_set_version(certificate, X509_VERSION_3) == 1 &&
+    X509_NAME *subject = X509_NAME_new();
+    bool ok = subject != NULL && X509_set_version(certificate, X509_VERSION_3) == 1 &&
               ASN1_INTEGER_set(X509_get_serialNumber(certificate), 1) == 1 &&
               ASN1_TIME_set_string_X509(X509_getm_notBefore(certificate), "19700101000000Z") == 1 &&
               ASN1_TIME_set_string_X509(X509_getm_notAfter(certificate), "99991231235959Z") == 1 &&
               X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, name, (int)sizeof(name) - 1, -1, 0) == 1 &&
-              X509_set_issuer_name(certificate, subject) == 1 && X509_set_pubkey(certificate, key) == 1 &&
-              X509_sign(certificate, key, NULL) > 0;
+              X509_set_subject_name(certificate, subject) == 1 && X509_set_issuer_name(certificate, subject) == 1 &&
+              X509_set_pubkey(certificate, key) == 1 && X509_sign(certificate, key, NULL) > 0;
+    X509_NAME_free(subject);
     return ok ? TF_OK : TF_ERR_CRYPTO;
 }
 
