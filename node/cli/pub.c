@@ -53,6 +53,7 @@ static const tf_option options[] = {
     {0, "meta", "TEXT", "attach TEXT to each message as metadata"},
     {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first"},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)"},
+    {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel"},
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
     {0, NULL, NULL, NULL},
@@ -162,6 +163,8 @@ static bool one_option(pub *p, const tf_options *o, const tf_option *option)
         p->ids = PUB_IDS_GIVEN;
     } else if (strcmp(option->name, "spool") == 0) {
         p->spool.dir = o->value;
+    } else if (strcmp(option->name, "spool-move") == 0) {
+        p->spool.move = true;
     } else if (strcmp(option->name, "id-from") == 0) {
         return id_from_value(p, o);
     } else if (strcmp(option->name, "meta") == 0) {
@@ -192,8 +195,8 @@ static int check(pub *p, const tf_options *o)
     if (p->input.size != 0 && p->input.source != TF_PUB_MADE) {
         return tf_usage("pub", "--size requires --count");
     }
-    if (p->spool.bytes_max != 0 && p->spool.dir == NULL) {
-        return tf_usage("pub", "--spool-size requires --spool");
+    if ((p->spool.bytes_max != 0 || p->spool.move) && p->spool.dir == NULL) {
+        return tf_usage("pub", "%s requires --spool", p->spool.move ? "--spool-move" : "--spool-size");
     }
     if (p->ids == PUB_IDS_GIVEN && p->input.source == TF_PUB_MADE && p->input.count != 1) {
         return tf_usage("pub", "--id applies to a single message, but --count is %llu",

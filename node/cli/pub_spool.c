@@ -8,7 +8,7 @@
 
 static int exit_of(tf_err err)
 {
-    if (err == TF_ERR_USAGE || err == TF_ERR_DAMAGED) {
+    if (err == TF_ERR_USAGE) {
         return (int)tf_exit_of(err);
     }
     return err == TF_ERR_NOMEM ? TF_EXIT_INTERNAL : TF_EXIT_NEGATIVE; /* something that the system did not give */
@@ -29,6 +29,18 @@ static tf_err open_directory(tf_pub_spool *s, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
+static void warn_if_rebuilt(const tf_pub_spool *s, const tf_spool_stats *stats)
+{
+    if (stats->lost_owner || stats->lost_progress) {
+        tf_complain("pub", "warning: spool %s: file %s was damaged or missing and has been rebuilt%s", s->dir,
+                    TF_SPOOL_STATE_FILE, stats->lost_progress ? "; acknowledged messages may be sent again" : "");
+    }
+    if (stats->missing > 0) {
+        tf_complain("pub", "warning: spool %s: assuming that the %llu messages no longer in it were acknowledged",
+                    s->dir, (unsigned long long)stats->missing);
+    }
+}
+
 int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
 {
     char why[TF_WHY_MAX] = "";
@@ -47,16 +59,19 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
                                             .relay = cli->uri.node,
                                             .channel = tf_remote_name(cli->channel),
                                             .alternatives = alternatives,
-                                            .alternative_count = cli->uri.alternative_count}};
+                                            .alternative_count = cli->uri.alternative_count,
+                                            .takes_over = s->move}};
         err = tf_spool_open(&s->spool, &config, why);
     }
     if (err != TF_OK) {
-        tf_complain("pub", "spool %s: %s", s->dir, why);
+        bool foreign = strncmp(why, TF_SPOOL_NOT_OURS, strlen(TF_SPOOL_NOT_OURS)) == 0;
+        tf_complain("pub", "spool %s: %s%s", s->dir, why, foreign ? "; add --spool-move to use it anyway" : "");
         return exit_of(err);
     }
     const tf_spool_progress *progress = tf_spool_get_progress(s->spool);
     tf_remote_set_last_ack(cli->channel, progress->ack_seq, progress->ack_ms);
     tf_spool_get_stats(s->spool, &stats);
+    warn_if_rebuilt(s, &stats);
     s->damaged = stats.damaged > 0;
     if (s->damaged) {
         tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->dir,

@@ -9,6 +9,7 @@
 typedef struct tf_pub_spool {
     const char *dir; /* NULL: there is none */
     uint64_t bytes_max;
+    bool move; /* --spool-move */
     tf_disk_files *disk;
     tf_files files;
     tf_spool *spool;

@@ -36,6 +36,8 @@ struct tf_spool {
     uint64_t segment_size;
     uint64_t done_bytes; /* since the last release */
     uint64_t damaged;
+    uint64_t missing; /* see tf_spool_stats */
+    bool was_used;    /* before this open */
     size_t waiting;
     uint8_t *batch; /* records that are not synced */
     size_t batch_cap;
@@ -158,6 +160,17 @@ static tf_err recover_one(tf_spool *spool, const tf_log_record *record)
     return TF_OK;
 }
 
+/* Without the progress, damage cannot be told from the segments that were freed after their acks, in any order. */
+static void count_gap(tf_spool *spool, tf_log_range gap)
+{
+    uint64_t rebuilt_at = spool->state.progress.rebuilt_at;
+    if (!spool->state.has_progress) {
+        spool->missing += gap.last - gap.first + 1;
+    } else if (gap.last > rebuilt_at) {
+        spool->damaged += gap.last - (gap.first > rebuilt_at ? gap.first - 1 : rebuilt_at);
+    }
+}
+
 static tf_err recover(tf_spool *spool, char why[TF_WHY_MAX])
 {
     tf_log_item item;
@@ -165,13 +178,17 @@ static tf_err recover(tf_spool *spool, char why[TF_WHY_MAX])
     while (err == TF_OK) {
         err = tf_commit_log_next(spool->log, &item);
         if (err == TF_OK && item.type == TF_LOG_DAMAGE) {
-            spool->damaged += item.damage.last - item.damage.first + 1;
+            count_gap(spool, item.damage);
         } else if (err == TF_OK) {
             err = recover_one(spool, &item.record);
         }
     }
     if (err == TF_ERR_CLOSED) {
         spool->durable = tf_commit_log_next_lsn(spool->log) - 1;
+        spool->was_used = spool->durable > 0;
+        if (!spool->state.has_progress) {
+            spool->state.progress.rebuilt_at = spool->durable;
+        }
         return TF_OK;
     }
     if (err == TF_ERR_USAGE) {
@@ -207,6 +224,9 @@ tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_
     }
     if (err == TF_OK) {
         err = recover(spool, why);
+    }
+    if (err == TF_OK) {
+        err = tf_spool_state_claim(&spool->state, &config->owner, spool->waiting == 0, why);
     }
     if (err != TF_OK) {
         tf_spool_close(spool);
@@ -454,8 +474,13 @@ void tf_spool_get_stats(const tf_spool *spool, tf_spool_stats *out)
 {
     tf_commit_log_stats log;
     tf_commit_log_get_stats(spool->log, &log);
-    *out = (tf_spool_stats){
-        .waiting = spool->waiting, .unsynced = spool->batch_count, .damaged = spool->damaged, .bytes = log.bytes};
+    *out = (tf_spool_stats){.waiting = spool->waiting,
+                            .unsynced = spool->batch_count,
+                            .damaged = spool->damaged,
+                            .bytes = log.bytes,
+                            .lost_owner = spool->was_used && !spool->state.has_owner,
+                            .lost_progress = spool->was_used && !spool->state.has_progress,
+                            .missing = spool->missing};
 }
 
 int tf_spool_errno(const tf_spool *spool)

@@ -39,8 +39,8 @@ typedef struct tf_spool_message {
     int64_t sent_ms;    /* out: it may have been sent, but not before this time; 0: it was not sent yet */
 } tf_spool_message;
 
-/* TF_ERR_AGAIN: another process has it open; TF_ERR_USAGE: it is another owner's or a later version's; TF_ERR_DAMAGED: it
- * cannot be told whose it is, or how far it was answered; TF_ERR_NOMEM, IO, FULL. why says what was wrong. */
+/* TF_ERR_AGAIN: another process has it open; TF_ERR_USAGE: it is another owner's or a later version's; TF_ERR_NOMEM, IO,
+ * FULL. why says what was wrong. An empty spool accepts another relay. A missing or damaged state file is rebuilt. */
 TF_MUST_CHECK tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_WHY_MAX]);
 /* What was put and not synced is lost. NULL is fine. */
 void tf_spool_close(tf_spool *spool);
@@ -79,6 +79,9 @@ typedef struct tf_spool_stats {
     size_t unsynced;   /* put and not synced */
     uint64_t damaged;  /* messages of an earlier process that cannot be read any more */
     uint64_t bytes;    /* on disk */
+    bool lost_owner;    /* the state file of a used spool did not say whose it is */
+    bool lost_progress; /* nor which messages were answered */
+    uint64_t missing;   /* with lost_progress: messages that are no longer in the log, and count as answered */
 } tf_spool_stats;
 
 void tf_spool_get_stats(const tf_spool *spool, tf_spool_stats *out);

@@ -11,27 +11,27 @@
 
 #define BLOCK 4096u
 #define BLOCK_SUM 504u /* where the checksum is, and what it is of */
-#define STATE_NEW "spool.new"
+#define RELAYS_AT 512u
 
 static const uint8_t magic[8] = {'T', 'F', 'S', 'P', 'O', 'O', 'L', '\n'};
 
 /* -- blocks -------------------------------------------------------------------------------------------------------- */
 
-static void seal(uint8_t block[BLOCK])
+static void seal(uint8_t *block)
 {
     tf_writer w;
     tf_wr_init(&w, block + BLOCK_SUM, 8);
     tf_wr_u64(&w, XXH3_64bits(block, BLOCK_SUM));
 }
 
-static bool is_sealed(const uint8_t block[BLOCK])
+static bool is_sealed(const uint8_t *block)
 {
     tf_reader r;
     tf_rd_init(&r, tf_slice_of(block + BLOCK_SUM, 8));
     return tf_rd_u64(&r) == XXH3_64bits(block, BLOCK_SUM);
 }
 
-static void owner_write(uint8_t block[BLOCK], const tf_spool_owner *owner)
+static void owner_write(uint8_t block[BLOCK], const tf_spool_owner *owner, const tf_spool_state *state)
 {
     tf_writer w;
     memset(block, 0, BLOCK);
@@ -39,11 +39,28 @@ static void owner_write(uint8_t block[BLOCK], const tf_spool_owner *owner)
     tf_wr_bytes(&w, tf_slice_of(magic, sizeof(magic)));
     tf_wr_u32(&w, TF_SPOOL_VERSION);
     tf_wr_bytes(&w, tf_slice_of(owner->identity.bytes, TF_NODE_ID_LEN));
-    tf_wr_bytes(&w, tf_slice_of(owner->relay.bytes, TF_NODE_ID_LEN));
+    tf_wr_bytes(&w, tf_slice_of(state->relays[0].bytes, TF_NODE_ID_LEN));
     tf_wr_u8(&w, (uint8_t)owner->channel.len);
     tf_wr_bytes(&w, owner->channel);
     TF_ASSERT(tf_wr_ok(&w));
     seal(block);
+    tf_wr_init(&w, block + RELAYS_AT, BLOCK_SUM);
+    tf_wr_u8(&w, (uint8_t)(state->relay_count - 1));
+    tf_wr_bytes(&w, tf_slice_of(&state->relays[1], (state->relay_count - 1) * TF_NODE_ID_LEN));
+    TF_ASSERT(tf_wr_ok(&w));
+    seal(block + RELAYS_AT);
+}
+
+static void relays_read(const uint8_t block[BLOCK], const tf_node_id *first, tf_spool_state *state)
+{
+    tf_reader r;
+    tf_rd_init(&r, tf_slice_of(block + RELAYS_AT, BLOCK_SUM));
+    size_t others = tf_rd_u8(&r);
+    state->relays[state->relay_count++] = *first;
+    if (is_sealed(block + RELAYS_AT) && others < TF_SPOOL_RELAYS_MAX) {
+        memcpy(&state->relays[1], tf_rd_bytes(&r, others * TF_NODE_ID_LEN).data, others * TF_NODE_ID_LEN);
+        state->relay_count += others;
+    }
 }
 
 /* The channel's name points into the block. */
@@ -76,6 +93,7 @@ static void progress_write(uint8_t block[BLOCK], uint64_t serial, const tf_spool
     tf_wr_u64(&w, (uint64_t)progress->sent_ms);
     tf_wr_u64(&w, progress->ack_seq);
     tf_wr_u64(&w, (uint64_t)progress->ack_ms);
+    tf_wr_u64(&w, progress->rebuilt_at);
     seal(block);
 }
 
@@ -91,58 +109,22 @@ static bool progress_read(const uint8_t block[BLOCK], size_t place, uint64_t *se
     out->sent_ms = (int64_t)tf_rd_u64(&r);
     out->ack_seq = tf_rd_u64(&r);
     out->ack_ms = (int64_t)tf_rd_u64(&r);
+    out->rebuilt_at = tf_rd_u64(&r);
     return is_sealed(block) && *serial % 2 == place % 2 && *serial < INT64_MAX && out->answered < TF_LOG_LSN_MAX;
 }
 
 /* -- open ---------------------------------------------------------------------------------------------------------- */
 
-static tf_err write_first(tf_spool_state *state, const tf_spool_owner *owner)
+static tf_err not_ours(const char *what, const tf_node_id *found, const tf_node_id *wanted, char why[TF_WHY_MAX])
 {
-    uint8_t blocks[3][BLOCK];
-    owner_write(blocks[0], owner);
-    progress_write(blocks[1], 1, &(tf_spool_progress){0});
-    progress_write(blocks[2], 0, &(tf_spool_progress){0});
-    tf_err err = tf_files_open(&state->files, STATE_NEW, TF_FILE_ANY, &state->file);
-    if (err == TF_OK) {
-        err = tf_files_write(&state->files, state->file, 0, tf_slice_of(blocks, sizeof(blocks)));
-    }
-    if (err == TF_OK) {
-        err = tf_files_sync(&state->files, state->file);
-    }
-    if (err == TF_OK) {
-        err = state->files.table->rename(state->files.ctx, STATE_NEW, TF_SPOOL_STATE_FILE);
-    }
-    if (err == TF_OK) {
-        err = state->files.table->sync_dir(state->files.ctx, "");
-    }
-    state->serial = 1;
-    return err;
+    char texts[2][TF_NODE_ID_TEXT_LEN + 1];
+    tf_node_id_format(found, texts[0]);
+    tf_node_id_format(wanted, texts[1]);
+    return tf_why(why, TF_SPOOL_NOT_OURS "%s %s, not %s", what, texts[0], texts[1]);
 }
 
-static bool has_relay(const tf_spool_owner *owner, const tf_node_id *relay)
-{
-    bool found = tf_node_id_eq(&owner->relay, relay);
-    for (size_t i = 0; i < owner->alternative_count; i++) {
-        found = found || tf_node_id_eq(&owner->alternatives[i], relay);
-    }
-    return found;
-}
-
-static tf_err not_ours(const tf_spool_owner *found, const tf_spool_owner *owner, char why[TF_WHY_MAX])
-{
-    char had[TF_NODE_ID_TEXT_LEN + 1];
-    char wanted[TF_NODE_ID_TEXT_LEN + 1];
-    bool other_relay = !has_relay(owner, &found->relay);
-    if (!tf_slice_eq(found->channel, owner->channel)) {
-        return tf_why(why, "belongs to channel '%.*s', not '%.*s'", (int)found->channel.len,
-                      (const char *)found->channel.data, (int)owner->channel.len, (const char *)owner->channel.data);
-    }
-    tf_node_id_format(other_relay ? &found->relay : &found->identity, had);
-    tf_node_id_format(other_relay ? &owner->relay : &owner->identity, wanted);
-    return tf_why(why, "belongs to %s %s, not %s", other_relay ? "the relay" : "the identity", had, wanted);
-}
-
-static tf_err check_owner(const uint8_t block[BLOCK], const tf_spool_owner *owner, char why[TF_WHY_MAX])
+static tf_err check_owner(tf_spool_state *state, const uint8_t block[BLOCK], const tf_spool_owner *owner,
+                          char why[TF_WHY_MAX])
 {
     tf_spool_owner found;
     uint32_t version = 0;
@@ -151,12 +133,19 @@ static tf_err check_owner(const uint8_t block[BLOCK], const tf_spool_owner *owne
         return tf_why(why, "has format version %u; this program supports version %u", version, TF_SPOOL_VERSION);
     }
     if (err != TF_OK) {
-        (void)tf_why(why, "file %s is damaged", TF_SPOOL_STATE_FILE);
-        return err;
+        return TF_OK;
     }
-    bool same = tf_node_id_eq(&found.identity, &owner->identity) && has_relay(owner, &found.relay) &&
-                tf_slice_eq(found.channel, owner->channel);
-    return same ? TF_OK : not_ours(&found, owner, why);
+    bool same_channel = tf_slice_eq(found.channel, owner->channel);
+    state->has_owner = true;
+    state->is_ours = same_channel && tf_node_id_eq(&found.identity, &owner->identity);
+    relays_read(block, &found.relay, state);
+    if (state->is_ours || owner->takes_over) {
+        return TF_OK;
+    }
+    return same_channel ? not_ours("the identity", &found.identity, &owner->identity, why)
+                        : tf_why(why, TF_SPOOL_NOT_OURS "channel '%.*s', not '%.*s'", (int)found.channel.len,
+                                 (const char *)found.channel.data, (int)owner->channel.len,
+                                 (const char *)owner->channel.data);
 }
 
 static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char why[TF_WHY_MAX])
@@ -165,45 +154,101 @@ static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char 
     size_t got = 0;
     tf_err err = tf_files_read(&state->files, state->file, 0, blocks, sizeof(blocks), &got);
     if (err != TF_OK) {
-        (void)tf_why(why, "cannot read file %s: %s", TF_SPOOL_STATE_FILE, strerror(errno));
+        (void)tf_why(why, "cannot read file %s: %s; if that persists, delete the file, which holds no messages",
+                     TF_SPOOL_STATE_FILE, strerror(errno));
         return err;
     }
     memset((uint8_t *)blocks + got, 0, sizeof(blocks) - got);
-    err = check_owner(blocks[0], owner, why);
-    bool found = false;
-    for (size_t i = 1; err == TF_OK && i < 3; i++) {
+    for (size_t i = 1; i < 3; i++) {
         tf_spool_progress progress;
         uint64_t serial = 0;
-        if (progress_read(blocks[i], i, &serial, &progress) && (!found || serial > state->serial)) {
-            found = true;
+        if (progress_read(blocks[i], i, &serial, &progress) && (!state->has_progress || serial > state->serial)) {
+            state->has_progress = true;
             state->serial = serial;
             state->progress = progress;
         }
     }
-    if (err == TF_OK && !found) {
-        (void)tf_why(why, "file %s is damaged", TF_SPOOL_STATE_FILE);
-        return TF_ERR_DAMAGED;
-    }
-    return err;
+    return check_owner(state, blocks[0], owner, why);
 }
 
 tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, const tf_spool_owner *owner, char why[TF_WHY_MAX])
 {
     *state = (tf_spool_state){.files = *files};
     TF_ASSERT(owner->channel.len <= TF_CHANNEL_NAME_MAX);
-    tf_err err = tf_files_open(files, TF_SPOOL_STATE_FILE, TF_FILE_WRITE, &state->file);
+    tf_err err = tf_files_open(files, TF_SPOOL_STATE_FILE, TF_FILE_ANY, &state->file);
     if (err == TF_OK) {
         err = read_all(state, owner, why);
-    } else if (err == TF_ERR_CLOSED) {
-        err = write_first(state, owner);
-        if (err != TF_OK) {
-            (void)tf_why(why, "cannot write: %s", strerror(errno));
-        }
     } else {
         (void)tf_why(why, "cannot open file %s: %s", TF_SPOOL_STATE_FILE, strerror(errno));
     }
     if (err != TF_OK) {
         tf_spool_state_close(state);
+    }
+    return err;
+}
+
+static bool has_relay(const tf_spool_state *state, const tf_node_id *relay)
+{
+    bool found = false;
+    for (size_t i = 0; i < state->relay_count; i++) {
+        found = found || tf_node_id_eq(&state->relays[i], relay);
+    }
+    return found;
+}
+
+/* A full list forgets its oldest entry after the first. True: the relay is new. */
+static bool add_relay(tf_spool_state *state, const tf_node_id *relay)
+{
+    if (has_relay(state, relay)) {
+        return false;
+    }
+    if (state->relay_count == TF_SPOOL_RELAYS_MAX) {
+        state->relay_count--;
+        memmove(&state->relays[1], &state->relays[2], (state->relay_count - 1) * sizeof(*relay));
+    }
+    state->relays[state->relay_count++] = *relay;
+    return true;
+}
+
+/* Writes in place: a torn write costs the owner, which the next open records again. */
+static tf_err write_owner(tf_spool_state *state, const tf_spool_owner *owner)
+{
+    uint8_t blocks[3][BLOCK];
+    owner_write(blocks[0], owner, state);
+    if (!state->has_progress) {
+        state->serial = 1;
+        progress_write(blocks[1], 1, &state->progress);
+        progress_write(blocks[2], 0, &state->progress);
+    }
+    tf_slice bytes = tf_slice_of(blocks, state->has_progress ? BLOCK : sizeof(blocks));
+    tf_err err = tf_files_write(&state->files, state->file, 0, bytes);
+    err = err == TF_OK ? tf_files_sync(&state->files, state->file) : err;
+    return err == TF_OK ? state->files.table->sync_dir(state->files.ctx, "") : err;
+}
+
+tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    bool known = has_relay(state, &owner->relay);
+    for (size_t i = 0; i < owner->alternative_count; i++) {
+        known = known || has_relay(state, &owner->alternatives[i]);
+    }
+    if (state->has_owner && !known && !is_empty && !owner->takes_over) {
+        return not_ours("the relay", &state->relays[0], &owner->relay, why);
+    }
+    if (state->has_owner && !(known && state->is_ours)) { /* the last ack says nothing about another store or channel */
+        state->relay_count = 0;
+        state->progress.ack_seq = 0;
+        state->progress.ack_ms = 0;
+        err = state->has_progress ? tf_spool_state_keep(state, true) : TF_OK;
+    }
+    bool changed = add_relay(state, &owner->relay) || !state->has_progress;
+    for (size_t i = 0; i < owner->alternative_count; i++) {
+        changed = add_relay(state, &owner->alternatives[i]) || changed;
+    }
+    err = err == TF_OK && changed ? write_owner(state, owner) : err;
+    if (err != TF_OK) {
+        (void)tf_why(why, "cannot write: %s", strerror(errno));
     }
     return err;
 }

@@ -1,8 +1,9 @@
 /* The file "spool" of a spool: whose it is, and how far it was answered. Not for: the messages (node/spool/spool.h).
  *
- * Three blocks of 4096 bytes, big-endian. The first is written once: "TFSPOOL\n", version u32, identity and relay (32 bytes
- * each), length of the channel's name u8, the name; the other two take turns: serial u64, answered u64, sent_to u64,
- * sent_ms u64, ack_seq u64, ack_ms u64, zeros.
+ * Three blocks of 4096 bytes, big-endian. The first holds the owner: "TFSPOOL\n", version u32, identity and relay (32 bytes
+ * each), length of the channel's name u8, the name. Its second 512 bytes may list equivalent relays, with a checksum of
+ * their own: count u8, 32 bytes each. The other two blocks take turns: serial u64, answered u64, sent_to u64,
+ * sent_ms u64, ack_seq u64, ack_ms u64, rebuilt_at u64, zeros. Release 0.2 ignores the list and rebuilt_at.
  * At byte 504 of each block stands the XXH3 (64 bits) of the 504 bytes before it. The valid one with the higher
  * serial counts. A block that was synced is not written again before the other one was synced, so a torn write costs
  * nothing that was promised; writes that were not synced survive the end of the process, but not of the machine.
@@ -16,14 +17,17 @@
 
 #define TF_SPOOL_STATE_FILE "spool"
 #define TF_SPOOL_VERSION 1u
+#define TF_SPOOL_RELAYS_MAX 15u
+#define TF_SPOOL_NOT_OURS "belongs to " /* begins the explanation if the spool has another owner */
 
 /* The sends of a spool are pending for one identity on one channel of one relay. */
 typedef struct tf_spool_owner {
     tf_node_id identity;
     tf_node_id relay;
     tf_slice channel;
-    const tf_node_id *alternatives; /* relays equivalent to `relay`: a spool made for one of them is accepted too */
+    const tf_node_id *alternatives; /* relays equivalent to `relay`; the spool remembers them */
     size_t alternative_count;
+    bool takes_over; /* a spool of another owner passes to this one */
 } tf_spool_owner;
 
 /* How far its messages are; their numbers go from 1. */
@@ -33,6 +37,7 @@ typedef struct tf_spool_progress {
     int64_t sent_ms;   /* but none that is not answered before this time; milliseconds since 1970 */
     uint64_t ack_seq;  /* seq and timestamp of the relay's last ack of a new message; 0: unknown */
     int64_t ack_ms;
+    uint64_t rebuilt_at; /* the last message when the progress was lost; missing ones up to it count as answered */
 } tf_spool_progress;
 
 typedef struct tf_spool_state {
@@ -41,12 +46,21 @@ typedef struct tf_spool_state {
     uint64_t serial;
     bool dirty; /* what was written last is not synced */
     tf_spool_progress progress;
+    bool has_owner;    /* the file had a valid owner when it was opened */
+    bool has_progress; /* likewise */
+    bool is_ours;      /* it had the same identity and channel */
+    tf_node_id relays[TF_SPOOL_RELAYS_MAX];
+    size_t relay_count;
 } tf_spool_state;
 
-/* Opens the file, or makes it for this owner. TF_ERR_USAGE: it is another owner's, or of a later version; TF_ERR_DAMAGED;
- * TF_ERR_NOMEM, IO, FULL. why says what was wrong. The caller holds the spool's lock. */
+/* Opens or creates the file, and reads the parts that are valid. TF_ERR_USAGE: it belongs to another identity or channel,
+ * or has a later version; TF_ERR_NOMEM, IO, FULL. why says what was wrong. The caller holds the spool's lock. */
 TF_MUST_CHECK tf_err tf_spool_state_open(tf_spool_state *state, const tf_files *files, const tf_spool_owner *owner,
                                          char why[TF_WHY_MAX]);
+/* Call it after open, with the same owner. Records that owner, and rewrites the parts that were not valid.
+ * TF_ERR_USAGE: the spool has messages for another relay; TF_ERR_NOMEM, IO, FULL. */
+TF_MUST_CHECK tf_err tf_spool_state_claim(tf_spool_state *state, const tf_spool_owner *owner, bool is_empty,
+                                          char why[TF_WHY_MAX]);
 void tf_spool_state_close(tf_spool_state *state);
 
 /* Writes state->progress, and syncs it if it is to be durable. TF_ERR_IO, FULL, NOMEM: nothing that was synced before is

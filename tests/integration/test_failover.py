@@ -132,8 +132,6 @@ def test_spool_works_with_any_uri_that_lists_its_relay(world):
     spool = ("--spool", world.path("spool"))
     world.pub(uri_of(dead, at(relay)), "c", "one", *spool).succeeds()
     world.pub(uri_of(at(relay), dead), "c", "two", *spool).succeeds()
-    _, err = world.pub(uri_of(at(relay), nobody(world, "x")), "c", "three", *spool).ends(lib.USAGE)
-    assert f"belongs to the relay {dead[0]}" in err, err
     assert stored(world, relay) == b"one\ntwo\n"
 
 

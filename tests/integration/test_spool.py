@@ -113,9 +113,6 @@ def test_a_spool_has_one_user_and_one_destination(world):
     assert "belongs to channel 'c', not 'other'" in err, err
     _, err = world.pub(relay.uri, "c", "--spool", world.path("spool"), key="sub").ends(USAGE)
     assert f"belongs to the identity {world.id('pub')}, not {world.id('sub')}" in err, err
-    other = world.relay(data="other")
-    _, err = drain(world, other.uri).ends(USAGE)
-    assert f"belongs to the relay {relay.node}, not {other.node}" in err, err
 
 
 def test_o3_wrong_access_rule_keeps_the_spool(world):

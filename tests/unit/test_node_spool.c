@@ -164,20 +164,26 @@ START_TEST(spool_of_another_channel_relay_or_process_is_refused)
 }
 END_TEST
 
-START_TEST(spool_whose_owner_cannot_be_told_is_refused)
+START_TEST(spool_with_a_damaged_owner_keeps_its_progress)
 {
-    static const struct {
-        uint64_t offset;
-        tf_err err;
-    } rows[] = {{0, TF_ERR_DAMAGED}, {20, TF_ERR_DAMAGED}, {505, TF_ERR_DAMAGED}};
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+    static const uint64_t offsets[] = {0, 20, 505};
+    for (size_t i = 0; i < sizeof(offsets) / sizeof(offsets[0]); i++) {
         world w;
         world_begin(&w);
         ck_assert_int_eq(world_open(&w), TF_OK);
+        ck_assert(!stats_of(&w).lost_owner);
+        put_range(&w, 1, 3, true);
+        ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
+        tf_spool_done(w.spool, 1);
+        ck_assert_int_eq(tf_spool_note(w.spool, true), TF_OK);
         world_close(&w);
-        ck_assert(tf_lossy_files_flip(w.lossy, TF_SPOOL_STATE_FILE, rows[i].offset, 0x40));
-        ck_assert_int_eq(world_open(&w), rows[i].err);
-        ck_assert_str_eq(w.why, "file spool is damaged");
+        ck_assert(tf_lossy_files_flip(w.lossy, TF_SPOOL_STATE_FILE, offsets[i], 0x40));
+        ck_assert_int_eq(world_open(&w), TF_OK);
+        ck_assert(stats_of(&w).lost_owner && !stats_of(&w).lost_progress);
+        check_holds(&w, 2, 3);
+        world_close(&w);
+        w.relay = 3;
+        ck_assert_int_eq(world_open(&w), TF_ERR_USAGE);
         world_end(&w);
     }
 }
@@ -247,7 +253,8 @@ START_TEST(spool_note_that_cannot_be_is_none)
         check_holds(&w, 1, 3);
         world_close(&w);
         put_note(&w, 2, rows[i].serial + 1, rows[i].answered);
-        ck_assert_int_eq(world_open(&w), i == 0 ? TF_OK : TF_ERR_DAMAGED); /* 0 is a serial */
+        ck_assert_int_eq(world_open(&w), TF_OK);
+        ck_assert(stats_of(&w).lost_progress == (i != 0)); /* 0 is a serial */
         world_end(&w);
     }
 }
@@ -363,7 +370,7 @@ int main(void)
         spool_that_is_done_is_empty_for_the_next_process,
         spool_knows_what_may_have_been_sent_and_since_when,
         spool_of_another_channel_relay_or_process_is_refused,
-        spool_whose_owner_cannot_be_told_is_refused,
+        spool_with_a_damaged_owner_keeps_its_progress,
         spool_with_one_damaged_note_goes_on_with_the_other,
         spool_note_that_cannot_be_is_none,
         spool_that_is_full_goes_on_when_something_is_answered,
