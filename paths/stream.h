@@ -14,6 +14,7 @@
 #define TF_PATHS_STREAM_H
 
 #include "paths/address.h"
+#include "paths/proxy.h"
 #include "paths/stream_buffers.h"
 #include "proto/limits.h"
 #include "proto/types.h"
@@ -86,6 +87,8 @@ typedef struct tf_stream_target {
     size_t fallback_count;       /* below TF_STREAM_BINDS_MAX, asserted */
     tf_time head_start;
     unsigned max_segment;        /* TCP_MAXSEG; 0: the system's */
+    bool several_hosts;          /* other_node is reported only if that happened at every address */
+    const tf_proxy *proxy;       /* copied; the addresses are then those of this HTTP proxy. NULL: none */
 } tf_stream_target;
 
 #define TF_STREAM_BINDS_MAX 8u
@@ -99,6 +102,12 @@ typedef struct tf_stream_target {
  * TF_ERR_CRYPTO. */
 TF_MUST_CHECK tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, const tf_stream_target *target,
                                     const tf_stream_ops *ops, void *ctx);
+
+/* Adds one more binding to a dial that is under way, and extends its limit. The binding is tried after the others have
+ * had their head start, which begins anew when one of them connects. No-op if the dial is over or has such a binding. */
+void tf_stream_add_last_resort(tf_stream *stream, const tf_bind *bind);
+/* True if the stream left by that binding. Its tf_stream_bind_index is then 0. */
+bool tf_stream_is_last_resort(const tf_stream *stream);
 
 /* Takes over a connected socket and starts the server's handshake, which must be over within `limit`. The fd is the
  * stream's from here on, on errors too (it is then closed). TF_ERR_NOMEM, TF_ERR_CRYPTO, TF_ERR_IO. */

@@ -114,8 +114,8 @@ static void note_failure(tf_stream *stream, const tf_address *remote, const tf_t
         return;
     }
     char address[TF_ADDRESS_TEXT_MAX];
-    (void)snprintf(dial->failure_text, sizeof(dial->failure_text), "%s: %s", tf_address_format(remote, address),
-                   result->text);
+    (void)snprintf(dial->failure_text, sizeof(dial->failure_text), "%s%s: %s",
+                   dial->proxy.target_count > 0 ? "proxy " : "", tf_address_format(remote, address), result->text);
     tf_stream_set_failure(stream, result->reason, result->system_error, dial->failure_text);
     dial->failed = true;
 }
@@ -139,6 +139,21 @@ static void stop_attempt(dial_attempt *attempt)
     attempt->stream->dial->running--;
 }
 
+static bool is_last_resort(const stream_dial *dial, size_t number)
+{
+    return dial->has_last_resort && number + dial->count >= dial->total;
+}
+
+static bool has_met_other_nodes(const stream_dial *dial)
+{
+    size_t group = dial->several_hosts ? 1 : dial->count;
+    bool all = true;
+    for (size_t i = 0; i < dial->total; i += group) {
+        all = all && memchr(&dial->other_nodes[i], true, group) != NULL;
+    }
+    return all;
+}
+
 /* There is another address, or another attempt that may still get there, or this is the end. */
 static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
 {
@@ -147,8 +162,8 @@ static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
     note_failure(stream, &attempt->remote, result);
     if (!tf_node_id_eq(&attempt->rejected, &(tf_node_id){{0}})) {
         stream->rejected = attempt->rejected;
-        dial->other_nodes |= 1u << (attempt->number / dial->count);
-        stream->other_node = dial->other_nodes + 1 == 1u << (dial->total / dial->count);
+        dial->other_nodes[attempt->number] = true;
+        stream->other_node = has_met_other_nodes(dial);
     }
     dial->retry[attempt->number] = /* a captive portal may open while another uplink is still silent */
         dial->total > dial->count || (result->reason != TF_STREAM_AUTH && result->reason != TF_STREAM_REFUSED);
@@ -166,7 +181,8 @@ static void attempt_won(dial_attempt *attempt)
     stream->ssl = attempt->ssl;
     tf_tls_io_move(&stream->io, stream->ssl);
     stream->remote = attempt->remote;
-    stream->bind_index = (uint8_t)(attempt->number / stream->dial->count);
+    stream->is_last_resort = is_last_resort(stream->dial, attempt->number);
+    stream->bind_index = (uint8_t)(stream->is_last_resort ? 0 : attempt->number / stream->dial->count);
     note_address(stream->io.fd, get_local, &stream->local);
     attempt->io.fd = -1;
     attempt->ssl = NULL;
@@ -202,20 +218,79 @@ static void shake(dial_attempt *attempt)
     TF_UNREACHABLE();
 }
 
-/* A host that was slow to connect gets twice that time for TLS. */
-static void extend_limit(const dial_attempt *attempt)
+static void allow_time(tf_stream *stream, tf_time wanted)
 {
     tf_time now = clock_now();
+    if (now + wanted > stream->dial->deadline) {
+        stream->dial->deadline = now + wanted;
+        tf_stream_set_limit(stream, wanted);
+    }
+}
+
+/* A host that was slow to connect gets twice that time for the next step. */
+static void extend_limit(const dial_attempt *attempt)
+{
+    stream_dial *dial = attempt->stream->dial;
+    tf_time now = clock_now();
     tf_time wanted = tf_time_min(2 * (now - attempt->began_at), SLOW_TLS_MAX);
-    if (now + wanted > attempt->stream->dial->deadline) {
-        attempt->stream->dial->deadline = now + wanted;
-        tf_stream_set_limit(attempt->stream, wanted);
+    allow_time(attempt->stream, wanted);
+    dial->last_resort_at = now + wanted + dial->head_start;
+}
+
+static void begin_tls(dial_attempt *attempt)
+{
+    const stream_dial *dial = attempt->stream->dial;
+    const tf_node_id *pin = dial->pinned ? &dial->pin : NULL;
+    if (start_tls(&attempt->io, &attempt->ssl, attempt->stream, pin, &attempt->rejected) != TF_OK) {
+        attempt_failed(attempt, &(tf_tls_result){TF_TLS_ENDED, TF_STREAM_INTERNAL, 0, "cannot start TLS"});
+        return;
+    }
+    extend_limit(attempt);
+    shake(attempt);
+}
+
+static size_t target_of(const dial_attempt *attempt)
+{
+    const stream_dial *dial = attempt->stream->dial;
+    return attempt->number % dial->count * dial->proxy.target_count / dial->count;
+}
+
+/* The request fits the buffer of a new socket. */
+static void send_request(dial_attempt *attempt)
+{
+    char request[TF_PROXY_REQUEST_MAX];
+    size_t len = tf_proxy_write_request(&attempt->stream->dial->proxy, target_of(attempt), request);
+    ssize_t sent = send(attempt->io.fd, request, len, MSG_NOSIGNAL);
+    if (sent != (ssize_t)len) {
+        int error = sent < 0 ? errno : 0;
+        attempt_failed(attempt, &(tf_tls_result){TF_TLS_ENDED, TF_STREAM_RESET, error, "cannot send CONNECT"});
+        return;
+    }
+    attempt->tunnelling = true;
+    extend_limit(attempt);
+    wait_for(attempt, EV_READ);
+}
+
+/* The client speaks first in TLS, so no bytes of the relay can follow the reply. */
+static void read_reply(dial_attempt *attempt)
+{
+    uint8_t bytes[4096];
+    char text[TF_STREAM_TEXT_MAX];
+    ssize_t got = recv(attempt->io.fd, bytes, sizeof(bytes), 0);
+    bool ended = got == 0 || (got < 0 && errno != EAGAIN && errno != EINTR);
+    tf_proxy_read_reply(&attempt->reply, tf_slice_of(bytes, got > 0 ? (size_t)got : 0));
+    if (attempt->reply.outcome == TF_PROXY_OPEN) {
+        begin_tls(attempt);
+    } else if (attempt->reply.outcome == TF_PROXY_INCOMPLETE && !ended) {
+        wait_for(attempt, EV_READ);
+    } else {
+        tf_proxy_explain(&attempt->stream->dial->proxy, target_of(attempt), &attempt->reply, text, sizeof(text));
+        attempt_failed(attempt, &(tf_tls_result){TF_TLS_ENDED, TF_STREAM_PROTOCOL, 0, text});
     }
 }
 
 static void connected(dial_attempt *attempt)
 {
-    const stream_dial *dial = attempt->stream->dial;
     tf_address local = {.len = 0};
     int error = 0;
     socklen_t len = sizeof(error);
@@ -226,17 +301,14 @@ static void connected(dial_attempt *attempt)
     if (error == 0 && tf_address_eq(&local, &attempt->remote)) {
         error = ECONNREFUSED; /* nobody listens there, and the port that we were given is the one we dialled */
     }
-    tf_tls_result result = cannot_connect(error);
-    const tf_node_id *pin = dial->pinned ? &dial->pin : NULL;
-    if (error == 0 && start_tls(&attempt->io, &attempt->ssl, attempt->stream, pin, &attempt->rejected) == TF_OK) {
-        extend_limit(attempt);
-        shake(attempt);
-        return;
+    if (error != 0) {
+        const tf_tls_result result = cannot_connect(error);
+        attempt_failed(attempt, &result);
+    } else if (attempt->stream->dial->proxy.target_count > 0) {
+        send_request(attempt);
+    } else {
+        begin_tls(attempt);
     }
-    if (error == 0) {
-        result = (tf_tls_result){TF_TLS_ENDED, TF_STREAM_INTERNAL, 0, "cannot start TLS"};
-    }
-    attempt_failed(attempt, &result);
 }
 
 static void on_ready(evutil_socket_t fd, short what, void *arg)
@@ -245,10 +317,12 @@ static void on_ready(evutil_socket_t fd, short what, void *arg)
     dial_attempt *attempt = arg;
     tf_stream *stream = attempt->stream;
     tf_stream_enter(stream);
-    if (attempt->ssl == NULL) {
-        connected(attempt);
-    } else {
+    if (attempt->ssl != NULL) {
         shake(attempt);
+    } else if (attempt->tunnelling) {
+        read_reply(attempt);
+    } else {
+        connected(attempt);
     }
     tf_stream_leave(stream);
 }
@@ -257,8 +331,9 @@ static void on_ready(evutil_socket_t fd, short what, void *arg)
 
 static void give_up(dial_attempt *attempt)
 {
+    const char *before_tls = attempt->tunnelling ? "no reply to CONNECT in time" : "connection timed out";
     const tf_tls_result result = {TF_TLS_ENDED, TF_STREAM_TIMEOUT, 0,
-                                  attempt->ssl == NULL ? "connection timed out" : "the TLS handshake timed out"};
+                                  attempt->ssl == NULL ? before_tls : "the TLS handshake timed out"};
     note_failure(attempt->stream, &attempt->remote, &result);
     stop_attempt(attempt);
 }
@@ -350,8 +425,9 @@ void tf_stream_dial_next(tf_stream *stream)
     bool started = false;
     while (dial->next < dial->total && !started) {
         if (dial->next % dial->count == 0) {
-            if (dial->running > 0 && now < dial->fallback_at) {
-                tf_stream_again_in(stream, dial->fallback_at - now);
+            tf_time at = tf_time_max(dial->fallback_at, is_last_resort(dial, dial->next) ? dial->last_resort_at : 0);
+            if (dial->running > 0 && now < at) {
+                tf_stream_again_in(stream, at - now);
                 return;
             }
             dial->fallback_at = now + dial->head_start;
@@ -385,10 +461,25 @@ void tf_stream_dial_late(tf_stream *stream)
     tf_stream_finish(stream);
 }
 
+static void fill_proxy(stream_dial *dial, const tf_proxy *proxy)
+{
+    size_t most = TF_STREAM_ADDRESSES_MAX / proxy->target_count;
+    size_t each = dial->count < most ? dial->count : most;
+    dial->proxy = *proxy;
+    dial->count = each * proxy->target_count;
+    for (size_t i = each; i < dial->count; i++) {
+        dial->addresses[i] = dial->addresses[i - each];
+    }
+}
+
 static void fill_dial(stream_dial *dial, const tf_stream_target *target)
 {
     dial->count = target->count < TF_STREAM_ADDRESSES_MAX ? target->count : TF_STREAM_ADDRESSES_MAX;
     tf_address_interleave(dial->addresses, target->addresses, dial->count);
+    if (target->proxy != NULL) {
+        fill_proxy(dial, target->proxy);
+    }
+    dial->several_hosts = target->several_hosts;
     dial->deadline = tf_time_add(clock_now(), target->limit);
     if (target->pin != NULL) {
         dial->pinned = true;
@@ -432,6 +523,24 @@ tf_err tf_stream_dial(tf_stream **out, const tf_stream_env *env, const tf_stream
     tf_stream_again(stream);
     *out = stream;
     return TF_OK;
+}
+
+void tf_stream_add_last_resort(tf_stream *stream, const tf_bind *bind)
+{
+    stream_dial *dial = stream->dial;
+    if (stream->state != STREAM_DIALLING || dial->has_last_resort || dial->total == dial->count * TF_STREAM_BINDS_MAX) {
+        return;
+    }
+    dial->binds[dial->total / dial->count] = *bind;
+    dial->total += dial->count;
+    dial->has_last_resort = true;
+    allow_time(stream, TF_DIAL_LIMIT);
+    tf_stream_again(stream);
+}
+
+bool tf_stream_is_last_resort(const tf_stream *stream)
+{
+    return stream->is_last_resort;
 }
 
 /* -- accepting ----------------------------------------------------------------------------------------------------- */

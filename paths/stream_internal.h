@@ -28,13 +28,15 @@ typedef struct stream_failure {
 /* One address that is being tried. */
 typedef struct dial_attempt {
     tf_stream *stream;
-    SSL *ssl;           /* NULL: TCP is not connected yet */
+    SSL *ssl;           /* NULL: TCP or the proxy's tunnel is not connected yet */
     tf_tls_io io;       /* io.fd is -1: this place is free */
     struct event ready; /* whichever readiness it waits for */
     tf_address remote;
     size_t number; /* in the order in which they began */
     tf_time began_at;
     tf_node_id rejected;
+    bool tunnelling; /* CONNECT was sent */
+    tf_proxy_reply reply;
 } dial_attempt;
 
 /* Where a dialler goes, until it has got there. */
@@ -45,7 +47,9 @@ typedef struct stream_dial {
     size_t next;
     bool retry[TF_STREAM_BINDS_MAX * TF_STREAM_ADDRESSES_MAX]; /* failed, and repeated while others run */
     tf_time retry_at;
-    unsigned other_nodes; /* a bit for each binding by which a node with another key answered */
+    bool other_nodes[TF_STREAM_BINDS_MAX * TF_STREAM_ADDRESSES_MAX]; /* a node with another key answered */
+    bool several_hosts;
+    tf_proxy proxy; /* with targets, `addresses` lists the proxy's addresses once for each */
     dial_attempt attempts[TF_STREAM_ATTEMPTS_MAX];
     size_t running; /* of those */
     bool pinned;
@@ -53,6 +57,8 @@ typedef struct stream_dial {
     tf_bind binds[TF_STREAM_BINDS_MAX];
     tf_time head_start;
     tf_time fallback_at;
+    bool has_last_resort; /* it is the last of `binds` */
+    tf_time last_resort_at;
     unsigned max_segment;
     tf_time deadline;
     bool failed; /* `failure` of the stream is that of the address which got furthest */
@@ -70,6 +76,7 @@ struct tf_stream {
     bool freed; /* by the owner */
     bool has_opened;
     uint8_t bind_index;
+    bool is_last_resort;
     bool other_node;
     int timeout_ms;
     stream_dial *dial; /* NULL: accepted, or open */

@@ -10,6 +10,7 @@
 
 #include "node/config/config.h"
 #include "node/sys/keyfile.h"
+#include "node/sys/uri_dial.h"
 #include "node/twofold.h"
 
 typedef enum tf_exit {

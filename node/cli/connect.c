@@ -156,6 +156,17 @@ static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
     return cli->uri.via_count > 0 ? out : tf_endpoint_format(&cli->uri.stream, out);
 }
 
+/* Names the proxy after an explanation that does not, such as that of a timeout. Returns out. */
+static const char *proxy_note(const tf_cli *cli, tf_slice text, char out[TF_WHY_MAX])
+{
+    const char *proxy = tf_uri_proxy_text(&cli->uri, false);
+    out[0] = '\0';
+    if (proxy[0] != '\0' && (text.len == 0 || memmem(text.data, text.len, "proxy ", strlen("proxy ")) == NULL)) {
+        (void)tf_why(out, " (through the proxy %s)", proxy);
+    }
+    return out;
+}
+
 static void on_waiting(void *user, const tf_wait *wait)
 {
     static const char *const leads[] = {[TF_WAIT_UNREACHABLE] = "cannot reach",
@@ -164,12 +175,13 @@ static void on_waiting(void *user, const tf_wait *wait)
                                         [TF_WAIT_NO_ANSWER] = "no answer from"};
     const tf_cli *cli = user;
     char where[TF_ENDPOINT_TEXT_MAX];
+    char note[TF_WHY_MAX];
     char detail[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX + 3];
     tf_slice text = without_address(wait->text, peer_name(cli, where));
     if (cli->uri.alternative_count > 0 && (wait->cause == TF_WAIT_UNREACHABLE || wait->cause == TF_WAIT_WRONG_HOST)) {
-        tf_complain(cli->command, "waiting: %s: %.*s", /* the text names the relays */
+        tf_complain(cli->command, "waiting: %s: %.*s%s", /* the text names the relays */
                     wait->cause == TF_WAIT_UNREACHABLE ? "no usable relay" : "this client refused a relay",
-                    (int)text.len, (const char *)text.data);
+                    (int)text.len, (const char *)text.data, proxy_note(cli, text, note));
         return;
     }
     bool has_code = wait->code.len > 0;
@@ -181,7 +193,8 @@ static void on_waiting(void *user, const tf_wait *wait)
             *at = '?';
         }
     }
-    tf_complain(cli->command, "waiting: %s %s: %s", leads[wait->cause], where, detail);
+    tf_complain(cli->command, "waiting: %s %s: %s%s", leads[wait->cause], where, detail,
+                wait->cause == TF_WAIT_REFUSED ? "" : proxy_note(cli, text, note));
 }
 
 /* False: the value is invalid, and the user was told. */
@@ -207,6 +220,12 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||
         !check_bind(cli, "datagram-bind", cli->uri.datagram_bind)) {
         return TF_EXIT_USAGE;
+    }
+    if (!tf_uri_allows_datagrams(&cli->uri)) {
+        if (cli->routes == TF_ROUTES_DATAGRAM) {
+            return tf_usage(cli->command, "--routes datagram: a proxy carries no UDP; add datagram=HOST:PORT");
+        }
+        cli->routes = TF_ROUTES_STREAM;
     }
     char missing[IFNAMSIZ];
     for (const char *list = cli->uri.uplinks; tf_egress_next_missing(&list, missing);) {
@@ -266,6 +285,7 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
     tf_peer_stats stats;
     char id[TF_NODE_ID_TEXT_LEN + 1];
     char where[TF_ENDPOINT_TEXT_MAX];
+    char note[TF_WHY_MAX];
     (void)peer_name(cli, where);
     tf_slice text = without_address(event->text, where);
     tf_peer_get_stats(cli->peer, &stats);
@@ -278,11 +298,13 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
         return TF_EXIT_UNREACHABLE;
     }
     if (event->err != TF_ERR_PEER_REFUSED && cli->uri.alternative_count > 0) {
-        tf_complain(cli->command, "no usable relay: %.*s", (int)text.len, (const char *)text.data);
+        tf_complain(cli->command, "no usable relay: %.*s%s", (int)text.len, (const char *)text.data,
+                    proxy_note(cli, text, note));
         return TF_EXIT_UNREACHABLE;
     }
     if (event->err != TF_ERR_PEER_REFUSED) {
-        tf_complain(cli->command, "cannot reach %s: %.*s", where, (int)text.len, (const char *)text.data);
+        tf_complain(cli->command, "cannot reach %s: %.*s%s", where, (int)text.len, (const char *)text.data,
+                    proxy_note(cli, text, note));
         return TF_EXIT_UNREACHABLE;
     }
     tf_wait wait = {.cause = TF_WAIT_NONE};

@@ -6,6 +6,7 @@
 #include "handshake/node_id.h"
 #include "node/config/config_internal.h"
 #include "node/store/log/log_reader.h"
+#include "node/sys/uri_dial.h"
 
 #define DEDUP_EXTRA (3600 * TF_SECOND) /* S2: so much longer than a session is kept */
 #define SEGMENT_UNIT 4096u
@@ -27,8 +28,9 @@ static void check_peer(config_parser *p, size_t at)
     if (peer->has_uri && !tf_node_id_eq(&peer->key, &peer->uri.node)) {
         tf_config_complain(p, line, "peer \"%s\": the node id in uri does not match key", peer->name);
     }
-    if (peer->has_uri && peer->uri.alternative_count > 0) {
-        tf_config_complain(p, line, "peer \"%s\": uri cannot have or=; give each relay its own section", peer->name);
+    if (peer->has_uri && tf_uri_has_other_relays(&peer->uri)) {
+        tf_config_complain(p, line, "peer \"%s\": or= in uri names another relay; give each relay its own section",
+                           peer->name);
     }
     if (peer->join && !peer->has_uri) {
         tf_config_complain(p, line, "peer \"%s\": join needs the relay's uri", peer->name);

@@ -5,6 +5,7 @@
 #include "handshake/offer.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub.h"
+#include "node/sys/uri_dial.h"
 #include "paths/egress.h"
 
 static tf_err check_limits(const tf_node_limits *limits, char why[TF_WHY_MAX])
@@ -113,7 +114,8 @@ bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
            is_text(uri->datagram_bind, sizeof(uri->datagram_bind)) && uri->standby < TF_ROUTES_BOTH &&
            uri->redial_max <= TF_URI_DURATION_MAX && uri->keepalive <= TF_URI_DURATION_MAX &&
            uri->keepalive % TF_SECOND == 0 && uplinks_are_valid(uri) &&
-           (options == NULL || options->routes <= TF_ROUTES_BOTH);
+           (options == NULL || (options->routes <= TF_ROUTES_BOTH &&
+                                (options->routes != TF_ROUTES_DATAGRAM || tf_uri_allows_datagrams(uri))));
 }
 
 bool tf_send_is_valid(const tf_remote_send_args *send)

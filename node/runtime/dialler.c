@@ -4,6 +4,7 @@
 
 #include "handshake/node_id.h"
 #include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
 #include "proto/frame.h"
 
 static void start_dial(tf_dialler *d);
@@ -166,10 +167,19 @@ static void plan_rehandshake(tf_dialler *d, tf_time now)
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
 
+/* datagram= belongs to the first relay of the URI. */
+static tf_routes data_routes(const tf_dialler *d)
+{
+    const tf_peer *peer = d->peer;
+    bool has_datagram = d->candidate == NULL ? peer->uri.has_datagram
+                                             : d->candidate == peer->failover->relays && peer->failover->has_datagram;
+    return has_datagram || !tf_uri_has_proxy(&peer->uri) ? peer->options.routes : TF_ROUTES_STREAM;
+}
+
 static void make_hello(tf_dialler *d)
 {
     const tf_connection *c = d->peer->connection;
-    tf_routes data = d->peer->options.routes;
+    tf_routes data = data_routes(d);
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     tf_node_hello(d->peer->node, tf_dialler_target(d), &d->hello, offered, data);
     d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
@@ -223,6 +233,17 @@ static void dial_opened(void *ctx, tf_stream *stream)
                 d->hello_at + tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer)));
 }
 
+/* The stream went by another leg's uplink, only to bring the datagram keys. It must not carry messages: it would count
+ * as a route on this leg's uplink, with that uplink's rank and cost. */
+static void close_borrowed_stream(tf_dialler *d)
+{
+    tf_log_peer who = tf_node_log_peer(d->peer->node, &d->peer->uri.node);
+    TF_LOG(d->peer->node->config.log, TF_LOG_INFO, "datagram_only", &who,
+           tf_log_str("interface", d->binds[TF_ROUTE_STREAM].interface));
+    tf_leg_close_stream(d->leg);
+    tf_dialler_stream_lost(d);
+}
+
 /* The answer is good: the session goes on, or a new one begins. */
 static void welcomed(tf_dialler *d, const tf_agreed *agreed)
 {
@@ -232,6 +253,7 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
         return;
     }
     tf_stream *stream = d->dial;
+    bool borrowed = tf_stream_is_last_resort(stream);
     d->dial = NULL;
     d->state = PEER_WAITING;
     d->restarted = false;
@@ -241,10 +263,15 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     }
     tf_dial_joined(&d->policy, tf_edge_now(), d->uplinks[TF_ROUTE_STREAM].fallback);
     d->hello_rtt = tf_edge_now() - d->hello_at;
-    tf_link_expect_rtt(d->leg->link, d->hello_rtt);
+    if (!borrowed) {
+        tf_link_expect_rtt(d->leg->link, d->hello_rtt);
+    }
     plan_rehandshake(d, tf_edge_now());
     tf_err err = tf_leg_adopt(d->leg, &stream, agreed);
     tf_peer_joined(d);
+    if (borrowed) {
+        close_borrowed_stream(d);
+    }
     follow_policy(d, NULL);
     if (err == TF_OK && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
         tf_dialler_find_datagram(d);
@@ -370,15 +397,14 @@ static void dial_addresses(tf_dialler *d)
         return;
     }
     tf_stream_env env = tf_dialler_env(d->peer->node);
-    tf_stream_target target = {.addresses = d->peer->host.addresses,
-                               .count = d->peer->host.count,
-                               .pin = &d->peer->uri.node,
-                               .bind = &d->dial_binds[0],
+    tf_proxy proxy;
+    tf_stream_target target = {.bind = &d->dial_binds[0],
                                .limit = dial_limit(d),
                                .fallbacks = &d->dial_binds[1],
                                .fallback_count = binds - 1,
                                .head_start = tf_uplinks_head_start(dial_limit(d), binds),
                                .max_segment = tf_dial_max_segment(&d->policy)};
+    tf_peer_host_aim(&d->peer->host, &d->peer->uri.node, &proxy, &target);
     tf_stream_free(d->dial);
     d->dial = NULL;
     d->state = PEER_DIALLING;
@@ -386,6 +412,7 @@ static void dial_addresses(tf_dialler *d)
     if (err != TF_OK) {
         dial_failed(d, tf_err_text(err));
     }
+    tf_peer_lend_uplink(d->peer);
 }
 
 void tf_dialler_host_changed(tf_dialler *d, const char *error)
@@ -413,7 +440,7 @@ static void start_dial(tf_dialler *d)
     d->state = PEER_RESOLVING;
     (void)tf_peer_scan_uplinks(d->peer);
     bool is_known = d->policy.returning || (d->peer->shares && tf_peer_is_online(d->peer));
-    if (!is_known && !tf_peer_host_refresh(&d->peer->host, &d->peer->uri.stream)) {
+    if (!is_known && !tf_peer_host_refresh(&d->peer->host, &d->peer->uri.node)) {
         dial_failed(d, "the host name could not be looked up");
     } else if (d->peer->host.count > 0) {
         dial_addresses(d);
@@ -447,6 +474,7 @@ void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict)
         cancel_return(d);
     }
     tf_dialler_datagram_verdict(d, verdict);
+    tf_peer_lend_uplink(d->peer);
     tf_dial_view view = view_of(d);
     follow_policy(d, tf_dial_verdict(&d->policy, &view, verdict));
 }

@@ -61,14 +61,14 @@ static void use_address(tf_dialler *d)
 
 /* -- the addresses ------------------------------------------------------------------------------------------------- */
 
-/* 0: the host to which the stream goes; 1: its family, which has a way there; 2: any other. */
+/* 0: the address to which the stream goes; 1: its host; 2: its family, which has a way there; 3: any other. */
 static int rank_of(const tf_dialler *d, const tf_address *address)
 {
     const tf_stream *stream = d->leg->stream;
     if (stream != NULL && tf_address_same_host(address, tf_stream_remote(stream))) {
-        return 0;
+        return tf_address_eq(address, tf_stream_remote(stream)) ? 0 : 1;
     }
-    return stream != NULL && address->u.any.sa_family == tf_stream_remote(stream)->u.any.sa_family ? 1 : 2;
+    return stream != NULL && address->u.any.sa_family == tf_stream_remote(stream)->u.any.sa_family ? 2 : 3;
 }
 
 static bool are_known(const tf_dialler *d, const tf_address *addresses, size_t count)
@@ -85,7 +85,7 @@ static void take_addresses(tf_dialler *d, const tf_address *found, size_t count)
 {
     tf_address sorted[TF_RESOLVE_ADDRESSES_MAX];
     size_t n = 0;
-    for (int rank = 0; rank <= 2; rank++) {
+    for (int rank = 0; rank <= 3; rank++) {
         for (size_t i = 0; i < count; i++) {
             if (rank_of(d, &found[i]) == rank) {
                 sorted[n++] = found[i];
@@ -115,7 +115,7 @@ void tf_peer_datagram_host_changed(tf_peer *peer, const char *error)
 
 static void look_up(tf_dialler *d, const tf_endpoint *endpoint)
 {
-    if (tf_peer_host_refresh(&d->peer->datagram_host, endpoint) && d->peer->datagram_host.count > 0) {
+    if (tf_peer_host_refresh_datagram(d->peer, endpoint) && d->peer->datagram_host.count > 0) {
         take_addresses(d, d->peer->datagram_host.addresses, d->peer->datagram_host.count);
     }
 }

@@ -1,48 +1,165 @@
-/* The known addresses of a peer's host. They stay in use while a lookup is under way, and after it has failed. A stale
- * or forged address is harmless, because the peer's key is pinned. */
-#include "node/runtime/peer_internal.h"
+/* The known addresses of a peer: of every entry of the URI that has its node id, or of the proxy. They stay in use
+ * while a lookup is under way, and after it has failed. A stale or forged address is harmless, because the peer's key
+ * is pinned. */
+#include <stdio.h>
 
-static void add(tf_peer_host *host, const tf_address *addresses, size_t count)
+#include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
+
+_Static_assert(PEER_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
+_Static_assert(TF_ENDPOINT_TEXT_MAX == TF_PROXY_TARGET_MAX, "holds an endpoint");
+
+typedef struct endpoints {
+    tf_endpoint items[PEER_ENDPOINTS_MAX];
+    size_t count;
+} endpoints;
+
+/* -- endpoints ----------------------------------------------------------------------------------------------------- */
+
+static endpoints endpoints_of(const tf_peer *peer, const tf_node_id *relay)
 {
-    for (size_t i = 0; i < count && host->count < TF_RESOLVE_ADDRESSES_MAX; i++) {
-        if (tf_address_is_set(&addresses[i]) && !tf_address_is_among(&addresses[i], host->addresses, host->count)) {
-            host->addresses[host->count++] = addresses[i];
+    const tf_uri *uri = &peer->uri; /* its first entry changes with a move to another relay */
+    tf_uri_via first = peer->failover != NULL ? peer->failover->relays[0].where : (tf_uri_via){uri->node, uri->stream};
+    endpoints found = {.count = 0};
+    for (size_t i = 0; i <= uri->alternative_count; i++) {
+        const tf_uri_via *entry = i == 0 ? &first : &uri->alternatives[i - 1];
+        if (tf_node_id_eq(&entry->node, relay)) {
+            found.items[found.count++] = entry->address;
+        }
+    }
+    return found;
+}
+
+/* Where the TCP connections for a relay go. */
+static endpoints first_hops(const tf_peer *peer, const tf_node_id *relay)
+{
+    tf_uri_proxy proxy;
+    return tf_uri_get_proxy(&peer->uri, &proxy) ? (endpoints){{proxy.address}, 1} : endpoints_of(peer, relay);
+}
+
+void tf_peer_host_aim(const tf_peer_host *host, const tf_node_id *relay, tf_proxy *proxy, tf_stream_target *target)
+{
+    const endpoints all = endpoints_of(host->peer, relay);
+    tf_uri_proxy given;
+    target->addresses = host->addresses;
+    target->count = host->count;
+    target->pin = relay;
+    target->several_hosts = all.count > 1;
+    if (tf_uri_get_proxy(&host->peer->uri, &given)) {
+        memcpy(proxy->credentials, given.credentials, sizeof(proxy->credentials));
+        proxy->target_count = all.count;
+        for (size_t i = 0; i < all.count; i++) {
+            (void)tf_endpoint_format(&all.items[i], proxy->targets[i]);
+        }
+        target->proxy = proxy;
+    }
+}
+
+/* -- addresses ----------------------------------------------------------------------------------------------------- */
+
+static void add(tf_peer_host *host, size_t source, const tf_address *address, size_t most)
+{
+    if (host->count < most && tf_address_is_set(address) &&
+        !tf_address_is_among(address, host->addresses, host->count)) {
+        host->sources[host->count] = (uint8_t)source;
+        host->addresses[host->count++] = *address;
+    }
+}
+
+static size_t source_of(const tf_peer_host *host, const tf_address *address)
+{
+    for (size_t i = 0; i < host->count; i++) {
+        if (tf_address_eq(&host->addresses[i], address)) {
+            return host->sources[i];
+        }
+    }
+    return 0;
+}
+
+/* Replaces the addresses of one endpoint. The list follows the order of the URI, and each endpoint has an equal share
+ * of it. good: stays first among those of its endpoint. */
+static void update(tf_peer_host *host, size_t source, const tf_resolved *result, const tf_address *good)
+{
+    const tf_peer_host before = *host;
+    host->count = 0;
+    for (size_t s = 0; s < host->source_count; s++) {
+        size_t most = host->count + TF_RESOLVE_ADDRESSES_MAX / host->source_count;
+        bool keeps = s != source || !result->complete || result->count == 0;
+        if (s == source && source_of(&before, good) == s) {
+            add(host, s, good, most);
+        }
+        for (size_t i = 0; s == source && i < result->count; i++) {
+            add(host, s, &result->addresses[i], most);
+        }
+        for (size_t i = 0; keeps && i < before.count; i++) {
+            add(host, s, &before.addresses[i], before.sources[i] == s ? most : 0);
         }
     }
 }
 
+static bool take_literal(tf_peer_host *host, size_t source, const tf_endpoint *endpoint)
+{
+    tf_resolved result = {.count = 1, .complete = true};
+    if (tf_endpoint_literal(endpoint, &result.addresses[0]) != TF_OK) {
+        return false;
+    }
+    update(host, source, &result, &(tf_address){0});
+    return true;
+}
+
+void tf_peer_host_take_literals(tf_peer_host *host)
+{
+    const endpoints hops = first_hops(host->peer, &host->peer->uri.node);
+    host->source_count = hops.count;
+    for (size_t i = 0; i < hops.count; i++) {
+        (void)take_literal(host, i, &hops.items[i]);
+    }
+}
+
+/* -- lookups ------------------------------------------------------------------------------------------------------- */
+
+bool tf_peer_host_is_resolving(const tf_peer_host *host)
+{
+    bool any = false;
+    for (size_t i = 0; i < PEER_ENDPOINTS_MAX; i++) {
+        any = any || host->lookups[i].resolve != NULL;
+    }
+    return any;
+}
+
+static void stop_lookup(tf_peer_lookup_state *lookup)
+{
+    tf_resolve_free(lookup->resolve);
+    lookup->resolve = NULL;
+}
+
 static void on_resolved(void *ctx, const tf_resolved *result)
 {
-    tf_peer_host *host = ctx;
+    tf_peer_lookup_state *lookup = ctx;
+    tf_peer_host *host = lookup->host;
     const tf_peer_host before = *host;
     const char *error = result->count == 0 ? result->error : NULL;
+    char text[TF_STREAM_TEXT_MAX];
     bool news = false;
-    host->count = 0;
-    add(host, &host->good, 1);
-    add(host, result->addresses, result->count);
-    if (!result->complete || error != NULL) {
-        add(host, before.addresses, before.count);
-    }
+    update(host, (size_t)(lookup - host->lookups), result, &before.good);
     for (size_t i = 0; i < host->count; i++) {
         news = news || !tf_address_is_among(&host->addresses[i], before.addresses, before.count);
     }
     if (result->complete) {
-        tf_peer_host_stop(host);
+        stop_lookup(lookup);
     }
-    if (host->changed != NULL && (news || error != NULL)) {
+    if (error != NULL && host == &host->peer->host && tf_uri_has_proxy(&host->peer->uri)) {
+        (void)snprintf(text, sizeof(text), "proxy %.100s: %s", tf_uri_proxy_text(&host->peer->uri, false), error);
+        error = text;
+    }
+    if (host->changed != NULL && (error != NULL ? !tf_peer_host_is_resolving(host) : news)) {
         host->changed(host->peer, error);
     }
 }
 
-bool tf_peer_host_refresh(tf_peer_host *host, const tf_endpoint *endpoint)
+static bool refresh(tf_peer_host *host, const endpoints *all)
 {
     const tf_peer *peer = host->peer;
-    tf_address literal;
-    if (tf_endpoint_literal(endpoint, &literal) == TF_OK) {
-        host->addresses[0] = literal;
-        host->count = 1;
-        return true;
-    }
     tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
     if (!tf_peer_has_list(peer)) {
         memcpy(config.uplinks, peer->diallers[0].binds, sizeof(peer->diallers[0].binds));
@@ -50,14 +167,35 @@ bool tf_peer_host_refresh(tf_peer_host *host, const tf_endpoint *endpoint)
     for (size_t i = 0; i < peer->found.count; i++) {
         memcpy(config.uplinks[i].interface, peer->found.items[i].name, IFNAMSIZ);
     }
-    if (host->lookup != NULL) {
-        return true;
+    host->source_count = all->count;
+    for (size_t i = 0; i < all->count; i++) {
+        tf_peer_lookup_state *lookup = &host->lookups[i];
+        lookup->host = host;
+        if (!take_literal(host, i, &all->items[i]) && lookup->resolve == NULL &&
+            tf_resolve_start(&lookup->resolve, &config, &all->items[i], on_resolved, lookup) != TF_OK) {
+            break;
+        }
     }
-    return tf_resolve_start(&host->lookup, &config, endpoint, on_resolved, host) == TF_OK || host->count > 0;
+    return host->count > 0 || tf_peer_host_is_resolving(host);
+}
+
+bool tf_peer_host_refresh(tf_peer_host *host, const tf_node_id *relay)
+{
+    const endpoints hops = first_hops(host->peer, relay);
+    return refresh(host, &hops);
+}
+
+bool tf_peer_host_refresh_datagram(tf_peer *peer, const tf_endpoint *first)
+{
+    endpoints all = endpoints_of(peer, &peer->uri.node);
+    all.items[0] = *first;
+    all.count = tf_uri_has_proxy(&peer->uri) ? 1 : all.count;
+    return refresh(&peer->datagram_host, &all);
 }
 
 void tf_peer_host_stop(tf_peer_host *host)
 {
-    tf_resolve_free(host->lookup);
-    host->lookup = NULL;
+    for (size_t i = 0; i < PEER_ENDPOINTS_MAX; i++) {
+        stop_lookup(&host->lookups[i]);
+    }
 }

@@ -66,6 +66,9 @@ static void follow_uplink(tf_dialler *d)
     } else if (offer.rank != d->leg->offer.rank) {
         tf_dialler_new_generation(d, "network_changed");
     }
+    if (d->leg->stream == NULL && tf_uplinks_of(&d->listed, TF_ROUTE_STREAM) == d->listed.count) {
+        (void)tf_dial_renew(&d->policy, tf_edge_now()); /* its next uplink needs keys, even if it passes no TCP */
+    }
 }
 
 static unsigned share_uplinks(tf_peer *peer, const char *const *names)
@@ -127,6 +130,37 @@ size_t tf_dialler_plan_dial(tf_dialler *d)
         memcpy(d->dial_binds[i].interface, d->listed.list[order[i]].name, IFNAMSIZ);
     }
     return count;
+}
+
+/* The preferred leg among those whose stream is up; NULL: there is none. */
+static const tf_dialler *find_lender(const tf_peer *peer)
+{
+    const tf_dialler *best = NULL;
+    for (const tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+        if (live_routes(d) == 0 || tf_link_verdict(d->leg->link, TF_ROUTE_STREAM) != TF_VERDICT_UP) {
+            continue;
+        }
+        const tf_leg_offer *offer = &d->leg->offer;
+        if (best == NULL ||
+            (offer->metered != best->leg->offer.metered ? !offer->metered : offer->rank < best->leg->offer.rank)) {
+            best = d;
+        }
+    }
+    return best;
+}
+
+void tf_peer_lend_uplink(tf_peer *peer)
+{
+    const tf_dialler *lender = peer->shares ? find_lender(peer) : NULL;
+    if (lender == NULL || (peer->connection->agreed.routes & TF_ROUTES_DATAGRAM) == 0) {
+        return;
+    }
+    for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+        bool needs_keys = d->leg == NULL || (d->policy.renewing && (live_routes(d) & TF_ROUTES_STREAM) == 0);
+        if (needs_keys && d->dial != NULL) {
+            tf_stream_add_last_resort(d->dial, &lender->binds[TF_ROUTE_STREAM]);
+        }
+    }
 }
 
 void tf_dialler_place_stream(tf_dialler *d, const tf_stream *stream)

@@ -7,6 +7,7 @@
 
 #include "node/base/refusal.h"
 #include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
 #include "proto/frame.h"
 
 #define PATIENCE_FIRST (1 * TF_SECOND)
@@ -143,15 +144,14 @@ static void dial_addresses(tf_alternative *relay)
         return;
     }
     tf_stream_env env = tf_dialler_env(relay->peer->node);
-    tf_stream_target target = {.addresses = relay->host.addresses,
-                               .count = relay->host.count,
-                               .pin = &relay->where.node,
-                               .bind = &relay->binds[0],
+    tf_proxy proxy;
+    tf_stream_target target = {.bind = &relay->binds[0],
                                .limit = TF_DIAL_LIMIT,
                                .fallbacks = &relay->binds[1],
                                .fallback_count = binds - 1,
                                .head_start = tf_uplinks_head_start(TF_DIAL_LIMIT, binds),
                                .max_segment = tf_dial_max_segment(&relay->peer->diallers[0].policy)};
+    tf_peer_host_aim(&relay->host, &relay->where.node, &proxy, &target);
     tf_stream_free(relay->dial);
     relay->dial = NULL;
     relay->address_count = relay->host.count;
@@ -169,11 +169,11 @@ static tf_time run_relay(tf_alternative *relay, tf_time now, tf_time not_before)
         tf_dial_begin(&relay->policy, &view);
         relay->peer->dials++;
         relay->address_count = 0;
-        (void)tf_peer_host_refresh(&relay->host, &relay->where.address);
+        (void)tf_peer_host_refresh(&relay->host, &relay->where.node);
     }
     if (relay->policy.dialling && relay->host.count > relay->address_count) {
         dial_addresses(relay);
-    } else if (relay->policy.dialling && relay->dial == NULL && relay->host.lookup == NULL) {
+    } else if (relay->policy.dialling && relay->dial == NULL && !tf_peer_host_is_resolving(&relay->host)) {
         dial_failed(relay, "the host name could not be looked up", false);
     }
     return tf_time_max(relay->policy.at, not_before);
@@ -234,11 +234,10 @@ tf_time tf_failover_run(tf_peer *peer, tf_time now)
 
 /* -- a WELCOME ----------------------------------------------------------------------------------------------------- */
 
-/* A relay is equivalent to itself on any store, as after a restart without or=. */
-static bool is_equivalent(const tf_peer *peer, const tf_alternative *relay, const uint8_t store_id[TF_STORE_ID_LEN])
+static bool is_equivalent(const tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN])
 {
     bool is_first = peer->handshakes == 0 && !peer->connected;
-    return is_first || tf_node_id_eq(&relay->where.node, &peer->uri.node) ||
+    return is_first ||
            (tf_store_id_is_set(store_id) && memcmp(store_id, peer->failover->store_id, TF_STORE_ID_LEN) == 0);
 }
 
@@ -278,6 +277,7 @@ static void copy_addresses(tf_peer_host *to, const tf_peer_host *from)
     to->good = from->good;
     to->count = from->count;
     memcpy(to->addresses, from->addresses, sizeof(to->addresses));
+    memcpy(to->sources, from->sources, sizeof(to->sources));
 }
 
 static void move_to(tf_dialler *d, tf_alternative *relay)
@@ -311,13 +311,12 @@ bool tf_failover_welcomed(tf_dialler *d, const uint8_t store_id[TF_STORE_ID_LEN]
     tf_peer *peer = d->peer;
     tf_failover *f = peer->failover;
     tf_alternative *relay = d->candidate;
-    if (relay != NULL && !is_equivalent(peer, relay, store_id)) {
+    if (relay != NULL && !is_equivalent(peer, store_id)) {
         decline(d, "the client uses another store");
         report_other_store(relay);
         return false;
     }
-    /* At a second address of the same relay, the HELLO has ended the old session already. */
-    if (relay != NULL && !needs_relay(peer) && !tf_node_id_eq(&relay->where.node, &peer->uri.node)) {
+    if (relay != NULL && !needs_relay(peer)) {
         decline(d, "the client stays with its relay");
         return false;
     }
@@ -367,16 +366,22 @@ bool tf_failover_has_relay(const tf_failover *f, const tf_node_id *id)
 tf_err tf_failover_new(tf_peer *peer)
 {
     const tf_uri *uri = &peer->uri;
+    if (!tf_uri_has_other_relays(uri)) {
+        return TF_OK;
+    }
     tf_failover *f = tf_alloc(peer->node->mem, sizeof(*f));
     if (f == NULL) {
         return TF_ERR_NOMEM;
     }
-    f->count = 1 + uri->alternative_count; /* the block is zeroed already */
     f->datagram = uri->datagram;
     f->has_datagram = uri->has_datagram;
-    for (size_t i = 0; i < f->count; i++) {
-        f->relays[i].peer = f->relays[i].host.peer = peer;
-        f->relays[i].where = i == 0 ? (tf_uri_via){uri->node, uri->stream} : uri->alternatives[i - 1];
+    for (size_t i = 0; i <= uri->alternative_count; i++) { /* the block is zeroed already */
+        tf_uri_via where = i == 0 ? (tf_uri_via){uri->node, uri->stream} : uri->alternatives[i - 1];
+        if (!tf_failover_has_relay(f, &where.node)) { /* dialler_host.c finds its further addresses */
+            tf_alternative *relay = &f->relays[f->count++];
+            relay->peer = relay->host.peer = peer;
+            relay->where = where;
+        }
     }
     peer->failover = f;
     return TF_OK;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "handshake/node_id.h"
+#include "node/sys/uri_dial.h"
 #include "paths/egress.h"
 
 static const char scheme[] = "twofold://";
@@ -228,6 +229,7 @@ typedef struct options_given {
     tf_routes copies;
     bool bind;
     bool direct;
+    bool proxy;
 } options_given;
 
 static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, char why[TF_WHY_MAX])
@@ -276,12 +278,17 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     if (tf_slice_eq(name, tf_slice_str("copies"))) {
         return parse_copies(uri, value, why);
     }
+    if (tf_slice_eq(name, tf_slice_str("proxy"))) {
+        bool twice = given->proxy;
+        given->proxy = true;
+        return twice ? tf_why(why, "proxy= is given twice") : tf_uri_set_proxy(uri, value, why);
+    }
     if (tf_slice_eq(name, tf_slice_str("keepalive"))) {
         return parse_duration(&uri->keepalive, "keepalive", value, why);
     }
     return tf_why(why,
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
-                  "datagram-copy, uplinks, metered, copies, or, via, direct, keepalive or redial-max",
+                  "datagram-copy, uplinks, metered, copies, or, via, direct, proxy, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -301,14 +308,14 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
     if (uri->alternative_count > 0 && uri->via_count > 0) {
         return tf_why(why, "or= cannot be combined with via=: to reach a member through several relays, repeat via=");
     }
+    if (given.proxy && uri->via_count > TF_URI_PROXY_SLOT) {
+        return tf_why(why, "with proxy=, via= can be given at most %u times", TF_URI_PROXY_SLOT);
+    }
     return check_uplinks(uri, why);
 }
 
-tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
+static tf_err parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
 {
-    if (out == NULL || text == NULL) {
-        return tf_why(why, "a required argument is NULL");
-    }
     tf_uri uri;
     memset(&uri, 0, sizeof(uri));
     tf_slice rest = tf_slice_str(text);
@@ -348,6 +355,39 @@ tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
+/* In a malformed URI, the proxy's credentials can be part of whatever the explanation quotes. */
+static void hide_quoted(char why[TF_WHY_MAX])
+{
+    char *first = strchr(why, '"');
+    const char *last = strrchr(why, '"');
+    if (first != NULL && last - first > 1) {
+        first[1] = '*';
+        memmove(first + 2, last, strlen(last) + 1);
+    }
+}
+
+tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
+{
+    if (out == NULL || text == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
+    tf_err err = parse(out, text, why);
+    const char *proxy = strcasestr(text, "proxy");
+    if (err != TF_OK && why != NULL && proxy != NULL && strchr(proxy, '@') != NULL) {
+        hide_quoted(why);
+    }
+    return err;
+}
+
+bool tf_uri_has_other_relays(const tf_uri *uri)
+{
+    bool found = false;
+    for (size_t i = 0; i < uri->alternative_count; i++) {
+        found = found || !tf_node_id_eq(&uri->alternatives[i].node, &uri->node);
+    }
+    return found;
+}
+
 /* Behind what is there; "" is no value. */
 static void append_option(char out[TF_URI_TEXT_MAX], bool *any, const char *name, const char *value)
 {
@@ -377,11 +417,8 @@ static void append_relay(char out[TF_URI_TEXT_MAX], bool *any, const char *name,
     append_option(out, any, name, text);
 }
 
-const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
+static const char *format(const tf_uri *uri, bool with_credentials, char out[TF_URI_TEXT_MAX])
 {
-    if (uri == NULL || out == NULL) {
-        return "";
-    }
     char node[TF_NODE_ID_TEXT_LEN + 1];
     char stream[TF_ENDPOINT_TEXT_MAX];
     char datagram[TF_ENDPOINT_TEXT_MAX];
@@ -397,7 +434,8 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
         append_relay(out, &any, "or", &uri->alternatives[i]);
     }
     append_option(out, &any, "direct", uri->no_direct ? "no" : "");
-    bool differs = !tf_endpoint_eq(&uri->stream, &uri->datagram);
+    append_option(out, &any, "proxy", tf_uri_proxy_text(uri, with_credentials));
+    bool differs = tf_uri_has_proxy(uri) ? uri->has_datagram : !tf_endpoint_eq(&uri->stream, &uri->datagram);
     append_option(out, &any, "datagram", differs ? tf_endpoint_format(&uri->datagram, datagram) : "");
     append_option(out, &any, "stream-bind", uri->stream_bind);
     append_option(out, &any, "datagram-bind", uri->datagram_bind);
@@ -411,4 +449,14 @@ const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
     append_duration(out, &any, "redial-max", uri->redial_max);
     append_duration(out, &any, "keepalive", uri->keepalive);
     return out;
+}
+
+const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
+{
+    return uri == NULL || out == NULL ? "" : format(uri, false, out);
+}
+
+const char *tf_uri_format_secret(const tf_uri *uri, char out[TF_URI_TEXT_MAX])
+{
+    return format(uri, true, out);
 }

@@ -3,12 +3,12 @@
  *     twofold://NODEID@HOST:PORT?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR
  *                               &stream-copy=always|standby&datagram-copy=always|standby
  *                               &bind=fallback|strict&redial-max=DURATION&keepalive=DURATION&uplinks=auto|NAME,...
- *                               &metered=NAME,...&copies=N|all
+ *                               &metered=NAME,...&copies=N|all&proxy=[http://][USER:PASSWORD@]HOST:PORT
  *     twofold://NODEID[@HOST:PORT]?via=RELAYID@HOST:PORT&via=...&direct=yes|no
  *     twofold://NODEID@HOST:PORT?or=NODEID@HOST:PORT&or=...
  *
  * The node id is the pin. Options may be left out; each but via= and or= at most once; unknown ones are errors.
- * Nothing is percent-encoded: no part of it needs to be. Any thread. */
+ * Only the proxy's credentials are percent-encoded. Any thread. */
 #ifndef TF_NODE_URI_H
 #define TF_NODE_URI_H
 
@@ -47,16 +47,19 @@ typedef struct tf_uri {
     unsigned copies;                  /* of each message, up to TF_ROUTES_MAX (all); 0: the default of 2 */
     bool no_direct;                   /* circuits are not upgraded to a direct route */
     size_t via_count;
-    tf_uri_via via[TF_URI_VIA_MAX]; /* the other options also apply to the connections to these relays */
+    /* The other options also apply to the connections to these relays. With proxy=, the last element is reserved. */
+    tf_uri_via via[TF_URI_VIA_MAX];
     size_t alternative_count;
-    /* or=: relays that are equivalent to the first. All options except datagram= apply to them too. Excludes via. */
+    /* or=: relays that are equivalent to the first; entries with one node id are addresses of one relay. All options
+     * except datagram= apply to them too. Excludes via. */
     tf_uri_via alternatives[TF_URI_OR_MAX];
 } tf_uri;
 
 /* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */
 TF_MUST_CHECK tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX]);
 
-/* Writes the shortest text that parses to the same; no "?" part unless something differs. Returns out. */
+/* Writes the shortest text that parses to the same; no "?" part unless something differs. The proxy's credentials are
+ * left out. Returns out. */
 const char *tf_uri_format(const tf_uri *uri, char out[TF_URI_TEXT_MAX]);
 
 TF_PUBLIC_END

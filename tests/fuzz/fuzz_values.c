@@ -8,7 +8,7 @@
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 #include "node/lab/sim/support.h"
-#include "node/sys/uri.h"
+#include "node/sys/uri_dial.h"
 #include "tests/fuzz/fuzz.h"
 
 /* A reason fits its room and a terminal. */
@@ -108,6 +108,8 @@ static void run_uri(tf_slice in)
     TF_ASSERT(tf_endpoint_eq(&value.datagram, &again.datagram) && value.standby == again.standby);
     TF_ASSERT(strcmp(value.uplinks, again.uplinks) == 0 && value.keepalive == again.keepalive);
     TF_ASSERT(value.alternative_count == again.alternative_count);
+    TF_ASSERT(strcmp(tf_uri_proxy_text(&value, false), tf_uri_proxy_text(&again, true)) == 0);
+    TF_ASSERT(tf_uri_has_proxy(&value) == tf_uri_get_proxy(&value, &(tf_uri_proxy){0}));
     TF_ASSERT(strcmp(value.stream_bind, again.stream_bind) == 0);
     TF_ASSERT(strcmp(value.datagram_bind, again.datagram_bind) == 0);
     TF_ASSERT(strcmp(out[0], tf_uri_format(&again, out[1])) == 0);
