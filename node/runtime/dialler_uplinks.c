@@ -157,7 +157,7 @@ void tf_peer_lend_uplink(tf_peer *peer)
     }
     for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
         bool needs_keys = d->leg == NULL || (d->policy.renewing && (live_routes(d) & TF_ROUTES_STREAM) == 0);
-        if (needs_keys && d->dial != NULL) {
+        if (needs_keys && d->dial != NULL && d->listed.count > 0) {
             tf_stream_add_last_resort(d->dial, &lender->binds[TF_ROUTE_STREAM]);
         }
     }

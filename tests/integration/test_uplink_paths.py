@@ -63,8 +63,10 @@ def test_udp_only_uplink_carries_the_session_and_gets_new_keys(site):
     site.restart_relay()
     send(pub)
     wait_for_datagrams(pub, "pa1", 2)
+    down = "route=datagram verdict=down before=up leg=1"
+    downs = pub.err.text().count(down)
     site.lab.ip("a", "link", "set", "pa1", "down")
-    pub.err.wait_for("event=network_changed")
+    pub.err.wait_for(down, downs + 1)
     site.rename(1, "pa1")
     wait_for_datagrams(pub, "pa1", 3)
     site.only(1)
