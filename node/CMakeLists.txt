@@ -25,6 +25,7 @@ tf_library(tf_node
         sys/log.c
         sys/log_queue.c
         sys/mem_cache.c
+        sys/name_servers.c
         sys/resolve.c
         sys/uri.c
         sys/why.c
@@ -165,8 +166,10 @@ tf_library(tf_node
         runtime/local.c
         runtime/local_port.c
         runtime/local_queue.c
+        runtime/network.c
         runtime/node.c
         runtime/node_clock.c
+        runtime/node_dials.c
         runtime/node_mesh.c
         runtime/node_mirror.c
         runtime/node_objects.c
@@ -175,6 +178,7 @@ tf_library(tf_node
         runtime/node_poll.c
         runtime/node_refs.c
         runtime/node_rejection.c
+        runtime/node_rights.c
         runtime/node_store.c
         runtime/peer.c
         runtime/peer_failover.c

@@ -136,6 +136,9 @@ bool tf_link_pull_packet(tf_link *link, tf_time now, uint8_t *buf, size_t cap, t
 
 /* Ends the session for good: a CLOSE frame goes out once by each route that is up (pull them), then nothing more. */
 void tf_link_close(tf_link *link, tf_time now, tf_close_code code, tf_slice reason);
+/* Like tf_link_close, but while messages are unacked the CLOSE takes only routes that carried them, streams if possible.
+ * The peer ignores whatever a CLOSE has overtaken. */
+void tf_link_close_in_order(tf_link *link, tf_time now, tf_close_code code, tf_slice reason);
 
 /* -- flows --------------------------------------------------------------------------------------------------------- */
 
@@ -208,6 +211,8 @@ uint64_t tf_link_acked_below(const tf_link *link);
 void tf_link_probe(tf_link *link, tf_time now);
 /* The same by this leg alone. */
 void tf_link_probe_leg(tf_link *link, tf_time now);
+/* The same by one route of this leg. */
+void tf_link_probe_route(tf_link *link, tf_time now, tf_route route);
 /* Probes of a route are numbered from 0: the number of the next one, so that those below it have gone out. */
 uint64_t tf_link_next_probe(const tf_link *link, tf_route route);
 /* The round trip of one of the last few (8) probes: from the pull that brought it to the answer, which nothing delays.

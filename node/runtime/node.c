@@ -143,23 +143,11 @@ static tf_err make_cores(tf_node *node)
     return err != TF_OK ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
 
-/* Whoever lives is asked to answer, and whatever is down is tried again, at once. */
-static void on_network_changed(void *ctx)
-{
-    tf_node *node = ctx;
-    tf_log_event(node->config.log, TF_LOG_INFO, "network_changed", NULL);
-    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
-        tf_link_probe(c->link, tf_edge_now());
-        tf_hub_touch(node->rpc, c->conn);
-    }
-    tf_peer_network_changed_all(node);
-}
-
 /* Without one a route that is lost is noticed by its probes alone. */
 static void make_netwatch(tf_node *node)
 {
     const tf_netwatch_config config = {
-        .base = node->base, .mem = node->mem, .changed = on_network_changed, .ctx = node};
+        .base = node->base, .mem = node->mem, .changed = tf_network_changed, .ctx = node};
     int fd = tf_netwatch_socket();
     if (fd < 0 || tf_netwatch_new(&node->netwatch, fd, &config) != TF_OK) {
         node->netwatch = NULL;
@@ -200,7 +188,6 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
         return TF_ERR_USAGE;
     }
     tf_grant *copy = NULL;
-    tf_connection *next = NULL;
     if (count > 0) {
         copy = tf_alloc(node->mem, count * sizeof(*copy));
         if (copy == NULL) {
@@ -213,22 +200,15 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
         }
         qsort(copy, count, sizeof(*copy), compare_grants);
     }
+    tf_node_note_grants(node);
     free_grants(node);
     node->grants = copy;
     node->grant_count = count;
     node->config.accept_any = accept_any;
-    if (node->pipes.core != NULL) {
+    if (node->hub != NULL) {
         tf_pipes_review(node->pipes.core);
+        tf_node_review_rights(node);
     }
-    for (tf_connection *c = node->connections; c != NULL; c = next) {
-        next = c->next;
-        if (c->peer == NULL && !tf_node_allows(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
-        } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
-        }
-    }
-    tf_mesh_review(node);
     return TF_OK;
 }
 
@@ -282,6 +262,11 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_st
     return TF_OK;
 }
 
+const char *tf_version(void)
+{
+    return TF_VERSION;
+}
+
 tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
 {
     return tf_node_new_shared(out, config, NULL, why);
@@ -320,9 +305,10 @@ void tf_node_free(tf_node *node)
         return;
     }
     node->draining = true; /* nobody redials */
+    tf_peers_retract_hellos(node);
     tf_mesh_close(node);
     while (node->connections != NULL) {
-        tf_connection_close(node->connections, TF_CLOSE_NORMAL, "the node is shutting down");
+        tf_connection_close(node->connections, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
     }
     tf_mesh_free(node);
     tf_peer_free_all(node);
@@ -361,7 +347,7 @@ static void on_accepted(void *ctx, int fd, const tf_address *peer)
 {
     (void)peer;
     tf_listen *listen = ctx;
-    tf_acceptor_accepted(listen->node, fd, NULL);
+    tf_acceptor_accepted(listen->node, fd, NULL, 0);
 }
 
 static void on_turned_away(void *ctx)

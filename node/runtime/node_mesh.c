@@ -30,17 +30,21 @@ tf_err tf_node_set_mesh(tf_node *node, const tf_node_mesh *mesh)
 void tf_mesh_close(tf_node *node)
 {
     tf_connection *next = NULL;
-    bool any = false;
+    if (node->mesh.circuits == NULL || tf_list_is_empty(&node->mesh.ends)) {
+        return;
+    }
     for (tf_connection *c = node->connections; c != NULL; c = next) {
         next = c->next;
         if (c->relayed) {
-            any = true;
-            tf_connection_close(c, TF_CLOSE_NORMAL, "the node is shutting down");
+            tf_connection_close(c, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
         }
     }
-    if (any) {
-        tf_circuit_ends_pump(node);
-        tf_node_settle(node);
+    tf_acceptor_free_all(node); /* closing streams write their last bytes */
+    tf_circuit_ends_pump(node);
+    tf_circuit_ends_free(node); /* an aborted pipe sends its output without pacing */
+    tf_node_settle(node);
+    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
+        tf_link_close_in_order(c->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON));
     }
 }
 
@@ -92,24 +96,19 @@ void tf_mesh_set_roles(tf_connection *c)
     }
 }
 
-bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id)
+void tf_mesh_withdraw_leg(tf_leg *leg, tf_close_code code, const char *reason)
 {
-    const tf_grant *grant = tf_node_grant_of(node, id);
-    const tf_peer *peer = tf_peer_find(node, id);
-    return grant != NULL ? grant->limited : peer != NULL && (peer->options.join || peer->hidden);
-}
-
-void tf_mesh_review(tf_node *node)
-{
-    tf_connection *next = NULL;
-    for (tf_connection *c = node->connections; c != NULL; c = next) {
-        next = c->next;
-        if (c->limited != tf_node_limits_rights(node, &c->peer_id)) {
-            tf_connection_close(c, TF_CLOSE_NORMAL, "the rights of this key have changed");
-        } else {
-            tf_mesh_set_roles(c);
+    leg->withdrawn_generation = leg->generation;
+    for (const tf_leg *other = leg->connection->legs; other != NULL; other = other->next) {
+        if (other->withdrawn_generation == other->generation) {
+            continue;
         }
+        if (other->stream != NULL) {
+            return;
+        }
+        code = TF_CLOSE_NORMAL; /* that way may work again */
     }
+    tf_connection_close(leg->connection, code, reason);
 }
 
 void tf_peer_offer_mesh(const tf_peer *peer, tf_offer *offer)
@@ -131,7 +130,7 @@ bool tf_node_uri(const tf_node *node, char *out, size_t cap)
         tf_endpoint_from_address(&uri.stream, &node->listens->address);
         uri.datagram = uri.stream;
     }
-    for (const tf_peer *peer = node->peers; node->listens == NULL && peer != NULL; peer = peer->next) {
+    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
         if (peer->options.join) { /* the list has the newest first */
             memmove(&uri.via[1], &uri.via[0], (TF_URI_VIA_MAX - 1) * sizeof(uri.via[0]));
             uri.via[0] = (tf_uri_via){peer->uri.node, peer->uri.stream};

@@ -124,6 +124,7 @@ typedef struct tf_dialler {
     tf_negotiate_session hello_state;
     bool restarted; /* the dial that is under way: one before it was given up since the network had changed */
     struct event *rehandshake;
+    uint64_t ways; /* network.c */
     /* the datagram route */
     tf_datagram *socket;
     int socket_family;
@@ -157,6 +158,8 @@ struct tf_peer {
     bool hidden;            /* it was dialled only for those, and the program does not know it */
     tf_vias *vias;          /* NULL: the URI has none */
     tf_failover *failover;  /* NULL: the URI has no or= */
+    bool had_grant;         /* before some change of the grants */
+    uint64_t plan_hash;     /* for node_dials.c */
     uint64_t attempt;
     bool stopped; /* the first connection was refused or came too late */
     struct event *give_up;
@@ -167,6 +170,7 @@ struct tf_peer {
     tf_peer_stats past; /* of the sessions that are over */
     tf_peer_failure failure;
     tf_peer_watch watch;
+    uint64_t filtered; /* network.c */
     tf_peer_event_record events[PEER_EVENTS_MAX];
     size_t event_first;
     size_t event_count;

@@ -3,6 +3,7 @@
 
 #include "node/mesh/mirror.h"
 #include "node/runtime/peer_internal.h"
+#include "proto/frame.h"
 
 tf_routes tf_peer_standby(const tf_peer *peer)
 {
@@ -110,6 +111,7 @@ void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, cons
     tf_log_peer who = tf_node_log_peer(peer->node, tf_dialler_target(d));
     set_failure(peer, cause, cause == TF_WAIT_REFUSED ? tf_close_text(code) : NULL, text);
     peer->failure.leg = d->id;
+    tf_network_warn_of_filters(peer);
     char relay[TF_ENDPOINT_TEXT_MAX];
     bool via = tf_dialler_is_via(d);
     const tf_log_field fields[] = {tf_log_bool("refused", refused),
@@ -216,6 +218,7 @@ void tf_peer_joined(const tf_dialler *d)
     tf_peer *peer = d->peer;
     set_failure(peer, TF_WAIT_NONE, NULL, "");
     peer->handshakes++;
+    tf_network_warn_of_filters(peer);
     if (d->leg->offer.present && peer->vias == NULL && tf_peer_has_list(peer) && !peer->connection->agreed.resumed) {
         peer->dialler_count = TF_LEGS_MAX;
         peer->shares = true;
@@ -386,8 +389,11 @@ void tf_peer_network_changed(tf_peer *peer)
 {
     unsigned gained = tf_peer_scan_uplinks(peer);
     for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
-        tf_dialler_network_changed(d, (gained >> d->id & 1u) != 0);
+        if (tf_network_note_dialler(d) || (gained >> d->id & 1u) != 0) {
+            tf_dialler_network_changed(d, (gained >> d->id & 1u) != 0);
+        }
     }
+    tf_network_warn_of_filters(peer);
 }
 
 tf_err tf_peer_start_dialling(tf_peer *peer)
@@ -410,6 +416,24 @@ tf_err tf_peer_start_dialling(tf_peer *peer)
         tf_node_arm(peer->give_up, tf_time_add(tf_edge_now(), peer->options.connect_timeout));
     }
     return err;
+}
+
+/* A HELLO that arrives after the session has closed starts a new one, so a CLOSE must follow it on the same stream. */
+void tf_peers_retract_hellos(tf_node *node)
+{
+    uint8_t bytes[TF_CLOSE_REASON_MAX];
+    tf_writer w;
+    const tf_frame frame = {.type = TF_FRAME_CLOSE, .u.close = {TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON)}};
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    TF_ASSERT(tf_frame_write(&w, &frame));
+    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+            if (tf_dialler_has_sent_hello(d)) {
+                tf_pending_linger(node, &d->dial, tf_slice_of(bytes, tf_wr_len(&w)));
+                tf_dialler_cancel(d);
+            }
+        }
+    }
 }
 
 void tf_peer_stop_dialling(tf_peer *peer)
