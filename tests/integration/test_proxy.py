@@ -161,6 +161,22 @@ def test_members_join_and_are_reached_through_the_proxy(world):
         assert_no_secret(status, member.ends(lib.OK)[1])
 
 
+def test_reload_applies_a_new_password(world):
+    relay = world.relay("--accept", "any", allow=())
+    proxy = Proxy(relay, needs=AUTHORIZATION)
+
+    def configure(credentials):
+        uri = uri_of(relay.node, f"{credentials}@{proxy.address}")
+        return world.write("member.conf", f'[store]\nkind = memory\n[peer "r"]\nkey = {relay.node}\nuri = {uri}\n')
+
+    member = world.relay("-c", configure("alice:s3cret"), data="member")
+    member.err.wait_for("status 407")
+    configure(CREDENTIALS)
+    member.signal(signal.SIGHUP)
+    member.err.wait_for("event=stream_up")
+    assert_no_secret(member.err.text())
+
+
 def test_bad_values_are_rejected_without_quoting_credentials(world):
     node = world.id("x")
     vias = "".join(f"&via={letter * 51}a@127.0.0.1:1" for letter in "abcdefgh")
