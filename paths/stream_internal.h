@@ -48,16 +48,16 @@ typedef struct stream_dial {
     bool retry[TF_STREAM_BINDS_MAX * TF_STREAM_ADDRESSES_MAX]; /* failed, and repeated while others run */
     tf_time retry_at;
     bool other_nodes[TF_STREAM_BINDS_MAX * TF_STREAM_ADDRESSES_MAX]; /* a node with another key answered */
-    bool several_hosts;
     tf_proxy proxy; /* with targets, `addresses` lists the proxy's addresses once for each */
     dial_attempt attempts[TF_STREAM_ATTEMPTS_MAX];
     size_t running; /* of those */
     bool pinned;
+    bool several_hosts;
+    bool has_last_resort; /* it is the last of `binds` */
     tf_node_id pin;
     tf_bind binds[TF_STREAM_BINDS_MAX];
     tf_time head_start;
     tf_time fallback_at;
-    bool has_last_resort; /* it is the last of `binds` */
     tf_time last_resort_at;
     unsigned max_segment;
     tf_time deadline;
