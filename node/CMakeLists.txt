@@ -28,6 +28,7 @@ tf_library(tf_node
         sys/name_servers.c
         sys/resolve.c
         sys/uri.c
+        sys/uri_proxy.c
         sys/why.c
         rpc/batch.c
         rpc/calls.c

@@ -32,6 +32,7 @@ tf_library(tf_paths
         link_watch.c
         listener.c
         netwatch.c
+        proxy.c
         stream.c
         stream_buffers.c
         stream_dial.c

@@ -82,6 +82,23 @@ static tf_resolved check_name(tf_doctor *d, const tf_uri *uri, const tf_endpoint
     return result;
 }
 
+/* The addresses that a client would dial: the proxy's, or those of every entry. */
+static tf_resolved check_names(tf_doctor *d, const tf_uri *uri)
+{
+    tf_uri_proxy proxy;
+    if (tf_uri_get_proxy(uri, &proxy)) {
+        return check_name(d, uri, &proxy.address);
+    }
+    tf_resolved all = check_name(d, uri, &uri->stream);
+    for (size_t i = 0; i < uri->alternative_count; i++) {
+        const tf_resolved more = check_name(d, uri, &uri->alternatives[i].address);
+        for (size_t k = 0; k < more.count && all.count < TF_RESOLVE_ADDRESSES_MAX; k++) {
+            all.addresses[all.count++] = more.addresses[k];
+        }
+    }
+    return all;
+}
+
 /* -- uplinks ------------------------------------------------------------------------------------------------------- */
 
 /* An uplink is an interface, a glob, a local address, or empty for the system's choice. */
@@ -103,8 +120,9 @@ static bool check_available(tf_doctor *d, const char *uplink)
 
 static bool probe_uplink(tf_doctor *d, const tf_uri *uri, const char *uplink)
 {
-    tf_uri bound = {
-        .node = uri->node, .stream = uri->stream, .datagram = uri->datagram, .has_datagram = uri->has_datagram};
+    tf_uri bound = *uri;
+    bound.uplinks[0] = bound.metered[0] = '\0';
+    bound.keepalive = bound.redial_max = 0;
     (void)snprintf(bound.stream_bind, sizeof(bound.stream_bind), "%s", uplink);
     memcpy(bound.datagram_bind, bound.stream_bind, sizeof(bound.datagram_bind));
     return tf_doctor_probe(d, &bound);
@@ -158,11 +176,11 @@ static bool check_host(tf_doctor *d, tf_uri uri)
     }
     (void)tf_endpoint_format(&uri.stream, d->target);
     d->clock_reported = false;
-    uri.via_count = uri.alternative_count = 0;
+    uri.via_count = 0;
     uri.no_direct = false;
     uri.standby = 0; /* a route discovers its MTU only if it carries messages */
     uri.copies = 0;
-    d->host = check_name(d, &uri, &uri.stream);
+    d->host = check_names(d, &uri);
     d->datagram_host.count = 0;
     if (d->host.count == 0) {
         return false;
@@ -178,20 +196,37 @@ static bool check_host(tf_doctor *d, tf_uri uri)
     return reached;
 }
 
-/* Checks a relay of via= or or= with the options of the URI. */
-static bool check_relay(tf_doctor *d, tf_uri uri, const tf_uri_via *relay)
+/* Checks a relay with the options of the URI. Later entries of or= with its node id are further addresses of it, and an
+ * uplink needs to reach only one of them. */
+static bool check_relay(tf_doctor *d, const tf_uri *whole, const tf_uri_via *relay, size_t later)
 {
+    tf_uri uri = *whole;
     uri.node = relay->node;
     uri.stream = relay->address;
-    uri.has_datagram = false;
+    uri.has_datagram = whole->has_datagram && tf_node_id_eq(&relay->node, &whole->node);
+    uri.alternative_count = 0;
+    for (size_t i = later; i < whole->alternative_count; i++) {
+        if (tf_node_id_eq(&whole->alternatives[i].node, &relay->node)) {
+            uri.alternatives[uri.alternative_count++] = whole->alternatives[i];
+        }
+    }
     return check_host(d, uri);
+}
+
+static bool is_first_entry(const tf_uri *uri, size_t at)
+{
+    bool first = !tf_node_id_eq(&uri->alternatives[at].node, &uri->node);
+    for (size_t i = 0; i < at; i++) {
+        first = first && !tf_node_id_eq(&uri->alternatives[i].node, &uri->alternatives[at].node);
+    }
+    return first;
 }
 
 /* Checks one relay of a member, and then the circuit through it. */
 static bool check_via(tf_doctor *d, const tf_uri *member, const tf_uri_via *via)
 {
     tf_uri uri = *member;
-    if (!check_relay(d, uri, via)) {
+    if (!check_relay(d, member, via, 0)) {
         return false;
     }
     uri.has_datagram = false;
@@ -204,12 +239,12 @@ static bool check_via(tf_doctor *d, const tf_uri *member, const tf_uri_via *via)
 
 static int diagnose(tf_doctor *d, const tf_uri *uri)
 {
-    bool reached = uri->stream.host[0] != '\0' && check_host(d, *uri);
+    bool reached = uri->stream.host[0] != '\0' && check_relay(d, uri, &(tf_uri_via){uri->node, uri->stream}, 0);
     for (size_t i = 0; i < uri->via_count; i++) {
         reached |= check_via(d, uri, &uri->via[i]);
     }
     for (size_t i = 0; i < uri->alternative_count; i++) {
-        reached |= check_relay(d, *uri, &uri->alternatives[i]);
+        reached |= is_first_entry(uri, i) && check_relay(d, uri, &uri->alternatives[i], i + 1);
     }
     if (d->errors == 0 && d->interface[0] != '\0' && !d->several_interfaces) {
         tf_doctor_report(d, TF_FINDING_SHARED_INTERFACE, d->interface,

@@ -53,6 +53,9 @@ static const struct kind {
                                "Try again later, or raise peers or instances in the relay's [limits]."},
     [TF_FINDING_NO_ANSWER] = {ERROR, "stream", "no_answer",
                               "Check the relay's log and load, and watch the link with `twofold ping -n 0`."},
+    [TF_FINDING_PROXY_FAILED] = {ERROR, "stream", "proxy_failed",
+                                 "Check the address and credentials in proxy=, that the proxy allows CONNECT to the "
+                                 "relay's port, and that it can resolve and reach the relay."},
     [TF_FINDING_DATAGRAM_OK] = {OK, "datagram", "datagram_ok", NULL},
     [TF_FINDING_UDP_BLOCKED] = {ERROR, "datagram", "udp_blocked",
                                 "Allow UDP to this port in every firewall and port forward. The path's MTU must also "

@@ -132,12 +132,12 @@ static bool listen_value(relay *r, const tf_options *o)
 static bool join_value(relay *r, const tf_options *o)
 {
     tf_uri uri;
-    char why[TF_WHY_MAX] = "expected the relay's own address, without via= or or=";
+    char why[TF_WHY_MAX] = "expected the relay's own address, without via= or another relay in or=";
     if (r->join_count == sizeof(r->joins) / sizeof(r->joins[0])) {
         (void)tf_usage("relay", "--join: more than %zu relays; put them into [peer] sections", r->join_count);
         return false;
     }
-    if (tf_uri_parse(&uri, o->value, why) != TF_OK || uri.via_count + uri.alternative_count > 0) {
+    if (tf_uri_parse(&uri, o->value, why) != TF_OK || uri.via_count > 0 || tf_uri_has_other_relays(&uri)) {
         (void)tf_usage("relay", "--join: %s", why);
         return false;
     }

@@ -3,6 +3,7 @@
 #include <xxhash.h>
 
 #include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
 
 /* How a key is to be dialled. */
 typedef struct plan {
@@ -72,7 +73,7 @@ static uint64_t hash_plan(const plan *p)
     char text[TF_URI_TEXT_MAX];
     tf_uri plain = p->uri;
     plain.via_count = 0;
-    (void)tf_uri_format(&plain, text);
+    (void)tf_uri_format_secret(&plain, text);
     uint64_t hash = XXH3_64bits_withSeed(text, strlen(text), (p->join ? 1u : 0u) | (p->hidden ? 2u : 0u));
     for (size_t i = 0; i < p->uri.via_count; i++) {
         (void)tf_endpoint_format(&p->uri.via[i].address, text);

@@ -4,6 +4,7 @@
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
 
 /* -- events -------------------------------------------------------------------------------------------------------- */
 
@@ -314,7 +315,7 @@ static bool is_alternative(const tf_node *node, const tf_node_id *id)
 static bool alternatives_are_usable(const tf_node *node, const tf_uri *uri, const tf_connect_options *options)
 {
     bool usable = !is_alternative(node, &uri->node);
-    for (size_t i = 0; usable && i < uri->alternative_count; i++) {
+    for (size_t i = 0; usable && tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
         const tf_node_id *id = &uri->alternatives[i].node;
         usable = !node->config.exclusive && (options == NULL || !options->relay) && !is_alternative(node, id) &&
                  tf_peer_find(node, id) == NULL && !tf_node_id_eq(id, tf_identity_node_id(node->config.identity));

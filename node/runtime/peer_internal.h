@@ -11,6 +11,7 @@
 
 #define PEER_EVENTS_MAX 64u
 #define PEER_CAUSES_MAX 16u
+#define PEER_ENDPOINTS_MAX (1u + TF_URI_OR_MAX)
 
 typedef enum tf_peer_state {
     PEER_WAITING,   /* for the redial timer, or for a reason to dial */
@@ -45,12 +46,19 @@ typedef struct tf_peer_watch {
     size_t reported_count;
 } tf_peer_watch;
 
+typedef struct tf_peer_lookup_state {
+    struct tf_peer_host *host;
+    tf_resolve *resolve;
+} tf_peer_lookup_state;
+
 typedef struct tf_peer_host {
     tf_peer *peer;
     void (*changed)(tf_peer *peer, const char *error); /* there is a new address, or the lookup has failed; or NULL */
-    tf_resolve *lookup;
+    tf_peer_lookup_state lookups[PEER_ENDPOINTS_MAX];
+    size_t source_count; /* of endpoints */
     tf_address good; /* worked last; kept whatever a lookup says */
     tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
+    uint8_t sources[TF_RESOLVE_ADDRESSES_MAX]; /* the endpoint of each address */
     size_t count;
 } tf_peer_host;
 
@@ -157,7 +165,7 @@ struct tf_peer {
     bool carries;           /* circuits to other peers go through it */
     bool hidden;            /* it was dialled only for those, and the program does not know it */
     tf_vias *vias;          /* NULL: the URI has none */
-    tf_failover *failover;  /* NULL: the URI has no or= */
+    tf_failover *failover;  /* NULL: or= names no other relay */
     bool had_grant;         /* before some change of the grants */
     uint64_t plan_hash;     /* for node_dials.c */
     uint64_t attempt;
@@ -265,8 +273,15 @@ void tf_dialler_network_changed(tf_dialler *d, bool gained);
 
 /* -- dialler_host.c ------------------------------------------------------------------------------------------------ */
 
-/* Takes a literal, or starts a lookup unless one is running. False: there is neither an address nor a lookup. */
-bool tf_peer_host_refresh(tf_peer_host *host, const tf_endpoint *endpoint);
+void tf_peer_host_take_literals(tf_peer_host *host);
+/* For each endpoint of the relay, or for the proxy: takes a literal, or starts a lookup unless one is running.
+ * False: there is neither an address nor a lookup. */
+bool tf_peer_host_refresh(tf_peer_host *host, const tf_node_id *relay);
+/* The same for peer->datagram_host, with `first` in place of the relay's first endpoint. */
+bool tf_peer_host_refresh_datagram(tf_peer *peer, const tf_endpoint *first);
+bool tf_peer_host_is_resolving(const tf_peer_host *host);
+/* Sets the addresses, the pin and the proxy of a dial. proxy: storage that the target may point to. */
+void tf_peer_host_aim(const tf_peer_host *host, const tf_node_id *relay, tf_proxy *proxy, tf_stream_target *target);
 void tf_peer_host_stop(tf_peer_host *host);
 
 /* -- dialler_uplinks.c --------------------------------------------------------------------------------------------- */
@@ -284,6 +299,8 @@ void tf_peer_rate_uplink(const tf_peer *peer, const char *interface, tf_leg_offe
 bool tf_dialler_is_costly(const tf_dialler *d);
 /* Fills d->dial_binds and returns their number, which may be 0. */
 size_t tf_dialler_plan_dial(tf_dialler *d);
+/* Lets each dial of a leg that needs datagram keys fall back to a working uplink of another leg. */
+void tf_peer_lend_uplink(tf_peer *peer);
 /* Records the uplink of a welcomed stream. Call before tf_dial_joined. */
 void tf_dialler_place_stream(tf_dialler *d, const tf_stream *stream);
 /* tf_uplinks_improve_at for the current session. */

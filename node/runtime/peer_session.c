@@ -399,7 +399,7 @@ void tf_peer_network_changed(tf_peer *peer)
 tf_err tf_peer_start_dialling(tf_peer *peer)
 {
     peer->host = (tf_peer_host){.peer = peer, .changed = host_changed};
-    peer->host.count = tf_endpoint_literal(&peer->uri.stream, &peer->host.addresses[0]) == TF_OK ? 1 : 0;
+    tf_peer_host_take_literals(&peer->host);
     peer->datagram_host = (tf_peer_host){.peer = peer, .changed = tf_peer_datagram_host_changed};
     peer->dialler_count = 1;
     peer->give_up = event_new(peer->node->base, -1, 0, on_give_up, peer);
