@@ -55,6 +55,16 @@ void tf_cli_tell_findings(const char *command, const tf_check_report *report)
     if (report->found > report->count) {
         tf_complain(command, "and %" PRIu64 " more", report->found - report->count);
     }
+    if (report->lost > 0) {
+        tf_complain(command, "%" PRIu64 " messages are lost or unreadable", report->lost);
+    }
+}
+
+static void print_lost(const tf_check_report *report)
+{
+    if (report->lost > 0) {
+        (void)printf("%" PRIu64 " messages are lost or unreadable\n", report->lost);
+    }
 }
 
 void tf_cli_print_findings(const tf_check_report *report, bool json)
@@ -68,10 +78,11 @@ void tf_cli_print_findings(const tf_check_report *report, bool json)
     }
     if (json) {
         (void)printf("{\"v\":1,\"sound\":%s,\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 ",\"applied_lsn\":%" PRIu64
-                     ",\"log_records\":%" PRIu64 ",\"findings\":%" PRIu64 "}\n",
+                     ",\"log_records\":%" PRIu64 ",\"findings\":%" PRIu64 ",\"lost\":%" PRIu64 "}\n",
                      report->found == 0 ? "true" : "false", report->channels, report->messages, report->applied_lsn,
-                     report->log_records, report->found);
+                     report->log_records, report->found, report->lost);
     } else {
+        print_lost(report);
         (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels can be read\n",
                      report->found == 0 ? "sound" : "damaged", report->messages, report->channels);
     }
@@ -100,6 +111,9 @@ static int check(const tf_cli_store *s, bool json)
         tf_complain("store", "%s", why);
         return tf_cli_store_exit(err);
     }
+    if (!json && (report.kinds & ~(1u << TF_CHECK_LOST)) != 0) {
+        tf_complain("store", "`twofold store repair` may recover more than can be read now");
+    }
     return finish(&report, json);
 }
 
@@ -113,19 +127,31 @@ static void print_repair(const tf_repair_report *r, bool json)
         if (r->aside[0] != '\0') {
             tf_out_field("aside", tf_slice_str(r->aside));
         }
-        (void)printf(",\"replayed\":%" PRIu64 ",\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 "}\n", r->replayed,
-                     r->after.channels, r->after.messages);
+        (void)printf(",\"replayed\":%" PRIu64 ",\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 ",\"lost\":%" PRIu64
+                     ",\"missing_records\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n",
+                     r->replayed, r->after.channels, r->after.messages, r->after.lost, r->before.log_missing,
+                     r->before.left_out);
         return;
     }
     for (size_t i = 0; i < r->before.count; i++) {
         print_finding(&r->before.findings[i], stdout);
     }
+    if (r->before.found > r->before.count) {
+        (void)printf("and %" PRIu64 " more\n", r->before.found - r->before.count);
+    }
     if (r->aside[0] != '\0') {
         (void)printf("the old index is kept as %s\n", r->aside);
     }
-    if (r->new_epochs > 0) {
-        (void)printf("%" PRIu64 " channels start a new epoch because commit log records were lost\n", r->new_epochs);
+    if (r->before.log_missing > 0) {
+        (void)printf("%" PRIu64 " records of the commit log no longer exist; they may include further messages, channels "
+                     "and cursors\n",
+                     r->before.log_missing);
     }
+    if (r->before.left_out > 0) {
+        (void)printf("%" PRIu64 " readable messages fit no channel and were not copied; the segments keep their names\n",
+                     r->before.left_out);
+    }
+    print_lost(&r->after);
     (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels can be read\n",
                  r->needed ? "repaired" : "nothing to repair", r->after.messages, r->after.channels);
 }
@@ -134,8 +160,7 @@ static int repair(const tf_cli_store *s, bool json)
 {
     static tf_repair_report report;
     char why[TF_WHY_MAX] = "out of memory";
-    const tf_repair_config config = {
-        .directory = s->path, .segment_size = s->segment_size, .mem = tf_edge_mem(), .rand = tf_edge_rand()};
+    const tf_repair_config config = {.directory = s->path, .mem = tf_edge_mem()};
     tf_progress_begin("repairing");
     tf_err err = tf_repair_store(&config, &report, why);
     tf_progress_end();

@@ -30,12 +30,23 @@ static void tell_damage(tf_node *node)
     }
 }
 
+static void tell_unreadable(tf_node *node, const char *reason)
+{
+    TF_LOG(node->config.log, TF_LOG_ERROR, "store_unreadable", NULL, tf_log_str("reason", reason));
+}
+
 /* The store changed its state: said once. */
 static void tell_state(tf_node *node)
 {
     tf_store_stats stats;
     node->store.table->get_stats(node->store.ctx, &stats);
     if (stats.state == node->store_state) {
+        return;
+    }
+    char problem[TF_WHY_MAX];
+    if (node->disk != NULL && tf_disk_store_read_problem(node->disk, problem)) {
+        tell_unreadable(node, problem);
+        node->store_state = stats.state;
         return;
     }
     bool good = stats.state == TF_STORE_WRITABLE;
@@ -63,6 +74,9 @@ static void tell_opened(tf_node *node)
            tf_log_uint("channels", report->channels), tf_log_uint("messages", report->messages),
            tf_log_uint("replayed", report->replayed), tf_log_uint("torn", report->torn),
            tf_log_uint("damaged", report->damaged), tf_log_uint("new_epochs", report->new_epochs));
+    if (report->unreadable[0] != '\0') {
+        tell_unreadable(node, report->unreadable);
+    }
     tell_damage(node);
 }
 

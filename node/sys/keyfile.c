@@ -176,8 +176,10 @@ static tf_err read_identity(tf_identity **out, int fd, const char *path, char wh
     if (err != TF_OK) {
         (void)tf_why(why, "%s %s", name.text, tf_key_problem(tf_slice_of(text, len)));
     } else if ((status.st_mode & (S_IWGRP | S_IRWXO)) != 0) {
-        err = tf_why(why, "the key file %s is accessible to other users (mode %04o): run 'chmod 600' on it", name.text,
-                     (unsigned)(status.st_mode & 07777));
+        err = tf_why(why,
+                     "the key file %s is accessible to other users (mode %04o): run 'chmod 600' on it, or mount FAT "
+                     "and exFAT with umask=077",
+                     name.text, (unsigned)(status.st_mode & 07777));
         tf_identity_free(identity);
     } else {
         *out = identity;
@@ -222,7 +224,25 @@ static bool write_all(int fd, const char *text, size_t len)
 /* For file systems without hard links. */
 static bool rename_new(const char *from, const char *to)
 {
-    return errno != EEXIST && syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) == 0;
+    if (errno == EEXIST) {
+        return false;
+    }
+    if (syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, RENAME_NOREPLACE) == 0) {
+        return true;
+    }
+    /* Some, such as exFAT through FUSE, lack that flag too. An empty file then claims the name. */
+    int fd = errno == EEXIST ? -1 : open(to, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
+    if (fd < 0) {
+        return false;
+    }
+    (void)close(fd);
+    if (rename(from, to) == 0) {
+        return true;
+    }
+    int error = errno;
+    (void)unlink(to);
+    errno = error;
+    return false;
 }
 
 /* Under a name of its own; linked, not renamed, so that a file that is there is never replaced. */

@@ -15,6 +15,7 @@
 #include <xxhash.h>
 
 #include "node/lab/sim/support.h"
+#include "node/store/disk/disk.h"
 #include "node/store/index/db.h"
 #include "node/store/tools/backup.h"
 #include "node/store/tools/repair.h"
@@ -441,10 +442,7 @@ static void repair(bool sound)
 {
     char path[PATH_ROOM];
     char why[TF_WHY_MAX] = "";
-    const tf_repair_config config = {.directory = path_of(path, "store"),
-                                     .segment_size = TF_LOG_SEGMENT_SIZE_MIN,
-                                     .mem = tf_test_mem(),
-                                     .rand = tf_test_rand(9)};
+    const tf_repair_config config = {.directory = path_of(path, "store"), .mem = tf_test_mem()};
     tf_err err = tf_repair_store(&config, &repaired, why);
     if (err != TF_OK) {
         TF_ASSERT(!sound);

@@ -17,7 +17,8 @@ DAY = 24 * HOUR
 class Controls(ctypes.Structure):
     """See tests/support/machine.c."""
     _fields_ = [(name, ctypes.c_int64)
-                for name in ("stepped_s", "passed_s", "holds_reads", "reads_held", "holds_syncs")]
+                for name in ("stepped_s", "passed_s", "holds_reads", "reads_held", "holds_syncs", "bad_inode",
+                             "bad_offset")]
 
 
 def control(world):

@@ -1,9 +1,11 @@
 /* A preloaded library that lets a test move a program's clocks and hold its disk I/O (integration/machine.py). */
+#include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -15,6 +17,8 @@ static struct {
     _Atomic int64_t holds_reads;
     _Atomic int64_t reads_held;
     _Atomic int64_t holds_syncs;
+    _Atomic int64_t bad_inode; /* unless 0: reads of this file fail at bad_offset */
+    _Atomic int64_t bad_offset;
 } unset, *control = &unset;
 
 __attribute__((constructor)) static void attach(void)
@@ -41,6 +45,12 @@ static ssize_t held_read(int fd, void *out, size_t len, off64_t offset)
     control->reads_held += control->holds_reads;
     while (control->holds_reads != 0) {
         (void)nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
+    }
+    struct stat file;
+    if (control->bad_inode != 0 && offset <= control->bad_offset && control->bad_offset < offset + (off64_t)len &&
+        fstat(fd, &file) == 0 && (int64_t)file.st_ino == control->bad_inode) {
+        errno = EIO;
+        return -1;
     }
     return syscall(SYS_pread64, fd, out, len, offset);
 }

@@ -83,12 +83,18 @@ static inline void world_reopen(void)
 static inline tf_err world_repair(tf_check_report *report)
 {
     char fresh[sizeof(world_path) + 8];
-    const tf_db_config config = {.path = world_path, .mem = tf_test_mem()};
+    const tf_db_config config = {.path = world_path, .read_only = true, .mem = tf_test_mem()};
     (void)snprintf(fresh, sizeof(fresh), "%s.repair", world_path);
     memset(report, 0, sizeof(*report));
     tf_db_free(world_db);
     world_db = NULL;
-    tf_err err = tf_db_repair(&config, fresh, report, world_why);
+    tf_db *from = NULL;
+    tf_db *to = NULL;
+    tf_err err = tf_db_open(&from, &config, world_why);
+    err = err == TF_OK ? tf_db_open(&to, &(tf_db_config){.path = fresh, .mem = config.mem}, world_why) : err;
+    err = err == TF_OK ? tf_db_repair(from, NULL, to, report, world_why) : err;
+    tf_db_free(from);
+    tf_db_free(to);
     if (err == TF_OK) {
         ck_assert_int_eq(rename(fresh, world_path), 0);
         world_db = world_open(false);

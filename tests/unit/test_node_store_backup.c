@@ -7,6 +7,7 @@
 #include <sqlite3.h>
 
 #include "node/lab/sim/support.h"
+#include "node/store/disk/disk.h"
 #include "node/store/index/db.h"
 #include "node/store/tools/backup.h"
 #include "node/store/tools/repair.h"
@@ -195,7 +196,7 @@ START_TEST(check_of_a_sound_store_finds_nothing_and_repair_leaves_it)
     ck_assert_msg(tf_check_store(store, tf_test_mem(), &found, why) == TF_OK, "%s", why);
     ck_assert_uint_eq(found.found, 0);
     ck_assert_uint_eq(found.messages, MESSAGES);
-    const tf_repair_config config = {.directory = store, .mem = tf_test_mem(), .rand = tf_edge_rand()};
+    const tf_repair_config config = {.directory = store, .mem = tf_test_mem()};
     ck_assert_msg(tf_repair_store(&config, &repaired, why) == TF_OK, "%s", why);
     ck_assert(!repaired.needed);
     ck_assert_str_eq(repaired.aside, "");
@@ -231,7 +232,7 @@ START_TEST(check_names_what_keeps_a_store_from_starting_and_repair_saves_the_res
         by_hand(rows[i].change);
         ck_assert_msg(tf_check_store(store, tf_test_mem(), &found, why) == TF_OK, "%s", why);
         ck_assert(tf_check_has(&found, TF_CHECK_INDEX));
-        const tf_repair_config config = {.directory = store, .mem = tf_test_mem(), .rand = tf_edge_rand()};
+        const tf_repair_config config = {.directory = store, .mem = tf_test_mem()};
         ck_assert_msg(tf_repair_store(&config, &repaired, why) == TF_OK, "%s: %s", rows[i].change, why);
         ck_assert(repaired.needed);
         ck_assert_int_eq(access(repaired.aside, F_OK), 0);
@@ -248,7 +249,7 @@ START_TEST(store_that_is_locked_is_neither_checked_nor_repaired)
 {
     set_up();
     tf_folder locked = {0};
-    const tf_repair_config config = {.directory = store, .mem = tf_test_mem(), .rand = tf_edge_rand()};
+    const tf_repair_config config = {.directory = store, .mem = tf_test_mem()};
     ck_assert_int_eq(tf_check_open(&locked, store, tf_test_mem(), why), TF_OK);
     ck_assert_int_eq(tf_check_store(store, tf_test_mem(), &found, why), TF_ERR_USAGE);
     ck_assert_int_eq(tf_repair_store(&config, &repaired, why), TF_ERR_USAGE);

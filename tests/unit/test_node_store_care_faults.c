@@ -101,7 +101,7 @@ static tf_err restore(world *w)
 
 static tf_err repair(world *w)
 {
-    const tf_repair_config config = {.directory = w->store, .mem = &w->heap.mem, .rand = tf_test_rand(5)};
+    const tf_repair_config config = {.directory = w->store, .mem = &w->heap.mem};
     return tf_repair_store(&config, &repaired, why);
 }
 

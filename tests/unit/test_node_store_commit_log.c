@@ -401,7 +401,7 @@ static bool has_group_on_disk(const tf_log_files *log, uint64_t number)
     tf_file *file = NULL;
     ck_assert_int_eq(tf_log_file_open(log, number, TF_FILE_READ, &file), TF_OK);
     log->files.table->uncache(log->files.ctx, file);
-    ck_assert(tf_log_file_read(&log->files, file, bytes, sizeof(bytes)));
+    ck_assert(tf_log_file_read(&log->files, file, 0, bytes, sizeof(bytes)));
     tf_files_close(&log->files, file);
     return tf_log_group_find(tf_slice_of(bytes, sizeof(bytes)), log->key, number, &offset, &group) && group.count > 0;
 }

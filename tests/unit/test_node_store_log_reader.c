@@ -135,8 +135,8 @@ static uint64_t key_of(scene *s)
     return header.key;
 }
 
-/* Damages the header of the group that begins at that LSN, in a file other than the first. */
-static void flip_header(scene *s, uint64_t key, uint64_t first)
+/* Removes the file, other than the first, that begins at that LSN. */
+static void remove_segment(scene *s, uint64_t key, uint64_t first)
 {
     for (uint64_t number = 2; number < 6; number++) {
         uint64_t offset = TF_LOG_SEGMENT_HEADER;
@@ -145,7 +145,7 @@ static void flip_header(scene *s, uint64_t key, uint64_t first)
         tf_log_file_name(number, &name);
         if (tf_log_group_find(tf_lossy_files_bytes(s->lossy, name.text), key, number, &offset, &group) &&
             group.first == first) {
-            ck_assert(tf_lossy_files_flip(s->lossy, name.text, offset + 3, 1));
+            ck_assert_int_eq(s->world.files.table->remove(s->world.files.ctx, name.text), TF_OK);
             return;
         }
     }
@@ -173,7 +173,7 @@ START_TEST(log_reader_torn_last_group_is_left_out_and_does_not_come_back)
         ck_assert_uint_eq(replay(&s, &end), 0);
         ck_assert_uint_eq(end, 12);
         world_close(&s.world);
-        flip_header(&s, key_of(&s), 9); /* now nothing else has these LSNs */
+        remove_segment(&s, key_of(&s), 9); /* now nothing else has these LSNs */
         (void)replay(&s, &end);
         ck_assert_uint_eq(tf_commit_log_report(s.world.log)->records, 8);
         tear_down(&s);

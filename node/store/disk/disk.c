@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <time.h>
@@ -64,7 +65,7 @@ static void disk_get_stats(void *ctx, tf_store_stats *out)
     tf_commit_log_stats log;
     tf_commit_log_get_stats(store->log, &log);
     (void)pthread_mutex_lock(&store->mutex);
-    *out = (tf_store_stats){.state = store->log_state,
+    *out = (tf_store_stats){.state = store->read_problem[0] != '\0' ? TF_STORE_UNAVAILABLE : store->log_state,
                             .channels = store->catalog.channels.count,
                             .messages = store->catalog.messages,
                             .bytes = log.bytes,
@@ -122,6 +123,14 @@ void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping)
 int tf_disk_store_errno(tf_disk_store *store)
 {
     return store->last_errno;
+}
+
+bool tf_disk_store_read_problem(tf_disk_store *store, char why[TF_WHY_MAX])
+{
+    (void)pthread_mutex_lock(&store->mutex);
+    memcpy(why, store->read_problem, TF_WHY_MAX);
+    (void)pthread_mutex_unlock(&store->mutex);
+    return why[0] != '\0';
 }
 
 void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock)
@@ -277,7 +286,7 @@ void tf_disk_store_close(tf_disk_store *store)
         return;
     }
     stop_threads(store);
-    if (store->apply_db != NULL) {
+    if (store->is_open) {
         tf_err err = tf_db_checkpoint(store->apply_db, true);
         (void)err; /* only the size of a file depends on it */
     }
@@ -285,6 +294,7 @@ void tf_disk_store_close(tf_disk_store *store)
     tf_db_free(store->read_db);
     tf_db_free(store->apply_db);
     tf_commit_log_close(store->log);
+    free(store->labels.bytes);
     while (store->made != NULL) {
         tf_tail_block *next = store->made->next;
         tf_tail_block_free(store->made);

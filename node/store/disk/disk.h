@@ -44,11 +44,12 @@ typedef struct tf_disk_report {
     uint64_t new_epochs;    /* channels that got another epoch, since the end of their numbering may be lost (S10) */
     uint64_t channels;
     uint64_t messages;
+    char unreadable[TF_WHY_MAX]; /* unless "": a kept segment cannot be opened, and why */
     tf_disk_clock clock; /* zeros if there is none */
 } tf_disk_report;
 
 /* Opens or makes the store. TF_ERR_USAGE: another process has it, it was written by a later version, a limit is out of
- * its bounds; TF_ERR_DAMAGED: SQLite's file cannot be used at all (`twofold store repair`); TF_ERR_FULL, TF_ERR_IO,
+ * its bounds; TF_ERR_DAMAGED: the index is unusable, or would hide messages of the log (L34); TF_ERR_FULL, TF_ERR_IO,
  * TF_ERR_NOMEM. why says what was wrong, and what would be right. */
 TF_MUST_CHECK tf_err tf_disk_store_open(tf_disk_store **out, const tf_disk_store_config *config, char why[TF_WHY_MAX]);
 /* Waits until what is committed is in SQLite (as far as the disk lets it; else the next start replays the log), and ends
@@ -68,6 +69,9 @@ bool tf_disk_store_has_news(const tf_disk_store *store);
 void tf_disk_store_set_sleeping(tf_disk_store *store, bool sleeping);
 /* Why the store is not writable, or could not apply what is committed: errno of the last failure; 0: none. */
 int tf_disk_store_errno(tf_disk_store *store);
+/* True: stored messages cannot be read although they are not damaged, and why has the file and the reason. The store is
+ * TF_STORE_UNAVAILABLE until the read succeeds. */
+bool tf_disk_store_read_problem(tf_disk_store *store, char why[TF_WHY_MAX]);
 /* Writes the file `clock` in the background, at the latest when the store closes. */
 void tf_disk_store_save_clock(tf_disk_store *store, const tf_disk_clock *clock);
 

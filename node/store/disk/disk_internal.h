@@ -4,6 +4,7 @@
  * disk_open.c     the start: index, then log
  * disk_commit.c   groups: from the caller to the writer thread and back
  * disk_writer.c   the writer thread
+ * disk_labels.c   the names of channels in each segment
  * disk_applier.c  the applier thread
  * disk_read.c     reading: the tail, the cache of blocks, the reader thread
  * disk_find.c     lookups of keys and positions
@@ -79,6 +80,15 @@ typedef struct tf_disk_filter {
     _Atomic int fill;     /* tf_disk_fill */
 } tf_disk_filter;
 
+/* The writer's. */
+typedef struct tf_disk_labels {
+    const tf_store_op *ops; /* that are being written */
+    size_t count;
+    uint64_t round; /* a new one starts with each segment, and after each failure */
+    uint8_t *bytes;
+    size_t room;
+} tf_disk_labels;
+
 struct tf_disk_store {
     tf_catalog catalog; /* first: some functions of the table are the catalog's */
     tf_disk_store_config config;
@@ -101,6 +111,8 @@ struct tf_disk_store {
 
     size_t apply_unit;
     tf_commit_log *log;
+    tf_disk_labels labels;
+    bool is_open; /* the recovery has succeeded */
     pthread_mutex_t mutex;
     /* Under the mutex from here on. */
     pthread_cond_t to_writer;
@@ -119,6 +131,9 @@ struct tf_disk_store {
     uint64_t floors; /* bumped by each committed op that deletes data */
     tf_store_state log_state;
     tf_store_state db_state;
+    char read_problem[TF_WHY_MAX]; /* why a block cannot be fetched; "": all can */
+    tf_disk_fetch failed_fetch;    /* that block */
+    int64_t failed_ms;
     _Atomic bool stop; /* may be read without the mutex */
     bool clock_changed;
     bool is_urgent;     /* the queued blocks are applied after the shorter delay */
@@ -126,7 +141,7 @@ struct tf_disk_store {
 
     tf_tail_block *made; /* the writer's blocks, oldest first; the caller's thread takes them after group_done */
     tf_tail_block **made_end;
-    _Atomic uint64_t turns;       /* how often log_state changed */
+    _Atomic uint64_t turns;       /* how often log_state or read_problem changed */
     _Atomic uint64_t applied_lsn;
     _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
     _Atomic int last_errno;
@@ -164,6 +179,14 @@ TF_MUST_CHECK tf_err tf_disk_take_block(tf_disk_store *store, tf_tail_block *blo
 void tf_disk_hurry(tf_disk_store *store);
 tf_tail_block *tf_tail_block_new(size_t count, size_t bytes);
 void tf_tail_block_free(tf_tail_block *block);
+
+/* -- disk_labels.c -- */
+/* An upper bound for the bytes of labels that an op adds to those of the op before it, which may be NULL. */
+size_t tf_disk_labels_bound(const tf_store_op *op, const tf_store_op *before);
+/* Names the ops of the next append to the log, whose bounds add up to `bytes`. False: out of memory. */
+TF_MUST_CHECK bool tf_disk_labels_prepare(tf_disk_store *store, const tf_store_op *ops, size_t count, size_t bytes);
+/* For tf_commit_log_config; ctx is the store. */
+tf_slice tf_disk_labels_write(void *ctx, bool is_first);
 
 /* -- disk_writer.c, disk_applier.c, disk_read.c -- */
 /* The records of the first `count` ops that are not refused, whose bounds add up to `bytes`. NULL: out of memory. */

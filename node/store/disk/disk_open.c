@@ -7,6 +7,7 @@
 
 #define REPLAY_BYTES ((size_t)256 * 1024 + TF_RECORD_MAX) /* of records in one block of the tail */
 #define REPLAY_RECORDS 4096u
+#define RUN_REPAIR "run `twofold store repair` to recover the readable data"
 
 /* -- what the index has ----------------------------------------------------------------------------------- */
 
@@ -23,20 +24,38 @@ static tf_err open_writable(tf_disk_store *store, tf_db_config *config, char why
         err = tf_db_open(&store->apply_db, config, why);
     }
     if (err == TF_ERR_DAMAGED) {
-        (void)tf_why(why, "%s is too damaged to open; run `twofold store repair` to recover the readable data",
-                     config->path);
+        (void)tf_why(why, "%s is missing or too damaged to open; " RUN_REPAIR, config->path);
     }
     return err;
 }
 
+/* SQLite would not name the file that it cannot open. */
+static tf_err probe(tf_disk_store *store, const char *name, tf_file_how how, char why[TF_WHY_MAX])
+{
+    tf_file *file = NULL;
+    tf_err err = tf_files_open(&store->files, name, how, &file);
+    tf_files_close(&store->files, file);
+    if (err == TF_OK || err == TF_ERR_FULL || (err == TF_ERR_CLOSED && how == TF_FILE_WRITE)) {
+        return TF_OK;
+    }
+    (void)tf_why(why, "%s/%s cannot be opened: %s", store->config.directory, name, strerror(errno));
+    return err;
+}
+
+/* The index is made before the first segment, so a store that has segments never gets a new one here (L34). */
 static tf_err open_index(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     char path[TF_DISK_PATH_MAX];
-    tf_file *file = NULL;
-    tf_err err = tf_files_open(&store->files, TF_DISK_INDEX, TF_FILE_ANY, &file); /* made for its owner alone */
-    tf_files_close(&store->files, file);
-    if (err != TF_OK && err != TF_ERR_FULL) {
-        (void)tf_why(why, "%s cannot be opened: %s", tf_disk_index_path(store, path), strerror(errno));
+    tf_err err = tf_log_find_any(&store->files, store->config.mem);
+    if (err != TF_OK && err != TF_ERR_CLOSED) {
+        (void)tf_why(why, "%s/" TF_LOG_FOLDER " cannot be listed: %s", store->config.directory, strerror(errno));
+        return err;
+    }
+    bool has_log = err == TF_OK;
+    err = probe(store, TF_DISK_INDEX, has_log ? TF_FILE_WRITE : TF_FILE_ANY, why); /* made for its owner alone */
+    err = err == TF_OK ? probe(store, TF_DISK_INDEX "-wal", TF_FILE_WRITE, why) : err;
+    err = err == TF_OK ? probe(store, TF_DISK_INDEX "-shm", TF_FILE_WRITE, why) : err;
+    if (err != TF_OK) {
         return err;
     }
     tf_db_config config = {
@@ -44,6 +63,8 @@ static tf_err open_index(tf_disk_store *store, char why[TF_WHY_MAX])
         .vfs = store->config.vfs,
         .files = &store->files,
         .keeps_files = true,
+        .must_exist = has_log,
+        .is_tentative = true,
         .checkpoint_bytes = store->apply_unit,
         .mem = tf_edge_mem()};
     err = open_writable(store, &config, why);
@@ -120,6 +141,7 @@ typedef struct replay {
     size_t len;
     size_t count;
     uint64_t first_lsn;
+    bool has_orphans; /* messages of a channel whose creation is lost */
 } replay;
 
 static tf_err restore_block(tf_disk_store *store, tf_tail_block *block)
@@ -149,7 +171,15 @@ static tf_err flush_replay(replay *r)
     }
     r->count = 0;
     r->len = 0;
-    return restore_block(r->store, block);
+    tf_err err = restore_block(r->store, block);
+    for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
+        tf_log_record record;
+        if (entry->is_void && entry->channel == NULL) {
+            tf_tail_record(entry, &record);
+            r->has_orphans = r->has_orphans || record.op.kind == TF_STORE_APPEND;
+        }
+    }
+    return err;
 }
 
 static tf_err add_record(replay *r, const tf_log_item *item)
@@ -176,7 +206,7 @@ static void suspect_all(tf_disk_store *store)
     }
 }
 
-static tf_err replay_log(tf_disk_store *store)
+static tf_err replay_log(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     replay r = {.store = store, .bytes = tf_alloc(store->config.mem, REPLAY_BYTES)};
     tf_log_item item;
@@ -193,12 +223,31 @@ static tf_err replay_log(tf_disk_store *store)
         err = flush_replay(&r);
     }
     tf_free(store->config.mem, r.bytes, REPLAY_BYTES);
+    if (err == TF_OK && r.has_orphans) {
+        (void)tf_why(why, "%s has messages of a channel whose name is lost; " RUN_REPAIR, store->config.directory);
+        return TF_ERR_DAMAGED;
+    }
     return err;
 }
 
-static tf_err find_held(void *db, uint64_t segment)
+static tf_err find_held(void *ctx, uint64_t segment)
 {
-    return tf_db_segment_find(db, segment);
+    const tf_disk_store *store = ctx;
+    return tf_db_segment_find(store->apply_db, segment);
+}
+
+/* A kept segment that cannot be opened only stops its own readers. */
+static tf_err audit_segments(tf_disk_store *store, char why[TF_WHY_MAX])
+{
+    char problem[TF_WHY_MAX] = "";
+    tf_err err = tf_db_segments_audit(store->apply_db, &store->files, problem);
+    if (err == TF_ERR_DAMAGED) {
+        (void)tf_why(why, "%s: %s; " RUN_REPAIR, store->config.directory, problem);
+    } else if (err == TF_ERR_IO && problem[0] != '\0') {
+        (void)tf_why(store->report.unreadable, "%s: %s", store->config.directory, problem);
+        return TF_OK;
+    }
+    return err;
 }
 
 static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
@@ -210,7 +259,8 @@ static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
                                    .segment_size = store->config.segment_size,
                                    .segments_max = store->config.segments_max,
                                    .find_held = find_held,
-                                   .ctx = store->apply_db,
+                                   .labels = tf_disk_labels_write,
+                                   .ctx = store,
                                    .keep_free = 2 * store->apply_unit,
                                    .keep_free_from = 3 * store->config.segment_size}; /* current, next, reserve */
     tf_err err = tf_db_applied(store->apply_db, &applied);
@@ -218,11 +268,17 @@ static tf_err open_log(tf_disk_store *store, char why[TF_WHY_MAX])
         return err;
     }
     atomic_store(&store->applied_lsn, applied);
-    err = tf_commit_log_open(&store->log, &config, applied, why);
+    err = audit_segments(store, why);
     if (err != TF_OK) {
         return err;
     }
-    err = replay_log(store);
+    char problem[TF_WHY_MAX] = "";
+    err = tf_commit_log_open(&store->log, &config, applied, problem);
+    if (err != TF_OK) {
+        (void)tf_why(why, "%s: %s", store->config.directory, problem[0] != '\0' ? problem : strerror(errno));
+        return err;
+    }
+    err = replay_log(store, why);
     const tf_log_report *report = tf_commit_log_report(store->log);
     store->report.replayed = report->records;
     store->report.torn = report->torn;
@@ -271,6 +327,10 @@ tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
     err = load_channels(store);
     if (err == TF_OK) {
         err = open_log(store, why);
+    }
+    if (err == TF_OK) {
+        err = tf_db_accept(store->apply_db);
+        store->is_open = err == TF_OK;
     }
     if (err == TF_OK) {
         err = renew_epochs(store);

@@ -138,6 +138,19 @@ bool tf_disk_take_fetches(tf_disk_store *store)
 
 /* -- the reader thread --------------------------------------------------------------------------------------------- */
 
+/* Sets or clears read_problem. The mutex is held. */
+static void set_problem(tf_disk_store *store, bool has_problem)
+{
+    if (has_problem != (store->read_problem[0] != '\0')) {
+        store->read_problem[0] = '\0';
+        if (has_problem) {
+            (void)tf_why(store->read_problem, "%s: %s", store->config.directory, tf_db_error_text(store->read_db));
+        }
+        (void)atomic_fetch_add(&store->turns, 1);
+        tf_disk_notify(store);
+    }
+}
+
 /* After an I/O error the block will be requested again, so the reader pauses first. */
 static void answer_fetch(tf_disk_store *store, uint64_t serial)
 {
@@ -146,9 +159,26 @@ static void answer_fetch(tf_disk_store *store, uint64_t serial)
     fetch->err = tf_db_load(store->read_db, fetch->channel, fetch->seq, &fetch->block, &fetch->gap);
     if (fetch->err != TF_OK && fetch->err != TF_ERR_CLOSED && fetch->err != TF_ERR_DAMAGED) {
         (void)pthread_mutex_lock(&store->mutex);
+        if (fetch->err == TF_ERR_IO) {
+            store->failed_fetch = *fetch;
+            store->failed_ms = tf_disk_now_ms();
+            set_problem(store, true);
+        }
         tf_disk_pause(store, &store->to_reader);
         (void)pthread_mutex_unlock(&store->mutex);
     }
+}
+
+/* Repeats the fetch that failed, for which no reader may ask again. The mutex is held, and again at the end. */
+static void retry_failed(tf_disk_store *store)
+{
+    tf_disk_fetch fetch = store->failed_fetch;
+    (void)pthread_mutex_unlock(&store->mutex);
+    tf_err err = tf_db_load(store->read_db, fetch.channel, fetch.seq, &fetch.block, &fetch.gap);
+    tf_db_block_free(err == TF_OK ? fetch.block : NULL);
+    (void)pthread_mutex_lock(&store->mutex);
+    store->failed_ms = tf_disk_now_ms();
+    set_problem(store, err == TF_ERR_IO);
 }
 
 /* False: no request waits. The mutex is held, except during `answer`. */
@@ -176,8 +206,11 @@ void *tf_disk_reader_main(void *ctx)
     while (!store->stop) {
         bool looked_up = answer_next(store, &store->lookups.queue, tf_disk_answer);
         bool fetched = answer_next(store, &store->fetch_queue, answer_fetch);
-        if (!looked_up && !fetched) {
-            tf_disk_wait(store, &store->to_reader, INT64_MAX);
+        int64_t retry_ms = store->read_problem[0] == '\0' ? INT64_MAX : store->failed_ms + TF_DISK_RETRY_MS;
+        if (retry_ms != INT64_MAX && tf_disk_now_ms() >= retry_ms) {
+            retry_failed(store);
+        } else if (!looked_up && !fetched) {
+            tf_disk_wait(store, &store->to_reader, retry_ms);
         }
     }
     (void)pthread_mutex_unlock(&store->mutex);

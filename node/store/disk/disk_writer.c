@@ -5,6 +5,7 @@
 #include "node/store/disk/disk_internal.h"
 #include "node/store/log/log_segment.h"
 
+#define LABEL_FRAME (TF_LOG_GROUP_HEADER + TF_LOG_BLOCK) /* the header and padding of labels, at most */
 #define BACKLOG_MAX (32u << 20) /* bytes in memory that await the index; beyond it, a group waits for the next batch */
 
 /* A group on its way: ops are written in chunks that fit a segment. */
@@ -14,12 +15,14 @@ typedef struct batch {
     size_t at;              /* ops before it are through */
     tf_refusal refuse_rest; /* what still asks for room is refused with this */
     bool is_last_resort;    /* the reserve is used up: only what deletes data is written, to a small extra segment */
+    bool was_full;          /* an append found the disk full, and was repeated after the log was applied */
 } batch;
 
 typedef struct chunk {
     size_t end;   /* the index after its last op */
     size_t count; /* of its ops that are not refused */
     size_t bytes; /* an upper bound for their records */
+    size_t label_bytes;
     bool frees_room;
 } chunk;
 
@@ -41,7 +44,8 @@ static bool is_wanted(batch *b, tf_store_op *op)
 /* The ops from `at` on that go into one append. */
 static chunk measure(batch *b)
 {
-    size_t usual = tf_commit_log_group_usual(b->store->log);
+    size_t usual = tf_commit_log_group_usual(b->store->log) - LABEL_FRAME;
+    const tf_store_op *before = NULL;
     chunk c = {.end = b->at, .frees_room = true};
     for (; c.end < b->group->count; c.end++) {
         tf_store_op *op = &b->group->ops[c.end];
@@ -49,9 +53,12 @@ static chunk measure(batch *b)
             continue;
         }
         size_t bound = tf_record_bound(op);
-        if (c.count > 0 && c.bytes + bound > usual) {
+        size_t label_bytes = c.label_bytes + tf_disk_labels_bound(op, before);
+        if (c.count > 0 && c.bytes + bound + label_bytes > usual) {
             break;
         }
+        before = op;
+        c.label_bytes = label_bytes;
         c.bytes += bound;
         c.count++;
         c.frees_room = c.frees_room && frees_room(op);
@@ -148,7 +155,13 @@ static outcome failed(batch *b, bool frees, tf_err err)
     if (tf_commit_log_is_pending(store->log)) {
         return retry_until_known(store) ? OUTCOME_DURABLE : OUTCOME_UNKNOWN;
     }
-    if (err == TF_ERR_AGAIN && wait_for_release(store)) {
+    store->labels.round++; /* the labels were not written */
+    bool may_free = err == TF_ERR_FULL && !frees && !b->was_full && store->log_state == TF_STORE_WRITABLE;
+    if ((err == TF_ERR_AGAIN || may_free) && wait_for_release(store)) {
+        return OUTCOME_AGAIN;
+    }
+    if (may_free) { /* the last segment may have been released just now */
+        b->was_full = true;
         return OUTCOME_AGAIN;
     }
     bool full = err == TF_ERR_FULL || err == TF_ERR_AGAIN || err == TF_ERR_LIMIT_BYTES;
@@ -202,7 +215,7 @@ static bool write_chunk(batch *b)
     if (block != NULL && b->is_last_resort) {
         extend_log(store, block->len);
     }
-    if (block != NULL) {
+    if (block != NULL && tf_disk_labels_prepare(store, &b->group->ops[b->at], c.end - b->at, c.label_bytes)) {
         tf_commit_group group = {tf_slice_of(block->bytes, block->len), (uint32_t)block->count, c.frees_room};
         err = tf_commit_log_append(store->log, &group);
     }

@@ -3,9 +3,12 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
 
 #include "node/store/index/db_internal.h"
 #include "node/store/index/db_schema.h"
+#include "node/sys/keyfile.h"
 
 static const char *const sql_texts[TF_DB_SQL_COUNT] = {
 #define X(name, text) text,
@@ -29,6 +32,9 @@ tf_err tf_db_fail(tf_db *db, int code)
     case SQLITE_FULL:
         return TF_ERR_FULL;
     case SQLITE_IOERR:
+        if (code == SQLITE_IOERR_CORRUPTFS) { /* a bad sector, which SQLite reports as SQLITE_CORRUPT in most places */
+            return TF_ERR_DAMAGED;
+        }
         return (code == SQLITE_IOERR_NOMEM) ? TF_ERR_NOMEM : is_no_room(db) ? TF_ERR_FULL : TF_ERR_IO;
     case SQLITE_NOMEM:
         return TF_ERR_NOMEM;
@@ -151,18 +157,21 @@ tf_err tf_db_begin(tf_db *db, bool write)
     if (err == TF_OK && db->depth == 0) {
         err = tf_db_change(db, write ? TF_DB_BEGIN_WRITE : TF_DB_BEGIN_READ, TF_DB_ARGS(0));
     }
+    db->is_writing = db->depth == 0 ? write : db->is_writing;
     db->depth += err == TF_OK ? 1u : 0u;
     return err;
 }
 
 tf_err tf_db_finish(tf_db *db, tf_err err)
 {
+    bool is_read = false;
     TF_ASSERT(db->depth > 0);
     if (--db->depth > 0) {
         return err;
     }
     if (err == TF_OK) {
         err = tf_db_change(db, TF_DB_COMMIT, TF_DB_ARGS(0));
+        is_read = err == TF_ERR_DAMAGED && !db->is_writing; /* SQLite commits nothing after it has met damage */
     }
     if (err != TF_OK && sqlite3_get_autocommit(db->sqlite) == 0) {
         char kept[sizeof(db->error)];
@@ -171,7 +180,7 @@ tf_err tf_db_finish(tf_db *db, tf_err err)
         (void)undone; /* what could not be rolled back is, when the file is opened again */
         memcpy(db->error, kept, sizeof(kept));
     }
-    return err;
+    return is_read ? TF_OK : err;
 }
 
 /* -- memory -------------------------------------------------------------------------------------------------------- */
@@ -219,22 +228,64 @@ static void set_limits(sqlite3 *sqlite)
     (void)sqlite3_busy_timeout(sqlite, TF_DB_BUSY_MS);
 }
 
+/* On a read-only file system SQLite cannot create its -wal and -shm files. Without a -wal file the database is complete,
+ * and can be opened as immutable. Returns the URI for that, to be freed with sqlite3_free, or NULL. */
+static char *immutable_uri(const tf_db_config *config)
+{
+    struct statvfs disk;
+    char wal[TF_PATH_MAX + 64];
+    (void)snprintf(wal, sizeof(wal), "%s-wal", config->path);
+    if (!config->read_only || config->vfs != NULL || statvfs(config->path, &disk) != 0 ||
+        (disk.f_flag & ST_RDONLY) == 0 || access(wal, F_OK) == 0) {
+        return NULL;
+    }
+    sqlite3_str *uri = sqlite3_str_new(NULL);
+    sqlite3_str_appendall(uri, "file:");
+    for (const char *at = config->path; *at != '\0'; at++) {
+        sqlite3_str_appendf(uri, "%%%02x", (unsigned char)*at);
+    }
+    sqlite3_str_appendall(uri, "?immutable=1");
+    return sqlite3_str_finish(uri);
+}
+
+/* SQLite would take an empty file for a new database, and delete its write-ahead log. */
+static tf_err refuse_empty(tf_db *db)
+{
+    sqlite3_file *file = NULL;
+    sqlite3_int64 size = 0;
+    if (sqlite3_file_control(db->sqlite, NULL, SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK &&
+        file->pMethods->xFileSize(file, &size) == SQLITE_OK && size == 0) {
+        (void)tf_why(db->error, "the file is empty");
+        return TF_ERR_DAMAGED;
+    }
+    return TF_OK;
+}
+
 static tf_err open_file(tf_db *db, const tf_db_config *config)
 {
-    int flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE |
-                (config->read_only ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE);
-    int code = sqlite3_open_v2(config->path, &db->sqlite, flags, config->vfs);
+    char *uri = immutable_uri(config);
+    int flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE | (uri != NULL ? SQLITE_OPEN_URI : 0) |
+                (config->read_only ? SQLITE_OPEN_READONLY : SQLITE_OPEN_READWRITE) |
+                (config->read_only || config->must_exist ? 0 : SQLITE_OPEN_CREATE);
+    int code = sqlite3_open_v2(uri != NULL ? uri : config->path, &db->sqlite, flags, config->vfs);
+    sqlite3_free(uri);
     if (db->sqlite == NULL) {
         return TF_ERR_NOMEM;
     }
     if (code != SQLITE_OK) {
-        return tf_db_fail(db, code);
+        tf_err err = tf_db_fail(db, code);
+        int error = sqlite3_system_errno(db->sqlite);
+        if (error != 0) {
+            (void)tf_why(db->error, "%s", strerror(error));
+        }
+        return config->must_exist && error == ENOENT ? TF_ERR_DAMAGED : err;
     }
     set_limits(db->sqlite);
+    (void)sqlite3_db_config(db->sqlite, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, (int)config->is_tentative, NULL);
     if (config->keeps_files) {
         (void)sqlite3_file_control(db->sqlite, NULL, SQLITE_FCNTL_PERSIST_WAL, &(int){1});
     }
-    return TF_OK;
+    return config->read_only || config->must_exist ? refuse_empty(db) : TF_OK;
 }
 
 tf_err tf_db_open(tf_db **out, const tf_db_config *config, char why[TF_WHY_MAX])
@@ -252,7 +303,7 @@ tf_err tf_db_open(tf_db **out, const tf_db_config *config, char why[TF_WHY_MAX])
     tf_db_block_writer_init(&db->writer, config->mem);
     tf_err err = open_file(db, config);
     if (err == TF_OK) {
-        err = tf_db_schema_prepare(db, config->path, why);
+        err = tf_db_schema_prepare(db, config, why);
     }
     if (err != TF_OK) {
         if (err != TF_ERR_USAGE) {
@@ -263,6 +314,12 @@ tf_err tf_db_open(tf_db **out, const tf_db_config *config, char why[TF_WHY_MAX])
     }
     *out = db;
     return TF_OK;
+}
+
+tf_err tf_db_accept(tf_db *db)
+{
+    (void)sqlite3_db_config(db->sqlite, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 0, NULL);
+    return tf_db_finish_open(db);
 }
 
 void tf_db_free(tf_db *db)

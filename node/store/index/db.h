@@ -29,6 +29,8 @@ typedef struct tf_db_config {
     const char *vfs; /* SQLite's name of one; NULL: the default */
     const tf_files *files; /* of the directory with the log; outlives it. NULL: references (db_ref.h) read as damaged */
     bool read_only;  /* the file must exist */
+    bool must_exist; /* a missing or empty file is TF_ERR_DAMAGED, and is left as it is */
+    bool is_tentative; /* the write-ahead log is not moved into the file before tf_db_accept, nor by closing */
     bool keeps_files; /* keep the -shm file after closing, so that a full disk cannot prevent the next start */
     uint64_t checkpoint_bytes; /* of the write-ahead log, after which an apply moves it into the database; it can grow beyond, by
                                   a batch and while readers are in the way. 0: TF_DB_CHECKPOINT_BYTES */
@@ -39,6 +41,8 @@ typedef struct tf_db_config {
  * TF_ERR_USAGE: it belongs to another program or to a version from the future (both versions are named); TF_ERR_DAMAGED:
  * it is no database, or one that cannot be read at all. */
 TF_MUST_CHECK tf_err tf_db_open(tf_db **out, const tf_db_config *config, char why[TF_WHY_MAX]);
+/* Completes a tentative open. */
+TF_MUST_CHECK tf_err tf_db_accept(tf_db *db);
 void tf_db_free(tf_db *db);
 
 /* What SQLite says of the last error, for a log line; valid until the next call. */
@@ -81,6 +85,9 @@ void tf_db_set_tight(tf_db *db, bool tight);
 
 /* TF_OK: the index refers to the segment, or is too damaged to tell. TF_ERR_CLOSED: it does not. */
 TF_MUST_CHECK tf_err tf_db_segment_find(tf_db *db, uint64_t segment);
+/* Looks at the kept segments in `files`. TF_ERR_DAMAGED: one has changes that the index lacks, which is therefore an old
+ * state (L34). TF_ERR_IO: one cannot be opened. why names the segment. */
+TF_MUST_CHECK tf_err tf_db_segments_audit(tf_db *db, const tf_files *files, char why[TF_WHY_MAX]);
 /* The most bytes that have to be copied to free one segment; 0 on an error. */
 uint64_t tf_db_segment_live_max(tf_db *db);
 /* Deletes an unused kept segment, or copies up to `budget` blocks out of a sparse one (L31, L32). TF_ERR_CLOSED: there is

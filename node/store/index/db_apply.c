@@ -79,7 +79,7 @@ static tf_err append(tf_db *db, const tf_store_op *op)
     return tf_db_timeline_put(db, op->channel, op->timeline);
 }
 
-static tf_err store_appends(tf_db *db)
+tf_err tf_db_apply_flush(tf_db *db)
 {
     tf_err err = db->append_count > 0 ? tf_db_blocks_store(db) : TF_OK;
     if (err == TF_OK && db->append_count > 0) {
@@ -93,7 +93,7 @@ static tf_err store_appends(tf_db *db)
 static tf_err append_gap(tf_db *db, const tf_store_op *op)
 {
     tf_store_gap gap = {.first = op->seq, .last = op->message.seq, .reason = op->skip};
-    tf_err err = store_appends(db);
+    tf_err err = tf_db_apply_flush(db);
     if (err == TF_OK) {
         err = tf_db_change(db, TF_DB_CHANNEL_SKIP, TF_DB_ARGS(op->channel, gap.last, op->skip == TF_SKIP_TRIMMED));
     }
@@ -246,7 +246,7 @@ tf_err tf_db_state_save(tf_db *db)
 tf_err tf_db_apply_commit(tf_db *db)
 {
     TF_ASSERT(db->in_batch);
-    tf_err err = store_appends(db);
+    tf_err err = tf_db_apply_flush(db);
     if (err == TF_OK) {
         err = tf_db_state_save(db);
     }

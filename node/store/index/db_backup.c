@@ -4,6 +4,10 @@
 static tf_err fail(tf_db *db, sqlite3 *copy, int code, const char *path, char why[TF_WHY_MAX])
 {
     tf_err err = tf_db_fail(db, code);
+    if (err == TF_ERR_DAMAGED || code == SQLITE_IOERR_READ) { /* the copy is only written */
+        (void)tf_why(why, "%s cannot be read: %s", sqlite3_db_filename(db->sqlite, "main"), sqlite3_errstr(code));
+        return err;
+    }
     (void)tf_why(why, "%s: %s", path, copy == NULL ? sqlite3_errstr(code) : sqlite3_errmsg(copy));
     return err;
 }

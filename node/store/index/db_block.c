@@ -246,23 +246,50 @@ static tf_db_block *new_block(const tf_mem *mem, uint64_t channel, uint64_t firs
     return block;
 }
 
-tf_err tf_db_block_read_records(tf_db_block **out, const tf_mem *mem, const tf_db_ref *ref, tf_slice records)
+/* The next valid message of the reference, from the seq `next` on. */
+static bool next_message(const tf_db_ref *ref, tf_slice *records, uint64_t next, tf_stored *out)
+{
+    tf_log_record record;
+    const tf_store_op *op = &record.op;
+    while (tf_record_find(records, ref->key, 0, UINT64_MAX, &record) == TF_OK) {
+        *records = tf_slice_of(records->data + record.size, records->len - record.size);
+        if (op->kind == TF_STORE_APPEND && op->skip == TF_SKIP_NONE && op->channel == ref->channel &&
+            op->message.seq >= next && op->message.seq - ref->first < ref->count) {
+            *out = op->message;
+            return true;
+        }
+    }
+    return false;
+}
+
+tf_err tf_db_block_read_records(tf_db_block **out, const tf_mem *mem, const tf_db_ref *ref, tf_slice records,
+                                uint64_t seq, tf_store_damage *lost)
 {
     tf_db_block *block = new_block(mem, ref->channel, ref->first, ref->count, &records);
     if (block == NULL) {
         return TF_ERR_NOMEM;
     }
-    for (size_t i = 0; i < block->count; i++) {
-        tf_log_record record;
-        const tf_store_op *op = &record.op;
-        if (tf_record_read(records, ref->key, &record) != TF_OK || op->kind != TF_STORE_APPEND ||
-            op->skip != TF_SKIP_NONE || op->channel != ref->channel || op->message.seq != ref->first + i ||
-            (i > 0 && op->message.timestamp_ms < block->messages[i - 1].timestamp_ms)) {
-            tf_db_block_free(block);
-            return TF_ERR_DAMAGED;
+    tf_stored m;
+    uint64_t next = ref->first;
+    *lost = (tf_store_damage){.channel = ref->channel, .last = ref->first + ref->count - 1};
+    for (block->count = 0; next_message(ref, &records, next, &m); next = m.seq + 1) {
+        if (m.seq == next && block->count > 0 && m.timestamp_ms < block->messages[block->count - 1].timestamp_ms) {
+            break;
         }
-        block->messages[i] = op->message;
-        records = tf_slice_of(records.data + record.size, records.len - record.size);
+        if (m.seq > next && m.seq > seq) {
+            lost->last = m.seq - 1;
+            break;
+        }
+        if (m.seq > next) {
+            block->first = m.seq;
+            block->count = 0;
+        }
+        block->messages[block->count++] = m;
+    }
+    if (next <= seq) {
+        lost->first = next;
+        tf_db_block_free(block);
+        return TF_ERR_DAMAGED;
     }
     *out = block;
     return TF_OK;

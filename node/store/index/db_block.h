@@ -52,10 +52,11 @@ typedef struct tf_db_block tf_db_block;
  * count; TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_db_block_read(tf_db_block **out, const tf_mem *mem, uint64_t channel, uint64_t first,
                                       uint64_t count, tf_slice bytes);
-/* The same for the joined extents of a reference (db_ref.h). */
+/* The same for the joined extents of a reference (db_ref.h). Each record has its own checksum, so the block has `seq` and
+ * its readable neighbours. TF_ERR_DAMAGED: *lost is the unreadable range around seq. */
 struct tf_db_ref;
 TF_MUST_CHECK tf_err tf_db_block_read_records(tf_db_block **out, const tf_mem *mem, const struct tf_db_ref *ref,
-                                              tf_slice records);
+                                              tf_slice records, uint64_t seq, tf_store_damage *lost);
 /* What bytes with a right checksum say they are. False: it is not right. */
 TF_MUST_CHECK bool tf_db_block_describe(tf_slice bytes, uint64_t *channel, uint64_t *first, uint64_t *count);
 void tf_db_block_free(tf_db_block *block); /* NULL is fine */

@@ -65,11 +65,14 @@ static tf_err pull(tf_db *db, target *t, uint64_t next, size_t added)
         (last.len > size && last.len > SHORT_BLOCK)) {
         return TF_ERR_CLOSED;
     }
-    err = tf_db_data_load(db, last.data, t->channel, last.first, last.count, &t->pulled[t->pulled_count]);
-    if (err != TF_OK) {
-        return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
+    tf_db_block *block = NULL;
+    tf_db_gap gap;
+    err = tf_db_data_load(db, &(tf_db_piece){t->channel, last.first, last.count, last.data}, last.first, &block, &gap);
+    if (err != TF_OK || tf_db_block_last(block) + 1 != next) {
+        tf_db_block_free(block);
+        return err == TF_OK || err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
     }
-    t->pulled_count++;
+    t->pulled[t->pulled_count++] = block;
     t->pulled_len += (size_t)last.len;
     t->bytes = last.bytes_before;
     return tf_db_blocks_drop(db, t->channel, last.first, last.data);

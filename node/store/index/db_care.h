@@ -1,5 +1,5 @@
 /* Looking after the index of the embedded store: is it whole, what can be saved of it, a copy of it. These take as long as
- * the database is large; all but _repair may run while another connection writes.
+ * the database is large; all but tf_db_salvage_log may run while another connection writes.
  * Errors as in db.h. */
 #ifndef TF_NODE_STORE_DB_CARE_H
 #define TF_NODE_STORE_DB_CARE_H
@@ -31,11 +31,16 @@ typedef struct tf_check_finding {
 typedef struct tf_check_report {
     uint64_t channels; /* checked, or saved */
     uint64_t messages; /* readable */
+    uint64_t indexed;  /* those of them that the index has */
     uint64_t keys;
     uint64_t applied_lsn;
     uint64_t log_records; /* not yet in the index */
+    uint64_t lost;        /* messages in all TF_CHECK_DAMAGED and TF_CHECK_LOST findings */
+    uint64_t log_missing; /* repair: records that neither the log nor the index has */
+    uint64_t left_out;    /* repair: readable messages that fit no channel */
     uint64_t found;       /* all findings, including those that were not kept */
     unsigned kinds;       /* of all findings: bits 1 << kind */
+    bool has_bad_segment; /* part of a file of the commit log cannot be read */
     size_t count;
     tf_check_finding findings[TF_CHECK_FINDINGS];
 } tf_check_report;
@@ -61,10 +66,19 @@ void tf_db_unpin(tf_db *db);
 /* Copies all readable messages from segments into the database, which then needs no other file. */
 TF_MUST_CHECK tf_err tf_db_absorb(tf_db *db);
 
-/* Saves what can be read into a new database at `fresh`, which must not exist, and leaves the old one unchanged. The
- * keys of lost messages are saved too, so a resend is still recognized. The losses are added to the report.
- * Nobody else may have the database open. TF_ERR_DAMAGED: none of it can be read. */
-TF_MUST_CHECK tf_err tf_db_repair(const tf_db_config *config, const char *fresh, tf_check_report *report,
-                                  char why[TF_WHY_MAX]);
+/* Copies what can be read of `from` into the empty database `to`, and adds the losses to the report. The keys of lost
+ * messages are saved too, so a resend is still recognized. `log` may be NULL. Otherwise it is an
+ * index that tf_db_salvage_log has made up to the LSN of `from`, and supplies what that has lost. */
+TF_MUST_CHECK tf_err tf_db_repair(tf_db *from, tf_db *log, tf_db *to, tf_check_report *report, char why[TF_WHY_MAX]);
+
+typedef struct tf_db_salvage_config {
+    uint64_t until; /* the last LSN to apply, which is known to be durable; UINT64_MAX: all */
+    bool refers;    /* to the messages in their segments, instead of copying them */
+} tf_db_salvage_config;
+
+/* Applies every readable record beyond the index, from kept segments too, and adds the losses to the report. TF_ERR_USAGE:
+ * a later version wrote the log. */
+TF_MUST_CHECK tf_err tf_db_salvage_log(tf_db *db, const tf_db_salvage_config *config, tf_check_report *report,
+                                       char why[TF_WHY_MAX]);
 
 #endif

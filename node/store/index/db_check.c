@@ -10,6 +10,9 @@
 void tf_check_add(tf_check_report *report, const tf_check_finding *finding)
 {
     report->found++;
+    if (finding->kind == TF_CHECK_DAMAGED || finding->kind == TF_CHECK_LOST) {
+        report->lost += finding->last - finding->first + 1;
+    }
     report->kinds |= 1u << finding->kind;
     if (report->count < TF_CHECK_FINDINGS) {
         report->findings[report->count++] = *finding;
@@ -32,7 +35,7 @@ void tf_check_add_range(tf_check_report *report, tf_check_kind kind, const tf_st
         [TF_CHECK_NUMBERS] = "the channel's head or timestamps do not match its messages",
         [TF_CHECK_KEYS] = "missing or incorrect deduplication keys: resent messages may be stored again",
         [TF_CHECK_NAME] = "the channel was renamed because its name was lost",
-        [TF_CHECK_EPOCH] = "the channel starts a new epoch because messages were lost"};
+        [TF_CHECK_EPOCH] = "the channel starts a new epoch because messages were or may have been lost"};
     tf_check_finding finding = {.kind = kind, .first = first, .last = last};
     if (channel->name.data != NULL && tf_channel_name_is_valid(channel->name)) {
         memcpy(finding.channel, channel->name.data, channel->name.len);
@@ -310,7 +313,7 @@ static tf_err check_all(check *c)
     }
     for (size_t i = 0; i < c->count && err == TF_OK && !c->keys_unknown; i++) {
         if (c->channels[i].messages != c->channels[i].keys) {
-            err = name_bad_keys(c, &c->channels[i]);
+            err = end_scan(c, name_bad_keys(c, &c->channels[i]), "part of the deduplication keys is unreadable");
         }
     }
     return err;
@@ -328,5 +331,6 @@ tf_err tf_db_check(tf_db *db, tf_check_report *report)
         memset(report, 0, sizeof(*report)); /* it is incomplete */
     }
     report->applied_lsn = applied;
+    report->indexed = report->messages;
     return end_scan(&c, err, tf_db_error_text(db));
 }

@@ -55,73 +55,129 @@ static tf_err read_extents(tf_db *db, tf_file *file, const tf_db_extent **at, co
     }
     uint8_t *bytes = db->buffer + *len;
     err = tf_files_read(db->files, file, start, bytes, last->end - start, &got);
-    if (err != TF_OK) {
-        /* A bad sector is damage, as it is to SQLite's default VFS. */
-        return errno == EIO && db->vfs == NULL ? TF_ERR_DAMAGED : err;
+    if (err == TF_OK) {
+        memset(bytes + got, 0, last->end - start - got);
+    } else if (errno == EIO && db->vfs == NULL) { /* a bad sector is damage, as it is to SQLite's default VFS */
+        (void)tf_log_file_read(db->files, file, start, bytes, last->end - start);
+    } else {
+        return err;
     }
     for (; *at <= last; ++*at) {
         size_t size = (*at)->end - (*at)->start;
         memmove(db->buffer + *len, bytes + ((*at)->start - start), size);
         *len += size;
     }
-    return got == last->end - start ? TF_OK : TF_ERR_DAMAGED;
+    return TF_OK;
 }
 
-static tf_err follow(tf_db *db, const tf_db_ref *ref, tf_db_block **out)
+/* Leaves *gap as it is if the segment is missing. */
+static tf_err follow(tf_db *db, const tf_db_ref *ref, uint64_t seq, tf_db_block **out, tf_db_gap *gap)
 {
     tf_file *file = NULL;
-    tf_err err = db->files == NULL ? TF_ERR_CLOSED : tf_log_file_find(db->files, ref->segment, &file);
+    tf_err err = db->files == NULL ? TF_ERR_CLOSED : tf_log_file_find(db->files, ref->segment, &file, db->error);
+    if (err != TF_OK) {
+        return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
+    }
     const tf_db_extent *end = ref->extents + ref->extent_count;
     size_t len = 0;
     for (const tf_db_extent *at = ref->extents; at < end && err == TF_OK;) {
         err = read_extents(db, file, &at, end, &len);
     }
-    if (db->files != NULL) {
-        tf_files_close(db->files, file);
-    }
+    tf_files_close(db->files, file);
     if (err == TF_ERR_IO) {
         (void)tf_why(db->error, "log segment %016llx: %s", (unsigned long long)ref->segment, strerror(errno));
     }
-    return err == TF_OK ? tf_db_block_read_records(out, db->mem, ref, tf_slice_of(db->buffer, len)) : err;
+    tf_store_damage lost = {ref->channel, gap->first, gap->last};
+    err = err == TF_OK ? tf_db_block_read_records(out, db->mem, ref, tf_slice_of(db->buffer, len), seq, &lost) : err;
+    if (err == TF_ERR_DAMAGED) {
+        *gap = (tf_db_gap){lost.first, lost.last};
+    }
+    return err;
 }
 
-tf_err tf_db_data_load(tf_db *db, uint64_t id, uint64_t channel, uint64_t first, uint64_t count, tf_db_block **out)
+tf_err tf_db_data_load(tf_db *db, const tf_db_piece *piece, uint64_t seq, tf_db_block **out, tf_db_gap *gap)
 {
     sqlite3_stmt *stmt = NULL;
     tf_db_ref ref;
-    tf_err err = tf_db_query(db, TF_DB_DATA_GET, TF_DB_ARGS(id), &stmt);
+    *gap = (tf_db_gap){piece->first, piece->first + piece->count - 1};
+    tf_err err = tf_db_query(db, TF_DB_DATA_GET, TF_DB_ARGS(piece->id), &stmt);
     if (err == TF_OK) {
         tf_slice bytes = tf_db_bytes(stmt, 0);
-        bool is_ref = tf_db_ref_read(bytes, &ref) && ref.channel == channel && ref.first == first && ref.count == count;
-        err = is_ref ? follow(db, &ref, out) : tf_db_block_read(out, db->mem, channel, first, count, bytes);
+        bool is_ref = tf_db_ref_read(bytes, &ref) && ref.channel == piece->channel && ref.first == piece->first &&
+                      ref.count == piece->count;
+        err = is_ref ? follow(db, &ref, seq, out, gap)
+                     : tf_db_block_read(out, db->mem, piece->channel, piece->first, piece->count, bytes);
         tf_db_end(stmt);
     }
     return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
 }
 
-tf_err tf_db_data_absorb(tf_db *db, uint64_t id, size_t *bytes)
+/* Adds a row with a copy of the block, and frees the block. */
+static tf_err copy_block(tf_db *db, tf_db_block *block, uint64_t *id, size_t *len)
+{
+    tf_stored message;
+    tf_err err = TF_OK;
+    tf_db_block_writer_start(&db->writer, tf_db_block_channel(block));
+    for (uint64_t seq = tf_db_block_first(block); err == TF_OK && tf_db_block_message(block, seq, &message); seq++) {
+        err = tf_db_block_writer_add(&db->writer, &message);
+    }
+    tf_db_block_free(block);
+    return err == TF_OK ? tf_db_data_put(db, id, len) : err;
+}
+
+/* Replaces the block of a damaged reference by one for each readable or unreadable range. The latter have no data. */
+static tf_err split(tf_db *db, const tf_db_ref *ref, uint64_t id)
+{
+    uint64_t time_last = 0;
+    uint64_t bytes = 0;
+    uint64_t data = 0;
+    tf_db_into row = TF_DB_INTO(NULL, NULL, &time_last, &bytes, &data);
+    tf_err err = tf_db_get(db, TF_DB_BLOCK_AT, TF_DB_ARGS(ref->channel, ref->first), row);
+    err = err == TF_OK && data != id ? TF_ERR_CLOSED : err;
+    err = err == TF_OK ? tf_db_blocks_drop(db, ref->channel, ref->first, id) : err;
+    for (uint64_t seq = ref->first; err == TF_OK && seq < ref->first + ref->count;) {
+        tf_db_block *block = NULL;
+        tf_db_gap range = {seq, ref->first + ref->count - 1};
+        uint64_t bytes_before = bytes;
+        size_t len = 0;
+        data = 0;
+        err = follow(db, ref, seq, &block, &range);
+        if (err == TF_OK) {
+            range.last = tf_db_block_last(block);
+            err = copy_block(db, block, &data, &len);
+            bytes += db->writer.content;
+        }
+        tf_db_args part =
+            TF_DB_ARGS(ref->channel, seq, range.last - seq + 1, time_last, time_last, bytes_before, len, data);
+        err = err == TF_OK || err == TF_ERR_DAMAGED ? tf_db_change(db, TF_DB_BLOCK_PUT, part) : err;
+        seq = range.last + 1;
+    }
+    return err;
+}
+
+tf_err tf_db_data_absorb(tf_db *db, uint64_t id, bool partly, size_t *bytes)
 {
     sqlite3_stmt *stmt = NULL;
     tf_db_block *block = NULL;
+    tf_db_gap gap = {0};
     tf_db_ref ref;
-    tf_stored message;
     uint64_t copy = 0;
     size_t len = 0;
     tf_err err = tf_db_query(db, TF_DB_DATA_GET, TF_DB_ARGS(id), &stmt);
     if (err == TF_OK) {
-        err = tf_db_ref_read(tf_db_bytes(stmt, 0), &ref) ? follow(db, &ref, &block) : TF_ERR_DAMAGED;
+        err = tf_db_ref_read(tf_db_bytes(stmt, 0), &ref) ? TF_OK : TF_ERR_DAMAGED;
         tf_db_end(stmt);
     }
     if (err != TF_OK) {
         return err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
     }
-    tf_db_block_writer_start(&db->writer, ref.channel);
-    for (uint64_t seq = ref.first; err == TF_OK && tf_db_block_message(block, seq, &message); seq++) {
-        err = tf_db_block_writer_add(&db->writer, &message);
-    }
-    tf_db_block_free(block);
     *bytes += ref.bytes;
-    err = err == TF_OK ? tf_db_data_put(db, &copy, &len) : err;
+    err = follow(db, &ref, ref.first, &block, &gap);
+    if (err == TF_ERR_DAMAGED || (err == TF_OK && tf_db_block_last(block) + 1 != ref.first + ref.count)) {
+        tf_db_block_free(block);
+        return partly ? split(db, &ref, id) : TF_ERR_CLOSED;
+    }
+    err = err == TF_OK ? copy_block(db, block, &copy, &len) : err;
     err = err == TF_OK ? tf_db_change(db, TF_DB_BLOCK_MOVE, TF_DB_ARGS(ref.channel, ref.first, id, len, copy)) : err;
     return err == TF_OK ? tf_db_data_drop(db, id) : err;
 }

@@ -39,6 +39,8 @@
     X(CHANNEL_DROP, "DELETE FROM channels WHERE number = ?1")                                                          \
     X(CHANNEL_CURSORS_DROP, "DELETE FROM cursors WHERE channel = ?1")                                                  \
     X(CHANNEL_ARCHIVE, "UPDATE channels SET name = ?2, closed = 1 WHERE number = ?1")                                  \
+    X(CHANNEL_NAMED, "SELECT number FROM channels WHERE name = ?1")                                                    \
+    X(CHANNEL_RENAME, "UPDATE channels SET name = ?2 WHERE number = ?1")                                               \
     X(CHANNEL_CURSORS_MOVE, "UPDATE cursors SET channel = ?2, epoch = ?3, next = ?4 WHERE channel = ?1")               \
     X(CHANNEL_SKIP, "UPDATE channels SET first = iif(?3 AND first > head, ?2 + 1, first), head = ?2 "                  \
                     "WHERE number = ?1 AND head < ?2")                                                                 \
@@ -83,6 +85,7 @@
     X(REF_GET, "SELECT segment, bytes FROM refs WHERE data = ?1")                                                      \
     X(REF_NEXT, "SELECT data FROM refs WHERE data > ?1 ORDER BY data LIMIT 1")                                         \
     X(REF_IN, "SELECT data FROM refs WHERE segment = ?1 LIMIT 1")                                                      \
+    X(REF_NEWEST, "SELECT segment FROM refs ORDER BY data DESC LIMIT 1")                                               \
     X(REF_DROP, "DELETE FROM refs WHERE data = ?1")                                                                    \
     X(REFS_CLEAR, "DELETE FROM refs")                                                                                  \
     X(SEGMENT_ADD, "INSERT INTO segments VALUES (?1, ?2, ?3, 0) ON CONFLICT DO UPDATE SET live = live + ?3")           \
@@ -167,6 +170,7 @@ struct tf_db {
     const char *vfs;
     const tf_files *files;
     unsigned depth; /* transactions for reading within the open one */
+    bool is_writing; /* the open one */
     uint64_t checkpoint_bytes;
     uint64_t key_secret;
     char error[TF_WHY_MAX];
@@ -302,6 +306,8 @@ TF_MUST_CHECK tf_err tf_db_sweep(tf_db *db, size_t *budget);
 
 /* One op into the open batch, whatever its LSN. On an error the batch is still open. */
 TF_MUST_CHECK tf_err tf_db_apply_any(tf_db *db, const tf_store_op *op);
+/* Writes the messages of the open batch, whose bytes are then no longer needed. */
+TF_MUST_CHECK tf_err tf_db_apply_flush(tf_db *db);
 /* An empty timeline changes nothing. */
 TF_MUST_CHECK tf_err tf_db_timeline_put(tf_db *db, uint64_t channel, tf_slice timeline);
 
@@ -317,12 +323,28 @@ TF_MUST_CHECK tf_err tf_db_blocks_drop(tf_db *db, uint64_t channel, uint64_t fir
 /* Each adds a row to block_data: the block in db->writer, or a reference. */
 TF_MUST_CHECK tf_err tf_db_data_put(tf_db *db, uint64_t *id, size_t *len);
 TF_MUST_CHECK tf_err tf_db_data_put_ref(tf_db *db, const tf_db_ref *ref, uint32_t segment_size, uint64_t *id);
-/* The messages of either kind of row. TF_ERR_DAMAGED: also if it is missing, or holds others than these. */
-TF_MUST_CHECK tf_err tf_db_data_load(tf_db *db, uint64_t id, uint64_t channel, uint64_t first, uint64_t count,
-                                     tf_db_block **out);
+/* A row of block_data, and the messages that it should hold. */
+typedef struct tf_db_piece {
+    uint64_t channel;
+    uint64_t first;
+    uint64_t count;
+    uint64_t id;
+} tf_db_piece;
+
+/* The message `seq` of either kind of row, with its readable neighbours. TF_ERR_DAMAGED: also if the row is missing, or
+ * holds other messages; *gap is the unreadable range around seq. */
+TF_MUST_CHECK tf_err tf_db_data_load(tf_db *db, const tf_db_piece *piece, uint64_t seq, tf_db_block **out,
+                                     tf_db_gap *gap);
 TF_MUST_CHECK tf_err tf_db_data_drop(tf_db *db, uint64_t id);
 /* Replaces a reference by a copy of its messages, and adds their size to *bytes. TF_ERR_CLOSED: they are damaged, and
- * nothing has changed. */
-TF_MUST_CHECK tf_err tf_db_data_absorb(tf_db *db, uint64_t id, size_t *bytes);
+ * nothing has changed. With `partly`, the readable ones are copied even then, and the others still read as damaged. */
+TF_MUST_CHECK tf_err tf_db_data_absorb(tf_db *db, uint64_t id, bool partly, size_t *bytes);
+
+/* -- db_salvage.c -------------------------------------------------------------------------------------------------- */
+
+/* Applies a CREATE. If two channels claim its name, the older one becomes lost-found/NUMBER, as does this one if its name
+ * is empty. */
+TF_MUST_CHECK tf_err tf_db_channel_recreate(tf_db *db, const tf_store_op *create);
+bool tf_db_name_is_lost(const tf_store_channel *channel);
 
 #endif

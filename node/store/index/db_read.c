@@ -132,9 +132,10 @@ tf_err tf_db_last_number(tf_db *db, uint64_t *number)
 /* -- blocks -------------------------------------------------------------------------------------------------------- */
 
 /* The block at a place; TF_ERR_DAMAGED also when there is none, since the index says so. */
-static tf_err read_block(tf_db *db, uint64_t channel, const place *p, tf_db_block **out)
+static tf_err read_block(tf_db *db, uint64_t channel, const place *p, uint64_t seq, tf_db_block **out)
 {
-    return tf_db_data_load(db, p->data, channel, p->first, p->count, out);
+    tf_db_gap gap;
+    return tf_db_data_load(db, &(tf_db_piece){channel, p->first, p->count, p->data}, seq, out, &gap);
 }
 
 /* What is missing around a seq that no block holds. */
@@ -207,8 +208,7 @@ static tf_err load(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out,
     if (err != TF_OK) {
         return err;
     }
-    *gap = (tf_db_gap){p.first, end_of(&p) - 1};
-    return read_block(db, channel, &p, out);
+    return tf_db_data_load(db, &(tf_db_piece){channel, p.first, p.count, p.data}, seq, out, gap);
 }
 
 tf_err tf_db_load(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, tf_db_gap *gap)
@@ -300,7 +300,7 @@ static tf_err time_in_block(tf_db *db, uint64_t channel, const place *p, int64_t
     tf_db_block *block = NULL;
     tf_stored m;
     *seq = p->first;
-    tf_err err = read_block(db, channel, p, &block);
+    tf_err err = read_block(db, channel, p, p->first, &block);
     if (err != TF_OK) {
         return err == TF_ERR_DAMAGED ? TF_OK : err;
     }
@@ -344,7 +344,7 @@ static tf_err bytes_in_block(tf_db *db, uint64_t channel, const place *p, uint64
     tf_db_block *block = NULL;
     tf_stored m;
     *seq = p->first;
-    tf_err err = read_block(db, channel, p, &block);
+    tf_err err = read_block(db, channel, p, end_of(p) - 1, &block);
     if (err != TF_OK) {
         return err == TF_ERR_DAMAGED ? TF_OK : err;
     }
@@ -353,7 +353,7 @@ static tf_err bytes_in_block(tf_db *db, uint64_t channel, const place *p, uint64
         room -= tf_stored_bytes(&m);
         at--;
     }
-    *seq = at;
+    *seq = at > tf_db_block_first(block) ? at : p->first; /* unreadable messages before it count as empty */
     tf_db_block_free(block);
     return TF_OK;
 }

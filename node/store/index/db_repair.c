@@ -1,23 +1,23 @@
 /* Salvage. Blocks and parts of keys say themselves what they hold, and carry checksums: so the new database is made of
- * them, and of what can be read of the tables of channels and cursors; no index of the old one is believed. */
-#include <stdio.h>
+ * them, and of what can be read of the tables of channels and cursors; no index of the old one is believed. A second
+ * database, made from the segments, supplies the messages and channels that the old one has lost. */
 #include <stdlib.h>
 
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
 #define BATCH_BLOCKS 64u
+#define MISSES_MAX (TF_CHANNELS_MAX * 16u) /* numbers that are tried one by one where the channel table is unreadable */
 
 /* A block that was found. */
 typedef struct piece {
-    uint64_t channel;
-    uint64_t first;
-    uint64_t count;
-    uint64_t id;
+    tf_db_piece at;
+    tf_db *db;
 } piece;
 
 typedef struct repair {
     tf_db *from;
+    tf_db *log; /* may be NULL */
     tf_db *to;
     tf_check_report *report;
     piece *pieces;
@@ -25,6 +25,10 @@ typedef struct repair {
     size_t capacity;
     size_t at;             /* pieces of channels that are done */
     uint64_t channel_last; /* the highest number seen */
+    uint64_t highest;      /* that `from` has given to a channel */
+    uint64_t misses;
+    bool has_lost_rows; /* of the channel table */
+    bool is_behind; /* the LSN of `from` is lost, so `log` also has later changes */
     tf_db_block *batch[BATCH_BLOCKS]; /* whose messages are in the open batch */
     size_t batch_count;
 } repair;
@@ -32,10 +36,10 @@ typedef struct repair {
 /* -- finding the blocks -------------------------------------------------------------------------------------------- */
 
 /* The next block behind an id. *found: its bytes were right. TF_ERR_CLOSED: no more. */
-static tf_err next_block(repair *r, uint64_t after, piece *out, bool *found)
+static tf_err next_block(tf_db *db, uint64_t after, tf_db_piece *out, bool *found)
 {
     sqlite3_stmt *stmt = NULL;
-    tf_err err = tf_db_query(r->from, TF_DB_DATA_NEXT, TF_DB_ARGS(after), &stmt);
+    tf_err err = tf_db_query(db, TF_DB_DATA_NEXT, TF_DB_ARGS(after), &stmt);
     if (err == TF_OK) {
         out->id = tf_db_u64(stmt, 0);
         *found = tf_db_block_describe(tf_db_bytes(stmt, 1), &out->channel, &out->first, &out->count);
@@ -46,15 +50,15 @@ static tf_err next_block(repair *r, uint64_t after, piece *out, bool *found)
 }
 
 /* Behind a page that cannot be read: the smallest id from which it goes on. TF_ERR_CLOSED: it does not. */
-static tf_err skip(repair *r, uint64_t *id)
+static tf_err skip(tf_db *db, uint64_t *id)
 {
-    piece p;
+    tf_db_piece p;
     bool found = false;
     uint64_t bad = *id;
     uint64_t step = 1;
     tf_err err = TF_ERR_DAMAGED;
     while (err == TF_ERR_DAMAGED && step < (uint64_t)1 << 40) {
-        err = next_block(r, bad + step, &p, &found);
+        err = next_block(db, bad + step, &p, &found);
         bad += err == TF_ERR_DAMAGED ? step : 0;
         step *= err == TF_ERR_DAMAGED ? 2 : 1;
     }
@@ -64,7 +68,7 @@ static tf_err skip(repair *r, uint64_t *id)
     uint64_t good = bad + step;
     while (good - bad > 1) {
         uint64_t middle = bad + (good - bad) / 2;
-        err = next_block(r, middle, &p, &found);
+        err = next_block(db, middle, &p, &found);
         if (err == TF_ERR_DAMAGED) {
             bad = middle;
         } else if (err == TF_OK || err == TF_ERR_CLOSED) {
@@ -79,24 +83,24 @@ static tf_err skip(repair *r, uint64_t *id)
 
 static int by_place(const void *a, const void *b)
 {
-    const piece *x = a;
-    const piece *y = b;
+    const tf_db_piece *x = &((const piece *)a)->at;
+    const tf_db_piece *y = &((const piece *)b)->at;
     if (x->channel != y->channel) {
         return x->channel < y->channel ? -1 : 1;
     }
     return (x->first > y->first) - (x->first < y->first);
 }
 
-static tf_err find_blocks(repair *r)
+static tf_err find_blocks(repair *r, tf_db *db)
 {
     uint64_t id = 0;
     tf_err err = TF_OK;
     while (err == TF_OK) {
-        piece p;
+        tf_db_piece p;
         bool found = false;
-        err = next_block(r, id, &p, &found);
+        err = next_block(db, id, &p, &found);
         if (err == TF_ERR_DAMAGED) {
-            err = skip(r, &id);
+            err = skip(db, &id);
             continue;
         }
         if (err == TF_OK && found) {
@@ -105,7 +109,7 @@ static tf_err find_blocks(repair *r)
                 return TF_ERR_NOMEM;
             }
             r->pieces = all;
-            r->pieces[r->count++] = p;
+            r->pieces[r->count++] = (piece){p, db};
             r->channel_last = p.channel > r->channel_last ? p.channel : r->channel_last;
         }
         id = err == TF_OK ? p.id : id;
@@ -129,81 +133,123 @@ static tf_err next_batch(repair *r)
     return err == TF_OK ? tf_db_apply_begin(r->to) : err;
 }
 
-static tf_err put_messages(repair *r, const tf_store_channel *c, const tf_db_block *block, uint64_t *next)
+/* A channel that is being copied. */
+typedef struct copy {
+    tf_store_channel *channel;
+    uint64_t next;   /* seq */
+    int64_t time_ms; /* of the last message */
+    bool is_exact;   /* its head is from the index, and the segments cannot have more */
+    bool has_lost;
+} copy;
+
+static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_t seq)
 {
-    tf_stored m;
+    tf_store_op op = {.kind = TF_STORE_APPEND, .channel = k->channel->number};
+    tf_stored *m = &op.message;
     tf_err err = TF_OK;
-    uint64_t seq = *next > tf_db_block_first(block) ? *next : tf_db_block_first(block);
-    for (; err == TF_OK && tf_db_block_message(block, seq, &m); seq++) {
-        err = tf_db_apply_any(r->to, &(tf_store_op){.kind = TF_STORE_APPEND, .channel = c->number, .message = m});
+    for (; err == TF_OK && tf_db_block_message(block, seq, m); seq++) {
+        k->time_ms = m->timestamp_ms = m->timestamp_ms > k->time_ms ? m->timestamp_ms : k->time_ms;
+        err = tf_db_apply_any(r->to, &op);
         r->report->messages++;
-        *next = seq + 1;
+        k->next = seq + 1;
     }
-    return err == TF_OK ? tf_db_gaps_skip(r->to, c->number, next) : err;
+    return err == TF_OK ? tf_db_gaps_skip(r->to, op.channel, &k->next) : err;
 }
 
-static tf_err put_gaps(repair *r, const tf_store_channel *c)
+static tf_err put_gaps(repair *r, tf_db *from, const tf_store_channel *c)
 {
     tf_store_gap gap = {.last = c->first - 1};
     tf_err err = TF_OK;
-    while (err == TF_OK && (err = tf_db_gap_next(r->from, c->number, gap.last, &gap)) == TF_OK) {
+    while (err == TF_OK && (err = tf_db_gap_next(from, c->number, gap.last, &gap)) == TF_OK) {
         err = gap.last <= c->head ? tf_db_gap_put(r->to, c->number, &gap) : TF_ERR_CLOSED;
     }
     return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
-/* What the blocks have of a channel from `first` on; c->head becomes what was found at least. */
-static tf_err put_blocks(repair *r, tf_store_channel *c, bool *lost)
+/* Reports the messages from k->next to `last` as lost, if there are any. */
+static void lose(repair *r, copy *k, uint64_t last)
 {
-    uint64_t next = c->first;
-    tf_err err = put_gaps(r, c);
-    err = err == TF_OK ? tf_db_gaps_skip(r->to, c->number, &next) : err;
-    for (size_t i = r->at; i < r->count && r->pieces[i].channel == c->number && err == TF_OK; i++) {
-        const piece *p = &r->pieces[i];
+    if (k->next <= last) {
+        tf_check_add_range(r->report, TF_CHECK_LOST, k->channel, k->next, last);
+        k->has_lost = true;
+    }
+}
+
+/* What cannot be read is reported later, as the hole that it leaves. */
+static tf_err put_piece(repair *r, copy *k, const piece *p)
+{
+    uint64_t seq = k->next > p->at.first ? k->next : p->at.first;
+    tf_err err = TF_OK;
+    while (err == TF_OK && seq - p->at.first < p->at.count) {
         tf_db_block *block = NULL;
-        if (p->first + p->count <= next) {
-            continue;
-        }
-        if (r->batch_count == BATCH_BLOCKS && (err = next_batch(r)) != TF_OK) {
+        tf_db_gap gap = {0};
+        err = r->batch_count == BATCH_BLOCKS ? next_batch(r) : TF_OK;
+        if (err != TF_OK) {
             return err;
         }
-        err = tf_db_data_load(r->from, p->id, c->number, p->first, p->count, &block);
-        if (err != TF_OK) {
-            err = err == TF_ERR_DAMAGED ? TF_OK : err; /* reported as the hole that it leaves */
-            continue;
+        err = tf_db_data_load(p->db, &p->at, seq, &block, &gap);
+        if (err == TF_OK) {
+            r->batch[r->batch_count++] = block;
+            lose(r, k, seq - 1);
+            err = put_messages(r, k, block, seq);
+            seq = k->next;
+        } else if (err == TF_ERR_DAMAGED) {
+            err = TF_OK;
+            seq = gap.last + 1;
         }
-        r->batch[r->batch_count++] = block;
-        if (p->first > next) {
-            tf_check_add_range(r->report, TF_CHECK_LOST, c, next, p->first - 1);
-            *lost = true;
-        }
-        err = put_messages(r, c, block, &next);
     }
-    if (err == TF_OK && next <= c->head) {
-        tf_check_add_range(r->report, TF_CHECK_LOST, c, next, c->head);
-        *lost = true;
-    }
-    c->head = next > c->head + 1 ? next - 1 : c->head;
     return err;
 }
 
-/* Cursors that cannot be read are lost; the first such ends the list. */
-static tf_err put_cursors(repair *r, uint64_t channel)
+/* What the blocks have of a channel from `first` on; its head becomes what was found at least. */
+static tf_err put_blocks(repair *r, copy *k)
+{
+    tf_store_channel *c = k->channel;
+    uint64_t foreign = 0; /* the last message in the segments that the index cannot have had */
+    tf_err err = r->log == NULL ? TF_OK : put_gaps(r, r->log, c);
+    err = err == TF_OK ? put_gaps(r, r->from, c) : err;
+    err = err == TF_OK ? tf_db_gaps_skip(r->to, c->number, &k->next) : err;
+    for (size_t i = r->at; i < r->count && r->pieces[i].at.channel == c->number && err == TF_OK; i++) {
+        const piece *p = &r->pieces[i];
+        uint64_t last = p->at.first + p->at.count - 1;
+        if (p->db == r->log && k->is_exact && last > c->head) {
+            foreign = last > foreign ? last : foreign;
+        } else {
+            err = put_piece(r, k, p);
+        }
+    }
+    lose(r, k, c->head);
+    c->head = k->next > c->head + 1 ? k->next - 1 : c->head;
+    r->report->left_out += foreign > c->head ? foreign - c->head : 0;
+    return err;
+}
+
+/* Cursors that cannot be read are lost; the first such ends the list, with TF_ERR_CLOSED. */
+static tf_err copy_cursors(repair *r, tf_db *from, uint64_t channel)
 {
     uint64_t position = 0;
     tf_store_cursor cursor;
     tf_err err = TF_OK;
-    while ((err = tf_db_cursor_next(r->from, channel, &position, &cursor)) == TF_OK) {
+    while ((err = tf_db_cursor_next(from, channel, &position, &cursor)) == TF_OK) {
         const tf_store_op op = {.kind = TF_STORE_CURSOR, .channel = channel, .cursor = cursor};
         err = tf_db_apply_any(r->to, &op);
         if (err != TF_OK) {
             return err;
         }
     }
-    if (err == TF_ERR_DAMAGED) {
+    return err == TF_ERR_CLOSED ? TF_OK : err == TF_ERR_DAMAGED ? TF_ERR_CLOSED : err;
+}
+
+/* The cursors of the segments may be older, so they are used only in place of unreadable ones. */
+static tf_err put_cursors(repair *r, uint64_t channel)
+{
+    tf_err err = copy_cursors(r, r->from, channel);
+    if (err == TF_ERR_CLOSED) {
         tf_check_add_text(r->report, TF_CHECK_INDEX, 0, 0, "cursors of a channel could not be read");
+        err = r->log == NULL ? err : copy_cursors(r, r->log, channel);
+        err = err == TF_OK ? copy_cursors(r, r->from, channel) : err;
     }
-    return err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED ? TF_OK : err;
+    return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 /* -- channels ------------------------------------------------------------------------------------------------------ */
@@ -224,22 +270,27 @@ static tf_err put_state(repair *r, const tf_store_channel *c)
     return err;
 }
 
-/* c->name may belong to r->from: it is last used before the cursors are read. */
-static tf_err put_channel(repair *r, tf_store_channel *c)
+/* c->name may belong to a source: it is last used before the cursors are read. */
+static tf_err put_channel(repair *r, tf_store_channel *c, bool is_exact)
 {
-    bool lost = false;
+    copy k = {.channel = c, .next = c->first, .is_exact = is_exact};
+    tf_store_channel made;
     r->report->channels++;
     tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};
     create.is_mirror = c->keys_since_ms == TF_STORE_NO_KEYS;
-    tf_err err = tf_db_apply_any(r->to, &create);
+    tf_err err = tf_db_channel_recreate(r->to, &create);
     err = err == TF_OK ? tf_db_timeline_put(r->to, c->number, c->timeline) : err;
-    if (err == TF_OK) {
-        err = put_blocks(r, c, &lost);
+    err = err == TF_OK ? tf_db_channel_get(r->to, c->number, &made) : err;
+    if (err != TF_OK) {
+        return err;
     }
-    if (err == TF_OK) {
-        err = next_batch(r); /* so that what was appended does not lower what follows */
+    c->name = made.name;
+    if (!is_exact && tf_db_name_is_lost(c)) {
+        tf_check_add_range(r->report, TF_CHECK_NAME, c, c->first, c->first);
     }
-    if (lost) {
+    err = put_blocks(r, &k);
+    err = err == TF_OK ? next_batch(r) : err; /* so that what was appended does not lower what follows */
+    if (k.has_lost) {
         sqlite3_randomness(sizeof(c->epoch), &c->epoch);
         tf_check_add_range(r->report, TF_CHECK_EPOCH, c, c->first, c->head);
     }
@@ -247,15 +298,36 @@ static tf_err put_channel(repair *r, tf_store_channel *c)
     return err == TF_OK ? put_cursors(r, c->number) : err;
 }
 
-/* A channel of which only messages were found: it begins where they do. */
-static tf_err put_nameless(repair *r, uint64_t number, uint64_t first)
+/* TF_ERR_CLOSED: the segments do not have the channel. */
+static tf_err get_logged(const repair *r, uint64_t number, tf_store_channel *out)
 {
-    char name[32];
-    (void)snprintf(name, sizeof(name), "lost-found/%llu", (unsigned long long)number);
-    tf_store_channel c = {.number = number, .first = first, .head = first - 1, .name = tf_slice_str(name)};
-    sqlite3_randomness(sizeof(c.epoch), &c.epoch);
-    tf_check_add_range(r->report, TF_CHECK_NAME, &c, first, first);
-    return put_channel(r, &c);
+    return r->log == NULL ? TF_ERR_CLOSED : tf_db_channel_get(r->log, number, out);
+}
+
+static tf_err put_indexed(repair *r, tf_store_channel *c)
+{
+    tf_store_channel later;
+    if (r->is_behind && get_logged(r, c->number, &later) == TF_OK) {
+        c->first = later.first > c->first ? later.first : c->first;
+        c->head = later.head > c->head ? later.head : c->head;
+        c->closed = c->closed || later.closed;
+        sqlite3_randomness(sizeof(c->epoch), &c->epoch);
+    }
+    return put_channel(r, c, !r->is_behind);
+}
+
+/* A channel without a row. If the segments do not have it either, it begins where its messages do. */
+static tf_err put_unindexed(repair *r, uint64_t number)
+{
+    tf_store_channel c;
+    tf_err err = get_logged(r, number, &c);
+    if (err == TF_ERR_CLOSED && r->at < r->count && r->pieces[r->at].at.channel == number) {
+        uint64_t first = r->pieces[r->at].at.first;
+        c = (tf_store_channel){.number = number, .first = first, .head = first - 1};
+        sqlite3_randomness(sizeof(c.epoch), &c.epoch);
+        err = TF_OK;
+    }
+    return err == TF_OK ? put_channel(r, &c, false) : err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 /* Its blocks are only waiting to be collected. */
@@ -267,29 +339,52 @@ static bool is_deleted(const repair *r, uint64_t number)
     return err == TF_OK && channel == number && before_ms == TF_DB_DELETED;
 }
 
+static bool has_indexed_blocks(const repair *r, uint64_t number)
+{
+    size_t i = r->at;
+    while (i < r->count && r->pieces[i].at.channel == number && r->pieces[i].db != r->from) {
+        i++;
+    }
+    return i < r->count && r->pieces[i].at.channel == number;
+}
+
+/* The lowest number above `number` that has blocks, or a channel in the segments. */
+static uint64_t next_known(const repair *r, uint64_t number)
+{
+    size_t i = r->at;
+    tf_store_channel c;
+    while (i < r->count && r->pieces[i].at.channel <= number) {
+        i++;
+    }
+    uint64_t next = i < r->count ? r->pieces[i].at.channel : TF_STORE_NUMBER_END;
+    return r->log != NULL && tf_db_channel_next(r->log, &number, &c) == TF_OK && c.number < next ? c.number : next;
+}
+
 /* The row of a channel may be unreadable alone, or with its neighbours. Moves *next on, past unused numbers. */
-static tf_err put_one(repair *r, uint64_t *next, bool *more)
+static tf_err put_one(repair *r, uint64_t *next)
 {
     uint64_t number = (*next)++;
     uint64_t position = number - 1;
     tf_store_channel c;
     tf_err err = tf_db_channel_next(r->from, &position, &c);
-    while (r->at < r->count && r->pieces[r->at].channel < number) {
+    while (r->at < r->count && r->pieces[r->at].at.channel < number) {
         r->at++;
     }
-    *more = number < r->channel_last || err == TF_OK;
     if (err == TF_OK && c.number == number) {
-        return put_channel(r, &c);
+        return put_indexed(r, &c);
     }
-    if (err == TF_OK || err == TF_ERR_CLOSED || err == TF_ERR_DAMAGED) {
-        bool found = r->at < r->count && r->pieces[r->at].channel == number;
-        if (!found && err != TF_ERR_DAMAGED) {
-            *next = r->at < r->count ? r->pieces[r->at].channel : TF_STORE_NUMBER_END;
-            *next = err == TF_OK && c.number > number && c.number < *next ? c.number : *next;
-        }
-        return found && !is_deleted(r, number) ? put_nameless(r, number, r->pieces[r->at].first) : TF_OK;
+    if (err != TF_OK && err != TF_ERR_CLOSED && err != TF_ERR_DAMAGED) {
+        return err;
     }
-    return err;
+    bool is_unreadable = err == TF_ERR_DAMAGED;
+    r->has_lost_rows = r->has_lost_rows || is_unreadable;
+    if (!is_unreadable || number > r->channel_last || ++r->misses > MISSES_MAX) {
+        *next = next_known(r, number);
+        *next = err == TF_OK && c.number > number && c.number < *next ? c.number : *next;
+    }
+    /* The segments also have channels that were deleted long ago. */
+    bool exists = is_unreadable || number > r->highest || has_indexed_blocks(r, number);
+    return exists && !is_deleted(r, number) ? put_unindexed(r, number) : TF_OK;
 }
 
 /* -- keys ---------------------------------------------------------------------------------------------------------- */
@@ -351,22 +446,39 @@ static tf_err put_keys(repair *r)
 
 /* -- all of it ----------------------------------------------------------------------------------------------------- */
 
+/* Reads the LSN of the new database, and finds the blocks of both sources. */
+static tf_err survey(repair *r, uint64_t *lsn)
+{
+    uint64_t logged = 0;
+    tf_err err = tf_db_applied(r->from, lsn);
+    r->is_behind = err == TF_ERR_DAMAGED;
+    err = err == TF_OK || r->is_behind ? find_blocks(r, r->from) : err;
+    if (tf_db_last_number(r->from, &r->highest) != TF_OK) {
+        r->highest = 0;
+    }
+    if (err == TF_OK && r->log != NULL) {
+        err = r->is_behind ? tf_db_applied(r->log, lsn) : TF_OK;
+        err = err == TF_OK ? tf_db_last_number(r->log, &logged) : err;
+        err = err == TF_OK ? find_blocks(r, r->log) : err;
+    }
+    r->channel_last = r->highest > r->channel_last ? r->highest : r->channel_last;
+    r->channel_last = logged > r->channel_last ? logged : r->channel_last;
+    return err;
+}
+
 static tf_err salvage(repair *r)
 {
     uint64_t lsn = 0;
-    tf_err err = tf_db_applied(r->from, &lsn);
-    if (err == TF_OK || err == TF_ERR_DAMAGED) { /* 0 then: what the log has comes again, and changes little */
-        err = find_blocks(r);
-    }
-    if (err == TF_OK) {
-        err = tf_db_apply_begin(r->to);
-    }
+    tf_err err = survey(r, &lsn);
+    err = err == TF_OK ? tf_db_apply_begin(r->to) : err;
     if (err != TF_OK) {
         return err;
     }
-    bool more = true;
-    for (uint64_t number = 1; more && err == TF_OK && number < TF_STORE_NUMBER_END;) {
-        err = put_one(r, &number, &more);
+    for (uint64_t number = 1; err == TF_OK && number < TF_STORE_NUMBER_END;) {
+        err = put_one(r, &number);
+    }
+    if (err == TF_OK && r->channel_last < TF_STORE_NUMBER_END / 2) { /* a higher one is damage, and would use them up */
+        err = tf_db_change(r->to, TF_DB_HIGHEST_RAISE, TF_DB_ARGS(r->channel_last));
     }
     if (err == TF_OK) {
         err = next_batch(r);
@@ -384,29 +496,20 @@ static tf_err salvage(repair *r)
     return err == TF_OK ? tf_db_checkpoint(r->to, true) : err;
 }
 
-tf_err tf_db_repair(const tf_db_config *config, const char *fresh, tf_check_report *out, char why[TF_WHY_MAX])
+tf_err tf_db_repair(tf_db *from, tf_db *log, tf_db *to, tf_check_report *report, char why[TF_WHY_MAX])
 {
-    tf_db_config old = *config;
-    tf_db_config new = *config;
-    old.read_only = true;
-    new.read_only = false;
-    new.path = fresh;
-    repair r = {.report = out};
-    tf_err err = tf_db_open(&r.from, &old, why);
-    if (err == TF_OK) {
-        err = tf_db_open(&r.to, &new, why);
+    repair r = {.from = from, .log = log, .to = to, .report = report};
+    tf_err err = salvage(&r);
+    if (!r.is_behind && !r.has_lost_rows) {
+        report->log_missing = 0; /* the index knows every loss */
     }
-    if (err == TF_OK) {
-        err = salvage(&r);
-        if (err != TF_OK) {
-            (void)tf_why(why, "%s; %s", tf_db_error_text(r.from), tf_db_error_text(r.to));
-        }
-        tf_free(r.from->mem, r.pieces, r.capacity * sizeof(*r.pieces));
+    if (err != TF_OK) {
+        const char *text = tf_db_error_text(err == TF_ERR_IO && to->error[0] == '\0' ? from : to);
+        (void)tf_why(why, "the index cannot be copied: %s", text[0] != '\0' ? text : tf_err_text(err));
     }
+    tf_free(from->mem, r.pieces, r.capacity * sizeof(*r.pieces));
     for (size_t i = 0; i < r.batch_count; i++) {
         tf_db_block_free(r.batch[i]);
     }
-    tf_db_free(r.from);
-    tf_db_free(r.to);
     return err;
 }

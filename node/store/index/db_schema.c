@@ -118,10 +118,6 @@ static tf_err identify(tf_db *db, const char *path, int64_t *out, char why[TF_WH
         return tf_why(why, "%s has version %lld, written by a newer twofold; this program supports versions up to %d",
                       path, (long long)version, TF_DB_VERSION);
     }
-    if (version == 0 && db->read_only) {
-        return tf_why(why, "%s has version %lld; open it for writing once to upgrade it to version %d", path,
-                      (long long)version, TF_DB_VERSION);
-    }
     return TF_OK;
 }
 
@@ -179,10 +175,15 @@ tf_err tf_db_finish_open(tf_db *db)
     return err == TF_OK || err == TF_ERR_FULL ? tf_db_schema_refresh(db) : err;
 }
 
-tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
+tf_err tf_db_schema_prepare(tf_db *db, const tf_db_config *config, char why[TF_WHY_MAX])
 {
+    const char *path = config->path;
     int64_t version = 0;
     tf_err err = identify(db, path, &version, why); /* before anything is changed */
+    if (err == TF_OK && version == 0 && (config->read_only || config->must_exist)) {
+        (void)tf_why(db->error, "the file has no tables");
+        return TF_ERR_DAMAGED;
+    }
     if (err == TF_OK) {
         err = set_up(db, version == 0);
     }
@@ -196,7 +197,7 @@ tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX])
     }
     if (err == TF_OK && !db->read_only) {
         db->has_old_wal = true;
-        err = tf_db_finish_open(db);
+        err = config->is_tentative && version == TF_DB_VERSION ? TF_OK : tf_db_finish_open(db);
     }
     if (err != TF_OK) {
         return err;

@@ -33,7 +33,7 @@
 #define TF_DB_VERSION 4
 
 /* Makes or migrates the tables and sets the connection up; see tf_db_open for errors. */
-TF_MUST_CHECK tf_err tf_db_schema_prepare(tf_db *db, const char *path, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_db_schema_prepare(tf_db *db, const tf_db_config *config, char why[TF_WHY_MAX]);
 /* Completes the migration and checkpoint that were postponed on a full disk; returns TF_OK if it is still full. Until
  * then tf_db_apply_op returns TF_ERR_FULL, while reading, tf_db_apply_early and tf_db_reclaim work. */
 TF_MUST_CHECK tf_err tf_db_finish_open(tf_db *db);

@@ -1,6 +1,7 @@
 /* Frees the log segments that the index refers to (L31, L32). */
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
+#include "node/store/log/log_reader.h"
 
 #define SPARSE 12u       /* sixteenths: a segment with no more live bytes is worth copying */
 #define SPARSE_TIGHT 15u /* the same while disk space is tight */
@@ -25,6 +26,65 @@ uint64_t tf_db_segment_live_max(tf_db *db)
     uint64_t live = 0;
     tf_err err = tf_db_value(db, TF_DB_SEGMENTS_LIVE_MAX, TF_DB_ARGS(0), &live);
     return err == TF_OK && live <= TF_LOG_SEGMENT_SIZE_MAX ? live : 0;
+}
+
+/* The highest LSN in a segment. */
+static tf_err find_last(const tf_db *db, const tf_files *files, uint64_t number, uint64_t *last)
+{
+    tf_log_reader *reader = NULL;
+    const tf_log_reader_config config = {.files = *files, .mem = db->mem, .live = true, .salvage = true, .only = number};
+    tf_err err = tf_log_reader_new(&reader, &config, NULL);
+    if (err == TF_OK) {
+        tf_log_contents found = tf_log_reader_contents(reader);
+        *last = found.count == 0 ? 0 : found.files[0].last;
+        tf_log_reader_free(reader);
+    }
+    return err == TF_ERR_AGAIN ? TF_OK : err; /* a running relay has deleted it */
+}
+
+/* An old index does not know the segments that followed, nor the end of the last one that it refers to. Only these are
+ * read. */
+static tf_err audit_one(tf_db *db, const tf_files *files, uint64_t number, uint64_t newest, char why[TF_WHY_MAX])
+{
+    tf_file *file = NULL;
+    uint64_t last = 0;
+    tf_err err = tf_log_file_find(files, number, &file, why);
+    tf_files_close(files, file);
+    if (err != TF_OK) {
+        return err == TF_ERR_CLOSED ? TF_OK : err;
+    }
+    if (number == newest || tf_db_segment_find(db, number) == TF_ERR_CLOSED) {
+        err = find_last(db, files, number, &last);
+    }
+    if (err == TF_OK && last > db->applied) {
+        tf_file_name name;
+        tf_log_kept_name(number, &name);
+        (void)tf_why(why, "%s is newer than the index", name.text);
+        return TF_ERR_DAMAGED;
+    }
+    return err;
+}
+
+/* The folder is listed before the index is read, so this also holds while a relay is running. */
+tf_err tf_db_segments_audit(tf_db *db, const tf_files *files, char why[TF_WHY_MAX])
+{
+    tf_file_name *names = NULL;
+    size_t count = 0;
+    size_t room = 0;
+    uint64_t number = 0;
+    uint64_t newest = 0;
+    tf_err err = tf_log_list(files, db->mem, &names, &count, &room);
+    err = err == TF_OK ? tf_db_state_load(db) : err;
+    if (err == TF_OK && tf_db_value(db, TF_DB_REF_NEWEST, TF_DB_ARGS(0), &newest) == TF_ERR_NOMEM) {
+        err = TF_ERR_NOMEM;
+    }
+    count = err == TF_OK ? count : 0;
+    for (size_t i = 0; i < count && (err == TF_OK || err == TF_ERR_IO); i++) {
+        tf_err found = tf_log_kept_number(names[i].text, &number) ? audit_one(db, files, number, newest, why) : TF_OK;
+        err = found == TF_OK ? err : found;
+    }
+    tf_free(db->mem, names, room * sizeof(*names));
+    return err;
 }
 
 static bool has_left_log(const tf_db *db, uint64_t number)
@@ -84,7 +144,7 @@ static tf_err copy_out(tf_db *db, uint64_t number, size_t bytes_max)
         if (err == TF_ERR_CLOSED && bytes > 0) {
             return TF_OK;
         }
-        err = err == TF_OK ? tf_db_data_absorb(db, id, &bytes) : err;
+        err = err == TF_OK ? tf_db_data_absorb(db, id, false, &bytes) : err;
     }
     return err == TF_ERR_CLOSED ? tf_db_change(db, TF_DB_SEGMENT_DAMAGED, TF_DB_ARGS(number)) : err;
 }
@@ -125,7 +185,7 @@ static tf_err absorb_some(tf_db *db, uint64_t *id)
             return err == TF_OK ? tf_db_change(db, TF_DB_SEGMENTS_CLEAR, TF_DB_ARGS(0)) : err;
         }
         if (err == TF_OK) {
-            err = *id > after ? tf_db_data_absorb(db, *id, &bytes) : TF_ERR_DAMAGED;
+            err = *id > after ? tf_db_data_absorb(db, *id, true, &bytes) : TF_ERR_DAMAGED;
         }
         err = err == TF_ERR_CLOSED ? TF_OK : err;
     }

@@ -163,33 +163,63 @@ tf_log_place tf_commit_log_place(const tf_commit_log *log)
     return log->place;
 }
 
-static tf_err write_at(tf_commit_log *log, const tf_log_segment *segment, uint64_t offset, const tf_commit_group *group)
+static tf_slice labels_of(const tf_commit_log *log, bool is_first)
+{
+    return log->config.labels == NULL ? tf_slice_of(NULL, 0) : log->config.labels(log->config.ctx, is_first);
+}
+
+static uint64_t span_of_labels(tf_slice labels)
+{
+    return labels.len == 0 ? 0 : tf_log_group_span(labels.len);
+}
+
+static uint64_t span_of(tf_slice labels, const tf_commit_group *group)
+{
+    return span_of_labels(labels) + tf_log_group_span(group->records.len);
+}
+
+/* Fills `parts` with the header, the records and the padding of a group. */
+static void frame(const tf_commit_log *log, uint64_t segment, const tf_commit_group *group,
+                  uint8_t bytes[TF_LOG_GROUP_HEADER], tf_slice parts[3])
 {
     static const uint8_t zeros[TF_LOG_BLOCK];
-    uint8_t bytes[TF_LOG_GROUP_HEADER];
-    const tf_files *files = &log->config.files;
-    const tf_log_group header = {.segment = segment->number,
+    const tf_log_group header = {.segment = segment,
                                  .first = log->next_lsn,
                                  .durable = log->next_lsn - 1,
                                  .count = group->count,
                                  .size = (uint32_t)group->records.len};
-    size_t padding = (size_t)tf_log_group_span(header.size) - sizeof(bytes) - header.size;
     tf_log_group_write(bytes, log->files.key, &header);
-    const tf_slice parts[] = {tf_slice_of(bytes, sizeof(bytes)), group->records, tf_slice_of(zeros, padding)};
-    return files->table->write_at(files->ctx, segment->file, offset, parts, 3);
+    parts[0] = tf_slice_of(bytes, TF_LOG_GROUP_HEADER);
+    parts[1] = group->records;
+    parts[2] = tf_slice_of(zeros, (size_t)tf_log_group_span(header.size) - TF_LOG_GROUP_HEADER - header.size);
+}
+
+static tf_err write_at(tf_commit_log *log, const tf_log_segment *segment, uint64_t offset, tf_slice labels,
+                       const tf_commit_group *group)
+{
+    uint8_t headers[2][TF_LOG_GROUP_HEADER];
+    tf_slice parts[6];
+    const tf_files *files = &log->config.files;
+    size_t before = labels.len > 0 ? 3 : 0;
+    if (before > 0) {
+        frame(log, segment->number, &(tf_commit_group){.records = labels}, headers[0], parts);
+    }
+    frame(log, segment->number, group, headers[1], parts + before);
+    return files->table->write_at(files->ctx, segment->file, offset, parts, before + 3);
 }
 
 /* One write, one sync. */
-static tf_err write_group(tf_commit_log *log, const tf_log_segment *segment, uint64_t offset,
+static tf_err write_group(tf_commit_log *log, const tf_log_segment *segment, uint64_t offset, tf_slice labels,
                           const tf_commit_group *group)
 {
-    tf_err err = write_at(log, segment, offset, group);
+    tf_err err = write_at(log, segment, offset, labels, group);
     err = err == TF_OK ? tf_files_sync(&log->config.files, segment->file) : err;
     return err == TF_OK ? TF_OK : tf_log_room_failed(log, err);
 }
 
-static void written(tf_commit_log *log, const tf_commit_group *group)
+static void written(tf_commit_log *log, tf_slice labels, const tf_commit_group *group)
 {
+    log->offset += span_of_labels(labels);
     log->place = (tf_log_place){.segment = log->current.number,
                                 .key = log->files.key,
                                 .segment_size = (uint32_t)log->current.size,
@@ -212,18 +242,32 @@ static void move_to(tf_commit_log *log, const tf_log_segment *segment)
     log->offset = TF_LOG_SEGMENT_HEADER;
 }
 
-static tf_err make_place(tf_commit_log *log, uint64_t span, bool frees_room)
+static bool fits(const tf_commit_log *log, uint64_t span)
+{
+    return log->current.size - log->offset >= span;
+}
+
+/* If the disk has no room for another segment, the current one is left all the same, so that it can be freed. */
+static tf_err move_on(tf_commit_log *log, uint64_t span, bool frees_room)
 {
     tf_log_segment segment;
-    tf_err err = tf_log_room_admit(log, frees_room);
-    if (err != TF_OK || log->current.size - log->offset >= span) {
-        return err;
+    tf_err err = tf_log_room_take(log, span, frees_room, &segment);
+    if (err == TF_ERR_FULL && !frees_room && log->current.file != NULL) {
+        tf_log_room_keep(log, log->current);
+        log->current = (tf_log_segment){0};
+        log->offset = 0;
+        err = tf_log_room_take(log, span, frees_room, &segment);
     }
-    err = tf_log_room_take(log, span, frees_room, &segment);
     if (err == TF_OK) {
         move_to(log, &segment);
     }
     return err;
+}
+
+static tf_err make_place(tf_commit_log *log, uint64_t span, bool frees_room)
+{
+    tf_err err = tf_log_room_admit(log, frees_room);
+    return err != TF_OK || fits(log, span) ? err : move_on(log, span, frees_room);
 }
 
 tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes)
@@ -246,15 +290,20 @@ tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group)
     if (group->records.len > tf_commit_log_group_max(log)) {
         return TF_ERR_LIMIT_BYTES;
     }
-    tf_err err = make_place(log, tf_log_group_span(group->records.len), group->frees_room);
+    tf_slice labels = labels_of(log, log->offset <= TF_LOG_SEGMENT_HEADER);
+    tf_err err = tf_log_room_admit(log, group->frees_room);
+    if (err == TF_OK && !fits(log, span_of(labels, group))) {
+        labels = labels_of(log, true);
+        err = move_on(log, span_of(labels, group), group->frees_room);
+    }
     if (err != TF_OK) {
         return err;
     }
-    if (write_group(log, &log->current, log->offset, group) != TF_OK) {
+    if (write_group(log, &log->current, log->offset, labels, group) != TF_OK) {
         log->pending = *group;
         return TF_ERR_IO;
     }
-    written(log, group);
+    written(log, labels, group);
     return TF_OK;
 }
 
@@ -262,17 +311,18 @@ tf_err tf_commit_log_retry(tf_commit_log *log)
 {
     tf_log_segment segment;
     TF_ASSERT(tf_commit_log_is_pending(log));
-    tf_err err = tf_log_room_take(log, tf_log_group_span(log->pending.records.len), true, &segment);
+    tf_slice labels = labels_of(log, true);
+    tf_err err = tf_log_room_take(log, span_of(labels, &log->pending), true, &segment);
     if (err != TF_OK) {
         return err;
     }
-    if (write_group(log, &segment, TF_LOG_SEGMENT_HEADER, &log->pending) != TF_OK) {
+    if (write_group(log, &segment, TF_LOG_SEGMENT_HEADER, labels, &log->pending) != TF_OK) {
         tf_log_room_drop(log, segment);
         return TF_ERR_IO;
     }
     log->current.bad = true;
     move_to(log, &segment);
-    written(log, &log->pending);
+    written(log, labels, &log->pending);
     log->given_up++;
     log->pending.count = 0;
     return TF_OK;
@@ -285,7 +335,7 @@ tf_err tf_commit_log_retry(tf_commit_log *log)
 static void write_mark(tf_commit_log *log)
 {
     if (!tf_commit_log_is_pending(log) && log->current.size - log->offset >= TF_LOG_BLOCK) {
-        (void)write_at(log, &log->current, log->offset, &(tf_commit_group){.count = 0});
+        (void)write_at(log, &log->current, log->offset, tf_slice_of(NULL, 0), &(tf_commit_group){.count = 0});
     }
 }
 

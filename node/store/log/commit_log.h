@@ -35,6 +35,9 @@ typedef struct tf_commit_log_config {
     uint64_t keep_free_from; /* the log may grow to this size regardless of keep_free */
     /* The recovery asks it about each segment. TF_OK: hold it (tf_commit_log_hold); TF_ERR_CLOSED: do not. May be NULL. */
     tf_err (*find_held)(void *ctx, uint64_t segment);
+    /* May be NULL. Returns the labels to write before the writer's group (L33), valid until the next call. It is called for
+     * each attempt, and again if the group does not fit. is_first: the group will be the first of its segment. */
+    tf_slice (*labels)(void *ctx, bool is_first);
     void *ctx;
 } tf_commit_log_config;
 

@@ -15,13 +15,19 @@ void tf_log_kept_name(uint64_t number, tf_file_name *out)
     (void)snprintf(out->text, sizeof(out->text), TF_LOG_FOLDER "/%016llx.seg", (unsigned long long)number);
 }
 
-tf_err tf_log_file_find(const tf_files *files, uint64_t number, tf_file **out)
+tf_err tf_log_file_find(const tf_files *files, uint64_t number, tf_file **out, char why[TF_WHY_MAX])
 {
     tf_file_name name;
     tf_log_file_name(number, &name);
     tf_err err = tf_files_open(files, name.text, TF_FILE_READ, out);
-    tf_log_kept_name(number, &name);
-    return err == TF_ERR_CLOSED ? tf_files_open(files, name.text, TF_FILE_READ, out) : err;
+    if (err == TF_ERR_CLOSED) {
+        tf_log_kept_name(number, &name);
+        err = tf_files_open(files, name.text, TF_FILE_READ, out);
+    }
+    if (err == TF_ERR_IO) {
+        (void)tf_why(why, "%s cannot be opened: %s", name.text, strerror(errno));
+    }
+    return err;
 }
 
 tf_err tf_log_file_open(const tf_log_files *log, uint64_t number, tf_file_how how, tf_file **out)
@@ -98,20 +104,21 @@ tf_err tf_log_file_renumber(const tf_log_files *log, uint64_t *number, uint64_t 
 
 /* -- whole files --------------------------------------------------------------------------------------------------- */
 
-bool tf_log_file_read(const tf_files *files, tf_file *file, uint8_t *out, size_t size)
+bool tf_log_file_read(const tf_files *files, tf_file *file, uint64_t offset, uint8_t *out, size_t size)
 {
     size_t got = 0;
     if (size == 0) {
         return true;
     }
-    if (tf_files_read(files, file, 0, out, size, &got) == TF_OK) {
+    if (tf_files_read(files, file, offset, out, size, &got) == TF_OK) {
         memset(out + got, 0, size - got);
         return got == size;
     }
-    for (size_t at = 0; at < size; at += PIECE) {
-        size_t len = size - at < PIECE ? size - at : PIECE;
+    for (size_t at = 0, len = 0; at < size; at += len) {
+        len = PIECE - (size_t)((offset + at) % PIECE);
+        len = size - at < len ? size - at : len;
         got = 0;
-        if (tf_files_read(files, file, at, out + at, len, &got) != TF_OK) {
+        if (tf_files_read(files, file, offset + at, out + at, len, &got) != TF_OK) {
             got = 0;
         }
         memset(out + at + got, 0, len - got);
@@ -148,7 +155,7 @@ tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, uint64_t from)
     err = log->files.table->size(log->files.ctx, file, &size);
     uint8_t *bytes = err == TF_OK ? tf_alloc(log->mem, (size_t)size + 1) : NULL;
     if (bytes != NULL) {
-        (void)tf_log_file_read(&log->files, file, bytes, (size_t)size);
+        (void)tf_log_file_read(&log->files, file, 0, bytes, (size_t)size);
         err = void_groups(log, file, tf_slice_of(bytes, (size_t)size), number, from);
     } else if (err == TF_OK) {
         errno = ENOMEM;

@@ -6,6 +6,7 @@
 
 #include "node/store/log/files.h"
 #include "node/store/log/log_segment.h"
+#include "node/sys/why.h"
 
 #define TF_LOG_FOLDER "log"
 
@@ -20,12 +21,13 @@ typedef struct tf_log_files {
 void tf_log_file_name(uint64_t number, tf_file_name *out);
 /* The name of a segment that has left the log and still holds messages (L30). */
 void tf_log_kept_name(uint64_t number, tf_file_name *out);
-/* Opens a segment for reading under either name, also while it is being renamed. */
-TF_MUST_CHECK tf_err tf_log_file_find(const tf_files *files, uint64_t number, tf_file **out);
+/* Opens a segment for reading under either name, also while it is being renamed. After TF_ERR_IO, why (may be NULL)
+ * has the file's name and the reason. */
+TF_MUST_CHECK tf_err tf_log_file_find(const tf_files *files, uint64_t number, tf_file **out, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_log_file_open(const tf_log_files *log, uint64_t number, tf_file_how how, tf_file **out);
 
-/* The first `size` bytes of a file; what cannot be read is zeros. True: all of it could. */
-bool tf_log_file_read(const tf_files *files, tf_file *file, uint8_t *out, size_t size);
+/* Reads `size` bytes at `offset`; what cannot be read is zeros. True: all of it could. */
+bool tf_log_file_read(const tf_files *files, tf_file *file, uint64_t offset, uint8_t *out, size_t size);
 
 /* Makes a segment of zeros; it and its name are durable after TF_OK. On an error it was removed, if that could be done. */
 TF_MUST_CHECK tf_err tf_log_file_make(const tf_log_files *log, uint64_t number, uint64_t size, bool prewrite);

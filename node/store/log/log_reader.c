@@ -6,6 +6,7 @@
 #include "node/store/log/log_file.h"
 
 #define LATE_FILES 64u /* that come while a log is listed that is being written */
+#define GROUP_RECORDS_MAX (TF_LOG_FILE_BYTES_MAX / TF_RECORD_HEADER)
 #define FOLDER_FILES_MAX (1u << 24) /* kept segments included: 4 TiB of the smallest size */
 
 struct tf_log_reader {
@@ -14,11 +15,13 @@ struct tf_log_reader {
     size_t count;
     size_t capacity; /* of files */
     uint64_t last_kept;
-    uint64_t key;
+    uint64_t key;      /* of the log */
+    uint64_t file_key; /* of the loaded file; it differs only when salvaging */
     bool has_key;
     uint64_t durable; /* the highest LSN that any group, or the caller, says was durable */
     uint8_t *buffer;
     size_t room;        /* of the buffer */
+    size_t len;         /* of the loaded file in it */
     size_t at;          /* the file that is being read */
     uint64_t offset;    /* where its next group is looked for; 0: it is to be loaded */
     tf_log_group group; /* the group that is being read; count 0: none */
@@ -39,6 +42,11 @@ static bool number_of(const char *name, void (*format)(uint64_t, tf_file_name *)
     *out = strtoull(name, NULL, 16);
     format(*out, &same);
     return strcmp(same.text + sizeof(TF_LOG_FOLDER), name) == 0;
+}
+
+bool tf_log_kept_number(const char *name, uint64_t *out)
+{
+    return number_of(name, tf_log_kept_name, out);
 }
 
 static int compare_numbers(const void *a, const void *b)
@@ -81,43 +89,127 @@ static tf_err take_names(tf_log_reader *reader, const tf_file_name *names, size_
         uint64_t number = 0;
         bool is_kept = number_of(names[i].text, tf_log_kept_name, &number);
         reader->last_kept = is_kept && number > reader->last_kept ? number : reader->last_kept;
-        if (is_kept ? reader->config.with_kept : number_of(names[i].text, tf_log_file_name, &number)) {
-            reader->files[reader->count++].number = number;
+        bool is_wanted = is_kept ? reader->config.salvage : number_of(names[i].text, tf_log_file_name, &number);
+        if (is_wanted && (reader->config.only == 0 || reader->config.only == number)) {
+            reader->files[reader->count++] = (tf_log_file){.number = number, .is_kept = is_kept};
         }
     }
     qsort(reader->files, reader->count, sizeof(*reader->files), compare_numbers);
     return TF_OK;
 }
 
-static tf_err list_files(tf_log_reader *reader, char why[TF_WHY_MAX])
+tf_err tf_log_list(const tf_files *files, const tf_mem *mem, tf_file_name **names, size_t *count, size_t *room)
 {
-    const tf_log_reader_config *config = &reader->config;
-    size_t count = 0;
-    tf_err err = config->files.table->list(config->files.ctx, TF_LOG_FOLDER, NULL, 0, &count);
-    if (err != TF_OK || count == 0) {
+    *names = NULL;
+    *count = *room = 0;
+    size_t found = 0;
+    tf_err err = files->table->list(files->ctx, TF_LOG_FOLDER, NULL, 0, &found);
+    if (err != TF_OK || found == 0) {
         return err == TF_ERR_CLOSED ? TF_OK : err;
     }
-    if (count > FOLDER_FILES_MAX) {
-        return tf_why(why, "the directory %s has %zu files, too many for a commit log", TF_LOG_FOLDER, count);
+    if (found > FOLDER_FILES_MAX) {
+        errno = EOVERFLOW;
+        return TF_ERR_IO;
     }
-    const size_t room = count + LATE_FILES;
-    tf_file_name *names = tf_alloc(config->mem, room * sizeof(*names));
-    if (names == NULL) {
+    *names = tf_alloc(mem, (found + LATE_FILES) * sizeof(**names));
+    if (*names == NULL) {
         return no_memory();
     }
-    err = config->files.table->list(config->files.ctx, TF_LOG_FOLDER, names, room, &count);
-    if (err == TF_OK && count > 0) {
-        err = take_names(reader, names, count < room ? count : room);
-    }
-    tf_free(config->mem, names, room * sizeof(*names));
+    *room = found + LATE_FILES;
+    err = files->table->list(files->ctx, TF_LOG_FOLDER, *names, *room, &found);
+    *count = err != TF_OK ? 0 : found < *room ? found : *room;
     return err;
+}
+
+tf_err tf_log_find_any(const tf_files *files, const tf_mem *mem)
+{
+    tf_file_name *names = NULL;
+    size_t count = 0;
+    size_t room = 0;
+    uint64_t number = 0;
+    bool found = false;
+    tf_err err = tf_log_list(files, mem, &names, &count, &room);
+    for (size_t i = 0; i < count && !found; i++) {
+        found = tf_log_kept_number(names[i].text, &number) || number_of(names[i].text, tf_log_file_name, &number);
+    }
+    tf_free(mem, names, room * sizeof(*names));
+    return err == TF_OK && !found ? TF_ERR_CLOSED : err;
+}
+
+static tf_err list_files(tf_log_reader *reader, char why[TF_WHY_MAX])
+{
+    tf_file_name *names = NULL;
+    size_t count = 0;
+    size_t room = 0;
+    tf_err err = tf_log_list(&reader->config.files, reader->config.mem, &names, &count, &room);
+    if (err == TF_ERR_IO) {
+        (void)tf_why(why, TF_LOG_FOLDER " cannot be listed: %s", strerror(errno));
+    }
+    if (count > 0) {
+        err = take_names(reader, names, count);
+    }
+    tf_free(reader->config.mem, names, room * sizeof(*names));
+    return err;
+}
+
+/* -- damaged group headers ----------------------------------------------------------------------------------------- */
+
+/* Looks between two offsets of the buffer for records with ascending LSNs within a range. If there are any, they get a
+ * new group header at `at`, in the buffer only. */
+static void mend_range(tf_log_reader *reader, const tf_log_file *file, uint64_t at, uint64_t end, tf_log_range lsns)
+{
+    const uint8_t *start = reader->buffer + at + TF_LOG_GROUP_HEADER;
+    tf_slice rest = tf_slice_of(start, (size_t)(end - at) - TF_LOG_GROUP_HEADER);
+    tf_log_group group = {.segment = file->number};
+    tf_log_record record;
+    while (tf_record_find(&rest, reader->file_key, lsns.first, lsns.last, &record) == TF_OK) {
+        uint64_t lsn = record.lsn & ~TF_RECORD_LABEL;
+        if (group.first == 0) {
+            group.first = lsn;
+            lsns.last = lsns.last - lsn > GROUP_RECORDS_MAX ? lsn + GROUP_RECORDS_MAX : lsns.last;
+        }
+        lsns.first = lsn == record.lsn ? lsn + 1 : lsn;
+        rest = tf_slice_of(rest.data + record.size, rest.len - record.size);
+        group.count = (uint32_t)(lsns.first - group.first);
+        group.size = (uint32_t)(rest.data - start);
+    }
+    if (group.first != 0) {
+        tf_log_group_write(reader->buffer + at, reader->file_key, &group);
+    }
+}
+
+/* In the file that was loaded last. */
+static bool find_header(const tf_log_reader *reader, const tf_log_file *file, uint64_t *offset, tf_log_group *out)
+{
+    return tf_log_group_find(tf_slice_of(reader->buffer, reader->len), reader->file_key, file->number, offset, out);
+}
+
+/* Makes the records of groups with a damaged header readable (L17). Only salvaging looks past the last valid group,
+ * where there may also be records that were never acknowledged (L35). */
+static void mend(tf_log_reader *reader, const tf_log_file *file, bool is_cut)
+{
+    uint64_t at = TF_LOG_SEGMENT_HEADER;
+    uint64_t low = 1;
+    bool was_written = file->is_kept || is_cut;
+    tf_log_group group;
+    for (uint64_t next = at; find_header(reader, file, &next, &group); next = at) {
+        if (next > at) {
+            mend_range(reader, file, at, next, (tf_log_range){low, group.first - 1});
+        }
+        low = group.first + group.count;
+        was_written = was_written || group.count > 0;
+        at = next + tf_log_group_span(group.size);
+    }
+    if (reader->config.salvage && was_written && at < reader->len) {
+        mend_range(reader, file, at, reader->len, (tf_log_range){low, TF_LOG_LSN_MAX - 1});
+    }
 }
 
 /* -- files --------------------------------------------------------------------------------------------------------- */
 
-static tf_err open_file(const tf_log_reader *reader, const tf_log_file *file, tf_file **out)
+static tf_err open_file(const tf_log_reader *reader, const tf_log_file *file, tf_file **out, char why[TF_WHY_MAX])
 {
-    tf_err err = tf_log_file_find(&reader->config.files, file->number, out);
+    tf_err err = tf_log_file_find(&reader->config.files, file->number, out, why);
     if (err == TF_ERR_CLOSED) {
         return reader->config.live ? TF_ERR_AGAIN : TF_ERR_IO;
     }
@@ -132,7 +224,7 @@ static tf_err look_at_header(tf_log_reader *reader, const tf_log_file *file, cha
     size_t got = 0;
     tf_log_segment_header header;
     tf_file *open = NULL;
-    tf_err err = open_file(reader, file, &open);
+    tf_err err = open_file(reader, file, &open, why);
     if (err != TF_OK) {
         return err;
     }
@@ -184,7 +276,7 @@ static bool is_blank(const uint8_t *bytes, size_t size)
  * what is replayed must be on the disk. False: it cannot be brought there; what the disk has counts. */
 static bool make_durable(const tf_files *files, tf_file *file)
 {
-    bool synced = tf_files_sync(files, file) == TF_OK;
+    bool synced = tf_files_sync(files, file) == TF_OK || errno == EINVAL || errno == EROFS; /* a read-only medium */
     files->table->uncache(files->ctx, file);
     return synced;
 }
@@ -200,17 +292,24 @@ static tf_err read_file(tf_log_reader *reader, tf_log_file *file, tf_file *open)
     if (file->size > TF_LOG_FILE_BYTES_MAX) {
         file->size = 0;
     }
-    err = make_room(reader, (size_t)file->size);
+    size_t padding = reader->config.salvage ? (size_t)(-file->size % TF_LOG_BLOCK) : 0; /* for a truncated file */
+    err = make_room(reader, (size_t)file->size + padding);
     if (err != TF_OK) {
         return err;
     }
     bool synced = reader->config.live || make_durable(files, open);
-    bool whole = tf_log_file_read(files, open, reader->buffer, (size_t)file->size);
+    bool whole = tf_log_file_read(files, open, 0, reader->buffer, (size_t)file->size);
+    reader->len = (size_t)file->size + padding;
+    if (padding > 0) {
+        memset(reader->buffer + file->size, 0, padding);
+    }
     err = tf_log_segment_read(tf_slice_of(reader->buffer, (size_t)file->size), &header);
     file->good = err == TF_OK && whole && header.key == reader->key && header.number == file->number &&
                  header.size == file->size && synced;
     file->headless = err != TF_OK;
     file->lost = !whole || !synced || (!reader->has_key && !is_blank(reader->buffer, (size_t)file->size));
+    reader->file_key = reader->config.salvage && err == TF_OK ? header.key : reader->key;
+    mend(reader, file, err == TF_OK && header.size > file->size);
     return TF_OK;
 }
 
@@ -218,7 +317,7 @@ static tf_err read_file(tf_log_reader *reader, tf_log_file *file, tf_file *open)
 static tf_err load(tf_log_reader *reader, tf_log_file *file)
 {
     tf_file *open = NULL;
-    tf_err err = open_file(reader, file, &open);
+    tf_err err = open_file(reader, file, &open, NULL);
     if (err != TF_OK) {
         return err;
     }
@@ -228,34 +327,30 @@ static tf_err load(tf_log_reader *reader, tf_log_file *file)
     return err == TF_OK && reader->config.live && was_good && !file->good ? TF_ERR_AGAIN : err;
 }
 
-/* In the file that was loaded last. */
-static bool find_header(const tf_log_reader *reader, const tf_log_file *file, uint64_t *offset, tf_log_group *out)
-{
-    return tf_log_group_find(tf_slice_of(reader->buffer, (size_t)file->size), reader->key, file->number, offset, out);
-}
-
 /* -- records ------------------------------------------------------------------------------------------------------- */
 
-/* Takes the record at the beginning of the rest of the group into reader->item: TF_OK; TF_ERR_DAMAGED: it is none, and
- * the rest begins behind it, or is empty when that is not known; TF_ERR_USAGE. */
+/* Takes the next valid record of the group into reader->item (L9, L17). TF_ERR_CLOSED: there is none; TF_ERR_USAGE. */
 static tf_err take_record(tf_log_reader *reader)
 {
     tf_slice *rest = &reader->rest;
     tf_log_item *item = &reader->item;
     const tf_log_group *group = &reader->group;
-    tf_err err = tf_record_read(*rest, reader->key, &item->record);
-    size_t size = rest->len;
-    uint64_t lsn = 0;
-    if (err == TF_OK) {
-        size = item->record.size;
-        lsn = item->record.lsn;
-        err = lsn >= group->first && lsn <= tf_log_group_last(group) ? TF_OK : TF_ERR_DAMAGED; /* L9 */
-    } else if (!tf_record_peek(*rest, &size, &lsn)) {
-        size = rest->len;
+    const tf_log_file *file = &reader->files[reader->at];
+    uint64_t last = group->count == 0 ? group->first : tf_log_group_last(group);
+    tf_err err = tf_record_find(rest, reader->file_key, group->first, last, &item->record);
+    if (err != TF_OK) {
+        return err;
     }
-    item->bytes = tf_slice_of(rest->data, size);
-    *rest = tf_slice_of(rest->data + size, rest->len - size);
-    return err;
+    item->type = (item->record.lsn & TF_RECORD_LABEL) != 0 ? TF_LOG_LABEL : TF_LOG_RECORD;
+    item->record.lsn &= ~TF_RECORD_LABEL;
+    item->bytes = tf_slice_of(rest->data, item->record.size);
+    item->place = (tf_log_place){.segment = file->number,
+                                 .key = reader->file_key,
+                                 .segment_size = (uint32_t)file->size,
+                                 .offset = (uint32_t)(rest->data - reader->buffer),
+                                 .size = (uint32_t)item->record.size};
+    *rest = tf_slice_of(rest->data + item->record.size, rest->len - item->record.size);
+    return TF_OK;
 }
 
 static void enter_group(tf_log_reader *reader)
@@ -266,17 +361,20 @@ static void enter_group(tf_log_reader *reader)
 /* Is every record of the group there? */
 static tf_err check_group(tf_log_reader *reader)
 {
+    tf_slice *rest = &reader->rest;
     enter_group(reader);
     for (uint32_t i = 0; i < reader->group.count; i++) {
-        tf_err err = take_record(reader);
+        tf_log_record record;
+        tf_err err = tf_record_read(*rest, reader->file_key, &record);
         if (err != TF_OK) {
             return err;
         }
-        if (reader->item.record.lsn != reader->group.first + i) {
+        if (record.lsn != reader->group.first + i) {
             return TF_ERR_DAMAGED;
         }
+        *rest = tf_slice_of(rest->data + record.size, rest->len - record.size);
     }
-    return reader->rest.len == 0 ? TF_OK : TF_ERR_DAMAGED;
+    return rest->len == 0 ? TF_OK : TF_ERR_DAMAGED;
 }
 
 /* -- what the files are -------------------------------------------------------------------------------------------- */
@@ -288,6 +386,7 @@ static bool is_whole(tf_log_reader *reader, uint64_t offset, const tf_log_group 
     bool whole = check_group(reader) == TF_OK;
     reader->offset = 0;
     reader->group.count = 0;
+    reader->rest.len = 0;
     return whole;
 }
 
@@ -341,7 +440,7 @@ static void complete_durable(tf_log_reader *reader, const tf_log_file *file)
 {
     const tf_log_group *group = &reader->group;
     uint64_t last = tf_log_group_last(group) < file->end ? tf_log_group_last(group) : file->end - 1;
-    if (group->first <= reader->durable && last > reader->durable) {
+    if ((file->is_kept || group->first <= reader->durable) && last > reader->durable) {
         reader->durable = last;
     }
 }
@@ -354,7 +453,10 @@ static tf_err find_group(tf_log_reader *reader)
     while (find_header(reader, file, &reader->offset, group)) {
         tf_err err = TF_ERR_DAMAGED;
         bool wanted = group->count > 0 && tf_log_group_last(group) >= reader->expected && group->first < file->end;
-        if (wanted) {
+        if (group->count == 0 && reader->config.salvage) {
+            err = TF_OK;
+            enter_group(reader);
+        } else if (wanted) {
             complete_durable(reader, file);
             /* Above what is known durable only whole groups count: others were torn, and never acked (L16). */
             err = group->first > reader->durable ? check_group(reader) : TF_OK;
@@ -410,8 +512,8 @@ static tf_err next_record(tf_log_reader *reader)
             return err;
         }
         uint64_t lsn = err == TF_OK ? reader->item.record.lsn : 0;
-        if (lsn >= reader->expected && lsn < reader->files[reader->at].end) {
-            reader->item.type = TF_LOG_RECORD;
+        if (lsn >= reader->expected && lsn < reader->files[reader->at].end &&
+            (reader->item.type == TF_LOG_RECORD || reader->config.salvage)) {
             return TF_OK;
         }
     }
@@ -476,8 +578,10 @@ tf_err tf_log_reader_next(tf_log_reader *reader, tf_log_item *out)
         hand_out_damage(reader, lsn - 1, out);
         return TF_OK;
     }
-    reader->expected = lsn + 1;
-    reader->report.records++;
+    if (reader->item.type == TF_LOG_RECORD) {
+        reader->expected = lsn + 1;
+        reader->report.records++;
+    }
     *out = reader->item;
     return TF_OK;
 }
@@ -490,7 +594,8 @@ tf_err tf_log_reader_new(tf_log_reader **out, const tf_log_reader_config *config
     if (reader == NULL) {
         return no_memory();
     }
-    *reader = (tf_log_reader){.config = *config, .durable = config->from, .expected = config->from + 1};
+    *reader = (tf_log_reader){.config = *config, .expected = config->from + 1};
+    reader->durable = config->durable > config->from ? config->durable : config->from;
     tf_err err = list_files(reader, why);
     if (err == TF_OK) {
         err = survey_all(reader, why);

@@ -19,13 +19,15 @@ typedef struct tf_log_reader tf_log_reader;
 
 typedef enum tf_log_item_type {
     TF_LOG_RECORD,
-    TF_LOG_DAMAGE
+    TF_LOG_DAMAGE,
+    TF_LOG_LABEL /* only when salvaging: like a RECORD, with the LSN of the record that it precedes (L33) */
 } tf_log_item_type;
 
 typedef struct tf_log_item {
     tf_log_item_type type;
     tf_log_record record;    /* RECORD: its slices point into the reader's memory, as bytes does */
     tf_slice bytes;      /* RECORD: as it was written */
+    tf_log_place place;  /* RECORD */
     tf_log_range damage; /* DAMAGE */
 } tf_log_item;
 
@@ -49,6 +51,7 @@ typedef struct tf_log_file {
     bool good;      /* its header is valid and names it, and all of it could be read */
     bool headless;  /* its header is damaged, or was never written */
     bool lost;      /* what it holds cannot be told: not all of it could be read, or no file has the log's key */
+    bool is_kept;
 } tf_log_file;
 
 typedef struct tf_log_reader_config {
@@ -56,10 +59,12 @@ typedef struct tf_log_reader_config {
     const tf_mem *mem;
     uint64_t from; /* records with a greater LSN are wanted, and the first missing one is damage */
     bool live;     /* the log is being written: stop at the first group that is not whole; do not name what is not there */
-    bool with_kept; /* also read the kept segments (L30) */
+    bool salvage;  /* read the kept segments, the labels and every other valid record too (L35) */
+    uint64_t durable; /* an LSN above `from` that is known to be durable, or 0 */
+    uint64_t only;    /* unless 0: read no other segment than this one */
 } tf_log_reader_config;
 
-/* TF_ERR_USAGE: a later version wrote it (why, may be NULL); TF_ERR_NOMEM; TF_ERR_IO: the folder cannot be read.
+/* TF_ERR_USAGE: a later version wrote it (why, may be NULL); TF_ERR_NOMEM; TF_ERR_IO: the folder or a file cannot be opened.
  * A log that does not exist is empty. */
 TF_MUST_CHECK tf_err tf_log_reader_new(tf_log_reader **out, const tf_log_reader_config *config, char why[TF_WHY_MAX]);
 void tf_log_reader_free(tf_log_reader *reader);
@@ -69,6 +74,14 @@ void tf_log_reader_free(tf_log_reader *reader);
  * version; TF_ERR_NOMEM, TF_ERR_IO: call again or give up. */
 TF_MUST_CHECK tf_err tf_log_reader_next(tf_log_reader *reader, tf_log_item *out);
 const tf_log_report *tf_log_reader_report(const tf_log_reader *reader);
+
+/* The number in the name of a kept segment, without its folder. False: it is no such name. */
+bool tf_log_kept_number(const char *name, uint64_t *out);
+/* Lists the folder of the log. The caller frees *names, which has room for *room names and may be NULL. */
+TF_MUST_CHECK tf_err tf_log_list(const tf_files *files, const tf_mem *mem, tf_file_name **names, size_t *count,
+                                 size_t *room);
+/* TF_OK: there is a segment, kept or not. TF_ERR_CLOSED: there is none. */
+TF_MUST_CHECK tf_err tf_log_find_any(const tf_files *files, const tf_mem *mem);
 
 /* -- for the recovery ---------------------------------------------------------------------------------------------- */
 

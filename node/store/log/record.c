@@ -6,6 +6,7 @@
 
 /* checksum(8) size(4) version(1) kind(1) lsn(8), then what the kind has (L20). */
 #define CHECKED_FROM 8u
+#define VERSION_AT 12u
 #define VERSION 3u
 #define FLAG_EXPIRES 1u
 #define FLAG_META 2u
@@ -334,4 +335,22 @@ tf_err tf_record_read(tf_slice in, uint64_t key, tf_log_record *out)
         return TF_ERR_DAMAGED;
     }
     return tf_record_read_trusted(in, out);
+}
+
+tf_err tf_record_find(tf_slice *in, uint64_t key, uint64_t low, uint64_t high, tf_log_record *out)
+{
+    for (; in->len >= TF_RECORD_HEADER; in->data++, in->len--) {
+        size_t size = 0;
+        uint64_t lsn = 0;
+        if (in->data[CHECKED_FROM] != 0 || in->data[VERSION_AT] == 0 || !tf_record_peek(*in, &size, &lsn)) {
+            continue; /* the first two tests only make the search faster */
+        }
+        lsn &= ~TF_RECORD_LABEL;
+        tf_err err = lsn >= low && lsn <= high ? tf_record_read(*in, key, out) : TF_ERR_DAMAGED;
+        if (err != TF_ERR_DAMAGED) {
+            return err;
+        }
+    }
+    in->len = 0;
+    return TF_ERR_CLOSED;
 }

@@ -12,6 +12,9 @@
 /* Of any op: an append with the largest client id, meta and body is the largest. */
 #define TF_RECORD_MAX (TF_RECORD_HEADER + 128u + TF_CLIENT_ID_MAX + TF_META_MAX + TF_STORE_TIMELINE_MAX + TF_BODY_MAX)
 
+/* Set in the LSN of a label: a record that restates a fact about a channel, and is not a change (L33). */
+#define TF_RECORD_LABEL (UINT64_C(1) << 63)
+
 /* A decoded record. Slices of the op point into the bytes that were read. */
 typedef struct tf_log_record {
     uint64_t lsn;
@@ -33,8 +36,12 @@ bool tf_record_peek(tf_slice in, size_t *size, uint64_t *lsn);
  * none; TF_ERR_USAGE: it is whole, and of a version that this program does not know. On an error *out is undefined. */
 TF_MUST_CHECK tf_err tf_record_read(tf_slice in, uint64_t key, tf_log_record *out);
 
-/* The same without its checksum, for bytes that this process wrote or has checked: never out of bounds, but fooled by
- * damage. */
+/* Searches damaged bytes for the next valid record whose LSN, without TF_RECORD_LABEL, is from `low` to `high`. On TF_OK,
+ * *in begins with that record. TF_ERR_CLOSED: there is none, and *in is empty. TF_ERR_USAGE as above. */
+TF_MUST_CHECK tf_err tf_record_find(tf_slice *in, uint64_t key, uint64_t low, uint64_t high, tf_log_record *out);
+
+/* Like tf_record_read, but without the checksum, for bytes that this process wrote or has checked: never out of bounds,
+ * but fooled by damage. */
 TF_MUST_CHECK tf_err tf_record_read_trusted(tf_slice in, tf_log_record *out);
 
 #endif

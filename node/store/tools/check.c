@@ -1,7 +1,9 @@
 #include "node/store/tools/check.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include "node/store/tools/log_apply.h"
@@ -13,6 +15,20 @@ const char *tf_check_kind_name(tf_check_kind kind)
         [TF_CHECK_KEYS] = "keys",       [TF_CHECK_INDEX] = "index", [TF_CHECK_LOG] = "log",
         [TF_CHECK_NAME] = "name",       [TF_CHECK_EPOCH] = "epoch"};
     return names[kind];
+}
+
+/* No relay can start on a read-only file system, but one may be running on another mount of it. */
+static tf_err check_unlocked(const char *directory)
+{
+    char path[TF_FOLDER_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/" TF_FOLDER_LOCK, directory);
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0) {
+        return TF_OK;
+    }
+    bool is_locked = flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+    (void)close(fd);
+    return is_locked ? TF_ERR_USAGE : TF_OK;
 }
 
 tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem, char why[TF_WHY_MAX])
@@ -27,6 +43,9 @@ tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem,
         return err;
     }
     err = store->files.table->lock(store->files.ctx, TF_FOLDER_LOCK, &store->lock);
+    if (err == TF_ERR_IO && errno == EROFS) {
+        err = check_unlocked(directory);
+    }
     if (err == TF_ERR_USAGE) {
         return tf_why(why,
                       "%s is in use by a running relay; stop it first, or use `twofold backup`, which checks its copy",
@@ -36,6 +55,19 @@ tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem,
         (void)tf_why(why, "%s/" TF_FOLDER_LOCK " cannot be locked: %s", directory, strerror(errno));
     }
     return err;
+}
+
+static tf_err check_kept(tf_db *db, const tf_folder *store, tf_check_report *report, char why[TF_WHY_MAX])
+{
+    uint64_t applied = 0;
+    if (tf_db_applied(db, &applied) == TF_ERR_DAMAGED) {
+        return TF_OK; /* that was reported, and there is nothing to compare with */
+    }
+    tf_err err = tf_db_segments_audit(db, &store->files, why);
+    if (err == TF_ERR_DAMAGED) {
+        tf_check_add_text(report, TF_CHECK_LOG, 0, 0, why);
+    }
+    return err == TF_ERR_DAMAGED ? TF_OK : err;
 }
 
 tf_err tf_check_parts(const tf_folder *store, const tf_mem *mem, tf_check_report *report, char why[TF_WHY_MAX])
@@ -61,6 +93,7 @@ tf_err tf_check_parts(const tf_folder *store, const tf_mem *mem, tf_check_report
     if (err == TF_OK) {
         (void)tf_why(why, "the commit log cannot be read");
         err = tf_log_check(db, &store->files, mem, report, why);
+        err = err == TF_OK ? check_kept(db, store, report, why) : err;
     }
     tf_db_free(db);
     return err;

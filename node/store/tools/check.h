@@ -20,7 +20,8 @@ const char *tf_check_kind_name(tf_check_kind kind);
 TF_MUST_CHECK tf_err tf_check_store(const char *directory, const tf_mem *mem, tf_check_report *report,
                                     char why[TF_WHY_MAX]);
 
-/* The steps of that: opening and locking the store, which the caller closes even after an error; and the check. */
+/* The steps of that: opening and locking the store, which the caller closes even after an error; and the check. On a
+ * read-only file system the store is left unlocked. */
 TF_MUST_CHECK tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_check_parts(const tf_folder *store, const tf_mem *mem, tf_check_report *report,
                                     char why[TF_WHY_MAX]);

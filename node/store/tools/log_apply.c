@@ -141,7 +141,6 @@ tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_
     tf_log_reader_config config = {.files = *files, .mem = mem, .live = true};
     tf_err err = load_index(&p, mem, &config.from);
     if (err == TF_OK) {
-        config.with_kept = config.from == 0;
         err = read_log(&p, apply_item, &config, report, why);
         err = err == TF_OK || err == TF_ERR_AGAIN ? commit(&p) : err;
     }
@@ -203,6 +202,7 @@ tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_chec
     report->log_records = log.records;
     if (err == TF_OK && log.unreadable > 0) {
         tf_check_add_text(report, TF_CHECK_LOG, 0, 0, "unreadable segment");
+        report->has_bad_segment = true;
     }
     tf_map_clear(&p.heads);
     return err;

@@ -17,7 +17,7 @@ typedef struct tf_log_apply_report {
 
 /* `files`: of the directory that has the folder of the log; db: open for writing; `mem`: of the tf_db. Applies in order and
  * stops at the first LSN that is not there (any more). TF_OK: as far as report->last; TF_ERR_USAGE: a later version wrote the log;
- * errors of db.h and files.h. An empty index also gets the records of the kept segments. */
+ * errors of db.h and files.h. */
 TF_MUST_CHECK tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_apply_report *report,
                                   char why[TF_WHY_MAX]);
 
