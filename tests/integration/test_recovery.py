@@ -192,7 +192,7 @@ def damage_each_file(world: lib.World, retention: bool) -> None:
         machine.channel(world, relay, "trim", "tele", "--before", str(first["tele"])).ends(OK)
         with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
             until(lambda: db.execute("SELECT max(collected) FROM channels").fetchall() == [(first["tele"],)])
-        until(lambda: not any(("tele", 1) in messages(data) for data in snapshot_of_live(world)))
+        until(lambda: not any(("tele", 1) in messages(data) for data in segments(world)))
         relay.kill()
     else:
         stop(relay)
@@ -223,10 +223,10 @@ def damage_each_file(world: lib.World, retention: bool) -> None:
                 raise AssertionError(f"TF_SEED={SEED}: {step} after {how} {os.path.basename(path)}: {error}") from error
 
 
-def snapshot_of_live(world: lib.World) -> list[bytes]:
-    """The kept segments of a relay that may delete them meanwhile."""
+def segments(world: lib.World, suffix: str = "seg") -> list[bytes]:
+    """The segments of a relay that may delete them meanwhile."""
     found = []
-    for path in kept(world):
+    for path in glob.glob(world.path("relay/store/log/*." + suffix)):
         with contextlib.suppress(FileNotFoundError):
             found.append(content(path))
     return found
@@ -296,12 +296,37 @@ def test_index_without_its_first_page_gives_up_its_messages(world: lib.World) ->
     assert (summary["messages"], summary["lost"]) == (200, 0), summary
 
 
+def test_torn_group_in_a_kept_segment_does_not_come_back(world: lib.World) -> None:
+    relay = start(world)
+    send(world, relay, "audit", 1, 30)
+    with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
+        until(lambda: db.execute("SELECT head FROM channels").fetchall() == [(30,)])
+    world.pub(relay.uri, "audit", stdin=(b"<torn:0>".ljust(700, b".") + b"\n") * 12).ends(OK)
+    relay.kill()
+    (path,) = [path for path in glob.glob(world.path("relay/store/log/*")) if b"<torn" in content(path)]
+    overwrite(path, content(path).rindex(b"<torn"), b"?")
+    relay = start(world)
+    head = machine.info(world, relay, "audit")["head"]
+    send(world, relay, "audit", head + 1, head + 2)
+    stop(relay)
+    relay = start(world)
+    until(lambda: not any(b"<audit:%d>" % (head + 2) in data and groups(data) for data in segments(world, "log")))
+    stop(relay)
+    with contextlib.closing(sqlite3.connect(world.path("relay/store/index.db"))) as db:
+        db.executescript("UPDATE segments SET live = 1")
+    summary = tool(world, "repair")[1]
+    assert (summary["messages"], summary["lost"]) == (head + 2, 0), summary
+    relay = start(world)
+    last = world.twofold("cat", "-i", world.key("sub"), relay.uri, "audit", "--from", str(head + 1)).ends(OK)[0]
+    assert last.splitlines() == [body("audit", head + 1), body("audit", head + 2)]
+
+
 def test_old_index_does_not_hide_newer_segments(world: lib.World) -> None:
     filled(world, count=100)
     old = content(world.path("relay/store/index.db"))
     relay = start(world)
     send(world, relay, "audit", 101, 300)
-    until(lambda: len(snapshot_of_live(world)) >= 4)
+    until(lambda: len(segments(world)) >= 4)
     stop(relay)
     world.write("relay/store/index.db", old)
     assert "newer than the index" in world.twofold(*command(world)).ends(DAMAGED)[1]

@@ -74,8 +74,8 @@ START_TEST(db_older_version_is_brought_up)
     char sql[64];
     (void)snprintf(sql, sizeof(sql), "PRAGMA application_id = %d; PRAGMA user_version = 0", TF_DB_APPLICATION_ID);
     by_hand(sql); /* version 0: ours, with nothing in it */
-    ck_assert_int_eq(try_open(true), TF_ERR_USAGE);
-    ck_assert_ptr_nonnull(strstr(world_why, "version 0"));
+    ck_assert_int_eq(try_open(true), TF_ERR_DAMAGED);
+    ck_assert_ptr_nonnull(strstr(world_why, "no tables"));
     world_db = world_open(false);
     world_create(1);
     world_store(1, 1, 5, 5);

@@ -331,6 +331,9 @@ tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
     if (err == TF_OK) {
         err = tf_db_accept(store->apply_db);
         store->is_open = err == TF_OK;
+        if (err != TF_OK) {
+            (void)tf_why(why, "%s/" TF_DISK_INDEX ": %s", store->config.directory, tf_db_error_text(store->apply_db));
+        }
     }
     if (err == TF_OK) {
         err = renew_epochs(store);

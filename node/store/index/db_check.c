@@ -280,6 +280,10 @@ static tf_err check_keys_of(check *c, sums *s, const tf_db_block *block, uint64_
         if (err == TF_OK && key.seq == wanted.seq && key.epoch == wanted.epoch && key.digest == wanted.digest) {
             continue;
         }
+        if (err == TF_OK && key.seq > wanted.seq) { /* the key was used again, and a rebuild has lost its expiry */
+            s->incomplete = true;
+            continue;
+        }
         if (c->bad_first != 0 && c->bad_last + 1 != seq) {
             found(c, TF_CHECK_KEYS, s->number, c->bad_first, c->bad_last);
             c->bad_first = 0;

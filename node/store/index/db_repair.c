@@ -9,21 +9,20 @@
 #define BATCH_BLOCKS 64u
 #define MISSES_MAX (TF_CHANNELS_MAX * 16u) /* numbers that are tried one by one where the channel table is unreadable */
 
-/* A block that was found. */
-typedef struct piece {
-    tf_db_piece at;
+/* A database, and the blocks that were found in it, by channel and seq. */
+typedef struct source {
     tf_db *db;
-} piece;
-
-typedef struct repair {
-    tf_db *from;
-    tf_db *log; /* may be NULL */
-    tf_db *to;
-    tf_check_report *report;
-    piece *pieces;
+    tf_db_piece *pieces;
     size_t count;
     size_t capacity;
-    size_t at;             /* pieces of channels that are done */
+    size_t at; /* those before it are done */
+} source;
+
+typedef struct repair {
+    source from;
+    source log; /* its db may be NULL */
+    tf_db *to;
+    tf_check_report *report;
     uint64_t channel_last; /* the highest number seen */
     uint64_t highest;      /* that `from` has given to a channel */
     uint64_t misses;
@@ -83,16 +82,17 @@ static tf_err skip(tf_db *db, uint64_t *id)
 
 static int by_place(const void *a, const void *b)
 {
-    const tf_db_piece *x = &((const piece *)a)->at;
-    const tf_db_piece *y = &((const piece *)b)->at;
+    const tf_db_piece *x = a;
+    const tf_db_piece *y = b;
     if (x->channel != y->channel) {
         return x->channel < y->channel ? -1 : 1;
     }
     return (x->first > y->first) - (x->first < y->first);
 }
 
-static tf_err find_blocks(repair *r, tf_db *db)
+static tf_err find_blocks(repair *r, source *s)
 {
+    tf_db *db = s->db;
     uint64_t id = 0;
     tf_err err = TF_OK;
     while (err == TF_OK) {
@@ -104,20 +104,36 @@ static tf_err find_blocks(repair *r, tf_db *db)
             continue;
         }
         if (err == TF_OK && found) {
-            piece *all = tf_db_grow(r->from->mem, r->pieces, &r->capacity, r->count + 1, sizeof(*all));
+            tf_db_piece *all = tf_db_grow(db->mem, s->pieces, &s->capacity, s->count + 1, sizeof(*all));
             if (all == NULL) {
                 return TF_ERR_NOMEM;
             }
-            r->pieces = all;
-            r->pieces[r->count++] = (piece){p, db};
+            s->pieces = all;
+            s->pieces[s->count++] = p;
             r->channel_last = p.channel > r->channel_last ? p.channel : r->channel_last;
         }
         id = err == TF_OK ? p.id : id;
     }
-    if (r->count > 0) {
-        qsort(r->pieces, r->count, sizeof(*r->pieces), by_place);
+    if (s->count > 0) {
+        qsort(s->pieces, s->count, sizeof(*s->pieces), by_place);
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
+/* The first block of the channel or of a later one that is not done, or NULL. */
+static const tf_db_piece *seek(source *s, uint64_t channel)
+{
+    while (s->at < s->count && s->pieces[s->at].channel < channel) {
+        s->at++;
+    }
+    return s->at < s->count ? &s->pieces[s->at] : NULL;
+}
+
+/* The same for that channel only. */
+static const tf_db_piece *peek(source *s, uint64_t channel)
+{
+    const tf_db_piece *p = seek(s, channel);
+    return p != NULL && p->channel == channel ? p : NULL;
 }
 
 /* -- batches of the new one ---------------------------------------------------------------------------------------- */
@@ -138,16 +154,15 @@ typedef struct copy {
     tf_store_channel *channel;
     uint64_t next;   /* seq */
     int64_t time_ms; /* of the last message */
-    bool is_exact;   /* its head is from the index, and the segments cannot have more */
     bool has_lost;
 } copy;
 
-static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_t seq)
+static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_t seq, uint64_t last)
 {
     tf_store_op op = {.kind = TF_STORE_APPEND, .channel = k->channel->number};
     tf_stored *m = &op.message;
     tf_err err = TF_OK;
-    for (; err == TF_OK && tf_db_block_message(block, seq, m); seq++) {
+    for (; err == TF_OK && seq <= last && tf_db_block_message(block, seq, m); seq++) {
         k->time_ms = m->timestamp_ms = m->timestamp_ms > k->time_ms ? m->timestamp_ms : k->time_ms;
         err = tf_db_apply_any(r->to, &op);
         r->report->messages++;
@@ -156,7 +171,7 @@ static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_
     return err == TF_OK ? tf_db_gaps_skip(r->to, op.channel, &k->next) : err;
 }
 
-static tf_err put_gaps(repair *r, tf_db *from, const tf_store_channel *c)
+static tf_err put_gaps(const repair *r, tf_db *from, const tf_store_channel *c)
 {
     tf_store_gap gap = {.last = c->first - 1};
     tf_err err = TF_OK;
@@ -175,27 +190,45 @@ static void lose(repair *r, copy *k, uint64_t last)
     }
 }
 
-/* What cannot be read is reported later, as the hole that it leaves. */
-static tf_err put_piece(repair *r, copy *k, const piece *p)
+/* The first readable messages of a block from *seq on, which is moved to them. TF_ERR_CLOSED: there are none. */
+static tf_err load_readable(tf_db *db, const tf_db_piece *p, uint64_t *seq, tf_db_block **out)
 {
-    uint64_t seq = k->next > p->at.first ? k->next : p->at.first;
-    tf_err err = TF_OK;
-    while (err == TF_OK && seq - p->at.first < p->at.count) {
-        tf_db_block *block = NULL;
-        tf_db_gap gap = {0};
-        err = r->batch_count == BATCH_BLOCKS ? next_batch(r) : TF_OK;
-        if (err != TF_OK) {
+    tf_db_gap gap = {0};
+    for (*seq = *seq > p->first ? *seq : p->first; *seq - p->first < p->count; *seq = gap.last + 1) {
+        tf_err err = tf_db_data_load(db, p, *seq, out, &gap);
+        if (err != TF_ERR_DAMAGED) {
             return err;
         }
-        err = tf_db_data_load(p->db, &p->at, seq, &block, &gap);
-        if (err == TF_OK) {
-            r->batch[r->batch_count++] = block;
-            lose(r, k, seq - 1);
-            err = put_messages(r, k, block, seq);
-            seq = k->next;
-        } else if (err == TF_ERR_DAMAGED) {
+    }
+    return TF_ERR_CLOSED;
+}
+
+/* Copies the messages of a block from seq to `last`, and takes the block. */
+static tf_err put_block(repair *r, copy *k, tf_db_block *block, uint64_t seq, uint64_t last)
+{
+    tf_err err = r->batch_count == BATCH_BLOCKS ? next_batch(r) : TF_OK;
+    r->batch[r->batch_count++] = block;
+    lose(r, k, seq - 1);
+    return err == TF_OK ? put_messages(r, k, block, seq, last) : err;
+}
+
+/* Takes the messages from k->next to `last`, which the old index does not have, from the segments. */
+static tf_err fill(repair *r, copy *k, uint64_t last)
+{
+    const tf_db_piece *p = NULL;
+    tf_err err = TF_OK;
+    while (err == TF_OK && k->next <= last && (p = peek(&r->log, k->channel->number)) != NULL && p->first <= last) {
+        tf_db_block *block = NULL;
+        uint64_t seq = k->next;
+        err = load_readable(r->log.db, p, &seq, &block);
+        if (err == TF_ERR_CLOSED) {
+            r->log.at++;
             err = TF_OK;
-            seq = gap.last + 1;
+        } else if (err == TF_OK && seq > last) {
+            tf_db_block_free(block);
+            break;
+        } else if (err == TF_OK) {
+            err = put_block(r, k, block, seq, last);
         }
     }
     return err;
@@ -205,22 +238,30 @@ static tf_err put_piece(repair *r, copy *k, const piece *p)
 static tf_err put_blocks(repair *r, copy *k)
 {
     tf_store_channel *c = k->channel;
-    uint64_t foreign = 0; /* the last message in the segments that the index cannot have had */
-    tf_err err = r->log == NULL ? TF_OK : put_gaps(r, r->log, c);
-    err = err == TF_OK ? put_gaps(r, r->from, c) : err;
+    const tf_db_piece *p = NULL;
+    tf_err err = r->log.db == NULL ? TF_OK : put_gaps(r, r->log.db, c);
+    err = err == TF_OK ? put_gaps(r, r->from.db, c) : err;
     err = err == TF_OK ? tf_db_gaps_skip(r->to, c->number, &k->next) : err;
-    for (size_t i = r->at; i < r->count && r->pieces[i].at.channel == c->number && err == TF_OK; i++) {
-        const piece *p = &r->pieces[i];
-        uint64_t last = p->at.first + p->at.count - 1;
-        if (p->db == r->log && k->is_exact && last > c->head) {
-            foreign = last > foreign ? last : foreign;
+    while (err == TF_OK && (p = peek(&r->from, c->number)) != NULL) {
+        tf_db_block *block = NULL;
+        uint64_t seq = k->next;
+        err = load_readable(r->from.db, p, &seq, &block);
+        err = err == TF_OK ? fill(r, k, seq - 1) : err;
+        if (err == TF_OK) {
+            err = put_block(r, k, block, seq, UINT64_MAX);
         } else {
-            err = put_piece(r, k, p);
+            tf_db_block_free(block);
+            r->from.at++;
+            err = err == TF_ERR_CLOSED ? TF_OK : err;
         }
     }
+    err = err == TF_OK ? fill(r, k, c->head) : err;
     lose(r, k, c->head);
     c->head = k->next > c->head + 1 ? k->next - 1 : c->head;
-    r->report->left_out += foreign > c->head ? foreign - c->head : 0;
+    for (; (p = peek(&r->log, c->number)) != NULL; r->log.at++) { /* the index cannot have had these */
+        uint64_t first = p->first > c->head ? p->first : c->head + 1;
+        r->report->left_out += p->first + p->count > first ? p->first + p->count - first : 0;
+    }
     return err;
 }
 
@@ -243,11 +284,11 @@ static tf_err copy_cursors(repair *r, tf_db *from, uint64_t channel)
 /* The cursors of the segments may be older, so they are used only in place of unreadable ones. */
 static tf_err put_cursors(repair *r, uint64_t channel)
 {
-    tf_err err = copy_cursors(r, r->from, channel);
+    tf_err err = copy_cursors(r, r->from.db, channel);
     if (err == TF_ERR_CLOSED) {
         tf_check_add_text(r->report, TF_CHECK_INDEX, 0, 0, "cursors of a channel could not be read");
-        err = r->log == NULL ? err : copy_cursors(r, r->log, channel);
-        err = err == TF_OK ? copy_cursors(r, r->from, channel) : err;
+        err = r->log.db == NULL ? err : copy_cursors(r, r->log.db, channel);
+        err = err == TF_OK ? copy_cursors(r, r->from.db, channel) : err;
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -271,9 +312,9 @@ static tf_err put_state(repair *r, const tf_store_channel *c)
 }
 
 /* c->name may belong to a source: it is last used before the cursors are read. */
-static tf_err put_channel(repair *r, tf_store_channel *c, bool is_exact)
+static tf_err put_channel(repair *r, tf_store_channel *c, bool is_indexed)
 {
-    copy k = {.channel = c, .next = c->first, .is_exact = is_exact};
+    copy k = {.channel = c, .next = c->first};
     tf_store_channel made;
     r->report->channels++;
     tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};
@@ -285,7 +326,7 @@ static tf_err put_channel(repair *r, tf_store_channel *c, bool is_exact)
         return err;
     }
     c->name = made.name;
-    if (!is_exact && tf_db_name_is_lost(c)) {
+    if (!is_indexed && tf_db_name_is_lost(c)) {
         tf_check_add_range(r->report, TF_CHECK_NAME, c, c->first, c->first);
     }
     err = put_blocks(r, &k);
@@ -301,7 +342,7 @@ static tf_err put_channel(repair *r, tf_store_channel *c, bool is_exact)
 /* TF_ERR_CLOSED: the segments do not have the channel. */
 static tf_err get_logged(const repair *r, uint64_t number, tf_store_channel *out)
 {
-    return r->log == NULL ? TF_ERR_CLOSED : tf_db_channel_get(r->log, number, out);
+    return r->log.db == NULL ? TF_ERR_CLOSED : tf_db_channel_get(r->log.db, number, out);
 }
 
 static tf_err put_indexed(repair *r, tf_store_channel *c)
@@ -313,7 +354,7 @@ static tf_err put_indexed(repair *r, tf_store_channel *c)
         c->closed = c->closed || later.closed;
         sqlite3_randomness(sizeof(c->epoch), &c->epoch);
     }
-    return put_channel(r, c, !r->is_behind);
+    return put_channel(r, c, true);
 }
 
 /* A channel without a row. If the segments do not have it either, it begins where its messages do. */
@@ -321,9 +362,9 @@ static tf_err put_unindexed(repair *r, uint64_t number)
 {
     tf_store_channel c;
     tf_err err = get_logged(r, number, &c);
-    if (err == TF_ERR_CLOSED && r->at < r->count && r->pieces[r->at].at.channel == number) {
-        uint64_t first = r->pieces[r->at].at.first;
-        c = (tf_store_channel){.number = number, .first = first, .head = first - 1};
+    const tf_db_piece *p = peek(&r->from, number);
+    if (err == TF_ERR_CLOSED && p != NULL) {
+        c = (tf_store_channel){.number = number, .first = p->first, .head = p->first - 1};
         sqlite3_randomness(sizeof(c.epoch), &c.epoch);
         err = TF_OK;
     }
@@ -335,29 +376,18 @@ static bool is_deleted(const repair *r, uint64_t number)
 {
     uint64_t channel = 0;
     uint64_t before_ms = 0;
-    tf_err err = tf_db_get(r->from, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), TF_DB_INTO(&channel, &before_ms));
+    tf_err err = tf_db_get(r->from.db, TF_DB_EXPIRY_FROM, TF_DB_ARGS(number), TF_DB_INTO(&channel, &before_ms));
     return err == TF_OK && channel == number && before_ms == TF_DB_DELETED;
-}
-
-static bool has_indexed_blocks(const repair *r, uint64_t number)
-{
-    size_t i = r->at;
-    while (i < r->count && r->pieces[i].at.channel == number && r->pieces[i].db != r->from) {
-        i++;
-    }
-    return i < r->count && r->pieces[i].at.channel == number;
 }
 
 /* The lowest number above `number` that has blocks, or a channel in the segments. */
 static uint64_t next_known(const repair *r, uint64_t number)
 {
-    size_t i = r->at;
+    source rest = r->from;
     tf_store_channel c;
-    while (i < r->count && r->pieces[i].at.channel <= number) {
-        i++;
-    }
-    uint64_t next = i < r->count ? r->pieces[i].at.channel : TF_STORE_NUMBER_END;
-    return r->log != NULL && tf_db_channel_next(r->log, &number, &c) == TF_OK && c.number < next ? c.number : next;
+    const tf_db_piece *p = seek(&rest, number + 1);
+    uint64_t next = p != NULL ? p->channel : TF_STORE_NUMBER_END;
+    return r->log.db != NULL && tf_db_channel_next(r->log.db, &number, &c) == TF_OK && c.number < next ? c.number : next;
 }
 
 /* The row of a channel may be unreadable alone, or with its neighbours. Moves *next on, past unused numbers. */
@@ -366,10 +396,7 @@ static tf_err put_one(repair *r, uint64_t *next)
     uint64_t number = (*next)++;
     uint64_t position = number - 1;
     tf_store_channel c;
-    tf_err err = tf_db_channel_next(r->from, &position, &c);
-    while (r->at < r->count && r->pieces[r->at].at.channel < number) {
-        r->at++;
-    }
+    tf_err err = tf_db_channel_next(r->from.db, &position, &c);
     if (err == TF_OK && c.number == number) {
         return put_indexed(r, &c);
     }
@@ -383,7 +410,7 @@ static tf_err put_one(repair *r, uint64_t *next)
         *next = err == TF_OK && c.number > number && c.number < *next ? c.number : *next;
     }
     /* The segments also have channels that were deleted long ago. */
-    bool exists = is_unreadable || number > r->highest || has_indexed_blocks(r, number);
+    bool exists = is_unreadable || number > r->highest || peek(&r->from, number) != NULL;
     return exists && !is_deleted(r, number) ? put_unindexed(r, number) : TF_OK;
 }
 
@@ -426,7 +453,7 @@ static tf_err put_keys(repair *r)
     tf_db_keys *keys = NULL;
     bool damaged = false;
     tf_err err = TF_OK;
-    while ((err = tf_db_keys_load(r->from, &position, &keys)) == TF_OK || err == TF_ERR_DAMAGED) {
+    while ((err = tf_db_keys_load(r->from.db, &position, &keys)) == TF_OK || err == TF_ERR_DAMAGED) {
         damaged = damaged || err == TF_ERR_DAMAGED;
         err = put_chunk(r, keys);
         tf_db_keys_free(keys);
@@ -450,16 +477,16 @@ static tf_err put_keys(repair *r)
 static tf_err survey(repair *r, uint64_t *lsn)
 {
     uint64_t logged = 0;
-    tf_err err = tf_db_applied(r->from, lsn);
+    tf_err err = tf_db_applied(r->from.db, lsn);
     r->is_behind = err == TF_ERR_DAMAGED;
-    err = err == TF_OK || r->is_behind ? find_blocks(r, r->from) : err;
-    if (tf_db_last_number(r->from, &r->highest) != TF_OK) {
+    err = err == TF_OK || r->is_behind ? find_blocks(r, &r->from) : err;
+    if (tf_db_last_number(r->from.db, &r->highest) != TF_OK) {
         r->highest = 0;
     }
-    if (err == TF_OK && r->log != NULL) {
-        err = r->is_behind ? tf_db_applied(r->log, lsn) : TF_OK;
-        err = err == TF_OK ? tf_db_last_number(r->log, &logged) : err;
-        err = err == TF_OK ? find_blocks(r, r->log) : err;
+    if (err == TF_OK && r->log.db != NULL) {
+        err = r->is_behind ? tf_db_applied(r->log.db, lsn) : TF_OK;
+        err = err == TF_OK ? tf_db_last_number(r->log.db, &logged) : err;
+        err = err == TF_OK ? find_blocks(r, &r->log) : err;
     }
     r->channel_last = r->highest > r->channel_last ? r->highest : r->channel_last;
     r->channel_last = logged > r->channel_last ? logged : r->channel_last;
@@ -498,7 +525,7 @@ static tf_err salvage(repair *r)
 
 tf_err tf_db_repair(tf_db *from, tf_db *log, tf_db *to, tf_check_report *report, char why[TF_WHY_MAX])
 {
-    repair r = {.from = from, .log = log, .to = to, .report = report};
+    repair r = {.from.db = from, .log.db = log, .to = to, .report = report};
     tf_err err = salvage(&r);
     if (!r.is_behind && !r.has_lost_rows) {
         report->log_missing = 0; /* the index knows every loss */
@@ -507,7 +534,8 @@ tf_err tf_db_repair(tf_db *from, tf_db *log, tf_db *to, tf_check_report *report,
         const char *text = tf_db_error_text(err == TF_ERR_IO && to->error[0] == '\0' ? from : to);
         (void)tf_why(why, "the index cannot be copied: %s", text[0] != '\0' ? text : tf_err_text(err));
     }
-    tf_free(from->mem, r.pieces, r.capacity * sizeof(*r.pieces));
+    tf_free(from->mem, r.from.pieces, r.from.capacity * sizeof(tf_db_piece));
+    tf_free(from->mem, r.log.pieces, r.log.capacity * sizeof(tf_db_piece));
     for (size_t i = 0; i < r.batch_count; i++) {
         tf_db_block_free(r.batch[i]);
     }

@@ -28,18 +28,20 @@ uint64_t tf_db_segment_live_max(tf_db *db)
     return err == TF_OK && live <= TF_LOG_SEGMENT_SIZE_MAX ? live : 0;
 }
 
-/* The highest LSN in a segment. */
-static tf_err find_last(const tf_db *db, const tf_files *files, uint64_t number, uint64_t *last)
+/* With `only`, *lsn becomes the last LSN of that kept segment. Without, it becomes 0 if the log has it. */
+static tf_err survey(const tf_db *db, const tf_files *files, uint64_t only, uint64_t *lsn)
 {
     tf_log_reader *reader = NULL;
-    const tf_log_reader_config config = {.files = *files, .mem = db->mem, .live = true, .salvage = true, .only = number};
+    const tf_log_reader_config config = {.files = *files, .mem = db->mem, .live = true, .only = only};
     tf_err err = tf_log_reader_new(&reader, &config, NULL);
-    if (err == TF_OK) {
-        tf_log_contents found = tf_log_reader_contents(reader);
-        *last = found.count == 0 ? 0 : found.files[0].last;
-        tf_log_reader_free(reader);
+    const tf_log_contents found = err == TF_OK ? tf_log_reader_contents(reader) : (tf_log_contents){0};
+    for (size_t i = 0; i < found.count; i++) {
+        const tf_log_file *file = &found.files[i];
+        *lsn = only != 0 ? file->last : file->first != 0 && file->first <= *lsn && *lsn <= file->last ? 0 : *lsn;
     }
-    return err == TF_ERR_AGAIN ? TF_OK : err; /* a running relay has deleted it */
+    tf_log_reader_free(reader);
+    *lsn = err == TF_ERR_AGAIN ? 0 : *lsn; /* a running relay has removed a file */
+    return err == TF_ERR_AGAIN ? TF_OK : err;
 }
 
 /* An old index does not know the segments that followed, nor the end of the last one that it refers to. Only these are
@@ -54,7 +56,11 @@ static tf_err audit_one(tf_db *db, const tf_files *files, uint64_t number, uint6
         return err == TF_ERR_CLOSED ? TF_OK : err;
     }
     if (number == newest || tf_db_segment_find(db, number) == TF_ERR_CLOSED) {
-        err = find_last(db, files, number, &last);
+        err = survey(db, files, number, &last);
+    }
+    if (err == TF_OK && last > db->applied) { /* a group that failed there is in the log again (L12) */
+        err = survey(db, files, 0, &last);
+        err = err == TF_OK ? tf_db_state_load(db) : err;
     }
     if (err == TF_OK && last > db->applied) {
         tf_file_name name;

@@ -90,7 +90,7 @@ static tf_err take_names(tf_log_reader *reader, const tf_file_name *names, size_
         bool is_kept = number_of(names[i].text, tf_log_kept_name, &number);
         reader->last_kept = is_kept && number > reader->last_kept ? number : reader->last_kept;
         bool is_wanted = is_kept ? reader->config.salvage : number_of(names[i].text, tf_log_file_name, &number);
-        if (is_wanted && (reader->config.only == 0 || reader->config.only == number)) {
+        if (reader->config.only == 0 ? is_wanted : is_kept && reader->config.only == number) {
             reader->files[reader->count++] = (tf_log_file){.number = number, .is_kept = is_kept};
         }
     }
@@ -190,7 +190,7 @@ static void mend(tf_log_reader *reader, const tf_log_file *file, bool is_cut)
 {
     uint64_t at = TF_LOG_SEGMENT_HEADER;
     uint64_t low = 1;
-    bool was_written = file->is_kept || is_cut;
+    bool was_written = file->is_kept;
     tf_log_group group;
     for (uint64_t next = at; find_header(reader, file, &next, &group); next = at) {
         if (next > at) {
@@ -200,7 +200,7 @@ static void mend(tf_log_reader *reader, const tf_log_file *file, bool is_cut)
         was_written = was_written || group.count > 0;
         at = next + tf_log_group_span(group.size);
     }
-    if (reader->config.salvage && was_written && at < reader->len) {
+    if (reader->config.salvage && (is_cut || (was_written && reader->config.from == 0)) && at < reader->len) {
         mend_range(reader, file, at, reader->len, (tf_log_range){low, TF_LOG_LSN_MAX - 1});
     }
 }

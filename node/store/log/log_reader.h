@@ -61,7 +61,7 @@ typedef struct tf_log_reader_config {
     bool live;     /* the log is being written: stop at the first group that is not whole; do not name what is not there */
     bool salvage;  /* read the kept segments, the labels and every other valid record too (L35) */
     uint64_t durable; /* an LSN above `from` that is known to be durable, or 0 */
-    uint64_t only;    /* unless 0: read no other segment than this one */
+    uint64_t only;    /* unless 0: read this kept segment alone */
 } tf_log_reader_config;
 
 /* TF_ERR_USAGE: a later version wrote it (why, may be NULL); TF_ERR_NOMEM; TF_ERR_IO: the folder or a file cannot be opened.
