@@ -227,7 +227,7 @@ def test_damage_has_a_name(world):
     assert [f["kind"] for f in findings] == ["damaged"] and findings[0]["channel"] == "alpha", findings
     assert findings[0]["first"] <= 151 <= findings[0]["last"], findings
     lost = findings[0]["last"] - findings[0]["first"] + 1
-    assert not summary["sound"] and summary["messages"] == 301 - lost < 300
+    assert not summary["sound"] and summary["messages"] == 301 - lost and summary["lost"] == lost
     complains(backup(world), DAMAGED, "damaged alpha", "--damaged-too")
     assert not os.path.exists(world.path("copy"))
     complains(backup(world, "--damaged-too"), OK, "damaged alpha")
@@ -299,7 +299,9 @@ def test_damage_of_the_log_has_a_name(world):
     assert findings[0]["kind"] == "log" and findings[0]["first"] > 0 and "sound" in summary, findings
     complains(backup(world), DAMAGED, "commit log is damaged", f"changes {findings[0]['first']} to ")
     assert not os.path.exists(world.path("copy"))
-    backup(world, "--damaged-too").succeeds()
+    copied = backup(world, "--damaged-too")
+    complains(copied, OK, "lost alpha 13-13", "1 unreadable changes")
+    assert json.loads(copied.out.text())["messages"] == 59
 
 
 def repair(world, data="relay"):

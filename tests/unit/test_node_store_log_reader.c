@@ -188,12 +188,28 @@ START_TEST(log_reader_torn_last_group_behind_damage_is_left_out)
     uint64_t end = 0;
     set_up_killed(&s, 5);
     uint64_t last = group_at(&s, key_of(&s), 4);
-    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, group_at(&s, key_of(&s), 3), 1));
+    uint64_t before = group_at(&s, key_of(&s), 3);
+    tf_log_group group;
+    ck_assert(tf_log_group_find(tf_lossy_files_bytes(s.lossy, FIRST_FILE), key_of(&s), 1, &before, &group));
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, before + TF_LOG_GROUP_HEADER, 1));
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, before + TF_LOG_GROUP_HEADER + group.size - 1, 1));
     ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, last + 2000, 4)); /* its second record */
     ck_assert_uint_eq(replay(&s, &end), 2);
     ck_assert_uint_eq(end, 9);
     ck_assert_uint_eq(tf_commit_log_report(s.world.log)->records, 6);
     ck_assert_uint_eq(tf_commit_log_report(s.world.log)->torn, 1);
+    tear_down(&s);
+}
+END_TEST
+
+START_TEST(log_reader_damaged_group_header_costs_no_record)
+{
+    scene s;
+    uint64_t end = 0;
+    set_up_killed(&s, 5);
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, group_at(&s, key_of(&s), 3), 1));
+    ck_assert_uint_eq(replay(&s, &end), 0);
+    ck_assert_uint_eq(end, 11);
     tear_down(&s);
 }
 END_TEST
@@ -516,6 +532,7 @@ int main(void)
     const TTest *const tests[] = {log_reader_flipped_bit_in_any_block_is_named_and_costs_no_more_than_its_group,
                                   log_reader_torn_last_group_is_left_out_and_does_not_come_back,
                                   log_reader_torn_last_group_behind_damage_is_left_out,
+                                  log_reader_damaged_group_header_costs_no_record,
                                   log_reader_group_that_the_index_has_in_part_is_whole_or_damaged,
                                   log_reader_group_that_was_written_again_counts_there_alone,
                                   log_reader_old_groups_in_recycled_segments_are_not_believed,
