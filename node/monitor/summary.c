@@ -3,7 +3,6 @@
 #include <sys/statvfs.h>
 
 #include "node/runtime/peer_internal.h"
-#include "node/store/disk/disk.h"
 
 static bool is_reachable(const tf_node *node)
 {
@@ -44,10 +43,9 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
     }
     out->is_shared = node->store.table->sharing != NULL;
     out->store_kind = out->is_shared ? "postgres" : out->store_kind;
-    out->store_problem = out->store.state == TF_STORE_FULL ? "the store is full" : "the store cannot be written";
-    if (node->disk != NULL && tf_disk_store_read_problem(node->disk, (char[TF_WHY_MAX]){0})) {
-        out->store_problem = "stored messages cannot be read; the log names the file";
-    }
+    out->store_problem = out->store.state == TF_STORE_FULL
+                             ? "the store is full"
+                             : "the store cannot be written, or one of its files cannot be read";
     out->store_problem = out->is_shared ? node->store.table->sharing->problem(node->store.ctx) : out->store_problem;
     out->free_bytes = free_bytes(directory, &out->store);
     out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;

@@ -4,7 +4,7 @@
 
 #include "node/store/disk/disk_internal.h"
 
-#define LABELS 3u                                                          /* of one channel, at most */
+#define LABELS 3u                                                               /* of one channel, at most */
 #define CHANNEL_BOUND (LABELS * (TF_RECORD_HEADER + 24u) + TF_CHANNEL_NAME_MAX) /* their bytes */
 
 size_t tf_disk_labels_bound(const tf_store_op *op, const tf_store_op *before)

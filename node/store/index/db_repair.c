@@ -7,7 +7,7 @@
 #include "node/store/index/db_internal.h"
 
 #define BATCH_BLOCKS 64u
-#define MISSES_MAX (TF_CHANNELS_MAX * 16u) /* numbers that are tried one by one where the channel table is unreadable */
+#define MISSES_MAX (1u << 20) /* numbers that are tried one by one where the channel table is unreadable */
 
 /* A database, and the blocks that were found in it, by channel and seq. */
 typedef struct source {
