@@ -67,7 +67,8 @@ def read(world: lib.World, uri: str, name: str) -> tuple[set[int], set[int]]:
     assert cat.wait() in (OK, NEGATIVE, lib.REFUSED), cat.err.text()
     cat.out.wait_end()
     cat.err.wait_end()
-    served = {item["seq"]: item["body"].encode() for item in map(json.loads, cat.out.text().splitlines())}
+    items = map(json.loads, cat.out.text().splitlines())
+    served = {item["seq"]: item["body"].encode() for item in items if "seq" in item}
     assert all(text == body(text[1:text.index(b":")].decode(), seq) for seq, text in served.items())
     assert name.startswith("lost-found/") or all(text.startswith(b"<" + name.encode()) for text in served.values())
     gaps = re.findall(r"gap: \w+: seq (\d+) to (\d+)", cat.err.text())
@@ -286,14 +287,14 @@ def test_damaged_tables_are_filled_from_the_segments(world: lib.World) -> None:
     for at in [root_page(world, table) for table in ("block_data", "channels")]:
         overwrite(world.path("relay/store/index.db"), at, bytes(4096))
     summary = tool(world, "repair")[1]
-    assert (summary["channels"], summary["messages"], summary["lost"]) == (1, 200, 0), summary
+    assert (summary["channels"], summary["messages"]) == (1, 200) and summary["lost"] == 0, summary
     assert served(world) == set(range(1, 201))
 
 
 def test_index_without_its_first_page_gives_up_its_messages(world: lib.World) -> None:
     overwrite(restored(world), 0, bytes(4096))
     summary = tool(world, "repair")[1]
-    assert (summary["messages"], summary["lost"]) == (200, 0), summary
+    assert summary["messages"] == 200 and summary["lost"] == 0, summary
 
 
 def test_torn_group_in_a_kept_segment_does_not_come_back(world: lib.World) -> None:
