@@ -67,6 +67,7 @@ tf_library(tf_node
         store/index/db_ref.c
         store/index/db_repair.c
         store/index/db_runs.c
+        store/index/db_salvage.c
         store/index/db_schema.c
         store/index/db_segments.c
         store/index/db_span.c
@@ -76,6 +77,7 @@ tf_library(tf_node
         store/disk/disk_commit.c
         store/disk/disk_filter.c
         store/disk/disk_find.c
+        store/disk/disk_labels.c
         store/disk/disk_open.c
         store/disk/disk_read.c
         store/disk/disk_writer.c
