@@ -135,8 +135,8 @@ static uint64_t key_of(scene *s)
     return header.key;
 }
 
-/* Damages the header of the group that begins at that LSN, in a file other than the first. */
-static void flip_header(scene *s, uint64_t key, uint64_t first)
+/* Removes the file, other than the first, that begins at that LSN. */
+static void remove_segment(scene *s, uint64_t key, uint64_t first)
 {
     for (uint64_t number = 2; number < 6; number++) {
         uint64_t offset = TF_LOG_SEGMENT_HEADER;
@@ -145,7 +145,7 @@ static void flip_header(scene *s, uint64_t key, uint64_t first)
         tf_log_file_name(number, &name);
         if (tf_log_group_find(tf_lossy_files_bytes(s->lossy, name.text), key, number, &offset, &group) &&
             group.first == first) {
-            ck_assert(tf_lossy_files_flip(s->lossy, name.text, offset + 3, 1));
+            ck_assert_int_eq(s->world.files.table->remove(s->world.files.ctx, name.text), TF_OK);
             return;
         }
     }
@@ -173,7 +173,7 @@ START_TEST(log_reader_torn_last_group_is_left_out_and_does_not_come_back)
         ck_assert_uint_eq(replay(&s, &end), 0);
         ck_assert_uint_eq(end, 12);
         world_close(&s.world);
-        flip_header(&s, key_of(&s), 9); /* now nothing else has these LSNs */
+        remove_segment(&s, key_of(&s), 9); /* now nothing else has these LSNs */
         (void)replay(&s, &end);
         ck_assert_uint_eq(tf_commit_log_report(s.world.log)->records, 8);
         tear_down(&s);
@@ -188,12 +188,28 @@ START_TEST(log_reader_torn_last_group_behind_damage_is_left_out)
     uint64_t end = 0;
     set_up_killed(&s, 5);
     uint64_t last = group_at(&s, key_of(&s), 4);
-    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, group_at(&s, key_of(&s), 3), 1));
+    uint64_t before = group_at(&s, key_of(&s), 3);
+    tf_log_group group;
+    ck_assert(tf_log_group_find(tf_lossy_files_bytes(s.lossy, FIRST_FILE), key_of(&s), 1, &before, &group));
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, before + TF_LOG_GROUP_HEADER, 1));
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, before + TF_LOG_GROUP_HEADER + group.size - 1, 1));
     ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, last + 2000, 4)); /* its second record */
     ck_assert_uint_eq(replay(&s, &end), 2);
     ck_assert_uint_eq(end, 9);
     ck_assert_uint_eq(tf_commit_log_report(s.world.log)->records, 6);
     ck_assert_uint_eq(tf_commit_log_report(s.world.log)->torn, 1);
+    tear_down(&s);
+}
+END_TEST
+
+START_TEST(log_reader_damaged_group_header_costs_no_record)
+{
+    scene s;
+    uint64_t end = 0;
+    set_up_killed(&s, 5);
+    ck_assert(tf_lossy_files_flip(s.lossy, FIRST_FILE, group_at(&s, key_of(&s), 3), 1));
+    ck_assert_uint_eq(replay(&s, &end), 0);
+    ck_assert_uint_eq(end, 11);
     tear_down(&s);
 }
 END_TEST
@@ -516,6 +532,7 @@ int main(void)
     const TTest *const tests[] = {log_reader_flipped_bit_in_any_block_is_named_and_costs_no_more_than_its_group,
                                   log_reader_torn_last_group_is_left_out_and_does_not_come_back,
                                   log_reader_torn_last_group_behind_damage_is_left_out,
+                                  log_reader_damaged_group_header_costs_no_record,
                                   log_reader_group_that_the_index_has_in_part_is_whole_or_damaged,
                                   log_reader_group_that_was_written_again_counts_there_alone,
                                   log_reader_old_groups_in_recycled_segments_are_not_believed,
