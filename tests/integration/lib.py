@@ -365,12 +365,15 @@ def run_one(name, test):
     """'ok', 'failed' or 'skipped'; prints the line."""
     world = World()
     failed = True
-    started = time.monotonic()
+    started, used = time.monotonic(), sum(os.times()[:4])
     signal.alarm(getattr(test, "hang", HANG))  # a test that is long by its nature says so
     try:
         test(world)
         failed = False
-        print(f"ok      {name} ({time.monotonic() - started:.1f} s)", flush=True)
+        for program in world.programs:
+            program.kill()
+        print(f"ok      {name} ({time.monotonic() - started:.1f} s, processor {sum(os.times()[:4]) - used:.1f} s)",
+              flush=True)
         return "ok"
     except Skip as reason:
         failed = False

@@ -101,9 +101,7 @@ def status_fields(*documents):
 
 
 def wait_status(admin, condition):
-    while not condition(status := json.loads(admin.command("status", "--json").out.wait_end())):
-        pass
-    return status
+    return lib.until(lambda: json.loads(admin.command("status", "--json").out.wait_end()), condition)
 
 
 def is_settled(status):

@@ -189,6 +189,10 @@ static tf_err copy_cursors(work *w, const tf_store_channel *channel, uint64_t id
     tf_pg_args_begin(&w->args, "iIIIBB");
     tf_pg_put(&w->args, id);
     while (source.table->cursor_next(source.ctx, channel->number, &count, &cursor)) {
+        if (tf_node_id_eq(&cursor.owner, &(tf_node_id){{0}})) { /* a mirror's own record of its head */
+            continue;
+        }
+        w->copy->cursors++;
         tf_pg_seek(&w->args, 1);
         tf_pg_put(&w->args, cursor.epoch == 0 && tf_store_is_mirror(channel) ? channel->epoch : cursor.epoch);
         tf_pg_put(&w->args, cursor.next);
@@ -196,7 +200,6 @@ static tf_err copy_cursors(work *w, const tf_store_channel *channel, uint64_t id
         put_node(w, &cursor.owner);
         tf_pg_put_bytes(&w->args, cursor.name);
     }
-    w->copy->cursors += count;
     return insert(w, "INSERT INTO twofold.cursor (channel, epoch, next, moved_ms, owner, name) "
                      "SELECT $1, * FROM unnest($2, $3, $4, $5, $6)");
 }
