@@ -263,7 +263,9 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     }
     tf_dial_joined(&d->policy, tf_edge_now(), d->uplinks[TF_ROUTE_STREAM].fallback);
     d->hello_rtt = tf_edge_now() - d->hello_at;
-    if (!borrowed) {
+    if (borrowed) { /* other routes repeat the messages that came with the WELCOME */
+        tf_stream_consume(stream, tf_stream_in(stream).len);
+    } else {
         tf_link_expect_rtt(d->leg->link, d->hello_rtt);
     }
     plan_rehandshake(d, tf_edge_now());
