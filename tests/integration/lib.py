@@ -40,6 +40,13 @@ class Skip(Exception):
     """Raised by a test that cannot run here; the text says why."""
 
 
+def long(test):
+    """Marks a long variant of another test. Only `tests/run extra` runs it, or a run without TF_QUICK."""
+    def skip(_world):
+        raise Skip("long; tests/run extra runs it")
+    return skip if QUICK else test
+
+
 class Hang(AssertionError):
     """Raised wherever a test is when its time is up."""
 

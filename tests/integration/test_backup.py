@@ -86,6 +86,9 @@ class Publisher:
         while not self.stop.is_set():
             self.program.process.stdin.write(b"".join(b"%d\n" % (number + i) for i in range(50)))
             number += 50
+            if lib.QUICK:  # a short lead, since all of it is stored before the test ends
+                self.program.process.stdin.flush()
+                self.program.out.wait_lines(number - 500)
         self.program.process.stdin.close()
 
     def acks(self):
@@ -99,7 +102,7 @@ def test_backup_while_all_is_busy(world):
     world.pub(relay.uri, "beta", "only").succeeds()
     publisher = Publisher(world, relay.uri)
     for round_ in range(3):
-        publisher.program.out.wait_lines(2000 * (round_ + 1))
+        publisher.program.out.wait_lines((500 if lib.QUICK else 2000) * (round_ + 1))
         acked = publisher.acks()
         told = json.loads(backup(world, to=f"copy{round_}").succeeds())
         assert told["v"] == 1 and told["channels"] == 2 and told["messages"] > len(acked)

@@ -7,7 +7,7 @@ import time
 import lib
 
 SEED = int(os.environ.get("TF_SEED", "1"))
-SECONDS = 60 if lib.LONG else 8
+SECONDS = 60 if lib.LONG else 4 if lib.QUICK else 8
 RATE = 2500
 COMMANDS = ["stream cut", "stream heal", "stream stall", "stream stall up", "stream stall down", "stream flow",
             "datagram cut", "datagram cut up", "datagram cut down", "datagram heal", "datagram rebind",
@@ -51,10 +51,12 @@ def test_random_faults_on_both_routes(world):
     chaos(world)
 
 
+@lib.long
 def test_random_faults_with_the_datagram_route_alone_in_use(world):
     chaos(world, "--routes", "datagram")
 
 
+@lib.long
 def test_random_faults_with_the_stream_alone(world):
     if not lib.LONG:
         raise lib.Skip("waiting for redials takes up to half a minute; TF_LONG=1 runs it")

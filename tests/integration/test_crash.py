@@ -23,6 +23,7 @@ class Publisher:
         self.name = name
         self.channel = channel
         self.stop = threading.Event()
+        options += ("--rate", "500") if lib.QUICK else ()
         self.program = world.pub(uri, channel, "--json", *options, stdin=lib.subprocess.PIPE)
         self.feeder = threading.Thread(target=self.feed, daemon=True)
         self.feeder.start()
@@ -33,6 +34,10 @@ class Publisher:
             while not self.stop.is_set():
                 self.program.process.stdin.write(b"".join(b"%s %d\n" % (self.name.encode(), number + i) for i in range(50)))
                 number += 50
+                if lib.QUICK:  # a short lead, since all of it is stored and checked before the test ends
+                    self.program.process.stdin.flush()
+                    out = self.program.out
+                    out.wait(lambda: out.lines >= number - 500 or out.ended, "acks")
             self.program.process.stdin.close()
         except (BrokenPipeError, ValueError):
             pass  # it was killed

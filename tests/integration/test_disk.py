@@ -105,6 +105,7 @@ def test_o1_disk_full_of_generated_keys_is_recovered_by_forgetting_them(world):
         check_recovered(world, relay)
 
 
+@lib.long
 def test_o1_disk_full_of_chosen_keys_is_recovered_by_deleting_the_channel(world):
     lines = world.write("lines", b"\n".join(lib.numbered_lines(100000, 30)))
     with small_disk(world, "6m"):

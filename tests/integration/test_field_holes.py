@@ -32,6 +32,7 @@ def test_holes_on_the_way_of_a_publisher(world):
     each_path_falls_silent(world, 0, "pub")
 
 
+@lib.long
 def test_holes_on_the_way_of_a_subscriber(world):
     each_path_falls_silent(world, 1, "sub")
 

@@ -24,6 +24,7 @@ def test_loss_on_one_path_and_on_both(world):
         job.succeeds()
 
 
+@lib.long
 def test_hole_on_one_path_and_loss_on_the_other(world):
     with field_job.laboratory(seed=SEED) as lab:
         job = field_job.Job(world, lab)

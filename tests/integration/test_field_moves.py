@@ -51,6 +51,7 @@ def test_nat_that_forgets_every_second(world):
     nat_forgets(world, "both")
 
 
+@lib.long
 def test_nat_that_forgets_every_second_with_datagrams_alone(world):
     nat_forgets(world, "datagram")
 
@@ -80,6 +81,7 @@ def test_one_who_races_copies_of_the_datagrams_wins_nothing(world):
     somebody_races_copies(world, "both")
 
 
+@lib.long
 def test_one_who_races_copies_of_datagrams_that_are_alone_wins_nothing(world):
     somebody_races_copies(world, "datagram")
 

@@ -13,8 +13,8 @@ import time
 
 import lib
 
-RATE = 2000
-LINES = 24000
+RATE = 500 if lib.QUICK else 2000
+LINES = 12 * RATE
 DEAD, HEALED = 4, 2  # seconds
 LIMIT = 0.050
 INSIDE = "TF_INSIDE_NAMESPACE"

@@ -67,7 +67,7 @@ def test_each_bad_day_ends_well(world):
     names = sorted(os.path.splitext(os.path.basename(path))[0] for path in glob.glob(SCENARIOS + "/*.scenario"))
     assert len(names) > 15, names
     names = [name for name in names if not name.startswith("uplinks-")]  # forwarders have no interfaces
-    names = names[3::4] if lib.QUICK else names
+    names = names[3::8] if lib.QUICK else names
 
     def run(name):
         return name, lab(world, "--json", os.path.join(SCENARIOS, name + ".scenario"))

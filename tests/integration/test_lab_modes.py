@@ -101,6 +101,7 @@ def test_each_bad_day_ends_well_in_virtual_time(world):
 
 def test_each_bad_day_ends_well_in_namespaces(world):
     first, *others = (name for name in days() if name not in LONG_ONES and not name.startswith("mesh-"))
+    others = others[:1] if lib.QUICK else others
 
     def run(name):
         program = lab(world, "--mode", "namespaces", "--json", os.path.join(SCENARIOS, name + ".scenario"))

@@ -94,8 +94,9 @@ def test_p3_messages_flow_within_five_seconds_while_any_uplink_passes_tcp(world)
     check_matrix(world, MATRIX[::23] if lib.QUICK else MATRIX)
 
 
+@lib.long
 def test_u3_the_same_with_one_copy_and_a_metered_uplink(world):
-    check_matrix(world, MATRIX[11::23] if lib.QUICK else MATRIX, "copies 1 metered wwan0 keepalive 60s")
+    check_matrix(world, MATRIX, "copies 1 metered wwan0 keepalive 60s")
 
 
 def test_p3_a_sample_with_the_kernels_tcp_behind_nats(world):
@@ -151,7 +152,7 @@ def test_u3_metered_uplink_carries_only_during_an_outage(world):
 def test_r11_rescues_agree_with_the_labs_own_count_within_2_percent(world):
     """The lab counts the messages that it delivers while only one path works. Each is one segment."""
     wrong = []
-    for rate, (options, first, second) in itertools.product((20, 200), (
+    for rate, (options, first, second) in itertools.product((20,) if lib.QUICK else (20, 200), (
             ("", "stream blackhole", "datagram blackhole"),
             ("uplinks a,b", "uplink a dead", "uplink b dead"),
             ("uplinks a,b routes stream", "uplink a absent", "uplink b portal"))):
@@ -165,6 +166,7 @@ def test_r11_rescues_agree_with_the_labs_own_count_within_2_percent(world):
     assert not wrong, "\n".join(wrong)
 
 
+@lib.long
 def test_r11_rescues_count_lost_and_shed_copies(world):
     """The stream delivers every segment, so it has rescued those that the datagram route did not deliver."""
     wrong = []

@@ -301,6 +301,7 @@ def test_n6_diamond(world):
     across(world, "ab ac bd cd", "bc")
 
 
+@lib.long
 def test_n6_ring_of_six(world):
     across(world, "ab bc cd de ef fa", "ce")
 

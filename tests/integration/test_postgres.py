@@ -173,7 +173,7 @@ def test_random_commands_on_random_relays_match_a_model(world, start):
     machine.channel(world, cluster[0], "create", "c").succeeds()
     for relay in cluster:  # these keep the channel in each relay's memory
         world.sub(relay.uri, "*", "--from", "first")
-    for _ in range(80):
+    for _ in range(30 if lib.QUICK else 80):
         dice.choice((model.send, model.send, model.read, model.consume, model.change))(dice.choice(cluster))
     for relay in cluster:
         machine.stop(relay)

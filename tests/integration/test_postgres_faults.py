@@ -29,7 +29,7 @@ def synchronous_pair(start):
 
 class Race:
     """Three publishers send the same ids through different relays, and a subscriber follows on each relay."""
-    STEP = 600
+    STEP = 200 if lib.QUICK else 600
 
     def __init__(self, world, store):
         self.world, self.store = world, store

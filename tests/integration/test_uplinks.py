@@ -44,12 +44,6 @@ def within_five_seconds(action, *arguments, **more):
     return result
 
 
-def slow(test):
-    def skip(_world):
-        raise lib.Skip("waits for long round trips; runs without TF_QUICK")
-    return skip if lib.QUICK else test
-
-
 @on_site
 def test_r1_stream_falls_back_at_the_start_and_after_a_restart_and_returns(site):
     site.paths[0].set("hole 1")
@@ -165,7 +159,7 @@ def test_r7_slow_uplink_rejoins_beside_a_fast_one(site):
     pub.err.wait_for("event=stream_up", streams + 1)
 
 
-@slow
+@lib.long
 @on_site
 def test_u6_r8_a8_round_trip_of_four_seconds(site):
     for path in site.paths:
@@ -174,7 +168,7 @@ def test_u6_r8_a8_round_trip_of_four_seconds(site):
     assert not lib.TIMING or "verdict=down" not in pub.err.text(), pub.err.text()
 
 
-@slow
+@lib.long
 @on_site
 def test_u6_r8_a8_slow_stream_is_not_replaced(site):
     site.paths[0].set("rate 20")
@@ -324,6 +318,7 @@ def set_conditions(site, conditions):
             site.intercept(number, "th dport 7420 drop")
 
 
+@lib.long
 @on_three_uplinks
 def test_p3_u5_matrix_of_conditions_by_name(site):
     """The simulator has no DNS, so TF_LONG=1 runs every combination here."""

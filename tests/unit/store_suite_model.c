@@ -1,4 +1,5 @@
 /* Random histories against a model. */
+#include "tests/support/sample.h"
 #include "tests/unit/store_suite_internal.h"
 
 /* -- a history against a model ------------------------------------------------------------------------------------- */
@@ -135,7 +136,7 @@ static void check_model(const model *m)
 START_TEST(store_random_history_is_what_the_model_says)
 {
     static model m;
-    for (uint64_t seed = 1; seed <= (suite_is_shared() ? 1 : 8); seed++) {
+    for (uint64_t seed = 1; seed <= (suite_is_shared() ? 1 : 8); seed += tf_test_stride(3)) {
         tf_store_op ops[24];
         char ids[24][32];
         memset(&m, 0, sizeof(m));
@@ -148,7 +149,7 @@ START_TEST(store_random_history_is_what_the_model_says)
         for (size_t i = 0; i < CHANNELS; i++) {
             m.channels[i] = (model_channel){.number = suite_make_channel(model_names[i]), .epoch = SUITE_EPOCH, .first = 1};
         }
-        for (unsigned step = 0; step < 120; step++) {
+        for (unsigned step = 0; step < 120; step += suite_is_shared() ? (unsigned)tf_test_stride(3) : 1) {
             uint64_t committed[CHANNELS];
             size_t count = 1 + below(&m, 24);
             for (size_t i = 0; i < CHANNELS; i++) {

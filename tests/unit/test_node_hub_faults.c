@@ -337,7 +337,7 @@ static void fail_in_each_step(bool for_ever, unsigned fill)
     uint64_t failed = 0;
     for (unsigned step = 0; step < STEPS; step++) {
         uint64_t allocations = 0;
-        for (uint64_t k = tf_test_stride(2) - 1; run(step, k, for_ever, fill); k += tf_test_stride(3)) {
+        for (uint64_t k = tf_test_stride(2) - 1; run(step, k, for_ever, fill); k += tf_test_stride(4)) {
             allocations = k + 1;
             ck_assert_uint_lt(allocations, STEPS_MAX);
         }

@@ -1,4 +1,5 @@
 /* node/store/db: every key is found as long as it lives, through all merges, and none that was never given (P4, S2). */
+#include "tests/support/sample.h"
 #include "tests/unit/db_world.h"
 
 #define NEVER 1000000u /* no message has such a seq */
@@ -37,7 +38,7 @@ START_TEST(db_keys_are_found_through_merges)
     world_reopen();
     world_expect_keys(world_db, 1, 1, head, 4);
     tf_store_key key;
-    for (uint64_t seq = 1; seq <= head; seq++) {
+    for (uint64_t seq = 1; seq <= head; seq += tf_test_stride(8)) {
         ck_assert_int_eq(world_find(world_db, 1, NEVER + seq, &key), TF_ERR_CLOSED);
         ck_assert_int_eq(world_find(world_db, 3, seq, &key), TF_ERR_CLOSED); /* no such channel */
     }
