@@ -259,7 +259,7 @@ def behind(world):
     stop(relay)
     with open(index, "rb") as file:
         old = file.read()
-    relay = world.relay("--max-in-flight", "32")  # several groups, because damage in the last one counts as a torn write
+    relay = world.relay("--max-in-flight", "32")  # several groups
     world.pub(relay.uri, "alpha", stdin=b"".join(b"%0999d\n" % i for i in range(10, 60))).succeeds()
     relay.kill()
     for name in (index, index + "-wal", index + "-shm"):

@@ -1,6 +1,7 @@
 """Recovery neither destroys nor hides what is still readable, and says how much it could not recover."""
 import contextlib
 import glob
+import itertools
 import json
 import os
 import random
@@ -12,6 +13,7 @@ import subprocess
 
 import lib
 import machine
+import mirrors
 from lib import DAMAGED, NEGATIVE, OK
 from machine import stop, until
 
@@ -152,8 +154,19 @@ def harm(path: str, how: str, rng: random.Random) -> None:
         overwrite(path, rng.choice(groups(data) or [(0,)])[0], bytes(rng.choice((48, 512))))
 
 
-def try_relay(world: lib.World, heads: dict[str, int], readable: set[tuple[str, int]]) -> None:
-    """It serves what is readable and reports the rest, or exits with 7 and changes nothing."""
+def epochs(world: lib.World) -> dict[str, int]:
+    """The epoch of each channel in the index."""
+    with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
+        return dict(db.execute("SELECT CAST(name AS TEXT), epoch FROM channels"))
+
+
+def reports_loss(relay: lib.Program) -> bool:
+    return re.search(r"store_opened.* damaged=[1-9]", relay.err.text()) is not None
+
+
+def try_relay(world: lib.World, heads: dict[str, int], readable: set[tuple[str, int]], old: dict[str, int]) -> None:
+    """It serves what is readable and reports the rest, or exits with 7 and changes nothing. A channel that has lost its
+    last messages leaves its `old` epoch."""
     before = snapshot(world)
     relay = world.twofold(*command(world))
     until(lambda: relay.out.lines or not relay.is_running())
@@ -161,11 +174,17 @@ def try_relay(world: lib.World, heads: dict[str, int], readable: set[tuple[str, 
         assert "store repair" in relay.ends(DAMAGED)[1]
         assert snapshot(world) == before
         return
+    shortened = []
     for name in CHANNELS:
         seqs, gaps = read(world, relay.out.text().split()[0], name)
         assert seqs >= {seq for channel, seq in readable if channel == name}, name
-        assert seqs | gaps >= set(range(1, heads[name] + 1)), name
+        head = max(seqs | gaps, default=0)
+        assert seqs | gaps == set(range(1, head + 1)), name
+        if head < heads[name]:
+            shortened.append(name)
     stop(relay)
+    for name in shortened:
+        assert reports_loss(relay) and epochs(world).get(name) != old[name], name
 
 
 def try_repair(world: lib.World, heads: dict[str, int], wanted: set[tuple[str, int]], total: int) -> None:
@@ -179,10 +198,13 @@ def try_repair(world: lib.World, heads: dict[str, int], wanted: set[tuple[str, i
     stop(relay)
 
 
-def damage_each_file(world: lib.World, retention: bool) -> None:
-    """With retention the relay is killed after its last changes, so that index.db-wal has some of them."""
+def damage_each_file(world: lib.World, retention: bool, killed: bool, sample: tuple[str, ...] = ()) -> None:
+    """A relay that is killed leaves changes in index.db-wal, and its last messages in a .log file alone. A quick run
+    damages one file for each suffix in `sample`."""
+    if lib.QUICK and not sample:
+        raise lib.Skip("not in a quick run")
     world.write("relay.conf", CONFIG + RETENTION * retention)
-    heads = {"tele": 360, "audit": 150}
+    heads = {"tele": 360, "audit": 153}
     first = {"tele": 241 if retention else 1, "audit": 1}
     relay = start(world)
     send(world, relay, "tele", 1, 210)
@@ -191,9 +213,14 @@ def damage_each_file(world: lib.World, retention: bool) -> None:
         send(world, relay, "tele", 50 * part + 211, 50 * part + 260)
     if retention:
         machine.channel(world, relay, "trim", "tele", "--before", str(first["tele"])).ends(OK)
-        with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
-            until(lambda: db.execute("SELECT max(collected) FROM channels").fetchall() == [(first["tele"],)])
+    with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
+        until(lambda: db.execute("SELECT max(collected) FROM channels").fetchall() == [(first["tele"],)])
+    until(lambda: len(kept(world)) >= 2)
+    if retention:
         until(lambda: not any(("tele", 1) in messages(data) for data in segments(world)))
+    old = epochs(world)
+    send(world, relay, "audit", 151, 153)
+    if killed:
         relay.kill()
     else:
         stop(relay)
@@ -202,11 +229,11 @@ def damage_each_file(world: lib.World, retention: bool) -> None:
     total = sum(heads[name] - first[name] + 1 for name in CHANNELS)
     paths = sorted(path for path in glob.glob(world.path("relay/store/**"), recursive=True) if os.path.isfile(path))
     shutil.copytree(world.path("relay/store"), world.path("sound"))
-    rng = random.Random(SEED * 2 + retention)
+    rng = random.Random(SEED * 4 + killed * 2 + retention)
     cases = [(path, how) for path in paths for how in ("remove", "empty", "cut", "start", "page", "group")
              if how != "group" or "/log/" in path]
     if lib.QUICK:
-        cases = [rng.choice([case for case in cases if case[0].endswith(kind)]) for kind in (".db", ".seg", "")]
+        cases = [rng.choice([case for case in cases if case[0].endswith(suffix)]) for suffix in sample]
     for path, how in cases:
         state = rng.getstate()
         for step in ("relay", "repair"):
@@ -219,7 +246,7 @@ def damage_each_file(world: lib.World, retention: bool) -> None:
                 if step == "repair":
                     try_repair(world, heads, wanted, total)
                 else:  # a message is not readable for the relay if the index has lost its position
-                    try_relay(world, heads, set() if path.endswith(".db") else wanted)
+                    try_relay(world, heads, set() if path.endswith(".db") else wanted, old)
             except AssertionError as error:
                 raise AssertionError(f"TF_SEED={SEED}: {step} after {how} {os.path.basename(path)}: {error}") from error
 
@@ -233,15 +260,89 @@ def segments(world: lib.World, suffix: str = "seg") -> list[bytes]:
     return found
 
 
-def test_damage_to_each_file_without_retention(world: lib.World) -> None:
-    damage_each_file(world, retention=False)
+def test_damage_to_each_file_after_a_stop(world: lib.World) -> None:
+    damage_each_file(world, retention=False, killed=False, sample=(".db", ".seg"))
 
 
-def test_damage_to_each_file_with_retention(world: lib.World) -> None:
-    damage_each_file(world, retention=True)
+def test_damage_to_each_file_after_a_stop_with_retention(world: lib.World) -> None:
+    damage_each_file(world, retention=True, killed=False)
 
 
-test_damage_to_each_file_without_retention.hang = test_damage_to_each_file_with_retention.hang = 900
+def test_damage_to_each_file_after_a_kill(world: lib.World) -> None:
+    damage_each_file(world, retention=False, killed=True)
+
+
+def test_damage_to_each_file_after_a_kill_with_retention(world: lib.World) -> None:
+    damage_each_file(world, retention=True, killed=True, sample=("-wal", ".log"))
+
+
+test_damage_to_each_file_after_a_stop.hang = test_damage_to_each_file_after_a_stop_with_retention.hang = 900
+test_damage_to_each_file_after_a_kill.hang = test_damage_to_each_file_after_a_kill_with_retention.hang = 900
+
+
+# -- a lost end of the log -----------------------------------------------------------------------------------------
+
+def killed_early(world: lib.World) -> str:
+    """Makes a store with 10 messages in its index and 3 more in one .log file alone, and returns the path of that."""
+    relay = start(world)
+    send(world, relay, "audit", 1, 10)
+    stop(relay)
+    index = content(world.path("relay/store/index.db"))
+    relay = start(world)
+    send(world, relay, "audit", 11, 13)
+    relay.kill()
+    world.write("relay/store/index.db", index)
+    for path in glob.glob(world.path("relay/store/index.db-*")):
+        os.remove(path)
+    (path,) = [path for path in glob.glob(world.path("relay/store/log/*")) if ("audit", 13) in messages(content(path))]
+    return path
+
+
+def test_lost_log_folder_is_reported_and_starts_a_new_epoch(world: lib.World) -> None:
+    killed_early(world)
+    old = epochs(world)
+    shutil.rmtree(world.path("relay/store/log"))
+    relay = start(world)
+    send(world, relay, "audit", 11, 12)
+    seqs, gaps = read(world, relay.uri, "audit")
+    assert seqs >= {11, 12} and seqs | gaps == set(range(1, 13))
+    stop(relay)
+    new = epochs(world)
+    assert reports_loss(relay) and new != old
+    relay = start(world)
+    stop(relay)
+    assert not reports_loss(relay) and epochs(world) == new
+
+
+def test_tools_report_the_lost_end_of_the_log(world: lib.World) -> None:
+    os.truncate(killed_early(world), 4096)
+    old = epochs(world)
+    assert [(f["kind"], f["last"] - f["first"] + 1) for f in tool(world, "check", DAMAGED)[0]] == [("log", 3)]
+    assert "commit log is damaged" in world.twofold("backup", "--data", "relay", "copy").ends(DAMAGED)[1]
+    summary = tool(world, "repair")[1]
+    assert (summary["messages"], summary["missing_records"]) == (10, 3) and epochs(world) != old, summary
+    assert not tool(world, "repair")[1]["repaired"]
+    assert served(world) == set(range(1, 11))
+
+
+def test_repair_names_a_channel_that_loses_its_name(world: lib.World) -> None:
+    """The record of its deletion is lost, and a newer channel has the name."""
+    relay = start(world)
+    send(world, relay, "audit", 1, 5)
+    stop(relay)
+    index = content(world.path("relay/store/index.db"))
+    relay = start(world)
+    machine.channel(world, relay, "delete", "audit").ends(OK)
+    send(world, relay, "audit", 1, 2)
+    relay.kill()
+    world.write("relay/store/index.db", index)
+    for path in glob.glob(world.path("relay/store/index.db-*")):
+        os.remove(path)
+    (path,) = [path for path in glob.glob(world.path("relay/store/log/*")) if len(messages(content(path))) == 2]
+    overwrite(path, 4096, bytes(512))
+    assert ("name", "lost-found/1") in [(f["kind"], f.get("channel")) for f in tool(world, "repair")[0]]
+    relay = start(world)
+    assert [len(read(world, relay.uri, name)[0]) for name in ("audit", "lost-found/1")] == [2, 5]
 
 
 # -- a lost index --------------------------------------------------------------------------------------------------
@@ -306,6 +407,7 @@ def test_torn_group_in_a_kept_segment_does_not_come_back(world: lib.World) -> No
     relay.kill()
     (path,) = [path for path in glob.glob(world.path("relay/store/log/*")) if b"<torn" in content(path)]
     overwrite(path, content(path).rindex(b"<torn"), b"?")
+    os.remove(world.path("relay/store/durable"))  # a torn group is never recorded there
     relay = start(world)
     head = machine.info(world, relay, "audit")["head"]
     send(world, relay, "audit", head + 1, head + 2)
@@ -335,6 +437,77 @@ def test_old_index_does_not_hide_newer_segments(world: lib.World) -> None:
     world.twofold("backup", "--data", "relay", "copy").ends(DAMAGED)
     assert "300 messages" in world.twofold("backup", "--data", "relay", "copy", "--damaged-too").ends(OK)[0].decode()
     assert tool(world, "repair")[1]["messages"] == 300
+
+
+# -- repair itself -------------------------------------------------------------------------------------------------
+
+def test_repair_keeps_mirrors_with_their_archives_gaps_and_cursors(world: lib.World) -> None:
+    def durable(name: str, count: int) -> bytes:
+        return world.sub(depot.uri, name, "--durable", "d", "--from", "first", "-n", str(count)).ends(OK)[0]
+
+    archive = mirrors.GPS + "~archive.1"
+    depot = mirrors.mirror(world)
+    car = mirrors.home(world, f"uri = {depot.uri}")
+    mirrors.send(world, car, "a b c")
+    assert durable(mirrors.GPS, 1) == b"a\n"
+    mirrors.caught_up(world, car, depot)
+    car = mirrors.restart(world, car, "replacement")
+    mirrors.send(world, car, "1 2")
+    mirrors.caught_up(world, car, depot)
+    depot.kill()
+    mirrors.send(world, car, "3 4 5")
+    machine.channel(world, car, "trim", mirrors.GPS, "--before", "5").ends(OK)
+    depot = mirrors.restart(world, depot)
+    mirrors.caught_up(world, car, depot)
+    states = mirrors.states(world, depot)
+    stop(depot)
+    shutil.copytree(world.path("depot"), world.path("relay"))
+    overwrite(world.path("relay/store/index.db"), root_page(world, "key_parts"), bytes(4096))
+    summary = tool(world, "repair")[1]
+    assert (summary["repaired"], summary["messages"], summary["lost"]) == (True, 6, 0), summary
+    depot = mirrors.restart(world, depot, "relay")
+    assert mirrors.states(world, depot) == states and durable(archive, 2) == b"b\nc\n"
+    mirrors.send(world, car, "6")
+    mirrors.caught_up(world, car, depot)
+    cat = mirrors.cat(world, depot)
+    cat.wait()
+    cat.out.wait_end()
+    assert cat.out.text().split() == ["1", "2", "5", "6"] and set(mirrors.states(world, depot)) == set(states)
+
+
+def test_repair_on_a_full_disk_changes_nothing(world: lib.World) -> None:
+    with machine.small_disk(world, "32m"):
+        filled(world, "disk/relay")
+        overwrite(world.path("disk/relay/store/index.db"), 0, bytes(4096))
+        machine.fill_disk(world)
+        names = sorted(glob.glob(world.path("disk/relay/store/**"), recursive=True))
+        for room in (0, 100000, 500000):
+            os.truncate(world.path("disk/filler"), os.path.getsize(world.path("disk/filler")) - room)
+            repair = world.twofold("store", "repair", "--data", "disk/relay")
+            assert repair.wait() not in (OK, DAMAGED), repair.err.text()
+            assert sorted(glob.glob(world.path("disk/relay/store/**"), recursive=True)) == names
+        os.remove(world.path("disk/filler"))
+        assert tool(world, "repair", data="disk/relay")[1]["messages"] == 200
+
+
+def test_repair_that_is_killed_at_any_rename_can_be_run_again(world: lib.World) -> None:
+    if lib.QUICK or not shutil.which("strace"):
+        raise lib.Skip("needs strace, and is not in a quick run")
+    overwrite(restored(world), 0, bytes(4096))
+    shutil.copytree(world.path("relay"), world.path("in-index"))
+    overwrite(world.path("first/store/index.db"), 0, bytes(4096))
+    env = {**world.env, "ASAN_OPTIONS": "detect_leaks=0"}  # the leak check does not work under strace
+    for data in ("in-index", "first"):
+        for when in itertools.count(1):
+            shutil.rmtree(world.path("relay"))
+            shutil.copytree(world.path(data), world.path("relay"))
+            inject = f"inject=/^rename:signal=KILL:when={when}"
+            if subprocess.run(["strace", "-e", inject, lib.TWOFOLD, "store", "repair", "--data", world.path("relay")],
+                              env=env, capture_output=True).returncode == OK:
+                break
+            assert when < 50 and tool(world, "repair")[1]["messages"] == 200, (data, when)
+            assert served(world) == set(range(1, 201))
+        assert when > 3
 
 
 # -- disks and permissions -----------------------------------------------------------------------------------------

@@ -306,6 +306,7 @@ void tf_disk_store_close(tf_disk_store *store)
     tf_tail_clear(&store->tail);
     tf_disk_filter_clear(store);
     tf_disk_lookups_clear(store);
+    tf_files_close(&store->files, store->durable);
     tf_files_close(&store->files, store->lock);
     tf_disk_files_free(store->own_files);
     (void)pthread_cond_destroy(&store->to_writer);

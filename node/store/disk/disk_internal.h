@@ -95,6 +95,7 @@ struct tf_disk_store {
     tf_disk_files *own_files; /* NULL: given */
     tf_files files;
     tf_file *lock;
+    tf_file *durable; /* of tf_disk_record_durable */
     tf_disk_report report;
     tf_tail tail;
     tf_disk_filter filter;
@@ -191,6 +192,9 @@ tf_slice tf_disk_labels_write(void *ctx, bool is_first);
 /* -- disk_writer.c, disk_applier.c, disk_read.c -- */
 /* The records of the first `count` ops that are not refused, whose bounds add up to `bytes`. NULL: out of memory. */
 tf_tail_block *tf_disk_encode(tf_commit_log *log, const tf_store_op *ops, size_t count, size_t bytes);
+/* Records outside the log how far it is durable, so that the loss of its end is noticed (L36). For the recovery and the
+ * writer. */
+void tf_disk_record_durable(tf_disk_store *store);
 void *tf_disk_writer_main(void *ctx);
 void *tf_disk_applier_main(void *ctx);
 void *tf_disk_reader_main(void *ctx);

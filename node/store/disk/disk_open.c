@@ -338,6 +338,9 @@ tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
     if (err == TF_OK) {
         err = renew_epochs(store);
     }
+    if (err == TF_OK) {
+        tf_disk_record_durable(store);
+    }
     store->next_number = store->catalog.last_number + 1;
     store->report.channels = store->catalog.channels.count;
     store->report.messages = store->catalog.messages;

@@ -3,7 +3,7 @@
 #include <unistd.h>
 
 #include "node/store/disk/disk_internal.h"
-#include "node/store/log/log_segment.h"
+#include "node/store/log/log_file.h"
 
 #define LABEL_FRAME (TF_LOG_GROUP_HEADER + TF_LOG_BLOCK) /* the header and padding of labels, at most */
 #define BACKLOG_MAX (32u << 20) /* bytes in memory that await the index; beyond it, a group waits for the next batch */
@@ -239,6 +239,12 @@ static bool write_chunk(batch *b)
     return what != OUTCOME_UNKNOWN;
 }
 
+void tf_disk_record_durable(tf_disk_store *store)
+{
+    tf_commit_log *log = store->log;
+    tf_log_durable_write(&store->files, &store->durable, tf_commit_log_key(log), tf_commit_log_next_lsn(log) - 1);
+}
+
 /* False: it has no outcome. */
 static bool write_group(tf_disk_store *store, tf_store_group *group)
 {
@@ -248,6 +254,7 @@ static bool write_group(tf_disk_store *store, tf_store_group *group)
             return false;
         }
     }
+    tf_disk_record_durable(store);
     return true;
 }
 

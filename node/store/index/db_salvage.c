@@ -82,6 +82,7 @@ typedef struct channel {
     int64_t timestamp_ms;
     uint64_t holes; /* of the log, when its head was last certain */
     bool was_indexed;
+    bool was_lost; /* its name in the index is lost-found/NUMBER */
     bool has_name;
     bool is_mirror;
     bool is_deleted;
@@ -121,6 +122,7 @@ static tf_err load_channels(salvage *s)
                            .old_head = row.head,
                            .timestamp_ms = row.timestamp_ms,
                            .was_indexed = true,
+                           .was_lost = tf_db_name_is_lost(&row),
                            .has_name = true,
                            .is_mirror = row.keys_since_ms == TF_STORE_NO_KEYS};
         err = add_channel(s, &c) != NULL ? TF_OK : TF_ERR_NOMEM;
@@ -234,7 +236,8 @@ static tf_err apply_item(salvage *s, const tf_log_item *item)
     const tf_store_op *op = &item->record.op;
     if (item->type == TF_LOG_DAMAGE) {
         s->holes++;
-        s->report->log_missing += item->damage.last - item->damage.first + 1;
+        uint64_t last = item->damage.last < s->config->until ? item->damage.last : s->config->until;
+        s->report->log_missing += last - item->damage.first + 1;
         return TF_OK;
     }
     s->report->log_records += item->type == TF_LOG_RECORD ? 1 : 0;
@@ -262,7 +265,7 @@ static tf_err finish_channel(salvage *s, const channel *c)
     if (err == TF_OK && !c->has_name && row.first > row.head) {
         return tf_db_apply_any(s->db, &(tf_store_op){.kind = TF_STORE_DELETE, .channel = c->number});
     }
-    if (err == TF_OK && !c->was_indexed && tf_db_name_is_lost(&row)) {
+    if (err == TF_OK && !c->was_lost && tf_db_name_is_lost(&row)) {
         tf_check_add_range(s->report, TF_CHECK_NAME, &row, 0, 0);
     }
     while (err == TF_OK && (err = tf_db_hole_next(s->db, c->number, &position, &hole)) == TF_OK) {

@@ -2,8 +2,14 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <xxhash.h>
+
+#include "proto/wire.h"
 
 #define PIECE 4096u /* read alone when a whole file cannot be */
+#define DURABLE_NAME "durable"
+#define DURABLE_CHECKED 16u /* the key and the LSN; their checksum follows */
+#define DURABLE_BYTES 24u
 
 void tf_log_file_name(uint64_t number, tf_file_name *out)
 {
@@ -164,4 +170,35 @@ tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, uint64_t from)
     tf_free(log->mem, bytes, (size_t)size + 1);
     tf_files_close(&log->files, file);
     return err;
+}
+
+/* -- the durable LSN ----------------------------------------------------------------------------------------------- */
+
+void tf_log_durable_write(const tf_files *files, tf_file **file, uint64_t key, uint64_t lsn)
+{
+    uint8_t bytes[DURABLE_BYTES];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_wr_u64(&w, key);
+    tf_wr_u64(&w, lsn);
+    tf_wr_u64(&w, XXH3_64bits(bytes, DURABLE_CHECKED));
+    if (*file != NULL || tf_files_open(files, DURABLE_NAME, TF_FILE_ANY, file) == TF_OK) {
+        (void)tf_files_write(files, *file, 0, tf_slice_of(bytes, sizeof(bytes)));
+    }
+}
+
+uint64_t tf_log_durable_read(const tf_files *files, uint64_t *key)
+{
+    uint8_t bytes[DURABLE_BYTES] = {0};
+    size_t got = 0;
+    tf_file *file = NULL;
+    tf_reader r;
+    tf_err err = tf_files_open(files, DURABLE_NAME, TF_FILE_READ, &file);
+    err = err == TF_OK ? tf_files_read(files, file, 0, bytes, sizeof(bytes), &got) : err;
+    tf_files_close(files, file);
+    tf_rd_init(&r, tf_slice_of(bytes, sizeof(bytes)));
+    *key = tf_rd_u64(&r);
+    uint64_t lsn = tf_rd_u64(&r);
+    bool is_valid = err == TF_OK && got == sizeof(bytes) && tf_rd_u64(&r) == XXH3_64bits(bytes, DURABLE_CHECKED);
+    return is_valid && lsn < TF_LOG_LSN_MAX / 2 ? lsn : 0; /* a higher one would use up the LSNs */
 }

@@ -596,6 +596,8 @@ tf_err tf_log_reader_new(tf_log_reader **out, const tf_log_reader_config *config
     }
     *reader = (tf_log_reader){.config = *config, .expected = config->from + 1};
     reader->durable = config->durable > config->from ? config->durable : config->from;
+    uint64_t key = 0;
+    uint64_t recorded = tf_log_durable_read(&config->files, &key); /* first, because a live log goes on growing */
     tf_err err = list_files(reader, why);
     if (err == TF_OK) {
         err = survey_all(reader, why);
@@ -603,6 +605,9 @@ tf_err tf_log_reader_new(tf_log_reader **out, const tf_log_reader_config *config
     if (err != TF_OK) {
         tf_log_reader_free(reader);
         return err;
+    }
+    if (recorded > reader->durable && (!reader->has_key || key == reader->key)) {
+        reader->durable = recorded;
     }
     *out = reader;
     return TF_OK;
