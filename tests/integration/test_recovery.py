@@ -490,6 +490,13 @@ def test_repair_on_a_full_disk_changes_nothing(world: lib.World) -> None:
         assert tool(world, "repair", data="disk/relay")[1]["messages"] == 200
 
 
+def test_interrupted_repair_of_a_store_without_segments_is_continued(world: lib.World) -> None:
+    index = restored(world)
+    os.rename(index, index + ".repair")
+    assert "store repair" in world.twofold(*command(world)).ends(DAMAGED)[1]
+    assert tool(world, "repair")[1]["messages"] == 200
+
+
 def test_repair_that_is_killed_at_any_rename_can_be_run_again(world: lib.World) -> None:
     if lib.QUICK or not shutil.which("strace"):
         raise lib.Skip("needs strace, and is not in a quick run")
@@ -505,6 +512,8 @@ def test_repair_that_is_killed_at_any_rename_can_be_run_again(world: lib.World) 
             if subprocess.run(["strace", "-e", inject, lib.TWOFOLD, "store", "repair", "--data", world.path("relay")],
                               env=env, capture_output=True).returncode == OK:
                 break
+            if not os.path.exists(world.path("relay/store/index.db")):
+                assert "store repair" in world.twofold(*command(world)).ends(DAMAGED)[1]
             assert when < 50 and tool(world, "repair")[1]["messages"] == 200, (data, when)
             assert served(world) == set(range(1, 201))
         assert when > 3

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "node/store/disk/disk_internal.h"
+#include "node/store/index/db_care.h"
 #include "node/sys/edge_mem.h"
 
 #define REPLAY_BYTES ((size_t)256 * 1024 + TF_RECORD_MAX) /* of records in one block of the tail */
@@ -42,7 +43,16 @@ static tf_err probe(tf_disk_store *store, const char *name, tf_file_how how, cha
     return err;
 }
 
-/* The index is made before the first segment, so a store that has segments never gets a new one here (L34). */
+static bool is_being_repaired(const tf_disk_store *store)
+{
+    tf_file *file = NULL;
+    tf_err err = tf_files_open(&store->files, TF_DISK_INDEX TF_DB_REPAIRED, TF_FILE_READ, &file);
+    tf_files_close(&store->files, file);
+    return err == TF_OK || (err == TF_ERR_IO && errno == EACCES);
+}
+
+/* The index is made before the first segment, so a store that has segments never gets a new one here (L34). Nor does one
+ * whose repair was interrupted, which may have no segments. */
 static tf_err open_index(tf_disk_store *store, char why[TF_WHY_MAX])
 {
     char path[TF_DISK_PATH_MAX];
@@ -51,8 +61,8 @@ static tf_err open_index(tf_disk_store *store, char why[TF_WHY_MAX])
         (void)tf_why(why, "%s/" TF_LOG_FOLDER " cannot be listed: %s", store->config.directory, strerror(errno));
         return err;
     }
-    bool has_log = err == TF_OK;
-    err = probe(store, TF_DISK_INDEX, has_log ? TF_FILE_WRITE : TF_FILE_ANY, why); /* made for its owner alone */
+    bool has_data = err == TF_OK || is_being_repaired(store);
+    err = probe(store, TF_DISK_INDEX, has_data ? TF_FILE_WRITE : TF_FILE_ANY, why); /* made for its owner alone */
     err = err == TF_OK ? probe(store, TF_DISK_INDEX "-wal", TF_FILE_WRITE, why) : err;
     err = err == TF_OK ? probe(store, TF_DISK_INDEX "-shm", TF_FILE_WRITE, why) : err;
     if (err != TF_OK) {
@@ -63,7 +73,7 @@ static tf_err open_index(tf_disk_store *store, char why[TF_WHY_MAX])
         .vfs = store->config.vfs,
         .files = &store->files,
         .keeps_files = true,
-        .must_exist = has_log,
+        .must_exist = has_data,
         .is_tentative = true,
         .checkpoint_bytes = store->apply_unit,
         .mem = tf_edge_mem()};

@@ -6,6 +6,7 @@
 
 #include "node/store/index/db.h"
 
+#define TF_DB_REPAIRED ".repair" /* the suffix of a complete new index, until it replaces the old one */
 #define TF_CHECK_FINDINGS 256u /* are kept; more are only counted */
 
 typedef enum tf_check_kind {

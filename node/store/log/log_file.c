@@ -187,7 +187,7 @@ void tf_log_durable_write(const tf_files *files, tf_file **file, uint64_t key, u
     }
 }
 
-uint64_t tf_log_durable_read(const tf_files *files, uint64_t *key)
+tf_err tf_log_durable_read(const tf_files *files, uint64_t *key, uint64_t *lsn)
 {
     uint8_t bytes[DURABLE_BYTES] = {0};
     size_t got = 0;
@@ -198,7 +198,8 @@ uint64_t tf_log_durable_read(const tf_files *files, uint64_t *key)
     tf_files_close(files, file);
     tf_rd_init(&r, tf_slice_of(bytes, sizeof(bytes)));
     *key = tf_rd_u64(&r);
-    uint64_t lsn = tf_rd_u64(&r);
+    *lsn = tf_rd_u64(&r);
     bool is_valid = err == TF_OK && got == sizeof(bytes) && tf_rd_u64(&r) == XXH3_64bits(bytes, DURABLE_CHECKED);
-    return is_valid && lsn < TF_LOG_LSN_MAX / 2 ? lsn : 0; /* a higher one would use up the LSNs */
+    *lsn = is_valid && *lsn < TF_LOG_LSN_MAX / 2 ? *lsn : 0; /* a higher one would use up the LSNs */
+    return err == TF_ERR_NOMEM ? err : TF_OK;
 }

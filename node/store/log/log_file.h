@@ -44,7 +44,7 @@ TF_MUST_CHECK tf_err tf_log_file_void(const tf_log_files *log, uint64_t number, 
 /* Records that the log with this key is durable up to `lsn` (L36). It does not sync, and a failure only leaves the record
  * out of date. *file starts as NULL, and stays open for the next call. */
 void tf_log_durable_write(const tf_files *files, tf_file **file, uint64_t key, uint64_t lsn);
-/* The LSN that was recorded last, and its key. 0: the record is missing or unreadable. */
-uint64_t tf_log_durable_read(const tf_files *files, uint64_t *key);
+/* Reads that record. *lsn is 0 if it is missing or unreadable. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_log_durable_read(const tf_files *files, uint64_t *key, uint64_t *lsn);
 
 #endif

@@ -597,8 +597,9 @@ tf_err tf_log_reader_new(tf_log_reader **out, const tf_log_reader_config *config
     *reader = (tf_log_reader){.config = *config, .expected = config->from + 1};
     reader->durable = config->durable > config->from ? config->durable : config->from;
     uint64_t key = 0;
-    uint64_t recorded = tf_log_durable_read(&config->files, &key); /* first, because a live log goes on growing */
-    tf_err err = list_files(reader, why);
+    uint64_t recorded = 0;
+    tf_err err = tf_log_durable_read(&config->files, &key, &recorded); /* first, because a live log goes on growing */
+    err = err == TF_OK ? list_files(reader, why) : err;
     if (err == TF_OK) {
         err = survey_all(reader, why);
     }

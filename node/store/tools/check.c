@@ -34,9 +34,11 @@ static tf_err check_unlocked(const char *directory)
 tf_err tf_check_open(tf_folder *store, const char *directory, const tf_mem *mem, char why[TF_WHY_MAX])
 {
     char log[TF_FOLDER_PATH_MAX];
+    char repaired[TF_FOLDER_PATH_MAX];
     (void)snprintf(log, sizeof(log), "%s/" TF_LOG_FOLDER, directory);
+    (void)snprintf(repaired, sizeof(repaired), "%s/" TF_FOLDER_INDEX TF_DB_REPAIRED, directory);
     tf_err err = tf_folder_open(store, directory, TF_FOLDER_INDEX, mem, why);
-    if (access(store->db_path, F_OK) != 0 && access(log, F_OK) != 0) {
+    if (access(store->db_path, F_OK) != 0 && access(log, F_OK) != 0 && access(repaired, F_OK) != 0) {
         return tf_why(why, "there is no store in %s", directory);
     }
     if (err != TF_OK) {

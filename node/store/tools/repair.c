@@ -8,7 +8,7 @@
 
 #define ASIDE_TRIES 1000
 #define BUILDING TF_FOLDER_INDEX ".new" /* the new index, */
-#define BUILT TF_FOLDER_INDEX ".repair" /* and its name once it is complete */
+#define BUILT TF_FOLDER_INDEX TF_DB_REPAIRED /* and its name once it is complete */
 #define SCRATCH TF_FOLDER_INDEX ".log"  /* an index of the segments alone */
 #define PATCHED TF_FOLDER_INDEX ".patched" /* a copy of the old index with a new first page */
 #define PAGE_BYTES 4096u
