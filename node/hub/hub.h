@@ -78,6 +78,9 @@ TF_MUST_CHECK tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_ru
 /* True if the session has published or looked up a name, and no longer has the right to. References cannot be traced
  * to a name, so only closing the session ends them. */
 bool tf_hub_has_lost_name(const tf_conn *conn);
+/* True if the peer has not yet acknowledged messages of a channel that it may no longer read. A session cannot skip
+ * messages, so only closing it discards them. */
+bool tf_hub_has_withdrawn_output(const tf_conn *conn);
 /* Withdraws the names of the publishers that `keeps` rejects. A name can outlast the session that published it. */
 typedef bool tf_hub_keeps_names(void *ctx, const tf_node_id *publisher, bool was_limited);
 void tf_hub_review_publishers(tf_hub *hub, tf_time now, tf_hub_keeps_names *keeps, void *ctx);

@@ -5,6 +5,14 @@
 #include "node/hub/port_peer.h"
 
 #define TRACKED_NAMES_MAX 2048u /* per session; beyond it, the session ends whenever access rules are set */
+#define TRACKED_OUTPUTS_MAX 256u /* per session; further output counts as withdrawn while there are access rules */
+
+typedef struct tracked_output {
+    tf_list_node in_port;
+    uint64_t until;
+    size_t len;
+    uint8_t channel[TF_CHANNEL_NAME_MAX];
+} tracked_output;
 
 typedef struct tracked_name {
     unsigned rights;
@@ -106,6 +114,77 @@ static bool has_lost_name(const tf_port *port)
 bool tf_hub_has_lost_name(const tf_conn *conn)
 {
     return tf_conn_port(conn) != NULL && tf_conn_port(conn)->has_lost_name;
+}
+
+static tracked_output *output_at(tf_list_node *node)
+{
+    return TF_CONTAINER(node, tracked_output, in_port);
+}
+
+void tf_hub_forget_outputs(tf_port *port, uint64_t processed)
+{
+    for (tf_list_node *node = port->outputs.head.next; node != &port->outputs.head;) {
+        tracked_output *output = output_at(node);
+        node = node->next;
+        if (output->until <= processed) {
+            tf_list_remove(&output->in_port);
+            port->output_count--;
+            tf_free(port->hub->config.mem, output, sizeof(*output));
+        }
+    }
+}
+
+/* Returns the newest entry if it is of that channel, or else a new one. NULL: no room. */
+static tracked_output *output_for(tf_port *port, tf_slice name)
+{
+    tracked_output *last = port->output_count > 0 ? output_at(port->outputs.head.prev) : NULL;
+    if (last != NULL && tf_slice_eq(tf_slice_of(last->channel, last->len), name)) {
+        return last;
+    }
+    tf_hub_forget_outputs(port, port->binding->processed(port));
+    tracked_output *made =
+        port->output_count < TRACKED_OUTPUTS_MAX ? tf_alloc(port->hub->config.mem, sizeof(*made)) : NULL;
+    if (made != NULL) {
+        *made = (tracked_output){.len = name.len};
+        memcpy(made->channel, name.data, name.len);
+        tf_list_append(&port->outputs, &made->in_port);
+        port->output_count++;
+    }
+    return made;
+}
+
+void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t until)
+{
+    if (!port->config.tracks_output || until <= port->binding->processed(port)) {
+        return;
+    }
+    tracked_output *output = output_for(port, tf_channel_name(channel));
+    uint64_t *kept = output != NULL ? &output->until : &port->untracked_until;
+    *kept = until > *kept ? until : *kept;
+}
+
+static bool is_withdrawn(const tf_port *port, tf_slice channel, uint64_t until)
+{
+    return until > port->binding->processed(port) && !tf_hub_may_by_name(port, channel, TF_RIGHT_READ);
+}
+
+bool tf_hub_has_withdrawn_output(const tf_conn *conn)
+{
+    const tf_port *port = tf_conn_port(conn);
+    if (port == NULL || may_do_all(port)) {
+        return false;
+    }
+    bool found = port->untracked_until > port->binding->processed(port);
+    for (tf_list_node *node = port->outputs.head.next; !found && node != &port->outputs.head; node = node->next) {
+        const tracked_output *output = output_at(node);
+        found = is_withdrawn(port, tf_slice_of(output->channel, output->len), output->until);
+    }
+    const tf_list_node *end = &port->subscriptions.head;
+    for (tf_list_node *node = end->next; !found && node != end; node = node->next) {
+        const tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
+        found = is_withdrawn(port, tf_channel_name(subscription->channel), subscription->output_until);
+    }
+    return found;
 }
 
 /* Subscriptions and reads of what may no longer be read. */

@@ -153,6 +153,7 @@ struct tf_subscription {
     bool may_restart;
     uint64_t sent;  /* bytes of activities */
     uint64_t limit; /* that it may be sent; at the limit it is in neither list */
+    uint64_t output_until;   /* the session's count of sent messages after its last activity */
     tf_list_node in_port;    /* port->subscriptions */
     tf_list_node in_channel; /* channel->live, while next is above the head */
     tf_list_node in_lagging; /* port->lagging, else */
@@ -212,6 +213,9 @@ struct tf_port {
     tf_map channels; /* local -> channel: the channels that the peer holds */
     tf_map rights; /* local -> TF_RIGHT_ bits: of channels, as far as they were asked for */
     tf_map names;  /* hash -> a name that it has published or looked up (hub_access.c) */
+    tf_list outputs; /* of reads and ended subscriptions that may still be queued (hub_access.c) */
+    size_t output_count;
+    uint64_t untracked_until; /* of the output that did not fit into that list */
     tf_map origins; /* hash -> tf_origin; only of a relay */
     tf_map guards;  /* hash -> tf_origin_guard */
     size_t guard_count;
@@ -496,6 +500,9 @@ bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_sl
 /* Records that references of the port's session rest on this right to a name: see tf_hub_has_lost_name. */
 void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right);
 void tf_hub_tracked_names_clear(tf_port *port);
+/* Records that messages of the channel may be queued until the peer has processed `until` messages of the session. */
+void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t until);
+void tf_hub_forget_outputs(tf_port *port, uint64_t processed);
 /* Ends the subscriptions and reads of channels that were deleted or may no longer be read. */
 void tf_hub_end_reading(tf_hub *hub);
 

@@ -186,6 +186,7 @@ tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port)
         if (err != TF_OK) {
             return err;
         }
+        tf_hub_track_output(port, request->channel, port->binding->sent(port));
         end_request(port, request);
     }
     return TF_OK;

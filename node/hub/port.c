@@ -23,6 +23,7 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     tf_list_init(&port->lagging);
     tf_list_init(&port->reads);
     tf_list_init(&port->queued);
+    tf_list_init(&port->outputs);
     tf_map_init(&port->channels, mem, hub->hash_key);
     tf_map_init(&port->rights, mem, hub->hash_key);
     tf_map_init(&port->names, mem, hub->hash_key);
@@ -47,6 +48,7 @@ void tf_port_free(tf_port *port)
     tf_hub_origins_clear(port);
     tf_hub_ports_clear(port);
     tf_hub_tracked_names_clear(port);
+    tf_hub_forget_outputs(port, UINT64_MAX);
     tf_map_clear(&port->batches);
     tf_list_remove(&port->in_later);
     tf_list_remove(&port->in_ports);

@@ -75,6 +75,7 @@ typedef struct tf_port_config {
     bool limited;         /* it has only the rights that name it */
     bool all_rights;      /* exempt from access rules */
     bool small_meta;      /* the caller gets no meta above TF_META_SMALL */
+    bool tracks_output;   /* it queues much, so tf_hub_has_withdrawn_output must know the channels */
     uint32_t max_message; /* the largest answer that the caller accepts */
     tf_err *error;        /* set by the hub or the binding when the port must end; the binding then frees it */
     tf_port_rates *rates; /* borrowed; NULL: each origin has its own */

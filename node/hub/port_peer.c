@@ -86,6 +86,7 @@ static tf_err bind_sink(tf_port *port, tf_subscription *subscription, tf_local s
 
 static void unbind_sink(tf_port *port, tf_subscription *subscription)
 {
+    tf_hub_track_output(port, subscription->channel, subscription->output_until);
     (void)tf_map_remove(&port->hub->rpc.objects, subscription->object.local);
     tf_hub_unwatch(&port->hub->rpc, &subscription->sink);
 }
@@ -108,6 +109,15 @@ static tf_err deliver(const tf_port *port, const tf_subscription *subscription, 
     return tf_router_deliver(port->hub->rpc.router, port->hub->rpc.now, &send, NULL);
 }
 
+static tf_err deliver_messages(const tf_port *port, tf_subscription *subscription, tf_slice method, tf_slice args)
+{
+    tf_err err = deliver(port, subscription, method, args);
+    if (err == TF_OK) {
+        subscription->output_until = sent(port);
+    }
+    return err;
+}
+
 static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_port_delivery *delivery, size_t *cost)
 {
     tf_port_delivery reduced;
@@ -124,7 +134,7 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
         delivery->encoded = written(&w);
     }
     *cost = delivery->encoded.len;
-    return deliver(port, subscription, tf_slice_str("activity"), delivery->encoded);
+    return deliver_messages(port, subscription, tf_slice_str("activity"), delivery->encoded);
 }
 
 static size_t run_size(const tf_port *port)
@@ -135,7 +145,7 @@ static size_t run_size(const tf_port *port)
 static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf_batch *run)
 {
     tf_slice method = run->count == 1 ? tf_slice_str("activity") : tf_slice_str("activities");
-    return deliver(port, subscription, method, tf_batch_args(run));
+    return deliver_messages(port, subscription, method, tf_batch_args(run));
 }
 
 static tf_err deliver_gap(tf_port *port, tf_subscription *subscription, const tf_gap *gap, size_t *cost)
@@ -184,6 +194,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
                              .limited = conn->config.limited,
                              .relay = conn->config.relay,
                              .small_meta = conn->config.small_meta,
+                             .tracks_output = true,
                              .max_message = conn->config.session.remote.max_message,
                              .error = &conn->error,
                              .owner = conn};

@@ -11,6 +11,10 @@
 #include "node/rpc/rpc.h"
 #include "proto/relay_tags.h"
 
+/* The messages of a refusal for the wrong kind of service. `forward` recognizes them, also from release 0.2. */
+#define TF_PIPE_IS_UDP "a UDP service needs a local port (--listen), or a flow in libtwofold"
+#define TF_PIPE_IS_TCP "the service carries a byte stream, not datagrams"
+
 typedef struct tf_pipes tf_pipes;
 
 /* Each user of pipes has its own list, so that none depends on another one pulling. */
@@ -28,6 +32,9 @@ TF_MUST_CHECK tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *ad
 void tf_pipes_free(tf_pipes *pipes);
 /* Aborts the accepted pipes that `admit` now refuses permanently. */
 void tf_pipes_review(tf_pipes *pipes);
+/* True if data that was queued before such an abort has been unacknowledged for over a second. Pipes keep their queue
+ * short, so this happens only behind other output or on a link that has slowed down. */
+bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now);
 /* The pipes that wait for a connection to `from` wait for one to `to` instead. */
 void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id *to);
 /* Includes freed pipes that still have output. */

@@ -17,6 +17,7 @@ typedef struct tf_pipe_group {
     tf_time pace_at; /* no bulk data before this time */
     tf_map flows;    /* pipes by flow id */
     uint64_t flows_opened;
+    uint64_t withdrawn_until; /* the session's count of sent messages when a service was last withdrawn */
     tf_conn *conn;
     tf_list_node in_groups;
     tf_list_node in_paced;

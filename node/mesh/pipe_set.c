@@ -181,9 +181,21 @@ void tf_pipes_review(tf_pipes *pipes)
         }
         tf_refusal refusal = pipes->admit(pipes->ctx, pipe->group->conn, pipe->info.service, &owner);
         if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
+            pipe->group->withdrawn_until = tf_session_sent(pipe->group->conn->session);
+            tf_pipe_buffer_drop(&pipe->output, pipes->rpc->mem, SIZE_MAX);
             tf_pipe_fail(pipe, tf_refusal_code(refusal), tf_slice_str("access to the service was withdrawn"));
         }
     }
+}
+
+bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now)
+{
+    const tf_pipe_group *group = conn->pipes;
+    if (group == NULL || group->flight.count == 0) {
+        return false;
+    }
+    const tf_pipe_mark *oldest = &group->flight.marks[group->flight.first];
+    return oldest->messages <= group->withdrawn_until && now > tf_time_add(oldest->sent_at, TF_SECOND);
 }
 
 size_t tf_pipes_count(const tf_pipes *pipes)

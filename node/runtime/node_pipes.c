@@ -106,6 +106,7 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
     node->pipes.service_count = count;
     node->pipes.services_size = size;
     tf_pipes_review(node->pipes.core);
+    tf_node_review_rights(node);
     return TF_OK;
 }
 

@@ -1,6 +1,8 @@
 /* The standing of a key, and the end of the sessions and names that rest on a right it has lost. */
 #include "node/runtime/peer_internal.h"
 
+#define WITHDRAWN_BACKLOG_MAX (64u << 10) /* bytes that a session may still deliver after it has lost the right */
+
 /* The program dials this key and has never given it a grant, so the dial alone authorizes it. */
 static bool is_trusted_by_dial(const tf_node *node, const tf_node_id *id)
 {
@@ -39,6 +41,14 @@ static bool keeps_names(void *ctx, const tf_node_id *id, bool was_limited)
            was_limited == tf_node_limits_rights(node, id);
 }
 
+static bool has_withdrawn_backlog(const tf_connection *c)
+{
+    tf_link_stats stats;
+    tf_link_get_stats(c->link, &stats);
+    return stats.ring_bytes + tf_session_out_bytes(tf_conn_session(c->conn)) > WITHDRAWN_BACKLOG_MAX &&
+           (tf_hub_has_withdrawn_output(c->conn) || tf_pipes_have_withdrawn_output(c->conn, tf_edge_now()));
+}
+
 static void review_session(tf_connection *c)
 {
     tf_node *node = c->node;
@@ -54,6 +64,8 @@ static void review_session(tf_connection *c)
         tf_connection_close(c, TF_CLOSE_NORMAL, "the rights of this key have changed");
     } else if (tf_hub_has_lost_name(c->conn)) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the right to an object's name was withdrawn");
+    } else if (has_withdrawn_backlog(c)) {
+        tf_connection_close(c, TF_CLOSE_NORMAL, "the right to queued output was withdrawn");
     } else {
         tf_mesh_set_roles(c);
     }
