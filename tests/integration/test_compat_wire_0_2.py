@@ -8,6 +8,7 @@ import lib
 import mesh
 import mirrors
 import releases
+import reloading
 from releases import check_wire, lines, run
 
 NEW = lib.TWOFOLD
@@ -162,6 +163,32 @@ def test_circuits_cross_transit_relays_of_both_releases(world):
         uri = mesh.via(mesh.member(world, name, [joined], run=using(binary)).id, entry) + "&direct=no"
         client(world, binaries[0], "pub", uri, "c", stdin=lines(1, 100)).succeeds()
         assert client(world, binaries[1], "cat", uri, "c").succeeds() == lines(1, 100)
+
+
+def test_released_ends_of_a_circuit_survive_the_removal_of_the_caller(world):
+    """To release 0.2, the abort code `withdrawn` is an ordinary abort."""
+    def allowing(*names):
+        return reloading.keys(world, "car", "desk", "pub", *names)
+
+    relay = reloading.Relay(world, "a", allowing("sub"))
+    for name, member_binary, caller_binary in ("car", old(world), NEW), ("desk", NEW, old(world)):
+        relay.reload(allowing("sub"))
+        member = mesh.member(world, name, [relay], run=using(member_binary))
+        uri = member.uri + "&direct=no"
+        other = mesh.Publisher(world, uri, run=using(caller_binary))
+        removed = client(world, caller_binary, "sub", uri, "c", "--from", "first", key="sub")
+        other.check(removed)
+        relay.reload(allowing())
+        other.send()
+        assert removed.ends(lib.REFUSED)[0].count(b"\n") == other.sent - 20
+        assert other.stats()["sessions"] == 1 and member.program.is_running()
+        assert client(world, caller_binary, "cat", uri, "c").succeeds().count(b"\n") == other.sent
+
+    # A released caller receives that code when the relay removes the member.
+    relay.reload(reloading.keys(world, "car", "pub"))
+    lib.until(lambda: not other.up("circuit"))
+    relay.reload(allowing())
+    other.send()
 
 
 releases.allow_build_time(globals())
