@@ -58,9 +58,14 @@ static int bound_socket(const tf_address *address, int type)
     return bind(fd, &address->u.any, address->len) == 0 ? fd : give_up(fd);
 }
 
+int tf_bind_tcp(const tf_address *address)
+{
+    return bound_socket(address, SOCK_STREAM);
+}
+
 int tf_listen_tcp(const tf_address *address)
 {
-    int fd = bound_socket(address, SOCK_STREAM);
+    int fd = tf_bind_tcp(address);
     if (fd < 0) {
         return -1;
     }

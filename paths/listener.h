@@ -28,6 +28,8 @@ typedef struct tf_listener_config {
 
 /* A socket that listens at the address (port 0: any free one). -1 and errno on failure. IPv6 sockets take IPv6 only. */
 TF_MUST_CHECK int tf_listen_tcp(const tf_address *address);
+/* The same, bound but not listening. */
+TF_MUST_CHECK int tf_bind_tcp(const tf_address *address);
 /* A UDP socket bound to the address, prepared for tf_datagram_open. -1 and errno on failure. */
 TF_MUST_CHECK int tf_listen_udp(const tf_address *address);
 /* Both at once under one port number; where the address has port 0, one that is free for both. The fds are the

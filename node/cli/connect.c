@@ -9,6 +9,7 @@
 #include "node/cli/cli.h"
 #include "node/cli/stats.h"
 #include "node/runtime/network.h"
+#include "node/runtime/node_mesh.h"
 #include "node/sys/edge_mem.h"
 #include "paths/egress.h"
 
@@ -331,8 +332,9 @@ static int connect_failed(const tf_cli *cli, const tf_node_event *event)
                     (const char *)text.data, id);
         return TF_EXIT_REFUSED;
     }
+    bool is_by_member = cli->uri.via_count > 0 && !tf_slice_eq(text, tf_slice_str(TF_MESH_CALLER_WITHDRAWN));
     tf_complain(cli->command, "refused by %s: %.*s. Check that the %s allows the key %s", where, (int)text.len,
-                (const char *)text.data, cli->uri.via_count > 0 ? "member" : "relay", id);
+                (const char *)text.data, is_by_member ? "member" : "relay", id);
     return TF_EXIT_REFUSED;
 }
 

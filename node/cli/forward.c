@@ -47,12 +47,25 @@ const tf_option *tf_forward_options(void)
     return options;
 }
 
+/* With a local port, the wrong kind of service means that the kind has changed since the start. */
+static tf_slice explain(const forward *f, tf_slice text)
+{
+    if (f->listener != NULL && tf_slice_eq(text, tf_slice_str(TF_PIPE_IS_UDP))) {
+        return tf_slice_str("the service has changed from TCP to UDP; restart forward");
+    }
+    if (f->port != NULL && tf_slice_eq(text, tf_slice_str(TF_PIPE_IS_TCP))) {
+        return tf_slice_str("the service has changed from UDP to TCP; restart forward");
+    }
+    return text;
+}
+
 /* Returns the matching exit code. */
 static int report_failure(const forward *f, const tf_pipe_info *pipe)
 {
     tf_refusal refusal = tf_refusal_find(pipe->code);
+    tf_slice text = explain(f, pipe->text);
     tf_complain("forward", "service %s: %.*s: %.*s", f->service, (int)pipe->code.len, (const char *)pipe->code.data,
-                (int)pipe->text.len, (const char *)pipe->text.data);
+                (int)text.len, (const char *)text.data);
     if (tf_refusal_is_retryable(refusal) || tf_slice_eq(pipe->code, tf_slice_str("disconnected"))) {
         return TF_EXIT_UNREACHABLE;
     }
@@ -148,6 +161,19 @@ static int cannot_listen(const forward *f)
     const char *why = strerror(errno);
     tf_complain("forward", "cannot listen on %s: %s", tf_address_format(&f->address, text), why);
     return TF_EXIT_NEGATIVE;
+}
+
+/* Fails if neither TCP nor UDP can use the address. Another forward may be about to open the same port: a TCP socket
+ * that does not listen is not in its way, and UDP is tried only if this forward cannot be the one for TCP. */
+static int check_address(const forward *f)
+{
+    int fd = tf_bind_tcp(&f->address);
+    fd = fd >= 0 ? fd : tf_listen_udp(&f->address);
+    if (fd < 0) {
+        return cannot_listen(f);
+    }
+    (void)close(fd);
+    return TF_EXIT_OK;
 }
 
 static void on_flow_failed(void *user, const tf_pipe_info *why)
@@ -302,6 +328,9 @@ int tf_cmd_forward(int argc, char **argv)
     }
     if (code == TF_EXIT_OK) {
         code = tf_cli_start(&f.cli, o.operands[0], NULL);
+    }
+    if (code == TF_EXIT_OK && listens) {
+        code = check_address(&f);
     }
     if (code == TF_EXIT_OK) {
         f.bridges.base = tf_node_loop(f.cli.node);

@@ -86,27 +86,29 @@ static tf_err refuse(const tf_port_call *call, tf_slice client_id, tf_refusal re
     return tf_hub_refuse_with(call, client_id, refusal, tf_slice_of(notice->reason, notice->reason_len));
 }
 
-static void add_missing_right(tf_hub_notice *notice, const tf_hub *hub, unsigned right)
+static void add_missing_right(tf_hub_notice *notice, const tf_port *port, unsigned right)
 {
-    tf_slice pattern = tf_hub_rights_pattern(hub->rights, tf_slice_of(notice->name, notice->name_len));
+    bool is_joined = port->config.limited;
+    tf_slice pattern = tf_hub_rights_pattern(port->hub->rights, tf_slice_of(notice->name, notice->name_len));
     add(notice, tf_slice_str("this key has no "));
     if (right == (TF_RIGHT_READ | TF_RIGHT_WRITE)) {
         add(notice, tf_slice_str("read or "));
     }
     add(notice, right == TF_RIGHT_READ ? tf_slice_str("read right") : tf_slice_str("write right"));
     if (pattern.len == 0) {
-        add(notice, tf_slice_str(": no [channel] section matches the name"));
+        add(notice, is_joined ? tf_slice_str(": a joined relay has only the rights that name it in a [channel] section")
+                              : tf_slice_str(": no [channel] section matches the name"));
         return;
     }
     add(notice, tf_slice_str(" in [channel \""));
     add(notice, pattern);
-    add(notice, tf_slice_str("\"]"));
+    add(notice, is_joined ? tf_slice_str("\"]; a joined relay must be named there") : tf_slice_str("\"]"));
 }
 
 tf_err tf_hub_forbid_name(const tf_port_call *call, tf_slice name, unsigned right, tf_slice client_id)
 {
     tf_hub_notice notice = about("forbidden", call->port, name);
-    add_missing_right(&notice, call->hub, right);
+    add_missing_right(&notice, call->port, right);
     queue(call->hub, &notice);
     return refuse(call, client_id, TF_REFUSAL_FORBIDDEN, &notice);
 }
@@ -120,7 +122,7 @@ tf_err tf_hub_refuse_creation(const tf_port_call *call, tf_slice name)
 {
     tf_hub_notice notice = about(NULL, call->port, name);
     add(&notice, tf_slice_str("no such channel, and it cannot be created: "));
-    add_missing_right(&notice, call->hub, TF_RIGHT_WRITE);
+    add_missing_right(&notice, call->port, TF_RIGHT_WRITE);
     return refuse(call, (tf_slice){NULL, 0}, TF_REFUSAL_CHANNEL_NOT_FOUND, &notice);
 }
 

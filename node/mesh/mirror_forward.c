@@ -1,5 +1,6 @@
 /* Forwards sends to the home under their origin, in order and across sessions (N10). */
 #include "node/mesh/mirror_internal.h"
+#include "proto/mp.h"
 
 #define HOPS_MAX 8u
 #define FORWARDS_MAX 4096u /* per home; leaves results for the other calls */
@@ -64,10 +65,37 @@ static tf_pending *take(forward *f)
     return send;
 }
 
+/* The home's "this key" is the mirror's, which the sender would take for its own. Other messages stay as they are. */
+static tf_slice name_the_mirror(tf_slice message, uint8_t out[TF_REFUSAL_MESSAGE_MAX])
+{
+    const tf_slice said = tf_slice_str("this key has no ");
+    size_t at = 0;
+    while (at + said.len <= message.len && memcmp(message.data + at, said.data, said.len) != 0) {
+        at++;
+    }
+    if (at + said.len > message.len) {
+        return message;
+    }
+    const tf_slice parts[] = {tf_slice_str("the home refused the mirror: "), tf_slice_of(message.data, at),
+                              tf_slice_str("the mirror's key has no "),
+                              tf_slice_of(message.data + at + said.len, message.len - at - said.len)};
+    tf_slice text = {out, 0};
+    for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++) {
+        size_t room = TF_REFUSAL_MESSAGE_MAX - text.len;
+        size_t len = parts[i].len < room ? parts[i].len : room;
+        memcpy(out + text.len, parts[i].data, len);
+        text.len += len;
+    }
+    return tf_utf8_is_valid(text) ? text : message;
+}
+
 static void refuse(forward *f, const tf_result_refusal *refusal)
 {
     tf_hub *hub = f->call.home->hub;
-    tf_hub_forward_refused(hub, take(f), refusal);
+    uint8_t text[TF_REFUSAL_MESSAGE_MAX];
+    tf_result_refusal told = *refusal;
+    told.message = name_the_mirror(refusal->message, text);
+    tf_hub_forward_refused(hub, take(f), &told);
 }
 
 static void give_up(forward *f, tf_slice code, tf_slice message)

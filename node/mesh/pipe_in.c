@@ -71,8 +71,7 @@ static tf_err refuse_kind(const tf_call *call, bool datagrams)
 {
     tf_result_refusal result = tf_rpc_refusal(call->rpc, LIT(""), TF_REFUSAL_BAD_REQUEST, 0);
     result.code = LIT("unsupported");
-    result.message = datagrams ? LIT("a UDP service needs a local port (--listen), or a flow in libtwofold")
-                               : LIT("the service carries a byte stream, not datagrams");
+    result.message = datagrams ? LIT(TF_PIPE_IS_UDP) : LIT(TF_PIPE_IS_TCP);
     return tf_rpc_send_refusal(call->rpc, call->event->result, &result);
 }
 

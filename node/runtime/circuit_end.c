@@ -140,7 +140,7 @@ static void on_pipe(void *user, tf_pipe *pipe)
     bool withdrawn = info.state == TF_PIPE_FAILED && tf_slice_eq(info.code, tf_slice_str(TF_CIRCUIT_WITHDRAWN));
     tf_leg *leg = withdrawn ? leg_of(end, &info.peer) : NULL;
     if (leg != NULL && end->number != 0) {
-        tf_mesh_withdraw_leg(leg, TF_CLOSE_REFUSED, "the relay no longer authorizes the caller's key");
+        tf_mesh_withdraw_leg(leg, TF_CLOSE_REFUSED, TF_MESH_CALLER_WITHDRAWN);
     } else if (leg != NULL) {
         tf_mesh_withdraw_leg(leg, TF_CLOSE_NORMAL, "the relay no longer authorizes the member's key");
     }

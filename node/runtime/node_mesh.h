@@ -7,6 +7,9 @@
 #include "paths/datagram.h"
 #include "paths/stream.h"
 
+/* The reason with which a member closes a session on its relay's behalf. Clients recognize it. */
+#define TF_MESH_CALLER_WITHDRAWN "the relay no longer authorizes the caller's key"
+
 struct tf_connection;
 struct tf_leg;
 
