@@ -29,11 +29,17 @@ static tf_err open_directory(tf_pub_spool *s, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
-static void warn_if_rebuilt(const tf_pub_spool *s, const tf_spool_stats *stats)
+static void warn_if_rebuilt(const tf_pub_spool *s, const tf_spool_stats *stats, tf_slice channel)
 {
     if (stats->lost_owner || stats->lost_progress) {
         tf_complain("pub", "warning: spool %s: file %s was damaged or missing and has been rebuilt%s", s->dir,
                     TF_SPOOL_STATE_FILE, stats->lost_progress ? "; acknowledged messages may be sent again" : "");
+    }
+    if (stats->lost_owner && stats->waiting > 0) {
+        tf_complain("pub",
+                    "warning: spool %s: its original destination is unknown; the %zu waiting messages will now go to "
+                    "channel '%.*s' of the relay in this command",
+                    s->dir, stats->waiting, (int)channel.len, (const char *)channel.data);
     }
     if (stats->missing > 0) {
         tf_complain("pub", "warning: spool %s: assuming that the %llu messages no longer in it were acknowledged",
@@ -71,7 +77,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
     const tf_spool_progress *progress = tf_spool_get_progress(s->spool);
     tf_remote_set_last_ack(cli->channel, progress->ack_seq, progress->ack_ms);
     tf_spool_get_stats(s->spool, &stats);
-    warn_if_rebuilt(s, &stats);
+    warn_if_rebuilt(s, &stats, tf_remote_name(cli->channel));
     s->damaged = stats.damaged > 0;
     if (s->damaged) {
         tf_complain("pub", "spool %s: %llu messages are damaged and lost; sending the rest", s->dir,

@@ -160,35 +160,36 @@ static tf_err recover_one(tf_spool *spool, const tf_log_record *record)
     return TF_OK;
 }
 
-/* Without the progress, damage cannot be told from the segments that were freed after their acks, in any order. */
-static void count_gap(tf_spool *spool, tf_log_range gap)
+/* Without the progress, only the messages before the oldest segment count as answered: segments are freed whole and
+ * oldest first. If that segment does not begin with the first readable record, at least one message of it is damaged. */
+static void assume_freed(tf_spool *spool, const tf_log_item *first)
 {
-    uint64_t rebuilt_at = spool->state.progress.rebuilt_at;
-    if (!spool->state.has_progress) {
-        spool->missing += gap.last - gap.first + 1;
-    } else if (gap.last > rebuilt_at) {
-        spool->damaged += gap.last - (gap.first > rebuilt_at ? gap.first - 1 : rebuilt_at);
-    }
+    bool begins_segment = first->place.offset == TF_LOG_SEGMENT_HEADER + TF_LOG_GROUP_HEADER;
+    spool->missing = begins_segment || spool->damaged == 0 ? spool->damaged : spool->damaged - 1;
+    spool->damaged -= spool->missing;
+    spool->state.progress.answered = spool->missing;
 }
 
 static tf_err recover(tf_spool *spool, char why[TF_WHY_MAX])
 {
     tf_log_item item;
     tf_err err = TF_OK;
+    bool knows_start = spool->state.has_progress;
     while (err == TF_OK) {
         err = tf_commit_log_next(spool->log, &item);
         if (err == TF_OK && item.type == TF_LOG_DAMAGE) {
-            count_gap(spool, item.damage);
+            spool->damaged += item.damage.last - item.damage.first + 1;
         } else if (err == TF_OK) {
+            if (!knows_start) {
+                assume_freed(spool, &item);
+            }
+            knows_start = true;
             err = recover_one(spool, &item.record);
         }
     }
     if (err == TF_ERR_CLOSED) {
         spool->durable = tf_commit_log_next_lsn(spool->log) - 1;
         spool->was_used = spool->durable > 0;
-        if (!spool->state.has_progress) {
-            spool->state.progress.rebuilt_at = spool->durable;
-        }
         return TF_OK;
     }
     if (err == TF_ERR_USAGE) {
@@ -198,10 +199,47 @@ static tf_err recover(tf_spool *spool, char why[TF_WHY_MAX])
     return err;
 }
 
-/* Segments that are wanted soon; one that cannot be had now is made when it is needed, or that fails. */
+/* Records how far the log is synced. It is written after the log, so a crash can only leave it too low. After a failure
+ * the next write of the progress includes it. */
+static void note_spooled(tf_spool *spool, bool durably)
+{
+    if (durably || spool->state.progress.spooled != spool->durable) {
+        spool->state.progress.spooled = spool->durable;
+        tf_err ignored = tf_spool_state_keep(&spool->state, durably);
+        (void)ignored;
+    }
+}
+
+/* Counts the messages that are missing from the end of the log. New messages will reuse their numbers. */
+static void check_end(tf_spool *spool)
+{
+    tf_spool_progress *progress = &spool->state.progress;
+    uint64_t end = progress->spooled > progress->sent_to ? progress->spooled : progress->sent_to;
+    if (end > spool->durable) {
+        spool->damaged += end - spool->durable;
+        progress->sent_to = progress->sent_to < spool->durable ? progress->sent_to : spool->durable;
+    }
+    note_spooled(spool, end > spool->durable);
+}
+
+static uint64_t log_bytes(const tf_spool *spool)
+{
+    tf_commit_log_stats log;
+    tf_commit_log_get_stats(spool->log, &log);
+    return log.bytes;
+}
+
+/* Segments that are wanted soon; one that cannot be had now is made when it is needed, or that fails. The log removes the
+ * oversized segment of a large message out of turn. The other free segments then go too, so that no hole remains. */
 static void prepare(tf_spool *spool)
 {
-    while (tf_commit_log_wants_prepare(spool->log) && tf_commit_log_prepare(spool->log) == TF_OK) {
+    tf_err err = TF_OK;
+    while (err == TF_OK && tf_commit_log_wants_prepare(spool->log)) {
+        uint64_t before = log_bytes(spool);
+        err = tf_commit_log_prepare(spool->log);
+        if (log_bytes(spool) + spool->segment_size < before) {
+            tf_commit_log_shrink(spool->log, false);
+        }
     }
 }
 
@@ -232,6 +270,7 @@ tf_err tf_spool_open(tf_spool **out, const tf_spool_config *config, char why[TF_
         tf_spool_close(spool);
         return err;
     }
+    check_end(spool);
     prepare(spool);
     *out = spool;
     return TF_OK;
@@ -333,6 +372,7 @@ tf_err tf_spool_sync(tf_spool *spool)
     spool->waiting += spool->batch_count;
     spool->batch_count = 0;
     spool->batch_len = 0;
+    note_spooled(spool, false);
     prepare(spool);
     return TF_OK;
 }
@@ -472,12 +512,10 @@ tf_err tf_spool_note(tf_spool *spool, bool durably)
 
 void tf_spool_get_stats(const tf_spool *spool, tf_spool_stats *out)
 {
-    tf_commit_log_stats log;
-    tf_commit_log_get_stats(spool->log, &log);
     *out = (tf_spool_stats){.waiting = spool->waiting,
                             .unsynced = spool->batch_count,
                             .damaged = spool->damaged,
-                            .bytes = log.bytes,
+                            .bytes = log_bytes(spool),
                             .lost_owner = spool->was_used && !spool->state.has_owner,
                             .lost_progress = spool->was_used && !spool->state.has_progress,
                             .missing = spool->missing};

@@ -81,7 +81,7 @@ typedef struct tf_spool_stats {
     uint64_t bytes;    /* on disk */
     bool lost_owner;    /* the state file of a used spool did not say whose it is */
     bool lost_progress; /* nor which messages were answered */
-    uint64_t missing;   /* with lost_progress: messages that are no longer in the log, and count as answered */
+    uint64_t missing;   /* with lost_progress: messages before the oldest segment, which count as answered */
 } tf_spool_stats;
 
 void tf_spool_get_stats(const tf_spool *spool, tf_spool_stats *out);

@@ -93,7 +93,7 @@ static void progress_write(uint8_t block[BLOCK], uint64_t serial, const tf_spool
     tf_wr_u64(&w, (uint64_t)progress->sent_ms);
     tf_wr_u64(&w, progress->ack_seq);
     tf_wr_u64(&w, (uint64_t)progress->ack_ms);
-    tf_wr_u64(&w, progress->rebuilt_at);
+    tf_wr_u64(&w, progress->spooled);
     seal(block);
 }
 
@@ -109,7 +109,7 @@ static bool progress_read(const uint8_t block[BLOCK], size_t place, uint64_t *se
     out->sent_ms = (int64_t)tf_rd_u64(&r);
     out->ack_seq = tf_rd_u64(&r);
     out->ack_ms = (int64_t)tf_rd_u64(&r);
-    out->rebuilt_at = tf_rd_u64(&r);
+    out->spooled = tf_rd_u64(&r);
     return is_sealed(block) && *serial % 2 == place % 2 && *serial < INT64_MAX && out->answered < TF_LOG_LSN_MAX;
 }
 
@@ -168,6 +168,8 @@ static tf_err read_all(tf_spool_state *state, const tf_spool_owner *owner, char 
             state->progress = progress;
         }
     }
+    /* A killed process may have left the progress unsynced, and segments are about to be freed because of it. */
+    state->dirty = state->has_progress && tf_files_sync(&state->files, state->file) != TF_OK;
     return check_owner(state, blocks[0], owner, why);
 }
 

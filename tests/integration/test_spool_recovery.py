@@ -1,4 +1,5 @@
 """A spool outlives its state file and its relay."""
+import glob
 import os
 
 import lib
@@ -52,6 +53,33 @@ def test_freed_segments_are_not_reported_as_lost_after_a_rebuild(world):
     pub(world, relay.uri).succeeds()
     lines = stored(world, relay).splitlines()
     assert (len(lines), lines[-1]) == (401, b"last")
+
+
+def test_damaged_message_is_reported_without_the_state_file(world):
+    relay = world.relay()
+    lines = [b"msg%d" % number for number in range(1, 6)]
+    fill(world, unreachable(relay.node), lines)
+    segment = min(glob.glob(world.path("spool/log/*")))
+    with open(segment, "rb") as file:
+        zero(segment, file.read().index(b"msg3"), 1)
+    os.remove(world.path("spool/spool"))
+    _, err = pub(world, relay.uri, channel="d").ends(lib.NEGATIVE)
+    assert "1 messages are damaged and lost" in err and "assuming" not in err, err
+    assert "the 4 waiting messages will now go to channel 'd'" in err, err
+    pub(world, relay.uri, channel="d").succeeds()
+    assert stored(world, relay, "d") == b"msg1\nmsg2\nmsg4\nmsg5\n"
+
+
+def test_removed_or_emptied_log_is_reported_once(world):
+    relay = world.relay()
+    for damage in (os.remove, lambda path: os.truncate(path, 0)):
+        fill(world, unreachable(relay.node), [b"lost"] * 5)
+        for segment in glob.glob(world.path("spool/log/*")):
+            damage(segment)
+        _, err = pub(world, relay.uri).ends(lib.NEGATIVE)
+        assert "5 messages are damaged and lost" in err, err
+        pub(world, relay.uri, "next").succeeds()
+    assert stored(world, relay) == b"next\nnext\n"
 
 
 def test_empty_spool_takes_a_new_relay_and_a_full_one_needs_the_option(world):

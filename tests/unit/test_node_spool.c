@@ -361,6 +361,96 @@ START_TEST(spool_damaged_message_is_counted_and_the_others_are_there)
 }
 END_TEST
 
+static void lose_state(world *w)
+{
+    tf_files files = tf_lossy_files_get(w->lossy);
+    world_close(w);
+    ck_assert_int_eq(files.table->remove(files.ctx, TF_SPOOL_STATE_FILE), TF_OK);
+    ck_assert_int_eq(world_open(w), TF_OK);
+}
+
+START_TEST(spool_without_state_reports_damage_at_any_position)
+{
+    for (uint64_t damaged = 0; damaged < 5; damaged++) {
+        world w;
+        world_begin(&w);
+        w.bytes_max = TF_SPOOL_BYTES_MIN;
+        ck_assert_int_eq(world_open(&w), TF_OK);
+        for (unsigned i = 1; i <= 5; i++) {
+            ck_assert_int_eq(put(&w, i, 2000, true), TF_OK);
+            ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
+        }
+        world_close(&w);
+        ck_assert(tf_lossy_files_flip(w.lossy, "log/0000000000000001.log", 4096 + 2560 * damaged + 1000, 0x10));
+        lose_state(&w);
+        tf_spool_stats stats = stats_of(&w);
+        ck_assert(stats.damaged == 1 && stats.missing == 0 && stats.waiting == 4);
+        world_end(&w);
+    }
+}
+END_TEST
+
+/* Bursts of different lengths free several segments at once, and some messages get an oversized segment. */
+START_TEST(spool_without_state_takes_no_freed_segment_for_damage)
+{
+    static unsigned numbers[MESSAGES];
+    static uint64_t handles[MESSAGES];
+    world w;
+    unsigned next = 1;
+    world_begin(&w);
+    w.bytes_max = TF_SPOOL_BYTES_MIN;
+    ck_assert_int_eq(world_open(&w), TF_OK);
+    for (unsigned round = 0; round < 24; round++) {
+        for (unsigned i = 0; i <= round * 5 % 7; i++, next++) {
+            ck_assert_int_eq(put(&w, next, TF_LOG_SEGMENT_SIZE_MIN / (next % 11 == 0 ? 1 : 2), true), TF_OK);
+            ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
+        }
+        if (round % 3 == 2) {
+            lose_state(&w);
+            ck_assert_uint_eq(stats_of(&w).damaged, 0);
+            ck_assert_uint_eq(stats_of(&w).missing + stats_of(&w).waiting, next - 1);
+            reopen(&w);
+            ck_assert_uint_eq(stats_of(&w).damaged, 0);
+        }
+        for (size_t i = 0, count = take_all(&w, numbers, handles); i < count; i++) {
+            tf_spool_done(w.spool, handles[i]);
+        }
+        ck_assert_int_eq(tf_spool_note(w.spool, true), TF_OK);
+    }
+    lose_state(&w);
+    ck_assert_uint_gt(stats_of(&w).missing, 0);
+    world_end(&w);
+}
+END_TEST
+
+START_TEST(spool_reports_a_removed_last_segment_once)
+{
+    world w;
+    tf_spool_message message;
+    world_begin(&w);
+    tf_files files = tf_lossy_files_get(w.lossy);
+    ck_assert_int_eq(world_open(&w), TF_OK);
+    put_range(&w, 1, 5, false);
+    ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
+    check_holds(&w, 1, 5);
+    put_range(&w, 6, 7, false);
+    ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
+    world_close(&w); /* without a note, like a killed process */
+    ck_assert_int_eq(files.table->remove(files.ctx, "log/0000000000000001.log"), TF_OK);
+    ck_assert_int_eq(world_open(&w), TF_OK);
+    ck_assert_uint_eq(stats_of(&w).damaged, 7);
+    put_range(&w, 1, 1, false);
+    ck_assert_int_eq(tf_spool_sync(w.spool), TF_OK);
+    world_close(&w);
+    tf_lossy_files_crash(w.lossy, 1);
+    ck_assert_int_eq(world_open(&w), TF_OK);
+    ck_assert_uint_eq(stats_of(&w).damaged, 0);
+    ck_assert_int_eq(tf_spool_next(w.spool, NOW_MS, &message), TF_OK);
+    ck_assert_int_eq(message.sent_ms, 0); /* it reuses the number of a message that was sent */
+    world_end(&w);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -377,6 +467,9 @@ int main(void)
         spool_takes_the_largest_message_within_the_least_bound,
         spool_on_a_full_disk_keeps_what_it_has_and_goes_on_when_there_is_room,
         spool_damaged_message_is_counted_and_the_others_are_there,
+        spool_without_state_reports_damage_at_any_position,
+        spool_without_state_takes_no_freed_segment_for_damage,
+        spool_reports_a_removed_last_segment_once,
         NULL,
     };
     return tf_test_run("node/spool", tests);
