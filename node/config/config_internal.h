@@ -84,6 +84,7 @@ typedef struct config_parser {
     config_lines *peer_lines;    /* of each peer */
     config_lines *channel_lines; /* of each channel */
     config_lines *service_lines;
+    size_t overlap_steps; /* spent on comparing [channel] patterns */
 
     char name[CONFIG_WORD_MAX]; /* the pair that is being put together */
     size_t value_len;

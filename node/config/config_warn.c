@@ -8,7 +8,10 @@
 #include "node/config/secret.h"
 
 #define SAMPLES 3u
-#define COMMON_NAME_MAX (2 * TF_CHANNEL_NAME_MAX + 1)
+#define PLACES (TF_CHANNEL_NAME_MAX + 1) /* in a pattern, including its end */
+/* The search for hidden names can take exponential time. It gives up after this many steps. */
+#define PAIR_STEPS_MAX 50000u
+#define FILE_STEPS_MAX 5000000u
 
 static bool is_key(const char *path)
 {
@@ -75,54 +78,156 @@ static bool covers(const char *outer, const char *inner)
     return width == SAMPLES;
 }
 
-/* The lengths of a pattern's text before its first "*" and after its last. */
-typedef struct ends {
-    size_t len;
-    size_t head;
-    size_t tail;
-} ends;
-
-static ends ends_of(const char *pattern)
+static bool agree(char a, char b)
 {
-    const char *last = strrchr(pattern, '*');
-    size_t len = strlen(pattern);
-    return (ends){len, strcspn(pattern, "*"), last != NULL ? strlen(last + 1) : len};
+    return a == b || a == '?' || b == '?' || a == '*' || b == '*';
 }
 
-/* Fixes the "?" of a name to the characters of a part of a pattern. False: they contradict each other. */
-static bool overlay(char *name, const char *part, size_t len)
+/* A quick test: no name matches two patterns whose fixed beginnings or ends differ. */
+static bool ends_agree(const char *a, const char *b)
 {
-    for (size_t i = 0; i < len; i++) {
-        if (name[i] == '?') {
-            name[i] = part[i];
-        } else if (part[i] != '?' && part[i] != name[i]) {
-            return false;
+    size_t x = strlen(a);
+    size_t y = strlen(b);
+    bool same = true;
+    for (size_t i = 0; same && i < x && i < y && a[i] != '*' && b[i] != '*'; i++) {
+        same = agree(a[i], b[i]);
+    }
+    for (; same && x > 0 && y > 0 && a[x - 1] != '*' && b[y - 1] != '*'; x--, y--) {
+        same = agree(a[x - 1], b[y - 1]);
+    }
+    return same;
+}
+
+typedef enum move { TAKE_CHARACTER, END_STAR_OF_A, END_STAR_OF_B, NO_MOVE } move;
+
+/* A position in both patterns, after `len` characters of a name. */
+typedef struct step {
+    uint8_t a;
+    uint8_t b;
+    uint8_t len;
+    uint8_t run;  /* characters that two "*" have just taken together */
+    uint8_t next; /* the move to try next */
+    bool is_live; /* both patterns can end from here */
+} step;
+
+/* A depth-first search through all ways to align two patterns. Where both have a wildcard, the name gets a "?". Only
+ * wildcards match that, so the name escapes the earlier sections if any name of the same shape does. */
+typedef struct search {
+    const char *a;
+    const char *b;
+    size_t run_max; /* no earlier section can tell longer runs apart */
+    size_t depth;
+    step path[3 * PLACES];
+    char name[PLACES];
+    uint8_t dead[PLACES][PLACES / 8 + 1]; /* a bit for each position that is known not to be live */
+} search;
+
+/* Tries the next move from the last step of the path. */
+static void advance(search *s)
+{
+    step *from = &s->path[s->depth - 1];
+    step to = {.a = from->a, .b = from->b, .len = from->len};
+    char a = s->a[from->a];
+    char b = s->b[from->b];
+    move tried = from->next++;
+    bool possible = false;
+    if (tried == END_STAR_OF_A) {
+        possible = a == '*';
+        to.a++;
+    } else if (tried == END_STAR_OF_B) {
+        possible = b == '*';
+        to.b++;
+    } else if (from->len == TF_CHANNEL_NAME_MAX) {
+        from->is_live = true; /* it may be, after a shorter beginning */
+    } else if (a != '\0' && b != '\0' && agree(a, b)) {
+        const char *fixed = a != '*' && a != '?' ? &a : b != '*' ? &b : "?";
+        s->name[to.len++] = *fixed;
+        to.a = (uint8_t)(a == '*' ? to.a : to.a + 1);
+        to.b = (uint8_t)(b == '*' ? to.b : to.b + 1);
+        to.run = (uint8_t)(a == '*' && b == '*' ? from->run + 1 : 0);
+        possible = to.run <= s->run_max;
+    }
+    if (possible && (s->dead[to.a][to.b / 8] & 1u << to.b % 8) == 0) {
+        s->path[s->depth++] = to;
+    }
+}
+
+static void retreat(search *s)
+{
+    const step *last = &s->path[--s->depth];
+    if (!last->is_live) {
+        s->dead[last->a][last->b / 8] |= (uint8_t)(1u << last->b % 8);
+    } else if (s->depth > 0) {
+        s->path[s->depth - 1].is_live = true;
+    }
+}
+
+/* The widest pattern for the alignment that was found, or just its name if that pattern is too long. */
+static void pattern_of(const search *s, char out[PLACES])
+{
+    char text[2 * 3 * PLACES];
+    size_t len = 0;
+    for (size_t i = 0; i < s->depth; i++) {
+        const step *at = &s->path[i];
+        if (i > 0 && at->len > at[-1].len && at->run == 0) {
+            text[len++] = s->name[at->len - 1];
+        }
+        if (s->a[at->a] == '*' && s->b[at->b] == '*' && (len == 0 || text[len - 1] != '*')) {
+            text[len++] = '*';
         }
     }
-    return true;
+    bool fits = len <= TF_CHANNEL_NAME_MAX;
+    (void)snprintf(out, PLACES, "%.*s", fits ? (int)len : s->path[s->depth - 1].len, fits ? text : s->name);
 }
 
-/* Builds a name that both patterns match, with wildcards where any text will do: their merged beginnings, both middles
- * and their merged ends. A pattern without "*" gives the name its length. */
-static bool common_name(const char *a, const char *b, char name[COMMON_NAME_MAX])
+static bool matches_before(config_parser *p, size_t at, tf_slice name)
 {
-    ends x = ends_of(a);
-    ends y = ends_of(b);
-    size_t len = x.head == x.len ? x.len : y.len;
-    memset(name, '?', COMMON_NAME_MAX);
-    if (x.head < x.len && y.head < y.len) {
-        len = x.head > y.head ? x.head : y.head;
-        memcpy(name + len, a + x.head, x.len - x.head - x.tail);
-        len += x.len - x.head - x.tail - 1; /* one "*" serves both middles */
-        memcpy(name + len, b + y.head, y.len - y.head - y.tail);
-        len += y.len - y.head - y.tail + (x.tail > y.tail ? x.tail : y.tail);
+    size_t i = 0;
+    while (i < at && !tf_pattern_matches(tf_slice_str(p->config->channels[i].pattern), name)) {
+        i++;
     }
-    name[len] = '\0';
-    return x.head <= len && x.tail <= len && y.head <= len && y.tail <= len && overlay(name, a, x.head) &&
-           overlay(name, b, y.head) && overlay(name + len - x.tail, a + x.len - x.tail, x.tail) &&
-           overlay(name + len - y.tail, b + y.len - y.tail, y.tail) &&
-           tf_pattern_matches(tf_slice_str(a), tf_slice_str(name)) &&
-           tf_pattern_matches(tf_slice_str(b), tf_slice_str(name));
+    p->overlap_steps += i;
+    return i < at;
+}
+
+/* The most "?" that a section before `at` has. */
+static size_t most_marks(config_parser *p, size_t at)
+{
+    size_t most = 0;
+    for (size_t i = 0; i < at; i++) {
+        size_t count = 0;
+        for (const char *c = p->config->channels[i].pattern; *c != '\0'; c++) {
+            count += *c == '?' ? 1 : 0;
+        }
+        most = count > most ? count : most;
+    }
+    p->overlap_steps += at;
+    return most;
+}
+
+/* Looks for a name that matches `later`, and whose first matching section is `at`. `out` gets a pattern that includes
+ * this name and lies within both sections. */
+static bool find_hidden(config_parser *p, size_t at, const char *later, char out[PLACES])
+{
+    size_t limit = p->overlap_steps + PAIR_STEPS_MAX;
+    search s = {.a = p->config->channels[at].pattern, .b = later, .run_max = most_marks(p, at) + 1, .depth = 1};
+    while (s.depth > 0 && p->overlap_steps++ < limit) {
+        step *last = &s.path[s.depth - 1];
+        if (s.a[last->a] == '\0' && s.b[last->b] == '\0') {
+            if (last->len > 0 && !matches_before(p, at, tf_slice_of(s.name, last->len))) {
+                pattern_of(&s, out);
+                return true;
+            }
+            last->is_live = true;
+            last->next = NO_MOVE;
+        }
+        if (last->next == NO_MOVE) {
+            retreat(&s);
+        } else {
+            advance(&s);
+        }
+    }
+    return false;
 }
 
 static bool omits(const tf_config_access *first, const tf_config_access *later)
@@ -150,23 +255,27 @@ static void check_hiding(config_parser *p, size_t at, const char *what,
                          bool (*hides)(const tf_config_channel *first, const tf_config_channel *later))
 {
     const tf_config_channel *channels = p->config->channels;
-    char name[COMMON_NAME_MAX];
-    for (size_t i = at + 1; i < p->config->channel_count; i++) {
-        if (!common_name(channels[at].pattern, channels[i].pattern, name) || !hides(&channels[at], &channels[i]) ||
-            covers(channels[at].pattern, channels[i].pattern)) { /* then it is reported as never applying */
+    const char *pattern = channels[at].pattern;
+    char hidden[PLACES];
+    char cure[2 * PLACES];
+    for (size_t i = at + 1; i < p->config->channel_count && p->overlap_steps < FILE_STEPS_MAX; i++) {
+        if (!ends_agree(pattern, channels[i].pattern) || !hides(&channels[at], &channels[i]) ||
+            covers(pattern, channels[i].pattern) || /* then it is reported as never applying */
+            !find_hidden(p, at, channels[i].pattern, hidden)) {
             continue;
         }
-        size_t first = 0;
-        while (!tf_pattern_matches(tf_slice_str(channels[first].pattern), tf_slice_str(name))) {
-            first++;
+        if (covers(channels[i].pattern, pattern)) {
+            (void)snprintf(cure, sizeof(cure), "repeat the %s in [channel \"%s\"]", what, pattern);
+        } else {
+            (void)snprintf(cure, sizeof(cure),
+                           "move it below that section, or repeat the %s above it in a new [channel \"%s\"]", what,
+                           hidden);
         }
-        if (first == at) {
-            tf_config_warn(p, p->channel_lines[at].head,
-                           "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only the first "
-                           "matching section applies; repeat the %s in a section for \"%s\"",
-                           channels[at].pattern, what, channels[i].pattern, p->channel_lines[i].head, what, name);
-            return;
-        }
+        tf_config_warn(p, p->channel_lines[at].head,
+                       "[channel \"%s\"] hides the %s of [channel \"%s\"] on line %u, because only the first "
+                       "matching section applies; %s",
+                       pattern, what, channels[i].pattern, p->channel_lines[i].head, cure);
+        return;
     }
 }
 

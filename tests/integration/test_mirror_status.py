@@ -59,7 +59,8 @@ def test_check_warns_when_a_section_hides_a_home_or_rights(world):
         ({"*/cmd": "home = bus", "car/*": car}, [("home", "car/*/cmd")]),
         ({"*/cmd": read, "car/*": both}, [("rights", "car/*/cmd")]),
         ({"*/cmd": f"{count}\n{car}", "car/*": car}, []),
-        ({"car/*/cmd": car, "*/cmd": count, "car/*": car}, []),
+        ({"car/*/cmd": car, "*/cmd": count, "car/*": car}, [("home", "car/cmd")]),
+        ({"car/cmd": car, "car/*/cmd": car, "*/cmd": count, "car/*": car}, []),
         ({"car/*": car, "*/cmd": count}, []),
         ({"bus/*": count, "*/gps": count, "car/*.log": car, "car": car}, []),
         ({"car/trailer/*": "home = bus", "car/*": car}, []),
@@ -71,7 +72,8 @@ def test_check_warns_when_a_section_hides_a_home_or_rights(world):
         found = [finding["text"] for finding in result["findings"]]
         assert len(found) == len(hidden), (sections, found)
         for line, (what, name) in zip(found, hidden):
-            assert f"hides the {what} of" in line and line.endswith(f'"{name}"'), (sections, line)
+            assert f"hides the {what} of" in line and line.endswith(f'[channel "{name}"]'), (sections, line)
+            assert ("move it below" in line) == (name not in sections), line
 
 
 def test_reload_warns_when_it_ends_a_mirror(world):

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "handshake/node_id.h"
+#include "node/base/pattern.h"
 #include "node/config/config.h"
 #include "node/lab/sim/support.h"
 #include "tests/support/check_main.h"
@@ -571,6 +572,106 @@ START_TEST(config_durations_and_sizes_have_units)
 }
 END_TEST
 
+#define MODEL_SECTIONS 32u
+
+/* The first section has no home, and stands above the second. All others have one, and stand above the first. */
+typedef struct model {
+    char patterns[MODEL_SECTIONS][16];
+    size_t count;
+} model;
+
+/* Tries every name of up to six letters a, b and c. */
+static bool model_has_hidden_name(const model *m)
+{
+    bool hidden = false;
+    bool later_applies = false;
+    for (unsigned number = 1; number <= 1092 && !(hidden && later_applies); number++) {
+        char text[6];
+        size_t len = 0;
+        for (unsigned rest = number; rest > 0; rest = (rest - 1) / 3) {
+            text[len++] = (char)('a' + (rest - 1) % 3);
+        }
+        tf_slice name = tf_slice_of(text, len);
+        if (!tf_pattern_matches(tf_slice_str(m->patterns[1]), name)) {
+            continue;
+        }
+        bool is_first = tf_pattern_matches(tf_slice_str(m->patterns[0]), name);
+        later_applies = later_applies || !is_first;
+        for (size_t i = 2; is_first && i < m->count; i++) {
+            is_first = !tf_pattern_matches(tf_slice_str(m->patterns[i]), name);
+        }
+        hidden = hidden || is_first;
+    }
+    return hidden && later_applies; /* a section that never applies gets another warning */
+}
+
+/* The warning about a hidden home, or NULL. */
+static const char *model_warning(const model *m)
+{
+    char text[2048] = "[peer \"car\"]\nkey = " ID_A "\n";
+    for (size_t i = 0; i < m->count; i++) {
+        size_t at = (i + 2) % m->count;
+        size_t len = strlen(text);
+        (void)snprintf(text + len, sizeof(text) - len, "[channel \"%s\"]\n%s\n", m->patterns[at],
+                       at == 0 ? "max_count = 1" : "home = car");
+    }
+    tf_config_free(read_good(text));
+    for (size_t i = 0; i < errors.warning_count; i++) {
+        if (strstr(errors.warnings[i], "hides the home") != NULL) {
+            return errors.warnings[i];
+        }
+    }
+    return NULL;
+}
+
+static bool model_has(const model *m, const char *pattern)
+{
+    size_t i = 0;
+    while (i < m->count && strcmp(m->patterns[i], pattern) != 0) {
+        i++;
+    }
+    return i < m->count;
+}
+
+static void model_add_random(model *m)
+{
+    static uint64_t state = 1;
+    char *pattern = m->patterns[m->count];
+    do {
+        state = state * UINT64_C(6364136223846793005) + 1;
+        for (unsigned i = 0; i < 3; i++) {
+            pattern[i] = "ab**?"[(state >> (24 + 8 * i) & 255u) % 5];
+        }
+        pattern[(state >> 62) == 0 ? 2 : 3] = '\0';
+    } while (model_has(m, pattern));
+    m->count++;
+}
+
+START_TEST(config_warns_until_no_name_has_a_hidden_home)
+{
+    unsigned repeated = 0;
+    for (unsigned round = 0; round < 600; round++) {
+        model m = {0};
+        while (m.count < 2 + round % 3) {
+            model_add_random(&m);
+        }
+        for (unsigned added = 0; m.count < MODEL_SECTIONS; added++) {
+            const char *warning = model_warning(&m);
+            ck_assert_msg((warning != NULL) == model_has_hidden_name(&m), "%s over %s after %s, %s and %u more",
+                          m.patterns[0], m.patterns[1], m.patterns[2], m.patterns[3], added);
+            const char *advice = warning != NULL ? strstr(warning, "a new [channel") : NULL;
+            if (advice == NULL) {
+                break;
+            }
+            ck_assert_int_eq(sscanf(advice, "a new [channel \"%15[^\"]", m.patterns[m.count++]), 1);
+            repeated += added > 0 ? 1 : 0;
+        }
+        ck_assert_uint_lt(m.count, MODEL_SECTIONS);
+    }
+    ck_assert_uint_gt(repeated, 10);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {config_empty_file_is_the_defaults,
@@ -594,6 +695,7 @@ int main(void)
                                   config_file_is_read_or_says_why_not,
                                   config_allow_adds_a_key_once,
                                   config_durations_and_sizes_have_units,
+                                  config_warns_until_no_name_has_a_hidden_home,
                                   NULL};
     return tf_test_run("node/config", tests);
 }
