@@ -230,12 +230,14 @@ typedef struct options_given {
     bool bind;
     bool direct;
     bool proxy;
+    tf_slice *culprit; /* the part of the URI that an explanation may quote */
 } options_given;
 
 static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, char why[TF_WHY_MAX])
 {
     tf_slice value;
     tf_slice name = option;
+    *given->culprit = option;
     if (!cut(&name, '=', &value)) {
         return tf_why(why, "option %s has no value: expected name=value", tf_quote(option).text);
     }
@@ -286,16 +288,18 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     if (tf_slice_eq(name, tf_slice_str("keepalive"))) {
         return parse_duration(&uri->keepalive, "keepalive", value, why);
     }
+    *given->culprit = name;
     return tf_why(why,
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
                   "datagram-copy, uplinks, metered, copies, or, via, direct, proxy, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
-static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
+static tf_err parse_options(tf_uri *uri, tf_slice options, tf_slice *culprit, char why[TF_WHY_MAX])
 {
     bool more = true;
-    options_given given = {0};
+    tf_slice all = options;
+    options_given given = {.culprit = culprit};
     while (more) {
         tf_slice rest;
         more = cut(&options, '&', &rest);
@@ -305,6 +309,7 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
         }
         options = rest;
     }
+    *culprit = all;
     if (uri->alternative_count > 0 && uri->via_count > 0) {
         return tf_why(why, "or= cannot be combined with via=: to reach a member through several relays, repeat via=");
     }
@@ -314,7 +319,7 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, char why[TF_WHY_MAX])
     return check_uplinks(uri, why);
 }
 
-static tf_err parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
+static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[TF_WHY_MAX])
 {
     tf_uri uri;
     memset(&uri, 0, sizeof(uri));
@@ -330,6 +335,7 @@ static tf_err parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
     }
     rest = tf_slice_of(rest.data + sizeof(scheme) - 1, rest.len - (sizeof(scheme) - 1));
     bool has_options = cut(&rest, '?', &options);
+    *culprit = rest;
     bool has_address = cut(&rest, '@', &address);
     rest.len -= !has_address && rest.len > 0 && rest.data[rest.len - 1] == '/' ? 1 : 0;
     if (!has_address && strstr(text, "via=") == NULL && tf_node_id_parse(&uri.node, rest) != TF_OK) {
@@ -340,7 +346,7 @@ static tf_err parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
         address.len--; /* as browsers and scripts write it */
     }
     err = err != TF_OK || !has_address ? err : tf_endpoint_parse(&uri.stream, address, false, why);
-    err = err != TF_OK || !has_options ? err : parse_options(&uri, options, why);
+    err = err != TF_OK || !has_options ? err : parse_options(&uri, options, culprit, why);
     if (err != TF_OK) {
         return err;
     }
@@ -355,7 +361,15 @@ static tf_err parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
-/* In a malformed URI, the proxy's credentials can be part of whatever the explanation quotes. */
+/* In a malformed URI, the proxy's credentials can be anywhere between the word "proxy" and the last "@". */
+static bool may_hold_credentials(const char *text, tf_slice part)
+{
+    const char *start = strcasestr(text, "proxy");
+    const char *end = start != NULL ? strrchr(start, '@') : NULL;
+    const char *at = (const char *)part.data;
+    return end != NULL && at < end && at + part.len > start + strlen("proxy");
+}
+
 static void hide_quoted(char why[TF_WHY_MAX])
 {
     char *first = strchr(why, '"');
@@ -371,9 +385,9 @@ tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
     if (out == NULL || text == NULL) {
         return tf_why(why, "a required argument is NULL");
     }
-    tf_err err = parse(out, text, why);
-    const char *proxy = strcasestr(text, "proxy");
-    if (err != TF_OK && why != NULL && proxy != NULL && strchr(proxy, '@') != NULL) {
+    tf_slice culprit = tf_slice_str(text);
+    tf_err err = parse(out, text, &culprit, why);
+    if (err != TF_OK && why != NULL && may_hold_credentials(text, culprit)) {
         hide_quoted(why);
     }
     return err;
