@@ -41,14 +41,16 @@ static size_t count(tf_commit_log *log, state wanted)
     return found;
 }
 
-/* Takes the first segment in that state out of the list, if `leave` such segments remain. */
+/* Takes a segment in that state out of the list, if `leave` such segments remain. Free segments go oldest first, so that
+ * the remaining ones have no hole. */
 static bool take(tf_commit_log *log, state wanted, size_t leave, tf_log_segment *out)
 {
     size_t first = 0;
     size_t found = 0;
     (void)pthread_mutex_lock(&log->lock);
     for (size_t i = 0; i < log->count; i++) {
-        if (state_of(log, &log->segments[i]) == wanted && found++ == 0) {
+        bool is_older = wanted != READY && log->segments[i].last < log->segments[first].last;
+        if (state_of(log, &log->segments[i]) == wanted && (found++ == 0 || is_older)) {
             first = i;
         }
     }
