@@ -112,7 +112,8 @@ def test_o15_openssl_keys(world):
 def test_o15_openssh_keys(world):
     for name, kind, phrase in [("key", "ed25519", ""), ("locked", "ed25519", "secret"), ("rsa", "rsa", ""),
                                ("other", "ecdsa", "")]:
-        tool(world, "ssh-keygen", "-t", kind, *(("-b", "1024") if kind == "rsa" else ()), "-N", phrase, "-f", name, "-C", "test")
+        size = ("-b", "1024") if kind == "rsa" else ()
+        tool(world, "ssh-keygen", "-t", kind, *size, "-N", phrase, "-f", name, "-C", "test")
     check_key(world, "key", base64.b64decode(tool(world, "cat", "key.pub").split()[1])[-32:])
 
 
