@@ -121,6 +121,7 @@ test_each_bad_day_ends_well_in_virtual_time.hang = 600
 test_each_bad_day_ends_well_in_namespaces.hang = 600
 
 
+@lib.long
 def test_what_is_broken_is_broken_in_each_mode(world):
     runs = []
     for name, (modes, text) in BROKEN.items():

@@ -1,4 +1,5 @@
 """serve and call: objects under a name, answered by commands."""
+# takes long
 import base64
 import json
 import os

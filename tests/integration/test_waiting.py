@@ -1,4 +1,5 @@
 """Clients that make no progress say why, and dead sessions give way to new processes."""
+# takes long
 import os
 import signal
 import subprocess

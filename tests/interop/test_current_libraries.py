@@ -1,6 +1,7 @@
 """Runs the resolver, TLS and PostgreSQL tests with the libraries of conda-forge in place of the system's.
 
 micromamba installs them under $XDG_CACHE_HOME/twofold. The build stays as it is, so they must keep its sonames."""
+# only in: extra
 # takes long
 import os
 import re
@@ -21,8 +22,6 @@ OWN_NETWORK = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "s
 
 def install(world, name, packages, *libraries):
     """Returns an environment in which twofold loads `libraries` from the newest versions that match `packages`."""
-    if lib.QUICK:
-        raise lib.Skip("runs in `tests/run extra`")
     if shutil.which("micromamba") is None:
         raise lib.Skip("micromamba is not installed")
     prefix = os.path.join(CACHE, name)
