@@ -193,7 +193,8 @@ def test_damaged_index_serves_the_rest_and_names_what_is_lost(world):
     relay = filled_and_stopped(world, signal.SIGTERM, count, ("--max-in-flight", "1"))  # small groups are copied
     index = world.path("relay/store/index.db")
     data = open(index, "rb").read()
-    where = data.find(b"2000" + b"." * 200)  # the body of a message in the middle
+    # The body of a message in the middle. Any one of them may be split between two pages.
+    where = max(data.find(b"%d" % number + b"." * 200) for number in range(2000, 2004))
     assert where > 0, "the message is not in the index"
     corrupt(index, where)
     relay = world.relay(listen=relay.address)
