@@ -25,6 +25,7 @@ typedef struct pipe_state {
     size_t bytes;       /* of the chunks, with what they cost */
     bool ended;         /* the source has sent its FIN */
     bool passed_end;    /* the sink has got it */
+    bool was_reset;     /* the source has reset the connection; that follows the bytes it sent before */
     tf_time free_at;    /* when the last byte that waits for the rate has left */
     bool is_cut;        /* cut_after counts */
     uint64_t cut_after; /* bytes that may still pass */
@@ -186,6 +187,10 @@ static void connection_update(connection *c)
         side *sink = &c->sides[1 - d];
         bool flows = c->connected && !tcp->stalled[d];
         size_t limit = pipe_limit(tcp->faults[d]);
+        if (p->was_reset && (!flows || (p->ended && p->first == NULL))) {
+            connection_free(c, true);
+            return;
+        }
         if (flows && p->ended && p->first == NULL && !p->passed_end) {
             (void)shutdown(sink->fd, SHUT_WR);
             p->passed_end = true;
@@ -214,11 +219,12 @@ static bool pipe_fill(connection *c, int d)
         return true;
     }
     chunk *fresh = got > 0 ? calloc(1, sizeof(*fresh) + (size_t)got) : NULL;
-    if (got < 0 || (got > 0 && fresh == NULL)) {
+    if (got > 0 && fresh == NULL) {
         connection_free(c, true);
         return false;
     }
-    if (got == 0) {
+    if (got <= 0) {
+        p->was_reset = p->was_reset || got < 0;
         p->ended = true;
         return true;
     }
@@ -252,8 +258,9 @@ static bool pipe_drain(connection *c, int d)
         if (errno == EAGAIN || errno == EINTR) {
             return true;
         }
-        connection_free(c, true);
-        return false;
+        c->pipes[1 - d].was_reset = true;
+        head->at = head->len;
+        put = 0;
     }
     head->at += (size_t)put;
     c->tcp->bytes[d] += (uint64_t)put;

@@ -121,6 +121,18 @@ def test_tcp_reset_passes_as_a_reset():
             pass
 
 
+def test_tcp_reset_does_not_overtake_delayed_bytes():
+    listener, address = tcp_listener()
+    with Forwarder(address, "--tcp-delay", "100") as forwarder:
+        client, server = connect(forwarder, listener)
+        client.sendall(b"x")
+        client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        client.close()
+        server.settimeout(HANG)
+        assert server.recv(1) == b"x"
+        assert ends(server)
+
+
 def test_tcp_stall_is_felt_and_loses_nothing():
     listener, address = tcp_listener()
     with Forwarder(address) as forwarder:
