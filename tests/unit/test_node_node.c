@@ -421,13 +421,17 @@ START_TEST(node_two_that_dial_each_other_keep_one_session)
 }
 END_TEST
 
-/* Runs both until a commit of the relay is under way. */
-static void await_commit(member *relay, member *client)
+/* Runs both until a commit of the relay is under way. A commit can begin and end within one run, so it keeps sending. */
+static void await_commit(member *relay, member *client, tf_remote *channel, const tf_remote_send_args *send)
 {
     tf_hub_stats stats = {0};
     tf_time end = tf_edge_now() + HANG;
+    tf_time send_at = tf_edge_now() + TF_SECOND;
     while (stats.committing == 0) {
         ck_assert(tf_edge_now() < end);
+        if (tf_edge_now() >= send_at && tf_remote_send(channel, send) == TF_OK) {
+            send_at = tf_edge_now() + TF_SECOND / 4;
+        }
         tf_node_run(client->node, 0);
         tf_node_run(relay->node, 0);
         tf_hub_get_stats(relay->node->hub, &stats);
@@ -457,7 +461,7 @@ START_TEST(node_freed_amid_a_commit_ends_that_first)
         for (unsigned i = 0; i < 8; i++) {
             ck_assert_int_eq(tf_remote_send(channel, &send), TF_OK);
         }
-        await_commit(&relay, &client);
+        await_commit(&relay, &client, channel, &send);
         member_free(&relay);
         member_free(&client);
     }
