@@ -26,26 +26,17 @@ static bool host_is_allowed(const tf_config_list *names, tf_slice host)
     return allowed;
 }
 
-static bool skip_scheme(tf_slice *given, const char *scheme)
-{
-    bool found = tf_http_skip(given, scheme);
-    for (bool has_space = found; has_space;) {
-        has_space = tf_http_skip(given, " ");
-    }
-    return found;
-}
-
 static bool has_token(tf_slice given, tf_slice token)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
-    if (skip_scheme(&given, "Basic ")) {
+    if (tf_http_skip(&given, "Basic ")) {
         const uint8_t *colon =
             tf_base64_decode(given, room, sizeof(room), &given) ? memchr(room, ':', given.len) : NULL;
         if (colon == NULL) {
             return false;
         }
         given = tf_slice_of(colon + 1, given.len - (size_t)(colon + 1 - room));
-    } else if (!skip_scheme(&given, "Bearer ")) {
+    } else if (!tf_http_skip(&given, "Bearer ")) {
         return false;
     }
     return given.len == token.len && CRYPTO_memcmp(given.data, token.data, token.len) == 0;
