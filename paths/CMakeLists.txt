@@ -5,6 +5,7 @@ tf_library(tf_paths
         egress.c
         link.c
         link_ack.c
+        link_budget.c
         link_congestion.c
         link_control.c
         link_datagram.c

@@ -18,6 +18,9 @@
 #include "proto/relay_tags.h"
 #include "proto/types.h"
 
+#define TF_PIECE_MIN 2048u
+#define TF_PIECE_MAX TF_MESSAGE_MAX
+
 typedef struct tf_link tf_link;
 
 typedef struct tf_link_config {
@@ -42,6 +45,8 @@ typedef struct tf_link_config {
     bool sparse;               /* both ends follow the rules for sparse traffic (L13) */
     bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
     bool flows;                /* both ends take FLOW frames */
+    bool bond;                 /* a backlog is spread over the unmetered legs instead of being copied */
+    tf_time max_delay;         /* a route with a longer delay gets a substitute, even a metered one; 0: no limit */
     uint64_t first_seq;        /* 0; tests start near 2^64 */
 } tf_link_config;
 
@@ -54,6 +59,7 @@ typedef struct tf_leg_config {
     bool metered;
     bool relayed; /* its stream is a circuit, so its datagram route is direct and gets a slot first */
     tf_relay_tags relays;
+    uint64_t uplink; /* legs with the same value other than 0 share one local uplink */
 } tf_leg_config;
 
 /* Finds or adds a leg, and sets its preference. It lasts until tf_link_free. TF_ERR_NOMEM. */
@@ -115,8 +121,28 @@ bool tf_link_next_message(tf_link *link, tf_slice *message, tf_route *via);
  * window now, nothing changed (try again after acks). A message larger than the window is taken piece by piece: the
  * link keeps at most one such message waiting. NOMEM. */
 TF_MUST_CHECK tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message);
+/* The same for a message that has a copy on another connection: only one route of each uplink sends it. */
+TF_MUST_CHECK tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message);
 /* True when a message of len bytes would be taken now. */
 bool tf_link_has_room(const tf_link *link, size_t len);
+
+/* The bytes that may be sent now without delaying later messages by much more than a round trip. 0: a backlog has to
+ * wait outside the link, until input or a tick makes room. It is advice: tf_link_send takes more. */
+size_t tf_link_budget_left(const tf_link *link);
+/* A good size for one piece of a backlog: about 2 kB on a slow path, and up to TF_PIECE_MAX on a fast one. */
+size_t tf_link_piece_size(const tf_link *link);
+/* True if our messages now go by a metered leg, or will because no other is usable. */
+bool tf_link_is_metered(const tf_link *link);
+
+typedef struct tf_link_capacity {
+    uint64_t rate;         /* estimated, in bytes a second; 0: not measured */
+    uint64_t budget;       /* bytes that may be unconfirmed */
+    tf_time queue_delay;   /* that our own data adds to the round trip */
+    uint64_t metered_sent; /* bytes of messages and flows, since the session began */
+    uint64_t metered_received;
+} tf_link_capacity;
+
+tf_link_capacity tf_link_get_capacity(const tf_link *link);
 
 /* Fills buf (cap: what the socket can take now, at most TF_STREAM_RECORD) with whole frames for the stream: acks and
  * probes first, then segments from the ring. 0: nothing to send. What is returned counts as written. */
