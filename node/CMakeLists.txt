@@ -18,6 +18,7 @@ tf_library(tf_node
         base/pattern.c
         base/rate.c
         base/refusal.c
+        base/traffic.c
         base/uplinks.c
         sys/edge_mem.c
         sys/endpoint.c

@@ -32,6 +32,7 @@
 #define TF_NODE_TWOFOLD_H
 
 #include "handshake/public.h"
+#include "node/base/traffic_public.h"
 #include "node/hub/public.h"
 #include "node/mesh/pipe_public.h"
 #include "node/rpc/public.h"
@@ -131,6 +132,10 @@ typedef struct tf_node_policies {
  * a session that has published or looked up a name and loses that right; its peer reconnects.
  * After TF_ERR_NOMEM some of the policies may apply. */
 TF_MUST_CHECK tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies);
+
+/* Replaces the traffic settings of this node's channels and mirrors; at most 1024 rules. They apply at once to the data
+ * that the node sends from those channels: subscriptions, reads, and sends that a mirror forwards to its home. */
+TF_MUST_CHECK tf_err tf_node_set_traffic(tf_node *node, const tf_traffic_rule *rules, size_t count);
 
 typedef struct tf_node_mesh {
     uint32_t circuits;     /* that one peer may open through this node, up to TF_PIPES_MAX; 0: none */
@@ -235,6 +240,8 @@ TF_MUST_CHECK tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_arg
  * and timestamp of the last ack without `duplicate`, or zeros. Resends then wait for the peer however long it takes, and
  * are delivered at any age if it has forgotten no client id that was stored after that ack. */
 void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_ms);
+/* Sets how the handle's sends share the link, including those that are queued. It does not affect what the peer sends. */
+TF_MUST_CHECK tf_err tf_remote_set_traffic(tf_remote *channel, const tf_traffic *traffic);
 /* How many sends may be in flight at once; 0 while no route works. tf_node_run returns when that ends. */
 uint32_t tf_peer_window(const tf_peer *peer);
 /* Generates a unique client id and returns its length. */

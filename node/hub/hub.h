@@ -15,6 +15,7 @@
 #define TF_NODE_HUB_H
 
 #include "node/base/refusal.h"
+#include "node/base/traffic.h"
 #include "node/hub/hub_rights.h"
 #include "node/hub/public.h"
 #include "node/router/router.h"
@@ -64,6 +65,7 @@ typedef struct tf_hub_config {
     uint32_t rate_bytes;
     const tf_retention *retention; /* copied; the first that matches a channel applies to it */
     size_t retention_count;        /* at most TF_RETENTIONS_MAX */
+    const tf_traffic_rules *traffic; /* borrowed; may be NULL. Call tf_hub_traffic_changed after changing them */
 } tf_hub_config;
 
 /* TF_ERR_NOMEM; TF_ERR_USAGE: a limit beyond proto/limits.h, or a pattern that is none. */
@@ -89,6 +91,13 @@ void tf_hub_review_publishers(tf_hub *hub, tf_time now, tf_hub_keeps_names *keep
  * TF_ERR_NOMEM, TF_ERR_USAGE (a pattern that is none, or too many): nothing changed. */
 TF_MUST_CHECK tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, size_t count);
 void tf_hub_set_rates(tf_hub *hub, tf_time now, uint32_t rate, uint32_t rate_bytes);
+
+/* The settings for sending a channel's data. An archive has those of its original. The lookup is slow: keep the result
+ * until the version changes. */
+tf_traffic tf_hub_traffic_of(const tf_hub *hub, tf_slice channel);
+uint64_t tf_hub_traffic_version(const tf_hub *hub);
+/* Wakes every port, so that its sources see the new version. */
+void tf_hub_traffic_changed(tf_hub *hub, tf_time now);
 
 /* The dispatcher, for connections, clients and the application's objects. It lives as long as the hub. */
 tf_rpc *tf_hub_rpc(tf_hub *hub);

@@ -235,3 +235,22 @@ tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, siz
     }
     return TF_OK;
 }
+
+tf_traffic tf_hub_traffic_of(const tf_hub *hub, tf_slice channel)
+{
+    const tf_traffic_rules *rules = hub->config.traffic;
+    return rules == NULL ? (tf_traffic){0} : tf_traffic_rules_find(rules, tf_archive_original(channel));
+}
+
+uint64_t tf_hub_traffic_version(const tf_hub *hub)
+{
+    return hub->config.traffic == NULL ? 0 : hub->config.traffic->version;
+}
+
+void tf_hub_traffic_changed(tf_hub *hub, tf_time now)
+{
+    tf_hub_clock(&hub->rpc, now);
+    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
+        tf_port_wake(TF_CONTAINER(node, tf_port, in_ports));
+    }
+}

@@ -130,7 +130,8 @@ static tf_err make_cores(tf_node *node)
                                 .instance = node->instance,
                                 .max_in_flight = node->config.limits.max_in_flight,
                                 .max_message = node->config.limits.max_message,
-                                .max_channels = node->config.limits.channels};
+                                .max_channels = node->config.limits.channels,
+                                .traffic = &node->traffic};
     tf_err err = tf_hub_new(&node->hub, &hub_config);
     if (err != TF_OK) {
         return err;
@@ -320,6 +321,7 @@ void tf_node_free(tf_node *node)
     tf_stream_buffers_clear(&node->buffers);
     tf_node_store_close(node); /* first: what its threads still commit is the hub's memory */
     tf_hub_free(node->hub);
+    tf_traffic_rules_clear(&node->traffic, node->mem);
     tf_node_objects_free(node);
     tf_dedup_free(node->dedup);
     tf_map_clear(&node->sessions);

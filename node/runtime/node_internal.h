@@ -84,6 +84,7 @@ struct tf_node {
     int64_t clock_save_ms; /* when the next save is due, on the steady clock */
     size_t store_damage;        /* ranges that were told */
     tf_store store;
+    tf_traffic_rules traffic; /* the hub borrows them */
     tf_hub *hub;
     tf_rpc *rpc; /* the hub's */
     tf_listen *listens;

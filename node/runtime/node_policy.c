@@ -48,3 +48,13 @@ tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies)
     node->awake = true; /* what ended is told, what is not kept goes */
     return err;
 }
+
+tf_err tf_node_set_traffic(tf_node *node, const tf_traffic_rule *rules, size_t count)
+{
+    tf_err err = node == NULL ? TF_ERR_USAGE : tf_traffic_rules_set(&node->traffic, node->mem, rules, count);
+    if (err == TF_OK) {
+        tf_hub_traffic_changed(node->hub, tf_edge_now());
+        node->awake = true;
+    }
+    return err;
+}
