@@ -165,7 +165,15 @@ static void pack_resume(msgpack_packer *pk, const tf_resume *resume, bool hello)
 static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
 {
     pack_text(pk, LITERAL("leg"));
-    (void)msgpack_pack_map(pk, 6 + (size_t)leg->multipath + (size_t)(leg->relays.len > 0));
+    (void)msgpack_pack_map(pk, 6 + (size_t)leg->multipath + (size_t)(leg->relays.len > 0) + (size_t)leg->bond +
+                                   (size_t)(leg->max_delay_ms != 0));
+    if (leg->bond) {
+        pack_text(pk, LITERAL("bond"));
+        (void)msgpack_pack_true(pk);
+    }
+    if (leg->max_delay_ms != 0) {
+        pack_uint(pk, LITERAL("max_delay_ms"), leg->max_delay_ms);
+    }
     if (leg->relays.len > 0) {
         pack_text(pk, LITERAL("relays"));
         (void)msgpack_pack_bin_with_body(pk, leg->relays.bytes, leg->relays.len);
@@ -187,7 +195,8 @@ static void pack_leg(msgpack_packer *pk, const tf_leg_offer *leg)
 static size_t offer_keys(const tf_offer *offer)
 {
     return 8 + (size_t)((offer->routes & TF_ROUTES_DATAGRAM) != 0) + (size_t)offer->resume.present +
-           (size_t)offer->sparse + (size_t)offer->leg.present + (size_t)offer->join;
+           (size_t)offer->sparse + (size_t)offer->leg.present + (size_t)offer->join +
+           (size_t)((offer->features & TF_FEATURE_PARTS) != 0);
 }
 
 static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
@@ -203,6 +212,9 @@ static void pack_offer(msgpack_packer *pk, const tf_offer *offer, bool hello)
         pack_datagram(pk, &offer->datagram);
     }
     pack_limits(pk, &offer->limits);
+    if ((offer->features & TF_FEATURE_PARTS) != 0) {
+        pack_uint(pk, LITERAL("max_unfinished"), offer->max_unfinished);
+    }
     pack_uint(pk, LITERAL("keepalive_ms"), offer->keepalive_ms);
     pack_uint(pk, LITERAL("instance"), offer->instance);
     pack_text(pk, LITERAL("exclusive"));
@@ -532,6 +544,8 @@ static void take_leg(map_reader *m, tf_leg_offer *out)
     read_uint(&leg, LITERAL("counter"), UINT64_MAX, &out->counter);
     (void)take_uint(&leg, LITERAL("rank"), UINT64_MAX, &out->rank);
     (void)take_uint(&leg, LITERAL("copies"), UINT8_MAX, &copies);
+    take_limit(&leg, LITERAL("max_delay_ms"), &out->max_delay_ms);
+    take_flag(&leg, LITERAL("bond"), &out->bond);
     take_flag(&leg, LITERAL("metered"), &out->metered);
     take_flag(&leg, LITERAL("multipath"), &out->multipath);
     value = take(&leg, LITERAL("relays"), MSGPACK_OBJECT_BIN);
@@ -570,6 +584,7 @@ static void read_offer(map_reader *m, bool hello, tf_offer *out)
         read_datagram(m, &out->datagram);
     }
     take_limits(m, &out->limits);
+    take_limit(m, LITERAL("max_unfinished"), &out->max_unfinished);
     take_keepalive(m, &out->keepalive_ms);
     read_uint(m, LITERAL("instance"), UINT64_MAX, &out->instance);
     take_flag(m, LITERAL("exclusive"), &out->exclusive);

@@ -73,6 +73,11 @@ static void agree_on_peer(tf_agreed *agreed, const tf_offer *ours, const tf_offe
     memcpy(agreed->remote_host, theirs->datagram.host, sizeof(agreed->remote_host));
     agreed->peer_limits = limits_cut(&theirs->limits);
     agreed->own_limits = ours->limits;
+    if ((ours->features & theirs->features & TF_FEATURE_PARTS) != 0) {
+        agreed->own_unfinished = ours->max_unfinished;
+        agreed->peer_unfinished =
+            theirs->max_unfinished < TF_UNFINISHED_BYTES ? theirs->max_unfinished : TF_UNFINISHED_BYTES;
+    }
     agreed->sparse = ours->sparse && theirs->sparse;
     agreed->keepalive = ours->keepalive_ms * TF_MS;
     if (agreed->sparse && agreed->dialler) { /* slightly early, so that the answer replaces the acceptor's keepalive */
@@ -202,6 +207,8 @@ tf_err tf_negotiate_accept(const tf_hello *ours, const tf_welcome *welcome, cons
     agreed->features &= ours->offer.features;
     agreed->leg = ours->offer.leg;
     agreed->leg.present = ours->offer.leg.present && welcome->offer.leg.present;
+    agreed->upstream_only = (agreed->leg.bond && !welcome->offer.leg.bond) ||
+                            (agreed->leg.max_delay_ms != 0 && welcome->offer.leg.max_delay_ms == 0);
     return TF_OK;
 }
 

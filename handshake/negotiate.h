@@ -41,6 +41,8 @@ typedef struct tf_agreed {
     char remote_host[TF_HOST_MAX + 1];
     tf_peer_limits peer_limits; /* what we keep to: the peer's, cut to our own upper bounds */
     tf_peer_limits own_limits;  /* what the peer keeps to */
+    uint32_t peer_unfinished;   /* bytes that we may reserve for unfinished messages; 0: parts were not agreed */
+    uint32_t own_unfinished;    /* bytes that the peer may reserve; 0: parts were not agreed */
     tf_time keepalive;          /* we probe a route after this much silence of our own */
     tf_time peer_keepalive;     /* how long the peer may be silent */
     uint64_t peer_instance;
@@ -53,6 +55,7 @@ typedef struct tf_agreed {
     bool joined;        /* acceptor: not resumed, but another HELLO of this attempt has started the session */
     uint64_t peer_next; /* resumed: the peer holds our segments below this */
     tf_leg_offer leg;   /* the dialler's; `present` only if both ends support legs */
+    bool upstream_only; /* dialler: the acceptor ignores the leg's `bond` and `max_delay_ms` */
 } tf_agreed;
 
 /* The acceptor's side: theirs is what came, ours the own configuration (with a fresh connection id). Fills in the

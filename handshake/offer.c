@@ -63,6 +63,14 @@ static tf_err offer_judge(const tf_offer *offer)
     if (offer->keepalive_ms < TF_KEEPALIVE_MS_MIN || offer->keepalive_ms > TF_KEEPALIVE_MS_MAX) {
         return TF_ERR_PEER_LIMIT;
     }
+    uint32_t delay = offer->leg.max_delay_ms;
+    if (delay != 0 && (delay < TF_MAX_DELAY_MS_MIN || delay > TF_MAX_DELAY_MS_MAX)) {
+        return TF_ERR_PEER_LIMIT;
+    }
+    uint32_t largest = offer->limits.max_message < TF_MESSAGE_MAX ? offer->limits.max_message : TF_MESSAGE_MAX;
+    if ((offer->features & TF_FEATURE_PARTS) != 0 && offer->max_unfinished < largest) {
+        return TF_ERR_PEER_LIMIT;
+    }
     return limits_judge(&offer->limits);
 }
 
@@ -98,6 +106,7 @@ void tf_offer_init(tf_offer *offer)
                    .max_refs = TF_REFS_MAX,
                    .max_promises = TF_PROMISES_MAX,
                    .max_results = TF_RESULTS_MAX},
+        .max_unfinished = TF_UNFINISHED_BYTES,
         .keepalive_ms = (uint32_t)(TF_KEEPALIVE / TF_MS),
     };
 }

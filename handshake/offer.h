@@ -20,6 +20,9 @@
 #define TF_KEEPALIVE_MS_MAX 3600000u
 #define TF_KEEPALIVE_WISH_MS_MIN 1000u /* bounds of the keepalive that an acceptor adopts from a dialler */
 #define TF_KEEPALIVE_WISH_MS_MAX 600000u
+#define TF_MAX_DELAY_MS_MIN 10u /* bounds of a leg's max_delay_ms, unless it is 0 */
+#define TF_MAX_DELAY_MS_MAX 60000u
+#define TF_UNFINISHED_BYTES (4u * TF_MESSAGE_MAX) /* default and upper bound of max_unfinished */
 #define TF_VERSION_MAX 65535u
 #define TF_GENERATION_MAX ((uint64_t)1 << 48)
 
@@ -32,6 +35,7 @@
     X(DIRECT, 4, "direct")         /* takes ADDRESSES frames */                                                        \
     X(FLOWS, 6, "flows")           /* takes FLOW frames */                                                             \
     X(BATCH, 7, "batch")           /* takes `sends` and `activities` */                                                \
+    X(PARTS, 8, "parts")           /* takes messages in parts, up to max_unfinished */                                 \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {
@@ -94,6 +98,8 @@ typedef struct tf_leg_offer {
     uint64_t rank;    /* lower is preferred */
     unsigned id;      /* below TF_LEGS_MAX */
     unsigned copies;  /* as in tf_link_config */
+    uint32_t max_delay_ms; /* as in tf_link_config; 0: none */
+    bool bond;             /* as in tf_link_config */
     bool metered;
     bool multipath; /* the dialler wants more than one leg */
     bool present;
@@ -108,6 +114,7 @@ typedef struct tf_offer {
     tf_data_routes data;
     tf_datagram_offer datagram; /* when routes contains TF_ROUTES_DATAGRAM */
     tf_peer_limits limits;
+    uint32_t max_unfinished; /* with TF_FEATURE_PARTS: bytes that the peer may reserve for unfinished messages */
     uint32_t keepalive_ms; /* the longest that the sender will be silent on a route */
     uint64_t instance;
     bool exclusive;

@@ -159,6 +159,8 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .recv_data = agreed->receive_routes,
                  .standby = start->standby,
                  .copies = agreed->leg.copies,
+                 .bond = agreed->leg.bond,
+                 .max_delay = agreed->leg.max_delay_ms * TF_MS,
                  .addresses = true,
                  .flows = (agreed->features & TF_FEATURE_FLOWS) != 0,
                  .recv_window_segments = own->window_segments,

@@ -23,8 +23,11 @@ tf_leg *tf_leg_next(const tf_node *node, const tf_leg *after)
 
 tf_err tf_leg_open(tf_leg **out, tf_connection *c, const tf_agreed *agreed, const tf_peer *via)
 {
-    const tf_leg_config config = {agreed->leg.id, agreed->leg.rank, agreed->leg.metered, via != NULL,
-                                  agreed->leg.relays};
+    const tf_leg_config config = {.id = agreed->leg.id,
+                                  .rank = agreed->leg.rank,
+                                  .metered = agreed->leg.metered,
+                                  .relayed = via != NULL,
+                                  .relays = agreed->leg.relays};
     tf_leg *leg = tf_leg_find(c, config.id);
     tf_link *link = NULL;
     tf_err err = tf_link_open_leg(c->link, tf_edge_now(), &config, &link);

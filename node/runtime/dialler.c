@@ -193,6 +193,9 @@ static void make_hello(tf_dialler *d)
                       : d->peer->uri.copies;
     tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
     const tf_vias *vias = d->peer->vias;
+    tf_uri_link_options link = tf_uri_get_link_options(&d->peer->uri);
+    leg->bond = link.bond && vias == NULL; /* circuits are not uplinks: the connections to their relays bond */
+    leg->max_delay_ms = link.max_delay_ms;
     if (vias != NULL) {
         leg->rank = d->id;
         leg->relays = tf_dialler_is_via(d) ? vias->answers[d->via].relays : (tf_relay_tags){0};

@@ -3,10 +3,37 @@
 #include <stdio.h>
 
 #include "handshake/node_id.h"
+#include "handshake/offer.h"
 #include "node/sys/uri_dial.h"
 #include "paths/egress.h"
 
 static const char scheme[] = "twofold://";
+/* In place of a node id. A program that fills in a tf_uri itself may leave anything in the unused elements. */
+static const tf_node_id link_marker = {"twofold: these are link options"};
+
+_Static_assert(TF_MAX_DELAY_MS_MAX <= UINT16_MAX, "max-delay= is kept in a port");
+
+/* via= and or= exclude each other, so one of the two elements is unused. */
+void tf_uri_set_link_options(tf_uri *uri, tf_uri_link_options options)
+{
+    tf_uri_via *slot = uri->alternative_count < TF_URI_OR_MAX ? &uri->alternatives[TF_URI_OR_MAX - 1] : &uri->via[0];
+    memset(slot, 0, sizeof(*slot));
+    if (options.bond || options.max_delay_ms != 0) {
+        slot->node = link_marker;
+        slot->address.host[0] = options.bond ? 'b' : '\0';
+        slot->address.port = (uint16_t)options.max_delay_ms;
+    }
+}
+
+tf_uri_link_options tf_uri_get_link_options(const tf_uri *uri)
+{
+    const tf_uri_via *slot = &uri->alternatives[TF_URI_OR_MAX - 1];
+    slot = tf_node_id_eq(&slot->node, &link_marker) ? slot : &uri->via[0];
+    if (!tf_node_id_eq(&slot->node, &link_marker)) {
+        return (tf_uri_link_options){0};
+    }
+    return (tf_uri_link_options){slot->address.host[0] == 'b', slot->address.port};
+}
 
 /* Cuts text at the first `mark`; *rest is what follows it. False: there is no mark. */
 static bool cut(tf_slice *text, char mark, tf_slice *rest)
@@ -190,15 +217,47 @@ static tf_err parse_via(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
                                                  : TF_OK;
 }
 
-static tf_err parse_direct(tf_uri *uri, tf_slice value, bool *given, char why[TF_WHY_MAX])
+static tf_err parse_yes_no(const char *name, tf_slice value, bool *given, char why[TF_WHY_MAX])
 {
     bool twice = *given;
     *given = true;
-    uri->no_direct = tf_slice_eq(value, tf_slice_str("no"));
-    if (!uri->no_direct && !tf_slice_eq(value, tf_slice_str("yes"))) {
-        return tf_why(why, "direct= is %s: expected yes or no", tf_quote(value).text);
+    if (!tf_slice_eq(value, tf_slice_str("no")) && !tf_slice_eq(value, tf_slice_str("yes"))) {
+        return tf_why(why, "%s= is %s: expected yes or no", name, tf_quote(value).text);
     }
-    return twice ? tf_why(why, "direct= is given twice") : TF_OK;
+    return twice ? tf_why(why, "%s= is given twice", name) : TF_OK;
+}
+
+static tf_err parse_max_delay(uint32_t *out_ms, tf_slice value, char why[TF_WHY_MAX])
+{
+    uint64_t ms = 0;
+    size_t at = 0;
+    if (*out_ms != 0) {
+        return tf_why(why, "max-delay= is given twice");
+    }
+    for (; at < value.len && at < 6 && value.data[at] >= '0' && value.data[at] <= '9'; at++) {
+        ms = 10 * ms + (uint64_t)(value.data[at] - '0');
+    }
+    tf_slice unit = at > 0 ? tf_slice_of(value.data + at, value.len - at) : value;
+    if (!tf_slice_eq(unit, tf_slice_str("ms"))) {
+        ms *= tf_slice_eq(unit, tf_slice_str("s")) ? 1000 : tf_slice_eq(unit, tf_slice_str("m")) ? 60000 : 0;
+    }
+    if (ms < TF_MAX_DELAY_MS_MIN || ms > TF_MAX_DELAY_MS_MAX) {
+        return tf_why(why, "max-delay= is %s: expected 10ms to 1m, such as 300ms or 2s", tf_quote(value).text);
+    }
+    *out_ms = (uint32_t)ms;
+    return TF_OK;
+}
+
+static tf_err check_link_options(const tf_uri *uri, tf_uri_link_options link, char why[TF_WHY_MAX])
+{
+    bool several = strcmp(uri->uplinks, "auto") == 0 || strpbrk(uri->uplinks, ",*?[") != NULL;
+    if (link.bond && !several) {
+        return tf_why(why, "bond=yes needs several uplinks, as in uplinks=wwan0,wwan1&bond=yes");
+    }
+    if (link.max_delay_ms != 0 && !several) {
+        return tf_why(why, "max-delay= needs several uplinks, as in uplinks=wlan0,wwan0&metered=wwan0&max-delay=300ms");
+    }
+    return TF_OK;
 }
 
 static tf_err check_uplinks(tf_uri *uri, char why[TF_WHY_MAX])
@@ -230,6 +289,8 @@ typedef struct options_given {
     bool bind;
     bool direct;
     bool proxy;
+    bool bond;
+    tf_uri_link_options link;
     tf_slice *culprit; /* the part of the URI that an explanation may quote */
 } options_given;
 
@@ -272,7 +333,15 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
         return parse_or(uri, value, why);
     }
     if (tf_slice_eq(name, tf_slice_str("direct"))) {
-        return parse_direct(uri, value, &given->direct, why);
+        uri->no_direct = tf_slice_eq(value, tf_slice_str("no"));
+        return parse_yes_no("direct", value, &given->direct, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("bond"))) {
+        given->link.bond = tf_slice_eq(value, tf_slice_str("yes"));
+        return parse_yes_no("bond", value, &given->bond, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("max-delay"))) {
+        return parse_max_delay(&given->link.max_delay_ms, value, why);
     }
     if (tf_slice_eq(name, tf_slice_str("metered"))) {
         return parse_interfaces(uri->metered, "metered", value, why);
@@ -290,8 +359,8 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     }
     *given->culprit = name;
     return tf_why(why,
-                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, "
-                  "datagram-copy, uplinks, metered, copies, or, via, direct, proxy, keepalive or redial-max",
+                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, datagram-copy, "
+                  "uplinks, metered, copies, bond, max-delay, or, via, direct, proxy, keepalive or redial-max",
                   tf_quote(name).text);
 }
 
@@ -316,7 +385,9 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, tf_slice *culprit, ch
     if (given.proxy && uri->via_count > TF_URI_PROXY_SLOT) {
         return tf_why(why, "with proxy=, via= can be given at most %u times", TF_URI_PROXY_SLOT);
     }
-    return check_uplinks(uri, why);
+    tf_uri_set_link_options(uri, given.link);
+    tf_err err = check_uplinks(uri, why);
+    return err != TF_OK ? err : check_link_options(uri, given.link, why);
 }
 
 static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[TF_WHY_MAX])
@@ -421,6 +492,15 @@ static void append_duration(char out[TF_URI_TEXT_MAX], bool *any, const char *na
     append_option(out, any, name, span != 0 ? text : "");
 }
 
+static void append_link_options(char out[TF_URI_TEXT_MAX], bool *any, tf_uri_link_options link)
+{
+    char text[16];
+    unsigned ms = link.max_delay_ms;
+    (void)snprintf(text, sizeof(text), ms % 1000 == 0 ? "%us" : "%ums", ms % 1000 == 0 ? ms / 1000 : ms);
+    append_option(out, any, "bond", link.bond ? "yes" : "");
+    append_option(out, any, "max-delay", ms == 0 ? "" : ms == 60000 ? "1m" : text);
+}
+
 static void append_relay(char out[TF_URI_TEXT_MAX], bool *any, const char *name, const tf_uri_via *relay)
 {
     char node[TF_NODE_ID_TEXT_LEN + 1];
@@ -460,6 +540,7 @@ static const char *format(const tf_uri *uri, bool with_credentials, char out[TF_
     append_option(out, &any, "metered", uri->metered);
     const char digit[] = {(char)('0' + uri->copies), '\0'};
     append_option(out, &any, "copies", uri->copies == 0 ? "" : uri->copies < TF_ROUTES_MAX ? digit : "all");
+    append_link_options(out, &any, tf_uri_get_link_options(uri));
     append_duration(out, &any, "redial-max", uri->redial_max);
     append_duration(out, &any, "keepalive", uri->keepalive);
     return out;

@@ -16,7 +16,8 @@ static tf_hello take_config(tf_slice *input)
     uint8_t sets = tf_fuzz_u8(input);
     tf_hello_init(&hello);
     hello.versions[0] = 1 + (tf_fuzz_u8(input) & 1u);
-    hello.offer.features = sets & 1u;
+    hello.offer.features = (sets & 1u) != 0 ? TF_FEATURE_REVOKE | TF_FEATURE_PARTS : 0;
+    hello.offer.leg.present = (sets & 1u) != 0;
     hello.offer.routes = (sets & 2u) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     hello.offer.data = (tf_data_routes){(tf_routes)(sets >> 2 & 3u), (tf_routes)(sets >> 4 & 3u)};
     hello.offer.datagram.ciphers = (tf_ciphers)(1 + (sets >> 6) % 3);
@@ -66,6 +67,9 @@ static void answer(const tf_hello *theirs, const tf_hello *ours, const tf_negoti
     TF_ASSERT(at_dialler.send_routes == at_acceptor.receive_routes);
     TF_ASSERT(at_dialler.receive_routes == at_acceptor.send_routes);
     TF_ASSERT(at_dialler.session == at_acceptor.session && at_dialler.resumed == at_acceptor.resumed);
+    TF_ASSERT(at_acceptor.peer_unfinished <= at_dialler.own_unfinished);
+    TF_ASSERT(at_acceptor.peer_unfinished == 0 || at_acceptor.peer_unfinished >= at_acceptor.peer_limits.max_message);
+    TF_ASSERT(at_dialler.peer_unfinished == at_acceptor.own_unfinished);
 }
 
 static void run_hello(tf_slice payload, const tf_hello *ours, const tf_negotiate_session *state, size_t cap)

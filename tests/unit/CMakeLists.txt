@@ -207,3 +207,4 @@ tf_unit_test(test_library_rights tf_node)
 # With the sanitizers, optimizing these sources takes longer than it saves.
 get_directory_property(targets BUILDSYSTEM_TARGETS)
 set_target_properties(${targets} PROPERTIES TF_UNOPTIMIZED ${quick})
+tf_unit_test(test_handshake_options tf_handshake)

@@ -3,7 +3,7 @@
 
 #include "handshake/node_id.h"
 #include "node/lab/sim/support.h"
-#include "node/sys/uri.h"
+#include "node/sys/uri_dial.h"
 #include "tests/support/check_main.h"
 
 #define ID "baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
@@ -194,7 +194,7 @@ START_TEST(uri_bad_texts_say_what_is_wrong)
         {AT "h:1?stream-bind=a&stream-bind=b", "stream-bind= is given twice"},
         {AT "h:1?stream-bind=", "stream-bind= is \"\": expected a local address"},
         {AT "h:1?stream-bind=a b", "spaces and special characters"},
-        {AT "h:1?bond=a", "unknown option \"bond\": expected datagram"},
+        {AT "h:1?bund=a", "unknown option \"bund\": expected datagram"},
         {AT "h:1?bind=a", "expected fallback or strict"},
         {AT "h:1?bind=fallback&bind=strict", "twice"},
         {AT "h:1?redial-max=1s&redial-max=1s", "twice"},
@@ -290,6 +290,80 @@ START_TEST(uri_longest_text_is_printed_whole)
 }
 END_TEST
 
+#define TWO AT "h:1?uplinks=a,b"
+
+START_TEST(uri_keeps_bond_and_max_delay)
+{
+    static const struct {
+        const char *text;
+        const char *printed; /* NULL: the same */
+        tf_uri_link_options link;
+    } rows[] = {
+        {TWO "&bond=yes", NULL, {true, 0}},
+        {TWO "&bond=no", TWO, {false, 0}},
+        {AT "h:1?bond=no", AT "h:1", {false, 0}},
+        {TWO "&metered=b&bond=yes&max-delay=10ms", NULL, {true, 10}},
+        {AT "h:1?uplinks=auto&max-delay=1500ms", NULL, {false, 1500}},
+        {AT "h:1?uplinks=ppp*&max-delay=2000ms", AT "h:1?uplinks=ppp*&max-delay=2s", {false, 2000}},
+        {TWO "&max-delay=60s", TWO "&max-delay=1m", {false, 60000}},
+        {AT "h:1?max-delay=1s&stream-bind=a&datagram-bind=b&metered=b", TWO "&metered=b&max-delay=1s", {false, 1000}},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        tf_uri uri;
+        char text[TF_URI_TEXT_MAX];
+        ck_assert_msg(tf_uri_parse(&uri, rows[i].text, why) == TF_OK, "%s", why);
+        ck_assert_int_eq(tf_uri_get_link_options(&uri).bond, rows[i].link.bond);
+        ck_assert_uint_eq(tf_uri_get_link_options(&uri).max_delay_ms, rows[i].link.max_delay_ms);
+        ck_assert_str_eq(tf_uri_format(&uri, text), rows[i].printed != NULL ? rows[i].printed : rows[i].text);
+    }
+}
+END_TEST
+
+START_TEST(uri_keeps_bond_beside_the_most_relays)
+{
+    for (int via = 0; via <= 1; via++) {
+        tf_uri uri;
+        char text[TF_URI_TEXT_MAX];
+        char again[TF_URI_TEXT_MAX];
+        ck_assert_int_eq(tf_uri_parse(&uri, via ? TWO : TWO "&proxy=p:1", why), TF_OK);
+        tf_uri_via *relays = via ? uri.via : uri.alternatives;
+        size_t count = *(via ? &uri.via_count : &uri.alternative_count) = via ? TF_URI_VIA_MAX : TF_URI_OR_MAX;
+        for (size_t i = 0; i < count; i++) {
+            relays[i] = (tf_uri_via){.node = {{(uint8_t)(i + 1), 0xff}}, .address = uri.stream};
+        }
+        size_t len = strlen(tf_uri_format(&uri, text));
+        (void)snprintf(text + len, sizeof(text) - len, "&bond=yes&max-delay=1s");
+        ck_assert_msg(tf_uri_parse(&uri, text, why) == TF_OK, "%s", why);
+        ck_assert_str_eq(tf_uri_format(&uri, again), text);
+    }
+}
+END_TEST
+
+START_TEST(uri_refuses_bad_or_useless_bond_and_max_delay)
+{
+    static const char *const rows[][2] = {
+        {TWO "&bond=1", "bond= is \"1\": expected yes or no"},
+        {TWO "&bond=no&bond=yes", "bond= is given twice"},
+        {TWO "&max-delay=1s&max-delay=1s", "max-delay= is given twice"},
+        {TWO "&max-delay=", "expected 10ms to 1m"},
+        {TWO "&max-delay=300", "expected 10ms to 1m"},
+        {TWO "&max-delay=ms", "expected 10ms to 1m"},
+        {TWO "&max-delay=9ms", "expected 10ms to 1m"},
+        {TWO "&max-delay=60001ms", "expected 10ms to 1m"},
+        {TWO "&max-delay=4294967596ms", "expected 10ms to 1m"},
+        {AT "h:1?bond=yes", "bond=yes needs several uplinks"},
+        {AT "h:1?uplinks=a&bond=yes", "bond=yes needs several uplinks"},
+        {AT "h:1?stream-bind=a&datagram-bind=b&bond=yes", "bond=yes needs several uplinks"},
+        {AT "h:1?max-delay=1s", "max-delay= needs several uplinks"},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        tf_uri uri;
+        ck_assert_msg(tf_uri_parse(&uri, rows[i][0], why) == TF_ERR_USAGE, "%s", rows[i][0]);
+        ck_assert_msg(strstr(why, rows[i][1]) != NULL, "%s: %s", rows[i][0], why);
+    }
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {endpoint_good_texts_are_read_and_printed,
@@ -300,6 +374,9 @@ int main(void)
                                   uri_bad_texts_say_what_is_wrong,
                                   uri_any_bytes_are_refused_or_come_out_as_they_went_in,
                                   uri_longest_text_is_printed_whole,
+                                  uri_keeps_bond_and_max_delay,
+                                  uri_keeps_bond_beside_the_most_relays,
+                                  uri_refuses_bad_or_useless_bond_and_max_delay,
                                   NULL};
     return tf_test_run("node/uri", tests);
 }
