@@ -1,4 +1,5 @@
 /* One pipe: its life and its owner's calls. */
+#include "node/base/traffic.h"
 #include "node/mesh/pipe_internal.h"
 
 static tf_slice keep(uint8_t *room, size_t cap, tf_slice text)
@@ -152,6 +153,21 @@ void tf_pipe_set_handler(tf_pipe *pipe, const tf_pipe_handler *handler)
     if (pipe != NULL && handler != NULL && handler->ready != NULL) {
         pipe->owner.handler = *handler;
     }
+}
+
+void tf_pipe_reorder(tf_pipe *pipe, tf_priority priority)
+{
+    pipe->owner.priority = priority;
+    tf_pipe_schedule(pipe);
+}
+
+tf_err tf_pipe_set_priority(tf_pipe *pipe, tf_priority priority)
+{
+    if (pipe == NULL || !tf_priority_is_valid(priority)) {
+        return TF_ERR_USAGE;
+    }
+    tf_pipe_reorder(pipe, priority);
+    return TF_OK;
 }
 
 tf_slice tf_pipe_peek(const tf_pipe *pipe)

@@ -22,6 +22,7 @@ typedef struct tf_pipe_owner {
     tf_list *ready; /* for tf_pipe_next_ready */
     tf_pipe_handler handler;
     bool datagrams; /* it takes flows instead of byte streams */
+    tf_priority priority; /* of a new pipe */
 } tf_pipe_owner;
 
 /* Decides whether a peer may use a service, without side effects. TF_REFUSAL_NONE: it may, and *owner is set. */
@@ -32,6 +33,8 @@ TF_MUST_CHECK tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *ad
 void tf_pipes_free(tf_pipes *pipes);
 /* Aborts the accepted pipes that `admit` now refuses permanently. */
 void tf_pipes_review(tf_pipes *pipes);
+/* Sets the priority of the accepted pipes of a service. */
+void tf_pipes_set_priority(tf_pipes *pipes, tf_slice service, tf_priority priority);
 /* True if data that was queued before such an abort has been unacknowledged for over a second. Pipes keep their queue
  * short, so this happens only behind other output or on a link that has slowed down. */
 bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now);

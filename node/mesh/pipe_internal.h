@@ -85,6 +85,7 @@ void tf_pipe_destroy(tf_pipe *pipe);
 void tf_pipe_notify(tf_pipe *pipe);
 /* Makes the next visit of the connection look at the pipe. */
 void tf_pipe_schedule(tf_pipe *pipe);
+void tf_pipe_reorder(tf_pipe *pipe, tf_priority priority);
 /* Drops the peer's object, or the promise for it. */
 void tf_pipe_release(tf_pipe *pipe);
 /* Sets FAILED and schedules an abort. Does nothing if the state is final. */

@@ -3,6 +3,7 @@
 #ifndef TF_NODE_MESH_PIPE_PUBLIC_H
 #define TF_NODE_MESH_PIPE_PUBLIC_H
 
+#include "node/base/traffic_public.h"
 #include "proto/types.h"
 
 TF_PUBLIC_BEGIN
@@ -42,6 +43,9 @@ typedef struct tf_pipe_info {
 
 tf_pipe_info tf_pipe_get_info(const tf_pipe *pipe);
 void tf_pipe_set_handler(tf_pipe *pipe, const tf_pipe_handler *handler);
+/* Orders this side's output among the other traffic of the connection. It has no effect on a flow, whose datagrams
+ * never wait for a backlog. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_pipe_set_priority(tf_pipe *pipe, tf_priority priority);
 
 /* The next part of the input, valid until it is consumed; empty if there is none. Works in every state. */
 tf_slice tf_pipe_peek(const tf_pipe *pipe);

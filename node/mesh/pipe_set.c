@@ -188,6 +188,16 @@ void tf_pipes_review(tf_pipes *pipes)
     }
 }
 
+void tf_pipes_set_priority(tf_pipes *pipes, tf_slice service, tf_priority priority)
+{
+    for (tf_list_node *node = pipes->all.head.next; node != &pipes->all.head; node = node->next) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_all);
+        if (pipe->accepted && tf_slice_eq(pipe->info.service, service)) {
+            tf_pipe_reorder(pipe, priority);
+        }
+    }
+}
+
 bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now)
 {
     const tf_pipe_group *group = conn->pipes;

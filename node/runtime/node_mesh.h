@@ -13,6 +13,13 @@
 struct tf_connection;
 struct tf_leg;
 
+/* The local uplinks of a connection that carries circuits. */
+typedef struct tf_carrier {
+    uint64_t uplinks; /* a digest of the interfaces that carry its messages; 0: unknown */
+    bool doubled;     /* one of them carries two copies */
+    bool metered;
+} tf_carrier;
+
 typedef struct tf_mesh {
     tf_circuits *circuits;
     tf_list ready; /* pipes of circuits that end here */

@@ -1,17 +1,32 @@
 #include "node/runtime/node_pipes.h"
 
 #include "node/base/name.h"
+#include "node/base/traffic.h"
 #include "node/mesh/flow.h"
 #include "node/runtime/peer_internal.h"
 
-static const tf_node_service *find_service(const tf_node_service *list, size_t count, tf_slice name)
+typedef struct tf_offered_service {
+    tf_node_service service;
+    tf_priority priority;
+} tf_offered_service;
+
+static tf_offered_service *find_offered(const tf_node *node, tf_slice name)
 {
-    for (size_t i = 0; i < count; i++) {
-        if (tf_slice_eq(list[i].name, name)) {
-            return &list[i];
+    for (size_t i = 0; i < node->pipes.service_count; i++) {
+        if (tf_slice_eq(node->pipes.services[i].service.name, name)) {
+            return &node->pipes.services[i];
         }
     }
     return NULL;
+}
+
+static bool has_name(const tf_node_service *list, size_t count, tf_slice name)
+{
+    bool found = false;
+    for (size_t i = 0; i < count && !found; i++) {
+        found = tf_slice_eq(list[i].name, name);
+    }
+    return found;
 }
 
 static bool is_allowed(const tf_node *node, const tf_hub_access *allow, const tf_node_id *id)
@@ -30,14 +45,15 @@ static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_o
     if (tf_circuits_is_service(name)) {
         return tf_circuits_admit(node->mesh.circuits, conn, name, owner);
     }
-    const tf_node_service *service = find_service(node->pipes.services, node->pipes.service_count, name);
-    if (service == NULL) {
+    const tf_offered_service *offered = find_offered(node, name);
+    if (offered == NULL) {
         return TF_REFUSAL_NOT_FOUND;
     }
+    const tf_node_service *service = &offered->service;
     if (!is_allowed(node, &service->allow, tf_conn_peer(conn))) {
         return TF_REFUSAL_FORBIDDEN;
     }
-    *owner = (tf_pipe_owner){&node->pipes.ready, service->handler, service->datagrams};
+    *owner = (tf_pipe_owner){&node->pipes.ready, service->handler, service->datagrams, offered->priority};
     return node->draining ? TF_REFUSAL_DRAINING : TF_REFUSAL_NONE;
 }
 
@@ -84,22 +100,23 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
     if (node == NULL || count > TF_SERVICES_MAX || (services == NULL && count > 0)) {
         return TF_ERR_USAGE;
     }
-    size_t size = (count + 1) * sizeof(*services);
+    size_t size = (count + 1) * sizeof(tf_offered_service);
     for (size_t i = 0; i < count; i++) {
-        if (!is_valid(&services[i]) || find_service(services, i, services[i].name) != NULL) {
+        if (!is_valid(&services[i]) || has_name(services, i, services[i].name)) {
             return TF_ERR_USAGE;
         }
         size += services[i].name.len + services[i].allow.count * sizeof(tf_node_id);
     }
-    tf_node_service *copy = tf_alloc(node->mem, size);
+    tf_offered_service *copy = tf_alloc(node->mem, size);
     if (copy == NULL) {
         return TF_ERR_NOMEM;
     }
     uint8_t *at = (uint8_t *)&copy[count];
     for (size_t i = 0; i < count; i++) {
-        copy[i] = services[i];
-        copy[i].name.data = append(&at, services[i].name.data, services[i].name.len);
-        copy[i].allow.keys = append(&at, services[i].allow.keys, services[i].allow.count * sizeof(tf_node_id));
+        const tf_offered_service *before = find_offered(node, services[i].name);
+        copy[i] = (tf_offered_service){services[i], before != NULL ? before->priority : TF_PRIORITY_NORMAL};
+        copy[i].service.name.data = append(&at, services[i].name.data, services[i].name.len);
+        copy[i].service.allow.keys = append(&at, services[i].allow.keys, services[i].allow.count * sizeof(tf_node_id));
     }
     tf_free(node->mem, node->pipes.services, node->pipes.services_size);
     node->pipes.services = copy;
@@ -107,6 +124,19 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
     node->pipes.services_size = size;
     tf_pipes_review(node->pipes.core);
     tf_node_review_rights(node);
+    return TF_OK;
+}
+
+tf_err tf_node_set_service_priority(tf_node *node, tf_slice service, tf_priority priority)
+{
+    tf_offered_service *offered = node != NULL && tf_slice_is_valid(service) ? find_offered(node, service) : NULL;
+    if (offered == NULL || !tf_priority_is_valid(priority)) {
+        return TF_ERR_USAGE;
+    }
+    if (offered->priority != priority) {
+        offered->priority = priority;
+        tf_pipes_set_priority(node->pipes.core, service, priority);
+    }
     return TF_OK;
 }
 

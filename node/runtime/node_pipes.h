@@ -8,7 +8,7 @@
 typedef struct tf_node_pipes {
     tf_pipes *core;
     tf_list ready;
-    tf_node_service *services; /* one block, followed by the names and keys */
+    struct tf_offered_service *services; /* one block, followed by the names and keys */
     size_t service_count;
     size_t services_size;
     tf_time patience; /* 0: the peer's connect_timeout */
@@ -16,6 +16,9 @@ typedef struct tf_node_pipes {
 
 TF_MUST_CHECK tf_err tf_node_pipes_init(tf_node *node);
 void tf_node_pipes_free(tf_node *node);
+/* Sets the priority of the pipes that a service accepts, open ones included. It lasts for as long as a service has that
+ * name. TF_ERR_USAGE: there is no such service or priority. */
+TF_MUST_CHECK tf_err tf_node_set_service_priority(tf_node *node, tf_slice service, tf_priority priority);
 /* New pipes wait this long for a session, whatever the peer's connect_timeout. */
 void tf_node_set_pipe_patience(tf_node *node, tf_time patience);
 /* Calls the handlers of the pipes that are ready. */
