@@ -40,7 +40,11 @@ tf_library(tf_node
         rpc/hub_objects.c
         rpc/hub_objects_queue.c
         rpc/hub_turn.c
+        rpc/parts.c
         rpc/rpc.c
+        rpc/scheduler.c
+        rpc/transfer.c
+        rpc/turn_order.c
         store/catalog.c
         store/gaps.c
         store/store.c

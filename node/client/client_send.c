@@ -289,7 +289,7 @@ static tf_err send_ready(tf_client_channel *channel)
     tf_client *client = channel->client;
     tf_item *first = item_at(channel->cursor);
     tf_batch batch;
-    tf_batch_init(&batch, tf_conn_batch_size(client->conn, client->rpc->now));
+    tf_batch_init(&batch, tf_conn_batch_size(client->conn));
     if (first->in_channel.next != &channel->sends.head && may_batch(client)) {
         gather(channel, &batch);
     }

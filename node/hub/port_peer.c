@@ -139,7 +139,7 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
 
 static size_t run_size(const tf_port *port)
 {
-    return tf_conn_batch_size(conn_of(port), port->hub->rpc.now);
+    return tf_conn_batch_size(conn_of(port));
 }
 
 static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf_batch *run)

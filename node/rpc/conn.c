@@ -3,8 +3,6 @@
 #include "node/rpc/batch.h"
 #include "node/rpc/rpc_internal.h"
 
-#define SAMPLE_SPAN (10 * TF_MS)
-#define FAST_SEGMENT_TIME (TF_MS / 2)
 #define FAST_DISTANCE (2 * TF_MS)
 
 tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
@@ -23,6 +21,9 @@ tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
         tf_conn_free(conn);
         return err;
     }
+    tf_scheduler_init(conn);
+    conn->parts =
+        (tf_parts){.mem = config->mem, .limit = config->parts_limit, .max_message = config->session.local.max_message};
     *out = conn;
     return TF_OK;
 }
@@ -34,6 +35,7 @@ void tf_conn_free(tf_conn *conn)
     }
     TF_ASSERT(conn->rpc == NULL);
     const tf_mem *mem = conn->config.mem;
+    tf_parts_clear(&conn->parts);
     tf_session_free(conn->session);
     tf_link_free(conn->link);
     tf_free(mem, conn, sizeof(*conn));
@@ -108,21 +110,14 @@ void tf_conn_used(tf_conn *conn, tf_time now)
 
 /* An item waits for the whole of its batch. Large batches therefore need a link that is fast right now, and that has
  * no distant route to fail over to. */
-size_t tf_conn_batch_size(tf_conn *conn, tf_time now)
+size_t tf_conn_batch_size(const tf_conn *conn)
 {
     if (!conn->config.batches) {
         return 0;
     }
-    tf_time span = now - conn->sampled_at;
-    if (span >= SAMPLE_SPAN) {
-        uint64_t acked = tf_link_acked_below(conn->link);
-        conn->is_fast = span < TF_SECOND && acked - conn->sampled_acked >= span / FAST_SEGMENT_TIME &&
-                        tf_link_distance(conn->link) <= FAST_DISTANCE &&
-                        conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
-        conn->sampled_at = now;
-        conn->sampled_acked = acked;
-    }
-    return conn->is_fast ? TF_BATCH_LARGE : TF_BATCH_SMALL;
+    bool is_fast = tf_link_piece_size(conn->link) >= TF_BATCH_LARGE && tf_link_distance(conn->link) <= FAST_DISTANCE &&
+                   conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
+    return is_fast ? TF_BATCH_LARGE : TF_BATCH_SMALL;
 }
 
 /* When nothing went or came for a keepalive's time, the session gives its memory back, as the link does. */

@@ -6,6 +6,7 @@
 #ifndef TF_NODE_CONN_H
 #define TF_NODE_CONN_H
 
+#include "node/base/traffic_public.h"
 #include "paths/link.h"
 #include "proto/session.h"
 
@@ -19,6 +20,8 @@ typedef struct tf_conn_config {
     bool relay;                /* the peer has the `relay` right: the origin it states is believed (S1) */
     bool limited;              /* the peer has only the rights that name it */
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
+    uint32_t parts_limit;        /* bytes of unfinished messages that we accept; 0: "parts" was not agreed */
+    uint32_t peer_parts_limit;   /* the same, as the peer announced it */
     void *owner;               /* the edge's own, see tf_conn_owner */
     const tf_mem *mem;
 } tf_conn_config;
@@ -40,6 +43,15 @@ uint64_t tf_conn_session_number(const tf_conn *conn);
 uint32_t tf_conn_peer_max_in_flight(const tf_conn *conn);
 /* True while another process with the same key publishes one of its names. */
 bool tf_conn_has_rival(const tf_conn *conn);
+
+/* Estimates of the bytes that wait above the session. */
+typedef struct tf_conn_backlog {
+    uint64_t waiting[TF_PRIORITY_COUNT]; /* by tf_priority, without those that are held */
+    uint64_t held;                       /* unmetered only, while a metered route carries */
+} tf_conn_backlog;
+
+/* Takes time in proportion to the sources that have something to send. */
+tf_conn_backlog tf_conn_get_backlog(const tf_conn *conn);
 
 /* Link and session. After a tick call tf_hub_touch. An error of the session is kept and comes out of the hub as
  * TF_HUB_CONN_FAILED. */

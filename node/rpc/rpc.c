@@ -50,6 +50,7 @@ tf_err tf_rpc_attach(tf_rpc *rpc, tf_conn *conn, void *served)
 /* What the conn had here is undone; what it sent and is being committed stays. Nothing is passed on to it any more. */
 static void forget(tf_rpc *rpc, tf_conn *conn)
 {
+    tf_scheduler_stop(conn);
     tf_router_detach(rpc->router, rpc->now, conn->session);
     if (conn->pipes != NULL) {
         rpc->pipes->service.detached(&rpc->pipes->service, conn);
@@ -150,6 +151,17 @@ void tf_hub_fail(tf_conn *conn, tf_err err)
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
+static tf_err take_part(tf_rpc *rpc, tf_conn *conn, tf_slice part)
+{
+    tf_slice joined;
+    tf_err err = tf_parts_recv(&conn->parts, part, &joined);
+    if (err == TF_OK && joined.len > 0) {
+        err = tf_hub_turn(rpc, conn, joined);
+        tf_parts_release(&conn->parts);
+    }
+    return err;
+}
+
 /* Takes messages from the link. True: there may be more. */
 static bool take_messages(tf_rpc *rpc, tf_conn *conn)
 {
@@ -158,7 +170,7 @@ static bool take_messages(tf_rpc *rpc, tf_conn *conn)
         if (!tf_link_next_message(conn->link, &message, &conn->via)) {
             return false;
         }
-        tf_err err = tf_hub_turn(rpc, conn, message);
+        tf_err err = tf_part_is_part(message) ? take_part(rpc, conn, message) : tf_hub_turn(rpc, conn, message);
         if (err != TF_OK) {
             tf_hub_fail(conn, err);
         }
@@ -167,24 +179,6 @@ static bool take_messages(tf_rpc *rpc, tf_conn *conn)
         }
     }
     return true;
-}
-
-/* Hands what the session has encoded to the link, as far as there is room. */
-static tf_err pump_out(tf_rpc *rpc, tf_conn *conn)
-{
-    tf_slice message = {NULL, 0};
-    while (tf_session_peek_out(conn->session, &message)) {
-        tf_err err = tf_link_send(conn->link, rpc->now, message);
-        if (err == TF_ERR_AGAIN || err == TF_ERR_CLOSED) { /* closed: its owner is about to hear of it */
-            return TF_OK;
-        }
-        if (err != TF_OK) {
-            return err;
-        }
-        tf_session_pop_out(conn->session);
-        tf_conn_used(conn, rpc->now);
-    }
-    return TF_OK;
 }
 
 /* The peer takes nothing and goes on asking: what must be answered has its end, too (P7). One that keeps to max_results
@@ -199,7 +193,7 @@ static tf_err visit_parts(tf_rpc *rpc, tf_conn *conn, bool *more)
 {
     tf_err err = conn->error;
     if (err == TF_OK) {
-        err = pump_out(rpc, conn); /* room for what is fed */
+        err = tf_scheduler_flush(conn); /* room for what is fed */
     }
     if (err == TF_OK && rpc->pipes != NULL) {
         err = rpc->pipes->service.visit(&rpc->pipes->service, conn, more);
@@ -210,15 +204,19 @@ static tf_err visit_parts(tf_rpc *rpc, tf_conn *conn, bool *more)
     if (err == TF_OK) {
         err = rpc->server->visit(rpc->server, conn, more);
     }
+    if (err == TF_OK && !conn->failed) {
+        err = tf_scheduler_run(conn, more);
+    }
     tf_hub_settle(rpc);
     if (err == TF_OK && !conn->failed) {
-        err = pump_out(rpc, conn);
+        err = tf_scheduler_flush(conn);
     }
     return err == TF_OK && owes_too_much(rpc, conn) ? TF_ERR_PEER_LIMIT : err;
 }
 
 static void visit(tf_rpc *rpc, tf_conn *conn)
 {
+    conn->scheduler.is_visited = true;
     bool more = conn->error == TF_OK && take_messages(rpc, conn);
     if (conn->failed) {
         return;

@@ -1,0 +1,434 @@
+#include "node/rpc/scheduler.h"
+
+#include "node/rpc/batch.h"
+#include "node/rpc/rpc_internal.h"
+
+#define QUANTUM_MAX ((size_t)64 * 1024)
+#define VISIT_TURNS 256u
+#define VISIT_BYTES ((size_t)1 << 20)
+#define TURN_COST_MIN 16u /* so that a source which sends nothing cannot keep the turn */
+#define FRESH_POOL TF_PRIORITY_COUNT
+
+_Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
+
+static size_t min_size(size_t a, size_t b)
+{
+    return a < b ? a : b;
+}
+
+static tf_source *first_of(const tf_list *list)
+{
+    return tf_list_is_empty(list) ? NULL : TF_CONTAINER(list->head.next, tf_source, in_state);
+}
+
+/* In whole segments, so that no packet is sent half empty. */
+static size_t piece_size(const tf_conn *conn)
+{
+    return (tf_link_piece_size(conn->link) + TF_SEGMENT_DATA_MAX / 2) / TF_SEGMENT_DATA_MAX * TF_SEGMENT_DATA_MAX;
+}
+
+static bool fits_piece(size_t len, size_t piece)
+{
+    return len <= piece + piece / 4;
+}
+
+static bool has_room(const tf_conn *conn)
+{
+    return tf_link_budget_left(conn->link) > tf_session_out_bytes(conn->session);
+}
+
+/* -- states of a source -------------------------------------------------------------------------------------------- */
+
+static void ask_for_run(tf_conn *conn)
+{
+    if (!conn->scheduler.is_visited) {
+        tf_hub_wake(conn);
+    }
+}
+
+static void leave_state(tf_source *source)
+{
+    tf_scheduler *s = &source->conn->scheduler;
+    if (source->state == TF_SOURCE_READY) {
+        tf_turn_order_remove(&s->order, source);
+    } else {
+        tf_list_remove(&source->in_state);
+    }
+}
+
+static void set_ready(tf_source *source, uint64_t waiting)
+{
+    leave_state(source);
+    source->state = TF_SOURCE_READY;
+    tf_turn_order_add(&source->conn->scheduler.order, source, waiting);
+}
+
+static void set_aside(tf_source *source, tf_source_state state, tf_list *list)
+{
+    leave_state(source);
+    source->state = state;
+    tf_list_append(list, &source->in_state);
+}
+
+static void resume(tf_source *source)
+{
+    set_ready(source, source->kind->waiting(source));
+}
+
+static void wake_pool_queues(tf_scheduler *s)
+{
+    for (size_t pool = 0; pool < TF_TRANSFER_POOLS; pool++) {
+        tf_list_node *node = tf_list_first(&s->pool_queues[pool]);
+        if (node != NULL && TF_CONTAINER(node, tf_source, in_pool)->state == TF_SOURCE_PAUSED) {
+            resume(TF_CONTAINER(node, tf_source, in_pool));
+        }
+    }
+}
+
+static void leave_pool_queue(tf_source *source)
+{
+    if (tf_list_has(&source->in_pool)) {
+        tf_list_remove(&source->in_pool);
+        wake_pool_queues(&source->conn->scheduler);
+    }
+}
+
+static void end_transfer(tf_scheduler *s, tf_transfer **transfer)
+{
+    tf_transfer_free(&s->transfers, *transfer);
+    *transfer = NULL;
+    wake_pool_queues(s);
+}
+
+void tf_source_cancel(tf_source *source)
+{
+    if (source->transfer != NULL) {
+        end_transfer(&source->conn->scheduler, &source->transfer);
+        ask_for_run(source->conn);
+    }
+}
+
+void tf_source_wake(tf_source *source, tf_conn *conn)
+{
+    TF_ASSERT(source->conn == NULL || source->conn == conn);
+    bool is_waiting = source->state == TF_SOURCE_PAUSED && !tf_list_has(&source->in_pool);
+    if (conn->scheduler.is_stopped) {
+        return;
+    }
+    if (source->state == TF_SOURCE_ASLEEP || is_waiting) {
+        source->conn = conn;
+        resume(source);
+        ask_for_run(conn);
+    } else if (source->state == TF_SOURCE_BLOCKED) {
+        ask_for_run(conn);
+    }
+}
+
+/* The source no longer waits for a reservation, so the next in its queue may try. */
+static void give_way(tf_source *source)
+{
+    if (tf_list_has(&source->in_pool)) {
+        leave_pool_queue(source);
+        ask_for_run(source->conn);
+    }
+}
+
+void tf_source_sleep(tf_source *source)
+{
+    if (source->state == TF_SOURCE_ASLEEP) {
+        return;
+    }
+    tf_scheduler *s = &source->conn->scheduler;
+    give_way(source);
+    tf_source_cancel(source);
+    leave_state(source);
+    source->state = TF_SOURCE_ASLEEP;
+    source->conn = NULL;
+    s->turn.source = s->turn.source == source ? NULL : s->turn.source;
+}
+
+void tf_source_pause(tf_source *source)
+{
+    if (source->state != TF_SOURCE_ASLEEP && source->state != TF_SOURCE_HELD) {
+        give_way(source);
+        set_aside(source, TF_SOURCE_PAUSED, &source->conn->scheduler.paused);
+    }
+}
+
+void tf_source_set_traffic(tf_source *source, tf_traffic traffic)
+{
+    if (source->traffic.priority == traffic.priority && source->traffic.unmetered_only == traffic.unmetered_only) {
+        return;
+    }
+    if (source->state == TF_SOURCE_ASLEEP) {
+        source->traffic = traffic;
+        return;
+    }
+    tf_source_pause(source);
+    source->traffic = traffic;
+    resume(source);
+    ask_for_run(source->conn);
+}
+
+bool tf_source_is_held(const tf_source *source, const tf_conn *conn)
+{
+    return source->traffic.unmetered_only && tf_link_is_metered(conn->link);
+}
+
+bool tf_source_may_bypass(const tf_source *source, const tf_conn *conn, size_t len)
+{
+    return conn->scheduler.order.count == 0 && source->state == TF_SOURCE_ASLEEP && has_room(conn) &&
+           (len <= TF_PIECE_MIN || fits_piece(len, piece_size(conn))) && !tf_source_is_held(source, conn);
+}
+
+static void hold(tf_source *source)
+{
+    give_way(source);
+    tf_source_cancel(source);
+    set_aside(source, TF_SOURCE_HELD, &source->conn->scheduler.held);
+    if (source->kind->held != NULL) {
+        source->kind->held(source);
+    }
+}
+
+/* -- within a turn ------------------------------------------------------------------------------------------------- */
+
+/* Sources get their reservations in order of arrival, so smaller messages cannot starve a large one. False: there is no
+ * memory for a copy, so the message goes whole. */
+static bool start_transfer(tf_source *source, tf_slice bytes)
+{
+    tf_scheduler *s = &source->conn->scheduler;
+    if (!tf_list_has(&source->in_pool)) {
+        source->pool = tf_list_has(&source->in_fresh) ? FRESH_POOL : (unsigned)tf_turn_order_rank(source);
+        tf_list_append(&s->pool_queues[source->pool], &source->in_pool);
+    }
+    tf_err err = TF_ERR_AGAIN;
+    if (tf_list_first(&s->pool_queues[source->pool]) == &source->in_pool) {
+        err = tf_transfer_new(&source->transfer, &s->transfers, source->pool, bytes);
+    }
+    if (err == TF_ERR_AGAIN) {
+        set_aside(source, TF_SOURCE_PAUSED, &s->paused);
+    } else {
+        leave_pool_queue(source);
+    }
+    return err != TF_ERR_NOMEM;
+}
+
+bool tf_source_offer(tf_source *source, tf_slice bytes)
+{
+    tf_conn *conn = source->conn;
+    tf_scheduler *s = &conn->scheduler;
+    TF_ASSERT(s->turn.source == source);
+    if (source->transfer != NULL && tf_transfer_has_bytes(source->transfer, bytes)) {
+        if (s->finishing != NULL || !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
+            s->has_offered = true;
+            return false;
+        }
+        s->finishing = source->transfer;
+        source->transfer = NULL;
+        return true;
+    }
+    tf_source_cancel(source);
+    if (fits_piece(bytes.len, s->piece) || bytes.len >= conn->config.session.remote.max_message) {
+        return true; /* the latter fails at once */
+    }
+    if (s->turn.is_overdraft || (tf_list_has(&source->in_fresh) && bytes.len > source->fresh_left)) {
+        s->has_offered = true;
+        set_ready(source, bytes.len); /* its estimate was too low */
+        return false;
+    }
+    s->has_offered = bytes.len <= s->transfers.pool_size && start_transfer(source, bytes);
+    return !s->has_offered;
+}
+
+/* A lone small message is not delayed by later ones, so a fresh source gets the batches of live traffic. */
+size_t tf_source_batch_size(const tf_source *source)
+{
+    const tf_conn *conn = source->conn;
+    size_t live = tf_conn_batch_size(conn);
+    if (live == 0 || conn->scheduler.turn.is_fresh) {
+        return conn->scheduler.turn.is_overdraft ? min_size(live, TF_BATCH_SMALL) : live;
+    }
+    size_t envelope = TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL;
+    size_t size = min_size(conn->scheduler.piece - envelope, conn->config.session.remote.max_message / 2);
+    return min_size(size, TF_BATCH_LARGE);
+}
+
+/* -- the connection ------------------------------------------------------------------------------------------------ */
+
+void tf_scheduler_init(tf_conn *conn)
+{
+    tf_scheduler *s = &conn->scheduler;
+    tf_turn_order_init(&s->order);
+    tf_list_init(&s->blocked);
+    tf_list_init(&s->paused);
+    tf_list_init(&s->held);
+    for (size_t pool = 0; pool < TF_TRANSFER_POOLS; pool++) {
+        tf_list_init(&s->pool_queues[pool]);
+    }
+    s->transfers = (tf_transfers){
+        .mem = conn->config.mem, .link = conn->link, .pool_size = conn->config.peer_parts_limit / TF_TRANSFER_POOLS};
+}
+
+#define SOURCE_LISTS 6u
+
+static const tf_list *source_list(const tf_scheduler *s, size_t index)
+{
+    const tf_list *lists[SOURCE_LISTS] = {&s->paused,
+                                          &s->blocked,
+                                          &s->held,
+                                          &s->order.classes[0].round,
+                                          &s->order.classes[1].round,
+                                          &s->order.classes[2].round};
+    return lists[index];
+}
+
+void tf_scheduler_stop(tf_conn *conn)
+{
+    tf_scheduler *s = &conn->scheduler;
+    s->is_stopped = true;
+    for (size_t i = 0; i < SOURCE_LISTS; i++) { /* paused ones first: they may become ready meanwhile */
+        for (tf_source *source; (source = first_of(source_list(s, i))) != NULL;) {
+            tf_source_sleep(source);
+        }
+    }
+    if (s->finishing != NULL) {
+        end_transfer(s, &s->finishing);
+    }
+}
+
+tf_conn_backlog tf_conn_get_backlog(const tf_conn *conn)
+{
+    tf_conn_backlog backlog = {0};
+    bool is_metered = tf_link_is_metered(conn->link);
+    for (size_t i = 0; i < SOURCE_LISTS; i++) {
+        const tf_list_node *end = &source_list(&conn->scheduler, i)->head;
+        for (tf_list_node *node = end->next; node != end; node = node->next) {
+            const tf_source *source = TF_CONTAINER(node, tf_source, in_state);
+            bool is_held = is_metered && source->traffic.unmetered_only;
+            *(is_held ? &backlog.held : &backlog.waiting[source->traffic.priority]) += source->kind->waiting(source);
+        }
+    }
+    return backlog;
+}
+
+/* TF_ERR_AGAIN or TF_ERR_CLOSED: the link did not take everything. */
+static tf_err flush(tf_conn *conn, bool once)
+{
+    tf_scheduler *s = &conn->scheduler;
+    tf_time now = conn->rpc->now;
+    tf_slice message = {NULL, 0};
+    while (tf_session_peek_out(conn->session, &message)) {
+        tf_err err = s->finishing != NULL ? tf_transfer_send_last(&s->transfers, s->finishing, now, message)
+                     : once               ? tf_link_send_once(conn->link, now, message)
+                                          : tf_link_send(conn->link, now, message);
+        if (err != TF_OK) {
+            return err;
+        }
+        tf_session_pop_out(conn->session);
+        tf_conn_used(conn, now);
+    }
+    if (s->finishing != NULL) {
+        end_transfer(s, &s->finishing);
+    }
+    return tf_transfers_send_cancels(&s->transfers, now);
+}
+
+/* The owner of a closed link is about to hear of it. */
+static tf_err unless_link_is_full(tf_err err)
+{
+    return err == TF_ERR_AGAIN || err == TF_ERR_CLOSED ? TF_OK : err;
+}
+
+tf_err tf_scheduler_flush(tf_conn *conn)
+{
+    return unless_link_is_full(flush(conn, false));
+}
+
+/* Sets *bytes to what the source added to the link's load. */
+static tf_err ask_source(tf_conn *conn, size_t *bytes)
+{
+    tf_scheduler *s = &conn->scheduler;
+    tf_source *source = s->turn.source;
+    s->has_offered = false;
+    tf_err err = source->kind->turn(source, min_size(s->piece, QUANTUM_MAX));
+    source = s->turn.source;
+    *bytes = tf_session_out_bytes(conn->session);
+    if (s->finishing != NULL) {
+        *bytes = min_size(*bytes, tf_transfer_left(s->finishing));
+    }
+    if (source != NULL && !s->has_offered) {
+        leave_pool_queue(source);
+        if (*bytes > 0) {
+            tf_source_cancel(source); /* it has sent something else */
+        }
+    }
+    if (err == TF_ERR_AGAIN && source != NULL && source->state == TF_SOURCE_READY) {
+        set_aside(source, TF_SOURCE_BLOCKED, &s->blocked);
+    }
+    return err == TF_ERR_AGAIN ? TF_OK : err;
+}
+
+/* Sets *link_err to the result of handing the turn's output to the link. */
+static tf_err take_turn(tf_conn *conn, size_t *bytes, tf_err *link_err)
+{
+    tf_scheduler *s = &conn->scheduler;
+    tf_source *source = s->turn.source;
+    bool once = source->sends_once;
+    if (tf_source_is_held(source, conn)) {
+        hold(source);
+    } else if (source->transfer != NULL && !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
+        *link_err = tf_transfer_send_next(&s->transfers, source->transfer, conn->rpc->now, s->piece);
+        *bytes = *link_err == TF_OK ? s->piece : 0;
+    } else {
+        tf_err err = ask_source(conn, bytes);
+        if (err != TF_OK) {
+            return err;
+        }
+    }
+    if (*link_err == TF_OK && !s->is_stopped) {
+        tf_turn_order_charge(&s->order, &s->turn, *bytes > TURN_COST_MIN ? *bytes : TURN_COST_MIN);
+        *link_err = flush(conn, once);
+    }
+    return TF_OK;
+}
+
+static void resume_waiting(tf_conn *conn)
+{
+    tf_scheduler *s = &conn->scheduler;
+    for (tf_source *source; (source = first_of(&s->blocked)) != NULL;) {
+        set_ready(source, source->fresh_left > 0 ? source->kind->waiting(source) : UINT64_MAX);
+    }
+    if (!tf_list_is_empty(&s->held) && !tf_link_is_metered(conn->link)) {
+        for (tf_source *source; (source = first_of(&s->held)) != NULL;) {
+            resume(source);
+        }
+    }
+}
+
+tf_err tf_scheduler_run(tf_conn *conn, bool *more)
+{
+    tf_scheduler *s = &conn->scheduler;
+    tf_err link_err = flush(conn, false);
+    tf_err err = TF_OK;
+    size_t total = 0;
+    resume_waiting(conn);
+    size_t piece = s->order.count > 0 ? piece_size(conn) : 0;
+    for (size_t turns = 0; err == TF_OK && link_err == TF_OK && !s->is_stopped; turns++) {
+        s->turn = tf_turn_order_next(&s->order, min_size(piece, QUANTUM_MAX), has_room(conn));
+        if (s->turn.source == NULL) {
+            break;
+        }
+        if (turns == VISIT_TURNS || total >= VISIT_BYTES) {
+            *more = true;
+            break;
+        }
+        size_t bytes = 0;
+        s->piece = s->turn.is_overdraft ? min_size(piece, (size_t)2 * TF_SEGMENT_DATA_MAX) : piece;
+        err = take_turn(conn, &bytes, &link_err);
+        total += bytes;
+    }
+    s->turn.source = NULL;
+    s->is_visited = false;
+    return err != TF_OK ? err : unless_link_is_full(link_err);
+}

@@ -1,0 +1,34 @@
+/* The scheduler of one connection. It moves the session's output to the link, and gives turns to sources (source.h)
+ * while the link's budget has room. Pure. Not thread-safe. */
+#ifndef TF_NODE_RPC_SCHEDULER_H
+#define TF_NODE_RPC_SCHEDULER_H
+
+#include "node/rpc/transfer.h"
+#include "node/rpc/turn_order.h"
+
+typedef struct tf_scheduler {
+    tf_turn_order order; /* the sources that are ready; the others are in one of three lists */
+    tf_list blocked;
+    tf_list paused;
+    tf_list held;
+    tf_transfers transfers;
+    tf_list pool_queues[TF_TRANSFER_POOLS]; /* sources that wait for a reservation */
+    tf_transfer *finishing;                 /* its session message is being written, or waits for the link */
+    bool is_visited;                        /* set by the dispatcher: a run is about to follow */
+    bool is_stopped;
+    /* The turn in progress */
+    tf_turn turn;
+    size_t piece;
+    bool has_offered;
+} tf_scheduler;
+
+/* The connection has its config and link. */
+void tf_scheduler_init(tf_conn *conn);
+/* Puts all sources to sleep, for good. */
+void tf_scheduler_stop(tf_conn *conn);
+/* Hands the session's output to the link, as far as its window allows. An error ends the connection. */
+TF_MUST_CHECK tf_err tf_scheduler_flush(tf_conn *conn);
+/* Flushes, and gives turns. Sets *more if it stopped only to let other connections work. */
+TF_MUST_CHECK tf_err tf_scheduler_run(tf_conn *conn, bool *more);
+
+#endif

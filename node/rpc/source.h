@@ -1,0 +1,76 @@
+/* A source is a producer of bulk output on one connection: a subscription, a read, one channel's sends or a pipe. Its
+ * data stays where it is until the connection's scheduler gives it a turn. All other messages enter the session at
+ * once. Pure. Not thread-safe. */
+#ifndef TF_NODE_RPC_SOURCE_H
+#define TF_NODE_RPC_SOURCE_H
+
+#include "node/base/list.h"
+#include "node/base/traffic.h"
+#include "node/rpc/conn.h"
+
+typedef struct tf_source tf_source;
+
+typedef struct tf_source_kind {
+    /* Sends the next message or batch, of about `size` bytes at most. It may sleep, pause or free any source, this one
+     * included. Turns continue until the source sleeps or pauses, which it should do in the turn that empties it.
+     * TF_ERR_AGAIN: it is blocked, and is asked again at the connection's next visit. Other errors end the
+     * connection. */
+    tf_err (*turn)(tf_source *source, size_t size);
+    /* An estimate of all bytes that it has to send, in constant time. A source that wakes with few goes first. */
+    uint64_t (*waiting)(const tf_source *source);
+    /* Optional. Called when it becomes held, so that it can give back shared limits. It may sleep or be freed. */
+    void (*held)(tf_source *source);
+} tf_source_kind;
+
+typedef enum tf_source_state {
+    TF_SOURCE_ASLEEP,
+    TF_SOURCE_READY,
+    TF_SOURCE_BLOCKED,
+    TF_SOURCE_PAUSED,
+    TF_SOURCE_HELD
+} tf_source_state;
+
+/* To be embedded. A zeroed source with a kind is asleep and has the default traffic settings. */
+struct tf_source {
+    const tf_source_kind *kind;
+    bool sends_once; /* its output has a copy on another connection: see tf_link_send_once. May change at any time */
+    /* The scheduler's */
+    tf_source_state state;
+    tf_traffic traffic;
+    tf_conn *conn; /* NULL while it is asleep */
+    tf_list_node in_state;
+    tf_list_node in_fresh;
+    tf_list_node in_pool;
+    unsigned pool; /* while in_pool is linked */
+    int64_t deficit;
+    uint64_t fresh_left;
+    struct tf_transfer *transfer; /* its unfinished message */
+};
+
+/* Applies at once, in any state. */
+void tf_source_set_traffic(tf_source *source, tf_traffic traffic);
+/* It has something to send, which `waiting` already counts. Cheap if it is awake. No-op if the connection has failed or
+ * is detached; at that moment all its sources fall asleep, before the `detached` handlers run. */
+void tf_source_wake(tf_source *source, tf_conn *conn);
+/* It has nothing to send, or is about to be freed. Cancels its unfinished message. Allowed in any state. */
+void tf_source_sleep(tf_source *source);
+/* It has data but waits for credit or a window, and will be woken. Its bytes still count as waiting, and its unfinished
+ * message is kept. No-op while it is asleep. */
+void tf_source_pause(tf_source *source);
+/* Its next message is no longer the one that it offered: cancels the unfinished one. */
+void tf_source_cancel(tf_source *source);
+
+/* Call this in a turn, right before the call or answer that would carry `bytes`: its encoded arguments or data, or a
+ * stable part of them that starts within their first 256 bytes. True: make the call now. False: change nothing and
+ * return TF_OK. The scheduler then sends a copy ahead in parts, and gives the next turn when only the tail is left.
+ * Offer the same bytes again in that turn; other bytes cancel the parts. */
+bool tf_source_offer(tf_source *source, tf_slice bytes);
+/* In a turn: the size for tf_batch_init, or 0 if the peer takes no batches. A batch needs no tf_source_offer. */
+size_t tf_source_batch_size(const tf_source *source);
+
+/* True if it is unmetered only and a metered route carries now. It then gets no turns, and resumes by itself. */
+bool tf_source_is_held(const tf_source *source, const tf_conn *conn);
+/* True if a sleeping source may send a message of this size outside a turn, because there is room and no rival. */
+bool tf_source_may_bypass(const tf_source *source, const tf_conn *conn, size_t len);
+
+#endif

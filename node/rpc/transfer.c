@@ -1,0 +1,138 @@
+#include "node/rpc/transfer.h"
+
+#define IDS_PER_POOL (TF_PARTS_IDS / TF_TRANSFER_POOLS)
+#define OFFSET_MAX 384u /* of the offered bytes in a session message: its envelope, and 256 bytes of its arguments */
+
+struct tf_transfer {
+    unsigned id;
+    size_t len;
+    size_t sent;     /* what the peer holds: 0 before the first part and after the last */
+    uint8_t bytes[]; /* TF_PART_HEADER_MAX spare bytes, then the copy */
+};
+
+static uint64_t bit(unsigned id)
+{
+    return UINT64_C(1) << id;
+}
+
+static size_t block_size(size_t len)
+{
+    return sizeof(tf_transfer) + TF_PART_HEADER_MAX + len;
+}
+
+tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes)
+{
+    unsigned id = pool * IDS_PER_POOL;
+    unsigned end = id + IDS_PER_POOL;
+    while (id < end && (all->used_ids & bit(id)) != 0) {
+        id++;
+    }
+    if (id == end || bytes.len > all->pool_size - all->reserved[pool]) {
+        return TF_ERR_AGAIN;
+    }
+    tf_transfer *transfer = tf_alloc(all->mem, block_size(bytes.len));
+    if (transfer == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *transfer = (tf_transfer){.id = id, .len = bytes.len};
+    memset(transfer->bytes, 0, TF_PART_HEADER_MAX);
+    memcpy(transfer->bytes + TF_PART_HEADER_MAX, bytes.data, bytes.len);
+    all->used_ids |= bit(id);
+    all->reserved[pool] += bytes.len;
+    *out = transfer;
+    return TF_OK;
+}
+
+void tf_transfer_free(tf_transfers *all, tf_transfer *transfer)
+{
+    all->cancelled_ids |= transfer->sent > 0 ? bit(transfer->id) : 0;
+    all->used_ids &= ~bit(transfer->id);
+    all->reserved[transfer->id / IDS_PER_POOL] -= transfer->len;
+    tf_free(all->mem, transfer, block_size(transfer->len));
+}
+
+size_t tf_transfer_left(const tf_transfer *transfer)
+{
+    return transfer->len - transfer->sent;
+}
+
+bool tf_transfer_has_bytes(const tf_transfer *transfer, tf_slice bytes)
+{
+    return tf_slice_eq(bytes, tf_slice_of(transfer->bytes + TF_PART_HEADER_MAX, transfer->len));
+}
+
+static tf_slice encode(const tf_part_header *header, uint8_t out[TF_PART_HEADER_MAX])
+{
+    tf_writer w;
+    tf_wr_init(&w, out, TF_PART_HEADER_MAX);
+    tf_part_write_header(&w, header);
+    return tf_slice_of(out, tf_wr_len(&w));
+}
+
+tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now)
+{
+    uint8_t bytes[TF_PART_HEADER_MAX];
+    for (unsigned id = 0; all->cancelled_ids != 0; id++) {
+        if ((all->cancelled_ids & bit(id)) == 0) {
+            continue;
+        }
+        tf_err err = tf_link_send(all->link, now, encode(&(tf_part_header){TF_PART_CANCEL, id, 0}, bytes));
+        if (err != TF_OK) {
+            return err;
+        }
+        all->cancelled_ids &= ~bit(id);
+    }
+    return TF_OK;
+}
+
+tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, tf_time now, size_t size)
+{
+    uint8_t room[TF_PART_HEADER_MAX];
+    uint8_t saved[TF_PART_HEADER_MAX];
+    TF_ASSERT(all->cancelled_ids == 0 && size > TF_PART_HEADER_MAX && size < tf_transfer_left(transfer));
+    tf_part_type type = transfer->sent == 0 ? TF_PART_FIRST : TF_PART_NEXT;
+    tf_slice header = encode(&(tf_part_header){type, transfer->id, (uint32_t)transfer->len}, room);
+    /* The header briefly replaces the bytes before the part, which saves a copy. */
+    uint8_t *start = transfer->bytes + TF_PART_HEADER_MAX + transfer->sent - header.len;
+    memcpy(saved, start, header.len);
+    memcpy(start, header.data, header.len);
+    tf_err err = tf_link_send(all->link, now, tf_slice_of(start, size));
+    memcpy(start, saved, header.len);
+    transfer->sent += err == TF_OK ? size - header.len : 0;
+    return err;
+}
+
+/* SIZE_MAX: the message does not contain the parts that were sent. */
+static size_t find_sent(const tf_transfer *transfer, tf_slice message)
+{
+    for (size_t offset = 0; transfer->sent > 0 && offset <= OFFSET_MAX && offset + transfer->sent < message.len;
+         offset++) {
+        if (memcmp(message.data + offset, transfer->bytes + TF_PART_HEADER_MAX, transfer->sent) == 0) {
+            return offset;
+        }
+    }
+    return SIZE_MAX;
+}
+
+tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_time now, tf_slice message)
+{
+    size_t offset = find_sent(transfer, message);
+    if (offset == SIZE_MAX) {
+        return tf_link_send(all->link, now, message);
+    }
+    size_t tail = offset + transfer->sent;
+    size_t size = TF_PART_HEADER_MAX + message.len - transfer->sent;
+    uint8_t *part = tf_alloc(all->mem, size);
+    if (part == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_writer w;
+    tf_wr_init(&w, part, size);
+    tf_part_write_header(&w, &(tf_part_header){TF_PART_LAST, transfer->id, (uint32_t)offset});
+    tf_wr_bytes(&w, tf_slice_of(message.data, offset));
+    tf_wr_bytes(&w, tf_slice_of(message.data + tail, message.len - tail));
+    tf_err err = tf_link_send(all->link, now, tf_slice_of(part, tf_wr_len(&w)));
+    tf_free(all->mem, part, size);
+    transfer->sent = err == TF_OK ? 0 : transfer->sent;
+    return err;
+}

@@ -1,0 +1,38 @@
+/* The sender of parts (parts.h): copies of unfinished messages, and their reservations at the peer. Pure.
+ *
+ * The peer's limit is divided into equal pools, so that the large messages of one class cannot keep out another's. */
+#ifndef TF_NODE_RPC_TRANSFER_H
+#define TF_NODE_RPC_TRANSFER_H
+
+#include "node/rpc/parts.h"
+#include "paths/link.h"
+
+#define TF_TRANSFER_POOLS 4u
+
+typedef struct tf_transfer tf_transfer;
+
+/* To be embedded, with the first three members set and the others zero. */
+typedef struct tf_transfers {
+    const tf_mem *mem;
+    tf_link *link;
+    size_t pool_size; /* the largest message that can go in parts */
+    size_t reserved[TF_TRANSFER_POOLS];
+    uint64_t used_ids;
+    uint64_t cancelled_ids; /* of which the peer has yet to be told */
+} tf_transfers;
+
+/* Copies the bytes and reserves their size. TF_ERR_AGAIN: the pool is full. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes);
+/* Gives the reservation back, and cancels the message unless its last part was sent. */
+void tf_transfer_free(tf_transfers *all, tf_transfer *transfer);
+size_t tf_transfer_left(const tf_transfer *transfer);
+bool tf_transfer_has_bytes(const tf_transfer *transfer, tf_slice bytes);
+
+/* These return the errors of tf_link_send, after which they may be repeated. Cancels must go before any other part. */
+TF_MUST_CHECK tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now);
+/* Sends a part of `size` bytes, header included. More than that must be left. */
+TF_MUST_CHECK tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, tf_time now, size_t size);
+/* Sends a session message: as the last part if it contains the earlier ones, else whole. */
+TF_MUST_CHECK tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_time now, tf_slice message);
+
+#endif
