@@ -1,4 +1,6 @@
 """Servers and clients of one benchmark case, in the network namespaces of tests/integration/field.py."""
+import contextlib
+import ctypes
 import os
 import subprocess
 import sys
@@ -23,22 +25,38 @@ connection.shutdown(socket.SHUT_WR)
 sys.exit(int(connection.recv(20)) != len(payload))"""
 
 
+def enter(namespace):
+    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0) != 0:
+        raise OSError(ctypes.get_errno(), "setns failed")
+
+
 class Hosts:
     """The server runs in namespace b. Closing `stack` kills the processes and removes their folder."""
 
-    def __init__(self, stack, lab, port):
+    def __init__(self, stack, lab, port, parent=None):
         self.stack, self.lab, self.port = stack, lab, port
-        self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tf-bench-"))
+        self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tf-bench-", dir=parent))
         self.processes = []
 
-    def spawn(self, end, command, output):
-        with open(os.path.join(self.folder, output), "wb") as file:
-            process = subprocess.Popen(self.lab.command(end, command), cwd=self.folder, stdin=subprocess.PIPE,
-                                       bufsize=0, stdout=file, stderr=subprocess.DEVNULL)
-        self.stack.enter_context(process)
+    def start(self, end, command, **options):
+        process = self.stack.enter_context(subprocess.Popen(self.lab.command(end, command), cwd=self.folder, **options))
         self.stack.callback(process.kill)
         self.processes.append(process)
         return process
+
+    def spawn(self, end, command, output):
+        with open(os.path.join(self.folder, output), "wb") as file:
+            return self.start(end, command, stdin=subprocess.PIPE, bufsize=0, stdout=file, stderr=subprocess.DEVNULL)
+
+    @contextlib.contextmanager
+    def inside(self, end):
+        """Sockets that this thread creates in the block belong to that namespace."""
+        with open("/proc/thread-self/ns/net", "rb") as home, open("/run/netns/" + self.lab.names[end], "rb") as there:
+            enter(there)
+            try:
+                yield
+            finally:
+                enter(home)
 
     def read(self, output):
         with open(os.path.join(self.folder, output), encoding="utf-8") as file:
