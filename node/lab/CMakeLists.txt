@@ -41,6 +41,7 @@ tf_library(tf_scenario
     LINK
         tf_paths
         tf_proto
+        m
 )
 tf_program(tf-forwarder SOURCES forwarder.c forwarder_control.c LINK tf_impair)
 tf_program(tf-path SOURCES path.c path_command.c LINK tf_impair)

@@ -209,12 +209,19 @@ static void connection_update(connection *c)
     tf_fwd_arm(c->timer, wake);
 }
 
+/* A chunk is passed on whole, so on a slow link it holds at most 10 ms of data, or one segment. */
+static size_t chunk_limit(uint64_t rate)
+{
+    uint64_t limit = rate == 0 ? READ_BYTES : rate / 8 / 100;
+    return limit < TF_FWD_SEGMENT ? TF_FWD_SEGMENT : limit < READ_BYTES ? (size_t)limit : READ_BYTES;
+}
+
 /* Reads one chunk from the source of a direction. False: the connection is gone. */
 static bool pipe_fill(connection *c, int d)
 {
     pipe_state *p = &c->pipes[d];
     uint8_t bytes[READ_BYTES];
-    ssize_t got = recv(c->sides[d].fd, bytes, sizeof(bytes), 0);
+    ssize_t got = recv(c->sides[d].fd, bytes, chunk_limit(c->tcp->faults[d][TF_FWD_RATE]), 0);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
         return true;
     }

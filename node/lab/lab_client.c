@@ -5,6 +5,7 @@
 
 #include "node/lab/lab_player.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/uri_dial.h"
 
 typedef struct client {
     const tf_lab_role *role;
@@ -76,9 +77,11 @@ static bool begin(client *c)
     if (tf_log_new(&c->log, &log) != TF_OK || tf_uri_parse(&uri, role->uri, why) != TF_OK) {
         return false;
     }
-    uri.standby = options.routes == TF_ROUTES_BOTH ? role->s->nodes[role->node].standby : 0;
-    uri.keepalive = role->s->nodes[role->node].keepalive;
-    uri.copies = role->s->nodes[role->node].copies;
+    const tf_scenario_node *node = &role->s->nodes[role->node];
+    uri.standby = options.routes == TF_ROUTES_BOTH ? node->standby : 0;
+    uri.keepalive = node->keepalive;
+    uri.copies = node->copies;
+    tf_uri_set_link_options(&uri, (tf_uri_link_options){.bond = node->is_bonded, .max_delay_ms = node->max_delay_ms});
     config.log = c->log;
     return options.routes != 0 && tf_node_new(&c->node, &config, why) == TF_OK &&
            tf_node_connect(c->node, &uri, &options, &c->peer) == TF_OK && make_channels(c);
@@ -140,7 +143,7 @@ static void on_event(client *c, const tf_node_event *event, tf_time now)
         on_subscription(c, event, now);
         break;
     case TF_EVENT_ROOM:
-        p->full = false;
+        p->full = 0;
         break;
     default: /* what a client of this kind need not know */
         break;

@@ -53,6 +53,7 @@ uint64_t tf_lab_player_position(const tf_lab_player *p, uint32_t sub)
 /* True: it was taken, or needs nothing. */
 static bool send_one(tf_lab_player *p, uint32_t flow, tf_time due, tf_time now)
 {
+    static uint8_t body[TF_SCENARIO_BODY_MAX];
     uint32_t number = p->next[flow];
     size_t size = p->s->flows[flow].size;
     uint8_t *state = &p->shared->flows[flow].messages[number];
@@ -61,9 +62,9 @@ static bool send_one(tf_lab_player *p, uint32_t flow, tf_time due, tf_time now)
         return true;
     }
     int len = snprintf(id, sizeof(id), "lab-%" PRIu32 "-%" PRIu32, flow, number);
-    tf_lab_body_write(p->body, size, flow, number);
+    tf_lab_body_write(body, size, flow, number);
     tf_remote_send_args send = {.client_id = tf_slice_of(id, (size_t)len),
-                                .body = tf_slice_of(p->body, size),
+                                .body = tf_slice_of(body, size),
                                 .was_sent = *state == TF_LAB_SENT,
                                 .sent_ago = now > due ? now - due : 0,
                                 .cookie = (uint64_t)flow << 32 | number};
@@ -73,7 +74,7 @@ static bool send_one(tf_lab_player *p, uint32_t flow, tf_time due, tf_time now)
         return true;
     }
     if (err == TF_ERR_AGAIN) {
-        p->full = true;
+        p->full |= 1u << flow;
     } else {
         tf_lab_player_fail(p, "cannot send", tf_slice_str(tf_err_text(err)));
     }
@@ -85,7 +86,7 @@ tf_time tf_lab_player_feed(tf_lab_player *p, tf_time start, tf_time now)
     tf_time next = TF_NEVER;
     for (uint32_t flow = 0; flow < p->s->flow_count; flow++) {
         uint32_t count = tf_lab_player_sends(p, flow) ? p->s->flows[flow].count : 0;
-        for (int n = 0; p->next[flow] < count && !p->full && !p->failed; n++) {
+        for (int n = 0; p->next[flow] < count && (p->full & 1u << flow) == 0 && !p->failed; n++) {
             tf_time due = start + tf_scenario_due(p->s, flow, p->next[flow]);
             if (due > now || n == BATCH) {
                 next = tf_time_min(next, due);

@@ -18,13 +18,12 @@ typedef struct tf_lab_player {
     void *ctx;
     uint32_t next[TF_SCENARIO_FLOWS_MAX]; /* message; by flow */
     bool subscribed[TF_SCENARIO_SUBS_MAX];
-    bool full;
+    uint32_t full;        /* bit 1 << flow: its channel has no room. The other flows continue. */
     bool failed;          /* own->error says why */
     tf_time connected_at; /* TF_NEVER: not yet */
     tf_time sample_at;    /* the next one */
     tf_lab_sample before; /* route counts so far; sessions and resumes of earlier lives */
     tf_route_stats counted[TF_ROUTES_MAX]; /* by route id: the counters that `before` already includes */
-    uint8_t body[TF_SCENARIO_BODY_MAX];
 } tf_lab_player;
 
 /* Begins a life of the client. send and ctx are the caller's to set. */

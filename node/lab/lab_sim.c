@@ -250,9 +250,9 @@ static void on_turn(void *ctx, sim_node *node)
         continue; /* nobody exports anything */
     }
     if (c != NULL) {
-        bool was_full = c->player.full;
+        uint32_t was_full = c->player.full;
         tf_lab_sim_client_hear(c, now);
-        if (was_full && !c->player.full) {
+        if (c->player.full != was_full) {
             cluster_call_at(m->cluster, now);
         }
     }

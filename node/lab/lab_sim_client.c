@@ -87,7 +87,7 @@ static void on_event(tf_lab_sim_client *c, const tf_client_event *event, tf_time
         on_subscription(c, event, now);
         break;
     case TF_CLIENT_ROOM:
-        p->full = false;
+        p->full = 0;
         break;
     default: /* what a client of this kind need not know */
         break;

@@ -165,7 +165,8 @@ static void table_verdict(const tf_lab_report *report, FILE *out)
         if (broken->expect.line != 0) {
             (void)fprintf(out, "line %u: ", broken->expect.line);
         }
-        (void)fprintf(out, "%s: expected %s %s, got %s\n", tf_scenario_key_name(broken->expect.key),
+        (void)fprintf(out, "%s%s%s: expected %s %s, got %s\n", tf_scenario_key_name(broken->expect.key),
+                      *broken->expect.channel != '\0' ? " on " : "", broken->expect.channel,
                       tf_scenario_relation_name(broken->expect.relation), wanted, got);
     }
     if (report->results->broken_count == 0) {
@@ -367,6 +368,10 @@ static void json_broken(const tf_lab_report *report, FILE *out)
         json_number("value", broken->expect.value, out);
         json_number("got", broken->got, out);
         json_number("line", broken->expect.line, out);
+        if (*broken->expect.channel != '\0') {
+            (void)fputs(",\"channel\":", out);
+            json_text(broken->expect.channel, out);
+        }
         (void)fputc('}', out);
     }
     (void)fputc(']', out);

@@ -1,6 +1,7 @@
 /* The picture of a run: for each client a strip of bars, which route delivered how many first copies, and for each flow
  * a strip of how late its messages were, over one axis of time on which what was wrong is shaded. */
 #include <inttypes.h>
+#include <math.h>
 
 #include "node/lab/report.h"
 
@@ -172,10 +173,38 @@ static void strip_of_client(picture *p, uint32_t client)
     p->y += STRIP + GAP;
 }
 
+static bool has_several_channels(const tf_scenario *s)
+{
+    for (uint32_t i = 1; i < s->sub_count; i++) {
+        if (strcmp(s->subs[i].channel, s->subs[0].channel) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The height of a delay on a logarithmic scale that ends at `most`. Under 1 ms it is nearly linear. */
+static double log_height(tf_time delay, tf_time most)
+{
+    return STRIP * log1p((double)delay / (double)TF_MS) / log1p((double)most / (double)TF_MS);
+}
+
+static void log_grid(const picture *p, tf_time most)
+{
+    char text[TEXT];
+    for (tf_time delay = 10 * TF_MS; log_height(delay, most) < STRIP - 14; delay *= 10) {
+        double y = p->y + STRIP - log_height(delay, most);
+        (void)fprintf(p->out, "<path d=\"M%.1f %.1fh%.1f\" stroke=\"#ccc\"/>\n", LEFT, y, PLOT);
+        label(p, LEFT - 6, y + 3, "font-size=\"10\" text-anchor=\"end\"", tf_lab_time_text(delay, text));
+    }
+}
+
+/* Several channels share one logarithmic scale, so that an alarm can be compared with a backlog. */
 static void strip_of_pair(picture *p, size_t pair)
 {
+    bool is_log = has_several_channels(p->report->s);
     tf_time delays[BUCKETS_MAX];
-    tf_time most = TF_MS;
+    tf_time most = tf_time_max(TF_MS, is_log ? p->report->results->totals[TF_KEY_LONGEST_DELAY] : 0);
     char name[192];
     char scale[TEXT];
     const tf_lab_pair *sums = &p->report->results->pairs[pair];
@@ -185,11 +214,15 @@ static void strip_of_pair(picture *p, size_t pair)
         tf_lab_verdict_span(p->report->verdict, pair, i * p->bucket, (i + 1) * p->bucket, &delays[i], &count);
         most = tf_time_max(most, delays[i]);
     }
-    (void)snprintf(name, sizeof(name), "%s -> %s -> %s: maximum delay", s->nodes[s->flows[sums->flow].client].name,
-                   s->flows[sums->flow].channel, s->nodes[s->subs[sums->sub].client].name);
+    (void)snprintf(name, sizeof(name), "%s -> %s -> %s: maximum delay%s", s->nodes[s->flows[sums->flow].client].name,
+                   s->flows[sums->flow].channel, s->nodes[s->subs[sums->sub].client].name,
+                   is_log ? " (logarithmic)" : "");
     shade(p, UINT32_MAX, p->y, STRIP);
+    if (is_log) {
+        log_grid(p, most);
+    }
     for (size_t i = 0; i < p->buckets; i++) {
-        double height = STRIP * (double)delays[i] / (double)most;
+        double height = is_log ? log_height(delays[i], most) : STRIP * (double)delays[i] / (double)most;
         bar(p, i, p->y + STRIP - height, height, "#4a5568");
     }
     frame(p, name, tf_lab_time_text(most, scale));

@@ -20,6 +20,7 @@ const char *tf_scenario_key_name(tf_scenario_key key)
         [TF_KEY_METERED] = "metered-copies",
         [TF_KEY_LONGEST_GAP] = "longest-gap",
         [TF_KEY_LONGEST_DELAY] = "longest-delay",
+        [TF_KEY_P99_DELAY] = "p99-delay",
     };
     return names[key];
 }
@@ -32,7 +33,7 @@ const char *tf_scenario_relation_name(tf_scenario_relation relation)
 
 bool tf_scenario_key_is_time(tf_scenario_key key)
 {
-    return key == TF_KEY_LONGEST_GAP || key == TF_KEY_LONGEST_DELAY;
+    return key >= TF_KEY_LONGEST_GAP;
 }
 
 bool tf_scenario_feeds(const tf_scenario *s, uint32_t flow, uint32_t sub)

@@ -29,7 +29,7 @@
 #define TF_SCENARIO_TIME_MAX (86400 * TF_SECOND)
 #define TF_SCENARIO_COUNT_MAX 5000000u /* messages of one flow */
 #define TF_SCENARIO_BODY_MIN 40u       /* bytes; what is counted and timed travels in the body */
-#define TF_SCENARIO_BODY_MAX 65536u
+#define TF_SCENARIO_BODY_MAX 1000000u
 
 typedef enum tf_scenario_fault {
     TF_FAULT_DELAY,     /* us, one way */
@@ -76,6 +76,8 @@ typedef struct tf_scenario_node {
     uint32_t uplink_count; /* 0: the client has one link for each kind of route */
     uint32_t metered;      /* bit 1 << uplink */
     uint32_t copies;       /* 0: the default */
+    uint32_t max_delay_ms; /* 0: none */
+    bool is_bonded;        /* bond=yes */
     bool is_cold;          /* the client starts at time 0 instead of connecting beforehand */
 } tf_scenario_node;
 
@@ -85,7 +87,7 @@ typedef struct tf_scenario_flow {
     uint32_t client; /* node */
     uint32_t size;   /* bytes of a body */
     uint32_t count;
-    double rate; /* a second */
+    double rate; /* a second; infinite for a backlog, whose messages are all due at once */
     tf_time from;
 } tf_scenario_flow;
 
@@ -144,8 +146,9 @@ typedef enum tf_scenario_key {
     TF_KEY_RESUMES,
     TF_KEY_COPIES,      /* sent and got by clients that are not direct, repeats among them */
     TF_KEY_METERED,     /* copies on metered uplinks */
-    TF_KEY_LONGEST_GAP, /* this and the next: us */
+    TF_KEY_LONGEST_GAP, /* this and the following: us */
     TF_KEY_LONGEST_DELAY,
+    TF_KEY_P99_DELAY, /* of the worst flow */
     TF_KEY_COUNT
 } tf_scenario_key;
 
@@ -162,6 +165,7 @@ typedef struct tf_scenario_expect {
     tf_scenario_key key;
     tf_scenario_relation relation;
     uint64_t value;
+    char channel[TF_SCENARIO_NAME_MAX]; /* "": all; only for the keys that are times */
 } tf_scenario_expect;
 
 typedef struct tf_scenario {

@@ -1,4 +1,5 @@
 /* A scenario's file: lines, sections, nodes, traffic and what must hold. */
+#include <math.h>
 #include <stdio.h>
 
 #include "node/lab/scenario_internal.h"
@@ -70,9 +71,9 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
             set = &node->standby;
         } else {
             tf_scenario_error(p,
-                              "'%.60s': unknown client option; expected direct, cold, routes stream|datagram|both, "
-                              "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N "
-                              "or via RELAYS",
+                              "'%.32s': unknown client option; expected direct, cold, routes stream|datagram|both, "
+                              "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N, "
+                              "bond, max-delay DURATION or via RELAYS",
                               tf_scenario_next(p));
             return;
         }
@@ -86,6 +87,8 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
         tf_scenario_error(p, "'uplinks' cannot be combined with 'direct' or 'standby'");
     } else if (node->uplink_count == 0 && node->copies != 0) {
         tf_scenario_error(p, "'copies' needs 'uplinks'");
+    } else if (node->uplink_count < 2 && (node->is_bonded || node->max_delay_ms != 0)) {
+        tf_scenario_error(p, "'%s' needs at least two 'uplinks'", node->is_bonded ? "bond" : "max-delay");
     }
 }
 
@@ -144,8 +147,9 @@ static void parse_subs(tf_scenario_parser *p, const char *channel)
     }
 }
 
-/* rate, size, count or for, from, in any order. */
-static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, uint64_t *rate, uint64_t *span)
+/* rate, size, count or for, backlog, from, in any order. */
+static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, uint64_t *rate, uint64_t *span,
+                               uint64_t *backlog)
 {
     static const uint64_t rates[2] = {1, 100000000};
     static const uint64_t sizes[2] = {TF_SCENARIO_BODY_MIN, TF_SCENARIO_BODY_MAX};
@@ -161,15 +165,17 @@ static bool parse_flow_options(tf_scenario_parser *p, tf_scenario_flow *flow, ui
         } else if (tf_scenario_take(p, "count")) {
             good = tf_scenario_take_number(p, "count", TF_UNIT_COUNT, counts, &value);
             flow->count = (uint32_t)value;
+        } else if (tf_scenario_take(p, "backlog")) {
+            good = tf_scenario_take_number(p, "backlog", TF_UNIT_COUNT, counts, backlog);
         } else if (tf_scenario_take(p, "for")) {
             good = tf_scenario_take_number(p, "for", TF_UNIT_TIME, up_to_day, span);
         } else if (tf_scenario_take(p, "from")) {
             good = tf_scenario_take_number(p, "from", TF_UNIT_TIME, up_to_day, &flow->from);
         } else {
-            tf_scenario_error(
-                p,
-                "'%.60s': unknown flow option; expected rate N/s, size BYTES, count N, for DURATION or from DURATION",
-                tf_scenario_next(p));
+            tf_scenario_error(p,
+                              "'%.60s': unknown flow option; expected rate N/s, size BYTES, count N, for DURATION, "
+                              "backlog N or from DURATION",
+                              tf_scenario_next(p));
             good = false;
         }
         if (!good) {
@@ -185,16 +191,19 @@ static void parse_flow(tf_scenario_parser *p, uint32_t client)
     tf_scenario *s = p->s;
     uint64_t rate = 0;
     uint64_t span = 0;
+    uint64_t backlog = 0;
     tf_scenario_flow flow = {.client = client, .size = 200};
     if (!tf_scenario_name(p, "channel", tf_scenario_next(p), flow.channel) ||
-        !parse_flow_options(p, &flow, &rate, &span)) {
+        !parse_flow_options(p, &flow, &rate, &span, &backlog)) {
         return;
     }
-    if (rate == 0 || (flow.count == 0) == (span == 0)) {
-        tf_scenario_error(p, "a flow needs a rate such as 'rate 500/s', and either 'count N' or 'for DURATION'");
+    if (backlog != 0 ? (rate | flow.count | span) != 0 : rate == 0 || (flow.count == 0) == (span == 0)) {
+        tf_scenario_error(p, "a flow needs a rate such as 'rate 500/s' and either 'count N' or 'for DURATION', "
+                             "or 'backlog N' instead of all three");
         return;
     }
-    flow.rate = (double)rate / 1000;
+    flow.rate = backlog != 0 ? HUGE_VAL : (double)rate / 1000;
+    flow.count += (uint32_t)backlog;
     if (flow.count == 0) {
         double count = flow.rate * (double)span / (double)TF_SECOND;
         flow.count = count > TF_SCENARIO_COUNT_MAX ? TF_SCENARIO_COUNT_MAX + 1 : (uint32_t)count;
@@ -278,10 +287,15 @@ void tf_scenario_parse_expect(tf_scenario_parser *p)
         return;
     }
     tf_scenario_unit unit = tf_scenario_key_is_time(expect.key) ? TF_UNIT_TIME : TF_UNIT_COUNT;
-    if (tf_scenario_take_number(p, word, unit, any, &expect.value)) {
-        add_expect(p, &expect);
-        tf_scenario_line_end(p);
+    if (!tf_scenario_take_number(p, word, unit, any, &expect.value)) {
+        return;
     }
+    if (tf_scenario_take(p, "on") && tf_scenario_name(p, "channel", tf_scenario_next(p), expect.channel) &&
+        unit != TF_UNIT_TIME) {
+        tf_scenario_error(p, "%s: 'on CHANNEL' applies only to longest-gap, longest-delay and p99-delay", word);
+    }
+    add_expect(p, &expect);
+    tf_scenario_line_end(p);
 }
 
 /* What must be 0 unless the file has its own line for it. */
@@ -492,10 +506,26 @@ static void check_sub(tf_scenario_parser *p, uint32_t sub)
     }
 }
 
+/* Delays are measured at subscribers, so an expectation on a channel without one would always hold. */
+static void check_expect(tf_scenario_parser *p, const tf_scenario_expect *expect)
+{
+    bool is_measured = expect->channel[0] == '\0';
+    for (uint32_t i = 0; i < p->s->sub_count; i++) {
+        is_measured = is_measured || tf_scenario_is_word(p->s->subs[i].channel, expect->channel);
+    }
+    if (!is_measured) {
+        p->line = expect->line;
+        tf_scenario_error(p, "on %s: no client subscribes to this channel in [traffic]", expect->channel);
+    }
+}
+
 /* What no single line can show. */
 static void check_whole(tf_scenario_parser *p)
 {
     tf_scenario_check_mesh(p);
+    for (uint32_t i = 0; i < p->s->expect_count; i++) {
+        check_expect(p, &p->s->expects[i]);
+    }
     p->line = 0;
     if (p->s->relay == UINT32_MAX) {
         tf_scenario_error(p, "there is no relay: [nodes] needs a line 'relay NAME'");

@@ -1,4 +1,5 @@
 /* Parses a client's uplinks and the conditions that they can be in. */
+#include "handshake/offer.h"
 #include "node/lab/scenario_internal.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
@@ -68,11 +69,19 @@ static void parse_metered(tf_scenario_parser *p, tf_scenario_node *client)
 bool tf_scenario_take_uplink_option(tf_scenario_parser *p, tf_scenario_node *client)
 {
     static const uint64_t range[2] = {1, TF_SCENARIO_ROUTES_MAX};
+    static const uint64_t delays[2] = {TF_MAX_DELAY_MS_MIN * TF_MS, TF_MAX_DELAY_MS_MAX * TF_MS};
     uint64_t copies = TF_SCENARIO_ROUTES_MAX;
+    tf_time delay = 0;
     if (tf_scenario_take(p, "uplinks")) {
         parse_uplinks(p, client);
     } else if (tf_scenario_take(p, "metered")) {
         parse_metered(p, client);
+    } else if (tf_scenario_take(p, "bond")) {
+        client->is_bonded = true;
+    } else if (tf_scenario_take(p, "max-delay")) {
+        if (tf_scenario_take_number(p, "max-delay", TF_UNIT_TIME, delays, &delay)) {
+            client->max_delay_ms = (uint32_t)(delay / TF_MS);
+        }
     } else if (!tf_scenario_take(p, "copies")) {
         return false;
     } else if (tf_scenario_take(p, "all") || tf_scenario_take_number(p, "copies", TF_UNIT_COUNT, range, &copies)) {

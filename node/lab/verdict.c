@@ -361,8 +361,20 @@ static void judge_pair(tf_lab_verdict *v, size_t at)
     r->totals[TF_KEY_MISORDERED] += pair->sums.misordered;
     r->totals[TF_KEY_ALTERED] += pair->sums.altered;
     r->totals[TF_KEY_DELIVERED] += pair->sums.delivered;
-    r->totals[TF_KEY_LONGEST_GAP] = tf_time_max(r->totals[TF_KEY_LONGEST_GAP], pair->sums.gap);
-    r->totals[TF_KEY_LONGEST_DELAY] = tf_time_max(r->totals[TF_KEY_LONGEST_DELAY], pair->sums.delay_max);
+}
+
+/* The highest value of a key that is a time, over the flows of a channel; "": of all channels. */
+static tf_time worst_time(const tf_lab_verdict *v, tf_scenario_key key, const char *channel)
+{
+    tf_time worst = 0;
+    for (size_t i = 0; i < v->pair_count; i++) {
+        const tf_lab_pair *pair = &v->pairs[i].sums;
+        tf_time delay = key == TF_KEY_P99_DELAY ? pair->delay_p99 : pair->delay_max;
+        if (*channel == '\0' || strcmp(channel, v->s->flows[pair->flow].channel) == 0) {
+            worst = tf_time_max(worst, key == TF_KEY_LONGEST_GAP ? pair->gap : delay);
+        }
+    }
+    return worst;
 }
 
 static void judge_flows(tf_lab_verdict *v)
@@ -400,8 +412,9 @@ static void judge_expects(tf_lab_verdict *v)
     tf_lab_results *r = &v->results;
     for (uint32_t i = 0; i < v->s->expect_count; i++) {
         const tf_scenario_expect *expect = &v->s->expects[i];
-        if (!holds(expect, r->totals[expect->key])) {
-            r->broken[r->broken_count++] = (tf_lab_broken){.expect = *expect, .got = r->totals[expect->key]};
+        uint64_t got = *expect->channel != '\0' ? worst_time(v, expect->key, expect->channel) : r->totals[expect->key];
+        if (!holds(expect, got)) {
+            r->broken[r->broken_count++] = (tf_lab_broken){.expect = *expect, .got = got};
         }
     }
 }
@@ -418,6 +431,9 @@ const tf_lab_results *tf_lab_verdict_end(tf_lab_verdict *v, tf_time end)
     }
     for (size_t i = 0; i < v->pair_count; i++) {
         judge_pair(v, i);
+    }
+    for (int key = TF_KEY_LONGEST_GAP; key < TF_KEY_COUNT; key++) {
+        r->totals[key] = worst_time(v, (tf_scenario_key)key, "");
     }
     judge_flows(v);
     for (uint32_t client = 0; client < v->s->node_count; client++) {

@@ -11,6 +11,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         TF_ASSERT(errors.count > 0 && errors.list[0].text[0] != '\0');
         return 0;
     }
+    for (uint32_t i = 0; i < scenario.flow_count; i++) {
+        tf_time last = tf_scenario_due(&scenario, i, scenario.flows[i].count);
+        TF_ASSERT(scenario.flows[i].from <= last && last <= 2 * TF_SCENARIO_TIME_MAX);
+    }
     size_t count = tf_scenario_phases(&scenario, tf_scenario_length(&scenario), phases);
     for (size_t i = 0; i < count; i++) {
         TF_ASSERT(phases[i].from == (i == 0 ? 0 : phases[i - 1].to) && phases[i].from <= phases[i].to);

@@ -16,6 +16,7 @@ ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 SCENARIOS = os.path.join(ROOT, "node", "lab", "scenarios")
 LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 LONG_ONES = {"links-in-turn"}  # minutes; run by hand
+TIMED = {"slow-link-backlog"}  # expects delays, so it is tested only in virtual time
 AT_ONCE = 8
 SHORT = """[nodes]
 relay R
@@ -78,7 +79,7 @@ def test_each_bad_day_ends_well(world):
 
     wrong = []
     with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
-        for name, status, out, err in pool.map(wait, [name for name in names if name not in LONG_ONES]):
+        for name, status, out, err in pool.map(wait, [name for name in names if name not in LONG_ONES | TIMED]):
             if status != lib.OK or err != "":
                 wrong.append(f"{name}: status {status}: {err}{re.findall('.broken.*', out)}")
     assert not wrong, "\n".join(wrong)

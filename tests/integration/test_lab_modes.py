@@ -14,6 +14,7 @@ ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 SCENARIOS = os.path.join(ROOT, "node", "lab", "scenarios")
 LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 LONG_ONES = {"links-in-turn"}  # minutes; run by hand
+TIMED = {"slow-link-backlog", "uplinks-bond"}  # they expect delays, so they are tested only in virtual time
 AT_ONCE = 8
 ZERO = ("lost", "repeated", "misordered", "altered", "unsent", "unacked", "refused")
 DAY = """[scenario]
@@ -100,7 +101,7 @@ def test_each_bad_day_ends_well_in_virtual_time(world):
 
 
 def test_each_bad_day_ends_well_in_namespaces(world):
-    first, *others = (name for name in days() if name not in LONG_ONES and not name.startswith("mesh-"))
+    first, *others = (name for name in days() if name not in LONG_ONES | TIMED and not name.startswith("mesh-"))
     others = others[:1] if lib.QUICK else others
 
     def run(name):

@@ -124,6 +124,29 @@ START_TEST(verdict_gap_belongs_to_every_phase_in_which_it_lies)
 }
 END_TEST
 
+START_TEST(verdict_expectation_on_a_channel_judges_only_its_flows)
+{
+    tf_lab_verdict *v = begin("[nodes]\nrelay R\nclient A\nclient B\n[traffic]\nA -> c rate 10/s count 10\n"
+                              "A -> d backlog 200 from 1s\nc -> B\nd -> B\n[expect]\nlongest-delay = 20ms on c\n"
+                              "longest-gap = 100ms on c\nlongest-delay = 200ms on d\np99-delay = 199ms\n"
+                              "p99-delay < 199ms on d\n");
+    for (uint32_t i = 0; i < 10; i++) {
+        pass(v, i);
+    }
+    for (uint32_t i = 0; i < 200; i++) {
+        tf_lab_verdict_sent(v, 1, i);
+        tf_lab_verdict_acked(v, 1, i);
+        tf_lab_verdict_delivered(v, 1, 1, i, TF_SECOND + (i + 1) * TF_MS, true);
+    }
+    const tf_lab_results *r = tf_lab_verdict_end(v, 2 * TF_SECOND);
+    ck_assert_uint_eq(r->broken_count, 1);
+    ck_assert_str_eq(r->broken[0].expect.channel, "d");
+    ck_assert_uint_eq(r->broken[0].got, 199 * TF_MS);
+    ck_assert_uint_eq(r->totals[TF_KEY_LONGEST_DELAY], 200 * TF_MS);
+    tf_lab_verdict_free(v);
+}
+END_TEST
+
 START_TEST(verdict_missing_end_counts_as_a_gap)
 {
     tf_lab_verdict *v = begin(FILE_TEXT);
@@ -288,6 +311,7 @@ int main(void)
         verdict_each_kind_of_fault_is_counted_as_itself,
         verdict_refused_message_is_refused_and_not_lost,
         verdict_gap_belongs_to_every_phase_in_which_it_lies,
+        verdict_expectation_on_a_channel_judges_only_its_flows,
         verdict_missing_end_counts_as_a_gap,
         verdict_wins_and_rescues_are_those_of_their_phase_and_route,
         verdict_samples_beyond_the_room_keep_the_last,
