@@ -5,6 +5,7 @@
 #ifndef TF_NODE_CONFIG_H
 #define TF_NODE_CONFIG_H
 
+#include "node/base/traffic.h"
 #include "node/config/config_gateway.h"
 #include "node/sys/log.h"
 #include "node/sys/uri.h"
@@ -89,11 +90,17 @@ typedef struct tf_config_channel {
     tf_config_access read;
     tf_config_access write;
     tf_config_access home; /* at most one peer */
+    tf_priority priority;
+    bool metered;
+    bool has_priority;
+    bool has_metered;
+    bool is_traffic_only; /* it sets one or both of these and nothing else, so it has no say in the rest */
 } tf_config_channel;
 
 typedef struct tf_config_service {
     tf_config_access allow;
     tf_endpoint address;
+    tf_priority priority;
     char name[TF_CHANNEL_NAME_MAX + 1];
     bool udp;
     bool from_flag;

@@ -257,6 +257,17 @@ static void check_access(config_parser *p, config_section section, const config_
 
 /* -- all ----------------------------------------------------------------------------------------------------------- */
 
+static void note_traffic_keys(tf_config_channel *channel, const config_lines *lines)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < CONFIG_KEYS_MAX; i++) {
+        count += lines->keys[i] != 0;
+    }
+    channel->has_priority = line_of(CONFIG_CHANNEL, "priority", lines) != 0;
+    channel->has_metered = line_of(CONFIG_CHANNEL, "metered", lines) != 0;
+    channel->is_traffic_only = count > 0 && count == (size_t)channel->has_priority + channel->has_metered;
+}
+
 void tf_config_check(config_parser *p)
 {
     for (size_t i = 0; i < p->config->peer_count; i++) {
@@ -264,6 +275,7 @@ void tf_config_check(config_parser *p)
     }
     for (size_t i = 0; i < p->config->channel_count; i++) {
         tf_config_channel *channel = &p->config->channels[i];
+        note_traffic_keys(channel, &p->channel_lines[i]);
         tf_config_check_reachable(p, i);
         check_dedup_age(p, i);
         check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "read", &channel->read);

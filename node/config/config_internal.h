@@ -29,6 +29,7 @@ typedef enum config_type {
     CONFIG_TYPE_NODE_ID,
     CONFIG_TYPE_URI,
     CONFIG_TYPE_BOOL,
+    CONFIG_TYPE_PRIORITY,
     CONFIG_TYPE_COPY, /* tf_routes; max: the route */
     CONFIG_TYPE_STORE_KIND,
     CONFIG_TYPE_URL,
@@ -120,7 +121,7 @@ bool tf_config_is_word(tf_slice text, const char *word);
 
 /* Reports a path of the current pair that was probably not meant literally. */
 void tf_config_check_path(config_parser *p, const char *path, bool quoted);
-/* Warns if an earlier [channel] section matches every name that this one matches. */
+/* Warns about settings that this [channel] section hides, and about those of its own that earlier sections hide. */
 void tf_config_check_reachable(config_parser *p, size_t at);
 
 /* Handles a name of the form user:NAME in read or write. False: it has another form. */

@@ -43,8 +43,11 @@ static const config_key keys[] = {
     {"read", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(read), 0, 0},
     {"write", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(write), 0, 0},
     {"home", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(home), 0, 0},
+    {"priority", CONFIG_CHANNEL, CONFIG_TYPE_PRIORITY, IN_CHANNEL(priority), 0, 0},
+    {"metered", CONFIG_CHANNEL, CONFIG_TYPE_BOOL, IN_CHANNEL(metered), 0, 0},
     {"address", CONFIG_SERVICE, CONFIG_TYPE_SERVICE, 0, 0, 0},
     {"allow", CONFIG_SERVICE, CONFIG_TYPE_ACCESS, offsetof(tf_config_service, allow), 0, 0},
+    {"priority", CONFIG_SERVICE, CONFIG_TYPE_PRIORITY, offsetof(tf_config_service, priority), 0, 0},
     {"circuits", CONFIG_MESH, CONFIG_TYPE_COUNT, IN_CONFIG(circuits), 0, 1024},
     {"circuit_rate", CONFIG_MESH, CONFIG_TYPE_SIZE, IN_CONFIG(circuit_rate), 0, RATE_MAX},
     {"direct", CONFIG_MESH, CONFIG_TYPE_BOOL, IN_CONFIG(direct), 0, 0},
@@ -133,6 +136,17 @@ static tf_err set_bool(bool *out, tf_slice value, char why[TF_WHY_MAX])
         }
     }
     return tf_why(why, "%s: expected yes or no", tf_quote(value).text);
+}
+
+static tf_err set_priority(tf_priority *out, tf_slice value, char why[TF_WHY_MAX])
+{
+    for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {
+        if (tf_config_is_word(value, tf_priority_name(tf_priority_at(rank)))) {
+            *out = tf_priority_at(rank);
+            return TF_OK;
+        }
+    }
+    return tf_why(why, "%s: expected high, normal or low", tf_quote(value).text);
 }
 
 static tf_err set_copy(tf_routes *out, const config_key *key, tf_slice value, char why[TF_WHY_MAX])
@@ -369,6 +383,8 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
         return set_uri(record, value, why);
     case CONFIG_TYPE_BOOL:
         return set_bool(field, value, why);
+    case CONFIG_TYPE_PRIORITY:
+        return set_priority(field, value, why);
     case CONFIG_TYPE_COPY:
         return set_copy(field, key, value, why);
     case CONFIG_TYPE_STORE_KIND:

@@ -182,8 +182,9 @@ static void pattern_of(const search *s, char out[PLACES])
 
 static bool matches_before(config_parser *p, size_t at, tf_slice name)
 {
+    const tf_config_channel *channels = p->config->channels;
     size_t i = 0;
-    while (i < at && !tf_pattern_matches(tf_slice_str(p->config->channels[i].pattern), name)) {
+    while (i < at && (channels[i].is_traffic_only || !tf_pattern_matches(tf_slice_str(channels[i].pattern), name))) {
         i++;
     }
     p->overlap_steps += i;
@@ -279,18 +280,45 @@ static void check_hiding(config_parser *p, size_t at, const char *what,
     }
 }
 
-void tf_config_check_reachable(config_parser *p, size_t at)
+static bool has_other_keys(const tf_config_channel *channel)
+{
+    return !channel->is_traffic_only;
+}
+
+static bool has_priority(const tf_config_channel *channel)
+{
+    return channel->has_priority;
+}
+
+static bool has_metered(const tf_config_channel *channel)
+{
+    return channel->has_metered;
+}
+
+/* Warns if section `at` has a setting that an earlier section has for all of its names. `what` precedes its head. */
+static void check_covered(config_parser *p, size_t at, const char *what, bool (*has)(const tf_config_channel *channel))
 {
     const tf_config_channel *channels = p->config->channels;
-    check_hiding(p, at, "home", hides_home);
-    check_hiding(p, at, "rights", hides_rights);
-    for (size_t i = 0; i < at; i++) {
-        if (covers(channels[i].pattern, channels[at].pattern)) {
+    for (size_t i = 0; i < at && has(&channels[at]); i++) {
+        if (has(&channels[i]) && covers(channels[i].pattern, channels[at].pattern)) {
             tf_config_warn(p, p->channel_lines[at].head,
-                           "[channel \"%s\"] never applies, because [channel \"%s\"] on line %u matches first; move it "
-                           "above that section",
-                           channels[at].pattern, channels[i].pattern, p->channel_lines[i].head);
+                           "%s[channel \"%s\"] never applies, because [channel \"%s\"] on line %u matches first; move "
+                           "it above that section",
+                           what, channels[at].pattern, channels[i].pattern, p->channel_lines[i].head);
             return;
         }
     }
+}
+
+void tf_config_check_reachable(config_parser *p, size_t at)
+{
+    const tf_config_channel *channel = &p->config->channels[at];
+    if (!channel->is_traffic_only) {
+        check_hiding(p, at, "home", hides_home);
+        check_hiding(p, at, "rights", hides_rights);
+    }
+    check_covered(p, at, channel->has_priority || channel->has_metered ? "apart from priority and metered, " : "",
+                  has_other_keys);
+    check_covered(p, at, "priority in ", has_priority);
+    check_covered(p, at, "metered in ", has_metered);
 }
