@@ -591,6 +591,19 @@ typedef struct tf_peer_stats {
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out);
 
+/* The data that this node sends to a peer. The last two cover all sessions; the rest is zero without a session. */
+typedef struct tf_traffic_stats {
+    uint64_t rate;                       /* estimated, in bytes per second; 0: not measured */
+    tf_time queue_delay;                 /* that this node's own data adds to the round trip */
+    uint64_t waiting[TF_PRIORITY_COUNT]; /* bytes that wait for their turn, by tf_priority; stored ones are estimated */
+    uint64_t held;                       /* further bytes, which wait for an unmetered route */
+    bool metered;                        /* a metered route carries the connection */
+    uint64_t metered_sent;               /* payload bytes on metered routes */
+    uint64_t metered_received;
+} tf_traffic_stats;
+
+void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out);
+
 typedef struct tf_ping {
     uint64_t session;
     uint64_t probes[TF_ROUTES_MAX];

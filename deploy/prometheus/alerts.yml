@@ -64,6 +64,12 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A subscriber is over 10,000 messages behind"}
 
+      - alert: TwofoldDataHeld
+        expr: twofold_peer_held_bytes > 0
+        for: 6h
+        labels: {severity: info}
+        annotations: {summary: "Data for {{ $labels.peer }} waits for an unmetered uplink"}
+
       - alert: TwofoldMirrorDisconnected
         expr: sum without (state) (twofold_mirror_homes{state="down"}) > 0
         for: 15m

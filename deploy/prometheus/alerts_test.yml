@@ -153,3 +153,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="TwofoldWebSocketsNearLimit"}', value: 1}
           - {labels: '{alertname="TwofoldCertificateExpiring"}', value: 1}
+  - name: a long drive without Wi-Fi
+    interval: 1m
+    input_series:
+      - {series: 'twofold_peer_held_bytes{peer="depot"}', values: 0+1000x400 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5h
+        exp_samples: []
+      - expr: *firing
+        eval_time: 370m
+        exp_samples:
+          - {labels: '{alertname="TwofoldDataHeld"}', value: 1}
+      - expr: *firing
+        eval_time: 405m
+        exp_samples: []

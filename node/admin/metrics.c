@@ -6,39 +6,64 @@
 
 #define AT(field) offsetof(tf_account, field)
 
-typedef enum presence { ALWAYS, IF_CONNECTED_ONCE, IF_ROUTE_IS_USED, IF_MEASURED } presence;
+typedef enum presence { ALWAYS, IF_CONNECTED_ONCE, IF_CONNECTED, IF_ROUTE_IS_USED, IF_MEASURED } presence;
+
+/* Indexed by tf_route and tf_priority. NULL ends a list. */
+static const char *const unlabelled[] = {"", NULL};
+static const char *const by_route[] = {
+    [TF_ROUTE_STREAM] = ",route=\"stream\"", [TF_ROUTE_DATAGRAM] = ",route=\"datagram\"", [TF_ROUTE_COUNT] = NULL};
+static const char *const by_priority[] = {[TF_PRIORITY_NORMAL] = ",priority=\"normal\"",
+                                          [TF_PRIORITY_HIGH] = ",priority=\"high\"",
+                                          [TF_PRIORITY_LOW] = ",priority=\"low\"",
+                                          [TF_PRIORITY_COUNT] = NULL};
 
 typedef struct family {
     const char *name;
     const char *help;
     size_t offset; /* of a uint64_t in tf_account */
-    size_t stride; /* from one kind of route to the next; 0: there is no route label */
+    size_t stride; /* from one label to the next */
+    const char *const *labels;
     presence presence;
     bool is_time;
 } family;
 
+#define ONE(field) AT(field), 0, unlabelled
+#define EACH(field, labels) AT(field), sizeof(uint64_t), labels
 #define ROUTE_COUNTER(field, name, help)                                                                               \
-    {"twofold_route_" name "_total", help, AT(routes[0].field), sizeof(tf_route_totals), IF_CONNECTED_ONCE, false},
+    {"twofold_route_" name "_total", help, AT(routes[0].field), sizeof(tf_route_totals), by_route,                     \
+     IF_CONNECTED_ONCE,              false},
 
 static const family families[] = {
-    {"twofold_peer_up", "Whether a session of the peer has a working route.", AT(now.up), 0, ALWAYS, false},
-    {"twofold_peer_degraded", "Whether a session of the peer has lost its redundancy.", AT(now.degraded), 0, ALWAYS,
+    {"twofold_peer_up", "Whether a session of the peer has a working route.", ONE(now.up), ALWAYS, false},
+    {"twofold_peer_degraded", "Whether a session of the peer has lost its redundancy.", ONE(now.degraded), ALWAYS,
      false},
-    {"twofold_peer_down", "Whether the peer is unreachable although it should be connected.", AT(now.down), 0, ALWAYS,
+    {"twofold_peer_down", "Whether the peer is unreachable although it should be connected.", ONE(now.down), ALWAYS,
      false},
     {"twofold_peer_key_conflict", "Present if two nodes used the peer's key within the last hour.",
-     AT(now.key_conflict), 0, IF_MEASURED, false},
-    {"twofold_peer_paths_down", "Failed paths of the sessions that still work.", AT(now.paths_down), 0,
-     IF_CONNECTED_ONCE, false},
-    {"twofold_peer_route_up", "Whether a route of this kind works.", AT(now.route_up), sizeof(uint64_t),
-     IF_ROUTE_IS_USED, false},
-    {"twofold_peer_single_leg_seconds_total", "Time that sessions were degraded.", AT(degraded_time), 0,
+     ONE(now.key_conflict), IF_MEASURED, false},
+    {"twofold_peer_paths_down", "Failed paths of the sessions that still work.", ONE(now.paths_down), IF_CONNECTED_ONCE,
+     false},
+    {"twofold_peer_route_up", "Whether a route of this kind works.", EACH(now.route_up, by_route), IF_ROUTE_IS_USED,
+     false},
+    {"twofold_peer_single_leg_seconds_total", "Time that sessions were degraded.", ONE(degraded_time),
      IF_CONNECTED_ONCE, true},
-    {"twofold_peer_sessions_total", "Sessions started.", AT(sessions), 0, ALWAYS, false},
-    {"twofold_route_rtt_seconds", "Smoothed round-trip time.", AT(now.rtt), sizeof(tf_time), IF_MEASURED, true},
-    {"twofold_route_rtt_min_seconds", "Minimum round-trip time.", AT(now.rtt_min), sizeof(tf_time), IF_MEASURED, true},
-    {"twofold_datagram_path_mtu_bytes", "Largest UDP payload in use.", AT(now.mtu), 0, IF_MEASURED, false},
-    {"twofold_datagram_lost_total", "Sent packets that were declared lost.", AT(routes[TF_ROUTE_DATAGRAM].lost), 0,
+    {"twofold_peer_sessions_total", "Sessions started.", ONE(sessions), ALWAYS, false},
+    {"twofold_peer_rate_bytes_per_second", "Estimated rate at which the peer can be sent data.", ONE(now.rate),
+     IF_MEASURED, false},
+    {"twofold_peer_queue_delay_seconds", "Delay that the relay's own data adds to the round trip.",
+     ONE(now.queue_delay), IF_CONNECTED, true},
+    {"twofold_peer_waiting_bytes", "Data that waits for its turn on the link.", EACH(now.waiting, by_priority),
+     IF_CONNECTED, false},
+    {"twofold_peer_held_bytes", "Data with metered = no that waits for an unmetered uplink.", ONE(now.held),
+     IF_CONNECTED, false},
+    {"twofold_peer_metered_sent_bytes_total", "Payload bytes sent on metered uplinks.", ONE(metered_sent),
+     IF_CONNECTED_ONCE, false},
+    {"twofold_peer_metered_received_bytes_total", "Payload bytes received on metered uplinks.", ONE(metered_received),
+     IF_CONNECTED_ONCE, false},
+    {"twofold_route_rtt_seconds", "Smoothed round-trip time.", EACH(now.rtt, by_route), IF_MEASURED, true},
+    {"twofold_route_rtt_min_seconds", "Minimum round-trip time.", EACH(now.rtt_min, by_route), IF_MEASURED, true},
+    {"twofold_datagram_path_mtu_bytes", "Largest UDP payload in use.", ONE(now.mtu), IF_MEASURED, false},
+    {"twofold_datagram_lost_total", "Sent packets that were declared lost.", ONE(routes[TF_ROUTE_DATAGRAM].lost),
      IF_CONNECTED_ONCE, false},
     TF_ROUTE_COUNTERS(ROUTE_COUNTER)};
 
@@ -55,6 +80,8 @@ static bool is_present(const family *f, const tf_account *account, size_t kind, 
         return true;
     case IF_CONNECTED_ONCE:
         return account->sessions > 0 || account->now.sessions > 0;
+    case IF_CONNECTED:
+        return account->now.sessions > 0;
     case IF_ROUTE_IS_USED:
         return (account->now.routes & 1u << kind) != 0;
     case IF_MEASURED:
@@ -78,8 +105,6 @@ static const char *escape(const char *name, char *out)
 
 static bool put_series(struct evbuffer *out, const family *f, const tf_account *account, size_t kind)
 {
-    static const char *const routes[] = {
-        [TF_ROUTE_STREAM] = ",route=\"stream\"", [TF_ROUTE_DATAGRAM] = ",route=\"datagram\""};
     char label[2 * sizeof(account->label)];
     char fraction[8] = "";
     uint64_t value = 0;
@@ -92,7 +117,7 @@ static bool put_series(struct evbuffer *out, const family *f, const tf_account *
         value /= TF_SECOND;
     }
     return evbuffer_add_printf(out, "%s{peer=\"%s\"%s} %" PRIu64 "%s\n", f->name, escape(account->label, label),
-                               f->stride != 0 ? routes[kind] : "", value, fraction) > 0;
+                               f->labels[kind], value, fraction) > 0;
 }
 
 static tf_err step(void *state, struct evbuffer *out)
@@ -105,9 +130,11 @@ static tf_err step(void *state, struct evbuffer *out)
         }
         const family *f = &families[s->position / count];
         const tf_account *account = &s->survey.accounts[s->position % count];
-        if ((s->position % count == 0 && !tf_metrics_head(out, f->name, f->help)) ||
-            !put_series(out, f, account, TF_ROUTE_STREAM) ||
-            (f->stride != 0 && !put_series(out, f, account, TF_ROUTE_DATAGRAM))) {
+        bool ok = s->position % count != 0 || tf_metrics_head(out, f->name, f->help);
+        for (size_t kind = 0; ok && f->labels[kind] != NULL; kind++) {
+            ok = put_series(out, f, account, kind);
+        }
+        if (!ok) {
             return TF_ERR_NOMEM;
         }
     }

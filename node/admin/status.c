@@ -183,6 +183,20 @@ static json_t *route_json(const tf_peer_route *route, size_t id)
     return object;
 }
 
+static json_t *traffic_json(const tf_traffic_stats *traffic)
+{
+    json_t *waiting = json_object();
+    for (size_t rank = 0; rank < TF_PRIORITY_COUNT; rank++) {
+        tf_priority priority = tf_priority_at(rank);
+        (void)json_object_set_new(waiting, tf_priority_name(priority), json_integer(INT(traffic->waiting[priority])));
+    }
+    return json_pack("{so sf so sI sb sI sI}", "rate_bytes_per_second",
+                     traffic->rate != 0 ? json_integer(INT(traffic->rate)) : json_null(), "queue_delay_seconds",
+                     seconds(traffic->queue_delay), "waiting_bytes", waiting, "held_bytes", INT(traffic->held),
+                     "metered", traffic->metered, "metered_sent_bytes", INT(traffic->metered_sent),
+                     "metered_received_bytes", INT(traffic->metered_received));
+}
+
 static json_t *peer_json(const tf_monitor *monitor, const tf_peer_row *row, const tf_account *account)
 {
     tf_peer_stats stats;
@@ -199,12 +213,13 @@ static json_t *peer_json(const tf_monitor *monitor, const tf_peer_row *row, cons
         wait.text = tf_slice_str(row->health.reason);
     }
     (void)snprintf(session, sizeof(session), "%016" PRIx64, row->session);
-    return json_pack("{so ss ss? so ss so sf sI sI sb so}", "id", id_json(&row->id), "name",
+    return json_pack("{so ss ss? so ss so sf sI sI sb so so}", "id", id_json(&row->id), "name",
                      account->named ? account->label : "", "session", row->has_session ? session : NULL, "software",
                      tf_admin_string(software), "state", tf_health_name(row->health.state), "reason",
                      slice_json(wait.text), "state_seconds", seconds(tf_edge_now() - row->since), "paths",
                      INT(row->health.paths), "paths_up", INT(row->health.paths_up), "key_conflict",
-                     row->has_key_conflict, "routes", routes);
+                     row->has_key_conflict, "traffic", row->has_session ? traffic_json(&row->traffic) : json_null(),
+                     "routes", routes);
 }
 
 static int compare_peers(const void *left, const void *right)
@@ -213,6 +228,7 @@ static int compare_peers(const void *left, const void *right)
     const listed *b = right;
     int order = b->row->has_key_conflict - a->row->has_key_conflict;
     order = order != 0 ? order : (int)a->row->health.state - (int)b->row->health.state;
+    order = order != 0 ? order : (b->row->traffic.held > 0) - (a->row->traffic.held > 0);
     order = order != 0 ? order : b->account->named - a->account->named;
     order = order != 0 ? order : strcmp(a->account->label, b->account->label);
     order = order != 0 ? order : memcmp(&a->row->id, &b->row->id, sizeof(tf_node_id));
@@ -291,7 +307,8 @@ static tf_err put_relay(status *s, struct evbuffer *out)
         return TF_ERR_NOMEM;
     }
     s->part = put_peer;
-    int len = evbuffer_add_printf(out, ",\"key_conflicts\":%" PRIu64 ",\"peers\":[", s->survey.key_conflicts);
+    int len = evbuffer_add_printf(out, ",\"key_conflicts\":%" PRIu64 ",\"held_bytes\":%" PRIu64 ",\"peers\":[",
+                                  s->survey.key_conflicts, s->survey.held);
     return len > 0 ? TF_ERR_AGAIN : TF_ERR_NOMEM;
 }
 

@@ -56,19 +56,23 @@ bool tf_cli_common_option(tf_cli *cli, const tf_options *o, const tf_option *opt
 static void print_stats(const tf_cli *cli)
 {
     tf_peer_stats stats;
+    tf_traffic_stats traffic;
     char text[TF_TIME_TEXT_MAX];
     FILE *err = tf_err_begin();
     if (err == NULL) {
         return;
     }
     tf_peer_get_stats(cli->peer, &stats);
+    tf_peer_get_traffic_stats(cli->peer, &traffic);
     tf_time span = stats.now - cli->started;
     if (cli->json) {
         (void)fprintf(err, "{\"v\":1,\"type\":\"stats\",\"command\":\"%s\",\"span_us\":%" PRIu64, cli->command, span);
         tf_stats_print_json(&stats, err);
+        tf_stats_print_traffic_json(&traffic, err);
         (void)fputs("}\n", err);
     } else {
         (void)fprintf(err, "twofold %s, after %s\n", cli->command, tf_time_text(span, text));
+        tf_stats_print_traffic(&traffic, err);
         tf_stats_print(&stats, err);
     }
     tf_err_end();

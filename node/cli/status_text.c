@@ -84,6 +84,30 @@ static void print_each(const json_t *list, void (*print)(const json_t *, bool, F
     }
 }
 
+/* A relay of an earlier release reports no traffic. */
+static void print_traffic(const json_t *traffic, FILE *out)
+{
+    const json_t *waiting = json_object_get(traffic, "waiting_bytes");
+    if (waiting == NULL) {
+        return;
+    }
+    (void)fputs("  sending: ", out);
+    if (number(traffic, "rate_bytes_per_second") > 0) {
+        (void)fprintf(out, "estimated rate %s/s, ", size(traffic, "rate_bytes_per_second").text);
+    }
+    (void)fprintf(out, "queue delay %s\n  waiting: %s high, %s normal, %s low\n",
+                  span(traffic, "queue_delay_seconds").text, size(waiting, "high").text, size(waiting, "normal").text,
+                  size(waiting, "low").text);
+    if (number(traffic, "held_bytes") > 0) {
+        (void)fprintf(out, "  held: %s with metered = no, until an unmetered uplink works\n",
+                      size(traffic, "held_bytes").text);
+    }
+    if (number(traffic, "metered_sent_bytes") + number(traffic, "metered_received_bytes") > 0) {
+        (void)fprintf(out, "  metered: %s received, %s sent%s\n", size(traffic, "metered_received_bytes").text,
+                      size(traffic, "metered_sent_bytes").text, when(traffic, "metered", ", in use"));
+    }
+}
+
 static void print_peer(const json_t *peer, bool color, FILE *out)
 {
     (void)fputs("\npeer:", out);
@@ -95,6 +119,7 @@ static void print_peer(const json_t *peer, bool color, FILE *out)
     (void)fputs(when(peer, "key_conflict", "\n  warning: two nodes use this key; give each its own"), out);
     print_text("\n  software: ", peer, "software", out);
     (void)fputc('\n', out);
+    print_traffic(json_object_get(peer, "traffic"), out);
     print_each(json_object_get(peer, "routes"), print_route, color, out);
 }
 

@@ -12,6 +12,8 @@
 
 typedef struct session {
     tf_route_totals counted[TF_ROUTE_COUNT]; /* already added to an account */
+    uint64_t metered_sent;                   /* likewise */
+    uint64_t metered_received;
     uint64_t dropped;
     tf_time seen_at;
     tf_time since;
@@ -116,6 +118,15 @@ static void count_routes(session *s, const tf_peer_stats *stats, tf_account *acc
     }
 }
 
+static void count_metered(session *s, const tf_connection *c, tf_account *account)
+{
+    tf_link_capacity capacity = tf_link_get_capacity(c->link);
+    account->metered_sent += capacity.metered_sent - s->metered_sent;
+    account->metered_received += capacity.metered_received - s->metered_received;
+    s->metered_sent = capacity.metered_sent;
+    s->metered_received = capacity.metered_received;
+}
+
 /* Brings a session and the totals of its account up to date. NULL: out of memory. */
 static session *update(tf_monitor *m, const tf_connection *c, tf_account *account, tf_peer_stats *stats)
 {
@@ -127,6 +138,7 @@ static session *update(tf_monitor *m, const tf_connection *c, tf_account *accoun
     *stats = (tf_peer_stats){0};
     tf_connection_add_stats(c, false, stats);
     count_routes(s, stats, account);
+    count_metered(s, c, account);
     account->conflict_at = tf_time_max(account->conflict_at, c->contested_at);
     m->dropped += tf_link_flow_dropped(c->link) - s->dropped;
     s->dropped = tf_link_flow_dropped(c->link);
@@ -236,8 +248,19 @@ static void add_gauges(tf_account_state *now, const tf_health *health, const tf_
     }
 }
 
+static void add_traffic(tf_account_state *now, const tf_traffic_stats *traffic)
+{
+    now->rate = traffic->rate > now->rate ? traffic->rate : now->rate;
+    now->queue_delay = tf_time_max(now->queue_delay, traffic->queue_delay);
+    for (size_t i = 0; i < TF_PRIORITY_COUNT; i++) {
+        now->waiting[i] += traffic->waiting[i];
+    }
+    now->held += traffic->held;
+}
+
 static void add_row(tf_survey *survey, tf_peer_row row)
 {
+    survey->held += row.traffic.held;
     survey->states[row.health.state]++;
     survey->rows[survey->row_count++] = row;
 }
@@ -272,7 +295,8 @@ static void add_account(tf_survey *survey, size_t index, const tf_account *accou
     survey->accounts[index].now = now;
     if (now.sessions == 0 && index + 1 < survey->account_count) {
         tf_health health = {.reason = "not connected", .state = now.down ? TF_HEALTH_DOWN : TF_HEALTH_OFFLINE};
-        add_row(survey, (tf_peer_row){account->id, 0, account->ended_at, health, index, false, now.key_conflict != 0});
+        add_row(survey,
+                (tf_peer_row){account->id, 0, account->ended_at, health, index, false, now.key_conflict != 0, {0}});
     }
 }
 
@@ -293,10 +317,12 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
         if (s == NULL) {
             return TF_ERR_NOMEM;
         }
+        tf_traffic_stats traffic = tf_connection_traffic(c);
         add_gauges(&out->accounts[index].now, &s->health, &stats);
+        add_traffic(&out->accounts[index].now, &traffic);
         out->accounts[index].now.down |= index < m->count && s->health.state == TF_HEALTH_DOWN;
         bool has_conflict = is_recent(index < m->count ? account->conflict_at : c->contested_at);
-        add_row(out, (tf_peer_row){c->peer_id, c->session, s->since, s->health, index, true, has_conflict});
+        add_row(out, (tf_peer_row){c->peer_id, c->session, s->since, s->health, index, true, has_conflict, traffic});
     }
     for (size_t i = 0; i <= m->count; i++) {
         add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);

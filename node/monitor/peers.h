@@ -35,6 +35,10 @@ typedef struct tf_account_state {
     tf_time rtt[TF_ROUTE_COUNT]; /* this and the next: the highest among working routes */
     tf_time rtt_min[TF_ROUTE_COUNT];
     uint64_t mtu; /* the lowest */
+    uint64_t rate; /* this and the next: the highest among the sessions */
+    tf_time queue_delay;
+    uint64_t waiting[TF_PRIORITY_COUNT]; /* this and the next: bytes of all sessions */
+    uint64_t held;
     size_t sessions;
     tf_routes routes; /* the kinds that may carry messages */
 } tf_account_state;
@@ -44,6 +48,8 @@ typedef struct tf_account {
     tf_route_totals routes[TF_ROUTE_COUNT];
     tf_account_state now;
     tf_time degraded_time;
+    uint64_t metered_sent;
+    uint64_t metered_received;
     uint64_t sessions;
     uint64_t newest_session;
     tf_time ended_at;    /* of the last session */
@@ -63,6 +69,7 @@ typedef struct tf_peer_row {
     size_t account; /* its index; the last account is TF_MONITOR_OTHER */
     bool has_session;
     bool has_key_conflict;
+    tf_traffic_stats traffic;
 } tf_peer_row;
 
 /* A copy that stays valid while the node runs. */
@@ -70,6 +77,7 @@ typedef struct tf_survey {
     uint64_t states[TF_HEALTH_STATES]; /* numbers of rows */
     uint64_t datagrams_dropped;        /* of forwarded UDP */
     uint64_t key_conflicts;            /* number of accounts */
+    uint64_t held;                     /* bytes that wait for an unmetered route */
     tf_account *accounts;
     size_t account_count;
     tf_peer_row *rows;

@@ -253,6 +253,7 @@ void tf_connection_fail(tf_connection *c, tf_err err);
 tf_log_peer tf_connection_log_peer(const tf_connection *c);
 /* Adds the session to *out (peer_stats.c). Addresses and keys are described only if `detailed`. */
 void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out);
+tf_traffic_stats tf_connection_traffic(const tf_connection *c);
 
 tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session);
 /* The first connection of that instance of that peer, NULL if none; instance NULL: any. */

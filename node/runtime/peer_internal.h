@@ -176,6 +176,8 @@ struct tf_peer {
     uint64_t dials;
     uint64_t handshakes;
     tf_peer_stats past; /* of the sessions that are over */
+    uint64_t past_metered_sent;
+    uint64_t past_metered_received;
     tf_peer_failure failure;
     tf_peer_watch watch;
     uint64_t filtered; /* network.c */

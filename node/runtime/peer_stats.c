@@ -162,6 +162,16 @@ void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stat
     out->ring_bytes = link.ring_bytes;
 }
 
+tf_traffic_stats tf_connection_traffic(const tf_connection *c)
+{
+    tf_link_capacity capacity = tf_link_get_capacity(c->link);
+    return (tf_traffic_stats){.rate = capacity.rate,
+                              .queue_delay = capacity.queue_delay,
+                              .metered = tf_link_is_metered(c->link),
+                              .metered_sent = capacity.metered_sent,
+                              .metered_received = capacity.metered_received};
+}
+
 static int merit(const tf_peer_route *route)
 {
     int health = route->stats.verdict == TF_VERDICT_UP ? 2 : route->stats.verdict == TF_VERDICT_STALLED ? 1 : 0;
@@ -236,9 +246,23 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     out->binds_coincide = tf_dialler_binds_coincide(&peer->diallers[0]);
 }
 
+void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out)
+{
+    if (peer == NULL || out == NULL) {
+        return;
+    }
+    *out = peer->connection != NULL ? tf_connection_traffic(peer->connection) : (tf_traffic_stats){0};
+    out->metered_sent += peer->past_metered_sent;
+    out->metered_received += peer->past_metered_received;
+}
+
 void tf_peer_keep_stats(tf_peer *peer)
 {
     tf_peer_stats all;
+    tf_traffic_stats traffic = {0};
+    tf_peer_get_traffic_stats(peer, &traffic);
+    peer->past_metered_sent = traffic.metered_sent;
+    peer->past_metered_received = traffic.metered_received;
     tf_peer_get_stats(peer, &all);
     all.connected = false;
     all.has_keys = false;

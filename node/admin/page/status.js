@@ -5,8 +5,11 @@
  * @typedef {Record<"route" | "via" | "interface" | "address" | "state", string>
  *   & Record<"leg" | "sent_bytes" | "received_bytes" | "first_arrivals" | "rescues", number>
  *   & {metered: boolean, rtt_seconds: number | null, loss: number | null}} Route
+ * @typedef {Record<"queue_delay_seconds" | "held_bytes" | "metered_sent_bytes" | "metered_received_bytes", number>
+ *   & {rate_bytes_per_second: number | null, waiting_bytes: Record<string, number>, metered: boolean}} Traffic
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason", string>
- *   & {session: string | null, state_seconds: number, key_conflict: boolean, routes: Route[]}} Peer
+ *   & {session: string | null, state_seconds: number, key_conflict: boolean, traffic: Traffic | null,
+ *   routes: Route[]}} Peer
  * @typedef {Record<"head" | "messages" | "bytes" | "subscribers" | "lag", number>
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
  * @typedef {object} Status
@@ -26,6 +29,7 @@
  * @property {(Record<"name" | "state" | "subject" | "reason", string>
  *   & Record<"channels" | "lag" | "forwards", number>)[]} mirrors
  * @property {number} key_conflicts
+ * @property {number} held_bytes
  * @property {Peer[]} peers
  * @property {Channel[]} channels
  * @property {Record<string, string>[]} events
@@ -160,6 +164,18 @@ function routeRow(peer, route) {
   };
 }
 
+/** @param {Traffic} traffic */
+function trafficLine(traffic) {
+  const { rate_bytes_per_second: estimate, metered_received_bytes: received, metered_sent_bytes: sent } = traffic;
+  const waiting = Object.entries(traffic.waiting_bytes).map(([name, value]) => `${bytes(value)} ${name}`);
+  return element("div.traffic", ...Object.entries({
+    "Estimated rate": estimate === null ? "–" : bytesPerSecond(estimate),
+    "Queue delay": milliseconds(traffic.queue_delay_seconds),
+    Waiting: waiting.join(", "),
+    Metered: `${bytes(received)} received, ${bytes(sent)} sent${traffic.metered ? ", in use" : ""}`,
+  }).map(([title, value]) => element("span", element("span.muted", title), " ", value)));
+}
+
 /** A peer that needs no attention takes one row, which unfolds to its routes.
  * @param {Peer} peer */
 function peerCard(peer) {
@@ -167,12 +183,13 @@ function peerCard(peer) {
   name.title = peer.id;
   const reason = peer.state !== "offline" && peer.reason ? `: ${peer.reason}` : "";
   const heading = [name, badge(peer.state), peer.key_conflict ? colored("warn", "span.state", "key used twice") : "",
+    peer.traffic?.held_bytes ? colored("warn", "span.state", `${bytes(peer.traffic.held_bytes)} held`) : "",
     element("span.muted", `for ${duration(peer.state_seconds)}`, reason),
     element("span.muted", [peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · "))];
   const rows = peer.routes.map((route) => routeRow(peer, route));
-  const routes = rows.length ? table(rows) : "";
-  if (peer.state !== "up") return colored(peer.state, "div.card.peer", element("div.heading", ...heading), routes);
-  const row = colored(peer.state, "details.card.peer", element("summary.heading", ...heading), routes);
+  const body = [rows.length ? table(rows) : "", peer.traffic ? trafficLine(peer.traffic) : ""];
+  if (peer.state !== "up") return colored(peer.state, "div.card.peer", element("div.heading", ...heading), ...body);
+  const row = colored(peer.state, "details.card.peer", element("summary.heading", ...heading), ...body);
   const key = `${peer.id} ${peer.session}`;
   row.dataset.key = key;
   row.toggleAttribute("open", unfolded.has(key));
@@ -197,7 +214,8 @@ function more(shown, total) {
 }
 
 /** @param {Status} status */
-function drawNotices({ checks, config, store, mirrors, peers, websocket, key_conflicts: conflicts, peer_states: states }) {
+function drawNotices(status) {
+  const { checks, config, store, mirrors, peers, websocket, key_conflicts: conflicts, peer_states: states } = status;
   const { degraded, down } = states;
   /** @template {{state: string}} T @param {T[]} items @param {string} state */
   const only = (items, state) => items.filter((item) => item.state === state);
@@ -214,6 +232,8 @@ function drawNotices({ checks, config, store, mirrors, peers, websocket, key_con
     conflicts && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
+    status.held_bytes && `${bytes(status.held_bytes)} are held until an unmetered uplink works`
+      + names(peers.filter((peer) => peer.traffic?.held_bytes)),
     config.reload_failed && "The last reload failed.",
     config.needs_restart && "Changed settings need a restart.",
   ].filter(Boolean).join(" ");
