@@ -72,8 +72,8 @@ static void print_stats(const tf_cli *cli)
         (void)fputs("}\n", err);
     } else {
         (void)fprintf(err, "twofold %s, after %s\n", cli->command, tf_time_text(span, text));
-        tf_stats_print_traffic(&traffic, err);
         tf_stats_print(&stats, err);
+        tf_stats_print_traffic(&traffic, err);
     }
     tf_err_end();
 }
