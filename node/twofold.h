@@ -418,6 +418,9 @@ typedef struct tf_node_service {
 /* Replaces the services that peers can open pipes to; at most TF_SERVICES_MAX. Open pipes keep their handlers, and fail
  * if their peer has lost access. */
 TF_MUST_CHECK tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size_t count);
+/* Sets the priority of the data that this node sends from a service, also on its open pipes. The setting lasts as long
+ * as the service's name does. It has no effect on flows. TF_ERR_USAGE also if there is no such service. */
+TF_MUST_CHECK tf_err tf_node_set_service_priority(tf_node *node, tf_slice service, tf_priority priority);
 /* Opens a pipe to a service. Without a session it waits for one, up to the peer's connect_timeout. Pipes that the
  * program has not freed are freed with the node. TF_ERR_LIMIT_ITEMS: TF_PIPES_MAX are open. */
 TF_MUST_CHECK tf_err tf_peer_open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out);

@@ -131,6 +131,9 @@ tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_han
                                     service->udp};
     }
     tf_err err = tf_node_set_services(node, list, config->service_count);
+    for (size_t i = 0; err == TF_OK && i < config->service_count; i++) {
+        err = tf_node_set_service_priority(node, list[i].name, config->services[i].priority);
+    }
     free(keys);
     return err;
 }

@@ -289,6 +289,10 @@ void tf_config_check(config_parser *p)
                                "service \"%s\" has no address: expected address = tcp:HOST:PORT or udp:HOST:PORT",
                                service->name);
         }
+        if (service->udp && service->priority != TF_PRIORITY_NORMAL) {
+            tf_config_warn(p, line_of(CONFIG_SERVICE, "priority", &p->service_lines[i]),
+                           "priority has no effect on a UDP service, whose datagrams do not wait for their turn");
+        }
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
     }
     check_store(p);

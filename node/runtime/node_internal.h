@@ -281,6 +281,7 @@ struct tf_connection {
     tf_time probe_allowed_at; /* for eviction.c */
     tf_time contested_at;     /* when another instance with its key was last refused; 0: never */
     struct tf_direct *direct;
+    tf_carrier carrier; /* circuit_uplink.c */
     bool relayed; /* it has had a circuit */
     bool limited; /* tf_node_limits_rights, at its start */
     bool had_rival;     /* at the last flush */

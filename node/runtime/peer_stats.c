@@ -165,11 +165,15 @@ void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stat
 tf_traffic_stats tf_connection_traffic(const tf_connection *c)
 {
     tf_link_capacity capacity = tf_link_get_capacity(c->link);
-    return (tf_traffic_stats){.rate = capacity.rate,
+    tf_conn_backlog backlog = tf_conn_get_backlog(c->conn);
+    tf_traffic_stats stats = {.rate = capacity.rate,
                               .queue_delay = capacity.queue_delay,
+                              .held = backlog.held,
                               .metered = tf_link_is_metered(c->link),
                               .metered_sent = capacity.metered_sent,
                               .metered_received = capacity.metered_received};
+    memcpy(stats.waiting, backlog.waiting, sizeof(stats.waiting));
+    return stats;
 }
 
 static int merit(const tf_peer_route *route)
