@@ -9,6 +9,7 @@ tf_library(tf_paths
         link_congestion.c
         link_control.c
         link_datagram.c
+        link_flight.c
         link_flow_in.c
         link_flow_out.c
         link_flow_queue.c
@@ -16,6 +17,7 @@ tf_library(tf_paths
         link_keys.c
         link_leg.c
         link_loss.c
+        link_marks.c
         link_move.c
         link_mtu.c
         link_numbers.c
@@ -28,6 +30,7 @@ tf_library(tf_paths
         link_sent.c
         link_slots.c
         link_sparse.c
+        link_spread.c
         link_standby.c
         link_stream.c
         link_watch.c

@@ -180,7 +180,19 @@ tf_err tf_link_send(tf_link *link, tf_time now, tf_slice message)
                                                           : push(link, now, message, 0, message.len);
     if (err == TF_OK) {
         link->bond->messages_sent++;
+        tf_link_spread_note_backlog(link);
         ring_changed(link, now);
+    }
+    return err;
+}
+
+tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message)
+{
+    const tf_link_ring *ring = &link->bond->ring;
+    uint64_t first = ring->next;
+    tf_err err = tf_link_send(link, now, message);
+    for (uint64_t seq = first; seq < ring->next; seq++) {
+        tf_link_ring_at(ring, seq)->once = true;
     }
     return err;
 }
@@ -230,7 +242,12 @@ static unsigned legs_with_all_segments(const tf_link_bond *bond, tf_route route)
     unsigned legs = 0;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         uint64_t next = route == TF_ROUTE_STREAM ? leg->stream.next : leg->datagram.next;
-        legs |= tf_link_is_delivering(leg, route) && next >= bond->ring.next ? 1u << leg->leg.id : 0;
+        bool has_all = tf_link_is_delivering(leg, route) && next >= bond->ring.next;
+        for (uint64_t seq = bond->ring.floor; has_all && route == TF_ROUTE_STREAM && seq < bond->ring.next; seq++) {
+            const tf_link_entry *entry = tf_link_ring_at(&bond->ring, seq);
+            has_all = entry->data == NULL || (entry->given & tf_link_route_bit(leg, route)) != 0;
+        }
+        legs |= has_all ? 1u << leg->leg.id : 0;
     }
     return legs;
 }
@@ -407,6 +424,7 @@ tf_time tf_link_deadline(const tf_link *link)
     }
     tf_time due = tf_time_min(link->bond->failure_at, link->bond->trim_at);
     due = tf_time_min(due, tf_link_recv_deadline(&link->bond->recv));
+    due = tf_time_min(due, tf_link_spread_deadline(link->bond));
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         due = tf_time_min(due, tf_link_leg_deadline(leg));
     }

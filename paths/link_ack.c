@@ -3,6 +3,8 @@
  * link_sparse.c decides when one route is enough. */
 #include "paths/link_private.h"
 
+#define RESTING_ACK_DELAY (250 * TF_MS)
+
 static unsigned units_due(tf_route route)
 {
     return route == TF_ROUTE_STREAM ? TF_LINK_ACK_SEGMENTS : TF_LINK_ACK_PACKETS;
@@ -51,7 +53,10 @@ void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units,
         }
         owed->full = owed->full || !alone || elsewhere;
         owed->now = owed->now || elsewhere || (due && i == (size_t)route);
-        owed->due = tf_time_min(owed->due, now + TF_LINK_ACK_DELAY);
+        /* the peer sends one copy to spare the uplink, so the idle route repeats the acks less often */
+        bool rests = i != (size_t)route && !at_once && link->stream.shares_until != 0 && link->stream.bulk_at == now &&
+                     now - link->received[i].last_at >= RESTING_ACK_DELAY;
+        owed->due = tf_time_min(owed->due, now + (rests ? RESTING_ACK_DELAY : TF_LINK_ACK_DELAY));
     }
 }
 

@@ -1,35 +1,128 @@
-/* How much the link takes from its user. */
+/* How much the link takes from its user (PROTOCOL.md L18): as much as the best slot, or the best group of slots that
+ * share a backlog, can send within its window. */
 #include "paths/link_private.h"
 
-#define BUDGET ((size_t)256 * 1024)
+static size_t less(size_t a, size_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+size_t tf_link_unconfirmed(const tf_link *link, tf_route route)
+{
+    return route == TF_ROUTE_STREAM ? link->stream.marks.bytes : link->datagram.cc.in_flight;
+}
+
+bool tf_link_is_within_limit(const tf_link *link, tf_route route)
+{
+    return tf_link_unconfirmed(link, route) < tf_route_flight_limit(&link->routes[route].flight);
+}
+
+static bool is_sending(const tf_link *link, tf_route route)
+{
+    return tf_link_has_slot(link, route) && tf_link_may_send_data(link, route) && link->routes[route].reachable &&
+           !tf_link_spread_yields(link, route);
+}
+
+/* The window that the routes in `ids` have free, less the bytes that none of them has looked at yet. */
+static size_t room_of(const tf_link_bond *bond, unsigned ids)
+{
+    size_t free = 0;
+    size_t repairs = 0;
+    uint64_t next = bond->ring.floor;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            if ((ids & tf_link_route_bit(leg, route)) != 0 && is_sending(leg, route)) {
+                free += less(leg->routes[route].flight.window, tf_link_unconfirmed(leg, route));
+                next = tf_time_max(next, route == TF_ROUTE_STREAM ? leg->stream.next : leg->datagram.next);
+                repairs += route == TF_ROUTE_DATAGRAM ? bond->ring.queued[leg->leg.id] * TF_SEGMENT_DATA_MAX : 0;
+            }
+        }
+    }
+    return less(free, tf_link_ring_bytes_from(&bond->ring, next) + repairs);
+}
 
 size_t tf_link_budget_left(const tf_link *link)
 {
-    return link->bond->ring.bytes < BUDGET ? BUDGET - link->bond->ring.bytes : 0;
+    const tf_link_bond *bond = link->bond;
+    const tf_link_ring *ring = &bond->ring;
+    size_t room = 0;
+    bool any = false;
+    /* the last part of the peer's window is kept for urgent messages */
+    if (bond->waiting != NULL || ring->next - ring->floor >= ring->max_segments - ring->max_segments / 32) {
+        return 0;
+    }
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            if (is_sending(leg, route)) {
+                unsigned group = tf_link_has_backlog(bond) ? tf_link_spread_mates(leg, route) : 0;
+                room = (size_t)tf_time_max(room, room_of(bond, group | tf_link_route_bit(leg, route)));
+                any = true;
+            }
+        }
+    }
+    room = any ? room : less(TF_FLIGHT_INITIAL, ring->bytes);
+    return (size_t)tf_time_min(room, less(ring->max_bytes - ring->max_bytes / 32, ring->bytes));
 }
 
 size_t tf_link_piece_size(const tf_link *link)
 {
-    (void)link;
-    return TF_PIECE_MIN;
-}
-
-tf_err tf_link_send_once(tf_link *link, tf_time now, tf_slice message)
-{
-    return tf_link_send(link, now, message);
+    size_t piece = TF_PIECE_MIN;
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            if (tf_link_is_delivering(leg, route)) {
+                piece = (size_t)tf_time_max(piece, tf_route_flight_piece(&leg->routes[route].flight));
+            }
+        }
+    }
+    return piece;
 }
 
 bool tf_link_is_metered(const tf_link *link)
 {
-    bool any = false;
+    bool metered = false;
+    bool unmetered = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        any = any || (leg->leg.metered && (leg->standby[0].released || leg->standby[1].released));
+        if ((leg->leg.metered || leg->over_metered) && (leg->standby[0].released || leg->standby[1].released)) {
+            return true;
+        }
+        metered = metered || leg->leg.metered;
+        unmetered = unmetered || (!leg->leg.metered && tf_link_live_routes(leg) != 0);
     }
-    return any;
+    return metered && !unmetered;
+}
+
+static void add_route(tf_link_capacity *capacity, const tf_link *leg, tf_route route)
+{
+    const tf_route_flight *flight = &leg->routes[route].flight;
+    unsigned group = tf_link_has_backlog(leg->bond) ? tf_link_spread_mates(leg, route) : 0;
+    uint64_t rate = flight->rate;
+    uint64_t budget = flight->window;
+    for (const tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
+        for (tf_route kind = 0; kind < TF_ROUTE_COUNT; kind++) {
+            if ((group & tf_link_route_bit(other, kind)) != 0 && tf_link_unconfirmed(other, kind) > TF_PACKET_BASE) {
+                rate += other->routes[kind].flight.rate;
+                budget += other->routes[kind].flight.window;
+            }
+        }
+    }
+    if (rate >= capacity->rate) {
+        capacity->rate = rate;
+        capacity->budget = budget;
+        capacity->queue_delay = leg->bond->ring.bytes > 0 || leg->routes[route].outstanding ? flight->queue : 0;
+    }
 }
 
 tf_link_capacity tf_link_get_capacity(const tf_link *link)
 {
-    (void)link;
-    return (tf_link_capacity){.budget = BUDGET};
+    tf_link_capacity capacity = {.budget = TF_FLIGHT_INITIAL};
+    for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            if (is_sending(leg, route)) {
+                add_route(&capacity, leg, route);
+            }
+            capacity.metered_sent += leg->leg.metered ? leg->stats[route].sent_bytes : 0;
+            capacity.metered_received += leg->leg.metered ? leg->received[route].total_bytes : 0;
+        }
+    }
+    return capacity;
 }

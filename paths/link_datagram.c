@@ -41,11 +41,25 @@ bool tf_link_datagram_is_silent(const tf_link *link)
 static void queue_all(tf_link *link)
 {
     tf_link_ring *ring = &link->bond->ring;
-    bool is_short = ring->next - ring->floor <= QUEUE_SHORT;
+    bool is_short = ring->next - ring->floor <= QUEUE_SHORT && !tf_link_has_backlog(link->bond);
     for (uint64_t seq = ring->floor; seq < link->datagram.next && seq < ring->next; seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
-        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE) {
+        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
+            !tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry)) {
             tf_link_ring_queue(ring, link->leg.id, seq, entry->sent[link->leg.id] || is_short ? AGAIN_REPEATS : 1);
+        }
+    }
+}
+
+void tf_link_datagram_take_over(tf_link *link)
+{
+    const tf_link_ring *ring = &link->bond->ring;
+    bool spreads = link->bond->config.bond || link->uplink != 0 || link->datagram.carrying;
+    for (uint64_t seq = ring->floor; spreads && seq < link->datagram.next && seq < ring->next; seq++) {
+        const tf_link_entry *entry = tf_link_ring_at(ring, seq);
+        if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&
+            (entry->given & link->bond->spread.trusted) == 0) {
+            tf_link_ring_queue(&link->bond->ring, link->leg.id, seq, 1);
         }
     }
 }
@@ -68,6 +82,7 @@ void tf_link_datagram_choose(tf_link *link, tf_time now)
 {
     bool flows = false;
     tf_link_standby_update(link, now);
+    tf_link_spread_update(link);
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         flows = flows || tf_link_is_delivering(leg, TF_ROUTE_STREAM);
     }
@@ -77,11 +92,13 @@ void tf_link_datagram_choose(tf_link *link, tf_time now)
     }
 }
 
-static bool is_with_a_stream(const tf_link *link, uint64_t seq)
+/* During a backlog, slots on different legs keep both copies. */
+static bool is_with_a_stream(const tf_link *link, const tf_link_entry *entry)
 {
     bool any = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
-        any = any || (seq < leg->stream.next && tf_link_is_delivering(leg, TF_ROUTE_STREAM));
+        any = any || ((entry->given & link->bond->spread.trusted & tf_link_route_bit(leg, TF_ROUTE_STREAM)) != 0 &&
+                      (leg == link || !tf_link_has_backlog(link->bond)));
     }
     return any;
 }
@@ -99,10 +116,12 @@ static void skip_and_shed(tf_link *link, tf_time now)
         tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, d->next);
         if (entry->data == NULL) {
             stats->retired++;
-        } else if (!d->carrying && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
-                   is_with_a_stream(link, d->next)) {
+        } else if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry) ||
+                   (!d->carrying && now >= tf_time_max(entry->queued_at, d->held_until) + TF_COPY_WAIT &&
+                    is_with_a_stream(link, entry))) {
             entry->legs[link->leg.id].copy = TF_LINK_COPY_NONE;
             stats->shed++;
+            tf_link_route_traffic(&link->routes[TF_ROUTE_DATAGRAM]); /* probes keep the path measured */
         } else {
             return;
         }
@@ -137,7 +156,16 @@ tf_time tf_link_datagram_overdue_at(const tf_link *link)
     const tf_link_entry *entry = tf_link_ring_at(ring, d->shed);
     bool is_acked = entry->data == NULL;
     tf_time after = 4 * link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed + TF_COPY_OVERDUE;
-    return is_acked || entry->legs[link->leg.id].copy != TF_LINK_COPY_NONE ? TF_NEVER : entry->queued_at + after;
+    if (is_acked || entry->legs[link->leg.id].copy != TF_LINK_COPY_NONE) {
+        return TF_NEVER;
+    }
+    if (tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry)) { /* a copy helps only if it can overtake this leg's stream */
+        bool is_own = (entry->given & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0;
+        if (!is_own || entry->once || tf_link_spread_yields(link, TF_ROUTE_DATAGRAM)) {
+            return TF_NEVER;
+        }
+    }
+    return entry->queued_at + after;
 }
 
 /* A stream that is slow and makes progress is not stalled, but what it alone has holds up all that is behind it (P3). */
@@ -151,15 +179,8 @@ void tf_link_datagram_overdue(tf_link *link, tf_time now)
 
 static bool has_segments(const tf_link *link)
 {
-    return link->bond->ring.queued[link->leg.id] > 0 || link->datagram.next < link->bond->ring.next;
-}
-
-/* While it copies, one packet in a round trip goes whatever the window says, so that the path stays measured. */
-static bool may_trickle(const tf_link *link, tf_time now)
-{
-    const tf_link_datagram *d = &link->datagram;
-    return !d->carrying &&
-           now - d->last_data >= tf_time_min(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, TF_TRICKLE_MAX);
+    return link->bond->ring.queued[link->leg.id] > 0 ||
+           (link->datagram.next < link->bond->ring.next && !tf_link_spread_yields(link, TF_ROUTE_DATAGRAM));
 }
 
 /* Until when a backlog is left to the stream on a narrow shared path; 0: it is not. */
@@ -171,15 +192,6 @@ static tf_time yields_until(const tf_link *link)
     bool in_use = link->standby[TF_ROUTE_STREAM].released || link->routes[TF_ROUTE_STREAM].outstanding;
     bool yields = narrow && link->stream.shares_until != 0 && in_use && link->bond->ring.bytes > (size_t)TF_CWND_MIN;
     return yields ? link->stream.shares_until + 2 * rtt : 0;
-}
-
-/* A bulk transfer has built a queue on the path that it shares with a flowing stream. Copies would only slow it. */
-static bool is_crowded(const tf_link *link)
-{
-    const tf_link_rtt *rtt = &link->routes[TF_ROUTE_DATAGRAM].rtt;
-    return link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_STREAM) &&
-           link->bond->ring.bytes > 2 * (size_t)TF_CWND_INITIAL && link->bond->ring.queued[link->leg.id] == 0 &&
-           rtt->least > TF_COPY_WAIT && rtt->smoothed > rtt->least + tf_time_max(rtt->least / 8, TF_COPY_WAIT);
 }
 
 /* May a packet with segments or fragments go now? Notes what it waits for. */
@@ -207,12 +219,12 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (d->probes > 0) {
         return true;
     }
-    if (!fragments && is_crowded(link)) {
-        return may_trickle(link, now);
+    if (!tf_link_is_within_limit(link, TF_ROUTE_DATAGRAM)) {
+        return false;
     }
     if (!tf_link_congestion_has_room(&d->cc)) {
         d->cc.limited = true;
-        return may_trickle(link, now);
+        return false;
     }
     d->paced_at = TF_NEVER;
     if (tf_link_congestion_pace(&d->cc) > now) {
@@ -240,6 +252,7 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
     stats->repaired += entry->sent[link->leg.id] ? 1 : 0;
     entry->sent[link->leg.id] = true;
     entry->legs[link->leg.id].flying++;
+    tf_link_spread_give(link, TF_ROUTE_DATAGRAM, entry);
     packet->data = true;
     tf_link_flow_give_turn(link, TF_ROUTE_DATAGRAM);
     return true;
@@ -257,8 +270,11 @@ static void write_segments(tf_link *link, tf_writer *w, tf_link_sent_packet *pac
         }
         tf_link_ring_queued_sent(ring, link->leg.id, seq);
     }
-    while (d->next < ring->next) {
+    while (d->next < ring->next && !tf_link_spread_yields(link, TF_ROUTE_DATAGRAM)) {
         tf_link_entry *entry = tf_link_ring_at(ring, d->next);
+        if (entry->data != NULL && tf_link_spread_leaves(link, TF_ROUTE_DATAGRAM, entry)) {
+            return;
+        }
         if (entry->data != NULL) {
             if (!write_segment(link, d->next, w, packet)) {
                 return;
@@ -301,13 +317,16 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
     if (packet->eliciting && !packet->probe && generation->keys == TF_LINK_KEYS_CURRENT &&
         tf_link_route_is_live(route)) {
         packet->bytes = packet->size;
+        if (d->cc.in_flight == 0 && packet->data) {
+            tf_route_flight_resume(&route->flight, now);
+        }
         tf_link_congestion_sent(&d->cc, &route->rtt, now, packet->bytes);
+        packet->flight = (uint32_t)d->cc.in_flight;
         tf_link_route_outstanding(route, now, true);
         d->last_eliciting = now;
     }
     if (packet->data) {
         d->with_data++;
-        d->last_data = now;
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);

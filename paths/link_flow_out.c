@@ -1,6 +1,19 @@
 /* Sends the datagrams of flows (PROTOCOL.md L15). All slots read one queue, each at its own pace. */
 #include "paths/link_private.h"
 
+#define CROWD_BYTES 4096u        /* unconfirmed; a thinner flow has not caused the queue */
+#define CROWD_TIME (40 * TF_MS)  /* a queue stands after so long */
+#define ALONE_MIN (4 * TF_SECOND) /* the stream then sends no copies for so long, twice as long each further time */
+#define ALONE_MAX (64 * TF_SECOND)
+
+/* Whether the two routes of a leg have room for a copy each. */
+typedef struct crowding {
+    tf_time clear_at; /* when the uplink last had no queue */
+    tf_time until;
+    tf_time span;
+    bool alone; /* only the datagram route sends */
+} crowding;
+
 typedef struct cursor {
     tf_flow_datagram *next;    /* in the queue; NULL: at its end */
     tf_flow_datagram *current; /* referenced, so that an overloaded route still sends whole datagrams */
@@ -15,6 +28,7 @@ struct tf_link_flow_out {
     uint64_t dropped;
     tf_flow_queue queue;
     cursor cursors[TF_ROUTES_MAX];
+    crowding legs[TF_LEGS_MAX];
 };
 
 static void drop_oldest(tf_link_flow_out *out)
@@ -96,7 +110,8 @@ static bool is_covered(const tf_link_bond *bond, tf_time sent_at)
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
             const tf_link_route *r = &leg->routes[i];
-            all = all && (!leg->standby[i].released || sent_at + tf_link_rtt_stall(&r->rtt) < r->progress_at);
+            bool rests = !leg->standby[i].released || (i == TF_ROUTE_STREAM && bond->flow_out->legs[leg->leg.id].alone);
+            all = all && (rests || sent_at + tf_link_rtt_stall(&r->rtt) < r->progress_at);
         }
     }
     return all;
@@ -114,6 +129,33 @@ void tf_link_flow_take_over(tf_link *link, tf_route route)
     }
 }
 
+void tf_link_flow_update(tf_link *link)
+{
+    tf_link_flow_out *out = link->bond->flow_out;
+    tf_time now = link->bond->now;
+    if (out == NULL) {
+        return;
+    }
+    crowding *c = &out->legs[link->leg.id];
+    bool shares = link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_DATAGRAM);
+    if (!shares || !tf_link_spread_sees_queue(link) || link->datagram.cc.in_flight < CROWD_BYTES) {
+        c->clear_at = now;
+    }
+    if (out->queue.first == NULL) {
+        *c = (crowding){.clear_at = now};
+    } else if (now - c->clear_at >= CROWD_TIME && now >= c->until) {
+        c->span = now - c->until < ALONE_MAX ? tf_time_min(tf_time_max(2 * c->span, ALONE_MIN), ALONE_MAX) : ALONE_MIN;
+        c->until = now + c->span;
+    }
+    cursor *own = &out->cursors[tf_link_route_id(link, TF_ROUTE_STREAM)];
+    if (c->alone && !shares) {
+        tf_link_flow_take_over(link, TF_ROUTE_STREAM);
+    } else if (c->alone && now >= c->until) {
+        own->next = out->cursors[tf_link_route_id(link, TF_ROUTE_DATAGRAM)].next;
+    }
+    c->alone = shares && now < c->until;
+}
+
 bool tf_link_flow_waits(tf_link *link, tf_route route)
 {
     tf_link_flow_out *out = link->bond->flow_out;
@@ -122,7 +164,7 @@ bool tf_link_flow_waits(tf_link *link, tf_route route)
     }
     tf_link_flow_out_expire(out, link->bond->now);
     const cursor *c = &out->cursors[tf_link_route_id(link, route)];
-    return c->current != NULL || c->next != NULL;
+    return c->current != NULL || (c->next != NULL && !(route == TF_ROUTE_STREAM && out->legs[link->leg.id].alone));
 }
 
 bool tf_link_flow_has_turn(tf_link *link, tf_route route, bool segments)
@@ -174,7 +216,8 @@ size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w)
 {
     cursor *c = &link->bond->flow_out->cursors[tf_link_route_id(link, route)];
     size_t count = 0;
-    while (write_fragment(link->bond->flow_out, c, w, &link->stats[route])) {
+    size_t most = tf_route_flight_piece(&link->routes[route].flight);
+    while ((tf_wr_len(w) < most || c->current != NULL) && write_fragment(link->bond->flow_out, c, w, &link->stats[route])) {
         c->yields = true;
         count++;
     }

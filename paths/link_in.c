@@ -206,6 +206,9 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
         tf_link_sparse_failed_over(link, now, TF_ROUTE_STREAM);
     }
+    if (frame->type == TF_FRAME_SEGMENT && frame->u.segment.flags != (TF_SEGMENT_FIRST | TF_SEGMENT_LAST)) {
+        link->stream.bulk_at = now;
+    }
     if (reply) {
         tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + TF_REPLY_ACK_DELAY);
     } else if (seen.data || seen.asking) {

@@ -33,6 +33,7 @@ tf_link *tf_link_leg_new(tf_link_bond *bond, const tf_leg_config *config)
     link->datagram.loss_at = link->datagram.paced_at = TF_NEVER;
     link->datagram.carrying = true;
     link->stream.next = link->stream.high = bond->ring.floor;
+    link->stream.left = UINT64_MAX;
     tf_link_watch_init(link);
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         tf_link_route_init(&link->routes[i], &bond->config, bond->now);

@@ -206,6 +206,15 @@ tf_err tf_link_loss_judge(const tf_link *link, const tf_packet_ack *ack)
     return ack->ranges[0].last < link->datagram.generations[i].sent.next ? TF_OK : TF_ERR_PEER_ACK;
 }
 
+static void sample_flight(tf_link *link, tf_time now, const tf_link_sent_packet *packet)
+{
+    tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
+    const tf_flight_sample sample = {packet->at, packet->flight, packet->bytes, route->rtt.least};
+    if (packet->bytes > 0 && !link->datagram.move.testing) {
+        tf_route_flight_confirmed(&route->flight, now, &sample);
+    }
+}
+
 /* The open packets of one range; true: one of them obliged the ack, and was as large as what it was to prove. */
 static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range range)
 {
@@ -226,6 +235,7 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
             }
             if (packet->data) {
                 tf_link_watch_arrived(link, TF_ROUTE_DATAGRAM);
+                sample_flight(link, now, packet);
             }
         }
     }

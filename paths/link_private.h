@@ -4,6 +4,7 @@
 
 #include "paths/link.h"
 #include "paths/link_congestion.h"
+#include "paths/link_marks.h"
 #include "paths/link_mtu.h"
 #include "paths/link_numbers.h"
 #include "paths/link_pool.h"
@@ -57,6 +58,9 @@ typedef struct tf_link_stream {
     uint64_t counted;   /* of these, received by the peer as it says */
     uint64_t caught_up; /* STALLED until `counted` reaches it */
     tf_time shares_until; /* see tf_link_stream_shares_path; 0: it does not */
+    uint64_t left;        /* the lowest segment that was left to a mate; UINT64_MAX: none */
+    tf_time bulk_at;      /* when it last brought a segment of a longer message */
+    tf_link_marks marks;
 } tf_link_stream;
 
 typedef enum tf_link_keys {
@@ -116,7 +120,6 @@ typedef struct tf_link_datagram {
     tf_link_mtu mtu;
     uint64_t next;     /* the first segment not yet copied or shed */
     uint64_t shed;     /* the first that may have been shed, not been queued again and is not acked; at most `next` */
-    tf_time last_data; /* when a packet with segments went out */
     tf_time held_until; /* the latest request_due: waiting for that is no reason to shed */
     tf_time last_eliciting;
     bool asked;            /* that one is to be acked at once */
@@ -174,6 +177,14 @@ typedef enum tf_link_state {
 typedef struct tf_link_flow_in tf_link_flow_in;
 typedef struct tf_link_flow_out tf_link_flow_out;
 
+typedef struct tf_link_spread {
+    tf_time backlog_since;
+    tf_time backlog_until;
+    unsigned trusted;       /* bits by route id: slots whose mates rely on them */
+    unsigned lagging;       /* not trusted, */
+    uint64_t lagging_below; /* until everything below is acked */
+} tf_link_spread;
+
 /* What the legs of a connection share. */
 typedef struct tf_link_bond {
     tf_link *legs; /* in order of preference, metered ones last */
@@ -182,6 +193,7 @@ typedef struct tf_link_bond {
     tf_link_state state;
     tf_link_pool pool;
     tf_link_ring ring;
+    tf_link_spread spread;
     tf_link_recv recv;
     tf_link_flow_in *flow_in; /* this and flow_out: NULL until first used */
     tf_link_flow_out *flow_out;
@@ -211,6 +223,8 @@ struct tf_link {
     tf_link_bond *bond;
     tf_link *next;
     tf_leg_config leg;
+    uint64_t uplink; /* this and the next: see tf_link_set_circuit_uplink */
+    bool over_metered;
     tf_link_route routes[TF_ROUTE_COUNT];
     tf_link_counters stats[TF_ROUTE_COUNT];
     tf_link_received received[TF_ROUTE_COUNT];
@@ -231,6 +245,36 @@ static inline unsigned tf_link_route_id(const tf_link *link, size_t route)
 {
     return link->leg.id * TF_ROUTE_COUNT + (unsigned)route;
 }
+
+static inline unsigned tf_link_route_bit(const tf_link *link, size_t route)
+{
+    return 1u << tf_link_route_id(link, route);
+}
+
+/* --- link_budget.c --- */
+
+size_t tf_link_unconfirmed(const tf_link *link, tf_route route);
+/* The route's unconfirmed bytes allow it to send more. */
+bool tf_link_is_within_limit(const tf_link *link, tf_route route);
+
+/* --- link_spread.c --- */
+
+/* The budget was used up a moment ago. */
+bool tf_link_has_backlog(const tf_link_bond *bond);
+/* Segments were added. */
+void tf_link_spread_note_backlog(tf_link *link);
+/* The slots or their verdicts may have changed. */
+void tf_link_spread_update(tf_link *link);
+tf_time tf_link_spread_deadline(const tf_link_bond *bond);
+/* The trusted routes with which this one shares a backlog, as bits by route id. */
+unsigned tf_link_spread_mates(const tf_link *link, tf_route route);
+/* The route takes no new segments now, because another one on its uplink does. */
+bool tf_link_spread_yields(const tf_link *link, tf_route route);
+/* The route need not send this segment, because a mate has. */
+bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_entry *entry);
+void tf_link_spread_give(tf_link *link, tf_route route, tf_link_entry *entry);
+/* The latest round trip of the leg's datagram route was longer than that of an empty path. */
+bool tf_link_spread_sees_queue(const tf_link *link);
 
 /* --- link_leg.c --- */
 
@@ -278,6 +322,8 @@ void tf_link_flow_give_turn(tf_link *link, tf_route route);
 size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w);
 /* The route is about to get a slot. It starts with the datagrams that a failing slot may have lost. */
 void tf_link_flow_take_over(tf_link *link, tf_route route);
+/* Decides whether the leg's stream leaves the datagrams of flows to its other route. */
+void tf_link_flow_update(tf_link *link);
 /* False: the fragment was dropped. */
 bool tf_link_flow_accept(tf_link_bond *bond, const tf_fragment *fragment);
 /* These free stale datagrams. NULL is fine. */
@@ -364,6 +410,8 @@ void tf_link_watch_tick(tf_link *link, tf_time now);
 void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *count);
 /* Segments were sent, written, acked or counted. */
 void tf_link_stream_outstanding(tf_link *link, tf_time now);
+/* A route is no longer trusted: the stream looks again at what it left to its mates. */
+void tf_link_stream_take_over(tf_link *link);
 /* It answers. */
 void tf_link_stream_proved(tf_link *link, tf_time now);
 tf_time tf_link_stream_deadline(const tf_link *link);
@@ -379,6 +427,8 @@ tf_link_generation *tf_link_datagram_sending(tf_link *link);
 /* What was shed and has not come is queued again once it is due. */
 tf_time tf_link_datagram_overdue_at(const tf_link *link);
 void tf_link_datagram_overdue(tf_link *link, tf_time now);
+/* A route is no longer trusted: what was left to it is queued. */
+void tf_link_datagram_take_over(tf_link *link);
 /* Copy or carry, on every leg, as the streams' verdicts say now. */
 void tf_link_datagram_choose(tf_link *link, tf_time now);
 

@@ -62,7 +62,8 @@ tf_err tf_link_ring_push(tf_link_ring *ring, tf_time now, uint8_t flags, tf_slic
     ring->next++;
     ring->bytes += data.len;
     *tf_link_ring_at(ring, ring->next - 1) =
-        (tf_link_entry){.data = copy, .queued_at = now, .len = (uint16_t)data.len, .flags = flags};
+        (tf_link_entry){.data = copy, .queued_at = now, .offset = ring->pushed, .len = (uint16_t)data.len, .flags = flags};
+    ring->pushed += (uint32_t)data.len;
     return TF_OK;
 }
 
@@ -81,9 +82,15 @@ void tf_link_ring_unpush(tf_link_ring *ring, size_t segments)
     for (size_t i = 0; i < segments; i++) {
         tf_link_entry *entry = tf_link_ring_at(ring, ring->next - 1);
         ring->bytes -= entry->len;
+        ring->pushed = entry->offset;
         release(ring, entry);
         ring->next--;
     }
+}
+
+size_t tf_link_ring_bytes_from(const tf_link_ring *ring, uint64_t seq)
+{
+    return seq == ring->next ? 0 : (uint32_t)(ring->pushed - tf_link_ring_at(ring, seq)->offset);
 }
 
 bool tf_link_ring_is_acked(const tf_link_ring *ring, uint64_t seq)

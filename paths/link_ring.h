@@ -27,7 +27,10 @@ typedef struct tf_link_flight {
 typedef struct tf_link_entry {
     uint8_t *data; /* NULL once acked */
     tf_time queued_at;
+    uint32_t offset; /* the ring's `pushed` before it */
     uint16_t len;
+    uint8_t given;          /* bits by route id: the routes that have sent it, a stream in its current generation */
+    bool once;              /* see tf_link_send_once */
     uint8_t flags;          /* TF_SEGMENT_* */
     bool sent[TF_LEGS_MAX]; /* by the datagram route, at least once */
     tf_link_flight legs[TF_LEGS_MAX];
@@ -41,6 +44,7 @@ typedef struct tf_link_ring {
     uint64_t floor;  /* all below are acked */
     uint64_t next;   /* the seq of the next segment */
     size_t bytes;    /* of the segments floor .. next - 1 */
+    uint32_t pushed; /* bytes ever, modulo 2^32 */
     size_t max_segments;
     size_t max_bytes;
     size_t queued[TF_LEGS_MAX];        /* entries in state QUEUED */
@@ -60,6 +64,8 @@ TF_MUST_CHECK tf_err tf_link_ring_push(tf_link_ring *ring, tf_time now, uint8_t 
 /* Takes back the last `segments` pushes, none of which any slot has seen. */
 void tf_link_ring_unpush(tf_link_ring *ring, size_t segments);
 
+/* The bytes of the segments from seq on. seq: floor .. next. */
+size_t tf_link_ring_bytes_from(const tf_link_ring *ring, uint64_t seq);
 /* seq: below next. */
 bool tf_link_ring_is_acked(const tf_link_ring *ring, uint64_t seq);
 /* seq: floor .. next - 1. */

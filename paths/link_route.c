@@ -24,6 +24,7 @@ void tf_link_route_init(tf_link_route *route, const tf_link_config *config, tf_t
         .token = tf_rand_u64(config->rand),
     };
     tf_link_rtt_init(&route->rtt);
+    tf_route_flight_init(&route->flight);
 }
 
 bool tf_link_route_is_live(const tf_link_route *route)
@@ -70,6 +71,7 @@ void tf_link_route_set(tf_link_route *route, tf_time now, tf_verdict verdict)
     show(route, now);
     if (verdict == TF_VERDICT_DOWN) {
         route->downs++;
+        tf_route_flight_init(&route->flight);
         route->down_delay = tf_time_min(tf_link_rtt_probe(&route->rtt), TF_PROBE_DOWN_SOON);
         route->probe_at = now;
         route->probe_wanted = false;

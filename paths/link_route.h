@@ -7,6 +7,7 @@
 #define TF_PATHS_LINK_ROUTE_H
 
 #include "paths/link.h"
+#include "paths/link_flight.h"
 #include "paths/link_rtt.h"
 
 #define TF_LINK_PONGS 4u       /* answers that wait to be sent; an older one is displaced */
@@ -48,6 +49,7 @@ typedef struct tf_link_route {
     uint64_t pongs[TF_LINK_PONGS];
     size_t pong_count;
     /* data */
+    tf_route_flight flight;
     bool outstanding;    /* the peer has not told that it received all that went here */
     tf_time progress_at; /* when it last told of more, or when there was first something outstanding; in the
                             future while the peer may defer its ack */

@@ -16,6 +16,7 @@ typedef struct tf_link_run {
 
 typedef struct tf_link_sent_packet {
     tf_time at;
+    uint32_t flight; /* with this packet */
     uint16_t bytes; /* that count against the window */
     uint16_t size;  /* UDP payload */
     uint8_t runs_used;

@@ -46,7 +46,9 @@ static void survey_route(survey *s, const tf_link *leg, tf_route kind)
     const tf_link_route *route = &leg->routes[kind];
     const tf_link_route *other = &leg->routes[kind ^ 1u];
     unsigned bit = tf_link_may_send_data(leg, kind) && route->reachable ? ids_of(leg, 1u << kind) : 0;
-    bool suspect = other->verdict == TF_VERDICT_STALLED && route->heard_at <= other->progress_at;
+    /* a route that left a backlog to the other one had no occasion to be heard */
+    bool untried = tf_link_has_backlog(leg->bond) && leg->bond->spread.backlog_since < other->progress_at;
+    bool suspect = other->verdict == TF_VERDICT_STALLED && route->heard_at <= other->progress_at && !untried;
     suspect = suspect || overdue_at(leg, kind) <= leg->bond->now;
     s->open |= bit;
     s->live |= tf_link_route_is_live(route) ? bit : 0;

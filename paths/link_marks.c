@@ -1,0 +1,55 @@
+#include "paths/link_marks.h"
+
+static tf_link_mark *last_mark(tf_link_marks *marks)
+{
+    return &marks->marks[(marks->first + marks->count - 1) % TF_LINK_MARKS];
+}
+
+/* The fewer marks are free, the more each one takes, so that they cover any flight about evenly. */
+static bool needs_mark(tf_link_marks *marks)
+{
+    size_t free = TF_LINK_MARKS - marks->count;
+    return marks->count < TF_LINK_MARKS / 4 || last_mark(marks)->bytes * free * 3 >= marks->bytes + 1;
+}
+
+void tf_link_marks_add(tf_link_marks *marks, tf_time now, size_t frames, size_t bytes, bool deferred)
+{
+    if (needs_mark(marks)) {
+        marks->count++;
+        *last_mark(marks) = (tf_link_mark){0};
+    }
+    tf_link_mark *mark = last_mark(marks);
+    marks->bytes += bytes;
+    mark->frames += (uint32_t)frames;
+    mark->bytes += (uint32_t)bytes;
+    mark->flight = deferred ? 0 : (uint32_t)marks->bytes;
+    mark->sent_at = (uint32_t)now;
+}
+
+bool tf_link_marks_confirm(tf_link_marks *marks, tf_time now, uint64_t *frames, tf_flight_sample *sample)
+{
+    TF_ASSERT(marks->count > 0);
+    tf_link_mark *mark = &marks->marks[marks->first];
+    uint32_t taken = *frames < mark->frames ? (uint32_t)*frames : mark->frames;
+    uint32_t bytes = (uint32_t)((uint64_t)mark->bytes * taken / mark->frames);
+    *frames -= taken;
+    mark->frames -= taken;
+    mark->bytes -= bytes;
+    marks->bytes -= bytes;
+    marks->unsampled += bytes;
+    if (mark->frames > 0) {
+        return false;
+    }
+    sample->sent_at = now - (uint32_t)((uint32_t)now - mark->sent_at);
+    sample->flight = mark->flight;
+    sample->delivered = marks->unsampled;
+    marks->unsampled = 0;
+    marks->first = (marks->first + 1) % TF_LINK_MARKS;
+    marks->count--;
+    return mark->flight != 0;
+}
+
+size_t tf_link_marks_oldest(const tf_link_marks *marks)
+{
+    return marks->count == 0 ? 0 : marks->marks[marks->first].bytes;
+}
