@@ -89,6 +89,11 @@ tf_test(sim_cluster_net sim 600)
 tf_program(sim_mirror SOURCES nodes/sim_mirror.c LINK tf_sim_nodes)
 tf_seeds(3 25)
 tf_test(sim_mirror sim 600 ${seeds})
+tf_program(sim_narrow
+    SOURCES narrow/cases.c narrow/sim_narrow.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
+    LINK tf_sim_nodes
+)
+tf_test(sim_narrow sim 600)
 foreach(program sim_mesh sim_mesh_cases sim_mesh_flood sim_mesh_slots)
     tf_program(${program} SOURCES mesh/${program}.c mesh/shape.c LINK tf_sim_nodes PkgConfig::CHECK)
     set(seeds "")

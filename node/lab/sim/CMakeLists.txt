@@ -13,7 +13,7 @@ tf_library(tf_lossy_files
         tf_node
         tf_sim_support
 )
-tf_library(tf_sim_net SOURCES net.c net_path.c net_stream.c LINK tf_sim_support)
+tf_library(tf_sim_net SOURCES congestion.c net.c net_bottleneck.c net_path.c net_stream.c tcp.c LINK tf_sim_support)
 # Threads as coroutines: who links it has these in place of the C library's (threads.h).
 tf_library(tf_sim_threads SOURCES threads.c threads_calls.c LINK tf_sim_support)
 foreach(call pthread_create pthread_join pthread_mutex_init pthread_mutex_destroy pthread_mutex_lock pthread_mutex_unlock

@@ -84,6 +84,9 @@ static tf_conn_config conn_config(bearer *b, unsigned end, const tf_agreed *agre
                  .recv_data = agreed->receive_routes,
                  .standby = own->standby != 0 ? own->standby : tf_negotiate_standby(agreed->features),
                  .copies = agreed->leg.copies,
+                 .bond = agreed->leg.bond,
+                 .max_delay = agreed->leg.max_delay_ms * TF_MS,
+                 .flows = (agreed->features & TF_FEATURE_FLOWS) != 0,
                  .recv_window_segments = agreed->own_limits.window_segments,
                  .recv_window_bytes = agreed->own_limits.window_bytes,
                  .send_window_segments = agreed->peer_limits.window_segments,
@@ -159,6 +162,7 @@ void bearer_adopt(bearer *b, unsigned end, const tf_agreed *agreed)
     e->stream_id = b->stream_id;
     e->broke = false;
     e->unheard = 0;
+    e->tcp = (bearer_tcp){0};
     e->breaks_at = TF_NEVER;
     if (end == 1) {
         e->in.len = 0; /* of the stream before; the dialler's may have come with the WELCOME */
@@ -432,6 +436,9 @@ static void pull_end(bearer *b, unsigned end)
     if (e->session->closed) {
         bearer_over(b, end, "the peer has closed the session");
         return;
+    }
+    for (bearer *leg = b->all->first; leg != NULL; leg = leg->next) {
+        bearer_check_tcp(leg, end);
     }
     e->session->lost_since = has_route(b, end) ? TF_NEVER : tf_time_min(e->session->lost_since, bearer_now(b));
     tf_time timeout_at = tf_time_add(e->session->lost_since, e->side->session_timeout);

@@ -99,6 +99,8 @@ typedef struct bearer_uplinks {
     unsigned count;   /* up to TF_LEGS_MAX, in order of preference */
     unsigned metered; /* bit 1 << index */
     unsigned copies;  /* 0: the default */
+    bool bond;
+    tf_time max_delay; /* 0: none */
 } bearer_uplinks;
 
 /* Call at most once, before the dialler starts. */

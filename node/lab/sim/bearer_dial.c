@@ -19,12 +19,28 @@ static tf_dial_view view_of(const bearer *b)
     return (tf_dial_view){.now = bearer_now(b), .rand = e->side->rand, .link = e->link, .in_use = !bearer_is_costly(b)};
 }
 
+/* Gives up the dial if the old stream still makes progress, since a new one would only queue behind it. */
+static bool keep_stream(bearer *b)
+{
+    bearer_check_tcp(b, 0);
+    if (!bearer_is_crawling(b, 0)) {
+        return false;
+    }
+    tf_dial_view view = view_of(b);
+    b->dial.state = DIAL_WAITING;
+    tf_dial_failed(&b->dial.policy, &view);
+    return true;
+}
+
 static void begin_dial(bearer *b)
 {
     bearer_dial *d = &b->dial;
     tf_dial_view view = view_of(b);
-    b->all->stats.dials++;
     tf_dial_begin(&d->policy, &view);
+    if (keep_stream(b)) {
+        return;
+    }
+    b->all->stats.dials++;
     d->state = DIAL_TRIPS;
     d->trip = TRIP_CONNECT;
     d->departed = false;
@@ -138,7 +154,7 @@ static void make_hello(const bearer_side *side, tf_hello *hello)
 {
     tf_hello_init(hello);
     tf_offer *offer = &hello->offer;
-    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_BATCH;
+    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_BATCH | TF_FEATURE_FLOWS | TF_FEATURE_PARTS;
     offer->routes = (side->routes & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     offer->data = (tf_data_routes){side->routes, side->routes};
     while (offer->datagram.connection_id == 0) {
@@ -373,7 +389,7 @@ static void at_dialler(bearer *b)
 {
     if (b->dial.refused || (b->dial.trip + 1 == TRIP_HELLO && !bearer_take_turn(b))) {
         bearer_dial_failed(b);
-    } else if (b->dial.trip + 1 == TRIP_HELLO) {
+    } else if (b->dial.trip + 1 == TRIP_HELLO && !keep_stream(b)) {
         tf_dial_view view = view_of(b);
         tf_time rtt = tf_time_min(bearer_delay(b, 0) + bearer_delay(b, 1), view.now - b->dial.policy.began_at);
         b->dial.limit_at = view.now + tf_dial_hello(&b->dial.policy, &view, rtt, bearer_has_uplinks(b));

@@ -41,6 +41,15 @@ typedef struct bearer_session {
     tf_time timer_at;
 } bearer_session;
 
+/* What an end has seen of its TCP, over a bottleneck. */
+typedef struct bearer_tcp {
+    tf_time checked_at; /* 0: not yet */
+    tf_time crawls_until;
+    sim_tcp_info mark; /* of what it sends */
+    uint64_t mark_received;
+    bool had_record; /* since the mark */
+} bearer_tcp;
+
 /* One end of a leg. */
 typedef struct bearer_end {
     bearer_side *side;
@@ -56,6 +65,7 @@ typedef struct bearer_end {
     size_t unheard;     /* bytes written into what is gone */
     tf_time breaks_at;  /* it learns of that; TF_NEVER */
     bearer_bytes in;    /* not taken yet */
+    bearer_tcp tcp;
     /* the datagram route */
     bearer_key keys[BEARER_KEYS];
     uint64_t to;        /* acceptor: the dialler's address, 0: not known yet. Dialler: 1 once it has a socket */
@@ -189,6 +199,9 @@ void bearer_flush_stream(bearer *b, unsigned end);
 void bearer_came_bytes(bearer *b, unsigned end, uint64_t stream_id, tf_slice bytes);
 void bearer_take_bytes(bearer *b, unsigned end);
 void bearer_broke(bearer *b, unsigned end, uint64_t stream_id);
+/* As tf_leg_check_tcp and tf_leg_is_crawling, if the net has a bottleneck. */
+void bearer_check_tcp(bearer *b, unsigned end);
+bool bearer_is_crawling(const bearer *b, unsigned end);
 /* Of time-outs of the kernel. */
 void bearer_tick_stream(bearer *b, unsigned end);
 tf_time bearer_stream_deadline(const bearer *b, unsigned end);

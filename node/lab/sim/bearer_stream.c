@@ -3,15 +3,65 @@
 
 #include "node/lab/sim/bearer_internal.h"
 
-static tf_time user_timeout(const bearer_end *e)
+#define CHECK_WHILE_UP (1 * TF_SECOND)
+#define CHECK_OTHERWISE (100 * TF_MS)
+#define CRAWL_PAUSE (3 * TF_SECOND)
+
+static tf_time user_timeout(const bearer *b, unsigned end)
 {
-    return tf_dial_user_timeout(e->link, 0, e->side->session_timeout, false);
+    const bearer_end *e = &b->ends[end];
+    const sim_tcp_info *info = net_tcp_info(b->net, end);
+    return tf_dial_user_timeout(e->link, info == NULL ? 0 : info->srtt, e->side->session_timeout,
+                                bearer_is_crawling(b, end));
 }
 
 /* The stream that an end believes in is there. */
 static bool is_whole(const bearer *b, const bearer_end *e)
 {
     return net_is_open(b->net) && e->stream_id == b->stream_id;
+}
+
+/* -- progress of TCP ----------------------------------------------------------------------------------------------- */
+
+static bool has_crawled(bearer *b, unsigned end)
+{
+    bearer_tcp *t = &b->ends[end].tcp;
+    const bearer_tcp before = *t;
+    t->mark = *net_tcp_info(b->net, end);
+    t->mark_received = net_tcp_info(b->net, 1 - end)->received;
+    t->had_record = false;
+    bool sending = t->mark.acked > before.mark.acked && t->mark.acked < before.mark.written;
+    bool receiving = t->mark_received > before.mark_received && !before.had_record;
+    return before.mark.written != 0 && (sending || receiving);
+}
+
+void bearer_check_tcp(bearer *b, unsigned end)
+{
+    bearer_end *e = &b->ends[end];
+    const sim_tcp_info *info = net_tcp_info(b->net, end);
+    tf_time now = bearer_now(b);
+    if (info == NULL || !e->stream || !is_whole(b, e)) {
+        return;
+    }
+    bool up = tf_link_verdict(e->link, TF_ROUTE_STREAM) == TF_VERDICT_UP;
+    if (up) {
+        e->tcp.mark = (sim_tcp_info){0};
+    }
+    if (now < e->tcp.checked_at + (up ? CHECK_WHILE_UP : CHECK_OTHERWISE)) {
+        return;
+    }
+    e->tcp.checked_at = now;
+    if (!up && has_crawled(b, end)) {
+        e->tcp.crawls_until = now + CRAWL_PAUSE + 2 * info->srtt;
+    }
+    if (up || now < e->tcp.crawls_until) {
+        tf_link_stream_shares_path(e->link, e->to == 0 ? 0 : up ? now + CRAWL_PAUSE : e->tcp.crawls_until);
+    }
+}
+
+bool bearer_is_crawling(const bearer *b, unsigned end)
+{
+    return b->ends[end].stream && bearer_now(b) < b->ends[end].tcp.crawls_until;
 }
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
@@ -32,7 +82,7 @@ static void write_to_half(bearer *b, unsigned end)
     if (e->breaks_at == TF_NEVER) {
         bool hole = net_pipe_of(b->net, 0)->hole || net_pipe_of(b->net, 1)->hole;
         bool answers = !b->ends[1 - end].side->dark && !hole && !(b->portal && end == 1);
-        e->breaks_at = bearer_now(b) + (answers ? bearer_delay(b, 0) + bearer_delay(b, 1) : user_timeout(e));
+        e->breaks_at = bearer_now(b) + (answers ? bearer_delay(b, 0) + bearer_delay(b, 1) : user_timeout(b, end));
     }
 }
 
@@ -85,6 +135,7 @@ void bearer_came_bytes(bearer *b, unsigned end, uint64_t stream_id, tf_slice byt
     if (!answer && (!e->stream || e->stream_id != stream_id)) {
         return;
     }
+    e->tcp.had_record = true;
     bearer_append(answer ? &b->dial.in : &e->in, bytes);
     if (e->side->paused) {
         e->waits = true;
@@ -128,7 +179,7 @@ void bearer_broke(bearer *b, unsigned end, uint64_t stream_id)
 static tf_time gives_up_at(const bearer *b, unsigned end)
 {
     const bearer_end *e = &b->ends[end];
-    return e->stream && is_whole(b, e) ? tf_time_add(net_stuck_since(b->net, end), user_timeout(e)) : TF_NEVER;
+    return e->stream && is_whole(b, e) ? tf_time_add(net_stuck_since(b->net, end), user_timeout(b, end)) : TF_NEVER;
 }
 
 void bearer_tick_stream(bearer *b, unsigned end)

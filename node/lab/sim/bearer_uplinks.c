@@ -119,7 +119,9 @@ tf_leg_offer bearer_leg_offer(bearer *b)
                           .counter = ++all->hellos,
                           .rank = b->index,
                           .copies = bearer_has_uplinks(b) ? copies : 0,
-                          .metered = is_metered(b)};
+                          .metered = is_metered(b),
+                          .bond = all->uplinks.bond,
+                          .max_delay_ms = (uint32_t)(all->uplinks.max_delay / TF_MS)};
 }
 
 bearer *bearer_leg_of(const bearer *b, unsigned end, unsigned id)

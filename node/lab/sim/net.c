@@ -43,6 +43,7 @@ void net_free(net *n)
         net_clear_pipe(&n->pipes[end]);
         net_clear_path(&n->paths[end]);
     }
+    net_clear_bottleneck(n);
     free(n->lent);
     free(n);
 }
@@ -197,6 +198,12 @@ static bool give(net *n, net_queued *event, net_event *out)
     case KIND_TIMER:
         *out = (net_event){.type = NET_TIMER, .end = event->end, .number = event->number};
         return true;
+    case KIND_DEPARTURE:
+        net_depart(n, event->end);
+        return false;
+    case KIND_SEGMENT:
+    case KIND_TCP_TIMER:
+        return net_tcp_event(n, event, out);
     }
     TF_UNREACHABLE();
 }

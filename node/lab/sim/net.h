@@ -8,6 +8,7 @@
 #define TF_TESTS_SIM_NET_H
 
 #include "node/lab/sim/support.h"
+#include "node/lab/sim/tcp.h"
 #include "proto/types.h"
 
 #define NET_ENDS 2u
@@ -118,5 +119,34 @@ uint64_t net_sent(const net *n, unsigned end);
 /* Both of these from both ends, plus the IPv4, UDP, TCP and TLS headers of sparse traffic: each write is one packet, and
  * those of end 1 get a bare TCP ack. */
 uint64_t net_ip_bytes(const net *n);
+
+/* -- A bottleneck, packet by packet -------------------------------------------------------------------------------- */
+
+/* One direction: a drop-tail queue of IP packets, which the datagrams and all TCP connections share. */
+typedef struct net_bottleneck {
+    uint64_t rate;  /* bytes a second; 0: no limit */
+    size_t queue;   /* bytes */
+    tf_time jitter; /* up to this much more delay, without reordering */
+} net_bottleneck;
+
+typedef struct net_bottleneck_stats {
+    size_t queued;
+    uint64_t dropped;      /* packets that found the queue full */
+    uint64_t stream_bytes; /* this and the next: IP bytes sent, including lost ones */
+    uint64_t datagram_bytes;
+} net_bottleneck_stats;
+
+/* Call before the first stream opens. Streams are then TCP connections (tcp.h) that deliver each write as one TLS record,
+ * with a socket that limits its unsent bytes as the runtime's does. The bottleneck replaces rate, queue and bloat of the
+ * paths. Of the pipes, only delay, hole and loss still apply, to each packet. */
+void net_use_bottleneck(net *n, congestion_kind kind);
+/* The direction out of `end`, to be changed at any time. */
+net_bottleneck *net_bottleneck_of(net *n, unsigned end);
+net_bottleneck_stats net_get_bottleneck_stats(const net *n, unsigned end);
+/* What `end` sends on the stream. NULL: there is no bottleneck, or no stream. */
+const sim_tcp_info *net_tcp_info(const net *n, unsigned end);
+/* Another TCP connection sends from `end` without pause, with the delay and the faults of the pipes. */
+void net_start_download(net *n, unsigned end, congestion_kind kind);
+uint64_t net_downloaded(const net *n, unsigned end);
 
 #endif

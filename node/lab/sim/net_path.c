@@ -34,7 +34,7 @@ static tf_time leave(net *n, path_state *path, size_t len)
 static void send_copy(net *n, unsigned end, uint64_t generation, uint64_t number, tf_slice packet)
 {
     path_state *path = &n->paths[end];
-    tf_time left = leave(n, path, packet.len);
+    tf_time left = n->has_bottleneck ? 0 : leave(n, path, packet.len);
     if (left == TF_NEVER) {
         return;
     }
@@ -45,13 +45,17 @@ static void send_copy(net *n, unsigned end, uint64_t generation, uint64_t number
     if (net_happens(n, path->set.late, path->set.of)) {
         at += path->set.late_by;
     }
-    net_push(n, at,
-             (net_queued){.kind = KIND_PACKET,
-                          .end = 1 - end,
-                          .generation = generation,
-                          .number = number,
-                          .data = tf_test_exact(packet),
-                          .len = packet.len});
+    net_queued event = {.kind = KIND_PACKET,
+                        .end = 1 - end,
+                        .generation = generation,
+                        .number = number,
+                        .data = tf_test_exact(packet),
+                        .len = packet.len};
+    if (n->has_bottleneck) {
+        net_enqueue(n, event, UDP_HEADERS + TF_PACKET_HEADER + packet.len + TF_PACKET_TAG, at);
+    } else {
+        net_push(n, at, event);
+    }
 }
 
 /* Runs of loss: whether one goes on, or begins, follows from its mean length and the share that is lost in all. */
@@ -97,6 +101,7 @@ void net_send(net *n, unsigned end, uint64_t generation, uint64_t number, tf_sli
     size_t len = packet.len + TF_PACKET_HEADER + TF_PACKET_TAG;
     path->sent += len;
     n->ip_bytes += UDP_HEADERS + len;
+    n->bottlenecks[end].stats.datagram_bytes += UDP_HEADERS + len;
     if (set->hole || lost || (set->mtu != 0 && len > set->mtu)) {
         return;
     }
@@ -126,5 +131,5 @@ uint64_t net_sent(const net *n, unsigned end)
 
 uint64_t net_ip_bytes(const net *n)
 {
-    return n->ip_bytes;
+    return n->ip_bytes + n->bottlenecks[0].stats.stream_bytes + n->bottlenecks[1].stats.stream_bytes;
 }

@@ -7,7 +7,6 @@
 #define REPAIR_SEEN (5 * TF_MS)
 #define REPAIR_TIMER_MIN (200 * TF_MS)
 #define REPAIR_TIMER_MAX (1 * TF_SECOND)
-#define TCP_HEADERS 52u
 #define TLS_RECORD 22u
 
 void net_clear_pipe(pipe_state *pipe)
@@ -36,6 +35,10 @@ void net_open(net *n, uint64_t generation)
         pipe->busy_until = n->now;
         pipe->last_at = n->now;
         pipe->scheduled = false;
+        pipe->blocked = false;
+    }
+    if (n->has_bottleneck) {
+        net_connect_tcp(n, CONNECTION_STREAM, n->congestion);
     }
 }
 
@@ -59,19 +62,25 @@ static size_t most_under_way(const net *n, unsigned end)
 size_t net_room(const net *n, unsigned end)
 {
     const pipe_state *pipe = &n->pipes[end];
+    if (n->has_bottleneck) {
+        return n->open && !pipe->finished && !pipe->blocked ? TF_STREAM_RECORD : 0;
+    }
     size_t most = most_under_way(n, end);
     return n->open && !pipe->finished && pipe->unconfirmed < most ? most - pipe->unconfirmed : 0;
 }
 
 tf_time net_stuck_since(const net *n, unsigned end)
 {
-    return n->open ? n->pipes[end].stuck_since : TF_NEVER;
+    if (!n->open) {
+        return TF_NEVER;
+    }
+    return n->has_bottleneck ? net_tcp_info(n, end)->stuck_since : n->pipes[end].stuck_since;
 }
 
 static void schedule(net *n, unsigned end)
 {
     pipe_state *pipe = &n->pipes[end];
-    if (pipe->first == NULL || pipe->scheduled || pipe->set.hole) {
+    if (pipe->first == NULL || pipe->first->at == TF_NEVER || pipe->scheduled || pipe->set.hole) {
         return;
     }
     pipe->scheduled = true;
@@ -124,6 +133,34 @@ static void append(net *n, unsigned end, chunk *c)
     schedule(n, end);
 }
 
+static void write_to_tcp(net *n, unsigned end, chunk *c)
+{
+    pipe_state *pipe = &n->pipes[end];
+    const sim_tcp_info *info = net_tcp_info(n, end);
+    sim_tcp_write(n->connections[CONNECTION_STREAM].tcp, end, n->now, TLS_RECORD + c->len);
+    net_flush_tcp(n, CONNECTION_STREAM, end);
+    c->offset = info->written;
+    pipe->blocked = info->written - info->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT;
+    pipe->last_at = TF_NEVER;
+    append(n, end, c);
+}
+
+bool net_tcp_progress(net *n, unsigned end, net_event *out)
+{
+    const sim_tcp_info *own = net_tcp_info(n, end);
+    uint64_t received = net_tcp_info(n, 1 - end)->received;
+    for (chunk *c = n->pipes[1 - end].first; c != NULL && c->offset <= received; c = c->next) {
+        c->at = n->now;
+    }
+    schedule(n, 1 - end);
+    if (!n->pipes[end].blocked || own->written - own->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT / 2) {
+        return false;
+    }
+    n->pipes[end].blocked = false;
+    *out = (net_event){.type = NET_WRITABLE, .end = end, .generation = n->generation};
+    return true;
+}
+
 void net_write(net *n, unsigned end, tf_slice bytes)
 {
     pipe_state *pipe = &n->pipes[end];
@@ -134,11 +171,15 @@ void net_write(net *n, unsigned end, tf_slice bytes)
     c->is_end = false;
     c->len = bytes.len;
     memcpy(c->data, bytes.data, bytes.len);
+    pipe->written += bytes.len;
+    if (n->has_bottleneck) {
+        write_to_tcp(n, end, c);
+        return;
+    }
     tf_time late = repair_time(n, end, bytes.len) + pass_queue(n, end, bytes.len);
     pipe->last_at = tf_time_max(pipe->last_at, pipe->busy_until + pipe->set.delay + late);
     pipe->stuck_since = tf_time_min(pipe->stuck_since, n->now);
     pipe->unconfirmed += bytes.len;
-    pipe->written += bytes.len;
     n->ip_bytes += (1 + end) * TCP_HEADERS + TLS_RECORD + bytes.len;
     append(n, end, c);
 }
@@ -153,6 +194,10 @@ void net_finish(net *n, unsigned end)
     c->is_end = true;
     c->len = 0;
     pipe->finished = true;
+    if (n->has_bottleneck) {
+        write_to_tcp(n, end, c);
+        return;
+    }
     pipe->last_at = tf_time_max(pipe->last_at, tf_time_max(n->now, pipe->busy_until) + pipe->set.delay);
     append(n, end, c);
 }
@@ -248,8 +293,10 @@ bool net_arrival(net *n, const net_queued *event, net_event *out)
     }
     pipe->first = c->next;
     pipe->last = pipe->first == NULL ? NULL : pipe->last;
-    net_push(n, n->now + back->set.delay,
-             (net_queued){.kind = KIND_CONFIRM, .end = event->end, .generation = n->generation, .len = c->len});
+    if (!n->has_bottleneck) {
+        net_push(n, n->now + back->set.delay,
+                 (net_queued){.kind = KIND_CONFIRM, .end = event->end, .generation = n->generation, .len = c->len});
+    }
     if (!back->finished) {
         n->lent = tf_test_exact(tf_slice_of(c->data, c->len));
         *out = (net_event){

@@ -1,0 +1,77 @@
+/* A case of sim_narrow: a vehicle that dials a relay over narrow uplinks, its traffic, and what must hold. */
+#ifndef TF_TESTS_SIM_NARROW_CASE_H
+#define TF_TESTS_SIM_NARROW_CASE_H
+
+#include "node/lab/sim/net.h"
+
+#define NARROW_UPLINKS 2u
+#define NARROW_CHANGES 2u
+#define NARROW_CHANNELS_MAX 200u
+
+typedef enum narrow_load {
+    LOAD_LIBRARY, /* up: the vehicle's client sends; down: it subscribes to stored messages */
+    LOAD_MIRROR,  /* the sender is the home of the channels */
+    LOAD_FORWARD, /* the receiver is their home, and the sender's mirror forwards sends to it */
+    LOAD_PIPE,
+    LOAD_FLOW /* datagrams at a fixed rate */
+} narrow_load;
+
+/* Bit 1 << the sending end. */
+enum { WAY_UP = 1, WAY_DOWN = 2, WAY_BOTH = 3 };
+
+typedef struct narrow_uplink {
+    uint64_t kbits; /* 0: there is no such uplink */
+    tf_time rtt;
+    size_t queue;
+    tf_time jitter;
+    unsigned loss; /* of 1000 packets */
+    bool metered;
+} narrow_uplink;
+
+typedef enum narrow_action {
+    ACTION_NONE,
+    ACTION_CUT,
+    ACTION_RESTORE,
+    ACTION_SLOW_TENFOLD,
+    ACTION_DOWNLOAD
+} narrow_action;
+
+typedef struct narrow_change {
+    narrow_action action;
+    int second; /* from the start of the backlog */
+    unsigned uplink;
+} narrow_change;
+
+/* 0: not checked. */
+typedef struct narrow_targets {
+    tf_time p99;        /* of the small messages that are due from `settled` on */
+    tf_time worst;      /* of all small messages */
+    double goodput;     /* from `settled` on, as a share of plain TCP on `base_uplink` */
+    double link_share;  /* goodput as a share of the first uplink's rate */
+    double cost;        /* IP bytes for each byte of payload, in the direction of the backlog */
+    double metered;     /* IP bytes on the metered uplink for each byte of payload */
+    tf_time flow_added; /* to the median delay of plain UDP, without loss */
+} narrow_targets;
+
+typedef struct narrow_case {
+    char name[96];
+    narrow_load load;
+    unsigned ways;
+    size_t size; /* of a message of the backlog */
+    unsigned channels;
+    bool alone; /* without small messages */
+    bool bond;
+    congestion_kind congestion;
+    narrow_uplink uplinks[NARROW_UPLINKS];
+    narrow_change changes[NARROW_CHANGES]; /* in order of time */
+    unsigned seconds;
+    unsigned settled; /* seconds */
+    unsigned base_uplink;
+    narrow_targets targets;
+    bool is_sample; /* it runs by default */
+} narrow_case;
+
+/* All cases, in static memory. */
+const narrow_case *narrow_cases(size_t *count);
+
+#endif

@@ -1,0 +1,66 @@
+#include "tests/sim/narrow/uplinks.h"
+
+void narrow_shape(net *n, const narrow_case *c, unsigned uplink)
+{
+    const narrow_uplink *u = &c->uplinks[uplink];
+    net_use_bottleneck(n, c->congestion);
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        *net_bottleneck_of(n, end) = (net_bottleneck){.rate = u->kbits * 125, .queue = u->queue, .jitter = u->jitter};
+        net_path_of(n, end)->delay = net_pipe_of(n, end)->delay = u->rtt / 2;
+        net_path_of(n, end)->loss = net_pipe_of(n, end)->loss = u->loss;
+    }
+}
+
+tf_time narrow_time(int second)
+{
+    return (tf_time)((int64_t)NARROW_START + second * (int64_t)TF_SECOND);
+}
+
+static void start_downloads(net *n, const narrow_case *c, congestion_kind kind)
+{
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        if ((c->ways >> end & 1u) != 0) {
+            net_start_download(n, end, kind);
+        }
+    }
+}
+
+void narrow_apply(net *n, const narrow_case *c, const narrow_change *change)
+{
+    if (change->action == ACTION_DOWNLOAD) {
+        start_downloads(n, c, CONGESTION_CUBIC);
+    }
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        if (change->action == ACTION_CUT) {
+            net_path_of(n, end)->hole = net_pipe_of(n, end)->hole = true;
+        } else if (change->action == ACTION_RESTORE) {
+            net_path_of(n, end)->hole = false;
+            net_heal_stream(n, end);
+        } else if (change->action == ACTION_SLOW_TENFOLD) {
+            net_bottleneck_of(n, end)->rate /= 10;
+        }
+    }
+}
+
+static uint64_t download_until(net *n, int second)
+{
+    net_event event;
+    TF_ASSERT(!net_next(n, narrow_time(second), &event));
+    return net_downloaded(n, 0) + net_downloaded(n, 1);
+}
+
+uint64_t narrow_plain_tcp(const narrow_case *c, uint64_t seed)
+{
+    net *n = net_new(seed);
+    narrow_shape(n, c, c->base_uplink);
+    (void)download_until(n, 0);
+    start_downloads(n, c, c->congestion);
+    if (c->changes[0].action == ACTION_SLOW_TENFOLD) { /* it has no outage and no rival, which would lower the bar */
+        (void)download_until(n, c->changes[0].second);
+        narrow_apply(n, c, &c->changes[0]);
+    }
+    uint64_t before = download_until(n, (int)c->settled);
+    uint64_t bytes = download_until(n, (int)c->seconds) - before;
+    net_free(n);
+    return bytes;
+}

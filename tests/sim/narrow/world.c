@@ -1,0 +1,396 @@
+#include "tests/sim/narrow/world.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "node/mesh/mirror.h"
+#include "tests/sim/narrow/timeline.h"
+#include "tests/sim/narrow/transfer.h"
+#include "tests/sim/narrow/uplinks.h"
+
+#define TRANSFERS (2 * NET_ENDS)
+#define SMALL_SIZE 32u
+#define SMALL_PERIOD (100 * TF_MS)
+#define FLOW_RATE 250000u /* bytes a second */
+#define CONNECT_AT (NARROW_START - 20 * TF_SECOND)
+#define OPEN_AT (NARROW_START - 12 * TF_SECOND)
+#define DRAIN_LIMIT (3600 * TF_SECOND)
+
+typedef struct world {
+    const narrow_case *c;
+    cluster *cluster;
+    sim_node *ends[NET_ENDS]; /* the vehicle and the relay */
+    disk *disks[NET_ENDS];
+    tf_pipes *pipes[NET_ENDS];
+    tf_list ready[NET_ENDS];
+    bearer *bearer;
+    transfer transfers[TRANSFERS]; /* the backlogs, then the small messages */
+    size_t backlogs;
+    size_t count;
+    size_t changes;
+    timeline timeline;
+    tf_time line_at;
+    tf_time line_delay;
+    bool draining;
+} world;
+
+static const char *const homes[NET_ENDS] = {"vehicle/*", "relay/*"};
+
+static bool has_mirrors(const narrow_case *c)
+{
+    return c->load == LOAD_MIRROR || c->load == LOAD_FORWARD;
+}
+
+static bool is_replay(const world *w, const transfer *t)
+{
+    return t->kind == TRANSFER_CHANNELS && t->period == 0 && t->reader == w->ends[0];
+}
+
+static uint64_t delivered(const world *w)
+{
+    return w->transfers[0].read + (w->backlogs > 1 ? w->transfers[1].read : 0);
+}
+
+static bool is_complete(const world *w)
+{
+    bool complete = true;
+    for (size_t i = 0; i < w->count; i++) {
+        complete = complete && transfer_is_complete(&w->transfers[i]);
+    }
+    return complete;
+}
+
+/* -- what the cluster calls ---------------------------------------------------------------------------------------- */
+
+static _Noreturn void failed(void *ctx, const char *what)
+{
+    (void)fprintf(stderr, "%s: %s\n", ((world *)ctx)->c->name, what);
+    abort();
+}
+
+static bool serves(const tf_conn *conn)
+{
+    return conn != NULL;
+}
+
+static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice service, tf_pipe_owner *owner)
+{
+    world *w = ctx;
+    TF_ASSERT(conn != NULL && service.len > 0);
+    *owner = (tf_pipe_owner){.ready = &w->ready[1], .datagrams = w->c->load == LOAD_FLOW};
+    return TF_REFUSAL_NONE;
+}
+
+static void started(void *ctx, sim_node *node)
+{
+    world *w = ctx;
+    unsigned end = node->index;
+    if (end < NET_ENDS && has_mirrors(w->c)) {
+        tf_home_rule rule = {tf_slice_str(homes[1 - end]), &w->ends[1 - end]->side.id};
+        TF_ASSERT(tf_mirrors_set(node->side.hub, cluster_now(w->cluster), &rule, 1, serves) == TF_OK);
+    } else if (end < NET_ENDS) {
+        tf_list_init(&w->ready[end]);
+        TF_ASSERT(tf_pipes_new(&w->pipes[end], tf_hub_rpc(node->side.hub), admit, w) == TF_OK);
+    }
+}
+
+static void ending(void *ctx, sim_node *node)
+{
+    world *w = ctx;
+    tf_mirrors_free(node->side.hub);
+    tf_pipes_free(node->index < NET_ENDS ? w->pipes[node->index] : NULL);
+}
+
+static void take_event(world *w, const sim_node *node, const tf_client_event *event)
+{
+    tf_client_event_type type = event->type;
+    if (type == TF_CLIENT_REFUSED || type == TF_CLIENT_CHANNEL_REFUSED || type == TF_CLIENT_GAP ||
+        type == TF_CLIENT_ENDED) {
+        failed(w, "a refusal, a gap, or the end of a subscription");
+    }
+    for (size_t i = 0; i < w->count; i++) {
+        transfer *t = &w->transfers[i];
+        uint64_t before = t->read;
+        transfer_take_event(t, cluster_now(w->cluster), node, event);
+        if (t->delays != NULL && t->read > before) {
+            w->line_delay = tf_time_max(w->line_delay, t->delays[before / t->size]);
+        }
+    }
+}
+
+static void turn(void *ctx, sim_node *node)
+{
+    world *w = ctx;
+    tf_time now = cluster_now(w->cluster);
+    transfer *first = &w->transfers[0];
+    tf_client_event event;
+    tf_pipe_handler handler;
+    while (node->peer_count > 0 && tf_client_next_event(node->clients[0], &event)) {
+        take_event(w, node, &event);
+    }
+    bool has_pipe = first->kind != TRANSFER_CHANNELS && node->index < NET_ENDS;
+    for (tf_pipe *pipe; has_pipe && (pipe = tf_pipe_next_ready(&w->ready[node->index], &handler)) != NULL;) {
+        TF_ASSERT(tf_pipe_get_info(pipe).state != TF_PIPE_FAILED);
+        *(node == first->writer ? &first->output : &first->input) = pipe;
+        if (node == first->reader) {
+            transfer_read(first, now);
+        }
+    }
+    for (size_t i = 0; i < w->count; i++) {
+        if (w->transfers[i].writer == node) {
+            transfer_write(&w->transfers[i], now);
+        }
+    }
+    if (w->draining && is_complete(w)) {
+        cluster_halt(w->cluster);
+    }
+}
+
+static tf_time apply_changes(world *w, tf_time now)
+{
+    for (; w->changes < NARROW_CHANGES && w->c->changes[w->changes].action != ACTION_NONE; w->changes++) {
+        const narrow_change *change = &w->c->changes[w->changes];
+        if (narrow_time(change->second) > now) {
+            return narrow_time(change->second);
+        }
+        narrow_apply(bearer_net(bearer_uplink(w->bearer, change->uplink)), w->c, change);
+    }
+    return TF_NEVER;
+}
+
+/* Every node has a turn after this, in which the writers write. */
+static tf_time act(void *ctx, tf_time now)
+{
+    world *w = ctx;
+    tf_time next = apply_changes(w, now);
+    if (now >= w->line_at && !w->draining) {
+        timeline_print(&w->timeline, (double)(now - NARROW_START) / TF_SECOND, delivered(w), w->line_delay);
+        w->line_at += w->timeline.interval;
+        w->line_delay = 0;
+    }
+    for (size_t i = 0; i < w->count; i++) {
+        next = tf_time_min(next, transfer_deadline(&w->transfers[i], now));
+    }
+    return w->draining ? next : tf_time_min(next, w->line_at);
+}
+
+/* -- the nodes ----------------------------------------------------------------------------------------------------- */
+
+/* The node whose client uses the channels at an end: the vehicle itself, or a new one with a fast connection. */
+static sim_node *client_at(world *w, unsigned end)
+{
+    if (w->disks[end] == NULL) {
+        return w->ends[end];
+    }
+    sim_node *node = cluster_client(w->cluster, &(sim_node_config){.name = "local", .routes = TF_ROUTES_STREAM});
+    net *n = bearer_net(cluster_join(w->cluster, node, w->ends[end]));
+    *net_pipe_of(n, 0) = *net_pipe_of(n, 1) = (net_pipe){.delay = TF_MS / 20, .buffer = 4u << 20};
+    return node;
+}
+
+static void add_transfer(world *w, unsigned from, const char *name, transfer t)
+{
+    unsigned home = w->c->load == LOAD_MIRROR ? from : 1 - from;
+    bool on_channels = t.kind == TRANSFER_CHANNELS;
+    (void)snprintf(t.name, sizeof(t.name), "%s/%s", home == 0 ? "vehicle" : "relay", name);
+    t.writer = on_channels ? client_at(w, from) : w->ends[from];
+    t.reader = on_channels ? client_at(w, 1 - from) : w->ends[1 - from];
+    t.first_input = t.first_output = SIZE_MAX / 2;
+    t.start = is_replay(w, &t) ? OPEN_AT + TF_SECOND : NARROW_START;
+    if (t.period != 0) {
+        t.count = w->c->seconds * TF_SECOND / t.period;
+        t.delays = malloc(t.count * sizeof(*t.delays));
+        TF_ASSERT(t.delays != NULL);
+        memset(t.delays, 0xff, t.count * sizeof(*t.delays));
+    }
+    w->transfers[w->count++] = t;
+}
+
+/* As much as the uplinks could carry in the time of the case. */
+static uint64_t backlog_bytes(const narrow_case *c)
+{
+    const narrow_change *change = &c->changes[0];
+    uint64_t first = c->uplinks[0].kbits * 125;
+    uint64_t second = c->uplinks[1].metered ? 0 : c->uplinks[1].kbits * 125;
+    uint64_t rate = c->bond ? first + second : first > second ? first : second;
+    if (change->action == ACTION_SLOW_TENFOLD || (change->action == ACTION_CUT && second != 0)) {
+        uint64_t later = change->action == ACTION_CUT ? c->uplinks[c->base_uplink].kbits * 125 : rate / 10;
+        return rate * (unsigned)change->second + later * (c->seconds - (unsigned)change->second);
+    }
+    return rate * c->seconds;
+}
+
+static void add_transfers(world *w)
+{
+    const narrow_case *c = w->c;
+    transfer backlog = {.size = c->size, .count = backlog_bytes(c) / c->size + 1, .channels = c->channels};
+    backlog.kind = c->load == LOAD_PIPE ? TRANSFER_PIPE : c->load == LOAD_FLOW ? TRANSFER_FLOW : TRANSFER_CHANNELS;
+    backlog.period = c->load == LOAD_FLOW ? c->size * TF_SECOND / FLOW_RATE : 0;
+    for (unsigned from = 0; from < NET_ENDS; from++) {
+        if ((c->ways >> from & 1u) != 0) {
+            add_transfer(w, from, "bulk", backlog);
+        }
+    }
+    w->backlogs = w->count;
+    for (unsigned from = 0; from < NET_ENDS && !c->alone; from++) {
+        if ((c->ways >> from & 1u) != 0) {
+            add_transfer(w, from, "alarm", (transfer){.size = SMALL_SIZE, .channels = 1, .period = SMALL_PERIOD});
+        }
+    }
+}
+
+static void add_nodes(world *w, uint64_t seed)
+{
+    const narrow_case *c = w->c;
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        sim_node_config config = {.name = end == 0 ? "vehicle" : "relay"};
+        if (end == 1 || has_mirrors(c)) {
+            config.disk = w->disks[end] = disk_new(DISK_SLOW, config.name, seed + end, tf_test_mem());
+        }
+        w->ends[end] = (config.disk != NULL ? cluster_relay : cluster_client)(w->cluster, &config);
+    }
+    w->bearer = cluster_join(w->cluster, w->ends[0], w->ends[1]);
+    if (c->uplinks[1].kbits != 0) {
+        bearer_uplinks two = {.count = 2, .metered = c->uplinks[1].metered ? 2 : 0, .bond = c->bond};
+        bearer_set_uplinks(w->bearer, &two);
+    }
+    for (unsigned i = 0; i < NARROW_UPLINKS && c->uplinks[i].kbits != 0; i++) {
+        narrow_shape(bearer_net(bearer_uplink(w->bearer, i)), c, i);
+    }
+}
+
+/* -- the run ------------------------------------------------------------------------------------------------------- */
+
+static void run_until(world *w, tf_time until)
+{
+    cluster_call_at(w->cluster, cluster_now(w->cluster));
+    (void)cluster_run(w->cluster, until);
+}
+
+static void open_transfer(world *w, transfer *t)
+{
+    if (t->kind != TRANSFER_CHANNELS) {
+        tf_pipe_request request = {.peer = w->ends[1]->side.id,
+                                   .conn = bearer_conn(w->bearer, 0),
+                                   .service = tf_slice_str(t->name),
+                                   .owner = {.ready = &w->ready[0], .datagrams = t->kind == TRANSFER_FLOW}};
+        tf_pipe **own = t->writer == w->ends[0] ? &t->output : &t->input;
+        TF_ASSERT(tf_pipes_open(w->pipes[0], OPEN_AT, &request, own) == TF_OK);
+        return;
+    }
+    transfer_open(t, OPEN_AT);
+    if (!is_replay(w, t)) {
+        transfer_subscribe(t, OPEN_AT);
+    }
+}
+
+static void prepare(world *w)
+{
+    run_until(w, CONNECT_AT);
+    for (size_t i = 0; i < cluster_node_count(w->cluster); i++) {
+        cluster_start(w->cluster, cluster_node(w->cluster, i));
+    }
+    run_until(w, OPEN_AT);
+    TF_ASSERT(bearer_is_carrying(w->bearer));
+    for (size_t i = 0; i < w->count; i++) {
+        open_transfer(w, &w->transfers[i]);
+    }
+    run_until(w, NARROW_START - 1);
+    for (size_t i = 0; i < w->backlogs; i++) {
+        if (is_replay(w, &w->transfers[i])) {
+            transfer_subscribe(&w->transfers[i], cluster_now(w->cluster));
+        }
+    }
+}
+
+static narrow_result count_traffic(const world *w)
+{
+    narrow_result r = {0};
+    bearer_stats connection;
+    for (unsigned i = 0; i < NARROW_UPLINKS * NET_ENDS && w->c->uplinks[i / NET_ENDS].kbits != 0; i++) {
+        net_bottleneck_stats stats =
+            net_get_bottleneck_stats(bearer_net(bearer_uplink(w->bearer, i / NET_ENDS)), i % NET_ENDS);
+        r.ip_bytes[i % NET_ENDS] += stats.stream_bytes + stats.datagram_bytes;
+        r.metered_bytes += w->c->uplinks[i / NET_ENDS].metered ? stats.stream_bytes + stats.datagram_bytes : 0;
+        r.dropped += stats.dropped;
+    }
+    bearer_get_stats(w->bearer, &connection);
+    r.dials = connection.dials;
+    return r;
+}
+
+static int compare_times(const void *a, const void *b)
+{
+    tf_time first = *(const tf_time *)a;
+    tf_time second = *(const tf_time *)b;
+    return (first > second) - (first < second);
+}
+
+/* With transfers in both directions, the worse one counts. */
+static void add_delays(narrow_result *r, transfer *t, tf_time settled)
+{
+    size_t skipped = (size_t)(settled / t->period);
+    size_t count = 0;
+    for (size_t i = 0; i < t->count; i++) {
+        tf_time delay = t->delays[i];
+        if (delay != TF_NEVER) {
+            r->worst = tf_time_max(r->worst, delay);
+            t->delays[count] = delay;
+            count += i >= skipped ? 1 : 0;
+        }
+    }
+    qsort(t->delays, count, sizeof(*t->delays), compare_times);
+    r->median = tf_time_max(r->median, t->delays[count / 2]);
+    r->p99 = tf_time_max(r->p99, t->delays[count * 99 / 100]);
+}
+
+static narrow_result measure(world *w)
+{
+    const narrow_case *c = w->c;
+    narrow_result before = count_traffic(w);
+    run_until(w, narrow_time((int)c->settled));
+    uint64_t early = delivered(w);
+    run_until(w, narrow_time((int)c->seconds));
+    uint64_t in_time = delivered(w) - early;
+    w->draining = true;
+    run_until(w, cluster_now(w->cluster) + (c->load == LOAD_FLOW ? 10 * TF_SECOND : DRAIN_LIMIT));
+    narrow_result r = count_traffic(w);
+    r.delivered = in_time;
+    r.ip_bytes[0] -= before.ip_bytes[0];
+    r.ip_bytes[1] -= before.ip_bytes[1];
+    r.metered_bytes -= before.metered_bytes;
+    r.dials -= before.dials;
+    for (size_t i = 0; i < w->count; i++) {
+        transfer *t = &w->transfers[i];
+        r.payload += t->read;
+        r.missing += t->count * t->size - t->read;
+        r.refused += t->refused;
+        if (t->delays != NULL) {
+            add_delays(&r, t, c->settled * TF_SECOND);
+        }
+    }
+    if (r.missing == 0 && !is_complete(w)) {
+        failed(w, "a send was never acked");
+    }
+    return r;
+}
+
+narrow_result narrow_run(const narrow_case *c, const narrow_options *options)
+{
+    world w = {.c = c, .line_at = options->timeline == 0 ? TF_NEVER : NARROW_START};
+    cluster_handlers handlers = {&w, .started = started, .ending = ending, .turn = turn, .act = act, .failed = failed};
+    w.cluster = cluster_new(options->seed, &handlers);
+    add_nodes(&w, options->seed);
+    add_transfers(&w);
+    w.timeline = (timeline){.bearer = w.bearer, .end = c->ways == WAY_DOWN, .interval = options->timeline};
+    prepare(&w);
+    narrow_result r = measure(&w);
+    r.trace = cluster_trace(w.cluster);
+    cluster_free(w.cluster);
+    disk_free(w.disks[0]);
+    disk_free(w.disks[1]);
+    for (size_t i = 0; i < w.count; i++) {
+        free(w.transfers[i].delays);
+    }
+    return r;
+}
