@@ -152,7 +152,6 @@ tf_library(tf_node
         mesh/lookup.c
         mesh/pipe.c
         mesh/pipe_buffer.c
-        mesh/pipe_flight.c
         mesh/pipe_in.c
         mesh/pipe_out.c
         mesh/pipe_set.c

@@ -557,6 +557,11 @@ size_t tf_stream_bind_index(const tf_stream *stream)
     return stream->bind_index;
 }
 
+int tf_stream_socket(const tf_stream *stream)
+{
+    return stream->io.fd;
+}
+
 tf_time tf_stream_rtt(const tf_stream *stream)
 {
     struct tcp_info info = {.tcpi_rtt = 0};

@@ -152,6 +152,8 @@ bool tf_stream_is_open(const tf_stream *stream);
 TF_MUST_CHECK tf_err tf_stream_peer_id(const tf_stream *stream, tf_node_id *out);
 /* For tf_keys_new_from_ssl. */
 struct ssl_st *tf_stream_ssl(tf_stream *stream);
+/* Identifies the stream to whoever supplied its socket. Not for I/O. */
+int tf_stream_socket(const tf_stream *stream);
 /* Not set before the socket is connected. */
 const tf_address *tf_stream_local(const tf_stream *stream);
 const tf_address *tf_stream_remote(const tf_stream *stream);

@@ -313,6 +313,14 @@ static void report_relays(const circuit *c)
     tf_pipe_schedule(to);
 }
 
+/* `once` concerns only the pipe on which it arrived. */
+static void pass_uplink(const side *from)
+{
+    tf_pipe_uplink uplink = from->pipe->peer_uplink;
+    uplink.once = false;
+    (void)tf_pipe_report_uplink(opposite(from)->pipe, uplink);
+}
+
 /* Frees the quota. False: the opener has too many draining circuits to keep this one. */
 static bool start_draining(circuit *c)
 {
@@ -336,6 +344,8 @@ static void on_ready(void *user, tf_pipe *pipe)
     }
     if (c->onward.pipe != NULL) {
         report_relays(c);
+        pass_uplink(&c->opener);
+        pass_uplink(&c->onward);
         bool flushed = forward(&c->opener);
         flushed = forward(&c->onward) && flushed;
         over = over || (c->draining && flushed) || (c->opener.pipe->output_ended && c->onward.pipe->output_ended);

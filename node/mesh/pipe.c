@@ -23,6 +23,7 @@ tf_err tf_pipe_new(tf_pipe **out, tf_pipes *pipes, const tf_pipe_request *reques
                       .send_limit = TF_PIPE_WINDOW,
                       .receive_limit = TF_PIPE_WINDOW,
                       .tuned_at = rpc->now,
+                      .source = {.kind = &tf_pipe_source_kind},
                       .window = TF_PIPE_WINDOW,
                       .answer = {tf_pipe_answered},
                       .pipes = pipes,
@@ -58,7 +59,7 @@ void tf_pipe_release(tf_pipe *pipe)
         tf_hub_unwatch(rpc, &pipe->remote);
         pipe->remote.local = TF_LOCAL_NONE;
     }
-    tf_list_remove(&pipe->in_sending);
+    tf_source_sleep(&pipe->source);
 }
 
 void tf_pipe_destroy(tf_pipe *pipe)
@@ -146,6 +147,23 @@ tf_pipe_info tf_pipe_get_info(const tf_pipe *pipe)
 const tf_relay_tags *tf_pipe_relays(const tf_pipe *pipe)
 {
     return &pipe->relays;
+}
+
+bool tf_pipe_report_uplink(tf_pipe *pipe, tf_pipe_uplink uplink)
+{
+    const tf_pipe_uplink *last = &pipe->uplink;
+    if (uplink.group == last->group && uplink.metered == last->metered && uplink.once == last->once) {
+        return false;
+    }
+    pipe->uplink = uplink;
+    pipe->uplink_due = true;
+    tf_pipe_schedule(pipe);
+    return true;
+}
+
+tf_pipe_uplink tf_pipe_peer_uplink(const tf_pipe *pipe)
+{
+    return pipe->peer_uplink;
 }
 
 void tf_pipe_set_handler(tf_pipe *pipe, const tf_pipe_handler *handler)

@@ -35,11 +35,13 @@ void tf_pipes_free(tf_pipes *pipes);
 void tf_pipes_review(tf_pipes *pipes);
 /* Sets the priority of the accepted pipes of a service. */
 void tf_pipes_set_priority(tf_pipes *pipes, tf_slice service, tf_priority priority);
-/* True if data that was queued before such an abort has been unacknowledged for over a second. Pipes keep their queue
- * short, so this happens only behind other output or on a link that has slowed down. */
+/* True if data that was queued before such an abort has been unacknowledged for over a second. The scheduler keeps the
+ * queue short, so this happens only behind unscheduled output or on a link that is very slow or has slowed down. */
 bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now);
 /* The pipes that wait for a connection to `from` wait for one to `to` instead. */
 void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id *to);
+/* For a shutdown: from now on, output that has credit enters the session without waiting for a turn. */
+void tf_pipes_flush(tf_pipes *pipes);
 /* Includes freed pipes that still have output. */
 size_t tf_pipes_count(const tf_pipes *pipes);
 
@@ -57,6 +59,21 @@ typedef struct tf_pipe_request {
 TF_MUST_CHECK tf_err tf_pipes_open(tf_pipes *pipes, tf_time now, const tf_pipe_request *request, tf_pipe **out);
 /* The relays that the acceptor has reported. A report arrives before any input. */
 const tf_relay_tags *tf_pipe_relays(const tf_pipe *pipe);
+
+/* What an end of a circuit reports about its uplink (N5). */
+typedef struct tf_pipe_uplink {
+    unsigned group; /* equal for the circuits of a connection that share the uplink; 0: unknown */
+    bool metered;
+    bool once; /* another route carries a copy there, so both sides send the pipe's data by one route of each uplink */
+} tf_pipe_uplink;
+
+#define TF_PIPE_GROUP_MAX 255u
+
+/* True if the report differs from the last one, and will be sent. */
+bool tf_pipe_report_uplink(tf_pipe *pipe, tf_pipe_uplink uplink);
+/* The last report of the peer. The pipe becomes ready when one arrives. */
+tf_pipe_uplink tf_pipe_peer_uplink(const tf_pipe *pipe);
+
 /* Takes a pipe that is new or has changed, for the caller to pass to *handler. NULL: there is none. */
 tf_pipe *tf_pipe_next_ready(tf_list *ready, tf_pipe_handler *handler);
 

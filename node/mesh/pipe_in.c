@@ -8,7 +8,10 @@ typedef struct arguments {
     uint64_t flow;
     tf_slice bytes;
     tf_slice service;
+    uint64_t group;
     bool check;
+    bool metered;
+    bool once;
 } arguments;
 
 static const tf_field open_fields[] = {{NAME("service"), STR, false, offsetof(arguments, service)},
@@ -18,6 +21,9 @@ static const tf_field check_fields[] = {{NAME("datagrams"), BOOL, true, offsetof
 static const tf_field stream_fields[] = {{NAME("offset"), UINT, false, offsetof(arguments, offset)},
                                          {NAME("bytes"), BIN, true, offsetof(arguments, bytes)}};
 static const tf_field relays_fields[] = {{NAME("tags"), BIN, false, offsetof(arguments, bytes)}};
+static const tf_field uplink_fields[] = {{NAME("group"), UINT, false, offsetof(arguments, group)},
+                                         {NAME("metered"), BOOL, false, offsetof(arguments, metered)},
+                                         {NAME("once"), BOOL, false, offsetof(arguments, once)}};
 
 static void broken(tf_pipe *pipe, tf_slice code, tf_slice text)
 {
@@ -198,6 +204,19 @@ static tf_err on_relays(tf_pipe *pipe, tf_slice map)
     return TF_OK;
 }
 
+static tf_err on_uplink(tf_pipe *pipe, tf_slice map)
+{
+    arguments args = {0};
+    if (tf_calls_read_map(map, FIELDS(uplink_fields), LENIENT, &args, NULL) != TF_OK ||
+        args.group > TF_PIPE_GROUP_MAX) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    pipe->peer_uplink = (tf_pipe_uplink){(unsigned)args.group, args.metered, args.once};
+    tf_pipe_notify(pipe);
+    tf_pipe_schedule(pipe);
+    return TF_OK;
+}
+
 static tf_err on_deliver(const tf_call *call, tf_object *object)
 {
     tf_pipe *pipe = (tf_pipe *)object;
@@ -215,6 +234,9 @@ static tf_err on_deliver(const tf_call *call, tf_object *object)
     }
     if (tf_slice_eq(event->method, LIT("relays"))) {
         return on_relays(pipe, event->args);
+    }
+    if (tf_slice_eq(event->method, LIT("uplink"))) {
+        return on_uplink(pipe, event->args);
     }
     bool is_data = tf_slice_eq(event->method, LIT("data"));
     bool is_credit = tf_slice_eq(event->method, LIT("credit"));

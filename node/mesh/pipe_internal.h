@@ -5,25 +5,30 @@
 #include "node/mesh/flow.h"
 #include "node/mesh/pipe.h"
 #include "node/mesh/pipe_buffer.h"
-#include "node/mesh/pipe_flight.h"
 #include "node/rpc/rpc_internal.h"
+#include "node/rpc/source.h"
 
 #define TF_PIPE_WINDOW 32768u      /* the initial credit */
 #define TF_PIPE_GROWTH (64u << 20) /* additional credit for all pipes of a connection */
 
+/* A data message that the link has not confirmed. */
+typedef struct tf_pipe_mark {
+    uint64_t seq; /* in the link, of its first segment */
+    tf_time sent_at;
+    bool is_set;
+} tf_pipe_mark;
+
 /* The pipes of one connection. It exists from the first pipe until the connection ends. */
 typedef struct tf_pipe_group {
-    tf_pipe_flight flight;
-    tf_time pace_at; /* no bulk data before this time */
-    tf_map flows;    /* pipes by flow id */
+    tf_pipe_mark older; /* when it is confirmed, the newest takes its place */
+    tf_pipe_mark newest;
+    tf_time withdrawn_at; /* when a service was last withdrawn */
+    tf_map flows;         /* pipes by flow id */
     uint64_t flows_opened;
-    uint64_t withdrawn_until; /* the session's count of sent messages when a service was last withdrawn */
     tf_conn *conn;
     tf_list_node in_groups;
-    tf_list_node in_paced;
     tf_list pipes;
-    tf_list due;     /* may have a message other than data to send */
-    tf_list sending; /* have data and credit; served round-robin */
+    tf_list due; /* have changed since the last visit, or have a message that found no room */
     size_t count;
     size_t growth;
 } tf_pipe_group;
@@ -37,9 +42,9 @@ struct tf_pipes {
     void *ctx;
     tf_list all;
     tf_list groups;
-    tf_list paced;         /* groups that wait for their pace_at */
     tf_pipe_group waiting; /* those without a connection yet */
     size_t count;
+    bool closing; /* see tf_pipes_flush */
 };
 
 struct tf_pipe {
@@ -55,6 +60,7 @@ struct tf_pipe {
     uint64_t tuned_offset;  /* input consumed at tuned_at */
     tf_time tuned_at;
     tf_flow flow;
+    tf_source source;
     size_t window; /* reserved; at least the buffered input plus the unused credit */
     tf_awaited answer;
     tf_pipes *pipes;
@@ -63,7 +69,6 @@ struct tf_pipe {
     tf_list_node in_all;
     tf_list_node in_group;
     tf_list_node in_due;
-    tf_list_node in_sending;
     tf_list_node in_ready;
     tf_pipe_buffer input;
     tf_pipe_buffer output;
@@ -73,6 +78,9 @@ struct tf_pipe {
     bool output_ended;
     bool end_sent;
     bool relays_due;
+    bool uplink_due;
+    tf_pipe_uplink uplink; /* as reported to the peer */
+    tf_pipe_uplink peer_uplink;
     tf_relay_tags relays; /* of a circuit; they travel from the acceptor to the opener */
     uint8_t service[TF_CHANNEL_NAME_MAX];
     uint8_t code[TF_REFUSAL_CODE_MAX];
@@ -104,7 +112,9 @@ TF_MUST_CHECK tf_err tf_pipe_requested(const tf_call *call);
 void tf_pipe_answered(tf_awaited *awaited, const tf_router_event *event);
 
 /* -- pipe_out.c -- */
-/* An error ends the connection. */
+extern const tf_source_kind tf_pipe_source_kind;
+/* Sends the messages that need no turn, and wakes the sources of the pipes that have data. An error ends the
+ * connection. */
 TF_MUST_CHECK tf_err tf_pipe_group_send(tf_pipe_group *group);
 
 #endif

@@ -1,11 +1,10 @@
-/* Outgoing messages of pipes. One that finds the session's queue full stays due until the next visit. */
+/* Outgoing messages of pipes. Data waits for a turn in the connection's scheduler. Another message that finds the
+ * session's queue full stays due until the next visit. */
 #include "node/mesh/pipe_internal.h"
 #include "node/rpc/calls_map.h"
 
 #define ENVELOPE 256u /* room in a message for everything but the bytes */
-#define CHUNK_MIN 1024u
-#define BURST (5 * TF_MS)
-#define INTERACTIVE 512u /* output this small, such as a keystroke, does not wait for bulk data to be acked */
+#define DATA_ENVELOPE 56u /* what a data message usually adds to its bytes */
 #define GROWTH_SHARE 16u /* credit cannot be taken back, so one pipe gets only this fraction of what is left */
 
 static tf_time round_trip(const tf_conn *conn)
@@ -67,6 +66,26 @@ static tf_err send_relays(tf_pipe *pipe)
     return err;
 }
 
+static tf_err send_uplink(tf_pipe *pipe)
+{
+    tf_writer w = begin(pipe, 3);
+    tf_calls_write_uint(&w, LIT("group"), pipe->uplink.group);
+    tf_calls_write_bool(&w, LIT("metered"), pipe->uplink.metered);
+    tf_calls_write_bool(&w, LIT("once"), pipe->uplink.once);
+    tf_err err = deliver(pipe, LIT("uplink"), &w);
+    pipe->uplink_due = err != TF_OK;
+    return err;
+}
+
+static void review_marks(tf_pipe_group *group)
+{
+    uint64_t acked = tf_link_acked_below(group->conn->link);
+    group->newest.is_set = group->newest.is_set && (int64_t)(acked - group->newest.seq) <= 0;
+    if (!group->older.is_set || (int64_t)(acked - group->older.seq) > 0) {
+        group->older = group->newest;
+    }
+}
+
 static bool has_data(const tf_pipe *pipe)
 {
     return pipe->output.len > 0 && pipe->sent < pipe->send_limit;
@@ -85,23 +104,63 @@ static tf_err send_data(tf_pipe *pipe, size_t most)
     if (err == TF_OK) {
         pipe->sent += bytes.len;
         tf_pipe_buffer_drop(&pipe->output, conn->rpc->mem, bytes.len);
-        tf_pipe_flight_sent(&pipe->group->flight, conn->rpc->now, tf_session_sent(conn->session), tf_wr_len(&w));
+        pipe->group->newest = (tf_pipe_mark){tf_link_send_next(conn->link), conn->rpc->now, true};
+        review_marks(pipe->group);
         tf_pipe_notify(pipe);
     }
     return err;
 }
 
-/* Output that has credit goes first: it often explains the abort. */
+static void update_source(tf_pipe *pipe)
+{
+    tf_source *source = &pipe->source;
+    bool can_send = has_data(pipe) || pipe->uplink_due;
+    source->sends_once = pipe->uplink.once || pipe->peer_uplink.once;
+    tf_source_set_traffic(source, (tf_traffic){.priority = pipe->owner.priority});
+    if (!can_send && pipe->output.len == 0) {
+        tf_source_sleep(source);
+        return;
+    }
+    tf_source_wake(source, pipe->group->conn);
+    if (!can_send) {
+        tf_source_pause(source);
+    }
+}
+
+/* Reports take turns too, because a relay sends one for each that it receives. */
+static tf_err take_turn(tf_source *source, size_t size)
+{
+    tf_pipe *pipe = TF_CONTAINER(source, tf_pipe, source);
+    tf_err err = TF_OK;
+    if (pipe->relays_due) {
+        err = send_relays(pipe);
+    } else if (pipe->uplink_due) {
+        err = send_uplink(pipe);
+    } else if (has_data(pipe)) {
+        err = send_data(pipe, size - DATA_ENVELOPE);
+    }
+    update_source(pipe);
+    if (!has_data(pipe) && (pipe->output_ended || pipe->info.state == TF_PIPE_FAILED)) {
+        tf_pipe_schedule(pipe);
+    }
+    return err;
+}
+
+/* A full buffer means that its writer has more, so the pipe must not pass for a source with little to send. */
+static uint64_t count_waiting(const tf_source *source)
+{
+    size_t len = ((const tf_pipe *)(const void *)((const char *)source - offsetof(tf_pipe, source)))->output.len;
+    return len < TF_PIPE_BUFFER ? len : 2 * len;
+}
+
+const tf_source_kind tf_pipe_source_kind = {.turn = take_turn, .waiting = count_waiting};
+
 static tf_err send_abort(tf_pipe *pipe)
 {
-    tf_err err = TF_OK;
-    while (err == TF_OK && has_data(pipe)) {
-        err = send_data(pipe, SIZE_MAX);
-    }
     tf_writer w = begin(pipe, 2);
     tf_calls_write_str(&w, LIT("code"), pipe->info.code);
     tf_calls_write_str(&w, LIT("message"), pipe->info.text);
-    err = err == TF_OK ? deliver(pipe, LIT("abort"), &w) : err;
+    tf_err err = deliver(pipe, LIT("abort"), &w);
     if (err == TF_OK) {
         tf_pipe_finish(pipe);
     }
@@ -117,7 +176,7 @@ static void tune_window(tf_pipe *pipe, uint64_t consumed)
         return;
     }
     size_t larger = tf_pipe_min(2 * pipe->window, (TF_PIPE_GROWTH - group->growth) / GROWTH_SHARE);
-    tf_time rtt = tf_time_max(round_trip(group->conn), group->flight.base == TF_NEVER ? 0 : group->flight.base);
+    tf_time rtt = round_trip(group->conn);
     if (now - pipe->tuned_at < 4 * (rtt + TF_SESSION_ACK_DELAY) && larger > pipe->window) {
         group->growth += larger - pipe->window;
         pipe->window = larger;
@@ -126,7 +185,7 @@ static void tune_window(tf_pipe *pipe, uint64_t consumed)
     pipe->tuned_at = now;
 }
 
-/* Credit goes out in small steps, since it also carries the acknowledgements that pace the sender. */
+/* Credit goes out in small steps, so that the sender can use nearly the whole window. */
 static tf_err send_credit(tf_pipe *pipe)
 {
     uint64_t consumed = pipe->received - pipe->input.len;
@@ -147,21 +206,18 @@ static tf_err send_control(tf_pipe *pipe)
         return pipe->info.state == TF_PIPE_OPENING && pipe->promise == TF_LOCAL_NONE ? send_open(pipe) : TF_OK;
     }
     tf_flow_flush(pipe);
-    if (pipe->info.state == TF_PIPE_FAILED) {
-        return send_abort(pipe);
-    }
     tf_err err = pipe->relays_due ? send_relays(pipe) : TF_OK;
+    while (err == TF_OK && pipe->pipes->closing && has_data(pipe)) {
+        err = send_data(pipe, SIZE_MAX);
+    }
+    update_source(pipe);
     if (err != TF_OK) {
         return err;
     }
+    if (pipe->info.state == TF_PIPE_FAILED) { /* output that has credit goes first: it often explains the abort */
+        return has_data(pipe) ? TF_OK : send_abort(pipe);
+    }
     err = pipe->info.input_ended ? TF_OK : send_credit(pipe);
-    const tf_pipe_flight *flight = &pipe->group->flight;
-    if (err == TF_OK && has_data(pipe) && pipe->output.len <= INTERACTIVE && flight->bytes < 2 * flight->budget) {
-        err = send_data(pipe, INTERACTIVE);
-    }
-    if (has_data(pipe) && !tf_list_has(&pipe->in_sending)) {
-        tf_list_append(&pipe->group->sending, &pipe->in_sending);
-    }
     if (err == TF_OK && pipe->output_ended && pipe->output.len == 0 && !pipe->end_sent) {
         err = send_offset(pipe, LIT("end"), pipe->sent);
         pipe->end_sent = err == TF_OK;
@@ -180,10 +236,11 @@ static tf_err send_control(tf_pipe *pipe)
 }
 
 /* Each pipe gets one attempt, so that an open that waits for the peer's limits blocks no other pipe. */
-static tf_err send_due(tf_pipe_group *group)
+tf_err tf_pipe_group_send(tf_pipe_group *group)
 {
     tf_list_node last = {0};
     tf_err err = TF_OK;
+    review_marks(group);
     tf_list_append(&group->due, &last);
     while (err == TF_OK && group->due.head.next != &last) {
         tf_list_node *node = group->due.head.next;
@@ -196,53 +253,4 @@ static tf_err send_due(tf_pipe_group *group)
     }
     tf_list_remove(&last);
     return err;
-}
-
-/* Sends do not limit their queue by delay. Pipes may match that queue, or they would starve behind it. */
-static size_t flight_limit(const tf_pipe_group *group)
-{
-    const tf_conn *conn = group->conn;
-    tf_link_stats stats;
-    tf_link_get_stats(conn->link, &stats);
-    uint64_t queued = stats.ring_bytes + tf_session_out_bytes(conn->session);
-    uint64_t others = queued > group->flight.bytes ? queued - group->flight.bytes : 0;
-    return tf_pipe_min((size_t)conn->config.link.send_window_bytes / 4 * 3,
-                       others > group->flight.budget ? others : group->flight.budget);
-}
-
-/* Spreads the limit over a round trip. Unpaced TCP would send it in one burst after a late ack, and lose part of it. */
-static tf_err send_paced(tf_pipe *pipe, size_t limit)
-{
-    tf_pipe_group *group = pipe->group;
-    tf_time now = pipe->pipes->rpc->now;
-    uint64_t before = pipe->sent;
-    tf_err err = send_data(pipe, CHUNK_MIN + limit / 8);
-    tf_time rtt = tf_time_min(group->flight.base, round_trip(group->conn));
-    group->pace_at = tf_time_max(group->pace_at, now - tf_time_min(now, BURST)) + (pipe->sent - before) * rtt / limit;
-    return err;
-}
-
-tf_err tf_pipe_group_send(tf_pipe_group *group)
-{
-    const tf_conn *conn = group->conn;
-    tf_pipe_flight *flight = &group->flight;
-    tf_pipe_flight_acked(flight, conn->rpc->now, tf_session_peer_processed(conn->session), round_trip(conn));
-    tf_list_remove(&group->in_paced);
-    tf_err err = send_due(group);
-    size_t limit = tf_list_is_empty(&group->sending) ? 0 : flight_limit(group);
-    while (err == TF_OK && !tf_list_is_empty(&group->sending) && flight->bytes < limit) {
-        tf_pipe *pipe = TF_CONTAINER(group->sending.head.next, tf_pipe, in_sending);
-        if (group->pace_at > conn->rpc->now) {
-            tf_list_append(&pipe->pipes->paced, &group->in_paced);
-            break;
-        }
-        err = has_data(pipe) ? send_paced(pipe, limit) : TF_OK;
-        tf_list_remove(&pipe->in_sending);
-        if (has_data(pipe)) {
-            tf_list_append(&group->sending, &pipe->in_sending);
-        } else if (pipe->output_ended) {
-            tf_pipe_schedule(pipe);
-        }
-    }
-    return err == TF_ERR_AGAIN ? TF_OK : err;
 }

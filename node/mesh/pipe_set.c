@@ -5,10 +5,8 @@
 static void group_init(tf_pipe_group *group, tf_conn *conn)
 {
     group->conn = conn;
-    tf_pipe_flight_init(&group->flight);
     tf_list_init(&group->pipes);
     tf_list_init(&group->due);
-    tf_list_init(&group->sending);
 }
 
 void tf_pipe_leave(tf_pipe *pipe)
@@ -92,7 +90,6 @@ static void group_free(tf_pipe_group *group)
         }
     }
     tf_list_remove(&group->in_groups);
-    tf_list_remove(&group->in_paced);
     group->conn->pipes = NULL;
     tf_free(group->conn->rpc->mem, group, sizeof(*group));
 }
@@ -106,12 +103,6 @@ static void detached(tf_service *service, tf_conn *conn)
 static void tick(tf_service *service)
 {
     tf_pipes *pipes = (tf_pipes *)(void *)service;
-    for (tf_list_node *node = pipes->paced.head.next; node != &pipes->paced.head; node = node->next) {
-        tf_pipe_group *group = TF_CONTAINER(node, tf_pipe_group, in_paced);
-        if (group->pace_at <= pipes->rpc->now) {
-            tf_hub_wake(group->conn);
-        }
-    }
     tf_flows_tick(pipes);
     for (tf_list_node *node = pipes->waiting.pipes.head.next; node != &pipes->waiting.pipes.head;) {
         tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
@@ -130,9 +121,6 @@ static tf_time deadline(const tf_service *service)
     for (tf_list_node *node = head->next; node != head; node = node->next) {
         first = tf_time_min(first, TF_CONTAINER(node, tf_pipe, in_group)->give_up_at);
     }
-    for (tf_list_node *node = pipes->paced.head.next; node != &pipes->paced.head; node = node->next) {
-        first = tf_time_min(first, TF_CONTAINER(node, tf_pipe_group, in_paced)->pace_at);
-    }
     return first;
 }
 
@@ -147,7 +135,6 @@ tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *admit, void *ctx
     pipes->sweep_at = TF_NEVER;
     tf_list_init(&pipes->all);
     tf_list_init(&pipes->groups);
-    tf_list_init(&pipes->paced);
     group_init(&pipes->waiting, NULL);
     tf_list_append(&rpc->clients, &pipes->hooks.service.in_clients);
     rpc->pipes = &pipes->hooks;
@@ -181,7 +168,7 @@ void tf_pipes_review(tf_pipes *pipes)
         }
         tf_refusal refusal = pipes->admit(pipes->ctx, pipe->group->conn, pipe->info.service, &owner);
         if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
-            pipe->group->withdrawn_until = tf_session_sent(pipe->group->conn->session);
+            pipe->group->withdrawn_at = pipes->rpc->now;
             tf_pipe_buffer_drop(&pipe->output, pipes->rpc->mem, SIZE_MAX);
             tf_pipe_fail(pipe, tf_refusal_code(refusal), tf_slice_str("access to the service was withdrawn"));
         }
@@ -201,11 +188,16 @@ void tf_pipes_set_priority(tf_pipes *pipes, tf_slice service, tf_priority priori
 bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now)
 {
     const tf_pipe_group *group = conn->pipes;
-    if (group == NULL || group->flight.count == 0) {
-        return false;
+    return group != NULL && group->older.is_set && group->older.sent_at <= group->withdrawn_at &&
+           now > tf_time_add(group->older.sent_at, TF_SECOND);
+}
+
+void tf_pipes_flush(tf_pipes *pipes)
+{
+    pipes->closing = true;
+    for (tf_list_node *node = pipes->all.head.next; node != &pipes->all.head; node = node->next) {
+        tf_pipe_schedule(TF_CONTAINER(node, tf_pipe, in_all));
     }
-    const tf_pipe_mark *oldest = &group->flight.marks[group->flight.first];
-    return oldest->messages <= group->withdrawn_until && now > tf_time_add(oldest->sent_at, TF_SECOND);
 }
 
 size_t tf_pipes_count(const tf_pipes *pipes)

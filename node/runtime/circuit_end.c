@@ -13,14 +13,39 @@ typedef struct circuit_end {
     tf_pipe *pipe;
     tf_circuit_answer *answer; /* NULL: accepted, or its peer was freed */
     uint64_t number;           /* 0: dialled */
+    uint64_t session;          /* that it carries; 0: not known yet */
+    tf_pipe_uplink reported;   /* by the other end, when that session was last woken */
     struct event readable;
     struct event later;
     int fd;
+    int stream_fd;
     bool has_input; /* so its relays were copied to the answer, which a later circuit may reuse */
 } circuit_end;
 
+/* A socket's number may have been reused by a newer circuit, while the older one delivers its last bytes. */
+static circuit_end *find_end(const tf_node *node, int stream_fd)
+{
+    uint64_t found = 0;
+    return tf_map_get(&node->mesh.ends_by_socket, (uint64_t)stream_fd, &found) ? (circuit_end *)(uintptr_t)found : NULL;
+}
+
+tf_pipe *tf_circuit_end_of(const tf_leg *leg)
+{
+    const tf_connection *c = leg->connection;
+    circuit_end *end =
+        leg->via != NULL && leg->stream != NULL ? find_end(c->node, tf_stream_socket(leg->stream)) : NULL;
+    if (end == NULL) {
+        return NULL;
+    }
+    end->session = c->session;
+    return end->pipe;
+}
+
 static void end_free(circuit_end *end)
 {
+    if (find_end(end->node, end->stream_fd) == end) {
+        (void)tf_map_remove(&end->node->mesh.ends_by_socket, (uint64_t)end->stream_fd);
+    }
     (void)event_del(&end->readable);
     (void)event_del(&end->later);
     /* Unread bytes would turn the close into a reset. */
@@ -133,9 +158,21 @@ static tf_leg *leg_of(const circuit_end *end, const tf_node_id *relay)
     return NULL;
 }
 
+static void note_report(circuit_end *end)
+{
+    tf_pipe_uplink report = tf_pipe_peer_uplink(end->pipe);
+    bool changed = report.group != end->reported.group || report.metered != end->reported.metered;
+    const tf_connection *c = changed ? tf_connection_by_session(end->node, end->session) : NULL;
+    end->reported = report;
+    if (c != NULL) {
+        tf_hub_touch(end->node->rpc, c->conn);
+    }
+}
+
 static void on_pipe(void *user, tf_pipe *pipe)
 {
     circuit_end *end = user;
+    note_report(end);
     tf_pipe_info info = tf_pipe_get_info(pipe);
     bool withdrawn = info.state == TF_PIPE_FAILED && tf_slice_eq(info.code, tf_slice_str(TF_CIRCUIT_WITHDRAWN));
     tf_leg *leg = withdrawn ? leg_of(end, &info.peer) : NULL;
@@ -147,18 +184,31 @@ static void on_pipe(void *user, tf_pipe *pipe)
     pump(end, false);
 }
 
+static bool open_sockets(tf_node *node, circuit_end *end, int fds[2])
+{
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
+        return false;
+    }
+    if (tf_map_put(&node->mesh.ends_by_socket, (uint64_t)fds[1], (uintptr_t)end) != TF_OK) {
+        (void)close(fds[0]);
+        (void)close(fds[1]);
+        return false;
+    }
+    return true;
+}
+
 /* Takes the pipe. Returns the stream's socket, or -1. */
 static int end_new(tf_node *node, tf_pipe *pipe, tf_circuit_answer *answer)
 {
     const int buffer = TF_PIPE_BUFFER;
     int fds[2];
     circuit_end *end = tf_alloc(node->mem, sizeof(*end));
-    if (end == NULL || socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
+    if (end == NULL || !open_sockets(node, end, fds)) {
         tf_free(node->mem, end, sizeof(*end));
         tf_pipe_abort(pipe, tf_slice_str("overloaded"), tf_slice_str("the peer is out of memory or file descriptors"));
         return -1;
     }
-    *end = (circuit_end){.node = node, .pipe = pipe, .answer = answer, .fd = fds[0]};
+    *end = (circuit_end){.node = node, .pipe = pipe, .answer = answer, .fd = fds[0], .stream_fd = fds[1]};
     (void)setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &buffer, sizeof(buffer));
     (void)event_assign(&end->readable, node->base, end->fd, EV_READ | EV_PERSIST, on_socket, end);
     (void)event_assign(&end->later, node->base, end->fd, EV_WRITE, on_socket, end);

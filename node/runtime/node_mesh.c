@@ -7,6 +7,7 @@ tf_err tf_mesh_init(tf_node *node)
 {
     tf_list_init(&node->mesh.ready);
     tf_list_init(&node->mesh.ends);
+    tf_map_init(&node->mesh.ends_by_socket, node->mem, node->instance);
     const tf_circuits_config config = {.self = *tf_identity_node_id(node->config.identity),
                                        .instance = node->instance,
                                        .rpc = node->rpc,
@@ -41,7 +42,8 @@ void tf_mesh_close(tf_node *node)
     }
     tf_acceptor_free_all(node); /* closing streams write their last bytes */
     tf_circuit_ends_pump(node);
-    tf_circuit_ends_free(node); /* an aborted pipe sends its output without pacing */
+    tf_circuit_ends_free(node);
+    tf_pipes_flush(node->pipes.core);
     tf_node_settle(node);
     for (tf_connection *c = node->connections; c != NULL; c = c->next) {
         tf_link_close_in_order(c->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON));
@@ -52,6 +54,7 @@ void tf_mesh_free(tf_node *node)
 {
     if (node->mesh.circuits != NULL) {
         tf_circuit_ends_free(node);
+        tf_map_clear(&node->mesh.ends_by_socket);
         tf_circuits_free(node->mesh.circuits);
     }
 }

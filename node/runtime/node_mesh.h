@@ -1,4 +1,5 @@
-/* The runtime of the mesh: roles (node_mesh.c), the ends of circuits (circuit_end.c) and direct routes (direct.c). */
+/* The runtime of the mesh: roles (node_mesh.c), the ends of circuits (circuit_end.c), their uplinks (circuit_uplink.c)
+ * and direct routes (direct.c). */
 #ifndef TF_NODE_RUNTIME_NODE_MESH_H
 #define TF_NODE_RUNTIME_NODE_MESH_H
 
@@ -24,6 +25,7 @@ typedef struct tf_mesh {
     tf_circuits *circuits;
     tf_list ready; /* pipes of circuits that end here */
     tf_list ends;
+    tf_map ends_by_socket; /* by the socket of their stream */
     uint64_t accepted; /* circuits so far */
     bool no_direct;
 } tf_mesh;
@@ -52,10 +54,15 @@ typedef struct tf_circuit_answer {
 int tf_circuit_dial(struct tf_connection *relay, const tf_node_id *member, tf_circuit_answer *answer);
 /* The handler of incoming circuits; user is the node. */
 void tf_circuit_end_accept(void *user, tf_pipe *pipe);
+/* The pipe under a leg's stream; NULL: there is none. A report on the pipe wakes the leg's connection from then on. */
+tf_pipe *tf_circuit_end_of(const struct tf_leg *leg);
 void tf_circuit_ends_pump(tf_node *node);
 /* Call it before freeing a peer that has via=. Its circuits still deliver their last bytes. */
 void tf_circuit_ends_forget(tf_node *node, const tf_peer *member);
 void tf_circuit_ends_free(tf_node *node);
+
+/* After a flush of a connection that carries circuits or runs over them: applies changes of its uplinks. */
+void tf_circuit_uplinks_review(struct tf_connection *c);
 
 /* After a flush: starts an attempt at a direct route if one is due. */
 void tf_direct_watch(struct tf_connection *c);

@@ -28,7 +28,7 @@ static void step(pipe_pair *p, tf_slice *input)
     } else if (op == 11) {
         (void)pair_open(p);
     } else if (op == 15) {
-        (void)pair_inject_from(p, s, "relays", tf_fuzz_bytes(input, amount));
+        (void)pair_inject_from(p, s, (choice & 16u) != 0 ? "uplink" : "relays", tf_fuzz_bytes(input, amount));
     } else {
         pair_run(p);
     }

@@ -113,6 +113,96 @@ START_TEST(n2_pipes_are_limited_at_both_ends)
 }
 END_TEST
 
+static const uint8_t zeros[TF_PIPE_BUFFER];
+
+static void fill(tf_pipe *pipe)
+{
+    size_t written = 0;
+    tf_err err = tf_pipe_write(pipe, tf_slice_of(zeros, sizeof(zeros)), &written);
+    ck_assert(err == TF_OK || err == TF_ERR_AGAIN);
+}
+
+/* Runs the opener's node without delivering anything, and uses up the budget of its link. */
+static void congest(void)
+{
+    while (tf_link_budget_left(p.side[0].conn->link) > 0) {
+        OK(pair_inject(&p, "other", tf_slice_of(zeros, 1000)));
+        (void)tf_hub_run(p.side[0].hub, p.now, 1);
+    }
+}
+
+START_TEST(abort_waits_for_output_that_waits_for_the_budget)
+{
+    pair_init(&p);
+    OK(pair_open(&p));
+    congest();
+    tf_pipe *pipe = p.side[0].pipe;
+    uint64_t before = tf_session_sent(p.side[0].conn->session);
+    fill(pipe);
+    tf_pipe_abort(pipe, S("reset"), S("why"));
+    (void)tf_hub_run(p.side[0].hub, p.now, 1);
+    ck_assert_uint_eq(tf_session_sent(p.side[0].conn->session), before);
+    while (info(1).state != TF_PIPE_FAILED) {
+        pair_run(&p);
+    }
+    ck_assert(tf_slice_eq(info(1).code, S("reset")) && p.side[1].pipe->input.len == TF_PIPE_BUFFER);
+    pair_free(&p);
+}
+END_TEST
+
+START_TEST(keystroke_passes_a_backlog_without_waiting_for_the_budget)
+{
+    pair_init(&p);
+    OK(pair_open(&p));
+    tf_pipe *bulk = p.side[0].pipe;
+    OK(pair_open(&p));
+    congest();
+    fill(bulk);
+    put(p.side[0].pipe, "k");
+    (void)tf_hub_run(p.side[0].hub, p.now, 1);
+    ck_assert(p.side[0].pipe->sent == 1 && bulk->sent == 0);
+    pair_free(&p);
+}
+END_TEST
+
+START_TEST(uplink_report_arrives_and_a_malformed_one_ends_the_session)
+{
+    uint8_t args[64];
+    pair_init(&p);
+    OK(pair_open(&p));
+    const tf_pipe_uplink uplink = {.group = TF_PIPE_GROUP_MAX, .metered = true, .once = true};
+    ck_assert(tf_pipe_report_uplink(p.side[0].pipe, uplink) && !tf_pipe_report_uplink(p.side[0].pipe, uplink));
+    pair_run(&p);
+    tf_pipe_uplink got = tf_pipe_peer_uplink(p.side[1].pipe);
+    ck_assert(got.group == uplink.group && got.metered && got.once);
+    const char *large_group = "83 a5 67726f7570 cd0100 a7 6d657465726564 c2 a4 6f6e6365 c2";
+    OK(pair_inject(&p, "uplink", tf_slice_of(args, tf_test_unhex(large_group, args, sizeof(args)))));
+    pair_run(&p);
+    ck_assert_int_eq(p.side[1].conn->failure, TF_ERR_PEER_SYNTAX);
+    pair_free(&p);
+}
+END_TEST
+
+START_TEST(withdrawn_output_counts_only_while_it_is_old_and_unconfirmed)
+{
+    pair_init(&p);
+    OK(pair_open(&p));
+    const pipe_side *server = &p.side[1];
+    put(server->pipe, "secret");
+    (void)tf_hub_run(server->hub, p.now, 1);
+    ck_assert(!tf_pipes_have_withdrawn_output(server->conn, p.now + 2 * TF_SECOND));
+    server->pipe->service[0] = 'x'; /* a service that is not offered */
+    put(server->pipe, "never sent");
+    tf_pipes_review(server->pipes);
+    ck_assert(!tf_pipes_have_withdrawn_output(server->conn, p.now));
+    ck_assert(tf_pipes_have_withdrawn_output(server->conn, p.now + 2 * TF_SECOND));
+    pair_run(&p);
+    ck_assert(!tf_pipes_have_withdrawn_output(server->conn, p.now + 2 * TF_SECOND));
+    ck_assert(tf_slice_eq(tf_pipe_peek(p.side[0].pipe), S("secret")) && info(0).state == TF_PIPE_FAILED);
+    pair_free(&p);
+}
+END_TEST
+
 static void reply(void *user, tf_pipe *pipe)
 {
     if (tf_pipe_get_info(pipe).input_ended) {
@@ -161,6 +251,10 @@ int main(void)
                                   n2_unread_pipe_takes_only_its_credit,
                                   n2_pipes_are_limited_at_both_ends,
                                   n5_only_the_acceptors_first_valid_report_counts,
+                                  abort_waits_for_output_that_waits_for_the_budget,
+                                  keystroke_passes_a_backlog_without_waiting_for_the_budget,
+                                  uplink_report_arrives_and_a_malformed_one_ends_the_session,
+                                  withdrawn_output_counts_only_while_it_is_old_and_unconfirmed,
                                   n12_library_pipe_opens_before_the_connection,
                                   NULL};
     return tf_test_run_waiting("node/pipe", tests);

@@ -208,7 +208,7 @@ static uint64_t random_world(uint64_t seed)
         tf_hub_get_stats(cluster_node(w.cluster, side)->side.hub, &stats);
         const tf_pipe_group *group = bearer_conn(w.bearer, side)->pipes;
         REQUIRE(&w, tf_pipes_count(w.pipes[side]) == 0 && stats.refs.records == 2); /* the roots */
-        REQUIRE(&w, group == NULL || group->growth + group->flight.bytes == 0);
+        REQUIRE(&w, group == NULL || (group->growth == 0 && !group->older.is_set));
     }
     uint64_t trace = cluster_trace(w.cluster);
     cluster_free(w.cluster);
@@ -228,7 +228,9 @@ static void bulk_world(tf_time first_rtt, tf_time rtt, uint64_t rate)
     uint64_t product = rate * rtt / TF_SECOND;
     for (unsigned i = 0; i < 100; i++) {
         (void)cluster_run(w.cluster, cluster_now(w.cluster) + rtt / 2);
-        REQUIRE(&w, bearer_conn(w.bearer, 0)->pipes->flight.bytes < 3 * product);
+        tf_link_stats stats;
+        tf_link_get_stats(bearer_conn(w.bearer, 0)->link, &stats);
+        REQUIRE(&w, stats.ring_bytes < 3 * product);
     }
     for (unsigned i = 0; i < 2; i++) {
         uint64_t percent = (w.ends[i][1].read - before[i]) * 2 / product;
