@@ -79,8 +79,9 @@ class Lines:
         self.sent, self.arrived = [], []
 
     def make(self, number):
-        start = number % 1021
-        return b"%c%09d%s\n" % (self.tag, number, FILLER[start:start + self.size - 10])
+        """The first line only opens the way. It is short, so that it teaches the sender nothing about the link."""
+        start, length = number % 1021, self.size - 10 if number > 0 else 0
+        return b"%c%09d%s\n" % (self.tag, number, FILLER[start:start + length])
 
     def send(self, count=1):
         first = len(self.sent)
