@@ -85,7 +85,8 @@ void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_rout
     tf_hello_init(hello);
     tf_offer *offer = &hello->offer;
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
-    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS | TF_FEATURE_BATCH;
+    offer->features =
+        TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS | TF_FEATURE_BATCH | TF_FEATURE_PARTS;
     offer->routes = routes;
     offer->data = (tf_data_routes){data, data};
     while (offer->datagram.connection_id == 0 ||
