@@ -22,6 +22,7 @@ tf_library(tf_paths
         link_mtu.c
         link_numbers.c
         link_pool.c
+        link_quality.c
         link_recv.c
         link_report.c
         link_ring.c

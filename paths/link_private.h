@@ -8,6 +8,7 @@
 #include "paths/link_mtu.h"
 #include "paths/link_numbers.h"
 #include "paths/link_pool.h"
+#include "paths/link_quality.h"
 #include "paths/link_recv.h"
 #include "paths/link_ring.h"
 #include "paths/link_route.h"
@@ -212,6 +213,7 @@ typedef struct tf_link_bond {
     tf_time failure_at;
     bool unreachable;
     tf_time load_until; /* a leaky bucket that tells sparse traffic from dense */
+    tf_link_round round;
     /* an idle link gives its memory back */
     tf_time data_at; /* when a segment last went or came */
     tf_time trim_at;
@@ -237,6 +239,7 @@ struct tf_link {
     tf_link_events events;
     tf_routes close_to; /* our CLOSE has yet to go by these */
     tf_link_standby standby[TF_ROUTE_COUNT];
+    tf_link_quality quality;
     tf_link_watch watch_out[TF_ROUTE_COUNT]; /* of what we send */
     tf_link_watch watch_in[TF_ROUTE_COUNT];  /* of what the peer sends */
 };
@@ -292,6 +295,19 @@ unsigned tf_link_slots_wanted(const tf_link_bond *bond);
 tf_time tf_link_slots_deadline(const tf_link *leg, tf_route kind);
 /* Sets where a second copy of the arriving segments is expected. */
 void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival);
+
+/* --- link_quality.c --- */
+
+bool tf_link_quality_is(const tf_link *leg, tf_poor cause);
+/* Input has been applied, or time has passed. */
+void tf_link_quality_update(tf_link_bond *bond, tf_time now);
+/* The link's clock is about to advance to `now`. */
+void tf_link_quality_elapse(tf_link *link, tf_time now);
+/* The route has written the first fragment of this datagram. */
+void tf_link_quality_flow_started(tf_link *leg, tf_route route, const tf_flow_datagram *datagram);
+/* Segments go by some route: a leg that has lost its slot for its delay is probed. */
+void tf_link_quality_measure(tf_link *leg, tf_time now);
+tf_time tf_link_quality_deadline(const tf_link *leg);
 
 /* --- link.c: shared by the slots --- */
 

@@ -11,6 +11,9 @@ typedef struct survey {
     unsigned flowing; /* up, and not flapping */
     unsigned working; /* up, and not under suspicion for a stall of the other route of its leg */
     unsigned metered;
+    unsigned late;       /* of legs whose round trip exceeds max_delay */
+    unsigned overloaded; /* of legs that do not keep up with flows or steady traffic */
+    unsigned slower;     /* of legs that are much slower than another */
 } survey;
 
 static unsigned ids_of(const tf_link *leg, unsigned kinds)
@@ -55,6 +58,9 @@ static void survey_route(survey *s, const tf_link *leg, tf_route kind)
     s->flowing |= route->shown == TF_VERDICT_UP ? bit : 0;
     s->working |= route->verdict == TF_VERDICT_UP && !suspect ? bit : 0;
     s->metered |= leg->leg.metered ? bit : 0;
+    s->late |= tf_link_quality_is(leg, TF_POOR_DELAY) ? bit : 0;
+    s->overloaded |= tf_link_quality_is(leg, TF_POOR_FLOWS) || tf_link_quality_is(leg, TF_POOR_RATE) ? bit : 0;
+    s->slower |= tf_link_quality_is(leg, TF_POOR_SLOWER) ? bit : 0;
 }
 
 /* How often two of these routes pass through the same relay. */
@@ -125,6 +131,32 @@ static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned s
     return chosen;
 }
 
+static unsigned count_legs(const tf_link_bond *bond, unsigned ids)
+{
+    unsigned count = 0;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        count += kinds_of(leg, ids) != 0 ? 1 : 0;
+    }
+    return count;
+}
+
+/* Poor legs get only the slots that better legs leave over. With `bond` there is a slot for every unmetered leg. */
+static unsigned choose_best(const tf_link_bond *bond, const survey *s, unsigned candidates, unsigned slots)
+{
+    const unsigned tiers[] = {~(s->late | s->overloaded), ~s->late, ~0u};
+    if (bond->config.bond) {
+        unsigned legs = count_legs(bond, candidates & ~s->metered);
+        slots = legs > slots ? legs : slots;
+    }
+    unsigned best = candidates & ~(s->late | s->overloaded | s->slower);
+    for (size_t i = 0; i < sizeof(tiers) / sizeof(tiers[0]) && best != candidates; i++) {
+        for (const tf_link *leg = bond->legs; leg != NULL && count_legs(bond, best) < slots; leg = leg->next) {
+            best |= candidates & tiers[i] & ids_of(leg, TF_ROUTES_BOTH);
+        }
+    }
+    return choose(bond, best, slots);
+}
+
 /* A stalled route keeps its slot until it is down, and a substitute is added beside it. */
 static unsigned choose_among(const tf_link_bond *bond, const survey *s, unsigned allowed, unsigned slots)
 {
@@ -132,8 +164,18 @@ static unsigned choose_among(const tf_link_bond *bond, const survey *s, unsigned
     if (flowing == 0) {
         return s->open & allowed;
     }
-    return choose(bond, s->live & allowed, slots) | choose(bond, flowing, slots) |
-           choose(bond, flowing & s->working, slots);
+    return choose_best(bond, s, s->live & allowed, slots) | choose_best(bond, s, flowing, slots) |
+           choose_best(bond, s, flowing & s->working, slots);
+}
+
+/* Only its copies can show that an overloaded leg keeps up again. They delay nothing, because others arrive first. */
+static unsigned keep_loaded(const tf_link_bond *bond, const survey *s, unsigned wanted)
+{
+    for (const tf_link *leg = bond->legs; leg != NULL && s->overloaded != 0; leg = leg->next) {
+        unsigned own = s->overloaded & s->live & ids_of(leg, TF_ROUTES_BOTH);
+        wanted |= (wanted & own) == 0 ? choose(bond, own, 1) : 0;
+    }
+    return wanted;
 }
 
 /* Without a number of copies, only a standby route can be left out, and only while the other one flows. */
@@ -157,8 +199,13 @@ unsigned tf_link_slots_wanted(const tf_link_bond *bond)
             survey_route(&s, leg, TF_ROUTE_DATAGRAM);
         }
     }
-    wanted |= choose_among(bond, &s, ~s.metered, bond->config.copies);
-    return (s.working & ~s.metered) != 0 ? wanted : wanted | choose_among(bond, &s, s.metered, 1);
+    unsigned unfit = bond->config.max_delay != 0 ? s.late | s.overloaded : 0;
+    bool needs_metered = (s.working & ~s.metered & ~unfit) == 0;
+    /* A late leg would delay a spread backlog. Beside a metered substitute it rests, which lets both ends measure it. */
+    bool rests = needs_metered ? (s.working & s.metered) != 0 : bond->config.bond;
+    wanted |= choose_among(bond, &s, ~(s.metered | (rests ? s.late : 0)), bond->config.copies);
+    wanted |= needs_metered ? choose_among(bond, &s, s.metered, 1) : 0;
+    return keep_loaded(bond, &s, wanted);
 }
 
 void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival)
@@ -170,7 +217,7 @@ void tf_link_slots_expect(const tf_link *link, tf_link_arrival *arrival)
     bool live = false;
     for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         preferred = preferred && leg != link;
-        bool meant = preferred || (config->copies != 1 && !leg->leg.metered);
+        bool meant = preferred || ((config->copies != 1 || config->bond) && !leg->leg.metered);
         if (leg != link && leg->stream.generation != 0 && meant && !apart) {
             arrival->across = true;
             live = live || (tf_link_live_routes(leg) & config->recv_data) != 0;

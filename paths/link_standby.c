@@ -63,6 +63,7 @@ static void update(tf_link *link, tf_time now, tf_route route, bool wanted)
 
 void tf_link_standby_update(tf_link *link, tf_time now)
 {
+    tf_link_quality_update(link->bond, now);
     unsigned wanted = tf_link_slots_wanted(link->bond);
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
@@ -86,12 +87,13 @@ void tf_link_standby_measure(tf_link *link, tf_time now)
 {
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         measure(leg, now);
+        tf_link_quality_measure(leg, now);
     }
 }
 
 tf_time tf_link_standby_deadline(const tf_link *link)
 {
-    tf_time due = TF_NEVER;
+    tf_time due = tf_link_quality_deadline(link);
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         due = tf_time_min(due, link->standby[i].back_at);
         due = tf_time_min(due, tf_link_slots_deadline(link, (tf_route)i));

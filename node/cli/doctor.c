@@ -122,6 +122,7 @@ static bool probe_uplink(tf_doctor *d, const tf_uri *uri, const char *uplink)
 {
     tf_uri bound = *uri;
     bound.uplinks[0] = bound.metered[0] = '\0';
+    tf_uri_set_link_options(&bound, (tf_uri_link_options){0});
     bound.keepalive = bound.redial_max = 0;
     (void)snprintf(bound.stream_bind, sizeof(bound.stream_bind), "%s", uplink);
     memcpy(bound.datagram_bind, bound.stream_bind, sizeof(bound.datagram_bind));
@@ -277,5 +278,6 @@ int tf_cmd_doctor(int argc, char **argv)
     if (d.options.routes == TF_ROUTES_DATAGRAM) { /* it depends on the stream for its handshake */
         d.options.routes = TF_ROUTES_BOTH;
     }
+    d.max_delay = tf_uri_get_link_options(&uri).max_delay_ms * TF_MS;
     return diagnose(&d, &uri);
 }

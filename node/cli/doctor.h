@@ -14,6 +14,7 @@ typedef enum tf_finding {
     TF_FINDING_UPLINK_UNAVAILABLE,
     TF_FINDING_UPLINK_FALLBACK,
     TF_FINDING_UPLINK_FILTERED,
+    TF_FINDING_UPLINK_SLOW,
     TF_FINDING_SHARED_INTERFACE,
     TF_FINDING_STREAM_OK,
     TF_FINDING_PORT_CLOSED,
@@ -45,6 +46,7 @@ typedef struct tf_doctor {
     tf_resolved host;                  /* its addresses, by whichever uplink answered first */
     tf_resolved datagram_host;         /* likewise, for datagram= */
     char interface[IFNAMSIZ];          /* of the last working route */
+    tf_time max_delay;                 /* of the URI; 0: none */
     unsigned errors;
     unsigned warnings;
     int abort_code; /* other than TF_EXIT_OK: try nothing more */

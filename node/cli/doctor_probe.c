@@ -119,6 +119,10 @@ static void report_route(const probe *p, tf_route kind, tf_finding finding, cons
     }
     tf_doctor_report(d, finding, uplink_of(p, kind), "%s %s works, round trip %s", lead, route->remote,
                      tf_time_text(route->stats.srtt, rtt));
+    if (!is_circuit(p) && kind == TF_ROUTE_STREAM && d->max_delay != 0 && route->stats.rtt_min > d->max_delay) {
+        tf_doctor_report(d, TF_FINDING_UPLINK_SLOW, uplink_of(p, kind), "the round trip exceeds max-delay=%s",
+                         tf_time_text(d->max_delay, rtt));
+    }
     if (!is_circuit(p)) {
         d->several_interfaces |= d->interface[0] != '\0' && strcmp(d->interface, route->interface) != 0;
         memcpy(d->interface, route->interface, IFNAMSIZ);

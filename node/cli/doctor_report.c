@@ -27,6 +27,8 @@ static const struct kind {
     [TF_FINDING_UPLINK_FILTERED] = {ERROR, "uplink", "uplink_filtered",
                                     "Run `" TF_EGRESS_FILTER_REMEDY "` and keep the setting in /etc/sysctl.d, or give "
                                     "the uplink a routing table and a source rule."},
+    [TF_FINDING_UPLINK_SLOW] = {WARNING, "uplink", "uplink_slow",
+                                "A faster uplink will replace it, even a metered one. Raise max-delay= to avoid that."},
     [TF_FINDING_SHARED_INTERFACE] =
         {WARNING, "uplink", "shared_interface",
          "If the relay is remote and you have two uplinks, name their interfaces in the URI: ?uplinks=wlan0,wwan0"},

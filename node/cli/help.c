@@ -77,6 +77,7 @@ static void print_all(void)
                  "To fail over between relays that share a store, add ?or=NODEID@HOST:PORT&or=...\n"
                  "URI options: ?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR\n"
                  "             &stream-copy=always|standby&datagram-copy=always|standby\n"
+                 "             &uplinks=auto|NAME,...&metered=NAME,...&bond=yes&max-delay=DURATION\n"
                  "%sSee `twofold help COMMAND`.\n",
                  exit_codes);
 }

@@ -335,6 +335,19 @@ static int judge(const pinger *p)
     return TF_EXIT_DEGRADED;
 }
 
+static void warn_of_delays(const pinger *p)
+{
+    char rtt[TF_TIME_TEXT_MAX];
+    tf_time limit = tf_uri_get_link_options(&p->cli.uri).max_delay_ms * TF_MS;
+    for (size_t id = 0; limit != 0 && id < p->stats.route_count; id += TF_ROUTE_COUNT) {
+        const tf_peer_route *r = &p->stats.all_routes[id];
+        if (!r->metered && !r->circuit && r->stats.rtt_min > limit) {
+            tf_complain("ping", "warning: the round trip on %s, %s, exceeds max-delay=; a faster uplink will replace it",
+                        r->interface, tf_time_text(r->stats.rtt_min, rtt));
+        }
+    }
+}
+
 /* The summary, wherever it came that far; the exit code. */
 static int finish(pinger *p)
 {
@@ -356,6 +369,7 @@ static int finish(pinger *p)
         tf_complain("ping", "warning: both routes leave by the same interface, %s; bind them by interface name",
                     p->stats.all_routes[TF_ROUTE_STREAM].interface);
     }
+    warn_of_delays(p);
     return p->code == TF_EXIT_OK ? judge(p) : p->code;
 }
 

@@ -3,6 +3,7 @@
 
 #include "node/runtime/keyring.h"
 #include "node/runtime/node_internal.h"
+#include "paths/link_quality.h"
 #include "proto/frame.h"
 
 #define CONNECTIONS_GONE 256u /* fewer leave little behind */
@@ -251,6 +252,10 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection
     TF_LOG(node->config.log, TF_LOG_INFO, "session_started", &who, tf_log_uint("instance", c->agreed.peer_instance),
            tf_log_str("role", c->agreed.dialler ? "dialler" : "acceptor"),
            tf_log_str("software", c->agreed.peer_software));
+    if (c->agreed.upstream_only) {
+        TF_LOG(node->config.log, TF_LOG_WARN, "upstream_only", &who,
+               tf_log_str("reason", "the peer is older than 0.3 and ignores bond= and max-delay="));
+    }
     *out = c;
     return TF_OK;
 }
@@ -347,6 +352,18 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
     TF_UNREACHABLE();
 }
 
+static void log_quality(const tf_leg *leg)
+{
+    const tf_connection *c = leg->connection;
+    tf_log_peer who = tf_connection_log_peer(c);
+    const char *reason = tf_link_poor_reason(leg->link);
+    const char *interface = tf_peer_interface(leg, TF_ROUTE_STREAM);
+    const tf_log_field fields[] = {tf_log_str("poor", reason != NULL ? reason : "no"),
+                                   tf_log_uint("rtt_ms", tf_link_path_delay(leg->link) / TF_MS),
+                                   tf_log_uint("leg", leg->offer.id), tf_log_str("interface", interface)};
+    tf_log_write(c->node->config.log, TF_LOG_INFO, "uplink_quality", &who, fields, interface[0] != '\0' ? 4 : 3);
+}
+
 static void watch_loss(tf_connection *c, tf_time now)
 {
     tf_routes live = tf_connection_live_routes(c);
@@ -403,6 +420,9 @@ void tf_connection_flush(tf_connection *c)
     tf_time now = tf_edge_now();
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         tf_leg_check_tcp(leg, now);
+        if (tf_link_take_quality_change(leg->link)) {
+            log_quality(leg);
+        }
     }
     watch_loss(c, now);
     if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->config.limits.session_timeout)) {

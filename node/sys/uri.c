@@ -17,6 +17,9 @@ _Static_assert(TF_MAX_DELAY_MS_MAX <= UINT16_MAX, "max-delay= is kept in a port"
 void tf_uri_set_link_options(tf_uri *uri, tf_uri_link_options options)
 {
     tf_uri_via *slot = uri->alternative_count < TF_URI_OR_MAX ? &uri->alternatives[TF_URI_OR_MAX - 1] : &uri->via[0];
+    if (tf_node_id_eq(&uri->via[0].node, &link_marker)) {
+        memset(&uri->via[0], 0, sizeof(uri->via[0]));
+    }
     memset(slot, 0, sizeof(*slot));
     if (options.bond || options.max_delay_ms != 0) {
         slot->node = link_marker;

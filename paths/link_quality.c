@@ -1,0 +1,332 @@
+/* Grades each leg in rounds. A few bad rounds in a row make it poor, and it stays so until it has been good for a while.
+ * A backlog fills any path, so nothing here holds a queue against a leg that this connection has built itself. */
+#include "paths/link_private.h"
+
+#define ROUND (1 * TF_SECOND)
+#define DELAY_ROUND (ROUND / 2) /* at least: it also needs a sample */
+#define DELAY_STRIKES 3u
+#define LOAD_STRIKES 2u
+#define HOLD (5 * TF_SECOND)
+#define RELAPSES_MAX 3u
+#define RELAPSE_SPAN (60 * TF_SECOND)
+#define MUCH_SLOWER (200 * TF_MS) /* beyond twice the best round trip */
+#define WAIT_LIMIT (250 * TF_MS)  /* stands for max_delay among unmetered legs, if there is none */
+#define LIGHT_BYTES 2048u         /* in a round trip; a backlog keeps more in flight */
+#define QUEUE_BYTES 8192u         /* a backlog may queue this much on any path, beside a part of the round trip */
+
+static void grade(tf_link_grade *g, tf_time now, bool bad, unsigned strikes)
+{
+    if (g->poor && bad) {
+        g->at = now;
+    } else if (g->poor && now - g->at >= HOLD << g->relapses) {
+        *g = (tf_link_grade){.relapses = g->relapses, .at = now};
+    } else if (!bad) {
+        g->strikes = 0;
+    } else if (++g->strikes >= strikes) {
+        unsigned relapses = g->at != 0 && now - g->at < RELAPSE_SPAN ? g->relapses + 1u : 0;
+        *g = (tf_link_grade){true, 0, (uint8_t)(relapses < RELAPSES_MAX ? relapses : RELAPSES_MAX), now};
+    }
+}
+
+/* Circuits are left to the connections that carry them. */
+static bool is_graded(const tf_link *leg)
+{
+    return !leg->leg.metered && !leg->leg.relayed;
+}
+
+static bool is_active(const tf_link_bond *bond)
+{
+    return bond->legs->next != NULL && bond->config.copies != 0;
+}
+
+static bool is_up(const tf_link *leg)
+{
+    bool up = false;
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        up = up || (tf_link_may_send_data(leg, (tf_route)i) && leg->routes[i].verdict == TF_VERDICT_UP);
+    }
+    return up;
+}
+
+static tf_time wait_limit(const tf_link_bond *bond)
+{
+    return bond->config.max_delay != 0 ? bond->config.max_delay : WAIT_LIMIT;
+}
+
+/* The larger growth of two counters since `last`, which is then updated. */
+static uint64_t take_growth(uint64_t last[TF_ROUTE_COUNT], uint64_t stream, uint64_t datagram)
+{
+    uint64_t by_stream = stream - last[TF_ROUTE_STREAM];
+    uint64_t by_datagram = datagram - last[TF_ROUTE_DATAGRAM];
+    last[TF_ROUTE_STREAM] = stream;
+    last[TF_ROUTE_DATAGRAM] = datagram;
+    return by_stream > by_datagram ? by_stream : by_datagram;
+}
+
+/* -- delay --------------------------------------------------------------------------------------------------------- */
+
+static void probe(tf_link *leg, tf_time now, tf_time spacing)
+{
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        tf_link_route *route = &leg->routes[i];
+        if (route->verdict == TF_VERDICT_UP && !route->probing && now - route->probe_at >= spacing) {
+            tf_link_route_probe(route, now);
+        }
+    }
+}
+
+/* The part of `rtt` that can be a queue of the `bytes` that went one way in `span`. */
+static tf_time own_queue(tf_time rtt, uint64_t bytes, tf_time span)
+{
+    uint64_t flight = bytes * (rtt / TF_MS) / (span / TF_MS);
+    return flight <= LIGHT_BYTES ? 0 : rtt / 3 + rtt * QUEUE_BYTES / flight;
+}
+
+static void estimate_delay(tf_link *leg, tf_time now)
+{
+    tf_link_quality *q = &leg->quality;
+    tf_time span = now - q->delay_at;
+    uint64_t sent = take_growth(q->sent, leg->stats[0].sent_bytes, leg->stats[1].sent_bytes);
+    uint64_t received = take_growth(q->received, leg->received[0].total_bytes, leg->received[1].total_bytes);
+    tf_time queued = own_queue(q->least, sent, span) + own_queue(q->least, received, span);
+    q->delay = queued < q->least ? q->least - queued : 1;
+    q->least = 0;
+    q->delay_at = now;
+}
+
+/* The shortest round trip of the other legs that are up; TF_NEVER: there is none. */
+static tf_time best_other(const tf_link *leg, bool with_metered)
+{
+    tf_time best = TF_NEVER;
+    for (const tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
+        bool counts = other != leg && !other->leg.relayed && (with_metered || !other->leg.metered);
+        if (counts && other->quality.delay != 0 && is_up(other)) {
+            best = tf_time_min(best, other->quality.delay);
+        }
+    }
+    return best;
+}
+
+/* A poor leg is compared more strictly, so that two similar legs do not keep changing places. */
+static void grade_delay(tf_link *leg, tf_time now)
+{
+    tf_link_grade *late = &leg->quality.grades[TF_POOR_DELAY];
+    tf_link_grade *slower = &leg->quality.grades[TF_POOR_SLOWER];
+    tf_time delay = leg->quality.delay;
+    tf_time limit = leg->bond->config.max_delay;
+    bool has_better = best_other(leg, true) < (late->poor ? delay : delay - delay / 4);
+    tf_time margin = slower->poor ? MUCH_SLOWER / 2 : MUCH_SLOWER;
+    grade(late, now, limit != 0 && delay > limit && has_better, DELAY_STRIKES);
+    grade(slower, now, delay > margin && best_other(leg, false) < (delay - margin) / 2, DELAY_STRIKES);
+    if (late->strikes + slower->strikes > 0) {
+        probe(leg, now, 0);
+    }
+}
+
+static void follow_delay(tf_link *leg, tf_time now)
+{
+    tf_link_quality *q = &leg->quality;
+    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+        const tf_link_rtt *rtt = &leg->routes[i].rtt;
+        if (rtt->samples != q->samples[i] && tf_link_may_send_data(leg, (tf_route)i)) {
+            q->samples[i] = rtt->samples;
+            q->least = q->least == 0 || rtt->latest < q->least ? tf_time_max(rtt->latest, 1) : q->least;
+        }
+    }
+    if (q->least != 0 && now - q->delay_at >= DELAY_ROUND) {
+        estimate_delay(leg, now);
+        if (is_graded(leg)) {
+            grade_delay(leg, now);
+        }
+    }
+}
+
+void tf_link_quality_measure(tf_link *leg, tf_time now)
+{
+    if (tf_link_quality_is(leg, TF_POOR_DELAY) || tf_link_quality_is(leg, TF_POOR_SLOWER)) {
+        probe(leg, now, TF_STANDBY_PROBE);
+    }
+}
+
+/* -- flows --------------------------------------------------------------------------------------------------------- */
+
+void tf_link_quality_flow_started(tf_link *leg, tf_route route, const tf_flow_datagram *datagram)
+{
+    tf_link_quality *q = &leg->quality;
+    uint64_t next = q->flow_next[0] > q->flow_next[1] ? q->flow_next[0] : q->flow_next[1];
+    if (datagram->seq >= next) {
+        q->flow_started++;
+        q->flow_skipped += next != 0 ? datagram->seq - next : 0;
+        q->flow_wait += leg->bond->now - datagram->at;
+    }
+    q->flow_streamed += route == TF_ROUTE_STREAM ? 1 : 0;
+    q->flow_next[route] = datagram->seq + 1;
+}
+
+static bool flows_suffer(const tf_link *leg)
+{
+    const tf_link_quality *q = &leg->quality;
+    uint64_t exposed = q->flow_started > q->flow_streamed ? q->flow_started - q->flow_streamed : 0;
+    uint64_t lost_tenths = 10 * q->flow_skipped + 10 * exposed * leg->datagram.loss / TF_LINK_LOSS_ALL;
+    return lost_tenths > q->flow_started + q->flow_skipped || q->flow_wait > q->flow_started * wait_limit(leg->bond);
+}
+
+/* -- rate ---------------------------------------------------------------------------------------------------------- */
+
+/* The median, which ignores a burst, and the round in which the path began to fail. */
+static uint64_t steady_rate(const tf_link_quality *q)
+{
+    uint64_t median = 0;
+    for (size_t i = 0; i < TF_QUALITY_RATES; i++) {
+        size_t as_high = 0;
+        for (size_t k = 0; k < TF_QUALITY_RATES; k++) {
+            as_high += q->rates[k] >= q->rates[i] ? 1 : 0;
+        }
+        median = as_high > TF_QUALITY_RATES / 2 && q->rates[i] > median ? q->rates[i] : median;
+    }
+    return median;
+}
+
+/* A path that has kept its capacity delivers at least its earlier steady rate, whatever backlog is added. One that
+ * delivers less lets that traffic fall behind. `demand` is what the link would send. */
+static bool falls_behind(tf_link *leg, uint64_t rate, uint64_t demand, tf_time span)
+{
+    tf_link_quality *q = &leg->quality;
+    uint64_t steady = steady_rate(q);
+    uint64_t needed = (steady < demand ? steady : demand) * 9 / 10;
+    q->deficit = rate < needed ? q->deficit + (needed - rate) * (span / TF_MS) / 1000 : 0;
+    return q->deficit > 0 &&
+           (tf_link_quality_is(leg, TF_POOR_RATE) || q->deficit > steady * (wait_limit(leg->bond) / TF_MS) / 1000);
+}
+
+void tf_link_quality_elapse(tf_link *link, tf_time now)
+{
+    tf_link_bond *bond = link->bond;
+    if (now > bond->now && is_active(bond) && tf_link_budget_left(link) == 0) {
+        bond->round.full += now - bond->now;
+    }
+}
+
+/* -- rounds -------------------------------------------------------------------------------------------------------- */
+
+/* Bytes a second in the round that has ended. */
+typedef struct load {
+    uint64_t legs[TF_LEGS_MAX];
+    uint64_t demand;    /* of the busiest leg; UINT64_MAX: a backlog stood */
+    uint64_t unmetered; /* the sum */
+    tf_time span;
+} load;
+
+static void grade_load(tf_link *leg, tf_time now, const load *l)
+{
+    tf_link_quality *q = &leg->quality;
+    uint64_t own = l->legs[leg->leg.id];
+    bool behind = falls_behind(leg, leg->bond->config.bond ? l->unmetered : own, l->demand, l->span);
+    grade(&q->grades[TF_POOR_FLOWS], now, flows_suffer(leg), LOAD_STRIKES);
+    grade(&q->grades[TF_POOR_RATE], now, behind, LOAD_STRIKES);
+    if (leg->bond->round.full < l->span / 2 && q->deficit == 0 && !tf_link_quality_is(leg, TF_POOR_RATE)) {
+        memmove(&q->rates[1], &q->rates[0], sizeof(q->rates) - sizeof(q->rates[0]));
+        q->rates[0] = own;
+    }
+}
+
+static void end_round(tf_link_bond *bond, tf_time now)
+{
+    load l = {.span = now - bond->round.began};
+    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        uint64_t bytes = take_growth(leg->quality.carried, leg->stats[0].sent_bytes, leg->stats[1].sent_bytes);
+        uint64_t rate = bytes * 1000 / (l.span / TF_MS);
+        l.legs[leg->leg.id] = rate;
+        l.demand = rate > l.demand ? rate : l.demand;
+        l.unmetered += leg->leg.metered ? 0 : rate;
+    }
+    l.demand = bond->round.full > l.span - l.span / 8 ? UINT64_MAX : l.demand;
+    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        tf_link_quality *q = &leg->quality;
+        if (q->steady && is_graded(leg)) {
+            grade_load(leg, now, &l);
+        }
+        q->steady = true;
+        q->flow_started = q->flow_skipped = q->flow_streamed = q->flow_wait = 0;
+    }
+    bond->round = (tf_link_round){.began = now};
+}
+
+/* An outage is for the routes' verdicts to handle, and a leg without a slot shows nothing about its capacity. */
+static void skip_round(tf_link_quality *q)
+{
+    q->steady = false;
+    q->flow_next[TF_ROUTE_STREAM] = q->flow_next[TF_ROUTE_DATAGRAM] = 0;
+    q->deficit = 0;
+    q->grades[TF_POOR_FLOWS].strikes = q->grades[TF_POOR_RATE].strikes = 0;
+}
+
+/* What returns after all routes were down is likely another network. */
+static void forget(tf_link_quality *q)
+{
+    for (size_t i = 0; i < TF_POOR_COUNT; i++) {
+        q->grades[i].poor = false;
+        q->grades[i].strikes = 0;
+    }
+    q->delay = 0;
+}
+
+void tf_link_quality_update(tf_link_bond *bond, tf_time now)
+{
+    if (!is_active(bond)) {
+        return;
+    }
+    for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        if (!is_up(leg) || !(leg->standby[TF_ROUTE_STREAM].released || leg->standby[TF_ROUTE_DATAGRAM].released)) {
+            skip_round(&leg->quality);
+        }
+        if (tf_link_live_routes(leg) == 0) {
+            forget(&leg->quality);
+        } else {
+            follow_delay(leg, now);
+        }
+    }
+    if (now - bond->round.began >= ROUND) {
+        end_round(bond, now);
+    }
+}
+
+/* Traffic drives the rounds. A timer is needed only to confirm a suspicion, and to notice that a load has ended. */
+tf_time tf_link_quality_deadline(const tf_link *leg)
+{
+    const tf_link_quality *q = &leg->quality;
+    bool suspected = q->grades[TF_POOR_DELAY].strikes + q->grades[TF_POOR_SLOWER].strikes > 0 && q->least != 0;
+    bool overloaded = tf_link_quality_is(leg, TF_POOR_FLOWS) || tf_link_quality_is(leg, TF_POOR_RATE);
+    return tf_time_min(suspected ? q->delay_at + DELAY_ROUND : TF_NEVER,
+                       overloaded ? leg->bond->round.began + ROUND : TF_NEVER);
+}
+
+/* -- reports ------------------------------------------------------------------------------------------------------- */
+
+bool tf_link_quality_is(const tf_link *leg, tf_poor cause)
+{
+    return leg->quality.grades[cause].poor && is_graded(leg);
+}
+
+const char *tf_link_poor_reason(const tf_link *leg)
+{
+    static const char names[TF_POOR_COUNT][8] = {"delay", "flows", "rate", "slower"};
+    for (size_t i = 0; i < TF_POOR_COUNT; i++) {
+        if (tf_link_quality_is(leg, (tf_poor)i)) {
+            return names[i];
+        }
+    }
+    return NULL;
+}
+
+tf_time tf_link_path_delay(const tf_link *leg)
+{
+    return leg->quality.delay;
+}
+
+bool tf_link_take_quality_change(tf_link *leg)
+{
+    const char *before = leg->quality.reported;
+    leg->quality.reported = tf_link_poor_reason(leg);
+    return leg->quality.reported != before;
+}
