@@ -122,6 +122,7 @@ tf_library(tf_node
         hub/hub_send.c
         hub/hub_serve.c
         hub/hub_shared.c
+        hub/hub_source.c
         hub/hub_subscribe.c
         hub/hub_time.c
         hub/hub_watch.c

@@ -4,6 +4,8 @@
 
 #include "node/base/name.h"
 
+#define ITEM_OVERHEAD 16u /* of a message in a batch */
+
 void tf_channels_init(tf_channels *channels, const tf_mem *mem, uint64_t hash_key, size_t max)
 {
     *channels = (tf_channels){.mem = mem, .hash_key = hash_key, .max = max};
@@ -82,6 +84,8 @@ tf_slice tf_channel_name(const tf_channel *channel)
 
 void tf_channel_load(tf_channel *channel, const tf_store_channel *stored)
 {
+    channel->sampled_bytes = stored->bytes;
+    channel->sampled_count = stored->head >= stored->first ? stored->head - stored->first + 1 : 0;
     channel->stored = true;
     channel->is_mirror = tf_store_is_mirror(stored);
     channel->number = stored->number;
@@ -98,4 +102,24 @@ void tf_channel_load(tf_channel *channel, const tf_store_channel *stored)
         channel->given_ms = stored->keys_since_ms;
     }
     channel->has_mark = tf_timeline_last(stored->timeline, &channel->mark);
+}
+
+void tf_channel_sample(tf_channel *channel, uint64_t bytes)
+{
+    channel->sampled_bytes += bytes;
+    channel->sampled_count++;
+    channel->last_bytes = bytes;
+}
+
+uint64_t tf_channel_estimate(const tf_channel *channel, uint64_t first, uint64_t last)
+{
+    first = first > channel->first ? first : channel->first;
+    last = last < channel->head ? last : channel->head;
+    if (first > last) {
+        return 0;
+    }
+    uint64_t mean = channel->sampled_count > 0 ? channel->sampled_bytes / channel->sampled_count : 0;
+    uint64_t others = last - first < UINT32_MAX ? last - first : UINT32_MAX;
+    return others * (mean + ITEM_OVERHEAD) + ITEM_OVERHEAD +
+           (last == channel->head && channel->last_bytes > 0 ? channel->last_bytes : mean);
 }

@@ -37,6 +37,9 @@ typedef struct tf_channel {
     uint64_t first; /* the oldest seq that is kept */
     uint64_t bytes; /* of what was kept when it was looked at last (S12), */
     uint64_t grown; /* and what came since */
+    uint64_t sampled_bytes; /* of so many messages, for estimates */
+    uint64_t sampled_count;
+    uint64_t last_bytes; /* of the newest message; 0: unknown */
     uint64_t trim_to; /* a trim up to it is on its way; 0: none */
     bool forgetting;  /* so is a forgetting of keys */
     bool mentioned;   /* somebody refers to it: a peer that has it open, or one that it was passed on to */
@@ -75,5 +78,9 @@ void tf_channels_remove(tf_channels *channels, tf_channel *channel);
 tf_slice tf_channel_name(const tf_channel *channel);
 /* Takes what the store knows of it. */
 void tf_channel_load(tf_channel *channel, const tf_store_channel *stored);
+/* A message of this size was appended. */
+void tf_channel_sample(tf_channel *channel, uint64_t bytes);
+/* About how many bytes it takes to deliver the messages from `first` to `last`, as far as they exist. */
+uint64_t tf_channel_estimate(const tf_channel *channel, uint64_t first, uint64_t last);
 
 #endif

@@ -18,18 +18,27 @@ bool tf_hub_list_has_room(const tf_hub_list *items)
     return tf_wr_len(&items->w) + TF_RESULT_SMALL_MAX <= items->bytes_max;
 }
 
-tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items)
+tf_slice tf_hub_list_join(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items)
 {
     uint8_t *scratch = call->hub->rpc.scratch;
     size_t len = tf_wr_len(head);
     TF_ASSERT(tf_wr_ok(head) && tf_wr_ok(&items->w));
     memcpy(scratch + TF_HUB_LIST_HEAD - len, head->start, len);
-    tf_slice data = tf_slice_of(scratch + TF_HUB_LIST_HEAD - len, len + tf_wr_len(&items->w));
+    return tf_slice_of(scratch + TF_HUB_LIST_HEAD - len, len + tf_wr_len(&items->w));
+}
+
+tf_err tf_hub_list_send(const tf_port_call *call, tf_slice data)
+{
     tf_err err = call->port->binding->answered(call->port, call->promise, data);
     if (err == TF_ERR_LIMIT_BYTES) { /* for somebody else who waits for it, too */
         return tf_hub_refuse_call(call, TF_REFUSAL_MESSAGE_TOO_LARGE);
     }
     return err;
+}
+
+tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items)
+{
+    return tf_hub_list_send(call, tf_hub_list_join(call, head, items));
 }
 
 tf_channel_state tf_hub_state_of(const tf_store_channel *stored)

@@ -274,7 +274,9 @@ static void apply_append(tf_hub *hub, tf_pending *pending, const tf_store_op *op
     TF_ASSERT(pending->seq == channel->head + 1);
     channel->head = pending->seq;
     channel->timestamp_ms = pending->timestamp_ms;
-    tf_hub_retention_appended(hub, channel, (uint64_t)pending->client_id_len + pending->body_len + pending->meta_len);
+    uint64_t bytes = (uint64_t)pending->client_id_len + pending->body_len + pending->meta_len;
+    tf_channel_sample(channel, bytes);
+    tf_hub_retention_appended(hub, channel, bytes);
 }
 
 /* The change is durable: it is so here, too, and those who wait are told. */

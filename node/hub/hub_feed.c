@@ -4,6 +4,7 @@
 #include "node/hub/hub_mirror.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
+#define SKIPS_MAX 64u /* expired messages that one call of tf_hub_feed_next passes over */
 
 bool tf_hub_has_room(const tf_port *port)
 {
@@ -33,6 +34,7 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_channel *c
 void tf_hub_set_live(tf_subscription *subscription)
 {
     tf_list_remove(&subscription->in_lagging);
+    tf_source_sleep(&subscription->source);
     if (!tf_list_has(&subscription->in_channel)) {
         tf_list_append(&subscription->channel->live, &subscription->in_channel);
         subscription->port->hub->live_count++;
@@ -51,6 +53,7 @@ void tf_hub_set_off(tf_subscription *subscription)
 {
     leave_live(subscription);
     tf_list_remove(&subscription->in_lagging);
+    tf_source_sleep(&subscription->source);
 }
 
 void tf_hub_set_lagging(tf_subscription *subscription)
@@ -61,6 +64,7 @@ void tf_hub_set_lagging(tf_subscription *subscription)
     } else if (!tf_list_has(&subscription->in_lagging)) {
         tf_list_append(&subscription->port->lagging, &subscription->in_lagging);
     }
+    tf_hub_subscription_wake_source(subscription);
     tf_port_wake(subscription->port);
 }
 
@@ -165,10 +169,12 @@ static bool is_own(const tf_subscription *subscription, const tf_pending *pendin
            !subscription->echo;
 }
 
-/* May it get one more message at once? */
-static bool takes_now(const tf_hub *hub, const tf_subscription *subscription)
+/* May it get one more message of about that size at once? */
+static bool takes_now(const tf_hub *hub, const tf_subscription *subscription, size_t size)
 {
-    return hub->fan_out_left > 0 && subscription->sent < subscription->limit && tf_hub_has_room(subscription->port);
+    const tf_port *port = subscription->port;
+    return hub->fan_out_left > 0 && subscription->sent < subscription->limit && tf_hub_has_room(port) &&
+           (port->conn == NULL || tf_source_may_bypass(&subscription->source, port->conn, size));
 }
 
 static void delivered_live(tf_hub *hub, tf_subscription *subscription, size_t work, tf_err err)
@@ -196,7 +202,8 @@ static void fan_out_one(tf_hub *hub, const tf_pending *pending)
         }
         if (is_own(subscription, pending)) {
             subscription->next = pending->seq + 1;
-        } else if (is_expired(subscription, pending->expires_ms) || !takes_now(hub, subscription)) {
+        } else if (is_expired(subscription, pending->expires_ms) ||
+                   !takes_now(hub, subscription, pending->body_len + pending->meta_len)) {
             tf_hub_set_lagging(subscription);
         } else {
             delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
@@ -235,7 +242,7 @@ static size_t offer_run(tf_hub *hub, tf_pending *const *changes, size_t count, s
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_channel);
         node = node->next;
         if (subscription->next != first->seq || run_size(subscription->port) != size ||
-            (subscription->port == first->first.port && !subscription->echo) || !takes_now(hub, subscription)) {
+            (subscription->port == first->first.port && !subscription->echo) || !takes_now(hub, subscription, size)) {
             *has_others = true;
             continue;
         }
@@ -323,11 +330,10 @@ static fed feed_expired(tf_subscription *subscription)
 }
 
 /* Delivers a message from the store, in a run with those that follow it and can be read at once. */
-static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_stored *stored)
+static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_stored *stored, size_t size)
 {
     const tf_channel *channel = subscription->channel;
     run r;
-    size_t size = run_size(subscription->port);
     tf_batch_init(&r.batch, size);
     bool goes_on = size > 0;
     while (goes_on && run_add(&r, subscription, stored)) {
@@ -343,7 +349,7 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
     return err;
 }
 
-static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
+static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
 {
     const tf_channel *channel = subscription->channel;
     bool has_skipped = subscription->ahead > subscription->next;
@@ -370,29 +376,54 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription)
         if (has_skipped) {
             return feed_expired(subscription);
         }
-        return fed_of(subscription, feed_messages(hub, subscription, &stored));
+        return fed_of(subscription, feed_messages(hub, subscription, &stored, size));
     }
     TF_UNREACHABLE();
 }
 
-static fed feed_one(tf_hub *hub, tf_subscription *subscription)
+/* True if it has left the list: it has caught up, or has no credit. */
+static bool stops_lagging(tf_subscription *subscription)
+{
+    if (subscription->next > subscription->channel->head) {
+        tf_hub_set_live(subscription);
+        return true;
+    }
+    if (subscription->sent >= subscription->limit) {
+        tf_hub_set_lagging(subscription);
+        return true;
+    }
+    return false;
+}
+
+static fed feed_one(tf_hub *hub, tf_subscription *subscription, size_t size)
 {
     const tf_channel *channel = subscription->channel;
     if (subscription->over.len > 0 || subscription->renumbered) {
         return feed_notice(hub, subscription);
     }
-    if (subscription->next > channel->head) {
-        tf_hub_set_live(subscription);
-        return FED_OUT;
-    }
-    if (subscription->sent >= subscription->limit) {
-        tf_hub_set_lagging(subscription);
+    if (stops_lagging(subscription)) {
         return FED_OUT;
     }
     if (subscription->ahead < subscription->next) {
         subscription->ahead = subscription->next;
     }
-    return subscription->ahead > channel->head ? feed_expired(subscription) : feed_stored(hub, subscription);
+    return subscription->ahead > channel->head ? feed_expired(subscription) : feed_stored(hub, subscription, size);
+}
+
+tf_err tf_hub_feed_next(tf_subscription *subscription, size_t size)
+{
+    tf_port *port = subscription->port;
+    uint64_t sent = subscription->sent;
+    fed result = tf_port_has_failed(port) ? FED_STOP : FED_ONE;
+    for (size_t i = 0; i < SKIPS_MAX && result == FED_ONE && subscription->sent == sent; i++) {
+        result = feed_one(port->hub, subscription, size);
+    }
+    if (result == FED_LATER) {
+        tf_port_await_store(port);
+    } else if (result == FED_ONE) {
+        (void)stops_lagging(subscription);
+    }
+    return result == FED_LATER || result == FED_STOP ? TF_ERR_AGAIN : TF_OK;
 }
 
 /* One subscription's turn; *fed_count messages were fed. */
@@ -402,7 +433,7 @@ static fed feed_turn(tf_hub *hub, tf_subscription *subscription, size_t *fed_cou
     fed result = FED_ONE;
     for (size_t i = 0; i < FEED_TURN && result == FED_ONE && tf_hub_has_room(port); i++) {
         uint64_t before = hub->stats.from_store;
-        result = feed_one(hub, subscription);
+        result = feed_one(hub, subscription, run_size(port));
         size_t messages = (size_t)(hub->stats.from_store - before);
         *fed_count += messages == 0 && result == FED_ONE ? 1u : messages;
     }

@@ -18,6 +18,7 @@
  * hub_refused.c what the store did not take (S6, S7)
  * hub_subscribe.c subscriptions: their beginning and end (S10)
  * hub_feed.c   fan-out, replay, catching up (S8, S10)
+ * hub_source.c subscriptions and reads of peers as sources of the scheduler
  * hub_cursor.c positions of durable subscriptions (S10)
  * hub_read.c   `read`
  * hub_retention.c what is kept how long (S12)
@@ -158,6 +159,7 @@ struct tf_subscription {
     tf_list_node in_channel; /* channel->live, while next is above the head */
     tf_list_node in_lagging; /* port->lagging, else */
     tf_list_node in_subscribers;
+    tf_source source; /* awake while it lags, if its port has a connection */
 };
 
 /* A `read` that waits for room, or for the store. */
@@ -166,6 +168,8 @@ typedef struct tf_read_request {
     tf_channel *channel;
     tf_local promise;
     tf_args_read range;
+    tf_port *port;
+    tf_source source; /* awake if its port has a connection, and no earlier read of the channel waits */
 } tf_read_request;
 
 /* A name and the object that it stands for (hub_names.c). */
@@ -198,6 +202,8 @@ struct tf_port {
     const tf_port_binding *binding;
     tf_port_config config;
     tf_hub *hub;
+    tf_conn *conn;            /* whose scheduler serves its reads and subscriptions; NULL: tf_port_serve does */
+    uint64_t traffic_version; /* of the settings that their sources have */
     tf_list_node in_ports;
     tf_list_node in_later; /* waits for TF_STORE_READ_READY */
     tf_list waiting;       /* tf_waiter */
@@ -229,7 +235,6 @@ struct tf_port {
     bool has_untracked_names;
     bool has_lost_name;
     bool has_watched;
-    bool has_due_watchers;
     bool is_home_checked;
     struct tf_home *home; /* that is reached through this port's connection, or NULL */
     struct tf_hub_watcher *watchers;
@@ -444,7 +449,10 @@ typedef struct tf_hub_list {
 tf_channel_state tf_hub_state_of(const tf_store_channel *stored);
 tf_hub_list tf_hub_list_begin(const tf_port_call *call);
 bool tf_hub_list_has_room(const tf_hub_list *items);
-/* Sends the head that was written (at most TF_HUB_LIST_HEAD bytes), and the items. */
+/* Joins the head that was written (at most TF_HUB_LIST_HEAD bytes) and the items. */
+tf_slice tf_hub_list_join(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items);
+TF_MUST_CHECK tf_err tf_hub_list_send(const tf_port_call *call, tf_slice data);
+/* Does both. */
 TF_MUST_CHECK tf_err tf_hub_list_finish(const tf_port_call *call, const tf_writer *head, const tf_hub_list *items);
 TF_MUST_CHECK tf_err tf_hub_serve_channels(const tf_port_call *call, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_hub_info(const tf_port_call *call, tf_hub_request *request);
@@ -457,7 +465,6 @@ TF_MUST_CHECK tf_err tf_hub_answer_trim(tf_port *port, tf_local promise, const t
 
 /* -- hub_watch.c -- */
 TF_MUST_CHECK tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event);
-TF_MUST_CHECK tf_err tf_hub_watchers_serve(tf_port *port);
 /* created: the name of a new channel. Empty: any channel may be new to a watcher. */
 void tf_hub_watchers_wake(tf_hub *hub, tf_slice created);
 void tf_hub_watchers_clear(tf_port *port);
@@ -594,10 +601,22 @@ void tf_hub_fan_out(tf_hub *hub, tf_pending *const *changes, size_t count);
 /* Feeds the lagging subscriptions of the port while its queue has room; about `budget` messages. False: the budget ended
  * it. */
 bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget);
+/* Feeds it one message, notice, or run of that size. TF_ERR_AGAIN: it has to wait. */
+TF_MUST_CHECK tf_err tf_hub_feed_next(tf_subscription *subscription, size_t size);
 /* May optional messages be queued for it? */
 bool tf_hub_has_room(const tf_port *port);
 /* id: where its id is put; *out points there. NULL: the id is left empty. */
 void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out);
+
+/* -- hub_source.c -- */
+/* These do nothing for a port without a connection. */
+void tf_hub_subscription_init_source(tf_subscription *subscription);
+void tf_hub_subscription_wake_source(tf_subscription *subscription);
+void tf_hub_read_init_source(tf_read_request *request);
+/* Wakes the port's oldest read of the channel. */
+void tf_hub_read_wake_source(const tf_port *port, const tf_channel *channel);
+/* Applies changed traffic settings. */
+void tf_hub_update_sources(tf_port *port);
 
 /* -- hub_retention.c -- */
 /* Copies the policies, which are in place of what there was. TF_ERR_NOMEM, TF_ERR_USAGE: nothing changed. */
@@ -615,7 +634,9 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
 
 /* -- hub_read.c -- */
 /* Answers reads that wait, while there is room. */
-TF_MUST_CHECK tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port);
+TF_MUST_CHECK tf_err tf_hub_serve_reads(tf_port *port);
+/* Answers and frees it. TF_ERR_AGAIN: it has to wait. */
+TF_MUST_CHECK tf_err tf_hub_serve_read(tf_read_request *request);
 void tf_hub_reads_clear(tf_port *port);
 /* Refuses those that wait and may no longer be answered. */
 TF_MUST_CHECK tf_err tf_hub_reads_forbid(tf_port *port);

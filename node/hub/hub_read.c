@@ -3,12 +3,15 @@
 
 #define HEAD_MAX 96u /* of the answer, before its items */
 #define GAPS_MAX 8u  /* in one answer */
+#define READS_IN_ALL_MAX ((size_t)4 * TF_HUB_READS_MAX) /* reloads move reads between the two limits */
 #define GAP_BYTES ((size_t)48) /* of one, and of what is before the first */
 
 static void end_request(tf_port *port, tf_read_request *request)
 {
     tf_list_remove(&request->in_port);
     port->read_count--;
+    tf_source_sleep(&request->source);
+    tf_hub_read_wake_source(port, request->channel);
     tf_hub_channel_release(port->hub, request->channel);
     tf_free(port->hub->config.mem, request, sizeof(*request));
 }
@@ -152,8 +155,8 @@ static tf_slice compose(tf_hub *hub, const tf_read_request *request, items *foun
     return tf_slice_of(hub->rpc.scratch + HEAD_MAX - len, len + tf_wr_len(&found->w));
 }
 
-/* TF_ERR_AGAIN: the store has to fetch something first. */
-static tf_err answer(tf_hub *hub, tf_port *port, const tf_read_request *request)
+/* TF_ERR_AGAIN: the store has to fetch something first, or the items go ahead in parts. */
+static tf_err answer(tf_hub *hub, tf_port *port, tf_read_request *request)
 {
     uint32_t announced = port->config.max_message;
     size_t peer_max = announced < TF_MESSAGE_MAX ? announced : TF_MESSAGE_MAX;
@@ -161,10 +164,15 @@ static tf_err answer(tf_hub *hub, tf_port *port, const tf_read_request *request)
     tf_wr_init(&found.w, hub->rpc.scratch + HEAD_MAX, hub->rpc.scratch_size - HEAD_MAX);
     collect(hub, port, request, &found);
     if (found.later) {
+        tf_port_await_store(port);
         return TF_ERR_AGAIN;
     }
     if (found.count == 0 && found.gap_count == 0 && found.refusal != TF_REFUSAL_NONE) {
         return tf_port_refuse(port, request->promise, (tf_slice){NULL, 0}, found.refusal);
+    }
+    if (!tf_source_offer(&request->source, tf_slice_of(found.w.start, tf_wr_len(&found.w)))) {
+        request->range.to = found.next - 1; /* so that newer messages do not change the answer */
+        return TF_ERR_AGAIN;
     }
     tf_err err = port->binding->answered(port, request->promise, compose(hub, request, &found));
     if (err == TF_ERR_LIMIT_BYTES) { /* for somebody else who waits for it, too */
@@ -173,23 +181,36 @@ static tf_err answer(tf_hub *hub, tf_port *port, const tf_read_request *request)
     return err;
 }
 
-tf_err tf_hub_serve_reads(tf_hub *hub, tf_port *port)
+tf_err tf_hub_serve_read(tf_read_request *request)
 {
-    tf_list_node *node = NULL;
-    while ((node = tf_list_first(&port->reads)) != NULL && tf_hub_has_room(port)) {
-        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
-        tf_err err = answer(hub, port, request);
-        if (err == TF_ERR_AGAIN) {
-            tf_port_await_store(port);
-            return TF_OK;
-        }
-        if (err != TF_OK) {
-            return err;
-        }
+    tf_port *port = request->port;
+    tf_err err = answer(port->hub, port, request);
+    if (err == TF_OK) {
         tf_hub_track_output(port, request->channel, port->binding->sent(port));
         end_request(port, request);
     }
-    return TF_OK;
+    return err;
+}
+
+tf_err tf_hub_serve_reads(tf_port *port)
+{
+    tf_list_node *node = NULL;
+    tf_err err = TF_OK;
+    while (err == TF_OK && (node = tf_list_first(&port->reads)) != NULL && tf_hub_has_room(port)) {
+        err = tf_hub_serve_read(TF_CONTAINER(node, tf_read_request, in_port));
+    }
+    return err == TF_ERR_AGAIN ? TF_OK : err;
+}
+
+/* Reads that may be held have a queue limit of their own, so that they cannot keep others out. */
+static bool has_place(const tf_port *port, const tf_read_request *request)
+{
+    size_t count = 0;
+    for (tf_list_node *node = port->reads.head.next; node != &port->reads.head; node = node->next) {
+        const tf_source *other = &TF_CONTAINER(node, tf_read_request, in_port)->source;
+        count += other->traffic.unmetered_only == request->source.traffic.unmetered_only ? 1u : 0u;
+    }
+    return count < TF_HUB_READS_MAX && port->read_count < READS_IN_ALL_MAX;
 }
 
 static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
@@ -201,18 +222,20 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
     if (!may_read(call)) {
         return refuse_read(call);
     }
-    if (port->read_count >= TF_HUB_READS_MAX) {
+    tf_read_request made = {.channel = call->channel, .promise = call->promise, .range = asked->range, .port = port};
+    tf_hub_read_init_source(&made);
+    if (!has_place(port, &made)) {
         return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
     }
     tf_read_request *request = tf_alloc(call->hub->config.mem, sizeof(*request));
     if (request == NULL) {
         return TF_ERR_NOMEM;
     }
-    *request =
-        (tf_read_request){.channel = call->channel, .promise = call->promise, .range = asked->range};
+    *request = made;
     call->channel->uses++;
     port->read_count++;
     tf_list_append(&port->reads, &request->in_port);
+    tf_hub_read_wake_source(port, call->channel);
     tf_port_wake(port);
     return TF_OK;
 }

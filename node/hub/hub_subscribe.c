@@ -129,6 +129,7 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
         tf_free(hub->config.mem, subscription, sizeof(*subscription));
         return NULL;
     }
+    tf_hub_subscription_init_source(subscription);
     call->channel->uses++;
     call->channel->subscriptions++;
     port->subscription_count++;

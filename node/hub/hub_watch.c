@@ -8,7 +8,8 @@
 
 typedef struct tf_hub_watcher {
     struct tf_hub_watcher *next; /* of the same port, oldest first */
-    tf_list_node in_hub;         /* while nothing has happened that concerns it */
+    tf_list_node in_hub;
+    tf_source source; /* awake while it may have something to report */
     tf_port_call call;
     tf_args_watch args;
     uint8_t bytes[TF_CHANNEL_NAME_MAX + TF_CURSOR_NAME_MAX];
@@ -28,8 +29,8 @@ static bool has_cursor(const watcher *w, uint64_t channel)
            store->table->cursor_find(store->ctx, channel, &w->call.port->config.id, w->args.durable, &cursor) == TF_OK;
 }
 
-/* TF_ERR_AGAIN: there is nothing to report yet. */
-static tf_err answer(watcher *w)
+/* Empty: there is nothing to report yet. */
+static tf_slice compose(watcher *w)
 {
     const tf_hub *hub = w->call.hub;
     tf_result_watch result = {.place.rights = hub->rights_changes};
@@ -48,13 +49,13 @@ static tf_err answer(watcher *w)
     }
     if (items.count == 0 && place->wait && w->args.place.wait) {
         w->args.place = *place;
-        return TF_ERR_AGAIN;
+        return (tf_slice){NULL, 0};
     }
     uint8_t bytes[TF_HUB_LIST_HEAD];
     tf_writer head;
     tf_wr_init(&head, bytes, sizeof(bytes));
     tf_result_watch_write_head(&head, &result, items.count);
-    return tf_hub_list_finish(&w->call, &head, &items);
+    return tf_hub_list_join(&w->call, &head, &items);
 }
 
 static void remove_at(watcher **at)
@@ -62,15 +63,39 @@ static void remove_at(watcher **at)
     watcher *w = *at;
     *at = w->next;
     tf_list_remove(&w->in_hub);
+    tf_source_sleep(&w->source);
     tf_free(w->call.hub->config.mem, w, sizeof(*w));
 }
 
-static void make_due(watcher *w)
+/* The states of the channels change all the time, so a listing that travels in parts is not composed again. */
+static tf_err take_turn(tf_source *source, size_t size)
 {
-    tf_list_remove(&w->in_hub);
-    w->call.port->has_due_watchers = true;
-    tf_port_wake(w->call.port);
+    (void)size;
+    watcher *w = TF_CONTAINER(source, watcher, source);
+    tf_slice data = tf_source_offered(source);
+    data = data.len > 0 ? data : compose(w);
+    if (data.len == 0) {
+        tf_source_sleep(source);
+        return TF_OK;
+    }
+    if (!tf_source_offer(source, data)) {
+        return TF_OK;
+    }
+    tf_err err = tf_hub_list_send(&w->call, data);
+    watcher **at = &w->call.port->watchers;
+    while (*at != w) {
+        at = &(*at)->next;
+    }
+    remove_at(at);
+    return err;
 }
+
+static uint64_t waiting(const tf_source *source)
+{
+    return tf_source_offered(source).len;
+}
+
+static const tf_source_kind source_kind = {.turn = take_turn, .waiting = waiting};
 
 tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event)
 {
@@ -82,7 +107,9 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     if (w == NULL) {
         return TF_ERR_NOMEM;
     }
-    *w = (watcher){.call = *call, .args = args};
+    *w = (watcher){.call = *call, .args = args, .source.kind = &source_kind};
+    /* A listing must not wait for the backlogs of the channels that earlier listings have named. */
+    tf_source_set_traffic(&w->source, (tf_traffic){.priority = TF_PRIORITY_HIGH});
     uint8_t *room = w->bytes;
     w->args.pattern = tf_keep(&room, args.pattern);
     w->args.durable = tf_keep(&room, args.durable);
@@ -93,7 +120,8 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     }
     *at = w;
     call->port->has_watched = true;
-    make_due(w);
+    tf_list_append(&call->hub->watchers, &w->in_hub);
+    tf_source_wake(&w->source, call->port->conn);
     if (count < WATCHES_MAX) {
         return TF_OK;
     }
@@ -102,32 +130,15 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     return tf_hub_refuse_call(&oldest, TF_REFUSAL_OVERLOADED);
 }
 
-tf_err tf_hub_watchers_serve(tf_port *port)
-{
-    watcher **at = &port->watchers;
-    while (port->has_due_watchers && *at != NULL && tf_hub_has_room(port)) {
-        tf_err err = tf_list_has(&(*at)->in_hub) ? TF_ERR_AGAIN : answer(*at);
-        if (err == TF_OK) {
-            remove_at(at);
-        } else if (err == TF_ERR_AGAIN) {
-            tf_list_remove(&(*at)->in_hub);
-            tf_list_append(&port->hub->watchers, &(*at)->in_hub);
-            at = &(*at)->next;
-        } else {
-            return err;
-        }
-    }
-    port->has_due_watchers = port->has_due_watchers && *at != NULL;
-    return TF_OK;
-}
-
 void tf_hub_watchers_wake(tf_hub *hub, tf_slice created)
 {
-    for (tf_list_node *node = hub->watchers.head.next; node != &hub->watchers.head;) {
+    for (tf_list_node *node = hub->watchers.head.next; node != &hub->watchers.head; node = node->next) {
         watcher *w = TF_CONTAINER(node, watcher, in_hub);
-        node = node->next;
+        if (created.len == 0) {
+            tf_source_cancel(&w->source); /* its listing may name channels that it may no longer read */
+        }
         if (created.len == 0 || is_listed(w, created)) {
-            make_due(w);
+            tf_source_wake(&w->source, w->call.port->conn);
         }
     }
 }

@@ -63,8 +63,11 @@ void *tf_port_owner(const tf_port *port)
 tf_err tf_port_serve(tf_port *port, bool *more)
 {
     tf_err err = tf_hub_requests_resume(port);
+    if (port->conn != NULL) {
+        return err;
+    }
     if (err == TF_OK) {
-        err = tf_hub_serve_reads(port->hub, port);
+        err = tf_hub_serve_reads(port);
     }
     if (err == TF_OK && !tf_hub_feed(port->hub, port, FEEDS_PER_VISIT)) {
         *more = true;

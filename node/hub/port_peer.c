@@ -3,11 +3,6 @@
 
 #include "node/hub/hub_mirror.h"
 
-static tf_conn *conn_of(const tf_port *port)
-{
-    return port->config.owner;
-}
-
 static tf_slice written(const tf_writer *w)
 {
     TF_ASSERT(tf_wr_ok(w));
@@ -16,25 +11,25 @@ static tf_slice written(const tf_writer *w)
 
 static void wake(tf_port *port)
 {
-    tf_hub_wake(conn_of(port));
+    tf_hub_wake(port->conn);
 }
 
 static bool has_room(const tf_port *port)
 {
     const tf_hub_config *config = &port->hub->config;
-    const tf_session *session = conn_of(port)->session;
+    const tf_session *session = port->conn->session;
     return tf_session_out_items(session) < config->out_queue_items &&
            tf_session_out_bytes(session) < config->out_queue_bytes;
 }
 
 static uint64_t sent(const tf_port *port)
 {
-    return tf_session_sent(conn_of(port)->session);
+    return tf_session_sent(port->conn->session);
 }
 
 static uint64_t processed(const tf_port *port)
 {
-    return tf_session_peer_processed(conn_of(port)->session);
+    return tf_session_peer_processed(port->conn->session);
 }
 
 /* It was mentioned: as long as somebody refers to it, whoever that is by then, it stays. */
@@ -53,16 +48,16 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_result_open_write(&w, result);
     tf_mention ref = {channel->object.local, TF_REF_OBJECT};
-    tf_err err = tf_hub_answer(conn_of(port), promise, written(&w), &ref, 1);
+    tf_err err = tf_hub_answer(port->conn, promise, written(&w), &ref, 1);
     mentioned(port->hub, channel);
     const tf_record *record = tf_refs_find(tf_hub_refs(port->hub), ref.local);
-    *kept = record != NULL && tf_session_knows(conn_of(port)->session, record);
+    *kept = record != NULL && tf_session_knows(port->conn->session, record);
     return err;
 }
 
 static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
 {
-    return tf_hub_answer(conn_of(port), promise, data, NULL, 0);
+    return tf_hub_answer(port->conn, promise, data, NULL, 0);
 }
 
 static void sink_revoked(tf_rpc *rpc, tf_watch *sink)
@@ -99,7 +94,7 @@ static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local 
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_result_subscribe_write(&w, start);
     tf_mention ref = {subscription->object.local, TF_REF_OBJECT};
-    return tf_hub_answer(conn_of(port), promise, written(&w), &ref, 1);
+    return tf_hub_answer(port->conn, promise, written(&w), &ref, 1);
 }
 
 /* Hands one message for the sink to the session of its host. */
@@ -133,13 +128,16 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
         tf_activity_write(&w, &delivery->activity);
         delivery->encoded = written(&w);
     }
+    if (!tf_source_offer(&subscription->source, delivery->encoded)) {
+        return TF_ERR_AGAIN;
+    }
     *cost = delivery->encoded.len;
     return deliver_messages(port, subscription, tf_slice_str("activity"), delivery->encoded);
 }
 
 static size_t run_size(const tf_port *port)
 {
-    return tf_conn_batch_size(conn_of(port));
+    return tf_conn_batch_size(port->conn);
 }
 
 static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf_batch *run)
@@ -200,6 +198,7 @@ tf_err tf_hub_attach(tf_hub *hub, tf_time now, tf_conn *conn)
                              .owner = conn};
     tf_err err = tf_port_new(&port, hub, now, &peer_binding, &config);
     if (err == TF_OK) {
+        port->conn = conn;
         err = tf_rpc_attach(&hub->rpc, conn, port);
     }
     if (err != TF_OK) {
@@ -218,9 +217,7 @@ tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more)
     (void)service;
     tf_port *port = tf_conn_port(conn);
     tf_err err = port->hub->mirrors != NULL ? port->hub->mirror_handlers->visit(port) : TF_OK;
-    if (err == TF_OK) {
-        err = tf_hub_watchers_serve(port);
-    }
+    tf_hub_update_sources(port);
     return err == TF_OK ? tf_port_serve(port, more) : err;
 }
 

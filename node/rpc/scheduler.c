@@ -4,8 +4,8 @@
 #include "node/rpc/rpc_internal.h"
 
 #define QUANTUM_MAX ((size_t)64 * 1024)
-#define VISIT_TURNS 256u
-#define VISIT_BYTES ((size_t)1 << 20)
+#define VISIT_TURNS 64u
+#define VISIT_BYTES ((size_t)512 * 1024)
 #define TURN_COST_MIN 16u /* so that a source which sends nothing cannot keep the turn */
 #define FRESH_POOL TF_PRIORITY_COUNT
 
@@ -177,8 +177,10 @@ bool tf_source_is_held(const tf_source *source, const tf_conn *conn)
 
 bool tf_source_may_bypass(const tf_source *source, const tf_conn *conn, size_t len)
 {
-    return conn->scheduler.order.count == 0 && source->state == TF_SOURCE_ASLEEP && has_room(conn) &&
-           (len <= TF_PIECE_MIN || fits_piece(len, piece_size(conn))) && !tf_source_is_held(source, conn);
+    const tf_scheduler *s = &conn->scheduler;
+    bool goes_whole = len <= TF_PIECE_MIN || len > s->transfers.pool_size || fits_piece(len, piece_size(conn));
+    return goes_whole && s->order.count == 0 && source->state == TF_SOURCE_ASLEEP && has_room(conn) &&
+           !tf_source_is_held(source, conn);
 }
 
 static void hold(tf_source *source)
@@ -192,6 +194,11 @@ static void hold(tf_source *source)
 }
 
 /* -- within a turn ------------------------------------------------------------------------------------------------- */
+
+static bool has_turn(const tf_source *source)
+{
+    return source->conn != NULL && source->conn->scheduler.turn.source == source;
+}
 
 /* Sources get their reservations in order of arrival, so smaller messages cannot starve a large one. False: there is no
  * memory for a copy, so the message goes whole. */
@@ -217,9 +224,11 @@ static bool start_transfer(tf_source *source, tf_slice bytes)
 bool tf_source_offer(tf_source *source, tf_slice bytes)
 {
     tf_conn *conn = source->conn;
+    if (!has_turn(source)) {
+        return true;
+    }
     tf_scheduler *s = &conn->scheduler;
-    TF_ASSERT(s->turn.source == source);
-    if (source->transfer != NULL && tf_transfer_has_bytes(source->transfer, bytes)) {
+    if (source->transfer != NULL && tf_slice_eq(tf_transfer_bytes(source->transfer), bytes)) {
         if (s->finishing != NULL || !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
             s->has_offered = true;
             return false;
@@ -239,6 +248,11 @@ bool tf_source_offer(tf_source *source, tf_slice bytes)
     }
     s->has_offered = bytes.len <= s->transfers.pool_size && start_transfer(source, bytes);
     return !s->has_offered;
+}
+
+tf_slice tf_source_offered(const tf_source *source)
+{
+    return source->transfer == NULL ? (tf_slice){NULL, 0} : tf_transfer_bytes(source->transfer);
 }
 
 /* A lone small message is not delayed by later ones, so a fresh source gets the batches of live traffic. */
@@ -363,33 +377,43 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
             tf_source_cancel(source); /* it has sent something else */
         }
     }
-    if (err == TF_ERR_AGAIN && source != NULL && source->state == TF_SOURCE_READY) {
+    if (err == TF_ERR_AGAIN && !s->has_offered && source != NULL && source->state == TF_SOURCE_READY) {
         set_aside(source, TF_SOURCE_BLOCKED, &s->blocked);
     }
     return err == TF_ERR_AGAIN ? TF_OK : err;
 }
 
-/* Sets *link_err to the result of handing the turn's output to the link. */
-static tf_err take_turn(tf_conn *conn, size_t *bytes, tf_err *link_err)
+typedef struct run {
+    size_t turns;
+    size_t bytes;
+    tf_err link_err; /* of handing output to the link */
+} run;
+
+static tf_err take_turn(tf_conn *conn, run *r)
 {
     tf_scheduler *s = &conn->scheduler;
     tf_source *source = s->turn.source;
     bool once = source->sends_once;
+    size_t bytes = 0;
+    tf_err err = TF_OK;
     if (tf_source_is_held(source, conn)) {
         hold(source);
     } else if (source->transfer != NULL && !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
-        *link_err = tf_transfer_send_next(&s->transfers, source->transfer, conn->rpc->now, s->piece);
-        *bytes = *link_err == TF_OK ? s->piece : 0;
+        r->link_err = tf_transfer_send_next(&s->transfers, source->transfer, conn->rpc->now, s->piece);
+        bytes = s->piece;
     } else {
-        tf_err err = ask_source(conn, bytes);
-        if (err != TF_OK) {
-            return err;
-        }
+        err = ask_source(conn, &bytes);
     }
-    if (*link_err == TF_OK && !s->is_stopped) {
-        tf_turn_order_charge(&s->order, &s->turn, *bytes > TURN_COST_MIN ? *bytes : TURN_COST_MIN);
-        *link_err = flush(conn, once);
+    if (err != TF_OK || r->link_err != TF_OK || s->is_stopped) {
+        return err;
     }
+    /* Sources that only step aside are not counted, or many blocked ones would keep the connection busy. */
+    if (bytes > 0 || (s->turn.source != NULL && s->turn.source->state == TF_SOURCE_READY)) {
+        tf_turn_order_charge(&s->order, &s->turn, bytes > TURN_COST_MIN ? bytes : TURN_COST_MIN);
+        r->turns++;
+        r->bytes += bytes;
+    }
+    r->link_err = flush(conn, once);
     return TF_OK;
 }
 
@@ -409,26 +433,23 @@ static void resume_waiting(tf_conn *conn)
 tf_err tf_scheduler_run(tf_conn *conn, bool *more)
 {
     tf_scheduler *s = &conn->scheduler;
-    tf_err link_err = flush(conn, false);
+    run r = {.link_err = flush(conn, false)};
     tf_err err = TF_OK;
-    size_t total = 0;
     resume_waiting(conn);
     size_t piece = s->order.count > 0 ? piece_size(conn) : 0;
-    for (size_t turns = 0; err == TF_OK && link_err == TF_OK && !s->is_stopped; turns++) {
+    while (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
         s->turn = tf_turn_order_next(&s->order, min_size(piece, QUANTUM_MAX), has_room(conn));
         if (s->turn.source == NULL) {
             break;
         }
-        if (turns == VISIT_TURNS || total >= VISIT_BYTES) {
+        if (r.turns == VISIT_TURNS || r.bytes >= VISIT_BYTES) {
             *more = true;
             break;
         }
-        size_t bytes = 0;
         s->piece = s->turn.is_overdraft ? min_size(piece, (size_t)2 * TF_SEGMENT_DATA_MAX) : piece;
-        err = take_turn(conn, &bytes, &link_err);
-        total += bytes;
+        err = take_turn(conn, &r);
     }
     s->turn.source = NULL;
     s->is_visited = false;
-    return err != TF_OK ? err : unless_link_is_full(link_err);
+    return err != TF_OK ? err : unless_link_is_full(r.link_err);
 }

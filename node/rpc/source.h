@@ -60,11 +60,13 @@ void tf_source_pause(tf_source *source);
 /* Its next message is no longer the one that it offered: cancels the unfinished one. */
 void tf_source_cancel(tf_source *source);
 
-/* Call this in a turn, right before the call or answer that would carry `bytes`: its encoded arguments or data, or a
- * stable part of them that starts within their first 256 bytes. True: make the call now. False: change nothing and
- * return TF_OK. The scheduler then sends a copy ahead in parts, and gives the next turn when only the tail is left.
- * Offer the same bytes again in that turn; other bytes cancel the parts. */
+/* Call this right before the call or answer that would carry `bytes`: its encoded arguments or data, or a stable part
+ * of them that starts within their first 256 bytes. True, as always outside a turn: make the call now. False: change
+ * nothing and return TF_OK or TF_ERR_AGAIN. The scheduler then sends a copy ahead in parts, and gives the next turn
+ * when only the tail is left. Offer the same bytes again in that turn; other bytes cancel the parts. */
 bool tf_source_offer(tf_source *source, tf_slice bytes);
+/* The copy of its unfinished message, or an empty slice. It may be offered again, and then sent in that turn. */
+tf_slice tf_source_offered(const tf_source *source);
 /* In a turn: the size for tf_batch_init, or 0 if the peer takes no batches. A batch needs no tf_source_offer. */
 size_t tf_source_batch_size(const tf_source *source);
 

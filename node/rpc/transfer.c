@@ -56,9 +56,9 @@ size_t tf_transfer_left(const tf_transfer *transfer)
     return transfer->len - transfer->sent;
 }
 
-bool tf_transfer_has_bytes(const tf_transfer *transfer, tf_slice bytes)
+tf_slice tf_transfer_bytes(const tf_transfer *transfer)
 {
-    return tf_slice_eq(bytes, tf_slice_of(transfer->bytes + TF_PART_HEADER_MAX, transfer->len));
+    return tf_slice_of(transfer->bytes + TF_PART_HEADER_MAX, transfer->len);
 }
 
 static tf_slice encode(const tf_part_header *header, uint8_t out[TF_PART_HEADER_MAX])

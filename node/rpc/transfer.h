@@ -26,7 +26,7 @@ TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsig
 /* Gives the reservation back, and cancels the message unless its last part was sent. */
 void tf_transfer_free(tf_transfers *all, tf_transfer *transfer);
 size_t tf_transfer_left(const tf_transfer *transfer);
-bool tf_transfer_has_bytes(const tf_transfer *transfer, tf_slice bytes);
+tf_slice tf_transfer_bytes(const tf_transfer *transfer);
 
 /* These return the errors of tf_link_send, after which they may be repeated. Cancels must go before any other part. */
 TF_MUST_CHECK tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now);
