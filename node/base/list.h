@@ -17,6 +17,7 @@ typedef struct tf_list {
 
 /* The struct that `node` is the member `member` of. */
 #define TF_CONTAINER(node, type, member) ((type *)(void *)((char *)(node)-offsetof(type, member)))
+#define TF_CONST_CONTAINER(node, type, member) ((const type *)(const void *)((const char *)(node)-offsetof(type, member)))
 
 static inline void tf_list_init(tf_list *list)
 {

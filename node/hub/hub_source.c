@@ -16,7 +16,7 @@ static tf_err subscription_turn(tf_source *source, size_t size)
 
 static uint64_t subscription_waiting(const tf_source *source)
 {
-    const tf_subscription *subscription = TF_CONTAINER(source, tf_subscription, source);
+    const tf_subscription *subscription = TF_CONST_CONTAINER(source, tf_subscription, source);
     return subscription->over.len > 0 ? 0 : tf_channel_estimate(subscription->channel, subscription->next, UINT64_MAX);
 }
 
@@ -56,7 +56,7 @@ static tf_err read_turn(tf_source *source, size_t size)
 
 static uint64_t read_waiting(const tf_source *source)
 {
-    const tf_read_request *request = TF_CONTAINER(source, tf_read_request, source);
+    const tf_read_request *request = TF_CONST_CONTAINER(source, tf_read_request, source);
     uint64_t all = tf_channel_estimate(request->channel, request->range.from, request->range.to);
     return all < TF_HUB_READ_BYTES ? all : TF_HUB_READ_BYTES;
 }

@@ -6,8 +6,7 @@
 #include "proto/limits.h"
 #include "proto/wire.h"
 
-#define TF_PARTS_IDS 64u          /* unfinished messages in one direction */
-#define TF_PARTS_LIMIT (8u << 20) /* the default for the sum of their sizes */
+#define TF_PARTS_IDS 64u /* unfinished messages in one direction */
 #define TF_PART_HEADER_MAX 7u
 
 typedef enum tf_part_type { TF_PART_FIRST, TF_PART_NEXT, TF_PART_LAST, TF_PART_CANCEL } tf_part_type;

@@ -173,6 +173,8 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                  .keepalive = agreed->keepalive,
                  .peer_keepalive = agreed->peer_keepalive},
         .batches = (agreed->features & TF_FEATURE_BATCH) != 0,
+        .parts_limit = agreed->own_unfinished,
+        .peer_parts_limit = agreed->peer_unfinished,
         .small_meta = (agreed->features & TF_FEATURE_LARGE_META) == 0,
         .session = {.side = side,
                     .local = {own->max_message, own->max_refs, own->max_promises, own->max_results},

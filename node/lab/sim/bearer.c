@@ -105,6 +105,8 @@ static tf_conn_config conn_config(bearer *b, unsigned end, const tf_agreed *agre
                     .hash_key = tf_rand_u64(own->rand),
                     .mem = own->mem},
         .batches = (agreed->features & TF_FEATURE_BATCH) != 0,
+        .parts_limit = agreed->own_unfinished,
+        .peer_parts_limit = agreed->peer_unfinished,
         .relay = peer->is_relay,
         .peer_max_in_flight = agreed->peer_limits.max_in_flight,
         .owner = b->all->first,

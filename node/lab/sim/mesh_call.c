@@ -128,6 +128,8 @@ static void begin_session(call_end *e, const tf_agreed *agreed)
         (tf_session_limits){limits->max_message, limits->max_refs, limits->max_promises, limits->max_results};
     config.session.sparse = link->sparse = agreed->sparse;
     config.batches = (agreed->features & TF_FEATURE_BATCH) != 0;
+    config.parts_limit = agreed->own_unfinished;
+    config.peer_parts_limit = agreed->peer_unfinished;
     end_session(e);
     mesh_require(e->place, tf_conn_new(&e->conn, &config, now_of(e)));
     mesh_require(e->place, tf_hub_attach(node->side.hub, now_of(e), e->conn));

@@ -10,6 +10,7 @@
 #define CHANNELS 3u
 #define DOOMED 2u /* the channel that is deleted; only the home's publisher uses it */
 #define SENDS 600u
+#define BODY_MAX 12000u
 #define FAULTS_END (30 * TF_SECOND)
 #define REQUIRE(condition) ((condition) ? (void)0 : failed(w, #condition))
 
@@ -117,11 +118,23 @@ static size_t handle_of(world *w, const publisher *p, unsigned channel)
     return handle;
 }
 
+/* With odd seeds, some bodies are large enough to travel in parts. */
+static tf_slice body_of(const world *w, uint64_t number)
+{
+    static uint8_t body[BODY_MAX];
+    size_t len = sizeof(number) + (w->seed % 2 == 1 && number % 8 == 0 ? number * 7919 % (BODY_MAX - 8) : 0);
+    memcpy(body, &number, sizeof(number));
+    for (size_t i = sizeof(number); i < len; i++) {
+        body[i] = (uint8_t)(number + i % 251);
+    }
+    return tf_slice_of(body, len);
+}
+
 static void publish(world *w, publisher *p)
 {
     size_t handle = handle_of(w, p, draw(w, p == w->publishers ? CHANNELS : DOOMED));
     for (unsigned count = draw(w, 16); count > 0 && p->sent < SENDS; count--) {
-        tf_send send = {.body = tf_slice_of(&p->sent, sizeof(p->sent)), .cookie = p->sent};
+        tf_send send = {.body = body_of(w, p->sent), .cookie = p->sent};
         tf_err err = tf_client_send(p->node->clients[0], cluster_now(w->cluster), handle, &send);
         p->sent += err == TF_OK ? 1u : 0u;
     }
@@ -186,7 +199,7 @@ static void check_sends(world *w, const publisher *p, unsigned channel, disk *d)
         REQUIRE(seq > before);
         before = seq;
         if (disk_peek(d, tf_slice_str(names[channel]), seq, &stored)) {
-            REQUIRE(tf_slice_eq(stored.body, tf_slice_of(&number, sizeof(number))));
+            REQUIRE(tf_slice_eq(stored.body, body_of(w, number)));
             REQUIRE(tf_node_id_eq(&stored.origin, &p->node->side.id));
         } else {
             REQUIRE(seq < w->trimmed[channel]);
