@@ -18,6 +18,7 @@ tf_library(tf_node
         base/pattern.c
         base/rate.c
         base/refusal.c
+        base/send_queue.c
         base/traffic.c
         base/uplinks.c
         sys/edge_mem.c
@@ -141,6 +142,7 @@ tf_library(tf_node
         client/client_sub.c
         client/client_turn.c
         client/client_wait.c
+        client/flight.c
         mesh/mirror.c
         mesh/mirror_follow.c
         mesh/mirror_forward.c

@@ -197,17 +197,13 @@ static tf_err make_channel(tf_client *client, tf_slice name)
                                    .index = client->channel_count,
                                    .id_seed = XXH3_64bits_withSeed(&index, sizeof(index), rpc->hash_key),
                                    .retry_at = TF_NEVER,
-                                   .resend_at = TF_NEVER,
-                                   .resend_limit = TF_NEVER,
-                                   .window = UINT32_MAX,
                                    .open_request = {.kind = TF_REQUEST_OPEN, .channel = channel},
                                    .subscribe_request = {.kind = TF_REQUEST_SUBSCRIBE, .channel = channel},
                                    .close_request = {.kind = TF_REQUEST_CLOSE, .channel = channel},
                                    .confirm_request = {.kind = TF_REQUEST_CONFIRM, .channel = channel},
                                    .name_len = name.len};
     memcpy(channel->name, name.data, name.len);
-    tf_list_init(&channel->sends);
-    channel->cursor = &channel->sends.head;
+    tf_client_sends_init(channel);
     if (tf_map_put(&rpc->objects, channel->sink.local, (uintptr_t)&channel->sink) != TF_OK) {
         tf_free(rpc->mem, channel, sizeof(*channel));
         return TF_ERR_NOMEM;
@@ -341,19 +337,6 @@ tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_
     return TF_OK;
 }
 
-/* The send has its answer, and the application has it now. */
-static void give_back(tf_client *client, const tf_note *note)
-{
-    client->queued_items--;
-    client->queued_bytes -= note->weight;
-    bool has_room = client->queued_items <= client->config.queue_items / 2 &&
-                    client->queued_bytes <= client->config.queue_bytes / 2;
-    if (client->wants_room && has_room) {
-        client->wants_room = false;
-        client->has_room_event = true;
-    }
-}
-
 bool tf_client_next_event(tf_client *client, tf_client_event *out)
 {
     free_current(client);
@@ -381,7 +364,7 @@ bool tf_client_next_event(tf_client *client, tf_client_event *out)
         tf_client_cursor_handed(client->channels[note->event.channel], &note->event);
     }
     if (note->event.type == TF_CLIENT_ACK || note->event.type == TF_CLIENT_REFUSED) {
-        give_back(client, note);
+        tf_client_send_pulled(client->channels[note->event.channel], note->weight);
     }
     client->ask_count -= note->event.type == TF_CLIENT_ANSWER ? 1u : 0u;
     *out = note->event;
@@ -402,7 +385,7 @@ bool tf_client_is_in_use(const tf_client *client)
 
 bool tf_client_has_room(const tf_client *client)
 {
-    return client->queued_items < client->config.queue_items && client->queued_bytes < client->config.queue_bytes;
+    return client->loads[0].count < client->config.queue_items && client->loads[0].bytes < client->config.queue_bytes;
 }
 
 bool tf_client_has_unacked(const tf_client *client)
@@ -429,5 +412,5 @@ void tf_client_get_stats(const tf_client *client, tf_client_stats *out)
 {
     *out = client->stats;
     out->queued_items = client->queued_items;
-    out->queued_bytes = client->queued_bytes;
+    out->queued_bytes = client->loads[0].bytes + client->loads[1].bytes;
 }

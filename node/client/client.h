@@ -10,6 +10,7 @@
 #ifndef TF_NODE_CLIENT_H
 #define TF_NODE_CLIENT_H
 
+#include "node/base/traffic_public.h"
 #include "node/rpc/rpc.h"
 #include "node/rpc/calls.h"
 
@@ -24,7 +25,7 @@ typedef struct tf_client tf_client;
 typedef struct tf_client_config {
     uint64_t instance;      /* begins the client ids that are made here */
     uint32_t max_in_flight; /* wanted; at most what the peer announced is used. 0: that */
-    uint32_t queue_items;   /* sends accepted here and not yet answered: 4096 */
+    uint32_t queue_items;   /* unanswered sends of one channel: 4096. For all channels, see node/base/send_room.h */
     uint64_t queue_bytes;   /* 16 MiB; one send is always taken */
     tf_time retry_limit;    /* from a send's first refusal; then it is reported. 0: none */
     tf_time session_timeout; /* a send may arrive so long after it was sent; 0: TF_SESSION_TIMEOUT */
@@ -56,12 +57,18 @@ typedef struct tf_send {
     bool was_sent;      /* by an earlier process: this is a resend, */
     tf_time sent_ago;   /* and the first one was not longer ago */
     uint64_t cookie;    /* comes back with the answer */
+    tf_time drop_at;    /* from then on it is refused with TF_CLIENT_EXPIRED unless it is in flight; 0: never */
 } tf_send;
+
+#define TF_CLIENT_EXPIRED "expired" /* a refusal code; the event's `duplicate` says that an earlier attempt was made */
+
+/* Sets how the channel's sends are scheduled, including those that are queued. */
+void tf_client_set_traffic(tf_client *client, tf_time now, size_t channel, tf_traffic traffic);
 
 /* See tf_remote_set_last_ack. */
 void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int64_t timestamp_ms);
 
-/* Takes a send; the answer comes as TF_CLIENT_ACK or TF_CLIENT_REFUSED. TF_ERR_AGAIN: the queue is full, wait for
+/* Takes a send; the answer comes as TF_CLIENT_ACK or TF_CLIENT_REFUSED. TF_ERR_AGAIN: its queue is full, wait for
  * TF_CLIENT_ROOM; USAGE: bad client id; LIMIT_BYTES: larger than TF_BODY_MAX or TF_META_MAX; CLOSED: the channel was
  * refused; NOMEM. */
 TF_MUST_CHECK tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_send *send);
@@ -148,7 +155,7 @@ typedef enum tf_client_event_type {
     TF_CLIENT_PUBLISHED,       /* `name`: in each session */
     TF_CLIENT_PUBLISH_REFUSED, /* `name`, for good: it is not published any more */
     TF_CLIENT_WITHDRAWN,       /* `name` */
-    TF_CLIENT_ROOM             /* tf_client_send takes sends again */
+    TF_CLIENT_ROOM             /* a channel that gave TF_ERR_AGAIN takes sends again */
 } tf_client_event_type;
 
 typedef struct tf_client_event {

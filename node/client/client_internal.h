@@ -1,7 +1,7 @@
 /* What the files of the client share. Not for others.
  *
  * client.c        life, channels, binding, events
- * client_send.c   the queue of sends, their window, retries (S7)
+ * client_send.c   each channel's sends, as a source of the connection
  * client_batch.c  sends that share one request (C27)
  * client_sub.c    subscriptions: position, activities, gaps (P2)
  * client_cursor.c what is confirmed of a durable one (S10)
@@ -14,9 +14,11 @@
 #define TF_NODE_CLIENT_INTERNAL_H
 
 #include "node/base/keep.h"
+#include "node/base/send_room.h"
 #include "node/client/client.h"
-#include "node/rpc/batch.h"
+#include "node/client/flight.h"
 #include "node/rpc/rpc_internal.h"
+#include "node/rpc/source.h"
 
 struct tf_client_channel;
 
@@ -55,13 +57,7 @@ typedef struct tf_request {
 typedef struct tf_item {
     tf_note note; /* first: freed as a note */
     tf_request request;
-    tf_list_node in_channel; /* channel->sends, in order, until it has its answer */
-    bool in_flight;
-    bool was_sent;
-    tf_time sent_since; /* when it was sent first by us, or taken when another process did that; once was_sent */
-    tf_time sent_before; /* so long before that another process had sent it */
-    tf_time refused_since; /* TF_NEVER: never refused */
-    tf_refusal refused_for; /* the last time */
+    tf_queued queued; /* in channel->sends until it has its answer */
     uint64_t cookie;
     uint64_t id_hash; /* in client->ids while it is in flight. Two with one hash go one after the other */
     uint8_t id[TF_ACTIVITY_ID_MAX]; /* of the ack */
@@ -71,6 +67,11 @@ typedef struct tf_item {
     size_t body_len;
     uint8_t bytes[]; /* client id, meta, body */
 } tf_item;
+
+static inline tf_item *tf_item_of(tf_queued *queued)
+{
+    return TF_CONTAINER(queued, tf_item, queued);
+}
 
 static inline tf_slice tf_item_client_id(const tf_item *item)
 {
@@ -107,19 +108,16 @@ typedef struct tf_client_channel {
     bool close_wanted;
     bool close_requested;
     /* Sends */
-    tf_list sends;
+    tf_send_queue sends;
+    tf_source source;
+    tf_send_load load; /* of the sends whose answers were not pulled yet */
     /* For hashes of client ids, far from the seeds of other channels: XXH3 mixes a seed into a short input by xor, so that
      * under seeds that lie next to each other two ids that differ as their channels do would have the same hash. */
     uint64_t id_seed;
-    size_t in_flight;
-    uint32_t window;  /* grows back after a refusal; UINT32_MAX: no bound of its own */
-    bool recovering;  /* a retryable refusal came: when nothing is in flight, the oldest goes alone */
+    bool wants_room;
     bool has_last_ack;
     uint64_t mirror_window; /* the share of the window that a mirror allows */
-    tf_time resend_at;
-    tf_time resend_limit; /* a send is not sent again so long after its first time (S2); TF_NEVER: it always may */
     tf_seen last_ack; /* every unanswered send that was stored comes after it */
-    tf_list_node *cursor; /* the first that is not in flight; all before it are */
     /* Subscription */
     tf_sub_state sub;
     tf_from from;
@@ -171,8 +169,8 @@ struct tf_client {
     tf_note *current; /* given out last */
     size_t in_flight;
     size_t queued_items;
-    uint64_t queued_bytes;
-    bool wants_room;
+    tf_send_load loads[2]; /* of all channels; those that may be held (unmetered_only) share a room of their own */
+    bool wants_room;       /* for a channel that has no sends */
     bool has_room_event;
     uint64_t made; /* client ids */
     tf_time wake_at;
@@ -208,7 +206,7 @@ TF_MUST_CHECK tf_err tf_client_note_refusal(const tf_client_channel *channel, tf
                                             const tf_result_refusal *refusal, tf_note **out);
 
 /* -- client_batch.c -- */
-/* As tf_client_request, for the sends from the channel's cursor on. */
+/* As tf_client_request, for the channel's first waiting sends. */
 TF_MUST_CHECK tf_err tf_client_batch_request(tf_client_channel *channel, const tf_batch *sends);
 /* Frees the request, unless it waits for another result. */
 TF_MUST_CHECK tf_err tf_client_batch_resolved(tf_request *request, const tf_router_event *event);
@@ -222,10 +220,11 @@ void tf_client_wait_reset(tf_client *client);
 void tf_client_wait_refused(const tf_request *request, const tf_result_refusal *refusal);
 
 /* -- client_send.c -- */
-typedef enum tf_step { TF_STEP_SENT, TF_STEP_IDLE, TF_STEP_BLOCKED, TF_STEP_ERROR } tf_step;
-
-/* Sends the next send of the channel if it may go, in a batch with those that are ready behind it. */
-tf_step tf_client_send_step(tf_client_channel *channel, tf_err *err);
+void tf_client_sends_init(tf_client_channel *channel);
+/* Wakes, pauses or stops the channel's source, and sets the timer. */
+void tf_client_sends_schedule(tf_client_channel *channel);
+/* The application has pulled the answer to a send of this weight. */
+void tf_client_send_pulled(tf_client_channel *channel, size_t weight);
 TF_MUST_CHECK tf_err tf_client_send_acked(tf_item *item, const tf_router_event *event);
 /* Reports the ack, whose client id is not used. */
 void tf_client_send_done(tf_item *item, const tf_result_ack *ack);

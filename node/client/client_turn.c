@@ -75,7 +75,7 @@ static tf_err request_close(tf_client_channel *channel)
 
 static bool is_close_due(const tf_client_channel *channel)
 {
-    return channel->close_wanted && !channel->close_requested && tf_list_is_empty(&channel->sends);
+    return channel->close_wanted && !channel->close_requested && tf_send_queue_next(&channel->sends, NULL) == NULL;
 }
 
 static bool has_requests(const tf_client_channel *channel)
@@ -88,46 +88,36 @@ static bool has_requests(const tf_client_channel *channel)
     return node != &requests->head;
 }
 
-/* One request of the channel, if one is due. */
-static tf_step step(tf_client_channel *channel, tf_err *err)
+/* Makes one request of the channel other than a send, or sets *is_idle. TF_ERR_AGAIN: one is due but has to wait. */
+static tf_err step(tf_client_channel *channel, bool *is_idle)
 {
-    if (channel->open == TF_OPEN_REFUSED || channel->open == TF_OPEN_REQUESTED) {
-        return TF_STEP_IDLE;
+    *is_idle = channel->open == TF_OPEN_REFUSED || channel->open == TF_OPEN_REQUESTED ||
+               (channel->waiting && channel->client->rpc->now < channel->retry_at);
+    if (*is_idle) {
+        return TF_OK;
     }
-    if (channel->waiting) {
-        if (channel->client->rpc->now < channel->retry_at) {
-            return channel->open == TF_OPEN_DONE ? tf_client_send_step(channel, err) : TF_STEP_IDLE;
-        }
-        channel->waiting = false;
-        channel->retry_at = TF_NEVER;
+    channel->waiting = false;
+    channel->retry_at = TF_NEVER;
+    if (channel->open == TF_OPEN_NONE) { /* a refused open would free sends whose answers are still due */
+        return channel->deleted && has_requests(channel) ? TF_ERR_AGAIN : request_open(channel);
     }
-    if (channel->open == TF_OPEN_NONE && channel->deleted && has_requests(channel)) {
-        return TF_STEP_BLOCKED; /* a refused open would free them while their answers are still due */
+    if (channel->sub == TF_SUB_WANTED) {
+        return tf_client_sub_request(channel);
     }
-    if (channel->open == TF_OPEN_NONE) {
-        *err = request_open(channel);
-    } else if (channel->sub == TF_SUB_WANTED) {
-        *err = tf_client_sub_request(channel);
-    } else if (tf_client_sub_wants_more(channel)) {
-        *err = tf_client_sub_more(channel);
-    } else if (tf_client_cursor_is_due(channel)) {
-        *err = tf_client_cursor_request(channel);
-    } else if (is_close_due(channel)) {
-        *err = request_close(channel);
-    } else {
-        return tf_client_send_step(channel, err);
+    if (tf_client_sub_wants_more(channel)) {
+        return tf_client_sub_more(channel);
     }
-    if (*err == TF_OK) {
-        return TF_STEP_SENT;
+    if (tf_client_cursor_is_due(channel)) {
+        return tf_client_cursor_request(channel);
     }
-    return *err == TF_ERR_AGAIN ? TF_STEP_BLOCKED : TF_STEP_ERROR;
+    *is_idle = !is_close_due(channel);
+    return *is_idle ? TF_OK : request_close(channel);
 }
 
 static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)conn, (void)more;
     tf_client *client = TF_CONTAINER(service, tf_client, service);
-    tf_list_node *node = NULL;
     tf_err asked = tf_client_asks_push(client);
     if (asked == TF_OK) {
         asked = tf_client_names_push(client);
@@ -138,21 +128,20 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     if (asked != TF_OK) {
         return asked;
     }
-    while ((node = tf_list_first(&client->active)) != NULL) {
+    for (tf_list_node *node = client->active.head.next; node != &client->active.head;) {
         tf_client_channel *channel = TF_CONTAINER(node, tf_client_channel, in_active);
+        bool is_idle = false;
         tf_err err = TF_OK;
-        switch (step(channel, &err)) {
-        case TF_STEP_BLOCKED:
-            return TF_OK; /* an answer, or room in the queue, brings us here again */
-        case TF_STEP_ERROR:
+        while (err == TF_OK && !is_idle) {
+            err = step(channel, &is_idle);
+        }
+        if (err != TF_OK && err != TF_ERR_AGAIN) {
             return err;
-        case TF_STEP_IDLE:
-            tf_list_remove(node);
-            break;
-        case TF_STEP_SENT: /* the others first */
-            tf_list_remove(node);
-            tf_list_append(&client->active, node);
-            break;
+        }
+        tf_client_sends_schedule(channel);
+        node = node->next;
+        if (is_idle) { /* else an answer, or room in the queue, brings us here again */
+            tf_list_remove(&channel->in_active);
         }
     }
     return TF_OK;

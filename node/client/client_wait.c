@@ -25,7 +25,7 @@ static bool is_follower(const tf_request *request)
     if (request->kind != TF_REQUEST_SEND) {
         return false;
     }
-    return request != &TF_CONTAINER(request->channel->sends.head.next, tf_item, in_channel)->request;
+    return request != &tf_item_of(tf_send_queue_next(&request->channel->sends, NULL))->request;
 }
 
 static tf_slice at_most(tf_slice text, size_t len)

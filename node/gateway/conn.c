@@ -8,8 +8,6 @@
 #define FINISH (10 * TF_SECOND) /* for the sends of a client that has left */
 #define ANONYMOUS_BYTES ((size_t)64 << 10)
 #define OUTPUT_MAX (4 * TF_GW_OUTPUT_ROOM) /* input pauses at this much unwritten output */
-#define SEND_BYTES_MAX ((size_t)4 << 20)   /* and at this much in unanswered sends */
-#define WAITING_MAX 1024u                  /* and at this many sends that wait for the window */
 
 void tf_gw_conn_wake(tf_gw_conn *conn)
 {
@@ -78,8 +76,7 @@ static bool takes_messages(const tf_gw_conn *conn)
             return false;
         }
     }
-    return conn->send_bytes < SEND_BYTES_MAX && conn->waiting < WAITING_MAX &&
-           evbuffer_get_length(conn->socket.out) < OUTPUT_MAX;
+    return !tf_gw_sends_are_full(conn) && evbuffer_get_length(conn->socket.out) < OUTPUT_MAX;
 }
 
 /* G7: the hub does not run between the messages of one read. False: a message has to wait. */

@@ -7,6 +7,7 @@
 
 #include "node/base/list.h"
 #include "node/base/name.h"
+#include "node/base/send_queue.h"
 #include "node/gateway/gateway.h"
 #include "node/gateway/token.h"
 #include "node/http/socket.h"
@@ -135,9 +136,9 @@ typedef struct tf_gw_conn {
     json_t *query; /* members of hello that the query has given, until the hello */
     tf_list joins;
     size_t join_count;
-    size_t waiting;    /* sends that are not submitted yet */
+    size_t waiting;    /* sends that were never submitted */
     size_t submitted;  /* sends that the hub has not answered */
-    size_t send_bytes; /* of the sends that wait, are held or are submitted */
+    size_t send_bytes; /* of all queued sends */
     uint64_t received;
     uint64_t instance;
     uint64_t ids_made;
@@ -191,15 +192,13 @@ typedef struct tf_gw_join {
     uint64_t asked_epoch;         /* of the watermark that it subscribes from; TF_EPOCH_UNKNOWN: none */
     uint64_t replay_end;
     uint64_t max_body;
+    uint64_t max_in_flight; /* that the hub allows on this channel */
     size_t max_frame;       /* a message that needs a larger frame becomes a gap */
     struct evbuffer *batch; /* activities of the next activitySet */
     size_t batch_count;
-    tf_list waiting; /* sends, in order of arrival */
-    tf_list submitted;
-    tf_list held;    /* refused by the hub; the gateway retries them */
+    tf_send_queue sends;
     tf_list refused; /* refused by the hub; the client retries them */
     size_t refused_count;
-    tf_time retry_at;
     tf_err error;
     tf_gw_join_state state;
     bool uses_sets;
@@ -299,6 +298,11 @@ bool tf_gw_send_read_id(tf_gw_request *request, const json_t *frame);
 /* Refuses and counts a send that does not reach the hub. */
 void tf_gw_send_refuse(const tf_gw_request *request, tf_refusal refusal, const char *message);
 size_t tf_gw_text_max(const tf_gw_join *join);
+void tf_gw_sends_init(tf_gw_join *join);
+/* Whether the join may add a send to `total` in flight on its connection, of which `own` are its own. */
+bool tf_gw_sends_fit_window(const tf_gw_join *join, size_t total, size_t own);
+/* True if the connection's input has to pause until sends are answered. */
+bool tf_gw_sends_are_full(const tf_gw_conn *conn);
 void tf_gw_sends_add(const tf_gw_request *request, tf_slice body, tf_slice meta);
 tf_time tf_gw_sends_run(tf_gw_join *join, tf_time now);
 void tf_gw_sends_acked(const tf_port_ack *ack);

@@ -45,10 +45,7 @@ tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, const json_t *parame
                          .max_frame = tf_gw_frame_limit(parameters),
                          .batch = batch};
     memcpy(join->name, name.data, name.len);
-    tf_list_init(&join->waiting);
-    tf_list_init(&join->submitted);
-    tf_list_init(&join->held);
-    tf_list_init(&join->refused);
+    tf_gw_sends_init(join);
     tf_list_append(&conn->joins, &join->in_conn);
     conn->join_count++;
     return join;
@@ -227,10 +224,10 @@ tf_time tf_gw_join_run(tf_gw_join *join, tf_time now)
         tf_gw_conn_wake(join->conn);
     }
     if (is_working(join) && join->state == TF_GW_JOIN_READY && join->subscription == NULL &&
-        tf_list_is_empty(&join->submitted)) {
+        join->sends.in_flight == 0) {
         check_writer(join);
     }
-    if (is_working(join) && join->overflowed && tf_list_is_empty(&join->submitted)) {
+    if (is_working(join) && join->overflowed && join->sends.in_flight == 0) {
         tf_gw_join_end(join, TF_REFUSAL_UNAVAILABLE,
                        tf_slice_str("too many refused sends; rejoin and resend them in order"));
     }

@@ -25,7 +25,7 @@ static bool window_is_full(const tf_port *port)
     for (const tf_gw_join *join = NULL; (join = tf_gw_join_next(conn, join)) != NULL;) {
         in_flight += join->port == NULL ? 0 : tf_port_in_flight(join->port);
     }
-    return in_flight >= conn->gateway->window;
+    return !tf_gw_sends_fit_window(join_of(port), in_flight, tf_port_in_flight(port));
 }
 
 /* G7: clients do not report which refusals they have seen, so only their resends lift the order guard. */
@@ -47,6 +47,7 @@ static tf_err on_opened(tf_port *port, tf_local promise, tf_channel *channel, co
     tf_gw_join *join = join_of(port);
     join->channel = channel;
     join->max_body = result->max_body;
+    join->max_in_flight = result->max_in_flight;
     join->state = join->state == TF_GW_JOIN_ASKING ? TF_GW_JOIN_OPENED : join->state;
     *kept = true;
     on_wake(port);

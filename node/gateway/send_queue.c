@@ -1,13 +1,16 @@
 /* The sends of a join, from arrival to answer (G7). The hub judges each send and keeps the order guard. This file decides
  * when a send is submitted, and whether the gateway or the client retries it after a refusal. */
 #include "node/base/keep.h"
+#include "node/base/send_room.h"
 #include "node/gateway/internal.h"
 
 #define GUARD_WINDOWS 4u
+#define SHARED_WINDOW_MIN 4u             /* a smaller window is a strict limit for the connection */
+#define SEND_BYTES_MAX ((size_t)4 << 20) /* input pauses at this much in unanswered sends */
+#define WAITING_MAX 1024u                /* and at this many sends that wait for the window */
 
 typedef struct queued_send {
-    tf_list_node in_list;
-    tf_list *list; /* waiting, submitted or held */
+    tf_queued queued;
     tf_gw_request request;
     tf_args_send args;
     size_t size;
@@ -21,26 +24,24 @@ typedef struct refused_id {
     uint8_t bytes[TF_CLIENT_ID_MAX];
 } refused_id;
 
-static queued_send *send_at(tf_list_node *node)
+static queued_send *send_of(tf_queued *queued)
 {
-    return TF_CONTAINER(node, queued_send, in_list);
+    return TF_CONTAINER(queued, queued_send, queued);
 }
 
-/* A NULL list frees the send. */
-static void move(queued_send *send, tf_list *list)
+static bool is_new(const tf_queued *queued)
 {
-    tf_gw_join *join = send->request.join;
-    tf_gw_conn *conn = join->conn;
-    conn->submitted = conn->submitted + (list == &join->submitted) - (send->list == &join->submitted);
-    conn->waiting = conn->waiting + (list == &join->waiting) - (send->list == &join->waiting);
-    tf_list_remove(&send->in_list);
-    send->list = list;
-    if (list != NULL) {
-        tf_list_append(list, &send->in_list);
-    } else {
-        conn->send_bytes -= send->size;
-        tf_free(tf_edge_mem(), send, send->size);
-    }
+    return !queued->is_in_flight && queued->refused_for == TF_REFUSAL_NONE;
+}
+
+static void discard(queued_send *send)
+{
+    tf_gw_conn *conn = send->request.conn;
+    conn->submitted -= send->queued.is_in_flight;
+    conn->waiting -= is_new(&send->queued);
+    conn->send_bytes -= send->size;
+    tf_send_queue_remove(&send->request.join->sends, &send->queued);
+    tf_free(tf_edge_mem(), send, send->size);
 }
 
 /* True if the client had been told to retry this id. */
@@ -84,9 +85,23 @@ static bool waits_for_room(const tf_gw_request *request)
     return !request->conn->is_phoenix || request->is_post || request->client_id.len == 0;
 }
 
+/* Quiet joins may exceed the connection's window, up to twice its size. */
+bool tf_gw_sends_fit_window(const tf_gw_join *join, size_t total, size_t own)
+{
+    size_t window = join->conn->gateway->window;
+    size_t reserve = window < SHARED_WINDOW_MIN ? 0 : window;
+    return tf_send_window_has_room(window + reserve, reserve, total, own);
+}
+
+bool tf_gw_sends_are_full(const tf_gw_conn *conn)
+{
+    return conn->send_bytes >= SEND_BYTES_MAX || conn->waiting >= WAITING_MAX;
+}
+
 static bool has_room(const tf_gw_join *join)
 {
-    return join->conn->submitted < join->conn->gateway->window;
+    return tf_gw_sends_fit_window(join, join->conn->submitted, join->sends.in_flight) &&
+           join->sends.in_flight < join->max_in_flight;
 }
 
 static bool is_submitting(const tf_gw_join *join)
@@ -100,44 +115,63 @@ static void submit(queued_send *send)
     tf_gw_join *join = send->request.join;
     tf_port_call call = tf_gw_join_call(join, send);
     tf_args_send args = send->args;
-    move(send, &join->submitted);
+    join->conn->waiting -= is_new(&send->queued);
+    join->conn->submitted++;
+    tf_send_queue_sent(&join->sends, &send->queued, 0); /* without transit, the time is not used */
     tf_gw_join_note(join, tf_hub_send(&call, &args));
 }
 
-static void submit_waiting(tf_gw_join *join)
+/* The guard may be waiting for a resend by the client. Refused sends follow its order, and new ones wait for them all. */
+static queued_send *choose(const tf_gw_join *join, tf_queued *first)
 {
-    while (is_submitting(join) && tf_list_is_empty(&join->held) && !tf_list_is_empty(&join->waiting)) {
-        queued_send *send = send_at(join->waiting.head.next);
-        if (waits_for_room(&send->request) && !has_room(join)) {
-            return;
+    for (tf_queued *at = first; at != NULL; at = tf_send_queue_next(&join->sends, at)) {
+        tf_slice id = send_of(at)->args.client_id;
+        if (is_new(at)) {
+            return at == first ? send_of(at) : NULL;
         }
-        submit(send);
-    }
-}
-
-static queued_send *next_retry(const tf_gw_join *join)
-{
-    for (tf_list_node *at = join->held.head.next; at != &join->held.head; at = at->next) {
-        queued_send *send = send_at(at);
-        tf_slice id = send->args.client_id;
         if (tf_port_guard_allows(join->port, join->channel, id) ||
             !tf_port_guard_lists(join->port, join->channel, id)) {
-            return send;
+            return send_of(at);
         }
     }
     return NULL;
 }
 
+static tf_err submit_next(tf_send_queue *queue, tf_queued *first)
+{
+    tf_gw_join *join = TF_CONTAINER(queue, tf_gw_join, sends);
+    queued_send *send = is_submitting(join) ? choose(join, first) : NULL;
+    if (send == NULL || ((!is_new(first) || waits_for_room(&send->request)) && !has_room(join))) {
+        return TF_ERR_AGAIN;
+    }
+    submit(send);
+    return TF_OK;
+}
+
+void tf_gw_sends_init(tf_gw_join *join)
+{
+    static const tf_send_handlers handlers = {.submit = submit_next};
+    tf_send_queue_init(&join->sends, &handlers);
+    tf_list_init(&join->refused);
+}
+
+/* Sends that wait for an unavailable home can keep the input paused for hours, and the other joins with it. */
+static bool blocks_others(const tf_gw_join *join)
+{
+    const tf_queued *oldest = tf_send_queue_next(&join->sends, NULL);
+    return oldest != NULL && oldest->refused_for == TF_REFUSAL_UNAVAILABLE && join->channel->upstream != NULL &&
+           join->conn->join_count > 1 && tf_gw_sends_are_full(join->conn) && join->sends.resend_at != TF_NEVER;
+}
+
 tf_time tf_gw_sends_run(tf_gw_join *join, tf_time now)
 {
-    for (queued_send *send; is_submitting(join) && has_room(join) && (send = next_retry(join)) != NULL;) {
-        if (now < join->retry_at) {
-            return join->retry_at;
-        }
-        submit(send);
+    while (tf_send_queue_step(&join->sends, now) == TF_OK) {
     }
-    submit_waiting(join);
-    return TF_NEVER;
+    if (!join->overflowed && blocks_others(join)) {
+        join->overflowed = true;
+        tf_gw_conn_wake(join->conn);
+    }
+    return tf_send_queue_deadline(&join->sends);
 }
 
 void tf_gw_sends_add(const tf_gw_request *request, tf_slice body, tf_slice meta)
@@ -164,11 +198,12 @@ void tf_gw_sends_add(const tf_gw_request *request, tf_slice body, tf_slice meta)
     send->request.client_id.data = send->args.client_id.data;
     send->request.reply_to = reply_to.len == 0 ? NULL : (const char *)tf_keep(&at, reply_to).data;
     conn->send_bytes += size;
+    conn->waiting++;
+    tf_send_queue_add(&join->sends, &send->queued, 0);
     if (is_submitting(join) && forget_refusal(join, id)) {
         submit(send); /* its place in the order is before all that wait */
     } else {
-        move(send, &join->waiting);
-        submit_waiting(join);
+        (void)tf_gw_sends_run(join, tf_edge_now());
     }
 }
 
@@ -186,9 +221,8 @@ static queued_send *take_answer(tf_local promise)
 void tf_gw_sends_acked(const tf_port_ack *ack)
 {
     queued_send *send = take_answer(ack->promise);
-    send->request.join->retry_at = 0;
     tf_gw_ack(&send->request, &ack->result);
-    move(send, NULL);
+    discard(send);
 }
 
 void tf_gw_sends_refused(tf_local promise, const tf_result_refusal *refusal)
@@ -199,30 +233,26 @@ void tf_gw_sends_refused(tf_local promise, const tf_result_refusal *refusal)
     join->overflowed = join->overflowed || tf_port_guard_has_overflowed(join->port, join->channel);
     /* The hub refuses without a guard entry when this port already waits for the same id. */
     bool is_guarded = join->overflowed || tf_port_guard_lists(join->port, join->channel, id);
-    bool waits = tf_refusal_find(refusal->code) == TF_REFUSAL_TOO_MANY_IN_FLIGHT &&
-                 (waits_for_room(&send->request) || !is_guarded);
+    tf_refusal cause = tf_refusal_find(refusal->code);
+    bool waits = cause == TF_REFUSAL_TOO_MANY_IN_FLIGHT && (waits_for_room(&send->request) || !is_guarded);
     if (refusal->retryable && (waits || send->request.client_id.len == 0)) {
-        join->retry_at = tf_time_add(tf_edge_now(), tf_time_max(refusal->retry_after_ms, 1) * TF_MS);
-        move(send, &join->held);
+        join->conn->submitted--;
+        (void)tf_send_queue_retry(&join->sends, &send->queued, tf_edge_now(), cause, tf_time_max(refusal->retry_after_ms, 1));
         return;
     }
     tf_gw_refuse(&send->request, refusal, refusal->retryable ? note_refusal(join, id) : tf_slice_of(NULL, 0));
-    move(send, NULL);
+    discard(send);
 }
 
 bool tf_gw_sends_are_advancing(const tf_gw_join *join)
 {
-    return !tf_list_is_empty(&join->submitted) || next_retry(join) != NULL ||
-           (!tf_list_is_empty(&join->waiting) && tf_list_is_empty(&join->held));
+    return join->sends.in_flight > 0 || choose(join, tf_send_queue_next(&join->sends, NULL)) != NULL;
 }
 
 void tf_gw_sends_clear(tf_gw_join *join)
 {
-    tf_list *lists[] = {&join->waiting, &join->submitted, &join->held};
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
-        while (!tf_list_is_empty(lists[i])) {
-            move(send_at(lists[i]->head.next), NULL);
-        }
+    for (tf_queued *queued; (queued = tf_send_queue_next(&join->sends, NULL)) != NULL;) {
+        discard(send_of(queued));
     }
     while (!tf_list_is_empty(&join->refused)) {
         (void)forget_refusal(join, TF_CONTAINER(join->refused.head.next, refused_id, in_list)->id);

@@ -1,6 +1,7 @@
 /* The sender's side of a send that goes to the channel's home (N10): its window and its answer. */
 #include <xxhash.h>
 
+#include "node/base/send_room.h"
 #include "node/hub/hub_mirror.h"
 
 /* A sender has one window for all channels. Sends that wait for one home must leave most of it free. */
@@ -10,6 +11,7 @@ uint32_t tf_hub_forward_window(const tf_hub *hub, const tf_channel *channel)
 {
     uint32_t own = (hub->config.max_in_flight + WINDOW_SHARE - 1) / WINDOW_SHARE;
     uint64_t home = channel->upstream->max_in_flight;
+    home -= home / TF_SEND_RESERVE_PART;
     return home != 0 && home < own ? (uint32_t)home : own;
 }
 
@@ -19,6 +21,12 @@ static uint64_t key_of(const tf_origin *origin, const tf_channel *channel)
     return XXH3_64bits(parts, sizeof(parts));
 }
 
+/* The key of one channel's part of the count under `key`. */
+static uint64_t channel_key_of(uint64_t key, const tf_channel *channel)
+{
+    return key + channel->object.local;
+}
+
 static uint64_t count_of(const tf_port *port, uint64_t key)
 {
     uint64_t count = 0;
@@ -26,9 +34,16 @@ static uint64_t count_of(const tf_port *port, uint64_t key)
     return count;
 }
 
+/* Quiet channels may exceed the window by a quarter, as far as the home allows. */
 bool tf_hub_forward_has_room(const tf_port_call *call, const tf_origin *origin)
 {
-    return count_of(call->port, key_of(origin, call->channel)) < tf_hub_forward_window(call->hub, call->channel);
+    uint64_t key = key_of(origin, call->channel);
+    uint64_t window = tf_hub_forward_window(call->hub, call->channel);
+    uint64_t home = call->channel->upstream->max_in_flight;
+    uint64_t most = window + (window + 3) / 4;
+    most = home != 0 && home < most ? home : most;
+    return tf_send_window_has_room(most, most - window, count_of(call->port, key),
+                                   count_of(call->port, channel_key_of(key, call->channel)));
 }
 
 static void set_count(tf_port *port, uint64_t key, uint64_t count)
@@ -41,16 +56,24 @@ static void set_count(tf_port *port, uint64_t key, uint64_t count)
     TF_ASSERT(err == TF_OK); /* the key exists, or has a reserved place */
 }
 
+static void add_to_counts(const tf_pending *send, int64_t change)
+{
+    tf_port *port = send->first.port;
+    uint64_t own = channel_key_of(send->hash, send->channel);
+    set_count(port, send->hash, count_of(port, send->hash) + (uint64_t)change);
+    set_count(port, own, count_of(port, own) + (uint64_t)change);
+}
+
 tf_err tf_hub_forward(tf_pending *send, const tf_origin *origin, uint64_t hops)
 {
     tf_port *port = send->first.port;
-    tf_err err = tf_map_reserve(&port->forwarded, 2);
+    tf_err err = tf_map_reserve(&port->forwarded, 3);
     if (err == TF_OK) {
         err = port->hub->mirror_handlers->forward(send, hops);
     }
     if (err == TF_OK) {
         send->hash = key_of(origin, send->channel);
-        set_count(port, send->hash, count_of(port, send->hash) + 1);
+        add_to_counts(send, 1);
     }
     return err;
 }
@@ -58,7 +81,7 @@ tf_err tf_hub_forward(tf_pending *send, const tf_origin *origin, uint64_t hops)
 static void finish(tf_hub *hub, tf_pending *send)
 {
     if (send->first.port != NULL) {
-        set_count(send->first.port, send->hash, count_of(send->first.port, send->hash) - 1);
+        add_to_counts(send, -1);
     }
     tf_hub_pending_free(hub, send);
 }

@@ -203,6 +203,11 @@ static tf_err push_one(tf_mirror *mirror, forward *f)
     return err;
 }
 
+bool tf_mirror_has_sends(const tf_mirror *mirror)
+{
+    return !tf_list_is_empty(&mirror->unsent);
+}
+
 tf_err tf_mirror_sends_push(tf_mirror *mirror)
 {
     const tf_home *home = mirror->call.home;

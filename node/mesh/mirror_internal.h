@@ -146,6 +146,7 @@ void tf_mirror_close(tf_mirror *mirror);
 /* -- mirror_forward.c -- */
 tf_refusal tf_mirror_judge(const tf_channel *channel, const tf_args_send *send, tf_slice *message);
 TF_MUST_CHECK tf_err tf_mirror_forward(tf_pending *send, uint64_t hops);
+bool tf_mirror_has_sends(const tf_mirror *mirror); /* that wait to be forwarded */
 TF_MUST_CHECK tf_err tf_mirror_sends_push(tf_mirror *mirror);
 /* Sends in flight get no answer any more, and wait to be sent again. */
 void tf_mirror_sends_reset(tf_mirror *mirror);

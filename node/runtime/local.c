@@ -29,7 +29,7 @@ static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_optio
                              .max_message = TF_MESSAGE_MAX,
                              .error = &local->error,
                              .owner = local};
-    local->retry_limit = options->retry_limit;
+    local->sends.requests.retry_limit = local->controls.requests.retry_limit = options->retry_limit;
     local->retry = evtimer_new(node->base, on_retry, local);
     tf_local_item *item = local->retry == NULL ? NULL : tf_local_item_new(local, TF_LOCAL_OPEN, name.len);
     if (item == NULL) {
@@ -50,10 +50,8 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
         return TF_ERR_NOMEM;
     }
     *local = (tf_local_channel){.node = node, .instance = tf_rand_u64(node->rand)};
-    tf_list_init(&local->sends.waiting);
-    tf_list_init(&local->sends.submitted);
-    tf_list_init(&local->controls.waiting);
-    tf_list_init(&local->controls.submitted);
+    tf_send_queue_init(&local->sends.requests, &tf_local_handlers);
+    tf_send_queue_init(&local->controls.requests, &tf_local_handlers);
     tf_list_append(&node->locals, &local->in_node);
     tf_err err = start(local, name, options != NULL ? options : &(tf_local_options){0});
     if (err != TF_OK) {
@@ -64,9 +62,10 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
     return TF_OK;
 }
 
-/* Frees the items of one handle, or of all if `local` is NULL. */
-static void discard(tf_node *node, tf_list *list, const tf_local_channel *local)
+/* Frees the events of one handle, or of all if `local` is NULL. */
+static void discard(tf_node *node, const tf_local_channel *local)
 {
+    tf_list *list = &node->local_events;
     for (tf_list_node *at = list->head.next, *next = NULL; at != &list->head; at = next) {
         tf_local_item *item = TF_CONTAINER(at, tf_local_item, in_list);
         next = at->next;
@@ -84,11 +83,8 @@ void tf_local_free(tf_local_channel *local)
     }
     tf_node *node = local->node;
     tf_port_free(local->port);
-    discard(node, &local->sends.waiting, local);
-    discard(node, &local->sends.submitted, local);
-    discard(node, &local->controls.waiting, local);
-    discard(node, &local->controls.submitted, local);
-    discard(node, &node->local_events, local);
+    tf_local_refuse_all(local);
+    discard(node, local);
     if (node->local_room == local) {
         node->local_room = NULL;
     }
@@ -101,7 +97,7 @@ void tf_local_free(tf_local_channel *local)
 
 void tf_locals_free(tf_node *node)
 {
-    discard(node, &node->local_events, NULL);
+    discard(node, NULL);
     while (!tf_list_is_empty(&node->locals)) {
         tf_local_free(TF_CONTAINER(node->locals.head.next, tf_local_channel, in_node));
     }
@@ -134,8 +130,7 @@ tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send)
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
-    item->queued_at = send->was_sent ? tf_edge_now() : 0;
-    item->sent_ago = send->sent_ago;
+    item->queued = (tf_queued){.was_sent = send->was_sent, .sent_before = send->sent_ago};
     item->event.cookie = send->cookie;
     item->event.client_id = tf_keep(&item->spare, id);
     item->args.send = (tf_args_send){.client_id = item->event.client_id, .expires_ms = (uint64_t)send->expires_ms};
@@ -201,8 +196,9 @@ tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq)
         return TF_OK;
     }
     /* Consecutive confirms merge, which bounds their number. */
-    const tf_list *waiting = &local->controls.waiting;
-    tf_local_item *item = tf_list_is_empty(waiting) ? NULL : TF_CONTAINER(waiting->head.prev, tf_local_item, in_list);
+    const tf_send_queue *queue = &local->controls.requests;
+    tf_local_item *item =
+        tf_send_queue_waiting(queue) == NULL ? NULL : TF_CONTAINER(queue->sends.head.prev, tf_local_item, queued.in_queue);
     tf_err err = item != NULL && item->kind == TF_LOCAL_CONFIRM ? TF_OK : control(local, TF_LOCAL_CONFIRM, 0, &item);
     if (err == TF_OK) {
         local->confirmed = seq + 1;

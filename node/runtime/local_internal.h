@@ -1,12 +1,13 @@
 /* The embedding program's use of the node's own channels, through one hub port per handle.
  *
  * local.c        the API: handles, requests, events
- * local_queue.c  submits requests in order and retries them
+ * local_queue.c  submits requests, and reports their refusals
  * local_port.c   the port binding: turns the hub's output into events */
 #ifndef TF_NODE_RUNTIME_LOCAL_INTERNAL_H
 #define TF_NODE_RUNTIME_LOCAL_INTERNAL_H
 
 #include "node/base/keep.h"
+#include "node/base/send_queue.h"
 #include "node/hub/port.h"
 #include "node/runtime/node_internal.h"
 
@@ -28,12 +29,10 @@ typedef enum tf_local_kind {
 /* A request or an event. A request turns into the event that answers it, so an ack or refusal needs no memory. Its
  * address is its cookie at the port. */
 typedef struct tf_local_item {
-    tf_list_node in_list; /* of its queue, then node->local_events */
+    tf_queued queued;
+    tf_list_node in_list; /* of node->local_events */
     tf_local_kind kind;
     struct tf_local_queue *queue; /* charged for the item until it is pulled; NULL: charged to event_bytes */
-    tf_time refused_since;
-    tf_time queued_at; /* of a send with was_sent; otherwise 0 */
-    tf_time sent_ago;
     union {
         tf_args_open open;
         tf_args_send send;
@@ -48,10 +47,7 @@ typedef struct tf_local_item {
 } tf_local_item;
 
 typedef struct tf_local_queue {
-    tf_list waiting;
-    tf_list submitted; /* in flight, or refused and to be retried */
-    size_t in_flight;
-    tf_time retry_at; /* 0: no retry is pending */
+    tf_send_queue requests;
     size_t count;
     size_t bytes;
 } tf_local_queue;
@@ -68,7 +64,6 @@ struct tf_local_channel {
     uint64_t refusals;   /* so far */
     uint64_t instance;
     uint64_t ids_made;
-    tf_time retry_limit;
     struct event *retry;
     tf_local_queue sends;
     tf_local_queue controls; /* separate, so that reading continues while sends wait for disk space */
@@ -86,6 +81,7 @@ struct tf_local_channel {
 };
 
 extern const tf_port_binding tf_local_binding;
+extern const tf_send_handlers tf_local_handlers;
 
 /* An item with room for `bytes`. NULL: no memory. */
 tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, size_t bytes);
@@ -100,5 +96,7 @@ void tf_local_enqueue(tf_local_queue *queue, tf_local_item *item);
 void tf_local_emit(tf_local_item *item, tf_node_event_type type);
 /* Schedules a retry of the request, or reports the refusal. */
 void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_after_ms);
+/* Answers every queued request with local->refusal. The port must be freed. */
+void tf_local_refuse_all(tf_local_channel *local);
 
 #endif

@@ -20,13 +20,11 @@ static uint64_t count_refusals(const tf_port *port)
     return local->refusals;
 }
 
-/* The request that an answer belongs to. It is no longer in flight. */
+/* The request that an answer belongs to. */
 static tf_local_item *take(tf_port *port, tf_local promise)
 {
-    tf_local_item *item = (tf_local_item *)(uintptr_t)promise;
-    item->queue->in_flight--;
     wake(port);
-    return item;
+    return (tf_local_item *)(uintptr_t)promise;
 }
 
 static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const tf_result_open *result, bool *kept)

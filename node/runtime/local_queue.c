@@ -1,5 +1,5 @@
-/* Submits a local channel's requests to its port. After a retryable refusal a queue pauses until everything in flight
- * is answered, then starts again at its oldest request (S7). */
+/* Submits a local channel's requests to its port, and reports their refusals. */
+#include "node/hub/hub_mirror.h"
 #include "node/runtime/local_internal.h"
 
 tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, size_t bytes)
@@ -7,7 +7,7 @@ tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, si
     size_t size = sizeof(tf_local_item) + bytes;
     tf_local_item *item = tf_alloc(local->node->mem, size);
     if (item != NULL) {
-        *item = (tf_local_item){.kind = kind, .refused_since = TF_NEVER, .event.local_channel = local, .size = size};
+        *item = (tf_local_item){.kind = kind, .event.local_channel = local, .size = size};
         item->spare = item->bytes;
     }
     return item;
@@ -17,6 +17,7 @@ void tf_local_detach(tf_local_item *item)
 {
     tf_list_remove(&item->in_list);
     if (item->queue != NULL) {
+        tf_send_queue_remove(&item->queue->requests, &item->queued);
         item->queue->count--;
         item->queue->bytes -= item->size;
         item->queue = NULL;
@@ -44,7 +45,7 @@ void tf_local_enqueue(tf_local_queue *queue, tf_local_item *item)
     item->queue = queue;
     queue->count++;
     queue->bytes += item->size;
-    tf_list_append(&queue->waiting, &item->in_list);
+    tf_send_queue_add(&queue->requests, &item->queued, item->queued.was_sent ? tf_edge_now() : 0);
     tf_local_wake(item->event.local_channel);
 }
 
@@ -52,8 +53,11 @@ void tf_local_emit(tf_local_item *item, tf_node_event_type type)
 {
     tf_local_channel *local = item->event.local_channel;
     item->event.type = type;
-    local->event_bytes += item->queue == NULL ? item->size : 0;
-    tf_list_remove(&item->in_list);
+    if (item->queue != NULL) {
+        tf_send_queue_remove(&item->queue->requests, &item->queued);
+    } else {
+        local->event_bytes += item->size;
+    }
     tf_list_append(&local->node->local_events, &item->in_list);
     local->node->awake = true;
 }
@@ -73,28 +77,41 @@ static void report(tf_local_item *item, tf_refusal refusal)
 
 static void report_unknown(tf_local_item *item)
 {
-    item->event.code = tf_slice_str("unknown");
+    item->event.code = tf_slice_str(TF_SEND_UNKNOWN);
     item->event.text = tf_slice_str("the message may or may not be stored");
     tf_local_emit(item, TF_EVENT_REFUSED);
 }
 
-void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_after_ms)
+static void refuse(tf_local_item *item, tf_refusal refusal)
 {
     tf_local_channel *local = item->event.local_channel;
-    tf_time now = tf_edge_now();
-    item->refused_since = tf_time_min(item->refused_since, now);
-    tf_time last = local->retry_limit == 0 ? TF_NEVER : tf_time_add(item->refused_since, local->retry_limit);
-    if (tf_refusal_is_retryable(refusal) && now < last) {
-        item->queue->retry_at = tf_time_min(last, tf_time_add(now, retry_after_ms * TF_MS));
-    } else if (item->kind == TF_LOCAL_OPEN) {
+    if (item->kind == TF_LOCAL_OPEN) {
         tf_local_detach(item);
         local->open = item;
         local->refusal = refusal;
         local->error = TF_ERR_CLOSED;
-    } else if (refusal == TF_REFUSAL_NONE) { /* a forwarded send whose outcome is unknown */
+    } else if (refusal == TF_REFUSAL_NONE) { /* the outcome of the send is unknown */
         report_unknown(item);
     } else {
         report(item, refusal);
+    }
+}
+
+static tf_err give_up(tf_queued *queued, tf_send_fate fate)
+{
+    refuse(TF_CONTAINER(queued, tf_local_item, queued), fate == TF_SEND_TOO_OLD ? TF_REFUSAL_NONE : queued->refused_for);
+    return TF_OK;
+}
+
+void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_after_ms)
+{
+    if (!tf_refusal_is_retryable(refusal)) {
+        refuse(item, refusal);
+        return;
+    }
+    tf_send_fate fate = tf_send_queue_retry(&item->queue->requests, &item->queued, tf_edge_now(), refusal, retry_after_ms);
+    if (fate != TF_SEND_KEPT) {
+        (void)give_up(&item->queued, fate);
     }
 }
 
@@ -119,86 +136,84 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
     TF_UNREACHABLE();
 }
 
-/* A resend whose client id the store may have forgotten could be stored twice (S2). */
-static bool is_too_old(const tf_local_channel *local, const tf_local_item *item)
+static size_t send_window(const tf_local_channel *local)
 {
-    const tf_retention *keeps = local->channel == NULL ? NULL : local->channel->keeps;
-    if (item->queued_at == 0 || keeps == NULL || keeps->dedup_age_ms == 0) {
-        return false;
-    }
-    return tf_time_add(item->sent_ago, tf_edge_now() - item->queued_at) / TF_MS >= keeps->dedup_age_ms;
+    const tf_hub *hub = local->node->hub;
+    return local->channel->upstream != NULL ? tf_hub_forward_window(hub, local->channel) : tf_hub_max_in_flight(hub);
 }
 
-static void submit(tf_local_channel *local, tf_local_queue *queue, tf_local_item *item)
+static uint64_t dedup_age_ms(const tf_channel *channel)
 {
+    if (channel->upstream != NULL && channel->upstream->max_in_flight != 0) {
+        return channel->upstream->dedup_age_ms;
+    }
+    return channel->keeps == NULL ? 0 : channel->keeps->dedup_age_ms;
+}
+
+static tf_err submit(tf_send_queue *queue, tf_queued *first)
+{
+    tf_local_item *item = TF_CONTAINER(first, tf_local_item, queued);
+    tf_local_channel *local = item->event.local_channel;
+    if (local->error != TF_OK || (local->channel == NULL && item->kind != TF_LOCAL_OPEN)) {
+        return TF_ERR_AGAIN;
+    }
+    if (queue->in_flight >= (item->kind == TF_LOCAL_SEND ? send_window(local) : TF_LOCAL_CONTROL_WINDOW)) {
+        return TF_ERR_AGAIN;
+    }
     if (item->kind == TF_LOCAL_CONFIRM && /* TF_EVENT_ENDED or an epoch gap is its answer */
         (local->subscription == NULL || item->args.confirm.next > local->confirmed)) {
         tf_local_detach(item);
         tf_local_item_free(local->node, item);
-    } else if (is_too_old(local, item)) {
-        report_unknown(item);
-    } else {
-        tf_list_remove(&item->in_list);
-        tf_list_append(&queue->submitted, &item->in_list);
-        queue->in_flight++;
-        tf_err err = request(local, item);
-        local->error = local->error != TF_OK ? local->error : err;
+        return TF_OK;
     }
+    tf_send_queue_sent(queue, first, 0); /* without transit, the time is not used */
+    tf_err err = request(local, item);
+    local->error = local->error != TF_OK ? local->error : err;
+    return TF_OK;
 }
+
+const tf_send_handlers tf_local_handlers = {submit, give_up};
 
 /* Returns the time of the next retry. */
-static tf_time push(tf_local_channel *local, tf_local_queue *queue, size_t window)
+static tf_time push(tf_send_queue *queue)
 {
-    if (queue->retry_at != 0 && queue->in_flight == 0 && queue->retry_at <= tf_edge_now()) {
-        queue->retry_at = 0;
-        while (!tf_list_is_empty(&queue->submitted)) {
-            tf_list_node *newest = queue->submitted.head.prev;
-            tf_list_remove(newest);
-            tf_list_insert(queue->waiting.head.next, newest);
-        }
+    tf_time now = tf_edge_now();
+    while (tf_send_queue_step(queue, now) == TF_OK) {
     }
-    while (local->error == TF_OK && queue->retry_at == 0 && queue->in_flight < window &&
-           !tf_list_is_empty(&queue->waiting)) {
-        tf_local_item *item = TF_CONTAINER(queue->waiting.head.next, tf_local_item, in_list);
-        if (local->channel == NULL && item->kind != TF_LOCAL_OPEN) {
-            break;
-        }
-        submit(local, queue, item);
-    }
-    return queue->retry_at != 0 && queue->in_flight == 0 ? queue->retry_at : TF_NEVER;
+    return tf_send_queue_deadline(queue);
 }
 
-static void report_all(tf_list *list, tf_refusal refusal)
+void tf_local_refuse_all(tf_local_channel *local)
 {
-    while (!tf_list_is_empty(list)) {
-        report(TF_CONTAINER(list->head.next, tf_local_item, in_list), refusal);
+    tf_queued *queued = NULL;
+    while ((queued = tf_send_queue_next(&local->controls.requests, NULL)) != NULL) {
+        report(TF_CONTAINER(queued, tf_local_item, queued), local->refusal);
+    }
+    while ((queued = tf_send_queue_next(&local->sends.requests, NULL)) != NULL) {
+        refuse(TF_CONTAINER(queued, tf_local_item, queued), queued->is_in_flight ? TF_REFUSAL_NONE : local->refusal);
     }
 }
 
 /* The open was refused or the port failed: every request still gets its answer. */
 static void shut(tf_local_channel *local)
 {
-    tf_refusal refusal = local->refusal != TF_REFUSAL_NONE ? local->refusal : TF_REFUSAL_INTERNAL;
+    local->refusal = local->refusal != TF_REFUSAL_NONE ? local->refusal : TF_REFUSAL_INTERNAL;
     tf_port_free(local->port);
     local->port = NULL;
     local->channel = NULL;
     if (local->open != NULL) {
-        report(local->open, refusal);
+        report(local->open, local->refusal);
         local->open = NULL;
     }
-    report_all(&local->controls.submitted, refusal);
-    report_all(&local->controls.waiting, refusal);
-    while (!tf_list_is_empty(&local->sends.submitted)) {
-        report_unknown(TF_CONTAINER(local->sends.submitted.head.next, tf_local_item, in_list));
-    }
-    report_all(&local->sends.waiting, refusal);
+    tf_local_refuse_all(local);
 }
 
 static void run(tf_local_channel *local)
 {
     bool more = false;
-    tf_time controls = push(local, &local->controls, TF_LOCAL_CONTROL_WINDOW);
-    tf_time sends = push(local, &local->sends, tf_hub_max_in_flight(local->node->hub));
+    tf_time controls = push(&local->controls.requests);
+    local->sends.requests.dedup_age_ms = local->channel == NULL ? 0 : dedup_age_ms(local->channel);
+    tf_time sends = push(&local->sends.requests);
     tf_err err = local->error != TF_OK ? local->error : tf_port_serve(local->port, &more);
     if (err != TF_OK) {
         local->error = err;

@@ -490,7 +490,7 @@ START_TEST(client_time_that_passes_without_a_session_asks_for_nothing)
     answer_open(&s, TF_NEVER / TF_MS); /* as good as for ever */
     ck_assert_uint_eq(times_asked(&s, "publish"), 1);
     ck_assert_uint_eq(times_asked(&s, "trim"), 1);
-    ck_assert_uint_eq(s.cw.clients[0]->channels[0]->resend_limit, TF_NEVER);
+    ck_assert_uint_eq(s.cw.clients[0]->wake_at, TF_NEVER);
     end(&s);
 }
 END_TEST
