@@ -189,11 +189,11 @@ START_TEST(scenario_all_mistakes_are_told_not_only_the_first)
     ck_assert_uint_eq(errors.count, 3);
     ck_assert_uint_eq(errors.list[2].line, 5);
     static char many[4000] = "[nodes]\n";
-    for (size_t i = 0; i < 2 * TF_SCENARIO_ERRORS_MAX; i++) {
+    for (size_t i = 0; i < (size_t)2 * TF_SCENARIO_ERRORS_MAX; i++) {
         memcpy(many + strlen(many), "nonsense\n", 10);
     }
     ck_assert(!parse(many));
-    ck_assert_uint_eq(errors.count, 2 * TF_SCENARIO_ERRORS_MAX);
+    ck_assert_uint_eq(errors.count, (size_t)2 * TF_SCENARIO_ERRORS_MAX);
 }
 END_TEST
 
