@@ -1,5 +1,6 @@
 /* One run of a scenario in virtual time: whole nodes in one process, on nets that are hurt as the file says. It follows
  * from the scenario and its seed, and takes as long as the nodes have to do, not as the day lasts. */
+#include <math.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -293,14 +294,34 @@ static sim_node *make_relay(sim *m)
     return cluster_relay(m->cluster, &config);
 }
 
+/* A backlog needs TCP's congestion control to be modeled, unless the scenario has a fault that this model lacks. */
+static bool uses_bottleneck(const tf_scenario *s)
+{
+    bool uses = false;
+    for (uint32_t i = 0; i < s->flow_count; i++) {
+        uses = uses || isinf(s->flows[i].rate);
+    }
+    for (const tf_scenario_step *step = s->steps; step < s->steps + s->step_count; step++) {
+        bool is_limit = step->fault == TF_FAULT_RATE || step->fault == TF_FAULT_QUEUE;
+        uses = uses && step->fault != TF_FAULT_BLOAT && step->fault != TF_FAULT_JITTER &&
+               (!is_limit || step->routes == TF_ROUTES_BOTH);
+    }
+    return uses;
+}
+
 static void make_uplinks(tf_lab_sim_client *c, const tf_scenario_node *client, bearer *b)
 {
-    bearer_set_uplinks(
-        b, &(bearer_uplinks){.count = client->uplink_count, .metered = client->metered, .copies = client->copies});
+    bearer_set_uplinks(b, &(bearer_uplinks){.count = client->uplink_count,
+                                            .metered = client->metered,
+                                            .copies = client->copies,
+                                            .bond = client->is_bonded,
+                                            .max_delay = client->max_delay_ms * TF_MS});
     c->uplink_count = tf_scenario_route_count(client) / TF_ROUTE_COUNT;
     for (unsigned i = 0; i < c->uplink_count; i++) {
         tf_lab_sim_routes_init(&c->uplinks[i], bearer_uplink(b, i));
-        if (client->uplink_count > 0) {
+        if (client->uplink_count > 0 && uses_bottleneck(c->player.s)) {
+            net_use_bottleneck(bearer_net(c->uplinks[i].bearer), CONGESTION_CUBIC);
+        } else if (client->uplink_count > 0) {
             net_share_line(bearer_net(c->uplinks[i].bearer));
         }
     }

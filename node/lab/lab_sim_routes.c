@@ -107,6 +107,8 @@ void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_w
         set_path(net_path_of(n, end_of(way)), state->value);
         return;
     }
+    *net_bottleneck_of(n, end_of(way)) =
+        (net_bottleneck){.rate = rate_of(state->value), .queue = queue_of(state->value)};
     set_pipe(n, end_of(way), state->value, now);
     bearer_set_portal(r->bearer, state->condition == TF_CONDITION_PORTAL);
     bearer_set_absent(r->bearer, state->condition == TF_CONDITION_ABSENT);

@@ -46,15 +46,16 @@ def example(name):
         return file.read()
 
 
-def check_overtaking(world, mode):
-    got = delays(start(world, DAY, "--json", mode=mode))
+def check_overtaking(world, mode, options=""):
+    got = delays(start(world, NODES.format(options) + TRAFFIC, "--json", mode=mode))
     for small, backlog in ("alarms", "logs"), ("commands", "maps"):
         assert got[backlog] >= DRAIN_US, got
         assert got[small] + 300_000 < got[backlog] - DRAIN_US / 4, got
 
 
 def test_small_messages_overtake_a_backlog_in_the_simulator(world):
-    check_overtaking(world, "sim")
+    for options in "", "uplinks wwan0":
+        check_overtaking(world, "sim", options)
 
 
 def test_small_messages_overtake_a_backlog_with_forwarders(world):
@@ -62,7 +63,7 @@ def test_small_messages_overtake_a_backlog_with_forwarders(world):
 
 
 def test_small_messages_overtake_a_backlog_in_namespaces(world):
-    check_overtaking(world, "namespaces")
+    check_overtaking(world, "namespaces", "uplinks wwan0")
 
 
 def test_backlog_that_fills_the_send_queue_does_not_hold_back_other_flows(world):
