@@ -161,6 +161,7 @@ tf_library(tf_node
         runtime/acceptor.c
         runtime/arguments.c
         runtime/circuit_end.c
+        runtime/circuit_uplink.c
         runtime/connection.c
         runtime/connection_datagram.c
         runtime/connection_leg.c

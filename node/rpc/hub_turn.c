@@ -99,8 +99,9 @@ static tf_err on_deliver(tf_rpc *rpc, tf_conn *conn, const tf_router_event *even
         tf_slice_eq(event->method, tf_slice_str("pipe"))) {
         return rpc->pipes->requested(&(tf_call){.rpc = rpc, .conn = conn, .event = event});
     }
-    if (conn != NULL && conn->pipes != NULL && tf_slice_eq(event->method, tf_slice_str("data"))) {
-        tf_router_ack_soon(rpc->router); /* paces the sender, even if its pipe is gone (N2) */
+    if (conn != NULL && conn->pipes != NULL && conn->config.parts_limit == 0 &&
+        tf_slice_eq(event->method, tf_slice_str("data"))) {
+        tf_router_ack_soon(rpc->router); /* paces a sender of release 0.2, even if its pipe is gone (N2) */
     }
     tf_object *object = tf_hub_object(rpc, event->local);
     if (object != NULL && (conn != NULL || object->kind->without_conn)) {

@@ -16,9 +16,6 @@ typedef struct tf_node_pipes {
 
 TF_MUST_CHECK tf_err tf_node_pipes_init(tf_node *node);
 void tf_node_pipes_free(tf_node *node);
-/* Sets the priority of the pipes that a service accepts, open ones included. It lasts for as long as a service has that
- * name. TF_ERR_USAGE: there is no such service or priority. */
-TF_MUST_CHECK tf_err tf_node_set_service_priority(tf_node *node, tf_slice service, tf_priority priority);
 /* New pipes wait this long for a session, whatever the peer's connect_timeout. */
 void tf_node_set_pipe_patience(tf_node *node, tf_time patience);
 /* Calls the handlers of the pipes that are ready. */
