@@ -137,6 +137,8 @@ typedef struct tf_cli {
     bool verbose;
     bool json;
     bool stats;
+    bool drops_expired; /* pub --drop-expired */
+    uint64_t expired;   /* messages that it has dropped */
     tf_uri uri;
     tf_identity *identity;
     tf_log *log;

@@ -1,0 +1,11 @@
+/* Sends that are worthless after a deadline, for `pub --drop-expired`. Not part of the public API. */
+#ifndef TF_NODE_RUNTIME_PEER_EXPIRY_H
+#define TF_NODE_RUNTIME_PEER_EXPIRY_H
+
+#include "node/twofold.h"
+
+/* Like tf_remote_send. From drop_at on (by tf_edge_now; 0: never) the message is not sent or resent, but refused with the
+ * code "expired". That event has `duplicate` set if an earlier attempt may have stored it. */
+TF_MUST_CHECK tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send, tf_time drop_at);
+
+#endif
