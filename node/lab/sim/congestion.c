@@ -5,6 +5,7 @@
 #define CUBIC_C 0.4
 #define HYSTART_WINDOW 16.0
 #define HYSTART_SAMPLES 8u
+#define HYSTART_SPACING (2 * TF_MS)
 #define BBR_HIGH_GAIN 2.885
 #define BBR_WINDOW_MIN 4.0
 #define BBR_PHASES 8u
@@ -38,11 +39,24 @@ static double cube_root(double x)
     return root;
 }
 
-static void cubic_slow_start(congestion_state *c, const congestion_ack *ack)
+/* HyStart: the acks of a round come in one long train, or all of them are late. */
+static bool cubic_has_filled_path(congestion_state *c, const congestion_ack *ack)
 {
     tf_time margin = tf_time_min(tf_time_max(c->min_rtt / 8, 4 * TF_MS), 16 * TF_MS);
-    c->cubic.late_samples = ack->rtt > c->min_rtt + margin && !ack->new_round ? c->cubic.late_samples + 1 : 0;
-    if (c->window >= HYSTART_WINDOW && c->cubic.late_samples >= HYSTART_SAMPLES) {
+    if (ack->new_round) {
+        c->cubic.round_at = c->cubic.train_at = ack->now;
+        c->cubic.round_rtt = TF_NEVER;
+        c->cubic.samples = 0;
+    }
+    c->cubic.train_at = ack->now - c->cubic.train_at <= HYSTART_SPACING ? ack->now : c->cubic.train_at;
+    c->cubic.round_rtt = tf_time_min(c->cubic.round_rtt, ack->rtt);
+    bool late = ++c->cubic.samples > HYSTART_SAMPLES && c->cubic.round_rtt > c->min_rtt + margin;
+    return late || c->cubic.train_at - c->cubic.round_at > (c->min_rtt + TF_MS) / 2;
+}
+
+static void cubic_slow_start(congestion_state *c, const congestion_ack *ack)
+{
+    if (cubic_has_filled_path(c, ack) && c->window >= HYSTART_WINDOW) {
         c->cubic.threshold = c->window;
     } else if (c->window < 2 * (double)ack->most_in_flight) {
         c->window = least(c->window + (double)ack->acked, c->cubic.threshold);

@@ -1,4 +1,4 @@
-/* The congestion control of the simulated TCP (tcp.h): CUBIC (RFC 9438) with HyStart's delay test, or BBR version 1
+/* The congestion control of the simulated TCP (tcp.h): CUBIC (RFC 9438) with HyStart, or BBR version 1
  * without its policer and aggregation estimates. Windows count segments, as in Linux. */
 #ifndef TF_NODE_LAB_SIM_CONGESTION_H
 #define TF_NODE_LAB_SIM_CONGESTION_H
@@ -24,7 +24,10 @@ typedef struct congestion_state {
         double plateau_after; /* seconds from the epoch */
         tf_time epoch;        /* 0: none */
         tf_time acked_at;
-        unsigned late_samples; /* of this round, in a row from its start */
+        tf_time round_at;
+        tf_time train_at;  /* the last of the closely spaced acks that began this round */
+        tf_time round_rtt; /* the least in this round */
+        unsigned samples;
     } cubic;
     struct {
         bbr_mode mode;

@@ -61,14 +61,14 @@ typedef struct narrow_case {
     unsigned channels;
     bool alone; /* without small messages */
     bool bond;
-    congestion_kind congestion;
+    bool is_sample; /* it runs by default */
     narrow_uplink uplinks[NARROW_UPLINKS];
     narrow_change changes[NARROW_CHANGES]; /* in order of time */
+    congestion_kind congestion;
     unsigned seconds;
     unsigned settled; /* seconds */
     unsigned base_uplink;
     narrow_targets targets;
-    bool is_sample; /* it runs by default */
 } narrow_case;
 
 /* All cases, in static memory. */

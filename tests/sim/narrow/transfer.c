@@ -1,6 +1,7 @@
 #include "tests/sim/narrow/transfer.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "node/mesh/flow.h"
 
@@ -20,6 +21,15 @@ static const uint8_t *content(uint64_t offset)
 static tf_slice message(const transfer *t, uint64_t number)
 {
     return tf_slice_of(content(number * STRIDE), t->size);
+}
+
+void transfer_record_delays(transfer *t)
+{
+    t->delays = malloc(t->count * sizeof(*t->delays));
+    TF_ASSERT(t->delays != NULL);
+    for (uint64_t i = 0; i < t->count; i++) {
+        t->delays[i] = TF_NEVER;
+    }
 }
 
 static size_t open_channels(const transfer *t, tf_client *client, tf_time now)

@@ -30,6 +30,8 @@ typedef struct transfer {
     uint64_t received[NARROW_CHANNELS_MAX]; /* messages */
 } transfer;
 
+/* Allocates `delays`, which the caller frees. */
+void transfer_record_delays(transfer *t);
 /* Opens the writer's channels. */
 void transfer_open(transfer *t, tf_time now);
 void transfer_subscribe(transfer *t, tf_time now);

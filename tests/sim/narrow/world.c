@@ -188,22 +188,21 @@ static sim_node *client_at(world *w, unsigned end)
     return node;
 }
 
-static void add_transfer(world *w, unsigned from, const char *name, transfer t)
+static void add_transfer(world *w, unsigned from, const char *name, const transfer *model)
 {
+    transfer *t = &w->transfers[w->count++];
+    *t = *model;
     unsigned home = w->c->load == LOAD_MIRROR ? from : 1 - from;
-    bool on_channels = t.kind == TRANSFER_CHANNELS;
-    (void)snprintf(t.name, sizeof(t.name), "%s/%s", home == 0 ? "vehicle" : "relay", name);
-    t.writer = on_channels ? client_at(w, from) : w->ends[from];
-    t.reader = on_channels ? client_at(w, 1 - from) : w->ends[1 - from];
-    t.first_input = t.first_output = SIZE_MAX / 2;
-    t.start = is_replay(w, &t) ? OPEN_AT + TF_SECOND : NARROW_START;
-    if (t.period != 0) {
-        t.count = w->c->seconds * TF_SECOND / t.period;
-        t.delays = malloc(t.count * sizeof(*t.delays));
-        TF_ASSERT(t.delays != NULL);
-        memset(t.delays, 0xff, t.count * sizeof(*t.delays));
+    bool on_channels = t->kind == TRANSFER_CHANNELS;
+    (void)snprintf(t->name, sizeof(t->name), "%s/%s", home == 0 ? "vehicle" : "relay", name);
+    t->writer = on_channels ? client_at(w, from) : w->ends[from];
+    t->reader = on_channels ? client_at(w, 1 - from) : w->ends[1 - from];
+    t->first_input = t->first_output = SIZE_MAX / 2;
+    t->start = is_replay(w, t) ? OPEN_AT + TF_SECOND : NARROW_START;
+    if (t->period != 0) {
+        t->count = w->c->seconds * TF_SECOND / t->period;
+        transfer_record_delays(t);
     }
-    w->transfers[w->count++] = t;
 }
 
 /* As much as the uplinks could carry in the time of the case. */
@@ -228,13 +227,13 @@ static void add_transfers(world *w)
     backlog.period = c->load == LOAD_FLOW ? c->size * TF_SECOND / FLOW_RATE : 0;
     for (unsigned from = 0; from < NET_ENDS; from++) {
         if ((c->ways >> from & 1u) != 0) {
-            add_transfer(w, from, "bulk", backlog);
+            add_transfer(w, from, "bulk", &backlog);
         }
     }
     w->backlogs = w->count;
     for (unsigned from = 0; from < NET_ENDS && !c->alone; from++) {
         if ((c->ways >> from & 1u) != 0) {
-            add_transfer(w, from, "alarm", (transfer){.size = SMALL_SIZE, .channels = 1, .period = SMALL_PERIOD});
+            add_transfer(w, from, "alarm", &(transfer){.size = SMALL_SIZE, .channels = 1, .period = SMALL_PERIOD});
         }
     }
 }
