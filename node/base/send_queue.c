@@ -79,7 +79,7 @@ void tf_send_queue_sent(tf_send_queue *queue, tf_queued *send, tf_time now)
 void tf_send_queue_reset(tf_send_queue *queue)
 {
     for (tf_list_node *node = queue->sends.head.next; node != queue->cursor; node = node->next) {
-        land(queue, send_at(queue, node));
+        land(queue, TF_CONTAINER(node, tf_queued, in_queue));
     }
     restart(queue, SIZE_MAX);
 }
