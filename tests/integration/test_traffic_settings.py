@@ -55,7 +55,8 @@ def bodies(sub, channel):
 
 def findings(world, text, status=OK):
     result = world.twofold("check", "-c", world.write("relay.conf", text), "--json").ends(status)[0]
-    return [(finding["line"], finding["text"]) for finding in json.loads(result)["findings"]]
+    texts = [finding["text"] for finding in json.loads(result)["findings"]]
+    return sorted((int(re.search(r"conf:(\d+): ", text)[1]), text) for text in texts)
 
 
 def check_findings(found, *expected):
@@ -81,7 +82,7 @@ def test_only_settings_that_cannot_apply_cause_warnings(world):
     text = section("a/*", "priority = low") + section("a/b", "priority = high", "metered = no")
     text += section("*", "max_count = 5", "metered = yes") + section("c", "max_count = 9", "priority = high")
     text += section("d", "metered = no") + '[service "s"]\naddress = udp:127.0.0.1:1\npriority = high\n'
-    check_findings(sorted(findings(world, text)),
+    check_findings(findings(world, text),
                    (3, 'priority in [channel "a/b"] never applies, because [channel "a/*"] on line 1'),
                    (9, 'apart from priority and metered, [channel "c"] never applies'),
                    (12, 'metered in [channel "d"] never applies, because [channel "*"] on line 6'),

@@ -1,5 +1,4 @@
 /* Priorities and metered uplinks through the public API. */
-/* links: tf_node */
 #include "tests/unit/library_world.h"
 
 #define COUNT 200u
