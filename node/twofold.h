@@ -594,7 +594,7 @@ typedef struct tf_peer_stats {
 
 void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out);
 
-/* The data that this node sends to a peer. The last two cover all sessions; the rest is zero without a session. */
+/* How this node sends to a peer. The metered bytes cover all sessions; the rest is zero without a session. */
 typedef struct tf_traffic_stats {
     uint64_t rate;                       /* estimated, in bytes per second; 0: not measured */
     tf_time queue_delay;                 /* that this node's own data adds to the round trip */
@@ -603,6 +603,8 @@ typedef struct tf_traffic_stats {
     bool metered;                        /* a metered route carries the connection */
     uint64_t metered_sent;               /* payload bytes on metered routes */
     uint64_t metered_received;
+    /* By route id: why the route's uplink needs a substitute, as static text such as "delay". NULL: it does not. */
+    const char *poor[TF_ROUTES_MAX];
 } tf_traffic_stats;
 
 void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out);

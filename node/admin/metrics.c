@@ -56,6 +56,8 @@ static const family families[] = {
      IF_CONNECTED, false},
     {"twofold_peer_held_bytes", "Data with metered = no that waits for an unmetered uplink.", ONE(now.held),
      IF_CONNECTED, false},
+    {"twofold_peer_poor_uplinks", "Present if uplinks work but need a substitute.", ONE(now.poor_uplinks), IF_MEASURED,
+     false},
     {"twofold_peer_metered_sent_bytes_total", "Payload bytes sent on metered uplinks.", ONE(metered_sent),
      IF_CONNECTED_ONCE, false},
     {"twofold_peer_metered_received_bytes_total", "Payload bytes received on metered uplinks.", ONE(metered_received),

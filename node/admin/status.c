@@ -164,7 +164,7 @@ static const char *route_state(const tf_peer_route *route)
     return route->stats.verdict == TF_VERDICT_ABSENT ? "down" : tf_verdict_name(route->stats.verdict);
 }
 
-static json_t *route_json(const tf_peer_route *route, size_t id)
+static json_t *route_json(const tf_peer_route *route, size_t id, const char *poor)
 {
     const tf_route_stats *stats = &route->stats;
     const char *via = route->circuit ? "relay" : route->direct ? "direct" : "uplink";
@@ -173,10 +173,10 @@ static json_t *route_json(const tf_peer_route *route, size_t id)
     json_t *loss =
         measured && tf_route_kind(id) == TF_ROUTE_DATAGRAM ? json_real((double)stats->loss_ppm / 1e6) : json_null();
     json_t *object =
-        json_pack("{ss sI ss so so sb ss so so}", "route", tf_route_name(tf_route_kind(id)), "leg",
+        json_pack("{ss sI ss so so sb ss? ss so so}", "route", tf_route_name(tf_route_kind(id)), "leg",
                   INT(id / TF_ROUTE_COUNT), "via", via, "interface", tf_admin_string(route->interface), "address",
                   tf_admin_string(strcmp(route->remote, "-") != 0 ? route->remote : ""), "metered", route->metered,
-                  "state", route_state(route), "rtt_seconds", rtt, "loss", loss);
+                  "poor", poor, "state", route_state(route), "rtt_seconds", rtt, "loss", loss);
 #define TF_X(field, name, help) (void)json_object_set_new(object, name, json_integer(INT(stats->field)));
     TF_ROUTE_COUNTERS(TF_X)
 #undef TF_X
@@ -206,7 +206,7 @@ static json_t *peer_json(const tf_monitor *monitor, const tf_peer_row *row, cons
     json_t *routes = json_array();
     for (size_t id = 0; id < stats.route_count; id++) {
         if (stats.all_routes[id].agreed) {
-            (void)json_array_append_new(routes, route_json(&stats.all_routes[id], id));
+            (void)json_array_append_new(routes, route_json(&stats.all_routes[id], id, row->traffic.poor[id]));
         }
     }
     if (row->health.state != TF_HEALTH_DOWN || !tf_peer_get_wait(account->dialled, &wait) || wait.text.len == 0) {

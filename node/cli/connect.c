@@ -67,13 +67,19 @@ static void print_stats(const tf_cli *cli)
     tf_time span = stats.now - cli->started;
     if (cli->json) {
         (void)fprintf(err, "{\"v\":1,\"type\":\"stats\",\"command\":\"%s\",\"span_us\":%" PRIu64, cli->command, span);
+        if (cli->drops_expired) {
+            (void)fprintf(err, ",\"expired\":%" PRIu64, cli->expired);
+        }
         tf_stats_print_json(&stats, err);
-        tf_stats_print_traffic_json(&traffic, err);
+        tf_stats_print_traffic_json(&stats, &traffic, err);
         (void)fputs("}\n", err);
     } else {
         (void)fprintf(err, "twofold %s, after %s\n", cli->command, tf_time_text(span, text));
         tf_stats_print(&stats, err);
-        tf_stats_print_traffic(&traffic, err);
+        tf_stats_print_traffic(&stats, &traffic, err);
+        if (cli->drops_expired) {
+            (void)fprintf(err, "expired messages dropped: %" PRIu64 "\n", cli->expired);
+        }
     }
     tf_err_end();
 }

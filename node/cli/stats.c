@@ -328,18 +328,24 @@ void tf_stats_print(const tf_peer_stats *stats, FILE *out)
 }
 
 /* Client commands have only the normal class and hold nothing. */
-void tf_stats_print_traffic(const tf_traffic_stats *traffic, FILE *out)
+void tf_stats_print_traffic(const tf_peer_stats *stats, const tf_traffic_stats *traffic, FILE *out)
 {
     char delay[TF_TIME_TEXT_MAX];
-    char rate[CELL] = "-";
+    char text[CELL] = "-";
     if (traffic->rate > 0) {
-        (void)snprintf(rate, sizeof(rate), "%" PRIu64 " bytes/s", traffic->rate);
+        (void)snprintf(text, sizeof(text), "%" PRIu64 " bytes/s", traffic->rate);
     }
-    (void)fprintf(out, "estimated rate: %s, queue delay: %s, waiting: %" PRIu64 " bytes\n", rate,
+    (void)fprintf(out, "estimated rate: %s, queue delay: %s, waiting: %" PRIu64 " bytes\n", text,
                   tf_time_text(traffic->queue_delay, delay), traffic->waiting[TF_PRIORITY_NORMAL]);
     if (traffic->metered_sent + traffic->metered_received > 0) {
         (void)fprintf(out, "metered uplinks: %" PRIu64 " bytes sent, %" PRIu64 " received\n", traffic->metered_sent,
                       traffic->metered_received);
+    }
+    for (size_t id = 0; id < stats->route_count; id += TF_ROUTE_COUNT) {
+        if (traffic->poor[id] != NULL) {
+            cell_interface(stats, &stats->all_routes[id], text);
+            (void)fprintf(out, "uplink %s is poor: %s\n", text, traffic->poor[id]);
+        }
     }
 }
 
@@ -495,13 +501,24 @@ void tf_stats_print_json(const tf_peer_stats *stats, FILE *out)
     json_keys(out, stats);
 }
 
-void tf_stats_print_traffic_json(const tf_traffic_stats *traffic, FILE *out)
+void tf_stats_print_traffic_json(const tf_peer_stats *stats, const tf_traffic_stats *traffic, FILE *out)
 {
     (void)fprintf(out, ",\"traffic\":{\"rate_bytes_per_second\":%" PRIu64, traffic->rate);
     field(out, "queue_delay_us", traffic->queue_delay);
     field(out, "waiting_bytes", traffic->waiting[TF_PRIORITY_NORMAL]);
-    field_bool(out, "metered", traffic->metered);
     field(out, "metered_sent_bytes", traffic->metered_sent);
     field(out, "metered_received_bytes", traffic->metered_received);
+    (void)fputs(",\"poor\":[", out);
+    const char *before = "";
+    for (size_t id = 0; id < stats->route_count; id += TF_ROUTE_COUNT) {
+        if (traffic->poor[id] != NULL) {
+            (void)fprintf(out, "%s{\"reason\":\"%s\"", before, traffic->poor[id]);
+            json_place(out, stats, id);
+            (void)fputc('}', out);
+            before = ",";
+        }
+    }
+    (void)fputc(']', out);
+    field_bool(out, "metered", traffic->metered);
     (void)fputc('}', out);
 }

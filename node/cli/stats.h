@@ -33,8 +33,8 @@ void tf_stats_print(const tf_peer_stats *stats, FILE *out);
 /* The same as the fields of a JSON object, each with a comma before it, without the braces. */
 void tf_stats_print_json(const tf_peer_stats *stats, FILE *out);
 
-/* Rate, queue delay, waiting bytes and metered bytes: as lines, and as one such field. */
-void tf_stats_print_traffic(const tf_traffic_stats *traffic, FILE *out);
-void tf_stats_print_traffic_json(const tf_traffic_stats *traffic, FILE *out);
+/* Rate, queue delay, waiting bytes, metered bytes and poor uplinks: as lines, and as one such field. */
+void tf_stats_print_traffic(const tf_peer_stats *stats, const tf_traffic_stats *traffic, FILE *out);
+void tf_stats_print_traffic_json(const tf_peer_stats *stats, const tf_traffic_stats *traffic, FILE *out);
 
 #endif

@@ -66,6 +66,7 @@ static void print_route(const json_t *route, bool color, FILE *out)
     print_text(" ", route, "interface", out);
     (void)fputs(when(route, "metered", " (metered)"), out);
     print_state(route, color, out);
+    print_text(", poor: ", route, "poor", out);
     print_text(", ", route, "address", out);
     if (json_is_number(json_object_get(route, "rtt_seconds"))) {
         (void)fprintf(out, ", rtt %s", span(route, "rtt_seconds").text);

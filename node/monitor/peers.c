@@ -256,6 +256,9 @@ static void add_traffic(tf_account_state *now, const tf_traffic_stats *traffic)
         now->waiting[i] += traffic->waiting[i];
     }
     now->held += traffic->held;
+    for (size_t id = 0; id < TF_ROUTES_MAX; id += TF_ROUTE_COUNT) {
+        now->poor_uplinks += traffic->poor[id] != NULL;
+    }
 }
 
 static void add_row(tf_survey *survey, tf_peer_row row)

@@ -39,6 +39,7 @@ typedef struct tf_account_state {
     tf_time queue_delay;
     uint64_t waiting[TF_PRIORITY_COUNT]; /* this and the next: bytes of all sessions */
     uint64_t held;
+    uint64_t poor_uplinks;
     size_t sessions;
     tf_routes routes; /* the kinds that may carry messages */
 } tf_account_state;

@@ -3,6 +3,7 @@
 
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
+#include "node/runtime/peer_expiry.h"
 #include "node/runtime/peer_internal.h"
 #include "node/sys/uri_dial.h"
 
@@ -406,7 +407,16 @@ void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_
     }
 }
 
-tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
+tf_err tf_remote_set_traffic(tf_remote *channel, const tf_traffic *traffic)
+{
+    if (channel == NULL || traffic == NULL || !tf_priority_is_valid(traffic->priority)) {
+        return TF_ERR_USAGE;
+    }
+    tf_client_set_traffic(channel->peer->client, tf_edge_now(), channel->index, *traffic);
+    return TF_OK;
+}
+
+tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send, tf_time drop_at)
 {
     if (channel == NULL || !tf_send_is_valid(send)) {
         return TF_ERR_USAGE;
@@ -417,8 +427,14 @@ tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
                     .expires_ms = send->expires_ms,
                     .was_sent = send->was_sent,
                     .sent_ago = send->sent_ago,
+                    .drop_at = drop_at,
                     .cookie = send->cookie};
     return tf_client_send(channel->peer->client, tf_edge_now(), channel->index, &args);
+}
+
+tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
+{
+    return tf_remote_send_until(channel, send, 0);
 }
 
 size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX])

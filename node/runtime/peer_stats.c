@@ -3,6 +3,7 @@
 
 #include "node/runtime/keyring.h"
 #include "node/runtime/peer_internal.h"
+#include "paths/link_quality.h"
 
 /* -- one session --------------------------------------------------------------------------------------------------- */
 
@@ -173,6 +174,11 @@ tf_traffic_stats tf_connection_traffic(const tf_connection *c)
                               .metered_sent = capacity.metered_sent,
                               .metered_received = capacity.metered_received};
     memcpy(stats.waiting, backlog.waiting, sizeof(stats.waiting));
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        for (size_t kind = 0; kind < TF_ROUTE_COUNT; kind++) {
+            stats.poor[(size_t)leg->offer.id * TF_ROUTE_COUNT + kind] = tf_link_poor_reason(leg->link);
+        }
+    }
     return stats;
 }
 

@@ -160,8 +160,8 @@ def test_reload_changes_the_class_of_a_subscription_and_of_an_open_pipe(world):
 
 def check_reload_holds_and_resumes(world, *options):
     def settings(metered):
-        exception = section("x/alarm", "metered = yes")
-        return world.write("relay.conf", reloading.keys(world, "sub") + exception + section("x/*", "metered = " + metered))
+        sections = section("x/alarm", "metered = yes") + section("x/*", "metered = " + metered)
+        return world.write("relay.conf", reloading.keys(world, "sub") + sections)
     relay, local = world.relay("-c", settings("yes"), *options, allow=("pub",)), admin.Admin(world)
     sub = world.sub(relay.uri + METERED, "x/*", "--from", "first", "--json", "--stats", "-n", "52")
     world.pub(relay.uri, "x/video", "first").succeeds()

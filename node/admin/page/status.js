@@ -4,7 +4,7 @@
  * @typedef {Node | string} Content
  * @typedef {Record<"route" | "via" | "interface" | "address" | "state", string>
  *   & Record<"leg" | "sent_bytes" | "received_bytes" | "first_arrivals" | "rescues", number>
- *   & {metered: boolean, rtt_seconds: number | null, loss: number | null}} Route
+ *   & {metered: boolean, poor: string | null, rtt_seconds: number | null, loss: number | null}} Route
  * @typedef {Record<"queue_delay_seconds" | "held_bytes" | "metered_sent_bytes" | "metered_received_bytes", number>
  *   & {rate_bytes_per_second: number | null, waiting_bytes: Record<string, number>, metered: boolean}} Traffic
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason", string>
@@ -152,7 +152,8 @@ function routeRow(peer, route) {
   const key = `${peer.session} ${route.leg} ${route.route}`;
   const uplink = route.interface || (peer.routes.some((other) => other.leg > 0) && `uplink ${route.leg}`);
   return {
-    Route: annotated(route.route, route.via === "uplink" ? uplink : route.via, route.metered && "metered", route.address),
+    Route: annotated(route.route, route.via === "uplink" ? uplink : route.via, route.metered && "metered",
+      route.poor !== null && `poor: ${route.poor}`, route.address),
     State: badge(route.state),
     RTT: plot(`rtt ${key}`, route.rtt_seconds ?? NaN, milliseconds),
     Loss: route.loss === null ? "–" : `${(100 * route.loss).toFixed(1)}%`,
