@@ -214,11 +214,12 @@ static void strip_of_pair(picture *p, size_t pair)
         tf_lab_verdict_span(p->report->verdict, pair, i * p->bucket, (i + 1) * p->bucket, &delays[i], &count);
         most = tf_time_max(most, delays[i]);
     }
-    (void)snprintf(name, sizeof(name), "%s -> %s -> %s: maximum delay%s", s->nodes[s->flows[sums->flow].client].name,
-                   s->flows[sums->flow].channel, s->nodes[s->subs[sums->sub].client].name,
-                   is_log ? " (logarithmic)" : "");
+    (void)snprintf(name, sizeof(name), "%s -> %s -> %s: maximum delay", s->nodes[s->flows[sums->flow].client].name,
+                   s->flows[sums->flow].channel, s->nodes[s->subs[sums->sub].client].name);
     shade(p, UINT32_MAX, p->y, STRIP);
     if (is_log) {
+        size_t len = strlen(name);
+        (void)snprintf(name + len, sizeof(name) - len, " %s (logarithmic)", tf_lab_time_text(sums->delay_max, scale));
         log_grid(p, most);
     }
     for (size_t i = 0; i < p->buckets; i++) {

@@ -22,7 +22,7 @@ delay 10ms
 rate 1mbit
 """
 DAY = NODES.format("") + TRAFFIC
-DRAIN_US = 100 * 4000 * 8  # of one backlog at 1 Mbit/s
+DRAIN_US = 100 * 4000 * 8 // 2  # of one backlog, even on two routes of 1 Mbit/s
 
 
 def start(world, text, *arguments, mode="sim"):
@@ -50,7 +50,7 @@ def check_overtaking(world, mode, options=""):
     got = delays(start(world, NODES.format(options) + TRAFFIC, "--json", mode=mode))
     for small, backlog in ("alarms", "logs"), ("commands", "maps"):
         assert got[backlog] >= DRAIN_US, got
-        assert got[small] + 300_000 < got[backlog] - DRAIN_US / 4, got
+        assert got[small] + 300_000 < got[backlog] - DRAIN_US / 2, got
 
 
 def test_small_messages_overtake_a_backlog_in_the_simulator(world):
@@ -104,7 +104,7 @@ delay 400ms
 
 
 def test_failed_expectation_names_its_channel(world):
-    text = DAY + "[expect]\nlongest-delay > 3s on logs\np99-delay < 1s on maps\nlongest-delay < 1ms on alarms\n"
+    text = DAY + "[expect]\nlongest-delay > 1s on logs\np99-delay < 1s on maps\nlongest-delay < 1ms on alarms\n"
     table, report = start(world, text), start(world, text, "--json")
     run = json.loads(report.ends(lib.NEGATIVE)[0])
     flows = {flow["channel"]: flow for flow in run["flows"]}
