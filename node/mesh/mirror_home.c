@@ -217,12 +217,15 @@ tf_err tf_home_visit(tf_port *port)
         return TF_OK;
     }
     tf_err err = push_watches(home);
-    while (err == TF_OK && home->support != TF_HOME_UNTESTED && !tf_list_is_empty(&home->active)) {
+    const tf_list_node *first_blocked = NULL; /* other channels may still give credit, which needs no result */
+    while ((err == TF_OK || err == TF_ERR_AGAIN) && home->support != TF_HOME_UNTESTED &&
+           tf_list_first(&home->active) != first_blocked) {
         tf_list_node *node = home->active.head.next;
         err = tf_mirror_step(TF_CONTAINER(node, tf_mirror, in_active));
         tf_list_remove(node);
         if (err != TF_OK) {
-            tf_list_append(&home->active, node); /* the others go first next time */
+            tf_list_append(&home->active, node);
+            first_blocked = first_blocked == NULL ? node : first_blocked;
         }
     }
     return err == TF_ERR_AGAIN ? TF_OK : err;

@@ -3,6 +3,8 @@
 #include "node/rpc/batch.h"
 #include "node/rpc/rpc_internal.h"
 
+#define SAMPLE_SPAN (10 * TF_MS)
+#define FAST_SEGMENT_TIME (TF_MS / 2)
 #define FAST_DISTANCE (2 * TF_MS)
 
 tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
@@ -110,14 +112,29 @@ void tf_conn_used(tf_conn *conn, tf_time now)
 
 /* An item waits for the whole of its batch. Large batches therefore need a link that is fast right now, and that has
  * no distant route to fail over to. */
-size_t tf_conn_batch_size(const tf_conn *conn)
+size_t tf_conn_batch_size(tf_conn *conn)
 {
     if (!conn->config.batches) {
         return 0;
     }
-    bool is_fast = tf_link_piece_size(conn->link) >= TF_BATCH_LARGE && tf_link_distance(conn->link) <= FAST_DISTANCE &&
-                   conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
-    return is_fast ? TF_BATCH_LARGE : TF_BATCH_SMALL;
+    tf_time now = conn->rpc->now;
+    tf_time span = now - conn->sampled_at;
+    if (span >= SAMPLE_SPAN) {
+        uint64_t acked = tf_link_acked_below(conn->link);
+        conn->is_fast = span < TF_SECOND && acked - conn->sampled_acked >= span / FAST_SEGMENT_TIME &&
+                        tf_link_distance(conn->link) <= FAST_DISTANCE &&
+                        conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
+        conn->sampled_at = now;
+        conn->sampled_acked = acked;
+    }
+    return conn->is_fast ? TF_BATCH_LARGE : TF_BATCH_SMALL;
+}
+
+bool tf_conn_is_slow(const tf_conn *conn)
+{
+    uint64_t rate = tf_link_get_capacity(conn->link).rate;
+    return (rate != 0 && rate < TF_SEGMENT_DATA_MAX * (TF_SECOND / FAST_SEGMENT_TIME)) ||
+           tf_link_distance(conn->link) > FAST_DISTANCE;
 }
 
 /* When nothing went or came for a keepalive's time, the session gives its memory back, as the link does. */

@@ -12,6 +12,10 @@ struct tf_conn {
     tf_err error;     /* of a tick */
     tf_time trim_at;  /* TF_NEVER: nothing went or came since it was trimmed */
     uint64_t traffic; /* messages, when that was set */
+    /* The last sample of the link's speed */
+    tf_time sampled_at;
+    uint64_t sampled_acked;
+    bool is_fast;
     tf_scheduler scheduler;
     tf_parts parts;
     /* The dispatcher's */
@@ -68,7 +72,9 @@ static inline void tf_hub_clock(tf_rpc *rpc, tf_time now)
 /* A message went or came. */
 void tf_conn_used(tf_conn *conn, tf_time now);
 /* The size for batches of live traffic to this peer now: 0 for none, TF_BATCH_SMALL or TF_BATCH_LARGE (C26). */
-size_t tf_conn_batch_size(const tf_conn *conn);
+size_t tf_conn_batch_size(tf_conn *conn);
+/* The link is too narrow or too long for large batches of live traffic. */
+bool tf_conn_is_slow(const tf_conn *conn);
 
 /* -- rpc.c -- */
 /* TF_ERR_NOMEM. Call tf_rpc_clear after a failure too. */

@@ -7,6 +7,7 @@
 #define VISIT_TURNS 64u
 #define VISIT_BYTES ((size_t)512 * 1024)
 #define TURN_COST_MIN 16u /* so that a source which sends nothing cannot keep the turn */
+#define BATCH_ENVELOPE_MAX 256u
 #define FRESH_POOL TF_PRIORITY_COUNT
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
@@ -255,17 +256,17 @@ tf_slice tf_source_offered(const tf_source *source)
     return source->transfer == NULL ? (tf_slice){NULL, 0} : tf_transfer_bytes(source->transfer);
 }
 
-/* A lone small message is not delayed by later ones, so a fresh source gets the batches of live traffic. */
+/* A fresh source is batched like live traffic, for a short delay. A backlog on a slow link is batched in pieces, which
+ * saves headers. */
 size_t tf_source_batch_size(const tf_source *source)
 {
-    const tf_conn *conn = source->conn;
-    size_t live = tf_conn_batch_size(conn);
-    if (live == 0 || conn->scheduler.turn.is_fresh) {
-        return conn->scheduler.turn.is_overdraft ? min_size(live, TF_BATCH_SMALL) : live;
+    tf_conn *conn = source->conn;
+    const tf_scheduler *s = &conn->scheduler;
+    size_t size = tf_conn_batch_size(conn);
+    if (size == TF_BATCH_SMALL && !s->turn.is_fresh && tf_conn_is_slow(conn)) {
+        size = min_size(TF_BATCH_LARGE, conn->config.session.remote.max_message - BATCH_ENVELOPE_MAX);
     }
-    size_t envelope = TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL;
-    size_t size = min_size(conn->scheduler.piece - envelope, conn->config.session.remote.max_message / 2);
-    return min_size(size, TF_BATCH_LARGE);
+    return min_size(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
 }
 
 /* -- the connection ------------------------------------------------------------------------------------------------ */
