@@ -122,19 +122,16 @@ size_t tf_conn_batch_size(tf_conn *conn)
     if (span >= SAMPLE_SPAN) {
         uint64_t acked = tf_link_acked_below(conn->link);
         conn->is_fast = span < TF_SECOND && acked - conn->sampled_acked >= span / FAST_SEGMENT_TIME &&
-                        tf_link_distance(conn->link) <= FAST_DISTANCE &&
-                        conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
+                        !tf_conn_is_distant(conn) && conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE;
         conn->sampled_at = now;
         conn->sampled_acked = acked;
     }
     return conn->is_fast ? TF_BATCH_LARGE : TF_BATCH_SMALL;
 }
 
-bool tf_conn_is_slow(const tf_conn *conn)
+bool tf_conn_is_distant(const tf_conn *conn)
 {
-    uint64_t rate = tf_link_get_capacity(conn->link).rate;
-    return (rate != 0 && rate < TF_SEGMENT_DATA_MAX * (TF_SECOND / FAST_SEGMENT_TIME)) ||
-           tf_link_distance(conn->link) > FAST_DISTANCE;
+    return tf_link_distance(conn->link) > FAST_DISTANCE;
 }
 
 /* When nothing went or came for a keepalive's time, the session gives its memory back, as the link does. */

@@ -73,8 +73,8 @@ static inline void tf_hub_clock(tf_rpc *rpc, tf_time now)
 void tf_conn_used(tf_conn *conn, tf_time now);
 /* The size for batches of live traffic to this peer now: 0 for none, TF_BATCH_SMALL or TF_BATCH_LARGE (C26). */
 size_t tf_conn_batch_size(tf_conn *conn);
-/* The link is too narrow or too long for large batches of live traffic. */
-bool tf_conn_is_slow(const tf_conn *conn);
+/* Some route has a round trip above that of a local network. */
+bool tf_conn_is_distant(const tf_conn *conn);
 
 /* -- rpc.c -- */
 /* TF_ERR_NOMEM. Call tf_rpc_clear after a failure too. */

@@ -8,6 +8,7 @@
 #define VISIT_BYTES ((size_t)512 * 1024)
 #define TURN_COST_MIN 16u /* so that a source which sends nothing cannot keep the turn */
 #define BATCH_ENVELOPE_MAX 256u
+#define STANDING_SPAN (100 * TF_MS) /* a backlog that lasts this long shows that the link is slow */
 #define FRESH_POOL TF_PRIORITY_COUNT
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
@@ -263,7 +264,8 @@ size_t tf_source_batch_size(const tf_source *source)
     tf_conn *conn = source->conn;
     const tf_scheduler *s = &conn->scheduler;
     size_t size = tf_conn_batch_size(conn);
-    if (size == TF_BATCH_SMALL && !s->turn.is_fresh && tf_conn_is_slow(conn)) {
+    if (size == TF_BATCH_SMALL && !s->turn.is_fresh &&
+        (conn->rpc->now - s->drained_at >= STANDING_SPAN || tf_conn_is_distant(conn))) {
         size = min_size(TF_BATCH_LARGE, conn->config.session.remote.max_message - BATCH_ENVELOPE_MAX);
     }
     return min_size(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
@@ -437,6 +439,7 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
     run r = {.link_err = flush(conn, false)};
     tf_err err = TF_OK;
     resume_waiting(conn);
+    s->drained_at = s->has_backlog ? s->drained_at : conn->rpc->now;
     size_t piece = s->order.count > 0 ? piece_size(conn) : 0;
     while (err == TF_OK && r.link_err == TF_OK && !s->is_stopped) {
         s->turn = tf_turn_order_next(&s->order, min_size(piece, QUANTUM_MAX), has_room(conn));
@@ -451,6 +454,7 @@ tf_err tf_scheduler_run(tf_conn *conn, bool *more)
         err = take_turn(conn, &r);
     }
     s->turn.source = NULL;
+    s->has_backlog = s->order.count > 0;
     s->is_visited = false;
     return err != TF_OK ? err : unless_link_is_full(r.link_err);
 }

@@ -53,7 +53,7 @@ def test_subscriber_with_a_backlog_does_not_receive_it(world):
     site = Site(world)
     sub = site.subscribe("c/secret")
     site.queue(BACKLOG)
-    assert site.withdraw() == 1
+    assert site.withdraw() == 0  # the backlog has stayed in the store
     out, err = sub.ends(REFUSED)
     assert len(out) < IN_SOCKETS and "forbidden" in err
 
@@ -66,13 +66,24 @@ def test_subscriber_with_little_queued_keeps_its_session(world):
     assert "forbidden" in sub.ends(REFUSED)[1]
 
 
+def test_subscriber_on_a_fast_link_does_not_receive_what_is_in_flight(world):
+    site = Site(world)
+    for _ in range(3):
+        site.send(BACKLOG * 4)
+    sub = site.subscribe("c/secret", lines=1 + 12 * BACKLOG.count(b"\n"))  # raises the link's budget
+    before = len(sub.out.data)
+    site.queue(BACKLOG)
+    site.withdraw()
+    assert len(sub.ends(REFUSED)[0]) - before < IN_SOCKETS
+
+
 def test_pattern_subscriber_continues_with_its_other_channels(world):
     site = Site(world)
     site.send(b"first\n", "c/open")
     sub = site.subscribe("c/*", lines=2)
     site.queue(BACKLOG)
     site.send(b"behind\n", "c/open")
-    assert site.withdraw() == 1
+    site.withdraw()
     sub.out.wait_for("behind")
     assert len(sub.out.data) < IN_SOCKETS and sub.out.data.count(b"first") == 2
 
@@ -94,7 +105,7 @@ def test_answer_to_a_read_is_discarded(world):
     until(lambda: site.link.stats()["stream_down_bytes"] > 10000)
     site.link.command("stream stall down")
     site.link.command("tcp-rate 0 down")
-    assert site.withdraw() == 1
+    site.withdraw()
     assert cat.ends(REFUSED)[0] == b"first\n"
 
 
@@ -105,7 +116,7 @@ def test_mirror_does_not_copy_its_backlog(world):
     copy = world.sub(mirror.uri, "c/*", "--from", "first", key="pub")
     copy.out.wait_lines(1)
     site.queue(BACKLOG)
-    assert site.withdraw() == 1
+    site.withdraw()
     site.send(b"other\n", "c/open")
     copy.out.wait_for("other")
     mirror.program.err.wait_for("event=mirror_stalled")

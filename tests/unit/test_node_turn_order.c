@@ -100,7 +100,7 @@ START_TEST(backlogs_get_equal_bytes_whatever_their_message_sizes)
         add_backlogs(TF_PRIORITY_NORMAL, draw(1, 30));
         run(10000);
         for (size_t i = 1; i < m.count; i++) {
-            ck_assert_int_le(llabs((long long)m.sent[i] - (long long)m.sent[0]), largest + 2 * QUANTUM);
+            ck_assert_int_le(llabs((long long)m.sent[i] - (long long)m.sent[0]), (long long)(largest + 2 * QUANTUM));
         }
     }
 }
