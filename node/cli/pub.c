@@ -8,10 +8,12 @@
 #include "node/cli/progress.h"
 #include "node/cli/pub_input.h"
 #include "node/cli/pub_spool.h"
+#include "node/runtime/peer_expiry.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define PUB_COMPLAINTS_MAX 10u
+#define PUB_EXPIRED_REPORT (10 * TF_SECOND) /* from a dropped message to the report that counts it */
 
 typedef enum pub_ids { PUB_IDS_MADE, PUB_IDS_GIVEN, PUB_IDS_LINE, PUB_IDS_SHA256 } pub_ids;
 
@@ -35,6 +37,8 @@ typedef struct pub {
     uint64_t acked;
     uint64_t refused;
     uint64_t unknown;
+    uint64_t expired_in_doubt; /* of cli.expired: an earlier attempt may have stored them */
+    tf_time report_at;         /* TF_NEVER: all of cli.expired are reported */
     tf_time started;
     int code; /* -1: goes on */
 } pub;
@@ -50,6 +54,7 @@ static const tf_option options[] = {
     {0, "max-in-flight", "N", "allow at most N unacknowledged sends; the relay's limit also applies"},
     {0, "retry-limit", "DURATION", "stop retrying DURATION after the first refusal and exit 1 (default: never)"},
     {0, "expires", "DURATION", "expire each message DURATION after it is read from the input"},
+    {0, "drop-expired", NULL, "do not send messages that expired in the queue or spool"},
     {0, "meta", "TEXT", "attach TEXT to each message as metadata"},
     {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first"},
     {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)"},
@@ -165,6 +170,8 @@ static bool one_option(pub *p, const tf_options *o, const tf_option *option)
         p->spool.dir = o->value;
     } else if (strcmp(option->name, "spool-move") == 0) {
         p->spool.move = true;
+    } else if (strcmp(option->name, "drop-expired") == 0) {
+        p->cli.drops_expired = true;
     } else if (strcmp(option->name, "id-from") == 0) {
         return id_from_value(p, o);
     } else if (strcmp(option->name, "meta") == 0) {
@@ -198,11 +205,68 @@ static int check(pub *p, const tf_options *o)
     if ((p->spool.bytes_max != 0 || p->spool.move) && p->spool.dir == NULL) {
         return tf_usage("pub", "%s requires --spool", p->spool.move ? "--spool-move" : "--spool-size");
     }
+    if (p->cli.drops_expired && p->expires == 0 && p->spool.dir == NULL) {
+        return tf_usage("pub", "--drop-expired requires --expires or --spool");
+    }
     if (p->ids == PUB_IDS_GIVEN && p->input.source == TF_PUB_MADE && p->input.count != 1) {
         return tf_usage("pub", "--id applies to a single message, but --count is %llu",
                         (unsigned long long)p->input.count);
     }
     return TF_EXIT_OK;
+}
+
+/* -- expired messages ---------------------------------------------------------------------------------------------- */
+
+/* 0: never. Elapsed time decides, so a step of the system clock drops nothing. That clock is the only measure for a
+ * message of an earlier process. */
+static tf_time spooled_drop_at(const pub *p, const tf_spool_message *message)
+{
+    if (!p->cli.drops_expired || message->expires_ms == 0 || message->drop_at != 0) {
+        return message->drop_at;
+    }
+    int64_t left_ms = message->expires_ms - tf_edge_wall_ms();
+    return left_ms <= 0 ? 1 : tf_time_add(tf_edge_now(), tf_time_min((tf_time)left_ms, TF_NEVER / TF_MS) * TF_MS);
+}
+
+static void count_expired(pub *p, tf_slice id, bool was_sent)
+{
+    p->cli.expired++;
+    p->expired_in_doubt += was_sent;
+    p->report_at = p->report_at != TF_NEVER ? p->report_at : tf_edge_now() + PUB_EXPIRED_REPORT;
+    if (p->cli.json) {
+        const char *text = was_sent ? "expired without an ack; the message may be stored" : "expired before it was sent";
+        tf_out_refusal(&(tf_node_event){.client_id = id, .code = tf_slice_str("expired"), .text = tf_slice_str(text)});
+    }
+}
+
+static void report_expired(pub *p)
+{
+    char doubt[80] = "";
+    if (p->expired_in_doubt > 0) {
+        (void)snprintf(doubt, sizeof(doubt), "; %llu of them may be stored from an earlier attempt",
+                       (unsigned long long)p->expired_in_doubt);
+    }
+    tf_complain("pub", "dropped %llu expired message%s in total%s", (unsigned long long)p->cli.expired,
+                p->cli.expired == 1 ? "" : "s", doubt);
+    p->report_at = TF_NEVER;
+}
+
+/* Drops the spool's expired messages that were not handed to the node. Returns when to feed again. */
+static tf_time drop_spooled(pub *p)
+{
+    tf_spool_message message;
+    tf_time now = tf_edge_now();
+    tf_time again = TF_NEVER;
+    while (p->cli.drops_expired && tf_spool_peek(p->spool.spool, &message)) {
+        tf_time drop_at = spooled_drop_at(p, &message);
+        if (drop_at == 0 || drop_at > now) {
+            return drop_at == 0 ? again : tf_time_min(again, drop_at);
+        }
+        count_expired(p, message.client_id, message.sent_ms != 0);
+        tf_spool_done(p->spool.spool, message.number);
+        again = 0; /* a full spool may have room now */
+    }
+    return again;
 }
 
 /* -- sending ------------------------------------------------------------------------------------------------------- */
@@ -241,9 +305,9 @@ static void too_long(pub *p)
 }
 
 /* False: it was not taken. */
-static bool send_one(pub *p, const tf_remote_send_args *send)
+static bool send_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
 {
-    tf_err err = tf_remote_send(p->cli.channel, send);
+    tf_err err = tf_remote_send_until(p->cli.channel, send, drop_at);
     if (err == TF_OK) {
         return true;
     }
@@ -260,11 +324,14 @@ static bool send_one(pub *p, const tf_remote_send_args *send)
     return false;
 }
 
-static bool spool_one(pub *p, const tf_remote_send_args *send)
+static bool spool_one(pub *p, const tf_remote_send_args *send, tf_time drop_at)
 {
     uint8_t made[TF_CLIENT_ID_MAX];
-    tf_spool_message message = {
-        .client_id = send->client_id, .meta = send->meta, .body = send->body, .expires_ms = send->expires_ms};
+    tf_spool_message message = {.client_id = send->client_id,
+                                .meta = send->meta,
+                                .body = send->body,
+                                .expires_ms = send->expires_ms,
+                                .drop_at = drop_at};
     if (p->ids == PUB_IDS_MADE) {
         message.client_id = tf_slice_of(made, tf_peer_make_client_id(p->cli.peer, made));
     } else if (!tf_client_id_is_valid(send->client_id)) {
@@ -295,7 +362,8 @@ static bool take(pub *p, tf_slice body)
         bad_id(p, send.client_id);
         return false;
     }
-    if (!(p->spool.dir != NULL ? spool_one(p, &send) : send_one(p, &send))) {
+    tf_time drop_at = p->cli.drops_expired && p->expires != 0 ? tf_time_add(tf_edge_now(), p->expires) : 0;
+    if (!(p->spool.dir != NULL ? spool_one(p, &send, drop_at) : send_one(p, &send, drop_at))) {
         return false;
     }
     tf_pub_input_take(&p->input);
@@ -315,7 +383,7 @@ static void send_spooled(pub *p)
                                     .was_sent = message.sent_ms != 0,
                                     .sent_ago = ago_ms < 0 ? TF_NEVER : (tf_time)ago_ms * TF_MS, /* the clock went back */
                                     .cookie = message.number};
-        if (!send_one(p, &send)) {
+        if (!send_one(p, &send, spooled_drop_at(p, &message))) {
             return;
         }
         tf_spool_take(p->spool.spool);
@@ -370,12 +438,17 @@ static tf_time feed(pub *p)
     }
     tf_time when = take_input(p);
     if (p->spool.dir != NULL) {
+        when = p->spool.blocked ? 0 : when; /* if the sync makes room, input continues at once */
         tf_pub_spool_sync(&p->spool);
-        when = p->spool.blocked ? p->spool.retry_at : when;
+        when = tf_time_min(p->spool.blocked ? p->spool.retry_at : when, drop_spooled(p));
         send_spooled(p);
         p->code = p->code < 0 ? p->spool.code : p->code;
     }
     tf_time now = tf_edge_now();
+    if (now >= p->report_at) {
+        report_expired(p);
+    }
+    when = tf_time_min(when, p->report_at);
     return when == TF_NEVER ? TF_NEVER : when - tf_time_min(when, now);
 }
 
@@ -450,6 +523,10 @@ static void handle(pub *p, const tf_node_event *event)
         if (p->cli.json) {
             tf_out_ack(event);
         }
+    } else if (event->type == TF_EVENT_REFUSED && p->cli.drops_expired &&
+               tf_slice_eq(event->code, tf_slice_str("expired"))) {
+        count_expired(p, event->client_id, event->duplicate);
+        answered(p, event);
     } else if (event->type == TF_EVENT_REFUSED) {
         refused(p, event);
     } else if (event->type == TF_EVENT_ROOM) {
@@ -530,6 +607,9 @@ static int run(pub *p)
     if (p->spool.dir != NULL) {
         tf_pub_spool_save_rest(&p->spool, tf_pub_input_rest(&p->input), p->input.delimiter);
     }
+    if (p->report_at != TF_NEVER) {
+        report_expired(p);
+    }
     if (p->refused > PUB_COMPLAINTS_MAX) {
         tf_complain("pub", "%llu sends were refused in total", (unsigned long long)p->refused);
     }
@@ -565,6 +645,7 @@ int tf_cmd_pub(int argc, char **argv)
     pub p = {.cli = {.command = "pub"},
              .input = {.source = TF_PUB_LINES, .delimiter = '\n', .fd = -1, .code = -1},
              .spool = {.retry_at = TF_NEVER, .code = -1},
+             .report_at = TF_NEVER,
              .code = -1};
     int index = 0;
     tf_options_init(&o, "pub", options, argc, argv);

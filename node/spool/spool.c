@@ -12,10 +12,11 @@
 typedef struct entry {
     tf_list_node in_spool;
     uint64_t number;
-    bool done;
     bool at_once;
     int64_t sent_ms;
     int64_t expires_ms;
+    tf_time drop_at;
+    uint64_t done_behind; /* bytes of later messages that are done, and stay on disk until this one is */
     size_t client_id_len;
     size_t meta_len;
     size_t body_len;
@@ -62,6 +63,7 @@ static entry *entry_new(tf_spool *spool, const tf_spool_message *message)
     *e = (entry){.number = message->number,
                  .sent_ms = message->sent_ms,
                  .expires_ms = message->expires_ms,
+                 .drop_at = message->drop_at,
                  .client_id_len = message->client_id.len,
                  .meta_len = message->meta.len,
                  .body_len = message->body.len,
@@ -420,7 +422,17 @@ static tf_spool_message message_of(const entry *e)
         .body = tf_slice_of(e->bytes + e->client_id_len + e->meta_len, e->body_len),
         .expires_ms = e->expires_ms,
         .sent_ms = e->sent_ms,
+        .drop_at = e->drop_at,
     };
+}
+
+bool tf_spool_peek(const tf_spool *spool, tf_spool_message *out)
+{
+    if (spool->next == &spool->entries.head || entry_at(spool->next)->number > spool->durable) {
+        return false;
+    }
+    *out = message_of(entry_at(spool->next));
+    return true;
 }
 
 tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out)
@@ -448,10 +460,12 @@ void tf_spool_take(tf_spool *spool)
 /* Answers come in the order of the sends but for few: the first ones are looked at first. */
 static entry *find(tf_spool *spool, uint64_t number)
 {
-    for (tf_list_node *node = spool->entries.head.next; node != &spool->entries.head; node = node->next) {
+    bool is_untaken = spool->next != &spool->entries.head && entry_at(spool->next)->number <= number;
+    tf_list_node *node = is_untaken ? spool->next : spool->entries.head.next;
+    for (; node != &spool->entries.head; node = node->next) {
         entry *e = entry_at(node);
         if (e->number >= number) {
-            return e->number == number && !e->done && number <= spool->durable ? e : NULL;
+            return e->number == number && number <= spool->durable ? e : NULL;
         }
     }
     return NULL;
@@ -476,17 +490,14 @@ void tf_spool_each_unsynced(tf_spool *spool, void (*visit)(void *ctx, const tf_s
 
 void tf_spool_done(tf_spool *spool, uint64_t number)
 {
-    tf_list_node *node = NULL;
     entry *e = find(spool, number);
     if (e == NULL) {
         return;
     }
-    e->done = true;
+    tf_list_node *before = e->in_spool.prev;
+    *(before == &spool->entries.head ? &spool->done_bytes : &entry_at(before)->done_behind) += e->size + e->done_behind;
     spool->waiting--;
-    while ((node = tf_list_first(&spool->entries)) != NULL && entry_at(node)->done) {
-        spool->done_bytes += entry_at(node)->size;
-        entry_free(spool, entry_at(node));
-    }
+    entry_free(spool, e);
 }
 
 tf_err tf_spool_note(tf_spool *spool, bool durably)

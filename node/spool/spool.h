@@ -37,6 +37,7 @@ typedef struct tf_spool_message {
     tf_slice body;
     int64_t expires_ms; /* 0: never */
     int64_t sent_ms;    /* out: it may have been sent, but not before this time; 0: it was not sent yet */
+    tf_time drop_at;    /* the caller's; kept only in memory, so 0 for a message of an earlier process */
 } tf_spool_message;
 
 /* TF_ERR_AGAIN: another process has it open; TF_ERR_USAGE: it is another owner's or a later version's; TF_ERR_NOMEM, IO,
@@ -62,6 +63,8 @@ const tf_spool_progress *tf_spool_get_progress(const tf_spool *spool);
 /* The oldest durable message that was not taken; valid until the next call. TF_ERR_CLOSED: none. TF_ERR_IO, FULL, NOMEM:
  * it could not be noted that it is sent: do not send it, ask again later. */
 TF_MUST_CHECK tf_err tf_spool_next(tf_spool *spool, int64_t now_ms, tf_spool_message *out);
+/* The same message regardless of the window, without noting it as sent. It may be passed to done. False: none. */
+bool tf_spool_peek(const tf_spool *spool, tf_spool_message *out);
 /* It was sent. */
 void tf_spool_take(tf_spool *spool);
 /* A message that was taken and is not done. Its slices are valid until it is done. */
