@@ -86,17 +86,20 @@ static void finish(tf_hub *hub, tf_pending *send)
     tf_hub_pending_free(hub, send);
 }
 
-void tf_hub_forward_acked(tf_hub *hub, tf_pending *send, const tf_result_ack *ack)
+void tf_hub_forwards_acked(tf_hub *hub, tf_pending *const *sends, const tf_port_ack *acks, size_t count)
 {
-    tf_port *port = send->first.port;
-    if (port != NULL && !tf_port_has_failed(port) && send->first.promise != TF_LOCAL_NONE) {
-        tf_err err = port->binding->acked(port, &(tf_port_ack){send->first.promise, *ack}, 1);
-        if (err != TF_OK) {
-            tf_port_fail(port, err);
-        }
-        tf_hub_guard_answered(&send->first, false);
+    tf_port *port = sends[0]->first.port;
+    bool is_awaited = port != NULL && !tf_port_has_failed(port) && acks[0].promise != TF_LOCAL_NONE;
+    tf_err err = is_awaited ? port->binding->acked(port, acks, count) : TF_OK;
+    if (err != TF_OK) {
+        tf_port_fail(port, err);
     }
-    finish(hub, send);
+    for (size_t i = 0; i < count; i++) {
+        if (is_awaited) {
+            tf_hub_guard_answered(&sends[i]->first, false);
+        }
+        finish(hub, sends[i]);
+    }
 }
 
 void tf_hub_forward_refused(tf_hub *hub, tf_pending *send, const tf_result_refusal *refusal)

@@ -21,7 +21,7 @@ typedef struct tf_mirror_handlers {
     void (*changed)(tf_channel *channel);
     /* Whether a new send can be forwarded now. May set a static *message. */
     tf_refusal (*judge)(const tf_channel *channel, const tf_args_send *send, tf_slice *message);
-    /* Takes the send until tf_hub_forward_acked or tf_hub_forward_refused. TF_ERR_NOMEM. */
+    /* Takes the send until tf_hub_forwards_acked or tf_hub_forward_refused. TF_ERR_NOMEM. */
     tf_err (*forward)(tf_pending *send, uint64_t hops);
     tf_err (*visit)(tf_port *port);
     void (*detached)(tf_port *port);
@@ -67,8 +67,9 @@ tf_slice tf_hub_report_unread(const tf_subscription *subscription, const tf_gap 
 uint32_t tf_hub_forward_window(const tf_hub *hub, const tf_channel *channel);
 bool tf_hub_forward_has_room(const tf_port_call *call, const tf_origin *origin);
 TF_MUST_CHECK tf_err tf_hub_forward(tf_pending *send, const tf_origin *origin, uint64_t hops);
-/* These answer the sender and free the send. Call tf_hub_guard_pending before a retryable refusal. */
-void tf_hub_forward_acked(tf_hub *hub, tf_pending *send, const tf_result_ack *ack);
+/* These answer the sender and free the sends. Sends that are acked together have one port, and their acks are a run
+ * (C28). Call tf_hub_guard_pending before a retryable refusal. */
+void tf_hub_forwards_acked(tf_hub *hub, tf_pending *const *sends, const tf_port_ack *acks, size_t count);
 void tf_hub_forward_refused(tf_hub *hub, tf_pending *send, const tf_result_refusal *refusal);
 
 #endif

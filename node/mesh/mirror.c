@@ -12,6 +12,11 @@ static tf_home *home_of(const tf_mirrors *mirrors, tf_slice name)
     return NULL;
 }
 
+static void look_up_traffic(tf_mirror *mirror)
+{
+    tf_source_set_traffic(&mirror->source, tf_hub_traffic_of(mirror->call.home->hub, tf_channel_name(mirror->channel)));
+}
+
 static tf_err adopt(tf_hub *hub, tf_channel *channel)
 {
     tf_home *home = channel->upstream != NULL ? NULL : home_of(hub->mirrors, tf_channel_name(channel));
@@ -23,8 +28,8 @@ static tf_err adopt(tf_hub *hub, tf_channel *channel)
         return TF_ERR_NOMEM;
     }
     *mirror = (tf_mirror){.upstream.home = home->number, .call.home = home, .channel = channel};
-    tf_list_init(&mirror->unsent);
-    tf_list_init(&mirror->sent);
+    tf_mirror_sends_init(mirror);
+    look_up_traffic(mirror);
     tf_list_append(&home->channels, &mirror->in_home);
     home->channel_count++;
     channel->upstream = &mirror->upstream;
@@ -91,11 +96,24 @@ static void changed(tf_channel *channel)
     tf_home_relist(home); /* if the home still has the channel, it is copied again */
 }
 
+static tf_err visit(tf_port *port)
+{
+    tf_err err = tf_home_visit(port);
+    tf_home *home = port->home;
+    if (home != NULL && home->traffic_version != tf_hub_traffic_version(port->hub)) {
+        home->traffic_version = tf_hub_traffic_version(port->hub);
+        for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
+            look_up_traffic(TF_CONTAINER(node, tf_mirror, in_home));
+        }
+    }
+    return err;
+}
+
 static const tf_mirror_handlers handlers = {.adopt = adopt,
                                             .changed = changed,
                                             .judge = tf_mirror_judge,
                                             .forward = tf_mirror_forward,
-                                            .visit = tf_home_visit,
+                                            .visit = visit,
                                             .detached = tf_home_detached};
 
 static tf_home *get_home(tf_mirrors *mirrors, const tf_node_id *id)
@@ -230,12 +248,20 @@ tf_err tf_mirrors_set(tf_hub *hub, tf_time now, const tf_home_rule *rules, size_
             return TF_ERR_NOMEM;
         }
         *hub->mirrors = (tf_mirrors){.service = tf_mirrors_service, .hub = hub, .serves = serves, .retry_at = TF_NEVER};
+        hub->mirrors->session_timeout = TF_SESSION_TIMEOUT;
         hub->mirror_handlers = &handlers;
         tf_list_init(&hub->mirrors->homes);
         tf_list_append(&hub->rpc.clients, &hub->mirrors->service.in_clients);
     }
     tf_err err = copy_rules(hub->mirrors, rules, count);
     return err == TF_OK ? adopt_stored(hub) : err;
+}
+
+void tf_mirrors_set_session_timeout(tf_hub *hub, tf_time timeout)
+{
+    if (hub->mirrors != NULL) {
+        hub->mirrors->session_timeout = timeout;
+    }
 }
 
 bool tf_mirrors_has_home(const tf_hub *hub, const tf_node_id *id)

@@ -12,6 +12,8 @@ typedef bool tf_mirrors_serves(const tf_conn *conn);
  * After TF_ERR_NOMEM some of the rules may apply. */
 TF_MUST_CHECK tf_err tf_mirrors_set(tf_hub *hub, tf_time now, const tf_home_rule *rules, size_t count,
                                     tf_mirrors_serves *serves);
+/* How long a forwarded send can be under way (S2); the default is TF_SESSION_TIMEOUT. No-op without rules. */
+void tf_mirrors_set_session_timeout(tf_hub *hub, tf_time timeout);
 bool tf_mirrors_has_home(const tf_hub *hub, const tf_node_id *id);
 /* Call before tf_hub_free. NULL is fine. */
 void tf_mirrors_free(tf_hub *hub);

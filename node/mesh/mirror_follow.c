@@ -315,7 +315,7 @@ static tf_err open_remote(tf_mirror *mirror)
     const tf_home *home = mirror->call.home;
     const tf_channel *channel = mirror->channel;
     tf_writer w = tf_home_args(home);
-    mirror->creates = !tf_list_is_empty(&mirror->unsent) || (channel->stored && channel->epoch == TF_EPOCH_UNKNOWN);
+    mirror->creates = tf_mirror_has_sends(mirror) || (channel->stored && channel->epoch == TF_EPOCH_UNKNOWN);
     tf_args_open_write(&w, &(tf_args_open){.channel = tf_channel_name(channel), .existing_only = !mirror->creates});
     tf_router_send send = {.target = tf_session_peer_root(home->conn->session), .method = tf_slice_str("open")};
     return tf_home_ask(&mirror->call, send, &w, opened);
@@ -332,7 +332,7 @@ static tf_err follow(tf_mirror *mirror)
         return tf_hub_renew(hub, channel, mirror->listed_epoch) ? TF_OK : TF_ERR_NOMEM;
     }
     if (mirror->remote == TF_LOCAL_NONE) {
-        return mirror->is_wanted || !tf_list_is_empty(&mirror->unsent) ? open_remote(mirror) : TF_OK;
+        return mirror->is_wanted || tf_mirror_has_sends(mirror) ? open_remote(mirror) : TF_OK;
     }
     if (hub->draining) {
         unsubscribe(mirror);

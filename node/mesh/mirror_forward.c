@@ -1,30 +1,48 @@
 /* Forwards sends to the home under their origin, in order and across sessions (N10). */
+#include "node/client/flight.h"
 #include "node/mesh/mirror_internal.h"
 #include "proto/mp.h"
 
 #define HOPS_MAX 8u
-#define FORWARDS_MAX 4096u /* per home; leaves results for the other calls */
+#define FORWARDS_MAX 4096u /* queued for one channel; also in flight to one home, which leaves results for other calls */
 #define FORWARD_BYTES ((size_t)32 << 20)
+#define HELD "this channel has metered = no, and the mirror reaches its home only over a metered uplink"
 #define NO_RELAY_RIGHT "the home does not let this mirror forward sends; set relay = yes in the home's [peer] section"
 
 typedef struct forward {
-    tf_home_call call;
-    tf_list_node in_mirror;
+    tf_queued queued;
     tf_pending *send;
     uint64_t hops;
-    tf_time first_sent;
-    bool is_in_doubt; /* an earlier attempt got no answer, and may be stored */
-    bool is_guarded;  /* it is behind a refused send, and must not be sent again by us */
+    bool is_guarded; /* it is behind a refused send, and must not be sent again by us */
 } forward;
+
+typedef struct send_call {
+    tf_home_call call;
+    tf_list_node in_mirror;
+    tf_mirror *mirror;
+    tf_flight flight;
+    tf_queued *room[];
+} send_call;
+
+static forward *forward_of(tf_queued *queued)
+{
+    return TF_CONTAINER(queued, forward, queued);
+}
 
 static forward *forward_at(tf_list_node *node)
 {
-    return TF_CONTAINER(node, forward, in_mirror);
+    return TF_CONTAINER(node, forward, queued.in_queue);
+}
+
+static bool has_same_origin(const tf_pending *a, const tf_pending *b)
+{
+    return a->instance == b->instance && tf_node_id_eq(&a->origin, &b->origin);
 }
 
 tf_refusal tf_mirror_judge(const tf_channel *channel, const tf_args_send *send, tf_slice *message)
 {
-    const tf_home *home = tf_mirror_of(channel)->call.home;
+    const tf_mirror *mirror = tf_mirror_of(channel);
+    const tf_home *home = mirror->call.home;
     if (send->hops >= HOPS_MAX) {
         *message = tf_slice_str("the send passed 8 mirrors without reaching a home; check for a cycle of homes");
         return TF_REFUSAL_FORBIDDEN;
@@ -33,8 +51,14 @@ tf_refusal tf_mirror_judge(const tf_channel *channel, const tf_args_send *send, 
         *message = tf_slice_str("the home of this channel is unreachable");
         return TF_REFUSAL_UNAVAILABLE;
     }
-    bool is_full = home->forward_count >= FORWARDS_MAX || home->forward_bytes >= FORWARD_BYTES;
-    return is_full ? TF_REFUSAL_OVERLOADED : TF_REFUSAL_NONE;
+    if (tf_source_is_held(&mirror->source, home->conn)) {
+        *message = tf_slice_str(HELD);
+        return TF_REFUSAL_UNAVAILABLE;
+    }
+    bool has_room = tf_send_has_room((tf_send_load){FORWARDS_MAX, FORWARD_BYTES},
+                                     (tf_send_load){home->forward_count, home->forward_bytes}, mirror->load,
+                                     send->body.len + send->meta.len);
+    return has_room ? TF_REFUSAL_NONE : TF_REFUSAL_OVERLOADED;
 }
 
 tf_err tf_mirror_forward(tf_pending *send, uint64_t hops)
@@ -45,10 +69,12 @@ tf_err tf_mirror_forward(tf_pending *send, uint64_t hops)
     if (f == NULL) {
         return TF_ERR_NOMEM;
     }
-    *f = (forward){.call.home = home, .send = send, .hops = hops + 1};
+    *f = (forward){.send = send, .hops = hops + 1};
+    f->queued.size = sizeof(tf_node_id) + tf_hub_pending_body(send).len + tf_hub_pending_meta(send).len;
     home->forward_count++;
     home->forward_bytes += send->size;
-    tf_list_append(&mirror->unsent, &f->in_mirror);
+    tf_send_load_add(&mirror->load, (tf_send_load){1, send->size});
+    tf_send_queue_add(&mirror->sends, &f->queued, home->hub->rpc.now);
     tf_mirror_activate(mirror);
     return TF_OK;
 }
@@ -56,11 +82,20 @@ tf_err tf_mirror_forward(tf_pending *send, uint64_t hops)
 /* Frees the forward, and returns its send to be answered. */
 static tf_pending *take(forward *f)
 {
-    tf_home *home = f->call.home;
     tf_pending *send = f->send;
+    tf_mirror *mirror = tf_mirror_of(send->channel);
+    tf_home *home = mirror->call.home;
+    if (&f->queued == tf_send_queue_waiting(&mirror->sends)) {
+        tf_source_cancel(&mirror->source);
+    }
+    home->forwards_in_flight -= f->queued.is_in_flight;
     home->forward_count--;
     home->forward_bytes -= send->size;
-    tf_list_remove(&f->in_mirror);
+    tf_send_load_remove(&mirror->load, (tf_send_load){1, send->size});
+    tf_send_queue_remove(&mirror->sends, &f->queued);
+    if (!tf_mirror_has_sends(mirror)) {
+        tf_source_sleep(&mirror->source);
+    }
     tf_free(home->hub->config.mem, f, sizeof(*f));
     return send;
 }
@@ -91,154 +126,297 @@ static tf_slice name_the_mirror(tf_slice message, uint8_t out[TF_REFUSAL_MESSAGE
 
 static void refuse(forward *f, const tf_result_refusal *refusal)
 {
-    tf_hub *hub = f->call.home->hub;
+    tf_hub *hub = tf_mirror_of(f->send->channel)->call.home->hub;
     uint8_t text[TF_REFUSAL_MESSAGE_MAX];
     tf_result_refusal told = *refusal;
     told.message = name_the_mirror(refusal->message, text);
     tf_hub_forward_refused(hub, take(f), &told);
 }
 
-static void give_up(forward *f, tf_slice code, tf_slice message)
+static void refuse_finally(forward *f, tf_slice code, tf_slice message)
 {
-    refuse(f, &(tf_result_refusal){.code = f->is_in_doubt ? tf_slice_str("unknown") : code, .message = message});
+    refuse(f, &(tf_result_refusal){.code = f->queued.was_sent ? tf_slice_str(TF_SEND_UNKNOWN) : code, .message = message});
 }
 
 void tf_mirror_sends_refuse(tf_mirror *mirror, tf_slice code, tf_slice message)
 {
-    while (!tf_list_is_empty(&mirror->unsent)) {
-        give_up(forward_at(mirror->unsent.head.next), code, message);
+    while (tf_mirror_has_sends(mirror)) {
+        refuse_finally(forward_of(tf_send_queue_waiting(&mirror->sends)), code, message);
+    }
+}
+
+static tf_err give_up(tf_queued *send, tf_send_fate fate)
+{
+    TF_ASSERT(fate == TF_SEND_TOO_OLD);
+    refuse_finally(forward_of(send), tf_slice_str(TF_SEND_UNKNOWN),
+                   tf_slice_str("no ack within the home's dedup_age; the message may be stored"));
+    return TF_OK;
+}
+
+/* -- retryable refusals: the origin retries, not the mirror -------------------------------------------------------- */
+
+/* Call it for the newest send first. */
+static void guard(forward *f, tf_refusal code)
+{
+    if (!f->is_guarded) {
+        f->is_guarded = true;
+        tf_hub_guard_pending(f->send, code);
     }
 }
 
 static void refuse_guarded(tf_mirror *mirror, const tf_result_refusal *refusal)
 {
-    for (tf_list_node *node = mirror->unsent.head.next; node != &mirror->unsent.head;) {
-        forward *f = forward_at(node);
-        node = node->next;
+    for (tf_queued *at = tf_send_queue_waiting(&mirror->sends); at != NULL;) {
+        forward *f = forward_of(at);
+        at = tf_send_queue_next(&mirror->sends, at);
         if (f->is_guarded) {
             refuse(f, refusal);
         }
     }
 }
 
-/* Puts the sends of the refused one's origin that follow `stop` into their guards, newest first. */
-static void guard_after(const tf_list *list, const tf_list_node *stop, const tf_pending *refused, tf_refusal code)
+static void refuse_guarded_as_unavailable(tf_mirror *mirror, const char *message)
 {
-    for (tf_list_node *node = list->head.prev; node != stop; node = node->prev) {
-        forward *f = forward_at(node);
-        if (!f->is_guarded && f->send->instance == refused->instance &&
-            tf_node_id_eq(&f->send->origin, &refused->origin)) {
-            f->is_guarded = true;
-            tf_hub_guard_pending(f->send, code);
-        }
-    }
+    refuse_guarded(mirror, &(tf_result_refusal){.code = tf_refusal_code(TF_REFUSAL_UNAVAILABLE),
+                                                .message = tf_slice_str(message),
+                                                .retryable = true,
+                                                .retry_after_ms = tf_refusal_retry_after_ms(TF_REFUSAL_UNAVAILABLE)});
 }
 
 /* Our next message acknowledges this refusal, which lifts the home's order guard (S7). Ours must be up before that. */
 static void refuse_in_order(tf_mirror *mirror, forward *f, const tf_result_refusal *refusal)
 {
     tf_refusal code = tf_refusal_find(refusal->code);
-    code = tf_refusal_is_retryable(code) ? code : TF_REFUSAL_UNAVAILABLE;
-    guard_after(&mirror->unsent, &mirror->unsent.head, f->send, code);
-    guard_after(&mirror->sent, f->in_mirror.prev, f->send, code);
+    for (tf_list_node *node = mirror->sends.sends.head.prev; node != f->queued.in_queue.prev; node = node->prev) {
+        if (has_same_origin(forward_at(node)->send, f->send)) {
+            guard(forward_at(node), tf_refusal_is_retryable(code) ? code : TF_REFUSAL_UNAVAILABLE);
+        }
+    }
     refuse(f, refusal);
     refuse_guarded(mirror, refusal);
 }
 
-static tf_err answered(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
+/* Held sends go back to their origins, so that they occupy no window. Those that may be stored have to stay. */
+static void held(tf_source *source)
 {
-    forward *f = TF_CONTAINER(call, forward, call);
+    tf_mirror *mirror = TF_CONTAINER(source, tf_mirror, source);
+    const tf_list_node *end = &mirror->sends.sends.head;
+    for (tf_list_node *node = end->prev; node != end && !forward_at(node)->queued.was_sent; node = node->prev) {
+        guard(forward_at(node), TF_REFUSAL_UNAVAILABLE);
+    }
+    refuse_guarded_as_unavailable(mirror, HELD);
+}
+
+/* -- answers ------------------------------------------------------------------------------------------------------- */
+
+static tf_slice client_id(tf_queued *send)
+{
+    return tf_hub_pending_client_id(forward_of(send)->send);
+}
+
+static void acked(tf_queued *const *forwards, const tf_outcome *outcome)
+{
+    tf_hub *hub = tf_mirror_of(forward_of(forwards[0])->send->channel)->call.home->hub;
+    tf_pending *sends[TF_BATCH_ITEMS];
+    tf_port_ack acks[TF_BATCH_ITEMS];
+    uint8_t ids[TF_BATCH_ITEMS][TF_ACTIVITY_ID_MAX];
+    for (size_t i = 0; i < outcome->count; i++) {
+        sends[i] = take(forward_of(forwards[i]));
+        acks[i] = (tf_port_ack){sends[i]->first.promise, tf_outcome_ack(outcome, i, ids[i])};
+        acks[i].result.client_id = tf_hub_pending_client_id(sends[i]);
+    }
+    tf_hub_forwards_acked(hub, sends, acks, outcome->count);
+}
+
+static tf_err refused(tf_queued *send, const tf_result_refusal *refusal)
+{
+    forward *f = forward_of(send);
     tf_mirror *mirror = tf_mirror_of(f->send->channel);
-    tf_hub *hub = call->home->hub;
-    tf_result_ack ack;
-    if (refusal == NULL) {
-        if (tf_result_ack_read(result->data, &ack) != TF_OK ||
-            !tf_slice_eq(ack.client_id, tf_hub_pending_client_id(f->send))) {
-            return TF_ERR_PEER_SYNTAX;
-        }
-        tf_hub_forward_acked(hub, take(f), &ack);
-    } else if (refusal->retryable && !f->is_guarded) {
+    if (refusal->retryable && !f->is_guarded) {
         refuse_in_order(mirror, f, refusal);
-    } else {
-        refuse(f, refusal);
-        if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND && tf_list_is_empty(&mirror->sent)) {
-            tf_mirror_close(mirror);
-            tf_mirror_activate(mirror);
-        }
+        return TF_OK;
+    }
+    refuse(f, refusal);
+    if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND && mirror->sends.in_flight == 0) {
+        tf_mirror_close(mirror);
+        tf_mirror_activate(mirror);
     }
     return TF_OK;
 }
 
-/* The home may have forgotten the client id by the time a resend arrives (S2). */
-static bool is_too_old(const tf_mirror *mirror, const forward *f)
+static size_t call_size(size_t count)
 {
-    uint64_t limit_ms = mirror->upstream.dedup_age_ms;
-    tf_time age = f->call.home->hub->rpc.now - f->first_sent;
-    return f->is_in_doubt && limit_ms != 0 && (age + TF_SESSION_TIMEOUT) / TF_MS >= limit_ms;
+    return sizeof(send_call) + count * sizeof(tf_queued *);
 }
 
-static tf_err push_one(tf_mirror *mirror, forward *f)
+static void free_call(send_call *c)
 {
-    const tf_pending *send = f->send;
-    tf_writer w = tf_home_args(f->call.home);
-    tf_args_send_write(&w, &(tf_args_send){.client_id = tf_hub_pending_client_id(send),
-                                           .body = tf_hub_pending_body(send),
-                                           .meta = tf_hub_pending_meta(send),
-                                           .expires_ms = (uint64_t)send->expires_ms,
-                                           .has_origin = true,
-                                           .origin = send->origin,
-                                           .instance = send->instance,
-                                           .hops = f->hops});
-    tf_router_send call = {.target = mirror->remote, .method = tf_slice_str("send")};
-    tf_err err = tf_home_ask(&f->call, call, &w, answered);
-    if (err == TF_ERR_LIMIT_BYTES) {
-        give_up(f, tf_refusal_code(TF_REFUSAL_MESSAGE_TOO_LARGE), tf_slice_str("above the home's max_message"));
-        return TF_OK;
-    }
-    if (err == TF_OK) {
-        f->first_sent = f->is_in_doubt ? f->first_sent : f->call.home->hub->rpc.now;
-        tf_list_remove(&f->in_mirror);
-        tf_list_append(&mirror->sent, &f->in_mirror);
+    tf_home_cancel(&c->call);
+    tf_list_remove(&c->in_mirror);
+    tf_free(c->call.home->hub->config.mem, c, call_size(c->flight.count));
+}
+
+static tf_err answered(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
+{
+    static const tf_flight_handlers handlers = {client_id, acked, refused};
+    (void)refusal;
+    send_call *c = TF_CONTAINER(call, send_call, call);
+    tf_list_remove(&c->in_mirror); /* its last refusal may close the mirror */
+    tf_err err = tf_flight_resolve(&c->flight, &handlers, call->home->conn, result, &call->awaited, &call->promise);
+    if (err == TF_OK && c->flight.open > 0) {
+        tf_list_append(&c->mirror->send_calls, &c->in_mirror);
+    } else {
+        free_call(c);
     }
     return err;
 }
 
+/* -- sending ------------------------------------------------------------------------------------------------------- */
+
+static tf_args_send args_of(const forward *f)
+{
+    return (tf_args_send){.client_id = tf_hub_pending_client_id(f->send),
+                          .body = tf_hub_pending_body(f->send),
+                          .meta = tf_hub_pending_meta(f->send),
+                          .expires_ms = (uint64_t)f->send->expires_ms,
+                          .has_origin = true,
+                          .origin = f->send->origin,
+                          .instance = f->send->instance,
+                          .hops = f->hops};
+}
+
+static bool has_window(const tf_mirror *mirror, size_t before)
+{
+    return tf_send_window_has_room(FORWARDS_MAX, FORWARDS_MAX / TF_SEND_RESERVE_PART,
+                                   mirror->call.home->forwards_in_flight + before, mirror->sends.in_flight + before);
+}
+
+/* A batch has one origin and number of hops (C27), and its acks go back together. */
+static bool may_share_batch(const forward *a, const forward *b)
+{
+    return has_same_origin(a->send, b->send) && a->hops == b->hops && a->send->first.port == b->send->first.port &&
+           (a->send->first.promise == TF_LOCAL_NONE) == (b->send->first.promise == TF_LOCAL_NONE);
+}
+
+static void gather(const tf_mirror *mirror, tf_queued *first, tf_batch *batch)
+{
+    tf_time now = mirror->call.home->hub->rpc.now;
+    for (tf_queued *at = first; tf_send_queue_may_join(&mirror->sends, at, batch->count, now);
+         at = tf_send_queue_next(&mirror->sends, at)) {
+        tf_args_send args = args_of(forward_of(at));
+        if (!may_share_batch(forward_of(first), forward_of(at)) || !has_window(mirror, batch->count) ||
+            !tf_batch_add_send(batch, &args)) {
+            return;
+        }
+    }
+}
+
+/* Calls the home with the first `count` waiting sends. */
+static tf_err call_home(tf_mirror *mirror, size_t count, const tf_writer *args)
+{
+    tf_home *home = mirror->call.home;
+    send_call *c = tf_alloc(home->hub->config.mem, call_size(count));
+    if (c == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *c = (send_call){.call.home = home, .mirror = mirror};
+    c->flight = tf_flight_of(&mirror->sends, count, c->room);
+    tf_router_send send = {.target = mirror->remote, .method = tf_slice_str(count > 1 ? "sends" : "send")};
+    tf_err err = tf_home_ask(&c->call, send, args, answered);
+    if (err != TF_OK) {
+        free_call(c);
+        return err;
+    }
+    tf_list_append(&mirror->send_calls, &c->in_mirror);
+    home->forwards_in_flight += count;
+    for (size_t i = 0; i < count; i++) {
+        tf_send_queue_sent(&mirror->sends, c->room[i], home->hub->rpc.now);
+    }
+    return TF_OK;
+}
+
+static tf_err submit(tf_send_queue *queue, tf_queued *first)
+{
+    tf_mirror *mirror = TF_CONTAINER(queue, tf_mirror, sends);
+    tf_batch batch;
+    if (!has_window(mirror, 0)) {
+        return TF_ERR_AGAIN;
+    }
+    tf_batch_init(&batch, tf_source_batch_size(&mirror->source));
+    if (tf_send_queue_next(queue, first) != NULL && tf_flight_may_batch(mirror->call.home->conn, FORWARDS_MAX)) {
+        gather(mirror, first, &batch);
+    }
+    if (batch.count > 1) {
+        return call_home(mirror, batch.count, &batch.w);
+    }
+    tf_args_send args = args_of(forward_of(first));
+    tf_writer w = tf_home_args(mirror->call.home);
+    tf_args_send_write(&w, &args);
+    tf_err err = tf_source_offer(&mirror->source, tf_slice_of(w.start, tf_wr_len(&w))) ? call_home(mirror, 1, &w) : TF_OK;
+    if (err == TF_ERR_LIMIT_BYTES) {
+        refuse_finally(forward_of(first), tf_refusal_code(TF_REFUSAL_MESSAGE_TOO_LARGE),
+                       tf_slice_str("above the home's max_message"));
+        return TF_OK;
+    }
+    return err;
+}
+
+static tf_err take_turn(tf_source *source, size_t size)
+{
+    (void)size;
+    tf_mirror *mirror = TF_CONTAINER(source, tf_mirror, source);
+    tf_err err = tf_send_queue_step(&mirror->sends, mirror->call.home->hub->rpc.now);
+    if (!tf_mirror_has_sends(mirror)) {
+        tf_source_sleep(source);
+    }
+    return err;
+}
+
+static uint64_t waiting_bytes(const tf_source *source)
+{
+    const tf_mirror *mirror = (const void *)((const char *)source - offsetof(tf_mirror, source));
+    return mirror->sends.waiting_bytes;
+}
+
+void tf_mirror_sends_init(tf_mirror *mirror)
+{
+    static const tf_send_handlers handlers = {submit, give_up};
+    static const tf_source_kind kind = {.turn = take_turn, .waiting = waiting_bytes, .held = held};
+    tf_send_queue_init(&mirror->sends, &handlers);
+    tf_list_init(&mirror->send_calls);
+    mirror->source.kind = &kind;
+}
+
 bool tf_mirror_has_sends(const tf_mirror *mirror)
 {
-    return !tf_list_is_empty(&mirror->unsent);
+    return tf_send_queue_waiting(&mirror->sends) != NULL;
 }
 
 tf_err tf_mirror_sends_push(tf_mirror *mirror)
 {
     const tf_home *home = mirror->call.home;
-    tf_err err = TF_OK;
-    if (!mirror->may_relay && !tf_list_is_empty(&mirror->unsent)) {
+    if (!tf_mirror_has_sends(mirror)) {
+        return TF_OK;
+    }
+    if (mirror->may_relay) {
+        mirror->sends.transit = home->mirrors->session_timeout;
+        mirror->sends.dedup_age_ms = mirror->upstream.dedup_age_ms;
+        tf_source_wake(&mirror->source, home->conn);
+    } else {
         tf_slice text = tf_slice_str(NO_RELAY_RIGHT);
         tf_hub_report(home->hub, "forbidden", &home->id, tf_channel_name(mirror->channel), &text, 1);
         tf_mirror_sends_refuse(mirror, tf_refusal_code(TF_REFUSAL_FORBIDDEN), text);
     }
-    while (err == TF_OK && !tf_list_is_empty(&mirror->unsent)) {
-        forward *f = forward_at(mirror->unsent.head.next);
-        if (is_too_old(mirror, f)) {
-            give_up(f, tf_slice_str("unknown"),
-                    tf_slice_str("no ack within the home's dedup_age; the message may be stored"));
-        } else {
-            err = push_one(mirror, f);
-        }
-    }
-    return err;
+    return TF_OK;
 }
 
 void tf_mirror_sends_reset(tf_mirror *mirror)
 {
-    while (!tf_list_is_empty(&mirror->sent)) {
-        forward *f = forward_at(mirror->sent.head.prev);
-        tf_home_cancel(&f->call);
-        f->is_in_doubt = true;
-        tf_list_remove(&f->in_mirror);
-        tf_list_insert(mirror->unsent.head.next, &f->in_mirror);
+    for (tf_list_node *node; (node = tf_list_first(&mirror->send_calls)) != NULL;) {
+        free_call(TF_CONTAINER(node, send_call, in_mirror));
     }
-    refuse_guarded(mirror, &(tf_result_refusal){.code = tf_refusal_code(TF_REFUSAL_UNAVAILABLE),
-                                                .message = tf_slice_str("the connection to the home was lost"),
-                                                .retryable = true});
+    mirror->call.home->forwards_in_flight -= mirror->sends.in_flight;
+    tf_source_sleep(&mirror->source);
+    tf_send_queue_reset(&mirror->sends);
+    refuse_guarded_as_unavailable(mirror, "the connection to the home was lost");
 }

@@ -5,8 +5,11 @@
 #ifndef TF_NODE_MESH_MIRROR_INTERNAL_H
 #define TF_NODE_MESH_MIRROR_INTERNAL_H
 
+#include "node/base/send_queue.h"
+#include "node/base/send_room.h"
 #include "node/hub/hub_mirror.h"
 #include "node/mesh/mirror.h"
+#include "node/rpc/source.h"
 
 #define TF_MIRROR_RETRY TF_SECOND
 #define TF_MIRROR_OLD_HOME "the home does not support mirrors; upgrade it"
@@ -48,6 +51,7 @@ typedef struct tf_mirrors {
     size_t rule_count;
     tf_list homes;
     uint64_t homes_made;
+    tf_time session_timeout;
     tf_time retry_at; /* the earliest of all homes */
 } tf_mirrors;
 
@@ -68,6 +72,8 @@ struct tf_home {
     size_t channel_count;
     size_t forward_count;
     size_t forward_bytes;
+    size_t forwards_in_flight;
+    uint64_t traffic_version; /* that the settings of its channels have */
     tf_home_support support;
 };
 
@@ -94,8 +100,10 @@ typedef struct tf_mirror {
     uint64_t listed_epoch;
     uint64_t received; /* bytes, and the credit given for them (C9) */
     uint64_t limit;
-    tf_list unsent; /* forwarded sends, all newer than those in `sent` */
-    tf_list sent;
+    tf_send_queue sends; /* to be forwarded */
+    tf_send_load load;
+    tf_source source;
+    tf_list send_calls; /* in flight */
     tf_mirror_search search;
     tf_mirror_stall stall;
     uint64_t stalled_head;
@@ -144,9 +152,11 @@ TF_MUST_CHECK tf_err tf_mirror_step(tf_mirror *mirror);
 void tf_mirror_close(tf_mirror *mirror);
 
 /* -- mirror_forward.c -- */
+void tf_mirror_sends_init(tf_mirror *mirror);
 tf_refusal tf_mirror_judge(const tf_channel *channel, const tf_args_send *send, tf_slice *message);
 TF_MUST_CHECK tf_err tf_mirror_forward(tf_pending *send, uint64_t hops);
 bool tf_mirror_has_sends(const tf_mirror *mirror); /* that wait to be forwarded */
+/* The channel is open at the home: lets the scheduler forward its sends. */
 TF_MUST_CHECK tf_err tf_mirror_sends_push(tf_mirror *mirror);
 /* Sends in flight get no answer any more, and wait to be sent again. */
 void tf_mirror_sends_reset(tf_mirror *mirror);

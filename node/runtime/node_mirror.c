@@ -15,7 +15,9 @@ tf_err tf_node_set_homes(tf_node *node, const tf_home_rule *rules, size_t count)
         return TF_ERR_USAGE;
     }
     node->awake = true;
-    return tf_mirrors_set(node->hub, tf_edge_now(), rules, count, serves);
+    tf_err err = tf_mirrors_set(node->hub, tf_edge_now(), rules, count, serves);
+    tf_mirrors_set_session_timeout(node->hub, node->config.limits.session_timeout);
+    return err;
 }
 
 tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value, tf_slice durable)
