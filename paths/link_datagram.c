@@ -7,6 +7,7 @@
 #define SENT_RESERVE 256u /* records kept for packets without segments */
 #define AGAIN_REPEATS 2u  /* a retransmission goes twice */
 #define QUEUE_SHORT 128u  /* segments */
+#define QUEUE_TAIL 8u     /* the same during a backlog */
 #define NARROW_RATE 16384u /* bytes a second */
 
 tf_link_generation *tf_link_datagram_sending(tf_link *link)
@@ -41,7 +42,7 @@ bool tf_link_datagram_is_silent(const tf_link *link)
 static void queue_all(tf_link *link)
 {
     tf_link_ring *ring = &link->bond->ring;
-    bool is_short = ring->next - ring->floor <= QUEUE_SHORT && !tf_link_has_backlog(link->bond);
+    bool is_short = ring->next - ring->floor <= (tf_link_has_backlog(link->bond) ? QUEUE_TAIL : QUEUE_SHORT);
     for (uint64_t seq = ring->floor; seq < link->datagram.next && seq < ring->next; seq++) {
         tf_link_entry *entry = tf_link_ring_at(ring, seq);
         if (entry->data != NULL && entry->legs[link->leg.id].copy == TF_LINK_COPY_NONE &&

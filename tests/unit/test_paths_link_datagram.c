@@ -97,24 +97,17 @@ START_TEST(datagram_copy_that_the_stream_has_not_taken_is_not_shed)
 }
 END_TEST
 
-/* One packet in a round trip goes whatever the window says. */
-START_TEST(datagram_full_window_lets_a_trickle_through)
+START_TEST(datagram_full_window_sends_no_more_copies)
 {
     link_peer p;
     tf_time said = 0;
     overfill(&p, &said);
-    const tf_time srtt = link_peer_stats(&p, TF_ROUTE_DATAGRAM).srtt;
     p.now = said + 6 * TF_MS;
     for (unsigned i = 0; i < 5; i++) {
         say_many(&p, 3);
         pull_stream(&p);
-        p.now += srtt;
-        ck_assert(link_peer_pull_packet(&p));
-        ck_assert_uint_eq(link_peer_count(&p, TF_FRAME_SEGMENT), 1);
-        p.now += srtt - 1;
-        ck_assert(!link_peer_pull_packet(&p));
-        p.now += TF_COPY_WAIT;
-        (void)link_peer_pull_packet(&p);
+        p.now += link_peer_stats(&p, TF_ROUTE_DATAGRAM).srtt;
+        ck_assert_uint_eq(pull_segments(&p), 0);
     }
     link_peer_free(&p);
 }
@@ -496,7 +489,7 @@ int main(void)
     const TTest *const tests[] = {
         datagram_copy_is_shed_after_5_ms_without_room,
         datagram_copy_that_the_stream_has_not_taken_is_not_shed,
-        datagram_full_window_lets_a_trickle_through,
+        datagram_full_window_sends_no_more_copies,
         datagram_full_window_lets_two_probes_through_a_pto,
         datagram_shed_copy_goes_after_all_when_it_does_not_arrive,
         datagram_carries_what_was_shed_when_the_stream_ends,
