@@ -455,6 +455,7 @@ void tf_link_tick(tf_link *link, tf_time now)
     if (link->bond->state != TF_LINK_OPEN) {
         return;
     }
+    link->bond->ticked_at = now;
     for (tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
         tf_link_leg_tick(leg, now);
     }

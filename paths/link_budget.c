@@ -23,6 +23,18 @@ static bool is_sending(const tf_link *link, tf_route route)
            !tf_link_spread_yields(link, route);
 }
 
+static size_t window_of(const tf_link *link, tf_route route)
+{
+    size_t window = link->routes[route].flight.window;
+    return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
+}
+
+static size_t room_of_route(const tf_link *link, tf_route route)
+{
+    size_t paced = tf_route_flight_paced(&link->routes[route].flight, link->bond->now);
+    return (size_t)tf_time_min(paced, less(window_of(link, route), tf_link_unconfirmed(link, route)));
+}
+
 /* The window that the routes in `ids` have free, less the bytes that none of them has looked at yet. */
 static size_t room_of(const tf_link_bond *bond, unsigned ids)
 {
@@ -32,7 +44,7 @@ static size_t room_of(const tf_link_bond *bond, unsigned ids)
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             if ((ids & tf_link_route_bit(leg, route)) != 0 && is_sending(leg, route)) {
-                free += less(leg->routes[route].flight.window, tf_link_unconfirmed(leg, route));
+                free += room_of_route(leg, route);
                 next = tf_time_max(next, route == TF_ROUTE_STREAM ? leg->stream.next : leg->datagram.next);
                 repairs += route == TF_ROUTE_DATAGRAM ? bond->ring.queued[leg->leg.id] * TF_SEGMENT_DATA_MAX : 0;
             }
@@ -62,6 +74,28 @@ size_t tf_link_budget_left(const tf_link *link)
     }
     room = any ? room : less(TF_FLIGHT_INITIAL, ring->bytes);
     return (size_t)tf_time_min(room, less(ring->max_bytes - ring->max_bytes / 32, ring->bytes));
+}
+
+bool tf_link_is_nearly_full(const tf_link_bond *bond)
+{
+    bool all = true;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+            size_t used = (size_t)tf_time_max(bond->ring.bytes, tf_link_unconfirmed(leg, route));
+            all = all && (!is_sending(leg, route) || used >= window_of(leg, route) / 8 * 5);
+        }
+    }
+    return all;
+}
+
+tf_time tf_link_budget_deadline(const tf_link *link)
+{
+    tf_time due = TF_NEVER;
+    for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
+        tf_time at = link->routes[route].flight.pace_at;
+        due = at > link->bond->ticked_at ? tf_time_min(due, at) : due;
+    }
+    return due;
 }
 
 size_t tf_link_piece_size(const tf_link *link)

@@ -328,6 +328,7 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
     }
     if (packet->data) {
         d->with_data++;
+        tf_route_flight_sent(&route->flight, now, packet->size);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);

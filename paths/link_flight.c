@@ -5,6 +5,9 @@
 #define EXTRA ((size_t)3072)                   /* keeps a path busy whose round trip holds less than a packet */
 #define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS)  /* the target exceeds the base by at least this */
 #define PAUSE (10 * TF_SECOND)
+#define BASE_PLAUSIBLE (800 * TF_MS) /* a longer round trip contains a queue */
+#define BURST_TIME (10 * TF_MS)
+#define GROWTH_STEPS 5u /* while the queue stays empty, the window grows by 1/16, 1/8, 1/4, then 1/2 */
 #define PIECE_TIME (10 * TF_MS)
 #define UNKNOWN_RATE 16384u
 #define DRAIN_SPACING 3u    /* rounds between drains: at least, */
@@ -31,9 +34,16 @@ static uint64_t rate_of(size_t bytes, tf_time span)
     return (uint64_t)bytes * TF_SECOND / tf_time_max(span, TF_MS / 10);
 }
 
+/* A short queue fits a shallow buffer. But a queue that others keep is shared in proportion to the bytes in it. */
+static tf_time allowance(const tf_route_flight *flight)
+{
+    tf_time foreign = flight->base - tf_time_min(flight->base, tf_time_min(flight->best_base, BASE_PLAUSIBLE));
+    return SLACK + tf_time_min(flight->base / 2, 2 * foreign);
+}
+
 static tf_time target(const tf_route_flight *flight)
 {
-    return flight->base + tf_time_max(flight->base / 2, SLACK);
+    return flight->base + allowance(flight);
 }
 
 static void begin_round(tf_route_flight *flight, tf_time now)
@@ -73,30 +83,49 @@ static void end_light_round(tf_route_flight *flight)
 /* A delay that does not come from our own queue would shrink the window in every round. A falling rate suggests one. */
 static bool needs_drain(const tf_route_flight *flight, tf_time distance)
 {
-    bool elevated = flight->base > flight->best_base + tf_time_max(flight->best_base / 2, SLACK) ||
-                    flight->base > 2 * distance + tf_route_flight_time(flight, EXTRA) + SLACK;
-    bool fallen = flight->rate < flight->top_rate / 3 * 2 && flight->round.least_delay > target(flight);
+    bool elevated = flight->base > flight->best_base + 2 * SLACK ||
+                    flight->base > distance + tf_route_flight_time(flight, EXTRA) + 2 * SLACK;
+    bool fallen = flight->rate < flight->top_rate / 3 * 2 && flight->high_rounds >= 2;
     return flight->rounds >= (fallen ? DRAIN_SPACING : elevated ? DRAIN_ELEVATED : DRAIN_OTHERWISE);
+}
+
+static size_t window_for(const tf_route_flight *flight, uint64_t rate)
+{
+    return smaller(bytes_in(rate, target(flight)), 2 * flight->round.most_flight) + EXTRA;
+}
+
+/* The least delay of the round shows the standing queue. Longer ones also come from jitter and from repairs. */
+static size_t next_window(tf_route_flight *flight)
+{
+    tf_time delay = flight->round.least_delay;
+    size_t measured = window_for(flight, flight->round.peak_rate);
+    bool is_high = delay > target(flight) + flight->base / 8;
+    bool is_empty = delay < flight->base + allowance(flight) / 3;
+    flight->high_rounds = is_high ? flight->high_rounds + 1 : 0;
+    flight->empty_rounds = is_empty ? flight->empty_rounds + 1 : 0;
+    if (is_empty) {
+        size_t growth = flight->window >> (GROWTH_STEPS - smaller(flight->empty_rounds, GROWTH_STEPS - 1));
+        return larger(measured, smaller(flight->window + growth, 2 * measured));
+    }
+    if (delay < target(flight)) {
+        return larger(measured, smaller(flight->window, 2 * measured));
+    }
+    bool may_be_repair = flight->high_rounds == 1 && delay < 3 * target(flight);
+    return may_be_repair ? larger(measured, flight->window / 8 * 7) : measured;
 }
 
 static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distance)
 {
     const tf_flight_round *round = &flight->round;
     uint64_t mean_rate = tf_time_min(rate_of(round->delivered, now - round->since), round->peak_rate);
-    size_t window = smaller(bytes_in(round->peak_rate, target(flight)), 2 * round->most_flight) + EXTRA;
-    if (round->least_delay < target(flight)) { /* the queue ran low, as it does while a loss is repaired */
-        bool ran_empty = round->least_delay < (flight->base + target(flight)) / 2;
-        size_t kept = flight->window + (ran_empty ? flight->window / 4 : 0);
-        window = larger(window, smaller(kept, 2 * window));
-    }
-    flight->window = window;
+    flight->window = next_window(flight);
     flight->rate = (mean_rate + round->peak_rate) / 2;
     flight->top_rate = tf_time_max(flight->top_rate, flight->rate);
     flight->rounds++;
     if (needs_drain(flight, distance)) {
         flight->phase = TF_FLIGHT_DRAINING;
-        flight->undrained = window;
-        flight->window = window / 4;
+        flight->undrained = flight->window;
+        flight->window /= 4;
     }
 }
 
@@ -107,6 +136,8 @@ static void end_drain(tf_route_flight *flight, tf_time delay)
     flight->base = delay;
     flight->window = flight->undrained;
     flight->top_rate = flight->rate;
+    flight->high_rounds = 0;
+    flight->empty_rounds = 0;
 }
 
 static void end_round(tf_route_flight *flight, tf_time now, const tf_flight_sample *last)
@@ -123,6 +154,20 @@ static void end_round(tf_route_flight *flight, tf_time now, const tf_flight_samp
     begin_round(flight, now);
 }
 
+static void start(tf_route_flight *flight, const tf_flight_sample *sample, tf_time delay)
+{
+    if (delay <= target(flight) + flight->base / 8) {
+        size_t doubled = smaller(2 * sample->flight, bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK));
+        flight->window = larger(flight->window, doubled + EXTRA);
+    } else if (sample->flight > flight->window / 2) {
+        flight->rate = tf_time_max(flight->rate, flight->round.peak_rate);
+        flight->window = smaller(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
+        flight->phase = TF_FLIGHT_STEADY;
+        flight->rounds = DRAIN_SPACING;
+        flight->empty_rounds = 1;
+    }
+}
+
 void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_flight_sample *sample)
 {
     tf_flight_round *round = &flight->round;
@@ -134,16 +179,40 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
     round->peak_rate = tf_time_max(round->peak_rate, rate);
     round->most_flight = larger(round->most_flight, sample->flight);
     round->delivered += sample->delivered;
-    if (flight->phase == TF_FLIGHT_STARTING && delay <= target(flight)) {
-        size_t doubled = smaller(2 * sample->flight, bytes_in(rate, 2 * flight->base + SLACK));
-        flight->window = larger(flight->window, doubled + EXTRA);
-    } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2) {
-        flight->phase = TF_FLIGHT_STEADY;
-        flight->rounds = DRAIN_SPACING;
+    if (flight->phase == TF_FLIGHT_STARTING) {
+        start(flight, sample, delay);
     }
     if (sample->sent_at >= round->since) {
         end_round(flight, now, sample);
     }
+}
+
+/* The window is spread over this time. A burst of it would overflow a shallow buffer. */
+static tf_time pace_span(const tf_route_flight *flight)
+{
+    return flight->base + (flight->phase == TF_FLIGHT_STARTING ? 0 : allowance(flight) / 2);
+}
+
+void tf_route_flight_sent(tf_route_flight *flight, tf_time now, size_t bytes)
+{
+    if (flight->base >= BURST_TIME) {
+        tf_time span = pace_span(flight);
+        tf_time burst = tf_time_max(BURST_TIME, flight->phase == TF_FLIGHT_STARTING ? span * TF_FLIGHT_INITIAL / flight->window : 0);
+        tf_time from = tf_time_max(flight->pace_at, now - tf_time_min(now, burst));
+        flight->pace_at = tf_time_min(from + span * bytes / flight->window, now + span);
+    }
+}
+
+size_t tf_route_flight_paced(const tf_route_flight *flight, tf_time now)
+{
+    if (flight->pace_at > now) {
+        return 0;
+    }
+    if (flight->base < BURST_TIME) {
+        return SIZE_MAX;
+    }
+    size_t burst = larger(flight->window * BURST_TIME / pace_span(flight), flight->phase == TF_FLIGHT_STARTING ? TF_FLIGHT_INITIAL : 0);
+    return smaller((size_t)(tf_time_min(now - flight->pace_at, PAUSE) * flight->window / pace_span(flight)), burst) + 1;
 }
 
 size_t tf_route_flight_limit(const tf_route_flight *flight)
@@ -162,7 +231,7 @@ size_t tf_route_flight_limit(const tf_route_flight *flight)
 
 size_t tf_route_flight_piece(const tf_route_flight *flight)
 {
-    size_t piece = larger(flight->window / 16, smaller(bytes_in(flight->rate, PIECE_TIME), flight->window / 4));
+    size_t piece = smaller(bytes_in(flight->rate, PIECE_TIME), flight->window / 4);
     return smaller(larger(piece, TF_PIECE_MIN), TF_PIECE_MAX);
 }
 

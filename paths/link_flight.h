@@ -26,6 +26,9 @@ typedef struct tf_flight_round {
 typedef struct tf_route_flight {
     tf_flight_phase phase;
     unsigned rounds;   /* with a full window, since the base was measured */
+    unsigned high_rounds; /* in a row with a long queue, */
+    unsigned empty_rounds; /* or with none */
+    tf_time pace_at;
     tf_time base;      /* 0: not measured */
     tf_time best_base; /* the least that it has been */
     tf_time queue;     /* that stood during the last round trip */
@@ -48,6 +51,10 @@ void tf_route_flight_init(tf_route_flight *flight);
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now);
 void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_flight_sample *sample);
 
+void tf_route_flight_sent(tf_route_flight *flight, tf_time now, size_t bytes);
+
+/* The bytes of a backlog that pacing allows now; 0 before pace_at. */
+size_t tf_route_flight_paced(const tf_route_flight *flight, tf_time now);
 /* The route sends only while fewer bytes are unconfirmed. It is above the window, to leave room for urgent messages. */
 size_t tf_route_flight_limit(const tf_route_flight *flight);
 /* A size whose transmission is short compared with the target delay. */

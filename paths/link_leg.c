@@ -96,6 +96,7 @@ tf_time tf_link_leg_deadline(const tf_link *link)
         due = tf_time_min(due, tf_link_route_deadline(&link->routes[i]));
     }
     due = tf_time_min(due, tf_link_standby_deadline(link));
+    due = tf_time_min(due, tf_link_budget_deadline(link));
     due = tf_time_min(due, tf_link_watch_deadline(link));
     due = tf_time_min(due, tf_link_stream_deadline(link));
     due = tf_time_min(due, tf_link_datagram_deadline(link));

@@ -191,6 +191,7 @@ typedef struct tf_link_bond {
     tf_link *legs; /* in order of preference, metered ones last */
     tf_link_config config;
     tf_time now; /* of the last call */
+    tf_time ticked_at;
     tf_link_state state;
     tf_link_pool pool;
     tf_link_ring ring;
@@ -257,6 +258,10 @@ static inline unsigned tf_link_route_bit(const tf_link *link, size_t route)
 /* --- link_budget.c --- */
 
 size_t tf_link_unconfirmed(const tf_link *link, tf_route route);
+/* Every slot has most of its window in use. */
+bool tf_link_is_nearly_full(const tf_link_bond *bond);
+/* When pacing next makes room on this leg. */
+tf_time tf_link_budget_deadline(const tf_link *link);
 /* The route's unconfirmed bytes allow it to send more. */
 bool tf_link_is_within_limit(const tf_link *link, tf_route route);
 

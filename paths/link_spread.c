@@ -137,7 +137,8 @@ static unsigned find_trusted(tf_link_bond *bond)
 void tf_link_spread_note_backlog(tf_link *link)
 {
     tf_link_bond *bond = link->bond;
-    if (bond->ring.bytes <= TF_PIECE_MIN || tf_link_budget_left(link) > 0) {
+    if (bond->ring.bytes <= TF_PIECE_MIN || tf_link_budget_left(link) > 0 ||
+        !(tf_link_has_backlog(bond) || tf_link_is_nearly_full(bond))) {
         return;
     }
     if (!tf_link_has_backlog(bond)) {

@@ -248,6 +248,7 @@ static void write_data(tf_link *link, tf_time now, bool fragments, bool reply, t
     }
     if (stream->written > written) {
         tf_link_marks_add(&stream->marks, now, (size_t)(stream->written - written), tf_wr_len(w) - start, reply);
+        tf_route_flight_sent(&link->routes[TF_ROUTE_STREAM].flight, now, tf_wr_len(w) - start);
         ask_for_ack(link, now, w);
     }
 }
