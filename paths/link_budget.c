@@ -92,7 +92,7 @@ tf_time tf_link_budget_deadline(const tf_link *link)
 {
     tf_time due = TF_NEVER;
     for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-        tf_time at = link->routes[route].flight.pace_at;
+        tf_time at = link->routes[route].flight.wake_at;
         due = at > link->bond->ticked_at ? tf_time_min(due, at) : due;
     }
     return due;

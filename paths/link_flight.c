@@ -200,6 +200,7 @@ void tf_route_flight_sent(tf_route_flight *flight, tf_time now, size_t bytes)
         tf_time burst = tf_time_max(BURST_TIME, flight->phase == TF_FLIGHT_STARTING ? span * TF_FLIGHT_INITIAL / flight->window : 0);
         tf_time from = tf_time_max(flight->pace_at, now - tf_time_min(now, burst));
         flight->pace_at = tf_time_min(from + span * bytes / flight->window, now + span);
+        flight->wake_at = flight->pace_at + BURST_TIME / 2 > now ? tf_time_max(flight->pace_at, now + TF_MS) : 0;
     }
 }
 

@@ -29,6 +29,7 @@ typedef struct tf_route_flight {
     unsigned high_rounds; /* in a row with a long queue, */
     unsigned empty_rounds; /* or with none */
     tf_time pace_at;
+    tf_time wake_at; /* a backlog may be waiting for pacing until then */
     tf_time base;      /* 0: not measured */
     tf_time best_base; /* the least that it has been */
     tf_time queue;     /* that stood during the last round trip */
