@@ -300,6 +300,7 @@ tf_err tf_link_resume(tf_link *link, tf_time now, uint64_t peer_next_expected)
 void tf_link_enter(tf_link *link, tf_time now)
 {
     TF_ASSERT(now >= link->bond->now);
+    tf_link_quality_elapse(link, now);
     link->bond->now = now;
 }
 

@@ -180,8 +180,10 @@ void tf_link_flow_give_turn(tf_link *link, tf_route route)
     }
 }
 
-static bool write_fragment(tf_link_flow_out *out, cursor *c, tf_writer *w, tf_link_counters *stats)
+static bool write_fragment(tf_link *link, tf_route route, cursor *c, tf_writer *w)
 {
+    tf_link_flow_out *out = link->bond->flow_out;
+    tf_link_counters *stats = &link->stats[route];
     tf_flow_datagram *datagram = c->current != NULL ? c->current : c->next;
     if (datagram == NULL) {
         return false;
@@ -202,6 +204,7 @@ static bool write_fragment(tf_link_flow_out *out, cursor *c, tf_writer *w, tf_li
     stats->sent_bytes += len;
     out->unsent = datagram->seq < out->unsent ? out->unsent : datagram->seq + 1;
     if (c->current == NULL) {
+        tf_link_quality_flow_started(link, route, datagram);
         datagram->refs++;
         c->current = datagram;
         c->next = datagram->next;
@@ -217,7 +220,7 @@ size_t tf_link_flow_write(tf_link *link, tf_route route, tf_writer *w)
     cursor *c = &link->bond->flow_out->cursors[tf_link_route_id(link, route)];
     size_t count = 0;
     size_t most = tf_route_flight_piece(&link->routes[route].flight);
-    while ((tf_wr_len(w) < most || c->current != NULL) && write_fragment(link->bond->flow_out, c, w, &link->stats[route])) {
+    while ((tf_wr_len(w) < most || c->current != NULL) && write_fragment(link, route, c, w)) {
         c->yields = true;
         count++;
     }

@@ -61,6 +61,8 @@ typedef struct tf_link_stream {
     tf_time shares_until; /* see tf_link_stream_shares_path; 0: it does not */
     uint64_t left;        /* the lowest segment that was left to a mate; UINT64_MAX: none */
     tf_time bulk_at;      /* when it last brought a segment of a longer message */
+    tf_time timed_at;     /* when the peer last confirmed a record whose time is known, */
+    tf_time timed_sent;   /* and when that was written */
     tf_link_marks marks;
 } tf_link_stream;
 

@@ -43,9 +43,9 @@ void tf_link_sparse_sent(tf_link *link, tf_time now, tf_route route)
 }
 
 /* A LINK_ACK does not state its delay, so the sample is the possible round trip that is closest to the estimate. */
-static void measure_stream(tf_link_route *r, tf_time now)
+static void measure_stream(tf_link_route *r, tf_time now, tf_time sent_at)
 {
-    tf_time most = now - r->probe_at;
+    tf_time most = now - sent_at;
     tf_time least = most - tf_time_min(most, TF_LINK_ACK_DELAY);
     tf_link_rtt_add(&r->rtt, tf_time_min(tf_time_max(r->rtt.smoothed, least), most), 0);
 }
@@ -55,8 +55,8 @@ void tf_link_sparse_heard(tf_link *link, tf_time now, tf_route route)
     tf_link_route *r = &link->routes[route];
     if (r->awaits_ack && !r->probing) {
         r->awaits_ack = false;
-        if (route == TF_ROUTE_STREAM) {
-            measure_stream(r, now);
+        if (route == TF_ROUTE_STREAM && link->stream.timed_at == now) { /* the ack may be for an earlier record */
+            measure_stream(r, now, link->stream.timed_sent);
         }
     }
 }

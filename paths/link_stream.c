@@ -101,6 +101,8 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
     for (uint64_t frames = counted - stream->counted; frames > 0;) {
         if (tf_link_marks_confirm(&stream->marks, now, &frames, &sample)) {
             tf_route_flight_confirmed(&route->flight, now, &sample);
+            stream->timed_at = now;
+            stream->timed_sent = sample.sent_at;
         }
     }
     stream->counted = counted;
