@@ -238,11 +238,10 @@ static tf_err send_control(tf_pipe *pipe)
 /* Each pipe gets one attempt, so that an open that waits for the peer's limits blocks no other pipe. */
 tf_err tf_pipe_group_send(tf_pipe_group *group)
 {
-    tf_list_node last = {0};
     tf_err err = TF_OK;
     review_marks(group);
-    tf_list_append(&group->due, &last);
-    while (err == TF_OK && group->due.head.next != &last) {
+    tf_list_append(&group->due, &group->last_due);
+    while (err == TF_OK && group->due.head.next != &group->last_due) {
         tf_list_node *node = group->due.head.next;
         tf_list_remove(node);
         err = send_control(TF_CONTAINER(node, tf_pipe, in_due));
@@ -251,6 +250,6 @@ tf_err tf_pipe_group_send(tf_pipe_group *group)
             err = TF_OK;
         }
     }
-    tf_list_remove(&last);
+    tf_list_remove(&group->last_due);
     return err;
 }
