@@ -78,9 +78,10 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     const narrow_uplink *u = &c->uplinks[0];
     char misses[128] = "";
     unsigned from = c->ways == WAY_DOWN;
-    double payload = r->payload == 0 ? 1 : (double)r->payload;
+    double ways = c->ways == WAY_BOTH ? 2 : 1;
+    double payload = r->payload == 0 ? 1 : (double)r->payload / ways;
     double goodput = (double)r->delivered / (double)narrow_plain_tcp(c, q->options.seed);
-    double link_share = (double)r->delivered / (double)(u->kbits * 125 * (c->seconds - c->settled));
+    double link_share = (double)r->delivered / ways / (double)(u->kbits * 125 * (c->seconds - c->settled));
     double cost = (double)r->ip_bytes[from] / payload;
     double metered = (double)r->metered_bytes / payload;
     tf_time flow_limit = u->rtt / 2 + (c->size + UDP_HEADERS) * TF_SECOND / (u->kbits * 125) + want->flow_added;
