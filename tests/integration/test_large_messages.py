@@ -13,7 +13,7 @@ def test_alarm_overtakes_a_large_message(world):
     link.command("tcp-rate 400 down")
     for channel in "car/image", "car/alarm":
         world.pub(relay.uri, channel, stdin=b"first\n").ends(OK)
-    sub = world.sub(f"twofold://{relay.id}@127.0.0.1:{link.port}", "car/*", "--from", "first", "-n", "4")
+    sub = world.sub(relay.uri_via(link), "car/*", "--from", "first", "-n", "4")
     sub.out.wait_lines(2)
 
     world.pub(relay.uri, "car/image", stdin=image + b"\n").ends(OK)
