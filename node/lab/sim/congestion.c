@@ -131,7 +131,7 @@ static void bbr_measure(congestion_state *c, const congestion_ack *ack)
         c->min_rtt = ack->rtt;
         c->bbr.min_rtt_at = ack->now;
     }
-    if (expired && c->bbr.mode != BBR_PROBE_RTT) {
+    if (expired && !ack->after_idle && c->bbr.mode != BBR_PROBE_RTT) {
         c->bbr.mode = BBR_PROBE_RTT;
         c->bbr.probe_ends = 0;
         c->bbr.saved_window = c->window;

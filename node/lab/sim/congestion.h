@@ -52,6 +52,7 @@ typedef struct congestion_ack {
     uint64_t most_in_flight; /* in this round trip or the last */
     double rate;             /* segments a second; 0: no sample */
     bool app_limited;
+    bool after_idle; /* it is the first since the application let the path run empty */
     bool new_round;
     bool recovering;
 } congestion_ack;

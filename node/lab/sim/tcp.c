@@ -56,6 +56,7 @@ typedef struct way {
     tf_time timer_at;
     tf_time ack_at;
     unsigned expiries; /* since the last ack; the first is a probe */
+    bool was_idle;
 } way;
 
 struct sim_tcp {
@@ -155,6 +156,7 @@ static congestion_ack sample(way *w, tf_time now, uint64_t number, uint64_t acke
                             .most_in_flight = w->most_in_flight[w->most_in_flight[1] > w->most_in_flight[0]],
                             .rate = (double)(w->delivered - t->delivered) * TF_SECOND / (double)interval,
                             .app_limited = t->app_limited,
+                            .after_idle = w->was_idle,
                             .new_round = number > w->round_ends,
                             .recovering = number <= w->recovery_ends};
 }
@@ -182,6 +184,7 @@ static void take_ack(way *w, tf_time now, uint64_t number)
         w->most_in_flight[0] = 0;
     }
     w->expiries = 0;
+    w->was_idle = false;
     arm(w, now);
 }
 
@@ -229,6 +232,7 @@ static void transmit(way *w, tf_time now, uint64_t index, sim_tcp_packet *out)
     }
     if (in_flight(w) == 0) {
         w->delivered_at = w->flight_began = now;
+        w->was_idle = w->delivered < w->app_limited_until;
     }
     segment *s = &w->segments[index % RING];
     s->lost = false;
