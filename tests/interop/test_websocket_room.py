@@ -8,6 +8,12 @@ import mirrors
 V1 = "converger/1"
 
 
+def answer_to(client, name):
+    while (event := client.next()).get("clientId") != name and event.get("data", {}).get("clientId") != name:
+        pass
+    return event
+
+
 def test_full_window_of_one_join_refuses_no_frame_of_another(world):
     disk = machine.control(world)
     gateway = Gateway(world)
@@ -20,8 +26,8 @@ def test_full_window_of_one_join_refuses_no_frame_of_another(world):
     client.topic = TOPIC + "c"
     client.send(text("alarm1"), text("alarm2")).settle()
     disk.holds_syncs = 0
-    client.answer("ack", clientId="alarm1")
-    client.answer("ack", clientId="alarm2")
+    answer = answer_to(client, "alarm2")
+    assert (answer["type"], answer["seq"]) == ("ack", 2)
     gateway.stop()
 
 
@@ -30,9 +36,10 @@ def test_join_that_waits_for_its_home_does_not_pause_the_connection(world):
     client = gateway.phoenix(channel=mirrors.GPS, protocol=V1)
     client.join().expect("ok")
     client.topic = TOPIC + mirrors.GPS
-    client.send(*[text(None)] * 1024)
+    client.send(*[text(None, "waits")] * 1100)
     client.topic = TOPIC + "c"
-    client.send(text("alarm")).answer("ack", clientId="alarm")
+    assert answer_to(client.send(text("alarm")), "alarm")["type"] == "ack"
+    assert "phx_error" in client.program.out.text()
     gateway.stop()
 
 
