@@ -30,8 +30,13 @@ typedef struct family {
 #define ONE(field) AT(field), 0, unlabelled
 #define EACH(field, labels) AT(field), sizeof(uint64_t), labels
 #define ROUTE_COUNTER(field, name, help)                                                                               \
-    {"twofold_route_" name "_total", help, AT(routes[0].field), sizeof(tf_route_totals), by_route,                     \
-     IF_CONNECTED_ONCE,              false},
+    {"twofold_route_" name "_total",                                                                                   \
+     help,                                                                                                             \
+     AT(routes[0].field),                                                                                              \
+     sizeof(tf_route_totals),                                                                                          \
+     by_route,                                                                                                         \
+     IF_CONNECTED_ONCE,                                                                                                \
+     false},
 
 static const family families[] = {
     {"twofold_peer_up", "Whether a session of the peer has a working route.", ONE(now.up), ALWAYS, false},

@@ -34,7 +34,7 @@ typedef struct tf_account_state {
     uint64_t paths_down;
     tf_time rtt[TF_ROUTE_COUNT]; /* this and the next: the highest among working routes */
     tf_time rtt_min[TF_ROUTE_COUNT];
-    uint64_t mtu; /* the lowest */
+    uint64_t mtu;  /* the lowest */
     uint64_t rate; /* this and the next: the highest among the sessions */
     tf_time queue_delay;
     uint64_t waiting[TF_PRIORITY_COUNT]; /* this and the next: bytes of all sessions */

@@ -116,8 +116,8 @@ END_TEST
 START_TEST(invalid_settings_are_refused)
 {
     const tf_traffic invalid = {.priority = (tf_priority)TF_PRIORITY_COUNT};
-    const tf_traffic_rule rules[] = {{.pattern = S("")}, {.pattern = S("a b")}, {.pattern = {NULL, 1}},
-                                     {.pattern = S("a"), .traffic = invalid}};
+    const tf_traffic_rule rules[] = {
+        {.pattern = S("")}, {.pattern = S("a b")}, {.pattern = {NULL, 1}}, {.pattern = S("a"), .traffic = invalid}};
     tf_remote *remote = open_remote(connect_metered());
     for (size_t i = 0; i < sizeof(rules) / sizeof(rules[0]); i++) {
         ck_assert(tf_node_set_traffic(nodes[HOST], &rules[i], 1) == TF_ERR_USAGE);
