@@ -121,11 +121,13 @@ static bool put_mirrors(struct evbuffer *out, const tf_node *node)
         {"twofold_mirror_homes{state=\"stalled\"}", NULL, 0},
         {"twofold_mirror_homes{state=\"down\"}", NULL, 0},
         {"twofold_mirror_lag_messages", "Messages known to be at a home and not yet copied.", 0},
+        {"twofold_mirror_held_channels", "Mirrors that forward no sends until an unmetered uplink works.", 0},
     };
     tf_home_row home;
     for (void *position = NULL; tf_monitor_next_home(node, &position, &home);) {
         rows[home.state].value++;
         rows[TF_HOME_DOWN + 1].value += home.lag;
+        rows[TF_HOME_DOWN + 2].value += home.held;
     }
     return PUT_ALL(out, rows);
 }

@@ -112,11 +112,11 @@ static json_t *mirrors_json(const tf_node *node)
     json_t *list = json_array();
     tf_home_row home;
     for (void *position = NULL; tf_monitor_next_home(node, &position, &home);) {
-        json_t *row =
-            json_pack("{so ss ss sI sI sI sI so so}", "id", id_json(&home.peer.id), "name",
-                      home.peer.name != NULL ? home.peer.name : "", "state", states[home.state], "channels",
-                      INT(home.channels), "lag", INT(home.lag), "forwards", INT(home.forwards), "stalled",
-                      INT(home.stalled), "subject", slice_json(home.subject), "reason", slice_json(home.reason));
+        json_t *row = json_pack("{so ss ss sI sI sI sI sI so so}", "id", id_json(&home.peer.id), "name",
+                                home.peer.name != NULL ? home.peer.name : "", "state", states[home.state], "channels",
+                                INT(home.channels), "lag", INT(home.lag), "forwards", INT(home.forwards), "stalled",
+                                INT(home.stalled), "held", INT(home.held), "subject", slice_json(home.subject),
+                                "reason", slice_json(home.reason));
         (void)json_array_append_new(list, row);
     }
     return list;

@@ -135,6 +135,9 @@ static void print_mirror(const json_t *home, bool color, FILE *out)
     (void)fprintf(out, ", lag %s%.0f, sends waiting %.0f",
                   strcmp(text(home, "state"), "stalled") == 0 ? "at least " : "", number(home, "lag"),
                   number(home, "forwards"));
+    if (number(home, "held") > 0) {
+        (void)fprintf(out, "\n    sends are held in %.0f of the channels (metered = no)", number(home, "held"));
+    }
     print_text("\n    ", home, "subject", out);
     print_text(text(home, "subject")[0] != '\0' ? ": " : "\n    ", home, "reason", out);
     (void)fputc('\n', out);

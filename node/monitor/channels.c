@@ -75,6 +75,7 @@ static void judge_home(const tf_home *home, tf_home_row *out)
         const tf_mirror *mirror = TF_CONTAINER(at, tf_mirror, in_home);
         out->lag += mirror->upstream.head > mirror->channel->head ? mirror->upstream.head - mirror->channel->head : 0;
         out->stalled += mirror->stall.len > 0;
+        out->held += home->conn != NULL && tf_source_is_held(&mirror->source, home->conn);
         note_stall(out, tf_channel_name(mirror->channel), &mirror->stall);
     }
     for (tf_list_node *at = home->rules.head.next; at != &home->rules.head; at = at->next) {

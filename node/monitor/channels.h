@@ -23,6 +23,7 @@ typedef struct tf_home_row {
     uint64_t lag; /* messages known to be at the home and not yet here */
     uint64_t forwards;
     uint64_t stalled; /* channels */
+    uint64_t held;    /* channels whose sends wait for an unmetered route */
     tf_slice subject; /* the channel or pattern that the reason is about; may be empty */
     tf_slice reason;  /* why something is not copied; may be empty */
     tf_home_state state;

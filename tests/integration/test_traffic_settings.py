@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import signal
 import subprocess
 
 import admin
@@ -195,13 +196,16 @@ def test_reload_holds_and_resumes_a_subscription_on_postgres(world, start):
     check_reload_holds_and_resumes(world, "--store", start().url)
 
 
+@lib.long
 def test_mirror_holds_the_sends_that_it_forwards(world):
     car = reloading.Relay(world, "car", ALLOW_ALL + mirrors.peer(world, "depot", "relay = yes"))
     text = ALLOW_ALL + mirrors.mirroring(world, "car", car.uri + METERED)
     depot = reloading.Relay(world, "depot", text + section("car/maps", "metered = no"))
     lines = lib.numbered_lines(50, SIZE)
     maps = world.pub(depot.uri, "car/maps", stdin=b"\n".join(lines))
-    traffic(depot.admin, "car", holds(50))
+    maps.err.wait_for("metered = no")
+    assert depot.admin.status()["mirrors"][0]["held"] == depot.admin.metrics()["mirror_held_channels"] == 1
+    assert b"sends are held in 1 of the channels" in depot.admin.command("status").succeeds()
     world.pub(depot.uri, "car/orders", "stop").succeeds()
     assert {row["name"] for row in car.admin.status()["channels"] if row["head"]} == {"car/orders"}
     depot.reload(text)
@@ -254,23 +258,31 @@ def test_mirror_and_subscription_wait_for_an_unmetered_uplink(site):
     site.paths[0].set("hole 0")
     wait_lines(103)
     assert bodies(subs[0], "car/video") == bodies(subs[1], "down/video") == [b"first", *lines]
-    for figures in up(), down():
-        assert figures["held_bytes"] == 0 and (figures["metered_sent_bytes"] < 20 * SIZE or not lib.TIMING), figures
+    assert up()["held_bytes"] == down()["held_bytes"] == 0
+    assert up()["metered_sent_bytes"] < 50 * SIZE and down()["metered_sent_bytes"] < 50 * SIZE
 
 
 def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
-    """The outage lasts for more readings than a send queue holds."""
     with open(PAGE, encoding="utf-8") as file:
         recipe = re.search(r"```sh\n(sensor .*?)```", file.read(), re.S)[1]
     relay = reloading.Relay(world, "relay", ALLOW_ALL)
     path = world.forwarder(relay)
-    live = world.sub(relay.uri, "car/live", "--from", "first")
-    history = world.sub(relay.uri, "car/history", "--from", "first")
     env = {**world.env, "URI": f"twofold://{relay.id}@127.0.0.1:{path.port}",
            "PATH": os.path.dirname(lib.TWOFOLD) + os.pathsep + world.env["PATH"]}
-    script = lib.Program(["bash", "-c", "sensor() { cat; }\n" + recipe], env=env, cwd=world.folder,
+    script = lib.Program(["setsid", "bash", "-c", "sensor() { cat; }\n" + recipe], env=env, cwd=world.folder,
                          stdin=subprocess.PIPE)
     world.programs.append(script)
+    try:
+        check_outage(world, relay, path, script)
+    finally:
+        if script.is_running():
+            os.killpg(script.process.pid, signal.SIGKILL)
+
+
+def check_outage(world, relay, path, script):
+    """The outage lasts for more readings than a send queue holds."""
+    live = world.sub(relay.uri, "car/live", "--from", "first")
+    history = world.sub(relay.uri, "car/history", "--from", "first")
     sent = []
 
     def read(*lines):
@@ -282,19 +294,17 @@ def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
     read_until_live(b"before")
     path.command("stream cut")
     path.command("datagram cut")
-    read(*(b"stale %d %s" % (number, b"." * 100) for number in range(6000)))
-    # Readings expire two seconds after pub has read them, which nothing announces.
-    expired = world.sub(relay.uri, "quiet", "-W", "2.5")
-    expired.ends(lib.TIMEOUT)
+    # The pipes hold fewer than 300 of these, so this returns only after pub has dropped 700.
+    read(*(b"stale %d %s" % (number, b"." * 1000) for number in range(4096 + 1000)))
     path.command("stream heal")
     path.command("datagram heal")
     read_until_live(b"after")
     script.process.stdin.close()
-    assert re.search(r"\d+ .*expired", script.ends(OK)[1])
+    dropped = int(re.findall(r"dropped (\d+) expired", script.ends(OK)[1])[-1])
     history.out.wait_lines(len(sent))
     assert history.out.data.splitlines() == sent
     stored = next(row["head"] for row in relay.admin.status()["channels"] if row["name"] == "car/live")
-    assert stored < len(sent) - 4000, stored
+    assert 700 <= len(sent) - stored <= dropped, (len(sent), stored, dropped)
 
 
 lib.main(globals())

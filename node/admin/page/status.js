@@ -27,7 +27,7 @@
  * @property {Record<"connections" | "connections_max" | "user_count", number> & {problem?: string,
  *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
  * @property {(Record<"name" | "state" | "subject" | "reason", string>
- *   & Record<"channels" | "lag" | "forwards", number>)[]} mirrors
+ *   & Record<"channels" | "lag" | "forwards" | "held", number>)[]} mirrors
  * @property {number} key_conflicts
  * @property {number} held_bytes
  * @property {Peer[]} peers
@@ -275,7 +275,9 @@ function draw(status) {
     Subscribers: count(channel.subscribers), Lag: count(channel.lag),
   })), filter.value ? "No channel matches." : "There are no channels yet."), more(channels.length, store.channels));
   fill("mirrors", card(status.mirrors.map((home) => ({
-    Home: annotated(home.name, home.subject, home.reason), State: badge(home.state), Channels: count(home.channels),
+    Home: annotated(home.name, home.subject, home.reason,
+      home.held > 0 && `sends are held in ${count(home.held)} of the channels (metered = no)`),
+    State: badge(home.state), Channels: count(home.channels),
     Lag: `${home.state === "stalled" ? "≥ " : ""}${count(home.lag)}`,
     "Sends waiting": count(home.forwards),
   })), "This relay mirrors no channels."));
