@@ -3,18 +3,25 @@
 #include "paths/link_private.h"
 
 #define ROUND (1 * TF_SECOND)
-#define DELAY_ROUND (ROUND / 2) /* at least: it also needs a sample */
-#define DELAY_STRIKES 3u
-#define LOAD_STRIKES 2u
+#define STRIKES 12u /* make a leg poor; a bad round adds the more, the surer its evidence is */
 #define HOLD (5 * TF_SECOND)
 #define RELAPSES_MAX 3u
 #define RELAPSE_SPAN (60 * TF_SECOND)
+#define INQUIRIES 4u              /* rounds of probes for a better leg, each time that one exceeds max_delay */
 #define MUCH_SLOWER (200 * TF_MS) /* beyond twice the best round trip */
 #define WAIT_LIMIT (250 * TF_MS)  /* stands for max_delay among unmetered legs, if there is none */
-#define LIGHT_BYTES 2048u         /* in a round trip; a backlog keeps more in flight */
-#define QUEUE_BYTES 8192u         /* a backlog may queue this much on any path, beside a part of the round trip */
+#define RATE_LEAST 4096u          /* bytes a second; a lower rate cannot be measured in a round */
+#define LOADED_BYTES 3072u        /* a backlog keeps more unconfirmed */
+#define BULK_RATE 1500u           /* bytes a second; a backlog arrives faster, and in large segments */
+#define BULK_LINGER (2 * TF_SECOND)
+#define QUEUE_BYTES 8192u /* the peer's backlog may queue this much, plus half of the round trip */
 
-static void grade(tf_link_grade *g, tf_time now, bool bad, unsigned strikes)
+static uint64_t less(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+static void grade(tf_link_grade *g, tf_time now, bool bad, unsigned weight)
 {
     if (g->poor && bad) {
         g->at = now;
@@ -22,7 +29,9 @@ static void grade(tf_link_grade *g, tf_time now, bool bad, unsigned strikes)
         *g = (tf_link_grade){.relapses = g->relapses, .at = now};
     } else if (!bad) {
         g->strikes = 0;
-    } else if (++g->strikes >= strikes) {
+    } else if (g->strikes + weight < STRIKES) {
+        g->strikes = (uint8_t)(g->strikes + weight);
+    } else {
         unsigned relapses = g->at != 0 && now - g->at < RELAPSE_SPAN ? g->relapses + 1u : 0;
         *g = (tf_link_grade){true, 0, (uint8_t)(relapses < RELAPSES_MAX ? relapses : RELAPSES_MAX), now};
     }
@@ -56,10 +65,10 @@ static tf_time wait_limit(const tf_link_bond *bond)
 /* The larger growth of two counters since `last`, which is then updated. */
 static uint64_t take_growth(uint64_t last[TF_ROUTE_COUNT], uint64_t stream, uint64_t datagram)
 {
-    uint64_t by_stream = stream - last[TF_ROUTE_STREAM];
-    uint64_t by_datagram = datagram - last[TF_ROUTE_DATAGRAM];
-    last[TF_ROUTE_STREAM] = stream;
-    last[TF_ROUTE_DATAGRAM] = datagram;
+    uint64_t by_stream = less(stream, last[TF_ROUTE_STREAM]);
+    uint64_t by_datagram = less(datagram, last[TF_ROUTE_DATAGRAM]);
+    last[TF_ROUTE_STREAM] += by_stream;
+    last[TF_ROUTE_DATAGRAM] += by_datagram;
     return by_stream > by_datagram ? by_stream : by_datagram;
 }
 
@@ -75,23 +84,40 @@ static void probe(tf_link *leg, tf_time now, tf_time spacing)
     }
 }
 
-/* The part of `rtt` that can be a queue of the `bytes` that went one way in `span`. */
-static tf_time own_queue(tf_time rtt, uint64_t bytes, tf_time span)
+/* The base of the route that sends most, less the transmission of the bytes with which it was measured. */
+static tf_time loaded_base(const tf_link *leg)
 {
-    uint64_t flight = bytes * (rtt / TF_MS) / (span / TF_MS);
-    return flight <= LIGHT_BYTES ? 0 : rtt / 3 + rtt * QUEUE_BYTES / flight;
+    bool by_stream = tf_link_unconfirmed(leg, TF_ROUTE_STREAM) >= tf_link_unconfirmed(leg, TF_ROUTE_DATAGRAM);
+    const tf_route_flight *flight = &leg->routes[by_stream ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM].flight;
+    return less(flight->base, tf_route_flight_time(flight, (size_t)3 * TF_PIECE_MIN) + TF_LINK_ACK_DELAY);
 }
 
-static void estimate_delay(tf_link *leg, tf_time now)
+/* How much of the round's least round trip can be the peer's queue. */
+static tf_time peer_queue(tf_link *leg, tf_time now)
 {
     tf_link_quality *q = &leg->quality;
-    tf_time span = now - q->delay_at;
-    uint64_t sent = take_growth(q->sent, leg->stats[0].sent_bytes, leg->stats[1].sent_bytes);
-    uint64_t received = take_growth(q->received, leg->received[0].total_bytes, leg->received[1].total_bytes);
-    tf_time queued = own_queue(q->least, sent, span) + own_queue(q->least, received, span);
-    q->delay = queued < q->least ? q->least - queued : 1;
-    q->least = 0;
-    q->delay_at = now;
+    const tf_link_received *in = leg->received;
+    uint64_t bytes = take_growth(q->received, in[0].total_bytes, in[1].total_bytes);
+    uint64_t segments = take_growth(q->segments, in[0].total_segments, in[1].total_segments);
+    uint64_t rate = bytes * 1000 / ((now - q->delay_at) / TF_MS);
+    uint64_t flight = rate * (q->least / TF_MS) / 1000 + 1;
+    if (flight > QUEUE_BYTES || (rate >= BULK_RATE && bytes > segments * (TF_SEGMENT_DATA_MAX / 3))) {
+        q->bulk_until = now + BULK_LINGER;
+    }
+    if (q->least <= wait_limit(leg->bond) / 2) {
+        q->calm_rate = (q->calm_rate + rate) / 2;
+    }
+    if (now >= q->bulk_until) {
+        return 0;
+    }
+    /* beside a backlog of ours, each end takes the other's queue for part of its base */
+    if (leg->bond->round.peer_floods || tf_link_has_backlog(leg->bond)) {
+        return q->least;
+    }
+    if (rate > q->calm_rate / 2 && rate < q->calm_rate + q->calm_rate / 4) {
+        return 0; /* the same traffic had little delay before */
+    }
+    return q->least / 2 + q->least * QUEUE_BYTES / flight;
 }
 
 /* The shortest round trip of the other legs that are up; TF_NEVER: there is none. */
@@ -107,37 +133,66 @@ static tf_time best_other(const tf_link *leg, bool with_metered)
     return best;
 }
 
-/* A poor leg is compared more strictly, so that two similar legs do not keep changing places. */
-static void grade_delay(tf_link *leg, tf_time now)
+/* `delay` is a lower bound. A poor leg is compared more strictly, so that similar legs do not keep changing places. */
+static void grade_delay(tf_link *leg, tf_time now, tf_time delay, unsigned weight)
 {
     tf_link_grade *late = &leg->quality.grades[TF_POOR_DELAY];
     tf_link_grade *slower = &leg->quality.grades[TF_POOR_SLOWER];
-    tf_time delay = leg->quality.delay;
     tf_time limit = leg->bond->config.max_delay;
     bool has_better = best_other(leg, true) < (late->poor ? delay : delay - delay / 4);
     tf_time margin = slower->poor ? MUCH_SLOWER / 2 : MUCH_SLOWER;
-    grade(late, now, limit != 0 && delay > limit && has_better, DELAY_STRIKES);
-    grade(slower, now, delay > margin && best_other(leg, false) < (delay - margin) / 2, DELAY_STRIKES);
+    grade(late, now, limit != 0 && delay > limit && has_better, weight);
+    grade(slower, now, best_other(leg, false) < less(delay, margin) / 2, weight);
     if (late->strikes + slower->strikes > 0) {
         probe(leg, now, 0);
     }
+    if (delay <= limit / 2) {
+        leg->quality.inquiries = 0;
+    } else if (limit != 0 && delay > limit && !has_better && leg->quality.inquiries < INQUIRIES) {
+        leg->quality.inquiries++; /* an idle modem answers its first probe late */
+        for (tf_link *other = leg->bond->legs; other != NULL; other = other->next) {
+            probe(other, now, 0);
+        }
+    }
+}
+
+static void end_delay_round(tf_link *leg, tf_time now)
+{
+    tf_link_quality *q = &leg->quality;
+    bool loaded = q->loaded_at != 0 && q->loaded_at + q->least >= q->delay_at;
+    tf_time theirs = peer_queue(leg, now);
+    if (is_graded(leg)) {
+        tf_time delay = loaded ? tf_time_min(q->least, loaded_base(leg)) : q->least;
+        /* a sender overshoots its window for a few round trips when it starts, and when the path narrows */
+        unsigned weight = (theirs > 0 ? 1u : loaded ? 3u : 4u) * (q->least >= ROUND ? 2u : 1u);
+        grade_delay(leg, now, less(delay, theirs), weight);
+    }
+    q->delay = q->least;
+    q->least = 0;
+    q->delay_at = now;
+}
+
+/* A round lasts at least a round trip, so that it sees the traffic that can have delayed its samples. */
+static tf_time delay_round_ends(const tf_link_quality *q)
+{
+    return q->least == 0 ? TF_NEVER : q->delay_at + tf_time_max(ROUND / 2, q->least);
 }
 
 static void follow_delay(tf_link *leg, tf_time now)
 {
     tf_link_quality *q = &leg->quality;
-    for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
-        const tf_link_rtt *rtt = &leg->routes[i].rtt;
-        if (rtt->samples != q->samples[i] && tf_link_may_send_data(leg, (tf_route)i)) {
-            q->samples[i] = rtt->samples;
-            q->least = q->least == 0 || rtt->latest < q->least ? tf_time_max(rtt->latest, 1) : q->least;
+    for (tf_route i = 0; i < TF_ROUTE_COUNT; i++) {
+        const tf_link_route *route = &leg->routes[i];
+        tf_time sample = tf_time_max(route->rtt.latest, 1);
+        bool clean = route->verdict == TF_VERDICT_UP && sample <= now - route->since; /* it waited in no outage */
+        if (route->rtt.samples != q->samples[i] && clean && tf_link_may_send_data(leg, i)) {
+            q->least = q->least == 0 ? sample : tf_time_min(q->least, sample);
         }
+        q->samples[i] = route->rtt.samples;
+        q->loaded_at = tf_link_unconfirmed(leg, i) > LOADED_BYTES ? now : q->loaded_at;
     }
-    if (q->least != 0 && now - q->delay_at >= DELAY_ROUND) {
-        estimate_delay(leg, now);
-        if (is_graded(leg)) {
-            grade_delay(leg, now);
-        }
+    if (delay_round_ends(q) <= now) {
+        end_delay_round(leg, now);
     }
 }
 
@@ -194,7 +249,7 @@ static bool falls_behind(tf_link *leg, uint64_t rate, uint64_t demand, tf_time s
     tf_link_quality *q = &leg->quality;
     uint64_t steady = steady_rate(q);
     uint64_t needed = (steady < demand ? steady : demand) * 9 / 10;
-    q->deficit = rate < needed ? q->deficit + (needed - rate) * (span / TF_MS) / 1000 : 0;
+    q->deficit = needed >= RATE_LEAST && rate < needed ? q->deficit + (needed - rate) * (span / TF_MS) / 1000 : 0;
     return q->deficit > 0 &&
            (tf_link_quality_is(leg, TF_POOR_RATE) || q->deficit > steady * (wait_limit(leg->bond) / TF_MS) / 1000);
 }
@@ -217,13 +272,22 @@ typedef struct load {
     tf_time span;
 } load;
 
+static uint64_t carried(const tf_link *leg, tf_route route)
+{
+    return less(leg->stats[route].sent_bytes, tf_link_unconfirmed(leg, route));
+}
+
 static void grade_load(tf_link *leg, tf_time now, const load *l)
 {
     tf_link_quality *q = &leg->quality;
     uint64_t own = l->legs[leg->leg.id];
     bool behind = falls_behind(leg, leg->bond->config.bond ? l->unmetered : own, l->demand, l->span);
-    grade(&q->grades[TF_POOR_FLOWS], now, flows_suffer(leg), LOAD_STRIKES);
-    grade(&q->grades[TF_POOR_RATE], now, behind, LOAD_STRIKES);
+    tf_link_grade *flows = &q->grades[TF_POOR_FLOWS];
+    tf_link_grade *rate = &q->grades[TF_POOR_RATE];
+    /* keeping up is no recovery while the round trip is too long */
+    bool late = leg->bond->config.max_delay != 0 && q->delay > leg->bond->config.max_delay;
+    grade(flows, now, flows_suffer(leg) || (flows->poor && late && own >= RATE_LEAST), STRIKES / 2);
+    grade(rate, now, behind || (rate->poor && late && own >= RATE_LEAST), STRIKES / 2);
     if (leg->bond->round.full < l->span / 2 && q->deficit == 0 && !tf_link_quality_is(leg, TF_POOR_RATE)) {
         memmove(&q->rates[1], &q->rates[0], sizeof(q->rates) - sizeof(q->rates[0]));
         q->rates[0] = own;
@@ -234,7 +298,7 @@ static void end_round(tf_link_bond *bond, tf_time now)
 {
     load l = {.span = now - bond->round.began};
     for (tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        uint64_t bytes = take_growth(leg->quality.carried, leg->stats[0].sent_bytes, leg->stats[1].sent_bytes);
+        uint64_t bytes = take_growth(leg->quality.carried, carried(leg, 0), carried(leg, 1));
         uint64_t rate = bytes * 1000 / (l.span / TF_MS);
         l.legs[leg->leg.id] = rate;
         l.demand = rate > l.demand ? rate : l.demand;
@@ -268,7 +332,7 @@ static void forget(tf_link_quality *q)
         q->grades[i].poor = false;
         q->grades[i].strikes = 0;
     }
-    q->delay = 0;
+    q->delay = q->least = 0;
 }
 
 void tf_link_quality_update(tf_link_bond *bond, tf_time now)
@@ -295,9 +359,9 @@ void tf_link_quality_update(tf_link_bond *bond, tf_time now)
 tf_time tf_link_quality_deadline(const tf_link *leg)
 {
     const tf_link_quality *q = &leg->quality;
-    bool suspected = q->grades[TF_POOR_DELAY].strikes + q->grades[TF_POOR_SLOWER].strikes > 0 && q->least != 0;
+    bool suspected = q->grades[TF_POOR_DELAY].strikes + q->grades[TF_POOR_SLOWER].strikes > 0;
     bool overloaded = tf_link_quality_is(leg, TF_POOR_FLOWS) || tf_link_quality_is(leg, TF_POOR_RATE);
-    return tf_time_min(suspected ? q->delay_at + DELAY_ROUND : TF_NEVER,
+    return tf_time_min(suspected ? delay_round_ends(q) : TF_NEVER,
                        overloaded ? leg->bond->round.began + ROUND : TF_NEVER);
 }
 
@@ -322,6 +386,11 @@ const char *tf_link_poor_reason(const tf_link *leg)
 tf_time tf_link_path_delay(const tf_link *leg)
 {
     return leg->quality.delay;
+}
+
+void tf_link_expect_floods(tf_link *link)
+{
+    link->bond->round.peer_floods = true;
 }
 
 bool tf_link_take_quality_change(tf_link *leg)

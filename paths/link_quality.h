@@ -19,7 +19,7 @@ typedef enum tf_poor {
 /* The verdict on one cause. */
 typedef struct tf_link_grade {
     bool poor;
-    uint8_t strikes;  /* bad rounds in a row, until it is poor */
+    uint8_t strikes;  /* for bad rounds in a row, until it is poor */
     uint8_t relapses; /* each doubles the time for which it has to be good */
     tf_time at;       /* while poor, the last bad round; else when it recovered, or 0 */
 } tf_link_grade;
@@ -30,12 +30,16 @@ typedef struct tf_link_quality {
     const char *reported;
     bool steady; /* a route has been up for the whole round */
     /* the round trip */
-    tf_time delay; /* not counting this connection's queues; 0: unknown */
+    uint8_t inquiries;
+    tf_time delay; /* the least of the last round; 0: unknown */
     tf_time least; /* of the samples since `delay_at`; 0: there is none */
     tf_time delay_at;
-    uint64_t samples[TF_ROUTE_COUNT]; /* the route's counter when it was last looked at */
-    uint64_t sent[TF_ROUTE_COUNT];    /* this and the next: the routes' counters of bytes at `delay_at` */
-    uint64_t received[TF_ROUTE_COUNT];
+    tf_time bulk_until;                /* the peer may be sending a backlog */
+    uint64_t calm_rate;                /* bytes a second that arrived while the round trip was short */
+    tf_time loaded_at;                 /* when enough was last unconfirmed to cause a queue; 0: never */
+    uint64_t samples[TF_ROUTE_COUNT];  /* the route's counter when it was last looked at */
+    uint64_t received[TF_ROUTE_COUNT]; /* this and the next: the routes' counters at `delay_at` */
+    uint64_t segments[TF_ROUTE_COUNT];
     /* the datagrams of flows in this round */
     uint64_t flow_next[TF_ROUTE_COUNT]; /* one past the last seq that the route started; 0: none */
     uint64_t flow_started;
@@ -52,12 +56,15 @@ typedef struct tf_link_quality {
 typedef struct tf_link_round {
     tf_time began;
     tf_time full; /* how long the link's budget was used up since */
+    bool peer_floods;
 } tf_link_round;
 
 /* "delay", "flows", "rate" or "slower"; NULL: the leg is not poor. The text is static. */
 const char *tf_link_poor_reason(const tf_link *leg);
-/* The leg's round trip without this connection's own queues. 0: unknown, or the link has no other leg. */
+/* The leg's least round trip of late. 0: unknown, or the link has no other leg. */
 tf_time tf_link_path_delay(const tf_link *leg);
+/* The peer does not limit the queue that its backlog builds, so round trips say nothing while it sends one. */
+void tf_link_expect_floods(tf_link *link);
 /* True once after each change of tf_link_poor_reason. */
 bool tf_link_take_quality_change(tf_link *leg);
 

@@ -168,12 +168,12 @@ static unsigned choose_among(const tf_link_bond *bond, const survey *s, unsigned
            choose_best(bond, s, flowing & s->working, slots);
 }
 
-/* Only its copies can show that an overloaded leg keeps up again. They delay nothing, because others arrive first. */
+/* An overloaded leg keeps one slot, because only its copies can show that it keeps up again. They delay nothing. */
 static unsigned keep_loaded(const tf_link_bond *bond, const survey *s, unsigned wanted)
 {
     for (const tf_link *leg = bond->legs; leg != NULL && s->overloaded != 0; leg = leg->next) {
         unsigned own = s->overloaded & s->live & ids_of(leg, TF_ROUTES_BOTH);
-        wanted |= (wanted & own) == 0 ? choose(bond, own, 1) : 0;
+        wanted |= (wanted & own) == 0 ? choose(bond, (own & s->flowing) != 0 ? own & s->flowing : own, 1) : 0;
     }
     return wanted;
 }
@@ -201,9 +201,10 @@ unsigned tf_link_slots_wanted(const tf_link_bond *bond)
     }
     unsigned unfit = bond->config.max_delay != 0 ? s.late | s.overloaded : 0;
     bool needs_metered = (s.working & ~s.metered & ~unfit) == 0;
-    /* A late leg would delay a spread backlog. Beside a metered substitute it rests, which lets both ends measure it. */
-    bool rests = needs_metered ? (s.working & s.metered) != 0 : bond->config.bond;
-    wanted |= choose_among(bond, &s, ~(s.metered | (rests ? s.late : 0)), bond->config.copies);
+    /* Beside a metered substitute a late leg rests, which lets both ends measure it. It would also delay a spread backlog. */
+    unsigned resting = needs_metered && (s.working & s.metered) != 0 ? unfit : 0;
+    resting |= !needs_metered && bond->config.bond ? s.late : 0;
+    wanted |= choose_among(bond, &s, ~(s.metered | resting), bond->config.copies);
     wanted |= needs_metered ? choose_among(bond, &s, s.metered, 1) : 0;
     return keep_loaded(bond, &s, wanted);
 }

@@ -255,6 +255,7 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection
            tf_log_str("role", c->agreed.dialler ? "dialler" : "acceptor"),
            tf_log_str("software", c->agreed.peer_software));
     if (c->agreed.upstream_only) {
+        tf_link_expect_floods(c->link);
         TF_LOG(node->config.log, TF_LOG_WARN, "upstream_only", &who,
                tf_log_str("reason", "the peer is older than 0.3 and ignores bond= and max-delay="));
     }
@@ -444,6 +445,7 @@ void tf_connection_flush(tf_connection *c)
             tf_peer_carrying(c->peer);
         }
     }
+    tf_circuit_uplinks_review(c);
     tf_direct_watch(c);
     set_timer(c);
 }

@@ -1,0 +1,61 @@
+"""bond= and max-delay= with the real binary, also against release 0.2. Needs root."""
+import json
+
+import lib
+import releases
+from uplink_site import RELAY, on_site, send
+
+METERED = "uplinks=pa0,pa1&metered=pa1&max-delay=200ms"
+
+
+def send_until(pub, log, text):
+    while text not in log.text():
+        send(pub)
+
+
+def bytes_on_metered(pub):
+    pub.process.stdin.close()
+    stats = json.loads([line for line in pub.ends(lib.OK)[1].splitlines() if '"type":"stats"' in line][-1])
+    routes = [route for route in stats["routes"] if route["metered"]]
+    return sum(route["sent_bytes"] for route in routes), sum(route["received_bytes"] for route in routes)
+
+
+def use_slow_wifi(site):
+    site.paths[0].set("delay 150")
+    pub = site.publisher(METERED)
+    send_until(pub, pub.err, "event=uplink_quality")
+    pub.err.wait_match("event=uplink_quality .*poor=delay .*interface=pa0")
+    return pub
+
+
+@on_site
+def test_max_delay_opens_the_metered_uplink_in_both_directions(site):
+    pub = use_slow_wifi(site)
+    doctor = site.client("doctor", METERED + "&bond=yes")
+    ping = site.client("ping", METERED, "-n", "1")
+    send_until(pub, site.relay.err, "poor=delay")
+    send(pub, 1000)
+    sent, received = bytes_on_metered(pub)
+    assert sent >= 1000 and received > 0
+    assert "upstream_only" not in pub.err.text()
+    assert "exceeds max-delay=" in doctor.succeeds().decode()
+    ping.wait()
+    assert "the round trip on pa0" in ping.err.text()
+
+
+@on_site
+def test_max_delay_acts_upstream_with_release_0_2(site):
+    site.relay.kill()
+    command = [releases.binary(site.world, releases.RELEASE_0_2), "relay", "--accept", "any", "--print-uri",
+               "--listen", f"{RELAY}:7420", "--data", site.world.path("old")]
+    site.relay = lib.Relay(site.lab.command("b", command), site.world.env)
+    site.world.programs.append(site.relay)
+    site.client("pub", "uplinks=pa0,pa1&bond=yes", "c", "--count", "200", "--size", "4000").succeeds()
+    pub = use_slow_wifi(site)
+    send(pub, 1000)
+    assert bytes_on_metered(pub)[0] >= 1000
+    assert "event=upstream_only" in pub.err.text()
+
+
+releases.allow_build_time(globals())
+lib.main(globals())
