@@ -160,7 +160,7 @@ tf_err tf_send_queue_tick(tf_send_queue *queue, tf_time now)
     tf_queued *send = NULL;
     tf_err err = TF_OK;
     if (queue->in_flight == 0 && now >= queue->resend_at) {
-        restart(queue, 1);
+        restart(queue, queue->transit != 0 ? 1 : SIZE_MAX);
     }
     while (err == TF_OK && now >= first_overdue(queue, &send)) {
         err = queue->handlers->give_up(send, fate_of(queue, send, now));

@@ -2,7 +2,8 @@
  * embeds the queue and its entries, and supplies the function that submits a send. Pure. Not thread-safe.
  *
  * Sends before the cursor were submitted; the others wait. After a retryable refusal nothing is submitted until all
- * sends in flight are answered. Then the oldest goes alone, and each answer allows one more in flight. */
+ * sends in flight are answered. Then it starts again with the oldest. Over a network that one goes alone, and each
+ * answer allows one more in flight. */
 #ifndef TF_NODE_BASE_SEND_QUEUE_H
 #define TF_NODE_BASE_SEND_QUEUE_H
 
@@ -45,7 +46,7 @@ typedef struct tf_send_handlers {
 struct tf_send_queue {
     /* The owner sets these, and may change them. */
     tf_time retry_limit;   /* from a send's first refusal; 0: none */
-    tf_time transit;       /* how long a send can be under way: the session timeout, or 0 if no answer can be lost */
+    tf_time transit;       /* how long a send can be under way: the session timeout, or 0 within the process */
     uint64_t dedup_age_ms; /* how long the receiver keeps client ids; 0: for ever */
 
     const tf_send_handlers *handlers;
