@@ -2,6 +2,7 @@
 import contextlib
 import dataclasses
 import math
+import os
 import random
 import socket
 import threading
@@ -173,7 +174,7 @@ class Meter:
         if run.small:
             self.start_thread(send_small, small, max(0.05, self.link.seconds_for(8000)),
                               lambda: len(bulk.arrived) > count)
-        self.wait(lambda: len(bulk.arrived) > count / 3, lambda: len(bulk.arrived))
+        self.wait(lambda: len(bulk.arrived) - 1 >= count / 3, lambda: len(bulk.arrived))
         if run.cut is not None:
             self.site.lab.paths[run.cut].set("hole 1")
         self.note_details()
@@ -209,7 +210,7 @@ class Meter:
         if self.site.programs.verbose:
             self.result.details += "\nworst delay by second, ms: " + " ".join(f"{each * 1000:.0f}"
                                                                               for each in worst.values())
-            self.result.details += "\n" + self.site.hosts.read("log")[-6000:]
+            self.result.details += "\n" + "".join(self.site.hosts.read("log").splitlines(True)[-40:])
 
 
 def send_backlog(lines, count):
@@ -257,6 +258,8 @@ def receive_datagrams(sink, datagrams, arrived):
 
 def measure(programs, run):
     """Returns a Result. Raises bench.Failed if delivery is incorrect or stops."""
+    with contextlib.suppress(PermissionError):  # the programs inherit it, so that other work delays them less
+        os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(10))
     with contextlib.ExitStack() as stack:
         meter = Meter(Site(stack, programs, run))
         if run.kind in ("flow", "udp"):

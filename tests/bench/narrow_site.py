@@ -29,7 +29,7 @@ class Site:
         # The stores are in RAM, so that the disk's pauses do not hide those of the network.
         self.hosts = Hosts(stack, self.lab, RELAY_PORT, parent="/dev/shm")
         self.log = stack.enter_context(open(os.path.join(self.hosts.folder, "log"), "ab"))
-        self.relays = []
+        self.source_relays = []
         for number, path in enumerate(self.lab.paths):
             path.set(f"rate {run.link.rate / 1000}")
             path.set(f"queue {run.link.queue_bytes()}")
@@ -61,9 +61,10 @@ class Site:
         return [sent(VEHICLE, f"pa{number}") + sent(f"n{number}", f"pb{number}") for number in range(self.run.uplinks)]
 
     def describe(self):
-        """The paths' counters, the source's TCP sockets and the relays' status, for diagnosis."""
-        commands = [self.lab.command(self.source, ["ss", "-tinH", "not", "dst", "127.0.0.1"]),
-                    *([self.programs.twofold, "status", "--data", data] for data in self.relays)]
+        """The paths' counters, and the source's TCP sockets and status, for diagnosis."""
+        remote = SERVER if self.source == VEHICLE else "10.90.0.0/15"
+        commands = [self.lab.command(self.source, ["ss", "-tinH", "dst", remote]),
+                    *([self.programs.twofold, "status", "--data", data] for data in self.source_relays)]
         counters = [" ".join(f"{key}={value}" for key, value in path.stats().items() if value)
                     for path in self.lab.paths]
         return "\n".join([*counters, *(field.run(*command).rstrip() for command in commands)])
@@ -89,7 +90,8 @@ class Site:
         data = os.path.join(self.hosts.folder, f"{end}{port}")
         with open(data + ".conf", "w", encoding="ascii") as file:
             file.write(config)
-        self.relays.append(data)
+        if end == self.source:
+            self.source_relays.append(data)
         address = f"{SERVER if end == DEPOT else '127.0.0.1'}:{port}"
         relay = self.start(end, self.programs.twofold, "relay", "-c", data + ".conf", "--data", data, "--accept", "any",
                            "--listen", address, "--print-uri", *options, stdout=subprocess.PIPE)
