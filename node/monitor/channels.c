@@ -8,8 +8,10 @@ static uint64_t lag_of(const tf_channel *channel)
     uint64_t slowest = channel->head + 1;
     for (tf_list_node *at = channel->subscribers.head.next; at != &channel->subscribers.head; at = at->next) {
         const tf_subscription *subscription = TF_CONTAINER(at, tf_subscription, in_subscribers);
-        if (subscription->over.len == 0 && subscription->next < slowest) {
-            slowest = subscription->next;
+        /* A message counts as sent from its first part on. */
+        uint64_t next = subscription->next + (tf_source_offered(&subscription->source).len > 0);
+        if (subscription->over.len == 0 && next < slowest) {
+            slowest = next;
         }
     }
     return channel->head + 1 - slowest;

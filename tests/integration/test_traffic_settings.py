@@ -11,7 +11,7 @@ import mirrors
 import postgres
 import reloading
 from lib import BAD_CONFIG, OK, REFUSED, until
-from uplink_site import on_site
+from uplink_site import on_site, send
 
 METERED = "?uplinks=lo&metered=lo"
 ALLOW_ALL = reloading.OPEN
@@ -224,7 +224,7 @@ def test_mirror_and_subscription_wait_for_an_unmetered_uplink(site):
     depot = admin.Admin(world)
     lines = lib.numbered_lines(100, SIZE)
 
-    def send(kind, data):
+    def send_both_ways(kind, data):
         pubs = [site.start(end, lib.TWOFOLD, "pub", "-i", world.key("writer"), uri, name + kind, stdin=data)
                 for end, uri, name in (("a", car.uri, "car/"), ("b", site.relay.uri, "down/"))]
         for pub in pubs:
@@ -236,10 +236,10 @@ def test_mirror_and_subscription_wait_for_an_unmetered_uplink(site):
     follow = "--from", "first", "--json"
     subs = [site.start("b", lib.TWOFOLD, "sub", "-i", world.key("sub"), site.relay.uri, "car/*", *follow),
             site.client("sub", options, "down/*", *follow)]
-    send("video", b"first")
+    send_both_ways("video", b"first")
     wait_lines(1)
     site.paths[0].set("hole 1")
-    send("alarm", b"one")
+    send_both_ways("alarm", b"one")
     wait_lines(2)
 
     def up():
@@ -248,8 +248,8 @@ def test_mirror_and_subscription_wait_for_an_unmetered_uplink(site):
     def down():
         return traffic(depot, "pub")
     until(lambda: up()["metered"] and down()["metered"])
-    send("video", b"\n".join(lines))
-    send("alarm", b"two")
+    send_both_ways("video", b"\n".join(lines))
+    send_both_ways("alarm", b"two")
     wait_lines(3)
     for figures in up, down:
         assert until(figures, holds(100))["metered_sent_bytes"] < 20 * SIZE
@@ -260,6 +260,25 @@ def test_mirror_and_subscription_wait_for_an_unmetered_uplink(site):
     assert bodies(subs[0], "car/video") == bodies(subs[1], "down/video") == [b"first", *lines]
     assert up()["held_bytes"] == down()["held_bytes"] == 0
     assert up()["metered_sent_bytes"] < 50 * SIZE and down()["metered_sent_bytes"] < 50 * SIZE
+
+
+@lib.long
+@on_site
+def test_poor_uplink_shows_in_status_metrics_and_stats(site):
+    pub = site.publisher("uplinks=pa0,pa1&metered=pa1&max-delay=100ms")
+    depot = admin.Admin(site.world)
+    site.paths[0].set("delay 150")
+
+    def reasons():
+        send(pub)
+        return {(route["leg"], route["poor"]) for route in depot.status()["peers"][0]["routes"]}
+    until(reasons, lambda found: found == {(0, "delay"), (1, None)})
+    assert depot.metrics()["peer_poor_uplinks{peer=(other keys)}"] == 1
+    assert b", poor: delay" in depot.command("status").succeeds()
+    until(lambda: send(pub) or "poor=delay" in pub.err.text())
+    pub.process.stdin.close()
+    stats = next(line for line in pub.ends(OK)[1].splitlines() if '"type":"stats"' in line)
+    assert json.loads(stats)["traffic"]["poor"] == [{"reason": "delay", "interface": "pa0", "id": 0}]
 
 
 def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
