@@ -170,7 +170,6 @@ static void reset_attempts(tf_direct *direct)
 
 void tf_direct_watch(tf_connection *c)
 {
-    tf_circuit_uplinks_review(c);
     tf_direct *direct = state_of(c);
     tf_leg *best = NULL;
     if (direct == NULL || direct->leg != NULL) {

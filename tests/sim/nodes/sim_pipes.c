@@ -240,6 +240,50 @@ static void bulk_world(tf_time first_rtt, tf_time rtt, uint64_t rate)
     cluster_free(w.cluster);
 }
 
+/* The bytes that each pipe delivers in this time. */
+static void measure(world *w, tf_time span, uint64_t out[2])
+{
+    uint64_t before[] = {w->ends[0][1].read, w->ends[1][1].read};
+    (void)cluster_run(w->cluster, cluster_now(w->cluster) + span);
+    for (unsigned i = 0; i < 2; i++) {
+        out[i] = w->ends[i][1].read - before[i];
+    }
+}
+
+/* Each of two open pipes in turn becomes the low one. */
+static void priority_world(void)
+{
+    world w = {.flows = 2, .ends = {{{.size = UINT64_MAX}}, {{.size = UINT64_MAX}}}};
+    begin(&w, &(sim_node_config){.name = "node"});
+    set_paths(&w, 50 * TF_MS, 125000);
+    (void)cluster_run(w.cluster, 3 * TF_SECOND);
+    for (unsigned low = 0; low < 2; low++) {
+        uint64_t got[2];
+        REQUIRE(&w, tf_pipe_set_priority(w.ends[low][0].pipe, TF_PRIORITY_LOW) == TF_OK);
+        REQUIRE(&w, tf_pipe_set_priority(w.ends[1 - low][0].pipe, TF_PRIORITY_NORMAL) == TF_OK);
+        measure(&w, TF_SECOND, got);
+        measure(&w, 5 * TF_SECOND, got);
+        REQUIRE(&w, got[low] * 12 < got[1 - low] && got[low] * 30 > got[1 - low]);
+    }
+    cluster_free(w.cluster);
+}
+
+/* The credit of one pipe grows to the 3.75 MB that 50 Mbit/s hold in 600 ms. */
+static void satellite_world(void)
+{
+    const uint64_t rate = 6250000;
+    world w = {.flows = 1, .ends = {{{.size = UINT64_MAX}}}};
+    uint64_t got[2] = {0};
+    begin(&w, &(sim_node_config){.name = "node"});
+    set_paths(&w, 600 * TF_MS, rate);
+    while (got[0] < rate * 3 * 85 / 100) {
+        REQUIRE(&w, cluster_now(w.cluster) < 30 * TF_SECOND);
+        measure(&w, 3 * TF_SECOND, got);
+        (void)fprintf(stderr, "RTT 600 ms: a lone pipe has %" PRIu64 "%% of the path\n", got[0] * 100 / 3 / rate);
+    }
+    cluster_free(w.cluster);
+}
+
 int main(int argc, char **argv)
 {
     seeds range = {.first = 1, .last = 300};
@@ -256,5 +300,7 @@ int main(int argc, char **argv)
     bulk_world(40 * TF_MS, 40 * TF_MS, 6250000);
     bulk_world(600 * TF_MS, 600 * TF_MS, 500000);
     bulk_world(10 * TF_MS, 200 * TF_MS, 1000000);
+    priority_world();
+    satellite_world();
     return 0;
 }
