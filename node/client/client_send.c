@@ -232,8 +232,10 @@ static bool may_send(const tf_item *item, const uint64_t *id_hashes, size_t befo
 
 static void gather(const tf_client_channel *channel, tf_queued *send, tf_batch *batch)
 {
+    const tf_client *client = channel->client;
     uint64_t id_hashes[TF_BATCH_ITEMS];
-    for (; tf_send_queue_may_join(&channel->sends, send, batch->count, channel->client->rpc->now);
+    size_t most = tf_flight_begin_batch(batch, &channel->source, send, tf_client_window(client) - client->in_flight);
+    for (; batch->count < most && tf_send_queue_may_join(&channel->sends, send, batch->count, client->rpc->now);
          send = tf_send_queue_next(&channel->sends, send)) {
         const tf_item *item = tf_item_of(send);
         tf_args_send args = args_of(item);
@@ -253,7 +255,7 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     if (channel->open != TF_OPEN_DONE || !may_send(tf_item_of(first), NULL, 0)) {
         return TF_ERR_AGAIN;
     }
-    tf_batch_init(&batch, tf_source_batch_size(&channel->source));
+    tf_batch_init(&batch, 0);
     if (tf_send_queue_next(queue, first) != NULL && tf_flight_may_batch(client->conn, tf_client_window(client))) {
         gather(channel, first, &batch);
     }
@@ -261,7 +263,10 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     if (err == TF_OK && batch.count < 2) {
         return send_alone(tf_item_of(first));
     }
-    err = err == TF_OK ? tf_client_batch_request(channel, &batch) : err;
+    if (err != TF_OK || !tf_source_offer(&channel->source, tf_batch_args(&batch))) {
+        return err;
+    }
+    err = tf_client_batch_request(channel, &batch);
     for (size_t i = 0; i < batch.count && err == TF_OK; i++) {
         sent(tf_item_of(tf_send_queue_waiting(queue)));
     }

@@ -300,8 +300,10 @@ static bool may_share_batch(const forward *a, const forward *b)
 
 static void gather(const tf_mirror *mirror, tf_queued *first, tf_batch *batch)
 {
-    tf_time now = mirror->call.home->hub->rpc.now;
-    for (tf_queued *at = first; tf_send_queue_may_join(&mirror->sends, at, batch->count, now);
+    const tf_home *home = mirror->call.home;
+    tf_time now = home->hub->rpc.now;
+    size_t most = tf_flight_begin_batch(batch, &mirror->source, first, FORWARDS_MAX - home->forwards_in_flight);
+    for (tf_queued *at = first; batch->count < most && tf_send_queue_may_join(&mirror->sends, at, batch->count, now);
          at = tf_send_queue_next(&mirror->sends, at)) {
         tf_args_send args = args_of(forward_of(at));
         if (!may_share_batch(forward_of(first), forward_of(at)) || !has_window(mirror, batch->count) ||
@@ -342,12 +344,12 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     if (!has_window(mirror, 0)) {
         return TF_ERR_AGAIN;
     }
-    tf_batch_init(&batch, tf_source_batch_size(&mirror->source));
+    tf_batch_init(&batch, 0);
     if (tf_send_queue_next(queue, first) != NULL && tf_flight_may_batch(mirror->call.home->conn, FORWARDS_MAX)) {
         gather(mirror, first, &batch);
     }
     if (batch.count > 1) {
-        return call_home(mirror, batch.count, &batch.w);
+        return tf_source_offer(&mirror->source, tf_batch_args(&batch)) ? call_home(mirror, batch.count, &batch.w) : TF_OK;
     }
     tf_args_send args = args_of(forward_of(first));
     tf_writer w = tf_home_args(mirror->call.home);

@@ -253,6 +253,26 @@ START_TEST(mirror_forwards_a_backlog_in_batches)
 }
 END_TEST
 
+START_TEST(backlog_on_a_slow_link_has_one_answer_for_many_pieces)
+{
+    tf_link_stats stats;
+    begin(DIRECT, 7);
+    for (uint32_t number = 1; number <= 1000; number++) {
+        ck_assert_int_eq(send_sized(0, number, 200, 0), TF_OK);
+    }
+    while (tf_client_has_unacked(cw.clients[0])) {
+        cw.w.now += 200 * TF_MS;
+        world_tick(&cw.w);
+        (void)world_step(&cw.w);
+        cw_pull(&cw, 0);
+    }
+    check_stored("a", 1000);
+    tf_link_get_stats(uplink->end[1].conn->link, &stats);
+    ck_assert_uint_lt(stats.messages_sent, 60);
+    end();
+}
+END_TEST
+
 static void disturb(tf_test_random *random)
 {
     home->stub.refuse = tf_test_random_chance(random, 1, 6) ? TF_REFUSAL_OVERLOADED : TF_REFUSAL_NONE;
@@ -271,14 +291,16 @@ static void disturb(tf_test_random *random)
 
 START_TEST(sends_stay_in_order_through_parts_refusals_holds_and_lost_sessions)
 {
-    for (uint64_t seed = 1; seed <= 16; seed++) {
+    for (uint64_t seed = 1; seed <= 8; seed++) {
         uint32_t counts[2] = {0};
         begin(seed % 2 == 0 ? DIRECT : MIRRORED, seed);
         set_unmetered_only(1);
         for (size_t round = 0; round < 150; round++) {
             size_t channel = (size_t)tf_test_random_below(&cw.w.random, 2);
             size_t size = tf_test_random_chance(&cw.w.random, 1, 12) ? 100000 : 200;
-            ck_assert_int_eq(send_sized(channel, ++counts[channel], size, 0), TF_OK);
+            for (size_t burst = size == 200 && round % 50 == 0 ? 250 : 1; burst > 0; burst--) {
+                ck_assert_int_eq(send_sized(channel, ++counts[channel], size, 0), TF_OK);
+            }
             if (tf_test_random_chance(&cw.w.random, 1, 2)) {
                 disturb(&cw.w.random);
             }
@@ -303,6 +325,7 @@ int main(void)
                                   expired_sends_are_dropped_behind_one_in_flight_and_within_their_parts,
                                   blocked_channel_delays_no_request_of_another,
                                   mirror_forwards_a_backlog_in_batches,
+                                  backlog_on_a_slow_link_has_one_answer_for_many_pieces,
                                   sends_stay_in_order_through_parts_refusals_holds_and_lost_sessions,
                                   NULL};
     return tf_test_run("node/client, shared connection", tests);
