@@ -48,7 +48,7 @@ typedef struct narrow_targets {
     tf_time worst;      /* of all small messages */
     double goodput;     /* from `settled` on, as a share of plain TCP on `base_uplink` */
     double link_share;  /* goodput as a share of the first uplink's rate */
-    double cost;        /* IP bytes for each byte of payload, in the direction of the backlog */
+    double cost;        /* IP bytes for each byte of payload, both directions together */
     double metered;     /* IP bytes on the metered uplink for each byte of payload */
     tf_time flow_added; /* to the median delay of plain UDP, without loss */
 } narrow_targets;

@@ -83,6 +83,7 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     double goodput = (double)r->delivered / (double)narrow_plain_tcp(c, q->options.seed);
     double link_share = (double)r->delivered / ways / (double)(u->kbits * 125 * (c->seconds - c->settled));
     double cost = (double)r->ip_bytes[from] / payload;
+    double back = (double)r->ip_bytes[1 - from] / payload;
     double metered = (double)r->metered_bytes / payload;
     tf_time flow_limit = u->rtt / 2 + (c->size + UDP_HEADERS) * TF_SECOND / (u->kbits * 125) + want->flow_added;
     note(misses, want->p99 != 0 && r->p99 > want->p99, " p99");
@@ -90,7 +91,7 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     note(misses, want->flow_added != 0 && r->median > flow_limit, " p50");
     note(misses, goodput < want->goodput, " goodput");
     note(misses, link_share < want->link_share, " link");
-    note(misses, want->cost != 0 && cost > want->cost, " ip");
+    note(misses, want->cost != 0 && cost + back > want->cost, " ip");
     note(misses, want->metered != 0 && metered >= want->metered, " metered");
     note(misses, r->refused != 0, " queue-full");
     note(misses, r->missing != 0, " lost");
@@ -100,7 +101,7 @@ static bool judge(const request *q, const narrow_case *c, const narrow_result *r
     (void)printf("%-52s p50 %4" PRIu64 " p99 %5" PRIu64 "/%-4" PRIu64 " max %5" PRIu64 "  tcp %3.0f%% link %3.0f%%"
                  "  ip %.2f back %.2f  drops %" PRIu64,
                  c->name, r->median / TF_MS, r->p99 / TF_MS, want->p99 / TF_MS, r->worst / TF_MS, 100 * goodput,
-                 100 * link_share, cost, (double)r->ip_bytes[1 - from] / payload, r->dropped);
+                 100 * link_share, cost, back, r->dropped);
     if (want->metered != 0) {
         (void)printf(" metered %.2f%%", 100 * metered);
     }
