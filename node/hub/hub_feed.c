@@ -335,6 +335,9 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
     const tf_channel *channel = subscription->channel;
     run r;
     tf_batch_init(&r.batch, size);
+    if (hub->sharing != NULL) { /* the sizes of other hubs' messages are seen only here */
+        tf_channel_sample(subscription->channel, stored->client_id.len + stored->body.len + stored->meta.len);
+    }
     bool goes_on = size > 0;
     while (goes_on && run_add(&r, subscription, stored)) {
         goes_on = stored->seq < channel->head && tf_batch_cost(&r.batch) < subscription->limit - subscription->sent &&

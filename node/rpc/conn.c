@@ -83,6 +83,11 @@ bool tf_conn_has_rival(const tf_conn *conn)
     return conn->has_rival;
 }
 
+bool tf_conn_is_transferring(const tf_conn *conn)
+{
+    return conn->parts.reserved > 0 || tf_link_is_transferring(conn->link);
+}
+
 uint32_t tf_conn_peer_max_in_flight(const tf_conn *conn)
 {
     return conn->config.peer_max_in_flight;

@@ -44,6 +44,9 @@ uint32_t tf_conn_peer_max_in_flight(const tf_conn *conn);
 /* True while another process with the same key publishes one of its names. */
 bool tf_conn_has_rival(const tf_conn *conn);
 
+/* True while a message has arrived in part, or much of ours is unacked. */
+bool tf_conn_is_transferring(const tf_conn *conn);
+
 /* Estimates of the bytes that wait above the session. */
 typedef struct tf_conn_backlog {
     uint64_t waiting[TF_PRIORITY_COUNT]; /* by tf_priority, without those that are held */

@@ -9,7 +9,7 @@
 
 static bool is_transferring(const tf_connection *c)
 {
-    bool any = tf_link_is_transferring(c->link);
+    bool any = tf_conn_is_transferring(c->conn);
     for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         any = any || tf_leg_is_crawling(leg, tf_edge_now());
     }

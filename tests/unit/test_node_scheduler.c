@@ -209,7 +209,10 @@ START_TEST(alarm_overtakes_a_large_message)
 {
     size_t bulk = begin_large_message();
     expect_prompt_alarm("alarm");
-    AWAIT(s.got[bulk] == 1);
+    while (s.got[bulk] == 0) {
+        ck_assert(tf_conn_is_transferring(s.receiver) && s.crossed < (uint64_t)2 * LARGE);
+        step();
+    }
     ck_assert_uint_le(s.crossed, LARGE + LARGE / 20);
     ck_assert_uint_eq(s.receiver->parts.reserved, 0);
     end();
