@@ -1,8 +1,9 @@
-"""bond= and max-delay= with the real binary, also against release 0.2. Needs root."""
+"""bond= and max-delay= with the real binary, also against release 0.2. Most tests need root."""
 import json
 
 import lib
 import releases
+from reloading import Relay, keys
 from uplink_site import RELAY, on_site, send
 
 METERED = "uplinks=pa0,pa1&metered=pa1&max-delay=200ms"
@@ -55,6 +56,19 @@ def test_max_delay_acts_upstream_with_release_0_2(site):
     send(pub, 1000)
     assert bytes_on_metered(pub)[0] >= 1000
     assert "event=upstream_only" in pub.err.text()
+
+
+def test_reload_applies_bond_and_max_delay(world):
+    car = Relay(world, "car", keys(world, "depot"))
+    depot = Relay(world, "depot", car.section(f"uri = {car.uri}?uplinks=l*"))
+    depot.wait_routes("car", "uplink", 2)
+    for options in ("bond=yes", "bond=yes&max-delay=1s"):
+        before = depot.sessions("car")
+        depot.reload(car.section(f"uri = {car.uri}?uplinks=l*&{options}"))
+        depot.wait_routes("car", "uplink", 2)
+        assert depot.sessions("car") != before
+    result = depot.try_reload(car.section(f"uri = {car.uri}?bond=yes"))
+    assert not result["ok"] and "needs several uplinks" in str(result["messages"]), result
 
 
 releases.allow_build_time(globals())
