@@ -22,7 +22,7 @@
 #define TF_KEEPALIVE_WISH_MS_MAX 600000u
 #define TF_MAX_DELAY_MS_MIN 10u /* bounds of a leg's max_delay_ms, unless it is 0 */
 #define TF_MAX_DELAY_MS_MAX 60000u
-#define TF_UNFINISHED_BYTES (8u * TF_MESSAGE_MAX) /* default and upper bound of max_unfinished */
+#define TF_UNFINISHED_BYTES (8u << 20) /* default and upper bound of max_unfinished */
 #define TF_VERSION_MAX 65535u
 #define TF_GENERATION_MAX ((uint64_t)1 << 48)
 

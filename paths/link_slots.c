@@ -201,7 +201,7 @@ unsigned tf_link_slots_wanted(const tf_link_bond *bond)
     }
     unsigned unfit = bond->config.max_delay != 0 ? s.late | s.overloaded : 0;
     bool needs_metered = (s.working & ~s.metered & ~unfit) == 0;
-    /* Beside a metered substitute a late leg rests, which lets both ends measure it. It would also delay a spread backlog. */
+    /* A late leg rests beside a metered one, so that both ends can measure it. It would also delay a spread backlog. */
     unsigned resting = needs_metered && (s.working & s.metered) != 0 ? unfit : 0;
     resting |= !needs_metered && bond->config.bond ? s.late : 0;
     wanted |= choose_among(bond, &s, ~(s.metered | resting), bond->config.copies);

@@ -342,7 +342,7 @@ static void warn_of_delays(const pinger *p)
     for (size_t id = 0; limit != 0 && id < p->stats.route_count; id += TF_ROUTE_COUNT) {
         const tf_peer_route *r = &p->stats.all_routes[id];
         if (!r->metered && !r->circuit && r->stats.rtt_min > limit) {
-            tf_complain("ping", "warning: the round trip on %s, %s, exceeds max-delay=; a faster uplink will replace it",
+            tf_complain("ping", "warning: the round trip on %s, %s, exceeds max-delay=; a faster uplink replaces it",
                         r->interface, tf_time_text(r->stats.rtt_min, rtt));
         }
     }

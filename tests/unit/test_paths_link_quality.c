@@ -6,7 +6,7 @@
 #include "tests/support/check_main.h"
 
 #define STEP (5 * TF_MS)
-#define KBIT 125u /* bytes a second */
+#define KBIT UINT64_C(125) /* bytes a second */
 #define MBIT (1000 * KBIT)
 #define VIDEO_SIZE 1316u
 #define VIDEO_SPACING (TF_SECOND / 190)
