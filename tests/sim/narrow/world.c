@@ -14,7 +14,7 @@
 #define FLOW_RATE 250000u /* bytes a second */
 #define CONNECT_AT (NARROW_START - 20 * TF_SECOND)
 #define OPEN_AT (NARROW_START - 12 * TF_SECOND)
-#define DRAIN_LIMIT (3600 * TF_SECOND)
+#define PATIENCE (120 * TF_SECOND) /* without any progress, once the time of the case is over */
 
 typedef struct world {
     const narrow_case *c;
@@ -343,6 +343,15 @@ static void add_delays(narrow_result *r, transfer *t, tf_time settled)
     r->p99 = tf_time_max(r->p99, t->delays[count * 99 / 100]);
 }
 
+static void drain(world *w)
+{
+    w->draining = true;
+    for (uint64_t before = UINT64_MAX; !is_complete(w) && delivered(w) != before;) {
+        before = delivered(w);
+        run_until(w, cluster_now(w->cluster) + PATIENCE);
+    }
+}
+
 static narrow_result measure(world *w)
 {
     const narrow_case *c = w->c;
@@ -351,8 +360,7 @@ static narrow_result measure(world *w)
     uint64_t early = delivered(w);
     run_until(w, narrow_time((int)c->seconds));
     uint64_t in_time = delivered(w) - early;
-    w->draining = true;
-    run_until(w, cluster_now(w->cluster) + (c->load == LOAD_FLOW ? 10 * TF_SECOND : DRAIN_LIMIT));
+    drain(w);
     narrow_result r = count_traffic(w);
     r.delivered = in_time;
     r.ip_bytes[0] -= before.ip_bytes[0];
