@@ -123,7 +123,8 @@ bool tf_send_queue_may_join(const tf_send_queue *queue, const tf_queued *send, s
     return send != NULL && before < tf_send_queue_allowance(queue) && fate_of(queue, send, now) == TF_SEND_KEPT;
 }
 
-tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time now, tf_refusal cause, uint64_t after_ms)
+tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time now, tf_refusal cause,
+                                 uint64_t after_ms)
 {
     land(queue, send);
     send->refused_since = send->refused_for == TF_REFUSAL_NONE ? now : send->refused_since;

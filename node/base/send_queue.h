@@ -69,7 +69,8 @@ TF_MUST_CHECK tf_err tf_send_queue_step(tf_send_queue *queue, tf_time now);
 /* A waiting send is now in flight. It overtakes any that wait before it. */
 void tf_send_queue_sent(tf_send_queue *queue, tf_queued *send, tf_time now);
 /* A send in flight got a retryable refusal. Unless the result is TF_SEND_KEPT, the caller reports and removes it. */
-tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time now, tf_refusal cause, uint64_t after_ms);
+tf_send_fate tf_send_queue_retry(tf_send_queue *queue, tf_queued *send, tf_time now, tf_refusal cause,
+                                 uint64_t after_ms);
 /* The session is lost, so every send waits again. */
 void tf_send_queue_reset(tf_send_queue *queue);
 

@@ -234,7 +234,8 @@ static void count_expired(pub *p, tf_slice id, bool was_sent)
     p->expired_in_doubt += was_sent;
     p->report_at = p->report_at != TF_NEVER ? p->report_at : tf_edge_now() + PUB_EXPIRED_REPORT;
     if (p->cli.json) {
-        const char *text = was_sent ? "expired without an ack; the message may be stored" : "expired before it was sent";
+        const char *text =
+            was_sent ? "expired without an ack; the message may be stored" : "expired before it was sent";
         tf_out_refusal(&(tf_node_event){.client_id = id, .code = tf_slice_str("expired"), .text = tf_slice_str(text)});
     }
 }

@@ -60,7 +60,8 @@ tf_err tf_client_batch_resolved(tf_request *request, const tf_router_event *even
 {
     static const tf_flight_handlers handlers = {client_id, acked, refused};
     tf_flight *flight = &TF_CONTAINER(request, batch, request)->flight;
-    tf_err err = tf_flight_resolve(flight, &handlers, request->client->conn, event, &request->awaited, &request->promise);
+    tf_err err =
+        tf_flight_resolve(flight, &handlers, request->client->conn, event, &request->awaited, &request->promise);
     if (err == TF_OK && flight->open > 0) {
         tf_list_append(&request->client->requests, &request->in_requests);
     } else {

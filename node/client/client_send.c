@@ -64,8 +64,8 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
     if (ch->open == TF_OPEN_REFUSED) {
         return TF_ERR_CLOSED;
     }
-    if (!tf_send_has_room((tf_send_load){client->config.queue_items, client->config.queue_bytes}, *total_of(ch), ch->load,
-                          sizeof(tf_item) + TF_CLIENT_ID_MAX + send->meta.len + send->body.len)) {
+    if (!tf_send_has_room((tf_send_load){client->config.queue_items, client->config.queue_bytes}, *total_of(ch),
+                          ch->load, sizeof(tf_item) + TF_CLIENT_ID_MAX + send->meta.len + send->body.len)) {
         *(ch->load.count > 0 ? &ch->wants_room : &client->wants_room) = true;
         return TF_ERR_AGAIN;
     }
@@ -235,14 +235,14 @@ static void gather(const tf_client_channel *channel, tf_queued *send, tf_batch *
     const tf_client *client = channel->client;
     uint64_t id_hashes[TF_BATCH_ITEMS];
     size_t most = tf_flight_begin_batch(batch, &channel->source, send, tf_client_window(client) - client->in_flight);
-    for (; batch->count < most && tf_send_queue_may_join(&channel->sends, send, batch->count, client->rpc->now);
-         send = tf_send_queue_next(&channel->sends, send)) {
+    for (size_t i = 0; i < most && tf_send_queue_may_join(&channel->sends, send, i, client->rpc->now); i++) {
         const tf_item *item = tf_item_of(send);
         tf_args_send args = args_of(item);
-        if (!may_send(item, id_hashes, batch->count) || !tf_batch_add_send(batch, &args)) {
+        if (!may_send(item, id_hashes, i) || !tf_batch_add_send(batch, &args)) {
             return;
         }
-        id_hashes[batch->count - 1] = item->id_hash;
+        id_hashes[i] = item->id_hash;
+        send = tf_send_queue_next(&channel->sends, send);
     }
 }
 

@@ -237,7 +237,8 @@ void tf_gw_sends_refused(tf_local promise, const tf_result_refusal *refusal)
     bool waits = cause == TF_REFUSAL_TOO_MANY_IN_FLIGHT && (waits_for_room(&send->request) || !is_guarded);
     if (refusal->retryable && (waits || send->request.client_id.len == 0)) {
         join->conn->submitted--;
-        (void)tf_send_queue_retry(&join->sends, &send->queued, tf_edge_now(), cause, tf_time_max(refusal->retry_after_ms, 1));
+        (void)tf_send_queue_retry(&join->sends, &send->queued, tf_edge_now(), cause,
+                                  tf_time_max(refusal->retry_after_ms, 1));
         return;
     }
     tf_gw_refuse(&send->request, refusal, refusal->retryable ? note_refusal(join, id) : tf_slice_of(NULL, 0));

@@ -4,7 +4,8 @@
 #include "proto/mp.h"
 
 #define HOPS_MAX 8u
-#define FORWARDS_MAX 4096u /* queued for one channel; also in flight to one home, which leaves results for other calls */
+#define FORWARDS_MAX                                                                                                   \
+    4096u /* queued for one channel; also in flight to one home, which leaves results for other calls */
 #define FORWARD_BYTES ((size_t)32 << 20)
 #define HELD "this channel has metered = no, and the mirror reaches its home only over a metered uplink"
 #define NO_RELAY_RIGHT "the home does not let this mirror forward sends; set relay = yes in the home's [peer] section"
@@ -135,7 +136,8 @@ static void refuse(forward *f, const tf_result_refusal *refusal)
 
 static void refuse_finally(forward *f, tf_slice code, tf_slice message)
 {
-    refuse(f, &(tf_result_refusal){.code = f->queued.was_sent ? tf_slice_str(TF_SEND_UNKNOWN) : code, .message = message});
+    refuse(f,
+           &(tf_result_refusal){.code = f->queued.was_sent ? tf_slice_str(TF_SEND_UNKNOWN) : code, .message = message});
 }
 
 void tf_mirror_sends_refuse(tf_mirror *mirror, tf_slice code, tf_slice message)
@@ -349,12 +351,14 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
         gather(mirror, first, &batch);
     }
     if (batch.count > 1) {
-        return tf_source_offer(&mirror->source, tf_batch_args(&batch)) ? call_home(mirror, batch.count, &batch.w) : TF_OK;
+        return tf_source_offer(&mirror->source, tf_batch_args(&batch)) ? call_home(mirror, batch.count, &batch.w)
+                                                                       : TF_OK;
     }
     tf_args_send args = args_of(forward_of(first));
     tf_writer w = tf_home_args(mirror->call.home);
     tf_args_send_write(&w, &args);
-    tf_err err = tf_source_offer(&mirror->source, tf_slice_of(w.start, tf_wr_len(&w))) ? call_home(mirror, 1, &w) : TF_OK;
+    tf_err err =
+        tf_source_offer(&mirror->source, tf_slice_of(w.start, tf_wr_len(&w))) ? call_home(mirror, 1, &w) : TF_OK;
     if (err == TF_ERR_LIMIT_BYTES) {
         refuse_finally(forward_of(first), tf_refusal_code(TF_REFUSAL_MESSAGE_TOO_LARGE),
                        tf_slice_str("above the home's max_message"));

@@ -197,8 +197,9 @@ tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq)
     }
     /* Consecutive confirms merge, which bounds their number. */
     const tf_send_queue *queue = &local->controls.requests;
-    tf_local_item *item =
-        tf_send_queue_waiting(queue) == NULL ? NULL : TF_CONTAINER(queue->sends.head.prev, tf_local_item, queued.in_queue);
+    tf_local_item *item = tf_send_queue_waiting(queue) == NULL
+                              ? NULL
+                              : TF_CONTAINER(queue->sends.head.prev, tf_local_item, queued.in_queue);
     tf_err err = item != NULL && item->kind == TF_LOCAL_CONFIRM ? TF_OK : control(local, TF_LOCAL_CONFIRM, 0, &item);
     if (err == TF_OK) {
         local->confirmed = seq + 1;

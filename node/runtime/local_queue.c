@@ -99,7 +99,8 @@ static void refuse(tf_local_item *item, tf_refusal refusal)
 
 static tf_err give_up(tf_queued *queued, tf_send_fate fate)
 {
-    refuse(TF_CONTAINER(queued, tf_local_item, queued), fate == TF_SEND_TOO_OLD ? TF_REFUSAL_NONE : queued->refused_for);
+    refuse(TF_CONTAINER(queued, tf_local_item, queued),
+           fate == TF_SEND_TOO_OLD ? TF_REFUSAL_NONE : queued->refused_for);
     return TF_OK;
 }
 
@@ -109,7 +110,8 @@ void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_af
         refuse(item, refusal);
         return;
     }
-    tf_send_fate fate = tf_send_queue_retry(&item->queue->requests, &item->queued, tf_edge_now(), refusal, retry_after_ms);
+    tf_send_fate fate =
+        tf_send_queue_retry(&item->queue->requests, &item->queued, tf_edge_now(), refusal, retry_after_ms);
     if (fate != TF_SEND_KEPT) {
         (void)give_up(&item->queued, fate);
     }
