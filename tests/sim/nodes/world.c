@@ -17,6 +17,7 @@
 #define ROUTES_STEPS 45u
 #define SETTLE_STEPS 180u
 #define LATE_MAX (5 * TF_MS)
+#define BURST_BYTES 7000u /* about the initial budget, less the headers */
 #define REPAIRS 15u /* 1 + 2 + 4 + 8: five losses of the same are too rare to be seen */
 #define REPAIR_LEAST (30 * TF_MS)
 #define LOOKUP_SPAN TF_SECOND
@@ -59,17 +60,32 @@ static tf_time left_to_stream(const world *w)
     return most;
 }
 
-/* What is lost is repaired after a round trip and a bit, and after twice as long each time that the repair is lost as well. */
-static tf_time repaired(const world *w)
+static tf_time longest_trip(const world *w)
 {
     tf_time most = 0;
-    if (w->plan.loss == 0) {
-        return 0;
-    }
     for (size_t i = 0; i < cluster_bearer_count(w->cluster); i++) {
         most = tf_time_max(most, w->base[i][0].path.delay + w->base[i][1].path.delay);
     }
-    return REPAIRS * (most * 5 / 4 + REPAIR_LEAST);
+    return most;
+}
+
+/* What is lost is repaired after a round trip and a bit, and after twice as long each time that the repair is lost as well. */
+static tf_time repaired(const world *w)
+{
+    return w->plan.loss == 0 ? 0 : REPAIRS * (longest_trip(w) * 5 / 4 + REPAIR_LEAST);
+}
+
+/* Only a real burst counts, so that a budget which a failed route has blocked still shows as lateness. */
+static void note_spent_budgets(world *w)
+{
+    for (size_t i = 0; w->plan.healthy && i < NET_ENDS * cluster_bearer_count(w->cluster); i++) {
+        const tf_link *link = bearer_link(cluster_bearer(w->cluster, i / NET_ENDS), i % NET_ENDS);
+        tf_link_stats stats;
+        if (link != NULL && tf_link_budget_left(link) == 0) {
+            tf_link_get_stats(link, &stats);
+            w->budget_spent_at = stats.ring_bytes >= BURST_BYTES ? world_now(w) : w->budget_spent_at;
+        }
+    }
 }
 
 void world_check_late(world *w, const view *v, tf_time begun, tf_time way)
@@ -77,6 +93,9 @@ void world_check_late(world *w, const view *v, tf_time begun, tf_time way)
     tf_time took = world_now(w) - begun;
     if (!w->plan.healthy) {
         return;
+    }
+    if (w->budget_spent_at >= begun) { /* the rest of the burst waits for an ack */
+        way += longest_trip(w) + TF_LINK_ACK_DELAY;
     }
     tf_time late = took > way ? took - way : 0;
     if (w->plan.loss == 0) {
@@ -273,6 +292,7 @@ static void on_failed(void *ctx, const char *what)
 static void on_check(void *ctx)
 {
     world *w = ctx;
+    note_spent_budgets(w);
     for (unsigned i = 0; i < w->plan.relays; i++) {
         relay *r = &w->relays[i];
         int64_t wall_ms = cluster_wall_ms(w->cluster, r->node);

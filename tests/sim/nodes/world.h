@@ -95,6 +95,7 @@ struct world {
     uint64_t deliveries;
     uint64_t acks;
     uint64_t losses; /* of sessions */
+    tf_time budget_spent_at; /* when a burst last used up the budget of a link; 0: never */
     tf_time latest;  /* by how much something came later than the way takes, where P3 is checked and nothing lost */
 };
 
