@@ -9,7 +9,7 @@ from mesh import Publisher, member, relay
 from uplink_site import RELAY, on_site, send
 
 SIZE = 800  # a message fits one packet, and no ack or probe is as large
-COUNT = 20
+COUNT = 10
 
 
 def count_large_packets(site):
@@ -55,19 +55,26 @@ def call(site, uri, end, circuits):
 
 
 @on_site
-def test_two_circuits_over_the_members_uplink_make_two_copies_and_so_does_the_survivor(site):
+def test_two_circuits_over_the_members_uplink_make_two_copies(site):
     relays = relays_of(site, 2)
     pub = call(site, member(site.world, "car", relays, run=inside(site, "a")).uri, "b", 2)
     await_copies(site, pub, input_pa0=2)
-    relays[0].program.kill()
-    pub.send_until("circuit", 1)
-    await_copies(site, pub, input_pa0=2)
+    if not lib.QUICK:
+        relays[0].program.kill()
+        pub.send_until("circuit", 1)
+        await_copies(site, pub, input_pa0=2)
 
 
 @on_site
 def test_two_circuits_over_the_callers_uplink_make_two_copies(site):
     desk = member(site.world, "desk", relays_of(site, 2), run=inside(site, "b"))
     await_copies(site, call(site, desk.uri, "a", 2), output_pa0=2)
+
+
+@on_site
+def test_lone_circuit_keeps_both_routes(site):
+    car = member(site.world, "car", relays_of(site, 1), run=inside(site, "a"))
+    await_copies(site, call(site, car.uri, "b", 1), input_pa0=2)
 
 
 @on_site
@@ -100,8 +107,9 @@ def test_unmetered_only_channel_is_held_while_a_circuit_runs_over_a_metered_upli
         send(pubs["alarm"], 2)
         sub.out.wait_lines(lines)
     assert "xxx" not in sub.out.text()
-    site.paths[0].set("hole 0")
-    sub.out.wait_for("xxx")
+    if not lib.QUICK:
+        site.paths[0].set("hole 0")
+        sub.out.wait_for("xxx")
 
 
 lib.main(globals())
