@@ -57,6 +57,7 @@ struct tf_pipe {
     uint64_t sent;
     uint64_t send_limit;
     uint64_t received;
+    uint64_t answered;      /* `received` when data was last sent */
     uint64_t receive_limit; /* as announced */
     uint64_t tuned_offset;  /* input consumed at tuned_at */
     tf_time tuned_at;

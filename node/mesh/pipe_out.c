@@ -5,6 +5,7 @@
 
 #define ENVELOPE 256u /* room in a message for everything but the bytes */
 #define DATA_ENVELOPE 56u /* what a data message usually adds to its bytes */
+#define INNER_ACK_MAX 64u /* a LINK_ACK in its TLS record */
 #define GROWTH_SHARE 16u /* credit cannot be taken back, so one pipe gets only this fraction of what is left */
 
 static tf_time round_trip(const tf_conn *conn)
@@ -103,6 +104,7 @@ static tf_err send_data(tf_pipe *pipe, size_t most)
     tf_err err = deliver(pipe, LIT("data"), &w);
     if (err == TF_OK) {
         pipe->sent += bytes.len;
+        pipe->answered = pipe->received;
         tf_pipe_buffer_drop(&pipe->output, conn->rpc->mem, bytes.len);
         pipe->group->newest = (tf_pipe_mark){tf_link_send_next(conn->link), conn->rpc->now, true};
         review_marks(pipe->group);
@@ -111,11 +113,18 @@ static tf_err send_data(tf_pipe *pipe, size_t most)
     return err;
 }
 
+/* The only output of a circuit that receives bulk data is usually the inner link's ack, which the next one repeats. */
+static bool holds_only_an_ack(const tf_pipe *pipe)
+{
+    bool is_circuit = pipe->uplink.group != 0 || pipe->peer_uplink.group != 0;
+    return is_circuit && pipe->output.len <= INNER_ACK_MAX && pipe->received - pipe->answered >= TF_PIECE_MIN;
+}
+
 static void update_source(tf_pipe *pipe)
 {
     tf_source *source = &pipe->source;
     bool can_send = has_data(pipe) || pipe->uplink_due;
-    source->sends_once = pipe->uplink.once || pipe->peer_uplink.once;
+    source->sends_once = pipe->uplink.once || pipe->peer_uplink.once || holds_only_an_ack(pipe);
     tf_source_set_traffic(source, (tf_traffic){.priority = pipe->owner.priority});
     if (!can_send && pipe->output.len == 0) {
         tf_source_sleep(source);
@@ -137,7 +146,8 @@ static tf_err take_turn(tf_source *source, size_t size)
     } else if (pipe->uplink_due) {
         err = send_uplink(pipe);
     } else if (has_data(pipe)) {
-        err = send_data(pipe, size - DATA_ENVELOPE);
+        bool fits = pipe->output.len <= size + size / 4; /* a short rest would cost a message of its own */
+        err = send_data(pipe, fits ? SIZE_MAX : size - DATA_ENVELOPE);
     }
     update_source(pipe);
     if (!has_data(pipe) && (pipe->output_ended || pipe->info.state == TF_PIPE_FAILED)) {
