@@ -9,15 +9,6 @@ bool tf_flight_may_batch(const tf_conn *conn, size_t window)
     return window <= config->local.max_promises / 2 && window <= config->remote.max_results;
 }
 
-/* A batch in parts must not wait for the reservation of a large message, nor delay a quiet channel's sends. */
-static bool has_room_for_parts(const tf_source *source)
-{
-    const tf_scheduler *scheduler = &source->conn->scheduler;
-    size_t pool = tf_turn_order_rank(source);
-    return !scheduler->turn.is_fresh && tf_list_is_empty(&scheduler->pool_queues[pool]) &&
-           scheduler->transfers.reserved[pool] + 2 * TF_BATCH_LARGE <= scheduler->transfers.pool_size;
-}
-
 /* The answer to a batch costs about 300 bytes on two routes. A backlog on a slow link therefore goes in batches that are
  * larger than a piece, in parts. They start again if their contents change, so they need a wide window and no expiry. */
 size_t tf_flight_begin_batch(tf_batch *batch, const tf_source *source, const tf_queued *first, size_t window_left)
@@ -30,9 +21,8 @@ size_t tf_flight_begin_batch(tf_batch *batch, const tf_source *source, const tf_
         tf_batch_init(batch, sizeof(batch->bytes));
         return tf_mp_rd_array(&r, TF_BATCH_ITEMS); /* 0 for the map of a single send */
     }
-    bool is_long = size > TF_BATCH_SMALL && size < TF_BATCH_LARGE && window_left >= 2 * (size_t)TF_BATCH_ITEMS &&
-                   first->drop_at == 0 && source->conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE &&
-                   has_room_for_parts(source);
+    bool is_long =
+        window_left >= 2 * (size_t)TF_BATCH_ITEMS && first->drop_at == 0 && tf_source_may_batch_in_parts(source, size);
     tf_batch_init(batch, is_long ? sizeof(batch->bytes) : size);
     return TF_BATCH_ITEMS;
 }

@@ -334,14 +334,18 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
 {
     const tf_channel *channel = subscription->channel;
     run r;
-    tf_batch_init(&r.batch, size);
+    size = tf_source_offered(&subscription->source).len > 0 ? 0 : size; /* a single message is on its way in parts */
+    /* A run in parts is not gathered again, so none of its messages may expire meanwhile. */
+    bool in_parts = stored->expires_ms == 0 && tf_source_may_batch_in_parts(&subscription->source, size);
+    tf_batch_init(&r.batch, in_parts ? TF_BATCH_LARGE : size);
     if (hub->sharing != NULL) { /* the sizes of other hubs' messages are seen only here */
         tf_channel_sample(subscription->channel, stored->client_id.len + stored->body.len + stored->meta.len);
     }
     bool goes_on = size > 0;
     while (goes_on && run_add(&r, subscription, stored)) {
         goes_on = stored->seq < channel->head && tf_batch_cost(&r.batch) < subscription->limit - subscription->sent &&
-                  hub->store.table->read(hub->store.ctx, channel->number, stored->seq + 1, stored) == TF_STORE_HERE;
+                  hub->store.table->read(hub->store.ctx, channel->number, stored->seq + 1, stored) == TF_STORE_HERE &&
+                  !(in_parts && stored->expires_ms != 0);
     }
     tf_port_delivery room;
     tf_err err = r.batch.count > 0 ? deliver_run(subscription, &r)
@@ -398,6 +402,18 @@ static bool stops_lagging(tf_subscription *subscription)
     return false;
 }
 
+/* Completes the run that is on its way in parts. False: there is none. */
+static bool finish_run(tf_hub *hub, tf_subscription *subscription, fed *result)
+{
+    run r;
+    if (!tf_batch_load(&r.batch, tf_source_offered(&subscription->source))) {
+        return false;
+    }
+    *result = fed_of(subscription, deliver_run(subscription, &r));
+    hub->stats.from_store += *result == FED_ONE ? r.batch.count : 0;
+    return true;
+}
+
 static fed feed_one(tf_hub *hub, tf_subscription *subscription, size_t size)
 {
     const tf_channel *channel = subscription->channel;
@@ -406,6 +422,10 @@ static fed feed_one(tf_hub *hub, tf_subscription *subscription, size_t size)
     }
     if (stops_lagging(subscription)) {
         return FED_OUT;
+    }
+    fed result = FED_ONE;
+    if (finish_run(hub, subscription, &result)) {
+        return result;
     }
     if (subscription->ahead < subscription->next) {
         subscription->ahead = subscription->next;

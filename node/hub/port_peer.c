@@ -143,6 +143,9 @@ static size_t run_size(const tf_port *port)
 static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf_batch *run)
 {
     tf_slice method = run->count == 1 ? tf_slice_str("activity") : tf_slice_str("activities");
+    if (!tf_source_offer(&subscription->source, tf_batch_args(run))) {
+        return TF_ERR_AGAIN;
+    }
     return deliver_messages(port, subscription, method, tf_batch_args(run));
 }
 

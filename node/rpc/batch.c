@@ -145,6 +145,17 @@ tf_slice tf_batch_args(const tf_batch *batch)
     return tf_slice_of(batch->bytes + skipped, tf_wr_len(&batch->w) - skipped);
 }
 
+bool tf_batch_load(tf_batch *batch, tf_slice args)
+{
+    if (args.len < HEAD || args.data[0] != 0xdc || args.len > sizeof(batch->bytes)) {
+        return false;
+    }
+    tf_wr_init(&batch->w, batch->bytes, args.len);
+    tf_wr_bytes(&batch->w, args);
+    batch->count = args.data[HEAD - 1];
+    return true;
+}
+
 size_t tf_batch_cost(const tf_batch *batch)
 {
     return tf_batch_args(batch).len + (batch->count - 1) * TF_BATCH_CREDIT;

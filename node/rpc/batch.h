@@ -30,6 +30,8 @@ bool tf_batch_add_send(tf_batch *batch, const tf_args_send *send);
 bool tf_batch_add_activity(tf_batch *batch, const tf_activity *activity);
 /* The arguments of `sends` or `activities`; with a single item, those of `send` or `activity`. */
 tf_slice tf_batch_args(const tf_batch *batch);
+/* Restores a batch from a copy of tf_batch_args, only to be sent. False: the copy is of a single item, or empty. */
+bool tf_batch_load(tf_batch *batch, tf_slice args);
 /* What a batch of activities takes of a subscription's credit. */
 size_t tf_batch_cost(const tf_batch *batch);
 

@@ -271,6 +271,19 @@ size_t tf_source_batch_size(const tf_source *source)
     return min_size(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
 }
 
+/* Such a batch must not wait for the reservation of a large message, nor delay a quiet channel. */
+bool tf_source_may_batch_in_parts(const tf_source *source, size_t size)
+{
+    if (!has_turn(source)) {
+        return false;
+    }
+    const tf_scheduler *s = &source->conn->scheduler;
+    unsigned pool = (unsigned)tf_turn_order_rank(source);
+    return size > TF_BATCH_SMALL && size < TF_BATCH_LARGE && !s->turn.is_fresh &&
+           source->conn->config.session.remote.max_message >= 2 * TF_BATCH_LARGE &&
+           tf_list_is_empty(&s->pool_queues[pool]) && tf_transfers_have_room(&s->transfers, pool, 2 * TF_BATCH_LARGE);
+}
+
 /* -- the connection ------------------------------------------------------------------------------------------------ */
 
 void tf_scheduler_init(tf_conn *conn)

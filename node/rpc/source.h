@@ -69,6 +69,8 @@ bool tf_source_offer(tf_source *source, tf_slice bytes);
 tf_slice tf_source_offered(const tf_source *source);
 /* In a turn: the size for tf_batch_init, or 0 if the peer takes no batches. A batch needs no tf_source_offer. */
 size_t tf_source_batch_size(const tf_source *source);
+/* True if this turn may offer a batch of TF_BATCH_LARGE instead of one of that size, which saves more headers. */
+bool tf_source_may_batch_in_parts(const tf_source *source, size_t size);
 
 /* True if it is unmetered only and a metered route carries now. It then gets no turns, and resumes by itself. */
 bool tf_source_is_held(const tf_source *source, const tf_conn *conn);

@@ -20,14 +20,26 @@ static size_t block_size(size_t len)
     return sizeof(tf_transfer) + TF_PART_HEADER_MAX + len;
 }
 
+/* TF_PARTS_IDS: there is none. */
+static unsigned free_id(const tf_transfers *all, unsigned pool)
+{
+    for (unsigned id = pool * IDS_PER_POOL; id < (pool + 1) * IDS_PER_POOL; id++) {
+        if ((all->used_ids & bit(id)) == 0) {
+            return id;
+        }
+    }
+    return TF_PARTS_IDS;
+}
+
+bool tf_transfers_have_room(const tf_transfers *all, unsigned pool, size_t len)
+{
+    return len <= all->pool_size - all->reserved[pool] && free_id(all, pool) < TF_PARTS_IDS;
+}
+
 tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes)
 {
-    unsigned id = pool * IDS_PER_POOL;
-    unsigned end = id + IDS_PER_POOL;
-    while (id < end && (all->used_ids & bit(id)) != 0) {
-        id++;
-    }
-    if (id == end || bytes.len > all->pool_size - all->reserved[pool]) {
+    unsigned id = free_id(all, pool);
+    if (id == TF_PARTS_IDS || bytes.len > all->pool_size - all->reserved[pool]) {
         return TF_ERR_AGAIN;
     }
     tf_transfer *transfer = tf_alloc(all->mem, block_size(bytes.len));

@@ -21,6 +21,7 @@ typedef struct tf_transfers {
     uint64_t cancelled_ids; /* of which the peer has yet to be told */
 } tf_transfers;
 
+bool tf_transfers_have_room(const tf_transfers *all, unsigned pool, size_t len);
 /* Copies the bytes and reserves their size. TF_ERR_AGAIN: the pool is full. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes);
 /* Gives the reservation back, and cancels the message unless its last part was sent. */

@@ -310,6 +310,25 @@ START_TEST(reload_changes_the_class_of_a_running_subscription)
 }
 END_TEST
 
+START_TEST(no_part_is_wasted_when_many_backlogs_compete_for_reservations)
+{
+    static const size_t sizes[] = {200, 1500, 4000};
+    char name[32];
+    size_t payload = 0;
+    begin(true);
+    for (unsigned i = 0; i < 24; i++) {
+        (void)snprintf(name, sizeof(name), "x/%u", i);
+        publish(name, 60000 / sizes[i % 3], sizes[i % 3]);
+        payload += 60000;
+    }
+    tf_subscribe all = {.from = {TF_FROM_FIRST, 0}};
+    ck_assert(tf_client_subscribe_pattern(s.cw.clients[SUBSCRIBER], s.cw.w.now, tf_slice_str("x/*"), &all) == TF_OK);
+    AWAIT(s.counts[TF_CLIENT_ACTIVITY] == (size_t)8 * (300 + 40 + 15));
+    ck_assert_uint_le(s.crossed, payload * 113 / 100);
+    end();
+}
+END_TEST
+
 START_TEST(read_of_a_growing_channel_is_sent_once)
 {
     begin(true);
@@ -387,6 +406,7 @@ int main(void)
         trimmed_message_becomes_a_gap_although_its_parts_were_sent,
         held_channel_frees_shared_limits_and_resumes_by_itself,
         reload_changes_the_class_of_a_running_subscription,
+        no_part_is_wasted_when_many_backlogs_compete_for_reservations,
         read_of_a_growing_channel_is_sent_once,
         unfinished_messages_cost_only_their_bytes_and_end_at_the_limit,
         part_that_breaks_a_rule_ends_the_connection,

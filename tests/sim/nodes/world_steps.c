@@ -285,6 +285,9 @@ static void send(world *w, const step *s)
     view *v = view_at(w, s);
     unsigned count = 1 + roll(&d, w->plan.healthy ? 4 : roll(&d, 4) == 0 ? 40 : 8);
     uint32_t len = roll(&d, 4) == 0 ? roll(&d, 1500) : 0;
+    if (w->plan.healthy && len > 300) {
+        count = 1; /* a burst above the link's initial budget waits for a round trip, whatever the routes do */
+    }
     if (w->plan.big_bodies && roll(&d, 4) == 0) {
         len = roll(&d, PUBLISHER_BODY_MAX);
         count = 1 + count / 4;
