@@ -62,6 +62,7 @@ static void set_ready(tf_source *source, uint64_t waiting)
 {
     leave_state(source);
     source->state = TF_SOURCE_READY;
+    source->has_sent = false;
     tf_turn_order_add(&source->conn->scheduler.order, source, waiting);
 }
 
@@ -223,6 +224,14 @@ static bool start_transfer(tf_source *source, tf_slice bytes)
     return err != TF_ERR_NOMEM;
 }
 
+/* A fresh source has a larger message than it announced. Only its first may renew its freshness, or a backlog could
+ * keep that for ever. */
+static void correct_estimate(tf_source *source, size_t len)
+{
+    uint64_t waiting = source->has_sent ? UINT64_MAX : source->kind->waiting(source);
+    set_ready(source, waiting > len ? waiting : len);
+}
+
 bool tf_source_offer(tf_source *source, tf_slice bytes)
 {
     tf_conn *conn = source->conn;
@@ -245,7 +254,7 @@ bool tf_source_offer(tf_source *source, tf_slice bytes)
     }
     if (s->turn.is_overdraft || (tf_list_has(&source->in_fresh) && bytes.len > source->fresh_left)) {
         s->has_offered = true;
-        set_ready(source, bytes.len); /* its estimate was too low */
+        correct_estimate(source, bytes.len);
         return false;
     }
     s->has_offered = bytes.len <= s->transfers.pool_size && start_transfer(source, bytes);
@@ -423,6 +432,9 @@ static tf_err take_turn(tf_conn *conn, run *r)
     if (err != TF_OK || r->link_err != TF_OK || s->is_stopped) {
         return err;
     }
+    if (bytes > 0 && s->turn.source != NULL) {
+        s->turn.source->has_sent = true;
+    }
     /* Sources that only step aside are not counted, or many blocked ones would keep the connection busy. */
     if (bytes > 0 || (s->turn.source != NULL && s->turn.source->state == TF_SOURCE_READY)) {
         tf_turn_order_charge(&s->order, &s->turn, bytes > TURN_COST_MIN ? bytes : TURN_COST_MIN);
@@ -437,7 +449,8 @@ static void resume_waiting(tf_conn *conn)
 {
     tf_scheduler *s = &conn->scheduler;
     for (tf_source *source; (source = first_of(&s->blocked)) != NULL;) {
-        set_ready(source, source->fresh_left > 0 ? source->kind->waiting(source) : UINT64_MAX);
+        uint64_t waiting = source->kind->waiting(source);
+        set_ready(source, waiting < source->fresh_left ? waiting : UINT64_MAX);
     }
     if (!tf_list_is_empty(&s->held) && !tf_link_is_metered(conn->link)) {
         for (tf_source *source; (source = first_of(&s->held)) != NULL;) {

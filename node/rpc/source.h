@@ -35,6 +35,7 @@ struct tf_source {
     const tf_source_kind *kind;
     bool sends_once; /* its output has a copy on another connection: see tf_link_send_once. May change at any time */
     /* The scheduler's */
+    bool has_sent; /* since it last became ready */
     tf_source_state state;
     tf_traffic traffic;
     tf_conn *conn; /* NULL while it is asleep */

@@ -329,6 +329,24 @@ START_TEST(no_part_is_wasted_when_many_backlogs_compete_for_reservations)
 }
 END_TEST
 
+START_TEST(live_channel_that_falls_behind_gets_only_its_share)
+{
+    begin(true);
+    publish("old", 100, 5000);
+    size_t old = subscribe("old");
+    size_t live = subscribe("live");
+    AWAIT(s.got[old] == 2);
+    for (size_t i = 0; i < 100; i++) {
+        publish("live", 1, 5000);
+    }
+    uint64_t old_before = s.got[old];
+    uint64_t live_before = s.got[live];
+    AWAIT(s.got[live] == live_before + 40);
+    ck_assert_uint_ge(s.got[old], old_before + 35);
+    end();
+}
+END_TEST
+
 START_TEST(read_of_a_growing_channel_is_sent_once)
 {
     begin(true);
@@ -407,6 +425,7 @@ int main(void)
         held_channel_frees_shared_limits_and_resumes_by_itself,
         reload_changes_the_class_of_a_running_subscription,
         no_part_is_wasted_when_many_backlogs_compete_for_reservations,
+        live_channel_that_falls_behind_gets_only_its_share,
         read_of_a_growing_channel_is_sent_once,
         unfinished_messages_cost_only_their_bytes_and_end_at_the_limit,
         part_that_breaks_a_rule_ends_the_connection,
