@@ -38,7 +38,7 @@ class Hosts:
         self.folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="tf-bench-", dir=parent))
         self.processes = []
 
-    def start(self, end, command, **options):
+    def launch(self, end, command, **options):
         process = self.stack.enter_context(subprocess.Popen(self.lab.command(end, command), cwd=self.folder, **options))
         self.stack.callback(process.kill)
         self.processes.append(process)
@@ -46,7 +46,7 @@ class Hosts:
 
     def spawn(self, end, command, output):
         with open(os.path.join(self.folder, output), "wb") as file:
-            return self.start(end, command, stdin=subprocess.PIPE, bufsize=0, stdout=file, stderr=subprocess.DEVNULL)
+            return self.launch(end, command, stdin=subprocess.PIPE, bufsize=0, stdout=file, stderr=subprocess.DEVNULL)
 
     @contextlib.contextmanager
     def inside(self, end):

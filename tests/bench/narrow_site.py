@@ -39,7 +39,7 @@ class Site:
                 self.lab.ip(end, "route", "replace", *route.split(), "congctl", run.link.congestion)
 
     def start(self, end, *command, **options):
-        return self.hosts.start(end, command, **{"stdin": subprocess.DEVNULL, "stderr": self.log, **options})
+        return self.hosts.launch(end, command, **{"stdin": subprocess.DEVNULL, "stderr": self.log, **options})
 
     def check_programs(self):
         for process in self.hosts.processes:
