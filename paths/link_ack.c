@@ -3,6 +3,7 @@
  * link_sparse.c decides when one route is enough. */
 #include "paths/link_private.h"
 
+#define RECORD_ACK_DELAY (100 * TF_MS)
 #define RESTING_ACK_DELAY (250 * TF_MS)
 
 static unsigned units_due(tf_route route)
@@ -37,9 +38,32 @@ static bool is_usable(const tf_link *link, tf_route route)
     return link->routes[route].verdict != TF_VERDICT_DOWN || !any_live;
 }
 
+/* Our backlog goes by the stream alone, and little comes back. The next record can carry the acks of both routes. */
+static bool waits_for_record(const tf_link *link)
+{
+    return tf_link_spread_yields(link, TF_ROUTE_DATAGRAM) && tf_link_is_delivering(link, TF_ROUTE_STREAM) &&
+           link->bond->now - link->bulk_at >= RESTING_ACK_DELAY;
+}
+
+/* How long the ack by `route` may wait for what came by `came_by`. */
+static tf_time ack_delay(const tf_link *link, tf_route came_by, tf_route route)
+{
+    /* the peer sends a backlog once to spare the uplink, so the idle route repeats the acks less often */
+    bool rests = route != came_by && link->stream.shares_until != 0 && link->bulk_at == link->bond->now &&
+                 link->bond->now - link->received[route].last_at >= RESTING_ACK_DELAY;
+    return rests ? RESTING_ACK_DELAY : TF_LINK_ACK_DELAY;
+}
+
 void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units, bool at_once)
 {
     tf_link_owed *own = &link->owed[route];
+    if (!at_once && waits_for_record(link)) {
+        const tf_route_flight *flight = &link->routes[TF_ROUTE_STREAM].flight;
+        tf_time next_record = tf_route_flight_time(flight, tf_route_flight_piece(flight)) + TF_GRANULARITY;
+        link->owed[TF_ROUTE_STREAM].full = true;
+        tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + tf_time_max(tf_time_min(next_record, RECORD_ACK_DELAY), TF_LINK_ACK_DELAY));
+        return;
+    }
     own->units += units;
     bool due = at_once || own->units >= units_due(route);
     bool elsewhere = due && !is_usable(link, route);
@@ -53,10 +77,7 @@ void tf_link_ack_owe(tf_link *link, tf_time now, tf_route route, unsigned units,
         }
         owed->full = owed->full || !alone || elsewhere;
         owed->now = owed->now || elsewhere || (due && i == (size_t)route);
-        /* the peer sends one copy to spare the uplink, so the idle route repeats the acks less often */
-        bool rests = i != (size_t)route && !at_once && link->stream.shares_until != 0 && link->stream.bulk_at == now &&
-                     now - link->received[i].last_at >= RESTING_ACK_DELAY;
-        owed->due = tf_time_min(owed->due, now + (rests ? RESTING_ACK_DELAY : TF_LINK_ACK_DELAY));
+        owed->due = tf_time_min(owed->due, now + (at_once ? TF_LINK_ACK_DELAY : ack_delay(link, route, (tf_route)i)));
     }
 }
 

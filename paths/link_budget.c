@@ -2,6 +2,9 @@
  * share a backlog, can send within its window. */
 #include "paths/link_private.h"
 
+#define QUEUE_WAIT_MAX (1 * TF_SECOND)
+#define PEER_SENDS_SPAN (300 * TF_MS)
+
 static size_t less(size_t a, size_t b)
 {
     return a > b ? a - b : 0;
@@ -12,9 +15,38 @@ size_t tf_link_unconfirmed(const tf_link *link, tf_route route)
     return route == TF_ROUTE_STREAM ? link->stream.marks.bytes : link->datagram.cc.in_flight;
 }
 
+tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route)
+{
+    const tf_link_route *r = &link->routes[route];
+    return (tf_flight_sample){.distance = r->rtt.measured ? r->rtt.least : r->rtt.smoothed,
+                              .peer_sends = link->bulk_at != 0 && link->bond->now - link->bulk_at < PEER_SENDS_SPAN};
+}
+
+tf_time tf_link_stalls_at(const tf_link *link, tf_route route)
+{
+    const tf_link_route *own = &link->routes[route];
+    const tf_link_route *other = &link->routes[route ^ 1u];
+    tf_time from = own->progress_at;
+    tf_time span = tf_link_rtt_stall(&own->rtt);
+    if (link->bulk_at > from) { /* the acks may be waiting behind the peer's backlog */
+        from = tf_time_min(link->bulk_at, from + QUEUE_WAIT_MAX);
+    }
+    if (tf_link_has_backlog(link->bond)) { /* the round trip grows faster than its estimate */
+        span = tf_time_max(span, 2 * tf_route_flight_delay(&own->flight));
+        if (link->stream.shares_until != 0 && other->outstanding && other->progress_at > from &&
+            route == TF_ROUTE_DATAGRAM) {
+            from = tf_time_min(other->progress_at, from + QUEUE_WAIT_MAX);
+        }
+    }
+    return from + span;
+}
+
 bool tf_link_is_within_limit(const tf_link *link, tf_route route)
 {
-    return tf_link_unconfirmed(link, route) < tf_route_flight_limit(&link->routes[route].flight);
+    const tf_link_ring *ring = &link->bond->ring;
+    uint64_t next = tf_time_max(ring->floor, route == TF_ROUTE_STREAM ? link->stream.next : link->datagram.next);
+    size_t waiting = tf_link_ring_bytes_from(ring, next);
+    return tf_link_unconfirmed(link, route) < tf_route_flight_limit(&link->routes[route].flight, waiting);
 }
 
 static bool is_sending(const tf_link *link, tf_route route)
@@ -82,7 +114,9 @@ bool tf_link_is_nearly_full(const tf_link_bond *bond)
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             size_t used = (size_t)tf_time_max(bond->ring.bytes, tf_link_unconfirmed(leg, route));
-            all = all && (!is_sending(leg, route) || used >= window_of(leg, route) / 8 * 5);
+            size_t window = window_of(leg, route);
+            size_t most = window <= (size_t)TF_CWND_INITIAL ? (size_t)tf_time_min(window, TF_FLIGHT_INITIAL) : window;
+            all = all && (!is_sending(leg, route) || used >= most / 8 * 5);
         }
     }
     return all;

@@ -7,6 +7,7 @@
 #define WINDOW_NOISY WINDOW_INITIAL /* losses that look like noise do not take it below */
 #define QUEUE_PACKETS 3u            /* Veno: fewer of ours in the queue of the path are none */
 #define NOISE_PARTS 4u              /* where one in so many bytes is lost, it is no noise (a policer has no queue) */
+#define GROWTH_TIME (125 * TF_MS)    /* on a longer path it still grows by a packet in this time, to keep up with CUBIC */
 #define BURST_PACKETS 10u
 #define BURST_TIME (2 * TF_MS)
 
@@ -49,6 +50,7 @@ void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
         cc->pace_at = now - burst;
     }
     cc->pace_at += spacing(cc, rtt, bytes);
+    cc->growth = (size_t)tf_time_max(PACKET, PACKET * rtt->smoothed / GROWTH_TIME);
     cc->in_flight += bytes;
 }
 
@@ -75,7 +77,7 @@ void tf_link_congestion_acked(tf_link_congestion *cc, tf_time sent_at, size_t by
     if (cc->window < cc->threshold) {
         cc->window += bytes;
     } else {
-        cc->window += PACKET * bytes / cc->window;
+        cc->window += (size_t)tf_time_min(cc->growth * bytes / cc->window, bytes / 2);
     }
     if (cc->window > WINDOW_MAX) {
         cc->window = WINDOW_MAX;

@@ -9,6 +9,7 @@
 typedef struct tf_link_congestion {
     size_t window;
     size_t threshold;   /* of slow start */
+    size_t growth;      /* in a round trip, after slow start */
     size_t in_flight;   /* bytes */
     tf_time recovery;   /* losses of packets sent before were answered already */
     size_t round_acked; /* bytes since then */

@@ -184,11 +184,11 @@ static bool has_segments(const tf_link *link)
            (link->datagram.next < link->bond->ring.next && !tf_link_spread_yields(link, TF_ROUTE_DATAGRAM));
 }
 
-/* Until when a backlog is left to the stream on a narrow shared path; 0: it is not. */
-static tf_time yields_until(const tf_link *link)
+tf_time tf_link_datagram_narrow_until(const tf_link *link)
 {
     tf_time rtt = tf_time_max(link->routes[TF_ROUTE_DATAGRAM].rtt.smoothed, link->routes[TF_ROUTE_DATAGRAM].rtt.latest);
-    bool narrow = rtt > TF_SECOND && link->datagram.cc.window * TF_SECOND / rtt < NARROW_RATE;
+    bool narrow = rtt > TF_SECOND && link->datagram.cc.window * TF_SECOND / rtt < NARROW_RATE &&
+                  link->routes[TF_ROUTE_STREAM].flight.best_rate < NARROW_RATE / 2;
     /* a stream that has lost its slot fills the path until TCP has delivered what was written */
     bool in_use = link->standby[TF_ROUTE_STREAM].released || link->routes[TF_ROUTE_STREAM].outstanding;
     bool yields = narrow && link->stream.shares_until != 0 && in_use && link->bond->ring.bytes > (size_t)TF_CWND_MIN;
@@ -213,8 +213,8 @@ static bool may_send_data(tf_link *link, tf_time now)
     if (!fragments && tf_link_sparse_holds_reply(link, TF_ROUTE_DATAGRAM)) {
         return false;
     }
-    if (!fragments && yields_until(link) > now) {
-        d->paced_at = yields_until(link);
+    if (!fragments && tf_link_datagram_narrow_until(link) > now) {
+        d->paced_at = tf_link_datagram_narrow_until(link);
         return false;
     }
     if (d->probes > 0) {

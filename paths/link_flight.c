@@ -2,17 +2,22 @@
 
 #include "paths/link.h"
 
-#define EXTRA ((size_t)3072)                   /* keeps a path busy whose round trip holds less than a packet */
-#define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS)  /* the target exceeds the base by at least this */
-#define PAUSE (10 * TF_SECOND)
+#define EXTRA ((size_t)2048)                  /* keeps a path busy whose round trip holds less than a packet */
+#define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS) /* the target exceeds the base by at least this */
+#define JITTER_MAX (80 * TF_MS)
 #define BASE_PLAUSIBLE (800 * TF_MS) /* a longer round trip contains a queue */
-#define BURST_TIME (10 * TF_MS)
-#define GROWTH_STEPS 5u /* while the queue stays empty, the window grows by 1/16, 1/8, 1/4, then 1/2 */
-#define PIECE_TIME (10 * TF_MS)
+#define LONG_QUEUE (200 * TF_MS)
+#define INITIAL_RATE 48000u /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
-#define DRAIN_SPACING 3u    /* rounds between drains: at least, */
-#define DRAIN_ELEVATED 12u  /* while the base contains somebody else's queue, */
-#define DRAIN_OTHERWISE 64u /* and at most */
+#define PAUSE (10 * TF_SECOND)
+#define BURST_TIME (10 * TF_MS)
+#define SLOW_PIECE ((size_t)4 * TF_SEGMENT_DATA_MAX) /* saves headers and acks on a slow path, */
+#define SLOW_PIECE_TIME (150 * TF_MS)                /* if it takes no longer than this */
+#define EMPTY_ROUNDS 3u                              /* before the window grows beyond what the rate explains */
+#define DRAIN_SPACING 3u                             /* rounds between drains: usually at least, */
+#define DRAIN_ELEVATED 20u                           /* at most while the base contains somebody else's queue, */
+#define DRAIN_OTHERWISE 64u                          /* and at most */
+#define BACKOFF_MAX 5u
 
 static size_t larger(size_t a, size_t b)
 {
@@ -22,6 +27,16 @@ static size_t larger(size_t a, size_t b)
 static size_t smaller(size_t a, size_t b)
 {
     return a < b ? a : b;
+}
+
+static tf_time excess(tf_time a, tf_time b)
+{
+    return a > b ? a - b : 0;
+}
+
+static uint8_t count_if(bool condition, uint8_t count)
+{
+    return condition ? (uint8_t)smaller(count + 1u, UINT8_MAX) : 0;
 }
 
 static size_t bytes_in(uint64_t rate, tf_time span)
@@ -34,11 +49,24 @@ static uint64_t rate_of(size_t bytes, tf_time span)
     return (uint64_t)bytes * TF_SECOND / tf_time_max(span, TF_MS / 10);
 }
 
-/* A short queue fits a shallow buffer. But a queue that others keep is shared in proportion to the bytes in it. */
+/* --- the target --- */
+
+static tf_time foreign_queue(const tf_route_flight *flight)
+{
+    return flight->peer_queue ? 0 : excess(flight->base, tf_time_min(flight->best_base, BASE_PLAUSIBLE));
+}
+
+bool tf_route_flight_is_contested(const tf_route_flight *flight)
+{
+    return foreign_queue(flight) >= tf_time_max(LONG_QUEUE, flight->base / 3);
+}
+
+/* Our own queue. A short one fits a shallow buffer. But a path on which others keep a queue is shared in proportion to
+ * the bytes in it. */
 static tf_time allowance(const tf_route_flight *flight)
 {
-    tf_time foreign = flight->base - tf_time_min(flight->base, tf_time_min(flight->best_base, BASE_PLAUSIBLE));
-    return SLACK + tf_time_min(flight->base / 2, 2 * foreign);
+    tf_time jitter = tf_time_min(flight->jitter, tf_time_min(flight->base, JITTER_MAX));
+    return tf_time_max(SLACK + jitter, flight->base / 4) + tf_time_min(flight->base, 2 * foreign_queue(flight));
 }
 
 static tf_time target(const tf_route_flight *flight)
@@ -46,9 +74,35 @@ static tf_time target(const tf_route_flight *flight)
     return flight->base + allowance(flight);
 }
 
+tf_time tf_route_flight_delay(const tf_route_flight *flight)
+{
+    return tf_time_max(target(flight), flight->base + flight->queue);
+}
+
+tf_time tf_route_flight_time(const tf_route_flight *flight, size_t bytes)
+{
+    return (tf_time)bytes * TF_SECOND / (flight->rate != 0 ? flight->rate : UNKNOWN_RATE);
+}
+
+size_t tf_route_flight_piece(const tf_route_flight *flight)
+{
+    size_t piece = smaller(bytes_in(flight->rate, BURST_TIME), flight->window / 4);
+    if (flight->phase != TF_FLIGHT_DRAINING) {
+        piece = larger(piece, smaller(bytes_in(flight->rate, SLOW_PIECE_TIME), SLOW_PIECE));
+    }
+    return smaller(larger(piece, TF_PIECE_MIN), TF_PIECE_MAX);
+}
+
+/* --- starting --- */
+
 static void begin_round(tf_route_flight *flight, tf_time now)
 {
     flight->round = (tf_flight_round){.since = now, .least_delay = TF_NEVER};
+}
+
+static size_t initial_window(tf_time distance)
+{
+    return larger(TF_FLIGHT_INITIAL, bytes_in(INITIAL_RATE, tf_time_min(distance, BASE_PLAUSIBLE)));
 }
 
 void tf_route_flight_init(tf_route_flight *flight)
@@ -57,16 +111,100 @@ void tf_route_flight_init(tf_route_flight *flight)
     begin_round(flight, 0);
 }
 
+void tf_route_flight_join(tf_route_flight *flight, const tf_route_flight *other)
+{
+    tf_route_flight_init(flight);
+    flight->base = other->base;
+    flight->best_base = other->best_base;
+    flight->window = larger(other->window, (size_t)TF_CWND_INITIAL);
+}
+
 void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
 {
     if (now - flight->round.since >= PAUSE) {
         flight->phase = TF_FLIGHT_STARTING;
-        flight->window = TF_FLIGHT_INITIAL;
+        flight->window = initial_window(flight->base == 0 ? 0 : flight->best_base);
+        flight->rate = tf_time_min(flight->rate, rate_of(flight->window, flight->base));
         flight->top_rate = 0;
+        flight->recent_rate = 0;
         flight->queue = 0;
         begin_round(flight, now);
     }
 }
+
+static void double_window(tf_route_flight *flight, const tf_flight_sample *sample, tf_time delay)
+{
+    if (delay <= flight->base + tf_time_max(flight->base / 2, SLACK)) {
+        size_t most = bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK);
+        size_t least = initial_window(tf_time_min(sample->distance, flight->base));
+        flight->window = larger(larger(flight->window, least), smaller(2 * sample->flight, most) + EXTRA);
+    } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2) {
+        flight->rate = tf_time_max(flight->rate, flight->round.peak_rate);
+        flight->window = smaller(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
+        flight->phase = TF_FLIGHT_STEADY;
+        flight->rounds = DRAIN_SPACING;
+    }
+}
+
+/* --- measuring the base again --- */
+
+/* A delay that does not come from our own queue would shrink the window in every round. A base that is too high would
+ * keep our queue long. */
+static bool needs_drain(const tf_route_flight *flight, tf_time distance)
+{
+    tf_time delay = flight->round.least_delay;
+    bool delay_leapt = flight->backoff == 0 && delay > 2 * target(flight) + LONG_QUEUE;
+    bool stays_high = flight->high_rounds >= DRAIN_SPACING << flight->backoff;
+    bool rate_fell = flight->rate < flight->top_rate / 3 * 2 && flight->high_rounds >= 2;
+    bool rival_left = foreign_queue(flight) > SLACK && flight->rate > flight->old_rate / 2 * 3 &&
+                      delay > flight->base + allowance(flight) / 4 * 3;
+    bool elevated =
+        flight->base > tf_time_min(flight->best_base, distance + tf_route_flight_time(flight, EXTRA)) + 2 * SLACK;
+    unsigned spacing = elevated ? DRAIN_ELEVATED : DRAIN_OTHERWISE;
+    return delay_leapt || flight->rounds >= (stays_high || rate_fell || rival_left ? DRAIN_SPACING : spacing);
+}
+
+static void begin_drain(tf_route_flight *flight, tf_time now)
+{
+    flight->phase = TF_FLIGHT_DRAINING;
+    flight->drain_at = now;
+    flight->undrained = flight->window;
+    flight->window = larger(flight->window / 4, EXTRA + 1) - EXTRA;
+    flight->rounds = 0;
+}
+
+static bool is_drained(const tf_route_flight *flight, const tf_flight_sample *sample)
+{
+    return flight->phase == TF_FLIGHT_DRAINING && sample->sent_at >= flight->drain_at &&
+           sample->flight <= flight->window + tf_route_flight_piece(flight) + SLOW_PIECE / 2;
+}
+
+static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
+{
+    bool risen = base > target(flight);
+    flight->phase = risen && !peer_queue ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
+    flight->backoff = risen ? 0 : (uint8_t)smaller(flight->backoff + 2u, BACKOFF_MAX);
+    flight->rounds = base < flight->base / 4 * 3 ? DRAIN_OTHERWISE : 0; /* it may fall further */
+    /* Our drain lets the peer's backlog speed up, so one measurement overstates the peer's queue. */
+    flight->base = peer_queue ? tf_time_min(base, flight->base + tf_time_max(flight->base / 4, SLACK)) : base;
+    flight->peer_queue = peer_queue;
+    flight->window = flight->undrained;
+    flight->old_rate = flight->top_rate = flight->rate;
+    flight->high_rounds = flight->empty_rounds = 0;
+}
+
+/* Traffic outside the budget can keep the queue from draining. */
+static void end_draining_round(tf_route_flight *flight, const tf_flight_sample *last)
+{
+    if (is_drained(flight, last)) {
+        tf_time own = smaller(last->flight, 2 * EXTRA) * TF_SECOND / tf_time_max(flight->best_rate, 1);
+        end_drain(flight, tf_time_max(excess(flight->last_delay, own), flight->best_base), last->peer_sends);
+    } else if (++flight->rounds >= DRAIN_SPACING) {
+        end_drain(flight, flight->base, last->peer_sends);
+    }
+}
+
+/* --- rounds --- */
 
 /* The window was not the limit, so the samples say little about the rate. Lone messages show the base. */
 static void end_light_round(tf_route_flight *flight)
@@ -75,117 +213,119 @@ static void end_light_round(tf_route_flight *flight)
     flight->rate = tf_time_max(flight->rate, round->peak_rate);
     if (round->most_flight <= EXTRA) {
         flight->base += (round->least_delay - flight->base) / 4;
-    } else if (round->least_delay > target(flight)) {
+    } else if (round->least_delay > target(flight) + flight->base / 4) {
         flight->window = smaller(flight->window, round->most_flight + EXTRA);
     }
 }
 
-/* A delay that does not come from our own queue would shrink the window in every round. A falling rate suggests one. */
-static bool needs_drain(const tf_route_flight *flight, tf_time distance)
-{
-    bool elevated = flight->base > flight->best_base + 2 * SLACK ||
-                    flight->base > distance + tf_route_flight_time(flight, EXTRA) + 2 * SLACK;
-    bool fallen = flight->rate < flight->top_rate / 3 * 2 && flight->high_rounds >= 2;
-    return flight->rounds >= (fallen ? DRAIN_SPACING : elevated ? DRAIN_ELEVATED : DRAIN_OTHERWISE);
-}
-
 static size_t window_for(const tf_route_flight *flight, uint64_t rate)
 {
-    return smaller(bytes_in(rate, target(flight)), 2 * flight->round.most_flight) + EXTRA;
+    size_t window = smaller(bytes_in(rate, target(flight)), 2 * flight->round.most_flight) + EXTRA;
+    /* A piece is confirmed only as a whole, and the next one must be on its way by then. */
+    return larger(window, smaller(bytes_in(rate, flight->base), window) + tf_route_flight_piece(flight));
+}
+
+/* There was no queue. The rate may be low because of our own window, of losses, or of a pause of TCP. */
+static size_t window_without_queue(const tf_route_flight *flight, size_t measured)
+{
+    tf_time latest = flight->last_delay;
+    bool filling = latest > flight->base + allowance(flight) / 2 && latest < target(flight) + flight->base / 2;
+    size_t grown = flight->window + (flight->empty_rounds < EMPTY_ROUNDS || filling ? 0 : flight->window / 4);
+    if (latest < target(flight)) {
+        measured = larger(measured, smaller(2 * flight->window, bytes_in(flight->recent_rate, target(flight))));
+    }
+    return larger(measured, smaller(grown, measured / 2 * 3));
 }
 
 /* The least delay of the round shows the standing queue. Longer ones also come from jitter and from repairs. */
-static size_t next_window(tf_route_flight *flight)
+static size_t next_window(const tf_route_flight *flight, uint64_t rate)
 {
     tf_time delay = flight->round.least_delay;
-    size_t measured = window_for(flight, flight->round.peak_rate);
-    bool is_high = delay > target(flight) + flight->base / 8;
-    bool is_empty = delay < flight->base + allowance(flight) / 3;
-    flight->high_rounds = is_high ? flight->high_rounds + 1 : 0;
-    flight->empty_rounds = is_empty ? flight->empty_rounds + 1 : 0;
-    if (is_empty) {
-        size_t growth = flight->window >> (GROWTH_STEPS - smaller(flight->empty_rounds, GROWTH_STEPS - 1));
-        return larger(measured, smaller(flight->window + growth, 2 * measured));
+    uint64_t record = flight->peer_queue ? rate : tf_time_max(flight->top_rate, flight->rate);
+    /* A rate that has just set a record will rise further. */
+    uint64_t rise = rate > record + record / 8 ? tf_time_min(rate - record, rate / 2) : 0;
+    size_t measured = window_for(flight, rate + rise);
+    if (flight->empty_rounds > 0) {
+        return window_without_queue(flight, measured);
     }
     if (delay < target(flight)) {
         return larger(measured, smaller(flight->window, 2 * measured));
+    }
+    if (tf_route_flight_is_contested(flight)) {
+        return larger(measured, flight->window / 4 * 3);
     }
     bool may_be_repair = flight->high_rounds == 1 && delay < 3 * target(flight);
     return may_be_repair ? larger(measured, flight->window / 8 * 7) : measured;
 }
 
+/* The spread of the delays that neither delayed acks nor the size of a piece explain. */
+static void measure_jitter(tf_route_flight *flight)
+{
+    const tf_flight_round *round = &flight->round;
+    tf_time before = flight->base + flight->queue;
+    tf_time spread = round->most_delay - round->least_delay + excess(before, round->least_delay) +
+                     excess(round->least_delay, before);
+    spread = excess(spread, TF_LINK_ACK_DELAY / 2 + tf_route_flight_time(flight, tf_route_flight_piece(flight)));
+    flight->jitter = (7 * flight->jitter + (flight->repair_rounds > 0 ? 0 : tf_time_min(spread, 2 * JITTER_MAX))) / 8;
+    flight->repair_rounds = (uint8_t)excess(flight->repair_rounds, 1);
+}
+
 static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distance)
 {
     const tf_flight_round *round = &flight->round;
-    uint64_t mean_rate = tf_time_min(rate_of(round->delivered, now - round->since), round->peak_rate);
-    flight->window = next_window(flight);
-    flight->rate = (mean_rate + round->peak_rate) / 2;
-    flight->top_rate = tf_time_max(flight->top_rate, flight->rate);
-    flight->rounds++;
+    uint64_t rate = tf_time_min(rate_of(round->delivered, now - round->since), round->peak_rate);
+    measure_jitter(flight);
+    flight->high_rounds = count_if(round->least_delay > target(flight) + flight->base / 8, flight->high_rounds);
+    flight->empty_rounds = count_if(round->least_delay < flight->base + allowance(flight) / 3, flight->empty_rounds);
+    flight->rounds = count_if(true, flight->rounds);
+    flight->window = next_window(flight, rate);
+    flight->rate = (flight->rate + rate) / 2;
+    flight->top_rate = tf_time_max(flight->top_rate, rate);
+    flight->best_rate = tf_time_max(flight->best_rate, flight->rate);
+    flight->recent_rate = tf_time_max(flight->recent_rate - flight->recent_rate / 16, flight->rate);
     if (needs_drain(flight, distance)) {
-        flight->phase = TF_FLIGHT_DRAINING;
-        flight->undrained = flight->window;
-        flight->window /= 4;
+        begin_drain(flight, now);
     }
-}
-
-static void end_drain(tf_route_flight *flight, tf_time delay)
-{
-    flight->phase = delay > target(flight) ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
-    flight->rounds = delay < flight->base / 4 * 3 ? DRAIN_OTHERWISE : 0; /* it may fall further */
-    flight->base = delay;
-    flight->window = flight->undrained;
-    flight->top_rate = flight->rate;
-    flight->high_rounds = 0;
-    flight->empty_rounds = 0;
 }
 
 static void end_round(tf_route_flight *flight, tf_time now, const tf_flight_sample *last)
 {
-    const tf_flight_round *round = &flight->round;
-    flight->queue = round->least_delay - flight->base;
     if (flight->phase == TF_FLIGHT_DRAINING) {
-        end_drain(flight, tf_time_max(now - last->sent_at, 1));
-    } else if (flight->phase == TF_FLIGHT_STARTING || round->most_flight < flight->window / 2) {
+        end_draining_round(flight, last);
+    } else if (flight->phase == TF_FLIGHT_STARTING || flight->round.most_flight < flight->window / 2) {
         end_light_round(flight);
     } else {
         end_full_round(flight, now, last->distance);
     }
+    flight->queue = excess(flight->round.least_delay, flight->base);
     begin_round(flight, now);
-}
-
-static void start(tf_route_flight *flight, const tf_flight_sample *sample, tf_time delay)
-{
-    if (delay <= target(flight) + flight->base / 8) {
-        size_t doubled = smaller(2 * sample->flight, bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK));
-        flight->window = larger(flight->window, doubled + EXTRA);
-    } else if (sample->flight > flight->window / 2) {
-        flight->rate = tf_time_max(flight->rate, flight->round.peak_rate);
-        flight->window = smaller(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
-        flight->phase = TF_FLIGHT_STEADY;
-        flight->rounds = DRAIN_SPACING;
-        flight->empty_rounds = 1;
-    }
 }
 
 void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_flight_sample *sample)
 {
     tf_flight_round *round = &flight->round;
     tf_time delay = tf_time_max(now - sample->sent_at, 1);
-    uint64_t rate = rate_of(sample->flight, delay);
     flight->base = flight->base == 0 ? delay : tf_time_min(flight->base, delay);
     flight->best_base = tf_time_min(flight->best_base, flight->base);
-    round->least_delay = tf_time_min(round->least_delay, delay);
-    round->peak_rate = tf_time_max(round->peak_rate, rate);
-    round->most_flight = larger(round->most_flight, sample->flight);
-    round->delivered += sample->delivered;
-    if (flight->phase == TF_FLIGHT_STARTING) {
-        start(flight, sample, delay);
+    if (delay > flight->last_delay + flight->base / 4 * 3 + TF_LINK_ACK_DELAY / 2) {
+        flight->repair_rounds = 2;
     }
-    if (sample->sent_at >= round->since) {
+    flight->last_delay = delay;
+    round->least_delay = tf_time_min(round->least_delay, delay);
+    round->most_delay = tf_time_max(round->most_delay, delay);
+    round->peak_rate = tf_time_max(round->peak_rate, rate_of(sample->flight, delay));
+    round->most_flight = larger(round->most_flight, sample->flight);
+    round->delivered += now > round->since ? sample->delivered : 0; /* or it came with the ack that ended the last */
+    if (flight->phase == TF_FLIGHT_STARTING ||
+        (flight->phase == TF_FLIGHT_STEADY && tf_route_flight_is_contested(flight))) {
+        double_window(flight, sample, delay);
+    }
+    if (sample->sent_at >= round->since || is_drained(flight, sample)) {
         end_round(flight, now, sample);
     }
 }
+
+/* --- sending --- */
 
 /* The window is spread over this time. A burst of it would overflow a shallow buffer. */
 static tf_time pace_span(const tf_route_flight *flight)
@@ -193,12 +333,18 @@ static tf_time pace_span(const tf_route_flight *flight)
     return flight->base + (flight->phase == TF_FLIGHT_STARTING ? 0 : allowance(flight) / 2);
 }
 
+/* The time for which unused pacing may be saved up. */
+static tf_time burst_time(const tf_route_flight *flight)
+{
+    tf_time initial = pace_span(flight) * TF_FLIGHT_INITIAL / flight->window;
+    return flight->phase == TF_FLIGHT_STARTING ? tf_time_max(initial, BURST_TIME) : BURST_TIME;
+}
+
 void tf_route_flight_sent(tf_route_flight *flight, tf_time now, size_t bytes)
 {
     if (flight->base >= BURST_TIME) {
         tf_time span = pace_span(flight);
-        tf_time burst = tf_time_max(BURST_TIME, flight->phase == TF_FLIGHT_STARTING ? span * TF_FLIGHT_INITIAL / flight->window : 0);
-        tf_time from = tf_time_max(flight->pace_at, now - tf_time_min(now, burst));
+        tf_time from = tf_time_max(flight->pace_at, excess(now, burst_time(flight)));
         flight->pace_at = tf_time_min(from + span * bytes / flight->window, now + span);
         flight->wake_at = flight->pace_at + BURST_TIME / 2 > now ? tf_time_max(flight->pace_at, now + TF_MS) : 0;
     }
@@ -212,36 +358,20 @@ size_t tf_route_flight_paced(const tf_route_flight *flight, tf_time now)
     if (flight->base < BURST_TIME) {
         return SIZE_MAX;
     }
-    size_t burst = larger(flight->window * BURST_TIME / pace_span(flight), flight->phase == TF_FLIGHT_STARTING ? TF_FLIGHT_INITIAL : 0);
-    return smaller((size_t)(tf_time_min(now - flight->pace_at, PAUSE) * flight->window / pace_span(flight)), burst) + 1;
+    return (size_t)(tf_time_min(now - flight->pace_at, burst_time(flight)) * flight->window / pace_span(flight)) + 1;
 }
 
-size_t tf_route_flight_limit(const tf_route_flight *flight)
+size_t tf_route_flight_limit(const tf_route_flight *flight, size_t waiting)
 {
-    size_t limit = flight->window + tf_route_flight_piece(flight) + TF_SEGMENT_DATA_MAX;
+    size_t piece = tf_route_flight_piece(flight);
+    size_t limit = flight->window + piece + TF_SEGMENT_DATA_MAX;
     switch (flight->phase) {
     case TF_FLIGHT_STARTING: /* the transport's own slow start applies */
         return flight->base == 0 ? SIZE_MAX : larger(limit, (size_t)TF_CWND_INITIAL);
     case TF_FLIGHT_STEADY:
         return limit;
     case TF_FLIGHT_DRAINING:
-        return flight->window;
+        return waiting <= piece + TF_PIECE_MIN ? limit + flight->undrained : flight->window;
     }
     TF_UNREACHABLE();
-}
-
-size_t tf_route_flight_piece(const tf_route_flight *flight)
-{
-    size_t piece = smaller(bytes_in(flight->rate, PIECE_TIME), flight->window / 4);
-    return smaller(larger(piece, TF_PIECE_MIN), TF_PIECE_MAX);
-}
-
-tf_time tf_route_flight_time(const tf_route_flight *flight, size_t bytes)
-{
-    return (tf_time)bytes * TF_SECOND / (flight->rate != 0 ? flight->rate : UNKNOWN_RATE);
-}
-
-tf_time tf_route_flight_delay(const tf_route_flight *flight)
-{
-    return tf_time_max(target(flight), flight->base + flight->queue);
 }

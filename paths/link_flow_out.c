@@ -6,12 +6,12 @@
 #define ALONE_MIN (4 * TF_SECOND) /* the stream then sends no copies for so long, twice as long each further time */
 #define ALONE_MAX (64 * TF_SECOND)
 
-/* Whether the two routes of a leg have room for a copy each. */
+/* Whether a leg's stream and another slot on its uplink have room for a copy each. */
 typedef struct crowding {
     tf_time clear_at; /* when the uplink last had no queue */
     tf_time until;
     tf_time span;
-    bool alone; /* only the datagram route sends */
+    bool alone; /* the stream sends nothing */
 } crowding;
 
 typedef struct cursor {
@@ -129,6 +129,23 @@ void tf_link_flow_take_over(tf_link *link, tf_route route)
     }
 }
 
+/* The slot on the same uplink to which this leg's stream can leave the datagrams. Returns its leg, or NULL. */
+static const tf_link *find_mate(const tf_link *link, tf_route *route)
+{
+    if (link->uplink == 0) {
+        return link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_DATAGRAM) ? link : NULL;
+    }
+    const tf_link *leader = tf_link_spread_leader(link, route);
+    return leader == link && *route == TF_ROUTE_STREAM ? NULL : leader;
+}
+
+/* A stream's delay includes that of its acks. */
+static bool sees_queue(const tf_link *link, tf_route route)
+{
+    return route == TF_ROUTE_STREAM ? link->routes[route].flight.queue > TF_LINK_ACK_DELAY
+                                    : tf_link_spread_sees_queue(link);
+}
+
 void tf_link_flow_update(tf_link *link)
 {
     tf_link_flow_out *out = link->bond->flow_out;
@@ -137,8 +154,10 @@ void tf_link_flow_update(tf_link *link)
         return;
     }
     crowding *c = &out->legs[link->leg.id];
-    bool shares = link->stream.shares_until != 0 && tf_link_is_delivering(link, TF_ROUTE_DATAGRAM);
-    if (!shares || !tf_link_spread_sees_queue(link) || link->datagram.cc.in_flight < CROWD_BYTES) {
+    tf_route kind = TF_ROUTE_DATAGRAM;
+    const tf_link *mate = find_mate(link, &kind);
+    bool shares = mate != NULL;
+    if (!shares || !sees_queue(mate, kind) || tf_link_unconfirmed(mate, kind) < CROWD_BYTES) {
         c->clear_at = now;
     }
     if (out->queue.first == NULL) {
@@ -151,7 +170,7 @@ void tf_link_flow_update(tf_link *link)
     if (c->alone && !shares) {
         tf_link_flow_take_over(link, TF_ROUTE_STREAM);
     } else if (c->alone && now >= c->until) {
-        own->next = out->cursors[tf_link_route_id(link, TF_ROUTE_DATAGRAM)].next;
+        own->next = out->cursors[tf_link_route_id(mate, kind)].next;
     }
     c->alone = shares && now < c->until;
 }

@@ -145,6 +145,7 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
         return TF_OK;
     }
     if (frame->type == TF_FRAME_SEGMENT) {
+        link->bulk_at = frame->u.segment.data.len > TF_SEGMENT_DATA_MAX / 4 * 3 ? now : link->bulk_at;
         return tf_link_recv_accept(&link->bond->recv, arrival, &frame->u.segment, seen->judged++);
     }
     apply_control(link, now, arrival->route, frame);
@@ -205,9 +206,6 @@ static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
         tf_link_data(link, now, TF_ROUTE_STREAM);
         tf_link_watch_received(link, now, TF_ROUTE_STREAM);
         tf_link_sparse_failed_over(link, now, TF_ROUTE_STREAM);
-    }
-    if (frame->type == TF_FRAME_SEGMENT && frame->u.segment.flags != (TF_SEGMENT_FIRST | TF_SEGMENT_LAST)) {
-        link->stream.bulk_at = now;
     }
     if (reply) {
         tf_link_ack_owe_by(link, TF_ROUTE_STREAM, now + TF_REPLY_ACK_DELAY);

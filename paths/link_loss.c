@@ -209,7 +209,10 @@ tf_err tf_link_loss_judge(const tf_link *link, const tf_packet_ack *ack)
 static void sample_flight(tf_link *link, tf_time now, const tf_link_sent_packet *packet)
 {
     tf_link_route *route = &link->routes[TF_ROUTE_DATAGRAM];
-    const tf_flight_sample sample = {packet->at, packet->flight, packet->bytes, route->rtt.least};
+    tf_flight_sample sample = tf_link_new_sample(link, TF_ROUTE_DATAGRAM);
+    sample.sent_at = packet->at;
+    sample.flight = packet->flight;
+    sample.delivered = packet->bytes;
     if (packet->bytes > 0 && !link->datagram.move.testing) {
         tf_route_flight_confirmed(&route->flight, now, &sample);
     }
@@ -302,7 +305,7 @@ static tf_time stalls_at(const tf_link *link)
     if (route->verdict != TF_VERDICT_UP || !route->outstanding || !tried) {
         return TF_NEVER;
     }
-    return route->progress_at + tf_link_rtt_stall(&route->rtt);
+    return tf_link_stalls_at(link, TF_ROUTE_DATAGRAM);
 }
 
 tf_time tf_link_loss_deadline(const tf_link *link)

@@ -60,7 +60,6 @@ typedef struct tf_link_stream {
     uint64_t caught_up; /* STALLED until `counted` reaches it */
     tf_time shares_until; /* see tf_link_stream_shares_path; 0: it does not */
     uint64_t left;        /* the lowest segment that was left to a mate; UINT64_MAX: none */
-    tf_time bulk_at;      /* when it last brought a segment of a longer message */
     tf_time timed_at;     /* when the peer last confirmed a record whose time is known, */
     tf_time timed_sent;   /* and when that was written */
     tf_link_marks marks;
@@ -124,6 +123,7 @@ typedef struct tf_link_datagram {
     uint64_t next;     /* the first segment not yet copied or shed */
     uint64_t shed;     /* the first that may have been shed, not been queued again and is not acked; at most `next` */
     tf_time held_until; /* the latest request_due: waiting for that is no reason to shed */
+    tf_time queued_at;  /* when the uplink last had a queue */
     tf_time last_eliciting;
     bool asked;            /* that one is to be acked at once */
     uint64_t eliciting;    /* packets that oblige an ack, ever, */
@@ -230,6 +230,7 @@ struct tf_link {
     tf_leg_config leg;
     uint64_t uplink; /* this and the next: see tf_link_set_circuit_uplink */
     bool over_metered;
+    tf_time bulk_at; /* when a nearly full segment last came */
     tf_link_route routes[TF_ROUTE_COUNT];
     tf_link_counters stats[TF_ROUTE_COUNT];
     tf_link_received received[TF_ROUTE_COUNT];
@@ -259,7 +260,11 @@ static inline unsigned tf_link_route_bit(const tf_link *link, size_t route)
 
 /* --- link_budget.c --- */
 
+/* With the fields that do not depend on what was confirmed. */
+tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route);
 size_t tf_link_unconfirmed(const tf_link *link, tf_route route);
+/* When a route with outstanding data has stalled, unless it makes progress. */
+tf_time tf_link_stalls_at(const tf_link *link, tf_route route);
 /* Every slot has most of its window in use. */
 bool tf_link_is_nearly_full(const tf_link_bond *bond);
 /* When pacing next makes room on this leg. */
@@ -285,6 +290,10 @@ bool tf_link_spread_leaves(const tf_link *link, tf_route route, const tf_link_en
 void tf_link_spread_give(tf_link *link, tf_route route, tf_link_entry *entry);
 /* The latest round trip of the leg's datagram route was longer than that of an empty path. */
 bool tf_link_spread_sees_queue(const tf_link *link);
+/* The trusted slot that sends the one copy on the uplink under this leg's circuit: a direct route, or else the preferred
+ * circuit, unless another is much faster. If two shared a backlog, each would count the other's queue as part of its
+ * base delay. Returns its leg and sets *route. NULL: there is none. */
+const tf_link *tf_link_spread_leader(const tf_link *link, tf_route *route);
 
 /* --- link_leg.c --- */
 
@@ -447,6 +456,8 @@ bool tf_link_datagram_can_send(const tf_link *link);
 bool tf_link_datagram_is_silent(const tf_link *link);
 /* The generation that packets go out under; NULL: there are no keys. */
 tf_link_generation *tf_link_datagram_sending(tf_link *link);
+/* Until when a backlog is left to the stream on a narrow shared path; 0: it is not. */
+tf_time tf_link_datagram_narrow_until(const tf_link *link);
 /* What was shed and has not come is queued again once it is due. */
 tf_time tf_link_datagram_overdue_at(const tf_link *link);
 void tf_link_datagram_overdue(tf_link *link, tf_time now);

@@ -5,6 +5,7 @@
 
 #define BACKLOG_LINGER (100 * TF_MS) /* plus a round trip, after the budget was last used up */
 #define QUEUE_LEAST (8 * TF_MS)
+#define EMPTY_SPAN (500 * TF_MS) /* plus six round trips: TCP itself empties the queue for a while after a loss */
 #define LAG_EXTRA (100 * TF_MS)
 
 void tf_link_set_circuit_uplink(tf_link *link, uint64_t uplink, bool metered)
@@ -51,8 +52,45 @@ bool tf_link_spread_sees_queue(const tf_link *link)
 /* The stream is as fast as TCP allows, and yet the uplink has no queue. */
 static bool stream_leaves_room(const tf_link *link)
 {
+    const tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
+    if (tf_route_flight_is_contested(stream)) {
+        return stream->phase != TF_FLIGHT_DRAINING;
+    }
+    tf_time since = tf_time_max(link->datagram.queued_at, link->bond->spread.backlog_since);
     return link->routes[TF_ROUTE_STREAM].flight.phase != TF_FLIGHT_STARTING &&
-           link->datagram.acked_sent_at > link->bond->spread.backlog_since && !tf_link_spread_sees_queue(link);
+           link->datagram.acked_sent_at > since + EMPTY_SPAN + 6 * link->routes[TF_ROUTE_DATAGRAM].rtt.least;
+}
+
+const tf_link *tf_link_spread_leader(const tf_link *link, tf_route *route)
+{
+    static const tf_route kinds[] = {TF_ROUTE_DATAGRAM, TF_ROUTE_STREAM};
+    const tf_link *leader = NULL;
+    uint64_t rate = 0;
+    for (size_t i = 0; i < TF_ROUTE_COUNT && link->uplink != 0; i++) {
+        for (const tf_link *leg = link->bond->legs; leg != NULL; leg = leg->next) {
+            uint64_t own = leg->routes[kinds[i]].flight.rate;
+            if (leg->uplink == link->uplink && (tf_link_route_bit(leg, kinds[i]) & link->bond->spread.trusted) != 0 &&
+                (leader == NULL || own > rate + rate / 2)) {
+                leader = leg;
+                *route = kinds[i];
+                rate = own;
+            }
+        }
+    }
+    return leader;
+}
+
+/* If the probes of another circuit meet no queue, the bottleneck is at the leader's relay, and that circuit sends too. */
+static bool circuit_yields(const tf_link *link, tf_route route)
+{
+    const tf_link_route *own = &link->routes[route];
+    tf_route kind = route;
+    const tf_link *leg = tf_link_spread_leader(link, &kind);
+    const tf_route_flight *leader = leg != NULL ? &leg->routes[kind].flight : &own->flight;
+    bool is_probed = !own->probing && own->probe_at > link->bond->spread.backlog_since + TF_STANDBY_PROBE;
+    bool has_room = is_probed && leader->phase == TF_FLIGHT_STEADY &&
+                    own->rtt.latest - own->rtt.least < tf_time_min(leader->queue / 4, QUEUE_LEAST);
+    return leader != &own->flight && !has_room;
 }
 
 bool tf_link_spread_yields(const tf_link *link, tf_route route)
@@ -67,6 +105,9 @@ bool tf_link_spread_yields(const tf_link *link, tf_route route)
     unsigned beside = same_uplink(link, route) & bond->spread.trusted;
     if ((bond->spread.trusted & tf_link_route_bit(link, route)) == 0) {
         return beside != 0;
+    }
+    if (link->uplink != 0) {
+        return circuit_yields(link, route);
     }
     return route == TF_ROUTE_DATAGRAM && (beside & tf_link_route_bit(link, TF_ROUTE_STREAM)) != 0 &&
            !stream_leaves_room(link);
@@ -128,23 +169,52 @@ static unsigned find_trusted(tf_link_bond *bond)
     }
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
-            trusted |= tf_link_is_delivering(leg, route) ? tf_link_route_bit(leg, route) : 0;
+            bool rests = route == TF_ROUTE_DATAGRAM && tf_link_datagram_narrow_until(leg) > bond->now;
+            trusted |= tf_link_is_delivering(leg, route) && !rests ? tf_link_route_bit(leg, route) : 0;
         }
     }
     return bond->ring.floor < spread->lagging_below ? trusted & ~spread->lagging : trusted;
 }
 
+/* A steady load above half of an uplink's rate leaves no room for second copies either. */
+static bool is_half_full(const tf_link_bond *bond)
+{
+    bool any = false;
+    for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
+        const tf_route_flight *flight = &leg->routes[TF_ROUTE_STREAM].flight;
+        any = any || (flight->phase == TF_FLIGHT_STEADY && tf_link_spread_mates(leg, TF_ROUTE_STREAM) != 0 &&
+                      2 * tf_route_flight_time(flight, leg->stream.marks.bytes) > flight->base + TF_LINK_ACK_DELAY);
+    }
+    return any;
+}
+
 void tf_link_spread_note_backlog(tf_link *link)
 {
     tf_link_bond *bond = link->bond;
-    if (bond->ring.bytes <= TF_PIECE_MIN || tf_link_budget_left(link) > 0 ||
-        !(tf_link_has_backlog(bond) || tf_link_is_nearly_full(bond))) {
+    if (bond->ring.bytes <= TF_PIECE_MIN) {
+        return;
+    }
+    bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || tf_link_budget_left(link) == 0
+                                            : tf_link_is_nearly_full(bond) && tf_link_budget_left(link) == 0;
+    if (!stands) {
         return;
     }
     if (!tf_link_has_backlog(bond)) {
         bond->spread.backlog_since = bond->now;
     }
     bond->spread.backlog_until = bond->now + BACKLOG_LINGER + slowest_delay(bond, bond->spread.trusted);
+}
+
+/* The stream decides whether their shared uplink is contested. Each route would take the other for a rival. */
+static void follow_stream(tf_link *link)
+{
+    const tf_route_flight *stream = &link->routes[TF_ROUTE_STREAM].flight;
+    tf_route_flight *own = &link->routes[TF_ROUTE_DATAGRAM].flight;
+    if (link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) &&
+        tf_link_is_delivering(link, TF_ROUTE_STREAM) && tf_route_flight_is_contested(stream) &&
+        own->base < stream->base / 2) {
+        tf_route_flight_join(own, stream);
+    }
 }
 
 void tf_link_spread_update(tf_link *link)
@@ -157,6 +227,8 @@ void tf_link_spread_update(tf_link *link)
             tf_link_stream_take_over(leg);
             tf_link_datagram_take_over(leg);
         }
+        leg->datagram.queued_at = tf_link_spread_sees_queue(leg) ? bond->now : leg->datagram.queued_at;
+        follow_stream(leg);
         tf_link_flow_update(leg);
     }
     if (tf_link_has_backlog(bond)) {

@@ -97,7 +97,7 @@ void tf_link_stream_counted(tf_link *link, tf_time now, const tf_route_count *co
         return;
     }
     counted = counted < stream->written ? counted : stream->written;
-    tf_flight_sample sample = {.distance = route->rtt.measured ? route->rtt.least : route->rtt.smoothed};
+    tf_flight_sample sample = tf_link_new_sample(link, TF_ROUTE_STREAM);
     for (uint64_t frames = counted - stream->counted; frames > 0;) {
         if (tf_link_marks_confirm(&stream->marks, now, &frames, &sample)) {
             tf_route_flight_confirmed(&route->flight, now, &sample);
@@ -299,7 +299,7 @@ static tf_time stalls_at(const tf_link *link)
     /* Progress shows only when a whole record has arrived, which may share the uplink with its copy. */
     size_t record = (size_t)tf_time_min(tf_link_marks_oldest(&link->stream.marks), tf_route_flight_piece(&route->flight));
     tf_time crossing = record > TF_SEGMENT_DATA_MAX ? tf_route_flight_time(&route->flight, 2 * record) : 0;
-    return route->progress_at + tf_link_rtt_stall(&route->rtt) + tf_time_min(crossing, CROSSING_MAX);
+    return tf_link_stalls_at(link, TF_ROUTE_STREAM) + tf_time_min(crossing, CROSSING_MAX);
 }
 
 tf_time tf_link_stream_deadline(const tf_link *link)
