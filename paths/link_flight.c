@@ -125,11 +125,18 @@ void tf_route_flight_resume(tf_route_flight *flight, tf_time now)
         flight->phase = TF_FLIGHT_STARTING;
         flight->window = initial_window(flight->base == 0 ? 0 : flight->best_base);
         flight->rate = tf_time_min(flight->rate, rate_of(flight->window, flight->base));
+        flight->rounds = 0;
         flight->top_rate = 0;
         flight->recent_rate = 0;
         flight->queue = 0;
         begin_round(flight, now);
     }
+}
+
+/* The initial window of a long path exceeds TCP's, so its end is a round trip late. */
+static bool waits_for_slow_start(const tf_route_flight *flight, tf_time delay)
+{
+    return flight->base > LONG_QUEUE && flight->rounds < 2 && delay < 2 * flight->base + SLACK + flight->base / 4;
 }
 
 static void double_window(tf_route_flight *flight, const tf_flight_sample *sample, tf_time delay)
@@ -138,7 +145,8 @@ static void double_window(tf_route_flight *flight, const tf_flight_sample *sampl
         size_t most = bytes_in(rate_of(sample->flight, delay), 2 * flight->base + SLACK);
         size_t least = initial_window(tf_time_min(sample->distance, flight->base));
         flight->window = larger(larger(flight->window, least), smaller(2 * sample->flight, most) + EXTRA);
-    } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2) {
+    } else if (flight->phase == TF_FLIGHT_STARTING && sample->flight > flight->window / 2 &&
+               !waits_for_slow_start(flight, delay)) {
         flight->rate = tf_time_max(flight->rate, flight->round.peak_rate);
         flight->window = smaller(flight->window, bytes_in(flight->rate, target(flight)) + EXTRA);
         flight->phase = TF_FLIGHT_STEADY;
@@ -211,6 +219,9 @@ static void end_light_round(tf_route_flight *flight)
 {
     const tf_flight_round *round = &flight->round;
     flight->rate = tf_time_max(flight->rate, round->peak_rate);
+    if (flight->phase == TF_FLIGHT_STARTING && round->most_flight > flight->window / 2) {
+        flight->rounds = count_if(true, flight->rounds);
+    }
     if (round->most_flight <= EXTRA) {
         flight->base += (round->least_delay - flight->base) / 4;
     } else if (round->least_delay > target(flight) + flight->base / 4) {
@@ -279,6 +290,10 @@ static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distanc
     flight->empty_rounds = count_if(round->least_delay < flight->base + allowance(flight) / 3, flight->empty_rounds);
     flight->rounds = count_if(true, flight->rounds);
     flight->window = next_window(flight, rate);
+    if (flight->empty_rounds >= 2 && flight->repair_rounds == 0 && rate > flight->best_rate + flight->best_rate / 8 &&
+        flight->last_delay < flight->base + SLACK) {
+        flight->phase = TF_FLIGHT_STARTING; /* the limit that ended the start was not the path's */
+    }
     flight->rate = (flight->rate + rate) / 2;
     flight->top_rate = tf_time_max(flight->top_rate, rate);
     flight->best_rate = tf_time_max(flight->best_rate, flight->rate);
@@ -330,7 +345,7 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
 /* The window is spread over this time. A burst of it would overflow a shallow buffer. */
 static tf_time pace_span(const tf_route_flight *flight)
 {
-    return flight->base + (flight->phase == TF_FLIGHT_STARTING ? 0 : allowance(flight) / 2);
+    return flight->phase == TF_FLIGHT_STARTING ? flight->base - flight->base / 4 : flight->base + allowance(flight) / 2;
 }
 
 /* The time for which unused pacing may be saved up. */

@@ -467,7 +467,7 @@ START_TEST(relapses_keep_the_substitute_longer)
 }
 END_TEST
 
-START_TEST(backlog_never_makes_an_uplink_poor)
+START_TEST(backlog_never_opens_the_metered_uplink)
 {
     static const uint64_t rates[] = {32 * KBIT, 256 * KBIT, 500 * KBIT};
     for (size_t i = 0; i < 2 * sizeof(rates) / sizeof(rates[0]); i++) {
@@ -479,7 +479,7 @@ START_TEST(backlog_never_makes_an_uplink_poor)
         w.backlog[0] = true; /* so the end that is watched sends it in one run, and receives it in the other */
         w.backlog[1] = i % 2 == 1;
         run(25);
-        ck_assert_msg(!w.was_poor, "row %zu", i);
+        ck_assert_msg(!w.was_poor && w.uplinks[1].openings == 0, "row %zu", i);
     }
 }
 END_TEST
@@ -554,7 +554,7 @@ int main(void)
                                   metered_uplink_carries_if_wifi_is_slow_with_traffic_both_ways,
                                   slow_wifi_returns_when_its_substitute_fails,
                                   relapses_keep_the_substitute_longer,
-                                  backlog_never_makes_an_uplink_poor,
+                                  backlog_never_opens_the_metered_uplink,
                                   backlog_on_a_narrowing_uplink_does_not_make_it_poor,
                                   much_faster_unmetered_uplink_takes_a_slot,
                                   unmetered_uplink_carries_a_flow_that_the_first_cannot,
