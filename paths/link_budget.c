@@ -2,7 +2,7 @@
  * share a backlog, can send within its window. */
 #include "paths/link_private.h"
 
-#define QUEUE_WAIT_MAX (1 * TF_SECOND)
+#define QUEUE_WAIT_MAX (1500 * TF_MS)
 #define PEER_SENDS_SPAN (300 * TF_MS)
 
 static size_t less(size_t a, size_t b)
@@ -20,6 +20,14 @@ tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route)
     const tf_link_route *r = &link->routes[route];
     return (tf_flight_sample){.distance = r->rtt.measured ? r->rtt.least : r->rtt.smoothed,
                               .peer_sends = link->bulk_at != 0 && link->bond->now - link->bulk_at < PEER_SENDS_SPAN};
+}
+
+bool tf_link_is_congested(const tf_link *link)
+{
+    const tf_link_route *stream = &link->routes[TF_ROUTE_STREAM];
+    bool sends = tf_link_has_backlog(link->bond) && link->stream.shares_until != 0 && stream->outstanding;
+    tf_time at = tf_time_max(link->bulk_at, sends ? stream->progress_at : 0);
+    return at != 0 && link->bond->now < at + QUEUE_WAIT_MAX;
 }
 
 tf_time tf_link_stalls_at(const tf_link *link, tf_route route)

@@ -195,6 +195,15 @@ tf_time tf_link_datagram_narrow_until(const tf_link *link)
     return yields ? link->stream.shares_until + 2 * rtt : 0;
 }
 
+/* The stream has stalled during a backlog. If the cause is a queue on their shared uplink, copies only add to it. So they
+ * wait until a probe has overtaken the stream. */
+static bool awaits_probe(const tf_link *link)
+{
+    const tf_link_route *stream = &link->routes[TF_ROUTE_STREAM];
+    return link->stream.shares_until != 0 && tf_link_has_backlog(link->bond) && stream->verdict == TF_VERDICT_STALLED &&
+           stream->outstanding && link->datagram.acked_sent_at <= stream->progress_at;
+}
+
 /* May a packet with segments or fragments go now? Notes what it waits for. */
 static bool may_send_data(tf_link *link, tf_time now)
 {
@@ -215,6 +224,12 @@ static bool may_send_data(tf_link *link, tf_time now)
     }
     if (!fragments && tf_link_datagram_narrow_until(link) > now) {
         d->paced_at = tf_link_datagram_narrow_until(link);
+        return false;
+    }
+    if (!fragments && awaits_probe(link)) {
+        if (!link->routes[TF_ROUTE_DATAGRAM].probing) {
+            tf_link_route_probe(&link->routes[TF_ROUTE_DATAGRAM], now);
+        }
         return false;
     }
     if (d->probes > 0) {

@@ -109,6 +109,7 @@ void tf_link_leg_tick(tf_link *link, tf_time now)
 {
     for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
         bool was_live = tf_link_route_is_live(&link->routes[i]);
+        link->routes[i].congested = tf_link_is_congested(link);
         tf_link_route_tick(&link->routes[i], now);
         if (i == TF_ROUTE_DATAGRAM && was_live && !tf_link_route_is_live(&link->routes[i])) {
             tf_link_datagram_lost(link, now);

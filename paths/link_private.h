@@ -263,6 +263,8 @@ static inline unsigned tf_link_route_bit(const tf_link *link, size_t route)
 /* With the fields that do not depend on what was confirmed. */
 tf_flight_sample tf_link_new_sample(const tf_link *link, tf_route route);
 size_t tf_link_unconfirmed(const tf_link *link, tf_route route);
+/* A backlog, in either direction, has made progress on this leg a moment ago. */
+bool tf_link_is_congested(const tf_link *link);
 /* When a route with outstanding data has stalled, unless it makes progress. */
 tf_time tf_link_stalls_at(const tf_link *link, tf_route route);
 /* Every slot has most of its window in use. */

@@ -3,6 +3,7 @@
 #define IDLE_KEEPALIVES 3u
 /* A Linux NAT keeps a UDP flow for 120 s instead of 30 s once it has seen a packet more than 2 s after the first. */
 #define NAT_CONFIRM (5 * TF_SECOND)
+#define PROBES_DOWN_CONGESTED 12u
 #define WARY_DOUBLINGS 3u
 _Static_assert(TF_WARY_MIN << WARY_DOUBLINGS == TF_WARY_MAX, "it doubles up to the maximum");
 #define CLEAN_SPAN (5 * TF_SECOND) /* without a clean round trip for so long any other is better than none */
@@ -254,7 +255,7 @@ static void tick_live(tf_link_route *route, tf_time now)
     bool keepalive = now - route->last_sent >= route->keepalive;
     if (route->probing && !waiting) {
         route->unanswered++;
-        if (route->unanswered >= TF_PROBES_DOWN) {
+        if (route->unanswered >= (route->congested ? PROBES_DOWN_CONGESTED : TF_PROBES_DOWN)) {
             tf_link_route_set(route, now, TF_VERDICT_DOWN);
             return;
         }

@@ -35,6 +35,7 @@ typedef struct tf_link_route {
     bool traffic;        /* segments went or came since the last probe */
     bool unprobed;       /* the same for sparse traffic, which causes no probe */
     bool awaits_ack;     /* the last probe was a segment, and this route has not brought its ack */
+    bool congested;      /* answers may be waiting behind a backlog, so more may be missed */
     unsigned unanswered; /* in a row */
     tf_time probe_at;    /* of the last probe */
     tf_time down_delay;  /* between probes of a DOWN route */
