@@ -69,8 +69,24 @@ static size_t window_of(const tf_link *link, tf_route route)
     return route == TF_ROUTE_STREAM ? window : (size_t)tf_time_min(window, link->datagram.cc.window + TF_PIECE_MIN);
 }
 
+/* An unmetered leg has carried this backlog and is still heard, so it may only seem to have stalled. */
+static bool may_be_congested(const tf_link_bond *bond)
+{
+    bool any = false;
+    for (const tf_link *leg = bond->legs; leg != NULL && !leg->leg.metered; leg = leg->next) {
+        const tf_link_route *stream = &leg->routes[TF_ROUTE_STREAM];
+        tf_time heard = tf_time_max(stream->heard_at, leg->routes[TF_ROUTE_DATAGRAM].heard_at);
+        any = any || (tf_link_live_routes(leg) != 0 && tf_link_poor_reason(leg) == NULL &&
+                      stream->progress_at > bond->spread.backlog_since && bond->now < heard + QUEUE_WAIT_MAX);
+    }
+    return any;
+}
+
 static size_t room_of_route(const tf_link *link, tf_route route)
 {
+    if (link->leg.metered && tf_link_has_backlog(link->bond) && may_be_congested(link->bond)) {
+        return 0;
+    }
     size_t paced = tf_route_flight_paced(&link->routes[route].flight, link->bond->now);
     return (size_t)tf_time_min(paced, less(window_of(link, route), tf_link_unconfirmed(link, route)));
 }

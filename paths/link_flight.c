@@ -320,7 +320,8 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
 {
     tf_flight_round *round = &flight->round;
     tf_time delay = tf_time_max(now - sample->sent_at, 1);
-    flight->base = flight->base == 0 ? delay : tf_time_min(flight->base, delay);
+    /* The first sample may have waited in a queue already. */
+    flight->base = tf_time_min(flight->base != 0 ? flight->base : 2 * sample->distance + SLACK, delay);
     flight->best_base = tf_time_min(flight->best_base, flight->base);
     if (delay > flight->last_delay + flight->base / 4 * 3 + TF_LINK_ACK_DELAY / 2) {
         flight->repair_rounds = 2;
