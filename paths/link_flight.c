@@ -7,7 +7,7 @@
 #define JITTER_MAX (80 * TF_MS)
 #define BASE_PLAUSIBLE (800 * TF_MS) /* a longer round trip contains a queue */
 #define LONG_QUEUE (200 * TF_MS)
-#define INITIAL_RATE 48000u /* a long path starts with what this rate delivers in its round trip */
+#define INITIAL_RATE 56000u /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
 #define PAUSE (10 * TF_SECOND)
 #define BURST_TIME (10 * TF_MS)

@@ -177,10 +177,10 @@ static void refuse_guarded(tf_mirror *mirror, const tf_result_refusal *refusal)
     }
 }
 
-static void refuse_guarded_as_unavailable(tf_mirror *mirror, const char *message)
+static void refuse_guarded_as_unavailable(tf_mirror *mirror, tf_slice message)
 {
     refuse_guarded(mirror, &(tf_result_refusal){.code = tf_refusal_code(TF_REFUSAL_UNAVAILABLE),
-                                                .message = tf_slice_str(message),
+                                                .message = message,
                                                 .retryable = true,
                                                 .retry_after_ms = tf_refusal_retry_after_ms(TF_REFUSAL_UNAVAILABLE)});
 }
@@ -206,7 +206,7 @@ static void held(tf_source *source)
     for (tf_list_node *node = end->prev; node != end && !forward_at(node)->queued.was_sent; node = node->prev) {
         guard(forward_at(node), TF_REFUSAL_UNAVAILABLE);
     }
-    refuse_guarded_as_unavailable(mirror, HELD);
+    refuse_guarded_as_unavailable(mirror, tf_slice_str(HELD));
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
@@ -325,7 +325,8 @@ static tf_err call_home(tf_mirror *mirror, size_t count, const tf_writer *args)
     }
     *c = (send_call){.call.home = home, .mirror = mirror};
     c->flight = tf_flight_of(&mirror->sends, count, c->room);
-    tf_router_send send = {.target = mirror->remote, .method = tf_slice_str(count > 1 ? "sends" : "send")};
+    tf_router_send send = {.target = mirror->remote,
+                           .method = count > 1 ? tf_slice_str("sends") : tf_slice_str("send")};
     tf_err err = tf_home_ask(&c->call, send, args, answered);
     if (err != TF_OK) {
         free_call(c);
@@ -424,5 +425,5 @@ void tf_mirror_sends_reset(tf_mirror *mirror)
     mirror->call.home->forwards_in_flight -= mirror->sends.in_flight;
     tf_source_sleep(&mirror->source);
     tf_send_queue_reset(&mirror->sends);
-    refuse_guarded_as_unavailable(mirror, "the connection to the home was lost");
+    refuse_guarded_as_unavailable(mirror, tf_slice_str("the connection to the home was lost"));
 }

@@ -89,6 +89,26 @@ def test_this_client_forwards_through_released_relay(world):
     check_forward(world, old(world), NEW)
 
 
+def test_reload_discards_a_whole_message_that_is_queued_for_a_released_subscriber(world):
+    def reading(readers):
+        return reloading.keys(world, "pub", "sub") + f'[channel "c"]\nread = {readers}\nwrite = pub\n'
+
+    relay = reloading.Relay(world, "a", reading("sub"))
+    link = world.forwarder(relay)
+    link.command("datagram cut")
+    client(world, NEW, "pub", relay.uri, "c", stdin=b"first\n").succeeds()
+    sub = client(world, old(world), "sub", f"twofold://{relay.id}@127.0.0.1:{link.port}", "c", "--from", "first",
+                 key="sub")
+    sub.out.wait_lines(1)
+    link.command("stream stall down")
+    client(world, NEW, "pub", relay.uri, "c", stdin=b"x" * 900000 + b"\n").succeeds()
+    sessions = relay.sessions("sub")
+    relay.reload(reading("pub"))
+    assert sessions[0] not in relay.sessions("sub")
+    link.command("stream flow down")
+    assert sub.ends(lib.REFUSED)[0] == b"first\n"
+
+
 def check_mirror(world, home_binary, mirror_binary):
     """Each relay's clients are of the other release."""
     car = mesh.relay(world, "car", config=mirrors.peer(world, "depot", "relay = yes"), run=using(home_binary))

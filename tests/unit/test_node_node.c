@@ -316,12 +316,18 @@ static tf_peer *dial_by_stream(member *m, const member *to, tf_time connect_time
     return peer;
 }
 
-/* Until nothing more of what its subscriber was sent fits the relay's socket: the subscriber is not run meanwhile. */
+/* The subscriber is not run meanwhile. A backlog stops at the link's budget, so unsolicited PONG frames fill the rest. */
 static void fill_socket(member *relay)
 {
     const tf_connection *c = relay->node->connections;
     tf_time end = tf_edge_now() + HANG;
+    uint8_t pongs[TF_STREAM_RECORD];
     while (tf_stream_room(c->legs->stream) > 0 && tf_edge_now() < end) {
+        tf_writer w;
+        tf_wr_init(&w, pongs, tf_stream_room(c->legs->stream));
+        while (tf_frame_write(&w, &(tf_frame){.type = TF_FRAME_PONG})) {
+        }
+        tf_stream_write(c->legs->stream, tf_slice_of(pongs, tf_wr_len(&w)));
         tf_node_run(relay->node, TF_MS);
     }
     ck_assert_uint_eq(tf_stream_room(c->legs->stream), 0);

@@ -16,6 +16,7 @@ static const char usage[] =
     "Without words, runs a sample twice and compares the traces.\n"
     "  --list          print the names only\n"
     "  --misses        print only the cases that miss a target\n"
+    "  --delivery      judge only that delivery is exact and in order\n"
     "  --verbose[=MS]  print a timeline, with a line every 200 ms\n"
     "  --alone         send no small messages\n"
     "  --seconds=N     measure for N seconds\n"
@@ -28,6 +29,7 @@ typedef struct request {
     unsigned seconds;
     bool list;
     bool misses;
+    bool delivery;
     bool alone;
 } request;
 
@@ -119,6 +121,7 @@ static bool run(const request *q, narrow_case c)
     }
     c.seconds = q->seconds != 0 ? c.settled + q->seconds : c.seconds;
     c.alone = c.alone || q->alone;
+    c.targets = q->delivery ? (narrow_targets){0} : c.targets;
     if (q->options.timeline != 0) {
         timeline_print_legend();
     }
@@ -144,6 +147,8 @@ static bool parse(request *q, const char *arg)
         q->list = true;
     } else if (strcmp(arg, "--misses") == 0) {
         q->misses = true;
+    } else if (strcmp(arg, "--delivery") == 0) {
+        q->delivery = true;
     } else if (strcmp(arg, "--alone") == 0) {
         q->alone = true;
     } else if (strcmp(arg, "--verbose") == 0) {
