@@ -133,6 +133,8 @@ bool tf_link_has_room(const tf_link *link, size_t len);
 size_t tf_link_budget_left(const tf_link *link);
 /* A good size for one piece of a backlog: about 2 kB on a slow path, and up to TF_PIECE_MAX on a fast one. */
 size_t tf_link_piece_size(const tf_link *link);
+/* How long a further message of `len` bytes would take to be confirmed; 0: there is no backlog. */
+tf_time tf_link_backlog_delay(const tf_link *link, size_t len);
 /* True if our messages now go by a metered leg, or will because no other is usable. */
 bool tf_link_is_metered(const tf_link *link);
 

@@ -13,6 +13,9 @@
 #define BURST_TIME (10 * TF_MS)
 #define SLOW_PIECE ((size_t)4 * TF_SEGMENT_DATA_MAX) /* saves headers and acks on a slow path, */
 #define SLOW_PIECE_TIME (150 * TF_MS)                /* if it takes no longer than this */
+#define FAST_RATE 50000000u /* the largest message takes 20 ms */
+#define FAST_BASE (2 * TF_MS)
+#define FAST_WINDOW ((size_t)128 * 1024)
 #define EMPTY_ROUNDS 3u                              /* before the window grows beyond what the rate explains */
 #define DRAIN_SPACING 3u                             /* rounds between drains: usually at least, */
 #define DRAIN_ELEVATED 20u                           /* at most while the base contains somebody else's queue, */
@@ -84,8 +87,18 @@ tf_time tf_route_flight_time(const tf_route_flight *flight, size_t bytes)
     return (tf_time)bytes * TF_SECOND / (flight->rate != 0 ? flight->rate : UNKNOWN_RATE);
 }
 
+/* The window shows that the rate is more than the burst of a token bucket. */
+bool tf_route_flight_is_fast(const tf_route_flight *flight)
+{
+    return flight->rate >= FAST_RATE && flight->base < FAST_BASE &&
+           (flight->phase == TF_FLIGHT_DRAINING ? flight->undrained : flight->window) >= FAST_WINDOW;
+}
+
 size_t tf_route_flight_piece(const tf_route_flight *flight)
 {
+    if (tf_route_flight_is_fast(flight)) {
+        return TF_PIECE_MAX;
+    }
     size_t piece = smaller(bytes_in(flight->rate, BURST_TIME), flight->window / 4);
     if (flight->phase != TF_FLIGHT_DRAINING) {
         piece = larger(piece, smaller(bytes_in(flight->rate, SLOW_PIECE_TIME), SLOW_PIECE));

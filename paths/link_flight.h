@@ -70,6 +70,8 @@ void tf_route_flight_confirmed(tf_route_flight *flight, tf_time now, const tf_fl
 
 /* Other traffic keeps a long queue on the path. */
 bool tf_route_flight_is_contested(const tf_route_flight *flight);
+/* The path is so short and fast that the processors limit it. */
+bool tf_route_flight_is_fast(const tf_route_flight *flight);
 /* The bytes of a backlog that pacing allows now. */
 size_t tf_route_flight_paced(const tf_route_flight *flight, tf_time now);
 /* With `waiting` bytes to send, the route sends only while fewer than this are unconfirmed. It is above the window, to

@@ -6,6 +6,7 @@
 #define BACKLOG_LINGER (100 * TF_MS) /* plus a round trip, after the budget was last used up */
 #define QUEUE_LEAST (8 * TF_MS)
 #define EMPTY_SPAN (500 * TF_MS) /* plus six round trips: TCP itself empties the queue for a while after a loss */
+#define BUSY_BYTES ((size_t)64 * 1024)
 #define LAG_EXTRA (100 * TF_MS)
 
 void tf_link_set_circuit_uplink(tf_link *link, uint64_t uplink, bool metered)
@@ -57,7 +58,7 @@ static bool stream_leaves_room(const tf_link *link)
         return stream->phase != TF_FLIGHT_DRAINING;
     }
     tf_time since = tf_time_max(link->datagram.queued_at, link->bond->spread.backlog_since);
-    return link->routes[TF_ROUTE_STREAM].flight.phase != TF_FLIGHT_STARTING &&
+    return stream->phase != TF_FLIGHT_STARTING && !tf_route_flight_is_fast(stream) &&
            link->datagram.acked_sent_at > since + EMPTY_SPAN + 6 * link->routes[TF_ROUTE_DATAGRAM].rtt.least;
 }
 
@@ -147,6 +148,12 @@ static tf_time slowest_delay(const tf_link_bond *bond, unsigned ids)
     return delay;
 }
 
+tf_time tf_link_backlog_delay(const tf_link *link, size_t len)
+{
+    uint64_t rate = tf_link_has_backlog(link->bond) ? tf_link_get_capacity(link).rate : 0;
+    return rate == 0 ? 0 : slowest_delay(link->bond, link->bond->spread.trusted) + len * TF_SECOND / rate;
+}
+
 /* A bonded uplink that has become slow does not stall, but what it alone holds keeps back everything else. */
 tf_time tf_link_spread_deadline(const tf_link_bond *bond)
 {
@@ -188,6 +195,12 @@ static bool is_half_full(const tf_link_bond *bond)
     return any;
 }
 
+/* On a fast path the queue stands in the processors, long before the budget is used up. */
+static bool is_busy(const tf_link_bond *bond)
+{
+    return bond->ring.bytes >= BUSY_BYTES && tf_route_flight_is_fast(&bond->legs->routes[TF_ROUTE_STREAM].flight);
+}
+
 void tf_link_spread_note_backlog(tf_link *link)
 {
     tf_link_bond *bond = link->bond;
@@ -196,7 +209,7 @@ void tf_link_spread_note_backlog(tf_link *link)
     }
     bool stands = tf_link_has_backlog(bond) ? is_half_full(bond) || tf_link_budget_left(link) == 0
                                             : tf_link_is_nearly_full(bond) && tf_link_budget_left(link) == 0;
-    if (!stands) {
+    if (!stands && !is_busy(bond)) {
         return;
     }
     if (!tf_link_has_backlog(bond)) {

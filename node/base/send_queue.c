@@ -84,9 +84,9 @@ void tf_send_queue_reset(tf_send_queue *queue)
     restart(queue, SIZE_MAX);
 }
 
-static tf_time expires_at(const tf_queued *send)
+static tf_time expires_at(const tf_send_queue *queue, const tf_queued *send)
 {
-    return send == NULL || send->drop_at == 0 ? TF_NEVER : send->drop_at;
+    return send == NULL || send->drop_at == 0 ? TF_NEVER : send->drop_at - tf_time_min(send->drop_at, queue->lead);
 }
 
 /* A resend must arrive while the receiver still knows the client id, or the message could be stored twice (S2). */
@@ -109,7 +109,7 @@ static tf_send_fate fate_of(const tf_send_queue *queue, const tf_queued *send, t
 {
     tf_time too_old = too_old_at(queue, send);
     tf_time retried_out = retried_out_at(queue, send);
-    if (now >= expires_at(send)) {
+    if (now >= expires_at(queue, send)) {
         return TF_SEND_EXPIRED;
     }
     if (now < tf_time_min(too_old, retried_out)) {
@@ -143,11 +143,11 @@ static tf_time first_overdue(const tf_send_queue *queue, tf_queued **out)
     tf_queued *oldest = tf_send_queue_next(queue, NULL);
     tf_time at = TF_NEVER;
     if (oldest != NULL && !oldest->is_in_flight) {
-        at = tf_time_min(expires_at(oldest), tf_time_min(too_old_at(queue, oldest), retried_out_at(queue, oldest)));
+        at = tf_time_min(expires_at(queue, oldest), tf_time_min(too_old_at(queue, oldest), retried_out_at(queue, oldest)));
     }
     tf_queued *waiting = tf_send_queue_waiting(queue);
-    *out = expires_at(waiting) < at ? waiting : oldest;
-    return tf_time_min(at, expires_at(waiting));
+    *out = expires_at(queue, waiting) < at ? waiting : oldest;
+    return tf_time_min(at, expires_at(queue, waiting));
 }
 
 tf_time tf_send_queue_deadline(const tf_send_queue *queue)

@@ -48,6 +48,7 @@ struct tf_send_queue {
     tf_time retry_limit;   /* from a send's first refusal; 0: none */
     tf_time transit;       /* how long a send can be under way: the session timeout, or 0 within the process */
     uint64_t dedup_age_ms; /* how long the receiver keeps client ids; 0: for ever */
+    tf_time lead;          /* a send is dropped so long before its drop_at, because it would expire on its way */
 
     const tf_send_handlers *handlers;
     tf_list sends;

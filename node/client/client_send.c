@@ -292,15 +292,20 @@ static tf_err take_turn(tf_source *source, size_t size)
 {
     (void)size;
     tf_client_channel *channel = TF_CONTAINER(source, tf_client_channel, source);
+    const tf_queued *first = tf_send_queue_waiting(&channel->sends);
+    if (first != NULL && first->drop_at != 0 && tf_source_offered(source).len == 0) {
+        /* Twice the estimate, because other sources take turns too. A message that has been begun is finished. */
+        channel->sends.lead = 2 * tf_link_backlog_delay(source->conn->link, first->size);
+    }
     tf_err err = tf_send_queue_step(&channel->sends, channel->client->rpc->now);
+    channel->sends.lead = 0;
     tf_client_sends_schedule(channel);
     return err;
 }
 
 static uint64_t waiting_bytes(const tf_source *source)
 {
-    return ((const tf_client_channel *)(const void *)((const char *)source - offsetof(tf_client_channel, source)))
-        ->sends.waiting_bytes;
+    return TF_CONST_CONTAINER(source, tf_client_channel, source)->sends.waiting_bytes;
 }
 
 void tf_client_sends_init(tf_client_channel *channel)

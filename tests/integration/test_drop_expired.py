@@ -2,6 +2,7 @@
 import json
 import signal
 import subprocess
+import time
 
 import lib
 import machine
@@ -71,6 +72,24 @@ def test_later_run_drops_by_the_system_clock_and_sends_the_rest(world):
     assert mirrors.cat(world, relay, name="c").succeeds() == b"lasting\nalive\nfresh\n" and head(world, relay) == 3
     world.pub(relay.uri, "c", *spool, stdin=b"").succeeds()
     assert head(world, relay) == 3
+
+
+def test_readings_still_arrive_fresh_when_they_exceed_the_rate_of_the_link(world):
+    relay = world.relay()
+    link = world.forwarder(relay)
+    link.command("datagram cut")
+    link.command("tcp-rate 200 up")
+    world.pub(relay.uri, "c", "first").succeeds()
+    sub = world.sub(relay.uri, "c", "--from", "first")
+    pub = world.pub(relay.uri_via(link), "c", "--expires", "2s", "--drop-expired", "--json", stdin=subprocess.PIPE)
+
+    def feed_until(mark, done):
+        while not done():
+            write(pub, mark + b"x" * 800 + b"\n")
+            time.sleep(0.01)  # the sensor's rate
+
+    feed_until(b"early", lambda: b'"expired"' in pub.out.data)
+    feed_until(b"late", lambda: sub.out.data.count(b"late") >= 30)
 
 
 def test_clock_step_drops_nothing(world):

@@ -127,7 +127,7 @@ def test_peer_that_never_acks_gets_its_window_and_no_more(world):
     hostile.go()
     hostile.wait_served()
     traffic.send(3000, 1000)  # more than ten windows
-    counts = hostile.wait_counts(lambda now: now["bytes"] > WINDOW // 2, "it was sent its window")
+    counts = hostile.wait_counts(lambda now: now["bytes"] > 8000, "it was sent the link's first budget")
     assert counts["bytes"] <= WINDOW and counts["up"] == 1, counts
     hostile.kill()
     traffic.ends_well()
