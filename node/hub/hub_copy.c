@@ -32,15 +32,9 @@ static bool is_valid(const tf_activity *activity, uint64_t *id_epoch)
            activity->expires_ms <= INT64_MAX;
 }
 
-tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *activity, size_t cost)
+static tf_err queue_message(tf_hub *hub, tf_channel *channel, const tf_activity *activity, uint64_t id_epoch,
+                            size_t cost)
 {
-    uint64_t id_epoch = 0;
-    if (!is_valid(activity, &id_epoch)) {
-        return TF_ERR_PEER_SYNTAX;
-    }
-    if (activity->epoch != channel->epoch || activity->seq != channel->copied + 1) {
-        return TF_ERR_PEER_STATE;
-    }
     size_t bytes = activity->client_id.len + activity->body.len + activity->meta.len;
     tf_pending *pending = new_copy(hub, channel, activity->seq, bytes, cost);
     if (pending == NULL) {
@@ -55,6 +49,18 @@ tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *
     pending->timestamp_ms = (int64_t)activity->timestamp_ms;
     tf_hub_gather(hub, pending);
     return TF_OK;
+}
+
+tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *activity, size_t cost)
+{
+    uint64_t id_epoch = 0;
+    if (!is_valid(activity, &id_epoch)) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    if (activity->epoch != channel->epoch || activity->seq != channel->copied + 1) {
+        return TF_ERR_PEER_STATE;
+    }
+    return queue_message(hub, channel, activity, id_epoch, cost);
 }
 
 bool tf_hub_is_head_cursor(const tf_node_id *owner)
@@ -84,11 +90,12 @@ bool tf_hub_copy_save_head(tf_hub *hub, tf_channel *channel)
 
 static tf_err skip_to(tf_hub *hub, tf_channel *channel, tf_seen last, tf_skip reason, size_t cost)
 {
-    tf_pending *pending = save_head(hub, channel, last) ? new_copy(hub, channel, last.seq, 0, cost) : NULL;
+    tf_pending *pending = save_head(hub, channel, last) ? new_copy(hub, channel, last.seq, sizeof(last), cost) : NULL;
     if (pending == NULL) {
         return TF_ERR_NOMEM;
     }
     pending->skip = reason;
+    memcpy(pending->bytes, &last, sizeof(last)); /* for a retry */
     tf_hub_gather(hub, pending);
     return TF_OK;
 }
@@ -101,6 +108,30 @@ tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size
     }
     tf_seen last = {.seq = gap->next - 1, .timestamp_ms = reason == TF_SKIP_DAMAGED ? 0 : gap->timestamp_ms};
     return skip_to(hub, channel, last, reason, cost);
+}
+
+tf_err tf_hub_copy_retry(tf_hub *hub, const tf_pending *refused)
+{
+    tf_channel *channel = refused->channel;
+    if (refused->renews) {
+        return tf_hub_renew(hub, channel, refused->epoch) ? TF_OK : TF_ERR_NOMEM;
+    }
+    TF_ASSERT(refused->copy_from == channel->head + 1);
+    channel->copied = channel->head;
+    if (refused->skip != TF_SKIP_NONE) {
+        tf_seen last;
+        memcpy(&last, refused->bytes, sizeof(last));
+        return skip_to(hub, channel, last, refused->skip, 1);
+    }
+    tf_stored m = tf_hub_pending_message(refused);
+    tf_activity activity = {.seq = m.seq,
+                            .sender = m.origin,
+                            .timestamp_ms = (uint64_t)m.timestamp_ms,
+                            .expires_ms = (uint64_t)m.expires_ms,
+                            .client_id = m.client_id,
+                            .body = m.body,
+                            .meta = m.meta};
+    return queue_message(hub, channel, &activity, m.epoch, 1);
 }
 
 tf_err tf_hub_copy_skip_archived(tf_hub *hub, tf_channel *channel)

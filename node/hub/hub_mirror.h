@@ -19,6 +19,8 @@ typedef struct tf_mirror_handlers {
     tf_err (*adopt)(tf_hub *hub, tf_channel *channel);
     /* A change of a channel with an upstream was committed or refused. */
     void (*changed)(tf_channel *channel);
+    /* The store refused the change that the copy needs next. Its bytes may be kept for tf_hub_copy_retry. */
+    void (*refused)(const tf_pending *pending);
     /* Whether a new send can be forwarded now. May set a static *message. */
     tf_refusal (*judge)(const tf_channel *channel, const tf_args_send *send, tf_slice *message);
     /* Takes the send until tf_hub_forwards_acked or tf_hub_forward_refused. TF_ERR_NOMEM. */
@@ -32,6 +34,8 @@ typedef struct tf_mirror_handlers {
  * the store refuses, channel->copy_refusal is set. TF_ERR_NOMEM; TF_ERR_PEER_*: it is invalid or out of order. */
 TF_MUST_CHECK tf_err tf_hub_copy_message(tf_hub *hub, tf_channel *channel, const tf_activity *activity, size_t cost);
 TF_MUST_CHECK tf_err tf_hub_copy_gap(tf_hub *hub, tf_channel *channel, const tf_gap *gap, size_t cost);
+/* Queues a refused message, gap or renewal again. The copy must not have changed since. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_hub_copy_retry(tf_hub *hub, const tf_pending *refused);
 /* Makes an empty copy start after upstream->archived. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_hub_copy_skip_archived(tf_hub *hub, tf_channel *channel);
 /* Identifies the head of a copy or an archive, even if it was trimmed, for the home to compare (S10). False: the store

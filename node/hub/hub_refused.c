@@ -1,6 +1,6 @@
 /* What the store did not take: refusals of sends that had been accepted (S6, S7). They are older than everything in the
  * order guards, and what the same origin sent to the same channel behind them must not pass them. */
-#include "node/hub/hub_internal.h"
+#include "node/hub/hub_mirror.h"
 
 /* Raises the guard of one who waits for a refused send. */
 static void guard_waiter(const tf_waiter *waiter, tf_refusal refusal)
@@ -59,13 +59,24 @@ static tf_err refuse(const tf_waiter *waiter, tf_slice client_id, tf_refusal ref
     return port->binding->refused(port, waiter->promise, &result);
 }
 
-static void tell(tf_waiter *waiter, tf_refusal refusal)
+/* Later copies are refused only because they follow this one. */
+static bool is_next_of_mirror(const tf_pending *pending)
+{
+    const tf_channel *channel = pending->channel;
+    bool is_next_copy = pending->refused && pending->copy_from == channel->given + 1 && !channel->renewing;
+    return channel->upstream != NULL && channel->is_mirror && (pending->renews || is_next_copy);
+}
+
+static void tell(const tf_hub *hub, tf_waiter *waiter, tf_refusal refusal)
 {
     const tf_pending *pending = waiter->pending;
     tf_port *port = waiter->port;
     bool is_send = pending->kind == TF_STORE_APPEND;
     if ((pending->copy_from != 0 || pending->is_mirror) && pending->channel->copy_refusal == TF_REFUSAL_NONE) {
         pending->channel->copy_refusal = refusal;
+    }
+    if (is_next_of_mirror(pending)) {
+        hub->mirror_handlers->refused(pending);
     }
     if (port == NULL || tf_port_has_failed(port)) {
         return;
@@ -87,9 +98,9 @@ static void tell(tf_waiter *waiter, tf_refusal refusal)
 
 void tf_hub_refuse_pending(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
 {
-    tell(&pending->first, refusal);
+    tell(hub, &pending->first, refusal);
     for (tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
-        tell(waiter, refusal);
+        tell(hub, waiter, refusal);
     }
     tf_hub_pending_free(hub, pending);
 }
@@ -192,9 +203,9 @@ void tf_hub_refuse_group(tf_hub *hub)
     for (size_t i = 0; i < hub->group.count; i++) {
         tf_pending *pending = hub->group_pending[i];
         if (pending->refused) {
-            tell(&pending->first, hub->group.ops[i].outcome);
+            tell(hub, &pending->first, hub->group.ops[i].outcome);
             for (tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
-                tell(waiter, hub->group.ops[i].outcome);
+                tell(hub, waiter, hub->group.ops[i].outcome);
             }
         }
     }

@@ -27,7 +27,7 @@ static tf_err adopt(tf_hub *hub, tf_channel *channel)
     if (mirror == NULL) {
         return TF_ERR_NOMEM;
     }
-    *mirror = (tf_mirror){.upstream.home = home->number, .call.home = home, .channel = channel};
+    *mirror = (tf_mirror){.upstream.home = home->number, .call.home = home, .head_call.home = home, .channel = channel};
     tf_mirror_sends_init(mirror);
     look_up_traffic(mirror);
     tf_list_append(&home->channels, &mirror->in_home);
@@ -111,6 +111,7 @@ static tf_err visit(tf_port *port)
 
 static const tf_mirror_handlers handlers = {.adopt = adopt,
                                             .changed = changed,
+                                            .refused = tf_mirror_keep_refused,
                                             .judge = tf_mirror_judge,
                                             .forward = tf_mirror_forward,
                                             .visit = visit,

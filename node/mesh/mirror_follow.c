@@ -7,6 +7,8 @@
 #define CREDIT_MOST ((size_t)4 << 20)
 #define CREDIT_LEAST ((size_t)32 << 10)
 #define FETCH_PAUSE (10 * TF_MS)
+#define HEAD_BYTES ((uint64_t)64 << 10) /* received between two requests for the home's head */
+#define HEAD_INTERVAL TF_SECOND
 #define SEARCH_TRIES 16u /* archives compared with one history */
 
 void tf_mirror_activate(tf_mirror *mirror)
@@ -30,6 +32,7 @@ static void unsubscribe(tf_mirror *mirror)
 {
     tf_rpc *rpc = &mirror->call.home->hub->rpc;
     tf_home_cancel(&mirror->call);
+    tf_home_cancel(&mirror->head_call);
     (void)tf_map_remove(&rpc->objects, mirror->sink.local);
     tf_router_release(rpc->router, rpc->now, mirror->subscription);
     mirror->sink.local = mirror->subscription = TF_LOCAL_NONE;
@@ -39,6 +42,7 @@ void tf_mirror_close(tf_mirror *mirror)
 {
     const tf_rpc *rpc = &mirror->call.home->hub->rpc;
     unsubscribe(mirror);
+    tf_mirror_drop_kept(mirror);
     tf_mirror_sends_reset(mirror);
     tf_router_release(rpc->router, rpc->now, mirror->remote);
     mirror->remote = TF_LOCAL_NONE;
@@ -70,6 +74,7 @@ static tf_err renew(tf_mirror *mirror)
 {
     tf_mirror_search *search = &mirror->search;
     unsubscribe(mirror);
+    tf_mirror_drop_kept(mirror);
     search->is_active = false;
     mirror->upstream.archived = search->has_matched ? search->head : (tf_seen){0};
     return tf_hub_renew(mirror->call.home->hub, mirror->channel, search->epoch) ? TF_OK : TF_ERR_NOMEM;
@@ -80,6 +85,7 @@ static tf_err history_differs(tf_mirror *mirror, uint64_t epoch)
 {
     const tf_channel *channel = mirror->channel;
     unsubscribe(mirror);
+    tf_mirror_drop_kept(mirror);
     if (channel->renewing) {
         return TF_OK; /* the new copy is compared next */
     }
@@ -209,7 +215,7 @@ static tf_err subscribe_after(tf_mirror *mirror, uint64_t epoch, tf_seen head)
                               .expired = true,
                               .restart = true,
                               .limit = CREDIT_LEAST};
-    mirror->received = 0;
+    mirror->received = mirror->head_asked_bytes = 0;
     mirror->limit = args.limit;
     mirror->sink = (tf_object){&sink_kind, tf_router_new_object(hub->rpc.router)};
     tf_mention sink = {mirror->sink.local, TF_REF_OBJECT};
@@ -254,6 +260,10 @@ static tf_err subscribe(tf_mirror *mirror)
     tf_hub *hub = mirror->call.home->hub;
     tf_channel *channel = mirror->channel;
     tf_seen head;
+    tf_err err = tf_mirror_retry_kept(mirror);
+    if (err != TF_ERR_CLOSED) {
+        return err;
+    }
     if (mirror->search.is_active) {
         return compare_next_archive(mirror);
     }
@@ -284,6 +294,34 @@ static tf_err give_credit(tf_mirror *mirror)
     tf_err err = tf_router_deliver(home->hub->rpc.router, home->hub->rpc.now, &send, NULL);
     mirror->limit = err == TF_OK ? more.limit : mirror->limit;
     return err;
+}
+
+static tf_err head_answered(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
+{
+    tf_mirror *mirror = TF_CONTAINER(call, tf_mirror, head_call);
+    tf_result_open open;
+    if (refusal == NULL && tf_result_open_read(result->data, &open) == TF_OK && open.has_history &&
+        open.epoch == mirror->channel->epoch) {
+        mirror->upstream.head = open.head;
+    }
+    return TF_OK;
+}
+
+/* Messages do not say how many follow them, so the lag would miss a backlog that arose after the subscription began. */
+static tf_err ask_head(tf_mirror *mirror)
+{
+    const tf_home *home = mirror->call.home;
+    if (mirror->received - mirror->head_asked_bytes < HEAD_BYTES || mirror->head_call.promise != TF_LOCAL_NONE ||
+        home->hub->rpc.now < mirror->head_asked_at + HEAD_INTERVAL) {
+        return TF_OK;
+    }
+    mirror->head_asked_bytes = mirror->received;
+    mirror->head_asked_at = home->hub->rpc.now;
+    tf_writer w = tf_home_args(home);
+    tf_args_open_write(&w, &(tf_args_open){.channel = tf_channel_name(mirror->channel), .existing_only = true});
+    tf_router_send send = {.target = tf_session_peer_root(home->conn->session), .method = tf_slice_str("open")};
+    tf_err err = tf_home_ask(&mirror->head_call, send, &w, head_answered);
+    return err == TF_ERR_AGAIN ? TF_OK : err;
 }
 
 static tf_err opened(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
@@ -341,7 +379,8 @@ static tf_err follow(tf_mirror *mirror)
     if (mirror->subscription != TF_LOCAL_NONE) {
         bool advances = channel->head != mirror->stalled_head || channel->head >= mirror->upstream.head;
         mirror->stall.len = advances ? 0 : mirror->stall.len;
-        return mirror->search.is_active ? TF_OK : give_credit(mirror);
+        tf_err err = mirror->search.is_active ? TF_OK : give_credit(mirror);
+        return err == TF_OK ? ask_head(mirror) : err;
     }
     return mirror->is_wanted && channel->copy_bytes == 0 && !channel->renewing ? subscribe(mirror) : TF_OK;
 }

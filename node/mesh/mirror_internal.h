@@ -1,6 +1,7 @@
 /* mirror.c          rules, and which channels they cover
  * mirror_home.c     the connection to a home: requests, retries, finding its channels
  * mirror_follow.c   one channel: open, subscribe, credit
+ * mirror_retry.c    changes that this node's store refused
  * mirror_forward.c  sends on their way to the home */
 #ifndef TF_NODE_MESH_MIRROR_INTERNAL_H
 #define TF_NODE_MESH_MIRROR_INTERNAL_H
@@ -73,6 +74,7 @@ struct tf_home {
     size_t forward_count;
     size_t forward_bytes;
     size_t forwards_in_flight;
+    size_t kept_bytes;        /* see tf_mirror.kept */
     uint64_t traffic_version; /* that the settings of its channels have */
     tf_home_support support;
 };
@@ -100,6 +102,12 @@ typedef struct tf_mirror {
     uint64_t listed_epoch;
     uint64_t received; /* bytes, and the credit given for them (C9) */
     uint64_t limit;
+    tf_home_call head_call; /* asks for the home's head during a backlog */
+    uint64_t head_asked_bytes; /* `received` at that time */
+    tf_time head_asked_at;
+    tf_pending *kept; /* a duplicate of the change that the store refused; it is in no list */
+    tf_time kept_until;
+    bool is_kept_refused; /* in the last attempt, too */
     tf_send_queue sends; /* to be forwarded */
     tf_send_load load;
     tf_source source;
@@ -150,6 +158,12 @@ void tf_mirror_activate(tf_mirror *mirror);
 TF_MUST_CHECK tf_err tf_mirror_step(tf_mirror *mirror);
 /* Drops all references to the home. */
 void tf_mirror_close(tf_mirror *mirror);
+
+/* -- mirror_retry.c -- */
+void tf_mirror_keep_refused(const tf_pending *pending);
+void tf_mirror_drop_kept(tf_mirror *mirror);
+/* Call while no change of the channel is queued. TF_ERR_CLOSED: there is nothing to retry; fetch from the home. */
+TF_MUST_CHECK tf_err tf_mirror_retry_kept(tf_mirror *mirror);
 
 /* -- mirror_forward.c -- */
 void tf_mirror_sends_init(tf_mirror *mirror);

@@ -1,11 +1,12 @@
 """A mirror that has stopped copying says so, and so does a configuration that would stop it."""
 import json
+import os
 
 import lib
 import machine
 from admin import Admin
 from machine import channel, until
-from mirrors import GPS, caught_up, configure, home, mirror, mirroring, peer, restart, send
+from mirrors import GPS, caught_up, check_same, configure, home, mirror, mirroring, peer, restart, send
 
 
 def wait_stalled(local, *words):
@@ -46,6 +47,36 @@ def test_mirror_with_a_full_disk_is_stalled(world):
         until(lambda: Admin(world, "disk/depot").status()["mirrors"][0]["state"] == "stalled")
         assert "cannot store the copy" in Admin(world, "disk/depot").command("status").succeeds().decode()
         depot.kill()
+
+
+def test_mirror_with_a_full_disk_fetches_nothing_and_resumes(world):
+    car, local = home(world), Admin(world, "disk/depot")
+    with machine.small_disk(world, "32m"):
+        depot = world.relay("-c", configure(world, "depot", mirroring(world, "car", car.uri)), data="disk/depot")
+        send(world, car, "a")
+        caught_up(world, car, depot)
+        machine.fill_disk(world)
+        world.pub(car.uri, GPS, "--count", "6", "--size", "1000000", "--meta", "m", "--expires", "1h").succeeds()
+        depot.err.wait_for("event=mirror_stalled", 3)
+        before = Admin(world, "car").metrics()["deliveries_total"]
+        depot.err.wait_for("event=mirror_stalled", 5)
+        assert Admin(world, "car").metrics()["deliveries_total"] == before
+        os.remove(world.path("disk/filler"))
+        check_same(world, car, depot)
+        local.wait_metric("mirror_homes{state=up}", 1)
+        depot.kill()
+
+
+def test_lag_shows_a_backlog_that_arises_while_connected(world):
+    car = home(world)
+    path = world.forwarder(car)
+    path.command("datagram cut")
+    path.command("tcp-rate 800 down")
+    depot = mirror(world, f"twofold://{world.id('car')}@127.0.0.1:{path.port}")
+    send(world, car, "a")
+    caught_up(world, car, depot)
+    world.pub(car.uri, GPS, "--count", "1500", "--size", "4000").succeeds()
+    until(lambda: Admin(world, "depot").status()["mirrors"][0]["lag"] > 500)
 
 
 def test_check_warns_when_a_section_hides_a_home_or_rights(world):
