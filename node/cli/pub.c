@@ -561,10 +561,16 @@ static int verdict(const pub *p)
     return p->refused > 0 ? TF_EXIT_REFUSED : TF_EXIT_OK;
 }
 
+/* Messages that did not fit the spool are reported by tf_pub_spool_save_rest. */
 static void interrupted(pub *p)
 {
-    bool kept = p->spool.dir != NULL;
-    tf_complain("pub", "interrupted: %llu sends were not acked%s%s", (unsigned long long)pending(p),
+    tf_spool_stats stats = {0};
+    if (p->spool.dir != NULL) {
+        tf_spool_get_stats(p->spool.spool, &stats);
+    }
+    bool kept = stats.waiting > 0;
+    tf_complain("pub", "interrupted: %llu sends were not acked%s%s",
+                (unsigned long long)(kept ? stats.waiting : pending(p)),
                 kept ? "; they are kept in " : "", kept ? p->spool.dir : "");
     p->code = TF_EXIT_INTERRUPTED;
 }
@@ -578,7 +584,7 @@ static void turn(pub *p)
     }
     if (p->code < 0 && p->input.code >= 0 && pending(p) == 0) { /* the messages before the bad one are done */
         p->code = p->input.code;
-    } else if (p->code < 0 && p->connected && is_all_answered(p)) {
+    } else if (p->code < 0 && (p->connected || p->cli.expired > 0) && is_all_answered(p)) {
         p->code = verdict(p);
     } else if (p->code < 0 && p->cli.interrupted) {
         interrupted(p);

@@ -41,9 +41,10 @@ def check_outage(world, *options):
     write(pub, DEAD)
     pub.out.wait_lines(18000)
     assert expired(pub) == 18000
-    relay = world.relay(listen=relay.address)
     pub.process.stdin.close()
     out, err = pub.ends(lib.OK)
+    relay = world.relay(listen=relay.address)
+    world.pub(relay.uri, "c", *options, stdin=b"").succeeds()
     assert {json.loads(line)["code"] for line in out.splitlines()} == {"expired"}
     assert "dropped 18000 expired messages in total\n" in err
     assert mirrors.states(world, relay).get("c", (0, 0))[1] == 0

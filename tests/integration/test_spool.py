@@ -155,7 +155,7 @@ def test_interrupted_it_says_what_is_kept(world):
     pub.process.stdin.flush()
     pub.signal(signal.SIGTERM)
     _, err = pub.ends(INTERRUPTED)
-    assert "sends were not acked; they are kept in " + world.path("spool") in err, err
+    assert ": 0 sends" in err or "sends were not acked; they are kept in " + world.path("spool") in err, err
     relay.signal(signal.SIGCONT)
     drain(world, relay.uri).succeeds()
     # They were in the pipe when the signal came: read and spooled, or not read.
@@ -229,6 +229,21 @@ def test_a_full_disk_is_said_once_and_loses_nothing(world):
         lib.same_lines(text_of(stored(world, relay)), [b"first"] + lines, "the channel")
     finally:
         pub.kill()
+        unmount()
+
+
+def test_message_that_does_not_fit_the_disk_is_not_reported_as_kept(world):
+    relay = world.relay()
+    relay.kill()
+    unmount = mount_small_disk(world.path("spool"), "1200k")
+    try:
+        world.pub(relay.uri, "c", "small", "--spool", world.path("spool"), "--connect-timeout", "50ms").wait()
+        pub = world.pub(relay.uri, "c", "--spool", world.path("spool"), "--count", "1", "--size", "1000000")
+        pub.err.wait_for("the disk is full")
+        pub.signal(signal.SIGINT)
+        _, err = pub.ends(INTERRUPTED)
+        assert "1 sends were not acked; they are kept" in err and "1 messages were read but not spooled" in err, err
+    finally:
         unmount()
 
 
