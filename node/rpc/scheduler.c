@@ -336,6 +336,17 @@ void tf_scheduler_stop(tf_conn *conn)
     }
 }
 
+/* The source's own estimate includes the parts of its unfinished message that were sent. */
+static uint64_t unsent_bytes(const tf_source *source)
+{
+    uint64_t waiting = source->kind->waiting(source);
+    if (source->transfer == NULL) {
+        return waiting;
+    }
+    size_t len = tf_transfer_bytes(source->transfer).len;
+    return (waiting > len ? waiting - len : 0) + tf_transfer_left(source->transfer);
+}
+
 tf_conn_backlog tf_conn_get_backlog(const tf_conn *conn)
 {
     tf_conn_backlog backlog = {0};
@@ -345,7 +356,7 @@ tf_conn_backlog tf_conn_get_backlog(const tf_conn *conn)
         for (tf_list_node *node = end->next; node != end; node = node->next) {
             const tf_source *source = TF_CONTAINER(node, tf_source, in_state);
             bool is_held = is_metered && source->traffic.unmetered_only;
-            *(is_held ? &backlog.held : &backlog.waiting[source->traffic.priority]) += source->kind->waiting(source);
+            *(is_held ? &backlog.held : &backlog.waiting[source->traffic.priority]) += unsent_bytes(source);
         }
     }
     return backlog;

@@ -250,6 +250,17 @@ START_TEST(withdrawn_right_cancels_the_unfinished_message)
 }
 END_TEST
 
+START_TEST(backlog_excludes_the_parts_that_were_sent)
+{
+    size_t bulk = begin_large_message();
+    uint64_t before = s.crossed;
+    AWAIT(s.crossed - before > LARGE / 2);
+    uint64_t waiting = tf_conn_get_backlog(s.sender).waiting[TF_PRIORITY_NORMAL];
+    ck_assert(s.got[bulk] == 0 && waiting > LARGE / 4 && waiting < LARGE * 6 / 10);
+    end();
+}
+END_TEST
+
 START_TEST(unsubscribing_cancels_the_unfinished_message)
 {
     size_t bulk = begin_large_message();
@@ -420,6 +431,7 @@ int main(void)
         alarm_overtakes_a_large_message,
         large_messages_take_turns_when_the_reservation_is_full,
         withdrawn_right_cancels_the_unfinished_message,
+        backlog_excludes_the_parts_that_were_sent,
         unsubscribing_cancels_the_unfinished_message,
         trimmed_message_becomes_a_gap_although_its_parts_were_sent,
         held_channel_frees_shared_limits_and_resumes_by_itself,
