@@ -257,6 +257,10 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
         }
     }
     warn_of_filters(cli);
+    const char *warning = tf_uri_link_warning(&cli->uri);
+    if (warning != NULL && !cli->verbose) { /* -v logs it */
+        tf_complain(cli->command, "warning: %s", warning);
+    }
     int code = load_identity(cli);
     if (code != TF_EXIT_OK) {
         return code;

@@ -7,6 +7,7 @@
 #include "handshake/node_id.h"
 #include "node/base/list.h"
 #include "node/config/config_internal.h"
+#include "node/sys/uri_dial.h"
 
 #define KIB ((uint64_t)1024)
 #define TIB (KIB * KIB * KIB * KIB)
@@ -175,7 +176,7 @@ static tf_err add_listen(tf_config *config, tf_slice value, char why[TF_WHY_MAX]
     return err;
 }
 
-static tf_err set_uri(tf_config_peer *peer, tf_slice value, char why[TF_WHY_MAX])
+static tf_err set_uri(config_parser *p, tf_config_peer *peer, tf_slice value, char why[TF_WHY_MAX])
 {
     char text[TF_URI_TEXT_MAX + 1];
     if (value.len > TF_URI_TEXT_MAX) {
@@ -186,6 +187,10 @@ static tf_err set_uri(tf_config_peer *peer, tf_slice value, char why[TF_WHY_MAX]
     tf_err err = tf_uri_parse(&peer->uri, text, why);
     peer->has_uri = err == TF_OK;
     peer->standby |= peer->uri.standby;
+    const char *warning = peer->has_uri ? tf_uri_link_warning(&peer->uri) : NULL;
+    if (warning != NULL) {
+        tf_config_warn(p, p->pair_line, "uri: %s", warning);
+    }
     return err;
 }
 
@@ -380,7 +385,7 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_NODE_ID:
         return set_node_id(field, value, why);
     case CONFIG_TYPE_URI:
-        return set_uri(record, value, why);
+        return set_uri(p, record, value, why);
     case CONFIG_TYPE_BOOL:
         return set_bool(field, value, why);
     case CONFIG_TYPE_PRIORITY:

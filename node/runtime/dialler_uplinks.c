@@ -1,5 +1,6 @@
 /* The uplinks of a dialled peer: the binding of each route, its fallback, and the interface that it really uses. */
 #include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
 
 _Static_assert(sizeof(((tf_peer_route *)NULL)->interface) == IFNAMSIZ, "holds an interface name");
 _Static_assert(TF_UPLINK_NAME_MAX == IFNAMSIZ, "holds an interface name");
@@ -35,6 +36,10 @@ tf_err tf_peer_parse_binds(tf_peer *peer)
     char name[IFNAMSIZ];
     for (const char *list = peer->uri.uplinks; tf_egress_next_missing(&list, name);) {
         TF_LOG(peer->node->config.log, TF_LOG_WARN, "interface_missing", &who, tf_log_str("interface", name));
+    }
+    const char *warning = tf_uri_link_warning(&peer->uri);
+    if (warning != NULL) {
+        TF_LOG(peer->node->config.log, TF_LOG_WARN, "option_ignored", &who, tf_log_str("reason", warning));
     }
     peer->diallers[0].listed.together = peer->options.routes != TF_ROUTES_BOTH;
     return TF_OK;

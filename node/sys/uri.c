@@ -263,6 +263,39 @@ static tf_err check_link_options(const tf_uri *uri, tf_uri_link_options link, ch
     return TF_OK;
 }
 
+/* False if fewer than two interfaces can ever match `list` without matching `except`. */
+static bool allows_two(const char *list, const char *except)
+{
+    char item[IFNAMSIZ];
+    char first[IFNAMSIZ] = "";
+    while (*list != '\0') {
+        size_t len = strcspn(list, ",");
+        (void)snprintf(item, sizeof(item), "%.*s", (int)len, list);
+        list += len + (list[len] == ',' ? 1 : 0);
+        if (tf_egress_matches(except, item)) {
+            continue;
+        }
+        bool is_pattern = strcmp(item, "auto") == 0 || strpbrk(item, "*?[") != NULL;
+        if (is_pattern || (first[0] != '\0' && strcmp(first, item) != 0)) {
+            return true;
+        }
+        memcpy(first, item, sizeof(first));
+    }
+    return false;
+}
+
+const char *tf_uri_link_warning(const tf_uri *uri)
+{
+    tf_uri_link_options link = tf_uri_get_link_options(uri);
+    if (link.bond && !allows_two(uri->uplinks, uri->metered)) {
+        return "bond=yes has no effect, because uplinks= names fewer than two unmetered uplinks";
+    }
+    if (link.max_delay_ms != 0 && !allows_two(uri->uplinks, "")) {
+        return "max-delay= has no effect, because uplinks= names only one uplink";
+    }
+    return NULL;
+}
+
 static tf_err check_uplinks(tf_uri *uri, char why[TF_WHY_MAX])
 {
     if (uri->metered[0] != '\0' && uri->uplinks[0] == '\0') { /* two bound interfaces stand for the list */

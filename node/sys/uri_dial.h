@@ -42,6 +42,8 @@ typedef struct tf_uri_link_options {
 /* Call it after `via` and `alternatives` have been filled in. */
 void tf_uri_set_link_options(tf_uri *uri, tf_uri_link_options options);
 tf_uri_link_options tf_uri_get_link_options(const tf_uri *uri);
+/* A warning if the URI's uplinks leave bond= or max-delay= without effect; otherwise NULL. */
+const char *tf_uri_link_warning(const tf_uri *uri);
 
 /* True if or= names a node other than the first. */
 bool tf_uri_has_other_relays(const tf_uri *uri);

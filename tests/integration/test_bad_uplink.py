@@ -71,5 +71,15 @@ def test_reload_applies_bond_and_max_delay(world):
     assert not result["ok"] and "needs several uplinks" in str(result["messages"]), result
 
 
+def test_options_without_effect_cause_a_warning(world):
+    car = Relay(world, "car", keys(world, "depot", "pub"))
+    for options, warns in {"lo,b&metered=b&bond=yes": True, "lo,lo&bond=yes": True, "lo,b*&metered=b*&bond=yes": True,
+                           "lo,lo&max-delay=1s": True, "lo,b&metered=b&max-delay=1s": False, "l*&bond=yes": False,
+                           "lo,b,c&metered=b&bond=yes": False, "auto&metered=b&bond=yes": False}.items():
+        path = world.write("check.conf", car.section(f"uri = {car.uri}?uplinks={options}"))
+        assert ("has no effect" in world.twofold("check", "-c", path).ends(lib.OK)[1]) == warns, options
+    assert "warning: bond=yes has no" in world.pub(car.uri + "?uplinks=lo,lo&bond=yes", "c", "x").ends(lib.OK)[1]
+
+
 releases.allow_build_time(globals())
 lib.main(globals())
