@@ -153,9 +153,23 @@ static void value_text(tf_scenario_key key, uint64_t value, char out[TEXT])
     }
 }
 
+static void table_patience(const tf_lab_report *report, FILE *out)
+{
+    const uint64_t *totals = report->results->totals;
+    char patience[TEXT];
+    if (report->results->end > tf_scenario_length(report->s) + report->s->patience &&
+        totals[TF_KEY_LOST] + totals[TF_KEY_UNSENT] + totals[TF_KEY_UNACKED] > 0) {
+        (void)fprintf(out,
+                      "note: the run stopped waiting after %s, so messages still under way count as lost, unsent or "
+                      "unacked; to wait longer, raise patience in [scenario]\n",
+                      tf_lab_time_text(report->s->patience, patience));
+    }
+}
+
 static void table_verdict(const tf_lab_report *report, FILE *out)
 {
     (void)fputc('\n', out);
+    table_patience(report, out);
     for (size_t i = 0; i < report->results->broken_count; i++) {
         const tf_lab_broken *broken = &report->results->broken[i];
         char wanted[TEXT];

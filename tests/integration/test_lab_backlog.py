@@ -116,6 +116,12 @@ def test_failed_expectation_names_its_channel(world):
     assert "line 20: longest-delay on alarms: expected < 1.0 ms, got " in out and "failed: 2 of 10" in out, out
 
 
+def test_backlog_that_outlasts_the_patience_is_explained(world):
+    short, long = (start(world, f"[scenario]\npatience {patience}\n" + DAY) for patience in ("1s", "30s"))
+    assert b"raise patience in [scenario]" in short.ends(lib.NEGATIVE)[0]
+    assert b"patience" not in long.ends(lib.OK)[0]
+
+
 def test_expectation_on_a_channel_without_subscriber_is_refused(world):
     _, err = start(world, DAY + "[expect]\nlongest-delay < 1s on alarm\n").ends(lib.BAD_CONFIG)
     assert ":18: on alarm: no client subscribes to this channel" in err, err
