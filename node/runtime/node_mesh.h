@@ -26,7 +26,7 @@ typedef struct tf_mesh {
     tf_list ready; /* pipes of circuits that end here */
     tf_list ends;
     tf_map ends_by_socket; /* by the socket of their stream */
-    uint64_t accepted; /* circuits so far */
+    uint64_t accepted;     /* circuits so far */
     bool no_direct;
 } tf_mesh;
 
