@@ -102,13 +102,13 @@ typedef struct tf_mirror {
     uint64_t listed_epoch;
     uint64_t received; /* bytes, and the credit given for them (C9) */
     uint64_t limit;
-    tf_home_call head_call; /* asks for the home's head during a backlog */
+    tf_home_call head_call;    /* asks for the home's head during a backlog */
     uint64_t head_asked_bytes; /* `received` at that time */
     tf_time head_asked_at;
     tf_pending *kept; /* a duplicate of the change that the store refused; it is in no list */
     tf_time kept_until;
     bool is_kept_refused; /* in the last attempt, too */
-    tf_send_queue sends; /* to be forwarded */
+    tf_send_queue sends;  /* to be forwarded */
     tf_send_load load;
     tf_source source;
     tf_list send_calls; /* in flight */

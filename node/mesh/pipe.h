@@ -21,7 +21,7 @@ typedef struct tf_pipes tf_pipes;
 typedef struct tf_pipe_owner {
     tf_list *ready; /* for tf_pipe_next_ready */
     tf_pipe_handler handler;
-    bool datagrams; /* it takes flows instead of byte streams */
+    bool datagrams;       /* it takes flows instead of byte streams */
     tf_priority priority; /* of a new pipe */
 } tf_pipe_owner;
 

@@ -28,7 +28,7 @@ typedef struct tf_pipe_group {
     tf_conn *conn;
     tf_list_node in_groups;
     tf_list pipes;
-    tf_list due; /* have changed since the last visit, or have a message that found no room */
+    tf_list due;           /* have changed since the last visit, or have a message that found no room */
     tf_list_node last_due; /* during a visit, marks the end of those that were due when it began */
     size_t count;
     size_t growth;
