@@ -13,13 +13,13 @@
 #define BURST_TIME (10 * TF_MS)
 #define SLOW_PIECE ((size_t)4 * TF_SEGMENT_DATA_MAX) /* saves headers and acks on a slow path, */
 #define SLOW_PIECE_TIME (150 * TF_MS)                /* if it takes no longer than this */
-#define FAST_RATE 50000000u /* the largest message takes 20 ms */
+#define FAST_RATE 50000000u                          /* the largest message takes 20 ms */
 #define FAST_BASE (2 * TF_MS)
 #define FAST_WINDOW ((size_t)128 * 1024)
-#define EMPTY_ROUNDS 3u                              /* before the window grows beyond what the rate explains */
-#define DRAIN_SPACING 3u                             /* rounds between drains: usually at least, */
-#define DRAIN_ELEVATED 20u                           /* at most while the base contains somebody else's queue, */
-#define DRAIN_OTHERWISE 64u                          /* and at most */
+#define EMPTY_ROUNDS 3u     /* before the window grows beyond what the rate explains */
+#define DRAIN_SPACING 3u    /* rounds between drains: usually at least, */
+#define DRAIN_ELEVATED 20u  /* at most while the base contains somebody else's queue, */
+#define DRAIN_OTHERWISE 64u /* and at most */
 #define BACKOFF_MAX 5u
 
 static size_t larger(size_t a, size_t b)
@@ -190,6 +190,7 @@ static void begin_drain(tf_route_flight *flight, tf_time now)
     flight->phase = TF_FLIGHT_DRAINING;
     flight->drain_at = now;
     flight->undrained = flight->window;
+    flight->old_base = flight->base;
     flight->window = larger(flight->window / 4, EXTRA + 1) - EXTRA;
     flight->rounds = 0;
 }
@@ -203,13 +204,15 @@ static bool is_drained(const tf_route_flight *flight, const tf_flight_sample *sa
 static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
 {
     bool risen = base > target(flight);
+    bool fallen = base < flight->old_base / 4 * 3;
     flight->phase = risen && !peer_queue ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
     flight->backoff = risen ? 0 : (uint8_t)smaller(flight->backoff + 2u, BACKOFF_MAX);
-    flight->rounds = base < flight->base / 4 * 3 ? DRAIN_OTHERWISE : 0; /* it may fall further */
+    flight->rounds = fallen ? DRAIN_OTHERWISE : 0; /* it may fall further */
     /* Our drain lets the peer's backlog speed up, so one measurement overstates the peer's queue. */
     flight->base = peer_queue ? tf_time_min(base, flight->base + tf_time_max(flight->base / 4, SLACK)) : base;
     flight->peer_queue = peer_queue;
-    flight->window = flight->undrained;
+    size_t measured = bytes_in(flight->rate, target(flight)) + EXTRA;
+    flight->window = fallen ? smaller(flight->undrained, measured) : flight->undrained;
     flight->old_rate = flight->top_rate = flight->rate;
     flight->high_rounds = flight->empty_rounds = 0;
 }

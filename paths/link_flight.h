@@ -43,12 +43,13 @@ typedef struct tf_route_flight {
     uint8_t empty_rounds;  /* or with none */
     uint8_t repair_rounds; /* that are still affected by the repair of a loss */
     /* The last drain */
-    uint8_t rounds;    /* full ones since then */
-    uint8_t backoff;   /* drains found the base unchanged, so a long queue triggers them less often */
-    bool peer_queue;   /* the base contains the queue of the peer's backlog */
-    tf_time drain_at;  /* when it began */
-    size_t undrained;  /* the window before it */
-    uint64_t old_rate; /* before it */
+    uint8_t rounds;   /* full ones since then */
+    uint8_t backoff;  /* drains found the base unchanged, so a long queue triggers them less often */
+    bool peer_queue;  /* the base contains the queue of the peer's backlog */
+    tf_time drain_at; /* when it began */
+    size_t undrained; /* the window before it */
+    tf_time old_base; /* this and the next: before it */
+    uint64_t old_rate;
     uint64_t top_rate; /* since then */
 } tf_route_flight;
 
