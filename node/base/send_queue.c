@@ -143,7 +143,8 @@ static tf_time first_overdue(const tf_send_queue *queue, tf_queued **out)
     tf_queued *oldest = tf_send_queue_next(queue, NULL);
     tf_time at = TF_NEVER;
     if (oldest != NULL && !oldest->is_in_flight) {
-        at = tf_time_min(expires_at(queue, oldest), tf_time_min(too_old_at(queue, oldest), retried_out_at(queue, oldest)));
+        at = tf_time_min(expires_at(queue, oldest),
+                         tf_time_min(too_old_at(queue, oldest), retried_out_at(queue, oldest)));
     }
     tf_queued *waiting = tf_send_queue_waiting(queue);
     *out = expires_at(queue, waiting) < at ? waiting : oldest;
