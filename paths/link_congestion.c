@@ -54,6 +54,11 @@ void tf_link_congestion_sent(tf_link_congestion *cc, const tf_link_rtt *rtt, tf_
     cc->in_flight += bytes;
 }
 
+void tf_link_congestion_catch_up(tf_link_congestion *cc)
+{
+    cc->growth = cc->window / 2;
+}
+
 void tf_link_congestion_gone(tf_link_congestion *cc, size_t bytes)
 {
     TF_ASSERT(bytes <= cc->in_flight);

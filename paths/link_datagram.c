@@ -337,6 +337,10 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
             tf_route_flight_resume(&route->flight, now);
         }
         tf_link_congestion_sent(&d->cc, &route->rtt, now, packet->bytes);
+        /* In a rival's long queue, linear growth would take minutes. The stream shows what one TCP flow gets there. */
+        if (tf_route_flight_is_contested(&route->flight) && d->cc.window < 2 * link->stream.marks.bytes) {
+            tf_link_congestion_catch_up(&d->cc);
+        }
         packet->flight = (uint32_t)d->cc.in_flight;
         tf_link_route_outstanding(route, now, true);
         d->last_eliciting = now;

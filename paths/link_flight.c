@@ -5,7 +5,7 @@
 #define EXTRA ((size_t)2048)                  /* keeps a path busy whose round trip holds less than a packet */
 #define SLACK (TF_LINK_ACK_DELAY + 5 * TF_MS) /* the target exceeds the base by at least this */
 #define JITTER_MAX (80 * TF_MS)
-#define BASE_PLAUSIBLE (800 * TF_MS) /* a longer round trip contains a queue */
+#define BASE_PLAUSIBLE (700 * TF_MS) /* a longer round trip contains a queue */
 #define LONG_QUEUE (200 * TF_MS)
 #define INITIAL_RATE 56000u /* a long path starts with what this rate delivers in its round trip */
 #define UNKNOWN_RATE 16384u
@@ -61,7 +61,7 @@ static tf_time foreign_queue(const tf_route_flight *flight)
 
 bool tf_route_flight_is_contested(const tf_route_flight *flight)
 {
-    return foreign_queue(flight) >= tf_time_max(LONG_QUEUE, flight->base / 3);
+    return foreign_queue(flight) >= tf_time_max(LONG_QUEUE, flight->base / 4);
 }
 
 /* Our own queue. A short one fits a shallow buffer. But a path on which others keep a queue is shared in proportion to
@@ -204,7 +204,7 @@ static bool is_drained(const tf_route_flight *flight, const tf_flight_sample *sa
 static void end_drain(tf_route_flight *flight, tf_time base, bool peer_queue)
 {
     bool risen = base > target(flight);
-    bool fallen = base < flight->old_base / 4 * 3;
+    bool fallen = base < flight->old_base / 3 * 2; /* a rival's queue varies by less */
     flight->phase = risen && !peer_queue ? TF_FLIGHT_STARTING : TF_FLIGHT_STEADY;
     flight->backoff = risen ? 0 : (uint8_t)smaller(flight->backoff + 2u, BACKOFF_MAX);
     flight->rounds = fallen ? DRAIN_OTHERWISE : 0; /* it may fall further */

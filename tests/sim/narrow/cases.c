@@ -36,13 +36,13 @@ static const backlog flows[] = {{"udp up", LOAD_FLOW, WAY_UP, 1316}, {"udp down"
 
 static const char *const sample[] = {"matrix sends up 4kB 256k 50ms deep cubic",
                                      "matrix replay down 1MB 256k 600ms shallow cubic",
-                                     "matrix mirror up 4kB 1M 50ms shallow bbr",
+                                     "matrix mirror up 4kB 1M 50ms deep bbr",
                                      "matrix pipe down 1M 600ms deep cubic",
                                      "cost sends up 200B 256k 50ms deep cubic",
                                      "flow udp up 3M 40ms cubic",
                                      "metered sends up 4kB 2M 20ms cubic",
                                      "bond-cut-first sends up 4kB 1M 50ms deep cubic",
-                                     "download-after sends up 4kB 1M 50ms deep cubic"};
+                                     "download-after replay down 4kB 1M 50ms deep cubic"};
 
 static narrow_case cases[CASES_MAX];
 static size_t case_count;
