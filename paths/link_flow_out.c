@@ -2,7 +2,7 @@
 #include "paths/link_private.h"
 
 #define CROWD_BYTES 4096u         /* unconfirmed; a thinner flow has not caused the queue */
-#define CROWD_TIME (40 * TF_MS)   /* a queue stands after so long */
+#define CROWD_TIME (5 * TF_MS)    /* a queue stands after so long */
 #define ALONE_MIN (4 * TF_SECOND) /* the stream then sends no copies for so long, twice as long each further time */
 #define ALONE_MAX (64 * TF_SECOND)
 
