@@ -177,7 +177,11 @@ static unsigned find_trusted(tf_link_bond *bond)
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
         for (tf_route route = 0; route < TF_ROUTE_COUNT; route++) {
             bool rests = route == TF_ROUTE_DATAGRAM && tf_link_datagram_narrow_until(leg) > bond->now;
-            trusted |= tf_link_is_delivering(leg, route) && !rests ? tf_link_route_bit(leg, route) : 0;
+            const tf_link_route *other = &leg->routes[route ^ 1u];
+            /* the other route's stall may mean that their uplink has failed */
+            bool suspect =
+                bond->config.bond && other->verdict == TF_VERDICT_STALLED && leg->routes[route].heard_at < other->since;
+            trusted |= tf_link_is_delivering(leg, route) && !rests && !suspect ? tf_link_route_bit(leg, route) : 0;
         }
     }
     return bond->ring.floor < spread->lagging_below ? trusted & ~spread->lagging : trusted;
