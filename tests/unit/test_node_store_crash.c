@@ -80,12 +80,18 @@ static bool is_faulty(const bench_disk *d)
 /* True: the group has its outcomes. False: the power is off before. */
 static bool commit(bench_disk *d, tf_store_op *ops, size_t count)
 {
-    tf_store_group group = {ops, count};
+    /* Without power this returns while the writer may still use the group. */
+    static tf_store_op held[GROUP_MAX];
+    static tf_store_group group;
     tf_store_event_type type;
+    ck_assert_uint_le(count, GROUP_MAX);
+    memcpy(held, ops, count * sizeof(*ops));
+    group = (tf_store_group){held, count};
     d->table.table->submit(d->table.ctx, &group);
     for (;;) {
         while (d->table.table->poll(d->table.ctx, &type)) {
             if (type == TF_STORE_GROUP_DONE) {
+                memcpy(ops, held, count * sizeof(*ops));
                 return true;
             }
         }
@@ -130,7 +136,7 @@ static bool create_all(bench_disk *d, ledger *l)
 static bool append_group(bench_disk *d, ledger *l, unsigned number)
 {
     static char bodies[GROUP_MAX][BULK + 1200];
-    char ids[GROUP_MAX][16];
+    static char ids[GROUP_MAX][16];
     tf_store_op ops[GROUP_MAX];
     size_t count = 1 + number % GROUP_MAX;
     for (size_t i = 0; i < count; i++) {
