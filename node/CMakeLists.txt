@@ -28,6 +28,7 @@ tf_library(tf_node
         sys/log_queue.c
         sys/mem_cache.c
         sys/name_servers.c
+        sys/quantity.c
         sys/resolve.c
         sys/uri.c
         sys/uri_proxy.c

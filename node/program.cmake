@@ -89,10 +89,9 @@ tf_program(twofold
         cli/ref.c
         cli/relay.c
         cli/relay_admin.c
-        cli/relay_gateway.c
+        cli/relay_flags.c
         cli/relay_notify.c
         cli/relay_policy.c
-        cli/relay_restart.c
         cli/relay_store.c
         cli/reload.c
         cli/serve.c

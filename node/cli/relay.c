@@ -8,9 +8,9 @@
 
 #include "node/cli/relay.h"
 #include "node/cli/relay_admin.h"
-#include "node/cli/relay_gateway.h"
 #include "node/cli/relay_store.h"
 #include "node/config/secret.h"
+#include "node/gateway/gateway.h"
 #include "node/runtime/node_dials.h"
 #include "node/sys/edge_mem.h"
 #include "node/tunnel/tcp_service.h"
@@ -21,22 +21,8 @@
 #define RELAY_DRAIN_LIMIT (10 * TF_SECOND)
 
 typedef struct relay {
-    const char *config_path;
-    const char *data_flag;
-    const char *listen[TF_CONFIG_LISTEN_MAX];
-    size_t listen_count;
-    bool listen_none;
-    const char *joins[64];
-    size_t join_count;
-    tf_node_id allow[64];
-    size_t allow_count;
-    const char *services[TF_CONFIG_SERVICES_MAX];
-    size_t service_count;
+    tf_relay_flags flags;
     tf_tcp_services *tunnel;
-    bool accept_given;
-    tf_accept accept;
-    uint32_t max_in_flight;
-    bool print_uri;
     char data[TF_PATH_MAX];
     char store[TF_PATH_MAX + 8]; /* its directory */
     tf_config *config;
@@ -46,152 +32,12 @@ typedef struct relay {
     tf_node *node;
     tf_relay_store database;
     tf_relay_admin admin;
-    tf_relay_gateway websocket;
+    tf_gateway *gateway; /* NULL: no address is set */
     struct event *signals[3];
     unsigned stops; /* TERM and INT so far */
     bool interrupted;
     bool reload;
 } relay;
-
-static const tf_option options[] = {
-    {'c', "config", "FILE", "configuration file"},
-    {0, "listen", "HOST:PORT", "TCP and UDP address, or none; port 0 picks a free port (default: 127.0.0.1:7420)"},
-    {0, "join", "URI", "become reachable through this relay; may be repeated"},
-    {0, "websocket", "HOST:PORT", "also serve WebSocket and Phoenix clients on this address; may be repeated"},
-    {0, "admin", "HOST:PORT", "serve the status page, metrics and health checks on this address; may be repeated"},
-    {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"},
-    {0, "store", "URL", "keep channels in PostgreSQL, shared with other relays: postgresql://USER@HOST/DATABASE"},
-    {0, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"},
-    {0, "allow", "NODEID", "authorize this key to connect; may be repeated"},
-    {0, "service", "NAME=ADDRESS", "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"},
-    {0, "max-in-flight", "N", "limit on unacknowledged sends per sender, announced to clients (default: 2048)"},
-    {0, "print-uri", NULL, "print the relay's URI on stdout once it is ready"},
-    {0, NULL, NULL, NULL},
-};
-
-const tf_option *tf_relay_options(void)
-{
-    return options;
-}
-
-/* -- the command line ---------------------------------------------------------------------------------------------- */
-
-static bool accept_value(relay *r, const tf_options *o)
-{
-    r->accept_given = true;
-    r->accept = strcmp(o->value, "any") == 0 ? TF_ACCEPT_ANY : TF_ACCEPT_PINNED;
-    if (r->accept == TF_ACCEPT_PINNED && strcmp(o->value, "pinned") != 0) {
-        (void)tf_usage("relay", "--accept: invalid value '%s': expected pinned or any", o->value);
-        return false;
-    }
-    return true;
-}
-
-static bool allow_value(relay *r, const tf_options *o)
-{
-    if (r->allow_count == sizeof(r->allow) / sizeof(r->allow[0])) {
-        (void)tf_usage("relay", "--allow: more than %zu keys; put them into [peer] sections", r->allow_count);
-        return false;
-    }
-    if (tf_node_id_parse(&r->allow[r->allow_count], tf_slice_str(o->value)) != TF_OK) {
-        (void)tf_usage(
-            "relay",
-            "--allow: '%s' is not a node id: expected 52 characters a-z and 2-7, as printed by `twofold pubkey`",
-            o->value);
-        return false;
-    }
-    r->allow_count++;
-    return true;
-}
-
-static bool listen_value(relay *r, const tf_options *o)
-{
-    tf_endpoint endpoint;
-    char why[TF_WHY_MAX];
-    bool none = strcmp(o->value, "none") == 0;
-    if (none ? r->listen_count > 0 : r->listen_none) {
-        (void)tf_usage("relay", "--listen: none cannot be combined with an address");
-        return false;
-    }
-    if (none) {
-        r->listen_none = true;
-        return true;
-    }
-    if (r->listen_count == TF_CONFIG_LISTEN_MAX) {
-        (void)tf_usage("relay", "--listen: more than %u addresses", TF_CONFIG_LISTEN_MAX);
-        return false;
-    }
-    if (tf_endpoint_parse(&endpoint, tf_slice_str(o->value), true, why) != TF_OK) {
-        (void)tf_usage("relay", "--listen: %s", why);
-        return false;
-    }
-    r->listen[r->listen_count++] = o->value;
-    return true;
-}
-
-static bool join_value(relay *r, const tf_options *o)
-{
-    tf_uri uri;
-    char why[TF_WHY_MAX] = "expected the relay's own address, without via= or another relay in or=";
-    if (r->join_count == sizeof(r->joins) / sizeof(r->joins[0])) {
-        (void)tf_usage("relay", "--join: more than %zu relays; put them into [peer] sections", r->join_count);
-        return false;
-    }
-    if (tf_uri_parse(&uri, o->value, why) != TF_OK || uri.via_count > 0 || tf_uri_has_other_relays(&uri)) {
-        (void)tf_usage("relay", "--join: %s", why);
-        return false;
-    }
-    r->joins[r->join_count++] = o->value;
-    return true;
-}
-
-static bool address_value(tf_config_list *list, const tf_options *o, const char *name)
-{
-    char why[TF_WHY_MAX];
-    if (tf_config_list_add(list, TF_LIST_ADDRESSES, tf_slice_str(o->value), why) != TF_OK) {
-        (void)tf_usage("relay", "--%s: %s", name, why);
-        return false;
-    }
-    return true;
-}
-
-static bool one_option(relay *r, const tf_options *o, const char *name)
-{
-    uint64_t value = 0;
-    if (strcmp(name, "config") == 0) {
-        r->config_path = o->value;
-    } else if (strcmp(name, "listen") == 0) {
-        return listen_value(r, o);
-    } else if (strcmp(name, "join") == 0) {
-        return join_value(r, o);
-    } else if (strcmp(name, "websocket") == 0) {
-        return address_value(&r->websocket.addresses, o, name);
-    } else if (strcmp(name, "admin") == 0) {
-        return address_value(&r->admin.addresses, o, name);
-    } else if (strcmp(name, "data") == 0) {
-        r->data_flag = o->value;
-    } else if (strcmp(name, "store") == 0) {
-        return tf_relay_store_option(&r->database, o);
-    } else if (strcmp(name, "accept") == 0) {
-        return accept_value(r, o);
-    } else if (strcmp(name, "allow") == 0) {
-        return allow_value(r, o);
-    } else if (strcmp(name, "service") == 0) {
-        if (r->service_count == TF_CONFIG_SERVICES_MAX) {
-            (void)tf_usage("relay", "--service: more than %u services", TF_CONFIG_SERVICES_MAX);
-            return false;
-        }
-        r->services[r->service_count++] = o->value;
-    } else if (strcmp(name, "max-in-flight") == 0) {
-        if (!tf_value_count(o, "--max-in-flight", 1, TF_MAX_IN_FLIGHT_MAX, &value)) {
-            return false;
-        }
-        r->max_in_flight = (uint32_t)value;
-    } else {
-        r->print_uri = true;
-    }
-    return true;
-}
 
 /* -- the configuration --------------------------------------------------------------------------------------------- */
 
@@ -218,9 +64,10 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
     tf_config_errors *errors = calloc(1, sizeof(*errors));
     tf_err err = errors == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err == TF_OK) {
-        err = r->config_path == NULL ? tf_config_new(out) : tf_config_load(out, r->config_path, errors);
+        err = r->flags.config_path == NULL ? tf_config_new(out) : tf_config_load(out, r->flags.config_path, errors);
     }
     if (err == TF_OK) {
+        tf_config_override(*out, &r->flags.settings);
         tf_log_set(r->log, TF_LOG_WARN, (*out)->log_format);
         tf_config_report(errors, (*out)->log_format == TF_LOG_JSON ? log_warning : print_line, r->log);
         const tf_config *current = r->config != NULL ? r->config : *out;
@@ -233,29 +80,27 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
     }
     free(errors);
     char why[TF_WHY_MAX];
-    if (err == TF_OK && (err = tf_relay_store_configure(&r->database, *out, why)) != TF_OK) {
+    if (err == TF_OK && (err = tf_relay_store_configure(r->flags.store_url, *out, why)) != TF_OK) {
         print_line(r->log, why);
         collect_line(messages, why);
     }
-    for (size_t i = 0; err == TF_OK && i < r->service_count; i++) {
-        if (tf_config_service_flag(*out, r->services[i], why) != TF_OK) {
+    for (size_t i = 0; err == TF_OK && i < r->flags.service_count; i++) {
+        if (tf_config_service_flag(*out, r->flags.services[i], why) != TF_OK) {
             tf_config_free(*out);
             *out = NULL;
             (void)tf_usage("relay", "--service: %s", why);
             return TF_EXIT_USAGE;
         }
     }
-    for (size_t i = 0; err == TF_OK && i < r->allow_count; i++) {
-        err = tf_config_allow(*out, &r->allow[i]);
+    for (size_t i = 0; err == TF_OK && i < r->flags.allow_count; i++) {
+        err = tf_config_allow(*out, &r->flags.allow[i]);
     }
-    for (size_t i = 0; err == TF_OK && i < r->join_count; i++) {
+    for (size_t i = 0; err == TF_OK && i < r->flags.join_count; i++) {
         tf_uri uri;
-        err = tf_uri_parse(&uri, r->joins[i], NULL);
+        err = tf_uri_parse(&uri, r->flags.joins[i], NULL);
         err = err != TF_OK ? err : tf_config_join(*out, &uri);
     }
     if (err == TF_OK) {
-        (*out)->accept = r->accept_given ? r->accept : (*out)->accept;
-        (*out)->limits.max_in_flight = r->max_in_flight != 0 ? r->max_in_flight : (*out)->limits.max_in_flight;
         return TF_EXIT_OK;
     }
     tf_config_free(*out);
@@ -335,8 +180,9 @@ static int load_identity(relay *r)
     bool made = false;
     tf_err err = TF_OK;
     TF_ASSERT(r->config != NULL);
-    if (r->data_flag != NULL || r->config->data[0] != '\0') {
-        (void)snprintf(data, sizeof(r->data), "%s", r->data_flag != NULL ? r->data_flag : r->config->data);
+    const tf_config *chosen = TF_CONFIG_CHOOSE(r->config, &r->flags.settings, data);
+    if (chosen != r->config || chosen->data[0] != '\0') {
+        (void)snprintf(data, sizeof(r->data), "%s", chosen->data);
     } else {
         err = tf_data_default_path(data, why);
     }
@@ -404,7 +250,8 @@ static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
     tf_node_dials dials = {0};
     tf_err err = grants == NULL ? TF_ERR_NOMEM : dials_of(r, config, &dials, why);
     err = err == TF_OK ? tf_relay_admin_read_token(&r->admin, config, &token, why) : err;
-    err = err == TF_OK ? tf_relay_gateway_reload(&r->websocket, r->config, config, why) : err;
+    memcpy(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
+    err = err == TF_OK && r->gateway != NULL ? tf_gateway_reload(r->gateway, config, why) : err;
     err = err == TF_OK ? tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) : err;
     err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
     err = err == TF_OK ? tf_relay_set_services(r->node, config, (tf_pipe_handler){on_pipe, r}) : err;
@@ -437,8 +284,8 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
         return false;
     }
     tf_relay_default_realm(config, &r->database, r->identity);
-    bool restart = tf_relay_needs_restart(config, r->config, NULL);
-    (void)tf_relay_needs_restart(config, r->first_config, pending);
+    bool restart = tf_config_needs_restart(config, r->config, collect_line, NULL);
+    (void)tf_config_needs_restart(config, r->first_config, collect_line, pending);
     if (apply_config(r, config, why) != TF_OK) {
         TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", why));
         collect_line(messages, why);
@@ -476,7 +323,6 @@ static json_t *do_reload(void *ctx)
 
 static tf_err make_node(relay *r, char why[TF_WHY_MAX])
 {
-    const tf_config_limits *l = &r->config->limits;
     tf_node_grant *grants = grants_of(r->config);
     tf_err err = grants == NULL ? TF_ERR_NOMEM : TF_OK;
     tf_node_config config = {.identity = r->identity,
@@ -484,19 +330,7 @@ static tf_err make_node(relay *r, char why[TF_WHY_MAX])
                              .accept_any = r->config->accept == TF_ACCEPT_ANY,
                              .grants = grants,
                              .grant_count = r->config->peer_count,
-                             .limits = {.max_in_flight = l->max_in_flight,
-                                        .max_message = l->max_message,
-                                        .window_segments = l->window_segments,
-                                        .window_bytes = l->window_bytes,
-                                        .peers = l->peers,
-                                        .instances = l->instances,
-                                        .handshakes = l->handshakes,
-                                        .channels = l->channels,
-                                        .store_bytes = l->store_bytes,
-                                        .key_phase_packets = l->key_phase_packets,
-                                        .session_timeout = l->session_timeout,
-                                        .keepalive = l->keepalive,
-                                        .rehandshake = l->rehandshake},
+                             .limits = r->config->limits,
                              .store = {.directory = r->config->store.kind == TF_CONFIG_STORE_DISK ? r->store : NULL,
                                        .segment_size = r->config->store.segment_size,
                                        .log_bytes = r->config->store.log_size},
@@ -515,21 +349,32 @@ static int open_listeners(relay *r)
 {
     char why[TF_WHY_MAX];
     char text[TF_ENDPOINT_TEXT_MAX];
-    size_t count = r->listen_count != 0 ? r->listen_count : r->config->listen_count;
-    if (r->listen_none || (count == 0 && r->config->listen_none)) {
-        return TF_EXIT_OK;
-    }
-    for (size_t i = 0; i < count || (count == 0 && i == 0); i++) {
-        const char *address = RELAY_LISTEN_DEFAULT;
-        if (r->listen_count != 0) {
-            address = r->listen[i];
-        } else if (count != 0) {
-            address = tf_endpoint_format(&r->config->listen[i], text);
-        }
+    const tf_config *chosen = TF_CONFIG_CHOOSE(r->config, &r->flags.settings, listen);
+    size_t count = chosen->listen_count;
+    for (size_t i = 0; i < count || (i == 0 && !chosen->listen_none); i++) {
+        const char *address = count > 0 ? tf_endpoint_format(&chosen->listen[i], text) : RELAY_LISTEN_DEFAULT;
         tf_err err = tf_node_listen(r->node, address, why, sizeof(why));
         if (err != TF_OK) {
             tf_complain("relay", "%s", why);
             return err == TF_ERR_USAGE ? TF_EXIT_USAGE : TF_EXIT_NEGATIVE;
+        }
+    }
+    return TF_EXIT_OK;
+}
+
+static int start_gateway(relay *r)
+{
+    char why[TF_WHY_MAX];
+    const tf_config_list *addresses =
+        &TF_CONFIG_CHOOSE(r->config, &r->flags.settings, gateway.addresses)->gateway.addresses;
+    if (addresses->count > 0 && tf_gateway_new(&r->gateway, r->node, r->log, r->config, r->data, why) != TF_OK) {
+        tf_complain("relay", "%s", why);
+        return TF_EXIT_CONFIG;
+    }
+    for (size_t i = 0; i < addresses->count; i++) {
+        if (tf_gateway_listen(r->gateway, addresses->items[i], why) != TF_OK) {
+            tf_complain("relay", "%s", why);
+            return TF_EXIT_NEGATIVE;
         }
     }
     return TF_EXIT_OK;
@@ -552,7 +397,10 @@ static int dial_peers(relay *r)
 static int print_uri(const relay *r)
 {
     char uri[TF_URI_TEXT_MAX];
-    if (r->print_uri && tf_node_uri(r->node, uri, sizeof(uri))) {
+    if (!r->flags.print_uri) {
+        return TF_EXIT_OK;
+    }
+    if (tf_node_uri(r->node, uri, sizeof(uri))) {
         if (strstr(uri, "@0.0.0.0:") != NULL || strstr(uri, "@[::]:") != NULL) {
             TF_LOG(r->log, TF_LOG_WARN, "wildcard_uri", NULL, tf_log_str("uri", uri),
                    tf_log_str("hint", "on other machines, replace the host with this machine's name or address"));
@@ -560,7 +408,7 @@ static int print_uri(const relay *r)
         (void)fprintf(tf_out(), "%s\n", uri);
         return tf_out_finish("relay", TF_EXIT_OK);
     }
-    return r->print_uri ? tf_usage("relay", "--print-uri: without a listener or --join there is no URI") : TF_EXIT_OK;
+    return tf_usage("relay", "--print-uri: without a listener or --join there is no URI");
 }
 
 static void serve(relay *r)
@@ -578,10 +426,10 @@ static void serve(relay *r)
             tf_log_event(r->log, TF_LOG_INFO, "draining", NULL);
             tf_relay_notify("STOPPING=1\nSTATUS=Draining");
             tf_node_drain(r->node);
-            tf_gateway_drain(r->websocket.gateway);
+            tf_gateway_drain(r->gateway);
             end = tf_time_add(now, RELAY_DRAIN_LIMIT);
         }
-        if (end != TF_NEVER && (now >= end || (tf_node_is_drained(r->node) && tf_gateway_is_drained(r->websocket.gateway)))) {
+        if (end != TF_NEVER && (now >= end || (tf_node_is_drained(r->node) && tf_gateway_is_drained(r->gateway)))) {
             break;
         }
         tf_node_run(r->node, end == TF_NEVER ? TF_NEVER : tf_time_min(end - now, 100 * TF_MS));
@@ -598,7 +446,7 @@ static void serve(relay *r)
 /* Each connection takes one, and what a process may have at first is often less than what it may ask for. */
 static void allow_descriptors(const relay *r)
 {
-    const tf_config_limits *l = &r->config->limits;
+    const tf_node_limits *l = &r->config->limits;
     rlim_t needed = (rlim_t)l->peers + l->handshakes + TF_LINGERS_MAX + TF_DESCRIPTORS_KEPT;
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
@@ -633,15 +481,16 @@ static int start(relay *r)
         code = watch_signals(r) ? open_listeners(r) : TF_EXIT_INTERNAL;
     }
     if (code == TF_EXIT_OK) {
-        code = tf_relay_gateway_start(&r->websocket, r->node, r->log, r->config, r->data);
+        code = start_gateway(r);
     }
     if (code == TF_EXIT_OK) {
         code = dial_peers(r);
     }
     if (code == TF_EXIT_OK) {
+        r->admin.addresses = &TF_CONFIG_CHOOSE(r->config, &r->flags.settings, admin.addresses)->admin.addresses;
         r->admin.view.node = r->node;
         r->admin.view.data = r->data;
-        r->admin.view.gateway = r->websocket.gateway;
+        r->admin.view.gateway = r->gateway;
         r->admin.view.gateway_metrics = tf_gateway_metrics;
         r->admin.view.gateway_status = tf_gateway_status;
         code = tf_relay_admin_start(&r->admin, r->log, r->config, do_reload, r);
@@ -649,28 +498,10 @@ static int start(relay *r)
     return code == TF_EXIT_OK ? print_uri(r) : code;
 }
 
-static int parse_options(relay *r, int argc, char **argv)
-{
-    tf_options o;
-    int index = 0;
-    tf_options_init(&o, "relay", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(r, &o, options[index].name)) {
-            return TF_EXIT_USAGE;
-        }
-    }
-    if (o.failed || o.operand_count > 0) {
-        return o.failed
-                   ? TF_EXIT_USAGE
-                   : tf_usage("relay", "unexpected argument '%s'; use -c to name a configuration file", o.operands[0]);
-    }
-    return TF_EXIT_OK;
-}
-
 int tf_cmd_relay(int argc, char **argv)
 {
-    relay r = {.print_uri = false};
-    int code = parse_options(&r, argc, argv);
+    relay r = {.config = NULL};
+    int code = tf_relay_parse_flags(&r.flags, argc, argv);
     code = code == TF_EXIT_OK ? start(&r) : code;
     if (code == TF_EXIT_OK) {
         serve(&r);
@@ -682,8 +513,7 @@ int tf_cmd_relay(int argc, char **argv)
             event_free(r.signals[i]);
         }
     }
-    tf_gateway_free(r.websocket.gateway);
-    tf_config_list_clear(&r.websocket.addresses);
+    tf_gateway_free(r.gateway);
     tf_relay_admin_stop(&r.admin);
     tf_tcp_services_free(r.tunnel);
     tf_node_free(r.node);
@@ -692,5 +522,6 @@ int tf_cmd_relay(int argc, char **argv)
     tf_identity_free(r.identity);
     replace_config(&r, NULL);
     tf_config_free(r.first_config);
+    tf_config_free(r.flags.settings.values);
     return code;
 }

@@ -2,15 +2,30 @@
 #ifndef TF_NODE_CLI_RELAY_H
 #define TF_NODE_CLI_RELAY_H
 
-#include <jansson.h>
-
 #include "node/cli/cli.h"
+#include "node/config/config_keys.h"
+
+#define TF_RELAY_REPEATS_MAX 64u /* of --join and --allow */
+
+typedef struct tf_relay_flags {
+    tf_config_flags settings; /* the caller frees settings.values */
+    const char *config_path;
+    char store_url[TF_CONFIG_URL_MAX];
+    const char *joins[TF_RELAY_REPEATS_MAX];
+    size_t join_count;
+    tf_node_id allow[TF_RELAY_REPEATS_MAX];
+    size_t allow_count;
+    const char *services[TF_CONFIG_SERVICES_MAX];
+    size_t service_count;
+    bool print_uri;
+} tf_relay_flags;
+
+/* Fills zeroed flags. Returns an exit code. */
+int tf_relay_parse_flags(tf_relay_flags *flags, int argc, char **argv);
 
 /* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
 TF_MUST_CHECK tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_handler handler);
-/* True if the configurations differ in settings that a reload cannot change. Appends them to `names`, unless NULL. */
-bool tf_relay_needs_restart(const tf_config *a, const tf_config *b, json_t *names);
 
 /* Sends a state to the service manager, as sd_notify(3) does. Without one it does nothing. */
 void tf_relay_notify(const char *state);

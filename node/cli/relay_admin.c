@@ -52,7 +52,7 @@ static int open_listeners(tf_relay_admin *r, tf_log *log, const tf_config *confi
 {
     char why[TF_WHY_MAX];
     char room[TF_PATH_MAX + 16];
-    const tf_config_list *addresses = r->addresses.count > 0 ? &r->addresses : &config->admin.addresses;
+    const tf_config_list *addresses = r->addresses;
     admin.directory = NULL;
     for (size_t i = 0; i < addresses->count; i++) {
         if (tf_config_address_parse(&admin.address, tf_slice_str(addresses->items[i]), why) != TF_OK ||
@@ -106,6 +106,5 @@ void tf_relay_admin_stop(tf_relay_admin *r)
     tf_admin_free(r->socket);
     tf_monitor_free(r->view.monitor);
     tf_events_close(&r->view.events);
-    tf_config_list_clear(&r->addresses);
     tf_wipe(&r->token, sizeof(r->token));
 }

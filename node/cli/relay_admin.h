@@ -7,14 +7,14 @@
 
 typedef struct tf_relay_admin {
     tf_admin_view view;
-    tf_config_list addresses; /* from --admin */
+    const tf_config_list *addresses;
     tf_token_secret token;
     tf_admin *socket; /* NULL: none */
     tf_admin *listeners[TF_GATEWAY_LIST_MAX];
     bool is_exposed; /* a listener is not on loopback */
 } tf_relay_admin;
 
-/* view.events, view.node and view.data must be set. Returns an exit code. */
+/* addresses, view.events, view.node and view.data must be set. Returns an exit code. */
 int tf_relay_admin_start(tf_relay_admin *r, tf_log *log, const tf_config *config, json_t *(*reload)(void *), void *ctx);
 void tf_relay_admin_stop(tf_relay_admin *r);
 

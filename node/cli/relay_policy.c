@@ -101,8 +101,8 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
     err = tf_node_set_policies(node, &(tf_node_policies){.list = list,
                                                          .count = count,
                                                          .restricted = tf_config_has_rights(config),
-                                                         .rate = config->limits.rate,
-                                                         .rate_bytes = config->limits.rate_bytes});
+                                                         .rate = config->rate,
+                                                         .rate_bytes = config->rate_bytes});
     err = err == TF_OK ? set_traffic(node, config) : err;
     if (err == TF_OK) {
         err = tf_node_set_mesh(node, &(tf_node_mesh){config->circuits, config->circuit_rate, config->direct});

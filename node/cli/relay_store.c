@@ -3,22 +3,12 @@
 #include "node/cli/store_copy.h"
 #include "node/runtime/node_shared.h"
 
-bool tf_relay_store_option(tf_relay_store *store, const tf_options *o)
-{
-    char why[TF_WHY_MAX];
-    if (!tf_cli_take_url(store->url, o->value, why)) {
-        (void)tf_usage("relay", "--store: %s", why);
-        return false;
-    }
-    return true;
-}
-
-tf_err tf_relay_store_configure(const tf_relay_store *store, tf_config *config, char why[TF_WHY_MAX])
+tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX], tf_config *config, char why[TF_WHY_MAX])
 {
     char cause[TF_WHY_MAX];
-    if (store->url[0] != '\0') {
+    if (url[0] != '\0') {
         config->store.kind = TF_CONFIG_STORE_POSTGRES;
-        memcpy(config->store.url, store->url, sizeof(store->url));
+        memcpy(config->store.url, url, TF_CONFIG_URL_MAX);
     }
     const char *conflict = tf_config_store_conflict(config);
     if (conflict != NULL) {

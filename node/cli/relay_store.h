@@ -6,15 +6,13 @@
 #include "node/store/postgres/postgres.h"
 
 typedef struct tf_relay_store {
-    char url[TF_CONFIG_URL_MAX]; /* of --store */
-    const char *directory;       /* of the embedded store, whether or not it is used */
-    tf_store shared;             /* zero unless it is open */
+    const char *directory; /* of the embedded store, whether or not it is used */
+    tf_store shared;       /* zero unless it is open */
 } tf_relay_store;
 
-/* Takes the value of --store and erases it from the process's arguments. False: the user was told. */
-bool tf_relay_store_option(tf_relay_store *store, const tf_options *o);
 /* Applies --store to the configuration and checks the result. TF_ERR_USAGE. */
-TF_MUST_CHECK tf_err tf_relay_store_configure(const tf_relay_store *store, tf_config *config, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX], tf_config *config,
+                                              char why[TF_WHY_MAX]);
 /* Opens the store that the configuration names, and creates the node on it. Close store->shared after the node. */
 TF_MUST_CHECK tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config,
                                               const tf_node_config *settings, tf_node **out, char why[TF_WHY_MAX]);

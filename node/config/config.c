@@ -13,25 +13,12 @@ tf_err tf_config_new(tf_config **out)
     if (config == NULL) {
         return TF_ERR_NOMEM;
     }
-    config->accept = TF_ACCEPT_PINNED;
-    config->circuits = TF_MESH_CIRCUITS;
-    config->direct = true;
-    config->store = (tf_config_store){.kind = TF_CONFIG_STORE_DISK, .segment_size = TF_LOG_SEGMENT_SIZE};
-    config->limits = (tf_config_limits){.max_message = TF_MESSAGE_MAX,
-                                        .window_bytes = TF_WINDOW_BYTES,
-                                        .window_segments = TF_WINDOW_SEGMENTS,
-                                        .session_timeout = TF_SESSION_TIMEOUT,
-                                        .keepalive = TF_KEEPALIVE,
-                                        .rehandshake = TF_REHANDSHAKE_AGE,
-                                        .peers = TF_CONNECTIONS,
-                                        .instances = TF_INSTANCES_PER_PEER,
-                                        .handshakes = TF_HANDSHAKES,
-                                        .channels = TF_CHANNELS_MAX,
-                                        .store_bytes = TF_STORE_MEMORY_BYTES,
-                                        .key_phase_packets = TF_KEY_PHASE_PACKETS};
-    tf_config_gateway_init(&config->gateway);
-    config->log_level = TF_LOG_INFO;
-    config->log_format = TF_LOG_LOGFMT;
+    size_t count = 0;
+    for (const config_key *key = tf_config_keys(&count); count > 0; key++, count--) {
+        if (key->initial != 0) {
+            tf_config_store_value(key, config, key->initial);
+        }
+    }
     *out = config;
     return TF_OK;
 }
@@ -57,10 +44,12 @@ void tf_config_free(tf_config *config)
         free_access(&config->services[i].allow);
     }
     free(config->services);
-    tf_config_gateway_clear(&config->gateway);
-    tf_config_list_clear(&config->admin.addresses);
-    tf_config_list_clear(&config->admin.hosts);
-    tf_config_list_clear(&config->admin.channels);
+    size_t count = 0;
+    for (const config_key *key = tf_config_keys(&count); count > 0; key++, count--) {
+        if (key->type == CONFIG_TYPE_LIST) {
+            tf_config_list_clear((void *)((uint8_t *)config + key->offset));
+        }
+    }
     free(config->channels);
     free(config->peers);
     free(config);

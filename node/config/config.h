@@ -7,8 +7,8 @@
 
 #include "node/base/traffic.h"
 #include "node/config/config_gateway.h"
-#include "node/sys/log.h"
-#include "node/sys/uri.h"
+#include "node/sys/quantity.h"
+#include "node/twofold.h"
 #include "proto/limits.h"
 #include "proto/types.h"
 
@@ -35,24 +35,6 @@ typedef struct tf_config_peer {
     bool transit;
     bool allowed; /* by --allow */
 } tf_config_peer;
-
-typedef struct tf_config_limits {
-    uint32_t max_in_flight; /* 0: not set */
-    uint32_t max_message;
-    uint32_t window_bytes;
-    uint32_t window_segments;
-    tf_time session_timeout;
-    tf_time keepalive;
-    tf_time rehandshake;
-    uint32_t peers;
-    uint32_t instances;
-    uint32_t handshakes;
-    uint32_t channels;
-    uint32_t rate;       /* sends a second of one origin; 0: no limit */
-    uint32_t rate_bytes; /* their bytes; 0: no limit */
-    uint64_t store_bytes; /* of the store in memory */
-    uint32_t key_phase_packets;
-} tf_config_limits;
 
 #define TF_CONFIG_URL_MAX 1024u /* with its NUL */
 
@@ -131,7 +113,9 @@ typedef struct tf_config {
     tf_config_service *services;
     size_t service_count;
     tf_config_store store;
-    tf_config_limits limits;
+    tf_node_limits limits; /* max_in_flight is 0 unless it is set */
+    uint32_t rate;         /* sends a second of one origin; 0: no limit */
+    uint32_t rate_bytes;   /* their bytes; 0: no limit */
     tf_config_gateway gateway;
     tf_config_admin admin;
     tf_log_level log_level;
@@ -177,12 +161,9 @@ const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node
 /* Some [channel] section names read or write: what no section allows is forbidden. Else everything is allowed. */
 bool tf_config_has_rights(const tf_config *config);
 
-/* "250ms" and so on, "4MiB" and so on; also for flags of the command line. TF_ERR_USAGE. */
-TF_MUST_CHECK tf_err tf_duration_parse(tf_time *out, tf_slice text);
-TF_MUST_CHECK tf_err tf_size_parse(uint64_t *out, tf_slice text);
-TF_MUST_CHECK tf_err tf_count_parse(uint64_t *out, tf_slice text);
-/* True if the text has an "M" that could mean minutes or months. */
-bool tf_duration_is_ambiguous(tf_slice text);
+/* True if the configurations differ in settings that a reload cannot change. Passes the name of each to `report`. */
+bool tf_config_needs_restart(const tf_config *a, const tf_config *b, void (*report)(void *ctx, const char *name),
+                             void *ctx);
 
 /* NULL, or why the settings of [store] cannot be used with each other or with the channels. */
 const char *tf_config_store_conflict(const tf_config *config);

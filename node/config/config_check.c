@@ -130,19 +130,19 @@ static void check_store(config_parser *p)
     if (store->segment_size % SEGMENT_UNIT != 0) {
         tf_config_complain(
             p, segment_line, "%s is not a multiple of 4KiB: try %s", segment.text,
-            tf_config_number(text[0], CONFIG_TYPE_SIZE64, store->segment_size / SEGMENT_UNIT * SEGMENT_UNIT));
+            tf_config_number(text[0], CONFIG_TYPE_SIZE, store->segment_size / SEGMENT_UNIT * SEGMENT_UNIT));
     } else if (store->log_size != 0 && store->log_size < least) {
         tf_config_complain(p, line_of(CONFIG_STORE, "log_size", &p->lines),
                            "%s is less than %u segments of %s: raise log_size to %s or lower segment_size to %s",
                            say(CONFIG_STORE, "log_size", &p->lines, store->log_size).text, TF_LOG_SEGMENTS_MIN,
-                           segment.text, tf_config_number(text[0], CONFIG_TYPE_SIZE64, least),
-                           tf_config_number(text[1], CONFIG_TYPE_SIZE64, fitting));
+                           segment.text, tf_config_number(text[0], CONFIG_TYPE_SIZE, least),
+                           tf_config_number(text[1], CONFIG_TYPE_SIZE, fitting));
     } else if (store->log_size / store->segment_size > TF_LOG_FILES_MAX) {
         tf_config_complain(p, line_of(CONFIG_STORE, "log_size", &p->lines),
                            "%s is more than %u segments of %s: lower log_size to %s or raise segment_size",
                            say(CONFIG_STORE, "log_size", &p->lines, store->log_size).text, TF_LOG_FILES_MAX,
                            segment.text,
-                           tf_config_number(text[0], CONFIG_TYPE_SIZE64, TF_LOG_FILES_MAX * store->segment_size));
+                           tf_config_number(text[0], CONFIG_TYPE_SIZE, TF_LOG_FILES_MAX * store->segment_size));
     }
 }
 

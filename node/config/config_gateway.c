@@ -7,20 +7,6 @@
 #include "node/config/config_internal.h"
 #include "node/sys/text.h"
 
-void tf_config_gateway_init(tf_config_gateway *gateway)
-{
-    *gateway = (tf_config_gateway){.connections = 4096, .max_text = 64 * 1024, .joins = 50};
-}
-
-void tf_config_gateway_clear(tf_config_gateway *gateway)
-{
-    tf_config_list_clear(&gateway->token_secrets);
-    tf_config_list_clear(&gateway->token_keys);
-    tf_config_list_clear(&gateway->deny);
-    tf_config_list_clear(&gateway->addresses);
-    tf_config_list_clear(&gateway->origins);
-}
-
 tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice value, char why[TF_WHY_MAX])
 {
     if (value.len == 0 || value.len > TF_REALM_MAX) {

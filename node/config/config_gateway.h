@@ -40,8 +40,6 @@ typedef struct tf_config_gateway {
     char tls_key[TF_PATH_MAX];
 } tf_config_gateway;
 
-void tf_config_gateway_init(tf_config_gateway *gateway);
-void tf_config_gateway_clear(tf_config_gateway *gateway);
 TF_MUST_CHECK tf_err tf_config_realm_set(char realm[TF_REALM_MAX + 1], tf_slice value, char why[TF_WHY_MAX]);
 
 /* Validates and appends one path, or items separated by commas or spaces. TF_ERR_USAGE, TF_ERR_NOMEM. */

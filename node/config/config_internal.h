@@ -1,62 +1,12 @@
-/* The inside of the configuration: what is known about its keys (config_keys.c), how a file is read (config_parse.c,
- * config_section.c), and what its values have to do with each other (config_check.c). */
+/* The inside of the configuration: how values (config_value.c) and files (config_parse.c, config_section.c) are read,
+ * and what the values have to do with each other (config_check.c). */
 #ifndef TF_NODE_CONFIG_INTERNAL_H
 #define TF_NODE_CONFIG_INTERNAL_H
 
-#include "node/config/config.h"
+#include "node/config/config_keys.h"
 
-typedef enum config_section {
-    CONFIG_NODE,
-    CONFIG_LISTEN,
-    CONFIG_PEER,
-    CONFIG_CHANNEL,
-    CONFIG_SERVICE,
-    CONFIG_MESH,
-    CONFIG_STORE,
-    CONFIG_LIMITS,
-    CONFIG_LOG,
-    CONFIG_GATEWAY,
-    CONFIG_WEBSOCKET,
-    CONFIG_ADMIN,
-    CONFIG_SECTIONS
-} config_section;
-
-typedef enum config_type {
-    CONFIG_TYPE_PATH,
-    CONFIG_TYPE_ACCEPT,
-    CONFIG_TYPE_LISTEN,
-    CONFIG_TYPE_SERVICE,
-    CONFIG_TYPE_NODE_ID,
-    CONFIG_TYPE_URI,
-    CONFIG_TYPE_BOOL,
-    CONFIG_TYPE_PRIORITY,
-    CONFIG_TYPE_COPY, /* tf_routes; max: the route */
-    CONFIG_TYPE_STORE_KIND,
-    CONFIG_TYPE_URL,
-    CONFIG_TYPE_ACCESS,
-    CONFIG_TYPE_LIST, /* tf_config_list; max: its kind */
-    CONFIG_TYPE_REALM,
-    CONFIG_TYPE_COUNT, /* uint32_t */
-    CONFIG_TYPE_COUNT64,
-    CONFIG_TYPE_SIZE,  /* uint32_t */
-    CONFIG_TYPE_SIZE64,
-    CONFIG_TYPE_DURATION,
-    CONFIG_TYPE_LEVEL,
-    CONFIG_TYPE_FORMAT
-} config_type;
-
-typedef struct config_key {
-    const char *name;
-    config_section section;
-    config_type type;
-    size_t offset; /* in tf_config; of CONFIG_PEER in tf_config_peer, of CONFIG_CHANNEL in tf_config_channel */
-    uint64_t min;  /* of numbers, sizes and durations */
-    uint64_t max;
-} config_key;
-
-#define CONFIG_KEYS_MAX 64u
 #define CONFIG_NUMBER_MAX 64u /* room for a number with its unit and a NUL */
-#define CONFIG_HEAD_MAX 256u /* of a section, between its brackets */
+#define CONFIG_HEAD_MAX 256u  /* of a section, between its brackets */
 #define CONFIG_WORD_MAX 64u
 
 /* The lines where a section begins and where its keys are. 0: not there. */
@@ -73,15 +23,15 @@ typedef struct config_parser {
 
     tf_slice text; /* not read yet */
     unsigned line;
-    tf_slice rest;  /* of a line that is longer than what inih takes at once */
-    bool continued; /* what inih has now is such a rest */
-    bool mark;      /* the line was the head of a section, which inih would only tell with its first key */
-    bool marked;    /* what inih has now is a key that was made up for that */
+    tf_slice rest;              /* of a line that is longer than what inih takes at once */
+    bool continued;             /* what inih has now is such a rest */
+    bool mark;                  /* the line was the head of a section, which inih would only tell with its first key */
+    bool marked;                /* what inih has now is a key that was made up for that */
     char head[CONFIG_HEAD_MAX]; /* that head */
 
     bool in_section; /* a known one */
     config_section section;
-    config_lines lines; /* of the sections that have no name */
+    config_lines lines;          /* of the sections that have no name */
     config_lines *peer_lines;    /* of each peer */
     config_lines *channel_lines; /* of each channel */
     config_lines *service_lines;
@@ -93,9 +43,11 @@ typedef struct config_parser {
     char value[];       /* as large as the file */
 } config_parser;
 
-const config_key *tf_config_keys(size_t *count);
+/* Stores a number, switch or keyword in the key's field of `record`. */
+void tf_config_store_value(const config_key *key, void *record, uint64_t value);
 
-/* Sets one key. `record` is the tf_config, the tf_config_peer or the tf_config_channel. TF_ERR_USAGE: why; NOMEM. */
+/* Sets one key. `record` is the tf_config, or the peer, channel or service. With `p` NULL, the value comes from the
+ * command line. TF_ERR_USAGE: why; NOMEM. */
 TF_MUST_CHECK tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value,
                                    char why[TF_WHY_MAX]);
 

@@ -1,148 +1,299 @@
-/* Durations, sizes and counts, in configuration files and on the command line. */
-#include <ctype.h>
+/* Reads the value of a setting, by its type. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <strings.h>
 
+#include "handshake/node_id.h"
 #include "node/config/config_internal.h"
+#include "node/sys/uri_dial.h"
 
-#define K UINT64_C(1000)
-#define KIB UINT64_C(1024)
-#define DAY_MS (86400 * K)
-#define SCALE_MAX (K * K) /* six decimal places */
-
-/* A table of units ends with a factor of 0. */
-typedef struct unit {
-    uint64_t factor;
-    const char *names[6];
-} unit;
+#define KIB ((uint64_t)1024)
+#define TIB (KIB * KIB * KIB * KIB)
+#define DAY (86400 * TF_SECOND)
 
 bool tf_config_is_word(tf_slice text, const char *word)
 {
     return text.len == strlen(word) && (text.len == 0 || strncasecmp((const char *)text.data, word, text.len) == 0);
 }
 
-static tf_slice take_while(tf_slice *text, int (*belongs)(int))
+void tf_config_store_value(const config_key *key, void *record, uint64_t value)
 {
-    tf_slice taken = {text->data, 0};
-    for (; text->len > 0 && belongs(text->data[0]); taken.len++) {
-        *text = tf_slice_of(text->data + 1, text->len - 1);
-    }
-    return taken;
+    uint8_t byte = (uint8_t)value;
+    uint32_t narrow = (uint32_t)value;
+    const void *from = key->size == 1 ? (const void *)&byte : key->size == 4 ? (const void *)&narrow : &value;
+    TF_ASSERT(key->size == 8 || (key->size == 4 && value == narrow) || (key->size == 1 && value == byte));
+    memcpy((uint8_t *)record + key->offset, from, key->size);
 }
 
-static bool take_digits(tf_slice *text, uint64_t *value, uint64_t *scale)
-{
-    tf_slice digits = take_while(text, isdigit);
-    for (size_t i = 0; i < digits.len; i++) {
-        if (__builtin_mul_overflow(*value, 10u, value) || __builtin_add_overflow(*value, digits.data[i] - '0', value)) {
-            return false;
-        }
-        if (scale != NULL && *scale <= SCALE_MAX) {
-            *scale *= 10;
-        }
-    }
-    return digits.len > 0;
-}
+/* -- keywords ------------------------------------------------------------------------------------------------------ */
 
-static uint64_t factor_of(const unit *units, tf_slice name)
+static const struct {
+    const char *expected;
+    const char *words[4][4]; /* by value */
+} keywords[] = {
+    [CONFIG_TYPE_ACCEPT] = {"pinned or any", {[TF_ACCEPT_PINNED] = {"pinned"}, [TF_ACCEPT_ANY] = {"any"}}},
+    [CONFIG_TYPE_BOOL] = {"yes or no", {{"no", "false", "off", "0"}, {"yes", "true", "on", "1"}}},
+    [CONFIG_TYPE_PRIORITY] =
+        {"high, normal or low",
+         {[TF_PRIORITY_HIGH] = {"high"}, [TF_PRIORITY_NORMAL] = {"normal"}, [TF_PRIORITY_LOW] = {"low"}}},
+    [CONFIG_TYPE_STORE_KIND] = {"disk or memory, or postgres with a url",
+                                {[TF_CONFIG_STORE_DISK] = {"disk"},
+                                 [TF_CONFIG_STORE_MEMORY] = {"memory"},
+                                 [TF_CONFIG_STORE_POSTGRES] = {"postgres", "postgresql"}}},
+    [CONFIG_TYPE_LEVEL] = {"error, warn, info or debug",
+                           {[TF_LOG_ERROR] = {"error"},
+                            [TF_LOG_WARN] = {"warn", "warning"},
+                            [TF_LOG_INFO] = {"info"},
+                            [TF_LOG_DEBUG] = {"debug"}}},
+    [CONFIG_TYPE_FORMAT] = {"logfmt or json", {[TF_LOG_LOGFMT] = {"logfmt"}, [TF_LOG_JSON] = {"json"}}},
+};
+
+static tf_err set_keyword(const config_key *key, bool is_flag, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
-    for (; units->factor != 0; units++) {
-        for (const char *const *known = units->names; *known != NULL; known++) {
-            if (tf_config_is_word(name, *known)) {
-                return units->factor;
+    for (size_t i = 0; i < 4; i++) {
+        for (size_t k = 0; k < 4; k++) {
+            const char *word = keywords[key->type].words[i][k];
+            if (word != NULL && (is_flag ? tf_slice_eq(value, tf_slice_str(word)) : tf_config_is_word(value, word))) {
+                tf_config_store_value(key, record, i);
+                return TF_OK;
             }
         }
     }
-    return 0;
+    const char *expected = keywords[key->type].expected;
+    return is_flag
+               ? tf_why(why, "invalid value '%.*s': expected %s", (int)value.len, (const char *)value.data, expected)
+               : tf_why(why, "%s: expected %s", tf_quote(value).text, expected);
 }
 
-/* Takes a number and its unit, rounding down. Returns the unit's factor, or 0 for invalid text. The smallest unit takes
- * no fraction, because "1.000" may mean a thousand. */
-static uint64_t take_term(tf_slice *text, const unit *units, uint64_t *out)
-{
-    uint64_t whole = 0;
-    uint64_t fraction = 0;
-    uint64_t scale = 1;
-    bool ok = take_digits(text, &whole, NULL);
-    if (ok && text->len > 0 && text->data[0] == '.') {
-        *text = tf_slice_of(text->data + 1, text->len - 1);
-        ok = take_digits(text, &fraction, &scale) && scale <= SCALE_MAX;
-    }
-    (void)take_while(text, isblank);
-    uint64_t factor = factor_of(units, take_while(text, isalpha));
-    (void)take_while(text, isblank);
-    ok = ok && (scale == 1 || factor > 1) && !__builtin_mul_overflow(whole, factor, out) &&
-         !__builtin_add_overflow(*out, fraction * factor / scale, out);
-    return ok ? factor : 0;
-}
+/* -- other values -------------------------------------------------------------------------------------------------- */
 
-static tf_err parse_term(uint64_t *out, tf_slice text, const unit *units)
+static tf_err set_path(config_parser *p, char *out, tf_slice value, bool quoted, char why[TF_WHY_MAX])
 {
-    uint64_t value = 0;
-    if (take_term(&text, units, &value) == 0 || text.len > 0) {
-        return TF_ERR_USAGE;
+    if (p == NULL) { /* opening it reports what is wrong */
+        (void)snprintf(out, TF_CONFIG_PATH_MAX, "%.*s", (int)value.len, (const char *)value.data);
+        return TF_OK;
     }
-    *out = value;
+    if (value.len == 0 || value.len >= TF_CONFIG_PATH_MAX) {
+        return tf_why(why, "expected a path of 1 to %u bytes", TF_CONFIG_PATH_MAX - 1);
+    }
+    memcpy(out, value.data, value.len);
+    out[value.len] = '\0';
+    tf_config_check_path(p, out, quoted);
     return TF_OK;
 }
 
-bool tf_duration_is_ambiguous(tf_slice text)
+static tf_err set_copy(tf_config_peer *peer, const config_key *key, tf_slice value, char why[TF_WHY_MAX])
 {
-    for (size_t i = 0; i < text.len && tolower(text.data[i]) != 'h'; i++) {
-        if (text.data[i] == 'M' && (i + 1 == text.len || !isalpha(text.data[i + 1]))) {
-            return true;
-        }
+    bool standby = tf_config_is_word(value, "standby");
+    if (!standby && !tf_config_is_word(value, "always")) {
+        return tf_why(why, "%s: expected always or standby", tf_quote(value).text);
     }
-    return false;
-}
-
-tf_err tf_duration_parse(tf_time *out, tf_slice text)
-{
-    static const unit units[] = {
-        {1, {"ms", "msec", "millisecond", "milliseconds"}},
-        {K, {"s", "sec", "secs", "second", "seconds"}},
-        {60 * K, {"m", "min", "mins", "minute", "minutes"}},
-        {3600 * K, {"h", "hr", "hrs", "hour", "hours"}},
-        {DAY_MS, {"d", "day", "days"}},
-        {7 * DAY_MS, {"w", "week", "weeks"}},
-        {365 * DAY_MS, {"y", "year", "years"}},
-        {0, {NULL}},
-    };
-    uint64_t total = 0;
-    if (text.len == 0 || tf_duration_is_ambiguous(text)) {
-        return TF_ERR_USAGE;
-    }
-    for (uint64_t previous = UINT64_MAX; text.len > 0;) {
-        uint64_t ms = 0;
-        uint64_t factor = take_term(&text, units, &ms);
-        if (factor == 0 || factor >= previous || ms > TF_NEVER / TF_MS - total) {
-            return TF_ERR_USAGE;
-        }
-        total += ms;
-        previous = factor;
-    }
-    *out = total * TF_MS;
+    *(standby ? &peer->standby : &peer->always) |= (tf_routes)key->max;
     return TF_OK;
 }
 
-tf_err tf_size_parse(uint64_t *out, tf_slice text)
+static tf_err add_listen(tf_config *config, bool is_flag, tf_slice value, char why[TF_WHY_MAX])
 {
-    static const unit units[] = {
-        {1, {"", "B", "byte", "bytes"}},
-        {K, {"kB"}},
-        {K * K, {"MB"}},
-        {K * K * K, {"GB"}},
-        {K * K * K * K, {"TB"}},
-        {KIB, {"KiB", "Ki", "K"}},
-        {KIB << 10, {"MiB", "Mi", "M"}},
-        {KIB << 20, {"GiB", "Gi", "G"}},
-        {KIB << 30, {"TiB", "Ti", "T"}},
-        {0, {NULL}},
-    };
-    return parse_term(out, text, units);
+    bool none = tf_config_is_word(value, "none");
+    if (none || config->listen_none) {
+        config->listen_none = true;
+        return none && config->listen_count == 0 ? TF_OK : tf_why(why, "none cannot be combined with an address");
+    }
+    if (config->listen_count == TF_CONFIG_LISTEN_MAX) {
+        return tf_why(why, "%smore than %u addresses", is_flag ? "" : "there are ", TF_CONFIG_LISTEN_MAX);
+    }
+    tf_err err = tf_endpoint_parse(&config->listen[config->listen_count], value, true, why);
+    config->listen_count += err == TF_OK;
+    return err;
 }
 
-tf_err tf_count_parse(uint64_t *out, tf_slice text)
+static tf_err set_uri(config_parser *p, tf_config_peer *peer, tf_slice value, char why[TF_WHY_MAX])
 {
-    static const unit units[] = {{1, {""}}, {K, {"k"}}, {K * K, {"M"}}, {0, {NULL}}};
-    return parse_term(out, text, units);
+    char text[TF_URI_TEXT_MAX + 1];
+    if (value.len > TF_URI_TEXT_MAX) {
+        return tf_why(why, "longer than %u bytes", TF_URI_TEXT_MAX);
+    }
+    memcpy(text, value.data, value.len);
+    text[value.len] = '\0';
+    tf_err err = tf_uri_parse(&peer->uri, text, why);
+    peer->has_uri = err == TF_OK;
+    peer->standby |= peer->uri.standby;
+    const char *warning = peer->has_uri ? tf_uri_link_warning(&peer->uri) : NULL;
+    if (warning != NULL) {
+        tf_config_warn(p, p->pair_line, "uri: %s", warning);
+    }
+    return err;
+}
+
+static tf_err set_node_id(tf_node_id *out, tf_slice value, char why[TF_WHY_MAX])
+{
+    return tf_node_id_parse(out, value) == TF_OK
+               ? TF_OK
+               : tf_why(why, "%s is not a node id: expected %u characters a-z and 2-7, as printed by 'twofold pubkey'",
+                        tf_quote(value).text, TF_NODE_ID_TEXT_LEN);
+}
+
+/* Whom the names mean is known once the whole file was read. */
+static tf_err add_access(tf_config_access *out, tf_slice value, unsigned line)
+{
+    size_t breaks = out->text == NULL ? 0 : line - out->last_line;
+    char *text = realloc(out->text, out->text_len + breaks + value.len + 1);
+    if (text == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    memset(text + out->text_len, '\n', breaks);
+    memcpy(text + out->text_len + breaks, value.data, value.len);
+    out->text_len += breaks + value.len;
+    text[out->text_len] = '\0';
+    out->text = text;
+    out->last_line = line;
+    return TF_OK;
+}
+
+/* -- numbers ------------------------------------------------------------------------------------------------------- */
+
+const char *tf_config_number(char out[CONFIG_NUMBER_MAX], config_type type, uint64_t value)
+{
+    static const struct {
+        const char *name;
+        uint64_t factor;
+    } sizes[] = {{"TiB", TIB}, {"GiB", KIB * KIB * KIB}, {"MiB", KIB * KIB}, {"KiB", KIB}, {"B", 1}},
+      times[] = {{"d", DAY}, {"h", 3600 * TF_SECOND}, {"m", 60 * TF_SECOND}, {"s", TF_SECOND}, {"ms", TF_MS}};
+    size_t i = 0;
+    if (type == CONFIG_TYPE_COUNT || value == 0) {
+        (void)snprintf(out, CONFIG_NUMBER_MAX, "%" PRIu64, value);
+    } else if (type == CONFIG_TYPE_DURATION) {
+        for (; value % times[i].factor != 0; i++) {
+        }
+        (void)snprintf(out, CONFIG_NUMBER_MAX, "%" PRIu64 "%s", value / times[i].factor, times[i].name);
+    } else {
+        for (; value % sizes[i].factor != 0; i++) {
+        }
+        (void)snprintf(out, CONFIG_NUMBER_MAX, "%" PRIu64 "%s", value / sizes[i].factor, sizes[i].name);
+    }
+    return out;
+}
+
+static tf_err parse_number(uint64_t *out, const config_key *key, tf_slice value, char why[TF_WHY_MAX])
+{
+    char min[CONFIG_NUMBER_MAX];
+    char max[CONFIG_NUMBER_MAX];
+    tf_err err = TF_OK;
+    const char *kind = "a number";
+    if (memchr(value.data, ',', value.len) != NULL) {
+        return tf_why(why, "%s: a comma is ambiguous: use a decimal point and no thousands separator",
+                      tf_quote(value).text);
+    }
+    if (key->type == CONFIG_TYPE_DURATION && tf_duration_is_ambiguous(value)) {
+        return tf_why(why, "%s: M is ambiguous: write m for minutes, or 30d for a month", tf_quote(value).text);
+    }
+    if (key->type == CONFIG_TYPE_DURATION) {
+        err = tf_duration_parse(out, value);
+        kind = "a duration with its unit (ms, s, m, h or d)";
+    } else if (key->type == CONFIG_TYPE_COUNT) {
+        err = tf_count_parse(out, value);
+    } else {
+        err = tf_size_parse(out, value);
+        kind = "a size (in bytes, or with B, KiB, MiB, GiB, kB, MB or GB)";
+    }
+    if (err == TF_OK && *out >= key->min && *out <= key->max) {
+        return TF_OK;
+    }
+    return tf_why(why, "%s: expected %s from %s to %s", tf_quote(value).text, kind,
+                  tf_config_number(min, key->type, key->min), tf_config_number(max, key->type, key->max));
+}
+
+static tf_err set_number(const config_key *key, void *record, tf_slice value, char why[TF_WHY_MAX])
+{
+    uint64_t number = TF_NEVER;
+    bool forever = strcmp(key->name, "dedup_age") == 0 &&
+                   (tf_config_is_word(value, "forever") || tf_config_is_word(value, "never"));
+    tf_err err = forever ? TF_OK : parse_number(&number, key, value, why);
+    if (err == TF_OK) {
+        tf_config_store_value(key, record, number);
+    }
+    return err;
+}
+
+/* Removes the quotes around a value and a # comment after it. */
+static tf_err unwrap(tf_slice *value, char why[TF_WHY_MAX])
+{
+    const uint8_t *text = value->data;
+    if (value->len == 0 || (text[0] != '"' && text[0] != '\'')) {
+        size_t len = 0;
+        while (len < value->len && !(text[len] == '#' && (len == 0 || text[len - 1] <= ' '))) {
+            len++;
+        }
+        *value = tf_config_trim(tf_slice_of(text, len));
+        return TF_OK;
+    }
+    const uint8_t *end = memchr(text + 1, text[0], value->len - 1);
+    if (end == NULL) {
+        return tf_why(why, "the closing quote is missing, or follows \" ;\", which starts a comment");
+    }
+    size_t len = (size_t)(end - text) - 1;
+    tf_slice rest = tf_config_trim(tf_slice_of(end + 1, value->len - len - 2));
+    *value = tf_config_trim(tf_slice_of(text + 1, len));
+    return rest.len == 0 || rest.data[0] == '#' || rest.data[0] == ';'
+               ? TF_OK
+               : tf_why(why, "unexpected %s after the closing quote", tf_quote(rest).text);
+}
+
+/* The value may hold a password, so no error quotes it. */
+static tf_err set_url(char out[TF_CONFIG_URL_MAX], tf_slice value, char why[TF_WHY_MAX])
+{
+    if (unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= TF_CONFIG_URL_MAX) {
+        return tf_why(why, "expected a URL of 1 to %u bytes, with or without quotes", TF_CONFIG_URL_MAX - 1);
+    }
+    memcpy(out, value.data, value.len);
+    out[value.len] = '\0';
+    return TF_OK;
+}
+
+tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value, char why[TF_WHY_MAX])
+{
+    void *field = (uint8_t *)record + key->offset;
+    bool quoted = value.len > 0 && value.data[0] == '"';
+    bool literal = p == NULL || key->type == CONFIG_TYPE_ACCESS || key->type == CONFIG_TYPE_URL ||
+                   (key->type == CONFIG_TYPE_PATH && !quoted); /* may hold # and ' */
+    if (!literal && unwrap(&value, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    switch (key->type) {
+    case CONFIG_TYPE_PATH:
+        return set_path(p, field, value, quoted, why);
+    case CONFIG_TYPE_ACCEPT:
+    case CONFIG_TYPE_BOOL:
+    case CONFIG_TYPE_PRIORITY:
+    case CONFIG_TYPE_STORE_KIND:
+    case CONFIG_TYPE_LEVEL:
+    case CONFIG_TYPE_FORMAT:
+        return set_keyword(key, p == NULL, record, value, why);
+    case CONFIG_TYPE_LISTEN:
+        return add_listen(record, p == NULL, value, why);
+    case CONFIG_TYPE_SERVICE:
+        return tf_config_service_address(record, value, why);
+    case CONFIG_TYPE_NODE_ID:
+        return set_node_id(field, value, why);
+    case CONFIG_TYPE_URI:
+        TF_ASSERT(p != NULL);
+        return set_uri(p, record, value, why);
+    case CONFIG_TYPE_COPY:
+        return set_copy(record, key, value, why);
+    case CONFIG_TYPE_URL:
+        return set_url(field, value, why);
+    case CONFIG_TYPE_ACCESS:
+        TF_ASSERT(p != NULL);
+        return add_access(field, value, p->pair_line);
+    case CONFIG_TYPE_LIST:
+        return tf_config_list_add(field, (tf_config_list_kind)key->max, value, why);
+    case CONFIG_TYPE_REALM:
+        return tf_config_realm_set(field, value, why);
+    case CONFIG_TYPE_COUNT:
+    case CONFIG_TYPE_SIZE:
+    case CONFIG_TYPE_DURATION:
+        return set_number(key, record, value, why);
+    }
+    TF_UNREACHABLE();
 }

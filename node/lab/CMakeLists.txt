@@ -39,6 +39,7 @@ tf_library(tf_scenario
         scenario_words.c
         verdict.c
     LINK
+        tf_node
         tf_paths
         tf_proto
         m

@@ -43,11 +43,6 @@ typedef enum tf_scenario_unit {
     TF_UNIT_PER_SECOND /* thousandths */
 } tf_scenario_unit;
 
-/* A word as a number with its unit; false: it is none. */
-bool tf_scenario_number(const char *word, tf_scenario_unit unit, uint64_t *out);
-/* How such a number is written. */
-const char *tf_scenario_unit_example(tf_scenario_unit unit);
-
 /* The next word, "" when there is none; it is used up. */
 const char *tf_scenario_next(tf_scenario_parser *p);
 /* The same, but it stays the next. */

@@ -4,84 +4,34 @@
 #include <stdio.h>
 
 #include "node/lab/scenario_internal.h"
-
-typedef struct unit {
-    const char *suffix;
-    uint64_t scale;
-} unit;
-
-#define UNITS_MAX 7
+#include "node/sys/quantity.h"
 
 static const struct {
     const char *example;
-    unit units[UNITS_MAX];
+    const tf_unit *accepted; /* NULL: those that errors show */
+    tf_unit shown[6];
 } kinds[] = {
-    [TF_UNIT_NONE] = {"nothing", {{NULL, 0}}},
+    [TF_UNIT_NONE] = {"nothing", NULL, {{0, {NULL}}}},
     [TF_UNIT_TIME] = {"a duration such as 250ms, 1.5s or 2m",
-                      {{"us", 1}, {"ms", 1000}, {"s", 1000000}, {"m", 60000000}, {"min", 60000000}, {"h", 3600000000}}},
-    [TF_UNIT_PERCENT] = {"a percentage such as 5%", {{"%", 10000}}},
-    [TF_UNIT_BITS] = {"a rate such as 300kbit or 10mbit", {{"kbit", 1000}, {"mbit", 1000000}, {"gbit", 1000000000}}},
+                      tf_duration_units,
+                      {{1, {"us"}}, {1000, {"ms"}}, {1000000, {"s"}}, {60000000, {"min"}}, {3600000000, {"h"}}}},
+    [TF_UNIT_PERCENT] = {"a percentage such as 5%", NULL, {{10000, {"%"}}}},
+    [TF_UNIT_BITS] = {"a rate such as 300kbit or 10mbit",
+                      NULL,
+                      {{1000, {"kbit"}}, {1000000, {"mbit"}}, {1000000000, {"gbit"}}}},
     [TF_UNIT_BYTES] = {"a size such as 200, 64KiB or 1MB",
-                       {{"", 1}, {"B", 1}, {"kB", 1000}, {"KiB", 1024}, {"MB", 1000000}, {"MiB", 1048576}}},
-    [TF_UNIT_COUNT] = {"a number", {{"", 1}}},
-    [TF_UNIT_PER_SECOND] = {"a rate such as 500/s", {{"/s", 1000}}},
+                       tf_size_units,
+                       {{1, {"B"}}, {1000, {"kB"}}, {1024, {"KiB"}}, {1000000, {"MB"}}, {1048576, {"MiB"}}}},
+    [TF_UNIT_COUNT] = {"a number", tf_count_units, {{1, {""}}}},
+    [TF_UNIT_PER_SECOND] = {"a rate such as 500/s", NULL, {{1000, {"/s"}}}},
 };
 
-const char *tf_scenario_unit_example(tf_scenario_unit which)
+static tf_err parse_number(uint64_t *out, tf_slice word, tf_scenario_unit which)
 {
-    return kinds[which].example;
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
-static uint64_t scale_of(const char *suffix, tf_scenario_unit which)
-{
-    for (size_t i = 0; i < UNITS_MAX && kinds[which].units[i].suffix != NULL; i++) {
-        if (tf_scenario_is_word(suffix, kinds[which].units[i].suffix)) {
-            return kinds[which].units[i].scale;
-        }
+    if (tf_quantity_parse(out, word, kinds[TF_UNIT_COUNT].shown) == TF_OK && *out == 0) {
+        return TF_OK; /* zero needs no unit */
     }
-    return 0;
-}
-
-bool tf_scenario_number(const char *word, tf_scenario_unit which, uint64_t *out)
-{
-    uint64_t whole = 0;
-    const char *at = word;
-    if (!is_digit(*at)) {
-        return false;
-    }
-    for (; is_digit(*at); at++) {
-        if (whole > UINT64_C(100000000000)) {
-            return false;
-        }
-        whole = 10 * whole + (uint64_t)(*at - '0');
-    }
-    const char *fraction = at;
-    if (*at == '.') {
-        fraction = ++at;
-        while (is_digit(*at)) {
-            at++;
-        }
-        if (at == fraction) {
-            return false;
-        }
-    }
-    uint64_t scale = scale_of(at, which);
-    bool is_bare_zero = whole == 0 && *at == '\0';
-    if (scale == 0 && !is_bare_zero) {
-        return false;
-    }
-    uint64_t part = scale;
-    *out = scale == 0 ? 0 : whole > UINT64_MAX / 2 / scale ? UINT64_MAX : whole * scale;
-    for (; *out != UINT64_MAX && is_digit(*fraction); fraction++) {
-        part /= 10;
-        *out += part * (uint64_t)(*fraction - '0');
-    }
-    return true;
+    return tf_quantity_parse(out, word, kinds[which].accepted != NULL ? kinds[which].accepted : kinds[which].shown);
 }
 
 bool tf_scenario_is_word(const char *a, const char *b)
@@ -123,13 +73,13 @@ void tf_scenario_error(tf_scenario_parser *p, const char *format, ...)
 static void tell_bound(tf_scenario_parser *p, const char *what, const char *word, tf_scenario_unit which, uint64_t bound,
                        bool is_least)
 {
-    const unit *units = kinds[which].units;
+    const tf_unit *units = kinds[which].shown;
     size_t best = 0;
-    for (size_t i = 1; i < UNITS_MAX && units[i].suffix != NULL; i++) {
-        best = bound % units[i].scale == 0 ? i : best;
+    for (size_t i = 1; units[i].factor != 0; i++) {
+        best = bound % units[i].factor == 0 ? i : best;
     }
     tf_scenario_error(p, "%s %s: too %s; %" PRIu64 "%s is the %s", what, word, is_least ? "small" : "large",
-                      bound / units[best].scale, units[best].suffix, is_least ? "minimum" : "maximum");
+                      bound / units[best].factor, units[best].names[0], is_least ? "minimum" : "maximum");
 }
 
 bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenario_unit which, const uint64_t range[2],
@@ -140,12 +90,13 @@ bool tf_scenario_take_number(tf_scenario_parser *p, const char *what, tf_scenari
         tf_scenario_error(p, "%s: missing value; expected %s", what, kinds[which].example);
         return false;
     }
-    if (!tf_scenario_number(word, which, out)) {
+    tf_err err = parse_number(out, tf_slice_str(word), which);
+    if (err == TF_ERR_USAGE) {
         tf_scenario_error(p, "%s %s: expected %s", what, word, kinds[which].example);
         return false;
     }
-    if (*out < range[0] || *out > range[1]) {
-        bool is_low = *out < range[0];
+    if (err != TF_OK || *out < range[0] || *out > range[1]) {
+        bool is_low = err == TF_OK && *out < range[0];
         tell_bound(p, what, word, which, range[is_low ? 0 : 1], is_low);
         return false;
     }

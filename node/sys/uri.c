@@ -4,6 +4,7 @@
 
 #include "handshake/node_id.h"
 #include "handshake/offer.h"
+#include "node/sys/quantity.h"
 #include "node/sys/uri_dial.h"
 #include "paths/egress.h"
 
@@ -114,17 +115,10 @@ static tf_err parse_bind_mode(tf_uri *uri, tf_slice value, bool *given, char why
 
 static tf_err parse_duration(tf_time *out, const char *name, tf_slice value, char why[TF_WHY_MAX])
 {
-    tf_time span = 0;
-    size_t at = 0;
     if (*out != 0) {
         return tf_why(why, "%s= is given twice", name);
     }
-    for (; at < value.len && at < 4 && value.data[at] >= '0' && value.data[at] <= '9'; at++) {
-        span = 10 * span + (tf_time)(value.data[at] - '0') * TF_SECOND;
-    }
-    int unit = at + 1 == value.len ? value.data[at] : 0;
-    *out = unit == 's' ? span : unit == 'm' ? 60 * span : unit == 'h' ? 3600 * span : 0;
-    if (*out == 0 || *out > TF_URI_DURATION_MAX) {
+    if (tf_duration_parse(out, value) != TF_OK || *out == 0 || *out > TF_URI_DURATION_MAX || *out % TF_SECOND != 0) {
         return tf_why(why, "%s= is %s: expected 1s to 1h, such as 30s or 5m", name, tf_quote(value).text);
     }
     return TF_OK;
@@ -232,22 +226,15 @@ static tf_err parse_yes_no(const char *name, tf_slice value, bool *given, char w
 
 static tf_err parse_max_delay(uint32_t *out_ms, tf_slice value, char why[TF_WHY_MAX])
 {
-    uint64_t ms = 0;
-    size_t at = 0;
+    tf_time delay = 0;
     if (*out_ms != 0) {
         return tf_why(why, "max-delay= is given twice");
     }
-    for (; at < value.len && at < 6 && value.data[at] >= '0' && value.data[at] <= '9'; at++) {
-        ms = 10 * ms + (uint64_t)(value.data[at] - '0');
-    }
-    tf_slice unit = at > 0 ? tf_slice_of(value.data + at, value.len - at) : value;
-    if (!tf_slice_eq(unit, tf_slice_str("ms"))) {
-        ms *= tf_slice_eq(unit, tf_slice_str("s")) ? 1000 : tf_slice_eq(unit, tf_slice_str("m")) ? 60000 : 0;
-    }
-    if (ms < TF_MAX_DELAY_MS_MIN || ms > TF_MAX_DELAY_MS_MAX) {
+    if (tf_duration_parse(&delay, value) != TF_OK || delay < TF_MAX_DELAY_MS_MIN * TF_MS ||
+        delay > TF_MAX_DELAY_MS_MAX * TF_MS) {
         return tf_why(why, "max-delay= is %s: expected 10ms to 1m, such as 300ms or 2s", tf_quote(value).text);
     }
-    *out_ms = (uint32_t)ms;
+    *out_ms = (uint32_t)(delay / TF_MS);
     return TF_OK;
 }
 

@@ -60,9 +60,10 @@ static void put_channel(FILE *out, const tf_config *config, const tf_config_chan
     put_access(out, config, "write", &channel->write);
 }
 
-static void put_limits(FILE *out, const tf_config_limits *l)
+static void put_limits(FILE *out, const tf_config *config)
 {
-    (void)fprintf(out, "[limits]\nrate=%" PRIu32 "\nrate_bytes=%" PRIu32 "\n", l->rate, l->rate_bytes);
+    const tf_node_limits *l = &config->limits;
+    (void)fprintf(out, "[limits]\nrate=%" PRIu32 "\nrate_bytes=%" PRIu32 "\n", config->rate, config->rate_bytes);
     put_number(out, "max_in_flight", l->max_in_flight, 1, "");
     put_number(out, "max_message", l->max_message, 1, "");
     put_number(out, "window_bytes", l->window_bytes, 1, "");
@@ -96,7 +97,7 @@ static void put_config(FILE *out, const tf_config *config)
     (void)fprintf(out, "[store]\nkind=%s\n", config->store.kind == TF_CONFIG_STORE_MEMORY ? "memory" : "disk");
     put_number(out, "segment_size", config->store.segment_size, 1, "");
     put_number(out, "log_size", config->store.log_size, 1, "");
-    put_limits(out, &config->limits);
+    put_limits(out, config);
     TF_ASSERT((unsigned)config->log_level < sizeof(levels) / sizeof(levels[0]));
     (void)fprintf(out, "[log]\nlevel=%s\nformat=%s\n", levels[config->log_level],
                   config->log_format == TF_LOG_JSON ? "json" : "logfmt");

@@ -59,7 +59,7 @@ static void run_size(tf_slice in)
         TF_ASSERT(is_untouched(&value, sizeof(value)));
         return;
     }
-    (void)tf_config_number(text, CONFIG_TYPE_SIZE64, value);
+    (void)tf_config_number(text, CONFIG_TYPE_SIZE, value);
     TF_ASSERT(tf_size_parse(&again, tf_slice_str(text)) == TF_OK && again == value);
 }
 
@@ -102,7 +102,7 @@ static void run_uri(tf_slice in)
     }
     TF_ASSERT(value.standby != TF_ROUTES_BOTH);
     (void)tf_uri_format(&value, out[0]);
-    TF_ASSERT(strlen(out[0]) <= strlen(text)); /* the shortest */
+    TF_ASSERT(strlen(out[0]) <= strlen(text) + 2); /* the shortest, but max-delay=1.5s becomes 1500ms */
     TF_ASSERT(tf_uri_parse(&again, out[0], why) == TF_OK);
     TF_ASSERT(tf_node_id_eq(&value.node, &again.node) && tf_endpoint_eq(&value.stream, &again.stream));
     TF_ASSERT(tf_endpoint_eq(&value.datagram, &again.datagram) && value.standby == again.standby);

@@ -64,6 +64,11 @@ def test_configuration_page_has_every_key(_world):
     assert keys and not missing, missing
 
 
+def test_help_has_the_flag_of_every_setting(world):
+    flags = set(re.findall(r'\.flag = {\d+, "([\w-]+)"', text_of("node", "config", "config_keys.c")))
+    assert flags and {f"--{flag}" for flag in flags} <= options_in_help(world, "relay"), flags
+
+
 def test_configuration_page_example_grants_the_stated_rights(world):
     text = re.search(r"```ini\n(.*?)```", text_of("deploy", "docs", "configuration.md"), re.S)[1]
     relay = world.relay("-c", world.write("relay.conf", text.replace("CLIENT_ID", world.id("gateway"))))

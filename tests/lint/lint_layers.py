@@ -36,7 +36,7 @@ NODE = {
     "mesh": ["rpc", "router", "store", "hub", "client"],
     "": ["rpc", "router", "store", "hub", "mesh"],
     "runtime": ["", *CORE],
-    "config": ["store/log"],
+    "config": ["", "store/log"],
     "spool": ["store/log"],
     "http": [],
     "monitor": ["", "runtime", "mesh"],

@@ -62,6 +62,8 @@ tf_unit_test(test_node_client_batch tf_node)
 tf_unit_test(test_node_dial tf_node)
 tf_unit_test(test_node_cli_reports tf_cli)
 tf_unit_test(test_node_config tf_app)
+tf_unit_test(test_node_settings tf_app)
+target_compile_definitions(test_node_settings PRIVATE DEPLOY_DIR="${PROJECT_SOURCE_DIR}/deploy")
 tf_unit_test(test_node_config_faults tf_app)
 target_link_options(test_node_config_faults PRIVATE
     -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=free) # of the objects that are linked in

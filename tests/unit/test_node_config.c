@@ -123,8 +123,8 @@ START_TEST(config_every_key_is_read)
     ck_assert_uint_eq(config->limits.channels, 8);
     ck_assert_uint_eq(config->limits.store_bytes, (uint64_t)2 << 30);
     ck_assert_uint_eq(config->limits.key_phase_packets, 1000);
-    ck_assert_uint_eq(config->limits.rate, 500);
-    ck_assert_uint_eq(config->limits.rate_bytes, 3000000);
+    ck_assert_uint_eq(config->rate, 500);
+    ck_assert_uint_eq(config->rate_bytes, 3000000);
     ck_assert_int_eq(config->log_level, TF_LOG_DEBUG);
     ck_assert_int_eq(config->log_format, TF_LOG_JSON);
     tf_config_free(config);

@@ -111,6 +111,7 @@ START_TEST(uri_good_texts_are_read_and_printed_the_shortest_way)
         {AT "[2001:db8::1]:7420", NULL},
         {AT "h:1?redial-max=1h&keepalive=90s", NULL},
         {AT "h:1?keepalive=60s", AT "h:1?keepalive=1m"},
+        {AT "h:1?redial-max=0.5h&keepalive=1min30s", AT "h:1?redial-max=30m&keepalive=90s"},
         {AT "h:1?uplinks=auto", NULL},
         {AT "h:1?uplinks=wlan0,ppp*,eth?,w[12],e,f,g,fifteen-letters", NULL},
         {AT "h:1?uplinks=wlan0,ww*&metered=wwan0&copies=all", NULL},
@@ -230,6 +231,7 @@ START_TEST(uri_bad_texts_say_what_is_wrong)
         {AT "h:1?redial-max=0s", "expected 1s to 1h"},
         {AT "h:1?redial-max=61m", "expected 1s to 1h"},
         {AT "h:1?redial-max=5ms", "expected 1s to 1h"},
+        {AT "h:1?keepalive=1.5s", "expected 1s to 1h"},
         {AT "h:1?stream-bind=a&", "option \"\" has no value"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
@@ -305,6 +307,7 @@ START_TEST(uri_keeps_bond_and_max_delay)
         {TWO "&metered=b&bond=yes&max-delay=10ms", NULL, {true, 10}},
         {AT "h:1?uplinks=auto&max-delay=1500ms", NULL, {false, 1500}},
         {AT "h:1?uplinks=ppp*&max-delay=2000ms", AT "h:1?uplinks=ppp*&max-delay=2s", {false, 2000}},
+        {TWO "&max-delay=1.5s", TWO "&max-delay=1500ms", {false, 1500}},
         {TWO "&max-delay=60s", TWO "&max-delay=1m", {false, 60000}},
         {AT "h:1?max-delay=1s&stream-bind=a&datagram-bind=b&metered=b", TWO "&metered=b&max-delay=1s", {false, 1000}},
     };
