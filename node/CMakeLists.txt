@@ -214,11 +214,4 @@ tf_library(tf_node
 
 include(program.cmake)
 
-# The lab's simulator runs threads as coroutines, which musl does not provide.
-include(CheckFunctionExists)
-check_function_exists(makecontext TF_HAS_MAKECONTEXT)
-if(TF_HAS_MAKECONTEXT)
-    add_subdirectory(lab)
-else()
-    message(STATUS "The C library has no makecontext: twofold-lab and the tests are not built")
-endif()
+add_subdirectory(lab)

@@ -1,6 +1,6 @@
 add_subdirectory(sim)
 
-# Scripts rely on the released paths of these programs in the build tree.
+# Scripts rely on the released path of twofold-lab in the build tree.
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/harness)
 
 # Models of what hurts packets: pure, for whoever carries them.
@@ -12,7 +12,7 @@ tf_library(tf_hurt
         tf_proto
         tf_sim_support
 )
-# What hurts packets and bytes on their way: in the programs below and in the laboratory.
+# What hurts packets and bytes on their way: in the lab and in tests/harness.
 tf_library(tf_impair
     SOURCES
         forwarder_bind.c
@@ -44,8 +44,6 @@ tf_library(tf_scenario
         tf_proto
         m
 )
-tf_program(tf-forwarder SOURCES forwarder.c forwarder_control.c LINK tf_impair)
-tf_program(tf-path SOURCES path.c path_command.c LINK tf_impair)
 tf_program(twofold-lab
     SOURCES
         lab.c
@@ -67,7 +65,7 @@ tf_program(twofold-lab
     LINK
         tf_scenario
         tf_impair
-        tf_sim_nodes
+        tf_sim_cluster
         tf_node
 )
 install(TARGETS twofold-lab RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})

@@ -1,4 +1,4 @@
-/* The parts of tf-forwarder, a user-space forwarder of TCP and UDP between a client and a relay that can hurt both on
+/* A user-space forwarder of TCP and UDP between a client and a relay that can hurt both on
  * demand. Needs no privileges. Directions: up is from the client to the relay, down is back.
  *
  * Every queue is bounded; what does not fit is not read (TCP) or dropped and counted (UDP). Errors of single sockets
@@ -42,7 +42,6 @@ typedef struct tf_fwd_address {
 
 typedef struct tf_fwd_tcp tf_fwd_tcp;
 typedef struct tf_fwd_udp tf_fwd_udp;
-typedef struct tf_fwd_control tf_fwd_control;
 
 /* What all parts use; outlives them. */
 typedef struct tf_fwd_common {
@@ -100,19 +99,5 @@ void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_fwd_faul
 /* The relay sees every client at a new port from now on, as after a NAT has forgotten it. */
 void tf_fwd_udp_rebind(tf_fwd_udp *udp);
 void tf_fwd_udp_stats(const tf_fwd_udp *udp, FILE *out);
-
-/* Commands, one a line; each is answered by one line: "ok", "error: ..." or what was asked for. */
-typedef struct tf_fwd_target {
-    tf_fwd_common *common;
-    tf_fwd_tcp *tcp;
-    tf_fwd_udp *udp;
-} tf_fwd_target;
-
-/* False when the command is none. Writes one line to answer, if that is not NULL. The line is split up in place. */
-bool tf_fwd_command(const tf_fwd_target *target, char *line, FILE *answer);
-/* Listens on the unix stream socket at path (NULL: none; an old socket there is replaced) and, if asked for, on stdin,
- * whose end then ends the program. NULL on failure. */
-tf_fwd_control *tf_fwd_control_new(const tf_fwd_target *target, const char *path, bool from_stdin);
-void tf_fwd_control_free(tf_fwd_control *control);
 
 #endif

@@ -130,7 +130,7 @@ static bool space_new(const tf_lab_net *net, space *out)
     return setns(net->home, CLONE_NEWNET) == 0 && good;
 }
 
-static bool set_address(int control, unsigned long what, const char *device, const char *address)
+static bool set_address(int control, uint16_t what, const char *device, const char *address)
 {
     struct ifreq request = {0};
     struct sockaddr_in in = {.sin_family = AF_INET};

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -48,7 +49,7 @@ static void become(const tf_lab *lab, uint32_t node, int out_fd)
         dup2(out_fd >= 0 ? out_fd : null, STDOUT_FILENO) < 0 || !lab->kind->enter(lab->net, node)) {
         _exit(70);
     }
-    (void)close_range(STDERR_FILENO + 1, ~0u, 0);
+    (void)syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, 0); /* musl has no wrapper */
 }
 
 static void write_config(const tf_lab *lab, uint32_t node, const char *path)

@@ -358,7 +358,7 @@ static void make_world(sim *m)
     disk_weather weather = {.least = SYNC_LEAST, .spread = SYNC_SPREAD};
     m->mesh = tf_scenario_is_mesh(m->s) ? mesh_new(m->s->seed, &handlers) : NULL;
     m->cluster = m->mesh != NULL ? mesh_cluster(m->mesh) : cluster_new(m->s->seed, &handlers);
-    m->disk = disk_new(DISK_REAL, "lab", m->s->seed, tf_edge_mem());
+    m->disk = disk_new(DISK_SLOW, "lab", m->s->seed, tf_edge_mem());
     disk_set_weather(m->disk, cluster_now(m->cluster), &weather);
     m->relay = make_relay(m);
     for (uint32_t i = 0; i < m->s->node_count; i++) {

@@ -1,4 +1,4 @@
-/* The parts of tf-path, an emulated point-to-point IP path between two network namespaces: a TUN device in each, and
+/* An emulated point-to-point IP path between two network namespaces: a TUN device in each, and
  * between them delay, jitter, loss, a rate with a queue, repeats, a longest length and holes, each direction by itself;
  * at end a a NAT that can forget (path_nat.h).
  * For kernels without netem; needs CAP_NET_ADMIN. Way 0 goes from end a to end b, way 1 back.
@@ -7,8 +7,6 @@
  * and counted. One thread. Not for packets of which the path should know more than IP, TCP and UDP headers. */
 #ifndef TF_TESTS_HARNESS_PATH_H
 #define TF_TESTS_HARNESS_PATH_H
-
-#include <stdio.h>
 
 #include "node/lab/burst.h"
 #include "node/lab/path_nat.h"
@@ -89,8 +87,5 @@ uint64_t tf_path_now(void);
 void tf_path_read(tf_path *path, size_t end);
 /* What is due goes out; a device that is down or full loses it. When the next is due, TF_PATH_NEVER if none waits. */
 uint64_t tf_path_deliver(tf_path *path);
-
-/* One command line, split up in place; false: it is none, and nothing was changed. "stats" answers one line to out. */
-bool tf_path_command(tf_path *path, char *line, FILE *out);
 
 #endif

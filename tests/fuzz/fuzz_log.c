@@ -6,11 +6,11 @@
  * Input: one byte (how it is read), one byte (from where), then files: number, kind, count of groups, groups. */
 #include <stdlib.h>
 
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/store/log/commit_log.h"
 #include "node/store/log/log_file.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/lossy_files.h"
 
 #define KEY UINT64_C(0x0123456789abcdef)
 #define FILES_MAX 5u

@@ -7,11 +7,11 @@
 #include <xxhash.h>
 
 #include "node/base/name.h"
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/spool/spool.h"
 #include "node/store/log/commit_log.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/lossy_files.h"
 
 #define BLOCK 4096u
 #define SEALED 504u

@@ -1,5 +1,5 @@
 """A field laboratory: network namespaces joined by two or three paths with emulated delay, loss, rates and holes
-(node/lab/path.c), and optionally a NAT on the way. Needs root, iproute2, /dev/net/tun; the NAT nftables and
+(tests/harness/path.c), and optionally a NAT on the way. Needs root, iproute2, /dev/net/tun; the NAT nftables and
 conntrack. Everything is named after this process and removed at the end; what a killed run left is removed first.
 
     with field.Lab(delay=10) as lab:                  # RTT 20 ms on both paths

@@ -58,14 +58,9 @@ def simulated(world, *arguments):
     return lab(world, "--twofold", world.path("not there"), "--mode", "sim", *arguments)
 
 
-def told(program):
-    """What it said, but for AddressSanitizer's remark on coroutines, which are announced to it."""
-    return re.sub(r"==\d+==WARNING: ASan doesn't fully support makecontext/swapcontext .*\n", "", program.err.text())
-
-
 def output(program):
     status = program.wait()
-    assert status == lib.OK and told(program) == "", f"{status}: {told(program)}"
+    assert status == lib.OK and program.err.text() == "", f"{status}: {program.err.text()}"
     return program.out.text()
 
 
@@ -87,8 +82,8 @@ def test_each_bad_day_ends_well_in_virtual_time(world):
     def wrong_with(name):
         program = simulated(world, "--json", os.path.join(SCENARIOS, name + ".scenario"))
         status = program.wait()
-        if status != lib.OK or told(program) != "":
-            return f"{name}: status {status}: {told(program)}"
+        if status != lib.OK or program.err.text() != "":
+            return f"{name}: status {status}: {program.err.text()}"
         run = json.loads(program.out.text())
         messages = sum(flow["messages"] for flow in run["flows"])
         good = run["mode"] == "sim" and run["held"] and run["totals"]["delivered"] + run["totals"]["lost"] == messages
@@ -134,7 +129,7 @@ def test_what_is_broken_is_broken_in_each_mode(world):
             status = program.wait()
             if mode == "namespaces" and status == lib.UNREACHABLE:
                 continue
-            assert status == lib.NEGATIVE, f"{name}, {mode}: {status}: {told(program)}"
+            assert status == lib.NEGATIVE, f"{name}, {mode}: {status}: {program.err.text()}"
             seen[mode] = verdict(json.loads(program.out.text()))
         assert all(each == seen["sim"] for each in seen.values()), f"{name}: {seen}"
         assert seen["sim"][0] is False, name

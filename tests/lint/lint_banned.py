@@ -35,7 +35,6 @@ def main():
     tree = lint.Tree()
     for path in tree.ending(".c", ".h"):
         timeless = path.startswith(("tests/unit/", "tests/sim/", "node/lab/sim/")) or tree.is_pure(path)
-        timeless = timeless and "files_vfs" not in path  # SQLite's sleep, which the simulator wraps
         for number, line in enumerate(tree.code(path).splitlines(), 1):
             for name in CALL.findall(line):
                 if name in BANNED:

@@ -21,10 +21,9 @@ def commands(tree):
         entries = {os.path.relpath(entry["file"], tree.root): entry["command"] for entry in json.load(file)}
     for path, command in entries.items():
         if not path.startswith("tests/"):
-            compilers = COMPILERS[:1] if path.startswith("node/lab/") else COMPILERS  # no lab with musl
             words = shlex.split(command.replace("-isystem ", "-isystem"))
             flags = [word for word in words if word.startswith(("-D", "-I", "-isystem", "-W", "-std"))]
-            yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in compilers)
+            yield from ([compiler, "-fsyntax-only", "-Werror", *flags, *host, path] for compiler in COMPILERS)
 
 
 def main():

@@ -16,6 +16,15 @@ function(tf_seeds few)
     endif()
 endfunction()
 
+# Threads as coroutines: who links it has these in place of the C library's (threads.h).
+tf_library(tf_sim_threads SOURCES nodes/threads.c nodes/threads_calls.c LINK tf_sim_support)
+foreach(call pthread_create pthread_join pthread_mutex_init pthread_mutex_destroy pthread_mutex_lock pthread_mutex_unlock
+             pthread_cond_init pthread_cond_destroy pthread_cond_wait pthread_cond_timedwait pthread_cond_signal
+             pthread_cond_broadcast sched_yield nanosleep clock_gettime)
+    target_link_options(tf_sim_threads PUBLIC LINKER:--wrap=${call})
+endforeach()
+# The lab's simulator, plus the disk store on a faulty disk.
+tf_library(tf_sim_nodes SOURCES nodes/disk_files.c nodes/disk_real.c LINK tf_sim_cluster tf_sim_threads tf_lossy_files)
 tf_library(tf_sim_refs
     SOURCES
         refs/app.c
@@ -74,7 +83,7 @@ endif()
 tf_test(sim_latency sim 600 ${seeds})
 tf_program(sim_link_day SOURCES sim_link_day.c traffic.c ends.c LINK tf_sim_net tf_support tf_paths)
 tf_test(sim_link_day sim 600)
-tf_program(sim_disk SOURCES nodes/sim_disk.c nodes/sim_disk_model.c LINK tf_sim_disk PkgConfig::SQLITE)
+tf_program(sim_disk SOURCES nodes/sim_disk.c nodes/sim_disk_model.c LINK tf_sim_nodes PkgConfig::SQLITE)
 tf_seeds(8)
 tf_test(sim_disk sim 600 ${seeds})
 tf_program(sim_cluster SOURCES nodes/sim_cluster.c nodes/sim_cluster_world.c LINK tf_sim_nodes PkgConfig::CHECK)

@@ -30,6 +30,20 @@ tf_library(tf_session_pair SOURCES session_pair.c LINK tf_router tf_support)
 # Apart from the rest: who links it has these calls in place of the C library's.
 tf_library(tf_faulty_sockets SOURCES faulty_sockets.c LINK tf_support)
 
+# Apart from the rest, which does not link the product's edges.
+tf_library(tf_lossy_files
+    SOURCES
+        files_vfs.c
+        files_vfs_lock.c
+        lossy_disk.c
+        lossy_files.c
+        lossy_inode.c
+        lossy_names.c
+    LINK
+        tf_node
+        tf_sim_support
+)
+
 # Preloaded into programs of any build, so it has no sanitizer.
 add_library(machine MODULE machine.c)
 target_compile_definitions(machine PRIVATE _GNU_SOURCE)

@@ -4,10 +4,10 @@
 
 #include <errno.h>
 
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/store/log/commit_log.h"
 #include "tests/support/check_main.h"
+#include "tests/support/lossy_files.h"
 
 #define WORLD_LSNS 4096u
 #define WORLD_SEGMENT (256u << 10)

@@ -4,10 +4,10 @@
 
 #include <stdio.h>
 
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/spool/spool.h"
 #include "tests/support/check_main.h"
+#include "tests/support/lossy_files.h"
 
 #define MESSAGES 4096u
 #define NOW_MS 1700000000000

@@ -7,13 +7,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/lab/sim/files_vfs.h"
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/store/disk/disk.h"
 #include "node/store/index/db.h"
 #include "node/sys/edge_mem.h"
 #include "tests/support/check_main.h"
+#include "tests/support/files_vfs.h"
+#include "tests/support/lossy_files.h"
 #include "tests/support/sample.h"
 #include "tests/unit/store_lookup.h"
 

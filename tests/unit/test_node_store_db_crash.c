@@ -1,7 +1,7 @@
 /* node/store/db on a disk that loses what was not synced: whatever operation the power goes off at, what is there is a
  * prefix of the batches, with every batch whose commit was told (P1); a full or failing disk loses nothing of it. */
-#include "node/lab/sim/files_vfs.h"
-#include "node/lab/sim/lossy_files.h"
+#include "tests/support/files_vfs.h"
+#include "tests/support/lossy_files.h"
 #include "tests/support/sample.h"
 #include "tests/unit/db_world.h"
 

@@ -5,11 +5,11 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "node/lab/sim/files_vfs.h"
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/store/disk/disk.h"
 #include "tests/support/check_main.h"
+#include "tests/support/files_vfs.h"
+#include "tests/support/lossy_files.h"
 #include "tests/unit/store_lookup.h"
 
 #define VFS "lossy-memory"

@@ -6,10 +6,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
 #include "node/store/log/files.h"
 #include "tests/support/check_main.h"
+#include "tests/support/lossy_files.h"
 
 /* One of the two disks. */
 typedef struct place {

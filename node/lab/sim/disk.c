@@ -1,9 +1,8 @@
 #include "node/lab/sim/disk.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
-#include "node/lab/sim/disk_internal.h"
+#include "node/lab/sim/disk_kind.h"
 
 void disk_mix(disk *d, uint64_t value)
 {
@@ -20,27 +19,13 @@ void *disk_get(size_t size)
     return memory;
 }
 
-void disk_die(const disk *d, const char *what)
-{
-    (void)fprintf(stderr, "disk %s of seed %llu, at %llu us: %s\n", d->name, (unsigned long long)d->seed,
-                  (unsigned long long)d->now, what);
-    abort();
-}
-
-disk *disk_new(disk_kind kind, const char *name, uint64_t seed, const tf_mem *mem)
+disk *disk_new(const disk_kind *kind, const char *name, uint64_t seed, const tf_mem *mem)
 {
     disk *d = disk_get(sizeof(*d));
     *d = (disk){.kind = kind, .name = name, .seed = seed, .mem = mem};
     tf_test_random_init(&d->random, seed);
-    switch (kind) {
-    case DISK_SLOW:
-        disk_slow_new(d);
-        return d;
-    case DISK_REAL:
-        disk_real_new(d);
-        return d;
-    }
-    TF_UNREACHABLE();
+    kind->create(d);
+    return d;
 }
 
 void disk_free(disk *d)
@@ -49,11 +34,7 @@ void disk_free(disk *d)
         return;
     }
     TF_ASSERT(!d->is_open);
-    if (d->kind == DISK_SLOW) {
-        disk_slow_free(d);
-    } else {
-        disk_real_free(d);
-    }
+    d->kind->destroy(d);
     free(d);
 }
 
@@ -61,18 +42,14 @@ void disk_set_weather(disk *d, tf_time now, const disk_weather *weather)
 {
     d->now = now;
     d->weather = *weather;
-    if (d->kind == DISK_SLOW) {
-        disk_slow_weather(d);
-    } else {
-        disk_real_weather(d);
-    }
+    d->kind->weather(d);
 }
 
 bool disk_start_cut(disk *d, tf_time now, bool small, uint64_t n)
 {
     TF_ASSERT(!d->is_open);
     d->now = now;
-    d->is_open = d->kind == DISK_SLOW ? n == UINT64_MAX && disk_slow_start(d) : disk_real_start(d, small, n);
+    d->is_open = d->kind->start(d, small, n);
     disk_mix(d, d->is_open ? 1 : 2);
     return d->is_open;
 }
@@ -90,7 +67,7 @@ bool disk_is_open(const disk *d)
 tf_store disk_store(disk *d)
 {
     TF_ASSERT(d->is_open);
-    return d->kind == DISK_SLOW ? disk_slow_store(d) : disk_real_store(d);
+    return d->kind->store(d);
 }
 
 void disk_advance(disk *d, tf_time now)
@@ -99,11 +76,7 @@ void disk_advance(disk *d, tf_time now)
     if (!d->is_open) {
         return;
     }
-    if (d->kind == DISK_SLOW) {
-        disk_slow_advance(d);
-    } else {
-        disk_real_advance(d);
-    }
+    d->kind->advance(d);
 }
 
 tf_time disk_deadline(const disk *d)
@@ -111,18 +84,14 @@ tf_time disk_deadline(const disk *d)
     if (!d->is_open) {
         return TF_NEVER;
     }
-    return d->kind == DISK_SLOW ? disk_slow_deadline(d) : disk_real_deadline(d);
+    return d->kind->deadline(d);
 }
 
 static void end(disk *d, tf_time now, disk_end how)
 {
     TF_ASSERT(d->is_open);
     d->now = now;
-    if (d->kind == DISK_SLOW) {
-        disk_slow_end(d);
-    } else {
-        disk_real_end(d, how);
-    }
+    d->kind->end(d, how);
     d->is_open = false;
     disk_mix(d, 3 + (uint64_t)how);
 }
@@ -147,7 +116,7 @@ bool disk_peek_channel(disk *d, tf_slice channel, tf_store_channel *out)
     if (!d->is_open) {
         return false;
     }
-    tf_store store = d->kind == DISK_SLOW ? disk_slow_inner(d) : disk_real_store(d);
+    tf_store store = d->kind->store(d);
     return store.table->channel_find(store.ctx, channel, out) == TF_OK;
 }
 
@@ -157,11 +126,7 @@ bool disk_peek(disk *d, tf_slice channel, uint64_t seq, tf_stored *out)
     if (!disk_peek_channel(d, channel, &found) || seq < found.first || seq > found.head) {
         return false;
     }
-    if (d->kind == DISK_REAL) {
-        return disk_real_peek(d, found.number, seq, out);
-    }
-    tf_store store = disk_slow_inner(d);
-    return store.table->read(store.ctx, found.number, seq, out) == TF_STORE_HERE;
+    return d->kind->peek(d, found.number, seq, out);
 }
 
 uint64_t disk_trace(const disk *d)

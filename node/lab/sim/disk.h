@@ -1,26 +1,19 @@
-/* The store of a simulated relay and the disk below it, in virtual time. Two kinds, so that most seeds are cheap and some
- * are whole:
- *
- * DISK_SLOW   the store in memory behind slow_store.h: commits that take time, are refused, survive a crash or not
- * DISK_REAL   the store on disk (node/store/disk/disk.h), the very objects that the relay runs, threads included, on
- *             lossy_files.h and SQLite on files_vfs.h. Its threads are coroutines that this file drives (threads.h): they
- *             run one at a time, what runs next follows from the seed, and what writes or syncs takes virtual time. What
- *             the caller's thread does to the disk (opening, looking up old keys) takes none.
+/* The store of a simulated relay and the disk below it, in virtual time. DISK_SLOW is the memory store behind
+ * slow_store.h: commits take time, can be refused, and may or may not survive a crash. The tests add DISK_REAL, which runs
+ * the disk store (tests/sim/nodes/disk_real.h).
  *
  * The host's turn: disk_advance(d, now) at each event, before the hub runs (the store's `poll` then has its news), and
  * again after the hub ran (what it submitted begins); disk_deadline says when it must come back. All disks of a world are
- * given the same times. Everything follows from the seed and the calls. Not thread-safe; one world at a time may have
- * DISK_REAL disks. What breaks a promise of the store ends the program with the disk's name and seed. */
+ * given the same times. Everything follows from the seed and the calls. Not thread-safe. */
 #ifndef TF_TESTS_SIM_NODES_DISK_H
 #define TF_TESTS_SIM_NODES_DISK_H
 
 #include "node/lab/sim/support.h"
 #include "node/store/store.h"
 
-typedef enum disk_kind {
-    DISK_SLOW,
-    DISK_REAL
-} disk_kind;
+typedef struct disk_kind disk_kind;
+extern const disk_kind disk_slow_kind;
+#define DISK_SLOW (&disk_slow_kind)
 
 /* What may go wrong from now on; all zero: an instant, healthy disk. Odds in 1/1000. */
 typedef struct disk_weather {
@@ -39,7 +32,7 @@ typedef struct disk disk;
 /* The disk, empty, without a store; `name` tells disks of a world apart (a VFS is registered under it), and must outlive
  * it. `mem` is for the store, which gives all of it back when it is closed (SLOW: when the disk is freed). Ends the
  * program when there is no memory. */
-disk *disk_new(disk_kind kind, const char *name, uint64_t seed, const tf_mem *mem);
+disk *disk_new(const disk_kind *kind, const char *name, uint64_t seed, const tf_mem *mem);
 void disk_free(disk *d); /* no store is open; NULL is fine */
 
 void disk_set_weather(disk *d, tf_time now, const disk_weather *weather);

@@ -1,63 +1,68 @@
 /* The cheap kind: the store in memory, which outlives the process that has it. */
 #include <stdlib.h>
 
-#include "node/lab/sim/disk_internal.h"
+#include "node/lab/sim/disk_kind.h"
 #include "node/lab/sim/slow_store.h"
 
-struct disk_slow {
-    slow_store store;
-};
-
-void disk_slow_new(disk *d)
+static void create(disk *d)
 {
-    d->slow = disk_get(sizeof(*d->slow));
-    slow_init(&d->slow->store, &d->random, d->mem);
+    d->state = disk_get(sizeof(slow_store));
+    slow_init(d->state, &d->random, d->mem);
 }
 
-void disk_slow_free(disk *d)
+static void destroy(disk *d)
 {
-    slow_free(&d->slow->store);
-    free(d->slow);
+    slow_free(d->state);
+    free(d->state);
 }
 
-void disk_slow_weather(disk *d)
+static void set_weather(disk *d)
 {
-    slow_store *s = &d->slow->store;
+    slow_store *s = d->state;
     s->least = d->weather.least;
     s->spread = d->weather.spread;
     s->refusals = d->weather.refusals;
     s->later = d->weather.later;
-    s->refuses = d->weather.failing ? TF_REFUSAL_UNAVAILABLE : d->weather.full ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_NONE;
+    s->refuses = d->weather.failing ? TF_REFUSAL_UNAVAILABLE
+                 : d->weather.full  ? TF_REFUSAL_STORE_FULL
+                                    : TF_REFUSAL_NONE;
 }
 
-bool disk_slow_start(disk *d)
+static bool start(disk *d, bool small, uint64_t cut)
 {
-    d->slow->store.now = d->now;
-    return !d->weather.failing;
+    slow_store *s = d->state;
+    (void)small;
+    s->now = d->now;
+    return cut == UINT64_MAX && !d->weather.failing;
 }
 
-tf_store disk_slow_store(disk *d)
+static tf_store get_store(disk *d)
 {
-    return slow_get(&d->slow->store);
+    return slow_get(d->state);
 }
 
-void disk_slow_advance(disk *d)
+static void advance(disk *d)
 {
-    d->slow->store.now = d->now;
+    slow_store *s = d->state;
+    s->now = d->now;
     disk_mix(d, d->random.state); /* drawn from by each submit, read and commit */
 }
 
-tf_time disk_slow_deadline(const disk *d)
+static tf_time deadline(const disk *d)
 {
-    return slow_deadline(&d->slow->store);
+    return slow_deadline(d->state);
 }
 
-void disk_slow_end(disk *d)
+static void end(disk *d, disk_end how)
 {
-    slow_crash(&d->slow->store);
+    (void)how;
+    slow_crash(d->state);
 }
 
-tf_store disk_slow_inner(disk *d)
+static bool peek(disk *d, uint64_t channel, uint64_t seq, tf_stored *out)
 {
-    return d->slow->store.inner;
+    const slow_store *s = d->state;
+    return s->inner.table->read(s->inner.ctx, channel, seq, out) == TF_STORE_HERE;
 }
+
+const disk_kind disk_slow_kind = {create, destroy, set_weather, start, get_store, advance, deadline, end, peek};

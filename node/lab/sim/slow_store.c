@@ -145,7 +145,7 @@ static void slow_get_stats(void *ctx, tf_store_stats *out)
 
 void slow_init(slow_store *s, tf_test_random *random, const tf_mem *mem)
 {
-    tf_memory_store_config config = {.mem = mem, .hash_key = tf_test_random_u64(random)};
+    tf_memory_store_config config = {.mem = mem, .hash_key = tf_test_random_u64(random), .bytes_max = UINT64_MAX};
     *s = (slow_store){.random = random, .due = TF_NEVER};
     tf_err err = tf_memory_store_new(&s->memory, &config);
     TF_ASSERT(err == TF_OK);

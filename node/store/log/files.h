@@ -1,5 +1,5 @@
 /* The disk as the store sees it: one table of functions with a context, so that tests can put another disk below it
- * (node/lab/sim/lossy_files.h). Implementation on real files: tf_disk_files below.
+ * (tests/support/lossy_files.h). Implementation on real files: tf_disk_files below.
  *
  * Names are relative to one directory, of TF_FILE_NAME_MAX bytes at most, without "." and ".." parts; at most one
  * folder deep ("log/0000000000000001.log"); folders have no "/" at the end, and "" is the directory itself.

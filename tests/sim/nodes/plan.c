@@ -131,7 +131,7 @@ void plan_make(plan *p, uint64_t seed, world_size size)
     p->loss = p->healthy && p->well == TF_ROUTE_DATAGRAM && one_in(&r, 2) ? 1 + draw(&r, LOSS_MAX) : 0;
 }
 
-void plan_set_disk(plan *p, disk_kind kind)
+void plan_set_disk(plan *p, const disk_kind *kind)
 {
     p->any_disk = false;
     p->disk = kind;
@@ -215,7 +215,7 @@ size_t plan_steps(const plan *p, step steps[STEPS_MAX])
 void plan_print(const plan *p, const step *steps, size_t count, FILE *to)
 {
     (void)fprintf(to, "/* sim_nodes --script: seed %" PRIu64 " size %s disk %s */\nstatic const step script[] = {\n",
-                  p->seed, size_name(p->size), p->any_disk ? "any" : DISK_NAMES[p->disk]);
+                  p->seed, size_name(p->size), p->any_disk ? "any" : DISK_NAMES[p->disk == DISK_REAL]);
     for (size_t i = 0; i < count; i++) {
         (void)fprintf(to, "    {%s, %" PRIu64 ", %u, %" PRIu32 ", %" PRIu64 "},\n", step_name(steps[i].kind),
                       (uint64_t)steps[i].at, steps[i].target, steps[i].salt, (uint64_t)steps[i].span);
@@ -252,7 +252,7 @@ static bool read_head(const char *text, plan *p)
     }
     plan_make(p, strtoull(seed, NULL, 10), found);
     if (strcmp(kind, "any") != 0) {
-        plan_set_disk(p, strcmp(kind, DISK_NAMES[DISK_REAL]) == 0 ? DISK_REAL : DISK_SLOW);
+        plan_set_disk(p, strcmp(kind, "real") == 0 ? DISK_REAL : DISK_SLOW);
     }
     return true;
 }

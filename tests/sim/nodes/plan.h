@@ -6,7 +6,7 @@
 
 #include <stdio.h>
 
-#include "node/lab/sim/disk.h"
+#include "tests/sim/nodes/disk_real.h"
 
 #define STEPS_MAX 1024u
 #define PLAN_RELAYS_MAX 3u
@@ -59,7 +59,7 @@ typedef enum filter_kind { FILTER_NONE, FILTER_FAIR, FILTER_TINY, FILTER_FULL } 
 typedef struct plan {
     uint64_t seed;
     world_size size;
-    disk_kind disk;
+    const disk_kind *disk;
     bool any_disk; /* the disk was the seed's choice */
     unsigned relays;
     unsigned clients;
@@ -87,7 +87,7 @@ typedef struct plan {
 
 /* size SIZE_ANY: the seed's choice. */
 void plan_make(plan *p, uint64_t seed, world_size size);
-void plan_set_disk(plan *p, disk_kind kind);
+void plan_set_disk(plan *p, const disk_kind *kind);
 /* Returns how many; sorted by `at`. */
 size_t plan_steps(const plan *p, step steps[STEPS_MAX]);
 

@@ -27,7 +27,7 @@ typedef struct batch {
     uint64_t first, last;
     world_size size;
     bool any_disk;
-    disk_kind disk;
+    const disk_kind *disk;
     unsigned jobs;
     time_t until; /* 0: no limit */
 } batch;

@@ -11,9 +11,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/lab/sim/disk.h"
-#include "node/lab/sim/threads.h"
+#include "tests/sim/nodes/disk_real.h"
 #include "tests/sim/nodes/sim_disk_model.h"
+#include "tests/sim/nodes/threads.h"
 #include "tests/sim/seeds.h"
 
 #define SEEDS_DEFAULT 120u
@@ -31,7 +31,7 @@ typedef struct sim {
     uint64_t seed;
     tf_test_random random;
     tf_test_heap heap;
-    disk_kind kind;
+    const disk_kind *kind;
     disk *disk;
     model model;
     tf_time now;

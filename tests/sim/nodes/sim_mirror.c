@@ -4,6 +4,7 @@
 
 #include "node/lab/sim/cluster.h"
 #include "node/mesh/mirror.h"
+#include "tests/sim/nodes/disk_real.h"
 #include "tests/sim/seeds.h"
 
 #define RELAYS 3u

@@ -1,12 +1,12 @@
 /* tf-forwarder: forwards TCP and UDP from one port to a relay, and stalls, cuts, delays, drops, repeats and reorders on
- * demand. See usage() and node/lab/README.md. */
-#include "node/lab/forwarder.h"
-
+ * demand. See usage() and tests/harness/README.md. */
 #include <errno.h>
 #include <getopt.h>
 #include <netdb.h>
 #include <signal.h>
 #include <stdlib.h>
+
+#include "tests/harness/forwarder_control.h"
 
 #define FAULTS_MAX 16
 

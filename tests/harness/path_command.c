@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "node/lab/path.h"
+#include "tests/harness/path_command.h"
 
 #define WORDS_MAX 3
 

@@ -1,7 +1,8 @@
 /* What the store has for a disk: the lossy one, behind operations that take time and fail. Their odds are 0 in good weather,
  * in which nothing is drawn for them. */
-#include "node/lab/sim/disk_internal.h"
-#include "node/lab/sim/threads.h"
+#include "tests/sim/nodes/disk_files.h"
+
+#include "tests/sim/nodes/threads.h"
 
 #define WRITE_SPAN 20u /* microseconds, of a write that is waited for at all */
 

@@ -1,10 +1,10 @@
-#include "node/lab/sim/files_vfs.h"
+#include "tests/support/files_vfs.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <time.h>
 
-#include "node/lab/sim/files_vfs_internal.h"
+#include "tests/support/files_vfs_internal.h"
 
 static _Thread_local int last_error;
 

@@ -1,5 +1,5 @@
 /* Files of the lossy disk apart from their names: what is read, what is on the disk, and what lies between. */
-#include "node/lab/sim/lossy_internal.h"
+#include "tests/support/lossy_internal.h"
 
 #include <stdlib.h>
 

@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <sqlite3.h>
 
-#include "node/lab/sim/files_vfs.h"
+#include "tests/support/files_vfs.h"
 
 #define TF_VFS_REGIONS_MAX 1024
 

@@ -1,10 +1,10 @@
 /* The table of the lossy disk. */
-#include "node/lab/sim/lossy_files.h"
+#include "tests/support/lossy_files.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
-#include "node/lab/sim/lossy_internal.h"
+#include "tests/support/lossy_internal.h"
 
 struct tf_file {
     tf_lossy_inode *inode;

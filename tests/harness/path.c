@@ -1,6 +1,4 @@
-/* tf-path: one emulated path between two network namespaces. See usage() and node/lab/README.md. */
-#include "node/lab/path.h"
-
+/* tf-path: one emulated path between two network namespaces. See usage() and tests/harness/README.md. */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/if.h>
@@ -12,6 +10,8 @@
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+
+#include "tests/harness/path_command.h"
 
 #define LINE_MAX_BYTES 256
 #define NS_PER_SECOND 1000000000u

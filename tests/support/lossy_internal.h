@@ -4,8 +4,8 @@
 
 #include <pthread.h>
 
-#include "node/lab/sim/lossy_files.h"
 #include "node/lab/sim/support.h"
+#include "tests/support/lossy_files.h"
 
 #define TF_LOSSY_NAMES_MAX 512u
 #define TF_LOSSY_FOLDERS_MAX 8u

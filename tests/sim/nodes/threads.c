@@ -1,4 +1,4 @@
-#include "node/lab/sim/threads.h"
+#include "tests/sim/nodes/threads.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -10,7 +10,7 @@
 #include <ucontext.h>
 
 #include "node/lab/sim/support.h"
-#include "node/lab/sim/threads_calls.h"
+#include "tests/sim/nodes/threads_calls.h"
 
 #if defined(__SANITIZE_ADDRESS__)
 #define IS_ADDRESS_SANITIZED

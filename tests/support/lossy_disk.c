@@ -1,5 +1,5 @@
 /* The lossy disk as a test handles it: faults, crashes, and what is on it. */
-#include "node/lab/sim/lossy_internal.h"
+#include "tests/support/lossy_internal.h"
 
 #include <stdlib.h>
 

@@ -1,6 +1,6 @@
 /* Calls of threads and time go to threads.c between threads_begin and threads_end, else to the C library: a program may
  * have a simulator, and at other times real threads. */
-#include "node/lab/sim/threads_calls.h"
+#include "tests/sim/nodes/threads_calls.h"
 
 #include <sched.h>
 

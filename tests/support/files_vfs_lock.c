@@ -2,7 +2,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#include "node/lab/sim/files_vfs_internal.h"
+#include "tests/support/files_vfs_internal.h"
 
 /* SQLite hands out its own type, which every file of ours begins with. */
 static tf_vfs_file *file_of(sqlite3_file *base)

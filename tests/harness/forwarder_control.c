@@ -6,7 +6,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "node/lab/forwarder.h"
+#include "tests/harness/forwarder_control.h"
 
 #define LINE_MAX_BYTES 256u
 #define WORDS_MAX 4

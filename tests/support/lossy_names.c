@@ -1,5 +1,5 @@
 /* Names and folders of the lossy disk. */
-#include "node/lab/sim/lossy_internal.h"
+#include "tests/support/lossy_internal.h"
 
 #include <stdio.h>
 #include <stdlib.h>
