@@ -25,7 +25,7 @@ const char *tf_endpoint_format(const tf_endpoint *endpoint, char out[TF_ENDPOINT
 /* From an address. */
 void tf_endpoint_from_address(tf_endpoint *out, const tf_address *address);
 
-/* A literal as an address. TF_ERR_USAGE: it is a name (node/resolve looks it up). */
+/* A literal as an address. TF_ERR_USAGE: it is a name (node/sys/resolve looks it up). */
 TF_MUST_CHECK tf_err tf_endpoint_literal(const tf_endpoint *endpoint, tf_address *out);
 
 bool tf_endpoint_eq(const tf_endpoint *a, const tf_endpoint *b);

@@ -1,4 +1,4 @@
-"""Checks that the library and the programs compile without warnings for 32-bit ARM and with musl (A4).
+"""Checks that the library and the programs compile without warnings for 32-bit ARM and with musl.
 
 The check is syntax-only, so the host's headers stand in for the target's dependencies.
 """

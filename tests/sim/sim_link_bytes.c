@@ -1,4 +1,4 @@
-/* Byte budgets of sparse traffic (R9), failover with and without the savings of L13, and rescue counts (R11).
+/* Byte budgets of sparse traffic, failover with and without the savings of L13, and rescue counts.
  * tests/bench/bytes measures the same budgets with a real TCP stack. */
 #include "tests/sim/scenario.h"
 

@@ -1,4 +1,4 @@
-/* Where tests of node/hub_objects begin: a node, an object of the program that embeds it, and a raw peer that knows it. */
+/* Where tests of node/rpc/hub_objects begin: a node, an object of the program that embeds it, and a raw peer that knows it. */
 #ifndef TF_TESTS_UNIT_APP_OBJECTS_H
 #define TF_TESTS_UNIT_APP_OBJECTS_H
 

@@ -1,4 +1,4 @@
-/* A database in a folder of its own, and batches of made-up messages, for the tests of node/store/db. Message `seq` of a
+/* A database in a folder of its own, and batches of made-up messages, for the tests of node/store/index/db. Message `seq` of a
  * channel is always the same, so that whoever reads it knows what it must be. */
 #ifndef TF_TESTS_UNIT_DB_WORLD_H
 #define TF_TESTS_UNIT_DB_WORLD_H

@@ -1,4 +1,4 @@
-/* A commit log on a disk that can fail, with a model of what it must hold: for the tests of node/store/commit_log. */
+/* A commit log on a disk that can fail, with a model of what it must hold: for the tests of node/store/log/commit_log. */
 #ifndef TF_TESTS_UNIT_LOG_WORLD_H
 #define TF_TESTS_UNIT_LOG_WORLD_H
 

@@ -1,4 +1,4 @@
-/* An invalid argument or limit returns an error and never ends the host program (A10). */
+/* An invalid argument or limit returns an error and never ends the host program. */
 #include "tests/unit/library_world.h"
 
 #define INVALID(call) ck_assert((call) == TF_ERR_USAGE)

@@ -1,4 +1,4 @@
-/* The library inside a host program: its resources, signals, threads and log (A10). */
+/* The library inside a host program: its resources, signals, threads and log. */
 #include <fcntl.h>
 #include <glob.h>
 #include <openssl/err.h>

@@ -1,4 +1,4 @@
-/* node/admin: the socket, requests, answers piece by piece; node/node_rejection. */
+/* node/admin: the socket, requests, answers piece by piece; node/runtime/node_rejection. */
 #include <errno.h>
 #include <event2/event.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* node/client_names, and what is asked of names: publish in each session, withdraw, lookup, refs. */
+/* node/client/client_names, and what is asked of names: publish in each session, withdraw, lookup, refs. */
 #include "tests/support/check_main.h"
 #include "tests/unit/client_relay.h"
 #include "tests/unit/raw_names.h"

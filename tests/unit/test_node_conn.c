@@ -1,4 +1,4 @@
-/* node/conn: one connection, and how it ends (D1, D14). */
+/* node/rpc/conn: one connection, and how it ends (D1, D14). */
 #include "tests/support/check_main.h"
 #include "tests/unit/hub_world.h"
 

@@ -122,7 +122,7 @@ static uint64_t copies_by(const tf_peer_stats *stats, tf_route route)
     return stats->routes[route].stats.sent_segments + stats->routes[route].stats.received_segments;
 }
 
-/* R10: neither our copies nor the peer's use a route on standby. */
+/* Neither our copies nor the peer's use a route on standby. */
 START_TEST(dialler_route_on_standby_gets_no_copies_while_the_other_flows)
 {
     static const struct {

@@ -1,4 +1,4 @@
-/* A13: a new directory is durable only once its parent is synced. */
+/* A new directory is durable only once its parent is synced. */
 #include <sys/stat.h>
 
 #include "tests/unit/library_world.h"

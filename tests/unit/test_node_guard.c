@@ -1,4 +1,4 @@
-/* node/guard: the order guard of S7, alone and in random histories against a model client. */
+/* node/hub/guard: the order guard of S7, alone and in random histories against a model client. */
 #include <stdlib.h>
 
 #include "node/hub/guard.h"

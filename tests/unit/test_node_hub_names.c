@@ -1,4 +1,4 @@
-/* node/hub_names: `publish`, `lookup` and `refs` of the root. */
+/* node/hub/hub_names: `publish`, `lookup` and `refs` of the root. */
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_names.h"
 

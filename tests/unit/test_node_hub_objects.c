@@ -1,4 +1,4 @@
-/* node/hub_objects: objects and promises of a program that embeds the node. */
+/* node/rpc/hub_objects: objects and promises of a program that embeds the node. */
 #include "tests/unit/app_objects.h"
 
 /* -- calls --------------------------------------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* node/hub_objects: how many calls may wait for the program (P7). */
+/* node/rpc/hub_objects: how many calls may wait for the program (P7). */
 #include "tests/unit/app_objects.h"
 
 /* A connection has a quarter; what is refused does not pass what comes behind it (P6). */

@@ -1,4 +1,4 @@
-/* Requests that wait for a lookup (A9), and what a delete does to those that are under way (O9). */
+/* Requests that wait for a lookup, and what a delete does to those that are under way. */
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 

@@ -1,4 +1,4 @@
-/* node/rate, and the rates of sends that the hub keeps with it (S7, S9). */
+/* node/base/rate, and the rates of sends that the hub keeps with it (S7, S9). */
 #include "node/base/rate.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"

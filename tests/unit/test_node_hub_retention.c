@@ -1,4 +1,4 @@
-/* node/hub_retention: what is kept how long (S12). */
+/* node/hub/hub_retention: what is kept how long (S12). */
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 

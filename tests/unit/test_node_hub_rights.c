@@ -1,4 +1,4 @@
-/* node/hub_rights and node/hub_access: who may read and write which channels, and what changes when that does. */
+/* node/hub/hub_rights and node/hub/hub_access: who may read and write which channels, and what changes when that does. */
 #include "node/hub/hub_rights.h"
 #include "tests/support/check_main.h"
 #include "tests/unit/hub_world.h"

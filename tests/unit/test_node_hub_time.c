@@ -1,4 +1,4 @@
-/* O2: retention and de-duplication follow elapsed time, whatever the wall clock does (S2, S12). */
+/* Retention and de-duplication follow elapsed time, whatever the wall clock does (S2, S12). */
 #include "tests/support/check_main.h"
 #include "tests/unit/raw_room.h"
 

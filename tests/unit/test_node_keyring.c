@@ -1,4 +1,4 @@
-/* node/keyring: which keys are found by which name, and when they go. */
+/* node/runtime/keyring: which keys are found by which name, and when they go. */
 #include "node/lab/sim/support.h"
 #include "node/runtime/keyring.h"
 #include "tests/support/check_main.h"

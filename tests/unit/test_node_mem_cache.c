@@ -1,4 +1,4 @@
-/* node/mem_cache: memory as every core expects it, whatever was kept. */
+/* node/sys/mem_cache: memory as every core expects it, whatever was kept. */
 #include "node/sys/mem_cache.h"
 #include "tests/support/check_main.h"
 

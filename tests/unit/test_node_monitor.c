@@ -19,7 +19,6 @@ static const struct {
     {"DUDU", "degraded", true, false},
 };
 
-/* U2 */
 START_TEST(health_needs_two_independent_paths)
 {
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {

@@ -1,4 +1,4 @@
-/* node/store/arena: what is taken stays apart, and costs few allocations. */
+/* node/store/memory/arena: what is taken stays apart, and costs few allocations. */
 #include <stdalign.h>
 
 #include "node/lab/sim/support.h"

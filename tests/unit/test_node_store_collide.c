@@ -1,4 +1,4 @@
-/* node/channel, node/store/catalog and node/store/memory where names and keys share their hashes (poor_hash.c): each is
+/* node/hub/channel, node/store/catalog and node/store/memory where names and keys share their hashes (poor_hash.c): each is
  * told from the others, and its end takes none of them along. */
 #include <stdlib.h>
 
@@ -12,7 +12,7 @@ static const char *const same[] = {"a", "c", "e", "g"}; /* one hash; "b" has the
 
 static const tf_node_id origin = {{1}};
 
-/* -- node/channel -------------------------------------------------------------------------------------------------- */
+/* -- node/hub/channel -------------------------------------------------------------------------------------------------- */
 
 START_TEST(channels_of_one_hash_are_told_apart_whatever_ends_first)
 {

@@ -1,4 +1,4 @@
-/* node/store/commit_log: what was acked is replayed, exactly and in order, whatever happened to the disk. */
+/* node/store/log/commit_log: what was acked is replayed, exactly and in order, whatever happened to the disk. */
 #include "node/store/log/log_file.h"
 #include "tests/unit/log_world.h"
 

@@ -1,4 +1,4 @@
-/* node/store/commit_log and log_room: bounds, the reserve, full disks, large groups, recycling; and calls of several
+/* node/store/log/commit_log and log_room: bounds, the reserve, full disks, large groups, recycling; and calls of several
  * threads at once, on real files. */
 #include <pthread.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* node/store/db: what is applied is there, once, after a reopening too; what is trimmed goes; what is lost has a name. */
+/* node/store/index/db: what is applied is there, once, after a reopening too; what is trimmed goes; what is lost has a name. */
 #include "tests/unit/db_world.h"
 
 START_TEST(db_new_is_empty)

@@ -1,4 +1,4 @@
-/* node/store/db_block and db_part: what is written is read again, and what was changed is not. */
+/* node/store/index/db_block and db_part: what is written is read again, and what was changed is not. */
 #include <xxhash.h>
 
 #include "node/store/index/db_part.h"

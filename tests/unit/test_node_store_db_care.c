@@ -1,4 +1,4 @@
-/* node/store/db_care: a check finds each kind of damage and nothing else, a repair saves the rest, a backup is whole. */
+/* node/store/index/db_care: a check finds each kind of damage and nothing else, a repair saves the rest, a backup is whole. */
 #include <sqlite3.h>
 
 #include "node/store/index/db_care.h"

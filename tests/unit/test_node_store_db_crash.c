@@ -1,4 +1,4 @@
-/* node/store/db on a disk that loses what was not synced: whatever operation the power goes off at, what is there is a
+/* node/store/index/db on a disk that loses what was not synced: whatever operation the power goes off at, what is there is a
  * prefix of the batches, with every batch whose commit was told (P1); a full or failing disk loses nothing of it. */
 #include "tests/support/files_vfs.h"
 #include "tests/support/lossy_files.h"

@@ -1,4 +1,4 @@
-/* node/store/db: every key is found as long as it lives, through all merges, and none that was never given (P4, S2). */
+/* node/store/index/db: every key is found as long as it lives, through all merges, and none that was never given (P4, S2). */
 #include "tests/support/sample.h"
 #include "tests/unit/db_world.h"
 

@@ -1,4 +1,4 @@
-/* node/store/db: whose file it is and of which version; what is damaged has a name and hides nothing else (S11). */
+/* node/store/index/db: whose file it is and of which version; what is damaged has a name and hides nothing else (S11). */
 #include <sqlite3.h>
 
 #include "node/store/index/db_schema.h"

@@ -1,4 +1,4 @@
-/* O1: keys of generated client ids are exact, small and freed (S2). */
+/* Keys of generated client ids are exact, small and freed (S2). */
 #include <sqlite3.h>
 #include <stdlib.h>
 

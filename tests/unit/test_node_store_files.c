@@ -1,4 +1,4 @@
-/* node/store/files: what the table promises, of real files and of the lossy disk alike; and what the lossy disk loses. */
+/* node/store/log/files: what the table promises, of real files and of the lossy disk alike; and what the lossy disk loses. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* node/store/files over a system whose calls fail or do less than they were asked: cut reads and writes move everything; and a
+/* node/store/log/files over a system whose calls fail or do less than they were asked: cut reads and writes move everything; and a
  * commit log on real files keeps what it acked, whichever call fails with whatever error, and owes no descriptor. The linker
  * puts the calls below in place of the C library's (CMakeLists.txt). */
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* node/store/key_filter: "surely new" is never wrong, and "maybe" is seldom said of what is new. */
+/* node/store/disk/key_filter: "surely new" is never wrong, and "maybe" is seldom said of what is new. */
 #include "node/lab/sim/support.h"
 #include "node/store/disk/key_filter.h"
 #include "tests/support/check_main.h"

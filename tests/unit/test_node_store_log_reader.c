@@ -1,4 +1,4 @@
-/* node/store/log_reader, through node/store/commit_log: damage is named, torn ends are not, and nothing wrong comes out. */
+/* node/store/log/log_reader, through node/store/log/commit_log: damage is named, torn ends are not, and nothing wrong comes out. */
 #include <xxhash.h>
 
 #include "node/store/log/log_file.h"

@@ -1,4 +1,4 @@
-/* node/store/log_segment: what has a right checksum, and cannot be all the same. */
+/* node/store/log/log_segment: what has a right checksum, and cannot be all the same. */
 #include <xxhash.h>
 
 #include "node/store/log/log_segment.h"

@@ -1,4 +1,4 @@
-/* node/store/record: what is written is read, at every limit, and nothing else is. */
+/* node/store/log/record: what is written is read, at every limit, and nothing else is. */
 #include <stdlib.h>
 #include <xxhash.h>
 

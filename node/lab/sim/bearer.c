@@ -67,7 +67,7 @@ static tf_session_limits session_limits(const tf_peer_limits *limits)
     return (tf_session_limits){limits->max_message, limits->max_refs, limits->max_promises, limits->max_results};
 }
 
-/* As node/connection has it. */
+/* As node/runtime/connection has it. */
 static tf_conn_config conn_config(bearer *b, unsigned end, const tf_agreed *agreed)
 {
     const bearer_side *own = b->ends[end].side;

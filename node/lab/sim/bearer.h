@@ -1,10 +1,10 @@
 /* One connection of a dialling node to an accepting one over a net of its own (node/lab/sim/net.h): both routes, the
  * handshakes with their redials, resumes, lost sessions, keys, and both ends' links, driven as the edges drive them
- * (node/dialler, node/connection, node/acceptor). What the edges decide by wall time and sockets is decided
+ * (dialler, connection and acceptor in node/runtime). What the edges decide by wall time and sockets is decided
  * here by virtual time and the net:
  *
  *  - A dial takes three trips of the stream route each way; it fails (nobody answers) while the stream has a hole or the
- *    acceptor is paused, at once (refused) while it is cut off or the acceptor is down. Back-off as node/backoff, the same
+ *    acceptor is paused, at once (refused) while it is cut off or the acceptor is down. Back-off as node/base/backoff, the same
  *    limits (TF_DIAL_LIMIT…, TF_BACKOFF_…).
  *  - It resumes when both ends still have the session and are the same instances (the numbers in HELLO and WELCOME are
  *    those of the moment when they were written), else both begin a new one. An acceptor that has one with the same instance
@@ -15,7 +15,7 @@
  *  - An end without any route for session_timeout loses the session; so does one whose link or session reports a fault
  *    (on_fault: in a world without hostile peers that is a broken promise), and one whose peer sent CLOSE.
  *  - The datagram route of a resumed or running session needs no stream; REDUNDANCY_LOST and a DOWN verdict of the stream
- *    make the dialler dial, a datagram route that stays down makes it take another socket, as node/dialler does.
+ *    make the dialler dial, a datagram route that stays down makes it take another socket, as node/runtime/dialler does.
  *  - A stream in which nothing moves for tf_dial_user_timeout breaks. A node that was killed closes its sockets; one whose
  *    power is gone leaves its peer with half a stream.
  *

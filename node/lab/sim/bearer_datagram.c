@@ -79,7 +79,7 @@ static void set_address(bearer *b, unsigned end, uint64_t address)
     }
 }
 
-/* As node/connection_datagram: the new address counts once it has answered and the old one has not. */
+/* As node/runtime/connection_datagram: the new address counts once it has answered and the old one has not. */
 static void moved(bearer *b, bearer_end *e, uint64_t from, size_t len)
 {
     if (from == e->to) {
@@ -228,7 +228,7 @@ void bearer_flush_packets(bearer *b, unsigned end)
     }
 }
 
-/* -- the dialler's sockets, as node/dialler_datagram with one address of the peer ---------------------------------- */
+/* -- the dialler's sockets, as node/runtime/dialler_datagram with one address of the peer -------------------------- */
 
 static bool has_route(const bearer *b)
 {

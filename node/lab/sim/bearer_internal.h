@@ -93,7 +93,7 @@ typedef enum dial_state {
     DIAL_ANSWER   /* the WELCOME is on its way */
 } dial_state;
 
-/* As the peer of node/dialler. */
+/* As the peer of node/runtime/dialler. */
 typedef struct bearer_dial {
     dial_state state;
     tf_time at;

@@ -1,5 +1,5 @@
 /* Sessions with instances of the dialler that are gone without a word: the acceptor keeps each, and sends to where it was,
- * until its time-out (node/acceptor). */
+ * until its time-out (node/runtime/acceptor). */
 #include "node/lab/sim/bearer_internal.h"
 
 void bearer_keep_older(bearer *b)

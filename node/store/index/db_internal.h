@@ -1,4 +1,4 @@
-/* What the files of the database share: statements by name, rows, errors. Not for others than node/store/db*.c. */
+/* What the files of the database share: statements by name, rows, errors. Not for others than node/store/index/db*.c. */
 #ifndef TF_NODE_STORE_DB_INTERNAL_H
 #define TF_NODE_STORE_DB_INTERNAL_H
 

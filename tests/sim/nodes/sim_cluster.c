@@ -161,7 +161,7 @@ START_TEST(cluster_refused_dials_back_off)
     ck_assert_uint_ge(stats.dials, 8);
     ck_assert_uint_le(stats.dials, 100);
     cluster_start(w.cluster, w.relay);
-    world_run(&w, 4 * TF_SECOND); /* R13 */
+    world_run(&w, 4 * TF_SECOND);
     ck_assert(bearer_is_carrying(a()->bearer));
     world_flow(&w, true);
     world_run(&w, TF_SECOND);

@@ -1,4 +1,4 @@
-/* Clients with several uplinks over hours of virtual time (P3, U3, U9). The world checks that each message arrives once
+/* Clients with several uplinks over hours of virtual time (P3). The world checks that each message arrives once
  * and in order. TF_UPLINK_SEEDS sets the number of random runs, and TF_UPLINK_SEED the first seed. */
 #include <stdlib.h>
 
