@@ -6,7 +6,6 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/tests/harness)
 # Models of what hurts packets: pure, for whoever carries them.
 tf_library(tf_hurt
     SOURCES
-        burst.c
         path_nat.c
     LINK
         tf_proto

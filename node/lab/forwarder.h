@@ -10,8 +10,7 @@
 #include <stdio.h>
 #include <sys/socket.h>
 
-#include "node/lab/burst.h"
-#include "node/lab/sim/bloat.h"
+#include "node/lab/sim/fault.h"
 
 #define TF_FWD_CONNECTIONS_MAX 1024u         /* TCP connections at a time */
 #define TF_FWD_CLIENTS_MAX 256u              /* UDP client addresses at a time; the longest idle one makes room */
@@ -24,8 +23,6 @@
 #define TF_FWD_SOCKET_BUFFER 8192 /* SO_RCVBUF, so that a stall is felt by the sender soon */
 #define TF_FWD_RECORD_BYTES_MAX (256u << 20) /* of --udp-record */
 #define TF_FWD_REORDER_HOLD (5 * TF_MS)      /* up to this longer than the others waits a packet that is reordered */
-#define TF_FWD_DELAY_MAX_MS 60000u
-#define TF_FWD_QUEUE_BYTES (64u << 10) /* that wait for a rate, unless it is set */
 #define TF_FWD_RESEND (200 * TF_MS)    /* the least time after which TCP sends again what nothing followed */
 
 typedef enum tf_fwd_direction { TF_FWD_UP = 0, TF_FWD_DOWN = 1 } tf_fwd_direction;
@@ -72,30 +69,18 @@ void tf_fwd_tcp_cut(tf_fwd_tcp *tcp, bool cut);
 void tf_fwd_tcp_close_every(tf_fwd_tcp *tcp, tf_time every);
 void tf_fwd_tcp_stats(const tf_fwd_tcp *tcp, FILE *out);
 
-typedef enum tf_fwd_fault {
-    TF_FWD_DROP,    /* odds in millionths */
-    TF_FWD_BURST,   /* packets in a row that are dropped on average; 0 and 1: each by itself */
-    TF_FWD_REPEAT,  /* odds in millionths */
-    TF_FWD_REORDER, /* odds in millionths */
-    TF_FWD_DELAY,   /* tf_time */
-    TF_FWD_JITTER,  /* tf_time; up to so much more */
-    TF_FWD_RATE,    /* bits a second; 0: any */
-    TF_FWD_QUEUE,   /* bytes that wait for the rate; 0: TF_FWD_QUEUE_BYTES */
-    TF_FWD_BLOAT,   /* tf_time; others fill a queue of that length (bloat.h), in place of QUEUE */
-    TF_FWD_MTU,     /* longest payload that passes; 0: any */
-    TF_FWD_CUT,     /* 0 or 1 */
-    TF_FWD_FAULTS
-} tf_fwd_fault;
-
-/* A stream has DROP, BURST, DELAY, JITTER, RATE, QUEUE and BLOAT, no other fault. Its bytes stay in order: what is late
+/* A stream has LOSS, BURST, DELAY, JITTER, RATE, QUEUE and BLOAT and ignores the rest. Its bytes stay in order: what is late
  * holds back what is behind it, and a dropped segment comes after TF_FWD_RESEND and a round trip, as if it had been sent
  * again; so does what finds a queue full that others fill. */
-void tf_fwd_tcp_fault(tf_fwd_tcp *tcp, tf_fwd_directions directions, tf_fwd_fault fault, uint64_t value);
+void tf_fwd_tcp_fault(tf_fwd_tcp *tcp, tf_fwd_directions directions, tf_scenario_fault fault, uint64_t value);
 
 /* Takes the bound socket, and the open file for --udp-record (may be NULL). NULL on failure. */
 tf_fwd_udp *tf_fwd_udp_new(tf_fwd_common *common, int fd, FILE *record);
 void tf_fwd_udp_free(tf_fwd_udp *udp);
-void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_fwd_fault fault, uint64_t value);
+/* MTU bounds the payload. */
+void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_scenario_fault fault, uint64_t value);
+/* Holds `odds` millionths of the packets back, so that later ones overtake them. */
+void tf_fwd_udp_reorder(tf_fwd_udp *udp, tf_fwd_directions directions, uint64_t odds);
 /* The relay sees every client at a new port from now on, as after a NAT has forgotten it. */
 void tf_fwd_udp_rebind(tf_fwd_udp *udp);
 void tf_fwd_udp_stats(const tf_fwd_udp *udp, FILE *out);

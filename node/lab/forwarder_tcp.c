@@ -26,7 +26,7 @@ typedef struct pipe_state {
     bool ended;         /* the source has sent its FIN */
     bool passed_end;    /* the sink has got it */
     bool was_reset;     /* the source has reset the connection; that follows the bytes it sent before */
-    tf_time free_at;    /* when the last byte that waits for the rate has left */
+    uint64_t free_at;   /* ns; when the last byte that waits for the rate has left */
     bool is_cut;        /* cut_after counts */
     uint64_t cut_after; /* bytes that may still pass */
 } pipe_state;
@@ -56,9 +56,7 @@ struct tf_fwd_tcp {
     size_t open;
     bool cut;
     bool stalled[TF_FWD_DIRECTIONS];
-    uint64_t faults[TF_FWD_DIRECTIONS][TF_FWD_FAULTS];
-    tf_bloat bloats[TF_FWD_DIRECTIONS];
-    tf_burst bursts[TF_FWD_DIRECTIONS];
+    tf_fault_way ways[TF_FWD_DIRECTIONS];
     tf_time close_every;
     uint64_t bytes[TF_FWD_DIRECTIONS];
     uint64_t accepted;
@@ -125,52 +123,37 @@ static void want(struct event *event, bool wanted)
 }
 
 /* Bytes that may wait: those of the queue before a rate, and those that are on their way. */
-static size_t pipe_limit(const uint64_t faults[TF_FWD_FAULTS])
+static size_t pipe_limit(const uint64_t faults[TF_FAULT_COUNT])
 {
-    if (faults[TF_FWD_RATE] != 0 && faults[TF_FWD_BLOAT] == 0) {
-        uint64_t queue = faults[TF_FWD_QUEUE] != 0 ? faults[TF_FWD_QUEUE] : TF_FWD_QUEUE_BYTES;
-        uint64_t limit = queue + faults[TF_FWD_RATE] / 8 * faults[TF_FWD_DELAY] / TF_SECOND;
+    if (faults[TF_FAULT_RATE] != 0 && faults[TF_FAULT_BLOAT] == 0) {
+        uint64_t limit = tf_fault_queue(faults) + faults[TF_FAULT_RATE] / 8 * faults[TF_FAULT_DELAY] / TF_SECOND;
         limit = limit < TF_FWD_PIPE_BYTES ? TF_FWD_PIPE_BYTES : limit;
         return limit < TF_FWD_PACKET_BYTES_MAX ? (size_t)limit : TF_FWD_PACKET_BYTES_MAX;
     }
-    bool waits = (faults[TF_FWD_DELAY] | faults[TF_FWD_JITTER] | faults[TF_FWD_DROP] | faults[TF_FWD_BLOAT]) != 0;
+    bool waits =
+        (faults[TF_FAULT_DELAY] | faults[TF_FAULT_JITTER] | faults[TF_FAULT_LOSS] | faults[TF_FAULT_BLOAT]) != 0;
     return waits ? TF_FWD_PIPE_BYTES_DELAYED : TF_FWD_PIPE_BYTES;
 }
 
-/* When bytes that come now have passed the rate, or the queue that others fill: what finds that full comes when it was
- * sent again. */
-static tf_time leaves_at(connection *c, int d, size_t len, tf_time now)
-{
-    const uint64_t *faults = c->tcp->faults[d];
-    pipe_state *p = &c->pipes[d];
-    uint64_t rate = faults[TF_FWD_RATE];
-    tf_time bloat = faults[TF_FWD_BLOAT];
-    tf_time takes = len * 8 * TF_SECOND / (rate != 0 ? rate : TF_BLOAT_RATE);
-    tf_time leaves = tf_bloat_leaves(&c->tcp->bloats[d], now, bloat, takes);
-    if (leaves == TF_BLOAT_FULL) {
-        c->tcp->resent++;
-        return now + bloat + TF_FWD_RESEND + 2 * faults[TF_FWD_DELAY];
-    }
-    if (rate == 0 || bloat != 0) {
-        return leaves;
-    }
-    p->free_at = tf_time_max(p->free_at, now) + takes;
-    return tf_time_max(p->free_at, leaves);
-}
-
-/* When bytes that come now leave. Those behind them wait for them whatever their own time is. */
+/* When bytes that come now leave. Those behind them wait for them whatever their own time is. Bytes that are lost, or find
+ * the queue full of cross traffic, come as late as a retransmission. */
 static tf_time due_of(connection *c, int d, size_t len)
 {
-    const uint64_t *faults = c->tcp->faults[d];
+    tf_fault_way *way = &c->tcp->ways[d];
+    const uint64_t *faults = way->value;
     tf_test_random *random = &c->tcp->common->random;
-    tf_time due = leaves_at(c, d, len, tf_fwd_now()) + faults[TF_FWD_DELAY];
-    if (faults[TF_FWD_JITTER] != 0) {
-        due += tf_test_random_below(random, faults[TF_FWD_JITTER] + 1);
+    tf_time now = tf_fwd_now();
+    tf_time resend = TF_FWD_RESEND + 2 * faults[TF_FAULT_DELAY];
+    uint64_t leaves = tf_fault_send_bytes(way, &c->pipes[d].free_at, now * TF_FAULT_NS_PER_US, len);
+    if (leaves == TF_FAULT_FULL) {
+        c->tcp->resent++;
+        leaves = (now + faults[TF_FAULT_BLOAT] + resend) * TF_FAULT_NS_PER_US;
     }
-    for (size_t at = 0; at < len && faults[TF_FWD_DROP] != 0; at += TF_FWD_SEGMENT) {
-        if (tf_burst_loses(&c->tcp->bursts[d], random, faults[TF_FWD_DROP], faults[TF_FWD_BURST])) {
+    tf_time due = (leaves + tf_fault_delay(way, random)) / TF_FAULT_NS_PER_US;
+    for (size_t at = 0; at < len && faults[TF_FAULT_LOSS] != 0; at += TF_FWD_SEGMENT) {
+        if (tf_fault_burst(&way->in_burst, random, faults[TF_FAULT_LOSS], TF_FAULT_MILLION, faults[TF_FAULT_BURST])) {
             c->tcp->resent++;
-            due += TF_FWD_RESEND + 2 * faults[TF_FWD_DELAY];
+            due += resend;
         }
     }
     return due;
@@ -186,7 +169,7 @@ static void connection_update(connection *c)
         pipe_state *p = &c->pipes[d];
         side *sink = &c->sides[1 - d];
         bool flows = c->connected && !tcp->stalled[d];
-        size_t limit = pipe_limit(tcp->faults[d]);
+        size_t limit = pipe_limit(tcp->ways[d].value);
         if (p->was_reset && (!flows || (p->ended && p->first == NULL))) {
             connection_free(c, true);
             return;
@@ -221,7 +204,7 @@ static bool pipe_fill(connection *c, int d)
 {
     pipe_state *p = &c->pipes[d];
     uint8_t bytes[READ_BYTES];
-    ssize_t got = recv(c->sides[d].fd, bytes, chunk_limit(c->tcp->faults[d][TF_FWD_RATE]), 0);
+    ssize_t got = recv(c->sides[d].fd, bytes, chunk_limit(c->tcp->ways[d].value[TF_FAULT_RATE]), 0);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
         return true;
     }
@@ -502,11 +485,11 @@ void tf_fwd_tcp_cut(tf_fwd_tcp *tcp, bool cut)
     update_all(tcp);
 }
 
-void tf_fwd_tcp_fault(tf_fwd_tcp *tcp, tf_fwd_directions directions, tf_fwd_fault fault, uint64_t value)
+void tf_fwd_tcp_fault(tf_fwd_tcp *tcp, tf_fwd_directions directions, tf_scenario_fault fault, uint64_t value)
 {
     for (unsigned d = 0; d < TF_FWD_DIRECTIONS; d++) {
         if ((directions & (1u << d)) != 0) {
-            tcp->faults[d][fault] = value;
+            tcp->ways[d].value[fault] = value;
         }
     }
     update_all(tcp);

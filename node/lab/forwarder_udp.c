@@ -31,11 +31,9 @@ typedef struct packet {
 typedef struct counts {
     uint64_t packets; /* forwarded, repeats included */
     uint64_t bytes;
-    uint64_t dropped;
+    uint64_t fates[TF_FATE_COUNT];
     uint64_t repeated;
     uint64_t reordered;
-    uint64_t cut;      /* dropped because of "datagram cut" */
-    uint64_t too_long; /* dropped because of "udp-mtu" */
     uint64_t overflow; /* dropped because a queue was full, or the system would not take it */
 } counts;
 
@@ -52,10 +50,8 @@ struct tf_fwd_udp {
     packet *last_waiting;
     size_t waiting_count;
     size_t waiting_bytes;
-    uint64_t faults[TF_FWD_DIRECTIONS][TF_FWD_FAULTS];
-    tf_time free_at[TF_FWD_DIRECTIONS]; /* when the last byte that waits for the rate has left */
-    tf_bloat bloats[TF_FWD_DIRECTIONS];
-    tf_burst bursts[TF_FWD_DIRECTIONS];
+    tf_fault_way ways[TF_FWD_DIRECTIONS];
+    uint64_t reorder[TF_FWD_DIRECTIONS]; /* millionths */
     counts counts[TF_FWD_DIRECTIONS];
     FILE *record;
     size_t recorded;
@@ -156,76 +152,39 @@ static void on_timer(evutil_socket_t fd, short what, void *ctx)
     tf_fwd_arm(udp->timer, udp->waiting == NULL ? TF_NEVER : udp->waiting->due);
 }
 
-static bool happens(tf_fwd_udp *udp, tf_fwd_direction direction, tf_fwd_fault fault)
-{
-    uint64_t odds = udp->faults[direction][fault];
-    return odds != 0 && tf_test_random_chance(&udp->common->random, odds, TF_BURST_MILLION);
-}
-
-/* How long the packet waits for the rate; TF_NEVER: the queue is full. */
-static tf_time wait_for_rate(tf_fwd_udp *udp, tf_fwd_direction direction, size_t len)
-{
-    const uint64_t *faults = udp->faults[direction];
-    uint64_t rate = faults[TF_FWD_RATE];
-    uint64_t queue = faults[TF_FWD_QUEUE] != 0 ? faults[TF_FWD_QUEUE] : TF_FWD_QUEUE_BYTES;
-    tf_time bloat = faults[TF_FWD_BLOAT];
-    tf_time now = tf_fwd_now();
-    tf_time takes = len * 8 * TF_SECOND / (rate != 0 ? rate : TF_BLOAT_RATE);
-    tf_time leaves = tf_bloat_leaves(&udp->bloats[direction], now, bloat, takes);
-    if (rate == 0 || bloat != 0) {
-        return leaves == TF_BLOAT_FULL ? TF_NEVER : leaves - now;
-    }
-    tf_time from = tf_time_max(udp->free_at[direction], now);
-    if ((double)(from - now) * (double)rate / 8 / (double)TF_SECOND + (double)len > (double)queue) {
-        return TF_NEVER;
-    }
-    udp->free_at[direction] = from + takes;
-    return tf_time_max(udp->free_at[direction], leaves) - now;
-}
-
 /* One copy: at once, after the delay, or held a little longer so that later ones overtake it. */
 static void forward_copy(tf_fwd_udp *udp, client *c, tf_fwd_direction direction, tf_slice bytes)
 {
-    uint64_t jitter = udp->faults[direction][TF_FWD_JITTER];
-    tf_time delay = wait_for_rate(udp, direction, bytes.len);
-    if (delay == TF_NEVER) {
+    tf_test_random *random = &udp->common->random;
+    tf_time now = tf_fwd_now();
+    uint64_t leaves = tf_fault_send_packet(&udp->ways[direction], now * TF_FAULT_NS_PER_US, bytes.len);
+    if (leaves == TF_FAULT_FULL) {
         udp->counts[direction].overflow++;
         return;
     }
-    delay += udp->faults[direction][TF_FWD_DELAY];
-    delay += jitter != 0 ? tf_test_random_below(&udp->common->random, jitter + 1) : 0;
-    if (happens(udp, direction, TF_FWD_REORDER)) {
+    tf_time due = (leaves + tf_fault_delay(&udp->ways[direction], random)) / TF_FAULT_NS_PER_US;
+    if (tf_test_random_chance(random, udp->reorder[direction], TF_FAULT_MILLION)) {
         udp->counts[direction].reordered++;
-        delay += TF_MS + tf_test_random_below(&udp->common->random, TF_FWD_REORDER_HOLD);
+        due += TF_MS + tf_test_random_below(random, TF_FWD_REORDER_HOLD);
     }
-    if (delay == 0) {
+    if (due == now) {
         transmit(udp, c, direction, bytes);
     } else {
-        later(udp, c, direction, bytes, tf_fwd_now() + delay);
+        later(udp, c, direction, bytes, due);
     }
 }
 
 static void forward(tf_fwd_udp *udp, client *c, tf_fwd_direction direction, tf_slice bytes)
 {
-    counts *count = &udp->counts[direction];
-    uint64_t longest = udp->faults[direction][TF_FWD_MTU];
+    tf_fate fate = tf_fault_judge(&udp->ways[direction], &udp->common->random, bytes.len);
+    udp->counts[direction].fates[fate]++;
     c->last_used = tf_fwd_now();
-    if (udp->faults[direction][TF_FWD_CUT] != 0) {
-        count->cut++;
-        return;
-    }
-    if (longest != 0 && bytes.len > longest) {
-        count->too_long++;
-        return;
-    }
-    if (tf_burst_loses(&udp->bursts[direction], &udp->common->random, udp->faults[direction][TF_FWD_DROP],
-                       udp->faults[direction][TF_FWD_BURST])) {
-        count->dropped++;
+    if (fate != TF_FATE_PASSES) {
         return;
     }
     forward_copy(udp, c, direction, bytes);
-    if (happens(udp, direction, TF_FWD_REPEAT)) {
-        count->repeated++;
+    if (tf_fault_repeats(&udp->ways[direction], &udp->common->random)) {
+        udp->counts[direction].repeated++;
         forward_copy(udp, c, direction, bytes);
     }
 }
@@ -399,12 +358,19 @@ void tf_fwd_udp_free(tf_fwd_udp *udp)
     free(udp);
 }
 
-void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_fwd_fault fault, uint64_t value)
+void tf_fwd_udp_fault(tf_fwd_udp *udp, tf_fwd_directions directions, tf_scenario_fault fault, uint64_t value)
 {
     for (unsigned d = 0; d < TF_FWD_DIRECTIONS; d++) {
         if ((directions & (1u << d)) != 0) {
-            udp->faults[d][fault] = value;
+            udp->ways[d].value[fault] = value;
         }
+    }
+}
+
+void tf_fwd_udp_reorder(tf_fwd_udp *udp, tf_fwd_directions directions, uint64_t odds)
+{
+    for (unsigned d = 0; d < TF_FWD_DIRECTIONS; d++) {
+        udp->reorder[d] = (directions & (1u << d)) != 0 ? odds : udp->reorder[d];
     }
 }
 
@@ -422,12 +388,12 @@ void tf_fwd_udp_stats(const tf_fwd_udp *udp, FILE *out)
         const counts *n = &udp->counts[d];
         (void)fprintf(out, "datagram_%s_packets=%" PRIu64 " datagram_%s_bytes=%" PRIu64 " ", names[d], n->packets,
                       names[d], n->bytes);
-        (void)fprintf(out, "datagram_%s_dropped=%" PRIu64 " datagram_%s_repeated=%" PRIu64 " ", names[d], n->dropped,
-                      names[d], n->repeated);
+        (void)fprintf(out, "datagram_%s_dropped=%" PRIu64 " datagram_%s_repeated=%" PRIu64 " ", names[d],
+                      n->fates[TF_FATE_LOST], names[d], n->repeated);
         (void)fprintf(out, "datagram_%s_reordered=%" PRIu64 " datagram_%s_cut=%" PRIu64 " ", names[d], n->reordered,
-                      names[d], n->cut);
-        (void)fprintf(out, "datagram_%s_too_long=%" PRIu64 " datagram_%s_overflow=%" PRIu64 " ", names[d], n->too_long,
-                      names[d], n->overflow);
+                      names[d], n->fates[TF_FATE_HOLE]);
+        (void)fprintf(out, "datagram_%s_too_long=%" PRIu64 " datagram_%s_overflow=%" PRIu64 " ", names[d],
+                      n->fates[TF_FATE_TOO_LONG], names[d], n->overflow);
     }
     (void)fprintf(out, "datagram_clients=%zu datagram_waiting=%zu datagram_rebinds=%" PRIu64, udp->client_count,
                   udp->waiting_count, udp->rebinds);

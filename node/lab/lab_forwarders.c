@@ -6,8 +6,6 @@
 #include "node/lab/forwarder.h"
 #include "node/lab/lab.h"
 
-#define UDP_HEADERS 28u
-
 typedef struct client_route {
     bool exists;
     tf_fwd_common common;
@@ -120,28 +118,6 @@ static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], cha
     (void)snprintf(datagram, 64, "127.0.0.1:%u", port);
 }
 
-/* Faults of the file as those of a forwarder; what it knows by another name is set apart. */
-static const struct {
-    tf_scenario_fault fault;
-    tf_fwd_fault forwarder;
-    bool of_stream;
-} rows[] = {
-    {TF_FAULT_DELAY, TF_FWD_DELAY, true}, {TF_FAULT_JITTER, TF_FWD_JITTER, true},  {TF_FAULT_LOSS, TF_FWD_DROP, true},
-    {TF_FAULT_BURST, TF_FWD_BURST, true}, {TF_FAULT_RATE, TF_FWD_RATE, true},      {TF_FAULT_QUEUE, TF_FWD_QUEUE, true},
-    {TF_FAULT_BLOAT, TF_FWD_BLOAT, true}, {TF_FAULT_REPEAT, TF_FWD_REPEAT, false},
-};
-
-static void apply_datagram(tf_fwd_udp *udp, tf_fwd_directions way, const uint64_t value[TF_FAULT_COUNT])
-{
-    bool cut = (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL] | value[TF_FAULT_CUT]) != 0;
-    uint64_t mtu = value[TF_FAULT_MTU];
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        tf_fwd_udp_fault(udp, way, rows[i].forwarder, value[rows[i].fault]);
-    }
-    tf_fwd_udp_fault(udp, way, TF_FWD_MTU, mtu == 0 ? 0 : mtu > UDP_HEADERS ? mtu - UDP_HEADERS : 1);
-    tf_fwd_udp_fault(udp, way, TF_FWD_CUT, cut ? 1 : 0);
-}
-
 static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_way way, const tf_scenario_state *state)
 {
     client_route *client = &net->clients[node][route / TF_ROUTE_COUNT];
@@ -151,13 +127,14 @@ static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_wa
         return true;
     }
     if (tf_route_kind(route) == TF_ROUTE_DATAGRAM) {
-        apply_datagram(client->udp, direction, value);
+        for (tf_scenario_fault fault = 0; fault < TF_FAULT_COUNT; fault++) {
+            tf_fwd_udp_fault(client->udp, direction, fault,
+                             fault == TF_FAULT_MTU ? tf_fault_udp_mtu(value) : value[fault]);
+        }
         return true;
     }
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        if (rows[i].of_stream) {
-            tf_fwd_tcp_fault(client->tcp, direction, rows[i].forwarder, value[rows[i].fault]);
-        }
+    for (tf_scenario_fault fault = 0; fault < TF_FAULT_COUNT; fault++) {
+        tf_fwd_tcp_fault(client->tcp, direction, fault, value[fault]);
     }
     tf_fwd_tcp_stall(client->tcp, direction, (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0);
     tf_fwd_tcp_cut(client->tcp, value[TF_FAULT_CUT] != 0);

@@ -42,7 +42,7 @@ typedef struct link_path {
     pthread_t deleter;
     tf_path_gateway gateway;                                       /* of an uplink */
     bool cuts[TF_ROUTE_COUNT];                                     /* likewise */
-    uint64_t faults[TF_ROUTE_COUNT][TF_PATH_WAYS][TF_PATH_FAULTS]; /* likewise */
+    uint64_t faults[TF_ROUTE_COUNT][TF_PATH_WAYS][TF_FAULT_COUNT]; /* likewise */
 } link_path;
 
 typedef struct space {
@@ -101,7 +101,7 @@ static bool pass_uplink(void *ctx, size_t end, uint8_t *packet, size_t len)
     link_path *link = ctx;
     unsigned protocol = tf_path_gateway_pass(&link->gateway, end != RELAY_END, packet, len);
     tf_route route = protocol == IPPROTO_TCP ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM;
-    memcpy(link->path.ways[end].faults, link->faults[route][end], sizeof(link->path.ways[end].faults));
+    memcpy(link->path.ways[end].faults.value, link->faults[route][end], sizeof(link->faults[route][end]));
     return protocol != 0 && !link->cuts[route];
 }
 
@@ -432,19 +432,11 @@ static void addresses(const tf_lab_net *net, uint32_t node, char stream[64], cha
     (void)snprintf(datagram, 64, "%s:%u", host, (unsigned)net->port);
 }
 
-/* The path's jitter goes both ways about its delay. */
-static void set_faults(uint64_t faults[TF_PATH_FAULTS], const uint64_t value[TF_FAULT_COUNT])
+/* A cut is not left to the path: see set_cut. */
+static void set_faults(uint64_t faults[TF_FAULT_COUNT], const uint64_t value[TF_FAULT_COUNT])
 {
-    faults[TF_PATH_JITTER] = value[TF_FAULT_JITTER] * NS_PER_US / 2;
-    faults[TF_PATH_DELAY] = value[TF_FAULT_DELAY] * NS_PER_US + faults[TF_PATH_JITTER];
-    faults[TF_PATH_LOSS] = value[TF_FAULT_LOSS];
-    faults[TF_PATH_BURST] = value[TF_FAULT_BURST];
-    faults[TF_PATH_REPEAT] = value[TF_FAULT_REPEAT];
-    faults[TF_PATH_RATE] = value[TF_FAULT_RATE];
-    faults[TF_PATH_QUEUE] = value[TF_FAULT_QUEUE];
-    faults[TF_PATH_BLOAT] = value[TF_FAULT_BLOAT] * NS_PER_US;
-    faults[TF_PATH_MTU] = value[TF_FAULT_MTU];
-    faults[TF_PATH_HOLE] = (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL]) != 0 ? 1 : 0;
+    memcpy(faults, value, TF_FAULT_COUNT * sizeof(*value));
+    faults[TF_FAULT_CUT] = 0;
 }
 
 /* A cut takes the client's device down, so that its kernel knows. */
@@ -478,7 +470,7 @@ static bool apply(tf_lab_net *net, uint32_t node, unsigned route, tf_scenario_wa
     size_t from = way == TF_WAY_OUT ? 0 : RELAY_END;
     bool cut = state->value[TF_FAULT_CUT] != 0;
     if (net->s->nodes[node].uplink_count == 0) {
-        set_faults(net->links[node][route].path.ways[from].faults, state->value);
+        set_faults(net->links[node][route].path.ways[from].faults.value, state->value);
         set_cut(net, node, &net->links[node][route], cut);
         return true;
     }

@@ -1,10 +1,7 @@
 /* Faults of the file as those of a simulated net. */
-#include "node/lab/forwarder.h"
 #include "node/lab/lab_sim.h"
 
 #define OWN_DELAY 50u /* us: what loopback and a forwarder take */
-#define MILLION 1000000u
-#define UDP_HEADERS 28u
 #define BITS 8u
 #define PIPE_BYTES ((size_t)64 << 10)     /* of a socket's buffer, */
 #define PIPE_BYTES_LATE ((size_t)1 << 20) /* which grows where bytes are long on their way */
@@ -24,26 +21,18 @@ static uint64_t rate_of(const uint64_t value[TF_FAULT_COUNT])
     return rate == 0 ? 0 : rate < BITS ? 1 : rate / BITS;
 }
 
-static size_t queue_of(const uint64_t value[TF_FAULT_COUNT])
-{
-    return value[TF_FAULT_QUEUE] != 0 ? (size_t)value[TF_FAULT_QUEUE] : TF_FWD_QUEUE_BYTES;
-}
-
 static void set_path(net_path *path, const uint64_t value[TF_FAULT_COUNT])
 {
-    uint64_t mtu = value[TF_FAULT_MTU];
-    *path = (net_path){.of = MILLION,
+    *path = (net_path){.of = TF_FAULT_MILLION,
                        .delay = OWN_DELAY + value[TF_FAULT_DELAY],
                        .jitter = value[TF_FAULT_JITTER],
                        .loss = (unsigned)value[TF_FAULT_LOSS],
                        .burst = (unsigned)value[TF_FAULT_BURST],
                        .repeat = (unsigned)value[TF_FAULT_REPEAT],
                        .rate = rate_of(value),
-                       .queue = queue_of(value),
+                       .queue = tf_fault_queue(value),
                        .bloat = value[TF_FAULT_BLOAT],
-                       .mtu = mtu == 0            ? 0
-                              : mtu > UDP_HEADERS ? (size_t)mtu - UDP_HEADERS
-                                                  : 1};
+                       .mtu = tf_fault_udp_mtu(value)};
     path->hole = (value[TF_FAULT_BLACKHOLE] | value[TF_FAULT_STALL] | value[TF_FAULT_CUT]) != 0;
 }
 
@@ -66,12 +55,12 @@ static void set_pipe(net *n, unsigned end, const uint64_t value[TF_FAULT_COUNT],
     bool is_late = (value[TF_FAULT_DELAY] | value[TF_FAULT_JITTER] | value[TF_FAULT_LOSS] | value[TF_FAULT_RATE] |
                     value[TF_FAULT_BLOAT]) != 0;
     bool heals = pipe->hole && !hole;
-    *pipe = (net_pipe){.of = MILLION,
+    *pipe = (net_pipe){.of = TF_FAULT_MILLION,
                        .delay = OWN_DELAY + value[TF_FAULT_DELAY],
                        .jitter = value[TF_FAULT_JITTER],
                        .loss = (unsigned)value[TF_FAULT_LOSS],
                        .rate = rate_of(value),
-                       .queue = queue_of(value),
+                       .queue = tf_fault_queue(value),
                        .bloat = value[TF_FAULT_BLOAT],
                        .buffer = is_late ? PIPE_BYTES_LATE : PIPE_BYTES,
                        .hole = hole || heals};
@@ -108,7 +97,7 @@ void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_w
         return;
     }
     *net_bottleneck_of(n, end_of(way)) =
-        (net_bottleneck){.rate = rate_of(state->value), .queue = queue_of(state->value)};
+        (net_bottleneck){.rate = rate_of(state->value), .queue = tf_fault_queue(state->value)};
     set_pipe(n, end_of(way), state->value, now);
     bearer_set_portal(r->bearer, state->condition == TF_CONDITION_PORTAL);
     bearer_set_absent(r->bearer, state->condition == TF_CONDITION_ABSENT);

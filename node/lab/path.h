@@ -8,32 +8,14 @@
 #ifndef TF_TESTS_HARNESS_PATH_H
 #define TF_TESTS_HARNESS_PATH_H
 
-#include "node/lab/burst.h"
 #include "node/lab/path_nat.h"
-#include "node/lab/sim/bloat.h"
+#include "node/lab/sim/fault.h"
 
 #define TF_PATH_WAYS 2
 #define TF_PATH_PACKETS_MAX 65536u    /* that wait in one way */
 #define TF_PATH_BYTES_MAX (64u << 20) /* and their bytes */
 #define TF_PATH_PACKET_MAX 65535u
-#define TF_PATH_DELAY_MAX_MS 60000u
-#define TF_PATH_QUEUE_BYTES (64u << 10) /* of a rate, unless it is set */
 #define TF_PATH_NEVER UINT64_MAX
-
-/* What is wrong with one way; all 0: a perfect one. */
-typedef enum tf_path_fault {
-    TF_PATH_DELAY,  /* ns */
-    TF_PATH_JITTER, /* ns; each packet is up to so much earlier or later, so they overtake each other */
-    TF_PATH_LOSS,   /* millionths */
-    TF_PATH_BURST,  /* packets in a row that are lost on average; 0 and 1: each by itself */
-    TF_PATH_REPEAT, /* millionths */
-    TF_PATH_RATE,   /* bits a second; 0: any */
-    TF_PATH_QUEUE,  /* bytes that wait for the rate */
-    TF_PATH_BLOAT,  /* ns; others fill a queue of that length before the rate (bloat.h); QUEUE does not count then */
-    TF_PATH_MTU,    /* longest IP packet that passes, others are dropped silently; 0: any */
-    TF_PATH_HOLE,   /* 1: all are dropped */
-    TF_PATH_FAULTS
-} tf_path_fault;
 
 typedef struct tf_path_packet {
     uint64_t due;
@@ -45,16 +27,15 @@ typedef struct tf_path_packet {
 /* One way. Embed it; zero bytes but for the seed are an empty one. */
 typedef struct tf_path_way {
     tf_test_random random; /* to be seeded */
-    uint64_t faults[TF_PATH_FAULTS];
-    uint64_t free_at; /* when the last byte that waits for the rate has left */
-    tf_bloat bloat;
-    tf_burst burst;
+    tf_fault_way faults;
+    uint64_t early; /* subtracted from each delay, so that jitter can go both ways */
     uint64_t orders;
     tf_path_packet *heap; /* by due and order */
     size_t count;
     size_t capacity;
     size_t bytes;
-    uint64_t in, out, lost, repeated, holed, too_long, overflow;
+    uint64_t in, out, repeated, overflow;
+    uint64_t fates[TF_FATE_COUNT];
     uint64_t unmapped;       /* dropped by the NAT: they were for a port that is nobody's */
     uint64_t udp, udp_bytes; /* of what came in, with IP headers */
     uint64_t tcp, tcp_bytes; /* tcp_bytes: payload only, repeats among it */

@@ -3,7 +3,6 @@
 
 #include "node/lab/path.h"
 
-#define NS_PER_SECOND 1000000000u
 #define IP4_HEADER 20u
 #define TCP_HEADER 20u
 #define TCP_FLAGS 13u
@@ -87,38 +86,14 @@ static void count_kind(tf_path_way *way, tf_slice packet)
     }
 }
 
-/* When the packet has left a link with a rate, before its delay; TF_PATH_NEVER: the queue is full. */
-static uint64_t leaves_at(tf_path_way *way, uint64_t now, size_t len)
-{
-    uint64_t rate = way->faults[TF_PATH_RATE];
-    uint64_t bloat = way->faults[TF_PATH_BLOAT];
-    double takes = (double)len * 8.0 * NS_PER_SECOND / (double)(rate != 0 ? rate : TF_BLOAT_RATE);
-    uint64_t leaves = tf_bloat_leaves(&way->bloat, now, bloat, (uint64_t)takes);
-    if (rate == 0 || bloat != 0) {
-        return leaves == TF_BLOAT_FULL ? TF_PATH_NEVER : leaves;
-    }
-    uint64_t from = way->free_at > now ? way->free_at : now;
-    double waiting = (double)(from - now) * (double)rate / 8.0 / NS_PER_SECOND;
-    uint64_t most = way->faults[TF_PATH_QUEUE] == 0 ? TF_PATH_QUEUE_BYTES : way->faults[TF_PATH_QUEUE];
-    if (waiting + (double)len > (double)most) {
-        return TF_PATH_NEVER;
-    }
-    way->free_at = from + (uint64_t)takes;
-    return way->free_at > leaves ? way->free_at : leaves;
-}
-
 static void put(tf_path_way *way, uint64_t leaves, tf_slice packet)
 {
     if (way->count >= TF_PATH_PACKETS_MAX || way->bytes + packet.len > TF_PATH_BYTES_MAX) {
         way->overflow++;
         return;
     }
-    uint64_t jitter = way->faults[TF_PATH_JITTER];
-    uint64_t due = leaves + way->faults[TF_PATH_DELAY];
-    if (jitter > 0) {
-        due += tf_test_random_below(&way->random, 2 * jitter + 1);
-        due = due > leaves + jitter ? due - jitter : leaves;
-    }
+    uint64_t delay = tf_fault_delay(&way->faults, &way->random);
+    uint64_t due = leaves + (delay > way->early ? delay - way->early : 0);
     tf_path_packet copy = {.due = due, .order = way->orders++, .len = packet.len, .bytes = malloc(packet.len)};
     if (copy.bytes == NULL) {
         abort();
@@ -129,27 +104,19 @@ static void put(tf_path_way *way, uint64_t leaves, tf_slice packet)
 
 void tf_path_way_admit(tf_path_way *way, uint64_t now, tf_slice packet)
 {
-    const uint64_t *faults = way->faults;
+    tf_fate fate = tf_fault_judge(&way->faults, &way->random, packet.len);
     count_kind(way, packet);
-    if (faults[TF_PATH_HOLE] != 0) {
-        way->holed++;
+    way->fates[fate]++;
+    if (fate != TF_FATE_PASSES) {
         return;
     }
-    if (faults[TF_PATH_MTU] != 0 && packet.len > faults[TF_PATH_MTU]) {
-        way->too_long++;
-        return;
-    }
-    if (tf_burst_loses(&way->burst, &way->random, faults[TF_PATH_LOSS], faults[TF_PATH_BURST])) {
-        way->lost++;
-        return;
-    }
-    uint64_t leaves = leaves_at(way, now, packet.len);
-    if (leaves == TF_PATH_NEVER) {
+    uint64_t leaves = tf_fault_send_packet(&way->faults, now, packet.len);
+    if (leaves == TF_FAULT_FULL) {
         way->overflow++;
         return;
     }
     put(way, leaves, packet);
-    if (tf_test_random_chance(&way->random, faults[TF_PATH_REPEAT], TF_BURST_MILLION)) {
+    if (tf_fault_repeats(&way->faults, &way->random)) {
         way->repeated++;
         put(way, leaves, packet);
     }

@@ -7,6 +7,7 @@
 #ifndef TF_TESTS_HARNESS_SCENARIO_H
 #define TF_TESTS_HARNESS_SCENARIO_H
 
+#include "node/lab/sim/fault.h"
 #include "proto/types.h"
 
 #define TF_SCENARIO_NODES_MAX 17u /* the relay and 16 clients */
@@ -30,23 +31,6 @@
 #define TF_SCENARIO_COUNT_MAX 5000000u /* messages of one flow */
 #define TF_SCENARIO_BODY_MIN 40u       /* bytes; what is counted and timed travels in the body */
 #define TF_SCENARIO_BODY_MAX 1000000u
-
-typedef enum tf_scenario_fault {
-    TF_FAULT_DELAY,     /* us, one way */
-    TF_FAULT_JITTER,    /* us more, at random */
-    TF_FAULT_LOSS,      /* millionths */
-    TF_FAULT_BURST,     /* packets in a row that loss takes on average; 0 and 1: each by itself */
-    TF_FAULT_REPEAT,    /* millionths */
-    TF_FAULT_RATE,      /* bits a second; 0: any */
-    TF_FAULT_QUEUE,     /* bytes that wait for the rate; 0: the default of whoever emulates it */
-    TF_FAULT_BLOAT,     /* us: the queue before the rate (or 20 Mbit/s) is that long, and others fill it (bloat.h) */
-    TF_FAULT_MTU,       /* bytes of a packet; 0: any */
-    TF_FAULT_BLACKHOLE, /* 1: what goes in is gone, nobody is told; this and the next two are 0 or 1 */
-    TF_FAULT_STALL,     /* 1: nothing moves, connections stay */
-    TF_FAULT_CUT,       /* 1: connections are reset, new ones refused */
-    TF_FAULT_FLAP,      /* us: a blackhole for so long, then none for so long, and so on */
-    TF_FAULT_COUNT
-} tf_scenario_fault;
 
 typedef enum tf_scenario_condition {
     TF_CONDITION_HEALTHY,

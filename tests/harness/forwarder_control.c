@@ -6,10 +6,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "tests/harness/command.h"
 #include "tests/harness/forwarder_control.h"
 
 #define LINE_MAX_BYTES 256u
-#define WORDS_MAX 4
 #define SESSIONS_MAX 32u
 #define ANSWER_MAX 4096u
 #define INPUT_MAX 65536u   /* commands of one session that wait */
@@ -32,144 +32,58 @@ struct tf_fwd_control {
     size_t session_count;
 };
 
-typedef struct words {
-    const char *word[WORDS_MAX];
-    size_t count;
-} words;
-
-static words split(char *line)
+static bool command_stream(const tf_fwd_target *target, const tf_command *w)
 {
-    words w = {.count = 0};
-    char *rest = NULL;
-    for (char *at = strtok_r(line, " \t\r", &rest); at != NULL; at = strtok_r(NULL, " \t\r", &rest)) {
-        if (w.count == WORDS_MAX) {
-            w.count = 0; /* too many: no command has as many */
-            return w;
-        }
-        w.word[w.count++] = at;
+    tf_fwd_directions directions = tf_command_directions(w, TF_CARRIER_UDP);
+    if (directions == 0) {
+        return false;
     }
-    return w;
-}
-
-static bool is(const words *w, size_t at, const char *text)
-{
-    return at < w->count && strcmp(w->word[at], text) == 0;
-}
-
-/* The directions named by the word at the end, both if there is none. False: it names no direction. */
-static bool directions_of(const words *w, size_t at, tf_fwd_directions *directions)
-{
-    *directions = TF_FWD_BOTH;
-    if (w->count <= at) {
+    if (tf_command_is(w, 1, "stall") || tf_command_is(w, 1, "flow")) {
+        tf_fwd_tcp_stall(target->tcp, directions, tf_command_is(w, 1, "stall"));
         return true;
     }
-    if (is(w, at, "up")) {
-        *directions = 1u << TF_FWD_UP;
-    } else if (is(w, at, "down")) {
-        *directions = 1u << TF_FWD_DOWN;
-    } else {
-        return false;
-    }
-    return w->count == at + 1;
-}
-
-/* A number from 0 to max, times scale. */
-static bool number_of(const words *w, size_t at, double max, double scale, uint64_t *value)
-{
-    if (at >= w->count) {
-        return false;
-    }
-    char *end = NULL;
-    errno = 0;
-    double number = strtod(w->word[at], &end);
-    if (errno != 0 || end == w->word[at] || *end != '\0' || !(number >= 0 && number <= max)) {
-        return false;
-    }
-    *value = (uint64_t)(number * scale + 0.5);
-    return true;
-}
-
-static bool command_stream(const tf_fwd_target *target, const words *w)
-{
-    tf_fwd_directions directions;
-    if (!directions_of(w, 2, &directions)) {
-        return false;
-    }
-    if (is(w, 1, "stall") || is(w, 1, "flow")) {
-        tf_fwd_tcp_stall(target->tcp, directions, is(w, 1, "stall"));
-        return true;
-    }
-    if (w->count == 2 && (is(w, 1, "cut") || is(w, 1, "heal"))) {
-        tf_fwd_tcp_cut(target->tcp, is(w, 1, "cut"));
+    if (w->count == 2 && (tf_command_is(w, 1, "cut") || tf_command_is(w, 1, "heal"))) {
+        tf_fwd_tcp_cut(target->tcp, tf_command_is(w, 1, "cut"));
         return true;
     }
     return false;
 }
 
-static bool command_datagram(const tf_fwd_target *target, const words *w)
+static bool command_datagram(const tf_fwd_target *target, const tf_command *w)
 {
-    tf_fwd_directions directions;
-    if (!directions_of(w, 2, &directions)) {
+    tf_fwd_directions directions = tf_command_directions(w, TF_CARRIER_UDP);
+    if (directions == 0) {
         return false;
     }
-    if (is(w, 1, "cut") || is(w, 1, "heal")) {
-        tf_fwd_udp_fault(target->udp, directions, TF_FWD_CUT, is(w, 1, "cut") ? 1 : 0);
+    if (tf_command_is(w, 1, "cut") || tf_command_is(w, 1, "heal")) {
+        tf_fwd_udp_fault(target->udp, directions, TF_FAULT_CUT, tf_command_is(w, 1, "cut") ? 1 : 0);
         return true;
     }
-    if (w->count == 2 && is(w, 1, "rebind")) {
+    if (w->count == 2 && tf_command_is(w, 1, "rebind")) {
         tf_fwd_udp_rebind(target->udp);
         return true;
     }
     return false;
 }
 
-static bool command_number(const tf_fwd_target *target, const words *w)
+static bool command_number(const tf_fwd_target *target, const tf_command *w)
 {
-    static const struct {
-        const char *name;
-        tf_fwd_fault fault; /* TF_FWD_FAULTS: none of them, but the time after which streams are closed */
-        bool of_stream;
-        double max;
-        double scale;
-    } rows[] = {
-        {"udp-drop", TF_FWD_DROP, false, 100, 10000},
-        {"udp-burst", TF_FWD_BURST, false, 1000, 1},
-        {"udp-repeat", TF_FWD_REPEAT, false, 100, 10000},
-        {"udp-reorder", TF_FWD_REORDER, false, 100, 10000},
-        {"udp-delay", TF_FWD_DELAY, false, TF_FWD_DELAY_MAX_MS, 1000},
-        {"udp-jitter", TF_FWD_JITTER, false, TF_FWD_DELAY_MAX_MS, 1000},
-        {"udp-rate", TF_FWD_RATE, false, 1e8, 1000},
-        {"udp-queue", TF_FWD_QUEUE, false, TF_FWD_PACKET_BYTES_MAX, 1},
-        {"udp-bloat", TF_FWD_BLOAT, false, TF_FWD_DELAY_MAX_MS, 1000},
-        {"udp-mtu", TF_FWD_MTU, false, 65535, 1},
-        {"tcp-drop", TF_FWD_DROP, true, 100, 10000},
-        {"tcp-burst", TF_FWD_BURST, true, 1000, 1},
-        {"tcp-delay", TF_FWD_DELAY, true, TF_FWD_DELAY_MAX_MS, 1000},
-        {"tcp-jitter", TF_FWD_JITTER, true, TF_FWD_DELAY_MAX_MS, 1000},
-        {"tcp-rate", TF_FWD_RATE, true, 1e8, 1000},
-        {"tcp-queue", TF_FWD_QUEUE, true, TF_FWD_PACKET_BYTES_MAX, 1},
-        {"tcp-bloat", TF_FWD_BLOAT, true, TF_FWD_DELAY_MAX_MS, 1000},
-        {"tcp-close-every", TF_FWD_FAULTS, true, TF_FWD_DELAY_MAX_MS, 1000},
-    };
-    tf_fwd_directions directions;
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        uint64_t value;
-        if (!is(w, 0, rows[i].name) || !number_of(w, 1, rows[i].max, rows[i].scale, &value) ||
-            !directions_of(w, 2, &directions)) {
-            continue;
-        }
-        if (!rows[i].of_stream) {
-            tf_fwd_udp_fault(target->udp, directions, rows[i].fault, value);
-        } else if (rows[i].fault != TF_FWD_FAULTS) {
-            tf_fwd_tcp_fault(target->tcp, directions, rows[i].fault, value);
-        } else if (w->count == 2) {
-            tf_fwd_tcp_close_every(target->tcp, value);
-        } else {
-            return false;
-        }
-        return true;
+    tf_fwd_directions directions = tf_command_directions(w, TF_CARRIER_UDP);
+    tf_scenario_fault fault = TF_FAULT_DELAY;
+    uint64_t value = 0;
+    if (tf_command_fault(w, TF_CARRIER_UDP, &fault, &value) != 0) {
+        tf_fwd_udp_fault(target->udp, directions, fault, value);
+    } else if (tf_command_fault(w, TF_CARRIER_TCP, &fault, &value) != 0) {
+        tf_fwd_tcp_fault(target->tcp, directions, fault, value);
+    } else if (tf_command_is(w, 0, "tcp-close-every") && w->count == 2 &&
+               tf_command_number(w, TF_COMMAND_MS_MAX, 1e3, &value)) {
+        tf_fwd_tcp_close_every(target->tcp, value);
+    } else if (tf_command_is(w, 0, "udp-reorder") && directions != 0 && tf_command_number(w, 100, 1e4, &value)) {
+        tf_fwd_udp_reorder(target->udp, directions, value);
+    } else {
+        return false;
     }
-    return false;
+    return true;
 }
 
 static void answer_stats(const tf_fwd_target *target, FILE *answer)
@@ -182,17 +96,17 @@ static void answer_stats(const tf_fwd_target *target, FILE *answer)
 
 bool tf_fwd_command(const tf_fwd_target *target, char *line, FILE *answer)
 {
-    words w = split(line);
+    tf_command w = tf_command_split(line);
     bool done;
-    if (w.count == 1 && is(&w, 0, "stats") && answer != NULL) {
+    if (w.count == 1 && tf_command_is(&w, 0, "stats") && answer != NULL) {
         answer_stats(target, answer);
         return true;
     }
-    if (w.count == 1 && is(&w, 0, "quit")) {
+    if (w.count == 1 && tf_command_is(&w, 0, "quit")) {
         done = event_base_loopexit(target->common->base, NULL) == 0;
-    } else if (is(&w, 0, "stream")) {
+    } else if (tf_command_is(&w, 0, "stream")) {
         done = command_stream(target, &w);
-    } else if (is(&w, 0, "datagram")) {
+    } else if (tf_command_is(&w, 0, "datagram")) {
         done = command_datagram(target, &w);
     } else {
         done = command_number(target, &w);

@@ -1,76 +1,25 @@
-#include <errno.h>
-#include <inttypes.h>
-#include <stdlib.h>
-
 #include "tests/harness/path_command.h"
 
-#define WORDS_MAX 3
+#include <inttypes.h>
 
-/* Both ways, or the one that is named; false: there is none of that name. */
-static bool ways_of(const char *word, size_t *first, size_t *last)
-{
-    *first = 0;
-    *last = TF_PATH_WAYS - 1;
-    if (word == NULL) {
-        return true;
-    }
-    if (strcmp(word, "ab") == 0) {
-        *last = 0;
-    } else if (strcmp(word, "ba") == 0) {
-        *first = 1;
-    } else {
-        return false;
-    }
-    return true;
-}
+#include "tests/harness/command.h"
 
-static bool number_of(const char *word, double max, double scale, uint64_t *value)
+static bool set(tf_path_way ways[TF_PATH_WAYS], const tf_command *c)
 {
-    char *end = NULL;
-    errno = 0;
-    double number = strtod(word, &end);
-    if (errno != 0 || end == word || *end != '\0' || !(number >= 0 && number <= max)) {
-        return false;
-    }
-    *value = (uint64_t)(number * scale + 0.5);
-    return true;
-}
-
-static bool set(tf_path_way ways[TF_PATH_WAYS], char *const words[WORDS_MAX])
-{
-    static const struct {
-        const char *name;
-        double max;
-        double scale;
-    } rows[TF_PATH_FAULTS] = {
-        [TF_PATH_DELAY] = {"delay", TF_PATH_DELAY_MAX_MS, 1e6},
-        [TF_PATH_JITTER] = {"jitter", TF_PATH_DELAY_MAX_MS, 1e6},
-        [TF_PATH_LOSS] = {"loss", 100, 1e4},
-        [TF_PATH_BURST] = {"burst", 1000, 1},
-        [TF_PATH_REPEAT] = {"repeat", 100, 1e4},
-        [TF_PATH_RATE] = {"rate", 1e8, 1e3},
-        [TF_PATH_QUEUE] = {"queue", TF_PATH_BYTES_MAX, 1},
-        [TF_PATH_BLOAT] = {"bloat", TF_PATH_DELAY_MAX_MS, 1e6},
-        [TF_PATH_MTU] = {"mtu", TF_PATH_PACKET_MAX, 1},
-        [TF_PATH_HOLE] = {"hole", 1, 1},
-    };
-    size_t first;
-    size_t last;
-    uint64_t value;
-    for (size_t i = 0; i < TF_PATH_FAULTS; i++) {
-        if (strcmp(words[0], rows[i].name) != 0) {
+    tf_scenario_fault fault = TF_FAULT_DELAY;
+    uint64_t value = 0;
+    unsigned directions = tf_command_fault(c, TF_CARRIER_PATH, &fault, &value);
+    for (unsigned i = 0; i < TF_PATH_WAYS; i++) {
+        if ((directions & (1u << i)) == 0) {
             continue;
         }
-        if (words[1] == NULL || !number_of(words[1], rows[i].max, rows[i].scale, &value) ||
-            !ways_of(words[2], &first, &last)) {
-            return false;
+        ways[i].faults.value[fault] = value;
+        if (fault == TF_FAULT_JITTER) { /* here it goes both ways about the delay */
+            ways[i].faults.value[fault] = 2 * value;
+            ways[i].early = value * TF_FAULT_NS_PER_US;
         }
-        for (size_t way = first; way <= last; way++) {
-            ways[way].faults[i] = value;
-        }
-        return true;
     }
-    return false;
+    return directions != 0;
 }
 
 static void answer_stats(const tf_path_way ways[TF_PATH_WAYS], FILE *out)
@@ -84,10 +33,10 @@ static void answer_stats(const tf_path_way ways[TF_PATH_WAYS], FILE *out)
         } rows[] = {
             {"in", way->in},
             {"out", way->out},
-            {"lost", way->lost},
+            {"lost", way->fates[TF_FATE_LOST]},
             {"repeated", way->repeated},
-            {"holed", way->holed},
-            {"too_long", way->too_long},
+            {"holed", way->fates[TF_FATE_HOLE]},
+            {"too_long", way->fates[TF_FATE_TOO_LONG]},
             {"overflow", way->overflow},
             {"unmapped", way->unmapped},
             {"waiting", way->count},
@@ -107,22 +56,14 @@ static void answer_stats(const tf_path_way ways[TF_PATH_WAYS], FILE *out)
 
 bool tf_path_command(tf_path *path, char *line, FILE *out)
 {
-    char *words[WORDS_MAX] = {0};
-    char *rest = NULL;
-    size_t count = 0;
-    for (char *word = strtok_r(line, " \t\r\n", &rest); word != NULL; word = strtok_r(NULL, " \t\r\n", &rest)) {
-        if (count == WORDS_MAX) {
-            return false;
-        }
-        words[count++] = word;
-    }
-    if (count == 1 && strcmp(words[0], "stats") == 0) {
+    tf_command c = tf_command_split(line);
+    if (c.count == 1 && tf_command_is(&c, 0, "stats")) {
         answer_stats(path->ways, out);
         return true;
     }
-    if (count == 1 && strcmp(words[0], "rebind") == 0) {
+    if (c.count == 1 && tf_command_is(&c, 0, "rebind")) {
         tf_path_nat_rebind(&path->nat);
-    } else if (count < 2 || !set(path->ways, words)) {
+    } else if (!set(path->ways, &c)) {
         return false;
     }
     (void)fputs("ok\n", out);

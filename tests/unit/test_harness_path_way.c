@@ -38,7 +38,7 @@ static outcome run(tf_path_way *way)
         }
     }
     ck_assert_uint_eq(way->in, PACKETS);
-    ck_assert_uint_eq(out.came + way->lost + way->overflow, PACKETS);
+    ck_assert_uint_eq(out.came + way->fates[TF_FATE_LOST] + way->overflow, PACKETS);
     return out;
 }
 
@@ -52,10 +52,10 @@ START_TEST(path_way_that_others_fill_is_late_by_up_to_the_queue_and_in_order)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         tf_path_way way = {0};
         tf_test_random_init(&way.random, 1);
-        way.faults[TF_PATH_BLOAT] = 200 * NS_PER_MS;
-        way.faults[TF_PATH_RATE] = rows[i].rate;
-        way.faults[TF_PATH_QUEUE] = rows[i].queue;
-        way.faults[TF_PATH_DELAY] = 5 * NS_PER_MS;
+        way.faults.value[TF_FAULT_BLOAT] = 200 * TF_MS;
+        way.faults.value[TF_FAULT_RATE] = rows[i].rate;
+        way.faults.value[TF_FAULT_QUEUE] = rows[i].queue;
+        way.faults.value[TF_FAULT_DELAY] = 5 * TF_MS;
         outcome out = run(&way);
         ck_assert_msg(out.in_order, "row %zu", i);
         ck_assert_msg(out.most > 190 * NS_PER_MS && out.most <= 206 * NS_PER_MS, "row %zu: %llu ns", i,
@@ -71,12 +71,12 @@ START_TEST(path_way_loss_in_bursts_is_counted_as_loss)
 {
     tf_path_way way = {0};
     tf_test_random_init(&way.random, 1);
-    way.faults[TF_PATH_LOSS] = 200000;
-    way.faults[TF_PATH_BURST] = 10;
+    way.faults.value[TF_FAULT_LOSS] = 200000;
+    way.faults.value[TF_FAULT_BURST] = 10;
     outcome out = run(&way);
     ck_assert(out.in_order);
-    ck_assert_uint_gt(way.lost, PACKETS / 10);
-    ck_assert_uint_lt(way.lost, PACKETS / 3);
+    ck_assert_uint_gt(way.fates[TF_FATE_LOST], PACKETS / 10);
+    ck_assert_uint_lt(way.fates[TF_FATE_LOST], PACKETS / 3);
     tf_path_way_free(&way);
 }
 END_TEST

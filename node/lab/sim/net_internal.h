@@ -3,7 +3,7 @@
 #ifndef TF_TESTS_SIM_NET_INTERNAL_H
 #define TF_TESTS_SIM_NET_INTERNAL_H
 
-#include "node/lab/sim/bloat.h"
+#include "node/lab/sim/fault.h"
 #include "node/lab/sim/net.h"
 #include "proto/limits.h"
 

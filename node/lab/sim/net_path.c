@@ -58,20 +58,6 @@ static void send_copy(net *n, unsigned end, uint64_t generation, uint64_t number
     }
 }
 
-/* Runs of loss: whether one goes on, or begins, follows from its mean length and the share that is lost in all. */
-static bool is_lost(net *n, path_state *path)
-{
-    const net_path *set = &path->set;
-    unsigned of = set->of == 0 ? ODDS : set->of;
-    if (set->burst <= 1 || set->loss == 0 || set->loss >= of) {
-        path->losing = false;
-        return net_happens(n, set->loss, set->of);
-    }
-    path->losing = path->losing ? !tf_test_random_chance(&n->random, 1, set->burst)
-                                : tf_test_random_chance(&n->random, set->loss, (uint64_t)(of - set->loss) * set->burst);
-    return path->losing;
-}
-
 static void wait_for_end_of_stall(path_state *path, uint64_t generation, uint64_t number, tf_slice packet)
 {
     if (packet.len > path->set.queue - path->waiting_bytes) {
@@ -96,7 +82,7 @@ void net_send(net *n, unsigned end, uint64_t generation, uint64_t number, tf_sli
 {
     path_state *path = &n->paths[end];
     const net_path *set = &path->set;
-    bool lost = is_lost(n, path);
+    bool lost = tf_fault_burst(&path->losing, &n->random, set->loss, set->of == 0 ? ODDS : set->of, set->burst);
     bool repeated = net_happens(n, set->repeat, set->of);
     size_t len = packet.len + TF_PACKET_HEADER + TF_PACKET_TAG;
     path->sent += len;

@@ -57,6 +57,19 @@ START_TEST(net_loss_in_bursts_has_the_same_share)
 }
 END_TEST
 
+START_TEST(net_heavy_loss_in_short_bursts_has_the_same_share)
+{
+    unsigned run = 0;
+    net *n = make(TF_MS);
+    net_path_of(n, 0)->loss = 900;
+    net_path_of(n, 0)->burst = 2;
+    unsigned arrivals = count_arrivals(n, &run);
+    ck_assert_uint_ge(arrivals, PACKETS * 8 / 100);
+    ck_assert_uint_le(arrivals, PACKETS * 12 / 100);
+    net_free(n);
+}
+END_TEST
+
 START_TEST(net_stall_keeps_packets_until_it_heals)
 {
     net *n = make(TF_MS);
@@ -175,12 +188,10 @@ END_TEST
 
 int main(void)
 {
-    const TTest *const tests[] = {net_loss_in_bursts_has_the_same_share,
-                                  net_stall_keeps_packets_until_it_heals,
-                                  net_queue_of_the_stream_delays_what_is_written,
-                                  net_bloat_delays_packets_and_drops_some,
-                                  net_closed_socket_ends_behind_what_was_written,
-                                  net_stuck_stream_is_known_by_its_last_progress,
-                                  NULL};
+    const TTest *const tests[] = {
+        net_loss_in_bursts_has_the_same_share,          net_heavy_loss_in_short_bursts_has_the_same_share,
+        net_stall_keeps_packets_until_it_heals,         net_queue_of_the_stream_delays_what_is_written,
+        net_bloat_delays_packets_and_drops_some,        net_closed_socket_ends_behind_what_was_written,
+        net_stuck_stream_is_known_by_its_last_progress, NULL};
     return tf_test_run("tests/sim/net", tests);
 }
