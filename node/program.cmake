@@ -56,7 +56,7 @@ tf_library(tf_app
 include(gateway/gateway.cmake)
 include(store/postgres/postgres.cmake)
 
-tf_library(tf_cli SOURCES cli/ping_report.c cli/serve_child.c cli/stats.c LINK tf_app)
+tf_library(tf_cli SOURCES cli/output.c cli/ping_report.c cli/report.c cli/serve_child.c cli/stats.c LINK tf_app)
 
 tf_program(twofold
     SOURCES
@@ -79,7 +79,6 @@ tf_program(twofold
         cli/main.c
         cli/options.c
         cli/outlet.c
-        cli/output.c
         cli/ping.c
         cli/progress.c
         cli/pub.c

@@ -1,6 +1,6 @@
 /* Addresses of sockets: IPv4 and IPv6 literals as text and as sockaddr, and what a socket is bound to.
  *
- * No names are looked up here (node/resolve does). IPv4-mapped IPv6 addresses are turned into IPv4 where an address comes
+ * No names are looked up here (node/sys/resolve does). IPv4-mapped IPv6 addresses are turned into IPv4 where an address comes
  * in, so that one peer has one address. A link-local scope is written as in fe80::1%eth0. Any thread. */
 #ifndef TF_PATHS_ADDRESS_H
 #define TF_PATHS_ADDRESS_H

@@ -1,10 +1,9 @@
 /* backup and restore: the store of a relay as a directory with a manifest. */
-#include <inttypes.h>
-
+#include "node/store/tools/backup.h"
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
+#include "node/cli/report.h"
 #include "node/cli/store_copy.h"
-#include "node/store/tools/backup.h"
 #include "node/sys/edge_mem.h"
 
 static const tf_option backup_options[] = {
@@ -61,17 +60,11 @@ static int arguments(backup *b, const tf_option *table, int argc, char **argv)
 
 static int print(const backup *b, const tf_manifest *m, const char *what)
 {
-    if (b->json) {
-        (void)fputs("{\"v\":1", stdout);
-        tf_out_field("created", tf_slice_str(m->created));
-        (void)printf(",\"applied_lsn\":%" PRIu64 ",\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 ",\"bytes\":%" PRIu64,
-                     m->applied_lsn, m->channels, m->messages, m->size);
-        tf_out_field("sha256", tf_slice_str(m->sum));
-        (void)fputs("}\n", stdout);
-    } else {
-        (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels, %" PRIu64 " bytes\n", what, m->messages,
-                     m->channels, m->size);
-    }
+    json_t *report = TF_REPORT(tf_field_str("_action", what), tf_field_str("created", m->created),
+                               tf_field_uint("applied_lsn", m->applied_lsn), tf_field_uint("channels", m->channels),
+                               tf_field_uint("messages", m->messages), tf_field_uint("bytes", m->size),
+                               tf_field_str("sha256", m->sum));
+    tf_report_print(stdout, report, b->json, "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
     return tf_out_finish(b->store.command, TF_EXIT_OK);
 }
 

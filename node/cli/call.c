@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/cli/cli.h"
+#include "node/cli/report.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 #include "proto/mp.h"
@@ -50,11 +51,18 @@ static bool one_option(call *c, const tf_options *o, const tf_option *option)
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
 
-static void begin_json(const call *c)
+static json_t *new_report(const call *c)
 {
-    (void)fputs("{\"v\":1", tf_out());
-    tf_out_field("name", tf_slice_str(c->name));
-    tf_out_field("method", tf_slice_str(c->method));
+    return TF_REPORT(tf_field_str("name", c->name), tf_field_str("method", c->method));
+}
+
+static int print_failure(const call *c, const tf_rejection *failure)
+{
+    json_t *report =
+        TF_REPORT_ADD(new_report(c), tf_field_text("code", failure->code), tf_field_text("message", failure->message),
+                      tf_field_if(failure->has_status, tf_field_uint("status", failure->status)));
+    tf_report_print(tf_out(), report, c->cli.json, "");
+    return TF_EXIT_REFUSED;
 }
 
 static void complain_rejected(tf_slice data, const tf_rejection *rejection)
@@ -82,29 +90,17 @@ static int rejected(const call *c, tf_slice data)
     tf_rejection rejection;
     bool known = tf_rejection_read(data, &rejection) == TF_OK;
     complain_rejected(data, known ? &rejection : NULL);
-    if (!c->cli.json) {
-        return TF_EXIT_REFUSED;
-    }
-    begin_json(c);
     if (known) {
-        tf_out_field("code", rejection.code);
-        tf_out_field("message", rejection.message);
-    } else {
-        tf_out_bytes_field("rejection", data);
+        return print_failure(c, &rejection);
     }
-    if (known && rejection.has_status) {
-        (void)fprintf(tf_out(), ",\"status\":%llu", (unsigned long long)rejection.status);
-    }
-    (void)fputs("}\n", tf_out());
+    tf_report_print(tf_out(), TF_REPORT_ADD(new_report(c), tf_field_bytes("rejection", data)), c->cli.json, "");
     return TF_EXIT_REFUSED;
 }
 
 static int answered(const call *c, tf_slice data)
 {
     if (c->cli.json) {
-        begin_json(c);
-        tf_out_bytes_field("body", data);
-        (void)fputs("}\n", tf_out());
+        tf_report_print(tf_out(), TF_REPORT_ADD(new_report(c), tf_field_bytes("body", data)), true, "");
     } else if (tf_out_is_terminal() && !c->raw) {
         tf_put_escaped(tf_out(), data, true);
     } else {
@@ -131,13 +127,7 @@ static int refused(const call *c, const tf_node_event *event)
 {
     tf_complain("call", "%.*s: %.*s", (int)event->code.len, (const char *)event->code.data, (int)event->text.len,
                 (const char *)event->text.data);
-    if (c->cli.json) {
-        begin_json(c);
-        tf_out_field("code", event->code);
-        tf_out_field("message", event->text);
-        (void)fputs("}\n", tf_out());
-    }
-    return TF_EXIT_REFUSED;
+    return print_failure(c, &(tf_rejection){.code = event->code, .message = event->text});
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */

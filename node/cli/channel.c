@@ -1,10 +1,10 @@
 /* channel: sees and changes the channels of a relay. One question, or one a page, and its answer. */
 #include <inttypes.h>
-#include <time.h>
 
 #include "handshake/node_id.h"
 #include "node/base/name.h"
 #include "node/cli/cli.h"
+#include "node/cli/report.h"
 #include "proto/limits.h"
 
 typedef enum verb {
@@ -67,157 +67,94 @@ static bool one_option(channel *c, const tf_options *o, const tf_option *option)
 
 /* -- output -------------------------------------------------------------------------------------------------------- */
 
-static void put_time(uint64_t ms)
+static tf_report_field epoch_field(uint64_t epoch)
 {
-    struct tm utc;
-    char text[32] = "-";
-    time_t seconds = (time_t)(ms / 1000u);
-    if (ms != 0 && gmtime_r(&seconds, &utc) != NULL && strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", &utc) == 0) {
-        text[0] = '\0';
-    }
-    (void)fputs(text, tf_out());
+    return tf_field_json("epoch", json_sprintf("%016" PRIx64, epoch));
 }
 
-static void put_state_fields(const tf_channel_state *state)
+static json_t *state_report(const tf_channel_state *state)
 {
-    (void)fputs("{\"v\":1", tf_out());
-    tf_out_field("channel", state->name);
-    tf_out_epoch_field(state->epoch);
-    (void)fprintf(tf_out(),
-                  ",\"first\":%" PRIu64 ",\"head\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"timestamp\":%" PRIu64
-                  ",\"closed\":%s",
-                  state->first, state->head, state->bytes, state->timestamp_ms, state->closed ? "true" : "false");
+    return TF_REPORT(tf_field_text("channel", state->name), epoch_field(state->epoch),
+                     tf_field_uint("first", state->first), tf_field_uint("head", state->head),
+                     tf_field_uint("bytes", state->bytes), tf_field_uint("timestamp", state->timestamp_ms),
+                     tf_field_bool("closed", state->closed));
+}
+
+/* A report that starts with the name of the command's channel. */
+static json_t *named_report(const channel *c)
+{
+    return TF_REPORT(tf_field_text("channel", tf_remote_name(c->cli.channel)));
+}
+
+static void put_row(channel *c, json_t *row, const char *header, const char *layout)
+{
+    (void)fputs(c->cli.json || c->has_header ? "" : header, tf_out());
+    c->has_header = true;
+    tf_report_print(tf_out(), row, c->cli.json, layout);
 }
 
 static void put_state(channel *c, const tf_channel_state *state)
 {
-    if (c->cli.json) {
-        put_state_fields(state);
-        (void)fputs("}\n", tf_out());
-        return;
-    }
-    if (!c->has_header) {
-        (void)fprintf(tf_out(), "%-32s %12s %12s %14s %-20s %s\n", "CHANNEL", "FIRST", "HEAD", "BYTES", "NEWEST",
-                      "STATE");
-        c->has_header = true;
-    }
-    tf_put_escaped(tf_out(), state->name, false);
-    (void)fprintf(tf_out(), "%*s %12" PRIu64 " %12" PRIu64 " %14" PRIu64 " ",
-                  state->name.len < 32 ? 32 - (int)state->name.len : 0, "", state->first, state->head, state->bytes);
-    put_time(state->timestamp_ms);
-    (void)fprintf(tf_out(), "%*s %s\n", state->timestamp_ms == 0 ? 19 : 0, "", state->closed ? "closed" : "open");
+    put_row(c, state_report(state),
+            "CHANNEL                                 FIRST         HEAD          BYTES NEWEST               STATE\n",
+            "{channel:-32} {first:12} {head:12} {bytes:14} {timestamp:-20d} [closed?closed|open]\n");
 }
 
-static void put_limit_json(const char *name, uint64_t value)
+static void put_hole(channel *c, const tf_hole *hole)
 {
-    if (value != 0) {
-        (void)fprintf(tf_out(), ",\"%s\":%" PRIu64, name, value);
-    }
+    json_t *row = TF_REPORT_ADD(named_report(c), tf_field_uint("first", hole->first), tf_field_uint("last", hole->last),
+                                tf_field_text("reason", hole->reason));
+    put_row(c, row, "       FIRST         LAST REASON\n", "{first:12} {last:12} {reason}\n");
 }
 
-static void put_info_json(const tf_result_info *info)
+static json_t *cursor_list(const tf_result_info *info)
 {
-    tf_slice bytes;
-    tf_cursor_state cursor;
-    tf_items cursors = info->cursors;
-    put_state_fields(&info->state);
-    put_limit_json("keys_since", info->keys_since_ms);
-    put_limit_json("max_age_ms", info->max_age_ms);
-    put_limit_json("max_bytes", info->max_bytes);
-    put_limit_json("max_count", info->max_count);
-    put_limit_json("dedup_age_ms", info->dedup_age_ms);
-    (void)fprintf(tf_out(), ",\"keys\":%" PRIu64 ",\"key_bytes\":%" PRIu64, info->keys, info->key_bytes);
-    (void)fprintf(tf_out(), ",\"subscriptions\":%" PRIu64 ",\"cursor_count\":%" PRIu64 ",\"cursors\":[",
-                  info->subscriptions, info->cursor_count);
-    for (bool first = true; tf_items_next(&cursors, &bytes) && tf_cursor_state_read(bytes, &cursor) == TF_OK;
-         first = false) {
-        (void)fprintf(tf_out(), "%s{\"next\":%" PRIu64 ",\"moved\":%" PRIu64, first ? "" : ",", cursor.next,
-                      cursor.moved_ms);
-        tf_out_field("name", cursor.name);
-        tf_out_node_field("owner", &cursor.owner);
-        tf_out_epoch_field(cursor.epoch);
-        (void)fputc('}', tf_out());
-    }
-    (void)fputs("]}\n", tf_out());
-}
-
-static void put_limit(const char *name, uint64_t value, const char *unit)
-{
-    if (value != 0) {
-        (void)fprintf(tf_out(), "%-14s %" PRIu64 "%s\n", name, value, unit);
-    }
-}
-
-static void put_cursors(const tf_result_info *info)
-{
+    json_t *list = json_array();
     tf_slice bytes;
     tf_cursor_state cursor;
     tf_items cursors = info->cursors;
     while (tf_items_next(&cursors, &bytes) && tf_cursor_state_read(bytes, &cursor) == TF_OK) {
         char owner[TF_NODE_ID_TEXT_LEN + 1];
         tf_node_id_format(&cursor.owner, owner);
-        (void)fputs("cursor         ", tf_out());
-        tf_put_escaped(tf_out(), cursor.name, false);
-        (void)fprintf(tf_out(), " of %s: seq %" PRIu64 " is next%s, moved ", owner, cursor.next,
-                      cursor.epoch == info->state.epoch ? "" : " in another channel epoch");
-        put_time(cursor.moved_ms);
-        (void)fputc('\n', tf_out());
+        tf_report_append(list, TF_OBJECT(tf_field_uint("next", cursor.next), tf_field_uint("moved", cursor.moved_ms),
+                                         tf_field_text("name", cursor.name), tf_field_str("owner", owner),
+                                         epoch_field(cursor.epoch),
+                                         tf_field_bool("_stale", cursor.epoch != info->state.epoch)));
     }
+    return list;
 }
 
-static void put_info(channel *c, const tf_result_info *info)
+static void put_info(const channel *c, const tf_result_info *info)
 {
-    const tf_channel_state *state = &info->state;
-    if (c->cli.json) {
-        put_info_json(info);
-        return;
-    }
-    (void)fputs("channel        ", tf_out());
-    tf_put_escaped(tf_out(), state->name, false);
-    (void)fprintf(tf_out(), "\nepoch          %016" PRIx64 "\nfirst          %" PRIu64 "\nhead           %" PRIu64 "\n",
-                  state->epoch, state->first, state->head);
-    (void)fprintf(tf_out(), "bytes          %" PRIu64 "\nnewest         ", state->bytes);
-    put_time(state->timestamp_ms);
-    (void)fprintf(tf_out(), "\nstate          %s\n", state->closed ? "closed" : "open");
-    put_limit("max age", info->max_age_ms, " ms");
-    put_limit("max bytes", info->max_bytes, "");
-    put_limit("max count", info->max_count, "");
-    put_limit("dedup age", info->dedup_age_ms, " ms");
-    put_limit("keys", info->keys, "");
-    put_limit("key bytes", info->key_bytes, "");
-    (void)fprintf(tf_out(), "subscriptions  %" PRIu64 "\ncursors        %" PRIu64 "\n", info->subscriptions,
-                  info->cursor_count);
-    put_cursors(info);
-}
-
-static void put_hole(channel *c, const tf_hole *hole)
-{
-    if (c->cli.json) {
-        (void)fputs("{\"v\":1", tf_out());
-        tf_out_field("channel", tf_remote_name(c->cli.channel));
-        (void)fprintf(tf_out(), ",\"first\":%" PRIu64 ",\"last\":%" PRIu64, hole->first, hole->last);
-        tf_out_field("reason", hole->reason);
-        (void)fputs("}\n", tf_out());
-        return;
-    }
-    if (!c->has_header) {
-        (void)fprintf(tf_out(), "%12s %12s REASON\n", "FIRST", "LAST");
-        c->has_header = true;
-    }
-    (void)fprintf(tf_out(), "%12" PRIu64 " %12" PRIu64 " ", hole->first, hole->last);
-    tf_out_body(hole->reason, false);
-}
-
-static void put_trimmed(const channel *c, uint64_t first)
-{
-    tf_slice name = tf_remote_name(c->cli.channel);
+    json_t *report =
+        TF_REPORT_ADD(state_report(&info->state), tf_field_nonzero("keys_since", info->keys_since_ms),
+                      tf_field_nonzero("max_age_ms", info->max_age_ms), tf_field_nonzero("max_bytes", info->max_bytes),
+                      tf_field_nonzero("max_count", info->max_count),
+                      tf_field_nonzero("dedup_age_ms", info->dedup_age_ms), tf_field_uint("keys", info->keys),
+                      tf_field_uint("key_bytes", info->key_bytes), tf_field_uint("subscriptions", info->subscriptions),
+                      tf_field_uint("cursor_count", info->cursor_count), tf_field_json("cursors", cursor_list(info)));
     if (!c->cli.json) {
-        (void)fprintf(tf_out(), "%.*s now starts at seq %" PRIu64 "\n", (int)name.len, (const char *)name.data, first);
-        return;
+        tf_report_render(tf_out(), report,
+                         "channel        {channel}\n"
+                         "epoch          {epoch}\n"
+                         "first          {first}\n"
+                         "head           {head}\n"
+                         "bytes          {bytes}\n"
+                         "newest         {timestamp:d}\n"
+                         "state          [closed?closed|open]\n"
+                         "[max_age_ms?max age        {max_age_ms} ms\n]"
+                         "[max_bytes?max bytes      {max_bytes}\n]"
+                         "[max_count?max count      {max_count}\n]"
+                         "[dedup_age_ms?dedup age      {dedup_age_ms} ms\n]"
+                         "[keys?keys           {keys}\n]"
+                         "[key_bytes?key bytes      {key_bytes}\n]"
+                         "subscriptions  {subscriptions}\n"
+                         "cursors        {cursor_count}\n");
+        tf_report_render(tf_out(), json_object_get(report, "cursors"),
+                         "cursor         {name} of {owner}: seq {next} is next[_stale? in another channel epoch], "
+                         "moved {moved:d}\n");
     }
-    (void)fputs("{\"v\":1", tf_out());
-    tf_out_field("channel", name);
-    (void)fprintf(tf_out(), ",\"first\":%" PRIu64 "}\n", first);
+    tf_report_print(tf_out(), report, c->cli.json, "");
 }
 
 /* -- questions and answers ----------------------------------------------------------------------------------------- */
@@ -308,17 +245,14 @@ static int trim_answered(channel *c, tf_slice data)
     if (tf_result_trim_read(data, &trim) != TF_OK) {
         return tf_cli_error(&c->cli, TF_ERR_PEER_SYNTAX);
     }
-    put_trimmed(c, trim.first);
+    tf_report_print(tf_out(), TF_REPORT_ADD(named_report(c), tf_field_uint("first", trim.first)), c->cli.json,
+                    "{channel} now starts at seq {first}\n");
     return TF_EXIT_OK;
 }
 
 static int done(const channel *c, const char *field)
 {
-    if (c->cli.json) {
-        (void)fputs("{\"v\":1", tf_out());
-        tf_out_field("channel", tf_remote_name(c->cli.channel));
-        (void)fprintf(tf_out(), ",\"%s\":true}\n", field);
-    }
+    tf_report_print(tf_out(), TF_REPORT_ADD(named_report(c), tf_field_bool(field, true)), c->cli.json, "");
     return TF_EXIT_OK;
 }
 

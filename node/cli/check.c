@@ -6,6 +6,7 @@
 #include <openssl/ssl.h>
 
 #include "node/cli/cli.h"
+#include "node/cli/report.h"
 #include "node/config/secret.h"
 #include "node/gateway/token.h"
 #include "node/http/socket.h"
@@ -122,21 +123,22 @@ static void print_line(void *file, const char *line)
     (void)fputc('\n', file);
 }
 
-static void print_json(const tf_config_errors *errors)
+static json_t *report_of(const checker *c)
 {
-    (void)printf("{\"v\":1,\"valid\":%s,\"error_count\":%zu,\"warning_count\":%zu,\"findings\":[",
-                 errors->count == 0 ? "true" : "false", errors->count + errors->more, errors->warning_count);
+    const tf_config_errors *errors = &c->errors;
+    json_t *findings = json_array();
     for (size_t i = 0; i < errors->count; i++) {
-        (void)printf("%s{\"level\":\"error\",\"line\":%u", i > 0 ? "," : "", errors->list[i].line);
-        tf_out_bytes_field("text", tf_slice_str(errors->list[i].text));
-        (void)putchar('}');
+        tf_report_append(findings,
+                         TF_OBJECT(tf_field_str("level", "error"), tf_field_uint("line", errors->list[i].line),
+                                   tf_field_bytes("text", tf_slice_str(errors->list[i].text))));
     }
     for (size_t i = 0; i < errors->warning_count && i < TF_CONFIG_ERRORS_MAX; i++) {
-        (void)printf("%s{\"level\":\"warning\"", i + errors->count > 0 ? "," : "");
-        tf_out_bytes_field("text", tf_slice_str(errors->warnings[i]));
-        (void)putchar('}');
+        tf_report_append(findings, TF_OBJECT(tf_field_str("level", "warning"),
+                                             tf_field_bytes("text", tf_slice_str(errors->warnings[i]))));
     }
-    (void)puts("]}");
+    return TF_REPORT(tf_field_str("_path", c->path), tf_field_bool("valid", errors->count == 0),
+                     tf_field_uint("error_count", errors->count + errors->more),
+                     tf_field_uint("warning_count", errors->warning_count), tf_field_json("findings", findings));
 }
 
 static int check(checker *c, bool json)
@@ -154,15 +156,10 @@ static int check(checker *c, bool json)
         tf_complain("check", "%s", tf_err_text(err));
         return TF_EXIT_INTERNAL;
     }
-    if (json) {
-        print_json(&c->errors);
-    } else {
+    if (!json) {
         tf_config_report(&c->errors, print_line, stderr);
     }
-    if (!json && c->errors.count == 0) {
-        tf_put_escaped(stdout, tf_slice_str(c->path), false);
-        (void)puts(": ok");
-    }
+    tf_report_print(stdout, report_of(c), json, "[valid?{_path}: ok\n]");
     return tf_out_finish("check", c->errors.count == 0 ? TF_EXIT_OK : TF_EXIT_CONFIG);
 }
 

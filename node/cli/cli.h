@@ -214,9 +214,8 @@ int tf_cli_load_config(const char *path, tf_config **out);
 void tf_cli_note_owner(tf_cli_store *s, bool creating);
 void tf_cli_restore_owner(const tf_cli_store *s, bool with_store);
 struct tf_check_report;
-/* A line for each finding: on stderr for people, or as JSON on stdout. */
+/* Prints a line for each finding on stderr. */
 void tf_cli_tell_findings(const char *command, const struct tf_check_report *report);
-void tf_cli_print_findings(const struct tf_check_report *report, bool json);
 /* The exit code that goes with an error of a store. */
 int tf_cli_store_exit(tf_err err);
 
@@ -230,13 +229,10 @@ void tf_out_ack(const tf_node_event *event);
 void tf_out_refusal(const tf_node_event *event);
 /* channel: its name. id, sender and so on as the relay told them. */
 void tf_out_activity_json(const tf_activity *activity, tf_slice channel);
-/* ,"name":"text"; in base64 where that is no UTF-8. */
-void tf_out_field(const char *name, tf_slice text);
+/* A JSON string, in base64 if the text is not UTF-8. */
+void tf_put_json_text(FILE *out, tf_slice text);
 /* ,"name":"text", or ,"name_base64": where it is no UTF-8. */
-void tf_out_bytes_field(const char *name, tf_slice bytes);
 void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes);
-void tf_out_node_field(const char *name, const tf_node_id *id);
-void tf_out_epoch_field(uint64_t epoch); /* 16 hexadecimal digits, with which the ids of messages begin */
 /* Body and newline; control bytes escaped unless raw. */
 void tf_out_body(tf_slice body, bool raw);
 /* The same, followed by `end` instead of a newline. */

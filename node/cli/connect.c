@@ -1,5 +1,4 @@
 /* The client that all commands but `relay` and those on files are made of: identity, node, peer, channel, signals. */
-#include <inttypes.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -57,30 +56,21 @@ static void print_stats(const tf_cli *cli)
 {
     tf_peer_stats stats;
     tf_traffic_stats traffic;
-    char text[TF_TIME_TEXT_MAX];
     FILE *err = tf_err_begin();
     if (err == NULL) {
         return;
     }
     tf_peer_get_stats(cli->peer, &stats);
     tf_peer_get_traffic_stats(cli->peer, &traffic);
-    tf_time span = stats.now - cli->started;
-    if (cli->json) {
-        (void)fprintf(err, "{\"v\":1,\"type\":\"stats\",\"command\":\"%s\",\"span_us\":%" PRIu64, cli->command, span);
-        if (cli->drops_expired) {
-            (void)fprintf(err, ",\"expired\":%" PRIu64, cli->expired);
-        }
-        tf_stats_print_json(&stats, err);
-        tf_stats_print_traffic_json(&stats, &traffic, err);
-        (void)fputs("}\n", err);
-    } else {
-        (void)fprintf(err, "twofold %s, after %s\n", cli->command, tf_time_text(span, text));
-        tf_stats_print(&stats, err);
-        tf_stats_print_traffic(&stats, &traffic, err);
-        if (cli->drops_expired) {
-            (void)fprintf(err, "expired messages dropped: %" PRIu64 "\n", cli->expired);
-        }
+    json_t *report = TF_REPORT(tf_field_str("type", "stats"), tf_field_str("command", cli->command),
+                               tf_field_uint("span_us", stats.now - cli->started),
+                               tf_field_if(cli->drops_expired, tf_field_uint("expired", cli->expired)));
+    tf_stats_add_traffic(tf_stats_add(report, &stats), &stats, &traffic);
+    if (!cli->json) {
+        tf_report_render(err, report, "twofold {command}, after {span_us:t}\n");
+        tf_stats_print(report, err);
     }
+    tf_report_print(err, report, cli->json, cli->drops_expired ? "expired messages dropped: {expired}\n" : "");
     tf_err_end();
 }
 

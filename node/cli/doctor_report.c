@@ -2,6 +2,7 @@
 #include <stdarg.h>
 
 #include "node/cli/doctor.h"
+#include "node/cli/report.h"
 #include "paths/egress.h"
 
 typedef enum level { OK, WARNING, ERROR } level;
@@ -84,33 +85,6 @@ static const struct kind {
                                   "Upgrade the relay, or compare `date -u` on both machines."},
 };
 
-static void print_json(const tf_doctor *d, const struct kind *kind, const char *uplink, const char *text)
-{
-    (void)printf("{\"v\":1,\"type\":\"finding\",\"level\":\"%s\",\"check\":\"%s\",\"id\":\"%s\"",
-                 level_names[kind->level], kind->check, kind->id);
-    tf_out_bytes_field("target", tf_slice_str(d->target));
-    if (uplink[0] != '\0') {
-        tf_out_bytes_field("uplink", tf_slice_str(uplink));
-    }
-    tf_out_bytes_field("text", tf_slice_str(text));
-    if (kind->remedy != NULL) {
-        tf_out_field("remedy", tf_slice_str(kind->remedy));
-    }
-    (void)puts("}");
-}
-
-static void print_text(const struct kind *kind, const char *uplink, const char *text)
-{
-    (void)printf("%-8s %-9s ", level_names[kind->level], kind->check);
-    tf_put_escaped(stdout, tf_slice_str(uplink), false);
-    (void)fputs(uplink[0] != '\0' ? ": " : "", stdout);
-    tf_put_escaped(stdout, tf_slice_str(text), false);
-    (void)putchar('\n');
-    if (kind->remedy != NULL) {
-        (void)printf("%-8s %-9s %s\n", "", "remedy:", kind->remedy);
-    }
-}
-
 void tf_doctor_report(tf_doctor *d, tf_finding finding, const char *uplink, const char *format, ...)
 {
     const struct kind *kind = &kinds[finding];
@@ -125,11 +99,13 @@ void tf_doctor_report(tf_doctor *d, tf_finding finding, const char *uplink, cons
     d->errors += kind->level == ERROR;
     d->warnings += kind->level == WARNING;
     d->refused = d->refused || finding == TF_FINDING_WRONG_KEY || finding == TF_FINDING_NOT_AUTHORIZED;
-    if (d->options.json) {
-        print_json(d, kind, uplink, text);
-    } else {
-        print_text(kind, uplink, text);
-    }
+    json_t *report = TF_REPORT(tf_field_str("type", "finding"), tf_field_str("level", level_names[kind->level]),
+                               tf_field_str("check", kind->check), tf_field_str("id", kind->id),
+                               tf_field_bytes("target", tf_slice_str(d->target)),
+                               tf_field_if(uplink[0] != '\0', tf_field_bytes("uplink", tf_slice_str(uplink))),
+                               tf_field_bytes("text", tf_slice_str(text)), tf_field_str("remedy", kind->remedy));
+    tf_report_print(stdout, report, d->options.json,
+                    "{level:-8} {check:-9} [uplink?{uplink}: ]{text}\n[remedy?         remedy:   {remedy}\n]");
     d->abort_code = tf_out_finish("doctor", TF_EXIT_OK);
 }
 
@@ -143,12 +119,10 @@ int tf_doctor_summarize(const tf_doctor *d, bool reached)
     if (reached) {
         code = d->errors > 0 ? TF_EXIT_DEGRADED : TF_EXIT_OK;
     }
-    if (d->options.json) {
-        (void)printf("{\"v\":1,\"type\":\"summary\",\"verdict\":\"%s\",\"errors\":%u,\"warnings\":%u}\n",
-                     verdicts[code], d->errors, d->warnings);
-    } else {
-        (void)printf("%s: %u error%s, %u warning%s\n", verdicts[code], d->errors, d->errors == 1 ? "" : "s",
-                     d->warnings, d->warnings == 1 ? "" : "s");
-    }
+    json_t *report = TF_REPORT(tf_field_str("type", "summary"), tf_field_str("verdict", verdicts[code]),
+                               tf_field_uint("errors", d->errors), tf_field_uint("warnings", d->warnings),
+                               tf_field_bool("_errors", d->errors != 1), tf_field_bool("_warnings", d->warnings != 1));
+    tf_report_print(stdout, report, d->options.json,
+                    "{verdict}: {errors} error[_errors?s], {warnings} warning[_warnings?s]\n");
     return tf_out_finish("doctor", code);
 }

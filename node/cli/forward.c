@@ -9,6 +9,7 @@
 
 #include "node/base/name.h"
 #include "node/cli/cli.h"
+#include "node/cli/report.h"
 #include "node/runtime/node_pipes.h"
 #include "node/tunnel/bridge.h"
 #include "node/tunnel/udp.h"
@@ -95,12 +96,8 @@ static void announce(forward *f)
     char text[TF_ADDRESS_TEXT_MAX];
     bool broken_pipe = false;
     (void)tf_address_format(f->port != NULL ? &f->address : tf_listener_local(f->listener), text);
-    if (f->cli.json) {
-        (void)fputs("{\"v\":1", tf_out());
-        tf_out_field("service", tf_slice_str(f->service));
-        tf_out_field("listen", tf_slice_str(text));
-    }
-    (void)fprintf(tf_out(), "%s\n", f->cli.json ? "}" : text);
+    tf_report_print(tf_out(), TF_REPORT(tf_field_str("service", f->service), tf_field_str("listen", text)), f->cli.json,
+                    "{listen:r}\n");
     if (!tf_out_flush("forward", &broken_pipe) && !broken_pipe) {
         f->code = TF_EXIT_NEGATIVE;
     }

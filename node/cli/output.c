@@ -61,27 +61,16 @@ static void put_base64(FILE *out, tf_slice bytes)
     (void)putc_unlocked('"', out);
 }
 
+void tf_put_json_text(FILE *out, tf_slice text)
+{
+    (tf_utf8_is_valid(text) ? put_json_string : put_base64)(out, text);
+}
+
 /* Ids and codes are printable ASCII, but they come from outside. */
-void tf_out_field(const char *name, tf_slice text)
+static void put_field(const char *name, tf_slice text)
 {
     (void)fprintf(tf_out(), ",\"%s\":", name);
-    if (tf_utf8_is_valid(text)) {
-        put_json_string(tf_out(), text);
-    } else {
-        put_base64(tf_out(), text);
-    }
-}
-
-void tf_out_node_field(const char *name, const tf_node_id *id)
-{
-    char text[TF_NODE_ID_TEXT_LEN + 1];
-    tf_node_id_format(id, text);
-    tf_out_field(name, tf_slice_str(text));
-}
-
-void tf_out_epoch_field(uint64_t epoch)
-{
-    (void)fprintf(tf_out(), ",\"epoch\":\"%016" PRIx64 "\"", epoch);
+    tf_put_json_text(tf_out(), text);
 }
 
 void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
@@ -95,16 +84,11 @@ void tf_put_bytes_field(FILE *out, const char *name, tf_slice bytes)
     }
 }
 
-void tf_out_bytes_field(const char *name, tf_slice bytes)
-{
-    tf_put_bytes_field(tf_out(), name, bytes);
-}
-
 void tf_out_ack(const tf_node_event *event)
 {
     (void)fputs("{\"v\":1", tf_out());
-    tf_out_field("client_id", event->client_id);
-    tf_out_field("id", event->id);
+    put_field("client_id", event->client_id);
+    put_field("id", event->id);
     (void)fprintf(tf_out(), ",\"seq\":%" PRIu64 ",\"timestamp\":%" PRId64 ",\"duplicate\":%s,\"via\":\"%s\"}\n", event->seq,
                  event->timestamp_ms, event->duplicate ? "true" : "false", tf_route_name(event->via));
 }
@@ -112,9 +96,9 @@ void tf_out_ack(const tf_node_event *event)
 void tf_out_refusal(const tf_node_event *event)
 {
     (void)fputs("{\"v\":1", tf_out());
-    tf_out_field("client_id", event->client_id);
-    tf_out_field("code", event->code);
-    tf_out_field("message", event->text);
+    put_field("client_id", event->client_id);
+    put_field("code", event->code);
+    put_field("message", event->text);
     (void)fprintf(tf_out(), ",\"retryable\":%s", event->retryable ? "true" : "false");
     if (event->retry_after_ms != 0) {
         (void)fprintf(tf_out(), ",\"retry_after_ms\":%" PRIu64, event->retry_after_ms);
@@ -124,20 +108,22 @@ void tf_out_refusal(const tf_node_event *event)
 
 void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
 {
+    char sender[TF_NODE_ID_TEXT_LEN + 1];
+    tf_node_id_format(&activity->sender, sender);
     (void)fputs("{\"v\":1", tf_out());
-    tf_out_field("channel", channel);
+    put_field("channel", channel);
     (void)fprintf(tf_out(), ",\"seq\":%" PRIu64, activity->seq);
-    tf_out_field("id", activity->id);
-    tf_out_node_field("sender", &activity->sender);
-    tf_out_field("client_id", activity->client_id);
+    put_field("id", activity->id);
+    put_field("sender", tf_slice_str(sender));
+    put_field("client_id", activity->client_id);
     (void)fprintf(tf_out(), ",\"timestamp\":%" PRIu64, activity->timestamp_ms);
     if (activity->expires_ms != 0) {
         (void)fprintf(tf_out(), ",\"expires\":%" PRIu64, activity->expires_ms);
     }
     if (activity->meta.len > 0) {
-        tf_out_bytes_field("meta", activity->meta);
+        tf_put_bytes_field(tf_out(), "meta", activity->meta);
     }
-    tf_out_bytes_field("body", activity->body);
+    tf_put_bytes_field(tf_out(), "body", activity->body);
     (void)fputs("}\n", tf_out());
 }
 

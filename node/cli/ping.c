@@ -194,11 +194,7 @@ static void report(pinger *p)
         }
     }
     tf_ping_tally_add(&p->tally, &result);
-    if (p->cli.json) {
-        tf_ping_print_json(&result, &p->stats, tf_out());
-    } else {
-        tf_ping_print(&result, &p->stats, tf_out());
-    }
+    tf_ping_print(&result, &p->stats, p->cli.json, tf_out());
 }
 
 /* What the time and the routes say now. */
@@ -356,12 +352,7 @@ static int finish(pinger *p)
         return p->code;
     }
     tf_peer_get_stats(p->cli.peer, &p->stats);
-    tf_time span = p->stats.now - p->cli.started;
-    if (p->cli.json) {
-        tf_ping_print_summary_json(&p->tally, &p->stats, span, tf_out());
-    } else {
-        tf_ping_print_summary(&p->tally, &p->stats, span, tf_out());
-    }
+    tf_ping_print_summary(&p->tally, &p->stats, p->stats.now - p->cli.started, p->cli.json, tf_out());
     if (!tf_out_flush("ping", &broken_pipe)) {
         return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
     }

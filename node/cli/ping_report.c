@@ -1,7 +1,5 @@
 #include "node/cli/ping_report.h"
 
-#include <inttypes.h>
-
 #include "node/cli/stats.h"
 
 static bool was_asked(tf_routes asked, size_t route)
@@ -85,47 +83,6 @@ tf_ping_verdict tf_ping_judge(const tf_ping_tally *tally, const tf_peer_stats *s
 
 /* -- a line -------------------------------------------------------------------------------------------------------- */
 
-static void print_answer(const tf_ping_answer *answer, FILE *out)
-{
-    char text[TF_TIME_TEXT_MAX];
-    switch (answer->fate) {
-    case TF_PING_FATE_ANSWERED:
-        (void)fputs(tf_time_text(answer->rtt, text), out);
-        return;
-    case TF_PING_FATE_LOST:
-        (void)fputs("no reply", out);
-        return;
-    case TF_PING_FATE_NOT_SENT:
-        (void)fprintf(out, "%s", answer->verdict == TF_VERDICT_UP ? "not sent" : tf_verdict_name(answer->verdict));
-        return;
-    }
-    TF_UNREACHABLE();
-}
-
-void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out)
-{
-    char text[TF_TIME_TEXT_MAX];
-    size_t winner = 0;
-    tf_time by = 0;
-    const char *before = ": ";
-    (void)fprintf(out, "ping %" PRIu64, result->number);
-    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        if (was_asked(result->asked, i)) {
-            (void)fputs(before, out);
-            tf_stats_print_name(stats, i, out);
-            (void)fputc(' ', out);
-            print_answer(&result->routes[i], out);
-            before = ", ";
-        }
-    }
-    if (tf_ping_winner(result, &winner, &by) && by > 0) {
-        (void)fputs("; ", out);
-        tf_stats_print_name(stats, winner, out);
-        (void)fprintf(out, " won by %s", tf_time_text(by, text));
-    }
-    (void)fputc('\n', out);
-}
-
 static const char *fate_name(tf_ping_fate fate)
 {
     switch (fate) {
@@ -139,108 +96,87 @@ static const char *fate_name(tf_ping_fate fate)
     TF_UNREACHABLE();
 }
 
-void tf_ping_print_json(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out)
+static json_t *answer_object(const tf_ping_answer *answer, const tf_peer_stats *stats, size_t route)
+{
+    bool is_answered = answer->fate == TF_PING_FATE_ANSWERED;
+    const char *unsent = answer->verdict == TF_VERDICT_UP ? "not sent" : tf_verdict_name(answer->verdict);
+    return TF_REPORT_ADD(
+        tf_stats_route_label(stats, route), tf_field_str("result", fate_name(answer->fate)),
+        tf_field_str("verdict", tf_verdict_name(answer->verdict)),
+        tf_field_if(is_answered, tf_field_uint("rtt_us", answer->rtt)),
+        tf_field_if(!is_answered, tf_field_str("_failure", answer->fate == TF_PING_FATE_LOST ? "no reply" : unsent)));
+}
+
+void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, bool json, FILE *out)
 {
     size_t winner = 0;
     tf_time by = 0;
-    const char *before = "";
-    (void)fprintf(out, "{\"v\":1,\"type\":\"ping\",\"number\":%" PRIu64 ",\"routes\":[", result->number);
+    bool has_winner = tf_ping_winner(result, &winner, &by);
+    json_t *routes = json_array();
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        const tf_ping_answer *answer = &result->routes[i];
-        if (!was_asked(result->asked, i)) {
-            continue;
+        if (was_asked(result->asked, i)) {
+            tf_report_append(routes, answer_object(&result->routes[i], stats, i));
         }
-        (void)fputs(before, out);
-        tf_stats_open_route_json(stats, i, out);
-        (void)fprintf(out, ",\"result\":\"%s\",\"verdict\":\"%s\"",
-                      fate_name(answer->fate), tf_verdict_name(answer->verdict));
-        if (answer->fate == TF_PING_FATE_ANSWERED) {
-            (void)fprintf(out, ",\"rtt_us\":%" PRIu64, answer->rtt);
+    }
+    json_t *report = TF_REPORT(
+        tf_field_str("type", "ping"), tf_field_uint("number", result->number), tf_field_json("routes", routes),
+        tf_field_if(has_winner, tf_field_str("won", tf_route_name(tf_route_kind(winner)))),
+        tf_field_nonzero("by_us", by), tf_field_json("_winner", tf_stats_route_label(stats, winner)));
+    if (!json) {
+        tf_report_render(out, report, "ping {number}");
+        for (size_t i = 0; i < json_array_size(routes); i++) {
+            (void)fputs(i == 0 ? ": " : ", ", out);
+            tf_report_render(out, json_array_get(routes, i), "{_name:r} [_failure?{_failure}|{rtt_us:t}]");
         }
-        (void)fputc('}', out);
-        before = ",";
+        tf_report_render(out, json_object_get(report, "_winner"), by > 0 ? "; {_name:r}" : "");
     }
-    (void)fputc(']', out);
-    if (tf_ping_winner(result, &winner, &by)) {
-        (void)fprintf(out, ",\"won\":\"%s\"", tf_route_name(tf_route_kind(winner)));
-    }
-    if (by > 0) {
-        (void)fprintf(out, ",\"by_us\":%" PRIu64, by);
-    }
-    (void)fputs("}\n", out);
+    tf_report_print(out, report, json, "[by_us? won by {by_us:t}]\n");
 }
 
 /* -- the summary --------------------------------------------------------------------------------------------------- */
 
-static tf_time mean(tf_time sum, uint64_t count)
-{
-    return count == 0 ? 0 : sum / count;
-}
-
-static double lost_part(const tf_ping_count *count)
-{
-    return count->sent == 0 ? 0 : 100 * (double)(count->sent - count->answered) / (double)count->sent;
-}
-
-static void print_count(const tf_ping_tally *tally, size_t route, const tf_peer_stats *stats, FILE *out)
+static json_t *count_object(const tf_ping_tally *tally, const tf_peer_stats *stats, size_t route)
 {
     const tf_ping_count *count = &tally->routes[route];
-    bool several = (tally->asked & (tally->asked - 1u)) != 0;
-    char text[3][TF_TIME_TEXT_MAX];
-    (void)fprintf(out, "%s: ", tf_route_name(tf_route_kind(route)));
-    tf_stats_print_route(stats, route, out);
-    (void)fprintf(out, "\n  sent %" PRIu64 ", answered %" PRIu64 ", lost %.1f %%", count->sent, count->answered,
-                  lost_part(count));
+    double lost = count->sent == 0 ? 0 : 100 * (double)(count->sent - count->answered) / (double)count->sent;
+    json_t *object = TF_REPORT_ADD(tf_stats_route_label(stats, route), tf_field_uint("asked", count->sent),
+                                   tf_field_uint("answered", count->answered), tf_field_uint("won", count->won),
+                                   tf_field_json("_lost", json_sprintf("%.1f", lost)),
+                                   tf_field_bool("_has_rivals", (tally->asked & (tally->asked - 1u)) != 0),
+                                   tf_field_json("_route", tf_stats_route(stats, route)));
     if (count->answered > 0) {
-        (void)fprintf(out, "; min %s, mean %s, max %s", tf_time_text(count->least, text[0]),
-                      tf_time_text(mean(count->sum, count->answered), text[1]), tf_time_text(count->most, text[2]));
-    }
-    if (several) {
-        (void)fprintf(out, "; won %" PRIu64, count->won);
+        TF_REPORT_ADD(object, tf_field_uint("least_us", count->least),
+                      tf_field_uint("mean_us", count->sum / count->answered), tf_field_uint("most_us", count->most));
     }
     if (count->won_against > 0) {
-        (void)fprintf(out, ", on average by %s", tf_time_text(mean(count->won_by, count->won_against), text[0]));
+        TF_REPORT_ADD(object, tf_field_uint("won_by_us", count->won_by / count->won_against));
     }
-    (void)fputc('\n', out);
+    return object;
 }
 
-void tf_ping_print_summary(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, FILE *out)
+void tf_ping_print_summary(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, bool json, FILE *out)
 {
-    char text[TF_TIME_TEXT_MAX];
-    (void)fprintf(out, "%" PRIu64 " pings in %s\n", tally->pings, tf_time_text(span, text));
+    json_t *answers = json_array();
     for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
         if (was_asked(tally->asked, i)) {
-            print_count(tally, i, stats, out);
+            tf_report_append(answers, count_object(tally, stats, i));
         }
     }
-    tf_stats_print_sessions(stats, out);
-}
-
-void tf_ping_print_summary_json(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, FILE *out)
-{
-    const char *before = "";
-    (void)fprintf(out, "{\"v\":1,\"type\":\"summary\",\"span_us\":%" PRIu64 ",\"pings\":%" PRIu64 ",\"answers\":[", span,
-                  tally->pings);
-    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        const tf_ping_count *count = &tally->routes[i];
-        if (!was_asked(tally->asked, i)) {
-            continue;
+    json_t *report = TF_REPORT(tf_field_str("type", "summary"), tf_field_uint("span_us", span),
+                               tf_field_uint("pings", tally->pings), tf_field_json("answers", answers));
+    tf_stats_add(report, stats);
+    if (!json) {
+        tf_report_render(out, report, "{pings} pings in {span_us:t}\n");
+        for (size_t i = 0; i < json_array_size(answers); i++) {
+            const json_t *count = json_array_get(answers, i);
+            tf_report_render(out, count, "{route}: ");
+            tf_stats_print_route(json_object_get(count, "_route"), out);
+            tf_report_render(out, count,
+                             "\n  sent {asked}, answered {answered}, lost {_lost} %"
+                             "[answered?; min {least_us:t}, mean {mean_us:t}, max {most_us:t}]"
+                             "[_has_rivals?; won {won}][won_by_us?, on average by {won_by_us:t}]\n");
         }
-        (void)fputs(before, out);
-        tf_stats_open_route_json(stats, i, out);
-        (void)fprintf(out, ",\"asked\":%" PRIu64 ",\"answered\":%" PRIu64 ",\"won\":%" PRIu64,
-                      count->sent, count->answered, count->won);
-        if (count->answered > 0) {
-            (void)fprintf(out, ",\"least_us\":%" PRIu64 ",\"mean_us\":%" PRIu64 ",\"most_us\":%" PRIu64, count->least,
-                          mean(count->sum, count->answered), count->most);
-        }
-        if (count->won_against > 0) {
-            (void)fprintf(out, ",\"won_by_us\":%" PRIu64, mean(count->won_by, count->won_against));
-        }
-        (void)fputc('}', out);
-        before = ",";
+        tf_stats_print_sessions(report, out);
     }
-    (void)fputc(']', out);
-    tf_stats_print_json(stats, out);
-    (void)fputs("}\n", out);
+    tf_report_print(out, report, json, "");
 }

@@ -56,9 +56,7 @@ typedef enum tf_ping_verdict {
 tf_ping_verdict tf_ping_judge(const tf_ping_tally *tally, const tf_peer_stats *stats, size_t *route);
 
 /* Lines, ended by a newline. span: since the program was started. */
-void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out);
-void tf_ping_print_json(const tf_ping_result *result, const tf_peer_stats *stats, FILE *out);
-void tf_ping_print_summary(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, FILE *out);
-void tf_ping_print_summary_json(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, FILE *out);
+void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, bool json, FILE *out);
+void tf_ping_print_summary(const tf_ping_tally *tally, const tf_peer_stats *stats, tf_time span, bool json, FILE *out);
 
 #endif

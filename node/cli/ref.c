@@ -1,9 +1,8 @@
 /* ref: the references that a relay has in common with us, or with everybody (by its admin.sock). */
-#include <inttypes.h>
-
 #include "node/admin/admin.h"
 #include "node/cli/admin_get.h"
 #include "node/cli/cli.h"
+#include "node/cli/report.h"
 
 typedef struct ref {
     tf_cli cli;
@@ -13,20 +12,6 @@ typedef struct ref {
     bool is_whole; /* the last line came */
     int code;      /* -1: goes on */
 } ref;
-
-/* A line of the table; empty slices: nothing there. */
-typedef struct row {
-    tf_slice peer;
-    tf_slice session;
-    tf_slice ref;
-    tf_slice kind;
-    tf_slice role;
-    tf_slice local;
-    tf_slice mentioned;
-    tf_slice retired;
-    tf_slice count;
-    bool revoked;
-} row;
 
 static const tf_option options[] = {
     {0, "data", "DIR", "list all connections of the local relay with this data directory"},
@@ -52,88 +37,29 @@ static bool one_option(ref *r, const tf_options *o, const tf_option *option)
 
 /* -- the table ----------------------------------------------------------------------------------------------------- */
 
-static void put_cell(tf_slice text, int width)
+static void put_row(ref *r, json_t *row)
 {
-    tf_slice shown = text.len == 0 ? tf_slice_str("-") : text;
-    (void)fprintf(tf_out(), "%-*.*s ", width, (int)shown.len, (const char *)shown.data);
-}
-
-static void put_header(ref *r, bool all)
-{
-    if (r->has_header) {
-        return;
+    if (!r->cli.json && !r->has_header) {
+        tf_report_render(tf_out(), row,
+                         "[peer?PEER         SESSION          ]"
+                         "REF      KIND     ROLE    LOCAL    MENTIONED  RETIRED  REVOKED  COUNT\n");
     }
     r->has_header = true;
-    if (all) {
-        (void)fprintf(tf_out(), "%-12s %-16s ", "PEER", "SESSION");
-    }
-    (void)fprintf(tf_out(), "%-8s %-8s %-7s %-8s %-10s %-8s %-8s %s\n", "REF", "KIND", "ROLE", "LOCAL", "MENTIONED",
-                  "RETIRED", "REVOKED", "COUNT");
-}
-
-static void put_row(ref *r, const row *line)
-{
-    put_header(r, line->peer.len > 0);
-    if (line->peer.len > 0) {
-        put_cell(tf_slice_of(line->peer.data, line->peer.len < 12 ? line->peer.len : 12), 12);
-        put_cell(line->session, 16);
-    }
-    put_cell(line->ref, 8);
-    put_cell(line->kind, 8);
-    put_cell(line->role, 7);
-    put_cell(tf_slice_eq(line->local, tf_slice_str("0")) ? tf_slice_str("") : line->local, 8);
-    put_cell(line->mentioned, 10);
-    put_cell(line->retired, 8);
-    put_cell(tf_slice_str(line->revoked ? "yes" : "no"), 8);
-    (void)fprintf(tf_out(), "%.*s\n", (int)line->count.len, (const char *)line->count.data);
+    tf_report_print(tf_out(), row, r->cli.json,
+                    "[peer?{peer:-12} {session:-16} ]{ref:-8} {kind:-8} {role:-7} [local?{local:-8}|-       ] "
+                    "{mentioned:-10} {retired:-8} [revoked?yes|no ]      {count}\n");
 }
 
 /* -- our own, by the relay ----------------------------------------------------------------------------------------- */
 
-static void put_number_json(const char *name, bool there, uint64_t value)
+static json_t *own_row(const tf_ref_state *state)
 {
-    if (there) {
-        (void)fprintf(tf_out(), ",\"%s\":%" PRIu64, name, value);
-    }
-}
-
-static const char *kind_of(const tf_ref_state *state)
-{
-    return tf_ref_kind_of(state->ref) == TF_REF_OBJECT ? "object" : "promise";
-}
-
-static void put_own_json(const tf_ref_state *state)
-{
-    (void)fprintf(tf_out(), "{\"v\":1,\"type\":\"ref\",\"ref\":%" PRIu64 ",\"kind\":\"%s\",\"role\":\"%s\"", state->ref,
-                  kind_of(state), state->is_export ? "export" : "import");
-    put_number_json("local", true, state->local);
-    put_number_json("mentioned", state->is_mentioned, state->mentioned);
-    put_number_json("retired", state->is_retired, state->retired);
-    (void)fprintf(tf_out(), ",\"revoked\":%s,\"count\":%" PRIu64 "}\n", state->is_revoked ? "true" : "false",
-                  state->count);
-}
-
-static tf_slice number(char out[24], bool there, uint64_t value)
-{
-    (void)snprintf(out, 24, "%" PRIu64, value);
-    return tf_slice_str(there ? out : "");
-}
-
-static void put_own(ref *r, const tf_ref_state *state)
-{
-    char texts[5][24];
-    if (r->cli.json) {
-        put_own_json(state);
-        return;
-    }
-    put_row(r, &(row){.ref = number(texts[0], true, state->ref),
-                      .kind = tf_slice_str(kind_of(state)),
-                      .role = tf_slice_str(state->is_export ? "export" : "import"),
-                      .local = number(texts[1], true, state->local),
-                      .mentioned = number(texts[2], state->is_mentioned, state->mentioned),
-                      .retired = number(texts[3], state->is_retired, state->retired),
-                      .count = number(texts[4], true, state->count),
-                      .revoked = state->is_revoked});
+    return TF_REPORT(tf_field_str("type", "ref"), tf_field_uint("ref", state->ref),
+                     tf_field_str("kind", tf_ref_kind_of(state->ref) == TF_REF_OBJECT ? "object" : "promise"),
+                     tf_field_str("role", state->is_export ? "export" : "import"), tf_field_uint("local", state->local),
+                     tf_field_if(state->is_mentioned, tf_field_uint("mentioned", state->mentioned)),
+                     tf_field_if(state->is_retired, tf_field_uint("retired", state->retired)),
+                     tf_field_bool("revoked", state->is_revoked), tf_field_uint("count", state->count));
 }
 
 static int answered(ref *r, const tf_node_event *event)
@@ -150,7 +76,7 @@ static int answered(ref *r, const tf_node_event *event)
         return tf_cli_error(&r->cli, TF_ERR_PEER_SYNTAX);
     }
     while (tf_items_next(&page.items, &bytes) && tf_ref_state_read(bytes, &state) == TF_OK) {
-        put_own(r, &state);
+        put_row(r, own_row(&state));
     }
     if (page.next == 0) {
         return TF_EXIT_OK;
@@ -193,6 +119,22 @@ static tf_slice field(const char *line, const char *name)
     return tf_slice_of(at, strcspn(at, "\",}\n"));
 }
 
+/* Jansson cannot parse these lines, whose integers may exceed 2^63. */
+static json_t *row_of_line(const char *line)
+{
+    static const char *const names[] = {"session", "ref", "kind", "role", "mentioned", "retired", "count"};
+    tf_slice peer = field(line, "peer");
+    tf_slice local = field(line, "local");
+    json_t *row = TF_OBJECT(tf_field_text("peer", tf_slice_of(peer.data, peer.len < 12 ? peer.len : 12)),
+                            tf_field_if(!tf_slice_eq(local, tf_slice_str("0")), tf_field_text("local", local)),
+                            tf_field_bool("revoked", tf_slice_eq(field(line, "revoked"), tf_slice_str("true"))));
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        tf_slice value = field(line, names[i]);
+        TF_REPORT_ADD(row, tf_field_if(value.len > 0, tf_field_text(names[i], value)));
+    }
+    return row;
+}
+
 static void put_summary(const char *line, tf_slice type)
 {
     static const char *const names[] = {"session", "sent",          "received",        "processed",   "exports",
@@ -217,16 +159,7 @@ static bool put_line(void *ctx, const char *line, size_t len)
     if (r->cli.json) {
         (void)fwrite(line, 1, len, tf_out());
     } else if (tf_slice_eq(type, tf_slice_str("ref"))) {
-        put_row(r, &(row){.peer = field(line, "peer"),
-                          .session = field(line, "session"),
-                          .ref = field(line, "ref"),
-                          .kind = field(line, "kind"),
-                          .role = field(line, "role"),
-                          .local = field(line, "local"),
-                          .mentioned = field(line, "mentioned"),
-                          .retired = field(line, "retired"),
-                          .count = field(line, "count"),
-                          .revoked = tf_slice_eq(field(line, "revoked"), tf_slice_str("true"))});
+        put_row(r, row_of_line(line));
     } else {
         put_summary(line, type);
     }

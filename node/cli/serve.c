@@ -1,6 +1,5 @@
 /* serve: publishes an object; a command answers each message to it. */
 #include <fcntl.h>
-#include <inttypes.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -9,6 +8,7 @@
 
 #include "node/base/list.h"
 #include "node/cli/cli.h"
+#include "node/cli/report.h"
 #include "node/cli/serve_child.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
@@ -109,13 +109,8 @@ static void tell_published(serve *s, tf_slice name)
     if (!may_print(s)) {
         return;
     }
-    if (s->cli.json) {
-        (void)fputs("{\"v\":1,\"type\":\"published\"", tf_out());
-        tf_out_field("name", name);
-        (void)fputs("}\n", tf_out());
-    } else if (s->ready) {
-        (void)fprintf(tf_out(), "published %.*s\n", (int)name.len, (const char *)name.data);
-    }
+    tf_report_print(tf_out(), TF_REPORT(tf_field_str("type", "published"), tf_field_text("name", name)), s->cli.json,
+                    s->ready ? "published {name:r}\n" : "");
 }
 
 /* code: of the rejection that it was answered with; NULL: with what the command printed, out_len bytes. */
@@ -127,10 +122,10 @@ static void tell_answered(serve *s, const job *j, const char *code, size_t out_l
     if (!s->cli.json || !may_print(s)) {
         return;
     }
-    (void)fputs("{\"v\":1,\"type\":\"answered\"", tf_out());
-    tf_out_field("method", tf_slice_str(j->method));
-    tf_out_field("code", tf_slice_str(code == NULL ? "ok" : code));
-    (void)fprintf(tf_out(), ",\"bytes_in\":%zu,\"bytes_out\":%zu,\"took_us\":%" PRIu64 "}\n", j->body_len, out_len, took);
+    json_t *report = TF_REPORT(tf_field_str("type", "answered"), tf_field_str("method", j->method),
+                               tf_field_str("code", code == NULL ? "ok" : code), tf_field_uint("bytes_in", j->body_len),
+                               tf_field_uint("bytes_out", out_len), tf_field_uint("took_us", took));
+    tf_report_print(tf_out(), report, true, "");
 }
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */

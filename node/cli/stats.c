@@ -4,34 +4,7 @@
 
 #define CELL TF_ADDRESS_TEXT_MAX
 
-/* -- numbers as text ----------------------------------------------------------------------------------------------- */
-
-/* Two units, the larger one first. */
-static void two_units(char out[TF_TIME_TEXT_MAX], uint64_t value, uint64_t per, const char *large, const char *small)
-{
-    (void)snprintf(out, TF_TIME_TEXT_MAX, "%u %.3s %u %.3s", (unsigned)(value / per), large, (uint8_t)(value % per),
-                   small);
-}
-
-const char *tf_time_text(tf_time span, char out[TF_TIME_TEXT_MAX])
-{
-    uint64_t seconds = span / TF_SECOND;
-    double ms = (double)span / (double)TF_MS;
-    if (span == TF_NEVER) {
-        (void)snprintf(out, TF_TIME_TEXT_MAX, "never");
-    } else if (span < TF_SECOND) {
-        (void)snprintf(out, TF_TIME_TEXT_MAX, "%.*f ms", span < 10 * TF_MS ? 3 : 1, ms);
-    } else if (seconds < 60) {
-        (void)snprintf(out, TF_TIME_TEXT_MAX, "%.2f s", ms / 1000);
-    } else if (seconds < 3600) {
-        two_units(out, seconds, 60, "min", "s");
-    } else if (seconds < 86400) {
-        two_units(out, seconds / 60, 60, "h", "min");
-    } else {
-        two_units(out, seconds / 3600, 24, "d", "h");
-    }
-    return out;
-}
+/* -- the report ---------------------------------------------------------------------------------------------------- */
 
 bool tf_late_quantile(const uint64_t late[TF_LATE_BUCKETS], unsigned per_mille, tf_time *bound)
 {
@@ -50,475 +23,275 @@ bool tf_late_quantile(const uint64_t late[TF_LATE_BUCKETS], unsigned per_mille, 
     return false;
 }
 
-/* "5 ms" for a bound of a bucket: whole units. */
-static const char *bound_text(tf_time bound, char out[TF_TIME_TEXT_MAX])
+/* "within 5 ms", "over 1 s" */
+static json_t *bucket_name(tf_time bound)
 {
-    if (bound < TF_MS) {
-        (void)snprintf(out, TF_TIME_TEXT_MAX, "%" PRIu64 " us", bound);
-    } else if (bound < TF_SECOND) {
-        (void)snprintf(out, TF_TIME_TEXT_MAX, "%" PRIu64 " ms", bound / TF_MS);
-    } else {
-        (void)snprintf(out, TF_TIME_TEXT_MAX, "%" PRIu64 " s", bound / TF_SECOND);
-    }
-    return out;
+    tf_time shown = bound == TF_NEVER ? tf_late_bounds[TF_LATE_BUCKETS - 2] : bound;
+    tf_time unit = shown < TF_MS ? 1 : shown < TF_SECOND ? TF_MS : TF_SECOND;
+    return json_sprintf("%s %" PRIu64 " %s", bound == TF_NEVER ? "over" : "within", shown / unit,
+                        unit == 1       ? "us"
+                        : unit == TF_MS ? "ms"
+                                        : "s");
 }
 
-/* "5 ms or less", "over 1 s". */
-static void late_text(const uint64_t late[TF_LATE_BUCKETS], unsigned per_mille, char out[CELL])
+static tf_report_field quantile_field(const char *key, const uint64_t late[TF_LATE_BUCKETS], unsigned per_mille)
 {
-    char text[TF_TIME_TEXT_MAX];
     tf_time bound = 0;
-    if (!tf_late_quantile(late, per_mille, &bound)) {
-        (void)snprintf(out, CELL, "-");
-    } else if (bound == TF_NEVER) {
-        (void)snprintf(out, CELL, "over %s", bound_text(tf_late_bounds[TF_LATE_BUCKETS - 2], text));
+    bool has_copies = tf_late_quantile(late, per_mille, &bound);
+    return tf_field_if(has_copies, tf_field_json(key, bucket_name(bound)));
+}
+
+static json_t *histogram(const uint64_t late[TF_LATE_BUCKETS])
+{
+    json_t *buckets = json_array();
+    for (size_t i = 0; i < TF_LATE_BUCKETS; i++) {
+        tf_time bound = i < TF_LATE_BUCKETS - 1 ? tf_late_bounds[i] : TF_NEVER;
+        json_t *within = bound == TF_NEVER ? json_null() : json_integer((json_int_t)bound);
+        tf_report_append(buckets, TF_OBJECT(tf_field_json("within_us", within), tf_field_uint("copies", late[i]),
+                                            tf_field_json("_name", bucket_name(bound))));
+    }
+    return buckets;
+}
+
+/* The name of an interface may contain almost any byte. JSON has '?' for each that would need an escape. */
+static tf_report_field ascii_field(const char *key, const char *value)
+{
+    char text[CELL] = "";
+    for (size_t i = 0; i < CELL - 1 && value[i] != '\0'; i++) {
+        bool is_plain = value[i] >= ' ' && value[i] <= '~' && value[i] != '"' && value[i] != '\\';
+        text[i] = (char)(is_plain ? value[i] : '?');
+    }
+    return tf_field_str(key, text);
+}
+
+/* The kind of a route, followed by its relay, or by its interface if there are several. */
+static tf_report_field name_field(const tf_peer_stats *stats, size_t id)
+{
+    char name[2 * CELL];
+    const tf_peer_route *route = &stats->all_routes[id];
+    const char *kind = tf_route_name(tf_route_kind(id));
+    if (route->circuit) {
+        (void)snprintf(name, sizeof(name), "%s via %s", kind, route->remote);
+    } else if (!route->direct && stats->route_count > TF_ROUTE_COUNT && route->interface[0] != '\0') {
+        (void)snprintf(name, sizeof(name), "%s on %s", kind, route->interface);
     } else {
-        (void)snprintf(out, CELL, "within %s", bound_text(bound, text));
+        (void)snprintf(name, sizeof(name), "%s%s", kind, route->direct ? " direct" : "");
     }
+    return tf_field_str("_name", name);
 }
-
-/* -- the table ----------------------------------------------------------------------------------------------------- */
-
-typedef struct row {
-    const char *name;
-    void (*cell)(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL]);
-} row;
-
-static void cell_verdict(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    char age[TF_TIME_TEXT_MAX];
-    const tf_route_stats *r = &route->stats;
-    if (!stats->connected) {
-        (void)snprintf(out, CELL, "no session");
-    } else if (!route->agreed) {
-        (void)snprintf(out, CELL, "not negotiated");
-    } else {
-        (void)snprintf(out, CELL, "%s for %s", tf_verdict_name(r->verdict), tf_time_text(stats->now - r->since, age));
-    }
-}
-
-static void cell_address(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    (void)stats;
-    (void)snprintf(out, CELL, "%s%.75s", route->circuit ? "via " : "", route->remote[0] != '\0' ? route->remote : "-");
-}
-
-static void cell_interface(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    (void)stats;
-    (void)snprintf(out, CELL, "%s%s", route->interface[0] != '\0' ? route->interface : "-",
-                   route->fallback ? " (fallback)" : route->metered ? " (metered)" : "");
-}
-
-static void cell_slot(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    (void)stats;
-    (void)snprintf(out, CELL, "%s", route->slot ? "yes" : "no");
-}
-
-#define CELL_COUNT(field)                                                                                              \
-    static void cell_##field(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])                   \
-    {                                                                                                                  \
-        (void)stats;                                                                                                   \
-        (void)snprintf(out, CELL, "%" PRIu64, route->stats.field);                                                     \
-    }
-CELL_COUNT(sent_segments)
-CELL_COUNT(told_first)
-CELL_COUNT(told_repeats)
-CELL_COUNT(received_segments)
-CELL_COUNT(first)
-CELL_COUNT(repeats)
-CELL_COUNT(only)
-CELL_COUNT(shed)
-CELL_COUNT(retired)
-CELL_COUNT(repaired)
-CELL_COUNT(lost)
-CELL_COUNT(downs)
-
-static void cell_late_median(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    (void)stats;
-    late_text(route->stats.late, 500, out);
-}
-
-static void cell_late_p99(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    (void)stats;
-    late_text(route->stats.late, 990, out);
-}
-
-static bool is_stream(const tf_peer_stats *stats, const tf_peer_route *route)
-{
-    return tf_route_kind((size_t)(route - stats->all_routes)) == TF_ROUTE_STREAM;
-}
-
-static void cell_loss(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    if (is_stream(stats, route)) {
-        (void)snprintf(out, CELL, "-"); /* TCP does not tell */
-    } else {
-        (void)snprintf(out, CELL, "%.2f %%", (double)route->stats.loss_ppm / 1e4);
-    }
-}
-
-static void cell_rtt(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    char text[TF_TIME_TEXT_MAX];
-    (void)stats;
-    (void)snprintf(out, CELL, "%s", route->stats.srtt == 0 ? "-" : tf_time_text(route->stats.srtt, text));
-}
-
-static void cell_rtt_min(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    char text[TF_TIME_TEXT_MAX];
-    (void)stats;
-    (void)snprintf(out, CELL, "%s", route->stats.rtt_min == 0 ? "-" : tf_time_text(route->stats.rtt_min, text));
-}
-
-static void cell_mtu(const tf_peer_stats *stats, const tf_peer_route *route, char out[CELL])
-{
-    (void)stats;
-    if (route->stats.mtu == 0) {
-        (void)snprintf(out, CELL, "-");
-    } else {
-        (void)snprintf(out, CELL, "%" PRIu64, route->stats.mtu);
-    }
-}
-
-static const row rows[] = {
-    {"state", cell_verdict},
-    {"address", cell_address},
-    {"interface", cell_interface},
-    {"has a slot", cell_slot},
-    {"copies sent", cell_sent_segments},
-    {"  arrived first", cell_told_first},
-    {"  arrived second", cell_told_repeats},
-    {"copies received", cell_received_segments},
-    {"  first", cell_first},
-    {"  second", cell_repeats},
-    {"  only", cell_only},
-    {"second copy lag, p50", cell_late_median},
-    {"second copy lag, p99", cell_late_p99},
-    {"shed", cell_shed},
-    {"retired", cell_retired},
-    {"repaired", cell_repaired},
-    {"lost", cell_lost},
-    {"recent loss", cell_loss},
-    {"round trip", cell_rtt},
-    {"min round trip", cell_rtt_min},
-    {"packet size", cell_mtu},
-    {"times down", cell_downs},
-};
 
 bool tf_stats_has_route(const tf_peer_stats *stats, size_t id)
 {
     return id < stats->route_count && (!stats->all_routes[id].direct || stats->all_routes[id].stats.rtt_samples > 0);
 }
 
-static void print_row(const tf_peer_stats *stats, const char *name, char cells[TF_ROUTES_MAX][CELL], FILE *out)
+json_t *tf_stats_route_label(const tf_peer_stats *stats, size_t id)
 {
-    (void)fprintf(out, "%-22s", name);
-    for (size_t i = 0; i < stats->route_count; i++) {
-        if (tf_stats_has_route(stats, i)) {
-            (void)fprintf(out, " %24s", cells[i]);
-        }
-    }
-    (void)fputc('\n', out);
+    bool several = stats->route_count > TF_ROUTE_COUNT;
+    return TF_OBJECT(tf_field_str("route", tf_route_name(tf_route_kind(id))), name_field(stats, id),
+                     tf_field_if(several, ascii_field("interface", stats->all_routes[id].interface)),
+                     tf_field_if(several, tf_field_uint("id", id)));
 }
 
-void tf_stats_print_name(const tf_peer_stats *stats, size_t id, FILE *out)
-{
-    (void)fputs(tf_route_name(tf_route_kind(id)), out);
-    const tf_peer_route *route = &stats->all_routes[id];
-    if (route->circuit) {
-        (void)fprintf(out, " via %s", route->remote);
-    } else if (route->direct) {
-        (void)fputs(" direct", out);
-    } else if (stats->route_count > TF_ROUTE_COUNT && route->interface[0] != '\0') {
-        (void)fprintf(out, " on %s", route->interface);
-    }
-}
-
-static void print_histogram(const tf_peer_stats *stats, size_t id, FILE *out)
-{
-    const uint64_t *late = stats->all_routes[id].stats.late;
-    char text[TF_TIME_TEXT_MAX];
-    tf_time bound = 0;
-    if (!tf_late_quantile(late, 500, &bound)) {
-        return;
-    }
-    (void)fputs("second copies by ", out);
-    tf_stats_print_name(stats, id, out);
-    (void)fputc(':', out);
-    for (size_t i = 0; i < TF_LATE_BUCKETS; i++) {
-        bool last = i == TF_LATE_BUCKETS - 1;
-        if (late[i] > 0) {
-            (void)fprintf(out, " %s %s: %" PRIu64, last ? "over" : "within",
-                          bound_text(tf_late_bounds[last ? i - 1 : i], text), late[i]);
-        }
-    }
-    (void)fputc('\n', out);
-}
-
-void tf_stats_print_route(const tf_peer_stats *stats, size_t id, FILE *out)
-{
-    char cell[CELL];
-    const tf_peer_route *r = &stats->all_routes[id];
-    cell_verdict(stats, r, cell);
-    (void)fprintf(out, "%s, %s%s", cell, r->circuit ? "via " : "", r->remote[0] != '\0' ? r->remote : "-");
-    cell_rtt(stats, r, cell);
-    (void)fprintf(out, ", round trip %s", cell);
-    if (tf_route_kind(id) == TF_ROUTE_DATAGRAM) {
-        cell_loss(stats, r, cell);
-        (void)fprintf(out, ", loss %s", cell);
-        cell_mtu(stats, r, cell);
-        (void)fprintf(out, ", packet size %s", cell);
-    }
-    if (r->interface[0] != '\0') {
-        cell_interface(stats, r, cell);
-        (void)fprintf(out, ", interface %s", cell);
-    }
-}
-
-void tf_stats_print_sessions(const tf_peer_stats *stats, FILE *out)
-{
-    char age[TF_TIME_TEXT_MAX];
-    (void)fprintf(out, "sessions: %" PRIu64 ", resumed %" PRIu64 " times; dials: %" PRIu64 ", handshakes: %" PRIu64 "\n",
-                  stats->sessions, stats->resumes, stats->dials, stats->handshakes);
-    (void)fprintf(out, "datagram keys: ");
-    if (stats->has_keys) {
-        (void)fprintf(out, "%s old, phase %" PRIu64 "; ", tf_time_text(stats->now - stats->keys_since, age), stats->phase);
-    } else {
-        (void)fprintf(out, "none; ");
-    }
-    (void)fprintf(out,
-                  "packets: %" PRIu64 " sealed, %" PRIu64 " opened, %" PRIu64 " forged, %" PRIu64 " replayed, %" PRIu64
-                  " malformed\n",
-                  stats->packets_sealed, stats->packets_opened, stats->packets_forged, stats->packets_replayed,
-                  stats->packets_malformed);
-}
-
-void tf_stats_print(const tf_peer_stats *stats, FILE *out)
-{
-    char cells[TF_ROUTES_MAX][CELL];
-    for (size_t i = 0; i < stats->route_count; i++) {
-        (void)snprintf(cells[i], CELL, "%s", tf_route_name(tf_route_kind(i)));
-    }
-    print_row(stats, "route", cells, out);
-    for (size_t r = 0; r < sizeof(rows) / sizeof(rows[0]); r++) {
-        for (size_t i = 0; i < stats->route_count; i++) {
-            rows[r].cell(stats, &stats->all_routes[i], cells[i]);
-        }
-        print_row(stats, rows[r].name, cells, out);
-    }
-    for (size_t i = 0; i < stats->route_count; i++) {
-        print_histogram(stats, i, out);
-    }
-    if (stats->sends + stats->refusals > 0) {
-        (void)fprintf(out,
-                      "sends: %" PRIu64 ", acked: %" PRIu64 " (%" PRIu64 " duplicates), refused: %" PRIu64
-                      ", sent again: %" PRIu64 "\n",
-                      stats->sends - stats->resends, stats->acks, stats->duplicates, stats->refusals, stats->resends);
-    }
-    if (stats->activities + stats->gaps > 0) {
-        (void)fprintf(out, "messages: %" PRIu64 ", gaps: %" PRIu64 ", repeats (dropped): %" PRIu64 "\n",
-                      stats->activities, stats->gaps, stats->repeats);
-    }
-    tf_stats_print_sessions(stats, out);
-}
-
-/* Client commands have only the normal class and hold nothing. */
-void tf_stats_print_traffic(const tf_peer_stats *stats, const tf_traffic_stats *traffic, FILE *out)
-{
-    char delay[TF_TIME_TEXT_MAX];
-    char text[CELL] = "-";
-    if (traffic->rate > 0) {
-        (void)snprintf(text, sizeof(text), "%" PRIu64 " bytes/s", traffic->rate);
-    }
-    (void)fprintf(out, "estimated rate: %s, queue delay: %s, waiting: %" PRIu64 " bytes\n", text,
-                  tf_time_text(traffic->queue_delay, delay), traffic->waiting[TF_PRIORITY_NORMAL]);
-    if (traffic->metered_sent + traffic->metered_received > 0) {
-        (void)fprintf(out, "metered uplinks: %" PRIu64 " bytes sent, %" PRIu64 " received\n", traffic->metered_sent,
-                      traffic->metered_received);
-    }
-    for (size_t id = 0; id < stats->route_count; id += TF_ROUTE_COUNT) {
-        if (traffic->poor[id] != NULL) {
-            cell_interface(stats, &stats->all_routes[id], text);
-            (void)fprintf(out, "uplink %s is poor: %s\n", text, traffic->poor[id]);
-        }
-    }
-}
-
-/* -- JSON ---------------------------------------------------------------------------------------------------------- */
-
-/* The next field of an object that has one already. */
-static void field(FILE *out, const char *name, uint64_t value)
-{
-    (void)fprintf(out, ",\"%s\":%" PRIu64, name, value);
-}
-
-static void field_text(FILE *out, const char *name, const char *value)
-{
-    (void)fprintf(out, ",\"%s\":\"", name);
-    for (; *value != '\0'; value++) { /* the name of an interface may contain almost any byte */
-        (void)fputc(*value < ' ' || *value > '~' || *value == '"' || *value == '\\' ? '?' : *value, out);
-    }
-    (void)fputc('"', out);
-}
-
-static void field_bool(FILE *out, const char *name, bool value)
-{
-    (void)fprintf(out, ",\"%s\":%s", name, value ? "true" : "false");
-}
-
-static void json_late(FILE *out, const uint64_t late[TF_LATE_BUCKETS])
-{
-    (void)fprintf(out, ",\"late\":[");
-    for (size_t i = 0; i < TF_LATE_BUCKETS; i++) {
-        (void)fprintf(out, "%s{\"within_us\":", i == 0 ? "" : ",");
-        if (i < TF_LATE_BUCKETS - 1) {
-            (void)fprintf(out, "%" PRIu64, tf_late_bounds[i]);
-        } else {
-            (void)fprintf(out, "null");
-        }
-        (void)fprintf(out, ",\"copies\":%" PRIu64 "}", late[i]);
-    }
-    (void)fputc(']', out);
-}
-
-static void json_counts(FILE *out, const tf_route_stats *r)
-{
-    field(out, "sent", r->sent_segments);
-    field(out, "sent_bytes", r->sent_bytes);
-    field(out, "sent_packets", r->sent_packets);
-    field(out, "there_first", r->told_first);
-    field(out, "there_second", r->told_repeats);
-    field(out, "received", r->received_segments);
-    field(out, "received_bytes", r->received_bytes);
-    field(out, "first", r->first);
-    field(out, "second", r->repeats);
-    field(out, "only", r->only);
-    field(out, "shed", r->shed);
-    field(out, "retired", r->retired);
-    field(out, "repaired", r->repaired);
-    field(out, "lost", r->lost);
-    field(out, "downs", r->downs);
-    field(out, "probes", r->probes);
-    json_late(out, r->late);
-}
-
-static void json_place(FILE *out, const tf_peer_stats *stats, size_t id)
-{
-    field_text(out, "interface", stats->all_routes[id].interface);
-    field(out, "id", id);
-}
-
-void tf_stats_open_route_json(const tf_peer_stats *stats, size_t id, FILE *out)
-{
-    (void)fprintf(out, "{\"route\":\"%s\"", tf_route_name(tf_route_kind(id)));
-    if (stats->route_count > TF_ROUTE_COUNT) {
-        json_place(out, stats, id);
-    }
-}
-
-static void json_route(FILE *out, const tf_peer_stats *stats, size_t id)
+json_t *tf_stats_route(const tf_peer_stats *stats, size_t id)
 {
     const tf_peer_route *route = &stats->all_routes[id];
     const tf_route_stats *r = &route->stats;
-    (void)fprintf(out, "{\"route\":\"%s\"", tf_route_name(tf_route_kind(id)));
-    field_bool(out, "agreed", route->agreed);
-    field_bool(out, "carries", route->carries);
-    field_text(out, "verdict", tf_verdict_name(r->verdict));
-    field(out, "verdict_age_us", stats->sessions > 0 ? stats->now - r->since : 0);
-    field_text(out, "local", route->local);
-    field_text(out, "remote", route->remote);
-    json_place(out, stats, id);
-    field_bool(out, "slot", route->slot);
-    field_bool(out, "metered", route->metered);
-    field_bool(out, "circuit", route->circuit);
-    field_bool(out, "direct", route->direct);
-    field_bool(out, "fallback", route->fallback);
-    field(out, "generation", r->generation);
-    field(out, "rtt_us", r->srtt);
-    field(out, "rtt_latest_us", r->rtt_latest);
-    field(out, "rtt_min_us", r->rtt_min);
-    field(out, "rtt_var_us", r->rtt_var);
-    field(out, "rtt_samples", r->rtt_samples);
+    json_t *object = TF_OBJECT(
+        tf_field_str("route", tf_route_name(tf_route_kind(id))), tf_field_bool("agreed", route->agreed),
+        tf_field_bool("carries", route->carries), tf_field_str("verdict", tf_verdict_name(r->verdict)),
+        tf_field_uint("verdict_age_us", stats->sessions > 0 ? stats->now - r->since : 0),
+        ascii_field("local", route->local), ascii_field("remote", route->remote),
+        ascii_field("interface", route->interface), tf_field_uint("id", id), tf_field_bool("slot", route->slot),
+        tf_field_bool("metered", route->metered), tf_field_bool("circuit", route->circuit),
+        tf_field_bool("direct", route->direct), tf_field_bool("fallback", route->fallback),
+        tf_field_uint("generation", r->generation), tf_field_uint("rtt_us", r->srtt),
+        tf_field_uint("rtt_latest_us", r->rtt_latest), tf_field_uint("rtt_min_us", r->rtt_min),
+        tf_field_uint("rtt_var_us", r->rtt_var), tf_field_uint("rtt_samples", r->rtt_samples));
     if (tf_route_kind(id) == TF_ROUTE_DATAGRAM) {
-        field(out, "loss_ppm", r->loss_ppm);
-        field(out, "mtu", r->mtu);
-        field(out, "mtu_falls", r->mtu_falls);
-        field(out, "cwnd", r->cwnd);
-        field(out, "in_flight", r->in_flight);
+        TF_REPORT_ADD(object, tf_field_uint("loss_ppm", r->loss_ppm), tf_field_uint("mtu", r->mtu),
+                      tf_field_uint("mtu_falls", r->mtu_falls), tf_field_uint("cwnd", r->cwnd),
+                      tf_field_uint("in_flight", r->in_flight),
+                      tf_field_json("_loss", json_sprintf("%.2f %%", (double)r->loss_ppm / 1e4)));
     }
-    json_counts(out, r);
-    (void)fputc('}', out);
+    TF_REPORT_ADD(object, tf_field_uint("sent", r->sent_segments), tf_field_uint("sent_bytes", r->sent_bytes),
+                  tf_field_uint("sent_packets", r->sent_packets), tf_field_uint("there_first", r->told_first),
+                  tf_field_uint("there_second", r->told_repeats), tf_field_uint("received", r->received_segments),
+                  tf_field_uint("received_bytes", r->received_bytes), tf_field_uint("first", r->first),
+                  tf_field_uint("second", r->repeats), tf_field_uint("only", r->only), tf_field_uint("shed", r->shed),
+                  tf_field_uint("retired", r->retired), tf_field_uint("repaired", r->repaired),
+                  tf_field_uint("lost", r->lost), tf_field_uint("downs", r->downs), tf_field_uint("probes", r->probes),
+                  tf_field_json("late", histogram(r->late)));
+    return TF_REPORT_ADD(object, name_field(stats, id), tf_field_bool("_no_session", !stats->connected),
+                         tf_field_str("_remote", route->remote), tf_field_str("_interface", route->interface),
+                         quantile_field("_lag_p50", r->late, 500), quantile_field("_lag_p99", r->late, 990));
 }
 
-static void json_keys(FILE *out, const tf_peer_stats *stats)
+static json_t *keys_of(const tf_peer_stats *stats)
 {
-    (void)fprintf(out, ",\"keys\":{\"sealed\":%" PRIu64, stats->packets_sealed);
-    field(out, "opened", stats->packets_opened);
-    field(out, "forged", stats->packets_forged);
-    field(out, "replayed", stats->packets_replayed);
-    field(out, "malformed", stats->packets_malformed);
+    json_t *keys =
+        TF_OBJECT(tf_field_uint("sealed", stats->packets_sealed), tf_field_uint("opened", stats->packets_opened),
+                  tf_field_uint("forged", stats->packets_forged), tf_field_uint("replayed", stats->packets_replayed),
+                  tf_field_uint("malformed", stats->packets_malformed));
     if (stats->has_keys) {
-        field(out, "age_us", stats->now - stats->keys_since);
-        field(out, "phase", stats->phase);
-        field(out, "phase_age_us", stats->now - stats->phase_since);
+        TF_REPORT_ADD(keys, tf_field_bool("_in_use", true), tf_field_uint("age_us", stats->now - stats->keys_since),
+                      tf_field_uint("phase", stats->phase),
+                      tf_field_uint("phase_age_us", stats->now - stats->phase_since));
     }
-    (void)fputc('}', out);
+    return keys;
 }
 
-void tf_stats_print_json(const tf_peer_stats *stats, FILE *out)
+json_t *tf_stats_add(json_t *report, const tf_peer_stats *stats)
 {
-    field_bool(out, "connected", stats->connected);
-    field(out, "sessions", stats->sessions);
-    field(out, "resumes", stats->resumes);
-    field(out, "dials", stats->dials);
-    field(out, "handshakes", stats->handshakes);
-    field(out, "moves", stats->moves);
-    field(out, "sends", stats->sends);
-    field(out, "acks", stats->acks);
-    field(out, "duplicates", stats->duplicates);
-    field(out, "refusals", stats->refusals);
-    field(out, "resends", stats->resends);
-    field(out, "activities", stats->activities);
-    field(out, "gaps", stats->gaps);
-    field(out, "repeats", stats->repeats);
-    field(out, "messages_sent", stats->messages_sent);
-    field(out, "messages_received", stats->messages_received);
-    field(out, "unacked_segments", stats->ring_segments);
-    field(out, "unacked_bytes", stats->ring_bytes);
-    (void)fprintf(out, ",\"routes\":[");
-    for (size_t i = 0; i < stats->route_count; i++) {
-        if (tf_stats_has_route(stats, i)) {
-            (void)fputs(i == 0 ? "" : ",", out);
-            json_route(out, stats, i);
+    json_t *routes = json_array();
+    json_t *all_routes = json_array();
+    for (size_t id = 0; id < stats->route_count; id++) {
+        json_t *route = tf_stats_route(stats, id);
+        tf_report_append(all_routes, route);
+        if (tf_stats_has_route(stats, id)) {
+            tf_report_append(routes, json_incref(route));
         }
     }
-    (void)fputc(']', out);
-    json_keys(out, stats);
+    return TF_REPORT_ADD(report, tf_field_bool("connected", stats->connected),
+                         tf_field_uint("sessions", stats->sessions), tf_field_uint("resumes", stats->resumes),
+                         tf_field_uint("dials", stats->dials), tf_field_uint("handshakes", stats->handshakes),
+                         tf_field_uint("moves", stats->moves), tf_field_uint("sends", stats->sends),
+                         tf_field_uint("acks", stats->acks), tf_field_uint("duplicates", stats->duplicates),
+                         tf_field_uint("refusals", stats->refusals), tf_field_uint("resends", stats->resends),
+                         tf_field_uint("activities", stats->activities), tf_field_uint("gaps", stats->gaps),
+                         tf_field_uint("repeats", stats->repeats), tf_field_uint("messages_sent", stats->messages_sent),
+                         tf_field_uint("messages_received", stats->messages_received),
+                         tf_field_uint("unacked_segments", stats->ring_segments),
+                         tf_field_uint("unacked_bytes", stats->ring_bytes), tf_field_json("routes", routes),
+                         tf_field_json("keys", keys_of(stats)), tf_field_json("_all_routes", all_routes),
+                         tf_field_uint("_first_sends", stats->sends - stats->resends),
+                         tf_field_bool("_has_sent", stats->sends + stats->refusals > 0),
+                         tf_field_bool("_has_received", stats->activities + stats->gaps > 0));
 }
 
-void tf_stats_print_traffic_json(const tf_peer_stats *stats, const tf_traffic_stats *traffic, FILE *out)
+/* Client commands have only the normal class and hold nothing. */
+json_t *tf_stats_add_traffic(json_t *report, const tf_peer_stats *stats, const tf_traffic_stats *traffic)
 {
-    (void)fprintf(out, ",\"traffic\":{\"rate_bytes_per_second\":%" PRIu64, traffic->rate);
-    field(out, "queue_delay_us", traffic->queue_delay);
-    field(out, "waiting_bytes", traffic->waiting[TF_PRIORITY_NORMAL]);
-    field(out, "metered_sent_bytes", traffic->metered_sent);
-    field(out, "metered_received_bytes", traffic->metered_received);
-    (void)fputs(",\"poor\":[", out);
-    const char *before = "";
+    json_t *poor = json_array();
     for (size_t id = 0; id < stats->route_count; id += TF_ROUTE_COUNT) {
         if (traffic->poor[id] != NULL) {
-            (void)fprintf(out, "%s{\"reason\":\"%s\"", before, traffic->poor[id]);
-            json_place(out, stats, id);
-            (void)fputc('}', out);
-            before = ",";
+            tf_report_append(poor,
+                             TF_OBJECT(tf_field_str("reason", traffic->poor[id]),
+                                       ascii_field("interface", stats->all_routes[id].interface),
+                                       tf_field_uint("id", id), tf_field_json("_route", tf_stats_route(stats, id))));
         }
     }
-    (void)fputc(']', out);
-    field_bool(out, "metered", traffic->metered);
-    (void)fputc('}', out);
+    json_t *object = TF_OBJECT(tf_field_uint("rate_bytes_per_second", traffic->rate),
+                               tf_field_uint("queue_delay_us", traffic->queue_delay),
+                               tf_field_uint("waiting_bytes", traffic->waiting[TF_PRIORITY_NORMAL]),
+                               tf_field_uint("metered_sent_bytes", traffic->metered_sent),
+                               tf_field_uint("metered_received_bytes", traffic->metered_received),
+                               tf_field_json("poor", poor), tf_field_bool("metered", traffic->metered),
+                               tf_field_bool("_was_metered", traffic->metered_sent + traffic->metered_received > 0));
+    return TF_REPORT_ADD(report, tf_field_json("traffic", object));
+}
+
+/* -- text ---------------------------------------------------------------------------------------------------------- */
+
+#define STATE "[_no_session?no session|agreed?{verdict} for {verdict_age_us:t}|not negotiated]"
+#define ADDRESS "[circuit?via ][remote?{_remote:r}|-]"
+#define INTERFACE "[interface?{_interface:r}|-][fallback? (fallback)|metered? (metered)]"
+#define ROUND_TRIP "[rtt_us?{rtt_us:t}|-]"
+#define PACKET_SIZE "[mtu?{mtu}|-]"
+
+static const struct {
+    const char *name;
+    const char *layout;
+} rows[] = {
+    {"route", "{route}"},
+    {"state", STATE},
+    {"address", ADDRESS},
+    {"interface", INTERFACE},
+    {"has a slot", "[slot?yes|no]"},
+    {"copies sent", "{sent}"},
+    {"  arrived first", "{there_first}"},
+    {"  arrived second", "{there_second}"},
+    {"copies received", "{received}"},
+    {"  first", "{first}"},
+    {"  second", "{second}"},
+    {"  only", "{only}"},
+    {"second copy lag, p50", "{_lag_p50}"},
+    {"second copy lag, p99", "{_lag_p99}"},
+    {"shed", "{shed}"},
+    {"retired", "{retired}"},
+    {"repaired", "{repaired}"},
+    {"lost", "{lost}"},
+    {"recent loss", "{_loss}"},
+    {"round trip", ROUND_TRIP},
+    {"min round trip", "[rtt_min_us?{rtt_min_us:t}|-]"},
+    {"packet size", PACKET_SIZE},
+    {"times down", "{downs}"},
+};
+
+static void print_row(const char *name, const char *layout, const json_t *routes, FILE *out)
+{
+    (void)fprintf(out, "%-22s", name);
+    for (size_t i = 0; i < json_array_size(routes); i++) {
+        char text[CELL] = "?";
+        FILE *cell = fmemopen(text, sizeof(text), "w");
+        if (cell != NULL) {
+            tf_report_render(cell, json_array_get(routes, i), layout);
+            (void)fclose(cell);
+        }
+        (void)fprintf(out, " %24.*s", (int)CELL - 1, text);
+    }
+    (void)fputc('\n', out);
+}
+
+void tf_stats_print_route(const json_t *route, FILE *out)
+{
+    tf_report_render(out, route, STATE ", " ADDRESS ", round trip " ROUND_TRIP);
+    if (json_object_get(route, "mtu") != NULL) {
+        tf_report_render(out, route, ", loss {_loss}, packet size " PACKET_SIZE);
+    }
+    if (json_string_length(json_object_get(route, "interface")) > 0) {
+        tf_report_render(out, route, ", interface " INTERFACE);
+    }
+}
+
+void tf_stats_print_sessions(const json_t *report, FILE *out)
+{
+    tf_report_render(out, report,
+                     "sessions: {sessions}, resumed {resumes} times; dials: {dials}, handshakes: {handshakes}\n");
+    tf_report_render(out, json_object_get(report, "keys"),
+                     "datagram keys: [_in_use?{age_us:t} old, phase {phase}|none]; packets: {sealed} sealed, "
+                     "{opened} opened, {forged} forged, {replayed} replayed, {malformed} malformed\n");
+}
+
+static void print_traffic(const json_t *traffic, FILE *out)
+{
+    const json_t *poor = json_object_get(traffic, "poor");
+    tf_report_render(out, traffic,
+                     "estimated rate: [rate_bytes_per_second?{rate_bytes_per_second} bytes/s|-], "
+                     "queue delay: {queue_delay_us:t}, waiting: {waiting_bytes} bytes\n[_was_metered?"
+                     "metered uplinks: {metered_sent_bytes} bytes sent, {metered_received_bytes} received\n]");
+    for (size_t i = 0; i < json_array_size(poor); i++) {
+        tf_report_render(out, json_object_get(json_array_get(poor, i), "_route"), "uplink " INTERFACE);
+        tf_report_render(out, json_array_get(poor, i), " is poor: {reason}\n");
+    }
+}
+
+void tf_stats_print(const json_t *report, FILE *out)
+{
+    const json_t *all_routes = json_object_get(report, "_all_routes");
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        print_row(rows[i].name, rows[i].layout, json_object_get(report, "routes"), out);
+    }
+    for (size_t i = 0; i < json_array_size(all_routes); i++) {
+        const json_t *route = json_array_get(all_routes, i);
+        tf_report_render(out, route, "[_lag_p50?second copies by {_name:r}:]");
+        tf_report_render(out, json_object_get(route, "late"), "[copies? {_name}: {copies}]");
+        tf_report_render(out, route, "[_lag_p50?\n]");
+    }
+    tf_report_render(out, report,
+                     "[_has_sent?sends: {_first_sends}, acked: {acks} ({duplicates} duplicates), refused: {refusals}, "
+                     "sent again: {resends}\n]"
+                     "[_has_received?messages: {activities}, gaps: {gaps}, repeats (dropped): {repeats}\n]");
+    tf_stats_print_sessions(report, out);
+    print_traffic(json_object_get(report, "traffic"), out);
 }

@@ -1,7 +1,7 @@
 #include "node/cli/status_text.h"
 
 #include "node/cli/cli.h"
-#include "node/cli/stats.h"
+#include "node/cli/report.h"
 
 typedef struct cell {
     char text[TF_TIME_TEXT_MAX];

@@ -3,6 +3,7 @@
 
 #include "node/cli/cli.h"
 #include "node/cli/progress.h"
+#include "node/cli/report.h"
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 
@@ -19,38 +20,24 @@ const tf_option *tf_store_options(void)
 
 /* -- findings ------------------------------------------------------------------------------------------------------ */
 
-/* "damaged alpha 17-23: messages that cannot be read" */
-static void print_finding(const tf_check_finding *f, FILE *out)
-{
-    (void)fputs(tf_check_kind_name(f->kind), out);
-    if (f->channel[0] != '\0') {
-        (void)fprintf(out, " %s", f->channel);
-    }
-    if (f->first != 0) {
-        (void)fprintf(out, " %" PRIu64 "-%" PRIu64, f->first, f->last);
-    }
-    (void)fprintf(out, ": %s\n", f->text);
-}
+#define LOST "[lost?{lost} messages are lost or unreadable\n]"
+#define READABLE ": {messages} messages in {channels} channels can be read\n"
 
-static void print_finding_json(const tf_check_finding *f)
+/* "damaged alpha 17-23: messages that cannot be read" */
+static void print_finding(const tf_check_finding *f, bool json, FILE *out)
 {
-    (void)fputs("{\"v\":1", stdout);
-    tf_out_field("kind", tf_slice_str(tf_check_kind_name(f->kind)));
-    if (f->channel[0] != '\0') {
-        tf_out_field("channel", tf_slice_str(f->channel));
-    }
-    if (f->first != 0) {
-        (void)printf(",\"first\":%" PRIu64 ",\"last\":%" PRIu64, f->first, f->last);
-    }
-    tf_out_field("text", tf_slice_str(f->text));
-    (void)fputs("}\n", stdout);
+    json_t *report = TF_REPORT(
+        tf_field_str("kind", tf_check_kind_name(f->kind)),
+        tf_field_if(f->channel[0] != '\0', tf_field_str("channel", f->channel)), tf_field_nonzero("first", f->first),
+        tf_field_if(f->first != 0, tf_field_uint("last", f->last)), tf_field_str("text", f->text));
+    tf_report_print(out, report, json, "{kind}[channel? {channel:r}][first? {first}-{last}]: {text:r}\n");
 }
 
 void tf_cli_tell_findings(const char *command, const tf_check_report *report)
 {
     for (size_t i = 0; i < report->count; i++) {
         (void)fprintf(stderr, "twofold %s: ", command);
-        print_finding(&report->findings[i], stderr);
+        print_finding(&report->findings[i], false, stderr);
     }
     if (report->found > report->count) {
         tf_complain(command, "and %" PRIu64 " more", report->found - report->count);
@@ -60,44 +47,19 @@ void tf_cli_tell_findings(const char *command, const tf_check_report *report)
     }
 }
 
-static void print_lost(const tf_check_report *report)
-{
-    if (report->lost > 0) {
-        (void)printf("%" PRIu64 " messages are lost or unreadable\n", report->lost);
-    }
-}
-
-void tf_cli_print_findings(const tf_check_report *report, bool json)
-{
-    for (size_t i = 0; i < report->count; i++) {
-        if (json) {
-            print_finding_json(&report->findings[i]);
-        } else {
-            print_finding(&report->findings[i], stdout);
-        }
-    }
-    if (json) {
-        (void)printf("{\"v\":1,\"sound\":%s,\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 ",\"applied_lsn\":%" PRIu64
-                     ",\"log_records\":%" PRIu64 ",\"findings\":%" PRIu64 ",\"lost\":%" PRIu64 "}\n",
-                     report->found == 0 ? "true" : "false", report->channels, report->messages, report->applied_lsn,
-                     report->log_records, report->found, report->lost);
-    } else {
-        print_lost(report);
-        (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels can be read\n",
-                     report->found == 0 ? "sound" : "damaged", report->messages, report->channels);
-    }
-}
-
 /* -- the commands -------------------------------------------------------------------------------------------------- */
 
-static int finish(const tf_check_report *report, bool json)
+static int finish(const tf_check_report *r, bool json)
 {
-    bool broken_pipe = false;
-    tf_cli_print_findings(report, json);
-    if (!tf_out_flush("store", &broken_pipe) && !broken_pipe) {
-        return TF_EXIT_NEGATIVE;
+    for (size_t i = 0; i < r->count; i++) {
+        print_finding(&r->findings[i], json, stdout);
     }
-    return report->found == 0 ? TF_EXIT_OK : TF_EXIT_DAMAGED;
+    json_t *report = TF_REPORT(tf_field_bool("sound", r->found == 0), tf_field_uint("channels", r->channels),
+                               tf_field_uint("messages", r->messages), tf_field_uint("applied_lsn", r->applied_lsn),
+                               tf_field_uint("log_records", r->log_records), tf_field_uint("findings", r->found),
+                               tf_field_uint("lost", r->lost));
+    tf_report_print(stdout, report, json, LOST "[sound?sound|damaged]" READABLE);
+    return tf_out_finish("store", r->found == 0 ? TF_EXIT_OK : TF_EXIT_DAMAGED);
 }
 
 static int check(const tf_cli_store *s, bool json)
@@ -119,41 +81,22 @@ static int check(const tf_cli_store *s, bool json)
 
 static void print_repair(const tf_repair_report *r, bool json)
 {
-    if (json) {
-        for (size_t i = 0; i < r->before.count; i++) {
-            print_finding_json(&r->before.findings[i]);
-        }
-        (void)printf("{\"v\":1,\"repaired\":%s", r->needed ? "true" : "false");
-        if (r->aside[0] != '\0') {
-            tf_out_field("aside", tf_slice_str(r->aside));
-        }
-        (void)printf(",\"replayed\":%" PRIu64 ",\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 ",\"lost\":%" PRIu64
-                     ",\"missing_records\":%" PRIu64 ",\"left_out\":%" PRIu64 "}\n",
-                     r->replayed, r->after.channels, r->after.messages, r->after.lost, r->before.log_missing,
-                     r->before.left_out);
-        return;
-    }
     for (size_t i = 0; i < r->before.count; i++) {
-        print_finding(&r->before.findings[i], stdout);
+        print_finding(&r->before.findings[i], json, stdout);
     }
-    if (r->before.found > r->before.count) {
-        (void)printf("and %" PRIu64 " more\n", r->before.found - r->before.count);
-    }
-    if (r->aside[0] != '\0') {
-        (void)printf("the old index is kept as %s\n", r->aside);
-    }
-    if (r->before.log_missing > 0) {
-        (void)printf("%" PRIu64 " records of the commit log no longer exist; they may include further messages, channels "
-                     "and cursors\n",
-                     r->before.log_missing);
-    }
-    if (r->before.left_out > 0) {
-        (void)printf("%" PRIu64 " readable messages fit no channel and were not copied; the segments keep their names\n",
-                     r->before.left_out);
-    }
-    print_lost(&r->after);
-    (void)printf("%s: %" PRIu64 " messages in %" PRIu64 " channels can be read\n",
-                 r->needed ? "repaired" : "nothing to repair", r->after.messages, r->after.channels);
+    json_t *report = TF_REPORT(
+        tf_field_bool("repaired", r->needed), tf_field_if(r->aside[0] != '\0', tf_field_str("aside", r->aside)),
+        tf_field_uint("replayed", r->replayed), tf_field_uint("channels", r->after.channels),
+        tf_field_uint("messages", r->after.messages), tf_field_uint("lost", r->after.lost),
+        tf_field_uint("missing_records", r->before.log_missing), tf_field_uint("left_out", r->before.left_out),
+        tf_field_if(r->before.found > r->before.count, tf_field_uint("_more", r->before.found - r->before.count)));
+    tf_report_print(stdout, report, json,
+                    "[_more?and {_more} more\n]"
+                    "[aside?the old index is kept as {aside:r}\n]"
+                    "[missing_records?{missing_records} records of the commit log no longer exist; they may include "
+                    "further messages, channels and cursors\n]"
+                    "[left_out?{left_out} readable messages fit no channel and were not copied; the segments keep "
+                    "their names\n]" LOST "[repaired?repaired|nothing to repair]" READABLE);
 }
 
 static int repair(const tf_cli_store *s, bool json)

@@ -3,10 +3,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <unistd.h>
 
 #include "node/cli/progress.h"
+#include "node/cli/report.h"
 #include "node/store/postgres/postgres.h"
 
 #define MARK "moved-to-postgres"
@@ -82,34 +82,16 @@ bool tf_moved_refuses(const tf_cli_store *s)
 
 /* -- the command --------------------------------------------------------------------------------------------------- */
 
-static void print_count(const char *name, uint64_t count)
-{
-    if (count > 0) {
-        (void)printf(",\"%s\":%" PRIu64, name, count);
-    }
-}
-
 static void print_result(const tf_postgres_copy *copy, bool json)
 {
-    if (json) {
-        (void)printf("{\"v\":1,\"channels\":%" PRIu64 ",\"messages\":%" PRIu64 ",\"keys\":%" PRIu64
-                     ",\"cursors\":%" PRIu64 ",\"mirrors_skipped\":0",
-                     copy->channels, copy->messages, copy->keys, copy->cursors);
-        print_count("mirrors", copy->mirrors);
-        print_count("missing", copy->missing);
-        (void)fputs("}\n", stdout);
-        return;
-    }
-    (void)printf("copied %" PRIu64 " channels with %" PRIu64 " messages, %" PRIu64 " keys and %" PRIu64 " cursors\n",
-                 copy->channels, copy->messages, copy->keys, copy->cursors);
-    if (copy->mirrors > 0) {
-        (void)printf("%" PRIu64 " mirrors became ordinary channels, which no longer follow their homes\n",
-                     copy->mirrors);
-    }
-    if (copy->missing > 0) {
-        (void)printf("%" PRIu64 " messages were missing from the store already; readers get a gap for them\n",
-                     copy->missing);
-    }
+    json_t *report = TF_REPORT(tf_field_uint("channels", copy->channels), tf_field_uint("messages", copy->messages),
+                               tf_field_uint("keys", copy->keys), tf_field_uint("cursors", copy->cursors),
+                               tf_field_uint("mirrors_skipped", 0), tf_field_nonzero("mirrors", copy->mirrors),
+                               tf_field_nonzero("missing", copy->missing));
+    tf_report_print(stdout, report, json,
+                    "copied {channels} channels with {messages} messages, {keys} keys and {cursors} cursors\n"
+                    "[mirrors?{mirrors} mirrors became ordinary channels, which no longer follow their homes\n]"
+                    "[missing?{missing} messages were missing from the store already; readers get a gap for them\n]");
 }
 
 int tf_cli_store_copy(tf_cli_store *s, const char *url, bool json)

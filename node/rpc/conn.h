@@ -1,6 +1,6 @@
 /* One connection to one instance of a peer: a session on a link. Pure.
  *
- * The edge (node/peer) makes it when a handshake agreed on a new session, feeds and pulls its link, ticks it, attaches it
+ * The edge (node/runtime/peer) makes it when a handshake agreed on a new session, feeds and pulls its link, ticks it, attaches it
  * to the hub and frees it after tf_hub_detach. It lives over all generations of its routes; a resumed session is the same
  * tf_conn. What happens on the session is the hub's business. Not thread-safe. */
 #ifndef TF_NODE_CONN_H

@@ -1,4 +1,4 @@
-/* node/cli/stats, node/cli/ping_report: counting, and the lines that are printed. */
+/* node/cli/report, node/cli/stats, node/cli/ping_report: counting, and the lines that are printed. */
 #include "node/cli/ping_report.h"
 #include "node/cli/stats.h"
 #include "node/lab/sim/support.h"
@@ -34,6 +34,52 @@ static void paper_has(paper *p, const char *const *texts)
     free(p->text);
 }
 
+/* -- reports ------------------------------------------------------------------------------------------------------- */
+
+static json_t *some_report(void)
+{
+    json_t *list = json_array();
+    tf_report_append(list, TF_OBJECT(tf_field_bool("_hidden", true)));
+    tf_report_append(list, TF_OBJECT(tf_field_json("empty", json_array()), tf_field_json("null", json_null())));
+    return TF_REPORT(tf_field_uint("max", UINT64_MAX), tf_field_uint("zero", 0), tf_field_nonzero("absent", 0),
+                     tf_field_text("controls", tf_slice_of("\0\r\n\t\033\177\302\233\"\\/\303\244", 13)),
+                     tf_field_str("latin", "\344"), tf_field_bytes("body", tf_slice_str("\377")),
+                     tf_field_str("none", NULL), tf_field_str("braces", "{max}[|]"), tf_field_json("list", list),
+                     tf_field_bool("no", false), tf_field_uint("_time", 1500));
+}
+
+START_TEST(report_json_keeps_order_large_integers_and_escapes)
+{
+    paper p;
+    paper_open(&p);
+    tf_report_print(p.file, some_report(), true, "");
+    paper_says(&p, "{\"v\":1,\"max\":18446744073709551615,\"zero\":0,"
+                   "\"controls\":\"\\u0000\\u000d\\n\\t\\u001b\\u007f\\u009b\\\"\\\\/\303\244\","
+                   "\"latin\":\"5A==\",\"body_base64\":\"/w==\",\"braces\":\"{max}[|]\","
+                   "\"list\":[{},{\"empty\":[],\"null\":null}],\"no\":false}\n");
+}
+END_TEST
+
+START_TEST(report_text_follows_its_layout)
+{
+    static const char *const rows[][2] = {
+        {"{max} {zero} {absent}", "18446744073709551615 0 -"},
+        {"{v:3}.{v:-3}.{max:3}.{absent:-2}.", "  1.1  .18446744073709551615.- ."},
+        {"{controls}", "\\x00\\x0d\\x0a\t\\x1b\\x7f\\xc2\\x9b\"\\/\303\244"},
+        {"{latin} {body} {latin:r} {braces}", "\\xe4 \\xff \344 {max}[|]"},
+        {"{_time:t} {_time:-21d}{zero:d}", "1.500 ms 1970-01-01T00:00:01Z -"},
+        {"[zero?a][no?b][absent?{v}][max?c][body?d]", "cd"},
+        {"[v?a|max?b|c] [no?a|max?b|c] [no?a|zero?b|c] why?", "a b c why?"},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        paper p;
+        paper_open(&p);
+        tf_report_print(p.file, some_report(), false, rows[i][0]);
+        paper_says(&p, rows[i][1]);
+    }
+}
+END_TEST
+
 /* -- times --------------------------------------------------------------------------------------------------------- */
 
 START_TEST(stats_times_have_units_that_fit)
@@ -53,7 +99,7 @@ START_TEST(stats_times_have_units_that_fit)
         {3599 * TF_SECOND, "59 min 59 s"},
         {3600 * TF_SECOND, "1 h 0 min"},
         {86400 * TF_SECOND - 1, "23 h 59 min"},
-        {51 * 3600 * TF_SECOND, "2 d 3 h"},
+        {51 * (3600 * TF_SECOND), "2 d 3 h"},
         {TF_NEVER, "never"},
         {TF_NEVER - 1, "213503982 d 8 h"},
     };
@@ -126,12 +172,19 @@ static tf_peer_stats some_stats(void)
     return stats;
 }
 
+static void print_table(const tf_peer_stats *stats, FILE *out)
+{
+    json_t *report = tf_stats_add(json_object(), stats);
+    tf_stats_print(report, out);
+    json_decref(report);
+}
+
 START_TEST(stats_table_has_a_column_for_each_route)
 {
     tf_peer_stats stats = some_stats();
     paper p;
     paper_open(&p);
-    tf_stats_print(&stats, p.file);
+    print_table(&stats, p.file);
     static const char *const expected[] = {
         "route                                    stream                 datagram\n",
         "state                            up for 10.00 s      stalled for 10.00 s\n",
@@ -151,7 +204,7 @@ START_TEST(stats_table_has_a_column_for_each_route)
     stats.connected = false;
     stats.has_keys = false;
     paper_open(&p);
-    tf_stats_print(&stats, p.file);
+    print_table(&stats, p.file);
     static const char *const lost[] = {"no session               no session\n", "datagram keys: none; packets: ", NULL};
     paper_has(&p, lost);
 }
@@ -162,7 +215,7 @@ START_TEST(stats_json_names_each_route_and_the_keys)
     tf_peer_stats stats = some_stats();
     paper p;
     paper_open(&p);
-    tf_stats_print_json(&stats, p.file);
+    tf_report_print(p.file, tf_stats_add(TF_REPORT(tf_field_str("type", "stats")), &stats), true, "");
     static const char *const expected[] = {
         ",\"connected\":true,\"sessions\":1,\"resumes\":0,\"dials\":2,\"handshakes\":1,",
         "\"routes\":[{\"route\":\"stream\",\"agreed\":true,\"carries\":true,\"verdict\":\"up\",\"verdict_age_us\":10000000,"
@@ -220,10 +273,10 @@ START_TEST(ping_line_says_who_won_and_by_how_much)
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         paper p;
         paper_open(&p);
-        tf_ping_print(&rows[i].result, &(tf_peer_stats){0}, p.file);
+        tf_ping_print(&rows[i].result, &(tf_peer_stats){0}, false, p.file);
         paper_says(&p, rows[i].text);
         paper_open(&p);
-        tf_ping_print_json(&rows[i].result, &(tf_peer_stats){0}, p.file);
+        tf_ping_print(&rows[i].result, &(tf_peer_stats){0}, true, p.file);
         paper_says(&p, rows[i].json);
     }
 }
@@ -272,7 +325,7 @@ START_TEST(ping_summary_has_a_part_for_each_route)
     tf_peer_stats stats = some_stats();
     paper p;
     paper_open(&p);
-    tf_ping_print_summary(&tally, &stats, 2 * TF_SECOND, p.file);
+    tf_ping_print_summary(&tally, &stats, 2 * TF_SECOND, false, p.file);
     static const char *const expected[] = {
         "4 pings in 2.00 s\n",
         "stream: up for 10.00 s, 127.0.0.1:2000, round trip 1.500 ms\n"
@@ -284,7 +337,7 @@ START_TEST(ping_summary_has_a_part_for_each_route)
         NULL};
     paper_has(&p, expected);
     paper_open(&p);
-    tf_ping_print_summary_json(&tally, &stats, 2 * TF_SECOND, p.file);
+    tf_ping_print_summary(&tally, &stats, 2 * TF_SECOND, true, p.file);
     static const char *const json[] = {
         "{\"v\":1,\"type\":\"summary\",\"span_us\":2000000,\"pings\":4,\"answers\":[{\"route\":\"stream\",\"asked\":3,"
         "\"answered\":2,\"won\":1,\"least_us\":200,\"mean_us\":300,\"most_us\":400,\"won_by_us\":300},"
@@ -334,6 +387,8 @@ END_TEST
 int main(void)
 {
     const TTest *const tests[] = {
+        report_json_keeps_order_large_integers_and_escapes,
+        report_text_follows_its_layout,
         stats_times_have_units_that_fit,
         stats_quantile_is_the_bound_of_the_copy_at_that_place,
         stats_table_has_a_column_for_each_route,
