@@ -97,7 +97,7 @@ static void announce(forward *f)
     bool broken_pipe = false;
     (void)tf_address_format(f->port != NULL ? &f->address : tf_listener_local(f->listener), text);
     tf_report_print(tf_out(), TF_REPORT(tf_field_str("service", f->service), tf_field_str("listen", text)), f->cli.json,
-                    "{listen:r}\n");
+                    "{listen}\n");
     if (!tf_out_flush("forward", &broken_pipe) && !broken_pipe) {
         f->code = TF_EXIT_NEGATIVE;
     }

@@ -126,9 +126,9 @@ void tf_ping_print(const tf_ping_result *result, const tf_peer_stats *stats, boo
         tf_report_render(out, report, "ping {number}");
         for (size_t i = 0; i < json_array_size(routes); i++) {
             (void)fputs(i == 0 ? ": " : ", ", out);
-            tf_report_render(out, json_array_get(routes, i), "{_name:r} [_failure?{_failure}|{rtt_us:t}]");
+            tf_report_render(out, json_array_get(routes, i), "{_name} [_failure?{_failure}|{rtt_us:t}]");
         }
-        tf_report_render(out, json_object_get(report, "_winner"), by > 0 ? "; {_name:r}" : "");
+        tf_report_render(out, json_object_get(report, "_winner"), by > 0 ? "; {_name}" : "");
     }
     tf_report_print(out, report, json, "[by_us? won by {by_us:t}]\n");
 }

@@ -145,11 +145,7 @@ static void put_value(FILE *out, const json_t *value, const char *format)
     tf_slice shown = json_is_string(value) ? bytes_of(value) : tf_slice_str(text);
     int padding = shown.len < (size_t)abs(width) ? abs(width) - (int)shown.len : 0;
     (void)fprintf(out, "%*s", width > 0 ? padding : 0, "");
-    if (*style == 'r') {
-        (void)fwrite(shown.data, 1, shown.len, out);
-    } else {
-        tf_put_escaped(out, shown, false);
-    }
+    tf_put_escaped(out, shown, false);
     (void)fprintf(out, "%*s", width < 0 ? padding : 0, "");
 }
 

@@ -110,7 +110,7 @@ static void tell_published(serve *s, tf_slice name)
         return;
     }
     tf_report_print(tf_out(), TF_REPORT(tf_field_str("type", "published"), tf_field_text("name", name)), s->cli.json,
-                    s->ready ? "published {name:r}\n" : "");
+                    s->ready ? "published {name}\n" : "");
 }
 
 /* code: of the rejection that it was answered with; NULL: with what the command printed, out_len bytes. */

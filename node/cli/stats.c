@@ -194,8 +194,8 @@ json_t *tf_stats_add_traffic(json_t *report, const tf_peer_stats *stats, const t
 /* -- text ---------------------------------------------------------------------------------------------------------- */
 
 #define STATE "[_no_session?no session|agreed?{verdict} for {verdict_age_us:t}|not negotiated]"
-#define ADDRESS "[circuit?via ][remote?{_remote:r}|-]"
-#define INTERFACE "[interface?{_interface:r}|-][fallback? (fallback)|metered? (metered)]"
+#define ADDRESS "[circuit?via ][remote?{_remote}|-]"
+#define INTERFACE "[interface?{_interface}|-][fallback? (fallback)|metered? (metered)]"
 #define ROUND_TRIP "[rtt_us?{rtt_us:t}|-]"
 #define PACKET_SIZE "[mtu?{mtu}|-]"
 
@@ -284,7 +284,7 @@ void tf_stats_print(const json_t *report, FILE *out)
     }
     for (size_t i = 0; i < json_array_size(all_routes); i++) {
         const json_t *route = json_array_get(all_routes, i);
-        tf_report_render(out, route, "[_lag_p50?second copies by {_name:r}:]");
+        tf_report_render(out, route, "[_lag_p50?second copies by {_name}:]");
         tf_report_render(out, json_object_get(route, "late"), "[copies? {_name}: {copies}]");
         tf_report_render(out, route, "[_lag_p50?\n]");
     }

@@ -30,7 +30,7 @@ static void print_finding(const tf_check_finding *f, bool json, FILE *out)
         tf_field_str("kind", tf_check_kind_name(f->kind)),
         tf_field_if(f->channel[0] != '\0', tf_field_str("channel", f->channel)), tf_field_nonzero("first", f->first),
         tf_field_if(f->first != 0, tf_field_uint("last", f->last)), tf_field_str("text", f->text));
-    tf_report_print(out, report, json, "{kind}[channel? {channel:r}][first? {first}-{last}]: {text:r}\n");
+    tf_report_print(out, report, json, "{kind}[channel? {channel}][first? {first}-{last}]: {text}\n");
 }
 
 void tf_cli_tell_findings(const char *command, const tf_check_report *report)
@@ -92,7 +92,7 @@ static void print_repair(const tf_repair_report *r, bool json)
         tf_field_if(r->before.found > r->before.count, tf_field_uint("_more", r->before.found - r->before.count)));
     tf_report_print(stdout, report, json,
                     "[_more?and {_more} more\n]"
-                    "[aside?the old index is kept as {aside:r}\n]"
+                    "[aside?the old index is kept as {aside}\n]"
                     "[missing_records?{missing_records} records of the commit log no longer exist; they may include "
                     "further messages, channels and cursors\n]"
                     "[left_out?{left_out} readable messages fit no channel and were not copied; the segments keep "

@@ -403,7 +403,7 @@ def test_torn_group_in_a_kept_segment_does_not_come_back(world: lib.World) -> No
     send(world, relay, "audit", 1, 30)
     with contextlib.closing(sqlite3.connect(f"file:{world.path('relay/store/index.db')}?mode=ro", uri=True)) as db:
         until(lambda: db.execute("SELECT head FROM channels").fetchall() == [(30,)])
-    world.pub(relay.uri, "audit", stdin=(b"<torn:0>".ljust(700, b".") + b"\n") * 12).ends(OK)
+    world.pub(relay.uri, "audit", stdin=(b"<torn:0>".ljust(70, b".") + b"\n") * 12).ends(OK)  # one batch, one group
     relay.kill()
     (path,) = [path for path in glob.glob(world.path("relay/store/log/*")) if b"<torn" in content(path)]
     overwrite(path, content(path).rindex(b"<torn"), b"?")

@@ -66,7 +66,7 @@ START_TEST(report_text_follows_its_layout)
         {"{max} {zero} {absent}", "18446744073709551615 0 -"},
         {"{v:3}.{v:-3}.{max:3}.{absent:-2}.", "  1.1  .18446744073709551615.- ."},
         {"{controls}", "\\x00\\x0d\\x0a\t\\x1b\\x7f\\xc2\\x9b\"\\/\303\244"},
-        {"{latin} {body} {latin:r} {braces}", "\\xe4 \\xff \344 {max}[|]"},
+        {"{latin} {body} {braces}", "\\xe4 \\xff {max}[|]"},
         {"{_time:t} {_time:-21d}{zero:d}", "1.500 ms 1970-01-01T00:00:01Z -"},
         {"[zero?a][no?b][absent?{v}][max?c][body?d]", "cd"},
         {"[v?a|max?b|c] [no?a|max?b|c] [no?a|zero?b|c] why?", "a b c why?"},
