@@ -145,7 +145,7 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
         return TF_OK;
     }
     if (frame->type == TF_FRAME_SEGMENT) {
-        link->bulk_at = frame->u.segment.data.len > TF_SEGMENT_DATA_MAX / 4 * 3 ? now : link->bulk_at;
+        link->bulk_at = frame->u.segment.data.len > (size_t)TF_SEGMENT_DATA_MAX / 4 * 3 ? now : link->bulk_at;
         return tf_link_recv_accept(&link->bond->recv, arrival, &frame->u.segment, seen->judged++);
     }
     apply_control(link, now, arrival->route, frame);
