@@ -23,6 +23,8 @@ foreach(call pthread_create pthread_join pthread_mutex_init pthread_mutex_destro
              pthread_cond_broadcast sched_yield nanosleep clock_gettime)
     target_link_options(tf_sim_threads PUBLIC LINKER:--wrap=${call})
 endforeach()
+# Check comes later on the command line, and may be the only caller.
+target_link_options(tf_sim_threads PUBLIC LINKER:--undefined=__wrap_clock_gettime)
 # The lab's simulator, plus the disk store on a faulty disk.
 tf_library(tf_sim_nodes SOURCES nodes/disk_files.c nodes/disk_real.c LINK tf_sim_cluster tf_sim_threads tf_lossy_files)
 tf_library(tf_sim_refs

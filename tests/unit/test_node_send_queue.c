@@ -108,6 +108,7 @@ static message *oldest_in_flight(void)
 
 static void answer(message *send)
 {
+    TF_ASSERT(send != NULL);
     if (send->reply != REPLY_RETRY) {
         finish(send);
         return;
