@@ -97,10 +97,13 @@ tf_pipe *tf_pipe_next_ready(tf_list *ready, tf_pipe_handler *handler)
 
 void tf_pipe_schedule(tf_pipe *pipe)
 {
-    if (pipe->group != NULL && pipe->group->conn != NULL && !tf_list_has(&pipe->in_due)) {
-        tf_list_append(&pipe->group->due, &pipe->in_due);
-        tf_hub_wake(pipe->group->conn);
+    if (pipe->group == NULL || pipe->group->conn == NULL) {
+        return;
     }
+    if (!tf_list_has(&pipe->in_due)) {
+        tf_list_append(&pipe->group->due, &pipe->in_due);
+    }
+    tf_hub_wake(pipe->group->conn);
 }
 
 static bool is_live(const tf_pipe *pipe)

@@ -1,5 +1,6 @@
 /* Outgoing messages of pipes. Data waits for a turn in the connection's scheduler. Another message that finds the
  * session's queue full stays due until the next visit. */
+#include "node/mesh/circuits.h"
 #include "node/mesh/pipe_internal.h"
 #include "node/rpc/calls_map.h"
 
@@ -209,6 +210,14 @@ static tf_err send_credit(tf_pipe *pipe)
     return err;
 }
 
+/* A link that is down gives no turns, so a failed circuit would stay until the session ends. Other failed pipes keep
+ * waiting: their full buffers would delay urgent messages after the outage. */
+static bool skips_turns(const tf_pipe *pipe)
+{
+    return pipe->pipes->closing || (pipe->info.state == TF_PIPE_FAILED && tf_circuits_is_service(pipe->info.service) &&
+                                    !tf_link_is_live(pipe->group->conn->link));
+}
+
 /* May destroy the pipe, but only when it returns TF_OK. */
 static tf_err send_control(tf_pipe *pipe)
 {
@@ -217,7 +226,7 @@ static tf_err send_control(tf_pipe *pipe)
     }
     tf_flow_flush(pipe);
     tf_err err = pipe->relays_due ? send_relays(pipe) : TF_OK;
-    while (err == TF_OK && pipe->pipes->closing && has_data(pipe)) {
+    while (err == TF_OK && skips_turns(pipe) && has_data(pipe)) {
         err = send_data(pipe, SIZE_MAX);
     }
     update_source(pipe);
@@ -225,7 +234,7 @@ static tf_err send_control(tf_pipe *pipe)
         return err;
     }
     if (pipe->info.state == TF_PIPE_FAILED) { /* output that has credit goes first: it often explains the abort */
-        return has_data(pipe) ? TF_OK : send_abort(pipe);
+        return has_data(pipe) ? TF_ERR_AGAIN : send_abort(pipe);
     }
     err = pipe->info.input_ended ? TF_OK : send_credit(pipe);
     if (err == TF_OK && pipe->output_ended && pipe->output.len == 0 && !pipe->end_sent) {
