@@ -5,11 +5,6 @@
 #define QUEUE_WAIT_MAX (1500 * TF_MS)
 #define PEER_SENDS_SPAN (300 * TF_MS)
 
-static size_t less(size_t a, size_t b)
-{
-    return a > b ? a - b : 0;
-}
-
 size_t tf_link_unconfirmed(const tf_link *link, tf_route route)
 {
     return route == TF_ROUTE_STREAM ? link->stream.marks.bytes : link->datagram.cc.in_flight;
@@ -88,7 +83,7 @@ static size_t room_of_route(const tf_link *link, tf_route route)
         return 0;
     }
     size_t paced = tf_route_flight_paced(&link->routes[route].flight, link->bond->now);
-    return (size_t)tf_time_min(paced, less(window_of(link, route), tf_link_unconfirmed(link, route)));
+    return (size_t)tf_time_min(paced, tf_excess(window_of(link, route), tf_link_unconfirmed(link, route)));
 }
 
 /* The window that the routes in `ids` have free, less the bytes that none of them has looked at yet. */
@@ -106,7 +101,7 @@ static size_t room_of(const tf_link_bond *bond, unsigned ids)
             }
         }
     }
-    return less(free, tf_link_ring_bytes_from(&bond->ring, next) + repairs);
+    return (size_t)tf_excess(free, tf_link_ring_bytes_from(&bond->ring, next) + repairs);
 }
 
 size_t tf_link_budget_left(const tf_link *link)
@@ -128,8 +123,8 @@ size_t tf_link_budget_left(const tf_link *link)
             }
         }
     }
-    room = any ? room : less(TF_FLIGHT_INITIAL, ring->bytes);
-    return (size_t)tf_time_min(room, less(ring->max_bytes - ring->max_bytes / 32, ring->bytes));
+    room = any ? room : (size_t)tf_excess(TF_FLIGHT_INITIAL, ring->bytes);
+    return (size_t)tf_time_min(room, tf_excess(ring->max_bytes - ring->max_bytes / 32, ring->bytes));
 }
 
 bool tf_link_is_nearly_full(const tf_link_bond *bond)

@@ -32,11 +32,6 @@ static size_t smaller(size_t a, size_t b)
     return a < b ? a : b;
 }
 
-static tf_time excess(tf_time a, tf_time b)
-{
-    return a > b ? a - b : 0;
-}
-
 static uint8_t count_if(bool condition, uint8_t count)
 {
     return condition ? (uint8_t)smaller(count + 1u, UINT8_MAX) : 0;
@@ -56,7 +51,7 @@ static uint64_t rate_of(size_t bytes, tf_time span)
 
 static tf_time foreign_queue(const tf_route_flight *flight)
 {
-    return flight->peer_queue ? 0 : excess(flight->base, tf_time_min(flight->best_base, BASE_PLAUSIBLE));
+    return flight->peer_queue ? 0 : tf_excess(flight->base, tf_time_min(flight->best_base, BASE_PLAUSIBLE));
 }
 
 bool tf_route_flight_is_contested(const tf_route_flight *flight)
@@ -222,7 +217,7 @@ static void end_draining_round(tf_route_flight *flight, const tf_flight_sample *
 {
     if (is_drained(flight, last)) {
         tf_time own = smaller(last->flight, 2 * EXTRA) * TF_SECOND / tf_time_max(flight->best_rate, 1);
-        end_drain(flight, tf_time_max(excess(flight->last_delay, own), flight->best_base), last->peer_sends);
+        end_drain(flight, tf_time_max(tf_excess(flight->last_delay, own), flight->best_base), last->peer_sends);
     } else if (++flight->rounds >= DRAIN_SPACING) {
         end_drain(flight, flight->base, last->peer_sends);
     }
@@ -290,11 +285,11 @@ static void measure_jitter(tf_route_flight *flight)
 {
     const tf_flight_round *round = &flight->round;
     tf_time before = flight->base + flight->queue;
-    tf_time spread = round->most_delay - round->least_delay + excess(before, round->least_delay) +
-                     excess(round->least_delay, before);
-    spread = excess(spread, TF_LINK_ACK_DELAY / 2 + tf_route_flight_time(flight, tf_route_flight_piece(flight)));
+    tf_time spread = round->most_delay - round->least_delay + tf_excess(before, round->least_delay) +
+                     tf_excess(round->least_delay, before);
+    spread = tf_excess(spread, TF_LINK_ACK_DELAY / 2 + tf_route_flight_time(flight, tf_route_flight_piece(flight)));
     flight->jitter = (7 * flight->jitter + (flight->repair_rounds > 0 ? 0 : tf_time_min(spread, 2 * JITTER_MAX))) / 8;
-    flight->repair_rounds = (uint8_t)excess(flight->repair_rounds, 1);
+    flight->repair_rounds = (uint8_t)tf_excess(flight->repair_rounds, 1);
 }
 
 static void end_full_round(tf_route_flight *flight, tf_time now, tf_time distance)
@@ -328,7 +323,7 @@ static void end_round(tf_route_flight *flight, tf_time now, const tf_flight_samp
     } else {
         end_full_round(flight, now, last->distance);
     }
-    flight->queue = excess(flight->round.least_delay, flight->base);
+    flight->queue = tf_excess(flight->round.least_delay, flight->base);
     begin_round(flight, now);
 }
 
@@ -376,7 +371,7 @@ void tf_route_flight_sent(tf_route_flight *flight, tf_time now, size_t bytes)
 {
     if (flight->base >= BURST_TIME) {
         tf_time span = pace_span(flight);
-        tf_time from = tf_time_max(flight->pace_at, excess(now, burst_time(flight)));
+        tf_time from = tf_time_max(flight->pace_at, tf_excess(now, burst_time(flight)));
         flight->pace_at = tf_time_min(from + span * bytes / flight->window, now + span);
         flight->wake_at = flight->pace_at + BURST_TIME / 2 > now ? tf_time_max(flight->pace_at, now + TF_MS) : 0;
     }

@@ -8,6 +8,12 @@
 
 #define TF_FLIGHT_INITIAL ((size_t)10240)
 
+/* a - b, or 0 if b is larger. For times and bytes. */
+static inline uint64_t tf_excess(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
 typedef enum tf_flight_phase {
     TF_FLIGHT_STARTING, /* no queue was seen yet: the window doubles in each round trip */
     TF_FLIGHT_STEADY,

@@ -258,6 +258,12 @@ static inline unsigned tf_link_route_bit(const tf_link *link, size_t route)
     return 1u << tf_link_route_id(link, route);
 }
 
+/* The leg's routes of these kinds, as bits by route id. */
+static inline unsigned tf_link_route_bits(const tf_link *link, unsigned kinds)
+{
+    return kinds << tf_link_route_id(link, 0);
+}
+
 /* --- link_budget.c --- */
 
 /* With the fields that do not depend on what was confirmed. */

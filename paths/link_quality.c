@@ -16,11 +16,6 @@
 #define BULK_LINGER (2 * TF_SECOND)
 #define QUEUE_BYTES 8192u /* the peer's backlog may queue this much, plus half of the round trip */
 
-static uint64_t less(uint64_t a, uint64_t b)
-{
-    return a > b ? a - b : 0;
-}
-
 static void grade(tf_link_grade *g, tf_time now, bool bad, unsigned weight)
 {
     if (g->poor && bad) {
@@ -65,8 +60,8 @@ static tf_time wait_limit(const tf_link_bond *bond)
 /* The larger growth of two counters since `last`, which is then updated. */
 static uint64_t take_growth(uint64_t last[TF_ROUTE_COUNT], uint64_t stream, uint64_t datagram)
 {
-    uint64_t by_stream = less(stream, last[TF_ROUTE_STREAM]);
-    uint64_t by_datagram = less(datagram, last[TF_ROUTE_DATAGRAM]);
+    uint64_t by_stream = tf_excess(stream, last[TF_ROUTE_STREAM]);
+    uint64_t by_datagram = tf_excess(datagram, last[TF_ROUTE_DATAGRAM]);
     last[TF_ROUTE_STREAM] += by_stream;
     last[TF_ROUTE_DATAGRAM] += by_datagram;
     return by_stream > by_datagram ? by_stream : by_datagram;
@@ -89,7 +84,7 @@ static tf_time loaded_base(const tf_link *leg)
 {
     bool by_stream = tf_link_unconfirmed(leg, TF_ROUTE_STREAM) >= tf_link_unconfirmed(leg, TF_ROUTE_DATAGRAM);
     const tf_route_flight *flight = &leg->routes[by_stream ? TF_ROUTE_STREAM : TF_ROUTE_DATAGRAM].flight;
-    return less(flight->base, tf_route_flight_time(flight, (size_t)3 * TF_PIECE_MIN) + TF_LINK_ACK_DELAY);
+    return tf_excess(flight->base, tf_route_flight_time(flight, (size_t)3 * TF_PIECE_MIN) + TF_LINK_ACK_DELAY);
 }
 
 /* How much of the round's least round trip can be the peer's queue. */
@@ -142,7 +137,7 @@ static void grade_delay(tf_link *leg, tf_time now, tf_time delay, unsigned weigh
     bool has_better = best_other(leg, true) < (late->poor ? delay : delay - delay / 4);
     tf_time margin = slower->poor ? MUCH_SLOWER / 2 : MUCH_SLOWER;
     grade(late, now, limit != 0 && delay > limit && has_better, weight);
-    grade(slower, now, best_other(leg, false) < less(delay, margin) / 2, weight);
+    grade(slower, now, best_other(leg, false) < tf_excess(delay, margin) / 2, weight);
     if (late->strikes + slower->strikes > 0) {
         probe(leg, now, 0);
     }
@@ -165,7 +160,7 @@ static void end_delay_round(tf_link *leg, tf_time now)
         tf_time delay = loaded ? tf_time_min(q->least, loaded_base(leg)) : q->least;
         /* a sender overshoots its window for a few round trips when it starts, and when the path narrows */
         unsigned weight = (theirs > 0 ? 1u : loaded ? 3u : 4u) * (q->least >= ROUND ? 2u : 1u);
-        grade_delay(leg, now, less(delay, theirs), weight);
+        grade_delay(leg, now, tf_excess(delay, theirs), weight);
     }
     q->delay = q->least;
     q->least = 0;
@@ -274,7 +269,7 @@ typedef struct load {
 
 static uint64_t carried(const tf_link *leg, tf_route route)
 {
-    return less(leg->stats[route].sent_bytes, tf_link_unconfirmed(leg, route));
+    return tf_excess(leg->stats[route].sent_bytes, tf_link_unconfirmed(leg, route));
 }
 
 static void grade_load(tf_link *leg, tf_time now, const load *l)

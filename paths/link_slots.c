@@ -16,11 +16,6 @@ typedef struct survey {
     unsigned slower;     /* of legs that are much slower than another */
 } survey;
 
-static unsigned ids_of(const tf_link *leg, unsigned kinds)
-{
-    return kinds << tf_link_route_id(leg, 0);
-}
-
 static unsigned kinds_of(const tf_link *leg, unsigned ids)
 {
     return ids >> tf_link_route_id(leg, 0) & TF_ROUTES_BOTH;
@@ -48,7 +43,7 @@ static void survey_route(survey *s, const tf_link *leg, tf_route kind)
 {
     const tf_link_route *route = &leg->routes[kind];
     const tf_link_route *other = &leg->routes[kind ^ 1u];
-    unsigned bit = tf_link_may_send_data(leg, kind) && route->reachable ? ids_of(leg, 1u << kind) : 0;
+    unsigned bit = tf_link_may_send_data(leg, kind) && route->reachable ? tf_link_route_bits(leg, 1u << kind) : 0;
     /* a route that left a backlog to the other one had no occasion to be heard */
     bool untried = tf_link_has_backlog(leg->bond) && leg->bond->spread.backlog_since < other->progress_at;
     bool suspect = other->verdict == TF_VERDICT_STALLED && route->heard_at <= other->progress_at && !untried;
@@ -86,7 +81,7 @@ static unsigned keep_apart(const tf_link *legs, unsigned candidates, unsigned sl
         unsigned count = 0;
         unsigned bit = 1u << (TF_LEGS_MAX - 1);
         for (const tf_link *leg = legs; leg != NULL; leg = leg->next, bit >>= 1) {
-            unsigned own = (subset & bit) != 0 ? candidates & ids_of(leg, TF_ROUTES_BOTH) : 0;
+            unsigned own = (subset & bit) != 0 ? candidates & tf_link_route_bits(leg, TF_ROUTES_BOTH) : 0;
             ids |= own;
             count += own != 0 ? 1 : 0;
         }
@@ -105,7 +100,7 @@ static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned s
     unsigned chosen = 0;
     int more_streams = 0;
     for (const tf_link *leg = bond->legs; leg != NULL; leg = leg->next) {
-        unsigned direct = leg->leg.relayed ? candidates & ids_of(leg, TF_ROUTES_DATAGRAM) : 0;
+        unsigned direct = leg->leg.relayed ? candidates & tf_link_route_bits(leg, TF_ROUTES_DATAGRAM) : 0;
         candidates &= ~direct;
         if (direct != 0 && chosen == 0) {
             chosen = direct;
@@ -122,7 +117,7 @@ static unsigned choose(const tf_link_bond *bond, unsigned candidates, unsigned s
                 kinds = more_streams > 0 ? TF_ROUTES_DATAGRAM : TF_ROUTES_STREAM;
             }
             if (kinds != 0) {
-                chosen |= ids_of(leg, kinds);
+                chosen |= tf_link_route_bits(leg, kinds);
                 more_streams += kinds == TF_ROUTES_STREAM ? 1 : -1;
                 slots--;
             }
@@ -151,7 +146,7 @@ static unsigned choose_best(const tf_link_bond *bond, const survey *s, unsigned 
     unsigned best = candidates & ~(s->late | s->overloaded | s->slower);
     for (size_t i = 0; i < sizeof(tiers) / sizeof(tiers[0]) && best != candidates; i++) {
         for (const tf_link *leg = bond->legs; leg != NULL && count_legs(bond, best) < slots; leg = leg->next) {
-            best |= candidates & tiers[i] & ids_of(leg, TF_ROUTES_BOTH);
+            best |= candidates & tiers[i] & tf_link_route_bits(leg, TF_ROUTES_BOTH);
         }
     }
     return choose(bond, best, slots);
@@ -172,7 +167,7 @@ static unsigned choose_among(const tf_link_bond *bond, const survey *s, unsigned
 static unsigned keep_loaded(const tf_link_bond *bond, const survey *s, unsigned wanted)
 {
     for (const tf_link *leg = bond->legs; leg != NULL && s->overloaded != 0; leg = leg->next) {
-        unsigned own = s->overloaded & s->live & ids_of(leg, TF_ROUTES_BOTH);
+        unsigned own = s->overloaded & s->live & tf_link_route_bits(leg, TF_ROUTES_BOTH);
         wanted |= (wanted & own) == 0 ? choose(bond, (own & s->flowing) != 0 ? own & s->flowing : own, 1) : 0;
     }
     return wanted;
@@ -184,7 +179,7 @@ static unsigned fixed_slots(const tf_link *leg)
     const tf_link_config *config = &leg->bond->config;
     bool spare = (config->standby == TF_ROUTES_STREAM && tf_link_is_flowing(leg, TF_ROUTE_DATAGRAM)) ||
                  (config->standby == TF_ROUTES_DATAGRAM && tf_link_is_flowing(leg, TF_ROUTE_STREAM));
-    return ids_of(leg, config->send_data & ~(spare ? config->standby : 0u));
+    return tf_link_route_bits(leg, config->send_data & ~(spare ? config->standby : 0u));
 }
 
 unsigned tf_link_slots_wanted(const tf_link_bond *bond)

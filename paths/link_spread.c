@@ -20,16 +20,11 @@ bool tf_link_has_backlog(const tf_link_bond *bond)
     return bond->now < bond->spread.backlog_until;
 }
 
-static unsigned routes_of(const tf_link *leg)
-{
-    return (unsigned)TF_ROUTES_BOTH << tf_link_route_id(leg, 0);
-}
-
 static unsigned same_uplink(const tf_link *link, tf_route route)
 {
     unsigned ids = link->stream.shares_until != 0 ? tf_link_route_bit(link, route ^ 1u) : 0;
     for (const tf_link *leg = link->bond->legs; link->uplink != 0 && leg != NULL; leg = leg->next) {
-        ids |= leg->uplink == link->uplink ? routes_of(leg) : 0;
+        ids |= leg->uplink == link->uplink ? tf_link_route_bits(leg, TF_ROUTES_BOTH) : 0;
     }
     return ids & ~tf_link_route_bit(link, route);
 }
@@ -39,7 +34,7 @@ unsigned tf_link_spread_mates(const tf_link *link, tf_route route)
     const tf_link_bond *bond = link->bond;
     unsigned ids = same_uplink(link, route);
     for (const tf_link *leg = bond->legs; bond->config.bond && !link->leg.metered && leg != NULL; leg = leg->next) {
-        ids |= leg->leg.metered ? 0 : routes_of(leg);
+        ids |= leg->leg.metered ? 0 : tf_link_route_bits(leg, TF_ROUTES_BOTH);
     }
     return ids & bond->spread.trusted & ~tf_link_route_bit(link, route);
 }

@@ -381,8 +381,7 @@ static tf_err take_turn(tf_source *source, size_t size)
 
 static uint64_t waiting_bytes(const tf_source *source)
 {
-    const tf_mirror *mirror = (const void *)((const char *)source - offsetof(tf_mirror, source));
-    return mirror->sends.waiting_bytes;
+    return TF_CONST_CONTAINER(source, tf_mirror, source)->sends.waiting_bytes;
 }
 
 void tf_mirror_sends_init(tf_mirror *mirror)

@@ -160,7 +160,7 @@ static tf_err take_turn(tf_source *source, size_t size)
 /* A full buffer means that its writer has more, so the pipe must not pass for a source with little to send. */
 static uint64_t count_waiting(const tf_source *source)
 {
-    size_t len = ((const tf_pipe *)(const void *)((const char *)source - offsetof(tf_pipe, source)))->output.len;
+    size_t len = TF_CONST_CONTAINER(source, tf_pipe, source)->output.len;
     return len < TF_PIPE_BUFFER ? len : 2 * len;
 }
 

@@ -68,7 +68,7 @@ void tf_source_cancel(tf_source *source);
 bool tf_source_offer(tf_source *source, tf_slice bytes);
 /* The copy of its unfinished message, or an empty slice. It may be offered again, and then sent in that turn. */
 tf_slice tf_source_offered(const tf_source *source);
-/* In a turn: the size for tf_batch_init, or 0 if the peer takes no batches. A batch needs no tf_source_offer. */
+/* In a turn: the size for tf_batch_init, or 0 if the peer takes no batches. */
 size_t tf_source_batch_size(const tf_source *source);
 /* True if this turn may offer a batch of TF_BATCH_LARGE instead of one of that size, which saves more headers. */
 bool tf_source_may_batch_in_parts(const tf_source *source, size_t size);

@@ -38,10 +38,10 @@ bool tf_transfers_have_room(const tf_transfers *all, unsigned pool, size_t len)
 
 tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes)
 {
-    unsigned id = free_id(all, pool);
-    if (id == TF_PARTS_IDS || bytes.len > all->pool_size - all->reserved[pool]) {
+    if (!tf_transfers_have_room(all, pool, bytes.len)) {
         return TF_ERR_AGAIN;
     }
+    unsigned id = free_id(all, pool);
     tf_transfer *transfer = tf_alloc(all->mem, block_size(bytes.len));
     if (transfer == NULL) {
         return TF_ERR_NOMEM;
