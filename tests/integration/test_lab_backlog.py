@@ -4,8 +4,8 @@ import os
 import xml.dom.minidom
 
 import lib
+from lab import report, start
 
-LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 SCENARIOS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "node", "lab", "scenarios")
 NODES = "[nodes]\nrelay R\nclient truck {}\nclient office direct\n"
 TRAFFIC = """[traffic]
@@ -25,18 +25,9 @@ DAY = NODES.format("") + TRAFFIC
 DRAIN_US = 100 * 4000 * 8 // 2  # of one backlog, even on two routes of 1 Mbit/s
 
 
-def start(world, text, *arguments, mode="sim"):
-    path = world.write(f"{len(world.programs)}.scenario", text)
-    world.programs.append(lib.Program([LAB, "--twofold", lib.TWOFOLD, "--mode", mode, *arguments, path],
-                                      env={**world.env, "TMPDIR": world.folder}))
-    return world.programs[-1]
-
-
 def delays(program):
     """The longest delay of each channel, in microseconds."""
-    if program.wait() == lib.UNREACHABLE and "cannot create" in program.err.text():
-        raise lib.Skip(program.err.text().strip())
-    flows = json.loads(program.ends(lib.OK)[0])["flows"]
+    flows = report(program)["flows"]
     assert all(flow["delivered"] == flow["messages"] for flow in flows), flows
     return {flow["channel"]: flow["delay_max_us"] for flow in flows}
 

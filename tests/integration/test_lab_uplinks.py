@@ -2,13 +2,11 @@
 
 Every run also checks that each message arrives once and in order."""
 import itertools
-import json
-import os
 import xml.dom.minidom
 
 import lib
+from lab import report, start
 
-LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 UPLINKS = {"wlan0": 10, "wwan0": 25, "sat0": 40}  # one-way delay in ms
 WORKING = {"healthy", "tcp-only"}
 CONDITIONS = ("healthy", "dead", "absent", "tcp-only", "portal")
@@ -16,19 +14,6 @@ MATRIX = [row for count in (2, 3) for row in itertools.product(CONDITIONS, repea
 MOMENTS = ("cold start", "mid-session", "relay restart", "handover")
 KINDS = ("stream", "datagram")
 CLIENTS_MAX = 15
-
-
-def start(world, text, *arguments, mode="sim"):
-    path = world.write(f"{len(world.programs)}.scenario", text)
-    world.programs.append(lib.Program([LAB, "--twofold", lib.TWOFOLD, "--mode", mode, *arguments, path],
-                                      env={**world.env, "TMPDIR": world.folder}))
-    return world.programs[-1]
-
-
-def report(program):
-    if program.wait() == lib.UNREACHABLE and "cannot create" in program.err.text():
-        raise lib.Skip(program.err.text().strip())
-    return json.loads(program.ends(lib.OK)[0])
 
 
 def simulate(world, text):
