@@ -43,6 +43,7 @@ tf_library(tf_paths
         stream_dial.c
         stream_end.c
         stream_tcp.c
+        system.c
         tls_io.c
     LINK
         tf_handshake
