@@ -198,6 +198,7 @@ tf_library(tf_node
         runtime/peer_session.c
         runtime/peer_stats.c
         runtime/peer_wait.c
+        runtime/remote.c
         runtime/sockets.c
     LINK
         tf_paths

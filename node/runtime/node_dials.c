@@ -156,7 +156,7 @@ static void stop_peer(tf_peer *peer, const plan *successor)
     (void)replace_relay(node, &peer->uri.node, &removed_relay);
     /* If the CLOSE is lost, the peer accepts a new session only with a higher number. */
     node->first_attempt = peer->attempt < node->first_attempt ? node->first_attempt : peer->attempt + 1;
-    tf_peer_free(peer);
+    tf_peer_destroy(peer);
 }
 
 static void stop_outdated(tf_node *node, const tf_node_dials *dials, bool members)

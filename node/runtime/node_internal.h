@@ -20,6 +20,7 @@
 #include "node/runtime/network.h"
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/node_pipes.h"
+#include "node/runtime/peer.h"
 #include "node/store/store.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/mem_cache.h"
@@ -124,6 +125,12 @@ struct tf_node {
 };
 
 /* -- node.c -------------------------------------------------------------------------------------------------------- */
+
+static inline tf_time tf_node_now(const tf_node *node)
+{
+    (void)node;
+    return tf_edge_now();
+}
 
 /* Runs the hub until it has nothing more to do, then writes what the connections have to say. */
 void tf_node_settle(tf_node *node);
@@ -384,7 +391,7 @@ void tf_peer_network_changed_all(tf_node *node);
 /* The session is over; the connection is freed right after. code: of the peer's CLOSE or ours. */
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why);
 /* The peer has no session, and is not in node->peers. */
-void tf_peer_free(tf_peer *peer);
+void tf_peer_destroy(tf_peer *peer);
 void tf_peer_free_all(tf_node *node);
 /* At shutdown: ends the dials whose HELLO is unanswered. */
 void tf_peers_retract_hellos(tf_node *node);
@@ -399,9 +406,6 @@ bool tf_peer_next_event(tf_peer *peer, tf_node_event *out);
 size_t tf_peers_with_events(const tf_node *node);
 /* Whether this peer is dialled with tf_connect_options.relay. */
 bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id);
-/* Explanations for the codes of TF_EVENT_GAP and TF_EVENT_ENDED. */
-tf_slice tf_gap_text(tf_slice reason);
-tf_slice tf_ended_text(tf_slice reason);
 tf_peer *tf_peer_next(const tf_peer *peer);
 /* Reports waits that have become long (peer_wait.c). Returns the time of the next check. */
 tf_time tf_peers_watch(tf_node *node);

@@ -67,12 +67,6 @@ typedef struct tf_peer_uplink {
     char interface[IFNAMSIZ];
 } tf_peer_uplink;
 
-struct tf_remote {
-    tf_remote *next;
-    tf_peer *peer;
-    size_t index; /* in the client */
-};
-
 /* The relays of a URI with via=. */
 typedef struct tf_vias {
     tf_peer *relays[TF_URI_VIA_MAX];
@@ -153,8 +147,7 @@ struct tf_peer {
     tf_uri uri;
     tf_connect_options options;
     tf_client *client;
-    size_t handles; /* the client's channels below this index have a tf_remote */
-    tf_remote *channels;
+    tf_remotes remotes;
     tf_connection *connection;
     tf_peer_host host;
     tf_peer_host datagram_host; /* used if the URI or the WELCOME names one */

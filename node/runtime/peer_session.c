@@ -51,6 +51,7 @@ static void give_up(tf_peer *peer, tf_err err)
     tf_peer_host_stop(&peer->host);
     (void)event_del(peer->give_up);
     tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, describe_failure(peer, text));
+    tf_remotes_stopped(peer, err);
 }
 
 static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, const char *text)

@@ -1,0 +1,16 @@
+/* A peer that the node dials. */
+#ifndef TF_NODE_RUNTIME_PEER_H
+#define TF_NODE_RUNTIME_PEER_H
+
+#include "node/runtime/remote.h"
+
+tf_node *tf_peer_node(const tf_peer *peer);
+tf_client *tf_peer_client(const tf_peer *peer);
+tf_remotes *tf_peer_remotes(tf_peer *peer);
+tf_time tf_peer_now(const tf_peer *peer);
+/* True after TF_EVENT_CONNECT_FAILED, until tf_node_connect dials it again. */
+bool tf_peer_is_stopped(const tf_peer *peer);
+/* Closes the session in order, ends the dials and frees the peer. A relay that a via= still needs is hidden instead. */
+void tf_peer_close(tf_peer *peer);
+
+#endif

@@ -1,0 +1,25 @@
+/* The channels of a dialled peer: what peer.c tells remote.c. */
+#ifndef TF_NODE_RUNTIME_REMOTE_H
+#define TF_NODE_RUNTIME_REMOTE_H
+
+#include "node/client/client.h"
+#include "node/twofold.h"
+
+typedef struct tf_remotes {
+    size_t handles; /* the client's channels below this index have a tf_remote */
+    tf_remote *channels;
+} tf_remotes;
+
+bool tf_remotes_next_event(tf_peer *peer, tf_node_event *out);
+/* The peer has given up, and has no session. */
+void tf_remotes_stopped(tf_peer *peer, tf_err err);
+/* A stopped peer is dialled again. */
+void tf_remotes_restarted(tf_peer *peer, const tf_client_config *config);
+/* Called before the client is freed. */
+void tf_remotes_free(tf_peer *peer);
+
+/* Explanations for the codes of TF_EVENT_GAP and TF_EVENT_ENDED. */
+tf_slice tf_gap_text(tf_slice reason);
+tf_slice tf_ended_text(tf_slice reason);
+
+#endif
