@@ -683,4 +683,6 @@ void tf_node_refs_stats(const tf_node *node, tf_router_stats *out);
 
 TF_PUBLIC_END
 
+#include "node/api/twofold.h"
+
 #endif

@@ -8,23 +8,47 @@
 #include "node/sys/uri_dial.h"
 #include "paths/egress.h"
 
-static tf_err check_limits(const tf_node_limits *limits, char why[TF_WHY_MAX])
+static tf_limits limits_of(const tf_node_limits *given)
 {
+    return (tf_limits){.max_in_flight = given->max_in_flight,
+                       .max_message = given->max_message,
+                       .window_segments = given->window_segments,
+                       .window_bytes = given->window_bytes,
+                       .peers = given->peers,
+                       .handshakes = given->handshakes,
+                       .channels = given->channels,
+                       .store_bytes = given->store_bytes,
+                       .session_timeout = given->session_timeout,
+                       .keepalive = given->keepalive,
+                       .key_phase_packets = given->key_phase_packets,
+                       .rehandshake = given->rehandshake,
+                       .instances = given->instances};
+}
+
+tf_limits tf_limits_resolve(const tf_node_limits *given)
+{
+    tf_limits limits = limits_of(given);
+#define TF_X(type, name, unit, least, most, fallback, is_live) limits.name = limits.name != 0 ? limits.name : (fallback);
+    TF_LIMITS(TF_X)
+#undef TF_X
+    return limits;
+}
+
+static tf_err check_limits(const tf_node_limits *given, char why[TF_WHY_MAX])
+{
+    const tf_limits limits = tf_limits_resolve(given);
     const struct {
         const char *name;
         uint64_t value;
         uint64_t least;
         uint64_t most;
     } ranges[] = {
-        {"max_in_flight", limits->max_in_flight, 1, TF_MAX_IN_FLIGHT_MAX},
-        {"max_message", limits->max_message, TF_MESSAGE_MIN_LIMIT, TF_MESSAGE_MAX},
-        {"window_segments", limits->window_segments, TF_WINDOW_SEGMENTS_MIN, TF_WINDOW_SEGMENTS_MAX},
-        {"window_bytes", limits->window_bytes, (uint64_t)TF_WINDOW_BYTES_MIN, TF_WINDOW_BYTES_MAX},
-        {"keepalive", limits->keepalive, TF_KEEPALIVE_MS_MIN * TF_MS, TF_KEEPALIVE_MS_MAX * TF_MS},
-        {"key_phase_packets", limits->key_phase_packets, TF_KEY_PHASE_PACKETS_MIN, TF_KEY_PHASE_PACKETS},
+#define TF_X(type, name, unit, least, most, ...) {#name, limits.name, (uint64_t)(least), (uint64_t)(most)},
+        TF_LIMITS(TF_X)
+#undef TF_X
     };
     for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
-        if (ranges[i].value != 0 && (ranges[i].value < ranges[i].least || ranges[i].value > ranges[i].most)) {
+        if (ranges[i].value < ranges[i].least || ranges[i].value > ranges[i].most) {
             return tf_why(why, "limits.%s is %" PRIu64 "; use %" PRIu64 " to %" PRIu64 ", or 0 for the default",
                           ranges[i].name, ranges[i].value, ranges[i].least, ranges[i].most);
         }

@@ -1,0 +1,22 @@
+/* What node/api needs from a node besides its public functions. */
+#ifndef TF_NODE_RUNTIME_NODE_API_H
+#define TF_NODE_RUNTIME_NODE_API_H
+
+#include "node/runtime/arguments.h"
+
+/* State that node/api keeps with a node. tf_node_free calls `stop` before it frees anything, and `free` last. */
+typedef struct tf_node_attachment {
+    void (*stop)(struct tf_node_attachment *attachment);
+    void (*free)(struct tf_node_attachment *attachment);
+} tf_node_attachment;
+
+/* The slot holds NULL at first. */
+tf_node_attachment **tf_node_attachment_slot(tf_node *node);
+/* The limits in force, which the caller may change. */
+tf_limits *tf_node_get_limits(tf_node *node);
+const tf_node_id *tf_node_get_id(const tf_node *node);
+/* Like tf_node_export, but tf_node_next_event returns the object's calls as TF_EVENT_CALLED and the loss of its last
+ * reference as TF_EVENT_DROPPED. */
+TF_MUST_CHECK tf_err tf_node_export_events(tf_node *node, tf_local *object);
+
+#endif
