@@ -153,13 +153,16 @@ static session *update(tf_monitor *m, const tf_connection *c, tf_account *accoun
     return s;
 }
 
-static void observe(void *observer, const tf_connection *c, bool ends)
+static void observe(void *observer, const tf_connection *c, tf_change change)
 {
+    if (change != TF_CHANGE_ROUTE && change != TF_CHANGE_ENDED) {
+        return;
+    }
     tf_monitor *m = observer;
     tf_peer_stats stats;
     tf_account *account = account_of(m, &c->peer_id);
     session *s = update(m, c, account, &stats);
-    if (s == NULL || !ends) {
+    if (s == NULL || change != TF_CHANGE_ENDED) {
         return;
     }
     if (account->newest_session == c->session && account != &m->other) {

@@ -4,18 +4,6 @@
 
 #include "node/runtime/peer_internal.h"
 
-static bool is_reachable(const tf_node *node)
-{
-    bool joins = false;
-    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        if (peer->options.join && tf_peer_is_online(peer)) {
-            return true;
-        }
-        joins = joins || peer->options.join;
-    }
-    return node->listens != NULL || !joins;
-}
-
 static uint64_t free_bytes(const char *directory, const tf_store_stats *store)
 {
     struct statvfs disk;
@@ -34,7 +22,7 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
                         .store_kind = directory != NULL ? "disk" : "memory",
                         .accept_paused = node->full,
                         .draining = node->draining,
-                        .reachable = is_reachable(node)};
+                        .reachable = tf_node_inspect(node).reachable};
     tf_node_get_stats(node, &out->node);
     tf_node_get_hub_stats(node, &out->hub);
     tf_node_get_store_stats(node, &out->store);

@@ -4,7 +4,7 @@
  * While as many handshakes are going on as may, nobody is accepted: whoever comes waits in the system's queue and is served
  * as soon as there is time for it. So that those who only want to fill the places cannot keep them for long, a handshake
  * that takes longer than TF_HANDSHAKE_PRESSED makes room then, unless it is this node that is slow. */
-#include <poll.h>
+#include <netinet/tcp.h>
 
 #include "node/runtime/node_internal.h"
 #include "proto/frame.h"
@@ -68,7 +68,7 @@ static void end_handshake(tf_pending *p)
     node->handshake_count--;
     if (node->full && node->handshake_count < limit - limit / 8) {
         node->full = false;
-        (void)event_del(node->relief);
+        tf_os->event_del(node->relief);
         pause_listeners(node, node->draining);
     }
 }
@@ -82,7 +82,7 @@ static void pending_free(tf_pending *p)
     } else {
         end_handshake(p);
     }
-    tf_node_free_timer(p->timer);
+    tf_event_free(p->timer);
     tf_stream_free(p->stream);
     tf_free(node->mem, p, sizeof(*p));
 }
@@ -195,7 +195,7 @@ static void refuse_as(tf_pending *p, tf_close_code code, const char *reason, con
     TF_LOG(p->node->config.log, TF_LOG_INFO, "hello_refused", who,
            tf_log_str("code", tf_close_text((uint64_t)code)), tf_log_str("reason", reason));
     p->node->stats.handshakes_failed++;
-    (void)event_del(p->timer);
+    tf_os->event_del(p->timer);
     end_handshake(p);
     linger(p, tf_slice_of(buf, tf_wr_len(&w)));
 }
@@ -454,11 +454,13 @@ static void on_timer(evutil_socket_t fd, short what, void *ctx)
     too_slow(p, "no HELLO in time");
 }
 
-/* While it waited to be accepted its client lost patience: a handshake would be for nothing, and others wait. */
+/* True if the client gave up while it waited to be accepted. */
 static bool has_gone(int fd)
 {
-    struct pollfd look = {.fd = fd, .events = POLLRDHUP};
-    return poll(&look, 1, 0) > 0;
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    return tf_os->getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+           (info.tcpi_state == TCP_CLOSE_WAIT || info.tcpi_state == TCP_CLOSE);
 }
 
 void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit)
@@ -468,7 +470,7 @@ void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t ci
     tf_pending *p = has_gone(fd) ? NULL : tf_alloc(node->mem, sizeof(*p));
     if (p == NULL) {
         node->stats.handshakes_failed++;
-        (void)evutil_closesocket(fd);
+        (void)tf_os->close(fd);
         return;
     }
     *p = (tf_pending){.node = node, .via = via, .circuit = circuit};
@@ -476,7 +478,7 @@ void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t ci
     p->timer = event_new(node->base, -1, 0, on_timer, p);
     tf_err err = p->timer == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err != TF_OK) {
-        (void)evutil_closesocket(fd);
+        (void)tf_os->close(fd);
     } else {
         err = tf_stream_accept(&p->stream, &env, fd, TF_HANDSHAKE_LIMIT, &pending_ops, p);
     }

@@ -1,7 +1,6 @@
 /* The end of a circuit: a socket pair in front of its pipe, so that TLS runs over it as over any stream. */
 #include <errno.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include <event2/event_struct.h>
 
@@ -46,12 +45,12 @@ static void end_free(circuit_end *end)
     if (find_end(end->node, end->stream_fd) == end) {
         (void)tf_map_remove(&end->node->mesh.ends_by_socket, (uint64_t)end->stream_fd);
     }
-    (void)event_del(&end->readable);
-    (void)event_del(&end->later);
+    tf_os->event_del(&end->readable);
+    tf_os->event_del(&end->later);
     /* Unread bytes would turn the close into a reset. */
-    while (recv(end->fd, end->node->scratch, sizeof(end->node->scratch), 0) > 0) {
+    while (tf_os->recv(end->fd, end->node->scratch, sizeof(end->node->scratch)) > 0) {
     }
-    (void)close(end->fd);
+    (void)tf_os->close(end->fd);
     if (tf_pipe_get_info(end->pipe).room == TF_PIPE_BUFFER) { /* otherwise abort, rather than wait for credit */
         tf_pipe_end(end->pipe);
     }
@@ -60,15 +59,10 @@ static void end_free(circuit_end *end)
     tf_free(end->node->mem, end, sizeof(*end));
 }
 
-static void set_interest(struct event *event, bool wanted)
-{
-    (void)(wanted ? event_add(event, NULL) : event_del(event));
-}
-
 static void pass_input(const circuit_end *end)
 {
     for (tf_slice bytes; (bytes = tf_pipe_peek(end->pipe)).len > 0;) {
-        ssize_t sent = send(end->fd, bytes.data, bytes.len, MSG_NOSIGNAL);
+        ssize_t sent = tf_os->send(end->fd, bytes.data, bytes.len);
         if (sent < 0 && errno == EAGAIN) {
             return;
         }
@@ -83,9 +77,9 @@ static bool pass_output(const circuit_end *end)
     size_t written = 0;
     size_t room = tf_pipe_get_info(end->pipe).room;
     if (room == 0) {
-        return send(end->fd, "", 0, MSG_NOSIGNAL) == 0 || errno == EAGAIN;
+        return tf_os->send(end->fd, "", 0) == 0 || errno == EAGAIN;
     }
-    ssize_t got = recv(end->fd, bytes, room, 0);
+    ssize_t got = tf_os->recv(end->fd, bytes, room);
     if (got <= 0) {
         return got < 0 && errno == EAGAIN;
     }
@@ -120,9 +114,13 @@ static void pump(circuit_end *end, bool may_read)
         end_free(end);
         return;
     }
-    set_interest(&end->readable, info.room > 0);
+    if (info.room > 0) {
+        (void)tf_os->event_add(&end->readable, TF_NEVER);
+    } else {
+        tf_os->event_del(&end->readable);
+    }
     if (blocked || info.room == 0) { /* the timeout finds a stream that was closed behind a full pipe */
-        (void)event_del(&end->later);
+        tf_os->event_del(&end->later);
         (void)event_assign(&end->later, end->node->base, end->fd, blocked ? EV_WRITE : 0,
                            event_get_callback(&end->readable), end);
         tf_node_arm(&end->later, tf_edge_now() + TF_SECOND);
@@ -186,12 +184,12 @@ static void on_pipe(void *user, tf_pipe *pipe)
 
 static bool open_sockets(tf_node *node, circuit_end *end, int fds[2])
 {
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
+    if (tf_os->socketpair(fds) != 0) {
         return false;
     }
     if (tf_map_put(&node->mesh.ends_by_socket, (uint64_t)fds[1], (uintptr_t)end) != TF_OK) {
-        (void)close(fds[0]);
-        (void)close(fds[1]);
+        (void)tf_os->close(fds[0]);
+        (void)tf_os->close(fds[1]);
         return false;
     }
     return true;
@@ -209,7 +207,7 @@ static int end_new(tf_node *node, tf_pipe *pipe, tf_circuit_answer *answer)
         return -1;
     }
     *end = (circuit_end){.node = node, .pipe = pipe, .answer = answer, .fd = fds[0], .stream_fd = fds[1]};
-    (void)setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &buffer, sizeof(buffer));
+    (void)tf_os->setsockopt(fds[1], SOL_SOCKET, SO_SNDBUF, &buffer, sizeof(buffer));
     (void)event_assign(&end->readable, node->base, end->fd, EV_READ | EV_PERSIST, on_socket, end);
     (void)event_assign(&end->later, node->base, end->fd, EV_WRITE, on_socket, end);
     end->number = answer == NULL ? ++node->mesh.accepted : 0;

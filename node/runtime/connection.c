@@ -80,6 +80,32 @@ bool tf_connection_has_stream(const tf_connection *c)
     return leg != NULL;
 }
 
+tf_connection *tf_connection_next(const tf_node *node, const tf_connection *after)
+{
+    return after == NULL ? node->connections : after->next;
+}
+
+tf_connection_view tf_connection_inspect(const tf_connection *c)
+{
+    tf_connection_view view = {.peer_id = c->peer_id,
+                               .session = c->session,
+                               .agreed = &c->agreed,
+                               .conn = c->conn,
+                               .live = tf_connection_live_routes(c),
+                               .contested_at = c->contested_at,
+                               .relayed = c->relayed,
+                               .failed = c->failed,
+                               .faulty = c->faulty,
+                               .closed_by_peer = c->closed_by_peer,
+                               .close_code = c->close_code,
+                               .why = c->why};
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        view.legs[leg->offer.id] = (tf_leg_view){leg->link, leg->generation, leg->moves,
+                                                 leg->stream != NULL ? tf_stream_remote(leg->stream) : NULL, &leg->to};
+    }
+    return view;
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static void unlink_connection(tf_connection *c)
@@ -117,7 +143,7 @@ static void connection_free(tf_connection *c)
         c->legs = leg->next;
         tf_leg_free(leg);
     }
-    tf_node_free_timer(c->timer);
+    tf_event_free(c->timer);
     tf_direct_free(c);
     if (c->conn != NULL) {
         TF_ASSERT(tf_circuits_set_roles(node->mesh.circuits, tf_edge_now(), c->conn, 0) == TF_OK);
@@ -271,7 +297,8 @@ void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reas
     if (c->failed) {
         return;
     }
-    c->failed = true;
+    c->failed = c->faulty = true;
+    c->close_code = code;
     c->node->stats.connections_failed++;
     (void)snprintf(c->why, sizeof(c->why), "%s", reason);
     TF_LOG(c->node->config.log, TF_LOG_WARN, "session_failed", &who,
@@ -289,10 +316,10 @@ void tf_connection_fail(tf_connection *c, tf_err err)
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
-static void notify_observer(const tf_connection *c, bool ends)
+void tf_connection_notify(const tf_connection *c, tf_change change)
 {
     if (c->node->observe != NULL) {
-        c->node->observe(c->node->observer, c, ends);
+        c->node->observe(c->node->observer, c, change);
     }
 }
 
@@ -322,7 +349,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
     switch (event->type) {
     case TF_LINK_EVENT_VERDICT:
         handle_verdict(leg, event);
-        notify_observer(c, false);
+        tf_connection_notify(c, TF_CHANGE_ROUTE);
         return;
     case TF_LINK_EVENT_CONFIRMED:
         TF_LOG(log, TF_LOG_DEBUG, "datagram_keys", &who, tf_log_uint("generation", event->generation));
@@ -332,7 +359,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         return;
     case TF_LINK_EVENT_MOVED:
         tf_leg_decide_candidate(leg, event->moved);
-        notify_observer(c, false);
+        tf_connection_notify(c, TF_CHANGE_ROUTE);
         return;
     case TF_LINK_EVENT_UNREACHABLE:
         tf_log_event(log, TF_LOG_WARN, "peer_unreachable", &who);
@@ -390,7 +417,7 @@ static void set_timer(tf_connection *c)
 static void over(tf_connection *c)
 {
     tf_node *node = c->node;
-    notify_observer(c, true);
+    tf_connection_notify(c, TF_CHANGE_ENDED);
     if (c->peer != NULL) {
         tf_peer_session_over(c->peer, c->closed_by_peer ? c->close_code : (uint64_t)TF_CLOSE_INTERNAL, c->why);
     }
@@ -457,6 +484,7 @@ void tf_connection_close(tf_connection *c, tf_close_code code, const char *reaso
         tf_leg_flush(leg);
     }
     c->failed = true;
+    c->close_code = c->closed_by_peer ? c->close_code : code;
     (void)snprintf(c->why, sizeof(c->why), "%s", reason);
     over(c);
 }

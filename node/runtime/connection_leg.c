@@ -211,6 +211,7 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
     char relay[TF_ENDPOINT_TEXT_MAX];
     tf_err err = TF_OK;
     tf_log_peer who = tf_connection_log_peer(leg->connection);
+    bool is_first = leg->generation == 0;
     leg->connection->agreed = *agreed;
     leg->connection->silent_since = TF_NEVER;
     leg->tcp_checked_at = leg->crawls_until = 0;
@@ -237,6 +238,9 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
         }
     }
     tf_mesh_set_roles(leg->connection);
+    if (!is_first || leg->connection->legs->next == NULL) {
+        tf_connection_notify(leg->connection, is_first ? TF_CHANGE_OPENED : TF_CHANGE_RESUMED);
+    }
     take_stream_bytes(leg);
     tf_hub_touch(leg->connection->node->rpc, leg->connection->conn);
     return err;

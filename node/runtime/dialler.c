@@ -547,8 +547,8 @@ void tf_dialler_free(tf_dialler *d)
     if (d->socket != NULL) {
         tf_dialler_close_socket(d);
     }
-    tf_node_free_timer(d->redial);
-    tf_node_free_timer(d->rehandshake);
-    tf_node_free_timer(d->reopen);
-    tf_node_free_timer(d->improve);
+    tf_event_free(d->redial);
+    tf_event_free(d->rehandshake);
+    tf_event_free(d->reopen);
+    tf_event_free(d->improve);
 }

@@ -26,7 +26,7 @@ void tf_dialler_close_socket(tf_dialler *d)
 static bool open_socket(tf_dialler *d, int family)
 {
     tf_datagram *socket = NULL;
-    unsigned interface = if_nametoindex(tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface);
+    unsigned interface = tf_os->if_nametoindex(tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface);
     int fd = tf_datagram_socket(family, tf_dialler_bind(d, TF_ROUTE_DATAGRAM));
     if (fd < 0 || tf_sockets_open(d->peer->node, fd, &socket) != TF_OK) {
         return false;
@@ -257,7 +257,7 @@ void tf_dialler_find_datagram(tf_dialler *d)
     if (!is_ours(d) || (is_live(d) && d->leg->socket != NULL && !is_astray(d))) {
         return;
     }
-    if (event_pending(d->reopen, EV_TIMEOUT, NULL) == 0) {
+    if (!tf_os->event_pending(d->reopen)) {
         tf_node_arm(d->reopen, tf_time_add(tf_edge_now(), first_wait(d)));
     }
     find_address(d);
@@ -265,7 +265,7 @@ void tf_dialler_find_datagram(tf_dialler *d)
 
 void tf_dialler_reopen_datagram(tf_dialler *d)
 {
-    if (is_ours(d) && event_pending(d->reopen, EV_TIMEOUT, NULL) == 0) {
+    if (is_ours(d) && !tf_os->event_pending(d->reopen)) {
         reopen(d);
     }
 }
@@ -305,7 +305,7 @@ void tf_dialler_datagram_verdict(tf_dialler *d, const tf_link_event *event)
     } else if (event->verdict == TF_VERDICT_UP) {
         d->reopens = 0;
         d->peer->datagram_host.good = d->leg->to;
-        (void)event_del(d->reopen);
+        tf_os->event_del(d->reopen);
     } else if (event->verdict == TF_VERDICT_DOWN) {
         bool others = d->reopens + 1 < d->datagram_count;
         tf_time wait = may_fall_back(d) ? TF_REOPEN_MIN : first_wait(d);
@@ -317,7 +317,7 @@ void tf_dialler_datagram_verdict(tf_dialler *d, const tf_link_event *event)
 static bool is_stranded(const tf_dialler *d)
 {
     const char *name = tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface;
-    return d->socket == NULL || (name[0] != '\0' && if_nametoindex(name) != d->socket_interface) ||
+    return d->socket == NULL || (name[0] != '\0' && tf_os->if_nametoindex(name) != d->socket_interface) ||
            !tf_address_is_here(tf_datagram_local(d->socket));
 }
 
@@ -344,6 +344,6 @@ void tf_dialler_datagram_network_changed(tf_dialler *d, bool gained)
 void tf_dialler_datagram_over(tf_dialler *d)
 {
     d->reopens = 0;
-    (void)event_del(d->reopen);
+    tf_os->event_del(d->reopen);
     d->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
 }

@@ -286,7 +286,7 @@ bool tf_direct_take_probe(tf_node *node, tf_datagram *socket, const tf_datagram_
 void tf_direct_free(tf_connection *c)
 {
     if (c->direct != NULL) {
-        tf_node_free_timer(c->direct->timer);
+        tf_event_free(c->direct->timer);
         tf_free(c->node->mem, c->direct, sizeof(*c->direct));
         tf_sockets_release(c->node, NULL);
     }

@@ -5,8 +5,8 @@
 #include "node/mesh/mirror.h"
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
-#include "node/runtime/node_internal.h"
 #include "node/runtime/node_shared.h"
+#include "node/runtime/peer_internal.h"
 #include "proto/version.h"
 
 #define NODE_DEDUP_BYTES ((size_t)128 << 10) /* of each half of the shared filter: 64 Ki segments */
@@ -124,15 +124,16 @@ static void on_trim(evutil_socket_t fd, short what, void *ctx)
 
 static tf_err make_cores(tf_node *node)
 {
-    tf_hub_config hub_config = {.mem = node->mem,
-                                .rand = node->rand,
-                                .store = &node->store,
-                                .node_id = *tf_identity_node_id(node->config.identity),
-                                .instance = node->instance,
-                                .max_in_flight = node->config.limits.max_in_flight,
-                                .max_message = node->config.limits.max_message,
-                                .max_channels = node->config.limits.channels,
-                                .traffic = &node->traffic};
+    tf_hub_config hub_config = node->env.hub != NULL ? *node->env.hub : (tf_hub_config){0};
+    hub_config.mem = node->mem;
+    hub_config.rand = node->rand;
+    hub_config.store = &node->store;
+    hub_config.node_id = *tf_identity_node_id(node->config.identity);
+    hub_config.instance = node->instance;
+    hub_config.max_in_flight = node->config.limits.max_in_flight;
+    hub_config.max_message = node->config.limits.max_message;
+    hub_config.max_channels = node->config.limits.channels;
+    hub_config.traffic = &node->traffic;
     tf_err err = tf_hub_new(&node->hub, &hub_config);
     if (err != TF_OK) {
         return err;
@@ -142,7 +143,8 @@ static tf_err make_cores(tf_node *node)
     tf_bloom_config bloom = {.bytes = NODE_DEDUP_BYTES, .key = tf_rand_u64(node->rand)};
     err = tf_node_pipes_init(node);
     err = err != TF_OK ? err : tf_mesh_init(node);
-    return err != TF_OK ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
+    node->dedup = node->env.dedup;
+    return err != TF_OK || node->dedup != NULL ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
 
 /* Without one a route that is lost is noticed by its probes alone. */
@@ -214,20 +216,20 @@ tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t cou
     return TF_OK;
 }
 
-static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_store *shared, char reason[TF_WHY_MAX])
+static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_node_env *env, char reason[TF_WHY_MAX])
 {
     tf_mem_cache *cache = NULL;
     tf_err err = tf_mem_cache_new(&cache);
     if (err != TF_OK) {
         return err;
     }
-    const tf_mem *mem = tf_mem_cache_get(cache);
+    const tf_mem *mem = tf_os->mem != NULL ? tf_os->mem : tf_mem_cache_get(cache);
     tf_node *node = tf_alloc(mem, sizeof(*node));
     if (node == NULL) {
         tf_mem_cache_free(cache);
         return TF_ERR_NOMEM;
     }
-    *node = (tf_node){.config = *config, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
+    *node = (tf_node){.config = *config, .env = *env, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
     node->wake_fd = node->poll_fd = -1;
     set_defaults(&node->config.limits);
     while (node->instance == 0) {
@@ -251,7 +253,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_st
         err = make_edges(node);
     }
     if (err == TF_OK) {
-        err = tf_node_store_open(node, shared, reason);
+        err = tf_node_store_open(node, env->store, reason);
     }
     if (err == TF_OK) {
         err = make_cores(node);
@@ -271,10 +273,15 @@ const char *tf_version(void)
 
 tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
 {
-    return tf_node_new_shared(out, config, NULL, why);
+    return tf_node_new_on(out, config, &(tf_node_env){0}, why);
 }
 
 tf_err tf_node_new_shared(tf_node **out, const tf_node_config *config, const tf_store *shared, char why[TF_WHY_MAX])
+{
+    return tf_node_new_on(out, config, &(tf_node_env){.store = shared}, why);
+}
+
+tf_err tf_node_new_on(tf_node **out, const tf_node_config *config, const tf_node_env *env, char why[TF_WHY_MAX])
 {
     char reason[TF_WHY_MAX] = "";
     if (out == NULL || config == NULL) {
@@ -282,7 +289,7 @@ tf_err tf_node_new_shared(tf_node **out, const tf_node_config *config, const tf_
     }
     tf_err err = tf_node_config_check(config, reason);
     if (err == TF_OK) {
-        err = make_node(out, config, shared, reason);
+        err = make_node(out, config, env, reason);
     }
     if (err != TF_OK) {
         (void)tf_why(why, "%s", reason[0] != '\0' ? reason : tf_err_text(err));
@@ -324,7 +331,7 @@ void tf_node_free(tf_node *node)
     tf_hub_free(node->hub);
     tf_traffic_rules_clear(&node->traffic, node->mem);
     tf_node_objects_free(node);
-    tf_dedup_free(node->dedup);
+    tf_dedup_free(node->env.dedup == NULL ? node->dedup : NULL);
     tf_map_clear(&node->sessions);
     tf_map_clear(&node->connection_ids);
     tf_map_clear(&node->keys);
@@ -332,11 +339,11 @@ void tf_node_free(tf_node *node)
     SSL_CTX_free(node->client_ctx);
     tf_aead_free(node->aead);
     tf_netwatch_free(node->netwatch);
-    tf_node_free_timer(node->wait);
-    tf_node_free_timer(node->hub_timer);
-    tf_node_free_timer(node->summary);
-    tf_node_free_timer(node->relief);
-    tf_node_free_timer(node->trim);
+    tf_event_free(node->wait);
+    tf_event_free(node->hub_timer);
+    tf_event_free(node->summary);
+    tf_event_free(node->relief);
+    tf_event_free(node->trim);
     tf_node_loop_close(node);
     free_grants(node);
     tf_mem_cache *cache = node->mem_cache;
@@ -437,23 +444,14 @@ tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
-void tf_node_free_timer(struct event *timer)
-{
-    if (timer != NULL) {
-        event_free(timer);
-    }
-}
-
 void tf_node_arm(struct event *timer, tf_time deadline)
 {
     if (deadline == TF_NEVER) {
-        (void)event_del(timer);
+        tf_os->event_del(timer);
         return;
     }
     tf_time now = tf_edge_now();
-    tf_time wait = deadline > now ? tf_time_min(deadline - now, NODE_WAIT_MAX) : 0;
-    struct timeval tv = {.tv_sec = (time_t)(wait / TF_SECOND), .tv_usec = (suseconds_t)(wait % TF_SECOND)};
-    (void)event_add(timer, &tv);
+    (void)tf_os->event_add(timer, deadline > now ? tf_time_min(deadline - now, NODE_WAIT_MAX) : 0);
 }
 
 void tf_node_settle(tf_node *node)
@@ -495,17 +493,15 @@ void tf_node_run(tf_node *node, tf_time max_wait)
     if (node == NULL) {
         return;
     }
-    int flags = EVLOOP_ONCE;
-    if (tf_node_prepare(node) || max_wait == 0 || tf_node_store_watch(node)) {
-        flags = EVLOOP_ONCE | EVLOOP_NONBLOCK; /* NONBLOCK alone goes on while any socket is ready */
-    } else if (max_wait != TF_NEVER) {
+    bool waits = !tf_node_prepare(node) && max_wait != 0 && !tf_node_store_watch(node);
+    if (waits && max_wait != TF_NEVER) {
         tf_node_arm(node->wait, tf_time_add(tf_edge_now(), max_wait));
     }
     node->turns++;
-    (void)event_base_loop(node->base, flags);
+    tf_os->event_loop(node->base, waits);
     node->awake = false;
     tf_node_store_awake(node);
-    (void)event_del(node->wait);
+    tf_os->event_del(node->wait);
     tf_node_settle(node);
 }
 
@@ -578,4 +574,40 @@ void tf_node_get_store_stats(const tf_node *node, tf_store_stats *out)
         return;
     }
     node->store.table->get_stats(node->store.ctx, out);
+}
+
+static bool is_reachable(const tf_node *node)
+{
+    bool joins = false;
+    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        if (peer->options.join && tf_peer_is_online(peer)) {
+            return true;
+        }
+        joins = joins || peer->options.join;
+    }
+    return node->listens != NULL || !joins;
+}
+
+tf_node_view tf_node_inspect(const tf_node *node)
+{
+    return (tf_node_view){.id = *tf_identity_node_id(node->config.identity),
+                          .instance = node->instance,
+                          .mem = node->mem,
+                          .log = node->config.log,
+                          .store = &node->store,
+                          .directory = node->config.store.directory,
+                          .damaged_ranges = node->store_damage,
+                          .hub = node->hub,
+                          .circuits = node->mesh.circuits,
+                          .pipes = node->pipes.core,
+                          .accept_paused = node->full,
+                          .draining = node->draining,
+                          .reachable = is_reachable(node),
+                          .awake = node->awake};
+}
+
+void tf_node_observe(tf_node *node, tf_observer *observe, void *ctx)
+{
+    node->observe = observe;
+    node->observer = ctx;
 }

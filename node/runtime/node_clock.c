@@ -2,7 +2,6 @@
  *
  * The file holds six big-endian u64: steady, origin and wall time, the system's uptime, a hash of its boot id, and the
  * XXH3-64 of those five. Downtime counts only within one boot, where the uptime measures it. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <xxhash.h>
 
@@ -18,24 +17,13 @@ typedef struct boot {
     uint64_t uptime_ms;
 } boot;
 
-static bool read_line(const char *path, char *line, int size)
-{
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        return false;
-    }
-    bool found = fgets(line, size, file) != NULL;
-    (void)fclose(file);
-    return found;
-}
-
 static boot this_boot(void)
 {
     char id[64];
     char uptime[64];
     char *fraction = NULL;
-    if (!read_line("/proc/sys/kernel/random/boot_id", id, sizeof(id)) ||
-        !read_line("/proc/uptime", uptime, sizeof(uptime))) {
+    if (!tf_os->read_line("/proc/sys/kernel/random/boot_id", id, sizeof(id)) ||
+        !tf_os->read_line("/proc/uptime", uptime, sizeof(uptime))) {
         return (boot){0};
     }
     uint64_t ms = strtoull(uptime, &fraction, 10) * 1000;

@@ -17,7 +17,9 @@
 #include "node/client/client.h"
 #include "node/hub/hub.h"
 #include "node/rpc/conn.h"
+#include "node/runtime/inspect.h"
 #include "node/runtime/network.h"
+#include "node/runtime/node_env.h"
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer.h"
@@ -29,8 +31,8 @@
 #include "paths/listener.h"
 #include "paths/netwatch.h"
 #include "paths/stream.h"
+#include "paths/system.h"
 
-typedef struct tf_connection tf_connection;
 typedef struct tf_leg tf_leg;
 typedef struct tf_node_object tf_node_object;
 
@@ -56,6 +58,7 @@ typedef struct tf_grant {
 
 struct tf_node {
     tf_node_config config; /* without its grants */
+    tf_node_env env;
     char directory[TF_PATH_MAX]; /* config.store.directory points here */
     tf_grant *grants; /* sorted by id */
     size_t grant_count;
@@ -116,8 +119,7 @@ struct tf_node {
     tf_local_channel *local_room;        /* its TF_EVENT_ROOM comes next */
     tf_node_pipes pipes;
     tf_node_stats stats;
-    /* Optional. A route of the connection has changed, or its session ends. */
-    void (*observe)(void *observer, const tf_connection *c, bool ends);
+    tf_observer *observe; /* optional */
     void *observer;
     bool draining;
     bool awake;  /* the next tf_node_run does not wait */
@@ -138,7 +140,7 @@ void tf_node_settle(tf_node *node);
 bool tf_node_prepare(tf_node *node);
 /* Lets the timer fire at the deadline; TF_NEVER: not at all. */
 void tf_node_arm(struct event *timer, tf_time deadline);
-void tf_node_free_timer(struct event *timer); /* NULL is fine */
+#define tf_node_free_timer tf_event_free
 const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id); /* NULL: none */
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
@@ -257,12 +259,9 @@ bool tf_connection_has_stream(const tf_connection *c);
 void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reason);
 /* Ends the session with the code that belongs to a fault of the peer's; it is freed by the next flush. */
 void tf_connection_fail(tf_connection *c, tf_err err);
+void tf_connection_notify(const tf_connection *c, tf_change change);
 tf_log_peer tf_connection_log_peer(const tf_connection *c);
-/* Adds the session to *out (peer_stats.c). Addresses and keys are described only if `detailed`. */
-void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out);
-tf_traffic_stats tf_connection_traffic(const tf_connection *c);
 
-tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session);
 /* The first connection of that instance of that peer, NULL if none; instance NULL: any. */
 tf_connection *tf_connection_find(const tf_node *node, const tf_node_id *peer, const uint64_t *instance);
 
@@ -295,7 +294,8 @@ struct tf_connection {
     bool announced;     /* peer was told that messages flow */
     bool failed;        /* ended by an error or a CLOSE: flush, then free */
     bool closed_by_peer;
-    uint64_t close_code; /* of the peer's CLOSE */
+    uint64_t close_code; /* of the peer's CLOSE, or of ours */
+    bool faulty;         /* the peer broke the protocol, or this node failed */
     char why[TF_CLOSE_REASON_MAX + 1];
 };
 
@@ -409,7 +409,6 @@ bool tf_peer_is_relay(const tf_node *node, const tf_node_id *id);
 tf_peer *tf_peer_next(const tf_peer *peer);
 /* Reports waits that have become long (peer_wait.c). Returns the time of the next check. */
 tf_time tf_peers_watch(tf_node *node);
-tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id);
 /* Adds what a HELLO or WELCOME to this peer, which may be NULL, says of the mesh. */
 void tf_peer_offer_mesh(const tf_peer *peer, tf_offer *offer);
 

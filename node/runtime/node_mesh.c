@@ -8,12 +8,13 @@ tf_err tf_mesh_init(tf_node *node)
     tf_list_init(&node->mesh.ready);
     tf_list_init(&node->mesh.ends);
     tf_map_init(&node->mesh.ends_by_socket, node->mem, node->instance);
+    const tf_pipe_owner own = {.ready = &node->mesh.ready, {tf_circuit_end_accept, node}};
     const tf_circuits_config config = {.self = *tf_identity_node_id(node->config.identity),
                                        .instance = node->instance,
                                        .rpc = node->rpc,
                                        .pipes = node->pipes.core,
                                        .rand = node->rand,
-                                       .incoming = {.ready = &node->mesh.ready, {tf_circuit_end_accept, node}}};
+                                       .incoming = node->env.incoming != NULL ? *node->env.incoming : own};
     tf_err err = tf_circuits_new(&node->mesh.circuits, &config);
     return err != TF_OK ? err : tf_node_set_mesh(node, &(tf_node_mesh){.circuits = TF_MESH_CIRCUITS, .direct = true});
 }

@@ -57,7 +57,9 @@ tf_err tf_node_loop_open(tf_node *node, char why[TF_WHY_MAX])
 
 void tf_node_loop_close(tf_node *node)
 {
-    tf_node_free_timer(node->woken);
+    if (node->woken != NULL) {
+        event_free(node->woken);
+    }
     if (node->base != NULL) {
         (void)event_base_loop(node->base, EVLOOP_NONBLOCK); /* runs the deferred callbacks of the program's events */
         event_base_free(node->base);

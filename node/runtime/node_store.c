@@ -116,8 +116,11 @@ static tf_err open_memory(tf_node *node)
 
 static tf_err watch_store(tf_node *node, int fd, event_callback_fn callback)
 {
+    if (fd < 0) { /* a simulated store */
+        return TF_OK;
+    }
     node->store_event = event_new(node->base, fd, EV_READ | EV_PERSIST, callback, node);
-    return node->store_event != NULL && event_add(node->store_event, NULL) == 0 ? TF_OK : TF_ERR_NOMEM;
+    return node->store_event != NULL && tf_os->event_add(node->store_event, TF_NEVER) == 0 ? TF_OK : TF_ERR_NOMEM;
 }
 
 static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
@@ -152,6 +155,9 @@ static tf_err take_shared(tf_node *node, const tf_store *shared)
     tf_store_stats stats;
     node->store = *shared;
     node->config.store = (tf_node_store){0};
+    if (sharing == NULL) {
+        return TF_OK;
+    }
     _Static_assert(sizeof(node->store_id) == TF_SHARED_STORE_ID_LEN, "the identity is announced as it is");
     memcpy(node->store_id, sharing->id(shared->ctx), sizeof(node->store_id));
     shared->table->get_stats(shared->ctx, &stats);
@@ -198,8 +204,9 @@ void tf_node_store_awake(tf_node *node)
 
 void tf_node_store_close(tf_node *node)
 {
-    if (node->store_event != NULL) {
-        event_free(node->store_event);
+    tf_event_free(node->store_event);
+    if (node->env.close_store != NULL) {
+        node->env.close_store(node->env.ctx);
     }
     tf_node_clock_save(node, tf_edge_now(), true);
     tf_disk_store_close(node->disk);

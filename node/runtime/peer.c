@@ -98,10 +98,11 @@ static tf_err apply_options(tf_peer *peer, const tf_connect_options *options)
         peer->options.connect_timeout = peer->options.join ? TF_NEVER : TF_CONNECT_TIMEOUT;
     }
     const tf_connect_options *o = &peer->options;
-    tf_client_config config = {.instance = peer->node->instance,
-                               .max_in_flight = o->max_in_flight,
-                               .retry_limit = o->retry_limit,
-                               .session_timeout = peer->node->config.limits.session_timeout};
+    tf_client_config config = peer->node->env.client != NULL ? *peer->node->env.client : (tf_client_config){0};
+    config.instance = peer->node->instance;
+    config.max_in_flight = o->max_in_flight;
+    config.retry_limit = o->retry_limit;
+    config.session_timeout = peer->node->config.limits.session_timeout;
     return tf_client_new(&peer->client, peer->node->rpc, &config);
 }
 
@@ -214,4 +215,9 @@ tf_time tf_peer_now(const tf_peer *peer)
 bool tf_peer_is_stopped(const tf_peer *peer)
 {
     return peer->stopped;
+}
+
+tf_conn *tf_peer_conn(const tf_peer *peer)
+{
+    return peer->connection != NULL ? peer->connection->conn : NULL;
 }

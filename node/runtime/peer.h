@@ -4,6 +4,12 @@
 
 #include "node/runtime/remote.h"
 
+/* NULL: the node does not dial this key. */
+tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id);
+/* True if messages can flow now. */
+bool tf_peer_is_online(const tf_peer *peer);
+/* NULL: it has no session. */
+tf_conn *tf_peer_conn(const tf_peer *peer);
 tf_node *tf_peer_node(const tf_peer *peer);
 tf_client *tf_peer_client(const tf_peer *peer);
 tf_remotes *tf_peer_remotes(tf_peer *peer);

@@ -195,8 +195,6 @@ void tf_peer_stop_dialling(tf_peer *peer);
 void tf_peer_network_changed(tf_peer *peer);
 /* The standby route that we ask for. */
 tf_routes tf_peer_standby(const tf_peer *peer);
-/* True if messages can flow now. */
-bool tf_peer_is_online(const tf_peer *peer);
 /* Ends a dial. code: of a refusal. is_final: the same would happen again. */
 void tf_peer_dial_failed(tf_dialler *d, tf_wait_cause cause, uint64_t code, const char *text, bool is_final);
 /* Starts or continues the session of a WELCOME and sets d->leg. Returns the reason of a failure, or NULL. */

@@ -49,7 +49,7 @@ static void give_up(tf_peer *peer, tf_err err)
     peer->stopped = true;
     cancel_dials(peer);
     tf_peer_host_stop(&peer->host);
-    (void)event_del(peer->give_up);
+    tf_os->event_del(peer->give_up);
     tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, describe_failure(peer, text));
     tf_remotes_stopped(peer, err);
 }
@@ -290,7 +290,7 @@ void tf_peer_carrying(tf_peer *peer)
 {
     tf_peer_event_record event = {.type = TF_EVENT_CONNECTED, .resumed = false};
     peer->connected = true;
-    (void)event_del(peer->give_up);
+    tf_os->event_del(peer->give_up);
     tf_peer_push_event(peer, &event);
 }
 
@@ -305,7 +305,7 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
     tf_peer_host_stop(&peer->datagram_host);
     for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
         d->leg = NULL;
-        (void)event_del(d->rehandshake);
+        tf_os->event_del(d->rehandshake);
         tf_dialler_datagram_over(d);
         tf_uplinks_session_over(&d->listed);
         tf_dialler_stream_lost(d);
@@ -441,7 +441,7 @@ void tf_peer_stop_dialling(tf_peer *peer)
 {
     tf_peer_host_stop(&peer->host);
     tf_peer_host_stop(&peer->datagram_host);
-    tf_node_free_timer(peer->give_up);
+    tf_event_free(peer->give_up);
     tf_free(peer->node->mem, peer->vias, sizeof(*peer->vias));
     tf_failover_free(peer);
     for (size_t i = 0; i < TF_LEGS_MAX; i++) {

@@ -42,7 +42,7 @@ tf_err tf_sockets_open(tf_node *node, int fd, tf_datagram **out)
     static const tf_datagram_ops ops = {on_packet, on_batch, on_writable, on_unsent};
     tf_socket *socket = tf_alloc(node->mem, sizeof(*socket));
     if (socket == NULL) {
-        (void)evutil_closesocket(fd);
+        (void)tf_os->close(fd);
         return TF_ERR_NOMEM;
     }
     tf_err err = tf_datagram_open(out, fd, &(tf_datagram_config){node->base, node->mem, &ops, socket});

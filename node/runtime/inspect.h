@@ -1,0 +1,77 @@
+/* Access to the inside of a node, for the monitor and the simulations. libtwofold does not export it. */
+#ifndef TF_NODE_RUNTIME_INSPECT_H
+#define TF_NODE_RUNTIME_INSPECT_H
+
+#include "handshake/negotiate.h"
+#include "node/hub/hub.h"
+#include "node/mesh/circuits.h"
+#include "node/rpc/conn.h"
+#include "node/twofold.h"
+
+typedef struct tf_connection tf_connection;
+
+typedef struct tf_node_view {
+    tf_node_id id;
+    uint64_t instance;
+    const tf_mem *mem;
+    tf_log *log;
+    const tf_store *store;
+    const char *directory; /* NULL: the store is not on disk */
+    size_t damaged_ranges;
+    tf_hub *hub;
+    tf_circuits *circuits;
+    tf_pipes *pipes;
+    bool accept_paused;
+    bool draining;
+    bool reachable; /* false if it depends on relays that it joins, and all of them are offline */
+    bool awake;     /* the next tf_node_run has work at once */
+} tf_node_view;
+
+tf_node_view tf_node_inspect(const tf_node *node);
+
+typedef struct tf_leg_view {
+    tf_link *link; /* NULL: the session has no leg with this id */
+    uint64_t generation;
+    uint64_t moves;
+    const tf_address *stream_to; /* NULL: it has no stream */
+    const tf_address *datagram_to;
+} tf_leg_view;
+
+/* The pointers are valid until the node runs. */
+typedef struct tf_connection_view {
+    tf_node_id peer_id;
+    uint64_t session;
+    const tf_agreed *agreed; /* in the last handshake */
+    tf_conn *conn;
+    tf_routes live;
+    tf_time contested_at; /* when another instance with its key was last refused; 0: never */
+    bool relayed;         /* it has had a circuit */
+    bool failed;          /* it is about to be freed */
+    bool faulty;          /* because of a protocol error or a failure of this node */
+    bool closed_by_peer;
+    uint64_t close_code;
+    const char *why;
+    tf_leg_view legs[TF_LEGS_MAX];
+} tf_connection_view;
+
+/* Iterates over all sessions, starting with after = NULL. */
+tf_connection *tf_connection_next(const tf_node *node, const tf_connection *after);
+tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session);
+tf_connection_view tf_connection_inspect(const tf_connection *c);
+/* Adds the session to *out. Addresses and keys are described only if `detailed`. */
+void tf_connection_add_stats(const tf_connection *c, bool detailed, tf_peer_stats *out);
+tf_traffic_stats tf_connection_traffic(const tf_connection *c);
+
+typedef enum tf_change {
+    TF_CHANGE_OPENED,  /* the first handshake is complete, and the peer's client is bound */
+    TF_CHANGE_RESUMED, /* a later handshake of a leg */
+    TF_CHANGE_ROUTE,   /* a verdict or an address */
+    TF_CHANGE_ENDED    /* the conn and its links are freed after the call */
+} tf_change;
+
+typedef void tf_observer(void *ctx, const tf_connection *c, tf_change change);
+
+/* A node has one observer. NULL removes it. */
+void tf_node_observe(tf_node *node, tf_observer *observe, void *ctx);
+
+#endif
