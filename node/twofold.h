@@ -249,7 +249,7 @@ size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX]);
 /* The number of sends whose ack or refusal has not been pulled. */
 size_t tf_peer_unacked(const tf_peer *peer);
 
-typedef enum tf_start { TF_START_NEW, TF_START_FIRST, TF_START_SEQ, TF_START_TIME } tf_start;
+typedef enum tf_start { TF_START_NEW, TF_START_FIRST, TF_START_SEQ, TF_START_TIME, TF_START_LAST } tf_start;
 
 /* Subscribes; a handle has at most one subscription. value is a seq for TF_START_SEQ, and milliseconds since 1970
  * for TF_START_TIME. While the subscription is caught up, it skips this node's own sends, except on a mirror. */
