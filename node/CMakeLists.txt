@@ -32,6 +32,7 @@ tf_library(tf_node
         sys/resolve.c
         sys/uri.c
         sys/uri_proxy.c
+        sys/uri_remotes.c
         sys/why.c
         rpc/batch.c
         rpc/calls.c

@@ -1,6 +1,4 @@
 /* Options by table: --name VALUE, --name=VALUE, -x VALUE, -xVALUE, and `--`. */
-#include <stdlib.h>
-
 #include "node/cli/cli.h"
 
 tf_exit tf_exit_of(tf_err err)
@@ -203,21 +201,9 @@ bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_
     return true;
 }
 
-/* A positive duration. A number without a unit is seconds. */
-static bool parse_time(const char *text, tf_time *out)
-{
-    char *end = NULL;
-    double seconds = strtod(text, &end);
-    if (*end == '\0' && seconds > 0 && seconds <= 1e9) {
-        *out = tf_time_max((tf_time)(seconds * (double)TF_SECOND), 1);
-        return true;
-    }
-    return tf_duration_parse(out, tf_slice_str(text)) == TF_OK && *out > 0;
-}
-
 bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out)
 {
-    if (!parse_time(o->value, out)) {
+    if (tf_seconds_parse(out, tf_slice_str(o->value)) != TF_OK) {
         (void)tf_usage(o->command, "%s: '%s' is not a positive number of seconds or a duration", name, o->value);
         return false;
     }
@@ -226,7 +212,7 @@ bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out)
 
 bool tf_value_duration(const tf_options *o, const char *name, tf_time *out)
 {
-    if (!parse_time(o->value, out)) {
+    if (tf_seconds_parse(out, tf_slice_str(o->value)) != TF_OK) {
         (void)tf_usage(o->command, "%s: '%s' is not a positive duration, such as 500ms, 10s (or 10), 5m or 1h", name,
                        o->value);
         return false;

@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "node/sys/endpoint_node.h"
+
 #define NAME_MAX_LEN 253u /* RFC 1035 */
 #define LABEL_MAX_LEN 63u
 
@@ -83,7 +85,8 @@ static tf_err parse_port(uint16_t *out, tf_slice text, bool allow_zero, char why
     return TF_OK;
 }
 
-/* Where the host ends: at the colon before the port. Brackets are not looked into. */
+/* Where the host ends: at the colon before the port. Brackets are not looked into. *port holds the default port,
+ * if there is one. */
 static tf_err split(tf_slice text, tf_slice *host, tf_slice *port, bool *bracketed, char why[TF_WHY_MAX])
 {
     const uint8_t *end = text.data + text.len;
@@ -100,6 +103,9 @@ static tf_err split(tf_slice text, tf_slice *host, tf_slice *port, bool *bracket
         colon = memrchr(text.data, ':', text.len);
         *host = tf_slice_of(text.data, colon == NULL ? text.len : (size_t)(colon - text.data));
     }
+    if (colon == NULL && port->len > 0 && (!*bracketed || host->len + 2 == text.len)) {
+        return TF_OK;
+    }
     if (colon == NULL) {
         return tf_why(why, "%s has no port: expected HOST:PORT, %s", tf_quote(text).text, example);
     }
@@ -107,13 +113,12 @@ static tf_err split(tf_slice text, tf_slice *host, tf_slice *port, bool *bracket
     return TF_OK;
 }
 
-tf_err tf_endpoint_parse(tf_endpoint *out, tf_slice text, bool allow_zero, char why[TF_WHY_MAX])
+static tf_err parse(tf_endpoint *out, tf_slice text, tf_slice port, bool allow_zero, char why[TF_WHY_MAX])
 {
     if (out == NULL || !tf_slice_is_valid(text)) {
         return tf_why(why, "a required argument is NULL");
     }
     tf_slice host = {NULL, 0};
-    tf_slice port = {NULL, 0};
     bool bracketed = false;
     tf_endpoint endpoint;
     memset(&endpoint, 0, sizeof(endpoint));
@@ -133,6 +138,16 @@ tf_err tf_endpoint_parse(tf_endpoint *out, tf_slice text, bool allow_zero, char 
     memcpy(endpoint.host, host.data, host.len);
     *out = endpoint;
     return TF_OK;
+}
+
+tf_err tf_endpoint_parse(tf_endpoint *out, tf_slice text, bool allow_zero, char why[TF_WHY_MAX])
+{
+    return parse(out, text, tf_slice_of(NULL, 0), allow_zero, why);
+}
+
+tf_err tf_endpoint_parse_node(tf_endpoint *out, tf_slice text, bool allow_zero, char why[TF_WHY_MAX])
+{
+    return parse(out, text, tf_slice_str("7420"), allow_zero, why);
 }
 
 const char *tf_endpoint_format(const tf_endpoint *endpoint, char out[TF_ENDPOINT_TEXT_MAX])

@@ -75,8 +75,7 @@ static tf_err failed(char why[TF_WHY_MAX], const char *what, const char *path)
     return TF_ERR_IO;
 }
 
-/* So that the name is still there after a power cut. */
-static void sync_parent(const char *path)
+void tf_sync_parent(const char *path)
 {
     char parent[TF_PATH_MAX];
     size_t end = strlen(path);
@@ -99,7 +98,7 @@ static tf_err make_one(const char *path, char why[TF_WHY_MAX])
 {
     struct stat status;
     if (mkdir(path, S_IRWXU) == 0) {
-        sync_parent(path);
+        tf_sync_parent(path);
         return TF_OK;
     }
     if (errno != EEXIST) {
@@ -285,7 +284,7 @@ tf_err tf_secret_file_create(const char *path, tf_slice text, char why[TF_WHY_MA
     err = err != TF_OK ? err : make_parent(path, why);
     err = err != TF_OK ? err : write_and_link(path, temporary, text, why);
     if (err == TF_OK) {
-        sync_parent(path);
+        tf_sync_parent(path);
     }
     return err;
 }

@@ -1,6 +1,7 @@
 #include "node/sys/quantity.h"
 
 #include <ctype.h>
+#include <stdlib.h>
 #include <strings.h>
 
 #define K UINT64_C(1000)
@@ -122,6 +123,24 @@ bool tf_duration_is_ambiguous(tf_slice text)
 tf_err tf_duration_parse(tf_time *out, tf_slice text)
 {
     return parse(out, text, tf_duration_units + 1, true, true);
+}
+
+tf_err tf_seconds_parse(tf_time *out, tf_slice text)
+{
+    char number[64] = "";
+    char *end = NULL;
+    tf_time span = 0;
+    if (text.len > 0 && text.len < sizeof(number)) {
+        memcpy(number, text.data, text.len);
+    }
+    double seconds = strtod(number, &end);
+    if ((size_t)(end - number) == text.len && seconds > 0 && seconds <= 1e9) {
+        span = tf_time_max((tf_time)(seconds * (double)TF_SECOND + 0.5), 1);
+    } else if (tf_duration_parse(&span, text) != TF_OK || span == 0) {
+        return TF_ERR_USAGE;
+    }
+    *out = span;
+    return TF_OK;
 }
 
 tf_err tf_size_parse(uint64_t *out, tf_slice text)

@@ -19,6 +19,8 @@ extern const tf_unit tf_count_units[];
 TF_MUST_CHECK tf_err tf_duration_parse(tf_time *out, tf_slice text);
 TF_MUST_CHECK tf_err tf_size_parse(uint64_t *out, tf_slice text);
 TF_MUST_CHECK tf_err tf_count_parse(uint64_t *out, tf_slice text);
+/* A positive duration, where a number without a unit is seconds, as in flags and URIs. */
+TF_MUST_CHECK tf_err tf_seconds_parse(tf_time *out, tf_slice text);
 /* The same for any table, with any fraction, which is rounded down. TF_ERR_USAGE; TF_ERR_LIMIT_ITEMS: too large. */
 TF_MUST_CHECK tf_err tf_quantity_parse(uint64_t *out, tf_slice text, const tf_unit *units);
 

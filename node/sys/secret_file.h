@@ -6,5 +6,7 @@
 
 /* Like tf_keyfile_create, with the given contents. */
 TF_MUST_CHECK tf_err tf_secret_file_create(const char *path, tf_slice text, char why[TF_WHY_MAX]);
+/* Syncs the directory of a file, so that its creation or removal survives a power cut. */
+void tf_sync_parent(const char *path);
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "handshake/node_id.h"
 #include "handshake/offer.h"
+#include "node/sys/endpoint_node.h"
 #include "node/sys/quantity.h"
 #include "node/sys/uri_dial.h"
 #include "paths/egress.h"
@@ -77,7 +78,7 @@ static tf_err parse_datagram(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
     if (uri->has_datagram) {
         return tf_why(why, "datagram= is given twice");
     }
-    if (tf_endpoint_parse(&uri->datagram, value, false, inner) != TF_OK) {
+    if (tf_endpoint_parse_node(&uri->datagram, value, false, inner) != TF_OK) {
         return tf_why(why, "datagram=: %.200s", inner);
     }
     uri->has_datagram = true;
@@ -118,7 +119,7 @@ static tf_err parse_duration(tf_time *out, const char *name, tf_slice value, cha
     if (*out != 0) {
         return tf_why(why, "%s= is given twice", name);
     }
-    if (tf_duration_parse(out, value) != TF_OK || *out == 0 || *out > TF_URI_DURATION_MAX || *out % TF_SECOND != 0) {
+    if (tf_seconds_parse(out, value) != TF_OK || *out == 0 || *out > TF_URI_DURATION_MAX || *out % TF_SECOND != 0) {
         return tf_why(why, "%s= is %s: expected 1s to 1h, such as 30s or 5m", name, tf_quote(value).text);
     }
     return TF_OK;
@@ -175,7 +176,7 @@ static tf_err parse_relay(tf_uri_via *out, const char *name, tf_slice value, cha
         value = tf_slice_of(value.data + sizeof(scheme) - 1, value.len - (sizeof(scheme) - 1));
     }
     if (!cut(&value, '@', &address) || parse_node(&out->node, value, inner) != TF_OK ||
-        tf_endpoint_parse(&out->address, address, false, inner) != TF_OK) {
+        tf_endpoint_parse_node(&out->address, address, false, inner) != TF_OK) {
         return tf_why(why, "%s=: %.200s", name, inner);
     }
     return TF_OK;
@@ -230,8 +231,8 @@ static tf_err parse_max_delay(uint32_t *out_ms, tf_slice value, char why[TF_WHY_
     if (*out_ms != 0) {
         return tf_why(why, "max-delay= is given twice");
     }
-    if (tf_duration_parse(&delay, value) != TF_OK || delay < TF_MAX_DELAY_MS_MIN * TF_MS ||
-        delay > TF_MAX_DELAY_MS_MAX * TF_MS) {
+    if (tf_seconds_parse(&delay, value) != TF_OK || delay < TF_MAX_DELAY_MS_MIN * TF_MS ||
+        delay > TF_MAX_DELAY_MS_MAX * TF_MS || delay % TF_MS != 0) {
         return tf_why(why, "max-delay= is %s: expected 10ms to 1m, such as 300ms or 2s", tf_quote(value).text);
     }
     *out_ms = (uint32_t)(delay / TF_MS);
@@ -439,7 +440,7 @@ static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[T
     if (err == TF_OK && address.len > 0 && address.data[address.len - 1] == '/') {
         address.len--; /* as browsers and scripts write it */
     }
-    err = err != TF_OK || !has_address ? err : tf_endpoint_parse(&uri.stream, address, false, why);
+    err = err != TF_OK || !has_address ? err : tf_endpoint_parse_node(&uri.stream, address, false, why);
     err = err != TF_OK || !has_options ? err : parse_options(&uri, options, culprit, why);
     if (err != TF_OK) {
         return err;
@@ -450,6 +451,10 @@ static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[T
     }
     if (!uri.has_datagram) {
         uri.datagram = uri.stream;
+    }
+    char full[TF_URI_TEXT_MAX];
+    if (strlen(tf_uri_format_secret(&uri, full)) == TF_URI_TEXT_MAX - 1 && strlen(text) < TF_URI_TEXT_MAX - 1) {
+        return tf_why(why, "with its ports, the URI has more than %u characters", TF_URI_TEXT_MAX - 2);
     }
     *out = uri;
     return TF_OK;
@@ -474,11 +479,8 @@ static void hide_quoted(char why[TF_WHY_MAX])
     }
 }
 
-tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
+tf_err tf_uri_parse_literal(tf_uri *out, const char *text, char why[TF_WHY_MAX])
 {
-    if (out == NULL || text == NULL) {
-        return tf_why(why, "a required argument is NULL");
-    }
     tf_slice culprit = tf_slice_str(text);
     tf_err err = parse(out, text, &culprit, why);
     if (err != TF_OK && why != NULL && may_hold_credentials(text, culprit)) {

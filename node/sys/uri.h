@@ -9,7 +9,7 @@
  *     twofold://NODEID@HOST:PORT?or=NODEID@HOST:PORT&or=...
  *
  * The node id is the pin. Options may be left out; each but via= and or= at most once; unknown ones are errors.
- * Only the proxy's credentials are percent-encoded. Any thread. */
+ * Only the proxy's credentials are percent-encoded. The port of a node defaults to 7420. Any thread. */
 #ifndef TF_NODE_URI_H
 #define TF_NODE_URI_H
 
@@ -57,7 +57,7 @@ typedef struct tf_uri {
     tf_uri_via alternatives[TF_URI_OR_MAX];
 } tf_uri;
 
-/* TF_ERR_USAGE: `why` says what was wrong, where, and what would be right; *out is then untouched. */
+/* Takes a URI, or NAME[?OPTIONS] of `twofold remote add`. TF_ERR_USAGE: `why` explains, and *out is untouched. */
 TF_MUST_CHECK tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX]);
 
 /* Writes the shortest text that parses to the same; no "?" part unless something differs. The proxy's credentials are

@@ -45,6 +45,9 @@ tf_uri_link_options tf_uri_get_link_options(const tf_uri *uri);
 /* A warning if the URI's uplinks leave bond= or max-delay= without effect; otherwise NULL. */
 const char *tf_uri_link_warning(const tf_uri *uri);
 
+/* Like tf_uri_parse, but does not accept the name of a remote, and so reads no file. */
+TF_MUST_CHECK tf_err tf_uri_parse_literal(tf_uri *out, const char *text, char why[TF_WHY_MAX]);
+
 /* True if or= names a node other than the first. */
 bool tf_uri_has_other_relays(const tf_uri *uri);
 /* Like tf_uri_format, but with the proxy's credentials: for comparing and copying, never for output. */

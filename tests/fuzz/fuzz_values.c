@@ -94,7 +94,7 @@ static void run_uri(tf_slice in)
     char why[TF_WHY_MAX] = "";
     char *text = tf_fuzz_text(in);
     memset(&value, 0x5a, sizeof(value));
-    if (tf_uri_parse(&value, text, why) != TF_OK) {
+    if (tf_uri_parse_literal(&value, text, why) != TF_OK) {
         TF_ASSERT(is_untouched(&value, sizeof(value)));
         check_why(why);
         free(text);
@@ -102,7 +102,9 @@ static void run_uri(tf_slice in)
     }
     TF_ASSERT(value.standby != TF_ROUTES_BOTH);
     (void)tf_uri_format(&value, out[0]);
-    TF_ASSERT(strlen(out[0]) <= strlen(text) + 2); /* the shortest, but max-delay=1.5s becomes 1500ms */
+    /* The shortest text, except that default ports and the units of three durations are written out. */
+    size_t ports = 2 + value.via_count + value.alternative_count;
+    TF_ASSERT(strlen(out[0]) <= strlen(text) + ports * strlen(":7420") + 8);
     TF_ASSERT(tf_uri_parse(&again, out[0], why) == TF_OK);
     TF_ASSERT(tf_node_id_eq(&value.node, &again.node) && tf_endpoint_eq(&value.stream, &again.stream));
     TF_ASSERT(tf_endpoint_eq(&value.datagram, &again.datagram) && value.standby == again.standby);

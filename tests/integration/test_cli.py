@@ -57,12 +57,12 @@ def test_wrong_uris(world):
                         ("twofold://@h:1", "node id"), (f"twofold://{ID[1:]}@h:1", "51"),
                         (f"twofold://{ID}a@h:1", "53"), ("twofold://" + "1" * 52 + "@h:1", "a-z and 2-7"),
                         ("twofold://" + "1" * 52 + "@127.0.0.1:1", "a-z and 2-7"),
-                        (f"twofold://{ID}@", "HOST:PORT"), (f"twofold://{ID}@host", "port"),
+                        (f"twofold://{ID}@", "HOST:PORT"), (f"twofold://{ID}@[::1]7420", "port"),
                         (f"twofold://{ID}@:1", "host"), (f"twofold://{ID}@h:", "port"),
                         (f"twofold://{ID}@h:0", "1 to 65535"), (f"twofold://{ID}@h:65536", "65535"),
                         (f"twofold://{ID}@h:1x", "65535"), (f"twofold://{ID}@::1:7420", "brackets"),
                         (f"twofold://{ID}@[::1:7420", "bracket"), (f"twofold://{ID}@300.1.1.1:1", "IPv4"),
-                        (URI + "?", ), (URI + "?datagram", "value"), (URI + "?datagram=h", "port"),
+                        (URI + "?", ), (URI + "?datagram", "value"), (URI + "?datagram=h:", "port"),
                         (URI + "?datagram=h:1&datagram=h:1", "twice"), (URI + "?nonsense=1", "datagram"),
                         (URI + "?stream-bind=", "stream-bind"), (URI + "?datagram-bind=a%20b c",)]:
         rows.append((["pub", uri, "c", "message"], USAGE, "twofold help pub", *words))

@@ -1,0 +1,320 @@
+#include "node/sys/uri_remotes.h"
+
+#include <ctype.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "node/sys/secret_file.h"
+#include "node/sys/uri_dial.h"
+
+#define FILE_MAX 16384u
+#define SUFFIX ".conf"
+#define ALPHANUMERIC "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
+
+static bool is_name(const char *text, size_t len)
+{
+    return len <= TF_REMOTES_NAME_MAX && len > 0 && strspn(text, ALPHANUMERIC) > 0 &&
+           strspn(text, ALPHANUMERIC "._-") >= len;
+}
+
+/* With len 0, the directory of all remotes. */
+static tf_err path_of(char out[TF_PATH_MAX], const char *name, size_t len, char why[TF_WHY_MAX])
+{
+    if (tf_keyfile_default_path(out, NULL) != TF_OK) {
+        return tf_why(why, "cannot locate the remotes: neither $XDG_CONFIG_HOME nor $HOME is a usable absolute path");
+    }
+    char *end = strrchr(out, '/');
+    size_t room = TF_PATH_MAX - (size_t)(end - out);
+    int n = snprintf(end, room, "/remotes/%.*s%s", (int)len, name, len > 0 ? SUFFIX : "");
+    return (size_t)n < room ? TF_OK : tf_why(why, "a path is longer than %u bytes", TF_PATH_MAX - 1);
+}
+
+static tf_err checked_path_of(char out[TF_PATH_MAX], const char *name, char why[TF_WHY_MAX])
+{
+    if (!is_name(name, strlen(name))) {
+        return tf_why(why, "invalid remote name %s: expected 1 to %u of A-Z a-z 0-9 . _ -, first a letter or digit",
+                      tf_quote(tf_slice_str(name)).text, TF_REMOTES_NAME_MAX);
+    }
+    return path_of(out, name, strlen(name), why);
+}
+
+static tf_slice trim(const uint8_t *start, const uint8_t *end)
+{
+    while (start < end && isspace(*start)) {
+        start++;
+    }
+    while (start < end && isspace(end[-1])) {
+        end--;
+    }
+    return tf_slice_of(start, (size_t)(end - start));
+}
+
+/* Returns what is wrong with the line, or NULL. It never quotes the line, which may contain a password. */
+static const char *parse_line(tf_saved_remote *out, tf_slice line)
+{
+    if (line.len == 0 || line.data[0] == '#') {
+        return NULL;
+    }
+    const uint8_t *equals = memchr(line.data, '=', line.len);
+    tf_slice key = trim(line.data, equals != NULL ? equals : line.data);
+    bool is_uri = tf_slice_eq(key, tf_slice_str("uri"));
+    if (equals == NULL || (!is_uri && !tf_slice_eq(key, tf_slice_str("identity")))) {
+        return "expected uri = URI or identity = PATH, in UTF-8";
+    }
+    tf_slice value = trim(equals + 1, line.data + line.len);
+    char *field = is_uri ? out->uri : out->identity;
+    if (field[0] != '\0') {
+        return "the setting is given twice";
+    }
+    if (value.len == 0 || value.len >= (is_uri ? sizeof(out->uri) : sizeof(out->identity))) {
+        return "the value is empty or too long";
+    }
+    memcpy(field, value.data, value.len);
+    if (strlen(field) != value.len) {
+        return "the value contains a NUL byte";
+    }
+    return is_uri || field[0] == '/' ? NULL : "identity must be an absolute path";
+}
+
+tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX])
+{
+    tf_uri uri;
+    memset(out, 0, sizeof(*out));
+    size_t at = text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+    for (unsigned number = 1; at < text.len; number++) {
+        const uint8_t *end = memchr(text.data + at, '\n', text.len - at);
+        end = end != NULL ? end : text.data + text.len;
+        const char *problem = parse_line(out, trim(text.data + at, end));
+        if (problem != NULL) {
+            return tf_why(why, "line %u: %s", number, problem);
+        }
+        at = (size_t)(end - text.data) + 1;
+    }
+    return out->uri[0] == '\0' ? tf_why(why, "it has no line uri = URI") : tf_uri_parse_literal(&uri, out->uri, why);
+}
+
+/* The option after this one in a list separated by "&"; NULL after the last. */
+static const char *next_option(const char *option)
+{
+    const char *mark = strchr(option, '&');
+    return mark != NULL ? mark + 1 : NULL;
+}
+
+static bool has_option(const char *list, const char *option)
+{
+    size_t len = strcspn(option, "=&");
+    while (list != NULL && (strcspn(list, "=&") != len || strncmp(list, option, len) != 0)) {
+        list = next_option(list);
+    }
+    return list != NULL;
+}
+
+/* Returns the new length, which is at least TF_URI_TEXT_MAX if the option did not fit. */
+static size_t append_option(char out[TF_URI_TEXT_MAX], size_t len, const char *option)
+{
+    if (len >= TF_URI_TEXT_MAX) {
+        return len;
+    }
+    return len + (size_t)snprintf(out + len, TF_URI_TEXT_MAX - len, "%c%.*s", strchr(out, '?') != NULL ? '&' : '?',
+                                  (int)strcspn(option, "&"), option);
+}
+
+tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char why[TF_WHY_MAX])
+{
+    char out[TF_URI_TEXT_MAX] = "";
+    size_t len = strcspn(uri, "?");
+    const char *saved = uri[len] == '?' ? uri + len + 1 : NULL;
+    memcpy(out, uri, len);
+    for (const char *option = saved; option != NULL; option = next_option(option)) {
+        len = has_option(options, option) ? len : append_option(out, len, option);
+    }
+    for (const char *option = options; option != NULL; option = next_option(option)) {
+        bool removes = strcspn(option, "=") + 1 == strcspn(option, "&") && option[strcspn(option, "=")] == '=' &&
+                       has_option(saved, option);
+        len = removes ? len : append_option(out, len, option);
+    }
+    if (len >= TF_URI_TEXT_MAX) {
+        return tf_why(why, "the URI has more than %u characters", TF_URI_TEXT_MAX - 1);
+    }
+    memcpy(uri, out, sizeof(out));
+    return TF_OK;
+}
+
+/* Returns the length, which is FILE_MAX if the file is too long, or -1 with errno. */
+static ssize_t read_file(const char *path, uint8_t text[FILE_MAX])
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0) {
+        return -1;
+    }
+    size_t len = 0;
+    ssize_t got = 1;
+    while (got > 0 && len < FILE_MAX) {
+        got = read(fd, text + len, FILE_MAX - len);
+        len += got > 0 ? (size_t)got : 0;
+    }
+    int error = errno;
+    (void)close(fd);
+    errno = error;
+    return got < 0 ? -1 : (ssize_t)len;
+}
+
+static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    char problem[TF_WHY_MAX] = "it is too long";
+    uint8_t text[FILE_MAX];
+    bool has_path = path_of(path, name, len, NULL) == TF_OK;
+    ssize_t size = has_path ? read_file(path, text) : -1;
+    if (size < 0 && (!has_path || errno == ENOENT || errno == ENOTDIR)) {
+        return tf_why(why, "unknown remote \"%.*s\": expected twofold://NODEID@HOST:PORT or a name from "
+                           "'twofold remote ls'%s", (int)len, name, has_path ? "" : " ($HOME is not set)");
+    }
+    if (size < 0) {
+        const char *cause = strerror(errno);
+        return tf_why(why, "cannot read the remote \"%.*s\" from %s: %s", (int)len, name,
+                      tf_quote(tf_slice_str(path)).text, cause);
+    }
+    if (size == FILE_MAX || tf_remotes_parse(out, tf_slice_of(text, (size_t)size), problem) != TF_OK) {
+        return tf_why(why, "the remote \"%.*s\" in %s is damaged: %s", (int)len, name,
+                      tf_quote(tf_slice_str(path)).text, problem);
+    }
+    return TF_OK;
+}
+
+/* Fills *out only on success. */
+static tf_err expand(tf_saved_remote *remote, tf_uri *out, const char *text, char why[TF_WHY_MAX])
+{
+    size_t len = strcspn(text, "?");
+    if (!is_name(text, len)) {
+        (void)snprintf(remote->uri, sizeof(remote->uri), "%s", text);
+        return tf_uri_parse_literal(out, text, why);
+    }
+    tf_err err = load(remote, text, len, why);
+    err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
+    return err != TF_OK ? err : tf_uri_parse_literal(out, remote->uri, why);
+}
+
+tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX])
+{
+    if (out == NULL || text == NULL) {
+        return tf_why(why, "a required argument is NULL");
+    }
+    tf_saved_remote remote = {.uri = ""};
+    tf_err err = expand(&remote, out, text, why);
+    if (err == TF_OK && identity != NULL) {
+        memcpy(identity, remote.identity, TF_PATH_MAX);
+    }
+    return err;
+}
+
+tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
+{
+    return tf_uri_resolve(out, text, NULL, why);
+}
+
+bool tf_remotes_has(const char *text)
+{
+    char path[TF_PATH_MAX];
+    size_t len = strcspn(text, "?");
+    return is_name(text, len) && path_of(path, text, len, NULL) == TF_OK && access(path, F_OK) == 0;
+}
+
+/* An absolute path is kept, and so is the last component, because a symbolic link may later point to another key. */
+static tf_err make_absolute(char out[TF_PATH_MAX], const char *path, char why[TF_WHY_MAX])
+{
+    char directory[TF_PATH_MAX] = "";
+    size_t len = strlen(path);
+    if (len == 0 || len >= TF_PATH_MAX - 2 || strchr(path, '\n') != NULL || isspace((uint8_t)path[len - 1])) {
+        return tf_why(why, "the key's path is empty, is too long, contains a newline or ends with a space");
+    }
+    if (path[0] == '/') {
+        memcpy(out, path, len + 1);
+        return TF_OK;
+    }
+    const char *slash = strrchr(path, '/');
+    const char *base = slash != NULL ? slash + 1 : path;
+    (void)snprintf(out, TF_PATH_MAX, "./%.*s", (int)(base - path), path);
+    if (realpath(out, directory) == NULL) {
+        return tf_why_failed(TF_ERR_IO, "cannot find the key's directory", why);
+    }
+    int n = snprintf(out, TF_PATH_MAX, "%s/%s", directory[1] != '\0' ? directory : "", base);
+    return (size_t)n < TF_PATH_MAX && strchr(out, '\n') == NULL
+               ? TF_OK
+               : tf_why(why, "the key's absolute path is too long or contains a newline");
+}
+
+tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    char text[FILE_MAX];
+    tf_uri parsed;
+    tf_saved_remote remote = {.uri = ""};
+    tf_err err = checked_path_of(path, name, why);
+    err = err != TF_OK ? err : expand(&remote, &parsed, uri, why);
+    err = err != TF_OK || identity == NULL ? err : make_absolute(remote.identity, identity, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    bool has_identity = remote.identity[0] != '\0';
+    (void)snprintf(text, sizeof(text), "uri = %s\n%s%s%s", remote.uri, has_identity ? "identity = " : "",
+                   remote.identity, has_identity ? "\n" : "");
+    err = tf_secret_file_create(path, tf_slice_str(text), why);
+    if (err == TF_ERR_USAGE && tf_remotes_has(name)) {
+        return tf_why(why, "the remote \"%s\" already exists; remove it first with 'twofold remote rm'", name);
+    }
+    return err;
+}
+
+tf_err tf_remotes_remove(const char *name, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    tf_err err = checked_path_of(path, name, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (unlink(path) != 0) {
+        return errno == ENOENT ? tf_why(why, "unknown remote \"%s\"; see 'twofold remote ls'", name)
+                               : tf_why_failed(TF_ERR_IO, "cannot remove the remote", why);
+    }
+    tf_sync_parent(path);
+    return TF_OK;
+}
+
+/* 0: not the file of a remote. */
+static int name_length(const struct dirent *entry)
+{
+    const char *dot = strrchr(entry->d_name, '.');
+    bool is_remote = dot != NULL && strcmp(dot, SUFFIX) == 0 && is_name(entry->d_name, (size_t)(dot - entry->d_name));
+    return is_remote ? (int)(dot - entry->d_name) : 0;
+}
+
+static int compare_names(const struct dirent **a, const struct dirent **b)
+{
+    int a_len = name_length(*a);
+    int b_len = name_length(*b);
+    int order = memcmp((*a)->d_name, (*b)->d_name, (size_t)(a_len < b_len ? a_len : b_len));
+    return order != 0 ? order : a_len - b_len;
+}
+
+tf_err tf_remotes_list(void (*visit)(void *user, const char *name), void *user, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    struct dirent **entries = NULL;
+    tf_err err = path_of(path, "", 0, why);
+    int count = err == TF_OK ? scandir(path, &entries, name_length, compare_names) : 0;
+    if (count < 0 && errno != ENOENT) {
+        return tf_why_failed(TF_ERR_IO, "cannot list the remotes", why);
+    }
+    for (int i = 0; i < count; i++) {
+        entries[i]->d_name[name_length(entries[i])] = '\0';
+        visit(user, entries[i]->d_name);
+        free(entries[i]);
+    }
+    free((void *)entries);
+    return err;
+}

@@ -1,0 +1,36 @@
+/* Named remotes: a saved URI and, optionally, the key file to use with it.
+ *
+ * Each is one file, remotes/NAME.conf beside the default key, with the lines "uri = URI" and "identity = PATH". A file
+ * appears whole or not at all, so readers and writers need no lock. Any thread. */
+#ifndef TF_NODE_SYS_URI_REMOTES_H
+#define TF_NODE_SYS_URI_REMOTES_H
+
+#include "node/sys/keyfile.h"
+#include "node/sys/uri.h"
+
+#define TF_REMOTES_NAME_MAX 64u
+
+typedef struct tf_saved_remote {
+    char uri[TF_URI_TEXT_MAX];  /* may contain a proxy's password */
+    char identity[TF_PATH_MAX]; /* an absolute path; "": none */
+} tf_saved_remote;
+
+/* Like tf_uri_parse, and also gives the key file of a remote: "" if it has none or the text is a URI. */
+TF_MUST_CHECK tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX]);
+
+/* True if the text is NAME or NAME?OPTIONS and a remote of that name is saved, even a damaged one. */
+bool tf_remotes_has(const char *text);
+
+/* Saves a URI, or a copy of another remote with options, under a new name. `identity` may be NULL or relative, and its
+ * directory must exist. TF_ERR_USAGE, also if the name is taken; TF_ERR_IO. */
+TF_MUST_CHECK tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_remotes_remove(const char *name, char why[TF_WHY_MAX]);
+/* Calls `visit` with each name, in ASCII order. */
+TF_MUST_CHECK tf_err tf_remotes_list(void (*visit)(void *user, const char *name), void *user, char why[TF_WHY_MAX]);
+
+/* Parses the contents of a remote's file. Comments, CRLF and a UTF-8 byte order mark are allowed. */
+TF_MUST_CHECK tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX]);
+/* Each of `options` replaces all options of that name in the URI; one with an empty value only removes them. */
+TF_MUST_CHECK tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char why[TF_WHY_MAX]);
+
+#endif
