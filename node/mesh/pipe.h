@@ -40,6 +40,8 @@ void tf_pipes_set_priority(tf_pipes *pipes, tf_slice service, tf_priority priori
 bool tf_pipes_have_withdrawn_output(const tf_conn *conn, tf_time now);
 /* The pipes that wait for a connection to `from` wait for one to `to` instead. */
 void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id *to);
+/* The pipes that wait for a connection to this peer fail. */
+void tf_pipes_abandon(tf_pipes *pipes, const tf_node_id *peer);
 /* For a shutdown: from now on, output that has credit enters the session without waiting for a turn. */
 void tf_pipes_flush(tf_pipes *pipes);
 /* Includes freed pipes that still have output. */

@@ -80,6 +80,17 @@ void tf_pipes_redirect(tf_pipes *pipes, const tf_node_id *from, const tf_node_id
     }
 }
 
+void tf_pipes_abandon(tf_pipes *pipes, const tf_node_id *peer)
+{
+    for (tf_list_node *node = pipes->waiting.pipes.head.next; node != &pipes->waiting.pipes.head;) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
+        node = node->next;
+        if (tf_node_id_eq(&pipe->info.peer, peer)) {
+            disconnect(pipe, tf_slice_str("the peer was closed"));
+        }
+    }
+}
+
 static void group_free(tf_pipe_group *group)
 {
     for (tf_list_node *node; (node = tf_list_first(&group->pipes)) != NULL;) {

@@ -50,7 +50,7 @@ static void begin_handshake(tf_pending *p)
     p->turn = node->turns;
     tf_list_append(&node->handshakes, &p->in_list);
     node->handshake_count++;
-    if (node->handshake_count >= node->config.limits.handshakes && !node->full) {
+    if (node->handshake_count >= node->limits.handshakes && !node->full) {
         node->full = true;
         pause_listeners(node, true);
         tf_node_arm(node->relief, p->accepted_at);
@@ -63,7 +63,7 @@ static void begin_handshake(tf_pending *p)
 static void end_handshake(tf_pending *p)
 {
     tf_node *node = p->node;
-    size_t limit = node->config.limits.handshakes;
+    size_t limit = node->limits.handshakes;
     tf_list_remove(&p->in_list);
     node->handshake_count--;
     if (node->full && node->handshake_count < limit - limit / 8) {

@@ -246,7 +246,7 @@ static tf_err connection_start(tf_connection *c, const tf_connection_start *star
 
 tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection_start *start)
 {
-    if (node->connection_count >= node->config.limits.peers) {
+    if (node->connection_count >= node->limits.peers) {
         return TF_ERR_LIMIT_ITEMS;
     }
     tf_connection *c = tf_alloc(node->mem, sizeof(*c));
@@ -409,7 +409,7 @@ static void set_timer(tf_connection *c)
         deadline = tf_time_min(deadline, leg->keyring != NULL ? tf_keyring_deadline(leg->keyring) : TF_NEVER);
     }
     if (c->lost_since != TF_NEVER) {
-        deadline = tf_time_min(deadline, tf_time_add(c->lost_since, c->node->config.limits.session_timeout));
+        deadline = tf_time_min(deadline, tf_time_add(c->lost_since, c->node->limits.session_timeout));
     }
     tf_node_arm(c->timer, deadline);
 }
@@ -455,7 +455,7 @@ void tf_connection_flush(tf_connection *c)
         }
     }
     watch_loss(c, now);
-    if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->config.limits.session_timeout)) {
+    if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->limits.session_timeout)) {
         tf_log_peer who = tf_connection_log_peer(c);
         tf_log_event(c->node->config.log, TF_LOG_WARN, "session_timeout", &who);
         (void)snprintf(c->why, sizeof(c->why), "session timeout");

@@ -30,7 +30,7 @@ void tf_leg_check_tcp(tf_leg *leg, tf_time now)
     if (up || now < leg->crawls_until) {
         tf_link_stream_shares_path(leg->link, !has_one_path(leg) ? 0 : up ? now + CRAWL_PAUSE : leg->crawls_until);
     }
-    tf_time session_timeout = leg->connection->node->config.limits.session_timeout;
+    tf_time session_timeout = leg->connection->node->limits.session_timeout;
     tf_stream_set_timeout(leg->stream,
                           tf_dial_user_timeout(leg->link, rtt, session_timeout, tf_leg_is_crawling(leg, now)));
 }

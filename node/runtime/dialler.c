@@ -161,7 +161,7 @@ static void on_rehandshake(evutil_socket_t fd, short what, void *ctx)
 /* The next handshake for its keys' sake, not for all peers at the same moment. */
 static void plan_rehandshake(tf_dialler *d, tf_time now)
 {
-    tf_time age = d->peer->node->config.limits.rehandshake;
+    tf_time age = d->peer->node->limits.rehandshake;
     tf_node_arm(d->rehandshake, tf_time_add(now, age - tf_rand_u64(d->peer->node->rand) % (age / 10 + 1)));
 }
 
@@ -350,7 +350,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
     }
     tf_peer_dial_failed(d, TF_WAIT_WRONG_HOST, 0, text,
-                        end->other_node && !d->peer->connected && d->peer->handshakes == 0);
+                        end->other_node && !d->peer->connected && !d->peer->welcomed);
 }
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};

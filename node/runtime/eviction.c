@@ -31,7 +31,7 @@ static void probe_sessions(tf_node *node, const tf_node_id *key, tf_time now)
 
 bool tf_eviction_make_room(tf_node *node, const tf_node_id *key)
 {
-    if (key == NULL && node->connection_count < node->config.limits.peers) {
+    if (key == NULL && node->connection_count < node->limits.peers) {
         return true;
     }
     tf_time now = tf_edge_now();
@@ -42,7 +42,7 @@ bool tf_eviction_make_room(tf_node *node, const tf_node_id *key)
             oldest = c;
         }
     }
-    if (key != NULL && count < node->config.limits.instances) {
+    if (key != NULL && count < node->limits.instances) {
         return true;
     }
     if (oldest == NULL) {

@@ -13,29 +13,6 @@
 #define NODE_RUNS_TURN 64u         /* runs of the hub between two looks at the sockets */
 #define NODE_WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
-static void set_defaults(tf_node_limits *limits)
-{
-#define DEFAULT(field, value)                                                                                          \
-    do {                                                                                                               \
-        if (limits->field == 0) {                                                                                      \
-            limits->field = (value);                                                                                   \
-        }                                                                                                              \
-    } while (0)
-    DEFAULT(max_message, TF_MESSAGE_MAX);
-    DEFAULT(window_segments, TF_WINDOW_SEGMENTS);
-    DEFAULT(window_bytes, TF_WINDOW_BYTES);
-    DEFAULT(peers, TF_CONNECTIONS);
-    DEFAULT(handshakes, TF_HANDSHAKES);
-    DEFAULT(channels, TF_CHANNELS_MAX);
-    DEFAULT(store_bytes, TF_STORE_MEMORY_BYTES);
-    DEFAULT(session_timeout, TF_SESSION_TIMEOUT);
-    DEFAULT(keepalive, TF_KEEPALIVE);
-    DEFAULT(rehandshake, TF_REHANDSHAKE_AGE);
-    DEFAULT(key_phase_packets, TF_KEY_PHASE_PACKETS);
-    DEFAULT(instances, TF_INSTANCES_PER_PEER);
-#undef DEFAULT
-}
-
 static int compare_grants(const void *a, const void *b)
 {
     return memcmp(((const tf_grant *)a)->id.bytes, ((const tf_grant *)b)->id.bytes, TF_NODE_ID_LEN);
@@ -81,7 +58,7 @@ static bool allow(void *ctx, const tf_node_id *id)
 
 void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data)
 {
-    const tf_node_limits *limits = &node->config.limits;
+    const tf_limits *limits = &node->limits;
     tf_hello_init(hello);
     tf_offer *offer = &hello->offer;
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
@@ -130,9 +107,9 @@ static tf_err make_cores(tf_node *node)
     hub_config.store = &node->store;
     hub_config.node_id = *tf_identity_node_id(node->config.identity);
     hub_config.instance = node->instance;
-    hub_config.max_in_flight = node->config.limits.max_in_flight;
-    hub_config.max_message = node->config.limits.max_message;
-    hub_config.max_channels = node->config.limits.channels;
+    hub_config.max_in_flight = node->limits.max_in_flight;
+    hub_config.max_message = node->limits.max_message;
+    hub_config.max_channels = node->limits.channels;
     hub_config.traffic = &node->traffic;
     tf_err err = tf_hub_new(&node->hub, &hub_config);
     if (err != TF_OK) {
@@ -231,7 +208,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
     }
     *node = (tf_node){.config = *config, .env = *env, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
     node->wake_fd = node->poll_fd = -1;
-    set_defaults(&node->config.limits);
+    node->limits = tf_limits_resolve(&config->limits);
     while (node->instance == 0) {
         node->instance = tf_rand_u64(node->rand);
     }
@@ -313,8 +290,17 @@ void tf_node_free(tf_node *node)
     if (node == NULL) {
         return;
     }
+    tf_node_attachment *attachment = node->attachment;
+    if (attachment != NULL) {
+        attachment->stop(attachment);
+    }
     node->draining = true; /* nobody redials */
-    tf_peers_retract_hellos(node);
+    if (node->has_closed_peers) {
+        tf_node_settle(node);
+    }
+    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+        tf_peer_retract_hellos(peer, TF_SHUTDOWN_REASON);
+    }
     tf_mesh_close(node);
     while (node->connections != NULL) {
         tf_connection_close(node->connections, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
@@ -349,6 +335,24 @@ void tf_node_free(tf_node *node)
     tf_mem_cache *cache = node->mem_cache;
     tf_free(node->mem, node, sizeof(*node));
     tf_mem_cache_free(cache);
+    if (attachment != NULL) {
+        attachment->free(attachment);
+    }
+}
+
+tf_node_attachment **tf_node_attachment_slot(tf_node *node)
+{
+    return &node->attachment;
+}
+
+tf_limits *tf_node_get_limits(tf_node *node)
+{
+    return &node->limits;
+}
+
+const tf_node_id *tf_node_get_id(const tf_node *node)
+{
+    return tf_identity_node_id(node->config.identity);
 }
 
 /* -- listeners ----------------------------------------------------------------------------------------------------- */
@@ -469,6 +473,7 @@ void tf_node_settle(tf_node *node)
             tf_connection_flush(tf_conn_owner(conn));
         }
         more = tf_mesh_run(node) || more;
+        more = tf_peers_reap(node) || more;
     }
     tf_sockets_flush(node);
     if (more) {

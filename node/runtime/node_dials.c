@@ -12,9 +12,6 @@ typedef struct plan {
     bool hidden; /* it is only the relay of a via= */
 } plan;
 
-/* Stands in for a freed relay in the sessions that outlast it. It is never online, and never written. */
-static tf_peer removed_relay = {.uri.stream.host = "removed"};
-
 /* -- plans --------------------------------------------------------------------------------------------------------- */
 
 /* A member that joins this node is reached through none of its other relays. */
@@ -104,59 +101,14 @@ const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, 
 
 /* -- stopping ------------------------------------------------------------------------------------------------------ */
 
-/* Sessions over the circuits of a relay continue without it. If this node has left the relay, those that callers opened
- * through it alone end. */
-static void detach_legs(const tf_peer *relay, bool has_left)
-{
-    tf_connection *next = NULL;
-    for (tf_connection *c = relay->node->connections; c != NULL; c = next) {
-        tf_leg *lost = NULL;
-        next = c->next;
-        for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-            if (leg->via == relay) {
-                leg->via = &removed_relay;
-                lost = leg;
-            }
-        }
-        if (lost != NULL && has_left && !c->agreed.dialler) {
-            tf_mesh_withdraw_leg(lost, TF_CLOSE_NORMAL, "the member has left the relay");
-        }
-    }
-}
-
-/* True if a member is reached through this key. */
-static bool replace_relay(const tf_node *node, const tf_node_id *id, tf_peer *relay)
-{
-    bool any = false;
-    for (tf_peer *member = node->peers; member != NULL; member = member->next) {
-        for (size_t i = 0; member->vias != NULL && i < member->uri.via_count; i++) {
-            if (tf_node_id_eq(&member->uri.via[i].node, id)) {
-                member->vias->relays[i] = relay;
-                any = true;
-            }
-        }
-    }
-    return any;
-}
-
 /* successor: NULL if the key is no longer dialled. */
 static void stop_peer(tf_peer *peer, const plan *successor)
 {
     tf_node *node = peer->node;
     tf_log_peer who = tf_node_log_peer(node, &peer->uri.node);
     tf_log_event(node->config.log, TF_LOG_INFO, successor != NULL ? "dial_changed" : "dial_stopped", &who);
-    detach_legs(peer, peer->options.join && (successor == NULL || !successor->join));
-    if (peer->connection != NULL) {
-        tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "the configuration of this peer has changed");
-    }
-    if (peer->vias != NULL) {
-        tf_circuit_ends_forget(node, peer);
-    }
-    tf_acceptor_drop_via(node, peer);
-    (void)replace_relay(node, &peer->uri.node, &removed_relay);
-    /* If the CLOSE is lost, the peer accepts a new session only with a higher number. */
-    node->first_attempt = peer->attempt < node->first_attempt ? node->first_attempt : peer->attempt + 1;
-    tf_peer_destroy(peer);
+    tf_peer_remove(peer, "the configuration of this peer has changed",
+                   peer->options.join && (successor == NULL || !successor->join));
 }
 
 static void stop_outdated(tf_node *node, const tf_node_dials *dials, bool members)
@@ -169,7 +121,6 @@ static void stop_outdated(tf_node *node, const tf_node_dials *dials, bool member
             at = &peer->next;
             continue;
         }
-        *at = peer->next;
         stop_peer(peer, is_listed ? &wanted : NULL);
     }
 }
@@ -198,7 +149,7 @@ static tf_err start_peer(tf_node *node, const plan *p)
     if (err == TF_OK) {
         peer->hidden = p->hidden;
         peer->plan_hash = hash_plan(p);
-        peer->carries = replace_relay(node, &p->uri.node, peer);
+        peer->carries = tf_peers_replace_relay(node, &p->uri.node, peer);
         use_accepted_session(peer);
     }
     return err;

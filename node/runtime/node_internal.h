@@ -19,6 +19,7 @@
 #include "node/rpc/conn.h"
 #include "node/runtime/inspect.h"
 #include "node/runtime/network.h"
+#include "node/runtime/node_api.h"
 #include "node/runtime/node_env.h"
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/node_pipes.h"
@@ -58,7 +59,9 @@ typedef struct tf_grant {
 
 struct tf_node {
     tf_node_config config; /* without its grants */
+    tf_limits limits;
     tf_node_env env;
+    tf_node_attachment *attachment;
     char directory[TF_PATH_MAX]; /* config.store.directory points here */
     tf_grant *grants; /* sorted by id */
     size_t grant_count;
@@ -121,6 +124,7 @@ struct tf_node {
     tf_node_stats stats;
     tf_observer *observe; /* optional */
     void *observer;
+    bool has_closed_peers;
     bool draining;
     bool awake;  /* the next tf_node_run does not wait */
     uint8_t scratch[TF_STREAM_RECORD];
@@ -390,11 +394,13 @@ void tf_peer_redundancy_lost(tf_leg *leg, tf_route route);
 void tf_peer_network_changed_all(tf_node *node);
 /* The session is over; the connection is freed right after. code: of the peer's CLOSE or ours. */
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why);
-/* The peer has no session, and is not in node->peers. */
-void tf_peer_destroy(tf_peer *peer);
+/* Ends its session and frees it. has_left: this node is no longer a member of it. */
+void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left);
 void tf_peer_free_all(tf_node *node);
-/* At shutdown: ends the dials whose HELLO is unanswered. */
-void tf_peers_retract_hellos(tf_node *node);
+/* Ends the dials whose HELLO is unanswered. */
+void tf_peer_retract_hellos(tf_peer *peer, const char *reason);
+/* Frees the peers that the program has closed. True: run the hub, then call it again. */
+bool tf_peers_reap(tf_node *node);
 #define TF_SHUTDOWN_REASON "the node is shutting down"
 /* The peer `id` dials us: is our own dial to it kept instead? existing: our connection to that instance, or NULL. */
 bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing,

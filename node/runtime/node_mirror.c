@@ -16,6 +16,6 @@ tf_err tf_node_set_homes(tf_node *node, const tf_home_rule *rules, size_t count)
     }
     node->awake = true;
     tf_err err = tf_mirrors_set(node->hub, tf_edge_now(), rules, count, serves);
-    tf_mirrors_set_session_timeout(node->hub, node->config.limits.session_timeout);
+    tf_mirrors_set_session_timeout(node->hub, node->limits.session_timeout);
     return err;
 }

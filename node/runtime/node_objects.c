@@ -20,9 +20,9 @@ static tf_err done(tf_node *node, tf_err err)
 
 /* -- objects ------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_node_export(tf_node *node, const tf_object_handler *handler, tf_local *object)
+static tf_err export(tf_node *node, const tf_object_handler *handler, tf_local *object)
 {
-    if (node == NULL || handler == NULL || handler->called == NULL || object == NULL) {
+    if (node == NULL || object == NULL) {
         return TF_ERR_USAGE;
     }
     tf_node_object *made = tf_alloc(node->mem, sizeof(*made));
@@ -38,6 +38,16 @@ tf_err tf_node_export(tf_node *node, const tf_object_handler *handler, tf_local 
     tf_list_append(&node->objects, &made->in_node);
     *object = made->local;
     return TF_OK;
+}
+
+tf_err tf_node_export(tf_node *node, const tf_object_handler *handler, tf_local *object)
+{
+    return handler == NULL || handler->called == NULL ? TF_ERR_USAGE : export(node, handler, object);
+}
+
+tf_err tf_node_export_events(tf_node *node, tf_local *object)
+{
+    return export(node, &(tf_object_handler){0}, object);
 }
 
 static void object_free(tf_node *node, tf_node_object *object)
@@ -90,12 +100,34 @@ tf_err tf_node_send(tf_node *node, const tf_node_message *message, tf_local *res
     return done(node, tf_hub_call(node->rpc, tf_edge_now(), &send, NULL, result));
 }
 
+static bool has_no_kind(const tf_answer *answer)
+{
+    return answer->kind == TF_RESOLUTION_OBJECT && answer->object.local == TF_LOCAL_NONE;
+}
+
 tf_err tf_node_resolve(tf_node *node, const tf_answer *answers, size_t count)
 {
-    if (node == NULL || !tf_answers_are_valid(answers, count)) {
+    tf_answer *copy = NULL;
+    if (node == NULL) {
         return TF_ERR_USAGE;
     }
-    return done(node, tf_hub_resolve(node->rpc, tf_edge_now(), answers, count));
+    for (size_t i = 0; answers != NULL && count <= TF_REFS_PER_MESSAGE && i < count; i++) {
+        if (!has_no_kind(&answers[i])) {
+            continue;
+        }
+        if (copy == NULL) {
+            copy = tf_alloc(node->mem, count * sizeof(*copy));
+            if (copy == NULL) {
+                return TF_ERR_NOMEM;
+            }
+            answers = memcpy(copy, answers, count * sizeof(*copy));
+        }
+        copy[i].kind = TF_RESOLUTION_DATA;
+    }
+    tf_err err =
+        tf_answers_are_valid(answers, count) ? tf_hub_resolve(node->rpc, tf_edge_now(), answers, count) : TF_ERR_USAGE;
+    tf_free(node->mem, copy, count * sizeof(*copy));
+    return done(node, err);
 }
 
 tf_err tf_node_reject(tf_node *node, tf_local promise, tf_slice code, tf_slice message)
@@ -135,9 +167,21 @@ void tf_node_drop(tf_node *node, tf_local local)
 
 /* -- what happens -------------------------------------------------------------------------------------------------- */
 
-static void called(tf_node *node, const tf_app_event *event)
+/* True: the object has no handler, so *out is an event for the program. */
+static bool deliver_call(tf_node *node, const tf_app_event *event, tf_node_event *out)
 {
-    tf_node_object *object = event->user;
+    const tf_object_handler *handler = &((const tf_node_object *)event->user)->handler;
+    if (handler->called == NULL) {
+        *out = (tf_node_event){.type = (tf_node_event_type)TF_EVENT_CALLED,
+                               .object = {event->local, TF_REF_OBJECT},
+                               .local = event->result,
+                               .name = event->method,
+                               .data = event->args,
+                               .refs = event->refs,
+                               .ref_count = event->ref_count,
+                               .sender = event->has_from ? event->from : (tf_node_id){{0}}};
+        return true;
+    }
     tf_call_info info = {.node = node,
                          .object = event->local,
                          .method = event->method,
@@ -147,46 +191,49 @@ static void called(tf_node *node, const tf_app_event *event)
                          .result = event->result,
                          .has_caller = event->has_from,
                          .caller = event->from};
-    object->handler.called(object->handler.user, &info);
+    handler->called(handler->user, &info);
+    return false;
 }
 
-static void dropped(const tf_app_event *event)
+static bool deliver_drop(const tf_app_event *event, tf_node_event *out)
 {
-    tf_node_object *object = event->user;
-    if (object->handler.dropped != NULL) {
-        object->handler.dropped(object->handler.user, event->local);
+    const tf_object_handler *handler = &((const tf_node_object *)event->user)->handler;
+    if (handler->called == NULL) {
+        *out = (tf_node_event){.type = (tf_node_event_type)TF_EVENT_DROPPED, .object = {event->local, TF_REF_OBJECT}};
+        return true;
     }
-}
-
-static void shown(const tf_app_event *event, tf_node_event *out)
-{
-    *out = (tf_node_event){.type = event->type == TF_APP_SETTLED ? TF_EVENT_SETTLED : TF_EVENT_REVOKED,
-                           .local = event->local,
-                           .resolution = event->kind,
-                           .object = event->object,
-                           .data = event->data,
-                           .refs = event->refs,
-                           .ref_count = event->ref_count,
-                           .hard = event->hard};
+    if (handler->dropped != NULL) {
+        handler->dropped(handler->user, event->local);
+    }
+    return false;
 }
 
 bool tf_node_next_object_event(tf_node *node, tf_node_event *out)
 {
     tf_app_event event;
+    bool found = false;
     tf_node_pipes_dispatch(node);
-    while (tf_hub_next_app_event(node->rpc, &event)) {
+    while (!found && tf_hub_next_app_event(node->rpc, &event)) {
         switch (event.type) {
         case TF_APP_CALL:
-            called(node, &event);
+            found = deliver_call(node, &event, out);
             break;
         case TF_APP_GONE:
-            dropped(&event);
+            found = deliver_drop(&event, out);
             break;
         case TF_APP_SETTLED:
         case TF_APP_REVOKED:
-            shown(&event, out);
-            return true;
+            *out = (tf_node_event){.type = event.type == TF_APP_SETTLED ? TF_EVENT_SETTLED : TF_EVENT_REVOKED,
+                                   .local = event.local,
+                                   .resolution = event.kind,
+                                   .object = event.object,
+                                   .data = event.data,
+                                   .refs = event.refs,
+                                   .ref_count = event.ref_count,
+                                   .hard = event.hard};
+            found = true;
+            break;
         }
     }
-    return false;
+    return found;
 }

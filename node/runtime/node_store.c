@@ -105,8 +105,8 @@ static tf_err open_memory(tf_node *node)
 {
     tf_memory_store_config config = {.mem = node->mem,
                                      .hash_key = tf_rand_u64(node->rand),
-                                     .bytes_max = node->config.limits.store_bytes,
-                                     .channels_max = node->config.limits.channels};
+                                     .bytes_max = node->limits.store_bytes,
+                                     .channels_max = node->limits.channels};
     tf_err err = tf_memory_store_new(&node->memory, &config);
     if (err == TF_OK) {
         node->store = tf_memory_store_get(node->memory);
@@ -132,7 +132,7 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
                                    .rand = node->rand,
                                    .segment_size = store->segment_size,
                                    .segments_max = store->segment_size == 0 ? 0 : store->log_bytes / store->segment_size,
-                                   .channels_max = node->config.limits.channels};
+                                   .channels_max = node->limits.channels};
     tf_err err = tf_disk_store_open(&node->disk, &config, why);
     if (err != TF_OK) {
         TF_LOG(node->config.log, TF_LOG_ERROR, "store_failed", NULL, tf_log_str("reason", why));

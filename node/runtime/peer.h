@@ -16,7 +16,8 @@ tf_remotes *tf_peer_remotes(tf_peer *peer);
 tf_time tf_peer_now(const tf_peer *peer);
 /* True after TF_EVENT_CONNECT_FAILED, until tf_node_connect dials it again. */
 bool tf_peer_is_stopped(const tf_peer *peer);
-/* Closes the session in order, ends the dials and frees the peer. A relay that a via= still needs is hidden instead. */
+/* The peer reports no more events. The next turn closes its session in order and frees it, so a callback may call this.
+ * A relay that a via= still needs is dialled again as a hidden peer. */
 void tf_peer_close(tf_peer *peer);
 
 #endif

@@ -107,7 +107,7 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     (void)stream;
     tf_alternative *relay = ctx;
     if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {
-        dial_failed(relay, "it does not have the node id in the URI", end->other_node && relay->peer->handshakes == 0);
+        dial_failed(relay, "it does not have the node id in the URI", end->other_node && !relay->peer->welcomed);
     } else {
         dial_failed(relay, end->text, false);
     }
@@ -185,7 +185,7 @@ static tf_time run_relay(tf_alternative *relay, tf_time now, tf_time not_before)
 static void start_search(tf_peer *peer, tf_time now)
 {
     tf_failover *f = peer->failover;
-    tf_time at = peer->handshakes == 0 ? now + TF_DIAL_STAGGER : now;
+    tf_time at = !peer->welcomed ? now + TF_DIAL_STAGGER : now;
     f->searching = true;
     f->patience = PATIENCE_FIRST;
     for (size_t step = 1; step < f->count; step++, at += TF_DIAL_STAGGER) {
@@ -236,7 +236,7 @@ tf_time tf_failover_run(tf_peer *peer, tf_time now)
 
 static bool is_equivalent(const tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN])
 {
-    bool is_first = peer->handshakes == 0 && !peer->connected;
+    bool is_first = !peer->welcomed && !peer->connected;
     return is_first ||
            (tf_store_id_is_set(store_id) && memcmp(store_id, peer->failover->store_id, TF_STORE_ID_LEN) == 0);
 }

@@ -166,6 +166,8 @@ struct tf_peer {
     struct event *give_up;
     bool overtime; /* connect_timeout was extended for a slow handshake */
     bool connected; /* once */
+    bool welcomed;  /* once */
+    bool closed;    /* by the program; tf_peers_reap frees it */
     uint64_t dials;
     uint64_t handshakes;
     tf_peer_stats past; /* of the sessions that are over */
@@ -182,6 +184,9 @@ struct tf_peer {
 
 void tf_peer_push_event(tf_peer *peer, const tf_peer_event_record *event);
 void tf_peer_push_failure(tf_peer *peer, tf_node_event_type type, tf_err err, const char *text);
+
+/* Points the members behind this key to the relay. True if there is one. */
+bool tf_peers_replace_relay(const tf_node *node, const tf_node_id *id, tf_peer *relay);
 
 /* Its session ends: what it did is added to what those before did. */
 void tf_peer_keep_stats(tf_peer *peer);

@@ -49,8 +49,9 @@ static void give_up(tf_peer *peer, tf_err err)
     peer->stopped = true;
     cancel_dials(peer);
     tf_peer_host_stop(&peer->host);
-    tf_os->event_del(peer->give_up);
+    tf_node_arm(peer->give_up, peer->connection != NULL ? 0 : TF_NEVER); /* closes a session that is left */
     tf_peer_push_failure(peer, TF_EVENT_CONNECT_FAILED, err, describe_failure(peer, text));
+    tf_client_unbind(peer->client, tf_edge_now());
     tf_remotes_stopped(peer, err);
 }
 
@@ -143,7 +144,11 @@ static void on_give_up(evutil_socket_t fd, short what, void *ctx)
     (void)what;
     tf_peer *peer = ctx;
     const tf_dialler *d = &peer->diallers[0];
-    if (tf_dialler_has_sent_hello(d) && !peer->overtime) { /* the peer has proved its key, and one round trip remains */
+    if (peer->stopped) {
+        if (peer->connection != NULL) {
+            tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "the client has given up");
+        }
+    } else if (tf_dialler_has_sent_hello(d) && !peer->overtime) { /* its key is proved, and one round trip remains */
         peer->overtime = true;
         tf_node_arm(peer->give_up, tf_edge_now() + 2 * tf_stream_rtt(d->dial));
     } else if (!peer->connected) {
@@ -219,6 +224,7 @@ void tf_peer_joined(const tf_dialler *d)
     tf_peer *peer = d->peer;
     set_failure(peer, TF_WAIT_NONE, NULL, "");
     peer->handshakes++;
+    peer->welcomed = true;
     tf_network_warn_of_filters(peer);
     if (d->leg->offer.present && peer->vias == NULL && tf_peer_has_list(peer) && !peer->connection->agreed.resumed) {
         peer->dialler_count = TF_LEGS_MAX;
@@ -289,6 +295,9 @@ void tf_peer_redundancy_lost(tf_leg *leg, tf_route route)
 void tf_peer_carrying(tf_peer *peer)
 {
     tf_peer_event_record event = {.type = TF_EVENT_CONNECTED, .resumed = false};
+    if (peer->stopped) {
+        return;
+    }
     peer->connected = true;
     tf_os->event_del(peer->give_up);
     tf_peer_push_event(peer, &event);
@@ -296,8 +305,8 @@ void tf_peer_carrying(tf_peer *peer)
 
 void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 {
-    bool final = code_is_refusal(peer, code) && stops_when_refused(peer);
-    if (peer->connected) {
+    bool final = !peer->stopped && code_is_refusal(peer, code) && stops_when_refused(peer);
+    if (peer->connected && !peer->stopped) {
         tf_peer_push_failure(peer, TF_EVENT_DISCONNECTED, TF_ERR_CLOSED, why);
     }
     tf_peer_keep_stats(peer);
@@ -324,7 +333,7 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
 {
     tf_peer *peer = node->peers;
-    while (peer != NULL && !tf_node_id_eq(&peer->uri.node, id)) {
+    while (peer != NULL && (peer->closed || !tf_node_id_eq(&peer->uri.node, id))) {
         peer = peer->next;
     }
     return peer;
@@ -420,19 +429,17 @@ tf_err tf_peer_start_dialling(tf_peer *peer)
 }
 
 /* A HELLO that arrives after the session has closed starts a new one, so a CLOSE must follow it on the same stream. */
-void tf_peers_retract_hellos(tf_node *node)
+void tf_peer_retract_hellos(tf_peer *peer, const char *reason)
 {
     uint8_t bytes[TF_CLOSE_REASON_MAX];
     tf_writer w;
-    const tf_frame frame = {.type = TF_FRAME_CLOSE, .u.close = {TF_CLOSE_NORMAL, tf_slice_str(TF_SHUTDOWN_REASON)}};
+    const tf_frame frame = {.type = TF_FRAME_CLOSE, .u.close = {TF_CLOSE_NORMAL, tf_slice_str(reason)}};
     tf_wr_init(&w, bytes, sizeof(bytes));
     TF_ASSERT(tf_frame_write(&w, &frame));
-    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
-            if (tf_dialler_has_sent_hello(d)) {
-                tf_pending_linger(node, &d->dial, tf_slice_of(bytes, tf_wr_len(&w)));
-                tf_dialler_cancel(d);
-            }
+    for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
+        if (tf_dialler_has_sent_hello(d)) {
+            tf_pending_linger(peer->node, &d->dial, tf_slice_of(bytes, tf_wr_len(&w)));
+            tf_dialler_cancel(d);
         }
     }
 }
@@ -442,9 +449,16 @@ void tf_peer_stop_dialling(tf_peer *peer)
     tf_peer_host_stop(&peer->host);
     tf_peer_host_stop(&peer->datagram_host);
     tf_event_free(peer->give_up);
+    tf_circuit_ends_forget(peer->node, peer);
     tf_free(peer->node->mem, peer->vias, sizeof(*peer->vias));
     tf_failover_free(peer);
     for (size_t i = 0; i < TF_LEGS_MAX; i++) {
         tf_dialler_free(&peer->diallers[i]);
     }
+    memset(peer->diallers, 0, sizeof(peer->diallers));
+    peer->diallers[0].peer = peer;
+    peer->give_up = NULL;
+    peer->vias = NULL;
+    peer->failover = NULL;
+    peer->dialler_count = 0;
 }
