@@ -11,8 +11,9 @@
  * Basic types come first in the installed header. The node API starts at the heading "Nodes".
  *
  * Ownership
- *   The caller frees identities, logs and nodes. An identity and a log must outlive the nodes that use them. Peers and
- *   channel handles belong to their node and are freed with it. All other arguments are copied. The slices and
+ *   The caller frees identities, logs and nodes. An identity and a log must outlive the nodes that use them. Peers, channel
+ *   handles and subscriptions can be freed at any time, and otherwise are freed with their node. No event names a freed
+ *   handle. All other arguments are copied. The slices and
  *   references in an event are valid until the next tf_node_next_event, tf_node_run, tf_node_timeout or tf_node_free.
  *   Zero-initialize option structs: 0 selects the default.
  *
@@ -55,6 +56,7 @@ struct event_base;
 typedef struct tf_node tf_node;
 typedef struct tf_peer tf_peer;                   /* a node that this node dials, across all its sessions */
 typedef struct tf_remote tf_remote;               /* a channel of a peer */
+typedef struct tf_sub tf_sub;                     /* a subscription to a channel or pattern of a peer */
 typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 
 typedef struct tf_node_limits {
@@ -201,12 +203,19 @@ typedef struct tf_connect_options {
 /* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
  * names this node, a peer that is already dialled, or an invalid binding.
  *
+ * After TF_EVENT_CONNECT_FAILED, unanswered sends and queries are refused with the code "unreachable" or "unauthorized",
+ * or "unknown" for a send that may be stored, and new ones return TF_ERR_CLOSED. Connecting again returns the same peer,
+ * whose handles, subscriptions and published names continue.
+ *
  * With or= in the URI, the peer is whichever of those relays is in use. A move to another one looks like a restart:
  * TF_EVENT_DISCONNECTED, then TF_EVENT_CONNECTED, and sends and subscriptions continue. The peer counts as refusing
  * only when every relay does. A relay with another store is skipped, and reported at once to `waiting` as
  * TF_WAIT_WRONG_HOST with the code "other_store". TF_ERR_USAGE: or= with an exclusive node, or with `relay`. */
 TF_MUST_CHECK tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options,
                                      tf_peer **out);
+/* Closes the session and frees the peer with its handles and subscriptions. Each send and query still gets its event, with
+ * `name` set instead of `peer` and `channel`. Unanswered ones are refused with the code "closed" or "unknown". */
+void tf_peer_free(tf_peer *peer);
 /* With or=, the id changes when the peer moves to another relay. */
 const tf_node_id *tf_peer_id(const tf_peer *peer);
 /* Tells why the node is waiting for the peer. False: it is not. Calls to objects do not count as waiting. The slices
@@ -215,10 +224,14 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out);
 
 /* Opens a channel, creating it if necessary. The peer need not be connected yet. A name has 1 to TF_CHANNEL_NAME_MAX
  * characters from A-Z a-z 0-9 . _ : ~ - /. TF_ERR_LIMIT_ITEMS: 1024 channels are open. If the peer refuses the
- * channel, later requests on the handle return TF_ERR_CLOSED. */
+ * channel, later requests on the handle return TF_ERR_CLOSED. Opening a name again returns the same handle, and asks the
+ * peer again if it has refused, sealed or deleted the channel. */
 TF_MUST_CHECK tf_err tf_remote_open(tf_peer *peer, tf_slice name, tf_remote **out);
 /* Like tf_remote_open, but a missing channel yields TF_EVENT_CHANNEL_REFUSED with the code "channel_not_found". */
 TF_MUST_CHECK tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out);
+/* Releases one tf_remote_open or tf_remote_find. The last release ends the handle's subscription. Queued sends and queries
+ * still complete; their events have `name` set instead of `channel`. */
+void tf_remote_free(tf_remote *channel);
 tf_slice tf_remote_name(const tf_remote *channel);
 
 typedef struct tf_remote_send_args {
@@ -263,11 +276,28 @@ TF_MUST_CHECK tf_err tf_remote_subscribe_durable(tf_remote *channel, tf_start st
  * existing channels are known, and TF_EVENT_CHANNEL_REFUSED if no more can be added. TF_ERR_LIMIT_ITEMS: 64 patterns. */
 TF_MUST_CHECK tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value,
                                        tf_slice durable);
+/* Ends the handle's subscription and discards its events. Confirmations are still sent if the peer is connected. The
+ * handle can subscribe again at once. */
+void tf_remote_unsubscribe(tf_remote *channel);
+/* The same for every tf_peer_subscribe with this pattern. Frees its handles, except those that the program has opened. */
+void tf_peer_unsubscribe(tf_peer *peer, tf_slice pattern);
 /* Moves the stored position past seq, which must have been pulled or skipped by a gap. TF_EVENT_CONFIRMED reports
  * when the position is durable. */
 TF_MUST_CHECK tf_err tf_remote_confirm(tf_remote *channel, uint64_t seq);
 /* True while a confirmed position is not known to be durable. */
 bool tf_remote_is_confirming(const tf_remote *channel);
+
+/* Subscriptions with handles of their own may overlap, and each has its own position. Their events have `cookie` and `name`
+ * set instead of `channel`. The name is that of the channel, or the pattern in events of the pattern itself. */
+
+/* Like tf_remote_unsubscribe. */
+void tf_sub_free(tf_sub *sub);
+void tf_sub_set_cookie(tf_sub *sub, uint64_t cookie);
+/* While it is paused, its messages, gaps and TF_EVENT_ENDED wait, first in the node and then at the peer. */
+void tf_sub_pause(tf_sub *sub, bool paused);
+/* Like tf_remote_confirm; `channel` is the event's `name`. TF_ERR_CLOSED: that channel's subscription has ended. */
+TF_MUST_CHECK tf_err tf_sub_confirm(tf_sub *sub, tf_slice channel, uint64_t seq);
+bool tf_sub_is_confirming(const tf_sub *sub);
 
 /* Each query below yields one TF_EVENT_ANSWER with its cookie. TF_ERR_AGAIN: 64 queries are pending. */
 
@@ -292,6 +322,8 @@ TF_MUST_CHECK tf_err tf_remote_ask_forget_keys(tf_remote *channel, uint64_t age_
 TF_MUST_CHECK tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie);
 
 /* Permanently closes the channel to all senders, after the queued sends. TF_EVENT_CLOSED follows. */
+TF_MUST_CHECK tf_err tf_remote_seal(tf_remote *channel);
+/* Deprecated name of tf_remote_seal. To release a handle, use tf_remote_free. */
 TF_MUST_CHECK tf_err tf_remote_close(tf_remote *channel);
 
 /* -- Channels of this node ----------------------------------------------------------------------------------------- */
@@ -310,13 +342,16 @@ TF_MUST_CHECK tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_
 /* Frees a handle before its node, discarding its events. Sends that are not acked yet may or may not be stored. */
 void tf_local_free(tf_local_channel *local);
 
-/* These work like their tf_remote_ counterparts, except that a subscription always receives the handle's own sends. */
+/* These work like their tf_remote_ counterparts, except that a subscription receives the handle's own sends. */
 TF_MUST_CHECK tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send);
 TF_MUST_CHECK tf_err tf_local_subscribe(tf_local_channel *local, tf_start start, uint64_t value);
 TF_MUST_CHECK tf_err tf_local_subscribe_durable(tf_local_channel *local, tf_start start, uint64_t value, tf_slice name);
+void tf_local_unsubscribe(tf_local_channel *local);
 TF_MUST_CHECK tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq);
 TF_MUST_CHECK tf_err tf_local_ask_read(tf_local_channel *local, uint64_t from, uint64_t to, uint64_t cookie);
 size_t tf_local_unacked(const tf_local_channel *local);
+/* Without echo, the handle's subscription skips every message whose sender is the handle's origin. */
+void tf_local_set_echo(tf_local_channel *local, bool echo);
 
 /* -- Objects and promises ------------------------------------------------------------------------------------------ */
 
@@ -467,7 +502,7 @@ typedef enum tf_node_event_type {
     TF_EVENT_ENDED,           /* the subscription ended. text; code: "taken_over", "forbidden" or "deleted" */
     TF_EVENT_CONFIRMED,       /* seq: the position is durable up to this message */
     TF_EVENT_CHANNEL_REFUSED, /* code, text. An open, subscribe, confirm or close was refused */
-    TF_EVENT_CLOSED,          /* tf_remote_close has completed */
+    TF_EVENT_CLOSED,          /* tf_remote_seal has completed */
     TF_EVENT_ANSWER,          /* cookie, asked; data (decode with tf_result_*_read), or code and text */
     TF_EVENT_ROOM,            /* the send queue has room again */
     TF_EVENT_SETTLED,         /* local (no longer held), resolution; object, or data and refs */
