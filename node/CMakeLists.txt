@@ -27,6 +27,7 @@ tf_library(tf_node
         sys/log.c
         sys/log_queue.c
         sys/mem_cache.c
+        sys/moment.c
         sys/name_servers.c
         sys/quantity.c
         sys/resolve.c
