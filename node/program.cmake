@@ -16,6 +16,7 @@ tf_library(tf_app
     SOURCES
         admin/access.c
         admin/admin.c
+        admin/front.c
         admin/metrics.c
         admin/metrics_node.c
         admin/ref_line.c
@@ -32,6 +33,15 @@ tf_library(tf_app
         config/config_value.c
         config/config_warn.c
         config/secret.c
+        front/front.c
+        front/join.c
+        front/join_sends.c
+        front/json.c
+        front/token.c
+        front/token_key.c
+        front/token_note.c
+        front/token_secret.c
+        front/users.c
         http/base64.c
         http/http.c
         http/server.c
@@ -53,7 +63,11 @@ tf_library(tf_app
         ${TF_LIB_http_parser}
 )
 
-include(gateway/gateway.cmake)
+# A front end with a library of its own adds it to tf_fronts.
+file(GLOB front_files CONFIGURE_DEPENDS */front.cmake)
+foreach(file ${front_files})
+    include(${file})
+endforeach()
 include(store/postgres/postgres.cmake)
 
 tf_library(tf_cli SOURCES cli/output.c cli/ping_report.c cli/report.c cli/serve_child.c cli/stats.c LINK tf_app)
@@ -87,8 +101,8 @@ tf_program(twofold
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c
-        cli/relay_admin.c
         cli/relay_flags.c
+        cli/relay_fronts.c
         cli/relay_notify.c
         cli/relay_policy.c
         cli/relay_store.c
@@ -104,7 +118,7 @@ tf_program(twofold
         cli/token.c
     LINK
         tf_cli
-        tf_gateway
+        ${tf_fronts}
         tf_postgres
         tf_node
 )

@@ -45,7 +45,7 @@ static bool has_token(tf_slice given, tf_slice token)
 bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, bool needs_token,
                      tf_http_reply *refusal)
 {
-    if (!host_is_allowed(&view->config->hosts, request->host)) {
+    if (!host_is_allowed(&view->host->config->admin.hosts, request->host)) {
         *refusal = tf_http_text("403 Forbidden", "unknown Host; use an IP address, or add the name to [admin] hosts\n");
         return false;
     }

@@ -15,6 +15,8 @@
 
 typedef struct tf_admin tf_admin;
 
+extern const tf_front_kind tf_admin_front;
+
 /* Where what is told comes from. */
 typedef struct tf_admin_source {
     bool (*next_ref)(void *ctx, tf_node_refs_cursor *cursor, tf_node_ref *out); /* as tf_node_refs_next */

@@ -46,15 +46,17 @@ static bool put_relay(struct evbuffer *out, const tf_admin_view *view, const tf_
         {build, "Versions of twofold and OpenSSL, and the kind of store.", 1},
         {"twofold_start_time_seconds", "When the relay started.", (uint64_t)view->started_ms / 1000},
         {"twofold_ready", "Whether /readyz succeeds.", s->ready},
-        {"twofold_config_last_reload_successful", "Whether the last reload succeeded.", !view->reload_failed},
+        {"twofold_config_last_reload_successful", "Whether the last reload succeeded.",
+         !view->host->reloads.last_failed},
         {"twofold_config_last_reload_success_timestamp_seconds", "When the configuration was loaded.",
          (uint64_t)view->loaded_ms / 1000},
-        {"twofold_config_needs_restart", "Whether a changed setting waits for a restart.", view->needs_restart},
-        {"twofold_config_reloads_total{result=\"success\"}", "Reloads.", view->reloads_succeeded},
-        {"twofold_config_reloads_total{result=\"failure\"}", NULL, view->reloads_failed},
-        {"twofold_log_messages_total{level=\"error\"}", "Events logged.", view->events.by_level[TF_LOG_ERROR]},
-        {"twofold_log_messages_total{level=\"warn\"}", NULL, view->events.by_level[TF_LOG_WARN]},
-        {"twofold_log_messages_total{level=\"info\"}", NULL, view->events.by_level[TF_LOG_INFO]},
+        {"twofold_config_needs_restart", "Whether a changed setting waits for a restart.",
+         view->host->reloads.needs_restart},
+        {"twofold_config_reloads_total{result=\"success\"}", "Reloads.", view->host->reloads.succeeded},
+        {"twofold_config_reloads_total{result=\"failure\"}", NULL, view->host->reloads.failed},
+        {"twofold_log_messages_total{level=\"error\"}", "Events logged.", view->host->events->by_level[TF_LOG_ERROR]},
+        {"twofold_log_messages_total{level=\"warn\"}", NULL, view->host->events->by_level[TF_LOG_WARN]},
+        {"twofold_log_messages_total{level=\"info\"}", NULL, view->host->events->by_level[TF_LOG_INFO]},
     };
     return PUT_ALL(out, rows);
 }
@@ -135,7 +137,7 @@ static bool put_mirrors(struct evbuffer *out, const tf_node *node)
 static bool put_channels(struct evbuffer *out, const tf_admin_view *view, bool sizes)
 {
     const char *name = sizes ? "twofold_channel_bytes" : "twofold_channel_last_sequence";
-    const tf_config_list *list = &view->config->channels;
+    const tf_config_list *list = &view->host->config->admin.channels;
     bool ok = tf_metrics_head(out, name, sizes ? "Size of the retained messages." : "Number of the newest message.");
     for (size_t i = 0; ok && i < list->count; i++) {
         tf_channel_row row;
@@ -185,6 +187,5 @@ bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_s
     tf_monitor_summarize(view->node, &summary);
     return put_relay(out, view, &summary) && put_network(out, survey, &summary) &&
            put_messages(out, view->node, &summary) && put_mirrors(out, view->node) && put_channels(out, view, false) &&
-           put_channels(out, view, true) && put_process(out) &&
-           (view->gateway_metrics == NULL || view->gateway_metrics(view->gateway, out));
+           put_channels(out, view, true) && put_process(out) && tf_fronts_metrics(view->host, out);
 }

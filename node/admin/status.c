@@ -131,7 +131,8 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
     for (int i = 0; i < TF_HEALTH_STATES; i++) {
         (void)json_object_set_new(states, tf_health_name((tf_health_state)i), json_integer(INT(survey->states[i])));
     }
-    json_t *config = json_pack("{sb sb}", "reload_failed", view->reload_failed, "needs_restart", view->needs_restart);
+    json_t *config = json_pack("{sb sb}", "reload_failed", view->host->reloads.last_failed, "needs_restart",
+                               view->host->reloads.needs_restart);
     json_t *totals = json_pack("{sI sI sI sI sI}", "accepted", INT(s.hub.accepted), "duplicate", INT(s.hub.duplicates),
                                "refused", INT(s.refused), "delivered", INT(s.hub.delivered), "datagrams_dropped",
                                INT(survey->datagrams_dropped));
@@ -259,7 +260,7 @@ static tf_err put_events(const status *s, struct evbuffer *out)
 {
     bool ok = put_text(out, "],\"events\":[") == TF_ERR_AGAIN;
     const char *line = NULL;
-    for (size_t age = 0; ok && (line = tf_events_get(&s->view->events, age)) != NULL; age++) {
+    for (size_t age = 0; ok && (line = tf_events_get(s->view->host->events, age)) != NULL; age++) {
         ok = evbuffer_add_printf(out, "%s%s", age > 0 ? "," : "", line) > 0;
     }
     return ok && put_text(out, "]}\n") == TF_ERR_AGAIN ? TF_OK : TF_ERR_NOMEM;
@@ -300,10 +301,10 @@ static tf_err put_relay(status *s, struct evbuffer *out)
         put(out, "{", relay_json(s->view, &s->survey), JSON_EMBED) != TF_ERR_AGAIN) {
         return TF_ERR_NOMEM;
     }
-    const tf_admin_view *view = s->view;
-    if (view->gateway != NULL &&
-        put(out, ",\"websocket\":", view->gateway_status(view->gateway, tf_slice_of(s->match, s->match_len), s->limit),
-            0) != TF_ERR_AGAIN) {
+    json_t *fronts = tf_fronts_status(s->view->host, tf_slice_of(s->match, s->match_len), s->limit);
+    if (fronts != NULL && json_object_size(fronts) == 0) {
+        json_decref(fronts);
+    } else if (put(out, ",", fronts, JSON_EMBED) != TF_ERR_AGAIN) {
         return TF_ERR_NOMEM;
     }
     s->part = put_peer;

@@ -4,28 +4,19 @@
 
 #include <jansson.h>
 
-#include "node/config/config.h"
+#include "node/front/front.h"
 #include "node/http/server.h"
 #include "node/monitor/events.h"
 #include "node/monitor/peers.h"
 
 typedef struct tf_admin_view {
-    tf_events events;
+    const tf_front_host *host;
+    tf_node *node; /* the host's */
+    tf_monitor *monitor;
     tf_time started;
     int64_t started_ms; /* this and the next: since 1970 */
     int64_t loaded_ms;
-    uint64_t reloads_succeeded;
-    uint64_t reloads_failed;
-    tf_node *node;
-    tf_monitor *monitor;
-    const struct tf_gateway *gateway; /* NULL: none; the next two are its reports */
-    bool (*gateway_metrics)(const struct tf_gateway *gateway, struct evbuffer *out);
-    json_t *(*gateway_status)(const struct tf_gateway *gateway, tf_slice match, uint64_t limit);
-    const char *data;
-    const tf_config_admin *config;
-    tf_slice token;     /* empty: none is required */
-    bool reload_failed; /* the last one */
-    bool needs_restart;
+    tf_slice token; /* empty: none is required */
 } tf_admin_view;
 
 /* Checks the Host header of a request that came by TCP, and its token if it needs one. */

@@ -3,19 +3,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <openssl/ssl.h>
-
-#include "node/cli/cli.h"
+#include "node/cli/relay.h"
 #include "node/cli/report.h"
-#include "node/config/secret.h"
-#include "node/gateway/token.h"
-#include "node/http/socket.h"
 #include "node/store/postgres/postgres.h"
 
 typedef struct checker {
-    const char *path;
     tf_config *config;
-    tf_config_errors errors;
+    tf_findings found;
 } checker;
 
 static const tf_option options[] = {
@@ -29,15 +23,6 @@ const tf_option *tf_check_options(void)
     return options;
 }
 
-/* Used only for a file that has parsed, so the list has room. */
-static void add_error(checker *c, const char *key, char why[TF_WHY_MAX])
-{
-    TF_ASSERT(c->errors.count < TF_CONFIG_ERRORS_MAX);
-    (void)tf_withhold_secrets(why, true);
-    (void)snprintf(c->errors.list[c->errors.count++].text, TF_CONFIG_TEXT_MAX, "%.160s: %.30s: %.310s", c->path, key,
-                   why);
-}
-
 static bool is_missing(const char *path)
 {
     return access(path, F_OK) != 0 && errno == ENOENT;
@@ -49,11 +34,11 @@ static void check_data(checker *c)
     char why[TF_WHY_MAX];
     if (stat(c->config->data, &status) == 0 ? !S_ISDIR(status.st_mode) : errno == ENOTDIR) {
         (void)tf_why(why, "%s is not a directory", c->config->data);
-        add_error(c, "[node] data", why);
+        tf_findings_error(&c->found, "[node] data", why);
     }
     if (c->config->store.kind == TF_CONFIG_STORE_POSTGRES &&
         tf_postgres_check_url(c->config->store.url, why) != TF_OK) {
-        add_error(c, "[store] url", why);
+        tf_findings_error(&c->found, "[store] url", why);
     }
 }
 
@@ -70,51 +55,15 @@ static void check_identity(checker *c)
         return;
     }
     if (tf_keyfile_load(&identity, path, why) != TF_OK) {
-        add_error(c, "[node] key", why);
+        tf_findings_error(&c->found, "[node] key", why);
         return;
     }
     const tf_config_peer *self = tf_config_find_peer(config, tf_identity_node_id(identity));
     if (self != NULL && self->has_uri) {
         (void)tf_why(why, "peer \"%s\" has this relay's own key, so it cannot be dialled", self->name);
-        add_error(c, "[peer] uri", why);
+        tf_findings_error(&c->found, "[peer] uri", why);
     }
     tf_identity_free(identity);
-}
-
-static void check_secret(checker *c, const char *key, const char *path, bool is_created_if_missing)
-{
-    char why[TF_WHY_MAX];
-    tf_token_secret secret;
-    if (!(is_created_if_missing && is_missing(path)) && tf_token_secret_load(&secret, path, false, why) != TF_OK) {
-        add_error(c, key, why);
-    }
-    tf_wipe(&secret, sizeof(secret));
-}
-
-static void check_gateway(checker *c)
-{
-    const tf_config_gateway *gateway = &c->config->gateway;
-    char why[TF_WHY_MAX];
-    for (size_t i = 0; i < gateway->token_secrets.count; i++) {
-        check_secret(c, "[gateway] token_secret", gateway->token_secrets.items[i], i == 0);
-    }
-    tf_token_keys keys = {0};
-    if (tf_token_keys_load(&keys, &gateway->token_keys, why) != TF_OK) {
-        add_error(c, "[gateway] token_key", why);
-    }
-    tf_token_keys_clear(&keys);
-    if (gateway->tls_cert[0] != '\0') {
-        SSL_CTX *tls = tf_socket_tls_new(gateway->tls_cert, gateway->tls_key, why);
-        if (tls == NULL) {
-            add_error(c, "[websocket] tls_cert, tls_key", why);
-        }
-        const char *problem = tls == NULL ? NULL : tf_socket_tls_problem(tls, tf_edge_wall_ms());
-        if (problem != NULL && c->errors.warning_count++ < TF_CONFIG_ERRORS_MAX) {
-            (void)snprintf(c->errors.warnings[c->errors.warning_count - 1], TF_CONFIG_TEXT_MAX,
-                           "%.200s: warning: [websocket] tls_cert: %s", c->path, problem);
-        }
-        SSL_CTX_free(tls);
-    }
 }
 
 static void print_line(void *file, const char *line)
@@ -125,7 +74,7 @@ static void print_line(void *file, const char *line)
 
 static json_t *report_of(const checker *c)
 {
-    const tf_config_errors *errors = &c->errors;
+    const tf_config_errors *errors = &c->found.errors;
     json_t *findings = json_array();
     for (size_t i = 0; i < errors->count; i++) {
         tf_report_append(findings,
@@ -136,31 +85,28 @@ static json_t *report_of(const checker *c)
         tf_report_append(findings, TF_OBJECT(tf_field_str("level", "warning"),
                                              tf_field_bytes("text", tf_slice_str(errors->warnings[i]))));
     }
-    return TF_REPORT(tf_field_str("_path", c->path), tf_field_bool("valid", errors->count == 0),
+    return TF_REPORT(tf_field_str("_path", c->found.path), tf_field_bool("valid", errors->count == 0),
                      tf_field_uint("error_count", errors->count + errors->more),
                      tf_field_uint("warning_count", errors->warning_count), tf_field_json("findings", findings));
 }
 
 static int check(checker *c, bool json)
 {
-    tf_err err = tf_config_load(&c->config, c->path, &c->errors);
+    tf_err err = tf_config_load(&c->config, c->found.path, &c->found.errors);
     if (err == TF_OK) {
         check_data(c);
         check_identity(c);
-        check_gateway(c);
-        if (c->config->admin.token_file[0] != '\0') {
-            check_secret(c, "[admin] token_file", c->config->admin.token_file, true);
-        }
+        tf_fronts_check(tf_relay_fronts, c->config, &c->found);
         tf_config_free(c->config);
     } else if (err != TF_ERR_USAGE) {
         tf_complain("check", "%s", tf_err_text(err));
         return TF_EXIT_INTERNAL;
     }
     if (!json) {
-        tf_config_report(&c->errors, print_line, stderr);
+        tf_config_report(&c->found.errors, print_line, stderr);
     }
     tf_report_print(stdout, report_of(c), json, "[valid?{_path}: ok\n]");
-    return tf_out_finish("check", c->errors.count == 0 ? TF_EXIT_OK : TF_EXIT_CONFIG);
+    return tf_out_finish("check", c->found.errors.count == 0 ? TF_EXIT_OK : TF_EXIT_CONFIG);
 }
 
 int tf_cmd_check(int argc, char **argv)
@@ -171,7 +117,7 @@ int tf_cmd_check(int argc, char **argv)
     tf_options_init(&o, "check", options, argc, argv);
     for (int index; (index = tf_options_next(&o)) >= 0;) {
         if (options[index].letter == 'c') {
-            c.path = o.value;
+            c.found.path = o.value;
         } else {
             json = true;
         }
@@ -179,7 +125,7 @@ int tf_cmd_check(int argc, char **argv)
     if (o.failed) {
         return TF_EXIT_USAGE;
     }
-    if (c.path == NULL || o.operand_count > 0) {
+    if (c.found.path == NULL || o.operand_count > 0) {
         return tf_usage("check", "name the configuration file with -c FILE; for a store, use `twofold store check`");
     }
     return check(&c, json);

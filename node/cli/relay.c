@@ -6,14 +6,12 @@
 
 #include <event2/event.h>
 
+#include "node/admin/view.h"
 #include "node/cli/relay.h"
-#include "node/cli/relay_admin.h"
 #include "node/cli/relay_store.h"
 #include "node/config/secret.h"
-#include "node/gateway/gateway.h"
 #include "node/runtime/node_dials.h"
 #include "node/sys/edge_mem.h"
-#include "node/tunnel/tcp_service.h"
 #include "proto/limits.h"
 
 #define RELAY_LISTEN_DEFAULT "127.0.0.1:7420"
@@ -22,7 +20,6 @@
 
 typedef struct relay {
     tf_relay_flags flags;
-    tf_tcp_services *tunnel;
     char data[TF_PATH_MAX];
     char store[TF_PATH_MAX + 8]; /* its directory */
     tf_config *config;
@@ -31,8 +28,8 @@ typedef struct relay {
     tf_log *log;
     tf_node *node;
     tf_relay_store database;
-    tf_relay_admin admin;
-    tf_gateway *gateway; /* NULL: no address is set */
+    tf_events events;
+    tf_front_host host;
     struct event *signals[3];
     unsigned stops; /* TERM and INT so far */
     bool interrupted;
@@ -108,24 +105,16 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
     return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
 }
 
-static void on_pipe(void *user, tf_pipe *pipe)
-{
-    const relay *r = user;
-    const tf_config_service *service = tf_config_find_service(r->config, tf_pipe_get_info(pipe).service);
-    if (service != NULL) {
-        tf_tcp_services_connect(r->tunnel, pipe, &service->address);
-    } else {
-        tf_pipe_free(pipe);
-    }
-}
-
 static tf_node_grant *grants_of(const tf_config *config)
 {
     tf_node_grant *grants = calloc(config->peer_count + 1, sizeof(*grants));
     for (size_t i = 0; grants != NULL && i < config->peer_count; i++) {
         const tf_config_peer *peer = &config->peers[i];
-        grants[i] = (tf_node_grant){
-            .id = peer->key, .relay = peer->relay, .standby = peer->standby, .always = peer->always, .name = peer->name};
+        grants[i] = (tf_node_grant){.id = peer->key,
+                                    .relay = peer->relay,
+                                    .standby = peer->standby,
+                                    .always = peer->always,
+                                    .name = peer->name};
         grants[i].transit = peer->transit;
         grants[i].limited = peer->join && !peer->allowed;
     }
@@ -243,35 +232,34 @@ static bool watch_signals(relay *r)
     return true;
 }
 
-static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
-{
-    tf_token_secret token;
-    tf_node_grant *grants = grants_of(config);
-    tf_node_dials dials = {0};
-    tf_err err = grants == NULL ? TF_ERR_NOMEM : dials_of(r, config, &dials, why);
-    err = err == TF_OK ? tf_relay_admin_read_token(&r->admin, config, &token, why) : err;
-    memcpy(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
-    err = err == TF_OK && r->gateway != NULL ? tf_gateway_reload(r->gateway, config, why) : err;
-    err = err == TF_OK ? tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) : err;
-    err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
-    err = err == TF_OK ? tf_relay_set_services(r->node, config, (tf_pipe_handler){on_pipe, r}) : err;
-    if (err == TF_OK && (err = tf_node_set_dials(r->node, &dials)) != TF_OK) {
-        tf_err ignored = tf_monitor_configure(r->admin.view.monitor); /* it must forget the peers that were freed */
-        (void)ignored;
-    }
-    err = err == TF_OK ? tf_relay_admin_apply(&r->admin, config, &token) : err;
-    tf_wipe(&token, sizeof(token));
-    free(dials.list);
-    free(grants);
-    return err;
-}
-
 static void replace_config(relay *r, tf_config *config)
 {
     if (r->config != r->first_config) {
         tf_config_free(r->config);
     }
-    r->config = config;
+    r->host.config = r->config = config;
+}
+
+/* Takes the configuration. All that can be wrong with it is found before anything changes. */
+static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_node_grant *grants = grants_of(config);
+    tf_node_dials dials = {0};
+    memcpy(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
+    tf_err err = grants == NULL ? TF_ERR_NOMEM : dials_of(r, config, &dials, why);
+    err = err == TF_OK ? tf_fronts_prepare(&r->host, config, why) : err;
+    err = err == TF_OK ? tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) : err;
+    err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
+    err = err == TF_OK ? tf_node_set_dials(r->node, &dials) : err;
+    free(dials.list);
+    free(grants);
+    if (err == TF_OK) {
+        replace_config(r, config);
+    } else {
+        tf_config_free(config);
+    }
+    tf_err fronts_err = tf_fronts_reload(&r->host, err == TF_OK);
+    return err != TF_OK ? err : fronts_err;
 }
 
 /* What a reload cannot change is said; everything else is applied, or (a bad file) nothing. */
@@ -290,13 +278,11 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
         TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", why));
         collect_line(messages, why);
         (void)json_array_clear(pending);
-        tf_config_free(config);
         return false;
     }
     tf_log_set(r->log, config->log_level, config->log_format);
     TF_LOG(r->log, TF_LOG_INFO, "reloaded", NULL, tf_log_uint("peers", config->peer_count),
            tf_log_uint("channel_sections", config->channel_count), tf_log_bool("needs_restart", restart));
-    replace_config(r, config);
     return true;
 }
 
@@ -311,7 +297,11 @@ static json_t *do_reload(void *ctx)
         tf_relay_notify_reloading();
     }
     bool ok = try_reload(r, messages, pending);
-    tf_relay_admin_count_reload(&r->admin, ok, json_array_size(pending) > 0);
+    tf_reloads *reloads = &r->host.reloads;
+    reloads->succeeded += ok;
+    reloads->failed += !ok;
+    reloads->last_failed = !ok;
+    reloads->needs_restart = ok ? json_array_size(pending) > 0 : reloads->needs_restart;
     if (r->stops == 0) {
         tf_relay_notify(ok ? RELAY_READY : RELAY_READY " with the previous configuration: the reload failed");
     }
@@ -340,8 +330,6 @@ static tf_err make_node(relay *r, char why[TF_WHY_MAX])
     }
     free(grants);
     tf_relay_default_realm(r->config, &r->database, r->identity);
-    err = err == TF_OK ? tf_tcp_services_new(&r->tunnel, r->node, r->log) : err;
-    err = err == TF_OK ? tf_relay_set_services(r->node, r->config, (tf_pipe_handler){on_pipe, r}) : err;
     return err == TF_OK ? tf_relay_set_policies(r->node, r->config) : err;
 }
 
@@ -362,22 +350,23 @@ static int open_listeners(relay *r)
     return TF_EXIT_OK;
 }
 
-static int start_gateway(relay *r)
+static int start_fronts(relay *r)
 {
     char why[TF_WHY_MAX];
-    const tf_config_list *addresses =
-        &TF_CONFIG_CHOOSE(r->config, &r->flags.settings, gateway.addresses)->gateway.addresses;
-    if (addresses->count > 0 && tf_gateway_new(&r->gateway, r->node, r->log, r->config, r->data, why) != TF_OK) {
-        tf_complain("relay", "%s", why);
-        return TF_EXIT_CONFIG;
+    r->host = (tf_front_host){.node = r->node,
+                              .log = r->log,
+                              .events = &r->events,
+                              .data = r->data,
+                              .config = r->config,
+                              .flags = &r->flags.settings,
+                              .reload = do_reload,
+                              .relay = r};
+    tf_err err = tf_fronts_start(&r->host, tf_relay_fronts, why);
+    if (err == TF_OK) {
+        return TF_EXIT_OK;
     }
-    for (size_t i = 0; i < addresses->count; i++) {
-        if (tf_gateway_listen(r->gateway, addresses->items[i], why) != TF_OK) {
-            tf_complain("relay", "%s", why);
-            return TF_EXIT_NEGATIVE;
-        }
-    }
-    return TF_EXIT_OK;
+    tf_complain("relay", "%s", why);
+    return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : err == TF_ERR_IO ? TF_EXIT_NEGATIVE : TF_EXIT_INTERNAL;
 }
 
 static int dial_peers(relay *r)
@@ -426,10 +415,10 @@ static void serve(relay *r)
             tf_log_event(r->log, TF_LOG_INFO, "draining", NULL);
             tf_relay_notify("STOPPING=1\nSTATUS=Draining");
             tf_node_drain(r->node);
-            tf_gateway_drain(r->gateway);
+            tf_fronts_drain(&r->host);
             end = tf_time_add(now, RELAY_DRAIN_LIMIT);
         }
-        if (end != TF_NEVER && (now >= end || (tf_node_is_drained(r->node) && tf_gateway_is_drained(r->gateway)))) {
+        if (end != TF_NEVER && (now >= end || (tf_node_is_drained(r->node) && tf_fronts_are_drained(&r->host)))) {
             break;
         }
         tf_node_run(r->node, end == TF_NEVER ? TF_NEVER : tf_time_min(end - now, 100 * TF_MS));
@@ -462,7 +451,7 @@ static void allow_descriptors(const relay *r)
 static int start(relay *r)
 {
     tf_log_config log = {.fd = STDERR_FILENO, .priorities = tf_log_is_journal(STDERR_FILENO)};
-    bool logs = tf_log_new(&r->log, &log) == TF_OK && tf_events_open(&r->admin.view.events, r->log) == TF_OK;
+    bool logs = tf_log_new(&r->log, &log) == TF_OK && tf_events_open(&r->events, r->log) == TF_OK;
     int code = logs ? load_config(r, &r->config, NULL) : TF_EXIT_INTERNAL;
     r->first_config = r->config;
     if (code == TF_EXIT_OK) {
@@ -480,21 +469,8 @@ static int start(relay *r)
         allow_descriptors(r);
         code = watch_signals(r) ? open_listeners(r) : TF_EXIT_INTERNAL;
     }
-    if (code == TF_EXIT_OK) {
-        code = start_gateway(r);
-    }
-    if (code == TF_EXIT_OK) {
-        code = dial_peers(r);
-    }
-    if (code == TF_EXIT_OK) {
-        r->admin.addresses = &TF_CONFIG_CHOOSE(r->config, &r->flags.settings, admin.addresses)->admin.addresses;
-        r->admin.view.node = r->node;
-        r->admin.view.data = r->data;
-        r->admin.view.gateway = r->gateway;
-        r->admin.view.gateway_metrics = tf_gateway_metrics;
-        r->admin.view.gateway_status = tf_gateway_status;
-        code = tf_relay_admin_start(&r->admin, r->log, r->config, do_reload, r);
-    }
+    code = code == TF_EXIT_OK ? dial_peers(r) : code;
+    code = code == TF_EXIT_OK ? start_fronts(r) : code;
     return code == TF_EXIT_OK ? print_uri(r) : code;
 }
 
@@ -513,9 +489,8 @@ int tf_cmd_relay(int argc, char **argv)
             event_free(r.signals[i]);
         }
     }
-    tf_gateway_free(r.gateway);
-    tf_relay_admin_stop(&r.admin);
-    tf_tcp_services_free(r.tunnel);
+    tf_fronts_free(&r.host);
+    tf_events_close(&r.events);
     tf_node_free(r.node);
     tf_postgres_close(&r.database.shared);
     tf_log_free(r.log);

@@ -3,7 +3,7 @@
 #define TF_NODE_CLI_RELAY_H
 
 #include "node/cli/cli.h"
-#include "node/config/config_keys.h"
+#include "node/front/front.h"
 
 #define TF_RELAY_REPEATS_MAX 64u /* of --join and --allow */
 
@@ -20,12 +20,14 @@ typedef struct tf_relay_flags {
     bool print_uri;
 } tf_relay_flags;
 
+/* Ends with NULL. */
+extern const tf_front_kind *const tf_relay_fronts[];
+
 /* Fills zeroed flags. Returns an exit code. */
 int tf_relay_parse_flags(tf_relay_flags *flags, int argc, char **argv);
 
 /* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
-TF_MUST_CHECK tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_handler handler);
 
 /* Sends a state to the service manager, as sd_notify(3) does. Without one it does nothing. */
 void tf_relay_notify(const char *state);

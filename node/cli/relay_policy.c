@@ -1,25 +1,12 @@
-/* The [channel] and [service] sections of a relay's configuration, as the node takes them. */
+/* The [channel] sections of a relay's configuration, as the node takes them. */
 #include "node/cli/relay.h"
 
 #include <stdlib.h>
 
-#include "node/gateway/token.h"
+#include "node/front/users.h"
 
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
-
-/* Whose keys the names mean; they are put into *keys, which moves on. */
-static tf_hub_access access_of(const tf_config *config, const tf_config_access *access, tf_node_id **keys)
-{
-    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->count + access->users.count};
-    for (size_t i = 0; i < access->count; i++) {
-        *(*keys)++ = config->peers[access->peers[i]].key;
-    }
-    for (size_t i = 0; i < access->users.count; i++) {
-        *(*keys)++ = tf_user_id(config->gateway.realm, false, tf_slice_str(access->users.items[i]));
-    }
-    return out;
-}
 
 static size_t count_names(const tf_config *config)
 {
@@ -95,8 +82,8 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
                                        .max_bytes = channel->max_bytes,
                                        .max_count = channel->max_count,
                                        .dedup_age_ms = dedup_age_of(config, channel) / TF_MS};
-        list[count].rule.read = access_of(config, &channel->read, &at);
-        list[count++].rule.write = access_of(config, &channel->write, &at);
+        list[count].rule.read = tf_access_of(config, &channel->read, &at);
+        list[count++].rule.write = tf_access_of(config, &channel->write, &at);
     }
     err = tf_node_set_policies(node, &(tf_node_policies){.list = list,
                                                          .count = count,
@@ -111,29 +98,4 @@ out:
     free(list);
     free(keys);
     return err == TF_OK ? set_homes(node, config) : err;
-}
-
-tf_err tf_relay_set_services(tf_node *node, const tf_config *config, tf_pipe_handler handler)
-{
-    tf_node_service list[TF_CONFIG_SERVICES_MAX] = {0};
-    size_t names = 0;
-    for (size_t i = 0; i < config->service_count; i++) {
-        names += config->services[i].allow.count;
-    }
-    tf_node_id *keys = calloc(names + 1, sizeof(*keys));
-    tf_node_id *at = keys;
-    if (keys == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    for (size_t i = 0; i < config->service_count; i++) {
-        const tf_config_service *service = &config->services[i];
-        list[i] = (tf_node_service){tf_slice_str(service->name), access_of(config, &service->allow, &at), handler,
-                                    service->udp};
-    }
-    tf_err err = tf_node_set_services(node, list, config->service_count);
-    for (size_t i = 0; err == TF_OK && i < config->service_count; i++) {
-        err = tf_node_set_service_priority(node, list[i].name, config->services[i].priority);
-    }
-    free(keys);
-    return err;
 }

@@ -1,5 +1,5 @@
 /* token: prints a token for a user of the WebSocket gateway. */
-#include "node/gateway/token.h"
+#include "node/front/token.h"
 
 #include <sys/fsuid.h>
 #include <unistd.h>

@@ -7,19 +7,14 @@
 
 #define ENVELOPE_MAX 128u /* of a Phoenix push, without its address and messages */
 
-static bool is_from(const tf_gateway *gateway, const tf_activity *activity, bool is_guest, tf_slice name)
-{
-    tf_node_id id = tf_user_id(gateway->realm, is_guest, name);
-    return tf_node_id_eq(&id, &activity->sender);
-}
-
 /* Any peer can write any meta, so the name counts only if it hashes to the origin. */
 static json_t *sender_of(const tf_gateway *gateway, const tf_activity *activity, const json_t *meta, bool *is_guest)
 {
     char node[TF_NODE_ID_TEXT_LEN + 1];
     tf_slice name = tf_json_slice(tf_json_get(meta, "user"));
-    bool is_user = tf_user_name_is_valid(name) && is_from(gateway, activity, false, name);
-    *is_guest = !is_user && tf_user_name_is_valid(name) && is_from(gateway, activity, true, name);
+    bool is_user = tf_user_name_is_valid(name) && tf_users_is_id_of(gateway->users, &activity->sender, false, name);
+    *is_guest =
+        !is_user && tf_user_name_is_valid(name) && tf_users_is_id_of(gateway->users, &activity->sender, true, name);
     tf_node_id_format(&activity->sender, node);
     return json_pack("{so}", "id", tf_json_string(is_user || *is_guest ? name : tf_slice_str(node)));
 }
@@ -64,7 +59,7 @@ static char *encode(const tf_gw_join *join, const tf_activity *activity, tf_gw_f
     json_t *message =
         form == TF_GW_FORM_SET
             ? json_pack("{ss so so so ss so so}", "type", "message", "from", sender, key, content, "timestamp",
-                        iso_time(activity->timestamp_ms), "conversationId", join->name, "channelData",
+                        iso_time(activity->timestamp_ms), "conversationId", join->core.name, "channelData",
                         metadata != NULL ? json_incref(metadata) : json_object(), "attachments",
                         attachments != NULL ? json_incref(attachments) : json_array())
             : json_pack("{ss sI so* ss so s{so sO*} sO*}", "type", is_text ? "text" : "binary", "timestamp",
@@ -91,11 +86,14 @@ void tf_gw_encoded_clear(tf_gw_encoded *encoded)
 static const char *encode_once(const tf_gw_join *join, const tf_activity *activity)
 {
     tf_gw_encoded *last = &join->conn->gateway->encoded;
-    tf_gw_form form = tf_node_id_eq(&activity->sender, &join->conn->user->id) ? TF_GW_FORM_OWN : TF_GW_FORM_OTHERS;
+    tf_gw_form form =
+        tf_node_id_eq(&activity->sender, &join->conn->caller.login.user->id) ? TF_GW_FORM_OWN : TF_GW_FORM_OTHERS;
     form = join->uses_sets ? TF_GW_FORM_SET : form;
-    if (last->channel != join->channel->object.local || last->epoch != activity->epoch || last->seq != activity->seq) {
+    if (last->channel != join->core.channel->object.local || last->epoch != activity->epoch ||
+        last->seq != activity->seq) {
         tf_gw_encoded_clear(last);
-        *last = (tf_gw_encoded){.channel = join->channel->object.local, .epoch = activity->epoch, .seq = activity->seq};
+        *last = (tf_gw_encoded){
+            .channel = join->core.channel->object.local, .epoch = activity->epoch, .seq = activity->seq};
     }
     if (last->forms[form] == NULL) {
         last->forms[form] = encode(join, activity, form);
@@ -103,8 +101,9 @@ static const char *encode_once(const tf_gw_join *join, const tf_activity *activi
     return last->forms[form];
 }
 
-void tf_gw_activity_flush(tf_gw_join *join)
+void tf_gw_activity_flush(tf_join *core)
 {
+    tf_gw_join *join = (tf_gw_join *)core;
     char watermark[TF_GW_WATERMARK_SIZE];
     size_t len = evbuffer_get_length(join->batch);
     if (join->batch_count == 0) {
@@ -114,16 +113,17 @@ void tf_gw_activity_flush(tf_gw_join *join)
                               tf_slice_str("\"activitySet\",{\"activities\":["),
                               tf_slice_of(evbuffer_pullup(join->batch, -1), len - 1), /* without the last comma */
                               tf_slice_str("],\"watermark\":\""),
-                              tf_slice_str(tf_gw_watermark(join->next - 1, watermark)),
+                              tf_slice_str(tf_gw_watermark(join->last, watermark)),
                               tf_slice_str("\",\"has_more\":"),
-                              tf_slice_str(join->next <= join->replay_end ? "true}]" : "false}]")};
+                              tf_slice_str(join->last < core->replay_end ? "true}]" : "false}]")};
     tf_gw_write(join->conn, parts, sizeof(parts) / sizeof(parts[0]));
     (void)evbuffer_drain(join->batch, len);
     join->batch_count = 0;
 }
 
-tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity)
+tf_err tf_gw_activity_deliver(tf_join *core, const tf_activity *activity)
 {
+    tf_gw_join *join = (tf_gw_join *)core;
     const char *text = encode_once(join, activity);
     if (text == NULL) {
         return TF_ERR_NOMEM;
@@ -133,17 +133,17 @@ tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity)
         return TF_ERR_LIMIT_BYTES;
     }
     if (frame + evbuffer_get_length(join->batch) > join->max_frame) {
-        tf_gw_activity_flush(join);
+        tf_gw_activity_flush(core);
     }
     if (join->uses_sets && evbuffer_add_printf(join->batch, "%s,", text) < 0) {
         return TF_ERR_NOMEM;
     }
-    join->next = activity->seq + 1;
+    join->last = activity->seq;
     if (!join->uses_sets) {
         tf_gw_frame_text(join->conn, join, text);
-    } else if (++join->batch_count == TF_GW_REPLAY_BATCH || activity->seq >= join->replay_end ||
+    } else if (++join->batch_count == TF_GW_REPLAY_BATCH || activity->seq >= join->core.replay_end ||
                evbuffer_get_length(join->batch) >= TF_GW_OUTPUT_ROOM) {
-        tf_gw_activity_flush(join);
+        tf_gw_activity_flush(core);
     }
     return TF_OK;
 }

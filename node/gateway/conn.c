@@ -27,8 +27,8 @@ void tf_gw_conn_enter(tf_gw_conn *conn, tf_gw_state state)
 
 void tf_gw_conn_close(tf_gw_conn *conn, uint16_t code, const char *reason)
 {
-    for (tf_gw_join *join = NULL; code != 0 && (join = tf_gw_join_next(conn, join)) != NULL;) {
-        join->state = TF_GW_JOIN_ENDED;
+    if (code != 0) {
+        tf_caller_abandon(&conn->caller);
     }
     if (conn->state == TF_GW_CLOSING) {
         return;
@@ -71,12 +71,7 @@ static void receive(tf_gw_conn *conn, tf_time now)
 
 static bool takes_messages(const tf_gw_conn *conn)
 {
-    for (const tf_gw_join *join = NULL; (join = tf_gw_join_next(conn, join)) != NULL;) {
-        if (join->state != TF_GW_JOIN_READY) {
-            return false;
-        }
-    }
-    return !tf_gw_sends_are_full(conn) && evbuffer_get_length(conn->socket.out) < OUTPUT_MAX;
+    return tf_caller_takes_input(&conn->caller) && evbuffer_get_length(conn->socket.out) < OUTPUT_MAX;
 }
 
 /* G7: the hub does not run between the messages of one read. False: a message has to wait. */
@@ -85,7 +80,7 @@ static bool take_messages(tf_gw_conn *conn)
     tf_slice text;
     bool is_text = false;
     while (conn->ws != NULL && tf_ws_peek(conn->ws, &text, &is_text)) {
-        if (conn->user == NULL && text.len > ANONYMOUS_BYTES) {
+        if (conn->caller.login.user == NULL && text.len > ANONYMOUS_BYTES) {
             break;
         }
         text.len = is_text ? text.len : 0; /* a binary message is never valid JSON */
@@ -104,11 +99,11 @@ static void handle_input(tf_gw_conn *conn)
 {
     bool finished = take_messages(conn);
     conn->paused = conn->state != TF_GW_CLOSING && (!finished || evbuffer_get_length(conn->socket.out) >= OUTPUT_MAX);
-    if (conn->user == NULL && conn->received > ANONYMOUS_BYTES) {
+    if (conn->caller.login.user == NULL && conn->received > ANONYMOUS_BYTES) {
         tf_gw_conn_close(conn, TF_GW_CLOSE_TOO_BIG, "more than 64 KiB before authentication");
     } else if (finished && (conn->socket.input_ended || (conn->ws != NULL && tf_ws_has_ended(conn->ws)))) {
         tf_gw_conn_close(conn, 0, "");
-    } else if (conn->gateway->draining && conn->ws != NULL && conn->submitted == 0) {
+    } else if (conn->gateway->draining && conn->ws != NULL && conn->caller.submitted == 0) {
         char reason[64];
         (void)snprintf(reason, sizeof(reason), "{\"reason\":\"unavailable\",\"retryAfterMs\":%u}",
                        1000 + (unsigned)(tf_rand_u64(tf_edge_rand()) % 5000));
@@ -120,7 +115,7 @@ static void handle_input(tf_gw_conn *conn)
 static tf_time keep_alive(tf_gw_conn *conn, tf_time now)
 {
     tf_gw_join *join = conn->is_phoenix ? NULL : tf_gw_join_next(conn, NULL);
-    bool has_heartbeat = join != NULL && join->welcomed;
+    bool has_heartbeat = join != NULL && join->core.has_started;
     if (has_heartbeat && now >= conn->spoke_at + TF_GW_HEARTBEAT) {
         tf_gw_heartbeat(&(tf_gw_request){.conn = conn, .join = join}, NULL);
         conn->spoke_at = now;
@@ -138,7 +133,7 @@ static tf_time check_time(tf_gw_conn *conn, tf_time now)
 {
     bool is_open = conn->state == TF_GW_OPEN;
     tf_time deadline = is_open ? conn->heard_at + TF_GW_IDLE : conn->since + HANDSHAKE_TIMEOUT;
-    int64_t valid_ms = tf_token_expires_ms(conn->claims) - tf_edge_wall_ms();
+    int64_t valid_ms = tf_token_expires_ms(conn->caller.login.claims) - tf_edge_wall_ms();
     if (conn->state == TF_GW_CLOSING) {
         return TF_NEVER;
     }
@@ -151,21 +146,6 @@ static tf_time check_time(tf_gw_conn *conn, tf_time now)
         deadline = tf_time_min(deadline, keep_alive(conn, now));
     }
     return tf_time_min(deadline, now + tf_time_min((tf_time)valid_ms, TF_GW_IDLE / TF_MS) * TF_MS);
-}
-
-static tf_time run_joins(tf_gw_conn *conn, tf_time now)
-{
-    tf_time deadline = TF_NEVER;
-    for (tf_gw_join *join = tf_gw_join_next(conn, NULL), *next = NULL; join != NULL; join = next) {
-        next = tf_gw_join_next(conn, join);
-        deadline = tf_time_min(deadline, tf_gw_join_run(join, now));
-    }
-    tf_list_node *first = tf_list_first(&conn->joins);
-    if (first != NULL) { /* joins take turns at the shared window and output */
-        tf_list_remove(first);
-        tf_list_append(&conn->joins, first);
-    }
-    return deadline;
 }
 
 static void flush(tf_gw_conn *conn, tf_time now)
@@ -188,7 +168,7 @@ static tf_time linger(tf_gw_conn *conn)
     if (evbuffer_get_length(conn->socket.out) == 0) {
         tf_socket_end_output(&conn->socket);
     }
-    if (conn->send_bytes > 0) {
+    if (conn->caller.send_bytes > 0) {
         return conn->since + FINISH;
     }
     return conn->socket.input_ended && conn->socket.output_ended ? 0 : conn->since + LINGER;
@@ -198,7 +178,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
     tf_gw_conn *conn = ctx;
-    (void)tf_local_hub_enter(conn->gateway->node);
+    (void)tf_local_hub_enter(conn->gateway->host->node);
     tf_time now = tf_edge_now();
     conn->in_turn = true;
     conn->woken = false;
@@ -206,7 +186,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
         receive(conn, now);
     }
     tf_time deadline = check_time(conn, now);
-    deadline = tf_time_min(deadline, run_joins(conn, now));
+    deadline = tf_time_min(deadline, tf_caller_run(&conn->caller, now));
     handle_input(conn);
     flush(conn, now);
     tf_time end = conn->state == TF_GW_CLOSING ? linger(conn) : TF_NEVER;
@@ -215,8 +195,8 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
         return;
     }
     tf_socket_watch(&conn->socket, !conn->paused);
-    tf_node_arm(conn->turn,
-                conn->woken ? now : tf_time_min(deadline, end)); /* a timer lets the hub and others run first */
+    tf_front_arm(conn->turn,
+                 conn->woken ? now : tf_time_min(deadline, end)); /* a timer lets the hub and others run first */
     conn->in_turn = false;
 }
 
@@ -227,16 +207,12 @@ void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address)
         (void)close(fd);
         return;
     }
-    *conn = (tf_gw_conn){.gateway = gateway,
-                         .address = *address,
-                         .since = tf_edge_now(),
-                         .instance = tf_rand_u64(tf_edge_rand()),
-                         .head = evbuffer_new()};
-    struct event_base *base = tf_node_loop(conn->gateway->node);
+    *conn = (tf_gw_conn){.gateway = gateway, .address = *address, .since = tf_edge_now(), .head = evbuffer_new()};
+    struct event_base *base = tf_node_loop(conn->gateway->host->node);
     conn->turn = evtimer_new(base, on_turn, conn);
-    tf_list_init(&conn->joins);
+    tf_caller_init(&conn->caller, &tf_gw_join_handlers, conn->gateway->hub, conn->gateway->window);
     tf_gw_enlist(conn);
-    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->settings->tls, on_turn, conn) || conn->turn == NULL ||
+    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->tls, on_turn, conn) || conn->turn == NULL ||
         conn->head == NULL) {
         tf_gw_conn_free(conn);
         return;
@@ -246,11 +222,8 @@ void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address)
 
 void tf_gw_conn_free(tf_gw_conn *conn)
 {
-    for (tf_gw_join *join; (join = tf_gw_join_next(conn, NULL)) != NULL;) {
-        tf_gw_join_free(join);
-    }
+    tf_caller_clear(&conn->caller, conn->gateway->users);
     tf_gw_delist(conn);
-    tf_gw_user_release(conn);
     tf_ws_free(conn->ws);
     tf_socket_close(&conn->socket);
     if (conn->turn != NULL) {

@@ -1,18 +1,13 @@
-/* The gateway's shared types. README.md maps the files.
- *
- * The hub calls a join's binding at any time; the binding only queues output and wakes the connection. Hub requests are
- * made, and joins are freed, only in the connection's own turn. */
+/* The gateway's shared types. README.md maps the files. */
 #ifndef TF_NODE_GATEWAY_INTERNAL_H
 #define TF_NODE_GATEWAY_INTERNAL_H
 
-#include "node/base/list.h"
-#include "node/base/name.h"
-#include "node/base/send_queue.h"
+#include "node/front/join.h"
 #include "node/gateway/gateway.h"
-#include "node/gateway/token.h"
 #include "node/http/socket.h"
 #include "node/http/websocket.h"
 #include "node/runtime/local_hub.h"
+#include "node/sys/edge_mem.h"
 #include "paths/listener.h"
 
 #define TF_GW_HEARTBEAT (30 * TF_SECOND)
@@ -60,19 +55,6 @@ typedef enum tf_gw_cause {
     TF_GW_CAUSES
 } tf_gw_cause;
 
-/* Everything that a reload replaces. */
-typedef struct tf_gw_settings {
-    tf_token_trust trust;
-    struct ssl_ctx_st *tls;
-    json_t *deny; /* this and the next are sets: only the keys matter */
-    json_t *origins;
-    uint32_t connections;
-    uint32_t max_text;
-    uint32_t joins;
-    bool guests;
-    bool warned_of_audience;
-} tf_gw_settings;
-
 typedef enum tf_gw_form { TF_GW_FORM_OTHERS, TF_GW_FORM_OWN, TF_GW_FORM_SET, TF_GW_FORMS } tf_gw_form;
 
 /* The latest activity, encoded once per form for all subscribers. */
@@ -83,16 +65,13 @@ typedef struct tf_gw_encoded {
     char *forms[TF_GW_FORMS];
 } tf_gw_encoded;
 
-struct tf_gateway {
+typedef struct tf_gateway {
     tf_gw_encoded encoded;
-    tf_map users; /* by a prefix of the node id */
-    tf_list active_users;
-    tf_list idle_users;
-    tf_node *node;
+    const tf_front_host *host;
     tf_hub *hub;
-    tf_log *log;
-    const char *data;
-    tf_gw_settings *settings;
+    tf_users *users;
+    struct ssl_ctx_st *tls; /* NULL: plain WebSocket */
+    struct ssl_ctx_st *prepared_tls;
     tf_listener *listeners[TF_GATEWAY_LIST_MAX];
     size_t listener_count;
     tf_list open;      /* connections in TF_GW_OPEN */
@@ -106,19 +85,8 @@ struct tf_gateway {
     uint32_t window;
     bool paused;
     bool draining;
-    char realm[TF_REALM_MAX + 1];
     uint8_t input[16 * TF_SOCKET_RECORD];
-};
-
-/* Shared by the connections of one name, and kept after the last until its rate limits have recovered (G4). */
-typedef struct tf_gw_user {
-    tf_list_node in_list; /* of the active or the idle users */
-    tf_port_rates rates;
-    size_t uses;
-    tf_node_id id;
-    bool is_guest;
-    char name[TF_USER_NAME_MAX + 1];
-} tf_gw_user;
+} tf_gateway;
 
 typedef enum tf_gw_state { TF_GW_HTTP, TF_GW_HELLO, TF_GW_OPEN, TF_GW_CLOSING } tf_gw_state;
 
@@ -129,19 +97,10 @@ typedef struct tf_gw_conn {
     struct event *turn;
     struct evbuffer *head; /* of the HTTP request */
     tf_ws *ws;
-    tf_gw_user *user;
-    char *token; /* NULL: a guest */
-    json_t *claims;
+    tf_caller caller;
     char *origin;  /* NULL: no such header */
     json_t *query; /* members of hello that the query has given, until the hello */
-    tf_list joins;
-    size_t join_count;
-    size_t waiting;    /* sends that were never submitted */
-    size_t submitted;  /* sends that the hub has not answered */
-    size_t send_bytes; /* of all queued sends */
     uint64_t received;
-    uint64_t instance;
-    uint64_t ids_made;
     tf_time since; /* accepted, or began to close */
     tf_time heard_at;
     tf_time spoke_at;
@@ -155,17 +114,8 @@ typedef struct tf_gw_conn {
     bool paused;    /* a message waits, or the output is long */
     bool in_turn;
     bool woken;
-    char guest_name[TF_USER_NAME_MAX + 1]; /* from the query */
-    char tried_name[TF_USER_NAME_MAX + 1]; /* of the last authentication, if known; for the log */
-    char forwarded_for[48];                /* as the request claims; for the log */
+    char forwarded_for[48]; /* as the request claims; for the log */
 } tf_gw_conn;
-
-typedef enum tf_gw_join_state {
-    TF_GW_JOIN_ASKING, /* the hub has an open or subscribe request */
-    TF_GW_JOIN_OPENED,
-    TF_GW_JOIN_READY,
-    TF_GW_JOIN_ENDED
-} tf_gw_join_state;
 
 typedef struct tf_gw_position {
     uint64_t watermark;
@@ -176,35 +126,20 @@ typedef struct tf_gw_position {
     bool is_invalid;
 } tf_gw_position;
 
-/* One channel on one connection, with its own hub port. */
+/* A join with what its two protocols need. */
 typedef struct tf_gw_join {
-    tf_list_node in_conn;
+    tf_join core; /* first */
     tf_gw_conn *conn;
-    tf_port *port;
-    tf_channel *channel;
-    tf_subscription *subscription;
     json_t *ref;    /* this and the next two: Phoenix only */
     char *push_to;  /* see tf_gw_address */
     char *reply_to; /* of the phx_join */
     tf_gw_position position;
     const char *position_problem; /* reported after the welcome */
-    uint64_t next;                /* the seq asked for, then the one after the last activity */
-    uint64_t asked_epoch;         /* of the watermark that it subscribes from; TF_EPOCH_UNKNOWN: none */
-    uint64_t replay_end;
-    uint64_t max_body;
-    uint64_t max_in_flight; /* that the hub allows on this channel */
-    size_t max_frame;       /* a message that needs a larger frame becomes a gap */
-    struct evbuffer *batch; /* activities of the next activitySet */
+    uint64_t last;                /* the seq of the last activity */
+    size_t max_frame;             /* a message that needs a larger frame becomes a gap */
+    struct evbuffer *batch;       /* activities of the next activitySet */
     size_t batch_count;
-    tf_send_queue sends;
-    tf_list refused; /* refused by the hub; the client retries them */
-    size_t refused_count;
-    tf_err error;
-    tf_gw_join_state state;
     bool uses_sets;
-    bool welcomed;
-    bool overflowed;
-    char name[TF_CHANNEL_NAME_MAX + 1];
 } tf_gw_join;
 
 /* Where and in which form a request is answered. */
@@ -217,19 +152,23 @@ typedef struct tf_gw_request {
     bool is_post;    /* postActivity */
 } tf_gw_request;
 
-/* -- gateway.c, settings.c ----------------------------------------------------------------------------------------- */
+static inline const tf_config_gateway *tf_gw_config(const tf_gateway *gateway)
+{
+    return &gateway->host->config->gateway;
+}
+
+/* -- gateway.c ----------------------------------------------------------------------------------------------------- */
 
 /* Adds the connection to, or removes it from, the lists and counts of its state. */
 void tf_gw_enlist(tf_gw_conn *conn);
 void tf_gw_delist(tf_gw_conn *conn);
-tf_gw_settings *tf_gw_settings_new(const tf_gateway *gateway, const tf_config *config, char why[TF_WHY_MAX]);
-void tf_gw_settings_free(tf_gw_settings *settings);
-bool tf_gw_origin_is_allowed(const tf_gw_settings *settings, const char *origin);
 
 /* -- report.c ------------------------------------------------------------------------------------------------------ */
 
 /* Counts and logs a connection that the relay closes with an HTTP status or a close code. */
 void tf_gw_report_close(const tf_gw_conn *conn, uint16_t code, const char *reason);
+json_t *tf_gw_status(const void *front, tf_slice match, uint64_t limit);
+bool tf_gw_metrics(const void *front, struct evbuffer *out);
 
 /* -- conn.c, request.c --------------------------------------------------------------------------------------------- */
 
@@ -243,15 +182,14 @@ void tf_gw_conn_out_of_memory(tf_gw_conn *conn);
 /* Collects the HTTP head, and then upgrades or refuses the connection. */
 void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes);
 
-/* -- users.c ------------------------------------------------------------------------------------------------------- */
+/* -- access.c ------------------------------------------------------------------------------------------------------ */
 
-/* Each returns NULL, or why the client is not authorized. An empty token asks for admission as a guest. */
+bool tf_gw_origin_is_allowed(const tf_gw_conn *conn);
+/* Returns NULL, or why the client is not authorized. An empty token asks for admission as a guest. */
 const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token);
-const char *tf_gw_reauthenticate(tf_gw_conn *conn);
-bool tf_gw_set_guest_name(tf_gw_conn *conn, tf_slice name);
+/* Closes the connection if its credentials are no longer accepted. */
+void tf_gw_check_credentials(tf_gw_conn *conn);
 void tf_gw_unauthorized(tf_gw_conn *conn, const char *code, const char *reason);
-void tf_gw_user_release(tf_gw_conn *conn);
-void tf_gw_users_clear(tf_gateway *gateway);
 
 /* -- native.c, phoenix.c ------------------------------------------------------------------------------------------- */
 
@@ -265,31 +203,20 @@ bool tf_gw_protocol_is_known(const json_t *protocol);
 /* False: offer the message again in a later turn. */
 bool tf_gw_phoenix_message(tf_gw_conn *conn, tf_slice text);
 
-/* -- join.c, join_port.c ------------------------------------------------------------------------------------------- */
+/* -- join.c -------------------------------------------------------------------------------------------------------- */
 
-extern const tf_port_binding tf_gw_binding;
+extern const tf_join_handlers tf_gw_join_handlers;
 
 /* The member `maxFrameBytes` of a hello or join. SIZE_MAX: it is absent. 0: it is invalid. */
 size_t tf_gw_frame_limit(const json_t *parameters);
-/* `parameters` is the hello or the payload of the join. NULL: out of memory; the connection is closing. */
-tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, tf_slice name, const json_t *parameters);
-void tf_gw_join_open(tf_gw_join *join);
-void tf_gw_join_free(tf_gw_join *join);
+/* `parameters` is the hello or the payload of the join. Call tf_join_open next. NULL: out of memory; the connection is
+ * closing. */
+tf_gw_join *tf_gw_join_new(tf_gw_conn *conn, const json_t *parameters);
 /* Iterates over a connection's joins; start with NULL. */
 tf_gw_join *tf_gw_join_next(const tf_gw_conn *conn, const tf_gw_join *after);
-/* Does the pending work and returns the next deadline. It may free the join. */
-tf_time tf_gw_join_run(tf_gw_join *join, tf_time now);
 void tf_gw_join_sync(tf_gw_join *join, tf_gw_position position);
-void tf_gw_join_welcome(tf_gw_join *join, uint64_t head, bool can_read);
-/* Reports the error and ends the join, or on the native endpoint the connection. */
-void tf_gw_join_end(tf_gw_join *join, tf_refusal refusal, tf_slice message);
-/* Ends the join and returns false if the token does not cover its channel. */
-bool tf_gw_join_check_scope(tf_gw_join *join);
-/* Records the result of a hub call. After an error, the join ends in the next turn. */
-void tf_gw_join_note(tf_gw_join *join, tf_err err);
-tf_port_call tf_gw_join_call(const tf_gw_join *join, const void *cookie);
 
-/* -- send.c, send_queue.c ------------------------------------------------------------------------------------------ */
+/* -- send.c -------------------------------------------------------------------------------------------------------- */
 
 /* Validates and queues a text frame, a binary frame or the payload of postActivity. */
 void tf_gw_send(tf_gw_request *request, const json_t *frame);
@@ -298,18 +225,6 @@ bool tf_gw_send_read_id(tf_gw_request *request, const json_t *frame);
 /* Refuses and counts a send that does not reach the hub. */
 void tf_gw_send_refuse(const tf_gw_request *request, tf_refusal refusal, const char *message);
 size_t tf_gw_text_max(const tf_gw_join *join);
-void tf_gw_sends_init(tf_gw_join *join);
-/* Whether the join may add a send to `total` in flight on its connection, of which `own` are its own. */
-bool tf_gw_sends_fit_window(const tf_gw_join *join, size_t total, size_t own);
-/* True if the connection's input has to pause until sends are answered. */
-bool tf_gw_sends_are_full(const tf_gw_conn *conn);
-void tf_gw_sends_add(const tf_gw_request *request, tf_slice body, tf_slice meta);
-tf_time tf_gw_sends_run(tf_gw_join *join, tf_time now);
-void tf_gw_sends_acked(const tf_port_ack *ack);
-void tf_gw_sends_refused(tf_local promise, const tf_result_refusal *refusal);
-/* True if a send will be answered without further input from the client. */
-bool tf_gw_sends_are_advancing(const tf_gw_join *join);
-void tf_gw_sends_clear(tf_gw_join *join);
 
 /* -- output.c; json_t arguments that are not const are consumed ---------------------------------------------------- */
 
@@ -332,9 +247,9 @@ void tf_gw_refuse(const tf_gw_request *request, const tf_result_refusal *refusal
 /* -- activity.c, position.c ---------------------------------------------------------------------------------------- */
 
 /* TF_ERR_LIMIT_BYTES: it needs a frame above the join's limit. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_gw_activity_deliver(tf_gw_join *join, const tf_activity *activity);
+TF_MUST_CHECK tf_err tf_gw_activity_deliver(tf_join *core, const tf_activity *activity);
 /* Sends the activitySet that has been collected, if any. */
-void tf_gw_activity_flush(tf_gw_join *join);
+void tf_gw_activity_flush(tf_join *core);
 void tf_gw_encoded_clear(tf_gw_encoded *encoded);
 
 /* From the members `watermark` and `epoch`. */

@@ -44,13 +44,14 @@ static void hello(tf_gw_conn *conn, json_t *frame)
         return;
     }
     const json_t *token = tf_json_get(frame, "token");
-    const json_t *guest = conn->user == NULL && json_string_length(token) == 0 ? tf_json_get(frame, "userId") : NULL;
+    const json_t *guest =
+        conn->caller.login.user == NULL && json_string_length(token) == 0 ? tf_json_get(frame, "userId") : NULL;
     tf_slice name = tf_json_slice(tf_json_get(frame, "conversationId"));
     if (!tf_gw_protocol_is_known(tf_json_get(frame, "protocol"))) {
         refuse_hello(conn, "unsupported_protocol", "the protocol must be converger/1 or mekik/1");
-    } else if (guest != NULL && !tf_gw_set_guest_name(conn, tf_json_slice(guest))) {
+    } else if (guest != NULL && !tf_login_set_guest_name(&conn->caller.login, tf_json_slice(guest))) {
         refuse_hello(conn, "bad_request", "userId must have " TF_USER_NAME_RULE);
-    } else if (conn->user == NULL && !authenticate(conn, token)) {
+    } else if (conn->caller.login.user == NULL && !authenticate(conn, token)) {
         return;
     } else if (!tf_channel_name_is_valid(name)) {
         refuse_hello(conn, "bad_request", "conversationId must have 1 to 128 characters from A-Z a-z 0-9 . _ : ~ - /");
@@ -58,10 +59,10 @@ static void hello(tf_gw_conn *conn, json_t *frame)
         refuse_hello(conn, "bad_request", "maxFrameBytes must be an integer of at least 1024");
     } else {
         tf_gw_conn_enter(conn, TF_GW_OPEN);
-        tf_gw_join *join = tf_gw_join_new(conn, name, frame);
+        tf_gw_join *join = tf_gw_join_new(conn, frame);
         if (join != NULL) {
             join->position.has_watermark = !join->position.is_new; /* the default is 0 */
-            tf_gw_join_open(join);
+            tf_join_open(&join->core, &conn->caller, name);
         }
     }
 }
@@ -72,20 +73,18 @@ static void refresh(const tf_gw_request *request, const json_t *token)
     if (!authenticate(conn, token)) {
         return;
     }
-    int64_t expires_ms = tf_token_expires_ms(conn->claims);
+    int64_t expires_ms = tf_token_expires_ms(conn->caller.login.claims);
     tf_gw_frame(conn, request->join,
                 json_pack("{ss s{sI}}", "type", "tokenRefreshed", "data", "expiresAt",
                           (json_int_t)(expires_ms < NEVER_MS ? expires_ms : NEVER_MS)));
     tf_gw_done(request);
-    for (tf_gw_join *join = NULL; (join = tf_gw_join_next(conn, join)) != NULL;) {
-        (void)tf_gw_join_check_scope(join);
-    }
+    tf_caller_check_scope(&conn->caller);
 }
 
 void tf_gw_heartbeat(const tf_gw_request *request, json_t *nonce)
 {
     const tf_gw_join *join = request->join;
-    uint64_t head = join->subscription != NULL ? join->channel->head : 0;
+    uint64_t head = join->core.subscription != NULL ? join->core.channel->head : 0;
     json_t *frame = json_pack("{ss sI sI sO*}", "type", "heartbeat", "timestamp", (json_int_t)tf_edge_wall_ms(),
                               "headSeq", (json_int_t)head, "nonce", nonce);
     char *text = tf_json_write(frame, request->source);

@@ -30,7 +30,7 @@ static tf_slice channel_of(tf_slice topic)
 static tf_gw_join *find_join(const tf_gw_conn *conn, tf_slice channel)
 {
     tf_gw_join *join = tf_gw_join_next(conn, NULL);
-    while (join != NULL && !tf_slice_eq(tf_slice_str(join->name), channel)) {
+    while (join != NULL && !tf_slice_eq(tf_slice_str(join->core.name), channel)) {
         join = tf_gw_join_next(conn, join);
     }
     return join;
@@ -47,7 +47,7 @@ static const char *check_join(const tf_gw_conn *conn, const message *m)
     if (!tf_gw_protocol_is_known(tf_json_get(m->payload, "protocol"))) {
         return "unsupported_protocol";
     }
-    return conn->join_count >= conn->gateway->settings->joins ? "too_many_joins" : NULL;
+    return conn->caller.join_count >= tf_gw_config(conn->gateway)->joins ? "too_many_joins" : NULL;
 }
 
 static void begin_join(const tf_gw_request *request, const message *m)
@@ -57,20 +57,20 @@ static void begin_join(const tf_gw_request *request, const message *m)
         tf_gw_reply_error(request->conn, request->reply_to, reason);
         return;
     }
-    tf_gw_join *join = tf_gw_join_new(request->conn, m->channel, m->payload);
+    tf_gw_join *join = tf_gw_join_new(request->conn, m->payload);
     if (join != NULL) {
         join->uses_sets = tf_json_get(m->payload, "protocol") == NULL;
         join->ref = json_incref(m->join_ref);
         join->push_to = tf_gw_address(json_pack("[OnO]", m->join_ref, m->topic));
         join->reply_to = strdup(request->reply_to);
-        tf_gw_join_open(join);
+        tf_join_open(&join->core, &request->conn->caller, m->channel);
     }
 }
 
 /* Sends that were pushed before a leave or a second join are answered first. */
 static bool join_or_leave(const tf_gw_request *request, const message *m, bool joining)
 {
-    if (request->join != NULL && tf_gw_sends_are_advancing(request->join)) {
+    if (request->join != NULL && tf_join_is_sending(&request->join->core)) {
         return false;
     }
     if (!joining) {
@@ -78,7 +78,7 @@ static bool join_or_leave(const tf_gw_request *request, const message *m, bool j
     }
     if (request->join != NULL) {
         tf_gw_push(request->join, "phx_close", "{}");
-        tf_gw_join_free(request->join);
+        tf_join_free(&request->join->core);
     }
     if (joining) {
         begin_join(request, m);

@@ -49,7 +49,7 @@ static tf_gw_cause cause_of(uint16_t code)
 void tf_gw_report_close(const tf_gw_conn *conn, uint16_t code, const char *reason)
 {
     tf_gw_cause cause = conn->cause != TF_GW_CAUSE_NONE ? conn->cause : cause_of(code);
-    const char *user = conn->user != NULL ? conn->user->name : conn->tried_name;
+    const char *user = conn->caller.login.user != NULL ? conn->caller.login.user->name : conn->caller.login.tried_name;
     tf_log_field fields[7] = {tf_log_address("address", &conn->address),
                               tf_log_str("user", user[0] != '\0' ? user : "-"), tf_log_uint("code", code),
                               tf_log_str("reason", reason), tf_log_str("cause", cause_names[cause])};
@@ -61,13 +61,13 @@ void tf_gw_report_close(const tf_gw_conn *conn, uint16_t code, const char *reaso
         fields[count++] = tf_log_str("origin", conn->origin);
     }
     conn->gateway->refusals[cause]++;
-    tf_log_write_by_cause(conn->gateway->log, TF_LOG_INFO, "websocket_closed", cause_names[cause], fields, count);
+    tf_log_write_by_cause(conn->gateway->host->log, TF_LOG_INFO, "websocket_closed", cause_names[cause], fields, count);
 }
 
 static size_t count_users(const tf_gateway *gateway)
 {
     size_t count = 0;
-    for (const tf_list_node *at = gateway->active_users.head.next; at != &gateway->active_users.head; at = at->next) {
+    for (const tf_user *user = NULL; (user = tf_users_next(gateway->users, user)) != NULL;) {
         count++;
     }
     return count;
@@ -85,16 +85,17 @@ static bool put_metric(struct evbuffer *out, const char *name, const char *help,
            (!exists || evbuffer_add_printf(out, "twofold_websocket_%s %" PRId64 "\n", name, value) > 0);
 }
 
-bool tf_gateway_metrics(const tf_gateway *gateway, struct evbuffer *out)
+bool tf_gw_metrics(const void *front, struct evbuffer *out)
 {
+    const tf_gateway *gateway = front;
     bool on = gateway != NULL;
-    struct ssl_ctx_st *tls = on ? gateway->settings->tls : NULL;
+    struct ssl_ctx_st *tls = on ? gateway->tls : NULL;
     const struct {
         const char *name;
         const char *help;
         uint64_t value;
     } rows[] = {{"connections", "Open WebSockets.", on ? gateway->websocket_count : 0},
-                {"connections_max", "The limit on open WebSockets.", on ? gateway->settings->connections : 0},
+                {"connections_max", "The limit on open WebSockets.", on ? tf_gw_config(gateway)->connections : 0},
                 {"users", "Connected users and guests.", on ? count_users(gateway) : 0},
                 {"accept_paused", "Whether the limit on handshakes is reached.", on && gateway->paused},
                 {"failed_joins_total", "Refused joins.", on ? gateway->failed_joins : 0}};
@@ -111,7 +112,7 @@ bool tf_gateway_metrics(const tf_gateway *gateway, struct evbuffer *out)
     return ok;
 }
 
-static bool comes_before(const tf_gw_user *a, const tf_gw_user *b)
+static bool comes_before(const tf_user *a, const tf_user *b)
 {
     return a->uses != b->uses ? a->uses > b->uses : strcmp(a->name, b->name) < 0;
 }
@@ -119,10 +120,9 @@ static bool comes_before(const tf_gw_user *a, const tf_gw_user *b)
 /* The users with the most connections come first. */
 static json_t *users_json(const tf_gateway *gateway, const char *match, size_t limit)
 {
-    const tf_gw_user *top[USERS_MAX + 1];
+    const tf_user *top[USERS_MAX + 1];
     size_t count = 0;
-    for (tf_list_node *at = gateway->active_users.head.next; at != &gateway->active_users.head; at = at->next) {
-        const tf_gw_user *user = TF_CONTAINER(at, tf_gw_user, in_list);
+    for (const tf_user *user = NULL; (user = tf_users_next(gateway->users, user)) != NULL;) {
         if (strcasestr(user->name, match) == NULL) {
             continue;
         }
@@ -145,17 +145,16 @@ static json_t *users_json(const tf_gateway *gateway, const char *match, size_t l
 
 static const char *problem_of(const tf_gateway *gateway)
 {
-    const tf_gw_settings *settings = gateway->settings;
-    const char *problem = settings->tls == NULL ? NULL : tf_socket_tls_problem(settings->tls, tf_edge_wall_ms());
-    if (problem == NULL && gateway->websocket_count >= settings->connections) {
+    const char *problem = gateway->tls == NULL ? NULL : tf_socket_tls_problem(gateway->tls, tf_edge_wall_ms());
+    if (problem == NULL && gateway->websocket_count >= tf_gw_config(gateway)->connections) {
         return TF_GW_FULL;
     }
     return problem == NULL && gateway->paused ? "the limit [limits] handshakes is reached" : problem;
 }
 
-json_t *tf_gateway_status(const tf_gateway *gateway, tf_slice match, uint64_t limit)
+json_t *tf_gw_status(const void *front, tf_slice match, uint64_t limit)
 {
-    const tf_gw_settings *settings = gateway->settings;
+    const tf_gateway *gateway = front;
     char *text = match.len == 0 ? NULL : tf_text_copy(match);
     json_t *users = users_json(gateway, text != NULL ? text : "", limit < USERS_MAX ? (size_t)limit : USERS_MAX);
     json_t *refusals = json_object();
@@ -164,8 +163,8 @@ json_t *tf_gateway_status(const tf_gateway *gateway, tf_slice match, uint64_t li
         (void)json_object_set_new(refusals, cause_names[i], json_integer((json_int_t)gateway->refusals[i]));
     }
     return json_pack("{sI sI sI ss* so* so so}", "connections", (json_int_t)gateway->websocket_count, "connections_max",
-                     (json_int_t)settings->connections, "user_count", (json_int_t)count_users(gateway), "problem",
-                     problem_of(gateway), "certificate_expires",
-                     settings->tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(settings->tls)), "refusals",
+                     (json_int_t)tf_gw_config(gateway)->connections, "user_count", (json_int_t)count_users(gateway),
+                     "problem", problem_of(gateway), "certificate_expires",
+                     gateway->tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(gateway->tls)), "refusals",
                      refusals, "users", users);
 }

@@ -20,7 +20,7 @@ static const char *admission_problem(const tf_gateway *gateway)
     if (gateway->draining) {
         return "the relay is shutting down";
     }
-    return gateway->websocket_count >= gateway->settings->connections ? TF_GW_FULL : NULL;
+    return gateway->websocket_count >= tf_gw_config(gateway)->connections ? TF_GW_FULL : NULL;
 }
 
 /* Health checks need no token, and are neither logged nor counted. False: the request is none. */
@@ -29,7 +29,7 @@ static bool answer_health_check(tf_gw_conn *conn, const tf_http_request *request
     const char *problem = NULL;
     if (tf_slice_eq(request->path, tf_slice_str("/readyz"))) {
         tf_store_stats store;
-        tf_node_get_store_stats(conn->gateway->node, &store);
+        tf_node_get_store_stats(conn->gateway->host->node, &store);
         problem = store.state != TF_STORE_WRITABLE ? "the store cannot be written" : admission_problem(conn->gateway);
     } else if (!tf_slice_eq(request->path, tf_slice_str("/healthz"))) {
         return false;
@@ -114,10 +114,9 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
 
 static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
 {
-    const tf_gw_settings *settings = conn->gateway->settings;
     uint8_t room[TF_HTTP_HEAD_MAX];
     tf_slice name = tf_http_parameter(request, "userId", room);
-    if (name.len > 0 && !tf_gw_set_guest_name(conn, name)) {
+    if (name.len > 0 && !tf_login_set_guest_name(&conn->caller.login, name)) {
         return refuse(conn, 400, "userId must have " TF_USER_NAME_RULE);
     }
     if (request->origin.data != NULL) {
@@ -126,7 +125,7 @@ static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
             return refuse(conn, 503, "out of memory");
         }
     }
-    if (settings->guests && !tf_gw_origin_is_allowed(settings, conn->origin)) {
+    if (tf_users_admit_guests(conn->gateway->users) && !tf_gw_origin_is_allowed(conn)) {
         conn->cause = TF_GW_CAUSE_ORIGIN;
         return refuse(conn, 403, TF_GW_FOREIGN_ORIGIN);
     }

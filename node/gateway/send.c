@@ -6,8 +6,8 @@
 
 size_t tf_gw_text_max(const tf_gw_join *join)
 {
-    uint32_t configured = join->conn->gateway->settings->max_text;
-    return configured < join->max_body ? configured : (size_t)join->max_body;
+    uint32_t configured = tf_gw_config(join->conn->gateway)->max_text;
+    return configured < join->core.max_body ? configured : (size_t)join->core.max_body;
 }
 
 void tf_gw_send_refuse(const tf_gw_request *request, tf_refusal refusal, const char *message)
@@ -27,7 +27,7 @@ static void too_large(const tf_gw_request *request, const char *what, size_t max
 static size_t encode_meta(const tf_gw_request *request, json_t *metadata, json_t *attachments,
                           char out[TF_META_MAX + 1])
 {
-    const tf_gw_user *user = request->conn->user;
+    const tf_user *user = request->conn->caller.login.user;
     if (metadata == NULL && attachments == NULL) {
         return (size_t)snprintf(out, TF_META_MAX, "{\"user\":\"%s\"%s}", user->name,
                                 user->is_guest ? ",\"guest\":true" : "");
@@ -58,6 +58,21 @@ static bool are_attachments(const json_t *list)
     return valid;
 }
 
+static void queue(const tf_gw_request *request, tf_slice body, tf_slice meta)
+{
+    const char *reply_to = request->reply_to;
+    tf_join_send send = {.client_id = request->client_id,
+                         .body = body,
+                         .meta = meta,
+                         .context = tf_slice_of(reply_to, reply_to == NULL ? 0 : strlen(reply_to) + 1),
+                         .flag = request->is_post,
+                         .waits_for_room =
+                             !request->conn->is_phoenix || request->is_post || request->client_id.len == 0};
+    if (tf_join_send_add(&request->join->core, &send) != TF_OK) {
+        tf_gw_conn_out_of_memory(request->conn);
+    }
+}
+
 static void send_body(const tf_gw_request *request, tf_slice body, json_t *metadata, json_t *attachments)
 {
     char meta[TF_META_MAX + 1];
@@ -75,7 +90,7 @@ static void send_body(const tf_gw_request *request, tf_slice body, json_t *metad
     } else if (attachments != NULL && !are_attachments(attachments)) {
         tf_gw_send_refuse(request, TF_REFUSAL_INVALID_MESSAGE, "attachments must be an array of at most 10 objects");
     } else {
-        tf_gw_sends_add(request, body, tf_slice_of(meta, len));
+        queue(request, body, tf_slice_of(meta, len));
     }
 }
 
@@ -113,7 +128,7 @@ void tf_gw_send(tf_gw_request *request, const json_t *frame)
     if (!tf_gw_send_read_id(request, frame)) {
         tf_gw_send_refuse(request, TF_REFUSAL_BAD_REQUEST,
                           "clientId must have 1 to 128 characters from A-Z a-z 0-9 . _ : ~ -");
-    } else if (tf_token_is_read_only(request->conn->claims)) {
+    } else if (tf_token_is_read_only(request->conn->caller.login.claims)) {
         tf_gw_send_refuse(request, TF_REFUSAL_FORBIDDEN, "the token is read-only");
     } else if (!is_post && tf_json_is(type, "binary")) {
         send_binary(request, data, metadata);

@@ -8,16 +8,17 @@
 
 #include <event2/event.h>
 
+#include "node/front/users.h"
 #include "node/sys/resolve.h"
 #include "node/tunnel/bridge.h"
 #include "node/tunnel/udp.h"
 
-struct tf_tcp_services {
+typedef struct tf_tcp_services {
     tf_bridges bridges;
     tf_list udp_bridges;
     tf_list attempts;
-    tf_log *log;
-};
+    const tf_front_host *host;
+} tf_tcp_services;
 
 /* A pipe whose server is not connected yet. */
 typedef struct attempt {
@@ -56,7 +57,7 @@ static void give_up(attempt *a, const char *why)
 {
     char text[TF_WHY_MAX];
     tf_pipe_info info = tf_pipe_get_info(a->pipe);
-    TF_LOG(a->services->log, TF_LOG_WARN, "service_unavailable", &(tf_log_peer){.id = info.peer},
+    TF_LOG(a->services->host->log, TF_LOG_WARN, "service_unavailable", &(tf_log_peer){.id = info.peer},
            tf_log_bytes("service", info.service), tf_log_str("why", why));
     (void)snprintf(text, sizeof(text), "the relay cannot connect to the service: %s", why);
     tf_pipe_abort(a->pipe, tf_slice_str("unavailable"), tf_slice_str(text));
@@ -145,10 +146,13 @@ static void on_ready(void *user, tf_pipe *pipe)
     }
 }
 
-void tf_tcp_services_connect(tf_tcp_services *services, tf_pipe *pipe, const tf_endpoint *server)
+/* Tries the server's addresses in turn, and aborts the pipe with "unavailable" if none accepts. */
+static void on_pipe(void *front, tf_pipe *pipe)
 {
+    tf_tcp_services *services = front;
+    const tf_config_service *service = tf_config_find_service(services->host->config, tf_pipe_get_info(pipe).service);
     tf_resolve_config resolver = {.base = services->bridges.base, .mem = tf_edge_mem()};
-    attempt *a = malloc(sizeof(*a));
+    attempt *a = service == NULL ? NULL : malloc(sizeof(*a));
     if (a == NULL) {
         tf_pipe_free(pipe);
         return;
@@ -156,33 +160,65 @@ void tf_tcp_services_connect(tf_tcp_services *services, tf_pipe *pipe, const tf_
     *a = (attempt){.services = services, .pipe = pipe, .fd = -1};
     tf_list_append(&services->attempts, &a->in_services);
     tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_ready, a});
-    if (tf_endpoint_literal(server, &a->found.addresses[0]) == TF_OK) {
+    if (tf_endpoint_literal(&service->address, &a->found.addresses[0]) == TF_OK) {
         a->found.count = 1;
         try_next(a, "");
-    } else if (tf_resolve_start(&a->lookup, &resolver, server, on_resolved, a) != TF_OK) {
+    } else if (tf_resolve_start(&a->lookup, &resolver, &service->address, on_resolved, a) != TF_OK) {
         give_up(a, strerror(ENOMEM));
     }
 }
 
-tf_err tf_tcp_services_new(tf_tcp_services **out, tf_node *node, tf_log *log)
+static tf_err offer(tf_tcp_services *services)
 {
-    tf_tcp_services *services = malloc(sizeof(*services));
+    const tf_config *config = services->host->config;
+    tf_node *node = services->host->node;
+    tf_pipe_handler handler = {on_pipe, services};
+    tf_node_service list[TF_CONFIG_SERVICES_MAX] = {0};
+    size_t names = 0;
+    for (size_t i = 0; i < config->service_count; i++) {
+        names += config->services[i].allow.count;
+    }
+    tf_node_id *keys = calloc(names + 1, sizeof(*keys));
+    tf_node_id *at = keys;
+    if (keys == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < config->service_count; i++) {
+        const tf_config_service *service = &config->services[i];
+        list[i] = (tf_node_service){tf_slice_str(service->name), tf_access_of(config, &service->allow, &at), handler,
+                                    service->udp};
+    }
+    tf_err err = tf_node_set_services(node, list, config->service_count);
+    for (size_t i = 0; err == TF_OK && i < config->service_count; i++) {
+        err = tf_node_set_service_priority(node, list[i].name, config->services[i].priority);
+    }
+    free(keys);
+    return err;
+}
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    return is_accepted ? offer(front) : TF_OK;
+}
+
+static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+{
+    (void)why;
+    tf_tcp_services *services = *front = malloc(sizeof(*services));
     if (services == NULL) {
         return TF_ERR_NOMEM;
     }
-    *services = (tf_tcp_services){.bridges = {.base = tf_node_loop(node)}, .log = log};
+    *services = (tf_tcp_services){.bridges = {.base = tf_node_loop(host->node)}, .host = host};
     tf_list_init(&services->bridges.list);
     tf_list_init(&services->udp_bridges);
     tf_list_init(&services->attempts);
-    *out = services;
-    return TF_OK;
+    return offer(services);
 }
 
-void tf_tcp_services_free(tf_tcp_services *services)
+/* Resets all connections. */
+static void services_free(void *front)
 {
-    if (services == NULL) {
-        return;
-    }
+    tf_tcp_services *services = front;
     for (tf_list_node *node = services->attempts.head.next; node != &services->attempts.head;) {
         attempt *a = TF_CONTAINER(node, attempt, in_services);
         node = node->next;
@@ -192,3 +228,5 @@ void tf_tcp_services_free(tf_tcp_services *services)
     tf_udp_bridges_clear(&services->udp_bridges);
     free(services);
 }
+
+const tf_front_kind tf_services_front = {.start = start, .reload = reload, .free = services_free};

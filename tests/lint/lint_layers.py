@@ -1,6 +1,7 @@
 """Includes point only towards proto/, from the root; libevent and OpenSSL stay at the edges; pure cores see no header
 that could tempt them (directly or through another header)."""
 import os
+import pathlib
 import re
 
 import lint
@@ -19,6 +20,7 @@ ALLOWED = {
 # pure sys. "" is node/ itself: the API.
 CORE = ["router", "rpc", "store", "store/memory", "store/log", "store/index", "store/disk", "store/tools", "hub", "client",
         "mesh"]
+FRONTS = [path.parent.name for path in sorted(pathlib.Path(__file__).resolve().parents[2].glob("node/*/front.cmake"))]
 NODE = {
     "base": [],
     "sys": [],
@@ -36,19 +38,22 @@ NODE = {
     "mesh": ["rpc", "router", "store", "hub", "client"],
     "": ["rpc", "router", "store", "hub", "mesh"],
     "runtime": ["", *CORE],
+    "api": ["", "runtime"],
     "config": ["", "store/log"],
     "spool": ["store/log"],
     "http": [],
     "monitor": ["", "runtime", "mesh"],
-    "admin": ["", "config", "http", "monitor"],
-    "gateway": ["", "config", "http", "runtime"],
-    "tunnel": [""],
-    "cli": ["", "tunnel", "gateway", "config", "spool", "http", "admin", "store/tools", "store/log",
+    "front": ["", "config", "http", "hub"],
+    "admin": ["", "front", "config", "http", "monitor"],
+    "tunnel": ["", "front"],
+    **{name: ["", "front", "config", "http", "runtime"] for name in FRONTS},
+    "cli": ["", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
             "store/postgres", "runtime"],
     "lab/sim": CORE,
     "lab": ["", "lab/sim", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
+PUBLIC = "node/api/twofold.h"  # the installed header, which every folder may include
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"\n]+)[>"]', re.M)
@@ -69,6 +74,8 @@ def check_folder(tree, path, known):
                 tree.found(path, line, f"<{name}>: libevent is for edges, never in {folder}/")
             if name.startswith("openssl/") and folder in ("proto", "dedup"):
                 tree.found(path, line, f"<{name}>: OpenSSL is for edges, never in {folder}/")
+        elif name == PUBLIC:
+            continue
         elif target not in ALLOWED:
             tree.found(path, line, f'"{name}": include it from the root of the tree, as "folder/file.h"')
         elif target != folder and target not in ALLOWED[folder]:
@@ -82,7 +89,7 @@ def check_node_folder(tree, path, known):
         return
     allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) else ["sys"])]
     for line, _, name in known[path]:
-        if name.startswith("node/") and os.path.dirname(name.removeprefix("node/")) not in allowed:
+        if name.startswith("node/") and name != PUBLIC and os.path.dirname(name.removeprefix("node/")) not in allowed:
             tree.found(path, line, f'"{name}": {os.path.dirname(path)}/ must not include {os.path.dirname(name)}/')
 
 

@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "node/base/name.h"
-#include "node/gateway/token.h"
+#include "node/front/token.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/secret_file.h"
 

@@ -1,10 +1,10 @@
 /* User tokens, which are JSON Web Tokens (G2), and the node ids of users (G4). */
-#ifndef TF_NODE_GATEWAY_TOKEN_H
-#define TF_NODE_GATEWAY_TOKEN_H
+#ifndef TF_NODE_FRONT_TOKEN_H
+#define TF_NODE_FRONT_TOKEN_H
 
 #include "node/config/config_gateway.h"
-#include "node/gateway/json.h"
-#include "node/gateway/token_key.h"
+#include "node/front/json.h"
+#include "node/front/token_key.h"
 
 #define TF_TOKEN_MAX 4096u
 #define TF_TOKEN_SECRET_MAX 1024u

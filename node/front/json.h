@@ -1,6 +1,6 @@
 /* Bounded parsing of untrusted JSON, and conversions between Jansson values and slices. */
-#ifndef TF_NODE_GATEWAY_JSON_H
-#define TF_NODE_GATEWAY_JSON_H
+#ifndef TF_NODE_FRONT_JSON_H
+#define TF_NODE_FRONT_JSON_H
 
 #include <jansson.h>
 

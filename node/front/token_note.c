@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/gateway/token.h"
+#include "node/front/token.h"
 #include "node/sys/secret_file.h"
 
 #define NAME "token.issuer"

@@ -1,6 +1,6 @@
 /* The public keys of token issuers. A key's type decides the one algorithm that it verifies. */
-#ifndef TF_NODE_GATEWAY_TOKEN_KEY_H
-#define TF_NODE_GATEWAY_TOKEN_KEY_H
+#ifndef TF_NODE_FRONT_TOKEN_KEY_H
+#define TF_NODE_FRONT_TOKEN_KEY_H
 
 #include "node/config/config_gateway.h"
 

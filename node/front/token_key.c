@@ -1,4 +1,4 @@
-#include "node/gateway/token_key.h"
+#include "node/front/token_key.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,11 +1,10 @@
 tf_library(tf_gateway
     SOURCES
+        gateway/access.c
         gateway/activity.c
         gateway/conn.c
         gateway/gateway.c
         gateway/join.c
-        gateway/join_port.c
-        gateway/json.c
         gateway/native.c
         gateway/output.c
         gateway/phoenix.c
@@ -13,13 +12,6 @@ tf_library(tf_gateway
         gateway/report.c
         gateway/request.c
         gateway/send.c
-        gateway/send_queue.c
-        gateway/settings.c
-        gateway/token.c
-        gateway/token_key.c
-        gateway/token_note.c
-        gateway/token_secret.c
-        gateway/users.c
         http/socket.c
         http/upgrade.c
         http/websocket.c
@@ -27,3 +19,4 @@ tf_library(tf_gateway
         tf_app
         ${TF_LIB_wslay}
 )
+list(APPEND tf_fronts tf_gateway)

@@ -1,4 +1,4 @@
-#include "node/gateway/json.h"
+#include "node/front/json.h"
 
 #include <errno.h>
 #include <openssl/crypto.h>

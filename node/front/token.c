@@ -1,4 +1,4 @@
-#include "node/gateway/token.h"
+#include "node/front/token.h"
 
 #include <openssl/hmac.h>
 #include <openssl/sha.h>

@@ -1,0 +1,12 @@
+/* The relay's front ends, in the order in which they start. */
+#include "node/admin/admin.h"
+#include "node/cli/relay.h"
+#include "node/gateway/gateway.h"
+#include "node/tunnel/tcp_service.h"
+
+const tf_front_kind *const tf_relay_fronts[] = {
+    &tf_services_front,
+    &tf_gateway_front,
+    &tf_admin_front,
+    NULL,
+};

@@ -1,0 +1,146 @@
+#include "node/front/front.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#include <event2/event.h>
+
+#include "node/config/secret.h"
+#include "node/front/token.h"
+#include "node/sys/edge_mem.h"
+
+void tf_fronts_check(const tf_front_kind *const *kinds, const tf_config *config, tf_findings *findings)
+{
+    for (; *kinds != NULL; kinds++) {
+        if ((*kinds)->check != NULL) {
+            (*kinds)->check(config, findings);
+        }
+    }
+}
+
+tf_err tf_fronts_start(tf_front_host *host, const tf_front_kind *const *kinds, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    for (; err == TF_OK && *kinds != NULL; kinds++) {
+        TF_ASSERT(host->front_count < TF_FRONTS_MAX);
+        tf_front *front = &host->fronts[host->front_count++];
+        *front = (tf_front){.kind = *kinds};
+        (void)tf_why(why, "out of memory");
+        err = front->kind->start(&front->state, host, why);
+    }
+    return err;
+}
+
+tf_err tf_fronts_prepare(const tf_front_host *host, const tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (err == TF_OK && f->state != NULL && f->kind->prepare != NULL) {
+            err = f->kind->prepare(f->state, config, why);
+        }
+    }
+    return err;
+}
+
+tf_err tf_fronts_reload(const tf_front_host *host, bool is_accepted)
+{
+    tf_err first = TF_OK;
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        tf_err err = f->state != NULL && f->kind->reload != NULL ? f->kind->reload(f->state, is_accepted) : TF_OK;
+        first = first != TF_OK ? first : err;
+    }
+    return first;
+}
+
+void tf_fronts_drain(const tf_front_host *host)
+{
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->state != NULL && f->kind->drain != NULL) {
+            f->kind->drain(f->state);
+        }
+    }
+}
+
+bool tf_fronts_are_drained(const tf_front_host *host)
+{
+    bool drained = true;
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        drained = drained && (f->state == NULL || f->kind->is_drained == NULL || f->kind->is_drained(f->state));
+    }
+    return drained;
+}
+
+bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out)
+{
+    bool ok = true;
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        ok = ok && (f->kind->metrics == NULL || f->kind->metrics(f->state, out));
+    }
+    return ok;
+}
+
+json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t limit)
+{
+    json_t *all = json_object();
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->state != NULL && f->kind->status != NULL &&
+            json_object_set_new(all, f->kind->name, f->kind->status(f->state, match, limit)) != 0) {
+            json_decref(all);
+            return NULL;
+        }
+    }
+    return all;
+}
+
+void tf_fronts_free(tf_front_host *host)
+{
+    while (host->front_count > 0) {
+        const tf_front *front = &host->fronts[--host->front_count];
+        if (front->state != NULL) {
+            front->kind->free(front->state);
+        }
+    }
+}
+
+void tf_findings_error(tf_findings *findings, const char *key, char why[TF_WHY_MAX])
+{
+    tf_config_errors *errors = &findings->errors;
+    if (errors->count == TF_CONFIG_ERRORS_MAX) {
+        errors->more++;
+        return;
+    }
+    (void)tf_withhold_secrets(why, true);
+    (void)snprintf(errors->list[errors->count++].text, TF_CONFIG_TEXT_MAX, "%.160s: %.30s: %.310s", findings->path, key,
+                   why);
+}
+
+void tf_findings_warn(tf_findings *findings, const char *key, const char *why)
+{
+    tf_config_errors *errors = &findings->errors;
+    if (errors->warning_count++ < TF_CONFIG_ERRORS_MAX) {
+        (void)snprintf(errors->warnings[errors->warning_count - 1], TF_CONFIG_TEXT_MAX,
+                       "%.200s: warning: %.30s: %.250s", findings->path, key, why);
+    }
+}
+
+void tf_findings_check_secret(tf_findings *findings, const char *key, const char *path, bool is_created_if_missing)
+{
+    char why[TF_WHY_MAX];
+    tf_token_secret secret;
+    bool is_created = is_created_if_missing && access(path, F_OK) != 0 && errno == ENOENT;
+    if (!is_created && tf_token_secret_load(&secret, path, false, why) != TF_OK) {
+        tf_findings_error(findings, key, why);
+    }
+    tf_wipe(&secret, sizeof(secret));
+}
+
+void tf_front_arm(struct event *timer, tf_time deadline)
+{
+    if (deadline == TF_NEVER) {
+        (void)event_del(timer);
+        return;
+    }
+    tf_time now = tf_edge_now();
+    tf_time wait = deadline > now ? tf_time_min(deadline - now, 3600 * TF_SECOND) : 0;
+    (void)event_add(timer, &(struct timeval){(time_t)(wait / TF_SECOND), (suseconds_t)(wait % TF_SECOND)});
+}

@@ -1,0 +1,94 @@
+/* A front end is a part of the relay that serves other programs: the services, the WebSocket gateway, the admin
+ * endpoints. Each is one table of functions, which the relay calls from its event loop. */
+#ifndef TF_NODE_FRONT_FRONT_H
+#define TF_NODE_FRONT_FRONT_H
+
+#include <event2/buffer.h>
+#include <jansson.h>
+
+#include "node/config/config_keys.h"
+#include "node/twofold.h"
+
+#define TF_FRONTS_MAX 8u
+
+struct event;
+typedef struct tf_front_host tf_front_host;
+
+/* What `twofold check` has found in a file that has parsed. */
+typedef struct tf_findings {
+    const char *path;
+    tf_config_errors errors;
+} tf_findings;
+
+/* All but start and free may be NULL. `front` is what start has made. */
+typedef struct tf_front_kind {
+    const char *name; /* of its member in the status document */
+    /* Validates the files that the configuration names. It creates no file and opens no port. */
+    void (*check)(const tf_config *config, tf_findings *findings);
+    /* Leaves *front NULL if the configuration turns it off. *front is freed after an error, too.
+     * TF_ERR_USAGE: the configuration is at fault. TF_ERR_IO: it cannot listen. TF_ERR_NOMEM. */
+    tf_err (*start)(void **front, tf_front_host *host, char why[TF_WHY_MAX]);
+    /* The first half of a reload: loads what `config` names, and changes nothing that is in use. */
+    tf_err (*prepare)(void *front, const tf_config *config, char why[TF_WHY_MAX]);
+    /* The second half: adopts what was prepared, or discards it. If accepted, the host and its node already have the
+     * new configuration. TF_ERR_NOMEM. */
+    tf_err (*reload)(void *front, bool is_accepted);
+    /* Takes no new work, and ends each client once its accepted work is done. */
+    void (*drain)(void *front);
+    bool (*is_drained)(const void *front);
+    /* Lists at most `limit` items, whose names contain `match`. */
+    json_t *(*status)(const void *front, tf_slice match, uint64_t limit);
+    /* Appends metrics in the text format of Prometheus; for a front end that is off (NULL), only their descriptions.
+     * False: out of memory. */
+    bool (*metrics)(const void *front, struct evbuffer *out);
+    void (*free)(void *front);
+} tf_front_kind;
+
+typedef struct tf_front {
+    const tf_front_kind *kind;
+    void *state; /* NULL: it is off */
+} tf_front;
+
+typedef struct tf_reloads {
+    uint64_t succeeded;
+    uint64_t failed;
+    bool last_failed;
+    bool needs_restart;
+} tf_reloads;
+
+/* The relay, as its front ends see it. They only read it. */
+struct tf_front_host {
+    tf_node *node;
+    tf_log *log;
+    const struct tf_events *events; /* the log's last lines */
+    const char *data;               /* the data directory */
+    const tf_config *config;        /* in force; a reload replaces it */
+    const tf_config_flags *flags;
+    json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
+    void *relay;
+    tf_reloads reloads;
+    tf_front fronts[TF_FRONTS_MAX];
+    size_t front_count;
+};
+
+/* These call the function of the same name in each front end. `kinds` ends with NULL. */
+void tf_fronts_check(const tf_front_kind *const *kinds, const tf_config *config, tf_findings *findings);
+TF_MUST_CHECK tf_err tf_fronts_start(tf_front_host *host, const tf_front_kind *const *kinds, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_fronts_prepare(const tf_front_host *host, const tf_config *config, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_fronts_reload(const tf_front_host *host, bool is_accepted);
+void tf_fronts_drain(const tf_front_host *host);
+bool tf_fronts_are_drained(const tf_front_host *host);
+bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
+/* An object with one member for each front end that is on and has a status. NULL: out of memory. */
+json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t limit);
+void tf_fronts_free(tf_front_host *host);
+
+/* `key` names the setting, such as "[admin] token_file". Secrets are removed from `why`. */
+void tf_findings_error(tf_findings *findings, const char *key, char why[TF_WHY_MAX]);
+void tf_findings_warn(tf_findings *findings, const char *key, const char *why);
+void tf_findings_check_secret(tf_findings *findings, const char *key, const char *path, bool is_created_if_missing);
+
+/* Sets a timer to a time on the clock of tf_edge_now. TF_NEVER stops it. A distant one fires early. */
+void tf_front_arm(struct event *timer, tf_time deadline);
+
+#endif
