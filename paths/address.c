@@ -5,14 +5,13 @@
 #include <ifaddrs.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #define LITERAL_MAX (INET6_ADDRSTRLEN + IFNAMSIZ + 1)
 
 /* The scope after '%': the name of an interface, or its number. 0: neither. */
 static uint32_t scope_of(const char *text)
 {
-    unsigned index = if_nametoindex(text);
+    unsigned index = tf_os->if_nametoindex(text);
     if (index != 0) {
         return index;
     }
@@ -99,7 +98,7 @@ static void format_v6(const struct sockaddr_in6 *v6, char out[TF_ADDRESS_TEXT_MA
     (void)inet_ntop(AF_INET6, &v6->sin6_addr, text, sizeof(text));
     if (v6->sin6_scope_id != 0) {
         scope[0] = '%';
-        if (if_indextoname(v6->sin6_scope_id, scope + 1) == NULL) {
+        if (tf_os->if_indextoname(v6->sin6_scope_id, scope + 1) == NULL) {
             (void)snprintf(scope + 1, sizeof(scope) - 1, "%u", v6->sin6_scope_id);
         }
     }
@@ -184,10 +183,10 @@ bool tf_address_is_here(const tf_address *address)
     }
     tf_address wanted = *address;
     tf_address_set_port(&wanted, 0);
-    int fd = socket(wanted.u.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    bool here = fd < 0 || bind(fd, &wanted.u.any, wanted.len) == 0 || (errno != EADDRNOTAVAIL && errno != ENODEV);
+    int fd = tf_os->socket(wanted.u.any.sa_family, SOCK_DGRAM, 0);
+    bool here = fd < 0 || tf_os->bind(fd, &wanted.u.any, wanted.len) == 0 || (errno != EADDRNOTAVAIL && errno != ENODEV);
     if (fd >= 0) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
     }
     return here;
 }
@@ -250,7 +249,7 @@ tf_err tf_bind_parse(tf_bind *out, tf_slice text)
 
 static int bind_to(int fd, const tf_address *address)
 {
-    return bind(fd, &address->u.any, address->len) == 0 ? 0 : errno;
+    return tf_os->bind(fd, &address->u.any, address->len) == 0 ? 0 : errno;
 }
 
 /* An address that the interface has; of IPv6 ones a link-local one only when there is no other. */
@@ -258,7 +257,7 @@ static int interface_address(const char *interface, int family, tf_address *out)
 {
     struct ifaddrs *list = NULL;
     int error = EADDRNOTAVAIL;
-    if (getifaddrs(&list) != 0) {
+    if (tf_os->getifaddrs(&list) != 0) {
         return errno;
     }
     socklen_t len = family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
@@ -277,7 +276,7 @@ static int interface_address(const char *interface, int family, tf_address *out)
             break;
         }
     }
-    freeifaddrs(list);
+    tf_os->freeifaddrs(list);
     return error;
 }
 
@@ -290,7 +289,7 @@ int tf_bind_apply(const tf_bind *bind, int fd, int family)
         return 0;
     }
     socklen_t len = (socklen_t)strnlen(bind->interface, sizeof(bind->interface));
-    if (setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, bind->interface, len) == 0) {
+    if (tf_os->setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, bind->interface, len) == 0) {
         return 0;
     }
     if (errno != EPERM) {

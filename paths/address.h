@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 
 #include "paths/public_address.h"
+#include "paths/system.h"
 #include "proto/types.h"
 
 /* What a route leaves by: a local address, or an interface, or (both empty) whatever the system's routes say. */
@@ -39,7 +40,7 @@ static inline bool tf_bind_is_set(const tf_bind *bind)
 /* True if it names an interface that does not exist now. */
 static inline bool tf_bind_is_missing(const tf_bind *bind)
 {
-    return bind->interface[0] != '\0' && if_nametoindex(bind->interface) == 0;
+    return bind->interface[0] != '\0' && tf_os->if_nametoindex(bind->interface) == 0;
 }
 
 /* Binds a socket before it is connected: to the address, or to the interface (SO_BINDTODEVICE; where that is not

@@ -4,7 +4,6 @@
 #include <event2/event.h>
 #include <event2/event_struct.h>
 #include <netinet/udp.h>
-#include <unistd.h>
 
 #include "paths/egress.h"
 
@@ -202,8 +201,7 @@ static void note_soft_error(tf_datagram *datagram, const outgoing *packet, int s
     *soft = (soft_error){*peer, system_error, known && soft->len < packet->len ? soft->len : packet->len};
     if (at == datagram->soft_count) {
         datagram->soft_count++;
-        const struct timeval at_once = {0, 0};
-        (void)evtimer_add(&datagram->tell, &at_once);
+        (void)tf_os->event_add(&datagram->tell, 0);
     }
 }
 
@@ -237,7 +235,7 @@ tf_err tf_datagram_flush(tf_datagram *datagram)
     bool later = false;
     while (datagram->first < datagram->count && !later) {
         burst_build(datagram, &burst);
-        int sent = sendmmsg(datagram->fd, burst.messages, burst.count, MSG_NOSIGNAL);
+        int sent = tf_os->sendmmsg(datagram->fd, burst.messages, burst.count);
         datagram->stats.system_calls++;
         for (int i = 0; i < sent; i++) {
             packets_sent(datagram, burst.packets[i]);
@@ -245,7 +243,7 @@ tf_err tf_datagram_flush(tf_datagram *datagram)
         later = sent <= 0 && !send_failed(datagram, errno, burst.packets[0]);
     }
     if (later) {
-        (void)event_add(&datagram->writable, NULL);
+        (void)tf_os->event_add(&datagram->writable, TF_NEVER);
         return TF_ERR_AGAIN;
     }
     datagram->first = datagram->count = datagram->singles = 0;
@@ -258,7 +256,7 @@ static bool make_room(tf_datagram *datagram)
     if (datagram->count < TF_DATAGRAM_BATCH) {
         return true;
     }
-    if (!event_pending(&datagram->writable, EV_WRITE, NULL)) {
+    if (!tf_os->event_pending(&datagram->writable)) {
         (void)tf_datagram_flush(datagram);
     }
     if (datagram->first > 0) {
@@ -390,7 +388,7 @@ static size_t receive_some(tf_datagram *datagram, bool *more)
                                                    .msg_control = &datagram->in.controls[i],
                                                    .msg_controllen = sizeof(datagram->in.controls[i])}};
     }
-    int got = recvmmsg(datagram->fd, messages, RECEIVE_MESSAGES, MSG_DONTWAIT, NULL);
+    int got = tf_os->recvmmsg(datagram->fd, messages, RECEIVE_MESSAGES);
     *more = got == (int)RECEIVE_MESSAGES;
     if (got < 0 && errno != EAGAIN && errno != EINTR) {
         datagram->stats.receive_errors++;
@@ -425,7 +423,7 @@ static void writable_turn(tf_datagram *datagram)
     if (tf_datagram_flush(datagram) != TF_OK) {
         return;
     }
-    (void)event_del(&datagram->writable);
+    tf_os->event_del(&datagram->writable);
     if (datagram->refused) {
         datagram->refused = false;
         datagram->ops->writable(datagram->ctx);
@@ -476,13 +474,13 @@ static void on_tell(evutil_socket_t fd, short what, void *arg)
 
 int tf_datagram_socket(int family, const tf_bind *bind_to)
 {
-    int fd = socket(family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int fd = tf_os->socket(family, SOCK_DGRAM, 0);
     if (fd < 0) {
         return -1;
     }
     int on = 1;
     int error = 0;
-    if (family == AF_INET6 && setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
+    if (family == AF_INET6 && tf_os->setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
         error = errno;
     }
     error = error != 0 || bind_to == NULL ? error : tf_bind_apply(bind_to, fd, family);
@@ -490,10 +488,10 @@ int tf_datagram_socket(int family, const tf_bind *bind_to)
         /* A port from the start. EINVAL: tf_bind_apply has bound it to an interface's address. */
         tf_address any = {.u.v6 = {.sin6_family = (sa_family_t)family},
                           .len = family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6)};
-        error = bind(fd, &any.u.any, any.len) == 0 || errno == EINVAL ? 0 : errno;
+        error = tf_os->bind(fd, &any.u.any, any.len) == 0 || errno == EINVAL ? 0 : errno;
     }
     if (error != 0) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         errno = error;
         return -1;
     }
@@ -502,20 +500,17 @@ int tf_datagram_socket(int family, const tf_bind *bind_to)
 
 static bool set_option(int fd, int level, int option, int value)
 {
-    return setsockopt(fd, level, option, &value, sizeof(value)) == 0;
+    return tf_os->setsockopt(fd, level, option, &value, sizeof(value)) == 0;
 }
 
 /* What must work, and (the casts) what had better. */
 static tf_err prepare(tf_datagram *datagram)
 {
     int fd = datagram->fd;
-    struct sockaddr_storage storage;
-    socklen_t len = sizeof(storage);
-    if (evutil_make_socket_nonblocking(fd) != 0 || getsockname(fd, (struct sockaddr *)&storage, &len) != 0 ||
-        tf_address_from_sockaddr(&datagram->local, (struct sockaddr *)&storage, len) != TF_OK) {
+    if (tf_os->set_nonblocking(fd) != 0 || tf_os->getsockname(fd, &datagram->local) != 0) {
         return TF_ERR_IO;
     }
-    (void)getsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, datagram->bind.interface, &(socklen_t){IFNAMSIZ});
+    (void)tf_os->getsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, datagram->bind.interface, &(socklen_t){IFNAMSIZ});
     if (!tf_address_is_any(&datagram->local)) {
         datagram->bind.address = datagram->local;
         tf_address_set_port(&datagram->bind.address, 0);
@@ -529,7 +524,7 @@ static tf_err prepare(tf_datagram *datagram)
     (void)set_option(fd, SOL_SOCKET, SO_SNDBUF, TF_DATAGRAM_SOCKET_BUFFER);
     (void)set_option(fd, IPPROTO_UDP, UDP_GRO, 1);
     /* Linux before 4.18 would ignore the control message and send the joined packets as one. */
-    datagram->segments = getsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, &(int){0}, &(socklen_t){sizeof(int)}) == 0;
+    datagram->segments = tf_os->getsockopt(fd, IPPROTO_UDP, UDP_SEGMENT, &(int){0}, &(socklen_t){sizeof(int)}) == 0;
     return ok ? TF_OK : TF_ERR_IO;
 }
 
@@ -537,7 +532,7 @@ tf_err tf_datagram_open(tf_datagram **out, int fd, const tf_datagram_config *con
 {
     tf_datagram *datagram = tf_alloc(config->mem, sizeof(*datagram));
     if (datagram == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return TF_ERR_NOMEM;
     }
     datagram->mem = config->mem;
@@ -548,7 +543,7 @@ tf_err tf_datagram_open(tf_datagram **out, int fd, const tf_datagram_config *con
     TF_ASSERT(event_assign(&datagram->writable, config->base, fd, EV_WRITE | EV_PERSIST, on_writable, datagram) == 0);
     TF_ASSERT(evtimer_assign(&datagram->tell, config->base, on_tell, datagram) == 0);
     tf_err err = prepare(datagram);
-    if (err == TF_OK && event_add(&datagram->readable, NULL) != 0) {
+    if (err == TF_OK && tf_os->event_add(&datagram->readable, TF_NEVER) != 0) {
         err = TF_ERR_IO;
     }
     if (err != TF_OK) {
@@ -565,10 +560,10 @@ void tf_datagram_free(tf_datagram *datagram)
         return;
     }
     (void)tf_datagram_flush(datagram);
-    (void)event_del(&datagram->readable);
-    (void)event_del(&datagram->writable);
-    (void)event_del(&datagram->tell);
-    (void)close(datagram->fd);
+    tf_os->event_del(&datagram->readable);
+    tf_os->event_del(&datagram->writable);
+    tf_os->event_del(&datagram->tell);
+    (void)tf_os->close(datagram->fd);
     datagram->freed = true;
     if (!datagram->busy) {
         release(datagram);
@@ -579,7 +574,7 @@ void tf_datagram_set_hops(tf_datagram *datagram, int hops)
 {
     bool v4 = datagram->local.u.any.sa_family == AF_INET;
     (void)tf_datagram_flush(datagram);
-    (void)setsockopt(datagram->fd, v4 ? IPPROTO_IP : IPPROTO_IPV6, v4 ? IP_TTL : IPV6_UNICAST_HOPS, &hops,
+    (void)tf_os->setsockopt(datagram->fd, v4 ? IPPROTO_IP : IPPROTO_IPV6, v4 ? IP_TTL : IPV6_UNICAST_HOPS, &hops,
                      sizeof(hops));
 }
 

@@ -4,7 +4,6 @@
 #include <ifaddrs.h>
 #include <linux/rtnetlink.h>
 #include <stdio.h>
-#include <unistd.h>
 #include <xxhash.h>
 
 typedef struct route_message {
@@ -67,7 +66,7 @@ static uint32_t number_of(const route_message *message, uint16_t type)
  * that any host is on the link of `by`. False: there is no route. */
 static bool get_route(route_message *message, const tf_address *to, const tf_address *from, uint32_t by, unsigned flags)
 {
-    int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_ROUTE);
+    int fd = tf_os->socket(AF_NETLINK, SOCK_RAW, NETLINK_ROUTE);
     if (fd < 0) {
         return false;
     }
@@ -80,9 +79,10 @@ static bool get_route(route_message *message, const tf_address *to, const tf_add
     if (by != 0) {
         add_attribute(message, RTA_OIF, &by, sizeof(by));
     }
-    /* The kernel answers before write returns. */
-    ssize_t got = write(fd, message, message->header.nlmsg_len) < 0 ? -1 : read(fd, message, sizeof(*message));
-    (void)close(fd);
+    /* The kernel answers before send returns. */
+    ssize_t got =
+        tf_os->send(fd, message, message->header.nlmsg_len) < 0 ? -1 : tf_os->recv(fd, message, sizeof(*message));
+    (void)tf_os->close(fd);
     message->header.nlmsg_len = (uint32_t)got;
     return got > (ssize_t)HEAD && message->header.nlmsg_type == RTM_NEWROUTE;
 }
@@ -104,19 +104,16 @@ static bool get_plain_route(route_message *message, const tf_address *to, uint32
 
 tf_address tf_egress_source(const tf_bind *bind, const tf_address *to)
 {
-    struct sockaddr_storage local;
-    socklen_t len = sizeof(local);
     tf_address source = {.len = 0};
-    int fd = socket(to->u.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    int fd = tf_os->socket(to->u.any.sa_family, SOCK_DGRAM, 0);
     if (fd < 0) {
         return source;
     }
-    if (tf_bind_apply(bind, fd, to->u.any.sa_family) == 0 && connect(fd, &to->u.any, to->len) == 0 &&
-        getsockname(fd, (struct sockaddr *)&local, &len) == 0 &&
-        tf_address_from_sockaddr(&source, (struct sockaddr *)&local, len) == TF_OK) {
+    if (tf_bind_apply(bind, fd, to->u.any.sa_family) == 0 && tf_os->connect(fd, to) == 0 &&
+        tf_os->getsockname(fd, &source) == 0) {
         tf_address_set_port(&source, 0);
     }
-    (void)close(fd);
+    (void)tf_os->close(fd);
     return source;
 }
 
@@ -125,7 +122,7 @@ uint64_t tf_egress_fingerprint(const tf_bind *bind, const tf_address *from, cons
     static const uint16_t next_hop[] = {RTA_OIF, RTA_GATEWAY, RTA_VIA, RTA_MULTIPATH};
     route_message answer;
     tf_address source = tf_address_is_set(from) ? *from : tf_egress_source(bind, to);
-    uint32_t by = bind->interface[0] != '\0' ? if_nametoindex(bind->interface) : 0;
+    uint32_t by = bind->interface[0] != '\0' ? tf_os->if_nametoindex(bind->interface) : 0;
     if (!tf_address_is_set(&source) || !tf_address_is_here(&source) || (bind->interface[0] != '\0' && by == 0)) {
         return 1;
     }
@@ -146,7 +143,7 @@ void tf_egress_find(const tf_bind *bind, const tf_address *to, char out[IFNAMSIZ
     route_message answer;
     memcpy(out, bind->interface, IFNAMSIZ);
     if (out[0] == '\0' && get_route(&answer, to, &bind->address, 0, 0)) {
-        (void)if_indextoname(number_of(&answer, RTA_OIF), out);
+        (void)tf_os->if_indextoname(number_of(&answer, RTA_OIF), out);
     }
 }
 
@@ -188,7 +185,7 @@ bool tf_egress_is_list(const char *list)
 bool tf_egress_next_missing(const char **list, char out[IFNAMSIZ])
 {
     while (next_item(list, out)) {
-        if (!is_auto(out) && strpbrk(out, "*?[") == NULL && if_nametoindex(out) == 0) {
+        if (!is_auto(out) && strpbrk(out, "*?[") == NULL && tf_os->if_nametoindex(out) == 0) {
             return true;
         }
     }
@@ -240,7 +237,7 @@ static uint64_t rank_by_route(const char *name, const tf_address *to, size_t cou
     route_message answer;
     tf_bind bind = {.interface = ""};
     uint64_t best = NO_MATCH;
-    uint32_t index = if_nametoindex(name);
+    uint32_t index = tf_os->if_nametoindex(name);
     (void)snprintf(bind.interface, sizeof(bind.interface), "%s", name);
     for (size_t i = 0; index != 0 && i < count; i++) {
         uint64_t rank = 0;
@@ -260,14 +257,9 @@ static uint64_t rank_by_route(const char *name, const tf_address *to, size_t cou
 static int rp_filter_of(const char *name)
 {
     char path[64];
+    char mode[2];
     (void)snprintf(path, sizeof(path), "/proc/sys/net/ipv4/conf/%s/rp_filter", name);
-    FILE *file = fopen(path, "re");
-    if (file == NULL) {
-        return EOF;
-    }
-    int mode = fgetc(file);
-    (void)fclose(file);
-    return mode;
+    return tf_os->read_line(path, mode, sizeof(mode)) ? mode[0] : EOF;
 }
 
 /* The kernel accepts a packet only if the route back to its sender includes the interface. An entry with several next
@@ -279,7 +271,7 @@ static bool replies_are_dropped(const char *name, const tf_address *from)
     (void)snprintf(bind.interface, sizeof(bind.interface), "%s", name);
     const tf_address source = tf_egress_source(&bind, from);
     uint32_t back = get_source_route(&answer, from, &source, 0) ? number_of(&answer, RTA_OIF) : 0;
-    return back != 0 && back != if_nametoindex(name) && answer.route.rtm_type == RTN_UNICAST;
+    return back != 0 && back != tf_os->if_nametoindex(name) && answer.route.rtm_type == RTN_UNICAST;
 }
 
 bool tf_egress_is_filtered(const char *name, const tf_address *to, size_t count)
@@ -340,7 +332,7 @@ bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, 
     struct ifaddrs *entries = NULL;
     tf_address anywhere[2];
     to = or_anywhere(to, &count, anywhere);
-    if (getifaddrs(&entries) != 0) {
+    if (tf_os->getifaddrs(&entries) != 0) {
         return false;
     }
     out->count = 0;
@@ -353,6 +345,6 @@ bool tf_egress_scan(tf_egress_set *out, const char *list, const tf_address *to, 
             insert(out, &item);
         }
     }
-    freeifaddrs(entries);
+    tf_os->freeifaddrs(entries);
     return true;
 }

@@ -4,7 +4,6 @@
 #include <event2/event.h>
 #include <event2/event_struct.h>
 #include <fcntl.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "proto/limits.h"
@@ -36,7 +35,7 @@ struct tf_listener {
 static int give_up(int fd)
 {
     int error = errno;
-    (void)close(fd);
+    (void)tf_os->close(fd);
     errno = error;
     return -1;
 }
@@ -44,18 +43,18 @@ static int give_up(int fd)
 static int bound_socket(const tf_address *address, int type)
 {
     int on = 1;
-    int fd = socket(address->u.any.sa_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int fd = tf_os->socket(address->u.any.sa_family, type, 0);
     if (fd < 0) {
         return -1;
     }
     /* Not for UDP: there it would let a second process share the port. */
-    if (type == SOCK_STREAM && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0) {
+    if (type == SOCK_STREAM && tf_os->setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0) {
         return give_up(fd);
     }
-    if (address->u.any.sa_family == AF_INET6 && setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
+    if (address->u.any.sa_family == AF_INET6 && tf_os->setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
         return give_up(fd);
     }
-    return bind(fd, &address->u.any, address->len) == 0 ? fd : give_up(fd);
+    return tf_os->bind(fd, &address->u.any, address->len) == 0 ? fd : give_up(fd);
 }
 
 int tf_bind_tcp(const tf_address *address)
@@ -69,22 +68,12 @@ int tf_listen_tcp(const tf_address *address)
     if (fd < 0) {
         return -1;
     }
-    return listen(fd, TF_BACKLOG) == 0 ? fd : give_up(fd);
+    return tf_os->listen(fd, TF_BACKLOG) == 0 ? fd : give_up(fd);
 }
 
 int tf_listen_udp(const tf_address *address)
 {
     return bound_socket(address, SOCK_DGRAM);
-}
-
-static int local_address(int fd, tf_address *out)
-{
-    struct sockaddr_storage storage;
-    socklen_t len = sizeof(storage);
-    if (getsockname(fd, (struct sockaddr *)&storage, &len) != 0) {
-        return errno;
-    }
-    return tf_address_from_sockaddr(out, (struct sockaddr *)&storage, len) == TF_OK ? 0 : EAFNOSUPPORT;
 }
 
 static int pair_once(const tf_address *address, int *tcp, int *udp, tf_address *bound)
@@ -94,11 +83,11 @@ static int pair_once(const tf_address *address, int *tcp, int *udp, tf_address *
     if (stream < 0) {
         return errno;
     }
-    error = local_address(stream, bound);
+    error = tf_os->getsockname(stream, bound) == 0 ? 0 : errno;
     int datagram = error == 0 ? tf_listen_udp(bound) : -1;
     if (datagram < 0) {
         error = error != 0 ? error : errno;
-        (void)close(stream);
+        (void)tf_os->close(stream);
         return error;
     }
     *tcp = stream;
@@ -126,25 +115,24 @@ static int spare_open(void)
 
 static void accepting_start(tf_listener *listener)
 {
-    if (!listener->paused && !evtimer_pending(&listener->resume, NULL)) {
-        (void)event_add(&listener->readable, NULL);
+    if (!listener->paused && !tf_os->event_pending(&listener->resume)) {
+        (void)tf_os->event_add(&listener->readable, TF_NEVER);
     }
 }
 
 static void pause_for_a_while(tf_listener *listener)
 {
     tf_time wait = listener->wait;
-    struct timeval span = {.tv_sec = (time_t)(wait / TF_SECOND), .tv_usec = (suseconds_t)(wait % TF_SECOND)};
     listener->wait = tf_time_min(2 * wait, PAUSE_MAX);
-    (void)event_del(&listener->readable);
-    (void)evtimer_add(&listener->resume, &span);
+    tf_os->event_del(&listener->readable);
+    (void)tf_os->event_add(&listener->resume, wait);
 }
 
 /* One client is told by a close that there is no descriptor for it, rather than left in the backlog, and the rest wait. */
 static void turn_away(tf_listener *listener, int fd)
 {
     if (fd >= 0) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         listener->stats.turned_away++;
         if (listener->turned_away != NULL) {
             listener->turned_away(listener->ctx);
@@ -158,7 +146,7 @@ static void use_spare(tf_listener *listener)
     int fd = -1;
     if (listener->spare >= 0) {
         (void)close(listener->spare);
-        fd = accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC);
+        fd = tf_os->accept(listener->fd, &(tf_address){.len = 0});
     }
     turn_away(listener, fd);
     listener->spare = spare_open();
@@ -167,12 +155,8 @@ static void use_spare(tf_listener *listener)
 /* The lowest free number is given out first: from here on there are fewer left than are kept. */
 static bool is_kept(int fd)
 {
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {
-        return false;
-    }
-    rlim_t kept = limit.rlim_cur / 4 < TF_DESCRIPTORS_KEPT ? limit.rlim_cur / 4 : TF_DESCRIPTORS_KEPT;
-    return (rlim_t)fd >= limit.rlim_cur - kept;
+    uint64_t limit = tf_os->descriptor_limit();
+    return (uint64_t)fd >= limit - (limit / 4 < TF_DESCRIPTORS_KEPT ? limit / 4 : TF_DESCRIPTORS_KEPT);
 }
 
 /* False: nothing more to accept in this turn. */
@@ -199,15 +183,13 @@ static bool accept_failed(tf_listener *listener, int error)
 
 static bool accept_one(tf_listener *listener)
 {
-    struct sockaddr_storage storage;
-    socklen_t len = sizeof(storage);
     tf_address peer;
-    int fd = accept4(listener->fd, (struct sockaddr *)&storage, &len, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = tf_os->accept(listener->fd, &peer);
     if (fd < 0) {
         return accept_failed(listener, errno);
     }
-    if (tf_address_from_sockaddr(&peer, (struct sockaddr *)&storage, len) != TF_OK) {
-        (void)close(fd);
+    if (!tf_address_is_set(&peer)) {
+        (void)tf_os->close(fd);
         return true;
     }
     if (is_kept(fd)) {
@@ -251,7 +233,7 @@ tf_err tf_listener_new(tf_listener **out, int fd, const tf_listener_config *conf
 {
     tf_listener *listener = tf_alloc(config->mem, sizeof(*listener));
     if (listener == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return TF_ERR_NOMEM;
     }
     *listener = (tf_listener){.mem = config->mem,
@@ -263,8 +245,8 @@ tf_err tf_listener_new(tf_listener **out, int fd, const tf_listener_config *conf
                               .wait = PAUSE_MIN};
     TF_ASSERT(event_assign(&listener->readable, config->base, fd, EV_READ | EV_PERSIST, on_readable, listener) == 0);
     TF_ASSERT(evtimer_assign(&listener->resume, config->base, on_resume, listener) == 0);
-    if (evutil_make_socket_nonblocking(fd) != 0 || local_address(fd, &listener->local) != 0 ||
-        event_add(&listener->readable, NULL) != 0) {
+    if (tf_os->set_nonblocking(fd) != 0 || tf_os->getsockname(fd, &listener->local) != 0 ||
+        tf_os->event_add(&listener->readable, TF_NEVER) != 0) {
         tf_listener_free(listener);
         return TF_ERR_IO;
     }
@@ -277,9 +259,9 @@ void tf_listener_free(tf_listener *listener)
     if (listener == NULL) {
         return;
     }
-    (void)event_del(&listener->readable);
-    (void)event_del(&listener->resume);
-    (void)close(listener->fd);
+    tf_os->event_del(&listener->readable);
+    tf_os->event_del(&listener->resume);
+    (void)tf_os->close(listener->fd);
     if (listener->spare >= 0) {
         (void)close(listener->spare);
     }
@@ -293,7 +275,7 @@ void tf_listener_pause(tf_listener *listener, bool pause)
 {
     listener->paused = pause;
     if (pause) {
-        (void)event_del(&listener->readable);
+        tf_os->event_del(&listener->readable);
     } else {
         accepting_start(listener);
     }

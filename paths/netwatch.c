@@ -6,7 +6,8 @@
 #include <limits.h>
 #include <linux/rtnetlink.h>
 #include <sys/socket.h>
-#include <unistd.h>
+
+#include "paths/system.h"
 
 struct tf_netwatch {
     tf_netwatch_config config;
@@ -71,18 +72,17 @@ static outcome read_one(tf_netwatch *watch)
 {
     struct sockaddr_nl from;
     struct iovec part = {.iov_base = watch->message, .iov_len = sizeof(watch->message)};
-    struct msghdr message = {.msg_name = &from, .msg_namelen = sizeof(from), .msg_iov = &part, .msg_iovlen = 1};
+    struct mmsghdr got = {.msg_hdr = {.msg_name = &from, .msg_namelen = sizeof(from), .msg_iov = &part, .msg_iovlen = 1}};
     memset(&from, 0, sizeof(from));
-    ssize_t got = recvmsg(watch->fd, &message, MSG_DONTWAIT);
-    if (got < 0) {
+    if (tf_os->recvmmsg(watch->fd, &got, 1) < 0) {
         bool later = errno == EAGAIN || errno == EINTR;
         bool lost = errno == ENOBUFS || errno == ENOMEM;
         return later ? OUTCOME_EMPTY : lost ? OUTCOME_CHANGE : OUTCOME_BROKEN;
     }
-    if (message.msg_namelen == sizeof(from) && from.nl_pid != 0) {
+    if (got.msg_hdr.msg_namelen == sizeof(from) && from.nl_pid != 0) {
         return OUTCOME_NOTHING; /* not from the kernel */
     }
-    bool change = (message.msg_flags & MSG_TRUNC) != 0 || holds_change(tf_slice_of(watch->message, (size_t)got));
+    bool change = (got.msg_hdr.msg_flags & MSG_TRUNC) != 0 || holds_change(tf_slice_of(watch->message, got.msg_len));
     return change ? OUTCOME_CHANGE : OUTCOME_NOTHING;
 }
 
@@ -94,8 +94,7 @@ static void run_rest(tf_netwatch *watch)
     for (unsigned i = TF_NETWATCH_PATIENCE; i < watch->changes && rest < TF_NETWATCH_REST_MAX; i++) {
         rest *= 2;
     }
-    const struct timeval span = {(time_t)(rest / TF_SECOND), (suseconds_t)(rest % TF_SECOND)};
-    (void)event_add(&watch->rest, &span);
+    (void)tf_os->event_add(&watch->rest, rest);
 }
 
 static void on_readable(evutil_socket_t fd, short what, void *arg)
@@ -109,7 +108,7 @@ static void on_readable(evutil_socket_t fd, short what, void *arg)
         changed = changed || result == OUTCOME_CHANGE;
     }
     if (result == OUTCOME_BROKEN || changed) {
-        (void)event_del(&watch->readable);
+        tf_os->event_del(&watch->readable);
     }
     if (result != OUTCOME_BROKEN && changed) {
         watch->changes += watch->changes < UINT_MAX;
@@ -130,7 +129,7 @@ static void on_rested(evutil_socket_t fd, short what, void *arg)
         return;
     }
     watch->resting = false;
-    (void)event_add(&watch->readable, NULL);
+    (void)tf_os->event_add(&watch->readable, TF_NEVER);
     run_rest(watch);
 }
 
@@ -141,9 +140,9 @@ int tf_netwatch_socket(void)
     const struct sockaddr_nl groups = {.nl_family = AF_NETLINK,
                                        .nl_groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR |
                                                     RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE};
-    int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_ROUTE);
-    if (fd >= 0 && bind(fd, (const struct sockaddr *)&groups, sizeof(groups)) != 0) {
-        (void)close(fd);
+    int fd = tf_os->socket(AF_NETLINK, SOCK_RAW, NETLINK_ROUTE);
+    if (fd >= 0 && tf_os->bind(fd, (const struct sockaddr *)&groups, sizeof(groups)) != 0) {
+        (void)tf_os->close(fd);
         return -1;
     }
     return fd;
@@ -153,14 +152,14 @@ tf_err tf_netwatch_new(tf_netwatch **out, int fd, const tf_netwatch_config *conf
 {
     tf_netwatch *watch = tf_alloc(config->mem, sizeof(*watch));
     if (watch == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return TF_ERR_NOMEM;
     }
     watch->config = *config;
     watch->fd = fd;
     TF_ASSERT(event_assign(&watch->readable, config->base, fd, EV_READ | EV_PERSIST, on_readable, watch) == 0);
     TF_ASSERT(evtimer_assign(&watch->rest, config->base, on_rested, watch) == 0);
-    if (event_add(&watch->readable, NULL) != 0) {
+    if (tf_os->event_add(&watch->readable, TF_NEVER) != 0) {
         tf_netwatch_free(watch);
         return TF_ERR_IO;
     }
@@ -173,8 +172,8 @@ void tf_netwatch_free(tf_netwatch *watch)
     if (watch == NULL) {
         return;
     }
-    (void)event_del(&watch->readable);
-    (void)event_del(&watch->rest);
-    (void)close(watch->fd);
+    tf_os->event_del(&watch->readable);
+    tf_os->event_del(&watch->rest);
+    (void)tf_os->close(watch->fd);
     tf_free(watch->config.mem, watch, sizeof(*watch));
 }

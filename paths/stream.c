@@ -2,41 +2,34 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "handshake/identity.h"
 #include "paths/stream_internal.h"
 
 /* -- events -------------------------------------------------------------------------------------------------------- */
 
-static void timer_set(struct event *timer, tf_time delay)
-{
-    struct timeval span = {.tv_sec = (time_t)(delay / TF_SECOND), .tv_usec = (suseconds_t)(delay % TF_SECOND)};
-    (void)event_add(timer, &span);
-}
-
 void tf_stream_again(tf_stream *stream)
 {
-    timer_set(&stream->again, 0); /* event_active would run before the loop has looked at other sockets */
+    (void)tf_os->event_add(&stream->again, 0); /* event_active would run before the loop has looked at other sockets */
 }
 
 void tf_stream_again_in(tf_stream *stream, tf_time delay)
 {
-    timer_set(&stream->again, delay);
+    (void)tf_os->event_add(&stream->again, delay);
 }
 
 void tf_stream_set_limit(tf_stream *stream, tf_time delay)
 {
-    timer_set(&stream->limit, delay);
+    (void)tf_os->event_add(&stream->limit, delay);
 }
 
 static void set_interest(struct event *event, bool wanted)
 {
-    bool pending = event_pending(event, EV_READ | EV_WRITE, NULL) != 0;
+    bool pending = tf_os->event_pending(event);
     if (wanted && !pending) {
-        (void)event_add(event, NULL);
+        (void)tf_os->event_add(event, TF_NEVER);
     } else if (!wanted && pending) {
-        (void)event_del(event);
+        tf_os->event_del(event);
     }
 }
 
@@ -135,8 +128,8 @@ void tf_stream_free(tf_stream *stream)
     }
     tf_stream_dial_stop(stream);
     tf_stream_drop_socket(stream);
-    (void)event_del(&stream->again);
-    (void)event_del(&stream->limit);
+    tf_os->event_del(&stream->again);
+    tf_os->event_del(&stream->limit);
     stream->state = STREAM_ENDED;
     stream->freed = true;
     if (!stream->busy) {
@@ -507,7 +500,7 @@ void tf_stream_begin(tf_stream *stream)
     tf_free(stream->mem, stream->dial, sizeof(*stream->dial));
     stream->dial = NULL;
     stream->failure.text = NULL; /* it may point into the dial */
-    (void)event_del(&stream->limit);
+    tf_os->event_del(&stream->limit);
     stream->read_needs_write = false;
     stream->has_opened = true;
     stream->state = STREAM_OPEN;
@@ -566,7 +559,7 @@ tf_time tf_stream_rtt(const tf_stream *stream)
 {
     struct tcp_info info = {.tcpi_rtt = 0};
     socklen_t len = sizeof(info);
-    if (stream->io.fd < 0 || getsockopt(stream->io.fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+    if (stream->io.fd < 0 || tf_os->getsockopt(stream->io.fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
         return 0;
     }
     return info.tcpi_rtt;

@@ -2,26 +2,17 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <sys/socket.h>
-#include <time.h>
-#include <unistd.h>
 
 #include "handshake/identity.h"
 #include "paths/stream_internal.h"
 
 #define SLOW_TLS_MAX (10 * TF_SECOND)
 
-static tf_time clock_now(void)
-{
-    struct timespec at;
-    TF_ASSERT(clock_gettime(CLOCK_MONOTONIC, &at) == 0);
-    return (tf_time)at.tv_sec * TF_SECOND + (tf_time)at.tv_nsec / 1000u;
-}
-
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
 
 static void set_option(int fd, int level, int option, int value)
 {
-    (void)setsockopt(fd, level, option, &value, sizeof(value)); /* each is a wish; without it the route is but slower */
+    (void)tf_os->setsockopt(fd, level, option, &value, sizeof(value)); /* a failure only costs speed */
 }
 
 static void tune(int fd)
@@ -29,26 +20,6 @@ static void tune(int fd)
     set_option(fd, IPPROTO_TCP, TCP_NODELAY, 1);
     set_option(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, TF_TCP_NOTSENT_LOWAT);
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 0); /* the link has its own */
-}
-
-static void note_address(int fd, int (*get)(int, struct sockaddr *, socklen_t *), tf_address *out)
-{
-    struct sockaddr_storage storage;
-    socklen_t len = sizeof(storage);
-    if (get(fd, (struct sockaddr *)&storage, &len) != 0 ||
-        tf_address_from_sockaddr(out, (struct sockaddr *)&storage, len) != TF_OK) {
-        out->len = 0;
-    }
-}
-
-static int get_local(int fd, struct sockaddr *address, socklen_t *len)
-{
-    return getsockname(fd, address, len);
-}
-
-static int get_remote(int fd, struct sockaddr *address, socklen_t *len)
-{
-    return getpeername(fd, address, len);
 }
 
 /* -- the handshake ------------------------------------------------------------------------------------------------- */
@@ -131,7 +102,7 @@ static void stop_attempt(dial_attempt *attempt)
     if (attempt->io.fd < 0) {
         return;
     }
-    (void)event_del(&attempt->ready);
+    tf_os->event_del(&attempt->ready);
     SSL_free(attempt->ssl);
     tf_stream_close_socket(attempt->io.fd);
     attempt->ssl = NULL;
@@ -175,7 +146,7 @@ static void attempt_failed(dial_attempt *attempt, const tf_tls_result *result)
 static void attempt_won(dial_attempt *attempt)
 {
     tf_stream *stream = attempt->stream;
-    (void)event_del(&attempt->ready);
+    tf_os->event_del(&attempt->ready);
     tf_stream_use_socket(stream, attempt->io.fd);
     stream->io = attempt->io;
     stream->ssl = attempt->ssl;
@@ -183,10 +154,10 @@ static void attempt_won(dial_attempt *attempt)
     stream->remote = attempt->remote;
     stream->is_last_resort = is_last_resort(stream->dial, attempt->number);
     stream->bind_index = (uint8_t)(stream->is_last_resort ? 0 : attempt->number / stream->dial->count);
-    note_address(stream->io.fd, get_local, &stream->local);
+    (void)tf_os->getsockname(stream->io.fd, &stream->local);
     attempt->io.fd = -1;
     attempt->ssl = NULL;
-    (void)event_del(&stream->again);
+    tf_os->event_del(&stream->again);
     tf_stream_begin(stream);
 }
 
@@ -195,7 +166,7 @@ static void on_ready(evutil_socket_t fd, short what, void *arg);
 static void wait_for(dial_attempt *attempt, short what)
 {
     TF_ASSERT(event_assign(&attempt->ready, attempt->stream->base, attempt->io.fd, what, on_ready, attempt) == 0);
-    (void)event_add(&attempt->ready, NULL);
+    (void)tf_os->event_add(&attempt->ready, TF_NEVER);
 }
 
 static void shake(dial_attempt *attempt)
@@ -220,7 +191,7 @@ static void shake(dial_attempt *attempt)
 
 static void allow_time(tf_stream *stream, tf_time wanted)
 {
-    tf_time now = clock_now();
+    tf_time now = tf_os->now();
     if (now + wanted > stream->dial->deadline) {
         stream->dial->deadline = now + wanted;
         tf_stream_set_limit(stream, wanted);
@@ -231,7 +202,7 @@ static void allow_time(tf_stream *stream, tf_time wanted)
 static void extend_limit(const dial_attempt *attempt)
 {
     stream_dial *dial = attempt->stream->dial;
-    tf_time now = clock_now();
+    tf_time now = tf_os->now();
     tf_time wanted = tf_time_min(2 * (now - attempt->began_at), SLOW_TLS_MAX);
     allow_time(attempt->stream, wanted);
     dial->last_resort_at = now + wanted + dial->head_start;
@@ -260,7 +231,7 @@ static void send_request(dial_attempt *attempt)
 {
     char request[TF_PROXY_REQUEST_MAX];
     size_t len = tf_proxy_write_request(&attempt->stream->dial->proxy, target_of(attempt), request);
-    ssize_t sent = send(attempt->io.fd, request, len, MSG_NOSIGNAL);
+    ssize_t sent = tf_os->send(attempt->io.fd, request, len);
     if (sent != (ssize_t)len) {
         int error = sent < 0 ? errno : 0;
         attempt_failed(attempt, &(tf_tls_result){TF_TLS_ENDED, TF_STREAM_RESET, error, "cannot send CONNECT"});
@@ -276,7 +247,7 @@ static void read_reply(dial_attempt *attempt)
 {
     uint8_t bytes[4096];
     char text[TF_STREAM_TEXT_MAX];
-    ssize_t got = recv(attempt->io.fd, bytes, sizeof(bytes), 0);
+    ssize_t got = tf_os->recv(attempt->io.fd, bytes, sizeof(bytes));
     bool ended = got == 0 || (got < 0 && errno != EAGAIN && errno != EINTR);
     tf_proxy_read_reply(&attempt->reply, tf_slice_of(bytes, got > 0 ? (size_t)got : 0));
     if (attempt->reply.outcome == TF_PROXY_OPEN) {
@@ -294,10 +265,10 @@ static void connected(dial_attempt *attempt)
     tf_address local = {.len = 0};
     int error = 0;
     socklen_t len = sizeof(error);
-    if (getsockopt(attempt->io.fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0) {
+    if (tf_os->getsockopt(attempt->io.fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0) {
         error = errno;
     }
-    note_address(attempt->io.fd, get_local, &local);
+    (void)tf_os->getsockname(attempt->io.fd, &local);
     if (error == 0 && tf_address_eq(&local, &attempt->remote)) {
         error = ECONNREFUSED; /* nobody listens there, and the port that we were given is the one we dialled */
     }
@@ -359,7 +330,7 @@ static int start_attempt(tf_stream *stream, size_t index)
     stream_dial *dial = stream->dial;
     const tf_address *address = &dial->addresses[index % dial->count];
     int family = address->u.any.sa_family;
-    int fd = socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int fd = tf_os->socket(family, SOCK_STREAM, 0);
     if (fd < 0) {
         return errno;
     }
@@ -368,16 +339,16 @@ static int start_attempt(tf_stream *stream, size_t index)
         set_option(fd, IPPROTO_TCP, TCP_MAXSEG, (int)dial->max_segment);
     }
     int error = tf_bind_apply(&dial->binds[index / dial->count], fd, family);
-    if (error == 0 && connect(fd, &address->u.any, address->len) != 0 && errno != EINPROGRESS) {
+    if (error == 0 && tf_os->connect(fd, address) != 0 && errno != EINPROGRESS) {
         error = errno;
     }
     if (error != 0) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return error;
     }
     dial_attempt *attempt = place_for_attempt(dial);
     *attempt = (dial_attempt){.stream = stream, .io = {.fd = fd}, .remote = *address, .number = index};
-    attempt->began_at = clock_now();
+    attempt->began_at = tf_os->now();
     dial->running++;
     wait_for(attempt, EV_WRITE);
     return 0;
@@ -421,7 +392,7 @@ static void retry_failed(tf_stream *stream, tf_time now)
 void tf_stream_dial_next(tf_stream *stream)
 {
     stream_dial *dial = stream->dial;
-    tf_time now = clock_now();
+    tf_time now = tf_os->now();
     bool started = false;
     while (dial->next < dial->total && !started) {
         if (dial->next % dial->count == 0) {
@@ -480,7 +451,7 @@ static void fill_dial(stream_dial *dial, const tf_stream_target *target)
         fill_proxy(dial, target->proxy);
     }
     dial->several_hosts = target->several_hosts;
-    dial->deadline = tf_time_add(clock_now(), target->limit);
+    dial->deadline = tf_time_add(tf_os->now(), target->limit);
     if (target->pin != NULL) {
         dial->pinned = true;
         dial->pin = *target->pin;
@@ -551,18 +522,18 @@ tf_err tf_stream_connect(tf_stream **out, const tf_stream_env *env, int fd, cons
     tf_stream *stream = NULL;
     tf_err err = tf_stream_new(&stream, env, ops, ctx);
     if (err != TF_OK) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return err;
     }
     tf_stream_use_socket(stream, fd);
     stream->state = STREAM_SHAKING;
-    if (evutil_make_socket_nonblocking(fd) != 0) {
+    if (tf_os->set_nonblocking(fd) != 0) {
         err = TF_ERR_IO;
         goto out;
     }
     tune(fd);
-    note_address(fd, get_local, &stream->local);
-    note_address(fd, get_remote, &stream->remote);
+    (void)tf_os->getsockname(fd, &stream->local);
+    (void)tf_os->getpeername(fd, &stream->remote);
     err = start_tls(&stream->io, &stream->ssl, stream, target->pin, &stream->rejected);
     if (err != TF_OK) {
         goto out;

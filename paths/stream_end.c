@@ -1,6 +1,5 @@
 #include <errno.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "paths/stream_internal.h"
 
@@ -43,7 +42,7 @@ void tf_stream_finish(tf_stream *stream)
     tf_stream_dial_stop(stream);
     stream->state = STREAM_ENDED;
     tf_stream_arm(stream);
-    (void)event_del(&stream->limit);
+    tf_os->event_del(&stream->limit);
     tf_stream_again(stream);
 }
 
@@ -52,11 +51,11 @@ void tf_stream_close_socket(int fd)
 {
     uint8_t scratch[4096];
     ssize_t got = 1;
-    (void)shutdown(fd, SHUT_WR);
+    (void)tf_os->shutdown(fd, SHUT_WR);
     for (size_t total = 0; total < DISCARD_MAX && got > 0; total += sizeof(scratch)) {
-        got = recv(fd, scratch, sizeof(scratch), 0);
+        got = tf_os->recv(fd, scratch, sizeof(scratch));
     }
-    (void)close(fd);
+    (void)tf_os->close(fd);
 }
 
 void tf_stream_forget_last(tf_stream *stream)
@@ -94,8 +93,8 @@ void tf_stream_drop_socket(tf_stream *stream)
     SSL_free(stream->ssl);
     stream->ssl = NULL;
     if (stream->io.fd >= 0) {
-        (void)event_del(&stream->readable);
-        (void)event_del(&stream->writable);
+        tf_os->event_del(&stream->readable);
+        tf_os->event_del(&stream->writable);
         tf_stream_close_socket(stream->io.fd);
     }
     stream->io = (tf_tls_io){.fd = -1};
@@ -119,7 +118,7 @@ void tf_stream_closing_turn(tf_stream *stream)
         return;
     }
     if (result.outcome == TF_TLS_DONE) {
-        (void)shutdown(stream->io.fd, SHUT_WR);
+        (void)tf_os->shutdown(stream->io.fd, SHUT_WR);
         stream->state = STREAM_LINGERING;
     }
     tf_stream_arm(stream);
@@ -130,7 +129,7 @@ void tf_stream_linger_turn(tf_stream *stream)
     uint8_t scratch[4096];
     ssize_t got = 1;
     for (size_t total = 0; total < TF_STREAM_TURN && got > 0; total += sizeof(scratch)) {
-        got = recv(stream->io.fd, scratch, sizeof(scratch), 0);
+        got = tf_os->recv(stream->io.fd, scratch, sizeof(scratch));
     }
     if (got == 0) {
         tf_stream_set_failure(stream, TF_STREAM_CLOSED, 0, "closed");

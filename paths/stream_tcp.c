@@ -1,6 +1,5 @@
 /* The kernel's side of an open stream: its timers, and its progress below the level of TLS records. */
 #include <netinet/tcp.h>
-#include <sys/ioctl.h>
 
 #include "paths/stream_internal.h"
 
@@ -18,14 +17,14 @@ void tf_stream_set_timeout(tf_stream *stream, tf_time timeout)
     int rto = ms - TF_TCP_USER_TIMEOUT_MS + TF_TCP_RTO_MAX_MS;
     rto = rto < RTO_MAX_LIMIT_MS ? rto : RTO_MAX_LIMIT_MS;
     stream->timeout_ms = ms;
-    (void)setsockopt(stream->io.fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof(ms));
-    (void)setsockopt(stream->io.fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &rto, sizeof(rto));
+    (void)tf_os->setsockopt(stream->io.fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof(ms));
+    (void)tf_os->setsockopt(stream->io.fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &rto, sizeof(rto));
 }
 
 bool tf_stream_has_crawled(const tf_stream *stream, tf_stream_mark *mark)
 {
-    int queued = 0;
-    if (!tf_stream_is_open(stream) || ioctl(stream->io.fd, TIOCOUTQ, &queued) != 0) {
+    int queued = tf_stream_is_open(stream) ? tf_os->unacked(stream->io.fd) : -1;
+    if (queued < 0) {
         return false;
     }
     BIO *socket = SSL_get_rbio(stream->ssl);

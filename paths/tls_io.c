@@ -23,7 +23,7 @@ static int socket_write(BIO *bio, const char *data, size_t len, size_t *done)
 {
     tf_tls_io *io = BIO_get_data(bio);
     BIO_clear_retry_flags(bio);
-    ssize_t sent = send(io->fd, data, len, MSG_NOSIGNAL);
+    ssize_t sent = tf_os->send(io->fd, data, len);
     if (sent > 0) {
         *done = (size_t)sent;
         return 1;
@@ -46,7 +46,7 @@ static int socket_read(BIO *bio, char *data, size_t len, size_t *done)
         BIO_set_retry_read(bio);
         return 0;
     }
-    ssize_t got = recv(io->fd, data, len, 0);
+    ssize_t got = tf_os->recv(io->fd, data, len);
     io->drained = got > 0 && (size_t)got < len;
     if (got > 0) {
         *done = (size_t)got;

@@ -1,13 +1,12 @@
 #include "node/sys/edge_mem.h"
 
-#include <errno.h>
 #include <stdlib.h>
-#include <sys/random.h>
-#include <time.h>
 
 #ifdef __GLIBC__ /* known since the headers above */
 #include <malloc.h>
 #endif
+
+#include "paths/system.h"
 
 static void *edge_alloc(void *ctx, size_t size)
 {
@@ -37,16 +36,7 @@ void tf_edge_mem_trim(void)
 static void edge_fill(void *ctx, void *out, size_t len)
 {
     (void)ctx;
-    uint8_t *at = out;
-    while (len > 0) {
-        ssize_t got = getrandom(at, len, 0);
-        if (got < 0) {
-            TF_ASSERT(errno == EINTR); /* without randomness there are no keys: better no process */
-            continue;
-        }
-        at += got;
-        len -= (size_t)got;
-    }
+    tf_os->random(out, len);
 }
 
 const tf_rand *tf_edge_rand(void)
@@ -57,14 +47,10 @@ const tf_rand *tf_edge_rand(void)
 
 tf_time tf_edge_now(void)
 {
-    struct timespec at;
-    TF_ASSERT(clock_gettime(CLOCK_BOOTTIME, &at) == 0);
-    return (tf_time)at.tv_sec * TF_SECOND + (tf_time)at.tv_nsec / 1000u;
+    return tf_os->now();
 }
 
 int64_t tf_edge_wall_ms(void)
 {
-    struct timespec at;
-    TF_ASSERT(clock_gettime(CLOCK_REALTIME, &at) == 0);
-    return (int64_t)at.tv_sec * 1000 + (int64_t)at.tv_nsec / 1000000;
+    return tf_os->wall_ms();
 }

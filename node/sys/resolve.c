@@ -67,7 +67,7 @@ struct tf_resolve {
 
 static void arm(struct event *timer, tf_time span)
 {
-    (void)evtimer_add(timer, (&(struct timeval){(time_t)(span / TF_SECOND), (suseconds_t)(span % TF_SECOND)}));
+    (void)tf_os->event_add(timer, span);
 }
 
 /* Must not be called from inside c-ares. */
@@ -84,9 +84,9 @@ static void stop(tf_resolve *resolve)
     while (resolve->attempts != NULL) {
         free_attempt(&resolve->attempts);
     }
-    (void)event_del(&resolve->report);
-    (void)event_del(&resolve->tick);
-    (void)event_del(&resolve->limit);
+    tf_os->event_del(&resolve->report);
+    tf_os->event_del(&resolve->tick);
+    tf_os->event_del(&resolve->limit);
 }
 
 static uint32_t wanted_servers(const schedule *s)
@@ -385,6 +385,19 @@ static bool read_hosts(tf_resolve *resolve)
     return resolve->result.count > 0;
 }
 
+/* Asks the system's replacement for DNS. Returns the time that the answer takes. */
+static tf_time look_up(tf_resolve *resolve)
+{
+    tf_resolved *result = &resolve->result;
+    tf_time delay = 0;
+    result->count = tf_os->lookup(resolve->endpoint.host, result->addresses, TF_RESOLVE_ADDRESSES_MAX, &delay);
+    result->error = "the host name has no address";
+    for (size_t i = 0; i < result->count; i++) {
+        tf_address_set_port(&result->addresses[i], resolve->endpoint.port);
+    }
+    return delay;
+}
+
 tf_err tf_resolve_start(tf_resolve **out, const tf_resolve_config *config, const tf_endpoint *endpoint,
                         tf_resolve_callback *callback, void *ctx)
 {
@@ -397,12 +410,15 @@ tf_err tf_resolve_start(tf_resolve **out, const tf_resolve_config *config, const
     TF_ASSERT(evtimer_assign(&resolve->report, config->base, on_report, resolve) == 0);
     TF_ASSERT(evtimer_assign(&resolve->tick, config->base, on_tick, resolve) == 0);
     TF_ASSERT(evtimer_assign(&resolve->limit, config->base, on_limit, resolve) == 0);
+    tf_time delay = 0;
     if (tf_endpoint_literal(endpoint, &resolve->result.addresses[0]) == TF_OK) {
         resolve->result.count = 1;
+    } else if (tf_os->lookup != NULL) {
+        delay = look_up(resolve);
     } else if (!read_hosts(resolve)) {
         plan_queries(resolve, config);
     }
-    arm(&resolve->tick, 0);
+    arm(&resolve->tick, delay);
     *out = resolve;
     return TF_OK;
 }
