@@ -184,7 +184,8 @@ bool tf_address_is_here(const tf_address *address)
     tf_address wanted = *address;
     tf_address_set_port(&wanted, 0);
     int fd = tf_os->socket(wanted.u.any.sa_family, SOCK_DGRAM, 0);
-    bool here = fd < 0 || tf_os->bind(fd, &wanted.u.any, wanted.len) == 0 || (errno != EADDRNOTAVAIL && errno != ENODEV);
+    bool here =
+        fd < 0 || tf_os->bind(fd, &wanted.u.any, wanted.len) == 0 || (errno != EADDRNOTAVAIL && errno != ENODEV);
     if (fd >= 0) {
         (void)tf_os->close(fd);
     }

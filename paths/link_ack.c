@@ -212,6 +212,11 @@ void tf_link_ack_apply(tf_link *link, tf_time now, const tf_link_ack *ack)
             tf_link_stream_counted(link, now, &ack->routes[i]);
         }
     }
+    if (ack->route_count == 0 && link->told[TF_ROUTE_STREAM].generation == 0 && ack->floor >= link->stream.next &&
+        !tf_link_has_slot(link, TF_ROUTE_DATAGRAM)) { /* a peer that never counts: its floor confirms the stream */
+        const tf_route_count all = {.generation = link->stream.generation, .first = link->stream.written};
+        tf_link_stream_counted(link, now, &all);
+    }
     if (any) {
         tf_link_acked(link, now);
     }

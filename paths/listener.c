@@ -51,7 +51,8 @@ static int bound_socket(const tf_address *address, int type)
     if (type == SOCK_STREAM && tf_os->setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)) != 0) {
         return give_up(fd);
     }
-    if (address->u.any.sa_family == AF_INET6 && tf_os->setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
+    if (address->u.any.sa_family == AF_INET6 &&
+        tf_os->setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &on, sizeof(on)) != 0) {
         return give_up(fd);
     }
     return tf_os->bind(fd, &address->u.any, address->len) == 0 ? fd : give_up(fd);

@@ -72,7 +72,8 @@ static outcome read_one(tf_netwatch *watch)
 {
     struct sockaddr_nl from;
     struct iovec part = {.iov_base = watch->message, .iov_len = sizeof(watch->message)};
-    struct mmsghdr got = {.msg_hdr = {.msg_name = &from, .msg_namelen = sizeof(from), .msg_iov = &part, .msg_iovlen = 1}};
+    struct mmsghdr got = {
+        .msg_hdr = {.msg_name = &from, .msg_namelen = sizeof(from), .msg_iov = &part, .msg_iovlen = 1}};
     memset(&from, 0, sizeof(from));
     if (tf_os->recvmmsg(watch->fd, &got, 1) < 0) {
         bool later = errno == EAGAIN || errno == EINTR;

@@ -4,7 +4,6 @@
 #include <event2/event.h>
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <poll.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <sys/random.h>
@@ -148,11 +147,6 @@ static int real_recvmmsg(int fd, struct mmsghdr *messages, unsigned count)
     return recvmmsg(fd, messages, count, MSG_DONTWAIT, NULL);
 }
 
-static bool real_is_readable(int fd)
-{
-    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0) > 0;
-}
-
 static int real_unacked(int fd)
 {
     int queued = 0;
@@ -191,7 +185,6 @@ const tf_system tf_real_system = {
     .getsockname = real_getsockname,
     .getpeername = real_getpeername,
     .set_nonblocking = evutil_make_socket_nonblocking,
-    .is_readable = real_is_readable,
     .unacked = real_unacked,
     .descriptor_limit = real_descriptor_limit,
     .if_nametoindex = if_nametoindex,

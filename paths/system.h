@@ -49,8 +49,7 @@ typedef struct tf_system {
     int (*getsockopt)(int fd, int level, int option, void *value, socklen_t *len);
     int (*getsockname)(int fd, tf_address *out); /* this and the next: *out is not set on failure */
     int (*getpeername)(int fd, tf_address *out);
-    int (*set_nonblocking)(int fd); /* for a socket that was made elsewhere */
-    bool (*is_readable)(int fd);
+    int (*set_nonblocking)(int fd);     /* for a socket that was made elsewhere */
     int (*unacked)(int fd);             /* bytes in TCP's send queue; -1: unknown */
     uint64_t (*descriptor_limit)(void); /* the lowest number that no descriptor can have */
 

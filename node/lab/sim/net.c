@@ -21,8 +21,8 @@ net *net_new(uint64_t seed)
 {
     net *n = net_must(calloc(1, sizeof(*n)));
     tf_test_random_init(&n->random, seed);
-    n->trace = UINT64_C(14695981039346656037);
-    n->now = TF_SECOND;
+    n->own_clock = (net_clock){.now = TF_SECOND, .trace = UINT64_C(14695981039346656037)};
+    n->clock = &n->own_clock;
     for (unsigned end = 0; end < NET_ENDS; end++) {
         n->paths[end].set = (net_path){.delay = TF_MS, .queue = SIZE_MAX};
         n->pipes[end].set = (net_pipe){.delay = TF_MS, .buffer = (size_t)64 * 1024};
@@ -35,22 +35,24 @@ void net_free(net *n)
     if (n == NULL) {
         return;
     }
-    for (size_t i = 0; i < n->count; i++) {
-        free(n->heap[i].data);
+    for (size_t i = 0; i < n->own_clock.count; i++) {
+        free(n->own_clock.heap[i].data);
     }
-    free(n->heap);
+    free(n->own_clock.heap);
+    free(n->own_clock.lent);
+    while (n->streams != NULL) {
+        net_stream_free(n->streams);
+    }
     for (unsigned end = 0; end < NET_ENDS; end++) {
-        net_clear_pipe(&n->pipes[end]);
         net_clear_path(&n->paths[end]);
     }
     net_clear_bottleneck(n);
-    free(n->lent);
     free(n);
 }
 
 tf_time net_now(const net *n)
 {
-    return n->now;
+    return n->clock->now;
 }
 
 tf_test_random *net_random(net *n)
@@ -60,15 +62,13 @@ tf_test_random *net_random(net *n)
 
 uint64_t net_trace(const net *n)
 {
-    return n->trace;
+    return n->clock->trace;
 }
 
 void net_mix(net *n, uint64_t value)
 {
-    for (unsigned i = 0; i < 8; i++) {
-        n->trace ^= (value >> (8 * i)) & 0xffu;
-        n->trace *= UINT64_C(1099511628211);
-    }
+    uint64_t mixed = (n->clock->trace ^ value) * UINT64_C(0x9e3779b97f4a7c15);
+    n->clock->trace = mixed ^ mixed >> 32;
 }
 
 net_path *net_path_of(net *n, unsigned end)
@@ -94,7 +94,7 @@ void net_share_line(net *n)
 tf_time net_line_free_at(const net *n, unsigned end, tf_time own)
 {
     bool shared = n->shared && n->paths[end].set.rate != 0 && n->pipes[end].set.rate != 0;
-    return tf_time_max(n->now, shared ? tf_time_max(n->paths[end].busy_until, n->pipes[end].busy_until) : own);
+    return tf_time_max(n->clock->now, shared ? tf_time_max(n->paths[end].busy_until, n->pipes[end].busy_until) : own);
 }
 
 tf_time net_transmission(uint64_t rate, size_t len)
@@ -104,7 +104,7 @@ tf_time net_transmission(uint64_t rate, size_t len)
 
 tf_time net_bloated(const net *n, tf_bloat *queue, tf_time length, uint64_t rate, size_t len)
 {
-    uint64_t left = tf_bloat_leaves(queue, n->now, length, net_transmission(rate == 0 ? TF_BLOAT_RATE / 8 : rate, len));
+    uint64_t left = tf_bloat_leaves(queue, n->clock->now, length, net_transmission(rate == 0 ? TF_BLOAT_RATE / 8 : rate, len));
     return left == TF_BLOAT_FULL ? TF_NEVER : left;
 }
 
@@ -115,60 +115,53 @@ static bool before(const net_queued *a, const net_queued *b)
     return a->at < b->at || (a->at == b->at && a->sequence < b->sequence);
 }
 
-static void swap(net_queued *a, net_queued *b)
-{
-    net_queued held = *a;
-    *a = *b;
-    *b = held;
-}
-
 void net_push(net *n, tf_time at, net_queued event)
 {
-    if (at < n->now) {
+    net_clock *c = n->clock;
+    if (at < c->now) {
         net_fail("an event in the past");
     }
-    if (n->count == n->room) {
-        n->room = n->room == 0 ? 256 : 2 * n->room;
-        n->heap = net_must(realloc(n->heap, n->room * sizeof(*n->heap)));
+    if (c->count == c->room) {
+        c->room = c->room == 0 ? 256 : 2 * c->room;
+        c->heap = net_must(realloc(c->heap, c->room * sizeof(*c->heap)));
     }
+    event.net = n;
     event.at = at;
-    event.sequence = n->sequence++;
-    size_t i = n->count++;
-    n->heap[i] = event;
-    while (i > 0 && before(&n->heap[i], &n->heap[(i - 1) / 2])) {
-        swap(&n->heap[i], &n->heap[(i - 1) / 2]);
-        i = (i - 1) / 2;
+    event.sequence = c->sequence++;
+    size_t i = c->count++;
+    for (; i > 0 && before(&event, &c->heap[(i - 1) / 2]); i = (i - 1) / 2) {
+        c->heap[i] = c->heap[(i - 1) / 2];
     }
+    c->heap[i] = event;
 }
 
-static net_queued pop(net *n)
+static net_queued pop(net_clock *c)
 {
-    net_queued first = n->heap[0];
-    n->heap[0] = n->heap[--n->count];
-    for (size_t i = 0;;) {
-        size_t least = i;
-        for (size_t k = 2 * i + 1; k <= 2 * i + 2 && k < n->count; k++) {
-            least = before(&n->heap[k], &n->heap[least]) ? k : least;
+    net_queued first = c->heap[0];
+    const net_queued *last = &c->heap[--c->count];
+    size_t i = 0;
+    for (size_t child = 1; child < c->count; i = child, child = 2 * child + 1) {
+        child += child + 1 < c->count && before(&c->heap[child + 1], &c->heap[child]) ? 1 : 0;
+        if (!before(&c->heap[child], last)) {
+            break;
         }
-        if (least == i) {
-            return first;
-        }
-        swap(&n->heap[i], &n->heap[least]);
-        i = least;
+        c->heap[i] = c->heap[child];
     }
+    c->heap[i] = *last;
+    return first;
 }
 
 tf_time net_peek(const net *n)
 {
-    return n->count == 0 ? TF_NEVER : n->heap[0].at;
+    return n->clock->count == 0 ? TF_NEVER : n->clock->heap[0].at;
 }
 
 void net_move(net *n, tf_time now)
 {
-    if (now < n->now || now > net_peek(n)) {
+    if (now < n->clock->now || now > net_peek(n)) {
         net_fail("the clock was moved backwards or past a pending event");
     }
-    n->now = now;
+    n->clock->now = now;
 }
 
 void net_timer(net *n, unsigned end, tf_time at, uint64_t id)
@@ -178,9 +171,12 @@ void net_timer(net *n, unsigned end, tf_time at, uint64_t id)
 
 static bool give(net *n, net_queued *event, net_event *out)
 {
+    net_stream *s = net_stream_find(n, event->generation);
+    bool is_whole = s != NULL && !s->broken;
     switch (event->kind) {
     case KIND_PACKET:
-        n->lent = event->data;
+        free(n->clock->lent);
+        n->clock->lent = event->data;
         *out = (net_event){.type = event->number == UINT64_MAX ? NET_BYTES : NET_PACKET,
                            .end = event->end,
                            .generation = event->generation,
@@ -189,9 +185,9 @@ static bool give(net *n, net_queued *event, net_event *out)
                            .len = event->len};
         return true;
     case KIND_ARRIVAL:
-        return net_arrival(n, event, out);
+        return is_whole && net_arrival(s, event->end, out);
     case KIND_CONFIRM:
-        return net_confirm(n, event, out);
+        return is_whole && net_confirm(s, event, out);
     case KIND_BROKEN:
         *out = (net_event){.type = NET_BROKEN, .end = event->end, .generation = event->generation};
         return true;
@@ -203,25 +199,24 @@ static bool give(net *n, net_queued *event, net_event *out)
         return false;
     case KIND_SEGMENT:
     case KIND_TCP_TIMER:
-        return net_tcp_event(n, event, out);
+        return is_whole && net_tcp_event(s, event, out);
     }
     TF_UNREACHABLE();
 }
 
 bool net_next(net *n, tf_time until, net_event *out)
 {
-    free(n->lent);
-    n->lent = NULL;
-    while (n->count > 0 && n->heap[0].at <= until) {
-        net_queued event = pop(n);
-        n->now = event.at;
-        if (give(n, &event, out)) {
-            net_mix(n, n->now);
+    while (n->clock->count > 0 && n->clock->heap[0].at <= until) {
+        net_queued event = pop(n->clock);
+        n->clock->now = event.at;
+        if (give(event.net, &event, out)) {
+            out->net = event.net;
+            net_mix(n, n->clock->now);
             net_mix(n, (uint64_t)out->type * NET_ENDS + out->end);
             net_mix(n, out->number ^ (uint64_t)out->len << 32);
             return true;
         }
     }
-    n->now = until == TF_NEVER ? n->now : until;
+    n->clock->now = until == TF_NEVER ? n->clock->now : until;
     return false;
 }

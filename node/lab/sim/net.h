@@ -58,7 +58,9 @@ typedef enum net_event_type {
 
 typedef struct net_event {
     net_event_type type;
+    struct net *net;
     unsigned end;
+    bool is_orderly;     /* NET_BROKEN: the other end has finished */
     uint64_t generation; /* of the stream; of the keys of a packet */
     uint64_t number;     /* of the packet; the id of the timer */
     uint8_t *data;       /* owned by the net until the next net_next */
@@ -102,7 +104,7 @@ bool net_is_open(const net *n);
 /* What can be written from `end` now. */
 size_t net_room(const net *n, unsigned end);
 void net_write(net *n, unsigned end, tf_slice bytes);
-/* The stream breaks: of what is under way, `keep` bytes in each direction still arrive; each end learns of it after its
+/* Every stream breaks: of what is under way, `keep` bytes in each direction still arrive; each end learns of it after its
  * own delay (TF_NEVER: it does not). */
 void net_cut(net *n, const size_t keep[NET_ENDS], const tf_time learns[NET_ENDS]);
 /* `end` has closed its socket: what it wrote still arrives, then the other end learns that the stream is gone. Nothing more
@@ -143,7 +145,7 @@ void net_use_bottleneck(net *n, congestion_kind kind);
 /* The direction out of `end`, to be changed at any time. */
 net_bottleneck *net_bottleneck_of(net *n, unsigned end);
 net_bottleneck_stats net_get_bottleneck_stats(const net *n, unsigned end);
-/* What `end` sends on the stream. NULL: there is no bottleneck, or no stream. */
+/* What `end` sends on the newest stream. NULL: there is no bottleneck, or no stream. */
 const sim_tcp_info *net_tcp_info(const net *n, unsigned end);
 /* Another TCP connection sends from `end` without pause, with the delay and the faults of the pipes. */
 void net_start_download(net *n, unsigned end, congestion_kind kind);

@@ -20,7 +20,7 @@ static void begin_transmission(net *n, unsigned end)
     bottleneck_state *q = &n->bottlenecks[end];
     uint64_t work = q->first->size * TF_SECOND + q->remainder;
     q->remainder = q->set.rate == 0 ? 0 : work % q->set.rate;
-    net_push(n, n->now + (q->set.rate == 0 ? 0 : work / q->set.rate), (net_queued){.kind = KIND_DEPARTURE, .end = end});
+    net_push(n, n->clock->now + (q->set.rate == 0 ? 0 : work / q->set.rate), (net_queued){.kind = KIND_DEPARTURE, .end = end});
 }
 
 void net_enqueue(net *n, net_queued event, size_t size, tf_time delay)
@@ -48,12 +48,12 @@ void net_depart(net *n, unsigned end)
 {
     bottleneck_state *q = &n->bottlenecks[end];
     net_packet *packet = q->first;
-    if (n->now >= q->jitter_until) {
+    if (n->clock->now >= q->jitter_until) {
         q->jitter = q->set.jitter == 0 ? 0 : tf_test_random_below(&n->random, q->set.jitter);
-        q->jitter_until = n->now + JITTER_STEP;
+        q->jitter_until = n->clock->now + JITTER_STEP;
     }
     tf_time *last_at = &q->last_at[packet->event.kind == KIND_SEGMENT];
-    *last_at = tf_time_max(*last_at, n->now + packet->delay + q->jitter);
+    *last_at = tf_time_max(*last_at, n->clock->now + packet->delay + q->jitter);
     net_push(n, *last_at, packet->event);
     q->stats.queued -= packet->size;
     q->first = packet->next;
@@ -65,83 +65,68 @@ void net_depart(net *n, unsigned end)
 
 /* -- TCP ----------------------------------------------------------------------------------------------------------- */
 
-static void send_segment(net *n, unsigned index, unsigned end, const sim_tcp_packet *packet)
+static void send_segment(const net_stream *s, unsigned end, const sim_tcp_packet *packet)
 {
+    net *n = s->net;
     const net_pipe *set = &n->pipes[end].set;
-    net_queued event = {.kind = KIND_SEGMENT,
-                        .end = 1 - end,
-                        .generation = n->connections[index].generation,
-                        .number = index,
-                        .segment = *packet};
-    n->bottlenecks[end].stats.stream_bytes += index == CONNECTION_STREAM ? TCP_HEADERS + packet->len : 0;
+    net_queued event = {.kind = KIND_SEGMENT, .end = 1 - end, .generation = s->generation, .segment = *packet};
+    n->bottlenecks[end].stats.stream_bytes += s->is_download ? 0 : TCP_HEADERS + packet->len;
     if (!set->hole && (set->loss == 0 || !net_happens(n, set->loss, set->of))) {
         net_enqueue(n, event, TCP_HEADERS + packet->len, set->delay);
     }
 }
 
-void net_flush_tcp(net *n, unsigned index, unsigned end)
+void net_flush_tcp(net_stream *s, unsigned end)
 {
-    connection_state *c = &n->connections[index];
     sim_tcp_packet packet;
-    while (sim_tcp_pull(c->tcp, end, n->now, &packet)) {
-        send_segment(n, index, end, &packet);
+    while (sim_tcp_pull(s->tcp, end, net_now(s->net), &packet)) {
+        send_segment(s, end, &packet);
     }
-    tf_time at = sim_tcp_deadline(c->tcp, end);
-    if (at < c->timer_at[end]) {
-        c->timer_at[end] = at;
-        net_push(n, at, (net_queued){.kind = KIND_TCP_TIMER, .end = end, .generation = c->generation, .number = index});
+    tf_time at = sim_tcp_deadline(s->tcp, end);
+    if (at < s->ways[end].timer_at) {
+        s->ways[end].timer_at = at;
+        net_push(s->net, at, (net_queued){.kind = KIND_TCP_TIMER, .end = end, .generation = s->generation});
     }
 }
 
-bool net_tcp_event(net *n, const net_queued *event, net_event *out)
+bool net_tcp_event(net_stream *s, const net_queued *event, net_event *out)
 {
-    unsigned index = (unsigned)event->number;
-    connection_state *c = &n->connections[index];
-    if (event->generation != c->generation || (index == CONNECTION_STREAM && !n->open)) {
-        return false;
-    }
     if (event->kind == KIND_SEGMENT) {
-        sim_tcp_receive(c->tcp, event->end, n->now, &event->segment);
-    } else if (c->timer_at[event->end] == n->now) {
-        c->timer_at[event->end] = TF_NEVER;
+        sim_tcp_receive(s->tcp, event->end, event->at, &event->segment);
+    } else if (s->ways[event->end].timer_at == event->at) {
+        s->ways[event->end].timer_at = TF_NEVER;
     }
-    net_flush_tcp(n, index, event->end);
-    return index == CONNECTION_STREAM && net_tcp_progress(n, event->end, out);
+    net_flush_tcp(s, event->end);
+    return !s->is_download && net_tcp_progress(s, event->end, out);
 }
 
-void net_connect_tcp(net *n, unsigned index, congestion_kind kind)
+void net_connect_tcp(net_stream *s, congestion_kind kind)
 {
-    connection_state *c = &n->connections[index];
-    sim_tcp_free(c->tcp);
-    *c = (connection_state){.tcp = net_must(sim_tcp_new(kind, n->now, n->pipes[0].set.delay + n->pipes[1].set.delay)),
-                            .generation = c->generation + 1,
-                            .timer_at = {TF_NEVER, TF_NEVER}};
+    const net *n = s->net;
+    sim_tcp_free(s->tcp);
+    s->tcp = net_must(sim_tcp_new(kind, n->clock->now, n->pipes[0].set.delay + n->pipes[1].set.delay));
 }
 
 void net_start_download(net *n, unsigned end, congestion_kind kind)
 {
-    net_connect_tcp(n, CONNECTION_DOWNLOAD + end, kind);
-    sim_tcp_write(n->connections[CONNECTION_DOWNLOAD + end].tcp, end, n->now, ENDLESS);
-    net_flush_tcp(n, CONNECTION_DOWNLOAD + end, end);
+    net_stream_free(n->downloads[end]);
+    net_stream *s = n->downloads[end] = net_stream_new(n, ENDLESS + ++n->downloads_started);
+    s->is_download = true;
+    net_connect_tcp(s, kind);
+    sim_tcp_write(s->tcp, end, n->clock->now, ENDLESS);
+    net_flush_tcp(s, end);
 }
 
 uint64_t net_downloaded(const net *n, unsigned end)
 {
-    const sim_tcp *tcp = n->connections[CONNECTION_DOWNLOAD + end].tcp;
-    return tcp == NULL ? 0 : sim_tcp_get_info(tcp, end)->received;
-}
-
-const sim_tcp_info *net_tcp_info(const net *n, unsigned end)
-{
-    const sim_tcp *tcp = n->connections[CONNECTION_STREAM].tcp;
-    return tcp == NULL || !n->open ? NULL : sim_tcp_get_info(tcp, end);
+    return n->downloads[end] == NULL ? 0 : sim_tcp_get_info(n->downloads[end]->tcp, end)->received;
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 void net_use_bottleneck(net *n, congestion_kind kind)
 {
-    if (n->open) {
+    if (net_is_open(n)) {
         net_fail("a stream is open");
     }
     n->has_bottleneck = true;
@@ -165,8 +150,5 @@ void net_clear_bottleneck(net *n)
             n->bottlenecks[end].first = packet->next;
             free(packet->event.data);
         }
-    }
-    for (unsigned i = 0; i < CONNECTIONS; i++) {
-        sim_tcp_free(n->connections[i].tcp);
     }
 }

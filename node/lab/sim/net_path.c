@@ -24,11 +24,17 @@ static tf_time leave(net *n, path_state *path, size_t len)
     if (set->bloat != 0 || path->bloat.is_on) {
         return net_bloated(n, &path->bloat, set->bloat, set->rate, len);
     }
-    if (set->rate != 0 && (start - n->now) * set->rate / TF_SECOND > set->queue) {
+    if (set->rate != 0 && (start - n->clock->now) * set->rate / TF_SECOND > set->queue) {
         return TF_NEVER;
     }
     path->busy_until = start + net_transmission(set->rate, len);
     return path->busy_until;
+}
+
+/* The size of the UDP payload. */
+static size_t sealed_size(const net *n, tf_slice packet)
+{
+    return packet.len + (n->wire != NULL ? 0 : TF_PACKET_HEADER + TF_PACKET_TAG);
 }
 
 static void send_copy(net *n, unsigned end, uint64_t generation, uint64_t number, tf_slice packet)
@@ -52,7 +58,7 @@ static void send_copy(net *n, unsigned end, uint64_t generation, uint64_t number
                         .data = tf_test_exact(packet),
                         .len = packet.len};
     if (n->has_bottleneck) {
-        net_enqueue(n, event, UDP_HEADERS + TF_PACKET_HEADER + packet.len + TF_PACKET_TAG, at);
+        net_enqueue(n, event, UDP_HEADERS + sealed_size(n, packet), at);
     } else {
         net_push(n, at, event);
     }
@@ -84,7 +90,7 @@ void net_send(net *n, unsigned end, uint64_t generation, uint64_t number, tf_sli
     const net_path *set = &path->set;
     bool lost = tf_fault_burst(&path->losing, &n->random, set->loss, set->of == 0 ? ODDS : set->of, set->burst);
     bool repeated = net_happens(n, set->repeat, set->of);
-    size_t len = packet.len + TF_PACKET_HEADER + TF_PACKET_TAG;
+    size_t len = sealed_size(n, packet);
     path->sent += len;
     n->ip_bytes += UDP_HEADERS + len;
     n->bottlenecks[end].stats.datagram_bytes += UDP_HEADERS + len;

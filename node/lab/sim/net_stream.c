@@ -1,4 +1,4 @@
-/* The stream of a net. */
+/* The streams of a net. */
 #include <stdlib.h>
 
 #include "node/lab/sim/net_internal.h"
@@ -8,44 +8,57 @@
 #define REPAIR_TIMER_MIN (200 * TF_MS)
 #define REPAIR_TIMER_MAX (1 * TF_SECOND)
 #define TLS_RECORD 22u
+#define PIECES_PER_SECOND 50u
 
-void net_clear_pipe(pipe_state *pipe)
-{
-    while (pipe->first != NULL) {
-        chunk *c = pipe->first;
-        pipe->first = c->next;
-        free(c);
-    }
-    pipe->last = NULL;
-}
+/* -- life ---------------------------------------------------------------------------------------------------------- */
 
-void net_open(net *n, uint64_t generation)
+net_stream *net_stream_new(net *n, uint64_t generation)
 {
-    if (n->open) {
-        net_fail("a stream is open");
-    }
-    n->open = true;
-    n->generation = generation;
-    for (unsigned end = 0; end < NET_ENDS; end++) {
-        pipe_state *pipe = &n->pipes[end];
-        net_clear_pipe(pipe);
-        pipe->unconfirmed = 0;
-        pipe->stuck_since = TF_NEVER;
-        pipe->finished = false;
-        pipe->busy_until = n->now;
-        pipe->last_at = n->now;
-        pipe->scheduled = false;
-        pipe->blocked = false;
-    }
+    const stream_way way = {.stuck_since = TF_NEVER, .last_at = n->clock->now, .timer_at = TF_NEVER};
+    net_stream *s = net_must(malloc(sizeof(*s)));
+    *s = (net_stream){.next = n->streams, .net = n, .generation = generation, .ways = {way, way}};
+    n->streams = s;
     if (n->has_bottleneck) {
-        net_connect_tcp(n, CONNECTION_STREAM, n->congestion);
+        net_connect_tcp(s, n->congestion);
+    }
+    return s;
+}
+
+void net_stream_break(net_stream *s)
+{
+    s->broken = true;
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        for (chunk *c; (c = s->ways[end].first) != NULL; free(c)) {
+            s->ways[end].first = c->next;
+        }
     }
 }
 
-bool net_is_open(const net *n)
+void net_stream_free(net_stream *s)
 {
-    return n->open;
+    if (s == NULL) {
+        return;
+    }
+    net_stream **at = &s->net->streams;
+    while (*at != s) {
+        at = &(*at)->next;
+    }
+    *at = s->next;
+    net_stream_break(s);
+    sim_tcp_free(s->tcp);
+    free(s);
 }
+
+net_stream *net_stream_find(const net *n, uint64_t generation)
+{
+    net_stream *s = n->streams;
+    while (s != NULL && s->generation != generation) {
+        s = s->next;
+    }
+    return s;
+}
+
+/* -- writing ------------------------------------------------------------------------------------------------------- */
 
 /* How much a writer may have on its way. */
 static size_t most_under_way(const net *n, unsigned end)
@@ -59,33 +72,35 @@ static size_t most_under_way(const net *n, unsigned end)
     return most < set->buffer ? most : set->buffer;
 }
 
-size_t net_room(const net *n, unsigned end)
+/* A socket below its limit of unsent bytes takes a whole TLS record. */
+size_t net_stream_room(const net_stream *s, unsigned end)
 {
-    const pipe_state *pipe = &n->pipes[end];
-    if (n->has_bottleneck) {
-        return n->open && !pipe->finished && !pipe->blocked ? TF_STREAM_RECORD : 0;
+    const stream_way *way = &s->ways[end];
+    if (way->finished || way->blocked) {
+        return 0;
     }
-    size_t most = most_under_way(n, end);
-    return n->open && !pipe->finished && pipe->unconfirmed < most ? most - pipe->unconfirmed : 0;
+    if (s->tcp != NULL) {
+        return TF_STREAM_RECORD + (s->net->wire != NULL ? TLS_RECORD : 0);
+    }
+    size_t most = most_under_way(s->net, end);
+    return way->unconfirmed < most ? most - way->unconfirmed : 0;
 }
 
-tf_time net_stuck_since(const net *n, unsigned end)
+tf_time net_stream_stuck_since(const net_stream *s, unsigned end)
 {
-    if (!n->open) {
-        return TF_NEVER;
-    }
-    return n->has_bottleneck ? net_tcp_info(n, end)->stuck_since : n->pipes[end].stuck_since;
+    return s->tcp != NULL ? sim_tcp_get_info(s->tcp, end)->stuck_since : s->ways[end].stuck_since;
 }
 
-static void schedule(net *n, unsigned end)
+static void schedule(net_stream *s, unsigned end)
 {
-    pipe_state *pipe = &n->pipes[end];
-    if (pipe->first == NULL || pipe->first->at == TF_NEVER || pipe->scheduled || pipe->set.hole) {
+    net *n = s->net;
+    stream_way *way = &s->ways[end];
+    if (way->first == NULL || way->first->at == TF_NEVER || way->scheduled || n->pipes[end].set.hole) {
         return;
     }
-    pipe->scheduled = true;
-    net_push(n, tf_time_max(n->now, pipe->first->at),
-         (net_queued){.kind = KIND_ARRIVAL, .end = end, .generation = n->generation});
+    way->scheduled = true;
+    net_push(n, tf_time_max(n->clock->now, way->first->at),
+             (net_queued){.kind = KIND_ARRIVAL, .end = end, .generation = s->generation});
 }
 
 /* How much later a chunk arrives for being lost on the way. */
@@ -115,206 +130,250 @@ static tf_time pass_queue(net *n, unsigned end, size_t len)
     }
     tf_time left = net_bloated(n, &pipe->bloat, pipe->set.bloat, pipe->set.rate, len);
     bool full = left == TF_NEVER;
-    pipe->busy_until = tf_time_max(pipe->busy_until, full ? n->now + pipe->set.bloat : left);
+    pipe->busy_until = tf_time_max(pipe->busy_until, full ? n->clock->now + pipe->set.bloat : left);
     return full ? n->pipes[0].set.delay + n->pipes[1].set.delay + REPAIR_SEEN : 0;
 }
 
-static void append(net *n, unsigned end, chunk *c)
+/* Queues bytes for the reader. No bytes: the end of the stream. */
+static void append(net_stream *s, unsigned end, tf_slice bytes, uint64_t offset)
 {
-    pipe_state *pipe = &n->pipes[end];
-    c->at = pipe->last_at;
-    c->next = NULL;
-    if (pipe->last == NULL) {
-        pipe->first = c;
-    } else {
-        pipe->last->next = c;
+    stream_way *way = &s->ways[end];
+    if (s->broken) {
+        return;
     }
-    pipe->last = c;
-    schedule(n, end);
+    chunk *c = net_must(malloc(sizeof(*c) + bytes.len));
+    *c = (chunk){.at = s->tcp != NULL ? TF_NEVER : way->last_at, .offset = offset, .len = bytes.len};
+    memcpy(c->data, bytes.data, bytes.len);
+    *(way->first == NULL ? &way->first : &way->last->next) = c;
+    way->last = c;
+    schedule(s, end);
 }
 
-static void write_to_tcp(net *n, unsigned end, chunk *c)
+/* Returns the position in the TCP stream after the write. */
+static uint64_t write_to_tcp(net_stream *s, unsigned end, size_t len)
 {
-    pipe_state *pipe = &n->pipes[end];
-    const sim_tcp_info *info = net_tcp_info(n, end);
-    sim_tcp_write(n->connections[CONNECTION_STREAM].tcp, end, n->now, TLS_RECORD + c->len);
-    net_flush_tcp(n, CONNECTION_STREAM, end);
-    c->offset = info->written;
-    pipe->blocked = info->written - info->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT;
-    pipe->last_at = TF_NEVER;
-    append(n, end, c);
+    const sim_tcp_info *info = sim_tcp_get_info(s->tcp, end);
+    sim_tcp_write(s->tcp, end, net_now(s->net), len);
+    net_flush_tcp(s, end);
+    s->ways[end].blocked = info->written - info->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT;
+    return info->written;
 }
 
-bool net_tcp_progress(net *n, unsigned end, net_event *out)
+static void write_to_pipe(net_stream *s, unsigned end, size_t len)
 {
-    const sim_tcp_info *own = net_tcp_info(n, end);
-    uint64_t received = net_tcp_info(n, 1 - end)->received;
-    for (chunk *c = n->pipes[1 - end].first; c != NULL && c->offset <= received; c = c->next) {
-        c->at = n->now;
+    net *n = s->net;
+    stream_way *way = &s->ways[end];
+    const pipe_state *pipe = &n->pipes[end];
+    tf_time late = repair_time(n, end, len) + pass_queue(n, end, len);
+    way->last_at = tf_time_max(way->last_at, pipe->busy_until + pipe->set.delay + late);
+    way->stuck_since = tf_time_min(way->stuck_since, n->clock->now);
+    way->unconfirmed += len;
+}
+
+/* On a slow wire a write arrives in pieces, so that the reader sees progress within a TLS record. */
+void net_stream_write(net_stream *s, unsigned end, tf_slice bytes)
+{
+    net *n = s->net;
+    size_t record = n->wire != NULL ? 0 : TLS_RECORD;
+    uint64_t rate = s->tcp != NULL ? n->bottlenecks[end].set.rate : n->pipes[end].set.rate;
+    size_t most = n->wire == NULL || rate == 0 ? SIZE_MAX : (size_t)(rate / PIECES_PER_SECOND) + SIM_TCP_SEGMENT;
+    if (bytes.len > net_stream_room(s, end)) {
+        net_fail("a write exceeds the available buffer space");
     }
-    schedule(n, 1 - end);
-    if (!n->pipes[end].blocked || own->written - own->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT / 2) {
+    n->pipes[end].written += bytes.len;
+    n->ip_bytes += s->tcp != NULL ? 0 : (1 + end) * TCP_HEADERS + record + bytes.len;
+    uint64_t written = s->tcp != NULL ? write_to_tcp(s, end, record + bytes.len) : 0;
+    while (bytes.len > 0) {
+        tf_slice piece = tf_slice_of(bytes.data, bytes.len < most ? bytes.len : most);
+        bytes = tf_slice_of(bytes.data + piece.len, bytes.len - piece.len);
+        if (s->tcp == NULL) {
+            write_to_pipe(s, end, piece.len);
+        }
+        append(s, end, piece, written - bytes.len);
+    }
+}
+
+void net_stream_finish(net_stream *s, unsigned end)
+{
+    stream_way *way = &s->ways[end];
+    const pipe_state *pipe = &s->net->pipes[end];
+    if (!way->finished) {
+        way->finished = true;
+        way->last_at = tf_time_max(way->last_at, tf_time_max(net_now(s->net), pipe->busy_until) + pipe->set.delay);
+        append(s, end, tf_slice_str(""), s->tcp != NULL ? write_to_tcp(s, end, 1) : 0);
+    }
+}
+
+/* -- events -------------------------------------------------------------------------------------------------------- */
+
+bool net_tcp_progress(net_stream *s, unsigned end, net_event *out)
+{
+    const sim_tcp_info *own = sim_tcp_get_info(s->tcp, end);
+    uint64_t received = sim_tcp_get_info(s->tcp, 1 - end)->received;
+    for (chunk *c = s->ways[1 - end].first; c != NULL && c->offset <= received; c = c->next) {
+        c->at = net_now(s->net);
+    }
+    schedule(s, 1 - end);
+    if (!s->ways[end].blocked || own->written - own->sent >= (uint64_t)TF_TCP_NOTSENT_LOWAT / 2) {
         return false;
     }
-    n->pipes[end].blocked = false;
-    *out = (net_event){.type = NET_WRITABLE, .end = end, .generation = n->generation};
+    s->ways[end].blocked = false;
+    *out = (net_event){.type = NET_WRITABLE, .end = end, .generation = s->generation};
     return true;
 }
 
-void net_write(net *n, unsigned end, tf_slice bytes)
-{
-    pipe_state *pipe = &n->pipes[end];
-    if (bytes.len > net_room(n, end)) {
-        net_fail("a write exceeds the available buffer space");
-    }
-    chunk *c = net_must(malloc(sizeof(*c) + bytes.len));
-    c->is_end = false;
-    c->len = bytes.len;
-    memcpy(c->data, bytes.data, bytes.len);
-    pipe->written += bytes.len;
-    if (n->has_bottleneck) {
-        write_to_tcp(n, end, c);
-        return;
-    }
-    tf_time late = repair_time(n, end, bytes.len) + pass_queue(n, end, bytes.len);
-    pipe->last_at = tf_time_max(pipe->last_at, pipe->busy_until + pipe->set.delay + late);
-    pipe->stuck_since = tf_time_min(pipe->stuck_since, n->now);
-    pipe->unconfirmed += bytes.len;
-    n->ip_bytes += (1 + end) * TCP_HEADERS + TLS_RECORD + bytes.len;
-    append(n, end, c);
-}
-
-void net_finish(net *n, unsigned end)
-{
-    pipe_state *pipe = &n->pipes[end];
-    if (!n->open || pipe->finished) {
-        return;
-    }
-    chunk *c = net_must(malloc(sizeof(*c)));
-    c->is_end = true;
-    c->len = 0;
-    pipe->finished = true;
-    if (n->has_bottleneck) {
-        write_to_tcp(n, end, c);
-        return;
-    }
-    pipe->last_at = tf_time_max(pipe->last_at, tf_time_max(n->now, pipe->busy_until) + pipe->set.delay);
-    append(n, end, c);
-}
-
 /* What arrived is known to have, unless the way back has a hole. */
-static void progress(net *n, unsigned end)
+static void progress(net_stream *s, unsigned end)
 {
-    pipe_state *pipe = &n->pipes[end];
-    if (!n->pipes[1 - end].set.hole) {
-        pipe->stuck_since = pipe->unconfirmed == 0 ? TF_NEVER : n->now;
+    stream_way *way = &s->ways[end];
+    if (!s->net->pipes[1 - end].set.hole) {
+        way->stuck_since = way->unconfirmed == 0 ? TF_NEVER : net_now(s->net);
     }
 }
+
+/* Only the sockets of a wire can be half closed. */
+bool net_arrival(net_stream *s, unsigned end, net_event *out)
+{
+    net *n = s->net;
+    stream_way *way = &s->ways[end];
+    chunk *c = way->first;
+    way->scheduled = false;
+    if (c == NULL || n->pipes[end].set.hole || c->at > n->clock->now) {
+        schedule(s, end);
+        return false;
+    }
+    way->first = c->next;
+    free(n->clock->lent);
+    n->clock->lent = tf_test_exact(tf_slice_of(c->data, c->len));
+    *out = (net_event){.type = c->len > 0 ? NET_BYTES : NET_BROKEN,
+                       .end = 1 - end,
+                       .is_orderly = true,
+                       .generation = s->generation,
+                       .data = n->clock->lent,
+                       .len = c->len};
+    free(c);
+    if (out->len > 0 && s->tcp == NULL) {
+        net_push(n, n->clock->now + n->pipes[1 - end].set.delay,
+                 (net_queued){.kind = KIND_CONFIRM, .end = end, .generation = s->generation, .len = out->len});
+    } else if (out->len == 0 && n->wire == NULL) {
+        net_stream_break(s);
+    }
+    schedule(s, end);
+    return out->len == 0 || n->wire != NULL || !s->ways[1 - end].finished;
+}
+
+bool net_confirm(net_stream *s, const net_queued *event, net_event *out)
+{
+    s->ways[event->end].unconfirmed -= event->len;
+    progress(s, event->end);
+    *out = (net_event){.type = NET_WRITABLE, .end = event->end, .generation = s->generation};
+    return true;
+}
+
+/* -- faults -------------------------------------------------------------------------------------------------------- */
 
 void net_heal_stream(net *n, unsigned end)
 {
-    pipe_state *pipe = &n->pipes[end];
-    pipe->set.hole = false;
-    tf_time from = n->now + pipe->set.penalty;
-    for (chunk *c = pipe->first; c != NULL; c = c->next) {
-        c->at = tf_time_max(c->at, from);
+    tf_time from = n->clock->now + n->pipes[end].set.penalty;
+    n->pipes[end].set.hole = false;
+    for (net_stream *s = n->streams; s != NULL; s = s->next) {
+        for (chunk *c = s->ways[end].first; c != NULL; c = c->next) {
+            c->at = tf_time_max(c->at, from);
+        }
+        s->ways[end].last_at = tf_time_max(s->ways[end].last_at, from);
+        if (!s->broken) {
+            progress(s, 1 - end);
+        }
+        schedule(s, end);
     }
-    pipe->last_at = tf_time_max(pipe->last_at, from);
-    progress(n, 1 - end);
-    schedule(n, end);
 }
 
-static void break_end(net *n, unsigned end, tf_time learns, uint64_t generation)
+static void cut_way(const net_stream *s, unsigned end, size_t keep, tf_time learns)
 {
-    if (learns == TF_NEVER) {
-        return;
+    net *n = s->net;
+    size_t left = n->pipes[end].set.hole ? 0 : keep;
+    for (const chunk *c = s->ways[end].first; c != NULL && c->len > 0 && left > 0; c = c->next) {
+        size_t len = c->len < left ? c->len : left;
+        left -= len;
+        net_push(n, n->clock->now,
+                 (net_queued){.kind = KIND_PACKET,
+                              .end = 1 - end,
+                              .generation = s->generation,
+                              .number = UINT64_MAX, /* stream bytes */
+                              .data = tf_test_exact(tf_slice_of(c->data, len)),
+                              .len = len});
     }
-    net_push(n, n->now + learns, (net_queued){.kind = KIND_BROKEN, .end = end, .generation = generation});
+    if (learns != TF_NEVER) {
+        net_push(n, n->clock->now + learns, (net_queued){.kind = KIND_BROKEN, .end = end, .generation = s->generation});
+    }
 }
 
 void net_cut(net *n, const size_t keep[NET_ENDS], const tf_time learns[NET_ENDS])
 {
-    if (!n->open) {
-        return;
-    }
-    for (unsigned end = 0; end < NET_ENDS; end++) {
-        pipe_state *pipe = &n->pipes[end];
-        size_t left = pipe->set.hole ? 0 : keep[end];
-        for (chunk *c = pipe->first; c != NULL && !c->is_end && left > 0; c = c->next) {
-            size_t len = c->len < left ? c->len : left;
-            left -= len;
-            net_push(n, n->now,
-                 (net_queued){.kind = KIND_PACKET,
-                          .end = 1 - end,
-                          .generation = n->generation,
-                          .number = UINT64_MAX, /* stream bytes */
-                          .data = tf_test_exact(tf_slice_of(c->data, len)),
-                          .len = len});
+    for (net_stream *s = n->streams; s != NULL; s = s->next) {
+        if (!s->broken && !s->is_download) {
+            cut_way(s, 0, keep[0], learns[0]);
+            cut_way(s, 1, keep[1], learns[1]);
+            net_stream_break(s);
         }
-        net_clear_pipe(pipe);
-        break_end(n, end, learns[end], n->generation);
     }
-    n->open = false;
+}
+
+/* -- the newest stream --------------------------------------------------------------------------------------------- */
+
+static net_stream *newest(const net *n)
+{
+    net_stream *s = n->streams;
+    while (s != NULL && s->is_download) {
+        s = s->next;
+    }
+    return s;
+}
+
+void net_open(net *n, uint64_t generation)
+{
+    if (net_is_open(n)) {
+        net_fail("a stream is open");
+    }
+    net_stream_free(newest(n));
+    (void)net_stream_new(n, generation);
+    n->pipes[0].busy_until = n->pipes[1].busy_until = n->clock->now;
+}
+
+bool net_is_open(const net *n)
+{
+    return newest(n) != NULL && !newest(n)->broken;
+}
+
+size_t net_room(const net *n, unsigned end)
+{
+    return net_is_open(n) ? net_stream_room(newest(n), end) : 0;
+}
+
+void net_write(net *n, unsigned end, tf_slice bytes)
+{
+    TF_ASSERT(net_is_open(n));
+    net_stream_write(newest(n), end, bytes);
+}
+
+void net_finish(net *n, unsigned end)
+{
+    if (net_is_open(n)) {
+        net_stream_finish(newest(n), end);
+    }
+}
+
+tf_time net_stuck_since(const net *n, unsigned end)
+{
+    return net_is_open(n) ? net_stream_stuck_since(newest(n), end) : TF_NEVER;
+}
+
+const sim_tcp_info *net_tcp_info(const net *n, unsigned end)
+{
+    return net_is_open(n) && n->has_bottleneck ? sim_tcp_get_info(newest(n)->tcp, end) : NULL;
 }
 
 uint64_t net_written(const net *n, unsigned end)
 {
     return n->pipes[end].written;
-}
-
-/* The writer's end of the stream has come. */
-static bool end_of_stream(net *n, unsigned writer, net_event *out)
-{
-    *out = (net_event){.type = NET_BROKEN, .end = 1 - writer, .generation = n->generation};
-    net_clear_pipe(&n->pipes[0]);
-    net_clear_pipe(&n->pipes[1]);
-    n->open = false;
-    return true;
-}
-
-bool net_arrival(net *n, const net_queued *event, net_event *out)
-{
-    pipe_state *pipe = &n->pipes[event->end];
-    const pipe_state *back = &n->pipes[1 - event->end];
-    if (!n->open || event->generation != n->generation) {
-        return false;
-    }
-    pipe->scheduled = false;
-    chunk *c = pipe->first;
-    if (c == NULL || pipe->set.hole) {
-        return false;
-    }
-    if (c->at > n->now) {
-        schedule(n, event->end);
-        return false;
-    }
-    if (c->is_end) {
-        return end_of_stream(n, event->end, out);
-    }
-    pipe->first = c->next;
-    pipe->last = pipe->first == NULL ? NULL : pipe->last;
-    if (!n->has_bottleneck) {
-        net_push(n, n->now + back->set.delay,
-                 (net_queued){.kind = KIND_CONFIRM, .end = event->end, .generation = n->generation, .len = c->len});
-    }
-    if (!back->finished) {
-        n->lent = tf_test_exact(tf_slice_of(c->data, c->len));
-        *out = (net_event){
-            .type = NET_BYTES, .end = 1 - event->end, .generation = n->generation, .data = n->lent, .len = c->len};
-    }
-    free(c);
-    schedule(n, event->end);
-    return !back->finished;
-}
-
-bool net_confirm(net *n, const net_queued *event, net_event *out)
-{
-    pipe_state *pipe = &n->pipes[event->end];
-    if (!n->open || event->generation != n->generation) {
-        return false;
-    }
-    pipe->unconfirmed -= event->len;
-    progress(n, event->end);
-    *out = (net_event){.type = NET_WRITABLE, .end = event->end, .generation = n->generation};
-    return true;
 }
