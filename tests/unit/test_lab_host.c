@@ -1,5 +1,4 @@
 /* Real nodes on virtual hosts. */
-/* links: tf_sim_net tf_node */
 #include <stdio.h>
 
 #include "node/lab/sim/host.h"

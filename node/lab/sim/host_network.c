@@ -110,6 +110,7 @@ static char *host_if_indextoname(unsigned index, char *name)
 /* The list is one block, and ends with an entry that has no address. */
 static int host_getifaddrs(struct ifaddrs **out)
 {
+    static char no_name[] = "";
     const sim_array *interfaces = &sim_current_host()->interfaces;
     struct ifaddrs *entry = *out = net_must(calloc(interfaces->count + 1, sizeof(*entry)));
     for (size_t i = 0; i < interfaces->count; i++) {
@@ -122,6 +123,7 @@ static int host_getifaddrs(struct ifaddrs **out)
             entry++;
         }
     }
+    entry->ifa_name = no_name;
     return 0;
 }
 
