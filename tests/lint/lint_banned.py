@@ -29,13 +29,23 @@ BANNED = {
 SLEEPS = ("sleep", "usleep", "nanosleep", "clock_nanosleep")
 # A call, not a member, a declaration of a member or a longer name.
 CALL = re.compile(r"(?<![\w.])(?<!->)(" + "|".join([*BANNED, *SLEEPS]) + r")\s*\(")
+# Simulations run paths/ and node/runtime on virtual hosts, which only calls through tf_os can reach.
+SYSTEM = re.compile(
+    r"(?<![\w.])(?<!->)(ev(?:ent|timer)_(?:add|del|pending|free|active|base_loop)|clock_gettime|getrandom|poll|ioctl"
+    r"|socket(?:pair)?|bind|listen|accept4?|connect|shutdown|(?:send|recv)(?:to|from|m?msg)?|[gs]etsockopt"
+    r"|get(?:sock|peer)name|if_nametoindex|if_indextoname|getifaddrs)\("
+)
+REAL_SYSTEM = ("paths/system.c", "node/runtime/node_poll.c")
 
 
 def main():
     tree = lint.Tree()
     for path in tree.ending(".c", ".h"):
         timeless = path.startswith(("tests/unit/", "tests/sim/", "node/lab/sim/")) or tree.is_pure(path)
+        simulated = path.startswith(("paths/", "node/runtime/")) and path not in REAL_SYSTEM
         for number, line in enumerate(tree.code(path).splitlines(), 1):
+            for name in SYSTEM.findall(line) if simulated else ():
+                tree.found(path, number, f"{name}: use tf_os (paths/system.h)")
             for name in CALL.findall(line):
                 if name in BANNED:
                     tree.found(path, number, f"{name}: use {BANNED[name]}")

@@ -32,7 +32,8 @@ static void start(machine *m)
     for (size_t i = 0; i < NODES; i++) {
         grants[i] = (tf_node_grant){.id = *tf_identity_node_id(machines[i].identity)};
     }
-    const tf_node_config config = {.identity = m->identity, .grants = grants, .grant_count = NODES};
+    const tf_node_config config = {
+        .identity = m->identity, .exclusive = m == other, .grants = grants, .grant_count = NODES};
     sim_host_set_state(m->host, SIM_HOST_RUNNING);
     sim_host_enter(m->host);
     ck_assert_int_eq(tf_node_new(&m->node, &config, why), TF_OK);
@@ -231,11 +232,11 @@ static bool gets_direct_route(sim_nat nat)
     (void)join(car->eth0, relay);
     (void)join(other->eth0, relay);
     (void)join(other->eth0, car);
-    dial(car, relay->uri, "", "", true);
+    dial(other, relay->uri, "", "", true);
     run(TF_SECOND);
-    dial(other, car->id, "?via=", relay->uri, false);
-    ck_assert(is_acked_within(other, 10 * TF_SECOND));
-    const tf_peer_stats stats = stats_of(other);
+    dial(car, other->id, "?via=", relay->uri, false);
+    ck_assert(is_acked_within(car, 10 * TF_SECOND));
+    const tf_peer_stats stats = stats_of(car);
     ck_assert(stats.routes[TF_ROUTE_STREAM].circuit);
     (void)end();
     return stats.routes[TF_ROUTE_DATAGRAM].direct && stats.routes[TF_ROUTE_DATAGRAM].agreed;

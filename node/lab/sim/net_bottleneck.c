@@ -20,7 +20,8 @@ static void begin_transmission(net *n, unsigned end)
     bottleneck_state *q = &n->bottlenecks[end];
     uint64_t work = q->first->size * TF_SECOND + q->remainder;
     q->remainder = q->set.rate == 0 ? 0 : work % q->set.rate;
-    net_push(n, n->clock->now + (q->set.rate == 0 ? 0 : work / q->set.rate), (net_queued){.kind = KIND_DEPARTURE, .end = end});
+    net_push(n, n->clock->now + (q->set.rate == 0 ? 0 : work / q->set.rate),
+             (net_queued){.kind = KIND_DEPARTURE, .end = end});
 }
 
 void net_enqueue(net *n, net_queued event, size_t size, tf_time delay)
