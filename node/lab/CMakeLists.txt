@@ -57,8 +57,7 @@ tf_program(twofold-lab
         lab_run.c
         lab_shared.c
         lab_sim.c
-        lab_sim_client.c
-        lab_sim_mesh.c
+        lab_sim_nodes.c
         lab_sim_routes.c
         lab_timeline.c
     LINK

@@ -1,28 +1,16 @@
-/* A client of a laboratory as a process of its own: one node on the library, as any application has. */
+#include "node/lab/lab_client.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/lab/lab_player.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/uri_dial.h"
-
-typedef struct client {
-    const tf_lab_role *role;
-    tf_lab_player player;
-    tf_node *node;
-    tf_peer *peer;
-    tf_log *log;
-    tf_remote *flows[TF_SCENARIO_FLOWS_MAX]; /* channels; NULL: another client's */
-    tf_remote *subs[TF_SCENARIO_SUBS_MAX];
-    tf_remote *channels[TF_SCENARIO_FLOWS_MAX + TF_SCENARIO_SUBS_MAX];
-    size_t channel_count;
-} client;
 
 /* -- the beginning ------------------------------------------------------------------------------------------------- */
 
 /* A channel is opened once, by whoever of this client needs it first. */
-static tf_remote *open_channel(client *c, const char *name)
+static tf_remote *open_channel(tf_lab_client *c, const char *name)
 {
     tf_slice wanted = tf_slice_str(name);
     for (size_t i = 0; i < c->channel_count; i++) {
@@ -38,13 +26,13 @@ static tf_remote *open_channel(client *c, const char *name)
     return channel;
 }
 
-static bool make_channels(client *c)
+bool tf_lab_client_begin(tf_lab_client *c)
 {
-    const tf_scenario *s = c->role->s;
+    const tf_scenario *s = c->player.s;
     for (uint32_t i = 0; i < s->flow_count; i++) {
         if (tf_lab_player_sends(&c->player, i)) {
-            c->flows[i] = open_channel(c, s->flows[i].channel);
-            if (c->flows[i] == NULL) {
+            c->player.flows[i] = open_channel(c, s->flows[i].channel);
+            if (c->player.flows[i] == NULL) {
                 return false;
             }
         }
@@ -62,41 +50,32 @@ static bool make_channels(client *c)
     return true;
 }
 
-static bool begin(client *c)
+static void list_uplinks(const tf_scenario_node *node, uint32_t set, char out[TF_URI_UPLINKS_MAX])
 {
-    char why[TF_WHY_MAX] = "";
-    tf_uri uri;
-    const tf_lab_role *role = c->role;
-    tf_log_config log = {.level = TF_LOG_INFO,
-                         .fd = STDERR_FILENO,
-                         .now = tf_edge_now,
-                         .wall_ms = tf_edge_wall_ms,
-                         .mem = tf_edge_mem()};
-    tf_node_config config = {.identity = role->identity};
-    tf_connect_options options = {.routes = c->player.routes, .connect_timeout = TF_NEVER};
-    if (tf_log_new(&c->log, &log) != TF_OK || tf_uri_parse(&uri, role->uri, why) != TF_OK) {
-        return false;
+    for (uint32_t i = 0; i < node->uplink_count; i++) {
+        size_t len = strlen(out);
+        if ((set & 1u << i) != 0) {
+            (void)snprintf(out + len, TF_URI_UPLINKS_MAX - len, "%s%s", len > 0 ? "," : "", node->uplinks[i]);
+        }
     }
-    const tf_scenario_node *node = &role->s->nodes[role->node];
-    uri.standby = options.routes == TF_ROUTES_BOTH ? node->standby : 0;
-    uri.keepalive = node->keepalive;
-    uri.copies = node->copies;
-    tf_uri_set_link_options(&uri, (tf_uri_link_options){.bond = node->is_bonded, .max_delay_ms = node->max_delay_ms});
-    config.log = c->log;
-    return options.routes != 0 && tf_node_new(&c->node, &config, why) == TF_OK &&
-           tf_node_connect(c->node, &uri, &options, &c->peer) == TF_OK && make_channels(c);
 }
 
-static tf_err send_on(void *ctx, uint32_t flow, const tf_remote_send_args *send)
+void tf_lab_client_set_options(const tf_lab_player *p, tf_uri *uri)
 {
-    client *c = ctx;
-    return tf_remote_send(c->flows[flow], send);
+    const tf_scenario_node *node = &p->s->nodes[p->node];
+    list_uplinks(node, UINT32_MAX, uri->uplinks);
+    list_uplinks(node, node->metered, uri->metered);
+    uri->standby = p->routes == TF_ROUTES_BOTH ? node->standby : 0;
+    uri->keepalive = node->keepalive;
+    uri->copies = node->copies;
+    uri->no_direct = node->via_count > 0 && !node->has_direct_route;
+    tf_uri_set_link_options(uri, (tf_uri_link_options){.bond = node->is_bonded, .max_delay_ms = node->max_delay_ms});
 }
 
 /* -- what comes ---------------------------------------------------------------------------------------------------- */
 
 /* The subscription of an event; TF_SCENARIO_SUBS_MAX: none. */
-static uint32_t sub_of(const client *c, const tf_remote *channel)
+static uint32_t sub_of(const tf_lab_client *c, const tf_remote *channel)
 {
     uint32_t sub = 0;
     while (sub < TF_SCENARIO_SUBS_MAX && (channel == NULL || c->subs[sub] != channel)) {
@@ -105,7 +84,7 @@ static uint32_t sub_of(const client *c, const tf_remote *channel)
     return sub;
 }
 
-static void on_subscription(client *c, const tf_node_event *event, tf_time now)
+static void on_subscription(tf_lab_client *c, const tf_node_event *event, tf_time now)
 {
     uint32_t sub = sub_of(c, event->channel);
     if (sub == TF_SCENARIO_SUBS_MAX) {
@@ -118,7 +97,7 @@ static void on_subscription(client *c, const tf_node_event *event, tf_time now)
     }
 }
 
-static void on_event(client *c, const tf_node_event *event, tf_time now)
+static void on_event(tf_lab_client *c, const tf_node_event *event, tf_time now)
 {
     tf_lab_player *p = &c->player;
     switch (event->type) {
@@ -152,21 +131,21 @@ static void on_event(client *c, const tf_node_event *event, tf_time now)
 
 /* -- what it tells ------------------------------------------------------------------------------------------------- */
 
-static void count(const client *c, tf_peer_stats *stats, tf_lab_counts *out)
+static void count(const tf_lab_client *c, tf_peer_stats *stats, tf_lab_counts *out)
 {
     tf_peer_get_stats(c->peer, stats);
     *out = (tf_lab_counts){.sessions = stats->sessions, .resumes = stats->resumes, .connected = stats->connected};
-    const tf_scenario_node *node = &c->role->s->nodes[c->role->node];
+    const tf_scenario_node *node = &c->player.s->nodes[c->player.node];
     for (size_t id = 0; id < stats->route_count; id++) {
         out->uplinks[id] = node->via_count > 0 ? (uint32_t)(id / TF_ROUTE_COUNT)
                                                : tf_scenario_uplink_of(node, stats->all_routes[id].interface);
-        if (node->uplink_count == 0 || out->uplinks[id] < node->uplink_count) {
+        if (node->uplink_count == 0 || node->via_count > 0 || out->uplinks[id] < node->uplink_count) {
             out->routes[id] = &stats->all_routes[id].stats;
         }
     }
 }
 
-static void sample(client *c, tf_time start, tf_time now)
+void tf_lab_client_sample(tf_lab_client *c, tf_time start, tf_time now)
 {
     tf_peer_stats stats;
     tf_lab_counts counts;
@@ -174,7 +153,7 @@ static void sample(client *c, tf_time start, tf_time now)
     tf_lab_player_sample(&c->player, &counts, start, now);
 }
 
-static void look(client *c, tf_time now)
+static void look(tf_lab_client *c, tf_time now)
 {
     tf_peer_stats stats;
     tf_lab_counts counts;
@@ -184,50 +163,65 @@ static void look(client *c, tf_time now)
 
 /* -- the loop ------------------------------------------------------------------------------------------------------ */
 
-static void turn(client *c)
+tf_time tf_lab_client_play(tf_lab_client *c, tf_time start, tf_time now)
 {
-    tf_node_event event;
-    tf_time start = atomic_load(&c->role->shared->start);
-    tf_time now = tf_edge_now();
-    tf_time next = now + TF_LAB_POLL;
     if (!atomic_load(&c->player.own->ready)) {
         look(c, now);
     }
-    if (start != 0) {
-        next = tf_time_min(next, tf_lab_player_feed(&c->player, start, now));
-    }
+    tf_time next = start != 0 ? tf_lab_player_feed(&c->player, start, now) : TF_NEVER;
     if (now >= c->player.sample_at) {
-        sample(c, start, now);
+        tf_lab_client_sample(c, start, now);
     }
-    now = tf_edge_now();
-    tf_node_run(c->node, next > now ? next - now : 0);
-    now = tf_edge_now();
+    return next;
+}
+
+void tf_lab_client_hear(tf_lab_client *c, tf_time now)
+{
+    tf_node_event event;
     while (tf_node_next_event(c->node, &event)) {
         on_event(c, &event, now);
     }
 }
 
+/* -- as a process -------------------------------------------------------------------------------------------------- */
+
+static bool connect_as(tf_lab_client *c, const tf_lab_role *role, tf_log *log)
+{
+    char why[TF_WHY_MAX] = "";
+    tf_uri uri;
+    tf_node_config config = {.identity = role->identity, .log = log};
+    tf_connect_options options = {.routes = c->player.routes, .connect_timeout = TF_NEVER};
+    if (options.routes == 0 || tf_uri_parse(&uri, role->uri, why) != TF_OK) {
+        return false;
+    }
+    tf_lab_client_set_options(&c->player, &uri);
+    return tf_node_new(&c->node, &config, why) == TF_OK && tf_node_connect(c->node, &uri, &options, &c->peer) == TF_OK;
+}
+
 int tf_lab_client_run(const tf_lab_role *role)
 {
-    client *c = calloc(1, sizeof(*c));
+    tf_log *log = NULL;
+    tf_lab_client *c = calloc(1, sizeof(*c));
     if (c == NULL) {
         return 70;
     }
-    c->role = role;
     tf_lab_player_init(&c->player, role->s, role->node, role->routes, role->shared);
-    c->player.send = send_on;
-    c->player.ctx = c;
-    if (!begin(c)) {
+    if (tf_log_new(&log, &(tf_log_config){.level = TF_LOG_INFO, .fd = STDERR_FILENO}) != TF_OK ||
+        !connect_as(c, role, log) || !tf_lab_client_begin(c)) {
         tf_lab_player_fail(&c->player, "cannot start", tf_slice_str("see its log"));
     }
     while (!c->player.failed && !atomic_load(&role->shared->stop)) {
-        turn(c);
+        tf_time now = tf_edge_now();
+        tf_time next = tf_time_min(now + TF_LAB_POLL, tf_lab_client_play(c, atomic_load(&role->shared->start), now));
+        now = tf_edge_now();
+        tf_node_run(c->node, next > now ? next - now : 0);
+        tf_lab_client_hear(c, tf_edge_now());
     }
     if (c->peer != NULL) {
-        sample(c, atomic_load(&role->shared->start), tf_edge_now());
+        tf_lab_client_sample(c, atomic_load(&role->shared->start), tf_edge_now());
     }
     tf_node_free(c->node);
-    tf_log_free(c->log);
+    tf_log_free(log);
     int status = c->player.failed ? 1 : 0;
     free(c);
     return status;

@@ -40,10 +40,10 @@ void tf_lab_mesh_uri(const tf_lab *lab, uint32_t client, char uri[TF_URI_TEXT_MA
 {
     const tf_scenario_node *node = &lab->s->nodes[client];
     char id[TF_NODE_ID_TEXT_LEN + 1];
-    (void)snprintf(uri, TF_URI_TEXT_MAX, "twofold://%s?direct=no", id_of(lab, lab->s->relay, id));
+    (void)snprintf(uri, TF_URI_TEXT_MAX, "twofold://%s", id_of(lab, lab->s->relay, id));
     for (uint32_t i = 0; i < node->via_count; i++) {
         size_t len = strlen(uri);
-        (void)snprintf(uri + len, TF_URI_TEXT_MAX - len, "&via=%s@%s:%u", id_of(lab, node->vias[i], id),
-                       lab->kind->listen_host, tf_lab_forwarders_port(lab->net, client, i));
+        (void)snprintf(uri + len, TF_URI_TEXT_MAX - len, "%cvia=%s@%s:%u", i == 0 ? '?' : '&',
+                       id_of(lab, node->vias[i], id), lab->kind->listen_host, tf_lab_forwarders_port(lab->net, client, i));
     }
 }

@@ -68,7 +68,7 @@ static bool send_one(tf_lab_player *p, uint32_t flow, tf_time due, tf_time now)
                                 .was_sent = *state == TF_LAB_SENT,
                                 .sent_ago = now > due ? now - due : 0,
                                 .cookie = (uint64_t)flow << 32 | number};
-    tf_err err = p->send(p->ctx, flow, &send);
+    tf_err err = tf_remote_send(p->flows[flow], &send);
     if (err == TF_OK) {
         *state = TF_LAB_SENT;
         return true;
@@ -160,13 +160,6 @@ static void add_routes(tf_lab_player *p, const tf_lab_counts *counts)
     }
 }
 
-void tf_lab_player_keep(tf_lab_player *p, const tf_lab_counts *counts)
-{
-    p->before.resumes += counts->resumes;
-    add_routes(p, counts);
-    memset(p->counted, 0, sizeof(p->counted));
-}
-
 void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time start, tf_time now)
 {
     add_routes(p, counts);
@@ -192,7 +185,8 @@ static bool has_all_routes(const tf_lab_player *p, const tf_lab_counts *counts)
         up += counts->routes[id] != NULL && counts->routes[id]->verdict == TF_VERDICT_UP ? 1 : 0;
     }
     bool only_streams = p->routes == TF_ROUTES_STREAM || tf_scenario_is_mesh(p->s);
-    return counts->connected && up >= (only_streams ? wanted / TF_ROUTE_COUNT : wanted);
+    unsigned direct = p->s->nodes[p->node].has_direct_route && p->routes != TF_ROUTES_STREAM ? 1 : 0;
+    return counts->connected && up >= (only_streams ? wanted / TF_ROUTE_COUNT + direct : wanted);
 }
 
 void tf_lab_player_look(tf_lab_player *p, const tf_lab_counts *counts, tf_time now)

@@ -13,9 +13,7 @@ typedef struct tf_lab_player {
     tf_routes routes; /* that it may use */
     tf_lab_shared *shared;
     tf_lab_shared_client *own; /* of these */
-    /* Sends on that flow's channel; TF_ERR_AGAIN: later, once `full` was cleared. */
-    tf_err (*send)(void *ctx, uint32_t flow, const tf_remote_send_args *send);
-    void *ctx;
+    tf_remote *flows[TF_SCENARIO_FLOWS_MAX]; /* their channels; NULL: another client's */
     uint32_t next[TF_SCENARIO_FLOWS_MAX]; /* message; by flow */
     bool subscribed[TF_SCENARIO_SUBS_MAX];
     uint32_t full;        /* bit 1 << flow: its channel has no room. The other flows continue. */
@@ -26,7 +24,7 @@ typedef struct tf_lab_player {
     tf_route_stats counted[TF_ROUTES_MAX]; /* by route id: the counters that `before` already includes */
 } tf_lab_player;
 
-/* Begins a life of the client. send and ctx are the caller's to set. */
+/* Begins a life of the client. The caller then sets `flows`. */
 void tf_lab_player_init(tf_lab_player *p, const tf_scenario *s, uint32_t node, tf_routes most, tf_lab_shared *shared);
 /* It cannot go on. */
 void tf_lab_player_fail(tf_lab_player *p, const char *what, tf_slice text);
@@ -52,8 +50,6 @@ typedef struct tf_lab_counts {
     bool connected;
 } tf_lab_counts;
 
-/* What is counted of a session, but for `sessions`, begins anew: it is kept. */
-void tf_lab_player_keep(tf_lab_player *p, const tf_lab_counts *counts);
 void tf_lab_player_sample(tf_lab_player *p, const tf_lab_counts *counts, tf_time start, tf_time now);
 /* Tells, once it is so, that the traffic may begin: it is connected, has subscribed, and has all routes or has waited
  * for them long enough. */

@@ -91,18 +91,6 @@ static void run_relay(const tf_lab *lab, uint32_t node)
     _exit(127);
 }
 
-/* Appends the option with the names of the uplinks in `set`, unless there are none. */
-static void add_uplinks(char uri[TF_URI_TEXT_MAX], const char *option, const tf_scenario_node *client, uint32_t set)
-{
-    for (uint32_t i = 0; i < client->uplink_count; i++) {
-        if ((set & 1u << i) != 0) {
-            size_t len = strlen(uri);
-            (void)snprintf(uri + len, TF_URI_TEXT_MAX - len, "%s%s", option, client->uplinks[i]);
-            option = ",";
-        }
-    }
-}
-
 static void run_client(const tf_lab *lab, uint32_t node)
 {
     char uri[TF_URI_TEXT_MAX];
@@ -114,8 +102,6 @@ static void run_client(const tf_lab *lab, uint32_t node)
         lab->kind->addresses(lab->net, node, stream, datagram);
         (void)snprintf(uri, sizeof(uri), "twofold://%s@%s?datagram=%s", lab->relay_id, stream, datagram);
     }
-    add_uplinks(uri, "&uplinks=", &lab->s->nodes[node], UINT32_MAX);
-    add_uplinks(uri, "&metered=", &lab->s->nodes[node], lab->s->nodes[node].metered);
     tf_lab_role role = {.s = lab->s,
                         .node = node,
                         .uri = uri,

@@ -64,6 +64,10 @@ static void act(void *ctx, const tf_scenario_act *a)
     case TF_ACT_REBIND:
         rebind(r, a->node);
         return;
+    case TF_ACT_RELOAD:
+    case TF_ACT_REVOKE:
+    case TF_ACT_RESTORE:
+        TF_UNREACHABLE(); /* see tf_scenario_needs_sim */
     }
 }
 
@@ -292,6 +296,10 @@ static void start_clients(run *r)
 bool tf_lab_run(const tf_scenario *s, const tf_lab_options *options, tf_lab_verdict **out,
                 const tf_lab_results **results, char why[TF_LAB_TEXT_MAX])
 {
+    if (tf_scenario_needs_sim(s) != NULL) {
+        (void)snprintf(why, TF_LAB_TEXT_MAX, "'%s' needs --mode sim", tf_scenario_needs_sim(s));
+        return false;
+    }
     run *r = calloc(1, sizeof(*r));
     if (r == NULL) {
         (void)snprintf(why, TF_LAB_TEXT_MAX, "out of memory");

@@ -1,50 +1,43 @@
-/* The mode `sim` of twofold-lab: relay and clients as nodes of a cluster (node/lab/sim/cluster.h), in one process
- * and in virtual time. What the files of that mode share. */
+/* The mode `sim` of twofold-lab: the nodes of a scenario in a cluster (sim/cluster.h), in virtual time. Shared by
+ * lab_sim.c (the run), lab_sim_nodes.c (who dials whom) and lab_sim_routes.c (faults). */
 #ifndef TF_TESTS_HARNESS_LAB_SIM_H
 #define TF_TESTS_HARNESS_LAB_SIM_H
 
-#include "node/lab/lab_player.h"
-#include "node/lab/sim/mesh.h"
+#include "node/lab/lab_client.h"
+#include "node/lab/sim/cluster.h"
 
-/* -- routes -------------------------------------------------------------------------------------------------------- */
+/* From each uplink to each relay, and to the member or the first relay. */
+#define TF_LAB_SIM_PATHS_MAX (TF_SCENARIO_UPLINKS_MAX * (TF_LEGS_MAX + 1))
 
-/* The two routes of one uplink. */
+/* The two routes from one uplink of a client to one other node. */
 typedef struct tf_lab_sim_routes {
     bearer *bearer;
-    tf_scenario_state states[TF_ROUTE_COUNT][TF_WAY_COUNT];
-    bool is_closed; /* the relay accepts nobody any more, whatever the routes are like */
+    unsigned uplink;
+    bool is_cut;
 } tf_lab_sim_routes;
 
 /* Routes without faults. */
-void tf_lab_sim_routes_init(tf_lab_sim_routes *r, bearer *b);
+void tf_lab_sim_routes_init(tf_lab_sim_routes *r, bearer *b, unsigned uplink);
 /* random: for the byte at which a stream is cut. */
 void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_way way, const tf_scenario_state *state,
                              tf_test_random *random, tf_time now);
-void tf_lab_sim_routes_close(tf_lab_sim_routes *r, bool closed);
 
-/* -- a client ------------------------------------------------------------------------------------------------------ */
-
-typedef struct tf_lab_sim_client {
-    tf_lab_player player;
+typedef struct tf_lab_sim_node {
     sim_node *node;
-    mesh_call *call; /* NULL outside a mesh; in one, `uplinks` are the connections to the relays */
-    tf_lab_sim_routes uplinks[TF_SCENARIO_UPLINKS_MAX];
-    unsigned uplink_count;               /* 1 if the scenario names none; 0 for the relay */
-    size_t flows[TF_SCENARIO_FLOWS_MAX]; /* channels */
-    size_t subs[TF_SCENARIO_SUBS_MAX];
-} tf_lab_sim_client;
+    /* of a client */
+    tf_lab_client client;
+    tf_lab_sim_routes paths[TF_LAB_SIM_PATHS_MAX];
+    unsigned path_count;
+    /* of a relay or member */
+    uint8_t rights[TF_SCENARIO_NODES_MAX]; /* that it gives to nodes which are not revoked */
+    tf_time drains_until;                  /* 0: it does not drain */
+    bool starts_again;                     /* once it has drained */
+} tf_lab_sim_node;
 
-/* Its node was started. */
-void tf_lab_sim_client_begin(tf_lab_sim_client *c, tf_time now);
-/* Takes what came. */
-void tf_lab_sim_client_hear(tf_lab_sim_client *c, tf_time now);
-/* Sends and counts what is due, while its node runs. When it is to be called again. */
-tf_time tf_lab_sim_client_go_on(tf_lab_sim_client *c, tf_time start, tf_time now);
-void tf_lab_sim_client_sample(tf_lab_sim_client *c, tf_time start, tf_time now);
-/* A session began, or is about to be forgotten. */
-void tf_lab_sim_client_session(tf_lab_sim_client *c, bearer_event_type type, tf_time now);
-
-/* Once every node exists. */
-void tf_lab_sim_mesh_connect(mesh *m, const tf_scenario *s, tf_lab_sim_client nodes[TF_SCENARIO_NODES_MAX]);
+/* Adds the scenario's nodes to the cluster, with the same indexes, and connects them. The players are initialized
+ * already. The caller frees the disks of the nodes' configurations. */
+void tf_lab_sim_build(cluster *c, const tf_scenario *s, tf_lab_sim_node nodes[TF_SCENARIO_NODES_MAX]);
+/* Deletes a peer from the configuration of a relay or member, or adds it again, and reloads. */
+void tf_lab_sim_set_revoked(cluster *c, tf_lab_sim_node *relay, const sim_node *peer, bool is_revoked);
 
 #endif

@@ -80,18 +80,10 @@ static void cut(bearer *b, tf_test_random *random)
     bearer_cut(b, keep, learns);
 }
 
-static bool is_cut(const tf_lab_sim_routes *r)
-{
-    return r->states[TF_ROUTE_STREAM][TF_WAY_OUT].value[TF_FAULT_CUT] != 0;
-}
-
 void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_way way, const tf_scenario_state *state,
                              tf_test_random *random, tf_time now)
 {
     net *n = bearer_net(r->bearer);
-    bool was_cut = is_cut(r);
-    r->states[route][way] = *state;
-    net_move(n, now);
     if (route == TF_ROUTE_DATAGRAM) {
         set_path(net_path_of(n, end_of(way)), state->value);
         return;
@@ -101,25 +93,22 @@ void tf_lab_sim_routes_apply(tf_lab_sim_routes *r, tf_route route, tf_scenario_w
     set_pipe(n, end_of(way), state->value, now);
     bearer_set_portal(r->bearer, state->condition == TF_CONDITION_PORTAL);
     bearer_set_absent(r->bearer, state->condition == TF_CONDITION_ABSENT);
-    if (is_cut(r) && !was_cut) {
-        cut(r->bearer, random);
+    if (way == TF_WAY_OUT) {
+        bool is_cut = state->value[TF_FAULT_CUT] != 0;
+        if (is_cut && !r->is_cut) {
+            cut(r->bearer, random);
+        }
+        r->is_cut = is_cut;
+        bearer_set_closed(r->bearer, is_cut);
     }
-    tf_lab_sim_routes_close(r, r->is_closed);
 }
 
-void tf_lab_sim_routes_close(tf_lab_sim_routes *r, bool closed)
+void tf_lab_sim_routes_init(tf_lab_sim_routes *r, bearer *b, unsigned uplink)
 {
-    r->is_closed = closed;
-    bearer_set_closed(r->bearer, closed || is_cut(r));
-}
-
-void tf_lab_sim_routes_init(tf_lab_sim_routes *r, bearer *b)
-{
-    net *n = bearer_net(b);
-    *r = (tf_lab_sim_routes){.bearer = b};
-    for (int way = 0; way < TF_WAY_COUNT; way++) {
-        unsigned end = end_of((tf_scenario_way)way);
-        set_path(net_path_of(n, end), r->states[TF_ROUTE_DATAGRAM][way].value);
-        set_pipe(n, end, r->states[TF_ROUTE_STREAM][way].value, net_now(n));
+    static const uint64_t none[TF_FAULT_COUNT] = {0};
+    *r = (tf_lab_sim_routes){.bearer = b, .uplink = uplink};
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        set_path(net_path_of(bearer_net(b), end), none);
+        set_pipe(bearer_net(b), end, none, 0);
     }
 }

@@ -3,7 +3,7 @@
 
 static void apply_client(tf_lab_timeline *t, uint32_t node, tf_time now)
 {
-    for (unsigned route = 0; route < tf_scenario_route_count(&t->s->nodes[node]); route++) {
+    for (unsigned route = 0; route < tf_scenario_faulty_route_count(&t->s->nodes[node]); route++) {
         for (int way = 0; way < TF_WAY_COUNT; way++) {
             tf_scenario_state state;
             tf_scenario_state *before = &t->states[node][route][way];

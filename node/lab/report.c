@@ -132,12 +132,12 @@ static void table_route(const tf_lab_report *report, uint32_t client, unsigned r
 static void table_routes(const tf_lab_report *report, FILE *out)
 {
     bool is_mesh = tf_scenario_is_mesh(report->s);
-    unsigned step = is_mesh ? TF_ROUTE_COUNT : 1; /* a circuit is only a stream */
     const char *legs = tf_scenario_has_uplinks(report->s) ? CELL_GAP "interface" : "";
     (void)fprintf(out, "\n%-12s %-9s %9s %9s %9s %9s %7s %7s %11s %11s%s\n", "client", "route", "copies", "first",
                   "rescues", "second", "lost", "shed", "lag p50", "p99", is_mesh ? CELL_GAP "via" : legs);
     for (uint32_t i = 0; i < report->s->node_count; i++) {
         const tf_scenario_node *node = &report->s->nodes[i];
+        unsigned step = is_mesh && !node->has_direct_route ? TF_ROUTE_COUNT : 1; /* a circuit is only a stream */
         for (unsigned k = 0; k < tf_scenario_route_count(node) && !node->is_relay; k += step) {
             table_route(report, i, k, out);
         }
@@ -320,7 +320,7 @@ static void json_uplinks(const tf_lab_report *report, uint32_t client, FILE *out
 {
     const tf_scenario_node *node = &report->s->nodes[client];
     (void)fputs(",\"uplinks\":[", out);
-    for (uint32_t i = 0; i < node->uplink_count; i++) {
+    for (uint32_t i = 0; i < node->uplink_count && node->via_count == 0; i++) {
         tf_lab_sample last;
         tf_lab_verdict_uplink(report->verdict, client, i, &last);
         (void)fputs(i == 0 ? "{\"interface\":" : ",{\"interface\":", out);

@@ -48,7 +48,7 @@ tf_time tf_scenario_due(const tf_scenario *s, uint32_t flow, uint32_t number)
 
 uint32_t tf_scenario_leg_count(const tf_scenario_node *client)
 {
-    return client->uplink_count + client->via_count;
+    return client->via_count > 0 ? client->via_count : client->uplink_count;
 }
 
 const char *tf_scenario_leg_name(const tf_scenario *s, uint32_t client, uint32_t leg)
@@ -61,6 +61,34 @@ unsigned tf_scenario_route_count(const tf_scenario_node *client)
 {
     uint32_t legs = tf_scenario_leg_count(client);
     return (legs > 0 ? legs : 1) * TF_ROUTE_COUNT;
+}
+
+unsigned tf_scenario_faulty_route_count(const tf_scenario_node *client)
+{
+    return client->uplink_count > 0 ? client->uplink_count * TF_ROUTE_COUNT : tf_scenario_route_count(client);
+}
+
+static const char *node_needs_sim(const tf_scenario_node *node)
+{
+    if (node->shares_store || node->is_mutual) {
+        return node->shares_store ? "shares" : "mutual";
+    }
+    if (node->has_direct_route || node->has_address_per_uplink) {
+        return node->has_direct_route ? "direct-route" : "address-per-uplink";
+    }
+    return node->via_count > 0 && node->uplink_count > 0 ? "via with uplinks" : NULL;
+}
+
+const char *tf_scenario_needs_sim(const tf_scenario *s)
+{
+    const char *word = NULL;
+    for (uint32_t i = 0; word == NULL && i < s->node_count; i++) {
+        word = node_needs_sim(&s->nodes[i]);
+    }
+    for (uint32_t i = 0; word == NULL && i < s->act_count; i++) {
+        word = s->acts[i].kind == TF_ACT_RELOAD ? "reload" : s->acts[i].kind == TF_ACT_REVOKE ? "revoke" : NULL;
+    }
+    return word;
 }
 
 bool tf_scenario_has_uplinks(const tf_scenario *s)
@@ -196,8 +224,8 @@ static void describe(const tf_scenario *s, tf_scenario_phase *phase)
     for (uint32_t i = 0; i < s->act_count; i++) {
         const tf_scenario_act *act = &s->acts[i];
         bool begins = act->at == phase->from && (act->until == act->at || act->at < act->until);
-        bool is_end = act->at == act->until && (act->kind == TF_ACT_GO || act->kind == TF_ACT_START) &&
-                      strncmp(act->text, "start", 5) != 0;
+        bool undoes = act->kind == TF_ACT_GO || act->kind == TF_ACT_START || act->kind == TF_ACT_RESTORE;
+        bool is_end = act->at == act->until && undoes && strncmp(act->text, "start", 5) != 0;
         bool lasts = act->at < phase->from && phase->from < act->until;
         if ((begins && !is_end) || lasts) {
             add_text(phase, act->text);

@@ -26,7 +26,7 @@
 #define TF_SCENARIO_LINE_MAX 512u
 #define TF_SCENARIO_FILE_MAX (1u << 20)
 #define TF_SCENARIO_ERRORS_MAX 32u
-#define TF_SCENARIO_ERROR_TEXT_MAX 256u
+#define TF_SCENARIO_ERROR_TEXT_MAX 320u
 #define TF_SCENARIO_TIME_MAX (86400 * TF_SECOND)
 #define TF_SCENARIO_COUNT_MAX 5000000u /* messages of one flow */
 #define TF_SCENARIO_BODY_MIN 40u       /* bytes; what is counted and timed travels in the body */
@@ -48,6 +48,8 @@ typedef struct tf_scenario_node {
     unsigned line;
     uint32_t vias[TF_LEGS_MAX]; /* in a mesh: the relays that it dials, all of them earlier nodes */
     uint32_t via_count;
+    uint32_t alternatives[TF_LEGS_MAX]; /* of a client: the relays of its or= */
+    uint32_t alternative_count;
     bool is_relay; /* it runs `twofold relay`, as a member does too */
     bool is_member;
     bool is_direct;   /* a client beside the relay: nothing is wrong with its routes */
@@ -63,6 +65,10 @@ typedef struct tf_scenario_node {
     uint32_t max_delay_ms; /* 0: none */
     bool is_bonded;        /* bond=yes */
     bool is_cold;          /* the client starts at time 0 instead of connecting beforehand */
+    bool shares_store;     /* a further relay on the store of the first */
+    bool is_mutual;        /* the relays of its transit list dial it too */
+    bool has_direct_route; /* the client and the member may bypass the relays */
+    bool has_address_per_uplink; /* each uplink reaches the relay at a different address */
 } tf_scenario_node;
 
 /* Messages that one client sends to one channel; message i is due at from + i / rate. */
@@ -103,7 +109,10 @@ typedef enum tf_scenario_act_kind {
     TF_ACT_START, /* again, where it was killed or asked to end */
     TF_ACT_PAUSE, /* the process does not run */
     TF_ACT_GO,    /* it runs again */
-    TF_ACT_REBIND /* a NAT forgets the client: its datagrams come from another port */
+    TF_ACT_REBIND, /* a NAT forgets the client: its datagrams come from another port */
+    TF_ACT_RELOAD, /* a relay or member applies its configuration again */
+    TF_ACT_REVOKE, /* relays and the member delete the node from their configuration, and reload */
+    TF_ACT_RESTORE /* they add it again */
 } tf_scenario_act_kind;
 
 typedef struct tf_scenario_act {
@@ -112,6 +121,7 @@ typedef struct tf_scenario_act {
     tf_time until; /* of the line that it is from: at, or the end of its `for` */
     tf_scenario_act_kind kind;
     uint32_t node; /* UINT32_MAX: all clients that are not direct (rebind) */
+    uint32_t on;   /* the relay or member that revokes or restores it; UINT32_MAX: all */
     char text[TF_SCENARIO_STEP_TEXT_MAX];
 } tf_scenario_act;
 
@@ -193,12 +203,17 @@ typedef struct tf_scenario_state {
 
 /* The index of the client's uplink with this name, or uplink_count. */
 uint32_t tf_scenario_uplink_of(const tf_scenario_node *client, const char *name);
+/* The routes that the report lists: two for each leg. */
 unsigned tf_scenario_route_count(const tf_scenario_node *client);
+/* The routes that faults apply to: two for each uplink, or for each leg if there are no uplinks. */
+unsigned tf_scenario_faulty_route_count(const tf_scenario_node *client);
 bool tf_scenario_has_uplinks(const tf_scenario *s);
 bool tf_scenario_is_mesh(const tf_scenario *s);
+/* The first word of the file that only the simulator supports; NULL: there is none. */
+const char *tf_scenario_needs_sim(const tf_scenario *s);
 /* Bit 1 << node for each of its vias. */
 uint32_t tf_scenario_via_set(const tf_scenario_node *node);
-/* A client's legs are its uplinks or, in a mesh, its relays. 0: it has only one, whose name is "". */
+/* A client's legs are its relays in a mesh, and otherwise its uplinks. 0: it has only one, whose name is "". */
 uint32_t tf_scenario_leg_count(const tf_scenario_node *client);
 const char *tf_scenario_leg_name(const tf_scenario *s, uint32_t client, uint32_t leg);
 

@@ -71,8 +71,8 @@ bool tf_scenario_take_condition(tf_scenario_parser *p, tf_scenario_step *step);
 bool tf_scenario_check_uplink(tf_scenario_parser *p, const char *name, uint32_t client,
                               char out[TF_SCENARIO_UPLINK_NAME_MAX]);
 
-/* The list of relays after via, join or transit. */
-void tf_scenario_parse_vias(tf_scenario_parser *p, tf_scenario_node *node);
+/* The list of relays after via, join, transit or `or`. */
+void tf_scenario_parse_relays(tf_scenario_parser *p, uint32_t list[TF_LEGS_MAX], uint32_t *count);
 /* After the last line. Changes p->line. */
 void tf_scenario_check_mesh(tf_scenario_parser *p);
 

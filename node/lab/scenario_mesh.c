@@ -1,4 +1,4 @@
-/* Parses and validates the connections of a mesh: a member behind relays, and clients that call it through them. */
+/* Parses and validates who dials whom: in a mesh, and among relays that share a store. */
 #include <stdio.h>
 
 #include "node/lab/scenario_internal.h"
@@ -17,23 +17,32 @@ uint32_t tf_scenario_via_set(const tf_scenario_node *node)
     return set;
 }
 
-void tf_scenario_parse_vias(tf_scenario_parser *p, tf_scenario_node *node)
+static bool is_listed(const uint32_t *list, uint32_t count, uint32_t node)
 {
-    for (const char *list = tf_scenario_next(p); list != NULL;) {
+    bool found = false;
+    for (uint32_t i = 0; i < count; i++) {
+        found = found || list[i] == node;
+    }
+    return found;
+}
+
+void tf_scenario_parse_relays(tf_scenario_parser *p, uint32_t list[TF_LEGS_MAX], uint32_t *count)
+{
+    for (const char *text = tf_scenario_next(p); text != NULL;) {
         char name[TF_SCENARIO_NAME_MAX + 1]; /* a truncated name is too long to match */
-        size_t len = strcspn(list, ",");
-        (void)snprintf(name, sizeof(name), "%.*s", (int)len, list);
-        list = list[len] == ',' ? list + len + 1 : NULL;
-        uint32_t via = tf_scenario_node_of(p->s, name);
-        if (via == UINT32_MAX || !p->s->nodes[via].is_relay || p->s->nodes[via].is_member) {
+        size_t len = strcspn(text, ",");
+        (void)snprintf(name, sizeof(name), "%.*s", (int)len, text);
+        text = text[len] == ',' ? text + len + 1 : NULL;
+        uint32_t relay = tf_scenario_node_of(p->s, name);
+        if (relay == UINT32_MAX || !p->s->nodes[relay].is_relay || p->s->nodes[relay].is_member) {
             tf_scenario_error(p, "'%s': not a relay defined earlier in [nodes]", name);
-        } else if ((tf_scenario_via_set(node) & 1u << via) != 0) {
+        } else if (is_listed(list, *count, relay)) {
             tf_scenario_error(p, "'%s': relay listed twice", name);
-        } else if (node->via_count == TF_LEGS_MAX) {
+        } else if (*count == TF_LEGS_MAX) {
             tf_scenario_error(p, "too many relays in the list: the maximum is %u", TF_LEGS_MAX);
             return;
         } else {
-            node->vias[node->via_count++] = via;
+            list[(*count)++] = relay;
         }
     }
 }
@@ -52,7 +61,7 @@ static uint32_t relays_to_member(const tf_scenario *s)
     return set;
 }
 
-static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
+static void check_mesh_node(tf_scenario_parser *p, const tf_scenario_node *node)
 {
     uint32_t reaching = relays_to_member(p->s);
     if (node->is_member && node != &p->s->nodes[p->s->relay]) {
@@ -60,9 +69,13 @@ static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
     } else if (node->via_count == 0 && (node->is_member || !node->is_relay)) {
         tf_scenario_error(p, "%s: needs '%s RELAY,...' in a mesh", node->name, node->is_member ? "join" : "via");
     }
-    if ((node->uplink_count | node->standby | node->keepalive | node->session_timeout | node->max_in_flight) != 0) {
-        tf_scenario_error(p,
-                          "uplinks, standby, keepalive, session-timeout and max-in-flight are not supported in a mesh");
+    if (node->shares_store || node->alternative_count > 0 || node->has_address_per_uplink) {
+        tf_scenario_error(p, "'shares', 'or' and 'address-per-uplink' are not supported in a mesh");
+    }
+    for (uint32_t i = 0; i < p->s->expect_count && node->metered != 0; i++) {
+        if (p->s->expects[i].key == TF_KEY_METERED) {
+            tf_scenario_error(p, "%s: metered-copies is not counted in a mesh", node->name);
+        }
     }
     for (uint32_t i = 0; i < node->via_count && !node->is_relay; i++) {
         if ((reaching & 1u << node->vias[i]) == 0) {
@@ -72,23 +85,31 @@ static void check_node(tf_scenario_parser *p, const tf_scenario_node *node)
     }
 }
 
+static void check_plain_node(tf_scenario_parser *p, const tf_scenario_node *node)
+{
+    const tf_scenario_node *first = p->s->relay != UINT32_MAX ? &p->s->nodes[p->s->relay] : NULL;
+    if (node->is_relay && node != first && !node->shares_store) {
+        tf_scenario_error(p, "%s: more than one relay needs a line 'member NAME join RELAY,...', or 'shares %s'",
+                          node->name, first->name);
+    } else if (node->via_count > 0) {
+        tf_scenario_error(p, "%s: '%s' needs a line 'member NAME join RELAY,...'", node->name,
+                          node->is_relay ? "transit" : "via");
+    } else if (is_listed(node->alternatives, node->alternative_count, p->s->relay)) {
+        tf_scenario_error(p, "or %s: every client dials this relay first; list only the others", first->name);
+    }
+}
+
 void tf_scenario_check_mesh(tf_scenario_parser *p)
 {
-    const tf_scenario *s = p->s;
-    for (uint32_t i = 0; i < s->node_count; i++) {
-        const tf_scenario_node *node = &s->nodes[i];
+    for (const tf_scenario_node *node = p->s->nodes; node < p->s->nodes + p->s->node_count; node++) {
         p->line = node->line;
-        if (tf_scenario_is_mesh(s)) {
-            check_node(p, node);
-        } else if (node->via_count > 0 || (node->is_relay && i != s->relay)) {
-            tf_scenario_error(p, "%s: %s needs a line 'member NAME join RELAY,...'", node->name,
-                              node->is_relay ? "more than one relay" : "'via'");
+        if (tf_scenario_is_mesh(p->s)) {
+            check_mesh_node(p, node);
+        } else {
+            check_plain_node(p, node);
         }
-    }
-    for (uint32_t i = 0; i < s->act_count && tf_scenario_is_mesh(s); i++) {
-        if (s->acts[i].kind == TF_ACT_TERM && s->nodes[s->acts[i].node].is_relay) {
-            p->line = s->acts[i].line;
-            tf_scenario_error(p, "term: not supported for a relay or member of a mesh; use kill");
+        if (node->via_count == 0 && (node->is_mutual || node->has_direct_route)) {
+            tf_scenario_error(p, "%s", node->is_mutual ? "'mutual' needs 'transit'" : "'direct-route' needs 'via'");
         }
     }
 }

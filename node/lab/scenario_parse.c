@@ -10,6 +10,15 @@ static const uint64_t up_to_day[2] = {0, TF_SCENARIO_TIME_MAX};
 
 /* -- [nodes] ------------------------------------------------------------------------------------------------------- */
 
+static void parse_shares(tf_scenario_parser *p, tf_scenario_node *node)
+{
+    const char *name = tf_scenario_next(p);
+    node->shares_store = true;
+    if (p->s->relay == UINT32_MAX || tf_scenario_node_of(p->s, name) != p->s->relay) {
+        tf_scenario_error(p, "shares %.40s: expected the name of the first relay in [nodes]", name);
+    }
+}
+
 static void parse_relay(tf_scenario_parser *p, tf_scenario_node *node)
 {
     static const uint64_t in_flight[2] = {1, 65536};
@@ -26,14 +35,21 @@ static void parse_relay(tf_scenario_parser *p, tf_scenario_node *node)
         } else if (tf_scenario_take(p, "keepalive")) {
             (void)tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, timeouts, &node->keepalive);
         } else if (tf_scenario_take(p, node->is_member ? "join" : "transit")) {
-            tf_scenario_parse_vias(p, node);
+            tf_scenario_parse_relays(p, node->vias, &node->via_count);
         } else if (node->is_member) {
-            tf_scenario_error(p, "'%.60s': unknown member option; expected join RELAYS", tf_scenario_next(p));
+            tf_scenario_error(p,
+                              "'%.60s': unknown member option; expected join RELAYS, max-in-flight N, "
+                              "session-timeout DURATION or keepalive DURATION",
+                              tf_scenario_next(p));
             return;
+        } else if (tf_scenario_take(p, "mutual")) {
+            node->is_mutual = true;
+        } else if (tf_scenario_take(p, "shares")) {
+            parse_shares(p, node);
         } else {
             tf_scenario_error(p,
                               "'%.60s': unknown relay option; expected max-in-flight N, session-timeout DURATION, "
-                              "keepalive DURATION or transit RELAYS",
+                              "keepalive DURATION, transit RELAYS, mutual or shares RELAY",
                               tf_scenario_next(p));
             return;
         }
@@ -48,7 +64,13 @@ static bool take_client_option(tf_scenario_parser *p, tf_scenario_node *node)
     } else if (tf_scenario_take(p, "cold")) {
         node->is_cold = true;
     } else if (tf_scenario_take(p, "via")) {
-        tf_scenario_parse_vias(p, node);
+        tf_scenario_parse_relays(p, node->vias, &node->via_count);
+    } else if (tf_scenario_take(p, "or")) {
+        tf_scenario_parse_relays(p, node->alternatives, &node->alternative_count);
+    } else if (tf_scenario_take(p, "direct-route")) {
+        node->has_direct_route = true;
+    } else if (tf_scenario_take(p, "address-per-uplink")) {
+        node->has_address_per_uplink = true;
     } else if (!tf_scenario_take(p, "keepalive")) {
         return tf_scenario_take_uplink_option(p, node);
     } else if (tf_scenario_take_number(p, "keepalive", TF_UNIT_TIME, keepalives, &node->keepalive) &&
@@ -73,7 +95,7 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
             tf_scenario_error(p,
                               "'%.32s': unknown client option; expected direct, cold, routes stream|datagram|both, "
                               "standby stream|datagram, keepalive DURATION, uplinks NAMES, metered NAMES, copies N, "
-                              "bond, max-delay DURATION or via RELAYS",
+                              "bond, max-delay DURATION, address-per-uplink, or RELAYS, via RELAYS or direct-route",
                               tf_scenario_next(p));
             return;
         }
@@ -89,6 +111,8 @@ static void parse_client(tf_scenario_parser *p, tf_scenario_node *node)
         tf_scenario_error(p, "'copies' needs 'uplinks'");
     } else if (node->uplink_count < 2 && (node->is_bonded || node->max_delay_ms != 0)) {
         tf_scenario_error(p, "'%s' needs at least two 'uplinks'", node->is_bonded ? "bond" : "max-delay");
+    } else if (node->has_address_per_uplink && (node->uplink_count < 2 || node->alternative_count > 0)) {
+        tf_scenario_error(p, "'address-per-uplink' needs at least two 'uplinks', and cannot be combined with 'or'");
     }
 }
 

@@ -32,7 +32,8 @@ static const struct {
 } act_rows[] = {
     {"kill", TF_ACT_KILL, TF_ACT_START},      {"term", TF_ACT_TERM, TF_ACT_START},
     {"start", TF_ACT_START, TF_ACT_START},    {"pause", TF_ACT_PAUSE, TF_ACT_GO},
-    {"rebind", TF_ACT_REBIND, TF_ACT_REBIND},
+    {"rebind", TF_ACT_REBIND, TF_ACT_REBIND}, {"reload", TF_ACT_RELOAD, TF_ACT_RELOAD},
+    {"revoke", TF_ACT_REVOKE, TF_ACT_RESTORE},
 };
 #define ACT_ROWS (sizeof(act_rows) / sizeof(act_rows[0]))
 
@@ -154,13 +155,25 @@ static bool parse_act_node(tf_scenario_parser *p, tf_scenario_act *act)
         tf_scenario_error(p, "'%.40s': not a node defined earlier in [nodes]", name);
         return false;
     }
+    uint32_t reloads = act->node;
+    if (act->kind == TF_ACT_REVOKE && tf_scenario_take(p, "on")) {
+        name = tf_scenario_next(p);
+        reloads = act->on = tf_scenario_node_of(p->s, name);
+    } else if (act->kind != TF_ACT_RELOAD) {
+        return true;
+    }
+    if (reloads == UINT32_MAX || !p->s->nodes[reloads].is_relay || act->on == act->node) {
+        tf_scenario_error(p, "'%.40s': expected %s relay or member defined earlier in [nodes]", name,
+                          act->on == act->node ? "another" : "a");
+        return false;
+    }
     return true;
 }
 
 /* From the act's own word on. */
 static void parse_act(tf_scenario_parser *p, size_t row, tf_time at, tf_time span)
 {
-    tf_scenario_act act = {.line = p->line, .at = at, .until = at, .kind = act_rows[row].kind};
+    tf_scenario_act act = {.line = p->line, .at = at, .until = at, .kind = act_rows[row].kind, .on = UINT32_MAX};
     join(p, p->at - 1, act.text);
     if (!parse_act_node(p, &act)) {
         return;
@@ -200,7 +213,9 @@ static void parse_step(tf_scenario_parser *p, tf_time at, tf_time span)
     if (is_uplink) {
         step.routes = TF_ROUTES_BOTH;
     } else if (step.routes == 0) {
-        tf_scenario_error(p, "'%.40s': expected stream, datagram, both, uplink, kill, term, start, pause or rebind",
+        tf_scenario_error(p,
+                          "'%.40s': expected stream, datagram, both, uplink, kill, term, start, pause, rebind, reload "
+                          "or revoke",
                           tf_scenario_peek(p));
         return;
     }

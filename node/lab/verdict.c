@@ -213,7 +213,7 @@ void tf_lab_verdict_uplink(const tf_lab_verdict *v, uint32_t client, uint32_t up
 static uint64_t metered_copies(const tf_lab_verdict *v, uint32_t client)
 {
     uint64_t copies = 0;
-    for (unsigned i = 0; i < TF_SCENARIO_ROUTES_MAX; i++) {
+    for (unsigned i = 0; i < TF_SCENARIO_ROUTES_MAX && !tf_scenario_is_mesh(v->s); i++) {
         if ((v->s->nodes[client].metered & 1u << i / TF_ROUTE_COUNT) != 0) {
             copies += v->clients[client].routes[i].sent + v->clients[client].routes[i].received;
         }

@@ -6,18 +6,11 @@ tf_library(tf_sim_net
 )
 tf_library(tf_sim_cluster
     SOURCES
-        bearer.c
-        bearer_datagram.c
-        bearer_dial.c
-        bearer_older.c
-        bearer_stream.c
-        bearer_uplinks.c
         cluster.c
+        cluster_bearer.c
         cluster_node.c
         disk.c
         disk_slow.c
-        mesh.c
-        mesh_call.c
         slow_store.c
     LINK
         tf_sim_net

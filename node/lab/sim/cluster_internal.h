@@ -1,50 +1,70 @@
-/* What the files of a cluster share: cluster.c (the cast and the events), cluster_node.c (the life and the turn of a
- * node). */
-#ifndef TF_TESTS_SIM_NODES_CLUSTER_INTERNAL_H
-#define TF_TESTS_SIM_NODES_CLUSTER_INTERNAL_H
+/* Shared by cluster.c (time), cluster_node.c (nodes and their sessions) and cluster_bearer.c (paths between nodes). */
+#ifndef TF_NODE_LAB_SIM_CLUSTER_INTERNAL_H
+#define TF_NODE_LAB_SIM_CLUSTER_INTERNAL_H
 
 #include "node/lab/sim/cluster.h"
+#include "node/runtime/inspect.h"
 
-/* What is known of a node or bearer between its events. */
-typedef struct cluster_item {
-    tf_time at;   /* when it has something to do, as of its last event */
-    bool touched; /* of a node: its hub is to run */
-} cluster_item;
+#define CLUSTER_PORT 7420u
+#define CLUSTER_PORT_TEXT "7420"
+
+/* What a node has seen of one peer. */
+typedef struct cluster_tie {
+    const tf_connection *current; /* NULL: no session */
+    tf_conn *conn;
+    bearer *first; /* NULL: no bearer joins the two */
+    unsigned legs; /* of `current` */
+    uint64_t sessions;
+    uint64_t resumes;
+    uint64_t joins;
+} cluster_tie;
+
+typedef struct cluster_member {
+    sim_node open;
+    cluster *cluster;
+    tf_identity *identity;
+    tf_log *log;
+    tf_store store;
+    sim_host_state ends_as;
+    sim_interface *interfaces[TF_LEGS_MAX];
+    cluster_tie ties[CLUSTER_NODES_MAX];
+    int64_t clock_offset_ms;
+    tf_time retry_at; /* of the disk */
+    uint64_t failed_dials;
+    uint64_t late_hellos;
+    bool listens;
+    bool reload_is_due;
+} cluster_member;
 
 struct cluster {
     cluster_handlers handlers;
+    sim_world *world;
     tf_test_random random;
-    tf_time now;
     uint64_t trace;
-    uint64_t events;
-    sim_node *nodes[CLUSTER_NODES_MAX];
-    cluster_item node_items[CLUSTER_NODES_MAX];
-    tf_time retry_at[CLUSTER_NODES_MAX]; /* of the disk; TF_NEVER */
+    cluster_member *members[CLUSTER_NODES_MAX];
     size_t node_count;
     bearer *bearers[CLUSTER_BEARERS_MAX];
-    cluster_item bearer_items[CLUSTER_BEARERS_MAX];
-    sim_node *ends[CLUSTER_BEARERS_MAX][NET_ENDS];
     size_t bearer_count;
     tf_time call_at;
-    bool stale; /* the host may have changed anything */
     bool halted;
 };
 
-/* Ends in the host's `failed`. bearer: NULL is fine; then `end` does not count. */
-void cluster_fail(const cluster *c, const sim_node *node, const sim_node *peer, const char *what);
-void *cluster_must(void *memory);
-/* The index of a bearer. */
-size_t cluster_index_of(const cluster *c, const bearer *b);
-/* The clocks of all nets are set to the time. */
-void cluster_move_nets(cluster *c);
+static inline cluster_member *cluster_member_of(const sim_node *node)
+{
+    return (cluster_member *)(uintptr_t)node;
+}
 
-/* cluster_node.c */
-sim_node *cluster_node_new(cluster *c, const sim_node_config *config, bool is_relay);
+_Noreturn void cluster_fail(const sim_node *node, const char *what);
+/* Zeroed memory; aborts if there is none. */
+void *cluster_alloc(size_t size);
+
+/* Runs a node until it is idle. It does nothing unless the node is UP. */
+void cluster_node_run(sim_node *node);
+/* Retries the start of a node that waits for its disk, or else plans its run for the disk's next event. */
+void cluster_node_watch_disk(sim_node *node);
 void cluster_node_free(sim_node *node);
-/* The event of a node: its deadline has come. */
-void cluster_node_event(cluster *c, sim_node *node);
-/* Runs its hub until it has nothing more to do at this time. */
-void cluster_node_run(cluster *c, sim_node *node);
-tf_time cluster_node_deadline(const cluster *c, const sim_node *node);
+
+/* The tf_observer of a node, which is its `ctx`. */
+void cluster_observe(void *ctx, const tf_connection *connection, tf_change change);
 
 #endif

@@ -1,189 +1,263 @@
-/* A node of a cluster: its life and its turn. */
+/* Configures, starts, runs and ends the real node of a sim_node. */
+#include <limits.h>
 #include <stdlib.h>
 
 #include "node/lab/sim/cluster_internal.h"
+#include "node/runtime/node_dials.h"
+#include "node/runtime/node_env.h"
+#include "node/runtime/peer.h"
 
-#define WALL_START_MS INT64_C(1700000000000)
 #define TURNS_MAX 10000u /* of one node at one time */
 
-/* -- making -------------------------------------------------------------------------------------------------------- */
-
-static void set_defaults(sim_node_config *config)
+static void require_ok(const sim_node *node, tf_err err)
 {
-    config->keepalive = config->keepalive == 0 ? TF_KEEPALIVE : config->keepalive;
-    config->session_timeout = config->session_timeout == 0 ? TF_SESSION_TIMEOUT : config->session_timeout;
-    config->window_segments = config->window_segments == 0 ? TF_WINDOW_SEGMENTS : config->window_segments;
-    config->window_bytes = config->window_bytes == 0 ? TF_WINDOW_BYTES : config->window_bytes;
-    config->routes = config->routes == 0 ? TF_ROUTES_BOTH : config->routes;
-    if (config->client.session_timeout == 0) {
-        config->client.session_timeout = config->session_timeout;
+    if (err != TF_OK) {
+        cluster_fail(node, tf_err_text(err));
     }
 }
 
-sim_node *cluster_node_new(cluster *c, const sim_node_config *config, bool is_relay)
+/* -- creation ------------------------------------------------------------------------------------------------------ */
+
+static void set_key(cluster_member *m)
 {
-    sim_node *node = cluster_must(calloc(1, sizeof(*node)));
-    node->config = *config;
-    node->is_relay = is_relay;
-    node->index = (unsigned)c->node_count;
-    node->user = config->user;
-    if (c->node_count == CLUSTER_NODES_MAX) {
-        cluster_fail(c, node, NULL, "too many nodes");
-    }
-    set_defaults(&node->config);
+    m->open.side.id = *tf_identity_node_id(m->identity);
+}
+
+static sim_node *node_new(cluster *c, const sim_node_config *config, bool is_relay)
+{
+    TF_ASSERT(c->node_count < CLUSTER_NODES_MAX);
+    cluster_member *m = cluster_alloc(sizeof(*m));
+    sim_node *node = &m->open;
+    *node = (sim_node){.config = *config,
+                       .index = (unsigned)c->node_count,
+                       .is_relay = is_relay,
+                       .is_exclusive = is_relay,
+                       .user = config->user};
+    m->cluster = c;
+    c->members[c->node_count++] = m;
     tf_test_heap_init(&node->heap);
-    tf_test_random_init(&node->random, tf_test_random_u64(&c->random));
-    uint32_t max_message = node->config.hub.max_message;
-    node->side = (bearer_side){.is_relay = is_relay,
-                               .mem = &node->heap.mem,
-                               .rand = &node->random.rand,
-                               .dedup = node->config.dedup,
-                               .keepalive = node->config.keepalive,
-                               .session_timeout = node->config.session_timeout,
-                               .max_message = max_message == 0 ? TF_MESSAGE_MAX : max_message,
-                               .window_segments = node->config.window_segments,
-                               .window_bytes = node->config.window_bytes,
-                               .routes = node->config.routes,
-                               .standby = node->config.standby};
-    memset(node->side.id.bytes, (int)node->index + 1, TF_NODE_ID_LEN);
-    c->node_items[node->index] = (cluster_item){.at = TF_NEVER};
-    c->retry_at[node->index] = TF_NEVER;
-    c->nodes[c->node_count++] = node;
+    node->host = sim_host_new(c->world, &node->heap.mem, node);
+    sim_host_set_state(node->host, SIM_HOST_KILLED);
+    require_ok(node, tf_identity_generate(&m->identity, &c->random.rand));
+    set_key(m);
     return node;
+}
+
+sim_node *cluster_relay(cluster *c, const sim_node_config *config)
+{
+    return node_new(c, config, true);
+}
+
+sim_node *cluster_client(cluster *c, const sim_node_config *config)
+{
+    return node_new(c, config, false);
+}
+
+void cluster_share_key(sim_node *node, const sim_node *other)
+{
+    char text[TF_IDENTITY_TEXT_LEN + 1];
+    cluster_member *m = cluster_member_of(node);
+    tf_identity_format(cluster_member_of(other)->identity, text);
+    tf_identity_free(m->identity);
+    require_ok(node, tf_identity_parse(&m->identity, tf_slice_str(text)));
+    set_key(m);
 }
 
 void cluster_node_free(sim_node *node)
 {
+    for (size_t i = 0; i < node->peer_count; i++) {
+        free(node->dials[i]);
+    }
+    tf_identity_free(cluster_member_of(node)->identity);
     free(node);
+}
+
+/* -- grants and dials ---------------------------------------------------------------------------------------------- */
+
+static void apply_grants(sim_node *node)
+{
+    const cluster *c = cluster_member_of(node)->cluster;
+    tf_node_grant grants[CLUSTER_NODES_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < c->node_count; i++) {
+        const sim_node *peer = cluster_node(c, i);
+        if (node->rights[i] != 0) {
+            grants[count++] = (tf_node_grant){.id = peer->side.id,
+                                              .name = peer->config.name,
+                                              .relay = peer->is_relay,
+                                              .transit = (node->rights[i] & SIM_TRANSIT) != 0,
+                                              .limited = (node->rights[i] & SIM_LIMITED) != 0};
+        }
+    }
+    require_ok(node, tf_node_set_grants(node->node, grants, count, false));
+}
+
+static void dial_as_relay(sim_node *node)
+{
+    tf_node_dial list[CLUSTER_PEERS_MAX];
+    tf_node_dials dials = {list, 0};
+    for (size_t i = 0; i < node->peer_count; i++) {
+        if (!node->dials[i]->is_removed) {
+            list[dials.count++] = (tf_node_dial){&node->dials[i]->uri, node->dials[i]->join};
+        }
+    }
+    for (size_t i = 0; i < dials.count; i++) {
+        const char *wrong = tf_node_check_dial(node->node, &dials, list[i].uri);
+        if (wrong != NULL) {
+            cluster_fail(node, wrong);
+        }
+    }
+    require_ok(node, tf_node_set_dials(node->node, &dials));
+    for (size_t i = 0; i < node->peer_count; i++) {
+        sim_dial *dial = node->dials[i];
+        dial->peer = dial->is_removed ? NULL : tf_peer_find(node->node, &dial->uri.node);
+    }
+}
+
+static void dial_as_client(sim_node *node)
+{
+    for (size_t i = 0; i < node->peer_count; i++) {
+        sim_dial *dial = node->dials[i];
+        tf_connect_options options = {.routes = node->config.routes, .connect_timeout = TF_NEVER, .join = dial->join};
+        if (dial->peer == NULL && !dial->is_removed) {
+            require_ok(node, tf_node_connect(node->node, &dial->uri, &options, &dial->peer));
+        }
+    }
+}
+
+static void configure(sim_node *node)
+{
+    cluster_member_of(node)->reload_is_due = false;
+    apply_grants(node);
+    if (node->is_relay) {
+        dial_as_relay(node);
+    } else {
+        dial_as_client(node);
+    }
+    for (size_t i = 0; i < node->peer_count; i++) {
+        node->clients[i] = node->dials[i]->peer != NULL ? tf_peer_client(node->dials[i]->peer) : NULL;
+    }
 }
 
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
-int64_t cluster_wall_ms(const cluster *c, const sim_node *node)
+/* True: run it again. */
+static bool take_turn(const cluster *c, sim_node *node)
 {
-    return WALL_START_MS + (int64_t)(c->now / TF_MS) + node->clock_offset_ms;
+    tf_node_run(node->node, 0);
+    if (c->handlers.turn != NULL) {
+        tf_time armed = tf_hub_deadline(node->side.hub);
+        c->handlers.turn(c->handlers.ctx, node);
+        sim_host_enter(node->host);
+        if (tf_hub_deadline(node->side.hub) < armed) {
+            return true;
+        }
+    }
+    return tf_node_inspect(node->node).awake || tf_hub_has_work(tf_hub_rpc(node->side.hub));
 }
 
-tf_time cluster_node_deadline(const cluster *c, const sim_node *node)
+void cluster_node_run(sim_node *node)
 {
+    const cluster *c = cluster_member_of(node)->cluster;
+    disk *d = node->config.disk;
     if (node->state != NODE_UP) {
-        return c->retry_at[node->index];
+        return;
     }
-    tf_time at = tf_hub_deadline(node->side.hub);
-    return node->config.disk == NULL ? at : tf_time_min(at, disk_deadline(node->config.disk));
-}
-
-static void pull(cluster *c, tf_conn *conn)
-{
-    bearer *b = tf_conn_owner(conn);
-    bearer_pull(b, conn, c->now);
-    c->bearer_items[cluster_index_of(c, b)].at = bearer_deadline(b);
-}
-
-static void take_failure(const cluster *c, const sim_node *node, const tf_hub_event *event)
-{
-    const bearer *b = tf_conn_owner(event->conn);
-    cluster_fail(c, node, cluster_end(c, b, 1 - bearer_end_of(b, event->conn)), event->text);
-}
-
-/* One run of the hub. True: it did something for a connection, or has more to do. */
-static bool run_once(cluster *c, sim_node *node)
-{
-    tf_hub *hub = node->side.hub;
-    tf_hub_event event;
-    tf_conn *conn = NULL;
-    bool worked = tf_hub_run(hub, c->now, cluster_wall_ms(c, node));
-    while (tf_hub_next_event(tf_hub_rpc(hub), &event)) {
-        take_failure(c, node, &event);
-    }
-    while (tf_hub_next_dirty(tf_hub_rpc(hub), &conn)) {
-        pull(c, conn);
-        worked = true;
-    }
-    return worked;
-}
-
-void cluster_node_run(cluster *c, sim_node *node)
-{
-    disk *d = node->config.disk;
+    sim_host_enter(node->host);
     if (d != NULL) {
-        disk_advance(d, c->now);
+        disk_advance(d, cluster_now(c));
     }
-    bool worked = true;
-    for (unsigned turns = 0; worked; turns++) {
-        c->node_items[node->index].touched = false;
-        worked = run_once(c, node);
-        if (c->handlers.turn != NULL && (worked || turns == 0)) {
-            c->handlers.turn(c->handlers.ctx, node);
-            worked = true;
-        }
+    for (unsigned turns = 0; take_turn(c, node); turns++) {
         if (turns > TURNS_MAX) {
-            cluster_fail(c, node, NULL, "the node never becomes idle");
+            cluster_fail(node, "the node never becomes idle");
         }
     }
     if (d != NULL) {
-        disk_advance(d, c->now);
-    }
-    c->node_items[node->index].at = cluster_node_deadline(c, node);
-}
-
-/* -- life ---------------------------------------------------------------------------------------------------------- */
-
-static void require_ok(const cluster *c, const sim_node *node, tf_err err)
-{
-    if (err != TF_OK) {
-        cluster_fail(c, node, NULL, tf_err_text(err));
+        disk_advance(d, cluster_now(c));
     }
 }
 
-static void make_cores(cluster *c, sim_node *node)
+/* -- starting ------------------------------------------------------------------------------------------------------ */
+
+static void on_log(void *user, tf_log_level level, const char *line)
 {
-    tf_store store = {0};
-    tf_hub_config config = node->config.hub;
-    tf_client_config client = node->config.client;
-    node->side.instance = tf_test_random_u64(&node->random) | 1;
-    config.mem = &node->heap.mem;
-    config.rand = &node->random.rand;
-    config.node_id = node->side.id;
-    config.instance = node->side.instance;
-    config.store = NULL;
-    if (node->config.disk != NULL) {
-        store = disk_store(node->config.disk);
-        config.store = &store;
-    }
-    require_ok(c, node, tf_hub_new(&node->side.hub, &config));
-    client.instance = node->side.instance;
-    for (size_t i = 0; i < node->peer_count; i++) {
-        require_ok(c, node, tf_client_new(&node->clients[i], tf_hub_rpc(node->side.hub), &client));
+    cluster_member *m = user;
+    const cluster_handlers *handlers = &m->cluster->handlers;
+    (void)level;
+    m->failed_dials += strstr(line, " event=dial_failed ") != NULL ? 1 : 0;
+    m->late_hellos += strstr(line, "a newer handshake has overtaken") != NULL && strstr(line, "=hello_refused ") != NULL;
+    if (handlers->log != NULL) {
+        handlers->log(handlers->ctx, &m->open, line);
     }
 }
 
-static void changed(cluster *c, sim_node *node, unsigned what)
+static void close_store(void *ctx)
 {
-    cluster_mix(c, c->now * 16 + what);
-    cluster_mix(c, node->index);
-    c->stale = true;
-    c->node_items[node->index].touched = true;
+    const cluster_member *m = ctx;
+    void (*end)(disk *, tf_time) = m->ends_as == SIM_HOST_OFF      ? disk_crash
+                                   : m->ends_as == SIM_HOST_KILLED ? disk_kill
+                                                                   : disk_stop;
+    end(m->open.config.disk, cluster_now(m->cluster));
 }
 
-static void try_start(cluster *c, sim_node *node)
+static void create(cluster_member *m)
 {
+    char why[TF_WHY_MAX];
+    sim_node *node = &m->open;
+    const sim_node_config *own = &node->config;
+    tf_node_env env = {.hub = &own->hub, .client = &own->client, .dedup = own->dedup, .incoming = own->incoming};
+    if (own->disk != NULL) {
+        m->store = disk_store(own->disk);
+        env.store = &m->store;
+        env.close_store = close_store;
+        env.ctx = m;
+    }
+    require_ok(node, tf_log_new_callback(&m->log, TF_LOG_INFO, on_log, m));
+    tf_log_set_burst(m->log, UINT_MAX);
+    const tf_node_config config = {.identity = m->identity,
+                                   .exclusive = node->is_exclusive,
+                                   .limits = {.max_in_flight = own->hub.max_in_flight,
+                                              .max_message = own->hub.max_message,
+                                              .window_segments = own->window_segments,
+                                              .window_bytes = own->window_bytes,
+                                              .session_timeout = own->session_timeout,
+                                              .keepalive = own->keepalive},
+                                   .log = m->log};
+    if (tf_node_new_on(&node->node, &config, &env, why) != TF_OK ||
+        (m->listens && tf_node_listen(node->node, "0.0.0.0:" CLUSTER_PORT_TEXT, why, sizeof(why)) != TF_OK)) {
+        cluster_fail(node, why);
+    }
+    tf_node_observe(node->node, cluster_observe, node);
+    node->side.hub = tf_node_inspect(node->node).hub;
+    node->side.instance = tf_node_inspect(node->node).instance;
+}
+
+static void set_state(sim_node *node, sim_node_state state, sim_host_state host_state)
+{
+    cluster *c = cluster_member_of(node)->cluster;
+    node->state = state;
+    cluster_mix(c, cluster_now(c) << 16 | node->index << 4 | (unsigned)host_state);
+    sim_host_set_state(node->host, host_state);
+    if (state == NODE_UP) {
+        sim_host_wake_at(node->host, cluster_now(c));
+    }
+}
+
+static void try_start(sim_node *node)
+{
+    cluster_member *m = cluster_member_of(node);
+    const cluster *c = m->cluster;
     disk *d = node->config.disk;
-    c->stale = true;
-    node->waits_for_disk = d != NULL && !disk_start(d, c->now, node->config.small_store);
-    c->retry_at[node->index] = node->waits_for_disk ? tf_time_add(c->now, CLUSTER_DISK_RETRY) : TF_NEVER;
+    sim_host_enter(node->host);
+    node->waits_for_disk = d != NULL && !disk_start(d, cluster_now(c), node->config.small_store);
+    m->retry_at = cluster_now(c) + CLUSTER_DISK_RETRY;
     if (node->waits_for_disk) {
         return;
     }
-    make_cores(c, node);
-    node->state = NODE_UP;
-    node->side.dark = false;
+    set_state(node, NODE_UP, SIM_HOST_RUNNING);
     node->starts++;
-    cluster_move_nets(c);
-    for (size_t i = 0; i < node->peer_count; i++) {
-        bearer_set_dialling(node->dialled[i], true);
-    }
-    changed(c, node, 1);
+    create(m);
+    configure(node);
     if (c->handlers.started != NULL) {
         c->handlers.started(c->handlers.ctx, node);
     }
@@ -191,116 +265,94 @@ static void try_start(cluster *c, sim_node *node)
 
 void cluster_start(cluster *c, sim_node *node)
 {
+    (void)c;
     if (node->state == NODE_DOWN && !node->waits_for_disk) {
-        try_start(c, node);
+        try_start(node);
     }
 }
 
-void cluster_node_event(cluster *c, sim_node *node)
+void cluster_node_watch_disk(sim_node *node)
 {
-    if (node->waits_for_disk) {
-        try_start(c, node);
-    } else {
-        c->node_items[node->index].touched = true;
+    const cluster_member *m = cluster_member_of(node);
+    if (node->waits_for_disk && cluster_now(m->cluster) >= m->retry_at) {
+        try_start(node);
+    }
+    if (node->state == NODE_UP) {
+        sim_host_wake_at(node->host, disk_deadline(node->config.disk));
     }
 }
 
-static void end_disk(cluster *c, disk *d, bearer_ending how)
-{
-    switch (how) {
-    case BEARER_CLOSES:
-        disk_stop(d, c->now);
-        return;
-    case BEARER_KILLED:
-        disk_kill(d, c->now);
-        return;
-    case BEARER_VANISHES:
-        disk_crash(d, c->now);
-        return;
-    }
-    TF_UNREACHABLE();
-}
+/* -- ending, pausing and reloading --------------------------------------------------------------------------------- */
 
-static void lose_sessions(cluster *c, sim_node *node, bearer_ending how)
+/* how: the state of the host while the node is freed. */
+static void end_node(const cluster *c, sim_node *node, sim_host_state how)
 {
-    cluster_move_nets(c);
-    for (size_t i = 0; i < c->bearer_count; i++) {
-        for (unsigned end = 0; end < NET_ENDS; end++) {
-            if (c->ends[i][end] != node) {
-                continue;
-            }
-            bearer_lose(c->bearers[i], end, how);
-            if (end == 0) {
-                bearer_set_dialling(c->bearers[i], false);
-            }
-        }
-    }
-}
-
-/* The disk ends before the hub: what it has not committed yet is the hub's memory. */
-static void end_node(cluster *c, sim_node *node, bearer_ending how)
-{
-    if (node->waits_for_disk) {
-        node->waits_for_disk = false;
-        c->retry_at[node->index] = TF_NEVER;
-        return;
-    }
+    cluster_member *m = cluster_member_of(node);
+    node->waits_for_disk = false;
     if (node->state == NODE_DOWN) {
         return;
     }
+    sim_host_enter(node->host);
     if (c->handlers.ending != NULL) {
         c->handlers.ending(c->handlers.ctx, node);
     }
-    lose_sessions(c, node, how);
+    m->ends_as = how;
+    sim_host_set_state(node->host, how);
+    tf_node_free(node->node);
+    tf_log_free(m->log);
+    node->node = NULL;
+    node->side.hub = NULL;
     for (size_t i = 0; i < node->peer_count; i++) {
-        tf_client_free(node->clients[i]);
+        node->dials[i]->peer = NULL;
         node->clients[i] = NULL;
     }
-    if (node->config.disk != NULL) {
-        end_disk(c, node->config.disk, how);
-    }
-    tf_hub_free(node->side.hub);
-    node->side.hub = NULL;
-    node->side.dark = how == BEARER_VANISHES;
-    node->side.paused = false;
-    node->state = NODE_DOWN;
-    changed(c, node, 2 + (unsigned)how);
+    set_state(node, NODE_DOWN, how == SIM_HOST_OFF ? how : SIM_HOST_KILLED);
     if (node->heap.live_blocks != 0) {
-        cluster_fail(c, node, NULL, "the node leaked memory at exit");
+        cluster_fail(node, "the node leaked memory at exit");
     }
 }
 
 void cluster_stop(cluster *c, sim_node *node)
 {
     if (node->state != NODE_PAUSED) {
-        end_node(c, node, BEARER_CLOSES);
+        end_node(c, node, SIM_HOST_RUNNING);
     }
 }
 
 void cluster_kill(cluster *c, sim_node *node)
 {
-    end_node(c, node, BEARER_KILLED);
+    end_node(c, node, SIM_HOST_KILLED);
 }
 
 void cluster_crash(cluster *c, sim_node *node)
 {
-    end_node(c, node, BEARER_VANISHES);
+    end_node(c, node, SIM_HOST_OFF);
 }
 
 void cluster_pause(cluster *c, sim_node *node)
 {
+    (void)c;
     if (node->state == NODE_UP) {
-        node->state = NODE_PAUSED;
-        node->side.paused = true;
-        changed(c, node, 8);
+        set_state(node, NODE_PAUSED, SIM_HOST_PAUSED);
     }
 }
 
 void cluster_go(cluster *c, sim_node *node)
 {
     if (node->state == NODE_PAUSED) {
-        node->state = NODE_UP;
-        node->side.paused = false;
-        changed(c, node, 9);
+        set_state(node, NODE_UP, SIM_HOST_RUNNING);
+        if (cluster_member_of(node)->reload_is_due) {
+            cluster_reload(c, node);
+        }
+    }
+}
+
+void cluster_reload(cluster *c, sim_node *node)
+{
+    cluster_member_of(node)->reload_is_due = true;
+    if (node->state == NODE_UP) {
+        sim_host_enter(node->host);
+        configure(node);
+        sim_host_wake_at(node->host, cluster_now(c));
     }
 }

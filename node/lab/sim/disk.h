@@ -35,6 +35,10 @@ typedef struct disk disk;
 disk *disk_new(const disk_kind *kind, const char *name, uint64_t seed, const tf_mem *mem);
 void disk_free(disk *d); /* no store is open; NULL is fine */
 
+/* Turns two disks of DISK_SLOW into connections to one shared store, that of `first`, as relays have to one PostgreSQL
+ * database. Call it before either is started. Each keeps its own weather. A world has at most one shared store. */
+void disk_share(disk *d, disk *first);
+
 void disk_set_weather(disk *d, tf_time now, const disk_weather *weather);
 
 /* Opens the store at `now`, with what the disk has. False: it cannot be opened in this weather (full, failing, errors):

@@ -65,4 +65,10 @@ static bool peek(disk *d, uint64_t channel, uint64_t seq, tf_stored *out)
     return s->inner.table->read(s->inner.ctx, channel, seq, out) == TF_STORE_HERE;
 }
 
+void disk_share(disk *d, disk *first)
+{
+    TF_ASSERT(d->kind == DISK_SLOW && first->kind == DISK_SLOW && !d->is_open && !first->is_open);
+    slow_share(d->state, first->state);
+}
+
 const disk_kind disk_slow_kind = {create, destroy, set_weather, start, get_store, advance, deadline, end, peek};

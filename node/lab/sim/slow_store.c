@@ -1,5 +1,7 @@
 #include "node/lab/sim/slow_store.h"
 
+#include "node/lab/sim/host.h"
+
 static void slow_submit(void *ctx, tf_store_group *group)
 {
     slow_store *s = ctx;
@@ -7,13 +9,58 @@ static void slow_submit(void *ctx, tf_store_group *group)
     s->due = s->now + s->least + tf_test_random_below(s->random, s->spread + 1);
 }
 
-static void commit_part(slow_store *s, size_t from, size_t count)
+static void store_ops(const slow_store *s, tf_store_op *ops, size_t count)
 {
     tf_store_event_type type;
-    tf_store_group part = {s->group->ops + from, count};
-    if (count > 0) {
-        s->inner.table->submit(s->inner.ctx, &part);
-        (void)s->inner.table->poll(s->inner.ctx, &type);
+    tf_store_group part = {ops, count};
+    s->inner.table->submit(s->inner.ctx, &part);
+    (void)s->inner.table->poll(s->inner.ctx, &type);
+}
+
+/* A shared store checks the key of a message, and numbers it. */
+static void append_shared(const slow_store *s, tf_store_op *op, const tf_store_channel *channel)
+{
+    tf_stored *m = &op->message;
+    uint64_t digest = tf_store_digest(m->body);
+    if (s->inner.table->find(s->inner.ctx, op->channel, &m->origin, m->client_id, &op->key) == TF_OK) {
+        op->is_duplicate = op->key.digest == digest;
+        op->outcome = op->is_duplicate ? TF_REFUSAL_NONE : TF_REFUSAL_CLIENT_ID_CONFLICT;
+    } else if (op->if_new != TF_REFUSAL_NONE || channel->closed) {
+        op->outcome = channel->closed ? TF_REFUSAL_CHANNEL_CLOSED : op->if_new;
+    } else {
+        m->seq = channel->head + 1;
+        m->epoch = channel->epoch;
+        m->timestamp_ms = m->timestamp_ms > channel->timestamp_ms ? m->timestamp_ms : channel->timestamp_ms;
+        op->key = (tf_store_key){m->seq, m->epoch, m->timestamp_ms, digest};
+        store_ops(s, op, 1);
+    }
+}
+
+static void store_shared(const slow_store *s, tf_store_op *op)
+{
+    tf_store_channel channel;
+    uint64_t position = op->channel - 1;
+    if (op->kind == TF_STORE_CREATE && s->inner.table->channel_find(s->inner.ctx, op->name, &channel) == TF_OK) {
+        op->channel = channel.number;
+    } else if (op->kind == TF_STORE_APPEND) {
+        TF_ASSERT(s->inner.table->channel_next(s->inner.ctx, &position, &channel) && channel.number == op->channel);
+        append_shared(s, op, &channel);
+    } else {
+        store_ops(s, op, 1);
+    }
+    for (slow_store *other = s->next; other != s; other = other->next) {
+        other->reads_wait = true;
+        other->reads_due = s->now;
+    }
+}
+
+static void commit_part(slow_store *s, size_t from, size_t count)
+{
+    for (size_t i = 0; s->next != NULL && i < count; i++) {
+        store_shared(s, &s->group->ops[from + i]);
+    }
+    if (s->next == NULL && count > 0) {
+        store_ops(s, s->group->ops + from, count);
     }
 }
 
@@ -143,6 +190,71 @@ static void slow_get_stats(void *ctx, tf_store_stats *out)
     }
 }
 
+/* Reports every channel, changed or not. */
+static bool shared_changed_next(void *ctx, tf_slice *name, bool *is_new)
+{
+    slow_store *s = ctx;
+    tf_store_channel channel;
+    if (!s->inner.table->channel_next(s->inner.ctx, &s->changed_at, &channel)) {
+        s->changed_at = 0;
+        return false;
+    }
+    *name = channel.name;
+    *is_new = channel.number > s->newest;
+    s->newest = *is_new ? channel.number : s->newest;
+    return true;
+}
+
+static uint64_t shared_sync(void *ctx)
+{
+    (void)ctx;
+    return 1;
+}
+
+static bool shared_is_reachable(void *ctx)
+{
+    return ((const slow_store *)ctx)->refuses != TF_REFUSAL_UNAVAILABLE;
+}
+
+static tf_err shared_is_synced(void *ctx, uint64_t ticket)
+{
+    (void)ticket;
+    return shared_is_reachable(ctx) ? TF_OK : TF_ERR_IO;
+}
+
+static int64_t shared_now_ms(void *ctx)
+{
+    return SIM_EPOCH_MS + (int64_t)(((const slow_store *)ctx)->now / TF_MS);
+}
+
+static int shared_fd(void *ctx)
+{
+    (void)ctx;
+    return -1;
+}
+
+static const uint8_t *shared_id(void *ctx)
+{
+    static const uint8_t id[TF_SHARED_STORE_ID_LEN] = {1};
+    (void)ctx;
+    return id;
+}
+
+static const char *shared_problem(void *ctx)
+{
+    (void)ctx;
+    return "a simulated fault";
+}
+
+void slow_share(slow_store *s, slow_store *first)
+{
+    slow_free(s);
+    s->memory = NULL;
+    s->inner = first->inner;
+    s->next = first->next != NULL ? first->next : first;
+    first->next = s;
+}
+
 void slow_init(slow_store *s, tf_test_random *random, const tf_mem *mem)
 {
     tf_memory_store_config config = {.mem = mem, .hash_key = tf_test_random_u64(random), .bytes_max = UINT64_MAX};
@@ -159,7 +271,9 @@ void slow_free(slow_store *s)
 
 tf_store slow_get(slow_store *s)
 {
-    static const tf_store_table table = {
+    static const tf_store_sharing sharing = {shared_changed_next, shared_sync, shared_is_synced, shared_is_reachable,
+                                             shared_now_ms,       shared_fd,   shared_id,        shared_problem};
+    s->table = (tf_store_table){
         .submit = slow_submit,
         .poll = slow_poll,
         .channel_find = slow_channel_find,
@@ -173,8 +287,9 @@ tf_store slow_get(slow_store *s)
         .cursor_next = slow_cursor_next,
         .damage_next = slow_damage_next,
         .get_stats = slow_get_stats,
+        .sharing = s->next != NULL ? &sharing : NULL,
     };
-    return (tf_store){&table, s};
+    return (tf_store){&s->table, s};
 }
 
 tf_time slow_deadline(const slow_store *s)

@@ -20,9 +20,17 @@ typedef struct slow_store {
     tf_time due; /* of the group, or of the reads that wait; TF_NEVER */
     bool reads_wait;
     tf_time reads_due;
+    /* of a shared store */
+    struct slow_store *next; /* in the ring of its users; NULL: it is not shared */
+    uint64_t changed_at;     /* the channel that changed_next reported last */
+    uint64_t newest;         /* the highest channel that it has ever reported */
+    tf_store_table table;
 } slow_store;
 
 void slow_init(slow_store *s, tf_test_random *random, const tf_mem *mem);
+/* Makes the unused store `s` one more user of `first`, which must outlive it. Both then follow the rules of
+ * tf_store_sharing, without a delay between them. They do not report deleted channels to each other. */
+void slow_share(slow_store *s, slow_store *first);
 void slow_free(slow_store *s);
 tf_store slow_get(slow_store *s);
 /* When it has something to tell; TF_NEVER. */

@@ -2,7 +2,7 @@
 #ifndef TF_TESTS_SIM_MESH_SHAPE_H
 #define TF_TESTS_SIM_MESH_SHAPE_H
 
-#include "node/lab/sim/mesh.h"
+#include "tests/sim/mesh.h"
 
 typedef struct shape {
     mesh *mesh;

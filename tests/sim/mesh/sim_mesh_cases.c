@@ -78,8 +78,10 @@ static void begin(const char *text)
     for (size_t i = 0; i < cluster_node_count(s.cluster); i++) {
         sim_node *node = cluster_node(s.cluster, i);
         char name = node->config.name[0];
-        mesh_node_of(s.mesh, node)->incoming.ready = on_circuit;
-        node->side.id = name == 'A' || name == 'B' ? s.nodes[name - 'A' + 'a']->side.id : node->side.id;
+        mesh_take_circuits(s.mesh, node, (tf_pipe_handler){on_circuit, NULL});
+        if (name == 'A' || name == 'B') {
+            cluster_share_key(node, s.nodes[name - 'A' + 'a']);
+        }
     }
     shape_start(&s);
     mesh_run(s.mesh, TF_SECOND);
@@ -111,7 +113,7 @@ static tap *open_service(int from, const tf_circuit_name *name)
 {
     uint8_t text[TF_CHANNEL_NAME_MAX];
     tap *t = new_tap(NULL);
-    tf_pipe_request request = {.conn = bearer_conn(s.nodes[from]->dialled[0], 0),
+    tf_pipe_request request = {.conn = cluster_conn(s.nodes[from], s.nodes[from]->dials[0]->to),
                                .service = tf_circuit_name_write(name, text),
                                .owner = {.ready = &at(from)->ready, .handler = {pump, t}}};
     ck_assert_int_eq(tf_pipes_open(at(from)->pipes, cluster_now(s.cluster), &request, &t->pipe), TF_OK);

@@ -2,7 +2,7 @@
 #ifndef TF_TESTS_SIM_NARROW_TIMELINE_H
 #define TF_TESTS_SIM_NARROW_TIMELINE_H
 
-#include "node/lab/sim/bearer.h"
+#include "node/lab/sim/cluster.h"
 #include "tests/sim/narrow/case.h"
 
 typedef struct timeline {

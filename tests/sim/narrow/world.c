@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/mesh/mirror.h"
 #include "tests/sim/narrow/timeline.h"
 #include "tests/sim/narrow/transfer.h"
 #include "tests/sim/narrow/uplinks.h"
@@ -21,8 +20,6 @@ typedef struct world {
     cluster *cluster;
     sim_node *ends[NET_ENDS]; /* the vehicle and the relay */
     disk *disks[NET_ENDS];
-    tf_pipes *pipes[NET_ENDS];
-    tf_list ready[NET_ENDS];
     bearer *bearer;
     transfer transfers[TRANSFERS]; /* the backlogs, then the small messages */
     size_t backlogs;
@@ -68,37 +65,27 @@ static _Noreturn void failed(void *ctx, const char *what)
     abort();
 }
 
-static bool serves(const tf_conn *conn)
+static void on_pipe(void *user, tf_pipe *pipe)
 {
-    return conn != NULL;
-}
-
-static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice service, tf_pipe_owner *owner)
-{
-    world *w = ctx;
-    TF_ASSERT(conn != NULL && service.len > 0);
-    *owner = (tf_pipe_owner){.ready = &w->ready[1], .datagrams = w->c->load == LOAD_FLOW};
-    return TF_REFUSAL_NONE;
+    const sim_node *node = user;
+    world *w = node->user;
+    transfer *first = &w->transfers[0];
+    TF_ASSERT(tf_pipe_get_info(pipe).state != TF_PIPE_FAILED);
+    *(node == first->writer ? &first->output : &first->input) = pipe;
+    if (node == first->reader) {
+        transfer_read(first, cluster_now(w->cluster));
+    }
 }
 
 static void started(void *ctx, sim_node *node)
 {
     world *w = ctx;
     unsigned end = node->index;
+    node->user = w;
     if (end < NET_ENDS && has_mirrors(w->c)) {
         tf_home_rule rule = {tf_slice_str(homes[1 - end]), &w->ends[1 - end]->side.id};
-        TF_ASSERT(tf_mirrors_set(node->side.hub, cluster_now(w->cluster), &rule, 1, serves) == TF_OK);
-    } else if (end < NET_ENDS) {
-        tf_list_init(&w->ready[end]);
-        TF_ASSERT(tf_pipes_new(&w->pipes[end], tf_hub_rpc(node->side.hub), admit, w) == TF_OK);
+        TF_ASSERT(tf_node_set_homes(node->node, &rule, 1) == TF_OK);
     }
-}
-
-static void ending(void *ctx, sim_node *node)
-{
-    world *w = ctx;
-    tf_mirrors_free(node->side.hub);
-    tf_pipes_free(node->index < NET_ENDS ? w->pipes[node->index] : NULL);
 }
 
 static void take_event(world *w, const sim_node *node, const tf_client_event *event)
@@ -122,19 +109,12 @@ static void turn(void *ctx, sim_node *node)
 {
     world *w = ctx;
     tf_time now = cluster_now(w->cluster);
-    transfer *first = &w->transfers[0];
     tf_client_event event;
-    tf_pipe_handler handler;
+    tf_node_event other;
     while (node->peer_count > 0 && tf_client_next_event(node->clients[0], &event)) {
         take_event(w, node, &event);
     }
-    bool has_pipe = first->kind != TRANSFER_CHANNELS && node->index < NET_ENDS;
-    for (tf_pipe *pipe; has_pipe && (pipe = tf_pipe_next_ready(&w->ready[node->index], &handler)) != NULL;) {
-        TF_ASSERT(tf_pipe_get_info(pipe).state != TF_PIPE_FAILED);
-        *(node == first->writer ? &first->output : &first->input) = pipe;
-        if (node == first->reader) {
-            transfer_read(first, now);
-        }
+    while (tf_node_next_event(node->node, &other)) { /* it calls on_pipe */
     }
     for (size_t i = 0; i < w->count; i++) {
         if (w->transfers[i].writer == node) {
@@ -269,12 +249,16 @@ static void run_until(world *w, tf_time until)
 static void open_transfer(world *w, transfer *t)
 {
     if (t->kind != TRANSFER_CHANNELS) {
-        tf_pipe_request request = {.peer = w->ends[1]->side.id,
-                                   .conn = bearer_conn(w->bearer, 0),
-                                   .service = tf_slice_str(t->name),
-                                   .owner = {.ready = &w->ready[0], .datagrams = t->kind == TRANSFER_FLOW}};
+        tf_slice name = tf_slice_str(t->name);
+        tf_node_service service = {.name = name, .handler = {on_pipe, w->ends[1]}, .datagrams = t->kind == TRANSFER_FLOW};
+        tf_pipe_handler handler = {on_pipe, w->ends[0]};
+        tf_peer *peer = w->ends[0]->dials[0]->peer;
         tf_pipe **own = t->writer == w->ends[0] ? &t->output : &t->input;
-        TF_ASSERT(tf_pipes_open(w->pipes[0], OPEN_AT, &request, own) == TF_OK);
+        sim_host_enter(w->ends[1]->host);
+        TF_ASSERT(tf_node_set_services(w->ends[1]->node, &service, 1) == TF_OK);
+        sim_host_enter(w->ends[0]->host);
+        TF_ASSERT((service.datagrams ? tf_peer_open_flow(peer, name, 0, &handler, own)
+                                     : tf_peer_open_pipe(peer, name, &handler, own)) == TF_OK);
         return;
     }
     transfer_open(t, OPEN_AT);
@@ -385,7 +369,7 @@ static narrow_result measure(world *w)
 narrow_result narrow_run(const narrow_case *c, const narrow_options *options)
 {
     world w = {.c = c, .line_at = options->timeline == 0 ? TF_NEVER : NARROW_START};
-    cluster_handlers handlers = {&w, .started = started, .ending = ending, .turn = turn, .act = act, .failed = failed};
+    cluster_handlers handlers = {&w, .started = started, .turn = turn, .act = act, .failed = failed};
     w.cluster = cluster_new(options->seed, &handlers);
     add_nodes(&w, options->seed);
     add_transfers(&w);

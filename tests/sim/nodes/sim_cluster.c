@@ -63,12 +63,12 @@ START_TEST(cluster_killed_client_begins_a_session)
     ck_assert_uint_eq(a()->told[1][BEARER_LOST], 0); /* the relay knows only that the stream is gone */
     cluster_start(w.cluster, a()->node);
     world_run(&w, TF_SECOND);
-    ck_assert_uint_eq(a()->told[1][BEARER_LOST], 1);
-    ck_assert_str_eq(a()->why[1], "the peer has restarted");
     ck_assert_uint_eq(world_bearer_stats(a()).sessions, 2);
     ck_assert_uint_eq(world_bearer_stats(a()).older, 1);
     world_run(&w, 60 * TF_SECOND); /* the datagram route is down after a while, and then a session timeout passes */
     ck_assert_uint_eq(world_bearer_stats(a()).older, 0);
+    ck_assert_uint_eq(a()->told[1][BEARER_LOST], 1);
+    ck_assert_str_eq(a()->why[1], "session timeout");
     (void)world_finish(&w, TF_SECOND);
 }
 END_TEST
@@ -98,7 +98,7 @@ START_TEST(cluster_stopped_client_closes)
     cluster_stop(w.cluster, a()->node);
     world_run(&w, 2 * DELAY);
     ck_assert_uint_eq(a()->told[1][BEARER_LOST], 1);
-    ck_assert_str_eq(a()->why[1], "the peer has closed the session");
+    ck_assert_str_eq(a()->why[1], "the node is shutting down");
     cluster_start(w.cluster, a()->node);
     (void)world_finish(&w, 2 * TF_SECOND);
 }

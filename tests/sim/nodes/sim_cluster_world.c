@@ -34,6 +34,10 @@ static void started(void *ctx, sim_node *node)
     (void)ctx;
     app *a = app_of(node);
     tf_time now = cluster_now(the_world->cluster);
+    if (node == the_world->mirror) {
+        tf_home_rule rule = {tf_slice_str("c"), &the_world->relay->side.id};
+        ck_assert_int_eq(tf_node_set_homes(node->node, &rule, 1), TF_OK);
+    }
     if (node->is_relay) {
         return;
     }
@@ -58,6 +62,8 @@ static void take_activity(app *a, const tf_client_event *event)
     ck_assert_uint_eq(number, a->got[from] + 1u);
     a->next++;
     a->got[from]++;
+    a->longest_gap = tf_time_max(a->longest_gap, cluster_now(the_world->cluster) - a->got_at);
+    a->got_at = cluster_now(the_world->cluster);
 }
 
 static void turn(void *ctx, sim_node *node)
@@ -101,7 +107,10 @@ static void session(void *ctx, bearer *b, unsigned end, bearer_event_type type, 
 {
     world *w = ctx;
     app *a = app_of(cluster_end(w->cluster, b, 0));
-    ck_assert_ptr_nonnull(bearer_conn(b, end));
+    if (a == NULL) {
+        return;
+    }
+    ck_assert(bearer_conn(b, end) != NULL || type == BEARER_LOST);
     a->told[end][type]++;
     if (type == BEARER_LOST) {
         (void)snprintf(a->why[end], sizeof(a->why[end]), "%s", why);
@@ -114,38 +123,61 @@ static void failed(void *ctx, const char *what)
     ck_abort_msg("%s", what);
 }
 
+static void print_line(void *ctx, const sim_node *node, const char *line)
+{
+    (void)ctx;
+    (void)fprintf(stderr, "%s %s\n", node->config.name, line);
+}
+
 /* -- the world ----------------------------------------------------------------------------------------------------- */
 
-static void join(world *w, unsigned index, const sim_node_config *config, tf_time delay)
+void world_set_delay(bearer *b, tf_time delay)
+{
+    for (unsigned end = 0; end < NET_ENDS; end++) {
+        net_path_of(bearer_net(b), end)->delay = delay;
+        net_pipe_of(bearer_net(b), end)->delay = delay;
+    }
+}
+
+sim_node *world_add_relay(world *w, const char *name)
+{
+    disk *d = disk_new(DISK_SLOW, name, tf_test_random_u64(cluster_random(w->cluster)), &w->heap.mem);
+    disk_set_weather(d, TF_SECOND, &(disk_weather){.least = TF_MS, .spread = 5 * TF_MS});
+    return cluster_relay(w->cluster, &(sim_node_config){.name = name, .disk = d});
+}
+
+void world_cast(world *w, uint64_t seed, const sim_node_config *config)
 {
     static const char *const names[APPS] = {"A", "B"};
-    app *a = &w->apps[index];
-    sim_node_config own = *config;
-    own.name = names[index];
-    own.user = a;
-    *a = (app){.node = cluster_client(w->cluster, &own), .next = 1};
-    a->bearer = cluster_join(w->cluster, a->node, w->relay);
-    for (unsigned end = 0; end < NET_ENDS; end++) {
-        net_path_of(bearer_net(a->bearer), end)->delay = delay;
-        net_pipe_of(bearer_net(a->bearer), end)->delay = delay;
+    const cluster_handlers handlers = {.ctx = w,
+                                       .started = started,
+                                       .turn = turn,
+                                       .act = act,
+                                       .session = session,
+                                       .failed = failed,
+                                       .log = getenv("TF_SIM_LOG") != NULL ? print_line : NULL};
+    memset(w, 0, sizeof(*w));
+    the_world = w;
+    w->step = FLOW_STEP;
+    tf_test_heap_init(&w->heap);
+    w->cluster = cluster_new(seed, &handlers);
+    w->relay = world_add_relay(w, "R");
+    w->relay->config.session_timeout = config->session_timeout;
+    w->disk = w->relay->config.disk;
+    for (unsigned i = 0; i < APPS; i++) {
+        sim_node_config own = *config;
+        own.name = names[i];
+        own.user = &w->apps[i];
+        w->apps[i] = (app){.node = cluster_client(w->cluster, &own), .next = 1};
     }
 }
 
 void world_make(world *w, uint64_t seed, const sim_node_config *config, tf_time delay)
 {
-    const cluster_handlers handlers = {
-        .ctx = w, .started = started, .turn = turn, .act = act, .session = session, .failed = failed};
-    memset(w, 0, sizeof(*w));
-    the_world = w;
-    w->step = FLOW_STEP;
-    tf_test_heap_init(&w->heap);
-    w->disk = disk_new(DISK_SLOW, "R", seed, &w->heap.mem);
-    disk_set_weather(w->disk, TF_SECOND, &(disk_weather){.least = TF_MS, .spread = 5 * TF_MS});
-    w->cluster = cluster_new(seed, &handlers);
-    sim_node_config relay = {.name = "R", .disk = w->disk, .session_timeout = config->session_timeout};
-    w->relay = cluster_relay(w->cluster, &relay);
-    for (unsigned i = 0; i < APPS; i++) {
-        join(w, i, config, delay);
+    world_cast(w, seed, config);
+    for (app *a = w->apps; a < w->apps + APPS; a++) {
+        a->bearer = cluster_join(w->cluster, a->node, w->relay);
+        world_set_delay(a->bearer, delay);
     }
 }
 
@@ -189,8 +221,14 @@ uint64_t world_finish(world *w, tf_time span)
         }
     }
     uint64_t trace = cluster_trace(w->cluster);
+    disk *disks[CLUSTER_NODES_MAX] = {NULL};
+    for (size_t i = 0; i < cluster_node_count(w->cluster); i++) {
+        disks[i] = cluster_node(w->cluster, i)->config.disk;
+    }
     cluster_free(w->cluster);
-    disk_free(w->disk);
+    for (size_t i = 0; i < CLUSTER_NODES_MAX; i++) {
+        disk_free(disks[i]);
+    }
     ck_assert_uint_eq(w->heap.live_blocks, 0);
     return trace;
 }

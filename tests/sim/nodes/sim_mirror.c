@@ -3,7 +3,6 @@
 #include <inttypes.h>
 
 #include "node/lab/sim/cluster.h"
-#include "node/mesh/mirror.h"
 #include "tests/sim/nodes/disk_real.h"
 #include "tests/sim/seeds.h"
 
@@ -47,28 +46,18 @@ static unsigned draw(world *w, uint64_t bound)
     return (unsigned)tf_test_random_below(cluster_random(w->cluster), bound);
 }
 
-static bool serves(const tf_conn *conn)
-{
-    return conn != NULL;
-}
-
 static void started(void *ctx, sim_node *node)
 {
     world *w = ctx;
     tf_time now = cluster_now(w->cluster);
     if (node->is_relay && node->index > 0) {
         tf_home_rule rule = {tf_slice_str("car/*"), &w->relays[node->index - 1]->side.id};
-        REQUIRE(tf_mirrors_set(node->side.hub, now, &rule, 1, serves) == TF_OK);
+        sim_host_enter(node->host);
+        REQUIRE(tf_node_set_homes(node->node, &rule, 1) == TF_OK);
     } else if (node == w->subscriber) {
         tf_subscribe all = {.from = {TF_FROM_SEQ, 1}, .durable = tf_slice_str(w->seed % 3 == 0 ? "d" : "")};
         REQUIRE(tf_client_subscribe_pattern(node->clients[0], now, tf_slice_str("*"), &all) == TF_OK);
     }
-}
-
-static void ending(void *ctx, sim_node *node)
-{
-    (void)ctx;
-    tf_mirrors_free(node->side.hub);
 }
 
 static void subscriber_event(world *w, const tf_client_event *event, unsigned channel)
@@ -256,7 +245,7 @@ static uint64_t run(uint64_t seed)
 {
     world *w = &(world){.seed = seed};
     disk *disks[RELAYS];
-    cluster_handlers handlers = {w, .started = started, .ending = ending, .turn = turn, .act = act, .failed = failed};
+    cluster_handlers handlers = {w, .started = started, .turn = turn, .act = act, .failed = failed};
     w->cluster = cluster_new(seed, &handlers);
     cast(w, disks);
     for (size_t i = 0; i < cluster_node_count(w->cluster); i++) {

@@ -4,6 +4,7 @@
 
 #include "node/lab/sim/cluster.h"
 #include "node/mesh/pipe_internal.h"
+#include "node/runtime/inspect.h"
 #include "tests/sim/seeds.h"
 
 #define FLOWS 8u
@@ -23,8 +24,6 @@ typedef struct end {
 typedef struct world {
     cluster *cluster;
     bearer *bearer;
-    tf_pipes *pipes[2];
-    tf_list ready[2];
     end ends[FLOWS][2];
     uint64_t seed;
     tf_time calm_at; /* no faults from then on */
@@ -83,40 +82,45 @@ static void serve(world *w, size_t flow, unsigned side)
     }
 }
 
+static void on_pipe(void *user, tf_pipe *pipe)
+{
+    const sim_node *node = user;
+    world *w = node->user;
+    size_t flow = (size_t)(tf_pipe_get_info(pipe).service.data[0] - 'a');
+    end *e = &w->ends[flow][node->index];
+    if (e->pipe != pipe) { /* accepted, perhaps for the second time after a lost session */
+        tf_pipe_free(e->pipe);
+        *e = (end){.pipe = pipe, .size = e->size};
+    }
+    serve(w, flow, node->index);
+}
+
 static void turn(void *ctx, sim_node *node)
 {
-    world *w = ctx;
-    tf_pipe_handler handler;
-    for (tf_pipe *pipe; (pipe = tf_pipe_next_ready(&w->ready[node->index], &handler)) != NULL;) {
-        size_t flow = (size_t)(tf_pipe_get_info(pipe).service.data[0] - 'a');
-        end *e = &w->ends[flow][node->index];
-        if (e->pipe != pipe) { /* accepted, perhaps for the second time after a lost session */
-            tf_pipe_free(e->pipe);
-            *e = (end){.pipe = pipe, .size = e->size};
-        }
-        serve(w, flow, node->index);
+    tf_node_event event;
+    (void)ctx;
+    while (tf_node_next_event(node->node, &event)) { /* it calls the handlers of pipes */
     }
 }
 
-static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice service, tf_pipe_owner *owner)
+static tf_slice service_of(size_t flow)
 {
-    TF_ASSERT(conn != NULL && service.len == 1);
-    owner->ready = ctx;
-    return TF_REFUSAL_NONE;
+    return tf_slice_of(&"abcdefgh"[flow], 1);
 }
 
 static void started(void *ctx, sim_node *node)
 {
-    world *w = ctx;
-    tf_list_init(&w->ready[node->index]);
-    REQUIRE(w,
-            tf_pipes_new(&w->pipes[node->index], tf_hub_rpc(node->side.hub), admit, &w->ready[node->index]) == TF_OK);
+    tf_node_service services[FLOWS];
+    for (size_t i = 0; i < FLOWS; i++) {
+        services[i] = (tf_node_service){.name = service_of(i), .handler = {on_pipe, node}};
+    }
+    node->user = ctx;
+    REQUIRE(ctx, tf_node_set_services(node->node, services, FLOWS) == TF_OK);
 }
 
 static void ending(void *ctx, sim_node *node)
 {
     world *w = ctx;
-    tf_pipes_free(w->pipes[node->index]);
     w->lost = true;
     for (size_t i = 0; i < FLOWS; i++) {
         w->ends[i][node->index].pipe = NULL;
@@ -150,12 +154,11 @@ static tf_time act(void *ctx, tf_time now)
 {
     world *w = ctx;
     if (w->opened < w->flows && below(w, 4) == 0) {
-        tf_pipe_request request = {.peer = cluster_node(w->cluster, 1)->side.id,
-                                   .conn = bearer_conn(w->bearer, 0),
-                                   .service = tf_slice_of(&"abcdefgh"[w->opened], 1),
-                                   .owner = {.ready = &w->ready[0]},
-                                   .patience = TF_NEVER};
-        REQUIRE(w, tf_pipes_open(w->pipes[0], now, &request, &w->ends[w->opened++][0].pipe) == TF_OK);
+        sim_node *client = cluster_node(w->cluster, 0);
+        sim_host_enter(client->host);
+        REQUIRE(w, tf_peer_open_pipe(client->dials[0]->peer, service_of(w->opened), &(tf_pipe_handler){on_pipe, client},
+                                     &w->ends[w->opened][0].pipe) == TF_OK);
+        w->opened++;
     }
     if (now < w->calm_at) {
         disturb(w);
@@ -207,7 +210,8 @@ static uint64_t random_world(uint64_t seed)
         tf_hub_stats stats;
         tf_hub_get_stats(cluster_node(w.cluster, side)->side.hub, &stats);
         const tf_pipe_group *group = bearer_conn(w.bearer, side)->pipes;
-        REQUIRE(&w, tf_pipes_count(w.pipes[side]) == 0 && stats.refs.records == 2); /* the roots */
+        REQUIRE(&w, tf_pipes_count(tf_node_inspect(cluster_node(w.cluster, side)->node).pipes) == 0);
+        REQUIRE(&w, stats.refs.records == 2); /* the roots */
         REQUIRE(&w, group == NULL || (group->growth == 0 && !group->older.is_set));
     }
     uint64_t trace = cluster_trace(w.cluster);

@@ -25,10 +25,7 @@ static uint64_t below(uint64_t bound)
 
 static void set_delay(unsigned index, tf_time delay)
 {
-    for (unsigned end = 0; end < NET_ENDS; end++) {
-        net_path_of(bearer_net(uplink(index)), end)->delay = delay;
-        net_pipe_of(bearer_net(uplink(index)), end)->delay = delay;
-    }
+    world_set_delay(uplink(index), delay);
 }
 
 static void set_condition(unsigned index, condition c)

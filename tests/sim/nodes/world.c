@@ -284,6 +284,11 @@ static void on_session(void *ctx, bearer *b, unsigned end, bearer_event_type typ
     }
 }
 
+static void on_log(void *ctx, const sim_node *node, const char *line)
+{
+    world_say(ctx, "%s logs %s", node->config.name, strstr(line, "level="));
+}
+
 static void on_failed(void *ctx, const char *what)
 {
     world_fail(ctx, "the cluster", "%s", what);
@@ -379,7 +384,8 @@ static void set_up(world *w)
                                      .act = on_act,
                                      .check = on_check,
                                      .session = on_session,
-                                     .failed = on_failed};
+                                     .failed = on_failed,
+                                     .log = w->verbose ? on_log : NULL};
     w->begin = TF_NEVER;
     world_cast(w);
     objects_init(w);

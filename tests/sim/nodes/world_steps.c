@@ -190,7 +190,7 @@ static void jump(world *w, const step *s)
     dice d = dice_of(s);
     sim_node *node = node_at(w, s);
     unsigned most = roll(&d, 2) == 0 ? 2000 : JUMP_MAX_MS;
-    node->clock_offset_ms += (int64_t)roll(&d, 2 * most + 1) - most;
+    cluster_shift_clock(node, (int64_t)roll(&d, 2 * most + 1) - most);
 }
 
 static void set_disk(world *w, const step *s)
@@ -279,7 +279,7 @@ static void set_keep(world *w, const step *s)
 
 /* -- applications -------------------------------------------------------------------------------------------------- */
 
-static void send(world *w, const step *s)
+static void send_some(world *w, const step *s)
 {
     dice d = dice_of(s);
     view *v = view_at(w, s);
@@ -350,7 +350,7 @@ void world_begin_step(world *w, const step *s)
     world_say(w, "%s %u %" PRIu32 " begins", step_name(s->kind), s->target, s->salt);
     switch (s->kind) {
     case STEP_SEND:
-        send(w, s);
+        send_some(w, s);
         break;
     case STEP_PACKETS:
         set_packets(w, s);
