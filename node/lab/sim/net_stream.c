@@ -330,6 +330,12 @@ static net_stream *newest(const net *n)
     return s;
 }
 
+static net_stream *open_stream(const net *n)
+{
+    net_stream *s = newest(n);
+    return s != NULL && !s->broken ? s : NULL;
+}
+
 void net_open(net *n, uint64_t generation)
 {
     if (net_is_open(n)) {
@@ -342,35 +348,40 @@ void net_open(net *n, uint64_t generation)
 
 bool net_is_open(const net *n)
 {
-    return newest(n) != NULL && !newest(n)->broken;
+    return open_stream(n) != NULL;
 }
 
 size_t net_room(const net *n, unsigned end)
 {
-    return net_is_open(n) ? net_stream_room(newest(n), end) : 0;
+    const net_stream *s = open_stream(n);
+    return s != NULL ? net_stream_room(s, end) : 0;
 }
 
 void net_write(net *n, unsigned end, tf_slice bytes)
 {
-    TF_ASSERT(net_is_open(n));
-    net_stream_write(newest(n), end, bytes);
+    net_stream *s = open_stream(n);
+    TF_ASSERT(s != NULL);
+    net_stream_write(s, end, bytes);
 }
 
 void net_finish(net *n, unsigned end)
 {
-    if (net_is_open(n)) {
-        net_stream_finish(newest(n), end);
+    net_stream *s = open_stream(n);
+    if (s != NULL) {
+        net_stream_finish(s, end);
     }
 }
 
 tf_time net_stuck_since(const net *n, unsigned end)
 {
-    return net_is_open(n) ? net_stream_stuck_since(newest(n), end) : TF_NEVER;
+    const net_stream *s = open_stream(n);
+    return s != NULL ? net_stream_stuck_since(s, end) : TF_NEVER;
 }
 
 const sim_tcp_info *net_tcp_info(const net *n, unsigned end)
 {
-    return net_is_open(n) && n->has_bottleneck ? sim_tcp_get_info(newest(n)->tcp, end) : NULL;
+    const net_stream *s = open_stream(n);
+    return s != NULL && s->tcp != NULL ? sim_tcp_get_info(s->tcp, end) : NULL;
 }
 
 uint64_t net_written(const net *n, unsigned end)
