@@ -156,6 +156,7 @@ tf_library(tf_node
         mesh/circuits.c
         mesh/flow.c
         mesh/lookup.c
+        mesh/mirror_report.c
         mesh/mirror_retry.c
         mesh/pipe.c
         mesh/pipe_buffer.c

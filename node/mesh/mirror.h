@@ -15,6 +15,30 @@ TF_MUST_CHECK tf_err tf_mirrors_set(tf_hub *hub, tf_time now, const tf_home_rule
 /* How long a forwarded send can be under way (S2); the default is TF_SESSION_TIMEOUT. No-op without rules. */
 void tf_mirrors_set_session_timeout(tf_hub *hub, tf_time timeout);
 bool tf_mirrors_has_home(const tf_hub *hub, const tf_node_id *id);
+
+typedef enum tf_home_state { TF_HOME_UP, TF_HOME_STALLED, TF_HOME_DOWN } tf_home_state;
+
+typedef struct tf_home_row {
+    struct {
+        tf_node_id id;
+        const char *name; /* for the caller to set */
+    } peer;
+    tf_time returned_at; /* when it last came back with an archived history; 0: never */
+    uint64_t channels;
+    uint64_t lag; /* messages known to be at the home and not yet here */
+    uint64_t forwards;
+    uint64_t stalled; /* channels */
+    uint64_t held;    /* channels whose sends wait for an unmetered route */
+    tf_slice subject; /* the channel or pattern that the reason is about; may be empty */
+    tf_slice reason;  /* why something is not copied; may be empty */
+    tf_home_state state;
+} tf_home_row;
+
+typedef bool tf_mirrors_is_live(const tf_conn *conn);
+
+/* Start with *position = NULL. The hub must not run in between. False: no more. */
+bool tf_mirrors_next_home(const tf_hub *hub, tf_mirrors_is_live *is_live, void **position, tf_home_row *out);
+
 /* Call before tf_hub_free. NULL is fine. */
 void tf_mirrors_free(tf_hub *hub);
 

@@ -46,6 +46,8 @@ void tf_pipes_abandon(tf_pipes *pipes, const tf_node_id *peer);
 void tf_pipes_flush(tf_pipes *pipes);
 /* Includes freed pipes that still have output. */
 size_t tf_pipes_count(const tf_pipes *pipes);
+/* The datagrams that flows have dropped. */
+uint64_t tf_pipes_dropped(const tf_pipes *pipes);
 
 typedef struct tf_pipe_request {
     tf_node_id peer;

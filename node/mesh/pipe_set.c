@@ -216,6 +216,11 @@ size_t tf_pipes_count(const tf_pipes *pipes)
     return pipes->count;
 }
 
+uint64_t tf_pipes_dropped(const tf_pipes *pipes)
+{
+    return pipes->dropped;
+}
+
 tf_err tf_pipes_open(tf_pipes *pipes, tf_time now, const tf_pipe_request *request, tf_pipe **out)
 {
     tf_pipe_request checked = *request;

@@ -1,6 +1,6 @@
 #include "node/monitor/channels.h"
 
-#include "node/mesh/mirror_internal.h"
+#include "node/hub/hub_mirror.h"
 #include "node/runtime/node_internal.h"
 
 static uint64_t lag_of(const tf_channel *channel)
@@ -60,59 +60,16 @@ uint64_t tf_monitor_highest_lag(const tf_node *node)
     return highest;
 }
 
-/* A channel that the home has deleted loses nothing, so any other reason takes precedence. */
-static void note_stall(tf_home_row *row, tf_slice subject, const tf_mirror_stall *stall)
+static bool is_live(const tf_conn *conn)
 {
-    tf_slice deleted = tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND);
-    bool is_minor = stall->len >= deleted.len && memcmp(stall->text, deleted.data, deleted.len) == 0;
-    if (stall->len > 0 && (row->reason.len == 0 || !is_minor)) {
-        row->subject = subject;
-        row->reason = tf_slice_of(stall->text, stall->len);
-    }
-}
-
-static void judge_home(const tf_home *home, tf_home_row *out)
-{
-    for (tf_list_node *at = home->channels.head.next; at != &home->channels.head; at = at->next) {
-        const tf_mirror *mirror = TF_CONTAINER(at, tf_mirror, in_home);
-        out->lag += mirror->upstream.head > mirror->channel->head ? mirror->upstream.head - mirror->channel->head : 0;
-        out->stalled += mirror->stall.len > 0;
-        out->held += home->conn != NULL && tf_source_is_held(&mirror->source, home->conn);
-        note_stall(out, tf_channel_name(mirror->channel), &mirror->stall);
-    }
-    for (tf_list_node *at = home->rules.head.next; at != &home->rules.head; at = at->next) {
-        const tf_mirror_rule *rule = TF_CONTAINER(at, tf_mirror_rule, in_home);
-        note_stall(out, rule->watch.pattern, &rule->stall);
-    }
-    bool is_connected = home->conn != NULL && tf_connection_live_routes(tf_conn_owner(home->conn)) != 0;
-    if (!is_connected || home->support == TF_HOME_TOO_OLD) {
-        out->state = TF_HOME_DOWN;
-        out->subject = tf_slice_str("");
-        out->reason = tf_slice_str(is_connected ? TF_MIRROR_OLD_HOME : "");
-    } else if (out->reason.len > 0) {
-        out->state = TF_HOME_STALLED;
-    } else if (home->channel_count == 0 && home->support == TF_HOME_SUPPORTED) {
-        out->reason = tf_slice_str(TF_MIRROR_IDLE);
-    }
+    return tf_connection_inspect(tf_conn_owner(conn)).live != 0;
 }
 
 bool tf_monitor_next_home(const tf_node *node, void **position, tf_home_row *out)
 {
-    if (node->hub->mirrors == NULL) {
+    if (!tf_mirrors_next_home(node->hub, is_live, position, out)) {
         return false;
     }
-    tf_list_node *head = &node->hub->mirrors->homes.head;
-    const tf_list_node *last = *position != NULL ? *position : head;
-    if (last->next == head) {
-        return false;
-    }
-    *position = last->next;
-    const tf_home *home = TF_CONTAINER(last->next, tf_home, in_mirrors);
-    *out = (tf_home_row){.peer = tf_node_log_peer(node, &home->id),
-                         .channels = home->channel_count,
-                         .forwards = home->forward_count,
-                         .subject = tf_slice_str(""),
-                         .reason = tf_slice_str("")};
-    judge_home(home, out);
+    out->peer.name = tf_node_log_peer(node, &out->peer.id).name;
     return true;
 }

@@ -3,8 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "node/mesh/mirror_internal.h"
-#include "node/mesh/pipe_internal.h"
+#include "node/monitor/channels.h"
 #include "node/runtime/peer_internal.h"
 
 #define START_GRACE (3 * TF_SECOND) /* for the second route of a new session to come up */
@@ -279,14 +278,10 @@ static bool is_recent(tf_time conflict_at)
 /* Nodes that share a key and take turns show only in the histories of their channels. */
 static void note_returned_homes(tf_monitor *m)
 {
-    const tf_mirrors *mirrors = m->node->hub->mirrors;
-    if (mirrors == NULL) {
-        return;
-    }
-    for (tf_list_node *at = mirrors->homes.head.next; at != &mirrors->homes.head; at = at->next) {
-        const tf_home *home = TF_CONTAINER(at, tf_home, in_mirrors);
-        tf_account *account = account_of(m, &home->id);
-        account->conflict_at = tf_time_max(account->conflict_at, home->returned_at);
+    tf_home_row home;
+    for (void *position = NULL; tf_monitor_next_home(m->node, &position, &home);) {
+        tf_account *account = account_of(m, &home.peer.id);
+        account->conflict_at = tf_time_max(account->conflict_at, home.returned_at);
     }
 }
 
@@ -333,7 +328,7 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
     for (size_t i = 0; i <= m->count; i++) {
         add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);
     }
-    out->datagrams_dropped = m->dropped + m->node->pipes.core->dropped;
+    out->datagrams_dropped = m->dropped + tf_pipes_dropped(m->node->pipes.core);
     return TF_OK;
 }
 
