@@ -203,6 +203,17 @@ tf_library(tf_node
         runtime/peer_wait.c
         runtime/remote.c
         runtime/sockets.c
+        api/error.c
+        api/event.c
+        api/named.c
+        api/node.c
+        api/notifier.c
+        api/objects.c
+        api/peer.c
+        api/relay.c
+        api/relay_inbox.c
+        api/relay_outbox.c
+        api/state.c
     LINK
         tf_paths
         tf_router

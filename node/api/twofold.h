@@ -61,6 +61,8 @@ const char *tf_node_text(const tf_node *node, const char *name);
  *   max_in_flight, retry_limit, join, relay */
 TF_MUST_CHECK tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out);
 
+TF_MUST_CHECK tf_err tf_node_bind(tf_node *node, const char *address);
+tf_local tf_event_reference(const tf_event *event, size_t index);
 /* Like tf_node_run. TF_ERR_AGAIN: a signal handler ran. */
 tf_err tf_node_wait(tf_node *node, int timeout_ms);
 /* The next event, or NULL. It is valid until the next tf_node_pull, tf_node_wait, tf_node_run or tf_node_timeout. */
@@ -79,7 +81,9 @@ TF_MUST_CHECK tf_err tf_remote_publish(tf_remote *channel, const void *body, siz
  *   durable  the name of a position that the peer stores
  *   echo     yes (default) or no: receive this node's own sends */
 TF_MUST_CHECK tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, uint64_t cookie,
-                                    tf_remote **out);
+                                    tf_sub **out);
+
+TF_MUST_CHECK tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq);
 
 /* Objects; they are a tf_local. Calls arrive as TF_EVENT_CALLED (object, method, data, promise, sender). */
 TF_MUST_CHECK tf_err tf_object_new(tf_node *node, tf_local *object);

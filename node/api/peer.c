@@ -1,0 +1,257 @@
+/* Peers, sends and subscriptions that are described by text. */
+#include <stdlib.h>
+
+#include "node/api/error.h"
+#include "node/api/text_calls.h"
+#include "node/base/name.h"
+#include "node/base/pattern.h"
+#include "node/runtime/node_api.h"
+#include "node/runtime/remote.h"
+#include "node/sys/moment.h"
+#include "node/sys/quantity.h"
+#include "node/sys/uri_dial.h"
+#include "node/sys/uri_remotes.h"
+
+#define EXPIRES_MAX (TF_SECOND * 86400 * 36500)
+#define NAME_ALPHABET "characters from A-Z a-z 0-9 . _ : ~ -"
+
+enum { PEER_ROUTES, PEER_TIMEOUT, PEER_STOP, PEER_IN_FLIGHT, PEER_RETRY_LIMIT, PEER_JOIN, PEER_RELAY, PEER_OPTIONS };
+
+const tf_named tf_peer_option_table[PEER_OPTIONS + 1] = {
+    [PEER_ROUTES] = {.name = "routes", .kind = TF_NAMED_CHOICE, .choices = "both, stream, datagram"},
+    [PEER_TIMEOUT] = {"connect_timeout", TF_NAMED_DURATION, 1, TF_NEVER, TF_NEVER, NULL},
+    [PEER_STOP] = {.name = "stop_when_refused", .kind = TF_NAMED_FLAG, .fallback = 1},
+    [PEER_IN_FLIGHT] = {"max_in_flight", TF_NAMED_COUNT, 1, TF_MAX_IN_FLIGHT_MAX, 0, NULL},
+    [PEER_RETRY_LIMIT] = {"retry_limit", TF_NAMED_DURATION, 1, TF_NEVER, TF_NEVER, NULL},
+    [PEER_JOIN] = {.name = "join", .kind = TF_NAMED_FLAG},
+    [PEER_RELAY] = {.name = "relay", .kind = TF_NAMED_FLAG}};
+
+enum { CHANNEL_CREATE, CHANNEL_PRIORITY, CHANNEL_METERED, CHANNEL_OPTIONS };
+
+const tf_named tf_channel_option_table[CHANNEL_OPTIONS + 1] = {
+    [CHANNEL_CREATE] = {.name = "create", .kind = TF_NAMED_FLAG, .fallback = 1},
+    [CHANNEL_PRIORITY] = {.name = "priority", .kind = TF_NAMED_CHOICE, .choices = "normal, high, low"},
+    [CHANNEL_METERED] = {.name = "metered", .kind = TF_NAMED_FLAG, .fallback = 1}};
+
+enum { SEND_ID, SEND_META, SEND_META_HEX, SEND_TTL, SEND_EXPIRES, SEND_OPTIONS };
+
+const tf_named tf_send_option_table[SEND_OPTIONS + 1] = {
+    [SEND_ID] = {.name = "id"},
+    [SEND_META] = {.name = "meta"},
+    [SEND_META_HEX] = {.name = "meta_hex"},
+    [SEND_TTL] = {"ttl", TF_NAMED_DURATION, TF_MS, EXPIRES_MAX, 0, NULL},
+    [SEND_EXPIRES] = {"expires_ms", TF_NAMED_COUNT, 0, INT64_MAX, 0, NULL}};
+
+enum { FOLLOW_START, FOLLOW_DURABLE, FOLLOW_ECHO, FOLLOW_CREATE, FOLLOW_OPTIONS };
+
+static const tf_named follow_table[FOLLOW_OPTIONS + 1] = {
+    [FOLLOW_START] = {.name = "start"},
+    [FOLLOW_DURABLE] = {.name = "durable"},
+    [FOLLOW_ECHO] = {.name = "echo", .kind = TF_NAMED_FLAG, .fallback = 1},
+    [FOLLOW_CREATE] = {.name = "create", .kind = TF_NAMED_FLAG, .fallback = 1}};
+
+/* -- peers --------------------------------------------------------------------------------------------------------- */
+
+tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX])
+{
+    char why[TF_WHY_MAX];
+    uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
+    if (uri == NULL) {
+        return tf_fail(TF_ERR_USAGE, "no URI was given, and TWOFOLD_URI is not set");
+    }
+    tf_err err = tf_uri_resolve(out, uri, key, why);
+    return err == TF_OK ? err : tf_fail(err, "%s", why);
+}
+
+tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out)
+{
+    tf_named_value values[PEER_OPTIONS];
+    if (tf_named_read(options, tf_peer_option_table, values) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    const tf_time retry_limit = values[PEER_RETRY_LIMIT].number;
+    *out = (tf_connect_options){.routes = (tf_routes)values[PEER_ROUTES].number,
+                                .connect_timeout = values[PEER_TIMEOUT].number,
+                                .max_in_flight = (uint32_t)values[PEER_IN_FLIGHT].number,
+                                .retry_limit = retry_limit == TF_NEVER ? 0 : retry_limit,
+                                .relay = values[PEER_RELAY].number != 0,
+                                .stop_when_refused = values[PEER_STOP].number != 0,
+                                .join = values[PEER_JOIN].number != 0};
+    return TF_OK;
+}
+
+static const char *explain_dial(const tf_node *node, const tf_uri *uri, const tf_connect_options *options)
+{
+    if (tf_node_id_eq(&uri->node, tf_node_get_id(node))) {
+        return "the URI names this node itself; select another identity";
+    }
+    if (options->routes == TF_ROUTES_DATAGRAM && !tf_uri_allows_datagrams(uri)) {
+        return "routes: a proxy carries no UDP; add datagram=HOST:PORT to the URI";
+    }
+    if (options->join) {
+        return "join needs an exclusive node, and a relay that is not dialled yet and has no via= or or=";
+    }
+    return "the peer is already dialled, the URI has an invalid binding, or it has or= with exclusive or relay";
+}
+
+tf_err tf_peer_dial(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
+{
+    tf_err err = tf_node_connect(node, uri, options, out);
+    return err == TF_ERR_USAGE ? tf_fail(err, "%s", explain_dial(node, uri, options)) : tf_fail_if(err);
+}
+
+tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out)
+{
+    char key[TF_PATH_MAX];
+    tf_uri parsed;
+    tf_connect_options connect;
+    if (node == NULL || out == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
+    tf_err err = tf_named_check(options, (const tf_named *const[]){tf_peer_option_table, NULL});
+    err = err != TF_OK ? err : tf_peer_options_read(options, &connect);
+    err = err != TF_OK ? err : tf_target_parse(&parsed, uri, key);
+    return err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);
+}
+
+/* -- sends --------------------------------------------------------------------------------------------------------- */
+
+tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out)
+{
+    tf_named_value values[CHANNEL_OPTIONS];
+    const tf_slice text = tf_slice_str(name);
+    if (!tf_channel_name_is_valid(text)) {
+        return tf_fail_name("channel name", name);
+    }
+    if (tf_named_read(options, tf_channel_option_table, values) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    tf_err err = values[CHANNEL_CREATE].number != 0 ? tf_remote_open(peer, text, out) : tf_remote_find(peer, text, out);
+    if (err == TF_OK && (values[CHANNEL_PRIORITY].text != NULL || values[CHANNEL_METERED].text != NULL)) {
+        err = tf_remote_set_traffic(*out, &(tf_traffic){.priority = (tf_priority)values[CHANNEL_PRIORITY].number,
+                                                        .unmetered_only = values[CHANNEL_METERED].number == 0});
+    }
+    return tf_fail_if(err);
+}
+
+tf_err tf_peer_channel(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out)
+{
+    tf_err err = tf_named_check(options, (const tf_named *const[]){tf_channel_option_table, NULL});
+    return err != TF_OK ? err : tf_peer_channel_checked(peer, name, options, out);
+}
+
+static bool decode_hex(const char *text, uint8_t out[TF_META_MAX], size_t *len)
+{
+    const size_t digits = strspn(text, "0123456789abcdefABCDEF");
+    *len = digits / 2;
+    if (text[digits] != '\0' || digits % 2 != 0 || *len > TF_META_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < *len; i++) {
+        out[i] = (uint8_t)strtoul((const char[]){text[2 * i], text[2 * i + 1], '\0'}, NULL, 16);
+    }
+    return true;
+}
+
+tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list options)
+{
+    tf_named_value values[SEND_OPTIONS];
+    tf_remote_send_args *args = &out->args;
+    if (tf_named_read(options, tf_send_option_table, values) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    *args = (tf_remote_send_args){.client_id = tf_slice_str(values[SEND_ID].text),
+                                  .body = body,
+                                  .meta = tf_slice_str(values[SEND_META].text),
+                                  .expires_ms = (int64_t)values[SEND_EXPIRES].number};
+    if (!tf_slice_is_valid(body)) {
+        return tf_fail(TF_ERR_USAGE, "the body is NULL");
+    }
+    if (values[SEND_ID].text != NULL && !tf_client_id_is_valid(args->client_id)) {
+        return tf_fail(TF_ERR_USAGE, "id: invalid value %s: expected 1 to %u " NAME_ALPHABET,
+                       tf_quote(args->client_id).text, TF_CLIENT_ID_MAX);
+    }
+    if (values[SEND_META_HEX].text != NULL) {
+        args->meta.data = out->meta;
+        if (!decode_hex(values[SEND_META_HEX].text, out->meta, &args->meta.len)) {
+            return tf_fail(TF_ERR_USAGE, "meta_hex: expected up to %u pairs of hexadecimal digits", TF_META_MAX);
+        }
+    }
+    if (values[SEND_TTL].text != NULL) {
+        args->expires_ms = tf_edge_wall_ms() + (int64_t)(values[SEND_TTL].number / TF_MS);
+    }
+    return TF_OK;
+}
+
+tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send)
+{
+    tf_err err = tf_remote_send(channel, &send->args);
+    if (err == TF_ERR_LIMIT_BYTES) {
+        return tf_fail(err, "the message is too large: the limits are %u bytes in all and %u bytes of meta",
+                       TF_BODY_MAX, TF_META_MAX);
+    }
+    return err == TF_ERR_CLOSED ? tf_fail(err, "the channel was refused, or the peer has stopped") : tf_fail_if(err);
+}
+
+tf_err tf_remote_publish(tf_remote *channel, const void *body, size_t len, tf_options_list options, uint64_t cookie)
+{
+    tf_named_send send;
+    tf_err err = tf_named_check(options, (const tf_named *const[]){tf_send_option_table, NULL});
+    err = err != TF_OK ? err : tf_named_send_read(&send, tf_slice_of(body, len), options);
+    send.args.cookie = cookie;
+    return err != TF_OK ? err : tf_named_send_queue(channel, &send);
+}
+
+/* -- subscriptions ------------------------------------------------------------------------------------------------- */
+
+static bool parse_start(const char *text, tf_sub_options *out)
+{
+    static const char *const words[] = {[TF_START_NEW] = "new", [TF_START_FIRST] = "first", [TF_START_LAST] = "last"};
+    for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
+        if (words[i] != NULL && strcmp(words[i], text) == 0) {
+            out->start = (tf_start)i;
+            return true;
+        }
+    }
+    if (text[strspn(text, "0123456789")] == '\0') {
+        out->start = TF_START_SEQ;
+        return tf_count_parse(&out->value, tf_slice_str(text)) == TF_OK && out->value > 0;
+    }
+    out->start = TF_START_TIME;
+    return tf_moment_parse(&out->value, text, tf_edge_wall_ms()) == TF_OK;
+}
+
+tf_err tf_peer_follow(tf_peer *peer, const char *name, tf_options_list options, uint64_t cookie, tf_sub **out)
+{
+    tf_named_value values[FOLLOW_OPTIONS];
+    if (!tf_pattern_is_valid(tf_slice_str(name))) {
+        return tf_fail_name("channel name or pattern", name);
+    }
+    if (tf_named_parse(options, follow_table, values) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    tf_sub_options sub = {.durable = tf_slice_str(values[FOLLOW_DURABLE].text),
+                          .no_echo = values[FOLLOW_ECHO].number == 0,
+                          .existing_only = values[FOLLOW_CREATE].number == 0,
+                          .cookie = cookie};
+    const char *start = values[FOLLOW_START].text;
+    if (start != NULL && !parse_start(start, &sub)) {
+        return tf_fail(TF_ERR_USAGE,
+                       "start: invalid value %s: expected new, first, last, a sequence number, a duration or a date",
+                       tf_quote(tf_slice_str(start)).text);
+    }
+    if (values[FOLLOW_DURABLE].text != NULL && !tf_cursor_name_is_valid(sub.durable)) {
+        return tf_fail(TF_ERR_USAGE, "durable: invalid value %s: expected 1 to %u " NAME_ALPHABET,
+                       tf_quote(sub.durable).text, TF_CURSOR_NAME_MAX);
+    }
+    return tf_fail_if(tf_sub_new(peer, tf_slice_str(name), &sub, out));
+}
+
+tf_err tf_sub_confirm_name(tf_sub *sub, const char *channel, uint64_t seq)
+{
+    tf_err err = tf_sub_confirm(sub, tf_slice_str(channel), seq);
+    if (err == TF_ERR_USAGE) {
+        return tf_fail(err, "only a message that a durable subscription has received can be confirmed");
+    }
+    return err == TF_ERR_CLOSED ? tf_fail(err, "the subscription to %s has ended", channel) : tf_fail_if(err);
+}

@@ -1,0 +1,522 @@
+/* The blocking client. It has no thread: each call runs the node until its own result arrives. */
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <xxhash.h>
+
+#include "node/api/error.h"
+#include "node/api/event.h"
+#include "node/api/relay_inbox.h"
+#include "node/api/relay_outbox.h"
+#include "node/api/text_calls.h"
+#include "node/runtime/remote.h"
+
+#define CHANNELS_KEPT 64u      /* open between publishes */
+#define OBJECTS_KEPT 64u       /* names that were found before */
+#define RUN_EVERY (10 * TF_MS) /* even while events are waiting, so that acks and keepalives leave */
+#define LOOKUP_PAUSE (100 * TF_MS)
+#define LOOKUP_PAUSE_MAX (2 * TF_SECOND)
+
+struct tf_relay {
+    tf_node *node;
+    tf_peer *peer;
+    tf_uri uri;
+    tf_connect_options options;
+    bool is_stopped; /* the relay refused the key; the next call dials again */
+    atomic_bool is_interrupted;
+    tf_time deadline; /* of the current call */
+    bool has_run;     /* in the current call */
+    tf_time ran_at;
+    uint64_t cookies;
+    tf_inbox inbox;
+    tf_outbox outbox;
+    tf_event *message;
+    tf_event *result;
+    tf_event *spare;
+    tf_remote *channels[CHANNELS_KEPT];
+    size_t channel_turn;
+    uint64_t objects[OBJECTS_KEPT]; /* hashes */
+    size_t object_turn;
+};
+
+/* -- waiting ------------------------------------------------------------------------------------------------------- */
+
+static tf_err fail_event(tf_err err, const char *what, const tf_event *event)
+{
+    const char *code = tf_event_text(event, "code");
+    return tf_fail_code(err, code, "%s: %s (%s)", what, tf_event_text(event, "text"), code);
+}
+
+static tf_err fail_timeout(const tf_relay *relay)
+{
+    const char *text = tf_peer_text(relay->peer, "waiting_text");
+    return tf_fail(TF_ERR_TIMEOUT, "timed out%s%s", text[0] != '\0' ? ": " : "", text);
+}
+
+static tf_err fail_connection(const tf_relay *relay, const tf_node_event *event)
+{
+    const int len = (int)event->text.len;
+    const char *text = len > 0 ? (const char *)event->text.data : "";
+    tf_wait wait;
+    if (event->err != TF_ERR_PEER_REFUSED) {
+        return tf_fail_code(event->err, "unreachable", "cannot reach the relay: %.*s", len, text);
+    }
+    if (tf_peer_get_wait(relay->peer, &wait) && wait.cause == TF_WAIT_WRONG_HOST) {
+        return tf_fail_code(event->err, "wrong_host", "this client refused the relay: %.*s", len, text);
+    }
+    return tf_fail_code(event->err, "unauthorized", "refused by the relay: %.*s. Check that it allows the key %s", len,
+                        text, tf_node_text(relay->node, "id"));
+}
+
+/* Does what an event requires, whichever call is waiting. */
+static tf_err note(tf_relay *relay, const tf_node_event *event)
+{
+    if (event->type == TF_EVENT_ACK || event->type == TF_EVENT_REFUSED) {
+        tf_outbox_settle(&relay->outbox, event);
+    } else if (event->type == TF_EVENT_CHANNEL_REFUSED) {
+        tf_inbox_refuse(&relay->inbox, event);
+    } else if (event->type == TF_EVENT_FOUND && event->cookie != relay->cookies && event->local != TF_LOCAL_NONE) {
+        tf_node_drop(relay->node, event->local); /* its call has returned */
+    } else if (event->type == TF_EVENT_CONNECT_FAILED) {
+        relay->is_stopped = true;
+        return fail_connection(relay, event);
+    }
+    return TF_OK;
+}
+
+static tf_err run(tf_relay *relay, tf_time until)
+{
+    const tf_time now = tf_edge_now();
+    const tf_time wait_ms = until <= now ? 0 : tf_time_min((until - now - 1) / TF_MS + 1, INT32_MAX);
+    tf_err err = atomic_load(&relay->is_interrupted) ? TF_OK : tf_node_wait(relay->node, (int)wait_ms);
+    relay->ran_at = tf_edge_now();
+    relay->has_run = true;
+    if (atomic_exchange(&relay->is_interrupted, false)) {
+        return tf_fail_code(TF_ERR_AGAIN, "interrupted", "interrupted");
+    }
+    return err;
+}
+
+/* Returns the next event, or the failure that ends the call. Without an event by `until`, returns TF_EVENT_ROOM. */
+static tf_err pull_until(tf_relay *relay, tf_node_event *event, tf_time until)
+{
+    tf_err err = TF_OK;
+    if (tf_edge_now() - relay->ran_at >= RUN_EVERY || atomic_load(&relay->is_interrupted)) {
+        err = run(relay, 0);
+    }
+    while (err == TF_OK && !tf_node_next_event(relay->node, event)) {
+        if (relay->has_run && relay->ran_at >= relay->deadline) {
+            return fail_timeout(relay);
+        }
+        if (until == 0 || relay->ran_at >= until) {
+            *event = (tf_node_event){.type = TF_EVENT_ROOM};
+            return TF_OK;
+        }
+        err = run(relay, tf_time_min(until, relay->deadline));
+    }
+    return err != TF_OK ? err : note(relay, event);
+}
+
+static tf_err pull(tf_relay *relay, tf_node_event *event)
+{
+    return pull_until(relay, event, TF_NEVER);
+}
+
+/* Starts a call, and gives it the cookie relay->cookies. */
+static tf_err begin(tf_relay *relay, int timeout_ms, bool takes_messages)
+{
+    tf_node_event event;
+    if (relay == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
+    relay->deadline = timeout_ms < 0 ? TF_NEVER : tf_edge_now() + (tf_time)timeout_ms * TF_MS;
+    relay->has_run = false;
+    relay->cookies++;
+    tf_err err = TF_OK;
+    if (relay->is_stopped) {
+        tf_inbox_set_open(&relay->inbox, false);
+        while (tf_node_next_event(relay->node, &event)) {
+            (void)note(relay, &event);
+        }
+        err = tf_peer_dial(relay->node, &relay->uri, &relay->options, &relay->peer);
+        relay->is_stopped = err != TF_OK;
+    }
+    tf_inbox_set_open(&relay->inbox, takes_messages);
+    return err;
+}
+
+/* A timeout of 0 only starts the work. */
+static tf_err unless_started(tf_err err, int timeout_ms)
+{
+    return err == TF_ERR_TIMEOUT && timeout_ms == 0 ? TF_OK : err;
+}
+
+static tf_err keep_result(tf_relay *relay, const tf_node_event *event)
+{
+    tf_event *previous = relay->result; /* the arguments of this call may point into it */
+    relay->result = relay->spare;
+    relay->spare = previous;
+    tf_event_set(relay->result, event);
+    return tf_fail_if(tf_event_keep(relay->result));
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void free_relay(tf_relay *relay)
+{
+    tf_inbox_clear(&relay->inbox);
+    tf_outbox_clear(&relay->outbox);
+    tf_node_free(relay->node);
+    tf_event_free(relay->message);
+    tf_event_free(relay->result);
+    tf_event_free(relay->spare);
+    tf_wipe(&relay->uri, sizeof(relay->uri)); /* a proxy's password */
+    free(relay);
+}
+
+static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
+{
+    static const tf_named *const tables[] = {tf_node_option_table, tf_peer_option_table, tf_limit_option_table, NULL};
+    char key[TF_PATH_MAX];
+    tf_outbox_init(&relay->outbox);
+    relay->is_stopped = true;
+    relay->message = tf_event_new();
+    relay->result = tf_event_new();
+    relay->spare = tf_event_new();
+    uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
+    tf_err err = tf_fail_if(relay->message && relay->result && relay->spare ? TF_OK : TF_ERR_NOMEM);
+    err = err != TF_OK ? err : tf_named_check(options, tables);
+    err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options);
+    err = err != TF_OK ? err : tf_target_parse(&relay->uri, uri, key);
+    return err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
+}
+
+tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms)
+{
+    tf_node_event event = {.type = TF_EVENT_ROOM};
+    if (out == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
+    *out = NULL;
+    tf_relay *relay = calloc(1, sizeof(*relay));
+    if (relay == NULL) {
+        return tf_fail_if(TF_ERR_NOMEM);
+    }
+    tf_err err = start(relay, uri, options);
+    err = err != TF_OK ? err : begin(relay, timeout_ms, false);
+    while (err == TF_OK && timeout_ms != 0 && event.type != TF_EVENT_CONNECTED) {
+        err = pull(relay, &event);
+    }
+    if (err != TF_OK) {
+        free_relay(relay);
+        return err;
+    }
+    *out = relay;
+    return TF_OK;
+}
+
+tf_err tf_relay_close(tf_relay *relay, int timeout_ms)
+{
+    tf_node_event event;
+    if (relay == NULL) {
+        return TF_OK;
+    }
+    atomic_store(&relay->is_interrupted, false);
+    tf_err err = begin(relay, timeout_ms, false);
+    while (err == TF_OK && (tf_peer_unacked(relay->peer) > 0 || tf_inbox_is_confirming(&relay->inbox, NULL))) {
+        err = pull(relay, &event);
+    }
+    if (err != TF_OK && tf_peer_unacked(relay->peer) > 0) {
+        (void)tf_fail_code(err, tf_error_code(), "%s; messages that may not be stored: %zu", tf_error_text(),
+                           tf_peer_unacked(relay->peer));
+    }
+    err = err != TF_OK ? err : tf_outbox_check(&relay->outbox);
+    free_relay(relay);
+    return err;
+}
+
+void tf_relay_interrupt(tf_relay *relay)
+{
+    if (relay != NULL) {
+        atomic_store(&relay->is_interrupted, true);
+        tf_node_wake(relay->node);
+    }
+}
+
+const tf_event *tf_relay_result(const tf_relay *relay)
+{
+    return relay != NULL ? relay->result : NULL;
+}
+
+const tf_peer *tf_relay_peer(const tf_relay *relay)
+{
+    return relay != NULL ? relay->peer : NULL;
+}
+
+/* -- publishing ---------------------------------------------------------------------------------------------------- */
+
+/* Takes over one reference to the handle. */
+static void keep_channel(tf_relay *relay, tf_remote *channel)
+{
+    size_t i = 0;
+    while (i < CHANNELS_KEPT && relay->channels[i] != channel) {
+        i++;
+    }
+    i = i < CHANNELS_KEPT ? i : relay->channel_turn++ % CHANNELS_KEPT;
+    tf_remote_free(relay->channels[i]);
+    relay->channels[i] = channel;
+}
+
+static tf_err queue(tf_relay *relay, const char *name, tf_options_list options, const tf_named_send *send)
+{
+    for (;;) {
+        tf_remote *channel = NULL;
+        tf_node_event event;
+        tf_err err = tf_peer_channel_checked(relay->peer, name, options, &channel);
+        if (err != TF_OK) {
+            return err;
+        }
+        keep_channel(relay, channel);
+        err = tf_named_send_queue(channel, send);
+        if (err != TF_ERR_AGAIN && err != TF_ERR_CLOSED) {
+            return err;
+        }
+        err = pull(relay, &event); /* room, or the reason why the peer has stopped */
+        if (err != TF_OK) {
+            return tf_fail_code(err, tf_error_code(), "%s; the message was not queued", tf_error_text());
+        }
+    }
+}
+
+static tf_err await_ack(tf_relay *relay, const char *channel, const tf_remote_send_args *send)
+{
+    tf_node_event event = {.type = TF_EVENT_ROOM};
+    while ((event.type != TF_EVENT_ACK && event.type != TF_EVENT_REFUSED) || event.cookie != send->cookie) {
+        tf_err err = pull(relay, &event);
+        if (err != TF_OK && relay->is_stopped) {
+            return err;
+        }
+        if (err != TF_OK) {
+            tf_outbox_add(&relay->outbox, channel, send);
+            return tf_fail_code(err, tf_error_code(), "%s; the message %.*s stays queued", tf_error_text(),
+                                (int)send->client_id.len, (const char *)send->client_id.data);
+        }
+    }
+    tf_err err = keep_result(relay, &event);
+    return err != TF_OK || event.type == TF_EVENT_ACK ? err : fail_event(TF_ERR_PEER_REFUSED, channel, relay->result);
+}
+
+tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
+                        int timeout_ms)
+{
+    static const tf_named *const tables[] = {tf_send_option_table, tf_channel_option_table, NULL};
+    uint8_t id[TF_CLIENT_ID_MAX];
+    tf_named_send send;
+    tf_remote_send_args *args = &send.args;
+    tf_err err = channel == NULL ? tf_fail_name("channel name", channel) : tf_named_check(options, tables);
+    err = err != TF_OK ? err : tf_named_send_read(&send, tf_slice_of(body, len), options);
+    err = err != TF_OK ? err : begin(relay, timeout_ms, false);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (args->client_id.len == 0) {
+        args->client_id = tf_slice_of(id, tf_peer_make_client_id(relay->peer, id));
+    }
+    err = tf_outbox_take(&relay->outbox, channel, args, &args->cookie);
+    if (err == TF_OK && args->cookie == 0) {
+        args->cookie = relay->cookies;
+        err = queue(relay, channel, options, &send);
+    }
+    if (err != TF_OK) {
+        return err;
+    }
+    err = await_ack(relay, channel, args);
+    if (err == TF_ERR_TIMEOUT || err == TF_ERR_AGAIN) {
+        (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = args->client_id});
+    }
+    return unless_started(err, timeout_ms);
+}
+
+/* -- subscribing --------------------------------------------------------------------------------------------------- */
+
+tf_err tf_relay_subscribe(tf_relay *relay, const char *name, tf_options_list options, int timeout_ms)
+{
+    tf_node_event event = {.type = TF_EVENT_ROOM};
+    tf_err err = begin(relay, timeout_ms, false);
+    err = err != TF_OK ? err : tf_inbox_add(&relay->inbox, relay->peer, name, options, relay->cookies);
+    if (err != TF_OK || timeout_ms == 0) {
+        return err;
+    }
+    while (err == TF_OK && !((event.type == TF_EVENT_SUBSCRIBED || event.type == TF_EVENT_CHANNEL_REFUSED) &&
+                             event.cookie == relay->cookies && tf_slice_eq(event.name, tf_slice_str(name)))) {
+        err = pull(relay, &event);
+    }
+    err = err != TF_OK ? err : keep_result(relay, &event);
+    if (err == TF_OK && event.type == TF_EVENT_CHANNEL_REFUSED) {
+        err = fail_event(TF_ERR_PEER_REFUSED, name, relay->result);
+    }
+    if (err != TF_OK) {
+        (void)tf_inbox_remove(&relay->inbox, name);
+    }
+    return err;
+}
+
+/* A refusal is reported after the messages that arrived before it. */
+static tf_err await_message(tf_relay *relay)
+{
+    for (;;) {
+        tf_node_event event;
+        const bool has_refusal = relay->inbox.refusals > 0;
+        tf_err err = pull_until(relay, &event, has_refusal ? 0 : TF_NEVER);
+        if (err == TF_OK &&
+            (event.type == TF_EVENT_ACTIVITY || event.type == TF_EVENT_GAP || event.type == TF_EVENT_ENDED)) {
+            tf_event_set(relay->message, &event);
+            return TF_OK;
+        }
+        const bool is_idle = err == TF_ERR_TIMEOUT || (err == TF_OK && event.type == TF_EVENT_ROOM);
+        if (is_idle && tf_inbox_take_refusal(&relay->inbox, relay->message)) {
+            return TF_OK;
+        }
+        if (err != TF_OK) {
+            return err;
+        }
+    }
+}
+
+tf_err tf_relay_next(tf_relay *relay, const tf_event **message, int timeout_ms)
+{
+    if (relay == NULL || message == NULL) {
+        return tf_fail_if(TF_ERR_USAGE);
+    }
+    *message = NULL;
+    tf_err err = relay->inbox.subs == NULL ? tf_fail(TF_ERR_USAGE, "there is no subscription") : TF_OK;
+    err = err != TF_OK ? err : begin(relay, timeout_ms, true);
+    err = err != TF_OK ? err : await_message(relay);
+    err = err != TF_OK ? err : tf_fail_if(tf_event_keep(relay->message));
+    err = err != TF_OK ? err : tf_inbox_deliver(&relay->inbox, relay->message);
+    if (err != TF_OK) {
+        return err;
+    }
+    *message = relay->message;
+    const int type = tf_event_type(*message);
+    if (type == TF_EVENT_ACTIVITY) {
+        return TF_OK;
+    }
+    return fail_event(type == TF_EVENT_GAP ? TF_ERR_GAP : TF_ERR_CLOSED, tf_event_text(*message, "channel"), *message);
+}
+
+static tf_err await_confirmed(tf_relay *relay, const char *name)
+{
+    tf_node_event event;
+    tf_err err = TF_OK;
+    while (err == TF_OK && tf_inbox_is_confirming(&relay->inbox, name)) {
+        err = pull(relay, &event);
+    }
+    return err;
+}
+
+tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms)
+{
+    tf_err err = begin(relay, timeout_ms, false);
+    err = err != TF_OK ? err : tf_inbox_confirm(&relay->inbox);
+    return err != TF_OK ? err : unless_started(await_confirmed(relay, NULL), timeout_ms);
+}
+
+tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms)
+{
+    tf_err err = name == NULL ? tf_fail_if(TF_ERR_USAGE) : begin(relay, timeout_ms, false);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = await_confirmed(relay, name);
+    if (!tf_inbox_remove(&relay->inbox, name)) {
+        return tf_fail(TF_ERR_USAGE, "not subscribed to %s", tf_quote(tf_slice_str(name)).text);
+    }
+    tf_node_run(relay->node, 0);
+    return err;
+}
+
+/* -- calling ------------------------------------------------------------------------------------------------------- */
+
+/* Returns whether the name was found before. */
+static bool recall_object(tf_relay *relay, const char *name, bool is_found)
+{
+    const uint64_t hash = XXH3_64bits(name, strlen(name));
+    for (size_t i = 0; i < OBJECTS_KEPT; i++) {
+        if (relay->objects[i] == hash) {
+            return true;
+        }
+    }
+    if (is_found) {
+        relay->objects[relay->object_turn++ % OBJECTS_KEPT] = hash;
+    }
+    return false;
+}
+
+static tf_err look_up(tf_relay *relay, const char *name, tf_node_event *event)
+{
+    tf_err err = tf_object_lookup(relay->peer, name, relay->cookies);
+    while (err == TF_ERR_AGAIN || err == TF_ERR_CLOSED) {
+        if ((err = pull(relay, event)) != TF_OK) {
+            return err;
+        }
+        err = tf_object_lookup(relay->peer, name, relay->cookies);
+    }
+    event->type = TF_EVENT_ROOM;
+    while (err == TF_OK && (event->type != TF_EVENT_FOUND || event->cookie != relay->cookies)) {
+        err = pull(relay, event);
+    }
+    return err;
+}
+
+/* Every call looks its object up. Unlike a call, a lookup is retried, so it also replaces a session that has ended
+ * unnoticed. A name that was found before is waited for, since its server or the relay is probably restarting. */
+static tf_err find_object(tf_relay *relay, const char *name, tf_local *object)
+{
+    tf_node_event event;
+    tf_err err = look_up(relay, name, &event);
+    for (tf_time pause = LOOKUP_PAUSE; err == TF_OK; pause = tf_time_min(2 * pause, LOOKUP_PAUSE_MAX)) {
+        *object = event.local;
+        const bool is_known = recall_object(relay, name, event.local != TF_LOCAL_NONE);
+        if (event.local != TF_LOCAL_NONE) {
+            return TF_OK;
+        }
+        if (!is_known || !tf_slice_eq(event.code, tf_refusal_code(TF_REFUSAL_NOT_FOUND))) {
+            err = keep_result(relay, &event);
+            return err != TF_OK ? err : fail_event(TF_ERR_PEER_REFUSED, name, relay->result);
+        }
+        const tf_time until = tf_edge_now() + pause;
+        while (err == TF_OK && relay->ran_at < until) {
+            err = pull_until(relay, &event, until);
+        }
+        if (err == TF_ERR_TIMEOUT) {
+            return tf_fail(err, "timed out: the object %s is no longer published", name);
+        }
+        err = err != TF_OK ? err : look_up(relay, name, &event);
+    }
+    return err;
+}
+
+tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args, size_t len,
+                     int timeout_ms)
+{
+    tf_node_event event = {.type = TF_EVENT_ROOM};
+    tf_local target = TF_LOCAL_NONE;
+    tf_local promise = TF_LOCAL_NONE;
+    tf_err err = begin(relay, timeout_ms, false);
+    err = err != TF_OK ? err : find_object(relay, object, &target);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = tf_object_call(relay->node, target, method, args, len, &promise);
+    while (err == TF_OK && (event.type != TF_EVENT_SETTLED || event.local != promise)) {
+        err = pull(relay, &event);
+    }
+    if (err == TF_OK) {
+        err = keep_result(relay, &event);
+    } else if (promise != TF_LOCAL_NONE) {
+        tf_node_drop(relay->node, promise);
+    }
+    tf_node_drop(relay->node, target);
+    const bool is_rejected = err == TF_OK && event.resolution == TF_RESOLUTION_REJECTION;
+    return is_rejected ? fail_event(TF_ERR_PEER_REFUSED, object, relay->result) : err;
+}

@@ -1,0 +1,31 @@
+/* The steps of the calls that take text, for the blocking client, which gives one list of options to several. */
+#ifndef TF_NODE_API_TEXT_CALLS_H
+#define TF_NODE_API_TEXT_CALLS_H
+
+#include "node/api/named.h"
+
+extern const tf_named tf_node_option_table[];
+extern const tf_named tf_limit_option_table[];
+extern const tf_named tf_peer_option_table[];
+extern const tf_named tf_channel_option_table[];
+extern const tf_named tf_send_option_table[];
+
+/* Like the public calls, but the options have passed tf_named_check. `uri` selects the default key and may be NULL. */
+TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options);
+TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
+
+/* NULL stands for $TWOFOLD_URI. `key` receives the path of a remote's key, or "". */
+TF_MUST_CHECK tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX]);
+TF_MUST_CHECK tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out);
+TF_MUST_CHECK tf_err tf_peer_dial(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out);
+
+typedef struct tf_named_send {
+    tf_remote_send_args args;
+    uint8_t meta[TF_META_MAX];
+} tf_named_send;
+
+TF_MUST_CHECK tf_err tf_named_send_read(tf_named_send *out, tf_slice body, tf_options_list options);
+/* tf_remote_send, with the failure recorded. */
+TF_MUST_CHECK tf_err tf_named_send_queue(tf_remote *channel, const tf_named_send *send);
+
+#endif
