@@ -1,16 +1,27 @@
 /* Publishes a message, then subscribes and prints the channel up to that message. */
+#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
+#include <string.h>
 #include <twofold.h>
 
-static char why[TF_WHY_MAX];
+#define TIMEOUT_MS 10000
 
-static void must(tf_err err)
+static tf_err print_until(tf_relay *relay, uint64_t last)
 {
-    if (err != TF_OK) {
-        (void)fprintf(stderr, "pubsub: %s\n", why[0] != '\0' ? why : tf_err_text(err));
-        exit(1);
+    for (uint64_t seq = 0; seq < last;) {
+        const tf_event *message = NULL;
+        tf_err err = tf_relay_next(relay, &message, TIMEOUT_MS);
+        if (err == TF_OK) {
+            seq = tf_event_number(message, "seq");
+            printf("%" PRIu64 " %s\n", seq, tf_quote(tf_slice_str(tf_event_text(message, "body"))).text);
+        } else if (err == TF_ERR_GAP) {
+            seq = tf_event_number(message, "seq") - 1;
+            (void)fprintf(stderr, "pubsub: %s\n", tf_error_text());
+        } else {
+            return err;
+        }
     }
+    return TF_OK;
 }
 
 int main(int argc, char **argv)
@@ -19,37 +30,21 @@ int main(int argc, char **argv)
         (void)fputs("usage: pubsub KEYFILE URI CHANNEL MESSAGE\n", stderr);
         return 2;
     }
-    tf_identity *identity = NULL;
-    tf_node *node = NULL;
-    tf_peer *relay = NULL;
-    tf_remote *channel = NULL;
-    tf_uri uri;
-    must(tf_uri_parse(&uri, argv[2], why));
-    must(tf_keyfile_load(&identity, argv[1], why));
-    must(tf_node_new(&node, &(tf_node_config){.identity = identity}, why));
-    must(tf_node_connect(node, &uri, NULL, &relay));
-    must(tf_remote_open(relay, tf_slice_str(argv[3]), &channel));
-    must(tf_remote_send(channel, &(tf_remote_send_args){.body = tf_slice_str(argv[4])}));
-
-    uint64_t ours = 0;
-    int status = -1;
-    while (status < 0) {
-        tf_node_event event;
-        if (!tf_node_next_event(node, &event)) {
-            tf_node_run(node, TF_NEVER);
-        } else if (event.type == TF_EVENT_ACK) { /* the message is on the relay's disk */
-            ours = event.seq;
-            must(tf_remote_subscribe(channel, TF_START_FIRST, 0));
-        } else if (event.type == TF_EVENT_ACTIVITY) {
-            printf("%llu %s\n", (unsigned long long)event.seq, tf_quote(event.body).text);
-            status = event.seq >= ours ? 0 : -1;
-        } else if (event.type == TF_EVENT_CONNECT_FAILED || event.type == TF_EVENT_CHANNEL_REFUSED ||
-                   event.type == TF_EVENT_REFUSED || event.type == TF_EVENT_ENDED) {
-            (void)fprintf(stderr, "pubsub: failed: %s\n", tf_quote(event.text).text);
-            status = 1;
-        }
+    tf_relay *relay = NULL;
+    tf_err err = tf_relay_connect(&relay, argv[2], TF_OPTIONS("identity", argv[1]), TIMEOUT_MS);
+    if (err == TF_OK) {
+        err = tf_relay_publish(relay, argv[3], argv[4], strlen(argv[4]), NULL, TIMEOUT_MS);
     }
-    tf_node_free(node);
-    tf_identity_free(identity);
-    return status;
+    const uint64_t ours = tf_event_number(tf_relay_result(relay), "seq");
+    if (err == TF_OK) {
+        err = tf_relay_subscribe(relay, argv[3], TF_OPTIONS("start", "first"), TIMEOUT_MS);
+    }
+    if (err == TF_OK) {
+        err = print_until(relay, ours);
+    }
+    if (err != TF_OK) {
+        (void)fprintf(stderr, "pubsub: failed: %s\n", tf_error_text());
+    }
+    (void)tf_relay_close(relay, 0);
+    return err == TF_OK ? 0 : 1;
 }

@@ -83,7 +83,7 @@ def check_prefix(world, flags):
     cc = ["cc", "-std=c11", *STRICT, *flags]
     shared = shlex.split(run(world, "pkg-config", "--cflags", "--libs", "twofold")) + ["-Wl,-rpath," + libdir]
     os.mkdir(world.path("by-pkg-config"))
-    for name in ("embedded", "pipeline", "pubsub", "talk"):
+    for name in ("embedded", "pipeline", "pubsub", "talk", "worker"):
         run(world, *cc, f"{examples}/{name}.c", "-o", "by-pkg-config/" + name, *shared)
     check_examples(world, world.path("by-pkg-config"))
 

@@ -1,0 +1,106 @@
+/* tf-blocking: makes one call of the blocking client per input line, and prints its outcome on one line.
+ *
+ *     connect TIMEOUT URI [NAME VALUE]...            next TIMEOUT
+ *     publish TIMEOUT CHANNEL BODY [NAME VALUE]...   confirm TIMEOUT
+ *     subscribe TIMEOUT NAME [NAME VALUE]...         unsubscribe TIMEOUT NAME
+ *     call TIMEOUT OBJECT METHOD BODY                close TIMEOUT
+ *     state 0
+ *
+ * The BODY "@N" is N bytes, and "@" is the body of the last message. SIGINT does nothing; SIGUSR1 interrupts. */
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "node/api/twofold.h"
+
+#define WORDS_MAX 32
+
+static tf_relay *relay;
+static const tf_event *message;
+
+static void on_signal(int number)
+{
+    if (number == SIGUSR1) {
+        tf_relay_interrupt(relay); /* NOLINT(bugprone-signal-handler): it is async-signal-safe */
+    }
+}
+
+static const void *body_of(const char *word, size_t *len)
+{
+    static const char zeros[2 << 20];
+    if (word[0] != '@') {
+        *len = strlen(word);
+        return word;
+    }
+    *len = strtoul(word + 1, NULL, 10) % sizeof(zeros);
+    return word[1] != '\0' ? zeros : tf_event_bytes(message, "body", len);
+}
+
+static tf_err execute(const char *const *words)
+{
+    const int timeout = (int)strtol(words[1], NULL, 10);
+    size_t len = 0;
+    if (strcmp(words[0], "connect") == 0) {
+        return tf_relay_connect(&relay, strcmp(words[2], "-") == 0 ? NULL : words[2], words + 3, timeout);
+    }
+    if (strcmp(words[0], "publish") == 0) {
+        const void *body = body_of(words[3], &len);
+        return tf_relay_publish(relay, words[2], body, len, words + 4, timeout);
+    }
+    if (strcmp(words[0], "call") == 0) {
+        const void *body = body_of(words[4], &len);
+        return tf_relay_call(relay, words[2], words[3], body, len, timeout);
+    }
+    if (strcmp(words[0], "subscribe") == 0) {
+        return tf_relay_subscribe(relay, words[2], words + 3, timeout);
+    }
+    if (strcmp(words[0], "unsubscribe") == 0) {
+        return tf_relay_unsubscribe(relay, words[2], timeout);
+    }
+    if (strcmp(words[0], "next") == 0) {
+        return tf_relay_next(relay, &message, timeout);
+    }
+    if (strcmp(words[0], "close") == 0) {
+        tf_relay *closing = relay;
+        relay = NULL;
+        return tf_relay_close(closing, timeout);
+    }
+    return strcmp(words[0], "confirm") == 0 ? tf_relay_confirm(relay, timeout) : TF_OK;
+}
+
+static void report(tf_err err, const tf_event *event)
+{
+    static const char *const texts[] = {"channel", "body", "meta", "client_id", "sender", "data"};
+    static const char *const numbers[] = {"seq", "first", "duplicate", "status"};
+    printf("error=%s\ttext=%s", err == TF_OK ? "" : tf_error_code(), err == TF_OK ? "" : tf_error_text());
+    for (size_t i = 0; event != NULL && i < sizeof(texts) / sizeof(texts[0]); i++) {
+        printf("\t%s=%s", texts[i], tf_event_text(event, texts[i]));
+    }
+    for (size_t i = 0; event != NULL && i < sizeof(numbers) / sizeof(numbers[0]); i++) {
+        printf("\t%s=%llu", numbers[i], (unsigned long long)tf_event_number(event, numbers[i]));
+    }
+    printf("\tunacked=%zu\n", tf_peer_unacked(tf_relay_peer(relay)));
+    (void)fflush(stdout);
+}
+
+int main(void)
+{
+    const struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+    (void)sigaction(SIGINT, &action, NULL);
+    (void)sigaction(SIGUSR1, &action, NULL);
+    for (char line[4096]; fgets(line, sizeof(line), stdin) != NULL;) {
+        const char *words[WORDS_MAX + 1] = {NULL};
+        char *rest = NULL;
+        size_t count = 0;
+        while (count < WORDS_MAX && (words[count] = strtok_r(count == 0 ? line : NULL, " \n", &rest)) != NULL) {
+            count++;
+        }
+        if (count < 2) {
+            return 2;
+        }
+        tf_err err = execute(words);
+        report(err, strcmp(words[0], "next") == 0 ? message : tf_relay_result(relay));
+    }
+    return tf_relay_close(relay, 0) == TF_OK ? 0 : 1;
+}

@@ -1,0 +1,70 @@
+"""The programs of deploy/docs/library.md and deploy/examples, through restarts of their relay."""
+import os
+import re
+import signal
+
+import lib
+
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
+BUILD = os.environ["TF_BUILD"]
+
+
+def run(world, *command):
+    program = lib.Program(list(command), env=world.env, cwd=world.folder)
+    world.programs.append(program)
+    return program
+
+
+def compile_program(world, source):
+    with open(BUILD + "/CMakeCache.txt", encoding="utf-8") as file:
+        flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in file.read() else []
+    run(world, "cc", "-std=c11", "-Wall", "-Wextra", "-Wpedantic", "-Werror", "-DTF_NO_COMPAT", *flags, source, "-o", "app",
+        f"-I{BUILD}/include", f"-L{BUILD}", f"-Wl,-rpath,{BUILD}", "-ltwofold").ends(0)
+    return world.path("app")
+
+
+def test_programs_of_the_manual(world):
+    with open(ROOT + "/deploy/docs/library.md", encoding="utf-8") as file:
+        programs = re.findall(r"```c\n(#include.*?)```", file.read(), re.S)
+    assert len(programs) == 2 and len(set(re.findall(r"\btf_relay_\w+", programs[0]))) == 5
+    relay, closed = world.relay(allow=("alice",)), world.relay(data="closed")
+    for text in programs:
+        app = compile_program(world, world.write("app.c", text))
+        assert run(world, app, relay.uri).succeeds() == b"hello\n"
+        assert run(world, app, closed.uri).ends(1)[1]
+
+
+def test_worker_copies_each_message_once(world):
+    def start_worker():
+        return run(world, worker, world.key("sub"), relay.uri + "?redial-max=1s", "car/*", "car/all")
+
+    def feed(channel, count):
+        lines = [f"{len(sent) + i}\n".encode() for i in range(count)]
+        world.pub(relay.uri, channel, stdin=b"".join(lines)).succeeds()
+        sent.extend(lines)
+
+    def await_copies():
+        copies = world.sub(relay.uri, "car/all", "--from", "first", "-n", str(len(sent))).succeeds()
+        assert sorted(copies.splitlines(True)) == sorted(sent)
+
+    worker, sent = compile_program(world, ROOT + "/deploy/examples/worker.c"), []
+    relay = world.relay()
+    feed("car/1", 20)
+    relay.kill()
+    working = start_worker()
+    relay = world.relay(listen=relay.address)
+    await_copies()
+    feed("car/2", 20)
+    relay.kill()
+    relay = world.relay(listen=relay.address)
+    feed("car/1", 20)
+    working.kill()
+    working = start_worker()
+    feed("car/3", 5)
+    await_copies()
+    working.signal(signal.SIGINT)
+    working.succeeds()
+    assert world.twofold("cat", "-i", world.key("sub"), relay.uri, "car/all").succeeds().count(b"\n") == len(sent)
+
+
+lib.main(globals())

@@ -1,0 +1,114 @@
+"""The installed header, as its readers and as a binding see it."""
+import os
+import re
+import select
+import subprocess
+import sys
+
+import lib
+
+BUILD = os.environ["TF_BUILD"]
+HEADER = BUILD + "/include/twofold.h"
+
+
+def test_header_is_for_users(world):
+    with open(HEADER, encoding="utf-8") as file:
+        text = file.read()
+    assert len(text.splitlines()) <= 800 and text[:text.index("tf_err tf_relay_connect")].count("\n") < 130
+    comments = " ".join(re.findall(r"/\*.*?\*/", text, re.S))
+    assert not re.findall(r"\b[A-Z]\d{1,2}\b(?<!C11)|PROTOCOL|\w+/\w+\.[ch]\b", comments)
+    for compiler, language, *flags in (("cc", "c", "-DTF_NO_COMPAT"), ("c++", "c++", "-std=c++11")):
+        for header in ("twofold.h", "twofold_compat.h"):
+            subprocess.run([compiler, "-fsyntax-only", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags,
+                            f"-I{BUILD}/include", "-x", language, world.write("user", f"#include <{header}>\n")], check=True)
+
+
+class Binding:
+    """A node that is used through cffi, and waits only on the pipe of tf_node_notify."""
+
+    def __init__(self, *options):
+        import cffi
+        self.ffi = cffi.FFI()
+        self.ffi.cdef(subprocess.check_output(["cc", "-E", "-P", "-DTF_FFI", HEADER], text=True))
+        self.c = self.ffi.dlopen(BUILD + "/libtwofold.so")
+        out = self.ffi.new("tf_node **")
+        self.call("tf_node_open", out, options)
+        self.node, self.event = out[0], None
+
+    def convert(self, value):
+        if isinstance(value, tuple):
+            return [self.ffi.new("char[]", word.encode()) for word in value] + [self.ffi.NULL]
+        return value.encode() if isinstance(value, str) else value
+
+    def call(self, name, *arguments):
+        assert getattr(self.c, name)(*map(self.convert, arguments)) == 0, self.ffi.string(self.c.tf_error_text())
+
+    def make(self, kind, name, *arguments):
+        out = self.ffi.new(kind + "*")
+        self.call(name, *arguments, out)
+        return out[0]
+
+    def text(self, name, *arguments):
+        return self.ffi.string(getattr(self.c, name)(*map(self.convert, arguments))).decode()
+
+    def __getitem__(self, field):
+        number = self.c.tf_event_number(self.event, field.encode())
+        return self.text("tf_event_text", self.event, field) if self.c.tf_event_text(self.event, field.encode()) else number
+
+    def until(self, kind):
+        while True:
+            self.event = self.c.tf_node_pull(self.node)
+            if not self.event:
+                assert select.select([self.c.tf_node_notify(self.node)], [], [], lib.HANG)[0]
+                self.c.tf_node_wait(self.node, 0)
+            elif self["type"] == kind:
+                return self
+
+
+def use_binding(uri, key, node_id):
+    api = Binding("identity", key, "keepalive", "5s", "peers", "4")
+    assert api.text("tf_node_text", api.node, "id") == node_id
+    api.call("tf_node_set", api.node, "instances", "2")
+    assert api.c.tf_node_set(api.node, b"channels", b"2") and "tf_node_open" in api.text("tf_error_text")
+    peer = api.make("tf_peer *", "tf_node_add_peer", api.node, uri, ())
+    sub = api.make("tf_sub *", "tf_peer_follow", peer, "car/*", ("durable", "reader"), 7)
+    channel = api.make("tf_remote *", "tf_peer_channel", peer, "car/1", ("priority", "high"))
+    api.call("tf_remote_publish", channel, b"a\0b", 3, ("ttl", "1h"), 8)
+    size = api.ffi.new("size_t *")
+    body = api.c.tf_event_bytes(api.until("activity").event, b"body", size)
+    assert api.ffi.buffer(body, size[0])[:] == b"a\0b"
+    assert (api["cookie"], api["channel"], api["sender"]) == (7, "car/1", node_id)
+    assert 3000000 < api["expires_ms"] - api["timestamp_ms"] <= 3600000
+    api.call("tf_sub_confirm_name", sub, "car/1", api["seq"])
+    assert api.until("confirmed")["seq"] == 1
+
+    served = api.make("tf_local ", "tf_object_new", api.node)
+    api.call("tf_object_publish", peer, "clock", served)
+    api.until("published").call("tf_object_lookup", peer, "clock", 9)
+    found = api.until("found")["object"]
+    promise = api.make("tf_local ", "tf_object_call", api.node, found, "now", b"utc", 3)
+    assert (api.until("called")["object"], api["method"], api["data"]) == (served, "now", "utc")
+    api.call("tf_promise_reject", api.node, api["promise"], "stopped", "the clock has stopped")
+    assert (api.until("settled")["promise"], api["rejected"], api["code"]) == (promise, 1, "stopped")
+
+    assert api.c.tf_peer_number(peer, b"connected") == 1 and api.c.tf_peer_number(peer, b"routes") == 2
+    assert [api.text("tf_route_text", peer, route, "kind") for route in (0, 1)] == ["stream", "datagram"]
+    assert api.text("tf_route_text", peer, 0, "state") in ("up", "stalled")
+    assert uri.endswith(api.text("tf_route_text", peer, 0, "remote"))
+    api.c.tf_node_free(api.node)
+
+
+def test_cffi_binding_needs_no_layout(world):
+    env = dict(world.env, ASAN_OPTIONS="detect_leaks=0")
+    needed = subprocess.check_output(["ldd", BUILD + "/libtwofold.so"], text=True)
+    env["LD_PRELOAD"] = " ".join(re.findall(r"libasan\S* => (\S+)", needed))
+    program = lib.Program([sys.executable, os.path.abspath(__file__), "--binding", world.relay().uri, world.key("pub"),
+                           world.id("pub")], env=env)
+    world.programs.append(program)
+    program.succeeds()
+
+
+if sys.argv[1:2] == ["--binding"]:
+    use_binding(*sys.argv[2:])
+else:
+    lib.main(globals())
