@@ -43,12 +43,29 @@ function(tf_join_header header result)
 endfunction()
 
 set(include ${PROJECT_BINARY_DIR}/include)
-tf_join_header(node/twofold.h joined)
-string(REGEX MATCH "/\\* libtwofold:[^#]*" introduction "${joined}")
+# twofold.h is installed as written, followed by the version and the include of twofold_compat.h.
+set_property(GLOBAL PROPERTY TF_JOINED_node/api/twofold.h TRUE)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS node/api/twofold.h)
+file(READ ${PROJECT_SOURCE_DIR}/node/api/twofold.h header)
+file(CONFIGURE OUTPUT ${include}/twofold.h @ONLY CONTENT "@header@
+#define TF_VERSION \"@PROJECT_VERSION@\"
+
+#if !defined(TF_NO_COMPAT) && !defined(TF_FFI)
+#include \"twofold_compat.h\"
+#endif
+")
+# twofold_compat.h also has the types and constants that earlier releases took from internal headers.
+tf_join_header(node/api/compat.h joined)
+string(REGEX MATCH "/\\* The struct-based API[^#]*" introduction "${joined}")
 string(REPLACE "${introduction}" "" joined "${joined}")
-string(REGEX REPLACE "\n\n+" "\n\n" joined "${introduction}\n${joined}")
-file(READ ${PROJECT_BINARY_DIR}/generated/proto/version.h version)
-file(CONFIGURE OUTPUT ${include}/twofold.h CONTENT "@joined@\n@version@" @ONLY)
+string(REGEX REPLACE "\n\n+" "\n\n" joined "${joined}")
+file(CONFIGURE OUTPUT ${include}/twofold_compat.h @ONLY CONTENT "@introduction@#ifndef TWOFOLD_COMPAT_H
+#define TWOFOLD_COMPAT_H
+
+#include \"twofold.h\"
+@joined@
+#endif
+")
 # The include paths of release 0.1.
 foreach(name twofold calls edge_mem keyfile log uri why)
     file(CONFIGURE OUTPUT ${include}/node/${name}.h CONTENT "#include \"../twofold.h\"\n")

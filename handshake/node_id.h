@@ -8,15 +8,6 @@
 
 TF_PUBLIC_BEGIN
 
-#define TF_NODE_ID_TEXT_LEN 52u
-
-/* Writes TF_NODE_ID_TEXT_LEN characters and a NUL. */
-void tf_node_id_format(const tf_node_id *id, char out[TF_NODE_ID_TEXT_LEN + 1]);
-
-/* Reads the text that tf_node_id_format writes, in either case. TF_ERR_USAGE for another length,
- * another alphabet, or trailing bits that are not zero; *out is then untouched. */
-TF_MUST_CHECK tf_err tf_node_id_parse(tf_node_id *out, tf_slice text);
-
 /* Order of node ids as big-endian numbers: below, equal to or above zero, like memcmp. */
 int tf_node_id_compare(const tf_node_id *a, const tf_node_id *b);
 

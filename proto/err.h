@@ -14,21 +14,11 @@
 #ifndef TF_PROTO_ERR_H
 #define TF_PROTO_ERR_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
-
-/* Declarations between these two are exported from libtwofold, with C linkage. */
-#ifdef __cplusplus
-#define TF_PUBLIC_BEGIN _Pragma("GCC visibility push(default)") extern "C" {
-#define TF_PUBLIC_END } _Pragma("GCC visibility pop")
-#else
-#define TF_PUBLIC_BEGIN _Pragma("GCC visibility push(default)")
-#define TF_PUBLIC_END _Pragma("GCC visibility pop")
-#endif
+#include "node/api/twofold.h"
 
 TF_PUBLIC_BEGIN
 
+/* The text of each tf_err. */
 #define TF_ERR_MAP(X)                                                                                                  \
     X(OK, "ok")                                                                                                        \
     X(AGAIN, "nothing to do yet")                                                                                      \
@@ -54,14 +44,6 @@ TF_PUBLIC_BEGIN
     X(FULL, "no space left on the disk")                                                                               \
     X(DAMAGED, "stored data is damaged")
 
-typedef enum tf_err {
-#define TF_X(name, text) TF_ERR_##name,
-    TF_ERR_MAP(TF_X)
-#undef TF_X
-} tf_err;
-
-#define TF_OK TF_ERR_OK
-
 /* Codes of a CLOSE frame (PROTOCOL.md W9). The number is on the wire and never changes its meaning. */
 #define TF_CLOSE_MAP(X)                                                                                                \
     X(NORMAL, 0, "normal")                                                                                             \
@@ -85,16 +67,11 @@ typedef enum tf_close_code {
 #undef TF_X
 } tf_close_code;
 
-/* English text of an error, static, never NULL. Any thread. */
-const char *tf_err_text(tf_err err);
-
 /* Stable name of a close code ("malformed"), static; "unknown" for a number that is not in the list. Any thread. */
 const char *tf_close_text(uint64_t code);
 
 /* The close code that a PEER_* error ends a connection with; INTERNAL for every other error. Any thread. */
 tf_close_code tf_close_from_err(tf_err err);
-
-#define TF_MUST_CHECK __attribute__((warn_unused_result))
 
 /* Prints the location of a failed assertion on stderr and traps. */
 __attribute__((noreturn, cold)) void tf_trap(const char *file, int line);

@@ -11,23 +11,6 @@
 
 #include "proto/err.h"
 
-/* Borrowed bytes, dead when the call that took or gave them returns (unless its doc says otherwise). */
-typedef struct tf_slice {
-    const uint8_t *data;
-    size_t len;
-} tf_slice;
-
-static inline tf_slice tf_slice_of(const void *data, size_t len)
-{
-    tf_slice slice = {(const uint8_t *)data, len};
-    return slice;
-}
-
-static inline tf_slice tf_slice_str(const char *text)
-{
-    return tf_slice_of(text, text == NULL ? 0 : __builtin_strlen(text));
-}
-
 /* False for a slice that has a length but no data. */
 static inline bool tf_slice_is_valid(tf_slice slice)
 {
@@ -38,14 +21,6 @@ static inline bool tf_slice_eq(tf_slice a, tf_slice b)
 {
     return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
-
-/* Monotonic time in microseconds. It never goes back. Wall-clock times are int64_t milliseconds since 1970 UTC and are
- * named ..._ms. */
-typedef uint64_t tf_time;
-
-#define TF_NEVER UINT64_MAX
-#define TF_MS ((tf_time)1000)
-#define TF_SECOND ((tf_time)1000000)
 
 static inline tf_time tf_time_min(tf_time a, tf_time b)
 {
@@ -96,19 +71,14 @@ static inline uint64_t tf_rand_u64(const tf_rand *rand)
     return value;
 }
 
-/* A node's identity: its Ed25519 public key (RFC 8032). Text form: handshake/identity.h. */
-#define TF_NODE_ID_LEN 32
-typedef struct tf_node_id {
-    uint8_t bytes[TF_NODE_ID_LEN];
-} tf_node_id;
-
 static inline bool tf_node_id_eq(const tf_node_id *a, const tf_node_id *b)
 {
     return memcmp(a->bytes, b->bytes, TF_NODE_ID_LEN) == 0;
 }
 
 /* The transports of a connection. A slot is the writer end of one; slots are arrays indexed by this, so a third
- * transport is a new line here. The numbers are on the wire (PROTOCOL.md W5). */
+ * transport is a new line here.
+ * The numbers are on the wire (PROTOCOL.md W5). In a tf_routes, each is bit 1 << route. */
 typedef enum tf_route {
     TF_ROUTE_STREAM = 0,
     TF_ROUTE_DATAGRAM = 1,
@@ -123,12 +93,6 @@ static inline tf_route tf_route_kind(size_t id)
 {
     return (tf_route)(id % TF_ROUTE_COUNT);
 }
-
-/* A set of routes: bit 1 << route. */
-typedef uint8_t tf_routes;
-#define TF_ROUTES_STREAM ((tf_routes)(1u << TF_ROUTE_STREAM))
-#define TF_ROUTES_DATAGRAM ((tf_routes)(1u << TF_ROUTE_DATAGRAM))
-#define TF_ROUTES_BOTH ((tf_routes)(TF_ROUTES_STREAM | TF_ROUTES_DATAGRAM))
 
 /* "stream" or "datagram". */
 static inline const char *tf_route_name(tf_route route)

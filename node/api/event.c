@@ -6,8 +6,7 @@
 
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
-    X(channel) X(client_id) X(code) X(data) X(id) X(meta) X(method) X(name) X(route) X(sender) X(state) X(text)        \
-        X(type)
+    X(channel) X(client_id) X(code) X(data) X(id) X(meta) X(method) X(name) X(route) X(sender) X(state) X(text) X(type)
 
 enum {
 #define TF_X(name) FIELD_##name,
@@ -59,7 +58,7 @@ static const char *type_name(int type)
     return (size_t)type < sizeof(names) / sizeof(names[0]) ? names[type] : NULL;
 }
 
-tf_event *tf_event_new(void)
+tf_event *tf_fields_new(void)
 {
     tf_event *event = calloc(1, sizeof(*event));
     if (event != NULL) {
@@ -78,7 +77,7 @@ static void free_copies(tf_event *event)
     }
 }
 
-void tf_event_free(tf_event *event)
+void tf_fields_free(tf_event *event)
 {
     if (event != NULL) {
         free_copies(event);
@@ -104,7 +103,7 @@ static tf_slice channel_of(const tf_node_event *event)
                                   : tf_slice_of(event->name.data, names_object ? 0 : event->name.len);
 }
 
-void tf_event_set(tf_event *event, const tf_node_event *from)
+void tf_fields_set(tf_event *event, const tf_node_event *from)
 {
     const int type = (int)from->type;
     tf_slice *bytes = event->bytes;
@@ -173,7 +172,7 @@ static const char *text_of(const tf_event *event, size_t field)
     return *copy;
 }
 
-tf_err tf_event_keep(tf_event *event)
+tf_err tf_fields_keep(tf_event *event)
 {
     tf_err err = TF_OK;
     for (size_t i = 0; i < FIELD_COUNT; i++) {

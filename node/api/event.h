@@ -5,12 +5,12 @@
 #include "node/twofold.h"
 
 /* Returns NULL without memory. A new event has no fields. */
-tf_event *tf_event_new(void);
-void tf_event_free(tf_event *event);
+tf_event *tf_fields_new(void);
+void tf_fields_free(tf_event *event);
 
 /* Shows a node's event, borrowing its bytes. */
-void tf_event_set(tf_event *event, const tf_node_event *from);
+void tf_fields_set(tf_event *event, const tf_node_event *from);
 /* Copies the borrowed bytes, so that the event stays readable while the node runs. */
-TF_MUST_CHECK tf_err tf_event_keep(tf_event *event);
+TF_MUST_CHECK tf_err tf_fields_keep(tf_event *event);
 
 #endif

@@ -51,7 +51,7 @@ static void stop_attachment(tf_node_attachment *base)
 static void free_attachment(tf_node_attachment *base)
 {
     attachment *state = (attachment *)base;
-    tf_event_free(state->event);
+    tf_fields_free(state->event);
     tf_log_free(state->log);
     tf_identity_free(state->identity);
     free(state);
@@ -60,7 +60,7 @@ static void free_attachment(tf_node_attachment *base)
 static attachment *new_attachment(void)
 {
     attachment *state = calloc(1, sizeof(*state));
-    if (state == NULL || (state->event = tf_event_new()) == NULL) {
+    if (state == NULL || (state->event = tf_fields_new()) == NULL) {
         free(state);
         return NULL;
     }
@@ -227,7 +227,7 @@ const tf_event *tf_node_pull(tf_node *node)
     if (state == NULL || !tf_node_next_event(node, &event)) {
         return NULL;
     }
-    tf_event_set(state->event, &event);
+    tf_fields_set(state->event, &event);
     return state->event;
 }
 

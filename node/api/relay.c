@@ -155,8 +155,8 @@ static tf_err keep_result(tf_relay *relay, const tf_node_event *event)
     tf_event *previous = relay->result; /* the arguments of this call may point into it */
     relay->result = relay->spare;
     relay->spare = previous;
-    tf_event_set(relay->result, event);
-    return tf_fail_if(tf_event_keep(relay->result));
+    tf_fields_set(relay->result, event);
+    return tf_fail_if(tf_fields_keep(relay->result));
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
@@ -166,9 +166,9 @@ static void free_relay(tf_relay *relay)
     tf_inbox_clear(&relay->inbox);
     tf_outbox_clear(&relay->outbox);
     tf_node_free(relay->node);
-    tf_event_free(relay->message);
-    tf_event_free(relay->result);
-    tf_event_free(relay->spare);
+    tf_fields_free(relay->message);
+    tf_fields_free(relay->result);
+    tf_fields_free(relay->spare);
     tf_wipe(&relay->uri, sizeof(relay->uri)); /* a proxy's password */
     free(relay);
 }
@@ -179,9 +179,9 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     char key[TF_PATH_MAX];
     tf_outbox_init(&relay->outbox);
     relay->is_stopped = true;
-    relay->message = tf_event_new();
-    relay->result = tf_event_new();
-    relay->spare = tf_event_new();
+    relay->message = tf_fields_new();
+    relay->result = tf_fields_new();
+    relay->spare = tf_fields_new();
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
     tf_err err = tf_fail_if(relay->message && relay->result && relay->spare ? TF_OK : TF_ERR_NOMEM);
     err = err != TF_OK ? err : tf_named_check(options, tables);
@@ -369,7 +369,7 @@ static tf_err await_message(tf_relay *relay)
         tf_err err = pull_until(relay, &event, has_refusal ? 0 : TF_NEVER);
         if (err == TF_OK &&
             (event.type == TF_EVENT_ACTIVITY || event.type == TF_EVENT_GAP || event.type == TF_EVENT_ENDED)) {
-            tf_event_set(relay->message, &event);
+            tf_fields_set(relay->message, &event);
             return TF_OK;
         }
         const bool is_idle = err == TF_ERR_TIMEOUT || (err == TF_OK && event.type == TF_EVENT_ROOM);
@@ -391,7 +391,7 @@ tf_err tf_relay_next(tf_relay *relay, const tf_event **message, int timeout_ms)
     tf_err err = relay->inbox.subs == NULL ? tf_fail(TF_ERR_USAGE, "there is no subscription") : TF_OK;
     err = err != TF_OK ? err : begin(relay, timeout_ms, true);
     err = err != TF_OK ? err : await_message(relay);
-    err = err != TF_OK ? err : tf_fail_if(tf_event_keep(relay->message));
+    err = err != TF_OK ? err : tf_fail_if(tf_fields_keep(relay->message));
     err = err != TF_OK ? err : tf_inbox_deliver(&relay->inbox, relay->message);
     if (err != TF_OK) {
         return err;

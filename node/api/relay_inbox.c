@@ -155,11 +155,11 @@ bool tf_inbox_take_refusal(tf_inbox *inbox, tf_event *out)
     for (subscription *sub = inbox->subs; inbox->refusals > 0 && sub != NULL; sub = sub->next) {
         for (const mark *m = sub->marks; m != NULL; m = m->next) {
             if (m->code[0] != '\0') {
-                tf_event_set(out, &(tf_node_event){.type = TF_EVENT_ENDED,
-                                                   .cookie = sub->cookie,
-                                                   .name = tf_slice_str(m->channel),
-                                                   .code = tf_slice_str(m->code),
-                                                   .text = tf_slice_str(m->text)});
+                tf_fields_set(out, &(tf_node_event){.type = TF_EVENT_ENDED,
+                                                    .cookie = sub->cookie,
+                                                    .name = tf_slice_str(m->channel),
+                                                    .code = tf_slice_str(m->code),
+                                                    .text = tf_slice_str(m->text)});
                 return true;
             }
         }

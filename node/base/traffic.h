@@ -2,7 +2,7 @@
 #ifndef TF_NODE_BASE_TRAFFIC_H
 #define TF_NODE_BASE_TRAFFIC_H
 
-#include "node/base/traffic_public.h"
+#include "proto/types.h"
 
 #define TF_TRAFFIC_RULES_MAX 1024u
 

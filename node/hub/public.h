@@ -1,4 +1,4 @@
-/* Public API: access rules and channel statistics. */
+/* Public API: channel statistics. */
 #ifndef TF_NODE_HUB_PUBLIC_H
 #define TF_NODE_HUB_PUBLIC_H
 
@@ -7,24 +7,6 @@
 
 #define TF_RIGHT_READ 1u  /* subscribe, read, info, gaps, forget one's own cursor */
 #define TF_RIGHT_WRITE 2u /* send, trim, close, create, delete, forget keys or another's cursor */
-
-/* A set of nodes: all of them, or the listed keys. */
-typedef struct tf_hub_access {
-    bool any;
-    const tf_node_id *keys;
-    size_t count;
-} tf_hub_access;
-
-typedef struct tf_hub_rule {
-    tf_slice pattern; /* matches channel and object names: * is any text, ? is one character */
-    tf_hub_access read;
-    tf_hub_access write;
-} tf_hub_rule;
-
-typedef struct tf_home_rule {
-    tf_slice pattern;
-    const tf_node_id *home; /* the node that numbers the matching channels; NULL or its own id: this node */
-} tf_home_rule;
 
 typedef struct tf_hub_stats {
     uint64_t conns;

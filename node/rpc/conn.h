@@ -6,7 +6,6 @@
 #ifndef TF_NODE_CONN_H
 #define TF_NODE_CONN_H
 
-#include "node/base/traffic_public.h"
 #include "paths/link.h"
 #include "proto/session.h"
 
