@@ -165,44 +165,34 @@ tf_library(tf_node
         mesh/pipe_set.c
         runtime/acceptor.c
         runtime/arguments.c
-        runtime/circuit_end.c
-        runtime/circuit_uplink.c
+        runtime/binding.c
         runtime/connection.c
-        runtime/connection_datagram.c
-        runtime/connection_leg.c
-        runtime/connection_tcp.c
         runtime/dialler.c
         runtime/dialler_datagram.c
-        runtime/dialler_host.c
-        runtime/dialler_uplinks.c
-        runtime/dialler_via.c
         runtime/direct.c
-        runtime/eviction.c
+        runtime/failover.c
+        runtime/grants.c
+        runtime/host.c
         runtime/keyring.c
+        runtime/leg.c
         runtime/local.c
         runtime/local_port.c
         runtime/local_queue.c
-        runtime/network.c
+        runtime/loop.c
         runtime/node.c
-        runtime/node_clock.c
         runtime/node_dials.c
         runtime/node_mesh.c
-        runtime/node_mirror.c
         runtime/node_objects.c
         runtime/node_pipes.c
         runtime/node_policy.c
-        runtime/node_poll.c
-        runtime/node_refs.c
         runtime/node_rejection.c
-        runtime/node_rights.c
-        runtime/node_store.c
         runtime/peer.c
-        runtime/peer_failover.c
-        runtime/peer_session.c
-        runtime/peer_stats.c
-        runtime/peer_wait.c
         runtime/remote.c
         runtime/sockets.c
+        runtime/stats.c
+        runtime/storage.c
+        runtime/vias.c
+        runtime/watch.c
         api/error.c
         api/event.c
         api/named.c

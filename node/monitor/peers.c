@@ -4,7 +4,10 @@
 #include <stdlib.h>
 
 #include "node/monitor/channels.h"
-#include "node/runtime/peer_internal.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/inspect.h"
+#include "node/runtime/peer.h"
+#include "node/sys/edge_mem.h"
 
 #define START_GRACE (3 * TF_SECOND) /* for the second route of a new session to come up */
 #define CONFLICT_SHOWN (3600 * TF_SECOND)
@@ -42,7 +45,7 @@ static tf_account *account_of(tf_monitor *m, const tf_node_id *id)
     return found != NULL ? found : &m->other;
 }
 
-static session *session_of(tf_monitor *m, const tf_connection *c, tf_time now)
+static session *session_of(tf_monitor *m, const tf_connection_view *c, tf_time now)
 {
     uint64_t found = 0;
     if (tf_map_get(&m->sessions, c->session, &found)) {
@@ -62,23 +65,23 @@ static session *session_of(tf_monitor *m, const tf_connection *c, tf_time now)
 }
 
 /* A dialler that binds each route to an uplink does not announce a fallback, but its addresses show it. */
-static bool wants_two_legs(session *s, const tf_connection *c, const tf_peer_stats *stats)
+static bool wants_two_legs(session *s, const tf_connection_view *c, const tf_peer_stats *stats)
 {
-    const tf_leg *leg = tf_leg_find(c, 0);
-    if (c->agreed.leg.multipath || c->agreed.dialler || c->relayed) {
-        return c->agreed.leg.multipath && c->agreed.leg.present;
+    const tf_leg_view *leg = &c->legs[0];
+    if (c->agreed->leg.multipath || c->agreed->dialler || c->relayed) {
+        return c->agreed->leg.multipath && c->agreed->leg.present;
     }
-    if (leg == NULL || leg->stream == NULL || stats->all_routes[TF_ROUTE_STREAM].stats.verdict != TF_VERDICT_UP ||
+    if (leg->stream_to == NULL || stats->all_routes[TF_ROUTE_STREAM].stats.verdict != TF_VERDICT_UP ||
         stats->all_routes[TF_ROUTE_DATAGRAM].stats.verdict != TF_VERDICT_UP) {
         return false;
     }
-    bool spread = !tf_address_same_host(tf_stream_remote(leg->stream), &leg->to);
+    bool spread = !tf_address_same_host(leg->stream_to, leg->datagram_to);
     s->was_spread = s->was_whole ? s->was_spread : spread;
     s->was_whole = true;
     return s->was_spread && !spread;
 }
 
-static void judge(session *s, const tf_connection *c, const tf_peer_stats *stats, tf_time now)
+static void judge(const tf_node *node, session *s, const tf_connection_view *c, const tf_peer_stats *stats, tf_time now)
 {
     static const char *const events[] = {
         [TF_HEALTH_DEGRADED] = "peer_degraded", [TF_HEALTH_DOWN] = "peer_down", [TF_HEALTH_UP] = "peer_recovered"};
@@ -88,10 +91,8 @@ static void judge(session *s, const tf_connection *c, const tf_peer_stats *stats
         health.reason = "";
     } else {
         if (health.state != s->health.state) {
-            tf_log_peer who = tf_connection_log_peer(c);
             tf_log_field reason = tf_log_str("reason", health.reason);
-            tf_log_write(c->node->config.log, TF_LOG_INFO, events[health.state], &who, &reason,
-                         health.state != TF_HEALTH_UP);
+            tf_node_log(node, &c->peer_id, TF_LOG_INFO, events[health.state], &reason, health.state != TF_HEALTH_UP);
             s->since = s->grace_until != 0 ? s->grace_until : now;
         }
         s->grace_until = 0;
@@ -117,9 +118,9 @@ static void count_routes(session *s, const tf_peer_stats *stats, tf_account *acc
     }
 }
 
-static void count_metered(session *s, const tf_connection *c, tf_account *account)
+static void count_metered(session *s, const tf_connection_view *c, tf_account *account)
 {
-    tf_link_capacity capacity = tf_link_get_capacity(c->link);
+    tf_link_capacity capacity = tf_link_get_capacity(tf_conn_link(c->conn));
     account->metered_sent += capacity.metered_sent - s->metered_sent;
     account->metered_received += capacity.metered_received - s->metered_received;
     s->metered_sent = capacity.metered_sent;
@@ -127,7 +128,7 @@ static void count_metered(session *s, const tf_connection *c, tf_account *accoun
 }
 
 /* Brings a session and the totals of its account up to date. NULL: out of memory. */
-static session *update(tf_monitor *m, const tf_connection *c, tf_account *account, tf_peer_stats *stats)
+static session *update(tf_monitor *m, const tf_connection_view *c, tf_account *account, tf_peer_stats *stats)
 {
     tf_time now = tf_edge_now();
     session *s = session_of(m, c, now);
@@ -135,15 +136,15 @@ static session *update(tf_monitor *m, const tf_connection *c, tf_account *accoun
         return NULL;
     }
     *stats = (tf_peer_stats){0};
-    tf_connection_add_stats(c, false, stats);
+    tf_connection_add_stats(c->connection, false, stats);
     count_routes(s, stats, account);
     count_metered(s, c, account);
     account->conflict_at = tf_time_max(account->conflict_at, c->contested_at);
-    m->dropped += tf_link_flow_dropped(c->link) - s->dropped;
-    s->dropped = tf_link_flow_dropped(c->link);
+    m->dropped += tf_link_flow_dropped(tf_conn_link(c->conn)) - s->dropped;
+    s->dropped = tf_link_flow_dropped(tf_conn_link(c->conn));
     bool was_degraded = s->health.state == TF_HEALTH_DEGRADED;
     if (!c->failed) {
-        judge(s, c, stats, now);
+        judge(m->node, s, c, stats, now);
     }
     if (was_degraded || s->health.state == TF_HEALTH_DEGRADED) {
         account->degraded_time += now - (was_degraded ? s->seen_at : s->since);
@@ -152,13 +153,15 @@ static session *update(tf_monitor *m, const tf_connection *c, tf_account *accoun
     return s;
 }
 
-static void observe(void *observer, const tf_connection *c, tf_change change)
+static void observe(void *observer, const tf_connection *connection, tf_change change)
 {
     if (change != TF_CHANGE_ROUTE && change != TF_CHANGE_ENDED) {
         return;
     }
     tf_monitor *m = observer;
     tf_peer_stats stats;
+    const tf_connection_view view = tf_connection_inspect(connection);
+    const tf_connection_view *c = &view;
     tf_account *account = account_of(m, &c->peer_id);
     session *s = update(m, c, account, &stats);
     if (s == NULL || change != TF_CHANGE_ENDED) {
@@ -177,9 +180,8 @@ tf_monitor *tf_monitor_new(tf_node *node)
     tf_monitor *m = malloc(sizeof(*m));
     if (m != NULL) {
         *m = (tf_monitor){.node = node, .other = {.label = TF_MONITOR_OTHER}};
-        tf_map_init(&m->sessions, node->mem, tf_rand_u64(node->rand));
-        node->observe = observe;
-        node->observer = m;
+        tf_map_init(&m->sessions, tf_node_inspect(node).mem, tf_rand_u64(tf_edge_rand()));
+        tf_node_observe(node, observe, m);
     }
     return m;
 }
@@ -191,7 +193,7 @@ void tf_monitor_free(tf_monitor *m)
     if (m == NULL) {
         return;
     }
-    m->node->observe = NULL;
+    tf_node_observe(m->node, NULL, NULL);
     for (size_t at = 0; tf_map_next(&m->sessions, &at, &key, &value);) {
         tf_free(m->sessions.mem, (session *)(uintptr_t)value, sizeof(session));
     }
@@ -202,15 +204,17 @@ void tf_monitor_free(tf_monitor *m)
 
 tf_err tf_monitor_configure(tf_monitor *m)
 {
-    tf_account *accounts = calloc(m->node->grant_count + 1, sizeof(*accounts));
+    size_t count = 0;
+    const tf_grant *grants = tf_grants_list(m->node, &count);
+    tf_account *accounts = calloc(count + 1, sizeof(*accounts));
     if (accounts == NULL) {
         for (size_t i = 0; i < m->count; i++) { /* dialled peers may have been freed */
             m->accounts[i].dialled = tf_peer_find(m->node, &m->accounts[i].id);
         }
         return TF_ERR_NOMEM;
     }
-    for (size_t i = 0; i < m->node->grant_count; i++) {
-        const tf_grant *grant = &m->node->grants[i];
+    for (size_t i = 0; i < count; i++) {
+        const tf_grant *grant = &grants[i];
         const tf_account *old = account_of(m, &grant->id);
         accounts[i] = old != &m->other ? *old : (tf_account){.id = grant->id, .ended_at = tf_edge_now()};
         accounts[i].dialled = tf_peer_find(m->node, &grant->id);
@@ -222,7 +226,7 @@ tf_err tf_monitor_configure(tf_monitor *m)
     }
     free(m->accounts);
     m->accounts = accounts;
-    m->count = m->node->grant_count;
+    m->count = count;
     return TF_OK;
 }
 
@@ -303,14 +307,18 @@ static void add_account(tf_survey *survey, size_t index, const tf_account *accou
 
 tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
 {
+    tf_node_stats node;
+    tf_node_get_stats(m->node, &node);
     *out = (tf_survey){.accounts = calloc(m->count + 1, sizeof(tf_account)),
                        .account_count = m->count + 1,
-                       .rows = calloc(m->count + m->node->connection_count + 1, sizeof(tf_peer_row))};
+                       .rows = calloc(m->count + node.sessions_now + 1, sizeof(tf_peer_row))};
     if (out->accounts == NULL || out->rows == NULL) {
         return TF_ERR_NOMEM;
     }
     note_returned_homes(m);
-    for (const tf_connection *c = m->node->connections; c != NULL; c = c->next) {
+    for (const tf_connection *at = NULL; (at = tf_connection_next(m->node, at)) != NULL;) {
+        const tf_connection_view view = tf_connection_inspect(at);
+        const tf_connection_view *c = &view;
         tf_peer_stats stats;
         tf_account *account = account_of(m, &c->peer_id);
         size_t index = account == &m->other ? m->count : (size_t)(account - m->accounts);
@@ -318,7 +326,7 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
         if (s == NULL) {
             return TF_ERR_NOMEM;
         }
-        tf_traffic_stats traffic = tf_connection_traffic(c);
+        tf_traffic_stats traffic = tf_connection_traffic(at);
         add_gauges(&out->accounts[index].now, &s->health, &stats);
         add_traffic(&out->accounts[index].now, &traffic);
         out->accounts[index].now.down |= index < m->count && s->health.state == TF_HEALTH_DOWN;
@@ -328,7 +336,7 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
     for (size_t i = 0; i <= m->count; i++) {
         add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);
     }
-    out->datagrams_dropped = m->dropped + tf_pipes_dropped(m->node->pipes.core);
+    out->datagrams_dropped = m->dropped + tf_pipes_dropped(tf_node_inspect(m->node).pipes);
     return TF_OK;
 }
 
@@ -346,5 +354,5 @@ const char *tf_monitor_describe(const tf_monitor *m, const tf_peer_row *row, tf_
         return "";
     }
     tf_connection_add_stats(c, true, out);
-    return c->agreed.peer_software;
+    return tf_connection_inspect(c).agreed->peer_software;
 }

@@ -2,7 +2,7 @@
 
 #include <sys/statvfs.h>
 
-#include "node/runtime/peer_internal.h"
+#include "node/runtime/inspect.h"
 
 static uint64_t free_bytes(const char *directory, const tf_store_stats *store)
 {
@@ -15,26 +15,26 @@ static uint64_t free_bytes(const char *directory, const tf_store_stats *store)
 
 void tf_monitor_summarize(const tf_node *node, tf_summary *out)
 {
-    const char *directory = node->config.store.directory;
-    *out = (tf_summary){.id = *tf_identity_node_id(node->config.identity),
-                        .circuits = tf_circuits_get_stats(node->mesh.circuits),
-                        .damaged_ranges = node->store_damage,
-                        .store_kind = directory != NULL ? "disk" : "memory",
-                        .accept_paused = node->full,
-                        .draining = node->draining,
-                        .reachable = tf_node_inspect(node).reachable};
+    const tf_node_view view = tf_node_inspect(node);
+    *out = (tf_summary){.id = view.id,
+                        .circuits = tf_circuits_get_stats(view.circuits),
+                        .damaged_ranges = view.damaged_ranges,
+                        .store_kind = view.directory != NULL ? "disk" : "memory",
+                        .accept_paused = view.accept_paused,
+                        .draining = view.draining,
+                        .reachable = view.reachable};
     tf_node_get_stats(node, &out->node);
     tf_node_get_hub_stats(node, &out->hub);
     tf_node_get_store_stats(node, &out->store);
     for (size_t i = 0; i < TF_REFUSAL_COUNT; i++) {
         out->refused += out->hub.refused[i];
     }
-    out->is_shared = node->store.table->sharing != NULL;
+    out->is_shared = view.store->table->sharing != NULL;
     out->store_kind = out->is_shared ? "postgres" : out->store_kind;
     out->store_problem = out->store.state == TF_STORE_FULL
                              ? "the store is full"
                              : "the store cannot be written, or one of its files cannot be read";
-    out->store_problem = out->is_shared ? node->store.table->sharing->problem(node->store.ctx) : out->store_problem;
-    out->free_bytes = free_bytes(directory, &out->store);
+    out->store_problem = out->is_shared ? view.store->table->sharing->problem(view.store->ctx) : out->store_problem;
+    out->free_bytes = free_bytes(view.directory, &out->store);
     out->ready = out->reachable && !out->draining && out->store.state == TF_STORE_WRITABLE;
 }

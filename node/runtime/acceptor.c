@@ -1,23 +1,44 @@
-/* Streams that were accepted and have no session yet, and those that only have their last bytes to send. Bounded in number
- * and in time; the TLS rules have already turned away every key that is not let in (P8).
- *
- * While as many handshakes are going on as may, nobody is accepted: whoever comes waits in the system's queue and is served
- * as soon as there is time for it. So that those who only want to fill the places cannot keep them for long, a handshake
- * that takes longer than TF_HANDSHAKE_PRESSED makes room then, unless it is this node that is slow. */
-#include <netinet/tcp.h>
+/* While the limit of handshakes is reached, new clients wait in the system's queue. So that idle clients cannot keep the
+ * places, a handshake that takes longer than TF_HANDSHAKE_PRESSED is then ended, unless this node is the slow one. */
+#include "node/runtime/acceptor.h"
 
-#include "node/runtime/node_internal.h"
+#include <errno.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+
+#include "node/runtime/connection.h"
+#include "node/runtime/peer_internal.h"
+#include "node/runtime/sockets.h"
+#include "paths/listener.h"
 #include "proto/frame.h"
 
 #define PLACE_PROBE (1 * TF_SECOND) /* how long the holder of an exclusive place may take to answer */
 
+/* TCP and UDP on one address. */
+typedef struct tf_listen {
+    struct tf_listen *next;
+    tf_listener *listener;
+    tf_datagram *socket;
+    tf_address address;
+} tf_listen;
+
+typedef struct tf_acceptor {
+    tf_listen *listens;
+    tf_list handshakes; /* tf_pending, the oldest first */
+    size_t handshake_count;
+    bool full;
+    tf_timer relief; /* while full: ends the handshakes that take too long */
+    tf_list lingers; /* tf_pending, the oldest first */
+    size_t linger_count;
+} tf_acceptor;
+
 typedef struct tf_pending {
-    tf_list_node in_list; /* node->handshakes or node->lingers */
+    tf_list_node in_list; /* handshakes or lingers */
     tf_node *node;
     tf_stream *stream;
     const tf_peer *via;
     uint64_t circuit;
-    struct event *timer;
+    tf_timer timer;
     bool lingers; /* nothing is read any more */
     tf_time accepted_at;
     uint64_t turn; /* of the loop, at that time */
@@ -36,10 +57,15 @@ static tf_pending *first_of(const tf_list *list)
     return first == NULL ? NULL : TF_CONTAINER(first, tf_pending, in_list);
 }
 
-static void pause_listeners(tf_node *node, bool pause)
+bool tf_acceptor_is_full(const tf_node *node)
 {
-    for (tf_listen *listen = node->listens; listen != NULL; listen = listen->next) {
-        tf_listener_pause(listen->listener, pause);
+    return node->acceptor->full;
+}
+
+void tf_acceptor_review(const tf_node *node)
+{
+    for (tf_listen *listen = node->acceptor->listens; listen != NULL; listen = listen->next) {
+        tf_listener_pause(listen->listener, node->acceptor->full || node->draining);
     }
 }
 
@@ -48,14 +74,14 @@ static void begin_handshake(tf_pending *p)
     tf_node *node = p->node;
     p->accepted_at = tf_edge_now();
     p->turn = node->turns;
-    tf_list_append(&node->handshakes, &p->in_list);
-    node->handshake_count++;
-    if (node->handshake_count >= node->limits.handshakes && !node->full) {
-        node->full = true;
-        pause_listeners(node, true);
-        tf_node_arm(node->relief, p->accepted_at);
+    tf_list_append(&node->acceptor->handshakes, &p->in_list);
+    node->acceptor->handshake_count++;
+    if (node->acceptor->handshake_count >= node->limits.handshakes && !node->acceptor->full) {
+        node->acceptor->full = true;
+        tf_acceptor_review(node);
+        tf_timer_set(&node->acceptor->relief, p->accepted_at);
         TF_LOG(node->config.log, TF_LOG_WARN, "handshakes_full", NULL,
-               tf_log_uint("handshakes", node->handshake_count));
+               tf_log_uint("handshakes", node->acceptor->handshake_count));
     }
 }
 
@@ -65,11 +91,11 @@ static void end_handshake(tf_pending *p)
     tf_node *node = p->node;
     size_t limit = node->limits.handshakes;
     tf_list_remove(&p->in_list);
-    node->handshake_count--;
-    if (node->full && node->handshake_count < limit - limit / 8) {
-        node->full = false;
-        tf_os->event_del(node->relief);
-        pause_listeners(node, node->draining);
+    node->acceptor->handshake_count--;
+    if (node->acceptor->full && node->acceptor->handshake_count < limit - limit / 8) {
+        node->acceptor->full = false;
+        tf_timer_stop(&node->acceptor->relief);
+        tf_acceptor_review(node);
     }
 }
 
@@ -78,11 +104,11 @@ static void pending_free(tf_pending *p)
     tf_node *node = p->node;
     if (p->lingers) {
         tf_list_remove(&p->in_list);
-        node->linger_count--;
+        node->acceptor->linger_count--;
     } else {
         end_handshake(p);
     }
-    tf_event_free(p->timer);
+    tf_timer_stop(&p->timer);
     tf_stream_free(p->stream);
     tf_free(node->mem, p, sizeof(*p));
 }
@@ -97,42 +123,47 @@ static void too_slow(tf_pending *p, const char *text)
 }
 
 /* The oldest make room, as many as it takes. */
-static void on_relief(evutil_socket_t fd, short what, void *ctx)
+static void on_relief(void *ctx)
 {
-    (void)fd;
-    (void)what;
     tf_node *node = ctx;
     tf_time now = tf_edge_now();
-    tf_pending *p = first_of(&node->handshakes);
-    while (node->full && p != NULL && now >= tf_time_add(p->accepted_at, TF_HANDSHAKE_PRESSED) &&
+    tf_pending *p = first_of(&node->acceptor->handshakes);
+    while (node->acceptor->full && p != NULL && now >= tf_time_add(p->accepted_at, TF_HANDSHAKE_PRESSED) &&
            node->turns - p->turn >= TF_HANDSHAKE_TURNS) {
         too_slow(p, "other connections are waiting");
-        p = first_of(&node->handshakes);
+        p = first_of(&node->acceptor->handshakes);
     }
-    if (node->full) {
-        tf_node_arm(node->relief, tf_time_add(now, TF_HANDSHAKE_PRESSED / TF_HANDSHAKE_TURNS)); /* a turn by itself */
+    if (node->acceptor->full) {
+        tf_timer_set(&node->acceptor->relief,
+                     tf_time_add(now, TF_HANDSHAKE_PRESSED / TF_HANDSHAKE_TURNS)); /* a turn by itself */
     }
 }
 
 tf_err tf_acceptor_init(tf_node *node)
 {
-    node->relief = event_new(node->base, -1, 0, on_relief, node);
-    return node->relief == NULL ? TF_ERR_NOMEM : TF_OK;
+    node->acceptor = tf_alloc(node->mem, sizeof(*node->acceptor));
+    if (node->acceptor == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_list_init(&node->acceptor->handshakes);
+    tf_list_init(&node->acceptor->lingers);
+    tf_timer_init(&node->acceptor->relief, node, on_relief, node);
+    return TF_OK;
 }
 
-void tf_acceptor_free_all(tf_node *node)
+void tf_acceptor_drop_all(tf_node *node)
 {
-    for (tf_pending *p = NULL; (p = first_of(&node->handshakes)) != NULL;) {
+    for (tf_pending *p = NULL; (p = first_of(&node->acceptor->handshakes)) != NULL;) {
         pending_free(p);
     }
-    for (tf_pending *p = NULL; (p = first_of(&node->lingers)) != NULL;) {
+    for (tf_pending *p = NULL; (p = first_of(&node->acceptor->lingers)) != NULL;) {
         pending_free(p);
     }
 }
 
 void tf_acceptor_drop_via(tf_node *node, const tf_peer *via)
 {
-    for (tf_list_node *at = node->handshakes.head.next; at != &node->handshakes.head;) {
+    for (tf_list_node *at = node->acceptor->handshakes.head.next; at != &node->acceptor->handshakes.head;) {
         tf_pending *p = TF_CONTAINER(at, tf_pending, in_list);
         at = at->next;
         if (p->via == via) {
@@ -158,46 +189,42 @@ static void lingering_ended(void *ctx, tf_stream *stream, const tf_stream_end *e
 
 static const tf_stream_ops lingering_ops = {.readable = lingering_readable, .ended = lingering_ended};
 
-static void linger(tf_pending *p, tf_slice last)
-{
-    tf_node *node = p->node;
-    tf_pending *oldest = node->linger_count >= TF_LINGERS_MAX ? first_of(&node->lingers) : NULL;
-    if (oldest != NULL) {
-        pending_free(oldest);
-    }
-    p->lingers = true;
-    tf_list_append(&node->lingers, &p->in_list);
-    node->linger_count++;
-    tf_stream_set_owner(p->stream, &lingering_ops, p);
-    tf_stream_close(p->stream, last);
-}
-
-void tf_pending_linger(tf_node *node, tf_stream **stream, tf_slice last)
+void tf_acceptor_linger(tf_node *node, tf_stream **stream, tf_slice last)
 {
     tf_pending *p = tf_stream_is_open(*stream) ? tf_alloc(node->mem, sizeof(*p)) : NULL;
     if (p == NULL) {
         tf_stream_free(*stream);
     } else {
-        *p = (tf_pending){.node = node, .stream = *stream};
-        linger(p, last);
+        if (node->acceptor->linger_count >= TF_LINGERS_MAX) {
+            pending_free(first_of(&node->acceptor->lingers));
+        }
+        *p = (tf_pending){.node = node, .stream = *stream, .lingers = true};
+        tf_list_append(&node->acceptor->lingers, &p->in_list);
+        node->acceptor->linger_count++;
+        tf_stream_set_owner(p->stream, &lingering_ops, p);
+        tf_stream_close(p->stream, last);
     }
     *stream = NULL;
 }
 
-/* who: whose lines of the log this is one of; NULL: of all who are refused for that. */
-static void refuse_as(tf_pending *p, tf_close_code code, const char *reason, const tf_log_peer *who)
+void tf_acceptor_dismiss(tf_node *node, tf_stream **stream, tf_close_code code, const char *reason)
 {
     uint8_t buf[TF_CLOSE_REASON_MAX + 32];
     tf_writer w;
     tf_frame frame = {.type = TF_FRAME_CLOSE, .u.close = {(uint64_t)code, tf_slice_str(reason)}};
     tf_wr_init(&w, buf, sizeof(buf));
     TF_ASSERT(tf_frame_write(&w, &frame));
-    TF_LOG(p->node->config.log, TF_LOG_INFO, "hello_refused", who,
-           tf_log_str("code", tf_close_text((uint64_t)code)), tf_log_str("reason", reason));
+    tf_acceptor_linger(node, stream, tf_slice_of(buf, tf_wr_len(&w)));
+}
+
+/* who: NULL if all such refusals share one rate limit in the log. */
+static void refuse_as(tf_pending *p, tf_close_code code, const char *reason, const tf_log_peer *who)
+{
+    TF_LOG(p->node->config.log, TF_LOG_INFO, "hello_refused", who, tf_log_str("code", tf_close_text((uint64_t)code)),
+           tf_log_str("reason", reason));
     p->node->stats.handshakes_failed++;
-    tf_os->event_del(p->timer);
-    end_handshake(p);
-    linger(p, tf_slice_of(buf, tf_wr_len(&w)));
+    tf_acceptor_dismiss(p->node, &p->stream, code, reason);
+    pending_free(p);
 }
 
 static void refuse(tf_pending *p, tf_close_code code, const char *reason)
@@ -228,8 +255,8 @@ static void ask_holder(tf_pending *p, tf_connection *holder, const tf_hello *hel
     p->holder = holder->session;
     p->asked_at = tf_edge_now();
     tf_link_probe(holder->link, p->asked_at);
-    tf_hub_touch(p->node->rpc, holder->conn);
-    tf_node_arm(p->timer, tf_time_add(p->asked_at, PLACE_PROBE));
+    tf_connection_touch(holder);
+    tf_timer_set(&p->timer, tf_time_add(p->asked_at, PLACE_PROBE));
 }
 
 static tf_negotiate_session session_state(tf_node *node, const tf_connection *c, unsigned leg_id)
@@ -252,22 +279,21 @@ static tf_connection *resumable(const tf_node *node, const tf_node_id *id, const
     return same ? c : NULL;
 }
 
+static tf_connection *session_of_instance(const tf_node *node, const tf_node_id *id, uint64_t instance)
+{
+    tf_connection *c = tf_connection_next_of(node, id, NULL);
+    while (c != NULL && c->agreed.peer_instance != instance) {
+        c = tf_connection_next_of(node, id, c);
+    }
+    return c;
+}
+
 static bool write_welcome(tf_pending *p, const tf_welcome *welcome)
 {
-    uint8_t payload[4096];
-    uint8_t buf[sizeof(payload) + TF_FRAME_HEADER];
+    uint8_t payload[TF_GREETING_MAX];
     size_t len = 0;
-    tf_writer w;
-    if (tf_welcome_encode(welcome, payload, sizeof(payload), &len) != TF_OK) {
-        return false;
-    }
-    tf_frame frame = {.type = TF_FRAME_WELCOME, .u.payload = tf_slice_of(payload, len)};
-    tf_wr_init(&w, buf, sizeof(buf));
-    if (!tf_frame_write(&w, &frame) || tf_stream_room(p->stream) < tf_wr_len(&w)) {
-        return false;
-    }
-    tf_stream_write(p->stream, tf_slice_of(buf, tf_wr_len(&w)));
-    return true;
+    return tf_welcome_encode(welcome, payload, sizeof(payload), &len) == TF_OK &&
+           tf_leg_write_frame(p->stream, TF_FRAME_WELCOME, tf_slice_of(payload, len));
 }
 
 static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *c, const tf_welcome *welcome,
@@ -279,15 +305,15 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         if (c != NULL) {
             tf_connection_close(c, TF_CLOSE_NORMAL, "a new session replaces this one");
         }
-        tf_connection_start start = {.peer_id = *id, .agreed = agreed};
-        start.standby = tf_node_standby(p->node, id, tf_negotiate_standby(agreed->features));
+        tf_routes standby = tf_node_standby(p->node, id, tf_negotiate_standby(agreed->features));
         c = NULL;
-        err = tf_eviction_make_room(p->node, NULL) ? tf_connection_new(&c, p->node, &start) : TF_ERR_LIMIT_ITEMS;
+        err = tf_connections_make_room(p->node, NULL) ? tf_connection_new(&c, p->node, id, standby, agreed)
+                                                      : TF_ERR_LIMIT_ITEMS;
         if (err == TF_OK) {
             tf_peer_accepted(c);
         }
     }
-    err = err != TF_OK ? err : tf_leg_open(&leg, c, agreed, p->via);
+    err = err != TF_OK ? err : tf_connection_open_leg(c, agreed, p->via, p->circuit, &leg);
     if (err != TF_OK || !write_welcome(p, welcome)) {
         if (err == TF_ERR_LIMIT_ITEMS) {
             refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections; see [limits] peers", NULL);
@@ -299,13 +325,12 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         return;
     }
-    leg->circuit = p->circuit;
     tf_link_expect_rtt(leg->link, tf_edge_now() - p->accepted_at);
     tf_stream *stream = p->stream;
     p->stream = NULL;
     tf_node *node = p->node;
     pending_free(p);
-    if (tf_leg_adopt(leg, &stream, agreed) != TF_OK) {
+    if (tf_connection_adopt(leg, &stream, agreed) != TF_OK) {
         node->stats.handshakes_failed++;
     }
 }
@@ -330,16 +355,16 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         return;
     }
     tf_connection *c = resumable(node, id, theirs);
-    tf_connection *before = c != NULL ? c : tf_connection_find(node, id, &theirs->offer.instance);
+    tf_connection *before = c != NULL ? c : session_of_instance(node, id, theirs->offer.instance);
     if (c == NULL && tf_peer_keeps_own_dial(node, id, before, &theirs->offer, p->via != NULL)) {
         refuse(p, TF_CLOSE_KEY_IN_USE, "this node has dialled you already");
         return;
     }
-    if (before == NULL && !tf_eviction_make_room(node, id)) {
+    if (before == NULL && !tf_connections_make_room(node, id)) {
         refuse(p, TF_CLOSE_TOO_MANY, "too many instances of this identity; see [limits] instances");
         return;
     }
-    tf_node_hello(node, id, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
+    tf_connection_hello(node, id, &ours, TF_ROUTES_BOTH, TF_ROUTES_BOTH);
     ours.offer.features |= TF_FEATURE_DIRECT | tf_negotiate_standby_features(TF_ROUTES_BOTH);
     ours.offer.leg.present = true;
     const tf_connection *accepted = before != NULL && !before->agreed.dialler ? before : NULL;
@@ -364,10 +389,9 @@ static void place_decided(tf_pending *p)
     tf_connection *holder = tf_connection_by_session(p->node, p->holder);
     p->waits = false;
     if (holder != NULL && tf_link_heard(holder->link) >= p->asked_at) {
-        tf_log_peer who = tf_connection_log_peer(holder);
-        TF_LOG(p->node->config.log, TF_LOG_WARN, "key_conflict", &who,
-               tf_log_str("reason", "two running nodes use this key; the second was refused"));
-        holder->contested_at = tf_edge_now();
+        TF_LOG_SESSION(holder, TF_LOG_WARN, "key_conflict",
+                       tf_log_str("reason", "two running nodes use this key; the second was refused"));
+        tf_connection_contest(holder);
         refuse(p, TF_CLOSE_KEY_IN_USE, "another instance of this identity is connected");
         return;
     }
@@ -442,10 +466,8 @@ static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
 
 static const tf_stream_ops pending_ops = {.opened = on_opened, .readable = on_readable, .ended = on_ended};
 
-static void on_timer(evutil_socket_t fd, short what, void *ctx)
+static void on_timer(void *ctx)
 {
-    (void)fd;
-    (void)what;
     tf_pending *p = ctx;
     if (p->waits) {
         place_decided(p);
@@ -465,7 +487,6 @@ static bool has_gone(int fd)
 
 void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit)
 {
-    tf_stream_env env = {.base = node->base, .tls = node->server_ctx, .mem = node->mem, .buffers = &node->buffers};
     node->stats.accepted++;
     tf_pending *p = has_gone(fd) ? NULL : tf_alloc(node->mem, sizeof(*p));
     if (p == NULL) {
@@ -475,17 +496,122 @@ void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t ci
     }
     *p = (tf_pending){.node = node, .via = via, .circuit = circuit};
     begin_handshake(p);
-    p->timer = event_new(node->base, -1, 0, on_timer, p);
-    tf_err err = p->timer == NULL ? TF_ERR_NOMEM : TF_OK;
-    if (err != TF_OK) {
-        (void)tf_os->close(fd);
-    } else {
-        err = tf_stream_accept(&p->stream, &env, fd, TF_HANDSHAKE_LIMIT, &pending_ops, p);
-    }
-    if (err != TF_OK) {
+    tf_timer_init(&p->timer, node, on_timer, p);
+    if (tf_stream_accept(&p->stream, &node->server, fd, TF_HANDSHAKE_LIMIT, &pending_ops, p) != TF_OK) {
         node->stats.handshakes_failed++;
         pending_free(p);
         return;
     }
-    tf_node_arm(p->timer, tf_time_add(tf_edge_now(), TF_HANDSHAKE_LIMIT));
+    tf_timer_set(&p->timer, tf_time_add(tf_edge_now(), TF_HANDSHAKE_LIMIT));
+}
+
+/* -- listeners ----------------------------------------------------------------------------------------------------- */
+
+static void on_accepted(void *ctx, int fd, const tf_address *peer)
+{
+    (void)peer;
+    tf_acceptor_accepted(ctx, fd, NULL, 0);
+}
+
+static void on_turned_away(void *ctx)
+{
+    const tf_node *node = ctx;
+    tf_log_event(node->config.log, TF_LOG_WARN, "descriptors_used_up", NULL);
+}
+
+static tf_err open_listen(tf_node *node, tf_listen *listen, const tf_address *address, int *failure)
+{
+    int tcp = -1;
+    int udp = -1;
+    *failure = tf_listen_pair(address, &tcp, &udp, &listen->address);
+    if (*failure != 0) {
+        return TF_ERR_IO;
+    }
+    tf_listener_config config = {
+        .base = node->base, .mem = node->mem, .accepted = on_accepted, .turned_away = on_turned_away, .ctx = node};
+    tf_err err = tf_listener_new(&listen->listener, tcp, &config);
+    tf_err datagram_err = tf_sockets_open(node, udp, &listen->socket);
+    return err != TF_OK ? err : datagram_err;
+}
+
+static void listen_free(tf_node *node, tf_listen *listen)
+{
+    tf_listener_free(listen->listener);
+    tf_sockets_release(node, listen->socket);
+    tf_free(node->mem, listen, sizeof(*listen));
+}
+
+static void listen_failed(tf_err err, int failure, const char *address, char *why, size_t cap)
+{
+    if (failure == EADDRINUSE) {
+        (void)snprintf(why, cap, "cannot listen on %s: the port is taken; use another, or 0 for any free port",
+                       address);
+    } else if (failure == EACCES) {
+        (void)snprintf(why, cap, "cannot listen on %s: ports below 1024 require privileges; choose a higher one",
+                       address);
+    } else if (failure == EADDRNOTAVAIL) {
+        (void)snprintf(why, cap, "cannot listen on %s: this machine has no such address", address);
+    } else {
+        (void)snprintf(why, cap, "cannot listen on %s: %s", address,
+                       failure != 0 ? strerror(failure) : tf_err_text(err));
+    }
+}
+
+tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
+{
+    tf_endpoint endpoint;
+    tf_address literal;
+    char text[TF_WHY_MAX];
+    cap = why == NULL ? 0 : cap;
+    if (node == NULL) {
+        (void)snprintf(why, cap, "node is required");
+        return TF_ERR_USAGE;
+    }
+    if (tf_endpoint_parse(&endpoint, tf_slice_str(address), true, text) != TF_OK) {
+        (void)snprintf(why, cap, "%s", text);
+        return TF_ERR_USAGE;
+    }
+    if (tf_endpoint_literal(&endpoint, &literal) != TF_OK) {
+        (void)snprintf(why, cap, "'%s' is a name; give the address, such as 0.0.0.0:7420 (IPv4) or [::]:7420 (IPv6)",
+                       endpoint.host);
+        return TF_ERR_USAGE;
+    }
+    tf_listen *listen = tf_alloc(node->mem, sizeof(*listen));
+    if (listen == NULL) {
+        (void)snprintf(why, cap, "out of memory");
+        return TF_ERR_NOMEM;
+    }
+    int failure = 0;
+    tf_err err = open_listen(node, listen, &literal, &failure);
+    if (err != TF_OK) {
+        listen_failed(err, failure, address, why, cap);
+        listen_free(node, listen);
+        return err;
+    }
+    tf_listen **last = &node->acceptor->listens;
+    while (*last != NULL) {
+        last = &(*last)->next;
+    }
+    *last = listen;
+    TF_LOG(node->config.log, TF_LOG_INFO, "listening", NULL, tf_log_address("address", &listen->address));
+    return TF_OK;
+}
+
+const tf_address *tf_acceptor_address(const tf_node *node)
+{
+    return node->acceptor->listens != NULL ? &node->acceptor->listens->address : NULL;
+}
+
+void tf_acceptor_free(tf_node *node)
+{
+    if (node->acceptor == NULL) {
+        return;
+    }
+    tf_acceptor_drop_all(node);
+    for (tf_listen *listen; (listen = node->acceptor->listens) != NULL;) {
+        node->acceptor->listens = listen->next;
+        listen_free(node, listen);
+    }
+    tf_timer_stop(&node->acceptor->relief);
+    tf_free(node->mem, node->acceptor, sizeof(*node->acceptor));
 }

@@ -1,22 +1,78 @@
-/* Sessions and their sockets: what the network brings goes to the link, what the link has to say goes out. */
+#include "node/runtime/connection.h"
+
 #include <stdio.h>
 
-#include "node/runtime/keyring.h"
-#include "node/runtime/node_internal.h"
+#include "node/runtime/peer_internal.h"
+#include "node/runtime/sockets.h"
 #include "paths/link_quality.h"
-#include "proto/frame.h"
+#include "proto/version.h"
 
 #define CONNECTIONS_GONE 256u /* fewer leave little behind */
 
-tf_log_peer tf_connection_log_peer(const tf_connection *c)
+typedef struct tf_connections {
+    tf_connection *first;
+    tf_map sessions;
+    tf_map keys; /* by the beginning of a peer's key, chained */
+    size_t count;
+    size_t most;   /* since memory was handed back, */
+    size_t gone;   /* and how many have ended */
+    tf_timer trim; /* hands memory back to the system after many have ended */
+    tf_observer *observe;
+    void *observer;
+} tf_connections;
+
+static void on_trim(void *ctx)
 {
-    return tf_node_log_peer(c->node, &c->peer_id);
+    tf_node *node = ctx;
+    tf_mem_cache_trim(node->mem_cache);
+    tf_edge_mem_trim();
+}
+
+void tf_node_observe(tf_node *node, tf_observer *observe, void *ctx)
+{
+    node->connections->observe = observe;
+    node->connections->observer = ctx;
+}
+
+tf_err tf_connections_init(tf_node *node)
+{
+    node->connections = tf_alloc(node->mem, sizeof(tf_connections));
+    if (node->connections == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_map_init(&node->connections->sessions, node->mem, tf_rand_u64(node->rand));
+    tf_map_init(&node->connections->keys, node->mem, tf_rand_u64(node->rand));
+    tf_timer_init(&node->connections->trim, node, on_trim, node);
+    return TF_OK;
+}
+
+void tf_connections_free(tf_node *node)
+{
+    if (node->connections != NULL) {
+        tf_map_clear(&node->connections->sessions);
+        tf_map_clear(&node->connections->keys);
+        tf_timer_stop(&node->connections->trim);
+        tf_free(node->mem, node->connections, sizeof(tf_connections));
+    }
+}
+
+size_t tf_connections_count(const tf_node *node)
+{
+    return node->connections->count;
 }
 
 tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session)
 {
     uint64_t found = 0;
-    return tf_map_get(&node->sessions, session, &found) ? (tf_connection *)(uintptr_t)found : NULL;
+    return tf_map_get(&node->connections->sessions, session, &found) ? (tf_connection *)(uintptr_t)found : NULL;
+}
+
+const tf_connection *tf_connections_scan(const tf_node *node, size_t *position)
+{
+    uint64_t session = 0;
+    uint64_t found = 0;
+    return tf_map_next(&node->connections->sessions, position, &session, &found) ? (tf_connection *)(uintptr_t)found
+                                                                                 : NULL;
 }
 
 /* -- by the peer's key --------------------------------------------------------------------------------------------- */
@@ -30,7 +86,7 @@ static uint64_t beginning_of(const tf_node_id *id)
 
 tf_connection *tf_connection_next_of(const tf_node *node, const tf_node_id *peer, const tf_connection *after)
 {
-    tf_chain *at = after == NULL ? tf_chain_first(&node->keys, beginning_of(peer)) : after->same_key.next;
+    tf_chain *at = after == NULL ? tf_chain_first(&node->connections->keys, beginning_of(peer)) : after->same_key.next;
     for (; at != NULL; at = at->next) {
         tf_connection *c = TF_CONTAINER(at, tf_connection, same_key);
         if (!c->failed && tf_node_id_eq(&c->peer_id, peer)) {
@@ -40,13 +96,29 @@ tf_connection *tf_connection_next_of(const tf_node *node, const tf_node_id *peer
     return NULL;
 }
 
-tf_connection *tf_connection_find(const tf_node *node, const tf_node_id *peer, const uint64_t *instance)
+void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data)
 {
-    tf_connection *c = tf_connection_next_of(node, peer, NULL);
-    while (c != NULL && instance != NULL && c->agreed.peer_instance != *instance) {
-        c = tf_connection_next_of(node, peer, c);
+    const tf_limits *limits = &node->limits;
+    tf_hello_init(hello);
+    tf_offer *offer = &hello->offer;
+    (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
+    offer->features = TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS | TF_FEATURE_BATCH |
+                      TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS;
+    offer->routes = routes;
+    offer->data = (tf_data_routes){data, data};
+    while (offer->datagram.connection_id == 0 || tf_sockets_find_leg(node, offer->datagram.connection_id) != NULL) {
+        offer->datagram.connection_id = tf_rand_u64(node->rand);
     }
-    return c;
+    offer->limits.max_in_flight = tf_hub_max_in_flight(node->hub);
+    offer->limits.max_message = limits->max_message;
+    offer->limits.window_bytes = limits->window_bytes;
+    offer->limits.window_segments = limits->window_segments;
+    offer->keepalive_ms = (uint32_t)(limits->keepalive / TF_MS);
+    offer->instance = node->instance;
+    offer->exclusive = node->config.exclusive;
+    const tf_peer *peer = tf_peer_find(node, to);
+    offer->join = peer != NULL && peer->options.join;
+    offer->features |= peer != NULL && tf_peer_is_meshed(peer) && !peer->uri.no_direct ? TF_FEATURE_DIRECT : 0u;
 }
 
 tf_negotiate_session tf_connection_state(const tf_connection *c, unsigned leg_id)
@@ -82,12 +154,13 @@ bool tf_connection_has_stream(const tf_connection *c)
 
 tf_connection *tf_connection_next(const tf_node *node, const tf_connection *after)
 {
-    return after == NULL ? node->connections : after->next;
+    return after == NULL ? node->connections->first : after->next;
 }
 
 tf_connection_view tf_connection_inspect(const tf_connection *c)
 {
-    tf_connection_view view = {.peer_id = c->peer_id,
+    tf_connection_view view = {.connection = c,
+                               .peer_id = c->peer_id,
                                .session = c->session,
                                .agreed = &c->agreed,
                                .conn = c->conn,
@@ -108,69 +181,52 @@ tf_connection_view tf_connection_inspect(const tf_connection *c)
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-static void unlink_connection(tf_connection *c)
-{
-    tf_node *node = c->node;
-    if (c->prev != NULL) {
-        c->prev->next = c->next;
-    } else if (node->connections == c) {
-        node->connections = c->next;
-    }
-    if (c->next != NULL) {
-        c->next->prev = c->prev;
-    }
-    tf_chain_remove(&node->keys, beginning_of(&c->peer_id), &c->same_key);
-    node->connection_count--;
-    node->connections_gone++;
-}
-
-/* After many have gone: what they took is not to be kept for others that may never come. Their streams go a little later. */
-static void give_back(tf_node *node)
-{
-    if (node->connections_gone >= CONNECTIONS_GONE && node->connection_count <= node->connections_most / 2) {
-        node->connections_gone = 0;
-        node->connections_most = node->connection_count;
-        tf_node_arm(node->trim, tf_time_add(tf_edge_now(), 2 * TF_STREAM_LINGER));
-    }
-}
-
 static void connection_free(tf_connection *c)
 {
     tf_node *node = c->node;
-    (void)tf_map_remove(&node->sessions, c->session);
+    (void)tf_map_remove(&node->connections->sessions, c->session);
     while (c->legs != NULL) {
         tf_leg *leg = c->legs;
         c->legs = leg->next;
         tf_leg_free(leg);
     }
-    tf_event_free(c->timer);
+    tf_timer_stop(&c->timer);
     tf_direct_free(c);
     if (c->conn != NULL) {
-        TF_ASSERT(tf_circuits_set_roles(node->mesh.circuits, tf_edge_now(), c->conn, 0) == TF_OK);
+        TF_ASSERT(tf_circuits_set_roles(tf_mesh_circuits(node), tf_edge_now(), c->conn, 0) == TF_OK);
         tf_hub_detach(node->rpc, tf_edge_now(), c->conn);
         tf_conn_free(c->conn);
     }
-    unlink_connection(c);
+    tf_connections *all = node->connections;
+    *(c->prev != NULL ? &c->prev->next : &all->first) = c->next;
+    if (c->next != NULL) {
+        c->next->prev = c->prev;
+    }
+    tf_chain_remove(&all->keys, beginning_of(&c->peer_id), &c->same_key);
     tf_free(node->mem, c, sizeof(*c));
-    give_back(node);
+    all->count--;
+    if (++all->gone >= CONNECTIONS_GONE && all->count <= all->most / 2) {
+        all->gone = 0;
+        all->most = all->count;
+        tf_timer_set(&all->trim, tf_time_add(tf_edge_now(), 2 * TF_STREAM_LINGER)); /* after their streams */
+    }
 }
 
-static void on_timer(evutil_socket_t fd, short what, void *ctx)
+static void on_timer(void *ctx)
 {
-    (void)fd;
-    (void)what;
     tf_connection *c = ctx;
     tf_time now = tf_edge_now();
     tf_conn_tick(c->conn, now);
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         tf_leg_tick_keys(leg, now);
     }
-    tf_hub_touch(c->node->rpc, c->conn);
+    tf_connection_touch(c);
 }
 
-static tf_conn_config conn_config(tf_node *node, const tf_connection_start *start)
+static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
 {
-    const tf_agreed *agreed = start->agreed;
+    const tf_node *node = c->node;
+    const tf_agreed *agreed = &c->agreed;
     const tf_peer_limits *own = &agreed->own_limits;
     const tf_peer_limits *theirs = &agreed->peer_limits;
     tf_side side = agreed->dialler ? TF_SIDE_DIALLER : TF_SIDE_ACCEPTOR;
@@ -178,13 +234,13 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
         .link = {.mem = node->mem,
                  .rand = node->rand,
                  .dedup = node->dedup,
-                 .peer = start->peer_id,
+                 .peer = c->peer_id,
                  .peer_instance = agreed->peer_instance,
                  .session = agreed->session,
                  .routes = agreed->routes,
                  .send_data = agreed->send_routes,
                  .recv_data = agreed->receive_routes,
-                 .standby = start->standby,
+                 .standby = standby,
                  .copies = agreed->leg.copies,
                  .bond = agreed->leg.bond,
                  .max_delay = agreed->leg.max_delay_ms * TF_MS,
@@ -211,42 +267,33 @@ static tf_conn_config conn_config(tf_node *node, const tf_connection_start *star
                     .sparse = agreed->sparse,
                     .hash_key = tf_rand_u64(node->rand),
                     .mem = node->mem},
-        .relay = tf_node_trusts_as_relay(node, &start->peer_id),
+        .relay = tf_node_trusts_as_relay(node, &c->peer_id),
         .peer_max_in_flight = theirs->max_in_flight,
+        .limited = c->limited,
+        .owner = c,
         .mem = node->mem,
     };
 }
 
-static tf_err connection_start(tf_connection *c, const tf_connection_start *start)
+static tf_err connection_start(tf_connection *c, tf_routes standby)
 {
     tf_node *node = c->node;
     tf_time now = tf_edge_now();
-    c->timer = event_new(node->base, -1, 0, on_timer, c);
-    if (c->timer == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    tf_conn_config config = conn_config(node, start);
-    config.owner = c;
-    config.limited = c->limited = tf_node_limits_rights(node, &c->peer_id);
+    tf_conn_config config = conn_config(c, standby);
     tf_err err = tf_conn_new(&c->conn, &config, now);
     if (err != TF_OK) {
         return err;
     }
     c->link = tf_conn_link(c->conn);
-    err = tf_chain_add(&node->keys, beginning_of(&c->peer_id), &c->same_key);
-    if (err != TF_OK) {
-        return err;
-    }
-    err = tf_map_put(&node->sessions, c->session, (uint64_t)(uintptr_t)c);
-    if (err != TF_OK) {
-        return err;
-    }
-    return tf_hub_attach(node->hub, now, c->conn);
+    err = tf_chain_add(&node->connections->keys, beginning_of(&c->peer_id), &c->same_key);
+    err = err != TF_OK ? err : tf_map_put(&node->connections->sessions, c->session, (uintptr_t)c);
+    return err != TF_OK ? err : tf_hub_attach(node->hub, now, c->conn);
 }
 
-tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection_start *start)
+tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_node_id *peer_id, tf_routes standby,
+                         const tf_agreed *agreed)
 {
-    if (node->connection_count >= node->limits.peers) {
+    if (node->connections->count >= node->limits.peers) {
         return TF_ERR_LIMIT_ITEMS;
     }
     tf_connection *c = tf_alloc(node->mem, sizeof(*c));
@@ -254,46 +301,76 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_connection
         return TF_ERR_NOMEM;
     }
     *c = (tf_connection){.node = node,
-                         .peer = start->peer,
-                         .peer_id = start->peer_id,
-                         .session = start->agreed->session,
-                         .agreed = *start->agreed,
-                         .attempt = start->agreed->leg.attempt,
+                         .peer_id = *peer_id,
+                         .limited = tf_node_limits_rights(node, peer_id),
+                         .session = agreed->session,
+                         .agreed = *agreed,
+                         .attempt = agreed->leg.attempt,
                          .lost_since = tf_edge_now(),
                          .silent_since = TF_NEVER,
-                         .next = node->connections};
-    if (node->connections != NULL) {
-        node->connections->prev = c;
+                         .next = node->connections->first};
+    if (node->connections->first != NULL) {
+        node->connections->first->prev = c;
     }
-    node->connections = c;
-    node->connection_count++;
-    if (node->connection_count > node->connections_most) {
-        node->connections_most = node->connection_count;
+    node->connections->first = c;
+    node->connections->count++;
+    if (node->connections->count > node->connections->most) {
+        node->connections->most = node->connections->count;
     }
-    tf_err err = connection_start(c, start);
+    tf_timer_init(&c->timer, node, on_timer, c);
+    tf_err err = connection_start(c, standby);
     if (err != TF_OK) {
         connection_free(c);
         return err;
     }
     node->stats.sessions++;
-    tf_log_peer who = tf_connection_log_peer(c);
-    TF_LOG(node->config.log, TF_LOG_INFO, "session_started", &who, tf_log_uint("instance", c->agreed.peer_instance),
-           tf_log_str("role", c->agreed.dialler ? "dialler" : "acceptor"),
-           tf_log_str("software", c->agreed.peer_software));
+    TF_LOG_SESSION(c, TF_LOG_INFO, "session_started", tf_log_uint("instance", c->agreed.peer_instance),
+                   tf_log_str("role", c->agreed.dialler ? "dialler" : "acceptor"),
+                   tf_log_str("software", c->agreed.peer_software));
     if (c->agreed.upstream_only) {
         tf_link_expect_floods(c->link);
-        TF_LOG(node->config.log, TF_LOG_WARN, "upstream_only", &who,
-               tf_log_str("reason", "the peer is older than 0.3 and ignores bond= and max-delay="));
+        TF_LOG_SESSION(c, TF_LOG_WARN, "upstream_only",
+                       tf_log_str("reason", "the peer is older than 0.3 and ignores bond= and max-delay="));
     }
     *out = c;
     return TF_OK;
+}
+
+void tf_connection_assign(tf_connection *c, tf_peer *peer)
+{
+    c->peer = peer;
+    c->announced = false;
+    tf_connection_touch(c);
+}
+
+tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *agreed, const tf_peer *via, uint64_t circuit,
+                              tf_leg **out)
+{
+    bool is_new = tf_leg_find(c, agreed->leg.id) == NULL;
+    tf_err err = tf_leg_open(out, c, agreed, via, circuit);
+    if (err == TF_OK) {
+        c->legs = is_new ? *out : c->legs;
+        c->relayed = c->relayed || via != NULL;
+    }
+    return err;
+}
+
+tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
+{
+    leg->connection->agreed = *agreed;
+    leg->connection->silent_since = TF_NEVER;
+    return tf_leg_adopt(leg, stream, agreed);
+}
+
+void tf_connection_contest(tf_connection *c)
+{
+    c->contested_at = tf_edge_now();
 }
 
 /* -- faults -------------------------------------------------------------------------------------------------------- */
 
 void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reason)
 {
-    tf_log_peer who = tf_connection_log_peer(c);
     if (c->failed) {
         return;
     }
@@ -301,9 +378,9 @@ void tf_connection_failed(tf_connection *c, tf_close_code code, const char *reas
     c->close_code = code;
     c->node->stats.connections_failed++;
     (void)snprintf(c->why, sizeof(c->why), "%s", reason);
-    TF_LOG(c->node->config.log, TF_LOG_WARN, "session_failed", &who,
-           tf_log_str("code", tf_close_text((uint64_t)code)), tf_log_str("reason", c->why));
-    tf_hub_touch(c->node->rpc, c->conn);
+    TF_LOG_SESSION(c, TF_LOG_WARN, "session_failed", tf_log_str("code", tf_close_text((uint64_t)code)),
+                   tf_log_str("reason", c->why));
+    tf_connection_touch(c);
 }
 
 void tf_connection_fail(tf_connection *c, tf_err err)
@@ -314,27 +391,91 @@ void tf_connection_fail(tf_connection *c, tf_err err)
     }
 }
 
+/* -- eviction ------------------------------------------------------------------------------------------------------ */
+
+/* An unresponsive session ends before session_timeout if another process needs its place or its published name. */
+#define STREAM_GRACE (2 * TF_SECOND)  /* a peer whose TCP connection is still open may only be busy */
+#define PROBE_SPACING (5 * TF_SECOND) /* of the probes that refused clients cause in one session */
+
+/* TF_NEVER while a route is live. */
+static tf_time evictable_at(const tf_connection *c)
+{
+    return tf_time_add(c->silent_since, tf_connection_has_stream(c) ? STREAM_GRACE : 0);
+}
+
+static tf_connection *next_of(const tf_node *node, const tf_node_id *key, const tf_connection *after)
+{
+    return key != NULL ? tf_connection_next_of(node, key, after) : tf_connection_next(node, after);
+}
+
+static void probe_sessions(tf_node *node, const tf_node_id *key, tf_time now)
+{
+    for (tf_connection *c = NULL; (c = next_of(node, key, c)) != NULL;) {
+        if (!c->failed && now >= c->probe_allowed_at) {
+            c->probe_allowed_at = now + PROBE_SPACING;
+            tf_link_probe(c->link, now);
+            tf_connection_touch(c);
+        }
+    }
+}
+
+static void evict(tf_connection *c, const char *reason)
+{
+    TF_LOG_SESSION(c, TF_LOG_INFO, "session_evicted", tf_log_str("reason", reason));
+    c->node->awake = true; /* the hub has calls to reject */
+    tf_connection_close(c, TF_CLOSE_TOO_MANY, reason);
+}
+
+bool tf_connections_make_room(tf_node *node, const tf_node_id *key)
+{
+    if (key == NULL && node->connections->count < node->limits.peers) {
+        return true;
+    }
+    tf_time now = tf_edge_now();
+    tf_connection *oldest = NULL;
+    size_t count = 0;
+    for (tf_connection *c = NULL; (c = next_of(node, key, c)) != NULL; count++) {
+        if (!c->agreed.dialler && evictable_at(c) <= (oldest == NULL ? now : evictable_at(oldest))) {
+            oldest = c;
+        }
+    }
+    if (key != NULL && count < node->limits.instances) {
+        return true;
+    }
+    if (oldest == NULL) {
+        probe_sessions(node, key, now);
+        return false;
+    }
+    evict(oldest, "unresponsive, and another process needs the place");
+    return true;
+}
+
+/* When a silent session must give way to another publisher of one of its names. */
+static tf_time eviction_deadline(const tf_connection *c)
+{
+    return tf_conn_has_rival(c->conn) ? evictable_at(c) : TF_NEVER;
+}
+
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
 void tf_connection_notify(const tf_connection *c, tf_change change)
 {
-    if (c->node->observe != NULL) {
-        c->node->observe(c->node->observer, c, change);
+    if (c->node->connections->observe != NULL) {
+        c->node->connections->observe(c->node->connections->observer, c, change);
     }
 }
 
 static void handle_verdict(tf_leg *leg, const tf_link_event *event)
 {
     const tf_connection *c = leg->connection;
-    tf_log_peer who = tf_connection_log_peer(c);
-    const char *interface = tf_peer_interface(leg, event->route);
+    const char *interface = tf_dialler_interface(leg, event->route);
     const tf_log_field fields[] = {tf_log_str("route", tf_route_name(event->route)),
                                    tf_log_str("verdict", tf_verdict_name(event->verdict)),
                                    tf_log_str("before", tf_verdict_name(event->before)), tf_log_uint("leg", event->leg),
                                    tf_log_str("interface", interface)};
-    tf_log_write(c->node->config.log, TF_LOG_INFO, "route", &who, fields, interface[0] != '\0' ? 5 : 4);
+    tf_node_log(c->node, &c->peer_id, TF_LOG_INFO, "route", fields, interface[0] != '\0' ? 5 : 4);
     if (event->verdict == TF_VERDICT_UP && event->before != TF_VERDICT_STALLED) {
-        (void)tf_network_note_route(leg, event->route);
+        (void)tf_leg_note_route(leg, event->route);
     }
     if (c->peer != NULL) {
         tf_peer_verdict(leg, event);
@@ -343,8 +484,6 @@ static void handle_verdict(tf_leg *leg, const tf_link_event *event)
 
 static void handle_event(tf_connection *c, const tf_link_event *event)
 {
-    tf_log_peer who = tf_connection_log_peer(c);
-    tf_log *log = c->node->config.log;
     tf_leg *leg = tf_leg_find(c, event->leg); /* only events of the whole connection can have none */
     switch (event->type) {
     case TF_LINK_EVENT_VERDICT:
@@ -352,7 +491,7 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         tf_connection_notify(c, TF_CHANGE_ROUTE);
         return;
     case TF_LINK_EVENT_CONFIRMED:
-        TF_LOG(log, TF_LOG_DEBUG, "datagram_keys", &who, tf_log_uint("generation", event->generation));
+        TF_LOG_SESSION(c, TF_LOG_DEBUG, "datagram_keys", tf_log_uint("generation", event->generation));
         return;
     case TF_LINK_EVENT_RETIRED:
         tf_leg_erase_keys(leg, event->generation);
@@ -362,21 +501,19 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
         tf_connection_notify(c, TF_CHANGE_ROUTE);
         return;
     case TF_LINK_EVENT_UNREACHABLE:
-        tf_log_event(log, TF_LOG_WARN, "peer_unreachable", &who);
+        tf_node_log(c->node, &c->peer_id, TF_LOG_WARN, "peer_unreachable", NULL, 0);
         return;
     case TF_LINK_EVENT_REDUNDANCY_LOST:
-        TF_LOG(log, TF_LOG_WARN, "redundancy_lost", &who, tf_log_str("route", tf_route_name(event->route)));
-        if (c->peer != NULL) {
-            tf_peer_redundancy_lost(leg, event->route);
-        }
+        TF_LOG_SESSION(c, TF_LOG_WARN, "redundancy_lost", tf_log_str("route", tf_route_name(event->route)));
+        tf_dialler_redundancy_lost(tf_dialler_of(leg), event->route);
         return;
     case TF_LINK_EVENT_CLOSED:
         c->failed = true;
         c->closed_by_peer = true;
         c->close_code = event->code;
         (void)snprintf(c->why, sizeof(c->why), "%.*s", (int)event->reason.len, (const char *)event->reason.data);
-        TF_LOG(log, TF_LOG_INFO, "session_closed", &who, tf_log_str("code", tf_close_text(event->code)),
-               tf_log_bytes("reason", event->reason));
+        TF_LOG_SESSION(c, TF_LOG_INFO, "session_closed", tf_log_str("code", tf_close_text(event->code)),
+                       tf_log_bytes("reason", event->reason));
         return;
     }
     TF_UNREACHABLE();
@@ -385,47 +522,42 @@ static void handle_event(tf_connection *c, const tf_link_event *event)
 static void log_quality(const tf_leg *leg)
 {
     const tf_connection *c = leg->connection;
-    tf_log_peer who = tf_connection_log_peer(c);
     const char *reason = tf_link_poor_reason(leg->link);
-    const char *interface = tf_peer_interface(leg, TF_ROUTE_STREAM);
+    const char *interface = tf_dialler_interface(leg, TF_ROUTE_STREAM);
     const tf_log_field fields[] = {tf_log_str("poor", reason != NULL ? reason : "no"),
                                    tf_log_uint("rtt_ms", tf_link_path_delay(leg->link) / TF_MS),
                                    tf_log_uint("leg", leg->offer.id), tf_log_str("interface", interface)};
-    tf_log_write(c->node->config.log, TF_LOG_INFO, "uplink_quality", &who, fields, interface[0] != '\0' ? 4 : 3);
+    tf_node_log(c->node, &c->peer_id, TF_LOG_INFO, "uplink_quality", fields, interface[0] != '\0' ? 4 : 3);
 }
 
 static void watch_loss(tf_connection *c, tf_time now)
 {
     tf_routes live = tf_connection_live_routes(c);
-    tf_circuits_set_live(c->node->mesh.circuits, now, c->conn, live != 0);
+    tf_circuits_set_live(tf_mesh_circuits(c->node), now, c->conn, live != 0);
     c->silent_since = live != 0 ? TF_NEVER : tf_time_min(c->silent_since, now);
     c->lost_since = live != 0 || tf_connection_has_stream(c) ? TF_NEVER : tf_time_min(c->lost_since, now);
 }
 
 static void set_timer(tf_connection *c)
 {
-    tf_time deadline = tf_time_min(tf_conn_deadline(c->conn), tf_eviction_deadline(c));
+    tf_time deadline = tf_time_min(tf_conn_deadline(c->conn), eviction_deadline(c));
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         deadline = tf_time_min(deadline, leg->keyring != NULL ? tf_keyring_deadline(leg->keyring) : TF_NEVER);
     }
     if (c->lost_since != TF_NEVER) {
         deadline = tf_time_min(deadline, tf_time_add(c->lost_since, c->node->limits.session_timeout));
     }
-    tf_node_arm(c->timer, deadline);
+    tf_timer_set(&c->timer, deadline);
 }
 
 static void over(tf_connection *c)
 {
-    tf_node *node = c->node;
     tf_connection_notify(c, TF_CHANGE_ENDED);
     if (c->peer != NULL) {
         tf_peer_session_over(c->peer, c->closed_by_peer ? c->close_code : (uint64_t)TF_CLOSE_INTERNAL, c->why);
     }
     for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-        if (leg->stream != NULL) { /* a CLOSE for which there was no room follows what was written */
-            size_t len = tf_link_pull_stream(leg->link, tf_edge_now(), node->scratch, TF_STREAM_RECORD);
-            tf_pending_linger(node, &leg->stream, tf_slice_of(node->scratch, len));
-        }
+        tf_leg_linger(leg);
     }
     connection_free(c);
 }
@@ -456,14 +588,13 @@ void tf_connection_flush(tf_connection *c)
     }
     watch_loss(c, now);
     if (c->lost_since != TF_NEVER && now >= tf_time_add(c->lost_since, c->node->limits.session_timeout)) {
-        tf_log_peer who = tf_connection_log_peer(c);
-        tf_log_event(c->node->config.log, TF_LOG_WARN, "session_timeout", &who);
+        tf_node_log(c->node, &c->peer_id, TF_LOG_WARN, "session_timeout", NULL, 0);
         (void)snprintf(c->why, sizeof(c->why), "session timeout");
         over(c);
         return;
     }
-    if (now >= tf_eviction_deadline(c)) {
-        tf_eviction_close(c, "unresponsive, and another process publishes the same name");
+    if (now >= eviction_deadline(c)) {
+        evict(c, "unresponsive, and another process publishes the same name");
         return;
     }
     if (!c->announced && tf_link_is_carrying(c->link)) {
@@ -472,7 +603,7 @@ void tf_connection_flush(tf_connection *c)
             tf_peer_carrying(c->peer);
         }
     }
-    tf_circuit_uplinks_review(c);
+    tf_mesh_review_uplinks(c);
     tf_direct_watch(c);
     set_timer(c);
 }

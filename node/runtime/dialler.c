@@ -1,14 +1,108 @@
-/* How a leg reaches its peer: one try at a time, the stream first (it brings the session and the datagram keys), again with
- * back-off for as long as the node lives. */
+#include "node/runtime/dialler.h"
+
 #include <stdio.h>
+#include <xxhash.h>
 
 #include "handshake/node_id.h"
+#include "node/runtime/acceptor.h"
+#include "node/runtime/connection.h"
+#include "node/runtime/dialler_datagram.h"
+#include "node/runtime/failover.h"
+#include "node/runtime/network.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/vias.h"
+#include "node/runtime/watch.h"
 #include "node/sys/uri_dial.h"
-#include "proto/frame.h"
 
-static void start_dial(tf_dialler *d);
-static void dial_circuit(tf_dialler *d);
+#define REJOIN_SPAN (10 * TF_SECOND) /* after a relay returns, the member may need a moment to join it again */
+
+typedef enum dial_state {
+    WAITING,   /* for the redial timer, or for a reason to dial */
+    RESOLVING, /* the name of the stream's host */
+    DIALLING   /* TCP, TLS, then HELLO */
+} dial_state;
+
+struct tf_dialler {
+    tf_peer *peer;
+    tf_diallers *set;
+    tf_leg *leg; /* NULL until it has joined the current session */
+    unsigned id;
+    dial_state state;
+    tf_dial policy;
+    tf_binding binding;
+    tf_udp_route *udp;
+    size_t via;                    /* the relay of the current or last dial */
+    const tf_candidate *candidate; /* the current dial goes to this relay instead of the current one; or NULL */
+    tf_stream *dial;
+    bool restarted; /* the current dial replaces one that a change of the network has ended */
+    uint64_t hellos;
+    tf_hello hello; /* the one that was sent */
+    tf_time hello_at;
+    tf_time hello_rtt;
+    tf_negotiate_session hello_state;
+    uint64_t ways; /* a digest of the ways out that it may use */
+    tf_timer redial;
+    tf_timer rehandshake;
+    tf_timer improve; /* tries a better uplink for the datagram route */
+};
+
+struct tf_diallers {
+    tf_peer *peer;
+    tf_host hosts[TF_ROUTE_COUNT];
+    tf_egress_set found; /* the uplinks that exist now */
+    uint64_t filtered;   /* a digest of those that were last logged as filtered */
+    bool shares;
+    unsigned count; /* in use */
+    unsigned capacity;
+    tf_dialler list[];
+};
+
+/* -- state --------------------------------------------------------------------------------------------------------- */
+
+tf_dialler *tf_diallers_get(tf_diallers *set, unsigned id)
+{
+    return id < set->count ? &set->list[id] : NULL;
+}
+
+tf_dialler *tf_dialler_of(const tf_leg *leg)
+{
+    const tf_connection *c = leg->connection;
+    return c->peer != NULL && c->agreed.dialler ? tf_diallers_get(c->peer->diallers, leg->offer.id) : NULL;
+}
+
+const char *tf_dialler_interface(const tf_leg *leg, tf_route route)
+{
+    const tf_dialler *d = tf_dialler_of(leg);
+    return d != NULL ? d->binding.interfaces[route] : "";
+}
+
+static bool has_sent_hello(const tf_dialler *d)
+{
+    return d->dial != NULL && tf_stream_is_open(d->dial);
+}
+
+tf_dialler_view tf_dialler_inspect(const tf_dialler *d)
+{
+    if (d == NULL) {
+        return (tf_dialler_view){0};
+    }
+    return (tf_dialler_view){&d->binding, &d->policy, has_sent_hello(d) ? d->dial : NULL, d->hello_at, d->hello_rtt};
+}
+
+bool tf_diallers_share(const tf_diallers *set)
+{
+    return set->shares;
+}
+
+static tf_routes live_routes(const tf_dialler *d)
+{
+    return d->leg != NULL && !d->leg->connection->failed ? tf_link_live_routes(d->leg->link) : 0;
+}
+
+static tf_time improve_at(const tf_dialler *d, tf_route route)
+{
+    return tf_uplinks_improve_at(&d->binding.listed, live_routes(d), route);
+}
 
 /* -- when to dial -------------------------------------------------------------------------------------------------- */
 
@@ -21,7 +115,7 @@ static tf_dial_view view_of(const tf_dialler *d)
     return (tf_dial_view){.now = tf_edge_now(),
                           .rand = d->peer->node->rand,
                           .link = d->leg != NULL ? d->leg->link : NULL,
-                          .in_use = in_use && !tf_dialler_is_costly(d),
+                          .in_use = in_use && !tf_binding_is_costly(&d->binding),
                           .refused = d->peer->failure.cause == TF_WAIT_REFUSED};
 }
 
@@ -42,8 +136,8 @@ static bool was_accepted(const tf_peer *peer)
 static bool is_needed(const tf_dialler *d)
 {
     const tf_peer *peer = d->peer;
-    bool has_work = d->id < peer->dialler_count &&
-                    (peer->vias != NULL || d->listed.count > 0 || (d->id == 0 && peer->found.count == 0));
+    bool has_work = d->id < d->set->count &&
+                    (peer->vias != NULL || d->binding.listed.count > 0 || (d->id == 0 && d->set->found.count == 0));
     return has_work && !peer->stopped && !was_accepted(peer) && (peer->connection != NULL || !peer->node->draining);
 }
 
@@ -53,41 +147,31 @@ static void follow_policy(tf_dialler *d, const char *reason)
     tf_time at = d->policy.at;
     if (tf_peer_has_list(d->peer)) {
         tf_dial_view view = view_of(d);
-        at = tf_dial_seek(&d->policy, &view, tf_dialler_improve_at(d, TF_ROUTE_STREAM));
-        tf_node_arm(d->improve, tf_dialler_improve_at(d, TF_ROUTE_DATAGRAM));
+        at = tf_dial_seek(&d->policy, &view, improve_at(d, TF_ROUTE_STREAM));
+        tf_timer_set(&d->improve, improve_at(d, TF_ROUTE_DATAGRAM));
     }
-    if (d->state != PEER_WAITING) {
+    if (d->state != WAITING) {
         return;
     }
     bool wanted = is_needed(d);
-    tf_node_arm(d->redial, wanted ? at : TF_NEVER);
+    tf_timer_set(&d->redial, wanted ? at : TF_NEVER);
     if (wanted && reason != NULL) {
-        tf_log_peer who = tf_node_log_peer(d->peer->node, &d->peer->uri.node);
-        TF_LOG(d->peer->node->config.log, TF_LOG_INFO, "redial", &who, tf_log_str("reason", reason));
+        TF_LOG_PEER(d->peer, TF_LOG_INFO, "redial", tf_log_str("reason", reason));
     }
 }
 
-void tf_dialler_cancel(tf_dialler *d)
+/* Abandons the current dial and plans the next. */
+static void cancel(tf_dialler *d)
 {
     tf_dial_view view = view_of(d);
     tf_stream_free(d->dial);
     d->dial = NULL;
-    d->state = PEER_WAITING;
+    d->state = WAITING;
     if (d->candidate == NULL) { /* a try at another relay must not delay the next dial of the current one */
         tf_dial_failed(&d->policy, &view);
     }
     d->candidate = NULL;
     follow_policy(d, NULL);
-}
-
-const tf_node_id *tf_dialler_target(const tf_dialler *d)
-{
-    return d->candidate != NULL ? &d->candidate->where.node : &d->peer->uri.node;
-}
-
-bool tf_dialler_has_sent_hello(const tf_dialler *d)
-{
-    return d->dial != NULL && tf_stream_is_open(d->dial);
 }
 
 /* A new stream would only queue behind the old one, and send its data again. */
@@ -100,35 +184,13 @@ static bool should_keep_stream(const tf_dialler *d)
     return tf_leg_is_crawling(d->leg, tf_edge_now());
 }
 
-static void dial_failed(tf_dialler *d, const char *text)
+static void on_improve(void *ctx)
 {
-    tf_peer_dial_failed(d, TF_WAIT_UNREACHABLE, 0, text, false);
-}
-
-/* Only a peer that has proved its key can refuse. */
-static void dial_refused(tf_dialler *d, uint64_t code, const char *text)
-{
-    tf_peer_dial_failed(d, TF_WAIT_REFUSED, code, text, false);
-}
-
-static void on_redial(evutil_socket_t fd, short what, void *ctx)
-{
-    (void)fd;
-    (void)what;
     tf_dialler *d = ctx;
-    if (d->state == PEER_WAITING) {
-        (tf_dialler_is_via(d) ? dial_circuit : start_dial)(d);
-    } else if (d->state == PEER_DIALLING) {
-        dial_failed(d, "no WELCOME in time");
+    if (improve_at(d, TF_ROUTE_DATAGRAM) <= tf_edge_now()) {
+        tf_udp_route_improve(d->udp);
     }
-}
-
-static void on_improve(evutil_socket_t fd, short what, void *ctx)
-{
-    (void)fd;
-    (void)what;
-    tf_dialler_improve_datagram(ctx);
-    follow_policy(ctx, NULL);
+    follow_policy(d, NULL);
 }
 
 /* A reason to try at once, or as soon as the bound on dials allows one, whatever the back-off says. */
@@ -146,15 +208,13 @@ void tf_dialler_hurry(tf_dialler *d, const char *reason)
 
 void tf_dialler_new_generation(tf_dialler *d, const char *reason)
 {
-    if (d->leg != NULL) {
+    if (d != NULL && d->leg != NULL) {
         follow_policy(d, tf_dial_renew(&d->policy, tf_edge_now()) ? reason : NULL);
     }
 }
 
-static void on_rehandshake(evutil_socket_t fd, short what, void *ctx)
+static void on_rehandshake(void *ctx)
 {
-    (void)fd;
-    (void)what;
     tf_dialler_new_generation(ctx, "keys_age"); /* without a stream it is dialled anyway */
 }
 
@@ -162,26 +222,206 @@ static void on_rehandshake(evutil_socket_t fd, short what, void *ctx)
 static void plan_rehandshake(tf_dialler *d, tf_time now)
 {
     tf_time age = d->peer->node->limits.rehandshake;
-    tf_node_arm(d->rehandshake, tf_time_add(now, age - tf_rand_u64(d->peer->node->rand) % (age / 10 + 1)));
+    tf_timer_set(&d->rehandshake, tf_time_add(now, age - tf_rand_u64(d->peer->node->rand) % (age / 10 + 1)));
+}
+
+void tf_diallers_hurry(tf_diallers *set)
+{
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        tf_dialler_hurry(d, NULL);
+    }
+}
+
+void tf_diallers_cancel(tf_diallers *set)
+{
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        cancel(d);
+    }
+    if (set->peer->stopped) {
+        tf_host_stop(&set->hosts[TF_ROUTE_STREAM]);
+    }
+}
+
+/* A HELLO that arrives after the session has closed starts a new one, so a CLOSE must follow it on the same stream. */
+void tf_diallers_retract(tf_diallers *set, const char *reason)
+{
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        if (has_sent_hello(d)) {
+            tf_acceptor_dismiss(set->peer->node, &d->dial, TF_CLOSE_NORMAL, reason);
+            cancel(d);
+        }
+    }
+}
+
+/* -- uplinks ------------------------------------------------------------------------------------------------------- */
+
+/* Sets the rank and the cost of an interface. */
+static void rate_uplink(const tf_diallers *set, const char *interface, tf_leg_offer *out)
+{
+    out->metered = tf_egress_matches(set->peer->uri.metered, interface);
+    for (size_t i = 0; i < set->found.count; i++) {
+        out->rank = strcmp(set->found.items[i].name, interface) == 0 ? set->found.items[i].rank : out->rank;
+    }
+}
+
+/* Closes the sockets of a leg that has lost its uplink, and tells the peer if the uplink's rank has changed. */
+static void follow_uplink(tf_dialler *d)
+{
+    tf_leg_offer offer = d->leg->offer;
+    rate_uplink(d->set, d->binding.binds[TF_ROUTE_STREAM].interface, &offer);
+    if (d->binding.listed.count == 0) {
+        tf_udp_route_close_socket(d->udp);
+        tf_link_datagram_down(d->leg->link, tf_edge_now());
+        tf_leg_close_stream(d->leg);
+    } else if (offer.rank != d->leg->offer.rank) {
+        tf_dialler_new_generation(d, "network_changed");
+    }
+    if (d->leg->stream == NULL && tf_uplinks_of(&d->binding.listed, TF_ROUTE_STREAM) == d->binding.listed.count) {
+        (void)tf_dial_renew(&d->policy, tf_edge_now()); /* its next uplink needs keys, even if it passes no TCP */
+    }
+}
+
+/* Updates the uplinks of all diallers from the system. Returns those that have a new one, as bits. */
+static unsigned scan_uplinks(tf_diallers *set)
+{
+    const char *names[TF_EGRESS_MAX] = {0};
+    tf_uplinks *lists[TF_LEGS_MAX];
+    if (!tf_peer_has_list(set->peer) || !tf_binding_scan(&set->hosts[TF_ROUTE_STREAM], &set->found, names)) {
+        return 0;
+    }
+    for (size_t i = 0; i < TF_LEGS_MAX; i++) {
+        lists[i] = &set->list[i].binding.listed;
+    }
+    if (!set->shares) {
+        lists[0]->paired = set->peer->uri.metered[0] != '\0'; /* a peer without legs sends by both routes */
+        return tf_uplinks_update(lists[0], tf_edge_now(), names, set->found.count) ? 1 : 0;
+    }
+    unsigned gained = tf_uplinks_share(lists, tf_edge_now(), names, set->found.count);
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        if (d->leg != NULL) {
+            follow_uplink(d);
+        }
+        if ((gained >> d->id & 1u) != 0) {
+            tf_dialler_hurry(d, NULL);
+        }
+    }
+    return gained;
+}
+
+void tf_diallers_use_one_leg(tf_diallers *set)
+{
+    set->count = 1;
+    set->shares = false;
+    for (tf_dialler *d = set->list; d < set->list + set->capacity; d++) {
+        d->binding.listed.count = 0;
+        tf_udp_route_close_socket(d->udp);
+        cancel(d);
+    }
+    (void)scan_uplinks(set);
+    tf_diallers_hurry(set);
+}
+
+void tf_diallers_get_lookup_binds(const tf_diallers *set, tf_bind out[TF_UPLINKS_MAX])
+{
+    if (!tf_peer_has_list(set->peer)) {
+        memcpy(out, set->list[0].binding.binds, sizeof(set->list[0].binding.binds));
+    }
+    for (size_t i = 0; i < set->found.count; i++) {
+        memcpy(out[i].interface, set->found.items[i].name, IFNAMSIZ);
+    }
+}
+
+/* The preferred leg among those whose stream is up; NULL: there is none. */
+static const tf_dialler *find_lender(const tf_diallers *set)
+{
+    const tf_dialler *best = NULL;
+    for (const tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        if (live_routes(d) == 0 || tf_link_verdict(d->leg->link, TF_ROUTE_STREAM) != TF_VERDICT_UP) {
+            continue;
+        }
+        const tf_leg_offer *offer = &d->leg->offer;
+        if (best == NULL ||
+            (offer->metered != best->leg->offer.metered ? !offer->metered : offer->rank < best->leg->offer.rank)) {
+            best = d;
+        }
+    }
+    return best;
+}
+
+/* Lets each dial of a leg that needs datagram keys fall back to a working uplink of another leg. */
+static void lend_uplink(tf_diallers *set)
+{
+    const tf_dialler *lender = set->shares ? find_lender(set) : NULL;
+    if (lender == NULL || (set->peer->connection->agreed.routes & TF_ROUTES_DATAGRAM) == 0) {
+        return;
+    }
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        bool needs_keys = d->leg == NULL || (d->policy.renewing && (live_routes(d) & TF_ROUTES_STREAM) == 0);
+        if (needs_keys && d->dial != NULL && d->binding.listed.count > 0) {
+            tf_stream_add_last_resort(d->dial, &lender->binding.binds[TF_ROUTE_STREAM]);
+        }
+    }
+}
+
+/* Logs each uplink on which strict reverse-path filtering drops the replies, unless it was logged already. */
+static void warn_of_filters(tf_diallers *set)
+{
+    const tf_host *host = &set->hosts[TF_ROUTE_STREAM];
+    if (host->count == 0) {
+        return;
+    }
+    const tf_egress_set found = tf_network_filtered_uplinks(&set->peer->uri, host->addresses, host->count);
+    uint64_t before = set->filtered;
+    set->filtered = XXH3_64bits(found.items, found.count * sizeof(found.items[0]));
+    for (size_t i = 0; set->filtered != before && i < found.count; i++) {
+        TF_LOG_PEER(set->peer, TF_LOG_WARN, "uplink_filtered", tf_log_str("interface", found.items[i].name),
+                    tf_log_str("reason", TF_EGRESS_FILTERED), tf_log_str("remedy", TF_EGRESS_FILTER_REMEDY));
+    }
+}
+
+/* -- failures ------------------------------------------------------------------------------------------------------ */
+
+/* code: of a refusal. is_final: the same would happen again. */
+static void end_dial(tf_dialler *d, tf_wait_cause cause, uint64_t code, const char *text, bool is_final)
+{
+    char relay[TF_ENDPOINT_TEXT_MAX];
+    tf_dial_failure failure = {d->id, d->candidate, cause, code, text, is_final, NULL};
+    const tf_log_field way = d->binding.is_via
+                                 ? tf_log_str("via", tf_endpoint_format(&d->peer->uri.via[d->via].address, relay))
+                                 : tf_log_str("interface", d->binding.planned[0].interface);
+    failure.way = d->set->shares || d->binding.is_via ? &way : NULL;
+    if (d->peer->vias != NULL && cause != TF_WAIT_REFUSED) { /* only this way to the member has failed */
+        failure.text = tf_vias_failed(d->peer->vias, d->id, d->via, text);
+        failure.cause = TF_WAIT_UNREACHABLE;
+        failure.is_final = false;
+    }
+    warn_of_filters(d->set);
+    tf_peer_dial_failed(d->peer, &failure);
+    d->restarted = false;
+    cancel(d);
+}
+
+static void dial_failed(tf_dialler *d, const char *text)
+{
+    end_dial(d, TF_WAIT_UNREACHABLE, 0, text, false);
+}
+
+/* Only a peer that has proved its key can refuse. */
+static void dial_refused(tf_dialler *d, uint64_t code, const char *text)
+{
+    end_dial(d, TF_WAIT_REFUSED, code, text, false);
 }
 
 /* -- HELLO and WELCOME --------------------------------------------------------------------------------------------- */
 
-/* datagram= belongs to the first relay of the URI. */
-static tf_routes data_routes(const tf_dialler *d)
-{
-    const tf_peer *peer = d->peer;
-    bool has_datagram = d->candidate == NULL ? peer->uri.has_datagram
-                                             : d->candidate == peer->failover->relays && peer->failover->has_datagram;
-    return has_datagram || !tf_uri_has_proxy(&peer->uri) ? peer->options.routes : TF_ROUTES_STREAM;
-}
-
 static void make_hello(tf_dialler *d)
 {
     const tf_connection *c = d->peer->connection;
-    tf_routes data = data_routes(d);
+    bool has_datagram = d->candidate != NULL ? d->candidate->has_datagram : d->peer->uri.has_datagram;
+    tf_routes data = has_datagram || !tf_uri_has_proxy(&d->peer->uri) ? d->peer->options.routes : TF_ROUTES_STREAM;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
-    tf_node_hello(d->peer->node, tf_dialler_target(d), &d->hello, offered, data);
+    tf_connection_hello(d->peer->node, d->candidate != NULL ? &d->candidate->where.node : &d->peer->uri.node, &d->hello,
+                        offered, data);
     d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
     if (d->peer->uri.keepalive != 0) {
         d->hello.offer.keepalive_ms = (uint32_t)(d->peer->uri.keepalive / TF_MS);
@@ -191,17 +431,17 @@ static void make_hello(tf_dialler *d)
     leg->copies = d->peer->uri.copies == 0 && (tf_peer_has_list(d->peer) || d->peer->vias != NULL)
                       ? TF_ROUTE_COUNT
                       : d->peer->uri.copies;
-    tf_peer_rate_uplink(d->peer, d->dial_binds[tf_stream_bind_index(d->dial)].interface, leg);
+    rate_uplink(d->set, d->binding.planned[tf_stream_bind_index(d->dial)].interface, leg);
     const tf_vias *vias = d->peer->vias;
     tf_uri_link_options link = tf_uri_get_link_options(&d->peer->uri);
     leg->bond = link.bond && vias == NULL; /* circuits are not uplinks: the connections to their relays bond */
     leg->max_delay_ms = link.max_delay_ms;
     if (vias != NULL) {
         leg->rank = d->id;
-        leg->relays = tf_dialler_is_via(d) ? vias->answers[d->via].relays : (tf_relay_tags){0};
+        leg->relays = d->binding.is_via ? tf_vias_tags(vias, d->via) : (tf_relay_tags){0};
     }
-    leg->multipath = d->peer->vias != NULL ? d->peer->dialler_count > 1
-                                           : d->peer->found.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL;
+    leg->multipath = d->peer->vias != NULL ? d->set->count > 1
+                                           : d->set->found.count > 1 || strchr(d->peer->uri.uplinks, ',') != NULL;
     d->hello_state = (tf_negotiate_session){0};
     if (c != NULL && c->agreed.dialler && d->candidate == NULL) {
         d->hello_state = tf_connection_state(c, d->id);
@@ -212,37 +452,31 @@ static void make_hello(tf_dialler *d)
 static void dial_opened(void *ctx, tf_stream *stream)
 {
     tf_dialler *d = ctx;
-    uint8_t payload[4096];
-    uint8_t buf[sizeof(payload) + TF_FRAME_HEADER];
+    uint8_t payload[TF_GREETING_MAX];
     size_t len = 0;
-    tf_writer w;
     if (should_keep_stream(d)) {
-        tf_dialler_cancel(d);
+        cancel(d);
         return;
     }
     make_hello(d);
-    tf_err err = tf_hello_encode(&d->hello, payload, sizeof(payload), &len);
-    tf_frame frame = {.type = TF_FRAME_HELLO, .u.payload = tf_slice_of(payload, len)};
-    tf_wr_init(&w, buf, sizeof(buf));
-    if (err != TF_OK || !tf_frame_write(&w, &frame) || tf_stream_room(stream) < tf_wr_len(&w)) {
+    if (tf_hello_encode(&d->hello, payload, sizeof(payload), &len) != TF_OK ||
+        !tf_leg_write_frame(stream, TF_FRAME_HELLO, tf_slice_of(payload, len))) {
         dial_failed(d, "HELLO could not be written");
         return;
     }
-    tf_stream_write(stream, tf_slice_of(buf, tf_wr_len(&w)));
     /* The stream has no limit of its own any more, and nothing breaks it once the HELLO is acked. */
     d->hello_at = tf_edge_now();
     tf_dial_view view = view_of(d);
-    tf_node_arm(d->redial,
-                d->hello_at + tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer)));
+    tf_timer_set(&d->redial,
+                 d->hello_at + tf_dial_hello(&d->policy, &view, tf_stream_rtt(stream), tf_peer_has_list(d->peer)));
 }
 
 /* The stream went by another leg's uplink, only to bring the datagram keys. It must not carry messages: it would count
  * as a route on this leg's uplink, with that uplink's rank and cost. */
 static void close_borrowed_stream(tf_dialler *d)
 {
-    tf_log_peer who = tf_node_log_peer(d->peer->node, &d->peer->uri.node);
-    TF_LOG(d->peer->node->config.log, TF_LOG_INFO, "datagram_only", &who,
-           tf_log_str("interface", d->binds[TF_ROUTE_STREAM].interface));
+    TF_LOG_PEER(d->peer, TF_LOG_INFO, "datagram_only",
+                tf_log_str("interface", d->binding.binds[TF_ROUTE_STREAM].interface));
     tf_leg_close_stream(d->leg);
     tf_dialler_stream_lost(d);
 }
@@ -250,7 +484,8 @@ static void close_borrowed_stream(tf_dialler *d)
 /* The answer is good: the session goes on, or a new one begins. */
 static void welcomed(tf_dialler *d, const tf_agreed *agreed)
 {
-    const char *error = tf_peer_join(d, agreed);
+    const char *error =
+        tf_peer_join(d->peer, agreed, d->binding.is_via ? tf_vias_relay(d->peer->vias, d->via) : NULL, &d->leg);
     if (error != NULL) {
         dial_failed(d, error);
         return;
@@ -258,29 +493,62 @@ static void welcomed(tf_dialler *d, const tf_agreed *agreed)
     tf_stream *stream = d->dial;
     bool borrowed = tf_stream_is_last_resort(stream);
     d->dial = NULL;
-    d->state = PEER_WAITING;
+    d->state = WAITING;
     d->restarted = false;
-    if (!tf_dialler_is_via(d)) {
-        d->peer->host.good = *tf_stream_remote(stream);
-        tf_dialler_place_stream(d, stream);
+    if (!d->binding.is_via) {
+        tf_host_confirm(&d->set->hosts[TF_ROUTE_STREAM], tf_stream_remote(stream));
+        tf_binding_place_stream(&d->binding, stream, d->policy.returning);
     }
-    tf_dial_joined(&d->policy, tf_edge_now(), d->uplinks[TF_ROUTE_STREAM].fallback);
+    tf_dial_joined(&d->policy, tf_edge_now(), d->binding.fallback[TF_ROUTE_STREAM]);
     d->hello_rtt = tf_edge_now() - d->hello_at;
+    tf_udp_route_set_leg(d->udp, d->leg, d->hello_rtt);
     if (borrowed) { /* other routes repeat the messages that came with the WELCOME */
         tf_stream_consume(stream, tf_stream_in(stream).len);
     } else {
         tf_link_expect_rtt(d->leg->link, d->hello_rtt);
     }
     plan_rehandshake(d, tf_edge_now());
-    tf_err err = tf_leg_adopt(d->leg, &stream, agreed);
-    tf_peer_joined(d);
+    tf_err err = tf_connection_adopt(d->leg, &stream, agreed);
+    tf_peer_joined(d->peer);
+    warn_of_filters(d->set);
+    if (agreed->leg.present && d->peer->vias == NULL && tf_peer_has_list(d->peer) && !agreed->resumed) {
+        d->set->count = TF_LEGS_MAX;
+        d->set->shares = true;
+        (void)scan_uplinks(d->set);
+        tf_diallers_hurry(d->set);
+    }
     if (borrowed) {
         close_borrowed_stream(d);
     }
     follow_policy(d, NULL);
     if (err == TF_OK && (agreed->routes & TF_ROUTES_DATAGRAM) != 0) {
-        tf_dialler_find_datagram(d);
+        tf_udp_route_find(d->udp);
     }
+}
+
+/* For a URI with or=: moves the peer if the WELCOME comes from a candidate. False: the dial was ended instead. */
+static bool choose_relay(tf_dialler *d, const uint8_t store_id[TF_STORE_ID_LEN])
+{
+    tf_peer *peer = d->peer;
+    const tf_candidate *candidate = d->candidate;
+    const char *objection = candidate != NULL ? tf_failover_judge(peer->failover, candidate, store_id) : NULL;
+    if (objection != NULL) {
+        tf_acceptor_dismiss(peer->node, &d->dial, TF_CLOSE_NORMAL, objection);
+        cancel(d);
+        return false;
+    }
+    if (candidate != NULL) {
+        tf_stream *stream = d->dial;
+        d->dial = NULL; /* this stream survives the end of the session and of all dials */
+        tf_peer_move(peer, candidate);
+        d->dial = stream;
+        d->candidate = NULL;
+        tf_failover_move(peer->failover, candidate, &d->set->hosts[TF_ROUTE_STREAM]);
+        tf_host_copy(&d->set->hosts[TF_ROUTE_DATAGRAM], &(tf_host){0});
+        (void)scan_uplinks(d->set);
+    }
+    tf_failover_welcomed(peer->failover, store_id);
+    return true;
 }
 
 static void answered(tf_dialler *d, const tf_frame *frame)
@@ -302,7 +570,7 @@ static void answered(tf_dialler *d, const tf_frame *frame)
         err = tf_negotiate_accept(&d->hello, &welcome, &d->hello_state, &agreed);
     }
     if (err == TF_OK) {
-        if (d->peer->failover == NULL || tf_failover_welcomed(d, welcome.store_id)) {
+        if (d->peer->failover == NULL || choose_relay(d, welcome.store_id)) {
             welcomed(d, &agreed);
         }
     } else if (err == TF_ERR_PEER_VERSION) {
@@ -349,46 +617,48 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         tf_node_id_format(end->key, key);
         (void)snprintf(text, sizeof(text), "it answered with the key %s, not the node id in the URI", key);
     }
-    tf_peer_dial_failed(d, TF_WAIT_WRONG_HOST, 0, text,
-                        end->other_node && !d->peer->connected && !d->peer->welcomed);
+    end_dial(d, TF_WAIT_WRONG_HOST, 0, text, end->other_node && !d->peer->connected && !d->peer->welcomed);
 }
 
 static const tf_stream_ops dial_ops = {.opened = dial_opened, .readable = dial_readable, .ended = dial_ended};
 
-void tf_dialler_adopt(tf_dialler *d, tf_alternative *candidate, tf_stream *stream)
+void tf_diallers_adopt(tf_diallers *set, const tf_candidate *candidate, tf_stream *stream)
 {
-    if (d->state != PEER_WAITING) {
-        tf_dialler_cancel(d);
+    tf_dialler *d = &set->list[0];
+    if (d->state != WAITING) {
+        cancel(d);
     }
-    d->state = PEER_DIALLING;
+    d->state = DIALLING;
     d->candidate = candidate;
     d->dial = stream;
-    memcpy(d->dial_binds, candidate->binds, sizeof(d->dial_binds));
+    tf_binding_adopt_plan(&d->binding, candidate->binds);
     tf_stream_set_owner(stream, &dial_ops, d);
     dial_opened(d, stream);
 }
 
-tf_stream_env tf_dialler_env(tf_node *node)
-{
-    return (tf_stream_env){.base = node->base, .tls = node->client_ctx, .mem = node->mem, .buffers = &node->buffers};
-}
+/* -- dials --------------------------------------------------------------------------------------------------------- */
 
 static void dial_circuit(tf_dialler *d)
 {
-    tf_stream_env env = tf_dialler_env(d->peer->node);
-    int fd = tf_dialler_open_circuit(d);
-    if (fd < 0) { /* tf_peer_relay_changed hurries the next try */
+    tf_peer *peer = d->peer;
+    const tf_peer *relay = tf_vias_next(peer->vias, d->id, &d->via);
+    int fd = -1;
+    if (relay != NULL) {
+        bool is_back = tf_edge_now() - tf_watch_online_since(relay->watch) < REJOIN_SPAN;
+        d->policy.max_wait = is_back && peer->uri.redial_max == 0 ? TF_DIAL_SPACING : peer->uri.redial_max;
+        fd = tf_vias_open(peer->vias, d->via);
+    }
+    if (fd < 0) { /* a change of a relay hurries the next try */
         d->policy.at = tf_edge_now() + TF_BACKOFF_MAX_IN_USE;
         follow_policy(d, NULL);
         return;
     }
     tf_dial_view view = view_of(d);
     tf_dial_begin(&d->policy, &view);
-    tf_time rtt = d->peer->vias->relays[d->via]->diallers[0].hello_rtt;
-    tf_stream_target target = {.pin = &d->peer->uri.node, .limit = TF_DIAL_LIMIT + 4 * rtt};
-    d->peer->dials++;
-    d->state = PEER_DIALLING;
-    tf_err err = tf_stream_connect(&d->dial, &env, fd, &target, &dial_ops, d);
+    tf_stream_target target = {.pin = &peer->uri.node, .limit = TF_DIAL_LIMIT + 4 * relay->diallers->list[0].hello_rtt};
+    tf_peer_count_dial(peer);
+    d->state = DIALLING;
+    tf_err err = tf_stream_connect(&d->dial, &peer->node->client, fd, &target, &dial_ops, d);
     if (err != TF_OK) {
         dial_failed(d, tf_err_text(err));
     }
@@ -396,40 +666,48 @@ static void dial_circuit(tf_dialler *d)
 
 static void dial_addresses(tf_dialler *d)
 {
-    size_t binds = tf_dialler_plan_dial(d);
+    size_t binds = tf_binding_plan(&d->binding, live_routes(d), d->policy.returning);
     if (binds == 0) {
         dial_failed(d, "no interface in uplinks= is usable");
         return;
     }
-    tf_stream_env env = tf_dialler_env(d->peer->node);
-    tf_proxy proxy;
-    tf_stream_target target = {.bind = &d->dial_binds[0],
-                               .limit = dial_limit(d),
-                               .fallbacks = &d->dial_binds[1],
-                               .fallback_count = binds - 1,
-                               .head_start = tf_uplinks_head_start(dial_limit(d), binds),
-                               .max_segment = tf_dial_max_segment(&d->policy)};
-    tf_peer_host_aim(&d->peer->host, &d->peer->uri.node, &proxy, &target);
-    tf_stream_free(d->dial);
-    d->dial = NULL;
-    d->state = PEER_DIALLING;
-    tf_err err = tf_stream_dial(&d->dial, &env, &target, &dial_ops, d);
+    const tf_stream_target target = {.pin = &d->peer->uri.node,
+                                     .bind = d->binding.planned,
+                                     .limit = dial_limit(d),
+                                     .fallback_count = binds - 1,
+                                     .max_segment = tf_dial_max_segment(&d->policy)};
+    d->state = DIALLING;
+    tf_err err = tf_host_dial(&d->set->hosts[TF_ROUTE_STREAM], target, &d->dial, &dial_ops, d);
     if (err != TF_OK) {
         dial_failed(d, tf_err_text(err));
     }
-    tf_peer_lend_uplink(d->peer);
+    lend_uplink(d->set);
 }
 
-void tf_dialler_host_changed(tf_dialler *d, const char *error)
+static void on_host_changed(const tf_peer *peer, const char *error)
+{
+    tf_diallers *set = peer->diallers;
+    (void)scan_uplinks(set);
+    for (tf_dialler *d = set->list; d < set->list + set->count && !d->binding.is_via; d++) {
+        if (error != NULL) {
+            if (d->state == RESOLVING) {
+                dial_failed(d, error);
+            }
+        } else if (d->policy.dialling && !has_sent_hello(d)) {
+            dial_addresses(d);
+        } else {
+            tf_dialler_hurry(d, "new_address");
+        }
+    }
+}
+
+static void on_datagram_host_changed(const tf_peer *peer, const char *error)
 {
     if (error != NULL) {
-        if (d->state == PEER_RESOLVING) {
-            dial_failed(d, error);
-        }
-    } else if (d->policy.dialling && !tf_dialler_has_sent_hello(d)) {
-        dial_addresses(d);
-    } else {
-        tf_dialler_hurry(d, "new_address");
+        TF_LOG_PEER(peer, TF_LOG_WARN, "datagram_name_failed", tf_log_str("reason", error));
+    }
+    for (size_t i = 0; error == NULL && i < peer->diallers->count; i++) {
+        tf_udp_route_host_changed(peer->diallers->list[i].udp);
     }
 }
 
@@ -438,17 +716,27 @@ static void start_dial(tf_dialler *d)
     tf_dial_view view = view_of(d);
     tf_dial_begin(&d->policy, &view);
     if (should_keep_stream(d)) {
-        tf_dialler_cancel(d);
+        cancel(d);
         return;
     }
-    d->peer->dials++;
-    d->state = PEER_RESOLVING;
-    (void)tf_peer_scan_uplinks(d->peer);
-    bool is_known = d->policy.returning || (d->peer->shares && tf_peer_is_online(d->peer));
-    if (!is_known && !tf_peer_host_refresh(&d->peer->host, &d->peer->uri.node)) {
+    tf_peer_count_dial(d->peer);
+    d->state = RESOLVING;
+    (void)scan_uplinks(d->set);
+    bool is_known = d->policy.returning || (d->set->shares && tf_peer_is_online(d->peer));
+    if (!is_known && !tf_host_refresh(&d->set->hosts[TF_ROUTE_STREAM], &d->peer->uri.node)) {
         dial_failed(d, "the host name could not be looked up");
-    } else if (d->peer->host.count > 0) {
+    } else if (d->set->hosts[TF_ROUTE_STREAM].count > 0) {
         dial_addresses(d);
+    }
+}
+
+static void on_redial(void *ctx)
+{
+    tf_dialler *d = ctx;
+    if (d->state == WAITING) {
+        (d->binding.is_via ? dial_circuit : start_dial)(d);
+    } else if (d->state == DIALLING) {
+        dial_failed(d, "no WELCOME in time");
     }
 }
 
@@ -457,8 +745,8 @@ static void start_dial(tf_dialler *d)
 /* The fallback stream is lost, so a dial by the stream's own uplink alone is no longer enough. */
 static void cancel_return(tf_dialler *d)
 {
-    if (d->policy.returning && !tf_dialler_has_sent_hello(d)) {
-        tf_dialler_cancel(d);
+    if (d->policy.returning && !has_sent_hello(d)) {
+        cancel(d);
     }
 }
 
@@ -474,12 +762,12 @@ void tf_dialler_verdict(tf_dialler *d, const tf_link_event *verdict)
 {
     if (verdict->route == TF_ROUTE_STREAM && verdict->verdict == TF_VERDICT_DOWN) {
         if (d->leg->stream != NULL) { /* silent, not closed by the peer */
-            tf_uplinks_failed(&d->listed, tf_edge_now(), TF_ROUTE_STREAM);
+            tf_uplinks_failed(&d->binding.listed, tf_edge_now(), TF_ROUTE_STREAM);
         }
         cancel_return(d);
     }
-    tf_dialler_datagram_verdict(d, verdict);
-    tf_peer_lend_uplink(d->peer);
+    tf_udp_route_verdict(d->udp, verdict);
+    lend_uplink(d->set);
     tf_dial_view view = view_of(d);
     follow_policy(d, tf_dial_verdict(&d->policy, &view, verdict));
 }
@@ -488,67 +776,146 @@ void tf_dialler_redundancy_lost(tf_dialler *d, tf_route route)
 {
     if (route == TF_ROUTE_STREAM) {
         tf_dialler_new_generation(d, "redundancy_lost");
-    } else {
-        tf_dialler_reopen_datagram(d);
+    } else if (d != NULL) {
+        tf_udp_route_reopen(d->udp);
         follow_policy(d, NULL);
     }
 }
 
-void tf_dialler_network_changed(tf_dialler *d, bool gained)
+/* gained: it has a new uplink. */
+static void network_changed(tf_dialler *d, bool gained)
 {
     const tf_leg *leg = d->leg;
     bool wanted = leg == NULL || leg->stream == NULL || d->policy.displaced ||
                   tf_link_verdict(leg->link, TF_ROUTE_STREAM) == TF_VERDICT_DOWN ||
                   !tf_address_is_here(tf_stream_local(leg->stream));
-    if (!is_needed(d) || tf_dialler_is_via(d)) {
+    if (!is_needed(d) || d->binding.is_via) {
         return;
     }
     if (tf_peer_has_list(d->peer) && leg != NULL && leg->stream != NULL &&
         !tf_address_is_here(tf_stream_local(leg->stream))) {
         (void)tf_dial_renew(&d->policy, tf_edge_now());
     }
-    if (wanted && d->state != PEER_WAITING && !d->restarted &&
+    if (wanted && d->state != WAITING && !d->restarted &&
         tf_backoff_until_allowed(&d->policy.backoff, tf_edge_now()) == 0) {
-        tf_dialler_cancel(d); /* it may be waiting for what has gone; but not again, lest none comes to an end */
-        tf_peer_host_stop(&d->peer->host);
+        cancel(d); /* it may be waiting for what has gone; but not again, lest none comes to an end */
+        tf_host_stop(&d->set->hosts[TF_ROUTE_STREAM]);
         d->restarted = true;
-    } else if (gained && d->policy.dialling && !tf_dialler_has_sent_hello(d)) {
-        tf_dialler_cancel(d);
-        tf_peer_host_stop(&d->peer->host);
+    } else if (gained && d->policy.dialling && !has_sent_hello(d)) {
+        cancel(d);
+        tf_host_stop(&d->set->hosts[TF_ROUTE_STREAM]);
     }
     if (wanted) {
         dial_soon(d, "network_changed");
     } else {
-        tf_dialler_note_uplink(d, TF_ROUTE_STREAM, tf_stream_remote(leg->stream));
+        tf_binding_note(&d->binding, TF_ROUTE_STREAM, tf_stream_remote(leg->stream));
     }
-    tf_dialler_datagram_network_changed(d, gained);
+    tf_udp_route_network_changed(d->udp, gained);
     if (tf_peer_has_list(d->peer)) {
         follow_policy(d, NULL);
     }
 }
 
-/* -- life ---------------------------------------------------------------------------------------------------------- */
-
-tf_err tf_dialler_init(tf_dialler *d)
+static uint64_t add_ways(uint64_t hash, const tf_host *host, const tf_bind *bind)
 {
-    struct event_base *base = d->peer->node->base;
-    d->policy.max_wait = d->peer->uri.redial_max;
-    d->redial = event_new(base, -1, 0, on_redial, d);
-    d->rehandshake = event_new(base, -1, 0, on_rehandshake, d);
-    d->reopen = event_new(base, -1, 0, tf_dialler_on_reopen, d);
-    d->improve = event_new(base, -1, 0, on_improve, d);
-    return d->redial == NULL || d->rehandshake == NULL || d->reopen == NULL || d->improve == NULL ? TF_ERR_NOMEM
-                                                                                                  : TF_OK;
+    for (size_t at = 0; at < host->count; at++) {
+        uint64_t way = tf_egress_fingerprint(bind, &(tf_address){.len = 0}, &host->addresses[at]);
+        hash = XXH3_64bits_withSeed(&way, sizeof(way), hash);
+    }
+    return hash;
 }
 
-void tf_dialler_free(tf_dialler *d)
+/* Records the ways out that the dialler may use. True if they have changed, or it knows no address. */
+static bool note_ways(tf_dialler *d)
 {
-    tf_stream_free(d->dial);
-    if (d->socket != NULL) {
-        tf_dialler_close_socket(d);
+    const tf_binding *b = &d->binding;
+    uint64_t before = d->ways;
+    d->ways = d->leg != NULL ? XXH3_64bits(d->leg->ways, sizeof(d->leg->ways)) : 0;
+    bool has_list = tf_peer_has_list(d->peer);
+    for (size_t i = 0; i < (has_list ? b->listed.count : TF_ROUTE_COUNT); i++) {
+        tf_bind bind = has_list ? (tf_bind){.interface = ""} : b->binds[i];
+        if (has_list) {
+            memcpy(bind.interface, b->listed.list[i].name, IFNAMSIZ);
+        }
+        d->ways = add_ways(d->ways, &d->set->hosts[TF_ROUTE_STREAM], &bind);
+        d->ways = add_ways(d->ways, &d->set->hosts[TF_ROUTE_DATAGRAM], &bind);
     }
-    tf_event_free(d->redial);
-    tf_event_free(d->rehandshake);
-    tf_event_free(d->reopen);
-    tf_event_free(d->improve);
+    return d->ways != before || d->set->hosts[TF_ROUTE_STREAM].count == 0;
+}
+
+void tf_diallers_network_changed(tf_diallers *set)
+{
+    unsigned gained = scan_uplinks(set);
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        if (note_ways(d) || (gained >> d->id & 1u) != 0) {
+            network_changed(d, (gained >> d->id & 1u) != 0);
+        }
+    }
+    warn_of_filters(set);
+}
+
+void tf_diallers_session_over(tf_diallers *set)
+{
+    tf_host_stop(&set->hosts[TF_ROUTE_DATAGRAM]);
+    for (tf_dialler *d = set->list; d < set->list + set->count; d++) {
+        d->leg = NULL;
+        tf_timer_stop(&d->rehandshake);
+        tf_udp_route_set_leg(d->udp, NULL, 0);
+        tf_uplinks_session_over(&d->binding.listed);
+        tf_dialler_stream_lost(d);
+    }
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+void tf_network_suggest_addresses(tf_peer *peer, const tf_resolved *stream, const tf_resolved *datagram)
+{
+    tf_host_suggest(&peer->diallers->hosts[TF_ROUTE_STREAM], stream);
+    tf_host_suggest(&peer->diallers->hosts[TF_ROUTE_DATAGRAM], datagram);
+}
+
+tf_err tf_diallers_new(tf_diallers **out, tf_peer *peer)
+{
+    unsigned count = peer->vias != NULL ? tf_vias_leg_count(peer->vias) : 1;
+    unsigned capacity = tf_peer_has_list(peer) ? TF_LEGS_MAX : count;
+    tf_diallers *set = tf_alloc(peer->node->mem, sizeof(*set) + capacity * sizeof(tf_dialler));
+    if (set == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *set = (tf_diallers){.peer = peer, .count = count, .capacity = capacity};
+    tf_host_init(&set->hosts[TF_ROUTE_STREAM], peer, on_host_changed);
+    tf_host_init(&set->hosts[TF_ROUTE_DATAGRAM], peer, on_datagram_host_changed);
+    tf_host_take_literals(&set->hosts[TF_ROUTE_STREAM]);
+    for (unsigned id = 0; id < capacity; id++) {
+        tf_dialler *d = &set->list[id];
+        *d = (tf_dialler){.peer = peer, .set = set, .id = id, .policy.max_wait = peer->uri.redial_max};
+        tf_timer_init(&d->redial, peer->node, on_redial, d);
+        tf_timer_init(&d->rehandshake, peer->node, on_rehandshake, d);
+        tf_timer_init(&d->improve, peer->node, on_improve, d);
+        tf_err err = tf_binding_init(&d->binding, peer, id);
+        d->udp = tf_udp_route_new(&d->binding, set->hosts);
+        if (err != TF_OK || d->udp == NULL) {
+            tf_diallers_free(set);
+            return err != TF_OK ? err : TF_ERR_NOMEM;
+        }
+    }
+    *out = set;
+    return TF_OK;
+}
+
+void tf_diallers_free(tf_diallers *set)
+{
+    if (set == NULL) {
+        return;
+    }
+    tf_host_stop(&set->hosts[TF_ROUTE_STREAM]);
+    tf_host_stop(&set->hosts[TF_ROUTE_DATAGRAM]);
+    for (tf_dialler *d = set->list; d < set->list + set->capacity; d++) {
+        tf_stream_free(d->dial);
+        tf_udp_route_free(d->udp);
+        tf_timer_stop(&d->redial);
+        tf_timer_stop(&d->rehandshake);
+        tf_timer_stop(&d->improve);
+    }
+    tf_free(set->peer->node->mem, set, sizeof(*set) + set->capacity * sizeof(tf_dialler));
 }

@@ -1,349 +1,376 @@
-/* The datagram route to a peer that we dial: which of its addresses, by which socket of ours. A route that stays down gets
- * another socket (a NAT may have forgotten the old one) and the next address, and now and then a new generation (the peer
- * may have forgotten its keys, or be elsewhere), again and again with back-off while the session lives. */
+#include "node/runtime/dialler_datagram.h"
+
 #include <stdio.h>
 
+#include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/sockets.h"
 
 #define REOPEN_METERED (900 * TF_SECOND)
+
+struct tf_udp_route {
+    const tf_peer *peer;
+    tf_binding *binding;
+    const tf_host *stream_host;
+    tf_host *host; /* used if the URI or the WELCOME names one */
+    tf_leg *leg;
+    tf_time hello_rtt;
+    tf_datagram *socket;
+    unsigned socket_interface; /* the index of the interface it was bound to; 0: none */
+    tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
+    size_t count;
+    size_t at; /* the address in use */
+    tf_timer reopen;
+    uint32_t reopens; /* since the route was up */
+    tf_time reopened_at;
+};
 
 /* -- the socket ---------------------------------------------------------------------------------------------------- */
 
 /* It is ours to open it: we have dialled, both have agreed to have one, and the leg still has an uplink. */
-static bool is_ours(const tf_dialler *d)
+static bool is_ours(const tf_udp_route *r)
 {
-    return d->leg != NULL && d->leg->via == NULL && !d->leg->connection->failed && d->leg->keyring != NULL &&
-           (!d->peer->shares || d->listed.count > 0);
+    return r->leg != NULL && r->leg->via == NULL && !r->leg->connection->failed && r->leg->keyring != NULL &&
+           (!tf_diallers_share(r->peer->diallers) || r->binding->listed.count > 0);
 }
 
-void tf_dialler_close_socket(tf_dialler *d)
+void tf_udp_route_close_socket(tf_udp_route *r)
 {
-    tf_sockets_release(d->peer->node, d->socket);
-    d->socket = NULL;
+    tf_sockets_release(r->peer->node, r->socket);
+    r->socket = NULL;
 }
 
 /* False: it cannot be had now, and the old one, if any, stays. */
-static bool open_socket(tf_dialler *d, int family)
+static bool open_socket(tf_udp_route *r, int family)
 {
     tf_datagram *socket = NULL;
-    unsigned interface = tf_os->if_nametoindex(tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface);
-    int fd = tf_datagram_socket(family, tf_dialler_bind(d, TF_ROUTE_DATAGRAM));
-    if (fd < 0 || tf_sockets_open(d->peer->node, fd, &socket) != TF_OK) {
+    unsigned interface = tf_os->if_nametoindex(tf_binding_get(r->binding, TF_ROUTE_DATAGRAM)->interface);
+    int fd = tf_datagram_socket(family, tf_binding_get(r->binding, TF_ROUTE_DATAGRAM));
+    if (fd < 0 || tf_sockets_open(r->peer->node, fd, &socket) != TF_OK) {
         return false;
     }
-    tf_dialler_close_socket(d);
-    d->socket = socket;
-    d->socket_family = family;
-    d->socket_interface = interface;
+    tf_udp_route_close_socket(r);
+    r->socket = socket;
+    r->socket_interface = interface;
     return true;
 }
 
-/* The first address, from the one at datagram_at on, for which there is a socket. */
-static void use_address(tf_dialler *d)
+/* The first address, from the one at at on, for which there is a socket. */
+static void use_address(tf_udp_route *r)
 {
-    tf_log_peer who = tf_node_log_peer(d->peer->node, &d->peer->uri.node);
-    d->reopened_at = tf_edge_now();
-    for (size_t tried = 0; tried < d->datagram_count; tried++) {
-        const tf_address *to = &d->datagram_addresses[d->datagram_at];
-        if (open_socket(d, to->u.any.sa_family)) {
-            TF_LOG(d->peer->node->config.log, TF_LOG_INFO, "datagram_socket", &who, tf_log_address("to", to),
-                   tf_log_address("from", tf_datagram_local(d->socket)), tf_log_uint("reopened", d->reopens));
-            tf_dialler_note_uplink(d, TF_ROUTE_DATAGRAM, to);
-            tf_leg_set_datagram(d->leg, d->socket, to, NULL);
-            tf_link_probe_leg(d->leg->link, tf_edge_now());
-            tf_hub_touch(d->peer->node->rpc, d->peer->connection->conn);
+    r->reopened_at = tf_edge_now();
+    for (size_t tried = 0; tried < r->count; tried++) {
+        const tf_address *to = &r->addresses[r->at];
+        if (open_socket(r, to->u.any.sa_family)) {
+            TF_LOG_PEER(r->peer, TF_LOG_INFO, "datagram_socket", tf_log_address("to", to),
+                        tf_log_address("from", tf_datagram_local(r->socket)), tf_log_uint("reopened", r->reopens));
+            tf_binding_note(r->binding, TF_ROUTE_DATAGRAM, to);
+            tf_leg_set_datagram(r->leg, r->socket, to, NULL);
+            tf_link_probe_leg(r->leg->link, tf_edge_now());
+            tf_connection_touch(r->peer->connection);
             return;
         }
-        TF_LOG(d->peer->node->config.log, TF_LOG_WARN, "datagram_socket_failed", &who, tf_log_address("to", to));
-        d->datagram_at = (d->datagram_at + 1) % d->datagram_count;
+        TF_LOG_PEER(r->peer, TF_LOG_WARN, "datagram_socket_failed", tf_log_address("to", to));
+        r->at = (r->at + 1) % r->count;
     }
 }
 
 /* -- the addresses ------------------------------------------------------------------------------------------------- */
 
 /* 0: the address to which the stream goes; 1: its host; 2: its family, which has a way there; 3: any other. */
-static int rank_of(const tf_dialler *d, const tf_address *address)
+static int rank_of(const tf_udp_route *r, const tf_address *address)
 {
-    const tf_stream *stream = d->leg->stream;
+    const tf_stream *stream = r->leg->stream;
     if (stream != NULL && tf_address_same_host(address, tf_stream_remote(stream))) {
         return tf_address_eq(address, tf_stream_remote(stream)) ? 0 : 1;
     }
     return stream != NULL && address->u.any.sa_family == tf_stream_remote(stream)->u.any.sa_family ? 2 : 3;
 }
 
-static bool are_known(const tf_dialler *d, const tf_address *addresses, size_t count)
+static bool are_known(const tf_udp_route *r, const tf_address *addresses, size_t count)
 {
-    bool same = count == d->datagram_count;
+    bool same = count == r->count;
     for (size_t i = 0; same && i < count; i++) {
-        same = tf_address_eq(&addresses[i], &d->datagram_addresses[i]);
+        same = tf_address_eq(&addresses[i], &r->addresses[i]);
     }
     return same;
 }
 
 /* The best one, or the one after that which was tried last. */
-static void take_addresses(tf_dialler *d, const tf_address *found, size_t count)
+static void take_addresses(tf_udp_route *r, const tf_address *found, size_t count)
 {
     tf_address sorted[TF_RESOLVE_ADDRESSES_MAX];
     size_t n = 0;
     for (int rank = 0; rank <= 3; rank++) {
         for (size_t i = 0; i < count; i++) {
-            if (rank_of(d, &found[i]) == rank) {
+            if (rank_of(r, &found[i]) == rank) {
                 sorted[n++] = found[i];
             }
         }
     }
-    bool known = d->leg->has_to && are_known(d, sorted, count);
-    memcpy(d->datagram_addresses, sorted, count * sizeof(sorted[0]));
-    d->datagram_count = count;
-    d->datagram_at = known ? (d->datagram_at + 1) % count : 0;
-    use_address(d);
+    bool known = r->leg->has_to && are_known(r, sorted, count);
+    memcpy(r->addresses, sorted, count * sizeof(sorted[0]));
+    r->count = count;
+    r->at = known ? (r->at + 1) % count : 0;
+    use_address(r);
 }
 
-void tf_peer_datagram_host_changed(tf_peer *peer, const char *error)
+void tf_udp_route_host_changed(tf_udp_route *r)
 {
-    tf_log_peer who = tf_node_log_peer(peer->node, &peer->uri.node);
-    if (error != NULL) {
-        TF_LOG(peer->node->config.log, TF_LOG_WARN, "datagram_name_failed", &who, tf_log_str("reason", error));
-        return;
-    }
-    for (tf_dialler *d = peer->diallers; d < peer->diallers + peer->dialler_count; d++) {
-        if (is_ours(d) && (tf_link_live_routes(d->leg->link) & TF_ROUTES_DATAGRAM) == 0) {
-            take_addresses(d, peer->datagram_host.addresses, peer->datagram_host.count);
-        }
+    if (is_ours(r) && (tf_link_live_routes(r->leg->link) & TF_ROUTES_DATAGRAM) == 0) {
+        take_addresses(r, r->host->addresses, r->host->count);
     }
 }
 
-static void look_up(tf_dialler *d, const tf_endpoint *endpoint)
+static void look_up(tf_udp_route *r, const tf_endpoint *endpoint)
 {
-    if (tf_peer_host_refresh_datagram(d->peer, endpoint) && d->peer->datagram_host.count > 0) {
-        take_addresses(d, d->peer->datagram_host.addresses, d->peer->datagram_host.count);
+    if (tf_host_refresh_datagram(r->host, endpoint) && r->host->count > 0) {
+        take_addresses(r, r->host->addresses, r->host->count);
     }
 }
 
-/* Selects another uplink of the list, and its first address. Without one, the socket must still not be unbound. */
-static void change_uplink(tf_dialler *d, bool fresh)
+/* Selects another uplink of the list, and its first address. */
+static void change_uplink(tf_udp_route *r, bool fresh)
 {
-    tf_uplinks *listed = &d->listed;
-    tf_uplinks_move_datagram(listed, tf_edge_now(), fresh);
-    size_t at = tf_uplinks_of(listed, TF_ROUTE_DATAGRAM);
-    const char *name = at < listed->count ? listed->list[at].name : d->binds[TF_ROUTE_STREAM].interface;
-    memcpy(d->binds[TF_ROUTE_DATAGRAM].interface, name, IFNAMSIZ);
-    d->datagram_at = d->datagram_count > 0 ? d->datagram_count - 1 : 0;
+    tf_binding_move_datagram(r->binding, fresh);
+    r->at = r->count > 0 ? r->count - 1 : 0;
 }
 
 /* The stream has moved to another uplink, and the route must follow it. */
-static bool is_astray(const tf_dialler *d)
+static bool is_astray(const tf_udp_route *r)
 {
-    return d->listed.paired && strcmp(d->binds[TF_ROUTE_STREAM].interface, d->binds[TF_ROUTE_DATAGRAM].interface) != 0;
+    return r->binding->listed.paired &&
+           strcmp(r->binding->binds[TF_ROUTE_STREAM].interface, r->binding->binds[TF_ROUTE_DATAGRAM].interface) != 0;
 }
 
 /* The host that the URI names, or the peer in its WELCOME, or the addresses that were found for the stream. */
-static void find_address(tf_dialler *d)
+static void find_address(tf_udp_route *r)
 {
-    const tf_agreed *agreed = &d->peer->connection->agreed;
+    const tf_agreed *agreed = &r->peer->connection->agreed;
     tf_address addresses[TF_RESOLVE_ADDRESSES_MAX];
-    tf_endpoint endpoint = d->peer->uri.datagram;
-    if (tf_peer_has_list(d->peer) &&
-        (is_astray(d) || tf_uplinks_of(&d->listed, TF_ROUTE_DATAGRAM) == d->listed.count)) {
-        change_uplink(d, true);
+    tf_endpoint endpoint = r->peer->uri.datagram;
+    if (tf_peer_has_list(r->peer) &&
+        (is_astray(r) || tf_uplinks_of(&r->binding->listed, TF_ROUTE_DATAGRAM) == r->binding->listed.count)) {
+        change_uplink(r, true);
     }
-    if (d->peer->uri.has_datagram) {
-        look_up(d, &endpoint);
+    if (r->peer->uri.has_datagram) {
+        look_up(r, &endpoint);
         return;
     }
     if (agreed->remote_host[0] != '\0') {
         (void)snprintf(endpoint.host, sizeof(endpoint.host), "%s", agreed->remote_host);
-        endpoint.port = agreed->remote_port != 0 ? agreed->remote_port : d->peer->uri.stream.port;
-        look_up(d, &endpoint);
+        endpoint.port = agreed->remote_port != 0 ? agreed->remote_port : r->peer->uri.stream.port;
+        look_up(r, &endpoint);
         return;
     }
-    memcpy(addresses, d->peer->host.addresses, d->peer->host.count * sizeof(addresses[0]));
-    for (size_t i = 0; i < d->peer->host.count && agreed->remote_port != 0; i++) {
+    memcpy(addresses, r->stream_host->addresses, r->stream_host->count * sizeof(addresses[0]));
+    for (size_t i = 0; i < r->stream_host->count && agreed->remote_port != 0; i++) {
         tf_address_set_port(&addresses[i], agreed->remote_port);
     }
-    take_addresses(d, addresses, d->peer->host.count);
+    take_addresses(r, addresses, r->stream_host->count);
 }
 
 /* -- when ---------------------------------------------------------------------------------------------------------- */
 
-static bool is_live(const tf_dialler *d)
+static bool is_live(const tf_udp_route *r)
 {
-    tf_verdict verdict = tf_link_verdict(d->leg->link, TF_ROUTE_DATAGRAM);
+    tf_verdict verdict = tf_link_verdict(r->leg->link, TF_ROUTE_DATAGRAM);
     return verdict == TF_VERDICT_UP || verdict == TF_VERDICT_STALLED;
 }
 
 /* Beside a stream that carries messages, the route stays on its own uplink and waits for it to return. */
-static bool may_fall_back(const tf_dialler *d)
+static bool may_fall_back(const tf_udp_route *r)
 {
-    const tf_connection *c = d->peer->connection;
-    return tf_dialler_fallback(d, TF_ROUTE_DATAGRAM) != NULL &&
+    const tf_connection *c = r->peer->connection;
+    return tf_binding_has_fallback(r->binding) &&
            (tf_connection_live_routes(c) & c->agreed.send_routes & TF_ROUTES_STREAM) == 0;
 }
 
 /* The time that a new socket needs to get an answer. */
-static tf_time round_trips(const tf_dialler *d)
+static tf_time round_trips(const tf_udp_route *r)
 {
-    const tf_link *link = d->leg->link;
+    const tf_link *link = r->leg->link;
     return 2 * tf_time_max(tf_link_srtt(link, TF_ROUTE_STREAM), tf_link_srtt(link, TF_ROUTE_DATAGRAM));
 }
 
 /* Every address by every uplink. */
-static size_t path_count(const tf_dialler *d)
+static size_t path_count(const tf_udp_route *r)
 {
-    return d->datagram_count * (d->listed.count > 0 ? d->listed.count : 1);
+    return r->count * (r->binding->listed.count > 0 ? r->binding->listed.count : 1);
 }
 
 /* How long a socket that gets no answer is kept at first. */
-static tf_time first_wait(const tf_dialler *d)
+static tf_time first_wait(const tf_udp_route *r)
 {
-    return d->listed.count > 1 ? TF_REOPEN_MIN + tf_time_max(round_trips(d), 2 * d->hello_rtt)
-                                  : TF_REOPEN_FIRST;
+    return r->binding->listed.count > 1 ? TF_REOPEN_MIN + tf_time_max(round_trips(r), 2 * r->hello_rtt)
+                                        : TF_REOPEN_FIRST;
 }
 
 /* All paths once, then with back-off. */
-static tf_time next_wait(const tf_dialler *d)
+static tf_time next_wait(const tf_udp_route *r)
 {
     tf_time wait = TF_REOPEN_MIN;
-    if (d->reopens >= path_count(d) && tf_dialler_is_costly(d)) {
+    if (r->reopens >= path_count(r) && tf_binding_is_costly(r->binding)) {
         return REOPEN_METERED;
     }
-    for (uint32_t i = (uint32_t)path_count(d); i < d->reopens && wait < TF_REOPEN_MAX; i++) {
+    for (uint32_t i = (uint32_t)path_count(r); i < r->reopens && wait < TF_REOPEN_MAX; i++) {
         wait *= 2;
     }
     wait = tf_time_min(wait, TF_REOPEN_MAX);
-    return round_trips(d) + wait - tf_rand_u64(d->peer->node->rand) % (wait / 2 + 1);
+    return round_trips(r) + wait - tf_rand_u64(r->peer->node->rand) % (wait / 2 + 1);
 }
 
 /* Every so often, and ever more seldom, what is new is a whole generation. */
-static bool is_generations_turn(const tf_dialler *d)
+static bool is_generations_turn(const tf_udp_route *r)
 {
-    uint32_t n = d->reopens;
-    bool blocked = d->peer->shares && tf_link_srtt(d->leg->link, TF_ROUTE_DATAGRAM) == 0;
-    bool costly = d->peer->uri.metered[0] != '\0'; /* the metered uplink would carry while the stream is replaced */
-    return !blocked && !costly && n > path_count(d) && (n & (n - 1)) == 0 && d->leg->stream != NULL;
+    uint32_t n = r->reopens;
+    bool blocked = tf_diallers_share(r->peer->diallers) && tf_link_srtt(r->leg->link, TF_ROUTE_DATAGRAM) == 0;
+    bool costly = r->peer->uri.metered[0] != '\0'; /* the metered uplink would carry while the stream is replaced */
+    return !blocked && !costly && n > path_count(r) && (n & (n - 1)) == 0 && r->leg->stream != NULL;
 }
 
-static void reopen(tf_dialler *d)
+static void reopen(tf_udp_route *r)
 {
-    d->reopens++;
-    size_t addresses = d->datagram_count > 0 ? d->datagram_count : 1;
-    size_t round = d->reopens / addresses;
-    if (tf_peer_has_list(d->peer) && d->reopens % addresses == 0) {
-        tf_uplinks_failed(&d->listed, tf_edge_now(), TF_ROUTE_DATAGRAM);
-        change_uplink(d, round == 1);
+    r->reopens++;
+    size_t addresses = r->count > 0 ? r->count : 1;
+    size_t round = r->reopens / addresses;
+    if (tf_peer_has_list(r->peer) && r->reopens % addresses == 0) {
+        tf_uplinks_failed(&r->binding->listed, tf_edge_now(), TF_ROUTE_DATAGRAM);
+        change_uplink(r, round == 1);
     }
-    d->uplinks[TF_ROUTE_DATAGRAM].fallback = may_fall_back(d) && round % 2 == 1;
-    tf_node_arm(d->reopen, tf_time_add(tf_edge_now(), next_wait(d)));
-    if (is_generations_turn(d)) {
-        tf_dialler_new_generation(d, "datagram_down");
+    tf_binding_set_datagram_fallback(r->binding, may_fall_back(r) && round % 2 == 1);
+    tf_timer_set(&r->reopen, tf_time_add(tf_edge_now(), next_wait(r)));
+    if (is_generations_turn(r)) {
+        tf_dialler_new_generation(tf_dialler_of(r->leg), "datagram_down");
     }
-    if (!is_generations_turn(d) || may_fall_back(d) || tf_peer_has_list(d->peer)) {
-        find_address(d);
-    }
-}
-
-void tf_dialler_on_reopen(evutil_socket_t fd, short what, void *ctx)
-{
-    (void)fd;
-    (void)what;
-    tf_dialler *d = ctx;
-    if (is_ours(d) && !is_live(d)) {
-        reopen(d);
+    if (!is_generations_turn(r) || may_fall_back(r) || tf_peer_has_list(r->peer)) {
+        find_address(r);
     }
 }
 
-void tf_dialler_find_datagram(tf_dialler *d)
+static void on_reopen(void *ctx)
 {
-    if (!is_ours(d) || (is_live(d) && d->leg->socket != NULL && !is_astray(d))) {
+    tf_udp_route *r = ctx;
+    if (is_ours(r) && !is_live(r)) {
+        reopen(r);
+    }
+}
+
+void tf_udp_route_find(tf_udp_route *r)
+{
+    if (!is_ours(r) || (is_live(r) && r->leg->socket != NULL && !is_astray(r))) {
         return;
     }
-    if (!tf_os->event_pending(d->reopen)) {
-        tf_node_arm(d->reopen, tf_time_add(tf_edge_now(), first_wait(d)));
+    if (!tf_timer_is_set(&r->reopen)) {
+        tf_timer_set(&r->reopen, tf_time_add(tf_edge_now(), first_wait(r)));
     }
-    find_address(d);
+    find_address(r);
 }
 
-void tf_dialler_reopen_datagram(tf_dialler *d)
+void tf_udp_route_reopen(tf_udp_route *r)
 {
-    if (is_ours(d) && !tf_os->event_pending(d->reopen)) {
-        reopen(d);
+    if (is_ours(r) && !tf_timer_is_set(&r->reopen)) {
+        reopen(r);
     }
 }
 
-void tf_dialler_improve_datagram(tf_dialler *d)
+void tf_udp_route_improve(tf_udp_route *r)
 {
-    if (tf_dialler_improve_at(d, TF_ROUTE_DATAGRAM) > tf_edge_now()) {
-        return;
-    }
-    change_uplink(d, true);
-    find_address(d);
+    change_uplink(r, true);
+    find_address(r);
 }
 
 /* An uplink has begun to work, so a route that is down skips its backoff. */
-static void restart_search(tf_dialler *d)
+static void restart_search(tf_udp_route *r)
 {
-    if (d->listed.count > 1 && d->reopens > 0 && !is_live(d)) {
-        d->reopens = 0;
-        tf_node_arm(d->reopen, tf_edge_now() + first_wait(d));
+    if (r->binding->listed.count > 1 && r->reopens > 0 && !is_live(r)) {
+        r->reopens = 0;
+        tf_timer_set(&r->reopen, tf_edge_now() + first_wait(r));
     }
 }
 
-void tf_dialler_datagram_verdict(tf_dialler *d, const tf_link_event *event)
+void tf_udp_route_verdict(tf_udp_route *r, const tf_link_event *event)
 {
-    if (!is_ours(d)) {
+    if (!is_ours(r)) {
         return;
     }
     if (event->route == TF_ROUTE_STREAM) {
-        if (d->uplinks[TF_ROUTE_DATAGRAM].fallback && !may_fall_back(d)) {
-            d->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
-            find_address(d);
-        } else if (event->verdict == TF_VERDICT_DOWN && may_fall_back(d) && !is_live(d)) {
-            tf_node_arm(d->reopen, tf_edge_now() + TF_REOPEN_MIN);
+        if (r->binding->fallback[TF_ROUTE_DATAGRAM] && !may_fall_back(r)) {
+            tf_binding_set_datagram_fallback(r->binding, false);
+            find_address(r);
+        } else if (event->verdict == TF_VERDICT_DOWN && may_fall_back(r) && !is_live(r)) {
+            tf_timer_set(&r->reopen, tf_edge_now() + TF_REOPEN_MIN);
         } else if (event->verdict == TF_VERDICT_UP && event->before != TF_VERDICT_STALLED) {
-            restart_search(d);
+            restart_search(r);
         }
     } else if (event->verdict == TF_VERDICT_UP) {
-        d->reopens = 0;
-        d->peer->datagram_host.good = d->leg->to;
-        tf_os->event_del(d->reopen);
+        r->reopens = 0;
+        tf_host_confirm(r->host, &r->leg->to);
+        tf_timer_stop(&r->reopen);
     } else if (event->verdict == TF_VERDICT_DOWN) {
-        bool others = d->reopens + 1 < d->datagram_count;
-        tf_time wait = may_fall_back(d) ? TF_REOPEN_MIN : first_wait(d);
-        tf_node_arm(d->reopen, tf_edge_now() + (others ? 0 : wait));
+        bool others = r->reopens + 1 < r->count;
+        tf_time wait = may_fall_back(r) ? TF_REOPEN_MIN : first_wait(r);
+        tf_timer_set(&r->reopen, tf_edge_now() + (others ? 0 : wait));
     }
 }
 
 /* What it is bound to has gone, or is there again under another index: it would send nothing any more. */
-static bool is_stranded(const tf_dialler *d)
+static bool is_stranded(const tf_udp_route *r)
 {
-    const char *name = tf_dialler_bind(d, TF_ROUTE_DATAGRAM)->interface;
-    return d->socket == NULL || (name[0] != '\0' && tf_os->if_nametoindex(name) != d->socket_interface) ||
-           !tf_address_is_here(tf_datagram_local(d->socket));
+    const char *name = tf_binding_get(r->binding, TF_ROUTE_DATAGRAM)->interface;
+    return r->socket == NULL || (name[0] != '\0' && tf_os->if_nametoindex(name) != r->socket_interface) ||
+           !tf_address_is_here(tf_datagram_local(r->socket));
 }
 
-void tf_dialler_datagram_network_changed(tf_dialler *d, bool gained)
+void tf_udp_route_network_changed(tf_udp_route *r, bool gained)
 {
     tf_time now = tf_edge_now();
-    if (!is_ours(d)) {
+    if (!is_ours(r)) {
         return;
     }
     if (gained) {
-        restart_search(d);
+        restart_search(r);
     }
-    if (is_live(d) && !is_stranded(d)) {
-        tf_dialler_note_uplink(d, TF_ROUTE_DATAGRAM, &d->leg->to);
+    if (is_live(r) && !is_stranded(r)) {
+        tf_binding_note(r->binding, TF_ROUTE_DATAGRAM, &r->leg->to);
         return;
     }
-    if (now - d->reopened_at >= TF_REOPEN_MIN) {
-        find_address(d);
+    if (now - r->reopened_at >= TF_REOPEN_MIN) {
+        find_address(r);
     } else {
-        tf_node_arm(d->reopen, tf_time_add(d->reopened_at, TF_REOPEN_MIN));
+        tf_timer_set(&r->reopen, tf_time_add(r->reopened_at, TF_REOPEN_MIN));
     }
 }
 
-void tf_dialler_datagram_over(tf_dialler *d)
+void tf_udp_route_set_leg(tf_udp_route *r, tf_leg *leg, tf_time hello_rtt)
 {
-    d->reopens = 0;
-    tf_os->event_del(d->reopen);
-    d->uplinks[TF_ROUTE_DATAGRAM].fallback = false;
+    r->leg = leg;
+    r->hello_rtt = hello_rtt;
+    if (leg == NULL) {
+        r->reopens = 0;
+        tf_timer_stop(&r->reopen);
+        tf_binding_set_datagram_fallback(r->binding, false);
+    }
+}
+
+tf_udp_route *tf_udp_route_new(tf_binding *binding, tf_host hosts[TF_ROUTE_COUNT])
+{
+    tf_udp_route *r = tf_alloc(binding->peer->node->mem, sizeof(*r));
+    if (r != NULL) {
+        *r = (tf_udp_route){.peer = binding->peer,
+                            .binding = binding,
+                            .stream_host = &hosts[TF_ROUTE_STREAM],
+                            .host = &hosts[TF_ROUTE_DATAGRAM]};
+        tf_timer_init(&r->reopen, r->peer->node, on_reopen, r);
+    }
+    return r;
+}
+
+void tf_udp_route_free(tf_udp_route *r)
+{
+    if (r != NULL) {
+        tf_udp_route_close_socket(r);
+        tf_timer_stop(&r->reopen);
+        tf_free(r->peer->node->mem, r, sizeof(*r));
+    }
 }

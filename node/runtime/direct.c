@@ -1,6 +1,8 @@
-/* Upgrades a connection over circuits with a direct datagram route (PROTOCOL.md "Direct routes"). Probes only open the
- * NATs and find an address; the link then proves the route with the leg's own keys. */
+#include "node/runtime/direct.h"
+
+#include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/sockets.h"
 
 #define PROBE_TYPE 0x01u /* a sealed packet begins with 0x40 to 0x43 */
 #define PROBE_LEN 9u
@@ -16,7 +18,7 @@ typedef struct tf_direct {
     tf_address targets[TF_ADDRESSES_MAX];
     size_t target_count;
     tf_leg *leg; /* of the current attempt; NULL: none */
-    struct event *timer;
+    tf_timer timer;
     tf_time allowed_at; /* of the next attempt */
     unsigned attempts;
     unsigned round;
@@ -50,26 +52,26 @@ static bool read_address(const uint8_t bytes[TF_ADDRESS_LEN], tf_address *out)
            v6.sin6_port != 0 && !tf_address_is_any(out);
 }
 
+void tf_direct_leg_opened(tf_leg *leg)
+{
+    leg->direct.addresses_due = leg->via == NULL && leg->direct.addresses_len > 0;
+}
+
 void tf_direct_write(tf_leg *leg)
 {
-    uint8_t buf[TF_FRAME_HEADER + sizeof(leg->addresses)];
     tf_writer w;
-    tf_wr_init(&w, leg->addresses, sizeof(leg->addresses));
+    tf_wr_init(&w, leg->direct.addresses, sizeof(leg->direct.addresses));
     const tf_agreed *agreed = &leg->connection->agreed;
     if (leg->via == NULL && !agreed->dialler && (agreed->features & TF_FEATURE_DIRECT) != 0 &&
-        !tf_address_eq(&leg->to, &leg->observed)) {
-        leg->observed = leg->to;
+        !tf_address_eq(&leg->to, &leg->direct.observed)) {
+        leg->direct.observed = leg->to;
         write_address(&w, &leg->to);
-        leg->addresses_len = tf_wr_len(&w);
-        leg->addresses_due = true;
+        leg->direct.addresses_len = tf_wr_len(&w);
+        leg->direct.addresses_due = true;
     }
-    if (leg->addresses_due && leg->stream != NULL && tf_stream_room(leg->stream) > 0) {
-        const tf_frame frame = {.type = TF_FRAME_ADDRESSES,
-                                .u.payload = tf_slice_of(leg->addresses, leg->addresses_len)};
-        tf_wr_init(&w, buf, sizeof(buf));
-        TF_ASSERT(tf_frame_write(&w, &frame));
-        tf_stream_write(leg->stream, tf_slice_of(buf, tf_wr_len(&w)));
-        leg->addresses_due = false;
+    if (leg->direct.addresses_due && leg->stream != NULL && tf_stream_room(leg->stream) > 0) {
+        leg->direct.addresses_due = !tf_leg_write_frame(leg->stream, TF_FRAME_ADDRESSES,
+                                                        tf_slice_of(leg->direct.addresses, leg->direct.addresses_len));
     }
 }
 
@@ -77,11 +79,11 @@ void tf_direct_write(tf_leg *leg)
 static const tf_leg *base_of(const tf_node *node, int family)
 {
     const tf_leg *best = NULL;
-    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        for (size_t i = 0; i < peer->dialler_count; i++) {
-            const tf_leg *leg = peer->diallers[i].leg;
-            if (leg != NULL && leg->observed.u.any.sa_family == family && leg->socket != NULL && !leg->offer.metered &&
-                tf_link_live_routes(leg->link) == TF_ROUTES_BOTH &&
+    for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
+        for (unsigned i = 0; peer->connection != NULL && peer->connection->agreed.dialler && i < TF_LEGS_MAX; i++) {
+            const tf_leg *leg = tf_leg_find(peer->connection, i);
+            if (leg != NULL && leg->direct.observed.u.any.sa_family == family && leg->socket != NULL &&
+                !leg->offer.metered && tf_link_live_routes(leg->link) == TF_ROUTES_BOTH &&
                 (best == NULL || leg->offer.rank <= best->offer.rank)) {
                 best = leg;
             }
@@ -94,7 +96,7 @@ static const tf_leg *base_of(const tf_node *node, int family)
 static bool offer_addresses(tf_leg *leg)
 {
     tf_writer w;
-    tf_wr_init(&w, leg->addresses, sizeof(leg->addresses));
+    tf_wr_init(&w, leg->direct.addresses, sizeof(leg->direct.addresses));
     for (int v6 = 0; v6 <= 1; v6++) {
         const tf_leg *base = base_of(leg->connection->node, v6 ? AF_INET6 : AF_INET);
         if (base == NULL) {
@@ -102,14 +104,14 @@ static bool offer_addresses(tf_leg *leg)
         }
         tf_address local = *tf_stream_local(base->stream);
         tf_address_set_port(&local, tf_address_port(tf_datagram_local(base->socket)));
-        if (!tf_address_eq(&local, &base->observed)) {
+        if (!tf_address_eq(&local, &base->direct.observed)) {
             write_address(&w, &local);
         }
-        write_address(&w, &base->observed);
+        write_address(&w, &base->direct.observed);
     }
-    leg->addresses_len = tf_wr_len(&w);
-    leg->addresses_due = leg->addresses_len > 0;
-    return leg->addresses_due;
+    leg->direct.addresses_len = tf_wr_len(&w);
+    leg->direct.addresses_due = leg->direct.addresses_len > 0;
+    return leg->direct.addresses_due;
 }
 
 static void send_probe(const tf_leg *leg, tf_datagram *socket, const tf_datagram_path *to, int hops)
@@ -125,13 +127,11 @@ static void send_probe(const tf_leg *leg, tf_datagram *socket, const tf_datagram
     tf_datagram_set_hops(socket, -1);
 }
 
-static void on_timer(evutil_socket_t fd, short what, void *ctx)
+static void on_timer(void *ctx)
 {
-    (void)fd;
-    (void)what;
     tf_connection *c = ctx;
     tf_direct *direct = c->direct;
-    tf_hub_touch(c->node->rpc, c->conn);
+    tf_connection_touch(c);
     if (direct->leg == NULL || direct->round == ROUNDS) {
         direct->leg = NULL;
         return;
@@ -145,21 +145,21 @@ static void on_timer(evutil_socket_t fd, short what, void *ctx)
         }
     }
     direct->round++;
-    tf_node_arm(direct->timer, tf_edge_now() + ROUND_SPACING);
+    tf_timer_set(&direct->timer, tf_edge_now() + ROUND_SPACING);
 }
 
 /* NULL: the connection is not to be upgraded. */
 static tf_direct *state_of(tf_connection *c)
 {
-    if (!c->relayed || c->node->mesh.no_direct || (c->peer != NULL && c->peer->uri.no_direct) ||
+    if (!c->relayed || !tf_mesh_allows_direct(c->node) || (c->peer != NULL && c->peer->uri.no_direct) ||
         (c->agreed.features & TF_FEATURE_DIRECT) == 0) {
         return NULL;
     }
     if (c->direct == NULL && (c->direct = tf_alloc(c->node->mem, sizeof(*c->direct))) != NULL) {
-        c->direct->timer = event_new(c->node->base, -1, 0, on_timer, c);
+        tf_timer_init(&c->direct->timer, c->node, on_timer, c);
         c->direct->allowed_at = c->agreed.dialler ? tf_edge_now() + ROUND_SPACING : 0;
     }
-    return c->direct != NULL && c->direct->timer != NULL ? c->direct : NULL;
+    return c->direct;
 }
 
 static void reset_attempts(tf_direct *direct)
@@ -189,27 +189,27 @@ void tf_direct_watch(tf_connection *c)
     }
     if (!c->agreed.dialler) {
         direct->changed = false;
-        best->addresses_len = 0;
-        best->addresses_due = true;
+        best->direct.addresses_len = 0;
+        best->direct.addresses_due = true;
     } else if (tf_edge_now() < direct->allowed_at) {
-        tf_node_arm(direct->timer, direct->allowed_at);
+        tf_timer_set(&direct->timer, direct->allowed_at);
     } else if (offer_addresses(best)) {
         direct->asked = true;
         direct->attempts++;
         direct->allowed_at = tf_edge_now() + (direct->attempts + 1 == ATTEMPTS ? LAST_PAUSE : ATTEMPT_SPACING) +
                              tf_link_slots_srtt(c->link);
-        tf_node_arm(direct->timer, direct->allowed_at);
+        tf_timer_set(&direct->timer, direct->allowed_at);
     }
     tf_direct_write(best);
 }
 
 void tf_direct_restart(tf_node *node)
 {
-    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
+    for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
         if (c->direct != NULL) {
             reset_attempts(c->direct);
             c->direct->changed = true;
-            tf_hub_touch(node->rpc, c->conn);
+            tf_connection_touch(c);
         }
     }
 }
@@ -218,7 +218,7 @@ static void start_probing(tf_direct *direct, tf_leg *leg, tf_slice payload, tf_t
 {
     for (tf_leg *old = leg->connection->legs; old != NULL; old = old->next) {
         if (old->via != NULL && tf_link_verdict(old->link, TF_ROUTE_DATAGRAM) == TF_VERDICT_DOWN) {
-            old->socket = NULL; /* a failed route stops sending */
+            tf_leg_mute(old); /* a failed route stops sending */
         }
     }
     direct->target_count = 0;
@@ -228,7 +228,7 @@ static void start_probing(tf_direct *direct, tf_leg *leg, tf_slice payload, tf_t
     direct->leg = leg;
     direct->round = 0;
     direct->asked = false;
-    tf_node_arm(direct->timer, tf_edge_now() + delay);
+    tf_timer_set(&direct->timer, tf_edge_now() + delay);
 }
 
 tf_err tf_direct_take_addresses(tf_leg *leg, tf_slice payload)
@@ -240,8 +240,8 @@ tf_err tf_direct_take_addresses(tf_leg *leg, tf_slice payload)
         return TF_ERR_PEER_SYNTAX;
     }
     if (leg->via == NULL && c->agreed.dialler && payload.len > 0 && read_address(payload.data, &observed) &&
-        !tf_address_eq(&observed, &leg->observed)) {
-        leg->observed = observed;
+        !tf_address_eq(&observed, &leg->direct.observed)) {
+        leg->direct.observed = observed;
         tf_direct_restart(c->node);
     }
     if (direct == NULL) {
@@ -260,14 +260,13 @@ tf_err tf_direct_take_addresses(tf_leg *leg, tf_slice payload)
 
 bool tf_direct_take_probe(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet)
 {
-    uint64_t found = 0;
     tf_reader r;
     tf_rd_init(&r, packet);
-    if (packet.len != PROBE_LEN || tf_rd_u8(&r) != PROBE_TYPE ||
-        !tf_map_get(&node->connection_ids, tf_rd_u64(&r), &found)) {
+    tf_leg *leg =
+        packet.len == PROBE_LEN && tf_rd_u8(&r) == PROBE_TYPE ? tf_sockets_find_leg(node, tf_rd_u64(&r)) : NULL;
+    if (leg == NULL) {
         return false;
     }
-    tf_leg *leg = (tf_leg *)(uintptr_t)found;
     tf_connection *c = leg->connection;
     if (c->direct == NULL || c->direct->leg != leg) {
         return true;
@@ -276,7 +275,7 @@ bool tf_direct_take_probe(tf_node *node, tf_datagram *socket, const tf_datagram_
         c->direct->leg = NULL;
         tf_leg_set_datagram(leg, socket, &from->peer, NULL);
         tf_link_probe_leg(leg->link, tf_edge_now());
-        tf_hub_touch(node->rpc, c->conn);
+        tf_connection_touch(c);
     } else {
         send_probe(leg, socket, from, -1);
     }
@@ -286,7 +285,7 @@ bool tf_direct_take_probe(tf_node *node, tf_datagram *socket, const tf_datagram_
 void tf_direct_free(tf_connection *c)
 {
     if (c->direct != NULL) {
-        tf_event_free(c->direct->timer);
+        tf_timer_stop(&c->direct->timer);
         tf_free(c->node->mem, c->direct, sizeof(*c->direct));
         tf_sockets_release(c->node, NULL);
     }

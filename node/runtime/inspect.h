@@ -39,6 +39,7 @@ typedef struct tf_leg_view {
 
 /* The pointers are valid until the node runs. */
 typedef struct tf_connection_view {
+    const tf_connection *connection;
     tf_node_id peer_id;
     uint64_t session;
     const tf_agreed *agreed; /* in the last handshake */

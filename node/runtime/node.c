@@ -1,102 +1,31 @@
-/* The life of a node: its loop, its listeners, its turn, its events. */
+/* The life of a node, and its turn. */
+#include <openssl/ssl.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "node/mesh/mirror.h"
 #include "node/rpc/hub_objects.h"
-#include "node/runtime/arguments.h"
-#include "node/runtime/node_shared.h"
+#include "node/runtime/acceptor.h"
+#include "node/runtime/connection.h"
+#include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/sockets.h"
+#include "node/runtime/storage.h"
 #include "proto/version.h"
 
 #define NODE_DEDUP_BYTES ((size_t)128 << 10) /* of each half of the shared filter: 64 Ki segments */
-#define NODE_RUNS_TURN 64u         /* runs of the hub between two looks at the sockets */
-#define NODE_WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
-
-static int compare_grants(const void *a, const void *b)
-{
-    return memcmp(((const tf_grant *)a)->id.bytes, ((const tf_grant *)b)->id.bytes, TF_NODE_ID_LEN);
-}
-
-const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id)
-{
-    tf_grant key = {.id = *id};
-    return node->grant_count == 0 ? NULL
-                                  : bsearch(&key, node->grants, node->grant_count, sizeof(key), compare_grants);
-}
-
-bool tf_node_allows(const tf_node *node, const tf_node_id *id)
-{
-    return node->config.accept_any || tf_node_grant_of(node, id) != NULL;
-}
-
-bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
-{
-    const tf_grant *grant = tf_node_grant_of(node, id);
-    return (grant != NULL && grant->relay) || tf_peer_is_relay(node, id);
-}
-
-tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish)
-{
-    const tf_grant *grant = tf_node_grant_of(node, id);
-    if (grant == NULL) {
-        return wish;
-    }
-    return grant->standby != 0 ? grant->standby : (tf_routes)(wish & ~grant->always);
-}
-
-tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id)
-{
-    const tf_grant *grant = tf_node_grant_of(node, id);
-    return (tf_log_peer){.name = grant != NULL ? grant->name : NULL, .id = *id};
-}
+#define NODE_RUNS_TURN 64u                   /* runs of the hub between two looks at the sockets */
 
 static bool allow(void *ctx, const tf_node_id *id)
 {
     return tf_node_allows(ctx, id);
 }
 
-void tf_node_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data)
-{
-    const tf_limits *limits = &node->limits;
-    tf_hello_init(hello);
-    tf_offer *offer = &hello->offer;
-    (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
-    offer->features =
-        TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS | TF_FEATURE_BATCH | TF_FEATURE_PARTS;
-    offer->routes = routes;
-    offer->data = (tf_data_routes){data, data};
-    while (offer->datagram.connection_id == 0 ||
-           tf_map_get(&node->connection_ids, offer->datagram.connection_id, NULL)) {
-        offer->datagram.connection_id = tf_rand_u64(node->rand);
-    }
-    offer->limits.max_in_flight = tf_hub_max_in_flight(node->hub);
-    offer->limits.max_message = limits->max_message;
-    offer->limits.window_bytes = limits->window_bytes;
-    offer->limits.window_segments = limits->window_segments;
-    offer->keepalive_ms = (uint32_t)(limits->keepalive / TF_MS);
-    offer->instance = node->instance;
-    offer->exclusive = node->config.exclusive;
-    tf_peer_offer_mesh(tf_peer_find(node, to), offer);
-}
-
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
-static void on_wait(evutil_socket_t fd, short what, void *ctx)
+static void on_wait(void *ctx)
 {
-    (void)fd;
-    (void)what;
     tf_node *node = ctx;
     node->awake = true; /* also where the loop was only looked at */
-}
-
-static void on_trim(evutil_socket_t fd, short what, void *ctx)
-{
-    (void)fd;
-    (void)what;
-    tf_node *node = ctx;
-    tf_mem_cache_trim(node->mem_cache);
-    tf_edge_mem_trim();
 }
 
 static tf_err make_cores(tf_node *node)
@@ -105,7 +34,7 @@ static tf_err make_cores(tf_node *node)
     hub_config.mem = node->mem;
     hub_config.rand = node->rand;
     hub_config.store = &node->store;
-    hub_config.node_id = *tf_identity_node_id(node->config.identity);
+    hub_config.node_id = *tf_node_get_id(node);
     hub_config.instance = node->instance;
     hub_config.max_in_flight = node->limits.max_in_flight;
     hub_config.max_message = node->limits.max_message;
@@ -116,81 +45,80 @@ static tf_err make_cores(tf_node *node)
         return err;
     }
     node->rpc = tf_hub_rpc(node->hub);
-    tf_node_clock_resume(node);
+    tf_storage_resume_clock(node);
     tf_bloom_config bloom = {.bytes = NODE_DEDUP_BYTES, .key = tf_rand_u64(node->rand)};
-    err = tf_node_pipes_init(node);
+    err = tf_services_init(node);
     err = err != TF_OK ? err : tf_mesh_init(node);
     node->dedup = node->env.dedup;
     return err != TF_OK || node->dedup != NULL ? err : tf_dedup_new(&node->dedup, &bloom, node->mem);
 }
 
-/* Without one a route that is lost is noticed by its probes alone. */
-static void make_netwatch(tf_node *node)
+/* The kernel announces many changes that concern no route of ours, such as refreshed lifetimes and a container's
+ * routes. A route is probed or redialled only if its way out changes. */
+static void on_network_changed(void *ctx)
 {
-    const tf_netwatch_config config = {
-        .base = node->base, .mem = node->mem, .changed = tf_network_changed, .ctx = node};
-    int fd = tf_netwatch_socket();
-    if (fd < 0 || tf_netwatch_new(&node->netwatch, fd, &config) != TF_OK) {
-        node->netwatch = NULL;
-        tf_log_event(node->config.log, TF_LOG_DEBUG, "no_network_events", NULL);
+    tf_node *node = ctx;
+    tf_log_event(node->config.log, TF_LOG_INFO, "network_changed", NULL);
+    for (tf_leg *leg = NULL; (leg = tf_leg_next(node, leg)) != NULL;) {
+        for (size_t i = 0; i < TF_ROUTE_COUNT; i++) {
+            if (tf_leg_note_route(leg, (tf_route)i)) {
+                tf_link_probe_route(leg->link, tf_edge_now(), (tf_route)i);
+                tf_connection_touch(leg->connection);
+            }
+        }
+    }
+    for (tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
+        tf_diallers_network_changed(peer->diallers);
     }
 }
 
 static tf_err make_edges(tf_node *node)
 {
-    node->wait = event_new(node->base, -1, 0, on_wait, node);
-    node->hub_timer = event_new(node->base, -1, 0, on_wait, node);
-    node->summary = event_new(node->base, -1, 0, on_wait, node);
-    node->trim = event_new(node->base, -1, 0, on_trim, node);
-    if (node->wait == NULL || node->hub_timer == NULL || node->summary == NULL || node->trim == NULL) {
-        return TF_ERR_NOMEM;
+    const tf_netwatch_config watch = {.base = node->base, .mem = node->mem, .changed = on_network_changed, .ctx = node};
+    int fd = tf_netwatch_socket();
+    if (fd < 0 || tf_netwatch_new(&node->netwatch, fd, &watch) != TF_OK) { /* probes alone notice a lost route */
+        node->netwatch = NULL;
+        tf_log_event(node->config.log, TF_LOG_DEBUG, "no_network_events", NULL);
     }
-    make_netwatch(node);
-    tf_err err = tf_acceptor_init(node);
-    if (err == TF_OK) {
-        err = tf_aead_new(&node->aead, node->mem);
-    }
-    if (err == TF_OK) {
-        err = tf_identity_ssl_ctx(&node->server_ctx, node->config.identity, true, allow, node);
-    }
-    return err != TF_OK ? err : tf_identity_ssl_ctx(&node->client_ctx, node->config.identity, false, NULL, NULL);
+    tf_timer_init(&node->wait, node, on_wait, node);
+    tf_timer_init(&node->next_turn, node, on_wait, node);
+    node->server = node->client = (tf_stream_env){.base = node->base, .mem = node->mem, .buffers = &node->buffers};
+    tf_err err = tf_sockets_init(node);
+    err = err != TF_OK ? err : tf_connections_init(node);
+    err = err != TF_OK ? err : tf_acceptor_init(node);
+    err = err != TF_OK ? err : tf_aead_new(&node->aead, node->mem);
+    err = err != TF_OK ? err : tf_identity_ssl_ctx(&node->server.tls, node->config.identity, true, allow, node);
+    return err != TF_OK ? err : tf_identity_ssl_ctx(&node->client.tls, node->config.identity, false, NULL, NULL);
 }
 
-static void free_grants(tf_node *node)
+/* Also for a node that is only partly built. */
+static void destroy(tf_node *node)
 {
-    tf_free(node->mem, node->grants, node->grant_count * sizeof(*node->grants));
-    node->grants = NULL;
-    node->grant_count = 0;
-}
-
-tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any)
-{
-    if (node == NULL || !tf_grants_are_valid(grants, count)) {
-        return TF_ERR_USAGE;
-    }
-    tf_grant *copy = NULL;
-    if (count > 0) {
-        copy = tf_alloc(node->mem, count * sizeof(*copy));
-        if (copy == NULL) {
-            return TF_ERR_NOMEM;
-        }
-        for (size_t i = 0; i < count; i++) {
-            copy[i] = (tf_grant){grants[i].id, grants[i].relay,   grants[i].standby, grants[i].always,
-                                 "",           grants[i].transit, grants[i].limited};
-            (void)snprintf(copy[i].name, sizeof(copy[i].name), "%s", grants[i].name != NULL ? grants[i].name : "");
-        }
-        qsort(copy, count, sizeof(*copy), compare_grants);
-    }
-    tf_node_note_grants(node);
-    free_grants(node);
-    node->grants = copy;
-    node->grant_count = count;
-    node->config.accept_any = accept_any;
-    if (node->hub != NULL) {
-        tf_pipes_review(node->pipes.core);
-        tf_node_review_rights(node);
-    }
-    return TF_OK;
+    tf_peers_free(node);
+    tf_mesh_free(node);
+    tf_locals_free(node);
+    tf_services_free(node);
+    tf_mirrors_free(node->hub);
+    tf_acceptor_free(node);
+    tf_stream_buffers_clear(&node->buffers);
+    tf_storage_free(node); /* before the hub, whose memory the store's threads still commit */
+    tf_hub_free(node->hub);
+    tf_traffic_rules_clear(&node->traffic, node->mem);
+    tf_node_objects_free(node);
+    tf_dedup_free(node->env.dedup == NULL ? node->dedup : NULL);
+    tf_connections_free(node);
+    tf_sockets_free(node);
+    SSL_CTX_free(node->server.tls);
+    SSL_CTX_free(node->client.tls);
+    tf_aead_free(node->aead);
+    tf_netwatch_free(node->netwatch);
+    tf_timer_stop(&node->wait);
+    tf_timer_stop(&node->next_turn);
+    tf_loop_free(node);
+    tf_grants_free(node);
+    tf_mem_cache *cache = node->mem_cache;
+    tf_free(node->mem, node, sizeof(*node));
+    tf_mem_cache_free(cache);
 }
 
 static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_node_env *env, char reason[TF_WHY_MAX])
@@ -207,7 +135,6 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
         return TF_ERR_NOMEM;
     }
     *node = (tf_node){.config = *config, .env = *env, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
-    node->wake_fd = node->poll_fd = -1;
     node->limits = tf_limits_resolve(&config->limits);
     while (node->instance == 0) {
         node->instance = tf_rand_u64(node->rand);
@@ -216,27 +143,21 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
     tf_list_init(&node->locals);
     tf_list_init(&node->locals_ready);
     tf_list_init(&node->local_events);
-    tf_list_init(&node->handshakes);
-    tf_list_init(&node->lingers);
-    tf_map_init(&node->sessions, mem, tf_rand_u64(node->rand));
-    tf_map_init(&node->connection_ids, mem, tf_rand_u64(node->rand));
-    tf_map_init(&node->keys, mem, tf_rand_u64(node->rand));
     tf_stream_buffers_init(&node->buffers, mem);
-    err = tf_node_set_grants(node, config->grants, config->grant_count, config->accept_any);
-    if (err == TF_OK) {
-        err = tf_node_loop_open(node, reason);
+    if (env->store != NULL) {
+        node->config.store = (tf_node_store){0};
+    } else if (config->store.directory != NULL) {
+        node->config.store.directory =
+            memcpy(node->directory, config->store.directory, strlen(config->store.directory) + 1);
     }
-    if (err == TF_OK) {
-        err = make_edges(node);
-    }
-    if (err == TF_OK) {
-        err = tf_node_store_open(node, env->store, reason);
-    }
-    if (err == TF_OK) {
-        err = make_cores(node);
-    }
+    err = tf_peers_init(node);
+    err = err != TF_OK ? err : tf_node_set_grants(node, config->grants, config->grant_count, config->accept_any);
+    err = err != TF_OK ? err : tf_loop_init(node, reason);
+    err = err != TF_OK ? err : make_edges(node);
+    err = err != TF_OK ? err : tf_storage_init(node, reason);
+    err = err != TF_OK ? err : make_cores(node);
     if (err != TF_OK) {
-        tf_node_free(node);
+        destroy(node);
         return err;
     }
     *out = node;
@@ -251,11 +172,6 @@ const char *tf_version(void)
 tf_err tf_node_new(tf_node **out, const tf_node_config *config, char why[TF_WHY_MAX])
 {
     return tf_node_new_on(out, config, &(tf_node_env){0}, why);
-}
-
-tf_err tf_node_new_shared(tf_node **out, const tf_node_config *config, const tf_store *shared, char why[TF_WHY_MAX])
-{
-    return tf_node_new_on(out, config, &(tf_node_env){.store = shared}, why);
 }
 
 tf_err tf_node_new_on(tf_node **out, const tf_node_config *config, const tf_node_env *env, char why[TF_WHY_MAX])
@@ -274,17 +190,6 @@ tf_err tf_node_new_on(tf_node **out, const tf_node_config *config, const tf_node
     return err;
 }
 
-static void free_listens(tf_node *node)
-{
-    while (node->listens != NULL) {
-        tf_listen *listen = node->listens;
-        node->listens = listen->next;
-        tf_listener_free(listen->listener);
-        tf_sockets_release(node, listen->socket);
-        tf_free(node->mem, listen, sizeof(*listen));
-    }
-}
-
 void tf_node_free(tf_node *node)
 {
     if (node == NULL) {
@@ -295,46 +200,12 @@ void tf_node_free(tf_node *node)
         attachment->stop(attachment);
     }
     node->draining = true; /* nobody redials */
-    if (node->has_closed_peers) {
-        tf_node_settle(node);
-    }
-    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        tf_peer_retract_hellos(peer, TF_SHUTDOWN_REASON);
-    }
+    tf_peers_shut_down(node);
     tf_mesh_close(node);
-    while (node->connections != NULL) {
-        tf_connection_close(node->connections, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
+    for (tf_connection *c; (c = tf_connection_next(node, NULL)) != NULL;) {
+        tf_connection_close(c, TF_CLOSE_NORMAL, TF_SHUTDOWN_REASON);
     }
-    tf_mesh_free(node);
-    tf_peer_free_all(node);
-    tf_locals_free(node);
-    tf_node_pipes_free(node);
-    tf_mirrors_free(node->hub);
-    tf_acceptor_free_all(node);
-    free_listens(node);
-    tf_stream_buffers_clear(&node->buffers);
-    tf_node_store_close(node); /* first: what its threads still commit is the hub's memory */
-    tf_hub_free(node->hub);
-    tf_traffic_rules_clear(&node->traffic, node->mem);
-    tf_node_objects_free(node);
-    tf_dedup_free(node->env.dedup == NULL ? node->dedup : NULL);
-    tf_map_clear(&node->sessions);
-    tf_map_clear(&node->connection_ids);
-    tf_map_clear(&node->keys);
-    SSL_CTX_free(node->server_ctx);
-    SSL_CTX_free(node->client_ctx);
-    tf_aead_free(node->aead);
-    tf_netwatch_free(node->netwatch);
-    tf_event_free(node->wait);
-    tf_event_free(node->hub_timer);
-    tf_event_free(node->summary);
-    tf_event_free(node->relief);
-    tf_event_free(node->trim);
-    tf_node_loop_close(node);
-    free_grants(node);
-    tf_mem_cache *cache = node->mem_cache;
-    tf_free(node->mem, node, sizeof(*node));
-    tf_mem_cache_free(cache);
+    destroy(node);
     if (attachment != NULL) {
         attachment->free(attachment);
     }
@@ -355,107 +226,23 @@ const tf_node_id *tf_node_get_id(const tf_node *node)
     return tf_identity_node_id(node->config.identity);
 }
 
-/* -- listeners ----------------------------------------------------------------------------------------------------- */
-
-static void on_accepted(void *ctx, int fd, const tf_address *peer)
-{
-    (void)peer;
-    tf_listen *listen = ctx;
-    tf_acceptor_accepted(listen->node, fd, NULL, 0);
-}
-
-static void on_turned_away(void *ctx)
-{
-    const tf_listen *listen = ctx;
-    tf_log_event(listen->node->config.log, TF_LOG_WARN, "descriptors_used_up", NULL);
-}
-
-static tf_err open_listen(tf_node *node, tf_listen *listen, const tf_address *address)
-{
-    int tcp = -1;
-    int udp = -1;
-    listen->node = node;
-    int failure = tf_listen_pair(address, &tcp, &udp, &listen->address);
-    if (failure != 0) {
-        listen->failure = failure;
-        return TF_ERR_IO;
-    }
-    tf_listener_config config = {.base = node->base,
-                                 .mem = node->mem,
-                                 .accepted = on_accepted,
-                                 .turned_away = on_turned_away,
-                                 .ctx = listen};
-    tf_err err = tf_listener_new(&listen->listener, tcp, &config);
-    tf_err datagram_err = tf_sockets_open(node, udp, &listen->socket);
-    return err != TF_OK ? err : datagram_err;
-}
-
-static void listen_failed(tf_err err, int failure, const char *address, char *why, size_t cap)
-{
-    if (failure == EADDRINUSE) {
-        (void)snprintf(why, cap, "cannot listen on %s: the port is taken; use another, or 0 for any free port",
-                       address);
-    } else if (failure == EACCES) {
-        (void)snprintf(why, cap, "cannot listen on %s: ports below 1024 require privileges; choose a higher one", address);
-    } else if (failure == EADDRNOTAVAIL) {
-        (void)snprintf(why, cap, "cannot listen on %s: this machine has no such address", address);
-    } else {
-        (void)snprintf(why, cap, "cannot listen on %s: %s", address,
-                       failure != 0 ? strerror(failure) : tf_err_text(err));
-    }
-}
-
-tf_err tf_node_listen(tf_node *node, const char *address, char *why, size_t cap)
-{
-    tf_endpoint endpoint;
-    tf_address literal;
-    char text[TF_WHY_MAX];
-    cap = why == NULL ? 0 : cap;
-    if (node == NULL) {
-        (void)snprintf(why, cap, "node is required");
-        return TF_ERR_USAGE;
-    }
-    if (tf_endpoint_parse(&endpoint, tf_slice_str(address), true, text) != TF_OK) {
-        (void)snprintf(why, cap, "%s", text);
-        return TF_ERR_USAGE;
-    }
-    if (tf_endpoint_literal(&endpoint, &literal) != TF_OK) {
-        (void)snprintf(why, cap, "'%s' is a name; give the address, such as 0.0.0.0:7420 (IPv4) or [::]:7420 (IPv6)",
-                       endpoint.host);
-        return TF_ERR_USAGE;
-    }
-    tf_listen *listen = tf_alloc(node->mem, sizeof(*listen));
-    if (listen == NULL) {
-        (void)snprintf(why, cap, "out of memory");
-        return TF_ERR_NOMEM;
-    }
-    tf_err err = open_listen(node, listen, &literal);
-    if (err != TF_OK) {
-        listen_failed(err, listen->failure, address, why, cap);
-        tf_listener_free(listen->listener);
-        tf_sockets_release(node, listen->socket);
-        tf_free(node->mem, listen, sizeof(*listen));
-        return err;
-    }
-    tf_listen **last = &node->listens;
-    while (*last != NULL) {
-        last = &(*last)->next;
-    }
-    *last = listen;
-    TF_LOG(node->config.log, TF_LOG_INFO, "listening", NULL, tf_log_address("address", &listen->address));
-    return TF_OK;
-}
-
 /* -- the turn ------------------------------------------------------------------------------------------------------ */
 
-void tf_node_arm(struct event *timer, tf_time deadline)
+/* True: there is more to do. */
+static bool run_hub(tf_node *node)
 {
-    if (deadline == TF_NEVER) {
-        tf_os->event_del(timer);
-        return;
-    }
+    const tf_hub_notice *notice = NULL;
     tf_time now = tf_edge_now();
-    (void)tf_os->event_add(timer, deadline > now ? tf_time_min(deadline - now, NODE_WAIT_MAX) : 0);
+    bool more = tf_hub_run(node->hub, now, tf_edge_wall_ms());
+    for (size_t count = tf_hub_take_notices(node->hub, &notice); count > 0; count--, notice++) {
+        tf_log_peer peer = tf_node_log_peer(node, &notice->peer);
+        tf_log_field fields[] = {tf_log_bytes("reason", tf_slice_of(notice->reason, notice->reason_len)),
+                                 tf_log_bytes("name", tf_slice_of(notice->name, notice->name_len))};
+        tf_log_write(node->config.log, TF_LOG_WARN, notice->event, notice->has_peer ? &peer : NULL, fields,
+                     notice->name_len > 0 ? 2 : 1);
+    }
+    tf_storage_run(node, now);
+    return more;
 }
 
 void tf_node_settle(tf_node *node)
@@ -464,7 +251,7 @@ void tf_node_settle(tf_node *node)
     for (unsigned i = 0; i < NODE_RUNS_TURN && more; i++) {
         tf_hub_event event;
         tf_conn *conn = NULL;
-        more = tf_node_run_hub(node);
+        more = run_hub(node);
         more = tf_locals_run(node) || more;
         while (tf_hub_next_event(node->rpc, &event)) {
             tf_connection_failed(tf_conn_owner(event.conn), event.code, event.text);
@@ -479,9 +266,9 @@ void tf_node_settle(tf_node *node)
     if (more) {
         node->awake = true;
     }
-    tf_node_arm(node->hub_timer, tf_time_min(tf_hub_deadline(node->hub), tf_peers_watch(node)));
+    tf_time deadline = tf_time_min(tf_hub_deadline(node->hub), tf_peers_run(node));
     tf_log_tick(node->config.log, tf_edge_now());
-    tf_node_arm(node->summary, tf_log_deadline(node->config.log));
+    tf_timer_set(&node->next_turn, tf_time_min(deadline, tf_log_deadline(node->config.log)));
 }
 
 bool tf_node_prepare(tf_node *node)
@@ -489,8 +276,15 @@ bool tf_node_prepare(tf_node *node)
     size_t before = tf_peers_with_events(node); /* events that the program has chosen to leave do not end a wait */
     tf_node_settle(node);
     node->awake = node->awake || tf_hub_has_app_events(node->rpc) || tf_peers_with_events(node) > before;
-    node->awake = node->awake || !tf_list_is_empty(&node->pipes.ready);
+    node->awake = node->awake || tf_services_have_events(node);
     return node->awake;
+}
+
+/* Only the threads of a disk store can have made work since the node settled. */
+static bool may_sleep(tf_node *node)
+{
+    return node->config.store.directory == NULL ||
+           !(tf_storage_sleep(node) || tf_hub_has_work(node->rpc) || !tf_list_is_empty(&node->locals_ready));
 }
 
 void tf_node_run(tf_node *node, tf_time max_wait)
@@ -498,15 +292,15 @@ void tf_node_run(tf_node *node, tf_time max_wait)
     if (node == NULL) {
         return;
     }
-    bool waits = !tf_node_prepare(node) && max_wait != 0 && !tf_node_store_watch(node);
+    bool waits = !tf_node_prepare(node) && max_wait != 0 && may_sleep(node);
     if (waits && max_wait != TF_NEVER) {
-        tf_node_arm(node->wait, tf_time_add(tf_edge_now(), max_wait));
+        tf_timer_set(&node->wait, tf_time_add(tf_edge_now(), max_wait));
     }
     node->turns++;
     tf_os->event_loop(node->base, waits);
     node->awake = false;
-    tf_node_store_awake(node);
-    tf_os->event_del(node->wait);
+    tf_storage_wake(node);
+    tf_timer_stop(&node->wait);
     tf_node_settle(node);
 }
 
@@ -515,12 +309,7 @@ bool tf_node_next_event(tf_node *node, tf_node_event *out)
     if (node == NULL || out == NULL) {
         return false;
     }
-    for (tf_peer *peer = node->peers; peer != NULL; peer = tf_peer_next(peer)) {
-        if (tf_peer_next_event(peer, out)) {
-            return true;
-        }
-    }
-    return tf_locals_next_event(node, out) || tf_node_next_object_event(node, out);
+    return tf_peers_next_event(node, out) || tf_locals_next_event(node, out) || tf_node_next_object_event(node, out);
 }
 
 struct event_base *tf_node_loop(tf_node *node)
@@ -535,12 +324,10 @@ void tf_node_drain(tf_node *node)
     }
     node->draining = true;
     tf_hub_drain(node->hub);
-    for (tf_connection *c = node->connections; c != NULL; c = c->next) {
+    for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
         tf_mesh_set_roles(c);
     }
-    for (tf_listen *listen = node->listens; listen != NULL; listen = listen->next) {
-        tf_listener_pause(listen->listener, true);
-    }
+    tf_acceptor_review(node);
 }
 
 bool tf_node_is_drained(const tf_node *node)
@@ -548,7 +335,7 @@ bool tf_node_is_drained(const tf_node *node)
     if (node == NULL) {
         return true;
     }
-    for (const tf_connection *c = node->connections; c != NULL; c = c->next) {
+    for (const tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
         if (tf_link_is_busy(c->link)) { /* who has gone does not come back to a node that drains */
             return false;
         }
@@ -562,7 +349,7 @@ void tf_node_get_stats(const tf_node *node, tf_node_stats *out)
         return;
     }
     *out = node->stats;
-    out->sessions_now = node->connection_count;
+    out->sessions_now = tf_connections_count(node);
 }
 
 void tf_node_get_hub_stats(const tf_node *node, tf_hub_stats *out)
@@ -584,35 +371,54 @@ void tf_node_get_store_stats(const tf_node *node, tf_store_stats *out)
 static bool is_reachable(const tf_node *node)
 {
     bool joins = false;
-    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
+    for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
         if (peer->options.join && tf_peer_is_online(peer)) {
             return true;
         }
         joins = joins || peer->options.join;
     }
-    return node->listens != NULL || !joins;
+    return tf_acceptor_address(node) != NULL || !joins;
 }
 
 tf_node_view tf_node_inspect(const tf_node *node)
 {
-    return (tf_node_view){.id = *tf_identity_node_id(node->config.identity),
+    return (tf_node_view){.id = *tf_node_get_id(node),
                           .instance = node->instance,
                           .mem = node->mem,
                           .log = node->config.log,
                           .store = &node->store,
                           .directory = node->config.store.directory,
-                          .damaged_ranges = node->store_damage,
+                          .damaged_ranges = tf_storage_damaged_ranges(node),
                           .hub = node->hub,
-                          .circuits = node->mesh.circuits,
-                          .pipes = node->pipes.core,
-                          .accept_paused = node->full,
+                          .circuits = tf_mesh_circuits(node),
+                          .pipes = tf_services_pipes(node),
+                          .accept_paused = tf_acceptor_is_full(node),
                           .draining = node->draining,
                           .reachable = is_reachable(node),
                           .awake = node->awake};
 }
 
-void tf_node_observe(tf_node *node, tf_observer *observe, void *ctx)
+bool tf_node_uri(const tf_node *node, char *out, size_t cap)
 {
-    node->observe = observe;
-    node->observer = ctx;
+    tf_uri uri = {0};
+    char text[TF_URI_TEXT_MAX];
+    if (node == NULL || out == NULL) {
+        return false;
+    }
+    uri.node = *tf_node_get_id(node);
+    if (tf_acceptor_address(node) != NULL) {
+        tf_endpoint_from_address(&uri.stream, tf_acceptor_address(node));
+        uri.datagram = uri.stream;
+    }
+    for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
+        if (peer->options.join) { /* the list has the newest first */
+            memmove(&uri.via[1], &uri.via[0], (TF_URI_VIA_MAX - 1) * sizeof(uri.via[0]));
+            uri.via[0] = (tf_uri_via){peer->uri.node, peer->uri.stream};
+            uri.via_count += uri.via_count < TF_URI_VIA_MAX ? 1 : 0;
+        }
+    }
+    while (strlen(tf_uri_format(&uri, text)) == sizeof(text) - 1) {
+        uri.via_count--;
+    }
+    return (tf_acceptor_address(node) != NULL || uri.via_count > 0) && snprintf(out, cap, "%s", text) >= 0;
 }

@@ -2,7 +2,9 @@
 
 #include <xxhash.h>
 
+#include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/vias.h"
 #include "node/sys/uri_dial.h"
 
 /* How a key is to be dialled. */
@@ -14,17 +16,6 @@ typedef struct plan {
 
 /* -- plans --------------------------------------------------------------------------------------------------------- */
 
-/* A member that joins this node is reached through none of its other relays. */
-static size_t count_relays(const tf_node *node, const tf_uri *uri)
-{
-    for (size_t i = 0; i < uri->via_count; i++) {
-        if (tf_node_id_eq(&uri->via[i].node, tf_identity_node_id(node->config.identity))) {
-            return 0;
-        }
-    }
-    return uri->via_count;
-}
-
 static const tf_node_dial *find_dial(const tf_node_dials *dials, const tf_node_id *id)
 {
     for (size_t i = 0; i < dials->count; i++) {
@@ -33,15 +24,6 @@ static const tf_node_dial *find_dial(const tf_node_dials *dials, const tf_node_i
         }
     }
     return NULL;
-}
-
-static void plan_relay(const tf_uri *member, size_t via, plan *out)
-{
-    *out = (plan){.uri = *member, .hidden = true};
-    out->uri.node = member->via[via].node;
-    out->uri.stream = out->uri.datagram = member->via[via].address;
-    out->uri.via_count = 0;
-    out->uri.has_datagram = out->uri.no_direct = false;
 }
 
 /* A relay without an entry of its own takes the options of the first member behind it. False: the key is not dialled. */
@@ -54,9 +36,9 @@ static bool find_plan(const tf_node *node, const tf_node_dials *dials, const tf_
     }
     for (size_t i = 0; i < dials->count; i++) {
         const tf_uri *uri = dials->list[i].uri;
-        for (size_t via = 0; via < count_relays(node, uri); via++) {
+        for (size_t via = 0; via < tf_vias_count(node, uri); via++) {
             if (tf_node_id_eq(&uri->via[via].node, id)) {
-                plan_relay(uri, via, out);
+                *out = (plan){.uri = tf_vias_relay_uri(uri, via), .hidden = true};
                 return true;
             }
         }
@@ -83,14 +65,14 @@ static uint64_t hash_plan(const plan *p)
 const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_uri *uri)
 {
     tf_bind bind;
-    if (tf_node_id_eq(&uri->node, tf_identity_node_id(node->config.identity))) {
+    if (tf_node_id_eq(&uri->node, tf_node_get_id(node))) {
         return "it names this node's own key";
     }
     if (tf_bind_parse(&bind, tf_slice_str(uri->stream_bind)) != TF_OK ||
         tf_bind_parse(&bind, tf_slice_str(uri->datagram_bind)) != TF_OK) {
         return "stream-bind= or datagram-bind= is neither an address nor an interface name";
     }
-    for (size_t i = 0; i < count_relays(node, uri); i++) {
+    for (size_t i = 0; i < tf_vias_count(node, uri); i++) {
         const tf_node_dial *relay = find_dial(dials, &uri->via[i].node);
         if (relay != NULL && relay->uri->via_count > 0) {
             return "via= names a peer that is itself reached through via=";
@@ -101,27 +83,18 @@ const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, 
 
 /* -- stopping ------------------------------------------------------------------------------------------------------ */
 
-/* successor: NULL if the key is no longer dialled. */
-static void stop_peer(tf_peer *peer, const plan *successor)
-{
-    tf_node *node = peer->node;
-    tf_log_peer who = tf_node_log_peer(node, &peer->uri.node);
-    tf_log_event(node->config.log, TF_LOG_INFO, successor != NULL ? "dial_changed" : "dial_stopped", &who);
-    tf_peer_remove(peer, "the configuration of this peer has changed",
-                   peer->options.join && (successor == NULL || !successor->join));
-}
-
 static void stop_outdated(tf_node *node, const tf_node_dials *dials, bool members)
 {
     plan wanted;
-    for (tf_peer **at = &node->peers; *at != NULL;) {
-        tf_peer *peer = *at;
+    tf_peer *next = NULL;
+    for (tf_peer *peer = tf_peers_first(node); peer != NULL; peer = next) {
+        next = peer->next;
         bool is_listed = find_plan(node, dials, &peer->uri.node, &wanted);
-        if ((peer->vias != NULL) != members || (is_listed && hash_plan(&wanted) == peer->plan_hash)) {
-            at = &peer->next;
-            continue;
+        if ((peer->vias != NULL) == members && (!is_listed || hash_plan(&wanted) != peer->plan_hash)) {
+            tf_node_log(node, &peer->uri.node, TF_LOG_INFO, is_listed ? "dial_changed" : "dial_stopped", NULL, 0);
+            tf_peer_remove(peer, "the configuration of this peer has changed",
+                           peer->options.join && !(is_listed && wanted.join));
         }
-        stop_peer(peer, is_listed ? &wanted : NULL);
     }
 }
 
@@ -147,9 +120,7 @@ static tf_err start_peer(tf_node *node, const plan *p)
     tf_err err =
         tf_node_connect(node, &p->uri, &(tf_connect_options){.connect_timeout = TF_NEVER, .join = p->join}, &peer);
     if (err == TF_OK) {
-        peer->hidden = p->hidden;
-        peer->plan_hash = hash_plan(p);
-        peer->carries = tf_peers_replace_relay(node, &p->uri.node, peer);
+        tf_peer_set_plan(peer, p->hidden, hash_plan(p));
         use_accepted_session(peer);
     }
     return err;
@@ -158,16 +129,14 @@ static tf_err start_peer(tf_node *node, const plan *p)
 /* A session that begins to carry circuits needs a new handshake, to offer direct routes. */
 static tf_err start_relays(tf_node *node, const tf_uri *member)
 {
-    plan wanted;
     tf_err err = TF_OK;
-    for (size_t i = 0; err == TF_OK && i < count_relays(node, member); i++) {
+    for (size_t i = 0; err == TF_OK && i < tf_vias_count(node, member); i++) {
         const tf_peer *relay = tf_peer_find(node, &member->via[i].node);
         if (relay == NULL) {
-            plan_relay(member, i, &wanted);
-            err = start_peer(node, &wanted);
+            err = start_peer(node, &(plan){.uri = tf_vias_relay_uri(member, i), .hidden = true});
         } else if (relay->connection != NULL && !tf_peer_is_meshed(relay)) {
             for (tf_leg *leg = relay->connection->legs; leg != NULL; leg = leg->next) {
-                tf_peer_new_generation(leg, "carries_circuits");
+                tf_dialler_new_generation(tf_dialler_of(leg), "carries_circuits");
             }
         }
     }
@@ -193,8 +162,7 @@ static tf_err start_missing(tf_node *node, const tf_node_dials *dials, bool memb
 tf_err tf_node_set_dials(tf_node *node, const tf_node_dials *dials)
 {
     stop_outdated(node, dials, true);
-    if (!tf_list_is_empty(&node->mesh.ends)) { /* the CLOSE of a member's session leaves before its relay is stopped */
-        tf_circuit_ends_pump(node);
+    if (tf_mesh_pump(node)) { /* the CLOSE of a member's session leaves before its relay is stopped */
         tf_node_settle(node);
     }
     stop_outdated(node, dials, false);

@@ -3,13 +3,14 @@
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/node_internal.h"
+#include "node/runtime/node_pipes.h"
 #include "node/sys/edge_mem.h"
 
-struct tf_node_object {
+typedef struct tf_node_object {
     tf_list_node in_node;
     tf_object_handler handler;
     tf_local local;
-};
+} tf_node_object;
 
 /* What was done is written in the next turn, which is not to be waited for. */
 static tf_err done(tf_node *node, tf_err err)
@@ -212,7 +213,7 @@ bool tf_node_next_object_event(tf_node *node, tf_node_event *out)
 {
     tf_app_event event;
     bool found = false;
-    tf_node_pipes_dispatch(node);
+    tf_services_dispatch(node);
     while (!found && tf_hub_next_app_event(node->rpc, &event)) {
         switch (event.type) {
         case TF_APP_CALL:

@@ -3,6 +3,7 @@
 #include "node/base/name.h"
 #include "node/base/traffic.h"
 #include "node/mesh/flow.h"
+#include "node/runtime/node_mesh.h"
 #include "node/runtime/peer_internal.h"
 
 typedef struct tf_offered_service {
@@ -10,11 +11,20 @@ typedef struct tf_offered_service {
     tf_priority priority;
 } tf_offered_service;
 
+typedef struct tf_services {
+    tf_pipes *core;
+    tf_list ready;
+    tf_offered_service *list; /* one block, followed by the names and keys */
+    size_t count;
+    size_t size;
+    tf_time patience; /* 0: the peer's connect_timeout */
+} tf_services;
+
 static tf_offered_service *find_offered(const tf_node *node, tf_slice name)
 {
-    for (size_t i = 0; i < node->pipes.service_count; i++) {
-        if (tf_slice_eq(node->pipes.services[i].service.name, name)) {
-            return &node->pipes.services[i];
+    for (size_t i = 0; i < node->services->count; i++) {
+        if (tf_slice_eq(node->services->list[i].service.name, name)) {
+            return &node->services->list[i];
         }
     }
     return NULL;
@@ -43,7 +53,7 @@ static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_o
 {
     tf_node *node = ctx;
     if (tf_circuits_is_service(name)) {
-        return tf_circuits_admit(node->mesh.circuits, conn, name, owner);
+        return tf_circuits_admit(tf_mesh_circuits(node), conn, name, owner);
     }
     const tf_offered_service *offered = find_offered(node, name);
     if (offered == NULL) {
@@ -53,31 +63,48 @@ static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_o
     if (!is_allowed(node, &service->allow, tf_conn_peer(conn))) {
         return TF_REFUSAL_FORBIDDEN;
     }
-    *owner = (tf_pipe_owner){&node->pipes.ready, service->handler, service->datagrams, offered->priority};
+    *owner = (tf_pipe_owner){&node->services->ready, service->handler, service->datagrams, offered->priority};
     return node->draining ? TF_REFUSAL_DRAINING : TF_REFUSAL_NONE;
 }
 
-tf_err tf_node_pipes_init(tf_node *node)
+tf_err tf_services_init(tf_node *node)
 {
-    tf_list_init(&node->pipes.ready);
-    return tf_pipes_new(&node->pipes.core, node->rpc, admit, node);
+    node->services = tf_alloc(node->mem, sizeof(*node->services));
+    if (node->services == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_list_init(&node->services->ready);
+    return tf_pipes_new(&node->services->core, node->rpc, admit, node);
 }
 
-void tf_node_pipes_free(tf_node *node)
+void tf_services_free(tf_node *node)
 {
-    tf_pipes_free(node->pipes.core);
-    tf_free(node->mem, node->pipes.services, node->pipes.services_size);
+    if (node->services != NULL) {
+        tf_pipes_free(node->services->core);
+        tf_free(node->mem, node->services->list, node->services->size);
+        tf_free(node->mem, node->services, sizeof(*node->services));
+    }
+}
+
+tf_pipes *tf_services_pipes(const tf_node *node)
+{
+    return node->services->core;
+}
+
+bool tf_services_have_events(const tf_node *node)
+{
+    return !tf_list_is_empty(&node->services->ready);
 }
 
 void tf_node_set_pipe_patience(tf_node *node, tf_time patience)
 {
-    node->pipes.patience = patience;
+    node->services->patience = patience;
 }
 
-void tf_node_pipes_dispatch(tf_node *node)
+void tf_services_dispatch(tf_node *node)
 {
     tf_pipe_handler handler;
-    for (tf_pipe *pipe; (pipe = tf_pipe_next_ready(&node->pipes.ready, &handler)) != NULL;) {
+    for (tf_pipe *pipe; (pipe = tf_pipe_next_ready(&node->services->ready, &handler)) != NULL;) {
         handler.ready(handler.user, pipe);
     }
 }
@@ -118,11 +145,11 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
         copy[i].service.name.data = append(&at, services[i].name.data, services[i].name.len);
         copy[i].service.allow.keys = append(&at, services[i].allow.keys, services[i].allow.count * sizeof(tf_node_id));
     }
-    tf_free(node->mem, node->pipes.services, node->pipes.services_size);
-    node->pipes.services = copy;
-    node->pipes.service_count = count;
-    node->pipes.services_size = size;
-    tf_pipes_review(node->pipes.core);
+    tf_free(node->mem, node->services->list, node->services->size);
+    node->services->list = copy;
+    node->services->count = count;
+    node->services->size = size;
+    tf_pipes_review(node->services->core);
     tf_node_review_rights(node);
     return TF_OK;
 }
@@ -135,7 +162,7 @@ tf_err tf_node_set_service_priority(tf_node *node, tf_slice service, tf_priority
     }
     if (offered->priority != priority) {
         offered->priority = priority;
-        tf_pipes_set_priority(node->pipes.core, service, priority);
+        tf_pipes_set_priority(node->services->core, service, priority);
     }
     return TF_OK;
 }
@@ -147,12 +174,13 @@ static tf_err open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *
         return TF_ERR_USAGE;
     }
     request.peer = *tf_peer_id(peer);
-    request.conn = peer->connection != NULL ? peer->connection->conn : NULL;
+    request.conn = tf_peer_conn(peer);
     request.service = service;
-    request.owner.ready = &peer->node->pipes.ready;
+    request.owner.ready = &peer->node->services->ready;
     request.owner.handler = *handler;
-    request.patience = peer->node->pipes.patience != 0 ? peer->node->pipes.patience : peer->options.connect_timeout;
-    return tf_pipes_open(peer->node->pipes.core, tf_edge_now(), &request, out);
+    request.patience =
+        peer->node->services->patience != 0 ? peer->node->services->patience : peer->options.connect_timeout;
+    return tf_pipes_open(peer->node->services->core, tf_edge_now(), &request, out);
 }
 
 tf_err tf_peer_open_pipe(tf_peer *peer, tf_slice service, const tf_pipe_handler *handler, tf_pipe **out)

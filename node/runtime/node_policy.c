@@ -1,6 +1,7 @@
 /* What applies to channels by the patterns of their names: from the library's words to the hub's. */
+#include "node/mesh/mirror.h"
 #include "node/runtime/arguments.h"
-#include "node/runtime/node_internal.h"
+#include "node/runtime/connection.h"
 
 static tf_err set_rights(tf_node *node, const tf_node_policies *policies, tf_hub_rule *rules)
 {
@@ -56,5 +57,22 @@ tf_err tf_node_set_traffic(tf_node *node, const tf_traffic_rule *rules, size_t c
         tf_hub_traffic_changed(node->hub, tf_edge_now());
         node->awake = true;
     }
+    return err;
+}
+
+static bool serves(const tf_conn *conn)
+{
+    const tf_connection *connection = tf_conn_owner(conn);
+    return connection->agreed.peer_exclusive;
+}
+
+tf_err tf_node_set_homes(tf_node *node, const tf_home_rule *rules, size_t count)
+{
+    if (node == NULL) {
+        return TF_ERR_USAGE;
+    }
+    node->awake = true;
+    tf_err err = tf_mirrors_set(node->hub, tf_edge_now(), rules, count, serves);
+    tf_mirrors_set_session_timeout(node->hub, node->limits.session_timeout);
     return err;
 }

@@ -2,11 +2,14 @@
 #ifndef TF_NODE_RUNTIME_NODE_SHARED_H
 #define TF_NODE_RUNTIME_NODE_SHARED_H
 
-#include "node/store/store.h"
+#include "node/runtime/node_env.h"
 #include "node/twofold.h"
 
 /* Like tf_node_new. Unless `shared` is NULL, it replaces config->store, has tf_store_sharing and outlives the node. */
-TF_MUST_CHECK tf_err tf_node_new_shared(tf_node **out, const tf_node_config *config, const tf_store *shared,
-                                        char why[TF_WHY_MAX]);
+static inline tf_err tf_node_new_shared(tf_node **out, const tf_node_config *config, const tf_store *shared,
+                                        char why[TF_WHY_MAX])
+{
+    return tf_node_new_on(out, config, &(tf_node_env){.store = shared}, why);
+}
 
 #endif

@@ -1,335 +1,35 @@
-/* The life of a dialled peer, and its own events. */
+#include "node/runtime/peer.h"
+
 #include <stdio.h>
 
-#include "node/runtime/arguments.h"
+#include "node/mesh/mirror.h"
+#include "node/runtime/acceptor.h"
+#include "node/runtime/connection.h"
+#include "node/runtime/failover.h"
+#include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/vias.h"
+#include "node/runtime/watch.h"
 #include "node/sys/uri_dial.h"
 
-void tf_peer_push_event(tf_peer *peer, const tf_peer_event_record *event)
+typedef struct tf_peers {
+    tf_peer *first;         /* the newest */
+    uint64_t first_attempt; /* of a new peer; above those of the peers that were freed */
+    bool needs_reaping;
+} tf_peers;
+
+tf_peer *tf_peers_first(const tf_node *node)
 {
-    if (peer->hidden || peer->closed) {
-        return;
-    }
-    if (peer->event_count == PEER_EVENTS_MAX) { /* nobody pulls: the oldest goes */
-        peer->event_first = (peer->event_first + 1) % PEER_EVENTS_MAX;
-        peer->event_count--;
-    }
-    peer->events[(peer->event_first + peer->event_count++) % PEER_EVENTS_MAX] = *event;
-    peer->node->awake = true;
+    return node->peers->first;
 }
 
-void tf_peer_push_failure(tf_peer *peer, tf_node_event_type type, tf_err err, const char *text)
+tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
 {
-    tf_peer_event_record event = {.type = type, .err = err};
-    (void)snprintf(event.text, sizeof(event.text), "%s", text);
-    tf_peer_push_event(peer, &event);
-}
-
-bool tf_peer_next_event(tf_peer *peer, tf_node_event *out)
-{
-    if (peer->closed) {
-        return false;
+    tf_peer *peer = node->peers->first;
+    while (peer != NULL && (peer->closed || !tf_node_id_eq(&peer->uri.node, id))) {
+        peer = peer->next;
     }
-    if (peer->event_count > 0) {
-        peer->current = peer->events[peer->event_first];
-        peer->event_first = (peer->event_first + 1) % PEER_EVENTS_MAX;
-        peer->event_count--;
-        *out = (tf_node_event){.type = peer->current.type,
-                               .peer = peer,
-                               .err = peer->current.err,
-                               .resumed = peer->current.resumed,
-                               .route = peer->current.route,
-                               .verdict = peer->current.verdict,
-                               .text = tf_slice_str(peer->current.text)};
-        if (out->type == TF_EVENT_CONNECT_FAILED && peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
-            (void)tf_peer_summarize_vias(peer);
-            out->text = tf_slice_str(peer->vias->summary);
-        } else if (out->type == TF_EVENT_CONNECT_FAILED && peer->failover != NULL) {
-            out->text = tf_slice_str(tf_failover_summarize(peer->failover));
-        }
-        return true;
-    }
-    return tf_remotes_next_event(peer, out);
-}
-
-static void destroy(tf_peer *peer)
-{
-    tf_node *node = peer->node;
-    tf_peer_stop_dialling(peer);
-    tf_remotes_free(peer);
-    tf_client_free(peer->client);
-    tf_free(node->mem, peer, sizeof(*peer));
-}
-
-void tf_peer_free_all(tf_node *node)
-{
-    while (node->peers != NULL) {
-        tf_peer *peer = node->peers;
-        node->peers = peer->next;
-        destroy(peer);
-    }
-}
-
-tf_peer *tf_peer_next(const tf_peer *peer)
-{
-    return peer->next;
-}
-
-size_t tf_peers_with_events(const tf_node *node)
-{
-    size_t count = 0;
-    for (const tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        count += tf_client_has_events(peer->client) ? 1u : 0u;
-    }
-    return count;
-}
-
-void tf_peer_network_changed_all(tf_node *node)
-{
-    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        tf_peer_network_changed(peer);
-    }
-}
-
-/* Stands in for a freed relay in the sessions that outlast it. It is never online, and never written. */
-static tf_peer removed_relay = {.uri.stream.host = "removed"};
-
-/* Sessions over the circuits of a relay continue without it. If this node has left the relay, those that callers opened
- * through it alone end. */
-static void detach_legs(const tf_peer *relay, bool has_left)
-{
-    tf_connection *next = NULL;
-    for (tf_connection *c = relay->node->connections; c != NULL; c = next) {
-        tf_leg *lost = NULL;
-        next = c->next;
-        for (tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
-            if (leg->via == relay) {
-                leg->via = &removed_relay;
-                lost = leg;
-            }
-        }
-        if (lost != NULL && has_left && !c->agreed.dialler) {
-            tf_mesh_withdraw_leg(lost, TF_CLOSE_NORMAL, "the member has left the relay");
-        }
-    }
-}
-
-bool tf_peers_replace_relay(const tf_node *node, const tf_node_id *id, tf_peer *relay)
-{
-    bool any = false;
-    for (tf_peer *member = node->peers; member != NULL; member = member->next) {
-        for (size_t i = 0; member->vias != NULL && i < member->uri.via_count; i++) {
-            if (tf_node_id_eq(&member->uri.via[i].node, id)) {
-                member->vias->relays[i] = relay;
-                any = true;
-            }
-        }
-    }
-    return any;
-}
-
-static bool is_used_as_relay(const tf_node *node, const tf_node_id *id)
-{
-    for (const tf_peer *member = node->peers; member != NULL; member = member->next) {
-        for (size_t i = 0; member->vias != NULL && i < member->uri.via_count; i++) {
-            if (tf_node_id_eq(&member->uri.via[i].node, id)) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
-static tf_client_config set_options(tf_peer *peer, const tf_connect_options *options)
-{
-    tf_connect_options *o = &peer->options;
-    *o = *options;
-    o->routes = o->routes != 0 ? o->routes : TF_ROUTES_BOTH;
-    if (o->connect_timeout == 0) {
-        o->connect_timeout = o->join ? TF_NEVER : TF_CONNECT_TIMEOUT;
-    }
-    tf_client_config config = peer->node->env.client != NULL ? *peer->node->env.client : (tf_client_config){0};
-    config.instance = peer->node->instance;
-    config.max_in_flight = o->max_in_flight;
-    config.retry_limit = o->retry_limit;
-    config.session_timeout = peer->node->limits.session_timeout;
-    return config;
-}
-
-static tf_err create(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
-{
-    tf_peer *peer = tf_alloc(node->mem, sizeof(*peer));
-    if (peer == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    *peer = (tf_peer){.node = node, .uri = *uri, .attempt = node->first_attempt};
-    peer->watch = (tf_peer_watch){.offline_since = tf_edge_now(), .report_at = TF_NEVER};
-    tf_client_config config = set_options(peer, options);
-    tf_err err = tf_client_new(&peer->client, node->rpc, &config);
-    err = err != TF_OK ? err : tf_peer_start_dialling(peer);
-    if (err != TF_OK) {
-        destroy(peer);
-        return err;
-    }
-    peer->next = node->peers;
-    node->peers = peer;
-    *out = peer;
-    return TF_OK;
-}
-
-/* Dials a stopped or hidden peer anew, with its client. On an error it is stopped. */
-static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
-{
-    tf_peer_retract_hellos(peer, "reconnecting with other options");
-    if (peer->connection != NULL) {
-        tf_connection_close(peer->connection, TF_CLOSE_NORMAL, "reconnecting with other options");
-    }
-    tf_peer_stop_dialling(peer);
-    tf_pipes_redirect(peer->node->pipes.core, &peer->uri.node, &uri->node);
-    peer->uri = *uri;
-    peer->attempt++;
-    peer->node->has_closed_peers = true; /* the old URI may have had hidden relays */
-    peer->found.count = 0;
-    peer->failure = (tf_peer_failure){.cause = TF_WAIT_NONE};
-    peer->watch = (tf_peer_watch){.offline_since = tf_edge_now(), .report_at = TF_NEVER};
-    peer->stopped = peer->overtime = peer->connected = peer->welcomed = peer->shares = false;
-    tf_client_config config = set_options(peer, options);
-    tf_err err = tf_peer_start_dialling(peer);
-    if (err != TF_OK) {
-        tf_peer_stop_dialling(peer);
-        peer->stopped = true;
-        return err;
-    }
-    peer->hidden = false;
-    tf_remotes_restarted(peer, &config);
-    return TF_OK;
-}
-
-/* The peer that dials this key, now or after a failover. */
-static tf_peer *owner_of(const tf_node *node, const tf_node_id *id)
-{
-    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        if (!peer->closed && peer->failover != NULL && tf_failover_has_relay(peer->failover, id)) {
-            return peer;
-        }
-    }
-    return tf_peer_find(node, id);
-}
-
-/* A relay belongs to one peer. Membership, homes and trust are tied to one key, so they cannot move to another relay. */
-static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
-{
-    const tf_node_id *self = tf_node_get_id(node);
-    bool is_plain = uri->via_count == 0 && !tf_uri_has_other_relays(uri);
-    if (tf_node_id_eq(&uri->node, self) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
-        (peer != NULL && !peer->stopped && !peer->hidden) || (!is_plain && is_used_as_relay(node, &uri->node))) {
-        return false;
-    }
-    for (size_t i = 0; tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
-        const tf_node_id *id = &uri->alternatives[i].node;
-        const tf_peer *owner = owner_of(node, id);
-        if (node->config.exclusive || options->relay || (owner != NULL && owner != peer) || tf_node_id_eq(id, self)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
-{
-    if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
-        return TF_ERR_USAGE;
-    }
-    const tf_connect_options given = options != NULL ? *options : (tf_connect_options){0};
-    tf_peer *peer = owner_of(node, &uri->node);
-    if (!may_dial(node, peer, uri, &given)) {
-        return TF_ERR_USAGE;
-    }
-    tf_err err = peer != NULL ? restart(peer, uri, &given) : create(node, uri, &given, &peer);
-    if (err != TF_OK) {
-        return err;
-    }
-    if (given.join) {
-        tf_node_review_rights(node);
-    }
-    for (tf_connection *c = NULL; peer->vias != NULL && (c = tf_connection_next_of(node, &uri->node, c)) != NULL;) {
-        tf_peer_accepted(c); /* the member may have connected to us already */
-    }
-    *out = peer;
-    return TF_OK;
-}
-
-/* If the CLOSE is lost, the other side accepts a new session only with a higher number. */
-static void retire_attempt(const tf_peer *peer)
-{
-    tf_node *node = peer->node;
-    node->first_attempt = peer->attempt < node->first_attempt ? node->first_attempt : peer->attempt + 1;
-}
-
-void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left)
-{
-    tf_node *node = peer->node;
-    tf_peer **at = &node->peers;
-    while (*at != peer) {
-        at = &(*at)->next;
-    }
-    *at = peer->next;
-    detach_legs(peer, has_left);
-    tf_peer_retract_hellos(peer, reason);
-    if (peer->connection != NULL) {
-        if (peer->closed) {
-            tf_link_close_in_order(peer->connection->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(reason));
-        }
-        tf_connection_close(peer->connection, TF_CLOSE_NORMAL, reason);
-    }
-    tf_acceptor_drop_via(node, peer);
-    (void)tf_peers_replace_relay(node, &peer->uri.node, &removed_relay);
-    retire_attempt(peer);
-    destroy(peer);
-}
-
-/* The caller may be a callback of the peer, and the hub has yet to write what the program queued last. */
-void tf_peer_close(tf_peer *peer)
-{
-    peer->closed = true;
-    peer->options.waiting = NULL;
-    retire_attempt(peer);
-    peer->node->has_closed_peers = peer->node->awake = true;
-}
-
-static void reap(tf_peer *peer)
-{
-    tf_node *node = peer->node;
-    const tf_uri uri = peer->uri;
-    const tf_connect_options options = {.routes = peer->options.routes, .connect_timeout = TF_NEVER};
-    tf_peer *successor = tf_peer_find(node, &uri.node);
-    tf_peer_remove(peer, "the client has disconnected", peer->options.join);
-    if (successor == NULL || successor->hidden) {
-        tf_pipes_abandon(node->pipes.core, &uri.node);
-    }
-    if (successor == NULL && is_used_as_relay(node, &uri.node) && create(node, &uri, &options, &successor) == TF_OK) {
-        successor->hidden = true;
-    }
-    if (successor != NULL) {
-        successor->carries = tf_peers_replace_relay(node, &uri.node, successor);
-    }
-}
-
-/* Members go first, so that their CLOSE leaves before the relays below them are closed. */
-bool tf_peers_reap(tf_node *node)
-{
-    tf_peer *next = NULL;
-    for (tf_peer *peer = node->has_closed_peers ? node->peers : NULL; peer != NULL; peer = peer->next) {
-        peer->closed = peer->closed || (peer->hidden && !is_used_as_relay(node, &peer->uri.node));
-        next = peer->closed && (next == NULL || peer->vias != NULL) ? peer : next;
-    }
-    node->has_closed_peers = next != NULL;
-    if (next != NULL) {
-        reap(next);
-        tf_circuit_ends_pump(node);
-        tf_node_review_rights(node);
-    }
-    return next != NULL;
+    return peer;
 }
 
 const tf_node_id *tf_peer_id(const tf_peer *peer)
@@ -365,4 +65,688 @@ bool tf_peer_is_stopped(const tf_peer *peer)
 tf_conn *tf_peer_conn(const tf_peer *peer)
 {
     return peer->connection != NULL ? peer->connection->conn : NULL;
+}
+
+tf_routes tf_peer_standby(const tf_peer *peer)
+{
+    return peer->uri.standby != 0 ? peer->uri.standby : tf_node_standby(peer->node, &peer->uri.node, 0);
+}
+
+bool tf_peer_is_online(const tf_peer *peer)
+{
+    const tf_connection *c = peer->connection;
+    return c != NULL && (tf_connection_live_routes(c) & c->agreed.send_routes) != 0;
+}
+
+/* -- events -------------------------------------------------------------------------------------------------------- */
+
+static void push_event(tf_peer *peer, tf_peer_event_record event, const char *text)
+{
+    if (peer->hidden || peer->closed) {
+        return;
+    }
+    if (peer->event_count == PEER_EVENTS_MAX) { /* nobody pulls: the oldest goes */
+        peer->event_first = (peer->event_first + 1) % PEER_EVENTS_MAX;
+        peer->event_count--;
+    }
+    (void)snprintf(event.text, sizeof(event.text), "%s", text);
+    peer->events[(peer->event_first + peer->event_count++) % PEER_EVENTS_MAX] = event;
+    peer->node->awake = true;
+}
+
+static bool next_own_event(tf_peer *peer, tf_node_event *out)
+{
+    if (peer->event_count == 0) {
+        return false;
+    }
+    peer->current = peer->events[peer->event_first];
+    peer->event_first = (peer->event_first + 1) % PEER_EVENTS_MAX;
+    peer->event_count--;
+    *out = (tf_node_event){.type = peer->current.type,
+                           .peer = peer,
+                           .err = peer->current.err,
+                           .route = peer->current.route,
+                           .verdict = peer->current.verdict,
+                           .text = tf_slice_str(peer->current.text)};
+    if (out->type == TF_EVENT_CONNECT_FAILED && peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
+        out->text = tf_slice_str(tf_vias_summarize(peer->vias));
+    } else if (out->type == TF_EVENT_CONNECT_FAILED && peer->failover != NULL) {
+        out->text = tf_slice_str(tf_failover_summarize(peer->failover));
+    }
+    return true;
+}
+
+bool tf_peers_next_event(tf_node *node, tf_node_event *out)
+{
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        if (!peer->closed && (next_own_event(peer, out) || tf_remotes_next_event(peer, out))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+size_t tf_peers_with_events(const tf_node *node)
+{
+    size_t count = 0;
+    for (const tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        count += tf_client_has_events(peer->client) ? 1u : 0u;
+    }
+    return count;
+}
+
+tf_time tf_peers_run(tf_node *node)
+{
+    tf_time deadline = TF_NEVER;
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        tf_time now = tf_edge_now();
+        if (peer->failover != NULL) {
+            deadline = tf_time_min(deadline, tf_failover_run(peer->failover, now));
+        }
+        deadline = tf_time_min(deadline, tf_watch_run(peer->watch, now));
+    }
+    return deadline;
+}
+
+/* -- failures ------------------------------------------------------------------------------------------------------ */
+
+static const char *describe_failure(const tf_peer *peer, char out[TF_WHY_MAX])
+{
+    const tf_peer_failure *failure = &peer->failure;
+    if (failure->code == NULL || strcmp(failure->code, tf_close_text(TF_CLOSE_REFUSED)) == 0) {
+        return failure->cause == TF_WAIT_NONE ? "no answer in time" : failure->text;
+    }
+    (void)snprintf(out, TF_WHY_MAX, "%.32s: %s", failure->code, failure->text);
+    return out;
+}
+
+/* Nothing more is tried. */
+static void give_up(tf_peer *peer, tf_err err)
+{
+    char text[TF_WHY_MAX];
+    peer->stopped = true;
+    tf_diallers_cancel(peer->diallers);
+    tf_timer_set(&peer->give_up, peer->connection != NULL ? 0 : TF_NEVER); /* closes a session that is left */
+    push_event(peer, (tf_peer_event_record){.type = TF_EVENT_CONNECT_FAILED, .err = err}, describe_failure(peer, text));
+    tf_client_unbind(peer->client, tf_edge_now());
+    tf_remotes_stopped(peer, err);
+}
+
+static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, const char *text)
+{
+    peer->failure.cause = cause;
+    peer->failure.code = code;
+    (void)snprintf(peer->failure.text, sizeof(peer->failure.text), "%s", text);
+}
+
+static bool code_is_refusal(const tf_peer *peer, uint64_t code)
+{
+    return code == TF_CLOSE_REFUSED || (code == TF_CLOSE_KEY_IN_USE && !tf_peer_is_meshed(peer)) ||
+           code == TF_CLOSE_UNSUPPORTED_VERSION;
+}
+
+static bool stops_when_refused(const tf_peer *peer)
+{
+    return !peer->stopped &&
+           (peer->options.stop_when_refused || (!peer->connected && peer->options.connect_timeout != TF_NEVER));
+}
+
+void tf_peer_refused(tf_peer *peer)
+{
+    if (stops_when_refused(peer)) {
+        give_up(peer, TF_ERR_PEER_REFUSED);
+    }
+}
+
+static void judge_vias(tf_peer *peer)
+{
+    if (peer->vias != NULL && !tf_peer_is_online(peer) && tf_vias_are_refused(peer->vias)) {
+        tf_peer_refused(peer);
+    }
+}
+
+/* A peer has connected, or has failed to. That concerns the members behind it. */
+static void relay_changed(const tf_peer *relay)
+{
+    for (tf_peer *peer = relay->node->peers->first; relay->carries && peer != NULL; peer = peer->next) {
+        for (size_t i = 0; i < peer->uri.via_count; i++) {
+            if (tf_node_id_eq(&peer->uri.via[i].node, &relay->uri.node) && tf_peer_is_online(relay)) {
+                tf_dialler_hurry(tf_diallers_get(peer->diallers, tf_vias_leg_of(peer->vias, i)), NULL);
+            }
+        }
+        judge_vias(peer);
+    }
+}
+
+void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure)
+{
+    char text[TF_WHY_MAX];
+    const tf_peer_failure before = peer->failure;
+    bool is_answer = failure->cause == TF_WAIT_REFUSED;
+    bool refused = failure->is_final || (is_answer && code_is_refusal(peer, failure->code));
+    set_failure(peer, failure->cause, is_answer ? tf_close_text(failure->code) : NULL, failure->text);
+    peer->failure.leg = failure->leg;
+    const char *reason = describe_failure(peer, text);
+    const tf_log_field fields[] = {tf_log_bool("refused", refused), tf_log_str("reason", reason),
+                                   failure->way != NULL ? *failure->way : (tf_log_field){0}};
+    tf_node_log(peer->node, failure->candidate != NULL ? &failure->candidate->where.node : &peer->uri.node, TF_LOG_WARN,
+                "dial_failed", fields, failure->way != NULL ? 3 : 2);
+    if (peer->failover != NULL) {
+        tf_failover_dial_failed(peer->failover, failure->candidate, reason, refused);
+    } else if (refused && stops_when_refused(peer)) {
+        give_up(peer, TF_ERR_PEER_REFUSED);
+        return;
+    }
+    /* The peer's own answer explains more than a dead uplink. */
+    if (failure->candidate != NULL || (before.cause == TF_WAIT_REFUSED && !is_answer && before.leg != failure->leg)) {
+        peer->failure = before;
+    }
+    judge_vias(peer);
+    relay_changed(peer);
+}
+
+static void close_session(const tf_peer *peer, tf_close_code code, const char *reason)
+{
+    if (peer->connection != NULL) {
+        tf_connection_close(peer->connection, code, reason);
+    }
+}
+
+static void on_give_up(void *ctx)
+{
+    tf_peer *peer = ctx;
+    const tf_stream *greeting = tf_peer_dialler(peer, 0).greeting;
+    if (peer->stopped) {
+        close_session(peer, TF_CLOSE_NORMAL, "the client has given up");
+    } else if (greeting != NULL && !peer->overtime) { /* its key is proved, and one round trip remains */
+        peer->overtime = true;
+        tf_timer_set(&peer->give_up, tf_edge_now() + 2 * tf_stream_rtt(greeting));
+    } else if (!peer->connected) {
+        bool wrong_host = peer->failure.cause == TF_WAIT_WRONG_HOST && peer->failover == NULL;
+        give_up(peer, wrong_host ? TF_ERR_PEER_REFUSED : TF_ERR_TIMEOUT);
+    }
+}
+
+/* -- handshakes ---------------------------------------------------------------------------------------------------- */
+
+void tf_peer_count_dial(tf_peer *peer)
+{
+    peer->past.dials++;
+}
+
+static void use_session(tf_peer *peer, tf_connection *c)
+{
+    peer->connection = c;
+    tf_connection_assign(c, peer);
+    if (!peer->closed) {
+        tf_client_bind(peer->client, tf_edge_now(), c->conn);
+    }
+}
+
+void tf_peer_move(tf_peer *peer, const tf_candidate *to)
+{
+    char old[TF_ENDPOINT_TEXT_MAX];
+    char new[TF_ENDPOINT_TEXT_MAX];
+    TF_LOG_ABOUT(peer->node, &to->where.node, TF_LOG_INFO, "failover",
+                 tf_log_str("from", tf_endpoint_format(&peer->uri.stream, old)),
+                 tf_log_str("to", tf_endpoint_format(&to->where.address, new)));
+    close_session(peer, TF_CLOSE_NORMAL, "moving to another relay");
+    if (tf_diallers_share(peer->diallers)) {
+        tf_diallers_use_one_leg(peer->diallers);
+    }
+    tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, &to->where.node);
+    peer->uri.node = to->where.node;
+    peer->uri.stream = to->where.address;
+    peer->uri.datagram = to->datagram;
+    peer->uri.has_datagram = to->has_datagram;
+}
+
+const char *tf_peer_join(tf_peer *peer, const tf_agreed *agreed, const tf_peer *via, tf_leg **leg)
+{
+    tf_err err = TF_OK;
+    uint64_t session = peer->connection != NULL ? peer->connection->session : 0;
+    tf_negotiated outcome = tf_negotiate_outcome(agreed, peer->attempt, session);
+    if (outcome == TF_NEGOTIATED_LATE) {
+        return "the session to resume ended meanwhile";
+    }
+    if (outcome == TF_NEGOTIATED_NEW) {
+        tf_connection *c = NULL;
+        close_session(peer, TF_CLOSE_NORMAL, "the peer has forgotten this session");
+        peer->attempt++;
+        if (!agreed->leg.present &&
+            tf_diallers_share(peer->diallers)) { /* there, one HELLO ends the session of another */
+            tf_diallers_use_one_leg(peer->diallers);
+            return "the peer now supports only two routes";
+        }
+        err = tf_connection_new(&c, peer->node, &peer->uri.node, tf_peer_standby(peer), agreed);
+        if (err == TF_OK) {
+            use_session(peer, c);
+        }
+    }
+    err = err != TF_OK ? err : tf_connection_open_leg(peer->connection, agreed, via, 0, leg);
+    if (err != TF_OK) {
+        close_session(peer, tf_close_from_err(err), tf_err_text(err));
+    }
+    return err == TF_OK ? NULL : tf_err_text(err);
+}
+
+void tf_peer_joined(tf_peer *peer)
+{
+    set_failure(peer, TF_WAIT_NONE, NULL, "");
+    peer->past.handshakes++;
+    peer->welcomed = true;
+}
+
+/* A client that only shares the key of a member, relay or home must not be taken for it. */
+static bool stands_for(const tf_peer *peer, bool exclusive)
+{
+    return exclusive || !(tf_peer_is_meshed(peer) || tf_mirrors_has_home(peer->node->hub, &peer->uri.node));
+}
+
+bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing, const tf_offer *offer,
+                            bool by_circuit)
+{
+    const tf_peer *peer = tf_peer_find(node, id);
+    if (peer != NULL && (!stands_for(peer, offer->exclusive) || (offer->join && peer->vias != NULL))) {
+        return false;
+    }
+    if (peer != NULL && peer->options.join && by_circuit) { /* a join never runs over a circuit */
+        return true;
+    }
+    bool dialled = existing != NULL && existing->agreed.dialler;
+    bool dialling = false;
+    for (unsigned i = 0; peer != NULL && i < TF_LEGS_MAX; i++) {
+        dialling = dialling || tf_peer_dialler(peer, i).greeting != NULL;
+    }
+    return (dialled || dialling) && tf_negotiate_keeps_dial(tf_node_get_id(node), id);
+}
+
+void tf_peer_accepted(tf_connection *c)
+{
+    tf_peer *peer = tf_peer_find(c->node, &c->peer_id);
+    if (peer != NULL && peer->connection == NULL && !peer->stopped && stands_for(peer, c->agreed.peer_exclusive)) {
+        use_session(peer, c);
+        tf_diallers_cancel(peer->diallers);
+    }
+}
+
+/* -- events of the connection -------------------------------------------------------------------------------------- */
+
+void tf_peer_stream_ended(tf_leg *leg, const char *why)
+{
+    tf_peer *peer = leg->connection->peer;
+    set_failure(peer, TF_WAIT_UNREACHABLE, NULL, why);
+    tf_dialler_stream_lost(tf_diallers_get(peer->diallers, leg->connection->agreed.dialler ? leg->offer.id : 0));
+}
+
+void tf_peer_verdict(tf_leg *leg, const tf_link_event *verdict)
+{
+    tf_peer *peer = leg->connection->peer;
+    tf_peer_event_record event = {.type = TF_EVENT_ROUTE, .route = verdict->route, .verdict = verdict->verdict};
+    push_event(peer, event, tf_dialler_interface(leg, verdict->route));
+    if (tf_dialler_of(leg) != NULL) {
+        tf_dialler_verdict(tf_dialler_of(leg), verdict);
+    } else if (tf_peer_is_meshed(peer)) {
+        tf_diallers_cancel(peer->diallers); /* and plans new ones if no route is left */
+    }
+    if (verdict->verdict == TF_VERDICT_UP && verdict->before != TF_VERDICT_STALLED) {
+        relay_changed(peer);
+        if (verdict->route == TF_ROUTE_DATAGRAM && tf_address_is_set(&leg->direct.observed)) {
+            tf_direct_restart(peer->node);
+        }
+    }
+    if (verdict->verdict == TF_VERDICT_DOWN && peer->uri.metered[0] != '\0' && !tf_peer_is_online(peer)) {
+        tf_diallers_hurry(peer->diallers);
+    }
+}
+
+void tf_peer_carrying(tf_peer *peer)
+{
+    if (!peer->stopped) {
+        peer->connected = true;
+        tf_timer_stop(&peer->give_up);
+        push_event(peer, (tf_peer_event_record){.type = TF_EVENT_CONNECTED}, "");
+    }
+}
+
+/* Adds the session that ends to the totals of those before. */
+static void keep_stats(tf_peer *peer)
+{
+    tf_peer_stats all;
+    tf_traffic_stats traffic = {0};
+    tf_peer_get_traffic_stats(peer, &traffic);
+    peer->past_metered_sent = traffic.metered_sent;
+    peer->past_metered_received = traffic.metered_received;
+    tf_peer_get_stats(peer, &all);
+    all.connected = false;
+    all.has_keys = false;
+    all.ring_segments = 0;
+    all.ring_bytes = 0;
+    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
+        all.all_routes[i].agreed = all.all_routes[i].carries = all.all_routes[i].slot = false;
+    }
+    peer->past = all;
+}
+
+void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
+{
+    if (peer->connected && !peer->stopped) {
+        push_event(peer, (tf_peer_event_record){.type = TF_EVENT_DISCONNECTED, .err = TF_ERR_CLOSED}, why);
+    }
+    keep_stats(peer);
+    peer->connection = NULL;
+    tf_diallers_session_over(peer->diallers);
+    if (peer->failover != NULL) {
+        tf_failover_session_over(peer->failover, why, code_is_refusal(peer, code));
+    } else if (code_is_refusal(peer, code) && stops_when_refused(peer)) {
+        set_failure(peer, TF_WAIT_REFUSED, tf_close_text(code), why);
+        give_up(peer, TF_ERR_PEER_REFUSED);
+    }
+}
+
+/* -- starting ------------------------------------------------------------------------------------------------------ */
+
+static bool is_used_as_relay(const tf_node *node, const tf_node_id *id)
+{
+    for (const tf_peer *member = node->peers->first; member != NULL; member = member->next) {
+        for (size_t i = 0; i < member->uri.via_count; i++) {
+            if (tf_node_id_eq(&member->uri.via[i].node, id)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static tf_client_config set_options(tf_peer *peer, const tf_connect_options *options)
+{
+    tf_connect_options *o = &peer->options;
+    *o = *options;
+    o->routes = o->routes != 0 ? o->routes : TF_ROUTES_BOTH;
+    if (o->connect_timeout == 0) {
+        o->connect_timeout = o->join ? TF_NEVER : TF_CONNECT_TIMEOUT;
+    }
+    tf_client_config config = peer->node->env.client != NULL ? *peer->node->env.client : (tf_client_config){0};
+    config.instance = peer->node->instance;
+    config.max_in_flight = o->max_in_flight;
+    config.retry_limit = o->retry_limit;
+    config.session_timeout = peer->node->limits.session_timeout;
+    return config;
+}
+
+static void free_parts(const tf_peer *peer)
+{
+    tf_failover_free(peer->failover);
+    tf_diallers_free(peer->diallers);
+    tf_vias_free(peer->vias);
+    tf_watch_free(peer->watch);
+}
+
+static tf_err make_parts(tf_peer *peer, const tf_uri *uri)
+{
+    bool has_others = tf_uri_has_other_relays(uri);
+    peer->uri = *uri;
+    peer->uri.via_count = tf_vias_count(peer->node, uri);
+    peer->first = (tf_uri_via){uri->node, uri->stream};
+    peer->options.routes |= uri->via_count > 0 ? TF_ROUTES_STREAM : 0;
+    peer->diallers = NULL;
+    peer->watch = tf_watch_new(peer);
+    peer->vias = uri->via_count > 0 ? tf_vias_new(peer) : NULL;
+    peer->failover = has_others ? tf_failover_new(peer) : NULL;
+    if (peer->watch == NULL || (uri->via_count > 0 && peer->vias == NULL) || (has_others && peer->failover == NULL)) {
+        return TF_ERR_NOMEM;
+    }
+    return tf_diallers_new(&peer->diallers, peer);
+}
+
+static void start_dialling(tf_peer *peer)
+{
+    peer->failure = (tf_peer_failure){.cause = TF_WAIT_NONE};
+    peer->hidden = peer->stopped = peer->overtime = peer->connected = peer->welcomed = false;
+    peer->carries = is_used_as_relay(peer->node, &peer->uri.node);
+    tf_diallers_hurry(peer->diallers);
+    tf_timer_set(&peer->give_up, tf_time_add(tf_edge_now(), peer->options.connect_timeout));
+}
+
+static void destroy(tf_peer *peer)
+{
+    free_parts(peer);
+    tf_timer_stop(&peer->give_up);
+    tf_remotes_free(peer);
+    tf_client_free(peer->client);
+    tf_free(peer->node->mem, peer, sizeof(*peer));
+}
+
+static tf_err create(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
+{
+    tf_peer *peer = tf_alloc(node->mem, sizeof(*peer));
+    if (peer == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *peer = (tf_peer){.next = node->peers->first, .node = node, .attempt = node->peers->first_attempt};
+    tf_timer_init(&peer->give_up, node, on_give_up, peer);
+    tf_client_config config = set_options(peer, options);
+    tf_err err = tf_client_new(&peer->client, node->rpc, &config);
+    err = err != TF_OK ? err : make_parts(peer, uri);
+    if (err != TF_OK) {
+        destroy(peer);
+        return err;
+    }
+    start_dialling(peer);
+    *out = node->peers->first = peer;
+    return TF_OK;
+}
+
+static tf_err create_hidden(tf_node *node, const tf_uri *uri, tf_routes routes, tf_peer **out)
+{
+    tf_err err = create(node, uri, &(tf_connect_options){.routes = routes, .connect_timeout = TF_NEVER}, out);
+    if (err == TF_OK) {
+        (*out)->hidden = true;
+    }
+    return err;
+}
+
+/* Dials a stopped or hidden peer anew, with its client. On an error it keeps its settings. */
+static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
+{
+    tf_diallers_retract(peer->diallers, "reconnecting with other options");
+    close_session(peer, TF_CLOSE_NORMAL, "reconnecting with other options");
+    const tf_peer before = *peer;
+    tf_client_config config = set_options(peer, options);
+    tf_err err = make_parts(peer, uri);
+    if (err != TF_OK) {
+        free_parts(peer);
+        *peer = before;
+        return err;
+    }
+    free_parts(&before);
+    tf_pipes_redirect(tf_services_pipes(peer->node), &before.uri.node, &uri->node);
+    peer->attempt++;
+    peer->node->peers->needs_reaping = true; /* the old URI may have had hidden relays */
+    start_dialling(peer);
+    tf_remotes_restarted(peer, &config);
+    return TF_OK;
+}
+
+/* The peer that dials this key, now or after a failover. */
+static tf_peer *owner_of(const tf_node *node, const tf_node_id *id)
+{
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        if (!peer->closed && peer->failover != NULL && tf_failover_has_relay(peer->failover, id)) {
+            return peer;
+        }
+    }
+    return tf_peer_find(node, id);
+}
+
+/* A relay belongs to one peer. Membership, homes and trust are tied to one key, so they cannot move to another relay. */
+static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
+{
+    const tf_node_id *self = tf_node_get_id(node);
+    bool is_plain = uri->via_count == 0 && !tf_uri_has_other_relays(uri);
+    if (tf_node_id_eq(&uri->node, self) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
+        (peer != NULL && !peer->stopped && !peer->hidden) || (!is_plain && is_used_as_relay(node, &uri->node))) {
+        return false;
+    }
+    for (size_t i = 0; tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
+        const tf_node_id *id = &uri->alternatives[i].node;
+        const tf_peer *owner = owner_of(node, id);
+        if (node->config.exclusive || options->relay || (owner != NULL && owner != peer) || tf_node_id_eq(id, self)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Finds or dials the relays of via=. USAGE: one is itself reached through other relays. */
+static tf_err start_relays(tf_node *node, const tf_uri *member, tf_routes routes)
+{
+    for (size_t i = 0; i < tf_vias_count(node, member); i++) {
+        const tf_uri uri = tf_vias_relay_uri(member, i);
+        tf_peer *relay = owner_of(node, &uri.node);
+        tf_err err = relay == NULL ? create_hidden(node, &uri, routes, &relay) : TF_OK;
+        if (err != TF_OK || relay->vias != NULL || relay->failover != NULL) {
+            return err != TF_OK ? err : TF_ERR_USAGE;
+        }
+        relay->carries = true;
+    }
+    return TF_OK;
+}
+
+tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
+{
+    if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
+        return TF_ERR_USAGE;
+    }
+    const tf_connect_options given = options != NULL ? *options : (tf_connect_options){0};
+    tf_peer *peer = owner_of(node, &uri->node);
+    if (!may_dial(node, peer, uri, &given)) {
+        return TF_ERR_USAGE;
+    }
+    tf_err err = start_relays(node, uri, given.routes);
+    if (err == TF_OK) {
+        err = peer != NULL ? restart(peer, uri, &given) : create(node, uri, &given, &peer);
+    }
+    if (err != TF_OK) {
+        node->peers->needs_reaping = true; /* hidden relays may be left */
+        return err;
+    }
+    if (given.join) {
+        tf_node_review_rights(node);
+    }
+    for (tf_connection *c = NULL; peer->vias != NULL && (c = tf_connection_next_of(node, &uri->node, c)) != NULL;) {
+        tf_peer_accepted(c); /* the member may have connected to us already */
+    }
+    *out = peer;
+    return TF_OK;
+}
+
+void tf_peer_set_plan(tf_peer *peer, bool hidden, uint64_t hash)
+{
+    peer->hidden = hidden;
+    peer->plan_hash = hash;
+}
+
+void tf_peers_note_grants(tf_node *node)
+{
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        peer->had_grant = peer->had_grant || tf_node_grant_of(node, &peer->uri.node) != NULL;
+    }
+}
+
+/* -- ending -------------------------------------------------------------------------------------------------------- */
+
+/* If the CLOSE is lost, the other side accepts a new session only with a higher number. */
+static void retire_attempt(const tf_peer *peer)
+{
+    tf_node *node = peer->node;
+    node->peers->first_attempt =
+        peer->attempt < node->peers->first_attempt ? node->peers->first_attempt : peer->attempt + 1;
+}
+
+void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left)
+{
+    tf_node *node = peer->node;
+    tf_peer **at = &node->peers->first;
+    while (*at != peer) {
+        at = &(*at)->next;
+    }
+    *at = peer->next;
+    tf_legs_forget_relay(peer, has_left);
+    tf_diallers_retract(peer->diallers, reason);
+    if (peer->connection != NULL && peer->closed) {
+        tf_link_close_in_order(peer->connection->link, tf_edge_now(), TF_CLOSE_NORMAL, tf_slice_str(reason));
+    }
+    close_session(peer, TF_CLOSE_NORMAL, reason);
+    tf_acceptor_drop_via(node, peer);
+    retire_attempt(peer);
+    destroy(peer);
+}
+
+/* The caller may be a callback of the peer, and the hub has yet to write what the program queued last. */
+void tf_peer_close(tf_peer *peer)
+{
+    peer->closed = true;
+    peer->options.waiting = NULL;
+    retire_attempt(peer);
+    peer->node->peers->needs_reaping = peer->node->awake = true;
+}
+
+static void reap(tf_peer *peer)
+{
+    tf_node *node = peer->node;
+    const tf_uri uri = peer->uri;
+    tf_routes routes = peer->options.routes;
+    tf_peer_remove(peer, "the client has disconnected", peer->options.join);
+    tf_peer *successor = tf_peer_find(node, &uri.node);
+    if (successor == NULL || successor->hidden) {
+        tf_pipes_abandon(tf_services_pipes(node), &uri.node);
+    }
+    if (successor == NULL && is_used_as_relay(node, &uri.node) &&
+        create_hidden(node, &uri, routes, &successor) != TF_OK) {
+        TF_LOG_ABOUT(node, &uri.node, TF_LOG_ERROR, "dial_failed", tf_log_bool("refused", false),
+                     tf_log_str("reason", tf_err_text(TF_ERR_NOMEM)));
+    }
+}
+
+/* Members go first, so that their CLOSE leaves before the relays below them are closed. */
+bool tf_peers_reap(tf_node *node)
+{
+    tf_peer *next = NULL;
+    for (tf_peer *peer = node->peers->needs_reaping ? node->peers->first : NULL; peer != NULL; peer = peer->next) {
+        peer->closed = peer->closed || (peer->hidden && !is_used_as_relay(node, &peer->uri.node));
+        next = peer->closed && (next == NULL || peer->vias != NULL) ? peer : next;
+    }
+    node->peers->needs_reaping = next != NULL;
+    if (next != NULL) {
+        reap(next);
+        (void)tf_mesh_pump(node);
+        tf_node_review_rights(node);
+    }
+    return next != NULL;
+}
+
+tf_err tf_peers_init(tf_node *node)
+{
+    node->peers = tf_alloc(node->mem, sizeof(tf_peers));
+    return node->peers != NULL ? TF_OK : TF_ERR_NOMEM;
+}
+
+void tf_peers_shut_down(tf_node *node)
+{
+    if (node->peers->needs_reaping) {
+        tf_node_settle(node);
+    }
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        tf_diallers_retract(peer->diallers, TF_SHUTDOWN_REASON);
+    }
+}
+
+void tf_peers_free(tf_node *node)
+{
+    for (tf_peer *peer; node->peers != NULL && (peer = node->peers->first) != NULL;) {
+        node->peers->first = peer->next;
+        destroy(peer);
+    }
+    tf_free(node->mem, node->peers, sizeof(tf_peers));
 }

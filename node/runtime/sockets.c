@@ -1,5 +1,8 @@
-/* The node's UDP sockets. A packet finds its leg by its connection id, so any socket can serve any leg. */
-#include "node/runtime/node_internal.h"
+#include "node/runtime/sockets.h"
+
+#include <errno.h>
+
+#include "node/runtime/connection.h"
 
 typedef struct tf_socket {
     struct tf_socket *next;
@@ -8,11 +11,34 @@ typedef struct tf_socket {
     bool released; /* it lasts only while a direct route uses it */
 } tf_socket;
 
+typedef struct tf_sockets {
+    tf_socket *first;
+    tf_map legs; /* by connection id */
+} tf_sockets;
+
+tf_err tf_sockets_add_id(tf_node *node, uint64_t id, tf_leg *leg)
+{
+    return tf_map_put(&node->sockets->legs, id, (uintptr_t)leg);
+}
+
+void tf_sockets_remove_id(tf_node *node, uint64_t id)
+{
+    if (id != 0) {
+        (void)tf_map_remove(&node->sockets->legs, id);
+    }
+}
+
+tf_leg *tf_sockets_find_leg(const tf_node *node, uint64_t id)
+{
+    uint64_t found = 0;
+    return tf_map_get(&node->sockets->legs, id, &found) ? (tf_leg *)(uintptr_t)found : NULL;
+}
+
 static void on_packet(void *ctx, const tf_datagram_path *from, tf_slice packet)
 {
     const tf_socket *socket = ctx;
     if (!tf_direct_take_probe(socket->node, socket->datagram, from, packet)) {
-        tf_connection_packet(socket->node, socket->datagram, from, packet);
+        tf_legs_take_packet(socket->node, socket->datagram, from, packet);
     }
 }
 
@@ -26,15 +52,21 @@ static void on_writable(void *ctx)
     const tf_socket *socket = ctx;
     for (tf_leg *leg = NULL; (leg = tf_leg_next(socket->node, leg)) != NULL;) {
         if (leg->socket == socket->datagram) {
-            tf_hub_touch(socket->node->rpc, leg->connection->conn);
+            tf_connection_touch(leg->connection);
         }
     }
 }
 
+/* Only a refused size matters. Whether a route works is judged by the replies. */
 static void on_unsent(void *ctx, const tf_address *to, int system_error, size_t len)
 {
     const tf_socket *socket = ctx;
-    tf_connection_unsent(socket->node, socket->datagram, to, system_error, len);
+    for (tf_leg *leg = NULL; system_error == EMSGSIZE && (leg = tf_leg_next(socket->node, leg)) != NULL;) {
+        if (leg->socket == socket->datagram && tf_address_eq(&leg->to, to)) {
+            tf_link_datagram_refused(leg->link, tf_edge_now(), len);
+            tf_connection_touch(leg->connection);
+        }
+    }
 }
 
 tf_err tf_sockets_open(tf_node *node, int fd, tf_datagram **out)
@@ -50,17 +82,17 @@ tf_err tf_sockets_open(tf_node *node, int fd, tf_datagram **out)
         tf_free(node->mem, socket, sizeof(*socket));
         return err;
     }
-    *socket = (tf_socket){.next = node->sockets, .node = node, .datagram = *out};
-    node->sockets = socket;
+    *socket = (tf_socket){.next = node->sockets->first, .node = node, .datagram = *out};
+    node->sockets->first = socket;
     return TF_OK;
 }
 
 void tf_sockets_release(tf_node *node, const tf_datagram *datagram)
 {
-    for (tf_socket **at = &node->sockets; *at != NULL;) {
+    for (tf_socket **at = &node->sockets->first; *at != NULL;) {
         tf_socket *socket = *at;
         socket->released = socket->released || socket->datagram == datagram;
-        if (socket->released && tf_connection_forget_socket(node, socket->datagram)) {
+        if (socket->released && tf_legs_forget_socket(node, socket->datagram)) {
             *at = socket->next;
             tf_datagram_free(socket->datagram);
             tf_free(node->mem, socket, sizeof(*socket));
@@ -72,7 +104,25 @@ void tf_sockets_release(tf_node *node, const tf_datagram *datagram)
 
 void tf_sockets_flush(tf_node *node)
 {
-    for (const tf_socket *socket = node->sockets; socket != NULL; socket = socket->next) {
+    for (const tf_socket *socket = node->sockets->first; socket != NULL; socket = socket->next) {
         (void)tf_datagram_flush(socket->datagram);
+    }
+}
+
+tf_err tf_sockets_init(tf_node *node)
+{
+    node->sockets = tf_alloc(node->mem, sizeof(*node->sockets));
+    if (node->sockets == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_map_init(&node->sockets->legs, node->mem, tf_rand_u64(node->rand));
+    return TF_OK;
+}
+
+void tf_sockets_free(tf_node *node)
+{
+    if (node->sockets != NULL) {
+        tf_map_clear(&node->sockets->legs);
+        tf_free(node->mem, node->sockets, sizeof(*node->sockets));
     }
 }

@@ -1,6 +1,6 @@
 /* A program that withdraws grants and access rules. GUEST dials HOST. */
 #include "node/rpc/hub_objects.h"
-#include "node/runtime/peer_internal.h"
+#include "node/runtime/node_internal.h"
 #include "tests/unit/library_world.h"
 
 static tf_peer *dial_guest(void)
@@ -122,7 +122,7 @@ END_TEST
 START_TEST(name_of_an_absent_publisher_ends_with_its_key)
 {
     tf_peer *host = connect_guest();
-    OK(tf_peer_publish(host, S("door"), tf_hub_peer_root(host->connection->conn)));
+    OK(tf_peer_publish(host, S("door"), tf_hub_peer_root(tf_peer_conn(host))));
     (void)await(GUEST, TF_EVENT_PUBLISHED);
     start(GUEST, (tf_node_config){0});
     while (sessions(HOST) > 0) {

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "node/lab/sim/support.h"
-#include "node/runtime/node_internal.h"
+#include "node/runtime/connection.h"
 #include "node/sys/edge_mem.h"
 #include "node/twofold.h"
 #include "tests/support/check_main.h"
@@ -319,7 +319,7 @@ static tf_peer *dial_by_stream(member *m, const member *to, tf_time connect_time
 /* The subscriber is not run meanwhile. A backlog stops at the link's budget, so unsolicited PONG frames fill the rest. */
 static void fill_socket(member *relay)
 {
-    const tf_connection *c = relay->node->connections;
+    const tf_connection *c = tf_connection_next(relay->node, NULL);
     tf_time end = tf_edge_now() + HANG;
     uint8_t pongs[TF_STREAM_RECORD];
     while (tf_stream_room(c->legs->stream) > 0 && tf_edge_now() < end) {
@@ -351,7 +351,7 @@ START_TEST(node_session_that_ends_without_room_says_why)
     ck_assert_int_eq(tf_remote_subscribe(channel, TF_START_FIRST, 0), TF_OK);
     tf_node_run(client.node, TF_MS);
     fill_socket(&relay);
-    tf_connection_close(relay.node->connections, TF_CLOSE_TOO_MANY, "there are others");
+    tf_connection_close(tf_connection_next(relay.node, NULL), TF_CLOSE_TOO_MANY, "there are others");
     await(&client, &relay, TF_EVENT_DISCONNECTED, &event);
     ck_assert(tf_slice_eq(event.text, tf_slice_str("there are others")));
     member_free(&client);
@@ -378,8 +378,8 @@ START_TEST(node_instance_that_is_lost_makes_room_for_another)
     member_new(&late, 2, false);
     (void)dial_by_stream(&late, &relay, TF_SECOND);
     await(&late, &relay, TF_EVENT_CONNECT_FAILED, &event);
-    tf_stream_free(clients[3].node->connections->legs->stream); /* as its system does when it is killed */
-    clients[3].node->connections->legs->stream = NULL;
+    tf_stream_free(tf_connection_next(clients[3].node, NULL)->legs->stream); /* as its system does when it is killed */
+    tf_connection_next(clients[3].node, NULL)->legs->stream = NULL;
     member_new(&last, 2, false);
     (void)dial_by_stream(&last, &relay, HANG);
     await(&last, &relay, TF_EVENT_CONNECTED, &event);

@@ -1,6 +1,6 @@
-/* The node's event loop from the outside: wake-ups from other threads, and a descriptor and timeout for other loops. */
+/* Besides timers, this has the wake-ups from other threads, and a descriptor and timeout for other loops. Those work
+ * only on the real system. */
 #include <errno.h>
-#include <event2/event_struct.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <sys/epoll.h>
@@ -8,9 +8,61 @@
 #include <unistd.h>
 
 #include "node/runtime/node_internal.h"
+#include "node/runtime/storage.h"
 
-#define LOOP_DESCRIPTORS 5u      /* epoll, timer, signal pipe, thread notification */
-#define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
+#define LOOP_DESCRIPTORS 5u               /* epoll, timer, signal pipe, thread notification */
+#define MICROSECOND_BITS 0xfffff          /* libevent marks its "common timeouts" in the higher bits of tv_usec */
+#define WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
+
+typedef struct tf_loop {
+    int wake_fd; /* tf_node_wake writes to it */
+    struct event *woken;
+    int poll_fd; /* of tf_node_fd; -1 until it is asked for */
+} tf_loop;
+
+/* -- timers -------------------------------------------------------------------------------------------------------- */
+
+void tf_node_arm(struct event *timer, tf_time deadline)
+{
+    if (deadline == TF_NEVER) {
+        tf_os->event_del(timer);
+        return;
+    }
+    tf_time now = tf_edge_now();
+    (void)tf_os->event_add(timer, deadline > now ? tf_time_min(deadline - now, WAIT_MAX) : 0);
+}
+
+static void on_timer(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd, (void)what;
+    const tf_timer *timer = ctx;
+    timer->fire(timer->ctx);
+}
+
+void tf_timer_init(tf_timer *timer, const tf_node *node, void (*fire)(void *ctx), void *ctx)
+{
+    *timer = (tf_timer){.fire = fire, .ctx = ctx};
+    (void)event_assign(&timer->event, node->base, -1, 0, on_timer, timer);
+}
+
+void tf_timer_set(tf_timer *timer, tf_time deadline)
+{
+    tf_node_arm(&timer->event, deadline);
+}
+
+void tf_timer_stop(tf_timer *timer)
+{
+    if (timer->fire != NULL) {
+        tf_os->event_del(&timer->event);
+    }
+}
+
+bool tf_timer_is_set(const tf_timer *timer)
+{
+    return tf_os->event_pending(&timer->event);
+}
+
+/* -- the loop ------------------------------------------------------------------------------------------------------ */
 
 static void on_woken(evutil_socket_t fd, short what, void *ctx)
 {
@@ -35,10 +87,14 @@ static bool has_descriptors(int fd)
     return count == LOOP_DESCRIPTORS;
 }
 
-tf_err tf_node_loop_open(tf_node *node, char why[TF_WHY_MAX])
+tf_err tf_loop_init(tf_node *node, char why[TF_WHY_MAX])
 {
-    node->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    if (node->wake_fd < 0 || !has_descriptors(node->wake_fd)) {
+    node->loop = tf_alloc(node->mem, sizeof(*node->loop));
+    if (node->loop == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *node->loop = (tf_loop){.wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC), .poll_fd = -1};
+    if (node->loop->wake_fd < 0 || !has_descriptors(node->loop->wake_fd)) {
         return tf_why_failed(TF_ERR_IO, "cannot create the event loop", why);
     }
     struct event_config *config = event_config_new();
@@ -51,29 +107,33 @@ tf_err tf_node_loop_open(tf_node *node, char why[TF_WHY_MAX])
     if (node->base == NULL) {
         return TF_ERR_NOMEM;
     }
-    node->woken = event_new(node->base, node->wake_fd, EV_READ | EV_PERSIST, on_woken, node);
-    return node->woken == NULL || event_add(node->woken, NULL) != 0 ? TF_ERR_NOMEM : TF_OK;
+    node->loop->woken = event_new(node->base, node->loop->wake_fd, EV_READ | EV_PERSIST, on_woken, node);
+    return node->loop->woken == NULL || event_add(node->loop->woken, NULL) != 0 ? TF_ERR_NOMEM : TF_OK;
 }
 
-void tf_node_loop_close(tf_node *node)
+void tf_loop_free(tf_node *node)
 {
-    if (node->woken != NULL) {
-        event_free(node->woken);
+    if (node->loop == NULL) {
+        return;
+    }
+    if (node->loop->woken != NULL) {
+        event_free(node->loop->woken);
     }
     if (node->base != NULL) {
         (void)event_base_loop(node->base, EVLOOP_NONBLOCK); /* runs the deferred callbacks of the program's events */
         event_base_free(node->base);
     }
-    if (node->wake_fd >= 0) {
-        (void)close(node->wake_fd);
+    if (node->loop->wake_fd >= 0) {
+        (void)close(node->loop->wake_fd);
     }
+    tf_free(node->mem, node->loop, sizeof(*node->loop));
 }
 
 void tf_node_wake(tf_node *node)
 {
     int saved = errno;
     if (node != NULL) {
-        (void)eventfd_write(node->wake_fd, 1);
+        (void)eventfd_write(node->loop->wake_fd, 1);
     }
     errno = saved;
 }
@@ -85,9 +145,9 @@ static int find_epoll(const tf_node *node)
     long end = strcmp(event_base_get_method(node->base), "epoll") == 0 ? sysconf(_SC_OPEN_MAX) : 0;
     for (int fd = 0; fd < end; fd++) {
         struct epoll_event entry = {.events = EPOLLIN};
-        if (epoll_ctl(fd, EPOLL_CTL_MOD, node->wake_fd, &entry) == 0) {
-            (void)event_del(node->woken); /* let libevent write its own entry again */
-            return event_add(node->woken, NULL) == 0 ? fd : -1;
+        if (epoll_ctl(fd, EPOLL_CTL_MOD, node->loop->wake_fd, &entry) == 0) {
+            (void)event_del(node->loop->woken); /* let libevent write its own entry again */
+            return event_add(node->loop->woken, NULL) == 0 ? fd : -1;
         }
     }
     return -1;
@@ -98,10 +158,10 @@ int tf_node_fd(tf_node *node)
     if (node == NULL) {
         return -1;
     }
-    if (node->poll_fd < 0) {
-        node->poll_fd = find_epoll(node);
+    if (node->loop->poll_fd < 0) {
+        node->loop->poll_fd = find_epoll(node);
     }
-    return node->poll_fd;
+    return node->loop->poll_fd;
 }
 
 static tf_time time_of(struct timeval time)
@@ -127,7 +187,7 @@ int tf_node_timeout(tf_node *node)
     if (node == NULL) {
         return -1;
     }
-    if (tf_node_prepare(node) || tf_node_store_sleep(node) ||
+    if (tf_node_prepare(node) || tf_storage_sleep(node) ||
         event_base_get_num_events(node->base, EVENT_BASE_COUNT_ACTIVE) > 0) {
         return 0;
     }

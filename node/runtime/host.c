@@ -1,16 +1,15 @@
-/* The known addresses of a peer: of every entry of the URI that has its node id, or of the proxy. They stay in use
- * while a lookup is under way, and after it has failed. A stale or forged address is harmless, because the peer's key
- * is pinned. */
+#include "node/runtime/host.h"
+
 #include <stdio.h>
 
 #include "node/runtime/peer_internal.h"
 #include "node/sys/uri_dial.h"
 
-_Static_assert(PEER_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
+_Static_assert(TF_HOST_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
 _Static_assert(TF_ENDPOINT_TEXT_MAX == TF_PROXY_TARGET_MAX, "holds an endpoint");
 
 typedef struct endpoints {
-    tf_endpoint items[PEER_ENDPOINTS_MAX];
+    tf_endpoint items[TF_HOST_ENDPOINTS_MAX];
     size_t count;
 } endpoints;
 
@@ -18,11 +17,10 @@ typedef struct endpoints {
 
 static endpoints endpoints_of(const tf_peer *peer, const tf_node_id *relay)
 {
-    const tf_uri *uri = &peer->uri; /* its first entry changes with a move to another relay */
-    tf_uri_via first = peer->failover != NULL ? peer->failover->relays[0].where : (tf_uri_via){uri->node, uri->stream};
+    const tf_uri *uri = &peer->uri;
     endpoints found = {.count = 0};
     for (size_t i = 0; i <= uri->alternative_count; i++) {
-        const tf_uri_via *entry = i == 0 ? &first : &uri->alternatives[i - 1];
+        const tf_uri_via *entry = i == 0 ? &peer->first : &uri->alternatives[i - 1];
         if (tf_node_id_eq(&entry->node, relay)) {
             found.items[found.count++] = entry->address;
         }
@@ -37,27 +35,33 @@ static endpoints first_hops(const tf_peer *peer, const tf_node_id *relay)
     return tf_uri_get_proxy(&peer->uri, &proxy) ? (endpoints){{proxy.address}, 1} : endpoints_of(peer, relay);
 }
 
-void tf_peer_host_aim(const tf_peer_host *host, const tf_node_id *relay, tf_proxy *proxy, tf_stream_target *target)
+tf_err tf_host_dial(const tf_host *host, tf_stream_target target, tf_stream **stream, const tf_stream_ops *ops,
+                    void *ctx)
 {
-    const endpoints all = endpoints_of(host->peer, relay);
+    const endpoints all = endpoints_of(host->peer, target.pin);
     tf_uri_proxy given;
-    target->addresses = host->addresses;
-    target->count = host->count;
-    target->pin = relay;
-    target->several_hosts = all.count > 1;
+    tf_proxy proxy;
+    target.addresses = host->addresses;
+    target.count = host->count;
+    target.fallbacks = target.bind + 1;
+    target.head_start = tf_uplinks_head_start(target.limit, 1 + target.fallback_count);
+    target.several_hosts = all.count > 1;
     if (tf_uri_get_proxy(&host->peer->uri, &given)) {
-        memcpy(proxy->credentials, given.credentials, sizeof(proxy->credentials));
-        proxy->target_count = all.count;
+        memcpy(proxy.credentials, given.credentials, sizeof(proxy.credentials));
+        proxy.target_count = all.count;
         for (size_t i = 0; i < all.count; i++) {
-            (void)tf_endpoint_format(&all.items[i], proxy->targets[i]);
+            (void)tf_endpoint_format(&all.items[i], proxy.targets[i]);
         }
-        target->proxy = proxy;
+        target.proxy = &proxy;
     }
+    tf_stream_free(*stream);
+    *stream = NULL;
+    return tf_stream_dial(stream, &host->peer->node->client, &target, ops, ctx);
 }
 
 /* -- addresses ----------------------------------------------------------------------------------------------------- */
 
-static void add(tf_peer_host *host, size_t source, const tf_address *address, size_t most)
+static void add(tf_host *host, size_t source, const tf_address *address, size_t most)
 {
     if (host->count < most && tf_address_is_set(address) &&
         !tf_address_is_among(address, host->addresses, host->count)) {
@@ -66,7 +70,7 @@ static void add(tf_peer_host *host, size_t source, const tf_address *address, si
     }
 }
 
-static size_t source_of(const tf_peer_host *host, const tf_address *address)
+static size_t source_of(const tf_host *host, const tf_address *address)
 {
     for (size_t i = 0; i < host->count; i++) {
         if (tf_address_eq(&host->addresses[i], address)) {
@@ -78,9 +82,9 @@ static size_t source_of(const tf_peer_host *host, const tf_address *address)
 
 /* Replaces the addresses of one endpoint. The list follows the order of the URI, and each endpoint has an equal share
  * of it. good: stays first among those of its endpoint. */
-static void update(tf_peer_host *host, size_t source, const tf_resolved *result, const tf_address *good)
+static void update(tf_host *host, size_t source, const tf_resolved *result, const tf_address *good)
 {
-    const tf_peer_host before = *host;
+    const tf_host before = *host;
     host->count = 0;
     for (size_t s = 0; s < host->source_count; s++) {
         size_t most = host->count + TF_RESOLVE_ADDRESSES_MAX / host->source_count;
@@ -97,7 +101,7 @@ static void update(tf_peer_host *host, size_t source, const tf_resolved *result,
     }
 }
 
-static bool take_literal(tf_peer_host *host, size_t source, const tf_endpoint *endpoint)
+static bool take_literal(tf_host *host, size_t source, const tf_endpoint *endpoint)
 {
     tf_resolved result = {.count = 1, .complete = true};
     if (tf_endpoint_literal(endpoint, &result.addresses[0]) != TF_OK) {
@@ -107,7 +111,7 @@ static bool take_literal(tf_peer_host *host, size_t source, const tf_endpoint *e
     return true;
 }
 
-void tf_peer_host_take_literals(tf_peer_host *host)
+void tf_host_take_literals(tf_host *host)
 {
     const endpoints hops = first_hops(host->peer, &host->peer->uri.node);
     host->source_count = hops.count;
@@ -116,18 +120,43 @@ void tf_peer_host_take_literals(tf_peer_host *host)
     }
 }
 
+void tf_host_init(tf_host *host, const tf_peer *peer, tf_host_changed *changed)
+{
+    *host = (tf_host){.peer = peer, .changed = changed};
+}
+
+void tf_host_suggest(tf_host *host, const tf_resolved *known)
+{
+    memcpy(host->addresses, known->addresses, known->count * sizeof(known->addresses[0]));
+    host->count = known->count;
+}
+
+void tf_host_confirm(tf_host *host, const tf_address *good)
+{
+    host->good = *good;
+}
+
+void tf_host_copy(tf_host *to, const tf_host *from)
+{
+    tf_host_stop(to);
+    to->good = from->good;
+    to->count = from->count;
+    memcpy(to->addresses, from->addresses, sizeof(to->addresses));
+    memcpy(to->sources, from->sources, sizeof(to->sources));
+}
+
 /* -- lookups ------------------------------------------------------------------------------------------------------- */
 
-bool tf_peer_host_is_resolving(const tf_peer_host *host)
+bool tf_host_is_resolving(const tf_host *host)
 {
     bool any = false;
-    for (size_t i = 0; i < PEER_ENDPOINTS_MAX; i++) {
+    for (size_t i = 0; i < TF_HOST_ENDPOINTS_MAX; i++) {
         any = any || host->lookups[i].resolve != NULL;
     }
     return any;
 }
 
-static void stop_lookup(tf_peer_lookup_state *lookup)
+static void stop_lookup(struct tf_host_lookup *lookup)
 {
     tf_resolve_free(lookup->resolve);
     lookup->resolve = NULL;
@@ -135,9 +164,9 @@ static void stop_lookup(tf_peer_lookup_state *lookup)
 
 static void on_resolved(void *ctx, const tf_resolved *result)
 {
-    tf_peer_lookup_state *lookup = ctx;
-    tf_peer_host *host = lookup->host;
-    const tf_peer_host before = *host;
+    struct tf_host_lookup *lookup = ctx;
+    tf_host *host = lookup->host;
+    const tf_host before = *host;
     const char *error = result->count == 0 ? result->error : NULL;
     char text[TF_STREAM_TEXT_MAX];
     bool news = false;
@@ -148,54 +177,51 @@ static void on_resolved(void *ctx, const tf_resolved *result)
     if (result->complete) {
         stop_lookup(lookup);
     }
-    if (error != NULL && host == &host->peer->host && tf_uri_has_proxy(&host->peer->uri)) {
+    if (error != NULL && host->by_proxy) {
         (void)snprintf(text, sizeof(text), "proxy %.100s: %s", tf_uri_proxy_text(&host->peer->uri, false), error);
         error = text;
     }
-    if (host->changed != NULL && (error != NULL ? !tf_peer_host_is_resolving(host) : news)) {
+    if (host->changed != NULL && (error != NULL ? !tf_host_is_resolving(host) : news)) {
         host->changed(host->peer, error);
     }
 }
 
-static bool refresh(tf_peer_host *host, const endpoints *all)
+static bool refresh(tf_host *host, const endpoints *all)
 {
     const tf_peer *peer = host->peer;
     tf_resolve_config config = {.base = peer->node->base, .mem = peer->node->mem};
-    if (!tf_peer_has_list(peer)) {
-        memcpy(config.uplinks, peer->diallers[0].binds, sizeof(peer->diallers[0].binds));
-    }
-    for (size_t i = 0; i < peer->found.count; i++) {
-        memcpy(config.uplinks[i].interface, peer->found.items[i].name, IFNAMSIZ);
-    }
+    tf_diallers_get_lookup_binds(peer->diallers, config.uplinks);
     host->source_count = all->count;
     for (size_t i = 0; i < all->count; i++) {
-        tf_peer_lookup_state *lookup = &host->lookups[i];
+        struct tf_host_lookup *lookup = &host->lookups[i];
         lookup->host = host;
         if (!take_literal(host, i, &all->items[i]) && lookup->resolve == NULL &&
             tf_resolve_start(&lookup->resolve, &config, &all->items[i], on_resolved, lookup) != TF_OK) {
             break;
         }
     }
-    return host->count > 0 || tf_peer_host_is_resolving(host);
+    return host->count > 0 || tf_host_is_resolving(host);
 }
 
-bool tf_peer_host_refresh(tf_peer_host *host, const tf_node_id *relay)
+bool tf_host_refresh(tf_host *host, const tf_node_id *relay)
 {
     const endpoints hops = first_hops(host->peer, relay);
+    host->by_proxy = tf_uri_has_proxy(&host->peer->uri);
     return refresh(host, &hops);
 }
 
-bool tf_peer_host_refresh_datagram(tf_peer *peer, const tf_endpoint *first)
+bool tf_host_refresh_datagram(tf_host *host, const tf_endpoint *first)
 {
+    const tf_peer *peer = host->peer;
     endpoints all = endpoints_of(peer, &peer->uri.node);
     all.items[0] = *first;
     all.count = tf_uri_has_proxy(&peer->uri) ? 1 : all.count;
-    return refresh(&peer->datagram_host, &all);
+    return refresh(host, &all);
 }
 
-void tf_peer_host_stop(tf_peer_host *host)
+void tf_host_stop(tf_host *host)
 {
-    for (size_t i = 0; i < PEER_ENDPOINTS_MAX; i++) {
+    for (size_t i = 0; i < TF_HOST_ENDPOINTS_MAX; i++) {
         stop_lookup(&host->lookups[i]);
     }
 }

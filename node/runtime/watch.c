@@ -1,11 +1,27 @@
-/* Explains why a dialled peer makes no progress, and reports each cause of a long wait once. */
+#include "node/runtime/watch.h"
+
+#include <stdio.h>
 #include <xxhash.h>
 
+#include "node/runtime/connection.h"
+#include "node/runtime/failover.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/vias.h"
 
 #define LONG_WAIT (1250 * TF_MS)
 #define CONFIRMATION (250 * TF_MS)    /* lets a process that was blocked read its sockets before it reports */
 #define REPEAT_AFTER (60 * TF_SECOND) /* a cause within a session is reported again only after it was absent so long */
+#define CAUSES_MAX 16u
+
+struct tf_watch {
+    const tf_peer *peer;
+    tf_time offline_since; /* TF_NEVER: online */
+    tf_time online_since;
+    tf_time report_at; /* TF_NEVER: there is no long wait */
+    tf_time forget_at;
+    uint64_t reported[CAUSES_MAX]; /* hashes of cause and code */
+    size_t reported_count;
+};
 
 static bool is_transferring(const tf_connection *c)
 {
@@ -18,19 +34,18 @@ static bool is_transferring(const tf_connection *c)
 
 uint32_t tf_peer_window(const tf_peer *peer)
 {
-    return peer != NULL && peer->watch.offline_since == TF_NEVER ? tf_client_window(peer->client) : 0;
+    return peer != NULL && peer->watch->offline_since == TF_NEVER ? tf_client_window(peer->client) : 0;
 }
 
 static tf_wait offline_wait(const tf_peer *peer)
 {
-    tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch.offline_since, tf_edge_now())};
+    tf_wait wait = {.cause = TF_WAIT_UNREACHABLE, .since = tf_time_min(peer->watch->offline_since, tf_edge_now())};
     if (peer->connection != NULL && tf_connection_live_routes(peer->connection) == TF_ROUTES_STREAM) {
         wait.text = tf_slice_str("no reply on the datagram route");
     } else if (peer->failover != NULL) {
         wait.text = tf_slice_str(tf_failover_summarize(peer->failover));
     } else if (peer->vias != NULL && peer->failure.cause != TF_WAIT_REFUSED) {
-        (void)tf_peer_summarize_vias(peer);
-        wait.text = tf_slice_str(peer->vias->summary);
+        wait.text = tf_slice_str(tf_vias_summarize(peer->vias));
     } else if (peer->failure.cause == TF_WAIT_NONE) {
         wait.text = tf_slice_str("no answer");
     } else {
@@ -56,7 +71,7 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out)
         *out = (tf_wait){TF_WAIT_REFUSED, wait.since, wait.code, wait.message};
     } else if (!is_transferring(peer->connection)) {
         out->cause = TF_WAIT_NO_ANSWER;
-        out->since = tf_time_max(wait.since, peer->watch.online_since);
+        out->since = tf_time_max(wait.since, peer->watch->online_since);
         out->text = tf_slice_str("connected, but a request has not been answered");
     }
     return out->cause != TF_WAIT_NONE;
@@ -70,12 +85,13 @@ static tf_time outage_start(const tf_peer *peer, tf_time now)
         return now;
     }
     tf_time probed = now - tf_time_min(now, TF_PROBES_DOWN * TF_PROBE_MIN);
-    return tf_time_max(probed, tf_connection_has_stream(c) ? tf_link_heard(c->link) : peer->diallers[0].policy.lost_at);
+    return tf_time_max(probed,
+                       tf_connection_has_stream(c) ? tf_link_heard(c->link) : tf_peer_dialler(peer, 0).policy->lost_at);
 }
 
-static void track_outage(tf_peer *peer, tf_time now)
+static void track_outage(const tf_peer *peer, tf_time now)
 {
-    tf_peer_watch *watch = &peer->watch;
+    tf_watch *watch = peer->watch;
     bool online = tf_peer_is_online(peer);
     if (!online && watch->offline_since == TF_NEVER) {
         watch->offline_since = outage_start(peer, now);
@@ -87,29 +103,29 @@ static void track_outage(tf_peer *peer, tf_time now)
     }
 }
 
-static void report_once(tf_peer *peer, const tf_wait *wait)
+static void report_once(const tf_peer *peer, const tf_wait *wait)
 {
-    tf_peer_watch *watch = &peer->watch;
+    tf_watch *watch = peer->watch;
     uint64_t cause = XXH3_64bits_withSeed(wait->code.data, wait->code.len, wait->cause);
     for (size_t i = 0; i < watch->reported_count; i++) {
         if (watch->reported[i] == cause) {
             return;
         }
     }
-    if (watch->reported_count < PEER_CAUSES_MAX) {
+    if (watch->reported_count < CAUSES_MAX) {
         watch->reported[watch->reported_count++] = cause;
         peer->options.waiting(peer->options.user, wait);
     }
 }
 
 /* Returns when to look again. */
-static tf_time look(tf_peer *peer, tf_time now)
+static tf_time look(const tf_peer *peer, tf_time now)
 {
-    tf_peer_watch *watch = &peer->watch;
+    tf_watch *watch = peer->watch;
     tf_wait wait;
     tf_time long_at = tf_peer_get_wait(peer, &wait) ? wait.since + LONG_WAIT : TF_NEVER;
     if (wait.cause == TF_WAIT_NO_ANSWER) {
-        long_at += 2 * tf_time_max(tf_link_slots_srtt(peer->connection->link), peer->diallers[0].hello_rtt);
+        long_at += 2 * tf_time_max(tf_link_slots_srtt(peer->connection->link), tf_peer_dialler(peer, 0).hello_rtt);
     }
     if (now < long_at) {
         watch->report_at = TF_NEVER;
@@ -125,18 +141,40 @@ static tf_time look(tf_peer *peer, tf_time now)
     return TF_NEVER;
 }
 
-tf_time tf_peers_watch(tf_node *node)
+tf_time tf_watch_run(tf_watch *watch, tf_time now)
 {
-    tf_time deadline = TF_NEVER;
-    for (tf_peer *peer = node->peers; peer != NULL; peer = peer->next) {
-        tf_time now = tf_edge_now();
-        track_outage(peer, now);
-        if (peer->failover != NULL) {
-            deadline = tf_time_min(deadline, tf_failover_run(peer, now));
-        }
-        if (peer->options.waiting != NULL && !peer->stopped) {
-            deadline = tf_time_min(deadline, look(peer, now));
-        }
+    const tf_peer *peer = watch->peer;
+    track_outage(peer, now);
+    return peer->options.waiting != NULL && !peer->stopped ? look(peer, now) : TF_NEVER;
+}
+
+tf_time tf_watch_online_since(const tf_watch *watch)
+{
+    return watch->online_since;
+}
+
+void tf_watch_add_reason(char *list, size_t cap, const char *prefix, const tf_endpoint *address, const char *reason)
+{
+    char where[TF_ENDPOINT_TEXT_MAX];
+    size_t len = strlen(tf_endpoint_format(address, where));
+    bool named = strncmp(reason, where, len) == 0;
+    size_t at = strlen(list);
+    (void)snprintf(list + at, cap - at, "%s%s%s%s%s", at > 0 ? "; " : "", prefix, named ? "" : where, named ? "" : ": ",
+                   reason[0] != '\0' ? reason : "no answer");
+}
+
+tf_watch *tf_watch_new(const tf_peer *peer)
+{
+    tf_watch *watch = tf_alloc(peer->node->mem, sizeof(*watch));
+    if (watch != NULL) {
+        *watch = (tf_watch){.peer = peer, .offline_since = tf_edge_now(), .report_at = TF_NEVER};
     }
-    return deadline;
+    return watch;
+}
+
+void tf_watch_free(tf_watch *watch)
+{
+    if (watch != NULL) {
+        tf_free(watch->peer->node->mem, watch, sizeof(*watch));
+    }
 }

@@ -1,8 +1,9 @@
-/* What the routes to a peer did, over all its sessions; and asking by each of them whether it is there. */
+/* Reports on sessions and peers: their routes, their references, and pings. It has no state. */
 #include <stdio.h>
 
-#include "node/runtime/keyring.h"
+#include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
+#include "node/runtime/vias.h"
 #include "paths/link_quality.h"
 
 /* -- one session --------------------------------------------------------------------------------------------------- */
@@ -97,7 +98,7 @@ static void add_leg(const tf_leg *leg, bool detailed, tf_peer_stats *out)
         routes[i].stats = link.routes[i];
         routes[i].slot = tf_link_has_slot(leg->link, (tf_route)i);
         routes[i].metered = leg->offer.metered;
-        (void)snprintf(routes[i].interface, sizeof(routes[i].interface), "%s", tf_peer_interface(leg, (tf_route)i));
+        (void)snprintf(routes[i].interface, sizeof(routes[i].interface), "%s", tf_dialler_interface(leg, (tf_route)i));
     }
     out->moves += leg->moves;
     if (!detailed) {
@@ -115,11 +116,12 @@ static void describe_route(const tf_connection *c, size_t id, tf_peer_stats *out
     tf_peer_route *route = &out->all_routes[id];
     tf_route kind = tf_route_kind(id);
     unsigned leg = (unsigned)(id / TF_ROUTE_COUNT);
-    const tf_dialler *d = c->peer != NULL && c->agreed.dialler ? &c->peer->diallers[leg] : NULL;
+    const tf_dialler_view d =
+        c->peer != NULL && c->agreed.dialler ? tf_peer_dialler(c->peer, leg) : (tf_dialler_view){0};
     const tf_leg *joined = tf_leg_find(c, leg);
     const tf_peer *via = joined != NULL ? joined->via : NULL;
-    if (joined == NULL && d != NULL && leg < c->peer->dialler_count && tf_dialler_is_via(d)) {
-        via = c->peer->vias->relays[leg - (tf_dialler_is_via(c->peer->diallers) ? 0 : 1)];
+    if (joined == NULL && d.binding != NULL && d.binding->is_via) {
+        via = tf_vias_relay(c->peer->vias, leg - tf_vias_leg_of(c->peer->vias, 0));
     }
     route->circuit = via != NULL && kind == TF_ROUTE_STREAM;
     route->direct = via != NULL && kind == TF_ROUTE_DATAGRAM;
@@ -131,17 +133,17 @@ static void describe_route(const tf_connection *c, size_t id, tf_peer_stats *out
         (void)snprintf(route->remote, sizeof(route->remote), "%.79s", tf_endpoint_format(&via->uri.stream, where));
     }
     if (joined == NULL) {
-        if (d == NULL || leg >= c->peer->dialler_count || (d->listed.count == 0 && c->peer->vias == NULL)) {
+        if (d.binding == NULL || (d.binding->listed.count == 0 && c->peer->vias == NULL)) {
             return;
         }
-        memcpy(route->interface, d->listed.list[0].name, sizeof(route->interface));
+        memcpy(route->interface, d.binding->listed.list[0].name, sizeof(route->interface));
         route->metered = tf_egress_matches(c->peer->uri.metered, route->interface);
         route->stats.verdict = TF_VERDICT_DOWN;
-        route->stats.since = d->policy.lost_at != 0 ? d->policy.lost_at : tf_edge_now();
+        route->stats.since = d.policy->lost_at != 0 ? d.policy->lost_at : tf_edge_now();
     }
     route->agreed = (c->agreed.routes & (1u << kind)) != 0;
     route->carries = ((c->agreed.send_routes | c->agreed.receive_routes) & (1u << kind)) != 0;
-    route->fallback = d != NULL && tf_dialler_is_on_fallback(d, kind);
+    route->fallback = d.binding != NULL && tf_binding_is_on_fallback(d.binding, kind);
     out->route_count = id < out->route_count ? out->route_count : id + 1;
 }
 
@@ -211,17 +213,15 @@ bool tf_node_routes_next(const tf_node *node, size_t *cursor, tf_node_route *out
     for (;;) {
         size_t position = *cursor / TF_ROUTES_MAX;
         size_t id = *cursor % TF_ROUTES_MAX;
-        uint64_t session = 0;
-        uint64_t value = 0;
-        if (!tf_map_next(&node->sessions, &position, &session, &value)) {
+        const tf_connection *c = tf_connections_scan(node, &position);
+        if (c == NULL) {
             return false;
         }
-        const tf_connection *c = (const tf_connection *)(uintptr_t)value;
         tf_peer_stats stats = {0};
         tf_connection_add_stats(c, true, &stats);
         *cursor = id + 1 < stats.route_count ? *cursor + 1 : position * TF_ROUTES_MAX;
         if (stats.all_routes[id].agreed) {
-            *out = (tf_node_route){c->peer_id, session, tf_route_kind(id), stats.all_routes[id], id};
+            *out = (tf_node_route){c->peer_id, c->session, tf_route_kind(id), stats.all_routes[id], id};
             return true;
         }
     }
@@ -242,8 +242,6 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     summarize_kinds(out);
     tf_client_get_stats(peer->client, &client);
     out->now = tf_edge_now();
-    out->dials = peer->dials;
-    out->handshakes = peer->handshakes;
     out->sessions = client.sessions;
     out->sends = client.sent;
     out->resends = client.resent;
@@ -253,7 +251,7 @@ void tf_peer_get_stats(const tf_peer *peer, tf_peer_stats *out)
     out->activities = client.activities;
     out->repeats = client.repeats;
     out->gaps = client.gaps;
-    out->binds_coincide = tf_dialler_binds_coincide(&peer->diallers[0]);
+    out->binds_coincide = tf_binding_coincides(tf_peer_dialler(peer, 0).binding);
 }
 
 void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out)
@@ -264,24 +262,6 @@ void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out)
     *out = peer->connection != NULL ? tf_connection_traffic(peer->connection) : (tf_traffic_stats){0};
     out->metered_sent += peer->past_metered_sent;
     out->metered_received += peer->past_metered_received;
-}
-
-void tf_peer_keep_stats(tf_peer *peer)
-{
-    tf_peer_stats all;
-    tf_traffic_stats traffic = {0};
-    tf_peer_get_traffic_stats(peer, &traffic);
-    peer->past_metered_sent = traffic.metered_sent;
-    peer->past_metered_received = traffic.metered_received;
-    tf_peer_get_stats(peer, &all);
-    all.connected = false;
-    all.has_keys = false;
-    all.ring_segments = 0;
-    all.ring_bytes = 0;
-    for (size_t i = 0; i < TF_ROUTES_MAX; i++) {
-        all.all_routes[i].agreed = all.all_routes[i].carries = all.all_routes[i].slot = false;
-    }
-    peer->past = all;
 }
 
 bool tf_peer_ping(tf_peer *peer, tf_ping *out)
@@ -299,7 +279,7 @@ bool tf_peer_ping(tf_peer *peer, tf_ping *out)
         const tf_leg *leg = tf_leg_find(c, id / TF_ROUTE_COUNT);
         out->probes[id] = leg != NULL ? tf_link_next_probe(leg->link, tf_route_kind(id)) : UINT64_MAX;
     }
-    tf_hub_touch(peer->node->rpc, c->conn);
+    tf_connection_touch(c);
     return true;
 }
 
@@ -327,4 +307,58 @@ tf_ping_state tf_peer_pinged(const tf_peer *peer, const tf_ping *ping, tf_route 
         best = state > best ? state : best;
     }
     return best;
+}
+
+/* -- references ---------------------------------------------------------------------------------------------------- */
+
+/* The connection with the next greater session number; NULL: none. Numbers are random, so this is no order that means
+ * anything, but one that stays while connections come and go. */
+static const tf_connection *after(const tf_node *node, const tf_node_refs_cursor *cursor)
+{
+    const tf_connection *next = NULL;
+    for (const tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
+        bool follows = c->session > cursor->session && (next == NULL || c->session < next->session);
+        next = follows ? c : next;
+    }
+    return next;
+}
+
+static void summary(const tf_session *session, tf_node_refs_cursor *cursor, tf_node_ref *out)
+{
+    out->is_summary = true;
+    tf_session_get_stats(session, &out->stats);
+    out->waiting = tf_session_out_items(session);
+    out->waiting_bytes = tf_session_out_bytes(session);
+    cursor->within = false;
+}
+
+bool tf_node_refs_next(const tf_node *node, tf_node_refs_cursor *cursor, tf_node_ref *out)
+{
+    if (node == NULL || cursor == NULL || out == NULL) {
+        return false;
+    }
+    const tf_connection *c = cursor->within ? tf_connection_by_session(node, cursor->session) : NULL;
+    if (c == NULL) { /* another one, also when the last has ended meanwhile */
+        c = after(node, cursor);
+        if (c == NULL) {
+            return false;
+        }
+        *cursor = (tf_node_refs_cursor){.session = c->session, .within = true};
+    }
+    const tf_session *session = tf_conn_session(c->conn);
+    *out = (tf_node_ref){.peer = c->peer_id, .session = c->session};
+    if (!tf_session_next_entry(session, &cursor->entry, &out->entry)) {
+        summary(session, cursor, out);
+    }
+    return true;
+}
+
+void tf_node_refs_stats(const tf_node *node, tf_router_stats *out)
+{
+    if (node == NULL || out == NULL) {
+        return;
+    }
+    tf_hub_stats stats;
+    tf_hub_get_stats(node->hub, &stats);
+    *out = stats.refs;
 }

@@ -1,0 +1,31 @@
+/* Upgrades a connection over circuits with a direct datagram route (PROTOCOL.md "Direct routes"). Probes only open the
+ * NATs and find an address; the link then proves the route with the leg's own keys. */
+#ifndef TF_NODE_RUNTIME_DIRECT_H
+#define TF_NODE_RUNTIME_DIRECT_H
+
+#include "node/runtime/node_internal.h"
+#include "paths/datagram.h"
+
+/* This module's part of a leg. */
+typedef struct tf_direct_leg {
+    tf_address observed; /* the dialler's UDP address, as the acceptor has reported it */
+    uint8_t addresses[TF_ADDRESSES_MAX * TF_ADDRESS_LEN];
+    size_t addresses_len;
+    bool addresses_due;
+} tf_direct_leg;
+
+/* The leg has completed a handshake. */
+void tf_direct_leg_opened(tf_leg *leg);
+/* After a flush: starts an attempt at a direct route if one is due. */
+void tf_direct_watch(tf_connection *c);
+/* Writes the leg's ADDRESSES frame if one is due. */
+void tf_direct_write(tf_leg *leg);
+/* One of our addresses is new, so attempts that have failed may now succeed. */
+void tf_direct_restart(tf_node *node);
+/* Takes the payload of an ADDRESSES frame. TF_ERR_PEER_SYNTAX. */
+TF_MUST_CHECK tf_err tf_direct_take_addresses(tf_leg *leg, tf_slice payload);
+/* False: the packet is not a probe. */
+bool tf_direct_take_probe(tf_node *node, tf_datagram *socket, const tf_datagram_path *from, tf_slice packet);
+void tf_direct_free(tf_connection *c);
+
+#endif

@@ -1,0 +1,369 @@
+#include "node/runtime/failover.h"
+
+#include <stdio.h>
+
+#include "node/base/refusal.h"
+#include "node/runtime/connection.h"
+#include "node/runtime/peer_internal.h"
+#include "node/runtime/watch.h"
+
+#define PATIENCE_FIRST (1 * TF_SECOND)
+#define UNAVAILABLE_FOR (3 * TF_SECOND) /* before the other relays are tried */
+#define CRAWL_GAP (TF_PROBES_DOWN * TF_PROBE_MIN)
+
+typedef struct alternative {
+    tf_candidate candidate;
+    tf_peer *peer;
+    tf_host host;
+    tf_dial policy;
+    tf_stream *dial;          /* until its TLS handshake ends */
+    size_t address_count;     /* of that dial */
+    char failure[TF_WHY_MAX]; /* of the last try since the peer was connected; "": none */
+    bool refused;             /* that failure would happen again */
+    bool reported;            /* the program knows that it has another store */
+} alternative;
+
+struct tf_failover {
+    tf_peer *peer;
+    alternative relays[1 + TF_URI_OR_MAX];
+    size_t count;
+    size_t current;                    /* the one whose id and address are in peer->uri */
+    uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
+    bool draining;                     /* the relay of this session has refused a request with "draining" */
+    bool unavailable;                  /* it has refused with "unavailable" for a while, and still does */
+    bool searching;
+    tf_time welcomed_at;
+    tf_time patience; /* how long an unanswered HELLO holds back the other relays */
+    char summary[2048];
+};
+
+/* NULL stands for the current relay. */
+static alternative *relay_of(tf_failover *f, const tf_candidate *candidate)
+{
+    size_t at = 0;
+    while (at < f->count && &f->relays[at].candidate != candidate) {
+        at++;
+    }
+    return &f->relays[at < f->count ? at : f->current];
+}
+
+void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, const char *text, bool refused)
+{
+    alternative *relay = relay_of(f, candidate);
+    (void)snprintf(relay->failure, sizeof(relay->failure), "%s", text);
+    relay->refused = refused;
+    for (size_t i = 0; i < f->count; i++) {
+        refused = refused && f->relays[i].refused;
+    }
+    if (refused) {
+        tf_peer_refused(f->peer);
+    }
+}
+
+void tf_failover_session_over(tf_failover *f, const char *text, bool refused)
+{
+    f->draining = false;
+    tf_failover_dial_failed(f, NULL, text, refused);
+}
+
+/* -- dials --------------------------------------------------------------------------------------------------------- */
+
+/* A relay that refuses this node or has another store gets the long backoff, because each try interrupts the dialler. */
+static tf_dial_view view_of(const alternative *relay)
+{
+    return (tf_dial_view){
+        .now = tf_edge_now(), .rand = relay->peer->node->rand, .in_use = !relay->refused && !relay->reported};
+}
+
+/* Plans the next dial too. */
+static void end_dial(alternative *relay)
+{
+    tf_dial_view view = view_of(relay);
+    tf_stream_free(relay->dial);
+    relay->dial = NULL;
+    tf_dial_failed(&relay->policy, &view);
+}
+
+static void dial_failed(alternative *relay, const char *text, bool refused)
+{
+    tf_node *node = relay->peer->node;
+    TF_LOG_ABOUT(node, &relay->candidate.where.node, TF_LOG_WARN, "dial_failed", tf_log_bool("refused", refused),
+                 tf_log_str("reason", text));
+    tf_failover_dial_failed(relay->peer->failover, &relay->candidate, text, refused);
+    end_dial(relay);
+}
+
+/* Until then, a HELLO that awaits its answer has priority over other relays. 0: there is none. */
+static tf_time held_until(const tf_peer *peer)
+{
+    tf_time until = 0;
+    for (unsigned id = 0; id < TF_LEGS_MAX; id++) {
+        tf_dialler_view d = tf_peer_dialler(peer, id);
+        if (d.greeting != NULL) {
+            until = tf_time_max(until, d.hello_at + peer->failover->patience + 2 * tf_stream_rtt(d.greeting));
+        }
+    }
+    return until;
+}
+
+/* When another relay is needed if nothing changes. The kernel of a frozen relay acks until its buffer is full, which
+ * looks like a slow stream. So progress of TCP counts for less time here than in tf_leg_is_crawling. */
+static tf_time needed_at(const tf_peer *peer)
+{
+    const tf_connection *c = peer->connection;
+    tf_time at = 0;
+    if (peer->stopped || peer->node->draining) {
+        return TF_NEVER;
+    }
+    bool refuses = peer->failover->draining || peer->failover->unavailable;
+    for (const tf_leg *leg = c != NULL && !refuses ? c->legs : NULL; leg != NULL; leg = leg->next) {
+        if (tf_link_live_routes(leg->link) != 0) {
+            return TF_NEVER;
+        }
+        if (tf_leg_is_crawling(leg, tf_edge_now())) {
+            at = tf_time_max(at, leg->tcp.crawled_at + CRAWL_GAP + 4 * tf_stream_rtt(leg->stream));
+        }
+    }
+    return at;
+}
+
+static bool needs_relay(const tf_peer *peer)
+{
+    return needed_at(peer) <= tf_edge_now();
+}
+
+static void on_opened(void *ctx, tf_stream *stream)
+{
+    alternative *relay = ctx;
+    tf_peer *peer = relay->peer;
+    tf_failover *f = peer->failover;
+    tf_time held = held_until(peer);
+    if (!f->searching || !needs_relay(peer) || tf_edge_now() < held) {
+        end_dial(relay);
+        return;
+    }
+    if (held != 0) { /* relays that are all slow must not interrupt each other for ever */
+        f->patience = tf_time_min(2 * f->patience, TF_DIAL_LIMIT);
+    }
+    if (peer->connection != NULL) { /* if the outage was on our side, the old relay answers before the WELCOME */
+        tf_link_probe(peer->connection->link, tf_edge_now());
+        tf_connection_touch(peer->connection);
+    }
+    relay->dial = NULL;
+    end_dial(relay);
+    tf_diallers_adopt(peer->diallers, &relay->candidate, stream);
+}
+
+static void on_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
+{
+    (void)stream;
+    alternative *relay = ctx;
+    if (end->reason == TF_STREAM_REFUSED || end->reason == TF_STREAM_AUTH) {
+        dial_failed(relay, "it does not have the node id in the URI", end->other_node && !relay->peer->welcomed);
+    } else {
+        dial_failed(relay, end->text, false);
+    }
+}
+
+static void dial_addresses(alternative *relay)
+{
+    static const tf_stream_ops ops = {.opened = on_opened, .ended = on_ended};
+    const tf_dialler_view first = tf_peer_dialler(relay->peer, 0);
+    size_t binds = tf_binding_plan_other(first.binding, &relay->host, relay->candidate.binds);
+    if (binds == 0) {
+        dial_failed(relay, "no interface in uplinks= is usable", false);
+        return;
+    }
+    const tf_stream_target target = {.pin = &relay->candidate.where.node,
+                                     .bind = relay->candidate.binds,
+                                     .limit = TF_DIAL_LIMIT,
+                                     .fallback_count = binds - 1,
+                                     .max_segment = tf_dial_max_segment(first.policy)};
+    relay->address_count = relay->host.count;
+    tf_err err = tf_host_dial(&relay->host, target, &relay->dial, &ops, relay);
+    if (err != TF_OK) {
+        dial_failed(relay, tf_err_text(err), false);
+    }
+}
+
+/* Starts a dial that is due, and follows its name lookup. Returns when the next dial is due. */
+static tf_time run_relay(alternative *relay, tf_time now, tf_time not_before)
+{
+    if (now >= tf_time_max(relay->policy.at, not_before)) {
+        tf_dial_view view = view_of(relay);
+        tf_dial_begin(&relay->policy, &view);
+        tf_peer_count_dial(relay->peer);
+        relay->address_count = 0;
+        (void)tf_host_refresh(&relay->host, &relay->candidate.where.node);
+    }
+    if (relay->policy.dialling && relay->host.count > relay->address_count) {
+        dial_addresses(relay);
+    } else if (relay->policy.dialling && relay->dial == NULL && !tf_host_is_resolving(&relay->host)) {
+        dial_failed(relay, "the host name could not be looked up", false);
+    }
+    return tf_time_max(relay->policy.at, not_before);
+}
+
+/* -- the search ---------------------------------------------------------------------------------------------------- */
+
+/* The relays start one after the other, in the order of the URI from the current one, which may already have failed. */
+static void start_search(tf_peer *peer, tf_time now)
+{
+    tf_failover *f = peer->failover;
+    tf_time at = !peer->welcomed ? now + TF_DIAL_STAGGER : now;
+    f->searching = true;
+    f->patience = PATIENCE_FIRST;
+    for (size_t step = 1; step < f->count; step++, at += TF_DIAL_STAGGER) {
+        tf_dial *policy = &f->relays[(f->current + step) % f->count].policy;
+        tf_time allowed_at = now + tf_backoff_until_allowed(&policy->backoff, now);
+        *policy = (tf_dial){.at = tf_time_max(at, allowed_at),
+                            .max_wait = peer->uri.redial_max,
+                            .backoff = {.full_at = policy->backoff.full_at}};
+    }
+}
+
+static void stop_search(tf_failover *f)
+{
+    for (alternative *relay = f->relays; relay < f->relays + f->count; relay++) {
+        tf_stream_free(relay->dial);
+        relay->dial = NULL;
+        tf_host_stop(&relay->host);
+    }
+    f->searching = false;
+}
+
+tf_time tf_failover_run(tf_failover *f, tf_time now)
+{
+    tf_peer *peer = f->peer;
+    tf_client_wait wait;
+    bool waits = peer->connection != NULL && tf_client_get_wait(peer->client, &wait);
+    tf_refusal refusal = waits ? tf_refusal_find(wait.code) : TF_REFUSAL_NONE;
+    f->draining = f->draining || refusal == TF_REFUSAL_DRAINING;
+    f->unavailable = refusal == TF_REFUSAL_UNAVAILABLE && tf_store_id_is_set(f->store_id) &&
+                     now >= tf_time_max(wait.since, f->welcomed_at) + UNAVAILABLE_FOR;
+    tf_time at = needed_at(peer);
+    if (now < at) {
+        stop_search(f);
+        return at;
+    }
+    if (!f->searching) {
+        start_search(peer, now);
+    }
+    tf_time deadline = TF_NEVER;
+    tf_time held = held_until(peer);
+    for (size_t step = 1; step < f->count; step++) {
+        deadline = tf_time_min(deadline, run_relay(&f->relays[(f->current + step) % f->count], now, held));
+    }
+    return deadline;
+}
+
+/* -- a WELCOME ----------------------------------------------------------------------------------------------------- */
+
+static bool is_equivalent(const tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN])
+{
+    bool is_first = !peer->welcomed && !peer->connected;
+    return is_first ||
+           (tf_store_id_is_set(store_id) && memcmp(store_id, peer->failover->store_id, TF_STORE_ID_LEN) == 0);
+}
+
+static void report_other_store(alternative *relay)
+{
+    static const char reason[] = "it does not share a store with the relay used before";
+    tf_peer *peer = relay->peer;
+    char where[TF_ENDPOINT_TEXT_MAX];
+    char text[sizeof(where) + sizeof(reason) + 2];
+    (void)snprintf(text, sizeof(text), "%s: %s", tf_endpoint_format(&relay->candidate.where.address, where), reason);
+    TF_LOG_ABOUT(peer->node, &relay->candidate.where.node, TF_LOG_WARN, "other_store", tf_log_str("reason", text));
+    tf_failover_dial_failed(relay->peer->failover, &relay->candidate, reason, false);
+    if (!relay->reported && peer->options.waiting != NULL) {
+        tf_wait wait = {TF_WAIT_WRONG_HOST, tf_edge_now(), tf_slice_str("other_store"), tf_slice_str(text)};
+        peer->options.waiting(peer->options.user, &wait);
+    }
+    relay->reported = true;
+}
+
+const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, const uint8_t store_id[TF_STORE_ID_LEN])
+{
+    if (!is_equivalent(f->peer, store_id)) {
+        report_other_store(relay_of(f, candidate));
+        return "the client uses another store";
+    }
+    return needs_relay(f->peer) ? NULL : "the client stays with its relay";
+}
+
+/* The known addresses of a relay outlive a move, so that it can be reached again without DNS. */
+void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *host)
+{
+    alternative *relay = relay_of(f, candidate);
+    tf_host_copy(&f->relays[f->current].host, host);
+    tf_host_copy(host, &relay->host);
+    f->current = (size_t)(relay - f->relays);
+    relay->reported = false;
+    stop_search(f);
+}
+
+void tf_failover_welcomed(tf_failover *f, const uint8_t store_id[TF_STORE_ID_LEN])
+{
+    memcpy(f->store_id, store_id, sizeof(f->store_id));
+    f->welcomed_at = tf_edge_now();
+    f->unavailable = false;
+    for (size_t i = 0; i < f->count; i++) {
+        f->relays[i].failure[0] = '\0';
+        f->relays[i].refused = false;
+    }
+}
+
+/* -- the list ------------------------------------------------------------------------------------------------------ */
+
+const char *tf_failover_summarize(tf_failover *f)
+{
+    f->summary[0] = '\0';
+    for (const alternative *relay = f->relays; relay < f->relays + f->count; relay++) {
+        tf_watch_add_reason(f->summary, sizeof(f->summary), "", &relay->candidate.where.address, relay->failure);
+    }
+    for (char *at = f->summary; *at != '\0'; at++) { /* some of the text comes from the relays */
+        if (*at < ' ' || *at > '~') {
+            *at = '?';
+        }
+    }
+    return f->summary;
+}
+
+bool tf_failover_has_relay(const tf_failover *f, const tf_node_id *id)
+{
+    bool found = false;
+    for (size_t i = 0; i < f->count; i++) {
+        found = found || tf_node_id_eq(&f->relays[i].candidate.where.node, id);
+    }
+    return found;
+}
+
+tf_failover *tf_failover_new(tf_peer *peer)
+{
+    const tf_uri *uri = &peer->uri;
+    tf_failover *f = tf_alloc(peer->node->mem, sizeof(*f));
+    if (f == NULL) {
+        return NULL;
+    }
+    f->peer = peer;
+    for (size_t i = 0; i <= uri->alternative_count; i++) {
+        tf_uri_via where = i == 0 ? peer->first : uri->alternatives[i - 1];
+        if (!tf_failover_has_relay(f, &where.node)) { /* its host finds the further addresses */
+            alternative *relay = &f->relays[f->count++];
+            relay->peer = peer;
+            relay->candidate.where = where;
+            relay->candidate.datagram = i == 0 ? uri->datagram : where.address;
+            relay->candidate.has_datagram = i == 0 && uri->has_datagram;
+            tf_host_init(&relay->host, peer, NULL);
+        }
+    }
+    return f;
+}
+
+void tf_failover_free(tf_failover *f)
+{
+    if (f != NULL) {
+        stop_search(f);
+        tf_free(f->peer->node->mem, f, sizeof(*f));
+    }
+}

@@ -1,0 +1,40 @@
+/* The keys that a node knows, what follows from their standing, and their names in the log. */
+#ifndef TF_NODE_RUNTIME_GRANTS_H
+#define TF_NODE_RUNTIME_GRANTS_H
+
+#include "node/sys/log.h"
+#include "node/twofold.h"
+
+typedef struct tf_grant {
+    tf_node_id id;
+    bool relay;
+    tf_routes standby;
+    tf_routes always;
+    char name[64 + 1];
+    bool transit;
+    bool limited;
+} tf_grant;
+
+void tf_grants_free(tf_node *node);
+/* All grants, sorted by id. Valid until they change. */
+const tf_grant *tf_grants_list(const tf_node *node, size_t *count);
+const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id); /* NULL: none */
+bool tf_node_allows(const tf_node *node, const tf_node_id *id);
+bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
+/* True if the key has only the rights that name it: see tf_node_grant.limited. */
+bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id);
+/* The standby route for our copies to the key: that of its grant, or else the one that it wishes. */
+tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish);
+/* Applies changed grants, policies or joins to all sessions and names. */
+void tf_node_review_rights(tf_node *node);
+
+/* The key with its configured name, which is valid until the grants change. */
+tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id);
+/* Logs an event about a key. */
+void tf_node_log(const tf_node *node, const tf_node_id *id, tf_log_level level, const char *event,
+                 const tf_log_field *fields, size_t count);
+#define TF_LOG_ABOUT(node, id, level, event, ...)                                                                      \
+    tf_node_log(node, id, level, event, (const tf_log_field[]){__VA_ARGS__},                                           \
+                sizeof((const tf_log_field[]){__VA_ARGS__}) / sizeof(tf_log_field))
+
+#endif

@@ -1,0 +1,294 @@
+#include "node/runtime/storage.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+#include <xxhash.h>
+
+#include "node/runtime/node_internal.h"
+#include "node/store/disk/disk.h"
+#include "node/store/memory/memory.h"
+#include "proto/wire.h"
+
+typedef struct tf_storage {
+    tf_memory_store *memory; /* one of the two, unless the caller supplies the store */
+    tf_disk_store *disk;
+    struct event *news;
+    tf_store_state state; /* that was logged last */
+    uint64_t turns;
+    size_t damage;         /* ranges that were logged */
+    int64_t clock_save_ms; /* when the next save is due, on the steady clock */
+} tf_storage;
+
+/* -- the log ------------------------------------------------------------------------------------------------------- */
+
+static const char *state_name(tf_store_state state)
+{
+    switch (state) {
+    case TF_STORE_WRITABLE:
+        return "writable";
+    case TF_STORE_FULL:
+        return "full";
+    case TF_STORE_UNAVAILABLE:
+        return "unavailable";
+    }
+    TF_UNREACHABLE();
+}
+
+static void log_damage(tf_node *node)
+{
+    tf_store_damage damage;
+    while (node->store.table->damage_next(node->store.ctx, &node->storage->damage, &damage)) {
+        TF_LOG(node->config.log, TF_LOG_ERROR, "store_damaged", NULL, tf_log_uint("channel", damage.channel),
+               tf_log_uint("first", damage.first), tf_log_uint("last", damage.last));
+    }
+}
+
+static void log_unreadable(tf_node *node, const char *reason)
+{
+    TF_LOG(node->config.log, TF_LOG_ERROR, "store_unreadable", NULL, tf_log_str("reason", reason));
+}
+
+/* The store changed its state: said once. */
+static void log_state(tf_node *node)
+{
+    tf_store_stats stats;
+    node->store.table->get_stats(node->store.ctx, &stats);
+    if (stats.state == node->storage->state) {
+        return;
+    }
+    char problem[TF_WHY_MAX];
+    if (node->storage->disk != NULL && tf_disk_store_read_problem(node->storage->disk, problem)) {
+        log_unreadable(node, problem);
+        node->storage->state = stats.state;
+        return;
+    }
+    bool good = stats.state == TF_STORE_WRITABLE;
+    const char *reason = node->storage->disk != NULL ? strerror(tf_disk_store_errno(node->storage->disk))
+                                                     : node->store.table->sharing->problem(node->store.ctx);
+    TF_LOG(node->config.log, good ? TF_LOG_INFO : TF_LOG_ERROR, good ? "store_writable" : "store_not_writable", NULL,
+           tf_log_str("state", state_name(stats.state)), tf_log_str("reason", good ? "" : reason),
+           tf_log_uint("failures", stats.commits_failed));
+    node->storage->state = stats.state;
+}
+
+static void on_store(evutil_socket_t fd, short what, void *ctx)
+{
+    uint64_t count = 0;
+    (void)what;
+    ssize_t got = read(fd, &count, sizeof(count)); /* the turn that follows polls the store */
+    (void)got;
+    log_damage(ctx);
+}
+
+static void log_opened(tf_node *node)
+{
+    const tf_disk_report *report = tf_disk_store_report(node->storage->disk);
+    TF_LOG(node->config.log, report->damaged > 0 ? TF_LOG_ERROR : TF_LOG_INFO, "store_opened", NULL,
+           tf_log_uint("channels", report->channels), tf_log_uint("messages", report->messages),
+           tf_log_uint("replayed", report->replayed), tf_log_uint("torn", report->torn),
+           tf_log_uint("damaged", report->damaged), tf_log_uint("new_epochs", report->new_epochs));
+    if (report->unreadable[0] != '\0') {
+        log_unreadable(node, report->unreadable);
+    }
+    log_damage(node);
+}
+
+/* -- the clock ----------------------------------------------------------------------------------------------------- */
+
+/* The hub's steady clock survives restarts in the store's file `clock`.
+ * The file holds six big-endian u64: steady, origin and wall time, the system's uptime, a hash of its boot id, and the
+ * XXH3-64 of those five. Downtime counts only within one boot, where the uptime measures it. */
+#define SAVE_INTERVAL_MS 60000
+#define CHECKED_BYTES 40u
+
+typedef struct boot {
+    uint64_t id; /* 0: unknown */
+    uint64_t uptime_ms;
+} boot;
+
+static boot this_boot(void)
+{
+    char id[64];
+    char uptime[64];
+    char *fraction = NULL;
+    if (!tf_os->read_line("/proc/sys/kernel/random/boot_id", id, sizeof(id)) ||
+        !tf_os->read_line("/proc/uptime", uptime, sizeof(uptime))) {
+        return (boot){0};
+    }
+    uint64_t ms = strtoull(uptime, &fraction, 10) * 1000;
+    return (boot){XXH3_64bits(id, strlen(id)), ms + (*fraction == '.' ? strtoull(fraction + 1, NULL, 10) * 10 : 0)};
+}
+
+void tf_storage_resume_clock(tf_node *node)
+{
+    tf_hub_time time;
+    tf_reader r;
+    if (node->storage->disk == NULL) {
+        return;
+    }
+    const tf_disk_clock *saved = &tf_disk_store_report(node->storage->disk)->clock;
+    tf_rd_init(&r, tf_slice_of(saved, sizeof(*saved)));
+    time.steady_ms = (int64_t)tf_rd_u64(&r);
+    time.origin_ms = (int64_t)tf_rd_u64(&r);
+    time.wall_ms = (int64_t)tf_rd_u64(&r);
+    uint64_t uptime_ms = tf_rd_u64(&r);
+    boot now = this_boot();
+    bool same_boot = tf_rd_u64(&r) == now.id && now.id != 0 && now.uptime_ms >= uptime_ms;
+    if (tf_rd_u64(&r) != XXH3_64bits(saved, CHECKED_BYTES)) {
+        return;
+    }
+    int64_t down_ms = same_boot ? (int64_t)(now.uptime_ms - uptime_ms) : 0;
+    time.steady_ms += down_ms;
+    time.wall_ms = same_boot ? time.wall_ms + down_ms : 0;
+    tf_hub_resume_time(node->hub, tf_edge_now(), &time);
+}
+
+/* Saves at most once a minute, unless is_final. */
+static void save_clock(tf_node *node, tf_time now, bool is_final)
+{
+    tf_disk_clock clock;
+    tf_hub_time time;
+    tf_writer w;
+    if (node->storage->disk == NULL || node->hub == NULL || !tf_hub_get_time(node->hub, now, &time) ||
+        (!is_final && time.steady_ms < node->storage->clock_save_ms)) {
+        return;
+    }
+    boot current = this_boot();
+    node->storage->clock_save_ms = time.steady_ms + SAVE_INTERVAL_MS;
+    tf_wr_init(&w, clock.bytes, sizeof(clock));
+    tf_wr_u64(&w, (uint64_t)time.steady_ms);
+    tf_wr_u64(&w, (uint64_t)time.origin_ms);
+    tf_wr_u64(&w, (uint64_t)time.wall_ms);
+    tf_wr_u64(&w, current.uptime_ms);
+    tf_wr_u64(&w, current.id);
+    tf_wr_u64(&w, XXH3_64bits(&clock, CHECKED_BYTES));
+    tf_disk_store_save_clock(node->storage->disk, &clock);
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static tf_err open_memory(tf_node *node)
+{
+    tf_memory_store_config config = {.mem = node->mem,
+                                     .hash_key = tf_rand_u64(node->rand),
+                                     .bytes_max = node->limits.store_bytes,
+                                     .channels_max = node->limits.channels};
+    tf_err err = tf_memory_store_new(&node->storage->memory, &config);
+    if (err == TF_OK) {
+        node->store = tf_memory_store_get(node->storage->memory);
+    }
+    return err;
+}
+
+static tf_err watch_store(tf_node *node, int fd, event_callback_fn callback)
+{
+    if (fd < 0) { /* a simulated store */
+        return TF_OK;
+    }
+    node->storage->news = event_new(node->base, fd, EV_READ | EV_PERSIST, callback, node);
+    return node->storage->news != NULL && tf_os->event_add(node->storage->news, TF_NEVER) == 0 ? TF_OK : TF_ERR_NOMEM;
+}
+
+static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
+{
+    const tf_node_store *store = &node->config.store;
+    tf_disk_store_config config = {.directory = store->directory,
+                                   .mem = node->mem,
+                                   .rand = node->rand,
+                                   .segment_size = store->segment_size,
+                                   .segments_max =
+                                       store->segment_size == 0 ? 0 : store->log_bytes / store->segment_size,
+                                   .channels_max = node->limits.channels};
+    tf_err err = tf_disk_store_open(&node->storage->disk, &config, why);
+    if (err != TF_OK) {
+        TF_LOG(node->config.log, TF_LOG_ERROR, "store_failed", NULL, tf_log_str("reason", why));
+        return err;
+    }
+    node->store = tf_disk_store_get(node->storage->disk);
+    log_opened(node);
+    return watch_store(node, tf_disk_store_fd(node->storage->disk), on_store);
+}
+
+/* It only ends the loop's wait: the turn that follows polls the store. */
+static void on_shared_store(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd, (void)what, (void)ctx;
+}
+
+static tf_err take_shared(tf_node *node, const tf_store *shared)
+{
+    const tf_store_sharing *sharing = shared->table->sharing;
+    tf_store_stats stats;
+    node->store = *shared;
+    if (sharing == NULL) {
+        return TF_OK;
+    }
+    _Static_assert(sizeof(node->store_id) == TF_SHARED_STORE_ID_LEN, "the identity is announced as it is");
+    memcpy(node->store_id, sharing->id(shared->ctx), sizeof(node->store_id));
+    shared->table->get_stats(shared->ctx, &stats);
+    TF_LOG(node->config.log, TF_LOG_INFO, "store_opened", NULL, tf_log_uint("channels", stats.channels),
+           tf_log_uint("messages", stats.messages));
+    return watch_store(node, sharing->fd(shared->ctx), on_shared_store);
+}
+
+tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX])
+{
+    node->storage = tf_alloc(node->mem, sizeof(*node->storage));
+    if (node->storage == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    if (node->env.store != NULL) {
+        return take_shared(node, node->env.store);
+    }
+    return node->config.store.directory == NULL ? open_memory(node) : open_disk(node, why);
+}
+
+size_t tf_storage_damaged_ranges(const tf_node *node)
+{
+    return node->storage->damage;
+}
+
+void tf_storage_run(tf_node *node, tf_time now)
+{
+    if (node->store.table->sharing != NULL) {
+        log_state(node);
+    }
+    save_clock(node, now, false);
+}
+
+bool tf_storage_sleep(tf_node *node)
+{
+    if (node->storage->disk == NULL) {
+        return false;
+    }
+    tf_disk_store_set_sleeping(node->storage->disk, true);
+    return tf_disk_store_has_news(node->storage->disk);
+}
+
+void tf_storage_wake(tf_node *node)
+{
+    if (node->storage->disk == NULL) {
+        return;
+    }
+    tf_disk_store_set_sleeping(node->storage->disk, false);
+    uint64_t turns = tf_disk_store_turns(node->storage->disk);
+    if (turns != node->storage->turns) {
+        node->storage->turns = turns;
+        log_state(node);
+    }
+}
+
+void tf_storage_free(tf_node *node)
+{
+    if (node->storage == NULL) {
+        return;
+    }
+    tf_event_free(node->storage->news);
+    if (node->env.close_store != NULL) {
+        node->env.close_store(node->env.ctx);
+    }
+    save_clock(node, tf_edge_now(), true);
+    tf_disk_store_close(node->storage->disk);
+    tf_memory_store_free(node->storage->memory);
+    tf_free(node->mem, node->storage, sizeof(*node->storage));
+}

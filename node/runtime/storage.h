@@ -1,0 +1,20 @@
+/* The store of a node: in memory, on disk, or supplied by the caller. Logs its state, and keeps the hub's clock in it. */
+#ifndef TF_NODE_RUNTIME_STORAGE_H
+#define TF_NODE_RUNTIME_STORAGE_H
+
+#include "node/twofold.h"
+
+/* Sets node->store and node->store_id. */
+TF_MUST_CHECK tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX]);
+void tf_storage_free(tf_node *node);
+/* Gives a new hub the clock that was saved. */
+void tf_storage_resume_clock(tf_node *node);
+size_t tf_storage_damaged_ranges(const tf_node *node);
+/* Makes the store signal its descriptor from now on. True: it has news already. */
+bool tf_storage_sleep(tf_node *node);
+/* The loop has waited. */
+void tf_storage_wake(tf_node *node);
+/* Call it after each run of the hub. */
+void tf_storage_run(tf_node *node, tf_time now);
+
+#endif

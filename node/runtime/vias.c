@@ -1,0 +1,163 @@
+#include "node/runtime/vias.h"
+
+#include <stdio.h>
+
+#include "node/runtime/connection.h"
+#include "node/runtime/peer_internal.h"
+#include "node/runtime/watch.h"
+
+struct tf_vias {
+    const tf_peer *member;
+    unsigned first_leg; /* 1 if the member has an address of its own */
+    tf_circuit_answer answers[TF_URI_VIA_MAX];
+    char own[TF_STREAM_TEXT_MAX]; /* why that address failed */
+    char summary[2048];
+};
+
+size_t tf_vias_count(const tf_node *node, const tf_uri *member)
+{
+    for (size_t i = 0; i < member->via_count; i++) {
+        if (tf_node_id_eq(&member->via[i].node, tf_node_get_id(node))) {
+            return 0;
+        }
+    }
+    return member->via_count;
+}
+
+tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via)
+{
+    tf_uri uri = *member;
+    uri.node = member->via[via].node;
+    uri.stream = uri.datagram = member->via[via].address;
+    uri.via_count = 0;
+    uri.has_datagram = uri.no_direct = false;
+    return uri;
+}
+
+tf_vias *tf_vias_new(const tf_peer *member)
+{
+    tf_vias *vias = tf_alloc(member->node->mem, sizeof(*vias));
+    if (vias != NULL) {
+        vias->member = member;
+        vias->first_leg = member->uri.stream.host[0] != '\0' ? 1 : 0;
+    }
+    return vias;
+}
+
+void tf_vias_free(tf_vias *vias)
+{
+    if (vias != NULL) {
+        for (size_t i = 0; i < TF_URI_VIA_MAX; i++) {
+            tf_mesh_forget(vias->member->node, &vias->answers[i]);
+        }
+        tf_free(vias->member->node->mem, vias, sizeof(*vias));
+    }
+}
+
+unsigned tf_vias_leg_count(const tf_vias *vias)
+{
+    size_t legs = vias->first_leg + vias->member->uri.via_count;
+    return legs == 0 ? 1 : legs < TF_LEGS_MAX ? (unsigned)legs : TF_LEGS_MAX;
+}
+
+bool tf_vias_is_leg(const tf_vias *vias, unsigned leg)
+{
+    return vias != NULL && leg >= vias->first_leg;
+}
+
+unsigned tf_vias_leg_of(const tf_vias *vias, size_t via)
+{
+    return vias->first_leg + (unsigned)via % (TF_LEGS_MAX - vias->first_leg);
+}
+
+const tf_peer *tf_vias_relay(const tf_vias *vias, size_t via)
+{
+    const tf_peer *member = vias->member;
+    return via < member->uri.via_count ? tf_peer_find(member->node, &member->uri.via[via].node) : NULL;
+}
+
+const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via)
+{
+    size_t count = vias->member->uri.via_count;
+    for (size_t step = 1; step <= count; step++) {
+        size_t next = (*via + step) % count;
+        const tf_peer *relay = tf_vias_leg_of(vias, next) == leg ? tf_vias_relay(vias, next) : NULL;
+        if (relay != NULL && tf_peer_is_online(relay) &&
+            (relay->connection->agreed.features & TF_FEATURE_CIRCUITS) != 0) {
+            *via = next;
+            return relay;
+        }
+    }
+    return NULL;
+}
+
+int tf_vias_open(tf_vias *vias, size_t via)
+{
+    vias->answers[via].fresh = false;
+    return tf_mesh_dial(tf_vias_relay(vias, via)->connection, &vias->member->uri.node, &vias->answers[via]);
+}
+
+tf_relay_tags tf_vias_tags(const tf_vias *vias, size_t via)
+{
+    return vias->answers[via].relays;
+}
+
+bool tf_vias_has_answer(const tf_vias *vias, const tf_circuit_answer *answer)
+{
+    bool found = false;
+    for (size_t i = 0; vias != NULL && i < TF_URI_VIA_MAX; i++) {
+        found = found || answer == &vias->answers[i];
+    }
+    return found;
+}
+
+const char *tf_vias_failed(tf_vias *vias, unsigned leg, size_t via, const char *text)
+{
+    tf_circuit_answer *answer = &vias->answers[via];
+    if (!tf_vias_is_leg(vias, leg)) {
+        (void)snprintf(vias->own, sizeof(vias->own), "%s", text);
+        return text;
+    }
+    if (!answer->fresh) {
+        answer->refused = false;
+        (void)snprintf(answer->text, sizeof(answer->text), "%s", text);
+    }
+    return answer->text;
+}
+
+static tf_circuit_answer answer_of(const tf_vias *vias, size_t via)
+{
+    const tf_peer *relay = tf_vias_relay(vias, via);
+    tf_circuit_answer answer = {.refused = false};
+    if (relay != NULL && !tf_peer_is_online(relay)) {
+        const char *code = relay->failure.code;
+        answer.refused = code != NULL && strcmp(code, tf_close_text(TF_CLOSE_REFUSED)) == 0;
+        memcpy(answer.text, relay->failure.text, sizeof(answer.text));
+    } else if (relay != NULL && (relay->connection->agreed.features & TF_FEATURE_CIRCUITS) == 0) {
+        answer = (tf_circuit_answer){"it lacks the feature \"circuits\"; upgrade it", .refused = true};
+    } else if (relay != NULL) {
+        answer = vias->answers[via];
+    }
+    return answer;
+}
+
+bool tf_vias_are_refused(const tf_vias *vias)
+{
+    bool refused = vias->first_leg == 0 && vias->member->uri.via_count > 0;
+    for (size_t i = 0; refused && i < vias->member->uri.via_count; i++) {
+        refused = answer_of(vias, i).refused;
+    }
+    return refused;
+}
+
+const char *tf_vias_summarize(tf_vias *vias)
+{
+    const tf_uri *uri = &vias->member->uri;
+    (void)snprintf(vias->summary, sizeof(vias->summary), "%s",
+                   uri->via_count == 0 ? "it has not joined this node" : vias->own);
+    for (size_t i = 0; i < uri->via_count; i++) {
+        tf_circuit_answer answer = answer_of(vias, i);
+        tf_watch_add_reason(vias->summary, sizeof(vias->summary), "relay ", &uri->via[i].address, answer.text);
+    }
+    return vias->summary;
+}

@@ -1,0 +1,37 @@
+/* The relays of a URI with via=. Each relay has a leg; with more relays than legs they take turns. */
+#ifndef TF_NODE_RUNTIME_VIAS_H
+#define TF_NODE_RUNTIME_VIAS_H
+
+#include "node/runtime/node_mesh.h"
+
+typedef struct tf_vias tf_vias;
+
+/* The number of relays to use. It is 0 if the member joins this node, because that connection is used instead. */
+size_t tf_vias_count(const tf_node *node, const tf_uri *member);
+/* A relay without a peer of its own takes the options of its member. */
+tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via);
+
+tf_vias *tf_vias_new(const tf_peer *member); /* NULL: no memory */
+void tf_vias_free(tf_vias *vias);            /* NULL is fine */
+/* Including the leg for the member's own address. */
+unsigned tf_vias_leg_count(const tf_vias *vias);
+/* True if the leg runs over circuits. vias may be NULL. */
+bool tf_vias_is_leg(const tf_vias *vias, unsigned leg);
+unsigned tf_vias_leg_of(const tf_vias *vias, size_t via);
+/* NULL: the relay's peer is being replaced. */
+const tf_peer *tf_vias_relay(const tf_vias *vias, size_t via);
+/* The leg's next usable relay after *via, which is updated. NULL: there is none. */
+const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via);
+/* The socket of a new circuit through that relay, or -1. */
+int tf_vias_open(tf_vias *vias, size_t via);
+/* The relays on the path of the last circuit. */
+tf_relay_tags tf_vias_tags(const tf_vias *vias, size_t via);
+bool tf_vias_has_answer(const tf_vias *vias, const tf_circuit_answer *answer);
+/* Records why a dial failed. Returns the relay's answer if there is one, and otherwise the text. */
+const char *tf_vias_failed(tf_vias *vias, unsigned leg, size_t via, const char *text);
+/* True if every way to the member is refused. */
+bool tf_vias_are_refused(const tf_vias *vias);
+/* Lists why each way fails. The text is valid until the next call. */
+const char *tf_vias_summarize(tf_vias *vias);
+
+#endif
