@@ -130,19 +130,15 @@ static int find_socket(tf_admin_client *client, const tf_cli_store *where)
 int tf_admin_client_init(tf_admin_client *client, const tf_option *options, int argc, char **argv)
 {
     tf_options o;
-    tf_cli_store where = {0};
     *client = (tf_admin_client){.command = argv[0]};
-    tf_options_init(&o, client->command, options, argc, argv);
-    for (int index; (index = tf_options_next(&o)) >= 0;) {
-        (void)tf_cli_store_option(&where, &o, options[index].name);
-        client->json |= strcmp(options[index].name, "json") == 0;
-        client->watch |= strcmp(options[index].name, "watch") == 0;
+    if (!tf_options_parse(&o, options, argc, argv, client)) {
+        return TF_EXIT_USAGE;
     }
-    if (!o.failed && o.operand_count > 0) {
+    if (o.operand_count > 0) {
         return tf_usage(client->command, "unexpected argument '%s'; use --data to name the data directory",
                         o.operands[0]);
     }
-    return o.failed ? TF_EXIT_USAGE : find_socket(client, &where);
+    return find_socket(client, &client->where);
 }
 
 int tf_admin_client_ask(const tf_admin_client *client, const char *method, const char *resource, json_t **out)

@@ -19,6 +19,7 @@ int tf_admin_get(const char *command, const char *path, const char *resource, tf
 int tf_admin_default_data(const char *command, char data[TF_PATH_MAX]);
 
 typedef struct tf_admin_client {
+    tf_cli_store where;
     const char *command;
     char path[TF_PATH_MAX + 16];
     bool json;

@@ -6,49 +6,29 @@
 #include "node/cli/store_copy.h"
 #include "node/sys/edge_mem.h"
 
-static const tf_option backup_options[] = {
-    TF_CLI_STORE_OPTIONS,
-    {0, "damaged-too", NULL, "copy the readable data even if the store is damaged"},
-    {0, "json", NULL, "print one JSON object on stdout (v = 1)"},
-    {0, NULL, NULL, NULL},
-};
-static const tf_option restore_options[] = {
-    TF_CLI_STORE_OPTIONS,
-    {0, "json", NULL, "print one JSON object on stdout (v = 1)"},
-    {0, NULL, NULL, NULL},
-};
-
-const tf_option *tf_backup_options(void)
-{
-    return backup_options;
-}
-
-const tf_option *tf_restore_options(void)
-{
-    return restore_options;
-}
-
 typedef struct backup {
     tf_cli_store store;
     const char *directory; /* of the backup */
     bool damaged_too;
-    bool json;
 } backup;
+
+const tf_option tf_backup_flags[] = {
+    TF_CLI_STORE_OPTIONS,
+    {0, "damaged-too", NULL, "copy the readable data even if the store is damaged", TF_FLAG(backup, damaged_too)},
+    {0, "json", NULL, "print one JSON object on stdout (v = 1)", TF_FLAG(tf_cli_store, json)},
+    {0},
+};
+const tf_option tf_restore_flags[] = {
+    TF_CLI_STORE_OPTIONS,
+    {0, "json", NULL, "print one JSON object on stdout (v = 1)", TF_FLAG(tf_cli_store, json)},
+    {0},
+};
 
 /* TF_EXIT_OK, or the code to exit with. */
 static int arguments(backup *b, const tf_option *table, int argc, char **argv)
 {
     tf_options o;
-    int index = 0;
-    tf_options_init(&o, b->store.command, table, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        const char *name = table[index].name;
-        if (!tf_cli_store_option(&b->store, &o, name)) {
-            b->json = b->json || strcmp(name, "json") == 0;
-            b->damaged_too = b->damaged_too || strcmp(name, "damaged-too") == 0;
-        }
-    }
-    if (o.failed) {
+    if (!tf_options_parse(&o, table, argc, argv, b)) {
         return TF_EXIT_USAGE;
     }
     if (o.operand_count != 1) {
@@ -64,7 +44,7 @@ static int print(const backup *b, const tf_manifest *m, const char *what)
                                tf_field_uint("applied_lsn", m->applied_lsn), tf_field_uint("channels", m->channels),
                                tf_field_uint("messages", m->messages), tf_field_uint("bytes", m->size),
                                tf_field_str("sha256", m->sum));
-    tf_report_print(stdout, report, b->json, "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
+    tf_report_print(stdout, report, b->store.json, "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
     return tf_out_finish(b->store.command, TF_EXIT_OK);
 }
 
@@ -83,7 +63,7 @@ int tf_cmd_backup(int argc, char **argv)
     char why[TF_WHY_MAX] = "out of memory";
     tf_manifest manifest;
     static tf_check_report check;
-    int code = arguments(&b, backup_options, argc, argv);
+    int code = arguments(&b, tf_backup_flags, argc, argv);
     if (code != TF_EXIT_OK) {
         return code;
     }
@@ -109,7 +89,7 @@ int tf_cmd_restore(int argc, char **argv)
     backup b = {.store = {.command = "restore"}};
     char why[TF_WHY_MAX] = "out of memory";
     tf_manifest manifest;
-    int code = arguments(&b, restore_options, argc, argv);
+    int code = arguments(&b, tf_restore_flags, argc, argv);
     if (code != TF_EXIT_OK) {
         return code;
     }

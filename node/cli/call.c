@@ -24,30 +24,13 @@ typedef struct call {
     int code; /* -1: goes on */
 } call;
 
-static const tf_option options[] = {
-    {0, "timeout", "DURATION", "exit 5 if there is no reply within DURATION (default: no limit)"},
-    {0, "raw", NULL, "do not escape control bytes on a terminal"},
+const tf_option tf_call_flags[] = {
+    {0, "timeout", "DURATION", "exit 5 if there is no reply within DURATION (default: no limit)",
+     TF_DURATION(call, timeout)},
+    {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(call, raw)},
     TF_CLI_COMMON_OPTIONS,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_call_options(void)
-{
-    return options;
-}
-
-static bool one_option(call *c, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&c->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "raw") == 0) {
-        c->raw = true;
-        return true;
-    }
-    return tf_value_duration(o, "--timeout", &c->timeout);
-}
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
 
@@ -226,9 +209,6 @@ static int read_stdin(call *c)
 
 static int check(call *c, const tf_options *o)
 {
-    if (o->failed) {
-        return TF_EXIT_USAGE;
-    }
     if (o->operand_count < 3 || o->operand_count > 4) {
         return tf_usage("call", "needs a URI, a name and a method: twofold call twofold://NODEID@HOST:PORT NAME METHOD "
                                 "[BODY]");
@@ -260,12 +240,8 @@ int tf_cmd_call(int argc, char **argv)
 {
     tf_options o;
     call c = {.cli = {.command = "call"}, .timeout = TF_NEVER, .notice_at = TF_NEVER, .code = -1};
-    int index = 0;
-    tf_options_init(&o, "call", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&c, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
+    if (!tf_options_parse(&o, tf_call_flags, argc, argv, &c)) {
+        return TF_EXIT_USAGE;
     }
     int code = check(&c, &o);
     if (code == TF_EXIT_OK) {

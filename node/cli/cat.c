@@ -1,7 +1,4 @@
 /* cat: prints what is stored of a channel, and ends. */
-#include <errno.h>
-#include <stdlib.h>
-
 #include "node/cli/cli.h"
 #include "proto/limits.h"
 
@@ -19,58 +16,26 @@ typedef struct cat {
     uint64_t seen;
 } cat;
 
-static const tf_option options[] = {
-    {0, "from", "WHERE", "start at a sequence number, or first (default: first)"},
-    {0, "to", "WHERE", "stop after a sequence number, or last (default: last)"},
-    {'n', "count", "COUNT", "exit after COUNT messages"},
-    {'0', "null", NULL, "end each message with a NUL byte instead of a newline"},
-    {0, "raw", NULL, "do not escape control bytes on a terminal"},
-    TF_CLI_COMMON_OPTIONS,
-    {0, NULL, NULL, NULL},
-};
-
-const tf_option *tf_cat_options(void)
-{
-    return options;
-}
-
 /* A seq, or the word that stands for 0. */
-static bool seq_value(const tf_options *o, const char *name, const char *word, uint64_t *out)
+static bool seq_value(const tf_options *o, void *field)
 {
-    char *end = NULL;
-    if (strcmp(o->value, word) == 0) {
-        *out = 0;
-        return true;
-    }
-    errno = 0;
-    *out = strtoull(o->value, &end, 10);
-    if (o->value[0] < '0' || o->value[0] > '9' || *end != '\0' || errno != 0 || *out == 0 || *out > (uint64_t)INT64_MAX) {
-        (void)tf_usage("cat", "%s: invalid value '%s': expected %s or a sequence number (1 or more)", name, o->value,
-                       word);
-        return false;
-    }
-    return true;
+    uint64_t *seq = field;
+    const char *word = o->option->offset == offsetof(cat, from) ? "first" : "last";
+    *seq = 0;
+    return strcmp(o->value, word) == 0 || (tf_seq_parse(seq, o->value) && *seq <= (uint64_t)INT64_MAX) ||
+           tf_option_error(o, "invalid value '%s': expected %s or a sequence number (1 or more)", o->value, word);
 }
 
-static bool one_option(cat *c, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&c->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "from") == 0) {
-        return seq_value(o, "--from", "first", &c->from);
-    }
-    if (strcmp(option->name, "to") == 0) {
-        return seq_value(o, "--to", "last", &c->to);
-    }
-    if (strcmp(option->name, "count") == 0) {
-        return tf_value_count(o, "-n", 1, UINT64_MAX, &c->count);
-    }
-    c->null = c->null || option->letter == '0';
-    c->raw = c->raw || strcmp(option->name, "raw") == 0;
-    return true;
-}
+const tf_option tf_cat_flags[] = {
+    {0, "from", "WHERE", "start at a sequence number, or first (default: first)",
+     TF_FIELD(cat, from, uint64_t, seq_value)},
+    {0, "to", "WHERE", "stop after a sequence number, or last (default: last)", TF_FIELD(cat, to, uint64_t, seq_value)},
+    {'n', "count", "COUNT", "exit after COUNT messages", TF_COUNT(cat, count, 1, UINT64_MAX)},
+    {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(cat, null)},
+    {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(cat, raw)},
+    TF_CLI_COMMON_OPTIONS,
+    {0},
+};
 
 /* -- answers ------------------------------------------------------------------------------------------------------- */
 
@@ -184,14 +149,10 @@ int tf_cmd_cat(int argc, char **argv)
 {
     tf_options o;
     cat c = {.cli = {.command = "cat"}};
-    int index = 0;
-    tf_options_init(&o, "cat", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&c, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
+    if (!tf_options_parse(&o, tf_cat_flags, argc, argv, &c)) {
+        return TF_EXIT_USAGE;
     }
-    int code = o.failed ? TF_EXIT_USAGE : check(&c, &o);
+    int code = check(&c, &o);
     if (code == TF_EXIT_OK) {
         code = tf_cli_start(&c.cli, o.operands[0], o.operands[1]);
     }

@@ -33,37 +33,21 @@ typedef struct channel {
     bool has_header; /* of a table */
 } channel;
 
-static const tf_option options[] = {
-    {0, "before", "SEQ", "trim: delete messages before SEQ"},
-    {0, "older-than", "DURATION", "forget-keys: keep newer deduplication keys (default: forget all)"},
-    {0, "owner", "NODEID", "forget-cursor: the cursor's owner (default: your own key)"},
+static bool owner_value(const tf_options *o, void *command)
+{
+    channel *c = command;
+    c->has_owner = tf_node_id_parse(&c->owner, tf_slice_str(o->value)) == TF_OK;
+    return c->has_owner || tf_option_error(o, "expected a node id, as shown by `twofold channel info`");
+}
+
+const tf_option tf_channel_flags[] = {
+    {0, "before", "SEQ", "trim: delete messages before SEQ", TF_COUNT(channel, before, 1, INT64_MAX)},
+    {0, "older-than", "DURATION", "forget-keys: keep newer deduplication keys (default: forget all)",
+     TF_DURATION(channel, older_than)},
+    {0, "owner", "NODEID", "forget-cursor: the cursor's owner (default: your own key)", .type = owner_value},
     TF_CLI_COMMON_OPTIONS,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_channel_options(void)
-{
-    return options;
-}
-
-static bool one_option(channel *c, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&c->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "older-than") == 0) {
-        return tf_value_duration(o, "--older-than", &c->older_than);
-    }
-    if (strcmp(option->name, "owner") == 0) {
-        c->has_owner = tf_node_id_parse(&c->owner, tf_slice_str(o->value)) == TF_OK;
-        if (!c->has_owner) {
-            (void)tf_usage("channel", "--owner: expected a node id, as shown by `twofold channel info`");
-        }
-        return c->has_owner;
-    }
-    return tf_value_count(o, "--before", 1, (uint64_t)INT64_MAX, &c->before);
-}
 
 /* -- output -------------------------------------------------------------------------------------------------------- */
 
@@ -335,14 +319,10 @@ int tf_cmd_channel(int argc, char **argv)
 {
     tf_options o;
     channel c = {.cli = {.command = "channel"}};
-    int index = 0;
-    tf_options_init(&o, "channel", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&c, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
+    if (!tf_options_parse(&o, tf_channel_flags, argc, argv, &c)) {
+        return TF_EXIT_USAGE;
     }
-    int code = o.failed ? TF_EXIT_USAGE : check(&c, &o);
+    int code = check(&c, &o);
     if (code == TF_EXIT_OK) {
         code = tf_cli_start(&c.cli, o.operands[1], c.verb == VERB_LS ? NULL : o.operands[2]);
     }

@@ -10,18 +10,14 @@
 typedef struct checker {
     tf_config *config;
     tf_findings found;
+    bool json;
 } checker;
 
-static const tf_option options[] = {
-    {'c', "config", "FILE", "configuration file to validate"},
-    {0, "json", NULL, "print one JSON object on stdout (v = 1)"},
-    {0, NULL, NULL, NULL},
+const tf_option tf_check_flags[] = {
+    {'c', "config", "FILE", "configuration file to validate", TF_TEXT(checker, found.path)},
+    {0, "json", NULL, "print one JSON object on stdout (v = 1)", TF_FLAG(checker, json)},
+    {0},
 };
-
-const tf_option *tf_check_options(void)
-{
-    return options;
-}
 
 static bool is_missing(const char *path)
 {
@@ -113,20 +109,11 @@ int tf_cmd_check(int argc, char **argv)
 {
     static checker c;
     tf_options o;
-    bool json = false;
-    tf_options_init(&o, "check", options, argc, argv);
-    for (int index; (index = tf_options_next(&o)) >= 0;) {
-        if (options[index].letter == 'c') {
-            c.found.path = o.value;
-        } else {
-            json = true;
-        }
-    }
-    if (o.failed) {
+    if (!tf_options_parse(&o, tf_check_flags, argc, argv, &c)) {
         return TF_EXIT_USAGE;
     }
     if (c.found.path == NULL || o.operand_count > 0) {
         return tf_usage("check", "name the configuration file with -c FILE; for a store, use `twofold store check`");
     }
-    return check(&c, json);
+    return check(&c, c.json);
 }

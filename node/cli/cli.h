@@ -30,6 +30,7 @@ typedef enum tf_exit {
 typedef struct tf_command {
     const char *name;
     int (*run)(int argc, char **argv);
+    const struct tf_option *options; /* read it through tf_options_of */
     const char *synopsis; /* after the name */
     const char *summary;  /* one line */
 } tf_command;
@@ -70,59 +71,74 @@ tf_exit tf_exit_of(tf_err err);
 
 /* -- options (options.c) ------------------------------------------------------------------------------------------- */
 
+typedef struct tf_options tf_options;
+/* Reads o->value into a field. False: the value is invalid, and the user was told. */
+typedef bool tf_option_type(const tf_options *o, void *field);
+
+/* One flag. A table ends with a row that has no name. */
 typedef struct tf_option {
-    char letter;      /* 0: none */
-    const char *name; /* long name; NULL: none */
+    char letter;       /* 0: none */
+    const char *name;  /* without the dashes */
     const char *value; /* what the value is called in the help; NULL: takes none */
     const char *help;
+    tf_option_type *type;
+    size_t offset; /* of the field in the command's struct */
+    uint64_t min;
+    uint64_t max;
 } tf_option;
 
+tf_option_type tf_option_flag, tf_option_text, tf_option_count, tf_option_size;
+tf_option_type tf_option_duration, tf_option_duration_or_never, tf_option_seconds;
+
+/* The end of a row. A field of the wrong C type does not compile. */
+#define TF_FIELD(T, member, c_type, parser)                                                                            \
+    .type = (parser), .offset = _Generic(&((T *)NULL)->member, c_type *: offsetof(T, member))
+#define TF_FLAG(T, member) TF_FIELD(T, member, bool, tf_option_flag)
+#define TF_TEXT(T, member) TF_FIELD(T, member, const char *, tf_option_text)
+#define TF_COUNT(T, member, low, high) TF_FIELD(T, member, uint64_t, tf_option_count), .min = (low), .max = (high)
+#define TF_SIZE(T, member, low, high) TF_FIELD(T, member, uint64_t, tf_option_size), .min = (low), .max = (high)
+#define TF_DURATION(T, member) TF_FIELD(T, member, tf_time, tf_option_duration)
+#define TF_DURATION_OR_NEVER(T, member) TF_FIELD(T, member, tf_time, tf_option_duration_or_never)
+#define TF_SECONDS(T, member) TF_FIELD(T, member, tf_time, tf_option_seconds)
+
 /* Walks the arguments. Options may stand anywhere before `--`; what is no option is collected in operands. */
-typedef struct tf_options {
+struct tf_options {
     const char *command;
-    const tf_option *table; /* ended by one without letter and name */
+    const tf_option *table;
     int argc;
     char **argv;
     int at;
     bool only_operands;
     const char *operands[8];
     int operand_count;
-    const char *value; /* of the option that was given out last */
-    bool failed;       /* the user was told */
-} tf_options;
+    const tf_option *option; /* the one that was given out last */
+    const char *value;
+    char name[64]; /* of that option, for messages */
+    bool failed;   /* the user was told */
+};
 
+/* Stores each option of the command argv[0] in its field of `target`. False: the user was told what is wrong. */
+bool tf_options_parse(tf_options *o, const tf_option *table, int argc, char **argv, void *target);
+/* For a table without types. */
 void tf_options_init(tf_options *o, const char *command, const tf_option *table, int argc, char **argv);
 /* The next option's index in the table; -1: no more (then ask o->failed). */
 int tf_options_next(tf_options *o);
+/* Reports "NAME: text" as a usage error, and returns false. */
+bool tf_option_error(const tf_options *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* False: the user was told what would be right. */
+bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_t high, uint64_t *out);
+/* A sequence number: only digits, and at least 1. */
+bool tf_seq_parse(uint64_t *out, const char *text);
 /* Prints the table for `twofold help COMMAND`. */
 void tf_options_print(const tf_option *table, FILE *out);
-const tf_option *tf_relay_options(void);
-const tf_option *tf_status_options(void);
-const tf_option *tf_reload_options(void);
-const tf_option *tf_pub_options(void);
-const tf_option *tf_sub_options(void);
-const tf_option *tf_ping_options(void);
-const tf_option *tf_doctor_options(void);
-const tf_option *tf_check_options(void);
-const tf_option *tf_channel_options(void);
-const tf_option *tf_cat_options(void);
-const tf_option *tf_serve_options(void);
-const tf_option *tf_call_options(void);
-const tf_option *tf_forward_options(void);
-const tf_option *tf_ref_options(void);
-const tf_option *tf_keygen_options(void);
-const tf_option *tf_backup_options(void);
-const tf_option *tf_restore_options(void);
-const tf_option *tf_store_options(void);
-const tf_option *tf_token_options(void);
-/* The table of a command, NULL when it has none. */
-const tf_option *tf_options_of(const char *command);
 
-/* Values of options; false: the user was told what would be right. */
-bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_t high, uint64_t *out);
-bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out);
-bool tf_value_duration(const tf_options *o, const char *name, tf_time *out);
-bool tf_value_size(const tf_options *o, const char *name, uint64_t high, uint64_t *out);
+extern const tf_option tf_status_flags[], tf_reload_flags[], tf_pub_flags[], tf_sub_flags[], tf_ping_flags[],
+    tf_doctor_flags[], tf_check_flags[], tf_channel_flags[], tf_cat_flags[], tf_serve_flags[],
+    tf_call_flags[], tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[],
+    tf_restore_flags[], tf_store_flags[], tf_token_flags[];
+const tf_option *tf_relay_options(void);
+/* NULL: the command has no options. */
+const tf_option *tf_options_of(const tf_command *command);
 
 /* -- a client (connect.c) ------------------------------------------------------------------------------------------ */
 
@@ -132,7 +148,7 @@ typedef struct tf_cli {
     tf_routes routes;
     tf_time connect_timeout;
     tf_time retry_limit;
-    uint32_t max_in_flight;
+    uint64_t max_in_flight;
     bool existing_only; /* the channel is not made if it is missing: channel_not_found */
     bool verbose;
     bool json;
@@ -152,15 +168,19 @@ typedef struct tf_cli {
     unsigned stops;  /* how often */
 } tf_cli;
 
-/* The options that clients have in common: true when index (of name) was one of them; *ok: its value was good. */
-bool tf_cli_common_option(tf_cli *cli, const tf_options *o, const tf_option *option, bool *ok);
+/* The options that clients have in common. The command's struct must begin with its tf_cli. */
+tf_option_type tf_option_routes;
 #define TF_CLI_COMMON_OPTIONS                                                                                          \
-    {'i', "identity", "FILE", "key file (default: $XDG_CONFIG_HOME/twofold/key, created on first use)"},               \
-    {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)"},                   \
-    {0, "connect-timeout", "DURATION", "timeout for the first connection, or never (default: 10s)"},                   \
-    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)"},                                             \
-    {'v', "verbose", NULL, "log connection events to stderr"}
-#define TF_CLI_STATS_OPTION {0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1"}
+    {'i', "identity", "FILE", "key file (default: $XDG_CONFIG_HOME/twofold/key, created on first use)",                \
+     TF_TEXT(tf_cli, identity_path)},                                                                                  \
+    {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)",                    \
+     TF_FIELD(tf_cli, routes, tf_routes, tf_option_routes)},                                                           \
+    {0, "connect-timeout", "DURATION", "timeout for the first connection, or never (default: 10s)",                    \
+     TF_DURATION_OR_NEVER(tf_cli, connect_timeout)},                                                                   \
+    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)", TF_FLAG(tf_cli, json)},                      \
+    {'v', "verbose", NULL, "log connection events to stderr", TF_FLAG(tf_cli, verbose)}
+#define TF_CLI_STATS_OPTION                                                                                            \
+    {0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1", TF_FLAG(tf_cli, stats)}
 
 /* Parses the URI operand, loads the identity, starts to connect and opens the channel (NULL: none). TF_EXIT_OK, or the
  * code to exit with (the user was told). */
@@ -185,6 +205,7 @@ typedef struct tf_cli_store {
     const char *command;
     const char *config_path; /* NULL: none */
     const char *data;        /* --data; NULL: as the config says, or the default */
+    bool json;
     uint64_t segment_size;   /* of the config; 0: the default */
     char *url;               /* unless NULL, TF_CONFIG_URL_MAX bytes that receive [store] url, which is then allowed */
     char directory[TF_PATH_MAX]; /* of the data */
@@ -195,12 +216,12 @@ typedef struct tf_cli_store {
     size_t existing_len; /* of its path */
 } tf_cli_store;
 
+/* The command's struct must begin with its tf_cli_store. */
 #define TF_CLI_STORE_OPTIONS                                                                                           \
-    {'c', "config", "FILE", "configuration file of the relay"},                                                        \
-    {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"}
+    {'c', "config", "FILE", "configuration file of the relay", TF_TEXT(tf_cli_store, config_path)},                    \
+    {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)",                     \
+     TF_TEXT(tf_cli_store, data)}
 
-/* True: the option of that name was one of these. */
-bool tf_cli_store_option(tf_cli_store *s, const tf_options *o, const char *name);
 /* Fills directory and path. TF_EXIT_OK, or the code to exit with (the user was told). */
 int tf_cli_find_store(tf_cli_store *s);
 /* Checks and copies a PostgreSQL URL, and erases the argument, where other users could read its password. */

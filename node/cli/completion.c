@@ -226,12 +226,12 @@ static const char fish_head[] = "# True within the command $argv[1], unless one 
 
 static void print_script(const shell *s)
 {
-    static const tf_option help = {0, "help", NULL, "show help for this command"};
+    static const tf_option help = {0, "help", NULL, .help = "show help for this command"};
     (void)fputs(s->head, stdout);
     for (const tf_command *command = tf_commands; command->name != NULL; command++) {
         const choices operands = operands_of(command);
         s->command(command, &operands);
-        for (const tf_option *option = tf_options_of(command->name); option != NULL && option->name != NULL; option++) {
+        for (const tf_option *option = tf_options_of(command); option != NULL && option->name != NULL; option++) {
             const choices values = values_of(option);
             s->option(command, option, &values);
         }

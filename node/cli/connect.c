@@ -14,41 +14,14 @@
 
 #define VERBOSE_BURST 1000u /* -v shows every change of a route */
 
-static bool routes_value(tf_cli *cli, const tf_options *o)
+bool tf_option_routes(const tf_options *o, void *field)
 {
-    if (strcmp(o->value, "both") == 0) {
-        cli->routes = TF_ROUTES_BOTH;
-    } else if (strcmp(o->value, "stream") == 0) {
-        cli->routes = TF_ROUTES_STREAM;
-    } else if (strcmp(o->value, "datagram") == 0) {
-        cli->routes = TF_ROUTES_DATAGRAM;
-    } else {
-        (void)tf_usage(cli->command, "--routes: invalid value '%s': expected stream, datagram or both", o->value);
-        return false;
-    }
-    return true;
-}
-
-bool tf_cli_common_option(tf_cli *cli, const tf_options *o, const tf_option *option, bool *ok)
-{
-    *ok = true;
-    if (option->letter == 'i') {
-        cli->identity_path = o->value;
-    } else if (option->letter == 'v') {
-        cli->verbose = true;
-    } else if (strcmp(option->name, "routes") == 0) {
-        *ok = routes_value(cli, o);
-    } else if (strcmp(option->name, "connect-timeout") == 0) {
-        cli->connect_timeout = TF_NEVER;
-        *ok = strcmp(o->value, "never") == 0 || tf_value_duration(o, "--connect-timeout", &cli->connect_timeout);
-    } else if (strcmp(option->name, "json") == 0) {
-        cli->json = true;
-    } else if (strcmp(option->name, "stats") == 0) {
-        cli->stats = true;
-    } else {
-        return false;
-    }
-    return true;
+    tf_routes *routes = field;
+    *routes = strcmp(o->value, "both") == 0       ? TF_ROUTES_BOTH
+              : strcmp(o->value, "stream") == 0   ? TF_ROUTES_STREAM
+              : strcmp(o->value, "datagram") == 0 ? TF_ROUTES_DATAGRAM
+                                                  : 0;
+    return *routes != 0 || tf_option_error(o, "invalid value '%s': expected stream, datagram or both", o->value);
 }
 
 /* What was done so far, on stderr: with --json one object on one line. */
@@ -257,7 +230,7 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     }
     tf_connect_options options = {.routes = cli->routes,
                                   .connect_timeout = cli->connect_timeout,
-                                  .max_in_flight = cli->max_in_flight,
+                                  .max_in_flight = (uint32_t)cli->max_in_flight,
                                   .retry_limit = cli->retry_limit,
                                   .stop_when_refused = true,
                                   .waiting = on_waiting,

@@ -87,18 +87,6 @@ int tf_cli_find_store(tf_cli_store *s)
     return TF_EXIT_OK;
 }
 
-bool tf_cli_store_option(tf_cli_store *s, const tf_options *o, const char *name)
-{
-    if (strcmp(name, "config") == 0) {
-        s->config_path = o->value;
-    } else if (strcmp(name, "data") == 0) {
-        s->data = o->value;
-    } else {
-        return false;
-    }
-    return true;
-}
-
 int tf_cli_store_exit(tf_err err)
 {
     switch (err) {

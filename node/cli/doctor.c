@@ -11,12 +11,7 @@ typedef struct lookup {
     size_t uplinks; /* with uplinks=auto: the number that have a default route */
 } lookup;
 
-static const tf_option options[] = {TF_CLI_COMMON_OPTIONS, {0, NULL, NULL, NULL}};
-
-const tf_option *tf_doctor_options(void)
-{
-    return options;
-}
+const tf_option tf_doctor_flags[] = {TF_CLI_COMMON_OPTIONS, {0}};
 
 /* -- names --------------------------------------------------------------------------------------------------------- */
 
@@ -261,12 +256,7 @@ int tf_cmd_doctor(int argc, char **argv)
     tf_uri uri;
     tf_bind binds[TF_ROUTE_COUNT];
     char why[TF_WHY_MAX] = "needs a URI: twofold doctor twofold://NODEID@HOST:PORT";
-    bool valid = true;
-    tf_options_init(&o, "doctor", options, argc, argv);
-    for (int index; valid && (index = tf_options_next(&o)) >= 0;) {
-        (void)tf_cli_common_option(&d.options, &o, &options[index], &valid);
-    }
-    if (!valid || o.failed) {
+    if (!tf_options_parse(&o, tf_doctor_flags, argc, argv, &d)) {
         return TF_EXIT_USAGE;
     }
     if (o.operand_count != 1 || tf_uri_parse(&uri, o.operands[0], why) != TF_OK) {

@@ -34,19 +34,32 @@ typedef struct forward {
     bool started;
 } forward;
 
-static const tf_option options[] = {
-    {0, "listen", "HOST:PORT", "local address; port 0 picks a free port (default: use stdin and stdout)"},
-    {0, "flow-timeout", "DURATION", "UDP: close the flow of a source address after this idle time (default: 2m)"},
-    {0, "max-flows", "N", "UDP: source addresses at a time, up to 1000 (default: 512)"},
+static bool listen_value(const tf_options *o, void *field)
+{
+    tf_address *address = field;
+    tf_endpoint endpoint = {0};
+    char why[TF_WHY_MAX];
+    tf_err err = tf_address_is_set(address) ? tf_why(why, "may be given only once")
+                                            : tf_endpoint_parse(&endpoint, tf_slice_str(o->value), true, why);
+    if (err == TF_OK && strcmp(endpoint.host, "localhost") == 0) {
+        err = tf_address_parse(address, tf_slice_str("127.0.0.1"), endpoint.port);
+    } else if (err == TF_OK && tf_endpoint_literal(&endpoint, address) != TF_OK) {
+        err = tf_why(why, "'%s' is a name; give an address, such as 127.0.0.1", endpoint.host);
+    }
+    return err == TF_OK || tf_option_error(o, "%s", why);
+}
+
+const tf_option tf_forward_flags[] = {
+    {0, "listen", "HOST:PORT", "local address; port 0 picks a free port (default: use stdin and stdout)",
+     TF_FIELD(forward, address, tf_address, listen_value)},
+    {0, "flow-timeout", "DURATION", "UDP: close the flow of a source address after this idle time (default: 2m)",
+     TF_DURATION(forward, flow_timeout)},
+    {0, "max-flows", "N", "UDP: source addresses at a time, up to 1000 (default: 512)",
+     TF_COUNT(forward, max_flows, 1, TF_UDP_SOURCES_MAX)},
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_forward_options(void)
-{
-    return options;
-}
 
 /* With a local port, the wrong kind of service means that the kind has changed since the start. */
 static tf_slice explain(const forward *f, tf_slice text)
@@ -264,40 +277,8 @@ static int run(forward *f)
     return tf_address_is_set(&f->address) && f->cli.terminated ? TF_EXIT_OK : TF_EXIT_INTERRUPTED;
 }
 
-static bool listen_value(forward *f, const char *value)
+static int check(forward *f, const tf_options *o)
 {
-    tf_endpoint endpoint = {0};
-    char why[TF_WHY_MAX];
-    tf_err err = tf_address_is_set(&f->address) ? tf_why(why, "may be given only once")
-                                                : tf_endpoint_parse(&endpoint, tf_slice_str(value), true, why);
-    if (err == TF_OK && strcmp(endpoint.host, "localhost") == 0) {
-        err = tf_address_parse(&f->address, tf_slice_str("127.0.0.1"), endpoint.port);
-    } else if (err == TF_OK && tf_endpoint_literal(&endpoint, &f->address) != TF_OK) {
-        err = tf_why(why, "'%s' is a name; give an address, such as 127.0.0.1", endpoint.host);
-    }
-    if (err != TF_OK) {
-        (void)tf_usage("forward", "--listen: %s", why);
-    }
-    return err == TF_OK;
-}
-
-static int parse(forward *f, tf_options *o)
-{
-    bool ok = true;
-    f->flow_timeout = TF_UDP_IDLE;
-    f->max_flows = TF_UDP_SOURCES;
-    for (int index; ok && (index = tf_options_next(o)) >= 0;) {
-        if (strcmp(options[index].name, "flow-timeout") == 0) {
-            ok = tf_value_duration(o, "--flow-timeout", &f->flow_timeout);
-        } else if (strcmp(options[index].name, "max-flows") == 0) {
-            ok = tf_value_count(o, "--max-flows", 1, TF_UDP_SOURCES_MAX, &f->max_flows);
-        } else if (!tf_cli_common_option(&f->cli, o, &options[index], &ok)) {
-            ok = listen_value(f, o->value);
-        }
-    }
-    if (!ok || o->failed) {
-        return TF_EXIT_USAGE;
-    }
     if (o->operand_count != 2) {
         return tf_usage("forward", "needs a URI and a service: twofold forward twofold://NODEID@HOST:PORT SERVICE");
     }
@@ -314,8 +295,9 @@ int tf_cmd_forward(int argc, char **argv)
     tf_options o;
     forward f = {.cli = {.command = "forward"}, .bridges = {.ended = on_ended, .user = &f}, .code = -1};
     tf_list_init(&f.bridges.list);
-    tf_options_init(&o, "forward", options, argc, argv);
-    int code = parse(&f, &o);
+    f.flow_timeout = TF_UDP_IDLE;
+    f.max_flows = TF_UDP_SOURCES;
+    int code = tf_options_parse(&o, tf_forward_flags, argc, argv, &f) ? check(&f, &o) : TF_EXIT_USAGE;
     bool listens = tf_address_is_set(&f.address);
     if (listens && f.cli.connect_timeout == 0) {
         f.cli.connect_timeout = NO_CONNECT_LIMIT;

@@ -1,63 +1,9 @@
 /* help: what there is, and each command with its options. */
 #include "node/cli/cli.h"
 
-const tf_option *tf_options_of(const char *command)
+const tf_option *tf_options_of(const tf_command *command)
 {
-    if (strcmp(command, "relay") == 0) {
-        return tf_relay_options();
-    }
-    if (strcmp(command, "status") == 0) {
-        return tf_status_options();
-    }
-    if (strcmp(command, "reload") == 0) {
-        return tf_reload_options();
-    }
-    if (strcmp(command, "pub") == 0) {
-        return tf_pub_options();
-    }
-    if (strcmp(command, "sub") == 0) {
-        return tf_sub_options();
-    }
-    if (strcmp(command, "ping") == 0) {
-        return tf_ping_options();
-    }
-    if (strcmp(command, "doctor") == 0) {
-        return tf_doctor_options();
-    }
-    if (strcmp(command, "check") == 0) {
-        return tf_check_options();
-    }
-    if (strcmp(command, "channel") == 0) {
-        return tf_channel_options();
-    }
-    if (strcmp(command, "cat") == 0) {
-        return tf_cat_options();
-    }
-    if (strcmp(command, "serve") == 0) {
-        return tf_serve_options();
-    }
-    if (strcmp(command, "call") == 0) {
-        return tf_call_options();
-    }
-    if (strcmp(command, "forward") == 0) {
-        return tf_forward_options();
-    }
-    if (strcmp(command, "ref") == 0) {
-        return tf_ref_options();
-    }
-    if (strcmp(command, "backup") == 0) {
-        return tf_backup_options();
-    }
-    if (strcmp(command, "restore") == 0) {
-        return tf_restore_options();
-    }
-    if (strcmp(command, "store") == 0) {
-        return tf_store_options();
-    }
-    if (strcmp(command, "token") == 0) {
-        return tf_token_options();
-    }
-    return strcmp(command, "keygen") == 0 ? tf_keygen_options() : NULL;
+    return command->run == tf_cmd_relay ? tf_relay_options() : command->options;
 }
 
 static const char exit_codes[] =
@@ -84,7 +30,7 @@ static void print_all(void)
 
 static void print_one(const tf_command *command)
 {
-    const tf_option *table = tf_options_of(command->name);
+    const tf_option *table = tf_options_of(command);
     (void)printf("twofold %s %s\n\n%s\n", command->name, command->synopsis, command->summary);
     if (table != NULL) {
         (void)printf("\n");

@@ -7,11 +7,11 @@
 #include "node/cli/cli.h"
 #include "node/sys/edge_mem.h"
 
-static const tf_option keygen_options[] = {
-    {'o', "output", "FILE", "write the key to a new FILE with mode 0600 (default: stdout)"},
-    {0, NULL, NULL, NULL},
+const tf_option tf_keygen_flags[] = {
+    {'o', "output", "FILE", "write the key to a new FILE with mode 0600 (default: stdout)", .type = tf_option_text},
+    {0},
 };
-static const tf_option no_options[] = {{0, NULL, NULL, NULL}};
+static const tf_option no_options[] = {{0}};
 
 static int print_secret(const tf_identity *identity)
 {
@@ -29,11 +29,7 @@ int tf_cmd_keygen(int argc, char **argv)
     tf_identity *identity = NULL;
     const char *path = NULL;
     char why[TF_WHY_MAX];
-    tf_options_init(&o, "keygen", keygen_options, argc, argv);
-    while (tf_options_next(&o) >= 0) {
-        path = o.value;
-    }
-    if (o.failed || o.operand_count > 0) {
+    if (!tf_options_parse(&o, tf_keygen_flags, argc, argv, (void *)&path) || o.operand_count > 0) {
         return o.failed ? TF_EXIT_USAGE
                         : tf_usage("keygen", "unexpected argument '%s'; use -o to name the output file", o.operands[0]);
     }
@@ -78,9 +74,7 @@ int tf_cmd_pubkey(int argc, char **argv)
     tf_identity *identity = NULL;
     char why[TF_WHY_MAX] = "";
     char text[TF_NODE_ID_TEXT_LEN + 1];
-    tf_options_init(&o, "pubkey", no_options, argc, argv);
-    (void)tf_options_next(&o);
-    if (o.failed || o.operand_count > 1) {
+    if (!tf_options_parse(&o, no_options, argc, argv, NULL) || o.operand_count > 1) {
         return o.failed ? TF_EXIT_USAGE
                         : tf_usage("pubkey", "unexpected argument '%s'; give one key file", o.operands[1]);
     }
@@ -93,9 +87,4 @@ int tf_cmd_pubkey(int argc, char **argv)
     (void)printf("%s\n", text);
     tf_identity_free(identity);
     return tf_out_finish("pubkey", TF_EXIT_OK);
-}
-
-const tf_option *tf_keygen_options(void)
-{
-    return keygen_options;
 }

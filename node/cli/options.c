@@ -1,4 +1,6 @@
 /* Options by table: --name VALUE, --name=VALUE, -x VALUE, -xVALUE, and `--`. */
+#include <stdarg.h>
+
 #include "node/cli/cli.h"
 
 tf_exit tf_exit_of(tf_err err)
@@ -42,15 +44,10 @@ void tf_options_init(tf_options *o, const char *command, const tf_option *table,
     *o = (tf_options){.command = command, .table = table, .argc = argc, .argv = argv, .at = 1};
 }
 
-static bool is_end(const tf_option *option)
-{
-    return option->letter == '\0' && option->name == NULL;
-}
-
 static int find_long(const tf_option *table, const char *name, size_t len)
 {
-    for (int i = 0; !is_end(&table[i]); i++) {
-        if (table[i].name != NULL && strlen(table[i].name) == len && memcmp(table[i].name, name, len) == 0) {
+    for (int i = 0; table[i].name != NULL; i++) {
+        if (strlen(table[i].name) == len && memcmp(table[i].name, name, len) == 0) {
             return i;
         }
     }
@@ -59,7 +56,7 @@ static int find_long(const tf_option *table, const char *name, size_t len)
 
 static int find_letter(const tf_option *table, char letter)
 {
-    for (int i = 0; !is_end(&table[i]); i++) {
+    for (int i = 0; table[i].name != NULL; i++) {
         if (table[i].letter == letter) {
             return i;
         }
@@ -72,9 +69,9 @@ static const char *nearest(const tf_option *table, const char *name, size_t len)
 {
     const char *best = NULL;
     size_t best_score = 1;
-    for (int i = 0; !is_end(&table[i]); i++) {
+    for (int i = 0; table[i].name != NULL; i++) {
         size_t score = 0;
-        while (table[i].name != NULL && score < len && table[i].name[score] == name[score]) {
+        while (score < len && table[i].name[score] == name[score]) {
             score++;
         }
         if (score > best_score) {
@@ -105,6 +102,7 @@ static int unknown_long(tf_options *o, const char *name, size_t len)
 static int take_value(tf_options *o, int index, const char *attached, const char *shown)
 {
     bool takes = o->table[index].value != NULL;
+    o->option = &o->table[index];
     o->value = attached;
     if (!takes && attached != NULL) {
         (void)tf_usage(o->command, "option %s takes no value", shown);
@@ -173,59 +171,106 @@ int tf_options_next(tf_options *o)
     return -1;
 }
 
+bool tf_options_parse(tf_options *o, const tf_option *table, int argc, char **argv, void *target)
+{
+    tf_options_init(o, argv[0], table, argc, argv);
+    while (tf_options_next(o) >= 0) {
+        const tf_option *option = o->option;
+        (void)snprintf(o->name, sizeof(o->name), "--%s", option->name);
+        if (option->letter != '\0') {
+            (void)snprintf(o->name, sizeof(o->name), "-%c", option->letter);
+        }
+        o->failed = !option->type(o, (char *)target + option->offset);
+    }
+    return !o->failed;
+}
+
 void tf_options_print(const tf_option *table, FILE *out)
 {
-    for (int i = 0; !is_end(&table[i]); i++) {
+    for (const tf_option *option = table; option->name != NULL; option++) {
         char left[64];
-        char letter[4] = "";
-        if (table[i].letter != '\0') {
-            (void)snprintf(letter, sizeof(letter), "-%c", table[i].letter);
-        }
-        (void)snprintf(left, sizeof(left), "%s%s%s%s%s%s", letter,
-                       table[i].letter != '\0' && table[i].name != NULL ? ", " : "",
-                       table[i].name != NULL ? "--" : "", table[i].name != NULL ? table[i].name : "",
-                       table[i].value != NULL ? " " : "", table[i].value != NULL ? table[i].value : "");
-        (void)fprintf(out, "  %-28s %s\n", left, table[i].help);
+        const char letter[] = {'-', option->letter, ',', ' ', '\0'};
+        (void)snprintf(left, sizeof(left), "%s--%s%s%s", option->letter != '\0' ? letter : "", option->name,
+                       option->value != NULL ? " " : "", option->value != NULL ? option->value : "");
+        (void)fprintf(out, "  %-28s %s\n", left, option->help);
     }
+}
+
+/* -- types --------------------------------------------------------------------------------------------------------- */
+
+bool tf_option_error(const tf_options *o, const char *format, ...)
+{
+    char text[2 * TF_PATH_MAX];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof(text), format, arguments);
+    va_end(arguments);
+    (void)tf_usage(o->command, "%s: %s", o->name, text);
+    return false;
+}
+
+bool tf_option_flag(const tf_options *o, void *field)
+{
+    (void)o;
+    *(bool *)field = true;
+    return true;
+}
+
+bool tf_option_text(const tf_options *o, void *field)
+{
+    *(const char **)field = o->value;
+    return true;
 }
 
 bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_t high, uint64_t *out)
 {
-    uint64_t value = 0;
-    if (tf_count_parse(&value, tf_slice_str(o->value)) != TF_OK || value < low || value > high) {
+    if (tf_count_parse(out, tf_slice_str(o->value)) != TF_OK || *out < low || *out > high) {
         (void)tf_usage(o->command, "%s: '%s' is not a whole number from %llu to %llu", name, o->value,
                        (unsigned long long)low, (unsigned long long)high);
         return false;
     }
-    *out = value;
     return true;
 }
 
-bool tf_value_seconds(const tf_options *o, const char *name, tf_time *out)
+bool tf_seq_parse(uint64_t *out, const char *text)
 {
-    if (tf_seconds_parse(out, tf_slice_str(o->value)) != TF_OK) {
-        (void)tf_usage(o->command, "%s: '%s' is not a positive number of seconds or a duration", name, o->value);
-        return false;
-    }
-    return true;
+    return text[strspn(text, "0123456789")] == '\0' && tf_count_parse(out, tf_slice_str(text)) == TF_OK && *out > 0;
 }
 
-bool tf_value_duration(const tf_options *o, const char *name, tf_time *out)
+bool tf_option_count(const tf_options *o, void *field)
 {
-    if (tf_seconds_parse(out, tf_slice_str(o->value)) != TF_OK) {
-        (void)tf_usage(o->command, "%s: '%s' is not a positive duration, such as 500ms, 10s (or 10), 5m or 1h", name,
-                       o->value);
-        return false;
-    }
-    return true;
+    return tf_value_count(o, o->name, o->option->min, o->option->max, field);
 }
 
-bool tf_value_size(const tf_options *o, const char *name, uint64_t high, uint64_t *out)
+bool tf_option_size(const tf_options *o, void *field)
 {
-    if (tf_size_parse(out, tf_slice_str(o->value)) != TF_OK || *out > high) {
-        (void)tf_usage(o->command, "%s: '%s' is not a size of at most %llu bytes, such as 128, 4KiB or 1MB", name,
-                       o->value, (unsigned long long)high);
-        return false;
+    uint64_t *size = field;
+    if (tf_size_parse(size, tf_slice_str(o->value)) != TF_OK || *size > o->option->max) {
+        return tf_option_error(o, "'%s' is not a size of at most %llu bytes, such as 128, 4KiB or 1MB", o->value,
+                               (unsigned long long)o->option->max);
     }
-    return true;
+    return *size >= o->option->min ||
+           tf_option_error(o, "'%s' is below the minimum of %llu bytes", o->value, (unsigned long long)o->option->min);
+}
+
+bool tf_option_duration(const tf_options *o, void *field)
+{
+    tf_time *span = field;
+    if (tf_seconds_parse(span, tf_slice_str(o->value)) != TF_OK) {
+        return tf_option_error(o, "'%s' is not a positive duration, such as 500ms, 10s (or 10), 5m or 1h", o->value);
+    }
+    return *span >= o->option->min || tf_option_error(o, "'%s' is too short; the minimum is %llums", o->value,
+                                                      (unsigned long long)(o->option->min / TF_MS));
+}
+
+bool tf_option_duration_or_never(const tf_options *o, void *field)
+{
+    *(tf_time *)field = TF_NEVER;
+    return strcmp(o->value, "never") == 0 || tf_option_duration(o, field);
+}
+
+bool tf_option_seconds(const tf_options *o, void *field)
+{
+    return tf_seconds_parse(field, tf_slice_str(o->value)) == TF_OK ||
+           tf_option_error(o, "'%s' is not a positive number of seconds or a duration", o->value);
 }

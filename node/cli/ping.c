@@ -38,45 +38,15 @@ typedef struct pinger {
     int code;            /* -1: goes on */
 } pinger;
 
-static const tf_option options[] = {
-    {'n', "count", "COUNT", "send COUNT pings; 0 means until interrupted (default: 5)"},
-    {0, "interval", "DURATION", "time between pings (default: 200ms, minimum: 10ms)"},
-    {'W', "wait", "SECONDS", "exit 5 after SECONDS"},
+const tf_option tf_ping_flags[] = {
+    {'n', "count", "COUNT", "send COUNT pings; 0 means until interrupted (default: 5)",
+     TF_COUNT(pinger, count, 0, UINT64_MAX)},
+    {0, "interval", "DURATION", "time between pings (default: 200ms, minimum: 10ms)",
+     TF_DURATION(pinger, interval), .min = PING_INTERVAL_MIN},
+    {'W', "wait", "SECONDS", "exit 5 after SECONDS", TF_SECONDS(pinger, wait)},
     TF_CLI_COMMON_OPTIONS,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_ping_options(void)
-{
-    return options;
-}
-
-static bool interval_value(pinger *p, const tf_options *o)
-{
-    if (!tf_value_duration(o, "--interval", &p->interval)) {
-        return false;
-    }
-    if (p->interval < PING_INTERVAL_MIN) {
-        (void)tf_usage("ping", "--interval: '%s' is too short; the minimum is 10ms", o->value);
-        return false;
-    }
-    return true;
-}
-
-static bool one_option(pinger *p, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&p->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "count") == 0) {
-        return tf_value_count(o, "-n", 0, UINT64_MAX, &p->count);
-    }
-    if (strcmp(option->name, "interval") == 0) {
-        return interval_value(p, o);
-    }
-    return tf_value_seconds(o, "-W", &p->wait);
-}
 
 /* -- routes -------------------------------------------------------------------------------------------------------- */
 
@@ -368,14 +338,7 @@ int tf_cmd_ping(int argc, char **argv)
 {
     tf_options o;
     pinger p = {.cli = {.command = "ping"}, .count = PING_COUNT, .interval = PING_INTERVAL, .wait = TF_NEVER, .code = -1};
-    int index = 0;
-    tf_options_init(&o, "ping", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&p, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
-    }
-    if (o.failed) {
+    if (!tf_options_parse(&o, tf_ping_flags, argc, argv, &p)) {
         return TF_EXIT_USAGE;
     }
     if (o.operand_count != 1) {

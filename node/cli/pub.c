@@ -23,6 +23,7 @@ typedef struct pub {
     tf_pub_spool spool;
     tf_spool_meter meter;
     pub_ids ids;
+    bool null;
     bool shows_progress;
     const char *id;
     const char *meta;
@@ -43,147 +44,72 @@ typedef struct pub {
     int code; /* -1: goes on */
 } pub;
 
-static const tf_option options[] = {
-    {'f', "file", "FILE", "read messages from FILE, one per line (default: stdin)"},
-    {'0', "null", NULL, "messages end with a NUL byte instead of a newline"},
-    {0, "id", "ID", "client id (deduplication key) for a single message"},
-    {0, "id-from", "HOW", "derive client ids: line (the line itself) or sha256 (its hash)"},
-    {0, "count", "N", "generate N messages instead of reading input"},
-    {0, "size", "SIZE", "with --count: pad each message to SIZE"},
-    {0, "rate", "R", "send at most R messages per second"},
-    {0, "max-in-flight", "N", "allow at most N unacknowledged sends; the relay's limit also applies"},
-    {0, "retry-limit", "DURATION", "stop retrying DURATION after the first refusal and exit 1 (default: never)"},
-    {0, "expires", "DURATION", "expire each message DURATION after it is read from the input"},
-    {0, "drop-expired", NULL, "do not send messages that expired in the queue or spool"},
-    {0, "meta", "TEXT", "attach TEXT to each message as metadata"},
-    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first"},
-    {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)"},
-    {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel"},
-    TF_CLI_COMMON_OPTIONS,
-    TF_CLI_STATS_OPTION,
-    {0, NULL, NULL, NULL},
-};
-
-const tf_option *tf_pub_options(void)
-{
-    return options;
-}
-
 /* -- the command line ---------------------------------------------------------------------------------------------- */
 
-static bool id_from_value(pub *p, const tf_options *o)
+static bool id_value(const tf_options *o, void *command)
 {
-    if (strcmp(o->value, "line") == 0) {
-        p->ids = PUB_IDS_LINE;
-    } else if (strcmp(o->value, "sha256") == 0) {
-        p->ids = PUB_IDS_SHA256;
-    } else {
-        (void)tf_usage("pub", "--id-from: invalid value '%s': expected line or sha256", o->value);
-        return false;
-    }
+    pub *p = command;
+    p->id = o->value;
+    p->ids = PUB_IDS_GIVEN;
     return true;
 }
 
-static bool rate_value(pub *p, const tf_options *o)
+static bool id_from_value(const tf_options *o, void *field)
+{
+    bool is_line = strcmp(o->value, "line") == 0;
+    *(pub_ids *)field = is_line ? PUB_IDS_LINE : PUB_IDS_SHA256;
+    return is_line || strcmp(o->value, "sha256") == 0 ||
+           tf_option_error(o, "invalid value '%s': expected line or sha256", o->value);
+}
+
+static bool rate_value(const tf_options *o, void *field)
 {
     char *end = NULL;
-    p->rate = strtod(o->value, &end);
-    if (end == o->value || *end != '\0' || !(p->rate > 0) || p->rate > 1e9) {
-        (void)tf_usage("pub", "--rate: '%s' is not a positive number of messages per second", o->value);
-        return false;
-    }
-    return true;
+    double *rate = field;
+    *rate = strtod(o->value, &end);
+    return (*end == '\0' && *rate > 0 && *rate <= 1e9) ||
+           tf_option_error(o, "'%s' is not a positive number of messages per second", o->value);
 }
 
-static bool in_flight_value(pub *p, const tf_options *o)
+static bool meta_value(const tf_options *o, void *field)
 {
-    uint64_t value = 0;
-    if (!tf_value_count(o, "--max-in-flight", 1, TF_MAX_IN_FLIGHT_MAX, &value)) {
-        return false;
-    }
-    p->cli.max_in_flight = (uint32_t)value;
-    return true;
+    size_t len = strlen(o->value);
+    return len > 0 && len <= TF_META_MAX ? tf_option_text(o, field)
+                                         : tf_option_error(o, "expected 1 to %u bytes, got %zu", TF_META_MAX, len);
 }
 
-static bool meta_value(pub *p, const tf_options *o)
-{
-    p->meta = o->value;
-    if (p->meta[0] == '\0' || strlen(p->meta) > TF_META_MAX) {
-        (void)tf_usage("pub", "--meta: expected 1 to %u bytes, got %zu", TF_META_MAX, strlen(p->meta));
-        return false;
-    }
-    return true;
-}
-
-static bool spool_size_value(pub *p, const tf_options *o)
-{
-    uint64_t *size = &p->spool.bytes_max;
-    if (!tf_value_size(o, "--spool-size", TF_SPOOL_BYTES_MAX, size)) {
-        return false;
-    }
-    if (*size < TF_SPOOL_BYTES_MIN) {
-        (void)tf_usage("pub", "--spool-size: '%s' is below the minimum of %llu bytes", o->value,
-                       (unsigned long long)TF_SPOOL_BYTES_MIN);
-        return false;
-    }
-    return true;
-}
-
-static bool number_option(pub *p, const tf_options *o, const char *name)
-{
-    if (strcmp(name, "count") == 0) {
-        p->input.source = TF_PUB_MADE;
-        return tf_value_count(o, "--count", 1, UINT64_MAX, &p->input.count);
-    }
-    if (strcmp(name, "size") == 0) {
-        return tf_value_size(o, "--size", TF_BODY_MAX, &p->input.size);
-    }
-    if (strcmp(name, "rate") == 0) {
-        return rate_value(p, o);
-    }
-    if (strcmp(name, "max-in-flight") == 0) {
-        return in_flight_value(p, o);
-    }
-    if (strcmp(name, "spool-size") == 0) {
-        return spool_size_value(p, o);
-    }
-    if (strcmp(name, "expires") == 0) {
-        return tf_value_duration(o, "--expires", &p->expires);
-    }
-    return tf_value_duration(o, "--retry-limit", &p->cli.retry_limit);
-}
-
-static bool one_option(pub *p, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&p->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "file") == 0) {
-        p->input.path = o->value;
-    } else if (strcmp(option->name, "null") == 0) {
-        p->input.delimiter = '\0';
-    } else if (strcmp(option->name, "id") == 0) {
-        p->id = o->value;
-        p->ids = PUB_IDS_GIVEN;
-    } else if (strcmp(option->name, "spool") == 0) {
-        p->spool.dir = o->value;
-    } else if (strcmp(option->name, "spool-move") == 0) {
-        p->spool.move = true;
-    } else if (strcmp(option->name, "drop-expired") == 0) {
-        p->cli.drops_expired = true;
-    } else if (strcmp(option->name, "id-from") == 0) {
-        return id_from_value(p, o);
-    } else if (strcmp(option->name, "meta") == 0) {
-        return meta_value(p, o);
-    } else {
-        return number_option(p, o, option->name);
-    }
-    return true;
-}
+const tf_option tf_pub_flags[] = {
+    {'f', "file", "FILE", "read messages from FILE, one per line (default: stdin)", TF_TEXT(pub, input.path)},
+    {'0', "null", NULL, "messages end with a NUL byte instead of a newline", TF_FLAG(pub, null)},
+    {0, "id", "ID", "client id (deduplication key) for a single message", .type = id_value},
+    {0, "id-from", "HOW", "derive client ids: line (the line itself) or sha256 (its hash)",
+     TF_FIELD(pub, ids, pub_ids, id_from_value)},
+    {0, "count", "N", "generate N messages instead of reading input", TF_COUNT(pub, input.count, 1, UINT64_MAX)},
+    {0, "size", "SIZE", "with --count: pad each message to SIZE", TF_SIZE(pub, input.size, 0, TF_BODY_MAX)},
+    {0, "rate", "R", "send at most R messages per second", TF_FIELD(pub, rate, double, rate_value)},
+    {0, "max-in-flight", "N", "allow at most N unacknowledged sends; the relay's limit also applies",
+     TF_COUNT(pub, cli.max_in_flight, 1, TF_MAX_IN_FLIGHT_MAX)},
+    {0, "retry-limit", "DURATION", "stop retrying DURATION after the first refusal and exit 1 (default: never)",
+     TF_DURATION(pub, cli.retry_limit)},
+    {0, "expires", "DURATION", "expire each message DURATION after it is read from the input",
+     TF_DURATION(pub, expires)},
+    {0, "drop-expired", NULL, "do not send messages that expired in the queue or spool",
+     TF_FLAG(pub, cli.drops_expired)},
+    {0, "meta", "TEXT", "attach TEXT to each message as metadata", TF_FIELD(pub, meta, const char *, meta_value)},
+    {0, "spool", "DIR", "keep unacknowledged messages in DIR; the next run sends them first", TF_TEXT(pub, spool.dir)},
+    {0, "spool-size", "SIZE", "spool size limit; input pauses while it is full (default: 64MiB)",
+     TF_SIZE(pub, spool.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
+    {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel",
+     TF_FLAG(pub, spool.move)},
+    TF_CLI_COMMON_OPTIONS,
+    TF_CLI_STATS_OPTION,
+    {0},
+};
 
 static int check(pub *p, const tf_options *o)
 {
+    p->input.source = p->input.count != 0 ? TF_PUB_MADE : TF_PUB_LINES;
+    p->input.delimiter = p->null ? '\0' : '\n';
     if (o->operand_count < 2 || o->operand_count > 3) {
         return tf_usage(
             "pub",
@@ -650,18 +576,11 @@ int tf_cmd_pub(int argc, char **argv)
 {
     tf_options o;
     pub p = {.cli = {.command = "pub"},
-             .input = {.source = TF_PUB_LINES, .delimiter = '\n', .fd = -1, .code = -1},
+             .input = {.fd = -1, .code = -1},
              .spool = {.retry_at = TF_NEVER, .code = -1},
              .report_at = TF_NEVER,
              .code = -1};
-    int index = 0;
-    tf_options_init(&o, "pub", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&p, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
-    }
-    if (o.failed) {
+    if (!tf_options_parse(&o, tf_pub_flags, argc, argv, &p)) {
         return TF_EXIT_USAGE;
     }
     int code = start(&p, &o);

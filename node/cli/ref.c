@@ -13,27 +13,12 @@ typedef struct ref {
     int code;      /* -1: goes on */
 } ref;
 
-static const tf_option options[] = {
-    {0, "data", "DIR", "list all connections of the local relay with this data directory"},
-    {0, "admin", "PATH", "like --data, but give the path of the admin socket (DIR/admin.sock)"},
+const tf_option tf_ref_flags[] = {
+    {0, "data", "DIR", "list all connections of the local relay with this data directory", TF_TEXT(ref, data)},
+    {0, "admin", "PATH", "like --data, but give the path of the admin socket (DIR/admin.sock)", TF_TEXT(ref, admin)},
     TF_CLI_COMMON_OPTIONS,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_ref_options(void)
-{
-    return options;
-}
-
-static bool one_option(ref *r, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&r->cli, o, option, &ok)) {
-        return ok;
-    }
-    *(strcmp(option->name, "data") == 0 ? &r->data : &r->admin) = o->value;
-    return true;
-}
 
 /* -- the table ----------------------------------------------------------------------------------------------------- */
 
@@ -193,9 +178,6 @@ static int list_all(ref *r)
 
 static int check(const ref *r, const tf_options *o)
 {
-    if (o->failed) {
-        return TF_EXIT_USAGE;
-    }
     if (o->operand_count == 0 || strcmp(o->operands[0], "ls") != 0) {
         return tf_usage("ref", "unknown subcommand '%s': expected ls", o->operand_count == 0 ? "" : o->operands[0]);
     }
@@ -212,12 +194,8 @@ int tf_cmd_ref(int argc, char **argv)
 {
     tf_options o;
     ref r = {.cli = {.command = "ref"}, .code = -1};
-    int index = 0;
-    tf_options_init(&o, "ref", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&r, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
+    if (!tf_options_parse(&o, tf_ref_flags, argc, argv, &r)) {
+        return TF_EXIT_USAGE;
     }
     int code = check(&r, &o);
     if (code == TF_EXIT_OK) {

@@ -62,14 +62,16 @@ static const struct {
     int (*take)(tf_relay_flags *flags, const char *value);
     tf_option option;
 } others[] = {
-    {take_config, {'c', "config", "FILE", "configuration file"}},
-    {take_join, {0, "join", "URI", "become reachable through this relay; may be repeated"}},
+    {take_config, {'c', "config", "FILE", .help = "configuration file"}},
+    {take_join, {0, "join", "URI", .help = "become reachable through this relay; may be repeated"}},
     {take_store,
-     {0, "store", "URL", "keep channels in PostgreSQL, shared with other relays: postgresql://USER@HOST/DATABASE"}},
-    {take_allow, {0, "allow", "NODEID", "authorize this key to connect; may be repeated"}},
+     {0, "store", "URL",
+      .help = "keep channels in PostgreSQL, shared with other relays: postgresql://USER@HOST/DATABASE"}},
+    {take_allow, {0, "allow", "NODEID", .help = "authorize this key to connect; may be repeated"}},
     {take_service,
-     {0, "service", "NAME=ADDRESS", "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"}},
-    {take_print_uri, {0, "print-uri", NULL, "print the relay's URI on stdout once it is ready"}},
+     {0, "service", "NAME=ADDRESS",
+      .help = "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"}},
+    {take_print_uri, {0, "print-uri", NULL, .help = "print the relay's URI on stdout once it is ready"}},
 };
 
 #define OTHER_COUNT (sizeof(others) / sizeof(others[0]))
@@ -83,7 +85,7 @@ const tf_option *tf_relay_options(void)
         if (key->flag.name != NULL) {
             TF_ASSERT(key->flag.line > 0 && key->flag.line <= CONFIG_KEYS_MAX &&
                       options[key->flag.line - 1].name == NULL);
-            options[key->flag.line - 1] = (tf_option){0, key->flag.name, key->flag.value, key->flag.help};
+            options[key->flag.line - 1] = (tf_option){0, key->flag.name, key->flag.value, .help = key->flag.help};
         }
     }
     for (size_t at = 0, next = 0; next < OTHER_COUNT; at++) {

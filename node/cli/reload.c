@@ -1,16 +1,11 @@
 /* reload: makes a running relay reread its configuration, and reports the result. */
 #include "node/cli/admin_get.h"
 
-static const tf_option options[] = {
+const tf_option tf_reload_flags[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "json", NULL, "print the result as a JSON object (v = 1)"},
-    {0, NULL, NULL, NULL},
+    {0, "json", NULL, "print the result as a JSON object (v = 1)", TF_FLAG(tf_admin_client, json)},
+    {0},
 };
-
-const tf_option *tf_reload_options(void)
-{
-    return options;
-}
 
 static void report_each(const json_t *lines, const char *prefix)
 {
@@ -23,7 +18,7 @@ int tf_cmd_reload(int argc, char **argv)
 {
     tf_admin_client client;
     json_t *result = NULL;
-    int code = tf_admin_client_init(&client, options, argc, argv);
+    int code = tf_admin_client_init(&client, tf_reload_flags, argc, argv);
     code = code == TF_EXIT_OK ? tf_admin_client_ask(&client, "POST", "/api/v1/reload", &result) : code;
     if (code != TF_EXIT_OK) {
         return code;

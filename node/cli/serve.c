@@ -54,32 +54,15 @@ typedef struct serve {
     int code; /* -1: goes on */
 } serve;
 
-static const tf_option options[] = {
-    {0, "max-running", "N", "run at most N commands at once and queue further calls (default: 8)"},
-    {0, "ready", NULL, "print a line on stdout each time the name is published"},
-    {0, "allow-dash-methods", NULL, "accept methods that begin with -, which COMMAND may take for options"},
+const tf_option tf_serve_flags[] = {
+    {0, "max-running", "N", "run at most N commands at once and queue further calls (default: 8)",
+     TF_COUNT(serve, max_running, 1, RUNNING_MAX)},
+    {0, "ready", NULL, "print a line on stdout each time the name is published", TF_FLAG(serve, ready)},
+    {0, "allow-dash-methods", NULL, "accept methods that begin with -, which COMMAND may take for options",
+     TF_FLAG(serve, dash_methods)},
     TF_CLI_COMMON_OPTIONS,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_serve_options(void)
-{
-    return options;
-}
-
-static bool one_option(serve *s, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&s->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "max-running") == 0) {
-        return tf_value_count(o, "--max-running", 1, RUNNING_MAX, &s->max_running);
-    }
-    s->ready = s->ready || strcmp(option->name, "ready") == 0;
-    s->dash_methods = s->dash_methods || strcmp(option->name, "allow-dash-methods") == 0;
-    return true;
-}
 
 /* -- output -------------------------------------------------------------------------------------------------------- */
 
@@ -436,9 +419,6 @@ static int take_command(serve *s, int argc, char **argv)
 
 static int check(const serve *s, const tf_options *o)
 {
-    if (o->failed) {
-        return TF_EXIT_USAGE;
-    }
     if (s->command == NULL) {
         return TF_EXIT_INTERNAL;
     }
@@ -453,17 +433,10 @@ int tf_cmd_serve(int argc, char **argv)
 {
     tf_options o;
     serve s = {.cli = {.command = "serve"}, .max_running = RUNNING_DEFAULT, .code = -1};
-    int index = 0;
     tf_list_init(&s.waiting);
     tf_list_init(&s.running);
-    tf_options_init(&o, "serve", options, take_command(&s, argc, argv), argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&s, &o, &options[index])) {
-            free(s.command);
-            return TF_EXIT_USAGE;
-        }
-    }
-    int code = check(&s, &o);
+    bool valid = tf_options_parse(&o, tf_serve_flags, take_command(&s, argc, argv), argv, &s);
+    int code = valid ? check(&s, &o) : TF_EXIT_USAGE;
     if (code == TF_EXIT_OK) {
         s.name = o.operands[1];
         code = start(&s, o.operands[0]);

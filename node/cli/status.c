@@ -6,17 +6,12 @@
 #include "node/cli/admin_get.h"
 #include "node/cli/status_text.h"
 
-static const tf_option options[] = {
+const tf_option tf_status_flags[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "watch", NULL, "refresh every second until interrupted"},
-    {0, "json", NULL, "print each report as one line of JSON (v = 1)"},
-    {0, NULL, NULL, NULL},
+    {0, "watch", NULL, "refresh every second until interrupted", TF_FLAG(tf_admin_client, watch)},
+    {0, "json", NULL, "print each report as one line of JSON (v = 1)", TF_FLAG(tf_admin_client, json)},
+    {0},
 };
-
-const tf_option *tf_status_options(void)
-{
-    return options;
-}
 
 /* Shows as many lines as fit, without wrapping, so that degraded peers do not scroll away. */
 static void redraw(const json_t *status, bool color)
@@ -60,7 +55,7 @@ int tf_cmd_status(int argc, char **argv)
 {
     tf_admin_client client;
     bool broken_pipe = false;
-    int code = tf_admin_client_init(&client, options, argc, argv);
+    int code = tf_admin_client_init(&client, tf_status_flags, argc, argv);
     code = code == TF_EXIT_OK ? show(&client) : code;
     while (tf_out_flush("status", &broken_pipe)) {
         if (code != TF_EXIT_OK || !client.watch) {

@@ -7,16 +7,11 @@
 #include "node/store/tools/repair.h"
 #include "node/sys/edge_mem.h"
 
-static const tf_option options[] = {
+const tf_option tf_store_flags[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)"},
-    {0, NULL, NULL, NULL},
+    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)", TF_FLAG(tf_cli_store, json)},
+    {0},
 };
-
-const tf_option *tf_store_options(void)
-{
-    return options;
-}
 
 /* -- findings ------------------------------------------------------------------------------------------------------ */
 
@@ -120,17 +115,11 @@ int tf_cmd_store(int argc, char **argv)
 {
     tf_options o;
     tf_cli_store store = {.command = "store"};
-    bool json = false;
-    int index = 0;
-    tf_options_init(&o, "store", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        json = !tf_cli_store_option(&store, &o, options[index].name) || json;
-    }
-    if (o.failed) {
+    if (!tf_options_parse(&o, tf_store_flags, argc, argv, &store)) {
         return TF_EXIT_USAGE;
     }
     if (o.operand_count >= 1 && o.operand_count <= 2 && strcmp(o.operands[0], "copy") == 0) {
-        return tf_cli_store_copy(&store, o.operand_count == 2 ? o.operands[1] : NULL, json);
+        return tf_cli_store_copy(&store, o.operand_count == 2 ? o.operands[1] : NULL, store.json);
     }
     if (o.operand_count != 1) {
         return tf_usage("store", "expected one subcommand: check, repair or copy URL");
@@ -144,7 +133,7 @@ int tf_cmd_store(int argc, char **argv)
         return code;
     }
     tf_cli_note_owner(&store, false);
-    code = checks ? check(&store, json) : repair(&store, json);
+    code = checks ? check(&store, store.json) : repair(&store, store.json);
     tf_cli_restore_owner(&store, true);
     return code;
 }

@@ -1,5 +1,4 @@
 /* sub: prints the messages of a channel, or of all channels that match a pattern. */
-#include <errno.h>
 #include <stdlib.h>
 
 #include "node/base/name.h"
@@ -43,84 +42,38 @@ typedef struct sub {
     int code;      /* -1: goes on */
 } sub;
 
-static const tf_option options[] = {
-    {0, "from", "WHERE", "start at new, first or a sequence number (default: new)"},
-    {0, "durable", "NAME", "save the position on the relay as NAME; a saved position overrides --from"},
-    {0, "forget", NULL, "with --durable: delete the saved position and exit"},
-    {'n', "count", "COUNT", "exit after COUNT messages"},
-    {'W', "wait", "SECONDS", "exit 5 after SECONDS"},
-    {0, "wait-for-channel", NULL, "if the channel is missing and this key cannot create it, wait for it"},
-    {'0', "null", NULL, "end each message with a NUL byte instead of a newline"},
-    {0, "raw", NULL, "do not escape control bytes on a terminal"},
-    {0, "verify", NULL, "exit 1 at the first gap or repeat"},
+static bool from_value(const tf_options *o, void *command)
+{
+    sub *s = command;
+    s->start = strcmp(o->value, "new") == 0 ? TF_START_NEW : strcmp(o->value, "first") == 0 ? TF_START_FIRST : TF_START_SEQ;
+    return s->start != TF_START_SEQ || tf_seq_parse(&s->from, o->value) ||
+           tf_option_error(o, "invalid value '%s': expected new, first or a sequence number (1 or more)", o->value);
+}
+
+static bool durable_value(const tf_options *o, void *field)
+{
+    return tf_cursor_name_is_valid(tf_slice_str(o->value))
+               ? tf_option_text(o, field)
+               : tf_option_error(o, "invalid name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
+                                 o->value, TF_CURSOR_NAME_MAX);
+}
+
+const tf_option tf_sub_flags[] = {
+    {0, "from", "WHERE", "start at new, first or a sequence number (default: new)", .type = from_value},
+    {0, "durable", "NAME", "save the position on the relay as NAME; a saved position overrides --from",
+     TF_FIELD(sub, durable, const char *, durable_value)},
+    {0, "forget", NULL, "with --durable: delete the saved position and exit", TF_FLAG(sub, forget)},
+    {'n', "count", "COUNT", "exit after COUNT messages", TF_COUNT(sub, count, 1, UINT64_MAX)},
+    {'W', "wait", "SECONDS", "exit 5 after SECONDS", TF_SECONDS(sub, wait)},
+    {0, "wait-for-channel", NULL, "if the channel is missing and this key cannot create it, wait for it",
+     TF_FLAG(sub, wait_for_channel)},
+    {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(sub, null)},
+    {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(sub, raw)},
+    {0, "verify", NULL, "exit 1 at the first gap or repeat", TF_FLAG(sub, verify)},
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
-    {0, NULL, NULL, NULL},
+    {0},
 };
-
-const tf_option *tf_sub_options(void)
-{
-    return options;
-}
-
-static bool from_value(sub *s, const tf_options *o)
-{
-    char *end = NULL;
-    if (strcmp(o->value, "new") == 0) {
-        s->start = TF_START_NEW;
-        return true;
-    }
-    if (strcmp(o->value, "first") == 0) {
-        s->start = TF_START_FIRST;
-        return true;
-    }
-    errno = 0;
-    s->start = TF_START_SEQ;
-    s->from = strtoull(o->value, &end, 10);
-    if (o->value[0] < '0' || o->value[0] > '9' || *end != '\0' || errno != 0 || s->from == 0) {
-        (void)tf_usage("sub", "--from: invalid value '%s': expected new, first or a sequence number (1 or more)",
-                       o->value);
-        return false;
-    }
-    return true;
-}
-
-static bool durable_value(sub *s, const tf_options *o)
-{
-    s->durable = o->value;
-    if (!tf_cursor_name_is_valid(tf_slice_str(o->value))) {
-        (void)tf_usage("sub", "--durable: invalid name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ -",
-                       o->value, TF_CURSOR_NAME_MAX);
-        return false;
-    }
-    return true;
-}
-
-static bool one_option(sub *s, const tf_options *o, const tf_option *option)
-{
-    bool ok = true;
-    if (tf_cli_common_option(&s->cli, o, option, &ok)) {
-        return ok;
-    }
-    if (strcmp(option->name, "from") == 0) {
-        return from_value(s, o);
-    }
-    if (strcmp(option->name, "durable") == 0) {
-        return durable_value(s, o);
-    }
-    if (strcmp(option->name, "count") == 0) {
-        return tf_value_count(o, "-n", 1, UINT64_MAX, &s->count);
-    }
-    if (strcmp(option->name, "wait") == 0) {
-        return tf_value_seconds(o, "-W", &s->wait);
-    }
-    s->forget = s->forget || strcmp(option->name, "forget") == 0;
-    s->null = s->null || option->letter == '0';
-    s->wait_for_channel = s->wait_for_channel || strcmp(option->name, "wait-for-channel") == 0;
-    s->raw = s->raw || strcmp(option->name, "raw") == 0;
-    s->verify = s->verify || strcmp(option->name, "verify") == 0;
-    return true;
-}
 
 /* NULL: out of memory. */
 static position *position_of(sub *s, tf_remote *channel)
@@ -409,14 +362,7 @@ int tf_cmd_sub(int argc, char **argv)
 {
     tf_options o;
     sub s = {.cli = {.command = "sub"}, .wait = TF_NEVER, .code = -1};
-    int index = 0;
-    tf_options_init(&o, "sub", options, argc, argv);
-    while ((index = tf_options_next(&o)) >= 0) {
-        if (!one_option(&s, &o, &options[index])) {
-            return TF_EXIT_USAGE;
-        }
-    }
-    if (o.failed) {
+    if (!tf_options_parse(&o, tf_sub_flags, argc, argv, &s)) {
         return TF_EXIT_USAGE;
     }
     tf_time end = tf_time_add(tf_edge_now(), s.wait);

@@ -16,38 +16,23 @@ typedef struct command {
     char audience[TF_REALM_MAX + 1];
 } command;
 
-static const tf_option options[] = {
+static bool channel_value(const tf_options *o, void *field)
+{
+    if (!tf_pattern_is_valid(tf_slice_str(o->value))) {
+        return tf_option_error(o, "'%s' is not a channel name with the optional wildcards * and ?", o->value);
+    }
+    return json_array_append_new(*(json_t **)field, json_string(o->value)) == 0 || tf_option_error(o, "out of memory");
+}
+
+const tf_option tf_token_flags[] = {
     TF_CLI_STORE_OPTIONS,
-    {0, "channel", "PATTERN", "limit the token to matching channels; may be repeated"},
-    {0, "read-only", NULL, "do not allow sending"},
-    {0, "expires", "DURATION", "lifetime of the token, or never (default: 1d)"},
-    {0, NULL, NULL, NULL},
+    {0, "channel", "PATTERN", "limit the token to matching channels; may be repeated",
+     TF_FIELD(command, channels, json_t *, channel_value)},
+    {0, "read-only", NULL, "do not allow sending", TF_FLAG(command, read_only)},
+    {0, "expires", "DURATION", "lifetime of the token, or never (default: 1d)",
+     TF_DURATION_OR_NEVER(command, lifetime)},
+    {0},
 };
-
-const tf_option *tf_token_options(void)
-{
-    return options;
-}
-
-static int take_option(command *c, const tf_options *o, const char *name)
-{
-    if (strcmp(name, "channel") == 0) {
-        if (!tf_pattern_is_valid(tf_slice_str(o->value))) {
-            return tf_usage("token", "--channel: '%s' is not a channel name with the optional wildcards * and ?",
-                            o->value);
-        }
-        return json_array_append_new(c->channels, json_string(o->value)) == 0 ? TF_EXIT_OK : TF_EXIT_INTERNAL;
-    }
-    if (strcmp(name, "expires") == 0) {
-        c->lifetime = TF_NEVER;
-        return strcmp(o->value, "never") == 0 || tf_value_duration(o, "--expires", &c->lifetime) ? TF_EXIT_OK
-                                                                                                 : TF_EXIT_USAGE;
-    }
-    if (!tf_cli_store_option(&c->place, o, name)) {
-        c->read_only = true;
-    }
-    return TF_EXIT_OK;
-}
 
 /* Without a configuration file, the relay's note in the data directory supplies the secret and the audience. */
 static int find_secret(command *c, char path[TF_PATH_MAX + 16])
@@ -140,14 +125,8 @@ int tf_cmd_token(int argc, char **argv)
 {
     command c = {.place.command = "token", .channels = json_array(), .lifetime = 86400 * TF_SECOND};
     tf_options o;
-    int code = TF_EXIT_OK;
-    tf_options_init(&o, "token", options, argc, argv);
-    for (int index; code == TF_EXIT_OK && (index = tf_options_next(&o)) >= 0;) {
-        code = take_option(&c, &o, options[index].name);
-    }
-    if (o.failed) {
-        code = TF_EXIT_USAGE;
-    } else if (code == TF_EXIT_OK) {
+    int code = TF_EXIT_USAGE;
+    if (tf_options_parse(&o, tf_token_flags, argc, argv, &c)) {
         bool valid = o.operand_count == 1 && tf_user_name_is_valid(tf_slice_str(o.operands[0]));
         code = valid ? issue(&c, o.operands[0]) : tf_usage("token", "expected one USER of " TF_USER_NAME_RULE);
     }
