@@ -91,6 +91,7 @@ tf_program(twofold
         cli/help.c
         cli/keys.c
         cli/main.c
+        cli/operands.c
         cli/options.c
         cli/outlet.c
         cli/ping.c
@@ -107,6 +108,7 @@ tf_program(twofold
         cli/relay_policy.c
         cli/relay_store.c
         cli/reload.c
+        cli/remote.c
         cli/serve.c
         cli/status.c
         cli/status_text.c

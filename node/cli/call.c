@@ -17,17 +17,14 @@ typedef struct call {
     const char *method;
     tf_slice body;
     uint8_t *read; /* what stdin had; NULL: not read */
-    tf_time timeout;
     tf_time notice_at; /* when to report that the reply is late */
-    bool raw;
     tf_local promise;
     int code; /* -1: goes on */
 } call;
 
 const tf_option tf_call_flags[] = {
-    {0, "timeout", "DURATION", "exit 5 if there is no reply within DURATION (default: no limit)",
-     TF_DURATION(call, timeout)},
-    {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(call, raw)},
+    TF_CLI_TIMEOUT_OPTIONS,
+    {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(call, cli.raw)},
     TF_CLI_COMMON_OPTIONS,
     {0},
 };
@@ -84,7 +81,7 @@ static int answered(const call *c, tf_slice data)
 {
     if (c->cli.json) {
         tf_report_print(tf_out(), TF_REPORT_ADD(new_report(c), tf_field_bytes("body", data)), true, "");
-    } else if (tf_out_is_terminal() && !c->raw) {
+    } else if (tf_out_is_terminal() && !c->cli.raw) {
         tf_put_escaped(tf_out(), data, true);
     } else {
         (void)fwrite(data.data, 1, data.len, tf_out());
@@ -156,7 +153,7 @@ static int run(call *c)
 {
     tf_node_event event;
     bool broken_pipe = false;
-    tf_time end = tf_time_add(tf_edge_now(), c->timeout);
+    tf_time end = tf_cli_deadline(&c->cli);
     while (c->code < 0) {
         tf_time now = tf_edge_now();
         if (c->cli.interrupted) {
@@ -207,11 +204,11 @@ static int read_stdin(call *c)
     return c->body.len > TF_BODY_MAX ? too_long() : TF_EXIT_OK;
 }
 
-static int check(call *c, const tf_options *o)
+static int check(call *c, tf_options *o)
 {
-    if (o->operand_count < 3 || o->operand_count > 4) {
-        return tf_usage("call", "needs a URI, a name and a method: twofold call twofold://NODEID@HOST:PORT NAME METHOD "
-                                "[BODY]");
+    if (!tf_cli_operands(o, 0, 2, 3, "needs a URI, a name and a method: twofold call twofold://NODEID@HOST:PORT NAME "
+                                     "METHOD [BODY]")) {
+        return TF_EXIT_USAGE;
     }
     c->name = o->operands[1];
     c->method = o->operands[2];
@@ -239,7 +236,7 @@ static int start(call *c, const char *uri)
 int tf_cmd_call(int argc, char **argv)
 {
     tf_options o;
-    call c = {.cli = {.command = "call"}, .timeout = TF_NEVER, .notice_at = TF_NEVER, .code = -1};
+    call c = {.cli = {.command = "call"}, .notice_at = TF_NEVER, .code = -1};
     if (!tf_options_parse(&o, tf_call_flags, argc, argv, &c)) {
         return TF_EXIT_USAGE;
     }

@@ -3,6 +3,7 @@
 
 #include "handshake/node_id.h"
 #include "node/base/name.h"
+#include "node/base/pattern.h"
 #include "node/cli/cli.h"
 #include "node/cli/report.h"
 #include "proto/limits.h"
@@ -27,6 +28,7 @@ typedef struct channel {
     verb verb;
     uint64_t before; /* trim; 0: not said */
     tf_time older_than;
+    const char *pattern; /* ls */
     tf_slice cursor;
     tf_node_id owner;
     bool has_owner;
@@ -45,6 +47,7 @@ const tf_option tf_channel_flags[] = {
     {0, "older-than", "DURATION", "forget-keys: keep newer deduplication keys (default: forget all)",
      TF_DURATION(channel, older_than)},
     {0, "owner", "NODEID", "forget-cursor: the cursor's owner (default: your own key)", .type = owner_value},
+    TF_CLI_TIMEOUT_OPTIONS,
     TF_CLI_COMMON_OPTIONS,
     {0},
 };
@@ -126,10 +129,10 @@ static void put_info(const channel *c, const tf_result_info *info)
                          "bytes          {bytes}\n"
                          "newest         {timestamp:d}\n"
                          "state          [closed?closed|open]\n"
-                         "[max_age_ms?max age        {max_age_ms} ms\n]"
+                         "[max_age_ms?max age        {max_age_ms:m}\n]"
                          "[max_bytes?max bytes      {max_bytes}\n]"
                          "[max_count?max count      {max_count}\n]"
-                         "[dedup_age_ms?dedup age      {dedup_age_ms} ms\n]"
+                         "[dedup_age_ms?dedup age      {dedup_age_ms:m}\n]"
                          "[keys?keys           {keys}\n]"
                          "[key_bytes?key bytes      {key_bytes}\n]"
                          "subscriptions  {subscriptions}\n"
@@ -178,7 +181,9 @@ static int channels_answered(channel *c, tf_slice data)
         return tf_cli_error(&c->cli, TF_ERR_PEER_SYNTAX);
     }
     while (tf_items_next(&page.items, &bytes) && tf_channel_state_read(bytes, &state) == TF_OK) {
-        put_state(c, &state);
+        if (c->pattern == NULL || tf_pattern_matches(tf_slice_str(c->pattern), state.name)) {
+            put_state(c, &state);
+        }
     }
     if (page.next == 0) {
         return TF_EXIT_OK;
@@ -281,7 +286,32 @@ static int take(void *ctx, const tf_node_event *event)
 
 /* -- the command line ---------------------------------------------------------------------------------------------- */
 
-static int check(channel *c, const tf_options *o)
+static bool take_operands(channel *c, tf_options *o)
+{
+    static const char cursor_usage[] = "forget-cursor needs a URI, a channel and the name of a durable subscription";
+    char usage[128];
+    if (c->verb == VERB_LS) {
+        bool valid = tf_cli_operands(o, 1, 0, 1, "ls needs a URI: twofold channel ls twofold://NODEID@HOST:PORT [PATTERN]");
+        c->pattern = o->operands[2];
+        return valid && (c->pattern == NULL || tf_cli_check_pattern("channel", c->pattern));
+    }
+    if (c->verb != VERB_FORGET_CURSOR) {
+        (void)snprintf(usage, sizeof(usage), "%s needs a URI and a channel: twofold channel %s %s CHANNEL",
+                       verbs[c->verb], verbs[c->verb], "twofold://NODEID@HOST:PORT");
+        return tf_cli_operands(o, 1, 1, 1, usage);
+    }
+    if (!tf_cli_operands(o, 1, 2, 2, cursor_usage)) {
+        return false;
+    }
+    c->cursor = tf_slice_str(o->operands[3]);
+    if (!tf_cursor_name_is_valid(c->cursor)) {
+        (void)tf_usage("channel", "%s", cursor_usage);
+        return false;
+    }
+    return true;
+}
+
+static int check(channel *c, tf_options *o)
 {
     size_t count = sizeof(verbs) / sizeof(verbs[0]);
     size_t found = 0;
@@ -295,15 +325,8 @@ static int check(channel *c, const tf_options *o)
                         o->operand_count == 0 ? "" : o->operands[0]);
     }
     c->verb = (verb)found;
-    bool lists = c->verb == VERB_LS;
-    if (c->verb == VERB_FORGET_CURSOR) {
-        c->cursor = tf_slice_str(o->operand_count == 4 ? o->operands[3] : "");
-        if (!tf_cursor_name_is_valid(c->cursor)) {
-            return tf_usage("channel", "forget-cursor needs a URI, a channel and the name of a durable subscription");
-        }
-    } else if (o->operand_count != (lists ? 2 : 3)) {
-        return tf_usage("channel", "%s needs a URI%s: twofold channel %s twofold://NODEID@HOST:PORT%s", verbs[c->verb],
-                        lists ? " and nothing else" : " and a channel", verbs[c->verb], lists ? "" : " CHANNEL");
+    if (!take_operands(c, o)) {
+        return TF_EXIT_USAGE;
     }
     if ((c->verb == VERB_TRIM) != (c->before != 0)) {
         return tf_usage("channel", "--before SEQ is required for trim and not valid for other subcommands");
@@ -330,8 +353,7 @@ int tf_cmd_channel(int argc, char **argv)
         code = tf_cli_error(&c.cli, ask(&c));
     }
     if (code == TF_EXIT_OK) {
-        tf_streams_open(c.cli.node, &c.cli, TF_NEVER);
-        code = tf_streams_close(tf_cli_run(&c.cli, take, &c));
+        code = tf_cli_run(&c.cli, take, &c);
     }
     tf_cli_end(&c.cli);
     return code;

@@ -59,6 +59,7 @@ int tf_cmd_backup(int argc, char **argv);
 int tf_cmd_restore(int argc, char **argv);
 int tf_cmd_store(int argc, char **argv);
 int tf_cmd_token(int argc, char **argv);
+int tf_cmd_remote(int argc, char **argv);
 int tf_cmd_version(int argc, char **argv);
 int tf_cmd_help(int argc, char **argv);
 
@@ -70,6 +71,8 @@ int tf_usage(const char *command, const char *format, ...) __attribute__((format
 tf_exit tf_exit_of(tf_err err);
 
 /* -- options (options.c) ------------------------------------------------------------------------------------------- */
+
+#define TF_OPERANDS_MAX 1024
 
 typedef struct tf_options tf_options;
 /* Reads o->value into a field. False: the value is invalid, and the user was told. */
@@ -109,7 +112,7 @@ struct tf_options {
     char **argv;
     int at;
     bool only_operands;
-    const char *operands[8];
+    const char *operands[TF_OPERANDS_MAX + 1]; /* with room for $TWOFOLD_URI */
     int operand_count;
     const tf_option *option; /* the one that was given out last */
     const char *value;
@@ -127,32 +130,57 @@ int tf_options_next(tf_options *o);
 bool tf_option_error(const tf_options *o, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* False: the user was told what would be right. */
 bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_t high, uint64_t *out);
-/* A sequence number: only digits, and at least 1. */
-bool tf_seq_parse(uint64_t *out, const char *text);
 /* Prints the table for `twofold help COMMAND`. */
 void tf_options_print(const tf_option *table, FILE *out);
 
 extern const tf_option tf_status_flags[], tf_reload_flags[], tf_pub_flags[], tf_sub_flags[], tf_ping_flags[],
     tf_doctor_flags[], tf_check_flags[], tf_channel_flags[], tf_cat_flags[], tf_serve_flags[],
     tf_call_flags[], tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[],
-    tf_restore_flags[], tf_store_flags[], tf_token_flags[];
+    tf_restore_flags[], tf_store_flags[], tf_token_flags[], tf_remote_flags[];
 const tf_option *tf_relay_options(void);
 /* NULL: the command has no options. */
 const tf_option *tf_options_of(const tf_command *command);
+
+/* -- arguments of clients (operands.c) ----------------------------------------------------------------------------- */
+
+/* Checks that operand `at` is the URI and that min to max follow it, and inserts $TWOFOLD_URI if the URI is left out.
+ * These three report a usage error before they return false. */
+bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage);
+bool tf_cli_check_channel(const char *command, const char *name);
+bool tf_cli_check_pattern(const char *command, const char *pattern);
+bool tf_cli_is_pattern(const char *text);
+
+typedef struct tf_cli_from {
+    tf_start start;
+    uint64_t value;
+} tf_cli_from;
+
+#define TF_CLI_FROM_FORMS                                                                                              \
+    "last, a sequence number (1 or more), a duration ago such as 1h, or a date such as 2026-12-26T06:00:00Z"
+/* Also takes new and first. */
+bool tf_cli_from_parse(tf_cli_from *out, const char *text);
+/* Only digits, and at least 1. */
+bool tf_seq_parse(uint64_t *out, const char *text);
 
 /* -- a client (connect.c) ------------------------------------------------------------------------------------------ */
 
 typedef struct tf_cli {
     const char *command;
-    const char *identity_path; /* NULL: the default */
+    const char *identity_path;      /* NULL: the remote's, or the default */
+    char remote_key[TF_PATH_MAX]; /* "": none */
     tf_routes routes;
     tf_time connect_timeout;
+    tf_time timeout; /* of the whole command; 0: none */
     tf_time retry_limit;
     uint64_t max_in_flight;
     bool existing_only; /* the channel is not made if it is missing: channel_not_found */
     bool verbose;
     bool json;
     bool stats;
+    bool raw; /* these four: how messages are printed */
+    bool null;
+    bool with_channel;
+    bool is_terminal;
     bool drops_expired; /* pub --drop-expired */
     uint64_t expired;   /* messages that it has dropped */
     tf_uri uri;
@@ -171,7 +199,7 @@ typedef struct tf_cli {
 /* The options that clients have in common. The command's struct must begin with its tf_cli. */
 tf_option_type tf_option_routes;
 #define TF_CLI_COMMON_OPTIONS                                                                                          \
-    {'i', "identity", "FILE", "key file (default: $XDG_CONFIG_HOME/twofold/key, created on first use)",                \
+    {'i', "identity", "FILE", "key file (default: the remote's, else $XDG_CONFIG_HOME/twofold/key)",                   \
      TF_TEXT(tf_cli, identity_path)},                                                                                  \
     {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)",                    \
      TF_FIELD(tf_cli, routes, tf_routes, tf_option_routes)},                                                           \
@@ -182,6 +210,21 @@ tf_option_type tf_option_routes;
 #define TF_CLI_STATS_OPTION                                                                                            \
     {0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1", TF_FLAG(tf_cli, stats)}
 
+#define TF_CLI_TIMEOUT_OPTIONS                                                                                         \
+    {0, "timeout", "DURATION", "exit 5 if the command has not finished after DURATION (default: no limit)",            \
+     TF_DURATION_OR_NEVER(tf_cli, timeout)},                                                                           \
+    {'W', "wait", "SECONDS", "the same as --timeout", TF_SECONDS(tf_cli, timeout)}
+#define TF_CLI_FORMAT_OPTIONS                                                                                          \
+    {'H', "with-channel", NULL, "print the channel's name and a tab before each message",                              \
+     TF_FLAG(tf_cli, with_channel)},                                                                                   \
+    {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(tf_cli, null)},               \
+    {0, "raw", NULL, "print bodies without a separator; on a terminal, one per line but not escaped",                  \
+     TF_FLAG(tf_cli, raw)}
+
+/* Loads or creates cli->identity. TF_EXIT_OK, or the code to exit with (the user was told). */
+int tf_cli_load_identity(tf_cli *cli);
+/* When --timeout ends a client that was started; TF_NEVER without it. */
+tf_time tf_cli_deadline(const tf_cli *cli);
 /* Parses the URI operand, loads the identity, starts to connect and opens the channel (NULL: none). TF_EXIT_OK, or the
  * code to exit with (the user was told). */
 int tf_cli_start(tf_cli *cli, const char *uri, const char *channel);
@@ -191,8 +234,9 @@ int tf_cli_bad_object_name(const char *command, const char *name);
 int tf_cli_error(const tf_cli *cli, tf_err err);
 /* A connection event that ends a client: the code to exit with (the user was told); -1: it does not end. */
 int tf_cli_event(tf_cli *cli, const tf_node_event *event);
-/* Runs until there is an exit code: from tf_cli_event, or from `take`, which gets every other event and gives -1 to go on;
- * INTERRUPTED; or, when stdout cannot be written, OK (nobody reads it any more) or NEGATIVE. stdout is flushed each round. */
+/* Opens the streams and runs until there is an exit code: from tf_cli_event; from `take`, which gets every other event
+ * and returns -1 to go on; INTERRUPTED; TIMEOUT; or, when stdout cannot be written, OK (nobody reads it) or NEGATIVE.
+ * Without cli->channel, refusals of channels go to `take`. */
 int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), void *ctx);
 /* Prints the statistics if they were asked for, frees everything. */
 void tf_cli_end(tf_cli *cli);
@@ -250,6 +294,9 @@ void tf_out_ack(const tf_node_event *event);
 void tf_out_refusal(const tf_node_event *event);
 /* channel: its name. id, sender and so on as the relay told them. */
 void tf_out_activity_json(const tf_activity *activity, tf_slice channel);
+/* Call it before printing messages. A terminal shows their channels if they `are_mixed`. */
+void tf_cli_choose_format(tf_cli *cli, bool are_mixed);
+void tf_cli_print_message(const tf_cli *cli, const tf_activity *activity, tf_slice channel);
 /* A JSON string, in base64 if the text is not UTF-8. */
 void tf_put_json_text(FILE *out, tf_slice text);
 /* ,"name":"text", or ,"name_base64": where it is no UTF-8. */

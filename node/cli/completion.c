@@ -2,11 +2,13 @@
 #include "node/cli/cli.h"
 
 #define WORDS_MAX 512u
+#define LIST_REMOTES " remote ls 2>/dev/null | cut -d' ' -f1" /* follows the program's name */
 
 /* The candidates for an argument. */
 typedef struct choices {
     enum { CHOOSE_WORD, CHOOSE_FILE, CHOOSE_DIRECTORY } kind;
     char words[WORDS_MAX]; /* separated by spaces; may be empty */
+    bool remotes;          /* names of remotes follow the words, or come first if there are none */
 } choices;
 
 typedef struct shell {
@@ -23,9 +25,10 @@ static choices values_of(const tf_option *option)
         const char *placeholder;
         choices values;
     } known[] = {
-        {"FILE", {CHOOSE_FILE, ""}},           {"PATH", {CHOOSE_FILE, ""}},
-        {"DIR", {CHOOSE_DIRECTORY, ""}},       {"ROUTES", {CHOOSE_WORD, "stream datagram both"}},
-        {"WHOM", {CHOOSE_WORD, "pinned any"}}, {"HOW", {CHOOSE_WORD, "line sha256"}},
+        {"FILE", {.kind = CHOOSE_FILE}},     {"PATH", {.kind = CHOOSE_FILE}},
+        {"DIR", {.kind = CHOOSE_DIRECTORY}}, {"ROUTES", {.words = "stream datagram both"}},
+        {"WHOM", {.words = "pinned any"}},   {"HOW", {.words = "line sha256"}},
+        {"URI", {.remotes = true}},
     };
     for (size_t i = 0; option->value != NULL && i < sizeof(known) / sizeof(known[0]); i++) {
         if (strcmp(option->value, known[i].placeholder) == 0) {
@@ -39,7 +42,7 @@ static choices values_of(const tf_option *option)
 static choices operands_of(const tf_command *command)
 {
     const char *synopsis = command->synopsis;
-    choices out = {.kind = CHOOSE_WORD};
+    choices out = {.kind = CHOOSE_WORD, .remotes = strstr(synopsis, "URI") != NULL};
     if (strcmp(synopsis, "[COMMAND]") == 0) {
         for (const tf_command *each = tf_commands; each->name != NULL; each++) {
             size_t at = strlen(out.words);
@@ -80,13 +83,17 @@ static const char *bash_choices(const choices *c)
 static void bash_command(const tf_command *command, const choices *operands)
 {
     (void)printf("    operands[%s]='%s'\n", command->name, bash_choices(operands));
+    if (operands->remotes) {
+        (void)printf("    takes_uri[%s]=1\n", command->name);
+    }
 }
 
 static void bash_option(const tf_command *command, const tf_option *option, const choices *values)
 {
     (void)printf("    options[%s]+=' --%s'", command->name, option->name);
     if (option->value != NULL) {
-        (void)printf(" values[%s,--%s]='%s'", command->name, option->name, bash_choices(values));
+        (void)printf(" values[%s,--%s]='%s'", command->name, option->name,
+                     values->remotes ? "-r" : bash_choices(values));
     }
     if (option->value != NULL && option->letter != '\0') {
         (void)printf(" values[%s,-%c]='%s'", command->name, option->letter, bash_choices(values));
@@ -94,8 +101,9 @@ static void bash_option(const tf_command *command, const tf_option *option, cons
     (void)putchar('\n');
 }
 
-static const char bash_head[] = "_twofold() {\n"
-                                "    local -A operands options values\n";
+static const char bash_head[] = "_twofold_remotes() { \"$1\"" LIST_REMOTES "; }\n"
+                                "_twofold() {\n"
+                                "    local -A operands options values takes_uri\n";
 static const char bash_tail[] = "    local command=${COMP_WORDS[1]} current=$2 previous=$3 choices word\n"
                                 "    [[ $previous = = ]] && previous=${COMP_WORDS[COMP_CWORD - 2]}\n"
                                 "    if ((COMP_CWORD == 1)); then\n"
@@ -109,7 +117,15 @@ static const char bash_tail[] = "    local command=${COMP_WORDS[1]} current=$2 p
                                 "        for word in \"${COMP_WORDS[@]:2:COMP_CWORD-2}\"; do\n"
                                 "            [[ \" $choices \" = *\" $word \"* ]] && choices=\n"
                                 "        done\n"
+                                "        if [[ ${takes_uri[$command]-} && $choices != [a-z]* ]]; then\n"
+                                "            local names=\" $(_twofold_remotes \"$1\" | tr '\\n' ' ')\" given=\n"
+                                "            for word in \"${COMP_WORDS[@]:2:COMP_CWORD-2}\"; do\n"
+                                "                [[ $word = twofold* || \" --$names\" = *\" $word \"* ]] && given=1\n"
+                                "            done\n"
+                                "            [[ $given ]] || choices=-r\n"
+                                "        fi\n"
                                 "    fi\n"
+                                "    [[ $choices = -r ]] && choices=$(_twofold_remotes \"$1\")\n"
                                 "    COMPREPLY=()\n"
                                 "    case $choices in\n"
                                 "    -f) compopt -o default ;;\n"
@@ -123,7 +139,9 @@ static const char bash_tail[] = "    local command=${COMP_WORDS[1]} current=$2 p
 
 static void zsh_action(const choices *c)
 {
-    if (c->kind == CHOOSE_WORD) {
+    if (c->remotes && c->words[0] == '\0') {
+        (void)fputs("_twofold_remotes", stdout);
+    } else if (c->kind == CHOOSE_WORD) {
         (void)printf("(%s)", c->words);
     } else {
         (void)fputs(c->kind == CHOOSE_FILE ? "_files" : "_files -/", stdout);
@@ -134,8 +152,13 @@ static void zsh_command(const tf_command *command, const choices *operands)
 {
     (void)printf("    names+=('%s:", command->name);
     put_quoted(command->summary, "\\");
-    (void)printf("')\n    [[ $words[2] = %s ]] && specs+=(%s:argument:", command->name,
-                 operands->kind == CHOOSE_WORD ? "'*: :()' '1" : "'*");
+    bool has_first = operands->kind == CHOOSE_WORD || operands->remotes;
+    (void)printf("')\n    [[ $words[2] = %s ]] && specs+=(%s %s '%s:argument:", command->name,
+                 !has_first                      ? ""
+                 : operands->kind == CHOOSE_WORD ? "'*: :()'"
+                                                 : "'*:argument:_files'",
+                 operands->remotes && operands->words[0] != '\0' ? "'2:remote:_twofold_remotes'" : "",
+                 has_first ? "1" : "*");
     zsh_action(operands);
     (void)puts("')");
 }
@@ -160,6 +183,7 @@ static void zsh_option(const tf_command *command, const tf_option *option, const
 }
 
 static const char zsh_head[] = "#compdef twofold\n"
+                               "_twofold_remotes() { compadd -- $(twofold" LIST_REMOTES "); }\n"
                                "_twofold() {\n"
                                "    local -a names specs\n";
 static const char zsh_tail[] = "    if ((CURRENT == 2)); then\n"
@@ -178,6 +202,8 @@ static void fish_choices(const choices *c)
 {
     if (c->kind == CHOOSE_FILE) {
         (void)fputs(" -F", stdout);
+    } else if (c->remotes && c->words[0] == '\0') {
+        (void)fputs(" -f -a '(__twofold_remotes)'", stdout);
     } else {
         (void)printf(" -f -a '%s'", c->kind == CHOOSE_WORD ? c->words : "(__fish_complete_directories)");
     }
@@ -197,6 +223,10 @@ static void fish_command(const tf_command *command, const choices *operands)
     (void)printf("complete -c twofold -n '__twofold_in %s %s'", command->name, operands->words);
     fish_choices(operands);
     (void)putchar('\n');
+    if (operands->remotes && (operands->words[0] != '\0' || operands->kind == CHOOSE_FILE)) {
+        (void)printf("complete -c twofold -n '__twofold_in %s%s%s' -a '(__twofold_remotes)'\n", command->name,
+                     operands->words[0] != '\0' ? "; and __fish_seen_subcommand_from " : "", operands->words);
+    }
 }
 
 static void fish_option(const tf_command *command, const tf_option *option, const choices *values)
@@ -219,6 +249,11 @@ static const char fish_head[] = "# True within the command $argv[1], unless one 
                                 "        contains -- $word $argv[2..-1]; and return 1\n"
                                 "    end\n"
                                 "    test \"$words[2]\" = $argv[1]\n"
+                                "end\n"
+                                "# The names of the remotes, unless one of them is already an argument.\n"
+                                "function __twofold_remotes\n"
+                                "    set -l names (twofold" LIST_REMOTES ")\n"
+                                "    __fish_seen_subcommand_from $names; or string join \\n -- $names\n"
                                 "end\n"
                                 "complete -c twofold -f\n";
 

@@ -10,6 +10,7 @@
 #include "node/runtime/network.h"
 #include "node/runtime/node_mesh.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/uri_remotes.h"
 #include "paths/egress.h"
 
 #define VERBOSE_BURST 1000u /* -v shows every change of a route */
@@ -61,12 +62,16 @@ static void on_signal(evutil_socket_t number, short what, void *ctx)
     }
 }
 
-static int load_identity(tf_cli *cli)
+int tf_cli_load_identity(tf_cli *cli)
 {
     char path[TF_PATH_MAX];
     char why[TF_WHY_MAX];
     bool made = false;
     tf_err err = TF_OK;
+    if (cli->identity_path == NULL && cli->remote_key[0] != '\0') { /* never created here: a new key would be refused */
+        err = tf_keyfile_load(&cli->identity, cli->remote_key, why);
+        return err == TF_OK ? TF_EXIT_OK : tf_usage(cli->command, "the remote's key: %s", why);
+    }
     if (cli->identity_path != NULL) {
         (void)snprintf(path, sizeof(path), "%s", cli->identity_path);
     } else {
@@ -197,10 +202,11 @@ static void warn_of_filters(const tf_cli *cli)
     }
 }
 
-int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
+static int take_uri(tf_cli *cli, const char *uri)
 {
     char why[TF_WHY_MAX];
-    if (tf_uri_parse(&cli->uri, uri, why) != TF_OK) {
+    char *key = cli->remote_key[0] == '\0' ? cli->remote_key : NULL; /* doctor has resolved its remote already */
+    if (tf_uri_resolve(&cli->uri, uri, key, why) != TF_OK) {
         return tf_usage(cli->command, "%s", why);
     }
     if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||
@@ -224,7 +230,15 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     if (warning != NULL && !cli->verbose) { /* -v logs it */
         tf_complain(cli->command, "warning: %s", warning);
     }
-    int code = load_identity(cli);
+    return TF_EXIT_OK;
+}
+
+int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
+{
+    int code = take_uri(cli, uri);
+    if (code == TF_EXIT_OK) {
+        code = channel == NULL || tf_cli_check_channel(cli->command, channel) ? tf_cli_load_identity(cli) : TF_EXIT_USAGE;
+    }
     if (code != TF_EXIT_OK) {
         return code;
     }
@@ -247,13 +261,13 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     if (err == TF_OK && channel != NULL) {
         err = cli->existing_only ? tf_remote_find(cli->peer, tf_slice_str(channel), &cli->channel)
                                  : tf_remote_open(cli->peer, tf_slice_str(channel), &cli->channel);
-        if (err == TF_ERR_USAGE) {
-            return tf_usage(cli->command,
-                            "invalid channel name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ - /",
-                            channel, TF_CHANNEL_NAME_MAX);
-        }
     }
     return tf_cli_error(cli, err);
+}
+
+tf_time tf_cli_deadline(const tf_cli *cli)
+{
+    return cli->timeout != 0 ? tf_time_add(cli->started, cli->timeout) : TF_NEVER;
 }
 
 int tf_cli_bad_object_name(const char *command, const char *name)
@@ -336,20 +350,25 @@ int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), 
     tf_node_event event;
     bool broken_pipe = false;
     int code = -1;
+    tf_time end = tf_cli_deadline(cli);
+    tf_streams_open(cli->node, cli, end);
     while (code < 0) {
-        tf_node_run(cli->node, TF_NEVER);
+        tf_node_run(cli->node, end == TF_NEVER ? TF_NEVER : end - tf_time_min(end, tf_edge_now()));
         if (cli->interrupted) {
             code = TF_EXIT_INTERRUPTED;
         }
         while (code < 0 && tf_node_next_event(cli->node, &event)) {
-            code = tf_cli_event(cli, &event);
+            code = event.type == TF_EVENT_CHANNEL_REFUSED && cli->channel == NULL ? -1 : tf_cli_event(cli, &event);
             code = code < 0 ? take(ctx, &event) : code;
         }
         if (!tf_out_flush(cli->command, &broken_pipe)) {
-            return broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+            code = broken_pipe ? TF_EXIT_OK : TF_EXIT_NEGATIVE;
+        } else if (code < 0 && tf_edge_now() >= end) {
+            tf_complain(cli->command, "timed out");
+            code = TF_EXIT_TIMEOUT;
         }
     }
-    return code;
+    return tf_streams_close(code);
 }
 
 void tf_cli_end(tf_cli *cli)

@@ -3,6 +3,7 @@
 
 #include <event2/event.h>
 
+#include "node/sys/uri_remotes.h"
 #include "paths/egress.h"
 
 typedef struct lookup {
@@ -255,11 +256,12 @@ int tf_cmd_doctor(int argc, char **argv)
     tf_options o;
     tf_uri uri;
     tf_bind binds[TF_ROUTE_COUNT];
-    char why[TF_WHY_MAX] = "needs a URI: twofold doctor twofold://NODEID@HOST:PORT";
-    if (!tf_options_parse(&o, tf_doctor_flags, argc, argv, &d)) {
+    char why[TF_WHY_MAX];
+    if (!tf_options_parse(&o, tf_doctor_flags, argc, argv, &d) ||
+        !tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold doctor twofold://NODEID@HOST:PORT")) {
         return TF_EXIT_USAGE;
     }
-    if (o.operand_count != 1 || tf_uri_parse(&uri, o.operands[0], why) != TF_OK) {
+    if (tf_uri_resolve(&uri, o.operands[0], d.options.remote_key, why) != TF_OK) {
         return tf_usage("doctor", "%s", why);
     }
     if (!parse_binds(&uri, binds)) {

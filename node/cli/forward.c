@@ -277,10 +277,10 @@ static int run(forward *f)
     return tf_address_is_set(&f->address) && f->cli.terminated ? TF_EXIT_OK : TF_EXIT_INTERRUPTED;
 }
 
-static int check(forward *f, const tf_options *o)
+static int check(forward *f, tf_options *o)
 {
-    if (o->operand_count != 2) {
-        return tf_usage("forward", "needs a URI and a service: twofold forward twofold://NODEID@HOST:PORT SERVICE");
+    if (!tf_cli_operands(o, 0, 1, 1, "needs a URI and a service: twofold forward twofold://NODEID@HOST:PORT SERVICE")) {
+        return TF_EXIT_USAGE;
     }
     if (f->cli.json && !f->cli.stats && !tf_address_is_set(&f->address)) {
         return tf_usage("forward", "--json needs --listen or --stats, since stdout carries the service's data");

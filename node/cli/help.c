@@ -19,11 +19,14 @@ static void print_all(void)
     }
     (void)printf("\n"
                  "A relay's URI is twofold://NODEID@HOST:PORT; `twofold relay --print-uri` prints it.\n"
-                 "A member's is twofold://NODEID?via=RELAYID@HOST:PORT&via=...\n"
+                 "The default port is 7420. A remote's NAME or NAME?OPTIONS works in place of a URI,\n"
+                 "and $TWOFOLD_URI supplies a URI that is left out.\n"
+                 "A member's URI is twofold://NODEID?via=RELAYID@HOST:PORT&via=...\n"
                  "To fail over between relays that share a store, add ?or=NODEID@HOST:PORT&or=...\n"
-                 "URI options: ?datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR\n"
+                 "URI options: ?uplinks=auto|NAME,...&metered=NAME,...&bond=yes&max-delay=DURATION&copies=N|all\n"
+                 "             &keepalive=DURATION&redial-max=DURATION&proxy=HOST:PORT&direct=no\n"
+                 "             &datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR&bind=strict\n"
                  "             &stream-copy=always|standby&datagram-copy=always|standby\n"
-                 "             &uplinks=auto|NAME,...&metered=NAME,...&bond=yes&max-delay=DURATION\n"
                  "%sSee `twofold help COMMAND`.\n",
                  exit_codes);
 }

@@ -1,5 +1,6 @@
 /* keygen and pubkey: identities, as `wg genkey` and `wg pubkey`. */
 #include <errno.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "handshake/key_formats.h"
@@ -8,7 +9,7 @@
 #include "node/sys/edge_mem.h"
 
 const tf_option tf_keygen_flags[] = {
-    {'o', "output", "FILE", "write the key to a new FILE with mode 0600 (default: stdout)", .type = tf_option_text},
+    {'o', "output", "FILE", "write the key to a new FILE with mode 0600, and print its node id (default: stdout)", .type = tf_option_text},
     {0},
 };
 static const tf_option no_options[] = {{0}};
@@ -21,6 +22,14 @@ static int print_secret(const tf_identity *identity)
     int code = tf_out_finish("keygen", TF_EXIT_OK);
     tf_wipe(text, sizeof(text));
     return code;
+}
+
+static int print_id(const char *command, const tf_identity *identity)
+{
+    char text[TF_NODE_ID_TEXT_LEN + 1];
+    tf_node_id_format(tf_identity_node_id(identity), text);
+    (void)printf("%s\n", text);
+    return tf_out_finish(command, TF_EXIT_OK);
 }
 
 int tf_cmd_keygen(int argc, char **argv)
@@ -44,6 +53,8 @@ int tf_cmd_keygen(int argc, char **argv)
     } else if (tf_keyfile_create(path, identity, why) != TF_OK) {
         tf_complain("keygen", "%s", why);
         code = TF_EXIT_USAGE;
+    } else {
+        code = print_id("keygen", identity);
     }
     tf_identity_free(identity);
     return code;
@@ -68,23 +79,43 @@ static tf_err read_stdin(tf_identity **out, char why[TF_WHY_MAX])
     return err;
 }
 
+/* A pipe or file on stdin is always read: if it is empty, the default key would be a wrong answer. */
+static tf_err load(tf_identity **out, const char *operand, char why[TF_WHY_MAX])
+{
+    struct stat input;
+    char path[TF_PATH_MAX];
+    bool made = false;
+    if (operand != NULL) {
+        return strcmp(operand, "-") == 0 ? read_stdin(out, why) : tf_keyfile_load(out, operand, why);
+    }
+    if (fstat(STDIN_FILENO, &input) == 0 && !S_ISCHR(input.st_mode)) {
+        return read_stdin(out, why);
+    }
+    tf_err err = tf_keyfile_default_path(path, why);
+    if (err == TF_OK && !isatty(STDIN_FILENO) && access(path, F_OK) != 0) {
+        return tf_why(why, "no identity on stdin and no default key; create it with 'twofold keygen -o %s'", path);
+    }
+    err = err != TF_OK ? err : tf_keyfile_load_or_create(out, path, tf_edge_rand(), &made, why);
+    if (made) {
+        tf_complain("pubkey", "%s did not exist; created a new key there", path);
+    }
+    return err;
+}
+
 int tf_cmd_pubkey(int argc, char **argv)
 {
     tf_options o;
     tf_identity *identity = NULL;
     char why[TF_WHY_MAX] = "";
-    char text[TF_NODE_ID_TEXT_LEN + 1];
     if (!tf_options_parse(&o, no_options, argc, argv, NULL) || o.operand_count > 1) {
         return o.failed ? TF_EXIT_USAGE
                         : tf_usage("pubkey", "unexpected argument '%s'; give one key file", o.operands[1]);
     }
-    tf_err err = o.operand_count == 1 ? tf_keyfile_load(&identity, o.operands[0], why) : read_stdin(&identity, why);
-    if (err != TF_OK) {
+    if (load(&identity, o.operands[0], why) != TF_OK) {
         tf_complain("pubkey", "%s", why);
         return TF_EXIT_USAGE;
     }
-    tf_node_id_format(tf_identity_node_id(identity), text);
-    (void)printf("%s\n", text);
+    int code = print_id("pubkey", identity);
     tf_identity_free(identity);
-    return tf_out_finish("pubkey", TF_EXIT_OK);
+    return code;
 }

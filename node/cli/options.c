@@ -145,7 +145,7 @@ static int short_option(tf_options *o, const char *arg)
 
 static bool operand(tf_options *o, const char *arg)
 {
-    if (o->operand_count >= (int)(sizeof(o->operands) / sizeof(o->operands[0]))) {
+    if (o->operand_count >= TF_OPERANDS_MAX) {
         (void)tf_usage(o->command, "too many arguments, starting at '%s'", arg);
         o->failed = true;
         return false;
@@ -230,11 +230,6 @@ bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_
         return false;
     }
     return true;
-}
-
-bool tf_seq_parse(uint64_t *out, const char *text)
-{
-    return text[strspn(text, "0123456789")] == '\0' && tf_count_parse(out, tf_slice_str(text)) == TF_OK && *out > 0;
 }
 
 bool tf_option_count(const tf_options *o, void *field)

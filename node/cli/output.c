@@ -156,6 +156,28 @@ void tf_out_body(tf_slice body, bool raw)
     tf_out_record(body, raw, '\n');
 }
 
+void tf_cli_choose_format(tf_cli *cli, bool are_mixed)
+{
+    cli->is_terminal = tf_out_is_terminal();
+    cli->with_channel |= are_mixed && cli->is_terminal && !cli->raw;
+}
+
+void tf_cli_print_message(const tf_cli *cli, const tf_activity *activity, tf_slice channel)
+{
+    if (cli->json) {
+        tf_out_activity_json(activity, channel);
+        return;
+    }
+    if (cli->with_channel) {
+        tf_out_record(channel, false, '\t');
+    }
+    if (!cli->raw || cli->is_terminal || cli->null || cli->with_channel) {
+        tf_out_record(activity->body, cli->raw || !cli->is_terminal, cli->null ? '\0' : '\n');
+    } else if (activity->body.len > 0) {
+        (void)fwrite(activity->body.data, 1, activity->body.len, tf_out());
+    }
+}
+
 bool tf_out_is_terminal(void)
 {
     return isatty(STDOUT_FILENO) == 1;

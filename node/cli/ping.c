@@ -24,7 +24,6 @@ typedef struct pinger {
     ping_state state;
     uint64_t count; /* 0: without end */
     tf_time interval;
-    tf_time wait;  /* TF_NEVER: no limit */
     tf_time until; /* the state ends then at the latest */
     tf_time next;  /* the next question */
     tf_time since;      /* JOINING: when a route last came up; ASKED: when the ping was sent */
@@ -43,7 +42,7 @@ const tf_option tf_ping_flags[] = {
      TF_COUNT(pinger, count, 0, UINT64_MAX)},
     {0, "interval", "DURATION", "time between pings (default: 200ms, minimum: 10ms)",
      TF_DURATION(pinger, interval), .min = PING_INTERVAL_MIN},
-    {'W', "wait", "SECONDS", "exit 5 after SECONDS", TF_SECONDS(pinger, wait)},
+    TF_CLI_TIMEOUT_OPTIONS,
     TF_CLI_COMMON_OPTIONS,
     {0},
 };
@@ -195,7 +194,8 @@ static void handle(pinger *p, const tf_node_event *event)
         tf_time limit = tf_time_min(p->cli.connect_timeout != 0 ? p->cli.connect_timeout : TF_NEVER, PING_JOIN_LIMIT);
         p->state = PING_JOINING;
         p->since = tf_edge_now();
-        p->join_until = p->count == 0 ? 0 : p->since + tf_time_min(limit, p->wait / 2);
+        limit = p->cli.timeout == 0 ? limit : tf_time_min(limit, p->cli.timeout / 2);
+        p->join_until = p->count == 0 ? 0 : p->since + limit;
     }
 }
 
@@ -337,19 +337,19 @@ static int finish(pinger *p)
 int tf_cmd_ping(int argc, char **argv)
 {
     tf_options o;
-    pinger p = {.cli = {.command = "ping"}, .count = PING_COUNT, .interval = PING_INTERVAL, .wait = TF_NEVER, .code = -1};
+    pinger p = {.cli = {.command = "ping"}, .count = PING_COUNT, .interval = PING_INTERVAL, .code = -1};
     if (!tf_options_parse(&o, tf_ping_flags, argc, argv, &p)) {
         return TF_EXIT_USAGE;
     }
-    if (o.operand_count != 1) {
-        return tf_usage("ping", "needs a URI: twofold ping twofold://NODEID@HOST:PORT");
+    if (!tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold ping twofold://NODEID@HOST:PORT")) {
+        return TF_EXIT_USAGE;
     }
     if (p.cli.routes == 0) {
         p.cli.routes = TF_ROUTES_BOTH;
     }
     int code = tf_cli_start(&p.cli, o.operands[0], NULL);
     if (code == TF_EXIT_OK) {
-        tf_time end = tf_time_add(tf_edge_now(), p.wait);
+        tf_time end = tf_cli_deadline(&p.cli);
         tf_streams_open(p.cli.node, &p.cli, end);
         code = tf_streams_close(run(&p, end) ? finish(&p) : p.code);
     }

@@ -81,6 +81,7 @@ static bool meta_value(const tf_options *o, void *field)
 const tf_option tf_pub_flags[] = {
     {'f', "file", "FILE", "read messages from FILE, one per line (default: stdin)", TF_TEXT(pub, input.path)},
     {'0', "null", NULL, "messages end with a NUL byte instead of a newline", TF_FLAG(pub, null)},
+    {0, "whole", NULL, "send all of the input as one message", TF_FLAG(pub, input.is_whole)},
     {0, "id", "ID", "client id (deduplication key) for a single message", .type = id_value},
     {0, "id-from", "HOW", "derive client ids: line (the line itself) or sha256 (its hash)",
      TF_FIELD(pub, ids, pub_ids, id_from_value)},
@@ -101,19 +102,19 @@ const tf_option tf_pub_flags[] = {
      TF_SIZE(pub, spool.bytes_max, TF_SPOOL_BYTES_MIN, TF_SPOOL_BYTES_MAX)},
     {0, "spool-move", NULL, "take over a spool that belongs to another relay, key or channel",
      TF_FLAG(pub, spool.move)},
+    TF_CLI_TIMEOUT_OPTIONS,
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
     {0},
 };
 
-static int check(pub *p, const tf_options *o)
+static int check(pub *p, tf_options *o)
 {
     p->input.source = p->input.count != 0 ? TF_PUB_MADE : TF_PUB_LINES;
     p->input.delimiter = p->null ? '\0' : '\n';
-    if (o->operand_count < 2 || o->operand_count > 3) {
-        return tf_usage(
-            "pub",
-            "needs a URI and a channel: twofold pub twofold://NODEID@HOST:PORT CHANNEL [MESSAGE]");
+    if (!tf_cli_operands(o, 0, 1, 2,
+                         "needs a URI and a channel: twofold pub twofold://NODEID@HOST:PORT CHANNEL [MESSAGE]")) {
+        return TF_EXIT_USAGE;
     }
     if (o->operand_count == 3) {
         if (p->input.source == TF_PUB_MADE || p->input.path != NULL) {
@@ -124,6 +125,9 @@ static int check(pub *p, const tf_options *o)
     }
     if (p->input.source == TF_PUB_MADE && p->input.path != NULL) {
         return tf_usage("pub", "-f and --count are mutually exclusive");
+    }
+    if (p->input.is_whole && (p->input.source != TF_PUB_LINES || p->null)) {
+        return tf_usage("pub", "--whole reads stdin or -f, and cannot be combined with MESSAGE, --count or -0");
     }
     if (p->input.size != 0 && p->input.source != TF_PUB_MADE) {
         return tf_usage("pub", "--size requires --count");
@@ -488,23 +492,25 @@ static int verdict(const pub *p)
 }
 
 /* Messages that did not fit the spool are reported by tf_pub_spool_save_rest. */
-static void interrupted(pub *p)
+static void stop(pub *p, const char *cause, int code)
 {
     tf_spool_stats stats = {0};
     if (p->spool.dir != NULL) {
         tf_spool_get_stats(p->spool.spool, &stats);
     }
     bool kept = stats.waiting > 0;
-    tf_complain("pub", "interrupted: %llu sends were not acked%s%s",
+    tf_complain("pub", "%s: %llu sends were not acked%s%s", cause,
                 (unsigned long long)(kept ? stats.waiting : pending(p)),
                 kept ? "; they are kept in " : "", kept ? p->spool.dir : "");
-    p->code = TF_EXIT_INTERRUPTED;
+    p->code = code;
 }
 
 static void turn(pub *p)
 {
     tf_node_event event;
     tf_time wait = feed(p);
+    tf_time now = tf_edge_now();
+    tf_time end = tf_cli_deadline(&p->cli);
     if (p->shows_progress && (tf_pub_input_is_over(&p->input) || !isatty(p->input.fd))) { /* nobody is typing */
         wait = tf_time_min(wait, tf_progress_spool(&p->meter, p->acked, pending(p)));
     }
@@ -513,9 +519,11 @@ static void turn(pub *p)
     } else if (p->code < 0 && (p->connected || p->cli.expired > 0) && is_all_answered(p)) {
         p->code = verdict(p);
     } else if (p->code < 0 && p->cli.interrupted) {
-        interrupted(p);
+        stop(p, "interrupted", TF_EXIT_INTERRUPTED);
+    } else if (p->code < 0 && now >= end) {
+        stop(p, "timed out", TF_EXIT_TIMEOUT);
     } else if (p->code < 0) {
-        tf_node_run(p->cli.node, wait);
+        tf_node_run(p->cli.node, end == TF_NEVER ? wait : tf_time_min(wait, end - now));
     }
     while (p->code < 0 && tf_node_next_event(p->cli.node, &event)) {
         handle(p, &event);
@@ -538,7 +546,7 @@ static int run(pub *p)
                     (unsigned long long)p->input.taken + 1, (unsigned long long)p->acked);
     }
     if (p->spool.dir != NULL) {
-        tf_pub_spool_save_rest(&p->spool, tf_pub_input_rest(&p->input), p->input.delimiter);
+        tf_pub_spool_save_rest(&p->spool, &p->input);
     }
     if (p->report_at != TF_NEVER) {
         report_expired(p);
@@ -549,7 +557,7 @@ static int run(pub *p)
     return p->code;
 }
 
-static int start(pub *p, const tf_options *o)
+static int start(pub *p, tf_options *o)
 {
     int code = check(p, o);
     if (code == TF_EXIT_OK) {
@@ -585,7 +593,7 @@ int tf_cmd_pub(int argc, char **argv)
     }
     int code = start(&p, &o);
     if (code == TF_EXIT_OK) {
-        tf_streams_open(p.cli.node, &p.cli, TF_NEVER);
+        tf_streams_open(p.cli.node, &p.cli, tf_cli_deadline(&p.cli));
         code = tf_streams_close(run(&p));
     }
     tf_pub_spool_close(&p.spool);

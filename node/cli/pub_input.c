@@ -23,6 +23,16 @@ static void fail(tf_pub_input *input, int code, const char *what)
     input->code = code;
 }
 
+static void too_long(tf_pub_input *input)
+{
+    if (input->is_whole) {
+        tf_complain("pub", "%s is longer than %u bytes, the limit of one message", name_of(input), TF_BODY_MAX);
+    } else {
+        tf_complain("pub", "message %llu is longer than %u bytes", (unsigned long long)input->taken + 1, TF_BODY_MAX);
+    }
+    input->code = TF_EXIT_REFUSED;
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 int tf_pub_input_open(tf_pub_input *input)
@@ -37,6 +47,10 @@ int tf_pub_input_open(tf_pub_input *input)
                         input->fd >= 0 && S_ISDIR(st.st_mode) ? "it is a directory" : strerror(errno));
     }
     input->always_ready = S_ISREG(st.st_mode);
+    if (input->is_whole && input->always_ready && st.st_size - lseek(input->fd, 0, SEEK_CUR) > (off_t)TF_BODY_MAX) {
+        too_long(input);
+        return input->code;
+    }
     input->cap = READ_MAX + TF_BODY_MAX + 1;
     input->buf = malloc(input->cap);
     if (input->buf == NULL) {
@@ -101,7 +115,7 @@ static void fill(tf_pub_input *input)
         tf_complain("pub", "cannot read %s: %s", name_of(input), strerror(errno));
         input->code = TF_EXIT_USAGE;
     }
-    if (input->taken == 0 && input->len == 0 && got >= 4 &&
+    if (!input->is_whole && input->taken == 0 && input->len == 0 && got >= 4 &&
         ((memcmp(input->buf, "\xff\xfe", 2) == 0 && input->buf[3] == 0) || memcmp(input->buf, "\xfe\xff\0", 3) == 0)) {
         tf_complain("pub", "warning: %s looks like UTF-16, but is split and sent as bytes; convert it to UTF-8",
                     name_of(input));
@@ -114,25 +128,26 @@ static void fill(tf_pub_input *input)
     }
 }
 
+bool tf_pub_input_split(const tf_pub_input *input, tf_slice *rest, tf_slice *message)
+{
+    const uint8_t *end = rest->len == 0 || input->is_whole ? NULL : memchr(rest->data, input->delimiter, rest->len);
+    *message = tf_slice_of(rest->data, end != NULL ? (size_t)(end - rest->data) : rest->len);
+    size_t used = message->len + (end != NULL ? 1 : 0);
+    *rest = tf_slice_of(rest->data + used, rest->len - used);
+    return end != NULL || (input->is_whole && input->eof);
+}
+
 /* A whole line of what was read; `used`: what it takes with its end. */
 static bool read_line(tf_pub_input *input, tf_slice *line)
 {
     size_t have = input->len - input->at;
-    const uint8_t *start = input->buf + input->at;
-    const uint8_t *end = have == 0 ? NULL : memchr(start, input->delimiter, have);
-    if (end != NULL) {
-        *line = tf_slice_of(start, (size_t)(end - start));
-        input->used = line->len + 1;
-        return true;
-    }
-    if (input->eof && have > 0) {
-        *line = tf_slice_of(start, have);
-        input->used = have;
-        return true;
+    tf_slice rest = tf_slice_of(input->buf + input->at, have);
+    if (tf_pub_input_split(input, &rest, line) || (input->eof && have > 0)) {
+        input->used = have - rest.len;
+        return !tf_pub_input_is_over(input);
     }
     if (have > TF_BODY_MAX) {
-        tf_complain("pub", "message %llu is longer than %u bytes", (unsigned long long)input->taken + 1, TF_BODY_MAX);
-        input->code = TF_EXIT_REFUSED;
+        too_long(input);
     }
     return false;
 }
@@ -214,7 +229,7 @@ bool tf_pub_input_is_over(const tf_pub_input *input)
     case TF_PUB_MADE:
         return input->taken == input->count;
     case TF_PUB_LINES:
-        return input->eof && input->at == input->len;
+        return input->is_whole ? input->taken == 1 : input->eof && input->at == input->len;
     }
     TF_UNREACHABLE();
 }

@@ -12,6 +12,7 @@ typedef struct tf_pub_input {
     const char *message; /* ONE */
     const char *path;    /* LINES: a file; NULL: stdin */
     uint8_t delimiter;   /* LINES */
+    bool is_whole;       /* LINES: all of the input is one message, even if it is empty */
     uint64_t count;      /* MADE */
     uint64_t size;       /* MADE: padded to it */
     uint64_t taken;      /* messages */
@@ -40,6 +41,8 @@ bool tf_pub_input_next(tf_pub_input *input, bool *reads, tf_slice *body);
 void tf_pub_input_take(tf_pub_input *input);
 /* The bytes that were read but not taken. Empty for a file, which still has them. */
 tf_slice tf_pub_input_rest(const tf_pub_input *input);
+/* Cuts the first message from such bytes. False: its end has not been read. */
+bool tf_pub_input_split(const tf_pub_input *input, tf_slice *rest, tf_slice *message);
 /* All that there is was taken. */
 bool tf_pub_input_is_over(const tf_pub_input *input);
 /* The input is not over, and nothing has to be waited for to go on. */

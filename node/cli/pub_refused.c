@@ -82,22 +82,21 @@ static void append_unspooled(void *file, const tf_spool_message *message)
     append(file, message, tf_slice_str("not_spooled"));
 }
 
-void tf_pub_spool_save_rest(tf_pub_spool *s, tf_slice input, uint8_t delimiter)
+void tf_pub_spool_save_rest(tf_pub_spool *s, const tf_pub_input *input)
 {
     tf_spool_stats stats;
     tf_spool_get_stats(s->spool, &stats);
     size_t count = stats.unsynced;
-    if (count == 0 && input.len == 0) {
+    tf_slice rest = tf_pub_input_rest(input);
+    if (count == 0 && rest.len == 0) {
         return;
     }
     FILE *file = open_file(s);
     tf_spool_each_unsynced(s->spool, append_unspooled, file);
-    for (size_t at = 0; at < input.len; count++) {
-        const uint8_t *line = input.data + at;
-        const uint8_t *end = memchr(line, delimiter, input.len - at);
-        tf_spool_message message = {.body = tf_slice_of(line, end != NULL ? (size_t)(end - line) : input.len - at)};
-        append(file, &message, tf_slice_str(end != NULL ? "not_spooled" : "incomplete"));
-        at += message.body.len + 1;
+    for (; rest.len > 0; count++) {
+        tf_spool_message message = {0};
+        bool is_complete = tf_pub_input_split(input, &rest, &message.body);
+        append(file, &message, tf_slice_str(is_complete ? "not_spooled" : "incomplete"));
     }
     if (finish(s, file)) {
         tf_complain("pub", "%zu messages were read but not spooled; they are saved in %s/" FILE_NAME, count, s->dir);

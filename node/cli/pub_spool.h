@@ -3,7 +3,7 @@
 #ifndef TF_NODE_CLI_PUB_SPOOL_H
 #define TF_NODE_CLI_PUB_SPOOL_H
 
-#include "node/cli/cli.h"
+#include "node/cli/pub_input.h"
 #include "node/spool/spool.h"
 
 typedef struct tf_pub_spool {
@@ -39,6 +39,6 @@ bool tf_pub_spool_next(tf_pub_spool *s, tf_spool_message *out);
  * the spool, and pub must stop. */
 bool tf_pub_spool_set_aside(tf_pub_spool *s, const tf_node_event *refusal);
 /* At exit: saves the messages that did not fit the spool, and the input read beyond them, in refused.jsonl. */
-void tf_pub_spool_save_rest(tf_pub_spool *s, tf_slice input, uint8_t delimiter);
+void tf_pub_spool_save_rest(tf_pub_spool *s, const tf_pub_input *input);
 
 #endif

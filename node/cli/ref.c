@@ -81,11 +81,7 @@ static int list_own(ref *r, const char *uri)
     if (code == TF_EXIT_OK) {
         code = tf_cli_error(&r->cli, tf_peer_ask_refs(r->cli.peer, 0, 0));
     }
-    if (code != TF_EXIT_OK) {
-        return code;
-    }
-    tf_streams_open(r->cli.node, &r->cli, TF_NEVER);
-    return tf_streams_close(tf_cli_run(&r->cli, take, r));
+    return code != TF_EXIT_OK ? code : tf_cli_run(&r->cli, take, r);
 }
 
 /* -- everybody's, by the socket ------------------------------------------------------------------------------------ */
@@ -176,18 +172,16 @@ static int list_all(ref *r)
 
 /* -- the command line ---------------------------------------------------------------------------------------------- */
 
-static int check(const ref *r, const tf_options *o)
+static int check(const ref *r, tf_options *o)
 {
     if (o->operand_count == 0 || strcmp(o->operands[0], "ls") != 0) {
         return tf_usage("ref", "unknown subcommand '%s': expected ls", o->operand_count == 0 ? "" : o->operands[0]);
     }
-    int wanted = r->data != NULL || r->admin != NULL ? 1 : 2;
-    if (o->operand_count != wanted || (r->data != NULL && r->admin != NULL)) {
-        return tf_usage("ref",
-                        "ls needs one of: a URI (twofold ref ls twofold://NODEID@HOST:PORT), --data DIR, --admin "
-                        "PATH");
+    const char *usage = "ls needs one of: a URI (twofold ref ls twofold://NODEID@HOST:PORT), --data DIR, --admin PATH";
+    if (r->data == NULL && r->admin == NULL) {
+        return tf_cli_operands(o, 1, 0, 0, usage) ? TF_EXIT_OK : TF_EXIT_USAGE;
     }
-    return TF_EXIT_OK;
+    return o->operand_count == 1 && (r->data == NULL || r->admin == NULL) ? TF_EXIT_OK : tf_usage("ref", "%s", usage);
 }
 
 int tf_cmd_ref(int argc, char **argv)

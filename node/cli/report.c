@@ -110,6 +110,21 @@ const char *tf_time_text(tf_time span, char out[TF_TIME_TEXT_MAX])
     return out;
 }
 
+static void exact_duration(uint64_t ms, char *out, size_t size)
+{
+    static const struct {
+        uint64_t ms;
+        const char *name;
+    } units[] = {{86400000, "d"}, {3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
+    size_t len = 0;
+    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]) && len < size; i++) {
+        if (ms >= units[i].ms) {
+            len += (size_t)snprintf(out + len, size - len, "%" PRIu64 "%s", ms / units[i].ms, units[i].name);
+            ms %= units[i].ms;
+        }
+    }
+}
+
 static tf_slice bytes_of(const json_t *string)
 {
     return tf_slice_of(json_string_value(string), json_string_length(string));
@@ -137,6 +152,8 @@ static void put_value(FILE *out, const json_t *value, const char *format)
     time_t seconds = (time_t)(number / 1000u);
     if (*style == 't') {
         (void)tf_time_text(number, text);
+    } else if (*style == 'm') {
+        exact_duration(number, text, sizeof(text));
     } else if (*style == 'd' && number != 0 && gmtime_r(&seconds, &utc) != NULL) {
         (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%SZ", &utc);
     } else if (*style != 'd' && json_is_integer(value)) {

@@ -7,6 +7,7 @@
  *   {key}               the field with control bytes escaped, or "-" if it is missing
  *   {key:12} {key:-12}  padded on the left or on the right
  *   {key:t} {key:d}     microseconds as a duration; milliseconds since 1970 as a date
+ *   {key:m}             milliseconds as an exact duration, as options take it: 7d, 1h30m
  *   [a?one|b?two|three] the first branch whose field is true, nonzero or a nonempty string; they do not nest */
 #ifndef TF_NODE_CLI_REPORT_H
 #define TF_NODE_CLI_REPORT_H

@@ -417,16 +417,17 @@ static int take_command(serve *s, int argc, char **argv)
     return at;
 }
 
-static int check(const serve *s, const tf_options *o)
+static int check(const serve *s, tf_options *o)
 {
     if (s->command == NULL) {
         return TF_EXIT_INTERNAL;
     }
-    if (o->operand_count != 2 || s->command_len == 0 || s->command[0][0] == '\0') {
-        return tf_usage("serve", "needs a URI, a name and a command: twofold serve twofold://NODEID@HOST:PORT NAME -- "
-                                 "COMMAND [ARGUMENT]...");
+    const char *usage =
+        "needs a URI, a name and a command: twofold serve twofold://NODEID@HOST:PORT NAME -- COMMAND [ARGUMENT]...";
+    if (s->command_len == 0 || s->command[0][0] == '\0') {
+        return tf_usage("serve", "%s", usage);
     }
-    return TF_EXIT_OK;
+    return tf_cli_operands(o, 0, 1, 1, usage) ? TF_EXIT_OK : TF_EXIT_USAGE;
 }
 
 int tf_cmd_serve(int argc, char **argv)

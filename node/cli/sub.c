@@ -1,13 +1,13 @@
-/* sub: prints the messages of a channel, or of all channels that match a pattern. */
+/* sub: prints the messages of channels, given by name or by pattern. */
 #include <stdlib.h>
 
 #include "node/base/name.h"
-#include "node/base/pattern.h"
 #include "node/cli/cli.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
 
 #define BATCH_BYTES 2048u /* a batch of short messages fits one atomic write, so it is printed whole or not at all */
+#define REQUESTS_MAX 64 /* the library's limit on patterns, and on pending queries */
 #define CONFIRM_EVERY (200 * TF_MS)
 #define CONFIRM_LAST TF_SECOND /* so long the end waits until the last position is known to be kept */
 
@@ -17,37 +17,34 @@ typedef struct position {
     uint64_t dealt;     /* durable: all up to it was printed, or told as a gap */
     uint64_t flushed;   /* of that, what has reached stdout */
     uint64_t confirmed; /* of that, what the relay was told */
+    bool is_named;      /* on the command line, so that losing it ends sub */
     char label[TF_CHANNEL_NAME_MAX + 8]; /* begins its lines on stderr */
 } position;
 
 typedef struct sub {
     tf_cli cli;
-    tf_start start;
-    uint64_t from;
+    tf_cli_from from;
     uint64_t count; /* 0: without end */
-    tf_time wait;   /* TF_NEVER: no limit */
     const char *durable; /* NULL: not durable */
     bool forget;
-    bool raw;
-    bool null;
     bool wait_for_channel;
     bool missing; /* the channel does not exist, and sub is to wait for it */
     bool verify;
-    bool escape;
     uint64_t seen;
     position *positions;
     size_t position_count;
-    const char *pattern; /* NULL: one channel */
+    const char *const *names; /* of channels and patterns */
+    int name_count;
+    bool is_single;    /* one channel, and no pattern */
+    size_t forgetting; /* answers to --forget that are to come */
     tf_time confirm_at; /* the next time */
     int code;      /* -1: goes on */
 } sub;
 
-static bool from_value(const tf_options *o, void *command)
+static bool from_value(const tf_options *o, void *field)
 {
-    sub *s = command;
-    s->start = strcmp(o->value, "new") == 0 ? TF_START_NEW : strcmp(o->value, "first") == 0 ? TF_START_FIRST : TF_START_SEQ;
-    return s->start != TF_START_SEQ || tf_seq_parse(&s->from, o->value) ||
-           tf_option_error(o, "invalid value '%s': expected new, first or a sequence number (1 or more)", o->value);
+    return tf_cli_from_parse(field, o->value) ||
+           tf_option_error(o, "invalid value '%s': expected new, first, " TF_CLI_FROM_FORMS, o->value);
 }
 
 static bool durable_value(const tf_options *o, void *field)
@@ -59,17 +56,17 @@ static bool durable_value(const tf_options *o, void *field)
 }
 
 const tf_option tf_sub_flags[] = {
-    {0, "from", "WHERE", "start at new, first or a sequence number (default: new)", .type = from_value},
+    {0, "from", "WHERE", "start at new, first, last, a sequence number, a duration ago or a date (default: new)",
+     TF_FIELD(sub, from, tf_cli_from, from_value)},
     {0, "durable", "NAME", "save the position on the relay as NAME; a saved position overrides --from",
      TF_FIELD(sub, durable, const char *, durable_value)},
     {0, "forget", NULL, "with --durable: delete the saved position and exit", TF_FLAG(sub, forget)},
     {'n', "count", "COUNT", "exit after COUNT messages", TF_COUNT(sub, count, 1, UINT64_MAX)},
-    {'W', "wait", "SECONDS", "exit 5 after SECONDS", TF_SECONDS(sub, wait)},
     {0, "wait-for-channel", NULL, "if the channel is missing and this key cannot create it, wait for it",
      TF_FLAG(sub, wait_for_channel)},
-    {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(sub, null)},
-    {0, "raw", NULL, "do not escape control bytes on a terminal", TF_FLAG(sub, raw)},
     {0, "verify", NULL, "exit 1 at the first gap or repeat", TF_FLAG(sub, verify)},
+    TF_CLI_FORMAT_OPTIONS,
+    TF_CLI_TIMEOUT_OPTIONS,
     TF_CLI_COMMON_OPTIONS,
     TF_CLI_STATS_OPTION,
     {0},
@@ -91,7 +88,7 @@ static position *position_of(sub *s, tf_remote *channel)
     position *p = &larger[s->position_count++];
     tf_slice name = tf_remote_name(channel);
     *p = (position){.channel = channel, .label = "sub"};
-    if (s->pattern != NULL) {
+    if (!s->is_single) {
         (void)snprintf(p->label, sizeof(p->label), "sub: %.*s", (int)name.len, (const char *)name.data);
     }
     return p;
@@ -112,19 +109,15 @@ static void activity(sub *s, position *p, const tf_node_event *event)
     if (s->verify) {
         verify(s, p, event->seq);
     }
-    if (s->cli.json) {
-        tf_activity shown = {.seq = event->seq,
-                             .id = event->id,
-                             .sender = event->sender,
-                             .client_id = event->client_id,
-                             .timestamp_ms = (uint64_t)event->timestamp_ms,
-                             .body = event->body,
-                             .meta = event->meta,
-                             .expires_ms = (uint64_t)event->expires_ms};
-        tf_out_activity_json(&shown, tf_remote_name(event->channel));
-    } else {
-        tf_out_record(event->body, !s->escape, s->null ? '\0' : '\n');
-    }
+    tf_activity shown = {.seq = event->seq,
+                         .id = event->id,
+                         .sender = event->sender,
+                         .client_id = event->client_id,
+                         .timestamp_ms = (uint64_t)event->timestamp_ms,
+                         .body = event->body,
+                         .meta = event->meta,
+                         .expires_ms = (uint64_t)event->expires_ms};
+    tf_cli_print_message(&s->cli, &shown, tf_remote_name(event->channel));
     p->dealt = event->seq;
     s->seen++;
     if (s->code < 0 && s->count != 0 && s->seen == s->count) {
@@ -152,20 +145,38 @@ static void gap(sub *s, position *p, const tf_node_event *event)
     }
 }
 
-static void handle_channel(sub *s, position *p, const tf_node_event *event)
+/* All messages of a channel that appears later are newer than this process. */
+static tf_start start_of_later_channel(const sub *s)
 {
-    bool missing = event->type == TF_EVENT_CHANNEL_REFUSED && !s->forget && p->next == 0 &&
-                   tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
-    s->missing = missing && s->wait_for_channel;
-    s->code = s->missing ? TF_EXIT_REFUSED : tf_cli_event(&s->cli, event);
+    return s->from.start == TF_START_NEW || s->from.start == TF_START_LAST ? TF_START_FIRST : s->from.start;
+}
+
+/* Among several channels, a missing one is awaited by using its name as a pattern. */
+static void refused(sub *s, position *p, const tf_node_event *event)
+{
+    bool missing = !s->forget && p->next == 0 && tf_refusal_find(event->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
+    bool waits = missing && s->wait_for_channel;
+    s->missing = waits && s->is_single;
+    s->code = waits ? TF_EXIT_REFUSED : tf_cli_event(&s->cli, event);
     if (missing) {
         tf_complain(p->label, "the channel does not exist, and this key may not create it; %s",
-                    s->missing ? "waiting for it" : "use --wait-for-channel to wait for it");
+                    waits ? "waiting for it" : "use --wait-for-channel to wait for it");
+    } else if (!s->is_single) {
+        tf_complain(p->label, "cannot open this channel");
     }
-    if (s->code >= 0) {
-        return;
+    if (waits && !s->is_single) {
+        tf_err err = tf_peer_subscribe(s->cli.peer, tf_remote_name(p->channel), start_of_later_channel(s),
+                                       s->from.value, tf_slice_str(s->durable));
+        s->code = err == TF_OK ? -1 : tf_cli_error(&s->cli, err);
+        p->is_named = false;
     }
-    if (event->type == TF_EVENT_ACTIVITY) {
+}
+
+static void handle_channel(sub *s, position *p, const tf_node_event *event)
+{
+    if (event->type == TF_EVENT_CHANNEL_REFUSED) {
+        refused(s, p, event);
+    } else if (event->type == TF_EVENT_ACTIVITY) {
         activity(s, p, event);
     } else if (event->type == TF_EVENT_GAP) {
         gap(s, p, event);
@@ -181,7 +192,7 @@ static void handle_channel(sub *s, position *p, const tf_node_event *event)
         s->durable = NULL; /* the position is no longer ours */
         s->code = TF_EXIT_REFUSED;
     } else if (event->type == TF_EVENT_ANSWER) { /* to --forget */
-        s->code = event->code.len == 0 ? TF_EXIT_OK : TF_EXIT_REFUSED;
+        s->code = event->code.len > 0 ? TF_EXIT_REFUSED : --s->forgetting == 0 ? TF_EXIT_OK : -1;
         if (event->code.len > 0) {
             tf_complain(p->label, "cannot delete the saved position %s: %.*s: %.*s", s->durable, (int)event->code.len,
                         (const char *)event->code.data, (int)event->text.len, (const char *)event->text.data);
@@ -194,7 +205,7 @@ static void handle(sub *s, const tf_node_event *event)
     if (event->channel == NULL) {
         s->code = tf_cli_event(&s->cli, event);
         if (event->type == TF_EVENT_SUBSCRIBED && s->cli.verbose) {
-            tf_complain("sub", "watching %s", s->pattern);
+            tf_complain("sub", "watching %.*s", (int)event->name.len, (const char *)event->name.data);
         }
         return;
     }
@@ -203,7 +214,7 @@ static void handle(sub *s, const tf_node_event *event)
                     (event->type == TF_EVENT_ENDED && !tf_slice_eq(event->code, tf_slice_str("taken_over")));
     if (p == NULL) {
         s->code = tf_cli_error(&s->cli, TF_ERR_NOMEM);
-    } else if (s->pattern != NULL && has_left) { /* the other channels go on */
+    } else if (!p->is_named && has_left) { /* the other channels go on */
         tf_complain(p->label, "%.*s: %.*s", (int)event->code.len, (const char *)event->code.data, (int)event->text.len,
                     (const char *)event->text.data);
         p->dealt = p->flushed = p->confirmed = 0;
@@ -295,54 +306,73 @@ static int run(sub *s, tf_time end)
     return s->code;
 }
 
-static int start_pattern(sub *s, const char *uri)
+static tf_err subscribe_to_channel(sub *s, tf_slice name)
 {
-    tf_slice pattern = tf_slice_str(s->pattern);
-    if (!tf_pattern_is_valid(pattern)) {
-        return tf_usage("sub", "invalid pattern '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ - / * ?",
-                        s->pattern, TF_CHANNEL_NAME_MAX);
+    tf_remote *channel = s->cli.channel;
+    tf_err err = channel != NULL ? TF_OK : (s->forget ? tf_remote_find : tf_remote_open)(s->cli.peer, name, &channel);
+    position *p = err == TF_OK ? position_of(s, channel) : NULL;
+    if (p == NULL || p->is_named) { /* a name may be given twice */
+        return p == NULL && err == TF_OK ? TF_ERR_NOMEM : err;
     }
+    p->is_named = true;
     if (s->forget) {
-        return tf_usage("sub", "--forget needs one channel, not a pattern; `twofold channel ls` lists them");
+        s->forgetting++;
+        return tf_remote_ask_forget(channel, tf_slice_str(s->durable), 0);
     }
-    int code = tf_cli_start(&s->cli, uri, NULL);
-    if (code != TF_EXIT_OK) {
-        return code;
-    }
-    return tf_cli_error(&s->cli, tf_peer_subscribe(s->cli.peer, pattern, s->start, s->from, tf_slice_str(s->durable)));
+    return s->durable == NULL
+               ? tf_remote_subscribe(channel, s->from.start, s->from.value)
+               : tf_remote_subscribe_durable(channel, s->from.start, s->from.value, tf_slice_str(s->durable));
 }
 
-static int start(sub *s, const tf_options *o)
+static int start(sub *s, const char *uri)
 {
-    if (o->operand_count != 2) {
-        return tf_usage("sub", "needs a URI and a channel: twofold sub twofold://NODEID@HOST:PORT CHANNEL");
+    int code = tf_cli_start(&s->cli, uri, s->is_single ? s->names[0] : NULL);
+    for (int i = 0; code == TF_EXIT_OK && i < s->name_count; i++) {
+        tf_slice name = tf_slice_str(s->names[i]);
+        code = tf_cli_error(&s->cli, tf_cli_is_pattern(s->names[i])
+                                         ? tf_peer_subscribe(s->cli.peer, name, s->from.start, s->from.value,
+                                                             tf_slice_str(s->durable))
+                                         : subscribe_to_channel(s, name));
+    }
+    return code;
+}
+
+static int check(sub *s, tf_options *o)
+{
+    unsigned patterns = 0;
+    if (!tf_cli_operands(o, 0, 1, s->forget ? REQUESTS_MAX : TF_OPERANDS_MAX,
+                         "needs a URI and a channel: twofold sub twofold://NODEID@HOST:PORT CHANNEL...")) {
+        return TF_EXIT_USAGE;
+    }
+    s->names = &o->operands[1];
+    s->name_count = o->operand_count - 1;
+    for (int i = 0; i < s->name_count; i++) {
+        bool is_pattern = tf_cli_is_pattern(s->names[i]);
+        patterns += is_pattern;
+        if (!(is_pattern ? tf_cli_check_pattern : tf_cli_check_channel)("sub", s->names[i])) {
+            return TF_EXIT_USAGE;
+        }
     }
     if (s->forget && s->durable == NULL) {
         return tf_usage("sub", "--forget requires --durable");
     }
-    s->escape = tf_out_is_terminal() && !s->raw;
-    if (strpbrk(o->operands[1], "*?") != NULL) {
-        s->pattern = o->operands[1];
-        return start_pattern(s, o->operands[0]);
+    if (s->forget && patterns > 0) {
+        return tf_usage("sub", "--forget needs one channel, not a pattern; `twofold channel ls` lists them");
     }
+    if ((s->wait_for_channel ? (unsigned)s->name_count : patterns) > REQUESTS_MAX) {
+        return tf_usage("sub", "at most %d patterns, or channels with --wait-for-channel", REQUESTS_MAX);
+    }
+    s->is_single = s->name_count == 1 && patterns == 0;
     s->cli.existing_only = s->forget;
-    int code = tf_cli_start(&s->cli, o->operands[0], o->operands[1]);
-    if (code != TF_EXIT_OK) {
-        return code;
-    }
-    if (s->forget) {
-        return tf_cli_error(&s->cli, tf_remote_ask_forget(s->cli.channel, tf_slice_str(s->durable), 0));
-    }
-    return tf_cli_error(&s->cli, s->durable == NULL ? tf_remote_subscribe(s->cli.channel, s->start, s->from)
-                                                    : tf_remote_subscribe_durable(s->cli.channel, s->start, s->from,
-                                                                                  tf_slice_str(s->durable)));
+    tf_cli_choose_format(&s->cli, s->name_count > 1);
+    return TF_EXIT_OK;
 }
 
 /* Runs one client. If s->missing is set afterwards, the channel has appeared; it takes a new client, because the handle
  * of a refused channel stays closed. */
-static int follow(sub *s, const tf_options *o, tf_time end)
+static int follow(sub *s, const char *uri, tf_time end)
 {
-    int code = start(s, o);
+    int code = start(s, uri);
     if (code == TF_EXIT_OK) {
         tf_streams_open(s->cli.node, &s->cli, end);
         code = run(s, end);
@@ -361,18 +391,17 @@ static int follow(sub *s, const tf_options *o, tf_time end)
 int tf_cmd_sub(int argc, char **argv)
 {
     tf_options o;
-    sub s = {.cli = {.command = "sub"}, .wait = TF_NEVER, .code = -1};
-    if (!tf_options_parse(&o, tf_sub_flags, argc, argv, &s)) {
+    sub s = {.cli = {.command = "sub", .started = tf_edge_now()}, .code = -1};
+    if (!tf_options_parse(&o, tf_sub_flags, argc, argv, &s) || check(&s, &o) != TF_EXIT_OK) {
         return TF_EXIT_USAGE;
     }
-    tf_time end = tf_time_add(tf_edge_now(), s.wait);
     for (;;) {
         sub attempt = s;
-        int code = follow(&attempt, &o, end);
+        int code = follow(&attempt, o.operands[0], tf_cli_deadline(&s.cli));
         if (!attempt.missing) {
             return code;
         }
-        s.start = s.start == TF_START_NEW ? TF_START_FIRST : s.start; /* all its messages are newer than this process */
+        s.from.start = start_of_later_channel(&s);
         s.cli.connect_timeout = TF_NEVER;
     }
 }

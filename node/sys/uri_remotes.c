@@ -171,8 +171,10 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
     bool has_path = path_of(path, name, len, NULL) == TF_OK;
     ssize_t size = has_path ? read_file(path, text) : -1;
     if (size < 0 && (!has_path || errno == ENOENT || errno == ENOTDIR)) {
-        return tf_why(why, "unknown remote \"%.*s\": expected twofold://NODEID@HOST:PORT or a name from "
-                           "'twofold remote ls'%s", (int)len, name, has_path ? "" : " ($HOME is not set)");
+        return tf_why(why,
+                      "unknown remote \"%.*s\": expected twofold://NODEID@HOST:PORT or a name from "
+                      "'twofold remote ls'%s",
+                      (int)len, name, has_path ? "" : " ($HOME is not set)");
     }
     if (size < 0) {
         const char *cause = strerror(errno);
@@ -248,6 +250,17 @@ static tf_err make_absolute(char out[TF_PATH_MAX], const char *path, char why[TF
                : tf_why(why, "the key's absolute path is too long or contains a newline");
 }
 
+tf_err tf_remotes_check_new(const char *name, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    if (checked_path_of(path, name, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    return tf_remotes_has(name)
+               ? tf_why(why, "the remote \"%s\" already exists; remove it first with 'twofold remote rm'", name)
+               : TF_OK;
+}
+
 tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, char why[TF_WHY_MAX])
 {
     char path[TF_PATH_MAX];
@@ -264,10 +277,7 @@ tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, c
     (void)snprintf(text, sizeof(text), "uri = %s\n%s%s%s", remote.uri, has_identity ? "identity = " : "",
                    remote.identity, has_identity ? "\n" : "");
     err = tf_secret_file_create(path, tf_slice_str(text), why);
-    if (err == TF_ERR_USAGE && tf_remotes_has(name)) {
-        return tf_why(why, "the remote \"%s\" already exists; remove it first with 'twofold remote rm'", name);
-    }
-    return err;
+    return err == TF_ERR_USAGE && tf_remotes_has(name) ? tf_remotes_check_new(name, why) : err;
 }
 
 tf_err tf_remotes_remove(const char *name, char why[TF_WHY_MAX])

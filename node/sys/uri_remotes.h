@@ -21,6 +21,8 @@ TF_MUST_CHECK tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity
 /* True if the text is NAME or NAME?OPTIONS and a remote of that name is saved, even a damaged one. */
 bool tf_remotes_has(const char *text);
 
+/* TF_ERR_USAGE: the name is invalid or taken. */
+TF_MUST_CHECK tf_err tf_remotes_check_new(const char *name, char why[TF_WHY_MAX]);
 /* Saves a URI, or a copy of another remote with options, under a new name. `identity` may be NULL or relative, and its
  * directory must exist. TF_ERR_USAGE, also if the name is taken; TF_ERR_IO. */
 TF_MUST_CHECK tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, char why[TF_WHY_MAX]);

@@ -231,7 +231,7 @@ class World:
         self.programs = []
         self.forwarders = []
         self.env = {name: value for name, value in os.environ.items()
-                    if not name.startswith("XDG_") and name not in ("STATE_DIRECTORY", "JOURNAL_STREAM")}
+                    if not name.startswith("XDG_") and name not in ("STATE_DIRECTORY", "JOURNAL_STREAM", "TWOFOLD_URI")}
         self.env.update(HOME=self.folder, LC_ALL="C.UTF-8")
 
     def path(self, name):

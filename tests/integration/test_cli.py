@@ -74,7 +74,7 @@ def test_wrong_usage_of_pub(world):
     check_rows(world, [
         (["pub"], USAGE, "needs a URI and a channel", "twofold://NODEID@HOST:PORT", "twofold help pub"),
         (["pub", URI], USAGE, "needs a URI and a channel"),
-        ([*pub, "one", "two"], USAGE, "needs a URI and a channel"),
+        ([*pub, "one", "two"], USAGE, "too many arguments", "'two'", "needs a URI and a channel"),
         (["pub", URI, "", "m"], USAGE, "invalid channel name"),
         (["pub", URI, "sp ace", "m"], USAGE, "invalid channel name 'sp ace'", "A-Z a-z 0-9"),
         (["pub", URI, "ü", "m"], USAGE, "invalid channel name"),
@@ -128,10 +128,10 @@ def test_wrong_usage_of_sub(world):
     check_rows(world, [
         (["sub"], USAGE, "needs a URI and a channel", "twofold help sub"),
         (["sub", URI], USAGE, "needs a URI and a channel"),
-        ([*sub, "extra"], USAGE, "needs a URI and a channel"),
-        ([*sub, *"23456789"], USAGE, "too many arguments"),
+        ([*sub, "ex tra"], USAGE, "invalid channel name 'ex tra'"),
+        ([*sub, *map(str, range(1024))], USAGE, "too many arguments"),
         (["sub", URI, "sp ace"], USAGE, "invalid channel name 'sp ace'"),
-        ([*sub, "--from", "last"], USAGE, "'last'", "new", "first", "seq"),
+        ([*sub, "--from", "latest"], USAGE, "'latest'", "new", "first", "seq"),
         ([*sub, "--from", "0"], USAGE, "'0'"),
         ([*sub, "--from", "-1"], USAGE, "'-1'"),
         ([*sub, "--from", "1x"], USAGE, "'1x'"),
@@ -278,7 +278,7 @@ def test_keygen_and_pubkey(world):
     node_id = world.twofold("pubkey", stdin=secret).succeeds()
     assert re.fullmatch(rb"[a-z2-7]{52}\n", node_id), node_id
     path = world.path("folder/key")
-    assert world.twofold("keygen", "-o", path).succeeds() == b""
+    assert world.twofold("keygen", "-o", path).succeeds() == world.twofold("pubkey", path).succeeds()
     assert stat.S_IMODE(os.stat(path).st_mode) == 0o600
     with open(path, "rb") as file:
         kept = file.read()
@@ -370,7 +370,7 @@ def test_bodies_of_all_kinds(world):
         else:
             assert base64.b64decode(activity["body_base64"], validate=True) == body == b"\xff\xfe", activity
     assert world.sub(relay.uri, "c", *options).succeeds() == b"".join(body + b"\n" for body in bodies)
-    assert world.sub(relay.uri, "c", "--raw", *options).succeeds() == b"".join(body + b"\n" for body in bodies)
+    assert world.sub(relay.uri, "c", "--raw", *options).succeeds() == b"".join(bodies)
 
 
 def on_a_terminal(world, *arguments):
