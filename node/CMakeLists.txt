@@ -138,7 +138,10 @@ tf_library(tf_node
         client/client.c
         client/client_ask.c
         client/client_batch.c
+        client/client_channel.c
         client/client_cursor.c
+        client/client_event.c
+        client/client_follow.c
         client/client_names.c
         client/client_pattern.c
         client/client_send.c
@@ -188,6 +191,7 @@ tf_library(tf_node
         runtime/node_rejection.c
         runtime/peer.c
         runtime/remote.c
+        runtime/remote_event.c
         runtime/sockets.c
         runtime/stats.c
         runtime/storage.c

@@ -10,14 +10,14 @@
 #ifndef TF_NODE_CLIENT_H
 #define TF_NODE_CLIENT_H
 
-#include "node/base/traffic_public.h"
 #include "node/rpc/rpc.h"
 #include "node/rpc/calls.h"
 
 typedef struct tf_client tf_client;
+typedef struct tf_sub tf_sub;
 
 #define TF_CLIENT_EVENT_BYTES ((uint64_t)4 * 1024 * 1024) /* and one activity */
-#define TF_CLIENT_CHANNELS_MAX 1024u
+#define TF_CLIENT_CHANNELS_MAX 1024u /* open names, and subscriptions; with patterns, TF_WATCH_LIMIT_FACTOR times that */
 #define TF_CLIENT_PATTERNS_MAX 64u
 #define TF_CLIENT_NO_CHANNEL SIZE_MAX /* in an event of a pattern, which is in `name` */
 
@@ -35,18 +35,48 @@ typedef struct tf_client_config {
 TF_MUST_CHECK tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *config);
 void tf_client_free(tf_client *client); /* unbinds; NULL is fine */
 
+typedef enum tf_client_stop_cause {
+    TF_CLIENT_UNREACHABLE,
+    TF_CLIENT_UNAUTHORIZED,
+    TF_CLIENT_FREED
+} tf_client_stop_cause;
+
+/* No session will follow. Unbinds, and refuses all sends, queries and closes; new ones get TF_ERR_CLOSED. Handles,
+ * subscriptions and published names continue after tf_client_restart. */
+void tf_client_stop(tf_client *client, tf_time now, tf_client_stop_cause cause);
+/* Takes max_in_flight and retry_limit from the config. */
+void tf_client_restart(tf_client *client, const tf_client_config *config);
+/* Releases all handles and stops. The answers to sends and queries then come from tf_client_next_abandoned_event, also
+ * after tf_client_free, which is the only other call that remains allowed. */
+void tf_client_abandon(tf_client *client, tf_time now);
+/* Discards those answers. Call it after the last tf_client_free. */
+void tf_client_free_abandoned(tf_rpc *rpc);
+
 /* The conn must be attached to the hub and without a client; the client must not be bound. */
 void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn);
 void tf_client_unbind(tf_client *client, tf_time now); /* no-op when not bound */
 bool tf_client_is_bound(const tf_client *client);
 
-/* A handle for a channel, valid as long as the client; the same name gives the same handle. It is opened when there is a
- * session, again in each. TF_ERR_USAGE: not a channel name; LIMIT_ITEMS; NOMEM. */
+/* A handle for a channel, valid until a matching tf_client_release; the same name gives the same handle. It is opened in
+ * each session, and again by this call if the peer has refused, closed or deleted it. TF_ERR_USAGE: not a channel name;
+ * LIMIT_ITEMS; NOMEM. */
 TF_MUST_CHECK tf_err tf_client_open(tf_client *client, tf_time now, tf_slice name, size_t *channel);
 /* The same, but if no handle was opened with tf_client_open a channel that is missing is not made: it is refused. */
 TF_MUST_CHECK tf_err tf_client_find(tf_client *client, tf_time now, tf_slice name, size_t *channel);
-size_t tf_client_channel_count(const tf_client *client); /* handles are numbered from 0 */
+/* See tf_remote_free. */
+void tf_client_release(tf_client *client, tf_time now, size_t channel);
+/* The channels in memory. They are numbered from 0, and the numbers of released ones are used again. */
+size_t tf_client_channel_count(const tf_client *client);
 tf_slice tf_client_channel_name(const tf_client *client, size_t channel);
+
+/* A handle as an address, for the public API. */
+typedef struct tf_remote {
+    tf_client *client;
+    size_t index;
+} tf_remote;
+
+/* NULL: the channel has been released, belongs to a tf_sub, or is TF_CLIENT_NO_CHANNEL. */
+tf_remote *tf_client_handle(const tf_client *client, size_t channel);
 
 /* Slices are copied. */
 typedef struct tf_send {
@@ -75,25 +105,37 @@ TF_MUST_CHECK tf_err tf_client_send(tf_client *client, tf_time now, size_t chann
 
 typedef struct tf_subscribe {
     tf_from from;
-    bool echo;        /* our own sends come back, too (S8) */
+    bool is_last;     /* with TF_FROM_NEW: begin with the latest message, if there is one */
+    bool echo;        /* our own sends come back, too (S8), including all that are queued after this call */
+    const tf_node_id *except; /* borrowed; messages of this sender are skipped. NULL: none */
     tf_slice durable; /* the name of a cursor with which the peer keeps our position: `from` counts only when it is new */
 } tf_subscribe;
 
 /* One subscription per channel handle. TF_ERR_USAGE: there is one already, or not a cursor's name. */
 TF_MUST_CHECK tf_err tf_client_subscribe(tf_client *client, tf_time now, size_t channel, const tf_subscribe *subscribe);
-/* See tf_peer_subscribe. `echo` is not used. */
+/* See tf_peer_subscribe. */
 TF_MUST_CHECK tf_err tf_client_subscribe_pattern(tf_client *client, tf_time now, tf_slice text,
                                                  const tf_subscribe *subscribe);
+void tf_client_unsubscribe_pattern(tf_client *client, tf_time now, tf_slice text);
 /* Of a durable subscription: all up to this activity, which was handed out, is dealt with and need not come again. The
  * peer is told in this session or the next; TF_CLIENT_CONFIRMED tells how far its cursor is. What was handed out under an
  * earlier channel epoch is not confirmed any more: no-op. TF_ERR_USAGE: not durable, or not handed out. */
 TF_MUST_CHECK tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_t seq);
 /* A confirmed position is not known to be durable yet. */
 bool tf_client_is_confirming(const tf_client *client, size_t channel);
-/* No further activity of that channel is taken; those that wait as events still come out. No-op without a subscription. */
+/* Ends the subscription and discards its events. A confirmed position is still sent if the subscription is live. */
 void tf_client_unsubscribe(tf_client *client, tf_time now, size_t channel);
 /* Asks that the channel takes no more sends, of anyone; TF_CLIENT_CLOSED tells when it is so. */
 TF_MUST_CHECK tf_err tf_client_close_channel(tf_client *client, tf_time now, size_t channel);
+
+/* A subscription with a handle of its own: see tf_sub_new. Its events have `cookie` and `name` set. */
+TF_MUST_CHECK tf_err tf_client_follow(tf_client *client, tf_time now, tf_slice text, const tf_subscribe *subscribe,
+                                      bool creates, tf_sub **out);
+void tf_client_follow_end(tf_sub *sub, tf_time now);
+void tf_client_follow_set_cookie(tf_sub *sub, uint64_t cookie);
+void tf_client_follow_pause(tf_sub *sub, bool paused);
+TF_MUST_CHECK tf_err tf_client_follow_confirm(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq);
+bool tf_client_follow_is_confirming(const tf_sub *sub);
 
 /* What can be asked of a channel, or of the peer (CHANNELS, LOOKUP, REFS). Each may be repeated, and is, over
  * sessions. */
@@ -140,7 +182,7 @@ size_t tf_client_make_id(tf_client *client, uint8_t out[TF_CLIENT_ID_MAX]);
 
 typedef enum tf_client_event_type {
     TF_CLIENT_OPENED,          /* in each session */
-    TF_CLIENT_CHANNEL_REFUSED, /* open, subscribe or close: for good. The handle stays refused for open */
+    TF_CLIENT_CHANNEL_REFUSED, /* open, subscribe or close: for good. A refused open lasts until the next one */
     TF_CLIENT_CLOSED,          /* answer to tf_client_close_channel */
     TF_CLIENT_ACK,             /* the send is durable */
     /* For good, or (retryable) the retry limit has passed: not accepted, for the last cause. With the code "unknown" it is
@@ -194,13 +236,15 @@ typedef struct tf_client_event {
     tf_ask_kind asked;
     tf_slice data; /* the result, valid as its kind (node/rpc/calls.h) */
     tf_local object; /* LOOKUP: held once for the caller, as if by tf_hub_hold without a user */
-    /* PUBLISHED, PUBLISH_REFUSED, WITHDRAWN */
+    /* PUBLISHED, PUBLISH_REFUSED, WITHDRAWN; events of a pattern, and of a channel without a handle */
     tf_slice name;
 } tf_client_event;
 
 /* Slices are valid until the next call of this function or tf_client_free. */
 bool tf_client_next_event(tf_client *client, tf_client_event *out);
 bool tf_client_has_events(const tf_client *client);
+/* The same for all abandoned clients. The events have TF_CLIENT_NO_CHANNEL. */
+bool tf_client_next_abandoned_event(tf_rpc *rpc, tf_client_event *out);
 
 bool tf_client_is_in_use(const tf_client *client); /* it has channels, names or queries */
 bool tf_client_has_room(const tf_client *client); /* tf_client_send would take a send of no great size */

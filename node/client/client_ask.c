@@ -21,6 +21,9 @@ static asking *asking_at(tf_list_node *node)
 
 static void forget(asking *ask)
 {
+    if (ask->request.channel != NULL) {
+        ask->request.channel->asks--;
+    }
     tf_list_remove(&ask->in_asks);
     tf_free(ask->client->rpc->mem, ask, sizeof(*ask));
 }
@@ -120,13 +123,12 @@ static bool is_of_root(tf_ask_kind kind)
 tf_err tf_client_ask(tf_client *client, tf_time now, size_t channel, const tf_ask *ask)
 {
     tf_writer w;
-    tf_client_channel *ch = is_of_root(ask->kind) ? NULL : client->channels[channel];
-    TF_ASSERT(ch == NULL || channel < client->channel_count);
+    tf_client_channel *ch = is_of_root(ask->kind) ? NULL : tf_client_channel_at(client, channel);
     tf_hub_clock(client->rpc, now);
     if (!is_valid(ask)) {
         return TF_ERR_USAGE;
     }
-    if (ch != NULL && ch->open == TF_OPEN_REFUSED) {
+    if (client->is_stopped || (ch != NULL && ch->open == TF_OPEN_REFUSED)) {
         return TF_ERR_CLOSED;
     }
     if (client->ask_count >= TF_CLIENT_ASKS_MAX) {
@@ -144,9 +146,11 @@ tf_err tf_client_ask(tf_client *client, tf_time now, size_t channel, const tf_as
     a->args_len = tf_wr_len(&w);
     tf_list_append(&client->asks, &a->in_asks);
     client->ask_count++;
-    if (client->conn != NULL) {
-        tf_hub_wake(client->conn);
+    if (ch != NULL) {
+        ch->asks++;
+        tf_client_activate(ch);
     }
+    tf_client_wake(client);
     return TF_OK;
 }
 
@@ -345,6 +349,14 @@ tf_err tf_client_asks_refuse(tf_client_channel *channel, const tf_result_refusal
         }
     }
     return TF_OK;
+}
+
+void tf_client_asks_stop(tf_client *client, const tf_result_refusal *refusal)
+{
+    tf_err err = TF_OK;
+    for (tf_list_node *node; err == TF_OK && (node = tf_list_first(&client->asks)) != NULL;) {
+        err = report(asking_at(node), refusal);
+    }
 }
 
 /* -- time, and the end --------------------------------------------------------------------------------------------- */

@@ -63,7 +63,7 @@ tf_err tf_client_batch_resolved(tf_request *request, const tf_router_event *even
     tf_err err =
         tf_flight_resolve(flight, &handlers, request->client->conn, event, &request->awaited, &request->promise);
     if (err == TF_OK && flight->open > 0) {
-        tf_list_append(&request->client->requests, &request->in_requests);
+        tf_client_request_link(request);
     } else {
         tf_client_batch_free(request);
     }

@@ -12,7 +12,6 @@ void tf_client_cursor_reset(tf_client_channel *channel)
 void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *event)
 {
     channel->handed_epoch = event->epoch;
-    channel->rewinds -= event->epoch_changed ? 1u : 0u;
     if (event->type == TF_CLIENT_ACTIVITY) {
         channel->handed = event->seq + 1;
     } else {
@@ -22,9 +21,8 @@ void tf_client_cursor_handed(tf_client_channel *channel, const tf_client_event *
 
 tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_t seq)
 {
-    TF_ASSERT(channel < client->channel_count);
     tf_hub_clock(client->rpc, now);
-    tf_client_channel *ch = client->channels[channel];
+    tf_client_channel *ch = tf_client_channel_at(client, channel);
     if (ch->durable_len == 0 || ch->sub == TF_SUB_NONE || seq >= ch->handed) {
         return TF_ERR_USAGE;
     }
@@ -37,8 +35,7 @@ tf_err tf_client_confirm(tf_client *client, tf_time now, size_t channel, uint64_
 
 bool tf_client_is_confirming(const tf_client *client, size_t channel)
 {
-    TF_ASSERT(channel < client->channel_count);
-    const tf_client_channel *ch = client->channels[channel];
+    const tf_client_channel *ch = tf_client_channel_at(client, channel);
     return ch->confirmed > ch->confirm_durable;
 }
 
@@ -47,17 +44,33 @@ bool tf_client_cursor_is_due(const tf_client_channel *channel)
     return channel->sub == TF_SUB_LIVE && !channel->confirm_waits && channel->confirmed > channel->confirm_durable;
 }
 
+static tf_router_send confirm_call(const tf_client_channel *channel, uint8_t bytes[TF_RESULT_SMALL_MAX])
+{
+    tf_writer w;
+    tf_wr_init(&w, bytes, TF_RESULT_SMALL_MAX);
+    tf_args_confirm_write(&w, &(tf_args_confirm){.epoch = channel->epoch, .next = channel->confirmed});
+    TF_ASSERT(tf_wr_ok(&w));
+    return (tf_router_send){
+        .target = channel->subscription, .method = tf_slice_str("confirm"), .args = tf_slice_of(bytes, tf_wr_len(&w))};
+}
+
+void tf_client_cursor_flush(const tf_client_channel *channel)
+{
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    const tf_rpc *rpc = channel->client->rpc;
+    if (channel->sub == TF_SUB_LIVE && channel->confirmed > channel->confirm_durable &&
+        channel->confirmed > channel->confirm_sent) {
+        tf_router_send send = confirm_call(channel, bytes);
+        tf_err err = tf_router_deliver(rpc->router, rpc->now, &send, NULL);
+        (void)err; /* the messages are then delivered again, as after a lost session */
+    }
+}
+
 tf_err tf_client_cursor_request(tf_client_channel *channel)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
-    tf_writer w;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    tf_args_confirm_write(&w, &(tf_args_confirm){.epoch = channel->epoch, .next = channel->confirmed});
-    TF_ASSERT(tf_wr_ok(&w));
-    tf_router_send send = {.target = channel->subscription,
-                           .method = tf_slice_str("confirm"),
-                           .args = tf_slice_of(bytes, tf_wr_len(&w)),
-                           .want_result = true};
+    tf_router_send send = confirm_call(channel, bytes);
+    send.want_result = true;
     tf_err err = tf_client_request(channel->client, &channel->confirm_request, &send);
     if (err == TF_OK) {
         channel->confirm_waits = true;

@@ -1,6 +1,9 @@
 /* What the files of the client share. Not for others.
  *
- * client.c        life, channels, binding, events
+ * client.c        life, binding, stopping
+ * client_channel.c the table of channels: opening, counting and releasing them
+ * client_event.c  the queue of events
+ * client_follow.c subscriptions with a handle of their own
  * client_send.c   each channel's sends, as a source of the connection
  * client_batch.c  sends that share one request (C27)
  * client_sub.c    subscriptions: position, activities, gaps (P2)
@@ -9,10 +12,14 @@
  * client_ask.c    questions with one answer each
  * client_names.c  what is published at the peer
  * client_wait.c   how long and why requests have waited
- * client_turn.c   what comes from the peer, what is due to go out */
+ * client_turn.c   what comes from the peer, what is due to go out
+ *
+ * A tf_client_channel has at most one subscription. All handles of one name share one channel. Subscriptions overlap by
+ * having private channels of that name, which the peer sees as one channel that was opened several times. */
 #ifndef TF_NODE_CLIENT_INTERNAL_H
 #define TF_NODE_CLIENT_INTERNAL_H
 
+#include "node/base/chain.h"
 #include "node/base/keep.h"
 #include "node/base/send_room.h"
 #include "node/client/client.h"
@@ -22,18 +29,25 @@
 
 struct tf_client_channel;
 
+/* What a channel's event belongs to. The event is discarded when that is released. */
+typedef enum tf_note_scope { TF_NOTE_ALWAYS, TF_NOTE_HANDLE, TF_NOTE_SUBSCRIPTION } tf_note_scope;
+
 /* An event with what its slices point to. A send carries its own, so that an ack needs no memory. */
 typedef struct tf_note {
     tf_list_node in_events;
     tf_client_event event;
     size_t size;   /* of the block that it begins */
     bool holds;    /* ANSWER: event.object, for the application */
+    tf_note_scope scope;
+    uint64_t generation; /* of its channel, when it was queued */
+    tf_sub *pattern;     /* in an event of a pattern itself */
     size_t weight; /* ACK, REFUSED: what the send counts for in the queue; ACTIVITY, GAP: bytes that came */
 } tf_note;
 
 typedef enum tf_request_kind {
     TF_REQUEST_OPEN,
     TF_REQUEST_SUBSCRIBE,
+    TF_REQUEST_HEAD, /* `info`, for the start of a subscription */
     TF_REQUEST_CLOSE,
     TF_REQUEST_CONFIRM,
     TF_REQUEST_ASK,
@@ -59,6 +73,7 @@ typedef struct tf_item {
     tf_request request;
     tf_queued queued; /* in channel->sends until it has its answer */
     uint64_t cookie;
+    uint64_t serial;  /* client->serial when it was queued */
     uint64_t id_hash; /* in client->ids while it is in flight. Two with one hash go one after the other */
     uint8_t id[TF_ACTIVITY_ID_MAX]; /* of the ack */
     int64_t expires_ms;
@@ -78,21 +93,67 @@ static inline tf_slice tf_item_client_id(const tf_item *item)
     return tf_slice_of(item->bytes, item->client_id_len);
 }
 
-typedef enum tf_open_state { TF_OPEN_NONE, TF_OPEN_REQUESTED, TF_OPEN_DONE, TF_OPEN_REFUSED } tf_open_state;
+typedef enum tf_open_state {
+    TF_OPEN_NONE,
+    TF_OPEN_REQUESTED,
+    TF_OPEN_DONE,
+    TF_OPEN_REFUSED,
+    TF_OPEN_DELETED /* the peer's object is released, and requests are refused here */
+} tf_open_state;
 
 typedef enum tf_sub_state {
     TF_SUB_NONE,
     TF_SUB_WANTED,    /* to be asked for */
     TF_SUB_REQUESTED, /* asked for in this session */
-    TF_SUB_LIVE,
-    TF_SUB_ENDING /* asked for, and no longer wanted */
+    TF_SUB_LIVE
 } tf_sub_state;
+
+/* The channels that one call has subscribed to: one, or all that match a pattern. */
+struct tf_sub {
+    struct tf_client *client;
+    tf_list_node in_client; /* client->patterns or client->follows */
+    tf_list channels;
+    tf_subscribe subscribe;
+    uint64_t cookie;
+    bool has_handles; /* made by tf_client_subscribe_pattern: its events name handles */
+    bool is_paused;
+    tf_list parked; /* tf_note: that came up while it was paused */
+    tf_list_node in_resumed;
+    /* Of a pattern */
+    bool is_pattern;
+    bool is_listed; /* the channels that existed at the start are known */
+    bool is_told;   /* TF_CLIENT_SUBSCRIBED has said so */
+    bool is_resumed;
+    tf_request request;
+    tf_args_watch args;
+    tf_time retry_at; /* TF_NEVER: it was refused */
+    uint64_t serial;  /* of the first send after it */
+    size_t notes;     /* its own queued events */
+    uint8_t bytes[TF_CHANNEL_NAME_MAX + TF_CURSOR_NAME_MAX];
+};
 
 typedef struct tf_client_channel {
     tf_object sink; /* first */
     struct tf_client *client;
     size_t index;
+    tf_remote handle;
+    tf_list_node in_all;
     tf_list_node in_active;
+    tf_list_node in_unused;
+    tf_chain same_hash; /* in client->by_name */
+    uint64_t name_hash;
+    bool is_private; /* tf_client_open does not return it */
+    bool is_counted; /* towards the limits */
+    /* It stays in memory while it has any of these, or sends */
+    uint64_t opens; /* that are not released */
+    tf_sub *owner;
+    tf_list_node in_owner;
+    size_t requests; /* on their way */
+    size_t asks;
+    size_t notes;         /* queued, parked or current */
+    uint64_t generation;  /* rises when the subscription or the handle is released */
+    uint64_t released_at; /* the generation that followed the last release of the handle */
+    uint64_t reopens;
     tf_open_state open;
     tf_local remote; /* while open is DONE */
     tf_time retry_at; /* TF_NEVER: nothing waits for a time */
@@ -102,7 +163,9 @@ typedef struct tf_client_channel {
     tf_request confirm_request;
     bool waiting; /* for retry_at */
     bool creates; /* `open` makes the channel if it is missing */
-    bool deleted; /* `remote` is a deleted channel, until the application opens the name again */
+    bool asked_to_create; /* by the last open request */
+    bool deleted; /* the peer has deleted it or does not have it, until the application opens the name again */
+    bool is_stale; /* something was refused or has ended, so opening the name again asks the peer */
     bool has_history; /* the peer checks `seen` */
     bool is_mirror;
     bool close_wanted;
@@ -122,9 +185,15 @@ typedef struct tf_client_channel {
     tf_sub_state sub;
     tf_from from;
     bool echo;
-    bool is_matched;  /* a pattern made the subscription */
-    bool is_relisted; /* the pattern has found the name again since then */
-    bool is_taken_over;
+    bool is_last;
+    bool needs_head; /* `from` is to become a seq before the subscription is asked for */
+    const tf_node_id *except;
+    uint64_t serial;      /* of the first send after the subscription */
+    uint64_t sub_reopens; /* `reopens` when it was asked for */
+    size_t rank;          /* how many subscriptions there were when a pattern added this one */
+    bool is_relisted;     /* its pattern has found the name again */
+    bool is_left;         /* it was taken over or ended by the application, so its pattern leaves it alone */
+    bool is_dismissed;    /* the application has freed the handle that its pattern made */
     bool is_epoch_unknown;
     bool epoch_told; /* a GAP says already that the numbering is another one */
     tf_local subscription; /* while LIVE */
@@ -153,12 +222,23 @@ struct tf_client {
     tf_client_config config;
     tf_rpc *rpc;
     tf_conn *conn; /* NULL: not bound */
-    tf_client_channel **channels;
+    tf_client_channel **channels; /* by index; NULL: free */
     size_t channel_count;
     size_t channel_capacity;
+    size_t first_free; /* no index below it is free */
+    tf_list all;       /* the channels, oldest first */
+    tf_list unused;    /* channels that tf_client_sweep may be able to free */
+    tf_map by_name;
+    size_t open_names;    /* of counted channels */
+    size_t subscriptions; /* counted channels that have an owner */
+    bool is_stopped;
+    bool is_abandoned;
+    bool is_freed; /* it is abandoned, and remains only for its events */
     tf_list requests; /* tf_request, that wait for their answer */
     tf_list standing; /* the same, but the answer may take for ever */
-    struct tf_client_pattern *patterns;
+    tf_list patterns; /* tf_sub */
+    tf_list follows;  /* tf_sub, of one channel each */
+    tf_list resumed;  /* tf_sub that have parked events and are not paused */
     tf_map ids;     /* hashes of the client ids that are in flight */
     tf_list active; /* channels that may have something to send */
     tf_list asks;   /* without an answer, in the order in which they were asked */
@@ -172,7 +252,7 @@ struct tf_client {
     tf_send_load loads[2]; /* of all channels; those that may be held (unmetered_only) share a room of their own */
     bool wants_room;       /* for a channel that has no sends */
     bool has_room_event;
-    uint64_t made; /* client ids */
+    uint64_t serial; /* sends so far */
     tf_time wake_at;
     tf_client_stats stats;
     tf_client_wait wait;
@@ -188,22 +268,80 @@ TF_MUST_CHECK tf_err tf_client_refused(tf_request *request, const tf_result_refu
 /* -- client.c -- */
 /* The channel may have something to send: it is looked at when the hub runs. */
 void tf_client_activate(tf_client_channel *channel);
-/* The peer has deleted the channel. A later session does not create it again by itself. */
-void tf_client_deleted(tf_client_channel *channel);
-/* Opens the name of a deleted channel again. */
-void tf_client_reopen(tf_client_channel *channel);
+void tf_client_wake(const tf_client *client);
 void tf_client_wake_at(tf_client *client, tf_time when);
+/* Adds a request that is on its way to client->requests, and takes it out of its list. */
+void tf_client_request_link(tf_request *request);
+void tf_client_request_unlink(tf_request *request);
+/* Stops waiting for its answer. No-op if it is not on its way. */
+void tf_client_request_forget(tf_request *request);
+
+/* -- client_channel.c -- */
+static inline tf_client_channel *tf_client_channel_at(const tf_client *client, size_t index)
+{
+    TF_ASSERT(index < client->channel_capacity && client->channels[index] != NULL);
+    return client->channels[index];
+}
+
+static inline tf_slice tf_client_name_of(const tf_client_channel *channel)
+{
+    return tf_slice_of(channel->name, channel->name_len);
+}
+
+/* Iterates over all channels, starting with NULL. */
+tf_client_channel *tf_client_next_channel(const tf_client *client, const tf_client_channel *channel);
+/* Iterates over the channels of one name, shared and private. NULL: no more. */
+tf_client_channel *tf_client_first_named(const tf_client *client, tf_slice name);
+tf_client_channel *tf_client_first_alike(const tf_client_channel *channel);
+tf_client_channel *tf_client_next_alike(const tf_client_channel *channel);
+/* Gives the subscription a channel of that name and subscribes to it. TF_ERR_LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_client_adopt(tf_sub *owner, tf_slice name, const tf_subscribe *subscribe,
+                                     tf_client_channel **out);
+/* Takes the channel from its owner, and ends its subscription unless a pattern shares it. */
+void tf_client_disown(tf_client_channel *channel);
+/* The peer has deleted the open channel. A later session does not create it again by itself. */
+void tf_client_deleted(tf_client_channel *channel);
+/* Asks the peer for the name again, if the channel is refused, deleted or stale. */
+void tf_client_reopen(tf_client_channel *channel);
+/* Releases the peer's channel object. */
+void tf_client_let_go(tf_client_channel *channel, tf_open_state state);
+/* The application uses it, or it has sends, queries or a close to finish. */
+bool tf_client_is_needed(const tf_client_channel *channel);
+/* Call it when the channel's users, work or `open` have changed. It frees nothing. */
+void tf_client_review(tf_client_channel *channel);
+/* Frees the channels that nothing refers to. Call it only while no channel is being worked on. */
+void tf_client_sweep(tf_client *client);
+void tf_client_channels_release(tf_client *client);
+void tf_client_channels_clear(tf_client *client);
+
+/* -- client_event.c -- */
 /* A new note with `bytes` of room behind it, not queued. NULL: no memory. */
 tf_note *tf_client_note(const tf_client_channel *channel, tf_client_event_type type, size_t bytes);
+/* A refusal as an event of the channel, not queued. */
+TF_MUST_CHECK tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_type type,
+                                            const tf_result_refusal *refusal, tf_note **out);
 void tf_client_queue(tf_client *client, tf_note *note);
+/* Queues TF_CLIENT_CHANNEL_REFUSED. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_client_report(const tf_client_channel *channel, tf_note_scope scope,
+                                      const tf_result_refusal *refusal);
+/* Frees the subscription's parked events, and those of the pattern itself. */
+void tf_client_events_discard(tf_sub *sub);
+void tf_client_events_clear(tf_client *client);
+
+/* -- client_follow.c -- */
+/* TF_ERR_USAGE, LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_client_follow_new(tf_client *client, tf_slice text, const tf_subscribe *subscribe,
+                                          bool is_pattern, tf_sub **out);
+/* Its channel of that name, or NULL. */
+tf_client_channel *tf_client_follow_channel(const tf_sub *sub, tf_slice name);
+void tf_client_follows_clear(tf_client *client);
+
+/* -- client_turn.c -- */
 /* Sends a request, whose promise the hub routes to tf_client_resolved. TF_ERR_AGAIN: not now, an answer or room must
  * come first; LIMIT_BYTES: never. */
 TF_MUST_CHECK tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router_send *send);
 /* How long after a retryable refusal it is asked again. */
 tf_time tf_client_retry_at(const tf_client *client, const tf_result_refusal *refusal);
-/* A refusal as an event of the channel. */
-TF_MUST_CHECK tf_err tf_client_note_refusal(const tf_client_channel *channel, tf_client_event_type type,
-                                            const tf_result_refusal *refusal, tf_note **out);
 
 /* -- client_batch.c -- */
 /* As tf_client_request, for the channel's first waiting sends. */
@@ -235,11 +373,25 @@ void tf_client_sends_reset(tf_client_channel *channel);
 void tf_client_sends_tick(tf_client_channel *channel);
 /* The channel is refused for good: so are its sends. */
 TF_MUST_CHECK tf_err tf_client_sends_refuse(tf_client_channel *channel, const tf_result_refusal *refusal);
+/* The same without a session. It needs no memory, so the texts must be static. */
+void tf_client_sends_stop(tf_client_channel *channel, const tf_result_refusal *refusal);
 void tf_client_sends_clear(tf_client_channel *channel);
 /* Decides which resends are safe in this session (S2). */
 void tf_client_sends_age(tf_client_channel *channel, const tf_result_open *open);
 
 /* -- client_sub.c -- */
+bool tf_client_subscribe_is_valid(const tf_subscribe *subscribe);
+/* The position after the channel's head, or that of its latest message. */
+tf_from tf_client_from_head(const tf_channel_state *state, bool is_last);
+/* The channel must have no subscription. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_client_sub_start(tf_client_channel *channel, const tf_subscribe *subscribe);
+/* Releases the peer's subscription object. The position and the events stay. */
+void tf_client_sub_let_go(tf_client_channel *channel, tf_sub_state state);
+/* Ends the subscription for the application, which gets no further event of it. */
+void tf_client_sub_cancel(tf_client_channel *channel);
+/* Sends from this serial on must wait, because a subscription with echo does not know its start yet. */
+uint64_t tf_client_sub_holds_from(const tf_client_channel *channel);
+TF_MUST_CHECK tf_err tf_client_sub_head_answered(tf_client_channel *channel, const tf_router_event *event);
 /* Has the application taken so much that the peer should know? */
 bool tf_client_sub_wants_more(const tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_sub_more(tf_client_channel *channel);
@@ -249,7 +401,7 @@ TF_MUST_CHECK tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice
 TF_MUST_CHECK tf_err tf_client_sub_gap(tf_client_channel *channel, tf_slice args);
 TF_MUST_CHECK tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args);
 /* S8: an own send was acked. */
-void tf_client_sub_own(tf_client_channel *channel, const tf_seen *ack);
+void tf_client_sub_own(const tf_client_channel *sender, const tf_seen *ack);
 
 /* -- client_cursor.c -- */
 /* An event of the subscription goes to the application. */
@@ -259,6 +411,8 @@ bool tf_client_cursor_is_due(const tf_client_channel *channel);
 /* Its answer came. False: nobody asks for it any more. */
 bool tf_client_cursor_landed(tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_cursor_request(tf_client_channel *channel);
+/* The subscription is about to end: sends the confirmed position without asking for an answer. */
+void tf_client_cursor_flush(const tf_client_channel *channel);
 TF_MUST_CHECK tf_err tf_client_cursor_answered(tf_client_channel *channel);
 /* The numbering is another one: what was confirmed means nothing any more. */
 void tf_client_cursor_reset(tf_client_channel *channel);
@@ -270,7 +424,12 @@ TF_MUST_CHECK tf_err tf_client_pattern_refused(tf_request *request, const tf_res
 /* Subscribes again if the subscription has ended and the name was listed again, in either order. */
 void tf_client_pattern_rejoin(tf_client_channel *channel);
 void tf_client_patterns_reset(tf_client *client);
-void tf_client_patterns_clear(tf_client *client);
+/* As tf_client_sub_holds_from, for the patterns that match the channel. */
+uint64_t tf_client_patterns_hold_from(const tf_client_channel *channel);
+/* A pattern that shares the channel's subscription, because it asked for the same, and can continue it. NULL: none. */
+tf_sub *tf_client_pattern_heir(const tf_client_channel *channel);
+/* The patterns that are not refused. */
+size_t tf_client_pattern_count(const tf_client *client);
 
 /* -- client_ask.c -- */
 /* Sends what can be asked now. Not TF_OK: the conn must fail. */
@@ -279,6 +438,8 @@ TF_MUST_CHECK tf_err tf_client_ask_answered(tf_request *request, const tf_router
 TF_MUST_CHECK tf_err tf_client_ask_refused(tf_request *request, const tf_result_refusal *refusal);
 /* The channel is refused for good: so is what was asked of it. */
 TF_MUST_CHECK tf_err tf_client_asks_refuse(tf_client_channel *channel, const tf_result_refusal *refusal);
+/* Refuses all queries, without a session. One whose event cannot be allocated waits for the next session. */
+void tf_client_asks_stop(tf_client *client, const tf_result_refusal *refusal);
 void tf_client_asks_tick(tf_client *client);
 /* A new session, or none: all is asked again. */
 void tf_client_asks_reset(tf_client *client);

@@ -1,50 +1,92 @@
 /* Pattern subscriptions (N11): `watch` finds the channels, and each gets an ordinary subscription. */
-#include "node/base/name.h"
 #include "node/base/pattern.h"
 #include "node/client/client_internal.h"
 
-typedef struct tf_client_pattern {
-    tf_request request;
-    struct tf_client_pattern *next;
-    tf_args_watch args;
-    tf_from from;
-    tf_time retry_at;
-    bool is_listed; /* the channels that existed at the start are known */
-    bool is_resumed;
-    uint8_t bytes[TF_CHANNEL_NAME_MAX + TF_CURSOR_NAME_MAX];
-} pattern;
+/* Iterates over the patterns, starting with NULL. */
+static tf_sub *next_pattern(const tf_client *client, const tf_sub *p)
+{
+    tf_list_node *node = p == NULL ? client->patterns.head.next : p->in_client.next;
+    return node == &client->patterns.head ? NULL : TF_CONTAINER(node, tf_sub, in_client);
+}
+
+static bool is_refused(const tf_sub *p)
+{
+    return p->retry_at == TF_NEVER;
+}
+
+size_t tf_client_pattern_count(const tf_client *client)
+{
+    size_t count = 0;
+    for (const tf_sub *p = NULL; (p = next_pattern(client, p)) != NULL;) {
+        count += is_refused(p) ? 0u : 1u;
+    }
+    return count;
+}
+
+static bool is_same_start(const tf_subscribe *a, const tf_subscribe *b)
+{
+    bool has_value = a->from.kind == TF_FROM_SEQ || a->from.kind == TF_FROM_TIME;
+    return a->from.kind == b->from.kind && a->is_last == b->is_last && (!has_value || a->from.value == b->from.value);
+}
+
+static bool is_repeated(const tf_sub *p, tf_slice text, const tf_subscribe *subscribe)
+{
+    return p->has_handles && tf_slice_eq(p->args.pattern, text) && tf_slice_eq(p->args.durable, subscribe->durable) &&
+           is_same_start(&p->subscribe, subscribe);
+}
+
+/* Repeating a call lists the channels again, which retries the pattern and those of its channels that were refused. */
+static tf_err repeat(tf_sub *p)
+{
+    if (is_refused(p) && tf_client_pattern_count(p->client) >= TF_CLIENT_PATTERNS_MAX) {
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    tf_client_request_forget(&p->request);
+    p->args.place = (tf_watch_place){0};
+    p->retry_at = 0;
+    p->is_told = false;
+    tf_client_wake(p->client);
+    return TF_OK;
+}
 
 tf_err tf_client_subscribe_pattern(tf_client *client, tf_time now, tf_slice text, const tf_subscribe *subscribe)
 {
     tf_hub_clock(client->rpc, now);
-    if (!tf_pattern_is_valid(text) || (subscribe->from.kind == TF_FROM_SEQ && subscribe->from.value == 0) ||
-        (subscribe->durable.len > 0 && !tf_cursor_name_is_valid(subscribe->durable))) {
-        return TF_ERR_USAGE;
+    tf_sub *p = NULL;
+    while ((p = next_pattern(client, p)) != NULL) {
+        if (is_repeated(p, text, subscribe)) {
+            return repeat(p);
+        }
     }
-    size_t count = 0;
-    pattern **at = &client->patterns;
-    for (; *at != NULL; at = &(*at)->next) {
-        count++;
+    tf_err err = tf_client_follow_new(client, text, subscribe, true, &p);
+    if (err == TF_OK) {
+        p->has_handles = true;
     }
-    if (count >= TF_CLIENT_PATTERNS_MAX) {
-        return TF_ERR_LIMIT_ITEMS;
-    }
-    pattern *p = tf_alloc(client->rpc->mem, sizeof(*p));
-    if (p == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    *p = (pattern){.request.kind = TF_REQUEST_WATCH, .from = subscribe->from};
-    uint8_t *room = p->bytes;
-    p->args.pattern = tf_keep(&room, text);
-    p->args.durable = tf_keep(&room, subscribe->durable);
-    *at = p;
-    if (client->conn != NULL) {
-        tf_hub_wake(client->conn);
-    }
-    return TF_OK;
+    return err;
 }
 
-static tf_err ask(tf_client *client, pattern *p)
+void tf_client_unsubscribe_pattern(tf_client *client, tf_time now, tf_slice text)
+{
+    for (tf_sub *p = next_pattern(client, NULL), *next = NULL; p != NULL; p = next) {
+        next = next_pattern(client, p);
+        if (p->has_handles && tf_slice_eq(p->args.pattern, text)) {
+            tf_client_follow_end(p, now);
+        }
+    }
+}
+
+uint64_t tf_client_patterns_hold_from(const tf_client_channel *channel)
+{
+    for (const tf_sub *p = NULL; (p = next_pattern(channel->client, p)) != NULL;) {
+        bool lacks_start = !p->is_listed && !is_refused(p) && p->subscribe.from.kind == TF_FROM_NEW;
+        if (lacks_start && p->subscribe.echo && tf_pattern_matches(p->args.pattern, tf_client_name_of(channel))) {
+            return p->serial; /* the oldest */
+        }
+    }
+    return UINT64_MAX;
+}
+
+static tf_err ask(tf_client *client, tf_sub *p)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
     tf_writer w;
@@ -65,7 +107,7 @@ static tf_err ask(tf_client *client, pattern *p)
 tf_err tf_client_patterns_push(tf_client *client)
 {
     tf_err err = TF_OK;
-    for (pattern *p = client->patterns; p != NULL && err == TF_OK; p = p->next) {
+    for (tf_sub *p = NULL; err == TF_OK && (p = next_pattern(client, p)) != NULL;) {
         if (client->rpc->now < p->retry_at) {
             tf_client_wake_at(client, p->retry_at);
         } else if (!tf_list_has(&p->request.in_requests)) {
@@ -76,64 +118,87 @@ tf_err tf_client_patterns_push(tf_client *client)
 }
 
 /* An event of the pattern itself. A refusal ends the search for channels. */
-static tf_err report(pattern *p, tf_client_event_type type, tf_slice code, tf_slice message)
+static tf_err report(tf_sub *p, tf_client_event_type type, tf_slice code, tf_slice message)
 {
-    tf_client *client = p->request.client;
-    size_t size = sizeof(tf_note) + code.len + message.len;
-    tf_note *note = tf_alloc(client->rpc->mem, size);
+    size_t size = sizeof(tf_note) + p->args.pattern.len + code.len + message.len;
+    tf_note *note = tf_alloc(p->client->rpc->mem, size);
     if (note == NULL) {
         return TF_ERR_NOMEM;
     }
-    *note = (tf_note){.event = {.type = type, .channel = TF_CLIENT_NO_CHANNEL, .name = p->args.pattern}, .size = size};
+    *note = (tf_note){.event = {.type = type, .channel = TF_CLIENT_NO_CHANNEL}, .size = size, .pattern = p};
     uint8_t *room = (uint8_t *)(note + 1);
+    note->event.name = tf_keep(&room, p->args.pattern);
     note->event.code = tf_keep(&room, code);
     note->event.message = tf_keep(&room, message);
-    tf_client_queue(client, note);
+    tf_client_queue(p->client, note);
     p->retry_at = type == TF_CLIENT_CHANNEL_REFUSED ? TF_NEVER : 0;
     return TF_OK;
 }
 
 void tf_client_pattern_rejoin(tf_client_channel *channel)
 {
-    if (!channel->is_relisted || (channel->sub != TF_SUB_NONE && channel->open != TF_OPEN_REFUSED)) {
+    if (!channel->is_relisted || channel->sub != TF_SUB_NONE) {
+        tf_client_review(channel);
         return;
     }
+    if (channel->deleted) { /* a handle continues with an epoch gap; otherwise this is a new channel */
+        channel->from = (tf_from){TF_FROM_FIRST, 0};
+        channel->next = channel->owner->has_handles ? channel->next : 0;
+    }
     channel->is_relisted = false;
-    channel->from = channel->deleted ? (tf_from){TF_FROM_FIRST, 0} : channel->from;
-    channel->open = channel->open == TF_OPEN_REFUSED ? TF_OPEN_NONE : channel->open;
     channel->sub = TF_SUB_WANTED;
     tf_client_reopen(channel);
-    tf_client_activate(channel);
 }
 
-static tf_err found(const pattern *p, const tf_channel_state *state)
+/* Subscriptions whose events name handles are delivered once if they have the same cursor, or none and the same start. */
+static bool shares(const tf_sub *p, const tf_client_channel *channel)
 {
-    tf_client *client = p->request.client;
-    size_t index = 0;
-    tf_err err = tf_client_find(client, client->rpc->now, state->name, &index);
-    if (err != TF_OK) {
-        return err;
+    const tf_sub *owner = channel->owner;
+    tf_subscribe own = {.from = channel->from, .is_last = channel->is_last};
+    own.from.kind = own.is_last ? TF_FROM_NEW : own.from.kind;
+    return p->has_handles && channel->sub != TF_SUB_NONE && (owner == NULL || owner->has_handles) &&
+           tf_slice_eq(tf_slice_of(channel->durable, channel->durable_len), p->args.durable) &&
+           (channel->durable_len > 0 || is_same_start(&p->subscribe, owner != NULL ? &owner->subscribe : &own));
+}
+
+tf_sub *tf_client_pattern_heir(const tf_client_channel *channel)
+{
+    tf_slice name = tf_client_name_of(channel);
+    for (tf_sub *p = NULL; (p = next_pattern(channel->client, p)) != NULL;) {
+        if (p->is_listed && shares(p, channel) && tf_pattern_matches(p->args.pattern, name) &&
+            tf_client_follow_channel(p, name) == NULL) {
+            return p;
+        }
     }
-    tf_client_channel *channel = client->channels[index];
-    if (channel->is_matched) {
-        channel->is_relisted = !channel->is_taken_over;
+    return NULL;
+}
+
+static tf_err found(tf_sub *p, const tf_channel_state *state)
+{
+    tf_client_channel *channel = tf_client_follow_channel(p, state->name);
+    if (channel != NULL) {
+        channel->is_relisted = !channel->is_left;
         tf_client_pattern_rejoin(channel);
         return TF_OK;
     }
-    tf_subscribe subscribe = {.from = p->from, .durable = p->args.durable};
-    if (p->from.kind == TF_FROM_NEW) {
-        bool is_newer = p->is_listed || p->is_resumed;
-        subscribe.from = is_newer ? (tf_from){TF_FROM_FIRST, 0} : (tf_from){TF_FROM_SEQ, state->head + 1};
+    for (channel = tf_client_first_named(p->client, state->name); channel != NULL;
+         channel = tf_client_next_alike(channel)) {
+        if (shares(p, channel)) {
+            return TF_OK;
+        }
     }
-    channel->open = channel->open == TF_OPEN_REFUSED ? TF_OPEN_NONE : channel->open;
-    channel->is_matched = tf_client_subscribe(client, client->rpc->now, index, &subscribe) == TF_OK;
-    tf_client_activate(channel);
-    return TF_OK;
+    tf_subscribe subscribe = p->subscribe;
+    if (subscribe.from.kind == TF_FROM_NEW) {
+        bool is_newer = p->is_listed || p->is_resumed;
+        subscribe.from = is_newer ? (tf_from){TF_FROM_FIRST, 0} : tf_client_from_head(state, subscribe.is_last);
+        subscribe.is_last = false;
+    }
+    return tf_client_adopt(p, state->name, &subscribe, &channel);
 }
 
 tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *event)
 {
-    pattern *p = TF_CONTAINER(request, pattern, request);
+    tf_sub *p = TF_CONTAINER(request, tf_sub, request);
     tf_result_watch page;
     tf_channel_state state;
     if (event->kind != TF_RESOLUTION_DATA || tf_result_watch_read(event->data, &page) != TF_OK) {
@@ -149,16 +214,17 @@ tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *ev
         return report(p, TF_CLIENT_CHANNEL_REFUSED, tf_refusal_code(TF_REFUSAL_OVERLOADED),
                       tf_slice_str("reached the limit of 8192 channels per connection; use a narrower pattern"));
     }
-    if (err == TF_ERR_CLOSED && page.place.wait && !p->is_listed) {
+    if (err == TF_ERR_CLOSED && page.place.wait && !p->is_told) {
         err = report(p, TF_CLIENT_SUBSCRIBED, (tf_slice){NULL, 0}, (tf_slice){NULL, 0});
-        p->is_listed = err == TF_OK;
+        p->is_told = err == TF_OK;
+        p->is_listed = true;
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
 
 tf_err tf_client_pattern_refused(tf_request *request, const tf_result_refusal *refusal)
 {
-    pattern *p = TF_CONTAINER(request, pattern, request);
+    tf_sub *p = TF_CONTAINER(request, tf_sub, request);
     if (refusal->retryable) {
         p->retry_at = tf_client_retry_at(request->client, refusal);
         return TF_OK;
@@ -171,16 +237,7 @@ tf_err tf_client_pattern_refused(tf_request *request, const tf_result_refusal *r
 
 void tf_client_patterns_reset(tf_client *client)
 {
-    for (pattern *p = client->patterns; p != NULL; p = p->next) {
+    for (tf_sub *p = NULL; (p = next_pattern(client, p)) != NULL;) {
         p->args.place = (tf_watch_place){0};
-    }
-}
-
-void tf_client_patterns_clear(tf_client *client)
-{
-    while (client->patterns != NULL) {
-        pattern *p = client->patterns;
-        client->patterns = p->next;
-        tf_free(client->rpc->mem, p, sizeof(*p));
     }
 }

@@ -11,7 +11,7 @@
 /* S2: instance, counter: unique for this node id for ever. */
 size_t tf_client_make_id(tf_client *client, uint8_t out[TF_CLIENT_ID_MAX])
 {
-    return tf_client_id_make(client->config.instance, ++client->made, out);
+    return tf_client_id_make(client->config.instance, ++client->rpc->client_ids, out);
 }
 
 static tf_item *make_item(tf_client_channel *channel, tf_slice client_id, const tf_send *send)
@@ -32,6 +32,7 @@ static tf_item *make_item(tf_client_channel *channel, tf_slice client_id, const 
     item->queued.sent_before = send->was_sent ? send->sent_ago : 0;
     item->queued.drop_at = send->drop_at;
     item->id_hash = XXH3_64bits_withSeed(client_id.data, client_id.len, channel->id_seed);
+    item->serial = channel->client->serial++;
     item->expires_ms = send->expires_ms;
     item->client_id_len = client_id.len;
     item->meta_len = send->meta.len;
@@ -52,16 +53,15 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
 {
     uint8_t made[TF_CLIENT_ID_MAX];
     tf_slice client_id = send->client_id;
-    TF_ASSERT(channel < client->channel_count);
     tf_hub_clock(client->rpc, now);
-    tf_client_channel *ch = client->channels[channel];
+    tf_client_channel *ch = tf_client_channel_at(client, channel);
     if (client_id.len > 0 && !tf_client_id_is_valid(client_id)) {
         return TF_ERR_USAGE;
     }
     if (!TF_SEND_FITS(send->body.len, send->meta.len, TF_BODY_MAX)) {
         return TF_ERR_LIMIT_BYTES;
     }
-    if (ch->open == TF_OPEN_REFUSED) {
+    if (ch->open == TF_OPEN_REFUSED || client->is_stopped) {
         return TF_ERR_CLOSED;
     }
     if (!tf_send_has_room((tf_send_load){client->config.queue_items, client->config.queue_bytes}, *total_of(ch),
@@ -102,9 +102,8 @@ void tf_client_send_pulled(tf_client_channel *channel, size_t weight)
 
 void tf_client_set_traffic(tf_client *client, tf_time now, size_t channel, tf_traffic traffic)
 {
-    TF_ASSERT(channel < client->channel_count);
     tf_hub_clock(client->rpc, now);
-    tf_client_channel *ch = client->channels[channel];
+    tf_client_channel *ch = tf_client_channel_at(client, channel);
     tf_send_load_remove(total_of(ch), ch->load);
     tf_source_set_traffic(&ch->source, traffic);
     tf_send_load_add(total_of(ch), ch->load);
@@ -230,7 +229,7 @@ static bool may_send(const tf_item *item, const uint64_t *id_hashes, size_t befo
            (!channel->is_mirror || own < channel->mirror_window) && !tf_map_get(&client->ids, item->id_hash, NULL);
 }
 
-static void gather(const tf_client_channel *channel, tf_queued *send, tf_batch *batch)
+static void gather(const tf_client_channel *channel, tf_queued *send, uint64_t held_from, tf_batch *batch)
 {
     const tf_client *client = channel->client;
     uint64_t id_hashes[TF_BATCH_ITEMS];
@@ -238,7 +237,7 @@ static void gather(const tf_client_channel *channel, tf_queued *send, tf_batch *
     for (size_t i = 0; i < most && tf_send_queue_may_join(&channel->sends, send, i, client->rpc->now); i++) {
         const tf_item *item = tf_item_of(send);
         tf_args_send args = args_of(item);
-        if (!may_send(item, id_hashes, i) || !tf_batch_add_send(batch, &args)) {
+        if (item->serial >= held_from || !may_send(item, id_hashes, i) || !tf_batch_add_send(batch, &args)) {
             return;
         }
         id_hashes[i] = item->id_hash;
@@ -255,9 +254,13 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     if (channel->open != TF_OPEN_DONE || !may_send(tf_item_of(first), NULL, 0)) {
         return TF_ERR_AGAIN;
     }
+    uint64_t held_from = tf_client_sub_holds_from(channel);
+    if (tf_item_of(first)->serial >= held_from) {
+        return TF_ERR_AGAIN;
+    }
     tf_batch_init(&batch, 0);
     if (tf_send_queue_next(queue, first) != NULL && tf_flight_may_batch(client->conn, tf_client_window(client))) {
-        gather(channel, first, &batch);
+        gather(channel, first, held_from, &batch);
     }
     tf_err err = tf_map_reserve(&client->ids, batch.count > 1 ? batch.count : 1);
     if (err == TF_OK && batch.count < 2) {
@@ -390,9 +393,9 @@ void tf_client_sends_reset(tf_client_channel *channel)
 
 void tf_client_set_last_ack(tf_client *client, size_t channel, uint64_t seq, int64_t timestamp_ms)
 {
-    TF_ASSERT(channel < client->channel_count);
-    client->channels[channel]->has_last_ack = true;
-    client->channels[channel]->last_ack = (tf_seen){.seq = seq, .timestamp_ms = (uint64_t)timestamp_ms};
+    tf_client_channel *ch = tf_client_channel_at(client, channel);
+    ch->has_last_ack = true;
+    ch->last_ack = (tf_seen){.seq = seq, .timestamp_ms = (uint64_t)timestamp_ms};
 }
 
 /* The peer has stored nothing since our last ack, or still has the keys of all that it has stored since. */
@@ -426,6 +429,22 @@ tf_err tf_client_sends_refuse(tf_client_channel *channel, const tf_result_refusa
         err = report_refused(tf_item_of(send), refusal);
     }
     return err;
+}
+
+void tf_client_sends_stop(tf_client_channel *channel, const tf_result_refusal *refusal)
+{
+    for (tf_queued *send; (send = tf_send_queue_next(&channel->sends, NULL)) != NULL;) {
+        tf_item *item = tf_item_of(send);
+        tf_client_event *out = &item->note.event;
+        out->type = TF_CLIENT_REFUSED;
+        out->client_id = tf_item_client_id(item);
+        out->code = send->was_sent ? tf_slice_str(TF_SEND_UNKNOWN) : refusal->code;
+        out->message = send->was_sent ? tf_slice_str("the connection ended without an ack; the message may be stored")
+                                      : refusal->message;
+        out->retryable = !send->was_sent && refusal->retryable;
+        tf_send_queue_remove(&channel->sends, send);
+        tf_client_queue(channel->client, &item->note);
+    }
 }
 
 void tf_client_sends_clear(tf_client_channel *channel)

@@ -2,64 +2,71 @@
 #include "node/base/name.h"
 #include "node/client/client_internal.h"
 
-tf_err tf_client_subscribe(tf_client *client, tf_time now, size_t channel, const tf_subscribe *subscribe)
+bool tf_client_subscribe_is_valid(const tf_subscribe *subscribe)
 {
-    TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->rpc, now);
-    tf_client_channel *ch = client->channels[channel];
-    bool is_durable = subscribe->durable.len > 0;
-    if (ch->sub != TF_SUB_NONE || (subscribe->from.kind == TF_FROM_SEQ && subscribe->from.value == 0) ||
-        (is_durable && !tf_cursor_name_is_valid(subscribe->durable))) {
-        return TF_ERR_USAGE;
+    return (subscribe->from.kind != TF_FROM_SEQ || subscribe->from.value != 0) &&
+           (subscribe->durable.len == 0 || tf_cursor_name_is_valid(subscribe->durable));
+}
+
+tf_err tf_client_sub_start(tf_client_channel *channel, const tf_subscribe *subscribe)
+{
+    tf_rpc *rpc = channel->client->rpc;
+    tf_local sink = tf_router_new_object(rpc->router); /* a new one, because the last may still get messages */
+    if (tf_map_put(&rpc->objects, sink, (uintptr_t)&channel->sink) != TF_OK) {
+        return TF_ERR_NOMEM;
     }
-    if (ch->open == TF_OPEN_REFUSED) {
-        return TF_ERR_CLOSED;
-    }
-    ch->sub = TF_SUB_WANTED;
-    ch->from = subscribe->from;
-    ch->echo = subscribe->echo;
-    ch->next = 0;
-    tf_client_cursor_reset(ch);
-    ch->durable_len = subscribe->durable.len;
-    if (is_durable) {
-        memcpy(ch->durable, subscribe->durable.data, subscribe->durable.len);
-    }
-    tf_client_activate(ch);
+    (void)tf_map_remove(&rpc->objects, channel->sink.local);
+    channel->sink.local = sink;
+    channel->sub = TF_SUB_WANTED;
+    channel->from = subscribe->from;
+    channel->needs_head = channel->is_last = subscribe->is_last;
+    channel->echo = subscribe->echo;
+    channel->except = subscribe->except;
+    channel->serial = channel->client->serial;
+    channel->next = 0;
+    channel->handed = 0;
+    tf_client_cursor_reset(channel);
+    uint8_t *durable = channel->durable;
+    channel->durable_len = tf_keep(&durable, subscribe->durable).len;
+    tf_client_activate(channel);
     return TF_OK;
 }
 
-void tf_client_unsubscribe(tf_client *client, tf_time now, size_t channel)
+void tf_client_sub_let_go(tf_client_channel *channel, tf_sub_state state)
 {
-    TF_ASSERT(channel < client->channel_count);
-    tf_hub_clock(client->rpc, now);
-    tf_client_channel *ch = client->channels[channel];
-    switch (ch->sub) {
-    case TF_SUB_NONE:
-    case TF_SUB_ENDING:
-        return;
-    case TF_SUB_WANTED:
-        ch->sub = TF_SUB_NONE;
-        return;
-    case TF_SUB_REQUESTED:
-        ch->sub = TF_SUB_ENDING;
-        return;
-    case TF_SUB_LIVE:
-        ch->sub = TF_SUB_NONE;
-        tf_router_release(client->rpc->router, client->rpc->now, ch->subscription);
-        ch->subscription = TF_LOCAL_NONE;
-        tf_hub_wake(client->conn);
-        return;
+    const tf_rpc *rpc = channel->client->rpc;
+    tf_router_release(rpc->router, rpc->now, channel->subscription);
+    channel->subscription = TF_LOCAL_NONE;
+    channel->confirm_sent = 0; /* it is told to the next one */
+    channel->sub = state;
+}
+
+void tf_client_sub_cancel(tf_client_channel *channel)
+{
+    tf_client_cursor_flush(channel);
+    tf_client_cursor_reset(channel);
+    tf_client_sub_let_go(channel, TF_SUB_NONE);
+    channel->generation++;
+    tf_client_wake(channel->client);
+}
+
+uint64_t tf_client_sub_holds_from(const tf_client_channel *channel)
+{
+    uint64_t serial = tf_client_patterns_hold_from(channel);
+    for (const tf_client_channel *at = tf_client_first_alike(channel); at != NULL; at = tf_client_next_alike(at)) {
+        bool lacks_start = at->sub != TF_SUB_NONE && at->next == 0 && at->from.kind == TF_FROM_NEW;
+        serial = lacks_start && at->echo && at->serial < serial ? at->serial : serial;
     }
-    TF_UNREACHABLE();
+    return serial;
 }
 
 /* A pattern may match many channels, so most of them get a smaller share. */
 static uint64_t window_of(const tf_client_channel *channel)
 {
-    if (!channel->is_matched || channel->index < 8) {
+    if (channel->owner == NULL || !channel->owner->is_pattern || channel->rank < 8) {
         return TF_CLIENT_EVENT_BYTES;
     }
-    return TF_CLIENT_EVENT_BYTES / (channel->index < 256 ? 16u : 128u);
+    return TF_CLIENT_EVENT_BYTES / (channel->rank < 256 ? 16u : 128u);
 }
 
 /* The peer may send what fits beside the events that wait. */
@@ -93,10 +100,55 @@ tf_err tf_client_sub_more(tf_client_channel *channel)
     return err;
 }
 
+static tf_err request(tf_client_channel *channel, tf_request_kind kind, const tf_router_send *send)
+{
+    channel->subscribe_request.kind = kind;
+    tf_err err = tf_client_request(channel->client, &channel->subscribe_request, send);
+    if (err == TF_OK) {
+        channel->sub = TF_SUB_REQUESTED;
+        channel->sub_reopens = channel->reopens;
+    }
+    return err;
+}
+
+/* The protocol has no start at the latest message, and every release answers `info`. */
+static tf_err request_head(tf_client_channel *channel)
+{
+    static const uint8_t empty_map[] = {0x80};
+    tf_router_send send = {.target = channel->remote,
+                           .method = tf_slice_str("info"),
+                           .args = tf_slice_of(empty_map, sizeof(empty_map)),
+                           .want_result = true};
+    return request(channel, TF_REQUEST_HEAD, &send);
+}
+
+tf_from tf_client_from_head(const tf_channel_state *state, bool is_last)
+{
+    bool has_last = is_last && state->head > 0 && state->head >= state->first;
+    return (tf_from){TF_FROM_SEQ, has_last ? state->head : state->head + 1};
+}
+
+tf_err tf_client_sub_head_answered(tf_client_channel *channel, const tf_router_event *event)
+{
+    tf_result_info info;
+    if (event->kind != TF_RESOLUTION_DATA || tf_result_info_read(event->data, &info) != TF_OK) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    if (channel->sub == TF_SUB_REQUESTED) {
+        channel->sub = TF_SUB_WANTED;
+        channel->from = tf_client_from_head(&info.state, channel->is_last);
+    }
+    tf_client_activate(channel);
+    return TF_OK;
+}
+
 tf_err tf_client_sub_request(tf_client_channel *channel)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
     tf_writer w;
+    if (channel->needs_head && channel->next == 0 && channel->from.kind == TF_FROM_NEW) {
+        return request_head(channel);
+    }
     channel->received = 0;
     channel->limit = limit_of(channel);
     tf_args_subscribe args = {.from = channel->from,
@@ -120,11 +172,7 @@ tf_err tf_client_sub_request(tf_client_channel *channel)
                            .refs = &sink,
                            .ref_count = 1,
                            .want_result = true};
-    tf_err err = tf_client_request(channel->client, &channel->subscribe_request, &send);
-    if (err == TF_OK) {
-        channel->sub = TF_SUB_REQUESTED;
-    }
-    return err;
+    return request(channel, TF_REQUEST_SUBSCRIBE, &send);
 }
 
 static bool is_epoch(const tf_gap *gap)
@@ -204,8 +252,7 @@ tf_err tf_client_sub_answered(tf_client_channel *channel, const tf_router_event 
         tf_result_subscribe_read(event->data, &start) != TF_OK) {
         return TF_ERR_PEER_SYNTAX;
     }
-    if (channel->sub == TF_SUB_ENDING) {
-        channel->sub = TF_SUB_NONE; /* not held: so it is dropped, which ends it there */
+    if (channel->sub != TF_SUB_REQUESTED) { /* cancelled. It is not held, so it is dropped, which ends it there */
         tf_client_activate(channel);
         return TF_OK;
     }
@@ -263,11 +310,15 @@ static tf_err accept_activity(tf_client_channel *channel, const tf_activity *act
     if (activity->epoch != channel->epoch || activity->seq != channel->next) {
         return TF_ERR_PEER_STATE;
     }
-    tf_err err = queue_activity(channel, activity, cost);
+    bool is_skipped = channel->except != NULL && tf_node_id_eq(channel->except, &activity->sender);
+    tf_err err = is_skipped ? TF_OK : queue_activity(channel, activity, cost);
     if (err == TF_OK) {
         channel->next = activity->seq + 1;
         channel->seen = tf_seen_of(activity->seq, activity->timestamp_ms, activity->client_id);
-        channel->client->stats.activities++;
+        channel->client->stats.activities += is_skipped ? 0u : 1u;
+    }
+    if (is_skipped && tf_client_sub_wants_more(channel)) {
+        tf_client_activate(channel);
     }
     return err;
 }
@@ -332,9 +383,7 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
         return TF_OK;
     }
     if (tf_slice_eq(ended.reason, tf_slice_str("epoch"))) {
-        tf_client_unsubscribe(client, client->rpc->now, channel->index);
-        channel->confirm_sent = 0;
-        channel->sub = TF_SUB_WANTED;
+        tf_client_sub_let_go(channel, TF_SUB_WANTED);
         tf_client_activate(channel);
         return TF_OK;
     }
@@ -344,24 +393,25 @@ tf_err tf_client_sub_ended(tf_client_channel *channel, tf_slice args)
     }
     uint8_t *at = (uint8_t *)(note + 1);
     note->event.code = tf_keep(&at, ended.reason);
-    if (tf_slice_eq(ended.reason, tf_slice_str("deleted"))) {
+    if (tf_slice_eq(ended.reason, tf_slice_str("deleted")) && channel->sub_reopens == channel->reopens) {
         tf_client_deleted(channel);
     }
     tf_client_queue(client, note);
-    channel->sub = TF_SUB_NONE;
-    tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);
-    channel->subscription = TF_LOCAL_NONE;
+    tf_client_sub_let_go(channel, TF_SUB_NONE);
     tf_client_cursor_reset(channel);
-    channel->is_taken_over = tf_slice_eq(ended.reason, tf_slice_str("taken_over"));
-    channel->is_relisted = channel->is_relisted && !channel->is_taken_over;
+    channel->is_stale = true;
+    channel->is_left = tf_slice_eq(ended.reason, tf_slice_str("taken_over"));
+    channel->is_relisted = channel->is_relisted && !channel->is_left;
     tf_client_pattern_rejoin(channel);
     return TF_OK;
 }
 
-void tf_client_sub_own(tf_client_channel *channel, const tf_seen *ack)
+void tf_client_sub_own(const tf_client_channel *sender, const tf_seen *ack)
 {
-    if (channel->sub == TF_SUB_LIVE && !channel->echo && !channel->is_mirror && channel->next == ack->seq) {
-        channel->next = ack->seq + 1;
-        channel->seen = *ack;
+    for (tf_client_channel *at = tf_client_first_alike(sender); at != NULL; at = tf_client_next_alike(at)) {
+        if (at->sub == TF_SUB_LIVE && !at->echo && !at->is_mirror && at->next == ack->seq) {
+            at->next = ack->seq + 1;
+            at->seen = *ack;
+        }
     }
 }

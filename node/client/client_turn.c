@@ -30,7 +30,7 @@ tf_err tf_client_request(tf_client *client, tf_request *request, const tf_router
         request->awaited.resolved = on_resolved;
         request->client = client;
         request->promise = promise;
-        tf_list_append(&client->requests, &request->in_requests);
+        tf_client_request_link(request);
         err = tf_map_put(&rpc->requests, promise, (uintptr_t)request);
         TF_ASSERT(err == TF_OK);
     }
@@ -53,6 +53,7 @@ static tf_err request_open(tf_client_channel *channel)
     tf_err err = tf_client_request(client, &channel->open_request, &send);
     if (err == TF_OK) {
         channel->open = TF_OPEN_REQUESTED;
+        channel->asked_to_create = channel->creates;
     }
     return err;
 }
@@ -78,31 +79,70 @@ static bool is_close_due(const tf_client_channel *channel)
     return channel->close_wanted && !channel->close_requested && tf_send_queue_next(&channel->sends, NULL) == NULL;
 }
 
-static bool has_requests(const tf_client_channel *channel)
+/* Refuses the sends and queries that wait. Without memory for that, the next session tries again. */
+static tf_err refuse_waiting(tf_client_channel *channel, const tf_result_refusal *refusal)
 {
-    const tf_list *requests = &channel->client->requests;
-    tf_list_node *node = requests->head.next;
-    while (node != &requests->head && TF_CONTAINER(node, tf_request, in_requests)->channel != channel) {
-        node = node->next;
+    tf_err err = tf_client_sends_refuse(channel, refusal);
+    return err == TF_OK ? tf_client_asks_refuse(channel, refusal) : err;
+}
+
+/* A pattern without handles says nothing about a channel that was gone before its subscription began. */
+static bool is_unreported(const tf_client_channel *channel)
+{
+    const tf_sub *owner = channel->owner;
+    return owner != NULL && owner->is_pattern && !owner->has_handles && channel->deleted && channel->next == 0;
+}
+
+static void subscription_refused(tf_client_channel *channel)
+{
+    tf_client_sub_let_go(channel, TF_SUB_NONE);
+    tf_client_cursor_reset(channel);
+    tf_client_pattern_rejoin(channel);
+}
+
+/* Answers as the peer would, so that a deleted channel takes none of the peer's room. */
+static tf_err step_deleted(tf_client_channel *channel)
+{
+    tf_result_refusal refusal = {.code = tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND),
+                                 .message = tf_refusal_message(TF_REFUSAL_CHANNEL_NOT_FOUND)};
+    tf_client_let_go(channel, TF_OPEN_DELETED);
+    if (channel->requests > 0) {
+        return TF_ERR_AGAIN;
     }
-    return node != &requests->head;
+    tf_err err = refuse_waiting(channel, &refusal);
+    if (err == TF_OK && channel->close_wanted) {
+        err = tf_client_report(channel, TF_NOTE_ALWAYS, &refusal);
+        channel->close_wanted = err != TF_OK;
+    }
+    if (err != TF_OK || channel->sub != TF_SUB_WANTED) {
+        return err;
+    }
+    err = is_unreported(channel) ? TF_OK : tf_client_report(channel, TF_NOTE_SUBSCRIPTION, &refusal);
+    if (err == TF_OK) {
+        subscription_refused(channel);
+    }
+    return err;
 }
 
 /* Makes one request of the channel other than a send, or sets *is_idle. TF_ERR_AGAIN: one is due but has to wait. */
 static tf_err step(tf_client_channel *channel, bool *is_idle)
 {
     *is_idle = channel->open == TF_OPEN_REFUSED || channel->open == TF_OPEN_REQUESTED ||
-               (channel->waiting && channel->client->rpc->now < channel->retry_at);
+               (channel->waiting && channel->client->rpc->now < channel->retry_at) || !tf_client_is_needed(channel);
     if (*is_idle) {
         return TF_OK;
     }
     channel->waiting = false;
     channel->retry_at = TF_NEVER;
-    if (channel->open == TF_OPEN_NONE) { /* a refused open would free sends whose answers are still due */
-        return channel->deleted && has_requests(channel) ? TF_ERR_AGAIN : request_open(channel);
+    tf_err err = channel->deleted ? step_deleted(channel) : TF_OK;
+    if (err != TF_OK) {
+        return err;
     }
-    if (channel->sub == TF_SUB_WANTED) {
-        return tf_client_sub_request(channel);
+    if (channel->open == TF_OPEN_NONE) { /* a refused open would free sends whose answers are still due */
+        return channel->requests > 0 ? TF_ERR_AGAIN : request_open(channel);
+    }
+    if (channel->sub == TF_SUB_WANTED) { /* the request of a cancelled subscription may still be on its way */
+        return tf_list_has(&channel->subscribe_request.in_requests) ? TF_ERR_AGAIN : tf_client_sub_request(channel);
     }
     if (tf_client_sub_wants_more(channel)) {
         return tf_client_sub_more(channel);
@@ -118,6 +158,7 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)conn, (void)more;
     tf_client *client = TF_CONTAINER(service, tf_client, service);
+    tf_client_sweep(client);
     tf_err asked = tf_client_asks_push(client);
     if (asked == TF_OK) {
         asked = tf_client_names_push(client);
@@ -164,7 +205,7 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
     tf_client_queue(channel->client, note);
     channel->open = TF_OPEN_DONE;
     channel->remote = event->refs[0].local;
-    channel->deleted = false;
+    channel->is_stale = false;
     channel->has_history = result.has_history;
     channel->is_mirror = result.is_mirror;
     channel->mirror_window = result.max_in_flight > 0 ? result.max_in_flight : 1;
@@ -183,61 +224,88 @@ static tf_err closed(tf_client_channel *channel)
     tf_client_queue(channel->client, note);
     channel->close_wanted = false;
     channel->close_requested = false;
+    channel->is_stale = true;
     return TF_OK;
 }
 
-/* For good: with all that waits for it. Without memory for that the next session asks, and hears it, again. */
-static tf_err refuse_channel(tf_client_channel *channel, const tf_result_refusal *refusal)
+static void retry_later(tf_client_channel *channel, const tf_result_refusal *refusal)
 {
-    tf_err err = tf_client_sends_refuse(channel, refusal);
-    if (err == TF_OK) {
-        err = tf_client_asks_refuse(channel, refusal);
+    channel->waiting = true;
+    channel->retry_at = tf_client_retry_at(channel->client, refusal);
+    tf_client_wake_at(channel->client, channel->retry_at);
+}
+
+/* A final refusal also answers all that waits for the channel. Without memory for that, the next session asks again. */
+static tf_err open_refused(tf_client_channel *channel, const tf_result_refusal *refusal)
+{
+    bool is_missing = tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND;
+    channel->open = TF_OPEN_NONE;
+    if (refusal->retryable) {
+        retry_later(channel, refusal);
+        return TF_OK;
     }
+    if (is_missing && channel->creates && !channel->asked_to_create) {
+        tf_client_activate(channel);
+        return TF_OK;
+    }
+    channel->deleted = is_missing;
+    tf_note_scope scope = channel->close_wanted ? TF_NOTE_ALWAYS : TF_NOTE_HANDLE;
+    tf_err err = is_unreported(channel) ? TF_OK : tf_client_report(channel, scope, refusal);
+    err = err == TF_OK ? refuse_waiting(channel, refusal) : err;
+    if (err != TF_OK) {
+        channel->deleted = false;
+        return err;
+    }
+    channel->open = TF_OPEN_REFUSED;
+    channel->creates = channel->close_wanted = false;
+    subscription_refused(channel);
+    return TF_OK;
+}
+
+static tf_err subscribe_refused(tf_client_channel *channel, const tf_result_refusal *refusal)
+{
+    if (channel->sub != TF_SUB_REQUESTED) { /* cancelled */
+        tf_client_activate(channel);
+        return TF_OK;
+    }
+    if (refusal->retryable) {
+        channel->sub = TF_SUB_WANTED;
+        channel->needs_head = channel->needs_head || channel->echo; /* so that sends need not wait for the retries */
+        retry_later(channel, refusal);
+        return TF_OK;
+    }
+    tf_err err = is_unreported(channel) ? TF_OK : tf_client_report(channel, TF_NOTE_SUBSCRIPTION, refusal);
     if (err == TF_OK) {
-        channel->open = TF_OPEN_REFUSED;
-        tf_client_pattern_rejoin(channel);
+        subscription_refused(channel);
     }
     return err;
 }
 
-/* open, subscribe, confirm or close was refused: later again, or never. */
-static tf_err request_refused(tf_request *request, const tf_result_refusal *refusal)
+static tf_err confirm_refused(tf_client_channel *channel, const tf_result_refusal *refusal)
 {
-    tf_client_channel *channel = request->channel;
-    tf_note *note = NULL;
-    bool is_open = request->kind == TF_REQUEST_OPEN;
-    TF_ASSERT(channel != NULL);
-    if (request->kind == TF_REQUEST_CONFIRM && !tf_client_cursor_landed(channel)) {
+    if (!tf_client_cursor_landed(channel)) {
         return TF_OK; /* its subscription ended meanwhile: nobody asks any more */
     }
-    if (!refusal->retryable) {
-        tf_err err = tf_client_note_refusal(channel, TF_CLIENT_CHANNEL_REFUSED, refusal, &note);
-        if (err != TF_OK) {
-            return err;
-        }
-        tf_client_queue(channel->client, note);
-    } else {
-        channel->waiting = true;
-        channel->retry_at = tf_client_retry_at(channel->client, refusal);
-        tf_client_wake_at(channel->client, channel->retry_at);
-    }
-    if (is_open) {
-        channel->open = TF_OPEN_NONE;
-        return refusal->retryable ? TF_OK : refuse_channel(channel, refusal);
-    }
-    if (request->kind == TF_REQUEST_CONFIRM) {
-        channel->confirm_sent = 0;
-        channel->confirmed = refusal->retryable ? channel->confirmed : channel->confirm_durable;
+    channel->confirm_sent = 0;
+    if (refusal->retryable) {
+        retry_later(channel, refusal);
         return TF_OK;
     }
-    if (request->kind == TF_REQUEST_CLOSE) {
-        channel->close_requested = false;
-        channel->close_wanted = refusal->retryable;
+    tf_err err = tf_client_report(channel, TF_NOTE_SUBSCRIPTION, refusal);
+    channel->confirmed = err == TF_OK ? channel->confirm_durable : channel->confirmed;
+    return err;
+}
+
+static tf_err close_refused(tf_client_channel *channel, const tf_result_refusal *refusal)
+{
+    channel->close_requested = false;
+    if (refusal->retryable) {
+        retry_later(channel, refusal);
         return TF_OK;
     }
-    channel->sub = refusal->retryable && channel->sub == TF_SUB_REQUESTED ? TF_SUB_WANTED : TF_SUB_NONE;
-    tf_client_pattern_rejoin(channel);
-    return TF_OK;
+    tf_err err = tf_client_report(channel, TF_NOTE_ALWAYS, refusal);
+    channel->close_wanted = err != TF_OK;
+    return err;
 }
 
 static tf_err answered(tf_request *request, const tf_router_event *event)
@@ -247,6 +315,8 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
         return opened(request->channel, event);
     case TF_REQUEST_SUBSCRIBE:
         return tf_client_sub_answered(request->channel, event);
+    case TF_REQUEST_HEAD:
+        return tf_client_sub_head_answered(request->channel, event);
     case TF_REQUEST_CLOSE:
         return closed(request->channel);
     case TF_REQUEST_CONFIRM:
@@ -266,16 +336,22 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
 tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
 {
     tf_client_wait_refused(request, refusal);
-    if (request->channel != NULL && request->channel->open == TF_OPEN_DONE &&
-        tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
-        tf_client_deleted(request->channel);
+    if (request->channel != NULL && !refusal->retryable) {
+        request->channel->is_stale = true;
+        if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
+            tf_client_deleted(request->channel);
+        }
     }
     switch (request->kind) {
     case TF_REQUEST_OPEN:
+        return open_refused(request->channel, refusal);
     case TF_REQUEST_SUBSCRIBE:
+    case TF_REQUEST_HEAD:
+        return subscribe_refused(request->channel, refusal);
     case TF_REQUEST_CLOSE:
+        return close_refused(request->channel, refusal);
     case TF_REQUEST_CONFIRM:
-        return request_refused(request, refusal);
+        return confirm_refused(request->channel, refusal);
     case TF_REQUEST_ASK:
         return tf_client_ask_refused(request, refusal);
     case TF_REQUEST_PUBLISH:
@@ -291,8 +367,7 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
 static tf_err tf_client_resolved(tf_request *request, const tf_router_event *event)
 {
     tf_result_refusal refusal;
-    tf_list_remove(&request->in_requests);
-    (void)tf_map_remove(&request->client->rpc->requests, event->local);
+    tf_client_request_unlink(request);
     tf_hub_wake(request->client->conn); /* an answer makes room for the next request */
     if (request->is_batch) {
         return tf_client_batch_resolved(request, event);
@@ -342,10 +417,7 @@ static void tf_client_sink_dropped(tf_conn *conn, tf_object *sink)
         return;
     }
     /* The peer ended it: it is asked for again where it was. */
-    tf_router_release(client->rpc->router, client->rpc->now, channel->subscription);
-    channel->subscription = TF_LOCAL_NONE;
-    channel->confirm_sent = 0; /* it is told to the next one */
-    channel->sub = TF_SUB_WANTED;
+    tf_client_sub_let_go(channel, TF_SUB_WANTED);
     channel->waiting = true;
     channel->retry_at = tf_time_add(client->rpc->now, TF_SECOND);
     tf_client_wake_at(client, channel->retry_at);
@@ -363,11 +435,10 @@ static void tick(tf_service *service)
     client->wake_at = TF_NEVER;
     tf_client_asks_tick(client);
     tf_client_names_tick(client);
-    if (client->patterns != NULL && client->conn != NULL) {
-        tf_hub_wake(client->conn);
+    if (!tf_list_is_empty(&client->patterns)) {
+        tf_client_wake(client);
     }
-    for (size_t i = 0; i < client->channel_count; i++) {
-        tf_client_channel *channel = client->channels[i];
+    for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {
         tf_client_sends_tick(channel);
         if (channel->waiting && now >= channel->retry_at) {
             tf_client_activate(channel);

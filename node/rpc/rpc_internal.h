@@ -58,6 +58,7 @@ struct tf_rpc {
     tf_list clients;  /* tf_service */
     uint8_t *scratch; /* one encoded message */
     size_t conn_count;
+    uint64_t client_ids; /* generated so far. One counter, because two clients may reach the same channel */
     uint64_t refused[TF_REFUSAL_COUNT];
 };
 

@@ -3,6 +3,7 @@
 #include "node/runtime/arguments.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_internal.h"
+#include "node/runtime/remote.h"
 
 tf_hub *tf_local_hub_enter(tf_node *node)
 {
@@ -29,6 +30,7 @@ static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_optio
                              .max_message = TF_MESSAGE_MAX,
                              .error = &local->error,
                              .owner = local};
+    local->origin = config.id;
     local->sends.requests.retry_limit = local->controls.requests.retry_limit = options->retry_limit;
     local->retry = evtimer_new(node->base, on_retry, local);
     tf_local_item *item = local->retry == NULL ? NULL : tf_local_item_new(local, TF_LOCAL_OPEN, name.len);
@@ -164,16 +166,18 @@ static tf_err control(tf_local_channel *local, tf_local_kind kind, size_t bytes,
 
 tf_err tf_local_subscribe_durable(tf_local_channel *local, tf_start start, uint64_t value, tf_slice name)
 {
-    tf_from from;
+    tf_subscribe subscribe;
     tf_local_item *item = NULL;
-    if (local == NULL || local->subscribed || !tf_start_convert(start, value, &from) || !tf_slice_is_valid(name) ||
+    if (local == NULL || local->subscribed || !tf_subscribe_convert(start, value, name, &subscribe) ||
         (name.len > 0 && !tf_cursor_name_is_valid(name))) {
         return TF_ERR_USAGE;
     }
     tf_err err = control(local, TF_LOCAL_SUBSCRIBE, name.len, &item);
     if (err == TF_OK) {
         item->args.subscribe = (tf_args_subscribe){
-            .from = from, .echo = true, .limit = UINT64_MAX, .durable = tf_keep(&item->spare, name)};
+            .from = subscribe.from, .echo = true, .limit = UINT64_MAX, .durable = tf_keep(&item->spare, name)};
+        item->is_last = subscribe.is_last;
+        local->floor = 0;
         local->subscribed = true;
         local->durable = name.len > 0;
         local->pulled = 0;
@@ -185,6 +189,40 @@ tf_err tf_local_subscribe_durable(tf_local_channel *local, tf_start start, uint6
 tf_err tf_local_subscribe(tf_local_channel *local, tf_start start, uint64_t value)
 {
     return tf_local_subscribe_durable(local, start, value, (tf_slice){NULL, 0});
+}
+
+void tf_local_unsubscribe(tf_local_channel *local)
+{
+    if (local == NULL || !local->subscribed) {
+        return;
+    }
+    const tf_send_queue *controls = &local->controls.requests;
+    for (tf_queued *at = tf_send_queue_next(controls, NULL), *next = NULL; at != NULL; at = next) {
+        tf_local_item *item = TF_CONTAINER(at, tf_local_item, queued);
+        next = tf_send_queue_next(controls, at);
+        item->is_cancelled = tf_local_is_of_subscription(item);
+        if (item->kind == TF_LOCAL_SUBSCRIBE && !at->is_in_flight) {
+            tf_local_drop(item);
+        }
+    }
+    const tf_list *events = &local->node->local_events;
+    for (tf_list_node *at = events->head.next; at != &events->head;) {
+        tf_local_item *item = TF_CONTAINER(at, tf_local_item, in_list);
+        at = at->next;
+        if (item->event.local_channel == local && tf_local_is_of_subscription(item)) {
+            tf_local_drop(item);
+        }
+    }
+    local->subscribed = false;
+    local->is_ending = true;
+    tf_local_wake(local);
+}
+
+void tf_local_set_echo(tf_local_channel *local, bool echo)
+{
+    if (local != NULL) {
+        local->no_echo = !echo;
+    }
 }
 
 tf_err tf_local_confirm(tf_local_channel *local, uint64_t seq)

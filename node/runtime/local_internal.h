@@ -32,6 +32,8 @@ typedef struct tf_local_item {
     tf_queued queued;
     tf_list_node in_list; /* of node->local_events */
     tf_local_kind kind;
+    bool is_cancelled; /* its subscription was ended by the program, so its answer is not reported */
+    bool is_last;      /* TF_LOCAL_SUBSCRIBE: it starts at the latest message */
     struct tf_local_queue *queue; /* charged for the item until it is pulled; NULL: charged to event_bytes */
     union {
         tf_args_open open;
@@ -69,7 +71,11 @@ struct tf_local_channel {
     tf_local_queue controls; /* separate, so that reading continues while sends wait for disk space */
     bool wants_room;
     size_t event_bytes;
+    tf_node_id origin;
+    bool no_echo;
     /* The subscription as the hub sees it */
+    bool is_ending; /* it is ended once its cancelled requests are answered */
+    uint64_t floor; /* the channel's head + 1 at the first send after the subscribe call; 0: no send yet */
     tf_subscription *subscription;
     uint64_t next;
     /* The subscription as the program sees it, by the events pulled */
@@ -88,12 +94,15 @@ tf_local_item *tf_local_item_new(tf_local_channel *local, tf_local_kind kind, si
 /* Removes the item from its list and its queue's account. */
 void tf_local_detach(tf_local_item *item);
 void tf_local_item_free(tf_node *node, tf_local_item *item); /* detached, or NULL */
+void tf_local_drop(tf_local_item *item);                     /* detaches and frees it */
 
 /* Schedules the handle for tf_locals_run. */
 void tf_local_wake(tf_local_channel *local);
 void tf_local_enqueue(tf_local_queue *queue, tf_local_item *item);
-/* Moves the item to the node's events. */
+/* Moves the item to the node's events, or frees it if its subscription was ended by the program. */
 void tf_local_emit(tf_local_item *item, tf_node_event_type type);
+/* A request or event of the handle's subscription. */
+bool tf_local_is_of_subscription(const tf_local_item *item);
 /* Schedules a retry of the request, or reports the refusal. */
 void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_after_ms);
 /* Answers every queued request with local->refusal. The port must be freed. */

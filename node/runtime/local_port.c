@@ -69,8 +69,7 @@ static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
     page->event = item->event;
     page->event.data = tf_keep(&page->spare, data);
     tf_local_emit(page, TF_EVENT_ANSWER);
-    tf_local_detach(item);
-    tf_local_item_free(local->node, item);
+    tf_local_drop(item);
     return TF_OK;
 }
 
@@ -155,6 +154,10 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
     tf_local_channel *local = tf_port_owner(port);
     const tf_activity *message = &delivery->activity;
     *cost = message->id.len + message->client_id.len + message->body.len + message->meta.len;
+    if (local->no_echo && tf_node_id_eq(&message->sender, &local->origin)) {
+        local->next = message->seq + 1;
+        return TF_OK;
+    }
     tf_local_item *item = tf_local_item_new(local, TF_LOCAL_EVENT, *cost);
     if (item == NULL) {
         return TF_ERR_NOMEM;

@@ -33,6 +33,18 @@ void tf_local_item_free(tf_node *node, tf_local_item *item)
     }
 }
 
+void tf_local_drop(tf_local_item *item)
+{
+    tf_local_detach(item);
+    tf_local_item_free(item->event.local_channel->node, item);
+}
+
+bool tf_local_is_of_subscription(const tf_local_item *item)
+{
+    return item->kind == TF_LOCAL_SUBSCRIBE || item->kind == TF_LOCAL_CONFIRM ||
+           (item->kind == TF_LOCAL_EVENT && item->event.type != TF_EVENT_ANSWER);
+}
+
 void tf_local_wake(tf_local_channel *local)
 {
     if (!tf_list_has(&local->in_ready)) {
@@ -57,6 +69,10 @@ void tf_local_emit(tf_local_item *item, tf_node_event_type type)
         tf_send_queue_remove(&item->queue->requests, &item->queued);
     } else {
         local->event_bytes += item->size;
+    }
+    if (item->is_cancelled || (local->is_ending && item->kind == TF_LOCAL_EVENT && tf_local_is_of_subscription(item))) {
+        tf_local_drop(item);
+        return;
     }
     tf_list_append(&local->node->local_events, &item->in_list);
     local->node->awake = true;
@@ -106,7 +122,7 @@ static tf_err give_up(tf_queued *queued, tf_send_fate fate)
 
 void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_after_ms)
 {
-    if (!tf_refusal_is_retryable(refusal)) {
+    if (!tf_refusal_is_retryable(refusal) || item->is_cancelled) {
         refuse(item, refusal);
         return;
     }
@@ -117,6 +133,18 @@ void tf_local_refused(tf_local_item *item, tf_refusal refusal, uint64_t retry_af
     }
 }
 
+/* A start at the latest message, or before a send that has overtaken the request, is a seq for the hub. */
+static tf_err subscribe(const tf_port_call *call, const tf_local_item *item)
+{
+    const tf_local_channel *local = item->event.local_channel;
+    tf_args_subscribe args = item->args.subscribe;
+    if (args.from.kind == TF_FROM_NEW && (item->is_last || local->floor != 0)) {
+        uint64_t next = local->floor != 0 ? local->floor : local->channel->head + 1;
+        args.from = (tf_from){TF_FROM_SEQ, item->is_last && next > 1 ? next - 1 : next};
+    }
+    return tf_hub_subscribe(call, &args);
+}
+
 static tf_err request(tf_local_channel *local, tf_local_item *item)
 {
     tf_port_call call = {
@@ -125,9 +153,10 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
     case TF_LOCAL_OPEN:
         return tf_hub_open(&call, &item->args.open);
     case TF_LOCAL_SEND:
+        local->floor = local->floor != 0 ? local->floor : local->channel->head + 1;
         return tf_hub_send(&call, &item->args.send);
     case TF_LOCAL_SUBSCRIBE:
-        return tf_hub_subscribe(&call, &item->args.subscribe);
+        return subscribe(&call, item);
     case TF_LOCAL_CONFIRM:
         return tf_hub_confirm(&call, local->subscription, &item->args.confirm);
     case TF_LOCAL_READ:
@@ -162,10 +191,13 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     if (queue->in_flight >= (item->kind == TF_LOCAL_SEND ? send_window(local) : TF_LOCAL_CONTROL_WINDOW)) {
         return TF_ERR_AGAIN;
     }
+    if (item->kind == TF_LOCAL_SUBSCRIBE && local->is_ending) {
+        return TF_ERR_AGAIN;
+    }
     if (item->kind == TF_LOCAL_CONFIRM && /* TF_EVENT_ENDED or an epoch gap is its answer */
-        (local->subscription == NULL || item->args.confirm.next > local->confirmed)) {
-        tf_local_detach(item);
-        tf_local_item_free(local->node, item);
+        (local->subscription == NULL || (item->is_cancelled ? item->args.confirm.epoch != local->channel->epoch
+                                                          : item->args.confirm.next > local->confirmed))) {
+        tf_local_drop(item);
         return TF_OK;
     }
     tf_send_queue_sent(queue, first, 0); /* without transit, the time is not used */
@@ -210,10 +242,30 @@ static void shut(tf_local_channel *local)
     tf_local_refuse_all(local);
 }
 
+/* Ends the hub's side of a subscription after its last confirmation, so that the next subscription can begin. */
+static void finish_ending(tf_local_channel *local)
+{
+    const tf_send_queue *controls = &local->controls.requests;
+    for (tf_queued *at = NULL; (at = tf_send_queue_next(controls, at)) != NULL;) {
+        if (TF_CONTAINER(at, tf_local_item, queued)->is_cancelled) {
+            return;
+        }
+    }
+    if (local->subscription != NULL) {
+        tf_hub_unsubscribe(local->subscription);
+    }
+    local->is_ending = false;
+    local->rewinds = 0;
+}
+
 static void run(tf_local_channel *local)
 {
     bool more = false;
     tf_time controls = push(&local->controls.requests);
+    if (local->is_ending) {
+        finish_ending(local);
+        controls = push(&local->controls.requests);
+    }
     local->sends.requests.dedup_age_ms = local->channel == NULL ? 0 : dedup_age_ms(local->channel);
     tf_time sends = push(&local->sends.requests);
     tf_err err = local->error != TF_OK ? local->error : tf_port_serve(local->port, &more);

@@ -47,16 +47,6 @@ tf_client *tf_peer_client(const tf_peer *peer)
     return peer->client;
 }
 
-tf_remotes *tf_peer_remotes(tf_peer *peer)
-{
-    return &peer->remotes;
-}
-
-tf_time tf_peer_now(const tf_peer *peer)
-{
-    return tf_node_now(peer->node);
-}
-
 bool tf_peer_is_stopped(const tf_peer *peer)
 {
     return peer->stopped;
@@ -119,11 +109,11 @@ static bool next_own_event(tf_peer *peer, tf_node_event *out)
 bool tf_peers_next_event(tf_node *node, tf_node_event *out)
 {
     for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
-        if (!peer->closed && (next_own_event(peer, out) || tf_remotes_next_event(peer, out))) {
+        if (!peer->closed && (next_own_event(peer, out) || tf_remote_next_event(peer, out))) {
             return true;
         }
     }
-    return false;
+    return tf_remote_next_orphan_event(node, out);
 }
 
 size_t tf_peers_with_events(const tf_node *node)
@@ -168,8 +158,8 @@ static void give_up(tf_peer *peer, tf_err err)
     tf_diallers_cancel(peer->diallers);
     tf_timer_set(&peer->give_up, peer->connection != NULL ? 0 : TF_NEVER); /* closes a session that is left */
     push_event(peer, (tf_peer_event_record){.type = TF_EVENT_CONNECT_FAILED, .err = err}, describe_failure(peer, text));
-    tf_client_unbind(peer->client, tf_edge_now());
-    tf_remotes_stopped(peer, err);
+    tf_client_stop(peer->client, tf_edge_now(),
+                   err == TF_ERR_PEER_REFUSED ? TF_CLIENT_UNAUTHORIZED : TF_CLIENT_UNREACHABLE);
 }
 
 static void set_failure(tf_peer *peer, tf_wait_cause cause, const char *code, const char *text)
@@ -512,7 +502,6 @@ static void destroy(tf_peer *peer)
 {
     free_parts(peer);
     tf_timer_stop(&peer->give_up);
-    tf_remotes_free(peer);
     tf_client_free(peer->client);
     tf_free(peer->node->mem, peer, sizeof(*peer));
 }
@@ -564,7 +553,7 @@ static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options
     peer->attempt++;
     peer->node->peers->needs_reaping = true; /* the old URI may have had hidden relays */
     start_dialling(peer);
-    tf_remotes_restarted(peer, &config);
+    tf_client_restart(peer->client, &config);
     return TF_OK;
 }
 
@@ -747,6 +736,9 @@ void tf_peers_free(tf_node *node)
     for (tf_peer *peer; node->peers != NULL && (peer = node->peers->first) != NULL;) {
         node->peers->first = peer->next;
         destroy(peer);
+    }
+    if (node->peers != NULL) {
+        tf_client_free_abandoned(node->rpc);
     }
     tf_free(node->mem, node->peers, sizeof(tf_peers));
 }

@@ -12,8 +12,6 @@ bool tf_peer_is_online(const tf_peer *peer);
 tf_conn *tf_peer_conn(const tf_peer *peer);
 tf_node *tf_peer_node(const tf_peer *peer);
 tf_client *tf_peer_client(const tf_peer *peer);
-tf_remotes *tf_peer_remotes(tf_peer *peer);
-tf_time tf_peer_now(const tf_peer *peer);
 /* True after TF_EVENT_CONNECT_FAILED, until tf_node_connect dials it again. */
 bool tf_peer_is_stopped(const tf_peer *peer);
 /* The peer reports no more events. The next turn closes its session in order and frees it, so a callback may call this.

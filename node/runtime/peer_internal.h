@@ -31,7 +31,6 @@ struct tf_peer {
     tf_uri_via first; /* the relay that it began with */
     tf_connect_options options;
     tf_client *client;
-    tf_remotes remotes;
     tf_connection *connection;
     tf_diallers *diallers;
     struct tf_watch *watch;

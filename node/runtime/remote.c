@@ -1,4 +1,4 @@
-/* The API of a peer's channels, and the events of its client. */
+/* The API of a peer's channels. */
 #include "node/runtime/remote.h"
 
 #include "node/rpc/hub_objects.h"
@@ -7,252 +7,53 @@
 #include "node/runtime/peer.h"
 #include "node/runtime/peer_expiry.h"
 
-struct tf_remote {
-    tf_remote *next;
-    tf_peer *peer;
-    size_t index; /* in the client */
-};
+/* -- handles ------------------------------------------------------------------------------------------------------- */
 
-/* -- events -------------------------------------------------------------------------------------------------------- */
-
-static tf_remote *channel_at(tf_peer *peer, size_t index)
+void tf_peer_free(tf_peer *peer)
 {
-    tf_remote *channel = tf_peer_remotes(peer)->channels;
-    while (channel != NULL && channel->index != index) {
-        channel = channel->next;
-    }
-    return channel;
-}
-
-tf_slice tf_gap_text(tf_slice reason)
-{
-    static const char *const texts[][2] = {
-        {"trimmed", "a range was trimmed"},           {"damaged", "a range is damaged"},
-        {"too_large", "messages exceed max_message"}, {"expired", "messages have expired"},
-        {"epoch", "another channel epoch begins"},
-    };
-    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
-        if (tf_slice_eq(reason, tf_slice_str(texts[i][0]))) {
-            return tf_slice_str(texts[i][1]);
-        }
-    }
-    return reason;
-}
-
-tf_slice tf_ended_text(tf_slice reason)
-{
-    if (tf_slice_eq(reason, tf_slice_str("taken_over"))) {
-        return tf_slice_str("another subscriber with the same identity and name took it over");
-    }
-    if (tf_slice_eq(reason, tf_slice_str("forbidden"))) {
-        return tf_slice_str("read access to the channel was withdrawn");
-    }
-    if (tf_slice_eq(reason, tf_slice_str("deleted"))) {
-        return tf_slice_str("the channel was deleted");
-    }
-    return tf_slice_str("the subscription is over");
-}
-
-static tf_asked asked_of(tf_ask_kind kind)
-{
-    static const tf_asked asked[] = {[TF_ASK_CHANNELS] = TF_ASKED_CHANNELS,
-                                     [TF_ASK_INFO] = TF_ASKED_INFO,
-                                     [TF_ASK_TRIM] = TF_ASKED_TRIM,
-                                     [TF_ASK_GAPS] = TF_ASKED_GAPS,
-                                     [TF_ASK_READ] = TF_ASKED_READ,
-                                     [TF_ASK_FORGET] = TF_ASKED_FORGET,
-                                     [TF_ASK_REFS] = TF_ASKED_REFS,
-                                     [TF_ASK_DELETE] = TF_ASKED_DELETE,
-                                     [TF_ASK_FORGET_KEYS] = TF_ASKED_FORGET_KEYS};
-    return asked[kind];
-}
-
-/* Of the peer itself, not of one of its channels. */
-static bool is_of_peer(const tf_client_event *event)
-{
-    bool asked = event->asked == TF_ASK_CHANNELS || event->asked == TF_ASK_LOOKUP || event->asked == TF_ASK_REFS;
-    return event->type == TF_CLIENT_ROOM || event->type == TF_CLIENT_PUBLISHED ||
-           event->type == TF_CLIENT_PUBLISH_REFUSED || event->type == TF_CLIENT_WITHDRAWN ||
-           (event->type == TF_CLIENT_ANSWER && asked);
-}
-
-static void answered(const tf_client_event *in, tf_node_event *out)
-{
-    if (in->asked == TF_ASK_LOOKUP) {
-        out->type = TF_EVENT_FOUND;
-        out->local = in->object;
-        return;
-    }
-    out->type = TF_EVENT_ANSWER;
-    out->asked = asked_of(in->asked);
-}
-
-/* What events of all kinds may have. */
-static void fill(tf_peer *peer, const tf_client_event *in, tf_node_event *out)
-{
-    *out = (tf_node_event){.peer = peer,
-                           .cookie = in->cookie,
-                           .client_id = in->client_id,
-                           .id = in->id,
-                           .seq = in->seq,
-                           .epoch = in->epoch,
-                           .timestamp_ms = in->timestamp_ms,
-                           .duplicate = in->duplicate,
-                           .retryable = in->retryable,
-                           .retry_after_ms = in->retry_after_ms,
-                           .via = in->via,
-                           .sender = in->sender,
-                           .body = in->body,
-                           .meta = in->meta,
-                           .expires_ms = in->expires_ms,
-                           .data = in->data,
-                           .code = in->code,
-                           .text = in->message,
-                           .name = in->name};
-    out->channel = is_of_peer(in) ? NULL : channel_at(peer, in->channel);
-}
-
-static bool translate(tf_peer *peer, const tf_client_event *in, tf_node_event *out)
-{
-    fill(peer, in, out);
-    switch (in->type) {
-    case TF_CLIENT_OPENED:
-        return false;
-    case TF_CLIENT_CLOSED:
-        out->type = TF_EVENT_CLOSED;
-        return true;
-    case TF_CLIENT_CHANNEL_REFUSED:
-        out->type = TF_EVENT_CHANNEL_REFUSED;
-        return true;
-    case TF_CLIENT_ACK:
-        out->type = TF_EVENT_ACK;
-        return true;
-    case TF_CLIENT_REFUSED:
-        out->type = TF_EVENT_REFUSED;
-        return true;
-    case TF_CLIENT_SUBSCRIBED:
-        out->type = TF_EVENT_SUBSCRIBED;
-        out->head = in->head;
-        out->first = in->first;
-        out->seq = in->next;
-        return true;
-    case TF_CLIENT_ACTIVITY:
-        out->type = TF_EVENT_ACTIVITY;
-        return true;
-    case TF_CLIENT_GAP:
-        out->type = TF_EVENT_GAP;
-        out->first = in->expected;
-        out->seq = in->got;
-        out->text = in->message.len > 0 ? in->message : tf_gap_text(in->code);
-        return true;
-    case TF_CLIENT_ENDED:
-        out->type = TF_EVENT_ENDED;
-        out->text = tf_ended_text(in->code);
-        return true;
-    case TF_CLIENT_CONFIRMED:
-        out->type = TF_EVENT_CONFIRMED;
-        return true;
-    case TF_CLIENT_ANSWER:
-        answered(in, out);
-        return true;
-    case TF_CLIENT_PUBLISHED:
-        out->type = TF_EVENT_PUBLISHED;
-        return true;
-    case TF_CLIENT_PUBLISH_REFUSED:
-        out->type = TF_EVENT_PUBLISH_REFUSED;
-        return true;
-    case TF_CLIENT_WITHDRAWN:
-        out->type = TF_EVENT_WITHDRAWN;
-        return true;
-    case TF_CLIENT_ROOM:
-        out->type = TF_EVENT_ROOM;
-        return true;
-    }
-    TF_UNREACHABLE();
-}
-
-static tf_err remote_get(tf_peer *peer, size_t index, tf_remote **out);
-
-bool tf_remotes_next_event(tf_peer *peer, tf_node_event *out)
-{
-    tf_client_event event;
-    for (tf_remote *made = NULL; tf_peer_remotes(peer)->handles < tf_client_channel_count(tf_peer_client(peer));
-         tf_peer_remotes(peer)->handles++) {
-        if (remote_get(peer, tf_peer_remotes(peer)->handles, &made) !=
-            TF_OK) { /* of a channel that a pattern has found */
-            return false;
-        }
-    }
-    while (tf_client_next_event(tf_peer_client(peer), &event)) {
-        if (translate(peer, &event, out)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* -- the library --------------------------------------------------------------------------------------------------- */
-
-void tf_remotes_stopped(tf_peer *peer, tf_err err)
-{
-    (void)peer, (void)err;
-}
-
-void tf_remotes_restarted(tf_peer *peer, const tf_client_config *config)
-{
-    (void)peer, (void)config;
-}
-
-void tf_remotes_free(tf_peer *peer)
-{
-    while (tf_peer_remotes(peer)->channels != NULL) {
-        tf_remote *channel = tf_peer_remotes(peer)->channels;
-        tf_peer_remotes(peer)->channels = channel->next;
-        tf_free(tf_peer_node(peer)->mem, channel, sizeof(*channel));
+    if (peer != NULL) {
+        tf_client_abandon(tf_peer_client(peer), tf_edge_now());
+        tf_peer_close(peer);
     }
 }
 
-/* The handle of a channel of the client. */
-static tf_err remote_get(tf_peer *peer, size_t index, tf_remote **out)
+static tf_err open_remote(tf_peer *peer, tf_slice name, bool creates, tf_remote **out)
 {
-    *out = channel_at(peer, index);
-    if (*out != NULL) {
-        return TF_OK;
+    if (peer == NULL || out == NULL || !tf_slice_is_valid(name)) {
+        return TF_ERR_USAGE;
     }
-    tf_remote *channel = tf_alloc(tf_peer_node(peer)->mem, sizeof(*channel));
-    if (channel == NULL) {
-        return TF_ERR_NOMEM;
+    tf_client *client = tf_peer_client(peer);
+    size_t index = 0;
+    tf_err err = (creates ? tf_client_open : tf_client_find)(client, tf_edge_now(), name, &index);
+    if (err == TF_OK) {
+        *out = tf_client_handle(client, index);
     }
-    *channel = (tf_remote){.next = tf_peer_remotes(peer)->channels, .peer = peer, .index = index};
-    tf_peer_remotes(peer)->channels = channel;
-    *out = channel;
-    return TF_OK;
+    return err;
 }
 
 tf_err tf_remote_open(tf_peer *peer, tf_slice name, tf_remote **out)
 {
-    if (peer == NULL || out == NULL || !tf_slice_is_valid(name)) {
-        return TF_ERR_USAGE;
-    }
-    size_t index = 0;
-    tf_err err = tf_client_open(tf_peer_client(peer), tf_peer_now(peer), name, &index);
-    return err == TF_OK ? remote_get(peer, index, out) : err;
+    return open_remote(peer, name, true, out);
 }
 
 tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out)
 {
-    if (peer == NULL || out == NULL || !tf_slice_is_valid(name)) {
-        return TF_ERR_USAGE;
-    }
-    size_t index = 0;
-    tf_err err = tf_client_find(tf_peer_client(peer), tf_peer_now(peer), name, &index);
-    return err == TF_OK ? remote_get(peer, index, out) : err;
+    return open_remote(peer, name, false, out);
 }
+
+void tf_remote_free(tf_remote *channel)
+{
+    if (channel != NULL) {
+        tf_client_release(channel->client, tf_edge_now(), channel->index);
+    }
+}
+
+/* -- sends --------------------------------------------------------------------------------------------------------- */
 
 void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_ms)
 {
     if (channel != NULL && timestamp_ms >= 0) {
-        tf_client_set_last_ack(tf_peer_client(channel->peer), channel->index, seq, timestamp_ms);
+        tf_client_set_last_ack(channel->client, channel->index, seq, timestamp_ms);
     }
 }
 
@@ -261,7 +62,7 @@ tf_err tf_remote_set_traffic(tf_remote *channel, const tf_traffic *traffic)
     if (channel == NULL || traffic == NULL || !tf_priority_is_valid(traffic->priority)) {
         return TF_ERR_USAGE;
     }
-    tf_client_set_traffic(tf_peer_client(channel->peer), tf_peer_now(channel->peer), channel->index, *traffic);
+    tf_client_set_traffic(channel->client, tf_edge_now(), channel->index, *traffic);
     return TF_OK;
 }
 
@@ -278,7 +79,7 @@ tf_err tf_remote_send_until(tf_remote *channel, const tf_remote_send_args *send,
                     .sent_ago = send->sent_ago,
                     .drop_at = drop_at,
                     .cookie = send->cookie};
-    return tf_client_send(tf_peer_client(channel->peer), tf_peer_now(channel->peer), channel->index, &args);
+    return tf_client_send(channel->client, tf_edge_now(), channel->index, &args);
 }
 
 tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send)
@@ -294,13 +95,21 @@ size_t tf_peer_make_client_id(tf_peer *peer, uint8_t out[TF_CLIENT_ID_MAX])
     return tf_client_make_id(tf_peer_client(peer), out);
 }
 
+/* -- subscriptions ------------------------------------------------------------------------------------------------- */
+
+bool tf_subscribe_convert(tf_start start, uint64_t value, tf_slice durable, tf_subscribe *out)
+{
+    *out = (tf_subscribe){.is_last = start == TF_START_LAST, .durable = durable};
+    return tf_slice_is_valid(durable) && tf_start_convert(out->is_last ? TF_START_NEW : start, value, &out->from);
+}
+
 tf_err tf_remote_subscribe_durable(tf_remote *channel, tf_start start, uint64_t value, tf_slice name)
 {
-    tf_subscribe subscribe = {.durable = name};
-    if (channel == NULL || !tf_slice_is_valid(name) || !tf_start_convert(start, value, &subscribe.from)) {
+    tf_subscribe subscribe;
+    if (channel == NULL || !tf_subscribe_convert(start, value, name, &subscribe)) {
         return TF_ERR_USAGE;
     }
-    return tf_client_subscribe(tf_peer_client(channel->peer), tf_peer_now(channel->peer), channel->index, &subscribe);
+    return tf_client_subscribe(channel->client, tf_edge_now(), channel->index, &subscribe);
 }
 
 tf_err tf_remote_subscribe(tf_remote *channel, tf_start start, uint64_t value)
@@ -308,17 +117,91 @@ tf_err tf_remote_subscribe(tf_remote *channel, tf_start start, uint64_t value)
     return tf_remote_subscribe_durable(channel, start, value, (tf_slice){NULL, 0});
 }
 
+void tf_remote_unsubscribe(tf_remote *channel)
+{
+    if (channel != NULL) {
+        tf_client_unsubscribe(channel->client, tf_edge_now(), channel->index);
+    }
+}
+
 tf_err tf_remote_confirm(tf_remote *channel, uint64_t seq)
 {
     if (channel == NULL) {
         return TF_ERR_USAGE;
     }
-    return tf_client_confirm(tf_peer_client(channel->peer), tf_peer_now(channel->peer), channel->index, seq);
+    return tf_client_confirm(channel->client, tf_edge_now(), channel->index, seq);
 }
 
 bool tf_remote_is_confirming(const tf_remote *channel)
 {
-    return channel != NULL && tf_client_is_confirming(tf_peer_client(channel->peer), channel->index);
+    return channel != NULL && tf_client_is_confirming(channel->client, channel->index);
+}
+
+tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value, tf_slice durable)
+{
+    tf_subscribe subscribe;
+    if (peer == NULL || !tf_slice_is_valid(pattern) || !tf_subscribe_convert(start, value, durable, &subscribe)) {
+        return TF_ERR_USAGE;
+    }
+    return tf_client_subscribe_pattern(tf_peer_client(peer), tf_edge_now(), pattern, &subscribe);
+}
+
+void tf_peer_unsubscribe(tf_peer *peer, tf_slice pattern)
+{
+    if (peer != NULL && tf_slice_is_valid(pattern)) {
+        tf_client_unsubscribe_pattern(tf_peer_client(peer), tf_edge_now(), pattern);
+    }
+}
+
+tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *options, tf_sub **out)
+{
+    const tf_sub_options *o = options != NULL ? options : &(tf_sub_options){0};
+    tf_subscribe subscribe;
+    if (peer == NULL || out == NULL || !tf_slice_is_valid(channels) ||
+        !tf_subscribe_convert(o->start, o->value, o->durable, &subscribe)) {
+        return TF_ERR_USAGE;
+    }
+    subscribe.echo = !o->no_echo;
+    subscribe.except = o->no_echo ? tf_identity_node_id(tf_peer_node(peer)->config.identity) : NULL;
+    tf_err err = tf_client_follow(tf_peer_client(peer), tf_edge_now(), channels, &subscribe, !o->existing_only, out);
+    if (err == TF_OK) {
+        tf_client_follow_set_cookie(*out, o->cookie);
+    }
+    return err;
+}
+
+void tf_sub_free(tf_sub *sub)
+{
+    if (sub != NULL) {
+        tf_client_follow_end(sub, tf_edge_now());
+    }
+}
+
+void tf_sub_set_cookie(tf_sub *sub, uint64_t cookie)
+{
+    if (sub != NULL) {
+        tf_client_follow_set_cookie(sub, cookie);
+    }
+}
+
+void tf_sub_pause(tf_sub *sub, bool paused)
+{
+    if (sub != NULL) {
+        tf_client_follow_pause(sub, paused);
+    }
+}
+
+tf_err tf_sub_confirm(tf_sub *sub, tf_slice channel, uint64_t seq)
+{
+    if (sub == NULL || !tf_slice_is_valid(channel)) {
+        return TF_ERR_USAGE;
+    }
+    return tf_client_follow_confirm(sub, tf_edge_now(), channel, seq);
+}
+
+bool tf_sub_is_confirming(const tf_sub *sub)
+{
+    return sub != NULL && tf_client_follow_is_confirming(sub);
 }
 
 /* -- questions ----------------------------------------------------------------------------------------------------- */
@@ -328,7 +211,7 @@ static tf_err ask(tf_remote *channel, tf_ask question)
     if (channel == NULL || !tf_slice_is_valid(question.name)) {
         return TF_ERR_USAGE;
     }
-    return tf_client_ask(tf_peer_client(channel->peer), tf_peer_now(channel->peer), channel->index, &question);
+    return tf_client_ask(channel->client, tf_edge_now(), channel->index, &question);
 }
 
 tf_err tf_peer_ask_channels(tf_peer *peer, uint64_t after, uint64_t cookie)
@@ -337,7 +220,7 @@ tf_err tf_peer_ask_channels(tf_peer *peer, uint64_t after, uint64_t cookie)
         return TF_ERR_USAGE;
     }
     tf_ask question = {.kind = TF_ASK_CHANNELS, .from = after, .cookie = cookie};
-    return tf_client_ask(tf_peer_client(peer), tf_peer_now(peer), 0, &question);
+    return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &question);
 }
 
 tf_err tf_peer_ask_refs(tf_peer *peer, uint64_t after, uint64_t cookie)
@@ -346,7 +229,7 @@ tf_err tf_peer_ask_refs(tf_peer *peer, uint64_t after, uint64_t cookie)
         return TF_ERR_USAGE;
     }
     tf_ask question = {.kind = TF_ASK_REFS, .from = after, .cookie = cookie};
-    return tf_client_ask(tf_peer_client(peer), tf_peer_now(peer), 0, &question);
+    return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &question);
 }
 
 tf_err tf_peer_lookup(tf_peer *peer, tf_slice name, uint64_t cookie)
@@ -355,7 +238,7 @@ tf_err tf_peer_lookup(tf_peer *peer, tf_slice name, uint64_t cookie)
         return TF_ERR_USAGE;
     }
     tf_ask question = {.kind = TF_ASK_LOOKUP, .name = name, .cookie = cookie};
-    return tf_client_ask(tf_peer_client(peer), tf_peer_now(peer), 0, &question);
+    return tf_client_ask(tf_peer_client(peer), tf_edge_now(), 0, &question);
 }
 
 tf_err tf_peer_publish(tf_peer *peer, tf_slice name, tf_local object)
@@ -368,7 +251,7 @@ tf_err tf_peer_publish(tf_peer *peer, tf_slice name, tf_local object)
         !tf_hub_describe(tf_peer_node(peer)->rpc, object, &state)) {
         return TF_ERR_USAGE;
     }
-    return tf_client_publish(tf_peer_client(peer), tf_peer_now(peer), name, object);
+    return tf_client_publish(tf_peer_client(peer), tf_edge_now(), name, object);
 }
 
 void tf_peer_withdraw(tf_peer *peer, tf_slice name)
@@ -376,7 +259,7 @@ void tf_peer_withdraw(tf_peer *peer, tf_slice name)
     if (peer == NULL || !tf_slice_is_valid(name)) {
         return;
     }
-    tf_client_withdraw(tf_peer_client(peer), tf_peer_now(peer), name);
+    tf_client_withdraw(tf_peer_client(peer), tf_edge_now(), name);
 }
 
 tf_err tf_remote_ask_info(tf_remote *channel, uint64_t cookie)
@@ -420,12 +303,17 @@ tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie)
     return ask(channel, (tf_ask){.kind = TF_ASK_DELETE, .cookie = cookie});
 }
 
-tf_err tf_remote_close(tf_remote *channel)
+tf_err tf_remote_seal(tf_remote *channel)
 {
     if (channel == NULL) {
         return TF_ERR_USAGE;
     }
-    return tf_client_close_channel(tf_peer_client(channel->peer), tf_peer_now(channel->peer), channel->index);
+    return tf_client_close_channel(channel->client, tf_edge_now(), channel->index);
+}
+
+tf_err tf_remote_close(tf_remote *channel)
+{
+    return tf_remote_seal(channel);
 }
 
 size_t tf_peer_unacked(const tf_peer *peer)
@@ -443,15 +331,5 @@ tf_slice tf_remote_name(const tf_remote *channel)
     if (channel == NULL) {
         return tf_slice_str("");
     }
-    return tf_client_channel_name(tf_peer_client(channel->peer), channel->index);
-}
-
-tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value, tf_slice durable)
-{
-    tf_subscribe subscribe = {.durable = durable};
-    if (peer == NULL || !tf_slice_is_valid(pattern) || !tf_slice_is_valid(durable) ||
-        !tf_start_convert(start, value, &subscribe.from)) {
-        return TF_ERR_USAGE;
-    }
-    return tf_client_subscribe_pattern(tf_peer_client(peer), tf_peer_now(peer), pattern, &subscribe);
+    return tf_client_channel_name(channel->client, channel->index);
 }

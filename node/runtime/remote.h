@@ -1,14 +1,9 @@
-/* The channels of a dialled peer: what peer.c tells remote.c. */
+/* The channels of a dialled peer. */
 #ifndef TF_NODE_RUNTIME_REMOTE_H
 #define TF_NODE_RUNTIME_REMOTE_H
 
 #include "node/client/client.h"
 #include "node/twofold.h"
-
-typedef struct tf_remotes {
-    size_t handles; /* the client's channels below this index have a tf_remote */
-    tf_remote *channels;
-} tf_remotes;
 
 typedef struct tf_sub_options {
     tf_start start;
@@ -23,13 +18,12 @@ typedef struct tf_sub_options {
  * `cookie` and `name` set instead of `channel`. options may be NULL. TF_ERR_LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *options, tf_sub **out);
 
-bool tf_remotes_next_event(tf_peer *peer, tf_node_event *out);
-/* The peer has given up, and has no session. */
-void tf_remotes_stopped(tf_peer *peer, tf_err err);
-/* A stopped peer is dialled again. */
-void tf_remotes_restarted(tf_peer *peer, const tf_client_config *config);
-/* Called before the client is freed. */
-void tf_remotes_free(tf_peer *peer);
+/* False: invalid arguments. */
+bool tf_subscribe_convert(tf_start start, uint64_t value, tf_slice durable, tf_subscribe *out);
+
+bool tf_remote_next_event(tf_peer *peer, tf_node_event *out);
+/* The answers to the sends and queries of freed peers. */
+bool tf_remote_next_orphan_event(tf_node *node, tf_node_event *out);
 
 /* Explanations for the codes of TF_EVENT_GAP and TF_EVENT_ENDED. */
 tf_slice tf_gap_text(tf_slice reason);

@@ -164,9 +164,10 @@ START_TEST(client_has_one_subscription_to_a_channel)
     ck_assert_int_eq(subscribe(&s), TF_ERR_USAGE);
     unsubscribe(&s);
     unsubscribe(&s); /* it ends already */
-    ck_assert_int_eq(subscribe(&s), TF_ERR_USAGE);
-    answer_subscribe(&s, &beginning);
     ck_assert_int_eq(subscribe(&s), TF_OK);
+    ck_assert_uint_eq(times_asked(&s, "subscribe"), 1); /* the new one waits for the answer to the old one */
+    answer_subscribe(&s, &beginning);
+    ck_assert_int_eq(subscribe(&s), TF_ERR_USAGE);
     ck_assert_uint_eq(times_asked(&s, "subscribe"), 2);
     end(&s);
 }

@@ -1,0 +1,136 @@
+/* Subscriptions that own their channels: one private channel, or those that a pattern finds. */
+#include "node/base/name.h"
+#include "node/base/pattern.h"
+#include "node/client/client_internal.h"
+
+static tf_client_channel *channel_at(tf_list_node *node)
+{
+    return TF_CONTAINER(node, tf_client_channel, in_owner);
+}
+
+tf_err tf_client_follow_new(tf_client *client, tf_slice text, const tf_subscribe *subscribe, bool is_pattern,
+                            tf_sub **out)
+{
+    if (!tf_pattern_is_valid(text) || !tf_client_subscribe_is_valid(subscribe)) {
+        return TF_ERR_USAGE;
+    }
+    if (is_pattern && tf_client_pattern_count(client) >= TF_CLIENT_PATTERNS_MAX) {
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    tf_sub *sub = tf_alloc(client->rpc->mem, sizeof(*sub));
+    if (sub == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *sub = (tf_sub){.client = client,
+                    .subscribe = *subscribe,
+                    .is_pattern = is_pattern,
+                    .request.kind = TF_REQUEST_WATCH,
+                    .serial = client->serial};
+    uint8_t *room = sub->bytes;
+    sub->args.pattern = tf_keep(&room, text);
+    sub->args.durable = sub->subscribe.durable = tf_keep(&room, subscribe->durable);
+    tf_list_init(&sub->channels);
+    tf_list_init(&sub->parked);
+    tf_list_append(is_pattern ? &client->patterns : &client->follows, &sub->in_client);
+    tf_client_wake(client);
+    *out = sub;
+    return TF_OK;
+}
+
+static void free_sub(tf_sub *sub)
+{
+    tf_client *client = sub->client;
+    for (tf_list_node *node; (node = tf_list_first(&sub->channels)) != NULL;) {
+        tf_client_disown(channel_at(node));
+    }
+    tf_client_events_discard(sub);
+    tf_client_request_forget(&sub->request); /* a `watch` may never be answered */
+    tf_list_remove(&sub->in_client);
+    tf_free(client->rpc->mem, sub, sizeof(*sub));
+    tf_client_wake(client);
+}
+
+void tf_client_follow_end(tf_sub *sub, tf_time now)
+{
+    tf_client *client = sub->client;
+    tf_hub_clock(client->rpc, now);
+    free_sub(sub);
+    tf_client_sweep(client);
+}
+
+void tf_client_follows_clear(tf_client *client)
+{
+    for (tf_list_node *node; (node = tf_list_first(&client->patterns)) != NULL;) {
+        free_sub(TF_CONTAINER(node, tf_sub, in_client));
+    }
+    for (tf_list_node *node; (node = tf_list_first(&client->follows)) != NULL;) {
+        free_sub(TF_CONTAINER(node, tf_sub, in_client));
+    }
+}
+
+tf_err tf_client_follow(tf_client *client, tf_time now, tf_slice text, const tf_subscribe *subscribe, bool creates,
+                        tf_sub **out)
+{
+    tf_sub *sub = NULL;
+    tf_client_channel *channel = NULL;
+    tf_hub_clock(client->rpc, now);
+    tf_err err = tf_client_follow_new(client, text, subscribe, !tf_channel_name_is_valid(text), &sub);
+    if (err != TF_OK) {
+        return err;
+    }
+    err = sub->is_pattern ? TF_OK : tf_client_adopt(sub, text, subscribe, &channel);
+    if (err != TF_OK) {
+        tf_client_follow_end(sub, now);
+        return err;
+    }
+    if (channel != NULL) {
+        channel->creates = creates;
+    }
+    *out = sub;
+    return TF_OK;
+}
+
+void tf_client_follow_set_cookie(tf_sub *sub, uint64_t cookie)
+{
+    sub->cookie = cookie;
+}
+
+void tf_client_follow_pause(tf_sub *sub, bool paused)
+{
+    sub->is_paused = paused;
+    if (paused) {
+        tf_list_remove(&sub->in_resumed);
+    } else if (!tf_list_is_empty(&sub->parked) && !tf_list_has(&sub->in_resumed)) {
+        tf_list_append(&sub->client->resumed, &sub->in_resumed);
+    }
+}
+
+tf_client_channel *tf_client_follow_channel(const tf_sub *sub, tf_slice name)
+{
+    tf_client_channel *channel = tf_client_first_named(sub->client, name);
+    while (channel != NULL && channel->owner != sub) {
+        channel = tf_client_next_alike(channel);
+    }
+    return channel;
+}
+
+tf_err tf_client_follow_confirm(tf_sub *sub, tf_time now, tf_slice name, uint64_t seq)
+{
+    if (sub->subscribe.durable.len == 0 || !tf_pattern_matches(sub->args.pattern, name)) {
+        return TF_ERR_USAGE;
+    }
+    const tf_client_channel *channel = tf_client_follow_channel(sub, name);
+    if (channel == NULL || channel->sub == TF_SUB_NONE) {
+        return TF_ERR_CLOSED;
+    }
+    return tf_client_confirm(sub->client, now, channel->index, seq);
+}
+
+bool tf_client_follow_is_confirming(const tf_sub *sub)
+{
+    tf_list_node *node = sub->channels.head.next;
+    while (node != &sub->channels.head && !tf_client_is_confirming(sub->client, channel_at(node)->index)) {
+        node = node->next;
+    }
+    return node != &sub->channels.head;
+}
