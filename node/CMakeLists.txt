@@ -119,15 +119,11 @@ tf_library(tf_node
         hub/hub_pending.c
         hub/hub_queue.c
         hub/hub_read.c
-        hub/hub_refused.c
         hub/hub_renew.c
         hub/hub_retention.c
         hub/hub_rights.c
         hub/hub_send.c
         hub/hub_serve.c
-        hub/hub_shared.c
-        hub/hub_source.c
-        hub/hub_subscribe.c
         hub/hub_time.c
         hub/hub_watch.c
         hub/port.c

@@ -1,7 +1,7 @@
 #include "node/cli/relay_store.h"
 
 #include "node/cli/store_copy.h"
-#include "node/runtime/node_shared.h"
+#include "node/runtime/node_env.h"
 
 tf_err tf_relay_store_configure(const char url[TF_CONFIG_URL_MAX], tf_config *config, char why[TF_WHY_MAX])
 {
@@ -35,7 +35,7 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         return err;
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
-    return tf_node_new_shared(out, settings, &store->shared, why);
+    return tf_node_new_on(out, settings, &(tf_node_env){.store = &store->shared}, why);
 }
 
 void tf_relay_default_realm(tf_config *config, const tf_relay_store *store, const tf_identity *identity)

@@ -34,6 +34,17 @@ tf_channel *tf_channels_find(const tf_channels *channels, tf_slice name)
     return NULL;
 }
 
+tf_channel *tf_channels_next(const tf_channels *channels, tf_channels_walk *walk)
+{
+    uint64_t hash = 0;
+    uint64_t value = 0;
+    walk->at = walk->at != NULL ? walk->at->next : NULL;
+    if (walk->at == NULL && tf_map_next(&channels->by_name, &walk->position, &hash, &value)) {
+        walk->at = tf_chain_of(value);
+    }
+    return walk->at == NULL ? NULL : TF_CONTAINER(walk->at, tf_channel, same_hash);
+}
+
 tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_channel **out)
 {
     uint64_t hash = hash_name(channels, name);

@@ -69,6 +69,13 @@ void tf_channels_clear(tf_channels *channels);
 
 /* NULL when it is not in memory. */
 tf_channel *tf_channels_find(const tf_channels *channels, tf_slice name);
+typedef struct tf_channels_walk {
+    size_t position;
+    tf_chain *at;
+} tf_channels_walk;
+
+/* Iterates over the listed channels, from a zeroed walk. Add and remove none meanwhile. */
+tf_channel *tf_channels_next(const tf_channels *channels, tf_channels_walk *walk);
 /* A new one, not stored yet, unused. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_channel **out);
 /* Marks it as deleted, which frees its name and its place. */

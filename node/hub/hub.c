@@ -1,5 +1,9 @@
 #include "node/hub/hub.h"
 
+#include "node/hub/hub_commit.h"
+#include "node/hub/hub_names.h"
+#include "node/hub/hub_retention.h"
+#include "node/hub/hub_time.h"
 #include "node/hub/port_peer.h"
 
 #define VISITS_PER_RUN 256u
@@ -18,6 +22,7 @@ static void fill_defaults(tf_hub_config *config)
     config->max_in_flight = or_default(config->max_in_flight, TF_PEER_IN_FLIGHT);
     config->max_message = or_default(config->max_message, TF_MESSAGE_MAX);
     config->max_channels = or_default(config->max_channels, TF_CHANNELS_MAX);
+    config->max_names = or_default(config->max_names, TF_PUBLISHED_MAX);
     config->channels_per_peer = or_default(config->channels_per_peer, TF_SUBSCRIPTIONS_PER_PEER);
     config->subscriptions_per_peer = or_default(config->subscriptions_per_peer, TF_SUBSCRIPTIONS_PER_PEER);
     config->out_queue_items = or_default(config->out_queue_items, TF_OUT_QUEUE_ITEMS);
@@ -65,13 +70,10 @@ static void init_tables(tf_hub *hub)
     if (hub->max_body > TF_BODY_MAX) {
         hub->max_body = TF_BODY_MAX;
     }
-    tf_map_init(&hub->pending, mem, hub->hash_key);
     tf_channels_init(&hub->channels, mem, hub->hash_key, (size_t)larger(hub->config.max_channels, TF_CHANNELS_MAX));
-    tf_list_init(&hub->gathered);
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
     tf_list_init(&hub->watchers);
-    tf_hub_names_init(hub);
 }
 
 static void tick(tf_service *service)
@@ -84,20 +86,6 @@ static void tick(tf_service *service)
 static tf_time deadline(const tf_service *service)
 {
     return tf_hub_retention_deadline((const tf_hub *)(const void *)service);
-}
-
-bool tf_hub_group_resize(tf_hub *hub, size_t capacity)
-{
-    const size_t each = sizeof(tf_store_op) + sizeof(tf_pending *);
-    tf_store_op *ops = capacity == 0 ? NULL : tf_alloc(hub->config.mem, capacity * each);
-    if (ops == NULL && capacity > 0) {
-        return false;
-    }
-    tf_free(hub->config.mem, hub->group.ops, hub->group_capacity * each);
-    hub->group.ops = ops;
-    hub->group_pending = ops == NULL ? NULL : (void *)(ops + capacity);
-    hub->group_capacity = capacity;
-    return true;
 }
 
 static tf_err make_buffers(tf_hub *hub)
@@ -115,7 +103,8 @@ static tf_err make_buffers(tf_hub *hub)
     if (err != TF_OK) {
         return err;
     }
-    if (hub->has_store && !tf_hub_group_resize(hub, TF_HUB_GROUP_OPS)) {
+    if (!tf_hub_time_init(hub) || !tf_hub_notices_init(hub) || !tf_hub_names_init(hub) || !tf_hub_pending_init(hub) ||
+        !tf_hub_commit_init(hub)) {
         return TF_ERR_NOMEM;
     }
     hub->root = (tf_object){&tf_hub_root_kind, tf_router_new_object(hub->rpc.router)};
@@ -144,7 +133,7 @@ tf_err tf_hub_new(tf_hub **out, const tf_hub_config *config)
     init_rates(hub);
     tf_err err = make_buffers(hub);
     if (err == TF_OK) {
-        err = tf_hub_retention_set(hub, config->retention, config->retention_count);
+        err = tf_hub_retention_init(hub);
     }
     if (err != TF_OK) {
         tf_hub_free(hub);
@@ -176,14 +165,15 @@ void tf_hub_free(tf_hub *hub)
     }
     const tf_mem *mem = hub->config.mem;
     TF_ASSERT(tf_list_is_empty(&hub->ports));
-    tf_hub_names_clear(hub);
+    tf_hub_names_free(hub);
     release_channels(hub);
     tf_hub_rights_free(hub->rights);
-    tf_hub_pending_clear(hub);
-    tf_hub_retention_clear(hub);
+    tf_hub_commit_free(hub);
+    tf_hub_pending_free_all(hub);
+    tf_hub_retention_free(hub);
+    tf_hub_notices_free(hub);
+    tf_hub_time_free(hub);
     tf_channels_clear(&hub->channels);
-    tf_map_clear(&hub->pending);
-    (void)tf_hub_group_resize(hub, 0);
     tf_rpc_clear(&hub->rpc);
     tf_free(mem, hub, sizeof(*hub));
 }
@@ -208,6 +198,22 @@ uint32_t tf_hub_max_in_flight(const tf_hub *hub)
     return hub->config.max_in_flight;
 }
 
+const tf_hub_config *tf_hub_get_config(const tf_hub *hub)
+{
+    return &hub->config;
+}
+
+void tf_hub_set_mirrors(tf_hub *hub, struct tf_mirrors *mirrors, const tf_mirror_handlers *handlers)
+{
+    hub->mirrors = mirrors;
+    hub->mirror_handlers = handlers;
+}
+
+struct tf_mirrors *tf_hub_mirrors(const tf_hub *hub)
+{
+    return hub->mirrors;
+}
+
 /* -- settings and the turn ----------------------------------------------------------------------------------------- */
 
 void tf_hub_set_rates(tf_hub *hub, tf_time now, uint32_t rate, uint32_t rate_bytes)
@@ -224,15 +230,10 @@ void tf_hub_set_rates(tf_hub *hub, tf_time now, uint32_t rate, uint32_t rate_byt
     }
 }
 
-tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, size_t count)
-{
-    tf_hub_clock(&hub->rpc, now);
-    return tf_hub_retention_set(hub, list, count);
-}
-
 bool tf_hub_run(tf_hub *hub, tf_time now, int64_t wall_ms)
 {
-    tf_hub_time_tick(hub, now, wall_ms);
+    hub->wall_ms = wall_ms;
+    tf_hub_time_tick(hub, now);
     hub->fan_out_left = hub->config.fan_out;
     tf_rpc_tick(&hub->rpc, now);
     size_t visits = 0;
@@ -266,9 +267,14 @@ void tf_hub_drain(tf_hub *hub)
     hub->draining = true;
 }
 
+bool tf_hub_is_draining(const tf_hub *hub)
+{
+    return hub->draining;
+}
+
 bool tf_hub_is_drained(const tf_hub *hub)
 {
-    return hub->draining && hub->committing == 0;
+    return hub->draining && tf_hub_committing(hub) == 0;
 }
 
 void tf_hub_get_stats(const tf_hub *hub, tf_hub_stats *out)
@@ -277,10 +283,10 @@ void tf_hub_get_stats(const tf_hub *hub, tf_hub_stats *out)
     memcpy(out->refused, hub->rpc.refused, sizeof(out->refused));
     out->conns = hub->rpc.conn_count;
     out->channels = hub->channels.count;
-    out->names = hub->names.count;
+    out->names = tf_hub_names_count(hub);
     out->subscriptions = hub->subscription_count;
     out->lagging = hub->subscription_count - hub->live_count;
-    out->committing = hub->committing;
-    out->committing_bytes = hub->committing_bytes;
+    out->committing = tf_hub_committing(hub);
+    out->committing_bytes = tf_hub_committing_bytes(hub);
     tf_router_get_stats(hub->rpc.router, &out->refs);
 }

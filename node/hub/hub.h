@@ -50,6 +50,7 @@ typedef struct tf_hub_config {
     uint32_t max_in_flight;   /* unacked sends per origin (S7): TF_PEER_IN_FLIGHT */
     uint32_t max_message;     /* as announced; bodies may have 2048 less, at most TF_BODY_MAX: TF_MESSAGE_MAX */
     uint32_t max_channels;    /* TF_CHANNELS_MAX */
+    uint32_t max_names;       /* TF_PUBLISHED_MAX */
     uint32_t channels_per_peer;      /* open at a time per connection: TF_SUBSCRIPTIONS_PER_PEER */
     uint32_t subscriptions_per_peer; /* per connection: TF_SUBSCRIPTIONS_PER_PEER */
     uint32_t out_queue_items; /* beyond it a subscriber is fed from the store: TF_OUT_QUEUE_ITEMS */
@@ -147,6 +148,16 @@ size_t tf_hub_take_notices(tf_hub *hub, const tf_hub_notice **out);
 void tf_hub_drain(tf_hub *hub);
 /* Nothing waits for a commit: every answer was handed to its session. */
 bool tf_hub_is_drained(const tf_hub *hub);
+
+typedef struct tf_hub_readers {
+    uint64_t subscribers;
+    uint64_t lag; /* messages that the slowest of them has not been sent */
+    bool is_mirror;
+} tf_hub_readers;
+
+/* All zero for a channel that is not in memory. */
+tf_hub_readers tf_hub_get_readers(const tf_hub *hub, tf_slice name);
+uint64_t tf_hub_highest_lag(const tf_hub *hub);
 
 void tf_hub_get_stats(const tf_hub *hub, tf_hub_stats *out);
 

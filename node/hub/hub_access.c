@@ -1,7 +1,13 @@
 /* What the peers of connections may do with channels (node/hub/hub_rights.h), and what changes when that does: what is
  * accepted stays, what waits or goes on ends with `forbidden`. */
+#include "node/hub/hub_access.h"
+
 #include <xxhash.h>
 
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_names.h"
+#include "node/hub/hub_read.h"
+#include "node/hub/hub_watch.h"
 #include "node/hub/port_peer.h"
 
 #define TRACKED_NAMES_MAX 2048u /* per session; beyond it, the session ends whenever access rules are set */
@@ -20,6 +26,33 @@ typedef struct tracked_name {
     uint8_t bytes[];
 } tracked_name;
 
+struct tf_port_access {
+    tf_map rights;   /* local -> TF_RIGHT_ bits: of channels, as far as they were asked for */
+    tf_map names;    /* hash -> tracked_name: one that it has published or looked up */
+    tf_list outputs; /* of reads and ended subscriptions that may still be queued */
+    size_t output_count;
+    uint64_t untracked_until; /* of the output that did not fit into that list */
+    bool has_untracked_names;
+    bool has_lost_name;
+};
+
+bool tf_hub_access_init(tf_port *port)
+{
+    const tf_hub *hub = port->hub;
+    port->access = tf_alloc(hub->config.mem, sizeof(*port->access));
+    if (port->access != NULL) {
+        tf_map_init(&port->access->rights, hub->config.mem, hub->hash_key);
+        tf_map_init(&port->access->names, hub->config.mem, hub->hash_key);
+        tf_list_init(&port->access->outputs);
+    }
+    return port->access != NULL;
+}
+
+void tf_hub_access_forget(tf_port *port, tf_local channel)
+{
+    (void)tf_map_remove(&port->access->rights, channel);
+}
+
 static bool may_do_all(const tf_port *port)
 {
     return port->config.all_rights || (port->hub->rights == NULL && !port->config.limited);
@@ -36,10 +69,10 @@ static unsigned rights_for(tf_port *port, const tf_channel *channel)
 {
     const tf_hub *hub = port->hub;
     uint64_t rights = 0;
-    if (!tf_map_get(&port->rights, channel->object.local, &rights)) {
+    if (!tf_map_get(&port->access->rights, channel->object.local, &rights)) {
         rights = rights_by_name(port, tf_channel_name(channel));
-        if (port->rights.count >= hub->config.channels_per_peer ||
-            tf_map_put(&port->rights, channel->object.local, rights) != TF_OK) {
+        if (port->access->rights.count >= hub->config.channels_per_peer ||
+            tf_map_put(&port->access->rights, channel->object.local, rights) != TF_OK) {
             return (unsigned)rights; /* no room: looked up again next time */
         }
     }
@@ -49,6 +82,11 @@ static unsigned rights_for(tf_port *port, const tf_channel *channel)
 bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right)
 {
     return may_do_all(port) || (rights_for(port, channel) & right) != 0;
+}
+
+bool tf_port_may_send(tf_port *port, const tf_channel *channel)
+{
+    return tf_hub_may(port, channel, TF_RIGHT_WRITE);
 }
 
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right)
@@ -65,8 +103,8 @@ bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_sl
 static tracked_name *add_tracked(tf_port *port, uint64_t hash, tf_slice name)
 {
     const tf_mem *mem = port->hub->config.mem;
-    tracked_name *made = port->names.count < TRACKED_NAMES_MAX ? tf_alloc(mem, sizeof(*made) + name.len) : NULL;
-    if (made == NULL || tf_map_put(&port->names, hash, (uintptr_t)made) != TF_OK) {
+    tracked_name *made = port->access->names.count < TRACKED_NAMES_MAX ? tf_alloc(mem, sizeof(*made) + name.len) : NULL;
+    if (made == NULL || tf_map_put(&port->access->names, hash, (uintptr_t)made) != TF_OK) {
         tf_free(mem, made, sizeof(*made) + name.len);
         return NULL;
     }
@@ -80,31 +118,20 @@ void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right)
     uint64_t hash = XXH3_64bits_withSeed(name.data, name.len, port->hub->hash_key);
     uint64_t value = 0;
     tracked_name *tracked =
-        tf_map_get(&port->names, hash, &value) ? (tracked_name *)(uintptr_t)value : add_tracked(port, hash, name);
+        tf_map_get(&port->access->names, hash, &value) ? (tracked_name *)(uintptr_t)value : add_tracked(port, hash, name);
     if (tracked != NULL && tf_slice_eq(tf_slice_of(tracked->bytes, tracked->len), name)) {
         tracked->rights |= right;
     } else {
-        port->has_untracked_names = true;
+        port->access->has_untracked_names = true;
     }
-}
-
-void tf_hub_tracked_names_clear(tf_port *port)
-{
-    uint64_t hash = 0;
-    uint64_t value = 0;
-    for (size_t at = 0; tf_map_next(&port->names, &at, &hash, &value);) {
-        tracked_name *tracked = (tracked_name *)(uintptr_t)value;
-        tf_free(port->hub->config.mem, tracked, sizeof(*tracked) + tracked->len);
-    }
-    tf_map_clear(&port->names);
 }
 
 static bool has_lost_name(const tf_port *port)
 {
     uint64_t hash = 0;
     uint64_t value = 0;
-    bool lost = port->has_untracked_names;
-    for (size_t at = 0; !lost && tf_map_next(&port->names, &at, &hash, &value);) {
+    bool lost = port->access->has_untracked_names;
+    for (size_t at = 0; !lost && tf_map_next(&port->access->names, &at, &hash, &value);) {
         const tracked_name *tracked = (const tracked_name *)(uintptr_t)value;
         lost = (tracked->rights & ~rights_by_name(port, tf_slice_of(tracked->bytes, tracked->len))) != 0;
     }
@@ -113,7 +140,7 @@ static bool has_lost_name(const tf_port *port)
 
 bool tf_hub_has_lost_name(const tf_conn *conn)
 {
-    return tf_conn_port(conn) != NULL && tf_conn_port(conn)->has_lost_name;
+    return tf_conn_port(conn) != NULL && tf_conn_port(conn)->access->has_lost_name;
 }
 
 static tracked_output *output_at(tf_list_node *node)
@@ -121,34 +148,51 @@ static tracked_output *output_at(tf_list_node *node)
     return TF_CONTAINER(node, tracked_output, in_port);
 }
 
-void tf_hub_forget_outputs(tf_port *port, uint64_t processed)
+static void forget_outputs(tf_port *port, uint64_t processed)
 {
-    for (tf_list_node *node = port->outputs.head.next; node != &port->outputs.head;) {
+    for (tf_list_node *node = port->access->outputs.head.next; node != &port->access->outputs.head;) {
         tracked_output *output = output_at(node);
         node = node->next;
         if (output->until <= processed) {
             tf_list_remove(&output->in_port);
-            port->output_count--;
+            port->access->output_count--;
             tf_free(port->hub->config.mem, output, sizeof(*output));
         }
     }
 }
 
+void tf_hub_access_free(tf_port *port)
+{
+    if (port->access == NULL) {
+        return;
+    }
+    uint64_t hash = 0;
+    uint64_t value = 0;
+    for (size_t at = 0; tf_map_next(&port->access->names, &at, &hash, &value);) {
+        tracked_name *tracked = (tracked_name *)(uintptr_t)value;
+        tf_free(port->hub->config.mem, tracked, sizeof(*tracked) + tracked->len);
+    }
+    tf_map_clear(&port->access->names);
+    tf_map_clear(&port->access->rights);
+    forget_outputs(port, UINT64_MAX);
+    tf_free(port->hub->config.mem, port->access, sizeof(*port->access));
+}
+
 /* Returns the newest entry if it is of that channel, or else a new one. NULL: no room. */
 static tracked_output *output_for(tf_port *port, tf_slice name)
 {
-    tracked_output *last = port->output_count > 0 ? output_at(port->outputs.head.prev) : NULL;
+    tracked_output *last = port->access->output_count > 0 ? output_at(port->access->outputs.head.prev) : NULL;
     if (last != NULL && tf_slice_eq(tf_slice_of(last->channel, last->len), name)) {
         return last;
     }
-    tf_hub_forget_outputs(port, port->binding->processed(port));
+    forget_outputs(port, port->binding->processed(port));
     tracked_output *made =
-        port->output_count < TRACKED_OUTPUTS_MAX ? tf_alloc(port->hub->config.mem, sizeof(*made)) : NULL;
+        port->access->output_count < TRACKED_OUTPUTS_MAX ? tf_alloc(port->hub->config.mem, sizeof(*made)) : NULL;
     if (made != NULL) {
         *made = (tracked_output){.len = name.len};
         memcpy(made->channel, name.data, name.len);
-        tf_list_append(&port->outputs, &made->in_port);
-        port->output_count++;
+        tf_list_append(&port->access->outputs, &made->in_port);
+        port->access->output_count++;
     }
     return made;
 }
@@ -159,7 +203,7 @@ void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t unti
         return;
     }
     tracked_output *output = output_for(port, tf_channel_name(channel));
-    uint64_t *kept = output != NULL ? &output->until : &port->untracked_until;
+    uint64_t *kept = output != NULL ? &output->until : &port->access->untracked_until;
     *kept = until > *kept ? until : *kept;
 }
 
@@ -174,15 +218,14 @@ bool tf_hub_has_withdrawn_output(const tf_conn *conn)
     if (port == NULL || may_do_all(port)) {
         return false;
     }
-    bool found = port->untracked_until > port->binding->processed(port);
-    for (tf_list_node *node = port->outputs.head.next; !found && node != &port->outputs.head; node = node->next) {
+    bool found = port->access->untracked_until > port->binding->processed(port);
+    for (tf_list_node *node = port->access->outputs.head.next; !found && node != &port->access->outputs.head; node = node->next) {
         const tracked_output *output = output_at(node);
         found = is_withdrawn(port, tf_slice_of(output->channel, output->len), output->until);
     }
-    const tf_list_node *end = &port->subscriptions.head;
-    for (tf_list_node *node = end->next; !found && node != end; node = node->next) {
-        const tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
-        found = is_withdrawn(port, tf_channel_name(subscription->channel), subscription->output_until);
+    for (tf_subscription *at = NULL; !found && (at = tf_hub_next_subscription(port, at)) != NULL;) {
+        const tf_outlet *outlet = tf_subscription_outlet(at);
+        found = is_withdrawn(port, tf_channel_name(outlet->channel), outlet->output_until);
     }
     return found;
 }
@@ -190,14 +233,10 @@ bool tf_hub_has_withdrawn_output(const tf_conn *conn)
 /* Subscriptions and reads of what may no longer be read. */
 static tf_err end_reading(tf_port *port)
 {
-    tf_list_node *next = NULL;
-    for (tf_list_node *node = port->subscriptions.head.next; node != &port->subscriptions.head; node = next) {
-        tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
-        next = node->next;
-        if (subscription->channel->deleted) {
-            tf_hub_subscription_over(port->hub, subscription, tf_slice_str("deleted"));
-        } else if (!tf_hub_may(port, subscription->channel, TF_RIGHT_READ)) {
-            tf_hub_subscription_over(port->hub, subscription, tf_slice_str("forbidden"));
+    for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
+        const tf_channel *channel = tf_subscription_outlet(at)->channel;
+        if (channel->deleted || !tf_hub_may(port, channel, TF_RIGHT_READ)) {
+            tf_hub_subscription_over(at, tf_slice_str(channel->deleted ? "deleted" : "forbidden"));
         }
     }
     return tf_hub_reads_forbid(port);
@@ -207,7 +246,7 @@ void tf_hub_end_reading(tf_hub *hub)
 {
     for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
         tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
-        tf_map_clear(&port->rights);
+        tf_map_clear(&port->access->rights);
         tf_err err = tf_port_has_failed(port) ? TF_OK : end_reading(port);
         if (err != TF_OK) {
             tf_port_fail(port, err);
@@ -231,7 +270,7 @@ tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, siz
     tf_hub_names_review(hub);
     for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
         tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
-        port->has_lost_name = has_lost_name(port);
+        port->access->has_lost_name = has_lost_name(port);
     }
     return TF_OK;
 }

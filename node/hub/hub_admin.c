@@ -1,5 +1,7 @@
 /* What there is, and what is kept of it: channels, info, gaps; trim. Answers are bounded, and lists go on in the next. */
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_internal.h"
+#include "node/hub/hub_time.h"
 
 #define HOLES_MAX 64u /* of one answer */
 #define LOOKS_MAX 1024u /* at channels that are not listed, for one answer */

@@ -1,6 +1,59 @@
 /* Changes on their way through the store: groups, acks (S5, S6). */
+#include "node/hub/hub_commit.h"
+
 #include "node/base/name.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_cursor.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_internal.h"
+#include "node/hub/hub_retention.h"
+#include "node/hub/hub_time.h"
+#include "node/hub/hub_watch.h"
+
+#define TF_HUB_GROUP_OPS_MIRRORING 4096u       /* fewer syncs while a mirror catches up */
+#define TF_HUB_GROUP_BYTES ((size_t)4 * 1024 * 1024) /* or one op */
+#define TF_HUB_GROUP_TIMELINES (16u * (size_t)TF_STORE_TIMELINE_MAX) /* bytes in one group */
+
+struct tf_hub_commit {
+    tf_store_group group;
+    size_t capacity;
+    tf_pending **pending; /* [i] made group.ops[i] */
+    bool is_open;         /* the store has the group */
+    uint8_t timelines[TF_HUB_GROUP_TIMELINES];
+};
+
+/* No group is open. 0 frees the arrays. False: no memory, and nothing changed. */
+static bool resize(tf_hub *hub, size_t capacity)
+{
+    const size_t each = sizeof(tf_store_op) + sizeof(tf_pending *);
+    tf_store_op *ops = capacity == 0 ? NULL : tf_alloc(hub->config.mem, capacity * each);
+    if (ops == NULL && capacity > 0) {
+        return false;
+    }
+    tf_free(hub->config.mem, hub->commit->group.ops, hub->commit->capacity * each);
+    hub->commit->group.ops = ops;
+    hub->commit->pending = ops == NULL ? NULL : (void *)(ops + capacity);
+    hub->commit->capacity = capacity;
+    return true;
+}
+
+bool tf_hub_commit_init(tf_hub *hub)
+{
+    hub->commit = tf_alloc(hub->config.mem, sizeof(*hub->commit));
+    return hub->commit != NULL && (!hub->has_store || resize(hub, TF_HUB_GROUP_OPS));
+}
+
+void tf_hub_commit_free(tf_hub *hub)
+{
+    if (hub->commit == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < hub->commit->group.count; i++) {
+        tf_hub_pending_free(hub, hub->commit->pending[i]);
+    }
+    (void)resize(hub, 0);
+    tf_free(hub->config.mem, hub->commit, sizeof(*hub->commit));
+}
 
 /* -- a group goes -------------------------------------------------------------------------------------------------- */
 
@@ -93,7 +146,7 @@ static tf_refusal judge_late(tf_hub *hub, tf_pending *pending)
         return channel->deleted ? TF_REFUSAL_CHANNEL_NOT_FOUND : TF_REFUSAL_CHANNEL_CLOSED;
     }
     bool follows_refused = pending->copy_from != 0 && pending->copy_from != channel->given + 1;
-    if (follows_refused || (pending->renews && hub->group.count == 0 && !tf_hub_renew_prepare(hub, pending))) {
+    if (follows_refused || (pending->renews && hub->commit->group.count == 0 && !tf_hub_renew_prepare(hub, pending))) {
         return TF_REFUSAL_UNAVAILABLE;
     }
     return TF_REFUSAL_NONE;
@@ -105,14 +158,14 @@ bool tf_hub_hand_over(tf_hub *hub)
     size_t bytes = 0;
     size_t timelines = 0;
     bool refused = false;
-    if (hub->group_open) {
+    if (hub->commit->is_open) {
         return false;
     }
-    if (hub->mirrors != NULL && hub->committing > TF_HUB_GROUP_OPS && hub->group_capacity == TF_HUB_GROUP_OPS) {
-        (void)tf_hub_group_resize(hub, TF_HUB_GROUP_OPS_MIRRORING);
+    if (hub->mirrors != NULL && tf_hub_committing(hub) > TF_HUB_GROUP_OPS && hub->commit->capacity == TF_HUB_GROUP_OPS) {
+        (void)resize(hub, TF_HUB_GROUP_OPS_MIRRORING);
     }
-    hub->group.count = 0;
-    while ((node = tf_list_first(&hub->gathered)) != NULL && hub->group.count < hub->group_capacity) {
+    hub->commit->group.count = 0;
+    while ((node = tf_list_first(tf_hub_gathered(hub))) != NULL && hub->commit->group.count < hub->commit->capacity) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
         const tf_channel *channel = pending->channel;
         tf_refusal refusal = judge_late(hub, pending);
@@ -125,24 +178,200 @@ bool tf_hub_hand_over(tf_hub *hub)
         bool is_behind_close = channel->deleting || (pending->kind == TF_STORE_APPEND && channel->closing);
         if (is_behind_close || (bytes > 0 && bytes + pending->body_len > TF_HUB_GROUP_BYTES) ||
             timelines + TF_STORE_TIMELINE_MAX > TF_HUB_GROUP_TIMELINES ||
-            (goes_first && hub->group.count > 0)) { /* earlier changes still ask the store */
+            (goes_first && hub->commit->group.count > 0)) { /* earlier changes still ask the store */
             break;
         }
         leave_gathered(pending);
-        uint8_t *timeline = hub->group_timelines + timelines;
+        uint8_t *timeline = hub->commit->timelines + timelines;
         size_t len = enter_group(hub, pending, timeline);
         timelines += len;
         bytes += pending->body_len;
-        fill_op(hub, pending, &hub->group.ops[hub->group.count]);
-        hub->group.ops[hub->group.count].timeline = tf_slice_of(timeline, len);
-        hub->group_pending[hub->group.count++] = pending;
+        fill_op(hub, pending, &hub->commit->group.ops[hub->commit->group.count]);
+        hub->commit->group.ops[hub->commit->group.count].timeline = tf_slice_of(timeline, len);
+        hub->commit->pending[hub->commit->group.count++] = pending;
     }
-    if (hub->group.count == 0) {
+    if (hub->commit->group.count == 0) {
         return refused;
     }
-    hub->group_open = true;
-    hub->store.table->submit(hub->store.ctx, &hub->group);
+    hub->commit->is_open = true;
+    hub->store.table->submit(hub->store.ctx, &hub->commit->group);
     return true;
+}
+
+/* -- what the store did not take (S6, S7) -------------------------------------------------------------------------- */
+
+/* Is a place in one order with it, of the process that sent it or of one that has sent it again (S3)? */
+static bool is_same_order(const tf_pending *refused, const tf_pending *pending)
+{
+    if (refused->channel != pending->channel || !tf_node_id_eq(&refused->origin, &pending->origin)) {
+        return false;
+    }
+    bool same = refused->instance == pending->instance;
+    for (const tf_waiter *waiter = refused->resends; waiter != NULL && !same; waiter = waiter->next) {
+        same = waiter->origin != NULL && waiter->origin->instance == pending->instance;
+    }
+    return same;
+}
+
+/* S6: the guard is asked again. Is there a refused one in the group whose place in the order is before this one's? */
+static tf_refusal judge_again(const tf_hub *hub, const tf_pending *pending)
+{
+    if (pending->kind != TF_STORE_APPEND || !pending->channel->refused || pending->copy_from != 0) {
+        return TF_REFUSAL_NONE;
+    }
+    for (size_t i = 0; i < hub->commit->group.count; i++) {
+        const tf_store_op *op = &hub->commit->group.ops[i];
+        bool blocks = hub->sharing != NULL ? tf_refusal_is_retryable(op->outcome) : op->outcome != TF_REFUSAL_NONE;
+        if (blocks && op->kind == TF_STORE_APPEND && is_same_order(hub->commit->pending[i], pending)) {
+            return op->outcome;
+        }
+    }
+    return TF_REFUSAL_NONE;
+}
+
+/* Marks what is refused; true if there is any. The numbers given to it are taken back. */
+static bool mark(tf_hub *hub)
+{
+    bool any = false;
+    for (size_t i = 0; i < hub->commit->group.count; i++) {
+        tf_pending *pending = hub->commit->pending[i];
+        if (hub->commit->group.ops[i].outcome == TF_REFUSAL_NONE) {
+            continue;
+        }
+        any = true;
+        pending->refused = true;
+        pending->channel->closing = false;
+        pending->channel->deleting = false;
+        if (hub->commit->group.ops[i].timeline.len > 0) {
+            pending->channel->has_mark = false;
+        }
+        if (pending->kind == TF_STORE_APPEND) {
+            tf_channel *channel = pending->channel;
+            uint64_t first = pending->copy_from != 0 ? pending->copy_from : pending->seq;
+            channel->given = channel->refused ? channel->given : first - 1;
+            channel->given_ms = pending->copy_from != 0 ? 0 : channel->given_ms; /* they come again, unchanged */
+            channel->refused = true;
+        }
+    }
+    return any;
+}
+
+/* Newest first, since each goes to the front of its guard. */
+static void raise_guards(tf_hub *hub)
+{
+    for (tf_list_node *node = tf_hub_gathered(hub)->head.prev; node != &tf_hub_gathered(hub)->head; node = node->prev) {
+        tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
+        tf_refusal refusal = judge_again(hub, pending);
+        pending->refused = refusal != TF_REFUSAL_NONE;
+        if (pending->refused && tf_refusal_is_retryable(refusal)) {
+            tf_hub_guard_pending(pending, refusal);
+        }
+    }
+    for (size_t i = hub->commit->group.count; i > 0; i--) {
+        tf_pending *pending = hub->commit->pending[i - 1];
+        if (pending->refused && pending->kind == TF_STORE_APPEND &&
+            tf_refusal_is_retryable(hub->commit->group.ops[i - 1].outcome)) {
+            tf_hub_guard_pending(pending, hub->commit->group.ops[i - 1].outcome);
+        }
+    }
+}
+
+static void refuse_gathered(tf_hub *hub)
+{
+    tf_list_node *node = tf_hub_gathered(hub)->head.next;
+    while (node != &tf_hub_gathered(hub)->head) {
+        tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
+        node = node->next;
+        if (pending->refused) {
+            tf_hub_refuse_pending(hub, pending, judge_again(hub, pending));
+        }
+    }
+}
+
+/* Refuses what the store refused of the group, and what of the same origins and channels has gathered behind it. */
+static void refuse_group(tf_hub *hub)
+{
+    if (!mark(hub)) {
+        return;
+    }
+    raise_guards(hub);
+    /* The gathered ones first in memory, last in time: what they are compared with is still there. */
+    for (size_t i = 0; i < hub->commit->group.count; i++) {
+        tf_pending *pending = hub->commit->pending[i];
+        if (pending->refused) {
+            tf_hub_refuse_waiters(hub, pending, hub->commit->group.ops[i].outcome);
+        }
+    }
+    refuse_gathered(hub);
+    for (size_t i = 0; i < hub->commit->group.count; i++) {
+        tf_pending *pending = hub->commit->pending[i];
+        pending->channel->refused = false;
+        if (pending->refused) {
+            tf_hub_pending_free(hub, pending);
+            hub->commit->pending[i] = NULL;
+        }
+    }
+}
+
+/* -- a store that other hubs share (S13) --------------------------------------------------------------------------- */
+
+/* Takes over the numbers that the store gave to a send. */
+static void shared_appended(tf_pending *pending, const tf_store_op *op)
+{
+    const tf_store_key *key = &op->key;
+    tf_channel *channel = pending->channel;
+    pending->seq = key->seq;
+    pending->epoch = key->epoch;
+    pending->timestamp_ms = key->timestamp_ms;
+    pending->is_behind = op->is_duplicate || key->seq <= channel->head || key->epoch != channel->epoch;
+    if (!pending->is_behind && key->seq > channel->head + 1) {
+        tf_hub_set_all_lagging(channel);
+        channel->head = key->seq - 1;
+    }
+}
+
+/* Returns true if the channel was deleted. */
+static bool follow_channel(tf_hub *hub, tf_channel *channel)
+{
+    tf_store_channel stored;
+    tf_err err = hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored);
+    if (err != TF_OK || stored.number != channel->number) {
+        tf_channels_unlist(&hub->channels, channel);
+        return true;
+    }
+    if (stored.epoch != channel->epoch) {
+        channel->uses++;
+        tf_hub_restart_channel(hub, channel);
+        tf_hub_durables_reset(hub, channel);
+        tf_hub_channel_release(hub, channel);
+        return false;
+    }
+    if (stored.head > channel->head) {
+        tf_hub_set_all_lagging(channel);
+    }
+    tf_channel_load(channel, &stored);
+    return false;
+}
+
+/* The messages of other hubs reach subscribers by the path of a replay. */
+static void shared_follow(tf_hub *hub)
+{
+    tf_slice name;
+    bool is_new = false;
+    bool any_deleted = false;
+    while (hub->sharing->changed_next(hub->store.ctx, &name, &is_new)) {
+        tf_channel *channel = tf_channels_find(&hub->channels, name);
+        if (channel != NULL && channel->stored) {
+            any_deleted = follow_channel(hub, channel) || any_deleted;
+        }
+        if (is_new) {
+            tf_hub_watchers_wake(hub, name);
+        }
+        tf_hub_retention_changed(hub, name);
+    }
+    if (any_deleted) {
+        tf_hub_end_reading(hub);
+    }
 }
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
@@ -265,7 +494,7 @@ static void apply_append(tf_hub *hub, tf_pending *pending, const tf_store_op *op
 {
     tf_channel *channel = pending->channel;
     if (hub->sharing != NULL) {
-        tf_hub_shared_appended(pending, op);
+        shared_appended(pending, op);
     }
     ack_all(hub, b, pending, op->is_duplicate);
     if (pending->is_behind) {
@@ -332,8 +561,8 @@ static size_t run_end(const tf_hub *hub, size_t first)
 {
     const tf_port *port = NULL;
     size_t i = first;
-    for (; i < hub->group.count; i++) {
-        const tf_pending *pending = hub->group_pending[i];
+    for (; i < hub->commit->group.count; i++) {
+        const tf_pending *pending = hub->commit->pending[i];
         if (pending == NULL) {
             continue; /* refused */
         }
@@ -356,30 +585,30 @@ static void complete_run(tf_hub *hub, size_t first, size_t end)
     b.port = NULL;
     b.count = 0;
     for (size_t i = first; i < end; i++) {
-        if (hub->group_pending[i] != NULL) {
-            apply(hub, hub->group_pending[i], &hub->group.ops[i], &b);
+        if (hub->commit->pending[i] != NULL) {
+            apply(hub, hub->commit->pending[i], &hub->commit->group.ops[i], &b);
         }
     }
     flush(&b);
-    tf_hub_fan_out(hub, hub->group_pending + first, end - first);
+    tf_hub_fan_out(hub, hub->commit->pending + first, end - first);
 }
 
 static void complete(tf_hub *hub)
 {
-    TF_ASSERT(hub->group_open);
-    hub->group_open = false;
-    tf_hub_refuse_group(hub);
-    for (size_t first = 0; first < hub->group.count;) {
+    TF_ASSERT(hub->commit->is_open);
+    hub->commit->is_open = false;
+    refuse_group(hub);
+    for (size_t first = 0; first < hub->commit->group.count;) {
         size_t end = run_end(hub, first);
         complete_run(hub, first, end);
         first = end;
     }
-    for (size_t i = 0; i < hub->group.count; i++) {
-        if (hub->group_pending[i] != NULL) {
-            tf_hub_pending_free(hub, hub->group_pending[i]);
+    for (size_t i = 0; i < hub->commit->group.count; i++) {
+        if (hub->commit->pending[i] != NULL) {
+            tf_hub_pending_free(hub, hub->commit->pending[i]);
         }
     }
-    hub->group.count = 0;
+    hub->commit->group.count = 0;
 }
 
 bool tf_hub_poll_store(tf_hub *hub)
@@ -392,13 +621,13 @@ bool tf_hub_poll_store(tf_hub *hub)
             complete(hub);
         }
         if (hub->sharing != NULL) {
-            tf_hub_shared_follow(hub);
+            shared_follow(hub);
         }
         if (type == TF_STORE_GROUP_DONE) {
             continue;
         }
         tf_list_node *node = NULL;
-        hub->retention.next = hub->retention.waits_for != 0 ? hub->rpc.now : hub->retention.next;
+        tf_hub_retention_resume(hub);
         if (hub->sharing != NULL && (node = tf_list_first(&hub->later)) != NULL) {
             tf_list_remove(node); /* ports take turns at asking first, because the store limits its open reads */
             tf_list_append(&hub->later, node);

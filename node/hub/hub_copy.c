@@ -3,7 +3,7 @@
  * A rollback of the home shows only in the timestamp and id hash of the copy's head. When the head is trimmed or is a
  * gap, they are saved in a cursor of the all-zero key: `next` is head + 1, `epoch` the hash, `moved_ms` the time. */
 #include "node/base/name.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_internal.h"
 
 #define TIMESTAMP_END ((uint64_t)1 << 52) /* the range of a timeline */
 #define HEAD_CURSOR tf_slice_str("head")

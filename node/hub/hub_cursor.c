@@ -1,6 +1,23 @@
 /* Positions of durable subscriptions (S10). One that its subscriber confirms goes to the store as an op; while it has only
  * gathered a later one replaces it, so that of each cursor one op is with the store and one gathers, at most. */
+#include "node/hub/hub_cursor.h"
+
+#include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
+
+/* The position of a durable subscription, while it is used or on its way to the store. */
+struct tf_durable {
+    tf_list_node in_channel; /* channel->durables */
+    tf_channel *channel;
+    tf_node_id owner;
+    uint64_t next;      /* the highest that was asked for; 0: none yet */
+    uint64_t committed; /* what the store has; 0: nothing of this numbering */
+    tf_pending *gathered;   /* sets it to `next`, not with the store yet */
+    tf_pending *committing; /* with the store */
+    struct tf_subscription *subscription;
+    size_t name_len;
+    uint8_t name[TF_CURSOR_NAME_MAX];
+};
 
 /* -- which there are ----------------------------------------------------------------------------------------------- */
 
@@ -72,6 +89,23 @@ void tf_hub_durable_release(tf_hub *hub, tf_durable *durable)
     }
 }
 
+tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *subscription)
+{
+    tf_subscription *before = durable->subscription;
+    durable->subscription = subscription;
+    return before;
+}
+
+tf_durable_state tf_hub_durable_state(const tf_durable *durable)
+{
+    return (tf_durable_state){tf_slice_of(durable->name, durable->name_len), durable->next, durable->committed};
+}
+
+void tf_hub_durable_rewind(tf_durable *durable)
+{
+    durable->next = durable->committed = 0;
+}
+
 /* -- ops ----------------------------------------------------------------------------------------------------------- */
 
 static tf_pending *new_op(tf_hub *hub, tf_port *port, tf_channel *channel, const tf_node_id *owner, tf_slice name)
@@ -141,7 +175,7 @@ void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending)
 
 /* -- methods ------------------------------------------------------------------------------------------------------- */
 
-static tf_err confirm(const tf_port_call *call, tf_durable *durable, uint64_t next)
+tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next)
 {
     bool is_ahead = next > durable->next;
     tf_pending *on_way = durable->gathered != NULL ? durable->gathered : durable->committing;
@@ -155,21 +189,6 @@ static tf_err confirm(const tf_port_call *call, tf_durable *durable, uint64_t ne
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     return tf_hub_wait_call(call, is_ahead ? durable->gathered : on_way);
-}
-
-tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *subscription, const tf_args_confirm *args)
-{
-    const tf_channel *channel = subscription->channel;
-    if (subscription->over.len > 0) { /* which its subscriber is about to be told, and cannot know yet */
-        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
-    }
-    if (subscription->renumbered && args->next > subscription->next) { /* a position in the archive */
-        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
-    }
-    if (subscription->durable == NULL || args->epoch != channel->epoch || args->next - 1 > channel->head) {
-        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
-    }
-    return confirm(call, subscription->durable, args->next);
 }
 
 /* What is on its way no longer speaks of it, and what comes is a new one. */

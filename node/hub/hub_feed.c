@@ -1,15 +1,42 @@
 /* Subscriptions (S8, S10). Each is one position, `next`: all below is queued. While `next` is above the head it is live
  * and gets what is committed at once; else it lags and is fed from the store at its own pace, as far as the subscriber
  * said that it takes more. Nothing else is kept. */
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_feed.h"
+
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_cursor.h"
+#include "node/hub/hub_internal.h"
+#include "node/hub/hub_time.h"
 
 #define FEED_TURN 16u /* messages or runs for one subscription before the next one's turn */
-#define SKIPS_MAX 64u /* expired messages that one call of tf_hub_feed_next passes over */
+#define SKIPS_MAX 64u /* expired messages that one call of feed_next passes over */
 
-bool tf_hub_has_room(const tf_port *port)
-{
-    return !tf_port_has_failed(port) && port->binding->has_room(port);
-}
+struct tf_subscription {
+    tf_outlet outlet; /* first */
+    uint64_t next; /* all below are queued */
+    uint64_t ahead; /* from `next` up to it all have expired: announced as one gap. Below `next`: not looked yet */
+    int64_t ahead_ms; /* the timestamp of the message before `ahead` */
+    tf_durable *durable;
+    tf_waiter *begins; /* its cursor is not durable yet: it is in neither list, and not answered. NULL: it has begun */
+    tf_result_subscribe start; /* what the answer is to tell then */
+    bool renumbered; /* first of all a gap "epoch" is due */
+    tf_slice over;   /* why it is over: `ended` is due, and nothing else; static. Empty: it is not */
+    bool echo;
+    bool with_expired;
+    bool may_restart;
+    uint64_t sent;  /* bytes of activities */
+    uint64_t limit; /* that it may be sent; at the limit it is in neither list */
+    tf_list_node in_port;    /* the port's `all` */
+    tf_list_node in_channel; /* channel->live, while next is above the head */
+    tf_list_node in_lagging; /* the port's `lagging`, else */
+    tf_list_node in_subscribers;
+};
+
+struct tf_port_feeds {
+    tf_list all;
+    tf_list lagging; /* those that are fed from the store */
+    size_t count;
+};
 
 void tf_hub_activity(const tf_channel *channel, const tf_stored *stored, uint8_t id[TF_ACTIVITY_ID_MAX], tf_activity *out)
 {
@@ -31,13 +58,30 @@ static tf_port_delivery *prepare(tf_port_delivery *delivery, const tf_channel *c
     return delivery;
 }
 
-void tf_hub_set_live(tf_subscription *subscription)
+static void wake_source(tf_subscription *subscription)
+{
+    tf_source *source = &subscription->outlet.source;
+    if (subscription->outlet.port->conn == NULL) {
+        return;
+    }
+    if (subscription->over.len > 0) { /* its unfinished message is cancelled, and `ended` is never held */
+        tf_source_sleep(source);
+        tf_source_set_traffic(source, (tf_traffic){.priority = TF_PRIORITY_HIGH});
+    }
+    tf_source_wake(source, subscription->outlet.port->conn);
+    if (!tf_list_has(&subscription->in_lagging)) {
+        tf_source_pause(source);
+    }
+}
+
+/* It gets what is committed at once. */
+static void set_live(tf_subscription *subscription)
 {
     tf_list_remove(&subscription->in_lagging);
-    tf_source_sleep(&subscription->source);
+    tf_source_sleep(&subscription->outlet.source);
     if (!tf_list_has(&subscription->in_channel)) {
-        tf_list_append(&subscription->channel->live, &subscription->in_channel);
-        subscription->port->hub->live_count++;
+        tf_list_append(&subscription->outlet.channel->live, &subscription->in_channel);
+        subscription->outlet.port->hub->live_count++;
     }
 }
 
@@ -45,43 +89,44 @@ static void leave_live(tf_subscription *subscription)
 {
     if (tf_list_has(&subscription->in_channel)) {
         tf_list_remove(&subscription->in_channel);
-        subscription->port->hub->live_count--;
+        subscription->outlet.port->hub->live_count--;
     }
 }
 
-void tf_hub_set_off(tf_subscription *subscription)
+static void set_off(tf_subscription *subscription)
 {
     leave_live(subscription);
     tf_list_remove(&subscription->in_lagging);
-    tf_source_sleep(&subscription->source);
+    tf_source_sleep(&subscription->outlet.source);
 }
 
-void tf_hub_set_lagging(tf_subscription *subscription)
+/* It is fed from the store, or waits until the subscriber takes more. */
+static void set_lagging(tf_subscription *subscription)
 {
     leave_live(subscription);
     if (subscription->sent >= subscription->limit && subscription->over.len == 0) {
         tf_list_remove(&subscription->in_lagging);
     } else if (!tf_list_has(&subscription->in_lagging)) {
-        tf_list_append(&subscription->port->lagging, &subscription->in_lagging);
+        tf_list_append(&subscription->outlet.port->feeds->lagging, &subscription->in_lagging);
     }
-    tf_hub_subscription_wake_source(subscription);
-    tf_port_wake(subscription->port);
+    wake_source(subscription);
+    tf_port_wake(subscription->outlet.port);
 }
 
 void tf_hub_set_all_lagging(tf_channel *channel)
 {
     while (!tf_list_is_empty(&channel->live)) {
-        tf_hub_set_lagging(TF_CONTAINER(channel->live.head.next, tf_subscription, in_channel));
+        set_lagging(TF_CONTAINER(channel->live.head.next, tf_subscription, in_channel));
     }
 }
 
 static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_slice reason)
 {
-    tf_port *port = subscription->port;
+    tf_port *port = subscription->outlet.port;
     size_t cost = 0;
-    tf_gap gap = {.epoch = subscription->channel->epoch, .next = next, .reason = reason};
-    if (next - 1 == subscription->channel->head) {
-        gap.timestamp_ms = (uint64_t)subscription->channel->timestamp_ms;
+    tf_gap gap = {.epoch = subscription->outlet.channel->epoch, .next = next, .reason = reason};
+    if (next - 1 == subscription->outlet.channel->head) {
+        gap.timestamp_ms = (uint64_t)subscription->outlet.channel->timestamp_ms;
     } else if (next == subscription->ahead && next > subscription->next) {
         gap.timestamp_ms = (uint64_t)subscription->ahead_ms;
     }
@@ -95,28 +140,28 @@ static tf_err deliver_gap(tf_subscription *subscription, uint64_t next, tf_slice
 
 static tf_err deliver_ended(tf_subscription *subscription)
 {
-    return subscription->port->binding->ended(subscription->port, subscription, &(tf_ended){subscription->over});
+    return subscription->outlet.port->binding->ended(subscription->outlet.port, subscription, &(tf_ended){subscription->over});
 }
 
 /* One activity. A body that the subscriber does not take is announced as a gap, never left out silently. */
 static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_port_delivery *delivery)
 {
     size_t cost = 0;
-    tf_err err = subscription->port->binding->activity(subscription->port, subscription, delivery, &cost);
+    tf_err err = subscription->outlet.port->binding->activity(subscription->outlet.port, subscription, delivery, &cost);
     if (err == TF_ERR_LIMIT_BYTES) {
         return deliver_gap(subscription, seq + 1, tf_slice_str("too_large"));
     }
     if (err == TF_OK) {
         subscription->next = seq + 1;
         subscription->sent += cost;
-        subscription->port->hub->stats.delivered++;
+        subscription->outlet.port->hub->stats.delivered++;
     }
     return err;
 }
 
 static bool is_expired(const tf_subscription *subscription, int64_t expires_ms)
 {
-    return !subscription->with_expired && tf_hub_has_expired(subscription->port->hub, expires_ms);
+    return !subscription->with_expired && tf_hub_has_expired(subscription->outlet.port->hub, expires_ms);
 }
 
 /* -- runs (C29) ---------------------------------------------------------------------------------------------------- */
@@ -139,18 +184,18 @@ static bool run_add(run *r, const tf_subscription *subscription, const tf_stored
     tf_activity activity;
     bool is_first = r->batch.count == 0;
     bool suits = is_first || stored->epoch == r->id_epoch;
-    if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->port->hub, stored->expires_ms)) {
+    if (!suits || stored->meta.len > TF_META_SMALL || tf_hub_has_expired(subscription->outlet.port->hub, stored->expires_ms)) {
         return false;
     }
     r->id_epoch = stored->epoch;
-    tf_hub_activity(subscription->channel, stored, is_first ? id : NULL, &activity);
+    tf_hub_activity(subscription->outlet.channel, stored, is_first ? id : NULL, &activity);
     return tf_batch_add_activity(&r->batch, &activity);
 }
 
 /* The run starts at the subscription's position. */
 static tf_err deliver_run(tf_subscription *subscription, const run *r)
 {
-    tf_port *port = subscription->port;
+    tf_port *port = subscription->outlet.port;
     tf_err err = port->binding->activities(port, subscription, &r->batch);
     if (err == TF_OK) {
         subscription->next += r->batch.count;
@@ -165,25 +210,25 @@ static tf_err deliver_run(tf_subscription *subscription, const run *r)
 /* S8: the sender has its ack and moves over its own message by it. */
 static bool is_own(const tf_subscription *subscription, const tf_pending *pending)
 {
-    return subscription->port == pending->first.port && pending->first.promise != TF_LOCAL_NONE && !pending->stated &&
+    return subscription->outlet.port == pending->first.port && pending->first.promise != TF_LOCAL_NONE && !pending->stated &&
            !subscription->echo;
 }
 
 /* May it get one more message of about that size at once? */
 static bool takes_now(const tf_hub *hub, const tf_subscription *subscription, size_t size)
 {
-    const tf_port *port = subscription->port;
+    const tf_port *port = subscription->outlet.port;
     return hub->fan_out_left > 0 && subscription->sent < subscription->limit && tf_hub_has_room(port) &&
-           (port->conn == NULL || tf_source_may_bypass(&subscription->source, port->conn, size));
+           (port->conn == NULL || tf_source_may_bypass(&subscription->outlet.source, port->conn, size));
 }
 
 static void delivered_live(tf_hub *hub, tf_subscription *subscription, size_t work, tf_err err)
 {
     hub->fan_out_left -= work < hub->fan_out_left ? work : hub->fan_out_left;
     if (err == TF_ERR_AGAIN) {
-        tf_hub_set_lagging(subscription);
+        set_lagging(subscription);
     } else if (err != TF_OK) {
-        tf_port_fail(subscription->port, err);
+        tf_port_fail(subscription->outlet.port, err);
     }
 }
 
@@ -204,7 +249,7 @@ static void fan_out_one(tf_hub *hub, const tf_pending *pending)
             subscription->next = pending->seq + 1;
         } else if (is_expired(subscription, pending->expires_ms) ||
                    !takes_now(hub, subscription, pending->body_len + pending->meta_len)) {
-            tf_hub_set_lagging(subscription);
+            set_lagging(subscription);
         } else {
             delivery = delivery == NULL ? prepare(&room, channel, &stored) : delivery;
             delivered_live(hub, subscription, 1, deliver_activity(subscription, pending->seq, delivery));
@@ -220,7 +265,7 @@ static bool is_message(const tf_pending *change)
 /* False: the run is empty. */
 static bool gather_run(run *r, const tf_subscription *subscription, tf_pending *const *changes, size_t count)
 {
-    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->channel; i++) {
+    for (size_t i = 0; i < count && is_message(changes[i]) && changes[i]->channel == subscription->outlet.channel; i++) {
         tf_stored stored = tf_hub_pending_message(changes[i]);
         if (!run_add(r, subscription, &stored)) {
             break;
@@ -241,8 +286,8 @@ static size_t offer_run(tf_hub *hub, tf_pending *const *changes, size_t count, s
     for (tf_list_node *node = end->next; count > 1 && node != end;) {
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_channel);
         node = node->next;
-        if (subscription->next != first->seq || run_size(subscription->port) != size ||
-            (subscription->port == first->first.port && !subscription->echo) || !takes_now(hub, subscription, size)) {
+        if (subscription->next != first->seq || run_size(subscription->outlet.port) != size ||
+            (subscription->outlet.port == first->first.port && !subscription->echo) || !takes_now(hub, subscription, size)) {
             *has_others = true;
             continue;
         }
@@ -302,13 +347,13 @@ static fed fed_of(tf_subscription *subscription, tf_err err)
         return FED_ONE;
     }
     if (err != TF_ERR_AGAIN) {
-        tf_port_fail(subscription->port, err);
+        tf_port_fail(subscription->outlet.port, err);
     }
     return FED_STOP;
 }
 
 /* What comes before anything else. */
-static fed feed_notice(tf_hub *hub, tf_subscription *subscription)
+static fed feed_notice(tf_subscription *subscription)
 {
     if (subscription->over.len == 0) {
         tf_err err = deliver_gap(subscription, subscription->next, tf_slice_str("epoch"));
@@ -319,7 +364,7 @@ static fed feed_notice(tf_hub *hub, tf_subscription *subscription)
     if (result != FED_ONE) {
         return result;
     }
-    tf_hub_subscription_end(hub, subscription);
+    tf_hub_unsubscribe(subscription);
     return FED_OUT;
 }
 
@@ -332,14 +377,14 @@ static fed feed_expired(tf_subscription *subscription)
 /* Delivers a message from the store, in a run with those that follow it and can be read at once. */
 static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_stored *stored, size_t size)
 {
-    const tf_channel *channel = subscription->channel;
+    const tf_channel *channel = subscription->outlet.channel;
     run r;
-    size = tf_source_offered(&subscription->source).len > 0 ? 0 : size; /* a single message is on its way in parts */
+    size = tf_source_offered(&subscription->outlet.source).len > 0 ? 0 : size; /* a single message is on its way in parts */
     /* A run in parts is not gathered again, so none of its messages may expire meanwhile. */
-    bool in_parts = stored->expires_ms == 0 && tf_source_may_batch_in_parts(&subscription->source, size);
+    bool in_parts = stored->expires_ms == 0 && tf_source_may_batch_in_parts(&subscription->outlet.source, size);
     tf_batch_init(&r.batch, in_parts ? TF_BATCH_LARGE : size);
     if (hub->sharing != NULL) { /* the sizes of other hubs' messages are seen only here */
-        tf_channel_sample(subscription->channel, stored->client_id.len + stored->body.len + stored->meta.len);
+        tf_channel_sample(subscription->outlet.channel, stored->client_id.len + stored->body.len + stored->meta.len);
     }
     bool goes_on = size > 0;
     while (goes_on && run_add(&r, subscription, stored)) {
@@ -358,7 +403,7 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
 
 static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
 {
-    const tf_channel *channel = subscription->channel;
+    const tf_channel *channel = subscription->outlet.channel;
     bool has_skipped = subscription->ahead > subscription->next;
     tf_stored stored;
     tf_err err = TF_OK;
@@ -391,12 +436,12 @@ static fed feed_stored(tf_hub *hub, tf_subscription *subscription, size_t size)
 /* True if it has left the list: it has caught up, or has no credit. */
 static bool stops_lagging(tf_subscription *subscription)
 {
-    if (subscription->next > subscription->channel->head) {
-        tf_hub_set_live(subscription);
+    if (subscription->next > subscription->outlet.channel->head) {
+        set_live(subscription);
         return true;
     }
     if (subscription->sent >= subscription->limit) {
-        tf_hub_set_lagging(subscription);
+        set_lagging(subscription);
         return true;
     }
     return false;
@@ -406,7 +451,7 @@ static bool stops_lagging(tf_subscription *subscription)
 static bool finish_run(tf_hub *hub, tf_subscription *subscription, fed *result)
 {
     run r;
-    if (!tf_batch_load(&r.batch, tf_source_offered(&subscription->source))) {
+    if (!tf_batch_load(&r.batch, tf_source_offered(&subscription->outlet.source))) {
         return false;
     }
     *result = fed_of(subscription, deliver_run(subscription, &r));
@@ -416,9 +461,9 @@ static bool finish_run(tf_hub *hub, tf_subscription *subscription, fed *result)
 
 static fed feed_one(tf_hub *hub, tf_subscription *subscription, size_t size)
 {
-    const tf_channel *channel = subscription->channel;
+    const tf_channel *channel = subscription->outlet.channel;
     if (subscription->over.len > 0 || subscription->renumbered) {
-        return feed_notice(hub, subscription);
+        return feed_notice(subscription);
     }
     if (stops_lagging(subscription)) {
         return FED_OUT;
@@ -433,9 +478,10 @@ static fed feed_one(tf_hub *hub, tf_subscription *subscription, size_t size)
     return subscription->ahead > channel->head ? feed_expired(subscription) : feed_stored(hub, subscription, size);
 }
 
-tf_err tf_hub_feed_next(tf_subscription *subscription, size_t size)
+/* Feeds it one message, notice, or run of that size. TF_ERR_AGAIN: it has to wait. */
+static tf_err feed_next(tf_subscription *subscription, size_t size)
 {
-    tf_port *port = subscription->port;
+    tf_port *port = subscription->outlet.port;
     uint64_t sent = subscription->sent;
     fed result = tf_port_has_failed(port) ? FED_STOP : FED_ONE;
     for (size_t i = 0; i < SKIPS_MAX && result == FED_ONE && subscription->sent == sent; i++) {
@@ -452,7 +498,7 @@ tf_err tf_hub_feed_next(tf_subscription *subscription, size_t size)
 /* One subscription's turn; *fed_count messages were fed. */
 static fed feed_turn(tf_hub *hub, tf_subscription *subscription, size_t *fed_count)
 {
-    const tf_port *port = subscription->port;
+    const tf_port *port = subscription->outlet.port;
     fed result = FED_ONE;
     for (size_t i = 0; i < FEED_TURN && result == FED_ONE && tf_hub_has_room(port); i++) {
         uint64_t before = hub->stats.from_store;
@@ -468,7 +514,7 @@ bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget)
     size_t count = 0;
     const tf_subscription *first_waiting = NULL; /* of those in a row that wait for the store */
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&port->lagging)) != NULL && tf_hub_has_room(port)) {
+    while ((node = tf_list_first(&port->feeds->lagging)) != NULL && tf_hub_has_room(port)) {
         tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_lagging);
         if (count >= budget) {
             return false;
@@ -485,10 +531,431 @@ bool tf_hub_feed(tf_hub *hub, tf_port *port, size_t budget)
             continue;
         }
         tf_list_remove(&subscription->in_lagging);
-        tf_list_append(&port->lagging, &subscription->in_lagging);
+        tf_list_append(&port->feeds->lagging, &subscription->in_lagging);
         if (result != FED_LATER || first_waiting == NULL) {
             first_waiting = result == FED_LATER ? subscription : NULL;
         }
     }
     return true;
+}
+
+static tf_err subscription_turn(tf_source *source, size_t size)
+{
+    (void)size;
+    return feed_next(TF_CONTAINER(source, tf_subscription, outlet.source), tf_source_batch_size(source));
+}
+
+static uint64_t subscription_waiting(const tf_source *source)
+{
+    const tf_subscription *subscription = TF_CONST_CONTAINER(source, tf_subscription, outlet.source);
+    return subscription->over.len > 0 ? 0 : tf_channel_estimate(subscription->outlet.channel, subscription->next, UINT64_MAX);
+}
+
+static const tf_source_kind subscription_kind = {.turn = subscription_turn, .waiting = subscription_waiting};
+
+static void init_source(tf_subscription *subscription)
+{
+    if (subscription->outlet.port->conn != NULL) {
+        subscription->outlet.source.kind = &subscription_kind;
+        tf_source_set_traffic(&subscription->outlet.source, tf_hub_traffic_of(subscription->outlet.port->hub, tf_channel_name(subscription->outlet.channel)));
+    }
+}
+
+/* -- beginning and end --------------------------------------------------------------------------------------------- */
+
+/* Whoever asked for it need not wait any more. */
+static void give_up_waiting(tf_subscription *subscription)
+{
+    tf_waiter *waiter = subscription->begins;
+    if (waiter != NULL) {
+        subscription->outlet.port->binding->abandoned(subscription->outlet.port, waiter->promise);
+        waiter->promise = TF_LOCAL_NONE;
+        waiter->subscription = NULL;
+        subscription->begins = NULL;
+    }
+}
+
+static void release_durable(tf_subscription *subscription)
+{
+    if (subscription->durable != NULL) {
+        (void)tf_hub_durable_assign(subscription->durable, NULL);
+        tf_hub_durable_release(subscription->outlet.port->hub, subscription->durable);
+        subscription->durable = NULL;
+    }
+}
+
+void tf_hub_unsubscribe(tf_subscription *subscription)
+{
+    tf_port *port = subscription->outlet.port;
+    tf_hub *hub = port->hub;
+    give_up_waiting(subscription);
+    tf_list_remove(&subscription->in_port);
+    tf_list_remove(&subscription->in_subscribers);
+    set_off(subscription);
+    release_durable(subscription);
+    subscription->outlet.channel->subscriptions--;
+    port->feeds->count--;
+    hub->subscription_count--;
+    port->binding->unbind(port, subscription);
+    tf_hub_channel_release(hub, subscription->outlet.channel);
+    tf_free(hub->config.mem, subscription, sizeof(*subscription));
+}
+
+/* One that is not answered yet is told after its answer. */
+static void make_over(tf_subscription *subscription, tf_slice reason)
+{
+    subscription->over = reason;
+    if (subscription->begins == NULL) {
+        set_lagging(subscription);
+    }
+}
+
+void tf_hub_subscription_over(tf_subscription *subscription, tf_slice reason)
+{
+    release_durable(subscription);
+    if (subscription->over.len == 0) {
+        make_over(subscription, reason);
+    }
+}
+
+bool tf_hub_feeds_init(tf_port *port)
+{
+    port->feeds = tf_alloc(port->hub->config.mem, sizeof(*port->feeds));
+    if (port->feeds != NULL) {
+        tf_list_init(&port->feeds->all);
+        tf_list_init(&port->feeds->lagging);
+    }
+    return port->feeds != NULL;
+}
+
+void tf_hub_feeds_free(tf_port *port)
+{
+    for (tf_subscription *first; port->feeds != NULL && (first = tf_hub_next_subscription(port, NULL)) != NULL;) {
+        tf_hub_unsubscribe(first);
+    }
+    tf_free(port->hub->config.mem, port->feeds, sizeof(*port->feeds));
+}
+
+/* Where it begins by what was asked for, and what the subscriber is told about it. */
+static tf_err find_start(const tf_port_call *call, const tf_args_subscribe *args, tf_result_subscribe *out)
+{
+    const tf_hub *hub = call->hub;
+    const tf_channel *channel = call->channel;
+    tf_store_channel stored;
+    tf_err err = hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored);
+    if (err != TF_OK) {
+        return err;
+    }
+    *out = (tf_result_subscribe){.epoch = channel->epoch, .head = channel->head, .first = stored.first};
+    out->timestamp_ms = (uint64_t)channel->timestamp_ms;
+    switch (args->from.kind) {
+    case TF_FROM_NEW:
+        out->next = channel->head + 1;
+        return TF_OK;
+    case TF_FROM_FIRST:
+        out->next = stored.first;
+        return TF_OK;
+    case TF_FROM_SEQ:
+        /* A position in another numbering says nothing here: all that there is comes (P2, the answer tells). */
+        out->next = args->from.value;
+        if (out->next < stored.first || (args->has_epoch && args->epoch != channel->epoch)) {
+            out->next = stored.first;
+        }
+        return TF_OK;
+    case TF_FROM_TIME:
+        out->next = args->from.value > INT64_MAX
+                        ? channel->head + 1
+                        : hub->store.table->find_time(hub->store.ctx, channel->number, (int64_t)args->from.value);
+        return out->next == TF_STORE_SEQ_LATER ? TF_ERR_AGAIN : TF_OK;
+    }
+    TF_UNREACHABLE();
+}
+
+/* Where a durable one begins: at its cursor, or at what its subscriber got above that before it lost its session. */
+static void resume(const tf_port_call *call, const tf_args_subscribe *args, uint64_t cursor, tf_result_subscribe *start)
+{
+    const tf_channel *channel = call->channel;
+    bool is_own = args->from.kind == TF_FROM_SEQ && args->has_epoch && args->epoch == channel->epoch;
+    if (cursor == 0 || (is_own && args->from.value > cursor)) {
+        return;
+    }
+    start->next = cursor;
+    start->resumed = true;
+}
+
+static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *args, const tf_result_subscribe *start)
+{
+    tf_hub *hub = call->hub;
+    tf_port *port = call->port;
+    tf_subscription *subscription = tf_alloc(hub->config.mem, sizeof(*subscription));
+    if (subscription == NULL) {
+        return NULL;
+    }
+    *subscription = (tf_subscription){.outlet = {.port = port, .channel = call->channel},
+                                      .next = start->next,
+                                      .start = *start,
+                                      .echo = args->echo,
+                                      .with_expired = args->expired,
+                                      .may_restart = args->restart,
+                                      .limit = args->limit};
+    if (port->binding->bind(port, subscription, call->sink) != TF_OK) {
+        tf_free(hub->config.mem, subscription, sizeof(*subscription));
+        return NULL;
+    }
+    init_source(subscription);
+    call->channel->uses++;
+    call->channel->subscriptions++;
+    port->feeds->count++;
+    hub->subscription_count++;
+    tf_list_append(&port->feeds->all, &subscription->in_port);
+    tf_list_append(&call->channel->subscribers, &subscription->in_subscribers);
+    return subscription;
+}
+
+static tf_err answer(tf_subscription *subscription, tf_local promise)
+{
+    tf_port *port = subscription->outlet.port;
+    tf_err err = port->binding->subscribed(port, subscription, promise, &subscription->start);
+    if (err != TF_OK) {
+        tf_hub_unsubscribe(subscription);
+        return err == TF_ERR_NOMEM ? err : tf_port_refuse(port, promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
+    }
+    bool is_at_end = subscription->start.next > subscription->outlet.channel->head;
+    if (is_at_end && !subscription->renumbered && subscription->over.len == 0) {
+        set_live(subscription);
+    } else {
+        set_lagging(subscription);
+    }
+    return TF_OK;
+}
+
+/* A position that the next start of this node would not know is none (P2): the answer waits until the store has it. */
+static tf_err begin_when_durable(const tf_port_call *call, tf_subscription *subscription)
+{
+    tf_pending *pending = tf_hub_durable_begin(call->hub, subscription->durable, subscription->start.next);
+    tf_err err = pending == NULL ? TF_ERR_NOMEM : tf_hub_wait(call->port, pending, call->promise, NULL);
+    if (err != TF_OK) {
+        tf_hub_unsubscribe(subscription);
+        return err;
+    }
+    subscription->begins = pending->resends;
+    subscription->begins->subscription = subscription;
+    return TF_OK;
+}
+
+void tf_hub_subscription_unwait(tf_subscription *subscription)
+{
+    subscription->begins->subscription = NULL;
+    subscription->begins = NULL;
+}
+
+tf_err tf_hub_subscription_begin(const tf_waiter *waiter)
+{
+    tf_subscription *subscription = waiter->subscription;
+    tf_hub_subscription_unwait(subscription);
+    return answer(subscription, waiter->promise);
+}
+
+static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *args, uint64_t carried,
+                            tf_result_subscribe *start)
+{
+    bool renumbered = false;
+    tf_refusal refusal = TF_REFUSAL_NONE;
+    tf_durable *durable = tf_hub_durable_get(call, args->durable, &renumbered, &refusal);
+    if (refusal == TF_REFUSAL_STORE_FULL) {
+        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), refusal, TF_CURSORS_PER_CHANNEL,
+                                   tf_slice_str("cursors per channel; remove one with `channel forget-cursor`"));
+    }
+    if (durable == NULL) {
+        return tf_hub_refuse_call(call, refusal);
+    }
+    if (renumbered) {
+        start->resumed = carried > start->first;
+        start->next = start->resumed ? carried : start->first;
+    }
+    tf_durable_state cursor = tf_hub_durable_state(durable);
+    resume(call, args, cursor.next, start);
+    bool is_new = cursor.committed == 0;
+    bool is_full = is_new && call->port->waiting_opens >= TF_HUB_OPENS_MAX;
+    tf_subscription *subscription = is_full ? NULL : make(call, args, start);
+    if (subscription == NULL) {
+        tf_hub_durable_release(call->hub, durable);
+        return is_full ? tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED) : TF_ERR_NOMEM;
+    }
+    tf_subscription *before = tf_hub_durable_assign(durable, subscription);
+    if (before != NULL) { /* it gets nothing more but `ended` */
+        before->durable = NULL;
+        make_over(before, tf_slice_str("taken_over"));
+    }
+    subscription->durable = durable;
+    subscription->renumbered = renumbered;
+    return is_new ? begin_when_durable(call, subscription) : answer(subscription, call->promise);
+}
+
+/* The subscriber's position cannot be checked until the mirror has reached it. */
+static bool is_ahead_of_mirror(const tf_channel *channel, const tf_args_subscribe *args)
+{
+    return channel->upstream != NULL && args->epoch == channel->epoch && args->seen.seq > channel->head &&
+           args->seen.seq <= channel->upstream->head;
+}
+
+static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
+{
+    tf_args_subscribe args = request->subscribe;
+    tf_result_subscribe start;
+    if (!tf_hub_may(call->port, call->channel, TF_RIGHT_READ)) {
+        return tf_hub_forbid(call, TF_RIGHT_READ);
+    }
+    if (call->promise == TF_LOCAL_NONE) {
+        return TF_OK; /* nothing to end it by */
+    }
+    size_t limit = tf_port_limit(call->port, call->hub->config.subscriptions_per_peer);
+    if (call->port->feeds->count >= limit) {
+        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), TF_REFUSAL_OVERLOADED, limit,
+                                   tf_slice_str("subscriptions per connection"));
+    }
+    if (is_ahead_of_mirror(call->channel, &args)) {
+        return tf_hub_refuse_with(call, (tf_slice){NULL, 0}, TF_REFUSAL_UNAVAILABLE,
+                                  tf_slice_str("the mirror is catching up with its home"));
+    }
+    tf_history history = tf_hub_check_seen(call, &args);
+    uint64_t carried = tf_hub_carry_cursor(call, args.durable);
+    args.from.kind = history == TF_HISTORY_CHANGED ? TF_FROM_FIRST : args.from.kind;
+    bool is_known = history != TF_HISTORY_LATER && carried != TF_STORE_SEQ_LATER;
+    tf_err err = is_known ? find_start(call, &args, &start) : TF_ERR_AGAIN;
+    if (err != TF_OK) {
+        request->is_waiting = err == TF_ERR_AGAIN;
+        return request->is_waiting ? TF_OK : tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    start.rewound = history == TF_HISTORY_CHANGED;
+    if (start.rewound) {
+        tf_hub_notify(call, "history_changed", tf_slice_str("a subscriber saw messages that this store does not have"));
+    }
+    if (args.durable.len > 0) {
+        return begin_durable(call, &args, carried, &start);
+    }
+    tf_subscription *subscription = make(call, &args, &start);
+    return subscription == NULL ? TF_ERR_NOMEM : answer(subscription, call->promise);
+}
+
+tf_err tf_hub_subscribe(const tf_port_call *call, const tf_args_subscribe *args)
+{
+    return tf_hub_request_synced(call, &(tf_hub_request){.attempt = attempt, .subscribe = *args});
+}
+
+/* -- what its subscriber says to it -------------------------------------------------------------------------------- */
+
+void tf_hub_credit(tf_subscription *subscription, uint64_t limit)
+{
+    if (limit > subscription->limit) {
+        subscription->limit = limit;
+        if (!tf_list_has(&subscription->in_channel)) {
+            set_lagging(subscription);
+        }
+    }
+}
+
+tf_err tf_hub_confirm(const tf_port_call *call, tf_subscription *subscription, const tf_args_confirm *args)
+{
+    const tf_channel *channel = subscription->outlet.channel;
+    if (subscription->over.len > 0) { /* which its subscriber is about to be told, and cannot know yet */
+        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    if (subscription->renumbered && args->next > subscription->next) { /* a position in the archive */
+        return tf_hub_refuse_call(call, TF_REFUSAL_UNAVAILABLE);
+    }
+    if (subscription->durable == NULL || args->epoch != channel->epoch || args->next - 1 > channel->head) {
+        return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
+    }
+    return tf_hub_durable_confirm(call, subscription->durable, args->next);
+}
+
+/* -- for the rest of the hub --------------------------------------------------------------------------------------- */
+
+/* A peer's subscription cannot change its epoch (C8), so the peer must subscribe again. */
+static void restart(tf_subscription *subscription, bool had_epoch)
+{
+    if (subscription->may_restart) {
+        tf_hub_subscription_over(subscription, tf_slice_str("epoch"));
+    } else if (subscription->outlet.object.kind != NULL) {
+        set_off(subscription);
+        tf_port_fail(subscription->outlet.port, TF_ERR_CLOSED);
+    } else if (had_epoch) {
+        subscription->next = 1;
+        subscription->ahead = 0;
+        subscription->renumbered = true;
+        if (subscription->durable != NULL) {
+            tf_hub_durable_rewind(subscription->durable);
+        }
+        set_lagging(subscription);
+    }
+}
+
+void tf_hub_restart_subscriptions(tf_hub *hub, const tf_channel *channel, bool had_epoch)
+{
+    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
+        const tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
+        for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
+            if (at->outlet.channel == channel) {
+                restart(at, had_epoch);
+            }
+        }
+    }
+}
+
+void tf_hub_feeds_update_traffic(tf_port *port)
+{
+    for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(port, at)) != NULL;) {
+        if (at->over.len == 0) {
+            init_source(at);
+        }
+    }
+}
+
+tf_subscription *tf_hub_next_subscription(const tf_port *port, const tf_subscription *after)
+{
+    tf_list_node *next = after == NULL ? port->feeds->all.head.next : after->in_port.next;
+    return next == &port->feeds->all.head ? NULL : TF_CONTAINER(next, tf_subscription, in_port);
+}
+
+uint64_t tf_subscription_next(const tf_subscription *subscription)
+{
+    return subscription->next;
+}
+
+tf_slice tf_subscription_durable(const tf_subscription *subscription)
+{
+    return subscription->durable == NULL ? (tf_slice){NULL, 0} : tf_hub_durable_state(subscription->durable).name;
+}
+
+static uint64_t lag_of(const tf_channel *channel)
+{
+    uint64_t slowest = channel->head + 1;
+    for (tf_list_node *at = channel->subscribers.head.next; at != &channel->subscribers.head; at = at->next) {
+        const tf_subscription *subscription = TF_CONTAINER(at, tf_subscription, in_subscribers);
+        /* A message counts as sent from its first part on. */
+        uint64_t next = subscription->next + (tf_source_offered(&subscription->outlet.source).len > 0);
+        if (subscription->over.len == 0 && next < slowest) {
+            slowest = next;
+        }
+    }
+    return channel->head + 1 - slowest;
+}
+
+tf_hub_readers tf_hub_get_readers(const tf_hub *hub, tf_slice name)
+{
+    const tf_channel *channel = tf_channels_find(&hub->channels, name);
+    return channel == NULL ? (tf_hub_readers){0}
+                           : (tf_hub_readers){channel->subscriptions, lag_of(channel), channel->upstream != NULL};
+}
+
+uint64_t tf_hub_highest_lag(const tf_hub *hub)
+{
+    uint64_t highest = 0;
+    tf_channels_walk walk = {0};
+    for (const tf_channel *channel; (channel = tf_channels_next(&hub->channels, &walk)) != NULL;) {
+        uint64_t lag = lag_of(channel);
+        highest = lag > highest ? lag : highest;
+    }
+    return highest;
 }

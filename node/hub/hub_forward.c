@@ -2,7 +2,7 @@
 #include <xxhash.h>
 
 #include "node/base/send_room.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_internal.h"
 
 /* A sender has one window for all channels. Sends that wait for one home must leave most of it free. */
 #define WINDOW_SHARE 4u

@@ -1,6 +1,6 @@
 /* Checks that a subscriber's position belongs to the stored history (S10). A store that was put back from a snapshot
  * keeps its epochs, so only the messages themselves can tell. */
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_internal.h"
 
 static tf_store_presence read_at(const tf_port_call *call, uint64_t seq, tf_stored *out)
 {

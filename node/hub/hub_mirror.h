@@ -2,7 +2,12 @@
 #ifndef TF_NODE_HUB_MIRROR_H
 #define TF_NODE_HUB_MIRROR_H
 
-#include "node/hub/hub_internal.h"
+#include "node/hub/archive.h"
+#include "node/hub/hub_notice.h"
+#include "node/hub/hub_pending.h"
+
+struct tf_mirrors;
+struct tf_origin;
 
 /* What is known of a channel's home. 0 means unknown. */
 typedef struct tf_upstream {
@@ -13,7 +18,6 @@ typedef struct tf_upstream {
     tf_seen archived; /* an archive holds the home's history up to this message, so the copy starts after it */
 } tf_upstream;
 
-/* Handlers of hub->mirrors. */
 typedef struct tf_mirror_handlers {
     /* Sets channel->upstream if the channel has a home. TF_ERR_NOMEM. */
     tf_err (*adopt)(tf_hub *hub, tf_channel *channel);
@@ -25,9 +29,34 @@ typedef struct tf_mirror_handlers {
     tf_refusal (*judge)(const tf_channel *channel, const tf_args_send *send, tf_slice *message);
     /* Takes the send until tf_hub_forwards_acked or tf_hub_forward_refused. TF_ERR_NOMEM. */
     tf_err (*forward)(tf_pending *send, uint64_t hops);
-    tf_err (*visit)(tf_port *port);
+    tf_err (*visit)(struct tf_mirrors *mirrors, tf_port *port);
     void (*detached)(tf_port *port);
 } tf_mirror_handlers;
+
+/* What the mirrors note about a port. */
+typedef struct tf_port_home {
+    struct tf_home *home; /* that is reached through its connection, or NULL */
+    bool is_checked;
+} tf_port_home;
+
+/* -- hub.c, port.c, hub_serve.c -- */
+/* NULL: no channel has another home. */
+void tf_hub_set_mirrors(tf_hub *hub, struct tf_mirrors *mirrors, const tf_mirror_handlers *handlers);
+struct tf_mirrors *tf_hub_mirrors(const tf_hub *hub);
+/* With its defaults filled in. */
+const tf_hub_config *tf_hub_get_config(const tf_hub *hub);
+bool tf_hub_is_draining(const tf_hub *hub);
+/* Iterates over the ports of one key; start with NULL. */
+tf_port *tf_hub_next_port_of(const tf_hub *hub, const tf_node_id *id, const tf_port *after);
+const tf_node_id *tf_port_id(const tf_port *port);
+void tf_port_wake(tf_port *port);
+tf_port_home *tf_port_get_home(tf_port *port);
+/* NULL: it is not in memory. */
+tf_channel *tf_hub_channel_find(const tf_hub *hub, tf_slice name);
+/* Brings one into memory that is not there, stored or new; nobody uses it yet. */
+TF_MUST_CHECK tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out);
+/* Nothing uses it here any more? Then it leaves the memory. */
+void tf_hub_channel_release(tf_hub *hub, tf_channel *channel);
 
 /* -- hub_copy.c -- */
 /* Queue the next message or gap from the home. `cost` stays in channel->copy_bytes until the store is done with it; if
@@ -64,13 +93,13 @@ tf_slice tf_hub_find_archive(const tf_hub *hub, const tf_channel *channel, uint6
                              uint8_t room[TF_CHANNEL_NAME_MAX]);
 #define TF_HUB_UNREAD_MAX 320u
 /* The text of an "epoch" gap, if the durable subscriber has unread messages in archives; otherwise empty. Logs it. */
-tf_slice tf_hub_report_unread(const tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX]);
+tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX]);
 
 /* -- hub_forward.c -- */
 /* The unacked sends that one origin may have at the channel's home. */
 uint32_t tf_hub_forward_window(const tf_hub *hub, const tf_channel *channel);
-bool tf_hub_forward_has_room(const tf_port_call *call, const tf_origin *origin);
-TF_MUST_CHECK tf_err tf_hub_forward(tf_pending *send, const tf_origin *origin, uint64_t hops);
+bool tf_hub_forward_has_room(const tf_port_call *call, const struct tf_origin *origin);
+TF_MUST_CHECK tf_err tf_hub_forward(tf_pending *send, const struct tf_origin *origin, uint64_t hops);
 /* These answer the sender and free the sends. Sends that are acked together have one port, and their acks are a run
  * (C28). Call tf_hub_guard_pending before a retryable refusal. */
 void tf_hub_forwards_acked(tf_hub *hub, tf_pending *const *sends, const tf_port_ack *acks, size_t count);

@@ -1,15 +1,53 @@
 /* Names for objects: `publish` and `lookup` of the root; and `refs`, what the caller's connection has in its c-list. */
+#include "node/hub/hub_names.h"
+
 #include <xxhash.h>
 
 #include "node/base/name.h"
+#include "node/hub/hub_access.h"
 #include "node/hub/port_peer.h"
+
+/* A name and the object that it stands for. */
+typedef struct tf_name {
+    tf_watch object;
+    tf_chain same_hash;
+    struct tf_publisher *publisher;
+    struct tf_name *next_lost; /* during a review */
+    uint64_t hash;
+    size_t len;
+    uint8_t bytes[];
+} tf_name;
+
+typedef struct tf_publisher {
+    tf_chain same_hash;
+    tf_node_id id;
+    uint64_t hash;
+    size_t count; /* names; above 0 */
+    bool limited; /* as its port was */
+} tf_publisher;
+
+/* What is published: hash -> tf_name, tf_publisher, chained. */
+typedef struct tf_names {
+    tf_map by_name;
+    tf_map publishers;
+    size_t count;
+} tf_names;
 
 /* -- the table ----------------------------------------------------------------------------------------------------- */
 
-void tf_hub_names_init(tf_hub *hub)
+bool tf_hub_names_init(tf_hub *hub)
 {
-    tf_map_init(&hub->names.by_name, hub->config.mem, hub->hash_key);
-    tf_map_init(&hub->names.publishers, hub->config.mem, hub->hash_key);
+    hub->names = tf_alloc(hub->config.mem, sizeof(*hub->names));
+    if (hub->names != NULL) {
+        tf_map_init(&hub->names->by_name, hub->config.mem, hub->hash_key);
+        tf_map_init(&hub->names->publishers, hub->config.mem, hub->hash_key);
+    }
+    return hub->names != NULL;
+}
+
+size_t tf_hub_names_count(const tf_hub *hub)
+{
+    return hub->names->count;
 }
 
 static uint64_t hash_of(const tf_hub *hub, tf_slice bytes)
@@ -31,7 +69,7 @@ static tf_name *find_from(tf_chain *at, tf_slice text)
 
 static tf_name *find(const tf_hub *hub, tf_slice text)
 {
-    return find_from(tf_chain_first(&hub->names.by_name, hash_of(hub, text)), text);
+    return find_from(tf_chain_first(&hub->names->by_name, hash_of(hub, text)), text);
 }
 
 static tf_name *earlier(const tf_name *name)
@@ -62,7 +100,7 @@ static void set_rival(tf_hub *hub, const tf_name *name, bool has_rival)
 
 static tf_publisher *find_publisher(const tf_hub *hub, const tf_node_id *id, uint64_t hash)
 {
-    for (tf_chain *at = tf_chain_first(&hub->names.publishers, hash); at != NULL; at = at->next) {
+    for (tf_chain *at = tf_chain_first(&hub->names->publishers, hash); at != NULL; at = at->next) {
         tf_publisher *publisher = TF_CONTAINER(at, tf_publisher, same_hash);
         if (tf_node_id_eq(&publisher->id, id)) {
             return publisher;
@@ -84,7 +122,7 @@ static tf_publisher *get_publisher(tf_hub *hub, const tf_node_id *id)
         return NULL;
     }
     *publisher = (tf_publisher){.id = *id, .hash = hash};
-    if (tf_chain_add(&hub->names.publishers, hash, &publisher->same_hash) != TF_OK) {
+    if (tf_chain_add(&hub->names->publishers, hash, &publisher->same_hash) != TF_OK) {
         tf_free(hub->config.mem, publisher, sizeof(*publisher));
         return NULL;
     }
@@ -97,16 +135,16 @@ static void put_publisher(tf_hub *hub, tf_publisher *publisher)
     if (publisher->count > 0) {
         return;
     }
-    tf_chain_remove(&hub->names.publishers, publisher->hash, &publisher->same_hash);
+    tf_chain_remove(&hub->names->publishers, publisher->hash, &publisher->same_hash);
     tf_free(hub->config.mem, publisher, sizeof(*publisher));
 }
 
 static void withdraw(tf_hub *hub, tf_name *name)
 {
-    tf_chain_remove(&hub->names.by_name, name->hash, &name->same_hash);
+    tf_chain_remove(&hub->names->by_name, name->hash, &name->same_hash);
     const tf_name *left = find(hub, tf_slice_of(name->bytes, name->len));
     if (left == NULL) {
-        hub->names.count--;
+        hub->names->count--;
         name->publisher->count--;
         put_publisher(hub, name->publisher);
     } else {
@@ -141,21 +179,24 @@ static void free_publishers(tf_hub *hub, tf_chain *at)
     }
 }
 
-void tf_hub_names_clear(tf_hub *hub)
+void tf_hub_names_free(tf_hub *hub)
 {
+    if (hub->names == NULL) {
+        return;
+    }
     size_t position = 0;
     uint64_t hash = 0;
     uint64_t value = 0;
-    while (tf_map_next(&hub->names.by_name, &position, &hash, &value)) {
+    while (tf_map_next(&hub->names->by_name, &position, &hash, &value)) {
         free_names(hub, tf_chain_of(value));
     }
-    tf_map_clear(&hub->names.by_name);
+    tf_map_clear(&hub->names->by_name);
     position = 0;
-    while (tf_map_next(&hub->names.publishers, &position, &hash, &value)) {
+    while (tf_map_next(&hub->names->publishers, &position, &hash, &value)) {
         free_publishers(hub, tf_chain_of(value));
     }
-    tf_map_clear(&hub->names.publishers);
-    hub->names.count = 0;
+    tf_map_clear(&hub->names->publishers);
+    tf_free(hub->config.mem, hub->names, sizeof(*hub->names));
 }
 
 /* Withdrawing a name changes the table, so the names are collected first. */
@@ -164,7 +205,7 @@ static void withdraw_where(tf_hub *hub, tf_hub_keeps_names *keeps, void *ctx)
     tf_name *lost = NULL;
     uint64_t hash = 0;
     uint64_t value = 0;
-    for (size_t position = 0; tf_map_next(&hub->names.by_name, &position, &hash, &value);) {
+    for (size_t position = 0; tf_map_next(&hub->names->by_name, &position, &hash, &value);) {
         for (tf_chain *at = tf_chain_of(value); at != NULL; at = at->next) {
             tf_name *name = TF_CONTAINER(at, tf_name, same_hash);
             const tf_publisher *by = name->publisher;
@@ -203,15 +244,15 @@ static bool add(tf_hub *hub, tf_slice text, tf_publisher *publisher, tf_local ob
     uint64_t hash = hash_of(hub, text);
     *name = (tf_name){.publisher = publisher, .hash = hash, .len = text.len};
     memcpy(name->bytes, text.data, text.len);
-    if (tf_map_reserve(&hub->names.by_name, 1) != TF_OK ||
+    if (tf_map_reserve(&hub->names->by_name, 1) != TF_OK ||
         tf_hub_watch(&hub->rpc, &name->object, tf_hub_name_lost, object) != TF_OK) {
         tf_free(hub->config.mem, name, sizeof(*name) + text.len);
         return false;
     }
-    tf_err err = tf_chain_add(&hub->names.by_name, hash, &name->same_hash);
+    tf_err err = tf_chain_add(&hub->names->by_name, hash, &name->same_hash);
     TF_ASSERT(err == TF_OK);
     if (earlier(name) == NULL) {
-        hub->names.count++;
+        hub->names->count++;
         publisher->count++;
     }
     return true;
@@ -237,7 +278,7 @@ static bool withdraw_own(const tf_port_call *call, tf_name *name, const tf_conn 
 
 static tf_refusal publish_new(tf_hub *hub, const tf_port *port, tf_slice text, tf_local object)
 {
-    if (hub->names.count >= TF_PUBLISHED_MAX) {
+    if (hub->names->count >= hub->config.max_names) {
         return TF_REFUSAL_OVERLOADED;
     }
     tf_publisher *publisher = get_publisher(hub, &port->config.id);

@@ -1,6 +1,26 @@
 /* Refusals that name their cause, and notices for the operator's log. */
+#include "node/hub/hub_notice.h"
+
 #include "node/base/name.h"
 #include "node/hub/hub_internal.h"
+
+#define NOTICES_MAX 16u
+
+struct tf_hub_notices {
+    size_t count;
+    tf_hub_notice list[NOTICES_MAX];
+};
+
+bool tf_hub_notices_init(tf_hub *hub)
+{
+    hub->notices = tf_alloc(hub->config.mem, sizeof(*hub->notices));
+    return hub->notices != NULL;
+}
+
+void tf_hub_notices_free(tf_hub *hub)
+{
+    tf_free(hub->config.mem, hub->notices, sizeof(*hub->notices));
+}
 
 static void add(tf_hub_notice *notice, tf_slice text)
 {
@@ -17,16 +37,16 @@ static void add_number(tf_hub_notice *notice, uint64_t number)
 
 static void queue(tf_hub *hub, const tf_hub_notice *notice)
 {
-    if (hub->notice_count < TF_HUB_NOTICES) {
-        hub->notices[hub->notice_count++] = *notice;
+    if (hub->notices->count < NOTICES_MAX) {
+        hub->notices->list[hub->notices->count++] = *notice;
     }
 }
 
 size_t tf_hub_take_notices(tf_hub *hub, const tf_hub_notice **out)
 {
-    size_t count = hub->notice_count;
-    hub->notice_count = 0;
-    *out = hub->notices;
+    size_t count = hub->notices->count;
+    hub->notices->count = 0;
+    *out = hub->notices->list;
     return count;
 }
 

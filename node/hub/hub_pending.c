@@ -1,5 +1,41 @@
 /* Changes that wait for their commit, and who waits for them. */
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_pending.h"
+
+#include "node/hub/hub_cursor.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_internal.h"
+
+struct tf_hub_changes {
+    tf_map sends;     /* hash -> tf_pending, chained */
+    tf_list gathered; /* those that wait for the next group */
+    size_t count;     /* this and the next: gathered, or with the store */
+    uint64_t bytes;
+};
+
+bool tf_hub_pending_init(tf_hub *hub)
+{
+    hub->changes = tf_alloc(hub->config.mem, sizeof(*hub->changes));
+    if (hub->changes != NULL) {
+        tf_map_init(&hub->changes->sends, hub->config.mem, hub->hash_key);
+        tf_list_init(&hub->changes->gathered);
+    }
+    return hub->changes != NULL;
+}
+
+tf_list *tf_hub_gathered(const tf_hub *hub)
+{
+    return &hub->changes->gathered;
+}
+
+size_t tf_hub_committing(const tf_hub *hub)
+{
+    return hub->changes->count;
+}
+
+uint64_t tf_hub_committing_bytes(const tf_hub *hub)
+{
+    return hub->changes->bytes;
+}
 
 tf_slice tf_hub_pending_client_id(const tf_pending *pending)
 {
@@ -82,7 +118,7 @@ static uint64_t hash_of(const tf_channel *channel, const tf_node_id *origin, tf_
 tf_pending *tf_hub_pending_find(const tf_hub *hub, const tf_send_key *key)
 {
     uint64_t hash = hash_of(key->channel, key->origin, key->hash);
-    for (tf_chain *at = tf_chain_first(&hub->pending, hash); at != NULL; at = at->next) {
+    for (tf_chain *at = tf_chain_first(&hub->changes->sends, hash); at != NULL; at = at->next) {
         tf_pending *pending = TF_CONTAINER(at, tf_pending, same_hash);
         if (pending->channel == key->channel && tf_node_id_eq(&pending->origin, key->origin) &&
             tf_slice_eq(tf_hub_pending_client_id(pending), key->client_id)) {
@@ -95,17 +131,17 @@ tf_pending *tf_hub_pending_find(const tf_hub *hub, const tf_send_key *key)
 tf_err tf_hub_pending_index(tf_hub *hub, tf_pending *pending)
 {
     pending->hash = hash_of(pending->channel, &pending->origin, pending->key);
-    tf_err err = tf_chain_add(&hub->pending, pending->hash, &pending->same_hash);
+    tf_err err = tf_chain_add(&hub->changes->sends, pending->hash, &pending->same_hash);
     pending->indexed = err == TF_OK;
     return err;
 }
 
 void tf_hub_gather(tf_hub *hub, tf_pending *pending)
 {
-    tf_list_append(&hub->gathered, &pending->in_queue);
+    tf_list_append(&hub->changes->gathered, &pending->in_queue);
     pending->counted = true;
-    hub->committing++;
-    hub->committing_bytes += weight(pending);
+    hub->changes->count++;
+    hub->changes->bytes += weight(pending);
     if (pending->first.port != NULL) {
         pending->first.port->committing_bytes += weight(pending);
     }
@@ -140,8 +176,7 @@ static void leave(tf_waiter *waiter)
     tf_list_remove(&waiter->in_port);
     waiter->port = NULL;
     if (waiter->subscription != NULL) { /* which ends with its connection */
-        waiter->subscription->begins = NULL;
-        waiter->subscription = NULL;
+        tf_hub_subscription_unwait(waiter->subscription);
     }
     if (is_first && waiter->pending->counted) {
         port->committing_bytes -= weight(waiter->pending);
@@ -210,11 +245,11 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
         tf_free(mem, waiter, sizeof(*waiter));
     }
     if (pending->indexed) {
-        tf_chain_remove(&hub->pending, pending->hash, &pending->same_hash);
+        tf_chain_remove(&hub->changes->sends, pending->hash, &pending->same_hash);
     }
     if (pending->counted) {
-        hub->committing--;
-        hub->committing_bytes -= weight(pending);
+        hub->changes->count--;
+        hub->changes->bytes -= weight(pending);
     }
     tf_list_remove(&pending->in_queue);
     leave_channel(pending);
@@ -226,14 +261,124 @@ void tf_hub_pending_free(tf_hub *hub, tf_pending *pending)
     tf_free(mem, pending, pending->size);
 }
 
-void tf_hub_pending_clear(tf_hub *hub)
+void tf_hub_pending_free_all(tf_hub *hub)
 {
-    tf_list_node *node = NULL;
-    while ((node = tf_list_first(&hub->gathered)) != NULL) {
+    if (hub->changes == NULL) {
+        return;
+    }
+    for (tf_list_node *node; (node = tf_list_first(&hub->changes->gathered)) != NULL;) {
         tf_hub_pending_free(hub, TF_CONTAINER(node, tf_pending, in_queue));
     }
-    for (size_t i = 0; i < hub->group.count; i++) {
-        tf_hub_pending_free(hub, hub->group_pending[i]);
+    tf_map_clear(&hub->changes->sends);
+    tf_free(hub->config.mem, hub->changes, sizeof(*hub->changes));
+}
+
+/* -- refusals (S6, S7) --------------------------------------------------------------------------------------------- */
+
+/* Raises the guard of one who waits for a refused send. */
+static void guard_waiter(const tf_waiter *waiter, tf_refusal refusal)
+{
+    const tf_pending *pending = waiter->pending;
+    tf_port *port = waiter->port;
+    if (port == NULL || tf_port_has_failed(port)) {
+        return;
     }
-    hub->group.count = 0;
+    tf_guard *guard = tf_hub_guard_get(port, waiter->origin, pending->channel->object.local);
+    if (guard == NULL) {
+        tf_port_fail(port, TF_ERR_NOMEM);
+        return;
+    }
+    tf_guard_refused_first(guard, pending->key, refusal);
+}
+
+void tf_hub_guard_pending(tf_pending *pending, tf_refusal refusal)
+{
+    guard_waiter(&pending->first, refusal);
+    for (const tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
+        guard_waiter(waiter, refusal);
+    }
+}
+
+void tf_hub_guard_answered(const tf_waiter *waiter, bool is_retryable)
+{
+    tf_port *port = waiter->port;
+    tf_local channel = waiter->pending->channel->object.local;
+    tf_guard *guard = tf_hub_guard_find(port, waiter->origin, channel);
+    if (guard != NULL && is_retryable) {
+        tf_guard_told(guard, port->binding->sent(port));
+    } else if (guard != NULL) {
+        tf_guard_forget(guard, waiter->pending->key);
+        tf_hub_guard_release(port, waiter->origin, channel);
+    }
+}
+
+/* One that was to begin with what is refused does not. */
+static void end_subscription(tf_waiter *waiter)
+{
+    if (waiter->subscription != NULL) {
+        waiter->promise = TF_LOCAL_NONE; /* answered */
+        tf_hub_unsubscribe(waiter->subscription);
+    }
+}
+
+/* The usual text of store_full advises a trim, which is no help to a refused trim. */
+static tf_err refuse(const tf_waiter *waiter, tf_slice client_id, tf_refusal refusal)
+{
+    tf_port *port = waiter->port;
+    tf_result_refusal result = tf_rpc_refusal(&port->hub->rpc, client_id, refusal, 0);
+    if (refusal == TF_REFUSAL_STORE_FULL && tf_store_op_deletes(waiter->pending->kind)) {
+        result.message = tf_slice_str("the store is too full to record a deletion; free space on its disk");
+    }
+    return port->binding->refused(port, waiter->promise, &result);
+}
+
+/* Later copies are refused only because they follow this one. */
+static bool is_next_of_mirror(const tf_pending *pending)
+{
+    const tf_channel *channel = pending->channel;
+    bool is_next_copy = pending->refused && pending->copy_from == channel->given + 1 && !channel->renewing;
+    return channel->upstream != NULL && channel->is_mirror && (pending->renews || is_next_copy);
+}
+
+static void tell(const tf_hub *hub, tf_waiter *waiter, tf_refusal refusal)
+{
+    const tf_pending *pending = waiter->pending;
+    tf_port *port = waiter->port;
+    bool is_send = pending->kind == TF_STORE_APPEND;
+    if ((pending->copy_from != 0 || pending->is_mirror) && pending->channel->copy_refusal == TF_REFUSAL_NONE) {
+        pending->channel->copy_refusal = refusal;
+    }
+    if (is_next_of_mirror(pending)) {
+        hub->mirror_handlers->refused(pending);
+    }
+    if (port == NULL || tf_port_has_failed(port)) {
+        return;
+    }
+    tf_slice client_id = is_send ? tf_hub_pending_client_id(pending) : (tf_slice){NULL, 0};
+    tf_port_call call = {.hub = port->hub, .port = port, .channel = pending->channel, .promise = waiter->promise};
+    tf_err err = refusal == TF_REFUSAL_FORBIDDEN && pending->if_new == refusal
+                     ? tf_hub_forbid_name(&call, tf_channel_name(pending->channel), TF_RIGHT_WRITE, client_id)
+                     : refuse(waiter, client_id, refusal);
+    end_subscription(waiter);
+    if (err != TF_OK) {
+        tf_port_fail(port, err);
+        return; /* it ends at its next visit, and its guards with it */
+    }
+    if (is_send) {
+        tf_hub_guard_answered(waiter, tf_refusal_is_retryable(refusal));
+    }
+}
+
+void tf_hub_refuse_waiters(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
+{
+    tell(hub, &pending->first, refusal);
+    for (tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
+        tell(hub, waiter, refusal);
+    }
+}
+
+void tf_hub_refuse_pending(tf_hub *hub, tf_pending *pending, tf_refusal refusal)
+{
+    tf_hub_refuse_waiters(hub, pending, refusal);
+    tf_hub_pending_free(hub, pending);
 }

@@ -1,9 +1,17 @@
 /* Requests that wait for a lookup in the store (S6). They wait per port and in order, so other ports are not delayed. */
+#include "node/hub/hub_queue.h"
+
 #include "node/base/keep.h"
 #include "node/hub/hub_internal.h"
 
 #define QUEUED_MAX (4u * (size_t)TF_MAX_IN_FLIGHT_MAX)
 #define PREFETCH 64u /* keys that are looked up ahead of their turn */
+
+struct tf_port_queue {
+    tf_list entries;
+    size_t count;
+    uint64_t bytes;
+};
 
 typedef struct queued {
     tf_list_node in_port;
@@ -24,8 +32,8 @@ static void release(queued *entry)
     tf_hub *hub = entry->call.hub;
     tf_port *port = entry->call.port;
     tf_list_remove(&entry->in_port);
-    port->queued_count--;
-    port->queued_bytes -= entry->size;
+    port->queue->count--;
+    port->queue->bytes -= entry->size;
     hub->queued_bytes -= entry->size;
     if (entry->call.sink != TF_LOCAL_NONE) {
         tf_hub_unwatch(&hub->rpc, &entry->sink);
@@ -64,10 +72,10 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     tf_hub *hub = call->hub;
     tf_port *port = call->port;
     tf_args_send *send = &request->send;
-    if (port->queued_count >= QUEUED_MAX) {
+    if (port->queue->count >= QUEUED_MAX) {
         return TF_ERR_PEER_LIMIT;
     }
-    if (port->queued_bytes > hub->config.commit_bytes_per_peer || hub->queued_bytes > hub->config.commit_bytes) {
+    if (port->queue->bytes > hub->config.commit_bytes_per_peer || hub->queued_bytes > hub->config.commit_bytes) {
         request->is_shed = true;
         send->body.len = 0;
         send->meta.len = 0;
@@ -89,13 +97,13 @@ static tf_err enqueue(const tf_port_call *call, tf_hub_request *request)
     entry->request.send.meta = tf_keep(&at, send->meta);
     entry->request.subscribe.durable = tf_keep(&at, request->subscribe.durable);
     entry->request.open.channel = tf_keep(&at, request->open.channel);
-    tf_list_append(&port->queued, &entry->in_port);
+    tf_list_append(&port->queue->entries, &entry->in_port);
     if (call->channel != NULL) {
         call->channel->uses++;
     }
-    port->queued_bytes += size;
+    port->queue->bytes += size;
     hub->queued_bytes += size;
-    if (++port->queued_count <= PREFETCH && !request->is_waiting) {
+    if (++port->queue->count <= PREFETCH && !request->is_waiting) {
         prefetch(entry);
     }
     return TF_OK;
@@ -122,7 +130,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *request)
 
 tf_err tf_hub_request_run(const tf_port_call *call, tf_hub_request *request)
 {
-    if (call->port->queued_count > 0) {
+    if (call->port->queue->count > 0) {
         return enqueue(call, request);
     }
     tf_err err = attempt(call, request);
@@ -148,7 +156,7 @@ tf_err tf_hub_requests_resume(tf_port *port)
     if (tf_list_has(&port->in_later)) {
         return TF_OK; /* the store has had no news */
     }
-    while (err == TF_OK && (node = tf_list_first(&port->queued)) != NULL) {
+    while (err == TF_OK && (node = tf_list_first(&port->queue->entries)) != NULL) {
         queued *entry = queued_at(node);
         err = attempt(&entry->call, &entry->request);
         if (entry->request.is_waiting) {
@@ -156,16 +164,26 @@ tf_err tf_hub_requests_resume(tf_port *port)
         }
         release(entry);
     }
-    for (size_t i = 1; err == TF_OK && node != NULL && node->next != &port->queued.head && i < PREFETCH; i++) {
+    for (size_t i = 1; err == TF_OK && node != NULL && node->next != &port->queue->entries.head && i < PREFETCH; i++) {
         node = node->next;
         prefetch(queued_at(node));
     }
     return err;
 }
 
-void tf_hub_requests_clear(tf_port *port)
+bool tf_hub_requests_init(tf_port *port)
 {
-    for (tf_list_node *node; (node = tf_list_first(&port->queued)) != NULL;) {
+    port->queue = tf_alloc(port->hub->config.mem, sizeof(*port->queue));
+    if (port->queue != NULL) {
+        tf_list_init(&port->queue->entries);
+    }
+    return port->queue != NULL;
+}
+
+void tf_hub_requests_free(tf_port *port)
+{
+    for (tf_list_node *node; port->queue != NULL && (node = tf_list_first(&port->queue->entries)) != NULL;) {
         abandon(queued_at(node));
     }
+    tf_free(port->hub->config.mem, port->queue, sizeof(*port->queue));
 }

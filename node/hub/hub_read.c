@@ -1,17 +1,43 @@
 /* `read`: a bounded part of a channel as an answer. Reads wait in a short queue while the connection's queue is full. */
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_read.h"
+
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_internal.h"
 
 #define HEAD_MAX 96u /* of the answer, before its items */
 #define GAPS_MAX 8u  /* in one answer */
 #define READS_IN_ALL_MAX ((size_t)4 * TF_HUB_READS_MAX) /* reloads move reads between the two limits */
 #define GAP_BYTES ((size_t)48) /* of one, and of what is before the first */
 
+/* A `read` that waits for room, or for the store. */
+typedef struct tf_read_request {
+    tf_list_node in_port;
+    tf_channel *channel;
+    tf_local promise;
+    tf_args_read range;
+    tf_port *port;
+    tf_source source; /* awake if its port has a connection, and no earlier read of the channel waits */
+} tf_read_request;
+
+/* Wakes the port's oldest read of the channel. */
+static void wake_source(const tf_port *port, const tf_channel *channel)
+{
+    const tf_list_node *end = &port->reads.head;
+    for (tf_list_node *node = end->next; port->conn != NULL && node != end; node = node->next) {
+        tf_read_request *request = TF_CONTAINER(node, tf_read_request, in_port);
+        if (request->channel == channel) {
+            tf_source_wake(&request->source, port->conn);
+            return;
+        }
+    }
+}
+
 static void end_request(tf_port *port, tf_read_request *request)
 {
     tf_list_remove(&request->in_port);
-    port->read_count--;
     tf_source_sleep(&request->source);
-    tf_hub_read_wake_source(port, request->channel);
+    wake_source(port, request->channel);
     tf_hub_channel_release(port->hub, request->channel);
     tf_free(port->hub->config.mem, request, sizeof(*request));
 }
@@ -181,7 +207,8 @@ static tf_err answer(tf_hub *hub, tf_port *port, tf_read_request *request)
     return err;
 }
 
-tf_err tf_hub_serve_read(tf_read_request *request)
+/* Answers and frees it. TF_ERR_AGAIN: it has to wait. */
+static tf_err serve_read(tf_read_request *request)
 {
     tf_port *port = request->port;
     tf_err err = answer(port->hub, port, request);
@@ -197,20 +224,51 @@ tf_err tf_hub_serve_reads(tf_port *port)
     tf_list_node *node = NULL;
     tf_err err = TF_OK;
     while (err == TF_OK && (node = tf_list_first(&port->reads)) != NULL && tf_hub_has_room(port)) {
-        err = tf_hub_serve_read(TF_CONTAINER(node, tf_read_request, in_port));
+        err = serve_read(TF_CONTAINER(node, tf_read_request, in_port));
     }
     return err == TF_ERR_AGAIN ? TF_OK : err;
+}
+
+static tf_err read_turn(tf_source *source, size_t size)
+{
+    (void)size;
+    return serve_read(TF_CONTAINER(source, tf_read_request, source));
+}
+
+static uint64_t read_waiting(const tf_source *source)
+{
+    const tf_read_request *request = TF_CONST_CONTAINER(source, tf_read_request, source);
+    uint64_t all = tf_channel_estimate(request->channel, request->range.from, request->range.to);
+    return all < TF_HUB_READ_BYTES ? all : TF_HUB_READ_BYTES;
+}
+
+static const tf_source_kind read_kind = {.turn = read_turn, .waiting = read_waiting};
+
+static void init_source(tf_read_request *request)
+{
+    if (request->port->conn != NULL) {
+        request->source.kind = &read_kind;
+        tf_source_set_traffic(&request->source, tf_hub_traffic_of(request->port->hub, tf_channel_name(request->channel)));
+    }
+}
+
+void tf_hub_reads_update_traffic(tf_port *port)
+{
+    for (tf_list_node *node = port->reads.head.next; node != &port->reads.head; node = node->next) {
+        init_source(TF_CONTAINER(node, tf_read_request, in_port));
+    }
 }
 
 /* Reads that may be held have a queue limit of their own, so that they cannot keep others out. */
 static bool has_place(const tf_port *port, const tf_read_request *request)
 {
     size_t count = 0;
-    for (tf_list_node *node = port->reads.head.next; node != &port->reads.head; node = node->next) {
+    size_t all = 0;
+    for (tf_list_node *node = port->reads.head.next; node != &port->reads.head; node = node->next, all++) {
         const tf_source *other = &TF_CONTAINER(node, tf_read_request, in_port)->source;
         count += other->traffic.unmetered_only == request->source.traffic.unmetered_only ? 1u : 0u;
     }
-    return count < TF_HUB_READS_MAX && port->read_count < READS_IN_ALL_MAX;
+    return count < TF_HUB_READS_MAX && all < READS_IN_ALL_MAX;
 }
 
 static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
@@ -223,7 +281,7 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
         return refuse_read(call);
     }
     tf_read_request made = {.channel = call->channel, .promise = call->promise, .range = asked->range, .port = port};
-    tf_hub_read_init_source(&made);
+    init_source(&made);
     if (!has_place(port, &made)) {
         return tf_port_refuse(port, call->promise, (tf_slice){NULL, 0}, TF_REFUSAL_OVERLOADED);
     }
@@ -233,9 +291,8 @@ static tf_err attempt(const tf_port_call *call, tf_hub_request *asked)
     }
     *request = made;
     call->channel->uses++;
-    port->read_count++;
     tf_list_append(&port->reads, &request->in_port);
-    tf_hub_read_wake_source(port, call->channel);
+    wake_source(port, call->channel);
     tf_port_wake(port);
     return TF_OK;
 }

@@ -1,6 +1,7 @@
 /* Starts a channel afresh when its history cannot be continued, and keeps the old messages as an archive (N9). */
 #include "node/base/name.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_internal.h"
 
 #define MISSES_MAX 64u /* deleted archives in a row that a search looks past */
 
@@ -48,31 +49,12 @@ bool tf_hub_renew_prepare(tf_hub *hub, tf_pending *pending)
 /* Queued trims, cursor moves and copies refer to the old numbers. Sends to a shared store have none yet. */
 static void refuse_queued(tf_hub *hub, const tf_channel *channel)
 {
-    for (tf_list_node *node = hub->gathered.head.next; node != &hub->gathered.head;) {
+    for (tf_list_node *node = tf_hub_gathered(hub)->head.next; node != &tf_hub_gathered(hub)->head;) {
         tf_pending *pending = TF_CONTAINER(node, tf_pending, in_queue);
         node = node->next;
         if (pending->channel == channel && (hub->sharing == NULL || pending->kind != TF_STORE_APPEND)) {
             tf_hub_refuse_pending(hub, pending, TF_REFUSAL_UNAVAILABLE);
         }
-    }
-}
-
-/* A peer's subscription cannot change its epoch (C8), so the peer must subscribe again. */
-static void restart(tf_hub *hub, tf_subscription *subscription, bool had_epoch)
-{
-    if (subscription->may_restart) {
-        tf_hub_subscription_over(hub, subscription, tf_slice_str("epoch"));
-    } else if (subscription->object.kind != NULL) {
-        tf_hub_set_off(subscription);
-        tf_port_fail(subscription->port, TF_ERR_CLOSED);
-    } else if (had_epoch) {
-        subscription->next = 1;
-        subscription->ahead = 0;
-        subscription->renumbered = true;
-        if (subscription->durable != NULL) {
-            subscription->durable->next = subscription->durable->committed = 0;
-        }
-        tf_hub_set_lagging(subscription);
     }
 }
 
@@ -84,15 +66,7 @@ void tf_hub_restart_channel(tf_hub *hub, tf_channel *channel)
         tf_channel_load(channel, &stored);
     }
     refuse_queued(hub, channel);
-    for (tf_list_node *at = hub->ports.head.next; at != &hub->ports.head; at = at->next) {
-        const tf_list *all = &TF_CONTAINER(at, tf_port, in_ports)->subscriptions;
-        for (tf_list_node *node = all->head.next; node != &all->head; node = node->next) {
-            tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
-            if (subscription->channel == channel) {
-                restart(hub, subscription, had_epoch);
-            }
-        }
-    }
+    tf_hub_restart_subscriptions(hub, channel, had_epoch);
 }
 
 void tf_hub_renewed(tf_hub *hub, const tf_pending *pending)
@@ -138,11 +112,11 @@ tf_slice tf_hub_find_archive(const tf_hub *hub, const tf_channel *channel, uint6
 }
 
 /* Above the head if the subscriber has read the whole archive, or has no cursor there. */
-static uint64_t first_unread(const tf_hub *hub, const tf_durable *durable, const tf_store_channel *archive)
+static uint64_t first_unread(const tf_port *port, tf_slice name, const tf_store_channel *archive)
 {
     tf_store_cursor cursor;
-    tf_slice name = tf_slice_of(durable->name, durable->name_len);
-    if (hub->store.table->cursor_find(hub->store.ctx, archive->number, &durable->owner, name, &cursor) != TF_OK) {
+    const tf_hub *hub = port->hub;
+    if (hub->store.table->cursor_find(hub->store.ctx, archive->number, &port->config.id, name, &cursor) != TF_OK) {
         return UINT64_MAX;
     }
     return cursor.next > archive->first ? cursor.next : archive->first;
@@ -159,21 +133,23 @@ static void write_range(tf_writer *w, uint64_t first, const tf_store_channel *ar
     tf_wr_bytes(w, archive->name);
 }
 
-tf_slice tf_hub_report_unread(const tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX])
+tf_slice tf_hub_report_unread(tf_subscription *subscription, const tf_gap *gap, uint8_t room[TF_HUB_UNREAD_MAX])
 {
     static const size_t range_max = 72; /* without its name, and with the end of the text */
-    tf_port *port = subscription->port;
+    const tf_outlet *outlet = tf_subscription_outlet(subscription);
+    tf_port *port = outlet->port;
+    tf_slice cursor = tf_subscription_durable(subscription);
     uint8_t name[TF_CHANNEL_NAME_MAX];
     tf_store_channel archive;
     tf_writer w;
-    if (subscription->durable == NULL || !tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
+    if (cursor.len == 0 || !tf_slice_eq(gap->reason, tf_slice_str("epoch"))) {
         return tf_slice_of(NULL, 0);
     }
     tf_wr_init(&w, room, TF_HUB_UNREAD_MAX);
     tf_wr_bytes(&w, tf_slice_str("another channel epoch begins (unread: "));
     size_t start = tf_wr_len(&w);
-    for (uint64_t suffix = 0; next_archive(port->hub, subscription->channel, &suffix, &archive, name);) {
-        uint64_t first = first_unread(port->hub, subscription->durable, &archive);
+    for (uint64_t suffix = 0; next_archive(port->hub, outlet->channel, &suffix, &archive, name);) {
+        uint64_t first = first_unread(port, cursor, &archive);
         if (first > archive.head) {
             continue;
         }
@@ -187,9 +163,8 @@ tf_slice tf_hub_report_unread(const tf_subscription *subscription, const tf_gap 
     if (tf_wr_len(&w) == start) {
         return tf_slice_of(NULL, 0);
     }
-    tf_slice parts[] = {tf_slice_of(subscription->durable->name, subscription->durable->name_len),
-                        tf_slice_str(" has not read "), tf_slice_of(room + start, tf_wr_len(&w) - start)};
-    tf_hub_report(port->hub, "archive_unread", &port->config.id, tf_channel_name(subscription->channel), parts, 3);
+    tf_slice parts[] = {cursor, tf_slice_str(" has not read "), tf_slice_of(room + start, tf_wr_len(&w) - start)};
+    tf_hub_report(port->hub, "archive_unread", &port->config.id, tf_channel_name(outlet->channel), parts, 3);
     tf_wr_bytes(&w, tf_slice_str(")"));
     TF_ASSERT(tf_wr_ok(&w));
     return tf_slice_of(room, tf_wr_len(&w));

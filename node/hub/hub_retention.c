@@ -1,9 +1,13 @@
 /* What is kept how long (S12): trims and forgets by the policies of the config. Two ways lead to it: appends to a channel
  * that has grown an eighth beyond its bounds, and a walk over all channels, a page at a time, when something falls due.
  * Nothing falls due where nothing is kept, so without messages, or policies, nobody is woken (P9). */
+#include "node/hub/hub_retention.h"
+
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_commit.h"
+#include "node/hub/hub_internal.h"
+#include "node/hub/hub_time.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
 #define OPS_MAX ((size_t)2 * TF_HUB_GROUP_OPS) /* that wait for the store: more are not added by the walk */
@@ -13,18 +17,51 @@
 #define SLACK_COUNT 64u
 #define SLACK_BYTES 65536u
 
-void tf_hub_retention_clear(tf_hub *hub)
+typedef struct tf_policy {
+    tf_retention keeps;
+    uint8_t pattern[TF_CHANNEL_NAME_MAX];
+} tf_policy;
+
+/* When and where the next walk over the channels is (S12). */
+typedef struct tf_hub_retention {
+    tf_policy *policies;
+    size_t count;
+    tf_time next; /* TF_NEVER: nothing falls due */
+    bool walking;
+    uint64_t position; /* of the walk */
+    tf_time soonest;   /* found by it: when the one after it is due */
+    /* While the walk waits for the store, its questions about that channel must stay the same. */
+    uint64_t waits_for; /* the channel's number; 0: it does not wait */
+    int64_t floor_ms;
+    uint64_t by_bytes;
+} tf_hub_retention;
+
+static void free_policies(const tf_hub *hub)
 {
-    tf_hub_retention *retention = &hub->retention;
-    tf_free(hub->config.mem, retention->policies, retention->count * sizeof(*retention->policies));
+    tf_free(hub->config.mem, hub->retention->policies, hub->retention->count * sizeof(tf_policy));
+}
+
+tf_err tf_hub_retention_init(tf_hub *hub)
+{
+    hub->retention = tf_alloc(hub->config.mem, sizeof(*hub->retention));
+    return hub->retention == NULL ? TF_ERR_NOMEM
+                                  : tf_hub_set_retention(hub, 0, hub->config.retention, hub->config.retention_count);
+}
+
+void tf_hub_retention_free(tf_hub *hub)
+{
+    if (hub->retention != NULL) {
+        free_policies(hub);
+        tf_free(hub->config.mem, hub->retention, sizeof(*hub->retention));
+    }
 }
 
 const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
 {
     name = tf_archive_original(name);
-    for (size_t i = 0; i < hub->retention.count; i++) {
-        if (tf_pattern_matches(hub->retention.policies[i].keeps.pattern, name)) {
-            return &hub->retention.policies[i].keeps;
+    for (size_t i = 0; i < hub->retention->count; i++) {
+        if (tf_pattern_matches(hub->retention->policies[i].keeps.pattern, name)) {
+            return &hub->retention->policies[i].keeps;
         }
     }
     return NULL;
@@ -33,14 +70,9 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
 /* What applies to the channels in memory from now on. */
 static void update_channels(tf_hub *hub)
 {
-    size_t position = 0;
-    uint64_t hash = 0;
-    uint64_t value = 0;
-    while (tf_map_next(&hub->channels.by_name, &position, &hash, &value)) {
-        for (tf_chain *at = tf_chain_of(value); at != NULL; at = at->next) {
-            tf_channel *channel = TF_CONTAINER(at, tf_channel, same_hash);
-            channel->keeps = tf_hub_retention_of(hub, tf_channel_name(channel));
-        }
+    tf_channels_walk walk = {0};
+    for (tf_channel *channel; (channel = tf_channels_next(&hub->channels, &walk)) != NULL;) {
+        channel->keeps = tf_hub_retention_of(hub, tf_channel_name(channel));
     }
 }
 
@@ -53,9 +85,10 @@ static bool is_valid(const tf_retention *list, size_t count)
     return valid;
 }
 
-tf_err tf_hub_retention_set(tf_hub *hub, const tf_retention *list, size_t count)
+tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, size_t count)
 {
     tf_policy *policies = NULL;
+    tf_hub_clock(&hub->rpc, now);
     if (!is_valid(list, count)) {
         return TF_ERR_USAGE;
     }
@@ -70,8 +103,8 @@ tf_err tf_hub_retention_set(tf_hub *hub, const tf_retention *list, size_t count)
         memcpy(policies[i].pattern, list[i].pattern.data, list[i].pattern.len);
         policies[i].keeps.pattern.data = policies[i].pattern;
     }
-    tf_hub_retention_clear(hub);
-    hub->retention = (tf_hub_retention){.policies = policies, .count = count, .next = count == 0 ? TF_NEVER : 0};
+    free_policies(hub);
+    *hub->retention = (tf_hub_retention){.policies = policies, .count = count, .next = count == 0 ? TF_NEVER : 0};
     update_channels(hub);
     return TF_OK;
 }
@@ -95,7 +128,7 @@ static tf_time interval(uint64_t age_ms, tf_time most)
 static uint64_t first_wanted(tf_hub *hub, const tf_store_channel *stored, const tf_retention *keeps)
 {
     const tf_store *store = &hub->store;
-    tf_hub_retention *walk = &hub->retention;
+    tf_hub_retention *walk = hub->retention;
     uint64_t first = stored->first;
     uint64_t count = stored->head + 1 - stored->first;
     if (walk->waits_for != stored->number) {
@@ -180,13 +213,13 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     int64_t since = keys_wanted(hub, &stored, keeps);
     if (first > stored.first || since != 0) {
         apply_to(hub, &stored, first, since);
-        due(&hub->retention, hub->rpc.now + SOON); /* to see that it was done */
+        due(hub->retention, hub->rpc.now + SOON); /* to see that it was done */
     }
     if (keeps->max_age_ms != 0 && first <= stored.head) {
-        due(&hub->retention, hub->rpc.now + interval(keeps->max_age_ms, AGE_LATE));
+        due(hub->retention, hub->rpc.now + interval(keeps->max_age_ms, AGE_LATE));
     }
     if (keeps->dedup_age_ms != 0 && stored.head > 0 && stored.timestamp_ms >= stored.keys_since_ms) {
-        due(&hub->retention, hub->rpc.now + interval(keeps->dedup_age_ms, KEYS_LATE));
+        due(hub->retention, hub->rpc.now + interval(keeps->dedup_age_ms, KEYS_LATE));
     }
     return true;
 }
@@ -195,7 +228,7 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
 
 void tf_hub_retention_tick(tf_hub *hub)
 {
-    tf_hub_retention *retention = &hub->retention;
+    tf_hub_retention *retention = hub->retention;
     tf_store_channel stored;
     if (!hub->has_store || hub->rpc.now < retention->next) {
         return;
@@ -207,7 +240,7 @@ void tf_hub_retention_tick(tf_hub *hub)
     }
     retention->next = hub->rpc.now;
     for (size_t i = 0; i < PAGE; i++) {
-        if (hub->committing >= OPS_MAX) {
+        if (tf_hub_committing(hub) >= OPS_MAX) {
             retention->next = hub->rpc.now + 50 * TF_MS;
             return;
         }
@@ -227,15 +260,20 @@ void tf_hub_retention_tick(tf_hub *hub)
     }
 }
 
+void tf_hub_retention_resume(tf_hub *hub)
+{
+    hub->retention->next = hub->retention->waits_for != 0 ? hub->rpc.now : hub->retention->next;
+}
+
 tf_time tf_hub_retention_deadline(const tf_hub *hub)
 {
-    return hub->has_store ? hub->retention.next : TF_NEVER;
+    return hub->has_store ? hub->retention->next : TF_NEVER;
 }
 
 void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
 {
     if (tf_hub_retention_of(hub, name) != NULL) {
-        due(&hub->retention, hub->rpc.now + SOON);
+        due(hub->retention, hub->rpc.now + SOON);
     }
 }
 
@@ -245,7 +283,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     if (keeps == NULL) {
         return;
     }
-    due(&hub->retention, hub->rpc.now + SOON);
+    due(hub->retention, hub->rpc.now + SOON);
     channel->grown += bytes;
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;

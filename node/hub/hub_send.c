@@ -1,7 +1,8 @@
 /* The one path of a send up to its acceptance (S1 to S4, S7). The order of the checks is the rule S3: what was accepted
  * before is acked again whatever else is wrong by now. */
 #include "node/base/name.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_internal.h"
 
 /* One send in judgement. */
 typedef struct judged {
@@ -32,7 +33,7 @@ static tf_err refuse(const judged *send, tf_refusal refusal)
     if (tf_refusal_is_retryable(refusal)) {
         guard = tf_hub_guard_get(port, send->origin, channel);
         if (guard == NULL) {
-            return port->guard_count >= TF_HUB_GUARDS_MAX ? TF_ERR_PEER_LIMIT : TF_ERR_NOMEM;
+            return tf_hub_origins_count(port).guards >= TF_HUB_GUARDS_MAX ? TF_ERR_PEER_LIMIT : TF_ERR_NOMEM;
         }
         tf_guard_refused(guard, send->key, refusal);
     } else {
@@ -126,8 +127,9 @@ static tf_refusal judge_room(const judged *send)
         return TF_REFUSAL_TOO_MANY_IN_FLIGHT;
     }
     uint64_t bytes = size_of(send);
+    uint64_t all = tf_hub_committing_bytes(hub);
     if ((port->committing_bytes > 0 && port->committing_bytes + bytes > hub->config.commit_bytes_per_peer) ||
-        (hub->committing_bytes > 0 && hub->committing_bytes + bytes > hub->config.commit_bytes)) {
+        (all > 0 && all + bytes > hub->config.commit_bytes)) {
         return TF_REFUSAL_OVERLOADED;
     }
     return rate_wait(send) > 0 ? TF_REFUSAL_RATE_LIMITED : TF_REFUSAL_NONE;
@@ -168,7 +170,7 @@ static tf_err accept(const judged *send)
     pending->key = send->key;
     pending->origin = send->origin->node;
     pending->instance = send->origin->instance;
-    pending->stated = send->origin != &call->port->self;
+    pending->stated = send->origin->serial != 0;
     pending->if_new = send->if_new;
     pending->timestamp_ms = call->hub->sharing != NULL ? call->hub->sharing->now_ms(call->hub->store.ctx) : 0;
     bool is_home = call->channel->upstream == NULL;
@@ -287,11 +289,6 @@ tf_err tf_hub_send(const tf_port_call *call, const tf_args_send *args)
         request.send.instance = port->config.instance;
     }
     return tf_hub_request_run(call, &request);
-}
-
-bool tf_port_may_send(tf_port *port, const tf_channel *channel)
-{
-    return tf_hub_may(port, channel, TF_RIGHT_WRITE);
 }
 
 void tf_hub_count_refusal(tf_hub *hub, tf_refusal refusal)

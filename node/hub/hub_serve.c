@@ -1,6 +1,8 @@
 /* Opening, closing and deleting channels. */
 #include "node/base/name.h"
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_retention.h"
+#include "node/hub/hub_time.h"
 #include "node/hub/port_peer.h"
 
 static const tf_slice nobody = {NULL, 0};
@@ -30,7 +32,7 @@ void tf_hub_channel_look(tf_hub *hub, tf_channel *channel)
 void tf_hub_port_dropped(tf_port *port, tf_local local)
 {
     uint64_t value = 0;
-    (void)tf_map_remove(&port->rights, local);
+    tf_hub_access_forget(port, local);
     if (tf_map_get(&port->channels, local, &value)) {
         (void)tf_map_remove(&port->channels, local);
         tf_hub_channel_release(port->hub, (tf_channel *)(uintptr_t)value);
@@ -54,7 +56,6 @@ void tf_hub_ports_clear(tf_port *port)
         tf_hub_channel_release(port->hub, (tf_channel *)(uintptr_t)value);
     }
     tf_map_clear(&port->channels);
-    tf_map_clear(&port->rights);
 }
 
 /* What a client needs to judge its resends. The floor allows for their delay, as the client's age limit does (S2). */
@@ -114,6 +115,11 @@ tf_err tf_hub_answer_open(tf_port *port, tf_local promise, tf_channel *channel)
 }
 
 /* -- open ---------------------------------------------------------------------------------------------------------- */
+
+tf_channel *tf_hub_channel_find(const tf_hub *hub, tf_slice name)
+{
+    return tf_channels_find(&hub->channels, name);
+}
 
 tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out)
 {

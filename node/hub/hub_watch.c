@@ -1,6 +1,9 @@
 /* `watch` (C22): lists the readable channels that match a pattern, and waits for new ones. */
+#include "node/hub/hub_watch.h"
+
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
+#include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
 
 #define WATCHES_MAX 1024u /* per port */

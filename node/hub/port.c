@@ -1,6 +1,9 @@
 #include "node/hub/port.h"
 
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_read.h"
 
 #define FEEDS_PER_VISIT 256u
 
@@ -13,24 +16,17 @@ tf_err tf_port_new(tf_port **out, tf_hub *hub, tf_time now, const tf_port_bindin
     if (port == NULL) {
         return TF_ERR_NOMEM;
     }
-    *port = (tf_port){.binding = binding,
-                      .config = *config,
-                      .hub = hub,
-                      .guard_room = 16u * (size_t)hub->config.max_in_flight,
-                      .self = {.node = config->id, .instance = config->instance}};
+    *port = (tf_port){.binding = binding, .config = *config, .hub = hub};
     tf_list_init(&port->waiting);
-    tf_list_init(&port->subscriptions);
-    tf_list_init(&port->lagging);
     tf_list_init(&port->reads);
-    tf_list_init(&port->queued);
-    tf_list_init(&port->outputs);
     tf_map_init(&port->channels, mem, hub->hash_key);
-    tf_map_init(&port->rights, mem, hub->hash_key);
-    tf_map_init(&port->names, mem, hub->hash_key);
-    tf_map_init(&port->origins, mem, hub->hash_key);
-    tf_map_init(&port->guards, mem, hub->hash_key);
     tf_map_init(&port->batches, mem, hub->hash_key);
-    tf_hub_rates_init(port);
+    tf_map_init(&port->forwarded, mem, hub->hash_key);
+    if (!tf_hub_requests_init(port) || !tf_hub_feeds_init(port) || !tf_hub_origins_init(port) ||
+        !tf_hub_access_init(port)) {
+        tf_port_free(port);
+        return TF_ERR_NOMEM;
+    }
     tf_list_append(&hub->ports, &port->in_ports);
     *out = port;
     return TF_OK;
@@ -41,14 +37,14 @@ void tf_port_free(tf_port *port)
     if (port == NULL) {
         return;
     }
-    tf_hub_requests_clear(port);
-    tf_hub_subscriptions_clear(port);
+    tf_hub_requests_free(port);
+    tf_hub_feeds_free(port);
     tf_hub_reads_clear(port);
     tf_hub_waiters_clear(port);
-    tf_hub_origins_clear(port);
+    tf_hub_origins_free(port);
     tf_hub_ports_clear(port);
-    tf_hub_tracked_names_clear(port);
-    tf_hub_forget_outputs(port, UINT64_MAX);
+    tf_hub_access_free(port);
+    tf_map_clear(&port->forwarded);
     tf_map_clear(&port->batches);
     tf_list_remove(&port->in_later);
     tf_list_remove(&port->in_ports);
@@ -58,6 +54,20 @@ void tf_port_free(tf_port *port)
 void *tf_port_owner(const tf_port *port)
 {
     return port->config.owner;
+}
+
+tf_port_home *tf_port_get_home(tf_port *port)
+{
+    return &port->home;
+}
+
+tf_port *tf_hub_next_port_of(const tf_hub *hub, const tf_node_id *id, const tf_port *after)
+{
+    tf_list_node *at = after == NULL ? hub->ports.head.next : after->in_ports.next;
+    while (at != &hub->ports.head && !tf_node_id_eq(&TF_CONTAINER(at, tf_port, in_ports)->config.id, id)) {
+        at = at->next;
+    }
+    return at == &hub->ports.head ? NULL : TF_CONTAINER(at, tf_port, in_ports);
 }
 
 tf_err tf_port_serve(tf_port *port, bool *more)
@@ -80,27 +90,14 @@ void tf_port_set_clock(tf_hub *hub, tf_time now)
     tf_hub_clock(&hub->rpc, now);
 }
 
-_Static_assert(sizeof(tf_port_rates) == TF_RATES * sizeof(tf_rate), "one bucket per rate");
-
-void tf_port_rates_init(tf_port_rates *rates, const tf_hub *hub)
-{
-    for (size_t i = 0; i < TF_RATES; i++) {
-        tf_rate_init(&rates->buckets[i], &hub->rates[i], hub->rpc.now);
-    }
-}
-
-bool tf_port_rates_are_full(const tf_port_rates *rates, const tf_hub *hub)
-{
-    bool full = true;
-    for (size_t i = 0; i < TF_RATES; i++) {
-        full = full && tf_rate_is_full(&rates->buckets[i], &hub->rates[i], hub->rpc.now);
-    }
-    return full;
-}
-
 uint32_t tf_port_in_flight(const tf_port *port)
 {
     return port->in_flight;
+}
+
+bool tf_hub_has_room(const tf_port *port)
+{
+    return !tf_port_has_failed(port) && port->binding->has_room(port);
 }
 
 bool tf_port_window_is_full(const tf_port *port)
@@ -108,43 +105,19 @@ bool tf_port_window_is_full(const tf_port *port)
     return port->binding->window_is_full != NULL && port->binding->window_is_full(port);
 }
 
-static const tf_guard *own_guard(const tf_port *port, const tf_channel *channel)
-{
-    return tf_hub_guard_find(port, &port->self, channel->object.local);
-}
-
-bool tf_port_guard_allows(const tf_port *port, const tf_channel *channel, tf_slice client_id)
-{
-    const tf_guard *guard = own_guard(port, channel);
-    return guard == NULL ||
-           tf_guard_allows(guard, tf_guard_key_of(port->hub->hash_key, client_id), port->binding->processed(port));
-}
-
-bool tf_port_guard_lists(const tf_port *port, const tf_channel *channel, tf_slice client_id)
-{
-    const tf_guard *guard = own_guard(port, channel);
-    return guard != NULL && tf_guard_lists(guard, tf_guard_key_of(port->hub->hash_key, client_id));
-}
-
-bool tf_port_guard_has_overflowed(const tf_port *port, const tf_channel *channel)
-{
-    const tf_guard *guard = own_guard(port, channel);
-    return guard != NULL && guard->overflowed;
-}
-
 tf_slice tf_port_meta(const tf_port *port, tf_slice meta)
 {
     return port->config.small_meta && meta.len > TF_META_SMALL ? (tf_slice){NULL, 0} : meta;
 }
 
-uint64_t tf_subscription_next(const tf_subscription *subscription)
+void tf_port_wake(tf_port *port)
 {
-    return subscription->next;
+    port->binding->wake(port);
 }
 
-void tf_hub_unsubscribe(tf_subscription *subscription)
+const tf_node_id *tf_port_id(const tf_port *port)
 {
-    tf_hub_subscription_end(subscription->port->hub, subscription);
+    return &port->config.id;
 }
 
 void tf_port_fail(tf_port *port, tf_err err)

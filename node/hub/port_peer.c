@@ -1,7 +1,10 @@
 /* The peer binding, outbound: encodes a port's output and hands it to the router. */
 #include "node/hub/port_peer.h"
 
-#include "node/hub/hub_mirror.h"
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_read.h"
+#include "node/hub/hub_watch.h"
 
 static tf_slice written(const tf_writer *w)
 {
@@ -62,28 +65,31 @@ static tf_err answered(tf_port *port, tf_local promise, tf_slice data)
 
 static void sink_revoked(tf_rpc *rpc, tf_watch *sink)
 {
-    tf_hub_subscription_end(tf_hub_of(rpc), TF_CONTAINER(sink, tf_subscription, sink));
+    (void)rpc;
+    tf_hub_unsubscribe((tf_subscription *)TF_CONTAINER(sink, tf_outlet, sink));
 }
 
 static tf_err bind_sink(tf_port *port, tf_subscription *subscription, tf_local sink)
 {
+    tf_outlet *outlet = tf_subscription_outlet(subscription);
     tf_rpc *rpc = &port->hub->rpc;
-    subscription->object = (tf_object){&tf_hub_subscription_kind, tf_router_new_object(rpc->router)};
-    tf_err err = tf_map_put(&rpc->objects, subscription->object.local, (uintptr_t)subscription);
+    outlet->object = (tf_object){&tf_hub_subscription_kind, tf_router_new_object(rpc->router)};
+    tf_err err = tf_map_put(&rpc->objects, outlet->object.local, (uintptr_t)subscription);
     if (err == TF_OK) {
-        err = tf_hub_watch(rpc, &subscription->sink, sink_revoked, sink);
+        err = tf_hub_watch(rpc, &outlet->sink, sink_revoked, sink);
     }
     if (err != TF_OK) {
-        (void)tf_map_remove(&rpc->objects, subscription->object.local);
+        (void)tf_map_remove(&rpc->objects, outlet->object.local);
     }
     return err;
 }
 
 static void unbind_sink(tf_port *port, tf_subscription *subscription)
 {
-    tf_hub_track_output(port, subscription->channel, subscription->output_until);
-    (void)tf_map_remove(&port->hub->rpc.objects, subscription->object.local);
-    tf_hub_unwatch(&port->hub->rpc, &subscription->sink);
+    tf_outlet *outlet = tf_subscription_outlet(subscription);
+    tf_hub_track_output(port, outlet->channel, outlet->output_until);
+    (void)tf_map_remove(&port->hub->rpc.objects, outlet->object.local);
+    tf_hub_unwatch(&port->hub->rpc, &outlet->sink);
 }
 
 static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local promise,
@@ -93,14 +99,14 @@ static tf_err subscribed(tf_port *port, tf_subscription *subscription, tf_local 
     tf_writer w;
     tf_wr_init(&w, bytes, sizeof(bytes));
     tf_result_subscribe_write(&w, start);
-    tf_mention ref = {subscription->object.local, TF_REF_OBJECT};
+    tf_mention ref = {tf_subscription_outlet(subscription)->object.local, TF_REF_OBJECT};
     return tf_hub_answer(port->conn, promise, written(&w), &ref, 1);
 }
 
 /* Hands one message for the sink to the session of its host. */
-static tf_err deliver(const tf_port *port, const tf_subscription *subscription, tf_slice method, tf_slice args)
+static tf_err deliver(const tf_port *port, tf_subscription *subscription, tf_slice method, tf_slice args)
 {
-    tf_router_send send = {.target = subscription->sink.local, .method = method, .args = args};
+    tf_router_send send = {.target = tf_subscription_outlet(subscription)->sink.local, .method = method, .args = args};
     return tf_router_deliver(port->hub->rpc.router, port->hub->rpc.now, &send, NULL);
 }
 
@@ -108,7 +114,7 @@ static tf_err deliver_messages(const tf_port *port, tf_subscription *subscriptio
 {
     tf_err err = deliver(port, subscription, method, args);
     if (err == TF_OK) {
-        subscription->output_until = sent(port);
+        tf_subscription_outlet(subscription)->output_until = sent(port);
     }
     return err;
 }
@@ -128,7 +134,7 @@ static tf_err deliver_activity(tf_port *port, tf_subscription *subscription, tf_
         tf_activity_write(&w, &delivery->activity);
         delivery->encoded = written(&w);
     }
-    if (!tf_source_offer(&subscription->source, delivery->encoded)) {
+    if (!tf_source_offer(&tf_subscription_outlet(subscription)->source, delivery->encoded)) {
         return TF_ERR_AGAIN;
     }
     *cost = delivery->encoded.len;
@@ -143,7 +149,7 @@ static size_t run_size(const tf_port *port)
 static tf_err deliver_run(tf_port *port, tf_subscription *subscription, const tf_batch *run)
 {
     tf_slice method = run->count == 1 ? tf_slice_str("activity") : tf_slice_str("activities");
-    if (!tf_source_offer(&subscription->source, tf_batch_args(run))) {
+    if (!tf_source_offer(&tf_subscription_outlet(subscription)->source, tf_batch_args(run))) {
         return TF_ERR_AGAIN;
     }
     return deliver_messages(port, subscription, method, tf_batch_args(run));
@@ -219,8 +225,12 @@ tf_err tf_port_peer_visit(tf_service *service, tf_conn *conn, bool *more)
 {
     (void)service;
     tf_port *port = tf_conn_port(conn);
-    tf_err err = port->hub->mirrors != NULL ? port->hub->mirror_handlers->visit(port) : TF_OK;
-    tf_hub_update_sources(port);
+    tf_err err = port->hub->mirrors != NULL ? port->hub->mirror_handlers->visit(port->hub->mirrors, port) : TF_OK;
+    if (port->traffic_version != tf_hub_traffic_version(port->hub)) {
+        port->traffic_version = tf_hub_traffic_version(port->hub);
+        tf_hub_feeds_update_traffic(port);
+        tf_hub_reads_update_traffic(port);
+    }
     return err == TF_OK ? tf_port_serve(port, more) : err;
 }
 
@@ -228,7 +238,7 @@ void tf_port_peer_detached(tf_service *service, tf_conn *conn)
 {
     (void)service;
     tf_port *port = tf_conn_port(conn);
-    if (port->home != NULL) {
+    if (port->home.home != NULL) {
         port->hub->mirror_handlers->detached(port);
     }
     tf_hub_watchers_clear(port);

@@ -1,4 +1,9 @@
 /* The peer binding, inbound: decodes calls of the root, of channels and of subscriptions. */
+#include "node/hub/hub_access.h"
+#include "node/hub/hub_cursor.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_names.h"
+#include "node/hub/hub_watch.h"
 #include "node/hub/port_peer.h"
 
 #define METHOD(text)                                                                                                   \
@@ -166,10 +171,10 @@ static tf_err subscription_called(const tf_call *inbound, tf_object *object)
 {
     const tf_router_event *event = inbound->event;
     tf_subscription *subscription = (tf_subscription *)object;
-    tf_port_call call = port_call(inbound, subscription->channel);
+    tf_port_call call = port_call(inbound, tf_subscription_outlet(subscription)->channel);
     tf_args_more more;
     tf_args_confirm confirm;
-    if (subscription->port != call.port) {
+    if (tf_subscription_outlet(subscription)->port != call.port) {
         return tf_hub_refuse_call(&call, TF_REFUSAL_BAD_REQUEST);
     }
     if (tf_slice_eq(event->method, tf_slice_str("more")) && event->result == TF_LOCAL_NONE &&
@@ -186,7 +191,8 @@ static tf_err subscription_called(const tf_call *inbound, tf_object *object)
 
 static void subscription_gone(tf_rpc *rpc, tf_object *subscription)
 {
-    tf_hub_subscription_end(tf_hub_of(rpc), (tf_subscription *)subscription);
+    (void)rpc;
+    tf_hub_unsubscribe((tf_subscription *)subscription);
 }
 
 const tf_object_kind tf_hub_root_kind = {.deliver = root_called};

@@ -19,11 +19,11 @@ static void look_up_traffic(tf_mirror *mirror)
 
 static tf_err adopt(tf_hub *hub, tf_channel *channel)
 {
-    tf_home *home = channel->upstream != NULL ? NULL : home_of(hub->mirrors, tf_channel_name(channel));
+    tf_home *home = channel->upstream != NULL ? NULL : home_of(tf_hub_mirrors(hub), tf_channel_name(channel));
     if (home == NULL) {
         return TF_OK;
     }
-    tf_mirror *mirror = tf_alloc(hub->config.mem, sizeof(*mirror));
+    tf_mirror *mirror = tf_alloc(tf_hub_rpc(hub)->mem, sizeof(*mirror));
     if (mirror == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -48,19 +48,20 @@ void tf_mirror_free(tf_mirror *mirror)
     home->channel_count--;
     mirror->channel->upstream = NULL;
     tf_hub_channel_release(home->hub, mirror->channel);
-    tf_free(home->hub->config.mem, mirror, sizeof(*mirror));
+    tf_free(home->rpc->mem, mirror, sizeof(*mirror));
 }
 
 /* The name has a home. Its channel stays in memory from now on, stored or not. */
 static tf_err bring(tf_hub *hub, tf_slice name, tf_channel **out)
 {
+    const tf_store *store = tf_hub_get_config(hub)->store;
     tf_store_channel stored;
-    *out = tf_channels_find(&hub->channels, name);
+    *out = tf_hub_channel_find(hub, name);
     if (*out != NULL) {
         return adopt(hub, *out);
     }
     tf_err err = tf_hub_channel_bring(hub, name, out);
-    if (err == TF_OK && hub->store.table->channel_find(hub->store.ctx, tf_channel_name(*out), &stored) == TF_OK) {
+    if (err == TF_OK && store->table->channel_find(store->ctx, tf_channel_name(*out), &stored) == TF_OK) {
         tf_channel_load(*out, &stored);
     }
     return err;
@@ -96,12 +97,12 @@ static void changed(tf_channel *channel)
     tf_home_relist(home); /* if the home still has the channel, it is copied again */
 }
 
-static tf_err visit(tf_port *port)
+static tf_err visit(tf_mirrors *mirrors, tf_port *port)
 {
-    tf_err err = tf_home_visit(port);
-    tf_home *home = port->home;
-    if (home != NULL && home->traffic_version != tf_hub_traffic_version(port->hub)) {
-        home->traffic_version = tf_hub_traffic_version(port->hub);
+    tf_err err = tf_home_visit(mirrors, port);
+    tf_home *home = tf_port_get_home(port)->home;
+    if (home != NULL && home->traffic_version != tf_hub_traffic_version(mirrors->hub)) {
+        home->traffic_version = tf_hub_traffic_version(mirrors->hub);
         for (tf_list_node *node = home->channels.head.next; node != &home->channels.head; node = node->next) {
             look_up_traffic(TF_CONTAINER(node, tf_mirror, in_home));
         }
@@ -123,10 +124,11 @@ static tf_home *get_home(tf_mirrors *mirrors, const tf_node_id *id)
     if (home != NULL) {
         return home;
     }
-    home = tf_alloc(mirrors->hub->config.mem, sizeof(*home));
+    home = tf_alloc(tf_hub_rpc(mirrors->hub)->mem, sizeof(*home));
     if (home != NULL) {
         *home = (tf_home){
             .mirrors = mirrors, .hub = mirrors->hub, .id = *id, .number = ++mirrors->homes_made, .retry_at = TF_NEVER};
+        home->rpc = tf_hub_rpc(home->hub);
         tf_list_init(&home->rules);
         tf_list_init(&home->channels);
         tf_list_init(&home->active);
@@ -157,7 +159,7 @@ static void prune(tf_home *home)
     }
     tf_home_unbind(home);
     tf_list_remove(&home->in_mirrors);
-    tf_free(home->hub->config.mem, home, sizeof(*home));
+    tf_free(home->rpc->mem, home, sizeof(*home));
 }
 
 static void replace_rules(tf_mirrors *mirrors, tf_mirror_rule *rules, size_t count)
@@ -166,7 +168,7 @@ static void replace_rules(tf_mirrors *mirrors, tf_mirror_rule *rules, size_t cou
         tf_home_cancel(&mirrors->rules[i].call);
         tf_list_remove(&mirrors->rules[i].in_home);
     }
-    tf_free(mirrors->hub->config.mem, mirrors->rules, (mirrors->rule_count + 1) * sizeof(*rules));
+    tf_free(tf_hub_rpc(mirrors->hub)->mem, mirrors->rules, (mirrors->rule_count + 1) * sizeof(*rules));
     mirrors->rules = rules;
     mirrors->rule_count = count;
     for (size_t i = 0; i < count; i++) {
@@ -183,11 +185,11 @@ static void replace_rules(tf_mirrors *mirrors, tf_mirror_rule *rules, size_t cou
 
 static tf_err copy_rules(tf_mirrors *mirrors, const tf_home_rule *given, size_t count)
 {
-    const tf_mem *mem = mirrors->hub->config.mem;
+    const tf_mem *mem = tf_hub_rpc(mirrors->hub)->mem;
     tf_mirror_rule *rules = tf_alloc(mem, (count + 1) * sizeof(*rules));
     bool ok = rules != NULL;
     for (size_t i = 0; ok && i < count; i++) {
-        bool is_own = given[i].home == NULL || tf_node_id_eq(given[i].home, &mirrors->hub->config.node_id);
+        bool is_own = given[i].home == NULL || tf_node_id_eq(given[i].home, &tf_hub_get_config(mirrors->hub)->node_id);
         rules[i] = (tf_mirror_rule){.call.home = is_own ? NULL : get_home(mirrors, given[i].home)};
         rules[i].watch.pattern = tf_keep(&(uint8_t *){rules[i].pattern}, given[i].pattern);
         ok = is_own || rules[i].call.home != NULL;
@@ -203,11 +205,12 @@ static tf_err copy_rules(tf_mirrors *mirrors, const tf_home_rule *given, size_t 
 /* A local channel that gains a home is archived at once, whether or not the home is reachable. */
 static tf_err adopt_stored(tf_hub *hub)
 {
+    const tf_store *store = tf_hub_get_config(hub)->store;
     tf_store_channel stored;
     tf_err err = TF_OK;
-    for (uint64_t at = 0; err == TF_OK && hub->store.table->channel_next(hub->store.ctx, &at, &stored);) {
+    for (uint64_t at = 0; err == TF_OK && store->table->channel_next(store->ctx, &at, &stored);) {
         tf_channel *channel = NULL;
-        if (home_of(hub->mirrors, stored.name) == NULL) {
+        if (home_of(tf_hub_mirrors(hub), stored.name) == NULL) {
             continue;
         }
         err = bring(hub, stored.name, &channel);
@@ -223,7 +226,7 @@ static tf_err adopt_stored(tf_hub *hub)
 
 static bool are_valid(const tf_hub *hub, const tf_home_rule *rules, size_t count)
 {
-    bool valid = hub->has_store && count <= TF_RETENTIONS_MAX && (rules != NULL || count == 0);
+    bool valid = tf_hub_get_config(hub)->store != NULL && count <= TF_RETENTIONS_MAX && (rules != NULL || count == 0);
     for (size_t i = 0; valid && i < count; i++) {
         valid = tf_slice_is_valid(rules[i].pattern) && tf_pattern_is_valid(rules[i].pattern);
     }
@@ -235,7 +238,7 @@ tf_err tf_mirrors_set(tf_hub *hub, tf_time now, const tf_home_rule *rules, size_
     if (!are_valid(hub, rules, count)) {
         return TF_ERR_USAGE;
     }
-    tf_hub_clock(&hub->rpc, now);
+    tf_hub_clock(tf_hub_rpc(hub), now);
     while (count > 0 && rules[count - 1].home == NULL) {
         count--;
     }
@@ -243,39 +246,39 @@ tf_err tf_mirrors_set(tf_hub *hub, tf_time now, const tf_home_rule *rules, size_
         tf_mirrors_free(hub);
         return TF_OK;
     }
-    if (hub->mirrors == NULL) {
-        hub->mirrors = tf_alloc(hub->config.mem, sizeof(*hub->mirrors));
-        if (hub->mirrors == NULL) {
+    if (tf_hub_mirrors(hub) == NULL) {
+        tf_mirrors *mirrors = tf_alloc(tf_hub_rpc(hub)->mem, sizeof(*mirrors));
+        if (mirrors == NULL) {
             return TF_ERR_NOMEM;
         }
-        *hub->mirrors = (tf_mirrors){.service = tf_mirrors_service, .hub = hub, .serves = serves, .retry_at = TF_NEVER};
-        hub->mirrors->session_timeout = TF_SESSION_TIMEOUT;
-        hub->mirror_handlers = &handlers;
-        tf_list_init(&hub->mirrors->homes);
-        tf_list_append(&hub->rpc.clients, &hub->mirrors->service.in_clients);
+        *mirrors = (tf_mirrors){.service = tf_mirrors_service, .hub = hub, .serves = serves, .retry_at = TF_NEVER};
+        mirrors->session_timeout = TF_SESSION_TIMEOUT;
+        tf_list_init(&mirrors->homes);
+        tf_list_append(&tf_hub_rpc(hub)->clients, &mirrors->service.in_clients);
+        tf_hub_set_mirrors(hub, mirrors, &handlers);
     }
-    tf_err err = copy_rules(hub->mirrors, rules, count);
+    tf_err err = copy_rules(tf_hub_mirrors(hub), rules, count);
     return err == TF_OK ? adopt_stored(hub) : err;
 }
 
 void tf_mirrors_set_session_timeout(tf_hub *hub, tf_time timeout)
 {
-    if (hub->mirrors != NULL) {
-        hub->mirrors->session_timeout = timeout;
+    if (tf_hub_mirrors(hub) != NULL) {
+        tf_hub_mirrors(hub)->session_timeout = timeout;
     }
 }
 
 bool tf_mirrors_has_home(const tf_hub *hub, const tf_node_id *id)
 {
-    return hub->mirrors != NULL && tf_home_find(hub->mirrors, id) != NULL;
+    return tf_hub_mirrors(hub) != NULL && tf_home_find(tf_hub_mirrors(hub), id) != NULL;
 }
 
 void tf_mirrors_free(tf_hub *hub)
 {
-    if (hub != NULL && hub->mirrors != NULL) {
-        replace_rules(hub->mirrors, NULL, 0);
-        tf_list_remove(&hub->mirrors->service.in_clients);
-        tf_free(hub->config.mem, hub->mirrors, sizeof(*hub->mirrors));
-        hub->mirrors = NULL;
+    if (hub != NULL && tf_hub_mirrors(hub) != NULL) {
+        replace_rules(tf_hub_mirrors(hub), NULL, 0);
+        tf_list_remove(&tf_hub_mirrors(hub)->service.in_clients);
+        tf_free(tf_hub_rpc(hub)->mem, tf_hub_mirrors(hub), sizeof(tf_mirrors));
+        tf_hub_set_mirrors(hub, NULL, NULL);
     }
 }

@@ -30,7 +30,7 @@ static void pause_for(tf_mirror *mirror, tf_time delay)
 
 static void unsubscribe(tf_mirror *mirror)
 {
-    tf_rpc *rpc = &mirror->call.home->hub->rpc;
+    tf_rpc *rpc = mirror->call.home->rpc;
     tf_home_cancel(&mirror->call);
     tf_home_cancel(&mirror->head_call);
     (void)tf_map_remove(&rpc->objects, mirror->sink.local);
@@ -40,7 +40,7 @@ static void unsubscribe(tf_mirror *mirror)
 
 void tf_mirror_close(tf_mirror *mirror)
 {
-    const tf_rpc *rpc = &mirror->call.home->hub->rpc;
+    const tf_rpc *rpc = mirror->call.home->rpc;
     unsubscribe(mirror);
     tf_mirror_drop_kept(mirror);
     tf_mirror_sends_reset(mirror);
@@ -106,7 +106,7 @@ static tf_err compared(tf_mirror *mirror, const tf_result_subscribe *start)
     }
     tf_slice text = tf_slice_str("the home has returned to an archived history; two nodes probably share its key");
     tf_hub_report(home->hub, "key_conflict", &home->id, tf_channel_name(mirror->channel), &text, 1);
-    home->returned_at = home->hub->rpc.now;
+    home->returned_at = home->rpc->now;
     if (start->head > search->head.seq) {
         return renew(mirror);
     }
@@ -169,7 +169,7 @@ static bool hold_object(const tf_home *home, const tf_router_event *result, tf_l
         return false;
     }
     *out = result->refs[0].local;
-    tf_router_hold(home->hub->rpc.router, *out);
+    tf_router_hold(home->rpc->router, *out);
     return true;
 }
 
@@ -217,14 +217,14 @@ static tf_err subscribe_after(tf_mirror *mirror, uint64_t epoch, tf_seen head)
                               .limit = CREDIT_LEAST};
     mirror->received = mirror->head_asked_bytes = 0;
     mirror->limit = args.limit;
-    mirror->sink = (tf_object){&sink_kind, tf_router_new_object(hub->rpc.router)};
+    mirror->sink = (tf_object){&sink_kind, tf_router_new_object(tf_hub_rpc(hub)->router)};
     tf_mention sink = {mirror->sink.local, TF_REF_OBJECT};
     tf_router_send send = {
         .target = mirror->remote, .method = tf_slice_str("subscribe"), .refs = &sink, .ref_count = 1};
     tf_writer w = tf_home_args(mirror->call.home);
     tf_args_subscribe_write(&w, &args);
     tf_err err = tf_home_ask(&mirror->call, send, &w, subscribed);
-    return err == TF_OK ? tf_map_put(&hub->rpc.objects, sink.local, (uintptr_t)&mirror->sink) : err;
+    return err == TF_OK ? tf_map_put(&tf_hub_rpc(hub)->objects, sink.local, (uintptr_t)&mirror->sink) : err;
 }
 
 static tf_err compare_next_archive(tf_mirror *mirror)
@@ -291,7 +291,7 @@ static tf_err give_credit(tf_mirror *mirror)
     tf_args_more_write(&w, &more);
     tf_router_send send = {
         .target = mirror->subscription, .method = tf_slice_str("more"), .args = tf_slice_of(w.start, tf_wr_len(&w))};
-    tf_err err = tf_router_deliver(home->hub->rpc.router, home->hub->rpc.now, &send, NULL);
+    tf_err err = tf_router_deliver(home->rpc->router, home->rpc->now, &send, NULL);
     mirror->limit = err == TF_OK ? more.limit : mirror->limit;
     return err;
 }
@@ -312,11 +312,11 @@ static tf_err ask_head(tf_mirror *mirror)
 {
     const tf_home *home = mirror->call.home;
     if (mirror->received - mirror->head_asked_bytes < HEAD_BYTES || mirror->head_call.promise != TF_LOCAL_NONE ||
-        home->hub->rpc.now < mirror->head_asked_at + HEAD_INTERVAL) {
+        home->rpc->now < mirror->head_asked_at + HEAD_INTERVAL) {
         return TF_OK;
     }
     mirror->head_asked_bytes = mirror->received;
-    mirror->head_asked_at = home->hub->rpc.now;
+    mirror->head_asked_at = home->rpc->now;
     tf_writer w = tf_home_args(home);
     tf_args_open_write(&w, &(tf_args_open){.channel = tf_channel_name(mirror->channel), .existing_only = true});
     tf_router_send send = {.target = tf_session_peer_root(home->conn->session), .method = tf_slice_str("open")};
@@ -372,7 +372,7 @@ static tf_err follow(tf_mirror *mirror)
     if (mirror->remote == TF_LOCAL_NONE) {
         return mirror->is_wanted || tf_mirror_has_sends(mirror) ? open_remote(mirror) : TF_OK;
     }
-    if (hub->draining) {
+    if (tf_hub_is_draining(hub)) {
         unsubscribe(mirror);
         return TF_OK;
     }

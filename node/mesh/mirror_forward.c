@@ -66,7 +66,7 @@ tf_err tf_mirror_forward(tf_pending *send, uint64_t hops)
 {
     tf_mirror *mirror = tf_mirror_of(send->channel);
     tf_home *home = mirror->call.home;
-    forward *f = tf_alloc(home->hub->config.mem, sizeof(*f));
+    forward *f = tf_alloc(home->rpc->mem, sizeof(*f));
     if (f == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -75,7 +75,7 @@ tf_err tf_mirror_forward(tf_pending *send, uint64_t hops)
     home->forward_count++;
     home->forward_bytes += send->size;
     tf_send_load_add(&mirror->load, (tf_send_load){1, send->size});
-    tf_send_queue_add(&mirror->sends, &f->queued, home->hub->rpc.now);
+    tf_send_queue_add(&mirror->sends, &f->queued, home->rpc->now);
     tf_mirror_activate(mirror);
     return TF_OK;
 }
@@ -97,7 +97,7 @@ static tf_pending *take(forward *f)
     if (!tf_mirror_has_sends(mirror)) {
         tf_source_sleep(&mirror->source);
     }
-    tf_free(home->hub->config.mem, f, sizeof(*f));
+    tf_free(home->rpc->mem, f, sizeof(*f));
     return send;
 }
 
@@ -255,7 +255,7 @@ static void free_call(send_call *c)
 {
     tf_home_cancel(&c->call);
     tf_list_remove(&c->in_mirror);
-    tf_free(c->call.home->hub->config.mem, c, call_size(c->flight.count));
+    tf_free(c->call.home->rpc->mem, c, call_size(c->flight.count));
 }
 
 static tf_err answered(tf_home_call *call, const tf_router_event *result, const tf_result_refusal *refusal)
@@ -303,7 +303,7 @@ static bool may_share_batch(const forward *a, const forward *b)
 static void gather(const tf_mirror *mirror, tf_queued *first, tf_batch *batch)
 {
     const tf_home *home = mirror->call.home;
-    tf_time now = home->hub->rpc.now;
+    tf_time now = home->rpc->now;
     size_t most = tf_flight_begin_batch(batch, &mirror->source, first, FORWARDS_MAX - home->forwards_in_flight);
     for (tf_queued *at = first; batch->count < most && tf_send_queue_may_join(&mirror->sends, at, batch->count, now);
          at = tf_send_queue_next(&mirror->sends, at)) {
@@ -319,7 +319,7 @@ static void gather(const tf_mirror *mirror, tf_queued *first, tf_batch *batch)
 static tf_err call_home(tf_mirror *mirror, size_t count, const tf_writer *args)
 {
     tf_home *home = mirror->call.home;
-    send_call *c = tf_alloc(home->hub->config.mem, call_size(count));
+    send_call *c = tf_alloc(home->rpc->mem, call_size(count));
     if (c == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -335,7 +335,7 @@ static tf_err call_home(tf_mirror *mirror, size_t count, const tf_writer *args)
     tf_list_append(&mirror->send_calls, &c->in_mirror);
     home->forwards_in_flight += count;
     for (size_t i = 0; i < count; i++) {
-        tf_send_queue_sent(&mirror->sends, c->room[i], home->hub->rpc.now);
+        tf_send_queue_sent(&mirror->sends, c->room[i], home->rpc->now);
     }
     return TF_OK;
 }
@@ -372,7 +372,7 @@ static tf_err take_turn(tf_source *source, size_t size)
 {
     (void)size;
     tf_mirror *mirror = TF_CONTAINER(source, tf_mirror, source);
-    tf_err err = tf_send_queue_step(&mirror->sends, mirror->call.home->hub->rpc.now);
+    tf_err err = tf_send_queue_step(&mirror->sends, mirror->call.home->rpc->now);
     if (!tf_mirror_has_sends(mirror)) {
         tf_source_sleep(source);
     }

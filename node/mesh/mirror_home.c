@@ -1,12 +1,11 @@
 /* The connection to a home: calls, retries, and the search for its channels. */
 #include "node/base/keep.h"
-#include "node/hub/port_peer.h"
 #include "node/mesh/mirror_internal.h"
 
 tf_writer tf_home_args(const tf_home *home)
 {
     tf_writer w;
-    tf_wr_init(&w, home->hub->rpc.scratch, home->hub->rpc.scratch_size);
+    tf_wr_init(&w, home->rpc->scratch, home->rpc->scratch_size);
     return w;
 }
 
@@ -31,7 +30,7 @@ static void resolved(tf_awaited *awaited, const tf_router_event *event)
 
 tf_err tf_home_ask(tf_home_call *call, tf_router_send send, const tf_writer *args, tf_home_answered *answered)
 {
-    tf_rpc *rpc = &call->home->hub->rpc;
+    tf_rpc *rpc = call->home->rpc;
     tf_local promise = TF_LOCAL_NONE;
     TF_ASSERT(tf_wr_ok(args));
     send.args = tf_slice_of(args->start, tf_wr_len(args));
@@ -48,7 +47,7 @@ tf_err tf_home_ask(tf_home_call *call, tf_router_send send, const tf_writer *arg
 void tf_home_cancel(tf_home_call *call)
 {
     if (call->promise != TF_LOCAL_NONE) {
-        tf_rpc *rpc = &call->home->hub->rpc;
+        tf_rpc *rpc = call->home->rpc;
         (void)tf_map_remove(&rpc->requests, call->promise);
         tf_router_release(rpc->router, rpc->now, call->promise);
         call->promise = TF_LOCAL_NONE;
@@ -163,7 +162,7 @@ void tf_home_unbind(tf_home *home)
     if (home->conn == NULL) {
         return;
     }
-    tf_conn_port(home->conn)->home = NULL;
+    tf_port_get_home(home->conn->served)->home = NULL;
     home->conn = NULL;
     home->support = TF_HOME_UNTESTED;
     tf_home_relist(home);
@@ -177,42 +176,39 @@ void tf_home_unbind(tf_home *home)
 
 void tf_home_seek(const tf_home *home)
 {
-    const tf_list *ports = &home->hub->ports;
-    for (tf_list_node *node = ports->head.next; node != &ports->head; node = node->next) {
-        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
-        if (tf_node_id_eq(&port->config.id, &home->id)) {
-            port->is_home_checked = port->is_home_checked && home->conn != NULL;
-            tf_port_wake(port);
-        }
+    for (tf_port *port = NULL; (port = tf_hub_next_port_of(home->hub, &home->id, port)) != NULL;) {
+        tf_port_home *note = tf_port_get_home(port);
+        note->is_checked = note->is_checked && home->conn != NULL;
+        tf_port_wake(port);
     }
 }
 
 void tf_home_detached(tf_port *port)
 {
-    tf_home *home = port->home;
+    tf_home *home = tf_port_get_home(port)->home;
     tf_home_unbind(home);
     tf_home_seek(home);
 }
 
 /* The newest session of a home replaces an older one. */
-static void check_port(tf_port *port)
+static void check_port(tf_mirrors *mirrors, tf_port *port)
 {
-    tf_home *home = tf_home_find(port->hub->mirrors, &port->config.id);
-    port->is_home_checked = true;
+    tf_home *home = tf_home_find(mirrors, tf_port_id(port));
+    tf_port_get_home(port)->is_checked = true;
     if (home != NULL && home->mirrors->serves(tf_port_owner(port))) {
         tf_home_unbind(home);
         home->conn = tf_port_owner(port);
-        port->home = home;
+        tf_port_get_home(port)->home = home;
         activate_all(home);
     }
 }
 
-tf_err tf_home_visit(tf_port *port)
+tf_err tf_home_visit(tf_mirrors *mirrors, tf_port *port)
 {
-    if (!port->is_home_checked) {
-        check_port(port);
+    if (!tf_port_get_home(port)->is_checked) {
+        check_port(mirrors, port);
     }
-    tf_home *home = port->home;
+    tf_home *home = tf_port_get_home(port)->home;
     if (home == NULL) {
         return TF_OK;
     }
@@ -233,7 +229,7 @@ tf_err tf_home_visit(tf_port *port)
 
 void tf_home_retry(tf_home *home, tf_time delay)
 {
-    home->retry_at = tf_time_min(home->retry_at, home->hub->rpc.now + delay);
+    home->retry_at = tf_time_min(home->retry_at, home->rpc->now + delay);
     home->mirrors->retry_at = tf_time_min(home->mirrors->retry_at, home->retry_at);
 }
 
@@ -252,7 +248,7 @@ static void resume(tf_home *home)
 static void tick(tf_service *service)
 {
     tf_mirrors *mirrors = TF_CONTAINER(service, tf_mirrors, service);
-    tf_time now = mirrors->hub->rpc.now;
+    tf_time now = tf_hub_rpc(mirrors->hub)->now;
     if (now < mirrors->retry_at) {
         return;
     }

@@ -10,6 +10,7 @@
 #include "node/base/send_room.h"
 #include "node/hub/hub_mirror.h"
 #include "node/mesh/mirror.h"
+#include "node/rpc/rpc_internal.h"
 #include "node/rpc/source.h"
 
 #define TF_MIRROR_RETRY TF_SECOND
@@ -62,6 +63,7 @@ struct tf_home {
     tf_list_node in_mirrors;
     tf_mirrors *mirrors;
     tf_hub *hub;
+    tf_rpc *rpc;   /* the hub's */
     tf_conn *conn; /* NULL: no session */
     tf_node_id id;
     uint64_t number;
@@ -135,7 +137,7 @@ void tf_mirror_free(tf_mirror *mirror);
 /* -- mirror_home.c -- */
 extern const tf_service tf_mirrors_service;
 tf_home *tf_home_find(const tf_mirrors *mirrors, const tf_node_id *id);
-TF_MUST_CHECK tf_err tf_home_visit(tf_port *port);
+TF_MUST_CHECK tf_err tf_home_visit(tf_mirrors *mirrors, tf_port *port);
 void tf_home_detached(tf_port *port);
 void tf_home_unbind(tf_home *home);
 /* Starts the search for channels from the beginning. */

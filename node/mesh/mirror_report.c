@@ -38,10 +38,10 @@ static void judge_home(const tf_home *home, bool is_connected, tf_home_row *out)
 
 bool tf_mirrors_next_home(const tf_hub *hub, tf_mirrors_is_live *is_live, void **position, tf_home_row *out)
 {
-    if (hub->mirrors == NULL) {
+    if (tf_hub_mirrors(hub) == NULL) {
         return false;
     }
-    tf_list_node *head = &hub->mirrors->homes.head;
+    tf_list_node *head = &tf_hub_mirrors(hub)->homes.head;
     const tf_list_node *last = *position != NULL ? *position : head;
     if (last->next == head) {
         return false;

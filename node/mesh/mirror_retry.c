@@ -13,11 +13,11 @@ void tf_mirror_keep_refused(const tf_pending *pending)
     if (mirror->kept != NULL || home->kept_bytes >= KEPT_BYTES_MAX) {
         return;
     }
-    mirror->kept = tf_alloc(home->hub->config.mem, pending->size);
+    mirror->kept = tf_alloc(home->rpc->mem, pending->size);
     if (mirror->kept != NULL) {
         memcpy(mirror->kept, pending, pending->size);
         home->kept_bytes += pending->size;
-        mirror->kept_until = home->hub->rpc.now + KEPT_FOR;
+        mirror->kept_until = home->rpc->now + KEPT_FOR;
     }
 }
 
@@ -26,7 +26,7 @@ void tf_mirror_drop_kept(tf_mirror *mirror)
     tf_home *home = mirror->call.home;
     if (mirror->kept != NULL) {
         home->kept_bytes -= mirror->kept->size;
-        tf_free(home->hub->config.mem, mirror->kept, mirror->kept->size);
+        tf_free(home->rpc->mem, mirror->kept, mirror->kept->size);
     }
     mirror->kept = NULL;
     mirror->is_kept_refused = false;
@@ -39,7 +39,7 @@ tf_err tf_mirror_retry_kept(tf_mirror *mirror)
         tf_home_retry(home, TF_MIRROR_RETRY); /* other channels are testing the store */
         return TF_OK;
     }
-    if (mirror->is_kept_refused && mirror->kept != NULL && home->hub->rpc.now < mirror->kept_until) {
+    if (mirror->is_kept_refused && mirror->kept != NULL && home->rpc->now < mirror->kept_until) {
         tf_err err = tf_hub_copy_retry(home->hub, mirror->kept);
         mirror->is_kept_refused = err != TF_OK;
         return err;

@@ -42,14 +42,14 @@ NODE = {
     "config": ["", "store/log"],
     "spool": ["store/log"],
     "http": [],
-    "monitor": ["", "runtime", "mesh"],
+    "monitor": ["", "runtime", "mesh", "hub", "store"],
     "front": ["", "config", "http", "hub"],
     "admin": ["", "front", "config", "http", "monitor"],
     "tunnel": ["", "front"],
     **{name: ["", "front", "config", "http", "runtime"] for name in FRONTS},
     "cli": ["", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
             "store/postgres", "runtime"],
-    "lab/sim": CORE,
+    "lab/sim": ["", "runtime", *CORE],
     "lab": ["", "lab/sim", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"

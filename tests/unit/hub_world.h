@@ -8,6 +8,8 @@
 #include <stdlib.h>
 
 #include "node/client/client_internal.h"
+#include "node/hub/hub_feed.h"
+#include "node/hub/hub_read.h"
 #include "node/hub/port_peer.h"
 #include "node/lab/sim/support.h"
 #include "tests/unit/stub_store.h"

@@ -194,7 +194,7 @@ START_TEST(asks_for_sends_that_share_a_hash_are_told_apart)
         ck_assert_uint_eq(raw_ack(s.raw, promises[i]).seq, i % 8 == 7 ? 2 : 1);
         ck_assert_uint_eq(store_head(s.node, name), i % 8 == 7 ? 2 : 1);
     }
-    ck_assert_uint_eq(s.node->hub->pending.count, 0);
+    ck_assert_uint_eq(tf_hub_committing(s.node->hub), 0);
     world_free(&s.w);
     free(s.raw);
 }

@@ -179,15 +179,12 @@ START_TEST(channel_sends_of_one_turn_make_one_group)
 }
 END_TEST
 
-/* Its subscriptions are to be fed everything once more, from the store. */
+/* Its subscriptions have used up their credit. They get more, and the hub does not run yet. */
 static tf_conn *lag_again(setup *s)
 {
     tf_conn *conn = raw_pair(s->raw)->end[1].conn;
-    for (tf_list_node *node = tf_conn_port(conn)->subscriptions.head.next; node != &tf_conn_port(conn)->subscriptions.head; node = node->next) {
-        tf_subscription *subscription = TF_CONTAINER(node, tf_subscription, in_port);
-        subscription->next = 1;
-        subscription->ahead = 0;
-        tf_hub_set_lagging(subscription);
+    for (tf_subscription *at = NULL; (at = tf_hub_next_subscription(tf_conn_port(conn), at)) != NULL;) {
+        tf_hub_credit(at, UINT64_MAX);
     }
     return conn;
 }
@@ -199,8 +196,8 @@ START_TEST(channel_feed_of_one_visit_is_bounded)
     tf_hub_stats before, after;
     begin(&s);
     raw_send_range(s.raw, 1, 100);
-    raw_sub sub = raw_subscribe(s.raw, &(tf_args_subscribe){.from = {.kind = TF_FROM_FIRST}});
-    raw_expect_range(&sub, 1, 100);
+    raw_sub sub = raw_subscribe(s.raw, &(tf_args_subscribe){.from = {.kind = TF_FROM_FIRST}, .limit = 1});
+    raw_expect_range(&sub, 1, 1);
     tf_conn *conn = lag_again(&s);
     tf_hub_get_stats(s.node->hub, &before);
     ck_assert(!tf_hub_feed(s.node->hub, tf_conn_port(conn), 20));
@@ -209,7 +206,7 @@ START_TEST(channel_feed_of_one_visit_is_bounded)
     ck_assert_uint_lt(after.from_store - before.from_store, 40);
     ck_assert(tf_hub_feed(s.node->hub, tf_conn_port(conn), 100));
     raw_settle(s.raw);
-    raw_expect_range(&sub, 1, 100);
+    raw_expect_range(&sub, 2, 100);
     end(&s);
 }
 END_TEST
@@ -222,15 +219,17 @@ START_TEST(channel_feed_of_one_visit_is_for_all_that_lag)
     begin(&s);
     raw_send_range(s.raw, 1, 5);
     for (size_t i = 0; i < 3; i++) {
-        subs[i] = raw_subscribe(s.raw, &(tf_args_subscribe){.from = {.kind = TF_FROM_FIRST}});
-        raw_expect_range(&subs[i], 1, 5);
+        subs[i] = raw_subscribe(s.raw, &(tf_args_subscribe){.from = {.kind = TF_FROM_FIRST}, .limit = 1});
+        raw_expect_range(&subs[i], 1, 1);
     }
     tf_conn *conn = lag_again(&s);
     ck_assert(tf_hub_feed(s.node->hub, tf_conn_port(conn), 100));
-    ck_assert(tf_list_is_empty(&tf_conn_port(conn)->lagging));
+    tf_hub_stats stats;
+    tf_hub_get_stats(s.node->hub, &stats);
+    ck_assert_uint_eq(stats.lagging, 0);
     raw_settle(s.raw);
     for (size_t i = 0; i < 3; i++) {
-        raw_expect_range(&subs[i], 1, 5);
+        raw_expect_range(&subs[i], 2, 5);
     }
     end(&s);
 }

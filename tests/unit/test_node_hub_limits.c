@@ -331,12 +331,12 @@ START_TEST(limits_origins_are_let_go_with_what_they_were_kept_for)
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, first), "acked");
         ck_assert_str_eq(raw_outcome(s.raw, again), "acked");
-        ck_assert_uint_eq(tf_conn_port(conn)->guard_count, 1);
+        ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).guards, 1);
         refused = raw_send_origin(s.raw, ids[1], tf_slice_str("x"), &origin);
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, refused), "acked");
-        ck_assert_uint_eq(tf_conn_port(conn)->guard_count, 0);
-        ck_assert_uint_eq(tf_conn_port(conn)->origins.count, 0);
+        ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).guards, 0);
+        ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).others, 0);
     }
     end(&s);
 }
@@ -380,7 +380,7 @@ START_TEST(limits_hub_that_goes_takes_what_is_not_committed_along)
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, promise), "waiting");
     }
-    ck_assert(!tf_list_is_empty(&s.node->hub->gathered));
+    ck_assert(!tf_list_is_empty(tf_hub_gathered(s.node->hub)));
     end(&s);
 }
 END_TEST

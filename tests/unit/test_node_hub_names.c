@@ -97,13 +97,11 @@ END_TEST
 START_TEST(names_are_bounded_in_all)
 {
     static setup s;
-    begin(&s, NULL);
-    s.node->hub->names.count = TF_PUBLISHED_MAX - 1; /* as if there were so many */
+    begin(&s, &(tf_hub_config){.max_names = 1});
     ck_assert_str_eq(raw_publish(s.host, "last", s.object), "acked");
     ck_assert_str_eq(raw_publish(s.host, "more", s.object), "overloaded");
     ck_assert_str_eq(raw_publish(s.host, "last", TF_LOCAL_NONE), "acked");
     ck_assert_str_eq(raw_publish(s.host, "more", s.object), "acked");
-    s.node->hub->names.count = 1;
     end(&s);
 }
 END_TEST

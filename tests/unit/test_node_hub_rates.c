@@ -265,7 +265,7 @@ START_TEST(hub_rate_of_many_origins_behind_a_relay_is_bounded)
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, promise), "acked");
     }
-    ck_assert_uint_eq(tf_conn_port(conn)->idle_count, 100);
+    ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).idle, 100);
     wait_ms(&s, 1000);
     for (unsigned i = 100; i < 200; i++) {
         tf_who who = {world_id(1), i};
@@ -274,8 +274,8 @@ START_TEST(hub_rate_of_many_origins_behind_a_relay_is_bounded)
         (void)raw_send_origin(s.raw, id, tf_slice_str("x"), &who);
         raw_settle(s.raw);
     }
-    ck_assert_uint_eq(tf_conn_port(conn)->idle_count, 100);
-    ck_assert_uint_eq(tf_conn_port(conn)->origins.count, 100);
+    ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).idle, 100);
+    ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).others, 100);
     end(&s);
 }
 END_TEST

@@ -178,7 +178,7 @@ START_TEST(refusals_by_the_store_reach_those_who_wait)
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, first), tf_refusal_name(codes[i]));
         ck_assert_str_eq(raw_outcome(other, again), tf_refusal_name(codes[i]));
-        ck_assert_uint_eq(tf_conn_port(raw_pair(other)->end[1].conn)->guard_count, i == 0 ? 1 : 0); /* for now: it is waited for */
+        ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(raw_pair(other)->end[1].conn)).guards, i == 0 ? 1 : 0); /* for now: it is waited for */
         s.node->stub.refuse = TF_REFUSAL_NONE;
         tf_local last = raw_send(s.raw, "a", "x");
         raw_settle(s.raw);
@@ -269,7 +269,7 @@ START_TEST(refusals_for_good_lift_the_guard)
         (void)raw_send(s.raw, "a", "x");
         tf_local refused = raw_send(s.raw, "b", "x");
         world_settle(&s.w); /* the peer does not know yet: only the guard lets it come back */
-        ck_assert_uint_eq(tf_conn_port(conn)->guard_count, 1);
+        ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).guards, 1);
         stub_let_go(&s.node->stub);
         world_settle(&s.w);
         s.node->stub.refuse = by_store == 1 ? TF_REFUSAL_INVALID_MESSAGE : TF_REFUSAL_NONE;
@@ -280,7 +280,7 @@ START_TEST(refusals_for_good_lift_the_guard)
         tf_args_send_write(raw_begin(&args), &send);
         tf_local final = raw_call(s.raw, s.raw->channel, "send", raw_bytes(&args), TF_LOCAL_NONE);
         world_settle(&s.w);
-        ck_assert_uint_eq(tf_conn_port(conn)->guard_count, 0);
+        ck_assert_uint_eq(tf_hub_origins_count(tf_conn_port(conn)).guards, 0);
         raw_settle(s.raw);
         ck_assert_str_eq(raw_outcome(s.raw, refused), "too_many_in_flight");
         ck_assert_str_eq(raw_outcome(s.raw, final), by_store == 1 ? "invalid_message" : "message_too_large");

@@ -132,10 +132,10 @@ START_TEST(full_channels_leave_queue_and_window_room_for_a_quiet_one)
             ck_assert(fill(channel) == 4096 || channel > 1);
             cw_pass(&cw, 5);
         }
-        uint64_t before = home->hub->committing;
+        uint64_t before = tf_hub_committing(home->hub);
         ck_assert_int_eq(send_sized(0, 1, 4, 0), TF_OK);
         cw_pass(&cw, 5);
-        ck_assert_uint_eq(home->hub->committing, before + 1);
+        ck_assert_uint_eq(tf_hub_committing(home->hub), before + 1);
         for (uint32_t number = 2; number <= 50; number++) {
             ck_assert_int_eq(send_sized(0, number, 200, 0), TF_OK);
         }

@@ -1,0 +1,22 @@
+/* What a port may do, and what it has received under a right that a reload may withdraw. */
+#ifndef TF_NODE_HUB_ACCESS_H
+#define TF_NODE_HUB_ACCESS_H
+
+#include "node/hub/port.h"
+
+bool tf_hub_access_init(tf_port *port);
+void tf_hub_access_free(tf_port *port);
+/* The port no longer holds the channel. */
+void tf_hub_access_forget(tf_port *port, tf_local channel);
+/* Has the port's peer any of these rights? Remembered, but not by name. */
+bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right);
+bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
+bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right);
+/* Records that references of the port's session rest on this right to a name: see tf_hub_has_lost_name. */
+void tf_hub_track_name(tf_port *port, tf_slice name, unsigned right);
+/* Records that messages of the channel may be queued until the peer has processed `until` messages of the session. */
+void tf_hub_track_output(tf_port *port, const tf_channel *channel, uint64_t until);
+/* Ends the subscriptions and reads of channels that were deleted or may no longer be read. */
+void tf_hub_end_reading(tf_hub *hub);
+
+#endif

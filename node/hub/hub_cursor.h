@@ -1,0 +1,35 @@
+/* The positions of durable subscriptions, while they are used or on their way to the store (S10). */
+#ifndef TF_NODE_HUB_CURSOR_H
+#define TF_NODE_HUB_CURSOR_H
+
+#include "node/hub/hub_pending.h"
+
+typedef struct tf_durable tf_durable;
+
+typedef struct tf_durable_state {
+    tf_slice name;
+    uint64_t next;      /* the highest that was asked for; 0: none yet */
+    uint64_t committed; /* what the store has; 0: nothing of this numbering */
+} tf_durable_state;
+
+/* The durable of that subscriber and name, made if there is none, to be released. NULL: the refusal says why. *renumbered:
+ * there is a cursor, of another numbering. */
+tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal);
+tf_durable_state tf_hub_durable_state(const tf_durable *durable);
+/* Gives it to a subscription, or to none. Returns the one that had it. */
+tf_subscription *tf_hub_durable_assign(tf_durable *durable, tf_subscription *subscription);
+TF_MUST_CHECK tf_err tf_hub_durable_confirm(const tf_port_call *call, tf_durable *durable, uint64_t next);
+/* Its channel is numbered afresh. */
+void tf_hub_durable_rewind(tf_durable *durable);
+/* Frees it if nothing needs it. */
+void tf_hub_durable_release(tf_hub *hub, tf_durable *durable);
+/* Forgets the positions in memory, which belong to an earlier epoch. */
+void tf_hub_durables_reset(tf_hub *hub, tf_channel *channel);
+/* Where it begins is its position, if it has none yet. NULL: no memory. Else the op with which that becomes durable. */
+tf_pending *tf_hub_durable_begin(tf_hub *hub, tf_durable *durable, uint64_t next);
+TF_MUST_CHECK tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_event *event);
+/* A pending op of it goes to the store; leaves for good (committed if it is done). No-ops for others. */
+void tf_hub_cursor_goes(tf_pending *pending);
+void tf_hub_cursor_left(tf_hub *hub, tf_pending *pending);
+
+#endif

@@ -1,0 +1,22 @@
+/* Trims channels and forgets their keys by the policies (S12). */
+#ifndef TF_NODE_HUB_RETENTION_H
+#define TF_NODE_HUB_RETENTION_H
+
+#include "node/hub/port.h"
+
+/* TF_ERR_NOMEM; TF_ERR_USAGE: a policy of the config is invalid. */
+TF_MUST_CHECK tf_err tf_hub_retention_init(tf_hub *hub);
+void tf_hub_retention_free(tf_hub *hub);
+/* The store has finished a lookup. */
+void tf_hub_retention_resume(tf_hub *hub);
+/* What applies to a channel of that name; NULL: nothing. */
+const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name);
+/* A bounded part of the walk, if it is due. */
+void tf_hub_retention_tick(tf_hub *hub);
+tf_time tf_hub_retention_deadline(const tf_hub *hub);
+/* Schedules a walk if the channel has a policy. */
+void tf_hub_retention_changed(tf_hub *hub, tf_slice name);
+/* So many bytes were appended. */
+void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);
+
+#endif

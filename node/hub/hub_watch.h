@@ -1,0 +1,12 @@
+/* A port's `watch` requests (C22). */
+#ifndef TF_NODE_HUB_WATCH_H
+#define TF_NODE_HUB_WATCH_H
+
+#include "node/hub/port.h"
+
+TF_MUST_CHECK tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event);
+/* created: the name of a new channel. Empty: any channel may be new to a watcher. */
+void tf_hub_watchers_wake(tf_hub *hub, tf_slice created);
+void tf_hub_watchers_clear(tf_port *port);
+
+#endif
