@@ -737,7 +737,7 @@ void tf_peers_free(tf_node *node)
         node->peers->first = peer->next;
         destroy(peer);
     }
-    if (node->peers != NULL) {
+    if (node->rpc != NULL) {
         tf_client_free_abandoned(node->rpc);
     }
     tf_free(node->mem, node->peers, sizeof(tf_peers));
