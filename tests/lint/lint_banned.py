@@ -35,7 +35,7 @@ SYSTEM = re.compile(
     r"|socket(?:pair)?|bind|listen|accept4?|connect|shutdown|(?:send|recv)(?:to|from|m?msg)?|[gs]etsockopt"
     r"|get(?:sock|peer)name|if_nametoindex|if_indextoname|getifaddrs)\("
 )
-REAL_SYSTEM = ("paths/system.c", "node/runtime/node_poll.c")
+REAL_SYSTEM = ("paths/system.c", "node/runtime/loop.c")
 
 
 def main():
