@@ -22,7 +22,7 @@ void tf_monitor_summarize(const tf_node *node, tf_summary *out)
                         .store_kind = view.directory != NULL ? "disk" : "memory",
                         .accept_paused = view.accept_paused,
                         .draining = view.draining,
-                        .reachable = view.reachable};
+                        .reachable = tf_node_is_reachable(node)};
     tf_node_get_stats(node, &out->node);
     tf_node_get_hub_stats(node, &out->hub);
     tf_node_get_store_stats(node, &out->store);

@@ -23,11 +23,12 @@ typedef struct tf_node_view {
     tf_pipes *pipes;
     bool accept_paused;
     bool draining;
-    bool reachable; /* false if it depends on relays that it joins, and all of them are offline */
-    bool awake;     /* the next tf_node_run has work at once */
+    bool awake; /* the next tf_node_run has work at once */
 } tf_node_view;
 
 tf_node_view tf_node_inspect(const tf_node *node);
+/* False if it depends on relays that it joins, and all of them are offline. */
+bool tf_node_is_reachable(const tf_node *node);
 
 typedef struct tf_leg_view {
     tf_link *link; /* NULL: the session has no leg with this id */

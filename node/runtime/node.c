@@ -368,7 +368,7 @@ void tf_node_get_store_stats(const tf_node *node, tf_store_stats *out)
     node->store.table->get_stats(node->store.ctx, out);
 }
 
-static bool is_reachable(const tf_node *node)
+bool tf_node_is_reachable(const tf_node *node)
 {
     bool joins = false;
     for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
@@ -394,7 +394,6 @@ tf_node_view tf_node_inspect(const tf_node *node)
                           .pipes = tf_services_pipes(node),
                           .accept_paused = tf_acceptor_is_full(node),
                           .draining = node->draining,
-                          .reachable = is_reachable(node),
                           .awake = node->awake};
 }
 
