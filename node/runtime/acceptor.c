@@ -214,7 +214,12 @@ void tf_acceptor_dismiss(tf_node *node, tf_stream **stream, tf_close_code code, 
     tf_frame frame = {.type = TF_FRAME_CLOSE, .u.close = {(uint64_t)code, tf_slice_str(reason)}};
     tf_wr_init(&w, buf, sizeof(buf));
     TF_ASSERT(tf_frame_write(&w, &frame));
-    tf_acceptor_linger(node, stream, tf_slice_of(buf, tf_wr_len(&w)));
+    tf_slice last = tf_slice_of(buf, tf_wr_len(&w));
+    if (tf_stream_is_open(*stream) && tf_stream_room(*stream) >= last.len) { /* a circuit below it may end next */
+        tf_stream_write(*stream, last);
+        last.len = 0;
+    }
+    tf_acceptor_linger(node, stream, last);
 }
 
 /* who: NULL if all such refusals share one rate limit in the log. */

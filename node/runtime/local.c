@@ -12,9 +12,8 @@ tf_hub *tf_local_hub_enter(tf_node *node)
     return node->hub;
 }
 
-static void on_retry(evutil_socket_t fd, short what, void *ctx)
+static void on_retry(void *ctx)
 {
-    (void)fd, (void)what;
     tf_local_channel *local = ctx;
     tf_local_wake(local);
     local->node->awake = true;
@@ -32,8 +31,8 @@ static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_optio
                              .owner = local};
     local->origin = config.id;
     local->sends.requests.retry_limit = local->controls.requests.retry_limit = options->retry_limit;
-    local->retry = evtimer_new(node->base, on_retry, local);
-    tf_local_item *item = local->retry == NULL ? NULL : tf_local_item_new(local, TF_LOCAL_OPEN, name.len);
+    tf_timer_init(&local->retry, node, on_retry, local);
+    tf_local_item *item = tf_local_item_new(local, TF_LOCAL_OPEN, name.len);
     if (item == NULL) {
         return TF_ERR_NOMEM;
     }
@@ -54,7 +53,7 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
     *local = (tf_local_channel){.node = node, .instance = tf_rand_u64(node->rand)};
     tf_send_queue_init(&local->sends.requests, &tf_local_handlers);
     tf_send_queue_init(&local->controls.requests, &tf_local_handlers);
-    tf_list_append(&node->locals, &local->in_node);
+    tf_list_append(&node->locals->all, &local->in_node);
     tf_err err = start(local, name, options != NULL ? options : &(tf_local_options){0});
     if (err != TF_OK) {
         tf_local_free(local);
@@ -67,7 +66,7 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
 /* Frees the events of one handle, or of all if `local` is NULL. */
 static void discard(tf_node *node, const tf_local_channel *local)
 {
-    tf_list *list = &node->local_events;
+    tf_list *list = &node->locals->events;
     for (tf_list_node *at = list->head.next, *next = NULL; at != &list->head; at = next) {
         tf_local_item *item = TF_CONTAINER(at, tf_local_item, in_list);
         next = at->next;
@@ -87,23 +86,44 @@ void tf_local_free(tf_local_channel *local)
     tf_port_free(local->port);
     tf_local_refuse_all(local);
     discard(node, local);
-    if (node->local_room == local) {
-        node->local_room = NULL;
+    if (node->locals->room == local) {
+        node->locals->room = NULL;
     }
     tf_local_item_free(node, local->open);
-    tf_node_free_timer(local->retry);
+    tf_timer_stop(&local->retry);
     tf_list_remove(&local->in_ready);
     tf_list_remove(&local->in_node);
     tf_free(node->mem, local, sizeof(*local));
 }
 
+tf_err tf_locals_init(tf_node *node)
+{
+    node->locals = tf_alloc(node->mem, sizeof(*node->locals));
+    if (node->locals == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_list_init(&node->locals->all);
+    tf_list_init(&node->locals->ready);
+    tf_list_init(&node->locals->events);
+    return TF_OK;
+}
+
+bool tf_locals_have_work(const tf_node *node)
+{
+    return !tf_list_is_empty(&node->locals->ready);
+}
+
 void tf_locals_free(tf_node *node)
 {
-    discard(node, NULL);
-    while (!tf_list_is_empty(&node->locals)) {
-        tf_local_free(TF_CONTAINER(node->locals.head.next, tf_local_channel, in_node));
+    if (node->locals == NULL) {
+        return;
     }
-    tf_local_item_free(node, node->local_current);
+    discard(node, NULL);
+    while (!tf_list_is_empty(&node->locals->all)) {
+        tf_local_free(TF_CONTAINER(node->locals->all.head.next, tf_local_channel, in_node));
+    }
+    tf_local_item_free(node, node->locals->current);
+    tf_free(node->mem, node->locals, sizeof(*node->locals));
 }
 
 tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send)
@@ -205,7 +225,7 @@ void tf_local_unsubscribe(tf_local_channel *local)
             tf_local_drop(item);
         }
     }
-    const tf_list *events = &local->node->local_events;
+    const tf_list *events = &local->node->locals->events;
     for (tf_list_node *at = events->head.next; at != &events->head;) {
         tf_local_item *item = TF_CONTAINER(at, tf_local_item, in_list);
         at = at->next;
@@ -278,24 +298,24 @@ static void pull(tf_local_channel *local, tf_local_item *item)
     if (local->wants_room && local->sends.count <= TF_LOCAL_SENDS / 2 &&
         local->sends.bytes <= TF_LOCAL_SEND_BYTES / 2) {
         local->wants_room = false;
-        local->node->local_room = local;
+        local->node->locals->room = local;
     }
 }
 
 bool tf_locals_next_event(tf_node *node, tf_node_event *out)
 {
-    tf_local_item_free(node, node->local_current);
-    node->local_current = NULL;
-    if (node->local_room != NULL) {
-        *out = (tf_node_event){.type = TF_EVENT_ROOM, .local_channel = node->local_room};
-        node->local_room = NULL;
+    tf_local_item_free(node, node->locals->current);
+    node->locals->current = NULL;
+    if (node->locals->room != NULL) {
+        *out = (tf_node_event){.type = TF_EVENT_ROOM, .local_channel = node->locals->room};
+        node->locals->room = NULL;
         return true;
     }
-    if (tf_list_is_empty(&node->local_events)) {
+    if (tf_list_is_empty(&node->locals->events)) {
         return false;
     }
-    node->local_current = TF_CONTAINER(node->local_events.head.next, tf_local_item, in_list);
-    *out = node->local_current->event;
-    pull(out->local_channel, node->local_current);
+    node->locals->current = TF_CONTAINER(node->locals->events.head.next, tf_local_item, in_list);
+    *out = node->locals->current->event;
+    pull(out->local_channel, node->locals->current);
     return true;
 }

@@ -30,7 +30,7 @@ typedef enum tf_local_kind {
  * address is its cookie at the port. */
 typedef struct tf_local_item {
     tf_queued queued;
-    tf_list_node in_list; /* of node->local_events */
+    tf_list_node in_list; /* of node->locals->events */
     tf_local_kind kind;
     bool is_cancelled; /* its subscription was ended by the program, so its answer is not reported */
     bool is_last;      /* TF_LOCAL_SUBSCRIBE: it starts at the latest message */
@@ -66,7 +66,7 @@ struct tf_local_channel {
     uint64_t refusals;   /* so far */
     uint64_t instance;
     uint64_t ids_made;
-    struct event *retry;
+    tf_timer retry;
     tf_local_queue sends;
     tf_local_queue controls; /* separate, so that reading continues while sends wait for disk space */
     bool wants_room;
@@ -85,6 +85,14 @@ struct tf_local_channel {
     uint64_t confirmed;
     size_t rewinds; /* epoch gaps that are not pulled yet; until then confirms refer to the old history */
 };
+
+typedef struct tf_locals {
+    tf_list all;            /* tf_local_channel */
+    tf_list ready;          /* those with work to do */
+    tf_list events;         /* tf_local_item */
+    tf_local_item *current; /* pulled last */
+    tf_local_channel *room; /* its TF_EVENT_ROOM comes next */
+} tf_locals;
 
 extern const tf_port_binding tf_local_binding;
 extern const tf_send_handlers tf_local_handlers;

@@ -48,7 +48,7 @@ bool tf_local_is_of_subscription(const tf_local_item *item)
 void tf_local_wake(tf_local_channel *local)
 {
     if (!tf_list_has(&local->in_ready)) {
-        tf_list_append(&local->node->locals_ready, &local->in_ready);
+        tf_list_append(&local->node->locals->ready, &local->in_ready);
     }
 }
 
@@ -74,7 +74,7 @@ void tf_local_emit(tf_local_item *item, tf_node_event_type type)
         tf_local_drop(item);
         return;
     }
-    tf_list_append(&local->node->local_events, &item->in_list);
+    tf_list_append(&local->node->locals->events, &item->in_list);
     local->node->awake = true;
 }
 
@@ -274,7 +274,7 @@ static void run(tf_local_channel *local)
         shut(local);
         return;
     }
-    tf_node_arm(local->retry, tf_time_min(controls, sends));
+    tf_timer_set(&local->retry, tf_time_min(controls, sends));
     if (more) {
         tf_local_wake(local);
     }
@@ -282,9 +282,9 @@ static void run(tf_local_channel *local)
 
 bool tf_locals_run(tf_node *node)
 {
-    const tf_list_node *last = node->locals_ready.head.prev; /* handles that wake again wait for the next call */
+    const tf_list_node *last = node->locals->ready.head.prev; /* handles that wake again wait for the next call */
     tf_list_node *at = NULL;
-    while (at != last && (at = tf_list_first(&node->locals_ready)) != NULL) {
+    while (at != last && (at = tf_list_first(&node->locals->ready)) != NULL) {
         tf_list_remove(at);
         run(TF_CONTAINER(at, tf_local_channel, in_ready));
     }

@@ -140,9 +140,6 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
         node->instance = tf_rand_u64(node->rand);
     }
     tf_list_init(&node->objects);
-    tf_list_init(&node->locals);
-    tf_list_init(&node->locals_ready);
-    tf_list_init(&node->local_events);
     tf_stream_buffers_init(&node->buffers, mem);
     if (env->store != NULL) {
         node->config.store = (tf_node_store){0};
@@ -151,6 +148,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
             memcpy(node->directory, config->store.directory, strlen(config->store.directory) + 1);
     }
     err = tf_peers_init(node);
+    err = err != TF_OK ? err : tf_locals_init(node);
     err = err != TF_OK ? err : tf_node_set_grants(node, config->grants, config->grant_count, config->accept_any);
     err = err != TF_OK ? err : tf_loop_init(node, reason);
     err = err != TF_OK ? err : make_edges(node);
@@ -284,7 +282,7 @@ bool tf_node_prepare(tf_node *node)
 static bool may_sleep(tf_node *node)
 {
     return node->config.store.directory == NULL ||
-           !(tf_storage_sleep(node) || tf_hub_has_work(node->rpc) || !tf_list_is_empty(&node->locals_ready));
+           !(tf_storage_sleep(node) || tf_hub_has_work(node->rpc) || tf_locals_have_work(node));
 }
 
 void tf_node_run(tf_node *node, tf_time max_wait)

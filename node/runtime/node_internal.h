@@ -61,13 +61,9 @@ struct tf_node {
     struct tf_peers *peers;
     struct tf_mesh *mesh;
     struct tf_services *services;
-    tf_traffic_rules traffic;            /* node_policy.c; the hub borrows them */
-    tf_list objects;                     /* node_objects.c */
-    tf_list locals;                      /* tf_local_channel */
-    tf_list locals_ready;                /* those with work to do */
-    tf_list local_events;                /* tf_local_item */
-    struct tf_local_item *local_current; /* pulled last */
-    tf_local_channel *local_room;        /* its TF_EVENT_ROOM comes next */
+    struct tf_locals *locals;
+    tf_traffic_rules traffic; /* node_policy.c; the hub borrows them */
+    tf_list objects;          /* node_objects.c */
 
     /* Written by all. */
     tf_node_stats stats;
@@ -82,6 +78,8 @@ bool tf_node_prepare(tf_node *node);
 
 /* -- local.c, local_queue.c ---------------------------------------------------------------------------------------- */
 
+TF_MUST_CHECK tf_err tf_locals_init(tf_node *node);
+bool tf_locals_have_work(const tf_node *node);
 /* Serves the local channels that have work, after a run of the hub. True: run the hub again. */
 bool tf_locals_run(tf_node *node);
 bool tf_locals_next_event(tf_node *node, tf_node_event *out);
@@ -92,8 +90,5 @@ void tf_locals_free(tf_node *node);
 /* Calls handlers on the way to the next event for the program. */
 bool tf_node_next_object_event(tf_node *node, tf_node_event *out);
 void tf_node_objects_free(tf_node *node); /* after the hub */
-
-#define tf_node_free_timer tf_event_free
-#define tf_node_now(node) ((void)(node), tf_edge_now())
 
 #endif

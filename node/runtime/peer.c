@@ -436,10 +436,11 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
 
 /* -- starting ------------------------------------------------------------------------------------------------------ */
 
-static bool is_used_as_relay(const tf_node *node, const tf_node_id *id)
+/* only_running: members that are stopped or closed do not count. */
+static bool is_used_as_relay(const tf_node *node, const tf_node_id *id, bool only_running)
 {
     for (const tf_peer *member = node->peers->first; member != NULL; member = member->next) {
-        for (size_t i = 0; i < member->uri.via_count; i++) {
+        for (size_t i = 0; !(only_running && (member->stopped || member->closed)) && i < member->uri.via_count; i++) {
             if (tf_node_id_eq(&member->uri.via[i].node, id)) {
                 return true;
             }
@@ -493,7 +494,7 @@ static void start_dialling(tf_peer *peer)
 {
     peer->failure = (tf_peer_failure){.cause = TF_WAIT_NONE};
     peer->hidden = peer->stopped = peer->overtime = peer->connected = peer->welcomed = false;
-    peer->carries = is_used_as_relay(peer->node, &peer->uri.node);
+    peer->carries = is_used_as_relay(peer->node, &peer->uri.node, false);
     tf_diallers_hurry(peer->diallers);
     tf_timer_set(&peer->give_up, tf_time_add(tf_edge_now(), peer->options.connect_timeout));
 }
@@ -526,15 +527,6 @@ static tf_err create(tf_node *node, const tf_uri *uri, const tf_connect_options 
     return TF_OK;
 }
 
-static tf_err create_hidden(tf_node *node, const tf_uri *uri, tf_routes routes, tf_peer **out)
-{
-    tf_err err = create(node, uri, &(tf_connect_options){.routes = routes, .connect_timeout = TF_NEVER}, out);
-    if (err == TF_OK) {
-        (*out)->hidden = true;
-    }
-    return err;
-}
-
 /* Dials a stopped or hidden peer anew, with its client. On an error it keeps its settings. */
 static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
 {
@@ -557,6 +549,17 @@ static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options
     return TF_OK;
 }
 
+/* Dials a relay for the members behind it. *relay: NULL, or the hidden peer that it has already. */
+static tf_err start_hidden(tf_node *node, const tf_uri *uri, tf_routes routes, tf_peer **relay)
+{
+    const tf_connect_options options = {.routes = routes, .connect_timeout = TF_NEVER};
+    tf_err err = *relay == NULL ? create(node, uri, &options, relay) : restart(*relay, uri, &options);
+    if (err == TF_OK) {
+        (*relay)->hidden = true;
+    }
+    return err;
+}
+
 /* The peer that dials this key, now or after a failover. */
 static tf_peer *owner_of(const tf_node *node, const tf_node_id *id)
 {
@@ -574,7 +577,7 @@ static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_uri *uri
     const tf_node_id *self = tf_node_get_id(node);
     bool is_plain = uri->via_count == 0 && !tf_uri_has_other_relays(uri);
     if (tf_node_id_eq(&uri->node, self) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
-        (peer != NULL && !peer->stopped && !peer->hidden) || (!is_plain && is_used_as_relay(node, &uri->node))) {
+        (peer != NULL && !peer->stopped && !peer->hidden) || (!is_plain && is_used_as_relay(node, &uri->node, false))) {
         return false;
     }
     for (size_t i = 0; tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
@@ -593,7 +596,9 @@ static tf_err start_relays(tf_node *node, const tf_uri *member, tf_routes routes
     for (size_t i = 0; i < tf_vias_count(node, member); i++) {
         const tf_uri uri = tf_vias_relay_uri(member, i);
         tf_peer *relay = owner_of(node, &uri.node);
-        tf_err err = relay == NULL ? create_hidden(node, &uri, routes, &relay) : TF_OK;
+        bool is_leftover =
+            relay != NULL && relay->hidden && relay->plan_hash == 0 && !is_used_as_relay(node, &uri.node, true);
+        tf_err err = relay == NULL || is_leftover ? start_hidden(node, &uri, routes, &relay) : TF_OK;
         if (err != TF_OK || relay->vias != NULL || relay->failover != NULL) {
             return err != TF_OK ? err : TF_ERR_USAGE;
         }
@@ -691,8 +696,8 @@ static void reap(tf_peer *peer)
     if (successor == NULL || successor->hidden) {
         tf_pipes_abandon(tf_services_pipes(node), &uri.node);
     }
-    if (successor == NULL && is_used_as_relay(node, &uri.node) &&
-        create_hidden(node, &uri, routes, &successor) != TF_OK) {
+    if (successor == NULL && is_used_as_relay(node, &uri.node, false) &&
+        start_hidden(node, &uri, routes, &successor) != TF_OK) {
         TF_LOG_ABOUT(node, &uri.node, TF_LOG_ERROR, "dial_failed", tf_log_bool("refused", false),
                      tf_log_str("reason", tf_err_text(TF_ERR_NOMEM)));
     }
@@ -703,7 +708,7 @@ bool tf_peers_reap(tf_node *node)
 {
     tf_peer *next = NULL;
     for (tf_peer *peer = node->peers->needs_reaping ? node->peers->first : NULL; peer != NULL; peer = peer->next) {
-        peer->closed = peer->closed || (peer->hidden && !is_used_as_relay(node, &peer->uri.node));
+        peer->closed = peer->closed || (peer->hidden && !is_used_as_relay(node, &peer->uri.node, false));
         next = peer->closed && (next == NULL || peer->vias != NULL) ? peer : next;
     }
     node->peers->needs_reaping = next != NULL;

@@ -176,8 +176,9 @@ START_TEST(peer_closed_at_any_moment_leaves_no_session)
             run(delay);
             tf_peer_free(peer);
             run(TF_SECOND);
-            ck_assert_msg(sessions(car) == 0 && sessions(relay) == 1 && sessions(member) == 1, "node %d, %d ms",
-                          (int)(to - machines), (int)(delay / TF_MS));
+            ck_assert_msg(sessions(car) == 0 && sessions(relay) == 1 && sessions(member) == 1,
+                          "after %d ms: %d, %d and %d sessions", (int)(delay / TF_MS), (int)sessions(car),
+                          (int)sessions(relay), (int)sessions(member));
         }
     }
     end();
