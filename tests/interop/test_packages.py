@@ -92,6 +92,7 @@ def check_manual(run):
     assert run("stat -c '%U %a' /var/lib/twofold /var/lib/twofold/key") == "twofold 700\ntwofold 600\n"
     assert run(f"./pubsub alice.key {URI} library linked") == '1 "linked"\n'
     assert "2 messages" in run("twofold backup -c /etc/twofold/relay.conf backup")
+    assert run(f"echo 21.5 | /usr/share/doc/twofold/examples/sensor.py alice.key {URI} readings") == "1\n"
 
 
 def check_supervision(run):
@@ -129,7 +130,7 @@ def check_upgrade_and_removal(run):
     identity = run(f"echo {URI}")
     run("cp /etc/twofold/relay.conf .; dpkg --remove twofold; cmp relay.conf /etc/twofold/relay.conf")
     assert state(run, "ActiveState") == "inactive"
-    run("dpkg --purge twofold libtwofold0 libtwofold-dev; test ! -e /etc/twofold; dpkg -i twofold_*.deb")
+    run("dpkg --purge twofold python3-twofold libtwofold0 libtwofold-dev; test ! -e /etc/twofold; dpkg -i twofold_*.deb")
     assert state(run, "ActiveState") == "inactive"
     run("cp relay.conf /etc/twofold; systemctl start twofold")
     assert run(f"echo {URI}") == identity and run(CAT) == "hello\n"
@@ -143,7 +144,8 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
     root = bootstrap(world)
     finish(start(world, ROOT / "deploy/build-packages", "packages"))
     packages = [path for path in glob.glob(world.path("packages/*.deb")) if "dbgsym" not in path]
-    assert {os.path.basename(path).split("_")[0] for path in packages} == {"twofold", "libtwofold0", "libtwofold-dev"}
+    names = {os.path.basename(path).split("_")[0] for path in packages}
+    assert names == {"twofold", "libtwofold0", "libtwofold-dev", "python3-twofold"}
     lintian = start(world, "lintian", "--allow-root", "--fail-on", "error", *packages)
     finish(root)
     for path in packages:
@@ -152,7 +154,7 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
     run = shell(world, "unshare", "--pid", "--kill-child", "--root=root", "--mount-proc")
     run("""apt-get install -y --no-install-recommends ./twofold_*.deb
         twofold version
-        apt-get install -y --no-install-recommends ./libtwofold*.deb gcc libc6-dev pkgconf
+        apt-get install -y --no-install-recommends ./libtwofold*.deb ./python3-twofold_*.deb gcc libc6-dev pkgconf
         cc -o pubsub /usr/share/doc/twofold/examples/pubsub.c $(pkg-config --cflags --libs twofold)
         cd /usr/share
         ls bash-completion/completions/twofold.bash zsh/vendor-completions/_twofold fish/*/twofold.fish""")

@@ -1,0 +1,350 @@
+"""The thread that runs a connection's node.
+
+Only this thread uses the node, and it runs none of the program's code. Other threads append to one queue and wait, so
+an interrupt or a cancellation cannot leave anything half done."""
+import atexit
+import copy
+import heapq
+import itertools
+import logging
+import math
+import os
+import select
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from ctypes import c_void_p
+from typing import Any, Generic, Protocol, TypeVar
+
+from . import _library as tf
+from ._values import Closed, Error, Refused, Timeout
+
+T = TypeVar("T")
+
+log = logging.getLogger("twofold")
+EVENTS_PER_TURN = 512
+NOTICE_AFTER = 2.0  # seconds of waiting for the relay before a warning
+HURRIED_CLOSE = 1.0  # seconds for a close at exit or after Ctrl-C
+
+
+class Request(Generic[T]):
+    """An operation that a caller waits for. The engine starts it and finishes it exactly once."""
+
+    waiter: Any = None  # the interface's lock or future
+    cookie = 0
+    deadline = math.inf
+    closing = False  # it waits for something to close, so it cannot fail: a timeout or the end also finishes it
+    sent = False
+    cancelled = False
+    result: Any = None
+    error: Error | None = None
+
+    def start(self) -> None:
+        raise NotImplementedError
+
+    def withdraw(self) -> None:
+        """Undoes `start` as far as possible, after a timeout or a cancellation."""
+
+    def outcome(self) -> T:
+        if self.error is None:
+            result: T = self.result
+            return result
+        raise fresh(self.error, self.sent)
+
+
+def fresh(error: Error, sent: bool = False) -> Error:
+    """Copies an error, which many callers may raise."""
+    result = copy.copy(error)
+    result.__cause__ = error.__cause__
+    result.sent = sent and (isinstance(error, (Timeout, Closed)) or error.code in ("unknown", "disconnected"))
+    return result
+
+
+class Part(Protocol):
+    """A feature of the connection, with its own state."""
+
+    def step(self) -> None:
+        """Continues work that waits for room."""
+
+    def close(self, error: Error) -> None:
+        """The connection begins to close."""
+
+    def is_busy(self) -> bool:
+        """True if closing should wait."""
+
+    def end(self) -> None:
+        """The node is about to be freed."""
+
+
+class Engine:
+    def __init__(self, uri: bytes, node_options: dict[bytes, bytes], peer_options: dict[bytes, bytes],
+                 deliver: Callable[[list[Request[Any]]], None]) -> None:
+        self.node, self.peer = c_void_p(), c_void_p()
+        tf.check(tf.node_open(self.node, tf.options(node_options)))
+        try:
+            tf.check(tf.node_add_peer(self.node, uri, tf.options(peer_options), self.peer))
+            if tf.node_fd(self.node) < 0:
+                raise Error("io", "epoll is not available")
+        except BaseException:
+            tf.node_free(self.node)
+            raise
+        self.id = tf.decode(tf.node_text(self.node, b"id"))
+        self.parts: list[Part] = []
+        self.handlers: dict[str, Callable[[int], None]] = {"connect_failed": self._connect_failed}
+        self.requests: dict[int, Request[Any]] = {}
+        self.cookies = itertools.count(1)
+        self.connected = False  # a route works
+        self.waits = Waits()  # for changes of `connected`
+        self.error: Error | None = None  # why it accepts no more requests
+        self.inherited = False
+        self.thread = threading.Thread(target=self._run, name="twofold", daemon=True)
+        self._deliver = deliver
+        self._commands: deque[Request[Any] | Callable[[], None]] = deque()
+        self._finished: list[Request[Any]] = []
+        self._deadlines: list[tuple[float, int]] = []
+        self._types: dict[int, str] = {}
+        self._close_by = math.inf
+        self._notice = ("", math.inf)  # the cause of a wait, and when to report it
+        self._asleep = False
+        self._ended = False
+        self._node_lock = threading.RLock()  # reentrant, because finalizers and signal handlers post
+
+    # Any thread
+
+    def start(self) -> None:
+        _running.add(self)
+        self.thread.start()
+
+    def post(self, command: Request[Any] | Callable[[], None]) -> None:
+        self._commands.append(command)
+        if self._ended:
+            self._refuse_commands()
+        elif self._asleep:
+            with self._node_lock:
+                self._asleep = False
+                tf.node_wake(self.node)
+
+    def cancel(self, request: Request[Any]) -> None:
+        request.cancelled = True
+        self.post(lambda: self._withdraw(request, Closed("closed", "the request was cancelled")))
+
+    def close(self, deadline: float) -> None:
+        self.post(lambda: self._begin_close(deadline))
+
+    def _refuse_commands(self) -> None:
+        while True:
+            try:
+                command = self._commands.popleft()
+            except IndexError:
+                return
+            if isinstance(command, Request):
+                command.error = None if command.closing else self.error
+                self._deliver([command])
+
+    # The engine's thread
+
+    def finish(self, request: Request[T], result: T) -> None:
+        if self.requests.pop(request.cookie, None):
+            request.result = result
+            self._finished.append(request)
+
+    def fail(self, request: Request[Any], error: Error) -> None:
+        if self.requests.pop(request.cookie, None):
+            request.error = None if request.closing else error
+            self._finished.append(request)
+
+    def _run(self) -> None:
+        try:
+            self._loop()
+        except BaseException as error:
+            self.error = Error("internal", f"the connection's thread failed: {error!r}")
+            self.error.__cause__ = error
+        assert self.error is not None
+        for part in self.parts:
+            part.end()
+        with self._node_lock:
+            node, self.node = self.node, c_void_p()
+        tf.node_free(node)
+        self.connected = False
+        for request in list(self.requests.values()):
+            self.fail(request, self.error)
+        self._deliver(self._finished)
+        self._ended = True
+        self._refuse_commands()
+        _running.discard(self)
+
+    def _loop(self) -> None:
+        poll = select.poll()
+        poll.register(tf.node_fd(self.node), select.POLLIN)
+        while True:
+            tf.node_run(self.node, 0)
+            if self.connected != (tf.peer_window(self.peer) > 0):
+                self.connected = not self.connected
+                self.waits.notify()
+            self._run_commands()
+            more = self._dispatch()
+            for part in self.parts:
+                part.step()
+            now = time.monotonic()
+            due = min(self._expire(now), self._report_wait(now), self._close_by)
+            wait = tf.node_timeout(self.node)  # this also sends
+            if self.error and (now >= self._close_by or not self.connected or not any(p.is_busy() for p in self.parts)):
+                return
+            if self._finished:
+                finished, self._finished = self._finished, []
+                self._deliver(finished)
+            self._asleep = True
+            if more or self._commands:
+                wait = 0
+            poll.poll(max(0, min(wait if wait >= 0 else 2**30, (due - now) * 1000)))
+            self._asleep = False
+
+    def _run_commands(self) -> None:
+        for _ in range(len(self._commands)):
+            command = self._commands.popleft()
+            if not isinstance(command, Request):
+                command()
+            elif not command.cancelled:
+                self._start(command)
+
+    def _start(self, request: Request[Any]) -> None:
+        request.cookie = next(self.cookies)
+        self.requests[request.cookie] = request
+        if request.deadline != math.inf:
+            heapq.heappush(self._deadlines, (request.deadline, request.cookie))
+        if self.error and not request.closing:
+            self.fail(request, self.error)
+            return
+        try:
+            request.start()
+        except Error as error:
+            self.fail(request, error)
+
+    def _withdraw(self, request: Request[Any], error: Error) -> None:
+        if request.cookie in self.requests:
+            self.fail(request, error)
+            request.withdraw()
+
+    def _dispatch(self) -> bool:
+        """Returns True if more events may be waiting."""
+        for _ in range(EVENTS_PER_TURN):
+            event = tf.node_pull(self.node)
+            if not event:
+                return False
+            number = tf.event_type(event)
+            if number not in self._types:
+                self._types[number] = tf.event_text(event, b"type")
+            if handler := self.handlers.get(self._types[number]):
+                handler(event)
+        return True
+
+    def _expire(self, now: float) -> float:
+        """Returns the next deadline."""
+        if len(self._deadlines) > 2 * len(self.requests) + 64:
+            self._deadlines = sorted(entry for entry in self._deadlines if entry[1] in self.requests)
+        while self._deadlines:
+            deadline, cookie = self._deadlines[0]
+            if request := self.requests.get(cookie):
+                if deadline > now:
+                    return deadline
+                self._withdraw(request, Timeout("timeout", self._describe_wait() or "nothing arrived in time"))
+            heapq.heappop(self._deadlines)
+        return math.inf
+
+    def _describe_wait(self) -> str:
+        cause, code, text = (tf.peer_text(self.peer, name) for name in (b"waiting", b"waiting_code", b"waiting_text"))
+        return tf.decode(b": ".join(filter(None, (code or cause, text))))
+
+    def _report_wait(self, now: float) -> float:
+        """Warns once per cause of a long wait for the relay. Returns when to look again."""
+        cause = tf.decode(tf.peer_text(self.peer, b"waiting"))
+        if cause == "no_answer":  # normal with a backlog
+            cause = ""
+        if cause != self._notice[0]:
+            self._notice = (cause, now + NOTICE_AFTER if cause else math.inf)
+        if now >= self._notice[1]:
+            self._notice = (cause, math.inf)
+            warn("waiting for the relay: %s", Error(self._describe_wait()))
+        return self._notice[1]
+
+    def _connect_failed(self, event: int) -> None:
+        code, text = tf.event_reason(event)
+        if code in ("refused", "unauthorized"):
+            self.error = Refused("unauthorized", f"{text}. Check that the relay allows the key {self.id}")
+        else:
+            self.error = Error(code, text)
+        self._close_by = 0
+
+    def _begin_close(self, deadline: float) -> None:
+        self._close_by = min(self._close_by, deadline)
+        if not self.error:
+            self.error = Closed("closed", "the connection is closed")
+            for part in self.parts:
+                part.close(self.error)
+
+
+class Wait(Request[None]):
+    """Waits until a condition is true or raises an error. The owner of `waits` calls `notify` after each change."""
+
+    def __init__(self, engine: Engine, waits: "Waits", condition: Callable[[], bool], deadline: float,
+                 closing: bool = False) -> None:
+        self.engine = engine
+        self.waits = waits
+        self.condition = condition
+        self.deadline = deadline
+        self.closing = closing
+
+    def start(self) -> None:
+        try:
+            if self.condition():
+                self.engine.finish(self, None)
+            else:
+                self.waits[self.cookie] = self
+        except Error as error:
+            self.engine.fail(self, error)
+
+    def withdraw(self) -> None:
+        del self.waits[self.cookie]
+
+
+class Waits(dict[int, Wait]):
+    def notify(self) -> None:
+        waits = list(self.values())
+        self.clear()
+        for wait in waits:
+            wait.start()
+
+
+def warn(message: str, *arguments: object) -> None:
+    """Logs from another thread, because a log handler may block or use the connection."""
+    try:
+        threading.Thread(target=log.warning, args=(message, *arguments), daemon=False).start()
+    except RuntimeError:  # the interpreter is exiting
+        os.write(2, f"twofold: {message % arguments}\n".encode())
+
+
+_running: set[Engine] = set()
+
+
+@atexit.register
+def _close_all() -> None:
+    engines, deadline = list(_running), time.monotonic() + HURRIED_CLOSE
+    for engine in engines:
+        engine.close(deadline)
+    for engine in engines:
+        if engine.thread.is_alive():
+            engine.thread.join(2 * HURRIED_CLOSE)
+
+
+def _disown_all() -> None:
+    """The child of a fork must not touch the nodes, even to free them: they share their sockets with the parent."""
+    for engine in _running:
+        engine.error = Closed("closed", "a connection cannot be used after fork; connect again")
+        engine.inherited = engine._ended = True
+        engine.connected = False
+        engine._commands.clear()
+    _running.clear()
+
+
+os.register_at_fork(after_in_child=_disown_all)

@@ -1,0 +1,215 @@
+"""Subscriptions. Each buffers a bounded amount for its consumer, and is paused in the library beyond that."""
+from collections import deque
+from collections.abc import Callable
+from ctypes import Array, c_char_p, c_void_p
+from typing import TypeAlias
+
+from . import _library as tf
+from ._engine import Engine, Wait, Waits, fresh, log, warn
+from ._values import Closed, Ended, Error, Gap, Refused
+
+BUFFER_BYTES = 512 * 1024
+ITEM_BYTES = 512  # charged for an item, besides its body and meta
+
+Fields: TypeAlias = tuple[str, int, bytes, bytes, str, str, int]  # of a Content
+History: TypeAlias = object  # identifies the numbering of a channel, which a deletion or a restore replaces
+
+
+def log_gap(gap: Gap) -> None:
+    log.warning("%s", gap)
+
+
+class Feed:
+    """One subscription."""
+
+    def __init__(self, subscriber: "Subscriber", name: bytes, durable: bytes | None,
+                 options: "Array[c_char_p]") -> None:
+        self.engine = subscriber.engine
+        self.name = name
+        self.durable = durable
+        self.options = options
+        self.cookie = 0
+        self.handle = c_void_p()
+        self.error: Error | None = None  # why no more items will be added
+        self.waits = Waits()
+        self._subscriber = subscriber
+        self._items: deque[tuple[Fields, History] | Gap] = deque()
+        self._bytes = 0  # added since the buffer was last seen empty
+        self._paused = False
+        self._subscribed = False
+        self._closed: Error | None = None
+        self._histories: dict[str, History] = {}
+
+    # The consumer's threads
+
+    def take(self, on_gap: Callable[[Gap], object]) -> tuple[Fields, History] | None:
+        while True:
+            self.check_open()
+            error = self.error or self.engine.error
+            try:
+                item = self._items.popleft()
+            except IndexError:
+                if error:
+                    raise fresh(error) from error.__cause__
+                return None
+            if not isinstance(item, Gap):
+                return item
+            on_gap(item)
+
+    def check_open(self) -> None:
+        error = self._closed or self.engine.error
+        if isinstance(error, Closed):
+            raise fresh(error)
+
+    def is_closed(self) -> bool:
+        """True if this process has closed the subscription or its connection."""
+        return isinstance(self._closed or self.engine.error, Closed) and not self.engine.inherited
+
+    def until_subscribed(self, deadline: float) -> Wait:
+        return Wait(self.engine, self.waits, lambda: self._subscribed or self._check(), deadline)
+
+    def until_readable(self, deadline: float) -> Wait:
+        return Wait(self.engine, self.waits, self._is_readable, deadline)
+
+    def until_confirmed(self, deadline: float) -> Wait:
+        return Wait(self.engine, self.waits, lambda: self._check() or not tf.sub_is_confirming(self.handle), deadline)
+
+    def until_closed(self, deadline: float) -> Wait:
+        return Wait(self.engine, self.waits, lambda: not self.handle or not self.engine.connected, deadline, True)
+
+    def confirm(self, channel: str, seq: int, history: History) -> None:
+        self.check_open()
+        if self.durable:
+            self.engine.post(lambda: self._confirm(channel, seq, history))
+
+    def close(self) -> None:
+        error = self._closed = Closed("closed", "the subscription is closed")
+        self._items.clear()
+        self.engine.post(lambda: self.end(error))
+
+    # The engine's thread
+
+    def end(self, error: Error) -> None:
+        """The handle is kept until the relay has stored the confirmations."""
+        self.error = self.error or error
+        self._pause(True)
+        self.changed()
+
+    def changed(self) -> None:
+        if self.error and not tf.sub_is_confirming(self.handle):
+            self._subscriber.release(self)
+        self.waits.notify()
+
+    def subscribed(self, event: int) -> None:
+        if tf.event_bytes(event, b"channel") == self.name:
+            self._subscribed = True
+            self.waits.notify()
+
+    def activity(self, event: int) -> None:
+        channel = tf.event_text(event, b"channel")
+        body, meta = tf.event_bytes(event, b"body"), tf.event_bytes(event, b"meta")
+        fields = (channel, tf.event_number(event, b"seq"), body, meta, tf.event_text(event, b"client_id"),
+                  tf.event_text(event, b"sender"), tf.event_number(event, b"timestamp_ms"))
+        self._add((fields, self.durable and self._histories.setdefault(channel, object())), len(body) + len(meta))
+
+    def gap(self, event: int) -> None:
+        channel, (code, text) = tf.event_text(event, b"channel"), tf.event_reason(event)
+        skipped = range(tf.event_number(event, b"first"), tf.event_number(event, b"seq"))
+        if code == "epoch":
+            self._histories.pop(channel, None)
+        self._add(Gap(channel, None if code == "epoch" else skipped, code, text), 0)
+
+    def ended(self, event: int) -> None:
+        channel, (code, text) = tf.event_text(event, b"channel"), tf.event_reason(event)
+        self._histories.pop(channel, None)
+        if channel.encode() == self.name or code == "taken_over":
+            self.end((Ended if self._subscribed else Refused)(code, text))
+        else:  # the pattern's other channels continue
+            self._add(Gap(channel, None, code, text), 0)
+            self.changed()
+
+    def _check(self) -> bool:
+        if self.error:
+            raise self.error
+        return False
+
+    def _is_readable(self) -> bool:
+        if self._items or self.error:
+            return True
+        self._pause(False)
+        return False
+
+    def _add(self, item: tuple[Fields, History] | Gap, size: int) -> None:
+        self._bytes = (self._bytes if self._items else 0) + size + ITEM_BYTES
+        self._items.append(item)
+        if self._bytes >= BUFFER_BYTES:
+            self._pause(True)
+        if self.waits:
+            self.waits.notify()
+
+    def _pause(self, paused: bool) -> None:
+        if paused != self._paused:
+            self._paused = paused
+            tf.sub_pause(self.handle, paused)
+
+    def _confirm(self, channel: str, seq: int, history: History) -> None:
+        if self.handle and self._histories.get(channel) is history:
+            if tf.sub_confirm(self.handle, channel.encode(), seq) and (error := tf.last_error()).code != "closed":
+                self.end(error)
+
+
+class Subscriber:
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
+        self._feeds: dict[int, Feed] = {}
+        self._successors: dict[int, Feed] = {}  # by the cookie of the feed whose position they take over
+        engine.handlers.update(subscribed=self._to(Feed.subscribed), activity=self._to(Feed.activity),
+                               gap=self._to(Feed.gap), ended=self._to(Feed.ended), channel_refused=self._to(Feed.ended),
+                               confirmed=self._to(lambda feed, _: feed.changed()))
+
+    def _to(self, method: Callable[[Feed, int], None]) -> Callable[[int], None]:
+        def handle(event: int) -> None:
+            if feed := self._feeds.get(tf.event_number(event, b"cookie")):
+                method(feed, event)
+        return handle
+
+    def open(self, feed: Feed) -> None:
+        if feed.error or self.engine.error:
+            feed.waits.notify()
+            return
+        for old in self._feeds.values() if feed.durable else ():
+            if (old.name, old.durable) == (feed.name, feed.durable):  # it starts after the old one's confirmations
+                error = Ended("taken_over", "another subscription of this connection took it over")
+                if waiting := self._successors.get(old.cookie):
+                    waiting.end(error)
+                self._successors[old.cookie] = feed
+                old.end(error)
+                return
+        feed.cookie = next(self.engine.cookies)
+        if tf.peer_follow(self.engine.peer, feed.name, feed.options, feed.cookie, feed.handle):
+            feed.end(tf.last_error())
+        else:
+            self._feeds[feed.cookie] = feed
+
+    def release(self, feed: Feed) -> None:
+        if self._feeds.pop(feed.cookie, None):
+            handle, feed.handle = feed.handle, c_void_p()
+            tf.sub_free(handle)
+            if successor := self._successors.pop(feed.cookie, None):
+                self.open(successor)
+
+    def step(self) -> None:
+        pass
+
+    def close(self, error: Error) -> None:
+        for feed in list(self._feeds.values()):
+            feed.end(error)
+
+    def is_busy(self) -> bool:
+        return bool(self._feeds)
+
+    def end(self) -> None:
+        for feed in self._feeds.values():
+            if tf.sub_is_confirming(feed.handle):
+                warn("%s: the last confirmations may not be stored", feed.name.decode())
+            feed.handle = c_void_p()

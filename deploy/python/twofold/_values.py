@@ -1,0 +1,104 @@
+"""Exceptions and results."""
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import NamedTuple
+
+EPOCH = datetime.fromtimestamp(0, timezone.utc)
+
+
+class Error(Exception):
+    """The base of twofold's exceptions. `code` is stable; `message` is for people."""
+
+    sent = False
+    """After a timeout or a close: the message or call was on its way, so it may still take effect."""
+
+    def __init__(self, code: str, message: str = "") -> None:
+        self.args = (code, message)
+        self.code = code
+        self.message = message
+
+    def __str__(self) -> str:
+        text = f"{self.code}: {self.message}" if self.message else str(self.code)
+        return "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)  # it may come from a peer
+
+
+class Refused(Error):
+    """The relay or the called object refused a request. A handler raises this to reject a call."""
+
+
+class Ended(Refused):
+    """A subscription was ended by the relay or by another subscriber."""
+
+
+class Timeout(Error, TimeoutError):
+    """The timeout has passed."""
+
+
+class Closed(Error):
+    """The connection, subscription or server is closed."""
+
+
+class Invalid(Error, ValueError):
+    """The library rejected an argument."""
+
+
+class Ack(NamedTuple):
+    """The relay has stored a message. With `duplicate`, it had done so before, under this `seq`."""
+
+    seq: int
+    id: str
+    duplicate: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Messages that a subscription does not receive. `seqs` is None if their numbers are unknown."""
+
+    channel: str
+    seqs: range | None
+    code: str
+    message: str
+
+    def __str__(self) -> str:
+        which = f"messages {self.seqs.start} to {self.seqs.stop - 1} are" if self.seqs else "messages may be"
+        return f"{self.channel}: {which} skipped: {Error(self.code, self.message)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """The state of one route. `rtt` is in seconds, and `loss` is between 0 and 1."""
+
+    kind: str
+    state: str
+    carries: bool
+    metered: bool
+    interface: str
+    local: str
+    remote: str
+    rtt: float
+    loss: float
+    sent_bytes: int
+    received_bytes: int
+
+
+@dataclass(slots=True, eq=False)
+class Content:
+    """The fields of a message."""
+
+    channel: str
+    seq: int
+    body: bytes
+    meta: bytes
+    id: str
+    sender: str
+    timestamp_ms: int
+
+    @property
+    def text(self) -> str:
+        """The body, decoded as UTF-8."""
+        return self.body.decode()
+
+    @property
+    def time(self) -> datetime:
+        """When the relay stored the message."""
+        return EPOCH + timedelta(milliseconds=self.timestamp_ms)

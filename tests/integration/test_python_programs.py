@@ -1,0 +1,179 @@
+"""Python programs as processes: installation, the examples through outages, Ctrl-C, exit and fork."""
+import json
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import zipfile
+
+import lib
+import mesh
+from python_package import ROOT, SOURCE, start
+
+DEBIAN_PYTHON = "/usr/bin/python3"
+VERSION = re.search(r"project\(twofold VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())[1]
+PLAIN = {"LD_PRELOAD": "", "PYTHONPATH": ""}
+
+
+def script(world, relay, text, *arguments):
+    head = f"import asyncio, os, signal, sys, threading, twofold\nURI, KEY = {relay.uri!r}, {world.key('app')!r}\n"
+    return start(world, "-c", head + text, *arguments)
+
+
+def pip(world, *arguments):
+    if start(world, "-c", "import importlib.util as u; exit(not u.find_spec('pip'))", python=DEBIAN_PYTHON,
+             env=PLAIN).wait():
+        raise lib.Skip("python3-pip is not installed")
+    start(world, "-m", "pip", "--isolated", "--disable-pip-version-check", *arguments, "--no-index",
+          python=DEBIAN_PYTHON, env=PLAIN).ends(lib.OK)
+
+
+def check_manual_programs(world, **how):
+    """Each `python` block of the manual that imports the package runs as written, and prints the next block."""
+    relay = mesh.relay(world, "relay")
+    programs = re.findall(r"```python\n(import .*?)```\n\n```text\n(.*?)```",
+                          (ROOT / "deploy/docs/python.md").read_text(), re.S)
+    assert len(programs) == 2
+    for program, output in programs:
+        assert start(world, "-c", program, relay.uri, **how).succeeds().decode() == output
+
+
+def copy_source(world):
+    shutil.copytree(SOURCE, world.path("checkout/deploy/python"))
+    shutil.copy(ROOT / "CMakeLists.txt", world.path("checkout"))
+    return world.path("checkout")
+
+
+def build(world, source, hook="build_wheel"):
+    return start(world, "-c", f"import backend; print(backend.{hook}('.'))", env={**PLAIN, "PYTHONPATH": source})
+
+
+def test_wheel_installs_from_a_file_and_runs_the_manual(world):
+    checkout = copy_source(world)
+    wheel = build(world, checkout + "/deploy/python").succeeds().decode().strip()
+    assert wheel == f"twofold-{VERSION}-py3-none-any.whl"
+    assert "twofold/py.typed" in zipfile.ZipFile(world.path(wheel)).namelist()
+    world.write("checkout/CMakeLists.txt", "project(twofold VERSION 9.9.9 LANGUAGES C)")
+    assert "9.9.9" in build(world, checkout + "/deploy/python").ends(1)[1]
+    shutil.rmtree(checkout)
+    pip(world, "install", "--target", "site", wheel)
+    check_manual_programs(world, env={"PYTHONPATH": world.path("site")})
+
+
+@lib.long
+def test_package_installs_from_git_and_from_a_source_archive(world):
+    clone = world.clone()
+    subprocess.run([DEBIAN_PYTHON, "-m", "venv", "--without-pip", world.path("venv")], check=True)
+    python = world.path("venv/bin/python")
+    pip(world, "--python", python, "install", f"git+file://{clone}#subdirectory=deploy/python")
+    archive = build(world, clone + "/deploy/python", "build_sdist").succeeds().decode().strip()
+    shutil.rmtree(clone)
+    check_manual_programs(world, python=python, env={"PYTHONPATH": ""})
+    pip(world, "wheel", archive)
+    assert zipfile.is_zipfile(world.path(f"twofold-{VERSION}-py3-none-any.whl"))
+
+
+def test_missing_or_old_library_is_an_import_error(world):
+    old = world.write("old.c", 'const char *tf_version(void) { return "0.2.0"; }')
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", world.path("old.so"), old], check=True)
+    for library, words in [(world.path("none.so"), "cannot load"), (world.path("old.so"), "is version 0.2.0"),
+                           ("libm.so.6", "has no tf_version")]:
+        program = start(world, "-c", "import twofold", env={"TWOFOLD_LIBRARY": library, "LD_PRELOAD": ""})
+        last = program.ends(1)[1].splitlines()[-1]
+        assert last.startswith("ImportError: ") and words in last and "libtwofold0" in last, last
+
+
+def test_examples_run_through_a_cut_of_each_route_and_a_relay_restart(world):
+    def example(name, key, channel, **more):
+        return start(world, ROOT / f"deploy/examples/{name}.py", world.path(key), uri, channel, **more)
+
+    def ask(*call):
+        program = world.twofold("call", "-i", world.key("caller"), relay.uri, "latest", *call)
+        program.wait()
+        return program.out.text()
+
+    def send():
+        for _ in range(10):
+            sent.append(f"reading {len(sent)}")
+            sensor.process.stdin.write(sent[-1].encode() + b"\n")
+        sensor.process.stdin.flush()
+
+    def check():
+        sensor.out.wait_lines(len(sent))
+        archive.out.wait_for(f'"{sent[-1]}"')
+        lib.until(lambda: ask("get", "car/1"), lambda answer: answer.strip() == sent[-1])
+
+    relay, sent = mesh.relay(world, "relay"), []
+    relay.address = relay.listen
+    forwarder = world.forwarder(relay)
+    uri = f"twofold://{relay.id}@127.0.0.1:{forwarder.port}"
+    sensor = example("sensor", "sensor.key", "car/1", stdin=subprocess.PIPE)
+    archive, service = example("archive", "archive.key", "car/*"), example("service", "service.key", "car/*")
+    send()
+    check()
+    lib.until(lambda: ask("routes"), lambda answer: answer.split() == ["stream", "up", "datagram", "up"])
+    for route in ("datagram", "stream"):
+        forwarder.command(route + " cut")
+        send()
+        check()
+        forwarder.command(route + " heal")
+    relay.program.kill()
+    send()
+    relay.start()
+    check()
+    sensor.process.stdin.close()
+    assert sensor.ends(lib.OK)[0].split() == [b"%d" % seq for seq in range(1, len(sent) + 1)]
+    for program in (archive, service):
+        program.signal(signal.SIGINT)
+        assert "Traceback" not in program.ends(lib.INTERRUPTED)[1]
+    assert [json.loads(line)["body"] for line in archive.out.text().splitlines()] == sent
+
+
+def test_ctrl_c_interrupts_every_wait(world):
+    relay = mesh.relay(world, "relay")
+    program = script(world, relay, """
+relay = twofold.connect(URI, identity=KEY)
+relay.publish("c", "x")
+subscription, server = relay.subscribe("c", start="first", durable="d"), relay.serve("o", print)
+m = subscription.next()
+os.kill(int(sys.argv[1]), signal.SIGSTOP)
+for wait in [subscription.next, server.wait, lambda: relay.publish("c", "y"), lambda: relay.call("o", "m"),
+             lambda: relay.subscribe("d"), lambda: relay.serve("p", print), lambda: m.confirm(wait=True),
+             lambda: twofold.connect(URI, identity=KEY), lambda: asyncio.run(twofold.aio.connect(URI).__aenter__())]:
+    try:
+        threading.Timer(0.05, os.kill, (os.getpid(), signal.SIGINT)).start()
+        wait()
+    except KeyboardInterrupt:
+        print("interrupted", flush=True)
+print(relay.publish("e", "z").seq)
+""", relay.program.process.pid)
+    program.out.wait_for("interrupted", 9)
+    relay.program.signal(signal.SIGCONT)
+    assert program.ends(lib.OK)[0].endswith(b"interrupted\n1\n")
+
+
+def test_fork_and_exit_without_close_are_harmless(world):
+    relay = mesh.relay(world, "relay")
+    out, err = script(world, relay, """
+relay = twofold.connect(URI, identity=KEY)
+subscription = relay.subscribe("c", start="first", durable="d")
+relay.serve("o", lambda method, body: threading.Event().wait())
+threading.Thread(target=list, args=(relay.subscribe("quiet"),), daemon=True).start()
+if os.fork() == 0:
+    for use in (lambda: relay.publish("c", "no"), lambda: list(subscription)):
+        try:
+            use()
+        except twofold.Closed as error:
+            print("fork" in str(error))
+    relay.close()
+    twofold.connect(URI, identity=KEY).publish("c", "child")
+    sys.exit()
+print(os.wait()[1], relay.publish("c", "parent").seq)
+subscription.next().confirm()
+""").ends(lib.OK)
+    assert out == b"True\nTrue\n0 2\n" and (err == "" or sys.version_info >= (3, 12)), err  # which warns of fork
+    assert world.sub(relay.uri, "c", "--durable", "d", "-n", "1", key="app").succeeds() == b"parent\n"
+
+
+lib.main(globals())
