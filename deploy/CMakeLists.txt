@@ -1,8 +1,12 @@
 # What is installed beside the program.
 install(FILES man/twofold.1 man/twofold-lab.1 DESTINATION ${CMAKE_INSTALL_MANDIR}/man1)
-install(FILES prometheus/alerts.yml DESTINATION ${CMAKE_INSTALL_DOCDIR}/prometheus)
-install(FILES relay.conf.example DESTINATION ${CMAKE_INSTALL_DOCDIR})
-install(DIRECTORY docs examples DESTINATION ${CMAKE_INSTALL_DOCDIR} USE_SOURCE_PERMISSIONS)
+
+set(manual DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT manual)
+install(FILES ../README.md ../proto/PROTOCOL.md relay.conf.example ${manual})
+install(DIRECTORY prometheus ${manual} FILES_MATCHING PATTERN alerts.yml)
+install(DIRECTORY docs examples ${manual} USE_SOURCE_PERMISSIONS)
+install(SCRIPT install_manual.cmake CODE "tf_relink_manual(\"${PROJECT_SOURCE_DIR}\" \"${CMAKE_INSTALL_DOCDIR}\")"
+        COMPONENT manual)
 
 if(NOT CMAKE_CROSSCOMPILING) # the program generates its completion scripts
     set(shells bash zsh fish)
@@ -16,7 +20,7 @@ if(NOT CMAKE_CROSSCOMPILING) # the program generates its completion scripts
 endif()
 
 if(TF_TESTS) # compile the examples with the project's warnings, too
-    foreach(name embedded pipeline pubsub talk)
+    foreach(name embedded pipeline pubsub talk worker)
         tf_program(example_${name} SOURCES examples/${name}.c LINK twofold::twofold)
     endforeach()
 endif()

@@ -177,15 +177,34 @@ def anchors(page):
     return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def test_relative_links_resolve(_world):
+def check_links(root, names):
     broken = []
-    for page in pages():
-        for link in re.findall(r"\]\(([^):\s]+)\)", FENCE.sub("", read(page))):
-            path, _, anchor = link.partition("#")
-            target = os.path.join(ROOT, os.path.dirname(page), path or os.path.basename(page))
+    for page in names:
+        path = os.path.join(root, page)
+        for link in re.findall(r"(?:\]\(|<img src=\")([^):\s\"]+)[)\"]", FENCE.sub("", read(path))):
+            name, _, anchor = link.partition("#")
+            target = os.path.join(os.path.dirname(path), name) if name else path
             if not os.path.exists(target) or (anchor and anchor not in anchors(target)):
                 broken.append(f"{page}: {link}")
     assert not broken, "broken links:\n" + "\n".join(broken)
+
+
+def test_relative_links_resolve(_world):
+    check_links(ROOT, pages())
+
+
+def test_links_of_the_installed_manual_resolve(world):
+    subprocess.run(["cmake", "--install", os.environ["TF_BUILD"], "--component", "manual", "--prefix", "/usr"],
+                   env={**world.env, "DESTDIR": world.folder}, check=True, stdout=subprocess.DEVNULL)
+    manual = world.path("usr/share/doc/twofold")
+    installed = glob.glob("**/*.md", root_dir=manual, recursive=True)
+    check_links(manual, installed)
+    assert "PROTOCOL.md" in installed and "](PROTOCOL.md)" in read(os.path.join(manual, "README.md"))
+
+
+def test_readme_lists_every_page(_world):
+    listed = set(re.findall(r"^\| \[.*?\]\((deploy/docs/[\w-]+\.md)\)", read("README.md"), re.M))
+    assert listed == set(glob.glob("deploy/docs/*.md", root_dir=ROOT))
 
 
 def test_named_paths_exist(_world):
