@@ -89,7 +89,7 @@ class Machine:
 
     def keep_running(self, script):
         *setup, last = script.splitlines()
-        program = self.start("\n".join([*setup, "exec " + last]))
+        program = self.start("\n".join(["{ :", *setup, "} >&2", "exec " + last]))
         program.out.wait_lines(1)
         return program
 

@@ -99,6 +99,16 @@ def test_refusals_and_the_end_of_a_subscription(world):
     assert next(subscription) == ("ended", {"reason": "deleted"})
 
 
+def test_relay_serves_a_client_whose_acks_have_no_route_counts(world):
+    connection = connect(world, world.relay().uri)
+    stream = connection.link.stream
+    write = stream.write
+    stream.write = lambda kind, data: write(kind, data[:8] + b"\0\0" if kind == client.LINK_ACK else data)
+    channel, lines = client.Channel(connection, "c"), lib.numbered_lines(200, 10000)
+    channel.publish((f"m{number}", line) for number, line in enumerate(lines))
+    assert bodies(channel.subscribe("first"), len(lines)) == lines
+
+
 def test_idle_client_sends_keepalives(world):
     connection = connect(world, world.relay().uri, keepalive_ms=100)
     channel = client.Channel(connection, "c")
