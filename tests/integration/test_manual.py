@@ -16,6 +16,7 @@ import shutil
 import subprocess
 
 import lib
+import python_package
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", ".."))
 FENCE = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.M | re.S)
@@ -142,6 +143,20 @@ def test_getting_started(world):
     client.run("ip address add 192.0.2.2/24 dev eth0; ip link set eth0 up")
     follow("deploy/docs/getting-started.md", server, client)
     assert server.run("nft list tables") == "", "the page leaves firewall rules behind"
+
+
+def test_first_programs_in_python_and_c(world):
+    build = os.environ["TF_BUILD"]
+    flags = ["-fsanitize=address,undefined"] if "TF_SANITIZE:BOOL=ON" in read(build + "/CMakeCache.txt") else []
+    relay = world.relay()
+    for page, remote in (("README.md", "local"), ("deploy/docs/getting-started.md", "depot")):
+        programs = dict(FENCE.findall(read(page)))
+        world.twofold("remote", "add", remote, relay.uri, "-i", world.key("pub")).succeeds()
+        assert python_package.start(world, "-c", programs["python"]).succeeds() == b"hello\n"
+        subprocess.run(["cc", "-Wall", "-Werror", *flags, world.write("app.c", programs["c"]), f"-I{build}/include",
+                        f"-L{build}", f"-Wl,-rpath,{build}", "-ltwofold"], cwd=world.folder, check=True)
+        world.programs.append(lib.Program([world.path("a.out")], env=world.env))
+        assert world.programs[-1].succeeds() == b"hello\n"
 
 
 def test_backup_page(world):
