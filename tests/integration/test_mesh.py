@@ -240,16 +240,23 @@ def test_n3_n4_bad_options(world):
 
 def test_commands_of_the_manual(world):
     with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/mesh.md"), encoding="utf-8") as page:
-        join, pub, ping = re.findall(r"^    twofold (.*)", page.read(), re.M)
+        join, add, pub, ping, *with_uplinks = re.findall(r"^    twofold (.*)", page.read(), re.M)
     env = dict(world.env, RELAY1=relay(world, "a").uri, RELAY2=relay(world, "b").uri, CALLER_ID=world.id("pub"))
 
     def run(line, *more):
         world.programs.append(lib.Program(["sh", "-c", f'exec "$0" {line} "$@"', lib.TWOFOLD, *more], env=env))
         return world.programs[-1]
 
-    env["MEMBER"] = run(join, "--data", world.path("desk")).out.wait_match(r"(.+)\n").group(1)
+    uri = run(join, "--data", world.path("desk")).out.wait_match(r"(.+)\n").group(1).decode()
+    run(add.replace("MEMBER_URI", uri)).succeeds()
     run(pub, "-i", world.key("pub"), *PATIENT).ends(OK)
     run(ping, "-i", world.key("pub"), *PATIENT).out.wait_for("stream via 127.0.0.1", 2)
+
+    join, pub = (re.sub(r"\b(wlan|eth)0", "lo", line) for line in with_uplinks)
+    uri = run(join, "--data", world.path("car")).out.wait_match(r"(.+)\n").group(1).decode()
+    run("remote rm car").succeeds()
+    run(add.replace("MEMBER_URI", uri)).succeeds()
+    run(pub, "-i", world.key("pub"), *PATIENT).ends(OK)
 
 
 def test_n5_another_node_at_the_members_own_address_is_only_a_failed_route(world):

@@ -346,16 +346,16 @@ def test_p3_u5_matrix_of_conditions_by_name(site):
 @on_site
 def test_wifi_and_lte_commands_of_the_manual(site):
     with open(os.path.join(os.path.dirname(__file__), "../../deploy/docs/wifi-and-lte.md"), encoding="utf-8") as page:
-        setup, *commands = "".join(re.findall(r"```sh\n(.*?)```", page.read(), re.S)).splitlines()
-    setup = setup.replace("RELAY_ID@relay.example", f"{site.relay.node}@{RELAY}")
-    setup += '; key=$1; twofold() { "$0" "$@" -i "$key"; }'
+        add, *commands = "".join(re.findall(r"```sh\n(.*?)```", page.read(), re.S)).splitlines()
+    add = add.replace("RELAY_ID@relay.example", f"{site.relay.node}@{RELAY}")
+    site.world.twofold(*add.split()[1:], "-i", site.world.key("pub")).succeeds()
+    setup = 'twofold() { "$0" "$@"; }'
     site.rename(0, "wlan0")
     site.rename(1, "wwan0")
     for wifi_dead in (0, 1):
         site.paths[0].set(f"hole {wifi_dead}")
         for command in commands:
-            program = site.start("a", "sh", "-c", f"{setup}; {command}", lib.TWOFOLD, site.world.key("pub"),
-                                 cwd=site.world.folder)
+            program = site.start("a", "sh", "-c", f"{setup}; {command}", lib.TWOFOLD, cwd=site.world.folder)
             if " ping " not in command:
                 program.ends(OK)
                 continue
