@@ -79,17 +79,17 @@ tf_err tf_client_report(const tf_client_channel *channel, tf_note_scope scope, c
 /* Takes it out of its list, and gives back the room that it took. */
 static void take(tf_client *client, tf_note *note)
 {
-    tf_client_channel *channel = channel_of(client, note);
     tf_client_event_type type = note->event.type;
     tf_list_remove(&note->in_events);
     if (type == TF_CLIENT_ACTIVITY || type == TF_CLIENT_GAP) {
+        tf_client_channel *channel = tf_client_channel_at(client, note->event.channel);
         channel->backlog -= note->weight;
         channel->rewinds -= note->event.epoch_changed ? 1u : 0u;
         if (tf_client_sub_wants_more(channel)) {
             tf_client_activate(channel);
         }
     } else if (type == TF_CLIENT_ACK || type == TF_CLIENT_REFUSED) {
-        tf_client_send_pulled(channel, note->weight);
+        tf_client_send_pulled(tf_client_channel_at(client, note->event.channel), note->weight);
     } else if (type == TF_CLIENT_ANSWER) {
         client->ask_count--;
     } else if (note->pattern != NULL) {
@@ -141,7 +141,7 @@ static tf_sub *parked_by(const tf_client *client, const tf_note *note)
 {
     tf_client_event_type type = note->event.type;
     bool can_wait = type == TF_CLIENT_ACTIVITY || type == TF_CLIENT_GAP || type == TF_CLIENT_ENDED;
-    tf_sub *owner = can_wait ? channel_of(client, note)->owner : NULL;
+    tf_sub *owner = can_wait ? tf_client_channel_at(client, note->event.channel)->owner : NULL;
     return owner != NULL && owner->is_paused ? owner : NULL;
 }
 
