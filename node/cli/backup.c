@@ -44,7 +44,8 @@ static int print(const backup *b, const tf_manifest *m, const char *what)
                                tf_field_uint("applied_lsn", m->applied_lsn), tf_field_uint("channels", m->channels),
                                tf_field_uint("messages", m->messages), tf_field_uint("bytes", m->size),
                                tf_field_str("sha256", m->sum));
-    tf_report_print(stdout, report, b->store.json, "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
+    tf_report_print(stdout, report, b->store.json,
+                    "{_action}: {messages} messages in {channels} channels, {bytes} bytes\n");
     return tf_out_finish(b->store.command, TF_EXIT_OK);
 }
 

@@ -291,7 +291,8 @@ static bool take_operands(channel *c, tf_options *o)
     static const char cursor_usage[] = "forget-cursor needs a URI, a channel and the name of a durable subscription";
     char usage[128];
     if (c->verb == VERB_LS) {
-        bool valid = tf_cli_operands(o, 1, 0, 1, "ls needs a URI: twofold channel ls twofold://NODEID@HOST:PORT [PATTERN]");
+        bool valid =
+            tf_cli_operands(o, 1, 0, 1, "ls needs a URI: twofold channel ls twofold://NODEID@HOST:PORT [PATTERN]");
         c->pattern = o->operands[2];
         return valid && (c->pattern == NULL || tf_cli_check_pattern("channel", c->pattern));
     }

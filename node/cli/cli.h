@@ -166,7 +166,7 @@ bool tf_seq_parse(uint64_t *out, const char *text);
 
 typedef struct tf_cli {
     const char *command;
-    const char *identity_path;      /* NULL: the remote's, or the default */
+    const char *identity_path;    /* NULL: the remote's, or the default */
     char remote_key[TF_PATH_MAX]; /* "": none */
     tf_routes routes;
     tf_time connect_timeout;

@@ -237,7 +237,8 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
 {
     int code = take_uri(cli, uri);
     if (code == TF_EXIT_OK) {
-        code = channel == NULL || tf_cli_check_channel(cli->command, channel) ? tf_cli_load_identity(cli) : TF_EXIT_USAGE;
+        bool valid = channel == NULL || tf_cli_check_channel(cli->command, channel);
+        code = valid ? tf_cli_load_identity(cli) : TF_EXIT_USAGE;
     }
     if (code != TF_EXIT_OK) {
         return code;

@@ -9,7 +9,8 @@
 #include "node/sys/edge_mem.h"
 
 const tf_option tf_keygen_flags[] = {
-    {'o', "output", "FILE", "write the key to a new FILE with mode 0600, and print its node id (default: stdout)", .type = tf_option_text},
+    {'o', "output", "FILE", "write the key to a new FILE with mode 0600, and print its node id (default: stdout)",
+     .type = tf_option_text},
     {0},
 };
 static const tf_option no_options[] = {{0}};
