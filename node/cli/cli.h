@@ -95,7 +95,7 @@ tf_option_type tf_option_duration, tf_option_duration_or_never, tf_option_second
 
 /* The end of a row. A field of the wrong C type does not compile. */
 #define TF_FIELD(T, member, c_type, parser)                                                                            \
-    .type = (parser), .offset = _Generic(&((T *)NULL)->member, c_type *: offsetof(T, member))
+    .type = (parser), .offset = _Generic(&((T *)NULL)->member, __typeof__(c_type) *: offsetof(T, member))
 #define TF_FLAG(T, member) TF_FIELD(T, member, bool, tf_option_flag)
 #define TF_TEXT(T, member) TF_FIELD(T, member, const char *, tf_option_text)
 #define TF_COUNT(T, member, low, high) TF_FIELD(T, member, uint64_t, tf_option_count), .min = (low), .max = (high)

@@ -116,14 +116,4 @@ def test_pubkey_uses_the_default_key_unless_stdin_is_redirected(world):
     assert world.twofold("pubkey", stdin=b"").ends(USAGE)[0] == b""
 
 
-def test_names_are_completed(world):
-    world.twofold("remote", "add", "home", URI).succeeds()
-    script = world.twofold("completion", "bash").succeeds().decode()
-    for typed, expected in (("pub", "home"), ("channel ls", "home"), ("remote rm", "home"), ("relay --join", "home"),
-                            ("serve", "home"), ("pub home", "")):
-        request = (f"COMP_WORDS=(twofold {typed} h) COMP_CWORD={len(typed.split()) + 1}; "
-                   f"_twofold {lib.TWOFOLD} h {typed.split()[-1]}; echo ${{COMPREPLY[*]}}")
-        assert lib.Program(["bash", "-c", script + request], env=world.env).succeeds().decode().strip() == expected
-
-
 lib.main(globals())

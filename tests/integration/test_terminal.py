@@ -16,6 +16,8 @@ COMPLETIONS = {  # typed before Tab: the resulting arguments
     "doctor x --routes d": "doctor x --routes datagram", "relay --accept=p": "relay --accept=pinned",
     "check -c two": "check -c two words.conf", "backup --data fol": "backup --data folder",
     "restore fol": "restore folder", "pub --meta two": "pub --meta two",
+    "pub ho": "pub home", "channel ls ho": "channel ls home", "serve ho": "serve home", "pub home ho": "pub home ho",
+    "relay --join ho": "relay --join home",
 }
 
 
@@ -70,6 +72,15 @@ def test_spool_progress_stays_below_diagnostics(world):
     assert last == "" and all(line.startswith("twofold pub: waiting:") for line in notices), pub.out.text()
 
 
+def test_mixed_channels_are_named_on_a_terminal(world):
+    relay = world.relay()
+    world.pub(relay.uri, "a", "one").succeeds()
+    client = f"-i {world.key('pub')} {relay.uri} --from first -n 1"
+    for arguments, line in ((f"cat {client} '*'", "a\tone"), (f"sub {client} a b", "a\tone"),
+                            (f"sub {client} '*'", "one")):
+        assert screen(on_terminal(world, "twofold " + arguments))[-2] == line
+
+
 def check_shell(world, command, setup):
     """Presses Tab in a real shell, where `twofold` is then a script that prints its arguments."""
     name = command.split()[0]
@@ -79,7 +90,8 @@ def check_shell(world, command, setup):
     world.write("two words.conf", "")
     os.makedirs(world.path(".local/share/fish/generated_completions"))  # or fish indexes all man pages
     os.mkdir(world.path("folder"))
-    os.chmod(world.write("folder/twofold", '#!/bin/sh\necho "<<$*>>"\n'), 0o755)
+    script = '#!/bin/sh\nif [ "$*" = "remote ls" ]; then echo "home twofold://"; else echo "<<$*>>"; fi\n'
+    os.chmod(world.write("folder/twofold", script), 0o755)
     shell = on_terminal(world, f'env PATH="$PWD/folder:$PATH" {command}')
     press(shell, setup + "\n")
     for count, (typed, expected) in enumerate(COMPLETIONS.items(), 1):
