@@ -188,6 +188,7 @@ static int advance(cat *c)
         if (s->next <= s->last) {
             break;
         }
+        tf_remote_free(s->handle);
     }
     for (size_t i = c->current; i < c->source_count && i < c->current + AHEAD; i++) {
         tf_err err = ask(c, i);

@@ -165,6 +165,7 @@ static void refused(sub *s, position *p, const tf_node_event *event)
         tf_complain(p->label, "cannot open this channel");
     }
     if (waits && !s->is_single) {
+        tf_remote_unsubscribe(p->channel);
         tf_err err = tf_peer_subscribe(s->cli.peer, tf_remote_name(p->channel), start_of_later_channel(s),
                                        s->from.value, tf_slice_str(s->durable));
         s->code = err == TF_OK ? -1 : tf_cli_error(&s->cli, err);
@@ -308,8 +309,8 @@ static int run(sub *s, tf_time end)
 
 static tf_err subscribe_to_channel(sub *s, tf_slice name)
 {
-    tf_remote *channel = s->cli.channel;
-    tf_err err = channel != NULL ? TF_OK : (s->forget ? tf_remote_find : tf_remote_open)(s->cli.peer, name, &channel);
+    tf_remote *channel = NULL;
+    tf_err err = (s->forget ? tf_remote_find : tf_remote_open)(s->cli.peer, name, &channel);
     position *p = err == TF_OK ? position_of(s, channel) : NULL;
     if (p == NULL || p->is_named) { /* a name may be given twice */
         return p == NULL && err == TF_OK ? TF_ERR_NOMEM : err;
@@ -324,9 +325,9 @@ static tf_err subscribe_to_channel(sub *s, tf_slice name)
                : tf_remote_subscribe_durable(channel, s->from.start, s->from.value, tf_slice_str(s->durable));
 }
 
-static int start(sub *s, const char *uri)
+static int subscribe(sub *s)
 {
-    int code = tf_cli_start(&s->cli, uri, s->is_single ? s->names[0] : NULL);
+    int code = TF_EXIT_OK;
     for (int i = 0; code == TF_EXIT_OK && i < s->name_count; i++) {
         tf_slice name = tf_slice_str(s->names[i]);
         code = tf_cli_error(&s->cli, tf_cli_is_pattern(s->names[i])
@@ -368,40 +369,38 @@ static int check(sub *s, tf_options *o)
     return TF_EXIT_OK;
 }
 
-/* Runs one client. If s->missing is set afterwards, the channel has appeared; it takes a new client, because the handle
- * of a refused channel stays closed. */
-static int follow(sub *s, const char *uri, tf_time end)
+static int follow(sub *s)
 {
-    int code = start(s, uri);
-    if (code == TF_EXIT_OK) {
-        tf_streams_open(s->cli.node, &s->cli, end);
-        code = run(s, end);
-    }
-    if (s->missing) {
+    tf_time end = tf_cli_deadline(&s->cli);
+    tf_streams_open(s->cli.node, &s->cli, end);
+    int code = run(s, end);
+    while (s->missing) {
         code = tf_sub_wait_for_channel(&s->cli, end);
-        s->missing = code == TF_EXIT_OK && !tf_out_reader_is_gone();
-        s->cli.stats = s->cli.stats && !s->missing;
+        if (code != TF_EXIT_OK || tf_out_reader_is_gone()) {
+            break;
+        }
+        s->missing = false;
+        s->code = -1;
+        s->position_count = 0;
+        s->from.start = start_of_later_channel(s);
+        tf_remote_unsubscribe(s->cli.channel);
+        code = subscribe(s);
+        code = code == TF_EXIT_OK ? run(s, end) : code;
     }
-    code = tf_streams_close(code);
-    tf_cli_end(&s->cli);
-    free(s->positions);
-    return code;
+    return tf_streams_close(code);
 }
 
 int tf_cmd_sub(int argc, char **argv)
 {
     tf_options o;
-    sub s = {.cli = {.command = "sub", .started = tf_edge_now()}, .code = -1};
+    sub s = {.cli = {.command = "sub"}, .code = -1};
     if (!tf_options_parse(&o, tf_sub_flags, argc, argv, &s) || check(&s, &o) != TF_EXIT_OK) {
         return TF_EXIT_USAGE;
     }
-    for (;;) {
-        sub attempt = s;
-        int code = follow(&attempt, o.operands[0], tf_cli_deadline(&s.cli));
-        if (!attempt.missing) {
-            return code;
-        }
-        s.from.start = start_of_later_channel(&s);
-        s.cli.connect_timeout = TF_NEVER;
-    }
+    int code = tf_cli_start(&s.cli, o.operands[0], s.is_single ? s.names[0] : NULL);
+    code = code == TF_EXIT_OK ? subscribe(&s) : code;
+    code = code == TF_EXIT_OK ? follow(&s) : code;
+    tf_cli_end(&s.cli);
+    free(s.positions);
+    return code;
 }
