@@ -286,8 +286,8 @@ def test_recipe_keeps_the_history_and_sends_no_stale_live_data(world):
         recipe = re.search(r"```sh\n(sensor .*?)```", file.read(), re.S)[1]
     relay = reloading.Relay(world, "relay", ALLOW_ALL)
     path = world.forwarder(relay)
-    env = {**world.env, "URI": f"twofold://{relay.id}@127.0.0.1:{path.port}",
-           "PATH": os.path.dirname(lib.TWOFOLD) + os.pathsep + world.env["PATH"]}
+    world.twofold("remote", "add", "depot", f"twofold://{relay.id}@127.0.0.1:{path.port}").succeeds()
+    env = {**world.env, "PATH": os.path.dirname(lib.TWOFOLD) + os.pathsep + world.env["PATH"]}
     script = lib.Program(["setsid", "bash", "-c", "sensor() { cat; }\n" + recipe], env=env, cwd=world.folder,
                          stdin=subprocess.PIPE)
     world.programs.append(script)

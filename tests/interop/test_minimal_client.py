@@ -99,6 +99,18 @@ def test_refusals_and_the_end_of_a_subscription(world):
     assert next(subscription) == ("ended", {"reason": "deleted"})
 
 
+def test_new_connection_continues_a_lost_one(world):
+    relay = world.relay("-c", world.write("relay.conf", "[limits]\ninstances = 1\n"))
+    lost = client.Channel(connect(world, relay.uri), "c")
+    lost.publish([("a", b"one")])
+    channel = client.Channel(connect(world, relay.uri, instance=lost.client.instance), "c")
+    acks = channel.publish([("a", b"one"), ("b", b"two")])
+    assert [(ack["seq"], "duplicate" in ack) for ack in acks] == [(1, True), (2, False)]
+    epoch = lost.info["epoch"]
+    assert next(channel.subscribe(2, epoch=epoch))[1]["body"] == b"two"
+    assert channel.subscribe(2, epoch=epoch ^ 1).info["next"] == 1
+
+
 def test_relay_serves_a_client_whose_acks_have_no_route_counts(world):
     connection = connect(world, world.relay().uri)
     stream = connection.link.stream

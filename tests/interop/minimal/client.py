@@ -1,6 +1,7 @@
 """A twofold client that follows "A minimal client" in proto/PROTOCOL.md and shares no code with the product.
 
-It uses the stream route only and does not reconnect. Comments name the rules of the protocol.
+It uses the stream route only, and leaves retries and reconnects to its caller.
+Comments name the rules of the protocol.
 """
 import base64
 import collections
@@ -108,10 +109,10 @@ class Stream:
 class Link:
     """Messages in segments, with the handshake, link acks and keepalives."""
 
-    def __init__(self, stream, keepalive_ms):
+    def __init__(self, stream, instance, keepalive_ms):
         self.stream = stream
         self.keepalive = keepalive_ms / 1000
-        stream.write(HELLO, msgpack.packb({"versions": [1], "routes": ["stream"], "instance": secrets.randbits(64),
+        stream.write(HELLO, msgpack.packb({"versions": [1], "routes": ["stream"], "instance": instance,
                                            "keepalive_ms": keepalive_ms}))
         kind, payload = stream.read()
         if kind != WELCOME:
@@ -184,8 +185,9 @@ class Link:
 class Client:
     """Calls and their results."""
 
-    def __init__(self, uri, private_text, keepalive_ms=10000):
-        self.link = Link(Stream(dial(uri, private_text)), keepalive_ms)
+    def __init__(self, uri, private_text, instance=None, keepalive_ms=10000):
+        self.instance = instance or secrets.randbits(64)
+        self.link = Link(Stream(dial(uri, private_text)), self.instance, keepalive_ms)
         self.sent = 0
         self.ack_delta = 0
         self.owes_ack = False
@@ -261,19 +263,18 @@ class Channel:
             pending.append(self.client.call(self.ref, "send", {"client_id": client_id, "body": body}))
         return acks + [self.client.wait(promise)[0] for promise in pending]
 
-    def subscribe(self, start):
-        return Subscription(self, start)
+    def subscribe(self, start, **more):
+        return Subscription(self, {"from": start, **more})
 
 
 class Subscription:
     """C6 to C9: an iterator over (method, arguments) of the calls to its sink."""
 
-    def __init__(self, channel, start):
+    def __init__(self, channel, arguments):
         self.client = channel.client
         self.sink = self.client.new_sink()
         self.used, self.limit = 0, CREDIT
-        promise = self.client.call(channel.ref, "subscribe", {"from": start, "echo": True, "limit": self.limit},
-                                   [self.sink])
+        promise = self.client.call(channel.ref, "subscribe", arguments | {"echo": True, "limit": CREDIT}, [self.sink])
         self.info, (self.ref,) = self.client.wait(promise)
 
     def __iter__(self):
