@@ -55,7 +55,7 @@ file(CONFIGURE OUTPUT ${include}/twofold.h @ONLY CONTENT "@header@
 #endif
 ")
 # twofold_compat.h also has the types and constants that earlier releases took from internal headers.
-tf_join_header(node/api/compat.h joined)
+tf_join_header(node/twofold_compat.h joined)
 string(REGEX MATCH "/\\* The struct-based API[^#]*" introduction "${joined}")
 string(REPLACE "${introduction}" "" joined "${joined}")
 string(REGEX REPLACE "\n\n+" "\n\n" joined "${joined}")

@@ -1,2 +1,2 @@
 /* The whole public API, for the code of this tree. The installed <twofold.h> is node/api/twofold.h. */
-#include "node/api/compat.h"
+#include "node/twofold_compat.h"

@@ -1,4 +1,4 @@
-/* The pipes of a node (PROTOCOL.md "Pipes"). pipe_public.h has the functions on one pipe. Run the hub after any of them.
+/* The pipes of a node (PROTOCOL.md "Pipes"). twofold.h has the functions on one pipe. Run the hub after any of them.
  *
  * Input is buffered up to the credit that was granted, and only tf_pipe_consume renews credit. Two pipes are therefore
  * spliced by writing the result of one's peek to the other and consuming what was written. Pure. Not thread-safe. */
@@ -7,7 +7,6 @@
 
 #include "node/base/list.h"
 #include "node/base/refusal.h"
-#include "node/mesh/pipe_public.h"
 #include "node/rpc/rpc.h"
 #include "proto/relay_tags.h"
 

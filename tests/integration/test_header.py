@@ -19,8 +19,9 @@ def test_header_is_for_users(world):
     assert not re.findall(r"\b[A-Z]\d{1,2}\b(?<!C11)|PROTOCOL|\w+/\w+\.[ch]\b", comments)
     for compiler, language, *flags in (("cc", "c", "-DTF_NO_COMPAT"), ("c++", "c++", "-std=c++11")):
         for header in ("twofold.h", "twofold_compat.h"):
+            source = world.write("user", f"#include <{header}>\n")
             subprocess.run([compiler, "-fsyntax-only", "-Wall", "-Wextra", "-Wpedantic", "-Werror", *flags,
-                            f"-I{BUILD}/include", "-x", language, world.write("user", f"#include <{header}>\n")], check=True)
+                            f"-I{BUILD}/include", "-x", language, source], check=True)
 
 
 class Binding:
@@ -52,8 +53,8 @@ class Binding:
         return self.ffi.string(getattr(self.c, name)(*map(self.convert, arguments))).decode()
 
     def __getitem__(self, field):
-        number = self.c.tf_event_number(self.event, field.encode())
-        return self.text("tf_event_text", self.event, field) if self.c.tf_event_text(self.event, field.encode()) else number
+        text = self.c.tf_event_text(self.event, field.encode())
+        return self.ffi.string(text).decode() if text else self.c.tf_event_number(self.event, field.encode())
 
     def until(self, kind):
         while True:

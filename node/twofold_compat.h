@@ -1,12 +1,12 @@
-/* The struct-based API of releases 0.1 and 0.2. It stays supported, and its layouts never change. Prefer twofold.h, and
- * look here for detailed statistics, queries, log callbacks and references in calls.
+/* The struct-based API of releases 0.1 and 0.2. It stays supported, and its layouts never change. Prefer twofold.h,
+ * and look here for detailed statistics, queries, log callbacks and references in calls.
  *
- * An identity and a log must outlive the nodes that use them. The slices and references in a tf_node_event are valid until
- * the next tf_node_next_event, tf_node_run, tf_node_timeout or tf_node_free. Zero-initialize option structs: 0 selects
- * the default. A failed call changes nothing unless its comment says so. A `why` buffer receives an explanation and may
- * be NULL. TF_ERR_AGAIN means that a queue is full: run the node, pull its events and retry. */
-#ifndef TF_NODE_API_COMPAT_H
-#define TF_NODE_API_COMPAT_H
+ * An identity and a log must outlive the nodes that use them. The slices and references in a tf_node_event are valid
+ * until the next tf_node_next_event, tf_node_run, tf_node_timeout or tf_node_free. Zero-initialize option structs: 0
+ * selects the default. A failed call changes nothing unless its comment says so. A `why` buffer receives an
+ * explanation and may be NULL. TF_ERR_AGAIN means that a queue is full: run the node, pull its events and retry. */
+#ifndef TF_NODE_TWOFOLD_COMPAT_H
+#define TF_NODE_TWOFOLD_COMPAT_H
 
 #include "handshake/public.h"
 #include "node/api/twofold.h"
@@ -107,9 +107,9 @@ typedef struct tf_connect_options {
 /* Starts to dial. Once connected, the node redials without limit. options may be NULL. TF_ERR_USAGE also if the URI
  * names this node, a peer that is already dialled, or an invalid binding.
  *
- * After TF_EVENT_CONNECT_FAILED, unanswered sends and queries are refused with the code "unreachable" or "unauthorized",
- * or "unknown" for a send that may be stored, and new ones return TF_ERR_CLOSED. Connecting again returns the same peer,
- * whose handles, subscriptions and published names continue.
+ * After TF_EVENT_CONNECT_FAILED, unanswered sends and queries are refused with the code "unreachable" or
+ * "unauthorized", or "unknown" for a send that may be stored, and new ones return TF_ERR_CLOSED. Connecting again
+ * returns the same peer, whose handles, subscriptions and published names continue.
  *
  * With or= in the URI, the peer is whichever of those relays is in use. A move to another one looks like a restart:
  * TF_EVENT_DISCONNECTED, then TF_EVENT_CONNECTED, and sends and subscriptions continue. The peer counts as refusing
@@ -125,8 +125,8 @@ bool tf_peer_get_wait(const tf_peer *peer, tf_wait *out);
 
 /* Opens a channel, creating it if necessary. The peer need not be connected yet. A name has 1 to TF_CHANNEL_NAME_MAX
  * characters from A-Z a-z 0-9 . _ : ~ - /. TF_ERR_LIMIT_ITEMS: 1024 channels are open. If the peer refuses the
- * channel, later requests on the handle return TF_ERR_CLOSED. Opening a name again returns the same handle, and asks the
- * peer again if it has refused, sealed or deleted the channel. */
+ * channel, later requests on the handle return TF_ERR_CLOSED. Opening a name again returns the same handle, and asks
+ * the peer again if it has refused, sealed or deleted the channel. */
 TF_MUST_CHECK tf_err tf_remote_open(tf_peer *peer, tf_slice name, tf_remote **out);
 /* Like tf_remote_open, but a missing channel yields TF_EVENT_CHANNEL_REFUSED with the code "channel_not_found". */
 TF_MUST_CHECK tf_err tf_remote_find(tf_peer *peer, tf_slice name, tf_remote **out);
@@ -137,11 +137,12 @@ tf_slice tf_remote_name(const tf_remote *channel);
  * restarts. If the peer may have forgotten the client id by then, the send is refused with the code "unknown".
  * TF_ERR_AGAIN: wait for TF_EVENT_ROOM. TF_ERR_LIMIT_BYTES: the body or meta is too long. */
 TF_MUST_CHECK tf_err tf_remote_send(tf_remote *channel, const tf_remote_send_args *send);
-/* For programs that keep unacked sends across restarts. Before the node runs again after opening the channel, pass seq
- * and timestamp of the last ack without `duplicate`, or zeros. Resends then wait for the peer however long it takes, and
- * are delivered at any age if it has forgotten no client id that was stored after that ack. */
+/* For programs that keep unacked sends across restarts. Before the node runs again after opening the channel, pass
+ * seq and timestamp of the last ack without `duplicate`, or zeros. Resends then wait for the peer however long it
+ * takes, and are delivered at any age if it has forgotten no client id that was stored after that ack. */
 void tf_remote_set_last_ack(tf_remote *channel, uint64_t seq, int64_t timestamp_ms);
-/* Sets how the handle's sends share the link, including those that are queued. It does not affect what the peer sends. */
+/* Sets how the handle's sends share the link, including those that are queued. It does not affect what the peer
+ * sends. */
 TF_MUST_CHECK tf_err tf_remote_set_traffic(tf_remote *channel, const tf_traffic *traffic);
 /* How many sends may be in flight at once; 0 while no route works. tf_node_run returns when that ends. */
 uint32_t tf_peer_window(const tf_peer *peer);
@@ -155,15 +156,17 @@ TF_MUST_CHECK tf_err tf_remote_subscribe(tf_remote *channel, tf_start start, uin
  * client id). `start` applies only if there is no such position yet. */
 TF_MUST_CHECK tf_err tf_remote_subscribe_durable(tf_remote *channel, tf_start start, uint64_t value, tf_slice name);
 /* Subscribes to every readable channel that matches a pattern (* is any text, ? one character), including channels
- * created later; with TF_START_NEW those start at their first message. `durable` may be empty. Each channel has its own
- * handle, order and position. Events of the pattern itself have `name` set and no channel: TF_EVENT_SUBSCRIBED once the
- * existing channels are known, and TF_EVENT_CHANNEL_REFUSED if no more can be added. TF_ERR_LIMIT_ITEMS: 64 patterns. */
+ * created later; with TF_START_NEW those start at their first message. `durable` may be empty. Each channel has its
+ * own handle, order and position. Events of the pattern itself have `name` set and no channel: TF_EVENT_SUBSCRIBED
+ * once the existing channels are known, and TF_EVENT_CHANNEL_REFUSED if no more can be added. TF_ERR_LIMIT_ITEMS: 64
+ * patterns. */
 TF_MUST_CHECK tf_err tf_peer_subscribe(tf_peer *peer, tf_slice pattern, tf_start start, uint64_t value,
                                        tf_slice durable);
 /* Ends the handle's subscription and discards its events. Confirmations are still sent if the peer is connected. The
  * handle can subscribe again at once. */
 void tf_remote_unsubscribe(tf_remote *channel);
-/* The same for every tf_peer_subscribe with this pattern. Frees its handles, except those that the program has opened. */
+/* The same for every tf_peer_subscribe with this pattern. Frees its handles, except those that the program has
+ * opened. */
 void tf_peer_unsubscribe(tf_peer *peer, tf_slice pattern);
 /* Moves the stored position past seq, which must have been pulled or skipped by a gap. TF_EVENT_CONFIRMED reports
  * when the position is durable. */
@@ -290,9 +293,10 @@ typedef enum tf_asked {
     TF_ASKED_DELETE
 } tf_asked;
 
-/* The fields are those listed with the event types, except: `verdict` is the state, and `via` the route of an ack. `local`
- * is the promise of TF_EVENT_SETTLED, and the object of TF_EVENT_REVOKED and TF_EVENT_FOUND. A rejection is in `data`; see
- * tf_rejection_read. The data of TF_EVENT_ANSWER is decoded with the tf_result_*_read that `asked` selects. */
+/* The fields are those listed with the event types, except: `verdict` is the state, and `via` the route of an ack.
+ * `local` is the promise of TF_EVENT_SETTLED, and the object of TF_EVENT_REVOKED and TF_EVENT_FOUND. A rejection is
+ * in `data`; see tf_rejection_read. The data of TF_EVENT_ANSWER is decoded with the tf_result_*_read that `asked`
+ * selects. */
 typedef struct tf_node_event {
     tf_node_event_type type;
     tf_peer *peer;

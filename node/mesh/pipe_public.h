@@ -1,2 +1,0 @@
-/* The public part of pipes. */
-#include "proto/types.h"
