@@ -1,2 +1,0 @@
-/* The traffic settings. */
-#include "proto/types.h"
