@@ -18,7 +18,7 @@ const char *tf_error_text(void)
     return last_text;
 }
 
-const char *tf_err_code(tf_err err)
+static const char *code_of(tf_err err)
 {
     static const char *const codes[] = {[TF_OK] = "",
                                         [TF_ERR_AGAIN] = "again",
@@ -61,7 +61,7 @@ tf_err tf_fail(tf_err err, const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
-    record(tf_err_code(err), format, arguments);
+    record(code_of(err), format, arguments);
     va_end(arguments);
     return err;
 }

@@ -12,7 +12,4 @@ tf_err tf_fail_if(tf_err err);
 /* TF_ERR_USAGE. `what` is for example "channel name". */
 tf_err tf_fail_name(const char *what, const char *name);
 
-/* The code of a failure that has no more specific one. */
-const char *tf_err_code(tf_err err);
-
 #endif

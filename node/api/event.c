@@ -2,8 +2,6 @@
 
 #include <stdlib.h>
 
-#include "node/api/error.h"
-
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
     X(channel) X(client_id) X(code) X(data) X(id) X(meta) X(method) X(name) X(route) X(sender) X(state) X(text) X(type)
@@ -85,6 +83,15 @@ void tf_fields_free(tf_event *event)
     }
 }
 
+const char *tf_connect_failure_code(const tf_node_event *event)
+{
+    tf_wait wait;
+    if (event->err != TF_ERR_PEER_REFUSED) {
+        return "unreachable";
+    }
+    return tf_peer_get_wait(event->peer, &wait) && wait.cause == TF_WAIT_WRONG_HOST ? "wrong_host" : "unauthorized";
+}
+
 static void decode_rejection(tf_event *event)
 {
     tf_rejection rejection = {.code = tf_slice_str("rejected")}; /* of one that does not have the standard form */
@@ -127,8 +134,8 @@ void tf_fields_set(tf_event *event, const tf_node_event *from)
         bytes[FIELD_state] = tf_slice_str(tf_verdict_name(from->verdict));
     } else if (type == TF_EVENT_ACK) {
         bytes[FIELD_route] = tf_slice_str(tf_route_name(from->via));
-    } else if (type == TF_EVENT_CONNECT_FAILED && from->code.len == 0) {
-        bytes[FIELD_code] = tf_slice_str(tf_err_code(from->err));
+    } else if (type == TF_EVENT_CONNECT_FAILED) {
+        bytes[FIELD_code] = tf_slice_str(tf_connect_failure_code(from));
     } else if (type == TF_EVENT_REVOKED || (type == TF_EVENT_SETTLED && from->resolution == TF_RESOLUTION_REJECTION)) {
         decode_rejection(event);
     }

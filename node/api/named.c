@@ -25,13 +25,24 @@ const tf_named *tf_named_find(const tf_named *table, const char *name)
     return table->name != NULL ? table : NULL;
 }
 
+static const tf_named *find_in(const tf_named *const *tables, const char *name)
+{
+    const tf_named *row = NULL;
+    for (; row == NULL && *tables != NULL; tables++) {
+        row = tf_named_find(*tables, name);
+    }
+    return row;
+}
+
 static tf_err fail_unknown(const char *name, const tf_named *const *tables)
 {
     char names[NAMES_MAX] = "";
-    for (; *tables != NULL; tables++) {
-        for (const tf_named *row = *tables; row->name != NULL; row++) {
+    for (const tf_named *const *table = tables; *table != NULL; table++) {
+        for (const tf_named *row = *table; row->name != NULL; row++) {
             size_t len = strlen(names);
-            (void)snprintf(names + len, sizeof(names) - len, "%s%s", len > 0 ? SEPARATOR : "", row->name);
+            if (find_in(tables, row->name) == row) {
+                (void)snprintf(names + len, sizeof(names) - len, "%s%s", len > 0 ? SEPARATOR : "", row->name);
+            }
         }
     }
     return tf_fail(TF_ERR_USAGE, "unknown option %s: expected one of %s", tf_quote(tf_slice_str(name)).text, names);
@@ -40,11 +51,7 @@ static tf_err fail_unknown(const char *name, const tf_named *const *tables)
 tf_err tf_named_check(tf_options_list options, const tf_named *const *tables)
 {
     for (; options != NULL && options[0] != NULL; options += 2) {
-        const tf_named *const *table = tables;
-        while (*table != NULL && tf_named_find(*table, options[0]) == NULL) {
-            table++;
-        }
-        if (*table == NULL) {
+        if (find_in(tables, options[0]) == NULL) {
             return fail_unknown(options[0], tables);
         }
         if (options[1] == NULL) {

@@ -54,17 +54,15 @@ static tf_err fail_timeout(const tf_relay *relay)
 
 static tf_err fail_connection(const tf_relay *relay, const tf_node_event *event)
 {
+    const char *code = tf_connect_failure_code(event);
     const int len = (int)event->text.len;
     const char *text = len > 0 ? (const char *)event->text.data : "";
-    tf_wait wait;
-    if (event->err != TF_ERR_PEER_REFUSED) {
-        return tf_fail_code(event->err, "unreachable", "cannot reach the relay: %.*s", len, text);
+    if (strcmp(code, "unauthorized") == 0) {
+        return tf_fail_code(event->err, code, "refused by the relay: %.*s. Check that it allows the key %s", len, text,
+                            tf_node_text(relay->node, "id"));
     }
-    if (tf_peer_get_wait(relay->peer, &wait) && wait.cause == TF_WAIT_WRONG_HOST) {
-        return tf_fail_code(event->err, "wrong_host", "this client refused the relay: %.*s", len, text);
-    }
-    return tf_fail_code(event->err, "unauthorized", "refused by the relay: %.*s. Check that it allows the key %s", len,
-                        text, tf_node_text(relay->node, "id"));
+    const char *lead = strcmp(code, "wrong_host") == 0 ? "this client refused the relay" : "cannot reach the relay";
+    return tf_fail_code(event->err, code, "%s: %.*s", lead, len, text);
 }
 
 /* Does what an event requires, whichever call is waiting. */
@@ -266,6 +264,16 @@ static void keep_channel(tf_relay *relay, tf_remote *channel)
     relay->channels[i] = channel;
 }
 
+static void close_channel(tf_relay *relay, const char *name)
+{
+    for (size_t i = 0; i < CHANNELS_KEPT; i++) {
+        if (tf_slice_eq(tf_remote_name(relay->channels[i]), tf_slice_str(name))) {
+            tf_remote_free(relay->channels[i]);
+            relay->channels[i] = NULL;
+        }
+    }
+}
+
 static tf_err queue(tf_relay *relay, const char *name, tf_options_list options, const tf_named_send *send)
 {
     for (;;) {
@@ -287,22 +295,36 @@ static tf_err queue(tf_relay *relay, const char *name, tf_options_list options, 
     }
 }
 
-static tf_err await_ack(tf_relay *relay, const char *channel, const tf_remote_send_args *send)
+/* TF_OK: *event is the ack or refusal. */
+static tf_err await_answer(tf_relay *relay, const char *channel, const tf_remote_send_args *send, tf_node_event *event)
 {
-    tf_node_event event = {.type = TF_EVENT_ROOM};
-    while ((event.type != TF_EVENT_ACK && event.type != TF_EVENT_REFUSED) || event.cookie != send->cookie) {
-        tf_err err = pull(relay, &event);
-        if (err != TF_OK && relay->is_stopped) {
-            return err;
-        }
-        if (err != TF_OK) {
-            tf_outbox_add(&relay->outbox, channel, send);
-            return tf_fail_code(err, tf_error_code(), "%s; the message %.*s stays queued", tf_error_text(),
-                                (int)send->client_id.len, (const char *)send->client_id.data);
-        }
+    tf_err err = TF_OK;
+    do {
+        err = pull(relay, event);
+    } while (err == TF_OK &&
+             ((event->type != TF_EVENT_ACK && event->type != TF_EVENT_REFUSED) || event->cookie != send->cookie));
+    if (err == TF_OK || relay->is_stopped) {
+        return err;
     }
-    tf_err err = keep_result(relay, &event);
-    return err != TF_OK || event.type == TF_EVENT_ACK ? err : fail_event(TF_ERR_PEER_REFUSED, channel, relay->result);
+    tf_outbox_add(&relay->outbox, channel, send);
+    return tf_fail_code(err, tf_error_code(), "%s; the message %.*s stays queued", tf_error_text(),
+                        (int)send->client_id.len, (const char *)send->client_id.data);
+}
+
+/* Queues the message unless an earlier call has, and waits for its answer. Its cookie is 0 if it was not queued. */
+static tf_err attempt(tf_relay *relay, const char *channel, tf_options_list options, tf_named_send *send,
+                      tf_node_event *event)
+{
+    tf_err err = tf_outbox_take(&relay->outbox, channel, &send->args, &send->args.cookie);
+    if (err == TF_OK && send->args.cookie == 0) {
+        send->args.cookie = ++relay->cookies;
+        err = queue(relay, channel, options, send);
+    }
+    if (err != TF_OK) {
+        send->args.cookie = 0;
+        return err;
+    }
+    return await_answer(relay, channel, &send->args, event);
 }
 
 tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, size_t len, tf_options_list options,
@@ -311,29 +333,27 @@ tf_err tf_relay_publish(tf_relay *relay, const char *channel, const void *body, 
     static const tf_named *const tables[] = {tf_send_option_table, tf_channel_option_table, NULL};
     uint8_t id[TF_CLIENT_ID_MAX];
     tf_named_send send;
-    tf_remote_send_args *args = &send.args;
+    tf_node_event event;
     tf_err err = channel == NULL ? tf_fail_name("channel name", channel) : tf_named_check(options, tables);
     err = err != TF_OK ? err : tf_named_send_read(&send, tf_slice_of(body, len), options);
     err = err != TF_OK ? err : begin(relay, timeout_ms, false);
     if (err != TF_OK) {
         return err;
     }
-    if (args->client_id.len == 0) {
-        args->client_id = tf_slice_of(id, tf_peer_make_client_id(relay->peer, id));
+    if (send.args.client_id.len == 0) {
+        send.args.client_id = tf_slice_of(id, tf_peer_make_client_id(relay->peer, id));
     }
-    err = tf_outbox_take(&relay->outbox, channel, args, &args->cookie);
-    if (err == TF_OK && args->cookie == 0) {
-        args->cookie = relay->cookies;
-        err = queue(relay, channel, options, &send);
+    err = attempt(relay, channel, options, &send, &event);
+    if (err == TF_OK && tf_slice_eq(event.code, tf_refusal_code(TF_REFUSAL_CHANNEL_NOT_FOUND))) {
+        close_channel(relay, channel); /* it may have been deleted since an earlier publish opened it */
+        err = attempt(relay, channel, options, &send, &event);
     }
     if (err != TF_OK) {
-        return err;
+        (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = send.args.client_id});
+        return send.args.cookie != 0 ? unless_started(err, timeout_ms) : err;
     }
-    err = await_ack(relay, channel, args);
-    if (err == TF_ERR_TIMEOUT || err == TF_ERR_AGAIN) {
-        (void)keep_result(relay, &(tf_node_event){.type = TF_EVENT_REFUSED, .client_id = args->client_id});
-    }
-    return unless_started(err, timeout_ms);
+    err = keep_result(relay, &event);
+    return err != TF_OK || event.type == TF_EVENT_ACK ? err : fail_event(TF_ERR_PEER_REFUSED, channel, relay->result);
 }
 
 /* -- subscribing --------------------------------------------------------------------------------------------------- */

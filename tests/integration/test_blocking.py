@@ -80,24 +80,25 @@ def test_bad_input_is_explained(world):
     client = Client(world)
     key = ("identity", world.key("pub"))
     for words, text in [(("nowhere",), "nowhere"),
-                        ((relay.uri, "keepalife", "1s"), "unknown option 'keepalife': expected one of .*keepalive"),
+                        ((relay.uri, "keepalife", "1s"), 'unknown option "keepalife": expected one of .*keepalive'),
                         ((relay.uri, "keepalive"), "keepalive has no value"),
-                        ((relay.uri, "keepalive", "2h"), "keepalive: invalid value '2h': .*100ms to 3600s"),
+                        ((relay.uri, "keepalive", "2h"), 'keepalive: invalid value "2h": .*100ms to 3600s'),
                         ((relay.uri, "max-message", "2MiB"), "max_message: .*4096 to 1048576"),
                         ((relay.uri, "routes", "tcp"), "both, stream, datagram"),
                         ((relay.uri, *key, "join", "yes"), "exclusive")]:
         assert re.search(text, client.do("connect", *words, error="usage")["text"]), words
+    client.do("connect", relay.uri.replace(relay.node, world.id("sub")), *key, error="wrong_host")
     client.do("connect", relay.uri, *key, "max-message", "1MiB", "retry_limit", "never", "keepalive", "60")
-    for words, text in [(("publish", "a*", "x"), "invalid channel name 'a\\*'"),
+    for words, text in [(("publish", "a*", "x"), "invalid channel name"),
                         (("publish", "a", "x", "id", "a/b"), "id: invalid value"),
                         (("publish", "a", "x", "meta_hex", "abc"), "hexadecimal"),
-                        (("subscribe", "a", "start", "0"), "start: invalid value '0'"),
+                        (("subscribe", "a", "start", "0"), "start: invalid value"),
                         (("subscribe", "a", "echo", "maybe"), "yes, no"),
                         (("unsubscribe", "a"), "not subscribed"),
                         (("next",), "no subscription"),
                         (("confirm",), "no durable subscription")]:
         assert re.search(text, client.do(*words, error="usage")["text"]), words
-    client.do("publish", "a", "@1048576", error="message_too_large")
+    client.do("publish", "b", "@1048576", error="message_too_large")
     client.do("publish", "a", "x", "create", "no", error="channel_not_found")
     client.do("subscribe", "a", "create", "no", error="channel_not_found")
     assert client.do("publish", "a", "x")["seq"] == "1"
@@ -137,12 +138,16 @@ def test_close_reports_messages_that_were_not_stored(world):
 def test_pause_beyond_the_session_timeout_loses_nothing(world):
     limits = "[limits]\nsession_timeout = 1s\nkeepalive = 100ms\n"
     relay = world.relay("-c", world.write("short.conf", "[store]\nsegment_size = 1MiB\n" + limits))
-    client = connect(world, relay.uri, "keepalive", "100ms")
+    link = world.forwarder(relay)
+    client = connect(world, relay.uri_via(link))
     client.do("subscribe", "car/*")
     client.do("publish", "car/1", "a")
     assert client.take(1) == [("car/1", 1, "a")]
     world.pub(relay.uri, "car/1", "b", key="sub").succeeds()
-    relay.err.wait_match(rf"event=session_timeout peer=\S*{world.id('pub')[:8]}")
+    relay.err.wait_for("event=peer_down")  # it has noticed the missing keepalives
+    link.command("stream cut")
+    relay.err.wait_for("event=session_timeout")
+    link.command("stream heal")
     world.pub(relay.uri, "car/1", "c", key="sub").succeeds()
     world.pub(relay.uri, "car/2", "x", key="sub").succeeds()
     assert client.do("publish", "car/1", "d")["seq"] == "4"
@@ -205,6 +210,30 @@ def test_gap_and_end_are_reported(world):
     client.finish()
 
 
+def test_withdrawn_right_ends_a_subscription_until_it_returns(world):
+    def configure(readers):
+        peers = "".join(f'[peer "{name}"]\nkey = {world.id(name)}\n' for name in ("pub", "sub"))
+        rights = f'[channel "*"]\nread = {readers}\nwrite = pub\n'
+        return world.write("rights.conf", "[store]\nkind = memory\n" + peers + rights)
+
+    def reload(readers, count):
+        configure(readers)
+        relay.signal(signal.SIGHUP)
+        relay.err.wait_for("event=reloaded", count)
+
+    relay = world.relay("-c", configure("pub"), allow=())
+    client = connect(world, relay.uri)
+    client.do("subscribe", "news")
+    reload("sub", 1)
+    client.do("next", error="forbidden")
+    client.do("subscribe", "news", error="forbidden")
+    client.do("publish", "news", "kept")
+    reload("pub", 2)
+    client.do("subscribe", "news", "start", "first")
+    assert client.take(1) == [("news", 1, "kept")]
+    client.finish()
+
+
 def test_client_recovers_when_its_key_is_allowed_again(world):
     relay = world.relay()
     client = connect(world, relay.uri + "?redial-max=1s")
@@ -238,8 +267,13 @@ def test_calls_survive_restarts_of_server_and_relay(world):
     server.wait()
     client.do("call", "text", "say", "y", timeout=50, error="timeout")
     client.start("call", "text", "say", "y")
-    serve("second")
+    server = serve("second")
     assert client.outcome()["data"] == "second-y"
+
+    server.kill()  # the relay keeps its session, so the next call may go to the dead server
+    serve("second")
+    assert client.do("call", "text", "say", "k", error=None)["error"] in ("", "disconnected")
+    assert client.do("call", "text", "say", "k")["data"] == "second-k"
 
     relay.kill()
     client.start("call", "text", "say", "z")

@@ -66,8 +66,22 @@ class Binding:
                 return self
 
 
+def call_with_nulls(api):
+    """Every function of the parts for bindings takes only numbers and pointers, and survives NULL."""
+    with open(HEADER, encoding="utf-8") as file:
+        names = re.findall(r"^[\w *]+\b(tf_\w+)\(", file.read().split("== 7")[0], re.M)
+    assert len(names) > 50
+    for name in names:
+        function = getattr(api.c, name)
+        kind = api.ffi.typeof(function)
+        assert all(part.kind != "struct" for part in (*kind.args, kind.result)), name
+        result = function(*(api.ffi.NULL if part.kind == "pointer" else 0 for part in kind.args))
+        assert kind.result.cname != "tf_err" or name == "tf_relay_close" or result == api.c.TF_ERR_USAGE, name
+
+
 def use_binding(uri, key, node_id):
     api = Binding("identity", key, "keepalive", "5s", "peers", "4")
+    call_with_nulls(api)
     assert api.text("tf_node_text", api.node, "id") == node_id
     api.call("tf_node_set", api.node, "instances", "2")
     assert api.c.tf_node_set(api.node, b"channels", b"2") and "tf_node_open" in api.text("tf_error_text")
