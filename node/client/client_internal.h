@@ -24,7 +24,7 @@
 #include "node/base/send_room.h"
 #include "node/client/client.h"
 #include "node/client/flight.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 #include "node/rpc/source.h"
 
 struct tf_client_channel;

@@ -1,6 +1,6 @@
 #include "node/client/flight.h"
 
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 #include "proto/mp.h"
 
 bool tf_flight_may_batch(const tf_conn *conn, size_t window)

@@ -7,7 +7,7 @@
 #include "node/hub/hub_mirror.h"
 #include "node/hub/hub_origin.h"
 #include "node/hub/hub_queue.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 
 #define TF_HUB_OPENS_MAX 64u                   /* answers of a connection that wait for the creation or end of a channel */
 #define TF_HUB_READ_BYTES ((size_t)64 * 1024)       /* of one answer of `read`, or one activity */

@@ -10,7 +10,7 @@
 #include "node/base/send_room.h"
 #include "node/hub/hub_mirror.h"
 #include "node/mesh/mirror.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 #include "node/rpc/source.h"
 
 #define TF_MIRROR_RETRY TF_SECOND

@@ -5,7 +5,7 @@
 #include "node/mesh/flow.h"
 #include "node/mesh/pipe.h"
 #include "node/mesh/pipe_buffer.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 #include "node/rpc/source.h"
 
 #define TF_PIPE_WINDOW 32768u      /* the initial credit */

@@ -52,10 +52,9 @@ typedef struct tf_hub_app {
 } tf_hub_app;
 
 /* -- hub_objects.c, hub_objects_queue.c -- */
-void tf_hub_app_init(tf_rpc *rpc);
-/* Everything is forgotten. */
-void tf_hub_app_clear(tf_rpc *rpc);
-void tf_hub_app_objects_free(tf_rpc *rpc); /* rpc->objects is cleared right after it */
+bool tf_hub_app_init(tf_rpc *rpc); /* false: no memory */
+/* Clear rpc->objects right after it. */
+void tf_hub_app_free(tf_rpc *rpc);
 /* A call of an object of the application; conn NULL: from nobody, or from this node. */
 TF_MUST_CHECK tf_err tf_hub_app_call(const tf_call *call, tf_object *object);
 /* A promise was resolved, an object revoked: no-ops for what the application does not hold. */

@@ -1,7 +1,7 @@
 #include "node/rpc/conn.h"
 
 #include "node/rpc/batch.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 
 #define SAMPLE_SPAN (10 * TF_MS)
 #define FAST_SEGMENT_TIME (TF_MS / 2)

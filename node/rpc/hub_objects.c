@@ -1,33 +1,39 @@
 /* Objects and promises of a program that embeds the node: what it does with them. */
 #include "node/rpc/hub_objects.h"
 
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/app_internal.h"
+#include "node/rpc/service.h"
 
 #define REFUSAL_BYTES 512u
 
 /* -- what it holds ------------------------------------------------------------------------------------------------- */
 
-void tf_hub_app_init(tf_rpc *rpc)
+bool tf_hub_app_init(tf_rpc *rpc)
 {
-    tf_map_init(&rpc->app.held, rpc->mem, rpc->hash_key);
-    tf_list_init(&rpc->app.queue);
-    tf_list_init(&rpc->app.lost);
-    tf_list_init(&rpc->app.gone);
+    rpc->app = tf_alloc(rpc->mem, sizeof(*rpc->app));
+    if (rpc->app == NULL) {
+        return false;
+    }
+    tf_map_init(&rpc->app->held, rpc->mem, rpc->hash_key);
+    tf_list_init(&rpc->app->queue);
+    tf_list_init(&rpc->app->lost);
+    tf_list_init(&rpc->app->gone);
+    return true;
 }
 
 tf_app_held *tf_hub_app_find(const tf_rpc *rpc, tf_local local)
 {
     uint64_t value = 0;
-    return tf_map_get(&rpc->app.held, local, &value) ? (tf_app_held *)(uintptr_t)value : NULL;
+    return tf_map_get(&rpc->app->held, local, &value) ? (tf_app_held *)(uintptr_t)value : NULL;
 }
 
 /* Room for one more, not in the map, whose place there is reserved. */
 static tf_err new_held(tf_rpc *rpc, tf_app_held **out)
 {
-    if (rpc->app.held.count >= TF_APP_HELD_MAX) {
+    if (rpc->app->held.count >= TF_APP_HELD_MAX) {
         return TF_ERR_LIMIT_ITEMS;
     }
-    tf_err err = tf_map_reserve(&rpc->app.held, 1);
+    tf_err err = tf_map_reserve(&rpc->app->held, 1);
     *out = err == TF_OK ? tf_alloc(rpc->mem, sizeof(**out)) : NULL;
     return *out == NULL ? TF_ERR_NOMEM : TF_OK;
 }
@@ -36,7 +42,7 @@ static tf_err new_held(tf_rpc *rpc, tf_app_held **out)
 static void add_held(tf_rpc *rpc, tf_app_held *held, tf_local local)
 {
     *held = (tf_app_held){.local = local};
-    tf_err err = tf_map_put(&rpc->app.held, local, (uintptr_t)held);
+    tf_err err = tf_map_put(&rpc->app->held, local, (uintptr_t)held);
     TF_ASSERT(err == TF_OK);
 }
 
@@ -55,7 +61,7 @@ void tf_hub_app_put(tf_rpc *rpc, tf_app_held *held)
     if (held->holds > 0 || held->events > 0) {
         return;
     }
-    (void)tf_map_remove(&rpc->app.held, held->local);
+    (void)tf_map_remove(&rpc->app->held, held->local);
     tf_list_remove(&held->in_lost);
     if (!held->settled) {
         tf_router_release(rpc->router, rpc->now, held->local);
@@ -70,7 +76,7 @@ static void tell_revoked(tf_rpc *rpc, tf_app_held *held)
     bool is_over = record != NULL && record->state == TF_RECORD_REVOKED && !record->is_noted && !record->is_settling;
     if (is_over && !held->lost) {
         held->lost = true;
-        tf_list_append(&rpc->app.lost, &held->in_lost);
+        tf_list_append(&rpc->app->lost, &held->in_lost);
     }
 }
 
@@ -121,7 +127,7 @@ static tf_app_object *object_of(const tf_rpc *rpc, tf_local local)
 
 tf_err tf_hub_object_new(tf_rpc *rpc, void *user, tf_local *out)
 {
-    if (rpc->app.object_count >= TF_APP_OBJECTS_MAX) {
+    if (rpc->app->object_count >= TF_APP_OBJECTS_MAX) {
         return TF_ERR_LIMIT_ITEMS;
     }
     tf_app_object *object = tf_alloc(rpc->mem, sizeof(*object));
@@ -134,7 +140,7 @@ tf_err tf_hub_object_new(tf_rpc *rpc, void *user, tf_local *out)
         tf_free(rpc->mem, object, sizeof(*object));
         return err;
     }
-    rpc->app.object_count++;
+    rpc->app->object_count++;
     *out = object->object.local;
     return TF_OK;
 }
@@ -143,7 +149,7 @@ static void free_object(tf_rpc *rpc, tf_app_object *object)
 {
     (void)tf_map_remove(&rpc->objects, object->object.local);
     tf_list_remove(&object->in_gone);
-    rpc->app.object_count--;
+    rpc->app->object_count--;
     tf_free(rpc->mem, object, sizeof(*object));
 }
 
@@ -170,13 +176,16 @@ bool tf_hub_object_user(const tf_rpc *rpc, tf_local object, void **user)
     return known != NULL;
 }
 
-void tf_hub_app_clear(tf_rpc *rpc)
+void tf_hub_app_free(tf_rpc *rpc)
 {
+    if (rpc->app == NULL) {
+        return;
+    }
     size_t position = 0;
     uint64_t local = 0;
     uint64_t value = 0;
     tf_hub_app_queue_clear(rpc);
-    while (tf_map_next(&rpc->app.held, &position, &local, &value)) {
+    while (tf_map_next(&rpc->app->held, &position, &local, &value)) {
         tf_app_held *held = (tf_app_held *)(uintptr_t)value;
         tf_list_remove(&held->in_lost);
         if (!held->settled) {
@@ -184,21 +193,15 @@ void tf_hub_app_clear(tf_rpc *rpc)
         }
         tf_free(rpc->mem, held, sizeof(*held));
     }
-    tf_map_clear(&rpc->app.held);
-}
-
-void tf_hub_app_objects_free(tf_rpc *rpc)
-{
-    size_t position = 0;
-    uint64_t local = 0;
-    uint64_t value = 0;
+    tf_map_clear(&rpc->app->held);
+    position = 0;
     while (tf_map_next(&rpc->objects, &position, &local, &value)) {
         tf_object *object = (tf_object *)(uintptr_t)value;
         if (object->kind == &app_kind) {
             tf_free(rpc->mem, object, sizeof(tf_app_object));
         }
     }
-    rpc->app.object_count = 0;
+    tf_free(rpc->mem, rpc->app, sizeof(*rpc->app));
 }
 
 tf_err tf_hub_promise_new(tf_rpc *rpc, void *user, tf_local *out)

@@ -1,7 +1,8 @@
 /* Objects and promises of a program that embeds the node: what happens to them, until it is pulled. */
 #include "node/base/keep.h"
 #include "node/rpc/hub_objects.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/app_internal.h"
+#include "node/rpc/service.h"
 
 static bool is_call(const tf_app_note *note)
 {
@@ -19,7 +20,7 @@ static size_t size_of(const tf_router_event *event)
 
 static bool has_call_room(const tf_rpc *rpc, const tf_conn *conn, size_t size)
 {
-    const tf_hub_app *app = &rpc->app;
+    const tf_hub_app *app = rpc->app;
     if (conn != NULL && conn->call_count > 0 &&
         (conn->call_count >= TF_APP_ITEMS / 4 || conn->call_bytes + size > TF_APP_BYTES / 4)) {
         return false;
@@ -29,19 +30,19 @@ static bool has_call_room(const tf_rpc *rpc, const tf_conn *conn, size_t size)
 
 static bool has_other_room(const tf_rpc *rpc, size_t size)
 {
-    return rpc->app.other_bytes == 0 || rpc->app.other_bytes + size <= TF_APP_BYTES;
+    return rpc->app->other_bytes == 0 || rpc->app->other_bytes + size <= TF_APP_BYTES;
 }
 
 static void charge(tf_rpc *rpc, tf_app_note *note)
 {
     tf_conn *conn = note->conn;
-    tf_list_append(&rpc->app.queue, &note->in_queue);
+    tf_list_append(&rpc->app->queue, &note->in_queue);
     if (!is_call(note)) {
-        rpc->app.other_bytes += note->size;
+        rpc->app->other_bytes += note->size;
         return;
     }
-    rpc->app.call_count++;
-    rpc->app.call_bytes += note->size;
+    rpc->app->call_count++;
+    rpc->app->call_bytes += note->size;
     if (conn != NULL) {
         tf_list_append(&conn->calls, &note->in_conn);
         conn->call_count++;
@@ -62,8 +63,8 @@ static void disown(tf_app_note *note)
 static void discharge(tf_rpc *rpc, tf_app_note *note)
 {
     disown(note);
-    rpc->app.call_count -= is_call(note) ? 1u : 0u;
-    *(is_call(note) ? &rpc->app.call_bytes : &rpc->app.other_bytes) -= note->size;
+    rpc->app->call_count -= is_call(note) ? 1u : 0u;
+    *(is_call(note) ? &rpc->app->call_bytes : &rpc->app->other_bytes) -= note->size;
     tf_list_remove(&note->in_queue);
 }
 
@@ -177,7 +178,7 @@ static void tell(tf_rpc *rpc, tf_app_held *held, tf_app_event_type type, const t
         charge(rpc, note);
     } else if (!held->lost) {
         held->lost = true;
-        tf_list_append(&rpc->app.lost, &held->in_lost);
+        tf_list_append(&rpc->app->lost, &held->in_lost);
     }
 }
 
@@ -207,7 +208,7 @@ void tf_hub_app_gone(tf_rpc *rpc, tf_object *gone)
 {
     tf_app_object *object = (tf_app_object *)gone;
     if (!tf_list_has(&object->in_gone)) {
-        tf_list_append(&rpc->app.gone, &object->in_gone);
+        tf_list_append(&rpc->app->gone, &object->in_gone);
     }
 }
 
@@ -225,8 +226,8 @@ void tf_hub_app_disowned(tf_conn *conn)
 
 static void free_current(tf_rpc *rpc)
 {
-    tf_app_note *note = rpc->app.current;
-    rpc->app.current = NULL;
+    tf_app_note *note = rpc->app->current;
+    rpc->app->current = NULL;
     if (note != NULL) {
         free_note(rpc, note);
     }
@@ -262,10 +263,10 @@ static bool fill(tf_rpc *rpc, tf_app_event *event)
 static bool take_queued(tf_rpc *rpc, tf_app_event *out)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&rpc->app.queue)) != NULL) {
+    while ((node = tf_list_first(&rpc->app->queue)) != NULL) {
         tf_app_note *note = TF_CONTAINER(node, tf_app_note, in_queue);
         discharge(rpc, note);
-        rpc->app.current = note;
+        rpc->app->current = note;
         *out = note->event;
         if (fill(rpc, out)) {
             return true;
@@ -294,7 +295,7 @@ static tf_app_event lost_event(const tf_rpc *rpc, const tf_app_held *held)
 static bool take_lost(tf_rpc *rpc, tf_app_event *out)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&rpc->app.lost)) != NULL) {
+    while ((node = tf_list_first(&rpc->app->lost)) != NULL) {
         tf_app_held *held = TF_CONTAINER(node, tf_app_held, in_lost);
         tf_list_remove(node);
         held->lost = false;
@@ -309,7 +310,7 @@ static bool take_lost(tf_rpc *rpc, tf_app_event *out)
 static bool take_gone(tf_rpc *rpc, tf_app_event *out)
 {
     tf_list_node *node = NULL;
-    while ((node = tf_list_first(&rpc->app.gone)) != NULL) {
+    while ((node = tf_list_first(&rpc->app->gone)) != NULL) {
         tf_app_object *object = TF_CONTAINER(node, tf_app_object, in_gone);
         tf_list_remove(node);
         if (!tf_router_is_known(rpc->router, object->object.local)) { /* else it was mentioned again meanwhile */
@@ -328,14 +329,14 @@ bool tf_hub_next_app_event(tf_rpc *rpc, tf_app_event *out)
 
 bool tf_hub_has_app_events(const tf_rpc *rpc)
 {
-    return !tf_list_is_empty(&rpc->app.queue) || !tf_list_is_empty(&rpc->app.lost) || !tf_list_is_empty(&rpc->app.gone);
+    return !tf_list_is_empty(&rpc->app->queue) || !tf_list_is_empty(&rpc->app->lost) || !tf_list_is_empty(&rpc->app->gone);
 }
 
 void tf_hub_app_queue_clear(tf_rpc *rpc)
 {
     tf_list_node *node = NULL;
     free_current(rpc);
-    while ((node = tf_list_first(&rpc->app.queue)) != NULL) {
+    while ((node = tf_list_first(&rpc->app->queue)) != NULL) {
         tf_app_note *note = TF_CONTAINER(node, tf_app_note, in_queue);
         discharge(rpc, note);
         free_note(rpc, note);

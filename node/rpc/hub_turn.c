@@ -1,5 +1,6 @@
 /* Events of the router: which object, which method; answers and refusals. */
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/app_internal.h"
+#include "node/rpc/service.h"
 
 #define REFUSAL_BYTES 1024u
 

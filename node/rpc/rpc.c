@@ -1,7 +1,8 @@
 #include "node/rpc/rpc.h"
 
 #include "node/base/name.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/app_internal.h"
+#include "node/rpc/service.h"
 
 #define MESSAGES_PER_VISIT 64u
 #define OWN_MESSAGES 1024u /* drops and acks of a session beside what it is asked for */
@@ -15,16 +16,15 @@ tf_err tf_rpc_init(tf_rpc *rpc)
     tf_list_init(&rpc->dirty);
     tf_list_init(&rpc->failed);
     tf_list_init(&rpc->clients);
-    tf_hub_app_init(rpc);
     rpc->scratch = tf_alloc(rpc->mem, rpc->scratch_size);
-    return rpc->scratch == NULL ? TF_ERR_NOMEM : tf_router_new(&rpc->router, rpc->mem, rpc->hash_key);
+    bool ok = rpc->scratch != NULL && tf_hub_app_init(rpc);
+    return !ok ? TF_ERR_NOMEM : tf_router_new(&rpc->router, rpc->mem, rpc->hash_key);
 }
 
 void tf_rpc_clear(tf_rpc *rpc)
 {
     TF_ASSERT(rpc->conn_count == 0 && tf_list_is_empty(&rpc->clients));
-    tf_hub_app_clear(rpc);
-    tf_hub_app_objects_free(rpc);
+    tf_hub_app_free(rpc);
     tf_map_clear(&rpc->objects);
     tf_map_clear(&rpc->requests);
     tf_map_clear(&rpc->watches);

@@ -1,7 +1,7 @@
 #include "node/rpc/scheduler.h"
 
 #include "node/rpc/batch.h"
-#include "node/rpc/rpc_internal.h"
+#include "node/rpc/service.h"
 
 #define QUANTUM_MAX ((size_t)64 * 1024)
 #define VISIT_TURNS 64u

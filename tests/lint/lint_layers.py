@@ -38,7 +38,7 @@ NODE = {
     "mesh": ["rpc", "router", "store", "hub", "client"],
     "": ["rpc", "router", "store", "hub", "mesh"],
     "runtime": ["", *CORE],
-    "api": ["", "runtime"],
+    "api": ["", "runtime", "hub", "rpc", "store"],
     "config": ["", "store/log"],
     "spool": ["store/log"],
     "http": [],
@@ -53,7 +53,8 @@ NODE = {
     "lab": ["", "lab/sim", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
-PUBLIC = "node/api/twofold.h"  # the installed header, which every folder may include
+PUBLIC = ("node/api/twofold.h", "node/api/compat.h")  # for every folder; for node/twofold.h
+PRIVATE = re.compile(r"[/_](internal|private)\.h$")
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"\n]+)[>"]', re.M)
@@ -74,7 +75,7 @@ def check_folder(tree, path, known):
                 tree.found(path, line, f"<{name}>: libevent is for edges, never in {folder}/")
             if name.startswith("openssl/") and folder in ("proto", "dedup"):
                 tree.found(path, line, f"<{name}>: OpenSSL is for edges, never in {folder}/")
-        elif name == PUBLIC:
+        elif name == PUBLIC[0]:
             continue
         elif target not in ALLOWED:
             tree.found(path, line, f'"{name}": include it from the root of the tree, as "folder/file.h"')
@@ -89,7 +90,7 @@ def check_node_folder(tree, path, known):
         return
     allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) else ["sys"])]
     for line, _, name in known[path]:
-        if name.startswith("node/") and name != PUBLIC and os.path.dirname(name.removeprefix("node/")) not in allowed:
+        if name.startswith("node/") and name not in PUBLIC[:1 if folder else 2] and os.path.dirname(name.removeprefix("node/")) not in allowed:
             tree.found(path, line, f'"{name}": {os.path.dirname(path)}/ must not include {os.path.dirname(name)}/')
 
 
@@ -109,6 +110,21 @@ def check_pure(tree, path, known):
                 waiting.append((name, way or [line]))
 
 
+def check_private(tree, path, known):
+    """A private header is seen only in its own folder, also through other headers. Tests may look inside."""
+    for line, _, name in known[path]:
+        seen, waiting = {name}, [name]
+        while waiting:
+            at = waiting.pop()
+            if PRIVATE.search(at) and at in known and os.path.dirname(at) != os.path.dirname(path):
+                through = f" (through {name})" if at != name else ""
+                tree.found(path, line, f'"{at}"{through}: private to {os.path.dirname(at)}/')
+                break
+            fresh = {included for _, system, included in known.get(at, []) if not system} - seen
+            seen |= fresh
+            waiting += sorted(fresh)
+
+
 def main():
     tree = lint.Tree()
     known = {path: includes(tree, path) for path in tree.ending(".c", ".h", ".h.in")}
@@ -120,6 +136,8 @@ def main():
         check_folder(tree, path, known)
         if folder == "node":
             check_node_folder(tree, path, known)
+        if folder != "tests":
+            check_private(tree, path, known)
         if tree.is_pure(path):
             check_pure(tree, path, known)
     tree.end()

@@ -23,6 +23,8 @@ PLANTED = [
     ("layers", "node/rpc/planted.c", '#include "node/sys/why.h"\n', "node/rpc/ must not include node/sys/"),
     ("layers", "node/cli/planted.c", '#include "node/lab/lab.h"\n', "node/cli/ must not include node/lab/"),
     ("layers", "node/store/disk/planted.c", '#include "node/store/log/files.h"\n', None),
+    ("layers", "node/mesh/planted.c", '#include "node/hub/hub_internal.h"\n', "private to node/hub/"),
+    ("layers", "node/mesh/planted_far.c", '#include "node/hub/port_peer.h"\n', "(through node/hub/port_peer.h)"),
     ("layers", "node/planted/new.c", "\n", "is missing from NODE"),
     ("layers", "planted.c", "int tf_planted;\n", "outside the folders"),
     ("purity", "proto/planted_time.c", "long time(long *); long tf_planted_a(void); long tf_planted_a(void) { return time(0); }\n",

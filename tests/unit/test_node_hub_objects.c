@@ -1,4 +1,5 @@
 /* node/rpc/hub_objects: objects and promises of a program that embeds the node. */
+#include "node/rpc/app_internal.h"
 #include "tests/unit/app_objects.h"
 
 /* -- calls --------------------------------------------------------------------------------------------------------- */
@@ -81,7 +82,7 @@ START_TEST(objects_answer_to_a_call_is_told_once_and_with_its_user)
     nothing_more(&s);
     fall_silent(&s);
     ck_assert_uint_eq(records_of(&s), 3); /* two roots, the application's object */
-    ck_assert_uint_eq(s.node->hub->rpc.app.held.count, 0);
+    ck_assert_uint_eq(s.node->hub->rpc.app->held.count, 0);
     end(&s);
 }
 END_TEST

@@ -1,8 +1,9 @@
-/* The dispatcher as the hub and the clients see it. Edges use rpc.h. */
-#ifndef TF_NODE_RPC_RPC_INTERNAL_H
-#define TF_NODE_RPC_RPC_INTERNAL_H
+/* The interface of the dispatcher to the services that run on it: the hub, clients, pipes and mirrors. Edges use rpc.h. */
+#ifndef TF_NODE_RPC_SERVICE_H
+#define TF_NODE_RPC_SERVICE_H
 
-#include "node/rpc/app_internal.h"
+#include "node/rpc/handlers.h"
+#include "node/rpc/hub_objects.h"
 #include "node/rpc/scheduler.h"
 
 struct tf_conn {
@@ -51,7 +52,7 @@ struct tf_rpc {
     tf_map objects;  /* local -> tf_object */
     tf_map requests; /* promise -> tf_awaited, of all clients */
     tf_map watches;  /* local -> tf_watch, chained */
-    tf_hub_app app;
+    struct tf_hub_app *app;
     tf_list ready;
     tf_list dirty;
     tf_list failed;
