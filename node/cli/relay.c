@@ -94,7 +94,10 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
     }
     for (size_t i = 0; err == TF_OK && i < r->flags.join_count; i++) {
         tf_uri uri;
-        err = tf_uri_parse(&uri, r->flags.joins[i], NULL);
+        if ((err = tf_uri_parse(&uri, r->flags.joins[i], why)) != TF_OK) { /* its remote was removed */
+            print_line(r->log, why);
+            collect_line(messages, why);
+        }
         err = err != TF_OK ? err : tf_config_join(*out, &uri);
     }
     if (err == TF_OK) {
