@@ -106,6 +106,7 @@ tf_err tf_inbox_add(tf_inbox *inbox, tf_peer *peer, const char *name, tf_options
 static void remove_sub(tf_inbox *inbox, subscription **at)
 {
     subscription *sub = *at;
+    TF_ASSERT(sub != NULL);
     while (sub->marks != NULL) {
         remove_mark(inbox, &sub->marks);
     }

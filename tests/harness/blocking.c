@@ -29,8 +29,8 @@ static void on_signal(int number)
 static const void *body_of(const char *word, size_t *len)
 {
     static const char zeros[2 << 20];
-    if (word[0] != '@') {
-        *len = strlen(word);
+    if (word == NULL || word[0] != '@') {
+        *len = tf_slice_str(word).len;
         return word;
     }
     *len = strtoul(word + 1, NULL, 10) % sizeof(zeros);
@@ -42,7 +42,7 @@ static tf_err execute(const char *const *words)
     const int timeout = (int)strtol(words[1], NULL, 10);
     size_t len = 0;
     if (strcmp(words[0], "connect") == 0) {
-        return tf_relay_connect(&relay, strcmp(words[2], "-") == 0 ? NULL : words[2], words + 3, timeout);
+        return tf_relay_connect(&relay, words[2], words + 3, timeout);
     }
     if (strcmp(words[0], "publish") == 0) {
         const void *body = body_of(words[3], &len);

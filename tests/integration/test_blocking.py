@@ -61,7 +61,7 @@ def test_first_message_with_the_default_key_and_a_remote(world):
 
     world.twofold("remote", "add", "hq", relay.uri, "-i", world.key("pub")).ends(0)
     client = Client(world, {"TWOFOLD_URI": "hq?keepalive=1m30s"})
-    client.do("connect", "-")
+    client.do("connect")
     client.do("subscribe", "news")
     assert client.do("publish", "news", "hello", "id", "n1", "meta_hex", "6d31")["seq"] == "1"
     got = client.do("next")

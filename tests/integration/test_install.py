@@ -62,7 +62,7 @@ def check_examples(world, folder):
 
 def check_exports(world, library):
     assert "[libtwofold.so.0]" in run(world, "readelf", "-d", library)
-    symbols = run(world, "nm", "-D", "--defined-only", "-j", library).split()
+    symbols = run(world, "nm", "-D", "--defined-only", "--extern-only", "-j", library).split()
     header = run(world, "cc", "-E", "-P", "prefix/include/twofold.h")
     declared = set(re.findall(r"^(?!static|typedef|[\s}])[^;{\n]*?\b(tf_\w+)[(\[]", header, re.M))
     exported = {name for name in symbols if not name.startswith("_")}
