@@ -87,6 +87,11 @@ def check_prefix(world, flags):
         run(world, *cc, f"{examples}/{name}.c", "-o", "by-pkg-config/" + name, *shared)
     check_examples(world, world.path("by-pkg-config"))
 
+    run(world, "tar", "-xf", os.path.join(ROOT, "tests/compat/953e50c.tar.xz"), "--wildcards", "*examples/*.c")
+    for source in glob.glob(world.path("examples/*.c")):  # those of 0.2
+        run(world, *cc, source, "-o", source.removesuffix(".c"), *shared)
+    check_examples(world, world.path("examples"))
+
     static = run(world, "pkg-config", "--static", "--cflags", "--libs", "twofold")
     for link in (shared, shlex.split(static.replace("-ltwofold", "-l:libtwofold.a"))):
         run(world, *cc, os.path.join(ROOT, "tests/compat/frozen.c"), "-o", "frozen", *link)
