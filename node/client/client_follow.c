@@ -95,6 +95,11 @@ void tf_client_follow_set_cookie(tf_sub *sub, uint64_t cookie)
     sub->cookie = cookie;
 }
 
+void tf_client_follow_set_alert(tf_sub *sub, bool *alert)
+{
+    sub->alert = alert;
+}
+
 void tf_client_follow_pause(tf_sub *sub, bool paused)
 {
     sub->is_paused = paused;
@@ -102,6 +107,9 @@ void tf_client_follow_pause(tf_sub *sub, bool paused)
         tf_list_remove(&sub->in_resumed);
     } else if (!tf_list_is_empty(&sub->parked) && !tf_list_has(&sub->in_resumed)) {
         tf_list_append(&sub->client->resumed, &sub->in_resumed);
+        if (sub->alert != NULL) {
+            *sub->alert = true;
+        }
     }
 }
 

@@ -117,6 +117,7 @@ struct tf_sub {
     uint64_t cookie;
     bool has_handles; /* made by tf_client_subscribe_pattern: its events name handles */
     bool is_paused;
+    bool *alert;    /* may be NULL */
     tf_list parked; /* tf_note: that came up while it was paused */
     tf_list_node in_resumed;
     /* Of a pattern */

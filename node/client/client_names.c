@@ -15,6 +15,7 @@ typedef struct named {
     name_state state;
     bool withdrawn; /* `publish` without an object */
     bool again;     /* it has changed since it was said */
+    bool was_said;  /* in any session */
     bool held;
     tf_local object;
     tf_time retry_at; /* not before */
@@ -119,17 +120,6 @@ tf_err tf_client_publish(tf_client *client, tf_time now, tf_slice name, tf_local
     return TF_OK;
 }
 
-void tf_client_withdraw(tf_client *client, tf_time now, tf_slice name)
-{
-    tf_hub_clock(client->rpc, now);
-    named *known = find(client, name);
-    if (known != NULL && !known->withdrawn) {
-        let_go(known);
-        known->withdrawn = true;
-        want(known);
-    }
-}
-
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
 static tf_err say(named *name)
@@ -151,6 +141,7 @@ static tf_err say(named *name)
     if (err == TF_OK) {
         name->state = NAME_REQUESTED;
         name->again = false;
+        name->was_said = true;
     }
     return err;
 }
@@ -198,6 +189,20 @@ static tf_err withdrawn(named *name)
         forget(name);
     }
     return err;
+}
+
+void tf_client_withdraw(tf_client *client, tf_time now, tf_slice name)
+{
+    tf_hub_clock(client->rpc, now);
+    named *known = find(client, name);
+    if (known == NULL || known->withdrawn) {
+        return;
+    }
+    let_go(known);
+    known->withdrawn = true;
+    if (known->was_said || client->conn != NULL || withdrawn(known) != TF_OK) {
+        want(known);
+    }
 }
 
 tf_err tf_client_name_answered(tf_request *request)

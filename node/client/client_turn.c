@@ -338,7 +338,8 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
     tf_client_wait_refused(request, refusal);
     if (request->channel != NULL && !refusal->retryable) {
         request->channel->is_stale = true;
-        if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND) {
+        bool is_from_home = request->channel->is_mirror && request->kind == TF_REQUEST_SEND; /* the copy may remain */
+        if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND && !is_from_home) {
             tf_client_deleted(request->channel);
         }
     }

@@ -166,6 +166,7 @@ tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_options *option
     tf_err err = tf_client_follow(tf_peer_client(peer), tf_edge_now(), channels, &subscribe, !o->existing_only, out);
     if (err == TF_OK) {
         tf_client_follow_set_cookie(*out, o->cookie);
+        tf_client_follow_set_alert(*out, &tf_peer_node(peer)->awake);
     }
     return err;
 }
@@ -260,6 +261,7 @@ void tf_peer_withdraw(tf_peer *peer, tf_slice name)
         return;
     }
     tf_client_withdraw(tf_peer_client(peer), tf_edge_now(), name);
+    tf_peer_node(peer)->awake = true; /* its event may be ready */
 }
 
 tf_err tf_remote_ask_info(tf_remote *channel, uint64_t cookie)
