@@ -10,6 +10,7 @@
 #define LOOKS_MAX 4096u   /* channels examined for one answer */
 
 typedef struct tf_hub_watcher {
+    tf_object promise;           /* first; tells when the caller drops its call */
     struct tf_hub_watcher *next; /* of the same port, oldest first */
     tf_list_node in_hub;
     tf_source source; /* awake while it may have something to report */
@@ -67,8 +68,26 @@ static void remove_at(watcher **at)
     *at = w->next;
     tf_list_remove(&w->in_hub);
     tf_source_sleep(&w->source);
+    (void)tf_map_remove(&w->call.hub->rpc.objects, w->promise.local);
     tf_free(w->call.hub->config.mem, w, sizeof(*w));
 }
+
+static void remove_watcher(const watcher *w)
+{
+    watcher **at = &w->call.port->watchers;
+    while (*at != w) {
+        at = &(*at)->next;
+    }
+    remove_at(at);
+}
+
+static void promise_gone(tf_rpc *rpc, tf_object *promise)
+{
+    (void)rpc;
+    remove_watcher((watcher *)promise);
+}
+
+static const tf_object_kind promise_kind = {.gone = promise_gone};
 
 /* The states of the channels change all the time, so a listing that travels in parts is not composed again. */
 static tf_err take_turn(tf_source *source, size_t size)
@@ -85,11 +104,7 @@ static tf_err take_turn(tf_source *source, size_t size)
         return TF_OK;
     }
     tf_err err = tf_hub_list_send(&w->call, data);
-    watcher **at = &w->call.port->watchers;
-    while (*at != w) {
-        at = &(*at)->next;
-    }
-    remove_at(at);
+    remove_watcher(w);
     return err;
 }
 
@@ -110,7 +125,11 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     if (w == NULL) {
         return TF_ERR_NOMEM;
     }
-    *w = (watcher){.call = *call, .args = args, .source.kind = &source_kind};
+    *w = (watcher){.promise = {&promise_kind, call->promise}, .call = *call, .args = args, .source.kind = &source_kind};
+    if (call->promise != TF_LOCAL_NONE && tf_map_put(&call->hub->rpc.objects, call->promise, (uintptr_t)w) != TF_OK) {
+        tf_free(call->hub->config.mem, w, sizeof(*w));
+        return TF_ERR_NOMEM;
+    }
     /* A listing must not wait for the backlogs of the channels that earlier listings have named. */
     tf_source_set_traffic(&w->source, (tf_traffic){.priority = TF_PRIORITY_HIGH});
     uint8_t *room = w->bytes;
