@@ -86,6 +86,11 @@ static void connect_client(cluster *c, const tf_scenario *s, tf_lab_sim_node *n)
     if (client->via_count == 0 || client->has_direct_route) {
         add_paths(c, n, home);
     }
+    if (client->via_count + client->uplink_count + client->alternative_count == 0) { /* a link for each route */
+        tf_lab_sim_routes_init(&n->paths[n->path_count++], cluster_wire(c, n->node, 0, home, 1), 0);
+        uri->datagram = cluster_address(home, 1).address;
+        uri->has_datagram = true;
+    }
     for (uint32_t i = 0; i < client->via_count; i++) {
         add_paths(c, n, cluster_node(c, client->vias[i]));
         uri->via[uri->via_count++] = cluster_address(cluster_node(c, client->vias[i]), 0);

@@ -99,6 +99,29 @@ static void check_plain_node(tf_scenario_parser *p, const tf_scenario_node *node
     }
 }
 
+/* True if the relay or member has a [peer] section for the node. */
+static bool has_peer(const tf_scenario *s, uint32_t relay, uint32_t index)
+{
+    const tf_scenario_node *own = &s->nodes[relay];
+    const tf_scenario_node *node = &s->nodes[index];
+    return is_listed(own->vias, own->via_count, index) || is_listed(node->vias, node->via_count, relay) ||
+           is_listed(node->alternatives, node->alternative_count, relay) || (relay == s->relay && !node->is_relay);
+}
+
+static void check_revoke(tf_scenario_parser *p, const tf_scenario_act *act)
+{
+    bool has_effect = false;
+    for (uint32_t i = 0; i < p->s->node_count; i++) {
+        bool is_meant = p->s->nodes[i].is_relay && (act->on == UINT32_MAX || act->on == i);
+        has_effect = has_effect || (is_meant && has_peer(p->s, i, act->node));
+    }
+    if (!has_effect) {
+        p->line = act->line;
+        tf_scenario_error(p, "%s: no %srelay or member has this node as a peer", act->text,
+                          act->on != UINT32_MAX ? "such " : "");
+    }
+}
+
 void tf_scenario_check_mesh(tf_scenario_parser *p)
 {
     for (const tf_scenario_node *node = p->s->nodes; node < p->s->nodes + p->s->node_count; node++) {
@@ -110,6 +133,11 @@ void tf_scenario_check_mesh(tf_scenario_parser *p)
         }
         if (node->via_count == 0 && (node->is_mutual || node->has_direct_route)) {
             tf_scenario_error(p, "%s", node->is_mutual ? "'mutual' needs 'transit'" : "'direct-route' needs 'via'");
+        }
+    }
+    for (uint32_t i = 0; i < p->s->act_count; i++) {
+        if (p->s->acts[i].kind == TF_ACT_REVOKE) {
+            check_revoke(p, &p->s->acts[i]);
         }
     }
 }

@@ -82,10 +82,8 @@ def test_invalid_and_unsupported_meshes_are_refused(world):
             ("client A", "member N join R1\nclient A", ":5: member N: only one member"),
             ("via R1,R2", "", ":5: A: needs 'via"),
             ("via R1,R2", "via M", ":5: 'M': not a relay"),
-            ("client A", "client A uplinks wlan0", ":5: uplinks, standby"),
             ("-> B", "-> R2", ":9: 'R2': not a client"),
-            ("[timeline]", "[timeline]\nat 1s both R2 cut", ":13: 'R2': route faults apply only to clients"),
-            ("[timeline]", "[timeline]\nat 1s term R2", ":13: term: not supported")):
+            ("[timeline]", "[timeline]\nat 1s both R2 cut", ":13: 'R2': route faults apply only to clients")):
         _, err = start(world, "sim", MESH.replace(old, new), "--check").ends(INVALID)
         assert error in err, (error, err)
     _, err = start(world, "namespaces", MESH).ends(lib.UNREACHABLE)

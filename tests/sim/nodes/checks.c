@@ -5,6 +5,8 @@
 #define SLACK ((size_t)64 * 1024)
 #define SILENT_BYTES 12000u /* keepalives, probes and their answers of one connection, with the default keepalive */
 #define FIXED_BYTES ((size_t)1536 * 1024) /* a hub is large by itself */
+#define RUNTIME_BYTES ((size_t)128 * 1024) /* the node around it */
+#define SOCKET_BYTES ((size_t)640 * 1024)  /* the batches of a UDP socket */
 #define CONN_BYTES ((size_t)256 * 1024) /* tables, records, sends that wait for their commit */
 #define EVENTS_BETWEEN 3u                 /* a look costs more than most events */
 
@@ -39,7 +41,8 @@ static size_t bound_of(const world *w, const sim_node *node)
     size_t slow = (w->plan.kinds & KIND_BIT(STEP_SLOW)) != 0 && !node->is_relay ? TF_CLIENT_EVENT_BYTES : 0;
     size_t bodies = w->plan.big_bodies ? (size_t)TF_MAX_IN_FLIGHT * PUBLISHER_BODY_MAX : 0;
     size_t conn = 2 * (size_t)node->config.window_bytes + queue_of(node) + bodies + CONN_BYTES;
-    return FIXED_BYTES + conns * (conn + slow * w->plan.channels);
+    size_t sockets = node->is_relay ? 1 : node->peer_count;
+    return FIXED_BYTES + RUNTIME_BYTES + sockets * SOCKET_BYTES + conns * (conn + slow * w->plan.channels);
 }
 
 static void check_end(world *w, const bearer *b, unsigned end)

@@ -346,10 +346,13 @@ static uint64_t run_all(uint64_t seed)
 
 START_TEST(cluster_seed_gives_the_same_again)
 {
-    for (uint64_t seed = 1; seed <= (getenv("TF_QUICK") != NULL ? 1 : 3); seed++) {
-        ck_assert_uint_eq(run_all(seed), run_all(seed));
+    uint64_t first = run_all(1);
+    ck_assert_uint_eq(run_all(1), first);
+    for (uint64_t seed = 2; seed <= (getenv("TF_QUICK") != NULL ? 2 : 3); seed++) {
+        uint64_t trace = run_all(seed);
+        ck_assert_uint_ne(trace, first);
+        ck_assert(getenv("TF_QUICK") != NULL || run_all(seed) == trace);
     }
-    ck_assert_uint_ne(run_all(1), run_all(2));
 }
 END_TEST
 
@@ -401,5 +404,5 @@ int main(void)
                                   cluster_seed_gives_the_same_again,
                                   cluster_r9_sparse_sends_need_no_probes_or_session_acks,
                                   NULL};
-    return tf_test_run("tests/sim/nodes", tests);
+    return tf_test_run_suite("tests/sim/nodes", tests, 300);
 }

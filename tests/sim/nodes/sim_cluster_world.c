@@ -3,6 +3,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+/* For each message. Check's own assertions cost a system call even if they hold. */
+#define REQUIRE(condition) ((condition) ? (void)0 : failed(NULL, #condition))
+
+static void failed(void *ctx, const char *what)
+{
+    (void)ctx;
+    ck_abort_msg("%s", what);
+}
+
 /* -- applications -------------------------------------------------------------------------------------------------- */
 
 static world *the_world;
@@ -26,7 +35,7 @@ static void send_number(app *a, unsigned number, bool was_sent)
                     .was_sent = was_sent,
                     .sent_ago = was_sent ? cluster_now(the_world->cluster) : 0,
                     .cookie = number};
-    ck_assert_int_eq(tf_client_send(a->node->clients[0], cluster_now(the_world->cluster), a->channel, &send), TF_OK);
+    REQUIRE(tf_client_send(a->node->clients[0], cluster_now(the_world->cluster), a->channel, &send) == TF_OK);
 }
 
 static void started(void *ctx, sim_node *node)
@@ -52,14 +61,14 @@ static void started(void *ctx, sim_node *node)
 static void take_activity(app *a, const tf_client_event *event)
 {
     char text[32];
-    ck_assert_uint_lt(event->body.len, sizeof(text));
+    REQUIRE(event->body.len < sizeof(text));
     memcpy(text, event->body.data, event->body.len);
     text[event->body.len] = '\0';
     unsigned long from = strtoul(text, NULL, 10);
     unsigned long number = strtoul(strchr(text, ':') + 1, NULL, 10);
-    ck_assert_uint_lt(from, APPS);
-    ck_assert_uint_eq(event->seq, a->next);
-    ck_assert_uint_eq(number, a->got[from] + 1u);
+    REQUIRE(from < APPS);
+    REQUIRE(event->seq == a->next);
+    REQUIRE(number == a->got[from] + 1u);
     a->next++;
     a->got[from]++;
     a->longest_gap = tf_time_max(a->longest_gap, cluster_now(the_world->cluster) - a->got_at);
@@ -75,7 +84,7 @@ static void turn(void *ctx, sim_node *node)
         cluster_mix(the_world->cluster, (uint64_t)event.type * 1000003u + event.seq);
         switch (event.type) {
         case TF_CLIENT_ACK:
-            ck_assert_uint_eq(event.cookie, a->acked + 1u);
+            REQUIRE(event.cookie == a->acked + 1u);
             a->acked++;
             break;
         case TF_CLIENT_ACTIVITY:
@@ -115,12 +124,6 @@ static void session(void *ctx, bearer *b, unsigned end, bearer_event_type type, 
     if (type == BEARER_LOST) {
         (void)snprintf(a->why[end], sizeof(a->why[end]), "%s", why);
     }
-}
-
-static void failed(void *ctx, const char *what)
-{
-    (void)ctx;
-    ck_abort_msg("%s", what);
 }
 
 static void print_line(void *ctx, const sim_node *node, const char *line)
@@ -183,7 +186,7 @@ void world_make(world *w, uint64_t seed, const sim_node_config *config, tf_time 
 
 void world_run(world *w, tf_time span)
 {
-    ck_assert(!cluster_run(w->cluster, cluster_now(w->cluster) + span));
+    REQUIRE(!cluster_run(w->cluster, cluster_now(w->cluster) + span));
 }
 
 void world_start(world *w)

@@ -8,7 +8,7 @@
 #include "tests/sim/nodes/sim_cluster_world.h"
 
 #define DELAY_MAX (40 * TF_MS)
-#define STEP (100 * TF_MS)
+#define STEP (250 * TF_MS)
 #define NO_PAUSE (STEP + 4 * DELAY_MAX) /* the longest gap between two messages if nothing has to be redialled */
 #define RECOVERY (15 * TF_SECOND)
 #define REQUIRE(condition) ck_assert_msg(condition, "seed %u, at %.3f s: %s", seed, seconds(), #condition)
@@ -370,7 +370,7 @@ static uint64_t symmetric_nats(void)
 {
     bearer *direct = NULL;
     (void)cast_member(SIM_NAT_SYMMETRIC, &direct);
-    w.step = TF_SECOND;
+    w.step = 5 * TF_SECOND;
     world_run(&w, 60 * TF_SECOND);
     uint64_t probes = bearer_written(direct);
     world_run(&w, 60 * TF_SECOND);

@@ -24,6 +24,7 @@ typedef struct end {
 typedef struct world {
     cluster *cluster;
     bearer *bearer;
+    bearer *datagrams; /* the routes have separate lines, and so separate addresses */
     end ends[FLOWS][2];
     uint64_t seed;
     tf_time calm_at; /* no faults from then on */
@@ -131,7 +132,7 @@ static void disturb(world *w)
 {
     unsigned side = (unsigned)below(w, 2);
     end *e = &w->ends[below(w, FLOWS)][side];
-    net_path *path = net_path_of(bearer_net(w->bearer), side);
+    net_path *path = net_path_of(bearer_net(w->datagrams), side);
     uint64_t choice = below(w, 100);
     if (choice < 30) {
         e->paused = !e->paused;
@@ -173,7 +174,7 @@ static tf_time act(void *ctx, tf_time now)
 static void set_paths(const world *w, tf_time rtt, uint64_t rate)
 {
     for (unsigned side = 0; side < 2; side++) {
-        *net_path_of(bearer_net(w->bearer), side) = (net_path){.delay = rtt / 2, .rate = rate, .queue = 4u << 20};
+        *net_path_of(bearer_net(w->datagrams), side) = (net_path){.delay = rtt / 2, .rate = rate, .queue = 4u << 20};
         *net_pipe_of(bearer_net(w->bearer), side) = (net_pipe){.delay = rtt / 2, .rate = rate, .buffer = 4u << 20};
     }
 }
@@ -185,6 +186,9 @@ static void begin(world *w, const sim_node_config *config)
     sim_node *client = cluster_client(w->cluster, config);
     sim_node *relay = cluster_relay(w->cluster, config);
     w->bearer = cluster_join(w->cluster, client, relay);
+    w->datagrams = cluster_wire(w->cluster, client, 0, relay, 1);
+    client->dials[0]->uri.datagram = cluster_address(relay, 1).address;
+    client->dials[0]->uri.has_datagram = true;
     cluster_start(w->cluster, relay);
     cluster_start(w->cluster, client);
     cluster_call_at(w->cluster, TF_SECOND);
