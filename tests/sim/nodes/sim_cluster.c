@@ -17,6 +17,16 @@ static void begin(void)
     world_run(&w, TF_SECOND);
 }
 
+/* Sends at a tenth of the rate, except in the first and the last second. */
+static void run_long(tf_time span)
+{
+    world_run(&w, TF_SECOND);
+    w.step = 10 * FLOW_STEP;
+    world_run(&w, span - 2 * TF_SECOND);
+    w.step = FLOW_STEP;
+    world_run(&w, TF_SECOND);
+}
+
 static app *a(void)
 {
     return &w.apps[0];
@@ -65,7 +75,7 @@ START_TEST(cluster_killed_client_begins_a_session)
     world_run(&w, TF_SECOND);
     ck_assert_uint_eq(world_bearer_stats(a()).sessions, 2);
     ck_assert_uint_eq(world_bearer_stats(a()).older, 1);
-    world_run(&w, 60 * TF_SECOND); /* the datagram route is down after a while, and then a session timeout passes */
+    run_long(60 * TF_SECOND); /* the datagram route is down after a while, and then a session timeout passes */
     ck_assert_uint_eq(world_bearer_stats(a()).older, 0);
     ck_assert_uint_eq(a()->told[1][BEARER_LOST], 1);
     ck_assert_str_eq(a()->why[1], "session timeout");
@@ -84,9 +94,9 @@ START_TEST(cluster_client_killed_often_is_let_in_again)
         world_run(&w, TF_SECOND / 2);
     }
     ck_assert_uint_eq(world_bearer_stats(a()).older, TF_INSTANCES_PER_PEER - 1u);
-    world_run(&w, 60 * TF_SECOND);
+    run_long(60 * TF_SECOND);
     ck_assert(bearer_is_carrying(a()->bearer));
-    world_run(&w, 60 * TF_SECOND);
+    run_long(60 * TF_SECOND);
     ck_assert_uint_eq(world_bearer_stats(a()).older, 0);
     (void)world_finish(&w, TF_SECOND);
 }
@@ -126,7 +136,7 @@ START_TEST(cluster_crashed_relay_leaves_half_a_stream)
     world_run(&w, 2500 * TF_MS);
     ck_assert_uint_ne(tf_link_verdict(tf_conn_link(bearer_conn(a()->bearer, 0)), TF_ROUTE_STREAM), TF_VERDICT_UP);
     cluster_start(w.cluster, w.relay);
-    world_run(&w, 20 * TF_SECOND);
+    run_long(20 * TF_SECOND);
     ck_assert_uint_eq(world_bearer_stats(a()).sessions, 2);
     (void)world_finish(&w, TF_SECOND);
 }
@@ -137,14 +147,14 @@ START_TEST(cluster_session_timeout_is_lost_on_both_ends)
     begin();
     world_stream_hole(a(), true);
     world_datagram_hole(a(), true);
-    world_run(&w, 25 * TF_SECOND);
+    run_long(25 * TF_SECOND);
     assert_one_session();
-    world_run(&w, 40 * TF_SECOND);
+    run_long(40 * TF_SECOND);
     ck_assert_str_eq(a()->why[0], "session timeout");
     ck_assert_str_eq(a()->why[1], "session timeout");
     world_stream_hole(a(), false);
     world_datagram_hole(a(), false);
-    world_run(&w, 40 * TF_SECOND);
+    run_long(40 * TF_SECOND);
     ck_assert_uint_eq(world_bearer_stats(a()).sessions, 2);
     (void)world_finish(&w, 10 * TF_SECOND);
 }
@@ -190,11 +200,11 @@ START_TEST(cluster_hole_of_the_stream_breaks_it)
 {
     begin();
     world_stream_hole(a(), true);
-    world_run(&w, 60 * TF_SECOND);
+    run_long(60 * TF_SECOND);
     ck_assert_uint_ge(world_bearer_stats(a()).failed_dials, 3);
     ck_assert_uint_le(a()->sent - a()->acked, 3);
     world_stream_hole(a(), false);
-    world_run(&w, 31 * TF_SECOND);
+    run_long(31 * TF_SECOND);
     ck_assert_uint_ge(a()->told[0][BEARER_RESUMED], 1);
     assert_one_session();
     (void)world_finish(&w, TF_SECOND);
@@ -234,7 +244,7 @@ START_TEST(cluster_paused_client_keeps_its_session)
 {
     begin();
     cluster_pause(w.cluster, a()->node);
-    world_run(&w, 20 * TF_SECOND);
+    run_long(20 * TF_SECOND);
     ck_assert_uint_gt(w.apps[1].sent, a()->sent);
     cluster_go(w.cluster, a()->node);
     world_run(&w, 5 * TF_SECOND);
@@ -339,7 +349,7 @@ static uint64_t run_all(uint64_t seed)
     world_stream_hole(a(), true);
     world_run(&w, TF_SECOND);
     cluster_start(w.cluster, w.relay);
-    world_run(&w, 20 * TF_SECOND);
+    run_long(20 * TF_SECOND);
     world_stream_hole(a(), false);
     return world_finish(&w, 60 * TF_SECOND);
 }
