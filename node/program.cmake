@@ -23,6 +23,7 @@ tf_library(tf_app
         admin/socket.c
         admin/status.c
         config/config.c
+        config/config_bridge.c
         config/config_check.c
         config/config_gateway.c
         config/config_keys.c

@@ -55,6 +55,22 @@ static void hex8(uint32_t value, uint8_t out[8])
     tf_wr_u64(&w, word + '0' * EACH_BYTE + letters * ('a' - '0' - 10));
 }
 
+bool tf_peer_name_is_valid(tf_slice name)
+{
+    size_t dots = 0;
+    if (name.len > TF_PEER_NAME_MAX || !tf_client_id_is_valid(name)) {
+        return false;
+    }
+    for (size_t i = 0; i < name.len; i++) {
+        if (name.data[i] == ':' || name.data[i] == '~') {
+            return false;
+        }
+        dots += name.data[i] == '.';
+    }
+    const uint8_t *c = name.data;
+    return dots < name.len && !(name.len == 3 && (c[0] | 0x20) == 'a' && (c[1] | 0x20) == 'n' && (c[2] | 0x20) == 'y');
+}
+
 void tf_hex16(uint64_t value, uint8_t out[16])
 {
     hex8((uint32_t)(value >> 32), out);

@@ -12,6 +12,12 @@ bool tf_cursor_name_is_valid(tf_slice name);
 /* 1 to TF_CHANNEL_NAME_MAX bytes of the same and of / */
 bool tf_channel_name_is_valid(tf_slice name);
 
+#define TF_PEER_NAME_MAX 40u
+#define TF_PEER_NAME_RULE "1 to 40 characters from A-Z a-z 0-9 . _ -"
+#define TF_PEER_GROUPS_MAX 16u
+/* The name of an enrolled peer or of a group. "any", in either case, and names of dots alone are not valid. */
+bool tf_peer_name_is_valid(tf_slice name);
+
 /* Lower-case hex of value, 16 digits, no terminator. */
 void tf_hex16(uint64_t value, uint8_t out[16]);
 /* Decimal digits of value, no terminator; their number. */

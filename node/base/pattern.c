@@ -43,3 +43,55 @@ bool tf_pattern_matches(tf_slice pattern, tf_slice name)
     }
     return p == pattern.len;
 }
+
+#define PEER "{peer}"
+#define PEER_LEN (sizeof(PEER) - 1)
+
+size_t tf_rule_pattern_find_peer(tf_slice pattern)
+{
+    size_t at = 0;
+    while (at < pattern.len && pattern.data[at] != '{') {
+        at++;
+    }
+    return pattern.len - at >= PEER_LEN && memcmp(pattern.data + at, PEER, PEER_LEN) == 0 ? at : pattern.len;
+}
+
+static tf_slice rest_of(tf_slice text, size_t from)
+{
+    return tf_slice_of(text.data + from, text.len - from);
+}
+
+bool tf_rule_pattern_is_valid(tf_slice pattern)
+{
+    size_t at = tf_rule_pattern_find_peer(pattern);
+    if (at == pattern.len || pattern.len > TF_CHANNEL_NAME_MAX) {
+        return tf_pattern_is_valid(pattern);
+    }
+    tf_slice after = rest_of(pattern, at + PEER_LEN);
+    return (at == 0 || (pattern.data[at - 1] == '/' && tf_pattern_is_valid(tf_slice_of(pattern.data, at)))) &&
+           memchr(pattern.data, '*', at) == NULL &&
+           (after.len == 0 || (after.data[0] == '/' && tf_pattern_is_valid(after)));
+}
+
+bool tf_rule_pattern_matches(tf_slice pattern, tf_slice name, tf_slice *peer)
+{
+    size_t at = tf_rule_pattern_find_peer(pattern);
+    size_t end = at;
+    if (peer != NULL) {
+        *peer = tf_slice_of(NULL, 0);
+    }
+    if (at == pattern.len) {
+        return tf_pattern_matches(pattern, name);
+    }
+    if (name.len <= at || !tf_pattern_matches(tf_slice_of(pattern.data, at), tf_slice_of(name.data, at))) {
+        return false;
+    }
+    while (end < name.len && name.data[end] != '/') {
+        end++;
+    }
+    tf_slice level = tf_slice_of(name.data + at, end - at);
+    if (peer != NULL) {
+        *peer = level;
+    }
+    return tf_peer_name_is_valid(level) && tf_pattern_matches(rest_of(pattern, at + PEER_LEN), rest_of(name, end));
+}

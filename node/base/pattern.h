@@ -11,4 +11,11 @@ bool tf_pattern_is_valid(tf_slice pattern);
 /* Steps are bounded by the product of both lengths. */
 bool tf_pattern_matches(tf_slice pattern, tf_slice name);
 
+/* The pattern of a rule may also have {peer} once, as a whole level with no * before it. It matches a valid peer name. */
+bool tf_rule_pattern_is_valid(tf_slice pattern);
+/* *peer is the level that {peer} has matched, or empty. It may be NULL. */
+bool tf_rule_pattern_matches(tf_slice pattern, tf_slice name, tf_slice *peer);
+/* The offset of {peer}, or pattern.len. */
+size_t tf_rule_pattern_find_peer(tf_slice pattern);
+
 #endif

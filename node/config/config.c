@@ -28,6 +28,7 @@ static void free_access(tf_config_access *access)
     free(access->text);
     free(access->peers);
     tf_config_list_clear(&access->users);
+    tf_config_list_clear(&access->groups);
 }
 
 void tf_config_free(tf_config *config)
@@ -38,15 +39,24 @@ void tf_config_free(tf_config *config)
     for (size_t i = 0; i < config->channel_count; i++) {
         free_access(&config->channels[i].read);
         free_access(&config->channels[i].write);
+        free_access(&config->channels[i].manage);
         free_access(&config->channels[i].home);
     }
     for (size_t i = 0; i < config->service_count; i++) {
         free_access(&config->services[i].allow);
     }
     free(config->services);
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        free(config->bridges[i].push.list);
+        free(config->bridges[i].pull.list);
+    }
+    free(config->bridges);
+    for (size_t i = 0; i < config->peer_count; i++) {
+        tf_config_list_clear(&config->peers[i].groups);
+    }
     size_t count = 0;
     for (const config_key *key = tf_config_keys(&count); count > 0; key++, count--) {
-        if (key->type == CONFIG_TYPE_LIST) {
+        if (key->type == CONFIG_TYPE_LIST && key->section != CONFIG_PEER) {
             tf_config_list_clear((void *)((uint8_t *)config + key->offset));
         }
     }
@@ -88,7 +98,8 @@ tf_config_channel *tf_config_add_channel(tf_config *config)
 bool tf_config_has_rights(const tf_config *config)
 {
     for (size_t i = 0; i < config->channel_count; i++) {
-        if (config->channels[i].read.text != NULL || config->channels[i].write.text != NULL) {
+        const tf_config_channel *channel = &config->channels[i];
+        if (channel->read.text != NULL || channel->write.text != NULL || channel->manage.text != NULL) {
             return true;
         }
     }
@@ -134,6 +145,16 @@ const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node
 {
     for (size_t i = 0; i < config->peer_count; i++) {
         if (tf_node_id_eq(&config->peers[i].key, key)) {
+            return &config->peers[i];
+        }
+    }
+    return NULL;
+}
+
+const tf_config_peer *tf_config_peer_named(const tf_config *config, tf_slice name)
+{
+    for (size_t i = 0; i < config->peer_count; i++) {
+        if (tf_slice_eq(name, tf_slice_str(config->peers[i].name))) {
             return &config->peers[i];
         }
     }

@@ -5,7 +5,9 @@
 #ifndef TF_NODE_CONFIG_H
 #define TF_NODE_CONFIG_H
 
+#include "node/base/name.h"
 #include "node/base/traffic.h"
+#include "node/config/config_bridge.h"
 #include "node/config/config_gateway.h"
 #include "node/sys/quantity.h"
 #include "node/twofold.h"
@@ -15,13 +17,14 @@
 #define TF_CONFIG_LISTEN_MAX 16u
 #define TF_CONFIG_NAME_MAX 40u
 #define TF_CONFIG_CHANNELS_MAX 1024u /* sections */
+#define TF_CONFIG_CHANNELS_PER_NAME 16u
 #define TF_CONFIG_SERVICES_MAX 256u
 #define TF_CONFIG_FILE_MAX ((size_t)1024 * 1024)
 #define TF_CONFIG_ERRORS_MAX 64u /* more are counted, not told */
 #define TF_CONFIG_PATH_MAX 4096u
 #define TF_CONFIG_TEXT_MAX 512u
 
-typedef enum tf_accept { TF_ACCEPT_PINNED, TF_ACCEPT_ANY } tf_accept;
+typedef enum tf_accept { TF_ACCEPT_PINNED, TF_ACCEPT_ANY, TF_ACCEPT_LOCAL } tf_accept;
 
 typedef struct tf_config_peer {
     char name[TF_CONFIG_NAME_MAX + 1];
@@ -34,6 +37,7 @@ typedef struct tf_config_peer {
     bool join;
     bool transit;
     bool allowed; /* by --allow */
+    tf_config_list groups;
 } tf_config_peer;
 
 #define TF_CONFIG_URL_MAX 1024u /* with its NUL */
@@ -59,7 +63,9 @@ typedef struct tf_config_access {
     bool any;
     uint32_t *peers; /* count of them, indices of config->peers, in the order of the text */
     size_t count;
-    tf_config_list users; /* written as user:NAME */
+    tf_config_list users;  /* written as user:NAME */
+    tf_config_list groups; /* GROUP or GROUP@PEER, written after "group:" */
+    bool owner;            /* {peer} */
 } tf_config_access;
 
 /* Of retention 0 means: nothing was said. */
@@ -71,6 +77,8 @@ typedef struct tf_config_channel {
     tf_time dedup_age; /* TF_NEVER: forever */
     tf_config_access read;
     tf_config_access write;
+    tf_config_access manage;
+    uint32_t max_channels; /* for each name that {peer} matches; 0 without {peer} */
     tf_config_access home; /* at most one peer */
     tf_priority priority;
     bool metered;
@@ -99,6 +107,8 @@ typedef struct tf_config_admin {
 typedef struct tf_config {
     char data[TF_CONFIG_PATH_MAX];
     char key[TF_CONFIG_PATH_MAX];
+    char name[TF_PEER_NAME_MAX + 1];
+    tf_endpoint public_address; /* port 0: not set */
     tf_accept accept;
     tf_endpoint listen[TF_CONFIG_LISTEN_MAX];
     size_t listen_count;
@@ -112,6 +122,8 @@ typedef struct tf_config {
     size_t channel_count;
     tf_config_service *services;
     size_t service_count;
+    tf_config_bridge *bridges;
+    size_t bridge_count;
     tf_config_store store;
     tf_node_limits limits; /* max_in_flight is 0 unless it is set */
     uint32_t rate;         /* sends a second of one origin; 0: no limit */
@@ -148,6 +160,8 @@ TF_MUST_CHECK tf_err tf_config_parse(tf_config **out, const char *path, const ch
 
 /* Lets a key in without a section of its own (--allow). TF_ERR_NOMEM, TF_ERR_LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_config_allow(tf_config *config, const tf_node_id *key);
+/* Lets GROUP or GROUP@PEER use the services of --service, besides those who may already (--allow group:). */
+TF_MUST_CHECK tf_err tf_config_allow_group(tf_config *config, tf_slice group, char why[TF_WHY_MAX]);
 /* Joins a relay, with or without a section (--join). The same errors. */
 TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_uri *uri);
 
@@ -158,7 +172,10 @@ tf_config_service *tf_config_find_service(const tf_config *config, tf_slice name
 /* The peer with this key, or NULL. */
 const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node_id *key);
 
-/* Some [channel] section names read or write: what no section allows is forbidden. Else everything is allowed. */
+/* The peer with this name, or NULL. */
+const tf_config_peer *tf_config_peer_named(const tf_config *config, tf_slice name);
+
+/* Some [channel] section names read, write or manage: what no section allows is forbidden. Else everything is allowed. */
 bool tf_config_has_rights(const tf_config *config);
 
 /* True if the configurations differ in settings that a reload cannot change. Passes the name of each to `report`. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "handshake/node_id.h"
+#include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 #include "node/store/log/log_reader.h"
 #include "node/sys/uri_dial.h"
@@ -178,11 +179,8 @@ static tf_slice bare_name(tf_slice name)
 
 static size_t find_peer(const tf_config *config, tf_slice name)
 {
-    size_t i = 0;
-    while (i < config->peer_count && !tf_slice_eq(name, tf_slice_str(config->peers[i].name))) {
-        i++;
-    }
-    return i;
+    const tf_config_peer *peer = tf_config_peer_named(config, name);
+    return peer == NULL ? config->peer_count : (size_t)(peer - config->peers);
 }
 
 /* A name in read or write: what is wrong with it, or one more peer. */
@@ -192,8 +190,17 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
     char word[CONFIG_WORD_MAX];
     tf_config *config = p->config;
     size_t at = find_peer(config, name);
+    bool is_owner = tf_slice_eq(name, tf_slice_str("{peer}"));
     if (at < config->peer_count) {
+        if (is_owner || strncmp(config->peers[at].name, "group:", strlen("group:")) == 0) {
+            tf_config_warn(p, line, "%s: %s means the [peer] section of that name, which takes precedence", key,
+                           tf_quote(name).text);
+        }
         access->peers[access->count++] = (uint32_t)at;
+        return;
+    }
+    if (is_owner) {
+        access->owner = true;
         return;
     }
     if (tf_config_add_user(p, access, line, name)) {
@@ -243,14 +250,15 @@ static void check_access(config_parser *p, config_section section, const config_
             empty = false;
         }
     }
+    size_t others = access->users.count + access->groups.count + access->owner;
     if (access->users.count > 0 && (section == CONFIG_SERVICE || strcmp(key, "home") == 0)) {
         tf_config_complain(p, first, "%s: user:NAME is allowed only in read and write", key);
-    } else if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1)) {
+    } else if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1 || others > 0)) {
         tf_config_complain(p, first, "home: expected the name of one [peer] section");
     } else if (empty) {
         tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to %s", key,
                            section == CONFIG_SERVICE ? "allow the pinned keys" : "grant no access");
-    } else if (access->any && access->count + access->users.count > 0) {
+    } else if (access->any && access->count + others > 0) {
         tf_config_complain(p, first, "%s: \"any\" cannot be combined with peer names", key);
     }
 }
@@ -268,19 +276,36 @@ static void note_traffic_keys(tf_config_channel *channel, const config_lines *li
     channel->is_traffic_only = count > 0 && count == (size_t)channel->has_priority + channel->has_metered;
 }
 
+static void check_channel(config_parser *p, size_t at)
+{
+    tf_config_channel *channel = &p->config->channels[at];
+    const config_lines *lines = &p->channel_lines[at];
+    tf_slice pattern = tf_slice_str(channel->pattern);
+    note_traffic_keys(channel, lines);
+    tf_config_check_reachable(p, at);
+    check_dedup_age(p, at);
+    check_access(p, CONFIG_CHANNEL, lines, "read", &channel->read);
+    check_access(p, CONFIG_CHANNEL, lines, "write", &channel->write);
+    check_access(p, CONFIG_CHANNEL, lines, "manage", &channel->manage);
+    check_access(p, CONFIG_CHANNEL, lines, "home", &channel->home);
+    if (tf_rule_pattern_find_peer(pattern) < pattern.len) {
+        channel->max_channels = channel->max_channels != 0 ? channel->max_channels : TF_CONFIG_CHANNELS_PER_NAME;
+    } else if (channel->read.owner || channel->write.owner || channel->manage.owner || channel->max_channels != 0) {
+        tf_config_complain(p, lines->head, "[channel \"%s\"]: %s needs {peer} in the pattern", channel->pattern,
+                           channel->max_channels != 0 ? "max_channels" : "{peer} in a list");
+    }
+}
+
 void tf_config_check(config_parser *p)
 {
     for (size_t i = 0; i < p->config->peer_count; i++) {
         check_peer(p, i);
     }
     for (size_t i = 0; i < p->config->channel_count; i++) {
-        tf_config_channel *channel = &p->config->channels[i];
-        note_traffic_keys(channel, &p->channel_lines[i]);
-        tf_config_check_reachable(p, i);
-        check_dedup_age(p, i);
-        check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "read", &channel->read);
-        check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "write", &channel->write);
-        check_access(p, CONFIG_CHANNEL, &p->channel_lines[i], "home", &channel->home);
+        check_channel(p, i);
+    }
+    for (size_t i = 0; i < p->config->bridge_count; i++) {
+        tf_config_check_bridge(p, i);
     }
     for (size_t i = 0; i < p->config->service_count; i++) {
         tf_config_service *service = &p->config->services[i];
@@ -294,6 +319,9 @@ void tf_config_check(config_parser *p)
                            "priority has no effect on a UDP service, whose datagrams do not wait for their turn");
         }
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
+        if (service->allow.owner) {
+            tf_config_complain(p, p->service_lines[i].head, "allow: {peer} is allowed only in a [channel] section");
+        }
     }
     check_store(p);
     const char *conflict = tf_config_store_conflict(p->config);

@@ -82,6 +82,20 @@ static tf_err check_channel(const tf_config_list *list, tf_slice name, char why[
                : tf_why(why, "%s: expected a channel name, without wildcards", tf_quote(name).text);
 }
 
+static tf_err check_group(const tf_config_list *list, bool is_entry, tf_slice item, char why[TF_WHY_MAX])
+{
+    const uint8_t *at = is_entry ? memchr(item.data, '@', item.len) : NULL;
+    tf_slice group = at == NULL ? item : tf_slice_of(item.data, (size_t)(at - item.data));
+    if (!is_entry && list->count == TF_PEER_GROUPS_MAX) {
+        return tf_why(why, "more than %u groups", TF_PEER_GROUPS_MAX);
+    }
+    if (group.len + 1 == item.len) {
+        return tf_why(why, "%s: expected the name of a [peer] section after @", tf_quote(item).text);
+    }
+    return tf_peer_name_is_valid(group) ? TF_OK
+                                        : tf_why(why, "%s: a group name has " TF_PEER_NAME_RULE, tf_quote(item).text);
+}
+
 static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, tf_slice item, char why[TF_WHY_MAX])
 {
     tf_address address;
@@ -97,6 +111,9 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
         return check_channel(list, item, why);
     case TF_LIST_PATHS:
         return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
+    case TF_LIST_GROUPS:
+    case TF_LIST_GROUP_ENTRIES:
+        return check_group(list, kind == TF_LIST_GROUP_ENTRIES, item, why);
     case TF_LIST_USERS:
     case TF_LIST_DENIED:
         return tf_user_name_is_valid(item) ||
@@ -165,10 +182,14 @@ bool tf_config_add_user(config_parser *p, tf_config_access *access, unsigned lin
 {
     char why[TF_WHY_MAX];
     tf_slice user = tf_user_name_unprefixed(name);
-    if (user.len == name.len) {
+    size_t skip = strlen("group:");
+    bool is_group = name.len >= skip && memcmp(name.data, "group:", skip) == 0;
+    if (user.len == name.len && !is_group) {
         return false;
     }
-    tf_err err = add_item(&access->users, TF_LIST_USERS, user, why);
+    tf_err err =
+        is_group ? add_item(&access->groups, TF_LIST_GROUP_ENTRIES, tf_slice_of(name.data + skip, name.len - skip), why)
+                 : add_item(&access->users, TF_LIST_USERS, user, why);
     if (err == TF_ERR_NOMEM) {
         p->no_memory = true;
     } else if (err != TF_OK) {

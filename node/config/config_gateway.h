@@ -20,6 +20,8 @@ typedef enum tf_config_list_kind {
     TF_LIST_CHANNELS,
     TF_LIST_PATHS,
     TF_LIST_USERS,
+    TF_LIST_GROUPS,
+    TF_LIST_GROUP_ENTRIES, /* GROUP or GROUP@PEER */
     TF_LIST_DENIED,
     TF_LIST_ORIGINS
 } tf_config_list_kind;

@@ -35,6 +35,7 @@ typedef struct config_parser {
     config_lines *peer_lines;    /* of each peer */
     config_lines *channel_lines; /* of each channel */
     config_lines *service_lines;
+    config_lines *bridge_lines;
     size_t overlap_steps; /* spent on comparing [channel] patterns */
 
     char name[CONFIG_WORD_MAX]; /* the pair that is being put together */
@@ -62,6 +63,10 @@ tf_config_peer *tf_config_add_peer(tf_config *config);
 tf_config_channel *tf_config_add_channel(tf_config *config);
 TF_MUST_CHECK tf_err tf_config_add_service(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_config_service_address(tf_config_service *out, tf_slice text, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_add_bridge(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_add_bridge_rule(tf_config_bridge_rules *rules, tf_slice value, unsigned line,
+                                               char why[TF_WHY_MAX]);
+void tf_config_check_bridge(config_parser *p, size_t at);
 
 /* Without the blanks around it. */
 tf_slice tf_config_trim(tf_slice text);
@@ -76,7 +81,7 @@ void tf_config_check_path(config_parser *p, const char *path, bool quoted);
 /* Warns about settings that this [channel] section hides, and about those of its own that earlier sections hide. */
 void tf_config_check_reachable(config_parser *p, size_t at);
 
-/* Handles a name of the form user:NAME in read or write. False: it has another form. */
+/* Handles a name of the form user:NAME or group:NAME in an access list. False: it has another form. */
 bool tf_config_add_user(config_parser *p, tf_config_access *access, unsigned line, tf_slice name);
 
 /* A section begins on p->line, with p->head. */

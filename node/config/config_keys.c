@@ -21,6 +21,7 @@
 #define IN_PEER(field) FIELD(tf_config_peer, field)
 #define IN_CHANNEL(field) FIELD(tf_config_channel, field)
 #define IN_SERVICE(field) FIELD(tf_config_service, field)
+#define IN_BRIDGE(field) FIELD(tf_config_bridge, field)
 #define RESTART .needs_restart = true
 
 /* Name, section, type, field; for a number its minimum, maximum and default; RESTART unless it reloads; its flag. */
@@ -28,8 +29,11 @@ static const config_key keys[] = {
     {"data", CONFIG_NODE, CONFIG_TYPE_PATH, IN_CONFIG(data), RESTART,
      .flag = {6, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)"}},
     {"key", CONFIG_NODE, CONFIG_TYPE_PATH, IN_CONFIG(key), RESTART},
+    {"name", CONFIG_NODE, CONFIG_TYPE_NAME, IN_CONFIG(name)},
+    {"public_address", CONFIG_NODE, CONFIG_TYPE_ENDPOINT, IN_CONFIG(public_address)},
     {"accept", CONFIG_NODE, CONFIG_TYPE_ACCEPT, IN_CONFIG(accept), .initial = TF_ACCEPT_PINNED,
-     .flag = {8, "accept", "WHOM", "pinned: only keys from [peer] and --allow; any: all keys (default: pinned)"}},
+     .flag = {8, "accept", "WHOM",
+              "pinned: only known keys; local: also keys from loopback; any: all keys (default: pinned)"}},
     {"address", CONFIG_LISTEN, CONFIG_TYPE_LISTEN, IN_CONFIG(listen), RESTART,
      .flag = {2, "listen", "HOST:PORT",
               "TCP and UDP address, or none; port 0 picks a free port (default: 127.0.0.1:7420)"}},
@@ -38,6 +42,7 @@ static const config_key keys[] = {
     {"relay", CONFIG_PEER, CONFIG_TYPE_BOOL, IN_PEER(relay)},
     {"join", CONFIG_PEER, CONFIG_TYPE_BOOL, IN_PEER(join)},
     {"transit", CONFIG_PEER, CONFIG_TYPE_BOOL, IN_PEER(transit)},
+    {"groups", CONFIG_PEER, CONFIG_TYPE_LIST, IN_PEER(groups), .max = TF_LIST_GROUPS},
     {"stream_copy", CONFIG_PEER, CONFIG_TYPE_COPY, IN_PEER(standby), .max = TF_ROUTES_STREAM},
     {"datagram_copy", CONFIG_PEER, CONFIG_TYPE_COPY, IN_PEER(standby), .max = TF_ROUTES_DATAGRAM},
     {"max_age", CONFIG_CHANNEL, CONFIG_TYPE_DURATION, IN_CHANNEL(max_age), TF_SECOND, 36500 * DAY},
@@ -46,12 +51,17 @@ static const config_key keys[] = {
     {"dedup_age", CONFIG_CHANNEL, CONFIG_TYPE_DURATION, IN_CHANNEL(dedup_age), 3600 * TF_SECOND, 36500 * DAY},
     {"read", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(read)},
     {"write", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(write)},
+    {"manage", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(manage)},
+    {"max_channels", CONFIG_CHANNEL, CONFIG_TYPE_COUNT, IN_CHANNEL(max_channels), 1, TF_CHANNELS_MAX},
     {"home", CONFIG_CHANNEL, CONFIG_TYPE_ACCESS, IN_CHANNEL(home)},
     {"priority", CONFIG_CHANNEL, CONFIG_TYPE_PRIORITY, IN_CHANNEL(priority)},
     {"metered", CONFIG_CHANNEL, CONFIG_TYPE_BOOL, IN_CHANNEL(metered)},
     {"address", CONFIG_SERVICE, CONFIG_TYPE_SERVICE, IN_SERVICE(address)},
     {"allow", CONFIG_SERVICE, CONFIG_TYPE_ACCESS, IN_SERVICE(allow)},
     {"priority", CONFIG_SERVICE, CONFIG_TYPE_PRIORITY, IN_SERVICE(priority)},
+    {"peer", CONFIG_BRIDGE, CONFIG_TYPE_REALM, IN_BRIDGE(peer)},
+    {"push", CONFIG_BRIDGE, CONFIG_TYPE_BRIDGE_RULE, IN_BRIDGE(push)},
+    {"pull", CONFIG_BRIDGE, CONFIG_TYPE_BRIDGE_RULE, IN_BRIDGE(pull)},
     {"circuits", CONFIG_MESH, CONFIG_TYPE_COUNT, IN_CONFIG(circuits), 0, 1024, TF_MESH_CIRCUITS},
     {"circuit_rate", CONFIG_MESH, CONFIG_TYPE_SIZE, IN_CONFIG(circuit_rate), 0, RATE_MAX, 0},
     {"direct", CONFIG_MESH, CONFIG_TYPE_BOOL, IN_CONFIG(direct), .initial = true},

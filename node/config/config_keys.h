@@ -12,6 +12,7 @@ typedef enum config_section {
     CONFIG_PEER,
     CONFIG_CHANNEL,
     CONFIG_SERVICE,
+    CONFIG_BRIDGE,
     CONFIG_MESH,
     CONFIG_STORE,
     CONFIG_LIMITS,
@@ -37,6 +38,9 @@ typedef enum config_type {
     CONFIG_TYPE_ACCESS,
     CONFIG_TYPE_LIST, /* tf_config_list; max: its kind */
     CONFIG_TYPE_REALM,
+    CONFIG_TYPE_NAME,
+    CONFIG_TYPE_ENDPOINT,
+    CONFIG_TYPE_BRIDGE_RULE,
     CONFIG_TYPE_COUNT,
     CONFIG_TYPE_SIZE,
     CONFIG_TYPE_DURATION,
@@ -48,7 +52,7 @@ typedef struct config_key {
     const char *name;
     config_section section;
     config_type type;
-    size_t offset; /* in tf_config, or in the record of a [peer], [channel] or [service] section */
+    size_t offset; /* in tf_config, or in the record of a section with a name */
     size_t size;
     uint64_t min; /* of counts, sizes and durations */
     uint64_t max;

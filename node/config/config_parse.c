@@ -197,6 +197,10 @@ static config_lines *section_at_hand(config_parser *p, void **record)
         *record = &config->services[config->service_count - 1];
         return &p->service_lines[config->service_count - 1];
     }
+    if (p->section == CONFIG_BRIDGE) {
+        *record = &config->bridges[config->bridge_count - 1];
+        return &p->bridge_lines[config->bridge_count - 1];
+    }
     *record = config;
     return &p->lines;
 }
@@ -208,7 +212,7 @@ static void set_key(config_parser *p, const config_key *key)
     void *record = NULL;
     unsigned *seen = &section_at_hand(p, &record)->keys[key - tf_config_keys(&count)];
     if (*seen != 0 && key->type != CONFIG_TYPE_LISTEN && key->type != CONFIG_TYPE_ACCESS &&
-        key->type != CONFIG_TYPE_LIST) {
+        key->type != CONFIG_TYPE_LIST && key->type != CONFIG_TYPE_BRIDGE_RULE) {
         tf_config_complain(p, p->pair_line, "%s is given twice, first on line %u", key->name, *seen);
         return;
     }
@@ -333,6 +337,7 @@ static tf_err parse(config_parser *p)
     free(p->peer_lines);
     free(p->channel_lines);
     free(p->service_lines);
+    free(p->bridge_lines);
     if (p->no_memory || result == -2) {
         return TF_ERR_NOMEM;
     }

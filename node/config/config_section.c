@@ -6,8 +6,8 @@
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 
-static const char *const section_names[CONFIG_SECTIONS] = {"node", "listen", "peer", "channel", "service",
-                                                           "mesh", "store", "limits", "log", "gateway", "websocket", "admin"};
+static const char *const section_names[CONFIG_SECTIONS] = {
+    "node", "listen", "peer", "channel", "service", "bridge", "mesh", "store", "limits", "log", "gateway", "websocket", "admin"};
 
 const char *tf_config_section_name(config_section section)
 {
@@ -26,7 +26,7 @@ static void unknown_section(config_parser *p)
         tf_config_complain(
             p, p->line,
             "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", service \"name\", "
-            "mesh, store, gateway, websocket, admin, limits or log",
+            "bridge \"name\", mesh, store, gateway, websocket, admin, limits or log",
             name.text);
     }
 }
@@ -128,7 +128,12 @@ static bool begin_channel(config_parser *p)
     char head[CONFIG_HEAD_MAX];
     tf_config *config = p->config;
     tf_slice pattern = quoted(p->head, "channel");
-    if (!tf_pattern_is_valid(pattern)) {
+    if (tf_rule_pattern_find_peer(pattern) < pattern.len && !tf_rule_pattern_is_valid(pattern)) {
+        tf_config_complain(p, p->line, "[%.80s]: {peer} may stand once, as a whole level with no * before it",
+                           shown(head, p->head));
+        return false;
+    }
+    if (!tf_rule_pattern_is_valid(pattern)) {
         tf_config_complain(p, p->line,
                            "[%.80s]: expected [channel \"PATTERN\"], where PATTERN is 1 to %u characters from A-Z a-z "
                            "0-9 . _ : ~ - / and the wildcards * and ?",
@@ -156,17 +161,20 @@ static bool begin_channel(config_parser *p)
     return true;
 }
 
-static bool begin_service(config_parser *p)
+typedef tf_err section_adder(tf_config *config, tf_slice name, char why[TF_WHY_MAX]);
+
+static bool begin_named(config_parser *p, config_lines **lines, size_t count, section_adder *add)
 {
     char why[TF_WHY_MAX];
-    if (!add_lines(p, &p->service_lines, p->config->service_count)) {
+    const char *kind = section_names[p->section];
+    if (!add_lines(p, lines, count)) {
         return false;
     }
-    tf_err err = tf_config_add_service(p->config, quoted(p->head, "service"), why);
+    tf_err err = add(p->config, quoted(p->head, kind), why);
     if (err == TF_ERR_NOMEM) {
         p->no_memory = true;
     } else if (err != TF_OK) {
-        tf_config_complain(p, p->line, "[service \"NAME\"]: %s", why);
+        tf_config_complain(p, p->line, "[%s \"NAME\"]: %s", kind, why);
     }
     return err == TF_OK;
 }
@@ -188,7 +196,12 @@ void tf_config_begin_section(config_parser *p)
     }
     if (is_named(p->head, "service")) {
         p->section = CONFIG_SERVICE;
-        p->in_section = begin_service(p);
+        p->in_section = begin_named(p, &p->service_lines, p->config->service_count, tf_config_add_service);
+        return;
+    }
+    if (is_named(p->head, "bridge")) {
+        p->section = CONFIG_BRIDGE;
+        p->in_section = begin_named(p, &p->bridge_lines, p->config->bridge_count, tf_config_add_bridge);
         return;
     }
     for (int i = 0; i < CONFIG_SECTIONS; i++) {

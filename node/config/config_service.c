@@ -64,3 +64,16 @@ tf_err tf_config_service_flag(tf_config *config, const char *value, char why[TF_
     service->from_flag = true;
     return tf_config_service_address(service, tf_slice_str(value + name.len + 1), why);
 }
+
+tf_err tf_config_allow_group(tf_config *config, tf_slice group, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    bool any = false;
+    for (size_t i = 0; err == TF_OK && i < config->service_count; i++) {
+        if (config->services[i].from_flag) {
+            err = tf_config_list_add(&config->services[i].allow.groups, TF_LIST_GROUP_ENTRIES, group, why);
+            any = true;
+        }
+    }
+    return any ? err : tf_why(why, "a group may use the services of --service, but there is none");
+}

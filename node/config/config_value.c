@@ -33,7 +33,9 @@ static const struct {
     const char *expected;
     const char *words[4][4]; /* by value */
 } keywords[] = {
-    [CONFIG_TYPE_ACCEPT] = {"pinned or any", {[TF_ACCEPT_PINNED] = {"pinned"}, [TF_ACCEPT_ANY] = {"any"}}},
+    [CONFIG_TYPE_ACCEPT] =
+        {"pinned, local or any",
+         {[TF_ACCEPT_PINNED] = {"pinned"}, [TF_ACCEPT_ANY] = {"any"}, [TF_ACCEPT_LOCAL] = {"local"}}},
     [CONFIG_TYPE_BOOL] = {"yes or no", {{"no", "false", "off", "0"}, {"yes", "true", "on", "1"}}},
     [CONFIG_TYPE_PRIORITY] =
         {"high, normal or low",
@@ -125,6 +127,15 @@ static tf_err set_uri(config_parser *p, tf_config_peer *peer, tf_slice value, ch
         tf_config_warn(p, p->pair_line, "uri: %s", warning);
     }
     return err;
+}
+
+static tf_err set_name(char out[TF_PEER_NAME_MAX + 1], tf_slice value, char why[TF_WHY_MAX])
+{
+    if (!tf_peer_name_is_valid(value)) {
+        return tf_why(why, "%s: expected " TF_PEER_NAME_RULE, tf_quote(value).text);
+    }
+    (void)snprintf(out, TF_PEER_NAME_MAX + 1, "%.*s", (int)value.len, (const char *)value.data);
+    return TF_OK;
 }
 
 static tf_err set_node_id(tf_node_id *out, tf_slice value, char why[TF_WHY_MAX])
@@ -291,6 +302,13 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
         return tf_config_list_add(field, (tf_config_list_kind)key->max, value, why);
     case CONFIG_TYPE_REALM:
         return tf_config_realm_set(field, value, why);
+    case CONFIG_TYPE_NAME:
+        return set_name(field, value, why);
+    case CONFIG_TYPE_ENDPOINT:
+        return tf_endpoint_parse_node(field, value, false, why);
+    case CONFIG_TYPE_BRIDGE_RULE:
+        TF_ASSERT(p != NULL);
+        return tf_config_add_bridge_rule(field, value, p->pair_line, why);
     case CONFIG_TYPE_COUNT:
     case CONFIG_TYPE_SIZE:
     case CONFIG_TYPE_DURATION:
