@@ -1,0 +1,29 @@
+/* Changes to single keys of a node, besides its grants: enrolled peers, and callers that a joined relay names. They
+ * survive tf_node_set_grants. A call takes constant time, and a change ends at once whatever the key may no longer do.
+ * It can close sessions, so call it from the event loop, and not from inside the hub. grants.c implements it. */
+#ifndef TF_NODE_RUNTIME_KNOWN_KEYS_H
+#define TF_NODE_RUNTIME_KNOWN_KEYS_H
+
+#include "node/base/roster.h"
+#include "node/twofold.h"
+
+#define TF_CALLERS_MAX 4096u /* that one relay has named */
+
+/* Adds an enrolled peer or a caller, or replaces its name and groups. Everything is copied. TF_ERR_NOMEM;
+ * TF_ERR_USAGE: an invalid name or group; TF_ERR_LIMIT_ITEMS: too many callers. */
+TF_MUST_CHECK tf_err tf_node_add_key(tf_node *node, const tf_known_key *key);
+void tf_node_remove_enrolled(tf_node *node, const tf_node_id *id);
+/* With id NULL, all the callers of that relay. */
+void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id);
+/* True if an access list has group:GROUP@PEER for this relay and one of these groups; with NULL, for any group. A caller
+ * is admitted only while this is true of its groups. */
+bool tf_node_admits_groups(const tf_node *node, const tf_node_id *relay, const char *groups);
+
+/* The configured entry, else the enrolled one, else that of a caller; NULL: none. Valid until that key or the grants
+ * change. */
+const tf_known_key *tf_node_find_key(const tf_node *node, const tf_node_id *id);
+/* The same by its exact name, but never a caller. */
+const tf_known_key *tf_node_find_name(const tf_node *node, tf_slice name);
+size_t tf_node_count_keys(const tf_node *node, tf_known_kind kind);
+
+#endif
