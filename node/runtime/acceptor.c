@@ -1,5 +1,5 @@
-/* While the limit of handshakes is reached, new clients wait in the system's queue. So that idle clients cannot keep the
- * places, a handshake that takes longer than TF_HANDSHAKE_PRESSED is then ended, unless this node is the slow one. */
+/* While the limit of handshakes is reached, new clients wait in the system's queue. A handshake that takes longer than
+ * TF_HANDSHAKE_PRESSED is then ended, so that idle clients cannot keep the places, unless this node is the slow one. */
 #include "node/runtime/acceptor.h"
 
 #include <errno.h>
