@@ -323,7 +323,6 @@ static tf_err make_node(relay *r, char why[TF_WHY_MAX])
                              .accept_any = r->config->accept == TF_ACCEPT_ANY,
                              .grants = grants,
                              .grant_count = r->config->peer_count,
-                             .limits = r->config->limits,
                              .store = {.directory = r->config->store.kind == TF_CONFIG_STORE_DISK ? r->store : NULL,
                                        .segment_size = r->config->store.segment_size,
                                        .log_bytes = r->config->store.log_size},
@@ -438,7 +437,7 @@ static void serve(relay *r)
 /* Each connection takes one, and what a process may have at first is often less than what it may ask for. */
 static void allow_descriptors(const relay *r)
 {
-    const tf_node_limits *l = &r->config->limits;
+    const tf_limits *l = &r->config->limits;
     rlim_t needed = (rlim_t)l->peers + l->handshakes + TF_LINGERS_MAX + TF_DESCRIPTORS_KEPT;
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0) {

@@ -135,7 +135,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
         return TF_ERR_NOMEM;
     }
     *node = (tf_node){.config = *config, .env = *env, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
-    node->limits = tf_limits_resolve(&config->limits);
+    node->limits = env->limits != NULL ? *env->limits : tf_limits_resolve(&config->limits);
     while (node->instance == 0) {
         node->instance = tf_rand_u64(node->rand);
     }
