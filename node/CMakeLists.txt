@@ -18,6 +18,7 @@ tf_library(tf_node
         base/pattern.c
         base/rate.c
         base/refusal.c
+        base/roster.c
         base/send_queue.c
         base/traffic.c
         base/uplinks.c
@@ -118,6 +119,7 @@ tf_library(tf_node
         hub/hub_origin.c
         hub/hub_pending.c
         hub/hub_queue.c
+        hub/hub_quota.c
         hub/hub_read.c
         hub/hub_renew.c
         hub/hub_retention.c

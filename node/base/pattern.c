@@ -95,3 +95,16 @@ bool tf_rule_pattern_matches(tf_slice pattern, tf_slice name, tf_slice *peer)
     }
     return tf_peer_name_is_valid(level) && tf_pattern_matches(rest_of(pattern, at + PEER_LEN), rest_of(name, end));
 }
+
+tf_slice tf_rule_pattern_widen(tf_slice pattern, uint8_t out[TF_CHANNEL_NAME_MAX])
+{
+    size_t at = tf_rule_pattern_find_peer(pattern);
+    memcpy(out, pattern.data, at);
+    if (at == pattern.len) {
+        return tf_slice_of(out, at);
+    }
+    tf_slice after = rest_of(pattern, at + PEER_LEN);
+    out[at] = '*';
+    memcpy(out + at + 1, after.data, after.len);
+    return tf_slice_of(out, at + 1 + after.len);
+}

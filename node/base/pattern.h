@@ -4,6 +4,7 @@
 #define TF_NODE_PATTERN_H
 
 #include "proto/limits.h"
+#include "proto/limits.h"
 #include "proto/types.h"
 
 /* 1 to TF_CHANNEL_NAME_MAX bytes of the alphabet of channel names, * and ? */
@@ -17,5 +18,7 @@ bool tf_rule_pattern_is_valid(tf_slice pattern);
 bool tf_rule_pattern_matches(tf_slice pattern, tf_slice name, tf_slice *peer);
 /* The offset of {peer}, or pattern.len. */
 size_t tf_rule_pattern_find_peer(tf_slice pattern);
+/* Copies a valid pattern with * in place of {peer}. */
+tf_slice tf_rule_pattern_widen(tf_slice pattern, uint8_t out[TF_CHANNEL_NAME_MAX]);
 
 #endif

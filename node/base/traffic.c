@@ -4,7 +4,7 @@
 
 static bool is_valid(const tf_traffic_rule *rule)
 {
-    return rule->pattern.data != NULL && tf_pattern_is_valid(rule->pattern) &&
+    return rule->pattern.data != NULL && tf_rule_pattern_is_valid(rule->pattern) &&
            tf_priority_is_valid(rule->traffic.priority);
 }
 
@@ -46,7 +46,7 @@ tf_traffic tf_traffic_rules_find(const tf_traffic_rules *rules, tf_slice name)
     bool has_unmetered_only = false;
     for (size_t i = 0; i < rules->count && !(has_priority && has_unmetered_only); i++) {
         const tf_traffic_rule *rule = &rules->list[i];
-        if (!tf_pattern_matches(rule->pattern, name)) {
+        if (!tf_rule_pattern_matches(rule->pattern, name, NULL)) {
             continue;
         }
         if (rule->has_priority && !has_priority) {

@@ -1,22 +1,14 @@
-/* The [channel] sections of a relay's configuration, as the node takes them. */
+/* The [peer] and [channel] sections of a relay's configuration, as the node takes them. */
 #include "node/cli/relay.h"
 
 #include <stdlib.h>
 
 #include "node/front/users.h"
+#include "node/runtime/known_keys.h"
+#include "node/runtime/node_policy.h"
 
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
-
-static size_t count_names(const tf_config *config)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < config->channel_count; i++) {
-        count += config->channels[i].read.count + config->channels[i].write.count;
-        count += config->channels[i].read.users.count + config->channels[i].write.users.count;
-    }
-    return count;
-}
 
 /* 0: keys are kept forever. A channel whose messages are limited gets a limit for its keys too. */
 static tf_time dedup_age_of(const tf_config *config, const tf_config_channel *channel)
@@ -62,17 +54,47 @@ static tf_err set_traffic(tf_node *node, const tf_config *config)
     return err;
 }
 
-tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
+/* Room for the keys and groups of all access lists. */
+typedef struct list_room {
+    tf_node_id *keys;
+    char *text;
+} list_room;
+
+/* The caller frees the result's `keys`, which is NULL without memory. */
+static list_room make_room(const tf_config *config)
 {
-    tf_err err = TF_ERR_NOMEM;
-    tf_node_policy *list = calloc(config->channel_count + 1, sizeof(*list));
-    tf_node_id *keys = calloc(count_names(config) + 1, sizeof(*keys));
-    tf_node_id *at = keys;
-    size_t count = 0;
-    if (list == NULL || keys == NULL) {
-        goto out;
-    }
+    size_t keys = 0;
+    size_t text_size = 1;
     for (size_t i = 0; i < config->channel_count; i++) {
+        const tf_config_channel *channel = &config->channels[i];
+        const tf_config_access *lists[] = {&channel->read, &channel->write, &channel->manage};
+        for (size_t k = 0; k < sizeof(lists) / sizeof(lists[0]); k++) {
+            keys += lists[k]->count + lists[k]->users.count;
+            text_size += tf_groups_size(&lists[k]->groups);
+        }
+    }
+    list_room room = {.keys = malloc(keys * sizeof(tf_node_id) + text_size)};
+    room.text = room.keys == NULL ? NULL : (char *)(room.keys + keys);
+    return room;
+}
+
+static tf_hub_access list_of(const tf_config *config, const tf_config_access *access, list_room *room,
+                             tf_hub_members *members)
+{
+    *members = (tf_hub_members){tf_groups_of(&access->groups, &room->text), access->owner};
+    return tf_access_of(config, access, &room->keys);
+}
+
+static tf_err set_rules(tf_node *node, const tf_config *config)
+{
+    tf_node_policy *list = calloc(config->channel_count + 1, sizeof(*list));
+    tf_hub_rule_extra *extras = calloc(config->channel_count + 1, sizeof(*extras));
+    uint32_t *max_channels = calloc(config->channel_count + 1, sizeof(*max_channels));
+    list_room room = make_room(config);
+    list_room at = room;
+    tf_err err = list == NULL || extras == NULL || max_channels == NULL || room.keys == NULL ? TF_ERR_NOMEM : TF_OK;
+    size_t count = 0;
+    for (size_t i = 0; err == TF_OK && i < config->channel_count; i++) {
         const tf_config_channel *channel = &config->channels[i];
         if (channel->is_traffic_only) {
             continue;
@@ -82,20 +104,31 @@ tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
                                        .max_bytes = channel->max_bytes,
                                        .max_count = channel->max_count,
                                        .dedup_age_ms = dedup_age_of(config, channel) / TF_MS};
-        list[count].rule.read = tf_access_of(config, &channel->read, &at);
-        list[count++].rule.write = tf_access_of(config, &channel->write, &at);
+        list[count].rule.read = list_of(config, &channel->read, &at, &extras[count].read);
+        list[count].rule.write = list_of(config, &channel->write, &at, &extras[count].write);
+        extras[count].manage_keys = list_of(config, &channel->manage, &at, &extras[count].manage);
+        extras[count].has_managers = channel->manage.text != NULL;
+        max_channels[count++] = channel->max_channels;
     }
-    err = tf_node_set_policies(node, &(tf_node_policies){.list = list,
-                                                         .count = count,
-                                                         .restricted = tf_config_has_rights(config),
-                                                         .rate = config->rate,
-                                                         .rate_bytes = config->rate_bytes});
+    tf_node_policies policies = {.list = list,
+                                 .count = count,
+                                 .restricted = tf_config_has_rights(config),
+                                 .rate = config->rate,
+                                 .rate_bytes = config->rate_bytes};
+    err = err == TF_OK ? tf_node_set_rules(node, &policies, extras, max_channels) : err;
+    free(list);
+    free(extras);
+    free(max_channels);
+    free(room.keys);
+    return err;
+}
+
+tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
+{
+    tf_err err = set_rules(node, config);
     err = err == TF_OK ? set_traffic(node, config) : err;
     if (err == TF_OK) {
         err = tf_node_set_mesh(node, &(tf_node_mesh){config->circuits, config->circuit_rate, config->direct});
     }
-out:
-    free(list);
-    free(keys);
     return err == TF_OK ? set_homes(node, config) : err;
 }

@@ -118,6 +118,28 @@ tf_hub_access tf_access_of(const tf_config *config, const tf_config_access *acce
     return out;
 }
 
+size_t tf_groups_size(const tf_config_list *groups)
+{
+    size_t size = groups->count == 0;
+    for (size_t i = 0; i < groups->count; i++) {
+        size += strlen(groups->items[i]) + 1;
+    }
+    return size;
+}
+
+tf_slice tf_groups_of(const tf_config_list *groups, char **text)
+{
+    char *start = *text;
+    char *at = start;
+    for (size_t i = 0; i < groups->count; i++) {
+        at = mempcpy(at, groups->items[i], strlen(groups->items[i]));
+        *at++ = ',';
+    }
+    *text += tf_groups_size(groups);
+    (*text)[-1] = '\0';
+    return tf_slice_str(start);
+}
+
 bool tf_users_admit_guests(const tf_users *users)
 {
     return users->host->config->accept == TF_ACCEPT_ANY;

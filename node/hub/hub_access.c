@@ -60,8 +60,9 @@ static bool may_do_all(const tf_port *port)
 
 static unsigned rights_by_name(const tf_port *port, tf_slice channel)
 {
-    return (port->config.limited ? tf_hub_rights_named : tf_hub_rights_of)(port->hub->rights, &port->config.id,
-                                                                           channel);
+    unsigned rights =
+        (port->config.limited ? tf_hub_rights_named : tf_hub_rights_of)(port->hub->rights, &port->config.id, channel);
+    return (rights & (TF_RIGHT_WRITE | TF_RULE_HAS_MANAGERS)) == TF_RIGHT_WRITE ? rights | TF_RIGHT_MANAGE : rights;
 }
 
 /* Kept per connection and channel until the rights change, so that a call costs one look-up. */
@@ -91,7 +92,8 @@ bool tf_port_may_send(tf_port *port, const tf_channel *channel)
 
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right)
 {
-    return may_do_all(port) || (rights_by_name(port, channel) & right) != 0;
+    unsigned wanted = right == (TF_RIGHT_READ | TF_RIGHT_WRITE) ? right | TF_RIGHT_MANAGE : right;
+    return may_do_all(port) || (rights_by_name(port, channel) & wanted) != 0;
 }
 
 bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right)
@@ -242,28 +244,25 @@ static tf_err end_reading(tf_port *port)
     return tf_hub_reads_forbid(port);
 }
 
-void tf_hub_end_reading(tf_hub *hub)
+static void review_reading(tf_port *port)
 {
-    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
-        tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
-        tf_map_clear(&port->access->rights);
-        tf_err err = tf_port_has_failed(port) ? TF_OK : end_reading(port);
-        if (err != TF_OK) {
-            tf_port_fail(port, err);
-        }
+    tf_map_clear(&port->access->rights);
+    tf_err err = tf_port_has_failed(port) ? TF_OK : end_reading(port);
+    if (err != TF_OK) {
+        tf_port_fail(port, err);
     }
 }
 
-tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, size_t count)
+void tf_hub_end_reading(tf_hub *hub)
 {
-    tf_hub_rights *rights = NULL;
-    tf_err err = rules == NULL ? TF_OK : tf_hub_rights_new(&rights, hub->config.mem, rules, count);
-    if (err != TF_OK) {
-        return err;
+    for (tf_list_node *node = hub->ports.head.next; node != &hub->ports.head; node = node->next) {
+        review_reading(TF_CONTAINER(node, tf_port, in_ports));
     }
+}
+
+void tf_hub_review_all(tf_hub *hub, tf_time now)
+{
     tf_hub_clock(&hub->rpc, now);
-    tf_hub_rights_free(hub->rights);
-    hub->rights = rights;
     hub->rights_changes++;
     tf_hub_watchers_wake(hub, (tf_slice){NULL, 0});
     tf_hub_end_reading(hub);
@@ -272,7 +271,41 @@ tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, siz
         tf_port *port = TF_CONTAINER(node, tf_port, in_ports);
         port->access->has_lost_name = has_lost_name(port);
     }
-    return TF_OK;
+}
+
+/* Watches start again only when the rights of all change, so a session that has one must restart. */
+bool tf_hub_review_conn(tf_hub *hub, tf_time now, tf_conn *conn)
+{
+    tf_port *port = tf_conn_port(conn);
+    if (port == NULL || hub->rights == NULL) {
+        return true;
+    }
+    tf_hub_clock(&hub->rpc, now);
+    review_reading(port);
+    port->access->has_lost_name = has_lost_name(port);
+    return !port->has_watched;
+}
+
+void tf_hub_use_rights(tf_hub *hub, tf_time now, tf_hub_rights *rights)
+{
+    tf_hub_rights_free(hub->rights);
+    hub->rights = rights;
+    tf_hub_review_all(hub, now);
+}
+
+const tf_hub_rights *tf_hub_get_rights(const tf_hub *hub)
+{
+    return hub->rights;
+}
+
+tf_err tf_hub_set_rights(tf_hub *hub, tf_time now, const tf_hub_rule *rules, size_t count)
+{
+    tf_hub_rights *rights = NULL;
+    tf_err err = rules == NULL ? TF_OK : tf_hub_rights_new(&rights, hub->config.mem, rules, count);
+    if (err == TF_OK) {
+        tf_hub_use_rights(hub, now, rights);
+    }
+    return err;
 }
 
 tf_traffic tf_hub_traffic_of(const tf_hub *hub, tf_slice channel)

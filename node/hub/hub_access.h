@@ -10,6 +10,7 @@ void tf_hub_access_free(tf_port *port);
 void tf_hub_access_forget(tf_port *port, tf_local channel);
 /* Has the port's peer any of these rights? Remembered, but not by name. */
 bool tf_hub_may(tf_port *port, const tf_channel *channel, unsigned right);
+/* Read and write together ask for any right, including TF_RIGHT_MANAGE. */
 bool tf_hub_may_by_name(const tf_port *port, tf_slice channel, unsigned right);
 bool tf_hub_key_may(const tf_hub *hub, const tf_node_id *id, bool limited, tf_slice name, unsigned right);
 /* Records that references of the port's session rest on this right to a name: see tf_hub_has_lost_name. */

@@ -46,6 +46,30 @@ static tf_durable *make(const tf_port_call *call, tf_slice name)
     return durable;
 }
 
+/* So that one peer of a fleet cannot take all the cursors of a channel that many read. */
+static bool has_all_its_cursors(const tf_port_call *call)
+{
+    const tf_hub *hub = call->hub;
+    const tf_channel *channel = call->channel;
+    const tf_node_id *owner = &call->port->config.id;
+    tf_store_cursor cursor;
+    size_t count = 0;
+    if (!tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_ENROLLED) &&
+        !tf_hub_rights_knows_as(hub->rights, owner, TF_KNOWN_CALLER)) {
+        return false;
+    }
+    for (size_t at = 0; hub->store.table->cursor_next(hub->store.ctx, channel->number, &at, &cursor);) {
+        count += tf_node_id_eq(&cursor.owner, owner);
+    }
+    for (tf_list_node *node = channel->durables.head.next; node != &channel->durables.head; node = node->next) {
+        const tf_durable *durable = TF_CONTAINER(node, tf_durable, in_channel);
+        tf_slice name = tf_slice_of(durable->name, durable->name_len);
+        count += tf_node_id_eq(&durable->owner, owner) &&
+                 hub->store.table->cursor_find(hub->store.ctx, channel->number, owner, name, &cursor) != TF_OK;
+    }
+    return count >= TF_CURSORS_PER_ENROLLED;
+}
+
 tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *renumbered, tf_refusal *refusal)
 {
     const tf_hub *hub = call->hub;
@@ -65,6 +89,8 @@ tf_durable *tf_hub_durable_get(const tf_port_call *call, tf_slice name, bool *re
     size_t last = TF_CURSORS_PER_CHANNEL - 1;
     if (err == TF_ERR_CLOSED && hub->store.table->cursor_next(hub->store.ctx, channel->number, &last, &cursor)) {
         *refusal = TF_REFUSAL_STORE_FULL;
+    } else if (err == TF_ERR_CLOSED && has_all_its_cursors(call)) {
+        *refusal = TF_REFUSAL_FORBIDDEN;
     }
     if (*refusal != TF_REFUSAL_OVERLOADED || count >= TF_CURSORS_PER_CHANNEL) {
         return NULL;
@@ -226,7 +252,7 @@ tf_err tf_hub_serve_forget_cursor(const tf_port_call *call, const tf_router_even
     }
     const tf_node_id *self = &call->port->config.id;
     const tf_node_id *owner = args.has_owner ? &args.owner : self;
-    unsigned right = tf_node_id_eq(owner, self) ? TF_RIGHT_READ : TF_RIGHT_WRITE;
+    unsigned right = tf_node_id_eq(owner, self) ? TF_RIGHT_READ : TF_RIGHT_MANAGE;
     if (!tf_hub_may(call->port, call->channel, right)) {
         return tf_hub_forbid(call, right);
     }

@@ -4,6 +4,8 @@
 
 #include "node/hub/hub_pending.h"
 
+#define TF_CURSORS_PER_ENROLLED 32u /* in one channel, of an enrolled peer or a caller that a relay has named */
+
 typedef struct tf_durable tf_durable;
 
 typedef struct tf_durable_state {

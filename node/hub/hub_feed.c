@@ -766,6 +766,10 @@ static tf_err begin_durable(const tf_port_call *call, const tf_args_subscribe *a
         return tf_hub_refuse_limit(call, tf_channel_name(call->channel), refusal, TF_CURSORS_PER_CHANNEL,
                                    tf_slice_str("cursors per channel; remove one with `channel forget-cursor`"));
     }
+    if (refusal == TF_REFUSAL_FORBIDDEN) {
+        return tf_hub_refuse_limit(call, tf_channel_name(call->channel), refusal, TF_CURSORS_PER_ENROLLED,
+                                   tf_slice_str("cursors per enrolled key; remove one with `channel forget-cursor`"));
+    }
     if (durable == NULL) {
         return tf_hub_refuse_call(call, refusal);
     }

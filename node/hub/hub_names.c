@@ -12,6 +12,7 @@ typedef struct tf_name {
     tf_watch object;
     tf_chain same_hash;
     struct tf_publisher *publisher;
+    tf_list_node in_publisher;
     struct tf_name *next_lost; /* during a review */
     uint64_t hash;
     size_t len;
@@ -23,6 +24,7 @@ typedef struct tf_publisher {
     tf_node_id id;
     uint64_t hash;
     size_t count; /* names; above 0 */
+    tf_list entries;
     bool limited; /* as its port was */
 } tf_publisher;
 
@@ -122,6 +124,7 @@ static tf_publisher *get_publisher(tf_hub *hub, const tf_node_id *id)
         return NULL;
     }
     *publisher = (tf_publisher){.id = *id, .hash = hash};
+    tf_list_init(&publisher->entries);
     if (tf_chain_add(&hub->names->publishers, hash, &publisher->same_hash) != TF_OK) {
         tf_free(hub->config.mem, publisher, sizeof(*publisher));
         return NULL;
@@ -142,6 +145,7 @@ static void put_publisher(tf_hub *hub, tf_publisher *publisher)
 static void withdraw(tf_hub *hub, tf_name *name)
 {
     tf_chain_remove(&hub->names->by_name, name->hash, &name->same_hash);
+    tf_list_remove(&name->in_publisher);
     const tf_name *left = find(hub, tf_slice_of(name->bytes, name->len));
     if (left == NULL) {
         hub->names->count--;
@@ -199,23 +203,34 @@ void tf_hub_names_free(tf_hub *hub)
     tf_free(hub->config.mem, hub->names, sizeof(*hub->names));
 }
 
-/* Withdrawing a name changes the table, so the names are collected first. */
-static void withdraw_where(tf_hub *hub, tf_hub_keeps_names *keeps, void *ctx)
+/* Prepends the names that the publisher loses to *lost. */
+static void collect_lost(const tf_hub *hub, const tf_publisher *by, bool keeps, tf_name **lost)
+{
+    for (tf_list_node *at = by->entries.head.next; at != &by->entries.head; at = at->next) {
+        tf_name *name = TF_CONTAINER(at, tf_name, in_publisher);
+        if (!keeps || !tf_hub_key_may(hub, &by->id, by->limited, tf_slice_of(name->bytes, name->len), TF_RIGHT_WRITE)) {
+            name->next_lost = *lost;
+            *lost = name;
+        }
+    }
+}
+
+/* Withdrawing a name changes the table, so the names are collected first. With id NULL it looks at all publishers. */
+static void withdraw_where(tf_hub *hub, const tf_node_id *id, tf_hub_keeps_names *keeps, void *ctx)
 {
     tf_name *lost = NULL;
     uint64_t hash = 0;
     uint64_t value = 0;
-    for (size_t position = 0; tf_map_next(&hub->names->by_name, &position, &hash, &value);) {
+    for (size_t position = 0; id == NULL && tf_map_next(&hub->names->publishers, &position, &hash, &value);) {
         for (tf_chain *at = tf_chain_of(value); at != NULL; at = at->next) {
-            tf_name *name = TF_CONTAINER(at, tf_name, same_hash);
-            const tf_publisher *by = name->publisher;
-            if (keeps != NULL
-                    ? !keeps(ctx, &by->id, by->limited)
-                    : !tf_hub_key_may(hub, &by->id, by->limited, tf_slice_of(name->bytes, name->len), TF_RIGHT_WRITE)) {
-                name->next_lost = lost;
-                lost = name;
-            }
+            const tf_publisher *by = TF_CONTAINER(at, tf_publisher, same_hash);
+            collect_lost(hub, by, keeps == NULL || keeps(ctx, &by->id, by->limited), &lost);
         }
+    }
+    const tf_publisher *one =
+        id == NULL ? NULL : find_publisher(hub, id, hash_of(hub, tf_slice_of(id->bytes, sizeof(id->bytes))));
+    if (one != NULL) {
+        collect_lost(hub, one, keeps(ctx, id, one->limited), &lost);
     }
     for (tf_name *next = NULL; lost != NULL; lost = next) {
         next = lost->next_lost;
@@ -225,13 +240,19 @@ static void withdraw_where(tf_hub *hub, tf_hub_keeps_names *keeps, void *ctx)
 
 void tf_hub_names_review(tf_hub *hub)
 {
-    withdraw_where(hub, NULL, NULL);
+    withdraw_where(hub, NULL, NULL, NULL);
 }
 
 void tf_hub_review_publishers(tf_hub *hub, tf_time now, tf_hub_keeps_names *keeps, void *ctx)
 {
     tf_hub_clock(&hub->rpc, now);
-    withdraw_where(hub, keeps, ctx);
+    withdraw_where(hub, NULL, keeps, ctx);
+}
+
+void tf_hub_review_publisher(tf_hub *hub, tf_time now, const tf_node_id *id, tf_hub_keeps_names *keeps, void *ctx)
+{
+    tf_hub_clock(&hub->rpc, now);
+    withdraw_where(hub, id, keeps, ctx);
 }
 
 /* False: no memory. */
@@ -251,6 +272,7 @@ static bool add(tf_hub *hub, tf_slice text, tf_publisher *publisher, tf_local ob
     }
     tf_err err = tf_chain_add(&hub->names->by_name, hash, &name->same_hash);
     TF_ASSERT(err == TF_OK);
+    tf_list_append(&publisher->entries, &name->in_publisher);
     if (earlier(name) == NULL) {
         hub->names->count++;
         publisher->count++;

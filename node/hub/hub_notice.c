@@ -108,13 +108,20 @@ static tf_err refuse(const tf_port_call *call, tf_slice client_id, tf_refusal re
 
 static void add_missing_right(tf_hub_notice *notice, const tf_port *port, unsigned right)
 {
-    bool is_joined = port->config.limited;
-    tf_slice pattern = tf_hub_rights_pattern(port->hub->rights, tf_slice_of(notice->name, notice->name_len));
+    const tf_hub_rights *rights = port->hub->rights;
+    tf_slice name = tf_slice_of(notice->name, notice->name_len);
+    tf_slice pattern = tf_hub_rights_pattern(rights, name);
+    bool is_caller = port->config.limited && tf_hub_rights_knows_as(rights, &port->config.id, TF_KNOWN_CALLER);
+    bool is_joined = port->config.limited && !is_caller;
     add(notice, tf_slice_str("this key has no "));
     if (right == (TF_RIGHT_READ | TF_RIGHT_WRITE)) {
         add(notice, tf_slice_str("read or "));
     }
-    add(notice, right == TF_RIGHT_READ ? tf_slice_str("read right") : tf_slice_str("write right"));
+    if (right == TF_RIGHT_MANAGE && (tf_hub_rights_of(rights, &port->config.id, name) & TF_RULE_HAS_MANAGERS) != 0) {
+        add(notice, tf_slice_str("manage right"));
+    } else {
+        add(notice, right == TF_RIGHT_READ ? tf_slice_str("read right") : tf_slice_str("write right"));
+    }
     if (pattern.len == 0) {
         add(notice, is_joined ? tf_slice_str(": a joined relay has only the rights that name it in a [channel] section")
                               : tf_slice_str(": no [channel] section matches the name"));
@@ -123,6 +130,9 @@ static void add_missing_right(tf_hub_notice *notice, const tf_port *port, unsign
     add(notice, tf_slice_str(" in [channel \""));
     add(notice, pattern);
     add(notice, is_joined ? tf_slice_str("\"]; a joined relay must be named there") : tf_slice_str("\"]"));
+    if (is_caller) {
+        add(notice, tf_slice_str("; its group must be named there"));
+    }
 }
 
 tf_err tf_hub_forbid_name(const tf_port_call *call, tf_slice name, unsigned right, tf_slice client_id)

@@ -37,8 +37,7 @@ bool tf_hub_renew_prepare(tf_hub *hub, tf_pending *pending)
         archive = tf_archive_name(name, ++number, pending->bytes);
     } while (hub->store.table->channel_find(hub->store.ctx, archive, &taken) == TF_OK);
     pending->client_id_len = archive.len;
-    if (hub->rights == NULL ||
-        tf_slice_eq(tf_hub_rights_pattern(hub->rights, name), tf_hub_rights_pattern(hub->rights, archive))) {
+    if (tf_hub_rights_are_same(hub->rights, name, archive)) {
         return true;
     }
     tf_hub_notify(&(tf_port_call){.hub = hub, .channel = channel}, "archive_failed",

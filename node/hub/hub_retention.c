@@ -7,6 +7,7 @@
 #include "node/base/pattern.h"
 #include "node/hub/hub_commit.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_quota.h"
 #include "node/hub/hub_time.h"
 
 #define PAGE 64u                              /* channels of a walk in one run */
@@ -34,10 +35,12 @@ typedef struct tf_hub_retention {
     uint64_t waits_for; /* the channel's number; 0: it does not wait */
     int64_t floor_ms;
     uint64_t by_bytes;
+    tf_hub_quota quota;
 } tf_hub_retention;
 
 static void free_policies(const tf_hub *hub)
 {
+    tf_hub_quota_clear(&hub->retention->quota, hub);
     tf_free(hub->config.mem, hub->retention->policies, hub->retention->count * sizeof(tf_policy));
 }
 
@@ -60,11 +63,24 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
 {
     name = tf_archive_original(name);
     for (size_t i = 0; i < hub->retention->count; i++) {
-        if (tf_pattern_matches(hub->retention->policies[i].keeps.pattern, name)) {
+        if (tf_rule_pattern_matches(hub->retention->policies[i].keeps.pattern, name, NULL)) {
             return &hub->retention->policies[i].keeps;
         }
     }
     return NULL;
+}
+
+bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err)
+{
+    tf_err verdict = tf_hub_quota_admit(&call->hub->retention->quota, call->hub, name);
+    const tf_retention *keeps = verdict == TF_ERR_LIMIT_ITEMS ? tf_hub_retention_of(call->hub, name) : NULL;
+    if (keeps != NULL) {
+        *err = tf_hub_refuse_limit(call, name, TF_REFUSAL_FORBIDDEN, keeps->max_channels,
+                                   tf_slice_str("channels for this peer's name; delete one, or raise max_channels"));
+    } else if (verdict != TF_OK) {
+        *err = tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
+    }
+    return verdict == TF_OK;
 }
 
 /* What applies to the channels in memory from now on. */
@@ -80,7 +96,7 @@ static bool is_valid(const tf_retention *list, size_t count)
 {
     bool valid = count <= TF_RETENTIONS_MAX;
     for (size_t i = 0; valid && i < count; i++) {
-        valid = tf_pattern_is_valid(list[i].pattern);
+        valid = tf_rule_pattern_is_valid(list[i].pattern);
     }
     return valid;
 }
@@ -105,6 +121,7 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
     }
     free_policies(hub);
     *hub->retention = (tf_hub_retention){.policies = policies, .count = count, .next = count == 0 ? TF_NEVER : 0};
+    tf_hub_quota_init(&hub->retention->quota, hub);
     update_channels(hub);
     return TF_OK;
 }

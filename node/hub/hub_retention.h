@@ -11,6 +11,8 @@ void tf_hub_retention_free(tf_hub *hub);
 void tf_hub_retention_resume(tf_hub *hub);
 /* What applies to a channel of that name; NULL: nothing. */
 const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name);
+/* Counts a channel that is about to be created against max_channels. False: the call was refused, with result *err. */
+bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err);
 /* A bounded part of the walk, if it is due. */
 void tf_hub_retention_tick(tf_hub *hub);
 tf_time tf_hub_retention_deadline(const tf_hub *hub);

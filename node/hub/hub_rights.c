@@ -8,17 +8,23 @@ typedef struct key_set {
     bool any;
     tf_node_id *keys;
     size_t count;
+    uint8_t *groups;
+    size_t groups_len;
+    bool owner;
 } key_set;
+
+enum { READERS, WRITERS, MANAGERS, SETS };
 
 typedef struct rule {
     size_t pattern_len;
     uint8_t pattern[TF_CHANNEL_NAME_MAX];
-    key_set read;
-    key_set write;
+    key_set sets[SETS];
+    bool has_managers;
 } rule;
 
 struct tf_hub_rights {
     const tf_mem *mem;
+    const tf_roster *roster; /* NULL: the rules name no members */
     size_t count;
     rule rules[];
 };
@@ -99,8 +105,8 @@ static tf_err set_rule(const tf_mem *mem, const tf_hub_rule *in, rule *out)
     TF_ASSERT(in->pattern.len <= sizeof(out->pattern));
     memcpy(out->pattern, in->pattern.data, in->pattern.len);
     out->pattern_len = in->pattern.len;
-    tf_err err = set_keys(mem, &in->read, &out->read);
-    return err == TF_OK ? set_keys(mem, &in->write, &out->write) : err;
+    tf_err err = set_keys(mem, &in->read, &out->sets[READERS]);
+    return err == TF_OK ? set_keys(mem, &in->write, &out->sets[WRITERS]) : err;
 }
 
 static size_t size_of(size_t count)
@@ -127,47 +133,117 @@ tf_err tf_hub_rights_new(tf_hub_rights **out, const tf_mem *mem, const tf_hub_ru
     return TF_OK;
 }
 
+static bool set_members(const tf_mem *mem, const tf_hub_members *members, key_set *out)
+{
+    out->owner = members->owner;
+    if (members->groups.len == 0) {
+        return true;
+    }
+    out->groups = tf_alloc(mem, members->groups.len);
+    if (out->groups != NULL) {
+        out->groups_len = members->groups.len;
+        memcpy(out->groups, members->groups.data, out->groups_len);
+    }
+    return out->groups != NULL;
+}
+
+tf_err tf_hub_rights_extend(tf_hub_rights *rights, const tf_hub_rule_extra *extras, const tf_roster *roster)
+{
+    const tf_mem *mem = rights->mem;
+    bool ok = true;
+    rights->roster = roster;
+    for (size_t i = 0; ok && i < rights->count; i++) {
+        key_set *sets = rights->rules[i].sets;
+        rights->rules[i].has_managers = extras[i].has_managers;
+        ok = set_members(mem, &extras[i].read, &sets[READERS]) && set_members(mem, &extras[i].write, &sets[WRITERS]) &&
+             set_members(mem, &extras[i].manage, &sets[MANAGERS]) &&
+             set_keys(mem, &extras[i].manage_keys, &sets[MANAGERS]) == TF_OK;
+    }
+    return ok ? TF_OK : TF_ERR_NOMEM;
+}
+
 void tf_hub_rights_free(tf_hub_rights *rights)
 {
     if (rights == NULL) {
         return;
     }
     const tf_mem *mem = rights->mem;
-    for (size_t i = 0; i < rights->count; i++) {
-        rule *r = &rights->rules[i];
-        tf_free(mem, r->read.keys, r->read.count * sizeof(*r->read.keys));
-        tf_free(mem, r->write.keys, r->write.count * sizeof(*r->write.keys));
+    for (size_t i = 0; i < rights->count * SETS; i++) {
+        key_set *set = &rights->rules[i / SETS].sets[i % SETS];
+        tf_free(mem, set->keys, set->count * sizeof(*set->keys));
+        tf_free(mem, set->groups, set->groups_len);
     }
     tf_free(mem, rights, size_of(rights->count));
 }
 
-static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel)
+/* *peer is the level that {peer} has matched. */
+static const rule *rule_for(const tf_hub_rights *rights, tf_slice channel, tf_slice *peer)
 {
     channel = tf_archive_original(channel);
     for (size_t i = 0; rights != NULL && i < rights->count; i++) {
         const rule *r = &rights->rules[i];
-        if (tf_pattern_matches(tf_slice_of(r->pattern, r->pattern_len), channel)) {
+        if (tf_rule_pattern_matches(tf_slice_of(r->pattern, r->pattern_len), channel, peer)) {
             return r;
         }
     }
     return NULL;
 }
 
+static bool names(const tf_hub_rights *rights, const key_set *set, const tf_node_id *key, tf_slice peer)
+{
+    return has(set, key) || (set->owner && tf_roster_has_name(rights->roster, key, peer)) ||
+           (set->groups_len > 0 && tf_roster_lists(rights->roster, key, tf_slice_of(set->groups, set->groups_len)));
+}
+
+static unsigned look_up(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel, bool with_any)
+{
+    static const unsigned bits[SETS] = {TF_RIGHT_READ, TF_RIGHT_WRITE, TF_RIGHT_MANAGE};
+    tf_slice peer;
+    const rule *r = rule_for(rights, channel, &peer);
+    unsigned found = r != NULL && r->has_managers ? TF_RULE_HAS_MANAGERS : 0u;
+    for (size_t i = 0; r != NULL && i < SETS; i++) {
+        found |= (with_any && r->sets[i].any) || names(rights, &r->sets[i], key, peer) ? bits[i] : 0u;
+    }
+    return found;
+}
+
 unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
 {
-    const rule *r = rule_for(rights, channel);
-    return r == NULL ? 0 : (has(&r->read, key) ? TF_RIGHT_READ : 0u) | (has(&r->write, key) ? TF_RIGHT_WRITE : 0u);
+    return look_up(rights, key, channel, false);
 }
 
 unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel)
 {
-    const rule *r = rule_for(rights, channel);
-    unsigned any = r == NULL ? 0 : (r->read.any ? TF_RIGHT_READ : 0u) | (r->write.any ? TF_RIGHT_WRITE : 0u);
-    return any | tf_hub_rights_named(rights, key, channel);
+    return look_up(rights, key, channel, true);
 }
 
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel)
 {
-    const rule *r = rule_for(rights, channel);
+    const rule *r = rule_for(rights, channel, NULL);
     return r == NULL ? tf_slice_of(NULL, 0) : tf_slice_of(r->pattern, r->pattern_len);
+}
+
+bool tf_hub_rights_are_same(const tf_hub_rights *rights, tf_slice a, tf_slice b)
+{
+    tf_slice peer_a;
+    tf_slice peer_b;
+    const rule *r = rule_for(rights, a, &peer_a);
+    return r == rule_for(rights, b, &peer_b) && (r == NULL || tf_slice_eq(peer_a, peer_b));
+}
+
+bool tf_hub_rights_list_groups(const tf_hub_rights *rights, const tf_known_key *key)
+{
+    for (size_t i = 0; rights != NULL && i < rights->count * SETS; i++) {
+        const key_set *set = &rights->rules[i / SETS].sets[i % SETS];
+        if (set->groups_len > 0 && tf_roster_is_listed(rights->roster, key, tf_slice_of(set->groups, set->groups_len))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool tf_hub_rights_knows_as(const tf_hub_rights *rights, const tf_node_id *key, tf_known_kind kind)
+{
+    const tf_known_key *known = rights == NULL || rights->roster == NULL ? NULL : tf_roster_find(rights->roster, key);
+    return known != NULL && known->kind == kind;
 }

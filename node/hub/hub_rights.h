@@ -4,14 +4,37 @@
 #ifndef TF_NODE_HUB_RIGHTS_H
 #define TF_NODE_HUB_RIGHTS_H
 
+#include "node/base/roster.h"
 #include "node/hub/public.h"
 #include "proto/limits.h"
 #include "proto/types.h"
 
+/* Beyond those of public.h: */
+#define TF_RIGHT_MANAGE 4u     /* trim, close, delete, forget keys or another's cursor */
+#define TF_RULE_HAS_MANAGERS 8u /* not a right: the rule has a list for TF_RIGHT_MANAGE, so write does not imply it */
+
 typedef struct tf_hub_rights tf_hub_rights;
+
+/* The entries of an access list that name keys through the roster. */
+typedef struct tf_hub_members {
+    tf_slice groups; /* see tf_roster_is_listed */
+    bool owner;      /* the peer whose name {peer} has matched */
+} tf_hub_members;
+
+/* The parts of a rule that the public tf_hub_rule cannot hold. */
+typedef struct tf_hub_rule_extra {
+    tf_hub_members read;
+    tf_hub_members write;
+    tf_hub_members manage;
+    tf_hub_access manage_keys;
+    bool has_managers;
+} tf_hub_rule_extra;
 
 /* Everything is copied. TF_ERR_NOMEM. *out is the caller's. */
 TF_MUST_CHECK tf_err tf_hub_rights_new(tf_hub_rights **out, const tf_mem *mem, const tf_hub_rule *rules, size_t count);
+/* Once, before use: adds an extra to each rule. The roster is borrowed, and may change. TF_ERR_NOMEM: free the rights. */
+TF_MUST_CHECK tf_err tf_hub_rights_extend(tf_hub_rights *rights, const tf_hub_rule_extra *extras,
+                                          const tf_roster *roster);
 /* NULL is fine. */
 void tf_hub_rights_free(tf_hub_rights *rights);
 
@@ -22,5 +45,24 @@ unsigned tf_hub_rights_of(const tf_hub_rights *rights, const tf_node_id *key, tf
 unsigned tf_hub_rights_named(const tf_hub_rights *rights, const tf_node_id *key, tf_slice channel);
 /* The pattern of the rule that applies; empty if there is none. */
 tf_slice tf_hub_rights_pattern(const tf_hub_rights *rights, tf_slice channel);
+/* True if every key has the same rights to both names. */
+bool tf_hub_rights_are_same(const tf_hub_rights *rights, tf_slice a, tf_slice b);
+/* True if a list has one of the groups of this entry. */
+bool tf_hub_rights_list_groups(const tf_hub_rights *rights, const tf_known_key *key);
+/* True if tf_roster_find gives the key this kind. */
+bool tf_hub_rights_knows_as(const tf_hub_rights *rights, const tf_node_id *key, tf_known_kind kind);
+
+/* -- hub_access.c: the rights of a hub, besides tf_hub_set_rights -- */
+
+struct tf_hub;
+struct tf_conn;
+
+/* Takes the rights, which may be NULL as in tf_hub_set_rights, and ends what they no longer allow. */
+void tf_hub_use_rights(struct tf_hub *hub, tf_time now, tf_hub_rights *rights);
+const tf_hub_rights *tf_hub_get_rights(const struct tf_hub *hub);
+/* After a change of the roster: ends what all sessions, or one, may no longer do. The second returns false if the
+ * session must restart for that. */
+void tf_hub_review_all(struct tf_hub *hub, tf_time now);
+bool tf_hub_review_conn(struct tf_hub *hub, tf_time now, struct tf_conn *conn);
 
 #endif

@@ -191,12 +191,16 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
         return tf_hub_refuse_limit(call, args->channel, TF_REFUSAL_STORE_FULL, hub->config.max_channels,
                                    tf_slice_str("channels; delete a channel or raise [limits] channels"));
     }
+    tf_err err = TF_OK;
+    if (!tf_hub_retention_admits(call, args->channel, &err)) {
+        return err;
+    }
     if (channel == NULL && tf_hub_channel_bring(hub, args->channel, &channel) != TF_OK) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
     uint64_t epoch = channel->upstream != NULL ? TF_EPOCH_UNKNOWN : tf_rand_u64(hub->config.rand);
     channel->uses++; /* until it is known whether the change could be queued */
-    tf_err err = change_channel(call, TF_STORE_CREATE, channel);
+    err = change_channel(call, TF_STORE_CREATE, channel);
     if (channel->change != NULL) {
         channel->change->epoch = epoch;
         channel->change->is_mirror = channel->upstream != NULL;

@@ -125,11 +125,11 @@ static tf_err tf_hub_serve_channel(const tf_port_call *call, const tf_router_eve
                    {METHOD("read"), TF_RIGHT_READ, serve_read},
                    {METHOD("info"), TF_RIGHT_READ, serve_info},
                    {METHOD("gaps"), TF_RIGHT_READ, tf_hub_serve_gaps},
-                   {METHOD("trim"), TF_RIGHT_WRITE, tf_hub_serve_trim},
+                   {METHOD("trim"), TF_RIGHT_MANAGE, tf_hub_serve_trim},
                    {METHOD("forget_cursor"), 0, tf_hub_serve_forget_cursor},
-                   {METHOD("forget_keys"), TF_RIGHT_WRITE, tf_hub_serve_forget_keys},
-                   {METHOD("delete"), TF_RIGHT_WRITE, serve_delete},
-                   {METHOD("close"), TF_RIGHT_WRITE, serve_close}};
+                   {METHOD("forget_keys"), TF_RIGHT_MANAGE, tf_hub_serve_forget_keys},
+                   {METHOD("delete"), TF_RIGHT_MANAGE, serve_delete},
+                   {METHOD("close"), TF_RIGHT_MANAGE, serve_close}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {
         if (!tf_slice_eq(event->method, methods[i].name)) {
             continue;

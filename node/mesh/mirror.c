@@ -5,7 +5,7 @@
 static tf_home *home_of(const tf_mirrors *mirrors, tf_slice name)
 {
     for (size_t i = 0; i < mirrors->rule_count; i++) {
-        if (tf_pattern_matches(mirrors->rules[i].watch.pattern, name)) {
+        if (tf_rule_pattern_matches(mirrors->rules[i].pattern, name, NULL)) {
             return tf_name_is_archive(name) ? NULL : mirrors->rules[i].call.home;
         }
     }
@@ -191,7 +191,8 @@ static tf_err copy_rules(tf_mirrors *mirrors, const tf_home_rule *given, size_t 
     for (size_t i = 0; ok && i < count; i++) {
         bool is_own = given[i].home == NULL || tf_node_id_eq(given[i].home, &tf_hub_get_config(mirrors->hub)->node_id);
         rules[i] = (tf_mirror_rule){.call.home = is_own ? NULL : get_home(mirrors, given[i].home)};
-        rules[i].watch.pattern = tf_keep(&(uint8_t *){rules[i].pattern}, given[i].pattern);
+        rules[i].pattern = tf_keep(&(uint8_t *){rules[i].text[0]}, given[i].pattern);
+        rules[i].watch.pattern = tf_rule_pattern_widen(given[i].pattern, rules[i].text[1]);
         ok = is_own || rules[i].call.home != NULL;
     }
     if (!ok) {
@@ -228,7 +229,7 @@ static bool are_valid(const tf_hub *hub, const tf_home_rule *rules, size_t count
 {
     bool valid = tf_hub_get_config(hub)->store != NULL && count <= TF_RETENTIONS_MAX && (rules != NULL || count == 0);
     for (size_t i = 0; valid && i < count; i++) {
-        valid = tf_slice_is_valid(rules[i].pattern) && tf_pattern_is_valid(rules[i].pattern);
+        valid = tf_slice_is_valid(rules[i].pattern) && tf_rule_pattern_is_valid(rules[i].pattern);
     }
     return valid;
 }

@@ -42,7 +42,8 @@ typedef struct tf_mirror_rule {
     tf_args_watch watch;
     tf_mirror_stall stall;
     bool is_paused;
-    uint8_t pattern[TF_CHANNEL_NAME_MAX];
+    tf_slice pattern; /* may have {peer}, which is * in the watch */
+    uint8_t text[2][TF_CHANNEL_NAME_MAX];
 } tf_mirror_rule;
 
 typedef struct tf_mirrors {

@@ -293,6 +293,12 @@ static tf_err connection_start(tf_connection *c, tf_routes standby)
 tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_node_id *peer_id, tf_routes standby,
                          const tf_agreed *agreed)
 {
+    return tf_connection_accept(out, node, peer_id, standby, agreed, false);
+}
+
+tf_err tf_connection_accept(tf_connection **out, tf_node *node, const tf_node_id *peer_id, tf_routes standby,
+                            const tf_agreed *agreed, bool is_local)
+{
     if (node->connections->count >= node->limits.peers) {
         return TF_ERR_LIMIT_ITEMS;
     }
@@ -302,7 +308,8 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_node_id *p
     }
     *c = (tf_connection){.node = node,
                          .peer_id = *peer_id,
-                         .limited = tf_node_limits_rights(node, peer_id),
+                         .is_local = is_local,
+                         .limited = tf_node_limits_rights(node, peer_id, is_local),
                          .session = agreed->session,
                          .agreed = *agreed,
                          .attempt = agreed->leg.attempt,
@@ -336,6 +343,11 @@ tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_node_id *p
     return TF_OK;
 }
 
+bool tf_connection_is_confined(const tf_connection *c)
+{
+    return c->is_local && tf_node_confines(c->node, &c->peer_id);
+}
+
 void tf_connection_assign(tf_connection *c, tf_peer *peer)
 {
     c->peer = peer;
@@ -358,6 +370,8 @@ tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *agreed, const t
 tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
 {
     leg->connection->agreed = *agreed;
+    leg->connection->is_local = leg->connection->is_local && !leg->connection->relayed &&
+                                tf_address_is_loopback(tf_stream_remote(*stream));
     leg->connection->silent_since = TF_NEVER;
     return tf_leg_adopt(leg, stream, agreed);
 }

@@ -28,6 +28,7 @@ struct tf_connection {
     struct tf_direct *direct; /* direct.c */
     tf_carrier carrier;       /* node_mesh.c */
     bool relayed;             /* it has had a circuit */
+    bool is_local;            /* accepted, and all its handshakes came from loopback without a circuit */
     bool limited;             /* tf_node_limits_rights, at its start */
     bool had_rival;           /* at the last flush */
     bool announced;           /* peer was told that messages flow */
@@ -60,13 +61,18 @@ tf_negotiate_session tf_connection_state(const tf_connection *c, unsigned leg_id
  * LIMIT_ITEMS. */
 TF_MUST_CHECK tf_err tf_connection_new(tf_connection **out, tf_node *node, const tf_node_id *peer_id, tf_routes standby,
                                        const tf_agreed *agreed);
+/* The same for a handshake that was accepted. `is_local`: see tf_node_admits. */
+TF_MUST_CHECK tf_err tf_connection_accept(tf_connection **out, tf_node *node, const tf_node_id *peer_id,
+                                          tf_routes standby, const tf_agreed *agreed, bool is_local);
+/* True if it takes no handshake and no datagram from outside loopback: see tf_node_confines. */
+bool tf_connection_is_confined(const tf_connection *c);
 /* Makes it the session of a dialled peer. */
 void tf_connection_assign(tf_connection *c, tf_peer *peer);
 /* Finds or adds the leg of a handshake, and applies the peer's ack if it resumes. NOMEM, PEER_ACK. */
 TF_MUST_CHECK tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *agreed, const tf_peer *via,
                                             uint64_t circuit, tf_leg **out);
-/* Gives the leg a stream whose handshake is over, sets *stream to NULL, and makes the datagram keys. On an error the
- * leg has no new keys. */
+/* Gives the leg a stream whose handshake is over, sets *stream to NULL, and makes the datagram keys. On an error the leg
+ * has no new keys. */
 TF_MUST_CHECK tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed);
 /* Another instance with its key was refused. */
 void tf_connection_contest(tf_connection *c);

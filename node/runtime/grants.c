@@ -3,14 +3,21 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include <openssl/ssl.h>
+
+#include "node/hub/hub_names.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
 
 typedef struct tf_grants {
-    bool accept_any;
+    tf_admission admission;
+    tf_grant *list; /* sorted by id; one more than count */
     size_t count;
-    tf_grant list[]; /* sorted by id */
+    tf_roster *roster;
+    tf_stream_env local_server; /* admits every key; made when first needed */
+    bool is_held;
+    bool has_new_groups; /* since the hub's last review */
 } tf_grants;
 
 static int compare_grants(const void *a, const void *b)
@@ -24,9 +31,66 @@ const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id)
     return bsearch(&key, node->grants->list, node->grants->count, sizeof(key), compare_grants);
 }
 
+const tf_roster *tf_node_roster(const tf_node *node)
+{
+    return node->grants->roster;
+}
+
+const tf_known_key *tf_node_find_key(const tf_node *node, const tf_node_id *id)
+{
+    return tf_roster_find(node->grants->roster, id);
+}
+
+const tf_known_key *tf_node_find_name(const tf_node *node, tf_slice name)
+{
+    return tf_roster_find_name(node->grants->roster, name);
+}
+
+size_t tf_node_count_keys(const tf_node *node, tf_known_kind kind)
+{
+    return tf_roster_count(node->grants->roster, kind);
+}
+
+bool tf_node_admits_groups(const tf_node *node, const tf_node_id *relay, const char *groups)
+{
+    tf_known_key caller = {.kind = TF_KNOWN_CALLER, .groups = groups, .relay = *relay};
+    return tf_hub_rights_list_groups(tf_hub_get_rights(node->hub), &caller) || tf_services_list_groups(node, &caller);
+}
+
+/* Admitted from any address, and not merely as a caller. */
+static bool is_allowed_itself(const tf_node *node, const tf_node_id *id)
+{
+    const tf_known_key *known = tf_node_find_key(node, id);
+    return node->grants->admission == TF_ADMIT_ANY || (known != NULL && known->kind != TF_KNOWN_CALLER);
+}
+
 bool tf_node_allows(const tf_node *node, const tf_node_id *id)
 {
-    return node->grants->accept_any || tf_node_grant_of(node, id) != NULL;
+    bool allowed = is_allowed_itself(node, id);
+    for (const tf_known_key *at = NULL; !allowed && (at = tf_roster_next(node->grants->roster, id, at)) != NULL;) {
+        allowed = tf_node_admits_groups(node, &at->relay, at->groups);
+    }
+    return allowed;
+}
+
+static bool admits_all(const tf_node *node, bool is_local)
+{
+    return node->grants->admission == TF_ADMIT_ANY || (is_local && node->grants->admission == TF_ADMIT_LOOPBACK);
+}
+
+bool tf_node_admits(const tf_node *node, const tf_node_id *id, bool is_local)
+{
+    return admits_all(node, is_local) || tf_node_allows(node, id);
+}
+
+const tf_stream_env *tf_node_server_for(const tf_node *node, bool is_local)
+{
+    return is_local && node->grants->admission == TF_ADMIT_LOOPBACK ? &node->grants->local_server : &node->server;
+}
+
+bool tf_node_confines(const tf_node *node, const tf_node_id *id)
+{
+    return node->grants->admission == TF_ADMIT_LOOPBACK && !is_allowed_itself(node, id);
 }
 
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id)
@@ -47,8 +111,8 @@ tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes w
 
 tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id)
 {
-    const tf_grant *grant = tf_node_grant_of(node, id);
-    return (tf_log_peer){.name = grant != NULL ? grant->name : NULL, .id = *id};
+    const tf_known_key *known = tf_node_find_key(node, id);
+    return (tf_log_peer){.name = known != NULL ? known->name : NULL, .id = *id};
 }
 
 void tf_node_log(const tf_node *node, const tf_node_id *id, tf_log_level level, const char *event,
@@ -66,35 +130,87 @@ const tf_grant *tf_grants_list(const tf_node *node, size_t *count)
 
 void tf_grants_free(tf_node *node)
 {
-    if (node->grants != NULL) {
-        tf_free(node->mem, node->grants, sizeof(tf_grants) + node->grants->count * sizeof(tf_grant));
+    tf_grants *grants = node->grants;
+    if (grants != NULL) {
+        SSL_CTX_free(grants->local_server.tls);
+        tf_roster_free(grants->roster);
+        tf_free(node->mem, grants->list, (grants->count + 1) * sizeof(tf_grant));
+        tf_free(node->mem, grants, sizeof(*grants));
     }
 }
 
-tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any)
+static bool allow_all(void *ctx, const tf_node_id *id)
+{
+    (void)ctx;
+    (void)id;
+    return true;
+}
+
+static tf_err prepare(tf_node *node, tf_admission admission)
+{
+    if (node->grants == NULL) {
+        uint64_t hash_key = tf_rand_u64(node->rand);
+        node->grants = tf_alloc(node->mem, sizeof(*node->grants));
+        if (node->grants == NULL || (node->grants->roster = tf_roster_new(node->mem, hash_key)) == NULL) {
+            return TF_ERR_NOMEM;
+        }
+    }
+    tf_stream_env *server = &node->grants->local_server;
+    if (admission != TF_ADMIT_LOOPBACK || server->tls != NULL) {
+        return TF_OK;
+    }
+    *server = node->server;
+    server->tls = NULL;
+    return tf_identity_ssl_ctx(&server->tls, node->config.identity, true, allow_all, NULL);
+}
+
+static tf_err replace_grants(tf_node *node, const tf_node_grant *grants, const char *const *groups, size_t count)
+{
+    tf_grant *list = tf_alloc(node->mem, (count + 1) * sizeof(*list));
+    tf_known_key *keys = tf_alloc(node->mem, (count + 1) * sizeof(*keys));
+    tf_err err = list == NULL || keys == NULL ? TF_ERR_NOMEM : TF_OK;
+    for (size_t i = 0; err == TF_OK && i < count; i++) {
+        const tf_node_grant *in = &grants[i];
+        list[i] = (tf_grant){in->id, in->relay, in->standby, in->always, "", in->transit, in->limited};
+        (void)snprintf(list[i].name, sizeof(list[i].name), "%s", in->name != NULL ? in->name : "");
+        keys[i] = (tf_known_key){.id = in->id, .name = list[i].name, .groups = groups != NULL ? groups[i] : NULL};
+    }
+    err = err != TF_OK ? err : tf_roster_set_configured(node->grants->roster, keys, count);
+    tf_free(node->mem, keys, (count + 1) * sizeof(*keys));
+    if (err != TF_OK) {
+        tf_free(node->mem, list, (count + 1) * sizeof(*list));
+        return err;
+    }
+    qsort(list, count, sizeof(*list), compare_grants);
+    tf_peers_note_grants(node);
+    tf_free(node->mem, node->grants->list, (node->grants->count + 1) * sizeof(*list));
+    node->grants->list = list;
+    node->grants->count = count;
+    return TF_OK;
+}
+
+tf_err tf_node_set_group_grants(tf_node *node, const tf_node_grant *grants, const char *const *groups, size_t count,
+                                tf_admission admission)
 {
     if (node == NULL || !tf_grants_are_valid(grants, count)) {
         return TF_ERR_USAGE;
     }
-    tf_grants *copy = tf_alloc(node->mem, sizeof(*copy) + count * sizeof(tf_grant));
-    if (copy == NULL) {
-        return TF_ERR_NOMEM;
+    tf_err err = prepare(node, admission);
+    err = err != TF_OK ? err : replace_grants(node, grants, groups, count);
+    if (err != TF_OK) {
+        return err;
     }
-    copy->accept_any = accept_any;
-    for (const tf_node_grant *in = grants; copy->count < count; in++) {
-        tf_grant *grant = &copy->list[copy->count++];
-        *grant = (tf_grant){in->id, in->relay, in->standby, in->always, "", in->transit, in->limited};
-        (void)snprintf(grant->name, sizeof(grant->name), "%s", in->name != NULL ? in->name : "");
-    }
-    qsort(copy->list, count, sizeof(tf_grant), compare_grants);
-    tf_peers_note_grants(node);
-    tf_grants_free(node);
-    node->grants = copy;
+    node->grants->admission = admission;
+    node->grants->has_new_groups = node->grants->has_new_groups || groups != NULL;
     if (node->hub != NULL) {
-        tf_pipes_review(tf_services_pipes(node));
         tf_node_review_rights(node);
     }
     return TF_OK;
+}
+
+tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any)
+{
+    return tf_node_set_group_grants(node, grants, NULL, count, accept_any ? TF_ADMIT_ANY : TF_ADMIT_KNOWN);
 }
 
 /* -- withdrawn rights ---------------------------------------------------------------------------------------------- */
@@ -108,28 +224,47 @@ static bool is_trusted_by_dial(const tf_node *node, const tf_node_id *id)
     return peer != NULL && !peer->had_grant;
 }
 
-bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id)
+bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id, bool is_local)
 {
     const tf_grant *grant = tf_node_grant_of(node, id);
     if (grant != NULL) {
         return grant->limited;
     }
     const tf_peer *peer = tf_peer_find(node, id);
-    return peer != NULL && (peer->options.join || peer->hidden || (peer->had_grant && !node->grants->accept_any));
+    bool has_own_standing = admits_all(node, is_local) || is_allowed_itself(node, id);
+    if (peer != NULL) {
+        return peer->options.join || peer->hidden || (peer->had_grant && !has_own_standing);
+    }
+    return !has_own_standing && tf_node_find_key(node, id) != NULL;
 }
 
 /* A session that we dialled needs no grant if it is limited. */
 static bool is_authorized(const tf_connection *c)
 {
-    return tf_node_allows(c->node, &c->peer_id) ||
+    return tf_node_admits(c->node, &c->peer_id, c->is_local) ||
            (c->agreed.dialler && (c->limited || is_trusted_by_dial(c->node, &c->peer_id)));
 }
 
+static bool keeps_names_from(const tf_node *node, const tf_node_id *id, bool was_limited, bool is_local)
+{
+    return (tf_node_admits(node, id, is_local) || tf_peer_find(node, id) != NULL) &&
+           was_limited == tf_node_limits_rights(node, id, is_local);
+}
+
+/* A name outlasts its session, so it may have come from loopback. */
 static bool keeps_names(void *ctx, const tf_node_id *id, bool was_limited)
 {
-    const tf_node *node = ctx;
-    return (tf_node_allows(node, id) || tf_peer_find(node, id) != NULL) &&
-           was_limited == tf_node_limits_rights(node, id);
+    return keeps_names_from(ctx, id, was_limited, !was_limited);
+}
+
+/* After a change to this key, only a remaining session shows that it is local. */
+static bool changed_key_keeps_names(void *ctx, const tf_node_id *id, bool was_limited)
+{
+    bool is_local = false;
+    for (const tf_connection *c = NULL; !was_limited && (c = tf_connection_next_of(ctx, id, c)) != NULL;) {
+        is_local = is_local || c->is_local;
+    }
+    return keeps_names_from(ctx, id, was_limited, is_local);
 }
 
 static bool has_withdrawn_backlog(const tf_connection *c)
@@ -140,10 +275,10 @@ static bool has_withdrawn_backlog(const tf_connection *c)
            (tf_hub_has_withdrawn_output(c->conn) || tf_pipes_have_withdrawn_output(c->conn, tf_edge_now()));
 }
 
-static void review_session(tf_connection *c)
+static void review_session(tf_connection *c, bool must_restart)
 {
     tf_node *node = c->node;
-    bool limited = tf_node_limits_rights(node, &c->peer_id);
+    bool limited = tf_node_limits_rights(node, &c->peer_id, c->is_local);
     if (!is_authorized(c) || (limited && !c->limited)) {
         tf_circuits_withdraw(tf_mesh_circuits(node), c->conn);
     }
@@ -151,7 +286,7 @@ static void review_session(tf_connection *c)
         tf_connection_close(c, TF_CLOSE_REFUSED, "this key is no longer authorized");
     } else if (tf_hub_is_relay(c->conn) != tf_node_trusts_as_relay(node, &c->peer_id)) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the relay right has changed");
-    } else if (limited != c->limited) {
+    } else if (limited != c->limited || must_restart) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the rights of this key have changed");
     } else if (tf_hub_has_lost_name(c->conn)) {
         tf_connection_close(c, TF_CLOSE_NORMAL, "the right to an object's name was withdrawn");
@@ -164,11 +299,81 @@ static void review_session(tf_connection *c)
 
 void tf_node_review_rights(tf_node *node)
 {
+    if (node->grants->is_held) {
+        return;
+    }
+    if (node->grants->has_new_groups && tf_hub_get_rights(node->hub) != NULL) {
+        tf_hub_review_all(node->hub, tf_edge_now());
+    }
+    node->grants->has_new_groups = false;
+    tf_pipes_review(tf_services_pipes(node));
     tf_connection *next = NULL;
     for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = next) {
         next = c->next;
-        review_session(c);
+        review_session(c, false);
     }
     tf_hub_review_publishers(node->hub, tf_edge_now(), keeps_names, node);
     node->awake = true;
+}
+
+void tf_node_hold_reviews(tf_node *node, bool hold)
+{
+    node->grants->is_held = hold;
+    tf_node_review_rights(node);
+}
+
+/* -- single keys --------------------------------------------------------------------------------------------------- */
+
+static void review_key(tf_node *node, tf_node_id id)
+{
+    tf_connection *next = NULL;
+    for (tf_connection *c = tf_connection_next_of(node, &id, NULL); c != NULL; c = next) {
+        next = tf_connection_next_of(node, &id, c);
+        bool can_continue = tf_hub_review_conn(node->hub, tf_edge_now(), c->conn);
+        tf_pipes_review(tf_services_pipes(node));
+        review_session(c, !can_continue);
+    }
+    tf_hub_review_publisher(node->hub, tf_edge_now(), &id, changed_key_keeps_names, node);
+    node->awake = true;
+}
+
+tf_err tf_node_add_key(tf_node *node, const tf_known_key *key)
+{
+    tf_slice name = tf_slice_str(key->name != NULL ? key->name : "");
+    bool is_unnamed_caller = key->kind == TF_KNOWN_CALLER && name.len == 0;
+    bool changed = false;
+    if (key->kind == TF_KNOWN_CONFIGURED || !(is_unnamed_caller || tf_peer_name_is_valid(name)) ||
+        !tf_groups_are_valid(tf_slice_str(key->groups != NULL ? key->groups : ""))) {
+        return TF_ERR_USAGE;
+    }
+    tf_node_id id = key->id; /* `key` may be the entry that is replaced */
+    tf_err err = tf_roster_put(node->grants->roster, key, &changed);
+    if (changed) {
+        review_key(node, id);
+    }
+    return err;
+}
+
+static void remove_key(tf_node *node, tf_known_key key)
+{
+    if (tf_roster_remove(node->grants->roster, &key)) {
+        review_key(node, key.id);
+    }
+}
+
+void tf_node_remove_enrolled(tf_node *node, const tf_node_id *id)
+{
+    remove_key(node, (tf_known_key){.id = *id, .kind = TF_KNOWN_ENROLLED});
+}
+
+void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id)
+{
+    tf_known_key caller = {.kind = TF_KNOWN_CALLER, .relay = *relay};
+    if (id != NULL) {
+        caller.id = *id;
+        remove_key(node, caller);
+    }
+    for (const tf_known_key *at; id == NULL && (at = tf_roster_find_caller(node->grants->roster, &caller.relay)) != NULL;) {
+        remove_key(node, *at);
+    }
 }

@@ -2,6 +2,7 @@
 #ifndef TF_NODE_RUNTIME_GRANTS_H
 #define TF_NODE_RUNTIME_GRANTS_H
 
+#include "node/runtime/known_keys.h"
 #include "node/sys/log.h"
 #include "node/twofold.h"
 
@@ -19,16 +20,24 @@ void tf_grants_free(tf_node *node);
 /* All grants, sorted by id. Valid until they change. */
 const tf_grant *tf_grants_list(const tf_node *node, size_t *count);
 const tf_grant *tf_node_grant_of(const tf_node *node, const tf_node_id *id); /* NULL: none */
+const tf_roster *tf_node_roster(const tf_node *node);
+/* True if the key is admitted from any address. */
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
+/* `is_local`: it connects from loopback, and not through a circuit. */
+bool tf_node_admits(const tf_node *node, const tf_node_id *id, bool is_local);
+/* The TLS server for such a connection. */
+const struct tf_stream_env *tf_node_server_for(const tf_node *node, bool is_local);
+/* True if a local session of the key has its rights only from TF_ADMIT_LOOPBACK, and so must stay on loopback. */
+bool tf_node_confines(const tf_node *node, const tf_node_id *id);
 bool tf_node_trusts_as_relay(const tf_node *node, const tf_node_id *id);
 /* True if the key has only the rights that name it: see tf_node_grant.limited. */
-bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id);
+bool tf_node_limits_rights(const tf_node *node, const tf_node_id *id, bool is_local);
 /* The standby route for our copies to the key: that of its grant, or else the one that it wishes. */
 tf_routes tf_node_standby(const tf_node *node, const tf_node_id *id, tf_routes wish);
-/* Applies changed grants, policies or joins to all sessions and names. */
+/* Applies changed grants, policies services or joins to all sessions, pipes and names. */
 void tf_node_review_rights(tf_node *node);
 
-/* The key with its configured name, which is valid until the grants change. */
+/* The key with its name, which is valid until the known keys change. */
 tf_log_peer tf_node_log_peer(const tf_node *node, const tf_node_id *id);
 /* Logs an event about a key. */
 void tf_node_log(const tf_node *node, const tf_node_id *id, tf_log_level level, const char *event,

@@ -7,7 +7,14 @@
 #include "node/base/roster.h"
 #include "node/twofold.h"
 
-#define TF_CALLERS_MAX 4096u /* that one relay has named */
+typedef enum tf_admission { TF_ADMIT_KNOWN, TF_ADMIT_ANY, TF_ADMIT_LOOPBACK } tf_admission;
+
+/* Like tf_node_set_grants. `groups` is NULL, or has for each grant a list that is separated by commas. */
+TF_MUST_CHECK tf_err tf_node_set_group_grants(tf_node *node, const tf_node_grant *grants, const char *const *groups,
+                                              size_t count, tf_admission admission);
+/* While reviews are held, new grants, policies and services end no session or pipe. Releasing them judges all changes
+ * together, so that nothing ends because of a state between two configurations. */
+void tf_node_hold_reviews(tf_node *node, bool hold);
 
 /* Adds an enrolled peer or a caller, or replaces its name and groups. Everything is copied. TF_ERR_NOMEM;
  * TF_ERR_USAGE: an invalid name or group; TF_ERR_LIMIT_ITEMS: too many callers. */

@@ -108,7 +108,8 @@ void tf_legs_take_packet(tf_node *node, tf_datagram *socket, const tf_datagram_p
     node->stats.packets_received++;
     tf_leg *leg = tf_keys_packet_connection_id(packet, &id) ? tf_sockets_find_leg(node, id) : NULL;
     const struct tf_keyring_entry *entry = leg != NULL ? tf_keyring_find(leg->keyring, id) : NULL;
-    if (entry == NULL || leg->connection->failed) {
+    if (entry == NULL || leg->connection->failed ||
+        (!tf_address_is_loopback(&from->peer) && tf_connection_is_confined(leg->connection))) {
         node->stats.packets_unknown++;
         return;
     }

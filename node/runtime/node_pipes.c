@@ -3,12 +3,14 @@
 #include "node/base/name.h"
 #include "node/base/traffic.h"
 #include "node/mesh/flow.h"
+#include "node/runtime/connection.h"
 #include "node/runtime/node_mesh.h"
 #include "node/runtime/peer_internal.h"
 
 typedef struct tf_offered_service {
     tf_node_service service;
     tf_priority priority;
+    tf_service_groups extra;
 } tf_offered_service;
 
 typedef struct tf_services {
@@ -39,14 +41,26 @@ static bool has_name(const tf_node_service *list, size_t count, tf_slice name)
     return found;
 }
 
-static bool is_allowed(const tf_node *node, const tf_hub_access *allow, const tf_node_id *id)
+static bool is_allowed(const tf_offered_service *offered, const tf_connection *c)
 {
-    bool allowed =
-        !tf_node_limits_rights(node, id) && (allow->any || (allow->count == 0 && tf_node_grant_of(node, id) != NULL));
+    const tf_node *node = c->node;
+    const tf_node_id *id = &c->peer_id;
+    const tf_hub_access *allow = &offered->service.allow;
+    bool by_default = allow->count == 0 && !offered->extra.has_no_default && tf_node_grant_of(node, id) != NULL;
+    bool allowed = (allow->any || by_default) && !tf_node_limits_rights(node, id, c->is_local);
     for (size_t i = 0; !allowed && i < allow->count; i++) {
         allowed = tf_node_id_eq(&allow->keys[i], id);
     }
-    return allowed;
+    return allowed || tf_roster_lists(tf_node_roster(node), id, offered->extra.groups);
+}
+
+bool tf_services_list_groups(const tf_node *node, const tf_known_key *key)
+{
+    bool found = false;
+    for (size_t i = 0; !found && i < node->services->count; i++) {
+        found = tf_roster_is_listed(tf_node_roster(node), key, node->services->list[i].extra.groups);
+    }
+    return found;
 }
 
 static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_owner *owner)
@@ -60,7 +74,7 @@ static tf_refusal admit(void *ctx, const tf_conn *conn, tf_slice name, tf_pipe_o
         return TF_REFUSAL_NOT_FOUND;
     }
     const tf_node_service *service = &offered->service;
-    if (!is_allowed(node, &service->allow, tf_conn_peer(conn))) {
+    if (!is_allowed(offered, tf_conn_owner(conn))) {
         return TF_REFUSAL_FORBIDDEN;
     }
     *owner = (tf_pipe_owner){&node->services->ready, service->handler, service->datagrams, offered->priority};
@@ -124,6 +138,12 @@ static void *append(uint8_t **at, const void *bytes, size_t len)
 
 tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size_t count)
 {
+    return tf_node_set_group_services(node, services, NULL, count);
+}
+
+tf_err tf_node_set_group_services(tf_node *node, const tf_node_service *services, const tf_service_groups *groups,
+                                  size_t count)
+{
     if (node == NULL || count > TF_SERVICES_MAX || (services == NULL && count > 0)) {
         return TF_ERR_USAGE;
     }
@@ -133,6 +153,7 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
             return TF_ERR_USAGE;
         }
         size += services[i].name.len + services[i].allow.count * sizeof(tf_node_id);
+        size += groups != NULL ? groups[i].groups.len : 0;
     }
     tf_offered_service *copy = tf_alloc(node->mem, size);
     if (copy == NULL) {
@@ -141,7 +162,9 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
     uint8_t *at = (uint8_t *)&copy[count];
     for (size_t i = 0; i < count; i++) {
         const tf_offered_service *before = find_offered(node, services[i].name);
-        copy[i] = (tf_offered_service){services[i], before != NULL ? before->priority : TF_PRIORITY_NORMAL};
+        copy[i] = (tf_offered_service){services[i], before != NULL ? before->priority : TF_PRIORITY_NORMAL,
+                                       groups != NULL ? groups[i] : (tf_service_groups){.has_no_default = false}};
+        copy[i].extra.groups.data = append(&at, copy[i].extra.groups.data, copy[i].extra.groups.len);
         copy[i].service.name.data = append(&at, services[i].name.data, services[i].name.len);
         copy[i].service.allow.keys = append(&at, services[i].allow.keys, services[i].allow.count * sizeof(tf_node_id));
     }
@@ -149,7 +172,6 @@ tf_err tf_node_set_services(tf_node *node, const tf_node_service *services, size
     node->services->list = copy;
     node->services->count = count;
     node->services->size = size;
-    tf_pipes_review(node->services->core);
     tf_node_review_rights(node);
     return TF_OK;
 }

@@ -2,8 +2,21 @@
 #ifndef TF_NODE_RUNTIME_NODE_PIPES_H
 #define TF_NODE_RUNTIME_NODE_PIPES_H
 
+#include "node/base/roster.h"
 #include "node/mesh/pipe.h"
 #include "node/twofold.h"
+
+/* The part of a service's access list that the public tf_node_service cannot hold. */
+typedef struct tf_service_groups {
+    tf_slice groups;    /* see tf_roster_is_listed */
+    bool has_no_default; /* a list without keys does not stand for all grants */
+} tf_service_groups;
+
+/* Like tf_node_set_services. `groups` has an item for each service, or is NULL. */
+TF_MUST_CHECK tf_err tf_node_set_group_services(tf_node *node, const tf_node_service *services,
+                                                const tf_service_groups *groups, size_t count);
+/* True if a service allows one of the groups of this entry. */
+bool tf_services_list_groups(const tf_node *node, const tf_known_key *key);
 
 TF_MUST_CHECK tf_err tf_services_init(tf_node *node);
 void tf_services_free(tf_node *node);

@@ -1,20 +1,32 @@
 /* What applies to channels by the patterns of their names: from the library's words to the hub's. */
+#include "node/runtime/node_policy.h"
+
 #include "node/mesh/mirror.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/connection.h"
 
-static tf_err set_rights(tf_node *node, const tf_node_policies *policies, tf_hub_rule *rules)
+static tf_err set_rights(tf_node *node, const tf_node_policies *policies, const tf_hub_rule_extra *extras,
+                         tf_hub_rule *rules)
 {
+    tf_hub_rights *rights = NULL;
     if (!policies->restricted) {
         return tf_hub_set_rights(node->hub, tf_edge_now(), NULL, 0);
     }
     for (size_t i = 0; i < policies->count; i++) {
         rules[i] = policies->list[i].rule;
     }
-    return tf_hub_set_rights(node->hub, tf_edge_now(), rules, policies->count);
+    tf_err err = tf_hub_rights_new(&rights, node->mem, rules, policies->count);
+    err = err != TF_OK || extras == NULL ? err : tf_hub_rights_extend(rights, extras, tf_node_roster(node));
+    if (err == TF_OK) {
+        tf_hub_use_rights(node->hub, tf_edge_now(), rights);
+    } else {
+        tf_hub_rights_free(rights);
+    }
+    return err;
 }
 
-static tf_err set_retention(tf_node *node, const tf_node_policies *policies, tf_retention *list)
+static tf_err set_retention(tf_node *node, const tf_node_policies *policies, const uint32_t *max_channels,
+                            tf_retention *list)
 {
     for (size_t i = 0; i < policies->count; i++) {
         const tf_node_policy *policy = &policies->list[i];
@@ -22,7 +34,8 @@ static tf_err set_retention(tf_node *node, const tf_node_policies *policies, tf_
                                  .max_age_ms = policy->max_age_ms,
                                  .max_bytes = policy->max_bytes,
                                  .max_count = policy->max_count,
-                                 .dedup_age_ms = policy->dedup_age_ms};
+                                 .dedup_age_ms = policy->dedup_age_ms,
+                                 .max_channels = max_channels != NULL ? max_channels[i] : 0};
     }
     return tf_hub_set_retention(node->hub, tf_edge_now(), list, policies->count);
 }
@@ -32,13 +45,19 @@ tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies)
     if (node == NULL || !tf_policies_are_valid(policies)) {
         return TF_ERR_USAGE;
     }
+    return tf_node_set_rules(node, policies, NULL, NULL);
+}
+
+tf_err tf_node_set_rules(tf_node *node, const tf_node_policies *policies, const tf_hub_rule_extra *extras,
+                         const uint32_t *max_channels)
+{
     size_t rules_size = (policies->count + 1) * sizeof(tf_hub_rule);
     size_t list_size = (policies->count + 1) * sizeof(tf_retention);
     tf_hub_rule *rules = tf_alloc(node->mem, rules_size);
     tf_retention *list = tf_alloc(node->mem, list_size);
-    tf_err err = rules == NULL || list == NULL ? TF_ERR_NOMEM : set_rights(node, policies, rules);
+    tf_err err = rules == NULL || list == NULL ? TF_ERR_NOMEM : set_rights(node, policies, extras, rules);
     if (err == TF_OK) {
-        err = set_retention(node, policies, list);
+        err = set_retention(node, policies, max_channels, list);
     }
     if (err == TF_OK) {
         tf_hub_set_rates(node->hub, tf_edge_now(), policies->rate, policies->rate_bytes);

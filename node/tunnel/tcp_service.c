@@ -9,6 +9,8 @@
 #include <event2/event.h>
 
 #include "node/front/users.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/node_pipes.h"
 #include "node/sys/resolve.h"
 #include "node/tunnel/bridge.h"
 #include "node/tunnel/udp.h"
@@ -57,8 +59,8 @@ static void give_up(attempt *a, const char *why)
 {
     char text[TF_WHY_MAX];
     tf_pipe_info info = tf_pipe_get_info(a->pipe);
-    TF_LOG(a->services->host->log, TF_LOG_WARN, "service_unavailable", &(tf_log_peer){.id = info.peer},
-           tf_log_bytes("service", info.service), tf_log_str("why", why));
+    TF_LOG_ABOUT(a->services->host->node, &info.peer, TF_LOG_WARN, "service_unavailable",
+                 tf_log_bytes("service", info.service), tf_log_str("why", why));
     (void)snprintf(text, sizeof(text), "the relay cannot connect to the service: %s", why);
     tf_pipe_abort(a->pipe, tf_slice_str("unavailable"), tf_slice_str(text));
     a->pipe = NULL;
@@ -116,7 +118,10 @@ static void on_connected(evutil_socket_t fd, short what, void *ctx)
         try_next(a, strerror(error));
         return;
     }
-    if (tf_pipe_get_info(a->pipe).datagrams) {
+    tf_pipe_info info = tf_pipe_get_info(a->pipe);
+    TF_LOG_ABOUT(a->services->host->node, &info.peer, TF_LOG_INFO, "service_opened",
+                 tf_log_bytes("service", info.service));
+    if (info.datagrams) {
         tf_udp_bridge_start(&a->services->udp_bridges, a->services->bridges.base, a->pipe, fd);
     } else {
         tf_bridge_start(&a->services->bridges, a->pipe, fd, fd);
@@ -174,21 +179,26 @@ static tf_err offer(tf_tcp_services *services)
     tf_node *node = services->host->node;
     tf_pipe_handler handler = {on_pipe, services};
     tf_node_service list[TF_CONFIG_SERVICES_MAX] = {0};
+    tf_service_groups groups[TF_CONFIG_SERVICES_MAX] = {0};
     size_t names = 0;
+    size_t text_size = 0;
     for (size_t i = 0; i < config->service_count; i++) {
         names += config->services[i].allow.count;
+        text_size += tf_groups_size(&config->services[i].allow.groups);
     }
-    tf_node_id *keys = calloc(names + 1, sizeof(*keys));
+    tf_node_id *keys = malloc(names * sizeof(*keys) + text_size + 1);
     tf_node_id *at = keys;
     if (keys == NULL) {
         return TF_ERR_NOMEM;
     }
+    char *text = (char *)(keys + names);
     for (size_t i = 0; i < config->service_count; i++) {
         const tf_config_service *service = &config->services[i];
         list[i] = (tf_node_service){tf_slice_str(service->name), tf_access_of(config, &service->allow, &at), handler,
                                     service->udp};
+        groups[i] = (tf_service_groups){tf_groups_of(&service->allow.groups, &text), service->allow.text != NULL};
     }
-    tf_err err = tf_node_set_services(node, list, config->service_count);
+    tf_err err = tf_node_set_group_services(node, list, groups, config->service_count);
     for (size_t i = 0; err == TF_OK && i < config->service_count; i++) {
         err = tf_node_set_service_priority(node, list[i].name, config->services[i].priority);
     }

@@ -58,7 +58,6 @@ typedef struct sim_socket {
     net_stream *stream;
     bool refused;
     tf_time step_at;
-    tf_time syn_at;
     tf_time user_timeout;
 } sim_socket;
 

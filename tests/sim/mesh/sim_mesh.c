@@ -214,9 +214,7 @@ int main(int argc, char **argv)
         uint64_t trace = run_seed(seed, range.verbose);
         require(&(world){.seed = seed}, run_seed(seed, false) == trace, "two runs of one seed differ");
     }
-    if (range.first == 1) {
-        lose_each_relay();
-    }
+    lose_each_relay();
     printf("seeds %" PRIu64 "..%" PRIu64 " passed\n", range.first, range.last);
     return 0;
 }

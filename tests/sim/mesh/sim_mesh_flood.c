@@ -73,8 +73,6 @@ static void measure(size_t relays, size_t stride)
 int main(void)
 {
     measure(10, 3);
-    if (getenv("TF_QUICK") == NULL) {
-        measure(100, 13);
-    }
+    measure(100, 13);
     return 0;
 }
