@@ -100,6 +100,8 @@ typedef struct route {
     const char *fields; /* this and the next: a fixed reply */
     const void *text;
     tf_http_reply (*handle)(const tf_admin_config *config, const tf_http_request *request);
+    const tf_front_route *added; /* by a front end, whose state is `front` */
+    void *front;
     bool is_private; /* not served on TCP */
     bool is_post;
     bool is_check; /* for load balancers: needs no token, and answers OPTIONS like GET */
@@ -143,6 +145,9 @@ static tf_http_reply follow(const route *r, const tf_admin_config *config, const
         return (tf_http_reply){
             .status = "405 Method Not Allowed", .fields = fields, .text = r->is_post ? "use POST\n" : "use GET\n"};
     }
+    if (r->added != NULL) {
+        return r->added->handle(r->front, request);
+    }
     return r->handle != NULL ? r->handle(config, request)
                              : (tf_http_reply){.status = "200 OK", .fields = r->fields, .text = r->text};
 }
@@ -160,6 +165,12 @@ static tf_http_reply answer(void *ctx, const tf_http_request *request)
     }
     if (r != NULL) {
         return follow(r, config, request);
+    }
+    route other = {.is_private = true};
+    other.added = config->view != NULL ? tf_fronts_find_route(config->view->host, request->path, &other.front) : NULL;
+    if (other.added != NULL) {
+        other.is_post = other.added->is_post;
+        return follow(&other, config, request);
     }
     return tf_http_text("404 Not Found",
                         "not found; use /, /healthz, /readyz, /metrics, /api/v1/status, /refs or /version\n");

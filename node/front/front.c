@@ -92,6 +92,19 @@ json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t lim
     return all;
 }
 
+const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front)
+{
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        for (const tf_front_route *r = f->kind->routes; f->state != NULL && r != NULL && r->path != NULL; r++) {
+            if (tf_slice_eq(path, tf_slice_str(r->path))) {
+                *front = f->state;
+                return r;
+            }
+        }
+    }
+    return NULL;
+}
+
 void tf_fronts_free(tf_front_host *host)
 {
     while (host->front_count > 0) {

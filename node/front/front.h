@@ -7,6 +7,7 @@
 #include <jansson.h>
 
 #include "node/config/config_keys.h"
+#include "node/http/server.h"
 #include "node/twofold.h"
 
 #define TF_FRONTS_MAX 8u
@@ -19,6 +20,13 @@ typedef struct tf_findings {
     const char *path;
     tf_config_errors errors;
 } tf_findings;
+
+/* An endpoint that a front end adds to the admin socket. It is never served on TCP. */
+typedef struct tf_front_route {
+    const char *path;
+    bool is_post; /* otherwise GET */
+    tf_http_reply (*handle)(void *front, const tf_http_request *request);
+} tf_front_route;
 
 /* All but start and free may be NULL. `front` is what start has made. */
 typedef struct tf_front_kind {
@@ -41,6 +49,7 @@ typedef struct tf_front_kind {
     /* Appends metrics in the text format of Prometheus; for a front end that is off (NULL), only their descriptions.
      * False: out of memory. */
     bool (*metrics)(const void *front, struct evbuffer *out);
+    const tf_front_route *routes; /* ends with a row that has no path */
     void (*free)(void *front);
 } tf_front_kind;
 
@@ -56,7 +65,7 @@ typedef struct tf_reloads {
     bool needs_restart;
 } tf_reloads;
 
-/* The relay, as its front ends see it. They only read it. */
+/* The relay, as its front ends see it. They only read it, unless a member says otherwise. */
 struct tf_front_host {
     tf_node *node;
     tf_log *log;
@@ -67,6 +76,7 @@ struct tf_front_host {
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
     void *relay;
     tf_reloads reloads;
+    struct tf_registry_node *registry; /* set by the enrollment front end while it runs; otherwise NULL */
     tf_front fronts[TF_FRONTS_MAX];
     size_t front_count;
 };
@@ -81,6 +91,8 @@ bool tf_fronts_are_drained(const tf_front_host *host);
 bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
 /* An object with one member for each front end that is on and has a status. NULL: out of memory. */
 json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t limit);
+/* The route with this path among the front ends that are on, and the state of its front end. NULL: there is none. */
+const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front);
 void tf_fronts_free(tf_front_host *host);
 
 /* `key` names the setting, such as "[admin] token_file". Secrets are removed from `why`. */

@@ -21,6 +21,7 @@ typedef struct tf_http_request {
     tf_slice authorization;
     tf_slice forwarded_for; /* the last entry, which the nearest proxy has added */
     tf_slice key;
+    struct tf_http_call *call; /* set by server.h, for a reply that is given later */
     tf_slice protocols[TF_UPGRADE_PROTOCOLS];
     size_t protocol_count;
     unsigned minor;    /* HTTP/1.minor */

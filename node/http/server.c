@@ -23,11 +23,12 @@ struct tf_http_server {
 
 typedef enum connection_state {
     CONNECTION_READING, /* its request */
+    CONNECTION_WAITING, /* for tf_http_answer */
     CONNECTION_TELLING, /* there is more of the answer */
     CONNECTION_ENDING   /* its last bytes are to go out */
 } connection_state;
 
-typedef struct connection {
+typedef struct tf_http_call {
     tf_list_node in_server;
     tf_http_server *server;
     struct bufferevent *stream;
@@ -89,6 +90,11 @@ static bool tell(connection *c)
 static bool answer(connection *c, tf_http_reply reply)
 {
     char framing[48] = "";
+    if (reply.status == NULL) {
+        c->body = reply.body;
+        c->state = CONNECTION_WAITING;
+        return true;
+    }
     if (reply.text == NULL && reply.body.state == NULL) {
         reply = tf_http_text("503 Service Unavailable", "out of memory\n");
     }
@@ -104,6 +110,15 @@ static bool answer(connection *c, tf_http_reply reply)
                                "HTTP/1.1 %s\r\nX-Content-Type-Options: nosniff\r\n%s%s"
                                "Cache-Control: no-store\r\nConnection: close\r\n\r\n%s",
                                reply.status, reply.fields, framing, reply.text != NULL ? reply.text : "") > 0;
+}
+
+void tf_http_answer(tf_http_call *call, tf_http_reply reply)
+{
+    TF_ASSERT(call->state == CONNECTION_WAITING);
+    call->body.free(call->body.state);
+    if (!answer(call, reply)) {
+        connection_free(call);
+    }
 }
 
 /* -- connections --------------------------------------------------------------------------------------------------- */
@@ -125,6 +140,7 @@ static bool read_request(connection *c, struct evbuffer *input)
     if (head == NULL || !tf_http_parse(tf_slice_of(head, len), &request)) {
         return answer(c, tf_http_text("400 Bad Request", "not an HTTP/1 request\n"));
     }
+    request.call = c;
     c->chunked = request.minor > 0;
     c->is_head = strcmp(request.method, "HEAD") == 0;
     return answer(c, c->server->config.route(c->server->config.ctx, &request));

@@ -8,6 +8,7 @@
 #include "node/http/http.h"
 
 typedef struct tf_http_server tf_http_server;
+typedef struct tf_http_call tf_http_call;
 
 typedef struct tf_http_body {
     /* Appends at least one byte. TF_OK: that was the end. TF_ERR_AGAIN: more follows. Other errors abort the reply. */
@@ -29,6 +30,15 @@ static inline tf_http_reply tf_http_text(const char *status, const char *text)
 {
     return (tf_http_reply){.status = status, .fields = TF_HTTP_TEXT, .text = text};
 }
+
+/* Postpones the reply: pass request->call to tf_http_answer after the route has returned. `release` is called once, when
+ * the call is answered or its connection ends; the call is invalid from then on. `state` must not be NULL. */
+static inline tf_http_reply tf_http_later(void (*release)(void *state), void *state)
+{
+    return (tf_http_reply){.body = {.free = release, .state = state}};
+}
+
+void tf_http_answer(tf_http_call *call, tf_http_reply reply);
 
 typedef struct tf_http_server_config {
     struct event_base *base;
