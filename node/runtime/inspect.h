@@ -73,9 +73,7 @@ typedef enum tf_change {
 
 typedef void tf_observer(void *ctx, const tf_connection *c, tf_change change);
 
-#define TF_OBSERVERS_MAX 4u
-
-/* Adds an observer. NULL removes all of them. */
+/* A node has one observer. NULL removes it. */
 void tf_node_observe(tf_node *node, tf_observer *observe, void *ctx);
 
 #endif
