@@ -336,7 +336,8 @@ typedef struct tf_node_event {
 } tf_node_event;
 
 /* Does the work that is due. Waits until something happens, for at most max_wait (0: no wait; TF_NEVER: no limit).
- * It may return without an event. Unlike tf_node_wait, it continues after a signal. */
+ * It may return without an event. A signal handler ends the wait, unless the program has called tf_node_loop or the
+ * node has many connections; it always ends a tf_node_wait. */
 void tf_node_run(tf_node *node, tf_time max_wait);
 /* Takes the next event. Call it until it returns false. Any function may be called between two events. */
 bool tf_node_next_event(tf_node *node, tf_node_event *out);

@@ -10,6 +10,7 @@
 #include "node/api/notifier.h"
 #include "node/api/text_calls.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/node_env.h"
 
 /* Any node gets one when it is first needed. */
 typedef struct attachment {
@@ -117,20 +118,11 @@ static tf_err create(tf_node **out, const attachment *state, const tf_named_valu
     char why[TF_WHY_MAX];
     const tf_node_config config = {.identity = state->identity,
                                    .exclusive = values[NODE_EXCLUSIVE].number != 0,
-                                   .limits = {.max_in_flight = limits->max_in_flight, /* those that creation reads */
-                                              .max_message = limits->max_message,
-                                              .channels = limits->channels,
-                                              .store_bytes = limits->store_bytes,
-                                              .session_timeout = limits->session_timeout},
                                    .store = {.directory = values[NODE_STORE].text},
                                    .log = state->log};
     tf_err err = config.store.directory != NULL ? tf_directory_make(config.store.directory, why) : TF_OK;
-    err = err != TF_OK ? err : tf_node_new(out, &config, why);
-    if (err != TF_OK) {
-        return tf_fail(err, "%s", why);
-    }
-    *tf_node_get_limits(*out) = *limits;
-    return TF_OK;
+    err = err != TF_OK ? err : tf_node_new_on(out, &config, &(tf_node_env){.limits = limits}, why);
+    return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
 tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_options_list options)

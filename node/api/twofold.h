@@ -43,8 +43,10 @@
 #include <stdint.h>
 #define TF_MUST_CHECK __attribute__((warn_unused_result))
 #ifdef __cplusplus
+/* clang-format off */
 #define TF_PUBLIC_BEGIN _Pragma("GCC visibility push(default)") extern "C" {
 #define TF_PUBLIC_END } _Pragma("GCC visibility pop")
+/* clang-format on */
 #else
 #define TF_PUBLIC_BEGIN _Pragma("GCC visibility push(default)")
 #define TF_PUBLIC_END _Pragma("GCC visibility pop")
@@ -60,21 +62,28 @@ const char *tf_version(void);
 
 typedef enum tf_err {
     TF_ERR_OK,
-    TF_ERR_AGAIN,        /* a queue is full, or a wait was interrupted */
-    TF_ERR_PEER_SYNTAX,  /* this and the next nine: the peer broke the protocol */
-    TF_ERR_PEER_LIMIT, TF_ERR_PEER_SEQ, TF_ERR_PEER_ACK, TF_ERR_PEER_REF, TF_ERR_PEER_STATE, TF_ERR_PEER_CONFLICT,
-    TF_ERR_PEER_VERSION, TF_ERR_PEER_AUTH, TF_ERR_PEER_REPLAY,
+    TF_ERR_AGAIN,       /* a queue is full, or a wait was interrupted */
+    TF_ERR_PEER_SYNTAX, /* this and the next nine: the peer broke the protocol */
+    TF_ERR_PEER_LIMIT,
+    TF_ERR_PEER_SEQ,
+    TF_ERR_PEER_ACK,
+    TF_ERR_PEER_REF,
+    TF_ERR_PEER_STATE,
+    TF_ERR_PEER_CONFLICT,
+    TF_ERR_PEER_VERSION,
+    TF_ERR_PEER_AUTH,
+    TF_ERR_PEER_REPLAY,
     TF_ERR_PEER_REFUSED, /* the peer refused the key or the request */
     TF_ERR_LIMIT_ITEMS,  /* too many handles */
     TF_ERR_LIMIT_BYTES,  /* too large */
     TF_ERR_TIMEOUT,
-    TF_ERR_CLOSED,       /* the channel, subscription or peer has ended */
-    TF_ERR_USAGE,        /* an invalid argument, including NULL */
+    TF_ERR_CLOSED, /* the channel, subscription or peer has ended */
+    TF_ERR_USAGE,  /* an invalid argument, including NULL */
     TF_ERR_NOMEM,
     TF_ERR_IO,
     TF_ERR_CRYPTO,
-    TF_ERR_FULL,         /* no space on the disk */
-    TF_ERR_DAMAGED,      /* stored data is damaged */
+    TF_ERR_FULL,                 /* no space on the disk */
+    TF_ERR_DAMAGED,              /* stored data is damaged */
     TF_ERR_GAP = TF_ERR_PEER_SEQ /* from tf_relay_next: messages were skipped */
 } tf_err;
 
@@ -104,13 +113,14 @@ typedef struct tf_node tf_node;     /* one identity with its connections, listen
 typedef struct tf_peer tf_peer;     /* a node that this node dials, across all its sessions */
 typedef struct tf_remote tf_remote; /* a channel of a peer */
 typedef struct tf_sub tf_sub;       /* a subscription to a channel or pattern of a peer */
+
 typedef struct tf_local_channel tf_local_channel; /* a channel of this node */
 
 /* == 2 Blocking client ============================================================================================= */
 
 /* The client reconnects without limit, and works only during its calls. The program may pause for any time between
- * them: subscriptions continue where they were. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a signal
- * handler has run or after tf_relay_interrupt. The client stays usable after every failure. */
+ * them: subscriptions continue where they were. A call that waits returns TF_ERR_TIMEOUT, or TF_ERR_AGAIN after a
+ * signal handler has run or after tf_relay_interrupt. The client stays usable after every failure. */
 
 /* Connects to a URI or a remote's name; NULL stands for $TWOFOLD_URI. Takes the options of tf_node_open and
  * tf_node_add_peer. With a timeout of 0 it returns at once, and later calls wait for the relay. */
@@ -141,9 +151,9 @@ TF_MUST_CHECK tf_err tf_relay_confirm(tf_relay *relay, int timeout_ms);
 /* Waits for the subscription's confirmations, then ends it and discards its unread messages, even after a timeout. */
 tf_err tf_relay_unsubscribe(tf_relay *relay, const char *name, int timeout_ms);
 
-/* Calls a published object. The answer is the result's "data"; a rejection is TF_ERR_PEER_REFUSED. If an object that was
- * found before is missing, the call waits for its server to return. A call is never repeated: after a timeout or the
- * code "disconnected" it may or may not have run. */
+/* Calls a published object. The answer is the result's "data"; a rejection is TF_ERR_PEER_REFUSED. If an object that
+ * was found before is missing, the call waits for its server to return. A call is never repeated: after a timeout or
+ * the code "disconnected" it may or may not have run. */
 TF_MUST_CHECK tf_err tf_relay_call(tf_relay *relay, const char *object, const char *method, const void *args,
                                    size_t len, int timeout_ms);
 
@@ -190,9 +200,9 @@ void tf_node_free(tf_node *node);
  *   join               yes: become a member of this relay, to be reached through it. The node must be exclusive
  *   relay              yes: the peer may send to this node's channels on behalf of other nodes
  *
- * Stopping yields TF_EVENT_CONNECT_FAILED. Unanswered requests are then refused with "unreachable" or "unauthorized", or
- * "unknown" for a send that may be stored, and new ones return TF_ERR_CLOSED. Adding the peer again returns the same
- * handle, whose channels, subscriptions and published names continue. */
+ * Stopping yields TF_EVENT_CONNECT_FAILED. Unanswered requests are then refused with "unreachable" or
+ * "unauthorized", or "unknown" for a send that may be stored, and new ones return TF_ERR_CLOSED. Adding the peer
+ * again returns the same handle, whose channels, subscriptions and published names continue. */
 TF_MUST_CHECK tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out);
 /* Closes the session and frees the peer with its handles and subscriptions. Each send and query still gets its event.
  * Unanswered ones are refused with "closed" or "unknown". */
@@ -237,9 +247,9 @@ TF_MUST_CHECK tf_err tf_peer_channel(tf_peer *peer, const char *name, tf_options
 /* Releases one open. Queued sends and queries still complete. */
 void tf_remote_free(tf_remote *channel);
 
-/* Queues a message of up to 1 MiB less 4 KiB. Exactly one TF_EVENT_ACK or TF_EVENT_REFUSED follows. An ack means that
- * the peer has stored it. Sends are retried in order, across reconnects and restarts. If the peer may have forgotten the
- * id by then, the send is refused with "unknown". TF_ERR_AGAIN: wait for TF_EVENT_ROOM.
+/* Queues a message of up to 1 MiB less 4 KiB. Exactly one TF_EVENT_ACK or TF_EVENT_REFUSED follows. An ack means
+ * that the peer has stored it. Sends are retried in order, across reconnects and restarts. If the peer may have
+ * forgotten the id by then, the send is refused with "unknown". TF_ERR_AGAIN: wait for TF_EVENT_ROOM.
  *   id          de-duplication key, written like a channel name without "/". Default: generated
  *   meta        up to 16 KiB of text that accompanies the body; meta_hex takes any bytes, in hexadecimal
  *   ttl         do not deliver after this duration; expires_ms takes the time, in milliseconds since 1970 */
@@ -297,29 +307,29 @@ TF_MUST_CHECK tf_err tf_promise_reject(tf_node *node, tf_local promise, const ch
 
 /* TF_EVENT_FOUND follows. The reference ends with this node's session or the server's; then look the name up again. */
 TF_MUST_CHECK tf_err tf_object_lookup(tf_peer *peer, const char *name, uint64_t cookie);
-/* Calls an object, or a promise without waiting for its resolution. Calls to one target arrive in order. *promise yields
- * one TF_EVENT_SETTLED; pass NULL if no answer is wanted. A method has 1 to 64 bytes of UTF-8. */
+/* Calls an object, or a promise without waiting for its resolution. Calls to one target arrive in order. *promise
+ * yields one TF_EVENT_SETTLED; pass NULL if no answer is wanted. A method has 1 to 64 bytes of UTF-8. */
 TF_MUST_CHECK tf_err tf_object_call(tf_node *node, tf_local object, const char *method, const void *args, size_t len,
                                     tf_local *promise);
-/* Keeps a reference beyond the event that named it, until a matching tf_node_drop. The object of a TF_EVENT_FOUND is held
- * already, and so is the promise of a call until it settles. */
+/* Keeps a reference beyond the event that named it, until a matching tf_node_drop. The object of a TF_EVENT_FOUND is
+ * held already, and so is the promise of a call until it settles. */
 TF_MUST_CHECK tf_err tf_node_hold(tf_node *node, tf_local local);
 void tf_node_drop(tf_node *node, tf_local local);
 
 /* == 6 Events and state ============================================================================================ */
 
-/* Each comment lists the event's fields. Events of a channel also have "channel". Ignore unknown types. */
+/* Each comment lists the event's fields. Events of a peer's channel also have "channel". Ignore unknown types. */
 typedef enum tf_node_event_type {
     TF_EVENT_CONNECTED,       /* resumed. Repeated for each new session */
-    TF_EVENT_CONNECT_FAILED,  /* err, code, text. Dialling has stopped */
+    TF_EVENT_CONNECT_FAILED,  /* err, text; code: "unreachable", "wrong_host" or "unauthorized" */
     TF_EVENT_DISCONNECTED,    /* the session was lost; the node redials */
     TF_EVENT_ROUTE,           /* route, state, text (its interface, if known) */
     TF_EVENT_ACK,             /* cookie, client_id, id, seq, timestamp_ms, duplicate, route */
     TF_EVENT_REFUSED,         /* cookie, client_id, code, text, retryable, retry_after_ms */
-    TF_EVENT_SUBSCRIBED,      /* cookie, epoch, first, head, seq (of the next message). Also once for a pattern itself */
+    TF_EVENT_SUBSCRIBED,      /* cookie, epoch, first, head, seq (of the next message); also for a pattern */
     TF_EVENT_ACTIVITY,        /* a message: cookie, seq, body, meta, id, client_id, sender, timestamp_ms, expires_ms */
     TF_EVENT_GAP,             /* messages first to seq - 1 are skipped. cookie, text; code: "trimmed", "damaged",
-                               * "too_large", "expired", or "epoch" (the history has changed; delivery restarts at seq) */
+                               * "too_large", "expired", or "epoch" (a new history; delivery restarts at seq) */
     TF_EVENT_ENDED,           /* the subscription ended. cookie, text; code: "taken_over", "forbidden" or "deleted" */
     TF_EVENT_CONFIRMED,       /* cookie, seq: the position is durable up to this message */
     TF_EVENT_CHANNEL_REFUSED, /* code, text, cookie (of a subscription). An open, subscribe, confirm or seal failed */
@@ -435,8 +445,8 @@ typedef struct tf_node_grant {
     bool limited;      /* it may use only the channels, objects and services whose access lists name it */
 } tf_node_grant;
 
-/* Replaces the grants; at first there are none. With accept_any, any node may connect. Closes the sessions of nodes that
- * are no longer authorized. A dialled peer that loses its grant is dialled again, but is limited. */
+/* Replaces the grants; at first there are none. With accept_any, any node may connect. Closes the sessions of nodes
+ * that are no longer authorized. A dialled peer that loses its grant is dialled again, but is limited. */
 TF_MUST_CHECK tf_err tf_node_set_grants(tf_node *node, const tf_node_grant *grants, size_t count, bool accept_any);
 
 /* A set of nodes: all of them, or the listed keys. */
@@ -474,9 +484,9 @@ typedef struct tf_node_policies {
     uint32_t rate_bytes;        /* bytes per second and sender; 0: no limit */
 } tf_node_policies;
 
-/* Replaces the policies. By default everything is kept and allowed. Subscriptions that lose their read right end. So does
- * a session that has published or looked up a name and loses that right; its peer reconnects.
- * After TF_ERR_NOMEM some of the policies may apply. */
+/* Replaces the policies. By default everything is kept and allowed. Subscriptions that lose their read right end. So
+ * does a session that has published or looked up a name and loses that right; its peer reconnects. After
+ * TF_ERR_NOMEM some of the policies may apply. */
 TF_MUST_CHECK tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies);
 
 /* A higher class goes first, but a lower one keeps a twentieth of the link. The values are not in order of rank. */
@@ -603,8 +613,8 @@ TF_MUST_CHECK tf_err tf_pipe_set_priority(tf_pipe *pipe, tf_priority priority);
 tf_slice tf_pipe_peek(const tf_pipe *pipe);
 /* Removes up to len bytes of input, which lets the peer send more. */
 void tf_pipe_consume(tf_pipe *pipe, size_t len);
-/* Queues as many bytes as fit, also while the pipe is opening. TF_ERR_AGAIN: there is no room. TF_ERR_CLOSED: the output
- * has ended or the pipe has failed. */
+/* Queues as many bytes as fit, also while the pipe is opening. TF_ERR_AGAIN: there is no room. TF_ERR_CLOSED: the
+ * output has ended or the pipe has failed. */
 TF_MUST_CHECK tf_err tf_pipe_write(tf_pipe *pipe, tf_slice bytes, size_t *written);
 /* Ends the output after the queued bytes. Input continues. */
 void tf_pipe_end(tf_pipe *pipe);

@@ -24,7 +24,7 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
                                 tf_node **out, char why[TF_WHY_MAX])
 {
     if (config->store.kind != TF_CONFIG_STORE_POSTGRES) {
-        tf_err err = tf_node_new(out, settings, why);
+        tf_err err = tf_node_new_on(out, settings, &(tf_node_env){.limits = &config->limits}, why);
         if (err == TF_OK && settings->store.directory != NULL) {
             tf_moved_unmark(settings->store.directory, settings->log);
         }
@@ -35,7 +35,7 @@ tf_err tf_relay_store_make_node(tf_relay_store *store, const tf_config *config, 
         return err;
     }
     tf_moved_mark_unused(store->directory, store->shared.table->sharing->id(store->shared.ctx), settings->log);
-    return tf_node_new_on(out, settings, &(tf_node_env){.store = &store->shared}, why);
+    return tf_node_new_on(out, settings, &(tf_node_env){.limits = &config->limits, .store = &store->shared}, why);
 }
 
 void tf_relay_default_realm(tf_config *config, const tf_relay_store *store, const tf_identity *identity)

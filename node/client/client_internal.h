@@ -143,8 +143,6 @@ typedef struct tf_client_channel {
     tf_list_node in_unused;
     tf_chain same_hash; /* in client->by_name */
     uint64_t name_hash;
-    bool is_private; /* tf_client_open does not return it */
-    bool is_counted; /* towards the limits */
     /* It stays in memory while it has any of these, or sends */
     uint64_t opens; /* that are not released */
     tf_sub *owner;
@@ -162,6 +160,8 @@ typedef struct tf_client_channel {
     tf_request subscribe_request;
     tf_request close_request;
     tf_request confirm_request;
+    bool is_private; /* tf_client_open does not return it */
+    bool is_counted; /* towards the limits */
     bool waiting; /* for retry_at */
     bool creates; /* `open` makes the channel if it is missing */
     bool asked_to_create; /* by the last open request */
@@ -188,15 +188,15 @@ typedef struct tf_client_channel {
     bool echo;
     bool is_last;
     bool needs_head; /* `from` is to become a seq before the subscription is asked for */
-    const tf_node_id *except;
-    uint64_t serial;      /* of the first send after the subscription */
-    uint64_t sub_reopens; /* `reopens` when it was asked for */
-    size_t rank;          /* how many subscriptions there were when a pattern added this one */
     bool is_relisted;     /* its pattern has found the name again */
     bool is_left;         /* it was taken over or ended by the application, so its pattern leaves it alone */
     bool is_dismissed;    /* the application has freed the handle that its pattern made */
     bool is_epoch_unknown;
     bool epoch_told; /* a GAP says already that the numbering is another one */
+    const tf_node_id *except;
+    uint64_t serial;      /* of the first send after the subscription */
+    uint64_t sub_reopens; /* `reopens` when it was asked for */
+    size_t rank;          /* how many subscriptions there were when a pattern added this one */
     tf_local subscription; /* while LIVE */
     uint64_t epoch;        /* of next */
     uint64_t next;         /* 0: not known yet */

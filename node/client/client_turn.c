@@ -333,15 +333,27 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
     TF_UNREACHABLE();
 }
 
+/* Opening the name again will ask the peer again. */
+static void note_final_refusal(const tf_request *request, const tf_result_refusal *refusal)
+{
+    tf_client_channel *channel = request->channel;
+    if (channel == NULL) {
+        TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||
+                  request->kind == TF_REQUEST_WATCH);
+        return;
+    }
+    channel->is_stale = true;
+    bool is_from_home = channel->is_mirror && request->kind == TF_REQUEST_SEND; /* the mirror's copy may remain */
+    if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND && !is_from_home) {
+        tf_client_deleted(channel);
+    }
+}
+
 tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
 {
     tf_client_wait_refused(request, refusal);
-    if (request->channel != NULL && !refusal->retryable) {
-        request->channel->is_stale = true;
-        bool is_from_home = request->channel->is_mirror && request->kind == TF_REQUEST_SEND; /* the copy may remain */
-        if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND && !is_from_home) {
-            tf_client_deleted(request->channel);
-        }
+    if (!refusal->retryable) {
+        note_final_refusal(request, refusal);
     }
     switch (request->kind) {
     case TF_REQUEST_OPEN:

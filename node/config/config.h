@@ -6,6 +6,7 @@
 #define TF_NODE_CONFIG_H
 
 #include "node/base/name.h"
+#include "node/base/node_limits.h"
 #include "node/base/traffic.h"
 #include "node/config/config_bridge.h"
 #include "node/config/config_gateway.h"
@@ -125,7 +126,7 @@ typedef struct tf_config {
     tf_config_bridge *bridges;
     size_t bridge_count;
     tf_config_store store;
-    tf_node_limits limits; /* max_in_flight is 0 unless it is set */
+    tf_limits limits;
     uint32_t rate;         /* sends a second of one origin; 0: no limit */
     uint32_t rate_bytes;   /* their bytes; 0: no limit */
     tf_config_gateway gateway;

@@ -44,6 +44,7 @@ void tf_lab_mesh_uri(const tf_lab *lab, uint32_t client, char uri[TF_URI_TEXT_MA
     for (uint32_t i = 0; i < node->via_count; i++) {
         size_t len = strlen(uri);
         (void)snprintf(uri + len, TF_URI_TEXT_MAX - len, "%cvia=%s@%s:%u", i == 0 ? '?' : '&',
-                       id_of(lab, node->vias[i], id), lab->kind->listen_host, tf_lab_forwarders_port(lab->net, client, i));
+                       id_of(lab, node->vias[i], id), lab->kind->listen_host,
+                       tf_lab_forwarders_port(lab->net, client, i));
     }
 }

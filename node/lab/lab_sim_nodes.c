@@ -87,7 +87,7 @@ static void connect_client(cluster *c, const tf_scenario *s, tf_lab_sim_node *n)
         add_paths(c, n, home);
     }
     if (client->via_count + client->uplink_count + client->alternative_count == 0) { /* a link for each route */
-        tf_lab_sim_routes_init(&n->paths[n->path_count++], cluster_wire(c, n->node, 0, home, 1), 0);
+        tf_lab_sim_routes_init(&n->paths[n->path_count++], cluster_wire(c, n->node, 1, home, 1), 0);
         uri->datagram = cluster_address(home, 1).address;
         uri->has_datagram = true;
     }

@@ -48,7 +48,7 @@ static tf_err check_limits(const tf_node_limits *given, char why[TF_WHY_MAX])
 #undef TF_X
     };
     for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
-        if (ranges[i].value < ranges[i].least || ranges[i].value > ranges[i].most) {
+        if (ranges[i].value != 0 && (ranges[i].value < ranges[i].least || ranges[i].value > ranges[i].most)) {
             return tf_why(why, "limits.%s is %" PRIu64 "; use %" PRIu64 " to %" PRIu64 ", or 0 for the default",
                           ranges[i].name, ranges[i].value, ranges[i].least, ranges[i].most);
         }

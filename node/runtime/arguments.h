@@ -2,31 +2,9 @@
 #ifndef TF_NODE_RUNTIME_ARGUMENTS_H
 #define TF_NODE_RUNTIME_ARGUMENTS_H
 
+#include "node/base/node_limits.h"
 #include "node/rpc/calls.h"
 #include "node/twofold.h"
-
-/* The limits of a node, one row each: type, name, unit, minimum, maximum, default, and whether a running node accepts
- * a change. Every row is an option of tf_node_open and a field of tf_limits; tf_node_set changes it. */
-#define TF_LIMITS(X)                                                                                                   \
-    X(uint32_t, max_in_flight, COUNT, 1, TF_MAX_IN_FLIGHT_MAX, TF_PEER_IN_FLIGHT, false)                               \
-    X(uint32_t, max_message, SIZE, TF_MESSAGE_MIN_LIMIT, TF_MESSAGE_MAX, TF_MESSAGE_MAX, false)                        \
-    X(uint32_t, window_segments, COUNT, TF_WINDOW_SEGMENTS_MIN, TF_WINDOW_SEGMENTS_MAX, TF_WINDOW_SEGMENTS, true)      \
-    X(uint32_t, window_bytes, SIZE, TF_WINDOW_BYTES_MIN, TF_WINDOW_BYTES_MAX, TF_WINDOW_BYTES, true)                   \
-    X(uint32_t, peers, COUNT, 1, UINT32_MAX, TF_CONNECTIONS, true)                                                     \
-    X(uint32_t, handshakes, COUNT, 1, UINT32_MAX, TF_HANDSHAKES, true)                                                 \
-    X(uint32_t, channels, COUNT, 1, UINT32_MAX, TF_CHANNELS_MAX, false)                                                \
-    X(uint64_t, store_bytes, SIZE, 1, UINT64_MAX, TF_STORE_MEMORY_BYTES, false)                                        \
-    X(tf_time, session_timeout, DURATION, 1, TF_NEVER, TF_SESSION_TIMEOUT, false)                                      \
-    X(tf_time, keepalive, DURATION, (TF_KEEPALIVE_MS_MIN * TF_MS), (TF_KEEPALIVE_MS_MAX * TF_MS), TF_KEEPALIVE, true)  \
-    X(uint32_t, key_phase_packets, COUNT, TF_KEY_PHASE_PACKETS_MIN, TF_KEY_PHASE_PACKETS, TF_KEY_PHASE_PACKETS, true)  \
-    X(tf_time, rehandshake, DURATION, 1, TF_NEVER, TF_REHANDSHAKE_AGE, true)                                           \
-    X(uint32_t, instances, COUNT, 1, UINT32_MAX, TF_INSTANCES_PER_PEER, true)
-
-typedef struct tf_limits {
-#define TF_X(type, name, ...) type name;
-    TF_LIMITS(TF_X)
-#undef TF_X
-} tf_limits;
 
 /* The given limits, with defaults for those that are 0 or not in the public struct. */
 tf_limits tf_limits_resolve(const tf_node_limits *given);

@@ -71,8 +71,8 @@ void tf_connection_assign(tf_connection *c, tf_peer *peer);
 /* Finds or adds the leg of a handshake, and applies the peer's ack if it resumes. NOMEM, PEER_ACK. */
 TF_MUST_CHECK tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *agreed, const tf_peer *via,
                                             uint64_t circuit, tf_leg **out);
-/* Gives the leg a stream whose handshake is over, sets *stream to NULL, and makes the datagram keys. On an error the leg
- * has no new keys. */
+/* Gives the leg a stream whose handshake is over, sets *stream to NULL, and makes the datagram keys. On an error the
+ * leg has no new keys. */
 TF_MUST_CHECK tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed);
 /* Another instance with its key was refused. */
 void tf_connection_contest(tf_connection *c);

@@ -646,7 +646,7 @@ static void dial_circuit(tf_dialler *d)
     if (relay != NULL) {
         bool is_back = tf_edge_now() - tf_watch_online_since(relay->watch) < REJOIN_SPAN;
         d->policy.max_wait = is_back && peer->uri.redial_max == 0 ? TF_DIAL_SPACING : peer->uri.redial_max;
-        fd = tf_vias_open(peer->vias, d->via);
+        fd = tf_vias_open(peer->vias, d->via, relay);
     }
     if (fd < 0) { /* a change of a relay hurries the next try */
         d->policy.at = tf_edge_now() + TF_BACKOFF_MAX_IN_USE;

@@ -1,7 +1,7 @@
 /* Moves a dialled peer between the equivalent relays of a URI with or= (PROTOCOL.md H14).
  *
  * The diallers serve the current relay as they do without or=. While that relay has no live route, is draining or
- * has lost its store, this module also dials the others. The first dialler sends HELLO on a stream that completes its TLS
+ * has lost its store, the others are dialled too. The first dialler sends HELLO on a stream that completes its TLS
  * handshake. The peer moves only on a WELCOME with the right store, so the old session can resume until then. */
 #ifndef TF_NODE_RUNTIME_FAILOVER_H
 #define TF_NODE_RUNTIME_FAILOVER_H

@@ -67,7 +67,7 @@ void tf_leg_linger(tf_leg *leg);
 void tf_leg_check_tcp(tf_leg *leg, tf_time now);
 /* True while the stream is too slow to answer probes in time, but TCP makes progress. */
 bool tf_leg_is_crawling(const tf_leg *leg, tf_time now);
-/* The leg's circuit is no longer authorized. Closes the session, direct route included, unless another leg has a stream. */
+/* Its circuit is no longer authorized. Closes the session, direct route included, unless another leg has a stream. */
 void tf_leg_withdraw(tf_leg *leg, tf_close_code code, const char *reason);
 /* Before a relay is freed: sessions over its circuits continue without it. If this node has left the relay, those that
  * callers opened through it alone end. */

@@ -32,8 +32,8 @@ typedef struct tf_local_item {
     tf_queued queued;
     tf_list_node in_list; /* of node->locals->events */
     tf_local_kind kind;
-    bool is_cancelled; /* its subscription was ended by the program, so its answer is not reported */
-    bool is_last;      /* TF_LOCAL_SUBSCRIBE: it starts at the latest message */
+    bool is_cancelled;            /* its subscription was ended by the program, so its answer is not reported */
+    bool is_last;                 /* TF_LOCAL_SUBSCRIBE: it starts at the latest message */
     struct tf_local_queue *queue; /* charged for the item until it is pulled; NULL: charged to event_bytes */
     union {
         tf_args_open open;

@@ -138,6 +138,7 @@ static tf_err subscribe(const tf_port_call *call, const tf_local_item *item)
 {
     const tf_local_channel *local = item->event.local_channel;
     tf_args_subscribe args = item->args.subscribe;
+    TF_ASSERT(local->channel != NULL);
     if (args.from.kind == TF_FROM_NEW && (item->is_last || local->floor != 0)) {
         uint64_t next = local->floor != 0 ? local->floor : local->channel->head + 1;
         args.from = (tf_from){TF_FROM_SEQ, item->is_last && next > 1 ? next - 1 : next};
@@ -153,6 +154,7 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
     case TF_LOCAL_OPEN:
         return tf_hub_open(&call, &item->args.open);
     case TF_LOCAL_SEND:
+        TF_ASSERT(local->channel != NULL);
         local->floor = local->floor != 0 ? local->floor : local->channel->head + 1;
         return tf_hub_send(&call, &item->args.send);
     case TF_LOCAL_SUBSCRIBE:
@@ -196,7 +198,7 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     }
     if (item->kind == TF_LOCAL_CONFIRM && /* TF_EVENT_ENDED or an epoch gap is its answer */
         (local->subscription == NULL || (item->is_cancelled ? item->args.confirm.epoch != local->channel->epoch
-                                                          : item->args.confirm.next > local->confirmed))) {
+                                                            : item->args.confirm.next > local->confirmed))) {
         tf_local_drop(item);
         return TF_OK;
     }

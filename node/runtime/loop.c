@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -10,14 +11,16 @@
 #include "node/runtime/node_internal.h"
 #include "node/runtime/storage.h"
 
-#define LOOP_DESCRIPTORS 5u               /* epoll, timer, signal pipe, thread notification */
-#define MICROSECOND_BITS 0xfffff          /* libevent marks its "common timeouts" in the higher bits of tv_usec */
+#define LOOP_DESCRIPTORS 5u      /* epoll, timer, signal pipe, thread notification */
+#define MICROSECOND_BITS 0xfffff /* libevent marks its "common timeouts" in the higher bits of tv_usec */
+#define SCANNED_EVENTS_MAX 256
 #define WAIT_MAX (1000000000 * TF_SECOND) /* fits a 32-bit time_t */
 
 typedef struct tf_loop {
     int wake_fd; /* tf_node_wake writes to it */
     struct event *woken;
-    int poll_fd; /* of tf_node_fd; -1 until it is asked for */
+    int poll_fd;    /* of tf_node_fd; -1 until it is asked for */
+    bool is_shared; /* the program has asked for the event base */
 } tf_loop;
 
 /* -- timers -------------------------------------------------------------------------------------------------------- */
@@ -180,23 +183,49 @@ static int find_soonest(const struct event_base *base, const struct event *event
     return 0;
 }
 
-int tf_node_timeout(tf_node *node)
+/* The time until the loop has a callback due, without input. */
+static tf_time time_to_timer(const tf_node *node)
 {
     tf_time soonest = TF_NEVER;
     struct timeval now;
-    if (node == NULL) {
-        return -1;
-    }
-    if (tf_node_prepare(node) || tf_storage_sleep(node) ||
-        event_base_get_num_events(node->base, EVENT_BASE_COUNT_ACTIVE) > 0) {
+    if (event_base_get_num_events(node->base, EVENT_BASE_COUNT_ACTIVE) > 0) {
         return 0;
     }
     (void)event_base_foreach_event(node->base, find_soonest, &soonest);
     if (soonest == TF_NEVER) {
+        return TF_NEVER;
+    }
+    return event_gettime_monotonic(node->base, &now) != 0 || soonest <= time_of(now) ? 0 : soonest - time_of(now);
+}
+
+int tf_node_timeout(tf_node *node)
+{
+    if (node == NULL) {
         return -1;
     }
-    if (event_gettime_monotonic(node->base, &now) != 0 || soonest <= time_of(now)) {
-        return 0;
+    tf_time wait = tf_node_prepare(node) || tf_storage_sleep(node) ? 0 : time_to_timer(node);
+    return wait == TF_NEVER ? -1 : (int)tf_time_min((wait + TF_MS - 1) / TF_MS, INT_MAX);
+}
+
+struct event_base *tf_node_loop(tf_node *node)
+{
+    if (node == NULL) {
+        return NULL;
     }
-    return (int)tf_time_min((soonest - time_of(now) + TF_MS - 1) / TF_MS, INT_MAX);
+    node->loop->is_shared = true;
+    return node->base;
+}
+
+/* libevent continues its wait after a signal, so the wait is done outside it. The exceptions are a program that uses
+ * the loop and can handle signals there, and a node with so many timers that it wakes often anyway. */
+void tf_loop_run(tf_node *node, bool waits)
+{
+    if (waits && tf_os == &tf_real_system && !node->loop->is_shared &&
+        event_base_get_num_events(node->base, EVENT_BASE_COUNT_ADDED) <= SCANNED_EVENTS_MAX && tf_node_fd(node) >= 0) {
+        tf_time wait = time_to_timer(node);
+        const struct timespec span = {(time_t)(wait / TF_SECOND), (long)(wait % TF_SECOND * 1000)};
+        waits = ppoll(&(struct pollfd){tf_node_fd(node), POLLIN, 0}, 1, wait == TF_NEVER ? NULL : &span, NULL) < 0 &&
+                errno != EINTR;
+    }
+    tf_os->event_loop(node->base, waits);
 }

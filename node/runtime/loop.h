@@ -10,6 +10,8 @@
 /* Sets node->base. */
 TF_MUST_CHECK tf_err tf_loop_init(tf_node *node, char why[TF_WHY_MAX]);
 void tf_loop_free(tf_node *node);
+/* Runs the callbacks that are due. waits: first block until there is one, or a signal handler has run. */
+void tf_loop_run(tf_node *node, bool waits);
 
 /* A plain struct to embed. It must not move while it is set. */
 typedef struct tf_timer {

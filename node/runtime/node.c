@@ -135,7 +135,7 @@ static tf_err make_node(tf_node **out, const tf_node_config *config, const tf_no
         return TF_ERR_NOMEM;
     }
     *node = (tf_node){.config = *config, .env = *env, .mem_cache = cache, .mem = mem, .rand = tf_edge_rand()};
-    node->limits = tf_limits_resolve(&config->limits);
+    node->limits = env->limits != NULL ? *env->limits : tf_limits_resolve(&config->limits);
     while (node->instance == 0) {
         node->instance = tf_rand_u64(node->rand);
     }
@@ -295,7 +295,7 @@ void tf_node_run(tf_node *node, tf_time max_wait)
         tf_timer_set(&node->wait, tf_time_add(tf_edge_now(), max_wait));
     }
     node->turns++;
-    tf_os->event_loop(node->base, waits);
+    tf_loop_run(node, waits);
     node->awake = false;
     tf_storage_wake(node);
     tf_timer_stop(&node->wait);
@@ -308,11 +308,6 @@ bool tf_node_next_event(tf_node *node, tf_node_event *out)
         return false;
     }
     return tf_peers_next_event(node, out) || tf_locals_next_event(node, out) || tf_node_next_object_event(node, out);
-}
-
-struct event_base *tf_node_loop(tf_node *node)
-{
-    return node == NULL ? NULL : node->base;
 }
 
 void tf_node_drain(tf_node *node)

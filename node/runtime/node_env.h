@@ -4,6 +4,7 @@
 #define TF_NODE_RUNTIME_NODE_ENV_H
 
 #include "dedup/dedup.h"
+#include "node/base/node_limits.h"
 #include "node/client/client.h"
 #include "node/hub/hub.h"
 #include "node/mesh/pipe.h"
@@ -11,6 +12,7 @@
 
 /* Every field is optional. What the pointers refer to must outlive the node. */
 typedef struct tf_node_env {
+    const tf_limits *limits;        /* copied; replaces config->limits. Each is in its range */
     const tf_store *store;          /* replaces config->store */
     void (*close_store)(void *ctx); /* called after the sessions have ended, before the hub is freed */
     void *ctx;

@@ -1,4 +1,4 @@
-/* The store of a node: in memory, on disk, or supplied by the caller. Logs its state, and keeps the hub's clock in it. */
+/* A node's store: in memory, on disk, or supplied by the caller. Logs its state, and keeps the hub's clock in it. */
 #ifndef TF_NODE_RUNTIME_STORAGE_H
 #define TF_NODE_RUNTIME_STORAGE_H
 

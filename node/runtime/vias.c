@@ -91,10 +91,10 @@ const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via)
     return NULL;
 }
 
-int tf_vias_open(tf_vias *vias, size_t via)
+int tf_vias_open(tf_vias *vias, size_t via, const tf_peer *relay)
 {
     vias->answers[via].fresh = false;
-    return tf_mesh_dial(tf_vias_relay(vias, via)->connection, &vias->member->uri.node, &vias->answers[via]);
+    return tf_mesh_dial(relay->connection, &vias->member->uri.node, &vias->answers[via]);
 }
 
 tf_relay_tags tf_vias_tags(const tf_vias *vias, size_t via)

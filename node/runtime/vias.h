@@ -23,7 +23,7 @@ const tf_peer *tf_vias_relay(const tf_vias *vias, size_t via);
 /* The leg's next usable relay after *via, which is updated. NULL: there is none. */
 const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via);
 /* The socket of a new circuit through that relay, or -1. */
-int tf_vias_open(tf_vias *vias, size_t via);
+int tf_vias_open(tf_vias *vias, size_t via, const tf_peer *relay);
 /* The relays on the path of the last circuit. */
 tf_relay_tags tf_vias_tags(const tf_vias *vias, size_t via);
 bool tf_vias_has_answer(const tf_vias *vias, const tf_circuit_answer *answer);

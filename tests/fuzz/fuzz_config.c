@@ -62,7 +62,7 @@ static void put_channel(FILE *out, const tf_config *config, const tf_config_chan
 
 static void put_limits(FILE *out, const tf_config *config)
 {
-    const tf_node_limits *l = &config->limits;
+    const tf_limits *l = &config->limits;
     (void)fprintf(out, "[limits]\nrate=%" PRIu32 "\nrate_bytes=%" PRIu32 "\n", config->rate, config->rate_bytes);
     put_number(out, "max_in_flight", l->max_in_flight, 1, "");
     put_number(out, "max_message", l->max_message, 1, "");

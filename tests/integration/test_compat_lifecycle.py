@@ -1,5 +1,5 @@
-"""The library releases handles, retries and overlaps subscriptions with the relays of all releases. The cases are those of
-tests/unit/test_library_lifecycle.c."""
+"""The library releases handles, retries and overlaps subscriptions with the relays of all releases.
+The cases are those of tests/unit/test_library_lifecycle.c."""
 # takes long
 # only in: ci extra
 import os

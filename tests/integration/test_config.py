@@ -157,6 +157,13 @@ def test_rate_of_a_sender_is_kept_and_nothing_is_lost(world):
     world.pub(relay.uri, "c", "--count", "2000").succeeds()  # 200 s at the old rate
 
 
+def test_rate_applies_within_the_default_window(world):
+    relay = configured(world, "[limits]\nrate = 20\n")
+    started = time.monotonic()
+    world.pub(relay.uri, "c", "--count", "62").succeeds()
+    assert time.monotonic() - started > 1.4, "62 sends, of which 32 may come at once, in less than 1.5 s"
+
+
 # -- the store -------------------------------------------------------------------------------------------------------
 
 

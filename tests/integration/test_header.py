@@ -2,6 +2,7 @@
 import os
 import re
 import select
+import signal
 import subprocess
 import sys
 
@@ -79,9 +80,22 @@ def call_with_nulls(api):
         assert kind.result.cname != "tf_err" or name == "tf_relay_close" or result == api.c.TF_ERR_USAGE, name
 
 
+def wait_for_signals(api):
+    """A node without peers has nothing else to wake it."""
+    api.ffi.cdef("void tf_node_run(tf_node *node, tf_time max_wait);")
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    signal.setitimer(signal.ITIMER_REAL, 0.01, 0.01)
+    lib.until(lambda: api.c.tf_node_wait(api.node, api.c.TF_FOREVER) == api.c.TF_ERR_AGAIN)
+    assert api.text("tf_error_code") == "interrupted"
+    for _ in range(10):
+        api.c.tf_node_run(api.node, 2 ** 64 - 1)
+    signal.setitimer(signal.ITIMER_REAL, 0)
+
+
 def use_binding(uri, key, node_id):
     api = Binding("identity", key, "keepalive", "5s", "peers", "4")
     call_with_nulls(api)
+    wait_for_signals(api)
     assert api.text("tf_node_text", api.node, "id") == node_id
     api.call("tf_node_set", api.node, "instances", "2")
     assert api.c.tf_node_set(api.node, b"channels", b"2") and "tf_node_open" in api.text("tf_error_text")

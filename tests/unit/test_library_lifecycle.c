@@ -95,7 +95,7 @@ static void collect(char texts[][16], size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         tf_node_event event = await(GUEST, TF_EVENT_ACTIVITY);
-        (void)strncat(texts[event.cookie], (const char *)event.body.data, event.body.len);
+        memcpy(texts[event.cookie] + strlen(texts[event.cookie]), event.body.data, event.body.len);
     }
 }
 

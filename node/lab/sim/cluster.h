@@ -38,11 +38,11 @@ typedef enum sim_node_state { NODE_DOWN, NODE_UP, NODE_PAUSED } sim_node_state;
 /* Pointers are borrowed, and zero selects the default. */
 typedef struct sim_node_config {
     const char *name;
-    disk *disk;              /* NULL: channels are in memory, and end with the node */
-    bool small_store;        /* see disk_start */
-    tf_hub_config hub;       /* only its limits are used */
-    tf_client_config client; /* only its queue limits are used */
-    tf_dedup *dedup;         /* replaces the node's own filter */
+    disk *disk;                    /* NULL: channels are in memory, and end with the node */
+    bool small_store;              /* see disk_start */
+    tf_hub_config hub;             /* only its limits are used */
+    tf_client_config client;       /* only its queue limits are used */
+    tf_dedup *dedup;               /* replaces the node's own filter */
     const tf_pipe_owner *incoming; /* see tf_node_env */
     tf_time keepalive;
     tf_time session_timeout;
@@ -192,7 +192,7 @@ uint64_t bearer_written(const bearer *b); /* bytes of both routes and directions
 
 /* Of the two nodes, over all their bearers and restarts. */
 typedef struct bearer_stats {
-    uint64_t sessions;     /* this and the next four: as end 1 has seen them */
+    uint64_t sessions; /* this and the next four: as end 1 has seen them */
     uint64_t resumes;
     uint64_t joins;        /* HELLOs that joined the session which another leg had started */
     uint64_t moves;        /* of end 0's datagram address, in the current session */

@@ -185,7 +185,8 @@ static void on_log(void *user, tf_log_level level, const char *line)
     const cluster_handlers *handlers = &m->cluster->handlers;
     (void)level;
     m->failed_dials += strstr(line, " event=dial_failed ") != NULL ? 1 : 0;
-    m->late_hellos += strstr(line, "a newer handshake has overtaken") != NULL && strstr(line, "=hello_refused ") != NULL;
+    m->late_hellos +=
+        strstr(line, "a newer handshake has overtaken") != NULL && strstr(line, "=hello_refused ") != NULL;
     if (handlers->log != NULL) {
         handlers->log(handlers->ctx, &m->open, line);
     }

@@ -58,6 +58,7 @@ typedef struct sim_socket {
     net_stream *stream;
     bool refused;
     tf_time step_at;
+    tf_time syn_at;
     tf_time user_timeout;
 } sim_socket;
 

@@ -475,8 +475,7 @@ static int host_getsockopt(int fd, int level, int option, void *value, socklen_t
         (void)tf_os->if_indextoname(socket->device, value);
     } else if (level == IPPROTO_TCP && option == TCP_INFO && socket->stream != NULL) {
         const net_stream *s = socket->stream;
-        tf_time base = s->net->pipes[0].set.delay + s->net->pipes[1].set.delay;
-        tf_time rtt = s->tcp != NULL ? sim_tcp_get_info(s->tcp, socket->end)->srtt : base;
+        tf_time rtt = s->tcp != NULL ? sim_tcp_get_info(s->tcp, socket->end)->srtt : s->rtt;
         ((struct tcp_info *)value)->tcpi_rtt = (uint32_t)rtt;
         ((struct tcp_info *)value)->tcpi_state = socket->in_ended ? TCP_CLOSE_WAIT : TCP_ESTABLISHED;
     } else {

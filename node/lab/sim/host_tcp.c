@@ -73,6 +73,7 @@ static void establish(sim_socket *socket, tf_time now)
     socket->kind = SOCKET_TCP;
     socket->stream = net_stream_new(wire->net, ++wire->stats.streams);
     socket->stream->owners[socket->end] = socket;
+    socket->stream->rtt = now - socket->syn_at;
     if (is_captive(socket)) {
         return;
     }
@@ -96,6 +97,7 @@ static void take_step(sim_socket *socket, tf_time now)
 {
     if (socket->kind == SOCKET_DIALLING) {
         bool sent = socket->wire != NULL && passes(socket, socket->end);
+        socket->syn_at = now;
         socket->kind = sent ? SOCKET_SYN_SENT : SOCKET_DIALLING;
         socket->step_at = now + (sent ? delay_from(socket, socket->end) : RETRY);
     } else if (socket->kind == SOCKET_SYN_SENT) {

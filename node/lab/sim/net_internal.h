@@ -70,6 +70,7 @@ typedef struct net_stream {
     bool broken;      /* nothing arrives any more, but its ends may go on writing */
     bool is_download; /* it has no bytes and no events */
     stream_way ways[NET_ENDS];
+    tf_time rtt;            /* without a bottleneck: the delays of the pipes, smoothed at each confirmation */
     sim_tcp *tcp;           /* NULL: there is no bottleneck */
     void *owners[NET_ENDS]; /* the sockets of virtual hosts */
 } net_stream;

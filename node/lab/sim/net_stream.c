@@ -181,7 +181,7 @@ void net_stream_write(net_stream *s, unsigned end, tf_slice bytes)
         net_fail("a write exceeds the available buffer space");
     }
     n->pipes[end].written += bytes.len;
-    n->ip_bytes += s->tcp != NULL ? 0 : (1 + end) * TCP_HEADERS + record + bytes.len;
+    n->ip_bytes += s->tcp != NULL ? 0 : (size_t)(1 + end) * TCP_HEADERS + record + bytes.len;
     uint64_t written = s->tcp != NULL ? write_to_tcp(s, end, record + bytes.len) : 0;
     while (bytes.len > 0) {
         tf_slice piece = tf_slice_of(bytes.data, bytes.len < most ? bytes.len : most);
@@ -264,6 +264,7 @@ bool net_arrival(net_stream *s, unsigned end, net_event *out)
 
 bool net_confirm(net_stream *s, const net_queued *event, net_event *out)
 {
+    s->rtt = (7 * s->rtt + s->net->pipes[0].set.delay + s->net->pipes[1].set.delay) / 8;
     s->ways[event->end].unconfirmed -= event->len;
     progress(s, event->end);
     *out = (net_event){.type = NET_WRITABLE, .end = event->end, .generation = s->generation};

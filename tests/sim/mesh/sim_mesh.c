@@ -214,7 +214,9 @@ int main(int argc, char **argv)
         uint64_t trace = run_seed(seed, range.verbose);
         require(&(world){.seed = seed}, run_seed(seed, false) == trace, "two runs of one seed differ");
     }
-    lose_each_relay();
+    if (range.first == 1) {
+        lose_each_relay();
+    }
     printf("seeds %" PRIu64 "..%" PRIu64 " passed\n", range.first, range.last);
     return 0;
 }

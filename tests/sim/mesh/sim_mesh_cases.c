@@ -308,6 +308,22 @@ START_TEST(n5_an_unreachable_member_loses_its_circuits_after_a_grace)
 }
 END_TEST
 
+START_TEST(failed_circuit_with_output_for_a_dead_link_is_freed)
+{
+    begin("a>1 b+1");
+    tap *a = call('a', 'b');
+    expect_works(a);
+    mesh_partition(cluster_bearer(s.cluster, 1), true);
+    transfer(a, 60000, TF_CIRCUIT_GRACE + 5 * TF_SECOND);
+    expect_failed(a, "unreachable", "connection to the member");
+    drop(a);
+    mesh_run(s.mesh, TF_SECOND);
+    ck_assert_ptr_nonnull(conn_of(1, 1));
+    ck_assert_uint_eq(tf_pipes_count(at('1')->pipes), 0);
+    finish();
+}
+END_TEST
+
 START_TEST(n5_the_rate_is_shared_fairly_by_one_keys_circuits)
 {
     begin("a>1 c>1 b+1");
@@ -581,6 +597,7 @@ int main(void)
                                   n5_the_openers_key_is_charged_until_an_abort,
                                   n5_transit_peers_have_their_own_limit,
                                   n5_an_unreachable_member_loses_its_circuits_after_a_grace,
+                                  failed_circuit_with_output_for_a_dead_link_is_freed,
                                   n5_the_rate_is_shared_fairly_by_one_keys_circuits,
                                   n5_a_circuit_that_is_never_read_stays_small,
                                   n5_an_ended_circuit_that_is_never_read_is_freed,

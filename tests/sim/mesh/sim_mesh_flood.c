@@ -73,6 +73,8 @@ static void measure(size_t relays, size_t stride)
 int main(void)
 {
     measure(10, 3);
-    measure(100, 13);
+    if (getenv("TF_QUICK") == NULL) {
+        measure(100, 13);
+    }
     return 0;
 }

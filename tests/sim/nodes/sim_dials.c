@@ -228,7 +228,8 @@ static uint64_t both_dial(void)
         world_run(&w, 3 * TF_SECOND);
         bearer_stats before = stats_of(b);
         world_run(&w, 5 * TF_SECOND);
-        REQUIRE(bearer_is_carrying(b) && sessions_with(w.relay, w.mirror) == 1 && sessions_with(w.mirror, w.relay) == 1);
+        REQUIRE(bearer_is_carrying(b) && sessions_with(w.relay, w.mirror) == 1 &&
+                sessions_with(w.mirror, w.relay) == 1);
         REQUIRE(stats_of(b).dials == before.dials && stats_of(b).sessions == before.sessions);
         sim_node *first = cluster_end(w.cluster, b, (unsigned)below(2));
         sim_node *second = first == w.relay ? w.mirror : w.relay;

@@ -186,7 +186,7 @@ static void begin(world *w, const sim_node_config *config)
     sim_node *client = cluster_client(w->cluster, config);
     sim_node *relay = cluster_relay(w->cluster, config);
     w->bearer = cluster_join(w->cluster, client, relay);
-    w->datagrams = cluster_wire(w->cluster, client, 0, relay, 1);
+    w->datagrams = cluster_wire(w->cluster, client, 1, relay, 1);
     client->dials[0]->uri.datagram = cluster_address(relay, 1).address;
     client->dials[0]->uri.has_datagram = true;
     cluster_start(w->cluster, relay);

@@ -119,8 +119,9 @@ static unsigned setting(const char *name, unsigned otherwise)
 
 START_TEST(uplinks_p3_messages_flow_through_random_flapping)
 {
-    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", getenv("TF_QUICK") != NULL ? 2 : 6); i++) {
-        (void)flap(setting("TF_UPLINK_SEED", 1) + i, 10 * MINUTE);
+    bool quick = getenv("TF_QUICK") != NULL;
+    for (unsigned i = 0; i < setting("TF_UPLINK_SEEDS", quick ? 2 : 6); i++) {
+        (void)flap(setting("TF_UPLINK_SEED", 1) + i, (quick ? 3 : 10) * MINUTE);
     }
     ck_assert_uint_eq(flap(1, MINUTE), flap(1, MINUTE));
 }
@@ -139,7 +140,8 @@ START_TEST(uplinks_u9_hellos_of_one_attempt_yield_one_session)
 }
 END_TEST
 
-/* The second uplink delays each step of a handshake in turn until the client has given up on that dial. */
+/* The second uplink delays each step of a handshake in turn until the client has given up on that dial.
+ * The delay is below TF_HANDSHAKE_LIMIT, after which the relay would not read the HELLO. */
 START_TEST(uplinks_u9_late_hello_does_not_end_the_session)
 {
     begin(1, &(sim_node_config){0}, &(bearer_uplinks){.count = 2});
@@ -149,10 +151,10 @@ START_TEST(uplinks_u9_late_hello_does_not_end_the_session)
         set_condition(1, HEALTHY);
         set_delay(1, 50 * TF_MS);
         world_run(&w, lead);
-        set_delay(1, MINUTE);
+        set_delay(1, RECOVERY);
         world_run(&w, 50 * TF_MS);
         set_delay(1, 50 * TF_MS);
-        ck_assert(flows_within(30 * TF_SECOND));
+        ck_assert(flows_within(2 * RECOVERY));
     }
     ck_assert_uint_gt(world_bearer_stats(&w.apps[0]).late_hellos, 0);
     ck_assert_uint_eq(world_bearer_stats(&w.apps[0]).sessions, 1);
