@@ -105,6 +105,7 @@ tf_library(tf_node
         hub/archive.c
         hub/channel.c
         hub/guard.c
+        hub/handover.c
         hub/hub.c
         hub/hub_access.c
         hub/hub_admin.c
@@ -126,6 +127,7 @@ tf_library(tf_node
         hub/hub_rights.c
         hub/hub_send.c
         hub/hub_serve.c
+        hub/hub_table.c
         hub/hub_time.c
         hub/hub_watch.c
         hub/port.c
@@ -195,6 +197,12 @@ tf_library(tf_node
         runtime/storage.c
         runtime/vias.c
         runtime/watch.c
+        fleet/registry.c
+        fleet/registry_node.c
+        fleet/registry_record.c
+        fleet/table.c
+        fleet/table_node.c
+        fleet/table_rows.c
         api/error.c
         api/event.c
         api/named.c

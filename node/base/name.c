@@ -42,6 +42,12 @@ bool tf_channel_name_is_valid(tf_slice name)
     return name.len >= 1 && name.len <= TF_CHANNEL_NAME_MAX;
 }
 
+bool tf_table_name_is_valid(tf_slice name)
+{
+    return name.len > 1 && name.len <= TF_CHANNEL_NAME_MAX && name.data[0] == '$' &&
+           tf_channel_name_is_valid(tf_slice_of(name.data + 1, name.len - 1));
+}
+
 /* Computes the eight digits side by side, one in each byte of a word. */
 static void hex8(uint32_t value, uint8_t out[8])
 {

@@ -11,6 +11,8 @@ bool tf_client_id_is_valid(tf_slice id);
 bool tf_cursor_name_is_valid(tf_slice name);
 /* 1 to TF_CHANNEL_NAME_MAX bytes of the same and of / */
 bool tf_channel_name_is_valid(tf_slice name);
+/* The channel of a table (node/hub/hub_table.h): '$' and a channel name. No client can name it. */
+bool tf_table_name_is_valid(tf_slice name);
 
 #define TF_PEER_NAME_MAX 40u
 #define TF_PEER_NAME_RULE "1 to 40 characters from A-Z a-z 0-9 . _ -"

@@ -40,7 +40,7 @@ typedef enum tf_registry_outcome {
 #define TF_X(name, code, text) TF_REGISTRY_##name,
     TF_REGISTRY_OUTCOME_MAP(TF_X)
 #undef TF_X
-    TF_REGISTRY_OUTCOME_COUNT
+        TF_REGISTRY_OUTCOME_COUNT
 } tf_registry_outcome;
 
 /* Static, never NULL. */
@@ -112,6 +112,11 @@ bool tf_registry_is_removed(const tf_rows *rows, const tf_node_id *key);
 size_t tf_registry_peer_count(const tf_rows *rows);
 /* TF_REGISTRY_OK if it is open; otherwise EXPIRED, USED_UP or REVOKED. */
 tf_registry_outcome tf_registry_invitation_state(const tf_registry_invitation *invitation, int64_t now_ms);
+/* The last key that had exactly this name, if it was removed. Its seen_ms is the time of the removal. */
+bool tf_registry_find_removed(const tf_rows *rows, tf_slice name, tf_registry_peer *out);
+/* The invitation with this hash, open or not. */
+bool tf_registry_find_ticket(const tf_rows *rows, const uint8_t hash[TF_REGISTRY_HASH_LEN],
+                             tf_registry_invitation *out);
 
 /* Iterators, in no particular order: *at starts as NULL. Finish within one callback of the event loop. */
 bool tf_registry_next_peer(const tf_rows *rows, const tf_row **at, tf_registry_peer *out);
@@ -119,5 +124,11 @@ bool tf_registry_next_peer(const tf_rows *rows, const tf_row **at, tf_registry_p
 bool tf_registry_next_invitation(const tf_rows *rows, int64_t now_ms, const tf_row **at, tf_registry_invitation *out);
 /* The relays that have registered within the last week, sorted by address. Returns their number. */
 size_t tf_registry_relays(const tf_rows *rows, int64_t now_ms, tf_registry_relay out[TF_REGISTRY_RELAYS_MAX]);
+
+/* For tf_table_config. Outcomes are tf_registry_outcome. registry_record.h encodes the requests. */
+tf_table_rules tf_registry_rules(void);
+/* The outcome that an enrollment would have now, if no name is reserved. */
+tf_registry_outcome tf_registry_judge_enrollment(const tf_rows *rows, const tf_registry_request *request,
+                                                 int64_t now_ms);
 
 #endif

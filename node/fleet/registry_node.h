@@ -16,7 +16,8 @@ typedef struct tf_registry_node tf_registry_node;
 /* Each may be NULL. */
 typedef struct tf_registry_owner {
     /* A key is to be admitted: once for each peer at the start, then for each change by any relay of the store. It is
-     * not called when only `seen_ms` or `software` change. A replaced key is removed before its successor is added. */
+     * not called when only `seen_ms` or `software` change. A replaced key is removed before its successor is added.
+     * A key that replaces itself is added again, with its new groups. */
     void (*peer_added)(void *ctx, const tf_registry_peer *peer);
     void (*peer_removed)(void *ctx, const tf_registry_peer *peer);
     void (*relays_changed)(void *ctx);
@@ -59,8 +60,8 @@ TF_MUST_CHECK tf_err tf_registry_node_request(tf_registry_node *registry, const 
 /* Drops the answers to all requests with this ctx. They may still take effect. */
 void tf_registry_node_cancel(tf_registry_node *registry, const void *ctx);
 
-/* Notes that a peer is connected, or was until now. Call it when a session starts and when it ends. The notes are
- * written in batches, at most once a minute. Keys that are not enrolled are ignored. */
+/* Notes that a peer is connected, or was until now. Call it when a session starts or ends. The notes are
+ * written in batches, at most every 10 s. Keys that are not enrolled are ignored. */
 void tf_registry_node_seen(tf_registry_node *registry, const tf_node_id *key, tf_slice software);
 /* Updates `seen_ms` and `software` from a note that has not been written yet. */
 void tf_registry_node_freshen(const tf_registry_node *registry, tf_registry_peer *peer);

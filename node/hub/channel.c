@@ -34,7 +34,7 @@ tf_channel *tf_channels_find(const tf_channels *channels, tf_slice name)
     return NULL;
 }
 
-tf_channel *tf_channels_next(const tf_channels *channels, tf_channels_walk *walk)
+static tf_channel *walk_on(const tf_channels *channels, tf_channels_walk *walk)
 {
     uint64_t hash = 0;
     uint64_t value = 0;
@@ -45,18 +45,28 @@ tf_channel *tf_channels_next(const tf_channels *channels, tf_channels_walk *walk
     return walk->at == NULL ? NULL : TF_CONTAINER(walk->at, tf_channel, same_hash);
 }
 
+tf_channel *tf_channels_next(const tf_channels *channels, tf_channels_walk *walk)
+{
+    tf_channel *channel = NULL;
+    do {
+        channel = walk_on(channels, walk);
+    } while (channel != NULL && channel->is_table);
+    return channel;
+}
+
 tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_channel **out)
 {
     uint64_t hash = hash_name(channels, name);
     TF_ASSERT(name.len <= TF_CHANNEL_NAME_MAX && tf_channels_find(channels, name) == NULL);
-    if (channels->count >= channels->max) {
+    bool is_table = tf_table_name_is_valid(name);
+    if (channels->count >= channels->max && !is_table) {
         return TF_ERR_LIMIT_ITEMS;
     }
     tf_channel *channel = tf_alloc(channels->mem, sizeof(*channel));
     if (channel == NULL) {
         return TF_ERR_NOMEM;
     }
-    *channel = (tf_channel){.object = {.local = local}, .name_len = name.len};
+    *channel = (tf_channel){.object = {.local = local}, .is_table = is_table, .name_len = name.len};
     memcpy(channel->name, name.data, name.len);
     tf_list_init(&channel->live);
     tf_list_init(&channel->durables);
@@ -67,7 +77,7 @@ tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_
         tf_free(channels->mem, channel, sizeof(*channel));
         return err;
     }
-    channels->count++;
+    channels->count += !is_table;
     *out = channel;
     return TF_OK;
 }
@@ -75,7 +85,7 @@ tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_
 void tf_channels_unlist(tf_channels *channels, tf_channel *channel)
 {
     tf_chain_remove(&channels->by_name, hash_name(channels, tf_channel_name(channel)), &channel->same_hash);
-    channels->count--;
+    channels->count -= !channel->is_table;
     channel->deleted = true;
     channel->keeps = NULL;
 }

@@ -14,6 +14,7 @@ typedef struct tf_channel {
     tf_object object;
     tf_chain same_hash;
     bool stored;  /* false: its creation is being committed */
+    bool is_table;
     bool is_mirror; /* as it is stored */
     bool renewing;  /* see tf_hub_renew */
     tf_refusal copy_refusal;      /* the store refused a copy or a renewal */
@@ -59,7 +60,7 @@ typedef struct tf_channels {
     const tf_mem *mem;
     uint64_t hash_key;
     size_t max;
-    size_t count;
+    size_t count; /* without tables */
     tf_map by_name; /* hash -> tf_channel, chained by same_hash */
 } tf_channels;
 
@@ -74,7 +75,7 @@ typedef struct tf_channels_walk {
     tf_chain *at;
 } tf_channels_walk;
 
-/* Iterates over the listed channels, from a zeroed walk. Add and remove none meanwhile. */
+/* Iterates over the listed channels except tables, from a zeroed walk. Add and remove none meanwhile. */
 tf_channel *tf_channels_next(const tf_channels *channels, tf_channels_walk *walk);
 /* A new one, not stored yet, unused. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_channels_add(tf_channels *channels, tf_slice name, tf_local local, tf_channel **out);

@@ -7,6 +7,7 @@
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
 #include "node/hub/hub_retention.h"
+#include "node/hub/hub_table.h"
 #include "node/hub/hub_time.h"
 #include "node/hub/hub_watch.h"
 
@@ -102,7 +103,7 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
         return;
     case TF_STORE_TRIM:
         op->seq = pending->seq <= head ? pending->seq : head + 1;
-        op->epoch = only_epoch;
+        op->epoch = only_epoch != 0 && pending->epoch != 0 ? pending->epoch : only_epoch;
         return;
     case TF_STORE_FORGET:
         op->time_ms = pending->timestamp_ms;
@@ -115,7 +116,8 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
                                        .epoch = channel->epoch,
                                        .next = pending->seq,
                                        .moved_ms = hub->wall_ms};
-        if (tf_hub_is_head_cursor(&pending->origin)) {
+        if (tf_hub_is_head_cursor(&pending->origin) || pending->epoch != 0) { /* or one that is handed over */
+            op->epoch = pending->epoch == channel->epoch ? op->epoch : 0;
             op->cursor.epoch = pending->epoch;
             op->cursor.moved_ms = pending->timestamp_ms;
         }
@@ -364,6 +366,12 @@ static void shared_follow(tf_hub *hub)
         if (channel != NULL && channel->stored) {
             any_deleted = follow_channel(hub, channel) || any_deleted;
         }
+        if (tf_table_name_is_valid(name)) {
+            if (channel == NULL) {
+                tf_hub_tables_wake(hub);
+            }
+            continue;
+        }
         if (is_new) {
             tf_hub_watchers_wake(hub, name);
         }
@@ -420,8 +428,10 @@ static void ack_one(batch *b, const tf_waiter *waiter, bool duplicate)
 
 static void ack_all(tf_hub *hub, batch *b, const tf_pending *pending, bool duplicate)
 {
-    hub->stats.accepted += pending->copy_from == 0 && !duplicate ? 1u : 0u;
-    hub->stats.duplicates += duplicate ? 1u : 0u;
+    if (!pending->channel->is_table) {
+        hub->stats.accepted += pending->copy_from == 0 && !duplicate ? 1u : 0u;
+        hub->stats.duplicates += duplicate ? 1u : 0u;
+    }
     ack_one(b, &pending->first, duplicate);
     for (const tf_waiter *waiter = pending->resends; waiter != NULL; waiter = waiter->next) {
         hub->stats.duplicates++;
@@ -483,6 +493,9 @@ static void apply_create(tf_hub *hub, tf_channel *channel, const tf_store_op *op
     if (hub->sharing != NULL &&
         hub->store.table->channel_find(hub->store.ctx, tf_channel_name(channel), &stored) == TF_OK) {
         tf_channel_load(channel, &stored); /* another hub may have created it first */
+    }
+    if (channel->is_table) {
+        return;
     }
     if (hub->mirrors != NULL) { /* the rules may have changed meanwhile */
         (void)hub->mirror_handlers->adopt(hub, channel);

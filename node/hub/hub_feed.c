@@ -74,6 +74,12 @@ static void wake_source(tf_subscription *subscription)
     }
 }
 
+/* The statistics leave out tables. */
+static bool is_counted(const tf_subscription *subscription)
+{
+    return !subscription->outlet.channel->is_table;
+}
+
 /* It gets what is committed at once. */
 static void set_live(tf_subscription *subscription)
 {
@@ -81,7 +87,7 @@ static void set_live(tf_subscription *subscription)
     tf_source_sleep(&subscription->outlet.source);
     if (!tf_list_has(&subscription->in_channel)) {
         tf_list_append(&subscription->outlet.channel->live, &subscription->in_channel);
-        subscription->outlet.port->hub->live_count++;
+        subscription->outlet.port->hub->live_count += is_counted(subscription);
     }
 }
 
@@ -89,7 +95,7 @@ static void leave_live(tf_subscription *subscription)
 {
     if (tf_list_has(&subscription->in_channel)) {
         tf_list_remove(&subscription->in_channel);
-        subscription->outlet.port->hub->live_count--;
+        subscription->outlet.port->hub->live_count -= is_counted(subscription);
     }
 }
 
@@ -154,7 +160,7 @@ static tf_err deliver_activity(tf_subscription *subscription, uint64_t seq, tf_p
     if (err == TF_OK) {
         subscription->next = seq + 1;
         subscription->sent += cost;
-        subscription->outlet.port->hub->stats.delivered++;
+        subscription->outlet.port->hub->stats.delivered += is_counted(subscription);
     }
     return err;
 }
@@ -395,7 +401,7 @@ static tf_err feed_messages(tf_hub *hub, tf_subscription *subscription, tf_store
     tf_port_delivery room;
     tf_err err = r.batch.count > 0 ? deliver_run(subscription, &r)
                                    : deliver_activity(subscription, stored->seq, prepare(&room, channel, stored));
-    if (err == TF_OK) {
+    if (err == TF_OK && is_counted(subscription)) {
         hub->stats.from_store += r.batch.count > 0 ? r.batch.count : 1;
     }
     return err;
@@ -595,7 +601,7 @@ void tf_hub_unsubscribe(tf_subscription *subscription)
     release_durable(subscription);
     subscription->outlet.channel->subscriptions--;
     port->feeds->count--;
-    hub->subscription_count--;
+    hub->subscription_count -= is_counted(subscription);
     port->binding->unbind(port, subscription);
     tf_hub_channel_release(hub, subscription->outlet.channel);
     tf_free(hub->config.mem, subscription, sizeof(*subscription));
@@ -706,7 +712,7 @@ static tf_subscription *make(const tf_port_call *call, const tf_args_subscribe *
     call->channel->uses++;
     call->channel->subscriptions++;
     port->feeds->count++;
-    hub->subscription_count++;
+    hub->subscription_count += is_counted(subscription);
     tf_list_append(&port->feeds->all, &subscription->in_port);
     tf_list_append(&call->channel->subscribers, &subscription->in_subscribers);
     return subscription;

@@ -168,7 +168,7 @@ tf_time tf_hub_rate_wait(const tf_port *port, const tf_origin *origin, uint64_t 
     const uint64_t amounts[TF_RATES] = {[TF_RATE_SENDS] = 1, [TF_RATE_BYTES] = bytes};
     const tf_rate *rates = port->config.rates != NULL ? port->config.rates->buckets : origin->rates;
     tf_time wait = 0;
-    for (size_t i = 0; i < TF_RATES; i++) {
+    for (size_t i = 0; i < TF_RATES && !port->config.for_tables; i++) {
         wait = tf_time_max(wait, tf_rate_wait(&rates[i], &hub->rates[i], hub->rpc.now, amounts[i]));
         if (port->config.relay) {
             wait = tf_time_max(wait, tf_rate_wait(&port->origins->rates[i], &hub->relay_rates[i], hub->rpc.now, amounts[i]));
@@ -182,7 +182,7 @@ void tf_hub_rate_take(tf_port *port, tf_origin *origin, uint64_t bytes)
     const tf_hub *hub = port->hub;
     const uint64_t amounts[TF_RATES] = {[TF_RATE_SENDS] = 1, [TF_RATE_BYTES] = bytes};
     tf_rate *rates = port->config.rates != NULL ? port->config.rates->buckets : origin->rates;
-    for (size_t i = 0; i < TF_RATES; i++) {
+    for (size_t i = 0; i < TF_RATES && !port->config.for_tables; i++) {
         tf_rate_take(&rates[i], &hub->rates[i], hub->rpc.now, amounts[i]);
         if (port->config.relay) {
             tf_rate_take(&port->origins->rates[i], &hub->relay_rates[i], hub->rpc.now, amounts[i]);

@@ -129,7 +129,7 @@ tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out)
         return err;
     }
     err = tf_map_put(&hub->rpc.objects, local, (uintptr_t)*out);
-    if (err == TF_OK && hub->mirrors != NULL) {
+    if (err == TF_OK && hub->mirrors != NULL && !(*out)->is_table) {
         err = hub->mirror_handlers->adopt(hub, *out);
     }
     if (err != TF_OK) {
@@ -138,7 +138,7 @@ tf_err tf_hub_channel_bring(tf_hub *hub, tf_slice name, tf_channel **out)
         return err;
     }
     (*out)->object.kind = &tf_hub_channel_kind;
-    (*out)->keeps = tf_hub_retention_of(hub, name);
+    (*out)->keeps = (*out)->is_table ? NULL : tf_hub_retention_of(hub, name);
     return TF_OK;
 }
 
@@ -176,7 +176,8 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
 {
     tf_hub *hub = call->hub;
     tf_channel *channel = tf_channels_find(&hub->channels, args->channel); /* a mirror that is not stored yet */
-    if (hub->config.known_channels_only || args->existing_only || tf_name_is_archive(args->channel)) {
+    bool is_table = call->port->config.for_tables;
+    if ((hub->config.known_channels_only && !is_table) || args->existing_only || tf_name_is_archive(args->channel)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_CHANNEL_NOT_FOUND);
     }
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_WRITE)) {
@@ -187,7 +188,7 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
     }
     tf_store_stats stats;
     hub->store.table->get_stats(hub->store.ctx, &stats);
-    if (stats.channels >= hub->config.max_channels) {
+    if (stats.channels >= hub->config.max_channels && !is_table) {
         return tf_hub_refuse_limit(call, args->channel, TF_REFUSAL_STORE_FULL, hub->config.max_channels,
                                    tf_slice_str("channels; delete a channel or raise [limits] channels"));
     }
@@ -253,7 +254,7 @@ static tf_err attempt_open(const tf_port_call *call, tf_hub_request *request)
 
 tf_err tf_hub_open(const tf_port_call *call, const tf_args_open *args)
 {
-    if (!tf_channel_name_is_valid(args->channel)) {
+    if (!(call->port->config.for_tables ? tf_table_name_is_valid : tf_channel_name_is_valid)(args->channel)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     return tf_hub_request_query(call, &(tf_hub_request){.attempt = attempt_open, .open = *args});

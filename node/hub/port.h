@@ -74,6 +74,7 @@ typedef struct tf_port_config {
     bool relay;           /* may state another origin (S1) */
     bool limited;         /* it has only the rights that name it */
     bool all_rights;      /* exempt from access rules */
+    bool for_tables;      /* it opens the channels of tables and no others: see hub_table.h */
     bool small_meta;      /* the caller gets no meta above TF_META_SMALL */
     bool tracks_output;   /* it queues much, so tf_hub_has_withdrawn_output must know the channels */
     uint32_t max_message; /* the largest answer that the caller accepts */

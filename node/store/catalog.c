@@ -2,6 +2,8 @@
 
 #include <xxhash.h>
 
+#include "node/base/name.h"
+
 void tf_catalog_init(tf_catalog *catalog, const tf_mem *mem, uint64_t hash_key, size_t extra_size)
 {
     *catalog = (tf_catalog){.mem = mem, .hash_key = hash_key, .extra_size = extra_size};
@@ -54,6 +56,16 @@ tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t num
     return tf_numbered_find(&catalog->channels, number);
 }
 
+size_t tf_catalog_count(const tf_catalog *catalog)
+{
+    return catalog->channels.count - catalog->tables;
+}
+
+static uint64_t counted(const tf_catalog_channel *channel, uint64_t messages)
+{
+    return channel->is_table ? 0 : messages;
+}
+
 /* A place in `names` is reserved. */
 static void set_name(tf_catalog *catalog, tf_catalog_channel *channel, tf_slice name)
 {
@@ -98,14 +110,17 @@ tf_err tf_catalog_add(tf_catalog *catalog, const tf_store_channel *state, tf_cat
     set_timeline(channel, state->timeline);
     set_name(catalog, channel, state->name);
     catalog->last_number = state->number > catalog->last_number ? state->number : catalog->last_number;
-    catalog->messages += state->head + 1 - state->first;
+    channel->is_table = tf_table_name_is_valid(state->name);
+    catalog->tables += channel->is_table;
+    catalog->messages += counted(channel, state->head + 1 - state->first);
     *out = channel;
     return TF_OK;
 }
 
 void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel)
 {
-    catalog->messages -= channel->state.head + 1 - channel->state.first;
+    catalog->tables -= channel->is_table;
+    catalog->messages -= counted(channel, channel->state.head + 1 - channel->state.first);
     tf_chain_remove(&catalog->names, hash_name(catalog, channel->state.name), &channel->same_hash);
     tf_numbered_remove(&catalog->channels, channel->state.number);
 }
@@ -127,7 +142,11 @@ tf_err tf_catalog_channel_find(void *ctx, tf_slice name, tf_store_channel *out)
 bool tf_catalog_channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
 {
     const tf_catalog *catalog = ctx;
-    return describe(tf_numbered_next(&catalog->channels, position), out);
+    const tf_catalog_channel *channel = NULL;
+    do {
+        channel = tf_numbered_next(&catalog->channels, position);
+    } while (channel != NULL && channel->is_table);
+    return describe(channel, out);
 }
 
 uint64_t tf_catalog_key_hash(const tf_catalog *catalog, uint64_t channel, const tf_node_id *origin, tf_slice client_id)
@@ -294,7 +313,7 @@ static void apply_trim(tf_catalog *catalog, tf_catalog_channel *channel, uint64_
     uint64_t to = seq < end ? seq : end;
     if (to > channel->state.first) {
         uint64_t count = tf_gaps_rank(gaps, to) - tf_gaps_rank(gaps, channel->state.first);
-        catalog->messages -= count;
+        catalog->messages -= counted(channel, count);
         catalog->trimmed_bytes += count * (channel->state.appended / channel->state.head);
         channel->state.first = to;
         tf_gaps_trim(gaps, to);
@@ -307,7 +326,7 @@ tf_err tf_catalog_add_gap(tf_catalog *catalog, tf_catalog_channel *channel, tf_s
         return TF_ERR_NOMEM;
     }
     tf_gaps_add(&channel->state.gaps, gap);
-    catalog->messages -= gap.last + 1 - gap.first;
+    catalog->messages -= counted(channel, gap.last + 1 - gap.first);
     return TF_OK;
 }
 
@@ -320,7 +339,7 @@ static tf_err apply_gap(tf_catalog *catalog, tf_catalog_channel *channel, const 
     if (err != TF_OK) {
         return err;
     }
-    catalog->messages += gap.last - channel->state.head;
+    catalog->messages += counted(channel, gap.last - channel->state.head);
     channel->state.head = gap.last;
     if (op->skip == TF_SKIP_TRIMMED && channel->state.first == gap.first) {
         apply_trim(catalog, channel, gap.last + 1);
@@ -330,7 +349,7 @@ static tf_err apply_gap(tf_catalog *catalog, tf_catalog_channel *channel, const 
 
 static void apply_message(tf_catalog *catalog, tf_catalog_channel *channel, const tf_store_op *op)
 {
-    catalog->messages += op->message.seq - channel->state.head;
+    catalog->messages += counted(channel, op->message.seq - channel->state.head);
     channel->state.head = op->message.seq;
     channel->state.timestamp_ms = op->message.timestamp_ms;
     channel->state.appended += tf_stored_bytes(&op->message);

@@ -19,6 +19,7 @@ typedef struct tf_catalog_channel {
     _Atomic uint64_t trimmed; /* bytes of state.appended that are gone; set by the store, in any thread */
     uint8_t *timeline;
     size_t timeline_capacity;
+    bool is_table;       /* it is neither listed nor counted */
     uint64_t refused_in; /* the last group in which an append was refused */
     tf_catalog_cursor *cursors;
     size_t cursor_count;
@@ -33,7 +34,8 @@ typedef struct tf_catalog {
     tf_map names; /* hash -> tf_catalog_channel, chained */
     tf_numbered channels;
     uint64_t last_number;    /* including deleted channels */
-    uint64_t messages;       /* that are kept */
+    size_t tables;           /* of `channels` */
+    uint64_t messages;       /* that are kept, outside tables */
     uint64_t trimmed_bytes;  /* an estimate of what trims have removed since the owner reset it */
     tf_store_damage *damage; /* sorted by nothing */
     size_t damage_count;
@@ -57,6 +59,8 @@ TF_MUST_CHECK bool tf_catalog_reserve_timeline(const tf_catalog *catalog, tf_cat
 /* Takes a channel out of the catalog. The caller owns it afterwards. */
 void tf_catalog_remove(tf_catalog *catalog, tf_catalog_channel *channel);
 void tf_catalog_free_channel(const tf_catalog *catalog, tf_catalog_channel *channel);
+/* The number of channels that are not tables. */
+size_t tf_catalog_count(const tf_catalog *catalog);
 /* NULL: there is none. */
 tf_catalog_channel *tf_catalog_by_name(const tf_catalog *catalog, tf_slice name);
 tf_catalog_channel *tf_catalog_by_number(const tf_catalog *catalog, uint64_t number);

@@ -40,6 +40,11 @@ bool tf_store_is_mirror(const tf_store_channel *channel)
     return channel->keys_since_ms == TF_STORE_NO_KEYS && !channel->closed;
 }
 
+bool tf_store_op_creates_table(const tf_store_op *op)
+{
+    return op->kind == TF_STORE_CREATE && tf_table_name_is_valid(op->name);
+}
+
 bool tf_store_op_deletes(tf_store_op_kind kind)
 {
     return kind == TF_STORE_TRIM || kind == TF_STORE_FORGET || kind == TF_STORE_DELETE;

@@ -179,7 +179,7 @@ typedef struct tf_store_table {
     /* TF_OK; TF_ERR_CLOSED: no such channel; TF_ERR_IO. Committed state only, as all that follows. */
     tf_err (*channel_find)(void *ctx, tf_slice name, tf_store_channel *out);
     /* The channels in the order of their numbers, beginning after *position (starts at 0, is moved to the number that
-     * was given out); false at the end. */
+     * was given out); false at the end. It leaves out the channels of tables, as the statistics do. */
     bool (*channel_next)(void *ctx, uint64_t *position, tf_store_channel *out);
     /* The key of a send: TF_OK; TF_ERR_CLOSED: none, or forgotten; TF_ERR_AGAIN: not known yet; TF_ERR_IO. */
     tf_err (*find)(void *ctx, uint64_t channel, const tf_node_id *origin, tf_slice client_id, tf_store_key *out);
@@ -221,6 +221,8 @@ void tf_store_cursor_restart(tf_store_cursor *cursor, const tf_store_op *create)
 bool tf_store_is_gone(const tf_gaps *gaps, uint64_t first, uint64_t seq, tf_stored *out);
 /* The archive of a mirror is closed, and is not a mirror. */
 bool tf_store_is_mirror(const tf_store_channel *channel);
+/* The first such op raises the version of a store's format, because releases 0.1 and 0.2 reject the name. */
+bool tf_store_op_creates_table(const tf_store_op *op);
 /* True for the ops that remove messages or keys. */
 bool tf_store_op_deletes(tf_store_op_kind kind);
 /* Moves an array of *capacity items to a new one of `wanted` items, and returns that. Without memory it returns the old

@@ -66,7 +66,7 @@ static void disk_get_stats(void *ctx, tf_store_stats *out)
     tf_commit_log_get_stats(store->log, &log);
     (void)pthread_mutex_lock(&store->mutex);
     *out = (tf_store_stats){.state = store->read_problem[0] != '\0' ? TF_STORE_UNAVAILABLE : store->log_state,
-                            .channels = store->catalog.channels.count,
+                            .channels = tf_catalog_count(&store->catalog),
                             .messages = store->catalog.messages,
                             .bytes = log.bytes,
                             .groups = log.groups,

@@ -50,7 +50,8 @@ static bool admit_cursor(tf_catalog_channel *channel, const tf_store_cursor *cur
 static tf_refusal admit(tf_disk_store *store, tf_store_op *op, uint64_t *created)
 {
     if (op->kind == TF_STORE_CREATE) {
-        if (store->catalog.channels.count + *created >= store->config.channels_max) {
+        bool is_full = tf_catalog_count(&store->catalog) + *created >= store->config.channels_max;
+        if (is_full && !tf_store_op_creates_table(op)) {
             return TF_REFUSAL_STORE_FULL;
         }
         op->channel = store->next_number + (*created)++;

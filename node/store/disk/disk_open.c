@@ -352,7 +352,7 @@ tf_err tf_disk_recover(tf_disk_store *store, char why[TF_WHY_MAX])
         tf_disk_record_durable(store);
     }
     store->next_number = store->catalog.last_number + 1;
-    store->report.channels = store->catalog.channels.count;
+    store->report.channels = tf_catalog_count(&store->catalog);
     store->report.messages = store->catalog.messages;
     return err;
 }

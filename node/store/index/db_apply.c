@@ -52,6 +52,7 @@ static tf_err create(tf_db *db, const tf_store_op *op)
 {
     tf_db_args row = {{op->channel, op->epoch}, {&op->name}};
     tf_err err = op->replaces != 0 ? archive(db, op) : TF_OK;
+    err = err == TF_OK ? tf_db_schema_admit_name(db, op->name) : err;
     err = err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_PUT, row) : err;
     if (err == TF_OK && op->is_mirror) {
         err = change(db, TF_DB_CHANNEL_FORGET, TF_DB_ARGS(op->channel, TF_STORE_NO_KEYS));

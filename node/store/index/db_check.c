@@ -37,7 +37,8 @@ void tf_check_add_range(tf_check_report *report, tf_check_kind kind, const tf_st
         [TF_CHECK_NAME] = "the channel was renamed because its name was lost",
         [TF_CHECK_EPOCH] = "the channel starts a new epoch because messages were or may have been lost"};
     tf_check_finding finding = {.kind = kind, .first = first, .last = last};
-    if (channel->name.data != NULL && tf_channel_name_is_valid(channel->name)) {
+    if (channel->name.data != NULL &&
+        (tf_channel_name_is_valid(channel->name) || tf_table_name_is_valid(channel->name))) {
         memcpy(finding.channel, channel->name.data, channel->name.len);
     } else {
         (void)snprintf(finding.channel, sizeof(finding.channel), "#%" PRIu64, channel->number);
@@ -57,6 +58,7 @@ typedef struct sums {
     int64_t since_ms;
     uint64_t messages;
     uint64_t keys;
+    bool is_table;   /* checked, but not counted */
     bool incomplete; /* messages cannot be read, so their keys are left over */
 } sums;
 
@@ -166,7 +168,7 @@ static tf_err add_block(check *c, sums *s, const tf_db_block *block, uint64_t se
 {
     tf_stored m;
     for (; seq <= s->head && tf_db_block_message(block, seq, &m); seq++) {
-        c->report->messages++;
+        c->report->messages += !s->is_table;
         if (m.timestamp_ms >= s->since_ms) {
             const tf_store_key key = key_of(&m);
             s->messages += number_of(tf_db_entry_hash(c->db->key_secret, s->number, &m.origin, m.client_id), &key);
@@ -209,8 +211,9 @@ static tf_err check_channels(check *c)
                                .first = channel.first,
                                .head = channel.head,
                                .timestamp_ms = channel.timestamp_ms,
-                               .since_ms = channel.keys_since_ms};
-        c->report->channels++;
+                               .since_ms = channel.keys_since_ms,
+                               .is_table = tf_table_name_is_valid(channel.name)};
+        c->report->channels += !all[c->count].is_table;
         err = check_messages(c, &all[c->count++]);
         if (err != TF_OK) {
             return err;

@@ -3,6 +3,7 @@
  * database, made from the segments, supplies the messages and channels that the old one has lost. */
 #include <stdlib.h>
 
+#include "node/base/name.h"
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
 
@@ -155,6 +156,7 @@ typedef struct copy {
     uint64_t next;   /* seq */
     int64_t time_ms; /* of the last message */
     bool has_lost;
+    bool is_table; /* copied, but not counted */
 } copy;
 
 static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_t seq, uint64_t last)
@@ -165,7 +167,7 @@ static tf_err put_messages(repair *r, copy *k, const tf_db_block *block, uint64_
     for (; err == TF_OK && seq <= last && tf_db_block_message(block, seq, m); seq++) {
         k->time_ms = m->timestamp_ms = m->timestamp_ms > k->time_ms ? m->timestamp_ms : k->time_ms;
         err = tf_db_apply_any(r->to, &op);
-        r->report->messages++;
+        r->report->messages += !k->is_table;
         k->next = seq + 1;
     }
     return err == TF_OK ? tf_db_gaps_skip(r->to, op.channel, &k->next) : err;
@@ -314,9 +316,9 @@ static tf_err put_state(repair *r, const tf_store_channel *c)
 /* c->name may belong to a source: it is last used before the cursors are read. */
 static tf_err put_channel(repair *r, tf_store_channel *c, bool is_indexed)
 {
-    copy k = {.channel = c, .next = c->first};
+    copy k = {.channel = c, .next = c->first, .is_table = tf_table_name_is_valid(c->name)};
     tf_store_channel made;
-    r->report->channels++;
+    r->report->channels += !k.is_table;
     tf_store_op create = {.kind = TF_STORE_CREATE, .channel = c->number, .name = c->name, .epoch = c->epoch};
     create.is_mirror = c->keys_since_ms == TF_STORE_NO_KEYS;
     tf_err err = tf_db_channel_recreate(r->to, &create);

@@ -6,6 +6,7 @@
 #include "node/base/numbered.h"
 #include "node/store/index/db_care.h"
 #include "node/store/index/db_internal.h"
+#include "node/store/index/db_schema.h"
 #include "node/store/log/log_reader.h"
 
 #define BATCH_BYTES ((size_t)4 * 1024 * 1024 + TF_RECORD_MAX)
@@ -40,7 +41,8 @@ static tf_err choose_lost_name(tf_db *db, uint64_t number, char name[TF_CHANNEL_
 
 static tf_err rename_to(tf_db *db, uint64_t number, tf_slice name)
 {
-    return tf_db_change(db, TF_DB_CHANNEL_RENAME, (tf_db_args){{number}, {&name}});
+    tf_err err = tf_db_schema_admit_name(db, name);
+    return err == TF_OK ? tf_db_change(db, TF_DB_CHANNEL_RENAME, (tf_db_args){{number}, {&name}}) : err;
 }
 
 /* Gives an existing channel a name. If two channels claim it, the newer one gets it. */

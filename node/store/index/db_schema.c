@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/base/name.h"
 #include "node/store/index/db_internal.h"
 
 #define TABLES_2(schema)                                                                                               \
@@ -25,7 +26,7 @@
     "CREATE INDEX " schema ".segments_sparse ON segments(live) WHERE live * 16 <= size * 15;"
 
 /* What brings a database of version i to version i + 1; version 0 is an empty file. */
-static const char *const steps[TF_DB_VERSION] = {
+static const char *const steps[TF_DB_VERSION_PLAIN] = {
     "CREATE TABLE state(id INTEGER PRIMARY KEY CHECK(id = 1), applied_lsn INTEGER NOT NULL, key_secret INTEGER NOT NULL, "
     "next_part INTEGER NOT NULL) STRICT;"
     "INSERT INTO state VALUES (1, 0, random(), 1);"
@@ -130,13 +131,13 @@ static tf_err migrate(tf_db *db, const char *path, char why[TF_WHY_MAX])
         return err;
     }
     err = identify(db, path, &version, why); /* again: someone else may have been faster */
-    for (size_t i = 0; i < TF_DB_VERSION && err == TF_OK; i++) {
+    for (size_t i = 0; i < TF_DB_VERSION_PLAIN && err == TF_OK; i++) {
         err = version <= (int64_t)i ? exec(db, steps[i]) : TF_OK;
     }
     char sql[128];
     (void)snprintf(sql, sizeof(sql), "PRAGMA application_id = %d; PRAGMA user_version = %d;", TF_DB_APPLICATION_ID,
-                   TF_DB_VERSION);
-    if (err == TF_OK) {
+                   TF_DB_VERSION_PLAIN);
+    if (err == TF_OK && version < TF_DB_VERSION_PLAIN) {
         err = exec(db, sql);
     }
     return tf_db_finish(db, err);
@@ -152,11 +153,17 @@ static tf_err empty_wal(tf_db *db)
     return db->has_old_wal ? err : TF_OK;
 }
 
+tf_err tf_db_schema_admit_name(tf_db *db, tf_slice name)
+{
+    _Static_assert(TF_DB_VERSION == 5, "the statement below must not lower a later version");
+    return tf_table_name_is_valid(name) ? exec(db, "PRAGMA user_version = 5") : TF_OK;
+}
+
 tf_err tf_db_schema_refresh(tf_db *db)
 {
     int64_t version = 0;
     tf_err err = db->has_stand_ins ? ask(db, "PRAGMA user_version", &version) : TF_OK;
-    if (err == TF_OK && version == TF_DB_VERSION) {
+    if (err == TF_OK && version >= TF_DB_VERSION_PLAIN) {
         err = exec(db, "DROP TABLE IF EXISTS temp.key_spans; DROP TABLE IF EXISTS temp.timelines; "
                        "DROP TABLE IF EXISTS temp.expiries; DROP TABLE IF EXISTS temp.highest; "
                        "DROP TABLE IF EXISTS temp.gaps; DROP TABLE IF EXISTS temp.refs; "
@@ -190,14 +197,14 @@ tf_err tf_db_schema_prepare(tf_db *db, const tf_db_config *config, char why[TF_W
     if (err == TF_OK && version == 0) {
         err = migrate(db, path, why);
     }
-    for (int64_t i = version; err == TF_OK && i > 0 && i < TF_DB_VERSION; i++) {
-        static const char *const stand_ins[TF_DB_VERSION] = {NULL, TABLES_2("temp"), TABLES_3("temp"), TABLES_4("temp")};
+    for (int64_t i = version; err == TF_OK && i > 0 && i < TF_DB_VERSION_PLAIN; i++) {
+        static const char *const stand_ins[] = {NULL, TABLES_2("temp"), TABLES_3("temp"), TABLES_4("temp")};
         err = exec(db, stand_ins[i]);
         db->has_stand_ins = true;
     }
     if (err == TF_OK && !db->read_only) {
         db->has_old_wal = true;
-        err = config->is_tentative && version == TF_DB_VERSION ? TF_OK : tf_db_finish_open(db);
+        err = config->is_tentative && version >= TF_DB_VERSION_PLAIN ? TF_OK : tf_db_finish_open(db);
     }
     if (err != TF_OK) {
         return err;

@@ -7,7 +7,7 @@
 /* checksum(8) size(4) version(1) kind(1) lsn(8), then what the kind has (L20). */
 #define CHECKED_FROM 8u
 #define VERSION_AT 12u
-#define VERSION 3u
+#define VERSION 4u
 #define FLAG_EXPIRES 1u
 #define FLAG_META 2u
 #define FLAG_TIMELINE 4u
@@ -35,6 +35,9 @@ size_t tf_record_bound(const tf_store_op *op)
 /* The lowest version that can express the op (L21). */
 static uint8_t version_of(const tf_store_op *op)
 {
+    if (tf_store_op_creates_table(op)) {
+        return 4;
+    }
     if (op->skip != TF_SKIP_NONE || op->is_mirror || op->replaces != 0) {
         return 3;
     }

@@ -82,7 +82,7 @@ static bool create(tf_memory_store *memory, tf_store_op *op)
     uint64_t before = cost_of(old);
     TF_ASSERT(op->replaces == (old != NULL ? old->state.number : 0));
     op->channel = catalog->last_number + 1;
-    if (catalog->channels.count >= memory->config.channels_max ||
+    if ((tf_catalog_count(catalog) >= memory->config.channels_max && !tf_store_op_creates_table(op)) ||
         memory->bytes + CHANNEL_COST + op->name.len > memory->config.bytes_max ||
         tf_catalog_create(catalog, op, &listed) != TF_OK) {
         return false;
@@ -227,7 +227,7 @@ static tf_err memory_key_usage(void *ctx, uint64_t number, tf_store_key_usage *o
 static void memory_get_stats(void *ctx, tf_store_stats *out)
 {
     const tf_memory_store *memory = ctx;
-    *out = (tf_store_stats){.channels = memory->catalog.channels.count,
+    *out = (tf_store_stats){.channels = tf_catalog_count(&memory->catalog),
                             .messages = memory->catalog.messages,
                             .bytes = memory->bytes,
                             .bytes_max = memory->config.bytes_max,

@@ -5,7 +5,9 @@
 #include "node/store/postgres/postgres.h"
 #include "node/store/postgres/values.h"
 
-#define TF_PG_SCHEMA_VERSION 1u
+/* A schema has version 1 until the transaction that creates the channel of its first table. Nothing else differs. */
+#define TF_PG_SCHEMA_VERSION 2u
+#define TF_PG_RAISE_SQL "UPDATE twofold.store SET version = 2 WHERE version < 2"
 
 /* The first statement of every session. It overrides the defaults that would end the session or fail its statements,
  * now or after a reload of the server. It skips a setting that this version of the server does not have. */

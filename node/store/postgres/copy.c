@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "node/base/name.h"
 #include "node/store/disk/disk.h"
 #include "node/store/index/db.h"
 #include "node/store/postgres/connect.h"
@@ -223,6 +224,10 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
                   &w->args, &added, w->why);
     *id = tf_pg_scalar(added);
     PQclear(added);
+    if (err == TF_OK && *id == 0 && tf_table_name_is_valid(channel->name)) {
+        return tf_why(w->why, "both stores have invitations or enrolled peers (the table %s), which cannot be merged; "
+                              "nothing was copied", tf_quote(channel->name).text);
+    }
     if (err == TF_OK && *id == 0) {
         return tf_why(w->why, "the channel %s exists in the database already; nothing was copied",
                       tf_quote(channel->name).text);
@@ -306,6 +311,27 @@ static tf_err commit(work *w)
     return err;
 }
 
+/* The store does not list the channels of tables, and the report does not count them. */
+static tf_err copy_tables(work *w)
+{
+    const tf_postgres_copy counts = *w->copy;
+    tf_store_channel channel;
+    tf_err err = TF_OK;
+    for (uint64_t number = 0; err == TF_OK;) {
+        err = tf_db_channel_next(w->db, &number, &channel);
+        if (err != TF_OK) {
+            *w->copy = counts;
+            return err == TF_ERR_CLOSED ? TF_OK : unreadable(w, err);
+        }
+        if (tf_table_name_is_valid(channel.name)) {
+            err = tf_pg_run(w->conn, TF_PG_RAISE_SQL, NULL, NULL, w->why);
+            err = err == TF_OK ? copy_channel(w, &channel) : err;
+            (void)tf_map_remove(&w->ids, channel.number); /* no request is ever resent, so its keys are not needed */
+        }
+    }
+    return err;
+}
+
 static tf_err copy_all(work *w)
 {
     tf_store source = tf_disk_store_get(w->store);
@@ -318,6 +344,7 @@ static tf_err copy_all(work *w)
         }
         err = copy_channel(w, &channel);
     }
+    err = err == TF_OK ? copy_tables(w) : err;
     err = err == TF_OK ? copy_keys(w) : err;
     return err == TF_OK ? commit(w) : err;
 }

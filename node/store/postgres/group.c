@@ -2,6 +2,7 @@
 
 #define FIRST_OF_APPENDS 1u /* parameter */
 #define FIRST_OF_OTHERS 11u
+#define AFTER_BATCH ", $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18)" TF_PG_DURABLY
 
 /* As in the type twofold.result. */
 enum { DONE, DUPLICATE, CLOSED, NO_CHANNEL, LIMIT_REACHED, STALE };
@@ -40,6 +41,18 @@ static void write_other(const tf_store_op *op, tf_pg_args *args)
     tf_pg_put(args, (uint64_t)cursor->moved_ms);
     tf_pg_put_bytes(args, tf_slice_of(cursor->owner.bytes, sizeof(cursor->owner.bytes)));
     tf_pg_put_bytes(args, is_cursor ? cursor->name : op->name);
+}
+
+const char *tf_pg_group_sql(const tf_store_group *group)
+{
+    for (const tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        if (op->outcome == TF_REFUSAL_NONE && tf_store_op_creates_table(op)) {
+            /* The function updates the same row, so its argument forces the update to run first. */
+            return "WITH raised AS (" TF_PG_RAISE_SQL " RETURNING 1) "
+                   "SELECT * FROM twofold.commit_group((SELECT $1 + 0 * count(*) FROM raised)" AFTER_BATCH;
+        }
+    }
+    return "SELECT * FROM twofold.commit_group($1" AFTER_BATCH;
 }
 
 void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *args)

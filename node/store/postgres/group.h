@@ -6,10 +6,8 @@
 #include "node/store/postgres/connect.h"
 #include "node/store/store.h"
 
-#define TF_PG_COMMIT_SQL                                                                                               \
-    "SELECT * FROM twofold.commit_group($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, "  \
-    "$18)" TF_PG_DURABLY
-
+/* The statement that commits the group. Static. */
+const char *tf_pg_group_sql(const tf_store_group *group);
 /* `batch` is random, and the same for every attempt at this group. */
 void tf_pg_group_write(const tf_store_group *group, uint64_t batch, tf_pg_args *args);
 /* False: the result does not match the group. */

@@ -54,7 +54,10 @@ static tf_err channel_find(void *ctx, tf_slice name, tf_store_channel *out)
 
 static bool channel_next(void *ctx, uint64_t *position, tf_store_channel *out)
 {
-    const tf_catalog_channel *channel = tf_numbered_next(&catalog_of(ctx)->channels, position);
+    const tf_catalog_channel *channel = NULL;
+    do {
+        channel = tf_numbered_next(&catalog_of(ctx)->channels, position);
+    } while (channel != NULL && channel->is_table);
     if (channel != NULL) {
         *out = channel->state;
     }
@@ -199,7 +202,7 @@ static void get_stats(void *ctx, tf_store_stats *out)
     const tf_catalog *catalog = catalog_of(ctx);
     tf_store_state state = s->full_until != 0 && tf_edge_now() < s->full_until ? TF_STORE_FULL : TF_STORE_WRITABLE;
     *out = (tf_store_stats){.state = is_reachable(ctx) ? state : TF_STORE_UNAVAILABLE,
-                            .channels = catalog->channels.count,
+                            .channels = tf_catalog_count(catalog),
                             .messages = catalog->messages,
                             .bytes = s->replica.bytes + catalog->messages * (MESSAGE_ROW_BYTES + KEY_ROW_BYTES),
                             .groups = s->groups,

@@ -79,8 +79,9 @@ static bool is_valid(const change *c)
     if (c->part == PART_CURSOR) {
         return c->has_owner && state->name.len >= 1 && state->name.len <= TF_CURSOR_NAME_MAX;
     }
-    return c->part == PART_CHANNEL && tf_channel_name_is_valid(state->name) && state->number >= 1 &&
-           state->head < INT64_MAX && state->first >= 1 && state->first <= state->head + 1;
+    bool has_name = tf_channel_name_is_valid(state->name) || tf_table_name_is_valid(state->name);
+    return c->part == PART_CHANNEL && has_name && state->number >= 1 && state->head < INT64_MAX &&
+           state->first >= 1 && state->first <= state->head + 1;
 }
 
 static tf_err apply_channel(tf_pg_replica *replica, const change *c)
@@ -98,7 +99,9 @@ static tf_err apply_channel(tf_pg_replica *replica, const change *c)
         return TF_OK;
     }
     tf_slice name = known->state.name;
-    catalog->messages += (c->state.head - c->state.first) - (known->state.head - known->state.first);
+    if (!known->is_table) {
+        catalog->messages += (c->state.head - c->state.first) - (known->state.head - known->state.first);
+    }
     known->state = c->state;
     known->state.name = name;
     return TF_OK;

@@ -14,7 +14,9 @@
     "FROM (SELECT set_config('synchronous_commit', 'off', true), "                                                     \
     "CASE WHEN $2 = 1 THEN pg_notify('twofold', '') END OFFSET 0) n, "                                                 \
     "twofold.changes(encode($1, 'escape')::pg_snapshot) c"
-#define TF_PG_RESUME_SQL "SELECT twofold.resume($1, $2, $3, $4, $5, $6, $7, $8)" TF_PG_DURABLY
+#define TF_PG_RESUME_SQL                                                                                               \
+    "SELECT twofold.resume(least($1, (SELECT min(version) FROM twofold.store)), "                                      \
+    "$2, $3, $4, $5, $6, $7, $8)" TF_PG_DURABLY
 
 typedef struct tf_pg_replica {
     tf_catalog catalog;

@@ -282,7 +282,7 @@ static void send_wanted(tf_pg_session *s)
         s->is_committing = s->group != NULL;
         if (s->is_committing) {
             tf_pg_group_write(s->group, s->batch, &s->args);
-            tf_pg_link_send(&s->writer, TF_PG_COMMIT_SQL, &s->args);
+            tf_pg_link_send(&s->writer, tf_pg_group_sql(s->group), &s->args);
         }
         ask_changes(s);
     }

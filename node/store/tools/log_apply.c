@@ -1,5 +1,6 @@
 #include "node/store/tools/log_apply.h"
 
+#include "node/base/name.h"
 #include "node/store/log/log_reader.h"
 #include "proto/map.h"
 
@@ -10,6 +11,7 @@
 typedef struct pass {
     tf_db *db;
     tf_map heads;           /* channel number -> head, in the index and the records so far */
+    tf_map tables;          /* the numbers of the channels that a check does not count */
     tf_check_report *check; /* when checking */
     uint8_t *batch;         /* when applying: the records whose slices the index needs until the commit */
     size_t batch_len;       /* 0: no batch is open */
@@ -28,9 +30,11 @@ static tf_err load_index(pass *p, const tf_mem *mem, uint64_t *applied)
     uint64_t position = 0;
     tf_store_channel channel;
     tf_map_init(&p->heads, mem, 0);
+    tf_map_init(&p->tables, mem, 0);
     tf_err err = tf_db_applied(p->db, applied);
     while (err == TF_OK && (err = tf_db_channel_next(p->db, &position, &channel)) == TF_OK) {
         err = tf_map_put(&p->heads, channel.number, channel.head);
+        err = err == TF_OK && tf_table_name_is_valid(channel.name) ? tf_map_put(&p->tables, channel.number, 0) : err;
     }
     return err == TF_ERR_CLOSED ? TF_OK : err;
 }
@@ -149,6 +153,7 @@ tf_err tf_log_apply(tf_db *db, const tf_files *files, const tf_mem *mem, tf_log_
     }
     tf_free(mem, p.batch, BATCH_BYTES);
     tf_map_clear(&p.heads);
+    tf_map_clear(&p.tables);
     return err;
 }
 
@@ -182,6 +187,10 @@ static tf_err check_item(pass *p, const tf_log_item *item)
     if (is_void(p, op)) {
         return TF_OK;
     }
+    if (tf_store_op_creates_table(op) || tf_map_get(&p->tables, op->channel, NULL)) {
+        tf_err err = tf_map_put(&p->tables, op->channel, 0);
+        return err == TF_OK ? track(p, op) : err;
+    }
     p->check->channels += op->kind == TF_STORE_CREATE ? 1u : 0u;
     p->check->channels -= op->kind == TF_STORE_DELETE ? 1u : 0u;
     p->check->messages += op->kind == TF_STORE_APPEND && op->skip == TF_SKIP_NONE ? 1u : 0u;
@@ -205,5 +214,6 @@ tf_err tf_log_check(tf_db *db, const tf_files *files, const tf_mem *mem, tf_chec
         report->has_bad_segment = true;
     }
     tf_map_clear(&p.heads);
+    tf_map_clear(&p.tables);
     return err;
 }

@@ -1,0 +1,516 @@
+/* Each request is judged by the rows and its timestamp alone, and touches a bounded number of rows. */
+#include "node/fleet/registry.h"
+
+#include "node/fleet/registry_record.h"
+
+#define SWEEP_STEP 4u /* open invitations that one request examines for expiry */
+#define RELAY_ROWS_MAX 64u
+#define RELAY_LIFE_MS ((int64_t)7 * 24 * 3600 * 1000)
+
+/* -- outcomes ------------------------------------------------------------------------------------------------------ */
+
+const char *tf_registry_outcome_code(tf_registry_outcome outcome)
+{
+#define TF_X(name, code, text) outcome == TF_REGISTRY_##name ? (code):
+    return TF_REGISTRY_OUTCOME_MAP(TF_X) "unknown";
+#undef TF_X
+}
+
+const char *tf_registry_outcome_text(tf_registry_outcome outcome)
+{
+#define TF_X(name, code, text) outcome == TF_REGISTRY_##name ? (text):
+    return TF_REGISTRY_OUTCOME_MAP(TF_X) "unknown outcome";
+#undef TF_X
+}
+
+bool tf_registry_outcome_is_retryable(tf_registry_outcome outcome)
+{
+    return outcome == TF_REGISTRY_UNAVAILABLE || outcome == TF_REGISTRY_STORE_FULL;
+}
+
+/* -- queries ------------------------------------------------------------------------------------------------------- */
+
+static const tf_row *find(const tf_rows *rows, tf_registry_key key)
+{
+    return tf_rows_find(rows, tf_registry_key_slice(&key));
+}
+
+static void drop(tf_rows *rows, tf_registry_key key)
+{
+    tf_rows_remove(rows, tf_registry_key_slice(&key));
+}
+
+static bool find_key(const tf_rows *rows, tf_registry_kind kind, const tf_node_id *key, tf_registry_peer *out)
+{
+    bool waits = false;
+    return tf_registry_peer_read(find(rows, tf_registry_key_of_node(kind, key)), out, &waits);
+}
+
+/* The enrolled or removed key that last had the name, in any letter case. */
+static bool find_holder(const tf_rows *rows, tf_registry_kind kind, tf_slice name, tf_registry_peer *out)
+{
+    tf_registry_name state = tf_peer_name_is_valid(name) ? tf_registry_name_get(rows, name) : (tf_registry_name){0};
+    if (!state.was_used || !find_key(rows, kind, &state.key, out)) {
+        return false;
+    }
+    tf_registry_key wanted = tf_registry_key_of_name(name);
+    tf_registry_key held = tf_registry_key_of_name(tf_slice_str(out->name)); /* it may have been invited again */
+    return tf_slice_eq(tf_registry_key_slice(&wanted), tf_registry_key_slice(&held));
+}
+
+bool tf_registry_find_peer(const tf_rows *rows, const tf_node_id *key, tf_registry_peer *out)
+{
+    return find_key(rows, TF_KIND_PEER, key, out);
+}
+
+bool tf_registry_find_name(const tf_rows *rows, tf_slice name, tf_registry_peer *out)
+{
+    return find_holder(rows, TF_KIND_PEER, name, out) && tf_slice_eq(name, tf_slice_str(out->name));
+}
+
+bool tf_registry_find_removed(const tf_rows *rows, tf_slice name, tf_registry_peer *out)
+{
+    return find_holder(rows, TF_KIND_REMOVED, name, out) && tf_slice_eq(name, tf_slice_str(out->name));
+}
+
+bool tf_registry_find_invitation(const tf_rows *rows, uint64_t id, tf_registry_invitation *out)
+{
+    return tf_registry_invitation_read(find(rows, tf_registry_key_of_invitation(TF_KIND_CLOSED, id)), out) ||
+           tf_registry_invitation_read(find(rows, tf_registry_key_of_invitation(TF_KIND_OPEN, id)), out);
+}
+
+bool tf_registry_find_ticket(const tf_rows *rows, const uint8_t hash[TF_REGISTRY_HASH_LEN], tf_registry_invitation *out)
+{
+    return tf_registry_find_invitation(rows, tf_registry_invitation_id(hash), out) &&
+           memcmp(out->hash, hash, TF_REGISTRY_HASH_LEN) == 0;
+}
+
+bool tf_registry_is_removed(const tf_rows *rows, const tf_node_id *key)
+{
+    return find(rows, tf_registry_key_of_node(TF_KIND_REMOVED, key)) != NULL;
+}
+
+size_t tf_registry_peer_count(const tf_rows *rows)
+{
+    return tf_rows_count(rows, TF_KIND_PEER);
+}
+
+tf_registry_outcome tf_registry_invitation_state(const tf_registry_invitation *invitation, int64_t now_ms)
+{
+    if (invitation->is_revoked) {
+        return TF_REGISTRY_REVOKED;
+    }
+    if (invitation->uses != TF_REGISTRY_UNLIMITED && invitation->used >= invitation->uses) {
+        return TF_REGISTRY_USED_UP;
+    }
+    return now_ms >= invitation->expires_ms ? TF_REGISTRY_EXPIRED : TF_REGISTRY_OK;
+}
+
+bool tf_registry_next_peer(const tf_rows *rows, const tf_row **at, tf_registry_peer *out)
+{
+    bool waits = false;
+    do {
+        *at = tf_rows_next(rows, TF_KIND_PEER, *at);
+    } while (*at != NULL && !tf_registry_peer_read(*at, out, &waits));
+    return *at != NULL;
+}
+
+bool tf_registry_next_invitation(const tf_rows *rows, int64_t now_ms, const tf_row **at, tf_registry_invitation *out)
+{
+    do {
+        *at = tf_rows_next(rows, TF_KIND_OPEN, *at);
+    } while (*at != NULL &&
+             !(tf_registry_invitation_read(*at, out) && tf_registry_invitation_state(out, now_ms) == TF_REGISTRY_OK));
+    return *at != NULL;
+}
+
+static bool sorts_before(const tf_registry_relay *a, const tf_registry_relay *b)
+{
+    size_t i = 0;
+    while (a->address[i] != '\0' && a->address[i] == b->address[i]) {
+        i++;
+    }
+    return a->address[i] < b->address[i];
+}
+
+size_t tf_registry_relays(const tf_rows *rows, int64_t now_ms, tf_registry_relay out[TF_REGISTRY_RELAYS_MAX])
+{
+    size_t count = 0;
+    size_t left = tf_rows_count(rows, TF_KIND_RELAY);
+    tf_registry_relay relay;
+    for (const tf_row *row = NULL; (row = tf_rows_next(rows, TF_KIND_RELAY, row)) != NULL; left--) {
+        if (left > TF_REGISTRY_RELAYS_MAX || !tf_registry_relay_read(row, &relay) ||
+            relay.seen_ms < now_ms - RELAY_LIFE_MS) {
+            continue;
+        }
+        size_t at = count++;
+        for (; at > 0 && sorts_before(&relay, &out[at - 1]); at--) {
+            out[at] = out[at - 1];
+        }
+        out[at] = relay;
+    }
+    return count;
+}
+
+/* -- invitations --------------------------------------------------------------------------------------------------- */
+
+static void drop_oldest(tf_rows *rows, tf_registry_kind kind, size_t keep)
+{
+    if (tf_rows_count(rows, kind) > keep) {
+        tf_rows_remove(rows, tf_row_key(tf_rows_next(rows, kind, NULL)));
+    }
+}
+
+static bool is_listed_open(const tf_rows *rows, const tf_registry_invitation *invitation)
+{
+    return find(rows, tf_registry_key_of_invitation(TF_KIND_OPEN, invitation->id)) != NULL;
+}
+
+static void close_invitation(tf_rows *rows, const tf_registry_invitation *invitation)
+{
+    tf_slice name = tf_slice_str(invitation->name);
+    if (name.len > 0) {
+        tf_registry_name state = tf_registry_name_get(rows, name);
+        state.invitations -= state.invitations > 0;
+        state.invited_until_ms = state.invitations > 0 ? state.invited_until_ms : 0;
+        tf_registry_name_put(rows, name, &state);
+    }
+    drop(rows, tf_registry_key_of_invitation(TF_KIND_OPEN, invitation->id));
+    tf_registry_invitation_put(rows, TF_KIND_CLOSED, invitation);
+    drop_oldest(rows, TF_KIND_CLOSED, TF_REGISTRY_CLOSED_MAX);
+}
+
+/* Takes turns through the open invitations, faster than they are made. */
+static void close_expired(tf_rows *rows, int64_t now_ms)
+{
+    tf_registry_invitation oldest;
+    for (size_t i = 0; i < SWEEP_STEP && i < tf_rows_count(rows, TF_KIND_OPEN); i++) {
+        const tf_row *row = tf_rows_next(rows, TF_KIND_OPEN, NULL);
+        if (!tf_registry_invitation_read(row, &oldest)) {
+            tf_rows_remove(rows, tf_row_key(row));
+        } else if (tf_registry_invitation_state(&oldest, now_ms) == TF_REGISTRY_OK) {
+            tf_registry_invitation_put(rows, TF_KIND_OPEN, &oldest);
+        } else {
+            close_invitation(rows, &oldest);
+        }
+    }
+}
+
+/* False: not all of them fit. */
+static bool add_groups(tf_registry_groups *to, const tf_registry_groups *more)
+{
+    for (size_t i = 0; i < more->count; i++) {
+        size_t at = 0;
+        while (at < to->count && !tf_slice_eq(tf_slice_str(to->names[at]), tf_slice_str(more->names[i]))) {
+            at++;
+        }
+        if (at == TF_PEER_GROUPS_MAX) {
+            return false;
+        }
+        memcpy(to->names[at], more->names[i], sizeof(to->names[at]));
+        to->count += at == to->count;
+    }
+    return true;
+}
+
+/* A removed peer can be replaced too. */
+static bool find_replaced(const tf_rows *rows, tf_slice name, tf_registry_peer *out)
+{
+    return tf_registry_find_name(rows, name, out) || tf_registry_find_removed(rows, name, out);
+}
+
+static tf_registry_outcome judge_invitation(const tf_rows *rows, const tf_registry_request *request)
+{
+    tf_registry_peer holder;
+    if (tf_rows_count(rows, TF_KIND_OPEN) >= TF_REGISTRY_INVITATIONS_MAX) {
+        return TF_REGISTRY_FULL;
+    }
+    if (!request->replaces) {
+        return find_holder(rows, TF_KIND_PEER, request->name, &holder) ? TF_REGISTRY_NAME_TAKEN : TF_REGISTRY_OK;
+    }
+    if (!find_replaced(rows, request->name, &holder)) {
+        return TF_REGISTRY_NO_SUCH_PEER;
+    }
+    return add_groups(&holder.groups, &request->groups) ? TF_REGISTRY_OK : TF_REGISTRY_BAD_REQUEST;
+}
+
+static tf_registry_outcome invite(tf_rows *rows, const tf_registry_request *request, int64_t now_ms)
+{
+    tf_registry_invitation made;
+    if (tf_registry_find_invitation(rows, tf_registry_invitation_id(request->hash), &made)) { /* a repetition */
+        return memcmp(made.hash, request->hash, sizeof(made.hash)) == 0 ? TF_REGISTRY_OK : TF_REGISTRY_BAD_REQUEST;
+    }
+    close_expired(rows, now_ms);
+    tf_registry_outcome outcome = judge_invitation(rows, request);
+    if (outcome != TF_REGISTRY_OK) {
+        return outcome;
+    }
+    bool expires = request->lifetime_ms < (uint64_t)(INT64_MAX - now_ms);
+    made = (tf_registry_invitation){.id = tf_registry_invitation_id(request->hash),
+                                    .uses = request->uses,
+                                    .created_ms = now_ms,
+                                    .expires_ms = expires ? now_ms + (int64_t)request->lifetime_ms : INT64_MAX,
+                                    .replaces = request->replaces};
+    memcpy(made.hash, request->hash, sizeof(made.hash));
+    (void)add_groups(&made.groups, &request->groups);
+    if (request->name.len > 0) {
+        tf_registry_name state = tf_registry_name_get(rows, request->name);
+        memcpy(made.name, request->name.data, request->name.len);
+        state.invitations++;
+        state.invited_until_ms = made.expires_ms > state.invited_until_ms ? made.expires_ms : state.invited_until_ms;
+        tf_registry_name_put(rows, request->name, &state);
+    }
+    tf_registry_invitation_put(rows, TF_KIND_OPEN, &made);
+    return TF_REGISTRY_OK;
+}
+
+static tf_registry_outcome revoke_invitation(tf_rows *rows, uint64_t id)
+{
+    tf_registry_invitation invitation;
+    if (!tf_registry_find_invitation(rows, id, &invitation)) {
+        return TF_REGISTRY_UNKNOWN_TICKET;
+    }
+    if (is_listed_open(rows, &invitation)) {
+        invitation.is_revoked = true;
+        close_invitation(rows, &invitation);
+    }
+    return TF_REGISTRY_OK;
+}
+
+/* -- peers --------------------------------------------------------------------------------------------------------- */
+
+typedef struct enrollment {
+    const tf_registry_request *request;
+    tf_registry_reserved reserved;
+    int64_t now_ms;
+    /* Set by the judgement: */
+    tf_registry_invitation invitation;
+    tf_slice name;
+    bool is_repeated;
+    bool has_replaced;
+    tf_registry_peer replaced;
+} enrollment;
+
+static tf_registry_outcome judge_name(const tf_rows *rows, enrollment *e)
+{
+    bool is_invited = e->invitation.name[0] != '\0';
+    e->name = is_invited ? tf_slice_str(e->invitation.name) : e->request->name;
+    if (!tf_peer_name_is_valid(e->name)) {
+        return TF_REGISTRY_NAME_INVALID;
+    }
+    if (is_invited ? e->reserved.invited : e->reserved.requested) {
+        return TF_REGISTRY_NAME_RESERVED;
+    }
+    if (!is_invited) {
+        tf_registry_name state = tf_registry_name_get(rows, e->name);
+        return state.was_used || state.invited_until_ms > e->now_ms ? TF_REGISTRY_NAME_TAKEN : TF_REGISTRY_OK;
+    }
+    e->has_replaced = e->invitation.replaces && find_replaced(rows, e->name, &e->replaced);
+    bool is_taken = !e->has_replaced && find_holder(rows, TF_KIND_PEER, e->name, &e->replaced);
+    return is_taken ? TF_REGISTRY_NAME_TAKEN : TF_REGISTRY_OK;
+}
+
+static bool has_room_for(const tf_rows *rows, const enrollment *e)
+{
+    size_t peers = tf_rows_count(rows, TF_KIND_PEER);
+    bool takes_place = e->has_replaced && !tf_registry_is_removed(rows, &e->replaced.key);
+    return (takes_place || peers < TF_REGISTRY_PEERS_MAX) &&
+           peers + tf_rows_count(rows, TF_KIND_REMOVED) < TF_REGISTRY_KEYS_MAX &&
+           tf_rows_count(rows, TF_KIND_NAME) < TF_REGISTRY_KEYS_MAX + TF_REGISTRY_INVITATIONS_MAX &&
+           (!e->has_replaced || tf_rows_count(rows, TF_KIND_HANDOVER) < TF_REGISTRY_PEERS_MAX);
+}
+
+static tf_registry_outcome judge_enrollment(const tf_rows *rows, enrollment *e)
+{
+    tf_registry_peer own;
+    const tf_registry_invitation *invitation = &e->invitation;
+    bool is_known = tf_registry_find_ticket(rows, e->request->hash, &e->invitation);
+    tf_registry_outcome state =
+        !is_known ? TF_REGISTRY_UNKNOWN_TICKET : tf_registry_invitation_state(invitation, e->now_ms);
+    bool is_named = state == TF_REGISTRY_OK && invitation->name[0] != '\0';
+    if (tf_registry_find_peer(rows, &e->request->key, &own)) {
+        if (is_named && !tf_slice_eq(tf_slice_str(own.name), tf_slice_str(invitation->name))) {
+            return TF_REGISTRY_KEY_ENROLLED;
+        }
+        e->is_repeated = !is_named || !invitation->replaces; /* a ticket that can take the name must not stay open */
+        if (e->is_repeated) {
+            return TF_REGISTRY_OK;
+        }
+    } else if (find_key(rows, TF_KIND_REMOVED, &e->request->key, &own) &&
+               !(is_named && invitation->created_ms >= own.seen_ms && invitation->id != own.invitation)) {
+        return TF_REGISTRY_KEY_REMOVED; /* only a new invitation by name takes it back */
+    }
+    tf_registry_outcome outcome = state == TF_REGISTRY_OK ? judge_name(rows, e) : state;
+    return outcome == TF_REGISTRY_OK && !has_room_for(rows, e) ? TF_REGISTRY_FULL : outcome;
+}
+
+tf_registry_outcome tf_registry_judge_enrollment(const tf_rows *rows, const tf_registry_request *request,
+                                                 int64_t now_ms)
+{
+    return judge_enrollment(rows, &(enrollment){.request = request, .now_ms = now_ms});
+}
+
+static void remove_peer(tf_rows *rows, tf_registry_peer *peer, int64_t now_ms)
+{
+    peer->seen_ms = now_ms;
+    drop(rows, tf_registry_key_of_node(TF_KIND_PEER, &peer->key));
+    tf_registry_peer_put(rows, TF_KIND_REMOVED, peer, false);
+}
+
+/* Returns true if the new key has to wait for its cursors. */
+static bool take_over(tf_rows *rows, enrollment *e, tf_registry_peer *peer)
+{
+    bool waits = false;
+    peer->groups = e->replaced.groups;
+    if (tf_node_id_eq(&e->replaced.key, &peer->key)) {
+        const tf_row *own = find(rows, tf_registry_key_of_node(TF_KIND_PEER, &peer->key));
+        return tf_registry_peer_read(own, &e->replaced, &waits) && waits;
+    }
+    tf_registry_key handover = tf_registry_key_of_handover(&e->replaced.key, &peer->key);
+    remove_peer(rows, &e->replaced, e->now_ms);
+    tf_rows_put(rows, tf_registry_key_slice(&handover), tf_slice_of(NULL, 0));
+    return true;
+}
+
+static tf_registry_outcome enroll(tf_rows *rows, enrollment *e)
+{
+    tf_registry_outcome outcome = judge_enrollment(rows, e);
+    if (outcome != TF_REGISTRY_OK || e->is_repeated) {
+        return outcome;
+    }
+    tf_registry_peer peer = {
+        .key = e->request->key, .invitation = e->invitation.id, .enrolled_ms = e->now_ms, .seen_ms = e->now_ms};
+    memcpy(peer.name, e->name.data, e->name.len);
+    tf_registry_software_copy(peer.software, e->request->software);
+    bool waits = e->has_replaced && take_over(rows, e, &peer);
+    (void)add_groups(&peer.groups, &e->invitation.groups);
+    drop(rows, tf_registry_key_of_node(TF_KIND_REMOVED, &peer.key));
+    tf_registry_peer_put(rows, TF_KIND_PEER, &peer, waits);
+
+    tf_registry_name state = tf_registry_name_get(rows, e->name);
+    state.was_used = true;
+    state.key = peer.key;
+    tf_registry_name_put(rows, e->name, &state);
+
+    e->invitation.used += e->invitation.used < UINT32_MAX;
+    if (tf_registry_invitation_state(&e->invitation, e->now_ms) == TF_REGISTRY_OK) {
+        tf_registry_invitation_put(rows, TF_KIND_OPEN, &e->invitation);
+    } else {
+        close_invitation(rows, &e->invitation);
+    }
+    return TF_REGISTRY_OK;
+}
+
+/* -- requests of the relays themselves ----------------------------------------------------------------------------- */
+
+static tf_registry_outcome note_sightings(tf_rows *rows, tf_reader *r, int64_t now_ms)
+{
+    tf_registry_sighting sighting;
+    tf_registry_peer peer;
+    bool waits = false;
+    while (tf_rd_left(r) > 0) {
+        tf_registry_sighting_read(r, &sighting);
+        if (!tf_rd_ok(r)) {
+            return TF_REGISTRY_BAD_REQUEST;
+        }
+        int64_t seen_ms = sighting.time_ms < now_ms ? sighting.time_ms : now_ms;
+        const tf_row *row = find(rows, tf_registry_key_of_node(TF_KIND_PEER, &sighting.key));
+        if (tf_registry_peer_read(row, &peer, &waits) && seen_ms >= peer.seen_ms) {
+            peer.seen_ms = seen_ms;
+            if (sighting.software[0] != '\0') {
+                memcpy(peer.software, sighting.software, sizeof(peer.software));
+            }
+            tf_registry_peer_put(rows, TF_KIND_PEER, &peer, waits);
+        }
+    }
+    return TF_REGISTRY_OK;
+}
+
+/* A relay that was reinstalled has a new key at the old address. */
+static void drop_address(tf_rows *rows, const tf_registry_relay *successor)
+{
+    tf_registry_relay relay;
+    for (const tf_row *row = NULL; (row = tf_rows_next(rows, TF_KIND_RELAY, row)) != NULL;) {
+        if (tf_registry_relay_read(row, &relay) && !tf_node_id_eq(&relay.key, &successor->key) &&
+            tf_slice_eq(tf_slice_str(relay.address), tf_slice_str(successor->address))) {
+            tf_rows_remove(rows, tf_row_key(row));
+            return;
+        }
+    }
+}
+
+static tf_registry_outcome register_relay(tf_rows *rows, tf_reader *r, int64_t now_ms)
+{
+    tf_registry_relay relay = {.seen_ms = now_ms};
+    if (!tf_registry_registration_read(r, &relay)) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    close_expired(rows, now_ms);
+    if (relay.address[0] == '\0') {
+        drop(rows, tf_registry_key_of_node(TF_KIND_RELAY, &relay.key));
+        return TF_REGISTRY_OK;
+    }
+    drop_address(rows, &relay);
+    tf_registry_relay_put(rows, &relay);
+    drop_oldest(rows, TF_KIND_RELAY, RELAY_ROWS_MAX);
+    return TF_REGISTRY_OK;
+}
+
+static tf_registry_outcome end_handover(tf_rows *rows, tf_reader *r)
+{
+    tf_node_id from;
+    tf_node_id to;
+    tf_registry_peer peer;
+    if (!tf_registry_handed_over_read(r, &from, &to)) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    if (find(rows, tf_registry_key_of_handover(&from, &to)) != NULL && tf_registry_find_peer(rows, &to, &peer)) {
+        tf_registry_peer_put(rows, TF_KIND_PEER, &peer, false);
+    }
+    drop(rows, tf_registry_key_of_handover(&from, &to));
+    return TF_REGISTRY_OK;
+}
+
+/* -- the rules ----------------------------------------------------------------------------------------------------- */
+
+static tf_registry_outcome apply_request(tf_rows *rows, tf_slice bytes, int64_t now_ms)
+{
+    tf_registry_request request;
+    tf_registry_reserved reserved;
+    tf_registry_peer peer;
+    if (!tf_registry_request_read(bytes, &request, &reserved)) {
+        return TF_REGISTRY_BAD_REQUEST;
+    }
+    switch (request.verb) {
+    case TF_REGISTRY_INVITE:
+        return reserved.requested ? TF_REGISTRY_NAME_RESERVED : invite(rows, &request, now_ms);
+    case TF_REGISTRY_REVOKE:
+        return revoke_invitation(rows, request.invitation);
+    case TF_REGISTRY_ENROLL:
+        return enroll(rows, &(enrollment){.request = &request, .reserved = reserved, .now_ms = now_ms});
+    case TF_REGISTRY_REMOVE:
+        if (!tf_registry_find_name(rows, request.name, &peer)) {
+            return TF_REGISTRY_NO_SUCH_PEER;
+        }
+        remove_peer(rows, &peer, now_ms);
+        return TF_REGISTRY_OK;
+    }
+    TF_UNREACHABLE();
+}
+
+static uint32_t apply(tf_rows *rows, tf_slice request, int64_t time_ms)
+{
+    tf_reader r;
+    int64_t now_ms = time_ms > 0 ? time_ms : 0;
+    tf_rd_init(&r, request);
+    unsigned verb = tf_rd_u8(&r);
+    return verb == TF_VERB_SEEN          ? note_sightings(rows, &r, now_ms)
+           : verb == TF_VERB_RELAY       ? register_relay(rows, &r, now_ms)
+           : verb == TF_VERB_HANDED_OVER ? end_handover(rows, &r)
+                                         : apply_request(rows, request, now_ms);
+}
+
+tf_table_rules tf_registry_rules(void)
+{
+    return (tf_table_rules){.apply = apply, .watched = 1u << TF_KIND_PEER | 1u << TF_KIND_OPEN | 1u << TF_KIND_RELAY};
+}

@@ -1,0 +1,52 @@
+#include "node/hub/hub_table.h"
+
+#include "node/hub/hub_internal.h"
+
+bool tf_hub_has_table(const tf_hub *hub, tf_slice name)
+{
+    tf_store_channel stored;
+    return hub->has_store && hub->store.table->channel_find(hub->store.ctx, name, &stored) == TF_OK;
+}
+
+bool tf_hub_is_shared(const tf_hub *hub)
+{
+    return hub->sharing != NULL;
+}
+
+int64_t tf_hub_store_time(const tf_hub *hub, int64_t wall_ms)
+{
+    return hub->sharing != NULL ? hub->sharing->now_ms(hub->store.ctx) : wall_ms;
+}
+
+tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_send *args)
+{
+    uint64_t sends = call->hub->stats.sends;
+    tf_err err = tf_hub_send(call, args);
+    call->hub->stats.sends = sends;
+    return err;
+}
+
+void tf_hub_table_trim(const tf_port_call *call, uint64_t epoch, uint64_t before, int64_t keys_ms)
+{
+    tf_channel *channel = call->channel;
+    if (channel->deleted || channel->epoch != epoch || before <= channel->first ||
+        !tf_hub_trim(call->hub, channel, before)) {
+        return;
+    }
+    channel->trim->epoch = epoch; /* the new epoch may lack the snapshot that allows this trim */
+    tf_pending *forget = keys_ms > 0 ? tf_hub_pending_new(call->hub, NULL, TF_STORE_FORGET, channel, 0) : NULL;
+    if (forget != NULL) {
+        forget->timestamp_ms = keys_ms;
+        tf_hub_gather(call->hub, forget);
+    }
+}
+
+void tf_hub_tables_wake(tf_hub *hub)
+{
+    for (tf_list_node *at = hub->ports.head.next; at != &hub->ports.head; at = at->next) {
+        tf_port *port = TF_CONTAINER(at, tf_port, in_ports);
+        if (port->config.for_tables) {
+            tf_port_wake(port);
+        }
+    }
+}

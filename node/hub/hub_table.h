@@ -1,0 +1,22 @@
+/* The hub's part of tables (node/fleet/table.h). A table lives in a channel whose name starts with '$'. Only a port
+ * with `for_tables` can open it. Listings, patterns, mirrors, retention rules, limits and statistics leave it out.
+ * Such a port is also woken when another hub of a shared store creates a table. Pure. */
+#ifndef TF_NODE_HUB_TABLE_H
+#define TF_NODE_HUB_TABLE_H
+
+#include "node/hub/port.h"
+
+/* As far as this hub knows. */
+bool tf_hub_has_table(const tf_hub *hub, tf_slice name);
+bool tf_hub_is_shared(const tf_hub *hub);
+/* The timestamp that a message would get now, given the node's own clock. */
+int64_t tf_hub_store_time(const tf_hub *hub, int64_t wall_ms);
+TF_MUST_CHECK tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_send *args);
+/* Deletes the messages before `before`, unless the channel has left that epoch, and the deduplication keys that are
+ * older than keys_ms. Nothing is answered. */
+void tf_hub_table_trim(const tf_port_call *call, uint64_t epoch, uint64_t before, int64_t keys_ms);
+
+/* For the rest of the hub. */
+void tf_hub_tables_wake(tf_hub *hub);
+
+#endif
