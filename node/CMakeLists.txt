@@ -32,6 +32,7 @@ tf_library(tf_node
         sys/name_servers.c
         sys/quantity.c
         sys/resolve.c
+        sys/ticket.c
         sys/uri.c
         sys/uri_proxy.c
         sys/uri_remotes.c
@@ -173,6 +174,7 @@ tf_library(tf_node
         runtime/dialler.c
         runtime/dialler_datagram.c
         runtime/direct.c
+        runtime/enrollment.c
         runtime/failover.c
         runtime/grants.c
         runtime/host.c

@@ -31,6 +31,7 @@ tf_library(tf_app
         config/config_report.c
         config/config_section.c
         config/config_service.c
+        config/config_ticket.c
         config/config_value.c
         config/config_warn.c
         config/secret.c

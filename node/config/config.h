@@ -11,6 +11,7 @@
 #include "node/config/config_bridge.h"
 #include "node/config/config_gateway.h"
 #include "node/sys/quantity.h"
+#include "node/sys/ticket.h"
 #include "node/twofold.h"
 #include "proto/limits.h"
 #include "proto/types.h"
@@ -39,6 +40,10 @@ typedef struct tf_config_peer {
     bool transit;
     bool allowed; /* by --allow */
     tf_config_list groups;
+    bool has_ticket; /* `key` and `uri` then follow from the ticket, or from the relays that were learned since */
+    tf_ticket ticket;
+    char options[TF_URI_TEXT_MAX];            /* for the ticket's URI */
+    char enrolled_name[TF_PEER_NAME_MAX + 1]; /* of this node, as the peer has reported it; "": unknown */
 } tf_config_peer;
 
 #define TF_CONFIG_URL_MAX 1024u /* with its NUL */
@@ -165,6 +170,14 @@ TF_MUST_CHECK tf_err tf_config_allow(tf_config *config, const tf_node_id *key);
 TF_MUST_CHECK tf_err tf_config_allow_group(tf_config *config, tf_slice group, char why[TF_WHY_MAX]);
 /* Joins a relay, with or without a section (--join). The same errors. */
 TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_uri *uri);
+
+/* Adds [peer "relay"] with this ticket and join = yes (--enroll). TF_ERR_USAGE, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_config_enroll(tf_config *config, const tf_ticket *ticket, char why[TF_WHY_MAX]);
+/* Sets the key and the URI of a peer that has a ticket. TF_ERR_USAGE: its options are invalid. */
+TF_MUST_CHECK tf_err tf_config_set_relays(tf_config_peer *peer, const tf_relay_list *relays, char why[TF_WHY_MAX]);
+/* The name that {self} stands for towards a peer, which may be NULL: the one that it has enrolled this node under, else
+ * the ticket's, else [node] name, else the host name. False: the host name is not a valid name. */
+bool tf_config_own_name(const tf_config *config, const tf_config_peer *peer, char out[TF_PEER_NAME_MAX + 1]);
 
 /* Applies --service NAME=ADDRESS. A section of that name keeps its `allow`. */
 TF_MUST_CHECK tf_err tf_config_service_flag(tf_config *config, const char *value, char why[TF_WHY_MAX]);

@@ -20,6 +20,9 @@ static void check_peer(config_parser *p, size_t at)
     const tf_config_peer *peer = &p->config->peers[at];
     unsigned line = p->peer_lines[at].head;
     char node[TF_NODE_ID_TEXT_LEN + 1];
+    if (!tf_config_check_ticket(p, at)) {
+        return;
+    }
     if (tf_node_id_eq(&peer->key, &none)) {
         tf_node_id_format(&peer->uri.node, node);
         tf_config_complain(p, line, "peer \"%s\" has no key: expected key = %s", peer->name,

@@ -67,6 +67,11 @@ TF_MUST_CHECK tf_err tf_config_add_bridge(tf_config *config, tf_slice name, char
 TF_MUST_CHECK tf_err tf_config_add_bridge_rule(tf_config_bridge_rules *rules, tf_slice value, unsigned line,
                                                char why[TF_WHY_MAX]);
 void tf_config_check_bridge(config_parser *p, size_t at);
+/* Sets ticket, ticket_file or options. */
+TF_MUST_CHECK tf_err tf_config_set_ticket_key(tf_config_peer *peer, config_type type, tf_slice value,
+                                              char why[TF_WHY_MAX]);
+/* Gives a peer with a ticket its key and URI. False: an error was reported. */
+bool tf_config_check_ticket(config_parser *p, size_t at);
 
 /* Without the blanks around it. */
 tf_slice tf_config_trim(tf_slice text);

@@ -30,6 +30,9 @@ typedef enum config_type {
     CONFIG_TYPE_SERVICE,
     CONFIG_TYPE_NODE_ID,
     CONFIG_TYPE_URI,
+    CONFIG_TYPE_TICKET,
+    CONFIG_TYPE_TICKET_FILE,
+    CONFIG_TYPE_URI_OPTIONS,
     CONFIG_TYPE_BOOL,
     CONFIG_TYPE_PRIORITY,
     CONFIG_TYPE_COPY, /* tf_routes; max: the route */

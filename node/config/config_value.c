@@ -267,8 +267,9 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
 {
     void *field = (uint8_t *)record + key->offset;
     bool quoted = value.len > 0 && value.data[0] == '"';
+    bool is_path = key->type == CONFIG_TYPE_PATH || key->type == CONFIG_TYPE_TICKET_FILE;
     bool literal = p == NULL || key->type == CONFIG_TYPE_ACCESS || key->type == CONFIG_TYPE_URL ||
-                   (key->type == CONFIG_TYPE_PATH && !quoted); /* may hold # and ' */
+                   (is_path && !quoted); /* may hold # and ' */
     if (!literal && unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
     }
@@ -291,6 +292,10 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_URI:
         TF_ASSERT(p != NULL);
         return set_uri(p, record, value, why);
+    case CONFIG_TYPE_TICKET:
+    case CONFIG_TYPE_TICKET_FILE:
+    case CONFIG_TYPE_URI_OPTIONS:
+        return tf_config_set_ticket_key(record, key->type, value, why);
     case CONFIG_TYPE_COPY:
         return set_copy(record, key, value, why);
     case CONFIG_TYPE_URL:

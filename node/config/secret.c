@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "handshake/public.h"
+#include "node/sys/ticket.h"
 
 #define BASE64 "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 #define FRAGMENT_MIN 36u
@@ -66,6 +67,7 @@ static bool withhold_urls(char *text)
 bool tf_withhold_secrets(char *text, bool fragments)
 {
     bool found = withhold_urls(text);
+    found = tf_ticket_withhold(text) || found;
     while (*text != '\0') {
         size_t run = strspn(text, BASE64);
         size_t len = secret_length(text, run, fragments);

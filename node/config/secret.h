@@ -4,8 +4,8 @@
 
 #include <stdbool.h>
 
-/* Replaces each secret key or database URL in the text with a shorter note, and returns true if there was one. With
- * `fragments`, it also replaces other long random base64, which may be a truncated key or one line of a PEM file. */
+/* Replaces each secret key, ticket or database URL in the text with a shorter note, and returns true if there was one.
+ * With `fragments`, it also replaces other long random base64, which may be a truncated key or a line of a PEM file. */
 bool tf_withhold_secrets(char *text, bool fragments);
 
 #endif

@@ -1,0 +1,69 @@
+/* Tickets, and the bytes of enrollment in HELLO and WELCOME (PROTOCOL.md, "Enrollment"). Any thread. */
+#ifndef TF_NODE_SYS_TICKET_H
+#define TF_NODE_SYS_TICKET_H
+
+#include "node/base/name.h"
+#include "node/sys/uri.h"
+
+#define TF_TICKET_PREFIX "tfticket"
+#define TF_TICKET_SECRET_LEN 16u
+#define TF_TICKET_RELAYS_MAX 8u
+#define TF_TICKET_TEXT_MAX 3900u /* with its NUL */
+#define TF_ENROLL_REQUEST_MAX 64u
+#define TF_ENROLL_ANSWER_MAX 2400u
+
+/* The relays of one store. A port is never 0. */
+typedef struct tf_relay_list {
+    size_t count;
+    tf_uri_via items[TF_TICKET_RELAYS_MAX];
+} tf_relay_list;
+
+typedef struct tf_ticket {
+    tf_relay_list relays; /* at least one; the first has issued the ticket */
+    uint8_t secret[TF_TICKET_SECRET_LEN];
+    char name[TF_PEER_NAME_MAX + 1]; /* "": the node chooses */
+    int64_t expires_ms;              /* since 1970; INT64_MAX: never. Only used to explain a refusal */
+} tf_ticket;
+
+/* Writes one word of lower-case letters and digits. Returns `out`. */
+const char *tf_ticket_format(const tf_ticket *ticket, char out[TF_TICKET_TEXT_MAX]);
+/* Ignores surrounding white space and a byte order mark. TF_ERR_USAGE: `why` explains, and never quotes the text. */
+TF_MUST_CHECK tf_err tf_ticket_parse(tf_ticket *out, tf_slice text, char why[TF_WHY_MAX]);
+/* True if the text is meant as a ticket, even a damaged one. */
+bool tf_ticket_is_meant(const char *text);
+/* Replaces each ticket in the text with a shorter note. True if there was one. */
+bool tf_ticket_withhold(char *text);
+
+/* A dialler's request. Without a secret it only asks for the answer. */
+typedef struct tf_enroll_request {
+    bool has_secret;
+    uint8_t secret[TF_TICKET_SECRET_LEN];
+    char name[TF_PEER_NAME_MAX + 1]; /* with a secret: the name that it wants; "": it has none */
+} tf_enroll_request;
+
+typedef struct tf_enroll_answer {
+    char name[TF_PEER_NAME_MAX + 1]; /* of the dialler; "": the relay admits its key without enrollment */
+    tf_relay_list relays;            /* may be empty */
+} tf_enroll_answer;
+
+/* The writers return the bytes in `buf`. The readers return TF_ERR_PEER_SYNTAX, and ignore bytes after the last field. */
+tf_slice tf_enroll_request_write(const tf_enroll_request *request, uint8_t buf[TF_ENROLL_REQUEST_MAX]);
+TF_MUST_CHECK tf_err tf_enroll_request_read(tf_enroll_request *out, tf_slice bytes);
+tf_slice tf_enroll_answer_write(const tf_enroll_answer *answer, uint8_t buf[TF_ENROLL_ANSWER_MAX]);
+TF_MUST_CHECK tf_err tf_enroll_answer_read(tf_enroll_answer *out, tf_slice bytes);
+
+/* Writes the URI of a list that is not empty, with `options` such as "uplinks=a,b", which may be "". Relays that do not
+ * fit are left out. TF_ERR_USAGE: the options are invalid, or name relays. */
+TF_MUST_CHECK tf_err tf_relay_list_uri(const tf_relay_list *list, const char *options, char out[TF_URI_TEXT_MAX],
+                                       char why[TF_WHY_MAX]);
+/* The relay of a URI, and those of its or=. */
+void tf_relay_list_of_uri(tf_relay_list *out, const tf_uri *uri);
+bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id);
+/* Takes the relays that `via` has reported. Known ones keep their order, and `via` is kept even if it is not reported.
+ * True if the list has changed. */
+bool tf_relay_list_refresh(tf_relay_list *list, const tf_relay_list *reported, const tf_node_id *via);
+
+/* The host name, or its first label if the whole is no valid name of a peer. False, and "": neither is valid. */
+bool tf_host_peer_name(char out[TF_PEER_NAME_MAX + 1]);
+
+#endif
