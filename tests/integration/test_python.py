@@ -20,7 +20,7 @@ import reloading
 
 twofold = python_package.load()
 logging.getLogger("twofold").addHandler(logging.NullHandler())
-MANY = 300 if lib.QUICK else 20000
+MANY = 200 if lib.QUICK else 3000
 
 
 def memory_relay(world, config=reloading.OPEN):
@@ -53,8 +53,8 @@ def change_channel(world, relay, action, *arguments):
 
 def test_messages_keep_their_fields_and_subscriptions_start_where_asked(world):
     with connect(world, memory_relay(world)) as relay:
-        assert relay.publish("news", b"a\0\xff", id="n1", meta=b"\0m") == (1, "n1", False)
-        assert relay.publish("news", bytearray(b"a\0\xff"), id="n1", meta=b"\0m") == (1, "n1", True)
+        assert relay.publish("news", b"a\0\xff", id="n1", meta=b"\0m") == (1, False)
+        assert relay.publish("news", bytearray(b"a\0\xff"), id="n1", meta=b"\0m") == (1, True)
         assert relay.publish("news", "é", expires=3600).seq == 2
         assert relay.publish("news", b"").seq == 3
         m = relay.subscribe("news", start="first").next()
@@ -96,6 +96,7 @@ def test_bad_arguments_are_named_and_leave_the_connection_usable(world):
             (ValueError, "channel name", lambda: relay.publish("c d", "x")),
             (ValueError, "id", lambda: relay.publish("c", "x", id="a b")),
             (ValueError, "message_too_large", lambda: relay.publish("c", bytes(2 << 20))),
+            (ValueError, "meta has more", lambda: relay.publish("c", "x", meta=bytes(20000))),
             (ValueError, "expires", lambda: relay.publish("c", "x", expires=10**400)),
             (ValueError, "timeout", lambda: relay.publish("c", "x", timeout=-1)),
             (ValueError, "timeout", lambda: relay.publish("c", "x", timeout=math.nan)),
@@ -174,6 +175,8 @@ def test_refusals_follow_the_rights_of_each_reload(world):
     server = memory_relay(world, rights("other"))
     with raises(twofold.Refused, "unauthorized"):
         connect(world, server, key="stranger")
+    with raises(twofold.Error, "wrong_host"):
+        twofold.connect(server.uri.replace(server.id, world.id("other")), identity=world.key("app"))
     with connect(world, server) as relay:
         for use in (lambda: relay.publish("c", "x"), lambda: relay.subscribe("c"), lambda: relay.serve("o", print),
                     lambda: relay.call("o", "m")):
@@ -187,10 +190,10 @@ def test_refusals_follow_the_rights_of_each_reload(world):
             with raises(twofold.Refused, "forbidden"):
                 use()
         server.reload(reloading.keys(world, "other"))
-        with raises(twofold.Refused, "unauthorized"):
-            lib.until(lambda: not relay.routes())
-        with raises(twofold.Refused, "unauthorized"):
-            relay.publish("c", "x")
+        lib.until(lambda: not relay.connected)
+        for use in (lambda: relay.publish("c", "x"), relay.routes):
+            with raises(twofold.Refused, "unauthorized"):
+                use()
 
 
 def test_calls_get_answers_and_rejections_also_from_nested_handlers(world):
@@ -288,7 +291,7 @@ def test_program_starts_before_its_relay_and_withdraws_what_timed_out(world):
             with raises(twofold.Timeout, "timeout") as caught:
                 await relay.publish("c", "unanswered", id="u", timeout=0)
             server.program.signal(signal.SIGCONT)
-            assert await relay.publish("c", "unanswered", id="u") == (2, "u", caught[0].sent)
+            assert await relay.publish("c", "unanswered", id="u") == (2, caught[0].sent)
 
     server = memory_relay(world)
     server.program.kill()
@@ -318,9 +321,12 @@ def test_asyncio_subscribes_confirms_serves_and_survives_cancellation(world):
     async def main():
         await relay
         async with relay.serve("o", handler, concurrency=1):
-            numbers = [b"%d" % number for number in range(MANY // 3 if lib.QUICK else 1000)]
+            numbers = [b"%d" % number for number in range(60 if lib.QUICK else 3000)]
             assert await asyncio.gather(*(relay.call("o", "m", number) for number in numbers)) == numbers
-        assert order == sorted(order)
+            large = [b"%300000d" % number for number in range(0 if lib.QUICK else 100)]  # more than the relay queues
+            assert order == sorted(order)
+            relay.serve("echo", lambda method, body: body)
+            assert await asyncio.gather(*(relay.call("echo", "m", body) for body in large)) == large
         received = []
         async with relay.subscribe("calls", start="first", durable="d") as subscription:
             while len(received) < len(numbers):

@@ -46,10 +46,12 @@ def function(name: str, value: object) -> None:
 
 
 def data(name: str, value: object) -> bytes:
-    if isinstance(value, (bytes, bytearray, memoryview)):
-        return bytes(value)
+    if isinstance(value, bytes):
+        return value
     if isinstance(value, str):
         return value.encode()
+    if isinstance(value, (bytearray, memoryview)):
+        return bytes(value)
     raise wrong_type(name, "bytes or str", value)
 
 

@@ -2,6 +2,7 @@
 import contextlib
 import inspect
 import os
+import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -25,10 +26,11 @@ def _deliver(requests: list[Request[Any]]) -> None:
 
 
 def _wait(engine: Engine, request: Request[T]) -> T:
-    if threading.current_thread() is engine.thread:  # the garbage collector can run a __del__ method there
+    if threading.current_thread() is engine.thread or sys.is_finalizing():
+        # The caller is a __del__ method, and the engine cannot run until that returns.
         if request.closing:
             return request.outcome()
-        raise RuntimeError("cannot wait on the connection's own thread")
+        raise RuntimeError("cannot wait for the relay in a finalizer")
     request.waiter = threading.Lock()
     request.waiter.acquire()
     try:
@@ -189,7 +191,7 @@ class Connection:
             raise
 
     def routes(self) -> list[Route]:
-        """Returns the routes of the current or last session."""
+        """Returns the routes of the session. The list is empty while there is none."""
         return _wait(self._client.engine, Routes(self._client.engine))
 
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:

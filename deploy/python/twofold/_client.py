@@ -11,7 +11,7 @@ from ._engine import HURRIED_CLOSE, Engine, Request, Wait, Waits
 from ._objects import Call, Caller, Host, Job, Service
 from ._publisher import Publish, Publisher
 from ._subscriber import Feed, Subscriber
-from ._values import Route
+from ._values import Invalid, Route
 
 CLOSE_TIMEOUT = 5.0
 PEER_OPTIONS = ("routes", "max_in_flight", "retry_limit")  # the others configure the node
@@ -80,6 +80,8 @@ class Client:
         if id is not None:
             options[b"id"] = arguments.text("id", id)
         if meta is not None and (encoded := arguments.data("meta", meta)):
+            if len(encoded) > tf.META_MAX:
+                raise Invalid("message_too_large", f"meta has more than {tf.META_MAX} bytes")
             options[b"meta_hex"] = encoded.hex().encode()
         if expires is not None:
             options[b"expires_ms"] = arguments.expiry(expires)

@@ -106,6 +106,7 @@ class Engine:
         self._types: dict[int, str] = {}
         self._close_by = math.inf
         self._notice = ("", math.inf)  # the cause of a wait, and when to report it
+        self._next_look = 0.0
         self._asleep = False
         self._ended = False
         self._node_lock = threading.RLock()  # reentrant, because finalizers and signal handlers post
@@ -186,14 +187,16 @@ class Engine:
             more = self._dispatch()
             for part in self.parts:
                 part.step()
-            now = time.monotonic()
+            now, finished = time.monotonic(), len(self._finished)
             due = min(self._expire(now), self._report_wait(now), self._close_by)
+            if len(self._finished) > finished:  # requests that timed out have made room
+                more = True
             wait = tf.node_timeout(self.node)  # this also sends
             if self.error and (now >= self._close_by or not self.connected or not any(p.is_busy() for p in self.parts)):
                 return
             if self._finished:
-                finished, self._finished = self._finished, []
-                self._deliver(finished)
+                self._deliver(self._finished)
+                self._finished = []
             self._asleep = True
             if more or self._commands:
                 wait = 0
@@ -258,6 +261,9 @@ class Engine:
 
     def _report_wait(self, now: float) -> float:
         """Warns once per cause of a long wait for the relay. Returns when to look again."""
+        if now < self._next_look:
+            return self._next_look
+        self._next_look = now + NOTICE_AFTER / 10
         cause = tf.decode(tf.peer_text(self.peer, b"waiting"))
         if cause == "no_answer":  # normal with a backlog
             cause = ""
@@ -270,8 +276,8 @@ class Engine:
 
     def _connect_failed(self, event: int) -> None:
         code, text = tf.event_reason(event)
-        if code in ("refused", "unauthorized"):
-            self.error = Refused("unauthorized", f"{text}. Check that the relay allows the key {self.id}")
+        if code == "unauthorized":
+            self.error = Refused(code, f"{text}. Check that the relay allows the key {self.id}")
         else:
             self.error = Error(code, text)
         self._close_by = 0

@@ -12,6 +12,7 @@ from ._values import Error, Invalid
 
 VERSION = "0.3.0"
 AGAIN = 1  # TF_ERR_AGAIN: a queue is full
+META_MAX = 16384
 
 _path = os.environ.get("TWOFOLD_LIBRARY") or "libtwofold.so.0"
 _ADVICE = "Install the package libtwofold0, or set TWOFOLD_LIBRARY to the library's path."

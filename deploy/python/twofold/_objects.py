@@ -6,12 +6,14 @@ from ctypes import c_uint64
 from typing import NamedTuple
 
 from . import _arguments as arguments, _library as tf
-from ._engine import Engine, Request, Wait, Waits, log
+from ._engine import Engine, Request, Wait, Waits, fresh, log
 from ._values import Closed, Error, Invalid, Refused
 
 WAITING_CALLS = 1024  # per served object; more are rejected
 WAITING_BYTES = 16 * 1024 * 1024
 NESTED_CALLS = 256
+WINDOW_BYTES = 2 * 1024 * 1024  # of unanswered calls to one name; more wait, or the receiver would reject them
+CALL_BYTES = 8192  # charged for a call, besides its body
 
 in_handler = ContextVar("twofold.in_handler", default=False)
 
@@ -21,6 +23,7 @@ class Call(Request[bytes]):
 
     target = 0
     promise = 0
+    charge = 0
 
     def __init__(self, caller: "Caller", name: bytes, method: bytes, body: bytes, deadline: float) -> None:
         self.caller = caller
@@ -41,6 +44,8 @@ class Caller:
     def __init__(self, engine: Engine, host: "Host") -> None:
         self._engine = engine
         self._host = host
+        self._waiting: dict[bytes, OrderedDict[int, Call]] = {}  # for room in their name's window
+        self._windows: dict[bytes, int] = {}
         self._nested: dict[int, Service] = {}
         self._to_look_up: OrderedDict[int, Call] = OrderedDict()
         self._to_send: OrderedDict[int, Call] = OrderedDict()
@@ -49,34 +54,31 @@ class Caller:
 
     def add(self, call: Call) -> None:
         if call.nested and (service := self._host.named.get(call.name)):
-            # A handler that calls this connection brings room for one more, or all handlers could wait for each other.
+            # A handler that calls this connection brings its own room, or all handlers could wait for each other.
             if len(self._nested) == NESTED_CALLS:
                 raise Refused("overloaded", "too many nested calls")
             self._nested[call.cookie] = service
             service.add_room(1)
-        self._to_look_up[call.cookie] = call
+            self._to_look_up[call.cookie] = call
+        else:
+            self._waiting.setdefault(call.name, OrderedDict())[call.cookie] = call
 
     def remove(self, call: Call) -> None:
+        self._waiting.get(call.name, OrderedDict()).pop(call.cookie, None)
         self._to_look_up.pop(call.cookie, None)
         if self._to_send.pop(call.cookie, None):
             tf.node_drop(self._engine.node, call.target)
         if self._sent.pop(call.promise, None):
             tf.node_drop(self._engine.node, call.promise)
+        if service := self._nested.pop(call.cookie, None):
+            service.add_room(-1)
+        if call.charge and (rest := self._windows.pop(call.name) - call.charge):
+            self._windows[call.name] = rest
 
     def step(self) -> None:
-        for cookie in [cookie for cookie in self._nested if cookie not in self._engine.requests]:
-            self._nested.pop(cookie).add_room(-1)
-        for queue, action in ((self._to_look_up, self._look_up), (self._to_send, self._send)):
-            while queue and self._engine.connected:
-                call = next(iter(queue.values()))
-                err = action(call)
-                if err == tf.AGAIN:
-                    break
-                if err:
-                    self._engine.fail(call, tf.last_error())
-                    self.remove(call)
-                else:
-                    del queue[call.cookie]
+        self._admit()
+        while self._advance(self._to_look_up, self._look_up) or self._advance(self._to_send, self._send):
+            pass
 
     def close(self, error: Error) -> None:
         pass
@@ -86,6 +88,32 @@ class Caller:
 
     def end(self) -> None:
         pass
+
+    def _admit(self) -> None:
+        for name, queue in list(self._waiting.items()):
+            while queue and self._windows.get(name, 0) < WINDOW_BYTES:
+                cookie, call = queue.popitem(last=False)
+                call.charge = len(call.body) + CALL_BYTES
+                self._windows[name] = self._windows.get(name, 0) + call.charge
+                self._to_look_up[cookie] = call
+            if not queue:
+                del self._waiting[name]
+
+    def _advance(self, queue: OrderedDict[int, Call], action: Callable[[Call], int]) -> bool:
+        if not queue or not self._engine.connected:
+            return False
+        call = next(iter(queue.values()))
+        err = action(call)
+        if not err:
+            del queue[call.cookie]
+        elif err != tf.AGAIN:
+            self._fail(call, tf.last_error())
+            self._admit()
+        return err != tf.AGAIN
+
+    def _fail(self, call: Call, error: Error) -> None:
+        self._engine.fail(call, error)
+        self.remove(call)
 
     def _look_up(self, call: Call) -> int:
         return int(tf.object_lookup(self._engine.peer, call.name, call.cookie))
@@ -107,18 +135,19 @@ class Caller:
             call.target = target
             self._to_send[call.cookie] = call
         else:
-            self._engine.fail(call, Refused(*tf.event_reason(event)))
+            self._fail(call, Refused(*tf.event_reason(event)))
 
     def _settled(self, event: int) -> None:
         call = self._sent.pop(tf.event_number(event, b"promise"), None)
         if call is None:
             return
         if tf.event_number(event, b"rejected"):
-            self._engine.fail(call, Refused(*tf.event_reason(event)))
+            self._fail(call, Refused(*tf.event_reason(event)))
         elif tf.event_number(event, b"object"):
-            self._engine.fail(call, Error("unsupported", "the answer is an object; only the C library can call it"))
+            self._fail(call, Error("unsupported", "the answer is an object; only the C library can call it"))
         else:
             self._engine.finish(call, tf.event_bytes(event, b"data"))
+            self.remove(call)
 
 
 class Job(NamedTuple):
@@ -206,7 +235,7 @@ class Service:
 
     def _check(self) -> bool:
         if self.error:
-            raise self.error
+            raise fresh(self.error)
         return False
 
     def _start_jobs(self) -> None:
@@ -240,7 +269,7 @@ class Host:
     def open(self, service: Service) -> None:
         try:
             if self.engine.error:
-                raise self.engine.error
+                raise fresh(self.engine.error)
             if service.name in self.named:
                 raise Invalid("name_taken", f"this connection already serves {service.name.decode()}")
             tf.check(tf.object_new(self.engine.node, service.object))

@@ -93,8 +93,7 @@ class Publisher:
 
     def _ack(self, event: int) -> None:
         if request := self._engine.requests.get(tf.event_number(event, b"cookie")):
-            self._engine.finish(request, Ack(tf.event_number(event, b"seq"), tf.event_text(event, b"client_id"),
-                                             tf.event_number(event, b"duplicate") != 0))
+            self._engine.finish(request, Ack(tf.event_number(event, b"seq"), tf.event_number(event, b"duplicate") != 0))
 
     def _refused(self, event: int) -> None:
         if request := self._engine.requests.get(tf.event_number(event, b"cookie")):

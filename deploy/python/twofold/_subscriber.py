@@ -130,7 +130,7 @@ class Feed:
 
     def _check(self) -> bool:
         if self.error:
-            raise self.error
+            raise fresh(self.error)
         return False
 
     def _is_readable(self) -> bool:

@@ -46,7 +46,6 @@ class Ack(NamedTuple):
     """The relay has stored a message. With `duplicate`, it had done so before, under this `seq`."""
 
     seq: int
-    id: str
     duplicate: bool
 
 

@@ -226,7 +226,7 @@ class Connection(_Opening):
         return Server(self._client, service, deadline)
 
     async def routes(self) -> list[Route]:
-        """Returns the routes of the current or last session."""
+        """Returns the routes of the session. The list is empty while there is none."""
         return await _wait(self._client.engine, Routes(self._client.engine))
 
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
