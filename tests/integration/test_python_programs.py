@@ -63,7 +63,10 @@ def test_wheel_installs_from_a_file_and_runs_the_manual(world):
 
 @lib.long
 def test_package_installs_from_git_and_from_a_source_archive(world):
-    clone = world.clone()
+    clone = copy_source(world)  # not world.clone(): pip's partial clone of a shallow repository makes git recurse
+    for command in (["init"], ["add", "."], ["commit", "-m", "Import"]):
+        subprocess.run(["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *command], cwd=clone,
+                       env=world.env, check=True, capture_output=True)
     subprocess.run([DEBIAN_PYTHON, "-m", "venv", "--without-pip", world.path("venv")], check=True)
     python = world.path("venv/bin/python")
     pip(world, "--python", python, "install", f"git+file://{clone}#subdirectory=deploy/python")
