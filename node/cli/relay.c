@@ -10,6 +10,7 @@
 #include "node/cli/relay.h"
 #include "node/cli/relay_store.h"
 #include "node/config/secret.h"
+#include "node/runtime/known_keys.h"
 #include "node/runtime/node_dials.h"
 #include "node/sys/edge_mem.h"
 #include "proto/limits.h"
@@ -106,22 +107,6 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
     tf_config_free(*out);
     *out = NULL;
     return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
-}
-
-static tf_node_grant *grants_of(const tf_config *config)
-{
-    tf_node_grant *grants = calloc(config->peer_count + 1, sizeof(*grants));
-    for (size_t i = 0; grants != NULL && i < config->peer_count; i++) {
-        const tf_config_peer *peer = &config->peers[i];
-        grants[i] = (tf_node_grant){.id = peer->key,
-                                    .relay = peer->relay,
-                                    .standby = peer->standby,
-                                    .always = peer->always,
-                                    .name = peer->name};
-        grants[i].transit = peer->transit;
-        grants[i].limited = peer->join && !peer->allowed;
-    }
-    return grants;
 }
 
 /* The peers that have a URI; the caller frees out->list. TF_ERR_USAGE: one cannot be dialled. */
@@ -246,22 +231,22 @@ static void replace_config(relay *r, tf_config *config)
 /* Takes the configuration. All that can be wrong with it is found before anything changes. */
 static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
 {
-    tf_node_grant *grants = grants_of(config);
     tf_node_dials dials = {0};
     memcpy(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
-    tf_err err = grants == NULL ? TF_ERR_NOMEM : dials_of(r, config, &dials, why);
+    tf_err err = dials_of(r, config, &dials, why);
     err = err == TF_OK ? tf_fronts_prepare(&r->host, config, why) : err;
-    err = err == TF_OK ? tf_node_set_grants(r->node, grants, config->peer_count, config->accept == TF_ACCEPT_ANY) : err;
+    tf_node_hold_reviews(r->node, true);
+    err = err == TF_OK ? tf_relay_set_grants(r->node, config) : err;
     err = err == TF_OK ? tf_relay_set_policies(r->node, config) : err;
     err = err == TF_OK ? tf_node_set_dials(r->node, &dials) : err;
     free(dials.list);
-    free(grants);
     if (err == TF_OK) {
         replace_config(r, config);
     } else {
         tf_config_free(config);
     }
     tf_err fronts_err = tf_fronts_reload(&r->host, err == TF_OK);
+    tf_node_hold_reviews(r->node, false);
     return err != TF_OK ? err : fronts_err;
 }
 
@@ -316,21 +301,14 @@ static json_t *do_reload(void *ctx)
 
 static tf_err make_node(relay *r, char why[TF_WHY_MAX])
 {
-    tf_node_grant *grants = grants_of(r->config);
-    tf_err err = grants == NULL ? TF_ERR_NOMEM : TF_OK;
     tf_node_config config = {.identity = r->identity,
                              .exclusive = true,
-                             .accept_any = r->config->accept == TF_ACCEPT_ANY,
-                             .grants = grants,
-                             .grant_count = r->config->peer_count,
                              .store = {.directory = r->config->store.kind == TF_CONFIG_STORE_DISK ? r->store : NULL,
                                        .segment_size = r->config->store.segment_size,
                                        .log_bytes = r->config->store.log_size},
                              .log = r->log};
-    if (err == TF_OK) {
-        err = tf_relay_store_make_node(&r->database, r->config, &config, &r->node, why);
-    }
-    free(grants);
+    tf_err err = tf_relay_store_make_node(&r->database, r->config, &config, &r->node, why);
+    err = err == TF_OK ? tf_relay_set_grants(r->node, r->config) : err;
     tf_relay_default_realm(r->config, &r->database, r->identity);
     return err == TF_OK ? tf_relay_set_policies(r->node, r->config) : err;
 }

@@ -26,6 +26,8 @@ extern const tf_front_kind *const tf_relay_fronts[];
 /* Fills zeroed flags. Returns an exit code. */
 int tf_relay_parse_flags(tf_relay_flags *flags, int argc, char **argv);
 
+/* The [peer] sections, and `accept`. NOMEM. */
+TF_MUST_CHECK tf_err tf_relay_set_grants(tf_node *node, const tf_config *config);
 /* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
 

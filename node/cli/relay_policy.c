@@ -10,6 +10,43 @@
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
 
+static tf_node_grant grant_of(const tf_config_peer *peer)
+{
+    return (tf_node_grant){.id = peer->key,
+                           .relay = peer->relay,
+                           .standby = peer->standby,
+                           .always = peer->always,
+                           .name = peer->name,
+                           .transit = peer->transit,
+                           .limited = peer->join && !peer->allowed};
+}
+
+tf_err tf_relay_set_grants(tf_node *node, const tf_config *config)
+{
+    static const tf_admission admissions[] = {
+        [TF_ACCEPT_PINNED] = TF_ADMIT_KNOWN, [TF_ACCEPT_ANY] = TF_ADMIT_ANY, [TF_ACCEPT_LOCAL] = TF_ADMIT_LOOPBACK};
+    size_t text_size = 1;
+    for (size_t i = 0; i < config->peer_count; i++) {
+        text_size += tf_groups_size(&config->peers[i].groups);
+    }
+    tf_node_grant *grants = calloc(config->peer_count + 1, sizeof(*grants));
+    const char **groups = (const char **)calloc(config->peer_count + 1, sizeof(*groups));
+    char *text = malloc(text_size);
+    char *at = text;
+    tf_err err = grants == NULL || groups == NULL || text == NULL ? TF_ERR_NOMEM : TF_OK;
+    for (size_t i = 0; err == TF_OK && i < config->peer_count; i++) {
+        grants[i] = grant_of(&config->peers[i]);
+        groups[i] = (const char *)tf_groups_of(&config->peers[i].groups, &at).data;
+    }
+    if (err == TF_OK) {
+        err = tf_node_set_group_grants(node, grants, groups, config->peer_count, admissions[config->accept]);
+    }
+    free(grants);
+    free((void *)groups);
+    free(text);
+    return err;
+}
+
 /* 0: keys are kept forever. A channel whose messages are limited gets a limit for its keys too. */
 static tf_time dedup_age_of(const tf_config *config, const tf_config_channel *channel)
 {

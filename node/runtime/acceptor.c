@@ -39,6 +39,7 @@ typedef struct tf_pending {
     const tf_peer *via;
     uint64_t circuit;
     tf_timer timer;
+    bool is_local; /* see tf_node_admits */
     bool lingers; /* nothing is read any more */
     tf_time accepted_at;
     uint64_t turn; /* of the loop, at that time */
@@ -312,8 +313,9 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
         tf_routes standby = tf_node_standby(p->node, id, tf_negotiate_standby(agreed->features));
         c = NULL;
-        err = tf_connections_make_room(p->node, NULL) ? tf_connection_new(&c, p->node, id, standby, agreed)
-                                                      : TF_ERR_LIMIT_ITEMS;
+        err = tf_connections_make_room(p->node, NULL)
+                  ? tf_connection_accept(&c, p->node, id, standby, agreed, p->is_local)
+                  : TF_ERR_LIMIT_ITEMS;
         if (err == TF_OK) {
             tf_peer_accepted(c);
         }
@@ -350,7 +352,7 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         refuse_as(p, TF_CLOSE_DRAINING, "this node is shutting down", NULL);
         return;
     }
-    if (!tf_node_allows(node, id)) { /* the grants have changed since its TLS handshake */
+    if (!tf_node_admits(node, id, p->is_local)) { /* the grants have changed since its TLS handshake */
         refuse(p, TF_CLOSE_REFUSED, "this key is no longer authorized");
         return;
     }
@@ -361,6 +363,10 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
     }
     tf_connection *c = resumable(node, id, theirs);
     tf_connection *before = c != NULL ? c : session_of_instance(node, id, theirs->offer.instance);
+    if (before != NULL && !p->is_local && tf_connection_is_confined(before)) {
+        refuse(p, TF_CLOSE_REFUSED, "this session was admitted from loopback, and cannot continue from elsewhere");
+        return;
+    }
     if (c == NULL && tf_peer_keeps_own_dial(node, id, before, &theirs->offer, p->via != NULL)) {
         refuse(p, TF_CLOSE_KEY_IN_USE, "this node has dialled you already");
         return;
@@ -490,7 +496,7 @@ static bool has_gone(int fd)
            (info.tcpi_state == TCP_CLOSE_WAIT || info.tcpi_state == TCP_CLOSE);
 }
 
-void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit)
+static void accept_stream(tf_node *node, int fd, const tf_peer *via, uint64_t circuit, bool is_local)
 {
     node->stats.accepted++;
     tf_pending *p = has_gone(fd) ? NULL : tf_alloc(node->mem, sizeof(*p));
@@ -499,10 +505,11 @@ void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t ci
         (void)tf_os->close(fd);
         return;
     }
-    *p = (tf_pending){.node = node, .via = via, .circuit = circuit};
+    *p = (tf_pending){.node = node, .via = via, .circuit = circuit, .is_local = is_local};
     begin_handshake(p);
     tf_timer_init(&p->timer, node, on_timer, p);
-    if (tf_stream_accept(&p->stream, &node->server, fd, TF_HANDSHAKE_LIMIT, &pending_ops, p) != TF_OK) {
+    const tf_stream_env *server = tf_node_server_for(node, is_local);
+    if (tf_stream_accept(&p->stream, server, fd, TF_HANDSHAKE_LIMIT, &pending_ops, p) != TF_OK) {
         node->stats.handshakes_failed++;
         pending_free(p);
         return;
@@ -510,12 +517,16 @@ void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t ci
     tf_timer_set(&p->timer, tf_time_add(tf_edge_now(), TF_HANDSHAKE_LIMIT));
 }
 
+void tf_acceptor_accepted(tf_node *node, int fd, const tf_peer *via, uint64_t circuit)
+{
+    accept_stream(node, fd, via, circuit, false);
+}
+
 /* -- listeners ----------------------------------------------------------------------------------------------------- */
 
 static void on_accepted(void *ctx, int fd, const tf_address *peer)
 {
-    (void)peer;
-    tf_acceptor_accepted(ctx, fd, NULL, 0);
+    accept_stream(ctx, fd, NULL, 0, tf_address_is_loopback(peer));
 }
 
 static void on_turned_away(void *ctx)
