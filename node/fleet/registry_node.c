@@ -296,6 +296,7 @@ static tf_time hand_over(tf_registry_node *registry, tf_time now)
         return c->not_before;
     }
     tf_hub *hub = tf_local_hub_enter(registry->node);
+    now = tf_edge_now(); /* the hub's clock must not go back */
     registry->handover_from = from;
     registry->handover_to = to;
     bool runs = registry->handover != NULL || tf_handover_new(&registry->handover, hub, now, &from, &to) == TF_OK;

@@ -473,8 +473,8 @@ static tf_time deadline_of(const tf_list *list)
 static void on_turn(void *ctx)
 {
     tf_table_node *t = ctx;
-    tf_time now = tf_edge_now();
     (void)tf_local_hub_enter(t->node);
+    tf_time now = tf_edge_now();
     t->is_awake = false;
     drive(t, now);
     answer_until(t, &t->sent, now, TF_TABLE_UNAVAILABLE);

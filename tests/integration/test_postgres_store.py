@@ -65,7 +65,7 @@ def test_errors_at_the_start_name_their_cause(world, start):
     server.sql("GRANT INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA twofold TO limited")
     world.pub(relays(world, limited, 1)[0].uri, "c", "m").succeeds()
     refused(world, start(primary=server).url, lib.NEGATIVE, "read-only")
-    server.sql("UPDATE twofold.store SET version = version + 1")
+    server.sql("UPDATE twofold.store SET version = 3")
     refused(world, server.url, lib.NEGATIVE, "newer", "upgrade twofold")
 
 
