@@ -4,6 +4,7 @@
 #include "node/hub/hub_names.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
+#include "node/hub/hub_watch.h"
 #include "node/hub/port_peer.h"
 
 #define VISITS_PER_RUN 256u
@@ -73,7 +74,7 @@ static void init_tables(tf_hub *hub)
     tf_channels_init(&hub->channels, mem, hub->hash_key, (size_t)larger(hub->config.max_channels, TF_CHANNELS_MAX));
     tf_list_init(&hub->ports);
     tf_list_init(&hub->later);
-    tf_list_init(&hub->watchers);
+    tf_hub_watchers_init(hub);
 }
 
 static void tick(tf_service *service)

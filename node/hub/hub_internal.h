@@ -12,6 +12,7 @@
 #define TF_HUB_OPENS_MAX 64u                   /* answers of a connection that wait for the creation or end of a channel */
 #define TF_HUB_READ_BYTES ((size_t)64 * 1024)       /* of one answer of `read`, or one activity */
 #define TF_HUB_LIST_HEAD 512u /* of an answer with a list, before its items */
+#define TF_HUB_WATCH_LISTS 256u
 
 struct tf_port {
     const tf_port_binding *binding;
@@ -67,7 +68,7 @@ struct tf_hub {
     struct tf_names *names;
     struct tf_mirrors *mirrors; /* NULL: no channel has another home */
     const tf_mirror_handlers *mirror_handlers;
-    tf_list watchers; /* hub_watch.c */
+    tf_list watchers[TF_HUB_WATCH_LISTS]; /* hub_watch.c */
     /* Totals over all ports */
     tf_hub_stats stats;
     uint64_t queued_bytes;

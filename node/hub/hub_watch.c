@@ -1,6 +1,8 @@
 /* `watch` (C22): lists the readable channels that match a pattern, and waits for new ones. */
 #include "node/hub/hub_watch.h"
 
+#include <xxhash.h>
+
 #include "node/base/keep.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub_access.h"
@@ -19,6 +21,30 @@ typedef struct tf_hub_watcher {
     uint8_t bytes[TF_CHANNEL_NAME_MAX + TF_CURSOR_NAME_MAX];
 } watcher;
 
+static size_t literal_len(tf_slice pattern)
+{
+    size_t len = 0;
+    while (len < pattern.len && pattern.data[len] != '*' && pattern.data[len] != '?') {
+        len++;
+    }
+    return len;
+}
+
+/* A watcher is filed under the stem of its pattern: the whole levels before a wildcard, or else the exact name. */
+static size_t stem_len(tf_slice pattern)
+{
+    size_t len = literal_len(pattern);
+    while (len > 0 && len < pattern.len && pattern.data[len - 1] != '/') {
+        len--;
+    }
+    return len;
+}
+
+static tf_list *list_of(tf_hub *hub, tf_slice text, size_t len)
+{
+    return &hub->watchers[XXH3_64bits_withSeed(text.data, len, hub->hash_key) % TF_HUB_WATCH_LISTS];
+}
+
 static bool is_listed(const watcher *w, tf_slice name)
 {
     return tf_pattern_matches(w->args.pattern, name) && !tf_name_is_archive(name) &&
@@ -33,6 +59,22 @@ static bool has_cursor(const watcher *w, uint64_t channel)
            store->table->cursor_find(store->ctx, channel, &w->call.port->config.id, w->args.durable, &cursor) == TF_OK;
 }
 
+/* Like the store's channel_next, but an exact name is looked up. */
+static bool next_candidate(const watcher *w, uint64_t *after, tf_store_channel *out)
+{
+    const tf_store *store = &w->call.hub->store;
+    bool is_exact = literal_len(w->args.pattern) == w->args.pattern.len;
+    tf_err err = is_exact ? store->table->channel_find(store->ctx, w->args.pattern, out) : TF_ERR_AGAIN;
+    if (err != TF_OK) {
+        return err != TF_ERR_CLOSED && store->table->channel_next(store->ctx, after, out);
+    }
+    if (out->number <= *after) {
+        return false;
+    }
+    *after = out->number;
+    return true;
+}
+
 /* Empty: there is nothing to report yet. */
 static tf_slice compose(watcher *w)
 {
@@ -43,7 +85,7 @@ static tf_slice compose(watcher *w)
     place->after = w->args.place.rights == place->rights ? w->args.place.after : 0;
     for (size_t looks = 0; looks < LOOKS_MAX && !place->wait && tf_hub_list_has_room(&items); looks++) {
         tf_store_channel stored;
-        place->wait = !hub->has_store || !hub->store.table->channel_next(hub->store.ctx, &place->after, &stored);
+        place->wait = !hub->has_store || !next_candidate(w, &place->after, &stored);
         if (!place->wait && is_listed(w, stored.name)) {
             tf_channel_state state = tf_hub_state_of(&stored);
             tf_channel_state_write(&items.w, &state);
@@ -142,7 +184,7 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     }
     *at = w;
     call->port->has_watched = true;
-    tf_list_append(&call->hub->watchers, &w->in_hub);
+    tf_list_append(list_of(call->hub, args.pattern, stem_len(args.pattern)), &w->in_hub);
     tf_source_wake(&w->source, call->port->conn);
     if (count < WATCHES_MAX) {
         return TF_OK;
@@ -152,15 +194,37 @@ tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event
     return tf_hub_refuse_call(&oldest, TF_REFUSAL_OVERLOADED);
 }
 
-void tf_hub_watchers_wake(tf_hub *hub, tf_slice created)
+void tf_hub_watchers_init(tf_hub *hub)
 {
-    for (tf_list_node *node = hub->watchers.head.next; node != &hub->watchers.head; node = node->next) {
+    for (size_t i = 0; i < TF_HUB_WATCH_LISTS; i++) {
+        tf_list_init(&hub->watchers[i]);
+    }
+}
+
+static void wake_list(const tf_list *list, tf_slice created)
+{
+    for (tf_list_node *node = list->head.next; node != &list->head; node = node->next) {
         watcher *w = TF_CONTAINER(node, watcher, in_hub);
         if (created.len == 0) {
             tf_source_cancel(&w->source); /* its listing may name channels that it may no longer read */
         }
         if (created.len == 0 || is_listed(w, created)) {
             tf_source_wake(&w->source, w->call.port->conn);
+        }
+    }
+}
+
+void tf_hub_watchers_wake(tf_hub *hub, tf_slice created)
+{
+    if (created.len == 0) {
+        for (size_t i = 0; i < TF_HUB_WATCH_LISTS; i++) {
+            wake_list(&hub->watchers[i], created);
+        }
+        return;
+    }
+    for (size_t len = 0; len <= created.len; len++) {
+        if (len == 0 || len == created.len || created.data[len - 1] == '/') {
+            wake_list(list_of(hub, created, len), created);
         }
     }
 }

@@ -4,6 +4,7 @@
 
 #include "node/hub/port.h"
 
+void tf_hub_watchers_init(tf_hub *hub);
 TF_MUST_CHECK tf_err tf_hub_serve_watch(const tf_port_call *call, const tf_router_event *event);
 /* created: the name of a new channel. Empty: any channel may be new to a watcher. */
 void tf_hub_watchers_wake(tf_hub *hub, tf_slice created);

@@ -28,6 +28,16 @@ def test_n11_existing_and_later_channels_across_a_restart(world):
     assert got == {"car/a": lines, "car/b": lines, "car/c/d": lines}
 
 
+def test_new_channel_is_found_wherever_the_wildcard_stands(world):
+    relay = world.relay()
+    subs = {pattern: world.sub(relay.uri, pattern, "-v", "-n", "1")
+            for pattern in ("*", "c?r/*", "car/7/*", "car/7/gp?", "car/7/gps*", "car/*/gps")}
+    for pattern, sub in subs.items():
+        sub.err.wait_for("watching " + pattern)
+    world.pub(relay.uri, "car/7/gps", "here").succeeds()
+    assert [sub.ends(lib.OK)[0] for sub in subs.values()] == [b"here\n"] * len(subs)
+
+
 def test_n11_durable_misses_no_channel_created_meanwhile(world):
     relay = world.relay()
     sub = watch(world, relay, "--durable", "d")
