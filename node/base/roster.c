@@ -29,10 +29,11 @@ struct tf_roster {
 
 /* -- lists of groups ----------------------------------------------------------------------------------------------- */
 
+/* The bound keeps compilers from calling strlen, which a pure core must not. */
 static tf_slice text_of(const char *text)
 {
     size_t len = 0;
-    while (text != NULL && text[len] != '\0') {
+    while (text != NULL && len < INT32_MAX && text[len] != '\0') {
         len++;
     }
     return tf_slice_of((const uint8_t *)(text != NULL ? text : ""), len);
@@ -349,7 +350,8 @@ const tf_known_key *tf_roster_find_caller(const tf_roster *roster, const tf_node
 bool tf_roster_has_name(const tf_roster *roster, const tf_node_id *id, tf_slice name)
 {
     for (const entry *e = NULL; (e = next_of(roster, id, e)) != NULL;) {
-        if (is_found_by_name(e) && tf_slice_eq(e->name, name) && tf_roster_find_name(roster, name)->kind == e->key.kind) {
+        if (is_found_by_name(e) && tf_slice_eq(e->name, name) &&
+            tf_roster_find_name(roster, name)->kind == e->key.kind) {
             return true;
         }
     }

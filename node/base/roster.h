@@ -16,7 +16,7 @@ typedef struct tf_known_key {
     tf_node_id relay;   /* TF_KNOWN_CALLER: the relay that has named it */
 } tf_known_key;
 
-#define TF_CALLERS_MAX 4096u /* that one relay has named */
+#define TF_CALLERS_MAX 4096u                                             /* that one relay has named */
 #define TF_GROUPS_TEXT_MAX (TF_PEER_GROUPS_MAX * (TF_PEER_NAME_MAX + 1)) /* with its NUL */
 
 /* Takes the first group from a list that is separated by commas. False: the list is empty. */
@@ -39,7 +39,7 @@ bool tf_roster_remove(tf_roster *roster, const tf_known_key *key);
 
 /* The results are valid until that entry changes. Of several entries, the finds return that of the lowest kind. */
 const tf_known_key *tf_roster_find(const tf_roster *roster, const tf_node_id *id);
-const tf_known_key *tf_roster_find_name(const tf_roster *roster, tf_slice name); /* never a caller */
+const tf_known_key *tf_roster_find_name(const tf_roster *roster, tf_slice name);             /* never a caller */
 const tf_known_key *tf_roster_find_caller(const tf_roster *roster, const tf_node_id *relay); /* searches all callers */
 /* Iterates over the entries of one key; start with NULL. */
 const tf_known_key *tf_roster_next(const tf_roster *roster, const tf_node_id *id, const tf_known_key *after);

@@ -55,27 +55,55 @@ void tf_config_check_path(config_parser *p, const char *path, bool quoted)
     }
 }
 
-/* A name that matches the pattern, with `width` characters for each "*". Only a wildcard matches those characters. */
+static bool has_peer(const char *pattern)
+{
+    return pattern[tf_rule_pattern_find_peer(tf_slice_str(pattern))] != '\0';
+}
+
+/* A name that matches the pattern, with `width` characters for each "*" and one more for {peer}. Only a wildcard
+ * matches those characters. */
 static tf_slice sample_of(const char *pattern, size_t width, char *out)
 {
     size_t len = 0;
     for (; *pattern != '\0'; pattern++) {
-        size_t count = *pattern == '*' ? width : 1;
-        memset(out + len, *pattern == '*' ? '?' : *pattern, count);
+        size_t count = *pattern == '*' ? width : *pattern == '{' ? width + 1 : 1;
+        memset(out + len, *pattern == '*' || *pattern == '{' ? '?' : *pattern, count);
         len += count;
+        pattern = *pattern == '{' ? strchr(pattern, '}') : pattern;
     }
     return len == 0 ? tf_slice_str("?") : tf_slice_of(out, len);
+}
+
+/* Matches a sample, whose "?" may stand for the characters of a peer's name. */
+static bool can_match(const char *pattern, tf_slice sample)
+{
+    uint8_t name[SAMPLES * TF_CHANNEL_NAME_MAX];
+    size_t at = tf_rule_pattern_find_peer(tf_slice_str(pattern));
+    memcpy(name, sample.data, sample.len);
+    for (size_t i = at; pattern[at] != '\0' && i < sample.len && name[i] != '/'; i++) {
+        name[i] = name[i] == '?' ? 'x' : name[i];
+    }
+    return tf_rule_pattern_matches(tf_slice_str(pattern), tf_slice_of(name, sample.len), NULL);
 }
 
 /* True if `outer` matches every name that `inner` matches. */
 static bool covers(const char *outer, const char *inner)
 {
     char text[SAMPLES * TF_CHANNEL_NAME_MAX];
-    size_t width = 0;
-    while (width < SAMPLES && tf_pattern_matches(tf_slice_str(outer), sample_of(inner, width, text))) {
-        width++;
+    size_t at = tf_rule_pattern_find_peer(tf_slice_str(inner));
+    bool same_level = has_peer(inner) && at == tf_rule_pattern_find_peer(tf_slice_str(outer));
+    bool all = true;
+    for (size_t width = 0; all && width < SAMPLES; width++) {
+        tf_slice sample = sample_of(inner, width, text);
+        all = same_level ? can_match(outer, sample) : tf_rule_pattern_matches(tf_slice_str(outer), sample, NULL);
     }
-    return width == SAMPLES;
+    return all;
+}
+
+static const char *widen(const char *pattern, char out[PLACES])
+{
+    out[tf_rule_pattern_widen(tf_slice_str(pattern), (uint8_t *)out).len] = '\0';
+    return out;
 }
 
 static bool agree(char a, char b)
@@ -184,7 +212,7 @@ static bool matches_before(config_parser *p, size_t at, tf_slice name)
 {
     const tf_config_channel *channels = p->config->channels;
     size_t i = 0;
-    while (i < at && (channels[i].is_traffic_only || !tf_pattern_matches(tf_slice_str(channels[i].pattern), name))) {
+    while (i < at && (channels[i].is_traffic_only || !can_match(channels[i].pattern, name))) {
         i++;
     }
     p->overlap_steps += i;
@@ -211,11 +239,14 @@ static size_t most_marks(config_parser *p, size_t at)
 static bool find_hidden(config_parser *p, size_t at, const char *later, char out[PLACES])
 {
     size_t limit = p->overlap_steps + PAIR_STEPS_MAX;
-    search s = {.a = p->config->channels[at].pattern, .b = later, .run_max = most_marks(p, at) + 1, .depth = 1};
+    const char *first = p->config->channels[at].pattern;
+    char wide[2][PLACES];
+    search s = {.a = widen(first, wide[0]), .b = widen(later, wide[1]), .run_max = most_marks(p, at) + 1, .depth = 1};
     while (s.depth > 0 && p->overlap_steps++ < limit) {
         step *last = &s.path[s.depth - 1];
         if (s.a[last->a] == '\0' && s.b[last->b] == '\0') {
-            if (last->len > 0 && !matches_before(p, at, tf_slice_of(s.name, last->len))) {
+            tf_slice name = tf_slice_of(s.name, last->len);
+            if (name.len > 0 && can_match(first, name) && can_match(later, name) && !matches_before(p, at, name)) {
                 pattern_of(&s, out);
                 return true;
             }
@@ -246,8 +277,9 @@ static bool hides_home(const tf_config_channel *first, const tf_config_channel *
 
 static bool hides_rights(const tf_config_channel *first, const tf_config_channel *later)
 {
-    bool has_none = first->read.text == NULL && first->write.text == NULL;
-    return (omits(&first->read, &later->read) || omits(&first->write, &later->write)) &&
+    bool has_none = first->read.text == NULL && first->write.text == NULL && first->manage.text == NULL;
+    return (omits(&first->read, &later->read) || omits(&first->write, &later->write) ||
+            omits(&first->manage, &later->manage)) &&
            (has_none || !covers(later->pattern, first->pattern));
 }
 
@@ -259,14 +291,18 @@ static void check_hiding(config_parser *p, size_t at, const char *what,
     const char *pattern = channels[at].pattern;
     char hidden[PLACES];
     char cure[2 * PLACES];
+    char wide[2][PLACES];
+    (void)widen(pattern, wide[0]);
     for (size_t i = at + 1; i < p->config->channel_count && p->overlap_steps < FILE_STEPS_MAX; i++) {
-        if (!ends_agree(pattern, channels[i].pattern) || !hides(&channels[at], &channels[i]) ||
+        if (!hides(&channels[at], &channels[i]) || !ends_agree(wide[0], widen(channels[i].pattern, wide[1])) ||
             covers(pattern, channels[i].pattern) || /* then it is reported as never applying */
             !find_hidden(p, at, channels[i].pattern, hidden)) {
             continue;
         }
         if (covers(channels[i].pattern, pattern)) {
             (void)snprintf(cure, sizeof(cure), "repeat the %s in [channel \"%s\"]", what, pattern);
+        } else if (has_peer(pattern) || has_peer(channels[i].pattern)) {
+            (void)snprintf(cure, sizeof(cure), "move it below that section");
         } else {
             (void)snprintf(cure, sizeof(cure),
                            "move it below that section, or repeat the %s above it in a new [channel \"%s\"]", what,

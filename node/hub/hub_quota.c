@@ -106,7 +106,8 @@ static tf_err catch_up(tf_hub_quota *quota, const tf_hub *hub)
         tf_hub_quota_clear(quota, hub);
     }
     for (uint64_t at = quota->position; hub->store.table->channel_next(hub->store.ctx, &at, &stored);) {
-        if (limit_of(hub, stored.name, &hash) > 0 && add(quota, hub, get_owner(quota, hub, hash), stored.name) != TF_OK) {
+        if (limit_of(hub, stored.name, &hash) > 0 &&
+            add(quota, hub, get_owner(quota, hub, hash), stored.name) != TF_OK) {
             return TF_ERR_NOMEM;
         }
         quota->position = at;

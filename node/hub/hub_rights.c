@@ -235,7 +235,8 @@ bool tf_hub_rights_list_groups(const tf_hub_rights *rights, const tf_known_key *
 {
     for (size_t i = 0; rights != NULL && i < rights->count * SETS; i++) {
         const key_set *set = &rights->rules[i / SETS].sets[i % SETS];
-        if (set->groups_len > 0 && tf_roster_is_listed(rights->roster, key, tf_slice_of(set->groups, set->groups_len))) {
+        if (set->groups_len > 0 &&
+            tf_roster_is_listed(rights->roster, key, tf_slice_of(set->groups, set->groups_len))) {
             return true;
         }
     }

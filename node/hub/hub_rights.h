@@ -10,7 +10,7 @@
 #include "proto/types.h"
 
 /* Beyond those of public.h: */
-#define TF_RIGHT_MANAGE 4u     /* trim, close, delete, forget keys or another's cursor */
+#define TF_RIGHT_MANAGE 4u      /* trim, close, delete, forget keys or another's cursor */
 #define TF_RULE_HAS_MANAGERS 8u /* not a right: the rule has a list for TF_RIGHT_MANAGE, so write does not imply it */
 
 typedef struct tf_hub_rights tf_hub_rights;

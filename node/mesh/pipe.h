@@ -32,6 +32,7 @@ TF_MUST_CHECK tf_err tf_pipes_new(tf_pipes **out, tf_rpc *rpc, tf_pipe_admit *ad
 void tf_pipes_free(tf_pipes *pipes);
 /* Aborts the accepted pipes that `admit` now refuses permanently. */
 void tf_pipes_review(tf_pipes *pipes);
+void tf_pipes_review_conn(tf_pipes *pipes, const tf_conn *conn);
 /* Sets the priority of the accepted pipes of a service. */
 void tf_pipes_set_priority(tf_pipes *pipes, tf_slice service, tf_priority priority);
 /* True if data that was queued before such an abort has been unacknowledged for over a second. The scheduler keeps the

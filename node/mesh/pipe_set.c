@@ -169,20 +169,36 @@ void tf_pipes_free(tf_pipes *pipes)
     tf_free(pipes->rpc->mem, pipes, sizeof(*pipes));
 }
 
+static void review(tf_pipes *pipes, tf_pipe *pipe)
+{
+    tf_pipe_owner owner;
+    if (!pipe->accepted || pipe->group == NULL) {
+        return;
+    }
+    tf_refusal refusal = pipes->admit(pipes->ctx, pipe->group->conn, pipe->info.service, &owner);
+    if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
+        pipe->group->withdrawn_at = pipes->rpc->now;
+        tf_pipe_buffer_drop(&pipe->output, pipes->rpc->mem, SIZE_MAX);
+        tf_pipe_fail(pipe, tf_refusal_code(refusal), tf_slice_str("access to the service was withdrawn"));
+    }
+}
+
 void tf_pipes_review(tf_pipes *pipes)
 {
     for (tf_list_node *node = pipes->all.head.next; node != &pipes->all.head; node = node->next) {
-        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_all);
-        tf_pipe_owner owner;
-        if (!pipe->accepted || pipe->group == NULL) {
-            continue;
-        }
-        tf_refusal refusal = pipes->admit(pipes->ctx, pipe->group->conn, pipe->info.service, &owner);
-        if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
-            pipe->group->withdrawn_at = pipes->rpc->now;
-            tf_pipe_buffer_drop(&pipe->output, pipes->rpc->mem, SIZE_MAX);
-            tf_pipe_fail(pipe, tf_refusal_code(refusal), tf_slice_str("access to the service was withdrawn"));
-        }
+        review(pipes, TF_CONTAINER(node, tf_pipe, in_all));
+    }
+}
+
+void tf_pipes_review_conn(tf_pipes *pipes, const tf_conn *conn)
+{
+    if (conn->pipes == NULL) {
+        return;
+    }
+    for (tf_list_node *node = conn->pipes->pipes.head.next; node != &conn->pipes->pipes.head;) {
+        tf_pipe *pipe = TF_CONTAINER(node, tf_pipe, in_group);
+        node = node->next;
+        review(pipes, pipe);
     }
 }
 

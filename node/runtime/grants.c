@@ -330,7 +330,7 @@ static void review_key(tf_node *node, tf_node_id id)
     for (tf_connection *c = tf_connection_next_of(node, &id, NULL); c != NULL; c = next) {
         next = tf_connection_next_of(node, &id, c);
         bool can_continue = tf_hub_review_conn(node->hub, tf_edge_now(), c->conn);
-        tf_pipes_review(tf_services_pipes(node));
+        tf_pipes_review_conn(tf_services_pipes(node), c->conn);
         review_session(c, !can_continue);
     }
     tf_hub_review_publisher(node->hub, tf_edge_now(), &id, changed_key_keeps_names, node);
@@ -373,7 +373,8 @@ void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node
         caller.id = *id;
         remove_key(node, caller);
     }
-    for (const tf_known_key *at; id == NULL && (at = tf_roster_find_caller(node->grants->roster, &caller.relay)) != NULL;) {
+    for (const tf_known_key *at;
+         id == NULL && (at = tf_roster_find_caller(node->grants->roster, &caller.relay)) != NULL;) {
         remove_key(node, *at);
     }
 }

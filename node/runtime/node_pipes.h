@@ -8,7 +8,7 @@
 
 /* The part of a service's access list that the public tf_node_service cannot hold. */
 typedef struct tf_service_groups {
-    tf_slice groups;    /* see tf_roster_is_listed */
+    tf_slice groups;     /* see tf_roster_is_listed */
     bool has_no_default; /* a list without keys does not stand for all grants */
 } tf_service_groups;
 

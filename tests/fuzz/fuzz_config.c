@@ -137,7 +137,7 @@ static void check_config(const tf_config *config)
     }
     for (size_t i = 0; i < config->channel_count; i++) {
         const tf_config_channel *channel = &config->channels[i];
-        TF_ASSERT(tf_pattern_is_valid(tf_slice_str(channel->pattern)));
+        TF_ASSERT(tf_rule_pattern_is_valid(tf_slice_str(channel->pattern)));
         TF_ASSERT(channel->dedup_age == 0 || channel->dedup_age > config->limits.session_timeout);
         check_access(config, &channel->read);
         check_access(config, &channel->write);
