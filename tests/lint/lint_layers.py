@@ -47,7 +47,7 @@ NODE = {
     "monitor": ["", "bridge", "fleet", "runtime", "mesh", "hub", "store"],
     "front": ["", "config", "http", "hub"],
     "admin": ["", "front", "config", "http", "monitor"],
-    "tunnel": ["", "front"],
+    "tunnel": ["", "front", "runtime"],
     **{name: ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime"] for name in FRONTS},
     "cli": ["", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
             "store/postgres", "bridge", "fleet", "runtime"],
