@@ -67,12 +67,12 @@ void tf_client_free(tf_client *client)
 
 void tf_client_stop(tf_client *client, tf_time now, tf_client_stop_cause cause)
 {
-    static const char *const texts[][2] = {
-        [TF_CLIENT_UNREACHABLE] = {"unreachable", "cannot connect to the peer"},
-        [TF_CLIENT_UNAUTHORIZED] = {"unauthorized", "the peer refused the connection"},
-        [TF_CLIENT_FREED] = {"closed", "the peer was freed"}};
-    tf_result_refusal refusal = {.code = tf_slice_str(texts[cause][0]),
-                                 .message = tf_slice_str(texts[cause][1]),
+    const tf_slice texts[][2] = {
+        [TF_CLIENT_UNREACHABLE] = {tf_slice_str("unreachable"), tf_slice_str("cannot connect to the peer")},
+        [TF_CLIENT_UNAUTHORIZED] = {tf_slice_str("unauthorized"), tf_slice_str("the peer refused the connection")},
+        [TF_CLIENT_FREED] = {tf_slice_str("closed"), tf_slice_str("the peer was freed")}};
+    tf_result_refusal refusal = {.code = texts[cause][0],
+                                 .message = texts[cause][1],
                                  .retryable = cause == TF_CLIENT_UNREACHABLE};
     tf_hub_clock(client->rpc, now);
     tf_client_unbind(client, now);

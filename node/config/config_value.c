@@ -6,7 +6,6 @@
 
 #include "handshake/node_id.h"
 #include "node/config/config_internal.h"
-#include "node/sys/endpoint_node.h"
 #include "node/sys/uri_dial.h"
 
 #define KIB ((uint64_t)1024)
@@ -104,7 +103,7 @@ static tf_err add_listen(tf_config *config, bool is_flag, tf_slice value, char w
     if (config->listen_count == TF_CONFIG_LISTEN_MAX) {
         return tf_why(why, "%smore than %u addresses", is_flag ? "" : "there are ", TF_CONFIG_LISTEN_MAX);
     }
-    tf_err err = tf_endpoint_parse_node(&config->listen[config->listen_count], value, true, why);
+    tf_err err = tf_endpoint_parse(&config->listen[config->listen_count], value, true, why);
     config->listen_count += err == TF_OK;
     return err;
 }

@@ -28,7 +28,8 @@ static tf_limits limits_of(const tf_node_limits *given)
 tf_limits tf_limits_resolve(const tf_node_limits *given)
 {
     tf_limits limits = limits_of(given);
-#define TF_X(type, name, unit, least, most, fallback, is_live) limits.name = limits.name != 0 ? limits.name : (fallback);
+#define TF_X(type, name, unit, least, most, fallback, is_live)                                                         \
+    limits.name = limits.name != 0 ? limits.name : (fallback);
     TF_LIMITS(TF_X)
 #undef TF_X
     return limits;

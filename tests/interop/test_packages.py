@@ -130,7 +130,8 @@ def check_upgrade_and_removal(run):
     identity = run(f"echo {URI}")
     run("cp /etc/twofold/relay.conf .; dpkg --remove twofold; cmp relay.conf /etc/twofold/relay.conf")
     assert state(run, "ActiveState") == "inactive"
-    run("dpkg --purge twofold python3-twofold libtwofold0 libtwofold-dev; test ! -e /etc/twofold; dpkg -i twofold_*.deb")
+    run("dpkg --purge twofold python3-twofold libtwofold0 libtwofold-dev; test ! -e /etc/twofold; "
+        "dpkg -i twofold_*.deb")
     assert state(run, "ActiveState") == "inactive"
     run("cp relay.conf /etc/twofold; systemctl start twofold")
     assert run(f"echo {URI}") == identity and run(CAT) == "hello\n"

@@ -218,7 +218,8 @@ START_TEST(dialled_peer_may_state_an_origin_only_as_a_relay)
         OK(tf_local_subscribe(open_local(GUEST, NULL), TF_START_FIRST, 0));
         tf_wr_init(&w, bytes, sizeof(bytes));
         tf_args_open_write(&w, &(tf_args_open){.channel = S("news")});
-        tf_local channel = host_calls(tf_hub_peer_root(tf_connection_inspect(tf_connection_next(nodes[HOST], NULL)).conn), "open", &w).refs[0].local;
+        tf_conn *conn = tf_connection_inspect(tf_connection_next(nodes[HOST], NULL)).conn;
+        tf_local channel = host_calls(tf_hub_peer_root(conn), "open", &w).refs[0].local;
         tf_wr_init(&w, bytes, sizeof(bytes));
         tf_args_send_write(&w,
                            &(tf_args_send){.client_id = S("a"), .has_origin = true, .origin = origin, .instance = 1});

@@ -33,8 +33,8 @@ tf_err tampering_write(tf_pipe *pipe, tf_slice bytes, size_t *written)
     static const uint8_t access_denied[] = {21, 3, 3, 0, 2, 2, 49}; /* a TLS alert record */
     static uint8_t out[2 * TF_PIPE_BUFFER];
     uint64_t at = fault.offset - pipe->sent - pipe->output.len;
-    if (fault.hits == fault.limit || pipe->pipes != tf_node_inspect(nodes[BAD]).pipes || pipe->accepted != fault.to_caller ||
-        at >= bytes.len) {
+    if (fault.hits == fault.limit || pipe->pipes != tf_node_inspect(nodes[BAD]).pipes ||
+        pipe->accepted != fault.to_caller || at >= bytes.len) {
         return real_write(pipe, bytes, written);
     }
     tf_writer w;
@@ -74,7 +74,8 @@ static void turn(void)
     (void)poll(fds, NODES, (int)wait);
     for (int i = 0; i < NODES; i++) {
         tf_node_run(nodes[i], 0);
-        for (const tf_peer *peer = nodes[i] != NULL ? tf_peers_first(nodes[i]) : NULL; peer != NULL; peer = peer->next) {
+        for (const tf_peer *peer = nodes[i] != NULL ? tf_peers_first(nodes[i]) : NULL; peer != NULL;
+             peer = peer->next) {
             ck_assert_msg(!peer->stopped, "node %d has given up: %s", i, peer->failure.text);
         }
     }

@@ -70,6 +70,8 @@ static void want_name(setup *s)
 static void want_no_name(setup *s)
 {
     want_name(s);
+    connect_relay(s); /* a name that no peer has heard of is just forgotten */
+    lose_relay(s);
     tf_client_withdraw(s->cw.clients[0], s->cw.w.now, tf_slice_str("a"));
 }
 

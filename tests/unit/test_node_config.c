@@ -142,7 +142,7 @@ START_TEST(config_every_error_is_told_with_its_line)
         "f:9: \"max_in_flight\" belongs in [limits], not in [log]",
         "f:10: level: \"loud\": expected error, warn, info or debug",
         "f:11: \"[listen\" has no closing bracket",
-        "f:13: address: ",
+        "f:13: address: \"127.0.0.1\" has no port",
         "f:14: unknown key \"xyzzy\" in [listen]",
         NULL,
     };
@@ -158,7 +158,7 @@ START_TEST(config_every_error_is_told_with_its_line)
               "level = loud\n"
               "[listen\n"
               "[listen]\n"
-              "address = 127.0.0.1:70000\n"
+              "address = 127.0.0.1\n"
               "xyzzy = 1\n",
               expected);
 }

@@ -250,7 +250,8 @@ static void open_transfer(world *w, transfer *t)
 {
     if (t->kind != TRANSFER_CHANNELS) {
         tf_slice name = tf_slice_str(t->name);
-        tf_node_service service = {.name = name, .handler = {on_pipe, w->ends[1]}, .datagrams = t->kind == TRANSFER_FLOW};
+        tf_node_service service = {
+            .name = name, .handler = {on_pipe, w->ends[1]}, .datagrams = t->kind == TRANSFER_FLOW};
         tf_pipe_handler handler = {on_pipe, w->ends[0]};
         tf_peer *peer = w->ends[0]->dials[0]->peer;
         tf_pipe **own = t->writer == w->ends[0] ? &t->output : &t->input;
