@@ -31,6 +31,7 @@ tf_library(tf_node
         sys/moment.c
         sys/name_servers.c
         sys/quantity.c
+        sys/relays.c
         sys/resolve.c
         sys/ticket.c
         sys/uri.c

@@ -28,6 +28,7 @@ tf_library(tf_app
         config/config_gateway.c
         config/config_keys.c
         config/config_parse.c
+        config/config_relays.c
         config/config_report.c
         config/config_section.c
         config/config_service.c

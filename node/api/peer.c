@@ -89,9 +89,9 @@ static const char *explain_dial(const tf_node *node, const tf_uri *uri, const tf
         return "routes: a proxy carries no UDP; add datagram=HOST:PORT to the URI";
     }
     if (options->join) {
-        return "join needs an exclusive node, and a relay that is not dialled yet and has no via= or or=";
+        return "join needs an exclusive node, and a relay that is not dialled yet and has no via=";
     }
-    return "the peer is already dialled, the URI has an invalid binding, or it has or= with exclusive or relay";
+    return "the peer is already dialled, the URI has an invalid binding, or it has or= with relay";
 }
 
 tf_err tf_peer_dial(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)

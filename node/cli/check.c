@@ -5,6 +5,7 @@
 
 #include "node/cli/relay.h"
 #include "node/cli/report.h"
+#include "node/config/config_relays.h"
 #include "node/store/postgres/postgres.h"
 
 typedef struct checker {
@@ -62,6 +63,16 @@ static void check_identity(checker *c)
     tf_identity_free(identity);
 }
 
+static void check_groups(checker *c)
+{
+    char why[TF_WHY_MAX];
+    if (tf_config_check_groups(c->config, true, why) != TF_OK) {
+        tf_findings_error(&c->found, "access list", why);
+    } else if (tf_config_check_groups(c->config, false, why) != TF_OK) {
+        tf_findings_warn(&c->found, "access list", why);
+    }
+}
+
 static void print_line(void *file, const char *line)
 {
     tf_put_escaped(file, tf_slice_str(line), false);
@@ -92,6 +103,7 @@ static int check(checker *c, bool json)
     if (err == TF_OK) {
         check_data(c);
         check_identity(c);
+        check_groups(c);
         tf_fronts_check(tf_relay_fronts, c->config, &c->found);
         tf_config_free(c->config);
     } else if (err != TF_ERR_USAGE) {

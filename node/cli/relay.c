@@ -9,6 +9,7 @@
 #include "node/admin/view.h"
 #include "node/cli/relay.h"
 #include "node/cli/relay_store.h"
+#include "node/config/config_relays.h"
 #include "node/config/secret.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/node_dials.h"
@@ -100,6 +101,10 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
             collect_line(messages, why);
         }
         err = err != TF_OK ? err : tf_config_join(*out, &uri);
+    }
+    if (err == TF_OK && (err = tf_config_check_groups(*out, false, why)) != TF_OK) {
+        print_line(r->log, why);
+        collect_line(messages, why);
     }
     if (err == TF_OK) {
         return TF_EXIT_OK;

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "node/config/config_relays.h"
 #include "node/front/users.h"
 #include "node/runtime/known_keys.h"
 #include "node/runtime/node_policy.h"
@@ -10,9 +11,9 @@
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
 
-static tf_node_grant grant_of(const tf_config_peer *peer)
+static tf_node_grant grant_of(const tf_config_peer *peer, const tf_node_id *key)
 {
-    return (tf_node_grant){.id = peer->key,
+    return (tf_node_grant){.id = *key,
                            .relay = peer->relay,
                            .standby = peer->standby,
                            .always = peer->always,
@@ -25,21 +26,32 @@ tf_err tf_relay_set_grants(tf_node *node, const tf_config *config)
 {
     static const tf_admission admissions[] = {
         [TF_ACCEPT_PINNED] = TF_ADMIT_KNOWN, [TF_ACCEPT_ANY] = TF_ADMIT_ANY, [TF_ACCEPT_LOCAL] = TF_ADMIT_LOOPBACK};
+    tf_node_id keys[TF_URI_RELAYS_MAX];
     size_t text_size = 1;
+    size_t count = 0;
     for (size_t i = 0; i < config->peer_count; i++) {
+        count += tf_config_peer_keys(&config->peers[i], keys);
         text_size += tf_groups_size(&config->peers[i].groups);
     }
-    tf_node_grant *grants = calloc(config->peer_count + 1, sizeof(*grants));
-    const char **groups = (const char **)calloc(config->peer_count + 1, sizeof(*groups));
+    tf_node_grant *grants = calloc(count + 1, sizeof(*grants));
+    const char **groups = (const char **)calloc(count + 1, sizeof(*groups));
     char *text = malloc(text_size);
     char *at = text;
     tf_err err = grants == NULL || groups == NULL || text == NULL ? TF_ERR_NOMEM : TF_OK;
+    count = 0;
     for (size_t i = 0; err == TF_OK && i < config->peer_count; i++) {
-        grants[i] = grant_of(&config->peers[i]);
-        groups[i] = (const char *)tf_groups_of(&config->peers[i].groups, &at).data;
+        const tf_config_peer *peer = &config->peers[i];
+        const char *own_groups = (const char *)tf_groups_of(&peer->groups, &at).data;
+        for (size_t k = tf_config_peer_keys(peer, keys); k-- > 0;) {
+            /* A relay of or= may have an entry of its own, from a flag. */
+            if (tf_node_id_eq(&keys[k], &peer->key) || tf_config_find_peer(config, &keys[k]) == NULL) {
+                grants[count] = grant_of(peer, &keys[k]);
+                groups[count++] = own_groups;
+            }
+        }
     }
     if (err == TF_OK) {
-        err = tf_node_set_group_grants(node, grants, groups, config->peer_count, admissions[config->accept]);
+        err = tf_node_set_group_grants(node, grants, groups, count, admissions[config->accept]);
     }
     free(grants);
     free((void *)groups);
@@ -106,7 +118,7 @@ static list_room make_room(const tf_config *config)
         const tf_config_channel *channel = &config->channels[i];
         const tf_config_access *lists[] = {&channel->read, &channel->write, &channel->manage};
         for (size_t k = 0; k < sizeof(lists) / sizeof(lists[0]); k++) {
-            keys += lists[k]->count + lists[k]->users.count;
+            keys += tf_config_count_keys(config, lists[k]) + lists[k]->users.count;
             text_size += tf_groups_size(&lists[k]->groups);
         }
     }

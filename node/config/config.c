@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "node/config/config_internal.h"
+#include "node/sys/relays.h"
 #include "node/config/secret.h"
 
 tf_err tf_config_new(tf_config **out)
@@ -137,6 +138,9 @@ tf_err tf_config_join(tf_config *config, const tf_uri *uri)
     if (err == TF_OK) {
         peer->uri = *uri;
         peer->has_uri = peer->join = true;
+    }
+    for (size_t i = 0; err == TF_OK && i < config->peer_count; i++) { /* other entries for its relays */
+        config->peers[i].join = config->peers[i].join || tf_uri_has_relay(uri, &config->peers[i].key);
     }
     return err;
 }

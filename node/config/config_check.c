@@ -6,6 +6,7 @@
 #include "handshake/node_id.h"
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
+#include "node/config/config_relays.h"
 #include "node/store/log/log_reader.h"
 #include "node/sys/uri_dial.h"
 
@@ -29,12 +30,8 @@ static void check_peer(config_parser *p, size_t at)
                            peer->has_uri ? node : "NODEID");
         return;
     }
-    if (peer->has_uri && !tf_node_id_eq(&peer->key, &peer->uri.node)) {
+    if (peer->has_uri && !tf_uri_has_relay(&peer->uri, &peer->key)) {
         tf_config_complain(p, line, "peer \"%s\": the node id in uri does not match key", peer->name);
-    }
-    if (peer->has_uri && tf_uri_has_other_relays(&peer->uri)) {
-        tf_config_complain(p, line, "peer \"%s\": or= in uri names another relay; give each relay its own section",
-                           peer->name);
     }
     if (peer->join && !peer->has_uri) {
         tf_config_complain(p, line, "peer \"%s\": join needs the relay's uri", peer->name);
@@ -46,7 +43,7 @@ static void check_peer(config_parser *p, size_t at)
         tf_config_complain(p, line, "peer \"%s\": both routes are on standby: set one to always", peer->name);
     }
     for (size_t i = 0; i < at; i++) {
-        if (tf_node_id_eq(&p->config->peers[i].key, &peer->key)) {
+        if (tf_config_peers_share_key(&p->config->peers[i], peer)) {
             tf_config_complain(p, line, "peer \"%s\" has the same key as peer \"%s\" on line %u", peer->name,
                                p->config->peers[i].name, p->peer_lines[i].head);
             return;
@@ -258,6 +255,8 @@ static void check_access(config_parser *p, config_section section, const config_
         tf_config_complain(p, first, "%s: user:NAME is allowed only in read and write", key);
     } else if (strcmp(key, "home") == 0 && (empty || access->any || access->count > 1 || others > 0)) {
         tf_config_complain(p, first, "home: expected the name of one [peer] section");
+    } else if (strcmp(key, "home") == 0 && tf_config_count_keys(p->config, access) > access->count) {
+        tf_config_complain(p, first, "home: the peer has several relays, but a mirror follows one; use a [bridge]");
     } else if (empty) {
         tf_config_complain(p, first, "%s: expected any, or names of [peer] sections; omit the key to %s", key,
                            section == CONFIG_SERVICE ? "allow the pinned keys" : "grant no access");

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "node/config/config_relays.h"
 #include "node/config/secret.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/text.h"
@@ -108,9 +109,13 @@ void tf_users_reload(tf_users *users, bool is_accepted)
 
 tf_hub_access tf_access_of(const tf_config *config, const tf_config_access *access, tf_node_id **keys)
 {
-    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->count + access->users.count};
+    tf_hub_access out = {.any = access->any, .keys = *keys, .count = access->users.count};
     for (size_t i = 0; i < access->count; i++) {
-        *(*keys)++ = config->peers[access->peers[i]].key;
+        tf_node_id own[TF_URI_RELAYS_MAX];
+        size_t count = tf_config_peer_keys(&config->peers[access->peers[i]], own);
+        memcpy(*keys, own, count * sizeof(own[0]));
+        *keys += count;
+        out.count += count;
     }
     for (size_t i = 0; i < access->users.count; i++) {
         *(*keys)++ = tf_user_id(config->gateway.realm, false, tf_slice_str(access->users.items[i]));

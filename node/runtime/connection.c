@@ -117,7 +117,7 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     offer->instance = node->instance;
     offer->exclusive = node->config.exclusive;
     const tf_peer *peer = tf_peer_find(node, to);
-    offer->join = peer != NULL && peer->options.join;
+    offer->join = tf_peers_join(node, to);
     offer->features |= peer != NULL && tf_peer_is_meshed(peer) && !peer->uri.no_direct ? TF_FEATURE_DIRECT : 0u;
 }
 

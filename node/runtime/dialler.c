@@ -547,7 +547,7 @@ static bool choose_relay(tf_dialler *d, const uint8_t store_id[TF_STORE_ID_LEN])
         tf_host_copy(&d->set->hosts[TF_ROUTE_DATAGRAM], &(tf_host){0});
         (void)scan_uplinks(d->set);
     }
-    tf_failover_welcomed(peer->failover, store_id);
+    tf_failover_welcomed(peer->failover);
     return true;
 }
 
@@ -571,6 +571,7 @@ static void answered(tf_dialler *d, const tf_frame *frame)
     }
     if (err == TF_OK) {
         if (d->peer->failover == NULL || choose_relay(d, welcome.store_id)) {
+            tf_peer_set_store(d->peer, welcome.store_id);
             welcomed(d, &agreed);
         }
     } else if (err == TF_ERR_PEER_VERSION) {

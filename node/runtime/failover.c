@@ -27,10 +27,9 @@ struct tf_failover {
     tf_peer *peer;
     alternative relays[1 + TF_URI_OR_MAX];
     size_t count;
-    size_t current;                    /* the one whose id and address are in peer->uri */
-    uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
-    bool draining;                     /* the relay of this session has refused a request with "draining" */
-    bool unavailable;                  /* it has refused with "unavailable" for a while, and still does */
+    size_t current;   /* the one whose id and address are in peer->uri */
+    bool draining;    /* the relay of this session has refused a request with "draining" */
+    bool unavailable; /* it has refused with "unavailable" for a while, and still does */
     bool searching;
     tf_time welcomed_at;
     tf_time patience; /* how long an unanswered HELLO holds back the other relays */
@@ -151,6 +150,7 @@ static void on_opened(void *ctx, tf_stream *stream)
     }
     relay->dial = NULL;
     end_dial(relay);
+    tf_peer_claim_relay(peer, &relay->candidate.where.node);
     tf_diallers_adopt(peer->diallers, &relay->candidate, stream);
 }
 
@@ -239,7 +239,7 @@ tf_time tf_failover_run(tf_failover *f, tf_time now)
     bool waits = peer->connection != NULL && tf_client_get_wait(peer->client, &wait);
     tf_refusal refusal = waits ? tf_refusal_find(wait.code) : TF_REFUSAL_NONE;
     f->draining = f->draining || refusal == TF_REFUSAL_DRAINING;
-    f->unavailable = refusal == TF_REFUSAL_UNAVAILABLE && tf_store_id_is_set(f->store_id) &&
+    f->unavailable = refusal == TF_REFUSAL_UNAVAILABLE && tf_store_id_is_set(peer->store_id) &&
                      now >= tf_time_max(wait.since, f->welcomed_at) + UNAVAILABLE_FOR;
     tf_time at = needed_at(peer);
     if (now < at) {
@@ -262,8 +262,7 @@ tf_time tf_failover_run(tf_failover *f, tf_time now)
 static bool is_equivalent(const tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN])
 {
     bool is_first = !peer->welcomed && !peer->connected;
-    return is_first ||
-           (tf_store_id_is_set(store_id) && memcmp(store_id, peer->failover->store_id, TF_STORE_ID_LEN) == 0);
+    return is_first || (tf_store_id_is_set(store_id) && memcmp(store_id, peer->store_id, TF_STORE_ID_LEN) == 0);
 }
 
 static void report_other_store(alternative *relay)
@@ -302,9 +301,8 @@ void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *ho
     stop_search(f);
 }
 
-void tf_failover_welcomed(tf_failover *f, const uint8_t store_id[TF_STORE_ID_LEN])
+void tf_failover_welcomed(tf_failover *f)
 {
-    memcpy(f->store_id, store_id, sizeof(f->store_id));
     f->welcomed_at = tf_edge_now();
     f->unavailable = false;
     for (size_t i = 0; i < f->count; i++) {
@@ -329,7 +327,7 @@ const char *tf_failover_summarize(tf_failover *f)
     return f->summary;
 }
 
-bool tf_failover_has_relay(const tf_failover *f, const tf_node_id *id)
+static bool has_relay(const tf_failover *f, const tf_node_id *id)
 {
     bool found = false;
     for (size_t i = 0; i < f->count; i++) {
@@ -338,17 +336,17 @@ bool tf_failover_has_relay(const tf_failover *f, const tf_node_id *id)
     return found;
 }
 
-tf_failover *tf_failover_new(tf_peer *peer)
+tf_failover *tf_failover_new(tf_peer *peer, const tf_uri *uri)
 {
-    const tf_uri *uri = &peer->uri;
     tf_failover *f = tf_alloc(peer->node->mem, sizeof(*f));
     if (f == NULL) {
         return NULL;
     }
     f->peer = peer;
     for (size_t i = 0; i <= uri->alternative_count; i++) {
-        tf_uri_via where = i == 0 ? peer->first : uri->alternatives[i - 1];
-        if (!tf_failover_has_relay(f, &where.node)) { /* its host finds the further addresses */
+        tf_uri_via where = i == 0 ? (tf_uri_via){uri->node, uri->stream} : uri->alternatives[i - 1];
+        if (!has_relay(f, &where.node)) { /* its host finds the further addresses */
+            f->current = tf_node_id_eq(&where.node, &peer->uri.node) ? f->count : f->current;
             alternative *relay = &f->relays[f->count++];
             relay->peer = peer;
             relay->candidate.where = where;

@@ -10,10 +10,9 @@
 
 typedef struct tf_failover tf_failover;
 
-tf_failover *tf_failover_new(tf_peer *peer); /* NULL: no memory */
-void tf_failover_free(tf_failover *f);       /* NULL is fine */
-/* True if one of the relays has this id. */
-bool tf_failover_has_relay(const tf_failover *f, const tf_node_id *id);
+/* For the relays of `uri`, among which is the one that the peer uses. NULL: no memory. */
+tf_failover *tf_failover_new(tf_peer *peer, const tf_uri *uri);
+void tf_failover_free(tf_failover *f); /* NULL is fine */
 /* Starts, continues or ends the search for another relay. Returns the time of the next call. */
 tf_time tf_failover_run(tf_failover *f, tf_time now);
 /* Takes the WELCOME of a candidate. Returns the reason to decline it, or NULL. */
@@ -21,7 +20,7 @@ const char *tf_failover_judge(tf_failover *f, const tf_candidate *candidate, con
 /* The peer has moved. Keeps the addresses in *host for the old relay, and replaces them with those of the new one. */
 void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *host);
 /* Takes each WELCOME that is accepted. */
-void tf_failover_welcomed(tf_failover *f, const uint8_t store_id[TF_STORE_ID_LEN]);
+void tf_failover_welcomed(tf_failover *f);
 /* Records a failed dial of a candidate, or with NULL of the current relay. Stops the peer if all relays refuse it. */
 void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, const char *text, bool refused);
 void tf_failover_session_over(tf_failover *f, const char *text, bool refused);

@@ -10,6 +10,7 @@
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
 #include "node/runtime/storage.h"
+#include "node/runtime/vias.h"
 #include "proto/version.h"
 
 #define NODE_DEDUP_BYTES ((size_t)128 << 10) /* of each half of the shared filter: 64 Ki segments */
@@ -404,9 +405,7 @@ bool tf_node_uri(const tf_node *node, char *out, size_t cap)
     }
     for (const tf_peer *peer = tf_peers_first(node); peer != NULL; peer = peer->next) {
         if (peer->options.join) { /* the list has the newest first */
-            memmove(&uri.via[1], &uri.via[0], (TF_URI_VIA_MAX - 1) * sizeof(uri.via[0]));
-            uri.via[0] = (tf_uri_via){peer->uri.node, peer->uri.stream};
-            uri.via_count += uri.via_count < TF_URI_VIA_MAX ? 1 : 0;
+            tf_vias_prepend(&uri, peer);
         }
     }
     while (strlen(tf_uri_format(&uri, text)) == sizeof(text) - 1) {

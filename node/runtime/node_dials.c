@@ -19,24 +19,26 @@ typedef struct plan {
 static const tf_node_dial *find_dial(const tf_node_dials *dials, const tf_node_id *id)
 {
     for (size_t i = 0; i < dials->count; i++) {
-        if (tf_node_id_eq(&dials->list[i].uri->node, id)) {
+        if (tf_uri_has_relay(dials->list[i].uri, id)) {
             return &dials->list[i];
         }
     }
     return NULL;
 }
 
-/* A relay without an entry of its own takes the options of the first member behind it. False: the key is not dialled. */
-static bool find_plan(const tf_node *node, const tf_node_dials *dials, const tf_node_id *id, plan *out)
+/* A relay without an entry of its own takes the options of the first member behind it. So does a relay of or= while its
+ * entry uses another one. False: the peer is not dialled any more. */
+static bool find_plan(const tf_node_dials *dials, const tf_peer *peer, plan *out)
 {
+    const tf_node_id *id = peer->vias != NULL ? &peer->first.node : &peer->uri.node;
     const tf_node_dial *dial = find_dial(dials, id);
-    if (dial != NULL) {
+    if (dial != NULL && tf_peer_find(peer->node, id) == peer) {
         *out = (plan){.uri = *dial->uri, .join = dial->join};
         return true;
     }
     for (size_t i = 0; i < dials->count; i++) {
         const tf_uri *uri = dials->list[i].uri;
-        for (size_t via = 0; via < tf_vias_count(node, uri); via++) {
+        for (size_t via = 0; via < tf_vias_count(peer->node, uri); via++) {
             if (tf_node_id_eq(&uri->via[via].node, id)) {
                 *out = (plan){.uri = tf_vias_relay_uri(uri, via), .hidden = true};
                 return true;
@@ -46,12 +48,18 @@ static bool find_plan(const tf_node *node, const tf_node_dials *dials, const tf_
     return false;
 }
 
-/* The relays are hashed one by one, because the text of a URI with many of them can be truncated. */
+/* The relays of via= are hashed one by one, because the text of a URI with many of them can be truncated. Those of or=
+ * are left out, except for the one that datagram= belongs to. */
 static uint64_t hash_plan(const plan *p)
 {
     char text[TF_URI_TEXT_MAX];
     tf_uri plain = p->uri;
     plain.via_count = 0;
+    if (p->uri.via_count == 0) {
+        tf_relay_list none = {.items = {{.address = {.host = "-"}}}, .count = 1};
+        none.items[0].node = plain.has_datagram ? plain.node : none.items[0].node;
+        tf_uri_set_relays(&plain, &none);
+    }
     (void)tf_uri_format_secret(&plain, text);
     uint64_t hash = XXH3_64bits_withSeed(text, strlen(text), (p->join ? 1u : 0u) | (p->hidden ? 2u : 0u));
     for (size_t i = 0; i < p->uri.via_count; i++) {
@@ -62,11 +70,27 @@ static uint64_t hash_plan(const plan *p)
     return hash;
 }
 
+static bool keeps_session(const tf_peer *peer, const plan *wanted)
+{
+    const tf_relay_list before = tf_peer_relays(peer);
+    const tf_relay_list after = tf_uri_get_relays(&wanted->uri);
+    const tf_relay_list used = tf_relay_list_of(&before, &peer->uri.node);
+    const tf_relay_list listed = tf_relay_list_of(&after, &peer->uri.node);
+    bool is_planned = peer->plan_hash != 0; /* otherwise it replaces a relay that a peer with or= has left */
+    return (is_planned ? hash_plan(wanted) == peer->plan_hash : wanted->hidden) &&
+           (peer->vias != NULL || tf_relay_list_eq(&used, &listed));
+}
+
 const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_uri *uri)
 {
     tf_bind bind;
-    if (tf_node_id_eq(&uri->node, tf_node_get_id(node))) {
+    if (tf_uri_has_relay(uri, tf_node_get_id(node))) {
         return "it names this node's own key";
+    }
+    for (size_t i = 0; uri->alternative_count > 0 && i < dials->count; i++) {
+        if (dials->list[i].uri != uri && tf_uris_share_relay(dials->list[i].uri, uri)) {
+            return "one of its relays also belongs to another peer";
+        }
     }
     if (tf_bind_parse(&bind, tf_slice_str(uri->stream_bind)) != TF_OK ||
         tf_bind_parse(&bind, tf_slice_str(uri->datagram_bind)) != TF_OK) {
@@ -89,8 +113,8 @@ static void stop_outdated(tf_node *node, const tf_node_dials *dials, bool member
     tf_peer *next = NULL;
     for (tf_peer *peer = tf_peers_first(node); peer != NULL; peer = next) {
         next = peer->next;
-        bool is_listed = find_plan(node, dials, &peer->uri.node, &wanted);
-        if ((peer->vias != NULL) == members && (!is_listed || hash_plan(&wanted) != peer->plan_hash)) {
+        bool is_listed = find_plan(dials, peer, &wanted);
+        if ((peer->vias != NULL) == members && (!is_listed || !keeps_session(peer, &wanted))) {
             tf_node_log(node, &peer->uri.node, TF_LOG_INFO, is_listed ? "dial_changed" : "dial_stopped", NULL, 0);
             tf_peer_remove(peer, "the configuration of this peer has changed",
                            peer->options.join && !(is_listed && wanted.join));
@@ -131,13 +155,27 @@ static tf_err start_relays(tf_node *node, const tf_uri *member)
 {
     tf_err err = TF_OK;
     for (size_t i = 0; err == TF_OK && i < tf_vias_count(node, member); i++) {
-        const tf_peer *relay = tf_peer_find(node, &member->via[i].node);
-        if (relay == NULL) {
+        const tf_peer *relay = tf_peer_at(node, &member->via[i].node);
+        if (tf_peer_find(node, &member->via[i].node) == NULL) {
             err = start_peer(node, &(plan){.uri = tf_vias_relay_uri(member, i), .hidden = true});
-        } else if (relay->connection != NULL && !tf_peer_is_meshed(relay)) {
+        } else if (relay != NULL && relay->connection != NULL && !tf_peer_is_meshed(relay)) {
             for (tf_leg *leg = relay->connection->legs; leg != NULL; leg = leg->next) {
                 tf_dialler_new_generation(tf_dialler_of(leg), "carries_circuits");
             }
+        }
+    }
+    return err;
+}
+
+/* The peers that have kept their sessions take their new lists. The second pass adds the relays that another peer had to
+ * give up first. */
+static tf_err update_relays(tf_node *node, const tf_node_dials *dials)
+{
+    tf_err err = TF_OK;
+    for (unsigned pass = 0; pass < 2; pass++) {
+        for (tf_peer *peer = tf_peers_first(node); peer != NULL && err == TF_OK; peer = peer->next) {
+            const tf_node_dial *dial = peer->hidden || peer->vias != NULL ? NULL : find_dial(dials, &peer->uri.node);
+            err = dial != NULL ? tf_peer_set_relays(peer, dial->uri) : TF_OK;
         }
     }
     return err;
@@ -152,7 +190,8 @@ static tf_err start_missing(tf_node *node, const tf_node_dials *dials, bool memb
             continue;
         }
         err = start_relays(node, dial->uri);
-        if (err == TF_OK && tf_peer_find(node, &dial->uri->node) == NULL) {
+        const tf_peer *peer = tf_peer_find(node, &dial->uri->node);
+        if (err == TF_OK && (peer == NULL || peer->hidden)) {
             err = start_peer(node, &(plan){.uri = *dial->uri, .join = dial->join});
         }
     }
@@ -166,7 +205,8 @@ tf_err tf_node_set_dials(tf_node *node, const tf_node_dials *dials)
         tf_node_settle(node);
     }
     stop_outdated(node, dials, false);
-    tf_err err = start_missing(node, dials, false); /* relays first, so that their own URIs apply */
+    tf_err err = update_relays(node, dials);
+    err = err == TF_OK ? start_missing(node, dials, false) : err; /* relays first, so that their own URIs apply */
     err = err == TF_OK ? start_missing(node, dials, true) : err;
     tf_node_review_rights(node);
     return err;

@@ -10,7 +10,7 @@ typedef struct tf_node_dial {
     bool join;
 } tf_node_dial;
 
-/* One entry for each key. */
+/* A key belongs to one entry. */
 typedef struct tf_node_dials {
     tf_node_dial *list;
     size_t count;
@@ -20,7 +20,8 @@ typedef struct tf_node_dials {
 const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_uri *uri);
 
 /* Stops the peers that are not listed, starts the new ones, and gives changed ones a new session. The others keep their
- * sessions. Check every entry first. After TF_ERR_NOMEM, some listed peers are not dialled until the next call. */
+ * sessions, also if or= has changed for relays that they do not use now. Check every entry first. After TF_ERR_NOMEM,
+ * some listed peers are not dialled until the next call. */
 TF_MUST_CHECK tf_err tf_node_set_dials(tf_node *node, const tf_node_dials *dials);
 
 #endif

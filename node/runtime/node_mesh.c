@@ -239,7 +239,7 @@ static void on_incoming(void *user, tf_pipe *pipe)
 {
     tf_node *node = user;
     tf_node_id relay = tf_pipe_get_info(pipe).peer;
-    const tf_peer *via = tf_peer_find(node, &relay);
+    const tf_peer *via = tf_peer_at(node, &relay);
     if (via == NULL || tf_acceptor_is_full(node) || node->draining) {
         tf_pipe_abort(pipe, tf_slice_str("unavailable"), tf_slice_str("the member is busy or shutting down"));
         return;

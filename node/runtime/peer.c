@@ -16,6 +16,7 @@ typedef struct tf_peers {
     tf_peer *first;         /* the newest */
     uint64_t first_attempt; /* of a new peer; above those of the peers that were freed */
     bool needs_reaping;
+    bool lacks_relays; /* a peer with or= has left a relay that a via= may need */
 } tf_peers;
 
 tf_peer *tf_peers_first(const tf_node *node)
@@ -23,13 +24,42 @@ tf_peer *tf_peers_first(const tf_node *node)
     return node->peers->first;
 }
 
-tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
+tf_peer *tf_peer_at(const tf_node *node, const tf_node_id *id)
 {
     tf_peer *peer = node->peers->first;
     while (peer != NULL && (peer->closed || !tf_node_id_eq(&peer->uri.node, id))) {
         peer = peer->next;
     }
     return peer;
+}
+
+tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
+{
+    tf_peer *hidden = NULL;
+    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
+        if (peer->closed || !(tf_uri_has_relay(&peer->uri, id) || tf_node_id_eq(&peer->first.node, id))) {
+            continue;
+        }
+        if (!peer->hidden) {
+            return peer;
+        }
+        hidden = peer;
+    }
+    return hidden;
+}
+
+bool tf_peers_join(const tf_node *node, const tf_node_id *id)
+{
+    const tf_peer *peer = tf_peer_at(node, id);
+    peer = peer != NULL ? peer : tf_peer_find(node, id);
+    return peer != NULL && peer->options.join;
+}
+
+tf_relay_list tf_peer_relays(const tf_peer *peer)
+{
+    tf_relay_list list = tf_uri_get_relays(&peer->uri);
+    list.items[0] = peer->first;
+    return list;
 }
 
 const tf_node_id *tf_peer_id(const tf_peer *peer)
@@ -125,9 +155,14 @@ size_t tf_peers_with_events(const tf_node *node)
     return count;
 }
 
+static void replace_relays(tf_node *node);
+
 tf_time tf_peers_run(tf_node *node)
 {
     tf_time deadline = TF_NEVER;
+    if (node->peers->lacks_relays) {
+        replace_relays(node);
+    }
     for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
         tf_time now = tf_edge_now();
         if (peer->failover != NULL) {
@@ -273,6 +308,25 @@ static void use_session(tf_peer *peer, tf_connection *c)
     }
 }
 
+/* If the CLOSE is lost, the other side accepts a new session only with a higher number. */
+static void retire_attempt(const tf_peer *peer)
+{
+    tf_node *node = peer->node;
+    node->peers->first_attempt =
+        peer->attempt < node->peers->first_attempt ? node->peers->first_attempt : peer->attempt + 1;
+}
+
+void tf_peer_claim_relay(tf_peer *peer, const tf_node_id *id)
+{
+    tf_peers *peers = peer->node->peers;
+    tf_peer *hidden = tf_peer_at(peer->node, id);
+    if (hidden != NULL && hidden != peer) {
+        tf_peer_close(hidden);
+        peers->lacks_relays = true;
+    }
+    peer->attempt = peer->attempt > peers->first_attempt ? peer->attempt : peers->first_attempt;
+}
+
 void tf_peer_move(tf_peer *peer, const tf_candidate *to)
 {
     char old[TF_ENDPOINT_TEXT_MAX];
@@ -289,6 +343,8 @@ void tf_peer_move(tf_peer *peer, const tf_candidate *to)
     peer->uri.stream = to->where.address;
     peer->uri.datagram = to->datagram;
     peer->uri.has_datagram = to->has_datagram;
+    retire_attempt(peer);
+    peer->node->peers->lacks_relays = true;
 }
 
 const char *tf_peer_join(tf_peer *peer, const tf_agreed *agreed, const tf_peer *via, tf_leg **leg)
@@ -320,6 +376,11 @@ const char *tf_peer_join(tf_peer *peer, const tf_agreed *agreed, const tf_peer *
     return err == TF_OK ? NULL : tf_err_text(err);
 }
 
+void tf_peer_set_store(tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN])
+{
+    memcpy(peer->store_id, store_id, sizeof(peer->store_id));
+}
+
 void tf_peer_joined(tf_peer *peer)
 {
     set_failure(peer, TF_WAIT_NONE, NULL, "");
@@ -336,7 +397,7 @@ static bool stands_for(const tf_peer *peer, bool exclusive)
 bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connection *existing, const tf_offer *offer,
                             bool by_circuit)
 {
-    const tf_peer *peer = tf_peer_find(node, id);
+    const tf_peer *peer = tf_peer_at(node, id);
     if (peer != NULL && (!stands_for(peer, offer->exclusive) || (offer->join && peer->vias != NULL))) {
         return false;
     }
@@ -353,7 +414,7 @@ bool tf_peer_keeps_own_dial(tf_node *node, const tf_node_id *id, const tf_connec
 
 void tf_peer_accepted(tf_connection *c)
 {
-    tf_peer *peer = tf_peer_find(c->node, &c->peer_id);
+    tf_peer *peer = tf_peer_at(c->node, &c->peer_id);
     if (peer != NULL && peer->connection == NULL && !peer->stopped && stands_for(peer, c->agreed.peer_exclusive)) {
         use_session(peer, c);
         tf_diallers_cancel(peer->diallers);
@@ -449,6 +510,15 @@ static bool is_used_as_relay(const tf_node *node, const tf_node_id *id, bool onl
     return false;
 }
 
+static bool has_used_relay(const tf_peer *peer)
+{
+    bool used = is_used_as_relay(peer->node, &peer->first.node, false);
+    for (size_t i = 0; !used && i < peer->uri.alternative_count; i++) {
+        used = is_used_as_relay(peer->node, &peer->uri.alternatives[i].node, false);
+    }
+    return used;
+}
+
 static tf_client_config set_options(tf_peer *peer, const tf_connect_options *options)
 {
     tf_connect_options *o = &peer->options;
@@ -483,7 +553,7 @@ static tf_err make_parts(tf_peer *peer, const tf_uri *uri)
     peer->diallers = NULL;
     peer->watch = tf_watch_new(peer);
     peer->vias = uri->via_count > 0 ? tf_vias_new(peer) : NULL;
-    peer->failover = has_others ? tf_failover_new(peer) : NULL;
+    peer->failover = has_others ? tf_failover_new(peer, uri) : NULL;
     if (peer->watch == NULL || (uri->via_count > 0 && peer->vias == NULL) || (has_others && peer->failover == NULL)) {
         return TF_ERR_NOMEM;
     }
@@ -494,7 +564,7 @@ static void start_dialling(tf_peer *peer)
 {
     peer->failure = (tf_peer_failure){.cause = TF_WAIT_NONE};
     peer->hidden = peer->stopped = peer->overtime = peer->connected = peer->welcomed = false;
-    peer->carries = is_used_as_relay(peer->node, &peer->uri.node, false);
+    peer->carries = has_used_relay(peer);
     tf_diallers_hurry(peer->diallers);
     tf_timer_set(&peer->give_up, tf_time_add(tf_edge_now(), peer->options.connect_timeout));
 }
@@ -541,6 +611,7 @@ static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options
         return err;
     }
     free_parts(&before);
+    peer->node->peers->lacks_relays = true;
     tf_pipes_redirect(tf_services_pipes(peer->node), &before.uri.node, &uri->node);
     peer->attempt++;
     peer->node->peers->needs_reaping = true; /* the old URI may have had hidden relays */
@@ -560,34 +631,34 @@ static tf_err start_hidden(tf_node *node, const tf_uri *uri, tf_routes routes, t
     return err;
 }
 
-/* The peer that dials this key, now or after a failover. */
-static tf_peer *owner_of(const tf_node *node, const tf_node_id *id)
+/* True if the key is this node's own, or the program dials it with a peer other than this one. */
+static bool is_taken(const tf_node *node, const tf_peer *peer, const tf_node_id *id)
 {
-    for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
-        if (!peer->closed && peer->failover != NULL && tf_failover_has_relay(peer->failover, id)) {
-            return peer;
-        }
-    }
-    return tf_peer_find(node, id);
+    const tf_peer *owner = tf_peer_find(node, id);
+    return (owner != NULL && owner != peer && !owner->hidden) || tf_node_id_eq(id, tf_node_get_id(node));
 }
 
-/* A relay belongs to one peer. Membership, homes and trust are tied to one key, so they cannot move to another relay. */
+/* A relay belongs to one peer. Trust in the origins that a relay names is tied to one key. */
 static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
 {
-    const tf_node_id *self = tf_node_get_id(node);
-    bool is_plain = uri->via_count == 0 && !tf_uri_has_other_relays(uri);
-    if (tf_node_id_eq(&uri->node, self) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
-        (peer != NULL && !peer->stopped && !peer->hidden) || (!is_plain && is_used_as_relay(node, &uri->node, false))) {
+    if (is_taken(node, peer, &uri->node) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
+        (peer != NULL && !peer->stopped && !peer->hidden) ||
+        (uri->via_count > 0 && is_used_as_relay(node, &uri->node, false))) {
         return false;
     }
     for (size_t i = 0; tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
-        const tf_node_id *id = &uri->alternatives[i].node;
-        const tf_peer *owner = owner_of(node, id);
-        if (node->config.exclusive || options->relay || (owner != NULL && owner != peer) || tf_node_id_eq(id, self)) {
+        if (options->relay || is_taken(node, peer, &uri->alternatives[i].node)) {
             return false;
         }
     }
     return true;
+}
+
+/* True while a peer with or= may be about to move to this relay. */
+static bool is_claimed(const tf_node *node, const tf_node_id *id)
+{
+    const tf_peer *owner = tf_peer_find(node, id);
+    return owner != NULL && owner->failover != NULL && tf_peer_dialler(owner, 0).greeting != NULL;
 }
 
 /* Finds or dials the relays of via=. USAGE: one is itself reached through other relays. */
@@ -595,16 +666,30 @@ static tf_err start_relays(tf_node *node, const tf_uri *member, tf_routes routes
 {
     for (size_t i = 0; i < tf_vias_count(node, member); i++) {
         const tf_uri uri = tf_vias_relay_uri(member, i);
-        tf_peer *relay = owner_of(node, &uri.node);
+        tf_peer *relay = tf_peer_at(node, &uri.node);
+        if (relay == NULL && is_claimed(node, &uri.node)) {
+            node->peers->lacks_relays = tf_peer_find(node, &uri.node)->carries = true;
+            continue;
+        }
         bool is_leftover =
             relay != NULL && relay->hidden && relay->plan_hash == 0 && !is_used_as_relay(node, &uri.node, true);
         tf_err err = relay == NULL || is_leftover ? start_hidden(node, &uri, routes, &relay) : TF_OK;
-        if (err != TF_OK || relay->vias != NULL || relay->failover != NULL) {
+        if (err != TF_OK || relay->vias != NULL) {
             return err != TF_OK ? err : TF_ERR_USAGE;
         }
-        relay->carries = true;
+        relay->carries = tf_peer_find(node, &uri.node)->carries = true;
     }
     return TF_OK;
+}
+
+static void replace_relays(tf_node *node)
+{
+    node->peers->lacks_relays = false;
+    for (const tf_peer *member = node->peers->first; member != NULL; member = member->next) {
+        if (!member->closed && !member->stopped && start_relays(node, &member->uri, 0) == TF_ERR_NOMEM) {
+            node->peers->lacks_relays = true;
+        }
+    }
 }
 
 tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
@@ -613,11 +698,14 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
         return TF_ERR_USAGE;
     }
     const tf_connect_options given = options != NULL ? *options : (tf_connect_options){0};
-    tf_peer *peer = owner_of(node, &uri->node);
+    tf_peer *peer = tf_peer_find(node, &uri->node);
     if (!may_dial(node, peer, uri, &given)) {
         return TF_ERR_USAGE;
     }
     tf_err err = start_relays(node, uri, given.routes);
+    if (err == TF_OK && peer != NULL) {
+        tf_peer_claim_relay(peer, &uri->node);
+    }
     if (err == TF_OK) {
         err = peer != NULL ? restart(peer, uri, &given) : create(node, uri, &given, &peer);
     }
@@ -632,6 +720,56 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
         tf_peer_accepted(c); /* the member may have connected to us already */
     }
     *out = peer;
+    return TF_OK;
+}
+
+/* The relays of the URI that the peer may use, with the one that it uses now. */
+static tf_relay_list usable_relays(const tf_peer *peer, const tf_uri *uri)
+{
+    const tf_relay_list given = tf_uri_get_relays(uri);
+    tf_relay_list list = {.count = 0};
+    for (size_t i = 0; i < given.count; i++) {
+        if (!is_taken(peer->node, peer, &given.items[i].node)) {
+            list.items[list.count++] = given.items[i];
+        }
+    }
+    if (!tf_uri_has_relay(uri, &peer->uri.node)) {
+        list.count += list.count < TF_URI_RELAYS_MAX ? 1 : 0;
+        list.items[list.count - 1] = (tf_uri_via){peer->uri.node, peer->uri.stream};
+    }
+    return list;
+}
+
+tf_err tf_peer_set_relays(tf_peer *peer, const tf_uri *uri)
+{
+    if (peer->vias != NULL || peer->options.relay || uri->via_count > 0) {
+        return TF_ERR_USAGE;
+    }
+    const tf_relay_list list = usable_relays(peer, uri);
+    const tf_relay_list old = tf_peer_relays(peer);
+    if (tf_relay_list_eq(&list, &old)) {
+        return TF_OK;
+    }
+    tf_uri listed = *uri;
+    tf_uri_set_relays(&listed, &list);
+    tf_failover *failover = tf_uri_has_other_relays(&listed) ? tf_failover_new(peer, &listed) : NULL;
+    if (failover == NULL && tf_uri_has_other_relays(&listed)) {
+        return TF_ERR_NOMEM;
+    }
+    if (peer->failover != NULL && tf_peer_dialler(peer, 0).greeting != NULL) { /* it may refer to the old list */
+        tf_diallers_cancel(peer->diallers);
+    }
+    tf_failover_free(peer->failover);
+    peer->failover = failover;
+    const tf_uri before = peer->uri;
+    tf_uri_set_relays(&peer->uri, &list);
+    peer->first = list.items[0];
+    peer->uri.node = before.node;
+    peer->uri.stream = tf_relay_list_of(&list, &before.node).items[0].address;
+    peer->uri.has_datagram = before.has_datagram;
+    peer->uri.datagram = before.has_datagram ? before.datagram : peer->uri.stream;
+    peer->carries = peer->carries || has_used_relay(peer);
+    tf_node_review_rights(peer->node);
     return TF_OK;
 }
 
@@ -650,14 +788,6 @@ void tf_peers_note_grants(tf_node *node)
 
 /* -- ending -------------------------------------------------------------------------------------------------------- */
 
-/* If the CLOSE is lost, the other side accepts a new session only with a higher number. */
-static void retire_attempt(const tf_peer *peer)
-{
-    tf_node *node = peer->node;
-    node->peers->first_attempt =
-        peer->attempt < node->peers->first_attempt ? node->peers->first_attempt : peer->attempt + 1;
-}
-
 void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left)
 {
     tf_node *node = peer->node;
@@ -666,6 +796,7 @@ void tf_peer_remove(tf_peer *peer, const char *reason, bool has_left)
         at = &(*at)->next;
     }
     *at = peer->next;
+    node->peers->lacks_relays = node->peers->lacks_relays || peer->failover != NULL;
     tf_legs_forget_relay(peer, has_left);
     tf_diallers_retract(peer->diallers, reason);
     if (peer->connection != NULL && peer->closed) {
@@ -689,8 +820,13 @@ void tf_peer_close(tf_peer *peer)
 static void reap(tf_peer *peer)
 {
     tf_node *node = peer->node;
-    const tf_uri uri = peer->uri;
+    const tf_relay_list all = tf_peer_relays(peer);
+    const tf_relay_list own = tf_relay_list_of(&all, &peer->uri.node);
+    tf_uri uri = peer->uri;
     tf_routes routes = peer->options.routes;
+    if (peer->failover != NULL) {
+        tf_uri_set_relays(&uri, &own);
+    }
     tf_peer_remove(peer, "the client has disconnected", peer->options.join);
     tf_peer *successor = tf_peer_find(node, &uri.node);
     if (successor == NULL || successor->hidden) {

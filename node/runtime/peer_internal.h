@@ -5,6 +5,7 @@
 
 #include "node/runtime/dialler.h"
 #include "node/runtime/node_internal.h"
+#include "node/sys/relays.h"
 
 #define PEER_EVENTS_MAX 64u
 
@@ -38,6 +39,7 @@ struct tf_peer {
     struct tf_failover *failover; /* NULL: or= names no other relay */
     uint64_t plan_hash;           /* see tf_peer_set_plan */
     uint64_t attempt;
+    uint8_t store_id[TF_STORE_ID_LEN]; /* in the last WELCOME that was accepted */
     tf_timer give_up;
     bool carries;   /* circuits to other peers go through it */
     bool hidden;    /* it was dialled only for those, and the program does not know it */
@@ -74,6 +76,12 @@ static inline tf_dialler_view tf_peer_dialler(const tf_peer *peer, unsigned leg)
     return tf_dialler_inspect(tf_diallers_get(peer->diallers, leg));
 }
 
+/* The peer that uses this key now. While a peer with or= uses one relay, hidden peers may use its other relays. */
+tf_peer *tf_peer_at(const tf_node *node, const tf_node_id *id);
+/* True if a handshake with this key announces a join. */
+bool tf_peers_join(const tf_node *node, const tf_node_id *id);
+/* In the order of its URI. */
+tf_relay_list tf_peer_relays(const tf_peer *peer);
 /* The standby route that we ask for. */
 tf_routes tf_peer_standby(const tf_peer *peer);
 
@@ -114,10 +122,14 @@ void tf_peer_count_dial(tf_peer *peer);
 void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure);
 /* Every relay refuses this node. Stops the peer if its options say so. */
 void tf_peer_refused(tf_peer *peer);
+/* Before a HELLO to another relay of its or=: closes the hidden peer there, whose session the HELLO would replace. */
+void tf_peer_claim_relay(tf_peer *peer, const tf_node_id *id);
 /* Ends the session, and makes the candidate the current relay. */
 void tf_peer_move(tf_peer *peer, const tf_candidate *to);
 /* Starts or continues the session of a WELCOME. Returns the reason of a failure, or NULL. */
 const char *tf_peer_join(tf_peer *peer, const tf_agreed *agreed, const tf_peer *via, tf_leg **leg);
+/* Takes each WELCOME that is accepted. */
+void tf_peer_set_store(tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN]);
 /* That leg has its stream. */
 void tf_peer_joined(tf_peer *peer);
 

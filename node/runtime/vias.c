@@ -34,6 +34,19 @@ tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via)
     return uri;
 }
 
+void tf_vias_prepend(tf_uri *member, const tf_peer *joined)
+{
+    tf_relay_list list = tf_peer_relays(joined);
+    while (list.count > 0) {
+        const tf_uri_via *last = &list.items[--list.count];
+        if (tf_relay_list_of(&list, &last->node).count == 0) { /* via= takes one address of a relay */
+            memmove(&member->via[1], &member->via[0], (TF_URI_VIA_MAX - 1) * sizeof(member->via[0]));
+            member->via[0] = *last;
+            member->via_count += member->via_count < TF_URI_VIA_MAX ? 1 : 0;
+        }
+    }
+}
+
 tf_vias *tf_vias_new(const tf_peer *member)
 {
     tf_vias *vias = tf_alloc(member->node->mem, sizeof(*vias));
@@ -73,7 +86,7 @@ unsigned tf_vias_leg_of(const tf_vias *vias, size_t via)
 const tf_peer *tf_vias_relay(const tf_vias *vias, size_t via)
 {
     const tf_peer *member = vias->member;
-    return via < member->uri.via_count ? tf_peer_find(member->node, &member->uri.via[via].node) : NULL;
+    return via < member->uri.via_count ? tf_peer_at(member->node, &member->uri.via[via].node) : NULL;
 }
 
 const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via)

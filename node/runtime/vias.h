@@ -10,6 +10,8 @@ typedef struct tf_vias tf_vias;
 size_t tf_vias_count(const tf_node *node, const tf_uri *member);
 /* A relay without a peer of its own takes the options of its member. */
 tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via);
+/* Puts each relay of a joined peer at the front of via=. Those that no longer fit are dropped from its end. */
+void tf_vias_prepend(tf_uri *member, const tf_peer *joined);
 
 tf_vias *tf_vias_new(const tf_peer *member); /* NULL: no memory */
 void tf_vias_free(tf_vias *vias);            /* NULL is fine */

@@ -8,6 +8,7 @@
 
 #include <event2/event.h>
 
+#include "node/config/config_relays.h"
 #include "node/front/users.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_pipes.h"
@@ -183,7 +184,7 @@ static tf_err offer(tf_tcp_services *services)
     size_t names = 0;
     size_t text_size = 0;
     for (size_t i = 0; i < config->service_count; i++) {
-        names += config->services[i].allow.count;
+        names += tf_config_count_keys(config, &config->services[i].allow);
         text_size += tf_groups_size(&config->services[i].allow.groups);
     }
     tf_node_id *keys = malloc(names * sizeof(*keys) + text_size + 1);

@@ -238,8 +238,6 @@ START_TEST(failover_rejects_uses_that_are_tied_to_one_key)
     start_relays(1, 1, 1);
     tf_uri uri = uri_of_all();
     tf_uri second = {.node = relays[B].node, .stream = relays[B].address, .datagram = relays[B].address};
-    start(CLIENT, 0, (tf_node_config){.exclusive = true});
-    ck_assert(tf_node_connect(nodes[CLIENT], &uri, NULL, &peer) == TF_ERR_USAGE);
     ck_assert(tf_node_connect(nodes[B], &uri, NULL, &peer) == TF_ERR_USAGE); /* its own id */
     start(CLIENT, 0, (tf_node_config){0});
     ck_assert(tf_node_connect(nodes[CLIENT], &uri, &(tf_connect_options){.relay = true}, &peer) == TF_ERR_USAGE);
