@@ -59,7 +59,8 @@ struct tf_registry_node {
     bool is_loaded;
     bool is_settled; /* the owner knows all changes */
     bool relays_changed;
-    int64_t open_until_ms; /* an invitation is open until then; 0: look it up; INT64_MIN: none is */
+    uint64_t last_open; /* this and the next spare most searches for an open invitation */
+    bool none_open;
 
     tf_list asked;   /* with the table */
     tf_list decided; /* their answers are due, or wait for a handover or for registrations */
@@ -457,7 +458,7 @@ static void on_change(void *ctx, const tf_row_change *change)
     } else if (kind == TF_KIND_RELAY) {
         registry->relays_changed = registry->relays_changed || !has_same_address(change);
     } else {
-        registry->open_until_ms = 0;
+        registry->none_open = false;
     }
 }
 
@@ -580,11 +581,14 @@ bool tf_registry_node_has_open_invitation(tf_registry_node *registry)
     tf_registry_invitation open;
     const tf_row *at = NULL;
     int64_t now_ms = tf_registry_node_now_ms(registry);
-    if (registry->open_until_ms != INT64_MIN && registry->open_until_ms <= now_ms) {
-        bool exists = tf_registry_next_invitation(tf_registry_node_rows(registry), now_ms, &at, &open);
-        registry->open_until_ms = exists ? open.expires_ms : INT64_MIN;
+    const tf_rows *rows = tf_registry_node_rows(registry);
+    if (tf_registry_find_invitation(rows, registry->last_open, &open) &&
+        tf_registry_invitation_state(&open, now_ms) == TF_REGISTRY_OK) {
+        return true;
     }
-    return registry->open_until_ms > now_ms;
+    registry->none_open = registry->none_open || !tf_registry_next_invitation(rows, now_ms, &at, &open);
+    registry->last_open = registry->none_open ? 0 : open.id;
+    return !registry->none_open;
 }
 
 static bool is_reserved(const tf_registry_node *registry, tf_slice name)

@@ -415,6 +415,17 @@ static void write_clock(tf_disk_store *store)
     (void)pthread_mutex_lock(&store->mutex);
 }
 
+/* The mutex is held, and again at the end. */
+static void allow_tables(tf_disk_store *store)
+{
+    (void)pthread_mutex_unlock(&store->mutex);
+    tf_err err = tf_db_allow_tables(store->apply_db);
+    (void)pthread_mutex_lock(&store->mutex);
+    store->tables_err = err;
+    store->wants_tables = false;
+    (void)pthread_cond_signal(&store->to_writer);
+}
+
 static bool is_due(int64_t when_ms)
 {
     return when_ms != INT64_MAX && tf_disk_now_ms() >= when_ms;
@@ -460,6 +471,8 @@ static bool work(applier *a)
     bool collects = a->collecting && a->spare && !store->stop;
     if (store->clock_changed) {
         write_clock(store);
+    } else if (store->wants_tables) {
+        allow_tables(store);
     } else if (is_due(prepare_when(a))) {
         prepare(a);
     } else if (wants_rescue(a) && (a->retry_ms == INT64_MAX || is_due(a->retry_ms))) {

@@ -139,6 +139,8 @@ struct tf_disk_store {
     bool clock_changed;
     bool is_urgent;     /* the queued blocks are applied after the shorter delay */
     bool writer_waits;  /* for released segments */
+    bool wants_tables;  /* the writer waits until the applier has raised the version of the index, */
+    tf_err tables_err;  /* with this result */
 
     tf_tail_block *made; /* the writer's blocks, oldest first; the caller's thread takes them after group_done */
     tf_tail_block **made_end;

@@ -245,10 +245,30 @@ void tf_disk_record_durable(tf_disk_store *store)
     tf_log_durable_write(&store->files, &store->durable, tf_commit_log_key(log), tf_commit_log_next_lsn(log) - 1);
 }
 
+/* The index gets its new version before the log names a table. Otherwise release 0.2 would report the log as damaged
+ * after a crash (L37). */
+static tf_refusal allow_tables(tf_disk_store *store)
+{
+    (void)pthread_mutex_lock(&store->mutex);
+    store->wants_tables = true;
+    (void)pthread_cond_signal(&store->to_applier);
+    while (store->wants_tables && !store->stop) {
+        tf_disk_wait(store, &store->to_writer, INT64_MAX);
+    }
+    tf_err err = store->wants_tables ? TF_ERR_CLOSED : store->tables_err;
+    (void)pthread_mutex_unlock(&store->mutex);
+    return err == TF_OK ? TF_REFUSAL_NONE : err == TF_ERR_FULL ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
+}
+
 /* False: it has no outcome. */
 static bool write_group(tf_disk_store *store, tf_store_group *group)
 {
     batch b = {.store = store, .group = group, .refuse_rest = TF_REFUSAL_NONE};
+    for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
+        if (op->outcome == TF_REFUSAL_NONE && tf_store_op_creates_table(op)) {
+            op->outcome = allow_tables(store);
+        }
+    }
     while (b.at < group->count) {
         if (!write_chunk(&b)) {
             return false;

@@ -53,6 +53,8 @@ TF_MUST_CHECK tf_err tf_db_applied(tf_db *db, uint64_t *lsn);
 
 /* -- writing ------------------------------------------------------------------------------------------------------- */
 
+/* Between batches: durably raises the version of the file to the one that allows the channels of tables. */
+TF_MUST_CHECK tf_err tf_db_allow_tables(tf_db *db);
 TF_MUST_CHECK tf_err tf_db_apply_begin(tf_db *db);
 /* Takes one op (not its outcome); op may go, its slices must stay valid until the batch ends. LSNs grow within a batch; an
  * LSN that was applied is skipped. CREATE: op->channel is its number. TF_ERR_DAMAGED: the op does not fit (an unknown channel, a

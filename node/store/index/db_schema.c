@@ -153,10 +153,25 @@ static tf_err empty_wal(tf_db *db)
     return db->has_old_wal ? err : TF_OK;
 }
 
+static tf_err raise_version(tf_db *db)
+{
+    _Static_assert(TF_DB_VERSION == 5, "this statement must not lower a later version");
+    return exec(db, "PRAGMA user_version = 5");
+}
+
 tf_err tf_db_schema_admit_name(tf_db *db, tf_slice name)
 {
-    _Static_assert(TF_DB_VERSION == 5, "the statement below must not lower a later version");
-    return tf_table_name_is_valid(name) ? exec(db, "PRAGMA user_version = 5") : TF_OK;
+    return tf_table_name_is_valid(name) ? raise_version(db) : TF_OK;
+}
+
+tf_err tf_db_allow_tables(tf_db *db)
+{
+    tf_err err = tf_db_finish_open(db);
+    if (err == TF_OK && (db->has_stand_ins || db->has_old_wal)) {
+        return TF_ERR_FULL;
+    }
+    err = err == TF_OK ? tf_db_begin(db, true) : err;
+    return err == TF_OK ? tf_db_finish(db, raise_version(db)) : err;
 }
 
 tf_err tf_db_schema_refresh(tf_db *db)
