@@ -1,0 +1,31 @@
+"""A store with enrolled peers, for the tests of tables."""
+import contextlib
+import sqlite3
+
+import lib
+
+
+def enroll(world, ticket, name):
+    return world.twofold("enroll", ticket, "--name", name, "--as", name, "-i", world.key(name))
+
+
+def fill(world, data="relay"):
+    """Enrolls `kept`, enrolls and removes `gone`, and returns their ticket, which has one use left."""
+    ticket = world.twofold("invite", "--data", data, "--uses", "3", "--group", "cars").succeeds().decode().strip()
+    for name in "kept", "gone":
+        enroll(world, ticket, name).succeeds()
+    world.twofold("peer", "rm", "gone", "--data", data).succeeds()
+    return ticket
+
+
+def check(world, relay, data):
+    """The relay has the state that `fill` has left."""
+    world.pub(relay.uri, "c", "still known", key="kept").succeeds()
+    listed = world.twofold("peer", "ls", "--data", data).succeeds()
+    assert b"kept" in listed and b"cars" in listed and b"gone" not in listed, listed
+    world.pub(relay.uri, "c", "removed", key="gone").ends(lib.REFUSED)
+
+
+def index_version(world, data):
+    with contextlib.closing(sqlite3.connect(f"file:{world.path(data)}/store/index.db?mode=ro", uri=True)) as index:
+        return index.execute("PRAGMA user_version").fetchone()[0]
