@@ -12,6 +12,7 @@ tf_library(tf_router
 tf_library(tf_node
     SOURCES
         base/backoff.c
+        base/bridge_id.c
         base/dial.c
         base/name.c
         base/numbered.c
@@ -39,6 +40,7 @@ tf_library(tf_node
         sys/uri_remotes.c
         sys/why.c
         rpc/batch.c
+        rpc/bridge_report.c
         rpc/calls.c
         rpc/calls_map.c
         rpc/calls_result.c
@@ -144,6 +146,7 @@ tf_library(tf_node
         client/client_cursor.c
         client/client_event.c
         client/client_follow.c
+        client/client_lease.c
         client/client_names.c
         client/client_pattern.c
         client/client_send.c
@@ -200,12 +203,17 @@ tf_library(tf_node
         runtime/storage.c
         runtime/vias.c
         runtime/watch.c
+        bridge/bridge.c
+        bridge/end.c
+        bridge/lane.c
+        bridge/rule.c
         fleet/registry.c
         fleet/registry_node.c
         fleet/registry_record.c
         fleet/table.c
         fleet/table_node.c
         fleet/table_rows.c
+        api/bridge.c
         api/error.c
         api/event.c
         api/named.c

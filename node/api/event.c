@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "node/base/bridge_id.h"
+
 #define BYTE_FIELDS(X)                                                                                                 \
     X(body)                                                                                                            \
     X(channel) X(client_id) X(code) X(data) X(id) X(meta) X(method) X(name) X(route) X(sender) X(state) X(text) X(type)
@@ -243,7 +245,8 @@ uint64_t tf_event_number(const tf_event *event, const char *field)
             return numbers[i].value;
         }
     }
-    return 0;
+    const tf_bridge_source source = tf_bridge_id_read(event->bytes[FIELD_client_id]);
+    return strcmp(field, "source_seq") == 0 ? source.seq : strcmp(field, "source_time") == 0 ? source.time_ms : 0;
 }
 
 tf_local tf_event_reference(const tf_event *event, size_t index)

@@ -13,7 +13,7 @@
  *   1  Errors and options
  *   2  Blocking client   one relay, one call at a time
  *   3  Nodes             any number of peers and requests, driven by events
- *   4  Channels
+ *   4  Channels          and bridges
  *   5  Objects
  *   6  Events and state
  *   7  Serving           access rules, local channels, pipes and flows
@@ -284,6 +284,15 @@ TF_MUST_CHECK tf_err tf_remote_ask_trim(tf_remote *channel, uint64_t before, uin
 /* Likewise deletes the channel, with its messages, ids and positions. */
 TF_MUST_CHECK tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie);
 
+/* Adds a bridge, which moves messages between this node's channels and the peer's, once each and in order. It works
+ * while the node runs, yields no events, and ends with the peer. Its name, of 1 to 40 characters from A-Z a-z 0-9 . _ -,
+ * identifies its stored positions. Without one it starts at a channel's first message.
+ *   push  "LOCAL [REMOTE]"; may be repeated. A name may end in *, and a target without one merges
+ *   pull  "REMOTE [LOCAL]", likewise
+ *   self  the text for {self} in those names. Default: the name under which the node enrolls, or the host name */
+TF_MUST_CHECK tf_err tf_peer_add_bridge(tf_peer *peer, const char *name, tf_options_list options);
+void tf_peer_remove_bridge(tf_peer *peer, const char *name);
+
 /* == 5 Objects ===================================================================================================== */
 
 /* This node's number for an object or a promise. It is never reused. */
@@ -327,7 +336,8 @@ typedef enum tf_node_event_type {
     TF_EVENT_ACK,             /* cookie, client_id, id, seq, timestamp_ms, duplicate, route */
     TF_EVENT_REFUSED,         /* cookie, client_id, code, text, retryable, retry_after_ms */
     TF_EVENT_SUBSCRIBED,      /* cookie, epoch, first, head, seq (of the next message); also for a pattern */
-    TF_EVENT_ACTIVITY,        /* a message: cookie, seq, body, meta, id, client_id, sender, timestamp_ms, expires_ms */
+    TF_EVENT_ACTIVITY,        /* a message: cookie, seq, body, meta, id, client_id, sender, timestamp_ms, expires_ms;
+                               * from a bridge also source_seq and source_time (ms), as its source has them */
     TF_EVENT_GAP,             /* messages first to seq - 1 are skipped. cookie, text; code: "trimmed", "damaged",
                                * "too_large", "expired", or "epoch" (a new history; delivery restarts at seq) */
     TF_EVENT_ENDED,           /* the subscription ended. cookie, text; code: "taken_over", "forbidden" or "deleted" */
@@ -352,8 +362,9 @@ enum {
 
 /* A TF_EVENT_ constant. The field "type" is its name in lower case, such as "ack". */
 int tf_event_type(const tf_event *event);
-/* For cookie, seq, first, head, epoch, timestamp_ms, expires_ms, retry_after_ms, err, object, promise, status and
- * references, and as 0 or 1 for duplicate, retryable, resumed, rejected and hard. 0 if the event lacks the field. */
+/* For cookie, seq, first, head, epoch, timestamp_ms, expires_ms, retry_after_ms, err, object, promise, status,
+ * references, source_seq and source_time, and as 0 or 1 for duplicate, retryable, resumed, rejected and hard. 0 if the
+ * event lacks the field. */
 uint64_t tf_event_number(const tf_event *event, const char *field);
 /* For the other fields. They are empty if the event lacks them, and NULL if the name is unknown. */
 const void *tf_event_bytes(const tf_event *event, const char *field, size_t *len);
@@ -379,6 +390,10 @@ const char *tf_peer_text(const tf_peer *peer, const char *name);
 uint64_t tf_route_number(const tf_peer *peer, unsigned route, const char *name);
 /* kind ("stream" or "datagram"), state ("absent", "joining", "up", "stalled" or "down"), interface, local, remote */
 const char *tf_route_text(const tf_peer *peer, unsigned route, const char *name);
+/* In messages: backlog, sent, expired, lost (removed before they were sent). In channels: channels, stalled */
+uint64_t tf_bridge_number(const tf_peer *peer, const char *bridge, const char *name);
+/* state ("running", "waiting" or "stalled"); reason, for a stall */
+const char *tf_bridge_text(const tf_peer *peer, const char *bridge, const char *name);
 
 /* == 7 Serving ===================================================================================================== */
 

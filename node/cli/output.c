@@ -5,6 +5,7 @@
 #include <openssl/evp.h>
 
 #include "handshake/node_id.h"
+#include "node/base/bridge_id.h"
 #include "node/cli/cli.h"
 #include "proto/mp.h"
 
@@ -117,6 +118,10 @@ void tf_out_activity_json(const tf_activity *activity, tf_slice channel)
     put_field("sender", tf_slice_str(sender));
     put_field("client_id", activity->client_id);
     (void)fprintf(tf_out(), ",\"timestamp\":%" PRIu64, activity->timestamp_ms);
+    tf_bridge_source source = tf_bridge_id_read(activity->client_id);
+    if (source.seq != 0) {
+        (void)fprintf(tf_out(), ",\"source_seq\":%" PRIu64 ",\"source_time\":%" PRIu64, source.seq, source.time_ms);
+    }
     if (activity->expires_ms != 0) {
         (void)fprintf(tf_out(), ",\"expires\":%" PRIu64, activity->expires_ms);
     }

@@ -1,5 +1,6 @@
 /* The relay's front ends, in the order in which they start. */
 #include "node/admin/admin.h"
+#include "node/bridging/front.h"
 #include "node/cli/relay.h"
 #include "node/gateway/gateway.h"
 #include "node/tunnel/tcp_service.h"
@@ -7,6 +8,7 @@
 const tf_front_kind *const tf_relay_fronts[] = {
     &tf_services_front,
     &tf_gateway_front,
+    &tf_bridging_front,
     &tf_admin_front,
     NULL,
 };

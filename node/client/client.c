@@ -35,6 +35,8 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
     tf_list_init(&client->active);
     tf_list_init(&client->asks);
     tf_list_init(&client->names);
+    tf_list_init(&client->leases);
+    tf_list_init(&client->unwanted);
     tf_list_init(&client->events);
     tf_list_append(&rpc->clients, &client->service.in_clients);
     *out = client;
@@ -43,6 +45,7 @@ tf_err tf_client_new(tf_client **out, tf_rpc *rpc, const tf_client_config *confi
 
 static void destroy(tf_client *client)
 {
+    tf_client_leases_clear(client);
     tf_client_unbind(client, client->rpc->now);
     tf_client_asks_clear(client);
     tf_client_names_clear(client);
@@ -100,6 +103,7 @@ void tf_client_restart(tf_client *client, const tf_client_config *config)
 void tf_client_abandon(tf_client *client, tf_time now)
 {
     tf_hub_clock(client->rpc, now);
+    tf_client_leases_clear(client);
     tf_client_follows_clear(client);
     tf_client_channels_release(client);
     tf_client_stop(client, now, TF_CLIENT_FREED);
@@ -183,6 +187,8 @@ void tf_client_bind(tf_client *client, tf_time now, tf_conn *conn)
     client->conn = conn;
     conn->client = &client->service;
     client->stats.sessions++;
+    client->peer_order = TF_ORDER_UNKNOWN;
+    client->is_report_due = !tf_list_is_empty(&client->leases);
     tf_client_wait_reset(client);
     for (tf_client_channel *channel = NULL; (channel = tf_client_next_channel(client, channel)) != NULL;) {
         tf_client_activate(channel);

@@ -217,6 +217,9 @@ void tf_client_review(tf_client_channel *channel)
 
 void tf_client_sweep(tf_client *client)
 {
+    for (tf_list_node *node; (node = tf_list_first(&client->unwanted)) != NULL;) {
+        tf_client_discard(client, TF_CONTAINER(node, tf_note, in_events));
+    }
     for (tf_list_node *node; (node = tf_list_first(&client->unused)) != NULL;) {
         tf_client_channel *channel = TF_CONTAINER(node, tf_client_channel, in_unused);
         tf_list_remove(node);
@@ -305,6 +308,20 @@ tf_err tf_client_open(tf_client *client, tf_time now, tf_slice name, size_t *cha
         client->channels[*channel]->creates = true;
     }
     return err;
+}
+
+tf_err tf_client_open_private(tf_client *client, tf_slice name, tf_client_channel **out)
+{
+    if (!has_room_for(client, name)) {
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    *out = make_channel(client, name, true);
+    if (*out == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    (*out)->opens = 1;
+    tf_client_reopen(*out);
+    return TF_OK;
 }
 
 tf_err tf_client_adopt(tf_sub *owner, tf_slice name, const tf_subscribe *subscribe, tf_client_channel **out)

@@ -60,7 +60,12 @@ void tf_client_queue(tf_client *client, tf_note *note)
     } else if (note->pattern != NULL) {
         note->pattern->notes++;
     }
-    tf_list_append(&client->events, &note->in_events);
+    tf_inbox *inbox = channel != NULL ? channel->inbox : note->pattern != NULL ? note->pattern->inbox : NULL;
+    if (inbox != NULL) {
+        tf_inbox_add(inbox, &note->in_events);
+    } else {
+        tf_list_append(channel != NULL && channel->is_leased ? &client->unwanted : &client->events, &note->in_events);
+    }
 }
 
 tf_err tf_client_report(const tf_client_channel *channel, tf_note_scope scope, const tf_result_refusal *refusal)
@@ -114,7 +119,7 @@ static void free_current(tf_client *client)
     }
 }
 
-static void discard(tf_client *client, tf_note *note)
+void tf_client_discard(tf_client *client, tf_note *note)
 {
     take(client, note);
     if (note->holds) {
@@ -167,7 +172,7 @@ static tf_note *next_queued(tf_client *client)
     for (tf_list_node *node; (node = tf_list_first(&client->events)) != NULL;) {
         tf_note *note = note_at(node);
         if (is_obsolete(client, note)) {
-            discard(client, note);
+            tf_client_discard(client, note);
             continue;
         }
         tf_sub *paused = parked_by(client, note);
@@ -180,7 +185,7 @@ static tf_note *next_queued(tf_client *client)
     return NULL;
 }
 
-static void hand_out(const tf_client *client, const tf_note *note, tf_client_event *out)
+void tf_client_hand_out(const tf_client *client, const tf_note *note, tf_client_event *out)
 {
     tf_client_channel *channel = channel_of(client, note);
     *out = note->event;
@@ -215,7 +220,7 @@ bool tf_client_next_event(tf_client *client, tf_client_event *out)
     client->current = note != NULL ? note : next_queued(client);
     if (client->current != NULL) {
         take(client, client->current);
-        hand_out(client, client->current, out);
+        tf_client_hand_out(client, client->current, out);
     }
     tf_client_sweep(client);
     return client->current != NULL;
@@ -231,13 +236,13 @@ void tf_client_events_discard(tf_sub *sub)
     tf_client *client = sub->client;
     tf_list_remove(&sub->in_resumed);
     for (tf_list_node *node; (node = tf_list_first(&sub->parked)) != NULL;) {
-        discard(client, note_at(node));
+        tf_client_discard(client, note_at(node));
     }
     for (tf_list_node *node = client->events.head.next; sub->notes > 0;) {
         tf_note *note = note_at(node);
         node = node->next;
         if (note->pattern == sub) {
-            discard(client, note);
+            tf_client_discard(client, note);
         }
     }
 }
@@ -245,7 +250,8 @@ void tf_client_events_discard(tf_sub *sub)
 void tf_client_events_clear(tf_client *client)
 {
     free_current(client);
+    tf_client_sweep(client);
     for (tf_list_node *node; (node = tf_list_first(&client->events)) != NULL;) {
-        discard(client, note_at(node));
+        tf_client_discard(client, note_at(node));
     }
 }

@@ -4,6 +4,7 @@
  * client_channel.c the table of channels: opening, counting and releasing them
  * client_event.c  the queue of events
  * client_follow.c subscriptions with a handle of their own
+ * client_lease.c  the channels, watches and reports of bridges
  * client_send.c   each channel's sends, as a source of the connection
  * client_batch.c  sends that share one request (C27)
  * client_sub.c    subscriptions: position, activities, gaps (P2)
@@ -20,6 +21,7 @@
 #define TF_NODE_CLIENT_INTERNAL_H
 
 #include "node/base/chain.h"
+#include "node/base/inbox.h"
 #include "node/base/keep.h"
 #include "node/base/send_room.h"
 #include "node/client/client.h"
@@ -53,6 +55,7 @@ typedef enum tf_request_kind {
     TF_REQUEST_ASK,
     TF_REQUEST_PUBLISH,
     TF_REQUEST_WATCH,
+    TF_REQUEST_REPORT,
     TF_REQUEST_SEND
 } tf_request_kind;
 
@@ -121,6 +124,7 @@ struct tf_sub {
     tf_list parked; /* tf_note: that came up while it was paused */
     tf_list_node in_resumed;
     /* Of a pattern */
+    tf_inbox *inbox; /* unless NULL, it only reports the names that it finds there */
     bool is_pattern;
     bool is_listed; /* the channels that existed at the start are known */
     bool is_told;   /* TF_CLIENT_SUBSCRIBED has said so */
@@ -171,6 +175,12 @@ typedef struct tf_client_channel {
     bool is_mirror;
     bool close_wanted;
     bool close_requested;
+    /* Of a lease */
+    bool is_leased;
+    bool is_halted;
+    tf_inbox *inbox; /* NULL once the lease has ended */
+    uint64_t window; /* of its subscription */
+    uint64_t max_body;
     /* Sends */
     tf_send_queue sends;
     tf_source source;
@@ -218,6 +228,9 @@ typedef struct tf_client_channel {
     uint8_t name[TF_CHANNEL_NAME_MAX];
 } tf_client_channel;
 
+/* Whether the peer's order guard covers final refusals of a bridge's sends, in this session. */
+typedef enum tf_peer_order { TF_ORDER_UNKNOWN, TF_ORDER_GUARDED, TF_ORDER_UNGUARDED } tf_peer_order;
+
 struct tf_client {
     tf_service service; /* first */
     tf_client_config config;
@@ -246,11 +259,17 @@ struct tf_client {
     size_t ask_count; /* those with an answer that was not pulled included */
     tf_list names;  /* that are published, or are to be or not to be */
     size_t name_count;
+    tf_list leases;
+    tf_request report_request;
+    bool is_report_due;
+    tf_peer_order peer_order;
+    tf_list unwanted; /* tf_note: of leases that have ended; tf_client_sweep frees them */
     tf_list events;
     tf_note *current; /* given out last */
     size_t in_flight;
     size_t queued_items;
     tf_send_load loads[2]; /* of all channels; those that may be held (unmetered_only) share a room of their own */
+    tf_send_load leased_loads[2];
     bool wants_room;       /* for a channel that has no sends */
     bool has_room_event;
     uint64_t serial; /* sends so far */
@@ -295,6 +314,8 @@ tf_client_channel *tf_client_next_channel(const tf_client *client, const tf_clie
 tf_client_channel *tf_client_first_named(const tf_client *client, tf_slice name);
 tf_client_channel *tf_client_first_alike(const tf_client_channel *channel);
 tf_client_channel *tf_client_next_alike(const tf_client_channel *channel);
+/* A new channel that shares nothing with others of its name, with one open. TF_ERR_LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_client_open_private(tf_client *client, tf_slice name, tf_client_channel **out);
 /* Gives the subscription a channel of that name and subscribes to it. TF_ERR_LIMIT_ITEMS, NOMEM. */
 TF_MUST_CHECK tf_err tf_client_adopt(tf_sub *owner, tf_slice name, const tf_subscribe *subscribe,
                                      tf_client_channel **out);
@@ -328,6 +349,13 @@ TF_MUST_CHECK tf_err tf_client_report(const tf_client_channel *channel, tf_note_
 /* Frees the subscription's parked events, and those of the pattern itself. */
 void tf_client_events_discard(tf_sub *sub);
 void tf_client_events_clear(tf_client *client);
+void tf_client_hand_out(const tf_client *client, const tf_note *note, tf_client_event *out);
+/* Takes a queued note out of its list and frees it. */
+void tf_client_discard(tf_client *client, tf_note *note);
+
+/* -- client_lease.c -- */
+TF_MUST_CHECK tf_err tf_client_report_push(tf_client *client);
+void tf_client_leases_clear(tf_client *client);
 
 /* -- client_follow.c -- */
 /* TF_ERR_USAGE, LIMIT_ITEMS, NOMEM. */

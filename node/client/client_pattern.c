@@ -118,21 +118,26 @@ tf_err tf_client_patterns_push(tf_client *client)
 }
 
 /* An event of the pattern itself. A refusal ends the search for channels. */
-static tf_err report(tf_sub *p, tf_client_event_type type, tf_slice code, tf_slice message)
+static tf_err report_name(tf_sub *p, tf_client_event_type type, tf_slice name, tf_slice code, tf_slice message)
 {
-    size_t size = sizeof(tf_note) + p->args.pattern.len + code.len + message.len;
+    size_t size = sizeof(tf_note) + name.len + code.len + message.len;
     tf_note *note = tf_alloc(p->client->rpc->mem, size);
     if (note == NULL) {
         return TF_ERR_NOMEM;
     }
     *note = (tf_note){.event = {.type = type, .channel = TF_CLIENT_NO_CHANNEL}, .size = size, .pattern = p};
     uint8_t *room = (uint8_t *)(note + 1);
-    note->event.name = tf_keep(&room, p->args.pattern);
+    note->event.name = tf_keep(&room, name);
     note->event.code = tf_keep(&room, code);
     note->event.message = tf_keep(&room, message);
     tf_client_queue(p->client, note);
     p->retry_at = type == TF_CLIENT_CHANNEL_REFUSED ? TF_NEVER : 0;
     return TF_OK;
+}
+
+static tf_err report(tf_sub *p, tf_client_event_type type, tf_slice code, tf_slice message)
+{
+    return report_name(p, type, p->args.pattern, code, message);
 }
 
 void tf_client_pattern_rejoin(tf_client_channel *channel)
@@ -175,6 +180,9 @@ tf_sub *tf_client_pattern_heir(const tf_client_channel *channel)
 
 static tf_err found(tf_sub *p, const tf_channel_state *state)
 {
+    if (p->inbox != NULL) {
+        return report_name(p, TF_CLIENT_OPENED, state->name, (tf_slice){NULL, 0}, (tf_slice){NULL, 0});
+    }
     tf_client_channel *channel = tf_client_follow_channel(p, state->name);
     if (channel != NULL) {
         channel->is_relisted = !channel->is_left;

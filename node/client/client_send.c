@@ -5,6 +5,7 @@
 #include "node/client/client_internal.h"
 
 #define SEND_OVERHEAD 8u /* on the wire, in a batch */
+#define LEASED_ROOM ((tf_send_load){4096, (uint64_t)4 << 20})
 
 /* -- into the queue ------------------------------------------------------------------------------------------------ */
 
@@ -46,7 +47,23 @@ static tf_item *make_item(tf_client_channel *channel, tf_slice client_id, const 
 
 static tf_send_load *total_of(const tf_client_channel *channel)
 {
-    return &channel->client->loads[channel->source.traffic.unmetered_only];
+    tf_client *client = channel->client;
+    return &(channel->is_leased ? client->leased_loads : client->loads)[channel->source.traffic.unmetered_only];
+}
+
+/* A lease gets no TF_CLIENT_ROOM. It always has room for one send, whose answer alerts it. */
+static bool find_room(tf_client_channel *channel, size_t size)
+{
+    tf_client *client = channel->client;
+    if (channel->is_leased) {
+        return channel->load.count == 0 || tf_send_has_room(LEASED_ROOM, *total_of(channel), channel->load, size);
+    }
+    tf_send_load limit = {client->config.queue_items, client->config.queue_bytes};
+    bool has_room = tf_send_has_room(limit, *total_of(channel), channel->load, size);
+    if (!has_room) {
+        *(channel->load.count > 0 ? &channel->wants_room : &client->wants_room) = true;
+    }
+    return has_room;
 }
 
 tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_send *send)
@@ -64,9 +81,7 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
     if (ch->open == TF_OPEN_REFUSED || client->is_stopped) {
         return TF_ERR_CLOSED;
     }
-    if (!tf_send_has_room((tf_send_load){client->config.queue_items, client->config.queue_bytes}, *total_of(ch),
-                          ch->load, sizeof(tf_item) + TF_CLIENT_ID_MAX + send->meta.len + send->body.len)) {
-        *(ch->load.count > 0 ? &ch->wants_room : &client->wants_room) = true;
+    if (!find_room(ch, sizeof(tf_item) + TF_CLIENT_ID_MAX + send->meta.len + send->body.len)) {
         return TF_ERR_AGAIN;
     }
     if (client_id.len == 0) {
@@ -77,7 +92,7 @@ tf_err tf_client_send(tf_client *client, tf_time now, size_t channel, const tf_s
         return TF_ERR_NOMEM;
     }
     tf_send_queue_add(&ch->sends, &item->queued, now);
-    client->queued_items++;
+    client->queued_items += ch->is_leased ? 0u : 1u;
     tf_send_load_add(&ch->load, (tf_send_load){1, item->note.weight});
     tf_send_load_add(total_of(ch), (tf_send_load){1, item->note.weight});
     tf_client_wake_at(client, send->drop_at != 0 ? send->drop_at : TF_NEVER);
@@ -89,9 +104,12 @@ void tf_client_send_pulled(tf_client_channel *channel, size_t weight)
 {
     tf_client *client = channel->client;
     tf_send_load *total = total_of(channel);
-    client->queued_items--;
     tf_send_load_remove(&channel->load, (tf_send_load){1, weight});
     tf_send_load_remove(total, (tf_send_load){1, weight});
+    if (channel->is_leased) {
+        return;
+    }
+    client->queued_items--;
     bool has_room = channel->wants_room &&
                     channel->load.count <= tf_send_share(client->config.queue_items, total->count) / 2 &&
                     channel->load.bytes <= tf_send_share(client->config.queue_bytes, total->bytes) / 2;
@@ -136,7 +154,8 @@ static tf_err report_refused(tf_item *item, const tf_result_refusal *refusal)
     note->event.duplicate = item->queued.was_sent && tf_slice_eq(told.code, tf_slice_str(TF_CLIENT_EXPIRED));
     note->weight = item->note.weight;
     tf_client_queue(client, note);
-    if (&item->queued == tf_send_queue_waiting(&channel->sends)) {
+    channel->is_halted |= channel->is_leased && !tf_slice_eq(told.code, tf_slice_str(TF_CLIENT_EXPIRED));
+    if (&item->queued == tf_send_queue_waiting(&channel->sends) || channel->is_halted) {
         tf_source_cancel(&channel->source);
     }
     land(item);
@@ -211,6 +230,20 @@ static tf_err send_alone(tf_item *item)
     return err == TF_ERR_LIMIT_BYTES ? refuse(item, TF_REFUSAL_MESSAGE_TOO_LARGE) : err;
 }
 
+/* Others are sent regardless, because the peer acks a resend that has become too large. */
+static bool is_too_large(const tf_item *item)
+{
+    const tf_client_channel *channel = item->request.channel;
+    return channel->is_leased && !TF_SEND_FITS(item->body_len, item->meta_len, channel->max_body);
+}
+
+/* Where no order guard covers final refusals, a lease keeps its order by having one send in flight. */
+static bool lease_allows(const tf_client_channel *channel, size_t in_flight)
+{
+    bool is_guarded = channel->client->peer_order == TF_ORDER_GUARDED && !channel->is_mirror;
+    return !channel->is_leased || (!channel->is_halted && (is_guarded || in_flight == 0));
+}
+
 /* Whether it could be sent now if the `before` sends ahead of it were in flight. Only one send with a given client id
  * is in flight at a time. */
 static bool may_send(const tf_item *item, const uint64_t *id_hashes, size_t before)
@@ -225,7 +258,7 @@ static bool may_send(const tf_item *item, const uint64_t *id_hashes, size_t befo
             return false;
         }
     }
-    return tf_send_window_has_room(window, reserve, client->in_flight + before, own) &&
+    return tf_send_window_has_room(window, reserve, client->in_flight + before, own) && lease_allows(channel, own) &&
            (!channel->is_mirror || own < channel->mirror_window) && !tf_map_get(&client->ids, item->id_hash, NULL);
 }
 
@@ -237,7 +270,8 @@ static void gather(const tf_client_channel *channel, tf_queued *send, uint64_t h
     for (size_t i = 0; i < most && tf_send_queue_may_join(&channel->sends, send, i, client->rpc->now); i++) {
         const tf_item *item = tf_item_of(send);
         tf_args_send args = args_of(item);
-        if (item->serial >= held_from || !may_send(item, id_hashes, i) || !tf_batch_add_send(batch, &args)) {
+        if (item->serial >= held_from || !may_send(item, id_hashes, i) || is_too_large(item) ||
+            !tf_batch_add_send(batch, &args)) {
             return;
         }
         id_hashes[i] = item->id_hash;
@@ -258,6 +292,9 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     if (tf_item_of(first)->serial >= held_from) {
         return TF_ERR_AGAIN;
     }
+    if (is_too_large(tf_item_of(first))) {
+        return refuse(tf_item_of(first), TF_REFUSAL_MESSAGE_TOO_LARGE);
+    }
     tf_batch_init(&batch, 0);
     if (tf_send_queue_next(queue, first) != NULL && tf_flight_may_batch(client->conn, tf_client_window(client))) {
         gather(channel, first, held_from, &batch);
@@ -276,12 +313,28 @@ static tf_err submit(tf_send_queue *queue, tf_queued *first)
     return err;
 }
 
+static void drop_waiting(tf_client_channel *channel)
+{
+    for (tf_queued *send = tf_send_queue_next(&channel->sends, NULL), *next = NULL; send != NULL; send = next) {
+        next = tf_send_queue_next(&channel->sends, send);
+        if (!send->is_in_flight) {
+            tf_send_queue_remove(&channel->sends, send);
+            tf_client_send_pulled(channel, tf_item_of(send)->note.weight);
+            tf_free(channel->client->rpc->mem, tf_item_of(send), tf_item_of(send)->note.size);
+        }
+    }
+    tf_client_review(channel);
+}
+
 void tf_client_sends_schedule(tf_client_channel *channel)
 {
+    if (channel->is_leased && channel->inbox == NULL) {
+        drop_waiting(channel);
+    }
     const tf_send_queue *queue = &channel->sends;
     tf_time deadline = tf_send_queue_deadline(queue);
     bool may_go = tf_send_queue_waiting(queue) != NULL && tf_send_queue_allowance(queue) > 0;
-    if (channel->open != TF_OPEN_DONE || queue->waiting_bytes == 0) {
+    if (channel->open != TF_OPEN_DONE || queue->waiting_bytes == 0 || channel->is_halted) {
         tf_source_sleep(&channel->source);
     } else if (may_go || channel->client->rpc->now >= deadline) {
         tf_source_wake(&channel->source, channel->client->conn);
@@ -438,6 +491,7 @@ void tf_client_sends_stop(tf_client_channel *channel, const tf_result_refusal *r
         tf_client_event *out = &item->note.event;
         out->type = TF_CLIENT_REFUSED;
         out->client_id = tf_item_client_id(item);
+        send->was_sent = send->was_sent && !channel->is_leased; /* a bridge sends it again, and needs the cause */
         out->code = send->was_sent ? tf_slice_str(TF_SEND_UNKNOWN) : refusal->code;
         out->message = send->was_sent ? tf_slice_str("the connection ended without an ack; the message may be stored")
                                       : refusal->message;

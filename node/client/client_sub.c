@@ -63,6 +63,9 @@ uint64_t tf_client_sub_holds_from(const tf_client_channel *channel)
 /* A pattern may match many channels, so most of them get a smaller share. */
 static uint64_t window_of(const tf_client_channel *channel)
 {
+    if (channel->is_leased) {
+        return channel->window;
+    }
     if (channel->owner == NULL || !channel->owner->is_pattern || channel->rank < 8) {
         return TF_CLIENT_EVENT_BYTES;
     }

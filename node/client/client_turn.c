@@ -166,6 +166,9 @@ static tf_err tf_client_push(tf_service *service, tf_conn *conn, bool *more)
     if (asked == TF_OK) {
         asked = tf_client_patterns_push(client);
     }
+    if (asked == TF_OK) {
+        asked = tf_client_report_push(client);
+    }
     if (asked != TF_OK) {
         return asked;
     }
@@ -209,7 +212,11 @@ static tf_err opened(tf_client_channel *channel, const tf_router_event *event)
     channel->has_history = result.has_history;
     channel->is_mirror = result.is_mirror;
     channel->mirror_window = result.max_in_flight > 0 ? result.max_in_flight : 1;
+    channel->max_body = result.max_body;
     tf_client_sends_age(channel, &result);
+    if (channel->inbox != NULL) {
+        tf_inbox_opened(channel->inbox, result.has_history ? result.head : 1, result.dedup_age_ms);
+    }
     tf_router_hold(channel->client->rpc->router, channel->remote);
     tf_client_activate(channel);
     return TF_OK;
@@ -327,6 +334,9 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
         return tf_client_name_answered(request);
     case TF_REQUEST_WATCH:
         return tf_client_pattern_answered(request, event);
+    case TF_REQUEST_REPORT:
+        request->client->peer_order = TF_ORDER_GUARDED;
+        return TF_OK;
     case TF_REQUEST_SEND:
         return tf_client_send_acked(TF_CONTAINER(request, tf_item, request), event);
     }
@@ -339,7 +349,7 @@ static void note_final_refusal(const tf_request *request, const tf_result_refusa
     tf_client_channel *channel = request->channel;
     if (channel == NULL) {
         TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||
-                  request->kind == TF_REQUEST_WATCH);
+                  request->kind == TF_REQUEST_WATCH || request->kind == TF_REQUEST_REPORT);
         return;
     }
     channel->is_stale = true;
@@ -354,6 +364,9 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
     tf_client_wait_refused(request, refusal);
     if (!refusal->retryable) {
         note_final_refusal(request, refusal);
+    } else if (request->channel != NULL && request->channel->inbox != NULL) {
+        tf_inbox_retrying(request->channel->inbox, request->client->rpc->now, tf_refusal_find(refusal->code),
+                          refusal->message);
     }
     switch (request->kind) {
     case TF_REQUEST_OPEN:
@@ -371,6 +384,9 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
         return tf_client_name_refused(request, refusal);
     case TF_REQUEST_WATCH:
         return tf_client_pattern_refused(request, refusal);
+    case TF_REQUEST_REPORT:
+        request->client->peer_order = TF_ORDER_UNGUARDED;
+        return TF_OK;
     case TF_REQUEST_SEND:
         return tf_client_send_refused(TF_CONTAINER(request, tf_item, request), refusal);
     }

@@ -29,38 +29,76 @@ tf_err tf_config_add_bridge(tf_config *config, tf_slice name, char why[TF_WHY_MA
 
 tf_err tf_config_add_bridge_rule(tf_config_bridge_rules *rules, tf_slice value, unsigned line, char why[TF_WHY_MAX])
 {
-    size_t len = 0;
-    while (len < value.len && value.data[len] > ' ') {
-        len++;
+    tf_config_bridge_rule rule = {.line = line};
+    if (tf_bridge_rule_parse(&rule.names, value, why) != TF_OK) {
+        return TF_ERR_USAGE;
     }
-    tf_slice source = tf_slice_of(value.data, len);
-    tf_slice target = len == value.len ? source : tf_config_trim(tf_slice_of(value.data + len, value.len - len));
-    if (source.len == 0 || source.len > TF_CHANNEL_NAME_MAX || target.len > TF_CHANNEL_NAME_MAX) {
-        return tf_why(why, "expected SOURCE or SOURCE TARGET, each of 1 to %u characters", TF_CHANNEL_NAME_MAX);
-    }
-    if (rules->count == TF_CONFIG_BRIDGE_RULES_MAX) {
-        return tf_why(why, "given more than %u times", TF_CONFIG_BRIDGE_RULES_MAX);
+    if (rules->count == TF_BRIDGE_RULES_MAX) {
+        return tf_why(why, "given more than %u times", TF_BRIDGE_RULES_MAX);
     }
     tf_config_bridge_rule *list = realloc(rules->list, (rules->count + 1) * sizeof(*list));
     if (list == NULL) {
         return tf_why_failed(TF_ERR_NOMEM, "cannot store the value", why);
     }
     rules->list = list;
-    tf_config_bridge_rule *rule = &list[rules->count++];
-    *rule = (tf_config_bridge_rule){.line = line};
-    memcpy(rule->source, source.data, source.len);
-    memcpy(rule->target, target.data, target.len);
+    list[rules->count++] = rule;
     return TF_OK;
+}
+
+tf_bridge_rule tf_config_bridge_rule_at(const tf_config_bridge *bridge, size_t index)
+{
+    bool is_push = index < bridge->push.count;
+    tf_bridge_rule rule = is_push ? bridge->push.list[index].names : bridge->pull.list[index - bridge->push.count].names;
+    rule.direction = is_push ? TF_BRIDGE_PUSH : TF_BRIDGE_PULL;
+    return rule;
+}
+
+static void check_peer(config_parser *p, tf_config_bridge *bridge, unsigned line)
+{
+    const tf_config *config = p->config;
+    while (bridge->peer_at < config->peer_count && strcmp(config->peers[bridge->peer_at].name, bridge->peer) != 0) {
+        bridge->peer_at++;
+    }
+    if (bridge->peer[0] == '\0') {
+        tf_config_complain(p, line, "bridge \"%s\" has no peer: expected peer = NAME", bridge->name);
+    } else if (bridge->peer_at == config->peer_count) {
+        tf_config_complain(p, line, "bridge \"%s\": there is no section [peer \"%s\"]", bridge->name, bridge->peer);
+    } else if (!config->peers[bridge->peer_at].has_uri) {
+        tf_config_complain(p, line, "bridge \"%s\": peer \"%s\" needs a uri or a ticket, because a bridge dials it",
+                           bridge->name, bridge->peer);
+    }
+}
+
+/* Compares one pull with the pushes of all bridges to the same peer. */
+static void check_cycle(config_parser *p, const tf_config_bridge *bridge, size_t pull)
+{
+    char why[TF_WHY_MAX];
+    const tf_bridge_rule rule = tf_config_bridge_rule_at(bridge, bridge->push.count + pull);
+    for (size_t at = 0; at < p->config->bridge_count; at++) {
+        const tf_config_bridge *other = &p->config->bridges[at];
+        for (size_t i = 0; i < other->push.count && strcmp(other->peer, bridge->peer) == 0; i++) {
+            const tf_bridge_rule push = tf_config_bridge_rule_at(other, i);
+            if (tf_bridge_rules_check(&rule, &push, why) != TF_OK) {
+                tf_config_complain(p, bridge->pull.list[pull].line, "pull: %s", why);
+                return;
+            }
+        }
+    }
 }
 
 void tf_config_check_bridge(config_parser *p, size_t at)
 {
-    const tf_config_bridge *bridge = &p->config->bridges[at];
+    tf_config_bridge *bridge = &p->config->bridges[at];
     unsigned line = p->bridge_lines[at].head;
-    if (bridge->peer[0] == '\0') {
-        tf_config_complain(p, line, "bridge \"%s\" has no peer: expected peer = NAME", bridge->name);
-    }
+    check_peer(p, bridge, line);
     if (bridge->push.count + bridge->pull.count == 0) {
         tf_config_complain(p, line, "bridge \"%s\" has neither push nor pull", bridge->name);
+    }
+    for (size_t i = 0; i < bridge->pull.count; i++) {
+        check_cycle(p, bridge, i);
+    }
+    if (p->config->store.kind == TF_CONFIG_STORE_POSTGRES) {
+        tf_config_warn(p, line, "run bridge \"%s\" on only one relay of this store; each relay would send every message",
+                       bridge->name);
     }
 }

@@ -3,15 +3,13 @@
 #define TF_NODE_CONFIG_CONFIG_BRIDGE_H
 
 #include "node/base/name.h"
+#include "node/bridge/rule.h"
 #include "node/config/config_gateway.h"
 
 #define TF_CONFIG_BRIDGES_MAX 64u
-#define TF_CONFIG_BRIDGE_RULES_MAX 64u /* of push, and of pull, in one section */
 
-/* Both names may have {self}, and may end in *. A target without * merges the channels of its source. */
 typedef struct tf_config_bridge_rule {
-    char source[TF_CHANNEL_NAME_MAX + 1];
-    char target[TF_CHANNEL_NAME_MAX + 1];
+    tf_bridge_rule names; /* without the direction */
     unsigned line;
 } tf_config_bridge_rule;
 
@@ -23,8 +21,12 @@ typedef struct tf_config_bridge_rules {
 typedef struct tf_config_bridge {
     char name[TF_PEER_NAME_MAX + 1];
     char peer[TF_REALM_MAX + 1];
+    size_t peer_at; /* in tf_config.peers */
     tf_config_bridge_rules push;
     tf_config_bridge_rules pull;
 } tf_config_bridge;
+
+/* The pushes, then the pulls. */
+tf_bridge_rule tf_config_bridge_rule_at(const tf_config_bridge *bridge, size_t index);
 
 #endif

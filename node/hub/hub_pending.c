@@ -1,6 +1,7 @@
 /* Changes that wait for their commit, and who waits for them. */
 #include "node/hub/hub_pending.h"
 
+#include "node/base/bridge_id.h"
 #include "node/hub/hub_cursor.h"
 #include "node/hub/hub_feed.h"
 #include "node/hub/hub_internal.h"
@@ -275,6 +276,11 @@ void tf_hub_pending_free_all(tf_hub *hub)
 
 /* -- refusals (S6, S7) --------------------------------------------------------------------------------------------- */
 
+bool tf_hub_is_bridged(const tf_port *port, tf_slice client_id)
+{
+    return port->conn != NULL && port->conn->has_bridges && tf_bridge_id_read(client_id).seq != 0;
+}
+
 /* Raises the guard of one who waits for a refused send. */
 static void guard_waiter(const tf_waiter *waiter, tf_refusal refusal)
 {
@@ -304,7 +310,8 @@ void tf_hub_guard_answered(const tf_waiter *waiter, bool is_retryable)
     tf_port *port = waiter->port;
     tf_local channel = waiter->pending->channel->object.local;
     tf_guard *guard = tf_hub_guard_find(port, waiter->origin, channel);
-    if (guard != NULL && is_retryable) {
+    if (guard != NULL && (is_retryable || (waiter->pending->if_new != TF_REFUSAL_NONE &&
+                                           tf_hub_is_bridged(port, tf_hub_pending_client_id(waiter->pending))))) {
         tf_guard_told(guard, port->binding->sent(port));
     } else if (guard != NULL) {
         tf_guard_forget(guard, waiter->pending->key);

@@ -87,6 +87,8 @@ TF_MUST_CHECK tf_err tf_hub_wait(tf_port *port, tf_pending *pending, tf_local pr
 /* The port waits for nothing any more. */
 void tf_hub_waiters_clear(tf_port *port);
 
+/* True if even a final refusal of this send raises the order guard, because a bridge has sent it. */
+bool tf_hub_is_bridged(const tf_port *port, tf_slice client_id);
 /* Puts an accepted send at the front of its senders' guards. */
 void tf_hub_guard_pending(tf_pending *pending, tf_refusal refusal);
 /* Updates the guard after the waiter's send was answered. */

@@ -25,17 +25,35 @@ static tf_time rate_wait(const judged *send)
     return tf_hub_rate_wait(send->call->port, send->origin, size_of(send));
 }
 
+static bool is_bridged(const judged *send)
+{
+    return tf_hub_is_bridged(send->call->port, send->args.client_id);
+}
+
+static tf_err tell_refusal(const judged *send, tf_refusal refusal)
+{
+    const tf_port_call *call = send->call;
+    if (send->why.len > 0) {
+        return tf_hub_refuse_with(call, send->args.client_id, refusal, send->why);
+    }
+    if (refusal == TF_REFUSAL_FORBIDDEN) {
+        return tf_hub_forbid_name(call, tf_channel_name(call->channel), TF_RIGHT_WRITE, send->args.client_id);
+    }
+    uint64_t after = refusal == TF_REFUSAL_RATE_LIMITED ? (rate_wait(send) + TF_MS - 1) / TF_MS : 0;
+    return tf_hub_refuse_after(call->port, call->promise, send->args.client_id, refusal, after);
+}
+
 static tf_err refuse(const judged *send, tf_refusal refusal)
 {
     tf_port *port = send->call->port;
     uint64_t channel = send->call->channel->object.local;
     tf_guard *guard = NULL;
-    if (tf_refusal_is_retryable(refusal)) {
+    if (tf_refusal_is_retryable(refusal) || is_bridged(send)) {
         guard = tf_hub_guard_get(port, send->origin, channel);
         if (guard == NULL) {
             return tf_hub_origins_count(port).guards >= TF_HUB_GUARDS_MAX ? TF_ERR_PEER_LIMIT : TF_ERR_NOMEM;
         }
-        tf_guard_refused(guard, send->key, refusal);
+        tf_guard_refused(guard, send->key, tf_refusal_is_retryable(refusal) ? refusal : TF_REFUSAL_OVERLOADED);
     } else {
         guard = tf_hub_guard_find(port, send->origin, channel);
         if (guard != NULL) {
@@ -44,13 +62,7 @@ static tf_err refuse(const judged *send, tf_refusal refusal)
             guard = NULL;
         }
     }
-    if (refusal == TF_REFUSAL_FORBIDDEN && send->why.len == 0) {
-        return tf_hub_forbid_name(send->call, tf_channel_name(send->call->channel), TF_RIGHT_WRITE, send->args.client_id);
-    }
-    uint64_t after = refusal == TF_REFUSAL_RATE_LIMITED ? (rate_wait(send) + TF_MS - 1) / TF_MS : 0;
-    tf_err err = send->why.len > 0
-                     ? tf_hub_refuse_with(send->call, send->args.client_id, refusal, send->why)
-                     : tf_hub_refuse_after(port, send->call->promise, send->args.client_id, refusal, after);
+    tf_err err = tell_refusal(send, refusal);
     if (guard != NULL) {
         tf_guard_told(guard, port->binding->sent(port));
     }
@@ -183,9 +195,9 @@ static tf_err accept(const judged *send)
         return refuse(send, TF_REFUSAL_OVERLOADED);
     }
     tf_guard *guard = tf_hub_guard_find(call->port, send->origin, call->channel->object.local);
-    if (send->if_new != TF_REFUSAL_NONE) {
+    if (send->if_new != TF_REFUSAL_NONE && !is_bridged(send)) {
         forget_refusal(send);
-    } else if (guard != NULL) {
+    } else if (send->if_new == TF_REFUSAL_NONE && guard != NULL) {
         tf_guard_accepted(guard, send->key);
         tf_hub_guard_release(call->port, send->origin, call->channel->object.local);
     }
@@ -229,6 +241,14 @@ static tf_err decide_shared(judged *send)
     if (refusal != TF_REFUSAL_NONE && !tf_refusal_is_retryable(refusal)) {
         send->if_new = refusal;
         refusal = hub->draining ? TF_REFUSAL_DRAINING : judge_room(send);
+    }
+    if (refusal == TF_REFUSAL_NONE && send->if_new != TF_REFUSAL_NONE && is_bridged(send)) {
+        /* No later send may be accepted while this one waits for its refusal. */
+        tf_guard *guard = tf_hub_guard_get(send->call->port, send->origin, send->call->channel->object.local);
+        if (guard == NULL) {
+            return refuse(send, TF_REFUSAL_OVERLOADED);
+        }
+        tf_guard_refused(guard, send->key, TF_REFUSAL_OVERLOADED);
     }
     return refusal == TF_REFUSAL_NONE ? accept(send) : refuse(send, refusal);
 }

@@ -2,6 +2,7 @@
 #ifndef TF_NODE_RPC_SERVICE_H
 #define TF_NODE_RPC_SERVICE_H
 
+#include "node/rpc/bridge_report.h"
 #include "node/rpc/handlers.h"
 #include "node/rpc/hub_objects.h"
 #include "node/rpc/scheduler.h"
@@ -36,6 +37,8 @@ struct tf_conn {
     size_t call_count;
     size_t call_bytes;
     uint64_t calls_guarded; /* until its peer has processed so many messages of ours, calls are refused */
+    bool has_bridges;       /* the peer has reported them */
+    tf_bridge_report bridges;
 };
 
 struct tf_rpc {

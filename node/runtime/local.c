@@ -50,7 +50,7 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
     if (local == NULL) {
         return TF_ERR_NOMEM;
     }
-    *local = (tf_local_channel){.node = node, .instance = tf_rand_u64(node->rand)};
+    *local = (tf_local_channel){.node = node, .instance = tf_rand_u64(node->rand), .event_limit = TF_LOCAL_EVENT_BYTES};
     tf_send_queue_init(&local->sends.requests, &tf_local_handlers);
     tf_send_queue_init(&local->controls.requests, &tf_local_handlers);
     tf_list_append(&node->locals->all, &local->in_node);
@@ -66,7 +66,7 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
 /* Frees the events of one handle, or of all if `local` is NULL. */
 static void discard(tf_node *node, const tf_local_channel *local)
 {
-    tf_list *list = &node->locals->events;
+    tf_list *list = local != NULL && local->inbox != NULL ? &local->inbox->events : &node->locals->events;
     for (tf_list_node *at = list->head.next, *next = NULL; at != &list->head; at = next) {
         tf_local_item *item = TF_CONTAINER(at, tf_local_item, in_list);
         next = at->next;
@@ -105,6 +105,7 @@ tf_err tf_locals_init(tf_node *node)
     tf_list_init(&node->locals->all);
     tf_list_init(&node->locals->ready);
     tf_list_init(&node->locals->events);
+    tf_list_init(&node->locals->tasks);
     return TF_OK;
 }
 
@@ -117,6 +118,9 @@ void tf_locals_free(tf_node *node)
 {
     if (node->locals == NULL) {
         return;
+    }
+    for (tf_local_task *task; (task = tf_local_task_next(node, NULL)) != NULL;) {
+        task->free(task);
     }
     discard(node, NULL);
     while (!tf_list_is_empty(&node->locals->all)) {
@@ -139,8 +143,9 @@ tf_err tf_local_send(tf_local_channel *local, const tf_remote_send_args *send)
     if (local->error != TF_OK) {
         return TF_ERR_CLOSED;
     }
-    if (local->sends.count >= TF_LOCAL_SENDS || local->sends.bytes >= TF_LOCAL_SEND_BYTES) {
-        local->wants_room = true;
+    size_t bytes_max = local->inbox != NULL ? TF_LOCAL_INBOX_SEND_BYTES : TF_LOCAL_SEND_BYTES;
+    if (local->sends.count >= TF_LOCAL_SENDS || local->sends.bytes >= bytes_max) {
+        local->wants_room = local->inbox == NULL;
         return TF_ERR_AGAIN;
     }
     tf_slice id = send->client_id;
@@ -281,7 +286,7 @@ tf_err tf_local_ask_read(tf_local_channel *local, uint64_t from, uint64_t to, ui
 static void pull(tf_local_channel *local, tf_local_item *item)
 {
     const tf_node_event *event = &item->event;
-    if (local->event_bytes >= TF_LOCAL_EVENT_BYTES) {
+    if (local->event_bytes >= local->event_limit) {
         tf_local_wake(local);
     }
     tf_local_detach(item);
@@ -318,4 +323,57 @@ bool tf_locals_next_event(tf_node *node, tf_node_event *out)
     *out = node->locals->current->event;
     pull(out->local_channel, node->locals->current);
     return true;
+}
+
+/* -- for parts of the node ----------------------------------------------------------------------------------------- */
+
+void tf_local_task_start(tf_node *node, tf_local_task *task)
+{
+    tf_list_append(&node->locals->tasks, &task->in_node);
+    node->awake = true;
+}
+
+tf_local_task *tf_local_task_next(const tf_node *node, const tf_local_task *task)
+{
+    tf_list_node *at = task == NULL ? node->locals->tasks.head.next : task->in_node.next;
+    return at == &node->locals->tasks.head ? NULL : TF_CONTAINER(at, tf_local_task, in_node);
+}
+
+void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox)
+{
+    local->inbox = inbox;
+    local->event_limit = TF_LOCAL_INBOX_EVENT_BYTES;
+}
+
+const tf_node_event *tf_local_peek(const tf_local_channel *local)
+{
+    tf_list_node *first = tf_list_first(&local->inbox->events);
+    return first == NULL ? NULL : &TF_CONTAINER(first, tf_local_item, in_list)->event;
+}
+
+void tf_local_pop(tf_local_channel *local)
+{
+    tf_local_item *item = TF_CONTAINER(local->inbox->events.head.next, tf_local_item, in_list);
+    pull(local, item);
+    tf_local_item_free(local->node, item);
+}
+
+void tf_local_halt(tf_local_channel *local)
+{
+    local->is_halted = true;
+}
+
+bool tf_local_oldest(const tf_local_channel *local, uint64_t *cookie)
+{
+    tf_queued *oldest = tf_send_queue_next(&local->sends.requests, NULL);
+    if (oldest != NULL) {
+        *cookie = TF_CONTAINER(oldest, tf_local_item, queued)->event.cookie;
+    }
+    return oldest != NULL;
+}
+
+bool tf_local_is_busy(const tf_local_channel *local)
+{
+    return local->sends.requests.in_flight > 0 ||
+           (tf_send_queue_next(&local->controls.requests, NULL) != NULL && local->controls.requests.resend_at == TF_NEVER);
 }

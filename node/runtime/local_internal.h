@@ -9,6 +9,7 @@
 #include "node/base/keep.h"
 #include "node/base/send_queue.h"
 #include "node/hub/port.h"
+#include "node/runtime/local_inbox.h"
 #include "node/runtime/node_internal.h"
 
 #define TF_LOCAL_SENDS 4096u
@@ -16,6 +17,8 @@
 #define TF_LOCAL_CONTROLS 64u
 #define TF_LOCAL_CONTROL_WINDOW 8u
 #define TF_LOCAL_EVENT_BYTES ((size_t)4 << 20) /* of unpulled events; beyond it the subscription pauses */
+#define TF_LOCAL_INBOX_EVENT_BYTES ((size_t)128 << 10)
+#define TF_LOCAL_INBOX_SEND_BYTES ((size_t)1 << 20)
 
 typedef enum tf_local_kind {
     TF_LOCAL_EVENT, /* not a request */
@@ -70,7 +73,10 @@ struct tf_local_channel {
     tf_local_queue sends;
     tf_local_queue controls; /* separate, so that reading continues while sends wait for disk space */
     bool wants_room;
+    tf_inbox *inbox; /* takes its events instead of the program; may be NULL */
+    bool is_halted;
     size_t event_bytes;
+    size_t event_limit;
     tf_node_id origin;
     bool no_echo;
     /* The subscription as the hub sees it */
@@ -90,6 +96,7 @@ typedef struct tf_locals {
     tf_list all;            /* tf_local_channel */
     tf_list ready;          /* those with work to do */
     tf_list events;         /* tf_local_item */
+    tf_list tasks;          /* tf_local_task */
     tf_local_item *current; /* pulled last */
     tf_local_channel *room; /* its TF_EVENT_ROOM comes next */
 } tf_locals;

@@ -10,7 +10,7 @@ static void wake(tf_port *port)
 static bool has_room(const tf_port *port)
 {
     const tf_local_channel *local = tf_port_owner(port);
-    return local->event_bytes < TF_LOCAL_EVENT_BYTES;
+    return local->event_bytes < local->event_limit;
 }
 
 /* The queue sees a refusal before it submits anything else, so one counter serves the order guard for both sides. */
@@ -33,7 +33,9 @@ static tf_err opened(tf_port *port, tf_local promise, tf_channel *channel, const
     local->open = take(port, promise);
     tf_local_detach(local->open);
     local->channel = channel;
-    (void)result;
+    if (local->inbox != NULL) {
+        tf_inbox_opened(local->inbox, channel->head, result->dedup_age_ms);
+    }
     *kept = true;
     return TF_OK;
 }
@@ -77,6 +79,9 @@ static tf_err refused(tf_port *port, tf_local promise, const tf_result_refusal *
 {
     tf_local_channel *local = tf_port_owner(port);
     local->refusals++;
+    if (local->inbox != NULL && refusal->retryable) {
+        tf_inbox_retrying(local->inbox, tf_edge_now(), tf_refusal_find(refusal->code), refusal->message);
+    }
     if (promise != TF_LOCAL_NONE) {
         tf_local_refused(take(port, promise), tf_refusal_find(refusal->code), refusal->retry_after_ms);
     }

@@ -74,6 +74,11 @@ void tf_local_emit(tf_local_item *item, tf_node_event_type type)
         tf_local_drop(item);
         return;
     }
+    if (local->inbox != NULL) {
+        local->is_halted = local->is_halted || type == TF_EVENT_REFUSED;
+        tf_inbox_add(local->inbox, &item->in_list);
+        return;
+    }
     tf_list_append(&local->node->locals->events, &item->in_list);
     local->node->awake = true;
 }
@@ -172,6 +177,12 @@ static tf_err request(tf_local_channel *local, tf_local_item *item)
 static size_t send_window(const tf_local_channel *local)
 {
     const tf_hub *hub = local->node->hub;
+    if (local->is_halted) {
+        return 0;
+    }
+    if (local->inbox != NULL && local->channel->upstream != NULL) { /* the home's final refusal raises no order guard */
+        return 1;
+    }
     return local->channel->upstream != NULL ? tf_hub_forward_window(hub, local->channel) : tf_hub_max_in_flight(hub);
 }
 
@@ -290,5 +301,10 @@ bool tf_locals_run(tf_node *node)
         tf_list_remove(at);
         run(TF_CONTAINER(at, tf_local_channel, in_ready));
     }
-    return at != NULL;
+    bool more = at != NULL;
+    for (tf_local_task *task = tf_local_task_next(node, NULL), *next = NULL; task != NULL; task = next) {
+        next = tf_local_task_next(node, task);
+        more = task->run(task) || more;
+    }
+    return more;
 }

@@ -21,6 +21,8 @@ TF_MUST_CHECK tf_err tf_sub_new(tf_peer *peer, tf_slice channels, const tf_sub_o
 /* False: invalid arguments. */
 bool tf_subscribe_convert(tf_start start, uint64_t value, tf_slice durable, tf_subscribe *out);
 
+/* Leaves out the handles. False: the node has no such event. */
+bool tf_remote_translate(const tf_client_event *in, tf_node_event *out);
 bool tf_remote_next_event(tf_peer *peer, tf_node_event *out);
 /* The answers to the sends and queries of freed peers. */
 bool tf_remote_next_orphan_event(tf_node *node, tf_node_event *out);

@@ -79,7 +79,7 @@ static void fill(const tf_client_event *in, tf_node_event *out)
                            .name = in->name};
 }
 
-static bool translate(const tf_client_event *in, tf_node_event *out)
+bool tf_remote_translate(const tf_client_event *in, tf_node_event *out)
 {
     fill(in, out);
     switch (in->type) {
@@ -142,7 +142,7 @@ bool tf_remote_next_event(tf_peer *peer, tf_node_event *out)
 {
     tf_client *client = tf_peer_client(peer);
     for (tf_client_event event; tf_client_next_event(client, &event);) {
-        if (translate(&event, out)) {
+        if (tf_remote_translate(&event, out)) {
             out->peer = peer;
             out->channel = event.type == TF_CLIENT_ROOM ? NULL : tf_client_handle(client, event.channel);
             return true;
@@ -154,5 +154,5 @@ bool tf_remote_next_event(tf_peer *peer, tf_node_event *out)
 bool tf_remote_next_orphan_event(tf_node *node, tf_node_event *out)
 {
     tf_client_event event;
-    return tf_client_next_abandoned_event(node->rpc, &event) && translate(&event, out);
+    return tf_client_next_abandoned_event(node->rpc, &event) && tf_remote_translate(&event, out);
 }

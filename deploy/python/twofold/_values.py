@@ -1,8 +1,10 @@
 """Exceptions and results."""
+import re
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import NamedTuple
 
+BRIDGE_ID = re.compile(r"b~([0-9]{1,19})~(?!0+~)([0-9]{1,19})~[0-9a-f]{16}")
 EPOCH = datetime.fromtimestamp(0, timezone.utc)
 
 
@@ -101,3 +103,15 @@ class Content:
     def time(self) -> datetime:
         """When the relay stored the message."""
         return EPOCH + timedelta(milliseconds=self.timestamp_ms)
+
+    @property
+    def source_seq(self) -> int | None:
+        """Its seq in the channel from which a bridge has brought it, or None."""
+        match = BRIDGE_ID.fullmatch(self.id)
+        return int(match[2]) if match else None
+
+    @property
+    def source_time(self) -> datetime | None:
+        """When that channel stored it, or None."""
+        match = BRIDGE_ID.fullmatch(self.id)
+        return EPOCH + timedelta(milliseconds=int(match[1])) if match else None

@@ -1,0 +1,47 @@
+#include "node/base/bridge_id.h"
+
+#include <xxhash.h>
+
+#include "node/base/name.h"
+
+#define HASH_DIGITS 16u
+#define NUMBER_DIGITS_MAX 19u /* so that a number cannot overflow */
+
+tf_slice tf_bridge_id_make(tf_bridge_source source, const tf_slice *parts, size_t count, uint8_t out[TF_CLIENT_ID_MAX])
+{
+    uint64_t hash = 0;
+    for (size_t i = 0; i < count; i++) {
+        hash = XXH3_64bits_withSeed(parts[i].data, parts[i].len, hash);
+    }
+    size_t len = 0;
+    out[len++] = 'b';
+    out[len++] = '~';
+    len += tf_decimal(source.time_ms, out + len);
+    out[len++] = '~';
+    len += tf_decimal(source.seq, out + len);
+    out[len++] = '~';
+    tf_hex16(hash, out + len);
+    return tf_slice_of(out, len + HASH_DIGITS);
+}
+
+/* Reads digits and the "~" after them. */
+static bool read_number(tf_slice id, size_t *at, uint64_t *out)
+{
+    size_t start = *at;
+    for (; *at < id.len && *at - start < NUMBER_DIGITS_MAX && id.data[*at] >= '0' && id.data[*at] <= '9'; ++*at) {
+        *out = *out * 10 + (uint64_t)(id.data[*at] - '0');
+    }
+    return *at > start && *at < id.len && id.data[(*at)++] == '~';
+}
+
+tf_bridge_source tf_bridge_id_read(tf_slice id)
+{
+    tf_bridge_source source = {0};
+    size_t at = 2;
+    bool is_valid = id.len > at && id.data[0] == 'b' && id.data[1] == '~' && read_number(id, &at, &source.time_ms) &&
+                    read_number(id, &at, &source.seq) && source.seq > 0 && id.len - at == HASH_DIGITS;
+    for (; is_valid && at < id.len; at++) {
+        is_valid = (id.data[at] >= '0' && id.data[at] <= '9') || (id.data[at] >= 'a' && id.data[at] <= 'f');
+    }
+    return is_valid ? source : (tf_bridge_source){0};
+}

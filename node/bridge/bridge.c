@@ -1,0 +1,395 @@
+/* Finds the channels that the rules name, gives each a lane, and reports to the peer. */
+#include "node/bridge/bridge.h"
+
+#include <stdio.h>
+#include <xxhash.h>
+
+#include "node/base/name.h"
+#include "node/base/pattern.h"
+#include "node/bridge/lane.h"
+#include "node/hub/archive.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/inspect.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/local_inbox.h"
+#include "node/runtime/loop.h"
+#include "node/runtime/peer.h"
+#include "node/sys/edge_mem.h"
+
+#define LANES_MAX 8192u
+#define LOOKS_MAX 1024u /* local channels examined in one run */
+#define SAMPLE_EVERY TF_SECOND
+#define SMALL_CHANGES_EVERY (30 * TF_SECOND)
+
+/* The search for the channels of one rule. A push needs no lease, because the bridge walks the local store. */
+typedef struct finder {
+    tf_lease watch;
+    const char *problem; /* static; NULL: it misses no channel */
+} finder;
+
+struct tf_bridge {
+    tf_local_task task;
+    tf_node_view node;
+    size_t size;
+    char name[TF_PEER_NAME_MAX + 1];
+    tf_bridge_config config;
+    tf_lanes lanes;
+    tf_map by_key; /* tf_lane */
+    tf_peer *peer; /* valid while the report's lease has a client */
+    tf_list ready; /* the inboxes of the finders and of the report */
+    uint64_t scanned; /* the number of the last local channel that was examined */
+    uint64_t traffic_version;
+    tf_timer search; /* starts the finders again after a problem */
+    unsigned search_failures;
+    tf_lease reporter;
+    tf_bridge_report report;
+    tf_timer sample;
+    tf_time reported_at;
+    uint64_t sampled_backlog;
+    finder finders[]; /* one for each rule; the rules follow */
+};
+
+static bool is_online(const tf_bridge *bridge)
+{
+    return bridge->reporter.client != NULL && tf_peer_is_online(bridge->peer);
+}
+
+/* -- finding channels ---------------------------------------------------------------------------------------------- */
+
+static void set_problem(tf_bridge *bridge, size_t rule, const char *problem)
+{
+    if (bridge->finders[rule].problem == NULL && bridge->search_failures == 0) {
+        TF_LOG_ABOUT(bridge->lanes.node, &bridge->config.peer, TF_LOG_WARN, "bridge_stalled",
+                     tf_log_str("bridge", bridge->name), tf_log_str("source", bridge->config.rules[rule].source),
+                     tf_log_str("reason", problem));
+    }
+    bridge->finders[rule].problem = problem;
+    if (!tf_timer_is_set(&bridge->search)) {
+        tf_timer_set(&bridge->search, tf_edge_now() + tf_lane_backoff(bridge->search_failures++));
+    }
+}
+
+/* Rules that give a source the same target share its lane. */
+static void add_source(tf_bridge *bridge, size_t at, tf_slice source)
+{
+    const tf_bridge_rule *rule = &bridge->config.rules[at];
+    char target[TF_CHANNEL_NAME_MAX + 1];
+    (void)tf_bridge_rule_map(rule, source, target);
+    uint64_t key = XXH3_64bits_withSeed(target, strlen(target), bridge->node.instance ^ rule->direction);
+    key = XXH3_64bits_withSeed(source.data, source.len, key);
+    uint64_t known = 0;
+    if (tf_map_get(&bridge->by_key, key, &known)) {
+        tf_lane_listed((tf_lane *)(uintptr_t)known);
+        return;
+    }
+    if (bridge->by_key.count >= LANES_MAX) {
+        set_problem(bridge, at, "overloaded: a bridge moves at most 8192 channels");
+        return;
+    }
+    tf_lane *lane = tf_lane_new(&bridge->lanes, rule, source, key);
+    if (lane == NULL || tf_map_put(&bridge->by_key, key, (uintptr_t)lane) != TF_OK) {
+        set_problem(bridge, at, "overloaded: out of memory");
+        if (lane != NULL) {
+            tf_lane_free(lane);
+        }
+    }
+}
+
+/* The store numbers its channels in the order of their creation. True: it has found some. */
+static bool scan_store(tf_bridge *bridge)
+{
+    const tf_store *store = bridge->node.store;
+    tf_store_channel stored;
+    size_t looks = 0;
+    for (; looks < LOOKS_MAX && store->table->channel_next(store->ctx, &bridge->scanned, &stored); looks++) {
+        if (!tf_channel_name_is_valid(stored.name) || tf_name_is_archive(stored.name)) {
+            continue;
+        }
+        for (size_t i = 0; i < bridge->config.rule_count; i++) {
+            const tf_bridge_rule *rule = &bridge->config.rules[i];
+            if (rule->direction == TF_BRIDGE_PUSH && tf_pattern_matches(tf_slice_str(rule->source), stored.name)) {
+                add_source(bridge, i, stored.name);
+            }
+        }
+    }
+    return looks > 0;
+}
+
+static void take_listings(tf_bridge *bridge, finder *f)
+{
+    size_t at = (size_t)(f - bridge->finders);
+    for (tf_client_event event; tf_lease_peek(&f->watch, &event); tf_lease_pop(&f->watch)) {
+        if (event.type == TF_CLIENT_OPENED && tf_channel_name_is_valid(event.name)) {
+            add_source(bridge, at, event.name);
+        } else if (event.type == TF_CLIENT_CHANNEL_REFUSED) {
+            set_problem(bridge, at, "bad_request: the peer cannot list its channels; upgrade it");
+        }
+    }
+}
+
+/* A pull of one name also opens it directly, because a watch is silent about a channel that it may not read. */
+static void start_finder(tf_bridge *bridge, size_t at)
+{
+    const tf_bridge_rule *rule = &bridge->config.rules[at];
+    finder *f = &bridge->finders[at];
+    tf_lease_end(&f->watch, tf_edge_now());
+    f->problem = NULL;
+    if (rule->direction == TF_BRIDGE_PUSH) {
+        bridge->scanned = 0;
+        return;
+    }
+    if (!tf_bridge_rule_is_pattern(rule)) {
+        add_source(bridge, at, tf_slice_str(rule->source));
+    }
+    tf_client *client = bridge->lanes.client;
+    tf_err err = client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source));
+    if (err != TF_OK) {
+        set_problem(bridge, at, err == TF_ERR_NOMEM ? "overloaded: out of memory"
+                                                    : "overloaded: a connection has at most 64 pulls and patterns");
+    }
+}
+
+/* -- the peer ------------------------------------------------------------------------------------------------------ */
+
+static void start_over(tf_bridge *bridge)
+{
+    for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
+        tf_lane_restart(lane);
+    }
+    for (size_t i = 0; i < bridge->config.rule_count; i++) {
+        start_finder(bridge, i);
+    }
+}
+
+/* True: the peer has appeared, gone or been replaced. */
+static bool follow_peer(tf_bridge *bridge)
+{
+    if (bridge->reporter.client != NULL) {
+        return false;
+    }
+    bool had_peer = bridge->peer != NULL;
+    bridge->peer = tf_peer_find(bridge->lanes.node, &bridge->config.peer);
+    bridge->lanes.client = bridge->peer != NULL ? tf_peer_client(bridge->peer) : NULL;
+    if (bridge->peer != NULL) {
+        tf_lease_report(&bridge->reporter, bridge->lanes.client, &bridge->report);
+    }
+    return had_peer || bridge->peer != NULL;
+}
+
+static void on_search(void *ctx)
+{
+    tf_bridge *bridge = ctx;
+    (void)tf_local_hub_enter(bridge->lanes.node);
+    for (size_t i = 0; bridge->reporter.client == bridge->lanes.client && i < bridge->config.rule_count; i++) {
+        if (bridge->finders[i].problem != NULL) {
+            start_finder(bridge, i);
+        }
+    }
+}
+
+/* Reports cost traffic on a metered link, so a backlog that moves only a little is reported rarely. */
+static void on_sample(void *ctx)
+{
+    tf_bridge *bridge = ctx;
+    tf_bridge_status status;
+    tf_bridge_get_status(bridge, &status);
+    tf_bridge_report *report = &bridge->report;
+    tf_time now = tf_edge_now();
+    uint64_t backlog = status.counts[TF_BRIDGE_PUSH].backlog;
+    uint64_t change = backlog > report->backlog ? backlog - report->backlog : report->backlog - backlog;
+    bool is_due = backlog == 0 || backlog == bridge->sampled_backlog || change > 8 + report->backlog / 8 ||
+                  now - bridge->reported_at >= SMALL_CHANGES_EVERY;
+    if ((change > 0 && is_due) || status.stalled != report->stalled || strcmp(status.reason, report->reason) != 0) {
+        *report = (tf_bridge_report){.backlog = backlog, .stalled = status.stalled};
+        tf_bridge_reason_set(report->reason, tf_slice_str(status.reason));
+        bridge->reported_at = now;
+        if (bridge->reporter.client != NULL) {
+            (void)tf_local_hub_enter(bridge->lanes.node);
+            tf_lease_report_changed(&bridge->reporter);
+        }
+    }
+    bridge->sampled_backlog = backlog;
+    tf_timer_set(&bridge->sample, backlog > 0 ? now + SAMPLE_EVERY : TF_NEVER);
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void *next_ready(const tf_list *ready)
+{
+    tf_list_node *first = tf_list_first(ready);
+    if (first == NULL) {
+        return NULL;
+    }
+    tf_list_remove(first);
+    return TF_CONTAINER(first, tf_inbox, in_ready)->owner;
+}
+
+static bool run(tf_local_task *task)
+{
+    tf_bridge *bridge = TF_CONTAINER(task, tf_bridge, task);
+    if (bridge->config.ends_with_peer && bridge->reporter.client == NULL) {
+        tf_bridge_free(bridge);
+        return true;
+    }
+    bool has_worked = follow_peer(bridge);
+    if (has_worked) {
+        start_over(bridge);
+    }
+    has_worked = scan_store(bridge) || has_worked;
+    tf_list_remove(&bridge->reporter.inbox.in_ready);
+    for (finder *f; (f = next_ready(&bridge->ready)) != NULL; has_worked = true) {
+        take_listings(bridge, f);
+    }
+    if (bridge->traffic_version != tf_hub_traffic_version(bridge->node.hub)) {
+        bridge->traffic_version = tf_hub_traffic_version(bridge->node.hub);
+        for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL; has_worked = true) {
+            tf_lane_update_traffic(lane);
+        }
+    }
+    for (tf_lane *lane; (lane = next_ready(&bridge->lanes.ready)) != NULL; has_worked = true) {
+        if (!tf_lane_run(lane)) {
+            (void)tf_map_remove(&bridge->by_key, tf_lane_key(lane));
+            tf_lane_free(lane);
+        }
+    }
+    if (has_worked && !tf_timer_is_set(&bridge->sample)) {
+        tf_timer_set(&bridge->sample, tf_edge_now() + SAMPLE_EVERY);
+    }
+    return has_worked;
+}
+
+static void free_task(tf_local_task *task)
+{
+    tf_bridge_free(TF_CONTAINER(task, tf_bridge, task));
+}
+
+tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *config)
+{
+    tf_node_view view = tf_node_inspect(node);
+    size_t size = sizeof(tf_bridge) + config->rule_count * (sizeof(finder) + sizeof(tf_bridge_rule));
+    tf_bridge *bridge = tf_alloc(view.mem, size);
+    if (bridge == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *bridge = (tf_bridge){.task = {.run = run, .free = free_task},
+                          .node = view,
+                          .size = size,
+                          .config = *config,
+                          .lanes = {.node = node, .config = &bridge->config}};
+    (void)snprintf(bridge->name, sizeof(bridge->name), "%s", config->name);
+    bridge->config.name = bridge->name;
+    bridge->config.rules =
+        memcpy(bridge->finders + config->rule_count, config->rules, config->rule_count * sizeof(tf_bridge_rule));
+    tf_list_init(&bridge->lanes.all);
+    tf_list_init(&bridge->lanes.ready);
+    tf_list_init(&bridge->ready);
+    tf_map_init(&bridge->by_key, view.mem, view.instance);
+    tf_timer_init(&bridge->search, node, on_search, bridge);
+    tf_timer_init(&bridge->sample, node, on_sample, bridge);
+    tf_inbox_init(&bridge->reporter.inbox, &bridge->ready, NULL);
+    for (size_t i = 0; i < config->rule_count; i++) {
+        tf_inbox_init(&bridge->finders[i].watch.inbox, &bridge->ready, &bridge->finders[i]);
+    }
+    tf_local_task_start(node, &bridge->task);
+    (void)follow_peer(bridge);
+    start_over(bridge);
+    *out = bridge;
+    return TF_OK;
+}
+
+void tf_bridge_free(tf_bridge *bridge)
+{
+    if (bridge == NULL) {
+        return;
+    }
+    for (tf_lane *lane; (lane = tf_lane_next(&bridge->lanes, NULL)) != NULL;) {
+        tf_lane_free(lane);
+    }
+    for (size_t i = 0; i < bridge->config.rule_count; i++) {
+        tf_lease_end(&bridge->finders[i].watch, tf_edge_now());
+    }
+    tf_lease_end(&bridge->reporter, tf_edge_now());
+    tf_timer_stop(&bridge->search);
+    tf_timer_stop(&bridge->sample);
+    tf_map_clear(&bridge->by_key);
+    tf_list_remove(&bridge->task.in_node);
+    tf_free(bridge->node.mem, bridge, bridge->size);
+}
+
+tf_bridge *tf_bridge_next(const tf_peer *peer, const tf_bridge *bridge)
+{
+    tf_local_task *task = tf_local_task_next(tf_peer_node(peer), bridge != NULL ? &bridge->task : NULL);
+    while (task != NULL &&
+           (task->run != run || TF_CONTAINER(task, tf_bridge, task)->reporter.client != tf_peer_client(peer))) {
+        task = tf_local_task_next(tf_peer_node(peer), task);
+    }
+    return task == NULL ? NULL : TF_CONTAINER(task, tf_bridge, task);
+}
+
+const tf_bridge_config *tf_bridge_get_config(const tf_bridge *bridge)
+{
+    return &bridge->config;
+}
+
+void tf_bridge_drain(tf_bridge *bridge)
+{
+    bridge->lanes.is_draining = true;
+    for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
+        tf_lane_drain(lane);
+    }
+}
+
+bool tf_bridge_is_drained(const tf_bridge *bridge)
+{
+    const tf_lane *lane = NULL;
+    while ((lane = tf_lane_next(&bridge->lanes, lane)) != NULL && tf_lane_is_drained(lane, is_online(bridge))) {
+    }
+    return lane == NULL;
+}
+
+/* -- state --------------------------------------------------------------------------------------------------------- */
+
+const char *tf_bridge_state_name(tf_bridge_state state)
+{
+    static const char *const names[] = {
+        [TF_BRIDGE_RUNNING] = "running", [TF_BRIDGE_WAITING] = "waiting", [TF_BRIDGE_STALLED] = "stalled"};
+    return names[state];
+}
+
+bool tf_bridge_next_channel(const tf_bridge *bridge, const void **position, tf_bridge_channel *out)
+{
+    const tf_lane *lane = tf_lane_next(&bridge->lanes, *position);
+    if (lane != NULL) {
+        *out = tf_lane_inspect(lane, is_online(bridge));
+        *position = lane;
+    }
+    return lane != NULL;
+}
+
+static void count_stall(tf_bridge_status *status, const char *source, const char *code, const char *reason)
+{
+    if (status->stalled++ == 0) {
+        (void)snprintf(status->subject, sizeof(status->subject), "%s", source);
+        (void)tf_why(status->reason, "%s: %s%s%s", source, code, reason[0] != '\0' ? ": " : "", reason);
+        status->state = TF_BRIDGE_STALLED;
+    }
+}
+
+void tf_bridge_get_status(const tf_bridge *bridge, tf_bridge_status *out)
+{
+    *out = (tf_bridge_status){.state = is_online(bridge) ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING};
+    memcpy(out->counts, bridge->lanes.counts, sizeof(out->counts));
+    tf_bridge_channel channel;
+    for (const void *position = NULL; tf_bridge_next_channel(bridge, &position, &channel); out->channels++) {
+        uint64_t *backlog = &out->counts[channel.direction].backlog;
+        *backlog += channel.backlog < INT64_MAX / LANES_MAX ? channel.backlog : INT64_MAX / LANES_MAX;
+        if (channel.state == TF_BRIDGE_STALLED) {
+            count_stall(out, channel.source, channel.code, channel.reason);
+        }
+    }
+    for (size_t i = 0; i < bridge->config.rule_count; i++) {
+        if (bridge->finders[i].problem != NULL) {
+            count_stall(out, bridge->config.rules[i].source, bridge->finders[i].problem, "");
+        }
+    }
+}

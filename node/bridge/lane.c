@@ -1,0 +1,523 @@
+#include "node/bridge/lane.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <xxhash.h>
+
+#include "node/base/send_queue.h"
+#include "node/bridge/end.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/inspect.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/loop.h"
+#include "node/sys/edge_mem.h"
+
+#define BACKOFF_LEAST (500 * TF_MS)
+#define BACKOFF_MOST (15 * TF_SECOND)
+#define RETRIES_ARE_A_STALL (2 * TF_SECOND) /* temporary refusals without progress for this long */
+#define PULL_WINDOW_LARGE ((uint64_t)4 << 20)
+#define PULL_WINDOW_SMALL ((uint64_t)64 << 10)
+#define PULL_WINDOWS_LARGE 4u /* the bridge's first pulls get the large one */
+#define NO_LIMIT UINT64_MAX
+
+#define LANE_LOG(lane, level, event, ...)                                                                              \
+    TF_LOG_ABOUT((lane)->lanes->node, &(lane)->lanes->config->peer, level, event,                                      \
+                 tf_log_str("bridge", (lane)->lanes->config->name), tf_log_str("source", (lane)->source), __VA_ARGS__)
+
+typedef enum lane_state {
+    LANE_IDLE,    /* both ends are closed; the next run opens them */
+    LANE_OPEN,
+    LANE_FAILED,  /* it still takes the answers to earlier sends, until the timer closes it */
+    LANE_MISSING  /* the source does not exist */
+} lane_state;
+
+struct tf_lane {
+    tf_lanes *lanes;
+    tf_list_node in_all;
+    uint64_t key;
+    tf_bridge_direction direction;
+    lane_state state;
+    tf_end from;
+    tf_end to;
+    tf_timer retry;
+    unsigned failures;
+    uint64_t window;
+    bool is_awaited;    /* a pull of one name, which stays while that channel is missing */
+    bool is_unnamed;    /* the target's name is too long */
+    bool is_listed;     /* since the ends were opened */
+    bool is_subscribed; /* likewise */
+    bool is_resuming;   /* an earlier session may have sent the next message */
+    /* Positions in the source, each the first seq of the rest */
+    uint64_t read;
+    uint64_t done;     /* everything before it is at the target, or was skipped */
+    uint64_t limit;    /* the earliest message that was refused since the ends were opened */
+    uint64_t counted;  /* skipped messages before it are in the counts */
+    uint64_t known;    /* after the last message that the source is known to have */
+    uint64_t stall_at; /* the stall is over when `done` has passed it */
+    char code[TF_REFUSAL_CODE_MAX + 1]; /* empty: it is not stalled */
+    char reason[TF_BRIDGE_REASON_MAX + 1];
+    char source[TF_CHANNEL_NAME_MAX + 1];
+    char target[TF_CHANNEL_NAME_MAX + 1];
+};
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static bool is_code(tf_slice code, const char *name)
+{
+    return tf_slice_eq(code, tf_slice_str(name));
+}
+
+static bool is_stalled(const tf_lane *lane)
+{
+    return lane->code[0] != '\0';
+}
+
+static bool has_sends(const tf_lane *lane)
+{
+    uint64_t seq = 0;
+    return tf_end_oldest(&lane->to, &seq);
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+tf_time tf_lane_backoff(unsigned failures)
+{
+    return tf_time_min(BACKOFF_LEAST << (failures < 8 ? failures : 8), BACKOFF_MOST);
+}
+
+static void close_ends(tf_lane *lane, lane_state state)
+{
+    tf_end_close(&lane->from);
+    tf_end_close(&lane->to);
+    tf_timer_stop(&lane->retry);
+    lane->state = state;
+    lane->is_subscribed = false;
+    lane->limit = NO_LIMIT;
+}
+
+void tf_lane_restart(tf_lane *lane)
+{
+    close_ends(lane, LANE_IDLE);
+    tf_inbox_alert(&lane->from.lease.inbox);
+}
+
+static void on_retry(void *ctx)
+{
+    tf_lane *lane = ctx;
+    (void)tf_local_hub_enter(lane->lanes->node);
+    tf_lane_restart(lane);
+}
+
+tf_lane *tf_lane_next(const tf_lanes *lanes, const tf_lane *lane)
+{
+    tf_list_node *at = lane == NULL ? lanes->all.head.next : lane->in_all.next;
+    return at == &lanes->all.head ? NULL : TF_CONTAINER(at, tf_lane, in_all);
+}
+
+static uint64_t choose_window(const tf_lanes *lanes)
+{
+    size_t large = 0;
+    for (const tf_lane *at = NULL; large < PULL_WINDOWS_LARGE && (at = tf_lane_next(lanes, at)) != NULL;) {
+        large += at->window == PULL_WINDOW_LARGE;
+    }
+    return large < PULL_WINDOWS_LARGE ? PULL_WINDOW_LARGE : PULL_WINDOW_SMALL;
+}
+
+tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key)
+{
+    tf_lane *lane = tf_alloc(tf_node_inspect(lanes->node).mem, sizeof(*lane));
+    if (lane == NULL) {
+        return NULL;
+    }
+    bool is_pull = rule->direction == TF_BRIDGE_PULL;
+    *lane = (tf_lane){.lanes = lanes,
+                      .key = key,
+                      .direction = rule->direction,
+                      .window = is_pull ? choose_window(lanes) : 0,
+                      .is_awaited = is_pull && !tf_bridge_rule_is_pattern(rule),
+                      .is_resuming = true};
+    memcpy(lane->source, source.data, source.len);
+    lane->is_unnamed = !tf_bridge_rule_map(rule, source, lane->target);
+    tf_inbox_init(&lane->from.lease.inbox, &lanes->ready, lane);
+    tf_inbox_init(&lane->to.lease.inbox, &lanes->ready, lane);
+    tf_timer_init(&lane->retry, lanes->node, on_retry, lane);
+    tf_list_append(&lanes->all, &lane->in_all);
+    tf_lane_restart(lane);
+    return lane;
+}
+
+void tf_lane_free(tf_lane *lane)
+{
+    close_ends(lane, LANE_IDLE);
+    tf_list_remove(&lane->in_all);
+    tf_free(tf_node_inspect(lane->lanes->node).mem, lane, sizeof(*lane));
+}
+
+uint64_t tf_lane_key(const tf_lane *lane)
+{
+    return lane->key;
+}
+
+void tf_lane_listed(tf_lane *lane)
+{
+    lane->is_listed = true;
+    if (lane->state == LANE_MISSING) {
+        tf_lane_restart(lane);
+    }
+}
+
+/* -- failures ------------------------------------------------------------------------------------------------------ */
+
+static void stall(tf_lane *lane, uint64_t seq, tf_slice code, tf_slice text)
+{
+    char printable[TF_BRIDGE_REASON_MAX + 1];
+    tf_bridge_reason_set(printable, code.len > 0 ? code : tf_slice_str("refused"));
+    bool is_news = strncmp(lane->code, printable, TF_REFUSAL_CODE_MAX) != 0;
+    (void)snprintf(lane->code, sizeof(lane->code), "%.*s", (int)TF_REFUSAL_CODE_MAX, printable);
+    tf_bridge_reason_set(lane->reason, text);
+    lane->stall_at = seq;
+    if (is_news) {
+        LANE_LOG(lane, TF_LOG_WARN, "bridge_stalled", tf_log_str("target", lane->target), tf_log_uint("seq", seq),
+                 tf_log_str("code", lane->code), tf_log_str("reason", lane->reason));
+    }
+}
+
+static void end_stall(tf_lane *lane)
+{
+    if (is_stalled(lane)) {
+        LANE_LOG(lane, TF_LOG_INFO, "bridge_resumed", tf_log_str("target", lane->target));
+    }
+    lane->code[0] = lane->reason[0] = '\0';
+    lane->failures = 0;
+}
+
+static void log_possible_repeats(const tf_lane *lane, uint64_t seq)
+{
+    LANE_LOG(lane, TF_LOG_WARN, "bridge_may_repeat", tf_log_str("target", lane->target), tf_log_uint("seq", seq),
+             tf_log_str("why", "the outage has outlasted the target's dedup_age; messages that were in flight when it "
+                               "began may be stored twice"));
+}
+
+/* Nothing from `seq` on is sent or confirmed until the lane starts again. */
+static void fail(tf_lane *lane, uint64_t seq, tf_slice code, tf_slice text)
+{
+    bool is_first = lane->state != LANE_FAILED;
+    if (is_first) {
+        lane->state = LANE_FAILED;
+        tf_end_halt(&lane->to);
+        tf_timer_set(&lane->retry, tf_edge_now() + tf_lane_backoff(lane->failures++));
+    }
+    if (is_first && is_code(code, TF_SEND_UNKNOWN)) {
+        log_possible_repeats(lane, seq);
+    } else if (is_first || (seq < lane->limit && !is_code(code, TF_SEND_UNKNOWN))) {
+        stall(lane, seq, code, text);
+    }
+    lane->limit = seq < lane->limit ? seq : lane->limit;
+}
+
+static void fail_here(tf_lane *lane, tf_err err)
+{
+    const char *code = err == TF_ERR_LIMIT_BYTES ? "message_too_large" : "unavailable";
+    const char *text = err == TF_ERR_LIMIT_ITEMS ? "too many channels are open on this connection" : tf_err_text(err);
+    fail(lane, lane->read, tf_slice_str(code), tf_slice_str(text));
+}
+
+/* The handles retry temporary refusals themselves. */
+static void judge_retries(tf_lane *lane)
+{
+    tf_inbox *from = &lane->from.lease.inbox;
+    tf_inbox *to = &lane->to.lease.inbox;
+    if (to->is_open && !has_sends(lane)) {
+        to->retried = TF_REFUSAL_NONE;
+    }
+    const tf_inbox *refused = to->retried != TF_REFUSAL_NONE ? to : from;
+    bool is_idle = lane->is_subscribed && to->is_open && lane->done >= lane->known;
+    if (refused->retried != TF_REFUSAL_NONE && tf_edge_now() - refused->retried_since >= RETRIES_ARE_A_STALL) {
+        stall(lane, lane->done, tf_refusal_code(refused->retried), tf_slice_str(refused->retried_text));
+    } else if (refused->retried == TF_REFUSAL_NONE && lane->is_subscribed &&
+               ((lane->done > lane->stall_at && to->is_open) || is_idle)) {
+        end_stall(lane);
+    }
+}
+
+/* -- opening ------------------------------------------------------------------------------------------------------- */
+
+void tf_lane_update_traffic(const tf_lane *lane)
+{
+    const tf_lease *lease = &lane->to.lease;
+    if (lease->client != NULL) {
+        tf_traffic traffic = tf_hub_traffic_of(tf_node_inspect(lane->lanes->node).hub, tf_slice_str(lane->source));
+        tf_client_set_traffic(lease->client, tf_edge_now(), tf_lease_channel(lease), traffic);
+    }
+}
+
+static void open_target(tf_lane *lane)
+{
+    tf_client *client = lane->direction == TF_BRIDGE_PUSH ? lane->lanes->client : NULL;
+    tf_err err = tf_end_open(&lane->to, lane->lanes->node, client, lane->target, NULL);
+    if (err != TF_OK) {
+        fail_here(lane, err);
+    }
+    tf_lane_update_traffic(lane);
+}
+
+/* A push subscribes even without a peer, so that its cursor shows what retention removes meanwhile. A pull creates its
+ * target only when the source is known to exist. */
+static void open_ends(tf_lane *lane)
+{
+    const tf_lanes *lanes = lane->lanes;
+    bool is_push = lane->direction == TF_BRIDGE_PUSH;
+    if (lanes->is_draining || (!is_push && lanes->client == NULL)) {
+        return;
+    }
+    char cursor[TF_CURSOR_NAME_MAX + 1];
+    (void)snprintf(cursor, sizeof(cursor), "bridge:%s:%08" PRIx32, lanes->config->name,
+                   (uint32_t)XXH3_64bits(lane->target, strlen(lane->target)));
+    lane->state = LANE_OPEN;
+    lane->is_listed = false;
+    lane->read = lane->done;
+    if (lane->is_unnamed) {
+        fail(lane, 0, tf_slice_str("bad_request"), tf_slice_str("the target's name would exceed 128 characters"));
+        return;
+    }
+    tf_err err = tf_end_open(&lane->from, lanes->node, is_push ? NULL : lanes->client, lane->source, cursor);
+    if (err != TF_OK) {
+        fail_here(lane, err);
+    } else if (is_push && lanes->client != NULL) {
+        open_target(lane);
+    }
+}
+
+/* -- the target's answers ------------------------------------------------------------------------------------------ */
+
+static void take_answers(tf_lane *lane)
+{
+    tf_bridge_counts *counts = &lane->lanes->counts[lane->direction];
+    for (tf_node_event event; tf_end_peek(&lane->to, &event); tf_end_pop(&lane->to)) {
+        if (event.type == TF_EVENT_ACK) {
+            counts->sent++;
+            lane->to.lease.inbox.retried = TF_REFUSAL_NONE;
+        } else if (event.type == TF_EVENT_REFUSED && is_code(event.code, TF_CLIENT_EXPIRED)) {
+            counts->expired++;
+            lane->counted = larger(lane->counted, event.cookie + 1);
+        } else if (event.type == TF_EVENT_REFUSED) {
+            fail(lane, event.cookie, event.code, event.text);
+        } else if (event.type == TF_EVENT_CHANNEL_REFUSED) {
+            fail(lane, lane->read, event.code, event.text);
+        }
+    }
+}
+
+/* Call it only while no answer waits in the inbox: each send is then acked, expired, unanswered or at the limit. */
+static void confirm_prefix(tf_lane *lane)
+{
+    uint64_t done = lane->read;
+    (void)tf_end_oldest(&lane->to, &done);
+    done = done < lane->limit ? done : lane->limit;
+    if (lane->is_subscribed && done > lane->done) {
+        lane->done = done;
+        tf_end_confirm(&lane->from, done - 1);
+    }
+}
+
+/* -- the source's events ------------------------------------------------------------------------------------------- */
+
+static void take_subscribed(tf_lane *lane, const tf_node_event *event)
+{
+    lane->known = event->head + 1;
+    if (lane->is_subscribed) { /* a new session */
+        return;
+    }
+    lane->is_subscribed = true;
+    lane->counted = lane->counted <= lane->known ? larger(lane->counted, lane->done) : 0;
+    lane->read = lane->done = event->seq;
+    lane->is_resuming = lane->is_resuming && event->seq <= event->head;
+    if (lane->direction == TF_BRIDGE_PULL) {
+        open_target(lane);
+    }
+}
+
+static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
+{
+    tf_bridge_counts *counts = &lane->lanes->counts[lane->direction];
+    first = larger(first, lane->counted);
+    if (first >= end) {
+        return;
+    }
+    lane->counted = end;
+    if (is_code(cause, "expired")) {
+        counts->expired += end - first;
+        return;
+    }
+    counts->lost += end - first;
+    LANE_LOG(lane, TF_LOG_WARN, "bridge_lost", tf_log_uint("messages", end - first), tf_log_uint("first", first),
+             tf_log_uint("last", end - 1), tf_log_bytes("reason", cause));
+}
+
+/* This and the next two return false if the event has to wait. */
+static bool take_gap(tf_lane *lane, const tf_node_event *gap)
+{
+    bool is_epoch = is_code(gap->code, "epoch");
+    bool is_too_large = is_code(gap->code, "too_large");
+    if ((is_epoch || is_too_large) && has_sends(lane)) {
+        return false;
+    }
+    if (is_too_large) {
+        fail(lane, lane->read, tf_slice_str("message_too_large"), tf_slice_str("it exceeds this node's max_message"));
+        return false;
+    }
+    if (is_epoch) {
+        lane->done = gap->seq;
+        lane->counted = lane->stall_at = 0;
+    } else {
+        count_skipped(lane, gap->first, gap->seq, gap->code);
+    }
+    lane->read = gap->seq;
+    return true;
+}
+
+/* The peer judges the expiry of what is pulled, by its own clock. */
+static bool take_message(tf_lane *lane, const tf_node_event *message)
+{
+    const tf_inbox *target = &lane->to.lease.inbox;
+    lane->known = larger(lane->known, message->seq + 1);
+    if (!target->is_open || (is_stalled(lane) && has_sends(lane))) { /* a retry risks only one message */
+        return false;
+    }
+    bool expires = message->expires_ms != 0 && lane->direction == TF_BRIDGE_PUSH;
+    int64_t wall_ms = expires || lane->is_resuming ? tf_edge_wall_ms() : 0;
+    if (expires && message->expires_ms <= wall_ms) {
+        count_skipped(lane, message->seq, message->seq + 1, tf_slice_str("expired"));
+        lane->read = message->seq + 1;
+        return true;
+    }
+    uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - wall_ms) : TF_NEVER;
+    tf_err err = tf_end_send(&lane->to, message, left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0);
+    if (err != TF_OK) {
+        if (err != TF_ERR_AGAIN && !has_sends(lane)) {
+            fail_here(lane, err);
+        }
+        return false;
+    }
+    if (lane->is_resuming && target->dedup_age_ms != 0 && wall_ms > message->timestamp_ms &&
+        (uint64_t)(wall_ms - message->timestamp_ms) > target->dedup_age_ms) {
+        log_possible_repeats(lane, message->seq);
+    }
+    lane->is_resuming = false;
+    lane->read = message->seq + 1;
+    return true;
+}
+
+static bool take_end(tf_lane *lane, const tf_node_event *event)
+{
+    if (has_sends(lane)) {
+        return false;
+    }
+    if (is_code(event->code, "deleted") || is_code(event->code, "channel_not_found")) {
+        lane->state = LANE_MISSING;
+    } else {
+        fail(lane, lane->read, event->code, event->text);
+    }
+    return false;
+}
+
+static void read_source(tf_lane *lane)
+{
+    for (tf_node_event event; lane->state == LANE_OPEN && tf_end_peek(&lane->from, &event); tf_end_pop(&lane->from)) {
+        bool is_taken = true;
+        if (event.type == TF_EVENT_SUBSCRIBED) {
+            take_subscribed(lane, &event);
+        } else if (event.type == TF_EVENT_ACTIVITY) {
+            is_taken = take_message(lane, &event);
+        } else if (event.type == TF_EVENT_GAP) {
+            is_taken = take_gap(lane, &event);
+        } else if (event.type == TF_EVENT_ENDED || event.type == TF_EVENT_CHANNEL_REFUSED) {
+            is_taken = take_end(lane, &event);
+        }
+        if (!is_taken) {
+            return;
+        }
+        lane->from.lease.inbox.retried = TF_REFUSAL_NONE;
+    }
+}
+
+/* The name may have been listed again before the news of the deletion arrived. */
+static bool forget_source(tf_lane *lane)
+{
+    close_ends(lane, LANE_MISSING);
+    end_stall(lane);
+    lane->done = lane->counted = lane->known = 0;
+    if (lane->is_listed) {
+        tf_lane_restart(lane);
+    }
+    return lane->is_listed || lane->is_awaited;
+}
+
+bool tf_lane_run(tf_lane *lane)
+{
+    if (lane->state == LANE_IDLE) {
+        open_ends(lane);
+    }
+    take_answers(lane);
+    confirm_prefix(lane);
+    if (lane->state != LANE_OPEN || lane->lanes->is_draining) {
+        return true;
+    }
+    judge_retries(lane);
+    read_source(lane);
+    if (lane->state == LANE_MISSING) {
+        return forget_source(lane);
+    }
+    confirm_prefix(lane);
+    if (lane->state == LANE_OPEN) {
+        judge_retries(lane);
+    }
+    if (lane->from.lease.client != NULL) {
+        tf_lease_set_window(&lane->from.lease, is_stalled(lane) ? TF_LEASE_WINDOW_LEAST : lane->window);
+    }
+    return true;
+}
+
+/* -- state --------------------------------------------------------------------------------------------------------- */
+
+void tf_lane_drain(const tf_lane *lane)
+{
+    tf_end_halt(&lane->to);
+}
+
+bool tf_lane_is_drained(const tf_lane *lane, bool is_online)
+{
+    const tf_end *local = lane->direction == TF_BRIDGE_PUSH ? &lane->from : &lane->to;
+    const tf_end *remote = lane->direction == TF_BRIDGE_PUSH ? &lane->to : &lane->from;
+    return !tf_end_is_busy(local) && !(is_online && tf_end_is_busy(remote));
+}
+
+static uint64_t backlog_of(const tf_lane *lane)
+{
+    const tf_store *store = tf_node_inspect(lane->lanes->node).store;
+    tf_store_channel stored;
+    uint64_t first = larger(lane->done, 1);
+    uint64_t end = lane->known;
+    if (lane->direction == TF_BRIDGE_PUSH &&
+        store->table->channel_find(store->ctx, tf_slice_str(lane->source), &stored) == TF_OK) {
+        first = has_sends(lane) ? first : larger(first, stored.first);
+        end = stored.head + 1;
+    }
+    return end > first ? end - first : 0;
+}
+
+tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online)
+{
+    bool is_running = is_online && lane->state != LANE_MISSING;
+    return (tf_bridge_channel){
+        .direction = lane->direction,
+        .state = is_stalled(lane) ? TF_BRIDGE_STALLED : (is_running ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING),
+        .source = lane->source,
+        .target = lane->target,
+        .code = lane->code,
+        .reason = lane->reason,
+        .backlog = backlog_of(lane)};
+}

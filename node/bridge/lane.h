@@ -1,0 +1,45 @@
+/* A lane moves one source channel into its target. It keeps no messages: it reads with a durable cursor, sends under
+ * derived client ids, and confirms the prefix that the target has answered. After any failure it closes both ends and
+ * starts again at the cursor, and the target recognizes the resends. */
+#ifndef TF_NODE_BRIDGE_LANE_H
+#define TF_NODE_BRIDGE_LANE_H
+
+#include "node/bridge/bridge.h"
+#include "node/client/client_lease.h"
+
+typedef struct tf_lane tf_lane;
+
+/* What the lanes of a bridge share. They change only `ready`, `all` and `counts`. */
+typedef struct tf_lanes {
+    tf_node *node;
+    const tf_bridge_config *config;
+    tf_client *client; /* NULL: the peer is not dialled */
+    bool is_draining;
+    tf_list all;
+    tf_list ready; /* tf_inbox, whose owner is a lane that must run */
+    tf_bridge_counts counts[TF_BRIDGE_DIRECTIONS];
+} tf_lanes;
+
+/* The pause after so many failures in a row. */
+tf_time tf_lane_backoff(unsigned failures);
+
+/* `source` matches the rule. `key` is the bridge's. NULL: no memory. */
+tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key);
+void tf_lane_free(tf_lane *lane);
+/* Iterates over the lanes, starting with NULL. */
+tf_lane *tf_lane_next(const tf_lanes *lanes, const tf_lane *lane);
+uint64_t tf_lane_key(const tf_lane *lane);
+
+/* False: the source no longer exists, and the lane must be freed. */
+bool tf_lane_run(tf_lane *lane);
+/* The source exists and is readable. */
+void tf_lane_listed(tf_lane *lane);
+/* The client has changed. */
+void tf_lane_restart(tf_lane *lane);
+/* The node's traffic settings have changed. */
+void tf_lane_update_traffic(const tf_lane *lane);
+void tf_lane_drain(const tf_lane *lane);
+bool tf_lane_is_drained(const tf_lane *lane, bool is_online);
+tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online);
+
+#endif

@@ -1,0 +1,32 @@
+/* A bridge's rules: which channels it moves, and where to. */
+#ifndef TF_NODE_BRIDGE_RULE_H
+#define TF_NODE_BRIDGE_RULE_H
+
+#include "node/sys/why.h"
+#include "proto/limits.h"
+
+#define TF_BRIDGE_RULES_MAX 64u /* in each direction */
+
+typedef enum tf_bridge_direction { TF_BRIDGE_PUSH, TF_BRIDGE_PULL, TF_BRIDGE_DIRECTIONS } tf_bridge_direction;
+
+/* Both names may have {self}, and may end in *. A target without * merges the channels of its source. */
+typedef struct tf_bridge_rule {
+    tf_bridge_direction direction;
+    char source[TF_CHANNEL_NAME_MAX + 1];
+    char target[TF_CHANNEL_NAME_MAX + 1];
+} tf_bridge_rule;
+
+/* "push" or "pull" */
+const char *tf_bridge_direction_name(tf_bridge_direction direction);
+/* Reads "SOURCE [TARGET]" into the two names. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_bridge_rule_parse(tf_bridge_rule *rule, tf_slice text, char why[TF_WHY_MAX]);
+/* Replaces {self}. `self` is empty if the node has no valid name. TF_ERR_USAGE. */
+TF_MUST_CHECK tf_err tf_bridge_rule_expand(tf_bridge_rule *rule, const char *self, char why[TF_WHY_MAX]);
+/* For two rules with one peer. TF_ERR_USAGE: one pushes what the other pulls. */
+TF_MUST_CHECK tf_err tf_bridge_rules_check(const tf_bridge_rule *a, const tf_bridge_rule *b, char why[TF_WHY_MAX]);
+
+bool tf_bridge_rule_is_pattern(const tf_bridge_rule *rule);
+/* The target of a channel that matches the source. False: it was truncated. */
+bool tf_bridge_rule_map(const tf_bridge_rule *rule, tf_slice source, char out[TF_CHANNEL_NAME_MAX + 1]);
+
+#endif

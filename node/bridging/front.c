@@ -1,0 +1,298 @@
+#include "node/bridging/front.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "node/bridge/bridge.h"
+
+/* One section, with {self} replaced. */
+typedef struct section {
+    tf_bridge_config config;
+    tf_bridge_rule *rules;
+    const tf_config_peer *peer;
+} section;
+
+typedef struct plan {
+    section sections[TF_CONFIG_BRIDGES_MAX];
+    size_t count;
+} plan;
+
+typedef struct running {
+    tf_bridge *bridge;
+    char peer[TF_CONFIG_NAME_MAX + 1];
+} running;
+
+typedef struct bridging {
+    const tf_front_host *host;
+    plan prepared; /* borrows from its configuration until the reload ends */
+    running list[TF_CONFIG_BRIDGES_MAX];
+    size_t count;
+    bool is_draining;
+} bridging;
+
+/* -- the configuration --------------------------------------------------------------------------------------------- */
+
+static void clear_plan(plan *p)
+{
+    while (p->count > 0) {
+        free(p->sections[--p->count].rules);
+    }
+}
+
+/* The parser has seen the cycles that do not depend on the node's name. */
+static tf_err check_cycles(const plan *p, const tf_config_peer *peer, const tf_bridge_rule *rule, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    for (const section *s = p->sections; s < p->sections + p->count; s++) {
+        for (size_t i = 0; err == TF_OK && s->peer == peer && i < s->config.rule_count; i++) {
+            err = tf_bridge_rules_check(rule, &s->rules[i], why);
+        }
+    }
+    return err;
+}
+
+static tf_err plan_section(plan *p, const tf_config *config, const tf_config_bridge *bridge, char why[TF_WHY_MAX])
+{
+    char self[TF_PEER_NAME_MAX + 1];
+    char reason[TF_WHY_MAX];
+    size_t count = bridge->push.count + bridge->pull.count;
+    section *s = &p->sections[p->count++];
+    *s = (section){.peer = &config->peers[bridge->peer_at], .rules = calloc(count, sizeof(*s->rules))};
+    s->config = (tf_bridge_config){.name = bridge->name, .peer = s->peer->key, .rules = s->rules};
+    if (s->rules == NULL) {
+        return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
+    }
+    bool has_name = tf_config_own_name(config, s->peer, self);
+    for (size_t i = 0; i < count; i++, s->config.rule_count++) {
+        s->rules[i] = tf_config_bridge_rule_at(bridge, i);
+        if (tf_bridge_rule_expand(&s->rules[i], has_name ? self : "", reason) != TF_OK ||
+            check_cycles(p, s->peer, &s->rules[i], reason) != TF_OK) {
+            return tf_why(why, "bridge \"%s\": %s%s", bridge->name, reason, has_name ? "" : "; set [node] name");
+        }
+    }
+    return TF_OK;
+}
+
+static tf_err make_plan(plan *p, const tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    for (size_t i = 0; err == TF_OK && i < config->bridge_count; i++) {
+        err = plan_section(p, config, &config->bridges[i], why);
+    }
+    return err;
+}
+
+static void check(const tf_config *config, tf_findings *findings)
+{
+    char why[TF_WHY_MAX];
+    plan p = {.count = 0};
+    if (make_plan(&p, config, why) != TF_OK) {
+        tf_findings_error(findings, "[bridge]", why);
+    }
+    clear_plan(&p);
+}
+
+static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX])
+{
+    bridging *b = front;
+    clear_plan(&b->prepared);
+    return make_plan(&b->prepared, config, why);
+}
+
+static bool is_same(const tf_bridge_config *a, const tf_bridge_config *b)
+{
+    bool same = strcmp(a->name, b->name) == 0 && tf_node_id_eq(&a->peer, &b->peer) && a->rule_count == b->rule_count;
+    for (size_t i = 0; same && i < a->rule_count; i++) {
+        same = a->rules[i].direction == b->rules[i].direction && strcmp(a->rules[i].source, b->rules[i].source) == 0 &&
+               strcmp(a->rules[i].target, b->rules[i].target) == 0;
+    }
+    return same;
+}
+
+/* Bridges that have not changed keep running. The others are freed first, to release their cursors. */
+static tf_err adopt(bridging *b)
+{
+    tf_bridge *kept[TF_CONFIG_BRIDGES_MAX] = {0};
+    const plan *p = &b->prepared;
+    for (; b->count > 0; b->count--) {
+        tf_bridge *bridge = b->list[b->count - 1].bridge;
+        size_t at = 0;
+        while (at < p->count && !is_same(tf_bridge_get_config(bridge), &p->sections[at].config)) {
+            at++;
+        }
+        if (at < p->count) {
+            kept[at] = bridge;
+        } else {
+            tf_bridge_free(bridge);
+        }
+    }
+    tf_err err = TF_OK;
+    for (size_t i = 0; i < p->count; i++) {
+        if (kept[i] == NULL && tf_bridge_new(&kept[i], b->host->node, &p->sections[i].config) != TF_OK) {
+            err = TF_ERR_NOMEM;
+            continue;
+        }
+        b->list[b->count].bridge = kept[i];
+        memcpy(b->list[b->count++].peer, p->sections[i].peer->name, sizeof(b->list[0].peer));
+    }
+    return err;
+}
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    bridging *b = front;
+    tf_err err = is_accepted && !b->is_draining ? adopt(b) : TF_OK;
+    clear_plan(&b->prepared);
+    return err;
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+{
+    bridging *b = *front = calloc(1, sizeof(*b));
+    if (b == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    b->host = host;
+    tf_err err = prepare(b, host->config, why);
+    return err != TF_OK ? err : reload(b, true);
+}
+
+static void drain(void *front)
+{
+    bridging *b = front;
+    b->is_draining = true;
+    for (size_t i = 0; i < b->count; i++) {
+        tf_bridge_drain(b->list[i].bridge);
+    }
+}
+
+static bool is_drained(const void *front)
+{
+    const bridging *b = front;
+    size_t at = 0;
+    while (at < b->count && tf_bridge_is_drained(b->list[at].bridge)) {
+        at++;
+    }
+    return at == b->count;
+}
+
+static void free_front(void *front)
+{
+    bridging *b = front;
+    for (size_t i = 0; i < b->count; i++) {
+        tf_bridge_free(b->list[i].bridge);
+    }
+    clear_plan(&b->prepared);
+    free(b);
+}
+
+/* -- status and metrics -------------------------------------------------------------------------------------------- */
+
+static bool contains(const char *name, tf_slice match)
+{
+    return match.len == 0 || memmem(name, strlen(name), match.data, match.len) != NULL;
+}
+
+/* The stalled ones come first. */
+static json_t *channels_json(const tf_bridge *bridge, tf_slice match, uint64_t limit)
+{
+    json_t *list = json_array();
+    for (unsigned pass = 0; pass < 2; pass++) {
+        tf_bridge_channel c;
+        for (const void *at = NULL; json_array_size(list) < limit && tf_bridge_next_channel(bridge, &at, &c);) {
+            if ((c.state == TF_BRIDGE_STALLED) == (pass == 0) && (contains(c.source, match) || contains(c.target, match))) {
+                (void)json_array_append_new(
+                    list, json_pack("{ss ss ss ss sI ss ss}", "direction", tf_bridge_direction_name(c.direction),
+                                    "source", c.source, "target", c.target, "state", tf_bridge_state_name(c.state),
+                                    "backlog", (json_int_t)c.backlog, "code", c.code, "reason", c.reason));
+            }
+        }
+    }
+    return list;
+}
+
+static json_t *counts_json(const tf_bridge_counts *c)
+{
+    return json_pack("{sI sI sI sI}", "backlog", (json_int_t)c->backlog, "sent", (json_int_t)c->sent, "expired",
+                     (json_int_t)c->expired, "lost", (json_int_t)c->lost);
+}
+
+static json_t *status(const void *front, tf_slice match, uint64_t limit)
+{
+    const bridging *b = front;
+    json_t *list = json_array();
+    for (const running *r = b->list; r < b->list + b->count; r++) {
+        tf_bridge_status s;
+        tf_bridge_get_status(r->bridge, &s);
+        json_t *row = json_pack("{ss ss ss ss ss sI sI so so so}", "name", tf_bridge_get_config(r->bridge)->name, "peer",
+                                r->peer, "state", tf_bridge_state_name(s.state), "subject", s.subject, "reason",
+                                s.reason, "stalled", (json_int_t)s.stalled, "channel_count", (json_int_t)s.channels,
+                                "push", counts_json(&s.counts[TF_BRIDGE_PUSH]), "pull",
+                                counts_json(&s.counts[TF_BRIDGE_PULL]), "channels", channels_json(r->bridge, match, limit));
+        if (json_array_append_new(list, row) != 0) {
+            json_decref(list);
+            return NULL;
+        }
+    }
+    return list;
+}
+
+typedef enum metric { METRIC_STALLED, METRIC_BACKLOG, METRIC_MESSAGES, METRICS } metric;
+
+static bool put_samples(struct evbuffer *out, metric which, const char *name, const tf_bridge *bridge)
+{
+    const char *label = tf_bridge_get_config(bridge)->name;
+    tf_bridge_status s;
+    tf_bridge_get_status(bridge, &s);
+    if (which == METRIC_STALLED) {
+        return evbuffer_add_printf(out, "%s{bridge=\"%s\"} %" PRIu64 "\n", name, label, s.stalled) > 0;
+    }
+    bool ok = true;
+    for (unsigned d = 0; d < TF_BRIDGE_DIRECTIONS; d++) {
+        const tf_bridge_counts *c = &s.counts[d];
+        const struct {
+            metric of;
+            const char *result;
+            uint64_t value;
+        } rows[] = {{METRIC_BACKLOG, "", c->backlog},
+                    {METRIC_MESSAGES, ",result=\"sent\"", c->sent},
+                    {METRIC_MESSAGES, ",result=\"expired\"", c->expired},
+                    {METRIC_MESSAGES, ",result=\"lost\"", c->lost}};
+        for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
+            ok = rows[i].of != which ||
+                 evbuffer_add_printf(out, "%s{bridge=\"%s\",direction=\"%s\"%s} %" PRIu64 "\n", name, label,
+                                     tf_bridge_direction_name((tf_bridge_direction)d), rows[i].result, rows[i].value) > 0;
+        }
+    }
+    return ok;
+}
+
+static bool metrics(const void *front, struct evbuffer *out)
+{
+    static const char *const heads[METRICS][3] = {
+        {"twofold_bridge_stalled_channels", "gauge", "Channels of a bridge that are refused."},
+        {"twofold_bridge_backlog_messages", "gauge", "Messages that have not reached their target."},
+        {"twofold_bridge_messages_total", "counter", "Messages that a bridge has sent, or skipped as expired or lost."}};
+    const bridging *b = front;
+    bool ok = true;
+    for (unsigned m = 0; ok && m < METRICS; m++) {
+        ok = evbuffer_add_printf(out, "# HELP %s %s\n# TYPE %s %s\n", heads[m][0], heads[m][2], heads[m][0], heads[m][1]) > 0;
+        for (size_t i = 0; ok && b != NULL && i < b->count; i++) {
+            ok = put_samples(out, (metric)m, heads[m][0], b->list[i].bridge);
+        }
+    }
+    return ok;
+}
+
+const tf_front_kind tf_bridging_front = {.name = "bridges",
+                                         .check = check,
+                                         .start = start,
+                                         .prepare = prepare,
+                                         .reload = reload,
+                                         .drain = drain,
+                                         .is_drained = is_drained,
+                                         .status = status,
+                                         .metrics = metrics,
+                                         .free = free_front};

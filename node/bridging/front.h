@@ -1,0 +1,9 @@
+/* The front end that runs the [bridge] sections. */
+#ifndef TF_NODE_BRIDGING_FRONT_H
+#define TF_NODE_BRIDGING_FRONT_H
+
+#include "node/front/front.h"
+
+extern const tf_front_kind tf_bridging_front;
+
+#endif

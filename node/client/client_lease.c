@@ -1,0 +1,183 @@
+#include "node/client/client_lease.h"
+
+#include "node/client/client_internal.h"
+
+static void begin(tf_lease *lease, tf_client *client)
+{
+    lease->client = client;
+    tf_list_append(&client->leases, &lease->in_client);
+}
+
+void tf_lease_end(tf_lease *lease, tf_time now)
+{
+    tf_client *client = lease->client;
+    if (client == NULL) {
+        return;
+    }
+    while (!tf_list_is_empty(&lease->inbox.events)) {
+        tf_lease_pop(lease);
+    }
+    tf_list_remove(&lease->in_client);
+    if (lease->channel != NULL) {
+        lease->channel->inbox = NULL;
+        tf_lease_halt(lease);
+        tf_client_release(client, now, lease->channel->index);
+    } else if (lease->watch != NULL) {
+        tf_client_follow_end(lease->watch, now);
+    } else {
+        tf_lease_report_changed(lease);
+    }
+    lease->client = NULL;
+    lease->channel = NULL;
+    lease->watch = NULL;
+    lease->report = NULL;
+}
+
+void tf_client_leases_clear(tf_client *client)
+{
+    for (tf_list_node *node; (node = tf_list_first(&client->leases)) != NULL;) {
+        tf_lease *lease = TF_CONTAINER(node, tf_lease, in_client);
+        tf_lease_end(lease, client->rpc->now);
+        tf_inbox_alert(&lease->inbox);
+    }
+}
+
+/* -- reports ------------------------------------------------------------------------------------------------------- */
+
+void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report)
+{
+    begin(lease, client);
+    lease->report = report;
+    tf_lease_report_changed(lease);
+}
+
+void tf_lease_report_changed(const tf_lease *lease)
+{
+    lease->client->is_report_due = true;
+    tf_client_wake(lease->client);
+}
+
+static tf_bridge_report sum_reports(const tf_client *client)
+{
+    tf_bridge_report sum = {0};
+    for (tf_list_node *node = client->leases.head.next; node != &client->leases.head; node = node->next) {
+        const tf_bridge_report *report = TF_CONTAINER(node, tf_lease, in_client)->report;
+        if (report != NULL && sum.stalled == 0) {
+            memcpy(sum.reason, report->reason, sizeof(sum.reason));
+        }
+        sum.backlog += report != NULL ? report->backlog : 0;
+        sum.stalled += report != NULL ? report->stalled : 0;
+    }
+    return sum;
+}
+
+tf_err tf_client_report_push(tf_client *client)
+{
+    if (!client->is_report_due || client->peer_order == TF_ORDER_UNGUARDED ||
+        tf_list_has(&client->report_request.in_requests)) {
+        return TF_OK;
+    }
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    tf_writer w;
+    tf_bridge_report sum = sum_reports(client);
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_bridge_report_write(&w, &sum);
+    TF_ASSERT(tf_wr_ok(&w));
+    tf_router_send send = {.target = tf_session_peer_root(client->conn->session),
+                           .method = tf_slice_str("bridges"),
+                           .args = tf_slice_of(bytes, tf_wr_len(&w)),
+                           .want_result = true};
+    client->report_request.kind = TF_REQUEST_REPORT;
+    tf_err err = tf_client_request(client, &client->report_request, &send);
+    client->is_report_due = err != TF_OK;
+    return err == TF_ERR_AGAIN ? TF_OK : err;
+}
+
+/* -- channels ------------------------------------------------------------------------------------------------------ */
+
+tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern)
+{
+    tf_hub_clock(client->rpc, now);
+    tf_err err = tf_client_follow_new(client, pattern, &(tf_subscribe){.from.kind = TF_FROM_FIRST}, true, &lease->watch);
+    if (err == TF_OK) {
+        lease->watch->inbox = &lease->inbox;
+        begin(lease, client);
+    }
+    return err;
+}
+
+tf_err tf_lease_open(tf_lease *lease, tf_client *client, tf_time now, tf_slice name)
+{
+    tf_hub_clock(client->rpc, now);
+    tf_err err = tf_client_open_private(client, name, &lease->channel);
+    if (err == TF_OK) {
+        lease->channel->inbox = &lease->inbox;
+        lease->channel->is_leased = lease->channel->creates = true;
+        begin(lease, client);
+    }
+    return err;
+}
+
+tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_slice name, tf_slice cursor)
+{
+    tf_err err = tf_lease_open(lease, client, now, name);
+    if (err != TF_OK) {
+        return err;
+    }
+    lease->channel->creates = false;
+    lease->channel->window = TF_LEASE_WINDOW_LEAST;
+    err = tf_client_sub_start(lease->channel,
+                              &(tf_subscribe){.from.kind = TF_FROM_FIRST, .echo = true, .durable = cursor});
+    if (err != TF_OK) {
+        tf_lease_end(lease, now);
+    }
+    return err;
+}
+
+void tf_lease_set_window(const tf_lease *lease, uint64_t bytes)
+{
+    if (lease->channel->window != bytes) {
+        lease->channel->window = bytes;
+        tf_client_activate(lease->channel);
+    }
+}
+
+void tf_lease_halt(const tf_lease *lease)
+{
+    lease->channel->is_halted = true;
+    tf_client_sends_schedule(lease->channel);
+}
+
+bool tf_lease_oldest(const tf_lease *lease, uint64_t *cookie)
+{
+    tf_queued *oldest = tf_send_queue_next(&lease->channel->sends, NULL);
+    if (oldest != NULL) {
+        *cookie = tf_item_of(oldest)->cookie;
+    }
+    return oldest != NULL;
+}
+
+bool tf_lease_is_busy(const tf_lease *lease)
+{
+    return lease->channel->sends.in_flight > 0 || lease->channel->confirm_waits ||
+           tf_client_cursor_is_due(lease->channel);
+}
+
+size_t tf_lease_channel(const tf_lease *lease)
+{
+    return lease->channel->index;
+}
+
+bool tf_lease_peek(const tf_lease *lease, tf_client_event *out)
+{
+    tf_list_node *node = tf_list_first(&lease->inbox.events);
+    if (node != NULL) {
+        tf_client_hand_out(lease->client, TF_CONTAINER(node, tf_note, in_events), out);
+    }
+    return node != NULL;
+}
+
+void tf_lease_pop(const tf_lease *lease)
+{
+    tf_client_discard(lease->client, TF_CONTAINER(lease->inbox.events.head.next, tf_note, in_events));
+}

@@ -1,0 +1,53 @@
+/* A bridge's use of a client, beside the program's. Its events go to an inbox, and its sends have room of their own.
+ * A lease holds a channel, a watch or a report. Pure. */
+#ifndef TF_NODE_CLIENT_LEASE_H
+#define TF_NODE_CLIENT_LEASE_H
+
+#include "node/base/inbox.h"
+#include "node/client/client.h"
+#include "node/rpc/bridge_report.h"
+
+/* To be embedded, with an initialized inbox. A client that is freed ends its leases and alerts their inboxes. */
+typedef struct tf_lease {
+    tf_inbox inbox;
+    tf_client *client; /* NULL: it holds nothing */
+    tf_list_node in_client;
+    struct tf_client_channel *channel;
+    tf_sub *watch;
+    const tf_bridge_report *report;
+} tf_lease;
+
+/* Discards its events and the sends that are not in flight. No-op if it holds nothing. */
+void tf_lease_end(tf_lease *lease, tf_time now);
+
+/* The client sends the sum of all reports to its peer, in each session and after tf_lease_report_changed. */
+void tf_lease_report(tf_lease *lease, tf_client *client, const tf_bridge_report *report);
+void tf_lease_report_changed(const tf_lease *lease);
+
+/* Yields TF_CLIENT_OPENED with the `name` of each readable channel that matches, now or later, and possibly again.
+ * TF_CLIENT_CHANNEL_REFUSED ends that. TF_ERR_LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern);
+
+/* Subscribes to an existing channel, from the cursor or else from its first message. TF_ERR_LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_slice name, tf_slice cursor);
+/* Sets the bytes that the peer may deliver ahead. At first it is TF_LEASE_WINDOW_LEAST. */
+void tf_lease_set_window(const tf_lease *lease, uint64_t bytes);
+#define TF_LEASE_WINDOW_LEAST 1024u
+
+/* Opens or creates a channel for sends, none of which is stored after an earlier one was finally refused: such a
+ * refusal halts the channel. Only an expired send is skipped. TF_ERR_LIMIT_ITEMS, NOMEM. */
+TF_MUST_CHECK tf_err tf_lease_open(tf_lease *lease, tf_client *client, tf_time now, tf_slice name);
+/* No further send leaves. Those in flight are still answered. */
+void tf_lease_halt(const tf_lease *lease);
+/* The cookie of the oldest unanswered send. False: there is none. */
+bool tf_lease_oldest(const tf_lease *lease, uint64_t *cookie);
+/* An answer to a send or to a confirmation is due. */
+bool tf_lease_is_busy(const tf_lease *lease);
+/* The channel's number, for tf_client_send, tf_client_set_traffic and tf_client_confirm. */
+size_t tf_lease_channel(const tf_lease *lease);
+
+/* The next event, which is valid until tf_lease_pop or tf_lease_end. */
+bool tf_lease_peek(const tf_lease *lease, tf_client_event *out);
+void tf_lease_pop(const tf_lease *lease);
+
+#endif

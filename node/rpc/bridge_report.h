@@ -1,0 +1,28 @@
+/* The root's method `bridges`, by which a node reports the state of its bridges to their peer. The peer's answer also
+ * promises that a final refusal of a bridge's send raises the order guard. Pure. */
+#ifndef TF_NODE_RPC_BRIDGE_REPORT_H
+#define TF_NODE_RPC_BRIDGE_REPORT_H
+
+#include "node/router/router.h"
+#include "node/rpc/conn.h"
+#include "proto/wire.h"
+
+#define TF_BRIDGE_REASON_MAX 255u
+
+typedef struct tf_bridge_report {
+    uint64_t backlog; /* messages that it has yet to push */
+    uint64_t stalled; /* channels */
+    char reason[TF_BRIDGE_REASON_MAX + 1]; /* of one of them; printable ASCII */
+} tf_bridge_report;
+
+void tf_bridge_report_write(tf_writer *w, const tf_bridge_report *report);
+/* TF_ERR_PEER_SYNTAX. */
+TF_MUST_CHECK tf_err tf_bridge_report_read(tf_slice in, tf_bridge_report *out);
+/* Copies as much as fits, with "?" for each byte that is not printable ASCII. */
+void tf_bridge_reason_set(char out[TF_BRIDGE_REASON_MAX + 1], tf_slice text);
+
+TF_MUST_CHECK tf_err tf_bridge_report_serve(tf_conn *conn, const tf_router_event *event);
+/* The peer's latest report in this session. NULL: it has sent none. */
+const tf_bridge_report *tf_conn_bridge_report(const tf_conn *conn);
+
+#endif

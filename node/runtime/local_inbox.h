@@ -1,0 +1,32 @@
+/* Local channels for a part of the node itself, whose events do not reach the program. */
+#ifndef TF_NODE_RUNTIME_LOCAL_INBOX_H
+#define TF_NODE_RUNTIME_LOCAL_INBOX_H
+
+#include "node/base/inbox.h"
+#include "node/twofold.h"
+
+/* Work that runs after each run of the hub. To be embedded; tf_list_remove(&task->in_node) stops it. */
+typedef struct tf_local_task {
+    tf_list_node in_node;
+    bool (*run)(struct tf_local_task *task);  /* true: run the hub again. It may free its own task */
+    void (*free)(struct tf_local_task *task); /* the node is being freed; it must stop the task */
+} tf_local_task;
+
+void tf_local_task_start(tf_node *node, tf_local_task *task);
+/* Iterates over the tasks, starting with NULL. */
+tf_local_task *tf_local_task_next(const tf_node *node, const tf_local_task *task);
+
+/* Call it right after tf_local_open. The handle then reads ahead and queues less, and a final refusal of a send halts
+ * it. */
+void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox);
+/* The next event, which is valid until tf_local_pop or tf_local_free. NULL: none. */
+const tf_node_event *tf_local_peek(const tf_local_channel *local);
+void tf_local_pop(tf_local_channel *local);
+/* No further send is submitted. Those in flight are still answered. */
+void tf_local_halt(tf_local_channel *local);
+/* The cookie of the oldest unanswered send. False: there is none. */
+bool tf_local_oldest(const tf_local_channel *local, uint64_t *cookie);
+/* An answer to a send or to another request is due. */
+bool tf_local_is_busy(const tf_local_channel *local);
+
+#endif
