@@ -658,3 +658,52 @@ tf_err tf_welcome_decode(tf_welcome *out, tf_slice payload)
     }
     return err;
 }
+
+/* -- enrollment ---------------------------------------------------------------------------------------------------- */
+
+#define FIXMAP 0x80u
+#define MAP_16 0xdeu
+
+tf_err tf_greeting_add_enrollment(uint8_t *buf, size_t cap, size_t *len, tf_slice value)
+{
+    if (value.len == 0) {
+        return TF_OK;
+    }
+    const size_t head = buf[0] == MAP_16 ? 3 : 1;
+    const size_t count = (head == 3 ? buf[2] : buf[0] - FIXMAP) + 1u;
+    const size_t new_head = count < 16 ? 1 : 3;
+    const size_t end = *len - head + new_head;
+    if (end > cap) {
+        return TF_ERR_LIMIT_BYTES;
+    }
+    memmove(buf + new_head, buf + head, *len - head);
+    tf_writer w;
+    msgpack_packer pk;
+    tf_wr_init(&w, buf, cap);
+    msgpack_packer_init(&pk, &w, write_bounded);
+    (void)msgpack_pack_map(&pk, count);
+    w.at = buf + end;
+    pack_text(&pk, LITERAL("enroll"));
+    (void)msgpack_pack_bin_with_body(&pk, value.data, value.len);
+    return pack_end(&w, len);
+}
+
+tf_err tf_greeting_get_enrollment(tf_slice payload, uint8_t *buf, size_t cap, size_t *len)
+{
+    msgpack_unpacked unpacked;
+    map_reader m = {NULL, true};
+    msgpack_unpacked_init(&unpacked);
+    tf_err err = unpack(&unpacked, payload);
+    if (err == TF_OK) {
+        map_open(&m, &unpacked.data);
+    }
+    const msgpack_object *value = take(&m, LITERAL("enroll"), MSGPACK_OBJECT_BIN);
+    if (value != NULL && value->via.bin.size > 0) {
+        *len = value->via.bin.size < cap ? value->via.bin.size : cap;
+        memcpy(buf, value->via.bin.ptr, *len);
+    } else if (err == TF_OK) {
+        err = TF_ERR_PEER_SYNTAX;
+    }
+    msgpack_unpacked_destroy(&unpacked);
+    return err;
+}

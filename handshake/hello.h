@@ -22,4 +22,10 @@ TF_MUST_CHECK tf_err tf_welcome_encode(const tf_welcome *welcome, uint8_t *buf, 
 TF_MUST_CHECK tf_err tf_hello_decode(tf_hello *out, tf_slice payload);
 TF_MUST_CHECK tf_err tf_welcome_decode(tf_welcome *out, tf_slice payload);
 
+/* The key `enroll` of a HELLO or WELCOME, whose bytes this folder does not interpret. The first adds it to an encoded
+ * map of *len bytes, unless the value is empty (TF_ERR_LIMIT_BYTES). The second copies at most cap bytes of it
+ * (TF_ERR_PEER_SYNTAX: there is none; TF_ERR_NOMEM). */
+TF_MUST_CHECK tf_err tf_greeting_add_enrollment(uint8_t *buf, size_t cap, size_t *len, tf_slice value);
+TF_MUST_CHECK tf_err tf_greeting_get_enrollment(tf_slice payload, uint8_t *buf, size_t cap, size_t *len);
+
 #endif

@@ -195,6 +195,8 @@ static tf_err certificate_key(X509 *certificate, tf_node_id *out)
 
 static const unsigned char alpn_list[] = {sizeof(TF_ALPN) - 1, 't', 'w', 'o', 'f', 'o', 'l', 'd', '/', '1'};
 _Static_assert(sizeof(alpn_list) == sizeof(TF_ALPN), "a length and the name");
+static const char enroll_alpn_list[] = "\x10" TF_ALPN_ENROLL "\x09" TF_ALPN;
+_Static_assert(sizeof(TF_ALPN_ENROLL) - 1 == 0x10 && sizeof(TF_ALPN) - 1 == 0x09, "the lengths in that list");
 
 /* Who is let in: kept with the SSL_CTX. The pin of one SSL is kept with that SSL. */
 typedef struct tls_rule {
@@ -205,6 +207,7 @@ typedef struct tls_rule {
 static CRYPTO_ONCE index_once = CRYPTO_ONCE_STATIC_INIT;
 static int rule_index = -1;
 static int pin_index = -1;
+static int enrollment_index = -1; /* points to a tf_tls_enrollment; NULL: the server has no enrollment */
 
 static void ex_free(void *parent, void *ptr, CRYPTO_EX_DATA *ad, int idx, long argl, void *argp)
 {
@@ -216,6 +219,7 @@ static void index_init(void)
 {
     rule_index = SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, ex_free);
     pin_index = SSL_get_ex_new_index(0, NULL, NULL, NULL, ex_free);
+    enrollment_index = SSL_get_ex_new_index(0, NULL, NULL, NULL, NULL);
 }
 
 static bool is_allowed(const SSL *ssl, const tls_rule *rule, const tf_node_id *peer)
@@ -227,12 +231,36 @@ static bool is_allowed(const SSL *ssl, const tls_rule *rule, const tf_node_id *p
     return rule->allow != NULL && rule->allow(rule->allow_ctx, peer);
 }
 
-static bool has_alpn(const SSL *ssl)
+static bool has_alpn(const SSL *ssl, const char *alpn)
 {
     const unsigned char *name = NULL;
     unsigned len = 0;
     SSL_get0_alpn_selected(ssl, &name, &len);
-    return tf_slice_eq(tf_slice_of(name, len), tf_slice_str(TF_ALPN));
+    return tf_slice_eq(tf_slice_of(name, len), tf_slice_str(alpn));
+}
+
+bool tf_identity_is_enrolling(const SSL *ssl)
+{
+    return has_alpn(ssl, TF_ALPN_ENROLL);
+}
+
+tf_err tf_identity_request_enrollment(SSL_CTX *ctx)
+{
+    const int failed =
+        SSL_CTX_set_alpn_protos(ctx, (const unsigned char *)enroll_alpn_list, sizeof(enroll_alpn_list) - 1);
+    return failed == 0 ? TF_OK : TF_ERR_CRYPTO;
+}
+
+void tf_identity_offer_enrollment(SSL *ssl, tf_tls_enrollment mode)
+{
+    static tf_tls_enrollment modes[] = {TF_TLS_ENROLLMENT_CLOSED, TF_TLS_ENROLLMENT_OPEN, TF_TLS_ENROLLMENT_UNSURE};
+    (void)SSL_set_ex_data(ssl, enrollment_index, &modes[mode]); /* without memory, nothing is offered */
+}
+
+static bool has_mode(const SSL *ssl, tf_tls_enrollment mode)
+{
+    const tf_tls_enrollment *set = SSL_get_ex_data(ssl, enrollment_index);
+    return set != NULL && *set == mode;
 }
 
 /* In place of OpenSSL's verification of chains, names and dates. The error decides which alert the peer gets. */
@@ -242,12 +270,14 @@ static int verify_peer(X509_STORE_CTX *store, void *arg)
     const SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     tf_node_id peer;
     int error = X509_V_OK;
-    if (ssl == NULL || !has_alpn(ssl)) {
+    if (ssl == NULL || !(has_alpn(ssl, TF_ALPN) || tf_identity_is_enrolling(ssl))) {
         error = X509_V_ERR_APPLICATION_VERIFICATION; /* handshake_failure */
     } else if (certificate_key(X509_STORE_CTX_get0_cert(store), &peer) != TF_OK) {
         error = X509_V_ERR_INVALID_PURPOSE; /* unsupported_certificate */
-    } else if (!is_allowed(ssl, rule, &peer)) {
-        error = X509_V_ERR_CERT_REJECTED; /* bad_certificate */
+    } else if (!is_allowed(ssl, rule, &peer) &&
+               !(has_mode(ssl, TF_TLS_ENROLLMENT_OPEN) && tf_identity_is_enrolling(ssl))) {
+        error = has_mode(ssl, TF_TLS_ENROLLMENT_UNSURE) ? X509_V_ERR_UNSPECIFIED    /* internal_error */
+                                                        : X509_V_ERR_CERT_REJECTED; /* bad_certificate */
         tf_node_id *rejected = SSL_get_app_data(ssl);
         if (rejected != NULL) {
             *rejected = peer;
@@ -260,9 +290,11 @@ static int verify_peer(X509_STORE_CTX *store, void *arg)
 static int alpn_select(SSL *ssl, const unsigned char **out, unsigned char *out_len, const unsigned char *in,
                        unsigned in_len, void *arg)
 {
-    (void)ssl, (void)arg;
+    (void)arg;
     unsigned char *chosen = NULL;
-    int found = SSL_select_next_proto(&chosen, out_len, alpn_list, sizeof(alpn_list), in, in_len);
+    const bool enrolls = SSL_get_ex_data(ssl, enrollment_index) != NULL;
+    int found = SSL_select_next_proto(&chosen, out_len, enrolls ? (const unsigned char *)enroll_alpn_list : alpn_list,
+                                      enrolls ? sizeof(enroll_alpn_list) - 1 : sizeof(alpn_list), in, in_len);
     *out = chosen;
     return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
 }
@@ -344,7 +376,8 @@ tf_err tf_identity_ssl_ctx(SSL_CTX **out, const tf_identity *identity, bool serv
                            void *allow_ctx)
 {
     ERR_clear_error();
-    if (CRYPTO_THREAD_run_once(&index_once, index_init) != 1 || rule_index < 0 || pin_index < 0) {
+    if (CRYPTO_THREAD_run_once(&index_once, index_init) != 1 || rule_index < 0 || pin_index < 0 ||
+        enrollment_index < 0) {
         return TF_ERR_CRYPTO;
     }
     SSL_CTX *ctx = SSL_CTX_new(server ? TLS_server_method() : TLS_client_method());

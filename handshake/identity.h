@@ -17,6 +17,7 @@ struct ssl_st;     /* OpenSSL's SSL */
 struct ssl_ctx_st; /* OpenSSL's SSL_CTX */
 
 #define TF_ALPN "twofold/1"
+#define TF_ALPN_ENROLL "twofold-enroll/1" /* the same protocol, and the HELLO may hold a ticket's secret */
 #define TF_CERTIFICATE_MESSAGE_MAX 4096 /* bytes of a peer's TLS Certificate message */
 
 /* Whether this key may complete a handshake. Called in the middle of it, before the peer has proved that it holds the
@@ -33,6 +34,20 @@ TF_MUST_CHECK tf_err tf_identity_ssl_ctx(struct ssl_ctx_st **out, const tf_ident
  * one key that is accepted, instead of asking `allow`; NULL: ask. If the SSL has app data, that is a tf_node_id which
  * receives a rejected key. TF_ERR_NOMEM, TF_ERR_CRYPTO. */
 TF_MUST_CHECK tf_err tf_identity_ssl(struct ssl_st **out, struct ssl_ctx_st *ctx, const tf_node_id *pin);
+
+/* What a server does with a key that `allow` rejects. */
+typedef enum tf_tls_enrollment {
+    TF_TLS_ENROLLMENT_CLOSED, /* refuses it */
+    TF_TLS_ENROLLMENT_OPEN,   /* lets it complete the handshake if it has asked for TF_ALPN_ENROLL */
+    TF_TLS_ENROLLMENT_UNSURE  /* sends an alert that is not a refusal, so that it tries again */
+} tf_tls_enrollment;
+
+/* Makes a client's context offer TF_ALPN_ENROLL besides TF_ALPN. TF_ERR_CRYPTO. */
+TF_MUST_CHECK tf_err tf_identity_request_enrollment(struct ssl_ctx_st *ctx);
+/* Makes a server's SSL select TF_ALPN_ENROLL if it is offered. Call it before the handshake. */
+void tf_identity_offer_enrollment(struct ssl_st *ssl, tf_tls_enrollment mode);
+/* True if TF_ALPN_ENROLL was selected. */
+bool tf_identity_is_enrolling(const struct ssl_st *ssl);
 
 /* The key that the peer has proved to hold. TF_ERR_PEER_AUTH before the handshake is finished. */
 TF_MUST_CHECK tf_err tf_identity_peer_id(const struct ssl_st *ssl, tf_node_id *out);

@@ -178,6 +178,7 @@ tf_library(tf_node
         runtime/dialler.c
         runtime/dialler_datagram.c
         runtime/direct.c
+        runtime/enroller_gate.c
         runtime/enrollment.c
         runtime/failover.c
         runtime/grants.c
@@ -214,6 +215,7 @@ tf_library(tf_node
         fleet/table_node.c
         fleet/table_rows.c
         api/bridge.c
+        api/enroll.c
         api/error.c
         api/event.c
         api/named.c

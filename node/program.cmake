@@ -90,6 +90,7 @@ tf_program(twofold
         cli/doctor.c
         cli/doctor_probe.c
         cli/doctor_report.c
+        cli/enroll.c
         cli/forward.c
         cli/help.c
         cli/keys.c
@@ -105,6 +106,7 @@ tf_program(twofold
         cli/pub_spool.c
         cli/ref.c
         cli/relay.c
+        cli/relay_enroll.c
         cli/relay_flags.c
         cli/relay_fronts.c
         cli/relay_notify.c

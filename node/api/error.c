@@ -3,6 +3,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "node/sys/ticket.h"
+
 #define TEXT_MAX 768u
 
 static _Thread_local char last_code[TF_REFUSAL_CODE_MAX + 1];
@@ -53,6 +55,7 @@ __attribute__((format(printf, 2, 0))) static void record(const char *code, const
 {
     char text[TEXT_MAX];
     (void)vsnprintf(text, sizeof(text), format, arguments);
+    (void)tf_ticket_withhold(text);
     copy_printable(last_code, sizeof(last_code), code);
     copy_printable(last_text, sizeof(last_text), text);
 }

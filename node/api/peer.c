@@ -15,7 +15,17 @@
 #define EXPIRES_MAX (TF_SECOND * 86400 * 36500)
 #define NAME_ALPHABET "characters from A-Z a-z 0-9 . _ : ~ -"
 
-enum { PEER_ROUTES, PEER_TIMEOUT, PEER_STOP, PEER_IN_FLIGHT, PEER_RETRY_LIMIT, PEER_JOIN, PEER_RELAY, PEER_OPTIONS };
+enum {
+    PEER_ROUTES,
+    PEER_TIMEOUT,
+    PEER_STOP,
+    PEER_IN_FLIGHT,
+    PEER_RETRY_LIMIT,
+    PEER_JOIN,
+    PEER_RELAY,
+    PEER_NAME,
+    PEER_OPTIONS
+};
 
 const tf_named tf_peer_option_table[PEER_OPTIONS + 1] = {
     [PEER_ROUTES] = {.name = "routes", .kind = TF_NAMED_CHOICE, .choices = "both, stream, datagram"},
@@ -24,7 +34,8 @@ const tf_named tf_peer_option_table[PEER_OPTIONS + 1] = {
     [PEER_IN_FLIGHT] = {"max_in_flight", TF_NAMED_COUNT, 1, TF_MAX_IN_FLIGHT_MAX, 0, NULL},
     [PEER_RETRY_LIMIT] = {"retry_limit", TF_NAMED_DURATION, 1, TF_NEVER, TF_NEVER, NULL},
     [PEER_JOIN] = {.name = "join", .kind = TF_NAMED_FLAG},
-    [PEER_RELAY] = {.name = "relay", .kind = TF_NAMED_FLAG}};
+    [PEER_RELAY] = {.name = "relay", .kind = TF_NAMED_FLAG},
+    [PEER_NAME] = {.name = "name"}};
 
 enum { CHANNEL_CREATE, CHANNEL_PRIORITY, CHANNEL_METERED, CHANNEL_OPTIONS };
 
@@ -59,16 +70,22 @@ tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX])
     if (uri == NULL) {
         return tf_fail(TF_ERR_USAGE, "no URI was given, and TWOFOLD_URI is not set");
     }
+    if (tf_ticket_is_meant(uri)) {
+        tf_ticket ticket;
+        key[0] = '\0';
+        return tf_target_read_ticket(&ticket, out, uri);
+    }
     tf_err err = tf_uri_resolve(out, uri, key, why);
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
-tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out)
+tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, const char **name)
 {
     tf_named_value values[PEER_OPTIONS];
     if (tf_named_read(options, tf_peer_option_table, values) != TF_OK) {
         return TF_ERR_USAGE;
     }
+    *name = values[PEER_NAME].text;
     const tf_time retry_limit = values[PEER_RETRY_LIMIT].number;
     *out = (tf_connect_options){.routes = (tf_routes)values[PEER_ROUTES].number,
                                 .connect_timeout = values[PEER_TIMEOUT].number,
@@ -105,12 +122,15 @@ tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options,
     char key[TF_PATH_MAX];
     tf_uri parsed;
     tf_connect_options connect;
+    const char *name = NULL;
+    uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
     if (node == NULL || out == NULL) {
         return tf_fail_if(TF_ERR_USAGE);
     }
     tf_err err = tf_named_check(options, (const tf_named *const[]){tf_peer_option_table, NULL});
-    err = err != TF_OK ? err : tf_peer_options_read(options, &connect);
+    err = err != TF_OK ? err : tf_peer_options_read(options, &connect, &name);
     err = err != TF_OK ? err : tf_target_parse(&parsed, uri, key);
+    err = err != TF_OK ? err : tf_target_follow(node, uri, name);
     return err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);
 }
 

@@ -175,6 +175,7 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
 {
     static const tf_named *const tables[] = {tf_node_option_table, tf_peer_option_table, tf_limit_option_table, NULL};
     char key[TF_PATH_MAX];
+    const char *name = NULL;
     tf_outbox_init(&relay->outbox);
     relay->is_stopped = true;
     relay->message = tf_fields_new();
@@ -183,9 +184,10 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
     tf_err err = tf_fail_if(relay->message && relay->result && relay->spare ? TF_OK : TF_ERR_NOMEM);
     err = err != TF_OK ? err : tf_named_check(options, tables);
-    err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options);
+    err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
     err = err != TF_OK ? err : tf_target_parse(&relay->uri, uri, key);
-    return err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
+    err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
+    return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
 }
 
 tf_err tf_relay_connect(tf_relay **out, const char *uri, tf_options_list options, int timeout_ms)

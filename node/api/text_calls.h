@@ -3,6 +3,7 @@
 #define TF_NODE_API_TEXT_CALLS_H
 
 #include "node/api/named.h"
+#include "node/sys/ticket.h"
 
 extern const tf_named tf_node_option_table[];
 extern const tf_named tf_limit_option_table[];
@@ -16,7 +17,12 @@ TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf
 
 /* NULL stands for $TWOFOLD_URI. `key` receives the path of a remote's key, or "". */
 TF_MUST_CHECK tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX]);
-TF_MUST_CHECK tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out);
+/* Reads TICKET[?OPTIONS]. */
+TF_MUST_CHECK tf_err tf_target_read_ticket(tf_ticket *ticket, tf_uri *uri, const char *text);
+/* Lets the node present the ticket in the text, or follow the relays of an enrolled remote. `name` may be NULL. */
+TF_MUST_CHECK tf_err tf_target_follow(tf_node *node, const char *text, const char *name);
+/* `name` receives the option of that name, or NULL. */
+TF_MUST_CHECK tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, const char **name);
 TF_MUST_CHECK tf_err tf_peer_dial(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out);
 
 typedef struct tf_named_send {

@@ -167,6 +167,13 @@ void tf_relay_interrupt(tf_relay *relay);
  * not be stored. */
 tf_err tf_relay_close(tf_relay *relay, int timeout_ms);
 
+/* Presents a ticket of `twofold invite`, and saves the relay as a named remote. Repeating it with the same key is safe.
+ *   as        the remote's name. Default: relay
+ *   name      this node's name, unless the ticket has one. Default: the host name
+ *   identity  the key file, which is created if missing. Default: the key of the commands
+ * TF_ERR_USAGE: a damaged ticket. TF_ERR_PEER_REFUSED: it is expired, used or revoked, or the name is taken. */
+TF_MUST_CHECK tf_err tf_enroll(const char *ticket, tf_options_list options, int timeout_ms);
+
 /* == 3 Nodes ======================================================================================================= */
 
 /* Calls on a node only queue work. The program runs the node and pulls the results:
@@ -199,6 +206,9 @@ void tf_node_free(tf_node *node);
  *   retry_limit        stop retrying a send this long after its first temporary refusal. Default: never
  *   join               yes: become a member of this relay, to be reached through it. The node must be exclusive
  *   relay              yes: the peer may send to this node's channels on behalf of other nodes
+ *   name               with a ticket that has no name: this node's name. Default: the host name
+ *
+ * TICKET[?OPTIONS] may stand for the URI. The node then enrolls on first contact, and saves nothing.
  *
  * Stopping yields TF_EVENT_CONNECT_FAILED. Unanswered requests are then refused with "unreachable" or
  * "unauthorized", or "unknown" for a send that may be stored, and new ones return TF_ERR_CLOSED. Adding the peer

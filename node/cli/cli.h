@@ -60,6 +60,7 @@ int tf_cmd_restore(int argc, char **argv);
 int tf_cmd_store(int argc, char **argv);
 int tf_cmd_token(int argc, char **argv);
 int tf_cmd_remote(int argc, char **argv);
+int tf_cmd_enroll(int argc, char **argv);
 int tf_cmd_version(int argc, char **argv);
 int tf_cmd_help(int argc, char **argv);
 
@@ -137,6 +138,7 @@ extern const tf_option tf_status_flags[], tf_reload_flags[], tf_pub_flags[], tf_
     tf_doctor_flags[], tf_check_flags[], tf_channel_flags[], tf_cat_flags[], tf_serve_flags[],
     tf_call_flags[], tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[],
     tf_restore_flags[], tf_store_flags[], tf_token_flags[], tf_remote_flags[];
+extern const tf_option tf_enroll_flags[];
 const tf_option *tf_relay_options(void);
 /* NULL: the command has no options. */
 const tf_option *tf_options_of(const tf_command *command);
@@ -149,6 +151,8 @@ bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
 bool tf_cli_check_channel(const char *command, const char *name);
 bool tf_cli_check_pattern(const char *command, const char *pattern);
 bool tf_cli_is_pattern(const char *text);
+/* Overwrites a secret value, which is the end of one argument, so that it leaves the process list. */
+void tf_cli_hide_argument(const char *value, int argc, char **argv);
 
 typedef struct tf_cli_from {
     tf_start start;

@@ -7,6 +7,7 @@
 #include "handshake/node_id.h"
 #include "node/cli/cli.h"
 #include "node/cli/stats.h"
+#include "node/runtime/enrollment.h"
 #include "node/runtime/network.h"
 #include "node/runtime/node_mesh.h"
 #include "node/sys/edge_mem.h"
@@ -252,6 +253,7 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
                                   .user = cli};
     cli->started = tf_edge_now();
     tf_err err = make_node(cli);
+    err = err != TF_OK ? err : tf_node_follow_remote(cli->node, uri);
     if (err == TF_OK) {
         err = tf_node_connect(cli->node, &cli->uri, &options, &cli->peer);
         if (err == TF_ERR_USAGE) {

@@ -22,6 +22,8 @@ const tf_command tf_commands[] = {
      "inspect and manage the channels of a relay"},
     {"remote", tf_cmd_remote, tf_remote_flags, "add|ls|rm [NAME] [URI]",
      "save a URI and a key under a name, which then works in place of the URI"},
+    {"enroll", tf_cmd_enroll, tf_enroll_flags, "TICKET [--as REMOTE] [--name NAME] [-i KEY]",
+     "present a ticket from `twofold invite`, and save its relay as a remote"},
     {"serve", tf_cmd_serve, tf_serve_flags, "URI NAME -- COMMAND [ARGUMENT]...",
      "publish an object that runs a command for each call"},
     {"call", tf_cmd_call, tf_call_flags, "URI NAME METHOD [BODY]", "call a published object and print the reply"},

@@ -57,6 +57,26 @@ static void collect_line(void *array, const char *text)
     (void)json_array_append_new(array, tf_admin_string(text));
 }
 
+/* Applies the flags that add sections. False: one is invalid, or conflicts with the file. */
+static bool apply_named_flags(const tf_relay_flags *flags, tf_config *config, char why[TF_WHY_MAX])
+{
+    char problem[TF_WHY_MAX] = "out of memory";
+    const char *flag = NULL;
+    if (flags->ticket.relays.count > 0 && tf_config_enroll(config, &flags->ticket, problem) != TF_OK) {
+        flag = "--enroll";
+    }
+    for (size_t i = 0; flag == NULL && i < flags->service_count; i++) {
+        flag = tf_config_service_flag(config, flags->services[i], problem) != TF_OK ? "--service" : NULL;
+    }
+    for (size_t i = 0; flag == NULL && i < flags->group_count; i++) {
+        flag = tf_config_allow_group(config, tf_slice_str(flags->groups[i]), problem) != TF_OK ? "--allow" : NULL;
+    }
+    if (flag != NULL) {
+        (void)tf_why(why, "%s: %s", flag, problem);
+    }
+    return flag == NULL;
+}
+
 /* The file with what the flags say on top. TF_EXIT_OK or the exit code; the user was told. */
 static int load_config(const relay *r, tf_config **out, json_t *messages)
 {
@@ -83,13 +103,11 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
         print_line(r->log, why);
         collect_line(messages, why);
     }
-    for (size_t i = 0; err == TF_OK && i < r->flags.service_count; i++) {
-        if (tf_config_service_flag(*out, r->flags.services[i], why) != TF_OK) {
-            tf_config_free(*out);
-            *out = NULL;
-            (void)tf_usage("relay", "--service: %s", why);
-            return TF_EXIT_USAGE;
-        }
+    if (err == TF_OK && !apply_named_flags(&r->flags, *out, why)) {
+        tf_config_free(*out);
+        *out = NULL;
+        collect_line(messages, why);
+        return tf_usage("relay", "%s", why);
     }
     for (size_t i = 0; err == TF_OK && i < r->flags.allow_count; i++) {
         err = tf_config_allow(*out, &r->flags.allow[i]);
@@ -227,7 +245,7 @@ static bool watch_signals(relay *r)
 
 static void replace_config(relay *r, tf_config *config)
 {
-    if (r->config != r->first_config) {
+    if (r->config != r->first_config && r->config != config) {
         tf_config_free(r->config);
     }
     r->host.config = r->config = config;
@@ -237,7 +255,7 @@ static void replace_config(relay *r, tf_config *config)
 static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
 {
     tf_node_dials dials = {0};
-    memcpy(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
+    memmove(config->gateway.realm, r->config->gateway.realm, sizeof(config->gateway.realm)); /* needs a restart */
     tf_err err = dials_of(r, config, &dials, why);
     err = err == TF_OK ? tf_fronts_prepare(&r->host, config, why) : err;
     tf_node_hold_reviews(r->node, true);
@@ -247,12 +265,26 @@ static tf_err apply_config(relay *r, tf_config *config, char why[TF_WHY_MAX])
     free(dials.list);
     if (err == TF_OK) {
         replace_config(r, config);
-    } else {
+    } else if (config != r->config) {
         tf_config_free(config);
     }
     tf_err fronts_err = tf_fronts_reload(&r->host, err == TF_OK);
     tf_node_hold_reviews(r->node, false);
     return err != TF_OK ? err : fronts_err;
+}
+
+tf_config *tf_relay_config(void *running)
+{
+    return ((relay *)running)->config;
+}
+
+void tf_relay_reapply_config(void *running)
+{
+    relay *r = running;
+    char why[TF_WHY_MAX] = "out of memory";
+    if (r->stops == 0 && apply_config(r, r->config, why) != TF_OK) {
+        TF_LOG(r->log, TF_LOG_ERROR, "relays_not_applied", NULL, tf_log_str("reason", why));
+    }
 }
 
 /* What a reload cannot change is said; everything else is applied, or (a bad file) nothing. */
@@ -265,6 +297,7 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
         return false;
     }
     tf_relay_default_realm(config, &r->database, r->identity);
+    tf_relay_recall_enrollments(config, r->data, tf_identity_node_id(r->identity));
     bool restart = tf_config_needs_restart(config, r->config, collect_line, NULL);
     (void)tf_config_needs_restart(config, r->first_config, collect_line, pending);
     if (apply_config(r, config, why) != TF_OK) {
@@ -444,6 +477,7 @@ static int start(relay *r)
     }
     if (code == TF_EXIT_OK) {
         char why[TF_WHY_MAX] = "out of memory";
+        tf_relay_recall_enrollments(r->config, r->data, tf_identity_node_id(r->identity));
         tf_relay_notify("STATUS=Opening the store\nEXTEND_TIMEOUT_USEC=3600000000");
         tf_err err = make_node(r, why);
         if (err != TF_OK) {

@@ -17,6 +17,9 @@ typedef struct tf_relay_flags {
     size_t allow_count;
     const char *services[TF_CONFIG_SERVICES_MAX];
     size_t service_count;
+    const char *groups[TF_RELAY_REPEATS_MAX]; /* of --allow, without "group:" */
+    size_t group_count;
+    tf_ticket ticket; /* without relays if there is no --enroll */
     bool print_uri;
 } tf_relay_flags;
 
@@ -30,6 +33,15 @@ int tf_relay_parse_flags(tf_relay_flags *flags, int argc, char **argv);
 TF_MUST_CHECK tf_err tf_relay_set_grants(tf_node *node, const tf_config *config);
 /* What the [channel] sections say, and the rates of [limits], from now on. NOMEM. */
 TF_MUST_CHECK tf_err tf_relay_set_policies(tf_node *node, const tf_config *config);
+
+/* The configuration in force of tf_front_host.relay. After changing a peer's relays or this node's enrolled name in it,
+ * apply it again. */
+tf_config *tf_relay_config(void *running);
+void tf_relay_reapply_config(void *running);
+
+extern const tf_front_kind tf_relay_enrollments_front;
+/* Gives each [peer] section with a ticket the name and the relays that were saved in the data directory. */
+void tf_relay_recall_enrollments(tf_config *config, const char *data, const tf_node_id *self);
 
 /* Sends a state to the service manager, as sd_notify(3) does. Without one it does nothing. */
 void tf_relay_notify(const char *state);

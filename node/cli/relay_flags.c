@@ -29,6 +29,13 @@ static int take_store(tf_relay_flags *flags, const char *value)
 
 static int take_allow(tf_relay_flags *flags, const char *value)
 {
+    if (strncmp(value, "group:", strlen("group:")) == 0) {
+        if (flags->group_count == TF_RELAY_REPEATS_MAX) {
+            return tf_usage("relay", "--allow: more than %u groups", TF_RELAY_REPEATS_MAX);
+        }
+        flags->groups[flags->group_count++] = value + strlen("group:");
+        return TF_EXIT_OK;
+    }
     if (flags->allow_count == TF_RELAY_REPEATS_MAX) {
         return tf_usage("relay", "--allow: more than %u keys; put them into [peer] sections", TF_RELAY_REPEATS_MAX);
     }
@@ -37,6 +44,15 @@ static int take_allow(tf_relay_flags *flags, const char *value)
             "relay",
             "--allow: '%s' is not a node id: expected 52 characters a-z and 2-7, as printed by `twofold pubkey`",
             value);
+    }
+    return TF_EXIT_OK;
+}
+
+static int take_enroll(tf_relay_flags *flags, const char *value)
+{
+    char why[TF_WHY_MAX] = "given twice; put several tickets into [peer] sections";
+    if (flags->ticket.relays.count > 0 || tf_ticket_parse(&flags->ticket, tf_slice_str(value), why) != TF_OK) {
+        return tf_usage("relay", "--enroll: %s", why);
     }
     return TF_EXIT_OK;
 }
@@ -67,11 +83,14 @@ static const struct {
     {take_store,
      {0, "store", "URL",
       .help = "keep channels in PostgreSQL, shared with other relays: postgresql://USER@HOST/DATABASE"}},
-    {take_allow, {0, "allow", "NODEID", .help = "authorize this key to connect; may be repeated"}},
+    {take_allow,
+     {0, "allow", "NODEID",
+      .help = "authorize this key to connect, or group:GROUP[@PEER] to use --service; may be repeated"}},
     {take_service,
      {0, "service", "NAME=ADDRESS",
       .help = "offer tcp:HOST:PORT or udp:HOST:PORT to `twofold forward`; may be repeated"}},
     {take_print_uri, {0, "print-uri", NULL, .help = "print the relay's URI on stdout once it is ready"}},
+    {take_enroll, {0, "enroll", "TICKET", .help = "enroll with the ticket's relay and join it, as [peer \"relay\"]"}},
 };
 
 #define OTHER_COUNT (sizeof(others) / sizeof(others[0]))
@@ -131,6 +150,9 @@ int tf_relay_parse_flags(tf_relay_flags *flags, int argc, char **argv)
     tf_options_init(&o, "relay", tf_relay_options(), argc, argv);
     while (code == TF_EXIT_OK && (index = tf_options_next(&o)) >= 0) {
         code = take(flags, &o, o.table[index].name);
+        if (strcmp(o.table[index].name, "enroll") == 0) {
+            tf_cli_hide_argument(o.value, argc, argv);
+        }
     }
     if (code == TF_EXIT_OK && !o.failed && o.operand_count > 0) {
         return tf_usage("relay", "unexpected argument '%s'; use -c to name a configuration file", o.operands[0]);

@@ -6,6 +6,7 @@
 #include "node/tunnel/tcp_service.h"
 
 const tf_front_kind *const tf_relay_fronts[] = {
+    &tf_relay_enrollments_front,
     &tf_services_front,
     &tf_gateway_front,
     &tf_bridging_front,

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "node/runtime/connection.h"
+#include "node/runtime/enroller_gate.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
 #include "paths/listener.h"
@@ -30,6 +31,7 @@ typedef struct tf_acceptor {
     tf_timer relief; /* while full: ends the handshakes that take too long */
     tf_list lingers; /* tf_pending, the oldest first */
     size_t linger_count;
+    tf_gate gate;
 } tf_acceptor;
 
 typedef struct tf_pending {
@@ -48,6 +50,12 @@ typedef struct tf_pending {
     tf_hello hello;
     uint64_t holder; /* its session */
     tf_time asked_at;
+    /* a HELLO that asks about enrollment; with a request's number, it waits for the enroller */
+    bool wants_answer;
+    bool is_decided;
+    uint64_t request;
+    tf_enroller_verdict verdict;
+    char reason[TF_CLOSE_REASON_MAX + 1];
 } tf_pending;
 
 /* -- how many there may be ----------------------------------------------------------------------------------------- */
@@ -103,6 +111,9 @@ static void end_handshake(tf_pending *p)
 static void pending_free(tf_pending *p)
 {
     tf_node *node = p->node;
+    if (p->request != 0) { /* abandoned */
+        tf_gate_count_failure(&node->acceptor->gate, p->stream);
+    }
     if (p->lingers) {
         tf_list_remove(&p->in_list);
         node->acceptor->linger_count--;
@@ -294,11 +305,15 @@ static tf_connection *session_of_instance(const tf_node *node, const tf_node_id 
     return c;
 }
 
-static bool write_welcome(tf_pending *p, const tf_welcome *welcome)
+static bool write_welcome(tf_pending *p, const tf_node_id *id, const tf_welcome *welcome)
 {
     uint8_t payload[TF_GREETING_MAX];
+    uint8_t buf[TF_ENROLL_ANSWER_MAX];
     size_t len = 0;
+    const tf_slice enrollment =
+        p->wants_answer ? tf_gate_answer(&p->node->acceptor->gate, p->node, id, buf) : tf_slice_of(buf, 0);
     return tf_welcome_encode(welcome, payload, sizeof(payload), &len) == TF_OK &&
+           tf_greeting_add_enrollment(payload, sizeof(payload), &len, enrollment) == TF_OK &&
            tf_leg_write_frame(p->stream, TF_FRAME_WELCOME, tf_slice_of(payload, len));
 }
 
@@ -321,7 +336,7 @@ static void start_or_resume(tf_pending *p, const tf_node_id *id, tf_connection *
         }
     }
     err = err != TF_OK ? err : tf_connection_open_leg(c, agreed, p->via, p->circuit, &leg);
-    if (err != TF_OK || !write_welcome(p, welcome)) {
+    if (err != TF_OK || !write_welcome(p, id, welcome)) {
         if (err == TF_ERR_LIMIT_ITEMS) {
             refuse_as(p, TF_CLOSE_TOO_MANY, "too many connections; see [limits] peers", NULL);
             return;
@@ -417,6 +432,73 @@ static void place_decided(tf_pending *p)
     answer(p, &id, &p->hello);
 }
 
+/* -- enrollment ---------------------------------------------------------------------------------------------------- */
+
+void tf_node_set_enroller(tf_node *node, const tf_enroller *enroller)
+{
+    tf_gate_set(&node->acceptor->gate, enroller);
+}
+
+void tf_node_answer_enrollment(tf_node *node, uint64_t number, tf_enroller_verdict verdict, const char *reason)
+{
+    const tf_list *handshakes = &node->acceptor->handshakes;
+    for (tf_list_node *at = handshakes->head.next; number != 0 && at != &handshakes->head; at = at->next) {
+        tf_pending *p = TF_CONTAINER(at, tf_pending, in_list);
+        if (p->request == number) {
+            p->is_decided = true;
+            p->verdict = verdict;
+            (void)snprintf(p->reason, sizeof(p->reason), "%s", reason != NULL ? reason : "");
+            tf_timer_set(&p->timer, 0);
+        }
+    }
+}
+
+/* Without a verdict in time, the request may still take effect. The dialler's next try then finds its key known. */
+static void enrollment_decided(tf_pending *p)
+{
+    tf_node_id id = {{0}};
+    p->request = 0;
+    p->waits = false;
+    if (!p->is_decided || p->verdict == TF_ENROLLER_RETRY) {
+        refuse_as(p, TF_CLOSE_TOO_MANY, p->is_decided ? p->reason : "the store has not answered; try again", NULL);
+    } else if (p->verdict == TF_ENROLLER_REFUSE || tf_stream_peer_id(p->stream, &id) != TF_OK) {
+        tf_gate_count_failure(&p->node->acceptor->gate, p->stream);
+        refuse_as(p, TF_CLOSE_REFUSED, p->reason, NULL);
+    } else {
+        answer(p, &id, &p->hello);
+    }
+}
+
+static void enroll_or_answer(tf_pending *p, const tf_node_id *id, const tf_hello *hello, tf_slice payload)
+{
+    tf_gate *gate = &p->node->acceptor->gate;
+    tf_enroll_request request;
+    p->wants_answer = tf_gate_read(gate, payload, &request);
+    if (!p->wants_answer || !request.has_secret || !tf_identity_is_enrolling(tf_stream_ssl(p->stream)) ||
+        p->node->draining || tf_gate_knows(p->node, id)) {
+        answer(p, id, hello);
+    } else if ((p->request = tf_gate_begin(gate, p->stream)) == 0) {
+        refuse_as(p, TF_CLOSE_TOO_MANY, "too many failed enrollments from this address; try again", NULL);
+    } else {
+        p->waits = true;
+        p->hello = *hello;
+        tf_timer_set(&p->timer, tf_edge_now() + TF_GATE_PATIENCE);
+        tf_enroller_request asked = {.number = p->request, .key = *id, .software = tf_slice_str(hello->offer.software)};
+        tf_gate_ask(gate, &request, &asked);
+    }
+    tf_wipe(&request, sizeof(request));
+}
+
+/* A key that TLS has let through only to enroll may send one small HELLO. */
+static bool has_sent_too_much(const tf_pending *p, tf_slice in)
+{
+    tf_node_id id;
+    return in.len > TF_GATE_HELLO_MAX && tf_stream_peer_id(p->stream, &id) == TF_OK &&
+           tf_identity_is_enrolling(tf_stream_ssl(p->stream)) && !tf_node_admits(p->node, &id, p->is_local);
+}
+
+/* -- the stream ---------------------------------------------------------------------------------------------------- */
+
 static void on_readable(void *ctx, tf_stream *stream)
 {
     tf_pending *p = ctx;
@@ -429,7 +511,7 @@ static void on_readable(void *ctx, tf_stream *stream)
     tf_node_id id;
     tf_slice in = tf_stream_in(stream);
     tf_rd_init(&r, in);
-    tf_err err = tf_frame_read(&r, &frame);
+    tf_err err = has_sent_too_much(p, in) ? TF_ERR_PEER_LIMIT : tf_frame_read(&r, &frame);
     if (err == TF_ERR_AGAIN) {
         return;
     }
@@ -447,7 +529,7 @@ static void on_readable(void *ctx, tf_stream *stream)
         refuse(p, tf_close_from_err(err), tf_err_text(err));
         return;
     }
-    answer(p, &id, &hello);
+    enroll_or_answer(p, &id, &hello, frame.u.payload);
 }
 
 static void on_opened(void *ctx, tf_stream *stream)
@@ -481,7 +563,7 @@ static void on_timer(void *ctx)
 {
     tf_pending *p = ctx;
     if (p->waits) {
-        place_decided(p);
+        (p->request != 0 ? enrollment_decided : place_decided)(p);
         return;
     }
     too_slow(p, "no HELLO in time");
@@ -513,6 +595,9 @@ static void accept_stream(tf_node *node, int fd, const tf_peer *via, uint64_t ci
         node->stats.handshakes_failed++;
         pending_free(p);
         return;
+    }
+    if (via == NULL) {
+        tf_gate_prepare(&node->acceptor->gate, p->stream);
     }
     tf_timer_set(&p->timer, tf_time_add(tf_edge_now(), TF_HANDSHAKE_LIMIT));
 }

@@ -1,5 +1,6 @@
 /* The listeners of a node, its streams that have no session yet, and those that only have their last bytes to send.
- * These are bounded in number and in time. TLS has already rejected every key that is not authorized (P8). */
+ * These are bounded in number and in time. TLS has already rejected every key that is not authorized (P8),
+ * except those that may ask to enroll (enroller.h). */
 #ifndef TF_NODE_RUNTIME_ACCEPTOR_H
 #define TF_NODE_RUNTIME_ACCEPTOR_H
 

@@ -7,6 +7,7 @@
 #include "node/runtime/acceptor.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/dialler_datagram.h"
+#include "node/runtime/enrollment_dial.h"
 #include "node/runtime/failover.h"
 #include "node/runtime/network.h"
 #include "node/runtime/peer_internal.h"
@@ -92,6 +93,11 @@ tf_dialler_view tf_dialler_inspect(const tf_dialler *d)
 bool tf_diallers_share(const tf_diallers *set)
 {
     return set->shares;
+}
+
+static const tf_node_id *dialled_key(const tf_dialler *d)
+{
+    return d->candidate != NULL ? &d->candidate->where.node : &d->peer->uri.node;
 }
 
 static tf_routes live_routes(const tf_dialler *d)
@@ -420,8 +426,7 @@ static void make_hello(tf_dialler *d)
     bool has_datagram = d->candidate != NULL ? d->candidate->has_datagram : d->peer->uri.has_datagram;
     tf_routes data = has_datagram || !tf_uri_has_proxy(&d->peer->uri) ? d->peer->options.routes : TF_ROUTES_STREAM;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
-    tf_connection_hello(d->peer->node, d->candidate != NULL ? &d->candidate->where.node : &d->peer->uri.node, &d->hello,
-                        offered, data);
+    tf_connection_hello(d->peer->node, dialled_key(d), &d->hello, offered, data);
     d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
     if (d->peer->uri.keepalive != 0) {
         d->hello.offer.keepalive_ms = (uint32_t)(d->peer->uri.keepalive / TF_MS);
@@ -453,13 +458,16 @@ static void dial_opened(void *ctx, tf_stream *stream)
 {
     tf_dialler *d = ctx;
     uint8_t payload[TF_GREETING_MAX];
+    uint8_t buf[TF_ENROLL_REQUEST_MAX];
     size_t len = 0;
     if (should_keep_stream(d)) {
         cancel(d);
         return;
     }
     make_hello(d);
+    const tf_slice request = tf_enrollment_request(d->peer->node, dialled_key(d), stream, buf);
     if (tf_hello_encode(&d->hello, payload, sizeof(payload), &len) != TF_OK ||
+        tf_greeting_add_enrollment(payload, sizeof(payload), &len, request) != TF_OK ||
         !tf_leg_write_frame(stream, TF_FRAME_HELLO, tf_slice_of(payload, len))) {
         dial_failed(d, "HELLO could not be written");
         return;
@@ -559,6 +567,7 @@ static void answered(tf_dialler *d, const tf_frame *frame)
     if (frame->type == TF_FRAME_CLOSE) {
         (void)snprintf(text, sizeof(text), "%.*s", (int)frame->u.close.reason.len,
                        (const char *)frame->u.close.reason.data);
+        tf_enrollment_closed(d->peer->node, dialled_key(d), frame->u.close.code, text);
         dial_refused(d, frame->u.close.code, text);
         return;
     }
@@ -572,6 +581,7 @@ static void answered(tf_dialler *d, const tf_frame *frame)
     if (err == TF_OK) {
         if (d->peer->failover == NULL || choose_relay(d, welcome.store_id)) {
             tf_peer_set_store(d->peer, welcome.store_id);
+            tf_enrollment_welcomed(d->peer->node, dialled_key(d), frame->u.payload);
             welcomed(d, &agreed);
         }
     } else if (err == TF_ERR_PEER_VERSION) {
@@ -611,7 +621,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
         return;
     }
     if (end->opened) {
-        dial_refused(d, TF_CLOSE_REFUSED, end->text);
+        dial_refused(d, TF_CLOSE_REFUSED, tf_enrollment_rejected(d->peer->node, dialled_key(d), end->text));
         return;
     }
     if (end->key != NULL) {

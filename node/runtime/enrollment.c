@@ -1,8 +1,293 @@
 #include "node/runtime/enrollment.h"
 
+#include <openssl/ssl.h>
+#include <stdio.h>
+
+#include "handshake/hello.h"
+#include "node/runtime/connection.h"
+#include "node/runtime/enrollment_dial.h"
+#include "node/runtime/peer_internal.h"
+#include "node/sys/uri_dial.h"
+#include "node/sys/uri_remotes.h"
+
+#define TOO_OLD "the relay is too old to enroll nodes; upgrade it to release 0.3 or newer"
+
+struct tf_enrollment {
+    tf_enrollment *next;
+    tf_node *node;
+    tf_enrollment_view view;
+    tf_ticket ticket; /* without relays if there is none. Its name is the one to ask for */
+    tf_stream_env client;
+    bool has_presented; /* the secret was in the last HELLO */
+    bool has_changed;   /* the list, since the timer last fired */
+    bool pins_relays;   /* the user has overridden or= */
+    char remote[TF_REMOTES_NAME_MAX + 1];
+    tf_node_id via; /* the relay that has answered last */
+    tf_timer timer;
+    void (*answered)(void *ctx, tf_enrollment *enrollment);
+    void *ctx;
+};
+
+static tf_enrollment *find(const tf_node *node, const tf_node_id *relay)
+{
+    tf_enrollment *e = node->enrollments;
+    while (e != NULL && !tf_relay_list_has(&e->view.relays, relay) && !tf_relay_list_has(&e->ticket.relays, relay)) {
+        e = e->next;
+    }
+    return e;
+}
+
+/* The secret goes only to the relays that the ticket itself names. */
+static tf_enrollment *find_ticket(const tf_node *node, const tf_node_id *relay)
+{
+    tf_enrollment *e = find(node, relay);
+    return e != NULL && tf_relay_list_has(&e->ticket.relays, relay) ? e : NULL;
+}
+
+const tf_enrollment_view *tf_enrollment_inspect(const tf_enrollment *enrollment)
+{
+    return &enrollment->view;
+}
+
 bool tf_node_own_name(const tf_node *node, const tf_node_id *relay, char out[TF_PEER_NAME_MAX + 1])
 {
-    (void)node;
-    (void)relay;
-    return tf_host_peer_name(out);
+    const tf_enrollment *e = relay != NULL ? find(node, relay) : NULL;
+    if (e == NULL) {
+        return tf_host_peer_name(out);
+    }
+    memcpy(out, e->view.name[0] != '\0' ? e->view.name : e->ticket.name, TF_PEER_NAME_MAX + 1);
+    return out[0] != '\0';
+}
+
+/* -- dials --------------------------------------------------------------------------------------------------------- */
+
+const tf_stream_env *tf_enrollment_client(const tf_node *node, const tf_node_id *relay)
+{
+    const tf_enrollment *e = find_ticket(node, relay);
+    return e != NULL ? &e->client : &node->client;
+}
+
+tf_slice tf_enrollment_request(const tf_node *node, const tf_node_id *relay, tf_stream *stream,
+                               uint8_t buf[TF_ENROLL_REQUEST_MAX])
+{
+    tf_enrollment *e = find(node, relay);
+    if (e == NULL) {
+        return tf_slice_of(buf, 0);
+    }
+    e->has_presented = tf_relay_list_has(&e->ticket.relays, relay) && tf_identity_is_enrolling(tf_stream_ssl(stream));
+    tf_enroll_request request = {.has_secret = e->has_presented};
+    memcpy(request.secret, e->ticket.secret, sizeof(request.secret));
+    memcpy(request.name, e->ticket.name, sizeof(request.name));
+    const tf_slice bytes = tf_enroll_request_write(&request, buf);
+    tf_wipe(&request, sizeof(request));
+    return bytes;
+}
+
+static const char *set_state(tf_enrollment *e, tf_enrollment_state state, const char *reason)
+{
+    e->view.state = state;
+    (void)snprintf(e->view.reason, sizeof(e->view.reason), "%s", reason);
+    e->node->awake = true;
+    return e->view.reason;
+}
+
+void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_slice payload)
+{
+    uint8_t bytes[TF_ENROLL_ANSWER_MAX];
+    size_t len = 0;
+    tf_enroll_answer answer;
+    tf_enrollment *e = find(node, relay);
+    if (e == NULL) {
+        return;
+    }
+    if (tf_greeting_get_enrollment(payload, bytes, sizeof(bytes), &len) != TF_OK ||
+        tf_enroll_answer_read(&answer, tf_slice_of(bytes, len)) != TF_OK) {
+        if (e->view.state != TF_ENROLLMENT_REFUSED) {
+            TF_LOG_ABOUT(node, relay, TF_LOG_WARN, "not_enrolled", tf_log_str("reason", TOO_OLD));
+        }
+        (void)set_state(e, TF_ENROLLMENT_REFUSED, TOO_OLD);
+        return;
+    }
+    if (strcmp(answer.name, e->view.name) != 0 && answer.name[0] != '\0') {
+        TF_LOG_ABOUT(node, relay, TF_LOG_INFO, "enrolled", tf_log_str("name", answer.name));
+    }
+    (void)set_state(e, TF_ENROLLMENT_ADMITTED, "");
+    memcpy(e->view.name, answer.name, sizeof(e->view.name));
+    e->has_changed = tf_relay_list_refresh(&e->view.relays, &answer.relays, relay) || e->has_changed;
+    e->via = *relay;
+    tf_timer_set(&e->timer, 0);
+}
+
+void tf_enrollment_closed(const tf_node *node, const tf_node_id *relay, uint64_t code, const char *reason)
+{
+    tf_enrollment *e = find(node, relay);
+    if (e != NULL && code == TF_CLOSE_REFUSED) {
+        (void)set_state(e, TF_ENROLLMENT_REFUSED, reason);
+    } else if (e != NULL && e->view.state != TF_ENROLLMENT_ADMITTED) {
+        (void)set_state(e, TF_ENROLLMENT_DEFERRED, reason);
+    }
+}
+
+/* Without an open invitation the relay reads no request, so the cause is inferred. */
+const char *tf_enrollment_rejected(const tf_node *node, const tf_node_id *relay, const char *text)
+{
+    tf_enrollment *e = find(node, relay);
+    if (e == NULL) {
+        return text;
+    }
+    if (e->view.name[0] != '\0') {
+        text = "the relay no longer accepts this key; it was probably removed or replaced";
+    } else if (tf_relay_list_has(&e->ticket.relays, relay)) {
+        text = !e->has_presented ? TOO_OLD
+               : tf_edge_wall_ms() >= e->ticket.expires_ms
+                   ? "the ticket has expired"
+                   : "the ticket has already been used or was revoked: the relay has no open invitation";
+    }
+    return set_state(e, TF_ENROLLMENT_REFUSED, text);
+}
+
+/* -- a changed list ------------------------------------------------------------------------------------------------ */
+
+static void update_peer(const tf_enrollment *e)
+{
+    const tf_relay_list *relays = &e->view.relays;
+    tf_peer *peer = tf_peer_find(e->node, &e->via);
+    if (peer == NULL || peer->hidden || peer->carries || e->pins_relays) {
+        return;
+    }
+    tf_uri uri = peer->uri;
+    const tf_uri_link_options link = tf_uri_get_link_options(&uri);
+    uri.has_datagram = uri.has_datagram && tf_node_id_eq(&uri.node, &relays->items[0].node);
+    uri.node = relays->items[0].node;
+    uri.stream = relays->items[0].address;
+    uri.datagram = uri.has_datagram ? uri.datagram : uri.stream;
+    uri.alternative_count = relays->count - 1;
+    memcpy(uri.alternatives, relays->items + 1, uri.alternative_count * sizeof(tf_uri_via));
+    tf_uri_set_link_options(&uri, link);
+    tf_err err = tf_peer_set_relays(peer, &uri);
+    if (err != TF_OK) {
+        TF_LOG_PEER(peer, TF_LOG_WARN, "relays_not_applied", tf_log_str("reason", tf_err_text(err)));
+    }
+}
+
+static void on_answered(void *ctx)
+{
+    tf_enrollment *e = ctx;
+    char why[TF_WHY_MAX];
+    const bool has_changed = e->has_changed;
+    e->has_changed = false;
+    if (e->answered != NULL) {
+        e->answered(e->ctx, e);
+        return;
+    }
+    if (!has_changed) {
+        return;
+    }
+    update_peer(e);
+    if (e->remote[0] != '\0' && tf_remotes_set_relays(e->remote, &e->view.relays, &e->via, why) != TF_OK) {
+        TF_LOG_ABOUT(e->node, &e->via, TF_LOG_WARN, "relays_not_saved", tf_log_str("reason", why));
+    }
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+void tf_enrollment_free(tf_enrollment *enrollment)
+{
+    if (enrollment == NULL) {
+        return;
+    }
+    tf_node *node = enrollment->node;
+    tf_enrollment **at = &node->enrollments;
+    while (*at != NULL && *at != enrollment) {
+        at = &(*at)->next;
+    }
+    *at = *at != NULL ? enrollment->next : NULL;
+    tf_timer_stop(&enrollment->timer);
+    SSL_CTX_free(enrollment->client.tls);
+    tf_wipe(enrollment->ticket.secret, sizeof(enrollment->ticket.secret));
+    tf_free(node->mem, enrollment, sizeof(*enrollment));
+}
+
+void tf_enrollments_free(tf_node *node)
+{
+    while (node->enrollments != NULL) {
+        tf_enrollment_free(node->enrollments);
+    }
+}
+
+/* A peer that is dialled already presents a new ticket at once. */
+static void take_over(tf_node *node, const tf_node_id *relay, bool has_ticket)
+{
+    tf_enrollment *old = find(node, relay);
+    if (old != NULL && old->answered == NULL) {
+        tf_enrollment_free(old);
+    }
+    const tf_peer *peer = has_ticket ? tf_peer_find(node, relay) : NULL;
+    if (peer != NULL && !peer->stopped) {
+        tf_diallers_hurry(peer->diallers);
+        tf_dialler_new_generation(tf_diallers_get(peer->diallers, 0), "new_ticket");
+    }
+}
+
+static tf_err take_ticket(tf_enrollment *e, const tf_ticket *ticket, const char *name)
+{
+    e->ticket = *ticket;
+    if (e->ticket.name[0] == '\0' && name != NULL && name[0] != '\0') {
+        (void)snprintf(e->ticket.name, sizeof(e->ticket.name), "%s", name);
+    } else if (e->ticket.name[0] == '\0') {
+        (void)tf_host_peer_name(e->ticket.name);
+    }
+    tf_err err = tf_identity_ssl_ctx(&e->client.tls, e->node->config.identity, false, NULL, NULL);
+    return err != TF_OK ? err : tf_identity_request_enrollment(e->client.tls);
+}
+
+tf_err tf_node_add_enrollment(tf_node *node, const tf_enrollment_config *config, tf_enrollment **out)
+{
+    tf_enrollment *e = tf_alloc(node->mem, sizeof(*e));
+    if (e == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *e = (tf_enrollment){.node = node, .client = node->client, .answered = config->answered, .ctx = config->ctx};
+    e->client.tls = NULL;
+    e->view.relays = *config->relays;
+    (void)snprintf(e->view.name, sizeof(e->view.name), "%s", config->known_name != NULL ? config->known_name : "");
+    tf_timer_init(&e->timer, node, on_answered, e);
+    tf_err err = config->ticket != NULL ? take_ticket(e, config->ticket, config->name) : TF_OK;
+    if (err != TF_OK) {
+        tf_enrollment_free(e);
+        return err;
+    }
+    for (size_t i = 0; i < e->view.relays.count; i++) {
+        take_over(node, &e->view.relays.items[i].node, config->ticket != NULL);
+    }
+    e->next = node->enrollments;
+    node->enrollments = e;
+    if (out != NULL) {
+        *out = e;
+    }
+    return TF_OK;
+}
+
+tf_err tf_node_follow_remote(tf_node *node, const char *text)
+{
+    char name[TF_REMOTES_NAME_MAX + 1];
+    tf_saved_remote remote;
+    tf_relay_list relays;
+    tf_enrollment *e = NULL;
+    const size_t len = strcspn(text, "?");
+    const char *mark = memchr(text, '@', len);
+    const char *start = mark != NULL ? mark + 1 : text;
+    (void)snprintf(name, sizeof(name), "%.*s", (int)(text + len - start), start);
+    if (strncmp(text, "twofold:", strlen("twofold:")) == 0 || !tf_remotes_find(&remote, &relays, name) ||
+        remote.enrolled[0] == '\0') {
+        return TF_OK;
+    }
+    const tf_enrollment_config config = {.relays = &relays};
+    tf_err err = tf_node_add_enrollment(node, &config, &e);
+    if (err == TF_OK) {
+        memcpy(e->remote, name, sizeof(name));
+        e->pins_relays = strstr(text, "?or=") != NULL || strstr(text, "&or=") != NULL;
+        memcpy(e->ticket.name, remote.enrolled, sizeof(e->ticket.name)); /* -i may select another key */
+    }
+    return err;
 }

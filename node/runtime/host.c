@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
 #include "node/sys/uri_dial.h"
 
@@ -56,7 +57,7 @@ tf_err tf_host_dial(const tf_host *host, tf_stream_target target, tf_stream **st
     }
     tf_stream_free(*stream);
     *stream = NULL;
-    return tf_stream_dial(stream, &host->peer->node->client, &target, ops, ctx);
+    return tf_stream_dial(stream, tf_enrollment_client(host->peer->node, target.pin), &target, ops, ctx);
 }
 
 /* -- addresses ----------------------------------------------------------------------------------------------------- */

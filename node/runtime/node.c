@@ -6,6 +6,7 @@
 #include "node/rpc/hub_objects.h"
 #include "node/runtime/acceptor.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/enrollment_dial.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
@@ -96,6 +97,7 @@ static tf_err make_edges(tf_node *node)
 static void destroy(tf_node *node)
 {
     tf_peers_free(node);
+    tf_enrollments_free(node);
     tf_mesh_free(node);
     tf_locals_free(node);
     tf_services_free(node);

@@ -62,6 +62,7 @@ struct tf_node {
     struct tf_mesh *mesh;
     struct tf_services *services;
     struct tf_locals *locals;
+    struct tf_enrollment *enrollments;
     tf_traffic_rules traffic; /* node_policy.c; the hub borrows them */
     tf_list objects;          /* node_objects.c */
 

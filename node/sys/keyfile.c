@@ -245,7 +245,7 @@ static bool rename_new(const char *from, const char *to)
 }
 
 /* Under a name of its own; linked, not renamed, so that a file that is there is never replaced. */
-static tf_err write_and_link(const char *path, char *temporary, tf_slice text, char why[TF_WHY_MAX])
+static tf_err write_and_link(const char *path, char *temporary, tf_slice text, bool replaces, char why[TF_WHY_MAX])
 {
     tf_err err = TF_OK;
     int fd = mkostemp(temporary, O_CLOEXEC); /* mode 0600 */
@@ -254,7 +254,7 @@ static tf_err write_and_link(const char *path, char *temporary, tf_slice text, c
     }
     if (!write_all(fd, (const char *)text.data, text.len) || fsync(fd) != 0) {
         err = failed(why, "cannot write", temporary);
-    } else if (link(temporary, path) != 0 && !rename_new(temporary, path)) {
+    } else if (replaces ? rename(temporary, path) != 0 : link(temporary, path) != 0 && !rename_new(temporary, path)) {
         err = errno == EEXIST
                   ? tf_why(why, "%s already exists; refusing to overwrite it", tf_quote(tf_slice_str(path)).text)
                   : failed(why, "cannot write", path);
@@ -277,16 +277,26 @@ tf_err tf_keyfile_create(const char *path, const tf_identity *identity, char why
     return err;
 }
 
-tf_err tf_secret_file_create(const char *path, tf_slice text, char why[TF_WHY_MAX])
+static tf_err write_secret(const char *path, tf_slice text, bool replaces, char why[TF_WHY_MAX])
 {
     char temporary[TF_PATH_MAX];
     tf_err err = join(temporary, path, strlen(path), ".XXXXXX", why);
     err = err != TF_OK ? err : make_parent(path, why);
-    err = err != TF_OK ? err : write_and_link(path, temporary, text, why);
+    err = err != TF_OK ? err : write_and_link(path, temporary, text, replaces, why);
     if (err == TF_OK) {
         tf_sync_parent(path);
     }
     return err;
+}
+
+tf_err tf_secret_file_create(const char *path, tf_slice text, char why[TF_WHY_MAX])
+{
+    return write_secret(path, text, false, why);
+}
+
+tf_err tf_secret_file_replace(const char *path, tf_slice text, char why[TF_WHY_MAX])
+{
+    return write_secret(path, text, true, why);
 }
 
 tf_err tf_keyfile_load_or_create(tf_identity **out, const char *path, const tf_rand *rand, bool *made,

@@ -6,6 +6,8 @@
 
 /* Like tf_keyfile_create, with the given contents. */
 TF_MUST_CHECK tf_err tf_secret_file_create(const char *path, tf_slice text, char why[TF_WHY_MAX]);
+/* The same, but atomically replaces a file that exists. */
+TF_MUST_CHECK tf_err tf_secret_file_replace(const char *path, tf_slice text, char why[TF_WHY_MAX]);
 /* Syncs the directory of a file, so that its creation or removal survives a power cut. */
 void tf_sync_parent(const char *path);
 

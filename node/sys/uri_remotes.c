@@ -62,6 +62,14 @@ static const char *parse_line(tf_saved_remote *out, tf_slice line)
     const uint8_t *equals = memchr(line.data, '=', line.len);
     tf_slice key = trim(line.data, equals != NULL ? equals : line.data);
     bool is_uri = tf_slice_eq(key, tf_slice_str("uri"));
+    if (equals != NULL && tf_slice_eq(key, tf_slice_str("enrolled"))) {
+        const tf_slice name = trim(equals + 1, line.data + line.len);
+        if (!tf_peer_name_is_valid(name) || out->enrolled[0] != '\0') {
+            return "enrolled must be given once, and be a name of " TF_PEER_NAME_RULE;
+        }
+        memcpy(out->enrolled, name.data, name.len);
+        return NULL;
+    }
     if (equals == NULL || (!is_uri && !tf_slice_eq(key, tf_slice_str("identity")))) {
         return "expected uri = URI or identity = PATH, in UTF-8";
     }
@@ -261,6 +269,18 @@ tf_err tf_remotes_check_new(const char *name, char why[TF_WHY_MAX])
                : TF_OK;
 }
 
+static tf_slice format_remote(const tf_saved_remote *remote, char out[FILE_MAX])
+{
+    int len = snprintf(out, FILE_MAX, "uri = %s\n", remote->uri);
+    if (remote->identity[0] != '\0') {
+        len += snprintf(out + len, FILE_MAX - (size_t)len, "identity = %s\n", remote->identity);
+    }
+    if (remote->enrolled[0] != '\0') {
+        (void)snprintf(out + len, FILE_MAX - (size_t)len, "enrolled = %s\n", remote->enrolled);
+    }
+    return tf_slice_str(out);
+}
+
 tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, char why[TF_WHY_MAX])
 {
     char path[TF_PATH_MAX];
@@ -273,10 +293,7 @@ tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, c
     if (err != TF_OK) {
         return err;
     }
-    bool has_identity = remote.identity[0] != '\0';
-    (void)snprintf(text, sizeof(text), "uri = %s\n%s%s%s", remote.uri, has_identity ? "identity = " : "",
-                   remote.identity, has_identity ? "\n" : "");
-    err = tf_secret_file_create(path, tf_slice_str(text), why);
+    err = tf_secret_file_create(path, format_remote(&remote, text), why);
     return err == TF_ERR_USAGE && tf_remotes_has(name) ? tf_remotes_check_new(name, why) : err;
 }
 
@@ -327,4 +344,56 @@ tf_err tf_remotes_list(void (*visit)(void *user, const char *name), void *user, 
     }
     free((void *)entries);
     return err;
+}
+
+/* -- enrolled remotes ---------------------------------------------------------------------------------------------- */
+
+bool tf_remotes_find(tf_saved_remote *out, tf_relay_list *relays, const char *name)
+{
+    tf_uri uri;
+    if (!is_name(name, strlen(name)) || load(out, name, strlen(name), NULL) != TF_OK ||
+        tf_uri_parse_literal(&uri, out->uri, NULL) != TF_OK || uri.via_count > 0) {
+        return false;
+    }
+    tf_relay_list_of_uri(relays, &uri);
+    return true;
+}
+
+tf_err tf_remotes_save(const char *name, const tf_saved_remote *remote, char why[TF_WHY_MAX])
+{
+    char path[TF_PATH_MAX];
+    char text[FILE_MAX];
+    tf_err err = checked_path_of(path, name, why);
+    return err != TF_OK ? err : tf_secret_file_replace(path, format_remote(remote, text), why);
+}
+
+tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const char *path, char why[TF_WHY_MAX])
+{
+    return make_absolute(remote->identity, path, why);
+}
+
+/* datagram= is an address of the first relay, so it goes when that one does. */
+tf_err tf_saved_remote_set_relays(tf_saved_remote *remote, const tf_relay_list *relays, char why[TF_WHY_MAX])
+{
+    char options[TF_URI_TEXT_MAX] = "";
+    size_t len = 0;
+    tf_uri old;
+    const bool same_first =
+        tf_uri_parse_literal(&old, remote->uri, NULL) == TF_OK && tf_node_id_eq(&old.node, &relays->items[0].node);
+    const char *mark = strchr(remote->uri, '?');
+    for (const char *option = mark != NULL ? mark + 1 : NULL; option != NULL; option = next_option(option)) {
+        len = has_option(same_first ? "or" : "or&datagram", option) ? len : append_option(options, len, option);
+    }
+    return tf_relay_list_uri(relays, options, remote->uri, why);
+}
+
+tf_err tf_remotes_set_relays(const char *name, const tf_relay_list *relays, const tf_node_id *via, char why[TF_WHY_MAX])
+{
+    tf_saved_remote remote;
+    tf_relay_list before;
+    if (!tf_remotes_find(&remote, &before, name) || remote.enrolled[0] == '\0' || !tf_relay_list_has(&before, via)) {
+        return TF_OK;
+    }
+    tf_err err = tf_saved_remote_set_relays(&remote, relays, why);
+    return err != TF_OK ? err : tf_remotes_save(name, &remote, why);
 }

@@ -1,18 +1,19 @@
 /* Named remotes: a saved URI and, optionally, the key file to use with it.
  *
- * Each is one file, remotes/NAME.conf beside the default key, with the lines "uri = URI" and "identity = PATH". A file
- * appears whole or not at all, so readers and writers need no lock. Any thread. */
+ * Each is one file, remotes/NAME.conf beside the default key, with the lines "uri = URI", "identity = PATH" and
+ * "enrolled = NAME". A file appears whole or not at all, so readers and writers need no lock. Any thread. */
 #ifndef TF_NODE_SYS_URI_REMOTES_H
 #define TF_NODE_SYS_URI_REMOTES_H
 
 #include "node/sys/keyfile.h"
-#include "node/sys/uri.h"
+#include "node/sys/ticket.h"
 
 #define TF_REMOTES_NAME_MAX 64u
 
 typedef struct tf_saved_remote {
     char uri[TF_URI_TEXT_MAX];  /* may contain a proxy's password */
     char identity[TF_PATH_MAX]; /* an absolute path; "": none */
+    char enrolled[TF_PEER_NAME_MAX + 1]; /* this key's name at the relay; "": it was not saved by enrollment */
 } tf_saved_remote;
 
 /* Like tf_uri_parse, and also gives the key file of a remote: "" if it has none or the text is a URI. */
@@ -29,6 +30,18 @@ TF_MUST_CHECK tf_err tf_remotes_add(const char *name, const char *uri, const cha
 TF_MUST_CHECK tf_err tf_remotes_remove(const char *name, char why[TF_WHY_MAX]);
 /* Calls `visit` with each name, in ASCII order. */
 TF_MUST_CHECK tf_err tf_remotes_list(void (*visit)(void *user, const char *name), void *user, char why[TF_WHY_MAX]);
+
+/* Reads a remote and the relays of its URI. False: there is none of this name, or it is damaged. */
+bool tf_remotes_find(tf_saved_remote *out, tf_relay_list *relays, const char *name);
+/* Creates or replaces a remote. TF_ERR_USAGE, TF_ERR_IO. */
+TF_MUST_CHECK tf_err tf_remotes_save(const char *name, const tf_saved_remote *remote, char why[TF_WHY_MAX]);
+/* Replaces the relays of an enrolled remote, unless it is gone or no longer has the relay `via`. */
+TF_MUST_CHECK tf_err tf_remotes_set_relays(const char *name, const tf_relay_list *relays, const tf_node_id *via,
+                                           char why[TF_WHY_MAX]);
+/* These change only the struct. The URI keeps its other options. */
+TF_MUST_CHECK tf_err tf_saved_remote_set_relays(tf_saved_remote *remote, const tf_relay_list *relays,
+                                                char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const char *path, char why[TF_WHY_MAX]);
 
 /* Parses the contents of a remote's file. Comments, CRLF and a UTF-8 byte order mark are allowed. */
 TF_MUST_CHECK tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX]);

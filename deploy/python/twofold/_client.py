@@ -14,7 +14,7 @@ from ._subscriber import Feed, Subscriber
 from ._values import Invalid, Route
 
 CLOSE_TIMEOUT = 5.0
-PEER_OPTIONS = ("routes", "max_in_flight", "retry_limit")  # the others configure the node
+PEER_OPTIONS = ("name", "routes", "max_in_flight", "retry_limit")  # the others configure the node
 
 
 def close_timeout(error: BaseException | None) -> float:

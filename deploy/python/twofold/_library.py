@@ -1,7 +1,7 @@
 """Loads libtwofold and declares its functions.
 
-Calls keep the interpreter lock. None of them waits, so this saves thread switches, and fork() never copies the library
-in the middle of a call."""
+Calls keep the interpreter lock. None of them waits, except enroll, so this saves thread switches, and fork() never
+copies the library in the middle of a call."""
 import ctypes
 import os
 import re
@@ -48,6 +48,10 @@ _OPTIONS, _HANDLE_OUT, _NUMBER_OUT = POINTER(c_char_p), POINTER(c_void_p), POINT
 
 error_code = _function("error_code", c_char_p)
 error_text = _function("error_text", c_char_p)
+
+# This one waits, so it releases the interpreter lock.
+enroll = ctypes.CFUNCTYPE(c_int, c_char_p, _OPTIONS, c_int)(
+    ctypes.cast(_function("enroll", c_int), c_void_p).value or 0)
 
 node_open = _function("node_open", c_int, _HANDLE_OUT, _OPTIONS)
 node_free = _function("node_free", None, c_void_p)

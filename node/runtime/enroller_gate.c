@@ -1,0 +1,84 @@
+#include "node/runtime/enroller_gate.h"
+
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <xxhash.h>
+
+#include "handshake/hello.h"
+#include "handshake/identity.h"
+#include "node/runtime/known_keys.h"
+#include "node/sys/edge_mem.h"
+
+/* Only failures count, so that a whole fleet can enroll at once from behind one NAT. */
+static const tf_rate_limit failure_limit = {.per_second = 2, .burst = 20};
+
+void tf_gate_set(tf_gate *gate, const tf_enroller *enroller)
+{
+    gate->enroller = enroller != NULL ? *enroller : (tf_enroller){0};
+    for (size_t i = 0; i < TF_GATE_SOURCES; i++) {
+        tf_rate_init(&gate->failures[i], &failure_limit, tf_edge_now());
+    }
+}
+
+void tf_gate_prepare(const tf_gate *gate, tf_stream *stream)
+{
+    static const tf_tls_enrollment modes[] = {[TF_ENROLLER_CLOSED] = TF_TLS_ENROLLMENT_CLOSED,
+                                              [TF_ENROLLER_OPEN] = TF_TLS_ENROLLMENT_OPEN,
+                                              [TF_ENROLLER_UNSURE] = TF_TLS_ENROLLMENT_UNSURE};
+    if (gate->enroller.state != NULL) {
+        tf_identity_offer_enrollment(tf_stream_ssl(stream), modes[gate->enroller.state(gate->enroller.ctx)]);
+    }
+}
+
+bool tf_gate_read(const tf_gate *gate, tf_slice hello, tf_enroll_request *out)
+{
+    uint8_t bytes[TF_ENROLL_REQUEST_MAX];
+    size_t len = 0;
+    const bool found = gate->enroller.request != NULL &&
+                       tf_greeting_get_enrollment(hello, bytes, sizeof(bytes), &len) == TF_OK &&
+                       tf_enroll_request_read(out, tf_slice_of(bytes, len)) == TF_OK;
+    tf_wipe(bytes, sizeof(bytes));
+    return found;
+}
+
+bool tf_gate_knows(const tf_node *node, const tf_node_id *key)
+{
+    const tf_known_key *known = tf_node_find_key(node, key);
+    return known != NULL && known->kind != TF_KNOWN_CALLER;
+}
+
+static tf_rate *failures_of(tf_gate *gate, const tf_stream *stream)
+{
+    tf_endpoint source;
+    tf_endpoint_from_address(&source, tf_stream_remote(stream));
+    return &gate->failures[XXH3_64bits(source.host, strlen(source.host)) % TF_GATE_SOURCES];
+}
+
+uint64_t tf_gate_begin(tf_gate *gate, const tf_stream *stream)
+{
+    return tf_rate_wait(failures_of(gate, stream), &failure_limit, tf_edge_now(), 1) == 0 ? ++gate->requests : 0;
+}
+
+void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream)
+{
+    tf_rate_take(failures_of(gate, stream), &failure_limit, tf_edge_now(), 1);
+}
+
+void tf_gate_ask(const tf_gate *gate, const tf_enroll_request *request, tf_enroller_request *completed)
+{
+    (void)SHA256(request->secret, sizeof(request->secret), completed->hash);
+    completed->name = tf_slice_str(request->name);
+    gate->enroller.request(gate->enroller.ctx, completed);
+}
+
+tf_slice tf_gate_answer(const tf_gate *gate, const tf_node *node, const tf_node_id *key,
+                        uint8_t buf[TF_ENROLL_ANSWER_MAX])
+{
+    tf_enroll_answer answer = {.name = ""};
+    const tf_known_key *known = tf_node_find_key(node, key);
+    if (known != NULL && known->kind == TF_KNOWN_ENROLLED && gate->enroller.relays != NULL) {
+        (void)snprintf(answer.name, sizeof(answer.name), "%s", known->name);
+        gate->enroller.relays(gate->enroller.ctx, &answer.relays);
+    }
+    return tf_enroll_answer_write(&answer, buf);
+}

@@ -1,0 +1,37 @@
+/* The acceptor's use of its enroller (enroller.h): which keys may ask, how often, and what a WELCOME tells them. */
+#ifndef TF_NODE_RUNTIME_ENROLLER_GATE_H
+#define TF_NODE_RUNTIME_ENROLLER_GATE_H
+
+#include "node/base/rate.h"
+#include "node/runtime/enroller.h"
+#include "paths/stream.h"
+
+#define TF_GATE_HELLO_MAX 2048u /* from a key that is not admitted yet */
+#define TF_GATE_PATIENCE (4 * TF_SECOND)
+#define TF_GATE_SOURCES 64u
+
+/* A plain struct to embed; zeroed, it has no enroller. */
+typedef struct tf_gate {
+    tf_enroller enroller;
+    uint64_t requests;
+    tf_rate failures[TF_GATE_SOURCES]; /* by a hash of the client's address */
+} tf_gate;
+
+void tf_gate_set(tf_gate *gate, const tf_enroller *enroller);
+/* Call it before the TLS handshake of a stream that does not come through a circuit. */
+void tf_gate_prepare(const tf_gate *gate, tf_stream *stream);
+/* Reads the request in a HELLO's payload. False: there is none, or nobody to answer it. */
+bool tf_gate_read(const tf_gate *gate, tf_slice hello, tf_enroll_request *out);
+/* True if the key is configured or enrolled, and so needs no ticket. */
+bool tf_gate_knows(const tf_node *node, const tf_node_id *key);
+/* The number of a new request; 0: too many requests from the stream's address have failed lately. */
+uint64_t tf_gate_begin(tf_gate *gate, const tf_stream *stream);
+/* Passes a request to the enroller. */
+void tf_gate_ask(const tf_gate *gate, const tf_enroll_request *request, tf_enroller_request *completed);
+/* Counts a request that was refused or abandoned. */
+void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream);
+/* The answer for the WELCOME of this key. */
+tf_slice tf_gate_answer(const tf_gate *gate, const tf_node *node, const tf_node_id *key,
+                        uint8_t buf[TF_ENROLL_ANSWER_MAX]);
+
+#endif
