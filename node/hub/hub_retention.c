@@ -139,6 +139,17 @@ static tf_time interval(uint64_t age_ms, tf_time most)
     return tf_time_max(part, SOON);
 }
 
+/* How long a change to a channel may wait for the walk. A walk asks the store about every channel with an age limit, so
+ * a limit of days must not cause one every few seconds. */
+static tf_time patience(const tf_retention *keeps)
+{
+    if (keeps->max_count != 0 || keeps->max_bytes != 0) {
+        return SOON;
+    }
+    return tf_time_min(keeps->max_age_ms != 0 ? interval(keeps->max_age_ms, AGE_LATE) : AGE_LATE,
+                       keeps->dedup_age_ms != 0 ? interval(keeps->dedup_age_ms, AGE_LATE) : AGE_LATE);
+}
+
 /* -- one channel --------------------------------------------------------------------------------------------------- */
 
 /* Where what is kept has to begin, or TF_STORE_SEQ_LATER. */
@@ -230,7 +241,7 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
     int64_t since = keys_wanted(hub, &stored, keeps);
     if (first > stored.first || since != 0) {
         apply_to(hub, &stored, first, since);
-        due(hub->retention, hub->rpc.now + SOON); /* to see that it was done */
+        due(hub->retention, hub->rpc.now + patience(keeps)); /* to see that it was done */
     }
     if (keeps->max_age_ms != 0 && first <= stored.head) {
         due(hub->retention, hub->rpc.now + interval(keeps->max_age_ms, AGE_LATE));
@@ -289,8 +300,9 @@ tf_time tf_hub_retention_deadline(const tf_hub *hub)
 
 void tf_hub_retention_changed(tf_hub *hub, tf_slice name)
 {
-    if (tf_hub_retention_of(hub, name) != NULL) {
-        due(hub->retention, hub->rpc.now + SOON);
+    const tf_retention *keeps = tf_hub_retention_of(hub, name);
+    if (keeps != NULL) {
+        due(hub->retention, hub->rpc.now + patience(keeps));
     }
 }
 
@@ -300,7 +312,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     if (keeps == NULL) {
         return;
     }
-    due(hub->retention, hub->rpc.now + SOON);
+    due(hub->retention, hub->rpc.now + patience(keeps));
     channel->grown += bytes;
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
