@@ -33,7 +33,6 @@ typedef struct tf_retention {
     uint64_t max_bytes;    /* of client ids, metas and bodies */
     uint64_t max_count;    /* of messages */
     uint64_t dedup_age_ms; /* of keys (S2); 0: as long as the channel */
-    uint32_t max_channels; /* for each name that {peer} matches */
 } tf_retention;
 
 #define TF_RETENTIONS_MAX 1024u

@@ -19,7 +19,8 @@
 #define SLACK_BYTES 65536u
 
 typedef struct tf_policy {
-    tf_retention keeps;
+    tf_retention keeps; /* first */
+    uint32_t max_channels;
     uint8_t pattern[TF_CHANNEL_NAME_MAX];
 } tf_policy;
 
@@ -70,12 +71,24 @@ const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name)
     return NULL;
 }
 
+void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits)
+{
+    for (size_t i = 0; i < hub->retention->count; i++) {
+        hub->retention->policies[i].max_channels = limits[i];
+    }
+}
+
+uint32_t tf_hub_max_channels(const tf_retention *keeps)
+{
+    return ((const tf_policy *)keeps)->max_channels;
+}
+
 bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err)
 {
     tf_err verdict = tf_hub_quota_admit(&call->hub->retention->quota, call->hub, name);
     const tf_retention *keeps = verdict == TF_ERR_LIMIT_ITEMS ? tf_hub_retention_of(call->hub, name) : NULL;
     if (keeps != NULL) {
-        *err = tf_hub_refuse_limit(call, name, TF_REFUSAL_FORBIDDEN, keeps->max_channels,
+        *err = tf_hub_refuse_limit(call, name, TF_REFUSAL_FORBIDDEN, tf_hub_max_channels(keeps),
                                    tf_slice_str("channels for this peer's name; delete one, or raise max_channels"));
     } else if (verdict != TF_OK) {
         *err = tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);

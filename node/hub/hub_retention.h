@@ -11,6 +11,10 @@ void tf_hub_retention_free(tf_hub *hub);
 void tf_hub_retention_resume(tf_hub *hub);
 /* What applies to a channel of that name; NULL: nothing. */
 const tf_retention *tf_hub_retention_of(const tf_hub *hub, tf_slice name);
+/* After tf_hub_set_retention, with one item for each policy: the channels of each name that {peer} matches; 0: any. */
+void tf_hub_set_max_channels(tf_hub *hub, const uint32_t *limits);
+/* `keeps` is from tf_hub_retention_of. */
+uint32_t tf_hub_max_channels(const tf_retention *keeps);
 /* Counts a channel that is about to be created against max_channels. False: the call was refused, with result *err. */
 bool tf_hub_retention_admits(const tf_port_call *call, tf_slice name, tf_err *err);
 /* A bounded part of the walk, if it is due. */

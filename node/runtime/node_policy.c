@@ -1,6 +1,7 @@
 /* What applies to channels by the patterns of their names: from the library's words to the hub's. */
 #include "node/runtime/node_policy.h"
 
+#include "node/hub/hub_retention.h"
 #include "node/mesh/mirror.h"
 #include "node/runtime/arguments.h"
 #include "node/runtime/connection.h"
@@ -34,10 +35,13 @@ static tf_err set_retention(tf_node *node, const tf_node_policies *policies, con
                                  .max_age_ms = policy->max_age_ms,
                                  .max_bytes = policy->max_bytes,
                                  .max_count = policy->max_count,
-                                 .dedup_age_ms = policy->dedup_age_ms,
-                                 .max_channels = max_channels != NULL ? max_channels[i] : 0};
+                                 .dedup_age_ms = policy->dedup_age_ms};
     }
-    return tf_hub_set_retention(node->hub, tf_edge_now(), list, policies->count);
+    tf_err err = tf_hub_set_retention(node->hub, tf_edge_now(), list, policies->count);
+    if (err == TF_OK && max_channels != NULL) {
+        tf_hub_set_max_channels(node->hub, max_channels);
+    }
+    return err;
 }
 
 tf_err tf_node_set_policies(tf_node *node, const tf_node_policies *policies)
