@@ -5,6 +5,7 @@
 #include "node/hub/hub_names.h"
 #include "node/hub/hub_watch.h"
 #include "node/hub/port_peer.h"
+#include "node/rpc/bridge_report.h"
 
 #define METHOD(text)                                                                                                   \
     {                                                                                                                  \
@@ -28,6 +29,11 @@ static tf_err serve_open(const tf_port_call *call, const tf_router_event *event)
     return tf_hub_open(call, &args);
 }
 
+static tf_err serve_bridges(const tf_port_call *call, const tf_router_event *event)
+{
+    return tf_bridge_report_serve(tf_port_owner(call->port), event);
+}
+
 static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event *event)
 {
     static const struct {
@@ -38,6 +44,7 @@ static tf_err tf_hub_serve_root(const tf_port_call *call, const tf_router_event 
                    {METHOD("lookup"), tf_hub_serve_lookup},
                    {METHOD("watch"), tf_hub_serve_watch},
                    {METHOD("channels"), tf_hub_serve_channels},
+                   {METHOD("bridges"), serve_bridges},
                    {METHOD("refs"), tf_hub_serve_refs}};
     for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++) {
         if (tf_slice_eq(event->method, methods[i].name)) {
