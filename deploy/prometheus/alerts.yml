@@ -94,6 +94,35 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A mirror reaches its home but is not copying a channel"}
 
+      - alert: TwofoldBridgeStalled
+        expr: twofold_bridge_stalled_channels > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The messages of bridge {{ $labels.bridge }} are refused"}
+
+      - alert: TwofoldBridgeLostMessages
+        expr: increase(twofold_bridge_messages_total{result="lost"}[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Messages were deleted before bridge {{ $labels.bridge }} sent them"}
+
+      - alert: TwofoldFleetStalled
+        expr: sum without (state) (twofold_fleet_peers{state="stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Enrolled peers report a stalled bridge"}
+
+      - alert: TwofoldRegistryStalled
+        expr: twofold_fleet_registry_ok == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "The relay cannot enroll peers or learn of removed ones"}
+
+      - alert: TwofoldEnrollmentStalled
+        expr: sum without (state) (twofold_enrollments{state="stalled"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "This node's ticket is refused"}
+
       - alert: TwofoldKeyConflict
         expr: twofold_peer_key_conflict == 1
         labels: {severity: warning}

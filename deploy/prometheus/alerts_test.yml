@@ -168,3 +168,45 @@ tests:
       - expr: *firing
         eval_time: 405m
         exp_samples: []
+  - name: a refused bridge, whose source is then trimmed
+    interval: 1m
+    input_series:
+      - {series: 'twofold_bridge_stalled_channels{bridge="fleet"}', values: 0x4 1x15 0x30}
+      - {series: 'twofold_fleet_peers{state="stalled"}', values: 0x4 1x15 0x30}
+      - {series: 'twofold_fleet_peers{state="offline"}', values: 900x50}
+      - {series: 'twofold_bridge_messages_total{bridge="fleet",direction="push",result="lost"}', values: 0x20 7x30}
+      - {series: 'twofold_bridge_messages_total{bridge="fleet",direction="push",result="sent"}', values: 0+60x50}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="TwofoldBridgeStalled"}', value: 1}
+          - {labels: '{alertname="TwofoldFleetStalled"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="TwofoldBridgeLostMessages"}', value: 1}
+      - expr: *firing
+        eval_time: 45m
+        exp_samples: []
+  - name: enrollment waits for coverage, and then stalls at both ends
+    interval: 1m
+    input_series:
+      - {series: 'twofold_enrollments{state="waiting"}', values: 1x19 0x20}
+      - {series: 'twofold_enrollments{state="stalled"}', values: 0x19 1x10 0x10}
+      - {series: twofold_fleet_registry_ok, values: 1x19 0x10 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 24m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="TwofoldEnrollmentStalled"}', value: 1}
+          - {labels: '{alertname="TwofoldRegistryStalled"}', value: 1}
+      - expr: *firing
+        eval_time: 35m
+        exp_samples: []

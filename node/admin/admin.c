@@ -85,14 +85,7 @@ static tf_http_reply get_metrics(const tf_admin_config *config, const tf_http_re
 
 static tf_http_reply get_status(const tf_admin_config *config, const tf_http_request *request)
 {
-    uint8_t room[TF_HTTP_HEAD_MAX];
-    uint64_t limit = UINT64_MAX;
-    tf_slice text = tf_http_parameter(request, "limit", room);
-    if (text.len > 0 && tf_count_parse(&limit, text) != TF_OK) {
-        return tf_http_text("400 Bad Request", "limit: expected a number\n");
-    }
-    tf_slice match = tf_http_parameter(request, "match", room);
-    return (tf_http_reply){"200 OK", TYPE("application/json"), NULL, tf_admin_status(config->view, match, limit)};
+    return tf_admin_status(config->view, request);
 }
 
 typedef struct route {

@@ -1,4 +1,6 @@
 /* The admin socket and listeners as a front end of the relay. */
+#include <event2/event.h>
+
 #include "node/admin/admin.h"
 #include "node/front/token.h"
 #include "node/sys/edge_mem.h"
@@ -9,6 +11,7 @@ typedef struct admin_front {
     tf_token_secret prepared;
     tf_admin *socket; /* NULL: none */
     tf_admin *listeners[TF_GATEWAY_LIST_MAX];
+    struct event *seen_timer;
     bool is_exposed; /* a listener is not on loopback */
 } admin_front;
 
@@ -81,6 +84,15 @@ static tf_err open_listeners(admin_front *a, tf_admin_config admin, char why[TF_
     return reload(a, true);
 }
 
+static void note_connected(evutil_socket_t fd, short what, void *ctx)
+{
+    admin_front *a = ctx;
+    (void)fd;
+    (void)what;
+    tf_monitor_note_connected(a->view.monitor);
+    tf_front_arm(a->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
+}
+
 static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
 {
     char problem[TF_WHY_MAX];
@@ -90,7 +102,7 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     }
     a->view = (tf_admin_view){.host = host,
                               .node = host->node,
-                              .monitor = tf_monitor_new(host->node),
+                              .monitor = tf_monitor_new(host->node, host->registry),
                               .started = tf_edge_now(),
                               .started_ms = tf_edge_wall_ms()};
     tf_admin_config admin = {.base = tf_node_loop(host->node),
@@ -100,9 +112,11 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
                              .view = &a->view,
                              .reload = host->reload,
                              .ctx = host->relay};
-    if (a->view.monitor == NULL) {
+    a->seen_timer = evtimer_new(admin.base, note_connected, a);
+    if (a->view.monitor == NULL || a->seen_timer == NULL) {
         return TF_ERR_NOMEM;
     }
+    tf_front_arm(a->seen_timer, tf_edge_now() + TF_MONITOR_SEEN_PERIOD);
     if (tf_admin_new(&a->socket, &admin, problem) != TF_OK) { /* the relay works without it */
         TF_LOG(host->log, TF_LOG_WARN, "no_admin_socket", NULL, tf_log_str("why", problem));
     }
@@ -116,6 +130,9 @@ static void admin_free(void *front)
         tf_admin_free(a->listeners[i]);
     }
     tf_admin_free(a->socket);
+    if (a->seen_timer != NULL) {
+        event_free(a->seen_timer);
+    }
     tf_monitor_free(a->view.monitor);
     tf_wipe(a, sizeof(*a));
     free(a);

@@ -9,6 +9,7 @@
 
 #include "node/admin/metrics.h"
 #include "node/monitor/channels.h"
+#include "node/monitor/fleet.h"
 #include "node/monitor/summary.h"
 #include "proto/version.h"
 
@@ -134,6 +135,25 @@ static bool put_mirrors(struct evbuffer *out, const tf_node *node)
     return PUT_ALL(out, rows);
 }
 
+static bool put_fleet(struct evbuffer *out, const tf_monitor *monitor, const tf_survey *survey)
+{
+    tf_fleet fleet;
+    tf_err err = tf_monitor_fleet(monitor, survey, NULL, NULL, &fleet);
+    const series rows[] = {
+        {"twofold_fleet_peers{state=\"up\"}", "Enrolled peers, by their state on this relay.",
+         fleet.states[TF_FLEET_UP]},
+        {"twofold_fleet_peers{state=\"degraded\"}", NULL, fleet.states[TF_FLEET_DEGRADED]},
+        {"twofold_fleet_peers{state=\"stalled\"}", NULL, fleet.states[TF_FLEET_STALLED]},
+        {"twofold_fleet_peers{state=\"down\"}", NULL, fleet.states[TF_FLEET_DOWN]},
+        {"twofold_fleet_peers{state=\"offline\"}", NULL, fleet.states[TF_FLEET_OFFLINE]},
+        {"twofold_fleet_backlog_messages", "Messages that enrolled peers last reported as unsent.", fleet.backlog},
+        {"twofold_fleet_invitations", "Open invitations.", fleet.invitations},
+        {"twofold_fleet_registry_ok", "Whether the list of enrolled peers is up to date.", fleet.problem == NULL},
+    };
+    tf_fleet_clear(&fleet);
+    return err == TF_OK && PUT_ALL(out, rows);
+}
+
 static bool put_channels(struct evbuffer *out, const tf_admin_view *view, bool sizes)
 {
     const char *name = sizes ? "twofold_channel_bytes" : "twofold_channel_last_sequence";
@@ -186,6 +206,7 @@ bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_s
     tf_summary summary;
     tf_monitor_summarize(view->node, &summary);
     return put_relay(out, view, &summary) && put_network(out, survey, &summary) &&
-           put_messages(out, view->node, &summary) && put_mirrors(out, view->node) && put_channels(out, view, false) &&
-           put_channels(out, view, true) && put_process(out) && tf_fronts_metrics(view->host, out);
+           put_messages(out, view->node, &summary) && put_mirrors(out, view->node) &&
+           put_fleet(out, view->monitor, survey) && put_channels(out, view, false) && put_channels(out, view, true) &&
+           put_process(out) && tf_fronts_metrics(view->host, out);
 }

@@ -1,9 +1,10 @@
 /* GET /api/v1/status: one line of JSON, written a peer or channel per step. */
+#include "node/admin/status.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <strings.h>
 
-#include "node/admin/view.h"
 #include "node/monitor/channels.h"
 #include "node/monitor/summary.h"
 #include "proto/version.h"
@@ -14,18 +15,19 @@
 typedef struct listed {
     const tf_peer_row *row;
     const tf_account *account;
+    char name[TF_PEER_NAME_MAX + 1]; /* of an enrolled peer */
 } listed;
 
 typedef struct status {
     tf_survey survey;
-    uint64_t limit;
+    tf_fleet fleet;
+    tf_status_query query;
     uint64_t position; /* in the current array */
     uint64_t written;
     const tf_admin_view *view;
     tf_err (*part)(struct status *s, struct evbuffer *out);
     listed *peers;
     size_t peer_count;
-    size_t match_len;
     uint8_t match[];
 } status;
 
@@ -45,7 +47,7 @@ json_t *tf_admin_string(const char *text)
     return slice_json(tf_slice_str(text));
 }
 
-static json_t *id_json(const tf_node_id *id)
+json_t *tf_status_id(const tf_node_id *id)
 {
     char text[TF_NODE_ID_TEXT_LEN + 1];
     tf_node_id_format(id, text);
@@ -72,10 +74,10 @@ static tf_err put_text(struct evbuffer *out, const char *text)
     return evbuffer_add(out, text, strlen(text)) == 0 ? TF_ERR_AGAIN : TF_ERR_NOMEM;
 }
 
-static bool matches(const status *s, tf_slice text)
+bool tf_status_matches(const tf_status_query *query, tf_slice text)
 {
-    for (size_t at = 0; at + s->match_len <= text.len; at++) {
-        if (strncasecmp((const char *)text.data + at, (const char *)s->match, s->match_len) == 0) {
+    for (size_t at = 0; at + query->match.len <= text.len; at++) {
+        if (strncasecmp((const char *)text.data + at, (const char *)query->match.data, query->match.len) == 0) {
             return true;
         }
     }
@@ -112,7 +114,7 @@ static json_t *mirrors_json(const tf_node *node)
     json_t *list = json_array();
     tf_home_row home;
     for (void *position = NULL; tf_monitor_next_home(node, &position, &home);) {
-        json_t *row = json_pack("{so ss ss sI sI sI sI sI so so}", "id", id_json(&home.peer.id), "name",
+        json_t *row = json_pack("{so ss ss sI sI sI sI sI so so}", "id", tf_status_id(&home.peer.id), "name",
                                 home.peer.name != NULL ? home.peer.name : "", "state", states[home.state], "channels",
                                 INT(home.channels), "lag", INT(home.lag), "forwards", INT(home.forwards), "stalled",
                                 INT(home.stalled), "held", INT(home.held), "subject", slice_json(home.subject),
@@ -145,11 +147,11 @@ static json_t *relay_json(const tf_admin_view *view, const tf_survey *survey)
     }
     json_t *circuits = json_pack("{sI sI sI sI}", "members", INT(s.circuits.members), "open", INT(s.circuits.circuits),
                                  "refused", INT(s.circuits.refused), "bytes", INT(s.circuits.bytes));
-    return json_pack("{si ss so so sf sb so so so so so so so}", "v", 1, "version", TF_VERSION, "id", id_json(&s.id),
-                     "uri", tf_admin_string(tf_node_uri(view->node, uri, sizeof(uri)) ? uri : ""), "uptime_seconds",
-                     seconds(tf_edge_now() - view->started), "ready", s.ready, "checks", checks_json(&s), "config",
-                     config, "peer_states", states, "totals", totals, "store", store, "circuits", circuits, "mirrors",
-                     mirrors_json(view->node));
+    return json_pack("{si ss so so sf sb so so so so so so so}", "v", 1, "version", TF_VERSION, "id",
+                     tf_status_id(&s.id), "uri", tf_admin_string(tf_node_uri(view->node, uri, sizeof(uri)) ? uri : ""),
+                     "uptime_seconds", seconds(tf_edge_now() - view->started), "ready", s.ready, "checks",
+                     checks_json(&s), "config", config, "peer_states", states, "totals", totals, "store", store,
+                     "circuits", circuits, "mirrors", mirrors_json(view->node));
 }
 
 /* -- peers -- */
@@ -198,10 +200,15 @@ static json_t *traffic_json(const tf_traffic_stats *traffic)
                      "metered_received_bytes", INT(traffic->metered_received));
 }
 
-static json_t *peer_json(const tf_monitor *monitor, const tf_peer_row *row, const tf_account *account)
+static const char *name_of(const listed *peer)
 {
+    return peer->account->named ? peer->account->label : peer->name;
+}
+
+static json_t *peer_json(const tf_monitor *monitor, const listed *peer)
+{
+    const tf_peer_row *row = peer->row;
     tf_peer_stats stats;
-    tf_wait wait;
     char session[17];
     const char *software = tf_monitor_describe(monitor, row, &stats);
     json_t *routes = json_array();
@@ -210,17 +217,16 @@ static json_t *peer_json(const tf_monitor *monitor, const tf_peer_row *row, cons
             (void)json_array_append_new(routes, route_json(&stats.all_routes[id], id, row->traffic.poor[id]));
         }
     }
-    if (row->health.state != TF_HEALTH_DOWN || !tf_peer_get_wait(account->dialled, &wait) || wait.text.len == 0) {
-        wait.text = tf_slice_str(row->health.reason);
-    }
     (void)snprintf(session, sizeof(session), "%016" PRIx64, row->session);
-    return json_pack("{so ss ss? so ss so sf sI sI sb so so}", "id", id_json(&row->id), "name",
-                     account->named ? account->label : "", "session", row->has_session ? session : NULL, "software",
-                     tf_admin_string(software), "state", tf_health_name(row->health.state), "reason",
-                     slice_json(wait.text), "state_seconds", seconds(tf_edge_now() - row->since), "paths",
-                     INT(row->health.paths), "paths_up", INT(row->health.paths_up), "key_conflict",
-                     row->has_key_conflict, "traffic", row->has_session ? traffic_json(&row->traffic) : json_null(),
-                     "routes", routes);
+    json_t *object = json_pack(
+        "{so ss ss? so ss so sf sI sI sb sb sb so so}", "id", tf_status_id(&row->id), "name", name_of(peer), "session",
+        row->has_session ? session : NULL, "software", tf_admin_string(software), "state",
+        tf_health_name(row->health.state), "reason", slice_json(tf_monitor_reason(monitor, row)), "state_seconds",
+        seconds(tf_edge_now() - row->since), "paths", INT(row->health.paths), "paths_up", INT(row->health.paths_up),
+        "key_conflict", row->has_key_conflict, "joined", row->has_joined, "enrolled", row->is_enrolled, "traffic",
+        row->has_session ? traffic_json(&row->traffic) : json_null(), "routes", routes);
+    tf_status_add_report(object, row->report, tf_monitor_stall(monitor, row));
+    return object;
 }
 
 static int compare_peers(const void *left, const void *right)
@@ -232,6 +238,7 @@ static int compare_peers(const void *left, const void *right)
     order = order != 0 ? order : (b->row->traffic.held > 0) - (a->row->traffic.held > 0);
     order = order != 0 ? order : b->account->named - a->account->named;
     order = order != 0 ? order : strcmp(a->account->label, b->account->label);
+    order = order != 0 ? order : strverscmp(a->name, b->name);
     order = order != 0 ? order : memcmp(&a->row->id, &b->row->id, sizeof(tf_node_id));
     return order != 0 ? order : (a->row->session > b->row->session) - (a->row->session < b->row->session);
 }
@@ -244,9 +251,16 @@ static bool list_peers(status *s)
     }
     for (size_t i = 0; i < s->survey.row_count; i++) {
         char id[TF_NODE_ID_TEXT_LEN + 1];
-        listed peer = {&s->survey.rows[i], &s->survey.accounts[s->survey.rows[i].account]};
+        listed peer = {.row = &s->survey.rows[i], .account = &s->survey.accounts[s->survey.rows[i].account]};
+        if (peer.row->is_enrolled && s->query.omits_enrolled) {
+            continue;
+        }
+        if (peer.row->is_enrolled) {
+            (void)snprintf(peer.name, sizeof(peer.name), "%s", tf_monitor_name(s->view->monitor, &peer.row->id));
+        }
         tf_node_id_format(&peer.row->id, id);
-        if (matches(s, tf_slice_str(id)) || (peer.account->named && matches(s, tf_slice_str(peer.account->label)))) {
+        if (tf_status_matches(&s->query, tf_slice_str(id)) ||
+            tf_status_matches(&s->query, tf_slice_str(name_of(&peer)))) {
             s->peers[s->peer_count++] = peer;
         }
     }
@@ -270,10 +284,10 @@ static tf_err put_channel(status *s, struct evbuffer *out)
 {
     tf_channel_row row;
     for (unsigned i = 0; i < SKIPS_PER_STEP; i++) {
-        if (s->written == s->limit || !tf_monitor_next_channel(s->view->node, &s->position, &row)) {
+        if (s->written == s->query.limit || !tf_monitor_next_channel(s->view->node, &s->position, &row)) {
             return put_events(s, out);
         }
-        if (matches(s, row.name)) {
+        if (tf_status_matches(&s->query, row.name)) {
             json_t *channel =
                 json_pack("{so sI sI sI sI sI sb sb}", "name", slice_json(row.name), "head", INT(row.head), "messages",
                           INT(row.messages), "bytes", INT(row.bytes), "subscribers", INT(row.subscribers), "lag",
@@ -286,29 +300,61 @@ static tf_err put_channel(status *s, struct evbuffer *out)
 
 static tf_err put_peer(status *s, struct evbuffer *out)
 {
-    if (s->position == s->peer_count || s->position == s->limit) {
+    if (s->position == s->peer_count || s->position == s->query.limit) {
         s->position = 0;
         s->part = put_channel;
         return put_text(out, "],\"channels\":[");
     }
     const listed *peer = &s->peers[s->position];
-    return put(out, s->position++ > 0 ? "," : "", peer_json(s->view->monitor, peer->row, peer->account), 0);
+    return put(out, s->position++ > 0 ? "," : "", peer_json(s->view->monitor, peer), 0);
+}
+
+static tf_err begin_peers(status *s, struct evbuffer *out)
+{
+    s->position = 0;
+    s->part = put_peer;
+    return list_peers(s) ? put_text(out, ",\"peers\":[") : TF_ERR_NOMEM;
+}
+
+static tf_err put_fleet_row(status *s, struct evbuffer *out)
+{
+    uint64_t offset = s->query.fleet_offset;
+    if (offset >= s->fleet.row_count || s->position == s->fleet.row_count - offset ||
+        s->position == s->query.fleet_limit) {
+        s->part = begin_peers;
+        return put_text(out, "]}");
+    }
+    const tf_fleet_row *row = &s->fleet.rows[offset + s->position];
+    return put(out, s->position++ > 0 ? "," : "", tf_status_fleet_row(s->view->monitor, row), 0);
+}
+
+static tf_err put_fleet(status *s, struct evbuffer *out)
+{
+    if (tf_monitor_fleet(s->view->monitor, &s->survey, tf_status_selects, &s->query, &s->fleet) != TF_OK) {
+        return TF_ERR_NOMEM;
+    }
+    if (s->fleet.enrolled == 0) {
+        return begin_peers(s, out);
+    }
+    s->part = put_fleet_row;
+    tf_err err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet), JSON_EMBED);
+    return err == TF_ERR_AGAIN ? put_text(out, ",\"peers\":[") : err;
 }
 
 static tf_err put_relay(status *s, struct evbuffer *out)
 {
-    if (tf_monitor_survey(s->view->monitor, &s->survey) != TF_OK || !list_peers(s) ||
+    if (tf_monitor_survey(s->view->monitor, &s->survey) != TF_OK ||
         put(out, "{", relay_json(s->view, &s->survey), JSON_EMBED) != TF_ERR_AGAIN) {
         return TF_ERR_NOMEM;
     }
-    json_t *fronts = tf_fronts_status(s->view->host, tf_slice_of(s->match, s->match_len), s->limit);
+    json_t *fronts = tf_fronts_status(s->view->host, s->query.match, s->query.limit);
     if (fronts != NULL && json_object_size(fronts) == 0) {
         json_decref(fronts);
     } else if (put(out, ",", fronts, JSON_EMBED) != TF_ERR_AGAIN) {
         return TF_ERR_NOMEM;
     }
-    s->part = put_peer;
-    int len = evbuffer_add_printf(out, ",\"key_conflicts\":%" PRIu64 ",\"held_bytes\":%" PRIu64 ",\"peers\":[",
+    s->part = put_fleet;
+    int len = evbuffer_add_printf(out, ",\"key_conflicts\":%" PRIu64 ",\"held_bytes\":%" PRIu64,
                                   s->survey.key_conflicts, s->survey.held);
     return len > 0 ? TF_ERR_AGAIN : TF_ERR_NOMEM;
 }
@@ -323,18 +369,62 @@ static void status_free(void *state)
 {
     status *s = state;
     tf_survey_clear(&s->survey);
+    tf_fleet_clear(&s->fleet);
     free(s->peers);
     free(s);
 }
 
-tf_http_body tf_admin_status(const tf_admin_view *view, tf_slice match, uint64_t limit)
+static bool read_count(const tf_http_request *request, const char *name, uint64_t *out)
 {
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    tf_slice text = tf_http_parameter(request, name, room);
+    return text.len == 0 || tf_count_parse(out, text) == TF_OK;
+}
+
+/* Reads all parameters but `match`. Returns the complaint, or NULL. */
+static const char *read_query(const tf_http_request *request, tf_status_query *query)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    *query = (tf_status_query){.limit = UINT64_MAX, .fleet_state = TF_FLEET_STATES};
+    if (!read_count(request, "limit", &query->limit)) {
+        return "limit: expected a number\n";
+    }
+    query->fleet_limit = query->limit;
+    if (!read_count(request, "fleet_limit", &query->fleet_limit) ||
+        !read_count(request, "fleet_offset", &query->fleet_offset)) {
+        return "fleet_limit, fleet_offset: expected a number\n";
+    }
+    tf_slice text = tf_http_parameter(request, "enrolled", room);
+    query->omits_enrolled = tf_slice_eq(text, tf_slice_str("no"));
+    if (text.len > 0 && !query->omits_enrolled && !tf_slice_eq(text, tf_slice_str("yes"))) {
+        return "enrolled: expected yes or no\n";
+    }
+    text = tf_http_parameter(request, "fleet_state", room);
+    for (int i = 0; i < TF_FLEET_STATES; i++) {
+        if (tf_slice_eq(text, tf_slice_str(tf_fleet_state_name((tf_fleet_state)i)))) {
+            query->fleet_state = (tf_fleet_state)i;
+            return NULL;
+        }
+    }
+    return text.len > 0 ? "fleet_state: expected stalled, down, degraded, up or offline\n" : NULL;
+}
+
+tf_http_reply tf_admin_status(const tf_admin_view *view, const tf_http_request *request)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    tf_status_query query;
+    const char *complaint = read_query(request, &query);
+    if (complaint != NULL) {
+        return tf_http_text("400 Bad Request", complaint);
+    }
+    tf_slice match = tf_http_parameter(request, "match", room);
     status *s = malloc(sizeof(*s) + match.len);
     if (s != NULL) {
-        *s = (status){.view = view, .part = put_relay, .limit = limit, .match_len = match.len};
+        *s = (status){.view = view, .part = put_relay, .query = query};
+        s->query.match = tf_slice_of(s->match, match.len);
     }
     if (s != NULL && match.len > 0) {
         memcpy(s->match, match.data, match.len);
     }
-    return (tf_http_body){step, status_free, s};
+    return (tf_http_reply){"200 OK", "Content-Type: application/json\r\n", NULL, {step, status_free, s}};
 }

@@ -24,8 +24,7 @@ bool tf_admin_admits(const tf_admin_view *view, const tf_http_request *request, 
                      tf_http_reply *refusal);
 
 tf_http_body tf_admin_metrics(const tf_admin_view *view);
-/* Lists at most `limit` peers and as many channels, whose name or id contains `match` in any case. */
-tf_http_body tf_admin_status(const tf_admin_view *view, tf_slice match, uint64_t limit);
+tf_http_reply tf_admin_status(const tf_admin_view *view, const tf_http_request *request);
 json_t *tf_admin_readiness(const tf_admin_view *view, bool is_authorized);
 /* If the text is not UTF-8, its non-ASCII bytes become "?". */
 json_t *tf_admin_string(const char *text);

@@ -119,6 +119,12 @@ static void print_peer(const json_t *peer, bool color, FILE *out)
     print_text(": ", peer, "reason", out);
     (void)fputs(when(peer, "key_conflict", "\n  warning: two nodes use this key; give each its own"), out);
     print_text("\n  software: ", peer, "software", out);
+    (void)fputs(when(peer, "joined", "\n  joined: it can be reached through this relay"), out);
+    if (json_is_number(json_object_get(peer, "backlog"))) {
+        (void)fprintf(out, "\n  its bridges: backlog %.0f%s", number(peer, "backlog"),
+                      when(peer, "stalled", ", stalled"));
+        print_text(": ", peer, "stall_reason", out);
+    }
     (void)fputc('\n', out);
     print_traffic(json_object_get(peer, "traffic"), out);
     print_each(json_object_get(peer, "routes"), print_route, color, out);
@@ -141,6 +147,84 @@ static void print_mirror(const json_t *home, bool color, FILE *out)
     print_text("\n    ", home, "subject", out);
     print_text(text(home, "subject")[0] != '\0' ? ": " : "\n    ", home, "reason", out);
     (void)fputc('\n', out);
+}
+
+static void print_direction(const json_t *bridge, const char *name, FILE *out)
+{
+    const json_t *counts = json_object_get(bridge, name);
+    (void)fprintf(out, "\n    %s: backlog %.0f, %.0f sent, %.0f expired, %.0f deleted before they were sent", name,
+                  number(counts, "backlog"), number(counts, "sent"), number(counts, "expired"), number(counts, "lost"));
+}
+
+static void print_bridge(const json_t *bridge, bool color, FILE *out)
+{
+    print_text("  bridge ", bridge, "name", out);
+    print_text(" with ", bridge, "peer", out);
+    print_state(bridge, color, out);
+    (void)fprintf(out, ", channels %.0f", number(bridge, "channel_count"));
+    if (number(bridge, "stalled") > 0) {
+        (void)fprintf(out, " (%.0f stalled)", number(bridge, "stalled"));
+    }
+    print_text("\n    ", bridge, "reason", out);
+    print_direction(bridge, "push", out);
+    print_direction(bridge, "pull", out);
+    (void)fputc('\n', out);
+}
+
+static void print_enrollment(const json_t *enrollment, bool color, FILE *out)
+{
+    print_text("  enrollment with ", enrollment, "name", out);
+    print_state(enrollment, color, out);
+    print_text(": ", enrollment, "reason", out);
+    (void)fputc('\n', out);
+}
+
+static void print_vehicle(const json_t *peer, double now_ms, bool color, FILE *out)
+{
+    const json_t *uplinks = json_object_get(peer, "uplinks");
+    const json_t *groups = json_object_get(peer, "groups");
+    double unseen_ms = now_ms - number(peer, "last_seen_ms");
+    cell age;
+    print_text("  ", peer, "name", out);
+    print_state(peer, color, out);
+    (void)fprintf(out, "%s%s", when(peer, "key_conflict", ", two nodes use this key"),
+                  when(peer, "joined", ", joined"));
+    for (size_t i = 0; i < json_array_size(uplinks); i++) {
+        const json_t *uplink = json_array_get(uplinks, i);
+        (void)fprintf(out, "%s%s%s", i == 0 ? ", uplinks " : " + ", text(uplink, "state"),
+                      when(uplink, "metered", " (metered)"));
+    }
+    if (json_is_number(json_object_get(peer, "backlog"))) {
+        (void)fprintf(out, ", backlog %.0f", number(peer, "backlog"));
+    }
+    if (strcmp(text(peer, "state"), "down") == 0 || strcmp(text(peer, "state"), "offline") == 0) {
+        (void)tf_time_text(unseen_ms > 0 ? (tf_time)(unseen_ms / 1000) * TF_SECOND : 0, age.text);
+        (void)fprintf(out, ", last seen %s ago", age.text);
+    }
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        const char *group = json_string_value(json_array_get(groups, i));
+        (void)fputs(i == 0 ? ", groups " : " ", out);
+        tf_put_escaped(out, tf_slice_str(group != NULL ? group : ""), false);
+    }
+    print_text(", ", peer, "software", out);
+    print_text("\n    ", peer, "stall_reason", out);
+    (void)fputc('\n', out);
+}
+
+static void print_fleet(const json_t *fleet, bool color, FILE *out)
+{
+    const json_t *states = json_object_get(fleet, "states");
+    const json_t *peers = json_object_get(fleet, "peers");
+    if (fleet == NULL) {
+        return;
+    }
+    (void)fprintf(
+        out, "\nfleet: %.0f enrolled: %.0f up, %.0f degraded, %.0f stalled, %.0f down, %.0f offline; backlog %.0f\n",
+        number(fleet, "enrolled"), number(states, "up"), number(states, "degraded"), number(states, "stalled"),
+        number(states, "down"), number(states, "offline"), number(fleet, "backlog"));
+    for (size_t i = 0; i < json_array_size(peers); i++) {
+        print_vehicle(json_array_get(peers, i), number(fleet, "time_ms"), color, out);
+    }
 }
 
 static void print_channel(const json_t *channel, bool color, FILE *out)
@@ -207,6 +291,13 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
                       size(circuits, "bytes").text, number(circuits, "members"));
     }
     print_each(json_object_get(status, "mirrors"), print_mirror, color, out);
+    print_each(json_object_get(status, "enrollments"), print_enrollment, color, out);
+    print_each(json_object_get(status, "bridges"), print_bridge, color, out);
+    if (text(json_object_get(status, "enrollment"), "problem")[0] != '\0') {
+        print_text("  enrollment is stalled: ", json_object_get(status, "enrollment"), "problem", out);
+        (void)fputc('\n', out);
+    }
+    print_fleet(json_object_get(status, "fleet"), color, out);
     print_each(json_object_get(status, "peers"), print_peer, color, out);
     print_each(json_object_get(status, "channels"), print_channel, color, out);
     print_gateway(json_object_get(status, "websocket"), color, out);

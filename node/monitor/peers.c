@@ -4,8 +4,10 @@
 #include <stdlib.h>
 
 #include "node/monitor/channels.h"
+#include "node/rpc/bridge_report.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/inspect.h"
+#include "node/runtime/known_keys.h"
 #include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 
@@ -27,6 +29,7 @@ typedef struct session {
 
 struct tf_monitor {
     tf_map sessions;
+    tf_sightings sightings;
     uint64_t dropped;
     tf_account other;
     tf_node *node;
@@ -42,7 +45,18 @@ static int compare_ids(const void *a, const void *b)
 static tf_account *account_of(tf_monitor *m, const tf_node_id *id)
 {
     tf_account *found = m->count == 0 ? NULL : bsearch(id, m->accounts, m->count, sizeof(*found), compare_ids);
+    const tf_grant *grant = found == NULL ? tf_node_grant_of(m->node, id) : NULL;
+    for (size_t i = 0; found == NULL && grant != NULL && i < m->count; i++) { /* another relay of the same section */
+        found = strcmp(m->accounts[i].label, grant->name) == 0 ? &m->accounts[i] : NULL;
+    }
     return found != NULL ? found : &m->other;
+}
+
+/* A [peer] section that names several relays has a grant for each, and one account. */
+static bool has_own_account(const tf_node *node, const tf_grant *grant)
+{
+    const tf_known_key *named = grant->name[0] != '\0' ? tf_node_find_name(node, tf_slice_str(grant->name)) : NULL;
+    return named == NULL || named->kind != TF_KNOWN_CONFIGURED || tf_node_id_eq(&named->id, &grant->id);
 }
 
 static session *session_of(tf_monitor *m, const tf_connection_view *c, tf_time now)
@@ -143,8 +157,12 @@ static session *update(tf_monitor *m, const tf_connection_view *c, tf_account *a
     m->dropped += tf_link_flow_dropped(tf_conn_link(c->conn)) - s->dropped;
     s->dropped = tf_link_flow_dropped(tf_conn_link(c->conn));
     bool was_degraded = s->health.state == TF_HEALTH_DEGRADED;
+    bool was_down = s->health.state == TF_HEALTH_DOWN;
     if (!c->failed) {
         judge(m->node, s, c, stats, now);
+    }
+    if (was_down != (s->health.state == TF_HEALTH_DOWN)) {
+        tf_sightings_saw(&m->sightings, c);
     }
     if (was_degraded || s->health.state == TF_HEALTH_DEGRADED) {
         account->degraded_time += now - (was_degraded ? s->seen_at : s->since);
@@ -155,13 +173,14 @@ static session *update(tf_monitor *m, const tf_connection_view *c, tf_account *a
 
 static void observe(void *observer, const tf_connection *connection, tf_change change)
 {
-    if (change != TF_CHANGE_ROUTE && change != TF_CHANGE_ENDED) {
-        return;
-    }
     tf_monitor *m = observer;
     tf_peer_stats stats;
     const tf_connection_view view = tf_connection_inspect(connection);
     const tf_connection_view *c = &view;
+    if (change != TF_CHANGE_ROUTE && change != TF_CHANGE_ENDED) {
+        tf_sightings_saw(&m->sightings, c);
+        return;
+    }
     tf_account *account = account_of(m, &c->peer_id);
     session *s = update(m, c, account, &stats);
     if (s == NULL || change != TF_CHANGE_ENDED) {
@@ -171,16 +190,21 @@ static void observe(void *observer, const tf_connection *connection, tf_change c
         account->lost = s->health.state == TF_HEALTH_DOWN && !c->closed_by_peer;
         account->ended_at = account->lost ? s->since : s->seen_at;
     }
+    if (s->health.state != TF_HEALTH_DOWN) {
+        tf_sightings_saw(&m->sightings, c);
+    }
+    tf_sightings_ended(&m->sightings, c);
     (void)tf_map_remove(&m->sessions, c->session);
     tf_free(m->sessions.mem, s, sizeof(*s));
 }
 
-tf_monitor *tf_monitor_new(tf_node *node)
+tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry)
 {
     tf_monitor *m = malloc(sizeof(*m));
     if (m != NULL) {
         *m = (tf_monitor){.node = node, .other = {.label = TF_MONITOR_OTHER}};
         tf_map_init(&m->sessions, tf_node_inspect(node).mem, tf_rand_u64(tf_edge_rand()));
+        tf_sightings_init(&m->sightings, node, registry);
         tf_node_observe(node, observe, m);
     }
     return m;
@@ -198,6 +222,7 @@ void tf_monitor_free(tf_monitor *m)
         tf_free(m->sessions.mem, (session *)(uintptr_t)value, sizeof(session));
     }
     tf_map_clear(&m->sessions);
+    tf_sightings_clear(&m->sightings);
     free(m->accounts);
     free(m);
 }
@@ -208,26 +233,51 @@ tf_err tf_monitor_configure(tf_monitor *m)
     const tf_grant *grants = tf_grants_list(m->node, &count);
     tf_account *accounts = calloc(count + 1, sizeof(*accounts));
     if (accounts == NULL) {
-        for (size_t i = 0; i < m->count; i++) { /* dialled peers may have been freed */
-            m->accounts[i].dialled = tf_peer_find(m->node, &m->accounts[i].id);
-        }
         return TF_ERR_NOMEM;
     }
+    tf_account *account = accounts;
     for (size_t i = 0; i < count; i++) {
         const tf_grant *grant = &grants[i];
-        const tf_account *old = account_of(m, &grant->id);
-        accounts[i] = old != &m->other ? *old : (tf_account){.id = grant->id, .ended_at = tf_edge_now()};
-        accounts[i].dialled = tf_peer_find(m->node, &grant->id);
-        accounts[i].named = grant->name[0] != '\0';
-        memcpy(accounts[i].label, grant->name, sizeof(accounts[i].label));
-        if (!accounts[i].named) {
-            tf_node_id_format(&grant->id, accounts[i].label);
+        if (!has_own_account(m->node, grant)) {
+            continue;
         }
+        const tf_account *old = account_of(m, &grant->id);
+        bool continues = old != &m->other && tf_node_id_eq(&old->id, &grant->id);
+        *account = continues ? *old : (tf_account){.id = grant->id, .ended_at = tf_edge_now()};
+        account->is_dialled = tf_peer_find(m->node, &grant->id) != NULL;
+        account->named = grant->name[0] != '\0';
+        memcpy(account->label, grant->name, sizeof(account->label));
+        if (!account->named) {
+            tf_node_id_format(&grant->id, account->label);
+        }
+        account++;
     }
     free(m->accounts);
     m->accounts = accounts;
-    m->count = count;
+    m->count = (size_t)(account - accounts);
     return TF_OK;
+}
+
+void tf_monitor_note_connected(tf_monitor *m)
+{
+    for (const tf_connection *at = NULL; (at = tf_connection_next(m->node, at)) != NULL;) {
+        const tf_connection_view view = tf_connection_inspect(at);
+        if (view.live != 0) {
+            tf_sightings_saw(&m->sightings, &view);
+        }
+    }
+    tf_sightings_prune(&m->sightings);
+}
+
+const tf_sightings *tf_monitor_sightings(const tf_monitor *m)
+{
+    return &m->sightings;
+}
+
+const char *tf_monitor_name(const tf_monitor *m, const tf_node_id *id)
+{
+    const tf_known_key *known = tf_node_find_key(m->node, id);
+    return known != NULL && known->kind != TF_KNOWN_CALLER ? known->name : "";
 }
 
 static void add_gauges(tf_account_state *now, const tf_health *health, const tf_peer_stats *stats)
@@ -293,15 +343,18 @@ static void note_returned_homes(tf_monitor *m)
 static void add_account(tf_survey *survey, size_t index, const tf_account *account)
 {
     tf_account_state now = survey->accounts[index].now;
-    now.down = !now.up && (now.down || account->lost || account->dialled != NULL);
+    now.down = !now.up && (now.down || account->lost || account->is_dialled);
     now.key_conflict = is_recent(account->conflict_at);
     survey->key_conflicts += now.key_conflict;
     survey->accounts[index] = *account;
     survey->accounts[index].now = now;
     if (now.sessions == 0 && index + 1 < survey->account_count) {
         tf_health health = {.reason = "not connected", .state = now.down ? TF_HEALTH_DOWN : TF_HEALTH_OFFLINE};
-        add_row(survey,
-                (tf_peer_row){account->id, 0, account->ended_at, health, index, false, now.key_conflict != 0, {0}});
+        add_row(survey, (tf_peer_row){.id = account->id,
+                                      .since = account->ended_at,
+                                      .health = health,
+                                      .account = index,
+                                      .has_key_conflict = now.key_conflict != 0});
     }
 }
 
@@ -331,7 +384,17 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
         add_traffic(&out->accounts[index].now, &traffic);
         out->accounts[index].now.down |= index < m->count && s->health.state == TF_HEALTH_DOWN;
         bool has_conflict = is_recent(index < m->count ? account->conflict_at : c->contested_at);
-        add_row(out, (tf_peer_row){c->peer_id, c->session, s->since, s->health, index, true, has_conflict, traffic});
+        add_row(out, (tf_peer_row){.id = c->peer_id,
+                                   .session = c->session,
+                                   .since = s->since,
+                                   .health = s->health,
+                                   .account = index,
+                                   .has_session = true,
+                                   .has_key_conflict = has_conflict,
+                                   .has_joined = c->agreed->peer_joins,
+                                   .is_enrolled = tf_sightings_is_enrolled(&m->sightings, &c->peer_id),
+                                   .report = tf_peer_report_of(c),
+                                   .traffic = traffic});
     }
     for (size_t i = 0; i <= m->count; i++) {
         add_account(out, i, i < m->count ? &m->accounts[i] : &m->other);
@@ -355,4 +418,21 @@ const char *tf_monitor_describe(const tf_monitor *m, const tf_peer_row *row, tf_
     }
     tf_connection_add_stats(c, true, out);
     return tf_connection_inspect(c).agreed->peer_software;
+}
+
+tf_slice tf_monitor_reason(const tf_monitor *m, const tf_peer_row *row)
+{
+    tf_wait wait;
+    if (row->health.state == TF_HEALTH_DOWN && tf_peer_get_wait(tf_peer_find(m->node, &row->id), &wait) &&
+        wait.text.len > 0) {
+        return wait.text;
+    }
+    return tf_slice_str(row->health.reason);
+}
+
+const char *tf_monitor_stall(const tf_monitor *m, const tf_peer_row *row)
+{
+    const tf_connection *c = row->has_session ? tf_connection_by_session(m->node, row->session) : NULL;
+    const tf_bridge_report *report = c != NULL ? tf_conn_bridge_report(tf_connection_inspect(c).conn) : NULL;
+    return report != NULL && report->stalled > 0 ? report->reason : "";
 }

@@ -3,8 +3,10 @@
 #define TF_NODE_MONITOR_PEERS_H
 
 #include "node/monitor/health.h"
+#include "node/monitor/sightings.h"
 
 #define TF_MONITOR_OTHER "(other keys)" /* the account of all keys that are not configured */
+#define TF_MONITOR_SEEN_PERIOD (300 * TF_SECOND)
 
 /* Field of tf_route_stats, name in metrics and JSON, description. */
 #define TF_ROUTE_COUNTERS(X)                                                                                           \
@@ -55,9 +57,9 @@ typedef struct tf_account {
     uint64_t newest_session;
     tf_time ended_at;    /* of the last session */
     tf_time conflict_at; /* the last sign that two nodes use the key; 0: none */
-    const tf_peer *dialled;
-    char label[64 + 1]; /* the name, or else the node id */
+    char label[64 + 1];  /* the name, or else the node id */
     bool named;
+    bool is_dialled;
     bool lost; /* its newest session ended while it was down */
 } tf_account;
 
@@ -70,6 +72,9 @@ typedef struct tf_peer_row {
     size_t account; /* its index; the last account is TF_MONITOR_OTHER */
     bool has_session;
     bool has_key_conflict;
+    bool has_joined;
+    bool is_enrolled;
+    tf_peer_report report;
     tf_traffic_stats traffic;
 } tf_peer_row;
 
@@ -87,16 +92,27 @@ typedef struct tf_survey {
 
 typedef struct tf_monitor tf_monitor;
 
-/* Create it before the node first runs, call tf_monitor_configure, and free it before the node. NULL: out of memory. */
-tf_monitor *tf_monitor_new(tf_node *node);
+/* Create it before the node first runs, call tf_monitor_configure, and free it before the node and the registry, which
+ * may be NULL. NULL: out of memory. */
+tf_monitor *tf_monitor_new(tf_node *node, struct tf_registry_node *registry);
 void tf_monitor_free(tf_monitor *monitor);
 /* Adopts the node's grants and dialled peers. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_monitor_configure(tf_monitor *monitor);
+/* Notes the enrolled peers that are connected as seen. Call it every TF_MONITOR_SEEN_PERIOD. */
+void tf_monitor_note_connected(tf_monitor *monitor);
+const tf_sightings *tf_monitor_sightings(const tf_monitor *monitor);
+/* The name of a configured or enrolled peer, else "". Valid until the node runs. */
+const char *tf_monitor_name(const tf_monitor *monitor, const tf_node_id *id);
 
 /* TF_ERR_NOMEM. Clear the survey in either case. */
 TF_MUST_CHECK tf_err tf_monitor_survey(tf_monitor *monitor, tf_survey *out);
 void tf_survey_clear(tf_survey *survey);
 /* Fills in the current routes of a row, and returns the peer's software: "" if there is no session. */
 const char *tf_monitor_describe(const tf_monitor *monitor, const tf_peer_row *row, tf_peer_stats *out);
+/* Why the row's state is not up; for a dialled peer, why the last dial failed. This and the next are valid until the
+ * node runs, and may hold any bytes. */
+tf_slice tf_monitor_reason(const tf_monitor *monitor, const tf_peer_row *row);
+/* Why one of the peer's bridges is stalled, as the peer reports it; else "". */
+const char *tf_monitor_stall(const tf_monitor *monitor, const tf_peer_row *row);
 
 #endif

@@ -7,9 +7,14 @@
  *   & {metered: boolean, poor: string | null, rtt_seconds: number | null, loss: number | null}} Route
  * @typedef {Record<"queue_delay_seconds" | "held_bytes" | "metered_sent_bytes" | "metered_received_bytes", number>
  *   & {rate_bytes_per_second: number | null, waiting_bytes: Record<string, number>, metered: boolean}} Traffic
- * @typedef {Record<"id" | "name" | "software" | "state" | "reason", string>
- *   & {session: string | null, state_seconds: number, key_conflict: boolean, traffic: Traffic | null,
- *   routes: Route[]}} Peer
+ * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
+ *   & {session: string | null, state_seconds: number, key_conflict: boolean, joined: boolean, traffic: Traffic | null,
+ *   backlog: number | null, stalled: boolean, routes: Route[]}} Peer
+ * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
+ *   & {groups: string[], joined: boolean, key_conflict: boolean, backlog: number | null, last_seen_ms: number,
+ *   uplinks: {leg: number, state: string, metered: boolean, rtt_seconds: number | null}[]}} Vehicle
+ * @typedef {Record<"enrolled" | "backlog" | "sessions" | "time_ms" | "matched", number>
+ *   & {states: Record<string, number>, peers: Vehicle[]}} Fleet
  * @typedef {Record<"head" | "messages" | "bytes" | "subscribers" | "lag", number>
  *   & {name: string, mirror: boolean, closed: boolean}} Channel
  * @typedef {object} Status
@@ -28,6 +33,11 @@
  *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
  * @property {(Record<"name" | "state" | "subject" | "reason", string>
  *   & Record<"channels" | "lag" | "forwards" | "held", number>)[]} mirrors
+ * @property {(Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number}
+ *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>)[]} [bridges]
+ * @property {Record<"name" | "state" | "reason", string>[]} [enrollments]
+ * @property {{problem?: string}} [enrollment]
+ * @property {Fleet} [fleet]
  * @property {number} key_conflicts
  * @property {number} held_bytes
  * @property {Peer[]} peers
@@ -38,6 +48,7 @@
 const PERIOD_MS = 1000;
 const SAMPLES = 60;
 const PAGE = 20;
+const FLEET_PAGE = 25;
 
 const filter = /** @type {HTMLInputElement} */ (document.getElementById("filter"));
 /** @type {Map<string, {at: number, total: number, values: number[]}>} */
@@ -46,6 +57,10 @@ const plots = new Map();
 const unfolded = new Set();
 let limit = PAGE;
 let uptime = 0;
+let fleetState = "";
+let fleetOffset = 0;
+let timer = 0;
+let polls = 0;
 
 /** @param {number} value */
 const count = (value) => Math.round(value).toLocaleString("en");
@@ -185,8 +200,10 @@ function peerCard(peer) {
   const reason = peer.state !== "offline" && peer.reason ? `: ${peer.reason}` : "";
   const heading = [name, badge(peer.state), peer.key_conflict ? colored("warn", "span.state", "key used twice") : "",
     peer.traffic?.held_bytes ? colored("warn", "span.state", `${bytes(peer.traffic.held_bytes)} held`) : "",
+    peer.stalled ? colored("warn", "span.state", `bridge stalled: ${peer.stall_reason}`) : "",
     element("span.muted", `for ${duration(peer.state_seconds)}`, reason),
-    element("span.muted", [peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · "))];
+    element("span.muted", [peer.backlog && `backlog ${count(peer.backlog)}`, peer.joined && "joined",
+      peer.name && peer.id.slice(0, 8), peer.software].filter(Boolean).join(" · "))];
   const rows = peer.routes.map((route) => routeRow(peer, route));
   const body = [rows.length ? table(rows) : "", peer.traffic ? trafficLine(peer.traffic) : ""];
   if (peer.state !== "up") return colored(peer.state, "div.card.peer", element("div.heading", ...heading), ...body);
@@ -196,6 +213,86 @@ function peerCard(peer) {
   row.toggleAttribute("open", unfolded.has(key));
   row.ontoggle = () => row.hasAttribute("open") ? unfolded.add(key) : unfolded.delete(key);
   return row;
+}
+
+/** `update` keeps an element whose attributes are equal, so they must determine what a click does.
+ * @param {string} selector @param {Record<string, string>} choice @param {Content[]} children */
+function chooser(selector, choice, ...children) {
+  const button = element(selector, ...children);
+  Object.assign(button.dataset, choice);
+  button.onclick = () => {
+    filter.value = choice.match ?? filter.value;
+    fleetState = choice.show ?? fleetState;
+    fleetOffset = Number(choice.offset ?? 0);
+    poll();
+  };
+  return button;
+}
+
+/** @param {Vehicle} vehicle @param {number} now the relay's time, in milliseconds */
+function vehicleRow(vehicle, now) {
+  const away = vehicle.state === "down" || vehicle.state === "offline";
+  const name = chooser("button.link", { match: vehicle.name, show: "" }, vehicle.name);
+  const state = vehicle.key_conflict ? colored("warn", "span.state", "key used twice") : badge(vehicle.state);
+  name.title = vehicle.id;
+  state.title = vehicle.reason;
+  const uplinks = vehicle.uplinks.map(({ state, metered, rtt_seconds: rtt }) => colored(state, "span.state.uplink",
+    state === "up" && rtt !== null ? milliseconds(rtt) : state, metered ? " (metered)" : ""));
+  return {
+    Name: element("span", name, " ", element("small.muted", vehicle.groups.join(", "))),
+    State: state,
+    Uplinks: element("span", ...(uplinks.length ? uplinks : ["–"]),
+      vehicle.stall_reason && element("span.reason.muted", vehicle.stall_reason)),
+    Backlog: vehicle.backlog === null ? "–" : count(vehicle.backlog),
+    "Last seen": away ? `${duration(Math.max(0, now - vehicle.last_seen_ms) / 1000)} ago` : "now",
+    Software: element("span.muted", vehicle.software),
+  };
+}
+
+/** Shows one page of rows. The relay selects and sorts them, so the size of the fleet costs the browser nothing.
+ * @param {Fleet} fleet */
+function drawFleet({ enrolled, states, backlog, matched, peers, time_ms: now }) {
+  if (fleetOffset >= matched) fleetOffset = Math.max(0, Math.ceil(matched / FLEET_PAGE) - 1) * FLEET_PAGE;
+  const choices = Object.entries({ "": enrolled, ...states }).map(([show, total]) => {
+    const label = `${count(total)} ${show || "enrolled"}`;
+    const button = chooser("button", { show }, show ? colored(total ? show : "", "span.state", label) : label);
+    button.setAttribute("aria-pressed", String(show === fleetState));
+    return button;
+  });
+  const turns = Object.entries({ Previous: fleetOffset - FLEET_PAGE, Next: fleetOffset + FLEET_PAGE }).map(([label, offset]) => {
+    const button = chooser("button", { offset: String(offset) }, label);
+    button.toggleAttribute("disabled", offset < 0 || offset >= matched);
+    return button;
+  });
+  const range = `${count(fleetOffset + 1)} to ${count(fleetOffset + peers.length)} of ${count(matched)}`;
+  fill("fleet", element("h2", "Fleet"),
+    element("div.choices", ...choices, element("span.muted", `Backlog: ${count(backlog)} messages`)),
+    card(peers.map((vehicle) => vehicleRow(vehicle, now)), "No enrolled peer matches."),
+    matched > FLEET_PAGE ? element("div.choices", element("span.muted", range), ...turns) : "");
+}
+
+/** @param {NonNullable<Status["bridges"]>} bridges */
+function drawBridges(bridges) {
+  const rows = bridges.map(({ push, pull, ...bridge }) => ({
+    Bridge: annotated(bridge.name, `with ${bridge.peer}`, bridge.reason),
+    State: badge(bridge.state), Channels: count(bridge.channel_count),
+    "To push": count(push.backlog), "To pull": count(pull.backlog),
+    Sent: count(push.sent + pull.sent), "Deleted unsent": count(push.lost + pull.lost),
+  }));
+  fill("bridges", ...(rows.length ? [element("h2", "Bridges"), card(rows)] : []));
+}
+
+/** @param {Status} status */
+function fleetWarnings({ fleet, bridges = [], enrollments = [], enrollment }) {
+  const stalled = fleet?.states.stalled;
+  return [
+    enrollment?.problem && `Peers cannot enroll: ${enrollment.problem}.`,
+    ...enrollments.map(({ name, state, reason }) =>
+      state !== "enrolled" && `Not enrolled with ${name}${reason && `: ${reason}`}.`),
+    ...bridges.map(({ name, state, reason }) => state === "stalled" && `Bridge ${name} is stalled: ${reason}.`),
+    stalled && `${count(stalled)} ${stalled > 1 ? "peers have" : "peer has"} a stalled bridge`
+      + names(fleet.peers.filter((vehicle) => vehicle.state === "stalled"), stalled),
+  ];
 }
 
 /** Lists the first few; the filter and the limit may leave fewer than the total.
@@ -216,7 +313,8 @@ function more(shown, total) {
 
 /** @param {Status} status */
 function drawNotices(status) {
-  const { checks, config, store, mirrors, peers, websocket, key_conflicts: conflicts, peer_states: states } = status;
+  const { checks, config, store, mirrors, websocket, key_conflicts: conflicts, peer_states: states } = status;
+  const peers = [...status.peers, ...(filter.value.trim() ? [] : status.fleet?.peers ?? [])];
   const { degraded, down } = states;
   /** @template {{state: string}} T @param {T[]} items @param {string} state */
   const only = (items, state) => items.filter((item) => item.state === state);
@@ -233,8 +331,9 @@ function drawNotices(status) {
     conflicts && `Two nodes use one key${names(peers.filter((peer) => peer.key_conflict), conflicts)}`,
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
+    ...fleetWarnings(status),
     status.held_bytes && `${bytes(status.held_bytes)} are held until an unmetered uplink works`
-      + names(peers.filter((peer) => peer.traffic?.held_bytes)),
+      + names(status.peers.filter((peer) => peer.traffic?.held_bytes)),
     config.reload_failed && "The last reload failed.",
     config.needs_restart && "Changed settings need a restart.",
   ].filter(Boolean).join(" ");
@@ -253,7 +352,7 @@ function eventRow({ time, level, event, ...fields }) {
 
 /** @param {Status} status */
 function draw(status) {
-  const { peers, channels, store, circuits, totals, websocket, peer_states: states } = status;
+  const { peers, fleet, channels, store, circuits, totals, websocket, peer_states: states } = status;
   const freeSpace = store.kind === "postgres" ? "unknown" : bytes(store.free_bytes);
   const expected = states.up + states.degraded + states.down;
   uptime = status.uptime_seconds;
@@ -266,8 +365,13 @@ function draw(status) {
     "Messages out": rate("delivered", totals.delivered, perSecond),
     "Free space": freeSpace,
   }).map(([title, value]) => element("div.card", element("span.muted", title), element("b", value))));
-  fill("peers", ...peers.map(peerCard), more(peers.length, expected + states.offline),
-    peers.length ? "" : card([], filter.value ? "No peer matches." : "No peer is connected."));
+  if (fleet) drawFleet(fleet);
+  else fill("fleet");
+  drawBridges(status.bridges ?? []);
+  const inFleet = filter.value.trim() ? 0 : fleet?.sessions ?? 0;
+  const nobody = inFleet ? "Select a name in the fleet to see its routes." : "No peer is connected.";
+  fill("peers", ...peers.map(peerCard), more(peers.length, expected + states.offline - inFleet),
+    peers.length ? "" : card([], filter.value ? "No peer matches." : nobody));
   fill("channels", card(channels.map((channel) => ({
     Channel: annotated(channel.name, channel.mirror && "mirror", channel.closed && "closed"),
     Rate: rate(`channel ${channel.name}`, channel.head, perSecond),
@@ -300,21 +404,30 @@ function draw(status) {
   plots.forEach(({ at }, key) => at !== uptime && plots.delete(key));
 }
 
+/** A call supersedes the poll that is waiting or in progress. */
 async function poll() {
-  const query = new URLSearchParams({ limit: String(limit), match: filter.value.trim() });
+  const number = ++polls;
+  const match = filter.value.trim();
+  const query = new URLSearchParams({ limit: String(limit), match, enrolled: match ? "yes" : "no",
+    fleet_state: fleetState, fleet_offset: String(fleetOffset), fleet_limit: String(FLEET_PAGE) });
+  clearTimeout(timer);
   const url = new URL(`api/v1/status?${query}`, location.origin + location.pathname);
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(10000) });
     if (!response.ok) throw new Error(await response.text());
-    draw(await response.json());
+    const status = await response.json();
+    if (number !== polls) return;
+    draw(status);
     document.body.className = "";
   } catch (error) {
+    if (number !== polls) return;
     document.body.className = "stale";
     document.title = "twofold: no response";
     const cause = /** @type {Error} */ (error).message.trim();
     fill("notices", colored("error", "p.notice", `Cannot get the relay's status (${cause}). Retrying.`));
   }
-  setTimeout(poll, PERIOD_MS);
+  timer = window.setTimeout(poll, PERIOD_MS);
 }
 
+filter.oninput = () => (fleetOffset = 0);
 poll();
