@@ -132,15 +132,31 @@ def test_readme_and_everyday_commands(world):
     follow("deploy/docs/objects.md", machine)
 
 
-def test_getting_started(world):
-    require("nft")
+def two_machines(world, uplink):
     server = Machine(world, "server")
     client = Machine(world, "client", beside=server)
-    probe = server.start(f"nft list tables; ip link add eth0 type veth peer name eth0 netns {client.pid}")
+    probe = server.start(f"ip link add eth0 type veth peer name {uplink} netns {client.pid}")
     if probe.wait() != 0:
-        raise lib.Skip(f"nftables or veth is unavailable: {probe.err.text().strip()}")
+        raise lib.Skip(f"veth is unavailable: {probe.err.text().strip()}")
     server.run("ip address add 192.0.2.1/24 dev eth0; ip link set eth0 up")
-    client.run("ip address add 192.0.2.2/24 dev eth0; ip link set eth0 up")
+    client.run(f"ip address add 192.0.2.2/24 dev {uplink}; ip link set {uplink} up")
+    return server, client
+
+
+def test_fleet_page(world):
+    server, vehicle = two_machines(world, "wlan0")
+    vehicle.enter += ["unshare", "--uts", "sh", "-c", 'hostname car7 && exec "$@"', "sh"]
+    follow("deploy/docs/fleet.md", server, vehicle)
+    for name in "depot.conf", "vehicle.conf":
+        assert f"<<EOF\n{read('deploy/examples/fleet/' + name)}EOF\n" in read("deploy/docs/fleet.md"), name
+
+
+def test_getting_started(world):
+    require("nft")
+    server, client = two_machines(world, "eth0")
+    probe = server.start("nft list tables")
+    if probe.wait() != 0:
+        raise lib.Skip(f"nftables is unavailable: {probe.err.text().strip()}")
     follow("deploy/docs/getting-started.md", server, client)
     assert server.run("nft list tables") == "", "the page leaves firewall rules behind"
 
