@@ -11,6 +11,7 @@ from websocket import ROOT
 from websocket.clients import node, node_modules, run
 
 import admin
+import fleet_status
 import lib
 import mesh
 import mirrors
@@ -121,6 +122,36 @@ def test_page_with_no_peers_with_many_and_with_markup(world):
     page("untaint")
     relay.kill()
     page("wait", "#notices", "Retrying")
+    page("close")
+
+
+def test_page_lists_a_fleet_by_pages_and_states(world):
+    count = 2 if lib.QUICK else 30
+    depot = fleet_status.Depot(world, *admin.LISTEN)
+    for number in range(1, count + 1):
+        depot.enroll(f"van{number}")
+    depot.start_vehicle("car7", "push = up/* other/*").send("up/gps")
+    page = open_page(world, admin.port_of(depot.relay))
+    page("wait", "#fleet tr:nth-child(2):has([data-state=stalled])", "car7")
+    page("wait", "#fleet tr:nth-child(2)", "forbidden")
+    page("wait", "#notices", "1 peer has a stalled bridge: car7.")
+    assert page("count", "#fleet td:first-child") == min(count + 1, 25) and page("count", ".peer") == 0
+    page("screenshots", "fleet")
+
+    page("click", "#fleet [data-show=offline]")
+    page("wait", "#fleet tr:nth-child(2):has([data-state=offline])", "van1")
+    if count > 25:
+        page("click", "#fleet button:text('Next')")
+        page("wait", "#fleet tr:nth-child(2)", "van26")
+    page("click", "#fleet [data-show='']")
+    page("click", "#fleet button:text('car7')")
+    page("wait", ".peer", "joined")
+    assert page("count", "#fleet td:first-child") == 1
+
+    page("taint", MARKUP)
+    page("wait", "#fleet", "car7" + MARKUP)
+    assert page("count", "img") == 0
+    page("untaint")
     page("close")
 
 
