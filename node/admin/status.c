@@ -16,6 +16,7 @@ typedef struct listed {
     const tf_peer_row *row;
     const tf_account *account;
     char name[TF_PEER_NAME_MAX + 1]; /* of an enrolled peer */
+    bool is_exact;                   /* that name is the text to match */
 } listed;
 
 typedef struct status {
@@ -233,7 +234,8 @@ static int compare_peers(const void *left, const void *right)
 {
     const listed *a = left;
     const listed *b = right;
-    int order = b->row->has_key_conflict - a->row->has_key_conflict;
+    int order = b->is_exact - a->is_exact;
+    order = order != 0 ? order : b->row->has_key_conflict - a->row->has_key_conflict;
     order = order != 0 ? order : (int)a->row->health.state - (int)b->row->health.state;
     order = order != 0 ? order : (b->row->traffic.held > 0) - (a->row->traffic.held > 0);
     order = order != 0 ? order : b->account->named - a->account->named;
@@ -257,6 +259,7 @@ static bool list_peers(status *s)
         }
         if (peer.row->is_enrolled) {
             (void)snprintf(peer.name, sizeof(peer.name), "%s", tf_monitor_name(s->view->monitor, &peer.row->id));
+            peer.is_exact = tf_slice_eq(tf_slice_str(peer.name), s->query.match);
         }
         tf_node_id_format(&peer.row->id, id);
         if (tf_status_matches(&s->query, tf_slice_str(id)) ||
@@ -336,6 +339,7 @@ static tf_err put_fleet(status *s, struct evbuffer *out)
     if (s->fleet.enrolled == 0) {
         return begin_peers(s, out);
     }
+    tf_fleet_move_to_top(&s->fleet, s->query.match);
     s->part = put_fleet_row;
     tf_err err = put(out, ",\"fleet\":{", tf_status_fleet(&s->fleet), JSON_EMBED);
     return err == TF_ERR_AGAIN ? put_text(out, ",\"peers\":[") : err;

@@ -142,6 +142,18 @@ void tf_fleet_clear(tf_fleet *fleet)
     free(fleet->rows);
 }
 
+void tf_fleet_move_to_top(tf_fleet *fleet, tf_slice name)
+{
+    for (size_t i = 0; name.len > 0 && i < fleet->row_count; i++) {
+        if (tf_slice_eq(tf_slice_str(fleet->rows[i].name), name)) {
+            tf_fleet_row row = fleet->rows[i];
+            memmove(fleet->rows + 1, fleet->rows, i * sizeof(row));
+            fleet->rows[0] = row;
+            return;
+        }
+    }
+}
+
 bool tf_monitor_find_enrolled(const tf_monitor *monitor, const tf_node_id *id, tf_registry_peer *out)
 {
     const tf_registry_node *registry = tf_monitor_sightings(monitor)->registry;

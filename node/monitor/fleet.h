@@ -45,6 +45,8 @@ typedef bool tf_fleet_select(const void *ctx, const tf_registry_peer *peer, tf_f
 TF_MUST_CHECK tf_err tf_monitor_fleet(const tf_monitor *monitor, const tf_survey *survey, tf_fleet_select *select,
                                       const void *ctx, tf_fleet *out);
 void tf_fleet_clear(tf_fleet *fleet);
+/* Puts the row with this name first, so that a search for car7 does not bury it under car70 to car7999. */
+void tf_fleet_move_to_top(tf_fleet *fleet, tf_slice name);
 /* False: the key is not enrolled, or no longer. */
 bool tf_monitor_find_enrolled(const tf_monitor *monitor, const tf_node_id *id, tf_registry_peer *out);
 
