@@ -22,6 +22,7 @@ tf_library(tf_app
         admin/ref_line.c
         admin/socket.c
         admin/status.c
+        admin/status_fleet.c
         config/config.c
         config/config_bridge.c
         config/config_check.c
@@ -50,8 +51,10 @@ tf_library(tf_app
         http/server.c
         monitor/channels.c
         monitor/events.c
+        monitor/fleet.c
         monitor/health.c
         monitor/peers.c
+        monitor/sightings.c
         monitor/summary.c
         spool/spool.c
         spool/spool_state.c
