@@ -96,11 +96,13 @@ tf_program(twofold
         cli/enroll.c
         cli/forward.c
         cli/help.c
+        cli/invite.c
         cli/keys.c
         cli/main.c
         cli/operands.c
         cli/options.c
         cli/outlet.c
+        cli/peer.c
         cli/ping.c
         cli/progress.c
         cli/pub.c

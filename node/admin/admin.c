@@ -49,18 +49,10 @@ static tf_http_reply get_refs(const tf_admin_config *config, const tf_http_reque
     return (tf_http_reply){"200 OK", TYPE("application/x-ndjson"), NULL, {refs_step, free, r}};
 }
 
-static tf_err line_step(void *text, struct evbuffer *out)
-{
-    return evbuffer_add_printf(out, "%s\n", (const char *)text) > 0 ? TF_OK : TF_ERR_NOMEM;
-}
-
 /* Consumes the report. The status is `failure` unless its member `key` is true. */
 static tf_http_reply report_reply(json_t *report, const char *key, const char *failure)
 {
-    const char *status = json_is_true(json_object_get(report, key)) ? "200 OK" : failure;
-    char *text = json_dumps(report, JSON_COMPACT);
-    json_decref(report);
-    return (tf_http_reply){status, TYPE("application/json"), NULL, {line_step, free, text}};
+    return tf_front_json_reply(json_is_true(json_object_get(report, key)) ? "200 OK" : failure, report);
 }
 
 static tf_http_reply get_ready(const tf_admin_config *config, const tf_http_request *request)

@@ -10,6 +10,7 @@
 #include "node/admin/admin.h"
 
 #define WAIT_SECONDS 10
+#define COMMIT_SECONDS 15 /* longer than the relay waits for its store */
 #define SERVICE_DATA "/var/lib/twofold"
 #define HEAD_LINES_MAX 64
 
@@ -24,7 +25,7 @@ static FILE *ask(const char *command, const char *path, const char *method, cons
 {
     static const struct timeval wait = {.tv_sec = WAIT_SECONDS};
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    char request[256];
+    char request[TF_ADMIN_LINE_MAX];
     size_t len =
         (size_t)snprintf(request, sizeof(request), "%s %s HTTP/1.0\r\nHost: localhost\r\n\r\n", method, resource);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -112,8 +113,9 @@ int tf_admin_default_data(const char *command, char data[TF_PATH_MAX])
     return TF_EXIT_OK;
 }
 
-static int find_socket(tf_admin_client *client, const tf_cli_store *where)
+int tf_admin_client_locate(tf_admin_client *client)
 {
+    const tf_cli_store *where = &client->where;
     char data[TF_PATH_MAX] = "";
     tf_config *config = NULL;
     int code = tf_cli_load_config(where->data == NULL ? where->config_path : NULL, &config);
@@ -138,7 +140,7 @@ int tf_admin_client_init(tf_admin_client *client, const tf_option *options, int 
         return tf_usage(client->command, "unexpected argument '%s'; use --data to name the data directory",
                         o.operands[0]);
     }
-    return find_socket(client, &client->where);
+    return tf_admin_client_locate(client);
 }
 
 int tf_admin_client_ask(const tf_admin_client *client, const char *method, const char *resource, json_t **out)
@@ -167,6 +169,83 @@ int tf_admin_client_ask(const tf_admin_client *client, const char *method, const
         (void)fputs(text, tf_out());
     }
     free(text);
+    (void)fclose(stream);
+    return code;
+}
+
+static int exit_code_of(long status)
+{
+    return status == 400   ? TF_EXIT_USAGE
+           : status == 409 ? TF_EXIT_REFUSED
+           : status == 503 ? TF_EXIT_UNREACHABLE
+                           : TF_EXIT_NEGATIVE;
+}
+
+/* Appends lines of JSON to `rows` until the result, which it returns. NULL: there was none. */
+static json_t *read_result(FILE *stream, long *status, json_t *rows)
+{
+    char line[2 * TF_ADMIN_LINE_MAX]; /* has room for the longest ticket */
+    size_t len = 0;
+    *status = next_line(stream, line, &len) && strncmp(line, "HTTP/1.", 7) == 0 ? strtol(line + 8, NULL, 10) : 0;
+    while (*status != 0 && next_line(stream, line, &len) && strcmp(line, "\r\n") != 0) {
+        continue;
+    }
+    while (*status != 0 && fgets(line, sizeof(line), stream) != NULL) {
+        json_t *value = json_loads(line, 0, NULL);
+        if (json_object_get(value, "ok") != NULL) {
+            return value;
+        }
+        if (json_array_append_new(rows, value) != 0) {
+            break;
+        }
+    }
+    return NULL;
+}
+
+static int report_no_result(const tf_admin_client *client, long status, bool is_late)
+{
+    if (status == 404) {
+        tf_complain(client->command, "the relay at %s is too old for this command; upgrade it to 0.3 and restart it",
+                    client->path);
+    } else if (is_late) {
+        tf_complain(client->command, "no response from %s within %d s", client->path, COMMIT_SECONDS);
+    } else {
+        tf_complain(client->command, "incomplete response from %s: the relay is busy or stopping; try again",
+                    client->path);
+    }
+    return is_late ? TF_EXIT_TIMEOUT : TF_EXIT_NEGATIVE;
+}
+
+int tf_admin_client_call(const tf_admin_client *client, const char *method, const char *resource, json_t **out)
+{
+    static const struct timeval wait = {.tv_sec = COMMIT_SECONDS};
+    int code = TF_EXIT_OK;
+    long status = 0;
+    FILE *stream = ask(client->command, client->path, method, resource, &code);
+    *out = NULL;
+    if (stream == NULL) {
+        return code;
+    }
+    (void)setsockopt(fileno(stream), SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof(wait));
+    json_t *rows = json_array();
+    json_t *result = read_result(stream, &status, rows);
+    const char *message = json_string_value(json_object_get(result, "message"));
+    if (result == NULL) {
+        code = report_no_result(client, status, ferror(stream) != 0 && errno == EAGAIN);
+    } else if (!json_is_true(json_object_get(result, "ok"))) {
+        tf_complain(client->command, "%s", message != NULL ? message : "the relay has refused the request");
+        code = exit_code_of(status);
+    } else if (json_object_set(result, "rows", rows) != 0) {
+        code = TF_EXIT_INTERNAL;
+    } else {
+        *out = json_incref(result);
+    }
+    const json_t *warnings = json_object_get(result, "warnings");
+    for (size_t i = 0; json_is_string(json_array_get(warnings, i)); i++) {
+        tf_complain(client->command, "warning: %s", json_string_value(json_array_get(warnings, i)));
+    }
+    json_decref(result);
+    json_decref(rows);
     (void)fclose(stream);
     return code;
 }

@@ -28,7 +28,12 @@ typedef struct tf_admin_client {
 
 /* Both report their errors and return an exit code. The first parses the command line and finds the socket. */
 int tf_admin_client_init(tf_admin_client *client, const tf_option *options, int argc, char **argv);
+/* Only finds the socket, by client->where. */
+int tf_admin_client_locate(tf_admin_client *client);
 /* Fetches a JSON document, and prints it if --json was given. All numbers in *out are reals. */
 int tf_admin_client_ask(const tf_admin_client *client, const char *method, const char *resource, json_t **out);
+/* Calls a route of enrollment (enrollment.h), and reports its warnings or its error. With TF_EXIT_OK, *out is the
+ * result, and the lines before it are its member "rows". Returns an exit code. */
+int tf_admin_client_call(const tf_admin_client *client, const char *method, const char *resource, json_t **out);
 
 #endif

@@ -41,6 +41,8 @@ extern const tf_command tf_commands[];
 int tf_cmd_relay(int argc, char **argv);
 int tf_cmd_status(int argc, char **argv);
 int tf_cmd_reload(int argc, char **argv);
+int tf_cmd_invite(int argc, char **argv);
+int tf_cmd_peer(int argc, char **argv);
 int tf_cmd_keygen(int argc, char **argv);
 int tf_cmd_pubkey(int argc, char **argv);
 int tf_cmd_pub(int argc, char **argv);
@@ -138,7 +140,7 @@ extern const tf_option tf_status_flags[], tf_reload_flags[], tf_pub_flags[], tf_
     tf_doctor_flags[], tf_check_flags[], tf_channel_flags[], tf_cat_flags[], tf_serve_flags[],
     tf_call_flags[], tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[],
     tf_restore_flags[], tf_store_flags[], tf_token_flags[], tf_remote_flags[];
-extern const tf_option tf_enroll_flags[];
+extern const tf_option tf_enroll_flags[], tf_invite_flags[], tf_peer_flags[];
 const tf_option *tf_relay_options(void);
 /* NULL: the command has no options. */
 const tf_option *tf_options_of(const tf_command *command);

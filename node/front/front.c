@@ -1,6 +1,7 @@
 #include "node/front/front.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include <event2/event.h>
@@ -83,8 +84,9 @@ json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t lim
 {
     json_t *all = json_object();
     for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
-        if (f->state != NULL && f->kind->status != NULL &&
-            json_object_set_new(all, f->kind->name, f->kind->status(f->state, match, limit)) != 0) {
+        bool has_status = f->state != NULL && f->kind->status != NULL;
+        json_t *status = has_status ? f->kind->status(f->state, match, limit) : json_null();
+        if (!json_is_null(status) && json_object_set_new(all, f->kind->name, status) != 0) {
             json_decref(all);
             return NULL;
         }
@@ -113,6 +115,18 @@ void tf_fronts_free(tf_front_host *host)
             front->kind->free(front->state);
         }
     }
+}
+
+static tf_err line_step(void *text, struct evbuffer *out)
+{
+    return evbuffer_add_printf(out, "%s\n", (const char *)text) > 0 ? TF_OK : TF_ERR_NOMEM;
+}
+
+tf_http_reply tf_front_json_reply(const char *status, json_t *value)
+{
+    char *text = json_dumps(value, JSON_COMPACT);
+    json_decref(value);
+    return (tf_http_reply){status, "Content-Type: application/json\r\n", NULL, {line_step, free, text}};
 }
 
 void tf_findings_error(tf_findings *findings, const char *key, char why[TF_WHY_MAX])

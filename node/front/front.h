@@ -44,7 +44,7 @@ typedef struct tf_front_kind {
     /* Takes no new work, and ends each client once its accepted work is done. */
     void (*drain)(void *front);
     bool (*is_drained)(const void *front);
-    /* Lists at most `limit` items, whose names contain `match`. */
+    /* Lists at most `limit` items, whose names contain `match`. A JSON null leaves the member out. */
     json_t *(*status)(const void *front, tf_slice match, uint64_t limit);
     /* Appends metrics in the text format of Prometheus; for a front end that is off (NULL), only their descriptions.
      * False: out of memory. */
@@ -94,6 +94,9 @@ json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t lim
 /* The route with this path among the front ends that are on, and the state of its front end. NULL: there is none. */
 const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front);
 void tf_fronts_free(tf_front_host *host);
+
+/* A reply of one line. It consumes the value; NULL means that memory ran out. */
+tf_http_reply tf_front_json_reply(const char *status, json_t *value);
 
 /* `key` names the setting, such as "[admin] token_file". Secrets are removed from `why`. */
 void tf_findings_error(tf_findings *findings, const char *key, char why[TF_WHY_MAX]);

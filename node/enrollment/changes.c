@@ -1,0 +1,292 @@
+/* The routes that change the registry. Each answers once its request has been committed. */
+#include <stdlib.h>
+
+#include <openssl/sha.h>
+
+#include "node/base/roster.h"
+#include "node/enrollment/internal.h"
+#include "node/fleet/registry_record.h"
+#include "node/sys/edge_mem.h"
+
+#define BAD_REQUEST(...) tf_enrollment_error("400 Bad Request", "bad_request", __VA_ARGS__)
+
+typedef struct change {
+    const tf_enrollment *enrollment;
+    tf_http_call *call;
+    tf_registry_request request;
+    char name[TF_PEER_NAME_MAX + 1];
+    tf_endpoint address; /* this and the next: of an invitation */
+    tf_ticket ticket;
+} change;
+
+/* -- the id of an invitation --------------------------------------------------------------------------------------- */
+
+const char *tf_invitation_id_text(uint64_t id, char out[TF_INVITATION_ID_TEXT_MAX])
+{
+    tf_hex16(id, (uint8_t *)out);
+    out[TF_INVITATION_ID_TEXT_MAX - 1] = '\0';
+    return out;
+}
+
+bool tf_invitation_id_parse(uint64_t *out, tf_slice text)
+{
+    char digits[TF_INVITATION_ID_TEXT_MAX] = "";
+    if (text.len == sizeof(digits) - 1) {
+        memcpy(digits, text.data, text.len);
+        *out = strtoull(digits, NULL, 16);
+        return strspn(digits, "0123456789abcdefABCDEF") == text.len;
+    }
+    tf_ticket ticket;
+    uint8_t hash[TF_REGISTRY_HASH_LEN];
+    char why[TF_WHY_MAX];
+    bool ok = tf_ticket_parse(&ticket, text, why) == TF_OK && SHA256(ticket.secret, TF_TICKET_SECRET_LEN, hash) != NULL;
+    *out = ok ? tf_registry_invitation_id(hash) : 0;
+    tf_wipe(&ticket, sizeof(ticket));
+    return ok;
+}
+
+/* -- results ------------------------------------------------------------------------------------------------------- */
+
+static void warn(json_t *warnings, bool applies, json_t *text)
+{
+    (void)json_array_append(applies ? warnings : NULL, text);
+    json_decref(text);
+}
+
+static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warnings)
+{
+    const tf_config *config = c->enrollment->host->config;
+    char text[TF_TICKET_TEXT_MAX];
+    warn(warnings, !tf_config_has_rights(config),
+         json_string("the relay has no access rules, so every enrolled peer can read, write and delete every channel; "
+                     "add [channel] sections with read and write"));
+    warn(warnings, c->enrollment->store == TF_CONFIG_STORE_MEMORY,
+         json_string("the store is in memory, so the relay forgets this ticket and all enrolled peers when it stops"));
+    tf_enrollment_relays(c->enrollment, &c->address, &c->ticket.relays);
+    c->ticket.expires_ms = answer->invitation.expires_ms;
+    json_t *result = json_pack("{so ss}", "invitation", tf_enrollment_invitation_json(&answer->invitation), "ticket",
+                               tf_ticket_format(&c->ticket, text));
+    tf_wipe(text, sizeof(text));
+    return result;
+}
+
+static json_t *revoked(const tf_registry_answer *answer, json_t *warnings)
+{
+    const tf_registry_invitation *invitation = &answer->invitation;
+    warn(warnings, invitation->used > 0,
+         json_sprintf("%u %s enrolled with this ticket, which revoking does not undo; see `twofold peer ls`",
+                      invitation->used, invitation->used == 1 ? "peer has" : "peers have"));
+    return json_pack("{so}", "invitation", tf_enrollment_invitation_json(invitation));
+}
+
+static json_t *removed(const change *c, const tf_registry_answer *answer, json_t *warnings)
+{
+    const tf_config *config = c->enrollment->host->config;
+    char id[TF_INVITATION_ID_TEXT_MAX];
+    warn(warnings, answer->ticket_is_open,
+         json_sprintf("its ticket is still open, so the device can enroll again with a new key; to prevent that, run "
+                      "`twofold peer revoke %s`",
+                      tf_invitation_id_text(answer->invitation.id, id)));
+    warn(warnings, tf_config_find_peer(config, &answer->peer.key) != NULL,
+         json_string("the relay still admits this key, because a [peer] section or --allow names it"));
+    warn(warnings, config->accept == TF_ACCEPT_ANY,
+         json_string("the relay has accept = any, so this key can still connect, without its name and groups"));
+    return json_pack("{so sb}", "peer", tf_enrollment_peer_json(c->enrollment, answer->peer), "ticket_is_open",
+                     answer->ticket_is_open);
+}
+
+static tf_http_reply success(change *c, const tf_registry_answer *answer)
+{
+    tf_log *log = c->enrollment->host->log;
+    json_t *warnings = json_array();
+    json_t *details = NULL;
+    char id[TF_INVITATION_ID_TEXT_MAX];
+    (void)tf_invitation_id_text(answer->invitation.id, id);
+    if (c->request.verb == TF_REGISTRY_INVITE) {
+        TF_LOG(log, TF_LOG_INFO, "invited", NULL, tf_log_str("invitation", id), tf_log_str("name", c->name),
+               tf_log_uint("uses", answer->invitation.uses));
+        details = invited(c, answer, warnings);
+    } else if (c->request.verb == TF_REGISTRY_REVOKE) {
+        TF_LOG(log, TF_LOG_INFO, "invitation_revoked", NULL, tf_log_str("invitation", id));
+        details = revoked(answer, warnings);
+    } else {
+        details = removed(c, answer, warnings);
+    }
+    json_t *result = json_pack("{si sb so}", "v", 1, "ok", true, "warnings", warnings);
+    if (json_object_update_new(result, details) != 0) {
+        json_decref(result);
+        result = NULL;
+    }
+    return tf_front_json_reply("200 OK", result);
+}
+
+static tf_http_reply failure(const change *c, tf_registry_outcome outcome)
+{
+    const char *code = tf_registry_outcome_code(outcome);
+    const char *text = tf_registry_outcome_text(outcome);
+    if (outcome == TF_REGISTRY_UNAVAILABLE) {
+        return tf_enrollment_unavailable(c->enrollment);
+    }
+    if (outcome == TF_REGISTRY_NO_SUCH_PEER) {
+        bool is_configured = tf_config_peer_named(c->enrollment->host->config, tf_slice_str(c->name)) != NULL;
+        return tf_enrollment_error("404 Not Found", code, "no enrolled peer is named '%s'; %s", c->name,
+                                   is_configured ? "it is a [peer] section, so edit the configuration and reload"
+                                                 : "`twofold peer ls` lists them");
+    }
+    if (outcome == TF_REGISTRY_UNKNOWN_TICKET) {
+        return tf_enrollment_error("404 Not Found", code, "%s; `twofold peer invites` lists the open ones", text);
+    }
+    if (outcome == TF_REGISTRY_NAME_TAKEN) {
+        return tf_enrollment_error("409 Conflict", code,
+                                   "the name '%s' is in use by an enrolled peer, possibly in another letter case; use "
+                                   "--replace to give it to a new key",
+                                   c->name);
+    }
+    if (outcome == TF_REGISTRY_NAME_RESERVED) {
+        return tf_enrollment_error("409 Conflict", code, "'%s': %s", c->name, text);
+    }
+    if (outcome == TF_REGISTRY_BAD_REQUEST) { /* everything else was checked before */
+        return BAD_REQUEST("a peer can be in at most %u groups", TF_PEER_GROUPS_MAX);
+    }
+    return tf_enrollment_error("507 Insufficient Storage", code, "%s", text);
+}
+
+/* -- requests ------------------------------------------------------------------------------------------------------ */
+
+static void release(void *state)
+{
+    change *c = state;
+    tf_registry_node_cancel(c->enrollment->registry, c);
+    tf_wipe(c, sizeof(*c));
+    free(c);
+}
+
+static void on_answer(void *ctx, const tf_registry_answer *answer)
+{
+    change *c = ctx;
+    tf_http_answer(c->call, answer->outcome == TF_REGISTRY_OK ? success(c, answer) : failure(c, answer->outcome));
+}
+
+static tf_http_reply submit(const change *draft, const tf_http_request *request)
+{
+    change *c = malloc(sizeof(*c));
+    if (c == NULL) {
+        return tf_front_json_reply("503 Service Unavailable", NULL);
+    }
+    *c = *draft;
+    c->call = request->call;
+    c->request.name = tf_slice_str(c->name);
+    tf_err err = tf_registry_node_request(c->enrollment->registry, &c->request, on_answer, c);
+    if (err != TF_OK) {
+        release(c);
+        return tf_enrollment_error("503 Service Unavailable", "busy", "the relay is busy (%s); try again",
+                                   tf_err_text(err));
+    }
+    return tf_http_later(release, c);
+}
+
+static bool copy_name(char out[TF_PEER_NAME_MAX + 1], tf_slice name)
+{
+    if (!tf_peer_name_is_valid(name)) {
+        return false;
+    }
+    memcpy(out, name.data, name.len);
+    out[name.len] = '\0';
+    return true;
+}
+
+static bool read_groups(tf_registry_groups *out, tf_slice list)
+{
+    for (tf_slice group; tf_groups_next(&list, &group);) {
+        if (out->count == TF_PEER_GROUPS_MAX || !copy_name(out->names[out->count++], group)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Returns what is wrong, or NULL. */
+static const char *read_invitation(change *c, const tf_http_request *request)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    char why[TF_WHY_MAX];
+    uint64_t uses = 1;
+    tf_time lifetime = TF_INVITE_LIFETIME;
+    tf_slice text = tf_http_parameter(request, "name", room);
+    if (text.len > 0 && !copy_name(c->name, text)) {
+        return tf_registry_outcome_text(TF_REGISTRY_NAME_INVALID);
+    }
+    if (!read_groups(&c->request.groups, tf_http_parameter(request, "groups", room))) {
+        return "groups: expected at most 16 names, separated by commas";
+    }
+    text = tf_http_parameter(request, "uses", room);
+    if (text.len > 0 && (tf_count_parse(&uses, text) != TF_OK || uses < 1 || uses > TF_INVITE_USES_MAX)) {
+        return "uses: expected a number from 1 to 1000000";
+    }
+    text = tf_http_parameter(request, "expires", room);
+    bool is_never = tf_slice_eq(text, tf_slice_str("never"));
+    if (text.len > 0 && !is_never && tf_seconds_parse(&lifetime, text) != TF_OK) {
+        return "expires: expected a duration or never";
+    }
+    text = tf_http_parameter(request, "address", room);
+    if (text.len > 0 &&
+        (tf_endpoint_parse(&c->address, text, false, why) != TF_OK || tf_enrollment_is_wildcard(&c->address))) {
+        return "the address must be a HOST:PORT that peers can dial, and not a wildcard";
+    }
+    text = tf_http_parameter(request, "replace", room);
+    c->request.replaces = tf_slice_eq(text, tf_slice_str("yes"));
+    c->request.uses = (uint32_t)uses;
+    c->request.lifetime_ms = is_never ? UINT64_MAX : lifetime / TF_MS;
+    if (text.len > 0 && !c->request.replaces) {
+        return "replace: expected yes";
+    }
+    if (c->request.replaces && c->name[0] == '\0') {
+        return "a replacement needs the name of a peer";
+    }
+    return c->name[0] != '\0' && uses > 1 ? "a ticket with a name has one use" : NULL;
+}
+
+tf_http_reply tf_enrollment_invite(void *front, const tf_http_request *request)
+{
+    const tf_enrollment *e = front;
+    change c = {.enrollment = e, .request = {.verb = TF_REGISTRY_INVITE}};
+    const char *problem = read_invitation(&c, request);
+    if (problem != NULL) {
+        return BAD_REQUEST("%s", problem);
+    }
+    if (!e->listens) {
+        return BAD_REQUEST("the relay has no listener, so no peer can enroll at it; invite at a relay that listens");
+    }
+    if (c.address.port == 0 && tf_enrollment_address(e) == NULL) {
+        return BAD_REQUEST("the relay listens on a wildcard address, which peers cannot dial; set [node] "
+                           "public_address and reload, or give --address HOST:PORT");
+    }
+    c.address = c.address.port != 0 ? c.address : *tf_enrollment_address(e);
+    memcpy(c.ticket.name, c.name, sizeof(c.name));
+    tf_edge_rand()->fill(tf_edge_rand()->ctx, c.ticket.secret, TF_TICKET_SECRET_LEN);
+    tf_http_reply reply = SHA256(c.ticket.secret, TF_TICKET_SECRET_LEN, c.request.hash) != NULL
+                              ? submit(&c, request)
+                              : tf_front_json_reply("503 Service Unavailable", NULL);
+    tf_wipe(&c, sizeof(c));
+    return reply;
+}
+
+tf_http_reply tf_enrollment_revoke(void *front, const tf_http_request *request)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    change c = {.enrollment = front, .request = {.verb = TF_REGISTRY_REVOKE}};
+    if (!tf_invitation_id_parse(&c.request.invitation, tf_http_parameter(request, "invitation", room))) {
+        return BAD_REQUEST("invitation: expected 16 hexadecimal digits");
+    }
+    return submit(&c, request);
+}
+
+tf_http_reply tf_enrollment_remove(void *front, const tf_http_request *request)
+{
+    uint8_t room[TF_HTTP_HEAD_MAX];
+    change c = {.enrollment = front, .request = {.verb = TF_REGISTRY_REMOVE}};
+    if (!copy_name(c.name, tf_http_parameter(request, "name", room))) {
+        return BAD_REQUEST("%s", tf_registry_outcome_text(TF_REGISTRY_NAME_INVALID));
+    }
+    return submit(&c, request);
+}

@@ -1,0 +1,305 @@
+/* Connects the registry to the node: enrolled peers become known keys, and enrollment requests go to the registry. */
+#include <stdlib.h>
+#include <strings.h>
+
+#include <event2/event.h>
+
+#include "node/enrollment/internal.h"
+#include "node/runtime/acceptor.h"
+#include "node/runtime/enroller.h"
+#include "node/runtime/inspect.h"
+#include "node/runtime/known_keys.h"
+#include "node/sys/edge_mem.h"
+
+_Static_assert(TF_ENROLLER_HASH_LEN == TF_REGISTRY_HASH_LEN, "both are SHA-256");
+
+/* An enrollment that waits for the registry. */
+typedef struct attempt {
+    tf_list_node in_list;
+    tf_enrollment *enrollment;
+    uint64_t number;
+} attempt;
+
+/* -- addresses ----------------------------------------------------------------------------------------------------- */
+
+bool tf_enrollment_is_wildcard(const tf_endpoint *endpoint)
+{
+    tf_address address;
+    return tf_endpoint_literal(endpoint, &address) == TF_OK && tf_address_is_any(&address);
+}
+
+/* A loopback listener counts only if there is no wildcard, because that one is meant for other machines. */
+static void choose_listener(tf_enrollment *e)
+{
+    const tf_config *config = TF_CONFIG_CHOOSE(e->host->config, e->host->flags, listen);
+    const tf_address *first = tf_acceptor_address(e->host->node);
+    tf_endpoint loopback = {.port = 0};
+    bool has_wildcard = false;
+    e->listens = first != NULL;
+    for (size_t i = 0; e->listens && e->listener.port == 0 && (i == 0 || i < config->listen_count); i++) {
+        tf_endpoint endpoint = config->listen[i];
+        tf_address address;
+        if (i == 0) {
+            tf_endpoint_from_address(&endpoint, first); /* with its actual port */
+        }
+        if (tf_enrollment_is_wildcard(&endpoint)) {
+            has_wildcard = true;
+        } else if (tf_endpoint_literal(&endpoint, &address) != TF_OK || !tf_address_is_loopback(&address)) {
+            e->listener = endpoint;
+        } else if (loopback.port == 0) {
+            loopback = endpoint;
+        }
+    }
+    e->listener = e->listener.port == 0 && !has_wildcard ? loopback : e->listener;
+}
+
+const tf_endpoint *tf_enrollment_address(const tf_enrollment *e)
+{
+    const tf_endpoint *address = &e->host->config->public_address;
+    address = address->port != 0 ? address : &e->listener;
+    return e->listens && address->port != 0 ? address : NULL;
+}
+
+/* An embedded store has one relay. Other entries in it came with a backup. */
+void tf_enrollment_relays(const tf_enrollment *e, const tf_endpoint *own, tf_relay_list *out)
+{
+    tf_registry_relay relays[TF_REGISTRY_RELAYS_MAX];
+    char why[TF_WHY_MAX];
+    const tf_node_id self = tf_node_inspect(e->host->node).id;
+    size_t count =
+        e->store != TF_CONFIG_STORE_POSTGRES
+            ? 0
+            : tf_registry_relays(tf_registry_node_rows(e->registry), tf_registry_node_now_ms(e->registry), relays);
+    out->count = 0;
+    if (own != NULL) {
+        out->items[out->count++] = (tf_uri_via){self, *own};
+    }
+    for (size_t i = 0; i < count && out->count < TF_TICKET_RELAYS_MAX; i++) {
+        tf_uri_via *item = &out->items[out->count];
+        item->node = relays[i].key;
+        out->count += !tf_node_id_eq(&item->node, &self) &&
+                      tf_endpoint_parse(&item->address, tf_slice_str(relays[i].address), false, why) == TF_OK;
+    }
+}
+
+static void register_address(const tf_enrollment *e)
+{
+    char text[TF_ENDPOINT_TEXT_MAX];
+    const tf_endpoint *address = tf_enrollment_address(e);
+    tf_registry_node_set_address(e->registry, tf_slice_str(address != NULL ? tf_endpoint_format(address, text) : ""));
+}
+
+/* -- known keys ---------------------------------------------------------------------------------------------------- */
+
+static bool lacks_keys(const tf_enrollment *e)
+{
+    return evtimer_pending(e->retry, NULL) != 0;
+}
+
+const char *tf_enrollment_problem(const tf_enrollment *e)
+{
+    return lacks_keys(e) ? "memory ran out, so some enrolled peers are not admitted yet"
+                         : tf_registry_node_problem(e->registry);
+}
+
+static void add_key(const tf_enrollment *e, const tf_registry_peer *peer)
+{
+    char groups[TF_GROUPS_TEXT_MAX];
+    const tf_known_key key = {.id = peer->key,
+                              .kind = TF_KNOWN_ENROLLED,
+                              .name = peer->name,
+                              .groups = tf_groups_join(peer->groups.names, peer->groups.count, groups)};
+    if (tf_node_add_key(e->host->node, &key) == TF_ERR_NOMEM) {
+        tf_node_remove_enrolled(e->host->node, &peer->key); /* it must not keep earlier groups */
+        tf_front_arm(e->retry, tf_edge_now() + TF_SECOND);
+    }
+}
+
+static void on_retry(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd;
+    (void)what;
+    const tf_enrollment *e = ctx;
+    tf_registry_peer peer;
+    for (const tf_row *at = NULL; tf_registry_next_peer(tf_registry_node_rows(e->registry), &at, &peer);) {
+        add_key(e, &peer);
+    }
+    tf_node_wake(e->host->node);
+}
+
+static void log_peer(const tf_enrollment *e, tf_log_level level, const char *event, const tf_registry_peer *peer)
+{
+    char id[TF_INVITATION_ID_TEXT_MAX];
+    const tf_log_peer about = {peer->name, peer->key};
+    TF_LOG(e->host->log, level, event, &about, tf_log_str("invitation", tf_invitation_id_text(peer->invitation, id)));
+}
+
+static void on_peer_added(void *ctx, const tf_registry_peer *peer)
+{
+    const tf_enrollment *e = ctx;
+    if (tf_registry_node_is_loaded(e->registry)) {
+        log_peer(e, TF_LOG_INFO, "peer_enrolled", peer);
+    }
+    add_key(e, peer);
+}
+
+static void on_peer_removed(void *ctx, const tf_registry_peer *peer)
+{
+    const tf_enrollment *e = ctx;
+    log_peer(e, TF_LOG_INFO, "peer_removed", peer);
+    tf_node_remove_enrolled(e->host->node, &peer->key);
+}
+
+static bool is_reserved(void *ctx, tf_slice name)
+{
+    const tf_config *config = ((const tf_enrollment *)ctx)->host->config;
+    for (size_t i = 0; i < config->peer_count; i++) {
+        const char *section = config->peers[i].name;
+        if (strlen(section) == name.len && strncasecmp(section, (const char *)name.data, name.len) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A section can be added after a peer has enrolled under its name. */
+static void warn_of_shared_names(void *ctx)
+{
+    const tf_enrollment *e = ctx;
+    const tf_config *config = e->host->config;
+    tf_registry_peer peer;
+    for (const tf_config_peer *section = config->peers; section < config->peers + config->peer_count; section++) {
+        if (tf_registry_find_name(tf_registry_node_rows(e->registry), tf_slice_str(section->name), &peer) &&
+            !tf_node_id_eq(&peer.key, &section->key)) {
+            const tf_log_peer about = {peer.name, peer.key};
+            TF_LOG(e->host->log, TF_LOG_WARN, "peer_name_conflict", &about,
+                   tf_log_str("why", "a [peer] section with another key has the name of this enrolled peer; rename the "
+                                     "section, or remove the peer"));
+        }
+    }
+}
+
+/* -- requests ------------------------------------------------------------------------------------------------------ */
+
+/* A relay that cannot read a shared registry does not know whom the other relays have invited or enrolled. */
+static tf_enroller_state enroller_state(void *ctx)
+{
+    const tf_enrollment *e = ctx;
+    if (!tf_registry_node_is_loaded(e->registry) || lacks_keys(e)) {
+        return TF_ENROLLER_UNSURE;
+    }
+    bool is_behind = e->store == TF_CONFIG_STORE_POSTGRES && tf_registry_node_problem(e->registry) != NULL &&
+                     tf_enrollment_is_in_use(e);
+    return is_behind                                           ? TF_ENROLLER_UNSURE
+           : tf_registry_node_has_open_invitation(e->registry) ? TF_ENROLLER_OPEN
+                                                               : TF_ENROLLER_CLOSED;
+}
+
+static void answer(tf_enrollment *e, uint64_t number, tf_registry_outcome outcome)
+{
+    tf_enroller_verdict verdict = outcome == TF_REGISTRY_OK                   ? TF_ENROLLER_ADMIT
+                                  : tf_registry_outcome_is_retryable(outcome) ? TF_ENROLLER_RETRY
+                                                                              : TF_ENROLLER_REFUSE;
+    e->results[outcome]++;
+    tf_node_answer_enrollment(e->host->node, number, verdict, tf_registry_outcome_text(outcome));
+}
+
+static void on_decided(void *ctx, const tf_registry_answer *decision)
+{
+    attempt *a = ctx;
+    bool is_missing = decision->outcome == TF_REGISTRY_OK && lacks_keys(a->enrollment);
+    answer(a->enrollment, a->number, is_missing ? TF_REGISTRY_UNAVAILABLE : decision->outcome);
+    tf_list_remove(&a->in_list);
+    free(a);
+}
+
+static void on_request(void *ctx, const tf_enroller_request *request)
+{
+    tf_enrollment *e = ctx;
+    tf_registry_request enroll = {
+        .verb = TF_REGISTRY_ENROLL, .key = request->key, .name = request->name, .software = request->software};
+    memcpy(enroll.hash, request->hash, sizeof(enroll.hash));
+    attempt *a = malloc(sizeof(*a));
+    if (a == NULL || tf_registry_node_request(e->registry, &enroll, on_decided, a) != TF_OK) {
+        free(a);
+        answer(e, request->number, TF_REGISTRY_UNAVAILABLE);
+        return;
+    }
+    *a = (attempt){.enrollment = e, .number = request->number};
+    tf_list_append(&e->attempts, &a->in_list);
+}
+
+/* An incomplete list would make peers forget relays. */
+static void list_relays(void *ctx, tf_relay_list *out)
+{
+    const tf_enrollment *e = ctx;
+    if (tf_registry_node_is_loaded(e->registry)) {
+        tf_enrollment_relays(e, tf_enrollment_address(e), out);
+    }
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+{
+    tf_enrollment *e = *front = calloc(1, sizeof(*e));
+    if (e == NULL) {
+        return tf_why_failed(TF_ERR_NOMEM, "cannot start enrollment", why);
+    }
+    *e = (tf_enrollment){
+        .host = host, .store = host->config->store.kind, .retry = evtimer_new(tf_node_loop(host->node), on_retry, e)};
+    tf_list_init(&e->attempts);
+    const tf_registry_owner owner = {.peer_added = on_peer_added,
+                                     .peer_removed = on_peer_removed,
+                                     .loaded = warn_of_shared_names,
+                                     .is_reserved = is_reserved,
+                                     .ctx = e};
+    tf_err err = e->retry == NULL ? TF_ERR_NOMEM : tf_registry_node_open(&e->registry, host->node, &owner);
+    if (err != TF_OK) {
+        return tf_why_failed(err, "cannot start enrollment", why);
+    }
+    host->registry = e->registry;
+    choose_listener(e);
+    register_address(e);
+    tf_node_set_enroller(host->node, &(tf_enroller){enroller_state, on_request, list_relays, e});
+    return TF_OK;
+}
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    if (is_accepted) {
+        register_address(front);
+        warn_of_shared_names(front);
+    }
+    return TF_OK;
+}
+
+static void enrollment_free(void *front)
+{
+    tf_enrollment *e = front;
+    tf_node_set_enroller(e->host->node, NULL);
+    e->host->registry = NULL;
+    tf_registry_node_close(e->registry);
+    for (tf_list_node *at = e->attempts.head.next, *next = NULL; at != &e->attempts.head; at = next) {
+        next = at->next;
+        free(TF_CONTAINER(at, attempt, in_list));
+    }
+    if (e->retry != NULL) {
+        event_free(e->retry);
+    }
+    free(e);
+}
+
+static const tf_front_route routes[] = {
+    {TF_ROUTE_INVITE, true, tf_enrollment_invite}, {TF_ROUTE_INVITATIONS, false, tf_enrollment_list_invitations},
+    {TF_ROUTE_REVOKE, true, tf_enrollment_revoke}, {TF_ROUTE_ENROLLED, false, tf_enrollment_list_peers},
+    {TF_ROUTE_REMOVE, true, tf_enrollment_remove}, {0},
+};
+
+const tf_front_kind tf_enrollment_front = {.name = "enrollment",
+                                           .start = start,
+                                           .reload = reload,
+                                           .status = tf_enrollment_status,
+                                           .metrics = tf_enrollment_metrics,
+                                           .routes = routes,
+                                           .free = enrollment_free};

@@ -1,0 +1,28 @@
+/* The relay's side of enrollment, as a front end. It admits the peers of the store's registry, answers enrollment
+ * requests, and serves `twofold invite` and `twofold peer` on the admin socket.
+ *
+ * A route answers with lines of JSON. The last one is the result, which has "ok", and "warnings" or else "error" and
+ * "message". */
+#ifndef TF_NODE_ENROLLMENT_ENROLLMENT_H
+#define TF_NODE_ENROLLMENT_ENROLLMENT_H
+
+#include "node/front/front.h"
+
+#define TF_ROUTE_INVITE "/api/v1/invite" /* POST; name, groups, uses, expires, address, replace */
+#define TF_ROUTE_INVITATIONS "/api/v1/invitations"
+#define TF_ROUTE_REVOKE "/api/v1/invitations/revoke" /* POST; invitation */
+#define TF_ROUTE_ENROLLED "/api/v1/enrolled"
+#define TF_ROUTE_REMOVE "/api/v1/enrolled/remove" /* POST; name */
+
+#define TF_INVITE_LIFETIME (TF_SECOND * 3600 * 24)
+#define TF_INVITE_USES_MAX 1000000u
+#define TF_INVITATION_ID_TEXT_MAX 17u
+
+extern const tf_front_kind tf_enrollment_front;
+
+/* Returns `out`. */
+const char *tf_invitation_id_text(uint64_t id, char out[TF_INVITATION_ID_TEXT_MAX]);
+/* Reads that text, or takes the id from a ticket. */
+bool tf_invitation_id_parse(uint64_t *out, tf_slice text);
+
+#endif
