@@ -8,9 +8,11 @@
 #include <unistd.h>
 
 #include "node/admin/admin.h"
+#include "node/sys/edge_mem.h"
 
 #define WAIT_SECONDS 10
 #define COMMIT_SECONDS 15 /* longer than the relay waits for its store */
+#define BUSY_PAUSE_US 50000u
 #define SERVICE_DATA "/var/lib/twofold"
 #define HEAD_LINES_MAX 64
 
@@ -34,7 +36,7 @@ static FILE *ask(const char *command, const char *path, const char *method, cons
     } else if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof(wait)) == 0 &&
                setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof(wait)) == 0 &&
                connect(fd, (const struct sockaddr *)&address, sizeof(address)) == 0 &&
-               send(fd, request, len, MSG_NOSIGNAL) == (ssize_t)len) {
+               (send(fd, request, len, MSG_NOSIGNAL) == (ssize_t)len || errno == EPIPE)) { /* a busy relay closes */
         FILE *stream = fdopen(fd, "r");
         if (stream != NULL) {
             return stream;
@@ -216,17 +218,37 @@ static int report_no_result(const tf_admin_client *client, long status, bool is_
     return is_late ? TF_EXIT_TIMEOUT : TF_EXIT_NEGATIVE;
 }
 
-int tf_admin_client_call(const tf_admin_client *client, const char *method, const char *resource, json_t **out)
+/* A relay that has too many connections closes a new one without reading its request, so that is tried again. */
+static FILE *ask_patiently(const tf_admin_client *client, const char *method, const char *resource, int *code)
 {
     static const struct timeval wait = {.tv_sec = COMMIT_SECONDS};
+    const tf_time deadline = tf_edge_now() + COMMIT_SECONDS * TF_SECOND;
+    FILE *stream = NULL;
+    while ((stream = ask(client->command, client->path, method, resource, code)) != NULL) {
+        (void)setsockopt(fileno(stream), SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof(wait));
+        if (ungetc(fgetc(stream), stream) != EOF) {
+            return stream;
+        }
+        bool is_late = ferror(stream) != 0 && errno == EAGAIN;
+        (void)fclose(stream);
+        if (is_late || tf_edge_now() >= deadline) {
+            *code = report_no_result(client, 0, is_late);
+            break;
+        }
+        (void)usleep(BUSY_PAUSE_US);
+    }
+    return NULL;
+}
+
+int tf_admin_client_call(const tf_admin_client *client, const char *method, const char *resource, json_t **out)
+{
     int code = TF_EXIT_OK;
     long status = 0;
-    FILE *stream = ask(client->command, client->path, method, resource, &code);
+    FILE *stream = ask_patiently(client, method, resource, &code);
     *out = NULL;
     if (stream == NULL) {
         return code;
     }
-    (void)setsockopt(fileno(stream), SOL_SOCKET, SO_RCVTIMEO, &wait, sizeof(wait));
     json_t *rows = json_array();
     json_t *result = read_result(stream, &status, rows);
     const char *message = json_string_value(json_object_get(result, "message"));

@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import socket
 import time
 
 import admin
@@ -253,6 +254,16 @@ def test_long_list_is_complete(world):
         assert admin.request(depot.admin.socket, f"/api/v1/invite?name=car{number}", "POST")[0] == 200
     listed = objects(depot.peer("invites", "--json").succeeds())
     assert sorted(row["name"] for row in listed) == sorted(f"car{number}" for number in range(10000))
+
+
+@lib.long
+def test_concurrent_invitations_wait_for_the_admin_socket(world):
+    depot = Depot(world)
+    idle = [socket.socket(socket.AF_UNIX) for _ in range(16)]  # all that it takes, until they time out
+    for connection in idle:
+        connection.connect(depot.admin.socket)
+    invites = [depot.admin.command("invite", f"car{number}") for number in range(24)]
+    assert len({invite.succeeds() for invite in invites}) == len(depot.list("invitations")) == 24
 
 
 @lib.long
