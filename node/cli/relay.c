@@ -57,14 +57,11 @@ static void collect_line(void *array, const char *text)
     (void)json_array_append_new(array, tf_admin_string(text));
 }
 
-/* Applies the flags that add sections. False: one is invalid, or conflicts with the file. */
-static bool apply_named_flags(const tf_relay_flags *flags, tf_config *config, char why[TF_WHY_MAX])
+/* Applies --service and --allow group:. False: one is invalid. */
+static bool apply_service_flags(const tf_relay_flags *flags, tf_config *config, char why[TF_WHY_MAX])
 {
     char problem[TF_WHY_MAX] = "out of memory";
     const char *flag = NULL;
-    if (flags->ticket.relays.count > 0 && tf_config_enroll(config, &flags->ticket, problem) != TF_OK) {
-        flag = "--enroll";
-    }
     for (size_t i = 0; flag == NULL && i < flags->service_count; i++) {
         flag = tf_config_service_flag(config, flags->services[i], problem) != TF_OK ? "--service" : NULL;
     }
@@ -83,7 +80,8 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
     tf_config_errors *errors = calloc(1, sizeof(*errors));
     tf_err err = errors == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err == TF_OK) {
-        err = r->flags.config_path == NULL ? tf_config_new(out) : tf_config_load(out, r->flags.config_path, errors);
+        const tf_ticket *ticket = r->flags.ticket.relays.count > 0 ? &r->flags.ticket : NULL;
+        err = tf_config_load_enrolling(out, r->flags.config_path, ticket, errors);
     }
     if (err == TF_OK) {
         tf_config_override(*out, &r->flags.settings);
@@ -103,7 +101,7 @@ static int load_config(const relay *r, tf_config **out, json_t *messages)
         print_line(r->log, why);
         collect_line(messages, why);
     }
-    if (err == TF_OK && !apply_named_flags(&r->flags, *out, why)) {
+    if (err == TF_OK && !apply_service_flags(&r->flags, *out, why)) {
         tf_config_free(*out);
         *out = NULL;
         collect_line(messages, why);

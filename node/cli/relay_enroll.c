@@ -31,13 +31,6 @@ typedef struct enrollments {
 
 /* -- what was learned ---------------------------------------------------------------------------------------------- */
 
-static uint64_t hash_relays(const tf_relay_list *relays)
-{
-    uint8_t bytes[TF_ENROLL_ANSWER_MAX];
-    const tf_slice encoded = tf_enroll_answer_write(&(tf_enroll_answer){.relays = *relays}, bytes);
-    return XXH3_64bits(encoded.data, encoded.len);
-}
-
 /* A memo holds the hash of the ticket's relays, then an answer. It belongs to one section and one key of this node. */
 static void memo_path(char out[TF_PATH_MAX], const char *data, const tf_node_id *self, const tf_config_peer *peer)
 {
@@ -63,7 +56,7 @@ static void save_memo(const tf_front_host *host, const tf_config_peer *peer, con
     uint8_t bytes[2][MEMO_MAX];
     tf_writer w;
     tf_wr_init(&w, bytes[0], MEMO_MAX);
-    tf_wr_u64(&w, hash_relays(&peer->ticket.relays));
+    tf_wr_u64(&w, tf_relay_list_hash(&peer->ticket.relays));
     tf_wr_bytes(&w, tf_enroll_answer_write(learned, answer));
     memo_path(path, host->data, tf_node_get_id(host->node), peer);
     const tf_slice memo = tf_slice_of(bytes[0], tf_wr_len(&w));
@@ -109,7 +102,7 @@ static bool apply(tf_config *config, size_t at, const tf_node_id *self, const tf
         return is_renamed;
     }
     tf_relay_list_of_uri(&usable, &peer->uri);
-    return is_renamed || hash_relays(&usable) != hash_relays(&before);
+    return is_renamed || tf_relay_list_hash(&usable) != tf_relay_list_hash(&before);
 }
 
 /* False: there is no memo, or the ticket has changed to one of another store. */
@@ -122,7 +115,7 @@ static bool recall(tf_enroll_answer *out, const char *path, const tf_relay_list 
     if (tf_enroll_answer_read(out, tf_rd_bytes(&r, tf_rd_left(&r))) != TF_OK) {
         return false;
     }
-    if (hash == hash_relays(named)) {
+    if (hash == tf_relay_list_hash(named)) {
         return true;
     }
     bool is_same_store = false;
@@ -172,7 +165,8 @@ static void on_answered(void *ctx, tf_enrollment *enrollment)
 /* Of all that an enrollment is made from. */
 static uint64_t hash_settings(const tf_config *config, const tf_config_peer *peer)
 {
-    uint64_t hash = XXH3_64bits_withSeed(peer->ticket.secret, TF_TICKET_SECRET_LEN, hash_relays(&peer->ticket.relays));
+    uint64_t hash = tf_relay_list_hash(&peer->ticket.relays);
+    hash = XXH3_64bits_withSeed(peer->ticket.secret, TF_TICKET_SECRET_LEN, hash);
     hash = XXH3_64bits_withSeed(peer->name, strlen(peer->name), hash);
     return XXH3_64bits_withSeed(config->name, strlen(config->name), hash);
 }

@@ -200,6 +200,14 @@ static tf_err read_file(char **out, FILE *file, const char *path, tf_config_erro
 
 tf_err tf_config_load(tf_config **out, const char *path, tf_config_errors *errors)
 {
+    return tf_config_load_enrolling(out, path, NULL, errors);
+}
+
+tf_err tf_config_load_enrolling(tf_config **out, const char *path, const tf_ticket *ticket, tf_config_errors *errors)
+{
+    if (path == NULL) {
+        return tf_config_parse_enrolling(out, "the command line", "", ticket, errors);
+    }
     char *text = NULL;
     FILE *file = fopen(path, "re");
     if (file == NULL) {
@@ -208,7 +216,7 @@ tf_err tf_config_load(tf_config **out, const char *path, tf_config_errors *error
     tf_err err = read_file(&text, file, path, errors);
     (void)fclose(file);
     if (err == TF_OK) {
-        err = tf_config_parse(out, path, text, errors);
+        err = tf_config_parse_enrolling(out, path, text, ticket, errors);
     }
     free(text);
     return err;

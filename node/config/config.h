@@ -171,8 +171,10 @@ TF_MUST_CHECK tf_err tf_config_allow_group(tf_config *config, tf_slice group, ch
 /* Joins a relay, with or without a section (--join). The same errors. */
 TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_uri *uri);
 
-/* Adds [peer "relay"] with this ticket and join = yes (--enroll). TF_ERR_USAGE, TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_config_enroll(tf_config *config, const tf_ticket *ticket, char why[TF_WHY_MAX]);
+/* Like tf_config_load, as if the file ended with [peer "relay"], this ticket and join = yes (--enroll). With `path`
+ * NULL, the file is empty. */
+TF_MUST_CHECK tf_err tf_config_load_enrolling(tf_config **out, const char *path, const tf_ticket *ticket,
+                                              tf_config_errors *errors);
 /* Sets the key and the URI of a peer that has a ticket. TF_ERR_USAGE: its options are invalid. */
 TF_MUST_CHECK tf_err tf_config_set_relays(tf_config_peer *peer, const tf_relay_list *relays, char why[TF_WHY_MAX]);
 /* The name that {self} stands for towards a peer, which may be NULL: the one that it has enrolled this node under, else

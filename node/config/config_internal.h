@@ -19,6 +19,7 @@ typedef struct config_parser {
     const char *path;
     tf_config *config;
     tf_config_errors *errors;
+    const tf_ticket *enroll; /* of --enroll, or NULL */
     bool no_memory;
 
     tf_slice text; /* not read yet */
@@ -70,6 +71,11 @@ void tf_config_check_bridge(config_parser *p, size_t at);
 /* Sets ticket, ticket_file or options. */
 TF_MUST_CHECK tf_err tf_config_set_ticket_key(tf_config_peer *peer, config_type type, tf_slice value,
                                               char why[TF_WHY_MAX]);
+/* tf_config_parse, with the ticket of --enroll or NULL. */
+TF_MUST_CHECK tf_err tf_config_parse_enrolling(tf_config **out, const char *path, const char *text,
+                                               const tf_ticket *ticket, tf_config_errors *errors);
+/* Adds the section of p->enroll. */
+void tf_config_add_enrolling_peer(config_parser *p);
 /* Gives a peer with a ticket its key and URI. False: an error was reported. */
 bool tf_config_check_ticket(config_parser *p, size_t at);
 

@@ -331,6 +331,9 @@ static tf_err parse(config_parser *p)
 {
     int result = ini_parse_stream(next_line, p, on_pair, p);
     finish_pair(p);
+    if (p->enroll != NULL) {
+        tf_config_add_enrolling_peer(p);
+    }
     if (p->errors->count == 0 && !p->no_memory) {
         tf_config_check(p); /* else what is missing may be what was wrong */
     }
@@ -357,6 +360,12 @@ static tf_slice without_mark(const char *text)
 
 tf_err tf_config_parse(tf_config **out, const char *path, const char *text, tf_config_errors *errors)
 {
+    return tf_config_parse_enrolling(out, path, text, NULL, errors);
+}
+
+tf_err tf_config_parse_enrolling(tf_config **out, const char *path, const char *text, const tf_ticket *ticket,
+                                 tf_config_errors *errors)
+{
     tf_config *config = NULL;
     config_parser *p = NULL;
     errors->count = 0;
@@ -374,6 +383,7 @@ tf_err tf_config_parse(tf_config **out, const char *path, const char *text, tf_c
     p->path = path;
     p->config = config;
     p->errors = errors;
+    p->enroll = ticket;
     p->text = without_mark(text);
     err = parse(p);
     if (err != TF_OK) {

@@ -82,28 +82,27 @@ bool tf_config_check_ticket(config_parser *p, size_t at)
     return true;
 }
 
-tf_err tf_config_enroll(tf_config *config, const tf_ticket *ticket, char why[TF_WHY_MAX])
+void tf_config_add_enrolling_peer(config_parser *p)
 {
-    if (tf_config_peer_named(config, tf_slice_str(FLAG_SECTION)) != NULL) {
-        return tf_why(why, "the configuration already has [peer \"" FLAG_SECTION "\"]; put the ticket there");
-    }
+    tf_config *config = p->config;
     for (size_t i = 0; i < config->peer_count; i++) {
-        if (tf_relay_list_has(&ticket->relays, &config->peers[i].key)) {
-            return tf_why(why, "[peer \"%s\"] already names the ticket's relay; put the ticket there",
-                          config->peers[i].name);
+        if (strcmp(config->peers[i].name, FLAG_SECTION) == 0 ||
+            tf_relay_list_has(&p->enroll->relays, &config->peers[i].key)) {
+            tf_config_complain(p, p->peer_lines[i].head,
+                               "peer \"%s\" conflicts with --enroll, which adds [peer \"" FLAG_SECTION
+                               "\"] for the ticket's relay; put the ticket into a section instead",
+                               config->peers[i].name);
+            return;
         }
     }
-    if (config->peer_count >= TF_PEERS_MAX) {
-        return tf_why(why, "there are more than %u peers", TF_PEERS_MAX);
+    (void)snprintf(p->head, sizeof(p->head), "peer \"" FLAG_SECTION "\"");
+    p->line = 0;
+    tf_config_begin_section(p);
+    if (p->in_section) {
+        tf_config_peer *peer = &config->peers[config->peer_count - 1];
+        peer->ticket = *p->enroll;
+        peer->has_ticket = peer->join = true;
     }
-    tf_config_peer *peer = tf_config_add_peer(config);
-    if (peer == NULL) {
-        return TF_ERR_NOMEM;
-    }
-    memcpy(peer->name, FLAG_SECTION, sizeof(FLAG_SECTION));
-    peer->ticket = *ticket;
-    peer->has_ticket = peer->join = true;
-    return tf_config_set_relays(peer, &ticket->relays, why);
 }
 
 bool tf_config_own_name(const tf_config *config, const tf_config_peer *peer, char out[TF_PEER_NAME_MAX + 1])

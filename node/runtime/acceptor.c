@@ -439,6 +439,11 @@ void tf_node_set_enroller(tf_node *node, const tf_enroller *enroller)
     tf_gate_set(&node->acceptor->gate, enroller);
 }
 
+void tf_node_announce_relays(tf_node *node)
+{
+    tf_gate_announce(&node->acceptor->gate, node);
+}
+
 void tf_node_answer_enrollment(tf_node *node, uint64_t number, tf_enroller_verdict verdict, const char *reason)
 {
     const tf_list *handshakes = &node->acceptor->handshakes;

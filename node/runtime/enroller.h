@@ -41,6 +41,9 @@ typedef enum tf_enroller_verdict {
 
 /* The enroller is copied. NULL removes it. A node without one tells diallers that it does not support enrollment. */
 void tf_node_set_enroller(tf_node *node, const tf_enroller *enroller);
+/* Call it when the list of relays may have changed. If it has, the streams of enrolled peers are closed. Their sessions
+ * continue, and the WELCOME of the next stream has the new list. */
+void tf_node_announce_relays(tf_node *node);
 /* reason: for the dialler's user and the log, at most 120 bytes; unused with ADMIT. It is fine if the connection has
  * ended meanwhile. The answer takes effect in the next turn of the event loop. */
 void tf_node_answer_enrollment(tf_node *node, uint64_t number, tf_enroller_verdict verdict, const char *reason);

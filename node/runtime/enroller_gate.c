@@ -6,6 +6,7 @@
 
 #include "handshake/hello.h"
 #include "handshake/identity.h"
+#include "node/runtime/connection.h"
 #include "node/runtime/known_keys.h"
 #include "node/sys/edge_mem.h"
 
@@ -71,14 +72,39 @@ void tf_gate_ask(const tf_gate *gate, const tf_enroll_request *request, tf_enrol
     gate->enroller.request(gate->enroller.ctx, completed);
 }
 
-tf_slice tf_gate_answer(const tf_gate *gate, const tf_node *node, const tf_node_id *key,
-                        uint8_t buf[TF_ENROLL_ANSWER_MAX])
+static const tf_known_key *find_enrolled(const tf_node *node, const tf_node_id *key)
+{
+    const tf_known_key *known = tf_node_find_key(node, key);
+    return known != NULL && known->kind == TF_KNOWN_ENROLLED ? known : NULL;
+}
+
+tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, uint8_t buf[TF_ENROLL_ANSWER_MAX])
 {
     tf_enroll_answer answer = {.name = ""};
-    const tf_known_key *known = tf_node_find_key(node, key);
-    if (known != NULL && known->kind == TF_KNOWN_ENROLLED && gate->enroller.relays != NULL) {
+    const tf_known_key *known = find_enrolled(node, key);
+    if (known != NULL && gate->enroller.relays != NULL) {
         (void)snprintf(answer.name, sizeof(answer.name), "%s", known->name);
         gate->enroller.relays(gate->enroller.ctx, &answer.relays);
+        gate->announced = gate->announced != 0 ? gate->announced : tf_relay_list_hash(&answer.relays);
     }
     return tf_enroll_answer_write(&answer, buf);
+}
+
+void tf_gate_announce(tf_gate *gate, const tf_node *node)
+{
+    tf_relay_list relays = {.count = 0};
+    if (gate->announced != 0 && gate->enroller.relays != NULL) {
+        gate->enroller.relays(gate->enroller.ctx, &relays);
+    }
+    if (relays.count == 0 || tf_relay_list_hash(&relays) == gate->announced) {
+        return;
+    }
+    gate->announced = tf_relay_list_hash(&relays);
+    TF_LOG(node->config.log, TF_LOG_INFO, "relays_announced", NULL, tf_log_uint("relays", relays.count));
+    for (tf_leg *leg = NULL; (leg = tf_leg_next(node, leg)) != NULL;) {
+        const tf_connection *c = leg->connection;
+        if (leg->stream != NULL && leg->via == NULL && c->peer == NULL && find_enrolled(node, &c->peer_id) != NULL) {
+            tf_leg_close_stream(leg);
+        }
+    }
 }

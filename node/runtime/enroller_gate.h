@@ -14,6 +14,7 @@
 typedef struct tf_gate {
     tf_enroller enroller;
     uint64_t requests;
+    uint64_t announced; /* a hash of the list of relays that connected peers know; 0: none was sent */
     tf_rate failures[TF_GATE_SOURCES]; /* by a hash of the client's address */
 } tf_gate;
 
@@ -31,7 +32,8 @@ void tf_gate_ask(const tf_gate *gate, const tf_enroll_request *request, tf_enrol
 /* Counts a request that was refused or abandoned. */
 void tf_gate_count_failure(tf_gate *gate, const tf_stream *stream);
 /* The answer for the WELCOME of this key. */
-tf_slice tf_gate_answer(const tf_gate *gate, const tf_node *node, const tf_node_id *key,
-                        uint8_t buf[TF_ENROLL_ANSWER_MAX]);
+tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *key, uint8_t buf[TF_ENROLL_ANSWER_MAX]);
+/* Implements tf_node_announce_relays. */
+void tf_gate_announce(tf_gate *gate, const tf_node *node);
 
 #endif

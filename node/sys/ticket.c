@@ -309,6 +309,15 @@ void tf_relay_list_of_uri(tf_relay_list *out, const tf_uri *uri)
     memcpy(out->items + 1, uri->alternatives, uri->alternative_count * sizeof(tf_uri_via));
 }
 
+uint64_t tf_relay_list_hash(const tf_relay_list *list)
+{
+    uint8_t bytes[LIST_BYTES_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    write_list(&w, list);
+    return XXH3_64bits(bytes, tf_wr_len(&w));
+}
+
 bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id)
 {
     for (size_t i = 0; i < list->count; i++) {

@@ -58,6 +58,7 @@ TF_MUST_CHECK tf_err tf_relay_list_uri(const tf_relay_list *list, const char *op
                                        char why[TF_WHY_MAX]);
 /* The relay of a URI, and those of its or=. */
 void tf_relay_list_of_uri(tf_relay_list *out, const tf_uri *uri);
+uint64_t tf_relay_list_hash(const tf_relay_list *list);
 bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id);
 /* Takes the relays that `via` has reported. Known ones keep their order, and `via` is kept even if it is not reported.
  * True if the list has changed. */

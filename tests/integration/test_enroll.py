@@ -10,6 +10,7 @@ import subprocess
 
 import admin
 import lib
+import python_package
 import releases
 import reloading
 from lib import until
@@ -136,7 +137,8 @@ def test_relay_enrolls_on_first_contact_and_recovers_with_a_new_ticket(world):
 def test_two_tickets_reach_a_service_of_a_relay_that_does_not_listen(world):
     depot, service = Depot(world), reloading.Service(world)
     ticket = depot.invite("pi")
-    pi = world.twofold("relay", "-c", world.write("pi.conf", MEMORY), "--data", "pi", "--listen", "none",
+    config = world.write("pi.conf", MEMORY + '[channel "logs"]\nread = relay\n')
+    pi = world.twofold("relay", "-c", config, "--data", "pi", "--listen", "none",
                        "--enroll", ticket, "--service", f"s=tcp:127.0.0.1:{service.server.getsockname()[1]}",
                        "--allow", "group:ops@relay")
     pi.err.wait_for("event=enrolled")
@@ -145,6 +147,27 @@ def test_two_tickets_reach_a_service_of_a_relay_that_does_not_listen(world):
     service.connect("pi@home")
     admin.Admin(world, "pi").command("reload").succeeds()
     service.check()
+
+
+def test_library_enrolls_with_a_call_or_with_a_ticket_in_place_of_the_uri(world):
+    twofold = python_package.load()
+    os.environ["XDG_CONFIG_HOME"] = world.path(".config")
+    depot = Depot(world)
+    ticket = depot.invite("--uses", "2")
+    with twofold.connect(twofold.enroll(ticket, remote="home", name="car1", identity=world.path("one"))) as relay:
+        relay.publish("cars/car1/c", b"1")
+    with twofold.connect(ticket + "?keepalive=5s", name="car2", identity=world.path("two")) as relay:
+        relay.publish("cars/car2/c", b"1")
+    for call, text, kind, word in ((twofold.enroll, ticket, twofold.Refused, "used"),
+                                   (twofold.connect, ticket, twofold.Refused, "used"),
+                                   (twofold.connect, ticket[:-1], twofold.Invalid, "damaged")):
+        try:
+            call(text, name="car3", identity=world.path("three"))
+        except kind as error:
+            assert word in str(error) and not shows(str(error), ticket), error
+        else:
+            raise AssertionError("it was accepted")
+    assert depot.names() == ["car1", "car2"] and os.listdir(world.path(".config/twofold/remotes")) == ["home.conf"]
 
 
 def present(world, depot, request, alpn=ENROLL_ALPN, padding=0):
@@ -215,10 +238,11 @@ def test_enrolled_nodes_learn_save_and_use_a_later_relay(world, start):
     first = Depot(world, "first", store)
     ticket = first.invite("--uses", "2")
     world.twofold("enroll", ticket + "?redial-max=1s", "--name", "laptop").succeeds()
-    second = Depot(world, "second", store)
-    until(lambda: len(first.admin.status()["enrollment"]["relays"]) == 2)
     car = Vehicle(world, f"ticket = {ticket}", "--name", "car1")
+    car.wait(state="enrolled", relays=1)
+    second = Depot(world, "second", store)
     car.wait(state="enrolled", relays=2)
+    assert len(car.relay.events("connected")) == 1
     world.twofold("pub", "relay", "cars/laptop/c", "1").succeeds()
     assert f"?redial-max=1s&or={second.relay.node}@{second.relay.address}\n" in saved_remote(world, "relay")
 
