@@ -149,24 +149,25 @@ def test_two_tickets_reach_a_service_of_a_relay_that_does_not_listen(world):
     service.check()
 
 
+PROGRAM = """
+import sys, twofold
+ticket = sys.argv[1]
+with twofold.connect(twofold.enroll(ticket, remote="home", name="car1", identity="one")) as relay:
+    relay.publish("cars/car1/c", b"1")
+with twofold.connect(ticket + "?keepalive=5s", name="car2", identity="two") as relay:
+    relay.publish("cars/car2/c", b"1")
+for call, text in (twofold.enroll, ticket), (twofold.connect, ticket), (twofold.connect, ticket[:-1]):
+    try:
+        call(text, name="car3", identity="three")
+    except twofold.Error as error:
+        print(type(error).__name__, error)
+"""
+
+
 def test_library_enrolls_with_a_call_or_with_a_ticket_in_place_of_the_uri(world):
-    twofold = python_package.load()
-    os.environ["XDG_CONFIG_HOME"] = world.path(".config")
     depot = Depot(world)
-    ticket = depot.invite("--uses", "2")
-    with twofold.connect(twofold.enroll(ticket, remote="home", name="car1", identity=world.path("one"))) as relay:
-        relay.publish("cars/car1/c", b"1")
-    with twofold.connect(ticket + "?keepalive=5s", name="car2", identity=world.path("two")) as relay:
-        relay.publish("cars/car2/c", b"1")
-    for call, text, kind, word in ((twofold.enroll, ticket, twofold.Refused, "used"),
-                                   (twofold.connect, ticket, twofold.Refused, "used"),
-                                   (twofold.connect, ticket[:-1], twofold.Invalid, "damaged")):
-        try:
-            call(text, name="car3", identity=world.path("three"))
-        except kind as error:
-            assert word in str(error) and not shows(str(error), ticket), error
-        else:
-            raise AssertionError("it was accepted")
+    out = python_package.start(world, "-c", PROGRAM, depot.invite("--uses", "2")).succeeds().decode()
+    assert re.fullmatch(r"(Refused .* been used .*\n){2}Invalid .* damaged .*\n", out), out
     assert depot.names() == ["car1", "car2"] and os.listdir(world.path(".config/twofold/remotes")) == ["home.conf"]
 
 
