@@ -36,7 +36,7 @@
     X(FLOWS, 6, "flows")           /* takes FLOW frames */                                                             \
     X(BATCH, 7, "batch")           /* takes `sends` and `activities` */                                                \
     X(PARTS, 8, "parts")           /* takes messages in parts, up to max_unfinished */                                 \
-    X(NAMES, 15, "names")          /* resolves the names of peers, and takes circuits that name their callers */       \
+    X(NAMES, 9, "names")           /* resolves the names of peers, and takes circuits that name their callers */       \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {

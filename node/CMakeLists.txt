@@ -31,6 +31,7 @@ tf_library(tf_node
         sys/mem_cache.c
         sys/moment.c
         sys/name_servers.c
+        sys/named_uri.c
         sys/quantity.c
         sys/relays.c
         sys/resolve.c
@@ -174,6 +175,7 @@ tf_library(tf_node
         runtime/acceptor.c
         runtime/arguments.c
         runtime/binding.c
+        runtime/callers.c
         runtime/connection.c
         runtime/dialler.c
         runtime/dialler_datagram.c
@@ -189,6 +191,7 @@ tf_library(tf_node
         runtime/local_port.c
         runtime/local_queue.c
         runtime/loop.c
+        runtime/names.c
         runtime/node.c
         runtime/node_dials.c
         runtime/node_mesh.c

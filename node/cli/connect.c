@@ -11,6 +11,7 @@
 #include "node/runtime/network.h"
 #include "node/runtime/node_mesh.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/uri_remotes.h"
 #include "paths/egress.h"
 
@@ -132,8 +133,9 @@ static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
         (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "the relay");
         return out;
     }
+    const char *name = tf_uri_member_name(&cli->uri);
     tf_node_id_format(&cli->uri.node, id);
-    (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "member %s", id);
+    (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "member %.52s", name != NULL ? name : id);
     return cli->uri.via_count > 0 ? out : tf_endpoint_format(&cli->uri.stream, out);
 }
 

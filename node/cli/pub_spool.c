@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "node/sys/edge_mem.h"
+#include "node/sys/named_uri.h"
 
 #define RETRY (200 * TF_MS) /* how soon a full disk is tried again */
 
@@ -52,8 +53,11 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
     char why[TF_WHY_MAX] = "";
     tf_spool_stats stats;
     tf_node_id alternatives[TF_URI_OR_MAX];
-    for (size_t i = 0; i < cli->uri.alternative_count; i++) {
-        alternatives[i] = cli->uri.alternatives[i].node;
+    const char *member = tf_uri_member_name(&cli->uri); /* the spool belongs to the name, whichever key has it */
+    size_t count = member != NULL ? cli->uri.via_count - 1 : cli->uri.alternative_count;
+    for (size_t i = 0; i < count; i++) {
+        alternatives[i] = member != NULL ? tf_named_member_id(tf_slice_str(member), &cli->uri.via[i + 1].node)
+                                         : cli->uri.alternatives[i].node;
     }
     tf_err err = open_directory(s, why);
     if (err == TF_OK) {
@@ -65,7 +69,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
                                             .relay = cli->uri.node,
                                             .channel = tf_remote_name(cli->channel),
                                             .alternatives = alternatives,
-                                            .alternative_count = cli->uri.alternative_count,
+                                            .alternative_count = count,
                                             .takes_over = s->move}};
         err = tf_spool_open(&s->spool, &config, why);
     }

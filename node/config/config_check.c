@@ -8,6 +8,7 @@
 #include "node/config/config_internal.h"
 #include "node/config/config_relays.h"
 #include "node/store/log/log_reader.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/uri_dial.h"
 
 #define DEDUP_EXTRA (3600 * TF_SECOND) /* S2: so much longer than a session is kept */
@@ -18,11 +19,16 @@
 static void check_peer(config_parser *p, size_t at)
 {
     static const tf_node_id none;
-    const tf_config_peer *peer = &p->config->peers[at];
+    tf_config_peer *peer = &p->config->peers[at];
     unsigned line = p->peer_lines[at].head;
     char node[TF_NODE_ID_TEXT_LEN + 1];
     if (!tf_config_check_ticket(p, at)) {
         return;
+    }
+    if (tf_uri_member_name(&peer->uri) != NULL && tf_node_id_eq(&peer->key, &none)) {
+        peer->key = peer->uri.node;
+    } else if (tf_uri_member_name(&peer->uri) != NULL) {
+        tf_uri_pin_member(&peer->uri, &peer->key);
     }
     if (tf_node_id_eq(&peer->key, &none)) {
         tf_node_id_format(&peer->uri.node, node);
@@ -195,6 +201,10 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
         if (is_owner || strncmp(config->peers[at].name, "group:", strlen("group:")) == 0) {
             tf_config_warn(p, line, "%s: %s means the [peer] section of that name, which takes precedence", key,
                            tf_quote(name).text);
+        }
+        if (tf_uri_member_name(&config->peers[at].uri) != NULL) {
+            tf_config_complain(p, line, "%s: [peer %s] has a name in its uri, and needs a key for this", key,
+                               tf_quote(name).text);
         }
         access->peers[access->count++] = (uint32_t)at;
         return;

@@ -8,6 +8,8 @@
 #include "node/mesh/pipe_internal.h"
 #include "node/rpc/calls_map.h"
 
+#define TF_CIRCUITS_TURNED_OFF LIT("circuits are turned off on the relay ([mesh] circuits = 0)")
+
 /* Each kind has a fixed delay, so appending keeps its list sorted. */
 typedef enum tf_circuit_delay {
     TF_DELAY_GRACE,

@@ -4,7 +4,6 @@
 #include "node/mesh/circuit_internal.h"
 #include "proto/wire.h"
 
-#define TURNED_OFF LIT("circuits are turned off on the relay ([mesh] circuits = 0)")
 /* Both relays can reach this limit and still open their lookup pipes. */
 #define TRANSIT_MAX (TF_PIPES_MAX / 2 - 12)
 
@@ -69,7 +68,8 @@ void tf_circuit_abort_all(tf_circuit_peer *peer, unsigned roles)
         side *s = TF_CONTAINER(node, side, in_peer);
         node = node->next;
         if ((s->role & roles) != 0) {
-            tf_pipe_fail(s->pipe, LIT("unreachable"), s->circuit->circuits->per_peer == 0 ? TURNED_OFF : loss_text(s));
+            tf_pipe_fail(s->pipe, LIT("unreachable"),
+                         s->circuit->circuits->per_peer == 0 ? TF_CIRCUITS_TURNED_OFF : loss_text(s));
             tf_list_remove(&s->in_peer);
             s->peer = NULL;
         }
@@ -246,8 +246,22 @@ static void extend(circuit *c, tf_circuit_peer *peer, const tf_circuit_name *nam
                LIT("the relay has no room for more circuits to the member"));
         return;
     }
-    attach(&c->onward, peer, name->service == TF_SERVICE_ACCEPT ? TF_CIRCUIT_MEMBER : TF_CIRCUIT_TRANSIT);
+    attach(&c->onward, peer, name->service == TF_SERVICE_TRANSIT ? TF_CIRCUIT_TRANSIT : TF_CIRCUIT_MEMBER);
     circuits->stats.spliced++;
+}
+
+/* Only the relay that has authenticated the caller can name it. */
+static void extend_to_member(circuit *c, tf_circuit_peer *member)
+{
+    const tf_circuit_directory *directory = &c->circuits->config.directory;
+    tf_caller_record caller;
+    bool is_named = c->opener.role == TF_CIRCUIT_CALLER && directory->ctx != NULL &&
+                    directory->introduce(directory->ctx, &c->account->id, &c->member, &caller) &&
+                    (member->roles & TF_CIRCUIT_NAMES) != 0;
+    extend(c, member, &(tf_circuit_name){.service = is_named ? TF_SERVICE_INTRODUCE : TF_SERVICE_ACCEPT});
+    if (is_named && c->onward.pipe != NULL && !tf_circuit_put_caller(c->onward.pipe, &caller)) {
+        tf_pipe_fail(c->onward.pipe, LIT("overloaded"), LIT("the relay is out of memory"));
+    }
 }
 
 static tf_circuit_hop look_up(circuit *c)
@@ -280,7 +294,7 @@ static void route(circuit *c)
     tf_lookup_free(circuits, c->lookup);
     c->lookup = NULL;
     if (is_here) {
-        extend(c, member, &(tf_circuit_name){.service = TF_SERVICE_ACCEPT});
+        extend_to_member(c, member);
     } else if (hop.transit != NULL && hop.transit->live) {
         extend(c, hop.transit, &(tf_circuit_name){.lookup = hop.lookup, .service = TF_SERVICE_TRANSIT});
     } else if (hop.result == TF_LOOKUP_BUSY) {
@@ -360,7 +374,7 @@ static circuit *new_circuit(tf_circuits *circuits, const tf_circuit_peer *opener
 {
     circuit *c = NULL;
     if (circuits->per_peer == 0) {
-        refuse(circuits, pipe, LIT("forbidden"), TURNED_OFF);
+        refuse(circuits, pipe, LIT("forbidden"), TF_CIRCUITS_TURNED_OFF);
     } else if (opener == NULL) {
         refuse(circuits, pipe, LIT("forbidden"), LIT("this key may not open circuits through the relay"));
     } else if (opener->account->open >= quota(circuits, role)) {

@@ -13,7 +13,10 @@ static const char digits[] = "0123456789abcdef";
 static const tf_slice stems[] = {[TF_SERVICE_CONNECT] = WORD(PREFIX "connect/"),
                                  [TF_SERVICE_TRANSIT] = WORD(PREFIX "transit/"),
                                  [TF_SERVICE_ACCEPT] = WORD(PREFIX "accept"),
-                                 [TF_SERVICE_LOOKUP] = WORD(PREFIX "lookup")};
+                                 [TF_SERVICE_LOOKUP] = WORD(PREFIX "lookup"),
+                                 [TF_SERVICE_INTRODUCE] = WORD(PREFIX "introduce"),
+                                 [TF_SERVICE_WATCH] = WORD(PREFIX "watch"),
+                                 [TF_SERVICE_RESOLVE] = WORD(PREFIX "resolve/")};
 
 static bool starts_with(tf_slice text, tf_slice stem)
 {
@@ -59,6 +62,7 @@ tf_slice tf_circuit_name_write(const tf_circuit_name *name, uint8_t out[TF_CHANN
     size_t len = tf_wr_len(&w);
     tf_wr_init(&w, out, TF_CHANNEL_NAME_MAX);
     tf_wr_bytes(&w, stems[name->service]);
+    tf_wr_bytes(&w, tf_slice_str(name->service == TF_SERVICE_RESOLVE ? name->peer : ""));
     for (size_t i = 0; i < len; i++) {
         tf_wr_u8(&w, (uint8_t)digits[bytes[i] >> 4]);
         tf_wr_u8(&w, (uint8_t)digits[bytes[i] & 15]);
@@ -89,12 +93,22 @@ static bool read_argument(tf_slice hex, tf_circuit_name *name)
     return tf_rd_end(&r) == TF_OK;
 }
 
+static bool read_peer_name(tf_slice text, char out[TF_PEER_NAME_MAX + 1])
+{
+    if (!tf_peer_name_is_valid(text)) {
+        return false;
+    }
+    memcpy(out, text.data, text.len);
+    return true;
+}
+
 bool tf_circuit_name_read(tf_slice text, tf_circuit_name *out)
 {
     for (size_t i = 0; i < sizeof(stems) / sizeof(stems[0]); i++) {
         if (starts_with(text, stems[i])) {
             *out = (tf_circuit_name){.service = (tf_circuit_service)i};
-            return read_argument(tf_slice_of(text.data + stems[i].len, text.len - stems[i].len), out);
+            tf_slice rest = tf_slice_of(text.data + stems[i].len, text.len - stems[i].len);
+            return out->service == TF_SERVICE_RESOLVE ? read_peer_name(rest, out->peer) : read_argument(rest, out);
         }
     }
     return false;
@@ -132,4 +146,40 @@ bool tf_lookup_record_read(tf_slice bytes, tf_lookup_record *out)
         out->result = (tf_lookup_result)value;
     }
     return tf_rd_end(&r) == TF_OK;
+}
+
+tf_slice tf_caller_record_write(const tf_caller_record *record, uint8_t out[TF_CALLER_RECORD_MAX])
+{
+    tf_writer w;
+    tf_wr_init(&w, out, TF_CALLER_RECORD_MAX);
+    tf_wr_bytes(&w, tf_slice_of(record->id.bytes, TF_NODE_ID_LEN));
+    tf_wr_u8(&w, (uint8_t)strlen(record->name));
+    tf_wr_u16(&w, (uint16_t)strlen(record->groups));
+    tf_wr_bytes(&w, tf_slice_str(record->name));
+    tf_wr_bytes(&w, tf_slice_str(record->groups));
+    return tf_slice_of(out, tf_wr_len(&w));
+}
+
+tf_err tf_caller_record_read(tf_slice bytes, tf_caller_record *out, size_t *len)
+{
+    tf_reader r;
+    *out = (tf_caller_record){.name = ""};
+    tf_rd_init(&r, bytes);
+    read_id(&r, &out->id);
+    size_t name_len = tf_rd_u8(&r);
+    size_t groups_len = tf_rd_u16(&r);
+    if (tf_rd_ok(&r) && (name_len > TF_PEER_NAME_MAX || groups_len == 0 || groups_len >= sizeof(out->groups))) {
+        return TF_ERR_PEER_STATE;
+    }
+    tf_slice name = tf_rd_bytes(&r, name_len);
+    tf_slice groups = tf_rd_bytes(&r, groups_len);
+    if (!tf_rd_ok(&r)) {
+        return TF_ERR_AGAIN;
+    }
+    if ((name.len > 0 && !read_peer_name(name, out->name)) || !tf_groups_are_valid(groups)) {
+        return TF_ERR_PEER_STATE;
+    }
+    memcpy(out->groups, groups.data, groups.len);
+    *len = bytes.len - tf_rd_left(&r);
+    return TF_OK;
 }

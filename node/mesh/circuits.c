@@ -111,6 +111,29 @@ tf_circuits_stats tf_circuits_get_stats(const tf_circuits *circuits)
     return circuits->stats;
 }
 
+static unsigned role_for(tf_circuit_service service)
+{
+    static const unsigned roles[] = {[TF_SERVICE_CONNECT] = TF_CIRCUIT_CALLER,  [TF_SERVICE_TRANSIT] = TF_CIRCUIT_TRANSIT,
+                                     [TF_SERVICE_ACCEPT] = TF_CIRCUIT_RELAY,    [TF_SERVICE_LOOKUP] = TF_CIRCUIT_TRANSIT,
+                                     [TF_SERVICE_INTRODUCE] = TF_CIRCUIT_RELAY, [TF_SERVICE_WATCH] = TF_CIRCUIT_NAMES,
+                                     [TF_SERVICE_RESOLVE] = TF_CIRCUIT_CALLER};
+    return roles[service];
+}
+
+static void ask_directory(const tf_circuits *circuits, bool has_role, tf_pipe *pipe, const tf_circuit_name *name)
+{
+    const tf_circuit_directory *directory = &circuits->config.directory;
+    if (!has_role || directory->ctx == NULL) {
+        tf_pipe_abort(pipe, LIT("forbidden"), LIT("this key may not ask the relay about its peers"));
+    } else if (name->service == TF_SERVICE_WATCH) {
+        directory->watch(directory->ctx, pipe);
+    } else if (circuits->per_peer == 0) {
+        tf_pipe_abort(pipe, LIT("forbidden"), TF_CIRCUITS_TURNED_OFF);
+    } else {
+        directory->resolve(directory->ctx, pipe, name->peer);
+    }
+}
+
 static void on_new_pipe(void *user, tf_pipe *pipe)
 {
     tf_circuits *circuits = user;
@@ -119,9 +142,10 @@ static void on_new_pipe(void *user, tf_pipe *pipe)
         tf_pipe_free(pipe);
         return;
     }
-    unsigned role = name.service == TF_SERVICE_CONNECT ? TF_CIRCUIT_CALLER : TF_CIRCUIT_TRANSIT;
-    tf_circuit_peer *peer = tf_circuits_find_peer(circuits, pipe->group->conn, role);
-    if (peer != NULL && name.service == TF_SERVICE_LOOKUP) {
+    tf_circuit_peer *peer = tf_circuits_find_peer(circuits, pipe->group->conn, role_for(name.service));
+    if (name.service == TF_SERVICE_WATCH || name.service == TF_SERVICE_RESOLVE) {
+        ask_directory(circuits, peer != NULL, pipe, &name);
+    } else if (peer != NULL && name.service == TF_SERVICE_LOOKUP) {
         tf_lookup_accept(peer, pipe);
     } else {
         tf_circuit_accept(circuits, peer, pipe, &name);
@@ -134,10 +158,10 @@ tf_refusal tf_circuits_admit(tf_circuits *circuits, const tf_conn *conn, tf_slic
     if (!tf_circuit_name_read(service, &name)) {
         return TF_REFUSAL_NOT_FOUND;
     }
-    bool ends_here = name.service == TF_SERVICE_ACCEPT;
+    bool ends_here = name.service == TF_SERVICE_ACCEPT || name.service == TF_SERVICE_INTRODUCE;
+    unsigned role = role_for(name.service);
     /* A caller is refused later, by an abort, which can say why. */
-    if (name.service != TF_SERVICE_CONNECT &&
-        tf_circuits_find_peer(circuits, conn, ends_here ? TF_CIRCUIT_RELAY : TF_CIRCUIT_TRANSIT) == NULL) {
+    if (role != TF_CIRCUIT_CALLER && tf_circuits_find_peer(circuits, conn, role) == NULL) {
         return TF_REFUSAL_FORBIDDEN;
     }
     *owner =
@@ -158,6 +182,29 @@ tf_err tf_circuits_open(tf_circuits *circuits, tf_time now, tf_conn *conn, const
                         const tf_pipe_owner *owner, tf_pipe **out)
 {
     tf_circuit_name name = {.member = *member, .service = TF_SERVICE_CONNECT};
+    return tf_circuits_ask(circuits, now, conn, &name, owner, out);
+}
+
+tf_err tf_circuits_ask(tf_circuits *circuits, tf_time now, tf_conn *conn, const tf_circuit_name *name,
+                       const tf_pipe_owner *owner, tf_pipe **out)
+{
     tf_hub_clock(circuits->rpc, now);
-    return tf_circuits_open_pipe(circuits, conn, &name, owner, out);
+    return tf_circuits_open_pipe(circuits, conn, name, owner, out);
+}
+
+bool tf_circuit_put_caller(tf_pipe *pipe, const tf_caller_record *record)
+{
+    uint8_t bytes[TF_CALLER_RECORD_MAX];
+    size_t written = 0;
+    tf_slice encoded = tf_caller_record_write(record, bytes);
+    return tf_pipe_write(pipe, encoded, &written) == TF_OK && written == encoded.len;
+}
+
+/* The first block of a pipe's input is large enough for a whole record. */
+tf_err tf_circuit_take_caller(tf_pipe *pipe, tf_caller_record *out)
+{
+    size_t len = 0;
+    tf_err err = tf_caller_record_read(tf_pipe_peek(pipe), out, &len);
+    tf_pipe_consume(pipe, len);
+    return err;
 }

@@ -3,6 +3,7 @@
 #ifndef TF_NODE_MESH_CIRCUITS_H
 #define TF_NODE_MESH_CIRCUITS_H
 
+#include "node/mesh/circuit_wire.h"
 #include "node/mesh/pipe.h"
 
 #define TF_CIRCUIT_GRACE (3 * TF_SECOND) /* circuits outlast an outage of a connection that is shorter */
@@ -20,6 +21,16 @@
 
 typedef struct tf_circuits tf_circuits;
 
+/* What the node knows about keys. All zero: nothing. */
+typedef struct tf_circuit_directory {
+    /* Called for each circuit from a caller to a member of this node. True: *out describes the caller. */
+    bool (*introduce)(void *ctx, const tf_node_id *caller, const tf_node_id *member, tf_caller_record *out);
+    /* These take over a caller's RESOLVE pipe and a member's WATCH pipe. */
+    void (*resolve)(void *ctx, tf_pipe *pipe, const char *name);
+    void (*watch)(void *ctx, tf_pipe *pipe);
+    void *ctx;
+} tf_circuit_directory;
+
 typedef struct tf_circuits_config {
     tf_node_id self;
     uint64_t instance;
@@ -27,6 +38,7 @@ typedef struct tf_circuits_config {
     tf_pipes *pipes;
     const tf_rand *rand;
     tf_pipe_owner incoming; /* receives the circuits that end here */
+    tf_circuit_directory directory;
 } tf_circuits_config;
 
 /* What the peer of a connection is to this node. */
@@ -34,7 +46,8 @@ typedef enum tf_circuit_role {
     TF_CIRCUIT_CALLER = 1, /* may open circuits through this node */
     TF_CIRCUIT_MEMBER = 2, /* has joined this node */
     TF_CIRCUIT_RELAY = 4,  /* this node has joined it, and accepts circuits from it */
-    TF_CIRCUIT_TRANSIT = 8
+    TF_CIRCUIT_TRANSIT = 8,
+    TF_CIRCUIT_NAMES = 16 /* a member that takes the records of its callers */
 } tf_circuit_role;
 
 TF_MUST_CHECK tf_err tf_circuits_new(tf_circuits **out, const tf_circuits_config *config);
@@ -57,6 +70,13 @@ tf_refusal tf_circuits_admit(tf_circuits *circuits, const tf_conn *conn, tf_slic
  * fails, its code and text are the relay's answer. */
 TF_MUST_CHECK tf_err tf_circuits_open(tf_circuits *circuits, tf_time now, tf_conn *conn, const tf_node_id *member,
                                       const tf_pipe_owner *owner, tf_pipe **out);
+
+/* Opens a pipe to any service of circuits. */
+TF_MUST_CHECK tf_err tf_circuits_ask(tf_circuits *circuits, tf_time now, tf_conn *conn, const tf_circuit_name *name,
+                                     const tf_pipe_owner *owner, tf_pipe **out);
+/* Write and read the record with which a pipe begins. False: it failed. The errors are those of tf_caller_record_read. */
+bool tf_circuit_put_caller(tf_pipe *pipe, const tf_caller_record *record);
+TF_MUST_CHECK tf_err tf_circuit_take_caller(tf_pipe *pipe, tf_caller_record *out);
 
 /* Call it after each run of the hub. True: run the hub again. Its timers are part of the hub's deadline. */
 bool tf_circuits_run(tf_circuits *circuits, tf_time now);

@@ -371,6 +371,10 @@ static void answer(tf_pending *p, const tf_node_id *id, const tf_hello *theirs)
         refuse(p, TF_CLOSE_REFUSED, "this key is no longer authorized");
         return;
     }
+    if (!tf_node_admits_via(node, id, p->is_local, p->via)) {
+        refuse(p, TF_CLOSE_REFUSED, "this key is admitted only through the relay that names it");
+        return;
+    }
     tf_connection *holder = holder_of_place(node, id, theirs);
     if (holder != NULL) {
         ask_holder(p, holder, theirs);

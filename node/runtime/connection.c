@@ -103,7 +103,7 @@ void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, t
     tf_offer *offer = &hello->offer;
     (void)snprintf(offer->software, sizeof(offer->software), "twofold/%s", TF_VERSION);
     offer->features = TF_FEATURE_REVOKE | TF_FEATURE_LARGE_META | TF_FEATURE_FLOWS | TF_FEATURE_BATCH |
-                      TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS;
+                      TF_FEATURE_PARTS | TF_FEATURE_CIRCUITS | TF_FEATURE_NAMES;
     offer->routes = routes;
     offer->data = (tf_data_routes){data, data};
     while (offer->datagram.connection_id == 0 || tf_sockets_find_leg(node, offer->datagram.connection_id) != NULL) {

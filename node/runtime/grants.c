@@ -6,6 +6,7 @@
 #include <openssl/ssl.h>
 
 #include "node/hub/hub_names.h"
+#include "node/runtime/callers.h"
 #include "node/runtime/connection.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
@@ -81,6 +82,11 @@ static bool admits_all(const tf_node *node, bool is_local)
 bool tf_node_admits(const tf_node *node, const tf_node_id *id, bool is_local)
 {
     return admits_all(node, is_local) || tf_node_allows(node, id);
+}
+
+bool tf_node_admits_via(const tf_node *node, const tf_node_id *id, bool is_local, const tf_peer *via)
+{
+    return admits_all(node, is_local) || is_allowed_itself(node, id) || tf_node_has_caller(node, id, via);
 }
 
 const tf_stream_env *tf_node_server_for(const tf_node *node, bool is_local)
@@ -306,6 +312,7 @@ void tf_node_review_rights(tf_node *node)
         tf_hub_review_all(node->hub, tf_edge_now());
     }
     node->grants->has_new_groups = false;
+    tf_mesh_keys_changed(node);
     tf_pipes_review(tf_services_pipes(node));
     tf_connection *next = NULL;
     for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = next) {
@@ -326,6 +333,7 @@ void tf_node_hold_reviews(tf_node *node, bool hold)
 
 static void review_key(tf_node *node, tf_node_id id)
 {
+    tf_mesh_keys_changed(node);
     tf_connection *next = NULL;
     for (tf_connection *c = tf_connection_next_of(node, &id, NULL); c != NULL; c = next) {
         next = tf_connection_next_of(node, &id, c);

@@ -25,6 +25,8 @@ const tf_roster *tf_node_roster(const tf_node *node);
 bool tf_node_allows(const tf_node *node, const tf_node_id *id);
 /* `is_local`: it connects from loopback, and not through a circuit. */
 bool tf_node_admits(const tf_node *node, const tf_node_id *id, bool is_local);
+/* False if the key is only a caller, and has not come by a circuit of a peer that named it. via may be NULL. */
+bool tf_node_admits_via(const tf_node *node, const tf_node_id *id, bool is_local, const tf_peer *via);
 /* The TLS server for such a connection. */
 const struct tf_stream_env *tf_node_server_for(const tf_node *node, bool is_local);
 /* True if a local session of the key has its rights only from TF_ADMIT_LOOPBACK, and so must stay on loopback. */

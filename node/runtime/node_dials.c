@@ -5,6 +5,7 @@
 #include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/uri_dial.h"
 
 /* How a key is to be dialled. */
@@ -91,6 +92,9 @@ const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, 
         if (dials->list[i].uri != uri && tf_uris_share_relay(dials->list[i].uri, uri)) {
             return "one of its relays also belongs to another peer";
         }
+    }
+    if (tf_uri_member_name(uri) != NULL && tf_vias_count(node, uri) == 0) {
+        return "this node is one of the relays that would be asked for the name";
     }
     if (tf_bind_parse(&bind, tf_slice_str(uri->stream_bind)) != TF_OK ||
         tf_bind_parse(&bind, tf_slice_str(uri->datagram_bind)) != TF_OK) {

@@ -5,13 +5,17 @@
 #include <xxhash.h>
 
 #include "node/runtime/acceptor.h"
+#include "node/runtime/callers.h"
 #include "node/runtime/connection.h"
+#include "node/runtime/names.h"
 #include "node/runtime/node_pipes.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 
 typedef struct tf_mesh {
     tf_circuits *circuits;
+    tf_names *names;
+    tf_callers *callers;
     tf_list ready; /* pipes of circuits that end here */
     tf_list ends;
     tf_map ends_by_socket; /* by the socket of their stream */
@@ -34,7 +38,8 @@ typedef struct circuit_end {
     struct event later;
     int fd;
     int stream_fd;
-    bool has_input; /* so its relays were copied to the answer, which a later circuit may reuse */
+    bool has_input;     /* so its relays were copied to the answer, which a later circuit may reuse */
+    bool awaits_caller; /* its input begins with the record of the caller */
 } circuit_end;
 
 /* A socket's number may have been reused by a newer circuit, while the older one delivers its last bytes. */
@@ -77,9 +82,22 @@ static void end_free(circuit_end *end)
     tf_free(end->node->mem, end, sizeof(*end));
 }
 
+/* The record precedes the caller's first byte, so the key is known when TLS verifies it. False: the circuit must end. */
+static bool take_caller(circuit_end *end)
+{
+    const tf_pipe_info info = tf_pipe_get_info(end->pipe);
+    tf_caller_record record;
+    tf_err err = tf_circuit_take_caller(end->pipe, &record);
+    if (err == TF_ERR_AGAIN) {
+        return !info.input_ended && info.state != TF_PIPE_FAILED;
+    }
+    end->awaits_caller = false;
+    return err == TF_OK && tf_callers_add(end->node->mesh->callers, &info.peer, &record) == TF_OK;
+}
+
 static void pass_input(const circuit_end *end)
 {
-    for (tf_slice bytes; (bytes = tf_pipe_peek(end->pipe)).len > 0;) {
+    for (tf_slice bytes; !end->awaits_caller && (bytes = tf_pipe_peek(end->pipe)).len > 0;) {
         ssize_t sent = tf_os->send(end->fd, bytes.data, bytes.len);
         if (sent < 0 && errno == EAGAIN) {
             return;
@@ -104,7 +122,7 @@ static bool pass_output(const circuit_end *end)
     return tf_pipe_write(end->pipe, tf_slice_of(bytes, (size_t)got), &written) == TF_OK && written == (size_t)got;
 }
 
-static void keep_answer(tf_circuit_answer *answer, const tf_pipe_info *info)
+void tf_mesh_keep_answer(tf_circuit_answer *answer, const tf_pipe_info *info)
 {
     tf_slice text = info->text.len > 0 ? info->text : info->code;
     answer->fresh = true;
@@ -121,13 +139,17 @@ static void pump(circuit_end *end, bool may_read)
         end->has_input = true;
         end->answer->relays = *tf_pipe_relays(end->pipe);
     }
+    if (end->awaits_caller && !take_caller(end)) {
+        end_free(end);
+        return;
+    }
     pass_input(end);
     bool closed = may_read && !pass_output(end);
     tf_pipe_info info = tf_pipe_get_info(end->pipe);
-    bool blocked = tf_pipe_peek(end->pipe).len > 0;
+    bool blocked = !end->awaits_caller && tf_pipe_peek(end->pipe).len > 0;
     if (closed || (!blocked && (info.input_ended || info.state == TF_PIPE_FAILED))) {
         if (!closed && end->answer != NULL && info.state == TF_PIPE_FAILED) {
-            keep_answer(end->answer, &info);
+            tf_mesh_keep_answer(end->answer, &info);
         }
         end_free(end);
         return;
@@ -209,6 +231,7 @@ static int end_new(tf_node *node, tf_pipe *pipe, tf_circuit_answer *answer)
 {
     const int buffer = TF_PIPE_BUFFER;
     int fds[2];
+    tf_circuit_name name;
     circuit_end *end = tf_alloc(node->mem, sizeof(*end));
     if (end == NULL || !open_sockets(node, end, fds)) {
         tf_free(node->mem, end, sizeof(*end));
@@ -220,6 +243,8 @@ static int end_new(tf_node *node, tf_pipe *pipe, tf_circuit_answer *answer)
     (void)event_assign(&end->readable, node->base, end->fd, EV_READ | EV_PERSIST, on_socket, end);
     (void)event_assign(&end->later, node->base, end->fd, EV_WRITE, on_socket, end);
     end->number = answer == NULL ? ++node->mesh->accepted : 0;
+    end->awaits_caller =
+        tf_circuit_name_read(tf_pipe_get_info(pipe).service, &name) && name.service == TF_SERVICE_INTRODUCE;
     tf_list_append(&node->mesh->ends, &end->in_ends);
     tf_pipe_set_handler(pipe, &(tf_pipe_handler){on_pipe, end});
     pump(end, false);
@@ -233,6 +258,14 @@ int tf_mesh_dial(tf_connection *relay, const tf_node_id *member, tf_circuit_answ
     const tf_pipe_owner owner = {.ready = &node->mesh->ready, {on_pipe, NULL}};
     tf_err err = tf_circuits_open(node->mesh->circuits, tf_edge_now(), relay->conn, member, &owner, &pipe);
     return err == TF_OK ? end_new(node, pipe, answer) : -1;
+}
+
+tf_pipe *tf_mesh_ask(tf_connection *relay, const tf_circuit_name *name, const tf_pipe_handler *handler)
+{
+    tf_mesh *mesh = relay->node->mesh;
+    tf_pipe *pipe = NULL;
+    const tf_pipe_owner owner = {.ready = &mesh->ready, .handler = *handler};
+    return tf_circuits_ask(mesh->circuits, tf_edge_now(), relay->conn, name, &owner, &pipe) == TF_OK ? pipe : NULL;
 }
 
 static void on_incoming(void *user, tf_pipe *pipe)
@@ -385,13 +418,19 @@ tf_err tf_mesh_init(tf_node *node)
     tf_list_init(&node->mesh->ready);
     tf_list_init(&node->mesh->ends);
     tf_map_init(&node->mesh->ends_by_socket, node->mem, node->instance);
+    node->mesh->names = tf_names_new(node);
+    node->mesh->callers = tf_callers_new(node);
+    if (node->mesh->names == NULL || node->mesh->callers == NULL) {
+        return TF_ERR_NOMEM;
+    }
     const tf_pipe_owner own = {.ready = &node->mesh->ready, {on_incoming, node}};
     const tf_circuits_config config = {.self = *tf_node_get_id(node),
                                        .instance = node->instance,
                                        .rpc = node->rpc,
                                        .pipes = tf_services_pipes(node),
                                        .rand = node->rand,
-                                       .incoming = node->env.incoming != NULL ? *node->env.incoming : own};
+                                       .incoming = node->env.incoming != NULL ? *node->env.incoming : own,
+                                       .directory = tf_names_directory(node->mesh->names)};
     tf_err err = tf_circuits_new(&node->mesh->circuits, &config);
     return err != TF_OK ? err : tf_node_set_mesh(node, &(tf_node_mesh){.circuits = TF_MESH_CIRCUITS, .direct = true});
 }
@@ -434,6 +473,8 @@ void tf_mesh_free(tf_node *node)
         free_ends(node);
         tf_map_clear(&node->mesh->ends_by_socket);
         tf_circuits_free(node->mesh->circuits);
+        tf_callers_free(node->mesh->callers);
+        tf_names_free(node->mesh->names);
         tf_free(node->mem, node->mesh, sizeof(*node->mesh));
     }
 }
@@ -441,6 +482,16 @@ void tf_mesh_free(tf_node *node)
 tf_circuits *tf_mesh_circuits(const tf_node *node)
 {
     return node->mesh->circuits;
+}
+
+tf_callers *tf_mesh_callers(const tf_node *node)
+{
+    return node->mesh->callers;
+}
+
+void tf_mesh_keys_changed(const tf_node *node)
+{
+    tf_names_review(node->mesh->names);
 }
 
 bool tf_mesh_allows_direct(const tf_node *node)
@@ -466,6 +517,10 @@ static unsigned roles_of(const tf_connection *c)
     if (c->relayed) {
         return 0;
     }
+    bool has_names = (c->agreed.features & TF_FEATURE_NAMES) != 0;
+    if (joined && !has_names && tf_node_admits_groups(c->node, &c->peer_id, NULL)) {
+        TF_LOG_SESSION(c, TF_LOG_WARN, "feature_missing", tf_log_str("feature", "names"));
+    }
     if ((c->agreed.features & TF_FEATURE_CIRCUITS) == 0) {
         if (joined || transit) {
             TF_LOG_SESSION(c, TF_LOG_WARN, "feature_missing", tf_log_str("feature", "circuits"));
@@ -475,7 +530,8 @@ static unsigned roles_of(const tf_connection *c)
     if (c->node->draining) { /* circuits through this node end, and their callers retry */
         return TF_CIRCUIT_CALLER | (joined ? TF_CIRCUIT_RELAY : 0u);
     }
-    unsigned own = TF_CIRCUIT_CALLER | (c->agreed.peer_joins ? TF_CIRCUIT_MEMBER : 0u);
+    unsigned member = TF_CIRCUIT_MEMBER | (has_names ? TF_CIRCUIT_NAMES : 0u);
+    unsigned own = TF_CIRCUIT_CALLER | (c->agreed.peer_joins ? member : 0u);
     return (c->limited ? 0u : own) | (joined ? TF_CIRCUIT_RELAY : 0u) | (transit ? TF_CIRCUIT_TRANSIT : 0u);
 }
 

@@ -3,6 +3,7 @@
 #ifndef TF_NODE_RUNTIME_NODE_MESH_H
 #define TF_NODE_RUNTIME_NODE_MESH_H
 
+#include "node/mesh/circuit_wire.h"
 #include "node/runtime/inspect.h"
 #include "paths/stream.h"
 
@@ -29,6 +30,9 @@ TF_MUST_CHECK tf_err tf_mesh_init(tf_node *node);
 void tf_mesh_close(tf_node *node);
 void tf_mesh_free(tf_node *node);
 tf_circuits *tf_mesh_circuits(const tf_node *node);
+struct tf_callers *tf_mesh_callers(const tf_node *node);
+/* Call it after a known key was changed or removed. */
+void tf_mesh_keys_changed(const tf_node *node);
 bool tf_mesh_allows_direct(const tf_node *node);
 /* Call it after each run of the hub. True: run the hub again. */
 bool tf_mesh_run(tf_node *node);
@@ -41,6 +45,10 @@ void tf_mesh_review_uplinks(tf_connection *c);
 /* Opens a circuit and returns a socket for its bytes, or -1. *answer gets the relays on its path, or the reason if it
  * fails. */
 int tf_mesh_dial(tf_connection *relay, const tf_node_id *member, tf_circuit_answer *answer);
+/* Opens a pipe for a question to the relay. NULL: it failed. */
+tf_pipe *tf_mesh_ask(tf_connection *relay, const tf_circuit_name *name, const tf_pipe_handler *handler);
+/* Takes the reason from a pipe that has failed. */
+void tf_mesh_keep_answer(tf_circuit_answer *answer, const tf_pipe_info *info);
 /* Call it before freeing an answer. Its circuits still deliver their last bytes. */
 void tf_mesh_forget(tf_node *node, const tf_circuit_answer *answer);
 

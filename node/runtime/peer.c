@@ -10,6 +10,7 @@
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/uri_dial.h"
 
 typedef struct tf_peers {
@@ -223,7 +224,7 @@ void tf_peer_refused(tf_peer *peer)
     }
 }
 
-static void judge_vias(tf_peer *peer)
+void tf_peer_judge_vias(tf_peer *peer)
 {
     if (peer->vias != NULL && !tf_peer_is_online(peer) && tf_vias_are_refused(peer->vias)) {
         tf_peer_refused(peer);
@@ -239,7 +240,7 @@ static void relay_changed(const tf_peer *relay)
                 tf_dialler_hurry(tf_diallers_get(peer->diallers, tf_vias_leg_of(peer->vias, i)), NULL);
             }
         }
-        judge_vias(peer);
+        tf_peer_judge_vias(peer);
     }
 }
 
@@ -266,7 +267,7 @@ void tf_peer_dial_failed(tf_peer *peer, const tf_dial_failure *failure)
     if (failure->candidate != NULL || (before.cause == TF_WAIT_REFUSED && !is_answer && before.leg != failure->leg)) {
         peer->failure = before;
     }
-    judge_vias(peer);
+    tf_peer_judge_vias(peer);
     relay_changed(peer);
 }
 
@@ -486,6 +487,7 @@ void tf_peer_session_over(tf_peer *peer, uint64_t code, const char *why)
     }
     keep_stats(peer);
     peer->connection = NULL;
+    tf_vias_session_over(peer->vias);
     tf_diallers_session_over(peer->diallers);
     if (peer->failover != NULL) {
         tf_failover_session_over(peer->failover, why, code_is_refusal(peer, code));
@@ -548,6 +550,7 @@ static tf_err make_parts(tf_peer *peer, const tf_uri *uri)
     bool has_others = tf_uri_has_other_relays(uri);
     peer->uri = *uri;
     peer->uri.via_count = tf_vias_count(peer->node, uri);
+    tf_uri_drop_further_addresses(&peer->uri);
     peer->first = (tf_uri_via){uri->node, uri->stream};
     peer->options.routes |= uri->via_count > 0 ? TF_ROUTES_STREAM : 0;
     peer->diallers = NULL;
@@ -643,7 +646,8 @@ static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_uri *uri
 {
     if (is_taken(node, peer, &uri->node) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
         (peer != NULL && !peer->stopped && !peer->hidden) ||
-        (uri->via_count > 0 && is_used_as_relay(node, &uri->node, false))) {
+        (uri->via_count > 0 && is_used_as_relay(node, &uri->node, false)) ||
+        (tf_uri_member_name(uri) != NULL && tf_vias_count(node, uri) == 0)) {
         return false;
     }
     for (size_t i = 0; tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
@@ -692,6 +696,36 @@ static void replace_relays(tf_node *node)
     }
 }
 
+/* The member may have connected to us already. */
+static void adopt_session(const tf_peer *member)
+{
+    for (tf_connection *c = NULL; (c = tf_connection_next_of(member->node, &member->uri.node, c)) != NULL;) {
+        tf_peer_accepted(c);
+    }
+}
+
+const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
+{
+    if (tf_node_id_eq(key, &peer->uri.node) || tf_peer_is_online(peer) || peer->stopped || peer->closed) {
+        return NULL;
+    }
+    if (tf_node_id_eq(key, tf_node_get_id(peer->node))) {
+        return "the name belongs to this node's own key";
+    }
+    if (tf_peer_find(peer->node, key) != NULL) {
+        return "this node already dials the key of that name";
+    }
+    TF_LOG_ABOUT(peer->node, key, TF_LOG_INFO, "name_resolved", tf_log_str("name", tf_uri_member_name(&peer->uri)));
+    close_session(peer, TF_CLOSE_NORMAL, "the name has passed to another key");
+    tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, key);
+    peer->uri.node = *key;
+    tf_peer_claim_relay(peer, key);
+    tf_diallers_cancel(peer->diallers);
+    tf_diallers_hurry(peer->diallers);
+    adopt_session(peer);
+    return NULL;
+}
+
 tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
 {
     if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
@@ -716,8 +750,8 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     if (given.join) {
         tf_node_review_rights(node);
     }
-    for (tf_connection *c = NULL; peer->vias != NULL && (c = tf_connection_next_of(node, &uri->node, c)) != NULL;) {
-        tf_peer_accepted(c); /* the member may have connected to us already */
+    if (peer->vias != NULL) {
+        adopt_session(peer);
     }
     *out = peer;
     return TF_OK;
@@ -777,6 +811,7 @@ void tf_peer_set_plan(tf_peer *peer, bool hidden, uint64_t hash)
 {
     peer->hidden = hidden;
     peer->plan_hash = hash;
+    peer->had_grant = peer->had_grant || tf_uri_member_name(&peer->uri) != NULL; /* a relay's answer grants no rights */
 }
 
 void tf_peers_note_grants(tf_node *node)

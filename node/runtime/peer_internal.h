@@ -29,7 +29,7 @@ struct tf_peer {
     tf_peer *next;
     tf_node *node;
     tf_uri uri;       /* with or=, it begins with the relay in use */
-    tf_uri_via first; /* the relay that it began with */
+    tf_uri_via first; /* the first relay of its URI, or the placeholder of a name */
     tf_connect_options options;
     tf_client *client;
     tf_connection *connection;
@@ -132,6 +132,14 @@ const char *tf_peer_join(tf_peer *peer, const tf_agreed *agreed, const tf_peer *
 void tf_peer_set_store(tf_peer *peer, const uint8_t store_id[TF_STORE_ID_LEN]);
 /* That leg has its stream. */
 void tf_peer_joined(tf_peer *peer);
+
+/* -- for its vias -------------------------------------------------------------------------------------------------- */
+
+/* A relay has given the key of a named member. A peer that is online keeps its key. Returns the reason why the key
+ * cannot be used, or NULL. */
+const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key);
+/* Stops the peer if every way to it is refused, and its options say so. */
+void tf_peer_judge_vias(tf_peer *peer);
 
 /* -- for the acceptor and its connection --------------------------------------------------------------------------- */
 

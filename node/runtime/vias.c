@@ -5,9 +5,12 @@
 #include "node/runtime/connection.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/watch.h"
+#include "node/sys/named_uri.h"
 
 struct tf_vias {
-    const tf_peer *member;
+    tf_peer *member;
+    bool lacks_key;                   /* the member has a name, and its key must be asked for */
+    tf_pipe *queries[TF_URI_VIA_MAX]; /* for that key */
     unsigned first_leg; /* 1 if the member has an address of its own */
     tf_circuit_answer answers[TF_URI_VIA_MAX];
     char own[TF_STREAM_TEXT_MAX]; /* why that address failed */
@@ -27,10 +30,12 @@ size_t tf_vias_count(const tf_node *node, const tf_uri *member)
 tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via)
 {
     tf_uri uri = *member;
-    uri.node = member->via[via].node;
-    uri.stream = uri.datagram = member->via[via].address;
+    tf_relay_list all = {.count = member->via_count};
+    memcpy(all.items, member->via, all.count * sizeof(all.items[0]));
+    const tf_relay_list own = tf_relay_list_of(&all, &member->via[via].node);
     uri.via_count = 0;
     uri.has_datagram = uri.no_direct = false;
+    tf_uri_set_relays(&uri, &own);
     return uri;
 }
 
@@ -47,11 +52,12 @@ void tf_vias_prepend(tf_uri *member, const tf_peer *joined)
     }
 }
 
-tf_vias *tf_vias_new(const tf_peer *member)
+tf_vias *tf_vias_new(tf_peer *member)
 {
     tf_vias *vias = tf_alloc(member->node->mem, sizeof(*vias));
     if (vias != NULL) {
         vias->member = member;
+        vias->lacks_key = tf_uri_member_name(&member->uri) != NULL;
         vias->first_leg = member->uri.stream.host[0] != '\0' ? 1 : 0;
     }
     return vias;
@@ -61,6 +67,7 @@ void tf_vias_free(tf_vias *vias)
 {
     if (vias != NULL) {
         for (size_t i = 0; i < TF_URI_VIA_MAX; i++) {
+            tf_pipe_free(vias->queries[i]);
             tf_mesh_forget(vias->member->node, &vias->answers[i]);
         }
         tf_free(vias->member->node->mem, vias, sizeof(*vias));
@@ -104,8 +111,78 @@ const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via)
     return NULL;
 }
 
+static void take_key(tf_vias *vias, size_t via, const tf_node_id *key)
+{
+    const char *objection = tf_peer_set_key(vias->member, key);
+    if (objection != NULL) {
+        vias->answers[via] = (tf_circuit_answer){.refused = true};
+        (void)snprintf(vias->answers[via].text, sizeof(vias->answers[via].text), "%s", objection);
+    } else if (vias->lacks_key) {
+        vias->lacks_key = false;
+        for (size_t i = 0; i < TF_URI_VIA_MAX; i++) {
+            vias->answers[i].refused = false;
+        }
+        tf_diallers_hurry(vias->member->diallers);
+    }
+}
+
+static void on_query(void *user, tf_pipe *pipe)
+{
+    tf_vias *vias = user;
+    const tf_pipe_info info = tf_pipe_get_info(pipe);
+    const tf_slice bytes = tf_pipe_peek(pipe);
+    tf_node_id key;
+    size_t via = 0;
+    if (bytes.len < sizeof(key.bytes) && !info.input_ended && info.state != TF_PIPE_FAILED) {
+        return;
+    }
+    while (vias->queries[via] != pipe) {
+        via++;
+    }
+    vias->queries[via] = NULL;
+    if (bytes.len == sizeof(key.bytes)) {
+        memcpy(key.bytes, bytes.data, bytes.len);
+        take_key(vias, via, &key);
+    } else if (info.state == TF_PIPE_FAILED) {
+        tf_mesh_keep_answer(&vias->answers[via], &info);
+        vias->answers[via].refused |= tf_slice_eq(info.code, tf_slice_str("not_found"));
+    } else {
+        vias->answers[via] = (tf_circuit_answer){.text = "its answer is not a key"};
+    }
+    tf_pipe_free(pipe);
+    tf_peer_judge_vias(vias->member);
+}
+
+static void ask_for_key(tf_vias *vias, size_t via)
+{
+    const tf_peer *relay = tf_vias_relay(vias, via);
+    const char *member = tf_uri_member_name(&vias->member->uri);
+    tf_circuit_name name = {.service = TF_SERVICE_RESOLVE};
+    if (member != NULL && vias->queries[via] == NULL && relay != NULL && tf_peer_is_online(relay) &&
+        (relay->connection->agreed.features & TF_FEATURE_NAMES) != 0) {
+        (void)snprintf(name.peer, sizeof(name.peer), "%.*s", (int)TF_PEER_NAME_MAX, member);
+        vias->queries[via] = tf_mesh_ask(relay->connection, &name, &(tf_pipe_handler){on_query, vias});
+        tf_pipe_end(vias->queries[via]);
+    }
+}
+
+void tf_vias_session_over(tf_vias *vias)
+{
+    if (vias != NULL) {
+        vias->lacks_key = tf_uri_member_name(&vias->member->uri) != NULL;
+    }
+}
+
 int tf_vias_open(tf_vias *vias, size_t via, const tf_peer *relay)
 {
+    if (vias->lacks_key) {
+        for (size_t i = 0; i < vias->member->uri.via_count; i++) {
+            if (tf_vias_leg_of(vias, i) == tf_vias_leg_of(vias, via)) {
+                ask_for_key(vias, i);
+            }
+        }
+        return -1;
+    }
     vias->answers[via].fresh = false;
     return tf_mesh_dial(relay->connection, &vias->member->uri.node, &vias->answers[via]);
 }
@@ -131,6 +208,9 @@ const char *tf_vias_failed(tf_vias *vias, unsigned leg, size_t via, const char *
         (void)snprintf(vias->own, sizeof(vias->own), "%s", text);
         return text;
     }
+    if (!tf_peer_is_online(vias->member)) { /* its name may have passed to another key */
+        ask_for_key(vias, via);
+    }
     if (!answer->fresh) {
         answer->refused = false;
         (void)snprintf(answer->text, sizeof(answer->text), "%s", text);
@@ -148,6 +228,8 @@ static tf_circuit_answer answer_of(const tf_vias *vias, size_t via)
         memcpy(answer.text, relay->failure.text, sizeof(answer.text));
     } else if (relay != NULL && (relay->connection->agreed.features & TF_FEATURE_CIRCUITS) == 0) {
         answer = (tf_circuit_answer){"it lacks the feature \"circuits\"; upgrade it", .refused = true};
+    } else if (relay != NULL && vias->lacks_key && (relay->connection->agreed.features & TF_FEATURE_NAMES) == 0) {
+        answer = (tf_circuit_answer){"it lacks the feature \"names\"; upgrade it", .refused = true};
     } else if (relay != NULL) {
         answer = vias->answers[via];
     }

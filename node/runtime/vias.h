@@ -1,4 +1,5 @@
-/* The relays of a URI with via=. Each relay has a leg; with more relays than legs they take turns. */
+/* The relays of a URI with via=. Each relay has a leg; with more relays than legs they take turns. For a
+ * member that is known by name, the relays are asked for its key before each session, and again while it is not found. */
 #ifndef TF_NODE_RUNTIME_VIAS_H
 #define TF_NODE_RUNTIME_VIAS_H
 
@@ -13,8 +14,8 @@ tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via);
 /* Puts each relay of a joined peer at the front of via=. Those that no longer fit are dropped from its end. */
 void tf_vias_prepend(tf_uri *member, const tf_peer *joined);
 
-tf_vias *tf_vias_new(const tf_peer *member); /* NULL: no memory */
-void tf_vias_free(tf_vias *vias);            /* NULL is fine */
+tf_vias *tf_vias_new(tf_peer *member); /* NULL: no memory */
+void tf_vias_free(tf_vias *vias);      /* NULL is fine */
 /* Including the leg for the member's own address. */
 unsigned tf_vias_leg_count(const tf_vias *vias);
 /* True if the leg runs over circuits. vias may be NULL. */
@@ -24,13 +25,15 @@ unsigned tf_vias_leg_of(const tf_vias *vias, size_t via);
 const tf_peer *tf_vias_relay(const tf_vias *vias, size_t via);
 /* The leg's next usable relay after *via, which is updated. NULL: there is none. */
 const tf_peer *tf_vias_next(const tf_vias *vias, unsigned leg, size_t *via);
-/* The socket of a new circuit through that relay, or -1. */
+/* The socket of a new circuit through that relay, or -1, as it is while the member's key is being asked for. */
 int tf_vias_open(tf_vias *vias, size_t via, const tf_peer *relay);
 /* The relays on the path of the last circuit. */
 tf_relay_tags tf_vias_tags(const tf_vias *vias, size_t via);
 bool tf_vias_has_answer(const tf_vias *vias, const tf_circuit_answer *answer);
 /* Records why a dial failed. Returns the relay's answer if there is one, and otherwise the text. */
 const char *tf_vias_failed(tf_vias *vias, unsigned leg, size_t via, const char *text);
+/* The next dial asks for the key of a named member again. vias may be NULL. */
+void tf_vias_session_over(tf_vias *vias);
 /* True if every way to the member is refused. */
 bool tf_vias_are_refused(const tf_vias *vias);
 /* Lists why each way fails. The text is valid until the next call. */

@@ -4,7 +4,9 @@
 
 #include "handshake/node_id.h"
 #include "handshake/offer.h"
+#include "node/base/name.h"
 #include "node/sys/endpoint_node.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/quantity.h"
 #include "node/sys/uri_dial.h"
 #include "paths/egress.h"
@@ -207,7 +209,8 @@ static tf_err parse_via(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
         return err;
     }
     for (const tf_uri_via *other = uri->via; other < via; other++) {
-        if (tf_node_id_eq(&other->node, &via->node)) {
+        bool is_further_address = tf_uri_member_name(uri) != NULL && !tf_endpoint_eq(&other->address, &via->address);
+        if (tf_node_id_eq(&other->node, &via->node) && !is_further_address) {
             return tf_why(why, "via= names the same relay twice");
         }
     }
@@ -414,6 +417,20 @@ static tf_err parse_options(tf_uri *uri, tf_slice options, tf_slice *culprit, ch
     return err != TF_OK ? err : check_link_options(uri, given.link, why);
 }
 
+/* The part of a URI before its address. */
+static tf_err parse_target(tf_uri *uri, tf_slice text, bool has_address, char why[TF_WHY_MAX])
+{
+    if (has_address || text.len == 0 || text.data[0] != TF_URI_NAME_MARK) {
+        return parse_node(&uri->node, text, why);
+    }
+    const tf_slice name = tf_slice_of(text.data + 1, text.len - 1);
+    if (!tf_peer_name_is_valid(name)) {
+        return tf_why(why, "the name %s is invalid: expected " TF_PEER_NAME_RULE, tf_quote(name).text);
+    }
+    tf_uri_set_member_name(uri, name);
+    return TF_OK;
+}
+
 static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[TF_WHY_MAX])
 {
     tf_uri uri;
@@ -436,7 +453,7 @@ static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[T
     if (!has_address && strstr(text, "via=") == NULL && tf_node_id_parse(&uri.node, rest) != TF_OK) {
         return tf_why(why, "the node id is missing: expected %sNODEID@HOST:PORT", scheme);
     }
-    tf_err err = parse_node(&uri.node, rest, why);
+    tf_err err = parse_target(&uri, rest, has_address, why);
     if (err == TF_OK && address.len > 0 && address.data[address.len - 1] == '/') {
         address.len--; /* as browsers and scripts write it */
     }
@@ -451,6 +468,9 @@ static tf_err parse(tf_uri *out, const char *text, tf_slice *culprit, char why[T
     }
     if (!uri.has_datagram) {
         uri.datagram = uri.stream;
+    }
+    if (tf_uri_member_name(&uri) != NULL) {
+        tf_uri_set_member_name(&uri, tf_slice_str(tf_uri_member_name(&uri)));
     }
     char full[TF_URI_TEXT_MAX];
     if (strlen(tf_uri_format_secret(&uri, full)) == TF_URI_TEXT_MAX - 1 && strlen(text) < TF_URI_TEXT_MAX - 1) {
@@ -543,6 +563,9 @@ static const char *format(const tf_uri *uri, bool with_credentials, char out[TF_
     char datagram[TF_ENDPOINT_TEXT_MAX];
     bool any = false;
     tf_node_id_format(&uri->node, node);
+    if (tf_uri_member_name(uri) != NULL) {
+        (void)snprintf(node, sizeof(node), "%c%.*s", TF_URI_NAME_MARK, (int)TF_PEER_NAME_MAX, tf_uri_member_name(uri));
+    }
     bool has_address = uri->stream.host[0] != '\0';
     (void)snprintf(out, TF_URI_TEXT_MAX, "%s%s%s%s", scheme, node, has_address ? "@" : "",
                    has_address ? tf_endpoint_format(&uri->stream, stream) : "");

@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/base/name.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/secret_file.h"
 #include "node/sys/uri_dial.h"
 
@@ -197,7 +199,7 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
 }
 
 /* Fills *out only on success. */
-static tf_err expand(tf_saved_remote *remote, tf_uri *out, const char *text, char why[TF_WHY_MAX])
+static tf_err expand_remote(tf_saved_remote *remote, tf_uri *out, const char *text, char why[TF_WHY_MAX])
 {
     size_t len = strcspn(text, "?");
     if (!is_name(text, len)) {
@@ -207,6 +209,29 @@ static tf_err expand(tf_saved_remote *remote, tf_uri *out, const char *text, cha
     tf_err err = load(remote, text, len, why);
     err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
     return err != TF_OK ? err : tf_uri_parse_literal(out, remote->uri, why);
+}
+
+/* The same, also for NAME@REMOTE. */
+static tf_err expand(tf_saved_remote *remote, tf_uri *out, const char *text, char why[TF_WHY_MAX])
+{
+    const tf_slice name = tf_slice_of(text, strcspn(text, "@?"));
+    const char *rest = text + name.len + 1;
+    if (text[name.len] != '@' || !tf_peer_name_is_valid(name) || !is_name(rest, strcspn(rest, "?"))) {
+        return expand_remote(remote, out, text, why);
+    }
+    tf_uri uri = {0};
+    tf_err err = expand_remote(remote, &uri, rest, why);
+    if (err != TF_OK) {
+        return err;
+    }
+    if (uri.via_count > 0) {
+        return tf_why(why, "the remote \"%.*s\" is a member: NAME@REMOTE needs a relay", (int)strcspn(rest, "?"), rest);
+    }
+    tf_uri_to_member(&uri, name);
+    if (strlen(tf_uri_format_secret(&uri, remote->uri)) == TF_URI_TEXT_MAX - 1) {
+        return tf_why(why, "the URI has more than %u characters", TF_URI_TEXT_MAX - 2);
+    }
+    return tf_uri_parse_literal(out, remote->uri, why);
 }
 
 tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX])

@@ -10,6 +10,7 @@
 
 #include "node/config/config_relays.h"
 #include "node/front/users.h"
+#include "node/runtime/callers.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_pipes.h"
 #include "node/sys/resolve.h"
@@ -122,6 +123,7 @@ static void on_connected(evutil_socket_t fd, short what, void *ctx)
     tf_pipe_info info = tf_pipe_get_info(a->pipe);
     TF_LOG_ABOUT(a->services->host->node, &info.peer, TF_LOG_INFO, "service_opened",
                  tf_log_bytes("service", info.service));
+    tf_node_report_service(a->services->host->node, &info.peer, info.service);
     if (info.datagrams) {
         tf_udp_bridge_start(&a->services->udp_bridges, a->services->bridges.base, a->pipe, fd);
     } else {

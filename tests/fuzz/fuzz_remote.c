@@ -4,6 +4,7 @@
 
 #include "node/lab/sim/support.h"
 #include "node/sys/moment.h"
+#include "node/sys/named_uri.h"
 #include "node/sys/uri_dial.h"
 #include "node/sys/uri_remotes.h"
 #include "tests/fuzz/fuzz.h"
@@ -16,7 +17,9 @@ static void override(tf_saved_remote *remote, const char *options)
     TF_ASSERT(tf_uri_parse_literal(&before, remote->uri, NULL) == TF_OK);
     if (tf_remotes_override(remote->uri, options, NULL) == TF_OK &&
         tf_uri_parse_literal(&after, remote->uri, NULL) == TF_OK) {
-        TF_ASSERT(tf_node_id_eq(&before.node, &after.node) && tf_endpoint_eq(&before.stream, &after.stream));
+        const char *name = tf_uri_member_name(&before);
+        TF_ASSERT(name != NULL ? strcmp(name, tf_uri_member_name(&after)) == 0 : tf_node_id_eq(&before.node, &after.node));
+        TF_ASSERT(tf_endpoint_eq(&before.stream, &after.stream));
     }
 }
 

@@ -30,7 +30,7 @@ def test_member_moves_to_a_relay_that_a_reload_has_added(world, start):
     a.program.kill()
     killed = time.monotonic()
     world.pub(mesh.via(car.id, a, b), "c", "two", *PATIENT).ends(OK)
-    assert lib.QUICK or time.monotonic() - killed < 10
+    assert not lib.TIMING or time.monotonic() - killed < 10
     session = car.sessions("b")
     car.reload(joined(b))
     assert session and car.sessions("b") == session

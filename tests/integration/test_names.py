@@ -1,0 +1,179 @@
+"""NAME@REMOTE, and the callers that a relay names to its members."""
+import signal
+
+import lib
+import mesh
+import postgres
+import releases
+import reloading
+from lib import BAD_CONFIG, OK, REFUSED, USAGE
+from mesh import Publisher
+from reloading import PATIENT, Service
+
+RULES = '[channel "c"]\nwrite = group:ops@depot\n[channel "open"]\nwrite = any\n'
+
+
+def peers(world, pub="ops, crew", pi="pi"):
+    """The sections of a depot. pub: its groups, or None to remove it. pi: the key that has the name pi."""
+    text = f'[peer "pi"]\nkey = {world.id(pi)}\n[peer "sub"]\nkey = {world.id("sub")}\ngroups = crew\n'
+    return text if pub is None else text + f'[peer "pub"]\nkey = {world.id("pub")}\ngroups = {pub}\n'
+
+
+def uri_of(*relays):
+    return postgres.any_of(*relays) if len(relays) > 1 else relays[0].uri
+
+
+def save_home(world, *relays):
+    world.twofold("remote", "add", "home", uri_of(*relays)).ends(OK)
+
+
+def member(world, *relays, config=RULES, key="pi", listen="none"):
+    joined = f'[peer "depot"]\nkey = {relays[0].id}\nuri = {uri_of(*relays)}\njoin = yes\n'
+    return reloading.Relay(world, key, joined + config, listen=listen)
+
+
+def refusal(program):
+    return program.ends(REFUSED)[1]
+
+
+def test_name_is_reached_through_the_relay_that_it_joins_later(world):
+    a, b = (reloading.Relay(world, name, peers(world)) for name in "ab")
+    save_home(world, a, b)
+    pub = world.pub("pi@home?direct=no", "c", "x", *PATIENT)
+    pub.err.wait_match("cannot reach member pi: .*has not joined")
+    member(world, b)
+    pub.ends(OK)
+    world.twofold("remote", "add", "pi", "pi@home").ends(OK)
+    assert "twofold://~pi?via=" in world.twofold("remote", "ls").succeeds().decode()
+    world.pub("pi", "c", "y", "--spool", world.path("spool")).ends(OK)
+
+
+def test_name_follows_its_new_key(world):
+    depot = reloading.Relay(world, "a", peers(world))
+    save_home(world, depot)
+    old = member(world, depot)
+    pub = Publisher(world, "pi@home?direct=no")
+    old.program.signal(signal.SIGSTOP)
+    depot.reload(peers(world, pi="new"))
+    new = member(world, depot, key="new")
+    pub.send()
+    assert new.sessions("pub")
+
+
+def test_unusable_names_are_explained(world):
+    depot = reloading.Relay(world, "a", reloading.OPEN + peers(world))
+    save_home(world, depot)
+    assert 'no peer named "pj"' in refusal(world.pub("pj@home", "c", "x"))
+    assert "own key" in refusal(world.pub("pub@home", "c", "x"))
+    for name in "pi", "pj":  # a guest cannot tell which names exist
+        assert "only its enrolled and configured peers" in refusal(world.pub(name + "@home", "c", "x", key="guest"))
+    assert 'unknown remote "work"' in world.pub("pi@work", "c", "x").ends(USAGE)[1]
+    world.twofold("remote", "add", "pi", "pi@home").ends(OK)
+    assert "needs a relay" in world.pub("x@pi", "c", "x").ends(USAGE)[1]
+
+
+def test_released_relay_lacks_names(world):
+    old = lib.Relay([releases.binary(world, releases.RELEASE_0_2), "relay", "--listen", "127.0.0.1:0", "--print-uri",
+                     "--accept", "any", "--data", world.path("old")], world.env)
+    world.programs.append(old)
+    old.id = old.node
+    save_home(world, old)
+    assert 'lacks the feature "names"' in refusal(world.pub("pi@home", "c", "x"))
+    member(world, old).program.err.wait_match("event=feature_missing .*feature=names")
+
+
+def test_named_caller_gets_only_the_entries_of_its_group(world):
+    depot = reloading.Relay(world, "a", peers(world))
+    save_home(world, depot)
+    service = Service(world)
+    default = service.section.replace('"s"', '"default"')
+    pi = member(world, depot, config=RULES + service.section + "allow = group:ops@depot\n" + default, listen="127.0.0.1:0")
+    depot.wait_members(1)
+    service.connect("pi@home")
+    pi.program.err.wait_match("event=service_opened .*pub.*service=s")
+    depot.program.err.wait_match("event=service_reported .*pi.*caller=pub service=s")
+    world.pub("pi@home", "c", "x").ends(OK)
+    assert "forbidden" in refusal(world.pub("pi@home", "open", "x"))
+    refusal(world.twofold("forward", "-i", world.key("pub"), "pi@home", "default", stdin=b""))
+    assert "refused by member pi" in refusal(world.pub("pi@home", "c", "x", key="sub"))
+    assert "only through the relay" in refusal(world.pub(pi.uri.split("?")[0], "c", "x"))
+    service.check()
+
+
+def test_same_group_of_another_relay_is_refused(world):
+    depot, other = (reloading.Relay(world, name, peers(world)) for name in "ab")
+    pi = member(world, depot, config=RULES + other.joined())
+    pub = Publisher(world, mesh.via(pi.id, depot))
+    other.wait_members(1)
+    refusal(world.pub(mesh.via(pi.id, other), "c", "x"))
+    pub.send()
+
+
+def test_caller_with_a_direct_route_ends_when_it_loses_its_group_or_is_removed(world):
+    depot = reloading.Relay(world, "a", peers(world))
+    save_home(world, depot)
+    pi = member(world, depot)
+    for groups in "crew", None:
+        depot.reload(peers(world))
+        pub = Publisher(world, "pi@home")
+        pub.send_until("direct", 1)
+        depot.reload(peers(world, pub="ops"))
+        pub.send()
+        depot.reload(peers(world, pub=groups))
+        refusal(pub.program)
+        assert not pi.sessions("pub")
+
+
+def test_caller_outlasts_its_relay_only_for_the_session_timeout(world):
+    depot = reloading.Relay(world, "a", peers(world))
+    save_home(world, depot)
+    pi = member(world, depot, config=RULES + "[limits]\nsession_timeout = 2s\n")
+    pub = Publisher(world, "pi@home")
+    pub.send_until("direct", 1)
+    depot.program.kill()
+    pi.program.err.wait_match("event=caller_withdrawn .*no relay has confirmed")
+    refusal(pub.program)
+
+
+@postgres.with_servers
+def test_caller_is_watched_at_the_relay_that_the_member_moves_to(world, start):
+    url = start().url
+    a, b = (mesh.Node(world, name, "--store", url, config=peers(world)) for name in "ab")
+    save_home(world, a, b)
+    pi = member(world, a, b)
+    pub = Publisher(world, mesh.via(pi.id, a, b))
+    pub.send_until("direct", 1)
+    used, spare = (a, b) if pi.sessions("a") else (b, a)
+    used.program.kill()
+    lib.until(lambda: pi.sessions(spare.name))
+    pub.send()
+    assert pub.stats()["sessions"] == 1
+    spare.configure(peers(world, pub="crew"))
+    spare.program.signal(signal.SIGHUP)
+    refusal(pub.program)
+
+
+@postgres.with_servers
+def test_member_of_several_relays_calls_another_member_by_name(world, start):
+    url = start().url
+    a, b = (mesh.Node(world, name, "--store", url, config=peers(world)) for name in "ab")
+    save_home(world, a, b)
+    pi = member(world, b)
+    desk = member(world, a, b, key="pub", config='[peer "pi"]\nuri = pi@home?direct=no\n')
+    desk.wait_routes("pi", "relay")
+    a.program.kill()
+    desk.program.err.wait_for("event=failover")
+    lib.until(lambda: len(desk.sessions("b")) == 1)
+    desk.wait_routes("pi", "relay")
+    pi.wait_routes("pub", "relay")
+
+
+def test_group_of_an_unknown_relay_is_an_error_at_the_start(world):
+    config = world.write("bad.conf", RULES.replace("@depot", "@relay"))
+    relay = world.twofold("relay", "-c", config, "--listen", "none", "--data", world.path("data"))
+    assert "and no --enroll" in relay.ends(BAD_CONFIG)[1]
+    assert "and no --enroll" in world.twofold("check", "-c", config).ends(OK)[1]
+
+
+test_released_relay_lacks_names.hang = releases.BUILD_SECONDS + lib.HANG
+lib.main(globals())
