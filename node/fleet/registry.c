@@ -54,7 +54,7 @@ static bool find_holder(const tf_rows *rows, tf_registry_kind kind, tf_slice nam
         return false;
     }
     tf_registry_key wanted = tf_registry_key_of_name(name);
-    tf_registry_key held = tf_registry_key_of_name(tf_slice_str(out->name)); /* it may have been invited again */
+    tf_registry_key held = tf_registry_key_of_name(TF_TEXT_IN(out->name)); /* it may have been invited again */
     return tf_slice_eq(tf_registry_key_slice(&wanted), tf_registry_key_slice(&held));
 }
 
@@ -65,12 +65,12 @@ bool tf_registry_find_peer(const tf_rows *rows, const tf_node_id *key, tf_regist
 
 bool tf_registry_find_name(const tf_rows *rows, tf_slice name, tf_registry_peer *out)
 {
-    return find_holder(rows, TF_KIND_PEER, name, out) && tf_slice_eq(name, tf_slice_str(out->name));
+    return find_holder(rows, TF_KIND_PEER, name, out) && tf_slice_eq(name, TF_TEXT_IN(out->name));
 }
 
 bool tf_registry_find_removed(const tf_rows *rows, tf_slice name, tf_registry_peer *out)
 {
-    return find_holder(rows, TF_KIND_REMOVED, name, out) && tf_slice_eq(name, tf_slice_str(out->name));
+    return find_holder(rows, TF_KIND_REMOVED, name, out) && tf_slice_eq(name, TF_TEXT_IN(out->name));
 }
 
 bool tf_registry_find_invitation(const tf_rows *rows, uint64_t id, tf_registry_invitation *out)
@@ -168,7 +168,7 @@ static bool is_listed_open(const tf_rows *rows, const tf_registry_invitation *in
 
 static void close_invitation(tf_rows *rows, const tf_registry_invitation *invitation)
 {
-    tf_slice name = tf_slice_str(invitation->name);
+    tf_slice name = TF_TEXT_IN(invitation->name);
     if (name.len > 0) {
         tf_registry_name state = tf_registry_name_get(rows, name);
         state.invitations -= state.invitations > 0;
@@ -201,7 +201,7 @@ static bool add_groups(tf_registry_groups *to, const tf_registry_groups *more)
 {
     for (size_t i = 0; i < more->count; i++) {
         size_t at = 0;
-        while (at < to->count && !tf_slice_eq(tf_slice_str(to->names[at]), tf_slice_str(more->names[i]))) {
+        while (at < to->count && !tf_slice_eq(TF_TEXT_IN(to->names[at]), TF_TEXT_IN(more->names[i]))) {
             at++;
         }
         if (at == TF_PEER_GROUPS_MAX) {
@@ -294,7 +294,7 @@ typedef struct enrollment {
 static tf_registry_outcome judge_name(const tf_rows *rows, enrollment *e)
 {
     bool is_invited = e->invitation.name[0] != '\0';
-    e->name = is_invited ? tf_slice_str(e->invitation.name) : e->request->name;
+    e->name = is_invited ? TF_TEXT_IN(e->invitation.name) : e->request->name;
     if (!tf_peer_name_is_valid(e->name)) {
         return TF_REGISTRY_NAME_INVALID;
     }
@@ -329,7 +329,7 @@ static tf_registry_outcome judge_enrollment(const tf_rows *rows, enrollment *e)
         !is_known ? TF_REGISTRY_UNKNOWN_TICKET : tf_registry_invitation_state(invitation, e->now_ms);
     bool is_named = state == TF_REGISTRY_OK && invitation->name[0] != '\0';
     if (tf_registry_find_peer(rows, &e->request->key, &own)) {
-        if (is_named && !tf_slice_eq(tf_slice_str(own.name), tf_slice_str(invitation->name))) {
+        if (is_named && !tf_slice_eq(TF_TEXT_IN(own.name), TF_TEXT_IN(invitation->name))) {
             return TF_REGISTRY_KEY_ENROLLED;
         }
         e->is_repeated = !is_named || !invitation->replaces; /* a ticket that can take the name must not stay open */
@@ -432,7 +432,7 @@ static void drop_address(tf_rows *rows, const tf_registry_relay *successor)
     tf_registry_relay relay;
     for (const tf_row *row = NULL; (row = tf_rows_next(rows, TF_KIND_RELAY, row)) != NULL;) {
         if (tf_registry_relay_read(row, &relay) && !tf_node_id_eq(&relay.key, &successor->key) &&
-            tf_slice_eq(tf_slice_str(relay.address), tf_slice_str(successor->address))) {
+            tf_slice_eq(TF_TEXT_IN(relay.address), TF_TEXT_IN(successor->address))) {
             tf_rows_remove(rows, tf_row_key(row));
             return;
         }

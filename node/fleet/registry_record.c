@@ -9,6 +9,12 @@
 
 /* -- fields -------------------------------------------------------------------------------------------------------- */
 
+tf_slice tf_registry_text(const char *text, size_t size)
+{
+    const char *end = memchr(text, '\0', size);
+    return tf_slice_of((const uint8_t *)text, end != NULL ? (size_t)(end - text) : size);
+}
+
 static void write_text(tf_writer *w, tf_slice text)
 {
     tf_wr_var(w, text.len);
@@ -82,7 +88,7 @@ static void write_groups(tf_writer *w, const tf_registry_groups *groups)
 {
     tf_wr_var(w, groups->count);
     for (size_t i = 0; i < groups->count; i++) {
-        write_text(w, tf_slice_str(groups->names[i]));
+        write_text(w, TF_TEXT_IN(groups->names[i]));
     }
 }
 
@@ -197,8 +203,8 @@ void tf_registry_peer_put(tf_rows *rows, tf_registry_kind kind, const tf_registr
     tf_wr_u64(w, peer->invitation);
     tf_wr_u64(w, (uint64_t)peer->enrolled_ms);
     tf_wr_u64(w, (uint64_t)peer->seen_ms);
-    write_text(w, tf_slice_str(peer->name));
-    write_text(w, tf_slice_str(peer->software));
+    write_text(w, TF_TEXT_IN(peer->name));
+    write_text(w, TF_TEXT_IN(peer->software));
     write_groups(w, &peer->groups);
     put_value(rows, tf_registry_key_of_node(kind, &peer->key), &v);
 }
@@ -235,7 +241,7 @@ void tf_registry_invitation_put(tf_rows *rows, tf_registry_kind kind, const tf_r
     tf_wr_u32(w, invitation->used);
     tf_wr_u64(w, (uint64_t)invitation->created_ms);
     tf_wr_u64(w, (uint64_t)invitation->expires_ms);
-    write_text(w, tf_slice_str(invitation->name));
+    write_text(w, TF_TEXT_IN(invitation->name));
     write_groups(w, &invitation->groups);
     put_value(rows, tf_registry_key_of_invitation(kind, invitation->id), &v);
 }
@@ -289,7 +295,7 @@ void tf_registry_relay_put(tf_rows *rows, const tf_registry_relay *relay)
     value v;
     tf_writer *w = begin_value(&v);
     tf_wr_u64(w, (uint64_t)relay->seen_ms);
-    write_text(w, tf_slice_str(relay->address));
+    write_text(w, TF_TEXT_IN(relay->address));
     put_value(rows, tf_registry_key_of_node(TF_KIND_RELAY, &relay->key), &v);
 }
 
@@ -313,8 +319,7 @@ static tf_registry_outcome check_invitation(const tf_registry_request *request)
         return TF_REGISTRY_BAD_REQUEST;
     }
     for (size_t i = 0; i < request->groups.count; i++) {
-        const char *name = request->groups.names[i];
-        if (memchr(name, '\0', TF_PEER_NAME_MAX + 1) == NULL || !tf_peer_name_is_valid(tf_slice_str(name))) {
+        if (!tf_peer_name_is_valid(TF_TEXT_IN(request->groups.names[i]))) {
             return TF_REGISTRY_NAME_INVALID;
         }
     }
@@ -387,7 +392,7 @@ void tf_registry_sighting_write(tf_writer *w, const tf_registry_sighting *sighti
 {
     write_node(w, &sighting->key);
     tf_wr_u64(w, (uint64_t)sighting->time_ms);
-    write_text(w, tf_slice_str(sighting->software));
+    write_text(w, TF_TEXT_IN(sighting->software));
 }
 
 void tf_registry_sighting_read(tf_reader *r, tf_registry_sighting *out)

@@ -13,7 +13,7 @@ def block(number):
 
 
 def invite(ticket, name=b"", uses=1, flags=0, lifetime=86400000):
-    return bytes([1, 1, flags]) + text(name) + block(ticket) + struct.pack(">IQ", uses, lifetime) + b"\1" + text(b"cars")
+    return bytes([1, 1, flags]) + text(name) + block(ticket) + struct.pack(">IQB", uses, lifetime, 1) + text(b"cars")
 
 
 def enroll(ticket, key, name=b""):

@@ -225,8 +225,10 @@ static tf_err add_channel(work *w, const tf_store_channel *channel, uint64_t *id
     *id = tf_pg_scalar(added);
     PQclear(added);
     if (err == TF_OK && *id == 0 && tf_table_name_is_valid(channel->name)) {
-        return tf_why(w->why, "both stores have invitations or enrolled peers (the table %s), which cannot be merged; "
-                              "nothing was copied", tf_quote(channel->name).text);
+        return tf_why(w->why,
+                      "both stores have invitations or enrolled peers (the table %s), which cannot be merged; "
+                      "nothing was copied",
+                      tf_quote(channel->name).text);
     }
     if (err == TF_OK && *id == 0) {
         return tf_why(w->why, "the channel %s exists in the database already; nothing was copied",

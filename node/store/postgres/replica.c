@@ -80,8 +80,8 @@ static bool is_valid(const change *c)
         return c->has_owner && state->name.len >= 1 && state->name.len <= TF_CURSOR_NAME_MAX;
     }
     bool has_name = tf_channel_name_is_valid(state->name) || tf_table_name_is_valid(state->name);
-    return c->part == PART_CHANNEL && has_name && state->number >= 1 && state->head < INT64_MAX &&
-           state->first >= 1 && state->first <= state->head + 1;
+    return c->part == PART_CHANNEL && has_name && state->number >= 1 && state->head < INT64_MAX && state->first >= 1 &&
+           state->first <= state->head + 1;
 }
 
 static tf_err apply_channel(tf_pg_replica *replica, const change *c)
