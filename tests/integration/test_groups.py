@@ -8,6 +8,7 @@ import socket
 import subprocess
 import threading
 
+import admin
 import field
 import lib
 import mesh
@@ -148,6 +149,34 @@ def test_accept_local_admits_no_circuit_and_grants_no_service(world):
     assert car.sessions("sub") == sessions
     car.reload(rest)
     assert sub.ends(REFUSED)[0] == b"one\n"
+
+
+def test_enrolled_vehicle_reaches_no_other_vehicle_and_no_default_service(world):
+    service = Service(world)
+    depot = mesh.Node(world, "a", config=service.section + '[channel "cars/{peer}/*"]\nwrite = {peer}\n')
+
+    def invite(*options):
+        return world.twofold("invite", "--data", "a.data", *options).ends(OK)[0].decode().strip()
+
+    def enroll(key, ticket, name):
+        return world.twofold("enroll", ticket, "-i", world.key(key), "--as", key, "--name", name)
+
+    ticket = invite("--group", "cars", "--uses", "3")
+    car = mesh.Node(world, "car10", "--accept", "local", config='[node]\nname = car10\n'
+                    f'[peer "depot"]\nticket = {ticket}\njoin = yes\n{service.section}allow = group:ops@depot\n')
+    enroll("car1", ticket, "car1").ends(OK)
+    enroll("pub", invite("--group", "ops"), "anna").ends(OK)
+    until(lambda: admin.Admin(world, "a.data").status()["circuits"]["members"] == 1)
+    member = mesh.via(car.id, depot)
+    service.connect(member)
+    run(world, "car1", "pub", depot, "cars/car1/gps", "x").succeeds()
+    refused(enroll("sub", ticket, "CAR10"),
+            run(world, "car1", "pub", depot, "cars/car10/gps", "x"),
+            run(world, "car1", "forward", depot, "s"),
+            world.twofold("forward", "-i", world.key("car1"), member, "s"),
+            world.pub(member, "up/gps", "x", key="car1"),
+            world.pub(member, "up/gps", "x"))
+    service.check()
 
 
 @contextlib.contextmanager
