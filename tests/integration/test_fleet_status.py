@@ -68,7 +68,7 @@ def test_refused_ticket_shows_with_its_reason(world):
 def test_section_with_two_relays_is_one_peer(world):
     depot = world.relay(data="depot", allow=("car",))
     uri = f"twofold://{world.id('spare')}@127.0.0.1:1?or={depot.node}@{depot.address}"
-    mirrors.start(world, "car", f'[peer "depot"]\nuri = {uri}')
+    mirrors.start(world, "car", f'[peer "depot"]\nkey = {world.id("spare")}\nuri = {uri}')
     car = admin.Admin(world, "car")
     car.wait_metric("peer_up{peer=depot}", 1)
     assert [peer["id"] for peer in car.status("?match=depot")["peers"]] == [depot.node]

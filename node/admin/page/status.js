@@ -35,7 +35,7 @@
  *   & Record<"channels" | "lag" | "forwards" | "held", number>)[]} mirrors
  * @property {(Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number}
  *   & Record<"push" | "pull", Record<"backlog" | "sent" | "lost", number>>)[]} [bridges]
- * @property {Record<"name" | "state" | "reason", string>[]} [enrollments]
+ * @property {{name: string, state: string, reason: string | null}[]} [enrollments]
  * @property {{problem?: string}} [enrollment]
  * @property {Fleet} [fleet]
  * @property {number} key_conflicts
@@ -288,7 +288,7 @@ function fleetWarnings({ fleet, bridges = [], enrollments = [], enrollment }) {
   return [
     enrollment?.problem && `Peers cannot enroll: ${enrollment.problem}.`,
     ...enrollments.map(({ name, state, reason }) =>
-      state !== "enrolled" && `Not enrolled with ${name}${reason && `: ${reason}`}.`),
+      state !== "enrolled" && `Not enrolled with ${name}${reason ? `: ${reason}` : ""}.`),
     ...bridges.map(({ name, state, reason }) => state === "stalled" && `Bridge ${name} is stalled: ${reason}.`),
     stalled && `${count(stalled)} ${stalled > 1 ? "peers have" : "peer has"} a stalled bridge`
       + names(fleet.peers.filter((vehicle) => vehicle.state === "stalled"), stalled),
