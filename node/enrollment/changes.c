@@ -8,10 +8,10 @@
 #include "node/fleet/registry_record.h"
 #include "node/sys/edge_mem.h"
 
-#define BAD_REQUEST(...) tf_enrollment_error("400 Bad Request", "bad_request", __VA_ARGS__)
+#define BAD_REQUEST(...) tf_registrar_error("400 Bad Request", "bad_request", __VA_ARGS__)
 
 typedef struct change {
-    const tf_enrollment *enrollment;
+    const tf_registrar *registrar;
     tf_http_call *call;
     tf_registry_request request;
     char name[TF_PEER_NAME_MAX + 1];
@@ -55,16 +55,16 @@ static void warn(json_t *warnings, bool applies, json_t *text)
 
 static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warnings)
 {
-    const tf_config *config = c->enrollment->host->config;
+    const tf_config *config = c->registrar->host->config;
     char text[TF_TICKET_TEXT_MAX];
     warn(warnings, !tf_config_has_rights(config),
          json_string("the relay has no access rules, so every enrolled peer can read, write and delete every channel; "
                      "add [channel] sections with read and write"));
-    warn(warnings, c->enrollment->store == TF_CONFIG_STORE_MEMORY,
+    warn(warnings, c->registrar->store == TF_CONFIG_STORE_MEMORY,
          json_string("the store is in memory, so the relay forgets this ticket and all enrolled peers when it stops"));
-    tf_enrollment_relays(c->enrollment, &c->address, &c->ticket.relays);
+    tf_registrar_relays(c->registrar, &c->address, &c->ticket.relays);
     c->ticket.expires_ms = answer->invitation.expires_ms;
-    json_t *result = json_pack("{so ss}", "invitation", tf_enrollment_invitation_json(&answer->invitation), "ticket",
+    json_t *result = json_pack("{so ss}", "invitation", tf_registrar_invitation_json(&answer->invitation), "ticket",
                                tf_ticket_format(&c->ticket, text));
     tf_wipe(text, sizeof(text));
     return result;
@@ -76,12 +76,12 @@ static json_t *revoked(const tf_registry_answer *answer, json_t *warnings)
     warn(warnings, invitation->used > 0,
          json_sprintf("%u %s enrolled with this ticket, which revoking does not undo; see `twofold peer ls`",
                       invitation->used, invitation->used == 1 ? "peer has" : "peers have"));
-    return json_pack("{so}", "invitation", tf_enrollment_invitation_json(invitation));
+    return json_pack("{so}", "invitation", tf_registrar_invitation_json(invitation));
 }
 
 static json_t *removed(const change *c, const tf_registry_answer *answer, json_t *warnings)
 {
-    const tf_config *config = c->enrollment->host->config;
+    const tf_config *config = c->registrar->host->config;
     char id[TF_INVITATION_ID_TEXT_MAX];
     warn(warnings, answer->ticket_is_open,
          json_sprintf("its ticket is still open, so the device can enroll again with a new key; to prevent that, run "
@@ -91,13 +91,13 @@ static json_t *removed(const change *c, const tf_registry_answer *answer, json_t
          json_string("the relay still admits this key, because a [peer] section or --allow names it"));
     warn(warnings, config->accept == TF_ACCEPT_ANY,
          json_string("the relay has accept = any, so this key can still connect, without its name and groups"));
-    return json_pack("{so sb}", "peer", tf_enrollment_peer_json(c->enrollment, answer->peer), "ticket_is_open",
+    return json_pack("{so sb}", "peer", tf_registrar_peer_json(c->registrar, answer->peer), "ticket_is_open",
                      answer->ticket_is_open);
 }
 
 static tf_http_reply success(change *c, const tf_registry_answer *answer)
 {
-    tf_log *log = c->enrollment->host->log;
+    tf_log *log = c->registrar->host->log;
     json_t *warnings = json_array();
     json_t *details = NULL;
     char id[TF_INVITATION_ID_TEXT_MAX];
@@ -125,30 +125,30 @@ static tf_http_reply failure(const change *c, tf_registry_outcome outcome)
     const char *code = tf_registry_outcome_code(outcome);
     const char *text = tf_registry_outcome_text(outcome);
     if (outcome == TF_REGISTRY_UNAVAILABLE) {
-        return tf_enrollment_unavailable(c->enrollment);
+        return tf_registrar_unavailable(c->registrar);
     }
     if (outcome == TF_REGISTRY_NO_SUCH_PEER) {
-        bool is_configured = tf_config_peer_named(c->enrollment->host->config, tf_slice_str(c->name)) != NULL;
-        return tf_enrollment_error("404 Not Found", code, "no enrolled peer is named '%s'; %s", c->name,
-                                   is_configured ? "it is a [peer] section, so edit the configuration and reload"
-                                                 : "`twofold peer ls` lists them");
+        bool is_configured = tf_config_peer_named(c->registrar->host->config, tf_slice_str(c->name)) != NULL;
+        return tf_registrar_error("404 Not Found", code, "no enrolled peer is named '%s'; %s", c->name,
+                                  is_configured ? "it is a [peer] section, so edit the configuration and reload"
+                                                : "`twofold peer ls` lists them");
     }
     if (outcome == TF_REGISTRY_UNKNOWN_TICKET) {
-        return tf_enrollment_error("404 Not Found", code, "%s; `twofold peer invites` lists the open ones", text);
+        return tf_registrar_error("404 Not Found", code, "%s; `twofold peer invites` lists the open ones", text);
     }
     if (outcome == TF_REGISTRY_NAME_TAKEN) {
-        return tf_enrollment_error("409 Conflict", code,
-                                   "the name '%s' is in use by an enrolled peer, possibly in another letter case; use "
-                                   "--replace to give it to a new key",
-                                   c->name);
+        return tf_registrar_error("409 Conflict", code,
+                                  "the name '%s' is in use by an enrolled peer, possibly in another letter case; use "
+                                  "--replace to give it to a new key",
+                                  c->name);
     }
     if (outcome == TF_REGISTRY_NAME_RESERVED) {
-        return tf_enrollment_error("409 Conflict", code, "'%s': %s", c->name, text);
+        return tf_registrar_error("409 Conflict", code, "'%s': %s", c->name, text);
     }
     if (outcome == TF_REGISTRY_BAD_REQUEST) { /* everything else was checked before */
         return BAD_REQUEST("a peer can be in at most %u groups", TF_PEER_GROUPS_MAX);
     }
-    return tf_enrollment_error("507 Insufficient Storage", code, "%s", text);
+    return tf_registrar_error("507 Insufficient Storage", code, "%s", text);
 }
 
 /* -- requests ------------------------------------------------------------------------------------------------------ */
@@ -156,7 +156,7 @@ static tf_http_reply failure(const change *c, tf_registry_outcome outcome)
 static void release(void *state)
 {
     change *c = state;
-    tf_registry_node_cancel(c->enrollment->registry, c);
+    tf_registry_node_cancel(c->registrar->registry, c);
     tf_wipe(c, sizeof(*c));
     free(c);
 }
@@ -176,11 +176,11 @@ static tf_http_reply submit(const change *draft, const tf_http_request *request)
     *c = *draft;
     c->call = request->call;
     c->request.name = tf_slice_str(c->name);
-    tf_err err = tf_registry_node_request(c->enrollment->registry, &c->request, on_answer, c);
+    tf_err err = tf_registry_node_request(c->registrar->registry, &c->request, on_answer, c);
     if (err != TF_OK) {
         release(c);
-        return tf_enrollment_error("503 Service Unavailable", "busy", "the relay is busy (%s); try again",
-                                   tf_err_text(err));
+        return tf_registrar_error("503 Service Unavailable", "busy", "the relay is busy (%s); try again",
+                                  tf_err_text(err));
     }
     return tf_http_later(release, c);
 }
@@ -230,7 +230,7 @@ static const char *read_invitation(change *c, const tf_http_request *request)
     }
     text = tf_http_parameter(request, "address", room);
     if (text.len > 0 &&
-        (tf_endpoint_parse(&c->address, text, false, why) != TF_OK || tf_enrollment_is_wildcard(&c->address))) {
+        (tf_endpoint_parse(&c->address, text, false, why) != TF_OK || tf_registrar_is_wildcard(&c->address))) {
         return "the address must be a HOST:PORT that peers can dial, and not a wildcard";
     }
     text = tf_http_parameter(request, "replace", room);
@@ -246,22 +246,22 @@ static const char *read_invitation(change *c, const tf_http_request *request)
     return c->name[0] != '\0' && uses > 1 ? "a ticket with a name has one use" : NULL;
 }
 
-tf_http_reply tf_enrollment_invite(void *front, const tf_http_request *request)
+tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request)
 {
-    const tf_enrollment *e = front;
-    change c = {.enrollment = e, .request = {.verb = TF_REGISTRY_INVITE}};
+    const tf_registrar *r = front;
+    change c = {.registrar = r, .request = {.verb = TF_REGISTRY_INVITE}};
     const char *problem = read_invitation(&c, request);
     if (problem != NULL) {
         return BAD_REQUEST("%s", problem);
     }
-    if (!e->listens) {
+    if (!r->listens) {
         return BAD_REQUEST("the relay has no listener, so no peer can enroll at it; invite at a relay that listens");
     }
-    if (c.address.port == 0 && tf_enrollment_address(e) == NULL) {
+    if (c.address.port == 0 && tf_registrar_address(r) == NULL) {
         return BAD_REQUEST("the relay listens on a wildcard address, which peers cannot dial; set [node] "
                            "public_address and reload, or give --address HOST:PORT");
     }
-    c.address = c.address.port != 0 ? c.address : *tf_enrollment_address(e);
+    c.address = c.address.port != 0 ? c.address : *tf_registrar_address(r);
     memcpy(c.ticket.name, c.name, sizeof(c.name));
     tf_edge_rand()->fill(tf_edge_rand()->ctx, c.ticket.secret, TF_TICKET_SECRET_LEN);
     tf_http_reply reply = SHA256(c.ticket.secret, TF_TICKET_SECRET_LEN, c.request.hash) != NULL
@@ -271,20 +271,20 @@ tf_http_reply tf_enrollment_invite(void *front, const tf_http_request *request)
     return reply;
 }
 
-tf_http_reply tf_enrollment_revoke(void *front, const tf_http_request *request)
+tf_http_reply tf_registrar_revoke(void *front, const tf_http_request *request)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
-    change c = {.enrollment = front, .request = {.verb = TF_REGISTRY_REVOKE}};
+    change c = {.registrar = front, .request = {.verb = TF_REGISTRY_REVOKE}};
     if (!tf_invitation_id_parse(&c.request.invitation, tf_http_parameter(request, "invitation", room))) {
         return BAD_REQUEST("invitation: expected 16 hexadecimal digits");
     }
     return submit(&c, request);
 }
 
-tf_http_reply tf_enrollment_remove(void *front, const tf_http_request *request)
+tf_http_reply tf_registrar_remove(void *front, const tf_http_request *request)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
-    change c = {.enrollment = front, .request = {.verb = TF_REGISTRY_REMOVE}};
+    change c = {.registrar = front, .request = {.verb = TF_REGISTRY_REMOVE}};
     if (!copy_name(c.name, tf_http_parameter(request, "name", room))) {
         return BAD_REQUEST("%s", tf_registry_outcome_text(TF_REGISTRY_NAME_INVALID));
     }

@@ -7,7 +7,7 @@
 #include "node/fleet/registry_node.h"
 #include "node/sys/ticket.h"
 
-typedef struct tf_enrollment {
+typedef struct tf_registrar {
     tf_front_host *host;
     tf_registry_node *registry;
     tf_config_store_kind store;
@@ -16,38 +16,38 @@ typedef struct tf_enrollment {
     struct event *retry;  /* pending while the node lacks the key of an enrolled peer */
     tf_list attempts;
     uint64_t results[TF_REGISTRY_OUTCOME_COUNT]; /* of enrollment requests */
-} tf_enrollment;
+} tf_registrar;
 
 /* -- enrollment.c -- */
 
-bool tf_enrollment_is_wildcard(const tf_endpoint *endpoint);
+bool tf_registrar_is_wildcard(const tf_endpoint *endpoint);
 /* The address that this relay gives to peers. NULL: it has none. */
-const tf_endpoint *tf_enrollment_address(const tf_enrollment *e);
+const tf_endpoint *tf_registrar_address(const tf_registrar *r);
 /* The relays of the store, beginning with this one if `own` is not NULL. */
-void tf_enrollment_relays(const tf_enrollment *e, const tf_endpoint *own, tf_relay_list *out);
+void tf_registrar_relays(const tf_registrar *r, const tf_endpoint *own, tf_relay_list *out);
 /* Why enrollment is stalled; NULL if it is not. */
-const char *tf_enrollment_problem(const tf_enrollment *e);
+const char *tf_registrar_problem(const tf_registrar *r);
 
 /* -- changes.c, listing.c: the routes -- */
 
-tf_http_reply tf_enrollment_invite(void *front, const tf_http_request *request);
-tf_http_reply tf_enrollment_revoke(void *front, const tf_http_request *request);
-tf_http_reply tf_enrollment_remove(void *front, const tf_http_request *request);
-tf_http_reply tf_enrollment_list_peers(void *front, const tf_http_request *request);
-tf_http_reply tf_enrollment_list_invitations(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_invite(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_revoke(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_remove(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_list_peers(void *front, const tf_http_request *request);
+tf_http_reply tf_registrar_list_invitations(void *front, const tf_http_request *request);
 
 /* -- report.c -- */
 
 /* False for a store in which nobody has invited. */
-bool tf_enrollment_is_in_use(const tf_enrollment *e);
+bool tf_registrar_is_in_use(const tf_registrar *r);
 /* These two return NULL if memory runs out. */
-json_t *tf_enrollment_peer_json(const tf_enrollment *e, tf_registry_peer peer);
-json_t *tf_enrollment_invitation_json(const tf_registry_invitation *invitation);
-tf_http_reply tf_enrollment_error(const char *status, const char *code, const char *format, ...)
+json_t *tf_registrar_peer_json(const tf_registrar *r, tf_registry_peer peer);
+json_t *tf_registrar_invitation_json(const tf_registry_invitation *invitation);
+tf_http_reply tf_registrar_error(const char *status, const char *code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* The error for a registry that cannot be read or written now. */
-tf_http_reply tf_enrollment_unavailable(const tf_enrollment *e);
-json_t *tf_enrollment_status(const void *front, tf_slice match, uint64_t limit);
-bool tf_enrollment_metrics(const void *front, struct evbuffer *out);
+tf_http_reply tf_registrar_unavailable(const tf_registrar *r);
+json_t *tf_registrar_status(const void *front, tf_slice match, uint64_t limit);
+bool tf_registrar_metrics(const void *front, struct evbuffer *out);
 
 #endif

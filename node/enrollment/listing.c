@@ -11,7 +11,7 @@ typedef struct entry {
 } entry;
 
 typedef struct listing {
-    const tf_enrollment *enrollment;
+    const tf_registrar *registrar;
     bool has_peers;
     size_t next;
     size_t count;
@@ -39,17 +39,17 @@ static tf_err put_line(struct evbuffer *out, json_t *value, tf_err result)
 static tf_err step(void *state, struct evbuffer *out)
 {
     listing *l = state;
-    const tf_registry_node *registry = l->enrollment->registry;
+    const tf_registry_node *registry = l->registrar->registry;
     const tf_rows *rows = tf_registry_node_rows(registry);
     while (l->next < l->count) {
         const entry *at = &l->entries[l->next++];
         tf_registry_peer peer;
         tf_registry_invitation invitation;
         if (l->has_peers && tf_registry_find_name(rows, tf_slice_str(at->name), &peer)) {
-            return put_line(out, tf_enrollment_peer_json(l->enrollment, peer), TF_ERR_AGAIN);
+            return put_line(out, tf_registrar_peer_json(l->registrar, peer), TF_ERR_AGAIN);
         }
         if (!l->has_peers && tf_registry_find_invitation(rows, at->invitation, &invitation)) {
-            return put_line(out, tf_enrollment_invitation_json(&invitation), TF_ERR_AGAIN);
+            return put_line(out, tf_registrar_invitation_json(&invitation), TF_ERR_AGAIN);
         }
     }
     const char *problem = tf_registry_node_problem(registry);
@@ -57,11 +57,11 @@ static tf_err step(void *state, struct evbuffer *out)
     return put_line(out, json_pack("{si sb s[o*]}", "v", 1, "ok", true, "warnings", warning), TF_OK);
 }
 
-static listing *listing_new(const tf_enrollment *e, size_t room, bool has_peers)
+static listing *listing_new(const tf_registrar *r, size_t room, bool has_peers)
 {
     listing *l = calloc(1, sizeof(*l) + room * sizeof(entry));
     if (l != NULL) {
-        l->enrollment = e;
+        l->registrar = r;
         l->has_peers = has_peers;
     }
     return l;
@@ -75,16 +75,16 @@ static tf_http_reply reply_of(listing *l)
     return (tf_http_reply){"200 OK", "Content-Type: application/x-ndjson\r\n", NULL, {step, free, l}};
 }
 
-tf_http_reply tf_enrollment_list_peers(void *front, const tf_http_request *request)
+tf_http_reply tf_registrar_list_peers(void *front, const tf_http_request *request)
 {
     (void)request;
-    const tf_enrollment *e = front;
-    if (!tf_registry_node_is_loaded(e->registry)) {
-        return tf_enrollment_unavailable(e);
+    const tf_registrar *r = front;
+    if (!tf_registry_node_is_loaded(r->registry)) {
+        return tf_registrar_unavailable(r);
     }
-    const tf_rows *rows = tf_registry_node_rows(e->registry);
+    const tf_rows *rows = tf_registry_node_rows(r->registry);
     size_t room = tf_registry_peer_count(rows);
-    listing *l = listing_new(e, room, true);
+    listing *l = listing_new(r, room, true);
     tf_registry_peer peer;
     for (const tf_row *at = NULL; l != NULL && l->count < room && tf_registry_next_peer(rows, &at, &peer);) {
         memcpy(l->entries[l->count++].name, peer.name, sizeof(peer.name));
@@ -92,21 +92,21 @@ tf_http_reply tf_enrollment_list_peers(void *front, const tf_http_request *reque
     return reply_of(l);
 }
 
-tf_http_reply tf_enrollment_list_invitations(void *front, const tf_http_request *request)
+tf_http_reply tf_registrar_list_invitations(void *front, const tf_http_request *request)
 {
     (void)request;
-    const tf_enrollment *e = front;
-    if (!tf_registry_node_is_loaded(e->registry)) {
-        return tf_enrollment_unavailable(e);
+    const tf_registrar *r = front;
+    if (!tf_registry_node_is_loaded(r->registry)) {
+        return tf_registrar_unavailable(r);
     }
-    const tf_rows *rows = tf_registry_node_rows(e->registry);
-    int64_t now_ms = tf_registry_node_now_ms(e->registry);
+    const tf_rows *rows = tf_registry_node_rows(r->registry);
+    int64_t now_ms = tf_registry_node_now_ms(r->registry);
     tf_registry_invitation invitation;
     size_t room = 0;
     for (const tf_row *at = NULL; tf_registry_next_invitation(rows, now_ms, &at, &invitation);) {
         room++;
     }
-    listing *l = listing_new(e, room, false);
+    listing *l = listing_new(r, room, false);
     for (const tf_row *at = NULL; l != NULL && tf_registry_next_invitation(rows, now_ms, &at, &invitation);) {
         l->entries[l->count++] = (entry){.invitation = invitation.id, .created_ms = invitation.created_ms};
     }

@@ -35,22 +35,22 @@ static bool is_connected(const tf_node *node, const tf_node_id *key)
     return c != NULL;
 }
 
-json_t *tf_enrollment_peer_json(const tf_enrollment *e, tf_registry_peer peer)
+json_t *tf_registrar_peer_json(const tf_registrar *r, tf_registry_peer peer)
 {
     char invitation[TF_INVITATION_ID_TEXT_MAX];
-    bool connected = is_connected(e->host->node, &peer.key);
-    tf_registry_node_freshen(e->registry, &peer);
+    bool connected = is_connected(r->host->node, &peer.key);
+    tf_registry_node_freshen(r->registry, &peer);
     for (char *c = peer.software; *c != '\0'; c++) { /* the peer chose it */
         *c = (char)(*c >= ' ' && *c <= '~' ? *c : '?');
     }
     return json_pack("{si ss so so ss sb sI sI ss}", "v", 1, "name", peer.name, "id", id_json(&peer.key), "groups",
                      groups_json(&peer.groups), "software", peer.software, "connected", connected, "enrolled_ms",
                      (json_int_t)peer.enrolled_ms, "last_seen_ms",
-                     (json_int_t)(connected ? tf_registry_node_now_ms(e->registry) : peer.seen_ms), "invitation",
+                     (json_int_t)(connected ? tf_registry_node_now_ms(r->registry) : peer.seen_ms), "invitation",
                      tf_invitation_id_text(peer.invitation, invitation));
 }
 
-json_t *tf_enrollment_invitation_json(const tf_registry_invitation *invitation)
+json_t *tf_registrar_invitation_json(const tf_registry_invitation *invitation)
 {
     char id[TF_INVITATION_ID_TEXT_MAX];
     return json_pack("{si ss ss? so sI sI sb sI so}", "v", 1, "id", tf_invitation_id_text(invitation->id, id), "name",
@@ -60,7 +60,7 @@ json_t *tf_enrollment_invitation_json(const tf_registry_invitation *invitation)
                      invitation->expires_ms == INT64_MAX ? json_null() : json_integer(invitation->expires_ms));
 }
 
-tf_http_reply tf_enrollment_error(const char *status, const char *code, const char *format, ...)
+tf_http_reply tf_registrar_error(const char *status, const char *code, const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
@@ -70,37 +70,37 @@ tf_http_reply tf_enrollment_error(const char *status, const char *code, const ch
                                json_pack("{si sb ss so*}", "v", 1, "ok", false, "error", code, "message", message));
 }
 
-tf_http_reply tf_enrollment_unavailable(const tf_enrollment *e)
+tf_http_reply tf_registrar_unavailable(const tf_registrar *r)
 {
-    const char *problem = tf_registry_node_problem(e->registry);
-    return tf_enrollment_error("503 Service Unavailable", tf_registry_outcome_code(TF_REGISTRY_UNAVAILABLE), "%s%s%s%s",
-                               tf_registry_outcome_text(TF_REGISTRY_UNAVAILABLE), problem != NULL ? " (" : "",
-                               problem != NULL ? problem : "", problem != NULL ? ")" : "");
+    const char *problem = tf_registry_node_problem(r->registry);
+    return tf_registrar_error("503 Service Unavailable", tf_registry_outcome_code(TF_REGISTRY_UNAVAILABLE), "%s%s%s%s",
+                              tf_registry_outcome_text(TF_REGISTRY_UNAVAILABLE), problem != NULL ? " (" : "",
+                              problem != NULL ? problem : "", problem != NULL ? ")" : "");
 }
 
-bool tf_enrollment_is_in_use(const tf_enrollment *e)
+bool tf_registrar_is_in_use(const tf_registrar *r)
 {
-    const tf_rows *rows = tf_registry_node_rows(e->registry);
+    const tf_rows *rows = tf_registry_node_rows(r->registry);
     return tf_rows_count(rows, TF_KIND_OPEN) > 0 || tf_rows_count(rows, TF_KIND_CLOSED) > 0;
 }
 
-json_t *tf_enrollment_status(const void *front, tf_slice match, uint64_t limit)
+json_t *tf_registrar_status(const void *front, tf_slice match, uint64_t limit)
 {
     (void)match;
     (void)limit;
-    const tf_enrollment *e = front;
-    if (!tf_enrollment_is_in_use(e)) {
+    const tf_registrar *r = front;
+    if (!tf_registrar_is_in_use(r)) {
         return json_null();
     }
-    const tf_rows *rows = tf_registry_node_rows(e->registry);
+    const tf_rows *rows = tf_registry_node_rows(r->registry);
     tf_registry_invitation invitation;
     json_int_t invitations = 0;
-    int64_t now_ms = tf_registry_node_now_ms(e->registry);
+    int64_t now_ms = tf_registry_node_now_ms(r->registry);
     for (const tf_row *at = NULL; tf_registry_next_invitation(rows, now_ms, &at, &invitation);) {
         invitations++;
     }
     tf_relay_list relays;
-    tf_enrollment_relays(e, tf_enrollment_address(e), &relays);
+    tf_registrar_relays(r, tf_registrar_address(r), &relays);
     json_t *list = json_array();
     for (const tf_uri_via *relay = relays.items; relay < relays.items + relays.count; relay++) {
         char address[TF_ENDPOINT_TEXT_MAX];
@@ -109,24 +109,24 @@ json_t *tf_enrollment_status(const void *front, tf_slice match, uint64_t limit)
     }
     json_t *results = json_object();
     for (size_t i = 0; i < TF_REGISTRY_OUTCOME_COUNT; i++) {
-        if (e->results[i] > 0) {
+        if (r->results[i] > 0) {
             (void)json_object_set_new(results, tf_registry_outcome_code((tf_registry_outcome)i),
-                                      json_integer((json_int_t)e->results[i]));
+                                      json_integer((json_int_t)r->results[i]));
         }
     }
     return json_pack("{sI sI ss* so so}", "peers", (json_int_t)tf_registry_peer_count(rows), "invitations", invitations,
-                     "problem", tf_enrollment_problem(e), "relays", list, "requests", results);
+                     "problem", tf_registrar_problem(r), "relays", list, "requests", results);
 }
 
-bool tf_enrollment_metrics(const void *front, struct evbuffer *out)
+bool tf_registrar_metrics(const void *front, struct evbuffer *out)
 {
-    const tf_enrollment *e = front;
-    bool on = e != NULL && tf_enrollment_is_in_use(e);
+    const tf_registrar *r = front;
+    bool on = r != NULL && tf_registrar_is_in_use(r);
     bool ok = evbuffer_add_printf(out, "# HELP twofold_enrollment_requests_total Answered requests to enroll.\n"
                                        "# TYPE twofold_enrollment_requests_total counter\n") > 0;
     for (size_t i = 0; ok && on && i < TF_REGISTRY_OUTCOME_COUNT; i++) {
         ok = evbuffer_add_printf(out, "twofold_enrollment_requests_total{result=\"%s\"} %" PRIu64 "\n",
-                                 tf_registry_outcome_code((tf_registry_outcome)i), e->results[i]) > 0;
+                                 tf_registry_outcome_code((tf_registry_outcome)i), r->results[i]) > 0;
     }
     return ok;
 }

@@ -233,6 +233,24 @@ def test_peers_and_tickets_survive_backup_and_restore(world):
 
 
 @lib.long
+def test_removal_ends_the_circuits_of_a_caller_and_of_a_member(world):
+    depot = Depot(world)
+    service = reloading.Service(world)
+    enroll(world, depot.invite("laptop"), "pub").ends(lib.OK)
+    laptop = f'[peer "laptop"]\nkey = {world.id("pub")}\n'
+    config = world.write("pi.conf", SMALL + laptop + service.section + "allow = laptop\n")
+    pi = world.twofold("relay", "-c", config, "--data", "pi", "--listen", "none", "--enroll", depot.invite("pi"))
+    until(lambda: depot.admin.status()["circuits"]["members"] == 1)
+    member, = (peer["id"] for peer in depot.list() if peer["name"] == "pi")
+    service.connect(f"twofold://{member}?via={depot.uri.removeprefix('twofold://')}&direct=no")
+    assert depot.admin.status()["circuits"]["open"] > 0
+    depot.peer("rm", "laptop").succeeds()
+    assert depot.admin.status()["circuits"]["open"] == 0
+    depot.peer("rm", "pi").succeeds()
+    assert depot.admin.status()["circuits"]["members"] == 0 and pi.is_running()
+
+
+@lib.long
 def test_full_disk_fails_an_invitation_and_keeps_the_peers(world):
     with machine.small_disk(world, "8m"):
         depot = Depot(world, "disk/relay")
@@ -311,7 +329,7 @@ def test_known_peers_are_admitted_while_the_database_is_down(world, start):
     enroll(world, ticket, "car1", "--name", "car1").ends(lib.OK)
     server.stop()
     until(lambda: "unreachable" in depot.admin.status()["enrollment"].get("problem", ""))
-    world.twofold("ping", "-i", world.key("car1"), depot.uri, "-c", "1").ends(lib.OK)
+    world.twofold("ping", "-i", world.key("car1"), depot.uri, "-n", "1").ends(lib.OK)
     out, err = depot.peer("ls").ends(lib.OK)
     assert b"car1" in out and "out of date" in err
     late = enroll(world, ticket, "car2", "--name", "car2", "--connect-timeout", "never")
