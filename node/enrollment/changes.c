@@ -79,6 +79,22 @@ static json_t *revoked(const tf_registry_answer *answer, json_t *warnings)
     return json_pack("{so}", "invitation", tf_registrar_invitation_json(invitation));
 }
 
+static void warn_of_named_ticket(const change *c, json_t *warnings)
+{
+    const tf_registry_node *registry = c->registrar->registry;
+    const int64_t now_ms = tf_registry_node_now_ms(registry);
+    tf_registry_invitation other;
+    char id[TF_INVITATION_ID_TEXT_MAX];
+    for (const tf_row *at = NULL; tf_registry_next_invitation(tf_registry_node_rows(registry), now_ms, &at, &other);) {
+        if (strcmp(other.name, c->name) == 0) {
+            warn(warnings, true,
+                 json_sprintf("a ticket for this name is still open; to close it, run `twofold peer revoke %s`",
+                              tf_invitation_id_text(other.id, id)));
+            return;
+        }
+    }
+}
+
 static json_t *removed(const change *c, const tf_registry_answer *answer, json_t *warnings)
 {
     const tf_config *config = c->registrar->host->config;
@@ -87,6 +103,7 @@ static json_t *removed(const change *c, const tf_registry_answer *answer, json_t
          json_sprintf("its ticket is still open, so the device can enroll again with a new key; to prevent that, run "
                       "`twofold peer revoke %s`",
                       tf_invitation_id_text(answer->invitation.id, id)));
+    warn_of_named_ticket(c, warnings);
     warn(warnings, tf_config_find_peer(config, &answer->peer.key) != NULL,
          json_string("the relay still admits this key, because a [peer] section or --allow names it"));
     warn(warnings, config->accept == TF_ACCEPT_ANY,

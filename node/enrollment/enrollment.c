@@ -238,6 +238,12 @@ static void list_relays(void *ctx, tf_relay_list *out)
     }
 }
 
+static void on_relays_changed(void *ctx)
+{
+    const tf_registrar *r = ctx;
+    tf_node_announce_relays(r->host->node);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
@@ -251,6 +257,7 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     tf_list_init(&r->attempts);
     const tf_registry_owner owner = {.peer_added = on_peer_added,
                                      .peer_removed = on_peer_removed,
+                                     .relays_changed = on_relays_changed,
                                      .loaded = warn_of_shared_names,
                                      .is_reserved = is_reserved,
                                      .ctx = r};

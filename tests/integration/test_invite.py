@@ -159,6 +159,8 @@ def test_replacement_takes_over_name_groups_and_cursors(world):
     assert world.sub(*durable, key="car2").succeeds() == b"2\n"
     peer, = depot.list()
     assert (peer["name"], peer["id"], peer["groups"]) == ("car1", world.id("car2"), ["cars"])
+    depot.invite("car1", "--replace")
+    assert "a ticket for this name is still open" in depot.peer("rm", "car1").ends(lib.OK)[1]
 
 
 def test_mistakes_are_explained(world):
