@@ -11,10 +11,10 @@ def enroll(world, ticket, name):
 
 def fill(world, data="relay"):
     """Enrolls `kept`, enrolls and removes `gone`, and returns their ticket, which has one use left."""
-    ticket = world.twofold("invite", "--data", data, "--uses", "3", "--group", "cars").succeeds().decode().strip()
+    ticket = world.twofold("invite", "--data", data, "--uses", "3", "--group", "cars").ends(0)[0].decode().strip()
     for name in "kept", "gone":
-        enroll(world, ticket, name).succeeds()
-    world.twofold("peer", "rm", "gone", "--data", data).succeeds()
+        enroll(world, ticket, name).ends(0)
+    world.twofold("peer", "rm", "gone", "--data", data).ends(0)
     return ticket
 
 

@@ -40,7 +40,7 @@ def test_postgres(world, start):
     old = start_0_2(world, "--store", server.url)
     world.pub(old.uri, "c", "m").succeeds()
     tables.fill(world, "new")
-    old.err.wait_for("newer version")
+    old.err.wait_for("store_not_writable")
     old.kill()
     refuses(world, releases.RELEASE_0_2, *RELAY, "--store", server.url)
     tables.check(world, relay, "new")

@@ -61,7 +61,7 @@ def test_peers_survive_a_copy_to_postgres(world, start):
     assert server.sql("SELECT version FROM twofold.store") == "2"
     assert "enrolled peers" in world.twofold("store", "copy", "--data", "relay", server.url).ends(lib.NEGATIVE)[1]
     tables.check(world, world.relay("--store", server.url, listen=old.address), "relay")
-    tables.enroll(world, ticket, "third").succeeds()
+    tables.enroll(world, ticket, "third").ends(0)
     tables.enroll(world, ticket, "fourth").ends(lib.REFUSED)
 
 
