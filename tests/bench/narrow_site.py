@@ -148,6 +148,16 @@ class Site:
             uris[end] = self.start_relay(end, config)
         return self.start_pub(uris, BULK), self.start_pub(uris, SMALL), [self.start_sub(uris)]
 
+    def open_bridge(self):
+        """The small messages are alarms, on a channel of high priority."""
+        alarms = f'[channel "{SMALL}"]\npriority = high\n'
+        uris = {DEPOT: self.start_relay(DEPOT, alarms)}
+        config = (f'{alarms}[peer "depot"]\nkey = {uris[DEPOT].removeprefix("twofold://").partition("@")[0]}\n'
+                  f'uri = {uris[DEPOT]}{self.run.options}\n[bridge "fleet"]\npeer = depot\n'
+                  f'{"push" if self.source == VEHICLE else "pull"} = {PATTERN}\n')
+        uris[VEHICLE] = self.start_relay(VEHICLE, config)
+        return self.start_pub(uris, BULK), self.start_pub(uris, SMALL), [self.start_sub(uris)]
+
     def open_replay(self):
         uris = self.start_reachable_relay(self.source)
         return self.start_pub(uris, BULK), self.start_pub(uris, SMALL), [self.start_sub(uris)]

@@ -102,6 +102,9 @@ tf_test(sim_cluster_net sim 600)
 tf_program(sim_mirror SOURCES nodes/sim_mirror.c LINK tf_sim_nodes)
 tf_seeds(1 10)
 tf_test(sim_mirror sim 600 ${seeds})
+tf_program(sim_bridge SOURCES nodes/sim_bridge.c LINK tf_sim_nodes)
+tf_seeds(3 60)
+tf_test(sim_bridge sim 600 ${seeds})
 tf_program(sim_narrow
     SOURCES narrow/cases.c narrow/sim_narrow.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_sim_nodes

@@ -1,0 +1,61 @@
+/* A bridge's rules, client ids and reports. Each parser gets the whole input. */
+#include "node/base/bridge_id.h"
+#include "node/base/name.h"
+#include "node/base/pattern.h"
+#include "node/bridge/rule.h"
+#include "node/rpc/bridge_report.h"
+#include "tests/fuzz/fuzz.h"
+
+/* An accepted rule maps a channel that matches its source to one that matches its target. */
+static void run_rule(tf_slice in)
+{
+    char why[TF_WHY_MAX];
+    char target[TF_CHANNEL_NAME_MAX + 1];
+    tf_bridge_rule rule = {.direction = TF_BRIDGE_PUSH};
+    if (tf_bridge_rule_parse(&rule, in, why) != TF_OK || tf_bridge_rule_expand(&rule, "vehicle-0123456789", why) != TF_OK) {
+        return;
+    }
+    TF_ASSERT(tf_pattern_is_valid(tf_slice_str(rule.source)) && tf_pattern_is_valid(tf_slice_str(rule.target)));
+    tf_bridge_rule back = {.direction = TF_BRIDGE_PULL};
+    memcpy(back.target, rule.source, sizeof(back.target));
+    if (tf_bridge_rule_is_pattern(&rule)) {
+        *strchr(back.target, '*') = 'x';
+    }
+    (void)tf_bridge_rule_map(&rule, tf_slice_str(back.target), target);
+    TF_ASSERT(tf_channel_name_is_valid(tf_slice_str(target)));
+    TF_ASSERT(tf_pattern_matches(tf_slice_str(rule.target), tf_slice_str(target)));
+    TF_ASSERT(tf_bridge_rules_check(&rule, &back, why) == TF_ERR_USAGE);
+}
+
+static void run_id(tf_slice in)
+{
+    uint8_t room[TF_CLIENT_ID_MAX];
+    tf_bridge_source source = tf_bridge_id_read(in);
+    TF_ASSERT(source.seq == 0 || tf_client_id_is_valid(in));
+    tf_bridge_source again = tf_bridge_id_read(tf_bridge_id_make(source, &in, 1, room));
+    TF_ASSERT(again.seq == source.seq && again.time_ms == source.time_ms);
+}
+
+static void run_report(tf_slice in)
+{
+    uint8_t bytes[512];
+    tf_writer w;
+    tf_bridge_report report;
+    tf_bridge_report again;
+    if (tf_bridge_report_read(in, &report) != TF_OK) {
+        return;
+    }
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_bridge_report_write(&w, &report);
+    TF_ASSERT(tf_wr_ok(&w) && tf_bridge_report_read(tf_slice_of(bytes, tf_wr_len(&w)), &again) == TF_OK);
+    TF_ASSERT(again.backlog == report.backlog && again.stalled == report.stalled);
+    TF_ASSERT(report.stalled == 0 || strcmp(again.reason, report.reason) == 0);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    run_rule(tf_slice_of(data, size));
+    run_id(tf_slice_of(data, size));
+    run_report(tf_slice_of(data, size));
+    return 0;
+}
