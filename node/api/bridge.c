@@ -111,9 +111,12 @@ uint64_t tf_bridge_number(const tf_peer *peer, const char *bridge, const char *n
     const struct {
         const char *name;
         uint64_t value;
-    } numbers[] = {{"backlog", push->backlog + pull->backlog}, {"sent", push->sent + pull->sent},
-                   {"expired", push->expired + pull->expired}, {"lost", push->lost + pull->lost},
-                   {"channels", status.channels},              {"stalled", status.stalled}};
+    } numbers[] = {{"backlog", push->backlog + pull->backlog},
+                   {"sent", push->sent + pull->sent},
+                   {"expired", push->expired + pull->expired},
+                   {"lost", push->lost + pull->lost},
+                   {"channels", status.channels},
+                   {"stalled", status.stalled}};
     for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++) {
         if (strcmp(numbers[i].name, name) == 0) {
             return numbers[i].value;

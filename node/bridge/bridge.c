@@ -9,7 +9,6 @@
 #include "node/bridge/lane.h"
 #include "node/hub/archive.h"
 #include "node/runtime/grants.h"
-#include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/loop.h"
@@ -29,14 +28,13 @@ typedef struct finder {
 
 struct tf_bridge {
     tf_local_task task;
-    tf_node_view node;
     size_t size;
     char name[TF_PEER_NAME_MAX + 1];
     tf_bridge_config config;
     tf_lanes lanes;
-    tf_map by_key; /* tf_lane */
-    tf_peer *peer; /* valid while the report's lease has a client */
-    tf_list ready; /* the inboxes of the finders and of the report */
+    tf_map by_key;    /* tf_lane */
+    tf_peer *peer;    /* valid while the report's lease has a client */
+    tf_list ready;    /* the inboxes of the finders and of the report */
     uint64_t scanned; /* the number of the last local channel that was examined */
     uint64_t traffic_version;
     tf_timer search; /* starts the finders again after a problem */
@@ -75,7 +73,7 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source)
     const tf_bridge_rule *rule = &bridge->config.rules[at];
     char target[TF_CHANNEL_NAME_MAX + 1];
     (void)tf_bridge_rule_map(rule, source, target);
-    uint64_t key = XXH3_64bits_withSeed(target, strlen(target), bridge->node.instance ^ rule->direction);
+    uint64_t key = XXH3_64bits_withSeed(target, strlen(target), bridge->lanes.view.instance ^ rule->direction);
     key = XXH3_64bits_withSeed(source.data, source.len, key);
     uint64_t known = 0;
     if (tf_map_get(&bridge->by_key, key, &known)) {
@@ -98,7 +96,7 @@ static void add_source(tf_bridge *bridge, size_t at, tf_slice source)
 /* The store numbers its channels in the order of their creation. True: it has found some. */
 static bool scan_store(tf_bridge *bridge)
 {
-    const tf_store *store = bridge->node.store;
+    const tf_store *store = bridge->lanes.view.store;
     tf_store_channel stored;
     size_t looks = 0;
     for (; looks < LOOKS_MAX && store->table->channel_next(store->ctx, &bridge->scanned, &stored); looks++) {
@@ -144,8 +142,9 @@ static void start_finder(tf_bridge *bridge, size_t at)
     tf_client *client = bridge->lanes.client;
     tf_err err = client == NULL ? TF_OK : tf_lease_watch(&f->watch, client, tf_edge_now(), tf_slice_str(rule->source));
     if (err != TF_OK) {
-        set_problem(bridge, at, err == TF_ERR_NOMEM ? "overloaded: out of memory"
-                                                    : "overloaded: a connection has at most 64 pulls and patterns");
+        set_problem(bridge, at,
+                    err == TF_ERR_NOMEM ? "overloaded: out of memory"
+                                        : "overloaded: a connection has at most 64 pulls and patterns");
     }
 }
 
@@ -240,8 +239,8 @@ static bool run(tf_local_task *task)
     for (finder *f; (f = next_ready(&bridge->ready)) != NULL; has_worked = true) {
         take_listings(bridge, f);
     }
-    if (bridge->traffic_version != tf_hub_traffic_version(bridge->node.hub)) {
-        bridge->traffic_version = tf_hub_traffic_version(bridge->node.hub);
+    if (bridge->traffic_version != tf_hub_traffic_version(bridge->lanes.view.hub)) {
+        bridge->traffic_version = tf_hub_traffic_version(bridge->lanes.view.hub);
         for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL; has_worked = true) {
             tf_lane_update_traffic(lane);
         }
@@ -272,10 +271,9 @@ tf_err tf_bridge_new(tf_bridge **out, tf_node *node, const tf_bridge_config *con
         return TF_ERR_NOMEM;
     }
     *bridge = (tf_bridge){.task = {.run = run, .free = free_task},
-                          .node = view,
                           .size = size,
                           .config = *config,
-                          .lanes = {.node = node, .config = &bridge->config}};
+                          .lanes = {.node = node, .view = view, .config = &bridge->config}};
     (void)snprintf(bridge->name, sizeof(bridge->name), "%s", config->name);
     bridge->config.name = bridge->name;
     bridge->config.rules =
@@ -313,7 +311,7 @@ void tf_bridge_free(tf_bridge *bridge)
     tf_timer_stop(&bridge->sample);
     tf_map_clear(&bridge->by_key);
     tf_list_remove(&bridge->task.in_node);
-    tf_free(bridge->node.mem, bridge, bridge->size);
+    tf_free(bridge->lanes.view.mem, bridge, bridge->size);
 }
 
 tf_bridge *tf_bridge_next(const tf_peer *peer, const tf_bridge *bridge)

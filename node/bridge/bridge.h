@@ -9,9 +9,9 @@
 typedef struct tf_bridge tf_bridge;
 
 typedef struct tf_bridge_config {
-    const char *name; /* a valid peer name; part of the names of its cursors */
-    tf_node_id peer;  /* it need not be dialled yet, and its tf_peer may be replaced */
-    bool ends_with_peer; /* instead, it is dialled now, and the bridge frees itself after that tf_peer */
+    const char *name;            /* a valid peer name; part of the names of its cursors */
+    tf_node_id peer;             /* it need not be dialled yet, and its tf_peer may be replaced */
+    bool ends_with_peer;         /* instead, it is dialled now, and the bridge frees itself after that tf_peer */
     const tf_bridge_rule *rules; /* expanded and checked */
     size_t rule_count;
 } tf_bridge_config;
@@ -49,9 +49,9 @@ typedef struct tf_bridge_status {
     tf_bridge_state state;
     tf_bridge_counts counts[TF_BRIDGE_DIRECTIONS];
     uint64_t channels;
-    uint64_t stalled;            /* channels and rules */
+    uint64_t stalled;                      /* channels and rules */
     char subject[TF_CHANNEL_NAME_MAX + 1]; /* the source of the first of them */
-    char reason[TF_WHY_MAX];     /* "SOURCE: code: text", in printable ASCII */
+    char reason[TF_WHY_MAX];               /* "SOURCE: code: text", in printable ASCII */
 } tf_bridge_status;
 
 /* The texts are valid until the node runs. */

@@ -12,7 +12,8 @@ tf_err tf_end_open(tf_end *end, tf_node *node, tf_client *client, const char *na
                    ? tf_lease_open(&end->lease, client, tf_edge_now(), tf_slice_str(name))
                    : tf_lease_subscribe(&end->lease, client, tf_edge_now(), tf_slice_str(name), tf_slice_str(cursor));
     }
-    tf_err err = tf_local_open(node, tf_slice_str(name), &(tf_local_options){.existing_only = cursor != NULL}, &end->local);
+    tf_err err =
+        tf_local_open(node, tf_slice_str(name), &(tf_local_options){.existing_only = cursor != NULL}, &end->local);
     if (err != TF_OK) {
         return err;
     }
@@ -106,5 +107,6 @@ void tf_end_halt(const tf_end *end)
 
 bool tf_end_oldest(const tf_end *end, uint64_t *seq)
 {
-    return end->local != NULL ? tf_local_oldest(end->local, seq) : tf_end_is_held(end) && tf_lease_oldest(&end->lease, seq);
+    return end->local != NULL ? tf_local_oldest(end->local, seq)
+                              : tf_end_is_held(end) && tf_lease_oldest(&end->lease, seq);
 }

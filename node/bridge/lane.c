@@ -7,7 +7,6 @@
 #include "node/base/send_queue.h"
 #include "node/bridge/end.h"
 #include "node/runtime/grants.h"
-#include "node/runtime/inspect.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/loop.h"
 #include "node/sys/edge_mem.h"
@@ -25,10 +24,10 @@
                  tf_log_str("bridge", (lane)->lanes->config->name), tf_log_str("source", (lane)->source), __VA_ARGS__)
 
 typedef enum lane_state {
-    LANE_IDLE,    /* both ends are closed; the next run opens them */
+    LANE_IDLE, /* both ends are closed; the next run opens them */
     LANE_OPEN,
-    LANE_FAILED,  /* it still takes the answers to earlier sends, until the timer closes it */
-    LANE_MISSING  /* the source does not exist */
+    LANE_FAILED, /* it still takes the answers to earlier sends, until the timer closes it */
+    LANE_MISSING /* the source does not exist */
 } lane_state;
 
 struct tf_lane {
@@ -49,11 +48,11 @@ struct tf_lane {
     bool is_resuming;   /* an earlier session may have sent the next message */
     /* Positions in the source, each the first seq of the rest */
     uint64_t read;
-    uint64_t done;     /* everything before it is at the target, or was skipped */
-    uint64_t limit;    /* the earliest message that was refused since the ends were opened */
-    uint64_t counted;  /* skipped messages before it are in the counts */
-    uint64_t known;    /* after the last message that the source is known to have */
-    uint64_t stall_at; /* the stall is over when `done` has passed it */
+    uint64_t done;                      /* everything before it is at the target, or was skipped */
+    uint64_t limit;                     /* the earliest message that was refused since the ends were opened */
+    uint64_t counted;                   /* skipped messages before it are in the counts */
+    uint64_t known;                     /* after the last message that the source is known to have */
+    uint64_t stall_at;                  /* the stall is over when `done` has passed it */
     char code[TF_REFUSAL_CODE_MAX + 1]; /* empty: it is not stalled */
     char reason[TF_BRIDGE_REASON_MAX + 1];
     char source[TF_CHANNEL_NAME_MAX + 1];
@@ -128,7 +127,7 @@ static uint64_t choose_window(const tf_lanes *lanes)
 
 tf_lane *tf_lane_new(tf_lanes *lanes, const tf_bridge_rule *rule, tf_slice source, uint64_t key)
 {
-    tf_lane *lane = tf_alloc(tf_node_inspect(lanes->node).mem, sizeof(*lane));
+    tf_lane *lane = tf_alloc(lanes->view.mem, sizeof(*lane));
     if (lane == NULL) {
         return NULL;
     }
@@ -153,7 +152,7 @@ void tf_lane_free(tf_lane *lane)
 {
     close_ends(lane, LANE_IDLE);
     tf_list_remove(&lane->in_all);
-    tf_free(tf_node_inspect(lane->lanes->node).mem, lane, sizeof(*lane));
+    tf_free(lane->lanes->view.mem, lane, sizeof(*lane));
 }
 
 uint64_t tf_lane_key(const tf_lane *lane)
@@ -249,7 +248,7 @@ void tf_lane_update_traffic(const tf_lane *lane)
 {
     const tf_lease *lease = &lane->to.lease;
     if (lease->client != NULL) {
-        tf_traffic traffic = tf_hub_traffic_of(tf_node_inspect(lane->lanes->node).hub, tf_slice_str(lane->source));
+        tf_traffic traffic = tf_hub_traffic_of(lane->lanes->view.hub, tf_slice_str(lane->source));
         tf_client_set_traffic(lease->client, tf_edge_now(), tf_lease_channel(lease), traffic);
     }
 }
@@ -497,7 +496,7 @@ bool tf_lane_is_drained(const tf_lane *lane, bool is_online)
 
 static uint64_t backlog_of(const tf_lane *lane)
 {
-    const tf_store *store = tf_node_inspect(lane->lanes->node).store;
+    const tf_store *store = lane->lanes->view.store;
     tf_store_channel stored;
     uint64_t first = larger(lane->done, 1);
     uint64_t end = lane->known;
@@ -512,12 +511,12 @@ static uint64_t backlog_of(const tf_lane *lane)
 tf_bridge_channel tf_lane_inspect(const tf_lane *lane, bool is_online)
 {
     bool is_running = is_online && lane->state != LANE_MISSING;
-    return (tf_bridge_channel){
-        .direction = lane->direction,
-        .state = is_stalled(lane) ? TF_BRIDGE_STALLED : (is_running ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING),
-        .source = lane->source,
-        .target = lane->target,
-        .code = lane->code,
-        .reason = lane->reason,
-        .backlog = backlog_of(lane)};
+    return (tf_bridge_channel){.direction = lane->direction,
+                               .state = is_stalled(lane) ? TF_BRIDGE_STALLED
+                                                         : (is_running ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING),
+                               .source = lane->source,
+                               .target = lane->target,
+                               .code = lane->code,
+                               .reason = lane->reason,
+                               .backlog = backlog_of(lane)};
 }

@@ -6,12 +6,14 @@
 
 #include "node/bridge/bridge.h"
 #include "node/client/client_lease.h"
+#include "node/runtime/inspect.h"
 
 typedef struct tf_lane tf_lane;
 
 /* What the lanes of a bridge share. They change only `ready`, `all` and `counts`. */
 typedef struct tf_lanes {
     tf_node *node;
+    tf_node_view view; /* only its constant fields are used */
     const tf_bridge_config *config;
     tf_client *client; /* NULL: the peer is not dialled */
     bool is_draining;

@@ -39,7 +39,8 @@ static tf_err read_name(char out[TF_CHANNEL_NAME_MAX + 1], tf_slice word, char w
         if (word.len - i >= SELF_LEN && memcmp(word.data + i, SELF, SELF_LEN) == 0) {
             i += SELF_LEN - 1;
         } else {
-            is_valid = word.data[i] == '*' ? i + 1 == word.len : tf_channel_name_is_valid(tf_slice_of(word.data + i, 1));
+            is_valid =
+                word.data[i] == '*' ? i + 1 == word.len : tf_channel_name_is_valid(tf_slice_of(word.data + i, 1));
         }
     }
     if (!is_valid) {

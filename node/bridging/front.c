@@ -202,7 +202,8 @@ static json_t *channels_json(const tf_bridge *bridge, tf_slice match, uint64_t l
     for (unsigned pass = 0; pass < 2; pass++) {
         tf_bridge_channel c;
         for (const void *at = NULL; json_array_size(list) < limit && tf_bridge_next_channel(bridge, &at, &c);) {
-            if ((c.state == TF_BRIDGE_STALLED) == (pass == 0) && (contains(c.source, match) || contains(c.target, match))) {
+            if ((c.state == TF_BRIDGE_STALLED) == (pass == 0) &&
+                (contains(c.source, match) || contains(c.target, match))) {
                 (void)json_array_append_new(
                     list, json_pack("{ss ss ss ss sI ss ss}", "direction", tf_bridge_direction_name(c.direction),
                                     "source", c.source, "target", c.target, "state", tf_bridge_state_name(c.state),
@@ -226,11 +227,11 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
     for (const running *r = b->list; r < b->list + b->count; r++) {
         tf_bridge_status s;
         tf_bridge_get_status(r->bridge, &s);
-        json_t *row = json_pack("{ss ss ss ss ss sI sI so so so}", "name", tf_bridge_get_config(r->bridge)->name, "peer",
-                                r->peer, "state", tf_bridge_state_name(s.state), "subject", s.subject, "reason",
-                                s.reason, "stalled", (json_int_t)s.stalled, "channel_count", (json_int_t)s.channels,
-                                "push", counts_json(&s.counts[TF_BRIDGE_PUSH]), "pull",
-                                counts_json(&s.counts[TF_BRIDGE_PULL]), "channels", channels_json(r->bridge, match, limit));
+        json_t *row = json_pack(
+            "{ss ss ss ss ss sI sI so so so}", "name", tf_bridge_get_config(r->bridge)->name, "peer", r->peer, "state",
+            tf_bridge_state_name(s.state), "subject", s.subject, "reason", s.reason, "stalled", (json_int_t)s.stalled,
+            "channel_count", (json_int_t)s.channels, "push", counts_json(&s.counts[TF_BRIDGE_PUSH]), "pull",
+            counts_json(&s.counts[TF_BRIDGE_PULL]), "channels", channels_json(r->bridge, match, limit));
         if (json_array_append_new(list, row) != 0) {
             json_decref(list);
             return NULL;
@@ -263,7 +264,8 @@ static bool put_samples(struct evbuffer *out, metric which, const char *name, co
         for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
             ok = rows[i].of != which ||
                  evbuffer_add_printf(out, "%s{bridge=\"%s\",direction=\"%s\"%s} %" PRIu64 "\n", name, label,
-                                     tf_bridge_direction_name((tf_bridge_direction)d), rows[i].result, rows[i].value) > 0;
+                                     tf_bridge_direction_name((tf_bridge_direction)d), rows[i].result,
+                                     rows[i].value) > 0;
         }
     }
     return ok;
@@ -274,11 +276,13 @@ static bool metrics(const void *front, struct evbuffer *out)
     static const char *const heads[METRICS][3] = {
         {"twofold_bridge_stalled_channels", "gauge", "Channels of a bridge that are refused."},
         {"twofold_bridge_backlog_messages", "gauge", "Messages that have not reached their target."},
-        {"twofold_bridge_messages_total", "counter", "Messages that a bridge has sent, or skipped as expired or lost."}};
+        {"twofold_bridge_messages_total", "counter",
+         "Messages that a bridge has sent, or skipped as expired or lost."}};
     const bridging *b = front;
     bool ok = true;
     for (unsigned m = 0; ok && m < METRICS; m++) {
-        ok = evbuffer_add_printf(out, "# HELP %s %s\n# TYPE %s %s\n", heads[m][0], heads[m][2], heads[m][0], heads[m][1]) > 0;
+        ok = evbuffer_add_printf(out, "# HELP %s %s\n# TYPE %s %s\n", heads[m][0], heads[m][2], heads[m][0],
+                                 heads[m][1]) > 0;
         for (size_t i = 0; ok && b != NULL && i < b->count; i++) {
             ok = put_samples(out, (metric)m, heads[m][0], b->list[i].bridge);
         }

@@ -98,7 +98,8 @@ tf_err tf_client_report_push(tf_client *client)
 tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern)
 {
     tf_hub_clock(client->rpc, now);
-    tf_err err = tf_client_follow_new(client, pattern, &(tf_subscribe){.from.kind = TF_FROM_FIRST}, true, &lease->watch);
+    tf_err err =
+        tf_client_follow_new(client, pattern, &(tf_subscribe){.from.kind = TF_FROM_FIRST}, true, &lease->watch);
     if (err == TF_OK) {
         lease->watch->inbox = &lease->inbox;
         begin(lease, client);

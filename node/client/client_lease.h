@@ -29,7 +29,8 @@ void tf_lease_report_changed(const tf_lease *lease);
 TF_MUST_CHECK tf_err tf_lease_watch(tf_lease *lease, tf_client *client, tf_time now, tf_slice pattern);
 
 /* Subscribes to an existing channel, from the cursor or else from its first message. TF_ERR_LIMIT_ITEMS, NOMEM. */
-TF_MUST_CHECK tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_slice name, tf_slice cursor);
+TF_MUST_CHECK tf_err tf_lease_subscribe(tf_lease *lease, tf_client *client, tf_time now, tf_slice name,
+                                        tf_slice cursor);
 /* Sets the bytes that the peer may deliver ahead. At first it is TF_LEASE_WINDOW_LEAST. */
 void tf_lease_set_window(const tf_lease *lease, uint64_t bytes);
 #define TF_LEASE_WINDOW_LEAST 1024u

@@ -48,7 +48,8 @@ tf_err tf_config_add_bridge_rule(tf_config_bridge_rules *rules, tf_slice value, 
 tf_bridge_rule tf_config_bridge_rule_at(const tf_config_bridge *bridge, size_t index)
 {
     bool is_push = index < bridge->push.count;
-    tf_bridge_rule rule = is_push ? bridge->push.list[index].names : bridge->pull.list[index - bridge->push.count].names;
+    tf_bridge_rule rule =
+        is_push ? bridge->push.list[index].names : bridge->pull.list[index - bridge->push.count].names;
     rule.direction = is_push ? TF_BRIDGE_PUSH : TF_BRIDGE_PULL;
     return rule;
 }
@@ -98,7 +99,8 @@ void tf_config_check_bridge(config_parser *p, size_t at)
         check_cycle(p, bridge, i);
     }
     if (p->config->store.kind == TF_CONFIG_STORE_POSTGRES) {
-        tf_config_warn(p, line, "run bridge \"%s\" on only one relay of this store; each relay would send every message",
+        tf_config_warn(p, line,
+                       "run bridge \"%s\" on only one relay of this store; each relay would send every message",
                        bridge->name);
     }
 }

@@ -12,7 +12,8 @@ static void run_rule(tf_slice in)
     char why[TF_WHY_MAX];
     char target[TF_CHANNEL_NAME_MAX + 1];
     tf_bridge_rule rule = {.direction = TF_BRIDGE_PUSH};
-    if (tf_bridge_rule_parse(&rule, in, why) != TF_OK || tf_bridge_rule_expand(&rule, "vehicle-0123456789", why) != TF_OK) {
+    if (tf_bridge_rule_parse(&rule, in, why) != TF_OK ||
+        tf_bridge_rule_expand(&rule, "vehicle-0123456789", why) != TF_OK) {
         return;
     }
     TF_ASSERT(tf_pattern_is_valid(tf_slice_str(rule.source)) && tf_pattern_is_valid(tf_slice_str(rule.target)));

@@ -72,7 +72,7 @@ def rights(world, writers):
 
 def test_messages_keep_their_content_and_name_their_source(world):
     car, depot = pair(world, FLEET + "push = up/* all\n", rights(world, "car1") + '[channel "all"]\nwrite = car1\nread = pub\n')
-    run(car, "pub", "up/gps", "--meta", "m", "--expires", "1h", "one", "two").succeeds()
+    run(car, "pub", "up/gps", "--meta", "m", "--expires", "1h", stdin=b"one\ntwo\n").succeeds()
     put(car, "up/later", 1, 1)
     sources = objects(take(car, "up/gps", 2, "--json"))
     for source, copy in zip(sources, objects(take(depot, "cars/car1/gps", 2, "--json"))):
@@ -131,6 +131,7 @@ def test_rollback_repeats_nothing_and_wipe_loses_nothing(world):
 
 def test_refused_channel_stalls_alone_and_resumes(world):
     car, depot = pair(world, depot=rights(world, "pub"))
+    put(depot, "cars/car1/gps", 0, 0)
     put(car, "up/gps", 1, 300)
     put(car, "up/alarm", 1, 1)
     assert take(depot, "cars/car1/alarm", 1) == lines(1, 1)
@@ -138,7 +139,7 @@ def test_refused_channel_stalls_alone_and_resumes(world):
     assert row["reason"].startswith("up/gps: forbidden: ") and row["channels"][0]["backlog"] == 300, row
     car.admin.wait_metric("bridge_stalled_channels{bridge=fleet}", 1)
     depot.reload(rights(world, "car1"))
-    assert take(depot, "cars/car1/gps", 300) == lines(1, 300)
+    assert take(depot, "cars/car1/gps", 301) == lines(0, 300)
     car.bridge(state="running", reason="")
     car.program.err.wait_for("event=bridge_resumed")
     assert car.program.err.text().count("event=bridge_stalled") == 1
@@ -164,10 +165,11 @@ def test_expired_messages_are_skipped(world):
     depot.program.kill()
     put(car, "up/gps", 100, 102, "--expires", "1s")
     put(car, "up/gps", 2, 2)
-    car.counts("push", expired=3)
+    until(lambda: run(car, "cat", "up/gps").ends(OK)[0] == lines(1, 2))
     depot.start()
     assert take(depot, "cars/car1/gps", 2) == lines(1, 2)
     assert json.loads(run(depot, "channel info", "cars/car1/gps", "--json").succeeds())["head"] == 2
+    car.counts("push", expired=3, lost=0)
 
 
 def test_deleted_channels_are_bridged_again(world):

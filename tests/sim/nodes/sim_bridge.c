@@ -83,8 +83,8 @@ static void turn(void *ctx, sim_node *node)
 {
     world *w = ctx;
     for (tf_node_event event; tf_node_next_event(node->node, &event);) {
-        bool is_own = event.local_channel == w->commands || event.local_channel == w->ups[0] ||
-                      event.local_channel == w->ups[1];
+        bool is_own =
+            event.local_channel == w->commands || event.local_channel == w->ups[0] || event.local_channel == w->ups[1];
         REQUIRE(event.type <= TF_EVENT_ROUTE || (is_own && event.type == TF_EVENT_ACK));
     }
 }
