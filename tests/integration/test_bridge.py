@@ -165,7 +165,7 @@ def test_expired_messages_are_skipped(world):
     depot.program.kill()
     put(car, "up/gps", 100, 102, "--expires", "1s")
     put(car, "up/gps", 2, 2)
-    until(lambda: run(car, "cat", "up/gps").ends(OK)[0] == lines(1, 2))
+    until(lambda: run(car, "sub", "up/gps", "--from", "first", "-n", "2").ends(OK)[0] == lines(1, 2))
     depot.start()
     assert take(depot, "cars/car1/gps", 2) == lines(1, 2)
     assert json.loads(run(depot, "channel info", "cars/car1/gps", "--json").succeeds())["head"] == 2
