@@ -266,7 +266,7 @@ function drawFleet({ enrolled, states, backlog, matched, peers, time_ms: now }) 
   });
   const range = `${count(fleetOffset + 1)} to ${count(fleetOffset + peers.length)} of ${count(matched)}`;
   fill("fleet", element("h2", "Fleet"),
-    element("div.choices", ...choices, element("span.muted", `Backlog: ${count(backlog)} messages`)),
+    element("div.choices", ...choices, element("span.muted", `Total backlog: ${count(backlog)}`)),
     card(peers.map((vehicle) => vehicleRow(vehicle, now)), "No enrolled peer matches."),
     matched > FLEET_PAGE ? element("div.choices", element("span.muted", range), ...turns) : "");
 }
