@@ -12,6 +12,7 @@ tf_program(bench_store_layout
 tf_program(bench_link SOURCES bench_link.c LINK tf_paths tf_support)
 tf_program(tf-websocket-load SOURCES websocket_load.c LINK tf_node)
 tf_program(tf-bridge SOURCES bridge.c LINK tf_node)
+tf_program(tf-fleet SOURCES fleet.c measure.c LINK tf_node)
 tf_program(tf-load SOURCES load.c load_idle.c load_pub.c load_replay.c load_sub.c acks.c measure.c LINK tf_node)
 
 # The load generators for other brokers, of which `compare` uses those that could be built.
