@@ -289,6 +289,22 @@ START_TEST(retention_without_policies_wakes_nobody)
 }
 END_TEST
 
+START_TEST(retention_of_days_walks_once_a_minute_under_traffic)
+{
+    setup s;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_age_ms = (uint64_t)30 * 24 * 3600 * 1000};
+    begin_with(&s, &(tf_hub_config){.retention = &keeps, .retention_count = 1});
+    raw_send_range(s.raw, 1, 1);
+    jump(&s, 60000);
+    tf_time walked = s.w.now;
+    raw_send_range(s.raw, 2, 2);
+    jump(&s, 5000);
+    ck_assert_uint_gt(tf_hub_deadline(s.node->hub), walked + 50 * TF_SECOND);
+    ck_assert_uint_le(tf_hub_deadline(s.node->hub), walked + 60 * TF_SECOND);
+    end(&s);
+}
+END_TEST
+
 START_TEST(retention_that_the_store_refuses_is_tried_again)
 {
     setup s;
@@ -326,6 +342,7 @@ int main(void)
         retention_of_messages_alone_forgets_no_keys,
         retention_walks_many_channels_in_pages,
         retention_without_policies_wakes_nobody,
+        retention_of_days_walks_once_a_minute_under_traffic,
         retention_that_the_store_refuses_is_tried_again,
         NULL,
     };
