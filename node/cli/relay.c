@@ -406,6 +406,12 @@ static int print_uri(const relay *r)
         return TF_EXIT_OK;
     }
     if (tf_node_uri(r->node, uri, sizeof(uri))) {
+        tf_uri parsed;
+        if (r->config->public_address.port != 0 && tf_uri_parse_literal(&parsed, uri, NULL) == TF_OK &&
+            (strcmp(parsed.stream.host, "0.0.0.0") == 0 || strcmp(parsed.stream.host, "::") == 0)) {
+            parsed.stream = parsed.datagram = r->config->public_address;
+            (void)tf_uri_format(&parsed, uri);
+        }
         if (strstr(uri, "@0.0.0.0:") != NULL || strstr(uri, "@[::]:") != NULL) {
             TF_LOG(r->log, TF_LOG_WARN, "wildcard_uri", NULL, tf_log_str("uri", uri),
                    tf_log_str("hint", "on other machines, replace the host with this machine's name or address"));

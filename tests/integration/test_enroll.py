@@ -115,7 +115,7 @@ def test_relay_enrolls_on_first_contact_and_recovers_with_a_new_ticket(world):
     car.relay.kill()  # the ticket is spent, and the name was only a wish
     car.options = ("--name", "renamed")
     car.start()
-    car.relay.err.wait_for("event=connected")
+    car.relay.err.wait_for("event=session_started")
     car.wait(state="enrolled", enrolled_as="car1")
 
     car.relay.kill()
@@ -169,6 +169,12 @@ def test_library_enrolls_with_a_call_or_with_a_ticket_in_place_of_the_uri(world)
     out = python_package.start(world, "-c", PROGRAM, depot.invite("--uses", "2")).succeeds().decode()
     assert re.fullmatch(r"(Refused .* been used .*\n){2}Invalid .* damaged .*\n", out), out
     assert depot.names() == ["car1", "car2"] and os.listdir(world.path(".config/twofold/remotes")) == ["home.conf"]
+
+
+def test_relay_on_a_wildcard_prints_its_public_address(world):
+    config = world.write("public.conf", MEMORY + "[node]\npublic_address = depot.example:7420\n")
+    relay = world.relay("-c", config, listen="0.0.0.0:0", allow=())
+    assert relay.address == "depot.example:7420" and not relay.events("wildcard_uri")
 
 
 def present(world, depot, request, alpn=ENROLL_ALPN, padding=0):
@@ -243,7 +249,7 @@ def test_enrolled_nodes_learn_save_and_use_a_later_relay(world, start):
     car.wait(state="enrolled", relays=1)
     second = Depot(world, "second", store)
     car.wait(state="enrolled", relays=2)
-    assert len(car.relay.events("connected")) == 1
+    assert len(car.relay.events("session_started")) == 1
     world.twofold("pub", "relay", "cars/laptop/c", "1").succeeds()
     assert f"?redial-max=1s&or={second.relay.node}@{second.relay.address}\n" in saved_remote(world, "relay")
 
@@ -252,7 +258,7 @@ def test_enrolled_nodes_learn_save_and_use_a_later_relay(world, start):
     until(lambda: second.admin.status()["circuits"]["members"] == 1)
     car.relay.kill()
     car.start()
-    car.relay.err.wait_for("event=connected")
+    car.relay.err.wait_for("event=session_started")
 
 
 lib.main(globals())
