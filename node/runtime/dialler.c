@@ -617,7 +617,7 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     char key[TF_NODE_ID_TEXT_LEN + 1];
     char text[TF_STREAM_TEXT_MAX] = "another host answered, without the key in the URI (a captive portal?)";
     if (end->reason != TF_STREAM_REFUSED && end->reason != TF_STREAM_AUTH) {
-        dial_failed(d, end->text);
+        dial_failed(d, tf_enrollment_failed(d->peer->node, dialled_key(d), end));
         return;
     }
     if (end->opened) {

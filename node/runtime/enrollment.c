@@ -1,5 +1,6 @@
 #include "node/runtime/enrollment.h"
 
+#include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
 
@@ -144,6 +145,17 @@ const char *tf_enrollment_rejected(const tf_node *node, const tf_node_id *relay,
                    : "the ticket has already been used or was revoked: the relay has no open invitation";
     }
     return set_state(e, TF_ENROLLMENT_REFUSED, text);
+}
+
+const char *tf_enrollment_failed(const tf_node *node, const tf_node_id *relay, const tf_stream_end *end)
+{
+    static const char unsure[] = "the relay cannot check this key now, because its store is loading or unavailable";
+    const char *alert = ERR_reason_error_string(ERR_PACK(ERR_LIB_SSL, 0, SSL_R_TLSV1_ALERT_INTERNAL_ERROR));
+    if (!end->opened || end->reason != TF_STREAM_PROTOCOL || alert == NULL || strstr(end->text, alert) == NULL) {
+        return end->text;
+    }
+    tf_enrollment_closed(node, relay, TF_CLOSE_TOO_MANY, unsure);
+    return unsure;
 }
 
 /* -- a changed list ------------------------------------------------------------------------------------------------ */

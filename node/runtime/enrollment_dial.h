@@ -19,5 +19,7 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
 void tf_enrollment_closed(const tf_node *node, const tf_node_id *relay, uint64_t code, const char *reason);
 /* The relay has rejected this node's key in TLS. Returns the best explanation, which may be `text`. */
 const char *tf_enrollment_rejected(const tf_node *node, const tf_node_id *relay, const char *text);
+/* A dial has failed without a refusal. Returns the best explanation, which may be end->text. */
+const char *tf_enrollment_failed(const tf_node *node, const tf_node_id *relay, const tf_stream_end *end);
 
 #endif

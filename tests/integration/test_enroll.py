@@ -210,7 +210,8 @@ def test_unknown_key_gets_one_small_rate_limited_request_while_an_invitation_is_
     assert present(world, depot, b"\x00")[0] == present(world, depot, right[:-1])[0] == "refused"
     assert present(world, depot, right, padding=2048)[0] == "limit"
     assert "no such invitation" in present(world, depot, wrong)[1]
-    until(lambda: present(world, depot, wrong)[0] == "too_many")
+    while (code := present(world, depot, wrong)[0]) != "too_many":
+        assert code == "refused"
     assert depot.names() == []
     _, welcome = until(lambda: present(world, depot, right), lambda answer: answer[0] == "welcome")
     assert re.search(rb"\xa6enroll\xc4.\x04car1\x01", welcome, re.S) and depot.names() == ["car1"]
@@ -259,6 +260,20 @@ def test_enrolled_nodes_learn_save_and_use_a_later_relay(world, start):
     car.relay.kill()
     car.start()
     car.relay.err.wait_for("event=session_started")
+
+
+@lib.long
+@with_servers
+def test_enrollment_waits_for_the_database_and_says_so(world, start):
+    server = start()
+    depot = Depot(world, store=f"[store]\nkind = postgres\nurl = {server.url}\n")
+    ticket = depot.invite("car1")
+    server.stop()
+    assert "cannot enroll now" in world.twofold("enroll", ticket, "--connect-timeout", "6s").ends(lib.UNREACHABLE)[1]
+    car = Vehicle(world, f"ticket = {ticket}")
+    until(lambda: "store" in (car.wait(state="waiting")["reason"] or ""))
+    server.start()
+    car.wait(state="enrolled", enrolled_as="car1")
 
 
 lib.main(globals())
