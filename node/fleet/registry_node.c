@@ -236,7 +236,7 @@ static tf_time write_sightings(tf_registry_node *registry, tf_time now)
 
 void tf_registry_node_set_address(tf_registry_node *registry, tf_slice address)
 {
-    size_t len = tf_registry_address_is_valid(address) ? address.len : 0;
+    size_t len = address.data != NULL && tf_registry_address_is_valid(address) ? address.len : 0;
     if (tf_slice_eq(tf_slice_str(registry->address), tf_slice_of(address.data, len))) {
         return;
     }
