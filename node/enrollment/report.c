@@ -5,7 +5,7 @@
 #include "handshake/node_id.h"
 #include "node/enrollment/internal.h"
 #include "node/fleet/registry_record.h"
-#include "node/runtime/connection.h"
+#include "node/runtime/inspect.h"
 
 static json_t *id_json(const tf_node_id *key)
 {
@@ -29,7 +29,7 @@ static json_t *groups_json(const tf_registry_groups *groups)
 static bool is_connected(const tf_node *node, const tf_node_id *key)
 {
     const tf_connection *c = tf_connection_next_of(node, key, NULL);
-    while (c != NULL && tf_connection_live_routes(c) == 0) {
+    while (c != NULL && tf_connection_inspect(c).live == 0) {
         c = tf_connection_next_of(node, key, c);
     }
     return c != NULL;

@@ -58,6 +58,8 @@ typedef struct tf_connection_view {
 
 /* Iterates over all sessions, starting with after = NULL. */
 tf_connection *tf_connection_next(const tf_node *node, const tf_connection *after);
+/* The same for the sessions of one key that have not failed. */
+tf_connection *tf_connection_next_of(const tf_node *node, const tf_node_id *peer, const tf_connection *after);
 tf_connection *tf_connection_by_session(const tf_node *node, uint64_t session);
 tf_connection_view tf_connection_inspect(const tf_connection *c);
 /* Adds the session to *out. Addresses and keys are described only if `detailed`. */

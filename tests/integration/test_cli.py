@@ -28,7 +28,7 @@ def test_commands_that_are_none(world):
             (["version", "extra"], USAGE, "takes no arguments"),
             (["keygen", "extra"], USAGE, "'extra'", "-o"),
             (["pubkey", "one", "two"], USAGE, "'two'")]
-    rows += [([name], USAGE, f"unknown command '{name}'") for name in "top bench drain peer acl events trace".split()]
+    rows += [([name], USAGE, f"unknown command '{name}'") for name in "top bench drain acl events trace".split()]
     check_rows(world, rows)
 
 
