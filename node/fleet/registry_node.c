@@ -236,8 +236,8 @@ static tf_time write_sightings(tf_registry_node *registry, tf_time now)
 
 void tf_registry_node_set_address(tf_registry_node *registry, tf_slice address)
 {
-    size_t len = address.data != NULL && tf_registry_address_is_valid(address) ? address.len : 0;
-    if (tf_slice_eq(tf_slice_str(registry->address), tf_slice_of(address.data, len))) {
+    size_t len = tf_registry_address_is_valid(address) ? address.len : 0;
+    if (tf_slice_eq(TF_TEXT_IN(registry->address), tf_slice_of(address.data, len))) {
         return;
     }
     if (len > 0) {
@@ -254,7 +254,7 @@ static tf_time register_address(tf_registry_node *registry, tf_time now)
     tf_writer w;
     tf_registry_relay stored;
     chore *c = &registry->address_chore;
-    tf_slice address = tf_slice_str(registry->address);
+    tf_slice address = TF_TEXT_IN(registry->address);
     bool is_stored = tf_registry_relay_read(find_row(registry, TF_KIND_RELAY, &registry->view.id), &stored);
     if (c->is_pending || (!is_stored && address.len == 0)) {
         return TF_NEVER;
