@@ -50,8 +50,6 @@ size_t tf_connections_count(const tf_node *node);
 bool tf_connections_make_room(tf_node *node, const tf_node_id *key);
 /* Iterates with a position that starts at 0 and stays usable while sessions come and go. */
 const tf_connection *tf_connections_scan(const tf_node *node, size_t *position);
-/* The next connection of that key that has not ended, starting with after = NULL. */
-tf_connection *tf_connection_next_of(const tf_node *node, const tf_node_id *peer, const tf_connection *after);
 
 /* Our HELLO, or the configuration that answers one: limits, instance, routes, a fresh connection id. */
 void tf_connection_hello(tf_node *node, const tf_node_id *to, tf_hello *hello, tf_routes routes, tf_routes data);

@@ -44,7 +44,7 @@ NODE = {
     "config": ["", "bridge", "store/log"],
     "spool": ["store/log"],
     "http": [],
-    "monitor": ["", "bridge", "fleet", "runtime", "mesh", "hub", "store"],
+    "monitor": ["", "bridge", "fleet", "runtime", "mesh", "hub", "rpc", "store"],
     "front": ["", "config", "http", "hub"],
     "admin": ["", "front", "config", "http", "monitor"],
     "tunnel": ["", "front", "runtime"],

@@ -12,6 +12,7 @@ def main():
     if not shutil.which("mypy"):
         lint.skip("mypy is not installed")
     paths = [path for path in tree.ending(".py") if path.startswith(("deploy/python/", "deploy/examples/"))]
+    paths.append("deploy/examples/fleet/run")
     cache = os.path.expanduser("~/.cache/twofold/mypy")
     sys.exit(subprocess.run(["mypy", "--strict", "--no-error-summary", "--cache-dir", cache, *paths],
                             cwd=tree.root).returncode)
