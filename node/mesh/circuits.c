@@ -113,10 +113,11 @@ tf_circuits_stats tf_circuits_get_stats(const tf_circuits *circuits)
 
 static unsigned role_for(tf_circuit_service service)
 {
-    static const unsigned roles[] = {[TF_SERVICE_CONNECT] = TF_CIRCUIT_CALLER,  [TF_SERVICE_TRANSIT] = TF_CIRCUIT_TRANSIT,
-                                     [TF_SERVICE_ACCEPT] = TF_CIRCUIT_RELAY,    [TF_SERVICE_LOOKUP] = TF_CIRCUIT_TRANSIT,
-                                     [TF_SERVICE_INTRODUCE] = TF_CIRCUIT_RELAY, [TF_SERVICE_WATCH] = TF_CIRCUIT_NAMES,
-                                     [TF_SERVICE_RESOLVE] = TF_CIRCUIT_CALLER};
+    static const unsigned roles[] = {
+        [TF_SERVICE_CONNECT] = TF_CIRCUIT_CALLER,  [TF_SERVICE_TRANSIT] = TF_CIRCUIT_TRANSIT,
+        [TF_SERVICE_ACCEPT] = TF_CIRCUIT_RELAY,    [TF_SERVICE_LOOKUP] = TF_CIRCUIT_TRANSIT,
+        [TF_SERVICE_INTRODUCE] = TF_CIRCUIT_RELAY, [TF_SERVICE_WATCH] = TF_CIRCUIT_NAMES,
+        [TF_SERVICE_RESOLVE] = TF_CIRCUIT_CALLER};
     return roles[service];
 }
 

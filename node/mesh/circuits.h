@@ -74,7 +74,7 @@ TF_MUST_CHECK tf_err tf_circuits_open(tf_circuits *circuits, tf_time now, tf_con
 /* Opens a pipe to any service of circuits. */
 TF_MUST_CHECK tf_err tf_circuits_ask(tf_circuits *circuits, tf_time now, tf_conn *conn, const tf_circuit_name *name,
                                      const tf_pipe_owner *owner, tf_pipe **out);
-/* Write and read the record with which a pipe begins. False: it failed. The errors are those of tf_caller_record_read. */
+/* Write and read the record with which a pipe begins. False: it failed. For errors, see tf_caller_record_read. */
 bool tf_circuit_put_caller(tf_pipe *pipe, const tf_caller_record *record);
 TF_MUST_CHECK tf_err tf_circuit_take_caller(tf_pipe *pipe, tf_caller_record *out);
 

@@ -61,7 +61,8 @@ static void resolve(void *ctx, tf_pipe *pipe, const char *name)
     char text[TF_PEER_NAME_MAX + 32];
     size_t written = 0;
     if (!describe(node, &asker, &record)) {
-        tf_pipe_abort(pipe, tf_slice_str("forbidden"), tf_slice_str("only its enrolled and configured peers may use names"));
+        tf_pipe_abort(pipe, tf_slice_str("forbidden"),
+                      tf_slice_str("only its enrolled and configured peers may use names"));
     } else if (known == NULL) {
         (void)snprintf(text, sizeof(text), "it has no peer named \"%s\"", name);
         tf_pipe_abort(pipe, tf_slice_str("not_found"), tf_slice_str(text));

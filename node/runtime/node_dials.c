@@ -171,8 +171,8 @@ static tf_err start_relays(tf_node *node, const tf_uri *member)
     return err;
 }
 
-/* The peers that have kept their sessions take their new lists. The second pass adds the relays that another peer had to
- * give up first. */
+/* The peers that have kept their sessions take their new lists. The second pass adds the relays that another peer had
+ * to give up first. */
 static tf_err update_relays(tf_node *node, const tf_node_dials *dials)
 {
     tf_err err = TF_OK;

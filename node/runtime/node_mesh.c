@@ -82,7 +82,7 @@ static void end_free(circuit_end *end)
     tf_free(end->node->mem, end, sizeof(*end));
 }
 
-/* The record precedes the caller's first byte, so the key is known when TLS verifies it. False: the circuit must end. */
+/* The record precedes the caller's first byte, so the key is known when TLS verifies it. False: end the circuit. */
 static bool take_caller(circuit_end *end)
 {
     const tf_pipe_info info = tf_pipe_get_info(end->pipe);

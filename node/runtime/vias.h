@@ -1,5 +1,5 @@
 /* The relays of a URI with via=. Each relay has a leg; with more relays than legs they take turns. For a
- * member that is known by name, the relays are asked for its key before each session, and again while it is not found. */
+ * member that is known by name, the relays are asked for its key before each session, and after each failure. */
 #ifndef TF_NODE_RUNTIME_VIAS_H
 #define TF_NODE_RUNTIME_VIAS_H
 

@@ -1,4 +1,4 @@
-/* Service names of circuits, and records of lookups and callers: an accepted input is the only encoding of its value. */
+/* Service names of circuits, and records of lookups and callers: each value has exactly one encoding. */
 #include "node/base/name.h"
 #include "node/mesh/circuit_wire.h"
 #include "node/mesh/circuits.h"

@@ -18,7 +18,8 @@ static void override(tf_saved_remote *remote, const char *options)
     if (tf_remotes_override(remote->uri, options, NULL) == TF_OK &&
         tf_uri_parse_literal(&after, remote->uri, NULL) == TF_OK) {
         const char *name = tf_uri_member_name(&before);
-        TF_ASSERT(name != NULL ? strcmp(name, tf_uri_member_name(&after)) == 0 : tf_node_id_eq(&before.node, &after.node));
+        TF_ASSERT(name != NULL ? strcmp(name, tf_uri_member_name(&after)) == 0
+                               : tf_node_id_eq(&before.node, &after.node));
         TF_ASSERT(tf_endpoint_eq(&before.stream, &after.stream));
     }
 }

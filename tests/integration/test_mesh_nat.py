@@ -1,9 +1,12 @@
 """Members and callers behind NATs: direct routes, and circuits over several uplinks. Needs root."""
 import functools
+import getpass
+import os
+import subprocess
 
 import field
 import lib
-from mesh import Publisher, member, relay, via
+from mesh import Node, Publisher, member, relay, via
 from uplink_site import on_site
 
 RELAYS = "10.99.0.1"
@@ -93,6 +96,41 @@ def test_n7_traffic_stays_on_circuits_behind_randomizing_nats(net):
     while int(field.run(*net.lab.command("i", ["nft", "list", "ruleset"])).split("packets ")[1].split()[0]) < 14:
         pub.send()
     assert all(route["circuit"] for route in pub.stats()["routes"])
+
+
+@behind_nats()
+def test_ssh_takes_two_tickets_and_ends_when_the_caller_is_removed(net):
+    world = net.world
+    data = ("--data", world.path("depot.data"))
+
+    def start(end, *command, **more):
+        world.programs.append(lib.Program(net.lab.command(end, list(command)), env=world.env, **more))
+        return world.programs[-1]
+
+    def invite(*arguments):
+        return world.twofold("invite", *data, *arguments).ends(lib.OK)[0].decode().strip()
+
+    key = world.path("ssh")
+    field.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key)
+    config = world.write("sshd.conf", f"ListenAddress 127.0.0.1:22\nHostKey {key}\nPidFile none\n"
+                                      f"AuthorizedKeysFile {key}.pub\nStrictModes no\n")
+    os.makedirs("/run/sshd", 0o755, exist_ok=True)  # sshd's empty chroot
+    start("b", field.tool("sshd"), "-D", "-e", "-f", config).err.wait_for("listening")
+    depot = Node(world, "depot", listen=RELAYS + ":0", run=net.inside("i"))
+    pi = start("b", lib.TWOFOLD, "relay", "--listen", "none", "--enroll", invite("pi"),
+               "--service", "ssh=tcp:127.0.0.1:22", "--allow", "group:ops@relay")
+    start("a", lib.TWOFOLD, "enroll", invite("laptop", "--group", "ops"), "--as", "home").ends(lib.OK)
+    pi.err.wait_for("event=session_started")
+    ssh = start("a", field.tool("ssh"), "-F", "none", "-i", key, "-oBatchMode=yes", "-oStrictHostKeyChecking=no",
+                "-oUserKnownHostsFile=/dev/null", f"-oProxyCommand={lib.TWOFOLD} forward pi@home ssh",
+                f"{getpass.getuser()}@pi", "echo hello; cat", stdin=subprocess.PIPE)
+    ssh.out.wait_for("hello")
+    pi.err.wait_match("event=service_opened peer=laptop:.* service=ssh")
+    depot.program.err.wait_match("event=service_reported peer=pi:.* caller=laptop service=ssh")
+    pi.err.wait_match("event=route peer=laptop:.* route=datagram verdict=up")
+    world.twofold("peer", "rm", "laptop", *data).ends(lib.OK)
+    ssh.ends(255)
+    assert "no longer authoriz" in ssh.err.text(), ssh.err.text()
 
 
 def across_uplinks(site, uri, end):

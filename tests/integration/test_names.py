@@ -1,9 +1,11 @@
 """NAME@REMOTE, and the callers that a relay names to its members."""
 import signal
+import subprocess
 
 import lib
 import mesh
 import postgres
+import python_package
 import releases
 import reloading
 from lib import BAD_CONFIG, OK, REFUSED, USAGE
@@ -48,7 +50,42 @@ def test_name_is_reached_through_the_relay_that_it_joins_later(world):
     world.pub("pi", "c", "y", "--spool", world.path("spool")).ends(OK)
 
 
-def test_name_follows_its_new_key(world):
+@lib.long
+def test_name_is_reached_by_a_further_address_and_checked_by_doctor(world):
+    depot = reloading.Relay(world, "a", peers(world))
+    member(world, depot)
+    world.twofold("remote", "add", "home", f"twofold://{depot.id}@127.0.0.1:1?or={depot.id}@{depot.address}").ends(OK)
+    world.pub("pi@home", "c", "x", *PATIENT).ends(OK)
+    world.twofold("remote", "add", "work", depot.uri).ends(OK)
+    world.twofold("doctor", "-i", world.key("pub"), "pi@work").ends(OK)
+
+
+def test_python_follows_a_name_that_an_invitation_replaces(world):
+    depot = reloading.Relay(world, "a", f'[peer "pub"]\nkey = {world.id("pub")}\ngroups = ops\n')
+    save_home(world, depot)
+
+    def enroll(key, *options):
+        ticket = depot.admin.command("invite", "pi", *options).ends(OK)[0].decode().strip()
+        pi = reloading.Relay(world, key, f'[peer "depot"]\nticket = {ticket}\njoin = yes\n' + RULES, listen="none")
+        pi.wait_routes("a", "uplink", 2)
+        return pi
+
+    old = enroll("pi")
+    program = python_package.start(world, "-uc", f"""import sys, twofold
+with twofold.connect("pi@home", identity={world.key("pub")!r}, wait=False) as pi:
+    for line in sys.stdin:
+        print(pi.publish("c", line).seq)""", stdin=subprocess.PIPE)
+    postgres.write(program, b"one", b"two")
+    program.out.wait_lines(2)
+    old.program.signal(signal.SIGSTOP)
+    enroll("new", "--replace")
+    postgres.write(program, b"three")
+    program.out.wait_lines(3)
+    assert program.out.text().split() == ["1", "2", "1"]
+
+
+@lib.long
+def test_name_follows_a_changed_section(world):
     depot = reloading.Relay(world, "a", peers(world))
     save_home(world, depot)
     old = member(world, depot)
@@ -87,7 +124,8 @@ def test_named_caller_gets_only_the_entries_of_its_group(world):
     save_home(world, depot)
     service = Service(world)
     default = service.section.replace('"s"', '"default"')
-    pi = member(world, depot, config=RULES + service.section + "allow = group:ops@depot\n" + default, listen="127.0.0.1:0")
+    config = RULES + service.section + "allow = group:ops@depot\n" + default
+    pi = member(world, depot, config=config, listen="127.0.0.1:0")
     depot.wait_members(1)
     service.connect("pi@home")
     pi.program.err.wait_match("event=service_opened .*pub.*service=s")
@@ -100,6 +138,7 @@ def test_named_caller_gets_only_the_entries_of_its_group(world):
     service.check()
 
 
+@lib.long
 def test_same_group_of_another_relay_is_refused(world):
     depot, other = (reloading.Relay(world, name, peers(world)) for name in "ab")
     pi = member(world, depot, config=RULES + other.joined())
@@ -124,6 +163,7 @@ def test_caller_with_a_direct_route_ends_when_it_loses_its_group_or_is_removed(w
         assert not pi.sessions("pub")
 
 
+@lib.long
 def test_caller_outlasts_its_relay_only_for_the_session_timeout(world):
     depot = reloading.Relay(world, "a", peers(world))
     save_home(world, depot)
@@ -135,6 +175,7 @@ def test_caller_outlasts_its_relay_only_for_the_session_timeout(world):
     refusal(pub.program)
 
 
+@lib.long
 @postgres.with_servers
 def test_caller_is_watched_at_the_relay_that_the_member_moves_to(world, start):
     url = start().url
@@ -153,6 +194,7 @@ def test_caller_is_watched_at_the_relay_that_the_member_moves_to(world, start):
     refusal(pub.program)
 
 
+@lib.long
 @postgres.with_servers
 def test_member_of_several_relays_calls_another_member_by_name(world, start):
     url = start().url
