@@ -118,7 +118,7 @@ static list_room make_room(const tf_config *config)
         const tf_config_channel *channel = &config->channels[i];
         const tf_config_access *lists[] = {&channel->read, &channel->write, &channel->manage};
         for (size_t k = 0; k < sizeof(lists) / sizeof(lists[0]); k++) {
-            keys += tf_config_count_keys(config, lists[k]) + lists[k]->users.count;
+            keys += tf_access_size(config, lists[k]);
             text_size += tf_groups_size(&lists[k]->groups);
         }
     }

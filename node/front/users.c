@@ -123,6 +123,11 @@ tf_hub_access tf_access_of(const tf_config *config, const tf_config_access *acce
     return out;
 }
 
+size_t tf_access_size(const tf_config *config, const tf_config_access *access)
+{
+    return tf_config_count_keys(config, access) + access->users.count;
+}
+
 size_t tf_groups_size(const tf_config_list *groups)
 {
     size_t size = groups->count == 0;

@@ -48,6 +48,8 @@ void tf_users_free(tf_users *users);
 
 /* An access list of the configuration as the node takes it. The ids are written to *keys, which moves on. */
 tf_hub_access tf_access_of(const tf_config *config, const tf_config_access *access, tf_node_id **keys);
+/* The number of ids that tf_access_of writes. */
+size_t tf_access_size(const tf_config *config, const tf_config_access *access);
 /* Joins groups with commas, and a NUL after them, at *text, which moves on by tf_groups_size. */
 tf_slice tf_groups_of(const tf_config_list *groups, char **text);
 size_t tf_groups_size(const tf_config_list *groups);

@@ -8,7 +8,6 @@
 
 #include <event2/event.h>
 
-#include "node/config/config_relays.h"
 #include "node/front/users.h"
 #include "node/runtime/callers.h"
 #include "node/runtime/grants.h"
@@ -186,7 +185,7 @@ static tf_err offer(tf_tcp_services *services)
     size_t names = 0;
     size_t text_size = 0;
     for (size_t i = 0; i < config->service_count; i++) {
-        names += tf_config_count_keys(config, &config->services[i].allow);
+        names += tf_access_size(config, &config->services[i].allow);
         text_size += tf_groups_size(&config->services[i].allow.groups);
     }
     tf_node_id *keys = malloc(names * sizeof(*keys) + text_size + 1);
