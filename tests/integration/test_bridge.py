@@ -172,6 +172,7 @@ def test_expired_messages_are_skipped(world):
     car.counts("push", expired=3, lost=0)
 
 
+@lib.long
 def test_deleted_channels_are_bridged_again(world):
     car, depot = pair(world)
     for number in 1, 2:

@@ -103,8 +103,13 @@ tf_program(sim_mirror SOURCES nodes/sim_mirror.c LINK tf_sim_nodes)
 tf_seeds(1 10)
 tf_test(sim_mirror sim 600 ${seeds})
 tf_program(sim_bridge SOURCES nodes/sim_bridge.c LINK tf_sim_nodes)
-tf_seeds(3 60)
+set(seeds --seeds 1..60)
+if(quick) # this one has wipes and a shared store
+    set(seeds --seeds 6)
+endif()
 tf_test(sim_bridge sim 600 ${seeds})
+tf_program(sim_bridge_cases SOURCES nodes/sim_bridge_cases.c LINK tf_sim_nodes PkgConfig::CHECK)
+tf_test(sim_bridge_cases sim 600)
 tf_program(sim_narrow
     SOURCES narrow/cases.c narrow/sim_narrow.c narrow/timeline.c narrow/transfer.c narrow/uplinks.c narrow/world.c
     LINK tf_sim_nodes
