@@ -295,7 +295,7 @@ TF_MUST_CHECK tf_err tf_remote_ask_trim(tf_remote *channel, uint64_t before, uin
 TF_MUST_CHECK tf_err tf_remote_ask_delete(tf_remote *channel, uint64_t cookie);
 
 /* Adds a bridge, which moves messages between this node's channels and the peer's, once each and in order. It works
- * while the node runs, yields no events, and ends with the peer. Its name, of 1 to 40 characters from A-Z a-z 0-9 . _ -,
+ * while the node runs, yields no events, and ends with the peer. Its name, 1 to 40 characters from A-Z a-z 0-9 . _ -,
  * identifies its stored positions. Without one it starts at a channel's first message.
  *   push  "LOCAL [REMOTE]"; may be repeated. A name may end in *, and a target without one merges
  *   pull  "REMOTE [LOCAL]", likewise

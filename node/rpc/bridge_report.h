@@ -10,8 +10,8 @@
 #define TF_BRIDGE_REASON_MAX 255u
 
 typedef struct tf_bridge_report {
-    uint64_t backlog; /* messages that it has yet to push */
-    uint64_t stalled; /* channels */
+    uint64_t backlog;                      /* messages that it has yet to push */
+    uint64_t stalled;                      /* channels */
     char reason[TF_BRIDGE_REASON_MAX + 1]; /* of one of them; printable ASCII */
 } tf_bridge_report;
 

@@ -374,6 +374,7 @@ bool tf_local_oldest(const tf_local_channel *local, uint64_t *cookie)
 
 bool tf_local_is_busy(const tf_local_channel *local)
 {
-    return local->sends.requests.in_flight > 0 ||
-           (tf_send_queue_next(&local->controls.requests, NULL) != NULL && local->controls.requests.resend_at == TF_NEVER);
+    const tf_send_queue *controls = &local->controls.requests;
+    bool is_asking = tf_send_queue_next(controls, NULL) != NULL && controls->resend_at == TF_NEVER;
+    return local->sends.requests.in_flight > 0 || is_asking;
 }

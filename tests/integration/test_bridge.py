@@ -66,12 +66,14 @@ def take(relay, channel, count, *options):
 
 
 def rights(world, writers):
-    return (peer(world, "car1") + peer(world, "pub") + f'[channel "cars/car1/gps"]\nwrite = {writers}\nread = pub, car1\n'
+    return (peer(world, "car1") + peer(world, "pub") +
+            f'[channel "cars/car1/gps"]\nwrite = {writers}\nread = pub, car1\n'
             '[channel "cars/*"]\nwrite = car1\nread = pub\n[channel "cmd/*"]\nwrite = pub\nread = car1\n')
 
 
 def test_messages_keep_their_content_and_name_their_source(world):
-    car, depot = pair(world, FLEET + "push = up/* all\n", rights(world, "car1") + '[channel "all"]\nwrite = car1\nread = pub\n')
+    merged = '[channel "all"]\nwrite = car1\nread = pub\n'
+    car, depot = pair(world, FLEET + "push = up/* all\n", rights(world, "car1") + merged)
     run(car, "pub", "up/gps", "--meta", "m", "--expires", "1h", stdin=b"one\ntwo\n").succeeds()
     put(car, "up/later", 1, 1)
     sources = objects(take(car, "up/gps", 2, "--json"))

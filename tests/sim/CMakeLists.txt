@@ -104,8 +104,8 @@ tf_seeds(1 10)
 tf_test(sim_mirror sim 600 ${seeds})
 tf_program(sim_bridge SOURCES nodes/sim_bridge.c LINK tf_sim_nodes)
 set(seeds --seeds 1..60)
-if(quick) # this one has wipes and a shared store
-    set(seeds --seeds 6)
+if(quick) # one has wipes, and the other a shared store
+    set(seeds --seeds 2..3)
 endif()
 tf_test(sim_bridge sim 600 ${seeds})
 tf_program(sim_bridge_cases SOURCES nodes/sim_bridge_cases.c LINK tf_sim_nodes PkgConfig::CHECK)
