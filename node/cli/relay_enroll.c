@@ -184,7 +184,8 @@ static tf_err open_section(enrollments *all, const tf_config_peer *peer, section
         }
     }
     tf_relay_list_of_uri(&relays, &peer->uri);
-    const tf_enrollment_config enrollment = {&relays, &peer->ticket, config->name, peer->enrolled_name, on_answered, all};
+    const tf_enrollment_config enrollment = {&relays, &peer->ticket, config->name, peer->enrolled_name, on_answered,
+                                             all};
     return tf_node_add_enrollment(all->host->node, &enrollment, &out->enrollment);
 }
 

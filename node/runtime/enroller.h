@@ -15,8 +15,8 @@ typedef enum tf_enroller_state {
 } tf_enroller_state;
 
 typedef struct tf_enroller_request {
-    uint64_t number; /* for tf_node_answer_enrollment; never 0 */
-    tf_node_id key;  /* proved; neither configured nor enrolled */
+    uint64_t number;                    /* for tf_node_answer_enrollment; never 0 */
+    tf_node_id key;                     /* proved; neither configured nor enrolled */
     uint8_t hash[TF_ENROLLER_HASH_LEN]; /* SHA-256 of the secret */
     tf_slice name;                      /* a valid name, or empty */
     tf_slice software;

@@ -14,7 +14,7 @@
 typedef struct tf_gate {
     tf_enroller enroller;
     uint64_t requests;
-    uint64_t announced; /* a hash of the list of relays that connected peers know; 0: none was sent */
+    uint64_t announced;                /* a hash of the list of relays that connected peers know; 0: none was sent */
     tf_rate failures[TF_GATE_SOURCES]; /* by a hash of the client's address */
 } tf_gate;
 

@@ -101,7 +101,7 @@ const char *tf_ticket_format(const tf_ticket *ticket, char out[TF_TICKET_TEXT_MA
     write_text(&w, ticket->name);
     write_list(&w, &ticket->relays);
     tf_wr_u32(&w, XXH32(bytes, tf_wr_len(&w), 0));
-    char *at = stpcpy(out, TF_TICKET_PREFIX);
+    char *at = out + snprintf(out, TF_TICKET_TEXT_MAX, TF_TICKET_PREFIX);
     const size_t len = tf_wr_len(&w);
     for (size_t bit = 0; bit < 8 * len; bit += 5) {
         const unsigned pair = (unsigned)bytes[bit / 8] << 8 | (bit / 8 + 1 < len ? bytes[bit / 8 + 1] : 0u);
@@ -285,17 +285,17 @@ tf_err tf_relay_list_uri(const tf_relay_list *list, const char *options, char ou
         return tf_why(why, "or= and via= cannot be used here, because the ticket names the relays");
     }
     tf_node_id_format(&list->items[0].node, id);
-    size_t len = (size_t)snprintf(out, TF_URI_TEXT_MAX, "twofold://%s@%s%s%s", id,
-                                  tf_endpoint_format(&list->items[0].address, address), options[0] != '\0' ? "?" : "",
-                                  options);
+    size_t len =
+        (size_t)snprintf(out, TF_URI_TEXT_MAX, "twofold://%s@%s%s%s", id,
+                         tf_endpoint_format(&list->items[0].address, address), options[0] != '\0' ? "?" : "", options);
     if (len >= TF_URI_TEXT_MAX) {
         return tf_why(why, "the options are too long");
     }
     for (size_t i = 1; i < list->count; i++) {
         tf_node_id_format(&list->items[i].node, id);
-        const size_t added = (size_t)snprintf(out + len, TF_URI_TEXT_MAX - len, "%cor=%s@%s",
-                                              strchr(out, '?') != NULL ? '&' : '?', id,
-                                              tf_endpoint_format(&list->items[i].address, address));
+        const size_t added =
+            (size_t)snprintf(out + len, TF_URI_TEXT_MAX - len, "%cor=%s@%s", strchr(out, '?') != NULL ? '&' : '?', id,
+                             tf_endpoint_format(&list->items[i].address, address));
         len += len + added < TF_URI_TEXT_MAX && tf_uri_parse_literal(&uri, out, NULL) == TF_OK ? added : 0;
         out[len] = '\0';
     }

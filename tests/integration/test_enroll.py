@@ -90,12 +90,13 @@ def test_damaged_or_misplaced_ticket_is_reported_and_never_shown(world):
     mixed = world.write("mixed.conf", f'[peer "a"]\nticket = {ticket}\noptions = via=x\n'
                                       f'[peer "b"]\nticket = {ticket}\nkey = {world.id("pub")}\n'
                                       f'[peer "c"]\nkey = {world.id("sub")}\noptions = copies=2\n')
-    for arguments, status, *words in ((("enroll", flipped), lib.USAGE, "damaged"),
-                                      (("enroll", ticket[:-1]), lib.USAGE, "damaged"),
-                                      (("relay", "--enroll", ticket[1:]), lib.USAGE, "damaged"),
-                                      (("ping", ticket), lib.USAGE),
-                                      (("check", "-c", config), lib.BAD_CONFIG, "damaged", "use ticket =", "cannot read"),
-                                      (("check", "-c", mixed), lib.BAD_CONFIG, "via=", "remove key", "needs a ticket")):
+    for arguments, status, *words in (
+            (("enroll", flipped), lib.USAGE, "damaged"),
+            (("enroll", ticket[:-1]), lib.USAGE, "damaged"),
+            (("relay", "--enroll", ticket[1:]), lib.USAGE, "damaged"),
+            (("ping", ticket), lib.USAGE),
+            (("check", "-c", config), lib.BAD_CONFIG, "damaged", "use ticket =", "cannot read"),
+            (("check", "-c", mixed), lib.BAD_CONFIG, "via=", "remove key", "needs a ticket")):
         err = world.twofold(*arguments).ends(status)[1]
         assert all(word in err for word in words) and not shows(err, ticket), err
     assert not os.path.exists(world.path(".config"))
