@@ -150,6 +150,18 @@ def test_two_tickets_reach_a_service_of_a_relay_that_does_not_listen(world):
     service.check()
 
 
+@lib.long
+def test_bridge_follows_the_name_that_the_key_is_enrolled_under(world):
+    depot = Depot(world)
+    ticket = depot.invite()
+    os.mkdir(world.path("car"), 0o700)
+    world.twofold("enroll", ticket, "--name", "car1", "-i", "car/key").succeeds()
+    bridge = '[bridge "b"]\npeer = depot\npush = up/* cars/{self}/*'
+    car = Vehicle(world, f"ticket = {ticket}\n{bridge}", "--name", "other", "--accept", "local")
+    world.pub(car.relay.uri.split("?")[0], "up/gps", "here").succeeds()
+    assert world.twofold("sub", "relay", "cars/car1/*", "--from", "first", "-n", "1").succeeds() == b"here\n"
+
+
 PROGRAM = """
 import sys, twofold
 ticket = sys.argv[1]
