@@ -1,18 +1,18 @@
-/* tf-fleet: vehicles as library nodes with memory stores, for tests/bench/fleet. It uses only the public API. */
-#include <pthread.h>
-#include <stdatomic.h>
+/* tf-fleet: vehicles as library nodes with memory stores, for tests/bench/fleet. It uses only the public API. One thread
+ * runs them all, because a thread for each would take the processor from a relay on the same machine. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "node/api/twofold.h"
 #include "tests/bench/measure.h"
 
 #define SECOND ((uint64_t)1000000000)
 #define MILLISECOND ((uint64_t)1000000)
-#define STACK ((size_t)256 << 10)
-#define CONNECTING 8u /* vehicles at a time, in `connect` */
+#define EVENTS 64
 #define BODY 128u
 #define KEPT 3600u /* messages in a vehicle's store */
 #define NUMBER_MAX 1000000ul
@@ -20,25 +20,10 @@
 static const char usage[] =
     "usage: tf-fleet connect|drive TICKET KEY_FOLDER FIRST COUNT\n"
     "The vehicles are named carFIRST, carFIRST+1 and so on. Missing keys are created and enrolled.\n"
-    "  connect  each vehicle connects once and leaves\n"
+    "  connect  each vehicle connects once and leaves, one after the other\n"
     "  drive    each vehicle publishes one message a second, which a bridge pushes to cars/NAME/log.\n"
-    "           For each line of input, prints `caught_up_s` when a later message of every vehicle is acked.\n"
+    "           For each line of input, prints `caught_up` when a later message of every vehicle is acked.\n"
     "           At the end of input, waits for all acks and prints `published`.\n";
-
-typedef struct fleet {
-    const char *ticket;
-    const char *folder;
-    unsigned first;
-    unsigned count;
-    uint64_t started;
-    atomic_uint taken; /* vehicles that have a thread */
-    atomic_uint round; /* lines of input so far */
-    atomic_bool ends;
-    atomic_ullong published;
-    pthread_mutex_t lock;
-    pthread_cond_t changed;
-    unsigned behind; /* vehicles that have not caught up in this round */
-} fleet;
 
 typedef struct vehicle {
     char name[16];
@@ -46,9 +31,21 @@ typedef struct vehicle {
     tf_peer *depot;
     tf_local_channel *log;
     uint64_t published;
-    unsigned round;
-    uint64_t awaited; /* the message whose ack ends that round; 0: none */
+    uint64_t awaited;    /* the message whose ack is waited for; 0: none */
+    uint64_t publish_at; /* UINT64_MAX: no more */
+    uint64_t run_at;
 } vehicle;
+
+typedef struct fleet {
+    const char *ticket;
+    const char *folder;
+    unsigned first;
+    unsigned count;
+    vehicle *vehicles;
+    int epoll;
+    unsigned behind; /* vehicles that wait for an ack */
+    bool ends;
+} fleet;
 
 static void require(bool ok, const char *who, const char *text)
 {
@@ -83,18 +80,16 @@ static void run(const vehicle *v, int timeout_ms)
     }
 }
 
-static void *connect_some(void *ctx)
+static void connect_all(const fleet *f)
 {
-    fleet *f = ctx;
-    for (unsigned index; (index = atomic_fetch_add(&f->taken, 1)) < f->count;) {
+    for (unsigned i = 0; i < f->count; i++) {
         vehicle v;
-        start(&v, f, index);
+        start(&v, f, i);
         while (tf_peer_number(v.depot, "connected") == 0) {
             run(&v, TF_FOREVER);
         }
         tf_node_free(v.node);
     }
-    return NULL;
 }
 
 static void add_bridge(vehicle *v)
@@ -107,94 +102,103 @@ static void add_bridge(vehicle *v)
 }
 
 /* The body starts with the message's number, from 1. */
-static void publish(vehicle *v, unsigned round)
+static void publish(vehicle *v)
 {
     char body[BODY + 1];
     (void)snprintf(body, sizeof(body), "%-*llu", (int)BODY, (unsigned long long)++v->published);
     check(v, tf_local_send(v->log, &(tf_remote_send_args){.body = tf_slice_of(body, BODY)}));
-    if (v->round != round) {
-        v->round = round;
-        v->awaited = v->published;
+}
+
+static void turn(fleet *f, vehicle *v)
+{
+    for (; v->publish_at <= tf_measure_now(); v->publish_at += SECOND) {
+        publish(v);
+    }
+    run(v, 0);
+    int timeout_ms = tf_node_timeout(v->node);
+    uint64_t timeout_at = timeout_ms == TF_FOREVER ? UINT64_MAX : tf_measure_now() + (uint64_t)timeout_ms * MILLISECOND;
+    v->run_at = timeout_at < v->publish_at ? timeout_at : v->publish_at;
+    if (v->awaited != 0 && tf_bridge_number(v->depot, "fleet", "sent") >= v->awaited) {
+        v->awaited = 0;
+        if (--f->behind == 0 && !f->ends) {
+            (void)puts("caught_up");
+            (void)fflush(stdout);
+        }
     }
 }
 
-static uint64_t acked(const vehicle *v)
+/* At the end of input, each vehicle publishes a last message. */
+static void read_input(fleet *f)
 {
-    return tf_bridge_number(v->depot, "fleet", "sent");
+    char line[64];
+    f->ends = read(STDIN_FILENO, line, sizeof(line)) <= 0;
+    f->behind = f->count;
+    for (vehicle *v = f->vehicles; v < f->vehicles + f->count; v++) {
+        v->awaited = v->published + 1;
+        if (f->ends) {
+            publish(v);
+            v->publish_at = UINT64_MAX;
+            v->run_at = 0;
+        }
+    }
+    if (f->ends) {
+        (void)epoll_ctl(f->epoll, EPOLL_CTL_DEL, STDIN_FILENO, NULL);
+    }
 }
 
-static void note_progress(vehicle *v, fleet *f)
+static void watch(const fleet *f, int fd, vehicle *v)
 {
-    if (v->awaited != 0 && acked(v) >= v->awaited) {
-        v->awaited = 0;
-        (void)pthread_mutex_lock(&f->lock);
-        if (--f->behind == 0) {
-            (void)pthread_cond_signal(&f->changed);
+    struct epoll_event event = {.events = EPOLLIN, .data.ptr = v};
+    require(epoll_ctl(f->epoll, EPOLL_CTL_ADD, fd, &event) == 0, "epoll",
+            "cannot watch a node, or the input is a file");
+}
+
+static void run_all(fleet *f)
+{
+    struct epoll_event events[EVENTS];
+    int ready = epoll_wait(f->epoll, events, EVENTS, 1);
+    for (int i = 0; i < ready; i++) {
+        if (events[i].data.ptr == NULL) {
+            read_input(f);
+        } else {
+            turn(f, events[i].data.ptr);
         }
-        (void)pthread_mutex_unlock(&f->lock);
+    }
+    uint64_t now = tf_measure_now();
+    for (vehicle *v = f->vehicles; v < f->vehicles + f->count; v++) {
+        if (v->run_at <= now) {
+            turn(f, v);
+        }
     }
 }
 
 /* The vehicles' messages are spread evenly over each second. */
-static void *drive_one(void *ctx)
+static void drive_all(fleet *f)
 {
-    fleet *f = ctx;
-    vehicle v;
-    unsigned index = atomic_fetch_add(&f->taken, 1);
-    start(&v, f, index);
-    add_bridge(&v);
-    uint64_t due = f->started + SECOND * index / f->count;
-    while (!atomic_load(&f->ends)) {
-        uint64_t now = tf_measure_now();
-        for (; due <= now; due += SECOND) {
-            publish(&v, atomic_load(&f->round));
-        }
-        run(&v, (int)((due - now) / MILLISECOND) + 1);
-        note_progress(&v, f);
+    uint64_t published = 0;
+    f->vehicles = calloc(f->count, sizeof(*f->vehicles));
+    f->epoll = epoll_create1(EPOLL_CLOEXEC);
+    require(f->vehicles != NULL && f->epoll >= 0, "start", "out of memory or descriptors");
+    watch(f, STDIN_FILENO, NULL);
+    for (unsigned i = 0; i < f->count; i++) {
+        start(&f->vehicles[i], f, i);
+        add_bridge(&f->vehicles[i]);
+        watch(f, tf_node_fd(f->vehicles[i].node), &f->vehicles[i]);
     }
-    while (acked(&v) < v.published) {
-        run(&v, 1000);
+    uint64_t now = tf_measure_now();
+    for (unsigned i = 0; i < f->count; i++) {
+        f->vehicles[i].publish_at = now + SECOND * i / f->count;
     }
-    (void)atomic_fetch_add(&f->published, v.published);
-    tf_node_free(v.node);
-    return NULL;
-}
-
-static void answer_input(fleet *f)
-{
-    char line[64];
-    while (fgets(line, sizeof(line), stdin) != NULL) {
-        uint64_t began = tf_measure_now();
-        (void)pthread_mutex_lock(&f->lock);
-        f->behind = f->count;
-        (void)atomic_fetch_add(&f->round, 1);
-        while (f->behind > 0) {
-            (void)pthread_cond_wait(&f->changed, &f->lock);
-        }
-        (void)pthread_mutex_unlock(&f->lock);
-        tf_measure_print("caught_up_s", (double)(tf_measure_now() - began) / (double)SECOND);
-        (void)fflush(stdout);
+    while (!f->ends || f->behind > 0) {
+        run_all(f);
     }
-    atomic_store(&f->ends, true);
-}
-
-static void run_threads(fleet *f, bool drives)
-{
-    pthread_attr_t small;
-    unsigned count = drives ? f->count : CONNECTING;
-    pthread_t *threads = calloc(count, sizeof(*threads));
-    bool ok = threads != NULL && pthread_attr_init(&small) == 0 && pthread_attr_setstacksize(&small, STACK) == 0;
-    for (unsigned i = 0; ok && i < count; i++) {
-        ok = pthread_create(&threads[i], &small, drives ? drive_one : connect_some, f) == 0;
+    for (unsigned i = 0; i < f->count; i++) {
+        published += f->vehicles[i].published;
+        tf_node_free(f->vehicles[i].node);
     }
-    require(ok, "threads", "cannot start one for each vehicle");
-    if (drives) {
-        answer_input(f);
-    }
-    for (unsigned i = 0; i < count; i++) {
-        (void)pthread_join(threads[i], NULL);
-    }
-    free(threads);
+    free(f->vehicles);
+    (void)close(f->epoll);
+    tf_measure_print("published", (double)published);
 }
 
 static bool parse_number(const char *text, unsigned *out)
@@ -207,7 +211,7 @@ static bool parse_number(const char *text, unsigned *out)
 
 int main(int argc, char **argv)
 {
-    static fleet f = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
+    fleet f = {0};
     struct rlimit limit;
     bool drives = argc == 6 && strcmp(argv[1], "drive") == 0;
     if (argc != 6 || (!drives && strcmp(argv[1], "connect") != 0) || !parse_number(argv[4], &f.first) ||
@@ -220,10 +224,10 @@ int main(int argc, char **argv)
     }
     f.ticket = argv[2];
     f.folder = argv[3];
-    f.started = tf_measure_now();
-    run_threads(&f, drives);
     if (drives) {
-        tf_measure_print("published", (double)atomic_load(&f.published));
+        drive_all(&f);
+    } else {
+        connect_all(&f);
     }
     return 0;
 }
