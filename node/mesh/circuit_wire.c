@@ -10,13 +10,11 @@
     }
 
 static const char digits[] = "0123456789abcdef";
-static const tf_slice stems[] = {[TF_SERVICE_CONNECT] = WORD(PREFIX "connect/"),
-                                 [TF_SERVICE_TRANSIT] = WORD(PREFIX "transit/"),
-                                 [TF_SERVICE_ACCEPT] = WORD(PREFIX "accept"),
-                                 [TF_SERVICE_LOOKUP] = WORD(PREFIX "lookup"),
-                                 [TF_SERVICE_INTRODUCE] = WORD(PREFIX "introduce"),
-                                 [TF_SERVICE_WATCH] = WORD(PREFIX "watch"),
-                                 [TF_SERVICE_RESOLVE] = WORD(PREFIX "resolve/")};
+static const tf_slice stems[] = {
+    [TF_SERVICE_CONNECT] = WORD(PREFIX "connect/"),    [TF_SERVICE_TRANSIT] = WORD(PREFIX "transit/"),
+    [TF_SERVICE_ACCEPT] = WORD(PREFIX "accept"),       [TF_SERVICE_LOOKUP] = WORD(PREFIX "lookup"),
+    [TF_SERVICE_INTRODUCE] = WORD(PREFIX "introduce"), [TF_SERVICE_WATCH] = WORD(PREFIX "watch"),
+    [TF_SERVICE_RESOLVE] = WORD(PREFIX "resolve/")};
 
 static bool starts_with(tf_slice text, tf_slice stem)
 {

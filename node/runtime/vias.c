@@ -11,7 +11,7 @@ struct tf_vias {
     tf_peer *member;
     bool lacks_key;                   /* the member has a name, and its key must be asked for */
     tf_pipe *queries[TF_URI_VIA_MAX]; /* for that key */
-    unsigned first_leg; /* 1 if the member has an address of its own */
+    unsigned first_leg;               /* 1 if the member has an address of its own */
     tf_circuit_answer answers[TF_URI_VIA_MAX];
     char own[TF_STREAM_TEXT_MAX]; /* why that address failed */
     char summary[2048];

@@ -11,8 +11,8 @@
 #define TF_REMOTES_NAME_MAX 64u
 
 typedef struct tf_saved_remote {
-    char uri[TF_URI_TEXT_MAX];  /* may contain a proxy's password */
-    char identity[TF_PATH_MAX]; /* an absolute path; "": none */
+    char uri[TF_URI_TEXT_MAX];           /* may contain a proxy's password */
+    char identity[TF_PATH_MAX];          /* an absolute path; "": none */
     char enrolled[TF_PEER_NAME_MAX + 1]; /* this key's name at the relay; "": it was not saved by enrollment */
 } tf_saved_remote;
 
