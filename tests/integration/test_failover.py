@@ -163,10 +163,11 @@ def test_bad_uris_are_rejected(world):
         ([*pub, uri_of(one, two, options=f"&via={two[0]}@{two[1]}"), "c", "m"], lib.USAGE, "combined with via="),
         ([*pub, uri_of(one, (world.id("pub"), two[1])), "c", "m"], lib.USAGE, "own node id"),
     ])
-    relay = world.twofold("relay", "--listen", "127.0.0.1:0", "--data", world.path("m"), "--join", uri_of(one, two))
-    assert "or=" in relay.ends(lib.USAGE)[1]
-    config = world.write("peer.conf", f'[peer "p"]\nkey = {one[0]}\nuri = {uri_of(one, two)}\n')
-    assert "or=" in world.twofold("check", "-c", config).ends(lib.BAD_CONFIG)[1]
+    relay = world.twofold("relay", "--listen", "127.0.0.1:0", "--data", world.path("m"), "--join", uri_of(one, two),
+                          "--join", f"twofold://{two[0]}@{two[1]}")
+    assert "also belongs to another peer" in relay.ends(lib.BAD_CONFIG)[1]
+    config = world.write("peer.conf", f'[peer "p"]\nkey = {world.id("pub")}\nuri = {uri_of(one, two)}\n')
+    assert "does not match key" in world.twofold("check", "-c", config).ends(lib.BAD_CONFIG)[1]
 
 
 lib.main(globals())
