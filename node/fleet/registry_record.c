@@ -9,12 +9,6 @@
 
 /* -- fields -------------------------------------------------------------------------------------------------------- */
 
-tf_slice tf_registry_text(const char *text, size_t size)
-{
-    const char *end = memchr(text, '\0', size);
-    return tf_slice_of((const uint8_t *)text, end != NULL ? (size_t)(end - text) : size);
-}
-
 static void write_text(tf_writer *w, tf_slice text)
 {
     tf_wr_var(w, text.len);

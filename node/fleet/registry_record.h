@@ -2,12 +2,9 @@
 #ifndef TF_NODE_FLEET_REGISTRY_RECORD_H
 #define TF_NODE_FLEET_REGISTRY_RECORD_H
 
+#include "node/base/text_in.h"
 #include "node/fleet/registry.h"
 #include "proto/wire.h"
-
-/* The text in an array of characters; all of them if there is no terminator. Pure code has no strlen. */
-#define TF_TEXT_IN(array) tf_registry_text(array, sizeof(array))
-tf_slice tf_registry_text(const char *text, size_t size);
 
 /* These numbers are stored. The comments name the rest of the key. */
 typedef enum tf_registry_kind {

@@ -1,5 +1,6 @@
 #include "node/mesh/circuit_wire.h"
 
+#include "node/base/text_in.h"
 #include "node/mesh/circuits.h"
 #include "proto/wire.h"
 
@@ -60,7 +61,7 @@ tf_slice tf_circuit_name_write(const tf_circuit_name *name, uint8_t out[TF_CHANN
     size_t len = tf_wr_len(&w);
     tf_wr_init(&w, out, TF_CHANNEL_NAME_MAX);
     tf_wr_bytes(&w, stems[name->service]);
-    tf_wr_bytes(&w, tf_slice_str(name->service == TF_SERVICE_RESOLVE ? name->peer : ""));
+    tf_wr_bytes(&w, tf_text_in(name->peer, name->service == TF_SERVICE_RESOLVE ? sizeof(name->peer) : 0));
     for (size_t i = 0; i < len; i++) {
         tf_wr_u8(&w, (uint8_t)digits[bytes[i] >> 4]);
         tf_wr_u8(&w, (uint8_t)digits[bytes[i] & 15]);
@@ -151,10 +152,10 @@ tf_slice tf_caller_record_write(const tf_caller_record *record, uint8_t out[TF_C
     tf_writer w;
     tf_wr_init(&w, out, TF_CALLER_RECORD_MAX);
     tf_wr_bytes(&w, tf_slice_of(record->id.bytes, TF_NODE_ID_LEN));
-    tf_wr_u8(&w, (uint8_t)strlen(record->name));
-    tf_wr_u16(&w, (uint16_t)strlen(record->groups));
-    tf_wr_bytes(&w, tf_slice_str(record->name));
-    tf_wr_bytes(&w, tf_slice_str(record->groups));
+    tf_wr_u8(&w, (uint8_t)TF_TEXT_IN(record->name).len);
+    tf_wr_u16(&w, (uint16_t)TF_TEXT_IN(record->groups).len);
+    tf_wr_bytes(&w, TF_TEXT_IN(record->name));
+    tf_wr_bytes(&w, TF_TEXT_IN(record->groups));
     return tf_slice_of(out, tf_wr_len(&w));
 }
 

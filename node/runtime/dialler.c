@@ -1,5 +1,6 @@
 #include "node/runtime/dialler.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <xxhash.h>
 
@@ -616,6 +617,9 @@ static void dial_ended(void *ctx, tf_stream *stream, const tf_stream_end *end)
     tf_dialler *d = ctx;
     char key[TF_NODE_ID_TEXT_LEN + 1];
     char text[TF_STREAM_TEXT_MAX] = "another host answered, without the key in the URI (a captive portal?)";
+    if (end->system_error == ECONNREFUSED && d->candidate == NULL && d->peer->failover != NULL) {
+        tf_failover_port_closed(d->peer->failover);
+    }
     if (end->reason != TF_STREAM_REFUSED && end->reason != TF_STREAM_AUTH) {
         dial_failed(d, tf_enrollment_failed(d->peer->node, dialled_key(d), end));
         return;

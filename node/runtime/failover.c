@@ -32,7 +32,8 @@ struct tf_failover {
     bool unavailable; /* it has refused with "unavailable" for a while, and still does */
     bool searching;
     tf_time welcomed_at;
-    tf_time patience; /* how long an unanswered HELLO holds back the other relays */
+    tf_time closed_at; /* when the current relay's port was found closed; 0: never */
+    tf_time patience;  /* how long an unanswered HELLO holds back the other relays */
     char summary[2048];
 };
 
@@ -63,6 +64,28 @@ void tf_failover_session_over(tf_failover *f, const char *text, bool refused)
 {
     f->draining = false;
     tf_failover_dial_failed(f, NULL, text, refused);
+}
+
+static bool is_silent_since_closed(const tf_failover *f)
+{
+    const tf_connection *c = f->peer->connection;
+    return c != NULL && f->closed_at > tf_time_max(tf_link_heard(c->link), f->welcomed_at);
+}
+
+void tf_failover_port_closed(tf_failover *f)
+{
+    tf_connection *c = f->peer->connection;
+    if (c == NULL || is_silent_since_closed(f)) {
+        return;
+    }
+    for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
+        if (leg->stream != NULL && (tf_link_live_routes(leg->link) & TF_ROUTES_STREAM) != 0) {
+            return; /* a firewall on one uplink */
+        }
+    }
+    f->closed_at = tf_edge_now();
+    tf_link_probe(c->link, f->closed_at);
+    tf_connection_touch(c);
 }
 
 /* -- dials --------------------------------------------------------------------------------------------------------- */
@@ -106,7 +129,9 @@ static tf_time held_until(const tf_peer *peer)
 }
 
 /* When another relay is needed if nothing changes. The kernel of a frozen relay acks until its buffer is full, which
- * looks like a slow stream. So progress of TCP counts for less time here than in tf_leg_is_crawling. */
+ * looks like a slow stream. So progress of TCP counts for less time here than in tf_leg_is_crawling.
+ *
+ * After queueing delays, a datagram route takes many seconds to fail. A closed port and one lost probe are enough. */
 static tf_time needed_at(const tf_peer *peer)
 {
     const tf_connection *c = peer->connection;
@@ -117,7 +142,9 @@ static tf_time needed_at(const tf_peer *peer)
     bool refuses = peer->failover->draining || peer->failover->unavailable;
     for (const tf_leg *leg = c != NULL && !refuses ? c->legs : NULL; leg != NULL; leg = leg->next) {
         if (tf_link_live_routes(leg->link) != 0) {
-            return TF_NEVER;
+            return is_silent_since_closed(peer->failover)
+                       ? tf_time_add(peer->failover->closed_at + CRAWL_GAP, tf_link_distance(leg->link))
+                       : TF_NEVER;
         }
         if (tf_leg_is_crawling(leg, tf_edge_now())) {
             at = tf_time_max(at, leg->tcp.crawled_at + CRAWL_GAP + 4 * tf_stream_rtt(leg->stream));

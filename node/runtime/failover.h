@@ -23,6 +23,8 @@ void tf_failover_move(tf_failover *f, const tf_candidate *candidate, tf_host *ho
 void tf_failover_welcomed(tf_failover *f);
 /* Records a failed dial of a candidate, or with NULL of the current relay. Stops the peer if all relays refuse it. */
 void tf_failover_dial_failed(tf_failover *f, const tf_candidate *candidate, const char *text, bool refused);
+/* The current relay's host has refused a TCP connection, so the relay may have died. */
+void tf_failover_port_closed(tf_failover *f);
 void tf_failover_session_over(tf_failover *f, const char *text, bool refused);
 /* Lists why each relay is not in use. The text is valid until the next call. */
 const char *tf_failover_summarize(tf_failover *f);

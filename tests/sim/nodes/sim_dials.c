@@ -207,6 +207,34 @@ START_TEST(clients_move_only_between_relays_of_one_store)
 }
 END_TEST
 
+/* A spell of long delays inflates the timeouts of the datagram route. */
+static uint64_t kill_after_delays(void)
+{
+    cast();
+    sim_node *relays[] = {w.relay, world_add_relay(&w, "S")};
+    disk_share(relays[1]->config.disk, w.disk);
+    for (unsigned i = 0; i < APPS; i++) {
+        dial_in_order(w.apps[i].node, relays, 2, 0);
+    }
+    start_all();
+    REQUIRE(flows_within(RECOVERY));
+    for (tf_time delay = 100 * TF_MS; delay <= 1500 * TF_MS; delay += 100 * TF_MS) {
+        world_set_delay(cluster_bearer(w.cluster, 0), delay);
+        world_run(&w, 2 * TF_SECOND);
+    }
+    REQUIRE(sessions_of(w.apps[0].node) == 1);
+    world_set_delay(cluster_bearer(w.cluster, 0), 10 * TF_MS);
+    cluster_kill(w.cluster, w.relay);
+    REQUIRE(flows_within(8 * TF_SECOND));
+    return world_finish(&w, RECOVERY);
+}
+
+START_TEST(a_client_soon_leaves_a_killed_relay_after_long_delays)
+{
+    for_seeds(kill_after_delays);
+}
+END_TEST
+
 /* -- a home and its mirror, with one client each ------------------------------------------------------------------- */
 
 static void cast_mirror(void)
@@ -389,6 +417,7 @@ int main(void)
 {
     const TTest *const tests[] = {two_addresses_of_one_relay_are_redundant,
                                   clients_move_only_between_relays_of_one_store,
+                                  a_client_soon_leaves_a_killed_relay_after_long_delays,
                                   relays_that_dial_each_other_keep_one_session,
                                   a_reload_cuts_off_a_removed_peer_and_dials_an_added_one,
                                   a_direct_route_and_a_circuit_replace_each_other,
