@@ -290,7 +290,7 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
 {
     char why[TF_WHY_MAX] = "out of memory";
     tf_config *config = NULL;
-    if (load_config(r, &config, messages) != TF_EXIT_OK) {
+    if (load_config(r, &config, messages) != TF_EXIT_OK || config == NULL) {
         tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
         return false;
     }

@@ -347,11 +347,6 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
 static void note_final_refusal(const tf_request *request, const tf_result_refusal *refusal)
 {
     tf_client_channel *channel = request->channel;
-    if (channel == NULL) {
-        TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||
-                  request->kind == TF_REQUEST_WATCH || request->kind == TF_REQUEST_REPORT);
-        return;
-    }
     channel->is_stale = true;
     bool is_from_home = channel->is_mirror && request->kind == TF_REQUEST_SEND; /* the mirror's copy may remain */
     if (tf_refusal_find(refusal->code) == TF_REFUSAL_CHANNEL_NOT_FOUND && !is_from_home) {
@@ -362,9 +357,12 @@ static void note_final_refusal(const tf_request *request, const tf_result_refusa
 tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
 {
     tf_client_wait_refused(request, refusal);
-    if (!refusal->retryable) {
+    if (request->channel == NULL) {
+        TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||
+                  request->kind == TF_REQUEST_WATCH || request->kind == TF_REQUEST_REPORT);
+    } else if (!refusal->retryable) {
         note_final_refusal(request, refusal);
-    } else if (request->channel != NULL && request->channel->inbox != NULL) {
+    } else if (request->channel->inbox != NULL) {
         tf_inbox_retrying(request->channel->inbox, request->client->rpc->now, tf_refusal_find(refusal->code),
                           refusal->message);
     }

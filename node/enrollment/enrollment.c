@@ -168,7 +168,8 @@ static void warn_of_shared_names(void *ctx)
     const tf_registrar *r = ctx;
     const tf_config *config = r->host->config;
     tf_registry_peer peer;
-    for (const tf_config_peer *section = config->peers; section < config->peers + config->peer_count; section++) {
+    for (size_t i = 0; i < config->peer_count; i++) {
+        const tf_config_peer *section = &config->peers[i];
         if (tf_registry_find_name(tf_registry_node_rows(r->registry), tf_slice_str(section->name), &peer) &&
             !tf_node_id_eq(&peer.key, &section->key)) {
             const tf_log_peer about = {peer.name, peer.key};
