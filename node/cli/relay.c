@@ -290,10 +290,11 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
 {
     char why[TF_WHY_MAX] = "out of memory";
     tf_config *config = NULL;
-    if (load_config(r, &config, messages) != TF_EXIT_OK || config == NULL) {
+    if (load_config(r, &config, messages) != TF_EXIT_OK) {
         tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
         return false;
     }
+    TF_ASSERT(config != NULL && r->config != NULL);
     tf_relay_default_realm(config, &r->database, r->identity);
     tf_relay_recall_enrollments(config, r->data, tf_identity_node_id(r->identity));
     bool restart = tf_config_needs_restart(config, r->config, collect_line, NULL);

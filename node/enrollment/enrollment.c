@@ -170,7 +170,7 @@ static void warn_of_shared_names(void *ctx)
     tf_registry_peer peer;
     for (size_t i = 0; i < config->peer_count; i++) {
         const tf_config_peer *section = &config->peers[i];
-        if (tf_registry_find_name(tf_registry_node_rows(r->registry), tf_slice_str(section->name), &peer) &&
+        if (tf_registry_find_name(tf_registry_node_rows(r->registry), TF_TEXT_IN(section->name), &peer) &&
             !tf_node_id_eq(&peer.key, &section->key)) {
             const tf_log_peer about = {peer.name, peer.key};
             TF_LOG(r->host->log, TF_LOG_WARN, "peer_name_conflict", &about,
