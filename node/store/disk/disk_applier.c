@@ -5,7 +5,10 @@
  * messages (L32) may need. When the disk is full and something was trimmed, it is removed; the trims go into the index
  * out of turn, what they free is deleted, and the spare is made again before the log may grow. Without a spare nothing
  * is applied that takes room, unless a trim has just made some. When space is tight, a checkpoint precedes every
- * transaction, so the spare is always enough for the next one. */
+ * transaction, so the spare is always enough for the next one.
+ *
+ * Trimmed messages that are only in the log take room until their segment is applied. If the index has no room for
+ * them, drain() applies them in small pieces, in the room of the spare, and deletes each piece before the next. */
 #include <errno.h>
 #include <string.h>
 
@@ -16,6 +19,7 @@
 #define TIGHT_UNITS 16u  /* space is tight below so many apply units */
 #define OWED_STEPS 4u    /* steps of deletion that go before the next batch, so that it keeps up under load */
 #define BULK_GROUP_BYTES 16384u /* groups of this average size gain little from pre-written segments */
+#define DRAIN_PIECES 16u        /* per apply unit */
 
 typedef enum apply_mode {
     COPY,      /* the messages into the index */
@@ -34,6 +38,8 @@ typedef struct applier {
     bool cramped;         /* a segment cannot be freed without the room of the spare */
     unsigned owed;
     uint64_t floors_seen;
+    uint64_t floors_drained;
+    size_t part_bytes;    /* of the first queued block: so many are already in the index */
     int64_t retry_ms;     /* of a batch, after a failure; INT64_MAX: none */
     int64_t prepare_ms;   /* of a segment or the spare, after a failure */
     int64_t collect_ms;   /* of deleting a segment that a reader was using */
@@ -85,11 +91,11 @@ static void measure_trims(tf_db *db, const tf_tail_block *first, const tf_tail_b
     }
 }
 
-/* *lsn: of the last op that was applied. */
-static tf_err apply_block(tf_db *db, const tf_tail_block *block, apply_mode mode, uint64_t *lsn)
+/* Applies the first `count` records. *lsn: of the last op that was applied. */
+static tf_err apply_block(tf_db *db, const tf_tail_block *block, size_t count, apply_mode mode, uint64_t *lsn)
 {
     tf_log_place place = mode == REFER ? block->place : (tf_log_place){0};
-    for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
+    for (const tf_tail_entry *entry = block->entries; entry < block->entries + count; entry++) {
         tf_log_record record;
         if (entry->is_void || (mode == TRIMS_ONLY && entry->is_message)) {
             continue;
@@ -114,7 +120,7 @@ static tf_err apply_blocks(tf_db *db, const tf_tail_block *first, const tf_tail_
 {
     tf_err err = tf_db_apply_begin(db);
     for (const tf_tail_block *block = first; block != NULL && err == TF_OK; block = next_of(block, last)) {
-        err = apply_block(db, block, mode, lsn);
+        err = apply_block(db, block, block->count, mode, lsn);
     }
     return err == TF_OK ? tf_db_apply_commit(db) : err;
 }
@@ -217,12 +223,13 @@ static void batch_failed(applier *a, tf_err err)
 }
 
 /* The mutex is held, and again at the end. */
-static void apply_batch(applier *a)
+static void apply_batch(applier *a, size_t most)
 {
     tf_disk_store *store = a->store;
     tf_tail_block *first = store->to_apply;
     size_t bytes = 0;
-    tf_tail_block *last = last_of_batch(store, a->spare && !a->full ? store->apply_unit : store->apply_unit / 4, &bytes);
+    tf_tail_block *last = last_of_batch(store, most, &bytes);
+    bytes -= a->part_bytes;
     unsigned step = 0;
     uint64_t lsn = 0;
     (void)pthread_mutex_unlock(&store->mutex);
@@ -241,6 +248,7 @@ static void apply_batch(applier *a)
         return;
     }
     batch_applied(store, last);
+    a->part_bytes = 0;
     a->full = false;
     a->retry_ms = INT64_MAX;
     a->collecting = true;
@@ -352,6 +360,83 @@ static void rescue(applier *a)
     a->prepare_ms = INT64_MAX; /* the spare may be made at once */
 }
 
+/* True if these blocks delete a channel, or trim messages that the index does not have yet. */
+static bool trims_unapplied(tf_db *db, const tf_tail_block *first, const tf_tail_block *last)
+{
+    for (const tf_tail_block *block = first; block != NULL; block = next_of(block, last)) {
+        for (const tf_tail_entry *entry = block->entries; entry < block->entries + block->count; entry++) {
+            tf_log_record record;
+            tf_store_channel indexed;
+            if (entry->is_void || entry->is_message) {
+                continue;
+            }
+            tf_tail_record(entry, &record);
+            if (entry->is_delete ||
+                (record.op.kind == TF_STORE_TRIM &&
+                 (tf_db_channel_get(db, record.op.channel, &indexed) != TF_OK || record.op.seq > indexed.head + 1))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Applies about `most` bytes of the queue, and at least one record. A block stays queued until its last piece, and the
+ * index skips the records that it already has. The mutex is held, and again at the end. */
+static void apply_piece(applier *a, size_t most)
+{
+    tf_disk_store *store = a->store;
+    const tf_tail_block *block = store->to_apply;
+    size_t count = 0;
+    size_t end = 0;
+    while (count < block->count && (end <= a->part_bytes || end + block->entries[count].size <= a->part_bytes + most)) {
+        end += block->entries[count++].size;
+    }
+    if (count == block->count) {
+        apply_batch(a, most);
+        return;
+    }
+    unsigned step = 0;
+    uint64_t lsn = 0;
+    (void)pthread_mutex_unlock(&store->mutex);
+    tf_err err = check_space(a, end - a->part_bytes, &step);
+    err = err == TF_OK ? tf_db_apply_begin(store->apply_db) : err;
+    err = err == TF_OK ? apply_block(store->apply_db, block, count, COPY, &lsn) : err;
+    err = err == TF_OK ? tf_db_apply_commit(store->apply_db) : err;
+    (void)pthread_mutex_lock(&store->mutex);
+    if (err != TF_OK) {
+        batch_failed(a, err);
+        return;
+    }
+    a->part_bytes = end;
+}
+
+/* Alternates rescues and pieces until the present queue is applied, or check_space refuses a piece because the messages
+ * that are still kept have used up the room. The mutex is held, and again at the end. */
+static void drain(applier *a)
+{
+    tf_disk_store *store = a->store;
+    const tf_tail_block *first = store->to_apply;
+    const tf_tail_block *last = store->to_apply_last;
+    uint64_t end_lsn = last->last_lsn;
+    a->floors_drained = store->floors;
+    (void)pthread_mutex_unlock(&store->mutex);
+    bool more = trims_unapplied(store->apply_db, first, last);
+    (void)pthread_mutex_lock(&store->mutex);
+    while (more && !store->stop) {
+        rescue(a);
+        if (!a->rescued) {
+            a->may_free = true; /* the rescue is retried, and then the drain */
+            a->floors_drained = 0;
+        }
+        more = a->rescued && atomic_load(&store->applied_lsn) < end_lsn;
+        if (more) {
+            apply_piece(a, store->apply_unit / DRAIN_PIECES);
+            more = a->rescued;
+        }
+    }
+}
+
 static void collect(applier *a)
 {
     tf_disk_store *store = a->store;
@@ -460,6 +545,13 @@ static bool wants_rescue(const applier *a)
     return (a->floors_seen != a->store->floors || a->may_free) && (a->full || a->cramped || !a->spare);
 }
 
+/* The last rescue did not make room for the next batch. */
+static bool wants_drain(const applier *a)
+{
+    const tf_disk_store *store = a->store;
+    return a->full && !wants_rescue(a) && a->floors_drained != store->floors && store->to_apply != NULL && !store->stop;
+}
+
 /* One piece of work; false: nothing is due. The mutex is held. */
 static bool work(applier *a)
 {
@@ -478,7 +570,9 @@ static bool work(applier *a)
     } else if (wants_rescue(a) && (a->retry_ms == INT64_MAX || is_due(a->retry_ms))) {
         rescue(a);
     } else if (is_due(apply_when(a)) && !(collects && a->owed > 0)) {
-        apply_batch(a);
+        apply_batch(a, a->spare && !a->full ? store->apply_unit : store->apply_unit / 4);
+    } else if (wants_drain(a)) {
+        drain(a);
     } else if (collects) {
         collect(a);
     } else {
