@@ -4,6 +4,7 @@
 
 #include <event2/event.h>
 
+#include "node/base/text_in.h"
 #include "node/enrollment/internal.h"
 #include "node/runtime/acceptor.h"
 #include "node/runtime/enroller.h"
