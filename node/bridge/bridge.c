@@ -190,6 +190,9 @@ static void on_search(void *ctx)
 static void on_sample(void *ctx)
 {
     tf_bridge *bridge = ctx;
+    for (tf_lane *lane = NULL; (lane = tf_lane_next(&bridge->lanes, lane)) != NULL;) {
+        tf_lane_check_source(lane);
+    }
     tf_bridge_status status;
     tf_bridge_get_status(bridge, &status);
     tf_bridge_report *report = &bridge->report;

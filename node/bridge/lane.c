@@ -80,6 +80,18 @@ static bool has_sends(const tf_lane *lane)
     return tf_end_oldest(&lane->to, &seq);
 }
 
+/* It has nothing to send, so the state of its target does not matter. */
+static bool is_idle(const tf_lane *lane)
+{
+    return lane->is_subscribed && lane->done >= larger(lane->known, lane->read);
+}
+
+static tf_err find_local_source(const tf_lane *lane, tf_store_channel *out)
+{
+    const tf_store *store = lane->lanes->view.store;
+    return store->table->channel_find(store->ctx, tf_slice_str(lane->source), out);
+}
+
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 tf_time tf_lane_backoff(unsigned failures)
@@ -229,15 +241,14 @@ static void judge_retries(tf_lane *lane)
 {
     tf_inbox *from = &lane->from.lease.inbox;
     tf_inbox *to = &lane->to.lease.inbox;
-    if (to->is_open && !has_sends(lane)) {
+    if ((to->is_open || is_idle(lane)) && !has_sends(lane)) {
         to->retried = TF_REFUSAL_NONE;
     }
     const tf_inbox *refused = to->retried != TF_REFUSAL_NONE ? to : from;
-    bool is_idle = lane->is_subscribed && to->is_open && lane->done >= lane->known;
     if (refused->retried != TF_REFUSAL_NONE && tf_edge_now() - refused->retried_since >= RETRIES_ARE_A_STALL) {
         stall(lane, lane->done, tf_refusal_code(refused->retried), tf_slice_str(refused->retried_text));
     } else if (refused->retried == TF_REFUSAL_NONE && lane->is_subscribed &&
-               ((lane->done > lane->stall_at && to->is_open) || is_idle)) {
+               ((lane->done > lane->stall_at && to->is_open) || is_idle(lane))) {
         end_stall(lane);
     }
 }
@@ -253,8 +264,17 @@ void tf_lane_update_traffic(const tf_lane *lane)
     }
 }
 
+/* Opening creates the target, so it waits until there is a message to send. */
 static void open_target(tf_lane *lane)
 {
+    if (lane->is_unnamed) {
+        fail(lane, lane->read, tf_slice_str("bad_request"),
+             tf_slice_str("the target's name would exceed 128 characters"));
+        return;
+    }
+    if (tf_end_is_held(&lane->to) || lane->lanes->client == NULL) {
+        return;
+    }
     tf_client *client = lane->direction == TF_BRIDGE_PUSH ? lane->lanes->client : NULL;
     tf_err err = tf_end_open(&lane->to, lane->lanes->node, client, lane->target, NULL);
     if (err != TF_OK) {
@@ -263,9 +283,8 @@ static void open_target(tf_lane *lane)
     tf_lane_update_traffic(lane);
 }
 
-/* A push subscribes even without a peer, so that its cursor shows what retention removes meanwhile. A pull creates its
- * target only when the source is known to exist. */
-static void open_ends(tf_lane *lane)
+/* A push subscribes even without a peer, so that its cursor shows what retention removes meanwhile. */
+static void open_source(tf_lane *lane)
 {
     const tf_lanes *lanes = lane->lanes;
     bool is_push = lane->direction == TF_BRIDGE_PUSH;
@@ -278,15 +297,9 @@ static void open_ends(tf_lane *lane)
     lane->state = LANE_OPEN;
     lane->is_listed = false;
     lane->read = lane->done;
-    if (lane->is_unnamed) {
-        fail(lane, 0, tf_slice_str("bad_request"), tf_slice_str("the target's name would exceed 128 characters"));
-        return;
-    }
     tf_err err = tf_end_open(&lane->from, lanes->node, is_push ? NULL : lanes->client, lane->source, cursor);
     if (err != TF_OK) {
         fail_here(lane, err);
-    } else if (is_push && lanes->client != NULL) {
-        open_target(lane);
     }
 }
 
@@ -304,6 +317,9 @@ static void take_answers(tf_lane *lane)
             lane->counted = larger(lane->counted, event.cookie + 1);
         } else if (event.type == TF_EVENT_REFUSED) {
             fail(lane, event.cookie, event.code, event.text);
+        } else if (event.type == TF_EVENT_CHANNEL_REFUSED && is_idle(lane)) {
+            tf_end_close(&lane->to);
+            return;
         } else if (event.type == TF_EVENT_CHANNEL_REFUSED) {
             fail(lane, lane->read, event.code, event.text);
         }
@@ -334,9 +350,6 @@ static void take_subscribed(tf_lane *lane, const tf_node_event *event)
     lane->counted = lane->counted <= lane->known ? larger(lane->counted, lane->done) : 0;
     lane->read = lane->done = event->seq;
     lane->is_resuming = lane->is_resuming && event->seq <= event->head;
-    if (lane->direction == TF_BRIDGE_PULL) {
-        open_target(lane);
-    }
 }
 
 static void count_skipped(tf_lane *lane, uint64_t first, uint64_t end, tf_slice cause)
@@ -383,7 +396,7 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
 {
     const tf_inbox *target = &lane->to.lease.inbox;
     lane->known = larger(lane->known, message->seq + 1);
-    if (!target->is_open || (is_stalled(lane) && has_sends(lane))) { /* a retry risks only one message */
+    if (is_stalled(lane) && has_sends(lane)) { /* a retry risks only one message */
         return false;
     }
     bool expires = message->expires_ms != 0 && lane->direction == TF_BRIDGE_PUSH;
@@ -392,6 +405,10 @@ static bool take_message(tf_lane *lane, const tf_node_event *message)
         count_skipped(lane, message->seq, message->seq + 1, tf_slice_str("expired"));
         lane->read = message->seq + 1;
         return true;
+    }
+    if (!target->is_open) {
+        open_target(lane);
+        return false;
     }
     uint64_t left_ms = expires ? (uint64_t)(message->expires_ms - wall_ms) : TF_NEVER;
     tf_err err = tf_end_send(&lane->to, message, left_ms < TF_NEVER / 2 / TF_MS ? tf_edge_now() + left_ms * TF_MS : 0);
@@ -443,6 +460,36 @@ static void read_source(tf_lane *lane)
     }
 }
 
+/* A stalled lane does not read its source, so the news of a deletion waits behind messages. A push asks the store. */
+static bool is_push_orphaned(const tf_lane *lane)
+{
+    tf_store_channel stored;
+    return lane->direction == TF_BRIDGE_PUSH && is_stalled(lane) && find_local_source(lane, &stored) == TF_ERR_CLOSED;
+}
+
+/* A failed pull discards the messages in front of that news, and asks for no more. Its retry fetches them again. */
+static bool skip_to_deletion(tf_lane *lane)
+{
+    if (lane->state != LANE_FAILED || lane->from.lease.client == NULL) {
+        return false;
+    }
+    tf_lease_set_window(&lane->from.lease, 0);
+    for (tf_node_event event; tf_end_peek(&lane->from, &event); tf_end_pop(&lane->from)) {
+        if (event.type != TF_EVENT_ACTIVITY) {
+            return event.type == TF_EVENT_ENDED && is_code(event.code, "deleted");
+        }
+    }
+    return false;
+}
+
+void tf_lane_check_source(tf_lane *lane)
+{
+    if (is_push_orphaned(lane)) {
+        (void)tf_local_hub_enter(lane->lanes->node);
+        tf_inbox_alert(&lane->from.lease.inbox);
+    }
+}
+
 /* The name may have been listed again before the news of the deletion arrived. */
 static bool forget_source(tf_lane *lane)
 {
@@ -458,10 +505,13 @@ static bool forget_source(tf_lane *lane)
 bool tf_lane_run(tf_lane *lane)
 {
     if (lane->state == LANE_IDLE) {
-        open_ends(lane);
+        open_source(lane);
     }
     take_answers(lane);
     confirm_prefix(lane);
+    if (is_push_orphaned(lane) || skip_to_deletion(lane)) {
+        return forget_source(lane);
+    }
     if (lane->state != LANE_OPEN || lane->lanes->is_draining) {
         return true;
     }
@@ -496,12 +546,10 @@ bool tf_lane_is_drained(const tf_lane *lane, bool is_online)
 
 static uint64_t backlog_of(const tf_lane *lane)
 {
-    const tf_store *store = lane->lanes->view.store;
     tf_store_channel stored;
     uint64_t first = larger(lane->done, 1);
     uint64_t end = lane->known;
-    if (lane->direction == TF_BRIDGE_PUSH &&
-        store->table->channel_find(store->ctx, tf_slice_str(lane->source), &stored) == TF_OK) {
+    if (lane->direction == TF_BRIDGE_PUSH && find_local_source(lane, &stored) == TF_OK) {
         first = has_sends(lane) ? first : larger(first, stored.first);
         end = stored.head + 1;
     }

@@ -36,6 +36,8 @@ uint64_t tf_lane_key(const tf_lane *lane);
 bool tf_lane_run(tf_lane *lane);
 /* The source exists and is readable. */
 void tf_lane_listed(tf_lane *lane);
+/* Call it regularly while there is a backlog: a full inbox gets no news of the source's deletion. */
+void tf_lane_check_source(tf_lane *lane);
 /* The client has changed. */
 void tf_lane_restart(tf_lane *lane);
 /* The node's traffic settings have changed. */

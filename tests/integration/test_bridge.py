@@ -186,6 +186,38 @@ def test_deleted_channels_are_bridged_again(world):
     car.bridge(state="running", channel_count=1)
 
 
+@lib.long
+def test_deleting_the_source_ends_its_stall(world):
+    name = "x" * 122
+    car, depot = pair(world, FLEET + "pull = far/* further/*\n", rights(world, "pub") +
+                      '[channel "far/*"]\nwrite = pub\nread = car1\nmanage = pub\n')
+    for relay, channel, count in (car, "up/" + name, 1), (car, "up/gps", 5000), (depot, "far/" + name, 50):
+        put(relay, channel, 1, count)
+        car.bridge(state="stalled", subject=channel)
+        run(relay, "channel delete", channel).succeeds()
+        car.bridge(state="running", channel_count=1)
+
+
+@lib.long
+def test_channel_with_nothing_to_send_needs_no_target(world):
+    car, depot = pair(world, "push = up/* cars/{self}/*\n", peer(world, "car1") + peer(world, "pub") +
+                      '[channel "cars/{peer}/*"]\nwrite = {peer}\nread = pub\nmanage = pub\nmax_channels = 1\n')
+    put(car, "up/old", 1, 1)
+    car.counts("push", sent=1, backlog=0)
+    put(car, "up/new", 1, 1)
+    car.bridge(state="stalled", subject="up/new")
+    run(depot, "channel delete", "cars/car1/old").succeeds()
+    assert take(depot, "cars/car1/new", 1) == lines(1, 1)
+    for number, relay in enumerate((depot, car), 2):
+        relay.restart()
+        put(car, "up/new", number, number)
+        assert take(depot, "cars/car1/new", number) == lines(1, number)
+        car.bridge(state="running")
+        assert "source=up/old" not in car.program.err.text()
+    put(car, "up/old", 2, 2)
+    car.bridge(state="stalled", subject="up/old")
+
+
 def test_reload_adds_changes_and_removes_a_bridge(world):
     depot, car = Relay(world, "a", LOCAL), Relay(world, "car1", LOCAL)
     put(depot, "cmd/car1", 1, 1)
