@@ -202,8 +202,11 @@ static void answer(tf_registrar *r, uint64_t number, tf_registry_outcome outcome
     tf_enroller_verdict verdict = outcome == TF_REGISTRY_OK                   ? TF_ENROLLER_ADMIT
                                   : tf_registry_outcome_is_retryable(outcome) ? TF_ENROLLER_RETRY
                                                                               : TF_ENROLLER_REFUSE;
+    char reason[TF_WHY_MAX];
+    (void)tf_why(reason, "%s%s", tf_registry_outcome_text(outcome),
+                 outcome == TF_REGISTRY_UNKNOWN_TICKET ? "; a new ticket is needed" : "");
     r->results[outcome]++;
-    tf_node_answer_enrollment(r->host->node, number, verdict, tf_registry_outcome_text(outcome));
+    tf_node_answer_enrollment(r->host->node, number, verdict, reason);
 }
 
 static void on_decided(void *ctx, const tf_registry_answer *decision)

@@ -54,6 +54,7 @@ typedef struct tf_pending {
     bool wants_answer;
     bool is_decided;
     uint64_t request;
+    char name[TF_PEER_NAME_MAX + 1]; /* that it asks for */
     tf_enroller_verdict verdict;
     char reason[TF_CLOSE_REASON_MAX + 1];
 } tf_pending;
@@ -237,8 +238,17 @@ void tf_acceptor_dismiss(tf_node *node, tf_stream **stream, tf_close_code code, 
 /* who: NULL if all such refusals share one rate limit in the log. */
 static void refuse_as(tf_pending *p, tf_close_code code, const char *reason, const tf_log_peer *who)
 {
-    TF_LOG(p->node->config.log, TF_LOG_INFO, "hello_refused", who, tf_log_str("code", tf_close_text((uint64_t)code)),
-           tf_log_str("reason", reason));
+    tf_node_id id;
+    tf_log_field fields[5] = {tf_log_str("code", tf_close_text((uint64_t)code)), tf_log_str("reason", reason),
+                              tf_log_address("address", tf_stream_remote(p->stream))};
+    size_t count = 3;
+    if (who == NULL && tf_stream_peer_id(p->stream, &id) == TF_OK) {
+        fields[count++] = tf_log_node("key", &id);
+    }
+    if (p->name[0] != '\0') {
+        fields[count++] = tf_log_str("name", p->name);
+    }
+    tf_log_write(p->node->config.log, TF_LOG_INFO, "hello_refused", who, fields, count);
     p->node->stats.handshakes_failed++;
     tf_acceptor_dismiss(p->node, &p->stream, code, reason);
     pending_free(p);
@@ -491,6 +501,7 @@ static void enroll_or_answer(tf_pending *p, const tf_node_id *id, const tf_hello
     } else {
         p->waits = true;
         p->hello = *hello;
+        memcpy(p->name, request.name, sizeof(p->name));
         tf_timer_set(&p->timer, tf_edge_now() + TF_GATE_PATIENCE);
         tf_enroller_request asked = {.number = p->request, .key = *id, .software = tf_slice_str(hello->offer.software)};
         tf_gate_ask(gate, &request, &asked);

@@ -12,6 +12,7 @@
 #include "node/sys/uri_remotes.h"
 
 #define TOO_OLD "the relay is too old to enroll nodes; upgrade it to release 0.3 or newer"
+#define NAME_TAKEN "the name is in use, or was used before" /* the relay's reason, which has no room for a remedy */
 
 struct tf_enrollment {
     tf_enrollment *next;
@@ -122,7 +123,14 @@ void tf_enrollment_welcomed(const tf_node *node, const tf_node_id *relay, tf_sli
 void tf_enrollment_closed(const tf_node *node, const tf_node_id *relay, uint64_t code, const char *reason)
 {
     tf_enrollment *e = find(node, relay);
-    if (e != NULL && code == TF_CLOSE_REFUSED) {
+    if (e != NULL && code == TF_CLOSE_REFUSED && strcmp(reason, NAME_TAKEN) == 0) {
+        char why[TF_WHY_MAX];
+        (void)tf_why(why,
+                     "the name '%s' is in use, or was used before; set another ([node] name, enroll --name), or use a "
+                     "ticket from `invite %s --replace`",
+                     e->ticket.name, e->ticket.name);
+        (void)set_state(e, TF_ENROLLMENT_REFUSED, why);
+    } else if (e != NULL && code == TF_CLOSE_REFUSED) {
         (void)set_state(e, TF_ENROLLMENT_REFUSED, reason);
     } else if (e != NULL && e->view.state != TF_ENROLLMENT_ADMITTED) {
         (void)set_state(e, TF_ENROLLMENT_DEFERRED, reason);
@@ -142,7 +150,8 @@ const char *tf_enrollment_rejected(const tf_node *node, const tf_node_id *relay,
         text = !e->has_presented ? TOO_OLD
                : tf_edge_wall_ms() >= e->ticket.expires_ms
                    ? "the ticket has expired"
-                   : "the ticket has already been used or was revoked: the relay has no open invitation";
+                   : "the ticket has already been used or was revoked: the relay has no open invitation; "
+                     "a new ticket is needed";
     }
     return set_state(e, TF_ENROLLMENT_REFUSED, text);
 }

@@ -214,6 +214,21 @@ def present(world, depot, request, alpn=ENROLL_ALPN, padding=0):
         if frame[0] == 10 else ("welcome", frame)
 
 
+@lib.long
+def test_taken_name_is_reported_with_its_remedies(world):
+    depot = Depot(world)
+    ticket = depot.invite("--uses", "3")
+    world.twofold("enroll", ticket, "--name", "car1").succeeds()
+    car = Vehicle(world, f"ticket = {ticket}\n[node]\nname = car1")
+    reason = until(lambda: car.admin.status()["enrollments"][0]["reason"], lambda text: "used before" in text)
+    assert all(words in reason for words in ("'car1'", "[node] name", "invite car1 --replace")), reason
+    key = world.twofold("pubkey", world.path("car/key")).succeeds().decode().strip()
+    depot.relay.err.wait_match(rf"event=hello_refused .* address=127\.0\.0\.1:\d+ key={key} name=car1")
+    car.configure(f"ticket = {ticket}\n[node]\nname = car2")
+    car.admin.command("reload").ends(lib.OK)
+    until(lambda: sorted(depot.names()) == ["car1", "car2"])
+
+
 def test_unknown_key_gets_one_small_rate_limited_request_while_an_invitation_is_open(world):
     depot = Depot(world)
     wrong = b"\x01" + bytes(16) + b"\x04car1"
@@ -222,7 +237,7 @@ def test_unknown_key_gets_one_small_rate_limited_request_while_an_invitation_is_
     assert present(world, depot, right, alpn="twofold/1") == ("alert", "SSLV3_ALERT_BAD_CERTIFICATE")
     assert present(world, depot, b"\x00")[0] == present(world, depot, right[:-1])[0] == "refused"
     assert present(world, depot, right, padding=2048)[0] == "limit"
-    assert "no such invitation" in present(world, depot, wrong)[1]
+    assert "no such invitation; a new ticket is needed" in present(world, depot, wrong)[1]
     while (code := present(world, depot, wrong)[0]) != "too_many":
         assert code == "refused"
     assert depot.names() == []
