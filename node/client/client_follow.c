@@ -25,6 +25,7 @@ tf_err tf_client_follow_new(tf_client *client, tf_slice text, const tf_subscribe
                     .subscribe = *subscribe,
                     .is_pattern = is_pattern,
                     .request.kind = TF_REQUEST_WATCH,
+                    .clock_request.kind = TF_REQUEST_CLOCK,
                     .serial = client->serial};
     uint8_t *room = sub->bytes;
     sub->args.pattern = tf_keep(&room, text);
@@ -45,6 +46,7 @@ static void free_sub(tf_sub *sub)
     }
     tf_client_events_discard(sub);
     tf_client_request_forget(&sub->request); /* a `watch` may never be answered */
+    tf_client_request_forget(&sub->clock_request);
     tf_list_remove(&sub->in_client);
     tf_free(client->rpc->mem, sub, sizeof(*sub));
     tf_client_wake(client);

@@ -55,6 +55,7 @@ typedef enum tf_request_kind {
     TF_REQUEST_ASK,
     TF_REQUEST_PUBLISH,
     TF_REQUEST_WATCH,
+    TF_REQUEST_CLOCK,
     TF_REQUEST_REPORT,
     TF_REQUEST_SEND
 } tf_request_kind;
@@ -131,6 +132,9 @@ struct tf_sub {
     bool is_resumed;
     tf_request request;
     tf_args_watch args;
+    tf_request clock_request;
+    uint64_t began_ms; /* its start by the peer's clock; 0: unknown */
+    tf_time began_at;  /* the same by ours */
     tf_time retry_at; /* TF_NEVER: it was refused */
     uint64_t serial;  /* of the first send after it */
     size_t notes;     /* its own queued events */
@@ -449,6 +453,7 @@ void tf_client_cursor_reset(tf_client_channel *channel);
 /* -- client_pattern.c -- */
 TF_MUST_CHECK tf_err tf_client_patterns_push(tf_client *client);
 TF_MUST_CHECK tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *event);
+void tf_client_pattern_clock_answered(tf_request *request, const tf_router_event *event);
 TF_MUST_CHECK tf_err tf_client_pattern_refused(tf_request *request, const tf_result_refusal *refusal);
 /* Subscribes again if the subscription has ended and the name was listed again, in either order. */
 void tf_client_pattern_rejoin(tf_client_channel *channel);

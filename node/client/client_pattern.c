@@ -2,6 +2,8 @@
 #include "node/base/pattern.h"
 #include "node/client/client_internal.h"
 
+#define CLOCK_SLACK_MS 1000u
+
 /* Iterates over the patterns, starting with NULL. */
 static tf_sub *next_pattern(const tf_client *client, const tf_sub *p)
 {
@@ -86,6 +88,50 @@ uint64_t tf_client_patterns_hold_from(const tf_client_channel *channel)
     return UINT64_MAX;
 }
 
+/* Such a pattern skips the older messages of a channel that becomes readable later. A durable one skips nothing. */
+static bool skips_history(const tf_sub *p)
+{
+    return p->subscribe.from.kind == TF_FROM_NEW && p->args.durable.len == 0;
+}
+
+/* The peer's clock is read before each complete listing. Only the result of `refs` reports it. */
+static tf_err ask_clock(tf_client *client, tf_sub *p)
+{
+    bool begins_listing = !p->args.place.wait && p->args.place.after == 0;
+    if (!skips_history(p) || !begins_listing || (p->is_listed && p->began_ms == 0) ||
+        tf_list_has(&p->clock_request.in_requests)) {
+        return TF_OK;
+    }
+    uint8_t bytes[TF_RESULT_SMALL_MAX];
+    tf_writer w;
+    tf_wr_init(&w, bytes, sizeof(bytes));
+    tf_args_refs_write(&w, &(tf_args_refs){.limit = 1});
+    tf_router_send send = {.target = tf_session_peer_root(client->conn->session),
+                           .method = tf_slice_str("refs"),
+                           .args = tf_slice_of(bytes, tf_wr_len(&w)),
+                           .want_result = true};
+    return tf_client_request(client, &p->clock_request, &send);
+}
+
+/* If the peer's clock was set back, the start moves back with it, so that no newer message is skipped. */
+void tf_client_pattern_clock_answered(tf_request *request, const tf_router_event *event)
+{
+    tf_sub *p = TF_CONTAINER(request, tf_sub, clock_request);
+    tf_result_refs result;
+    if (event->kind != TF_RESOLUTION_DATA || tf_result_refs_read(event->data, &result) != TF_OK ||
+        result.time_ms > INT64_MAX) {
+        result.time_ms = 0;
+    }
+    if (p->began_ms == 0) {
+        p->began_ms = result.time_ms;
+        p->began_at = p->client->rpc->now;
+        return;
+    }
+    uint64_t passed_ms = (p->client->rpc->now - p->began_at) / TF_MS;
+    uint64_t began_ms = result.time_ms > passed_ms ? result.time_ms - passed_ms : 1;
+    p->began_ms = began_ms + CLOCK_SLACK_MS < p->began_ms ? began_ms : p->began_ms;
+}
+
 static tf_err ask(tf_client *client, tf_sub *p)
 {
     uint8_t bytes[TF_RESULT_SMALL_MAX];
@@ -96,7 +142,8 @@ static tf_err ask(tf_client *client, tf_sub *p)
                            .method = tf_slice_str("watch"),
                            .args = tf_slice_of(bytes, tf_wr_len(&w)),
                            .want_result = true};
-    tf_err err = tf_client_request(client, &p->request, &send);
+    tf_err err = ask_clock(client, p);
+    err = err != TF_OK ? err : tf_client_request(client, &p->request, &send);
     if (err == TF_OK && p->args.place.wait) {
         tf_list_remove(&p->request.in_requests);
         tf_list_append(&client->standing, &p->request.in_requests);
@@ -178,7 +225,29 @@ tf_sub *tf_client_pattern_heir(const tf_client_channel *channel)
     return NULL;
 }
 
-static tf_err found(tf_sub *p, const tf_channel_state *state)
+typedef enum listing {
+    LISTING_CREATED, /* channels that were created since the last answer */
+    LISTING_ALL,     /* all channels, as requested */
+    LISTING_RIGHTS   /* all channels, because the access rules have changed */
+} listing;
+
+/* Where `new` or `last` starts in a channel. TF_ERR_AGAIN: the peer's clock must be read first. */
+static tf_err choose_start(const tf_sub *p, const tf_channel_state *state, listing kind, tf_from *out)
+{
+    bool is_later = p->is_listed || p->is_resumed;
+    if (is_later && (kind == LISTING_CREATED || p->began_ms == 0 || state->head == 0)) {
+        *out = (tf_from){TF_FROM_FIRST, 0};
+    } else if (is_later && kind == LISTING_RIGHTS) {
+        return TF_ERR_AGAIN;
+    } else if (is_later && state->timestamp_ms >= p->began_ms) {
+        *out = (tf_from){TF_FROM_TIME, p->began_ms};
+    } else {
+        *out = tf_client_from_head(state, p->subscribe.is_last);
+    }
+    return TF_OK;
+}
+
+static tf_err found(tf_sub *p, const tf_channel_state *state, listing kind)
 {
     if (p->inbox != NULL) {
         return report_name(p, TF_CLIENT_OPENED, state->name, (tf_slice){NULL, 0}, (tf_slice){NULL, 0});
@@ -196,12 +265,12 @@ static tf_err found(tf_sub *p, const tf_channel_state *state)
         }
     }
     tf_subscribe subscribe = p->subscribe;
+    tf_err err = TF_OK;
     if (subscribe.from.kind == TF_FROM_NEW) {
-        bool is_newer = p->is_listed || p->is_resumed;
-        subscribe.from = is_newer ? (tf_from){TF_FROM_FIRST, 0} : tf_client_from_head(state, subscribe.is_last);
+        err = choose_start(p, state, kind, &subscribe.from);
         subscribe.is_last = false;
     }
-    return tf_client_adopt(p, state->name, &subscribe, &channel);
+    return err != TF_OK ? err : tf_client_adopt(p, state->name, &subscribe, &channel);
 }
 
 tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *event)
@@ -212,11 +281,17 @@ tf_err tf_client_pattern_answered(tf_request *request, const tf_router_event *ev
     if (event->kind != TF_RESOLUTION_DATA || tf_result_watch_read(event->data, &page) != TF_OK) {
         return TF_ERR_PEER_SYNTAX;
     }
+    listing kind = page.place.rights == p->args.place.rights ? LISTING_CREATED : LISTING_RIGHTS;
+    kind = p->args.place.wait ? kind : LISTING_ALL;
     p->args.place = page.place;
     p->is_resumed = p->is_resumed || page.resumed;
     tf_err err = TF_OK;
     while (err == TF_OK && (err = tf_result_watch_next(&page, p->args.pattern, &state)) == TF_OK) {
-        err = found(p, &state);
+        err = found(p, &state, kind);
+    }
+    if (err == TF_ERR_AGAIN) {
+        p->args.place = (tf_watch_place){0};
+        return TF_OK;
     }
     if (err == TF_ERR_LIMIT_ITEMS) {
         return report(p, TF_CLIENT_CHANNEL_REFUSED, tf_refusal_code(TF_REFUSAL_OVERLOADED),

@@ -334,6 +334,9 @@ static tf_err answered(tf_request *request, const tf_router_event *event)
         return tf_client_name_answered(request);
     case TF_REQUEST_WATCH:
         return tf_client_pattern_answered(request, event);
+    case TF_REQUEST_CLOCK:
+        tf_client_pattern_clock_answered(request, event);
+        return TF_OK;
     case TF_REQUEST_REPORT:
         request->client->peer_order = TF_ORDER_GUARDED;
         return TF_OK;
@@ -382,6 +385,8 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
         return tf_client_name_refused(request, refusal);
     case TF_REQUEST_WATCH:
         return tf_client_pattern_refused(request, refusal);
+    case TF_REQUEST_CLOCK:
+        return TF_OK;
     case TF_REQUEST_REPORT:
         request->client->peer_order = TF_ORDER_UNGUARDED;
         return TF_OK;

@@ -72,6 +72,48 @@ def test_n11_rights_are_per_channel_and_follow_a_reload(world):
     assert sub.out.text().split() == ["shown", "hidden", "later"]
 
 
+def test_granted_right_replays_no_history_unless_durable(world):
+    def config(rule):
+        return world.write("c.conf", f'[channel "car/*"]\nwrite = any\n{rule}\n')
+    relay = world.relay("-c", config(""))
+    world.pub(relay.uri, "car/idle", stdin=b"1\n2\n3\n").succeeds()
+    world.pub(relay.uri, "car/busy", "old").succeeds()
+    subs = [watch(world, relay, *options) for options in ((), ("--from", "last"), ("--durable", "d"))]
+    world.pub(relay.uri, "car/busy", stdin=b"a\nb\n").succeeds()
+    config("read = any")
+    relay.signal(signal.SIGHUP)
+    for sub in subs:
+        sub.out.wait_for("b\n")
+    world.pub(relay.uri, "car/idle", "4").succeeds()
+    for sub, expected in zip(subs, ("4 a b", "3 4 a b", "1 2 3 4 a b old")):
+        sub.out.wait_for("4")
+        assert sorted(sub.out.text().split()) == expected.split()
+
+
+def test_right_granted_by_a_restart_replays_no_history(world):
+    rules = '[channel "car/*"]\nwrite = any\n'
+    relay = world.relay("-c", world.write("c.conf", rules))
+    world.pub(relay.uri, "car/a", "old").succeeds()
+    sub = watch(world, relay, "-n", "1")
+    world.pub(relay.uri, "car/a", "recent").succeeds()
+    relay.kill()
+    world.relay("-c", world.write("c.conf", rules + "read = any\n"), listen=relay.address)
+    assert sub.ends(lib.OK)[0] == b"recent\n"
+
+
+def test_withdrawn_right_of_a_named_channel_is_reported_once(world):
+    def config(rule):
+        return world.write("c.conf", f'[channel "secret"]\nwrite = any\n{rule}\n'
+                                     '[channel "*"]\nread = any\nwrite = any\n')
+    relay = world.relay("-c", config("read = any"))
+    world.pub(relay.uri, "secret", "shown").succeeds()
+    sub = world.sub(relay.uri, "secret", "one", "--from", "first")
+    sub.out.wait_for("shown")
+    config("")
+    relay.signal(signal.SIGHUP)
+    assert sub.ends(lib.REFUSED)[1].count("forbidden") == 1
+
+
 def test_n11_deleted_channel_is_found_again(world):
     relay = world.relay()
     sub = watch(world, relay)
@@ -85,6 +127,7 @@ def test_n11_deleted_channel_is_found_again(world):
 def test_n11_bad_input(world):
     uri = world.relay().uri
     lib.check_rows(world, [(("sub", uri, "car/[ab]*"), lib.USAGE, "invalid pattern"),
+                           (("cat", uri, "car/[12]/gps"), lib.USAGE, "a pattern with * and ?"),
                            (("sub", uri, "*", "--durable", "d", "--forget"), lib.USAGE, "not a pattern"),
                            (("pub", uri, "car/*", "x"), lib.USAGE, "invalid channel name")])
 
