@@ -333,7 +333,7 @@ static int start(cat *c, tf_options *o)
                         (unsigned long long)c->to);
     }
     c->pattern = tf_cli_is_pattern(o->operands[1]) ? o->operands[1] : NULL;
-    if (c->pattern != NULL && !tf_cli_check_pattern("cat", c->pattern)) {
+    if (!tf_cli_check_channel_or_pattern("cat", o->operands[1])) {
         return TF_EXIT_USAGE;
     }
     tf_cli_choose_format(&c->cli, c->pattern != NULL);

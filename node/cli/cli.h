@@ -148,10 +148,11 @@ const tf_option *tf_options_of(const tf_command *command);
 /* -- arguments of clients (operands.c) ----------------------------------------------------------------------------- */
 
 /* Checks that operand `at` is the URI and that min to max follow it, and inserts $TWOFOLD_URI if the URI is left out.
- * These three report a usage error before they return false. */
+ * These four report a usage error before they return false. */
 bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage);
 bool tf_cli_check_channel(const char *command, const char *name);
 bool tf_cli_check_pattern(const char *command, const char *pattern);
+bool tf_cli_check_channel_or_pattern(const char *command, const char *text);
 bool tf_cli_is_pattern(const char *text);
 /* Overwrites a secret value, which is the end of one argument, so that it leaves the process list. */
 void tf_cli_hide_argument(const char *value, int argc, char **argv);

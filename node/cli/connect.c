@@ -150,19 +150,18 @@ static const char *proxy_note(const tf_cli *cli, tf_slice text, char out[TF_WHY_
     return out;
 }
 
-static void on_waiting(void *user, const tf_wait *wait)
+static void report_wait(const tf_cli *cli, const char *prefix, const tf_wait *wait)
 {
     static const char *const leads[] = {[TF_WAIT_UNREACHABLE] = "cannot reach",
                                         [TF_WAIT_WRONG_HOST] = "this client refused",
                                         [TF_WAIT_REFUSED] = "refused for now by",
                                         [TF_WAIT_NO_ANSWER] = "no answer from"};
-    const tf_cli *cli = user;
     char where[TF_ENDPOINT_TEXT_MAX];
     char note[TF_WHY_MAX];
     char detail[TF_REFUSAL_CODE_MAX + TF_REFUSAL_MESSAGE_MAX + 3];
     tf_slice text = without_address(wait->text, peer_name(cli, where));
     if (cli->uri.alternative_count > 0 && (wait->cause == TF_WAIT_UNREACHABLE || wait->cause == TF_WAIT_WRONG_HOST)) {
-        tf_complain(cli->command, "waiting: %s: %.*s%s", /* the text names the relays */
+        tf_complain(cli->command, "%s: %s: %.*s%s", prefix, /* the text names the relays */
                     wait->cause == TF_WAIT_UNREACHABLE ? "no usable relay" : "this client refused a relay",
                     (int)text.len, (const char *)text.data, proxy_note(cli, text, note));
         return;
@@ -176,8 +175,27 @@ static void on_waiting(void *user, const tf_wait *wait)
             *at = '?';
         }
     }
-    tf_complain(cli->command, "waiting: %s %s: %s%s", leads[wait->cause], where, detail,
+    tf_complain(cli->command, "%s: %s %s: %s%s", prefix, leads[wait->cause], where, detail,
                 wait->cause == TF_WAIT_REFUSED ? "" : proxy_note(cli, text, note));
+}
+
+static void on_waiting(void *user, const tf_wait *wait)
+{
+    report_wait(user, "waiting", wait);
+}
+
+/* ping gives its own verdict. Silence for less than a second is no sign of a fault. */
+static void explain_timeout(const tf_cli *cli)
+{
+    tf_wait wait;
+    if (cli->peer == NULL || tf_edge_now() < tf_cli_deadline(cli) || strcmp(cli->command, "ping") == 0 ||
+        !tf_peer_get_wait(cli->peer, &wait) || wait.cause == TF_WAIT_NO_ANSWER ||
+        (cli->timeout < TF_SECOND && tf_slice_eq(wait.text, tf_slice_str("no answer")))) {
+        return;
+    }
+    tf_streams_open(cli->node, NULL, TF_NEVER);
+    report_wait(cli, "cause of the timeout", &wait);
+    (void)tf_streams_close(TF_EXIT_OK);
 }
 
 /* False: the value is invalid, and the user was told. */
@@ -378,6 +396,7 @@ int tf_cli_run(tf_cli *cli, int (*take)(void *ctx, const tf_node_event *event), 
 
 void tf_cli_end(tf_cli *cli)
 {
+    explain_timeout(cli);
     if (cli->stats && cli->peer != NULL) {
         tf_streams_open(cli->node, NULL, TF_NEVER);
         print_stats(cli);

@@ -69,6 +69,18 @@ bool tf_cli_check_pattern(const char *command, const char *pattern)
     return valid;
 }
 
+bool tf_cli_check_channel_or_pattern(const char *command, const char *text)
+{
+    if (tf_cli_is_pattern(text) || tf_channel_name_is_valid(tf_slice_str(text))) {
+        return tf_cli_check_pattern(command, text);
+    }
+    (void)tf_usage(command,
+                   "invalid channel name '%s': expected 1 to %u characters from A-Z a-z 0-9 . _ : ~ - /, "
+                   "or a pattern with * and ?",
+                   text, TF_CHANNEL_NAME_MAX);
+    return false;
+}
+
 bool tf_seq_parse(uint64_t *out, const char *text)
 {
     return text[strspn(text, "0123456789")] == '\0' && tf_count_parse(out, tf_slice_str(text)) == TF_OK && *out > 0 &&

@@ -348,9 +348,8 @@ static int check(sub *s, tf_options *o)
     s->names = &o->operands[1];
     s->name_count = o->operand_count - 1;
     for (int i = 0; i < s->name_count; i++) {
-        bool is_pattern = tf_cli_is_pattern(s->names[i]);
-        patterns += is_pattern;
-        if (!(is_pattern ? tf_cli_check_pattern : tf_cli_check_channel)("sub", s->names[i])) {
+        patterns += tf_cli_is_pattern(s->names[i]);
+        if (!tf_cli_check_channel_or_pattern("sub", s->names[i])) {
             return TF_EXIT_USAGE;
         }
     }
@@ -362,6 +361,9 @@ static int check(sub *s, tf_options *o)
     }
     if ((s->wait_for_channel ? (unsigned)s->name_count : patterns) > REQUESTS_MAX) {
         return tf_usage("sub", "at most %d patterns, or channels with --wait-for-channel", REQUESTS_MAX);
+    }
+    if (s->from.start == TF_START_TIME && s->from.value > (uint64_t)tf_edge_wall_ms()) {
+        tf_complain("sub", "warning: --from is in the future; messages that arrive before then are printed too");
     }
     s->is_single = s->name_count == 1 && patterns == 0;
     s->cli.existing_only = s->forget;

@@ -9,6 +9,7 @@
 #include "node/sys/named_uri.h"
 #include "node/sys/quantity.h"
 #include "node/sys/uri_dial.h"
+#include "node/sys/uri_remotes.h"
 #include "paths/egress.h"
 
 static const char scheme[] = "twofold://";
@@ -389,6 +390,15 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
                   "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, datagram-copy, "
                   "uplinks, metered, copies, bond, max-delay, or, via, direct, proxy, keepalive or redial-max",
                   tf_quote(name).text);
+}
+
+/* The culprit is the whole option, unless its name is unknown. */
+bool tf_uri_option_is_known(tf_slice option)
+{
+    tf_uri uri = {0};
+    tf_slice culprit = {NULL, 0};
+    options_given given = {.culprit = &culprit};
+    return parse_option(&uri, option, &given, NULL) == TF_OK || culprit.len == option.len;
 }
 
 static tf_err parse_options(tf_uri *uri, tf_slice options, tf_slice *culprit, char why[TF_WHY_MAX])

@@ -144,7 +144,7 @@ tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char 
     }
     for (const char *option = options; option != NULL; option = next_option(option)) {
         bool removes = strcspn(option, "=") + 1 == strcspn(option, "&") && option[strcspn(option, "=")] == '=' &&
-                       has_option(saved, option);
+                       tf_uri_option_is_known(tf_slice_of(option, strcspn(option, "&")));
         len = removes ? len : append_option(out, len, option);
     }
     if (len >= TF_URI_TEXT_MAX) {

@@ -45,6 +45,8 @@ TF_MUST_CHECK tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const
 
 /* Parses the contents of a remote's file. Comments, CRLF and a UTF-8 byte order mark are allowed. */
 TF_MUST_CHECK tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX]);
+/* Takes NAME=VALUE. True if a URI has an option of that name (uri.c). */
+bool tf_uri_option_is_known(tf_slice option);
 /* Each of `options` replaces all options of that name in the URI; one with an empty value only removes them. */
 TF_MUST_CHECK tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char why[TF_WHY_MAX]);
 

@@ -23,6 +23,23 @@ def run(world, command, *arguments, **more):
     return world.twofold(command, "r", *arguments, **more).succeeds()
 
 
+def test_future_start_warns(world):
+    start(world)
+    assert "--from is in the future" in world.twofold("sub", "r", "c", "--from", "2999-01-01", "-W", "0.1").ends(5)[1]
+
+
+def test_removing_an_option_that_is_not_saved_has_no_effect(world):
+    start(world)
+    world.twofold("pub", "r?metered=&or=&via=&proxy=&datagram=&bond=", "c", "x").succeeds()
+
+
+def test_timeout_names_its_cause(world):
+    start(world).kill()
+    for command in [world.twofold(*words, "--timeout", "1s")
+                    for words in (("pub", "r", "c", "x"), ("cat", "r", "c"), ("sub", "r", "c"))]:
+        assert "Connection refused" in command.ends(5)[1]
+
+
 def test_start_at_a_time_or_at_the_latest_message(world):
     start(world)
     run(world, "pub", "c", "--count", "300", "--size", "1000")
