@@ -85,6 +85,26 @@ def test_messages_keep_their_fields_and_subscriptions_start_where_asked(world):
     relay.close()
 
 
+def test_future_start_warns_and_timeouts_name_the_operation(world):
+    warnings = []
+    handler = logging.Handler()
+    handler.emit = lambda record: warnings.append(record.getMessage())
+    logging.getLogger("twofold").addHandler(handler)
+    answer = threading.Event()
+    with connect(world, memory_relay(world)) as relay, relay.serve("slow", lambda *_: answer.wait() and b""):
+        for start in (datetime.datetime(2999, 1, 1), "2999-01-01", datetime.datetime(2020, 1, 1), "29990101"):
+            relay.subscribe("c", start=start)
+        assert sum("is in the future" in warning for warning in warnings) == 2, warnings
+        with raises(twofold.Timeout, "timeout") as caught:
+            relay.call("slow", "m", timeout=0)
+        answer.set()
+        assert "nothing arrived" not in str(caught[0])
+        with raises(twofold.Timeout, "timeout") as caught:
+            relay.publish("fresh", "x", timeout=0)
+        assert "nothing arrived" not in str(caught[0])
+    logging.getLogger("twofold").removeHandler(handler)
+
+
 def test_bad_arguments_are_named_and_leave_the_connection_usable(world):
     server = memory_relay(world)
     with connect(world, server) as relay:

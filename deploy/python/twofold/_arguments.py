@@ -98,6 +98,15 @@ def start(value: object) -> bytes:
     return text("start", value)
 
 
+def is_future(value: object) -> bool:
+    """True for a start that is a date after now."""
+    try:
+        moment = datetime.fromisoformat(value) if isinstance(value, str) and "-" in value else value
+        return isinstance(moment, datetime) and moment.timestamp() > time.time()
+    except ValueError:
+        return False
+
+
 def option(name: str, value: object) -> bytes:
     if isinstance(value, bool):
         return flag(name, value)

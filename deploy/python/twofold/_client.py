@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _arguments as arguments, _library as tf
-from ._engine import HURRIED_CLOSE, Engine, Request, Wait, Waits
+from ._engine import HURRIED_CLOSE, Engine, Request, Wait, Waits, log
 from ._objects import Call, Caller, Host, Job, Service
 from ._publisher import Publish, Publisher
 from ._subscriber import Feed, Subscriber
@@ -92,6 +92,8 @@ class Client:
         options = {b"start": arguments.start(start), b"echo": arguments.flag("echo", echo)}
         if durable is not None:
             options[b"durable"] = arguments.text("durable", durable)
+        if arguments.is_future(start):
+            log.warning("start=%s is in the future; messages that arrive before then are delivered too", start)
         subscriber = self._subscriber
         feed = Feed(subscriber, arguments.text("channel", channel), options.get(b"durable"), tf.options(options))
         self.engine.post(lambda: subscriber.open(feed))

@@ -35,6 +35,7 @@ class Request(Generic[T]):
     cookie = 0
     deadline = math.inf
     closing = False  # it waits for something to close, so it cannot fail: a timeout or the end also finishes it
+    timeout_text = "nothing arrived in time"
     sent = False
     cancelled = False
     result: Any = None
@@ -251,7 +252,7 @@ class Engine:
             if request := self.requests.get(cookie):
                 if deadline > now:
                     return deadline
-                self._withdraw(request, Timeout("timeout", self._describe_wait() or "nothing arrived in time"))
+                self._withdraw(request, Timeout("timeout", self._describe_wait() or request.timeout_text))
             heapq.heappop(self._deadlines)
         return math.inf
 

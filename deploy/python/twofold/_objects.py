@@ -21,6 +21,7 @@ in_handler = ContextVar("twofold.in_handler", default=False)
 class Call(Request[bytes]):
     """The name is looked up for each call, so a call always reaches the name's current server."""
 
+    timeout_text = "the call was not answered in time"
     target = 0
     promise = 0
     charge = 0

@@ -10,6 +10,7 @@ HANDLES = 256  # channels that stay open
 
 
 class Publish(Request[Ack]):
+    timeout_text = "the message was not acknowledged in time"
     reopened = False
 
     def __init__(self, publisher: "Publisher", name: bytes, body: bytes, options: "Array[c_char_p] | None",
