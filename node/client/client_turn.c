@@ -362,7 +362,8 @@ tf_err tf_client_refused(tf_request *request, const tf_result_refusal *refusal)
     tf_client_wait_refused(request, refusal);
     if (request->channel == NULL) {
         TF_ASSERT(request->kind == TF_REQUEST_ASK || request->kind == TF_REQUEST_PUBLISH ||
-                  request->kind == TF_REQUEST_WATCH || request->kind == TF_REQUEST_REPORT);
+                  request->kind == TF_REQUEST_WATCH || request->kind == TF_REQUEST_CLOCK ||
+                  request->kind == TF_REQUEST_REPORT);
     } else if (!refusal->retryable) {
         note_final_refusal(request, refusal);
     } else if (request->channel->inbox != NULL) {
