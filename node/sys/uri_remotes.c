@@ -414,7 +414,7 @@ tf_err tf_saved_remote_set_relays(tf_saved_remote *remote, const tf_relay_list *
 
 tf_err tf_remotes_set_relays(const char *name, const tf_relay_list *relays, const tf_node_id *via, char why[TF_WHY_MAX])
 {
-    tf_saved_remote remote;
+    tf_saved_remote remote = {.uri = ""};
     tf_relay_list before;
     if (!tf_remotes_find(&remote, &before, name) || remote.enrolled[0] == '\0' || !tf_relay_list_has(&before, via)) {
         return TF_OK;
