@@ -44,6 +44,7 @@ def test_max_delay_opens_the_metered_uplink_in_both_directions(site):
     assert "the round trip on pa0" in ping.err.text()
 
 
+@lib.long
 @on_site
 def test_max_delay_acts_upstream_with_release_0_2(site):
     site.relay.kill()

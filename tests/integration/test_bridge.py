@@ -235,6 +235,7 @@ def test_reload_adds_changes_and_removes_a_bridge(world):
     car.program.ends(OK)
 
 
+@lib.long
 def test_release_0_2_is_the_other_end(world):
     command = [releases.binary(world, releases.RELEASE_0_2), "relay", "--listen", "127.0.0.1:0", "--print-uri"]
     depot = lib.Relay([*command, "--accept", "any", "--data", world.path("old")], world.env)

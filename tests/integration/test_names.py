@@ -109,6 +109,7 @@ def test_unusable_names_are_explained(world):
     assert "needs a relay" in world.pub("x@pi", "c", "x").ends(USAGE)[1]
 
 
+@lib.long
 def test_released_relay_lacks_names(world):
     old = lib.Relay([releases.binary(world, releases.RELEASE_0_2), "relay", "--listen", "127.0.0.1:0", "--print-uri",
                      "--accept", "any", "--data", world.path("old")], world.env)
