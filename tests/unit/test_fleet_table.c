@@ -337,11 +337,11 @@ START_TEST(damaged_message_costs_only_its_own_rows)
         start(r);
         catch_up(r);
         ck_assert(tf_table_take_loss(r->table) && !tf_table_take_loss(r->table));
-        ck_assert(tf_rows_bytes(tf_table_rows(r->table)) + 2 * TF_TABLE_RECORD_MAX > tf_rows_bytes(w.model));
+        ck_assert(tf_rows_bytes(tf_table_rows(r->table)) + 2 * (size_t)TF_TABLE_RECORD_MAX > tf_rows_bytes(w.model));
         ck_assert(w.messages[seq].is_request || w.messages[seq].len > 64 || equals_model(tf_table_rows(r->table)));
         w.messages[seq].is_damaged = false;
     }
-    ck_assert(peers > 10 && tf_rows_bytes(w.model) > 2 * TF_TABLE_RECORD_MAX);
+    ck_assert(peers > 10 && tf_rows_bytes(w.model) > 2 * (size_t)TF_TABLE_RECORD_MAX);
 }
 END_TEST
 
