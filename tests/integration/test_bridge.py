@@ -207,7 +207,8 @@ def test_channel_with_nothing_to_send_needs_no_target(world):
     put(car, "up/new", 1, 1)
     car.bridge(state="stalled", subject="up/new")
     run(depot, "channel delete", "cars/car1/old").succeeds()
-    assert take(depot, "cars/car1/new", 1, "--wait-for-channel") == lines(1, 1)
+    car.counts("push", sent=2)
+    assert take(depot, "cars/car1/new", 1) == lines(1, 1)
     for number, relay in enumerate((depot, car), 2):
         relay.restart()
         put(car, "up/new", number, number)
