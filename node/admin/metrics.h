@@ -4,8 +4,6 @@
 
 #include "node/admin/view.h"
 
-/* Writes HELP and TYPE for a name, which may be followed by labels. A name that ends in _total is a counter. */
-bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help);
 bool tf_metrics_node(struct evbuffer *out, const tf_admin_view *view, const tf_survey *survey);
 
 #endif

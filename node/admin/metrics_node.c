@@ -21,13 +21,6 @@ typedef struct series {
     uint64_t value;
 } series;
 
-bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help)
-{
-    int len = (int)strcspn(name, "{");
-    return evbuffer_add_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", len, name, help, len, name,
-                               strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
-}
-
 static bool put_all(struct evbuffer *out, const series *rows, size_t count)
 {
     bool ok = true;

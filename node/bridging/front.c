@@ -273,16 +273,14 @@ static bool put_samples(struct evbuffer *out, metric which, const char *name, co
 
 static bool metrics(const void *front, struct evbuffer *out)
 {
-    static const char *const heads[METRICS][3] = {
-        {"twofold_bridge_stalled_channels", "gauge", "Channels of a bridge that are refused."},
-        {"twofold_bridge_backlog_messages", "gauge", "Messages that have not reached their target."},
-        {"twofold_bridge_messages_total", "counter",
-         "Messages that a bridge has sent, or skipped as expired or lost."}};
+    static const char *const heads[METRICS][2] = {
+        {"twofold_bridge_stalled_channels", "Channels of a bridge that are refused."},
+        {"twofold_bridge_backlog_messages", "Messages that have not reached their target."},
+        {"twofold_bridge_messages_total", "Messages that a bridge has sent, or skipped as expired or lost."}};
     const bridging *b = front;
     bool ok = true;
     for (unsigned m = 0; ok && m < METRICS; m++) {
-        ok = evbuffer_add_printf(out, "# HELP %s %s\n# TYPE %s %s\n", heads[m][0], heads[m][2], heads[m][0],
-                                 heads[m][1]) > 0;
+        ok = tf_metrics_head(out, heads[m][0], heads[m][1]);
         for (size_t i = 0; ok && b != NULL && i < b->count; i++) {
             ok = put_samples(out, (metric)m, heads[m][0], b->list[i].bridge);
         }

@@ -297,8 +297,7 @@ static bool metrics(const void *front, struct evbuffer *out)
             counts[state_of(tf_enrollment_inspect(all->sections[i].enrollment))]++;
         }
     }
-    bool ok = evbuffer_add_printf(out, "# HELP twofold_enrollments Peer sections with a ticket, by state.\n"
-                                       "# TYPE twofold_enrollments gauge\n") > 0;
+    bool ok = tf_metrics_head(out, "twofold_enrollments", "Peer sections with a ticket, by state.");
     for (size_t i = 0; ok && i < STATES; i++) {
         ok = evbuffer_add_printf(out, "twofold_enrollments{state=\"%s\"} %zu\n", state_names[i], counts[i]) > 0;
     }

@@ -122,8 +122,7 @@ bool tf_registrar_metrics(const void *front, struct evbuffer *out)
 {
     const tf_registrar *r = front;
     bool on = r != NULL && tf_registrar_is_in_use(r);
-    bool ok = evbuffer_add_printf(out, "# HELP twofold_enrollment_requests_total Answered requests to enroll.\n"
-                                       "# TYPE twofold_enrollment_requests_total counter\n") > 0;
+    bool ok = tf_metrics_head(out, "twofold_enrollment_requests_total", "Answered requests to enroll.");
     for (size_t i = 0; ok && on && i < TF_REGISTRY_OUTCOME_COUNT; i++) {
         ok = evbuffer_add_printf(out, "twofold_enrollment_requests_total{result=\"%s\"} %" PRIu64 "\n",
                                  tf_registry_outcome_code((tf_registry_outcome)i), r->results[i]) > 0;

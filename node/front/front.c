@@ -161,6 +161,13 @@ void tf_findings_check_secret(tf_findings *findings, const char *key, const char
     tf_wipe(&secret, sizeof(secret));
 }
 
+bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help)
+{
+    int len = (int)strcspn(name, "{");
+    return evbuffer_add_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", len, name, help, len, name,
+                               strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
+}
+
 void tf_front_arm(struct event *timer, tf_time deadline)
 {
     if (deadline == TF_NEVER) {

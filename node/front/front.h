@@ -98,6 +98,9 @@ void tf_fronts_free(tf_front_host *host);
 /* A reply of one line. It consumes the value; NULL means that memory ran out. */
 tf_http_reply tf_front_json_reply(const char *status, json_t *value);
 
+/* Appends the HELP and TYPE lines of a metric. A name with "_total" is a counter. Labels in `name` are left out. */
+bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help);
+
 /* `key` names the setting, such as "[admin] token_file". Secrets are removed from `why`. */
 void tf_findings_error(tf_findings *findings, const char *key, char why[TF_WHY_MAX]);
 void tf_findings_warn(tf_findings *findings, const char *key, const char *why);
