@@ -124,6 +124,7 @@ def test_interface_that_comes_back_is_used_again_at_once(world):
         r.start()
         run("ip", "link", "set", "near0", "down")
         r.until(lambda stats: r.verdicts(stats) == ("down", "down"))
+        r.until(lambda stats: stats["dials"] >= 6)  # an early retry could beat the kernel's notification
         run("ip", "link", "set", "near0", "up")
         stats = r.until(lambda stats: r.verdicts(stats) == ("up", "up"))
         assert "network_changed" in r.redials(), (r.redials(), stats)
