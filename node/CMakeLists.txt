@@ -61,6 +61,7 @@ tf_library(tf_node
         store/memory/arena.c
         store/memory/memory.c
         store/memory/memory_log.c
+        store/log/async_write.c
         store/log/commit_log.c
         store/log/files.c
         store/log/log_file.c

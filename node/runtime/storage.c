@@ -1,7 +1,6 @@
 #include "node/runtime/storage.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 #include <xxhash.h>
 
 #include "node/runtime/node_internal.h"
@@ -71,12 +70,10 @@ static void log_state(tf_node *node)
     node->storage->state = stats.state;
 }
 
+/* The turn that follows polls the store. The event is edge-triggered, so the counter need not be read. */
 static void on_store(evutil_socket_t fd, short what, void *ctx)
 {
-    uint64_t count = 0;
-    (void)what;
-    ssize_t got = read(fd, &count, sizeof(count)); /* the turn that follows polls the store */
-    (void)got;
+    (void)fd, (void)what;
     log_damage(ctx);
 }
 
@@ -180,12 +177,12 @@ static tf_err open_memory(tf_node *node)
     return err;
 }
 
-static tf_err watch_store(tf_node *node, int fd, event_callback_fn callback)
+static tf_err watch_store(tf_node *node, int fd, short flags, event_callback_fn callback)
 {
     if (fd < 0) { /* a simulated store */
         return TF_OK;
     }
-    node->storage->news = event_new(node->base, fd, EV_READ | EV_PERSIST, callback, node);
+    node->storage->news = event_new(node->base, fd, (short)(EV_READ | EV_PERSIST | flags), callback, node);
     return node->storage->news != NULL && tf_os->event_add(node->storage->news, TF_NEVER) == 0 ? TF_OK : TF_ERR_NOMEM;
 }
 
@@ -206,7 +203,7 @@ static tf_err open_disk(tf_node *node, char why[TF_WHY_MAX])
     }
     node->store = tf_disk_store_get(node->storage->disk);
     log_opened(node);
-    return watch_store(node, tf_disk_store_fd(node->storage->disk), on_store);
+    return watch_store(node, tf_disk_store_fd(node->storage->disk), EV_ET, on_store);
 }
 
 /* It only ends the loop's wait: the turn that follows polls the store. */
@@ -228,7 +225,7 @@ static tf_err take_shared(tf_node *node, const tf_store *shared)
     shared->table->get_stats(shared->ctx, &stats);
     TF_LOG(node->config.log, TF_LOG_INFO, "store_opened", NULL, tf_log_uint("channels", stats.channels),
            tf_log_uint("messages", stats.messages));
-    return watch_store(node, sharing->fd(shared->ctx), on_shared_store);
+    return watch_store(node, sharing->fd(shared->ctx), 0, on_shared_store);
 }
 
 tf_err tf_storage_init(tf_node *node, char why[TF_WHY_MAX])

@@ -123,6 +123,13 @@ def check_sandbox(run):
     until(lambda: "%wan0" in run("ss -Hnt") and "%wan0" in run("ss -Hnua"))
 
 
+def check_quick_commits(run):
+    """These use Linux AIO where the disk allows it, which the filter of system calls must survive."""
+    pid = state(run, "MainPID")
+    run(f"seq 500 | twofold pub -i alice.key --max-in-flight 1 {URI} quick")
+    assert state(run, "MainPID") == pid
+
+
 def check_upgrade_and_removal(run):
     pid = state(run, "MainPID")
     run("dpkg -i twofold_*.deb")
@@ -167,6 +174,7 @@ def test_packages_install_run_and_keep_the_data_when_removed(world):
         check_manual(run)
         check_supervision(run)
         check_sandbox(run)
+        check_quick_commits(run)
         check_upgrade_and_removal(run)
 
 

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/eventfd.h>
 
 #include "tests/support/lossy_internal.h"
 
@@ -416,4 +417,38 @@ tf_files tf_lossy_files_get(tf_lossy_files *lossy)
         .lock = lossy_lock,
     };
     return (tf_files){&table, lossy};
+}
+
+static bool lossy_start_write(void *ctx, tf_file *file, uint64_t offset, const tf_slice parts[], size_t count, int event_fd)
+{
+    tf_lossy_files *lossy = ctx;
+    uint64_t turn = lossy->starts++ % 5;
+    if (turn == 1) {
+        return false;
+    }
+    tf_err err = lossy_write_at(lossy, file, offset, parts, turn == 3 ? 1 : count);
+    lossy->outcome = err == TF_OK && turn == 3 ? TF_ERR_USAGE : err;
+    lossy->written = file;
+    (void)eventfd_write(event_fd, 1);
+    return true;
+}
+
+/* The first call that does not wait finds the write in progress. */
+static tf_err lossy_finish_write(void *ctx, bool waits)
+{
+    tf_lossy_files *lossy = ctx;
+    if (lossy->written != NULL) {
+        lossy->outcome = lossy->outcome == TF_OK ? lossy_sync(lossy, lossy->written) : lossy->outcome;
+        lossy->written = NULL;
+        return waits ? lossy->outcome : TF_ERR_AGAIN;
+    }
+    return lossy->outcome;
+}
+
+tf_files tf_lossy_files_get_async(tf_lossy_files *lossy, tf_files_table *table)
+{
+    *table = *tf_lossy_files_get(lossy).table;
+    table->start_write = lossy_start_write;
+    table->finish_write = lossy_finish_write;
+    return (tf_files){table, lossy};
 }

@@ -45,6 +45,8 @@ typedef struct tf_lossy_counts {
 tf_lossy_files *tf_lossy_files_new(uint64_t capacity);
 void tf_lossy_files_free(tf_lossy_files *lossy);
 tf_files tf_lossy_files_get(tf_lossy_files *lossy);
+/* The same disk with asynchronous writes. One in five is declined at once, and one after a part of it was written. */
+tf_files tf_lossy_files_get_async(tf_lossy_files *lossy, tf_files_table *table);
 
 /* The n-th operation from now (0: the next) fails: once, or it and all later ones. Only those count that the fault can
  * meet: reads meet no FULL and no READ_ONLY. UINT64_MAX: none. */

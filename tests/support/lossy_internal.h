@@ -84,6 +84,9 @@ struct tf_lossy_files {
     bool for_ever;
     uint64_t stop_at;
     bool off;
+    uint64_t starts; /* this and the next two belong to the thread of asynchronous writes */
+    tf_file *written;
+    tf_err outcome;
 };
 
 /* Zeroed; ends the program when there is none. */

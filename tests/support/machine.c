@@ -1,10 +1,14 @@
 /* A preloaded library that lets a test move a program's clocks and hold its disk I/O (integration/machine.py). */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -21,6 +25,19 @@ static struct {
     _Atomic int64_t bad_offset;
 } unset, *control = &unset;
 
+/* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
+static void refuse_aio(void)
+{
+    struct sock_filter rules[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+                                  BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_setup, 0, 1),
+                                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
+                                  BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
+    struct sock_fprog filter = {sizeof(rules) / sizeof(rules[0]), rules};
+    if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0) {
+        abort();
+    }
+}
+
 __attribute__((constructor)) static void attach(void)
 {
     const char *path = getenv("TF_MACHINE");
@@ -30,6 +47,7 @@ __attribute__((constructor)) static void attach(void)
         abort();
     }
     (void)close(fd);
+    refuse_aio();
 }
 
 static int moved_clock(clockid_t clock, struct timespec *out)

@@ -35,6 +35,7 @@ typedef struct ledger {
 typedef struct bench_disk {
     tf_lossy_files *lossy;
     tf_files_vfs *vfs;
+    tf_files_table async;
     tf_files files;
     tf_disk_store *store;
     tf_store table;
@@ -42,6 +43,7 @@ typedef struct bench_disk {
 
 static const char *const names[CHANNELS] = {"one", "two"};
 static const tf_node_id origin = {{7}};
+static bool is_async;  /* small groups are written without the writer thread */
 static size_t padding; /* of every body: 0, or BULK so that messages stay in their segments */
 
 static tf_err open_store(bench_disk *d)
@@ -287,7 +289,7 @@ static void check_all(bench_disk *d, const ledger *l)
 static void plug_in(bench_disk *d)
 {
     *d = (bench_disk){.lossy = tf_lossy_files_new(UINT64_MAX)};
-    d->files = tf_lossy_files_get(d->lossy);
+    d->files = is_async ? tf_lossy_files_get_async(d->lossy, &d->async) : tf_lossy_files_get(d->lossy);
     d->vfs = tf_files_vfs_new(VFS, d->files);
     padding = 0;
 }
@@ -312,7 +314,7 @@ static bool one_crash(uint64_t n, uint64_t seed)
     return whole;
 }
 
-START_TEST(disk_power_off_at_every_operation_keeps_what_was_acked)
+static void power_off_at_every_operation(void)
 {
     uint64_t n = 0;
     while (!one_crash(n, n)) {
@@ -320,10 +322,15 @@ START_TEST(disk_power_off_at_every_operation_keeps_what_was_acked)
     }
     ck_assert_uint_gt(n, 100);
 }
+
+START_TEST(disk_power_off_at_every_operation_keeps_what_was_acked)
+{
+    power_off_at_every_operation();
+}
 END_TEST
 
 /* A sync fails once: nothing is acked by it, everything is known in the end, and the next start has it all. */
-START_TEST(disk_failed_sync_is_made_good_or_told)
+static void fail_every_sync(void)
 {
     for (uint64_t n = 0; n < 60; n += tf_test_stride(3)) {
         bench_disk d;
@@ -335,6 +342,37 @@ START_TEST(disk_failed_sync_is_made_good_or_told)
         check_all(&d, &l);
         unplug(&d);
     }
+}
+
+START_TEST(disk_failed_sync_is_made_good_or_told)
+{
+    fail_every_sync();
+}
+END_TEST
+
+START_TEST(disk_asynchronous_commits_survive_power_cuts_and_failed_syncs)
+{
+    is_async = true;
+    power_off_at_every_operation();
+    fail_every_sync();
+    is_async = false;
+}
+END_TEST
+
+START_TEST(disk_that_fills_at_any_write_keeps_what_was_acked_on_both_paths)
+{
+    for (uint64_t n = 0; n < 120; n += tf_test_stride(11)) {
+        bench_disk d;
+        ledger l = {.cursor = 0};
+        is_async = n % 3 != 0;
+        plug_in(&d);
+        tf_lossy_files_fail_at(d.lossy, n, TF_LOSSY_FULL, false);
+        (void)run_history(&d, &l);
+        tf_lossy_files_crash(d.lossy, n);
+        check_all(&d, &l);
+        unplug(&d);
+    }
+    is_async = false;
 }
 END_TEST
 
@@ -443,6 +481,9 @@ int main(void)
     const TTest *const tests[] = {disk_power_off_at_every_operation_keeps_what_was_acked,
                                   disk_power_off_while_segments_are_kept_copied_and_deleted_loses_nothing,
                                   disk_kill_or_power_off_at_every_operation_of_a_migration_loses_nothing,
-                                  disk_failed_sync_is_made_good_or_told, NULL};
+                                  disk_failed_sync_is_made_good_or_told,
+                                  disk_asynchronous_commits_survive_power_cuts_and_failed_syncs,
+                                  disk_that_fills_at_any_write_keeps_what_was_acked_on_both_paths,
+                                  NULL};
     return tf_test_run_waiting("node/store/crash", tests);
 }

@@ -293,7 +293,11 @@ void tf_disk_store_close(tf_disk_store *store)
     tf_disk_cache_clear(store);
     tf_db_free(store->read_db);
     tf_db_free(store->apply_db);
+    if (atomic_load(&store->is_unrecorded)) {
+        tf_disk_record_durable(store);
+    }
     tf_commit_log_close(store->log);
+    tf_tail_block_free(store->started);
     free(store->labels.bytes);
     while (store->made != NULL) {
         tf_tail_block *next = store->made->next;

@@ -1,9 +1,10 @@
 /* The embedded store of a relay (S11): a commit log in front (commit_log.h), SQLite behind it (db.h), and in memory the
  * channels, the newest messages and what tells new keys from old ones (catalog.h, tail.h, key_filter.h).
  *
- * The caller's thread never waits for the disk. Four threads do: the writer commits groups, the applier moves them into
- * SQLite and frees the log, the reader fetches blocks and answers lookups, and the filler builds the filter of keys.
- * With nothing to do all of them sleep (P9).
+ * The caller's thread never waits for the disk. It commits small groups itself where the files can do that
+ * asynchronously. Four threads do the rest: the writer commits groups, the applier moves them into SQLite and frees the
+ * log, the reader fetches blocks and answers lookups, and the filler builds the filter of keys. With nothing to do all of
+ * them sleep (P9).
  *
  * A directory belongs to one store at a time. Files in it: `lock`, `log/`, `index.db` with SQLite's own
  * beside it, `spare` (room that is kept for freeing room), `clock`. All calls by the thread that calls the table. */

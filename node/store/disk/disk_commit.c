@@ -78,10 +78,7 @@ void tf_disk_submit(void *ctx, tf_store_group *group)
     for (size_t i = 0; i < group->count; i++) {
         group->ops[i].outcome = admit(store, &group->ops[i], &created);
     }
-    (void)pthread_mutex_lock(&store->mutex);
-    store->work = group;
-    (void)pthread_mutex_unlock(&store->mutex);
-    (void)pthread_cond_signal(&store->to_writer); /* without the mutex, which it would have to wait for */
+    tf_disk_write(store);
 }
 
 /* -- a group comes back -------------------------------------------------------------------------------------------- */
@@ -197,6 +194,7 @@ static void complete(tf_disk_store *store)
 bool tf_disk_poll(void *ctx, tf_store_event_type *out)
 {
     tf_disk_store *store = ctx;
+    tf_disk_check_write(store);
     if (atomic_load(&store->group_done)) {
         complete(store);
         tf_disk_filter_tick(store);

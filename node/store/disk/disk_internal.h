@@ -3,7 +3,7 @@
  * disk.c          life, the table's small answers
  * disk_open.c     the start: index, then log
  * disk_commit.c   groups: from the caller to the writer thread and back
- * disk_writer.c   the writer thread
+ * disk_writer.c   writing a group: asynchronously, or in the writer thread
  * disk_labels.c   the names of channels in each segment
  * disk_applier.c  the applier thread
  * disk_read.c     reading: the tail, the cache of blocks, the reader thread
@@ -103,6 +103,7 @@ struct tf_disk_store {
     tf_disk_fetch fetches[TF_DISK_READS]; /* a ring */
     tf_disk_queue fetch_queue;
     tf_store_group *group;
+    bool is_writing; /* the group is in an asynchronous write */
     uint64_t groups;
     uint64_t next_number; /* of a new channel */
     tf_disk_cached cached[TF_DISK_CACHE_BLOCKS];
@@ -144,6 +145,8 @@ struct tf_disk_store {
 
     tf_tail_block *made; /* the writer's blocks, oldest first; the caller's thread takes them after group_done */
     tf_tail_block **made_end;
+    tf_tail_block *started;       /* the group, if tf_commit_log_start has taken it and it is not yet durable */
+    _Atomic bool is_unrecorded;   /* tf_disk_record_durable is due */
     _Atomic uint64_t turns;       /* how often log_state or read_problem changed */
     _Atomic uint64_t applied_lsn;
     _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
@@ -197,6 +200,10 @@ tf_tail_block *tf_disk_encode(tf_commit_log *log, const tf_store_op *ops, size_t
 /* Records outside the log how far it is durable, so that the loss of its end is noticed (L36). For the recovery and the
  * writer. */
 void tf_disk_record_durable(tf_disk_store *store);
+/* In the caller's thread: starts to write store->group, or passes it to the writer thread. */
+void tf_disk_write(tf_disk_store *store);
+/* Sets group_done if the asynchronous write has ended well, and passes the group to the writer thread if it has not. */
+void tf_disk_check_write(tf_disk_store *store);
 void *tf_disk_writer_main(void *ctx);
 void *tf_disk_applier_main(void *ctx);
 void *tf_disk_reader_main(void *ctx);

@@ -1,4 +1,5 @@
-/* The writer thread: encodes a group, makes it durable, says what became of it (S6). */
+/* Encodes a group, makes it durable, says what became of it (S6). The caller's thread starts an asynchronous write if
+ * the group is small and all is well. The writer thread does the rest, and takes over a write that did not succeed. */
 #include <errno.h>
 #include <unistd.h>
 
@@ -7,6 +8,9 @@
 
 #define LABEL_FRAME (TF_LOG_GROUP_HEADER + TF_LOG_BLOCK) /* the header and padding of labels, at most */
 #define BACKLOG_MAX (32u << 20) /* bytes in memory that await the index; beyond it, a group waits for the next batch */
+#define ASYNC_OPS_MAX 256u
+#define ASYNC_BYTES_MAX (32u << 10)
+#define RECORD_DELAY_MS 10 /* from an asynchronous commit to tf_disk_record_durable, which may wait for the disk */
 
 /* A group on its way: ops are written in chunks that fit a segment. */
 typedef struct batch {
@@ -201,6 +205,18 @@ static void extend_log(tf_disk_store *store, size_t bytes)
     tf_files_close(files, spare);
 }
 
+static void add_made(tf_disk_store *store, tf_tail_block *block)
+{
+    block->place = tf_commit_log_place(store->log);
+    *store->made_end = block;
+    store->made_end = &block->next;
+}
+
+static tf_commit_group group_of(const tf_tail_block *block, const chunk *c)
+{
+    return (tf_commit_group){tf_slice_of(block->bytes, block->len), (uint32_t)block->count, c->frees_room};
+}
+
 /* One chunk. False: its outcome stays unknown. */
 static bool write_chunk(batch *b)
 {
@@ -210,13 +226,15 @@ static bool write_chunk(batch *b)
         b->at = c.end;
         return true;
     }
-    tf_tail_block *block = tf_disk_encode(store->log, &b->group->ops[b->at], c.count, c.bytes);
+    tf_tail_block *block =
+        store->started != NULL ? store->started : tf_disk_encode(store->log, &b->group->ops[b->at], c.count, c.bytes);
+    store->started = NULL;
     tf_err err = TF_ERR_NOMEM;
     if (block != NULL && b->is_last_resort) {
         extend_log(store, block->len);
     }
     if (block != NULL && tf_disk_labels_prepare(store, &b->group->ops[b->at], c.end - b->at, c.label_bytes)) {
-        tf_commit_group group = {tf_slice_of(block->bytes, block->len), (uint32_t)block->count, c.frees_room};
+        tf_commit_group group = group_of(block, &c);
         err = tf_commit_log_append(store->log, &group);
     }
     outcome what = err == TF_OK ? OUTCOME_DURABLE : failed(b, c.frees_room, err);
@@ -225,9 +243,7 @@ static bool write_chunk(batch *b)
             set_state(store, TF_STORE_WRITABLE);
         }
         TF_ASSERT(block != NULL);
-        block->place = tf_commit_log_place(store->log);
-        *store->made_end = block;
-        store->made_end = &block->next;
+        add_made(store, block);
         b->at = c.end;
         return true;
     }
@@ -278,11 +294,38 @@ static bool write_group(tf_disk_store *store, tf_store_group *group)
     return true;
 }
 
+/* The mutex is not held. */
+static void wake_applier_to_prepare(tf_disk_store *store)
+{
+    if (tf_commit_log_wants_prepare(store->log)) {
+        (void)pthread_mutex_lock(&store->mutex);
+        (void)pthread_cond_signal(&store->to_applier);
+        (void)pthread_mutex_unlock(&store->mutex);
+    }
+}
+
+/* Does for the asynchronous commits of a short time what follows each of the thread's own. The mutex is held. */
+static void follow_async_commits(tf_disk_store *store)
+{
+    tf_disk_wait(store, &store->to_writer, tf_disk_now_ms() + RECORD_DELAY_MS);
+    if (store->work == NULL) {
+        (void)pthread_mutex_unlock(&store->mutex);
+        atomic_store(&store->is_unrecorded, false);
+        tf_disk_record_durable(store);
+        wake_applier_to_prepare(store);
+        (void)pthread_mutex_lock(&store->mutex);
+    }
+}
+
 /* Waits for a group; NULL: the store is closed. The mutex is held. */
 static tf_store_group *next_group(tf_disk_store *store)
 {
     while (!store->stop && store->work == NULL) {
-        tf_disk_wait(store, &store->to_writer, INT64_MAX);
+        if (atomic_load(&store->is_unrecorded)) {
+            follow_async_commits(store);
+        } else {
+            tf_disk_wait(store, &store->to_writer, INT64_MAX);
+        }
     }
     tf_store_group *group = store->stop ? NULL : store->work;
     store->work = NULL;
@@ -309,12 +352,83 @@ void *tf_disk_writer_main(void *ctx)
                 tf_disk_notify(store);
             }
         }
-        bool wants_prepare = tf_commit_log_wants_prepare(store->log);
+        wake_applier_to_prepare(store);
         (void)pthread_mutex_lock(&store->mutex);
-        if (wants_prepare) {
-            (void)pthread_cond_signal(&store->to_applier);
-        }
     }
     (void)pthread_mutex_unlock(&store->mutex);
     return NULL;
+}
+
+/* -- in the caller's thread ---------------------------------------------------------------------------------------- */
+
+static void wake_writer(tf_disk_store *store, tf_store_group *work)
+{
+    (void)pthread_mutex_lock(&store->mutex);
+    store->work = work;
+    (void)pthread_mutex_unlock(&store->mutex);
+    (void)pthread_cond_signal(&store->to_writer); /* without the mutex, which it would have to wait for */
+}
+
+static bool is_ordinary(tf_disk_store *store)
+{
+    const tf_store_group *group = store->group;
+    (void)pthread_mutex_lock(&store->mutex);
+    bool is_so = store->log_state == TF_STORE_WRITABLE && store->to_apply_bytes <= BACKLOG_MAX;
+    (void)pthread_mutex_unlock(&store->mutex);
+    is_so = is_so && store->files.table->start_write != NULL && group->count <= ASYNC_OPS_MAX;
+    for (size_t i = 0; is_so && i < group->count; i++) {
+        is_so = !tf_store_op_creates_table(&group->ops[i]);
+    }
+    return is_so;
+}
+
+static bool start_write(tf_disk_store *store)
+{
+    tf_store_group *group = store->group;
+    chunk c = measure(&(batch){.store = store, .group = group, .refuse_rest = TF_REFUSAL_NONE});
+    if (c.count == 0 || c.end < group->count || c.bytes > ASYNC_BYTES_MAX ||
+        !tf_disk_labels_prepare(store, group->ops, group->count, c.label_bytes)) {
+        return false;
+    }
+    tf_tail_block *block = tf_disk_encode(store->log, group->ops, c.count, c.bytes);
+    if (block == NULL) {
+        return false;
+    }
+    tf_commit_group records = group_of(block, &c);
+    if (!tf_commit_log_start(store->log, &records, store->event_fd)) {
+        store->labels.round++; /* the labels were not written */
+        tf_tail_block_free(block);
+        return false;
+    }
+    store->started = block;
+    return true;
+}
+
+void tf_disk_write(tf_disk_store *store)
+{
+    store->is_writing = is_ordinary(store) && start_write(store);
+    if (store->is_writing) {
+        tf_disk_check_write(store);
+    } else {
+        wake_writer(store, store->group);
+    }
+}
+
+void tf_disk_check_write(tf_disk_store *store)
+{
+    tf_err err = store->is_writing ? tf_commit_log_finish(store->log, false) : TF_ERR_AGAIN;
+    if (err == TF_ERR_AGAIN) {
+        return;
+    }
+    store->is_writing = false;
+    if (err != TF_OK) {
+        wake_writer(store, store->group);
+        return;
+    }
+    add_made(store, store->started);
+    store->started = NULL;
+    atomic_store(&store->group_done, true);
+    if (!atomic_exchange(&store->is_unrecorded, true)) {
+        wake_writer(store, NULL);
+    }
 }

@@ -194,18 +194,31 @@ static void frame(const tf_commit_log *log, uint64_t segment, const tf_commit_gr
     parts[2] = tf_slice_of(zeros, (size_t)tf_log_group_span(header.size) - TF_LOG_GROUP_HEADER - header.size);
 }
 
+/* What one write puts into a segment: labels, if there are any, and a group. */
+typedef struct framed {
+    uint8_t headers[2][TF_LOG_GROUP_HEADER];
+    tf_slice parts[6];
+    size_t count;
+} framed;
+
+static void frame_both(const tf_commit_log *log, uint64_t segment, tf_slice labels, const tf_commit_group *group,
+                       framed *out)
+{
+    size_t before = labels.len > 0 ? 3 : 0;
+    if (before > 0) {
+        frame(log, segment, &(tf_commit_group){.records = labels}, out->headers[0], out->parts);
+    }
+    frame(log, segment, group, out->headers[1], out->parts + before);
+    out->count = before + 3;
+}
+
 static tf_err write_at(tf_commit_log *log, const tf_log_segment *segment, uint64_t offset, tf_slice labels,
                        const tf_commit_group *group)
 {
-    uint8_t headers[2][TF_LOG_GROUP_HEADER];
-    tf_slice parts[6];
+    framed bytes;
     const tf_files *files = &log->config.files;
-    size_t before = labels.len > 0 ? 3 : 0;
-    if (before > 0) {
-        frame(log, segment->number, &(tf_commit_group){.records = labels}, headers[0], parts);
-    }
-    frame(log, segment->number, group, headers[1], parts + before);
-    return files->table->write_at(files->ctx, segment->file, offset, parts, before + 3);
+    frame_both(log, segment->number, labels, group, &bytes);
+    return files->table->write_at(files->ctx, segment->file, offset, bytes.parts, bytes.count);
 }
 
 /* One write, one sync. */
@@ -283,9 +296,60 @@ tf_err tf_commit_log_extend(tf_commit_log *log, size_t bytes)
     return err;
 }
 
+static tf_err write_next(tf_commit_log *log, tf_slice labels, const tf_commit_group *group, bool has_failed)
+{
+    if (has_failed || write_group(log, &log->current, log->offset, labels, group) != TF_OK) {
+        log->pending = *group;
+        return TF_ERR_IO;
+    }
+    written(log, labels, group);
+    return TF_OK;
+}
+
+bool tf_commit_log_start(tf_commit_log *log, const tf_commit_group *group, int event_fd)
+{
+    const tf_files *files = &log->config.files;
+    TF_ASSERT(log->reader == NULL && !tf_commit_log_is_pending(log) && log->started.group.count == 0);
+    if (files->table->start_write == NULL || log->offset <= TF_LOG_SEGMENT_HEADER || !tf_log_room_is_ready(log)) {
+        return false;
+    }
+    tf_slice labels = labels_of(log, false);
+    if (!fits(log, span_of(labels, group))) {
+        return false;
+    }
+    framed bytes;
+    frame_both(log, log->current.number, labels, group, &bytes);
+    log->started = (tf_log_started){.group = *group, .labels = labels};
+    log->started.is_running =
+        files->table->start_write(files->ctx, log->current.file, log->offset, bytes.parts, bytes.count, event_fd);
+    return true;
+}
+
+tf_err tf_commit_log_finish(tf_commit_log *log, bool waits)
+{
+    const tf_files *files = &log->config.files;
+    tf_log_started *started = &log->started;
+    tf_err err = started->is_running ? files->table->finish_write(files->ctx, waits) : TF_ERR_USAGE;
+    started->is_running = err == TF_ERR_AGAIN;
+    if (err == TF_OK) {
+        written(log, started->labels, &started->group);
+        *started = (tf_log_started){0};
+    } else if (err != TF_ERR_AGAIN && err != TF_ERR_USAGE) {
+        (void)tf_log_room_failed(log, err);
+        started->has_failed = true;
+        return TF_ERR_USAGE;
+    }
+    return err;
+}
+
 tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group)
 {
-    TF_ASSERT(log->reader == NULL && !tf_commit_log_is_pending(log));
+    TF_ASSERT(log->reader == NULL && !tf_commit_log_is_pending(log) && !log->started.is_running);
+    if (log->started.group.count > 0) { /* the same bytes in the same place, since some may be there already */
+        tf_log_started started = log->started;
+        log->started = (tf_log_started){0};
+        return write_next(log, started.labels, group, started.has_failed);
+    }
     TF_ASSERT(group->count > 0 && group->records.len >= (size_t)group->count * TF_RECORD_HEADER);
     if (group->records.len > tf_commit_log_group_max(log)) {
         return TF_ERR_LIMIT_BYTES;
@@ -296,15 +360,7 @@ tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group)
         labels = labels_of(log, true);
         err = move_on(log, span_of(labels, group), group->frees_room);
     }
-    if (err != TF_OK) {
-        return err;
-    }
-    if (write_group(log, &log->current, log->offset, labels, group) != TF_OK) {
-        log->pending = *group;
-        return TF_ERR_IO;
-    }
-    written(log, labels, group);
-    return TF_OK;
+    return err == TF_OK ? write_next(log, labels, group, false) : err;
 }
 
 tf_err tf_commit_log_retry(tf_commit_log *log)
@@ -334,6 +390,9 @@ tf_err tf_commit_log_retry(tf_commit_log *log)
  * all is well, too. */
 static void write_mark(tf_commit_log *log)
 {
+    if (log->started.group.count > 0 && tf_commit_log_finish(log, true) != TF_OK) {
+        return;
+    }
     if (!tf_commit_log_is_pending(log) && log->current.size - log->offset >= TF_LOG_BLOCK) {
         (void)write_at(log, &log->current, log->offset, tf_slice_of(NULL, 0), &(tf_commit_group){.count = 0});
     }

@@ -5,7 +5,8 @@
  * Life: open, next until TF_ERR_CLOSED (the recovery), then append, prepare, release; close.
  *
  * Threads. open, next, report, close: one thread, with no other call on this log at the time. After the recovery:
- *   append, extend, retry     one thread, the writer
+ *   append, extend, retry,    one thread at a time, the writer
+ *   start, finish
  *   prepare                   one other thread
  *   release, all the rest     any thread
  * These run concurrently. A mutex inside is never held over a read, write or sync, so no call waits for the disk on
@@ -85,6 +86,11 @@ typedef struct tf_commit_group {
  * TF_ERR_IO with tf_commit_log_is_pending: a write or sync failed, and the outcome of this group is unknown: the records
  * stay valid and unchanged until retry said TF_OK, and nothing else is appended until then. */
 TF_MUST_CHECK tf_err tf_commit_log_append(tf_commit_log *log, const tf_commit_group *group);
+/* An append in two steps, neither of which waits for the disk. `start` returns false if the group needs another segment
+ * or other slow work; it may have asked for labels. Otherwise call `finish` at once, and whenever the eventfd was added to.
+ * TF_OK: the group is durable. TF_ERR_AGAIN: not yet. TF_ERR_USAGE: the next call must be an append of the same group. */
+bool tf_commit_log_start(tf_commit_log *log, const tf_commit_group *group, int event_fd);
+TF_MUST_CHECK tf_err tf_commit_log_finish(tf_commit_log *log, bool waits);
 bool tf_commit_log_is_pending(const tf_commit_log *log);
 /* Where the records of the last durable group are. */
 tf_log_place tf_commit_log_place(const tf_commit_log *log);

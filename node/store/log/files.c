@@ -12,12 +12,14 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "node/store/log/async_write.h"
+#include "node/sys/edge_mem.h"
 #include "proto/wire.h"
 
 /* Written at a time. Larger writes make the kernel cache the file in larger units, and every commit dirties a whole one. */
 #define ZEROS 4096u
 #define SECTOR 512u
-#define DIRECT_MAX 16384u /* larger commits gain little, and are likely to be read again from the cache */
+#define DIRECT_MAX TF_ASYNC_WRITE_MAX /* larger commits gain little, and are likely to be read again from the cache */
 
 struct tf_file {
     int fd;
@@ -28,6 +30,7 @@ struct tf_file {
 struct tf_disk_files {
     const tf_mem *mem;
     int dir;
+    tf_async_writer *async;
 };
 
 tf_err tf_files_err(int error)
@@ -104,6 +107,9 @@ static tf_err disk_open(void *ctx, const char *name, tf_file_how how, tf_file **
         return err;
     }
     file->may_be_direct = how == TF_FILE_COMMITS;
+    if (file->may_be_direct) { /* an asynchronous write is declined where the cache has a page */
+        (void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
+    }
     *out = file;
     return TF_OK;
 }
@@ -175,29 +181,42 @@ static bool set_direct(tf_file *file, bool direct)
     return file->is_direct == direct;
 }
 
+static bool suits_direct(const tf_file *file, uint64_t offset, const tf_slice *parts, size_t count)
+{
+    size_t len = 0;
+    for (size_t i = 0; i < count; i++) {
+        len += parts[i].len;
+    }
+    return file->may_be_direct && len <= DIRECT_MAX && len % SECTOR == 0 && offset % SECTOR == 0;
+}
+
+static size_t gather(uint8_t out[DIRECT_MAX], const tf_slice *parts, size_t count)
+{
+    tf_writer w;
+    tf_wr_init(&w, out, DIRECT_MAX);
+    for (size_t i = 0; i < count; i++) {
+        tf_wr_bytes(&w, parts[i]);
+    }
+    return tf_wr_len(&w);
+}
+
 /* Fails with errno EINVAL if the file system or the device does not support it. */
 static tf_err write_direct(tf_file *file, uint64_t offset, const tf_slice *parts, size_t count)
 {
     _Alignas(SECTOR) uint8_t bytes[DIRECT_MAX];
-    tf_writer w;
-    tf_wr_init(&w, bytes, sizeof(bytes));
-    for (size_t i = 0; i < count; i++) {
-        tf_wr_bytes(&w, parts[i]);
-    }
-    return set_direct(file, true) ? write_all(file, offset, &(struct iovec){bytes, tf_wr_len(&w)}, 1) : failed();
+    struct iovec whole = {bytes, gather(bytes, parts, count)};
+    return set_direct(file, true) ? write_all(file, offset, &whole, 1) : failed();
 }
 
 static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_slice *parts, size_t count)
 {
     (void)ctx;
     struct iovec left[TF_FILE_PARTS_MAX];
-    size_t len = 0;
     TF_ASSERT(count <= TF_FILE_PARTS_MAX);
     for (size_t i = 0; i < count; i++) {
         left[i] = (struct iovec){.iov_base = (void *)(uintptr_t)parts[i].data, .iov_len = parts[i].len};
-        len += parts[i].len;
     }
-    if (file->may_be_direct && len <= DIRECT_MAX && len % SECTOR == 0 && offset % SECTOR == 0) {
+    if (suits_direct(file, offset, parts, count)) {
         tf_err err = write_direct(file, offset, parts, count);
         if (err == TF_OK || errno != EINVAL) {
             return err;
@@ -205,6 +224,20 @@ static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_
         file->may_be_direct = false;
     }
     return set_direct(file, false) ? write_all(file, offset, left, count) : failed();
+}
+
+static bool disk_start_write(void *ctx, tf_file *file, uint64_t offset, const tf_slice parts[], size_t count, int event_fd)
+{
+    const tf_disk_files *disk = ctx;
+    uint8_t *buffer = tf_async_writer_admit(disk->async, tf_edge_now());
+    return buffer != NULL && suits_direct(file, offset, parts, count) && set_direct(file, true) &&
+           tf_async_writer_start(disk->async, file->fd, offset, gather(buffer, parts, count), event_fd);
+}
+
+static tf_err disk_finish_write(void *ctx, bool waits)
+{
+    const tf_disk_files *disk = ctx;
+    return tf_async_writer_finish(disk->async, waits);
 }
 
 static tf_err disk_sync(void *ctx, tf_file *file)
@@ -395,6 +428,11 @@ tf_err tf_disk_files_new(tf_disk_files **out, const char *path, const tf_mem *me
         tf_free(mem, disk, sizeof(*disk));
         return err;
     }
+    disk->async = tf_async_writer_new();
+    if (disk->async == NULL) {
+        tf_disk_files_free(disk);
+        return TF_ERR_NOMEM;
+    }
     *out = disk;
     return TF_OK;
 }
@@ -404,6 +442,7 @@ void tf_disk_files_free(tf_disk_files *disk)
     if (disk == NULL) {
         return;
     }
+    tf_async_writer_free(disk->async);
     close_fd(disk->dir);
     tf_free(disk->mem, disk, sizeof(*disk));
 }
@@ -443,6 +482,8 @@ tf_files tf_disk_files_get(tf_disk_files *disk)
         .sync_dir = disk_sync_dir,
         .free_bytes = disk_free_bytes,
         .lock = disk_lock,
+        .start_write = disk_start_write,
+        .finish_write = disk_finish_write,
     };
     return (tf_files){&table, disk};
 }

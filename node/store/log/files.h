@@ -64,6 +64,12 @@ typedef struct tf_files_table {
     /* Makes the file if need be, and holds its lock until it is closed (also by the end of the process). TF_ERR_USAGE:
      * another holds it. */
     tf_err (*lock)(void *ctx, const char *name, tf_file **out);
+    /* Optional, both or neither, and for one thread. Starts a write and its sync without waiting for the disk, and adds to
+     * the eventfd when they have ended. The parts are copied. False: it is declined, and nothing was written. */
+    bool (*start_write)(void *ctx, tf_file *file, uint64_t offset, const tf_slice parts[], size_t count, int event_fd);
+    /* Must give an outcome before the next start. TF_OK: the bytes are durable. TF_ERR_AGAIN: none yet, unless it `waits`.
+     * TF_ERR_USAGE: it was declined after all, possibly after a part was written. Otherwise as after a failed sync. */
+    tf_err (*finish_write)(void *ctx, bool waits);
 } tf_files_table;
 
 #define TF_FILE_PARTS_MAX 8u

@@ -259,6 +259,11 @@ tf_err tf_log_room_admit(tf_commit_log *log, bool frees_room)
     return err != TF_OK || frees_room ? err : ensure_ready(log, TF_LOG_RESERVE);
 }
 
+bool tf_log_room_is_ready(tf_commit_log *log)
+{
+    return log->torn_erased == log->torn_count && count(log, READY) >= TF_LOG_RESERVE;
+}
+
 static uint64_t size_for(uint64_t span)
 {
     return (TF_LOG_SEGMENT_HEADER + span + TF_LOG_PAGE - 1) / TF_LOG_PAGE * TF_LOG_PAGE;

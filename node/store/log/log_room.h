@@ -24,6 +24,14 @@ typedef struct tf_log_segment {
     bool is_held; /* the index refers to it: when it is free, it is renamed and leaves the log (L30) */
 } tf_log_segment;
 
+/* A group that tf_commit_log_start has given its place, and that is not yet durable. */
+typedef struct tf_log_started {
+    tf_commit_group group; /* count 0: none */
+    tf_slice labels;
+    bool is_running;
+    bool has_failed;
+} tf_log_started;
+
 struct tf_commit_log {
     tf_commit_log_config config;
     tf_log_files files;
@@ -36,6 +44,7 @@ struct tf_commit_log {
     tf_log_segment current;  /* number 0: none yet */
     uint64_t offset;         /* of the next group in current */
     tf_commit_group pending; /* the group whose outcome is unknown; count 0: none */
+    tf_log_started started;
     tf_log_place place;
 
     _Atomic uint64_t next_lsn; /* all LSNs below it are durable */
@@ -67,6 +76,9 @@ TF_MUST_CHECK tf_err tf_log_room_add(tf_commit_log *log, const tf_log_segment *s
 /* Prepares an append: erases the groups that the recovery left out and, unless the append frees room, refills the
  * reserve. Errors as for tf_commit_log_append. */
 TF_MUST_CHECK tf_err tf_log_room_admit(tf_commit_log *log, bool frees_room);
+
+/* True if tf_log_room_admit has nothing to do. */
+bool tf_log_room_is_ready(tf_commit_log *log);
 
 /* A ready segment with room for a group of `span` bytes (tf_log_group_span), open for writing. It is the caller's until
  * tf_log_room_keep or tf_log_room_drop. */
