@@ -27,6 +27,7 @@
 #define TF_DISK_CLOCK "clock"
 #define TF_DISK_TAIL_BLOCKS 1024u   /* groups kept in memory after they were applied */
 #define TF_DISK_READS 64u           /* fetches from the index that wait or are done */
+#define TF_DISK_AHEAD 6u            /* blocks in one fetch for a fast reader */
 #define TF_DISK_CACHE_BLOCKS 256u
 #define TF_DISK_THREADS 4u
 #define TF_DISK_APPLY_UNIT ((size_t)4 * 1024 * 1024) /* of records: so many, or a segment, are applied at once, */
@@ -44,8 +45,10 @@ typedef struct tf_disk_cached {
 typedef struct tf_disk_fetch {
     uint64_t channel;
     uint64_t seq;
-    tf_err err;
-    tf_db_block *block; /* err OK */
+    uint64_t ahead_end; /* further blocks are wanted if they begin below this seq */
+    tf_err err;         /* of the first block */
+    size_t count;
+    tf_db_block *blocks[TF_DISK_AHEAD];
     tf_db_gap gap; /* err CLOSED or DAMAGED */
 } tf_disk_fetch;
 

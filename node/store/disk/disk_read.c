@@ -41,7 +41,9 @@ void tf_disk_cache_clear(tf_disk_store *store)
     }
     for (uint64_t i = store->fetch_queue.taken; i < store->fetch_queue.answered; i++) {
         const tf_disk_fetch *fetch = &store->fetches[i % TF_DISK_READS];
-        tf_db_block_free(fetch->err == TF_OK ? fetch->block : NULL);
+        for (size_t k = 0; k < fetch->count; k++) {
+            tf_db_block_free(fetch->blocks[k]);
+        }
     }
 }
 
@@ -86,7 +88,7 @@ void tf_disk_ask(tf_disk_store *store, tf_disk_queue *queue)
 }
 
 /* Asks the reader, unless it was asked, or has too much to do: then the caller comes again all the same. */
-static void request(tf_disk_store *store, uint64_t channel, uint64_t seq)
+static void request(tf_disk_store *store, uint64_t channel, uint64_t seq, uint64_t ahead_end)
 {
     tf_disk_queue *queue = &store->fetch_queue;
     for (uint64_t i = queue->taken; i < queue->asked; i++) {
@@ -96,7 +98,8 @@ static void request(tf_disk_store *store, uint64_t channel, uint64_t seq)
         }
     }
     if (queue->asked - queue->taken < TF_DISK_READS) {
-        store->fetches[queue->asked % TF_DISK_READS] = (tf_disk_fetch){.channel = channel, .seq = seq};
+        store->fetches[queue->asked % TF_DISK_READS] =
+            (tf_disk_fetch){.channel = channel, .seq = seq, .ahead_end = ahead_end};
         tf_disk_ask(store, queue);
     }
 }
@@ -104,12 +107,11 @@ static void request(tf_disk_store *store, uint64_t channel, uint64_t seq)
 static void take_fetch(tf_disk_store *store, const tf_disk_fetch *fetch)
 {
     tf_catalog_channel *channel = tf_catalog_by_number(&store->catalog, fetch->channel);
-    if (fetch->err == TF_OK) {
-        cache(store, fetch->block);
-        return;
+    for (size_t i = 0; i < fetch->count; i++) {
+        cache(store, fetch->blocks[i]);
     }
     if (channel == NULL || (fetch->err != TF_ERR_CLOSED && fetch->err != TF_ERR_DAMAGED)) {
-        return; /* asked for again */
+        return; /* after an error it is asked for again */
     }
     /* What is not in the index and not trimmed is lost, up to where the tail begins. */
     uint64_t tail = tf_tail_first(channel);
@@ -151,13 +153,34 @@ static void set_problem(tf_disk_store *store, bool has_problem)
     }
 }
 
+static bool is_small(const tf_disk_store *store, const tf_db_block *block)
+{
+    return tf_db_block_size(block) <= store->config.cache_bytes / TF_DISK_READS;
+}
+
+/* A block that fails is left to a fetch of its own. */
+static void fetch_ahead(tf_disk_store *store, tf_disk_fetch *fetch)
+{
+    for (fetch->count = 1; fetch->count < TF_DISK_AHEAD; fetch->count++) {
+        const tf_db_block *last = fetch->blocks[fetch->count - 1];
+        uint64_t next = tf_db_block_last(last) + 1;
+        tf_db_gap gap;
+        if (next >= fetch->ahead_end || !is_small(store, last) ||
+            tf_db_load(store->read_db, fetch->channel, next, &fetch->blocks[fetch->count], &gap) != TF_OK) {
+            return;
+        }
+    }
+}
+
 /* After an I/O error the block will be requested again, so the reader pauses first. */
 static void answer_fetch(tf_disk_store *store, uint64_t serial)
 {
     tf_disk_fetch *fetch = &store->fetches[serial % TF_DISK_READS];
     fetch->gap = (tf_db_gap){fetch->seq, fetch->seq};
-    fetch->err = tf_db_load(store->read_db, fetch->channel, fetch->seq, &fetch->block, &fetch->gap);
-    if (fetch->err != TF_OK && fetch->err != TF_ERR_CLOSED && fetch->err != TF_ERR_DAMAGED) {
+    fetch->err = tf_db_load(store->read_db, fetch->channel, fetch->seq, &fetch->blocks[0], &fetch->gap);
+    if (fetch->err == TF_OK) {
+        fetch_ahead(store, fetch);
+    } else if (fetch->err != TF_ERR_CLOSED && fetch->err != TF_ERR_DAMAGED) {
         (void)pthread_mutex_lock(&store->mutex);
         if (fetch->err == TF_ERR_IO) {
             store->failed_fetch = *fetch;
@@ -174,8 +197,8 @@ static void retry_failed(tf_disk_store *store)
 {
     tf_disk_fetch fetch = store->failed_fetch;
     (void)pthread_mutex_unlock(&store->mutex);
-    tf_err err = tf_db_load(store->read_db, fetch.channel, fetch.seq, &fetch.block, &fetch.gap);
-    tf_db_block_free(err == TF_OK ? fetch.block : NULL);
+    tf_err err = tf_db_load(store->read_db, fetch.channel, fetch.seq, &fetch.blocks[0], &fetch.gap);
+    tf_db_block_free(err == TF_OK ? fetch.blocks[0] : NULL);
     (void)pthread_mutex_lock(&store->mutex);
     store->failed_ms = tf_disk_now_ms();
     set_problem(store, err == TF_ERR_IO);
@@ -219,13 +242,22 @@ void *tf_disk_reader_main(void *ctx)
 
 /* -- one message --------------------------------------------------------------------------------------------------- */
 
-/* Fetches the next block while a subscriber reads this one. */
-static void read_ahead(tf_disk_store *store, tf_catalog_channel *channel, const tf_db_block *block)
+/* Fetches the next block while a subscriber reads this one. A reader that has the cache almost to itself gets several at
+ * a time, which saves wake-ups. Many readers would evict each other's. */
+static void read_ahead(tf_disk_store *store, tf_catalog_channel *channel, const tf_disk_cached *cached)
 {
-    uint64_t next = tf_db_block_last(block) + 1;
-    if (next < tf_tail_first(channel) && tf_db_block_size(block) <= store->config.cache_bytes / TF_DISK_READS &&
-        tf_gaps_find(&channel->state.gaps, next) == NULL && find_cached(store, channel, next) == NULL) {
-        request(store, channel->state.number, next);
+    bool is_alone = store->reads - cached->used <= (uint64_t)2 * TF_DISK_AHEAD * TF_DB_BLOCK_MESSAGES;
+    uint64_t end = tf_tail_first(channel);
+    for (size_t i = 0; i < (is_alone ? TF_DISK_AHEAD : 1); i++) {
+        uint64_t next = tf_db_block_last(cached->block) + 1;
+        if (next >= end || !is_small(store, cached->block) || tf_gaps_find(&channel->state.gaps, next) != NULL) {
+            return;
+        }
+        cached = find_cached(store, channel, next);
+        if (cached == NULL) {
+            request(store, channel->state.number, next, is_alone ? end : 0);
+            return;
+        }
     }
 }
 
@@ -244,12 +276,12 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
     }
     tf_disk_cached *cached = find_cached(store, channel, seq);
     if (cached != NULL) {
-        cached->used = ++store->reads;
         bool found = tf_db_block_message(cached->block, seq, out);
         TF_ASSERT(found);
         if (seq == tf_db_block_first(cached->block)) {
-            read_ahead(store, channel, cached->block);
+            read_ahead(store, channel, cached);
         }
+        cached->used = ++store->reads;
         return TF_STORE_HERE;
     }
     const tf_store_damage *damage = tf_catalog_damage_at(&store->catalog, number, seq);
@@ -257,6 +289,6 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
         out->seq = damage->last + 1;
         return TF_STORE_DAMAGED;
     }
-    request(store, number, seq);
+    request(store, number, seq, 0);
     return TF_STORE_LATER;
 }
