@@ -54,7 +54,7 @@ static tf_err open_store(bench_disk *d)
                                    .vfs = VFS,
                                    .mem = tf_test_mem(),
                                    .rand = tf_test_rand(5),
-                                   .segment_size = 256u * 1024,
+                                   .segment_size = 256u << 10,
                                    .segments_max = 4,
                                    .tail_bytes = 2048};
     tf_err err = tf_disk_store_open(&d->store, &config, why);

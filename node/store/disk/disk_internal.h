@@ -106,13 +106,13 @@ struct tf_disk_store {
     tf_disk_fetch fetches[TF_DISK_READS]; /* a ring */
     tf_disk_queue fetch_queue;
     tf_store_group *group;
-    bool is_writing; /* the group is in an asynchronous write */
     uint64_t groups;
     uint64_t next_number; /* of a new channel */
     tf_disk_cached cached[TF_DISK_CACHE_BLOCKS];
     size_t cached_bytes;
     uint64_t reads;
     int event_fd;
+    bool is_writing; /* the group is in an asynchronous write */
 
     size_t apply_unit;
     tf_commit_log *log;
@@ -149,12 +149,12 @@ struct tf_disk_store {
     tf_tail_block *made; /* the writer's blocks, oldest first; the caller's thread takes them after group_done */
     tf_tail_block **made_end;
     tf_tail_block *started;       /* the group, if tf_commit_log_start has taken it and it is not yet durable */
-    _Atomic bool is_unrecorded;   /* tf_disk_record_durable is due */
     _Atomic uint64_t turns;       /* how often log_state or read_problem changed */
     _Atomic uint64_t applied_lsn;
     _Atomic uint64_t unsure_lsn;  /* records below it may be in a segment whose write or sync failed */
     _Atomic int last_errno;
     _Atomic bool group_done;      /* poll may take the group */
+    _Atomic bool is_unrecorded;   /* tf_disk_record_durable is due */
     _Atomic bool caller_sleeps;   /* it wants to be told by event_fd; else it looks by itself */
     _Atomic bool reads_done;      /* a fetch or lookup was finished */
     tf_db *apply_db;
