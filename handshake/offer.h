@@ -37,6 +37,7 @@
     X(BATCH, 7, "batch")           /* takes `sends` and `activities` */                                                \
     X(PARTS, 8, "parts")           /* takes messages in parts, up to max_unfinished */                                 \
     X(NAMES, 9, "names")           /* resolves the names of peers, and takes circuits that name their callers */       \
+    X(COMPACT, 10, "compact")      /* takes short frames and compact messages */                                       \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {

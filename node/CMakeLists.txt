@@ -46,6 +46,7 @@ tf_library(tf_node
         rpc/calls_map.c
         rpc/calls_result.c
         rpc/calls_watch.c
+        rpc/compact.c
         rpc/conn.c
         rpc/hub_objects.c
         rpc/hub_objects_queue.c
@@ -53,6 +54,7 @@ tf_library(tf_node
         rpc/parts.c
         rpc/rpc.c
         rpc/scheduler.c
+        rpc/string_table.c
         rpc/transfer.c
         rpc/turn_order.c
         store/catalog.c

@@ -45,6 +45,7 @@ typedef struct tf_link_config {
     bool sparse;               /* both ends follow the rules for sparse traffic (L13) */
     bool addresses;            /* tf_link_recv_stream stops before an ADDRESSES frame, which the owner takes */
     bool flows;                /* both ends take FLOW frames */
+    bool compact;                  /* both ends take short frames, and replies in packets (L13) */
     bool bond;                 /* a backlog is spread over the unmetered legs instead of being copied */
     tf_time max_delay;         /* a route with a longer delay gets a substitute, even a metered one; 0: no limit */
     uint64_t first_seq;        /* 0; tests start near 2^64 */

@@ -116,13 +116,13 @@ static void fill_counts(const tf_link *link, tf_route route, tf_link_ack *ack)
     }
 }
 
-static bool write_link_ack(const tf_link *link, tf_route route, tf_writer *w)
+static bool write_link_ack(tf_link *link, tf_route route, tf_writer *w)
 {
     tf_frame frame;
     frame.type = TF_FRAME_LINK_ACK;
     tf_link_recv_fill_ack(&link->bond->recv, &frame.u.link_ack);
     fill_counts(link, route, &frame.u.link_ack);
-    while (!tf_frame_write(w, &frame)) {
+    while (!tf_link_write_frame(link, route, w, &frame)) {
         if (frame.u.link_ack.range_count == 0) {
             return false;
         }

@@ -73,6 +73,7 @@ static void set_carrying(tf_link *link, tf_time now, bool carrying)
     }
     d->carrying = carrying;
     if (d->carrying) {
+        tf_link_sparse_doubt_reply(link, now);
         queue_all(link);
         d->backoff = 0;
         tf_link_loss_tick(link, now);
@@ -257,10 +258,11 @@ static bool write_segment(tf_link *link, uint64_t seq, tf_writer *w, tf_link_sen
     tf_frame frame;
     frame.type = TF_FRAME_SEGMENT;
     frame.u.segment = tf_link_ring_segment(&link->bond->ring, seq);
+    frame.u.segment.flags |= packet->reply ? TF_SEGMENT_REPLY : 0;
     if (tf_frame_size(&frame) > tf_wr_left(w) || !tf_link_sent_add(packet, seq)) {
         return false;
     }
-    TF_ASSERT(tf_frame_write(w, &frame));
+    TF_ASSERT(packet->data ? tf_frame_write(w, &frame) : tf_link_write_frame(link, TF_ROUTE_DATAGRAM, w, &frame));
     tf_link_entry *entry = tf_link_ring_at(&link->bond->ring, seq);
     tf_link_counters *stats = &link->stats[TF_ROUTE_DATAGRAM];
     stats->sent_segments++;
@@ -343,13 +345,16 @@ static void finish(tf_link *link, tf_time now, tf_link_generation *generation, c
         }
         packet->flight = (uint32_t)d->cc.in_flight;
         tf_link_route_outstanding(route, now, true);
-        d->last_eliciting = now;
+        d->last_eliciting = packet->reply ? now + TF_REPLY_ACK_DELAY : now;
+        route->progress_at = packet->reply ? d->last_eliciting : tf_time_min(route->progress_at, now);
     }
     if (packet->data) {
         d->with_data++;
         tf_route_flight_sent(&route->flight, now, packet->size);
         tf_link_data(link, now, TF_ROUTE_DATAGRAM);
         tf_link_standby_measure(link, now);
+    }
+    if (packet->data && !packet->reply) {
         tf_link_watch_sent(link, now, TF_ROUTE_DATAGRAM);
         tf_link_sparse_sent(link, now, TF_ROUTE_DATAGRAM);
     }
@@ -494,7 +499,9 @@ static bool pull_frames(tf_link *link, tf_time now, tf_link_generation *generati
     tf_wr_init(&w, buf, fragments ? TF_PACKET_PLAIN_BASE : plain_max(link, generation));
     tf_link_sent_packet packet = {0};
     bool asks = false;
+    bool reply = data && tf_link_sparse_is_reply_packet(link) && !tf_link_flow_waits(link, TF_ROUTE_DATAGRAM);
     packet.eliciting = tf_link_control_write(link, now, TF_ROUTE_DATAGRAM, &w);
+    packet.reply = reply && !packet.eliciting;
     if (fragments) {
         packet.data = tf_link_flow_write(link, TF_ROUTE_DATAGRAM, &w) > 0;
     } else if (data) {

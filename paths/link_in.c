@@ -9,7 +9,31 @@ typedef struct contents {
     bool data;     /* segments or fragments */
     bool obliging; /* more than acks, padding or close */
     bool asking;   /* a probe, challenge or padding: the answer does not wait */
+    bool prompt;   /* something obliging that is not a reply */
 } contents;
+
+static tf_err read_frame(tf_link *link, tf_route route, tf_reader *r, tf_frame *frame)
+{
+    tf_frame_base *base = route == TF_ROUTE_STREAM ? &link->stream.base_in : NULL;
+    return link->bond->config.compact ? tf_short_frame_read(r, base, frame) : tf_frame_read(r, frame);
+}
+
+static bool take_reply_flag(const tf_link *link, tf_route route, tf_frame *frame)
+{
+    const tf_link_config *config = &link->bond->config;
+    if (frame->type != TF_FRAME_SEGMENT || (frame->u.segment.flags & TF_SEGMENT_REPLY) == 0 || !config->sparse ||
+        (route == TF_ROUTE_DATAGRAM && !config->compact)) {
+        return false;
+    }
+    frame->u.segment.flags &= (uint8_t)~TF_SEGMENT_REPLY;
+    return true;
+}
+
+static bool obliges_ack(tf_frame_type type)
+{
+    return type != TF_FRAME_LINK_ACK && type != TF_FRAME_PACKET_ACK && type != TF_FRAME_PADDING &&
+           type != TF_FRAME_CLOSE;
+}
 
 /* W2: a frame on a route on which it does not travel is malformed; a handshake is over when the link begins. */
 static tf_err judge_type(tf_route route, tf_frame_type type)
@@ -136,8 +160,7 @@ static tf_err apply(tf_link *link, tf_time now, const tf_link_arrival *arrival, 
 {
     seen->asking = seen->asking || frame->type == TF_FRAME_PING || frame->type == TF_FRAME_CHALLENGE ||
                    frame->type == TF_FRAME_PADDING;
-    seen->obliging = seen->obliging || (frame->type != TF_FRAME_LINK_ACK && frame->type != TF_FRAME_PACKET_ACK &&
-                                        frame->type != TF_FRAME_PADDING && frame->type != TF_FRAME_CLOSE);
+    seen->obliging = seen->obliging || obliges_ack(frame->type);
     seen->data = seen->data || frame->type == TF_FRAME_SEGMENT || frame->type == TF_FRAME_FLOW;
     if (frame->type == TF_FRAME_FLOW) {
         bool first = tf_link_flow_accept(link->bond, &frame->u.fragment);
@@ -178,19 +201,9 @@ static void heard(tf_link *link, tf_time now, tf_route route)
 
 /* --- the stream --- */
 
-static bool take_reply_flag(const tf_link *link, tf_frame *frame)
-{
-    if (!link->bond->config.sparse || frame->type != TF_FRAME_SEGMENT ||
-        (frame->u.segment.flags & TF_SEGMENT_REPLY) == 0) {
-        return false;
-    }
-    frame->u.segment.flags &= (uint8_t)~TF_SEGMENT_REPLY;
-    return true;
-}
-
 static tf_err recv_frame(tf_link *link, tf_time now, tf_frame *frame)
 {
-    bool reply = take_reply_flag(link, frame);
+    bool reply = take_reply_flag(link, TF_ROUTE_STREAM, frame);
     const tf_link_arrival arrival = arrival_by(link, TF_ROUTE_STREAM, link->stream.generation);
     tf_link_judgement j = tf_link_recv_judge_begin(&link->bond->recv);
     tf_link_judged judged = {0};
@@ -225,7 +238,7 @@ tf_err tf_link_recv_stream(tf_link *link, tf_time now, tf_slice in, size_t *cons
     bool any = false;
     while (err == TF_OK && link->bond->state == TF_LINK_OPEN) {
         const tf_reader before = r;
-        err = tf_frame_read(&r, &frame);
+        err = read_frame(link, TF_ROUTE_STREAM, &r, &frame);
         if (err == TF_OK && frame.type == TF_FRAME_ADDRESSES && link->bond->config.addresses) {
             r = before;
             break;
@@ -254,10 +267,15 @@ static tf_err judge_packet(tf_link *link, tf_slice plain, tf_link_judgement *j,
     if (plain.len == 0 || plain.len > TF_PACKET_PLAIN_MAX) {
         return TF_ERR_PEER_SYNTAX;
     }
+    size_t segments = 0;
     while (tf_rd_left(&r) > 0) {
         tf_frame frame;
-        tf_err err = tf_frame_read(&r, &frame);
+        tf_err err = read_frame(link, TF_ROUTE_DATAGRAM, &r, &frame);
+        if (err == TF_OK && frame.type == TF_FRAME_SEGMENT && ++segments > TF_PACKET_SEGMENTS) {
+            err = TF_ERR_PEER_SYNTAX;
+        }
         if (err == TF_OK && !closed) {
+            (void)take_reply_flag(link, TF_ROUTE_DATAGRAM, &frame);
             err = judge(link, TF_ROUTE_DATAGRAM, &frame, j, &judged);
         }
         if (err != TF_OK) {
@@ -274,8 +292,10 @@ static tf_err apply_packet(tf_link *link, tf_time now, const tf_link_arrival *ar
     tf_rd_init(&r, plain);
     while (tf_rd_left(&r) > 0 && link->bond->state == TF_LINK_OPEN) {
         tf_frame frame;
-        tf_err err = tf_frame_read(&r, &frame);
+        tf_err err = read_frame(link, TF_ROUTE_DATAGRAM, &r, &frame);
         TF_ASSERT(err == TF_OK);
+        bool reply = take_reply_flag(link, TF_ROUTE_DATAGRAM, &frame);
+        seen->prompt = seen->prompt || (!reply && obliges_ack(frame.type));
         err = apply(link, now, arrival, &frame, seen);
         if (err != TF_OK) {
             return err;
@@ -300,6 +320,11 @@ static void packet_came(tf_link *link, tf_time now, uint64_t generation, uint64_
     }
     if (index < TF_LINK_GENERATIONS) {
         tf_link_ack_owe_packet(link, index);
+    }
+    tf_link_sparse_doubt_reply(link, now); /* unless this packet has acked it */
+    if (!seen->prompt && !seen->asking && !out_of_order) {
+        tf_link_ack_owe_by(link, TF_ROUTE_DATAGRAM, now + TF_REPLY_ACK_DELAY);
+        return;
     }
     bool at_once = seen->asking;
     if (at_once && seen->data && tf_link_sparse_applies(link, TF_ROUTE_DATAGRAM)) {

@@ -213,7 +213,7 @@ static void sample_flight(tf_link *link, tf_time now, const tf_link_sent_packet 
     sample.sent_at = packet->at;
     sample.flight = packet->flight;
     sample.delivered = packet->bytes;
-    if (packet->bytes > 0 && !link->datagram.move.testing) {
+    if (packet->bytes > 0 && !packet->reply && !link->datagram.move.testing) {
         tf_route_flight_confirmed(&route->flight, now, &sample);
     }
 }
@@ -248,7 +248,7 @@ static bool range_acked(tf_link *link, tf_time now, tf_link_sent *sent, tf_range
 static void measure(tf_link *link, tf_time now, const tf_link_sent *sent, const tf_packet_ack *ack)
 {
     uint64_t largest = ack->ranges[0].last;
-    if (largest < sent->oldest || !tf_link_sent_at(sent, largest)->open) {
+    if (largest < sent->oldest || !tf_link_sent_at(sent, largest)->open || tf_link_sent_at(sent, largest)->reply) {
         return;
     }
     if (link->datagram.move.testing) {

@@ -13,12 +13,14 @@
 #include "paths/link_ring.h"
 #include "paths/link_route.h"
 #include "paths/link_sent.h"
+#include "proto/short_frame.h"
 
 #define TF_LINK_GENERATIONS 3u /* of datagram keys: retiring, current, unconfirmed */
 #define TF_LINK_RESPONSES 4u   /* to challenges of the peer that wait to be sent */
 #define TF_LINK_LOSS_ALL ((uint64_t)1 << 30)
 #define TF_LINK_RETIRED 8u /* RETIRED events that wait to be taken */
-#define TF_PACKET_SEGMENTS (TF_PACKET_PLAIN_MAX / (TF_FRAME_HEADER + TF_SEGMENT_HEADER))
+/* In one packet. We write only the first as a short frame. */
+#define TF_PACKET_SEGMENTS (TF_PACKET_PLAIN_MAX / (TF_FRAME_HEADER + TF_SEGMENT_HEADER) + 1)
 
 /* The acks that are owed by one route. */
 typedef struct tf_link_owed {
@@ -63,6 +65,8 @@ typedef struct tf_link_stream {
     tf_time timed_at;     /* when the peer last confirmed a record whose time is known, */
     tf_time timed_sent;   /* and when that was written */
     tf_link_marks marks;
+    tf_frame_base base_in; /* of short frames */
+    tf_frame_base base_out;
 } tf_link_stream;
 
 typedef enum tf_link_keys {
@@ -124,7 +128,7 @@ typedef struct tf_link_datagram {
     uint64_t shed;     /* the first that may have been shed, not been queued again and is not acked; at most `next` */
     tf_time held_until; /* the latest request_due: waiting for that is no reason to shed */
     tf_time queued_at;  /* when the uplink last had a queue */
-    tf_time last_eliciting;
+    tf_time last_eliciting; /* in the future while the peer may defer its ack */
     bool asked;            /* that one is to be acked at once */
     uint64_t eliciting;    /* packets that oblige an ack, ever, */
     uint64_t with_data;    /* and of these, with segments */
@@ -262,6 +266,13 @@ static inline unsigned tf_link_route_bit(const tf_link *link, size_t route)
 static inline unsigned tf_link_route_bits(const tf_link *link, unsigned kinds)
 {
     return kinds << tf_link_route_id(link, 0);
+}
+
+/* Like tf_frame_write, but in the short form if that was agreed. */
+static inline bool tf_link_write_frame(tf_link *link, tf_route route, tf_writer *w, const tf_frame *frame)
+{
+    tf_frame_base *base = route == TF_ROUTE_STREAM ? &link->stream.base_out : NULL;
+    return link->bond->config.compact ? tf_short_frame_write(w, base, frame) : tf_frame_write(w, frame);
 }
 
 /* --- link_budget.c --- */
@@ -405,6 +416,10 @@ void tf_link_sparse_pinged(tf_link *link, tf_time now, tf_route route);
 /* Whether the waiting segments share a record of `room` bytes with an ack that the peer is waiting for. The peer then
  * detects their loss, and we need no prompt ack. */
 bool tf_link_sparse_is_reply(const tf_link *link, size_t room);
+/* The same for the next packet. */
+bool tf_link_sparse_is_reply_packet(const tf_link *link);
+/* The peer may have missed our reply packet, so the timers count from when that was sent. */
+void tf_link_sparse_doubt_reply(tf_link *link, tf_time now);
 /* Segments came by the route; call it before tf_link_data. A slower route then holds our reply until it has brought its
  * own copy, so that one packet carries the reply and the ack. */
 void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route);

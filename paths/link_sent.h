@@ -25,6 +25,7 @@ typedef struct tf_link_sent_packet {
     bool open;      /* neither acked nor lost */
     bool probe;     /* of the path MTU: outside the window, and no signal of congestion */
     bool small;     /* where base packets were to be proved: its ack does not prove them */
+    bool reply;     /* its ack may be deferred, and so measures nothing */
     tf_link_run runs[TF_LINK_SENT_RUNS];
 } tf_link_sent_packet;
 

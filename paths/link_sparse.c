@@ -82,17 +82,40 @@ static bool is_ambiguous(const tf_link *link)
     return any;
 }
 
-bool tf_link_sparse_is_reply(const tf_link *link, size_t room)
+/* `sent` counts what the route has carried. */
+static bool may_defer_ack(const tf_link *link, tf_route route, uint64_t sent)
 {
     const tf_link_ring *ring = &link->bond->ring;
-    bool acks_request = link->owed[TF_ROUTE_STREAM].units > 0 && link->stream.counted == link->stream.written;
-    bool small = ring->next - ring->floor <= REPLY_SEGMENTS && ring->bytes <= TF_SEGMENT_DATA_MAX &&
-                 room >= (size_t)2 * TF_PACKET_BASE;
+    bool small = ring->next - ring->floor <= REPLY_SEGMENTS && ring->bytes <= TF_SEGMENT_DATA_MAX;
     /* in a small window, an unacked reply could block the next message */
     bool wide = ring->max_segments >= TF_WINDOW_SEGMENTS / 2 && ring->max_bytes >= TF_WINDOW_BYTES / 2;
-    bool measured = link->routes[TF_ROUTE_STREAM].rtt.samples >= RTT_SAMPLES && link->stream.written % RTT_REFRESH != 0;
-    return acks_request && measured && small && wide && tf_link_sparse_applies(link, TF_ROUTE_STREAM) &&
+    bool measured = link->routes[route].rtt.samples >= RTT_SAMPLES && sent % RTT_REFRESH != 0;
+    return link->owed[route].units > 0 && measured && small && wide && tf_link_sparse_applies(link, route) &&
            !is_ambiguous(link);
+}
+
+bool tf_link_sparse_is_reply(const tf_link *link, size_t room)
+{
+    return link->stream.counted == link->stream.written && room >= (size_t)2 * TF_PACKET_BASE &&
+           may_defer_ack(link, TF_ROUTE_STREAM, link->stream.written);
+}
+
+/* Only beside a stream that carries the reply too, and only if no other route brings the peer this packet's ack. */
+bool tf_link_sparse_is_reply_packet(const tf_link *link)
+{
+    const tf_link_datagram *d = &link->datagram;
+    return link->bond->config.compact && d->cc.in_flight == 0 && !d->carrying && d->probes == 0 &&
+           link->bond->ring.queued[link->leg.id] == 0 && !link->owed[TF_ROUTE_DATAGRAM].full &&
+           may_defer_ack(link, TF_ROUTE_DATAGRAM, d->with_data);
+}
+
+void tf_link_sparse_doubt_reply(tf_link *link, tf_time now)
+{
+    tf_link_route *r = &link->routes[TF_ROUTE_DATAGRAM];
+    if (link->datagram.last_eliciting > now) {
+        link->datagram.last_eliciting -= TF_REPLY_ACK_DELAY;
+        r->progress_at = r->progress_at > now ? link->datagram.last_eliciting : r->progress_at;
+    }
 }
 
 void tf_link_sparse_requested(tf_link *link, tf_time now, tf_route route)
@@ -127,6 +150,9 @@ void tf_link_sparse_failed_over(tf_link *link, tf_time now, tf_route route)
             r->progress_at -= TF_REPLY_ACK_DELAY;
             tf_link_route_probe(r, now);
             tf_link_stream_tick(leg, now);
+        }
+        if (tf_link_standby_holds(link, route)) {
+            tf_link_sparse_doubt_reply(leg, now);
         }
     }
 }

@@ -17,6 +17,7 @@ void tf_link_stream_up(tf_link *link, tf_time now, uint64_t generation)
     stream->caught_up = 0;
     stream->left = UINT64_MAX;
     stream->marks = (tf_link_marks){0};
+    stream->base_in = stream->base_out = (tf_frame_base){0};
     route->reachable = true;
     tf_link_route_start(route, now, TF_VERDICT_UP);
     route->pong_count = 0; /* the peer waits for no answer to what it asked by the socket before */
@@ -147,7 +148,7 @@ static bool write_segment(tf_link *link, uint64_t seq, bool reply, tf_writer *w)
     frame.type = TF_FRAME_SEGMENT;
     frame.u.segment = tf_link_ring_segment(&link->bond->ring, seq);
     frame.u.segment.flags |= reply ? TF_SEGMENT_REPLY : 0;
-    if (!tf_frame_write(w, &frame)) {
+    if (!tf_link_write_frame(link, TF_ROUTE_STREAM, w, &frame)) {
         return false;
     }
     tf_link_stream *stream = &link->stream;

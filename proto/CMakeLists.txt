@@ -15,6 +15,7 @@ tf_library(tf_proto
         session_judge.c
         session_out.c
         session_queue.c
+        short_frame.c
         trap.c
         wire.c
     LINK

@@ -30,7 +30,7 @@ typedef enum tf_frame_type {
 
 #define TF_SEGMENT_FIRST 0x01u /* first segment of a message */
 #define TF_SEGMENT_LAST 0x02u  /* last segment of a message */
-#define TF_SEGMENT_REPLY 0x40u /* the ack of this copy may be deferred (L13); stream only */
+#define TF_SEGMENT_REPLY 0x40u /* the ack of this copy may be deferred (L13) */
 
 /* seq 2^64 - 1 does not exist, so that a floor can stand behind every segment. */
 typedef struct tf_segment {

@@ -5,6 +5,7 @@
 
 #define HEAD 3u /* an array with a 16-bit count, which grows in place */
 #define DIGITS_MAX 20u
+#define VALUE_MIN 4u /* a reference to a shorter value would save nothing */
 
 /* The number of elements of a follower that ends with this one. */
 enum { WITH_BODY = 3, WITH_META, WITH_EXPIRES, WITH_DELAY, WITH_SENDER };
@@ -159,6 +160,51 @@ bool tf_batch_load(tf_batch *batch, tf_slice args)
 size_t tf_batch_cost(const tf_batch *batch)
 {
     return tf_batch_args(batch).len + (batch->count - 1) * TF_BATCH_CREDIT;
+}
+
+static void note_value(tf_reader *r, tf_slice args, tf_batch_values *out)
+{
+    size_t at = args.len - tf_rd_left(r);
+    if (tf_mp_rd_bin(r, args.len).len >= VALUE_MIN && out->count < TF_BATCH_VALUES) {
+        out->items[out->count++] = (tf_batch_value){(uint16_t)at, (uint16_t)(args.len - tf_rd_left(r) - at)};
+    }
+}
+
+static void find_in_follower(tf_reader *r, tf_slice args, tf_batch_values *out)
+{
+    size_t elements = tf_mp_rd_array(r, WITH_SENDER);
+    (void)tf_mp_rd_uint(r);
+    (void)tf_mp_rd_str(r, TF_CLIENT_ID_MAX);
+    (void)tf_mp_rd_bin(r, args.len);
+    for (size_t element = WITH_META; element <= elements; element++) {
+        if (element == WITH_META || element == WITH_SENDER) {
+            note_value(r, args, out);
+        } else {
+            (void)tf_mp_rd_uint(r);
+        }
+    }
+}
+
+void tf_batch_find_values(tf_slice args, tf_batch_values *out)
+{
+    tf_reader r;
+    out->count = 0;
+    if (args.len < HEAD || args.data[0] != 0xdc || args.len > TF_BATCH_LARGE) {
+        return;
+    }
+    tf_rd_init(&r, args);
+    size_t items = tf_mp_rd_array(&r, TF_BATCH_ITEMS);
+    for (size_t pairs = tf_mp_rd_map(&r, args.len); pairs > 0 && tf_rd_ok(&r); pairs--) {
+        tf_slice key = tf_mp_rd_str(&r, args.len);
+        if (tf_slice_eq(key, tf_slice_str("meta")) || tf_slice_eq(key, tf_slice_str("sender"))) {
+            note_value(&r, args, out);
+        } else {
+            tf_mp_skip(&r);
+        }
+    }
+    for (size_t i = 1; i < items; i++) {
+        find_in_follower(&r, args, out);
+    }
 }
 
 /* `before` is the previous client id. The new one is assembled in `id`. */

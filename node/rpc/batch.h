@@ -35,6 +35,22 @@ bool tf_batch_load(tf_batch *batch, tf_slice args);
 /* What a batch of activities takes of a subscription's credit. */
 size_t tf_batch_cost(const tf_batch *batch);
 
+#define TF_BATCH_VALUES (2u * TF_BATCH_ITEMS)
+
+typedef struct tf_batch_value {
+    uint16_t at;
+    uint16_t len;
+} tf_batch_value;
+
+/* The encoded metas and senders of a batch, in order. Later batches tend to repeat them. */
+typedef struct tf_batch_values {
+    size_t count;
+    tf_batch_value items[TF_BATCH_VALUES];
+} tf_batch_values;
+
+/* Takes any bytes, and finds nothing unless they start like a batch of ours. */
+void tf_batch_find_values(tf_slice args, tf_batch_values *out);
+
 /* Decoded batches. Slices point into the input or into the struct. */
 typedef struct tf_sends {
     size_t count;

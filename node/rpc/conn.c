@@ -14,7 +14,8 @@ tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
     if (conn == NULL) {
         return err;
     }
-    *conn = (tf_conn){.config = *config, .trim_at = TF_NEVER};
+    *conn = (tf_conn){.config = *config, .trim_at = TF_NEVER, .sends_compact = config->link.compact};
+    conn->compact_in.strings.mem = conn->compact_out.strings.mem = config->mem;
     err = tf_link_new(&conn->link, &config->link, now);
     if (err == TF_OK) {
         err = tf_session_new(&conn->session, &config->session);
@@ -38,6 +39,8 @@ void tf_conn_free(tf_conn *conn)
     TF_ASSERT(conn->rpc == NULL);
     const tf_mem *mem = conn->config.mem;
     tf_parts_clear(&conn->parts);
+    tf_compact_clear(&conn->compact_in);
+    tf_compact_clear(&conn->compact_out);
     tf_session_free(conn->session);
     tf_link_free(conn->link);
     tf_free(mem, conn, sizeof(*conn));
@@ -115,13 +118,9 @@ void tf_conn_used(tf_conn *conn, tf_time now)
     }
 }
 
-/* An item waits for the whole of its batch. Large batches therefore need a link that is fast right now, and that has
- * no distant route to fail over to. */
-size_t tf_conn_batch_size(tf_conn *conn)
+/* The link is fast right now, and has no distant route to fail over to. */
+static bool is_fast(tf_conn *conn)
 {
-    if (!conn->config.batches) {
-        return 0;
-    }
     tf_time now = conn->rpc->now;
     tf_time span = now - conn->sampled_at;
     if (span >= SAMPLE_SPAN) {
@@ -131,7 +130,35 @@ size_t tf_conn_batch_size(tf_conn *conn)
         conn->sampled_at = now;
         conn->sampled_acked = acked;
     }
-    return conn->is_fast ? TF_BATCH_LARGE : TF_BATCH_SMALL;
+    return conn->is_fast;
+}
+
+/* An item waits for the whole of its batch, so large batches need a fast link. */
+size_t tf_conn_batch_size(tf_conn *conn)
+{
+    if (!conn->config.batches) {
+        return 0;
+    }
+    return is_fast(conn) ? TF_BATCH_LARGE : TF_BATCH_SMALL;
+}
+
+static tf_err send_as_is(tf_conn *conn, tf_slice message, bool once)
+{
+    tf_time now = conn->rpc->now;
+    return once ? tf_link_send_once(conn->link, now, message) : tf_link_send(conn->link, now, message);
+}
+
+/* On a fast link, processor time matters more than bytes. */
+tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, bool once)
+{
+    if (!conn->sends_compact || message.len >= TF_COMPACT_MAX || is_fast(conn) ||
+        !tf_link_has_room(conn->link, message.len + TF_COMPACT_GROWTH)) {
+        return send_as_is(conn, message, once);
+    }
+    uint8_t room[TF_COMPACT_ROOM];
+    tf_err err = send_as_is(conn, tf_compact_encode(&conn->compact_out, message, excerpt, room), once);
+    conn->sends_compact = err == TF_OK; /* otherwise our state is ahead of the peer's for good */
+    return err;
 }
 
 bool tf_conn_is_distant(const tf_conn *conn)

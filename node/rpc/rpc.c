@@ -162,6 +162,19 @@ static tf_err take_part(tf_rpc *rpc, tf_conn *conn, tf_slice part)
     return err;
 }
 
+static tf_err take_plain(tf_rpc *rpc, tf_conn *conn, tf_slice message)
+{
+    return tf_part_is_part(message) ? take_part(rpc, conn, message) : tf_hub_turn(rpc, conn, message);
+}
+
+static tf_err take_compact(tf_rpc *rpc, tf_conn *conn, tf_slice compact)
+{
+    uint8_t room[TF_COMPACT_ROOM];
+    tf_slice message;
+    tf_err err = tf_compact_decode(&conn->compact_in, compact, room, &message);
+    return err == TF_OK ? take_plain(rpc, conn, message) : err;
+}
+
 /* Takes messages from the link. True: there may be more. */
 static bool take_messages(tf_rpc *rpc, tf_conn *conn)
 {
@@ -170,7 +183,8 @@ static bool take_messages(tf_rpc *rpc, tf_conn *conn)
         if (!tf_link_next_message(conn->link, &message, &conn->via)) {
             return false;
         }
-        tf_err err = tf_part_is_part(message) ? take_part(rpc, conn, message) : tf_hub_turn(rpc, conn, message);
+        bool is_compact = conn->config.link.compact && tf_is_compact(message);
+        tf_err err = is_compact ? take_compact(rpc, conn, message) : take_plain(rpc, conn, message);
         if (err != TF_OK) {
             tf_hub_fail(conn, err);
         }

@@ -306,7 +306,7 @@ void tf_scheduler_init(tf_conn *conn)
         tf_list_init(&s->pool_queues[pool]);
     }
     s->transfers = (tf_transfers){
-        .mem = conn->config.mem, .link = conn->link, .pool_size = conn->config.peer_parts_limit / TF_TRANSFER_POOLS};
+        .mem = conn->config.mem, .conn = conn, .pool_size = conn->config.peer_parts_limit / TF_TRANSFER_POOLS};
 }
 
 #define SOURCE_LISTS 6u
@@ -369,9 +369,8 @@ static tf_err flush(tf_conn *conn, bool once)
     tf_time now = conn->rpc->now;
     tf_slice message = {NULL, 0};
     while (tf_session_peek_out(conn->session, &message)) {
-        tf_err err = s->finishing != NULL ? tf_transfer_send_last(&s->transfers, s->finishing, now, message)
-                     : once               ? tf_link_send_once(conn->link, now, message)
-                                          : tf_link_send(conn->link, now, message);
+        tf_err err = s->finishing != NULL ? tf_transfer_send_last(&s->transfers, s->finishing, message)
+                                          : tf_conn_send(conn, message, NULL, once);
         if (err != TF_OK) {
             return err;
         }
@@ -435,7 +434,7 @@ static tf_err take_turn(tf_conn *conn, run *r)
     if (tf_source_is_held(source, conn)) {
         hold(source);
     } else if (source->transfer != NULL && !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
-        r->link_err = tf_transfer_send_next(&s->transfers, source->transfer, conn->rpc->now, s->piece);
+        r->link_err = tf_transfer_send_next(&s->transfers, source->transfer, s->piece);
         bytes = s->piece;
     } else {
         err = ask_source(conn, &bytes);

@@ -3,6 +3,7 @@
 #define TF_NODE_RPC_SERVICE_H
 
 #include "node/rpc/bridge_report.h"
+#include "node/rpc/compact.h"
 #include "node/rpc/handlers.h"
 #include "node/rpc/hub_objects.h"
 #include "node/rpc/scheduler.h"
@@ -20,6 +21,9 @@ struct tf_conn {
     bool is_fast;
     tf_scheduler scheduler;
     tf_parts parts;
+    tf_compact compact_in;
+    tf_compact compact_out;
+    bool sends_compact;
     /* The dispatcher's */
     tf_rpc *rpc; /* NULL: not attached */
     bool failed;
@@ -76,6 +80,9 @@ static inline void tf_hub_clock(tf_rpc *rpc, tf_time now)
 /* -- conn.c -- */
 /* A message went or came. */
 void tf_conn_used(tf_conn *conn, tf_time now);
+/* Hands a message to the link, in its compact form where that pays. `excerpt` describes a part, and is NULL for a session
+ * message. `once` and the errors: see tf_link_send_once. */
+TF_MUST_CHECK tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, bool once);
 /* The size for batches of live traffic to this peer now: 0 for none, TF_BATCH_SMALL or TF_BATCH_LARGE (C26). */
 size_t tf_conn_batch_size(tf_conn *conn);
 /* Some route has a round trip above that of a local network. */

@@ -1,5 +1,7 @@
 #include "node/rpc/transfer.h"
 
+#include "node/rpc/service.h"
+
 #define IDS_PER_POOL (TF_PARTS_IDS / TF_TRANSFER_POOLS)
 #define OFFSET_MAX 384u /* of the offered bytes in a session message: its envelope, and 256 bytes of its arguments */
 
@@ -88,7 +90,7 @@ tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now)
         if ((all->cancelled_ids & bit(id)) == 0) {
             continue;
         }
-        tf_err err = tf_link_send(all->link, now, encode(&(tf_part_header){TF_PART_CANCEL, id, 0}, bytes));
+        tf_err err = tf_link_send(all->conn->link, now, encode(&(tf_part_header){TF_PART_CANCEL, id, 0}, bytes));
         if (err != TF_OK) {
             return err;
         }
@@ -97,18 +99,21 @@ tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now)
     return TF_OK;
 }
 
-tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, tf_time now, size_t size)
+tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, size_t size)
 {
     uint8_t room[TF_PART_HEADER_MAX];
     uint8_t saved[TF_PART_HEADER_MAX];
     TF_ASSERT(all->cancelled_ids == 0 && size > TF_PART_HEADER_MAX && size < tf_transfer_left(transfer));
     tf_part_type type = transfer->sent == 0 ? TF_PART_FIRST : TF_PART_NEXT;
     tf_slice header = encode(&(tf_part_header){type, transfer->id, (uint32_t)transfer->len}, room);
+    tf_batch_values values;
+    tf_batch_find_values(tf_transfer_bytes(transfer), &values);
     /* The header briefly replaces the bytes before the part, which saves a copy. */
     uint8_t *start = transfer->bytes + TF_PART_HEADER_MAX + transfer->sent - header.len;
     memcpy(saved, start, header.len);
     memcpy(start, header.data, header.len);
-    tf_err err = tf_link_send(all->link, now, tf_slice_of(start, size));
+    tf_err err =
+        tf_conn_send(all->conn, tf_slice_of(start, size), &(tf_excerpt){&values, transfer->sent, header.len}, false);
     memcpy(start, saved, header.len);
     transfer->sent += err == TF_OK ? size - header.len : 0;
     return err;
@@ -126,11 +131,11 @@ static size_t find_sent(const tf_transfer *transfer, tf_slice message)
     return SIZE_MAX;
 }
 
-tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_time now, tf_slice message)
+tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_slice message)
 {
     size_t offset = find_sent(transfer, message);
     if (offset == SIZE_MAX) {
-        return tf_link_send(all->link, now, message);
+        return tf_conn_send(all->conn, message, NULL, false);
     }
     size_t tail = offset + transfer->sent;
     size_t size = TF_PART_HEADER_MAX + message.len - transfer->sent;
@@ -143,7 +148,10 @@ tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_time n
     tf_part_write_header(&w, &(tf_part_header){TF_PART_LAST, transfer->id, (uint32_t)offset});
     tf_wr_bytes(&w, tf_slice_of(message.data, offset));
     tf_wr_bytes(&w, tf_slice_of(message.data + tail, message.len - tail));
-    tf_err err = tf_link_send(all->link, now, tf_slice_of(part, tf_wr_len(&w)));
+    tf_batch_values values;
+    tf_batch_find_values(tf_transfer_bytes(transfer), &values);
+    const tf_excerpt excerpt = {&values, transfer->sent, TF_PART_HEADER_MAX + offset};
+    tf_err err = tf_conn_send(all->conn, tf_slice_of(part, tf_wr_len(&w)), &excerpt, false);
     tf_free(all->mem, part, size);
     transfer->sent = err == TF_OK ? 0 : transfer->sent;
     return err;

@@ -4,8 +4,8 @@
 #ifndef TF_NODE_RPC_TRANSFER_H
 #define TF_NODE_RPC_TRANSFER_H
 
+#include "node/rpc/conn.h"
 #include "node/rpc/parts.h"
-#include "paths/link.h"
 
 #define TF_TRANSFER_POOLS 4u
 
@@ -14,7 +14,7 @@ typedef struct tf_transfer tf_transfer;
 /* To be embedded, with the first three members set and the others zero. */
 typedef struct tf_transfers {
     const tf_mem *mem;
-    tf_link *link;
+    tf_conn *conn;
     size_t pool_size; /* the largest message that can go in parts */
     size_t reserved[TF_TRANSFER_POOLS];
     uint64_t used_ids;
@@ -32,8 +32,8 @@ tf_slice tf_transfer_bytes(const tf_transfer *transfer);
 /* These return the errors of tf_link_send, after which they may be repeated. Cancels must go before any other part. */
 TF_MUST_CHECK tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now);
 /* Sends a part of `size` bytes, header included. More than that must be left. */
-TF_MUST_CHECK tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, tf_time now, size_t size);
+TF_MUST_CHECK tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, size_t size);
 /* Sends a session message: as the last part if it contains the earlier ones, else whole. */
-TF_MUST_CHECK tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_time now, tf_slice message);
+TF_MUST_CHECK tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_slice message);
 
 #endif
