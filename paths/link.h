@@ -259,6 +259,8 @@ bool tf_link_is_carrying(const tf_link *link);
 bool tf_link_is_quiet(const tf_link *link);
 /* True when something sent is not acked and a route lives that may bring the ack: it is worth waiting for. */
 bool tf_link_is_busy(const tf_link *link);
+/* For an owner that waits until the link is not busy: the peer is asked for deferred acks, and may defer no more. */
+void tf_link_hurry(tf_link *link, tf_time now);
 
 typedef struct tf_link_stats {
     tf_route_stats routes[TF_ROUTE_COUNT];

@@ -219,6 +219,7 @@ typedef struct tf_link_bond {
     unsigned failures;
     tf_time failure_at;
     bool unreachable;
+    bool hurried;       /* see tf_link_hurry */
     tf_time load_until; /* a leaky bucket that tells sparse traffic from dense */
     tf_link_round round;
     /* an idle link gives its memory back */

@@ -91,7 +91,15 @@ static bool may_defer_ack(const tf_link *link, tf_route route, uint64_t sent)
     bool wide = ring->max_segments >= TF_WINDOW_SEGMENTS / 2 && ring->max_bytes >= TF_WINDOW_BYTES / 2;
     bool measured = link->routes[route].rtt.samples >= RTT_SAMPLES && sent % RTT_REFRESH != 0;
     return link->owed[route].units > 0 && measured && small && wide && tf_link_sparse_applies(link, route) &&
-           !is_ambiguous(link);
+           !link->bond->hurried && !is_ambiguous(link);
+}
+
+void tf_link_hurry(tf_link *link, tf_time now)
+{
+    link->bond->hurried = true;
+    if (tf_link_is_busy(link)) {
+        tf_link_probe(link, now);
+    }
 }
 
 bool tf_link_sparse_is_reply(const tf_link *link, size_t room)

@@ -322,6 +322,8 @@ void tf_node_drain(tf_node *node)
     tf_hub_drain(node->hub);
     for (tf_connection *c = tf_connection_next(node, NULL); c != NULL; c = c->next) {
         tf_mesh_set_roles(c);
+        tf_link_hurry(c->link, tf_edge_now());
+        tf_connection_touch(c);
     }
     tf_acceptor_review(node);
 }
