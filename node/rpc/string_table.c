@@ -6,6 +6,7 @@
 #define LITERAL (EDIT | TF_STRING_NO_SLOT)
 #define EAGER_SLOTS 64u /* beyond these, a string gets a slot only when it comes again */
 #define SEEN_SIZE 256u
+#define SEEN_SPAN 128u /* lookups after which that filter starts again */
 #define SLOTS_MIN 4u
 #define SIZE_STEP 32u
 
@@ -131,12 +132,18 @@ static bool was_seen(tf_string_table *table, uint32_t key)
         if (table->seen == NULL) {
             return false;
         }
+    }
+    if (table->misses++ % SEEN_SPAN == 0) {
         memset(table->seen, 0, SEEN_SIZE);
     }
-    uint8_t *tag = &table->seen[(key >> 8) % SEEN_SIZE];
-    uint8_t before = *tag;
-    *tag = (uint8_t)(key >> 16);
-    return before == *tag;
+    bool was = true;
+    for (unsigned shift = 8; shift < 32; shift += 12) {
+        uint8_t *byte = &table->seen[(key >> (shift + 3)) % SEEN_SIZE];
+        uint8_t bit = (uint8_t)(1u << (key >> shift) % 8);
+        was = was && (*byte & bit) != 0;
+        *byte |= bit;
+    }
+    return was;
 }
 
 static size_t least_recently_used(const tf_string_table *table)

@@ -23,7 +23,8 @@ typedef struct tf_string_table {
     size_t capacity;
     /* Only the sender uses these. */
     uint32_t uses;
-    uint8_t *seen; /* hashes of strings that got no slot */
+    uint32_t misses;
+    uint8_t *seen; /* a Bloom filter of strings that got no slot */
 } tf_string_table;
 
 void tf_string_table_clear(tf_string_table *table);
