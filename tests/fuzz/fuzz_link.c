@@ -6,6 +6,7 @@
 
 #include "node/lab/sim/support.h"
 #include "paths/link.h"
+#include "proto/short_frame.h"
 #include "tests/fuzz/fuzz.h"
 
 #define WINDOW_SEGMENTS 12u
@@ -26,6 +27,7 @@ typedef struct world {
     uint64_t peer_numbers[GENERATIONS];
     bool delivered[UINT8_MAX + 1]; /* datagrams, by seq */
     bool ended; /* by a PEER_ error or out of memory */
+    bool compact;
 } world;
 
 static tf_link_stats stats_of(const world *w)
@@ -45,13 +47,13 @@ static void check_bounds(const world *w)
 
 /* -- out ----------------------------------------------------------------------------------------------------------- */
 
-static void check_frames(tf_slice bytes)
+static void check_frames(const world *w, tf_slice bytes)
 {
     tf_reader r;
     tf_rd_init(&r, bytes);
     while (tf_rd_left(&r) > 0) {
         tf_frame frame;
-        TF_ASSERT(tf_frame_read(&r, &frame) == TF_OK);
+        TF_ASSERT((w->compact ? tf_short_frame_read(&r, NULL, &frame) : tf_frame_read(&r, &frame)) == TF_OK);
     }
 }
 
@@ -61,7 +63,7 @@ static void pull_stream(world *w)
     size_t cap = (size_t)tf_fuzz_u8(&w->input) * 64;
     size_t len = tf_link_pull_stream(w->link, w->now, buf, cap);
     TF_ASSERT(len <= cap);
-    check_frames(tf_slice_of(buf, len));
+    check_frames(w, tf_slice_of(buf, len));
 }
 
 static void pull_packets(world *w)
@@ -72,7 +74,7 @@ static void pull_packets(world *w)
         TF_ASSERT(packet.len > 0 && packet.len <= sizeof(buf) && packet.generation < GENERATIONS);
         TF_ASSERT(packet.number >= w->numbers[packet.generation]);
         w->numbers[packet.generation] = packet.number + 1;
-        check_frames(tf_slice_of(buf, packet.len));
+        check_frames(w, tf_slice_of(buf, packet.len));
     }
 }
 
@@ -171,6 +173,7 @@ static void give_segment(world *w)
     frame.u.segment.seq = tf_link_next_expected(w->link) + at % 16 - (at >= 0xc0 ? 8 : 0);
     frame.u.segment.flags = (how & 0x10u) == 0 ? TF_SEGMENT_FIRST | TF_SEGMENT_LAST : how & 3u;
     frame.u.segment.data = tf_slice_of(text, 1 + (how & 0x80u ? how % 50u : frame.u.segment.seq % 50u));
+    frame.u.segment.flags |= w->compact && (how & 0x40u) != 0 ? TF_SEGMENT_REPLY : 0;
     give_frame(w, &frame);
 }
 
@@ -334,6 +337,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     tf_test_heap_init(&w->heap);
     tf_test_random_init(&w->random, 1);
     uint8_t routes = tf_fuzz_u8(&w->input);
+    w->compact = routes >= 0x80;
     const tf_link_config config = {
         .mem = &w->heap.mem,
         .rand = &w->random.rand,
@@ -350,6 +354,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         .peer_keepalive = TF_KEEPALIVE,
         .sparse = true,
         .flows = true,
+        .compact = w->compact,
         .first_seq = FIRST_SEQ,
     };
     TF_ASSERT(tf_link_new(&w->link, &config, w->now) == TF_OK);

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Writes the seeds of corpus/frame, corpus/message and corpus/mp: the examples of proto/PROTOCOL.md, and what stands at
-a border. Run it after a change of the format and commit what changes; inputs that libFuzzer found stay as they are.
+"""Writes the seeds of corpus/frame, short_frame, message, compact and mp: the examples of proto/PROTOCOL.md, and
+boundary cases. Run it after a change of the format and commit what changes; inputs that libFuzzer found stay as they
+are.
 
     tests/fuzz/make_codec_corpus.py
 """
@@ -91,6 +92,12 @@ def main():
     all_frames = frames + series + edges(FRAME_EDGES) + many_ranges()
     write("frame", [(name, FRAME_DECISION + data) for name, data in all_frames])
     write("message", messages + edges(MESSAGE_EDGES))
+    short = [(f"{name}_{route}", bytes([route]) + data) for name, data in examples("short") for route in (0, 1)]
+    write("short_frame", short + [(name, b"\1" + data) for name, data in series])
+    compact = [bytes([len(data)]) + data for _, data in examples("compact")]
+    write("compact", [(name, b"\xff" + b"".join(items)) for name, items in (
+        ("doc_sends", compact[:2]), ("doc_acks", compact[2:4]), ("doc_patch", compact[4:]),
+        ("doc_plain", [bytes([len(data)]) + data for _, data in messages + list(examples("batch"))]))])
     write("mp", [(name, MP_DECISIONS + data) for name, data in messages + edges(MP_EDGES)])
 
 

@@ -136,6 +136,7 @@ static uint64_t run(uint64_t seed, bool verbose)
     w->traffic->program = program;
     redial_init(&w->redial, &w->traffic->ends, TIMER_DIAL);
     faults_draw(&w->faults, &w->traffic->ends, &w->redial);
+    w->traffic->ends.config.compact = seed % 3 != 0;
     ends_start(&w->traffic->ends, configure);
     ends_connect(&w->traffic->ends);
     set_up_flows(w);

@@ -1,10 +1,13 @@
 /* Byte budgets of sparse traffic, failover with and without the savings of L13, and rescue counts.
  * tests/bench/bytes measures the same budgets with a real TCP stack. */
+#include "proto/short_frame.h"
 #include "tests/sim/scenario.h"
 
 #define RTT (40 * TF_MS)
 #define REQUEST 75u    /* a send with a 20-byte body */
 #define REPLY 93u      /* its result */
+#define COMPACT_REQUEST 26u
+#define COMPACT_REPLY 7u
 #define MOSQUITTO 231u /* IP bytes for the same message */
 #define TCP_HEADERS 52u
 #define TLS_RECORD 22u
@@ -13,6 +16,7 @@
 
 static const uint8_t zeroes[REPLY];
 static tf_time replied_at;
+static bool compact; /* the feature, and the sizes of its messages; see with_compact */
 
 /* One bare TCP ack is assumed for each record from end 1; end 0's records are acked by the answers to them. */
 static uint64_t ip_bytes(tf_route route)
@@ -46,6 +50,7 @@ static void begin(tf_routes standby, tf_time keepalive, bool sparse)
     t->ends.config.standby = standby;
     t->ends.config.keepalive = t->ends.config.peer_keepalive = keepalive;
     t->ends.config.sparse = sparse;
+    t->ends.config.compact = compact;
     ends_start(&t->ends, NULL);
     ends_connect(&t->ends);
     ends_run_for(&t->ends, 2 * TF_SECOND);
@@ -67,7 +72,7 @@ static void reply(traffic *unused, uint64_t id)
 {
     (void)unused;
     (void)id;
-    ck_assert_int_eq(ends_send(&t->ends, 1, tf_slice_of(zeroes, REPLY)), TF_OK);
+    ck_assert_int_eq(ends_send(&t->ends, 1, tf_slice_of(zeroes, compact ? COMPACT_REPLY : REPLY)), TF_OK);
 }
 
 /* Returns how long the last request waited for its reply. */
@@ -78,7 +83,7 @@ static tf_time exchange(unsigned count, tf_time interval)
     t->program = reply;
     for (unsigned i = 0; i < count; i++) {
         sent_at = net_now(t->ends.net);
-        ck_assert_int_eq(ends_send(&t->ends, 0, tf_slice_of(zeroes, REQUEST)), TF_OK);
+        ck_assert_int_eq(ends_send(&t->ends, 0, tf_slice_of(zeroes, compact ? COMPACT_REQUEST : REQUEST)), TF_OK);
         ends_run_for(&t->ends, interval);
         ck_assert_uint_gt(replied_at, sent_at);
     }
@@ -227,6 +232,102 @@ START_TEST(link_r11_rescues_are_counted_within_2_percent)
 }
 END_TEST
 
+static void with_compact(void)
+{
+    compact = true;
+}
+
+static void without_compact(void)
+{
+    compact = false;
+}
+
+START_TEST(link_compact_message_costs_little_more_than_mqtt)
+{
+    begin(0, TF_KEEPALIVE, true);
+    (void)exchange(100, TF_SECOND);
+    const uint64_t before[] = {ip_bytes(TF_ROUTE_STREAM), ip_bytes(TF_ROUTE_DATAGRAM)};
+    (void)exchange(300, TF_SECOND);
+    ck_assert_uint_le((ip_bytes(TF_ROUTE_STREAM) - before[TF_ROUTE_STREAM]) / 300, 260);
+    ck_assert_uint_le((ip_bytes(TF_ROUTE_DATAGRAM) - before[TF_ROUTE_DATAGRAM]) / 300, 230);
+    end_without_a_stall();
+}
+END_TEST
+
+/* The stream dies, and the reply's packet is lost too, once or twice. */
+START_TEST(link_lost_reply_packet_is_repaired_no_later)
+{
+    tf_time waited[2];
+    for (unsigned i = 0; i < 2; i++) {
+        compact = i == 1;
+        begin(0, TF_KEEPALIVE, true);
+        (void)exchange(35, TF_SECOND);
+        tf_time sent_at = net_now(t->ends.net);
+        net_pipe_of(t->ends.net, 1)->hole = net_path_of(t->ends.net, 1)->hole = true;
+        ck_assert_int_eq(ends_send(&t->ends, 0, tf_slice_of(zeroes, REQUEST)), TF_OK);
+        ends_run_for(&t->ends, (tf_time)(_i + 1) * RTT);
+        net_path_of(t->ends.net, 1)->hole = false;
+        ends_run_for(&t->ends, 3 * TF_SECOND);
+        ck_assert_uint_gt(replied_at, sent_at);
+        waited[i] = replied_at - sent_at;
+        traffic_free(t);
+    }
+    ck_assert_uint_le(waited[1], waited[0] + 5 * TF_MS);
+}
+END_TEST
+
+START_TEST(link_that_hurries_waits_for_no_deferred_ack)
+{
+    begin(0, TF_KEEPALIVE, true);
+    tf_link *relay = t->ends.end[1].link;
+    (void)exchange(35, TF_SECOND);
+    ck_assert(tf_link_is_busy(relay));
+    tf_link_hurry(relay, net_now(t->ends.net));
+    ends_pull(&t->ends, 1);
+    ends_run_for(&t->ends, 2 * RTT);
+    ck_assert(!tf_link_is_busy(relay));
+    (void)exchange(1, 3 * RTT);
+    ck_assert(!tf_link_is_busy(relay));
+    end_without_a_stall();
+}
+END_TEST
+
+START_TEST(link_short_frames_need_the_feature_and_are_limited_in_a_packet)
+{
+    static const struct {
+        bool compact;
+        size_t segments;
+        tf_err result;
+    } rows[] = {{false, 1, TF_ERR_PEER_SYNTAX}, {true, 121, TF_OK}, {true, 122, TF_ERR_PEER_SYNTAX}};
+    uint8_t packet[TF_PACKET_PLAIN_MAX];
+    tf_writer w;
+    compact = rows[_i].compact;
+    begin(0, TF_KEEPALIVE, true);
+    tf_wr_init(&w, packet, sizeof(packet));
+    for (uint64_t seq = 0; seq < rows[_i].segments; seq++) {
+        const tf_frame frame = {TF_FRAME_SEGMENT, .u.segment = {seq, TF_SEGMENT_FIRST | TF_SEGMENT_LAST, {zeroes, 1}}};
+        ck_assert(tf_short_frame_write(&w, NULL, &frame));
+    }
+    tf_slice plain = tf_slice_of(packet, tf_wr_len(&w));
+    ck_assert_int_eq(tf_link_recv_packet(t->ends.end[1].link, net_now(t->ends.net), 1, 1000, plain), rows[_i].result);
+    traffic_free(t);
+}
+END_TEST
+
+static TCase *compact_cases(void)
+{
+    TCase *tcase = tcase_create("paths/link, compact");
+    tcase_add_checked_fixture(tcase, with_compact, without_compact);
+    tcase_add_test(tcase, link_compact_message_costs_little_more_than_mqtt);
+    tcase_add_loop_test(tcase, link_lost_reply_packet_is_repaired_no_later, 0, 3);
+    tcase_add_loop_test(tcase, link_u7_a_slower_route_costs_no_more, 0, 2);
+    tcase_add_loop_test(tcase, link_r9_deferred_acks_cause_no_stall_at_any_interval, 0, 1);
+    tcase_add_loop_test(tcase, link_r9_failover_to_standby_is_no_slower, 0, 6);
+    tcase_add_loop_test(tcase, link_short_frames_need_the_feature_and_are_limited_in_a_packet, 0, 3);
+    tcase_add_test(tcase, link_that_hurries_waits_for_no_deferred_ack);
+    return tcase;
+}
+
 int main(void)
 {
     Suite *suite = suite_create("paths/link, bytes");
@@ -239,6 +340,7 @@ int main(void)
     tcase_add_loop_test(tcase, link_r9_deferred_acks_cause_no_stall_at_any_interval, 0, 3);
     tcase_add_loop_test(tcase, link_r9_failover_to_standby_is_no_slower, 0, 6);
     tcase_add_loop_test(tcase, link_r11_rescues_are_counted_within_2_percent, 0, 6);
+    suite_add_tcase(suite, compact_cases());
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);

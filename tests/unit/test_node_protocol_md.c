@@ -1,6 +1,9 @@
 /* The examples of the section "Hub" of proto/PROTOCOL.md: read, compared with the values beside them, written again. */
 #include "node/lab/sim/support.h"
 #include "node/rpc/calls.h"
+#include "node/rpc/compact.h"
+#include "proto/message.h"
+#include "proto/short_frame.h"
 #include "tests/support/check_main.h"
 #include "tests/support/protocol_md.h"
 
@@ -454,6 +457,94 @@ START_TEST(protocol_md_names_and_refs)
 }
 END_TEST
 
+START_TEST(protocol_md_short_frames)
+{
+    uint8_t out[512];
+    tf_writer w;
+    tf_reader r;
+    tf_frame_base bases[2] = {0};
+    doc_bytes bytes = fetch("short frames");
+    tf_rd_init(&r, slice(&bytes));
+    tf_wr_init(&w, out, sizeof(out));
+    for (uint64_t i = 0; i < 2; i++) {
+        tf_frame frame;
+        ck_assert_int_eq(tf_short_frame_read(&r, &bases[0], &frame), TF_OK);
+        const tf_route_count *count = &frame.u.link_ack.routes[0];
+        ck_assert(frame.type == TF_FRAME_LINK_ACK && frame.u.link_ack.floor == 300 + i);
+        ck_assert(count->generation == 1 && count->first == 298 + i && count->repeats == 2);
+        ck_assert(tf_short_frame_write(&w, &bases[1], &frame));
+        ck_assert_int_eq(tf_short_frame_read(&r, &bases[0], &frame), TF_OK);
+        ck_assert(frame.type == TF_FRAME_SEGMENT && frame.u.segment.seq == 258 + i && frame.u.segment.data.len == 3);
+        ck_assert_uint_eq(frame.u.segment.flags, TF_SEGMENT_FIRST | TF_SEGMENT_LAST | i * TF_SEGMENT_REPLY);
+        ck_assert(tf_short_frame_write(&w, &bases[1], &frame));
+    }
+    check_written(&bytes, &w);
+}
+END_TEST
+
+/* Restores the example, and checks that the sender encodes the result as shown. It is valid until the next call. */
+static tf_message restore(const char *name, tf_compact *receiver, tf_compact *sender_state)
+{
+    static uint8_t rooms[2][TF_COMPACT_ROOM];
+    doc_bytes bytes = fetch(name);
+    tf_slice restored;
+    tf_message message;
+    receiver->strings.mem = sender_state->strings.mem = tf_test_mem();
+    ck_assert_int_eq(tf_compact_decode(receiver, slice(&bytes), rooms[0], &restored), TF_OK);
+    ck_assert_int_eq(tf_message_read(restored, &message), TF_OK);
+    ck_assert(tf_slice_eq(tf_compact_encode(sender_state, restored, NULL, rooms[1]), slice(&bytes)));
+    return message;
+}
+
+START_TEST(protocol_md_compact_sends)
+{
+    tf_compact ends[2] = {0};
+    tf_args_send send;
+    doc_bytes args = fetch("map arguments send meta");
+    tf_message m = restore("compact send", &ends[0], &ends[1]);
+    ck_assert(is_text(m.method, "send") && m.target == 5 && m.result == 6 && tf_slice_eq(m.args, slice(&args)));
+    m = restore("compact next send", &ends[0], &ends[1]);
+    ck_assert(m.ack_delta == 1 && m.target == 5 && m.result == 10);
+    ck_assert_int_eq(tf_args_send_read(m.args, &send), TF_OK);
+    ck_assert(is_text(send.client_id, "a1-8") && is_text(send.meta, "m1") && send.expires_ms == TIMESTAMP + 1000);
+    tf_compact_clear(&ends[0]);
+    tf_compact_clear(&ends[1]);
+}
+END_TEST
+
+START_TEST(protocol_md_compact_acks)
+{
+    tf_compact ends[2] = {0};
+    tf_resolution resolution;
+    tf_result_ack ack;
+    doc_bytes data = fetch("map result send");
+    tf_message m = restore("compact ack", &ends[0], &ends[1]);
+    ck_assert(tf_resolutions_next(&m.resolutions, &resolution));
+    ck_assert(m.ack_delta == 1 && resolution.promise == 6 && tf_slice_eq(resolution.data, slice(&data)));
+    m = restore("compact next ack", &ends[0], &ends[1]);
+    ck_assert(tf_resolutions_next(&m.resolutions, &resolution) && resolution.promise == 10);
+    ck_assert_int_eq(tf_result_ack_read(resolution.data, &ack), TF_OK);
+    ck_assert(is_text(ack.client_id, "a1-8") && is_text(ack.id, "0123456789abcdef-43"));
+    ck_assert(ack.seq == 43 && ack.timestamp_ms == TIMESTAMP + 1000);
+    tf_compact_clear(&ends[0]);
+    tf_compact_clear(&ends[1]);
+}
+END_TEST
+
+START_TEST(protocol_md_patch)
+{
+    static tf_sends sends;
+    tf_compact ends[2] = {0};
+    tf_message m = restore("compact patch", &ends[0], &ends[1]);
+    ck_assert(is_text(m.method, "sends") && m.result == 6);
+    ck_assert_int_eq(tf_sends_read(m.args, &sends), TF_OK);
+    ck_assert(sends.count == 3 && is_text(sends.items[2].client_id, "c3") && is_text(sends.items[2].body, "cc"));
+    ck_assert(is_text(sends.items[1].meta, "door") && is_text(sends.items[2].meta, "door"));
+    tf_compact_clear(&ends[0]);
+    tf_compact_clear(&ends[1]);
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {
@@ -473,6 +564,10 @@ int main(void)
         protocol_md_trim_and_its_result,
         protocol_md_gaps_and_its_result,
         protocol_md_names_and_refs,
+        protocol_md_short_frames,
+        protocol_md_compact_sends,
+        protocol_md_compact_acks,
+        protocol_md_patch,
         NULL,
     };
     return tf_test_run("node/protocol_md", tests);

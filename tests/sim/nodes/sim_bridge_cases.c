@@ -1,5 +1,6 @@
 /* A bridge on a slow link, on a metered one and through a long outage, in virtual time. */
 #include <check.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "node/lab/sim/cluster.h"
@@ -119,6 +120,44 @@ START_TEST(alarm_overtakes_a_backlog_that_stays_in_the_store)
 }
 END_TEST
 
+/* Returns the IP bytes for each of `count` messages of 20 bytes, sent `burst` at a time. */
+static uint64_t cost_of_telemetry(unsigned count, unsigned burst, unsigned topics)
+{
+    static const uint8_t body[20];
+    char meta[64] = "";
+    tf_local_channel *channel = NULL;
+    uint64_t before = net_ip_bytes(bearer_net(uplink));
+    uint64_t head = arrived("up/mqtt");
+    sim_host_enter(car->host);
+    ck_assert_int_eq(tf_local_open(car->node, tf_slice_str("up/mqtt"), NULL, &channel), TF_OK);
+    for (unsigned i = 1; i <= count; i++) {
+        if (topics > 0) {
+            (void)snprintf(meta, sizeof(meta), "{\"topic\":\"car/sensors/%u/value\"}", i % topics);
+        }
+        const tf_remote_send_args send = {.body = tf_slice_of(body, sizeof(body)), .meta = tf_slice_str(meta)};
+        sim_host_enter(car->host);
+        ck_assert_int_eq(tf_local_send(channel, &send), TF_OK);
+        if (i % burst == 0) {
+            pass(burst == 1 ? TF_SECOND : 10 * TF_SECOND);
+        }
+    }
+    ck_assert_uint_eq(arrived("up/mqtt"), head + count);
+    return (net_ip_bytes(bearer_net(uplink)) - before) / count;
+}
+
+/* Lone messages, whole batches, and a backlog of batches in parts. Both routes may carry the bytes. */
+START_TEST(repeated_topics_cost_a_few_bytes)
+{
+    static const unsigned bursts[] = {1, 10, 600};
+    unsigned count = bursts[_i] < 50 ? 50 : bursts[_i];
+    net_bottleneck_of(bearer_net(uplink), 0)->rate = RATE / 5;
+    start((tf_traffic){0});
+    (void)cost_of_telemetry(count, bursts[_i], 40);
+    uint64_t bare = cost_of_telemetry(count, bursts[_i], 0);
+    ck_assert_uint_le(cost_of_telemetry(count, bursts[_i], 40), bare + 12);
+}
+END_TEST
+
 START_TEST(held_channel_delays_no_other)
 {
     bearer_set_uplinks(uplink, &(bearer_uplinks){.count = 1, .metered = 1});
@@ -189,6 +228,7 @@ int main(void)
     tcase_add_test(tests, held_channel_delays_no_other);
     tcase_add_test(tests, outage_beyond_dedup_age_loses_nothing_and_is_logged);
     tcase_add_test(tests, bridge_ends_with_its_peer_and_a_new_one_continues);
+    tcase_add_loop_test(tests, repeated_topics_cost_a_few_bytes, 0, 3);
     suite_add_tcase(suite, tests);
     SRunner *runner = srunner_create(suite);
     srunner_run_all(runner, CK_ENV);
