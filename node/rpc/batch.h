@@ -35,7 +35,7 @@ bool tf_batch_load(tf_batch *batch, tf_slice args);
 /* What a batch of activities takes of a subscription's credit. */
 size_t tf_batch_cost(const tf_batch *batch);
 
-#define TF_BATCH_VALUES (2u * TF_BATCH_ITEMS)
+#define TF_BATCH_VALUES ((size_t)2 * TF_BATCH_ITEMS)
 
 typedef struct tf_batch_value {
     uint16_t at;

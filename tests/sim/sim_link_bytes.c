@@ -4,8 +4,8 @@
 #include "tests/sim/scenario.h"
 
 #define RTT (40 * TF_MS)
-#define REQUEST 75u    /* a send with a 20-byte body */
-#define REPLY 93u      /* its result */
+#define REQUEST 75u /* a send with a 20-byte body */
+#define REPLY 93u   /* its result */
 #define COMPACT_REQUEST 26u
 #define COMPACT_REPLY 7u
 #define MOSQUITTO 231u /* IP bytes for the same message */

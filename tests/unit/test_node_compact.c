@@ -95,7 +95,7 @@ static void add_to_batch(kind k, const tf_activity *a)
 /* The size of the last of 200 messages, in which `topics` alternate. */
 static size_t steady_size(kind k, unsigned topics)
 {
-    item it;
+    item it = {0};
     size_t size = 0;
     size_t items = k >= SENDS ? 10 : 1;
     compact_pair_init(&pair);
@@ -132,7 +132,7 @@ END_TEST
 
 START_TEST(compact_metas_that_never_repeat_displace_nothing)
 {
-    item it;
+    item it = {0};
     compact_pair_init(&pair);
     make_item(&it, 1, 1, 1);
     (void)compact_pair_pass(&pair, make_message(SEND, &it.activity, false), NULL);
@@ -178,7 +178,7 @@ static void pass_excerpt(tf_test_random *random)
 
 static void pass_any(tf_test_random *random, uint64_t *seq, unsigned variety)
 {
-    item it;
+    item it = {0};
     kind k = (kind)tf_test_random_below(random, KINDS);
     tf_batch_init(&batch, TF_BATCH_LARGE);
     for (uint64_t i = k >= SENDS ? 2 + tf_test_random_below(random, 20) : 1; i > 0; i--) {

@@ -149,7 +149,7 @@ static uint64_t cost_of_telemetry(unsigned count, unsigned burst, unsigned topic
 START_TEST(repeated_topics_cost_a_few_bytes)
 {
     static const unsigned bursts[] = {1, 10, 600};
-    unsigned count = bursts[_i] < 50 ? 50 : bursts[_i];
+    unsigned count = _i < 2 ? 50 : 600;
     net_bottleneck_of(bearer_net(uplink), 0)->rate = RATE / 5;
     start((tf_traffic){0});
     (void)cost_of_telemetry(count, bursts[_i], 40);
