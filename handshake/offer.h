@@ -38,6 +38,7 @@
     X(PARTS, 8, "parts")           /* takes messages in parts, up to max_unfinished */                                 \
     X(NAMES, 9, "names")           /* resolves the names of peers, and takes circuits that name their callers */       \
     X(COMPACT, 10, "compact")      /* takes short frames and compact messages */                                       \
+    X(ZSTD, 11, "zstd")            /* the dialler asks for compressed messages in both directions */                   \
     X(LARGE_META, 5, "large-meta") /* takes activities with a meta above TF_META_SMALL */
 
 typedef enum tf_feature {

@@ -40,6 +40,7 @@ tf_library(tf_node
         sys/uri_proxy.c
         sys/uri_remotes.c
         sys/why.c
+        sys/zstd_codec.c
         rpc/batch.c
         rpc/bridge_report.c
         rpc/calls.c
@@ -47,6 +48,7 @@ tf_library(tf_node
         rpc/calls_result.c
         rpc/calls_watch.c
         rpc/compact.c
+        rpc/compression.c
         rpc/conn.c
         rpc/hub_objects.c
         rpc/hub_objects_queue.c
@@ -243,6 +245,7 @@ tf_library(tf_node
         PkgConfig::CARES
         PkgConfig::EVENT
         PkgConfig::SQLITE
+        PkgConfig::ZSTD
         Threads::Threads
 )
 

@@ -410,6 +410,9 @@ typedef struct tf_traffic_stats {
     uint64_t metered_received;
     /* By route id: why the route's uplink needs a substitute, as static text such as "delay". NULL: it does not. */
     const char *poor[TF_ROUTES_MAX];
+    bool compress;       /* compress=yes is in effect */
+    uint64_t saved_sent; /* bytes by which compression has shrunk the session's messages */
+    uint64_t saved_received;
 } tf_traffic_stats;
 
 void tf_peer_get_traffic_stats(const tf_peer *peer, tf_traffic_stats *out);

@@ -194,11 +194,12 @@ static json_t *traffic_json(const tf_traffic_stats *traffic)
         tf_priority priority = tf_priority_at(rank);
         (void)json_object_set_new(waiting, tf_priority_name(priority), json_integer(INT(traffic->waiting[priority])));
     }
-    return json_pack("{so sf so sI sb sI sI}", "rate_bytes_per_second",
+    return json_pack("{so sf so sI sb sI sI sb sI sI}", "rate_bytes_per_second",
                      traffic->rate != 0 ? json_integer(INT(traffic->rate)) : json_null(), "queue_delay_seconds",
                      seconds(traffic->queue_delay), "waiting_bytes", waiting, "held_bytes", INT(traffic->held),
                      "metered", traffic->metered, "metered_sent_bytes", INT(traffic->metered_sent),
-                     "metered_received_bytes", INT(traffic->metered_received));
+                     "metered_received_bytes", INT(traffic->metered_received), "compress", traffic->compress,
+                     "saved_sent_bytes", INT(traffic->saved_sent), "saved_received_bytes", INT(traffic->saved_received));
 }
 
 static const char *name_of(const listed *peer)

@@ -24,7 +24,7 @@ static void print_all(void)
                  "A member's URI is twofold://NODEID?via=RELAYID@HOST:PORT&via=...\n"
                  "To fail over between relays that share a store, add ?or=NODEID@HOST:PORT&or=...\n"
                  "URI options: ?uplinks=auto|NAME,...&metered=NAME,...&bond=yes&max-delay=DURATION&copies=N|all\n"
-                 "             &keepalive=DURATION&redial-max=DURATION&proxy=HOST:PORT&direct=no\n"
+                 "             &keepalive=DURATION&redial-max=DURATION&proxy=HOST:PORT&direct=no&compress=yes\n"
                  "             &datagram=HOST:PORT&stream-bind=ADDR&datagram-bind=ADDR&bind=strict\n"
                  "             &stream-copy=always|standby&datagram-copy=always|standby\n"
                  "%sSee `twofold help COMMAND`.\n",

@@ -187,6 +187,9 @@ json_t *tf_stats_add_traffic(json_t *report, const tf_peer_stats *stats, const t
                                tf_field_uint("metered_sent_bytes", traffic->metered_sent),
                                tf_field_uint("metered_received_bytes", traffic->metered_received),
                                tf_field_json("poor", poor), tf_field_bool("metered", traffic->metered),
+                               tf_field_bool("compress", traffic->compress),
+                               tf_field_uint("saved_sent_bytes", traffic->saved_sent),
+                               tf_field_uint("saved_received_bytes", traffic->saved_received),
                                tf_field_bool("_was_metered", traffic->metered_sent + traffic->metered_received > 0));
     return TF_REPORT_ADD(report, tf_field_json("traffic", object));
 }
@@ -269,7 +272,8 @@ static void print_traffic(const json_t *traffic, FILE *out)
     tf_report_render(out, traffic,
                      "estimated rate: [rate_bytes_per_second?{rate_bytes_per_second} bytes/s|-], "
                      "queue delay: {queue_delay_us:t}, waiting: {waiting_bytes} bytes\n[_was_metered?"
-                     "metered uplinks: {metered_sent_bytes} bytes sent, {metered_received_bytes} received\n]");
+                     "metered uplinks: {metered_sent_bytes} bytes sent, {metered_received_bytes} received\n]"
+                     "[compress?compression saved: {saved_sent_bytes} bytes sent, {saved_received_bytes} received\n]");
     for (size_t i = 0; i < json_array_size(poor); i++) {
         tf_report_render(out, json_object_get(json_array_get(poor, i), "_route"), "uplink " INTERFACE);
         tf_report_render(out, json_array_get(poor, i), " is poor: {reason}\n");

@@ -107,6 +107,10 @@ static void print_traffic(const json_t *traffic, FILE *out)
         (void)fprintf(out, "  metered: %s received, %s sent%s\n", size(traffic, "metered_received_bytes").text,
                       size(traffic, "metered_sent_bytes").text, when(traffic, "metered", ", in use"));
     }
+    if (json_is_true(json_object_get(traffic, "compress"))) {
+        (void)fprintf(out, "  compression: on, saved %s received, %s sent\n",
+                      size(traffic, "saved_received_bytes").text, size(traffic, "saved_sent_bytes").text);
+    }
 }
 
 static void print_peer(const json_t *peer, bool color, FILE *out)

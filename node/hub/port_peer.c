@@ -112,9 +112,13 @@ static tf_err deliver(const tf_port *port, tf_subscription *subscription, tf_sli
 
 static tf_err deliver_messages(const tf_port *port, tf_subscription *subscription, tf_slice method, tf_slice args)
 {
+    uint64_t before = sent(port);
     tf_err err = deliver(port, subscription, method, args);
     if (err == TF_OK) {
         tf_subscription_outlet(subscription)->output_until = sent(port);
+    }
+    if (sent(port) > before) {
+        tf_source_claim_output(&tf_subscription_outlet(subscription)->source, port->conn);
     }
     return err;
 }

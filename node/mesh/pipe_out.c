@@ -164,7 +164,7 @@ static uint64_t count_waiting(const tf_source *source)
     return len < TF_PIPE_BUFFER ? len : 2 * len;
 }
 
-const tf_source_kind tf_pipe_source_kind = {.turn = take_turn, .waiting = count_waiting};
+const tf_source_kind tf_pipe_source_kind = {.turn = take_turn, .waiting = count_waiting, .is_opaque = true};
 
 static tf_err send_abort(tf_pipe *pipe)
 {

@@ -20,6 +20,9 @@ tf_err tf_conn_new(tf_conn **out, const tf_conn_config *config, tf_time now)
     if (err == TF_OK) {
         err = tf_session_new(&conn->session, &config->session);
     }
+    if (err == TF_OK && config->codec != NULL) {
+        err = tf_compression_new(&conn->compression, config->codec, config->mem, config->session.local.max_message);
+    }
     if (err != TF_OK) {
         tf_conn_free(conn);
         return err;
@@ -41,6 +44,7 @@ void tf_conn_free(tf_conn *conn)
     tf_parts_clear(&conn->parts);
     tf_compact_clear(&conn->compact_in);
     tf_compact_clear(&conn->compact_out);
+    tf_compression_free(conn->compression);
     tf_session_free(conn->session);
     tf_link_free(conn->link);
     tf_free(mem, conn, sizeof(*conn));
@@ -89,6 +93,11 @@ bool tf_conn_has_rival(const tf_conn *conn)
 bool tf_conn_is_transferring(const tf_conn *conn)
 {
     return conn->parts.reserved > 0 || tf_link_is_transferring(conn->link);
+}
+
+const tf_compression *tf_conn_compression(const tf_conn *conn)
+{
+    return conn->compression;
 }
 
 uint32_t tf_conn_peer_max_in_flight(const tf_conn *conn)
@@ -148,15 +157,40 @@ static tf_err send_as_is(tf_conn *conn, tf_slice message, bool once)
     return once ? tf_link_send_once(conn->link, now, message) : tf_link_send(conn->link, now, message);
 }
 
+size_t tf_conn_capacity(const tf_conn *conn, uint64_t stream, size_t size)
+{
+    return conn->compression == NULL ? size : tf_compression_capacity(conn->compression, stream, size);
+}
+
+tf_err tf_conn_send_compressed(tf_conn *conn, tf_slice message, uint64_t stream, size_t max, bool once)
+{
+    tf_slice packed = tf_compression_pack(conn->compression, stream, message, max);
+    tf_err err = packed.len == 0 ? TF_ERR_LIMIT_BYTES : send_as_is(conn, packed, once);
+    if (err == TF_OK) {
+        tf_compression_sent(conn->compression, stream, message, packed);
+    }
+    return err;
+}
+
+/* A message that finds the link full is offered again and again, and is not compressed each time. */
+static tf_err send_smaller(tf_conn *conn, tf_slice message, uint64_t stream, bool once)
+{
+    tf_err err = TF_ERR_LIMIT_BYTES;
+    if (conn->compression != NULL && tf_link_has_room(conn->link, message.len)) {
+        err = tf_conn_send_compressed(conn, message, stream, message.len, once);
+    }
+    return err == TF_ERR_LIMIT_BYTES ? send_as_is(conn, message, once) : err;
+}
+
 /* On a fast link, processor time matters more than bytes. */
-tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, bool once)
+tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, uint64_t stream, bool once)
 {
     if (!conn->sends_compact || message.len >= TF_COMPACT_MAX || is_fast(conn) ||
         !tf_link_has_room(conn->link, message.len + TF_COMPACT_GROWTH)) {
-        return send_as_is(conn, message, once);
+        return send_smaller(conn, message, stream, once);
     }
     uint8_t room[TF_COMPACT_ROOM];
-    tf_err err = send_as_is(conn, tf_compact_encode(&conn->compact_out, message, excerpt, room), once);
+    tf_err err = send_smaller(conn, tf_compact_encode(&conn->compact_out, message, excerpt, room), stream, once);
     conn->sends_compact = err == TF_OK; /* otherwise our state is ahead of the peer's for good */
     return err;
 }

@@ -6,6 +6,7 @@
 #ifndef TF_NODE_CONN_H
 #define TF_NODE_CONN_H
 
+#include "node/rpc/compression.h"
 #include "paths/link.h"
 #include "proto/session.h"
 
@@ -21,6 +22,7 @@ typedef struct tf_conn_config {
     uint32_t peer_max_in_flight; /* announced by the peer: sends that may be unacked towards it */
     uint32_t parts_limit;        /* bytes of unfinished messages that we accept; 0: "parts" was not agreed */
     uint32_t peer_parts_limit;   /* the same, as the peer announced it */
+    tf_codec *codec;             /* NULL: "zstd" was not agreed */
     void *owner;               /* the edge's own, see tf_conn_owner */
     const tf_mem *mem;
 } tf_conn_config;
@@ -45,6 +47,9 @@ bool tf_conn_has_rival(const tf_conn *conn);
 
 /* True while a message has arrived in part, or much of ours is unacked. */
 bool tf_conn_is_transferring(const tf_conn *conn);
+
+/* NULL: messages are not compressed. */
+const tf_compression *tf_conn_compression(const tf_conn *conn);
 
 /* Estimates of the bytes that wait above the session. */
 typedef struct tf_conn_backlog {

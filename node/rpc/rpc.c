@@ -175,6 +175,23 @@ static tf_err take_compact(tf_rpc *rpc, tf_conn *conn, tf_slice compact)
     return err == TF_OK ? take_plain(rpc, conn, message) : err;
 }
 
+static tf_err take_uncompressed(tf_rpc *rpc, tf_conn *conn, tf_slice message)
+{
+    bool is_compact = conn->config.link.compact && tf_is_compact(message);
+    return is_compact ? take_compact(rpc, conn, message) : take_plain(rpc, conn, message);
+}
+
+static tf_err take_compressed(tf_rpc *rpc, tf_conn *conn, tf_slice compressed)
+{
+    tf_slice message;
+    tf_err err = tf_compression_unpack(conn->compression, compressed, &message);
+    if (err == TF_OK) {
+        err = take_uncompressed(rpc, conn, message);
+    }
+    tf_compression_release(conn->compression);
+    return err;
+}
+
 /* Takes messages from the link. True: there may be more. */
 static bool take_messages(tf_rpc *rpc, tf_conn *conn)
 {
@@ -183,8 +200,8 @@ static bool take_messages(tf_rpc *rpc, tf_conn *conn)
         if (!tf_link_next_message(conn->link, &message, &conn->via)) {
             return false;
         }
-        bool is_compact = conn->config.link.compact && tf_is_compact(message);
-        tf_err err = is_compact ? take_compact(rpc, conn, message) : take_plain(rpc, conn, message);
+        bool is_compressed = conn->compression != NULL && tf_is_compressed(message);
+        tf_err err = is_compressed ? take_compressed(rpc, conn, message) : take_uncompressed(rpc, conn, message);
         if (err != TF_OK) {
             tf_hub_fail(conn, err);
         }

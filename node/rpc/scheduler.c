@@ -8,7 +8,9 @@
 #define VISIT_BYTES ((size_t)512 * 1024)
 #define TURN_COST_MIN 16u /* so that a source which sends nothing cannot keep the turn */
 #define BATCH_ENVELOPE_MAX 256u
+#define OFFERED_ENVELOPE_MAX 4096u /* what a session message holds beside the offered bytes */
 #define STANDING_SPAN (100 * TF_MS) /* a backlog that lasts this long shows that the link is slow */
+#define COMPRESSED_PIECE_MAX ((size_t)48 * 1024) /* with its tolerance and envelope, it fits TF_CODEC_MAX */
 #define FRESH_POOL TF_PRIORITY_COUNT
 
 _Static_assert(TF_TRANSFER_POOLS == TF_PRIORITY_COUNT + 1, "a pool for each class, and one for fresh sources");
@@ -26,7 +28,9 @@ static tf_source *first_of(const tf_list *list)
 /* In whole segments, so that no packet is sent half empty. */
 static size_t piece_size(const tf_conn *conn)
 {
-    return (tf_link_piece_size(conn->link) + TF_SEGMENT_DATA_MAX / 2) / TF_SEGMENT_DATA_MAX * TF_SEGMENT_DATA_MAX;
+    size_t piece = tf_link_piece_size(conn->link);
+    piece = conn->compression != NULL ? min_size(piece, COMPRESSED_PIECE_MAX) : piece;
+    return (piece + TF_SEGMENT_DATA_MAX / 2) / TF_SEGMENT_DATA_MAX * TF_SEGMENT_DATA_MAX;
 }
 
 static bool fits_piece(size_t len, size_t piece)
@@ -37,6 +41,29 @@ static bool fits_piece(size_t len, size_t piece)
 static bool has_room(const tf_conn *conn)
 {
     return tf_link_budget_left(conn->link) > tf_session_out_bytes(conn->session);
+}
+
+static uint64_t stream_of(tf_source *source, const tf_conn *conn)
+{
+    if (conn->compression == NULL || source->kind->is_opaque) {
+        return TF_STREAM_OPAQUE;
+    }
+    if (source->stream == TF_STREAM_NONE) {
+        source->stream = ++conn->rpc->streams;
+    }
+    return source->stream;
+}
+
+static void assign_output(tf_conn *conn, uint64_t stream)
+{
+    if (conn->compression != NULL) {
+        tf_compression_assign(conn->compression, tf_session_sent(conn->session) - 1, stream);
+    }
+}
+
+void tf_source_claim_output(tf_source *source, tf_conn *conn)
+{
+    assign_output(conn, stream_of(source, conn));
 }
 
 /* -- states of a source -------------------------------------------------------------------------------------------- */
@@ -214,7 +241,7 @@ static bool start_transfer(tf_source *source, tf_slice bytes)
     }
     tf_err err = TF_ERR_AGAIN;
     if (tf_list_first(&s->pool_queues[source->pool]) == &source->in_pool) {
-        err = tf_transfer_new(&source->transfer, &s->transfers, source->pool, bytes);
+        err = tf_transfer_new(&source->transfer, &s->transfers, source->pool, s->stream, bytes);
     }
     if (err == TF_ERR_AGAIN) {
         set_aside(source, TF_SOURCE_PAUSED, &s->paused);
@@ -252,6 +279,11 @@ bool tf_source_offer(tf_source *source, tf_slice bytes)
     if (fits_piece(bytes.len, s->piece) || bytes.len >= conn->config.session.remote.max_message) {
         return true; /* the latter fails at once */
     }
+    if (bytes.len + OFFERED_ENVELOPE_MAX <= TF_CODEC_MAX && bytes.len <= tf_conn_capacity(conn, s->stream, s->piece)) {
+        /* If it does not fit after all, the capacity falls, and the next turn makes a smaller batch or parts. */
+        s->has_offered = tf_compression_pack(conn->compression, s->stream, bytes, s->piece).len == 0;
+        return !s->has_offered;
+    }
     if (s->turn.is_overdraft || (tf_list_has(&source->in_fresh) && bytes.len > source->fresh_left)) {
         s->has_offered = true;
         correct_estimate(source, bytes.len);
@@ -267,17 +299,20 @@ tf_slice tf_source_offered(const tf_source *source)
 }
 
 /* A fresh source is batched like live traffic, for a short delay. A backlog on a slow link is batched in pieces, which
- * saves headers. */
+ * saves headers. A batch that will be compressed holds as much as takes that size on the link. */
 size_t tf_source_batch_size(const tf_source *source)
 {
     tf_conn *conn = source->conn;
     const tf_scheduler *s = &conn->scheduler;
     size_t size = tf_conn_batch_size(conn);
+    size_t largest = min_size(TF_BATCH_LARGE, conn->config.session.remote.max_message - BATCH_ENVELOPE_MAX);
     if (size == TF_BATCH_SMALL && !s->turn.is_fresh &&
         (conn->rpc->now - s->drained_at >= STANDING_SPAN || tf_conn_is_distant(conn))) {
-        size = min_size(TF_BATCH_LARGE, conn->config.session.remote.max_message - BATCH_ENVELOPE_MAX);
+        size = largest;
     }
-    return min_size(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
+    size = min_size(size, s->piece - (TF_SEGMENT_DATA_MAX - TF_BATCH_SMALL));
+    size_t capacity = tf_conn_capacity(conn, s->stream, size);
+    return capacity > size ? min_size(capacity, largest) : size;
 }
 
 /* Such a batch must not wait for the reservation of a large message, nor delay a quiet channel. */
@@ -369,12 +404,15 @@ static tf_err flush(tf_conn *conn, bool once)
     tf_time now = conn->rpc->now;
     tf_slice message = {NULL, 0};
     while (tf_session_peek_out(conn->session, &message)) {
+        uint64_t stream =
+            conn->compression != NULL ? tf_compression_stream_of(conn->compression, s->flushed) : TF_STREAM_OPAQUE;
         tf_err err = s->finishing != NULL ? tf_transfer_send_last(&s->transfers, s->finishing, message)
-                                          : tf_conn_send(conn, message, NULL, once);
+                                          : tf_conn_send(conn, message, NULL, stream, once);
         if (err != TF_OK) {
             return err;
         }
         tf_session_pop_out(conn->session);
+        s->flushed++;
         tf_conn_used(conn, now);
     }
     if (s->finishing != NULL) {
@@ -399,8 +437,13 @@ static tf_err ask_source(tf_conn *conn, size_t *bytes)
 {
     tf_scheduler *s = &conn->scheduler;
     tf_source *source = s->turn.source;
+    uint64_t sent = tf_session_sent(conn->session);
     s->has_offered = false;
+    s->stream = stream_of(source, conn);
     tf_err err = source->kind->turn(source, min_size(s->piece, QUANTUM_MAX));
+    if (tf_session_sent(conn->session) > sent) {
+        assign_output(conn, s->stream);
+    }
     source = s->turn.source;
     *bytes = tf_session_out_bytes(conn->session);
     if (s->finishing != NULL) {
@@ -434,8 +477,10 @@ static tf_err take_turn(tf_conn *conn, run *r)
     if (tf_source_is_held(source, conn)) {
         hold(source);
     } else if (source->transfer != NULL && !fits_piece(tf_transfer_left(source->transfer), s->piece)) {
+        size_t left = tf_transfer_left(source->transfer);
         r->link_err = tf_transfer_send_next(&s->transfers, source->transfer, s->piece);
-        bytes = s->piece;
+        bytes = left - tf_transfer_left(source->transfer); /* more than a piece if it was compressed */
+        bytes = bytes > s->piece ? bytes : s->piece;
     } else {
         err = ask_source(conn, &bytes);
     }

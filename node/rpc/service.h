@@ -19,11 +19,12 @@ struct tf_conn {
     tf_time sampled_at;
     uint64_t sampled_acked;
     bool is_fast;
+    bool sends_compact;
     tf_scheduler scheduler;
     tf_parts parts;
     tf_compact compact_in;
     tf_compact compact_out;
-    bool sends_compact;
+    tf_compression *compression; /* NULL: it is off */
     /* The dispatcher's */
     tf_rpc *rpc; /* NULL: not attached */
     bool failed;
@@ -67,6 +68,7 @@ struct tf_rpc {
     uint8_t *scratch; /* one encoded message */
     size_t conn_count;
     uint64_t client_ids; /* generated so far. One counter, because two clients may reach the same channel */
+    uint64_t streams;    /* numbered so far (compression.h) */
     uint64_t refused[TF_REFUSAL_COUNT];
 };
 
@@ -80,9 +82,14 @@ static inline void tf_hub_clock(tf_rpc *rpc, tf_time now)
 /* -- conn.c -- */
 /* A message went or came. */
 void tf_conn_used(tf_conn *conn, tf_time now);
-/* Hands a message to the link, in its compact form where that pays. `excerpt` describes a part, and is NULL for a session
- * message. `once` and the errors: see tf_link_send_once. */
-TF_MUST_CHECK tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, bool once);
+/* Hands a message to the link, compact and compressed where that pays. `excerpt` describes a part, and is NULL for a
+ * session message. `stream`: see compression.h. `once` and the errors: see tf_link_send_once. */
+TF_MUST_CHECK tf_err tf_conn_send(tf_conn *conn, tf_slice message, const tf_excerpt *excerpt, uint64_t stream,
+                                  bool once);
+/* The same if compression makes at most `max` bytes of it. TF_ERR_LIMIT_BYTES: it does not, and nothing was sent. */
+TF_MUST_CHECK tf_err tf_conn_send_compressed(tf_conn *conn, tf_slice message, uint64_t stream, size_t max, bool once);
+/* How many bytes of the stream will probably fit into `size` bytes on the link. At least `size`. */
+size_t tf_conn_capacity(const tf_conn *conn, uint64_t stream, size_t size);
 /* The size for batches of live traffic to this peer now: 0 for none, TF_BATCH_SMALL or TF_BATCH_LARGE (C26). */
 size_t tf_conn_batch_size(tf_conn *conn);
 /* Some route has a round trip above that of a local network. */

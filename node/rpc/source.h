@@ -20,6 +20,7 @@ typedef struct tf_source_kind {
     uint64_t (*waiting)(const tf_source *source);
     /* Optional. Called when it becomes held, so that it can give back shared limits. It may sleep or be freed. */
     void (*held)(tf_source *source);
+    bool is_opaque; /* its output is never compressed */
 } tf_source_kind;
 
 typedef enum tf_source_state {
@@ -45,6 +46,7 @@ struct tf_source {
     unsigned pool; /* while in_pool is linked */
     int64_t deficit;
     uint64_t fresh_left;
+    uint64_t stream;              /* its number for compression, once it needs one */
     struct tf_transfer *transfer; /* its unfinished message */
 };
 
@@ -77,5 +79,7 @@ bool tf_source_may_batch_in_parts(const tf_source *source, size_t size);
 bool tf_source_is_held(const tf_source *source, const tf_conn *conn);
 /* True if a sleeping source may send a message of this size outside a turn, because there is room and no rival. */
 bool tf_source_may_bypass(const tf_source *source, const tf_conn *conn, size_t len);
+/* The session's newest message is the source's, and may be compressed against its earlier ones. Turns imply this. */
+void tf_source_claim_output(tf_source *source, tf_conn *conn);
 
 #endif

@@ -7,6 +7,7 @@
 
 struct tf_transfer {
     unsigned id;
+    uint64_t stream;
     size_t len;
     size_t sent;     /* what the peer holds: 0 before the first part and after the last */
     uint8_t bytes[]; /* TF_PART_HEADER_MAX spare bytes, then the copy */
@@ -38,7 +39,7 @@ bool tf_transfers_have_room(const tf_transfers *all, unsigned pool, size_t len)
     return len <= all->pool_size - all->reserved[pool] && free_id(all, pool) < TF_PARTS_IDS;
 }
 
-tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes)
+tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, uint64_t stream, tf_slice bytes)
 {
     if (!tf_transfers_have_room(all, pool, bytes.len)) {
         return TF_ERR_AGAIN;
@@ -48,7 +49,7 @@ tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_s
     if (transfer == NULL) {
         return TF_ERR_NOMEM;
     }
-    *transfer = (tf_transfer){.id = id, .len = bytes.len};
+    *transfer = (tf_transfer){.id = id, .stream = stream, .len = bytes.len};
     memset(transfer->bytes, 0, TF_PART_HEADER_MAX);
     memcpy(transfer->bytes + TF_PART_HEADER_MAX, bytes.data, bytes.len);
     all->used_ids |= bit(id);
@@ -99,24 +100,35 @@ tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now)
     return TF_OK;
 }
 
-tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, size_t size)
+/* A part of `size` bytes that is larger than `max` goes only if compression makes it fit. */
+static tf_err send_part(tf_transfers *all, tf_transfer *transfer, size_t size, size_t max)
 {
     uint8_t room[TF_PART_HEADER_MAX];
     uint8_t saved[TF_PART_HEADER_MAX];
-    TF_ASSERT(all->cancelled_ids == 0 && size > TF_PART_HEADER_MAX && size < tf_transfer_left(transfer));
     tf_part_type type = transfer->sent == 0 ? TF_PART_FIRST : TF_PART_NEXT;
     tf_slice header = encode(&(tf_part_header){type, transfer->id, (uint32_t)transfer->len}, room);
     tf_batch_values values;
     tf_batch_find_values(tf_transfer_bytes(transfer), &values);
+    const tf_excerpt excerpt = {&values, transfer->sent, header.len};
     /* The header briefly replaces the bytes before the part, which saves a copy. */
     uint8_t *start = transfer->bytes + TF_PART_HEADER_MAX + transfer->sent - header.len;
     memcpy(saved, start, header.len);
     memcpy(start, header.data, header.len);
-    tf_err err =
-        tf_conn_send(all->conn, tf_slice_of(start, size), &(tf_excerpt){&values, transfer->sent, header.len}, false);
+    tf_slice part = tf_slice_of(start, size);
+    tf_err err = size > max ? tf_conn_send_compressed(all->conn, part, transfer->stream, max, false)
+                            : tf_conn_send(all->conn, part, &excerpt, transfer->stream, false);
     memcpy(start, saved, header.len);
     transfer->sent += err == TF_OK ? size - header.len : 0;
     return err;
+}
+
+tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, size_t size)
+{
+    size_t left = tf_transfer_left(transfer);
+    TF_ASSERT(all->cancelled_ids == 0 && size > TF_PART_HEADER_MAX && size < left);
+    size_t capacity = tf_conn_capacity(all->conn, transfer->stream, size);
+    tf_err err = send_part(all, transfer, capacity < left ? capacity : left - 1, size);
+    return err == TF_ERR_LIMIT_BYTES ? send_part(all, transfer, size, size) : err;
 }
 
 /* SIZE_MAX: the message does not contain the parts that were sent. */
@@ -135,7 +147,7 @@ tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_slice 
 {
     size_t offset = find_sent(transfer, message);
     if (offset == SIZE_MAX) {
-        return tf_conn_send(all->conn, message, NULL, false);
+        return tf_conn_send(all->conn, message, NULL, transfer->stream, false);
     }
     size_t tail = offset + transfer->sent;
     size_t size = TF_PART_HEADER_MAX + message.len - transfer->sent;
@@ -151,7 +163,7 @@ tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_slice 
     tf_batch_values values;
     tf_batch_find_values(tf_transfer_bytes(transfer), &values);
     const tf_excerpt excerpt = {&values, transfer->sent, TF_PART_HEADER_MAX + offset};
-    tf_err err = tf_conn_send(all->conn, tf_slice_of(part, tf_wr_len(&w)), &excerpt, false);
+    tf_err err = tf_conn_send(all->conn, tf_slice_of(part, tf_wr_len(&w)), &excerpt, transfer->stream, false);
     tf_free(all->mem, part, size);
     transfer->sent = err == TF_OK ? 0 : transfer->sent;
     return err;

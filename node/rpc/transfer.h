@@ -22,8 +22,9 @@ typedef struct tf_transfers {
 } tf_transfers;
 
 bool tf_transfers_have_room(const tf_transfers *all, unsigned pool, size_t len);
-/* Copies the bytes and reserves their size. TF_ERR_AGAIN: the pool is full. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, tf_slice bytes);
+/* Copies the bytes and reserves their size. `stream`: see compression.h. TF_ERR_AGAIN: the pool is full. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_transfer_new(tf_transfer **out, tf_transfers *all, unsigned pool, uint64_t stream,
+                                     tf_slice bytes);
 /* Gives the reservation back, and cancels the message unless its last part was sent. */
 void tf_transfer_free(tf_transfers *all, tf_transfer *transfer);
 size_t tf_transfer_left(const tf_transfer *transfer);
@@ -31,7 +32,7 @@ tf_slice tf_transfer_bytes(const tf_transfer *transfer);
 
 /* These return the errors of tf_link_send, after which they may be repeated. Cancels must go before any other part. */
 TF_MUST_CHECK tf_err tf_transfers_send_cancels(tf_transfers *all, tf_time now);
-/* Sends a part of `size` bytes, header included. More than that must be left. */
+/* Sends a part that takes up to `size` bytes on the link, header included. More than that must be left. */
 TF_MUST_CHECK tf_err tf_transfer_send_next(tf_transfers *all, tf_transfer *transfer, size_t size);
 /* Sends a session message: as the last part if it contains the earlier ones, else whole. */
 TF_MUST_CHECK tf_err tf_transfer_send_last(tf_transfers *all, tf_transfer *transfer, tf_slice message);

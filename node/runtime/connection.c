@@ -4,6 +4,8 @@
 
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
+#include "node/sys/uri_dial.h"
+#include "node/sys/zstd_codec.h"
 #include "paths/link_quality.h"
 #include "proto/version.h"
 
@@ -17,6 +19,7 @@ typedef struct tf_connections {
     size_t most;   /* since memory was handed back, */
     size_t gone;   /* and how many have ended */
     tf_timer trim; /* hands memory back to the system after many have ended */
+    tf_codec *codec; /* NULL until a session needs it */
     tf_observer *observe;
     void *observer;
 } tf_connections;
@@ -52,6 +55,7 @@ void tf_connections_free(tf_node *node)
         tf_map_clear(&node->connections->sessions);
         tf_map_clear(&node->connections->keys);
         tf_timer_stop(&node->connections->trim);
+        tf_zstd_codec_free(node->connections->codec);
         tf_free(node->mem, node->connections, sizeof(tf_connections));
     }
 }
@@ -276,12 +280,21 @@ static tf_conn_config conn_config(tf_connection *c, tf_routes standby)
     };
 }
 
+static tf_err share_codec(tf_node *node, tf_codec **out)
+{
+    tf_connections *all = node->connections;
+    tf_err err = all->codec == NULL ? tf_zstd_codec_new(&all->codec, node->mem) : TF_OK;
+    *out = all->codec;
+    return err;
+}
+
 static tf_err connection_start(tf_connection *c, tf_routes standby)
 {
     tf_node *node = c->node;
     tf_time now = tf_edge_now();
     tf_conn_config config = conn_config(c, standby);
-    tf_err err = tf_conn_new(&c->conn, &config, now);
+    tf_err err = (c->agreed.features & TF_FEATURE_ZSTD) != 0 ? share_codec(node, &config.codec) : TF_OK;
+    err = err != TF_OK ? err : tf_conn_new(&c->conn, &config, now);
     if (err != TF_OK) {
         return err;
     }
@@ -353,6 +366,11 @@ void tf_connection_assign(tf_connection *c, tf_peer *peer)
 {
     c->peer = peer;
     c->announced = false;
+    if (peer != NULL && tf_uri_get_link_options(&peer->uri).compress && tf_conn_compression(c->conn) == NULL) {
+        TF_LOG_SESSION(c, TF_LOG_WARN, "not_compressed",
+                       tf_log_str("reason", c->agreed.dialler ? "the peer is older than 0.3 and ignores compress="
+                                                              : "the peer has dialled without compress=yes"));
+    }
     tf_connection_touch(c);
 }
 

@@ -175,6 +175,12 @@ tf_traffic_stats tf_connection_traffic(const tf_connection *c)
                               .metered = tf_link_is_metered(c->link),
                               .metered_sent = capacity.metered_sent,
                               .metered_received = capacity.metered_received};
+    if (tf_conn_compression(c->conn) != NULL) {
+        tf_compression_totals totals = tf_compression_get_totals(tf_conn_compression(c->conn));
+        stats.compress = true;
+        stats.saved_sent = totals.saved_sent;
+        stats.saved_received = totals.saved_received;
+    }
     memcpy(stats.waiting, backlog.waiting, sizeof(stats.waiting));
     for (const tf_leg *leg = c->legs; leg != NULL; leg = leg->next) {
         for (size_t kind = 0; kind < TF_ROUTE_COUNT; kind++) {

@@ -26,9 +26,10 @@ void tf_uri_set_link_options(tf_uri *uri, tf_uri_link_options options)
         memset(&uri->via[0], 0, sizeof(uri->via[0]));
     }
     memset(slot, 0, sizeof(*slot));
-    if (options.bond || options.max_delay_ms != 0) {
+    if (options.bond || options.max_delay_ms != 0 || options.compress) {
         slot->node = link_marker;
         slot->address.host[0] = options.bond ? 'b' : '\0';
+        slot->address.host[1] = options.compress ? 'c' : '\0';
         slot->address.port = (uint16_t)options.max_delay_ms;
     }
 }
@@ -40,7 +41,7 @@ tf_uri_link_options tf_uri_get_link_options(const tf_uri *uri)
     if (!tf_node_id_eq(&slot->node, &link_marker)) {
         return (tf_uri_link_options){0};
     }
-    return (tf_uri_link_options){slot->address.host[0] == 'b', slot->address.port};
+    return (tf_uri_link_options){slot->address.host[0] == 'b', slot->address.port, slot->address.host[1] == 'c'};
 }
 
 /* Cuts text at the first `mark`; *rest is what follows it. False: there is no mark. */
@@ -318,9 +319,31 @@ typedef struct options_given {
     bool direct;
     bool proxy;
     bool bond;
+    bool compress;
     tf_uri_link_options link;
     tf_slice *culprit; /* the part of the URI that an explanation may quote */
 } options_given;
+
+/* The options of tf_uri_link_options, and unknown ones. */
+static tf_err parse_link_option(tf_slice name, tf_slice value, options_given *given, char why[TF_WHY_MAX])
+{
+    if (tf_slice_eq(name, tf_slice_str("bond"))) {
+        given->link.bond = tf_slice_eq(value, tf_slice_str("yes"));
+        return parse_yes_no("bond", value, &given->bond, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("max-delay"))) {
+        return parse_max_delay(&given->link.max_delay_ms, value, why);
+    }
+    if (tf_slice_eq(name, tf_slice_str("compress"))) {
+        given->link.compress = tf_slice_eq(value, tf_slice_str("yes"));
+        return parse_yes_no("compress", value, &given->compress, why);
+    }
+    *given->culprit = name;
+    return tf_why(why,
+                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, datagram-copy, "
+                  "uplinks, metered, copies, bond, max-delay, compress, or, via, direct, proxy, keepalive or redial-max",
+                  tf_quote(name).text);
+}
 
 static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, char why[TF_WHY_MAX])
 {
@@ -364,13 +387,6 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
         uri->no_direct = tf_slice_eq(value, tf_slice_str("no"));
         return parse_yes_no("direct", value, &given->direct, why);
     }
-    if (tf_slice_eq(name, tf_slice_str("bond"))) {
-        given->link.bond = tf_slice_eq(value, tf_slice_str("yes"));
-        return parse_yes_no("bond", value, &given->bond, why);
-    }
-    if (tf_slice_eq(name, tf_slice_str("max-delay"))) {
-        return parse_max_delay(&given->link.max_delay_ms, value, why);
-    }
     if (tf_slice_eq(name, tf_slice_str("metered"))) {
         return parse_interfaces(uri->metered, "metered", value, why);
     }
@@ -385,11 +401,7 @@ static tf_err parse_option(tf_uri *uri, tf_slice option, options_given *given, c
     if (tf_slice_eq(name, tf_slice_str("keepalive"))) {
         return parse_duration(&uri->keepalive, "keepalive", value, why);
     }
-    *given->culprit = name;
-    return tf_why(why,
-                  "unknown option %s: expected datagram, stream-bind, datagram-bind, bind, stream-copy, datagram-copy, "
-                  "uplinks, metered, copies, bond, max-delay, or, via, direct, proxy, keepalive or redial-max",
-                  tf_quote(name).text);
+    return parse_link_option(name, value, given, why);
 }
 
 /* The culprit is the whole option, unless its name is unknown. */
@@ -554,6 +566,7 @@ static void append_link_options(char out[TF_URI_TEXT_MAX], bool *any, tf_uri_lin
     (void)snprintf(text, sizeof(text), ms % 1000 == 0 ? "%us" : "%ums", ms % 1000 == 0 ? ms / 1000 : ms);
     append_option(out, any, "bond", link.bond ? "yes" : "");
     append_option(out, any, "max-delay", ms == 0 ? "" : ms == 60000 ? "1m" : text);
+    append_option(out, any, "compress", link.compress ? "yes" : "");
 }
 
 static void append_relay(char out[TF_URI_TEXT_MAX], bool *any, const char *name, const tf_uri_via *relay)

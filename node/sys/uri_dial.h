@@ -1,8 +1,8 @@
-/* The parts of a URI that the public struct does not show: its proxy, bond= and max-delay=, and whether or= names other
- * relays. Any thread.
+/* The parts of a URI that the public struct does not show: its proxy, bond=, max-delay= and compress=, and whether or=
+ * names other relays. Any thread.
  *
  * The layout of tf_uri is frozen, so the value of proxy= is kept in the last element of `via`, beyond via_count.
- * bond= and max-delay= are kept in another unused element. */
+ * bond=, max-delay= and compress= are kept in another unused element. */
 #ifndef TF_NODE_SYS_URI_DIAL_H
 #define TF_NODE_SYS_URI_DIAL_H
 
@@ -37,6 +37,7 @@ static inline bool tf_uri_allows_datagrams(const tf_uri *uri)
 typedef struct tf_uri_link_options {
     bool bond;
     uint32_t max_delay_ms; /* up to TF_MAX_DELAY_MS_MAX; 0: none */
+    bool compress;
 } tf_uri_link_options;
 
 /* Call it after `via` and `alternatives` have been filled in. */

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Writes the seeds of corpus/calls, config, values, pub_input, output, stored, log, spool and store: the examples of
-proto/PROTOCOL.md, the sample configuration, and what stands at a border. Run it after a change of a format and commit
-what changes; inputs that libFuzzer found stay as they are.
+"""Writes the seeds of corpus/calls, config, values, pub_input, output, stored, log, spool, store and compression: the
+examples of proto/PROTOCOL.md, the sample configuration, and what stands at a border. Run it after a change of a
+format and commit what changes; inputs that libFuzzer found stay as they are.
 
     tests/fuzz/make_node_corpus.py
 """
@@ -260,8 +260,21 @@ def store():
         yield f"flips_{mode}", bytes([mode, 0, 0, 0, 2]) + b"\x00\x00\x00\x64\xff\xf0\x00\x30\x00\x00" + bytes(4)
 
 
+def compression():
+    def item(slot, size, blocks):
+        message = bytes([0xc1, 4, slot]) + struct.pack(">H", size) + bytes.fromhex("28b52ffd0000" + blocks)
+        return bytes([len(message)]) + message
+    run = item(0x81, 100, "23030061")
+    match = item(0x01, 34, "3d000000015400031f0f")  # one sequence, which copies 34 bytes of the history
+    text = b'{"vehicle":"truck-17","speed":52.1,"heading":270}' * 4
+    yield "history", b"\xff" + run + match + match
+    yield "slots", b"\xff" + b"".join(item(0x80 + slot, 1000, "431f0062") for slot in range(1, 10))
+    yield "too_large", b"\xff" + item(0, 65535, "fbff0763")
+    yield "plain", b"\x03" + (bytes([len(text)]) + text) * 3
+
+
 def main():
-    for make in (calls, config, values, pub_input, output, stored, log, spool, store):
+    for make in (calls, config, values, pub_input, output, stored, log, spool, store, compression):
         folder = os.path.join(HERE, "corpus", make.__name__)
         os.makedirs(folder, exist_ok=True)
         for name, data in make():

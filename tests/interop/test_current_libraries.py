@@ -1,4 +1,4 @@
-"""Runs the resolver, TLS and PostgreSQL tests with the libraries of conda-forge in place of the system's.
+"""Runs the resolver, TLS, compression and PostgreSQL tests with conda-forge's libraries in place of the system's.
 
 micromamba installs them under $XDG_CACHE_HOME/twofold. The build stays as it is, so they must keep its sonames."""
 # only in: extra
@@ -16,7 +16,7 @@ import lib  # noqa: E402
 import postgres  # noqa: E402
 
 CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "twofold")
-CURRENT = ("c-ares>=1.34", "openssl>=3.5,<4", "libpq>=18")
+CURRENT = ("c-ares>=1.34", "openssl>=3.5,<4", "libpq>=18", "zstd>=1.5.7")
 OWN_NETWORK = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
@@ -87,6 +87,12 @@ def test_tls_with_current_openssl(world):
     run_script(world, "main_job")
     run_script(world, "key_phases")
     run_script(world, "user_files", "_keys")
+
+
+def test_compression_with_current_libzstd(world):
+    install(world, "current", CURRENT, "libzstd.so.1")
+    run(world, os.path.join(os.environ["TF_BUILD"], "tests", "unit", "test_node_compression"))
+    run_script(world, "compress")
 
 
 def test_postgres_with_current_libpq(world):

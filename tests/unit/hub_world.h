@@ -54,6 +54,7 @@ typedef struct world {
     world_pair pairs[WORLD_PAIRS];
     uint64_t sessions;
     /* For the connections to come */
+    tf_codec *codec; /* NULL: no compression */
     uint32_t window_bytes;
     uint32_t max_message;
     bool relay; /* the dialler has the relay right */
@@ -112,6 +113,7 @@ static inline tf_conn *world_make(world *w, world_end *end, const world_end *pee
         ck_assert_int_eq(tf_router_new(&end->router, &w->heap.mem, 3), TF_OK);
     }
     tf_conn_config config = {.relay = w->relay && side == TF_SIDE_ACCEPTOR, .mem = &w->heap.mem};
+    config.codec = w->codec;
     tf_node_id raw_id = world_id(w->raw_id != 0 ? w->raw_id : 99);
     tf_session_limits limits = {w->max_message, TF_REFS_MAX, TF_PROMISES_MAX, TF_RESULTS_MAX};
     config.batches = w->raw_batches || (end->node != NULL && peer->node != NULL);

@@ -306,15 +306,19 @@ START_TEST(uri_keeps_bond_and_max_delay)
         const char *printed; /* NULL: the same */
         tf_uri_link_options link;
     } rows[] = {
-        {TWO "&bond=yes", NULL, {true, 0}},
-        {TWO "&bond=no", TWO, {false, 0}},
-        {AT "h:1?bond=no", AT "h:1", {false, 0}},
-        {TWO "&metered=b&bond=yes&max-delay=10ms", NULL, {true, 10}},
-        {AT "h:1?uplinks=auto&max-delay=1500ms", NULL, {false, 1500}},
-        {AT "h:1?uplinks=ppp*&max-delay=2000ms", AT "h:1?uplinks=ppp*&max-delay=2s", {false, 2000}},
-        {TWO "&max-delay=1.5s", TWO "&max-delay=1500ms", {false, 1500}},
-        {TWO "&max-delay=60s", TWO "&max-delay=1m", {false, 60000}},
-        {AT "h:1?max-delay=1s&stream-bind=a&datagram-bind=b&metered=b", TWO "&metered=b&max-delay=1s", {false, 1000}},
+        {TWO "&bond=yes", NULL, {true, 0, false}},
+        {TWO "&bond=no", TWO, {false, 0, false}},
+        {AT "h:1?bond=no", AT "h:1", {false, 0, false}},
+        {TWO "&metered=b&bond=yes&max-delay=10ms", NULL, {true, 10, false}},
+        {AT "h:1?uplinks=auto&max-delay=1500ms", NULL, {false, 1500, false}},
+        {AT "h:1?uplinks=ppp*&max-delay=2000ms", AT "h:1?uplinks=ppp*&max-delay=2s", {false, 2000, false}},
+        {TWO "&max-delay=1.5s", TWO "&max-delay=1500ms", {false, 1500, false}},
+        {TWO "&max-delay=60s", TWO "&max-delay=1m", {false, 60000, false}},
+        {AT "h:1?max-delay=1s&stream-bind=a&datagram-bind=b&metered=b", TWO "&metered=b&max-delay=1s",
+         {false, 1000, false}},
+        {AT "h:1?compress=yes", NULL, {false, 0, true}},
+        {AT "h:1?compress=no", AT "h:1", {false, 0, false}},
+        {TWO "&bond=yes&max-delay=1s&compress=yes", NULL, {true, 1000, true}},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         tf_uri uri;
@@ -322,6 +326,7 @@ START_TEST(uri_keeps_bond_and_max_delay)
         ck_assert_msg(tf_uri_parse(&uri, rows[i].text, why) == TF_OK, "%s", why);
         ck_assert_int_eq(tf_uri_get_link_options(&uri).bond, rows[i].link.bond);
         ck_assert_uint_eq(tf_uri_get_link_options(&uri).max_delay_ms, rows[i].link.max_delay_ms);
+        ck_assert_int_eq(tf_uri_get_link_options(&uri).compress, rows[i].link.compress);
         ck_assert_str_eq(tf_uri_format(&uri, text), rows[i].printed != NULL ? rows[i].printed : rows[i].text);
     }
 }

@@ -6,7 +6,8 @@
  *   & Record<"leg" | "sent_bytes" | "received_bytes" | "first_arrivals" | "rescues", number>
  *   & {metered: boolean, poor: string | null, rtt_seconds: number | null, loss: number | null}} Route
  * @typedef {Record<"queue_delay_seconds" | "held_bytes" | "metered_sent_bytes" | "metered_received_bytes", number>
- *   & {rate_bytes_per_second: number | null, waiting_bytes: Record<string, number>, metered: boolean}} Traffic
+ *   & {rate_bytes_per_second: number | null, waiting_bytes: Record<string, number>, metered: boolean,
+ *   compress: boolean, saved_sent_bytes: number, saved_received_bytes: number}} Traffic
  * @typedef {Record<"id" | "name" | "software" | "state" | "reason" | "stall_reason", string>
  *   & {session: string | null, state_seconds: number, key_conflict: boolean, joined: boolean, traffic: Traffic | null,
  *   backlog: number | null, stalled: boolean, routes: Route[]}} Peer
@@ -189,6 +190,9 @@ function trafficLine(traffic) {
     "Queue delay": milliseconds(traffic.queue_delay_seconds),
     Waiting: waiting.join(", "),
     Metered: `${bytes(received)} received, ${bytes(sent)} sent${traffic.metered ? ", in use" : ""}`,
+    ...traffic.compress && {
+      Compression: `saved ${bytes(traffic.saved_received_bytes)} received, ${bytes(traffic.saved_sent_bytes)} sent`,
+    },
   }).map(([title, value]) => element("span", element("span.muted", title), " ", value)));
 }
 
