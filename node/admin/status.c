@@ -199,7 +199,8 @@ static json_t *traffic_json(const tf_traffic_stats *traffic)
                      seconds(traffic->queue_delay), "waiting_bytes", waiting, "held_bytes", INT(traffic->held),
                      "metered", traffic->metered, "metered_sent_bytes", INT(traffic->metered_sent),
                      "metered_received_bytes", INT(traffic->metered_received), "compress", traffic->compress,
-                     "saved_sent_bytes", INT(traffic->saved_sent), "saved_received_bytes", INT(traffic->saved_received));
+                     "saved_sent_bytes", INT(traffic->saved_sent), "saved_received_bytes",
+                     INT(traffic->saved_received));
 }
 
 static const char *name_of(const listed *peer)

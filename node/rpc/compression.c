@@ -112,10 +112,8 @@ static tf_slice history_for(const history *h, unsigned slot_byte)
 static void remember(history *h, unsigned slot_byte, tf_slice message)
 {
     size_t added = min_size(message.len, TF_HISTORY_SIZE);
-    size_t kept = min_size(history_for(h, slot_byte).len, TF_HISTORY_SIZE - added);
-    if (kept > 0) {
-        memmove(h->bytes, h->bytes + h->len - kept, kept);
-    }
+    size_t kept = (slot_byte & RESTART) != 0 ? 0 : min_size(h->len, TF_HISTORY_SIZE - added);
+    memmove(h->bytes, h->bytes + h->len - kept, kept);
     memcpy(h->bytes + kept, message.data + message.len - added, added);
     h->len = kept + added;
 }

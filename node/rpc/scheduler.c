@@ -8,8 +8,8 @@
 #define VISIT_BYTES ((size_t)512 * 1024)
 #define TURN_COST_MIN 16u /* so that a source which sends nothing cannot keep the turn */
 #define BATCH_ENVELOPE_MAX 256u
-#define OFFERED_ENVELOPE_MAX 4096u /* what a session message holds beside the offered bytes */
-#define STANDING_SPAN (100 * TF_MS) /* a backlog that lasts this long shows that the link is slow */
+#define OFFERED_ENVELOPE_MAX 4096u               /* what a session message holds beside the offered bytes */
+#define STANDING_SPAN (100 * TF_MS)              /* a backlog that lasts this long shows that the link is slow */
 #define COMPRESSED_PIECE_MAX ((size_t)48 * 1024) /* with its tolerance and envelope, it fits TF_CODEC_MAX */
 #define FRESH_POOL TF_PRIORITY_COUNT
 

@@ -15,8 +15,9 @@ def check_plain(world, commit):
                        "any", "--data", world.path("relay")], world.env)
     world.programs.append(relay)
     uri = relay.uri + "?compress=yes"
-    err = world.pub(uri, "c", "--json", "--stats", stdin=DATA).ends(lib.OK)[1]
-    assert "ignores compress=" in err and not json.loads(err.splitlines()[-1])["traffic"]["compress"]
+    err = world.pub(uri, "c", "--json", "--stats", "-v", stdin=DATA).ends(lib.OK)[1]
+    stats = json.loads(next(line for line in err.splitlines() if '"traffic"' in line))
+    assert "ignores compress=" in err and not stats["traffic"]["compress"]
     assert world.sub(uri, "c", "--from", "first", "-n", "500").ends(lib.OK)[0] == DATA
 
 

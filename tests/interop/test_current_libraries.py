@@ -93,6 +93,7 @@ def test_compression_with_current_libzstd(world):
     install(world, "current", CURRENT, "libzstd.so.1")
     run(world, os.path.join(os.environ["TF_BUILD"], "tests", "unit", "test_node_compression"))
     run_script(world, "compress")
+    run_script(world, "compress_paths")
 
 
 def test_postgres_with_current_libpq(world):
