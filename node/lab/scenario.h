@@ -234,7 +234,6 @@ typedef struct tf_scenario_phase {
 /* The number of phases from 0 to end, all of them written to out. */
 size_t tf_scenario_phases(const tf_scenario *s, tf_time end, tf_scenario_phase out[TF_SCENARIO_PHASES_MAX]);
 
-const char *tf_scenario_fault_name(tf_scenario_fault fault);
 const char *tf_scenario_key_name(tf_scenario_key key);
 const char *tf_scenario_relation_name(tf_scenario_relation relation);
 bool tf_scenario_key_is_time(tf_scenario_key key);

@@ -37,11 +37,6 @@ static const struct {
 };
 #define ACT_ROWS (sizeof(act_rows) / sizeof(act_rows[0]))
 
-const char *tf_scenario_fault_name(tf_scenario_fault fault)
-{
-    return rows[fault].name;
-}
-
 static void unknown_fault(tf_scenario_parser *p, const char *word)
 {
     tf_scenario_error(p,

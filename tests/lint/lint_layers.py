@@ -41,21 +41,24 @@ NODE = {
     "bridge": ["", "runtime", "client", "hub", "rpc", "store"],
     "fleet": ["", "runtime", "hub", "rpc", "store"],
     "api": ["", "bridge", "fleet", "runtime", "hub", "rpc", "store"],
-    "config": ["", "bridge", "store/log"],
+    "mqtt/codec": [],
+    "config": ["", "bridge", "store/log", "mqtt/codec"],
     "spool": ["store/log"],
     "http": [],
     "monitor": ["", "bridge", "fleet", "runtime", "mesh", "hub", "rpc", "store"],
     "front": ["", "config", "http", "hub"],
     "admin": ["", "front", "config", "http", "monitor"],
     "tunnel": ["", "front", "runtime"],
-    **{name: ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime"] for name in FRONTS},
-    "cli": ["", "front", *FRONTS, "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
+    **{name: ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime", "hub", "mqtt/codec"]
+       for name in FRONTS},
+    "mqtt/bridge": ["", "front", "config", "http", "bridge", "runtime", "hub", "mqtt", "mqtt/codec"],
+    "cli": ["", "front", *FRONTS, "mqtt/bridge", "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
             "store/postgres", "bridge", "fleet", "runtime"],
     "lab/sim": ["", "runtime", *CORE],
     "lab": ["", "lab/sim", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
-PUBLIC = ("node/api/twofold.h", "node/api/compat.h")  # for every folder; for node/twofold.h
+PUBLIC = "node/api/twofold.h"  # for every folder
 PRIVATE = re.compile(r"[/_](internal|private)\.h$")
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
@@ -77,7 +80,7 @@ def check_folder(tree, path, known):
                 tree.found(path, line, f"<{name}>: libevent is for edges, never in {folder}/")
             if name.startswith("openssl/") and folder in ("proto", "dedup"):
                 tree.found(path, line, f"<{name}>: OpenSSL is for edges, never in {folder}/")
-        elif name == PUBLIC[0]:
+        elif name == PUBLIC:
             continue
         elif target not in ALLOWED:
             tree.found(path, line, f'"{name}": include it from the root of the tree, as "folder/file.h"')
@@ -92,7 +95,7 @@ def check_node_folder(tree, path, known):
         return
     allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) else ["sys"])]
     for line, _, name in known[path]:
-        if name.startswith("node/") and name not in PUBLIC[:1 if folder else 2] and os.path.dirname(name.removeprefix("node/")) not in allowed:
+        if name.startswith("node/") and name != PUBLIC and os.path.dirname(name.removeprefix("node/")) not in allowed:
             tree.found(path, line, f'"{name}": {os.path.dirname(path)}/ must not include {os.path.dirname(name)}/')
 
 
