@@ -1,0 +1,103 @@
+/* The context that the parts of the MQTT broker share. The front end fills it in and owns the parts, each of which keeps
+ * its state private. Pure. Not thread-safe.
+ *
+ * A turn sets the clocks, then runs records, retained, clients and sessions, each of which returns its next deadline.
+ * Packets are handled, and hub requests made, only in a turn. Hub handlers run at any time, so they only queue work and
+ * call tf_mqtt_wake. Output is flushed, and the hub is run, after the turn. */
+#ifndef TF_NODE_MQTT_BROKER_H
+#define TF_NODE_MQTT_BROKER_H
+
+#include "node/hub/port.h"
+#include "node/sys/log.h"
+
+/* The settings in force. A reload replaces them, and then calls each part's reload function. */
+typedef struct tf_mqtt_limits {
+    uint64_t retained; /* topics */
+    uint64_t retained_bytes;
+    uint32_t sessions;
+    uint32_t session_expiry_s; /* the longest */
+    uint32_t filters;          /* of one session */
+    uint32_t max_body;         /* the largest that the hub stores */
+    uint16_t max_keepalive_s;  /* 0: none */
+    uint16_t receive_maximum;
+    uint16_t topic_aliases;
+    bool drops_refused; /* refused = drop */
+} tf_mqtt_limits;
+
+/* X(member, metric, help). Each is a member of the status, and the metric twofold_mqtt_METRIC. A metric without "_total"
+ * is a gauge, which its part keeps up to date. */
+#define TF_MQTT_COUNTERS(X)                                                                                            \
+    X(clients, "clients", "Connected MQTT clients.")                                                                   \
+    X(stalled_clients, "stalled_clients", "MQTT clients whose publishes wait for the store or a rate limit.")          \
+    X(sessions, "sessions", "MQTT sessions, connected or not.")                                                        \
+    X(lagging_sessions, "lagging_sessions", "MQTT sessions that are catching up from the store.")                      \
+    X(subscriptions, "subscriptions", "Topic filters of all MQTT sessions.")                                           \
+    X(retained, "retained", "Retained MQTT messages.")                                                                 \
+    X(retained_bytes, "retained_bytes", "Size of the retained MQTT messages.")                                         \
+    X(records_waiting, "records_waiting", "Changes to MQTT sessions and wills that are not committed yet.")            \
+    X(records_stalled, "records_stalled", "1 while the store refuses changes to MQTT sessions and wills.")             \
+    X(connects, "connects_total", "Accepted MQTT connections.")                                                        \
+    X(connects_refused, "connects_refused_total", "MQTT connections refused by CONNACK or for lack of room.")          \
+    X(protocol_errors, "protocol_errors_total", "MQTT connections closed for invalid or oversized packets.")           \
+    X(timeouts, "timeouts_total", "MQTT connections closed for silence.")                                              \
+    X(takeovers, "takeovers_total", "MQTT connections replaced by one with the same client identifier.")               \
+    X(received, "received_total", "MQTT publishes stored.")                                                            \
+    X(publishes_refused, "publishes_refused_total", "MQTT publishes refused for good.")                                \
+    X(publishes_delayed, "publishes_delayed_total", "Times that MQTT publishes had to wait for a retry.")              \
+    X(wills_sent, "wills_sent_total", "MQTT wills stored.")                                                            \
+    X(delivered, "delivered_total", "Messages sent to MQTT subscribers.")                                              \
+    X(undeliverable, "undeliverable_total", "Stored messages with an invalid or misplaced topic or properties.")       \
+    X(discarded, "discarded_total", "Messages not sent to an MQTT subscriber because of its limits.")                  \
+    X(missed, "missed_total", "Messages removed by retention before an MQTT session could read them.")                 \
+    X(subscribes_refused, "subscribes_refused_total", "MQTT topic filters refused.")                                   \
+    X(sessions_expired, "sessions_expired_total", "MQTT sessions that expired.")                                       \
+    X(retained_refused, "retained_refused_total", "MQTT messages not retained because of a limit.")
+
+typedef struct tf_mqtt_counters {
+#define TF_X(member, metric, help) uint64_t member;
+    TF_MQTT_COUNTERS(TF_X)
+#undef TF_X
+} tf_mqtt_counters;
+
+typedef struct tf_mqtt_broker tf_mqtt_broker;
+
+struct tf_mqtt_broker {
+    const tf_mem *mem;
+    const tf_rand *rand;
+    tf_hub *hub;
+    tf_node_id node_id; /* the relay's key */
+    uint64_t hash_key;  /* secret; for hash tables */
+    tf_time now;        /* of the current or last turn */
+    int64_t wall_ms;    /* the same, since 1970 */
+    bool is_draining;
+    tf_mqtt_limits limits;
+    tf_mqtt_counters counters;
+
+    /* A reload may replace routes and access, so keep no pointer into them. */
+    struct tf_mqtt_routes *routes;
+    struct tf_mqtt_access *access;
+    struct tf_mqtt_records *records;
+    struct tf_mqtt_retained *retained;
+    struct tf_mqtt_sessions *sessions;
+    struct tf_mqtt_clients *clients;
+
+    void *owner; /* of the two callbacks */
+    void (*wake)(tf_mqtt_broker *broker);
+    void (*log)(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
+                size_t count);
+};
+
+/* Asks for another turn. It is cheap, and may be called at any time. */
+static inline void tf_mqtt_wake(tf_mqtt_broker *broker)
+{
+    broker->wake(broker);
+}
+
+/* Logs an event, whose name starts with "mqtt_". Lines are escaped, and rate-limited for each event. Pure code passes
+ * text with tf_log_bytes or TF_MQTT_TEXT, because tf_log_str calls strlen. */
+#define TF_MQTT_LOG(broker, level, event, ...)                                                                         \
+    (broker)->log(broker, level, event, (const tf_log_field[]){__VA_ARGS__},                                           \
+                  sizeof((const tf_log_field[]){__VA_ARGS__}) / sizeof(tf_log_field))
+#define TF_MQTT_TEXT(key, literal) tf_log_bytes(key, tf_slice_of((const uint8_t *)"" literal, sizeof(literal) - 1))
+
+#endif
