@@ -135,6 +135,7 @@ typedef struct tf_config {
     uint32_t rate;         /* sends a second of one origin; 0: no limit */
     uint32_t rate_bytes;   /* their bytes; 0: no limit */
     tf_config_gateway gateway;
+    tf_config_mqtt mqtt;
     tf_config_admin admin;
     tf_log_level log_level;
     tf_log_format log_format;

@@ -4,7 +4,7 @@
 
 #include "node/base/name.h"
 #include "node/bridge/rule.h"
-#include "node/config/config_gateway.h"
+#include "node/config/config_mqtt.h"
 
 #define TF_CONFIG_BRIDGES_MAX 64u
 
@@ -24,7 +24,13 @@ typedef struct tf_config_bridge {
     size_t peer_at; /* in tf_config.peers */
     tf_config_bridge_rules push;
     tf_config_bridge_rules pull;
+    tf_config_broker broker; /* with an address, the four members above are empty */
 } tf_config_bridge;
+
+static inline bool tf_config_bridge_has_broker(const tf_config_bridge *bridge)
+{
+    return bridge->broker.address.host[0] != '\0';
+}
 
 /* The pushes, then the pulls. */
 tf_bridge_rule tf_config_bridge_rule_at(const tf_config_bridge *bridge, size_t index);

@@ -1,0 +1,82 @@
+/* The values of the [mqtt] and [topic] sections, and of a [bridge] to an MQTT broker. Paths and texts are "" if unset. */
+#ifndef TF_NODE_CONFIG_CONFIG_MQTT_H
+#define TF_NODE_CONFIG_CONFIG_MQTT_H
+
+#include "node/config/config_gateway.h"
+
+#define TF_CONFIG_TOPICS_MAX 256u        /* sections */
+#define TF_CONFIG_TOPIC_CHANNELS_MAX 16u /* of one section */
+#define TF_CONFIG_FILTER_MAX 255u        /* of a filter or a prefix in the file */
+#define TF_MQTT_DEFAULT_CHANNEL "mqtt"
+
+typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_mqtt_refused;
+
+typedef enum tf_config_topic_kind {
+    TF_TOPIC_PLAIN,  /* one channel, published to and read */
+    TF_TOPIC_SENDER, /* the filter has {sender}: channels that are only read */
+    TF_TOPIC_PEER    /* the filter and its one channel have {peer}: only published to */
+} tf_config_topic_kind;
+
+typedef struct tf_config_topic {
+    char filter[TF_CONFIG_FILTER_MAX + 1]; /* with + in place of {sender} or {peer} */
+    tf_config_topic_kind kind;
+    size_t name_at; /* the offset of that +. No wildcard precedes it, and a level follows it. */
+    tf_config_list channels;
+} tf_config_topic;
+
+typedef struct tf_config_mqtt {
+    tf_config_list addresses; /* read it with TF_CONFIG_CHOOSE */
+    char tls_cert[TF_PATH_MAX];
+    char tls_key[TF_PATH_MAX];
+    char tls_ca[TF_PATH_MAX];
+    char password_file[TF_PATH_MAX];
+    char acl_file[TF_PATH_MAX];
+    bool anonymous;
+    bool has_section; /* the file has [mqtt] */
+    tf_mqtt_refused refused;
+    uint32_t sessions;
+    uint32_t filters; /* of one session */
+    uint32_t retained;
+    uint32_t receive_maximum;
+    uint32_t topic_aliases;
+    uint64_t retained_bytes;
+    tf_time session_expiry; /* the longest that a session outlasts its connection */
+    tf_time max_keepalive;  /* 0: none */
+    tf_config_topic *topics;
+    size_t topic_count;
+} tf_config_mqtt;
+
+/* FILTER [PREFIX]. The filter matches local topics; the broker's topic is the prefix followed by the local topic. */
+typedef struct tf_config_broker_rule {
+    char filter[TF_CONFIG_FILTER_MAX + 1];
+    char prefix[TF_CONFIG_FILTER_MAX + 1]; /* "", or without wildcards and ending in / */
+    unsigned line;
+} tf_config_broker_rule;
+
+typedef struct tf_config_broker_rules {
+    tf_config_broker_rule *list;
+    size_t count;
+} tf_config_broker_rules;
+
+typedef struct tf_config_broker_address {
+    char host[256]; /* a name or a literal address, without brackets; "": the bridge has a peer instead */
+    uint16_t port;
+    bool is_tls;
+} tf_config_broker_address;
+
+typedef struct tf_config_broker {
+    tf_config_broker_address address;
+    char client_id[TF_REALM_MAX + 1]; /* "": the bridge chooses one */
+    char username[TF_PATH_MAX];
+    char alpn[TF_REALM_MAX + 1];
+    char password_file[TF_PATH_MAX]; /* its first line is the password */
+    char tls_ca[TF_PATH_MAX];        /* "": the system's trust store */
+    char tls_cert[TF_PATH_MAX];
+    char tls_key[TF_PATH_MAX];
+    uint32_t version; /* the protocol level: 4 for 3.1.1, or 5 */
+    uint32_t max_qos; /* 0 or 1 */
+    tf_config_broker_rules push;
+    tf_config_broker_rules pull;
+} tf_config_broker;
+
+#endif
