@@ -1,0 +1,83 @@
+/* Sessions: their filters, and everything that is sent to subscribers. Pure. Not thread-safe.
+ *
+ * A client attaches to its session, waits until tf_mqtt_session_is_committed, writes CONNACK, and calls
+ * tf_mqtt_session_start. From then on the session writes PUBLISH, PUBREL, SUBACK and UNSUBACK. */
+#ifndef TF_NODE_MQTT_SESSION_H
+#define TF_NODE_MQTT_SESSION_H
+
+#include "node/mqtt/access.h"
+#include "node/mqtt/broker.h"
+#include "node/mqtt/codec/packet.h"
+
+typedef struct tf_mqtt_sessions tf_mqtt_sessions;
+typedef struct tf_mqtt_session tf_mqtt_session;
+
+/* Called when a session ends: by a clean start, at the detach of one without expiry, or when it expires. It runs inside
+ * attach, detach and run, and must not call these. */
+typedef void tf_mqtt_session_ended(tf_mqtt_broker *broker, tf_slice user, tf_slice client_id);
+
+/* Includes the feeds (feed.h). Make it after records and retained, and free it before them. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_sessions_new(tf_mqtt_sessions **out, tf_mqtt_broker *broker, tf_mqtt_session_ended *ended);
+/* Detach all clients first. NULL is fine. */
+void tf_mqtt_sessions_free(tf_mqtt_sessions *sessions);
+/* Returns the next deadline. */
+tf_time tf_mqtt_sessions_run(tf_mqtt_sessions *sessions);
+/* Call it as soon as the routes or limits are replaced, before the hub runs again. */
+void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions);
+/* True once the stored sessions are loaded and the channels are replayed. It stays true. Attach and find only then. */
+bool tf_mqtt_sessions_are_ready(const tf_mqtt_sessions *sessions);
+/* While broker->is_draining, positions are written without delay. True: all were handed to the records. */
+bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions);
+
+/* What a session needs from its connection. Hub handlers call these too, so they must not call the session. */
+typedef struct tf_mqtt_outlet {
+    /* Appends `size` bytes to the output, which the session fills at once. NULL: the connection is closing. */
+    uint8_t *(*append)(void *owner, size_t size);
+    /* False while about 64 KiB wait in the output. Call tf_mqtt_session_has_room when that has drained. */
+    bool (*has_room)(const void *owner);
+    /* The session's changes are committed, or a packet that got TF_ERR_AGAIN may be offered again. */
+    void (*resume)(void *owner);
+    /* Asks to close the connection with this reason code. `why` is static. */
+    void (*close)(void *owner, uint8_t reason, const char *why);
+} tf_mqtt_outlet;
+
+typedef struct tf_mqtt_attachment {
+    const tf_mqtt_outlet *outlet;
+    void *owner;
+    tf_mqtt_login *login; /* borrowed until the detach; its identity has the session's key */
+    tf_mqtt_version version;
+    bool clean_start;
+    uint32_t expiry_s; /* as asked for, and capped here. 3.1.1: 0 with a clean session, else UINT32_MAX */
+    uint16_t receive_maximum; /* 65535 unless the client states one */
+    uint32_t max_packet;      /* UINT32_MAX unless the client states one */
+} tf_mqtt_attachment;
+
+/* NULL: there is none. */
+tf_mqtt_session *tf_mqtt_session_find(const tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id);
+/* The owner of the attached connection, or NULL. To take a session over, detach that connection first. */
+void *tf_mqtt_session_owner(const tf_mqtt_session *session);
+
+/* Resumes or makes the session, which must not be attached. TF_ERR_LIMIT_ITEMS: too many sessions. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachment *attachment,
+                                            tf_mqtt_session **out, bool *was_present);
+/* While false, CONNACK must wait for `resume`. */
+bool tf_mqtt_session_is_committed(const tf_mqtt_session *session);
+/* CONNACK is written. */
+void tf_mqtt_session_start(tf_mqtt_session *session);
+/* For a DISCONNECT with a Session Expiry Interval. The caller refuses one above 0 if CONNECT had none. */
+void tf_mqtt_session_set_expiry(tf_mqtt_session *session, uint32_t expiry_s);
+/* Also before the start. A session without expiry ends. The pointer and the outlet are not used afterwards. */
+void tf_mqtt_session_detach(tf_mqtt_session *session);
+
+/* Handles a decoded SUBSCRIBE, UNSUBSCRIBE, PUBACK, PUBREC or PUBCOMP. Only the first two can get TF_ERR_AGAIN: nothing
+ * changed, and `resume` follows. Acks should pass such a packet. TF_ERR_NOMEM: close the connection. */
+TF_MUST_CHECK tf_err tf_mqtt_session_receive(tf_mqtt_session *session, const tf_mqtt_packet *packet);
+/* The output has room again. Cheap if nothing waits. */
+void tf_mqtt_session_has_room(tf_mqtt_session *session);
+
+/* After the cap. 0: the session ends with its connection, and has no records. */
+uint32_t tf_mqtt_session_expiry(const tf_mqtt_session *session);
+/* True if its publishes need `client` in their metadata. */
+bool tf_mqtt_session_has_no_local(const tf_mqtt_session *session);
+
+#endif
