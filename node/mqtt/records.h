@@ -1,0 +1,131 @@
+/* A durable map from (kind, key) to a value, kept in a table (node/fleet/table.h). Changes are committed in the order in
+ * which they were made, and a crash keeps a prefix of them, each one whole. They are retried until the store takes them.
+ * The changes of one turn share a commit. Each relay of a shared store has its own records. README.md has the format.
+ *
+ * The map is for writing and for reading back at a start: keep the working state elsewhere. Pure. Not thread-safe. */
+#ifndef TF_NODE_MQTT_RECORDS_H
+#define TF_NODE_MQTT_RECORDS_H
+
+#include "node/base/list.h"
+#include "node/fleet/table_node.h"
+
+#define TF_MQTT_RECORD_KEY_MAX ((size_t)256 << 10)
+#define TF_MQTT_RECORD_VALUE_MAX ((size_t)4 << 20)
+#define TF_MQTT_RECORDS_BACKLOG ((size_t)8 << 20) /* bytes of uncommitted changes above which puts fail */
+#define TF_MQTT_DIGEST_LEN 32u
+
+/* The numbers are stored. At most 14. */
+typedef enum tf_mqtt_record_kind {
+    TF_MQTT_RECORD_SESSION,
+    TF_MQTT_RECORD_FILTER,
+    TF_MQTT_RECORD_POSITION,
+    TF_MQTT_RECORD_OUTBOUND,
+    TF_MQTT_RECORD_SHARED,
+    TF_MQTT_RECORD_INBOUND,
+    TF_MQTT_RECORD_WILL,
+    TF_MQTT_RECORD_RETAINED,
+    TF_MQTT_RECORD_CHECKPOINT,
+    TF_MQTT_RECORD_KINDS
+} tf_mqtt_record_kind;
+
+typedef struct tf_mqtt_records tf_mqtt_records;
+
+/* The table under the records. records_node.h provides the real one. */
+typedef struct tf_mqtt_records_table {
+    /* The committed rows. NULL: they are not loaded yet. */
+    const tf_rows *(*rows)(void *ctx);
+    /* Appends a request, whose result is passed to tf_mqtt_records_answer later. TF_ERR_NOMEM. */
+    tf_err (*request)(void *ctx, tf_slice request, uint64_t ticket);
+    /* A hash for long keys, which clients cannot make collide. */
+    void (*digest)(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN]);
+    void *ctx;
+} tf_mqtt_records_table;
+
+typedef struct tf_mqtt_records_config {
+    const tf_mem *mem;
+    tf_node_id node_id;
+    void (*wake)(void *ctx); /* asks for tf_mqtt_records_run */
+    void *ctx;
+    tf_mqtt_records_table table;
+} tf_mqtt_records_config;
+
+/* TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_records_new(tf_mqtt_records **out, const tf_mqtt_records_config *config);
+/* For tests without an event loop: ignores config->table, and commits each change to `rows` in the next run. The rows
+ * are from tf_rows_new(mem, any, 0), and may outlive the records to imitate a restart. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_records_new_in_memory(tf_mqtt_records **out, const tf_mqtt_records_config *config,
+                                                   tf_rows *rows);
+/* Uncommitted changes may be lost. Cancel all waiters first. NULL is fine. */
+void tf_mqtt_records_free(tf_mqtt_records *records);
+
+/* Sends the changes so far and calls the waiters that are due. Returns its next deadline. */
+tf_time tf_mqtt_records_run(tf_mqtt_records *records, tf_time now);
+
+/* -- reading ------------------------------------------------------------------------------------------------------- */
+
+/* It stays true. The wake callback is called when it becomes true. */
+bool tf_mqtt_records_are_loaded(const tf_mqtt_records *records);
+
+/* The slices are borrowed. It may put and remove. An error ends the iteration. */
+typedef tf_err tf_mqtt_record_visit(void *ctx, tf_slice key, tf_slice value);
+
+/* Visits this relay's committed records of a kind, in the order of their last put. After damage to the store any record
+ * may be missing, and values may be malformed. TF_ERR_NOMEM, or the visitor's error. */
+TF_MUST_CHECK tf_err tf_mqtt_records_each(const tf_mqtt_records *records, tf_mqtt_record_kind kind,
+                                          tf_mqtt_record_visit *visit, void *ctx);
+
+/* -- writing ------------------------------------------------------------------------------------------------------- */
+
+/* Copies the key and the value, which is `count` slices joined. The first put creates the table.
+ * TF_ERR_LIMIT_BYTES: the backlog is full, or a length is above its maximum. TF_ERR_NOMEM. Then nothing has changed. */
+TF_MUST_CHECK tf_err tf_mqtt_records_put_parts(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key,
+                                               const tf_slice *parts, size_t count);
+TF_MUST_CHECK tf_err tf_mqtt_records_put(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key,
+                                         tf_slice value);
+/* A full backlog does not stop it, so remove only what was put or loaded. TF_ERR_NOMEM: nothing has changed. */
+TF_MUST_CHECK tf_err tf_mqtt_records_remove(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key);
+
+/* Bytes of uncommitted changes. 0: everything is committed. */
+size_t tf_mqtt_records_backlog(const tf_mqtt_records *records);
+/* The number of uncommitted changes. */
+uint64_t tf_mqtt_records_waiting(const tf_mqtt_records *records);
+/* True from a refusal or a timeout until the next commit. Postpone changes that are only periodic. */
+bool tf_mqtt_records_are_stalled(const tf_mqtt_records *records);
+/* True if they are stalled by a full store. */
+bool tf_mqtt_records_are_full(const tf_mqtt_records *records);
+
+/* Embed one, zeroed, for each thing that waits for a commit. */
+typedef struct tf_mqtt_waiter tf_mqtt_waiter;
+struct tf_mqtt_waiter {
+    tf_list_node in_records;
+    uint64_t until;
+    void (*done)(tf_mqtt_waiter *waiter, bool is_committed);
+};
+
+typedef enum tf_mqtt_patience {
+    TF_MQTT_UNTIL_COMMITTED,
+    TF_MQTT_UNLESS_STALLED /* `done` gets false if the records are or become stalled; the changes are still retried */
+} tf_mqtt_patience;
+
+/* Calls `done` once, from a later tf_mqtt_records_run, when all changes made so far are committed. Waiters of one
+ * patience are called in order. `done` may call anything here but free and run. Waiting again replaces the wait. */
+void tf_mqtt_records_wait(tf_mqtt_records *records, tf_mqtt_waiter *waiter, tf_mqtt_patience patience,
+                          void (*done)(tf_mqtt_waiter *waiter, bool is_committed));
+
+static inline bool tf_mqtt_waiter_is_waiting(const tf_mqtt_waiter *waiter)
+{
+    return tf_list_has(&waiter->in_records);
+}
+
+/* One that is not waiting is fine. */
+static inline void tf_mqtt_waiter_cancel(tf_mqtt_waiter *waiter)
+{
+    tf_list_remove(&waiter->in_records);
+}
+
+/* -- for the table ------------------------------------------------------------------------------------------------- */
+
+/* The result of a request. It only queues work. */
+void tf_mqtt_records_answer(tf_mqtt_records *records, uint64_t ticket, tf_table_result result, uint32_t outcome);
+
+#endif
