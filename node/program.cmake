@@ -56,6 +56,11 @@ tf_library(tf_app
         monitor/peers.c
         monitor/sightings.c
         monitor/summary.c
+        mqtt/codec/meta.c
+        mqtt/codec/packet.c
+        mqtt/codec/properties.c
+        mqtt/codec/topic.c
+        mqtt/codec/trie.c
         spool/spool.c
         spool/spool_state.c
         tunnel/bridge.c

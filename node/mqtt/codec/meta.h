@@ -36,9 +36,10 @@ size_t tf_mqtt_meta_write(const tf_mqtt_meta *meta, uint8_t out[TF_META_MAX]);
  * not be delivered: its topic (longer than TF_MQTT_TOPIC_MAX, too), qos, retain or properties are invalid. */
 const char *tf_mqtt_meta_read(tf_slice text, tf_mqtt_meta_room *room, tf_mqtt_meta *out);
 
-/* The `expires_ms` of a message with these properties that is published at `wall_ms`; 0: it never expires. */
+/* The `expires_ms` of a message with these properties that is published at `wall_ms`; 0: it never expires.
+ * As in Mosquitto, an interval of 0 means that too. */
 int64_t tf_mqtt_expires_ms(tf_slice properties, int64_t wall_ms);
-/* Appends Message Expiry with the seconds that remain, rounded up. Appends nothing if `expires_ms` is 0. */
+/* Appends Message Expiry with the seconds that remain, rounded up to at least 1. Appends nothing if `expires_ms` is 0. */
 void tf_mqtt_expiry_write(tf_writer *w, int64_t expires_ms, int64_t wall_ms);
 
 #endif

@@ -25,7 +25,7 @@ typedef struct tf_mqtt_connect {
     bool will_retain;
     uint8_t will_qos;
     uint16_t keepalive; /* seconds */
-    tf_slice client_id;
+    tf_slice client_id; /* any UTF-8 without NUL */
     tf_slice user;
     tf_slice password;
     tf_slice will_topic;

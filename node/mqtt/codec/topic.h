@@ -6,9 +6,10 @@
 
 #define TF_MQTT_TOPIC_MAX 4096u /* the longest topic that is stored; the functions here do not enforce it */
 
-/* At most 65535 bytes of UTF-8 without NUL. */
+/* At most 65535 bytes of UTF-8 without control characters and noncharacters. Mosquitto and its clients close a
+ * connection that carries one, so a stored message that had one would block them for good. */
 bool tf_mqtt_string_is_valid(tf_slice text);
-/* A string that is not empty and has no wildcard. */
+/* A string that is not empty and has no wildcard. Like a filter, it has at most TF_MQTT_TOPIC_MAX separators. */
 bool tf_mqtt_topic_is_valid(tf_slice topic);
 /* A string that is not empty, in which "+" is a whole level and "#" the whole last level. */
 bool tf_mqtt_filter_is_valid(tf_slice filter);
