@@ -73,6 +73,12 @@ typedef tf_err tf_mqtt_record_visit(void *ctx, tf_slice key, tf_slice value);
  * may be missing, and values may be malformed. TF_ERR_NOMEM, or the visitor's error. */
 TF_MUST_CHECK tf_err tf_mqtt_records_each(const tf_mqtt_records *records, tf_mqtt_record_kind kind,
                                           tf_mqtt_record_visit *visit, void *ctx);
+/* For a shared store. Visits the record with this key of each other relay, whose number is in *relay meanwhile. */
+TF_MUST_CHECK tf_err tf_mqtt_records_find_others(const tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key,
+                                                 uint64_t *relay, tf_mqtt_record_visit *visit, void *ctx);
+/* Like tf_mqtt_records_each, for that relay. */
+TF_MUST_CHECK tf_err tf_mqtt_records_each_of(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind,
+                                             tf_mqtt_record_visit *visit, void *ctx);
 
 /* -- writing ------------------------------------------------------------------------------------------------------- */
 

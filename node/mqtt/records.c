@@ -1,0 +1,410 @@
+/* Changes are packed into numbered requests, which stay here until they are committed. The table applies a request only
+ * after the one before it and only once, so after any failure all of them can be sent again. */
+#include "node/mqtt/records.h"
+
+#include <xxhash.h>
+
+#include "node/mqtt/records_rows.h"
+
+#define WINDOW 256u /* unanswered requests */
+#define RETRY (250 * TF_MS)
+#define RESTART_GAP 65536u /* above any request of an earlier process that may still be applied */
+
+typedef struct request {
+    tf_list_node in_list;
+    uint64_t ticket;
+    size_t changes;
+    unsigned sends;
+    tf_writer w;
+    uint8_t bytes[TF_TABLE_REQUEST_MAX];
+} request;
+
+/* The content of a record, to be cut into pieces. */
+typedef struct content {
+    tf_slice head[2]; /* the length of a long key, and the key */
+    const tf_slice *parts;
+    size_t index; /* in head, then in parts */
+    size_t offset;
+} content;
+
+struct tf_mqtt_records {
+    tf_mqtt_records_config config;
+    tf_rows *in_memory;
+    uint64_t relay;
+    uint64_t base; /* a request's number is this plus its ticket; 0: not chosen yet */
+    uint64_t tickets;
+    uint64_t committed; /* the last ticket */
+    tf_list sent;
+    tf_list unsent;
+    size_t unanswered;
+    size_t backlog;
+    uint64_t changes;
+    bool is_proven;   /* the last answer was a commit; until then requests go one at a time */
+    bool must_resend; /* once all are answered */
+    bool is_stalled;
+    bool is_full;
+    tf_time retry_at;
+    tf_list waiters[TF_MQTT_UNLESS_STALLED + 1];
+};
+
+static request *request_at(tf_list_node *node)
+{
+    return node == NULL ? NULL : TF_CONTAINER(node, request, in_list);
+}
+
+static void free_request(const tf_mqtt_records *records, request *r)
+{
+    tf_list_remove(&r->in_list);
+    tf_free(records->config.mem, r, sizeof(*r));
+}
+
+static void free_requests(const tf_mqtt_records *records, tf_list *list)
+{
+    for (request *r; (r = request_at(tf_list_first(list))) != NULL;) {
+        free_request(records, r);
+    }
+}
+
+static void move_all(tf_list *from, tf_list_node *before)
+{
+    for (tf_list_node *node; (node = tf_list_first(from)) != NULL;) {
+        tf_list_remove(node);
+        tf_list_insert(before, node);
+    }
+}
+
+static const tf_rows *rows_of(const tf_mqtt_records *records)
+{
+    return records->config.table.rows(records->config.table.ctx);
+}
+
+static void wake(const tf_mqtt_records *records)
+{
+    records->config.wake(records->config.ctx);
+}
+
+tf_err tf_mqtt_records_new(tf_mqtt_records **out, const tf_mqtt_records_config *config)
+{
+    tf_reader key;
+    tf_mqtt_records *records = tf_alloc(config->mem, sizeof(*records));
+    if (records == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_rd_init(&key, tf_slice_of(config->node_id.bytes, sizeof(config->node_id.bytes)));
+    *records = (tf_mqtt_records){.config = *config, .relay = tf_rd_u64(&key)};
+    tf_list_init(&records->sent);
+    tf_list_init(&records->unsent);
+    tf_list_init(&records->waiters[TF_MQTT_UNTIL_COMMITTED]);
+    tf_list_init(&records->waiters[TF_MQTT_UNLESS_STALLED]);
+    *out = records;
+    return TF_OK;
+}
+
+void tf_mqtt_records_free(tf_mqtt_records *records)
+{
+    if (records != NULL) {
+        free_requests(records, &records->sent);
+        free_requests(records, &records->unsent);
+        tf_free(records->config.mem, records, sizeof(*records));
+    }
+}
+
+/* -- changes ------------------------------------------------------------------------------------------------------- */
+
+/* Returns the first of `count` requests at the end of the queue. A single one has room for `len` bytes. */
+static request *make_room(tf_mqtt_records *records, size_t count, size_t len)
+{
+    tf_list made;
+    request *last = tf_list_is_empty(&records->unsent) ? NULL : request_at(records->unsent.head.prev);
+    if (count == 1 && last != NULL && last->sends == 0 && tf_wr_left(&last->w) >= TF_MQTT_CHANGE_OVERHEAD + len) {
+        return last;
+    }
+    tf_list_init(&made);
+    for (size_t i = 1; i <= count; i++) {
+        request *r = tf_alloc(records->config.mem, sizeof(*r));
+        if (r == NULL) {
+            free_requests(records, &made);
+            return NULL;
+        }
+        r->ticket = records->tickets + i;
+        tf_wr_init(&r->w, r->bytes + TF_MQTT_REQUEST_HEADER_LEN, sizeof(r->bytes) - TF_MQTT_REQUEST_HEADER_LEN);
+        tf_list_append(&made, &r->in_list);
+    }
+    request *first = request_at(tf_list_first(&made));
+    move_all(&made, &records->unsent.head);
+    records->tickets += count;
+    records->backlog += count * sizeof(request);
+    wake(records);
+    return first;
+}
+
+static void write_piece(tf_writer *w, content *c, size_t len)
+{
+    while (len > 0) {
+        tf_slice from = c->index < 2 ? c->head[c->index] : c->parts[c->index - 2];
+        size_t taken = from.len - c->offset < len ? from.len - c->offset : len;
+        if (taken > 0) {
+            tf_wr_bytes(w, tf_slice_of(from.data + c->offset, taken));
+        }
+        len -= taken;
+        c->offset += taken;
+        if (c->offset == from.len) {
+            c->index++;
+            c->offset = 0;
+        }
+    }
+    TF_ASSERT(tf_wr_ok(w));
+}
+
+tf_err tf_mqtt_records_put_parts(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key,
+                                 const tf_slice *parts, size_t count)
+{
+    uint8_t key_len[8];
+    content c = {.parts = parts};
+    size_t len = 0;
+    for (size_t i = 0; i < count; i++) {
+        len += parts[i].len;
+    }
+    if (key.len > TF_MQTT_RECORD_KEY_MAX || len > TF_MQTT_RECORD_VALUE_MAX ||
+        records->backlog > TF_MQTT_RECORDS_BACKLOG) {
+        return TF_ERR_LIMIT_BYTES;
+    }
+    if (key.len > TF_MQTT_SHORT_KEY_MAX) {
+        tf_writer w;
+        tf_wr_init(&w, key_len, sizeof(key_len));
+        tf_wr_var(&w, key.len);
+        c.head[0] = tf_slice_of(key_len, tf_wr_len(&w));
+        c.head[1] = key;
+        len += tf_wr_len(&w) + key.len;
+    }
+    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
+    size_t pieces = len == 0 ? 0 : (len - 1) / TF_MQTT_PIECE_MAX;
+    size_t rest = len - pieces * TF_MQTT_PIECE_MAX;
+    request *r = make_room(records, pieces + 1, id.len + rest);
+    if (r == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    for (size_t i = 0; i < pieces; i++, r = TF_CONTAINER(r->in_list.next, request, in_list)) {
+        tf_mqtt_request_write_part(&r->w, i, TF_MQTT_PIECE_MAX);
+        write_piece(&r->w, &c, TF_MQTT_PIECE_MAX);
+    }
+    tf_mqtt_request_write_put(&r->w, &id, pieces, rest);
+    write_piece(&r->w, &c, rest);
+    r->changes++;
+    records->changes++;
+    return TF_OK;
+}
+
+tf_err tf_mqtt_records_put(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key, tf_slice value)
+{
+    return tf_mqtt_records_put_parts(records, kind, key, &value, 1);
+}
+
+tf_err tf_mqtt_records_remove(tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key)
+{
+    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
+    request *r = make_room(records, 1, id.len);
+    if (r == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_mqtt_request_write_remove(&r->w, &id);
+    r->changes++;
+    records->changes++;
+    return TF_OK;
+}
+
+size_t tf_mqtt_records_backlog(const tf_mqtt_records *records)
+{
+    return records->backlog;
+}
+
+uint64_t tf_mqtt_records_waiting(const tf_mqtt_records *records)
+{
+    return records->changes;
+}
+
+bool tf_mqtt_records_are_stalled(const tf_mqtt_records *records)
+{
+    return records->is_stalled;
+}
+
+bool tf_mqtt_records_are_full(const tf_mqtt_records *records)
+{
+    return records->is_full;
+}
+
+/* -- commits ------------------------------------------------------------------------------------------------------- */
+
+static void commit_through(tf_mqtt_records *records, uint64_t ticket)
+{
+    for (request *r; (r = request_at(tf_list_first(&records->sent))) != NULL && r->ticket <= ticket;) {
+        records->committed = r->ticket;
+        records->changes -= r->changes;
+        records->backlog -= sizeof(*r);
+        free_request(records, r);
+    }
+    records->is_proven = true;
+    records->is_stalled = records->is_full = false;
+}
+
+void tf_mqtt_records_answer(tf_mqtt_records *records, uint64_t ticket, tf_table_result result, uint32_t outcome)
+{
+    const request *first = request_at(tf_list_first(&records->sent));
+    bool is_repeat = result == TF_TABLE_APPLIED && outcome == TF_MQTT_REQUEST_REPEATED;
+    bool is_foreign = is_repeat && first != NULL && first->ticket == ticket && first->sends == 1;
+    records->unanswered--;
+    if (is_foreign || (is_repeat && records->base == 0)) {
+        records->base = 0; /* another process with this key has used the number */
+        records->must_resend = true;
+    } else if (is_repeat || (result == TF_TABLE_APPLIED && outcome == TF_MQTT_REQUEST_APPLIED)) {
+        commit_through(records, ticket);
+    } else if (ticket > records->committed) {
+        records->is_full = result == TF_TABLE_STORE_FULL || (records->is_full && records->must_resend);
+        records->must_resend = records->is_stalled = true;
+    }
+    wake(records);
+}
+
+static void send_request(tf_mqtt_records *records, request *r)
+{
+    tf_writer w;
+    uint64_t ticket = r->ticket;
+    tf_mqtt_request_header header = {records->relay, records->base + ticket, records->base + records->committed};
+    tf_wr_init(&w, r->bytes, TF_MQTT_REQUEST_HEADER_LEN);
+    tf_mqtt_request_write_header(&w, &header);
+    tf_list_remove(&r->in_list);
+    tf_list_append(&records->sent, &r->in_list);
+    r->sends++;
+    records->unanswered++;
+    tf_slice bytes = tf_slice_of(r->bytes, TF_MQTT_REQUEST_HEADER_LEN + tf_wr_len(&r->w));
+    if (records->config.table.request(records->config.table.ctx, bytes, ticket) != TF_OK) {
+        tf_mqtt_records_answer(records, ticket, TF_TABLE_UNAVAILABLE, 0);
+    }
+}
+
+static void send_requests(tf_mqtt_records *records, tf_time now)
+{
+    if (records->must_resend && records->unanswered == 0) {
+        move_all(&records->sent, records->unsent.head.next);
+        records->must_resend = records->is_proven = false;
+        records->retry_at = now + RETRY;
+    }
+    if (now < records->retry_at || tf_list_is_empty(&records->unsent) || !tf_mqtt_records_are_loaded(records)) {
+        return;
+    }
+    if (records->base == 0 && !records->must_resend) {
+        records->base = tf_mqtt_rows_last_request(rows_of(records), records->relay) + RESTART_GAP;
+    }
+    for (request *r; !records->must_resend && records->unanswered < (records->is_proven ? WINDOW : 1) &&
+                     (r = request_at(tf_list_first(&records->unsent))) != NULL;) {
+        send_request(records, r);
+    }
+}
+
+void tf_mqtt_records_wait(tf_mqtt_records *records, tf_mqtt_waiter *waiter, tf_mqtt_patience patience,
+                          void (*done)(tf_mqtt_waiter *waiter, bool is_committed))
+{
+    tf_mqtt_waiter_cancel(waiter);
+    waiter->until = records->tickets;
+    waiter->done = done;
+    tf_list_append(&records->waiters[patience], &waiter->in_records);
+    if (records->committed == records->tickets || records->is_stalled) {
+        wake(records);
+    }
+}
+
+/* A waiter that waits again is called in a later run. */
+static void call_waiters(tf_mqtt_records *records, tf_list *waiters, bool gives_up)
+{
+    tf_list due;
+    tf_list_init(&due);
+    for (tf_list_node *node;
+         (node = tf_list_first(waiters)) != NULL &&
+         (gives_up || TF_CONTAINER(node, tf_mqtt_waiter, in_records)->until <= records->committed);) {
+        tf_list_remove(node);
+        tf_list_append(&due, node);
+    }
+    for (tf_list_node *node; (node = tf_list_first(&due)) != NULL;) {
+        tf_mqtt_waiter *waiter = TF_CONTAINER(node, tf_mqtt_waiter, in_records);
+        tf_list_remove(node);
+        waiter->done(waiter, waiter->until <= records->committed);
+    }
+}
+
+tf_time tf_mqtt_records_run(tf_mqtt_records *records, tf_time now)
+{
+    call_waiters(records, &records->waiters[TF_MQTT_UNTIL_COMMITTED], false);
+    call_waiters(records, &records->waiters[TF_MQTT_UNLESS_STALLED], records->is_stalled);
+    send_requests(records, now);
+    return now < records->retry_at ? records->retry_at : TF_NEVER;
+}
+
+/* -- reading ------------------------------------------------------------------------------------------------------- */
+
+bool tf_mqtt_records_are_loaded(const tf_mqtt_records *records)
+{
+    return rows_of(records) != NULL;
+}
+
+tf_err tf_mqtt_records_each(const tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_mqtt_record_visit *visit,
+                            void *ctx)
+{
+    return tf_mqtt_records_each_of(records, records->relay, kind, visit, ctx);
+}
+
+tf_err tf_mqtt_records_each_of(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind,
+                               tf_mqtt_record_visit *visit, void *ctx)
+{
+    tf_mqtt_rows_reader reader = {records->config.mem, rows_of(records), relay, visit, ctx};
+    return reader.rows != NULL ? tf_mqtt_rows_each(&reader, kind) : TF_OK;
+}
+
+tf_err tf_mqtt_records_find_others(const tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_slice key,
+                                   uint64_t *relay, tf_mqtt_record_visit *visit, void *ctx)
+{
+    tf_mqtt_record_id id = tf_mqtt_record_id_of(&records->config.table, kind, key);
+    const tf_rows *rows = rows_of(records);
+    tf_err err = TF_OK;
+    for (const tf_row *at = NULL; err == TF_OK && rows != NULL && tf_mqtt_rows_next_relay(rows, &at, relay);) {
+        tf_mqtt_rows_reader reader = {records->config.mem, rows, *relay, visit, ctx};
+        err = *relay != records->relay ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
+    }
+    return err;
+}
+
+/* -- a table in memory --------------------------------------------------------------------------------------------- */
+
+static const tf_rows *memory_rows(void *ctx)
+{
+    return ((const tf_mqtt_records *)ctx)->in_memory;
+}
+
+static tf_err memory_request(void *ctx, tf_slice bytes, uint64_t ticket)
+{
+    tf_mqtt_records *records = ctx;
+    uint32_t outcome = tf_mqtt_request_apply(records->in_memory, bytes, 0);
+    if (tf_rows_have_failed(records->in_memory)) {
+        return TF_ERR_NOMEM;
+    }
+    tf_mqtt_records_answer(records, ticket, TF_TABLE_APPLIED, outcome);
+    return TF_OK;
+}
+
+static void memory_digest(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN])
+{
+    tf_writer w;
+    tf_wr_init(&w, out, TF_MQTT_DIGEST_LEN);
+    for (uint64_t seed = 0; tf_wr_left(&w) > 0; seed++) {
+        tf_wr_u64(&w, XXH3_64bits_withSeed(key.data, key.len, seed));
+    }
+}
+
+tf_err tf_mqtt_records_new_in_memory(tf_mqtt_records **out, const tf_mqtt_records_config *config, tf_rows *rows)
+{
+    tf_err err = tf_mqtt_records_new(out, config);
+    if (err == TF_OK) {
+        (*out)->in_memory = rows;
+        (*out)->config.table = (tf_mqtt_records_table){memory_rows, memory_request, memory_digest, *out};
+    }
+    return err;
+}

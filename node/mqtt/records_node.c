@@ -1,0 +1,98 @@
+#include "node/mqtt/records_node.h"
+
+#include <openssl/sha.h>
+
+#include "node/mqtt/records_rows.h"
+#include "node/runtime/inspect.h"
+
+_Static_assert(TF_MQTT_DIGEST_LEN == SHA256_DIGEST_LENGTH, "the digest is SHA-256");
+
+struct tf_mqtt_records_node {
+    const tf_mem *mem;
+    tf_table_node *table;
+    tf_mqtt_records *records;
+    uint64_t ticket; /* the last one sent */
+    bool is_loaded;
+    void (*wake)(void *ctx);
+    void *ctx;
+};
+
+static const tf_rows *rows(void *ctx)
+{
+    const tf_mqtt_records_node *n = ctx;
+    return n->is_loaded ? tf_table_node_rows(n->table) : NULL;
+}
+
+static tf_err request(void *ctx, tf_slice bytes, uint64_t ticket)
+{
+    tf_mqtt_records_node *n = ctx;
+    n->ticket = ticket;
+    return tf_table_node_request(n->table, bytes, true, (void *)(uintptr_t)ticket);
+}
+
+static void digest(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN])
+{
+    TF_ASSERT(SHA256(key.data, key.len, out) != NULL);
+}
+
+/* A cookie may have only 32 bits. */
+static void answered(void *ctx, void *cookie, tf_table_result result, uint32_t outcome)
+{
+    const tf_mqtt_records_node *n = ctx;
+    uintptr_t behind = (uintptr_t)n->ticket - (uintptr_t)cookie;
+    tf_mqtt_records_answer(n->records, n->ticket - behind, result, outcome);
+}
+
+static void settled(void *ctx)
+{
+    tf_mqtt_records_node *n = ctx;
+    if (!n->is_loaded) {
+        n->is_loaded = true;
+        n->wake(n->ctx);
+    }
+}
+
+tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, const char *name, void (*wake)(void *ctx),
+                                 void *ctx)
+{
+    tf_node_view view = tf_node_inspect(node);
+    tf_mqtt_records_node *n = tf_alloc(view.mem, sizeof(*n));
+    if (n == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *n = (tf_mqtt_records_node){.mem = view.mem, .wake = wake, .ctx = ctx};
+    tf_table_node_config table = {
+        .name = name, .rules = {.apply = tf_mqtt_request_apply}, .answered = answered, .settled = settled, .ctx = n};
+    tf_err err = tf_mqtt_records_new(
+        &n->records, &(tf_mqtt_records_config){view.mem, view.id, wake, ctx, {rows, request, digest, n}});
+    err = err == TF_OK ? tf_table_node_open(&n->table, node, &table) : err;
+    if (err != TF_OK) {
+        tf_mqtt_records_node_close(n);
+        return err;
+    }
+    *out = n;
+    return TF_OK;
+}
+
+void tf_mqtt_records_node_close(tf_mqtt_records_node *n)
+{
+    if (n != NULL) {
+        tf_table_node_close(n->table);
+        tf_mqtt_records_free(n->records);
+        tf_free(n->mem, n, sizeof(*n));
+    }
+}
+
+tf_mqtt_records *tf_mqtt_records_of(const tf_mqtt_records_node *n)
+{
+    return n->records;
+}
+
+const char *tf_mqtt_records_node_problem(const tf_mqtt_records_node *n)
+{
+    if (tf_mqtt_records_are_full(n->records)) {
+        return "the store is full";
+    }
+    const char *problem = tf_table_node_problem(n->table);
+    return problem == NULL && tf_mqtt_records_are_stalled(n->records) ? "the store does not answer" : problem;
+}
