@@ -77,7 +77,8 @@ static tf_err make_plan(plan *p, const tf_config *config, char why[TF_WHY_MAX])
 {
     tf_err err = TF_OK;
     for (size_t i = 0; err == TF_OK && i < config->bridge_count; i++) {
-        err = plan_section(p, config, &config->bridges[i], why);
+        const tf_config_bridge *bridge = &config->bridges[i];
+        err = tf_config_bridge_has_broker(bridge) ? TF_OK : plan_section(p, config, bridge, why);
     }
     return err;
 }

@@ -10,6 +10,8 @@
 
 #define HOUR (3600 * TF_SECOND)
 #define DEDUP_AGE (HOUR * 24 * 7)
+#define MQTT_MAX_AGE (HOUR * 24 * 7)
+#define MQTT_MAX_BYTES ((uint64_t)1024 * 1024 * 1024)
 
 static tf_node_grant grant_of(const tf_config_peer *peer, const tf_node_id *key)
 {
@@ -67,6 +69,15 @@ static tf_time dedup_age_of(const tf_config *config, const tf_config_channel *ch
         return channel->dedup_age == TF_NEVER ? 0 : channel->dedup_age;
     }
     return tf_time_max(tf_time_max(DEDUP_AGE, channel->max_age), config->limits.session_timeout + HOUR);
+}
+
+static tf_node_policy retention_of(const tf_config *config, const tf_config_channel *channel)
+{
+    return (tf_node_policy){.rule = {.pattern = tf_slice_str(channel->pattern)},
+                            .max_age_ms = channel->max_age / TF_MS,
+                            .max_bytes = channel->max_bytes,
+                            .max_count = channel->max_count,
+                            .dedup_age_ms = dedup_age_of(config, channel) / TF_MS};
 }
 
 static tf_err set_homes(tf_node *node, const tf_config *config)
@@ -148,11 +159,7 @@ static tf_err set_rules(tf_node *node, const tf_config *config)
         if (channel->is_traffic_only) {
             continue;
         }
-        list[count] = (tf_node_policy){.rule = {.pattern = tf_slice_str(channel->pattern)},
-                                       .max_age_ms = channel->max_age / TF_MS,
-                                       .max_bytes = channel->max_bytes,
-                                       .max_count = channel->max_count,
-                                       .dedup_age_ms = dedup_age_of(config, channel) / TF_MS};
+        list[count] = retention_of(config, channel);
         list[count].rule.read = list_of(config, &channel->read, &at, &extras[count].read);
         list[count].rule.write = list_of(config, &channel->write, &at, &extras[count].write);
         extras[count].manage_keys = list_of(config, &channel->manage, &at, &extras[count].manage);
@@ -172,9 +179,89 @@ static tf_err set_rules(tf_node *node, const tf_config *config)
     return err;
 }
 
+/* -- the retention of channels that MQTT publishes to -------------------------------------------------------------- */
+
+/* True if a bridge to a peer may pull into the channel. It can resend after an outage of any length. */
+static bool is_pulled_into(const tf_config *config, const char *channel)
+{
+    for (size_t b = 0; b < config->bridge_count; b++) {
+        const tf_config_bridge_rules *pull = &config->bridges[b].pull;
+        for (size_t i = 0; i < pull->count; i++) {
+            const char *target = pull->list[i].names.target;
+            size_t fixed = strcspn(target, "*{");
+            if (strncmp(target, channel, fixed + (target[fixed] == '\0')) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static tf_node_policy mqtt_retention_of(const tf_config *config, tf_config_channel section, const char *pattern)
+{
+    section.max_age = section.max_age != 0 ? section.max_age : MQTT_MAX_AGE;
+    section.max_bytes = section.max_bytes != 0 ? section.max_bytes : MQTT_MAX_BYTES;
+    if (section.dedup_age == 0 && !is_pulled_into(config, pattern)) {
+        section.dedup_age = config->limits.session_timeout + HOUR;
+    }
+    tf_node_policy policy = retention_of(config, &section);
+    policy.rule.pattern = tf_slice_str(pattern);
+    return policy;
+}
+
+/* Puts each channel that MQTT publishes to in front of the first section that covers it, with that section's values and
+ * defaults for the rest. The list has room for all sections and targets. Returns its length. */
+static size_t merge_targets(const tf_config *config, const char **targets, tf_node_policy *list, uint32_t *max_channels)
+{
+    static const tf_config_channel any = {.pattern = "*"};
+    size_t count = 0;
+    for (size_t i = 0; i <= config->channel_count; i++) {
+        const tf_config_channel *section = i < config->channel_count ? &config->channels[i] : &any;
+        bool is_target = false;
+        for (size_t t = 0; !section->is_traffic_only && t <= config->mqtt.topic_count; t++) {
+            if (targets[t] != NULL && tf_config_covers(section->pattern, targets[t])) {
+                list[count] = mqtt_retention_of(config, *section, targets[t]);
+                max_channels[count++] = strchr(targets[t], '{') != NULL ? section->max_channels : 0;
+                targets[t] = NULL;
+            }
+            is_target = is_target || (targets[t] != NULL && tf_config_covers(targets[t], section->pattern));
+        }
+        if (!section->is_traffic_only && section != &any) {
+            list[count] =
+                is_target ? mqtt_retention_of(config, *section, section->pattern) : retention_of(config, section);
+            max_channels[count++] = section->max_channels;
+        }
+    }
+    return count;
+}
+
+static tf_err set_mqtt_retention(tf_node *node, const tf_config *config)
+{
+    const char *targets[TF_CONFIG_TOPICS_MAX + 1];
+    size_t used = 0;
+    for (size_t t = 0; t <= config->mqtt.topic_count; t++) {
+        targets[t] = tf_config_mqtt_target(config, t);
+        used += targets[t] != NULL;
+    }
+    if (used == 0) {
+        return TF_OK;
+    }
+    tf_node_policy *list = calloc(config->channel_count + used, sizeof(*list));
+    uint32_t *max_channels = calloc(config->channel_count + used, sizeof(*max_channels));
+    tf_err err = TF_ERR_NOMEM;
+    if (list != NULL && max_channels != NULL) {
+        tf_node_policies policies = {.list = list, .count = merge_targets(config, targets, list, max_channels)};
+        err = tf_node_set_retention(node, &policies, max_channels);
+    }
+    free(list);
+    free(max_channels);
+    return err;
+}
+
 tf_err tf_relay_set_policies(tf_node *node, const tf_config *config)
 {
     tf_err err = set_rules(node, config);
+    err = err == TF_OK ? set_mqtt_retention(node, config) : err;
     err = err == TF_OK ? set_traffic(node, config) : err;
     if (err == TF_OK) {
         err = tf_node_set_mesh(node, &(tf_node_mesh){config->circuits, config->circuit_rate, config->direct});

@@ -50,14 +50,20 @@ void tf_config_free(tf_config *config)
     for (size_t i = 0; i < config->bridge_count; i++) {
         free(config->bridges[i].push.list);
         free(config->bridges[i].pull.list);
+        free(config->bridges[i].broker.push.list);
+        free(config->bridges[i].broker.pull.list);
     }
     free(config->bridges);
+    for (size_t i = 0; i < config->mqtt.topic_count; i++) {
+        tf_config_list_clear(&config->mqtt.topics[i].channels);
+    }
+    free(config->mqtt.topics);
     for (size_t i = 0; i < config->peer_count; i++) {
         tf_config_list_clear(&config->peers[i].groups);
     }
     size_t count = 0;
     for (const config_key *key = tf_config_keys(&count); count > 0; key++, count--) {
-        if (key->type == CONFIG_TYPE_LIST && key->section != CONFIG_PEER) {
+        if (key->type == CONFIG_TYPE_LIST && key->section != CONFIG_PEER && key->section != CONFIG_TOPIC) {
             tf_config_list_clear((void *)((uint8_t *)config + key->offset));
         }
     }

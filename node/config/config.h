@@ -192,6 +192,9 @@ const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node
 /* The peer with this name, or NULL. */
 const tf_config_peer *tf_config_peer_named(const tf_config *config, tf_slice name);
 
+/* True if the [channel] pattern `outer` matches every name that `inner` matches. */
+bool tf_config_covers(const char *outer, const char *inner);
+
 /* Some [channel] section names read, write or manage: what no section allows is forbidden. Else everything is allowed. */
 bool tf_config_has_rights(const tf_config *config);
 

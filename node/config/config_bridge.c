@@ -22,7 +22,7 @@ tf_err tf_config_add_bridge(tf_config *config, tf_slice name, char why[TF_WHY_MA
         return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
     }
     config->bridges = bridges;
-    bridges[config->bridge_count] = (tf_config_bridge){0};
+    bridges[config->bridge_count] = (tf_config_bridge){.broker = {.version = 4, .max_qos = 1}};
     memcpy(bridges[config->bridge_count++].name, name.data, name.len);
     return TF_OK;
 }
@@ -61,7 +61,7 @@ static void check_peer(config_parser *p, tf_config_bridge *bridge, unsigned line
         bridge->peer_at++;
     }
     if (bridge->peer[0] == '\0') {
-        tf_config_complain(p, line, "bridge \"%s\" has no peer: expected peer = NAME", bridge->name);
+        tf_config_complain(p, line, "bridge \"%s\" has no peer: expected peer = NAME, or broker = mqtt://HOST:PORT", bridge->name);
     } else if (bridge->peer_at == config->peer_count) {
         tf_config_complain(p, line, "bridge \"%s\": there is no section [peer \"%s\"]", bridge->name, bridge->peer);
     } else if (!config->peers[bridge->peer_at].has_uri) {
@@ -87,12 +87,28 @@ static void check_cycle(config_parser *p, const tf_config_bridge *bridge, size_t
     }
 }
 
+static void refuse_broker_keys(config_parser *p, const config_lines *lines)
+{
+    size_t count = 0;
+    const config_key *keys = tf_config_keys(&count);
+    for (size_t i = 0; i < count; i++) {
+        if (lines->keys[i] != 0 && keys[i].offset >= offsetof(tf_config_bridge, broker)) {
+            tf_config_complain(p, lines->keys[i], "%s applies only to a bridge with broker", keys[i].name);
+        }
+    }
+}
+
 void tf_config_check_bridge(config_parser *p, size_t at)
 {
     tf_config_bridge *bridge = &p->config->bridges[at];
     unsigned line = p->bridge_lines[at].head;
-    check_peer(p, bridge, line);
-    if (bridge->push.count + bridge->pull.count == 0) {
+    if (tf_config_bridge_has_broker(bridge)) {
+        tf_config_check_broker(p, at);
+    } else {
+        check_peer(p, bridge, line);
+        refuse_broker_keys(p, &p->bridge_lines[at]);
+    }
+    if (bridge->push.count + bridge->pull.count + bridge->broker.push.count + bridge->broker.pull.count == 0) {
         tf_config_complain(p, line, "bridge \"%s\" has neither push nor pull", bridge->name);
     }
     for (size_t i = 0; i < bridge->pull.count; i++) {

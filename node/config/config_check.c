@@ -90,7 +90,7 @@ static given say(config_section section, const char *name, const config_lines *l
     return out;
 }
 
-static unsigned line_of(config_section section, const char *name, const config_lines *lines)
+unsigned tf_config_line_of(config_section section, const char *name, const config_lines *lines)
 {
     return lines->keys[key_index(section, name)];
 }
@@ -105,7 +105,7 @@ static void check_dedup_age(config_parser *p, size_t at)
     if (channel->dedup_age == 0 || channel->dedup_age >= timeout + DEDUP_EXTRA) {
         return;
     }
-    tf_config_complain(p, line_of(CONFIG_CHANNEL, "dedup_age", lines),
+    tf_config_complain(p, tf_config_line_of(CONFIG_CHANNEL, "dedup_age", lines),
                        "%s is too short: it must exceed %s by an hour, so the minimum is %s",
                        say(CONFIG_CHANNEL, "dedup_age", lines, channel->dedup_age).text,
                        say(CONFIG_LIMITS, "session_timeout", &p->lines, timeout).text,
@@ -129,7 +129,7 @@ const char *tf_config_store_conflict(const tf_config *config)
 static void check_store(config_parser *p)
 {
     const tf_config_store *store = &p->config->store;
-    unsigned segment_line = line_of(CONFIG_STORE, "segment_size", &p->lines);
+    unsigned segment_line = tf_config_line_of(CONFIG_STORE, "segment_size", &p->lines);
     given segment = say(CONFIG_STORE, "segment_size", &p->lines, store->segment_size);
     uint64_t least = TF_LOG_SEGMENTS_MIN * store->segment_size;
     uint64_t fitting = store->log_size / TF_LOG_SEGMENTS_MIN / SEGMENT_UNIT * SEGMENT_UNIT;
@@ -139,13 +139,13 @@ static void check_store(config_parser *p)
             p, segment_line, "%s is not a multiple of 4KiB: try %s", segment.text,
             tf_config_number(text[0], CONFIG_TYPE_SIZE, store->segment_size / SEGMENT_UNIT * SEGMENT_UNIT));
     } else if (store->log_size != 0 && store->log_size < least) {
-        tf_config_complain(p, line_of(CONFIG_STORE, "log_size", &p->lines),
+        tf_config_complain(p, tf_config_line_of(CONFIG_STORE, "log_size", &p->lines),
                            "%s is less than %u segments of %s: raise log_size to %s or lower segment_size to %s",
                            say(CONFIG_STORE, "log_size", &p->lines, store->log_size).text, TF_LOG_SEGMENTS_MIN,
                            segment.text, tf_config_number(text[0], CONFIG_TYPE_SIZE, least),
                            tf_config_number(text[1], CONFIG_TYPE_SIZE, fitting));
     } else if (store->log_size / store->segment_size > TF_LOG_FILES_MAX) {
-        tf_config_complain(p, line_of(CONFIG_STORE, "log_size", &p->lines),
+        tf_config_complain(p, tf_config_line_of(CONFIG_STORE, "log_size", &p->lines),
                            "%s is more than %u segments of %s: lower log_size to %s or raise segment_size",
                            say(CONFIG_STORE, "log_size", &p->lines, store->log_size).text, TF_LOG_FILES_MAX,
                            segment.text,
@@ -239,7 +239,7 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
 static void check_access(config_parser *p, config_section section, const config_lines *lines, const char *key,
                          tf_config_access *access)
 {
-    unsigned first = line_of(section, key, lines);
+    unsigned first = tf_config_line_of(section, key, lines);
     unsigned line = first;
     bool empty = true;
     if (access->text == NULL) {
@@ -283,8 +283,8 @@ static void note_traffic_keys(tf_config_channel *channel, const config_lines *li
     for (size_t i = 0; i < CONFIG_KEYS_MAX; i++) {
         count += lines->keys[i] != 0;
     }
-    channel->has_priority = line_of(CONFIG_CHANNEL, "priority", lines) != 0;
-    channel->has_metered = line_of(CONFIG_CHANNEL, "metered", lines) != 0;
+    channel->has_priority = tf_config_line_of(CONFIG_CHANNEL, "priority", lines) != 0;
+    channel->has_metered = tf_config_line_of(CONFIG_CHANNEL, "metered", lines) != 0;
     channel->is_traffic_only = count > 0 && count == (size_t)channel->has_priority + channel->has_metered;
 }
 
@@ -327,7 +327,7 @@ void tf_config_check(config_parser *p)
                                service->name);
         }
         if (service->udp && service->priority != TF_PRIORITY_NORMAL) {
-            tf_config_warn(p, line_of(CONFIG_SERVICE, "priority", &p->service_lines[i]),
+            tf_config_warn(p, tf_config_line_of(CONFIG_SERVICE, "priority", &p->service_lines[i]),
                            "priority has no effect on a UDP service, whose datagrams do not wait for their turn");
         }
         check_access(p, CONFIG_SERVICE, &p->service_lines[i], "allow", &service->allow);
@@ -335,20 +335,21 @@ void tf_config_check(config_parser *p)
             tf_config_complain(p, p->service_lines[i].head, "allow: {peer} is allowed only in a [channel] section");
         }
     }
+    tf_config_check_mqtt(p);
     check_store(p);
     const char *conflict = tf_config_store_conflict(p->config);
     if (conflict != NULL) {
-        unsigned url = line_of(CONFIG_STORE, "url", &p->lines);
-        tf_config_complain(p, url != 0 && p->config->store.url[0] != '\0' ? url : line_of(CONFIG_STORE, "kind", &p->lines),
+        unsigned url = tf_config_line_of(CONFIG_STORE, "url", &p->lines);
+        tf_config_complain(p, url != 0 && p->config->store.url[0] != '\0' ? url : tf_config_line_of(CONFIG_STORE, "kind", &p->lines),
                            "%s", conflict);
     }
-    unsigned cert = line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
-    unsigned key = line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);
+    unsigned cert = tf_config_line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
+    unsigned key = tf_config_line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);
     if ((cert == 0) != (key == 0)) {
         tf_config_complain(p, cert + key, "tls_cert and tls_key must be set together");
     }
-    if (p->config->gateway.token_keys.count > 0 && line_of(CONFIG_GATEWAY, "audience", &p->lines) == 0) {
-        tf_config_complain(p, line_of(CONFIG_GATEWAY, "token_key", &p->lines),
+    if (p->config->gateway.token_keys.count > 0 && tf_config_line_of(CONFIG_GATEWAY, "audience", &p->lines) == 0) {
+        tf_config_complain(p, tf_config_line_of(CONFIG_GATEWAY, "token_key", &p->lines),
                            "token_key requires audience, or tokens for the issuer's other services would be accepted");
     }
 }

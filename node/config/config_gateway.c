@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "node/base/name.h"
+#include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 #include "node/sys/text.h"
 
@@ -82,6 +83,12 @@ static tf_err check_channel(const tf_config_list *list, tf_slice name, char why[
                : tf_why(why, "%s: expected a channel name, without wildcards", tf_quote(name).text);
 }
 
+static bool is_peer_channel(tf_slice name)
+{
+    return tf_rule_pattern_find_peer(name) < name.len && tf_rule_pattern_is_valid(name) &&
+           memchr(name.data, '*', name.len) == NULL && memchr(name.data, '?', name.len) == NULL;
+}
+
 static tf_err check_group(const tf_config_list *list, bool is_entry, tf_slice item, char why[TF_WHY_MAX])
 {
     const uint8_t *at = is_entry ? memchr(item.data, '@', item.len) : NULL;
@@ -109,6 +116,8 @@ static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, t
         return check_host(item, why);
     case TF_LIST_CHANNELS:
         return check_channel(list, item, why);
+    case TF_LIST_TOPIC_CHANNELS:
+        return is_peer_channel(item) ? TF_OK : check_channel(list, item, why);
     case TF_LIST_PATHS:
         return item.len < TF_PATH_MAX ? TF_OK : tf_why(why, "the path is longer than %u bytes", TF_PATH_MAX - 1);
     case TF_LIST_GROUPS:

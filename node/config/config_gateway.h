@@ -18,6 +18,7 @@ typedef enum tf_config_list_kind {
     TF_LIST_ADDRESSES,
     TF_LIST_HOSTS,
     TF_LIST_CHANNELS,
+    TF_LIST_TOPIC_CHANNELS, /* which may have {peer} */
     TF_LIST_PATHS,
     TF_LIST_USERS,
     TF_LIST_GROUPS,
@@ -36,6 +37,7 @@ typedef struct tf_config_gateway {
     uint32_t connections;
     uint32_t max_text;
     uint32_t joins;
+    bool has_listener; /* by the file or a flag, after tf_config_override */
     char realm[TF_REALM_MAX + 1];
     char audience[TF_REALM_MAX + 1];
     char tls_cert[TF_PATH_MAX];

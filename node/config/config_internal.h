@@ -37,6 +37,8 @@ typedef struct config_parser {
     config_lines *channel_lines; /* of each channel */
     config_lines *service_lines;
     config_lines *bridge_lines;
+    config_lines *topic_lines;
+    bool has_broker;      /* the current section is a [bridge] with this key, on any of its lines */
     size_t overlap_steps; /* spent on comparing [channel] patterns */
 
     char name[CONFIG_WORD_MAX]; /* the pair that is being put together */
@@ -68,6 +70,15 @@ TF_MUST_CHECK tf_err tf_config_add_bridge(tf_config *config, tf_slice name, char
 TF_MUST_CHECK tf_err tf_config_add_bridge_rule(tf_config_bridge_rules *rules, tf_slice value, unsigned line,
                                                char why[TF_WHY_MAX]);
 void tf_config_check_bridge(config_parser *p, size_t at);
+void tf_config_check_broker(config_parser *p, size_t at);
+TF_MUST_CHECK tf_err tf_config_set_broker(tf_config_broker_address *out, tf_slice value, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf_slice value, unsigned line,
+                                               char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_add_topic(tf_config *config, tf_slice filter, char why[TF_WHY_MAX]);
+TF_MUST_CHECK tf_err tf_config_check_filter(tf_slice filter, char why[TF_WHY_MAX]);
+void tf_config_check_mqtt(config_parser *p);
+/* The line of a key; 0: it is not set. */
+unsigned tf_config_line_of(config_section section, const char *name, const config_lines *lines);
 /* Sets ticket, ticket_file or options. */
 TF_MUST_CHECK tf_err tf_config_set_ticket_key(tf_config_peer *peer, config_type type, tf_slice value,
                                               char why[TF_WHY_MAX]);

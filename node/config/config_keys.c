@@ -12,6 +12,7 @@
 #define LOG_SIZE_MIN ((uint64_t)TF_LOG_SEGMENTS_MIN * TF_LOG_SEGMENT_SIZE_MIN)
 #define KEEPALIVE_MIN (TF_KEEPALIVE_MS_MIN * TF_MS)
 #define KEEPALIVE_MAX (TF_KEEPALIVE_MS_MAX * TF_MS)
+#define MILLION ((uint64_t)1000 * 1000)
 #define RATE_MAX ((uint64_t)1000 * 1000 * 1000)
 #define COUNT_MAX ((uint64_t)1000 * 1000 * 1000 * 1000 * 1000)
 #define WORD_MAX 64u
@@ -22,6 +23,7 @@
 #define IN_CHANNEL(field) FIELD(tf_config_channel, field)
 #define IN_SERVICE(field) FIELD(tf_config_service, field)
 #define IN_BRIDGE(field) FIELD(tf_config_bridge, field)
+#define IN_TOPIC(field) FIELD(tf_config_topic, field)
 #define RESTART .needs_restart = true
 
 /* Name, section, type, field; for a number its minimum, maximum and default; RESTART unless it reloads; its flag. */
@@ -127,6 +129,36 @@ static const config_key keys[] = {
     {"token_file", CONFIG_ADMIN, CONFIG_TYPE_PATH, IN_CONFIG(admin.token_file)},
     {"hosts", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.hosts), .max = TF_LIST_HOSTS},
     {"metrics_channels", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.channels), .max = TF_LIST_CHANNELS},
+    {"address", CONFIG_MQTT, CONFIG_TYPE_LIST, IN_CONFIG(mqtt.addresses), .max = TF_LIST_ADDRESSES, RESTART,
+     .flag = {16, "mqtt", "HOST:PORT", "also serve MQTT clients on this address; may be repeated"}},
+    {"tls_cert", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_cert)},
+    {"tls_key", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_key)},
+    {"tls_ca", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_ca)},
+    {"password_file", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.password_file)},
+    {"acl_file", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.acl_file)},
+    {"anonymous", CONFIG_MQTT, CONFIG_TYPE_BOOL, IN_CONFIG(mqtt.anonymous)},
+    {"sessions", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.sessions), 1, MILLION, 16384},
+    {"session_expiry", CONFIG_MQTT, CONFIG_TYPE_DURATION, IN_CONFIG(mqtt.session_expiry), TF_SECOND, 36500 * DAY,
+     7 * DAY},
+    {"filters", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.filters), 1, MILLION, 256},
+    {"retained", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.retained), 1, 100 * MILLION, 100000},
+    {"retained_bytes", CONFIG_MQTT, CONFIG_TYPE_SIZE, IN_CONFIG(mqtt.retained_bytes), 1, TIB, 64 * KIB * KIB},
+    {"max_keepalive", CONFIG_MQTT, CONFIG_TYPE_DURATION, IN_CONFIG(mqtt.max_keepalive), TF_SECOND,
+     UINT16_MAX * TF_SECOND},
+    {"receive_maximum", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.receive_maximum), 1, UINT16_MAX, 1024},
+    {"topic_aliases", CONFIG_MQTT, CONFIG_TYPE_COUNT, IN_CONFIG(mqtt.topic_aliases), 0, UINT16_MAX, 10},
+    {"refused", CONFIG_MQTT, CONFIG_TYPE_REFUSED, IN_CONFIG(mqtt.refused), .initial = TF_MQTT_REFUSED_CLOSE},
+    {"channel", CONFIG_TOPIC, CONFIG_TYPE_LIST, IN_TOPIC(channels), .max = TF_LIST_TOPIC_CHANNELS},
+    {"broker", CONFIG_BRIDGE, CONFIG_TYPE_BROKER, IN_BRIDGE(broker.address)},
+    {"client_id", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.client_id)},
+    {"username", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.username)},
+    {"password_file", CONFIG_BRIDGE, CONFIG_TYPE_PATH, IN_BRIDGE(broker.password_file)},
+    {"tls_ca", CONFIG_BRIDGE, CONFIG_TYPE_PATH, IN_BRIDGE(broker.tls_ca)},
+    {"tls_cert", CONFIG_BRIDGE, CONFIG_TYPE_PATH, IN_BRIDGE(broker.tls_cert)},
+    {"tls_key", CONFIG_BRIDGE, CONFIG_TYPE_PATH, IN_BRIDGE(broker.tls_key)},
+    {"alpn", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.alpn)},
+    {"version", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_VERSION, IN_BRIDGE(broker.version)},
+    {"max_qos", CONFIG_BRIDGE, CONFIG_TYPE_COUNT, IN_BRIDGE(broker.max_qos), 0, 1},
 };
 
 #define KEY_COUNT (sizeof(keys) / sizeof(keys[0]))
@@ -155,6 +187,8 @@ void tf_config_override(tf_config *config, const tf_config_flags *flags)
             memcpy((uint8_t *)config + keys[i].offset, (const uint8_t *)flags->values + keys[i].offset, keys[i].size);
         }
     }
+    config->mqtt.has_listener = TF_CONFIG_CHOOSE(config, flags, mqtt.addresses)->mqtt.addresses.count > 0;
+    config->gateway.has_listener = TF_CONFIG_CHOOSE(config, flags, gateway.addresses)->gateway.addresses.count > 0;
 }
 
 const tf_config *tf_config_choose(const tf_config *config, const tf_config_flags *flags, size_t offset)

@@ -4,7 +4,7 @@
 
 #include "node/config/config.h"
 
-#define CONFIG_KEYS_MAX 96u
+#define CONFIG_KEYS_MAX 128u
 
 typedef enum config_section {
     CONFIG_NODE,
@@ -20,6 +20,8 @@ typedef enum config_section {
     CONFIG_GATEWAY,
     CONFIG_WEBSOCKET,
     CONFIG_ADMIN,
+    CONFIG_MQTT,
+    CONFIG_TOPIC,
     CONFIG_SECTIONS
 } config_section;
 
@@ -44,6 +46,10 @@ typedef enum config_type {
     CONFIG_TYPE_NAME,
     CONFIG_TYPE_ENDPOINT,
     CONFIG_TYPE_BRIDGE_RULE,
+    CONFIG_TYPE_BROKER,
+    CONFIG_TYPE_MQTT_TEXT, /* a string as long as its field allows */
+    CONFIG_TYPE_MQTT_VERSION,
+    CONFIG_TYPE_REFUSED,
     CONFIG_TYPE_COUNT,
     CONFIG_TYPE_SIZE,
     CONFIG_TYPE_DURATION,

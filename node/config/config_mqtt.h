@@ -33,6 +33,7 @@ typedef struct tf_config_mqtt {
     char acl_file[TF_PATH_MAX];
     bool anonymous;
     bool has_section; /* the file has [mqtt] */
+    bool has_listener; /* by the file or a flag, after tf_config_override */
     tf_mqtt_refused refused;
     uint32_t sessions;
     uint32_t filters; /* of one session */
@@ -78,5 +79,11 @@ typedef struct tf_config_broker {
     tf_config_broker_rules push;
     tf_config_broker_rules pull;
 } tf_config_broker;
+
+struct tf_config;
+
+/* The channel, possibly with {peer}, to which the listener or a broker's pull publishes the topics of section `at`, or
+ * with topic_count all other topics. NULL: there is none. */
+const char *tf_config_mqtt_target(const struct tf_config *config, size_t at);
 
 #endif

@@ -9,6 +9,7 @@
 static const char inih_head[] = "[section]";
 
 static bool continue_list(config_parser *p, tf_slice line, bool indented);
+static bool take_verbatim(config_parser *p, tf_slice line);
 
 /* -- lines --------------------------------------------------------------------------------------------------------- */
 
@@ -39,10 +40,24 @@ static tf_slice without_comment(tf_slice line)
     return line;
 }
 
+/* The bracket that closes a head, or NULL. The quotes of a topic filter may hold brackets. */
+static const uint8_t *head_end(tf_slice line)
+{
+    tf_slice head = tf_config_trim(tf_slice_of(line.data + 1, line.len - 1));
+    bool is_topic = head.len > 5 && tf_config_is_word(tf_slice_of(head.data, 5), "topic");
+    for (size_t i = 0; is_topic && i < head.len; i++) {
+        tf_slice before = head.data[i] == ']' ? tf_config_trim(tf_slice_of(head.data, i)) : tf_slice_of(NULL, 0);
+        if (before.len > 0 && before.data[before.len - 1] == '"') {
+            return head.data + i;
+        }
+    }
+    return memchr(line.data, ']', line.len);
+}
+
 /* Keeps the head of a section, of which inih would cut all but the first 49 bytes. */
 static bool take_head(config_parser *p, tf_slice line)
 {
-    const uint8_t *end = memchr(line.data, ']', line.len);
+    const uint8_t *end = head_end(line);
     size_t len = end == NULL ? 0 : (size_t)(end - line.data) - 1;
     if (end == NULL) {
         tf_config_complain(p, p->line, "%s has no closing bracket", tf_quote(line).text);
@@ -80,6 +95,9 @@ static tf_slice check_line(config_parser *p, tf_slice line)
         p->mark = take_head(p, line);
         return p->mark ? tf_slice_str(inih_head) : empty;
     }
+    if (take_verbatim(p, line)) {
+        return empty;
+    }
     line = without_comment(line);
     if (memmem(line.data, line.len, "\u00a0", 2) != NULL) {
         tf_config_warn(p, p->line, "the line contains a no-break space, which does not count as a space");
@@ -94,14 +112,13 @@ static tf_slice check_line(config_parser *p, tf_slice line)
     return line;
 }
 
-static tf_slice take_line(config_parser *p)
+static tf_slice take_line(tf_slice *text)
 {
-    const uint8_t *end = memchr(p->text.data, '\n', p->text.len);
-    size_t len = end == NULL ? p->text.len : (size_t)(end - p->text.data);
-    tf_slice line = tf_slice_of(p->text.data, len);
+    const uint8_t *end = memchr(text->data, '\n', text->len);
+    size_t len = end == NULL ? text->len : (size_t)(end - text->data);
+    tf_slice line = tf_slice_of(text->data, len);
     size_t taken = end == NULL ? len : len + 1;
-    p->text = tf_slice_of(p->text.data + taken, p->text.len - taken);
-    p->line++;
+    *text = tf_slice_of(text->data + taken, text->len - taken);
     return line;
 }
 
@@ -140,7 +157,8 @@ static char *next_line(char *out, int size, void *stream)
     } else if (p->text.len == 0) {
         return NULL;
     } else {
-        p->rest = check_line(p, take_line(p));
+        p->line++;
+        p->rest = check_line(p, take_line(&p->text));
     }
     size_t n = cut_at(p->rest, cap);
     n = n < p->rest.len ? n : p->rest.len;
@@ -200,6 +218,10 @@ static config_lines *section_at_hand(config_parser *p, void **record)
     if (p->section == CONFIG_BRIDGE) {
         *record = &config->bridges[config->bridge_count - 1];
         return &p->bridge_lines[config->bridge_count - 1];
+    }
+    if (p->section == CONFIG_TOPIC) {
+        *record = &config->mqtt.topics[config->mqtt.topic_count - 1];
+        return &p->topic_lines[config->mqtt.topic_count - 1];
     }
     *record = config;
     return &p->lines;
@@ -285,6 +307,46 @@ static bool continue_list(config_parser *p, tf_slice line, bool indented)
     return true;
 }
 
+/* The text before the first = or :, or all of it. */
+static tf_slice before_separator(tf_slice line)
+{
+    size_t len = 0;
+    while (len < line.len && line.data[len] != '=' && line.data[len] != ':') {
+        len++;
+    }
+    return tf_slice_of(line.data, len);
+}
+
+/* Looks ahead, because this key decides how the section's push and pull are read. */
+static bool section_has_broker(tf_slice text)
+{
+    while (text.len > 0) {
+        tf_slice line = tf_config_trim(take_line(&text));
+        if (line.len > 0 && line.data[0] == '[') {
+            return false;
+        }
+        if (tf_config_is_word(tf_config_trim(before_separator(line)), "broker")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Takes a value with topics past inih, which would end it at " ;" even in quotes. */
+static bool take_verbatim(config_parser *p, tf_slice line)
+{
+    tf_slice name = before_separator(line);
+    const config_key *key = p->has_broker && name.len < line.len ? find_key(p, tf_config_trim(name)) : NULL;
+    if (key == NULL || key->type != CONFIG_TYPE_BRIDGE_RULE) {
+        return false;
+    }
+    finish_pair(p);
+    (void)snprintf(p->name, sizeof(p->name), "%s", key->name);
+    p->pair_line = p->line;
+    append_value(p, tf_config_trim(tf_slice_of(line.data + name.len + 1, line.len - name.len - 1)));
+    return true;
+}
+
 /* inih's handler. */
 static int on_pair(void *ctx, const char *section, const char *name, const char *value)
 {
@@ -298,6 +360,7 @@ static int on_pair(void *ctx, const char *section, const char *name, const char 
     finish_pair(p);
     if (p->marked) {
         tf_config_begin_section(p);
+        p->has_broker = p->in_section && p->section == CONFIG_BRIDGE && section_has_broker(p->text);
         return 1;
     }
     if (section[0] == '\0') {
@@ -341,6 +404,7 @@ static tf_err parse(config_parser *p)
     free(p->channel_lines);
     free(p->service_lines);
     free(p->bridge_lines);
+    free(p->topic_lines);
     if (p->no_memory || result == -2) {
         return TF_ERR_NOMEM;
     }

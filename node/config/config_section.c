@@ -7,7 +7,8 @@
 #include "node/config/config_internal.h"
 
 static const char *const section_names[CONFIG_SECTIONS] = {
-    "node", "listen", "peer", "channel", "service", "bridge", "mesh", "store", "limits", "log", "gateway", "websocket", "admin"};
+    "node",   "listen", "peer",    "channel",   "service", "bridge", "mesh", "store",
+    "limits", "log",    "gateway", "websocket", "admin",   "mqtt",   "topic"};
 
 const char *tf_config_section_name(config_section section)
 {
@@ -26,7 +27,7 @@ static void unknown_section(config_parser *p)
         tf_config_complain(
             p, p->line,
             "unknown section %s: expected node, listen, peer \"name\", channel \"pattern\", service \"name\", "
-            "bridge \"name\", mesh, store, gateway, websocket, admin, limits or log",
+            "bridge \"name\", topic \"filter\", mesh, store, gateway, websocket, mqtt, admin, limits or log",
             name.text);
     }
 }
@@ -174,7 +175,7 @@ static bool begin_named(config_parser *p, config_lines **lines, size_t count, se
     if (err == TF_ERR_NOMEM) {
         p->no_memory = true;
     } else if (err != TF_OK) {
-        tf_config_complain(p, p->line, "[%s \"NAME\"]: %s", kind, why);
+        tf_config_complain(p, p->line, "[%s \"%s\"]: %s", kind, p->section == CONFIG_TOPIC ? "FILTER" : "NAME", why);
     }
     return err == TF_OK;
 }
@@ -204,10 +205,16 @@ void tf_config_begin_section(config_parser *p)
         p->in_section = begin_named(p, &p->bridge_lines, p->config->bridge_count, tf_config_add_bridge);
         return;
     }
+    if (is_named(p->head, "topic")) {
+        p->section = CONFIG_TOPIC;
+        p->in_section = begin_named(p, &p->topic_lines, p->config->mqtt.topic_count, tf_config_add_topic);
+        return;
+    }
     for (int i = 0; i < CONFIG_SECTIONS; i++) {
         if (strcasecmp(p->head, section_names[i]) == 0) {
             p->section = (config_section)i;
             p->in_section = true;
+            p->config->mqtt.has_section = p->config->mqtt.has_section || i == CONFIG_MQTT;
             return;
         }
     }

@@ -6,12 +6,14 @@
 
 #include "handshake/node_id.h"
 #include "node/config/config_internal.h"
+#include "node/mqtt/codec/topic.h"
 #include "node/sys/endpoint_node.h"
 #include "node/sys/uri_dial.h"
 
 #define KIB ((uint64_t)1024)
 #define TIB (KIB * KIB * KIB * KIB)
 #define DAY (86400 * TF_SECOND)
+#define KEYWORD_VALUES 6u
 
 bool tf_config_is_word(tf_slice text, const char *word)
 {
@@ -31,7 +33,7 @@ void tf_config_store_value(const config_key *key, void *record, uint64_t value)
 
 static const struct {
     const char *expected;
-    const char *words[4][4]; /* by value */
+    const char *words[KEYWORD_VALUES][4]; /* by value */
 } keywords[] = {
     [CONFIG_TYPE_ACCEPT] =
         {"pinned, local or any",
@@ -50,11 +52,13 @@ static const struct {
                             [TF_LOG_INFO] = {"info"},
                             [TF_LOG_DEBUG] = {"debug"}}},
     [CONFIG_TYPE_FORMAT] = {"logfmt or json", {[TF_LOG_LOGFMT] = {"logfmt"}, [TF_LOG_JSON] = {"json"}}},
+    [CONFIG_TYPE_MQTT_VERSION] = {"3.1.1 or 5", {[4] = {"3.1.1", "mqttv311"}, [5] = {"5", "5.0", "mqttv50"}}},
+    [CONFIG_TYPE_REFUSED] = {"close or drop", {[TF_MQTT_REFUSED_CLOSE] = {"close"}, [TF_MQTT_REFUSED_DROP] = {"drop"}}},
 };
 
 static tf_err set_keyword(const config_key *key, bool is_flag, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
-    for (size_t i = 0; i < 4; i++) {
+    for (size_t i = 0; i < KEYWORD_VALUES; i++) {
         for (size_t k = 0; k < 4; k++) {
             const char *word = keywords[key->type].words[i][k];
             if (word != NULL && (is_flag ? tf_slice_eq(value, tf_slice_str(word)) : tf_config_is_word(value, word))) {
@@ -218,10 +222,12 @@ static tf_err parse_number(uint64_t *out, const config_key *key, tf_slice value,
 
 static tf_err set_number(const config_key *key, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
-    uint64_t number = TF_NEVER;
+    bool none = strcmp(key->name, "max_keepalive") == 0 &&
+                (tf_config_is_word(value, "none") || tf_config_is_word(value, "0"));
+    uint64_t number = none ? 0 : TF_NEVER;
     bool forever = strcmp(key->name, "dedup_age") == 0 &&
                    (tf_config_is_word(value, "forever") || tf_config_is_word(value, "never"));
-    tf_err err = forever ? TF_OK : parse_number(&number, key, value, why);
+    tf_err err = forever || none ? TF_OK : parse_number(&number, key, value, why);
     if (err == TF_OK) {
         tf_config_store_value(key, record, number);
     }
@@ -263,12 +269,38 @@ static tf_err set_url(char out[TF_CONFIG_URL_MAX], tf_slice value, char why[TF_W
     return TF_OK;
 }
 
+/* A user name may hold a credential, so no error quotes it. */
+static tf_err set_mqtt_text(char *out, size_t size, tf_slice value, char why[TF_WHY_MAX])
+{
+    if (unwrap(&value, NULL) != TF_OK || value.len == 0 || value.len >= size || !tf_mqtt_string_is_valid(value)) {
+        return tf_why(why, "expected 1 to %zu bytes of UTF-8, with or without quotes", size - 1);
+    }
+    memcpy(out, value.data, value.len);
+    out[value.len] = '\0';
+    return TF_OK;
+}
+
+static tf_err add_rule(const config_key *key, config_parser *p, tf_config_bridge *bridge, tf_slice value,
+                       char why[TF_WHY_MAX])
+{
+    bool is_push = key->offset == offsetof(tf_config_bridge, push);
+    TF_ASSERT(p != NULL);
+    if (p->has_broker) {
+        return tf_config_add_broker_rule(is_push ? &bridge->broker.push : &bridge->broker.pull, value, p->pair_line, why);
+    }
+    if (unwrap(&value, why) != TF_OK) {
+        return TF_ERR_USAGE;
+    }
+    return tf_config_add_bridge_rule(is_push ? &bridge->push : &bridge->pull, value, p->pair_line, why);
+}
+
 tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
     void *field = (uint8_t *)record + key->offset;
     bool quoted = value.len > 0 && value.data[0] == '"';
     bool is_path = key->type == CONFIG_TYPE_PATH || key->type == CONFIG_TYPE_TICKET_FILE;
     bool literal = p == NULL || key->type == CONFIG_TYPE_ACCESS || key->type == CONFIG_TYPE_URL ||
+                   key->type == CONFIG_TYPE_BRIDGE_RULE || key->type == CONFIG_TYPE_MQTT_TEXT ||
                    (is_path && !quoted); /* may hold # and ' */
     if (!literal && unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;
@@ -282,6 +314,8 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_STORE_KIND:
     case CONFIG_TYPE_LEVEL:
     case CONFIG_TYPE_FORMAT:
+    case CONFIG_TYPE_MQTT_VERSION:
+    case CONFIG_TYPE_REFUSED:
         return set_keyword(key, p == NULL, record, value, why);
     case CONFIG_TYPE_LISTEN:
         return add_listen(record, p == NULL, value, why);
@@ -312,8 +346,11 @@ tf_err tf_config_set(const config_key *key, config_parser *p, void *record, tf_s
     case CONFIG_TYPE_ENDPOINT:
         return tf_endpoint_parse_node(field, value, false, why);
     case CONFIG_TYPE_BRIDGE_RULE:
-        TF_ASSERT(p != NULL);
-        return tf_config_add_bridge_rule(field, value, p->pair_line, why);
+        return add_rule(key, p, record, value, why);
+    case CONFIG_TYPE_BROKER:
+        return tf_config_set_broker(field, value, why);
+    case CONFIG_TYPE_MQTT_TEXT:
+        return set_mqtt_text(field, key->size, value, why);
     case CONFIG_TYPE_COUNT:
     case CONFIG_TYPE_SIZE:
     case CONFIG_TYPE_DURATION:

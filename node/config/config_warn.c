@@ -86,8 +86,7 @@ static bool can_match(const char *pattern, tf_slice sample)
     return tf_rule_pattern_matches(tf_slice_str(pattern), tf_slice_of(name, sample.len), NULL);
 }
 
-/* True if `outer` matches every name that `inner` matches. */
-static bool covers(const char *outer, const char *inner)
+bool tf_config_covers(const char *outer, const char *inner)
 {
     char text[SAMPLES * TF_CHANNEL_NAME_MAX];
     size_t at = tf_rule_pattern_find_peer(tf_slice_str(inner));
@@ -272,7 +271,7 @@ static bool hides_home(const tf_config_channel *first, const tf_config_channel *
 {
     return omits(&first->home, &later->home) ||
            (later->home.text != NULL && strcmp(first->home.text, later->home.text) != 0 &&
-            !covers(later->pattern, first->pattern));
+            !tf_config_covers(later->pattern, first->pattern));
 }
 
 static bool hides_rights(const tf_config_channel *first, const tf_config_channel *later)
@@ -280,7 +279,7 @@ static bool hides_rights(const tf_config_channel *first, const tf_config_channel
     bool has_none = first->read.text == NULL && first->write.text == NULL && first->manage.text == NULL;
     return (omits(&first->read, &later->read) || omits(&first->write, &later->write) ||
             omits(&first->manage, &later->manage)) &&
-           (has_none || !covers(later->pattern, first->pattern));
+           (has_none || !tf_config_covers(later->pattern, first->pattern));
 }
 
 /* Reports the first later section whose `what` the section `at` hides. */
@@ -295,11 +294,11 @@ static void check_hiding(config_parser *p, size_t at, const char *what,
     (void)widen(pattern, wide[0]);
     for (size_t i = at + 1; i < p->config->channel_count && p->overlap_steps < FILE_STEPS_MAX; i++) {
         if (!hides(&channels[at], &channels[i]) || !ends_agree(wide[0], widen(channels[i].pattern, wide[1])) ||
-            covers(pattern, channels[i].pattern) || /* then it is reported as never applying */
+            tf_config_covers(pattern, channels[i].pattern) || /* then it is reported as never applying */
             !find_hidden(p, at, channels[i].pattern, hidden)) {
             continue;
         }
-        if (covers(channels[i].pattern, pattern)) {
+        if (tf_config_covers(channels[i].pattern, pattern)) {
             (void)snprintf(cure, sizeof(cure), "repeat the %s in [channel \"%s\"]", what, pattern);
         } else if (has_peer(pattern) || has_peer(channels[i].pattern)) {
             (void)snprintf(cure, sizeof(cure), "move it below that section");
@@ -336,7 +335,7 @@ static void check_covered(config_parser *p, size_t at, const char *what, bool (*
 {
     const tf_config_channel *channels = p->config->channels;
     for (size_t i = 0; i < at && has(&channels[at]); i++) {
-        if (has(&channels[i]) && covers(channels[i].pattern, channels[at].pattern)) {
+        if (has(&channels[i]) && tf_config_covers(channels[i].pattern, channels[at].pattern)) {
             tf_config_warn(p, p->channel_lines[at].head,
                            "%s[channel \"%s\"] never applies, because [channel \"%s\"] on line %u matches first; move "
                            "it above that section",

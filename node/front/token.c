@@ -218,7 +218,7 @@ tf_node_id tf_user_id(const char *realm, bool is_guest, tf_slice name)
 {
     const tf_slice parts[] = {tf_slice_str("twofold user"), tf_slice_str(realm),
                               tf_slice_str(is_guest ? "guest" : "user"), name};
-    uint8_t tuple[64 + TF_REALM_MAX + TF_USER_NAME_MAX];
+    uint8_t tuple[64 + TF_REALM_MAX + TF_ANY_USER_NAME_MAX];
     tf_node_id id;
     tf_writer w;
     tf_wr_init(&w, tuple, sizeof(tuple));

@@ -6,6 +6,7 @@
 #include "node/front/json.h"
 #include "node/front/token_key.h"
 
+#define TF_ANY_USER_NAME_MAX 1024u /* of users from password files and certificates */
 #define TF_TOKEN_MAX 4096u
 #define TF_TOKEN_SECRET_MAX 1024u
 
@@ -51,7 +52,7 @@ int64_t tf_token_expires_ms(const json_t *claims); /* INT64_MAX: never */
 bool tf_token_allows(const json_t *claims, tf_slice channel);
 bool tf_token_is_read_only(const json_t *claims);
 
-/* The name must be valid. */
+/* The name has at most TF_ANY_USER_NAME_MAX bytes. */
 tf_node_id tf_user_id(const char *realm, bool is_guest, tf_slice name);
 
 #endif

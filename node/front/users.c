@@ -227,16 +227,15 @@ static tf_user *find_or_add(tf_users *users, const tf_node_id *id, tf_slice name
         return NULL;
     }
     *user = (tf_user){.id = *id};
-    memcpy(user->name, name.data, name.len);
+    memcpy(user->name, name.data, name.len < TF_USER_NAME_MAX ? name.len : TF_USER_NAME_MAX);
     tf_port_rates_init(&user->rates, users->hub);
     return user;
 }
 
 /* -- logins -------------------------------------------------------------------------------------------------------- */
 
-static const char *become(tf_login *login, tf_users *users, bool is_guest)
+static const char *become(tf_login *login, tf_users *users, bool is_guest, tf_slice name)
 {
-    tf_slice name = tf_slice_str(login->tried_name);
     tf_node_id id = tf_user_id(users->host->config->gateway.realm, is_guest, name);
     if (login->user != NULL) {
         return tf_node_id_eq(&id, &login->user->id) ? NULL : "the new token is for another user";
@@ -307,7 +306,7 @@ const char *tf_login_authenticate(tf_login *login, tf_users *users, tf_slice tok
         problem = copy == NULL ? "out of memory" : NULL;
     }
     if (problem == NULL) {
-        problem = become(login, users, claims == NULL);
+        problem = become(login, users, claims == NULL, tf_slice_str(login->tried_name));
     }
     if (problem != NULL) {
         free(copy);
@@ -327,6 +326,14 @@ const char *tf_login_recheck(tf_login *login, tf_users *users, const char *bar)
     const char *problem = check(login, users, tf_slice_str(login->token), bar, &claims);
     json_decref(claims);
     return problem;
+}
+
+const char *tf_login_admit(tf_login *login, tf_users *users, bool is_guest, tf_slice name)
+{
+    if (json_object_getn(users->rules->deny, (const char *)name.data, name.len) != NULL) {
+        return refuse(login, TF_LOGIN_DENIED, "this user is denied");
+    }
+    return become(login, users, is_guest, name);
 }
 
 bool tf_login_set_guest_name(tf_login *login, tf_slice name)

@@ -64,6 +64,9 @@ bool tf_users_is_id_of(const tf_users *users, const tf_node_id *id, bool is_gues
  * is NULL or the front end's own reason to refuse one. A later token must be for the same user. */
 const char *tf_login_authenticate(tf_login *login, tf_users *users, tf_slice token, const char *bar);
 const char *tf_login_recheck(tf_login *login, tf_users *users, const char *bar);
+/* Admits, or checks again, a client whose credentials the front end has verified itself. The name is 1 to
+ * TF_ANY_USER_NAME_MAX bytes, and need not be a valid user name; tf_user has its beginning. */
+const char *tf_login_admit(tf_login *login, tf_users *users, bool is_guest, tf_slice name);
 /* False: the name is invalid. Without this call a guest gets a random name. */
 bool tf_login_set_guest_name(tf_login *login, tf_slice name);
 void tf_login_release(tf_login *login, tf_users *users);

@@ -26,9 +26,13 @@ static tf_err set_rights(tf_node *node, const tf_node_policies *policies, const 
     return err;
 }
 
-static tf_err set_retention(tf_node *node, const tf_node_policies *policies, const uint32_t *max_channels,
-                            tf_retention *list)
+tf_err tf_node_set_retention(tf_node *node, const tf_node_policies *policies, const uint32_t *max_channels)
 {
+    size_t size = (policies->count + 1) * sizeof(tf_retention);
+    tf_retention *list = tf_alloc(node->mem, size);
+    if (list == NULL) {
+        return TF_ERR_NOMEM;
+    }
     for (size_t i = 0; i < policies->count; i++) {
         const tf_node_policy *policy = &policies->list[i];
         list[i] = (tf_retention){.pattern = policy->rule.pattern,
@@ -41,6 +45,7 @@ static tf_err set_retention(tf_node *node, const tf_node_policies *policies, con
     if (err == TF_OK && max_channels != NULL) {
         tf_hub_set_max_channels(node->hub, max_channels);
     }
+    tf_free(node->mem, list, size);
     return err;
 }
 
@@ -56,18 +61,15 @@ tf_err tf_node_set_rules(tf_node *node, const tf_node_policies *policies, const 
                          const uint32_t *max_channels)
 {
     size_t rules_size = (policies->count + 1) * sizeof(tf_hub_rule);
-    size_t list_size = (policies->count + 1) * sizeof(tf_retention);
     tf_hub_rule *rules = tf_alloc(node->mem, rules_size);
-    tf_retention *list = tf_alloc(node->mem, list_size);
-    tf_err err = rules == NULL || list == NULL ? TF_ERR_NOMEM : set_rights(node, policies, extras, rules);
+    tf_err err = rules == NULL ? TF_ERR_NOMEM : set_rights(node, policies, extras, rules);
     if (err == TF_OK) {
-        err = set_retention(node, policies, max_channels, list);
+        err = tf_node_set_retention(node, policies, max_channels);
     }
     if (err == TF_OK) {
         tf_hub_set_rates(node->hub, tf_edge_now(), policies->rate, policies->rate_bytes);
     }
     tf_free(node->mem, rules, rules_size);
-    tf_free(node->mem, list, list_size);
     tf_node_review_rights(node);
     node->awake = true; /* what ended is told, what is not kept goes */
     return err;

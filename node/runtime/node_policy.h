@@ -9,5 +9,8 @@
  * item for each policy, or are NULL. */
 TF_MUST_CHECK tf_err tf_node_set_rules(tf_node *node, const tf_node_policies *policies, const tf_hub_rule_extra *extras,
                                        const uint32_t *max_channels);
+/* Replaces only the retention and max_channels that tf_node_set_rules has set. */
+TF_MUST_CHECK tf_err tf_node_set_retention(tf_node *node, const tf_node_policies *policies,
+                                           const uint32_t *max_channels);
 
 #endif

@@ -28,7 +28,7 @@ static bool is_number(const config_key *key)
 static bool is_in_config(const config_key *key)
 {
     return key->section != CONFIG_PEER && key->section != CONFIG_CHANNEL && key->section != CONFIG_SERVICE &&
-           key->section != CONFIG_BRIDGE;
+           key->section != CONFIG_BRIDGE && key->section != CONFIG_TOPIC;
 }
 
 static bool has_default(const config_key *key)
