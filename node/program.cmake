@@ -25,9 +25,11 @@ tf_library(tf_app
         admin/status_fleet.c
         config/config.c
         config/config_bridge.c
+        config/config_broker.c
         config/config_check.c
         config/config_gateway.c
         config/config_keys.c
+        config/config_mqtt.c
         config/config_parse.c
         config/config_relays.c
         config/config_report.c

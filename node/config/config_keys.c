@@ -158,7 +158,7 @@ static const config_key keys[] = {
     {"tls_key", CONFIG_BRIDGE, CONFIG_TYPE_PATH, IN_BRIDGE(broker.tls_key)},
     {"alpn", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_TEXT, IN_BRIDGE(broker.alpn)},
     {"version", CONFIG_BRIDGE, CONFIG_TYPE_MQTT_VERSION, IN_BRIDGE(broker.version)},
-    {"max_qos", CONFIG_BRIDGE, CONFIG_TYPE_COUNT, IN_BRIDGE(broker.max_qos), 0, 1},
+    {"max_qos", CONFIG_BRIDGE, CONFIG_TYPE_COUNT, IN_BRIDGE(broker.max_qos), 0, 2},
 };
 
 #define KEY_COUNT (sizeof(keys) / sizeof(keys[0]))

@@ -75,7 +75,7 @@ typedef struct tf_config_broker {
     char tls_cert[TF_PATH_MAX];
     char tls_key[TF_PATH_MAX];
     uint32_t version; /* the protocol level: 4 for 3.1.1, or 5 */
-    uint32_t max_qos; /* 0 or 1 */
+    uint32_t max_qos; /* 0 to 2 */
     tf_config_broker_rules push;
     tf_config_broker_rules pull;
 } tf_config_broker;

@@ -83,7 +83,8 @@ const char *tf_mqtt_login_recheck(tf_mqtt_login *login);
 /* `topic` is the one that the client sees. $SYS topics are read from the default channel. */
 bool tf_mqtt_may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic);
 bool tf_mqtt_may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic);
-/* False if the login can read nothing that matches this valid filter, which has no $share/GROUP/ (0x80 or 0x87). */
+/* Takes a valid filter without $share/GROUP/. False (0x80 or 0x87): a deny line of the ACL file covers it, or the login
+ * may read none of its channels. */
 bool tf_mqtt_may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter);
 
 /* True if a message from this origin may name this `user` in its metadata. */

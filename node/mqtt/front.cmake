@@ -1,8 +1,15 @@
 tf_library(tf_mqtt
     SOURCES
+        mqtt/access.c
+        mqtt/access_files.c
+        mqtt/acl.c
+        mqtt/lines.c
+        mqtt/passwords.c
+        mqtt/peers.c
         mqtt/records.c
         mqtt/records_node.c
         mqtt/records_rows.c
+        mqtt/routes.c
     LINK
         tf_app
 )

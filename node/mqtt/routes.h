@@ -12,8 +12,10 @@ typedef struct tf_mqtt_routes tf_mqtt_routes;
 
 /* The relay's configured and enrolled peers. */
 typedef struct tf_mqtt_peers {
-    tf_slice (*name_of)(const void *ctx, const tf_node_id *key); /* empty: the key has no name of its own */
+    /* The peer that this key stands for in a channel. Empty: it has no name. */
+    tf_slice (*name_of)(const void *ctx, const tf_node_id *key, tf_slice channel);
     bool (*has_name)(const void *ctx, tf_slice name);
+    bool (*are_loaded)(const void *ctx);
     const void *ctx;
 } tf_mqtt_peers;
 
@@ -23,6 +25,10 @@ TF_MUST_CHECK tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem,
                                         const tf_mqtt_peers *peers);
 /* NULL is fine. */
 void tf_mqtt_routes_free(tf_mqtt_routes *routes);
+
+/* False while the routes need the names of enrolled peers, which are still being read after a start. Until then, neither
+ * publish nor show: a known peer could be refused, or appear under its key. Nothing announces the change, so poll. */
+bool tf_mqtt_routes_are_ready(const tf_mqtt_routes *routes);
 
 /* Where a publish is stored. */
 typedef struct tf_mqtt_target {
@@ -53,7 +59,7 @@ uint64_t tf_mqtt_routes_fingerprint(const tf_mqtt_routes *routes, size_t index);
 
 /* The topic under which a stored message appears. `topic` is the valid topic of its metadata, or the channel's name if
  * it has none. The result is `topic` itself or lies in `room`. Empty: the message is counted and not delivered.
- * A sender without a name appears under its key in hex, which is longer than any name. */
+ * A sender without a name appears under its node id, which is longer than any name. */
 tf_slice tf_mqtt_routes_show(const tf_mqtt_routes *routes, size_t index, const tf_node_id *sender, tf_slice topic,
                              uint8_t room[TF_MQTT_SHOWN_TOPIC_MAX]);
 

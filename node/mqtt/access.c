@@ -1,0 +1,401 @@
+#include "node/mqtt/access.h"
+
+#include <openssl/sha.h>
+#include <stdlib.h>
+
+#include "node/base/keep.h"
+#include "node/front/users.h"
+#include "node/hub/hub_access.h"
+#include "node/mqtt/access_files.h"
+#include "node/mqtt/codec/topic.h"
+
+/* Work is counted in iterations of PBKDF2, which take about a microsecond each. */
+#define RUN_BUDGET 1000u
+#define LOGIN_COST 10u
+#define TOKEN_COST 200u /* of a signature with a public key */
+#define GUEST_NAME_LEN 32u
+
+_Static_assert(TF_MQTT_USER_MAX <= TF_ANY_USER_NAME_MAX, "every user has an id");
+
+static const char wrong_password[] = "unknown user or wrong password";
+
+struct tf_mqtt_access {
+    const tf_front_host *host;
+    tf_hub *hub;
+    tf_users *users;
+    tf_mqtt_files files;
+    tf_mqtt_files prepared;
+    uint64_t version; /* of the configuration, from 1 */
+    tf_list waiting;
+    tf_list checked;
+    tf_mqtt_login *hashed; /* the first of `waiting`, once `hashing` has started; or NULL */
+    tf_mqtt_hashing hashing;
+};
+
+struct tf_mqtt_login {
+    tf_list_node in_queue;
+    tf_mqtt_access *access;
+    void *owner;
+    const char *problem;
+    const char *bar;
+    tf_mqtt_identity identity;
+    tf_login user;
+    tf_slice given_user;
+    tf_slice password; /* wiped and emptied after the check */
+    bool has_hash;     /* it stays valid only while the file has this hash for given_user */
+    bool is_decoy;
+    tf_mqtt_hash hash;
+
+    uint64_t version; /* of the configuration that the next members come from */
+    tf_mqtt_acl_view acl;
+    unsigned rights; /* to `channel` */
+    size_t channel_len;
+    uint8_t channel[TF_CHANNEL_NAME_MAX];
+
+    size_t size;
+    uint8_t bytes[]; /* the password, then the names */
+};
+
+tf_mqtt_access *tf_mqtt_access_new(const tf_front_host *host, tf_hub *hub)
+{
+    tf_mqtt_access *access = malloc(sizeof(*access));
+    tf_users *users = tf_users_new(host, hub);
+    if (access == NULL || users == NULL) {
+        free(access);
+        tf_users_free(users);
+        return NULL;
+    }
+    *access = (tf_mqtt_access){.host = host, .hub = hub, .users = users};
+    tf_list_init(&access->waiting);
+    tf_list_init(&access->checked);
+    return access;
+}
+
+tf_err tf_mqtt_access_prepare(tf_mqtt_access *access, const tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_err err = tf_mqtt_files_load(&access->prepared, &config->mqtt, why);
+    return err == TF_OK ? tf_users_prepare(access->users, config, why) : err;
+}
+
+void tf_mqtt_access_reload(tf_mqtt_access *access, bool is_accepted)
+{
+    tf_users_reload(access->users, is_accepted);
+    tf_mqtt_files_clear(is_accepted ? &access->files : &access->prepared);
+    access->files = is_accepted ? access->prepared : access->files;
+    access->prepared = (tf_mqtt_files){0};
+    access->version++;
+}
+
+void tf_mqtt_access_free(tf_mqtt_access *access)
+{
+    if (access != NULL) {
+        tf_users_free(access->users);
+        tf_mqtt_files_clear(&access->files);
+        tf_mqtt_files_clear(&access->prepared);
+        free(access);
+    }
+}
+
+bool tf_mqtt_access_is_user(const tf_mqtt_access *access, const tf_node_id *origin, tf_slice user)
+{
+    return user.len <= TF_MQTT_USER_MAX && tf_users_is_id_of(access->users, origin, false, user);
+}
+
+/* -- admission ----------------------------------------------------------------------------------------------------- */
+
+static const char *admit_guest(tf_mqtt_login *login)
+{
+    const tf_mqtt_access *access = login->access;
+    uint8_t digest[SHA256_DIGEST_LENGTH];
+    uint8_t name[GUEST_NAME_LEN];
+    if (!access->host->config->mqtt.anonymous && !tf_users_admit_guests(access->users)) {
+        return "no credentials; give a password, a token or a certificate, or set [mqtt] anonymous = yes";
+    }
+    if (login->given_user.len > 0 && access->files.passwords != NULL) {
+        return "a user name needs a password";
+    }
+    if (login->bar != NULL) {
+        return login->bar;
+    }
+    /* The name follows from the client identifier, so that a resend after a restart has the same origin. */
+    if (SHA256(login->identity.client_id.data, login->identity.client_id.len, digest) == NULL) {
+        return "out of memory";
+    }
+    for (size_t i = 0; i < sizeof(name); i++) {
+        name[i] = (uint8_t)"0123456789abcdef"[(digest[i / 2] >> (i % 2 * 4)) & 0xf];
+    }
+    return tf_login_admit(&login->user, access->users, true, tf_slice_of(name, sizeof(name)));
+}
+
+/* Everything that depends on the configuration, except a password's hashing and a token's signature. */
+static const char *admit(tf_mqtt_login *login)
+{
+    const tf_mqtt_access *access = login->access;
+    tf_mqtt_identity *identity = &login->identity;
+    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(access->files.passwords, login->given_user);
+    if ((login->has_hash || identity->proof == TF_MQTT_BY_PASSWORD) && hash == NULL) {
+        return "the user is no longer in the password file";
+    }
+    if (login->has_hash && memcmp(hash->digest, login->hash.digest, sizeof(hash->digest)) != 0) {
+        return "the password has changed";
+    }
+    if (identity->proof == TF_MQTT_BY_CERTIFICATE && access->host->config->mqtt.tls_ca[0] == '\0') {
+        return "client certificates are no longer accepted";
+    }
+    if (identity->proof != TF_MQTT_ANONYMOUS &&
+        (identity->user.len == 0 || identity->user.len > TF_MQTT_USER_MAX || !tf_mqtt_string_is_valid(identity->user))) {
+        return "the certificate has no usable common name";
+    }
+    const char *problem = identity->proof == TF_MQTT_ANONYMOUS
+                              ? admit_guest(login)
+                              : tf_login_admit(&login->user, access->users, false, identity->user);
+    if (problem == NULL) {
+        identity->id = login->user.user->id;
+        identity->rates = &login->user.user->rates;
+        identity->expires_ms = tf_token_expires_ms(login->user.claims);
+    }
+    return problem;
+}
+
+const char *tf_mqtt_login_recheck(tf_mqtt_login *login)
+{
+    const char *problem = login->user.token != NULL ? tf_login_recheck(&login->user, login->access->users, NULL) : NULL;
+    return problem != NULL ? problem : admit(login);
+}
+
+static tf_mqtt_login *login_new(tf_mqtt_access *access, const tf_mqtt_credentials *given, tf_mqtt_proof proof)
+{
+    size_t size = sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len +
+                  given->common_name.len;
+    tf_mqtt_login *login = calloc(1, size);
+    if (login == NULL) {
+        return NULL;
+    }
+    uint8_t *at = login->bytes;
+    login->access = access;
+    login->size = size;
+    login->bar = given->bar;
+    login->password = tf_keep(&at, given->password);
+    login->given_user = tf_keep(&at, given->user);
+    login->identity.proof = proof;
+    login->identity.client_id = tf_keep(&at, given->client_id);
+    if (proof != TF_MQTT_ANONYMOUS) {
+        login->identity.user = given->has_certificate ? tf_keep(&at, given->common_name) : login->given_user;
+    }
+    return login;
+}
+
+tf_err tf_mqtt_login_restore(tf_mqtt_login **out, tf_mqtt_access *access, tf_mqtt_proof proof, tf_slice user,
+                             tf_slice client_id)
+{
+    tf_mqtt_login *login = login_new(access, &(tf_mqtt_credentials){.client_id = client_id, .user = user}, proof);
+    if (login == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    if (admit(login) != NULL) {
+        tf_mqtt_login_free(login);
+        return TF_ERR_USAGE;
+    }
+    *out = login;
+    return TF_OK;
+}
+
+void tf_mqtt_login_free(tf_mqtt_login *login)
+{
+    if (login == NULL) {
+        return;
+    }
+    tf_mqtt_access *access = login->access;
+    if (access->hashed == login) {
+        (void)tf_mqtt_hashing_end(&access->hashing, &login->hash);
+        access->hashed = NULL;
+    }
+    tf_list_remove(&login->in_queue);
+    tf_login_release(&login->user, access->users);
+    tf_wipe(login, login->size);
+    free(login);
+}
+
+const tf_mqtt_identity *tf_mqtt_login_identity(const tf_mqtt_login *login)
+{
+    return &login->identity;
+}
+
+/* -- the queue of checks ------------------------------------------------------------------------------------------- */
+
+static void finish(tf_mqtt_login *login, const char *problem)
+{
+    tf_wipe(login->bytes, login->password.len);
+    login->password.len = 0;
+    login->problem = problem;
+    login->version = login->access->version;
+    tf_list_remove(&login->in_queue);
+    tf_list_append(&login->access->checked, &login->in_queue);
+}
+
+tf_mqtt_login *tf_mqtt_login_start(tf_mqtt_access *access, const tf_mqtt_credentials *credentials, void *owner)
+{
+    tf_mqtt_proof proof = credentials->password.len > 0 ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
+    tf_mqtt_login *login = login_new(access, credentials, credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : proof);
+    if (login == NULL) {
+        return NULL;
+    }
+    login->owner = owner;
+    if (login->password.len > 0) {
+        tf_list_append(&access->waiting, &login->in_queue);
+    } else {
+        finish(login, NULL);
+    }
+    return login;
+}
+
+static bool looks_like_token(tf_slice password)
+{
+    size_t dots = 0;
+    for (size_t i = 0; i < password.len; i++) {
+        dots += password.data[i] == '.';
+    }
+    return dots == 2 && password.data[0] == 'e'; /* the base64 of "{" */
+}
+
+static const char *check_token(tf_mqtt_login *login)
+{
+    tf_mqtt_identity *identity = &login->identity;
+    const char *problem = tf_login_authenticate(&login->user, login->access->users, login->password, NULL);
+    if (problem != NULL) {
+        return problem;
+    }
+    tf_slice subject = tf_slice_str(login->user.user->name);
+    if (login->given_user.len > 0 && !tf_slice_eq(login->given_user, subject)) {
+        return "the user name differs from the token's";
+    }
+    if (identity->proof == TF_MQTT_BY_CERTIFICATE) {
+        return tf_slice_eq(identity->user, subject) ? NULL : "the certificate's name differs from the token's";
+    }
+    identity->proof = TF_MQTT_BY_TOKEN;
+    identity->user = subject;
+    return NULL;
+}
+
+/* Finishes the check, or starts to hash its password. Returns the cost. */
+static uint32_t begin(tf_mqtt_access *access, tf_mqtt_login *login)
+{
+    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(access->files.passwords, login->given_user);
+    bool is_token = looks_like_token(login->password);
+    const char *problem = "the password is no token, and there is no password_file with users";
+    if (is_token) {
+        problem = check_token(login);
+    }
+    login->is_decoy = hash == NULL;
+    hash = hash != NULL ? hash : tf_mqtt_passwords_decoy(access->files.passwords);
+    if (hash == NULL || login->user.token != NULL) {
+        finish(login, problem);
+    } else {
+        login->problem = is_token && login->is_decoy ? problem : wrong_password;
+        login->hash = *hash;
+        access->hashed = login;
+        tf_mqtt_hashing_start(&access->hashing, hash, login->password);
+    }
+    return LOGIN_COST + (is_token ? TOKEN_COST : 0) + (uint32_t)(login->size / 256);
+}
+
+bool tf_mqtt_access_run(tf_mqtt_access *access)
+{
+    uint32_t budget = RUN_BUDGET;
+    while (budget > 0 && !tf_list_is_empty(&access->waiting)) {
+        tf_mqtt_login *login = TF_CONTAINER(access->waiting.head.next, tf_mqtt_login, in_queue);
+        if (access->hashed == NULL) {
+            uint32_t cost = begin(access, login);
+            budget -= cost < budget ? cost : budget;
+        } else if (tf_mqtt_hashing_run(&access->hashing, &budget)) {
+            login->has_hash = tf_mqtt_hashing_end(&access->hashing, &login->hash) && !login->is_decoy;
+            access->hashed = NULL;
+            finish(login, login->has_hash ? NULL : login->problem);
+        }
+    }
+    return !tf_list_is_empty(&access->waiting);
+}
+
+bool tf_mqtt_access_next(tf_mqtt_access *access, void **owner, const char **problem)
+{
+    if (tf_list_is_empty(&access->checked)) {
+        return false;
+    }
+    tf_mqtt_login *login = TF_CONTAINER(access->checked.head.next, tf_mqtt_login, in_queue);
+    tf_list_remove(&login->in_queue);
+    *owner = login->owner;
+    *problem = login->problem;
+    if (*problem == NULL) {
+        *problem = login->version == access->version ? admit(login) : tf_mqtt_login_recheck(login);
+    }
+    login->version = 0;
+    return true;
+}
+
+/* -- rights -------------------------------------------------------------------------------------------------------- */
+
+/* Returns true if an ACL file decides. */
+static bool refresh(tf_mqtt_login *login)
+{
+    const tf_mqtt_access *access = login->access;
+    if (login->version != access->version) {
+        login->version = access->version;
+        login->channel_len = 0;
+        if (access->files.acl != NULL) {
+            login->acl = tf_mqtt_acl_view_of(access->files.acl, login->identity.user, login->identity.client_id);
+        }
+    }
+    return access->files.acl != NULL;
+}
+
+/* What the token's claims, and without an ACL file the channel's rights, allow. */
+static bool channel_allows(tf_mqtt_login *login, tf_slice channel, unsigned right)
+{
+    bool has_acl = refresh(login);
+    if (tf_slice_eq(channel, tf_slice_of(login->channel, login->channel_len))) {
+        return (login->rights & right) != 0;
+    }
+    const tf_hub *hub = login->access->hub;
+    const tf_node_id *id = &login->identity.id;
+    bool reads = has_acl || tf_hub_key_may(hub, id, false, channel, TF_RIGHT_READ);
+    bool writes = has_acl || tf_hub_key_may(hub, id, false, channel, TF_RIGHT_WRITE);
+    writes = writes && !tf_token_is_read_only(login->user.claims);
+    login->rights = (reads ? TF_RIGHT_READ : 0) | (writes ? TF_RIGHT_WRITE : 0);
+    login->rights = tf_token_allows(login->user.claims, channel) ? login->rights : 0;
+    TF_ASSERT(channel.len <= sizeof(login->channel));
+    memcpy(login->channel, channel.data, channel.len);
+    login->channel_len = channel.len;
+    return (login->rights & right) != 0;
+}
+
+static bool may(tf_mqtt_login *login, tf_slice channel, tf_slice topic, unsigned right)
+{
+    return channel_allows(login, channel, right) && (!refresh(login) || tf_mqtt_acl_allows(&login->acl, topic, right));
+}
+
+bool tf_mqtt_may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+{
+    return may(login, channel, topic, TF_RIGHT_WRITE);
+}
+
+bool tf_mqtt_may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+{
+    return may(login, channel, topic, TF_RIGHT_READ);
+}
+
+bool tf_mqtt_may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
+{
+    bool has_channel = false;
+    if (refresh(login) && tf_mqtt_acl_denies_all(&login->acl, filter)) {
+        return false;
+    }
+    for (size_t i = 0; i < tf_mqtt_routes_channel_count(routes); i++) {
+        if (tf_mqtt_routes_can_match(routes, i, filter)) {
+            if (channel_allows(login, tf_mqtt_routes_channel(routes, i), TF_RIGHT_READ)) {
+                return true;
+            }
+            has_channel = true;
+        }
+    }
+    return !has_channel;
+}

@@ -1,0 +1,26 @@
+/* The password file and the ACL file that a configuration names. */
+#ifndef TF_NODE_MQTT_ACCESS_FILES_H
+#define TF_NODE_MQTT_ACCESS_FILES_H
+
+#include "node/config/config_mqtt.h"
+#include "node/mqtt/acl.h"
+#include "node/mqtt/passwords.h"
+
+typedef struct tf_mqtt_file_text {
+    uint8_t *bytes;
+    size_t len;
+} tf_mqtt_file_text;
+
+/* Zeroed, it has neither file. */
+typedef struct tf_mqtt_files {
+    tf_mqtt_passwords *passwords;
+    tf_mqtt_acl *acl;
+    tf_mqtt_file_text password_text;
+    tf_mqtt_file_text acl_text;
+} tf_mqtt_files;
+
+/* Clear the files after an error, too. TF_ERR_USAGE, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt *config, char why[TF_WHY_MAX]);
+void tf_mqtt_files_clear(tf_mqtt_files *files);
+
+#endif

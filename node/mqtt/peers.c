@@ -1,0 +1,58 @@
+/* The names of a relay's peers, as the routes ask for them. */
+#include "node/base/pattern.h"
+#include "node/fleet/registry_node.h"
+#include "node/front/front.h"
+#include "node/mqtt/access.h"
+#include "node/runtime/grants.h"
+#include "node/runtime/node_api.h"
+#include "node/sys/edge_mem.h"
+
+/* The peer whose messages a bridge pulls into this channel. Empty: there is none, or more than one. */
+static tf_slice source_of(const tf_config *config, tf_slice channel)
+{
+    const char *found = "";
+    for (const tf_config_bridge *bridge = config->bridges; bridge < config->bridges + config->bridge_count; bridge++) {
+        for (size_t i = 0; i < bridge->pull.count; i++) {
+            if (!tf_pattern_matches(tf_slice_str(bridge->pull.list[i].names.target), channel)) {
+                continue;
+            }
+            if (found[0] != '\0' && strcmp(found, bridge->peer) != 0) {
+                return tf_slice_str("");
+            }
+            found = bridge->peer;
+        }
+    }
+    return tf_slice_str(found);
+}
+
+/* Another relay chooses the names of its callers, so they do not count. A pull stores under this node's own key. */
+static tf_slice name_of(const void *ctx, const tf_node_id *key, tf_slice channel)
+{
+    const tf_front_host *host = ctx;
+    const tf_roster *roster = tf_node_roster(host->node);
+    for (const tf_known_key *known = NULL; (known = tf_roster_next(roster, key, known)) != NULL;) {
+        if (known->kind != TF_KNOWN_CALLER && tf_roster_has_name(roster, key, tf_slice_str(known->name))) {
+            return tf_slice_str(known->name);
+        }
+    }
+    bool is_pulled = host->config->bridge_count > 0 && tf_node_id_eq(key, tf_node_get_id(host->node));
+    return is_pulled ? source_of(host->config, channel) : tf_slice_str("");
+}
+
+static bool has_name(const void *ctx, tf_slice name)
+{
+    const tf_front_host *host = ctx;
+    return tf_roster_find_name(tf_node_roster(host->node), name) != NULL;
+}
+
+static bool are_loaded(const void *ctx)
+{
+    const tf_front_host *host = ctx;
+    return host->registry == NULL || tf_registry_node_is_loaded(host->registry);
+}
+
+tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const tf_config *config)
+{
+    const tf_mqtt_peers peers = {name_of, has_name, are_loaded, host};
+    return tf_mqtt_routes_new(out, tf_edge_mem(), &config->mqtt, &peers);
+}
