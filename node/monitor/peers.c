@@ -35,6 +35,8 @@ struct tf_monitor {
     tf_node *node;
     tf_account *accounts; /* sorted by id */
     size_t count;
+    void (*changed)(void *ctx, const char *name);
+    void *listener;
 };
 
 static int compare_ids(const void *a, const void *b)
@@ -177,6 +179,9 @@ static void observe(void *observer, const tf_connection *connection, tf_change c
     tf_peer_stats stats;
     const tf_connection_view view = tf_connection_inspect(connection);
     const tf_connection_view *c = &view;
+    if (m->changed != NULL) {
+        m->changed(m->listener, tf_monitor_name(m, &c->peer_id));
+    }
     if (change != TF_CHANGE_ROUTE && change != TF_CHANGE_ENDED) {
         tf_sightings_saw(&m->sightings, c);
         return;
@@ -278,6 +283,24 @@ const char *tf_monitor_name(const tf_monitor *m, const tf_node_id *id)
 {
     const tf_known_key *known = tf_node_find_key(m->node, id);
     return known != NULL && known->kind != TF_KNOWN_CALLER ? known->name : "";
+}
+
+void tf_monitor_listen(tf_monitor *m, void (*changed)(void *ctx, const char *name), void *ctx)
+{
+    m->changed = changed;
+    m->listener = ctx;
+}
+
+void tf_monitor_add_key_state(tf_monitor *m, const tf_node_id *id, tf_key_state *state)
+{
+    for (const tf_connection *at = NULL; (at = tf_connection_next_of(m->node, id, at)) != NULL;) {
+        const tf_connection_view view = tf_connection_inspect(at);
+        tf_peer_stats stats;
+        const session *s = update(m, &view, account_of(m, id), &stats);
+        state->works = state->works || s == NULL || s->health.state != TF_HEALTH_DOWN;
+        state->is_degraded = state->is_degraded || (s != NULL && s->health.state == TF_HEALTH_DEGRADED);
+        state->unsure_until = tf_time_max(state->unsure_until, s != NULL ? s->grace_until : 0);
+    }
 }
 
 static void add_gauges(tf_account_state *now, const tf_health *health, const tf_peer_stats *stats)

@@ -104,6 +104,17 @@ const tf_sightings *tf_monitor_sightings(const tf_monitor *monitor);
 /* The name of a configured or enrolled peer, else "". Valid until the node runs. */
 const char *tf_monitor_name(const tf_monitor *monitor, const tf_node_id *id);
 
+/* What the sessions of one or more keys have in common. Start with it zeroed. */
+typedef struct tf_key_state {
+    bool works;
+    bool is_degraded;
+    tf_time unsure_until; /* a new session counts as up until then; 0: there is none */
+} tf_key_state;
+
+void tf_monitor_add_key_state(tf_monitor *monitor, const tf_node_id *id, tf_key_state *state);
+/* `changed` gets the name of each peer whose state may have changed, and only queues work. NULL removes it. */
+void tf_monitor_listen(tf_monitor *monitor, void (*changed)(void *ctx, const char *name), void *ctx);
+
 /* TF_ERR_NOMEM. Clear the survey in either case. */
 TF_MUST_CHECK tf_err tf_monitor_survey(tf_monitor *monitor, tf_survey *out);
 void tf_survey_clear(tf_survey *survey);

@@ -19,6 +19,8 @@ typedef struct tf_grants {
     tf_stream_env local_server; /* admits every key; made when first needed */
     bool is_held;
     bool has_new_groups; /* since the hub's last review */
+    void (*enrolled_changed)(void *ctx, const char *name);
+    void *watcher;
 } tf_grants;
 
 static int compare_grants(const void *a, const void *b)
@@ -345,6 +347,23 @@ static void review_key(tf_node *node, tf_node_id id)
     node->awake = true;
 }
 
+void tf_node_watch_enrolled(tf_node *node, void (*changed)(void *ctx, const char *name), void *ctx)
+{
+    node->grants->enrolled_changed = changed;
+    node->grants->watcher = ctx;
+}
+
+static void report_enrolled(const tf_node *node, const tf_node_id *id)
+{
+    const tf_grants *grants = node->grants;
+    for (const tf_known_key *at = NULL;
+         grants->enrolled_changed != NULL && (at = tf_roster_next(grants->roster, id, at)) != NULL;) {
+        if (at->kind == TF_KNOWN_ENROLLED) {
+            grants->enrolled_changed(grants->watcher, at->name);
+        }
+    }
+}
+
 tf_err tf_node_add_key(tf_node *node, const tf_known_key *key)
 {
     tf_slice name = tf_slice_str(key->name != NULL ? key->name : "");
@@ -355,8 +374,10 @@ tf_err tf_node_add_key(tf_node *node, const tf_known_key *key)
         return TF_ERR_USAGE;
     }
     tf_node_id id = key->id; /* `key` may be the entry that is replaced */
+    report_enrolled(node, &id);
     tf_err err = tf_roster_put(node->grants->roster, key, &changed);
     if (changed) {
+        report_enrolled(node, &id);
         review_key(node, id);
     }
     return err;
@@ -371,6 +392,7 @@ static void remove_key(tf_node *node, tf_known_key key)
 
 void tf_node_remove_enrolled(tf_node *node, const tf_node_id *id)
 {
+    report_enrolled(node, id);
     remove_key(node, (tf_known_key){.id = *id, .kind = TF_KNOWN_ENROLLED});
 }
 

@@ -20,6 +20,8 @@ void tf_node_hold_reviews(tf_node *node, bool hold);
  * TF_ERR_USAGE: an invalid name or group; TF_ERR_LIMIT_ITEMS: too many callers. */
 TF_MUST_CHECK tf_err tf_node_add_key(tf_node *node, const tf_known_key *key);
 void tf_node_remove_enrolled(tf_node *node, const tf_node_id *id);
+/* `changed` gets the name of each enrolled peer that is added, renamed or removed, and only queues work. NULL removes it. */
+void tf_node_watch_enrolled(tf_node *node, void (*changed)(void *ctx, const char *name), void *ctx);
 /* With id NULL, all the callers of that relay. */
 void tf_node_remove_caller(tf_node *node, const tf_node_id *relay, const tf_node_id *id);
 /* True if an access list has group:GROUP@PEER for this relay and one of these groups; with NULL, for any group. A caller
