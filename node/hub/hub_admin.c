@@ -1,6 +1,7 @@
 /* What there is, and what is kept of it: channels, info, gaps; trim. Answers are bounded, and lists go on in the next. */
 #include "node/hub/hub_access.h"
 #include "node/hub/hub_internal.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
 
 #define HOLES_MAX 64u /* of one answer */
@@ -296,6 +297,14 @@ static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
         request->is_waiting = true;
         return TF_OK;
     }
+    uint64_t existing = before <= channel->head ? before : channel->head + 1;
+    uint64_t limit = tf_hub_trim_limit(call->hub, channel, existing);
+    if (limit < existing) {
+        request->range.from = existing; /* or it could wait for ever, as long as messages arrive */
+        request->is_waiting = true;
+        return TF_OK;
+    }
+    before = before < limit ? before : limit;
     if (call->port->waiting_opens >= TF_HUB_OPENS_MAX || !tf_hub_trim(call->hub, channel, before)) {
         return tf_hub_refuse_call(call, TF_REFUSAL_OVERLOADED);
     }
@@ -309,7 +318,11 @@ tf_err tf_hub_serve_trim(const tf_port_call *call, const tf_router_event *event)
         return tf_hub_refuse_call(call, TF_REFUSAL_BAD_REQUEST);
     }
     tf_hub_request request = {.attempt = attempt_trim, .range.from = args.before};
-    return call->channel->is_mirror ? tf_hub_request_run(call, &request) : attempt_trim(call, &request);
+    if (call->channel->is_mirror) {
+        return tf_hub_request_run(call, &request);
+    }
+    tf_err err = attempt_trim(call, &request);
+    return request.is_waiting ? tf_hub_request_run(call, &request) : err;
 }
 
 tf_err tf_hub_serve_forget_keys(const tf_port_call *call, const tf_router_event *event)

@@ -37,6 +37,8 @@ typedef struct tf_hub_retention {
     int64_t floor_ms;
     uint64_t by_bytes;
     tf_hub_quota quota;
+    tf_trim_hold *hold;
+    void *hold_ctx;
 } tf_hub_retention;
 
 static void free_policies(const tf_hub *hub)
@@ -133,7 +135,11 @@ tf_err tf_hub_set_retention(tf_hub *hub, tf_time now, const tf_retention *list, 
         policies[i].keeps.pattern.data = policies[i].pattern;
     }
     free_policies(hub);
-    *hub->retention = (tf_hub_retention){.policies = policies, .count = count, .next = count == 0 ? TF_NEVER : 0};
+    *hub->retention = (tf_hub_retention){.policies = policies,
+                                         .count = count,
+                                         .next = count == 0 ? TF_NEVER : 0,
+                                         .hold = hub->retention->hold,
+                                         .hold_ctx = hub->retention->hold_ctx};
     tf_hub_quota_init(&hub->retention->quota, hub);
     update_channels(hub);
     return TF_OK;
@@ -216,6 +222,21 @@ static bool forget_keys(tf_hub *hub, tf_channel *channel, int64_t since)
     return true;
 }
 
+uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before)
+{
+    const tf_hub_retention *retention = hub->retention;
+    return retention->hold != NULL ? retention->hold(retention->hold_ctx, tf_channel_name(channel), before) : UINT64_MAX;
+}
+
+/* Without memory, the next walk trims. */
+static void trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before)
+{
+    uint64_t limit = tf_hub_trim_limit(hub, channel, before);
+    if (limit >= before || (limit > channel->first && limit > channel->trim_to)) {
+        (void)tf_hub_trim(hub, channel, limit < before ? limit : before);
+    }
+}
+
 /* Brings the channel into memory if it is not there: it stays until its changes are done. */
 static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first, int64_t since)
 {
@@ -228,7 +249,7 @@ static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first
     }
     channel->uses++;
     if (first > stored->first) {
-        (void)tf_hub_trim(hub, channel, first); /* without memory: at the next walk */
+        trim_as_allowed(hub, channel, first);
     }
     if (since != 0) {
         (void)forget_keys(hub, channel, since);
@@ -263,6 +284,31 @@ static bool look_at(tf_hub *hub, const tf_store_channel *found, const tf_retenti
         due(hub->retention, hub->rpc.now + interval(keeps->dedup_age_ms, KEYS_LATE));
     }
     return true;
+}
+
+/* -- holds --------------------------------------------------------------------------------------------------------- */
+
+void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx)
+{
+    hub->retention->hold = hold;
+    hub->retention->hold_ctx = ctx;
+}
+
+tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out)
+{
+    return hub->has_store ? hub->store.table->channel_find(hub->store.ctx, name, out) : TF_ERR_CLOSED;
+}
+
+void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before)
+{
+    tf_store_channel stored;
+    if (tf_hub_find_stored(hub, name, &stored) == TF_OK && !(tf_store_is_mirror(&stored) && before > stored.head)) {
+        apply_to(hub, &stored, before, 0); /* the head of a mirror needs a lookup, so it is left to the walk */
+    }
+    for (tf_list_node *node; (node = tf_list_first(&hub->later)) != NULL;) {
+        tf_list_remove(node);
+        tf_port_wake(TF_CONTAINER(node, tf_port, in_later));
+    }
 }
 
 /* -- when ---------------------------------------------------------------------------------------------------------- */
@@ -330,7 +376,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
     if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {
-        (void)tf_hub_trim(hub, channel, channel->head + 1 - keeps->max_count);
+        trim_as_allowed(hub, channel, channel->head + 1 - keeps->max_count);
     }
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
         uint64_t grown = channel->grown;
@@ -342,7 +388,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
         if (first == TF_STORE_SEQ_LATER) {
             channel->grown = grown; /* the next append asks again */
         } else if (first > planned) {
-            (void)tf_hub_trim(hub, channel, first);
+            trim_as_allowed(hub, channel, first);
         }
     }
 }

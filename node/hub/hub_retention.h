@@ -25,4 +25,17 @@ void tf_hub_retention_changed(tf_hub *hub, tf_slice name);
 /* So many bytes were appended. */
 void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes);
 
+/* A hold delays trims, by a policy or on request, until its owner has saved what it derives from the messages. It
+ * returns how far the channel may be trimmed now; UINT64_MAX: it is not held. It does not call the hub, except for queries. */
+typedef uint64_t tf_trim_hold(void *ctx, tf_slice channel, uint64_t before);
+
+/* A hub has one hold. NULL removes it. */
+void tf_hub_hold_trims(tf_hub *hub, tf_trim_hold *hold, void *ctx);
+/* The hold now allows a trim that it had delayed. Run the hub afterwards. */
+void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
+/* A query. TF_ERR_CLOSED: there is no such channel. TF_ERR_IO. */
+TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out);
+/* Asks the hold. */
+uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before);
+
 #endif

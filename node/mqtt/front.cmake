@@ -9,6 +9,8 @@ tf_library(tf_mqtt
         mqtt/records.c
         mqtt/records_node.c
         mqtt/records_rows.c
+        mqtt/retained.c
+        mqtt/retained_set.c
         mqtt/routes.c
     LINK
         tf_app

@@ -1,0 +1,290 @@
+#include "node/mqtt/retained_set.h"
+
+#include <xxhash.h>
+
+#include "node/base/keep.h"
+#include "node/mqtt/codec/topic.h"
+
+#define HEIGHT_MAX 12u /* each level has a quarter of the topics of the one below */
+
+struct tf_mqtt_retained_set {
+    tf_mqtt_broker *broker;
+    uint64_t serial;
+    tf_map sender_topics; /* hash of a prefix -> its number of messages */
+    tf_map sender_bytes;
+    tf_mqtt_kept *first[HEIGHT_MAX];
+};
+
+/* At each level, the link to the first topic that is not below a given one. */
+typedef struct place {
+    tf_mqtt_kept **links[HEIGHT_MAX];
+} place;
+
+/* -- topics -------------------------------------------------------------------------------------------------------- */
+
+static bool is_below(tf_slice a, tf_slice b)
+{
+    size_t common = a.len < b.len ? a.len : b.len;
+    int order = common == 0 ? 0 : memcmp(a.data, b.data, common);
+    return order != 0 ? order < 0 : a.len < b.len;
+}
+
+static place seek(tf_mqtt_retained_set *set, tf_slice topic)
+{
+    place found;
+    tf_mqtt_kept **links = set->first;
+    for (size_t level = HEIGHT_MAX; level-- > 0;) {
+        while (links[level] != NULL && is_below(links[level]->topic, topic)) {
+            links = links[level]->next;
+        }
+        found.links[level] = &links[level];
+    }
+    return found;
+}
+
+static size_t size_of_kept(size_t height, size_t topic_len)
+{
+    return sizeof(tf_mqtt_kept) + height * sizeof(tf_mqtt_kept *) + topic_len;
+}
+
+tf_mqtt_kept *tf_mqtt_kept_hold(tf_mqtt_retained_set *set, tf_slice topic)
+{
+    place at = seek(set, topic);
+    tf_mqtt_kept *kept = *at.links[0];
+    if (kept != NULL && tf_slice_eq(kept->topic, topic)) {
+        kept->holds++;
+        return kept;
+    }
+    uint8_t height = 1;
+    uint64_t hash = XXH3_64bits_withSeed(topic.data, topic.len, set->broker->hash_key);
+    for (; height < HEIGHT_MAX && hash % 4 == 0; hash /= 4) {
+        height++;
+    }
+    kept = tf_alloc(set->broker->mem, size_of_kept(height, topic.len));
+    if (kept == NULL) {
+        return NULL;
+    }
+    uint8_t *text = (uint8_t *)&kept->next[height];
+    kept->topic = tf_keep(&text, topic);
+    kept->holds = 1;
+    kept->height = height;
+    for (size_t level = 0; level < height; level++) {
+        kept->next[level] = *at.links[level];
+        *at.links[level] = kept;
+    }
+    return kept;
+}
+
+void tf_mqtt_kept_release(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
+{
+    if (kept == NULL || --kept->holds > 0 || kept->message != NULL) {
+        return;
+    }
+    place at = seek(set, kept->topic);
+    for (size_t level = 0; level < kept->height; level++) {
+        *at.links[level] = kept->next[level];
+    }
+    tf_free(set->broker->mem, kept, size_of_kept(kept->height, kept->topic.len));
+}
+
+static tf_mqtt_kept *move_hold(tf_mqtt_retained_set *set, tf_mqtt_kept *from, tf_mqtt_kept *to)
+{
+    if (to != NULL) {
+        to->holds++;
+    }
+    tf_mqtt_kept_release(set, from);
+    return to;
+}
+
+tf_mqtt_kept *tf_mqtt_kept_step(tf_mqtt_retained_set *set, tf_mqtt_kept *after)
+{
+    return move_hold(set, after, after != NULL ? after->next[0] : set->first[0]);
+}
+
+tf_mqtt_retained_set *tf_mqtt_retained_set_new(tf_mqtt_broker *broker)
+{
+    tf_mqtt_retained_set *set = tf_alloc(broker->mem, sizeof(*set));
+    if (set != NULL) {
+        set->broker = broker;
+        tf_map_init(&set->sender_topics, broker->mem, broker->hash_key);
+        tf_map_init(&set->sender_bytes, broker->mem, broker->hash_key);
+    }
+    return set;
+}
+
+void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set)
+{
+    if (set == NULL) {
+        return;
+    }
+    for (tf_mqtt_kept *kept = set->first[0], *next = NULL; kept != NULL; kept = next) {
+        next = kept->next[0];
+        tf_mqtt_kept_clear(set, kept);
+        tf_free(set->broker->mem, kept, size_of_kept(kept->height, kept->topic.len));
+    }
+    tf_map_clear(&set->sender_topics);
+    tf_map_clear(&set->sender_bytes);
+    tf_free(set->broker->mem, set, sizeof(*set));
+}
+
+/* -- messages and their room --------------------------------------------------------------------------------------- */
+
+static uint64_t room_of(const tf_mqtt_retained_message *m)
+{
+    return m == NULL ? 0 : (uint64_t)m->topic.len + m->meta.len + m->body.len;
+}
+
+static uint64_t sender_of(const tf_mqtt_retained_set *set, const tf_mqtt_retained_message *m)
+{
+    return XXH3_64bits_withSeed(m->topic.data, m->prefix_len, set->broker->hash_key);
+}
+
+static uint64_t total_of(const tf_map *totals, uint64_t sender)
+{
+    uint64_t total = 0;
+    return tf_map_get(totals, sender, &total) ? total : 0;
+}
+
+/* Room for a new sender is reserved. */
+static void add_to_total(tf_map *totals, uint64_t sender, uint64_t amount)
+{
+    uint64_t total = total_of(totals, sender) + amount;
+    if (total == 0) {
+        (void)tf_map_remove(totals, sender);
+    } else {
+        TF_ASSERT(tf_map_put(totals, sender, total) == TF_OK);
+    }
+}
+
+/* `sign` is 1 or -1. */
+static void count_room(tf_mqtt_retained_set *set, const tf_mqtt_retained_message *m, int64_t sign)
+{
+    if (m->channel.len == 0) {
+        return;
+    }
+    set->broker->counters.retained += (uint64_t)sign;
+    set->broker->counters.retained_bytes += (uint64_t)sign * room_of(m);
+    if (m->prefix_len > 0) {
+        add_to_total(&set->sender_topics, sender_of(set, m), (uint64_t)sign);
+        add_to_total(&set->sender_bytes, sender_of(set, m), (uint64_t)sign * room_of(m));
+    }
+}
+
+static bool refuse(tf_mqtt_broker *broker, const tf_mqtt_retained_message *message, tf_log_field why)
+{
+    broker->counters.retained_refused++;
+    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_not_retained", tf_log_bytes("topic", message->topic), why);
+    return false;
+}
+
+/* A sender may grow while it has less than remains free. One sender then takes at most half, and the others find room. */
+bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept,
+                        const tf_mqtt_retained_message *message)
+{
+    tf_mqtt_broker *broker = set->broker;
+    uint64_t topics = broker->counters.retained;
+    uint64_t old = room_of(kept->message);
+    bool is_new = kept->message == NULL;
+    if (room_of(message) <= old) {
+        return true;
+    }
+    uint64_t bytes = broker->counters.retained_bytes - old + room_of(message);
+    if (is_new && topics >= broker->limits.retained) {
+        return refuse(broker, message, TF_MQTT_TEXT("why", "too many topics; raise [mqtt] retained"));
+    }
+    if (bytes > broker->limits.retained_bytes) {
+        return refuse(broker, message, TF_MQTT_TEXT("why", "too many bytes; raise [mqtt] retained_bytes"));
+    }
+    if (message->prefix_len == 0) {
+        return true;
+    }
+    uint64_t sender = sender_of(set, message);
+    bool has_many = is_new && total_of(&set->sender_topics, sender) >= broker->limits.retained - topics;
+    bool has_much = total_of(&set->sender_bytes, sender) > broker->limits.retained_bytes - bytes + old;
+    return (!has_many && !has_much) ||
+           refuse(broker, message,
+                  TF_MQTT_TEXT("why", "this sender has more retained messages than there is room left"));
+}
+
+void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)
+{
+    tf_mqtt_retained_message *m = kept->message;
+    if (m != NULL) {
+        count_room(set, m, -1);
+        tf_free(set->broker->mem, m, sizeof(*m) + m->meta.len + m->body.len);
+        kept->message = NULL;
+    }
+}
+
+tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept, const tf_mqtt_retained_message *message)
+{
+    if (tf_map_reserve(&set->sender_topics, 1) != TF_OK || tf_map_reserve(&set->sender_bytes, 1) != TF_OK) {
+        return TF_ERR_NOMEM;
+    }
+    tf_mqtt_retained_message *m = tf_alloc(set->broker->mem, sizeof(*m) + message->meta.len + message->body.len);
+    if (m == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    uint8_t *bytes = (uint8_t *)(m + 1);
+    *m = *message;
+    m->topic = kept->topic;
+    m->meta = tf_keep(&bytes, message->meta);
+    m->body = tf_keep(&bytes, message->body);
+    tf_mqtt_kept_clear(set, kept);
+    count_room(set, m, 1);
+    kept->message = m;
+    kept->serial = ++set->serial;
+    return TF_OK;
+}
+
+/* -- walks --------------------------------------------------------------------------------------------------------- */
+
+void tf_mqtt_retained_set_begin(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk)
+{
+    tf_mqtt_kept_release(set, walk->at);
+    *walk = (tf_mqtt_retained_walk){.began = set->serial};
+}
+
+static tf_mqtt_kept *find(tf_mqtt_retained_set *set, tf_slice topic)
+{
+    tf_mqtt_kept *kept = *seek(set, topic).links[0];
+    return kept != NULL && tf_slice_eq(kept->topic, topic) ? kept : NULL;
+}
+
+/* The next topic that starts with the filter's text before its first wildcard. For "a/#", "a" comes before those. */
+static tf_mqtt_kept *next_candidate(tf_mqtt_retained_set *set, const tf_mqtt_kept *at, tf_slice filter, size_t fixed)
+{
+    tf_slice prefix = tf_slice_of(filter.data, fixed);
+    if (fixed == filter.len) {
+        return at == NULL ? find(set, filter) : NULL;
+    }
+    tf_mqtt_kept *kept = at == NULL && fixed > 0 ? find(set, tf_slice_of(filter.data, fixed - 1)) : NULL;
+    if (kept != NULL) {
+        return kept;
+    }
+    kept = at == NULL || at->topic.len < fixed ? *seek(set, prefix).links[0] : at->next[0];
+    return kept != NULL && kept->topic.len >= fixed && memcmp(kept->topic.data, prefix.data, fixed) == 0 ? kept : NULL;
+}
+
+tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk, tf_slice filter,
+                                 size_t *budget, tf_mqtt_retained_message *out)
+{
+    size_t fixed = 0;
+    while (fixed < filter.len && filter.data[fixed] != '+' && filter.data[fixed] != '#') {
+        fixed++;
+    }
+    while (*budget > 0) {
+        --*budget;
+        walk->at = move_hold(set, walk->at, next_candidate(set, walk->at, filter, fixed));
+        if (walk->at == NULL) {
+            return TF_ERR_CLOSED;
+        }
+        const tf_mqtt_retained_message *m = walk->at->message;
+        if (m != NULL && walk->at->serial <= walk->began && !tf_mqtt_retained_has_expired(m, set->broker->wall_ms) &&
+            tf_mqtt_filter_matches(filter, m->topic)) {
+            *out = *m;
+            return TF_OK;
+        }
+    }
+    return TF_ERR_AGAIN;
+}

@@ -1,0 +1,58 @@
+/* Retained messages in the order of their topics, with the room that they take. Pure. Not thread-safe. */
+#ifndef TF_NODE_MQTT_RETAINED_SET_H
+#define TF_NODE_MQTT_RETAINED_SET_H
+
+#include "node/mqtt/retained.h"
+
+/* A topic. It stays in the set while it has a message or is held. */
+typedef struct tf_mqtt_kept {
+    tf_slice topic;
+    tf_mqtt_retained_message *message; /* NULL: none */
+    uint64_t serial;                   /* of the message */
+    uint32_t holds;
+    uint8_t height;
+    /* For retained.c. These describe the last change, also if it cleared the topic. */
+    bool has_record;
+    bool is_marked;
+    tf_mqtt_retained_source *source;
+    uint64_t epoch;
+    uint64_t seq;
+    tf_list_node in_changes;
+    struct tf_mqtt_kept *next[]; /* a skip list; next[0] is the following topic */
+} tf_mqtt_kept;
+
+typedef struct tf_mqtt_retained_set tf_mqtt_retained_set;
+
+/* It keeps the broker's gauges `retained` and `retained_bytes` up to date. NULL: out of memory. */
+tf_mqtt_retained_set *tf_mqtt_retained_set_new(tf_mqtt_broker *broker);
+/* NULL is fine. */
+void tf_mqtt_retained_set_free(tf_mqtt_retained_set *set);
+
+/* Finds or adds the topic, and holds it. NULL: out of memory. */
+tf_mqtt_kept *tf_mqtt_kept_hold(tf_mqtt_retained_set *set, tf_slice topic);
+/* Holds the topic after `after`, which it releases; the first one with NULL. NULL at the end. */
+tf_mqtt_kept *tf_mqtt_kept_step(tf_mqtt_retained_set *set, tf_mqtt_kept *after);
+/* NULL is fine. */
+void tf_mqtt_kept_release(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
+
+/* Whether the limits admit this message in place of the topic's current one. A refusal is counted and logged. */
+bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kept,
+                        const tf_mqtt_retained_message *message);
+/* Copies all but the channel's name, which must outlive the message. Messages without a channel take no room.
+ * TF_ERR_NOMEM: nothing changed. */
+TF_MUST_CHECK tf_err tf_mqtt_kept_put(tf_mqtt_retained_set *set, tf_mqtt_kept *kept,
+                                      const tf_mqtt_retained_message *message);
+/* The topic must be held. */
+void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept);
+
+/* As in retained.h. */
+void tf_mqtt_retained_set_begin(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk);
+TF_MUST_CHECK tf_err tf_mqtt_retained_set_next(tf_mqtt_retained_set *set, tf_mqtt_retained_walk *walk, tf_slice filter,
+                                               size_t *budget, tf_mqtt_retained_message *out);
+
+static inline bool tf_mqtt_retained_has_expired(const tf_mqtt_retained_message *message, int64_t wall_ms)
+{
+    return message->expires_ms != 0 && message->expires_ms <= (uint64_t)wall_ms;
+}
+
+#endif
