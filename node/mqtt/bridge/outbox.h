@@ -1,0 +1,109 @@
+/* The messages that a bridge sends to its broker, from the moment they are read until they are acknowledged. It chooses
+ * the next one, keeps few bytes in flight, resends after a reconnect, and finds the message that a broker rejects. Pure.
+ *
+ * Each source channel is a queue, which keeps its order. A stalled queue does not delay the others. */
+#ifndef TF_NODE_MQTT_BRIDGE_OUTBOX_H
+#define TF_NODE_MQTT_BRIDGE_OUTBOX_H
+
+#include "node/base/list.h"
+#include "node/mqtt/codec/packet.h"
+
+#define TF_MQTT_OUTBOX_QOS2_IDS 64u /* QoS 2 uses the ids from 1 to this */
+#define TF_MQTT_OUTBOX_IDS 1024u
+#define TF_MQTT_DETAIL_MAX 80u
+
+typedef struct tf_mqtt_outbox tf_mqtt_outbox;
+
+typedef struct tf_mqtt_outgoing {
+    uint64_t seq;
+    int64_t expires_ms; /* 0: never */
+    uint8_t qos;
+    bool retain;
+    tf_slice topic;
+    tf_slice properties;
+    tf_slice payload;
+} tf_mqtt_outgoing;
+
+typedef enum tf_mqtt_stall_kind {
+    TF_MQTT_STALL_NONE,
+    TF_MQTT_STALL_REFUSED,
+    TF_MQTT_STALL_TOO_LARGE, /* for the broker's Maximum Packet Size; it was not sent */
+    TF_MQTT_STALL_CLOSES     /* the connection ends each time it is sent */
+} tf_mqtt_stall_kind;
+
+/* The broker's explanation. */
+typedef struct tf_mqtt_cause {
+    uint8_t reason; /* 0: it gave none */
+    size_t detail_len;
+    uint8_t detail[TF_MQTT_DETAIL_MAX]; /* the start of its Reason String */
+} tf_mqtt_cause;
+
+/* To be embedded. The owner sets `priority` and may read the rest. */
+typedef struct tf_mqtt_queue {
+    tf_priority priority;
+    tf_list_node in_outbox;
+    tf_list waiting; /* by seq */
+    tf_list sent;
+    size_t waiting_bytes;
+    uint64_t served; /* weighted bytes; the queue that has had the fewest goes next */
+    tf_mqtt_stall_kind stall;
+    tf_mqtt_cause cause;
+    const tf_mqtt_outgoing *stalled_on;
+    tf_time retry_at;
+    unsigned failures;
+    uint64_t delivered; /* this and the next two count messages; the owner may reset them */
+    uint64_t expired;
+    uint64_t discarded;
+} tf_mqtt_queue;
+
+/* What holds for one connection. */
+typedef struct tf_mqtt_terms {
+    tf_mqtt_version version;
+    bool has_session;
+    bool has_retain;
+    uint8_t max_qos;
+    uint32_t max_in_flight;
+    uint32_t max_packet;
+    tf_time round_trip;
+} tf_mqtt_terms;
+
+tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet);
+
+/* NULL: out of memory. */
+tf_mqtt_outbox *tf_mqtt_outbox_new(const tf_mem *mem);
+/* Remove its queues first. NULL is fine. */
+void tf_mqtt_outbox_free(tf_mqtt_outbox *outbox);
+
+void tf_mqtt_queue_add(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue);
+/* Unless the queue is empty, the outbox must not be used again. */
+void tf_mqtt_queue_remove(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue);
+bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue);
+/* Copies a message, whose seq is above those in the queue. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_queue_put(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
+/* The lowest seq that is not finished. False: the queue is empty. */
+bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq);
+/* Gives up the messages below `seq` that are not in flight. */
+void tf_mqtt_queue_discard(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue, uint64_t seq);
+
+void tf_mqtt_outbox_connect(tf_mqtt_outbox *outbox, const tf_mqtt_terms *terms);
+/* `blame` is NULL, unless a message in flight may have made the broker end the connection. */
+void tf_mqtt_outbox_disconnect(tf_mqtt_outbox *outbox, tf_time now, const tf_mqtt_cause *blame);
+/* The next PUBLISH or PUBREL to write, valid until the next call of this function. False: none may go now. */
+bool tf_mqtt_outbox_next(tf_mqtt_outbox *outbox, tf_time now, int64_t wall_ms, tf_mqtt_packet *out);
+/* Takes PUBACK, PUBREC and PUBCOMP. True: write PUBREL. */
+bool tf_mqtt_outbox_answer(tf_mqtt_outbox *outbox, tf_time now, const tf_mqtt_packet *packet);
+/* The earliest retry after `now`. */
+tf_time tf_mqtt_outbox_deadline(const tf_mqtt_outbox *outbox, tf_time now);
+
+/* When the oldest message in flight was sent. TF_NEVER: there is none. */
+tf_time tf_mqtt_outbox_waiting_since(const tf_mqtt_outbox *outbox);
+/* The size of the largest message that may still be on its way. */
+size_t tf_mqtt_outbox_largest(const tf_mqtt_outbox *outbox);
+
+/* QoS 0 has no acks, so PINGRESP shows that such messages have arrived. */
+bool tf_mqtt_outbox_wants_ping(const tf_mqtt_outbox *outbox);
+void tf_mqtt_outbox_pinged(tf_mqtt_outbox *outbox);
+/* Every PINGREQ is answered. */
+void tf_mqtt_outbox_ponged(tf_mqtt_outbox *outbox, tf_time round_trip);
+
+#endif

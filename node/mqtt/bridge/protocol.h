@@ -1,0 +1,106 @@
+/* The MQTT client of a bridge, across its connections: CONNECT, subscriptions, keepalive, and the packets of its outbox
+ * and its intake. Pure. Not thread-safe. */
+#ifndef TF_NODE_MQTT_BRIDGE_PROTOCOL_H
+#define TF_NODE_MQTT_BRIDGE_PROTOCOL_H
+
+#include "node/mqtt/bridge/outbox.h"
+#include "proto/limits.h"
+
+#define TF_MQTT_BRIDGE_FILTER_MAX 1024u
+#define TF_MQTT_BRIDGE_FILTERS_MAX 256u
+#define TF_MQTT_BRIDGE_PACKET_MAX ((size_t)TF_MESSAGE_MAX + 65536) /* a larger PUBLISH is skipped, not buffered */
+
+typedef struct tf_mqtt_protocol tf_mqtt_protocol;
+
+typedef enum tf_mqtt_filter_state {
+    TF_MQTT_FILTER_WANTED,
+    TF_MQTT_FILTER_REFUSED,  /* it is wanted, and asked for again from time to time */
+    TF_MQTT_FILTER_OBSOLETE, /* the session may still have it */
+    TF_MQTT_FILTER_GONE
+} tf_mqtt_filter_state;
+
+/* A subscription at the broker. */
+typedef struct tf_mqtt_remote_filter {
+    tf_mqtt_filter_state state;
+    bool is_asked;
+    tf_mqtt_cause cause; /* of the refusal */
+    size_t len;
+    uint8_t text[TF_MQTT_BRIDGE_FILTER_MAX];
+} tf_mqtt_remote_filter;
+
+typedef enum tf_mqtt_verdict {
+    TF_MQTT_VERDICT_STORING, /* tf_mqtt_protocol_settle follows */
+    TF_MQTT_VERDICT_DISCARDED,
+    TF_MQTT_VERDICT_LATER /* input pauses, and the message is offered again */
+} tf_mqtt_verdict;
+
+/* Everything is borrowed, and the protocol changes the state of the filters. The callbacks must not call it. */
+typedef struct tf_mqtt_protocol_config {
+    const tf_mem *mem;
+    tf_mqtt_outbox *outbox;
+    tf_mqtt_version version;
+    uint8_t max_qos;
+    tf_slice client_id;
+    tf_slice user; /* this and the next: empty if there is none */
+    tf_slice password;
+    tf_mqtt_remote_filter *filters;
+    size_t filter_count;
+    void (*write)(void *ctx, tf_slice bytes);
+    /* A message that is too large has only its topic. */
+    tf_mqtt_verdict (*message)(void *ctx, const tf_mqtt_packet *publish, bool is_too_large, uint64_t ticket);
+    void *ctx;
+} tf_mqtt_protocol_config;
+
+typedef enum tf_mqtt_phase {
+    TF_MQTT_PHASE_OFFLINE,
+    TF_MQTT_PHASE_CONNECTING,
+    TF_MQTT_PHASE_SUBSCRIBING,
+    TF_MQTT_PHASE_ONLINE
+} tf_mqtt_phase;
+
+/* Why the last connection ended. */
+typedef struct tf_mqtt_ending {
+    const char *text; /* static */
+    tf_mqtt_cause cause;
+    bool is_refusal; /* trying again is unlikely to help */
+} tf_mqtt_ending;
+
+/* NULL: out of memory. */
+tf_mqtt_protocol *tf_mqtt_protocol_new(const tf_mqtt_protocol_config *config);
+/* NULL is fine. */
+void tf_mqtt_protocol_free(tf_mqtt_protocol *p);
+
+/* The caller closes the transport when this returns to TF_MQTT_PHASE_OFFLINE. */
+tf_mqtt_phase tf_mqtt_protocol_phase(const tf_mqtt_protocol *p);
+const tf_mqtt_ending *tf_mqtt_protocol_ending(const tf_mqtt_protocol *p);
+
+/* A transport is open. */
+void tf_mqtt_protocol_open(tf_mqtt_protocol *p, tf_time now);
+/* The other side has closed or reset the transport. */
+void tf_mqtt_protocol_lost(tf_mqtt_protocol *p, tf_time now);
+/* Writes DISCONNECT. */
+void tf_mqtt_protocol_close(tf_mqtt_protocol *p, tf_time now);
+
+/* Returns the number of bytes used; offer the rest again with further input. *needed is the length that the rest must
+ * reach, or 0 if input is paused until a message is settled. */
+size_t tf_mqtt_protocol_receive(tf_mqtt_protocol *p, tf_time now, tf_slice input, size_t *needed);
+/* The message with this ticket is committed, or discarded for good. */
+void tf_mqtt_protocol_settle(tf_mqtt_protocol *p, uint64_t ticket);
+/* While offline: the open tickets will not be settled. */
+void tf_mqtt_protocol_abandon(tf_mqtt_protocol *p);
+/* Messages that were received and are not acknowledged yet. */
+uint64_t tf_mqtt_protocol_unsettled(const tf_mqtt_protocol *p);
+
+/* Writes one packet of the outbox. False: none may go now. */
+bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms);
+
+/* `undelivered` is the number of written bytes that the transport has not yet delivered. */
+void tf_mqtt_protocol_tick(tf_mqtt_protocol *p, tf_time now, size_t undelivered);
+tf_time tf_mqtt_protocol_deadline(const tf_mqtt_protocol *p);
+
+/* Starts no further exchange. With `unsubscribes`, it removes its filters from the session. */
+void tf_mqtt_protocol_drain(tf_mqtt_protocol *p, tf_time now, bool unsubscribes);
+/* No answer is due in either direction. */
+bool tf_mqtt_protocol_is_idle(const tf_mqtt_protocol *p);
+
+#endif
