@@ -19,13 +19,13 @@ static void on_retry(void *ctx)
     local->node->awake = true;
 }
 
-static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_options *options)
+static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_options *options, bool all_rights)
 {
     tf_node *node = local->node;
     tf_port_config config = {.id = options->origin != NULL ? *options->origin
                                                            : *tf_identity_node_id(node->config.identity),
                              .instance = local->instance,
-                             .all_rights = options->origin == NULL,
+                             .all_rights = all_rights,
                              .max_message = TF_MESSAGE_MAX,
                              .error = &local->error,
                              .owner = local};
@@ -41,7 +41,8 @@ static tf_err start(tf_local_channel *local, tf_slice name, const tf_local_optio
     return tf_port_new(&local->port, node->hub, tf_edge_now(), &tf_local_binding, &config);
 }
 
-tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *options, tf_local_channel **out)
+static tf_err open_handle(tf_node *node, tf_slice name, const tf_local_options *options, bool all_rights,
+                          tf_local_channel **out)
 {
     if (node == NULL || out == NULL || !tf_slice_is_valid(name) || !tf_channel_name_is_valid(name)) {
         return TF_ERR_USAGE;
@@ -54,13 +55,19 @@ tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *optio
     tf_send_queue_init(&local->sends.requests, &tf_local_handlers);
     tf_send_queue_init(&local->controls.requests, &tf_local_handlers);
     tf_list_append(&node->locals->all, &local->in_node);
-    tf_err err = start(local, name, options != NULL ? options : &(tf_local_options){0});
+    tf_err err = start(local, name, options, all_rights);
     if (err != TF_OK) {
         tf_local_free(local);
         return err;
     }
     *out = local;
     return TF_OK;
+}
+
+tf_err tf_local_open(tf_node *node, tf_slice name, const tf_local_options *options, tf_local_channel **out)
+{
+    tf_local_options chosen = options != NULL ? *options : (tf_local_options){0};
+    return open_handle(node, name, &chosen, chosen.origin == NULL, out);
 }
 
 /* Frees the events of one handle, or of all if `local` is NULL. */
@@ -339,6 +346,12 @@ tf_local_task *tf_local_task_next(const tf_node *node, const tf_local_task *task
     return at == &node->locals->tasks.head ? NULL : TF_CONTAINER(at, tf_local_task, in_node);
 }
 
+tf_err tf_local_open_as(tf_node *node, tf_slice name, const tf_node_id *origin, bool existing_only,
+                        tf_local_channel **out)
+{
+    return open_handle(node, name, &(tf_local_options){.origin = origin, .existing_only = existing_only}, true, out);
+}
+
 void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox)
 {
     local->inbox = inbox;
@@ -361,6 +374,12 @@ void tf_local_pop(tf_local_channel *local)
 void tf_local_halt(tf_local_channel *local)
 {
     local->is_halted = true;
+}
+
+void tf_local_resume(tf_local_channel *local)
+{
+    local->is_halted = false;
+    tf_local_wake(local);
 }
 
 bool tf_local_oldest(const tf_local_channel *local, uint64_t *cookie)

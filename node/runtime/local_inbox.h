@@ -16,6 +16,9 @@ void tf_local_task_start(tf_node *node, tf_local_task *task);
 /* Iterates over the tasks, starting with NULL. */
 tf_local_task *tf_local_task_next(const tf_node *node, const tf_local_task *task);
 
+/* Like tf_local_open, under another origin but with all rights. */
+TF_MUST_CHECK tf_err tf_local_open_as(tf_node *node, tf_slice name, const tf_node_id *origin, bool existing_only,
+                                      tf_local_channel **out);
 /* Call it right after tf_local_open. The handle then reads ahead and queues less, and a final refusal of a send halts
  * it. */
 void tf_local_set_inbox(tf_local_channel *local, tf_inbox *inbox);
@@ -24,6 +27,7 @@ const tf_node_event *tf_local_peek(const tf_local_channel *local);
 void tf_local_pop(tf_local_channel *local);
 /* No further send is submitted. Those in flight are still answered. */
 void tf_local_halt(tf_local_channel *local);
+void tf_local_resume(tf_local_channel *local);
 /* The cookie of the oldest unanswered send. False: there is none. */
 bool tf_local_oldest(const tf_local_channel *local, uint64_t *cookie);
 /* An answer to a send or to another request is due. */

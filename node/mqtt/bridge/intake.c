@@ -17,7 +17,7 @@ bool tf_mqtt_intake_has_room(const tf_mqtt_intake *intake)
 
 bool tf_mqtt_intake_is_resend(const tf_mqtt_intake *intake, const tf_mqtt_packet *publish)
 {
-    return publish->qos == 2 && is_unreleased(intake, publish->id);
+    return publish->qos == 2 && publish->dup && is_unreleased(intake, publish->id);
 }
 
 void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, bool is_settled)

@@ -493,7 +493,8 @@ static size_t start_skipping(tf_mqtt_protocol *p, tf_slice input, size_t size)
 {
     tf_reader r;
     tf_rd_init(&r, input);
-    tf_mqtt_packet publish = {.type = TF_MQTT_PUBLISH, .qos = (tf_rd_u8(&r) >> 1) & 3u};
+    uint8_t flags = tf_rd_u8(&r);
+    tf_mqtt_packet publish = {.type = TF_MQTT_PUBLISH, .qos = (flags >> 1) & 3u, .dup = (flags & 8u) != 0};
     (void)tf_mqtt_rd_varint(&r);
     publish.topic = tf_mqtt_rd_binary(&r);
     publish.id = publish.qos > 0 ? tf_rd_u16(&r) : 0;

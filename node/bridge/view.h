@@ -1,0 +1,16 @@
+/* A bridge of any kind, as status and metrics see it. */
+#ifndef TF_NODE_BRIDGE_VIEW_H
+#define TF_NODE_BRIDGE_VIEW_H
+
+#include "node/bridge/bridge.h"
+
+typedef struct tf_bridge_view {
+    const char *name;
+    const char *peer; /* or the URI of a broker */
+    const void *bridge;
+    /* Like tf_bridge_get_status and tf_bridge_next_channel. */
+    void (*get_status)(const void *bridge, tf_bridge_status *out);
+    bool (*next_channel)(const void *bridge, const void **position, tf_bridge_channel *out);
+} tf_bridge_view;
+
+#endif

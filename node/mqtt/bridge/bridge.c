@@ -1,0 +1,316 @@
+#include "node/mqtt/bridge/bridge.h"
+
+#include <stdlib.h>
+
+#include "node/base/backoff.h"
+#include "node/mqtt/bridge/problem.h"
+#include "node/mqtt/bridge/pull.h"
+#include "node/mqtt/bridge/push.h"
+#include "node/mqtt/bridge/transport.h"
+#include "node/rpc/bridge_report.h"
+#include "node/sys/edge_mem.h"
+
+#define DRAIN_LIMIT (3 * TF_SECOND)
+#define SAVE_EVERY (5 * TF_SECOND)
+#define BACKOFF_MOST (15 * TF_SECOND)
+
+struct tf_mqtt_bridge {
+    tf_mqtt_bridge_context context;
+    tf_mqtt_ledger *ledger;
+    tf_mqtt_outbox *outbox;
+    tf_mqtt_protocol *protocol;
+    tf_mqtt_push *push;
+    tf_mqtt_pull *pull;
+    tf_mqtt_transport *transport; /* NULL: it waits for `dial_at` */
+    bool is_open;                 /* the protocol runs on the transport */
+    bool is_online;
+    bool has_stored; /* in this run */
+    size_t needed;   /* of input */
+    tf_backoff backoff;
+    tf_time dial_at;
+    tf_time save_at;
+    tf_time drain_by; /* TF_NEVER: it is not draining */
+    tf_mqtt_problem refusal;
+    tf_mqtt_problem filter_refusal;
+    char offline_because[TF_WHY_MAX];
+};
+
+static void on_write(void *ctx, tf_slice bytes)
+{
+    const tf_mqtt_bridge *bridge = ctx;
+    tf_mqtt_transport_write(bridge->transport, bytes);
+}
+
+static tf_mqtt_verdict on_message(void *ctx, const tf_mqtt_packet *publish, bool is_too_large, uint64_t ticket)
+{
+    tf_mqtt_bridge *bridge = ctx;
+    tf_mqtt_verdict verdict = tf_mqtt_pull_take(bridge->pull, publish, is_too_large, ticket);
+    bridge->has_stored = bridge->has_stored || verdict == TF_MQTT_VERDICT_STORING;
+    return verdict;
+}
+
+tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
+{
+    const tf_mqtt_bridge_settings *settings = context->settings;
+    tf_mqtt_bridge *bridge = calloc(1, sizeof(*bridge));
+    if (bridge == NULL) {
+        return NULL;
+    }
+    *bridge = (tf_mqtt_bridge){.context = *context, .drain_by = TF_NEVER};
+    bridge->ledger = tf_mqtt_ledger_new(&bridge->context);
+    bridge->outbox = tf_mqtt_outbox_new(context->view.mem);
+    if (bridge->ledger != NULL && bridge->outbox != NULL) {
+        tf_mqtt_protocol_config config = {.mem = context->view.mem,
+                                          .outbox = bridge->outbox,
+                                          .version = settings->version,
+                                          .max_qos = settings->max_qos,
+                                          .client_id = tf_slice_str(settings->client_id),
+                                          .user = tf_slice_str(settings->user),
+                                          .password = tf_slice_str(settings->password),
+                                          .write = on_write,
+                                          .message = on_message,
+                                          .ctx = bridge};
+        config.filters = tf_mqtt_ledger_filters(bridge->ledger, &config.filter_count);
+        bridge->protocol = tf_mqtt_protocol_new(&config);
+        bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outbox);
+        bridge->pull = tf_mqtt_pull_new(&bridge->context, bridge->ledger);
+    }
+    if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL) {
+        tf_mqtt_bridge_free(bridge);
+        return NULL;
+    }
+    return bridge;
+}
+
+static bool needs_saving(const tf_mqtt_bridge *bridge)
+{
+    return tf_mqtt_ledger_has_changed(bridge->ledger) && tf_mqtt_protocol_unsettled(bridge->protocol) == 0;
+}
+
+void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
+{
+    if (bridge == NULL) {
+        return;
+    }
+    if (bridge->protocol != NULL) {
+        tf_mqtt_protocol_close(bridge->protocol, tf_edge_now());
+        if (needs_saving(bridge)) {
+            tf_mqtt_ledger_save(bridge->ledger);
+        }
+    }
+    tf_mqtt_transport_free(bridge->transport);
+    tf_mqtt_pull_free(bridge->pull);
+    tf_mqtt_push_free(bridge->push);
+    tf_mqtt_protocol_free(bridge->protocol);
+    tf_mqtt_outbox_free(bridge->outbox);
+    tf_mqtt_ledger_free(bridge->ledger);
+    free(bridge);
+}
+
+void tf_mqtt_bridge_set_routes(tf_mqtt_bridge *bridge, const tf_mqtt_routes *routes)
+{
+    bridge->context.routes = routes;
+    tf_mqtt_push_reload(bridge->push);
+}
+
+/* -- the connection ------------------------------------------------------------------------------------------------ */
+
+static void go_offline(tf_mqtt_bridge *bridge, tf_time now, const char *why, bool is_refusal)
+{
+    const tf_mqtt_bridge_context *context = &bridge->context;
+    char printable[TF_WHY_MAX];
+    tf_bridge_reason_set(printable, tf_slice_str(why));
+    if (is_refusal) {
+        tf_mqtt_problem_set(&bridge->refusal, context, context->settings->uri, tf_slice_str("refused"), why);
+    } else if (bridge->drain_by == TF_NEVER && strcmp(printable, bridge->offline_because) != 0) {
+        bridge->refusal = (tf_mqtt_problem){0};
+        TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_offline", tf_log_str("broker", context->settings->uri),
+                           tf_log_str("reason", printable));
+    }
+    memcpy(bridge->offline_because, printable, sizeof(printable));
+    tf_mqtt_transport_free(bridge->transport);
+    bridge->transport = NULL;
+    bridge->is_open = bridge->is_online = false;
+    tf_backoff_down(&bridge->backoff, now);
+    bridge->dial_at = now + tf_backoff_next(&bridge->backoff, tf_edge_rand(), now, BACKOFF_MOST);
+}
+
+/* The broker's own explanation counts more than the transport's. */
+static void hang_up(tf_mqtt_bridge *bridge, tf_time now)
+{
+    char why[TF_WHY_MAX];
+    bool is_refusal = false;
+    const char *problem = tf_mqtt_transport_problem(bridge->transport, &is_refusal);
+    bool has_ending = bridge->is_open && tf_mqtt_protocol_phase(bridge->protocol) == TF_MQTT_PHASE_OFFLINE;
+    tf_mqtt_protocol_lost(bridge->protocol, now);
+    if (has_ending || problem == NULL) {
+        const tf_mqtt_ending *ending = tf_mqtt_protocol_ending(bridge->protocol);
+        (void)tf_why(why, "%s", ending->text);
+        tf_mqtt_cause_append(&ending->cause, why);
+        is_refusal = ending->is_refusal;
+    } else {
+        (void)tf_why(why, "%s", problem);
+    }
+    go_offline(bridge, now, why, is_refusal);
+}
+
+static void note_online(tf_mqtt_bridge *bridge, tf_time now)
+{
+    const tf_mqtt_bridge_context *context = &bridge->context;
+    bridge->is_online = true;
+    bridge->offline_because[0] = '\0';
+    tf_backoff_up(&bridge->backoff, now);
+    tf_mqtt_problem_clear(&bridge->refusal, context, context->settings->uri);
+    TF_MQTT_BRIDGE_LOG(context, TF_LOG_INFO, "bridge_online", tf_log_str("broker", context->settings->uri),
+                       tf_log_str("client_id", context->settings->client_id));
+}
+
+static void check_filters(tf_mqtt_bridge *bridge)
+{
+    const tf_mqtt_bridge_context *context = &bridge->context;
+    size_t count = 0;
+    const tf_mqtt_remote_filter *filters = tf_mqtt_ledger_filters(bridge->ledger, &count);
+    for (const tf_mqtt_remote_filter *filter = filters; filter < filters + count; filter++) {
+        if (filter->state == TF_MQTT_FILTER_REFUSED) {
+            char why[TF_WHY_MAX];
+            (void)tf_why(why, "the broker refused the subscription to %s",
+                         tf_quote(tf_slice_of(filter->text, filter->len)).text);
+            tf_mqtt_cause_append(&filter->cause, why);
+            tf_mqtt_problem_set(&bridge->filter_refusal, context, context->settings->uri, tf_slice_str("refused"), why);
+            return;
+        }
+    }
+    tf_mqtt_problem_clear(&bridge->filter_refusal, context, context->settings->uri);
+}
+
+static void receive(tf_mqtt_bridge *bridge, tf_time now)
+{
+    tf_mqtt_transport *transport = bridge->transport;
+    tf_mqtt_protocol *protocol = bridge->protocol;
+    tf_mqtt_transport_state state = tf_mqtt_transport_run(transport, now, bridge->needed);
+    if (state == TF_MQTT_TRANSPORT_OPEN && !bridge->is_open) {
+        bridge->is_open = true;
+        tf_mqtt_protocol_open(protocol, now);
+    }
+    if (bridge->is_open) {
+        tf_slice input = tf_mqtt_transport_input(transport);
+        tf_mqtt_transport_consume(transport, tf_mqtt_protocol_receive(protocol, now, input, &bridge->needed));
+        check_filters(bridge);
+    }
+    if (state == TF_MQTT_TRANSPORT_OPEN && now >= tf_mqtt_protocol_deadline(protocol)) {
+        tf_mqtt_protocol_tick(protocol, now, tf_mqtt_transport_undelivered(transport));
+    }
+    if (state == TF_MQTT_TRANSPORT_ENDED ||
+        (bridge->is_open && tf_mqtt_protocol_phase(protocol) == TF_MQTT_PHASE_OFFLINE)) {
+        hang_up(bridge, now);
+    } else if (!bridge->is_online && tf_mqtt_protocol_phase(protocol) == TF_MQTT_PHASE_ONLINE) {
+        note_online(bridge, now);
+    }
+}
+
+/* True: more may be sent at once. */
+static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
+{
+    int64_t wall_ms = tf_edge_wall_ms();
+    bool has_sent = false;
+    tf_mqtt_transport_flush(bridge->transport, bridge->needed > 0);
+    while (tf_mqtt_transport_has_room(bridge->transport) && tf_mqtt_protocol_send(bridge->protocol, now, wall_ms)) {
+        has_sent = true;
+    }
+    if (has_sent) {
+        tf_mqtt_transport_flush(bridge->transport, bridge->needed > 0);
+    }
+    return has_sent;
+}
+
+static void dial(tf_mqtt_bridge *bridge, tf_time now)
+{
+    tf_backoff_dial(&bridge->backoff, now);
+    bridge->transport = tf_mqtt_transport_new(&bridge->context);
+    bridge->needed = 0;
+    if (bridge->transport == NULL) {
+        go_offline(bridge, now, "out of memory", false);
+    }
+}
+
+static void disconnect(tf_mqtt_bridge *bridge, tf_time now)
+{
+    tf_mqtt_protocol_close(bridge->protocol, now);
+    if (bridge->transport != NULL) {
+        go_offline(bridge, now, "the bridge has disconnected", false);
+    }
+}
+
+static tf_time next_deadline(const tf_mqtt_bridge *bridge, tf_time now)
+{
+    tf_time deadline = needs_saving(bridge) ? bridge->save_at : TF_NEVER;
+    deadline = tf_time_min(deadline, bridge->drain_by > now ? bridge->drain_by : TF_NEVER);
+    if (bridge->transport == NULL) {
+        return tf_time_min(deadline, bridge->drain_by == TF_NEVER ? bridge->dial_at : TF_NEVER);
+    }
+    deadline = tf_time_min(deadline, tf_mqtt_transport_deadline(bridge->transport));
+    deadline = tf_time_min(deadline, tf_mqtt_outbox_deadline(bridge->outbox, now));
+    return tf_time_min(deadline, tf_mqtt_protocol_deadline(bridge->protocol));
+}
+
+bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
+{
+    bridge->has_stored = false;
+    if (!tf_mqtt_pull_run(bridge->pull, bridge->protocol, now, deadline)) {
+        disconnect(bridge, now);
+        tf_mqtt_protocol_abandon(bridge->protocol);
+    }
+    if (now >= bridge->save_at && needs_saving(bridge)) {
+        tf_mqtt_ledger_save(bridge->ledger);
+        bridge->save_at = bridge->is_online ? now + SAVE_EVERY : now;
+    }
+    if (bridge->transport == NULL && bridge->drain_by == TF_NEVER && now >= bridge->dial_at) {
+        dial(bridge, now);
+    }
+    if (bridge->transport != NULL) {
+        receive(bridge, now);
+    }
+    if (bridge->drain_by != TF_NEVER && (now >= bridge->drain_by || tf_mqtt_protocol_is_idle(bridge->protocol))) {
+        disconnect(bridge, now);
+    }
+    bool has_worked = tf_mqtt_push_run(bridge->push, now, deadline);
+    if (bridge->is_open) {
+        has_worked = transmit(bridge, now) || has_worked;
+        has_worked = tf_mqtt_push_run(bridge->push, now, deadline) || has_worked;
+    }
+    *deadline = tf_time_min(*deadline, next_deadline(bridge, now));
+    return has_worked || bridge->has_stored;
+}
+
+void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes)
+{
+    bridge->drain_by = tf_time_min(bridge->drain_by, now + DRAIN_LIMIT);
+    tf_mqtt_protocol_drain(bridge->protocol, now, unsubscribes);
+    tf_mqtt_push_drain(bridge->push);
+}
+
+bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
+{
+    return bridge->transport == NULL && (!tf_mqtt_push_is_busy(bridge->push) || tf_edge_now() >= bridge->drain_by);
+}
+
+/* -- status -------------------------------------------------------------------------------------------------------- */
+
+void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out)
+{
+    *out = (tf_bridge_status){.state = bridge->is_online ? TF_BRIDGE_RUNNING : TF_BRIDGE_WAITING};
+    memcpy(out->reason, bridge->offline_because, sizeof(out->reason));
+    tf_mqtt_problem_report(&bridge->refusal, bridge->context.settings->uri, out);
+    tf_mqtt_push_report(bridge->push, out);
+    tf_mqtt_pull_report(bridge->pull, out);
+    tf_mqtt_problem_report(&bridge->filter_refusal, bridge->context.settings->uri, out);
+}
+
+bool tf_mqtt_bridge_next_channel(const tf_mqtt_bridge *bridge, const void **position, tf_bridge_channel *out)
+{
+    bool has_next = tf_mqtt_push_next_channel(bridge->push, position, out);
+    if (has_next && out->state == TF_BRIDGE_RUNNING && !bridge->is_online) {
+        out->state = TF_BRIDGE_WAITING;
+    }
+    return has_next;
+}

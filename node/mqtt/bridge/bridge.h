@@ -1,0 +1,26 @@
+/* One running bridge to an MQTT broker. It connects, reconnects, and joins the protocol to the node's channels. */
+#ifndef TF_NODE_MQTT_BRIDGE_BRIDGE_H
+#define TF_NODE_MQTT_BRIDGE_BRIDGE_H
+
+#include "node/mqtt/bridge/context.h"
+
+typedef struct tf_mqtt_bridge tf_mqtt_bridge;
+
+/* Copies the context, and borrows what it points to. NULL: out of memory. */
+tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context);
+/* NULL is fine. */
+void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge);
+/* Call it at each reload. */
+void tf_mqtt_bridge_set_routes(tf_mqtt_bridge *bridge, const tf_mqtt_routes *routes);
+
+/* Call it after each run of the hub. It lowers *deadline to its next one. True: run the hub again. */
+bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline);
+/* Waits a few seconds at most for the answers that are due, and disconnects. */
+void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes);
+bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge);
+
+/* Like tf_bridge_get_status and tf_bridge_next_channel. */
+void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out);
+bool tf_mqtt_bridge_next_channel(const tf_mqtt_bridge *bridge, const void **position, tf_bridge_channel *out);
+
+#endif

@@ -1,0 +1,30 @@
+/* What the parts of one running bridge share. They only read it. */
+#ifndef TF_NODE_MQTT_BRIDGE_CONTEXT_H
+#define TF_NODE_MQTT_BRIDGE_CONTEXT_H
+
+#include <xxhash.h>
+
+#include "node/bridge/bridge.h"
+#include "node/front/front.h"
+#include "node/mqtt/bridge/settings.h"
+#include "node/mqtt/routes.h"
+#include "node/runtime/inspect.h"
+
+typedef struct tf_mqtt_bridge_context {
+    const tf_front_host *host;
+    tf_node_view view; /* only its constant fields are used */
+    tf_node_id owner;  /* of cursors and pulled messages; the same on all relays of a store */
+    const tf_mqtt_routes *routes;
+    const tf_mqtt_bridge_settings *settings;
+} tf_mqtt_bridge_context;
+
+#define TF_MQTT_BRIDGE_LOG(context, level, event, ...)                                                                 \
+    TF_LOG((context)->host->log, level, event, NULL, tf_log_str("bridge", (context)->settings->name), __VA_ARGS__)
+
+/* The first part of the client ids of the messages that this bridge pulls, by which it recognizes them. */
+static inline uint64_t tf_mqtt_bridge_mark(const tf_mqtt_bridge_context *context)
+{
+    return XXH3_64bits(context->settings->name, strlen(context->settings->name));
+}
+
+#endif

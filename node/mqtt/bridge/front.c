@@ -1,0 +1,342 @@
+#include "node/mqtt/bridge/front.h"
+
+#include <stdlib.h>
+
+#include "node/bridge/view.h"
+#include "node/mqtt/access.h"
+#include "node/mqtt/bridge/bridge.h"
+#include "node/mqtt/bridge/lease.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/local_inbox.h"
+#include "node/runtime/loop.h"
+#include "node/sys/edge_mem.h"
+
+#define START_AGAIN_AFTER TF_SECOND
+
+/* One section. */
+typedef struct entry {
+    tf_list_node in_list;
+    tf_mqtt_bridge_settings *settings;
+    tf_mqtt_bridge *bridge;   /* NULL: it is not running, */
+    const char *idle_because; /* for this reason */
+} entry;
+
+typedef struct bridges {
+    tf_local_task task;
+    tf_front_host *host;
+    tf_mqtt_bridge_context context; /* without settings */
+    tf_timer timer;
+    tf_time timer_at;
+    tf_mqtt_routes *routes;
+    tf_mqtt_routes *prepared_routes;
+    tf_mqtt_leases *leases; /* only on a shared store */
+    tf_list current;        /* this and the next two: entry */
+    tf_list prepared;
+    tf_list leaving; /* they drain after a reload */
+    bool is_draining;
+    tf_bridge_view views[TF_CONFIG_BRIDGES_MAX];
+} bridges;
+
+static entry *next_entry(const tf_list *list, const entry *after)
+{
+    tf_list_node *at = after == NULL ? list->head.next : after->in_list.next;
+    return at == &list->head ? NULL : TF_CONTAINER(at, entry, in_list);
+}
+
+static entry *find_entry(const tf_list *list, const char *name)
+{
+    entry *e = NULL;
+    while ((e = next_entry(list, e)) != NULL && strcmp(e->settings->name, name) != 0) {
+    }
+    return e;
+}
+
+static void move_entry(entry *e, tf_list *list)
+{
+    tf_list_remove(&e->in_list);
+    tf_list_append(list, &e->in_list);
+}
+
+static void free_entry(entry *e)
+{
+    tf_list_remove(&e->in_list);
+    tf_mqtt_bridge_free(e->bridge);
+    tf_mqtt_bridge_settings_free(e->settings);
+    free(e);
+}
+
+static void clear_entries(tf_list *list)
+{
+    for (entry *e = next_entry(list, NULL), *next = NULL; e != NULL; e = next) {
+        next = next_entry(list, e);
+        free_entry(e);
+    }
+}
+
+/* -- running ------------------------------------------------------------------------------------------------------- */
+
+/* NULL, or why this relay must not run the bridge now. */
+static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *deadline)
+{
+    if (b->leases != NULL) {
+        tf_mqtt_lease_state lease = tf_mqtt_leases_keep(b->leases, e->settings->name, now, deadline);
+        if (lease != TF_MQTT_LEASE_HELD) {
+            return lease == TF_MQTT_LEASE_ELSEWHERE ? "another relay of this store runs it"
+                                                    : "the store has not granted this relay the bridge's lease";
+        }
+    }
+    return find_entry(&b->leaving, e->settings->name) != NULL ? "it is restarting after a reload" : NULL;
+}
+
+static void start_or_stop(bridges *b, entry *e, tf_time now, tf_time *deadline)
+{
+    e->idle_because = obstacle(b, e, now, deadline);
+    if (e->idle_because != NULL) {
+        tf_mqtt_bridge_free(e->bridge);
+        e->bridge = NULL;
+    } else if (e->bridge == NULL) {
+        tf_mqtt_bridge_context context = b->context;
+        context.settings = e->settings;
+        e->bridge = tf_mqtt_bridge_new(&context);
+        if (e->bridge == NULL) {
+            e->idle_because = "out of memory";
+            *deadline = tf_time_min(*deadline, now + START_AGAIN_AFTER);
+        }
+    }
+}
+
+static bool run(tf_local_task *task)
+{
+    bridges *b = TF_CONTAINER(task, bridges, task);
+    if (tf_list_is_empty(&b->current) && tf_list_is_empty(&b->leaving)) {
+        return false;
+    }
+    tf_time now = tf_edge_now();
+    tf_time deadline = TF_NEVER;
+    bool has_worked = false;
+    for (entry *e = next_entry(&b->leaving, NULL), *next = NULL; e != NULL; e = next) {
+        next = next_entry(&b->leaving, e);
+        has_worked = tf_mqtt_bridge_run(e->bridge, now, &deadline) || has_worked;
+        if (tf_mqtt_bridge_is_drained(e->bridge)) {
+            free_entry(e);
+        }
+    }
+    for (entry *e = NULL; (e = next_entry(&b->current, e)) != NULL;) {
+        if (!b->is_draining) {
+            start_or_stop(b, e, now, &deadline);
+        }
+        has_worked = (e->bridge != NULL && tf_mqtt_bridge_run(e->bridge, now, &deadline)) || has_worked;
+    }
+    if (deadline < b->timer_at) { /* a run that is too early does no harm */
+        b->timer_at = deadline;
+        tf_timer_set(&b->timer, deadline);
+    }
+    return has_worked;
+}
+
+static void on_timer(void *ctx)
+{
+    bridges *b = ctx;
+    b->timer_at = TF_NEVER;
+    (void)tf_local_hub_enter(b->host->node);
+}
+
+static void get_status(const void *bridge, tf_bridge_status *out)
+{
+    const entry *e = bridge;
+    if (e->bridge != NULL) {
+        tf_mqtt_bridge_get_status(e->bridge, out);
+    } else {
+        *out = (tf_bridge_status){.state = TF_BRIDGE_WAITING};
+        (void)tf_why(out->reason, "%s", e->idle_because != NULL ? e->idle_because : "");
+    }
+}
+
+static bool next_channel(const void *bridge, const void **position, tf_bridge_channel *out)
+{
+    const entry *e = bridge;
+    return e->bridge != NULL && tf_mqtt_bridge_next_channel(e->bridge, position, out);
+}
+
+/* -- the configuration --------------------------------------------------------------------------------------------- */
+
+static void check(const tf_config *config, tf_findings *findings)
+{
+    for (const tf_config_bridge *at = config->bridges; at != NULL && at < config->bridges + config->bridge_count; at++) {
+        char why[TF_WHY_MAX];
+        tf_mqtt_bridge_settings *settings = NULL;
+        if (tf_config_bridge_has_broker(at) &&
+            tf_mqtt_bridge_settings_new(&settings, config, at, &(tf_node_id){0}, why) != TF_OK) {
+            tf_findings_error(findings, "[bridge]", why);
+        }
+        tf_mqtt_bridge_settings_free(settings);
+    }
+}
+
+static void discard_prepared(bridges *b)
+{
+    clear_entries(&b->prepared);
+    tf_mqtt_routes_free(b->prepared_routes);
+    b->prepared_routes = NULL;
+}
+
+static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX])
+{
+    bridges *b = front;
+    discard_prepared(b);
+    for (size_t i = 0; i < config->bridge_count; i++) {
+        if (!tf_config_bridge_has_broker(&config->bridges[i])) {
+            continue;
+        }
+        entry *e = calloc(1, sizeof(*e));
+        if (e == NULL) {
+            return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
+        }
+        tf_list_append(&b->prepared, &e->in_list);
+        tf_err err = tf_mqtt_bridge_settings_new(&e->settings, config, &config->bridges[i], &b->context.owner, why);
+        if (err != TF_OK) {
+            return err;
+        }
+    }
+    bool needs_leases = b->context.view.store->table->sharing != NULL && !tf_list_is_empty(&b->prepared);
+    if ((needs_leases && b->leases == NULL && (b->leases = tf_mqtt_leases_new(b->host->node)) == NULL) ||
+        tf_mqtt_routes_of(&b->prepared_routes, b->host, config) != TF_OK) {
+        return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
+    }
+    return TF_OK;
+}
+
+/* A bridge that has not changed stays connected. One that gives up its session removes its filters from it. */
+static void keep_or_retire(bridges *b, entry *old)
+{
+    entry *successor = find_entry(&b->prepared, old->settings->name);
+    if (successor != NULL && successor->settings->fingerprint == old->settings->fingerprint) {
+        tf_list_remove(&old->in_list);
+        tf_list_insert(&successor->in_list, &old->in_list);
+        free_entry(successor);
+    } else if (old->bridge == NULL) {
+        free_entry(old);
+    } else {
+        const entry *heir = NULL;
+        while ((heir = next_entry(&b->prepared, heir)) != NULL && heir->settings->session != old->settings->session) {
+        }
+        tf_mqtt_bridge_drain(old->bridge, tf_edge_now(), heir == NULL);
+        move_entry(old, &b->leaving);
+    }
+}
+
+static void set_routes(const tf_list *list, const tf_mqtt_routes *routes)
+{
+    for (const entry *e = NULL; (e = next_entry(list, e)) != NULL;) {
+        if (e->bridge != NULL) {
+            tf_mqtt_bridge_set_routes(e->bridge, routes);
+        }
+    }
+}
+
+static void adopt(bridges *b)
+{
+    for (entry *e = next_entry(&b->current, NULL), *next = NULL; e != NULL; e = next) {
+        next = next_entry(&b->current, e);
+        keep_or_retire(b, e);
+    }
+    size_t count = 0;
+    for (entry *e; (e = next_entry(&b->prepared, NULL)) != NULL;) {
+        b->views[count++] = (tf_bridge_view){e->settings->name, e->settings->uri, e, get_status, next_channel};
+        move_entry(e, &b->current);
+    }
+    b->host->broker_bridges = b->views;
+    b->host->broker_bridge_count = count;
+    tf_mqtt_routes_free(b->routes);
+    b->context.routes = b->routes = b->prepared_routes;
+    b->prepared_routes = NULL;
+    set_routes(&b->current, b->routes);
+    set_routes(&b->leaving, b->routes);
+    (void)tf_local_hub_enter(b->host->node);
+}
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    bridges *b = front;
+    if (is_accepted && !b->is_draining) {
+        adopt(b);
+    }
+    discard_prepared(b);
+    return TF_OK;
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static void free_front(void *front)
+{
+    bridges *b = front;
+    b->host->broker_bridge_count = 0;
+    clear_entries(&b->current);
+    clear_entries(&b->leaving);
+    discard_prepared(b);
+    tf_mqtt_routes_free(b->routes);
+    tf_mqtt_leases_free(b->leases);
+    tf_timer_stop(&b->timer);
+    tf_list_remove(&b->task.in_node);
+    free(b);
+}
+
+static void stop_task(tf_local_task *task)
+{
+    tf_list_remove(&task->in_node);
+}
+
+static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+{
+    bridges *b = *front = calloc(1, sizeof(*b));
+    if (b == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    tf_node_view view = tf_node_inspect(host->node);
+    b->task = (tf_local_task){.run = run, .free = stop_task};
+    b->host = host;
+    b->context = (tf_mqtt_bridge_context){.host = host, .view = view, .owner = view.id};
+    b->timer_at = TF_NEVER;
+    const tf_store_sharing *sharing = view.store->table->sharing;
+    if (sharing != NULL) {
+        b->context.owner = (tf_node_id){0};
+        memcpy(b->context.owner.bytes, sharing->id(view.store->ctx), TF_SHARED_STORE_ID_LEN);
+    }
+    tf_list_init(&b->current);
+    tf_list_init(&b->prepared);
+    tf_list_init(&b->leaving);
+    tf_timer_init(&b->timer, host->node, on_timer, b);
+    tf_local_task_start(host->node, &b->task);
+    tf_err err = prepare(b, host->config, why);
+    return err != TF_OK ? err : reload(b, true);
+}
+
+static void drain(void *front)
+{
+    bridges *b = front;
+    b->is_draining = true;
+    for (const entry *e = NULL; (e = next_entry(&b->current, e)) != NULL;) {
+        if (e->bridge != NULL) {
+            tf_mqtt_bridge_drain(e->bridge, tf_edge_now(), false);
+        }
+    }
+    (void)tf_local_hub_enter(b->host->node);
+}
+
+static bool is_drained(const void *front)
+{
+    const bridges *b = front;
+    const entry *e = NULL;
+    while ((e = next_entry(&b->current, e)) != NULL && (e->bridge == NULL || tf_mqtt_bridge_is_drained(e->bridge))) {
+    }
+    return e == NULL && tf_list_is_empty(&b->leaving);
+}
+
+const tf_front_kind tf_mqtt_bridges_front = {.name = "mqtt_bridges",
+                                             .check = check,
+                                             .start = start,
+                                             .prepare = prepare,
+                                             .reload = reload,
+                                             .drain = drain,
+                                             .is_drained = is_drained,
+                                             .free = free_front};

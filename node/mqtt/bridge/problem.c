@@ -1,0 +1,46 @@
+#include "node/mqtt/bridge/problem.h"
+
+#include "node/rpc/bridge_report.h"
+
+_Static_assert(TF_WHY_MAX == TF_BRIDGE_REASON_MAX + 1, "a reason has the size of a why");
+
+void tf_mqtt_problem_set(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
+                         tf_slice code, const char *reason)
+{
+    char printable[TF_WHY_MAX];
+    tf_bridge_reason_set(printable, tf_slice_str(reason));
+    if (tf_slice_eq(code, tf_slice_str(problem->code)) && strcmp(printable, problem->reason) == 0) {
+        return;
+    }
+    (void)snprintf(problem->code, sizeof(problem->code), "%.*s", (int)code.len, (const char *)code.data);
+    memcpy(problem->reason, printable, sizeof(printable));
+    TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_stalled", tf_log_str("source", source),
+                       tf_log_str("code", problem->code), tf_log_str("reason", problem->reason));
+}
+
+void tf_mqtt_problem_clear(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source)
+{
+    if (tf_mqtt_problem_is_set(problem)) {
+        TF_MQTT_BRIDGE_LOG(context, TF_LOG_INFO, "bridge_resumed", tf_log_str("source", source));
+        problem->code[0] = problem->reason[0] = '\0';
+    }
+}
+
+void tf_mqtt_problem_report(const tf_mqtt_problem *problem, const char *source, tf_bridge_status *status)
+{
+    if (tf_mqtt_problem_is_set(problem) && status->stalled++ == 0) {
+        status->state = TF_BRIDGE_STALLED;
+        (void)snprintf(status->subject, sizeof(status->subject), "%.*s", (int)TF_CHANNEL_NAME_MAX, source);
+        (void)tf_why(status->reason, "%s: %s: %s", source, problem->code, problem->reason);
+    }
+}
+
+void tf_mqtt_cause_append(const tf_mqtt_cause *cause, char text[TF_WHY_MAX])
+{
+    char start[TF_WHY_MAX];
+    if (cause->reason != TF_MQTT_SUCCESS) {
+        (void)tf_why(start, "%s", text);
+        (void)tf_why(text, "%s: %s%s%.*s", start, tf_mqtt_reason_text(cause->reason), cause->detail_len > 0 ? ": " : "",
+                     (int)cause->detail_len, (const char *)cause->detail);
+    }
+}

@@ -1,0 +1,249 @@
+#include "node/mqtt/bridge/pull.h"
+
+#include <stdlib.h>
+
+#include "node/mqtt/bridge/problem.h"
+#include "node/mqtt/codec/meta.h"
+#include "node/mqtt/codec/topic.h"
+#include "node/runtime/local_inbox.h"
+#include "node/sys/edge_mem.h"
+
+#define TARGETS_KEPT 32u /* further ones are closed when they are idle */
+#define RETRIES_ARE_A_STALL (2 * TF_SECOND)
+
+/* One channel that is written. */
+typedef struct target {
+    tf_list_node in_pull;
+    tf_local_channel *local;
+    tf_inbox inbox;
+    size_t unanswered;
+    char name[TF_CHANNEL_NAME_MAX + 1];
+} target;
+
+struct tf_mqtt_pull {
+    const tf_mqtt_bridge_context *context;
+    tf_mqtt_ledger *ledger;
+    tf_list targets;
+    size_t target_count;
+    tf_list ready; /* unused, because each run looks at every target */
+    uint64_t mark;
+    uint64_t last_id;
+    bool has_failed;
+    tf_bridge_counts counts;
+    tf_mqtt_problem problem;
+    char stalled_channel[TF_CHANNEL_NAME_MAX + 1];
+    uint8_t meta[TF_META_MAX];
+};
+
+static target *next_target(const tf_mqtt_pull *pull, const target *after)
+{
+    tf_list_node *at = after == NULL ? pull->targets.head.next : after->in_pull.next;
+    return at == &pull->targets.head ? NULL : TF_CONTAINER(at, target, in_pull);
+}
+
+static void close_target(tf_mqtt_pull *pull, target *t)
+{
+    tf_local_free(t->local);
+    tf_list_remove(&t->inbox.in_ready);
+    tf_list_remove(&t->in_pull);
+    pull->target_count--;
+    free(t);
+}
+
+static void close_targets(tf_mqtt_pull *pull)
+{
+    for (target *t = next_target(pull, NULL), *next = NULL; t != NULL; t = next) {
+        next = next_target(pull, t);
+        close_target(pull, t);
+    }
+}
+
+/* NULL: out of memory. */
+static target *target_for(tf_mqtt_pull *pull, tf_slice name)
+{
+    target *t = NULL;
+    while ((t = next_target(pull, t)) != NULL && !tf_slice_eq(name, tf_slice_str(t->name))) {
+    }
+    if (t != NULL || (t = calloc(1, sizeof(*t))) == NULL) {
+        return t;
+    }
+    if (tf_local_open_as(pull->context->host->node, name, &pull->context->owner, false, &t->local) != TF_OK) {
+        free(t);
+        return NULL;
+    }
+    memcpy(t->name, name.data, name.len);
+    tf_inbox_init(&t->inbox, &pull->ready, t);
+    tf_local_set_inbox(t->local, &t->inbox);
+    tf_list_append(&pull->targets, &t->in_pull);
+    pull->target_count++;
+    return t;
+}
+
+tf_mqtt_pull *tf_mqtt_pull_new(const tf_mqtt_bridge_context *context, tf_mqtt_ledger *ledger)
+{
+    tf_mqtt_pull *pull = calloc(1, sizeof(*pull));
+    if (pull != NULL) {
+        pull->context = context;
+        pull->ledger = ledger;
+        pull->mark = tf_mqtt_bridge_mark(context);
+        pull->last_id = tf_rand_u64(tf_edge_rand()) >> 5; /* the counter of a client id has at most 18 digits */
+        tf_list_init(&pull->targets);
+        tf_list_init(&pull->ready);
+    }
+    return pull;
+}
+
+void tf_mqtt_pull_free(tf_mqtt_pull *pull)
+{
+    if (pull != NULL) {
+        close_targets(pull);
+        free(pull);
+    }
+}
+
+static void stall(tf_mqtt_pull *pull, tf_slice channel, tf_slice code, tf_slice text)
+{
+    char reason[TF_WHY_MAX];
+    (void)snprintf(pull->stalled_channel, sizeof(pull->stalled_channel), "%.*s", (int)channel.len,
+                   (const char *)channel.data);
+    (void)tf_why(reason, "%.*s", (int)text.len, (const char *)text.data);
+    tf_mqtt_problem_set(&pull->problem, pull->context, pull->stalled_channel, code, reason);
+}
+
+/* One message that can never be stored must not hold up all others. */
+static tf_mqtt_verdict discard(tf_mqtt_pull *pull, const char *key, tf_slice name, tf_slice why)
+{
+    pull->counts.lost++;
+    TF_MQTT_BRIDGE_LOG(pull->context, TF_LOG_WARN, "bridge_lost", tf_log_bytes(key, name), tf_log_uint("messages", 1),
+                       tf_log_bytes("reason", why));
+    return TF_MQTT_VERDICT_DISCARDED;
+}
+
+/* The topic without its prefix. Empty: no rule asks for it, so it comes from a filter that is being removed. */
+static tf_slice local_topic(const tf_mqtt_bridge_settings *settings, tf_slice topic)
+{
+    for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PULL]; i++) {
+        const tf_mqtt_bridge_rule *rule = &settings->rules[TF_BRIDGE_PULL][i];
+        size_t len = strlen(rule->prefix);
+        if (topic.len > len && memcmp(topic.data, rule->prefix, len) == 0 &&
+            tf_mqtt_filter_matches(tf_slice_str(rule->filter), tf_slice_of(topic.data + len, topic.len - len))) {
+            return tf_slice_of(topic.data + len, topic.len - len);
+        }
+    }
+    return tf_slice_of(NULL, 0);
+}
+
+static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, const tf_mqtt_target *route,
+                             uint64_t ticket)
+{
+    uint8_t id[TF_CLIENT_ID_MAX];
+    tf_mqtt_meta meta = {
+        .topic = route->topic, .qos = publish->qos, .retain = publish->retain, .properties = publish->properties};
+    tf_remote_send_args send = {.client_id = tf_slice_of(id, tf_client_id_make(pull->mark, ++pull->last_id, id)),
+                                .body = publish->payload,
+                                .meta = tf_slice_of(pull->meta, tf_mqtt_meta_write(&meta, pull->meta)),
+                                .expires_ms = tf_mqtt_expires_ms(publish->properties, tf_edge_wall_ms()),
+                                .cookie = ticket};
+    if (send.meta.len == 0 || !TF_SEND_FITS(send.body.len, send.meta.len, TF_BODY_MAX)) {
+        return discard(pull, "topic", publish->topic, tf_slice_str("the message or its properties are too large"));
+    }
+    target *t = target_for(pull, tf_mqtt_target_channel(route));
+    tf_err err = t != NULL ? tf_local_send(t->local, &send) : TF_ERR_NOMEM;
+    if (err == TF_OK) {
+        t->unanswered++;
+        return TF_MQTT_VERDICT_STORING;
+    }
+    if (err != TF_ERR_AGAIN) {
+        pull->has_failed = true;
+        stall(pull, tf_mqtt_target_channel(route), tf_slice_str("unavailable"), tf_slice_str(tf_err_text(err)));
+    }
+    return TF_MQTT_VERDICT_LATER;
+}
+
+tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, bool is_too_large,
+                                  uint64_t ticket)
+{
+    const tf_mqtt_bridge_context *context = pull->context;
+    if (is_too_large) {
+        return discard(pull, "topic", publish->topic, tf_slice_str("the message is too large"));
+    }
+    /* In 3.1.1, the flag marks exactly the messages that every SUBSCRIBE sends again. */
+    bool is_replay = publish->retain && context->settings->version == TF_MQTT_V311;
+    tf_slice topic = local_topic(context->settings, publish->topic);
+    if (topic.len == 0 || (is_replay && tf_mqtt_ledger_has_retained(pull->ledger, publish))) {
+        return TF_MQTT_VERDICT_DISCARDED;
+    }
+    tf_mqtt_target route;
+    const char *why =
+        topic.len > TF_MQTT_TOPIC_MAX ? "the topic is too long" : tf_mqtt_routes_publish(context->routes, topic, &route);
+    if (why != NULL) {
+        return discard(pull, "topic", publish->topic, tf_slice_str(why));
+    }
+    tf_mqtt_verdict verdict = store(pull, publish, &route, ticket);
+    if (is_replay && verdict == TF_MQTT_VERDICT_STORING) {
+        tf_mqtt_ledger_note_retained(pull->ledger, publish);
+    }
+    return verdict;
+}
+
+static bool is_final(tf_slice code)
+{
+    tf_refusal refusal = tf_refusal_find(code);
+    return refusal == TF_REFUSAL_MESSAGE_TOO_LARGE || refusal == TF_REFUSAL_INVALID_MESSAGE ||
+           refusal == TF_REFUSAL_CHANNEL_CLOSED;
+}
+
+static void take_answers(tf_mqtt_pull *pull, target *t, tf_mqtt_protocol *protocol)
+{
+    for (const tf_node_event *event; (event = tf_local_peek(t->local)) != NULL; tf_local_pop(t->local)) {
+        if (event->type == TF_EVENT_ACK) {
+            pull->counts.sent++;
+            t->inbox.retried = TF_REFUSAL_NONE;
+        } else if (event->type == TF_EVENT_REFUSED && is_final(event->code)) {
+            (void)discard(pull, "target", tf_slice_str(t->name), event->code);
+            tf_local_resume(t->local);
+        } else {
+            pull->has_failed = true;
+            stall(pull, tf_slice_str(t->name), event->code, event->text);
+            continue;
+        }
+        if (!pull->has_failed && strcmp(pull->stalled_channel, t->name) == 0) {
+            tf_mqtt_problem_clear(&pull->problem, pull->context, t->name);
+        }
+        t->unanswered--;
+        tf_mqtt_protocol_settle(protocol, event->cookie);
+    }
+}
+
+bool tf_mqtt_pull_run(tf_mqtt_pull *pull, tf_mqtt_protocol *protocol, tf_time now, tf_time *deadline)
+{
+    for (target *t = next_target(pull, NULL), *next = NULL; t != NULL; t = next) {
+        next = next_target(pull, t);
+        take_answers(pull, t, protocol);
+        const tf_inbox *inbox = &t->inbox;
+        if (t->unanswered == 0 && pull->target_count > TARGETS_KEPT) {
+            close_target(pull, t);
+        } else if (t->unanswered > 0 && inbox->retried != TF_REFUSAL_NONE && !tf_mqtt_problem_is_set(&pull->problem)) {
+            *deadline = tf_time_min(*deadline, inbox->retried_since + RETRIES_ARE_A_STALL);
+            if (now >= inbox->retried_since + RETRIES_ARE_A_STALL) {
+                stall(pull, tf_slice_str(t->name), tf_refusal_code(inbox->retried), tf_slice_str(inbox->retried_text));
+            }
+        }
+    }
+    if (!pull->has_failed) {
+        return true;
+    }
+    pull->has_failed = false;
+    close_targets(pull);
+    tf_mqtt_ledger_forget_retained(pull->ledger);
+    return false;
+}
+
+void tf_mqtt_pull_report(const tf_mqtt_pull *pull, tf_bridge_status *status)
+{
+    status->counts[TF_BRIDGE_PULL] = pull->counts;
+    for (const target *t = NULL; (t = next_target(pull, t)) != NULL;) {
+        status->counts[TF_BRIDGE_PULL].backlog += t->unanswered;
+    }
+    tf_mqtt_problem_report(&pull->problem, pull->stalled_channel, status);
+}

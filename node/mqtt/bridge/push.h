@@ -1,0 +1,28 @@
+/* Reads the channels whose topics a bridge pushes, each with a durable cursor, and fills its outbox. A cursor passes a
+ * message only when the outbox has finished with it. */
+#ifndef TF_NODE_MQTT_BRIDGE_PUSH_H
+#define TF_NODE_MQTT_BRIDGE_PUSH_H
+
+#include "node/mqtt/bridge/context.h"
+
+typedef struct tf_mqtt_push tf_mqtt_push;
+
+/* NULL: out of memory. */
+tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outbox *outbox);
+/* Its cursors remain. NULL is fine. */
+void tf_mqtt_push_free(tf_mqtt_push *push);
+/* The context has new routes, or the traffic settings have changed. */
+void tf_mqtt_push_reload(tf_mqtt_push *push);
+
+/* Lowers *deadline to its next one. True: it has used the hub. */
+bool tf_mqtt_push_run(tf_mqtt_push *push, tf_time now, tf_time *deadline);
+/* From now on it confirms without delay. */
+void tf_mqtt_push_drain(tf_mqtt_push *push);
+/* A confirmation waits for its commit. */
+bool tf_mqtt_push_is_busy(const tf_mqtt_push *push);
+
+void tf_mqtt_push_report(const tf_mqtt_push *push, tf_bridge_status *status);
+/* Like tf_bridge_next_channel. A channel that is not stalled is reported as running. */
+bool tf_mqtt_push_next_channel(const tf_mqtt_push *push, const void **position, tf_bridge_channel *out);
+
+#endif

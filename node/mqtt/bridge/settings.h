@@ -1,0 +1,38 @@
+/* One [bridge] section with a broker, with its files read and its defaults filled in. Immutable. */
+#ifndef TF_NODE_MQTT_BRIDGE_SETTINGS_H
+#define TF_NODE_MQTT_BRIDGE_SETTINGS_H
+
+#include "node/config/config.h"
+#include "node/mqtt/bridge/protocol.h"
+
+#define TF_MQTT_BRIDGE_TEXT_MAX 8192u
+
+typedef struct tf_mqtt_bridge_rule {
+    char filter[TF_CONFIG_FILTER_MAX + 1];
+    char prefix[TF_MQTT_BRIDGE_FILTER_MAX - TF_CONFIG_FILTER_MAX];
+} tf_mqtt_bridge_rule;
+
+typedef struct tf_mqtt_bridge_settings {
+    char name[TF_PEER_NAME_MAX + 1];
+    char uri[TF_ENDPOINT_TEXT_MAX + 8];
+    tf_endpoint endpoint;
+    struct ssl_ctx_st *tls; /* NULL: none */
+    tf_mqtt_version version;
+    uint8_t max_qos;
+    uint64_t session;     /* identifies the session at the broker */
+    uint64_t fingerprint; /* of everything, including the contents of the files */
+    char client_id[TF_MQTT_BRIDGE_FILTER_MAX];
+    char user[TF_MQTT_BRIDGE_TEXT_MAX];
+    char password[TF_MQTT_BRIDGE_TEXT_MAX];
+    size_t rule_counts[TF_BRIDGE_DIRECTIONS];
+    tf_mqtt_bridge_rule rules[TF_BRIDGE_DIRECTIONS][TF_BRIDGE_RULES_MAX];
+} tf_mqtt_bridge_settings;
+
+/* The default client id is derived from `owner`. TF_ERR_USAGE, TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_bridge_settings_new(tf_mqtt_bridge_settings **out, const tf_config *config,
+                                                 const tf_config_bridge *section, const tf_node_id *owner,
+                                                 char why[TF_WHY_MAX]);
+/* NULL is fine. */
+void tf_mqtt_bridge_settings_free(tf_mqtt_bridge_settings *settings);
+
+#endif
