@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "node/bridge/bridge.h"
+#include "node/bridge/view.h"
 
 /* One section, with {self} replaced. */
 typedef struct section {
@@ -191,18 +191,43 @@ static void free_front(void *front)
 
 /* -- status and metrics -------------------------------------------------------------------------------------------- */
 
+static void get_status(const void *bridge, tf_bridge_status *out)
+{
+    tf_bridge_get_status(bridge, out);
+}
+
+static bool next_channel(const void *bridge, const void **position, tf_bridge_channel *out)
+{
+    return tf_bridge_next_channel(bridge, position, out);
+}
+
+/* The bridges to peers, then those to MQTT brokers. False: there are no more. */
+static bool view_at(const bridging *b, size_t at, tf_bridge_view *out)
+{
+    if (at < b->count) {
+        const running *r = &b->list[at];
+        *out = (tf_bridge_view){tf_bridge_get_config(r->bridge)->name, r->peer, r->bridge, get_status, next_channel};
+        return true;
+    }
+    if (at - b->count < b->host->broker_bridge_count) {
+        *out = b->host->broker_bridges[at - b->count];
+        return true;
+    }
+    return false;
+}
+
 static bool contains(const char *name, tf_slice match)
 {
     return match.len == 0 || memmem(name, strlen(name), match.data, match.len) != NULL;
 }
 
 /* The stalled ones come first. */
-static json_t *channels_json(const tf_bridge *bridge, tf_slice match, uint64_t limit)
+static json_t *channels_json(const tf_bridge_view *view, tf_slice match, uint64_t limit)
 {
     json_t *list = json_array();
     for (unsigned pass = 0; pass < 2; pass++) {
         tf_bridge_channel c;
-        for (const void *at = NULL; json_array_size(list) < limit && tf_bridge_next_channel(bridge, &at, &c);) {
+        for (const void *at = NULL; json_array_size(list) < limit && view->next_channel(view->bridge, &at, &c);) {
             if ((c.state == TF_BRIDGE_STALLED) == (pass == 0) &&
                 (contains(c.source, match) || contains(c.target, match))) {
                 (void)json_array_append_new(
@@ -225,14 +250,15 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
 {
     const bridging *b = front;
     json_t *list = json_array();
-    for (const running *r = b->list; r < b->list + b->count; r++) {
+    tf_bridge_view view;
+    for (size_t i = 0; view_at(b, i, &view); i++) {
         tf_bridge_status s;
-        tf_bridge_get_status(r->bridge, &s);
+        view.get_status(view.bridge, &s);
         json_t *row = json_pack(
-            "{ss ss ss ss ss sI sI so so so}", "name", tf_bridge_get_config(r->bridge)->name, "peer", r->peer, "state",
+            "{ss ss ss ss ss sI sI so so so}", "name", view.name, "peer", view.peer, "state",
             tf_bridge_state_name(s.state), "subject", s.subject, "reason", s.reason, "stalled", (json_int_t)s.stalled,
             "channel_count", (json_int_t)s.channels, "push", counts_json(&s.counts[TF_BRIDGE_PUSH]), "pull",
-            counts_json(&s.counts[TF_BRIDGE_PULL]), "channels", channels_json(r->bridge, match, limit));
+            counts_json(&s.counts[TF_BRIDGE_PULL]), "channels", channels_json(&view, match, limit));
         if (json_array_append_new(list, row) != 0) {
             json_decref(list);
             return NULL;
@@ -243,11 +269,11 @@ static json_t *status(const void *front, tf_slice match, uint64_t limit)
 
 typedef enum metric { METRIC_STALLED, METRIC_BACKLOG, METRIC_MESSAGES, METRICS } metric;
 
-static bool put_samples(struct evbuffer *out, metric which, const char *name, const tf_bridge *bridge)
+static bool put_samples(struct evbuffer *out, metric which, const char *name, const tf_bridge_view *view)
 {
-    const char *label = tf_bridge_get_config(bridge)->name;
+    const char *label = view->name;
     tf_bridge_status s;
-    tf_bridge_get_status(bridge, &s);
+    view->get_status(view->bridge, &s);
     if (which == METRIC_STALLED) {
         return evbuffer_add_printf(out, "%s{bridge=\"%s\"} %" PRIu64 "\n", name, label, s.stalled) > 0;
     }
@@ -282,8 +308,9 @@ static bool metrics(const void *front, struct evbuffer *out)
     bool ok = true;
     for (unsigned m = 0; ok && m < METRICS; m++) {
         ok = tf_metrics_head(out, heads[m][0], heads[m][1]);
-        for (size_t i = 0; ok && b != NULL && i < b->count; i++) {
-            ok = put_samples(out, (metric)m, heads[m][0], b->list[i].bridge);
+        tf_bridge_view view;
+        for (size_t i = 0; ok && b != NULL && view_at(b, i, &view); i++) {
+            ok = put_samples(out, (metric)m, heads[m][0], &view);
         }
     }
     return ok;

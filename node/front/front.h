@@ -77,6 +77,7 @@ struct tf_front_host {
     void *relay;
     tf_reloads reloads;
     struct tf_registry_node *registry; /* set by the enrollment front end while it runs; otherwise NULL */
+    struct tf_monitor *monitor;        /* the same for the admin front end */
     const struct tf_bridge_view *broker_bridges; /* set by their front end, for the status of all bridges */
     size_t broker_bridge_count;
     tf_front fronts[TF_FRONTS_MAX];

@@ -3,6 +3,18 @@ tf_library(tf_mqtt
         mqtt/access.c
         mqtt/access_files.c
         mqtt/acl.c
+        mqtt/bridge/bridge.c
+        mqtt/bridge/front.c
+        mqtt/bridge/intake.c
+        mqtt/bridge/lease.c
+        mqtt/bridge/ledger.c
+        mqtt/bridge/outbox.c
+        mqtt/bridge/problem.c
+        mqtt/bridge/protocol.c
+        mqtt/bridge/pull.c
+        mqtt/bridge/push.c
+        mqtt/bridge/settings.c
+        mqtt/bridge/transport.c
         mqtt/lines.c
         mqtt/passwords.c
         mqtt/peers.c

@@ -51,7 +51,7 @@ NODE = {
     "tunnel": ["", "front", "runtime"],
     **{name: ["", "front", "config", "http", "monitor", "bridge", "fleet", "runtime", "hub", "mqtt/codec"]
        for name in FRONTS},
-    "mqtt/bridge": ["", "front", "config", "http", "bridge", "runtime", "hub", "mqtt", "mqtt/codec"],
+    "mqtt/bridge": ["", "front", "config", "http", "bridge", "fleet", "runtime", "hub", "rpc", "mqtt", "mqtt/codec"],
     "cli": ["", "front", *FRONTS, "mqtt/bridge", "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
             "store/postgres", "bridge", "fleet", "runtime"],
     "lab/sim": ["", "runtime", *CORE],

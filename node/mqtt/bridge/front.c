@@ -12,6 +12,7 @@
 #include "node/sys/edge_mem.h"
 
 #define START_AGAIN_AFTER TF_SECOND
+#define POLL_EVERY (100 * TF_MS)
 
 /* One section. */
 typedef struct entry {
@@ -84,6 +85,10 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
             return lease == TF_MQTT_LEASE_ELSEWHERE ? "another relay of this store runs it"
                                                     : "the store has not granted this relay the bridge's lease";
         }
+    }
+    if (!tf_mqtt_routes_are_ready(b->routes)) {
+        *deadline = tf_time_min(*deadline, now + POLL_EVERY);
+        return "the names of enrolled peers are being read";
     }
     return find_entry(&b->leaving, e->settings->name) != NULL ? "it is restarting after a reload" : NULL;
 }
@@ -162,7 +167,8 @@ static bool next_channel(const void *bridge, const void **position, tf_bridge_ch
 
 static void check(const tf_config *config, tf_findings *findings)
 {
-    for (const tf_config_bridge *at = config->bridges; at != NULL && at < config->bridges + config->bridge_count; at++) {
+    for (const tf_config_bridge *at = config->bridges; at != NULL && at < config->bridges + config->bridge_count;
+         at++) {
         char why[TF_WHY_MAX];
         tf_mqtt_bridge_settings *settings = NULL;
         if (tf_config_bridge_has_broker(at) &&

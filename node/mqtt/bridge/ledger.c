@@ -10,7 +10,7 @@
 
 #define RETAINED_MAX 100000u
 #define FILTERS_SIZE(count) (10 + (size_t)(count) * (2 + TF_MQTT_BRIDGE_FILTER_MAX))
-#define RETAINED_SIZE(count) ((size_t)(count) * 16)
+#define RETAINED_SIZE(count) ((size_t)(count)*16)
 
 struct tf_mqtt_ledger {
     const tf_mqtt_bridge_context *context;

@@ -23,7 +23,7 @@ typedef struct connection {
     tf_time heard_at; /* the last input or progress of output, or when an answer became due */
     uint64_t written;
     uint64_t delivered;
-    size_t asked;    /* SUBSCRIBE and UNSUBSCRIBE packets without an answer */
+    size_t asked; /* SUBSCRIBE and UNSUBSCRIBE packets without an answer */
     tf_time asked_at;
     tf_time resubscribe_at;
     size_t skipping; /* bytes */
@@ -178,9 +178,8 @@ static void ask(tf_mqtt_protocol *p, tf_time now, tf_mqtt_filter_state state)
                                                            .no_local = is_v5,
                                                            .retain_as_published = is_v5,
                                                            .retain_handling = is_v5});
-        put(p, &(tf_mqtt_packet){.type = type,
-                                 .id = (uint16_t)(FIRST_FILTER_ID + i),
-                                 .payload = tf_slice_of(entry, tf_wr_len(&w))});
+        put(p, &(tf_mqtt_packet){
+                   .type = type, .id = (uint16_t)(FIRST_FILTER_ID + i), .payload = tf_slice_of(entry, tf_wr_len(&w))});
         filter->is_asked = true;
         p->c.asked_at = p->c.asked++ == 0 ? now : p->c.asked_at;
     }
@@ -259,15 +258,14 @@ static tf_mqtt_terms terms_of(const tf_mqtt_protocol *p, tf_time now, const tf_m
 {
     uint32_t in_flight = p->config.max_qos == 2 ? IN_FLIGHT_V311_QOS2 : IN_FLIGHT_V311;
     tf_slice properties = connack->properties;
-    return (tf_mqtt_terms){
-        .version = p->config.version,
-        .has_session = connack->session_present,
-        .has_retain = at_most(properties, TF_MQTT_PROP_RETAIN_AVAILABLE, 1) == 1,
-        .max_qos = (uint8_t)at_most(properties, TF_MQTT_PROP_MAXIMUM_QOS, p->config.max_qos),
-        .max_in_flight = at_most(properties, TF_MQTT_PROP_RECEIVE_MAXIMUM,
-                                 p->config.version == TF_MQTT_V5 ? IN_FLIGHT_V5 : in_flight),
-        .max_packet = at_most(properties, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE, UINT32_MAX),
-        .round_trip = now - p->c.opened_at};
+    return (tf_mqtt_terms){.version = p->config.version,
+                           .has_session = connack->session_present,
+                           .has_retain = at_most(properties, TF_MQTT_PROP_RETAIN_AVAILABLE, 1) == 1,
+                           .max_qos = (uint8_t)at_most(properties, TF_MQTT_PROP_MAXIMUM_QOS, p->config.max_qos),
+                           .max_in_flight = at_most(properties, TF_MQTT_PROP_RECEIVE_MAXIMUM,
+                                                    p->config.version == TF_MQTT_V5 ? IN_FLIGHT_V5 : in_flight),
+                           .max_packet = at_most(properties, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE, UINT32_MAX),
+                           .round_trip = now - p->c.opened_at};
 }
 
 static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *connack)
@@ -530,8 +528,8 @@ static size_t take_next(tf_mqtt_protocol *p, tf_time now, tf_slice input, size_t
         return header.size;
     }
     if (fault.why == NULL) {
-        fault =
-            tf_mqtt_packet_decode(tf_slice_of(input.data, header.size), p->config.version, TF_MQTT_FROM_SERVER, &packet);
+        fault = tf_mqtt_packet_decode(tf_slice_of(input.data, header.size), p->config.version, TF_MQTT_FROM_SERVER,
+                                      &packet);
     }
     if (fault.why != NULL) {
         reject(p, now, fault.reason, fault.why);

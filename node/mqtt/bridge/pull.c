@@ -160,8 +160,7 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
     return TF_MQTT_VERDICT_LATER;
 }
 
-tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, bool is_too_large,
-                                  uint64_t ticket)
+tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, bool is_too_large, uint64_t ticket)
 {
     const tf_mqtt_bridge_context *context = pull->context;
     if (is_too_large) {
@@ -174,8 +173,8 @@ tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publ
         return TF_MQTT_VERDICT_DISCARDED;
     }
     tf_mqtt_target route;
-    const char *why =
-        topic.len > TF_MQTT_TOPIC_MAX ? "the topic is too long" : tf_mqtt_routes_publish(context->routes, topic, &route);
+    const char *why = topic.len > TF_MQTT_TOPIC_MAX ? "the topic is too long"
+                                                    : tf_mqtt_routes_publish(context->routes, topic, &route);
     if (why != NULL) {
         return discard(pull, "topic", publish->topic, tf_slice_str(why));
     }

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "node/base/bridge_id.h"
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/codec/meta.h"
 #include "node/mqtt/codec/topic.h"
@@ -243,6 +244,17 @@ static bool was_pulled(const tf_mqtt_push *push, const tf_node_event *message)
     return tf_client_id_split(message->client_id, &instance, &counter) && instance == push->mark;
 }
 
+/* The time of the original publish, which a bridge between relays keeps in the client id. */
+static void write_time(tf_writer *w, const tf_node_event *message)
+{
+    uint8_t digits[20];
+    uint64_t time_ms = tf_bridge_id_read(message->client_id).time_ms;
+    size_t len = tf_decimal(time_ms != 0 ? time_ms : (uint64_t)message->timestamp_ms, digits);
+    tf_mqtt_property_write(w, &(tf_mqtt_property){.id = TF_MQTT_PROP_USER,
+                                                  .name = tf_slice_str("twofold-time"),
+                                                  .value = tf_slice_of(digits, len)});
+}
+
 static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *message)
 {
     const tf_mqtt_bridge_context *context = push->context;
@@ -263,7 +275,7 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *mes
     size_t topic_len = tf_wr_len(&w);
     tf_wr_bytes(&w, meta.properties);
     if (tf_mqtt_routes_has_senders(context->routes, l->route)) {
-        TIME_PROPERTY
+        write_time(&w, message);
     }
     TF_ASSERT(tf_wr_ok(&w));
     tf_mqtt_outgoing outgoing = {.seq = message->seq,

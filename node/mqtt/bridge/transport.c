@@ -17,7 +17,7 @@
 #define NEXT_ADDRESS_AFTER (3 * TF_SECOND)
 #define HANDSHAKE_LIMIT (20 * TF_SECOND)
 #define READ_SIZE (4 * TF_SOCKET_RECORD)
-#define UNSENT_MAX 16384 /* in the system's buffer, and again in ours */
+#define UNSENT_MAX 16384                           /* in the system's buffer, and again in ours */
 #define OUTPUT_MAX (2 * TF_MQTT_BRIDGE_PACKET_MAX) /* input pauses, because each packet may need an answer */
 
 struct tf_mqtt_transport {
