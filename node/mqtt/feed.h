@@ -1,25 +1,95 @@
-/* Feeds: one port reads each channel that the routes name. Each message is decoded once, given to the retained store,
- * and then to the sessions. Pure. Not thread-safe. */
+/* Feeds read each channel that the routes name. Each message is decoded once, given to the retained store, and then to
+ * the sessions. A feed's position is also the position of every session that has no backlog there, and is stored as
+ * such. Pure. Not thread-safe. */
 #ifndef TF_NODE_MQTT_FEED_H
 #define TF_NODE_MQTT_FEED_H
 
-#include "node/mqtt/broker.h"
+#include "node/mqtt/retained.h"
+#include "node/mqtt/tap.h"
 
 /* A valid message as subscribers see it. The slices are borrowed for one call. */
 typedef struct tf_mqtt_message {
-    tf_slice channel;
-    uint64_t epoch;
+    struct tf_mqtt_feed *feed; /* NULL: it comes from the retained store */
     uint64_t seq;
+    tf_slice channel;
     tf_slice topic; /* with the levels of a {sender} section */
     tf_slice body;
     tf_slice properties; /* in the wire format, without Message Expiry and twofold-time */
     uint8_t qos;
     bool retain;
-    bool has_time; /* version 5 gets timestamp_ms as twofold-time */
+    bool was_offline; /* its reader was offline when it was stored */
     tf_node_id sender;
-    tf_slice client; /* for No Local; usually empty */
-    int64_t timestamp_ms;
+    tf_slice client;    /* for No Local; usually empty */
+    uint64_t time_ms;   /* for twofold-time; 0: none */
     int64_t expires_ms; /* 0: never */
+    int64_t wall_ms;    /* the present */
 } tf_mqtt_message;
+
+typedef struct tf_mqtt_feeds tf_mqtt_feeds;
+
+/* Others only read it. */
+typedef struct tf_mqtt_feed {
+    tf_list_node in_feeds;
+    tf_mqtt_feeds *feeds;
+    tf_mqtt_tap tap;
+    tf_mqtt_retained_source *source; /* NULL: it is not reading */
+    size_t index;                    /* in the routes */
+    uint64_t fingerprint;
+    size_t rank;      /* of the channel's priority; 0 is the highest */
+    uint64_t id;      /* names the channel and its epoch in records; 0: unknown */
+    uint64_t next;    /* the sessions were offered all before it */
+    uint64_t cut;     /* `next` when the current checkpoint began */
+    uint64_t safe;    /* every session with a backlog before it has a record of that */
+    uint64_t saved;   /* the position in its own record; 0: none */
+    uint64_t goal;    /* see tf_mqtt_feeds_mark */
+    size_t work;      /* since the last run */
+    tf_time retry_at; /* not 0: it has failed */
+    bool was_missing;
+    bool is_woken;
+    size_t name_len;
+    uint8_t name[TF_CHANNEL_NAME_MAX];
+} tf_mqtt_feed;
+
+typedef struct tf_mqtt_feeds_handlers {
+    /* Runs inside hub calls. Adds the number of matches to *work. False: out of memory; it is offered again. */
+    bool (*message)(void *ctx, const tf_mqtt_message *message, size_t *work);
+    /* The feed starts to read, and its channel ends before `end`. With `end` 0, its old positions are void instead: the
+     * channel is a new one, or the feed is about to be freed. */
+    void (*restart)(void *ctx, tf_mqtt_feed *feed, uint64_t end);
+    void *ctx;
+} tf_mqtt_feeds_handlers;
+
+static inline tf_slice tf_mqtt_feed_name(const tf_mqtt_feed *feed)
+{
+    return tf_slice_of(feed->name, feed->name_len);
+}
+
+/* NULL: out of memory. */
+tf_mqtt_feeds *tf_mqtt_feeds_new(tf_mqtt_broker *broker, const tf_mqtt_feeds_handlers *handlers);
+void tf_mqtt_feeds_free(tf_mqtt_feeds *feeds);
+/* Reads the stored positions. Call it before the first run. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_feeds_load(tf_mqtt_feeds *feeds);
+tf_time tf_mqtt_feeds_run(tf_mqtt_feeds *feeds);
+void tf_mqtt_feeds_reload(tf_mqtt_feeds *feeds);
+
+/* Start with NULL. */
+tf_mqtt_feed *tf_mqtt_feeds_next(const tf_mqtt_feeds *feeds, const tf_mqtt_feed *after);
+/* NULL: that channel or epoch is not read any more. */
+tf_mqtt_feed *tf_mqtt_feeds_find(const tf_mqtt_feeds *feeds, uint64_t id);
+
+/* Returns a mark, which has passed once the feeds have read everything that is stored now. */
+uint64_t tf_mqtt_feeds_mark(tf_mqtt_feeds *feeds);
+bool tf_mqtt_feeds_have_passed(const tf_mqtt_feeds *feeds, uint64_t mark);
+
+/* A checkpoint is a cut, then the records of all sessions that have changed, then a save. */
+bool tf_mqtt_feeds_have_moved(const tf_mqtt_feeds *feeds);
+void tf_mqtt_feeds_cut(tf_mqtt_feeds *feeds);
+void tf_mqtt_feeds_end_cut(tf_mqtt_feeds *feeds);
+/* Writes the positions of the last checkpoint, or removes them if no session needs them. An error is the records'. */
+TF_MUST_CHECK tf_err tf_mqtt_feeds_save(tf_mqtt_feeds *feeds, bool are_needed);
+
+/* These return false for a message that is invalid or has expired. *out is valid until the next call of either. */
+bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out);
+bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out);
 
 #endif

@@ -3,6 +3,7 @@ tf_library(tf_mqtt
         mqtt/access.c
         mqtt/access_files.c
         mqtt/acl.c
+        mqtt/backlog.c
         mqtt/bridge/bridge.c
         mqtt/bridge/front.c
         mqtt/bridge/intake.c
@@ -15,7 +16,10 @@ tf_library(tf_mqtt
         mqtt/bridge/push.c
         mqtt/bridge/settings.c
         mqtt/bridge/transport.c
+        mqtt/feed.c
+        mqtt/filters.c
         mqtt/lines.c
+        mqtt/outbox.c
         mqtt/passwords.c
         mqtt/peers.c
         mqtt/records.c
@@ -24,6 +28,9 @@ tf_library(tf_mqtt
         mqtt/retained.c
         mqtt/retained_set.c
         mqtt/routes.c
+        mqtt/session.c
+        mqtt/shared.c
+        mqtt/tap.c
     LINK
         tf_app
 )

@@ -8,6 +8,7 @@
 #include "node/mqtt/access.h"
 #include "node/mqtt/broker.h"
 #include "node/mqtt/codec/packet.h"
+#include "node/mqtt/retained.h"
 
 typedef struct tf_mqtt_sessions tf_mqtt_sessions;
 typedef struct tf_mqtt_session tf_mqtt_session;
@@ -28,6 +29,8 @@ void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions);
 bool tf_mqtt_sessions_are_ready(const tf_mqtt_sessions *sessions);
 /* While broker->is_draining, positions are written without delay. True: all were handed to the records. */
 bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions);
+/* Sends a change of one of the relay's own topics, at QoS 0, to the connected subscribers. Retain it first. */
+void tf_mqtt_sessions_announce(tf_mqtt_sessions *sessions, const tf_mqtt_retained_message *kept);
 
 /* What a session needs from its connection. Hub handlers call these too, so they must not call the session. */
 typedef struct tf_mqtt_outlet {
@@ -47,7 +50,7 @@ typedef struct tf_mqtt_attachment {
     tf_mqtt_login *login; /* borrowed until the detach; its identity has the session's key */
     tf_mqtt_version version;
     bool clean_start;
-    uint32_t expiry_s; /* as asked for, and capped here. 3.1.1: 0 with a clean session, else UINT32_MAX */
+    uint32_t expiry_s;        /* as asked for, and capped here. 3.1.1: 0 with a clean session, else UINT32_MAX */
     uint16_t receive_maximum; /* 65535 unless the client states one */
     uint32_t max_packet;      /* UINT32_MAX unless the client states one */
 } tf_mqtt_attachment;

@@ -1,0 +1,112 @@
+/* A backlog is what a session or a shared subscription is still owed: for each channel, the messages that it has not
+ * been offered, and those that it has not acknowledged. It holds positions, never messages, so a slow or absent
+ * subscriber costs a bounded amount of memory. One that is owed nothing has no state, and follows the feeds.
+ *
+ * This module also reads backlogs from the store, and decides when their records are written. Pure. Not thread-safe. */
+#ifndef TF_NODE_MQTT_BACKLOG_H
+#define TF_NODE_MQTT_BACKLOG_H
+
+#include "node/mqtt/feed.h"
+
+typedef struct tf_mqtt_backlogs tf_mqtt_backlogs;
+typedef struct tf_mqtt_backlog tf_mqtt_backlog;
+
+/* A message that was sent at QoS 1 or 2, until its last acknowledgement. */
+typedef struct tf_mqtt_flight {
+    /* The backlog's part */
+    tf_list_node in_cursor;
+    struct tf_mqtt_cursor *cursor; /* NULL: no backlog owes it */
+    uint64_t seq;
+    bool is_due; /* it must be sent again */
+    /* The outbox's part */
+    tf_list_node in_outbox;
+    uint16_t id;
+    uint8_t qos;
+    bool is_sent;     /* on the current connection */
+    bool is_released; /* PUBREC has arrived */
+    bool is_shared;
+    size_t topic_len; /* of a retained message, which has no cursor */
+    uint8_t topic[];
+} tf_mqtt_flight;
+
+typedef enum tf_mqtt_offered { TF_MQTT_SENT, TF_MQTT_SKIPPED, TF_MQTT_NOT_NOW } tf_mqtt_offered;
+
+typedef struct tf_mqtt_backlog_kind {
+    /* `again` is the flight of a message that is sent again, or NULL. It may run inside hub calls. */
+    tf_mqtt_offered (*offer)(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, tf_mqtt_flight *again);
+    /* The flight has left the backlog, because its message cannot be sent again. */
+    void (*abandon)(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight);
+    /* Optional. Output that precedes the backlog. True: there is more of it. */
+    bool (*prepare)(tf_mqtt_backlog *backlog);
+    /* Writes the owner's records. After an error it is called again later. */
+    tf_err (*save)(tf_mqtt_backlog *backlog);
+} tf_mqtt_backlog_kind;
+
+/* Embed it. The owner only reads it. */
+struct tf_mqtt_backlog {
+    const tf_mqtt_backlog_kind *kind;
+    tf_mqtt_backlogs *backlogs;
+    tf_slice name; /* for the log; borrowed */
+    tf_list cursors;
+    tf_list_node in_turn;  /* ready, or waiting for a reader */
+    tf_list_node in_saves; /* changed, or to be written now */
+    uint8_t passed_over;   /* turns in a row that a lower priority has lost */
+    bool is_online;
+    bool is_durable;
+    bool is_lagging;
+    bool is_urgent;      /* its owner has asked for a write */
+    bool has_debt_saved; /* its last record has messages that it is owed */
+};
+
+/* NULL: out of memory. */
+tf_mqtt_backlogs *tf_mqtt_backlogs_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds);
+/* Clear every backlog first. NULL is fine. */
+void tf_mqtt_backlogs_free(tf_mqtt_backlogs *backlogs);
+/* Feeds lagging backlogs, writes records, and returns the next deadline. */
+tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs);
+bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
+/* See `restart` in tf_mqtt_feeds_handlers. */
+void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, uint64_t end);
+/* Offers every backlog again, for example because rights have changed. */
+void tf_mqtt_backlogs_wake(tf_mqtt_backlogs *backlogs);
+
+void tf_mqtt_backlog_init(tf_mqtt_backlog *backlog, tf_mqtt_backlogs *backlogs, const tf_mqtt_backlog_kind *kind,
+                          tf_slice name);
+/* Frees the flights that are in no outbox. The others only leave the backlog. */
+void tf_mqtt_backlog_clear(tf_mqtt_backlog *backlog);
+void tf_mqtt_backlog_set_online(tf_mqtt_backlog *backlog, bool is_online);
+void tf_mqtt_backlog_set_durable(tf_mqtt_backlog *backlog, bool is_durable);
+
+/* A feed has a message that matches at this QoS. It is offered now, or read again later. False: out of memory. */
+bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, uint8_t qos);
+/* The owner may have room again. Cheap if nothing waits. */
+void tf_mqtt_backlog_wake(tf_mqtt_backlog *backlog);
+/* Asks for a turn, even if it is owed nothing. */
+void tf_mqtt_backlog_schedule(tf_mqtt_backlog *backlog);
+/* Gives it a turn at once. It must be online. Not for hub handlers. */
+void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog);
+/* Iterates over the feeds that have messages which were not offered yet. *place starts as NULL. */
+const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place);
+
+/* These ask for a call of `save`, if it is durable: at the next checkpoint, or in this turn. */
+void tf_mqtt_backlog_touch(tf_mqtt_backlog *backlog);
+void tf_mqtt_backlog_save_soon(tf_mqtt_backlog *backlog);
+/* The backlog's part of a record: an upper bound of its size, and its bytes. Call tf_mqtt_backlog_saved after a put. */
+size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog);
+void tf_mqtt_backlog_write(const tf_mqtt_backlog *backlog, tf_writer *w);
+void tf_mqtt_backlog_saved(tf_mqtt_backlog *backlog);
+/* Stops at malformed input. Appends the flights to `flights`, if given. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *flights);
+
+/* A flight that no backlog owes. NULL: out of memory. */
+tf_mqtt_flight *tf_mqtt_flight_new(const tf_mem *mem, tf_slice topic);
+/* The backlog owes this message of a feed until the flight is settled. False: out of memory. */
+bool tf_mqtt_flight_owe(tf_mqtt_flight *flight, tf_mqtt_backlog *backlog, const tf_mqtt_message *message);
+/* Whether its backlog must offer it again. It must have a cursor. */
+void tf_mqtt_flight_set_due(tf_mqtt_flight *flight, bool is_due);
+/* It leaves its backlog, if it has one. */
+void tf_mqtt_flight_settle(tf_mqtt_flight *flight);
+/* Settles it, and takes it out of its outbox's list. */
+void tf_mqtt_flight_free(const tf_mem *mem, tf_mqtt_flight *flight);
+
+#endif

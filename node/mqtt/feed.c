@@ -1,0 +1,508 @@
+#include "node/mqtt/feed.h"
+
+#include <xxhash.h>
+
+#include "node/base/bridge_id.h"
+#include "node/base/text_in.h"
+#include "node/hub/hub_time.h"
+#include "node/mqtt/codec/meta.h"
+#include "node/mqtt/codec/topic.h"
+#include "node/mqtt/records.h"
+#include "node/mqtt/routes.h"
+
+#define RETRY TF_SECOND
+#define REASON_MAX 200u
+#define WORK_MAX 32768u /* matches of one feed between two runs; beyond it the feed falls behind */
+#define SERVES_MAX 16u  /* of one feed in a run */
+
+struct tf_mqtt_feeds {
+    tf_mqtt_broker *broker;
+    tf_mqtt_feeds_handlers handlers;
+    tf_list all;
+    bool is_complete; /* every channel of the routes has a feed */
+    uint64_t traffic_version;
+    uint64_t wanted; /* marks: asked for, given goals, and reached */
+    uint64_t started;
+    uint64_t passed;
+    tf_mqtt_meta_room meta_room;
+    uint8_t topic_room[TF_MQTT_SHOWN_TOPIC_MAX];
+};
+
+tf_mqtt_feed *tf_mqtt_feeds_next(const tf_mqtt_feeds *feeds, const tf_mqtt_feed *after)
+{
+    tf_list_node *node = after == NULL ? feeds->all.head.next : after->in_feeds.next;
+    return node == &feeds->all.head ? NULL : TF_CONTAINER(node, tf_mqtt_feed, in_feeds);
+}
+
+tf_mqtt_feed *tf_mqtt_feeds_find(const tf_mqtt_feeds *feeds, uint64_t id)
+{
+    tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
+    while (feed != NULL && feed->id != id) {
+        feed = tf_mqtt_feeds_next(feeds, feed);
+    }
+    return id == 0 ? NULL : feed;
+}
+
+static tf_mqtt_feed *find_by_name(const tf_mqtt_feeds *feeds, tf_slice name)
+{
+    tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
+    while (feed != NULL && !tf_slice_eq(tf_mqtt_feed_name(feed), name)) {
+        feed = tf_mqtt_feeds_next(feeds, feed);
+    }
+    return feed;
+}
+
+/* -- messages ------------------------------------------------------------------------------------------------------ */
+
+/* Returns NULL, or why the message is not delivered. *prefix_len is what a {sender} section adds to the topic. */
+static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out, size_t *prefix_len)
+{
+    tf_mqtt_feeds *feeds = feed->feeds;
+    const tf_mqtt_broker *broker = feeds->broker;
+    tf_mqtt_meta meta;
+    const char *problem = tf_mqtt_meta_read(activity->meta, &feeds->meta_room, &meta);
+    if (problem != NULL) {
+        return problem;
+    }
+    tf_slice stored = meta.topic.len > 0 ? meta.topic : tf_mqtt_feed_name(feed);
+    if (meta.topic.len == 0 && !tf_mqtt_topic_is_valid(stored)) {
+        return "it has no topic, and the channel's name is not a valid one";
+    }
+    tf_slice topic = tf_mqtt_routes_show(broker->routes, feed->index, &activity->sender, stored, feeds->topic_room);
+    if (topic.len == 0) {
+        return "its topic does not belong to this channel";
+    }
+    int64_t stored_ms = (int64_t)activity->timestamp_ms; /* fresher than the broker's clock between turns */
+    *prefix_len = topic.len - stored.len;
+    *out = (tf_mqtt_message){.feed = feed,
+                             .seq = activity->seq,
+                             .channel = tf_mqtt_feed_name(feed),
+                             .topic = topic,
+                             .body = activity->body,
+                             .properties = meta.properties,
+                             .qos = meta.qos,
+                             .retain = meta.retain,
+                             .sender = activity->sender,
+                             .client = meta.client,
+                             .expires_ms = (int64_t)activity->expires_ms,
+                             .wall_ms = stored_ms > broker->wall_ms ? stored_ms : broker->wall_ms};
+    if (*prefix_len > 0) {
+        tf_bridge_source source = tf_bridge_id_read(activity->client_id);
+        out->time_ms = source.seq != 0 ? source.time_ms : activity->timestamp_ms;
+    }
+    return NULL;
+}
+
+bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
+{
+    size_t prefix_len = 0;
+    return !tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms) &&
+           decode(feed, activity, out, &prefix_len) == NULL;
+}
+
+bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out)
+{
+    tf_mqtt_meta meta;
+    if (tf_mqtt_meta_read(kept->meta, &feeds->meta_room, &meta) != NULL) {
+        return false;
+    }
+    *out = (tf_mqtt_message){.channel = kept->channel.len > 0 ? kept->channel : tf_slice_str(TF_MQTT_DEFAULT_CHANNEL),
+                             .topic = kept->topic,
+                             .body = kept->body,
+                             .properties = meta.properties,
+                             .qos = kept->qos,
+                             .retain = true,
+                             .sender = kept->sender,
+                             .client = meta.client,
+                             .time_ms = kept->prefix_len > 0 ? kept->timestamp_ms : 0,
+                             .expires_ms = (int64_t)kept->expires_ms,
+                             .wall_ms = feeds->broker->wall_ms};
+    return true;
+}
+
+static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message, size_t prefix_len)
+{
+    tf_mqtt_retained_message kept = {.topic = message->topic,
+                                     .meta = activity->meta,
+                                     .body = activity->body,
+                                     .sender = activity->sender,
+                                     .seq = activity->seq,
+                                     .timestamp_ms = prefix_len > 0 ? message->time_ms : activity->timestamp_ms,
+                                     .expires_ms = activity->expires_ms,
+                                     .prefix_len = prefix_len,
+                                     .qos = message->qos};
+    return tf_mqtt_retained_take(feed->source, &kept) == TF_OK;
+}
+
+/* The first move after a cut needs a run, which plans the next checkpoint. */
+static void advance(tf_mqtt_feed *feed, uint64_t next)
+{
+    if (next > feed->next) {
+        if (feed->next == feed->cut) {
+            tf_mqtt_wake(feed->feeds->broker);
+        }
+        feed->next = next;
+    }
+}
+
+static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
+{
+    tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
+    tf_mqtt_broker *broker = feed->feeds->broker;
+    const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
+    bool is_new = activity->seq >= feed->next; /* else it is replayed for the retained store */
+    tf_mqtt_message message;
+    size_t prefix_len = 0;
+    const char *problem = decode(feed, activity, &message, &prefix_len);
+    if (problem != NULL && is_new) {
+        broker->counters.undeliverable++;
+        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_undeliverable", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_log_uint("seq", activity->seq), tf_log_bytes("reason", tf_text_in(problem, REASON_MAX)));
+    }
+    if (problem == NULL && message.retain && !retain(feed, activity, &message, prefix_len)) {
+        return false;
+    }
+    if (problem == NULL && is_new && !tf_hub_has_expired(broker->hub, message.expires_ms) &&
+        !handlers->message(handlers->ctx, &message, &feed->work)) {
+        return false;
+    }
+    tf_mqtt_retained_pass(feed->source, activity->seq, activity->body.len + activity->meta.len);
+    advance(feed, activity->seq + 1);
+    return true;
+}
+
+static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
+{
+    tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
+    tf_mqtt_broker *broker = feed->feeds->broker;
+    uint64_t first = tap->next > feed->next ? tap->next : feed->next;
+    if (next > first && broker->counters.subscriptions > 0 && !tf_slice_eq(reason, tf_slice_str("expired"))) {
+        broker->counters.missed += next - first;
+        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_gap", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_log_uint("from", first), tf_log_uint("to", next - 1), tf_log_bytes("reason", reason));
+    }
+    tf_mqtt_retained_skip(feed->source, next);
+    advance(feed, next);
+}
+
+static void on_wake(tf_mqtt_tap *tap)
+{
+    tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
+    feed->is_woken = true;
+    tf_mqtt_wake(feed->feeds->broker);
+}
+
+static bool has_room(const tf_mqtt_tap *tap)
+{
+    return TF_CONST_CONTAINER(tap, tf_mqtt_feed, tap)->work < WORK_MAX;
+}
+
+static const tf_mqtt_tap_kind tap_kind = {.wake = on_wake, .has_room = has_room, .message = on_message, .gap = on_gap};
+
+/* -- opening and closing ------------------------------------------------------------------------------------------- */
+
+static size_t rank_of(const tf_mqtt_feed *feed)
+{
+    tf_priority priority = tf_hub_traffic_of(feed->feeds->broker->hub, tf_mqtt_feed_name(feed)).priority;
+    size_t rank = 0;
+    while (tf_priority_at(rank) != priority) {
+        rank++;
+    }
+    return rank;
+}
+
+static void stop(tf_mqtt_feed *feed)
+{
+    if (feed->source != NULL) {
+        tf_mqtt_retained_detach(feed->source, feed->tap.channel->deleted);
+        feed->source = NULL;
+    }
+    tf_mqtt_tap_close(&feed->tap);
+}
+
+static void drop(tf_mqtt_feed *feed)
+{
+    stop(feed);
+    tf_list_remove(&feed->in_feeds);
+    tf_free(feed->feeds->broker->mem, feed, sizeof(*feed));
+}
+
+/* Sessions get all of a channel that replaces another one, but none of the past of a channel that is newly routed. */
+static void take_position(tf_mqtt_feed *feed)
+{
+    const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
+    uint64_t id = XXH3_64bits_withSeed(feed->name, feed->name_len, feed->tap.epoch) | 1u;
+    uint64_t end = feed->tap.head + 1;
+    bool is_new = id != feed->id;
+    if (is_new) {
+        handlers->restart(handlers->ctx, feed, 0);
+    }
+    if (is_new || feed->next > end) {
+        feed->next = is_new && (feed->id != 0 || feed->was_missing) ? 1 : end;
+        feed->id = id;
+        feed->cut = feed->next;
+        feed->safe = is_new || feed->safe > end ? feed->next : feed->safe;
+        feed->saved = feed->saved == 0 ? 0 : UINT64_MAX;
+    }
+    handlers->restart(handlers->ctx, feed, end);
+}
+
+static bool start(tf_mqtt_feed *feed)
+{
+    uint64_t next = 0;
+    if (tf_mqtt_retained_attach(feed->feeds->broker->retained, tf_mqtt_feed_name(feed), &feed->source, &next) !=
+        TF_OK) {
+        return false;
+    }
+    take_position(feed);
+    feed->retry_at = 0;
+    feed->goal = feed->tap.head;
+    next = next < feed->next ? next : feed->next;
+    tf_mqtt_retained_skip(feed->source, next);
+    tf_mqtt_tap_read(&feed->tap, next);
+    return true;
+}
+
+/* A channel that was deleted or renewed is opened again at once. */
+static void fail(tf_mqtt_feed *feed)
+{
+    tf_mqtt_broker *broker = feed->feeds->broker;
+    tf_refusal refusal = feed->tap.refusal;
+    bool has_ended = feed->tap.error == TF_ERR_CLOSED && refusal == TF_REFUSAL_NONE;
+    if (refusal != TF_REFUSAL_NONE && feed->retry_at == 0 && !broker->is_draining) {
+        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_channel_unavailable", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_log_bytes("reason", tf_refusal_code(refusal)));
+    }
+    feed->was_missing |= refusal == TF_REFUSAL_CHANNEL_NOT_FOUND || refusal == TF_REFUSAL_STORE_FULL;
+    feed->retry_at = has_ended ? 0 : broker->now + RETRY;
+    stop(feed);
+}
+
+static tf_time run_feed(tf_mqtt_feed *feed)
+{
+    tf_mqtt_broker *broker = feed->feeds->broker;
+    tf_mqtt_tap *tap = &feed->tap;
+    feed->work = 0;
+    if (tap->port == NULL) {
+        if (broker->now < feed->retry_at) {
+            return feed->retry_at;
+        }
+        tf_mqtt_tap_open(tap, &tap_kind, broker, tf_mqtt_feed_name(feed));
+    }
+    bool is_broken = false;
+    for (size_t i = 0; i < SERVES_MAX && feed->is_woken && has_room(tap) && tap->error == TF_OK && !is_broken; i++) {
+        feed->is_woken = false;
+        is_broken = tap->channel != NULL && feed->source == NULL && !start(feed);
+        bool has_more = tf_mqtt_tap_serve(tap) || !has_room(tap);
+        feed->is_woken |= has_more;
+    }
+    if (is_broken || tap->error != TF_OK) {
+        fail(feed);
+        return tf_time_max(feed->retry_at, broker->now);
+    }
+    return feed->is_woken ? broker->now : TF_NEVER;
+}
+
+static bool add_missing(tf_mqtt_feeds *feeds)
+{
+    const tf_mqtt_broker *broker = feeds->broker;
+    for (size_t i = 0; !feeds->is_complete && i < tf_mqtt_routes_channel_count(broker->routes); i++) {
+        tf_slice name = tf_mqtt_routes_channel(broker->routes, i);
+        if (find_by_name(feeds, name) != NULL) {
+            continue;
+        }
+        tf_mqtt_feed *feed = tf_alloc(broker->mem, sizeof(*feed));
+        if (feed == NULL) {
+            return false;
+        }
+        *feed = (tf_mqtt_feed){.feeds = feeds,
+                               .index = i,
+                               .fingerprint = tf_mqtt_routes_fingerprint(broker->routes, i),
+                               .name_len = name.len};
+        memcpy(feed->name, name.data, name.len);
+        feed->rank = rank_of(feed);
+        tf_list_append(&feeds->all, &feed->in_feeds);
+    }
+    feeds->is_complete = true;
+    return true;
+}
+
+void tf_mqtt_feeds_reload(tf_mqtt_feeds *feeds)
+{
+    const tf_mqtt_routes *routes = feeds->broker->routes;
+    for (tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL), *next = NULL; feed != NULL; feed = next) {
+        next = tf_mqtt_feeds_next(feeds, feed);
+        if (!tf_mqtt_routes_find_channel(routes, tf_mqtt_feed_name(feed), &feed->index)) {
+            feeds->handlers.restart(feeds->handlers.ctx, feed, 0);
+            if (feed->saved != 0) { /* if this fails, the next start removes it */
+                tf_err err =
+                    tf_mqtt_records_remove(feeds->broker->records, TF_MQTT_RECORD_POSITION, tf_mqtt_feed_name(feed));
+                (void)err;
+            }
+            drop(feed);
+        } else if (feed->fingerprint != tf_mqtt_routes_fingerprint(routes, feed->index)) {
+            feed->fingerprint = tf_mqtt_routes_fingerprint(routes, feed->index);
+            stop(feed); /* its retained messages are derived again */
+        }
+    }
+    feeds->is_complete = false;
+    tf_mqtt_wake(feeds->broker);
+}
+
+/* -- marks --------------------------------------------------------------------------------------------------------- */
+
+/* A feed that has failed keeps nobody waiting. */
+static bool has_read(const tf_mqtt_feed *feed, uint64_t seq)
+{
+    return feed->source == NULL ? feed->retry_at != 0 : feed->tap.next > seq;
+}
+
+static uint64_t head_of(const tf_mqtt_feed *feed)
+{
+    return feed->source == NULL ? 0 : feed->tap.channel->head;
+}
+
+uint64_t tf_mqtt_feeds_mark(tf_mqtt_feeds *feeds)
+{
+    const tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
+    while (feed != NULL && has_read(feed, head_of(feed))) {
+        feed = tf_mqtt_feeds_next(feeds, feed);
+    }
+    if (feed == NULL && feeds->is_complete) {
+        return feeds->passed;
+    }
+    feeds->wanted = feeds->started + 1;
+    tf_mqtt_wake(feeds->broker);
+    return feeds->wanted;
+}
+
+bool tf_mqtt_feeds_have_passed(const tf_mqtt_feeds *feeds, uint64_t mark)
+{
+    return feeds->passed >= mark;
+}
+
+static void pass_marks(tf_mqtt_feeds *feeds)
+{
+    while (feeds->passed < feeds->wanted) {
+        bool is_new = feeds->started == feeds->passed;
+        bool is_reached = true;
+        feeds->started += is_new;
+        for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+            feed->goal = is_new ? head_of(feed) : feed->goal;
+            is_reached = is_reached && has_read(feed, feed->goal);
+        }
+        if (!is_reached) {
+            return;
+        }
+        feeds->passed = feeds->started;
+    }
+}
+
+tf_time tf_mqtt_feeds_run(tf_mqtt_feeds *feeds)
+{
+    tf_time deadline = add_missing(feeds) ? TF_NEVER : feeds->broker->now + RETRY;
+    uint64_t version = tf_hub_traffic_version(feeds->broker->hub);
+    for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+        feed->rank = version == feeds->traffic_version ? feed->rank : rank_of(feed);
+        deadline = tf_time_min(deadline, run_feed(feed));
+    }
+    feeds->traffic_version = version;
+    pass_marks(feeds);
+    return deadline;
+}
+
+/* -- stored positions: the key is the channel's name, and the value is the feed's id and position ------------------- */
+
+static tf_err load_position(void *ctx, tf_slice key, tf_slice value)
+{
+    tf_mqtt_feeds *feeds = ctx;
+    tf_mqtt_feed *feed = find_by_name(feeds, key);
+    tf_reader r;
+    tf_rd_init(&r, value);
+    uint64_t id = tf_rd_u64(&r);
+    uint64_t next = tf_rd_var(&r);
+    if (feed == NULL || !tf_rd_ok(&r) || next == 0) {
+        return tf_mqtt_records_remove(feeds->broker->records, TF_MQTT_RECORD_POSITION, key);
+    }
+    feed->id = id;
+    feed->next = feed->cut = feed->safe = feed->saved = next;
+    return TF_OK;
+}
+
+tf_err tf_mqtt_feeds_load(tf_mqtt_feeds *feeds)
+{
+    return add_missing(feeds)
+               ? tf_mqtt_records_each(feeds->broker->records, TF_MQTT_RECORD_POSITION, load_position, feeds)
+               : TF_ERR_NOMEM;
+}
+
+bool tf_mqtt_feeds_have_moved(const tf_mqtt_feeds *feeds)
+{
+    const tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
+    while (feed != NULL && feed->next == feed->cut) {
+        feed = tf_mqtt_feeds_next(feeds, feed);
+    }
+    return feed != NULL;
+}
+
+void tf_mqtt_feeds_cut(tf_mqtt_feeds *feeds)
+{
+    for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+        feed->cut = feed->next;
+    }
+}
+
+void tf_mqtt_feeds_end_cut(tf_mqtt_feeds *feeds)
+{
+    for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+        feed->safe = feed->cut;
+    }
+}
+
+tf_err tf_mqtt_feeds_save(tf_mqtt_feeds *feeds, bool are_needed)
+{
+    tf_mqtt_records *records = feeds->broker->records;
+    for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
+        uint64_t position = are_needed ? feed->safe : 0;
+        if (feed->saved == position) {
+            continue;
+        }
+        uint8_t value[16];
+        tf_writer w;
+        tf_wr_init(&w, value, sizeof(value));
+        tf_wr_u64(&w, feed->id);
+        tf_wr_var(&w, position);
+        tf_slice key = tf_mqtt_feed_name(feed);
+        tf_err err = are_needed
+                         ? tf_mqtt_records_put(records, TF_MQTT_RECORD_POSITION, key, tf_slice_of(value, tf_wr_len(&w)))
+                         : tf_mqtt_records_remove(records, TF_MQTT_RECORD_POSITION, key);
+        if (err != TF_OK) {
+            return err;
+        }
+        feed->saved = position;
+    }
+    return TF_OK;
+}
+
+tf_mqtt_feeds *tf_mqtt_feeds_new(tf_mqtt_broker *broker, const tf_mqtt_feeds_handlers *handlers)
+{
+    tf_mqtt_feeds *feeds = tf_alloc(broker->mem, sizeof(*feeds));
+    if (feeds != NULL) {
+        feeds->broker = broker;
+        feeds->handlers = *handlers;
+        tf_list_init(&feeds->all);
+    }
+    return feeds;
+}
+
+void tf_mqtt_feeds_free(tf_mqtt_feeds *feeds)
+{
+    if (feeds == NULL) {
+        return;
+    }
+    for (tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL), *next = NULL; feed != NULL; feed = next) {
+        next = tf_mqtt_feeds_next(feeds, feed);
+        drop(feed);
+    }
+    tf_free(feeds->broker->mem, feeds, sizeof(*feeds));
+}

@@ -1,0 +1,597 @@
+#include "node/mqtt/filters.h"
+
+#include <xxhash.h>
+
+#include "node/base/chain.h"
+#include "node/mqtt/codec/topic.h"
+#include "node/mqtt/codec/trie.h"
+
+#define TEXT_MAX 8192u         /* of a filter */
+#define IDS_MAX 4096u          /* Subscription Identifiers in one packet */
+#define SCAN_MAX 256u          /* a lagging session with more filters is matched by the trie */
+#define RETAINED_PER_TURN 256u /* topics looked at */
+#define START_SIZE 16u
+
+struct tf_mqtt_index {
+    tf_mqtt_broker *broker;
+    tf_mqtt_feeds *feeds;
+    tf_mqtt_groups *groups;
+    tf_mqtt_trie *trie;
+    tf_map by_text; /* hash of the session's number and the text -> filter */
+    uint8_t ids[IDS_MAX * TF_MQTT_NUMBER_PROPERTY_MAX];
+    uint8_t key[sizeof(uint64_t) + TEXT_MAX];
+};
+
+typedef struct options {
+    uint32_t id; /* Subscription Identifier; 0: none */
+    uint8_t qos;
+    bool no_local;
+    bool keeps_retain;
+} options;
+
+typedef struct tf_mqtt_filter {
+    tf_mqtt_filters *owner;
+    tf_chain same_hash;
+    tf_list_node in_all;
+    tf_list_node in_special; /* the owner's `members` if it is shared, else its `greeting` */
+    union {
+        tf_mqtt_member member;
+        struct {
+            tf_mqtt_trie_entry entry;
+            tf_mqtt_retained_walk walk;
+            struct tf_mqtt_filter *next_matched;
+        };
+    };
+    options options;
+    bool is_shared;
+    bool has_record;
+    bool has_changed;
+    size_t text_len;
+    /* The text is followed by a feed's id and position for each channel in which the session had unread messages when
+     * the filter was added. The filter does not apply to those. */
+    size_t starts_len;
+    uint8_t bytes[];
+} filter;
+
+static tf_slice text_of(const filter *self)
+{
+    return tf_slice_of(self->bytes, self->text_len);
+}
+
+static tf_slice starts_of(const filter *self)
+{
+    return tf_slice_of(self->bytes + self->text_len, self->starts_len);
+}
+
+static filter *next_filter(const tf_mqtt_filters *filters, const filter *after)
+{
+    tf_list_node *node = after == NULL ? filters->all.head.next : after->in_all.next;
+    return node == &filters->all.head ? NULL : TF_CONTAINER(node, filter, in_all);
+}
+
+static uint64_t hash_of(const tf_mqtt_filters *filters, tf_slice text)
+{
+    return XXH3_64bits_withSeed(text.data, text.len, filters->index->broker->hash_key ^ filters->number);
+}
+
+static filter *find(const tf_mqtt_filters *filters, tf_slice text)
+{
+    for (tf_chain *at = tf_chain_first(&filters->index->by_text, hash_of(filters, text)); at != NULL; at = at->next) {
+        filter *self = TF_CONTAINER(at, filter, same_hash);
+        if (self->owner == filters && tf_slice_eq(text_of(self), text)) {
+            return self;
+        }
+    }
+    return NULL;
+}
+
+/* -- matching ------------------------------------------------------------------------------------------------------ */
+
+static bool has_started(const filter *self, const tf_mqtt_message *message)
+{
+    tf_reader r;
+    tf_rd_init(&r, starts_of(self));
+    while (message->feed != NULL && tf_rd_left(&r) > 0) {
+        uint64_t id = tf_rd_u64(&r);
+        uint64_t start = tf_rd_u64(&r);
+        if (id == message->feed->id) {
+            return message->seq >= start;
+        }
+    }
+    return true;
+}
+
+static bool is_own(const tf_mqtt_filters *filters, const tf_mqtt_message *message)
+{
+    const tf_mqtt_login *login = filters->outbox->client.login;
+    if (login == NULL || message->client.len == 0) {
+        return false;
+    }
+    const tf_mqtt_identity *identity = tf_mqtt_login_identity(login);
+    return tf_slice_eq(identity->client_id, message->client) && tf_node_id_eq(&identity->id, &message->sender);
+}
+
+/* The filters of a session that apply to a stored message. */
+static filter *match_stored(const tf_mqtt_filters *filters, const tf_mqtt_message *message)
+{
+    filter *matched = NULL;
+    tf_mqtt_match match = tf_mqtt_match_start(filters->index->trie, message->topic);
+    for (filter *self = NULL;;) {
+        if (filters->count > SCAN_MAX) {
+            tf_mqtt_trie_entry *entry = tf_mqtt_match_next(&match);
+            self = entry == NULL ? NULL : TF_CONTAINER(entry, filter, entry);
+        } else {
+            self = next_filter(filters, self);
+        }
+        if (self == NULL) {
+            return matched;
+        }
+        if (self->owner == filters && !self->is_shared && tf_mqtt_filter_matches(text_of(self), message->topic) &&
+            has_started(self, message)) {
+            self->next_matched = matched;
+            matched = self;
+        }
+    }
+}
+
+/* Overlapping filters yield one copy. False: No Local excludes them all. */
+static bool combine(const tf_mqtt_filters *filters, const filter *matched, const tf_mqtt_message *message,
+                    tf_mqtt_grant *grant)
+{
+    bool is_wanted = false;
+    size_t count = 0;
+    tf_writer w;
+    tf_wr_init(&w, filters->index->ids, sizeof(filters->index->ids));
+    *grant = (tf_mqtt_grant){0};
+    for (const filter *self = matched; self != NULL; self = self->next_matched) {
+        if (self->options.no_local && is_own(filters, message)) {
+            continue;
+        }
+        is_wanted = true;
+        grant->qos = self->options.qos > grant->qos ? self->options.qos : grant->qos;
+        grant->keeps_retain |= self->options.keeps_retain;
+        if (self->options.id != 0 && count++ < IDS_MAX) {
+            tf_mqtt_property_write_number(&w, TF_MQTT_PROP_SUBSCRIPTION_ID, self->options.id);
+        }
+    }
+    grant->ids = tf_slice_of(filters->index->ids, tf_wr_len(&w));
+    return is_wanted;
+}
+
+tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_message *message, tf_mqtt_flight *again)
+{
+    if (again == NULL && !tf_list_is_empty(&filters->greeting)) {
+        return TF_MQTT_NOT_NOW; /* retained messages come first */
+    }
+    tf_mqtt_grant grant;
+    const filter *matched = filters->matched != NULL ? filters->matched : match_stored(filters, message);
+    bool is_wanted = combine(filters, matched, message, &grant);
+    if (again == NULL && (!is_wanted || (message->was_offline && (grant.qos == 0 || message->qos == 0)))) {
+        return TF_MQTT_SKIPPED;
+    }
+    grant.keeps_retain |= again != NULL && again->topic_len > 0;
+    return tf_mqtt_outbox_send(filters->outbox, filters->outbox->backlog, message, &grant, again);
+}
+
+static void greet(filter *self)
+{
+    tf_mqtt_retained_begin(self->owner->index->broker->retained, &self->walk);
+    if (!tf_list_has(&self->in_special)) {
+        tf_list_append(&self->owner->greeting, &self->in_special);
+    }
+}
+
+/* The relay's own topics are in no channel. A session without room gets their state as retained messages later. */
+static void announce(tf_mqtt_filters *filters, const tf_mqtt_message *message)
+{
+    if (filters->outbox->backlog->is_online && tf_mqtt_filters_offer(filters, message, NULL) == TF_MQTT_NOT_NOW) {
+        greet(filters->matched);
+    }
+}
+
+bool tf_mqtt_index_take(tf_mqtt_index *index, const tf_mqtt_message *message, size_t *work)
+{
+    tf_mqtt_filters *all = NULL;
+    tf_mqtt_match match = tf_mqtt_match_start(index->trie, message->topic);
+    for (tf_mqtt_trie_entry *entry; (entry = tf_mqtt_match_next(&match)) != NULL; ++*work) {
+        filter *self = TF_CONTAINER(entry, filter, entry);
+        if (self->owner->matched == NULL) {
+            self->owner->next_matched = all;
+            all = self->owner;
+        }
+        self->next_matched = self->owner->matched;
+        self->owner->matched = self;
+    }
+    bool is_taken = true;
+    for (tf_mqtt_filters *filters = all; filters != NULL; filters = filters->next_matched) {
+        uint8_t qos = 0;
+        for (const filter *self = filters->matched; self != NULL; self = self->next_matched) {
+            qos |= message->qos > 0 && self->options.qos > 0;
+        }
+        if (message->feed == NULL) {
+            announce(filters, message);
+        } else {
+            is_taken &= tf_mqtt_backlog_take(filters->outbox->backlog, message, qos);
+        }
+        filters->matched = NULL;
+    }
+    return is_taken;
+}
+
+/* -- retained messages --------------------------------------------------------------------------------------------- */
+
+/* The topic may have a newer message by now, which is then sent in its place. */
+static tf_mqtt_offered resend_retained(tf_mqtt_filters *filters, tf_mqtt_flight *flight)
+{
+    tf_mqtt_retained *retained = filters->index->broker->retained;
+    tf_mqtt_retained_walk walk = {0};
+    tf_mqtt_retained_message kept;
+    tf_mqtt_message message;
+    tf_mqtt_offered offered = TF_MQTT_SKIPPED;
+    tf_slice topic = tf_slice_of(flight->topic, flight->topic_len);
+    size_t budget = SIZE_MAX;
+    tf_mqtt_retained_begin(retained, &walk);
+    if (tf_mqtt_topic_is_valid(topic) && tf_mqtt_retained_next(retained, &walk, topic, &budget, &kept) == TF_OK &&
+        tf_mqtt_feeds_decode_retained(filters->index->feeds, &kept, &message)) {
+        offered = tf_mqtt_filters_offer(filters, &message, flight);
+    }
+    tf_mqtt_retained_end(retained, &walk);
+    return offered;
+}
+
+static void send_retained(filter *self, const tf_mqtt_retained_message *kept)
+{
+    tf_mqtt_filters *filters = self->owner;
+    tf_mqtt_message message;
+    tf_mqtt_grant grant;
+    self->next_matched = NULL;
+    if (tf_mqtt_feeds_decode_retained(filters->index->feeds, kept, &message) &&
+        combine(filters, self, &message, &grant)) {
+        grant.keeps_retain = true;
+        (void)tf_mqtt_outbox_send(filters->outbox, filters->outbox->backlog, &message, &grant, NULL);
+    }
+}
+
+bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters)
+{
+    for (tf_mqtt_flight *flight; (flight = tf_mqtt_outbox_due_retained(filters->outbox)) != NULL;) {
+        tf_mqtt_offered offered = resend_retained(filters, flight);
+        if (offered == TF_MQTT_NOT_NOW) {
+            return false;
+        }
+        if (offered == TF_MQTT_SKIPPED) {
+            tf_mqtt_outbox_abandon(filters->outbox, flight);
+        }
+    }
+    size_t budget = RETAINED_PER_TURN;
+    for (tf_list_node *node; (node = tf_list_first(&filters->greeting)) != NULL;) {
+        filter *self = TF_CONTAINER(node, filter, in_special);
+        tf_mqtt_retained_message kept;
+        if (!tf_mqtt_outbox_has_room(filters->outbox, self->options.qos)) {
+            return false;
+        }
+        tf_err err =
+            tf_mqtt_retained_next(filters->index->broker->retained, &self->walk, text_of(self), &budget, &kept);
+        if (err == TF_ERR_AGAIN) {
+            return true;
+        }
+        if (err == TF_OK) {
+            send_retained(self, &kept);
+        } else {
+            tf_list_remove(node);
+        }
+    }
+    return false;
+}
+
+void tf_mqtt_filters_update(tf_mqtt_filters *filters)
+{
+    if (!tf_list_is_empty(&filters->greeting) || filters->outbox->due_retained > 0) {
+        tf_mqtt_backlog_schedule(filters->outbox->backlog);
+    }
+    tf_mqtt_backlog_wake(filters->outbox->backlog);
+    for (tf_list_node *node = filters->members.head.next; node != &filters->members.head; node = node->next) {
+        tf_mqtt_member_update(&TF_CONTAINER(node, filter, in_special)->member);
+    }
+}
+
+/* -- adding and removing ------------------------------------------------------------------------------------------- */
+
+static tf_slice key_of(const filter *self)
+{
+    tf_mqtt_index *index = self->owner->index;
+    tf_writer w;
+    tf_wr_init(&w, index->key, sizeof(index->key));
+    tf_wr_u64(&w, self->owner->number);
+    tf_wr_bytes(&w, text_of(self));
+    return tf_slice_of(index->key, tf_wr_len(&w));
+}
+
+static tf_err remove_record(filter *self)
+{
+    tf_mqtt_records *records = self->owner->index->broker->records;
+    tf_err err = self->has_record ? tf_mqtt_records_remove(records, TF_MQTT_RECORD_FILTER, key_of(self)) : TF_OK;
+    self->has_record = err != TF_OK;
+    return err;
+}
+
+/* `text` is valid. The caller fills in the starts, and sets the options. NULL: out of memory. */
+static filter *add(tf_mqtt_filters *filters, tf_slice text, bool is_shared, size_t starts_len)
+{
+    tf_mqtt_index *index = filters->index;
+    size_t size = sizeof(filter) + text.len + starts_len;
+    filter *self = tf_map_reserve(&index->by_text, 1) == TF_OK ? tf_alloc(index->broker->mem, size) : NULL;
+    if (self == NULL || (is_shared ? tf_mqtt_member_join(&self->member, index->groups, text, filters->outbox)
+                                   : tf_mqtt_trie_add(index->trie, text, &self->entry)) != TF_OK) {
+        tf_free(index->broker->mem, self, size);
+        return NULL;
+    }
+    self->owner = filters;
+    self->is_shared = is_shared;
+    self->text_len = text.len;
+    self->starts_len = starts_len;
+    memcpy(self->bytes, text.data, text.len);
+    tf_err err = tf_chain_add(&index->by_text, hash_of(filters, text), &self->same_hash);
+    TF_ASSERT(err == TF_OK);
+    tf_list_append(&filters->all, &self->in_all);
+    if (is_shared) {
+        tf_list_append(&filters->members, &self->in_special);
+    }
+    filters->count++;
+    index->broker->counters.subscriptions++;
+    return self;
+}
+
+static void set_options(filter *self, options wanted)
+{
+    self->owner->no_local_count += (uint32_t)wanted.no_local - (uint32_t)self->options.no_local;
+    self->options = wanted;
+    if (self->is_shared) {
+        tf_mqtt_member_set(&self->member, wanted.qos, wanted.keeps_retain, wanted.id);
+    }
+}
+
+static void drop(filter *self, bool leaves_group)
+{
+    tf_mqtt_filters *filters = self->owner;
+    tf_mqtt_index *index = filters->index;
+    if (!self->is_shared) {
+        tf_mqtt_retained_end(index->broker->retained, &self->walk);
+        tf_mqtt_trie_remove(index->trie, &self->entry);
+    } else if (leaves_group) {
+        tf_mqtt_member_leave(&self->member);
+    }
+    tf_chain_remove(&index->by_text, hash_of(filters, text_of(self)), &self->same_hash);
+    tf_list_remove(&self->in_all);
+    tf_list_remove(&self->in_special);
+    filters->count--;
+    filters->no_local_count -= self->options.no_local;
+    index->broker->counters.subscriptions--;
+    tf_free(index->broker->mem, self, sizeof(*self) + self->text_len + self->starts_len);
+}
+
+static filter *add_from_now(tf_mqtt_filters *filters, tf_slice text, bool is_shared)
+{
+    const tf_mqtt_backlog *backlog = filters->outbox->backlog;
+    const tf_list_node *place = NULL;
+    size_t starts_len = 0;
+    while (!is_shared && tf_mqtt_backlog_next_unread(backlog, &place) != NULL) {
+        starts_len += START_SIZE;
+    }
+    filter *self = add(filters, text, is_shared, starts_len);
+    if (self != NULL && starts_len > 0) {
+        tf_writer w;
+        tf_wr_init(&w, self->bytes + text.len, starts_len);
+        for (const tf_mqtt_feed *feed; (feed = tf_mqtt_backlog_next_unread(backlog, &place)) != NULL;) {
+            tf_wr_u64(&w, feed->id);
+            tf_wr_u64(&w, feed->next);
+        }
+    }
+    return self;
+}
+
+static uint8_t refuse(const tf_mqtt_filters *filters, tf_slice text, uint8_t code, tf_slice reason)
+{
+    tf_mqtt_broker *broker = filters->index->broker;
+    broker->counters.subscribes_refused++;
+    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_subscribe_refused", tf_log_bytes("client", filters->outbox->backlog->name),
+                tf_log_bytes("filter", text), tf_log_bytes("reason", reason));
+    return code;
+}
+
+/* Returns the code for SUBACK. A denied filter gets 0x80 in version 5 too, as Paho's conformance tests require. */
+static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *asked, uint32_t id)
+{
+    const tf_mqtt_broker *broker = filters->index->broker;
+    tf_slice group;
+    tf_slice plain;
+    if (asked->filter.len > TEXT_MAX || !tf_mqtt_filter_split(asked->filter, &group, &plain)) {
+        return refuse(filters, asked->filter, TF_MQTT_FILTER_INVALID, tf_slice_str("longer than 8192 bytes"));
+    }
+    if (!tf_mqtt_may_subscribe(filters->outbox->client.login, broker->routes, plain)) {
+        return refuse(filters, asked->filter, TF_MQTT_UNSPECIFIED_ERROR, tf_slice_str("not authorized"));
+    }
+    filter *self = find(filters, asked->filter);
+    bool is_new = self == NULL;
+    if (is_new && filters->count >= broker->limits.filters) {
+        return refuse(filters, asked->filter, TF_MQTT_QUOTA_EXCEEDED, tf_slice_str("too many; raise [mqtt] filters"));
+    }
+    if (is_new && (self = add_from_now(filters, asked->filter, group.len > 0)) == NULL) {
+        return refuse(filters, asked->filter, TF_MQTT_UNSPECIFIED_ERROR, tf_slice_str("out of memory"));
+    }
+    options old = self->options;
+    options wanted = {id, self->is_shared ? asked->qos > 0 : asked->qos, asked->no_local, asked->retain_as_published};
+    if (is_new || self->has_changed || old.id != id || old.qos != wanted.qos || old.no_local != wanted.no_local ||
+        old.keeps_retain != wanted.keeps_retain) {
+        set_options(self, wanted);
+        self->has_changed = true;
+        tf_list_remove(&self->in_all);
+        tf_list_append(&filters->all, &self->in_all);
+        tf_mqtt_outbox_await_commit(filters->outbox, true);
+    }
+    if (!self->is_shared && (asked->retain_handling == 0 || (asked->retain_handling == 1 && is_new))) {
+        greet(self);
+    }
+    return wanted.qos;
+}
+
+static tf_err unsubscribe(tf_mqtt_filters *filters, tf_slice text, uint8_t *code)
+{
+    filter *self = find(filters, text);
+    *code = self == NULL ? TF_MQTT_NO_SUBSCRIPTION_EXISTED : TF_MQTT_SUCCESS;
+    tf_err err = self == NULL ? TF_OK : remove_record(self);
+    if (self != NULL && err == TF_OK) {
+        drop(self, true);
+        tf_mqtt_outbox_await_commit(filters->outbox, true);
+    }
+    return err;
+}
+
+tf_err tf_mqtt_filters_change(tf_mqtt_filters *filters, const tf_mqtt_packet *packet)
+{
+    const tf_mem *mem = filters->index->broker->mem;
+    bool is_subscribe = packet->type == TF_MQTT_SUBSCRIBE;
+    uint32_t id = tf_mqtt_properties_number(packet->properties, TF_MQTT_PROP_SUBSCRIPTION_ID, 0);
+    size_t size = packet->payload.len / 2 + 1;
+    uint8_t *codes = tf_alloc(mem, size);
+    tf_err err = codes == NULL ? TF_ERR_NOMEM : TF_OK;
+    size_t count = 0;
+    tf_mqtt_subscription asked;
+    for (tf_slice rest = packet->payload; err == TF_OK && tf_mqtt_subscription_next(&rest, packet->type, &asked);
+         count++) {
+        if (is_subscribe) {
+            codes[count] = subscribe(filters, &asked, id);
+        } else {
+            err = unsubscribe(filters, asked.filter, &codes[count]);
+        }
+    }
+    if (err == TF_OK) {
+        tf_mqtt_outbox_write(filters->outbox,
+                             &(tf_mqtt_packet){.type = is_subscribe ? TF_MQTT_SUBACK : TF_MQTT_UNSUBACK,
+                                               .id = packet->id,
+                                               .payload = {codes, count}});
+        (void)tf_mqtt_filters_send_retained(filters);
+        tf_mqtt_filters_update(filters);
+    }
+    tf_free(mem, codes, size);
+    return err;
+}
+
+void tf_mqtt_filters_init(tf_mqtt_filters *filters, tf_mqtt_index *index, tf_mqtt_outbox *outbox, uint64_t number)
+{
+    *filters = (tf_mqtt_filters){.index = index, .outbox = outbox, .number = number};
+    tf_list_init(&filters->all);
+    tf_list_init(&filters->members);
+    tf_list_init(&filters->greeting);
+}
+
+static void drop_all(tf_mqtt_filters *filters, bool leaves_groups)
+{
+    for (filter *self = next_filter(filters, NULL), *next = NULL; self != NULL; self = next) {
+        next = next_filter(filters, self);
+        drop(self, leaves_groups);
+    }
+}
+
+void tf_mqtt_filters_clear(tf_mqtt_filters *filters)
+{
+    drop_all(filters, true);
+}
+
+void tf_mqtt_filters_drop(tf_mqtt_filters *filters)
+{
+    drop_all(filters, false);
+}
+
+/* -- records: the value is the identifier, the QoS, No Local, Retain As Published and the starts --------------------- */
+
+static tf_err save(filter *self)
+{
+    uint8_t head[sizeof(uint32_t) + 3];
+    tf_writer w;
+    tf_wr_init(&w, head, sizeof(head));
+    tf_wr_u32(&w, self->options.id);
+    tf_wr_u8(&w, self->options.qos);
+    tf_wr_u8(&w, self->options.no_local);
+    tf_wr_u8(&w, self->options.keeps_retain);
+    tf_slice parts[] = {tf_slice_of(head, sizeof(head)), starts_of(self)};
+    tf_err err = self->is_shared ? tf_mqtt_member_save_group(&self->member) : TF_OK;
+    if (err == TF_OK) {
+        tf_mqtt_records *records = self->owner->index->broker->records;
+        err = tf_mqtt_records_put_parts(records, TF_MQTT_RECORD_FILTER, key_of(self), parts, 2);
+    }
+    self->has_record |= err == TF_OK;
+    self->has_changed = err != TF_OK;
+    return err;
+}
+
+tf_err tf_mqtt_filters_save(tf_mqtt_filters *filters)
+{
+    tf_list_node *end = &filters->all.head;
+    tf_list_node *node = end;
+    while (node->prev != end && TF_CONTAINER(node->prev, filter, in_all)->has_changed) {
+        node = node->prev;
+    }
+    tf_err err = TF_OK;
+    for (; node != end && err == TF_OK; node = node->next) {
+        err = save(TF_CONTAINER(node, filter, in_all));
+    }
+    return err;
+}
+
+/* A record that stays for lack of memory has no session, and the next start removes it. */
+void tf_mqtt_filters_remove_records(tf_mqtt_filters *filters)
+{
+    for (filter *self = NULL; (self = next_filter(filters, self)) != NULL;) {
+        (void)remove_record(self);
+    }
+}
+
+tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice value)
+{
+    tf_slice group;
+    tf_slice plain;
+    tf_reader r;
+    options stored = {0};
+    tf_rd_init(&r, value);
+    stored.id = tf_rd_u32(&r);
+    stored.qos = tf_rd_u8(&r);
+    stored.no_local = tf_rd_u8(&r) != 0;
+    stored.keeps_retain = tf_rd_u8(&r) != 0;
+    tf_slice starts = tf_rd_bytes(&r, tf_rd_left(&r));
+    if (!tf_rd_ok(&r) || stored.id > TF_MQTT_VARINT_MAX || stored.qos > 2 || text.len > TEXT_MAX ||
+        !tf_mqtt_filter_split(text, &group, &plain)) {
+        return TF_ERR_PEER_SYNTAX;
+    }
+    filter *self = add(filters, text, group.len > 0, starts.len);
+    if (self == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    memcpy(self->bytes + text.len, starts.data, starts.len);
+    self->has_record = true;
+    set_options(self, stored);
+    return TF_OK;
+}
+
+tf_mqtt_index *tf_mqtt_index_new(tf_mqtt_broker *broker, tf_mqtt_feeds *feeds, tf_mqtt_groups *groups)
+{
+    tf_mqtt_index *index = tf_alloc(broker->mem, sizeof(*index));
+    if (index == NULL || tf_mqtt_trie_new(&index->trie, broker->mem, broker->hash_key) != TF_OK) {
+        tf_free(broker->mem, index, sizeof(*index));
+        return NULL;
+    }
+    index->broker = broker;
+    index->feeds = feeds;
+    index->groups = groups;
+    tf_map_init(&index->by_text, broker->mem, broker->hash_key);
+    return index;
+}
+
+void tf_mqtt_index_free(tf_mqtt_index *index)
+{
+    if (index != NULL) {
+        tf_map_clear(&index->by_text);
+        tf_mqtt_trie_free(index->trie);
+        tf_free(index->broker->mem, index, sizeof(*index));
+    }
+}

@@ -1,0 +1,602 @@
+/* A persistent session has a random number, which keys its records: SESSION has the user and client identifier, OUTBOUND
+ * the expiry, flights and backlog, and FILTER one filter each. SESSION is written after OUTBOUND and removed first, and
+ * a start removes the records that lack it. */
+#include "node/mqtt/session.h"
+
+#include <xxhash.h>
+
+#include "node/base/chain.h"
+#include "node/base/keep.h"
+#include "node/mqtt/filters.h"
+
+#define SWEEP_INTERVAL (250 * TF_MS) /* at least, between two searches for expired sessions */
+#define LOAD_RETRY (20 * TF_MS)
+#define MS_PER_S 1000
+#define STATE_HEAD_SIZE 12u
+
+/* What the stored sessions are loaded into. It is made anew if loading fails. */
+typedef struct parts {
+    tf_mqtt_feeds *feeds;
+    tf_mqtt_backlogs *backlogs;
+    tf_mqtt_groups *groups;
+    tf_mqtt_index *index;
+} parts;
+
+struct tf_mqtt_sessions {
+    tf_mqtt_broker *broker;
+    tf_mqtt_session_ended *ended;
+    parts parts;
+    tf_map by_key; /* hash of the user and client identifier -> session */
+    tf_map by_number;
+    tf_list all;
+    tf_list waiting; /* for a mark of the feeds, in order */
+    tf_time sweep_at;
+    tf_time no_sweep_before;
+    uint64_t ready_mark;
+    bool is_loaded;
+    bool is_ready;
+};
+
+struct tf_mqtt_session {
+    tf_mqtt_sessions *sessions;
+    tf_chain same_hash;
+    tf_list_node in_all;
+    tf_list_node in_waiting;
+    tf_mqtt_backlog backlog;
+    tf_mqtt_outbox outbox;
+    tf_mqtt_filters filters;
+    uint64_t mark; /* that a SUBSCRIBE waits for */
+    bool has_mark;
+    bool has_record;
+    bool has_state_record;
+    uint32_t expiry_s; /* as asked for */
+    int64_t left_ms;   /* on the broker's steady clock; before 0 if it left before the start */
+    tf_slice user;
+    tf_slice client_id;
+    uint8_t bytes[];
+};
+
+static tf_mqtt_session *next_session(const tf_mqtt_sessions *sessions, const tf_mqtt_session *after)
+{
+    tf_list_node *node = after == NULL ? sessions->all.head.next : after->in_all.next;
+    return node == &sessions->all.head ? NULL : TF_CONTAINER(node, tf_mqtt_session, in_all);
+}
+
+static uint64_t hash_of(const tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id)
+{
+    uint64_t seed = XXH3_64bits_withSeed(user.data, user.len, sessions->broker->hash_key);
+    return XXH3_64bits_withSeed(client_id.data, client_id.len, seed);
+}
+
+tf_mqtt_session *tf_mqtt_session_find(const tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id)
+{
+    tf_chain *at = tf_chain_first(&sessions->by_key, hash_of(sessions, user, client_id));
+    for (; at != NULL; at = at->next) {
+        tf_mqtt_session *session = TF_CONTAINER(at, tf_mqtt_session, same_hash);
+        if (tf_slice_eq(session->user, user) && tf_slice_eq(session->client_id, client_id)) {
+            return session;
+        }
+    }
+    return NULL;
+}
+
+void *tf_mqtt_session_owner(const tf_mqtt_session *session)
+{
+    return session->outbox.client.owner;
+}
+
+bool tf_mqtt_session_has_no_local(const tf_mqtt_session *session)
+{
+    return session->filters.no_local_count > 0;
+}
+
+uint32_t tf_mqtt_session_expiry(const tf_mqtt_session *session)
+{
+    uint32_t longest = session->sessions->broker->limits.session_expiry_s;
+    return !session->backlog.is_durable ? 0 : session->expiry_s < longest ? session->expiry_s : longest;
+}
+
+static int64_t now_ms(const tf_mqtt_sessions *sessions)
+{
+    return (int64_t)(sessions->broker->now / TF_MS);
+}
+
+/* -- records ------------------------------------------------------------------------------------------------------- */
+
+static tf_slice key_of(const tf_mqtt_session *session, uint8_t room[sizeof(uint64_t)])
+{
+    tf_writer w;
+    tf_wr_init(&w, room, sizeof(uint64_t));
+    tf_wr_u64(&w, session->filters.number);
+    return tf_slice_of(room, sizeof(uint64_t));
+}
+
+/* The expiry, the wall time at which the client left (0: it is connected), and the outbox. */
+static tf_err save_state(tf_mqtt_session *session, tf_slice key)
+{
+    const tf_mqtt_broker *broker = session->sessions->broker;
+    size_t size = STATE_HEAD_SIZE + tf_mqtt_outbox_record_size(&session->outbox);
+    uint8_t *value = tf_alloc(broker->mem, size);
+    if (value == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    int64_t left_wall_ms = broker->wall_ms - (now_ms(session->sessions) - session->left_ms);
+    tf_writer w;
+    tf_wr_init(&w, value, size);
+    tf_wr_u32(&w, session->expiry_s);
+    tf_wr_u64(&w, session->backlog.is_online || left_wall_ms < 0 ? 0 : (uint64_t)left_wall_ms);
+    tf_mqtt_outbox_write_record(&session->outbox, &w);
+    TF_ASSERT(tf_wr_ok(&w));
+    tf_err err = tf_mqtt_records_put(broker->records, TF_MQTT_RECORD_OUTBOUND, key, tf_slice_of(value, tf_wr_len(&w)));
+    tf_free(broker->mem, value, size);
+    if (err == TF_OK) {
+        session->has_state_record = true;
+        tf_mqtt_backlog_saved(&session->backlog);
+    }
+    return err;
+}
+
+static tf_err save(tf_mqtt_backlog *backlog)
+{
+    tf_mqtt_session *session = TF_CONTAINER(backlog, tf_mqtt_session, backlog);
+    uint8_t room[sizeof(uint64_t)];
+    tf_slice key = key_of(session, room);
+    tf_err err = save_state(session, key);
+    if (err == TF_OK && !session->has_record) {
+        const uint8_t user_len[] = {(uint8_t)(session->user.len >> 8), (uint8_t)session->user.len};
+        tf_slice value[] = {tf_slice_of(user_len, sizeof(user_len)), session->user, session->client_id};
+        err = tf_mqtt_records_put_parts(session->sessions->broker->records, TF_MQTT_RECORD_SESSION, key, value, 3);
+        session->has_record = err == TF_OK;
+    }
+    if (err == TF_OK) {
+        err = tf_mqtt_filters_save(&session->filters);
+    }
+    if (err == TF_OK) {
+        tf_mqtt_outbox_saved(&session->outbox);
+    }
+    return err;
+}
+
+/* If memory is short for this, the session comes back at the next start, and expires. */
+static void remove_records(tf_mqtt_session *session)
+{
+    tf_mqtt_records *records = session->sessions->broker->records;
+    uint8_t room[sizeof(uint64_t)];
+    tf_slice key = key_of(session, room);
+    tf_err err = session->has_record ? tf_mqtt_records_remove(records, TF_MQTT_RECORD_SESSION, key) : TF_OK;
+    if (err == TF_OK && session->has_state_record) {
+        err = tf_mqtt_records_remove(records, TF_MQTT_RECORD_OUTBOUND, key);
+    }
+    if (err == TF_OK) {
+        tf_mqtt_filters_remove_records(&session->filters);
+    }
+    session->has_record = false;
+    session->has_state_record = false;
+    tf_mqtt_backlog_set_durable(&session->backlog, false);
+}
+
+/* -- beginning and end --------------------------------------------------------------------------------------------- */
+
+static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, tf_mqtt_flight *again)
+{
+    return tf_mqtt_filters_offer(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->filters, message, again);
+}
+
+static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)
+{
+    tf_mqtt_outbox_abandon(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->outbox, flight);
+}
+
+static bool prepare(tf_mqtt_backlog *backlog)
+{
+    return tf_mqtt_filters_send_retained(&TF_CONTAINER(backlog, tf_mqtt_session, backlog)->filters);
+}
+
+static const tf_mqtt_backlog_kind kind = {.offer = offer, .abandon = abandon, .prepare = prepare, .save = save};
+
+static void committed(tf_mqtt_outbox *outbox)
+{
+    tf_mqtt_filters_update(&TF_CONTAINER(outbox, tf_mqtt_session, outbox)->filters);
+    outbox->client.outlet->resume(outbox->client.owner);
+}
+
+static tf_mqtt_session *make(tf_mqtt_sessions *sessions, tf_slice user, tf_slice client_id, uint64_t number)
+{
+    tf_mqtt_broker *broker = sessions->broker;
+    size_t size = sizeof(tf_mqtt_session) + user.len + client_id.len;
+    tf_mqtt_session *session = tf_alloc(broker->mem, size);
+    if (session == NULL ||
+        tf_chain_add(&sessions->by_key, hash_of(sessions, user, client_id), &session->same_hash) != TF_OK) {
+        tf_free(broker->mem, session, size);
+        return NULL;
+    }
+    uint8_t *at = session->bytes;
+    session->sessions = sessions;
+    session->user = tf_keep(&at, user);
+    session->client_id = tf_keep(&at, client_id);
+    tf_mqtt_backlog_init(&session->backlog, sessions->parts.backlogs, &kind, session->client_id);
+    tf_mqtt_outbox_init(&session->outbox, broker, &session->backlog, committed);
+    tf_mqtt_filters_init(&session->filters, sessions->parts.index, &session->outbox, number);
+    tf_list_append(&sessions->all, &session->in_all);
+    broker->counters.sessions++;
+    return session;
+}
+
+/* Its filters are gone. */
+static void drop(tf_mqtt_session *session)
+{
+    tf_mqtt_sessions *sessions = session->sessions;
+    tf_mqtt_backlog_clear(&session->backlog);
+    tf_mqtt_outbox_clear(&session->outbox);
+    tf_chain_remove(&sessions->by_key, hash_of(sessions, session->user, session->client_id), &session->same_hash);
+    tf_list_remove(&session->in_all);
+    sessions->broker->counters.sessions--;
+    tf_free(sessions->broker->mem, session, sizeof(*session) + session->user.len + session->client_id.len);
+}
+
+static void end(tf_mqtt_session *session)
+{
+    remove_records(session);
+    tf_mqtt_filters_clear(&session->filters);
+    session->sessions->ended(session->sessions->broker, session->user, session->client_id);
+    drop(session);
+}
+
+/* -- expiry -------------------------------------------------------------------------------------------------------- */
+
+static tf_time expires_at(const tf_mqtt_session *session)
+{
+    int64_t at_ms = session->left_ms + (int64_t)tf_mqtt_session_expiry(session) * MS_PER_S;
+    return session->backlog.is_online ? TF_NEVER : at_ms <= 0 ? 0 : (tf_time)at_ms * TF_MS;
+}
+
+static void expire(tf_mqtt_session *session)
+{
+    tf_mqtt_broker *broker = session->sessions->broker;
+    broker->counters.sessions_expired++;
+    TF_MQTT_LOG(broker, TF_LOG_INFO, "mqtt_session_expired", tf_log_bytes("client", session->client_id),
+                tf_log_bytes("user", session->user));
+    end(session);
+}
+
+static tf_time sweep(tf_mqtt_sessions *sessions)
+{
+    tf_time now = sessions->broker->now;
+    if (sessions->sweep_at <= now && sessions->no_sweep_before <= now) {
+        sessions->sweep_at = TF_NEVER;
+        sessions->no_sweep_before = now + SWEEP_INTERVAL;
+        for (tf_mqtt_session *session = next_session(sessions, NULL), *next = NULL; session != NULL; session = next) {
+            next = next_session(sessions, session);
+            if (expires_at(session) <= now) {
+                expire(session);
+            } else {
+                sessions->sweep_at = tf_time_min(sessions->sweep_at, expires_at(session));
+            }
+        }
+    }
+    return tf_time_max(sessions->sweep_at, sessions->no_sweep_before);
+}
+
+/* -- connections --------------------------------------------------------------------------------------------------- */
+
+tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachment *attachment, tf_mqtt_session **out,
+                              bool *was_present)
+{
+    tf_mqtt_broker *broker = sessions->broker;
+    const tf_mqtt_identity *identity = tf_mqtt_login_identity(attachment->login);
+    tf_mqtt_session *session = tf_mqtt_session_find(sessions, identity->user, identity->client_id);
+    bool had_record = session != NULL && session->has_record;
+    TF_ASSERT(session == NULL || !session->backlog.is_online);
+    if (session == NULL && broker->counters.sessions >= broker->limits.sessions) {
+        return TF_ERR_LIMIT_ITEMS;
+    }
+    bool has_expired = session != NULL && expires_at(session) <= broker->now;
+    *was_present = session != NULL && !has_expired && !attachment->clean_start;
+    if (!*was_present) {
+        if (session != NULL) {
+            (has_expired ? expire : end)(session);
+        }
+        session = make(sessions, identity->user, identity->client_id, tf_rand_u64(broker->rand));
+    }
+    if (session == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    session->expiry_s = attachment->expiry_s;
+    if (attachment->expiry_s == 0 || broker->limits.session_expiry_s == 0) {
+        remove_records(session);
+    } else {
+        tf_mqtt_backlog_set_durable(&session->backlog, true);
+    }
+    tf_mqtt_outbox_attach(&session->outbox, attachment);
+    tf_mqtt_backlog_set_online(&session->backlog, true);
+    /* A known session may read its backlog although the store is full. */
+    tf_mqtt_outbox_await_commit(&session->outbox, !*was_present || !had_record);
+    if (had_record && !session->backlog.is_durable) {
+        tf_mqtt_outbox_await_removal(&session->outbox);
+    }
+    tf_mqtt_filters_update(&session->filters);
+    *out = session;
+    return TF_OK;
+}
+
+bool tf_mqtt_session_is_committed(const tf_mqtt_session *session)
+{
+    return tf_mqtt_outbox_is_committed(&session->outbox);
+}
+
+void tf_mqtt_session_start(tf_mqtt_session *session)
+{
+    tf_mqtt_outbox_start(&session->outbox);
+    tf_mqtt_backlog_serve(&session->backlog); /* so that resends precede the answers to the next packets */
+    tf_mqtt_filters_update(&session->filters);
+}
+
+void tf_mqtt_session_set_expiry(tf_mqtt_session *session, uint32_t expiry_s)
+{
+    session->expiry_s = expiry_s;
+}
+
+void tf_mqtt_session_detach(tf_mqtt_session *session)
+{
+    tf_mqtt_sessions *sessions = session->sessions;
+    tf_list_remove(&session->in_waiting);
+    session->has_mark = false;
+    session->left_ms = now_ms(sessions);
+    tf_mqtt_backlog_set_online(&session->backlog, false);
+    tf_mqtt_outbox_detach(&session->outbox);
+    if (tf_mqtt_session_expiry(session) == 0) {
+        end(session);
+        return;
+    }
+    tf_mqtt_filters_update(&session->filters);
+    tf_mqtt_backlog_save_soon(&session->backlog);
+    sessions->sweep_at = tf_time_min(sessions->sweep_at, expires_at(session));
+}
+
+/* A new filter gets the retained messages as of now, and nothing that was stored before. */
+static bool are_feeds_current(tf_mqtt_session *session)
+{
+    tf_mqtt_feeds *feeds = session->sessions->parts.feeds;
+    session->mark = session->has_mark ? session->mark : tf_mqtt_feeds_mark(feeds);
+    session->has_mark = !tf_mqtt_feeds_have_passed(feeds, session->mark);
+    if (!session->has_mark) {
+        tf_list_remove(&session->in_waiting);
+    } else if (!tf_list_has(&session->in_waiting)) {
+        tf_list_append(&session->sessions->waiting, &session->in_waiting);
+    }
+    return !session->has_mark;
+}
+
+tf_err tf_mqtt_session_receive(tf_mqtt_session *session, const tf_mqtt_packet *packet)
+{
+    if (packet->type != TF_MQTT_SUBSCRIBE && packet->type != TF_MQTT_UNSUBSCRIBE) {
+        tf_mqtt_outbox_ack(&session->outbox, packet);
+        tf_mqtt_filters_update(&session->filters);
+        return TF_OK;
+    }
+    if (tf_mqtt_outbox_is_clogged(&session->outbox) ||
+        (packet->type == TF_MQTT_SUBSCRIBE && !are_feeds_current(session))) {
+        return TF_ERR_AGAIN;
+    }
+    return tf_mqtt_filters_change(&session->filters, packet);
+}
+
+void tf_mqtt_session_has_room(tf_mqtt_session *session)
+{
+    tf_mqtt_filters_update(&session->filters);
+}
+
+/* -- messages ------------------------------------------------------------------------------------------------------ */
+
+static bool on_message(void *ctx, const tf_mqtt_message *message, size_t *work)
+{
+    const tf_mqtt_sessions *sessions = ctx;
+    return tf_mqtt_index_take(sessions->parts.index, message, work) &&
+           tf_mqtt_groups_take(sessions->parts.groups, message, work);
+}
+
+static void on_restart(void *ctx, tf_mqtt_feed *feed, uint64_t end)
+{
+    const tf_mqtt_sessions *sessions = ctx;
+    tf_mqtt_backlogs_restart(sessions->parts.backlogs, feed, end);
+}
+
+void tf_mqtt_sessions_announce(tf_mqtt_sessions *sessions, const tf_mqtt_retained_message *kept)
+{
+    tf_mqtt_message message;
+    size_t work = 0;
+    if (sessions->is_loaded && tf_mqtt_feeds_decode_retained(sessions->parts.feeds, kept, &message)) {
+        (void)on_message(sessions, &message, &work);
+    }
+}
+
+/* -- loading ------------------------------------------------------------------------------------------------------- */
+
+static tf_err load_session(void *ctx, tf_slice key, tf_slice value)
+{
+    tf_mqtt_sessions *sessions = ctx;
+    tf_reader r;
+    tf_rd_init(&r, key);
+    uint64_t number = tf_rd_u64(&r);
+    bool is_valid = tf_rd_end(&r) == TF_OK;
+    tf_rd_init(&r, value);
+    tf_slice user = tf_mqtt_rd_binary(&r);
+    tf_slice client_id = tf_rd_bytes(&r, tf_rd_left(&r));
+    if (!is_valid || !tf_rd_ok(&r)) {
+        return tf_mqtt_records_remove(sessions->broker->records, TF_MQTT_RECORD_SESSION, key);
+    }
+    tf_mqtt_session *older = tf_mqtt_session_find(sessions, user, client_id);
+    if (older != NULL) {
+        (void)tf_map_remove(&sessions->by_number, older->filters.number);
+        remove_records(older);
+        drop(older);
+    }
+    tf_mqtt_session *session = make(sessions, user, client_id, number);
+    if (session == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    session->has_record = true;
+    session->expiry_s = UINT32_MAX;
+    session->left_ms = now_ms(sessions);
+    tf_mqtt_backlog_set_durable(&session->backlog, true);
+    return tf_map_put(&sessions->by_number, number, (uintptr_t)session);
+}
+
+/* Reads the number at the start of a key. NULL: there is no such session. */
+static tf_mqtt_session *session_of(const tf_mqtt_sessions *sessions, tf_slice key, tf_slice *rest)
+{
+    tf_reader r;
+    uint64_t value = 0;
+    tf_rd_init(&r, key);
+    uint64_t number = tf_rd_u64(&r);
+    *rest = tf_rd_bytes(&r, tf_rd_left(&r));
+    return tf_rd_ok(&r) && tf_map_get(&sessions->by_number, number, &value) ? (tf_mqtt_session *)(uintptr_t)value
+                                                                            : NULL;
+}
+
+/* A session that was connected at a crash expires as if it had left at this start. */
+static tf_err load_state(void *ctx, tf_slice key, tf_slice value)
+{
+    const tf_mqtt_sessions *sessions = ctx;
+    tf_slice rest;
+    tf_mqtt_session *session = session_of(sessions, key, &rest);
+    if (session == NULL || rest.len > 0 || value.len < STATE_HEAD_SIZE) {
+        return tf_mqtt_records_remove(sessions->broker->records, TF_MQTT_RECORD_OUTBOUND, key);
+    }
+    tf_reader r;
+    tf_rd_init(&r, value);
+    session->has_state_record = true;
+    session->expiry_s = tf_rd_u32(&r);
+    int64_t left_wall_ms = (int64_t)(tf_rd_u64(&r) & INT64_MAX);
+    if (left_wall_ms == 0) {
+        tf_mqtt_backlog_save_soon(&session->backlog);
+    } else if (left_wall_ms < sessions->broker->wall_ms) {
+        session->left_ms -= sessions->broker->wall_ms - left_wall_ms;
+    }
+    return tf_mqtt_outbox_read_record(&session->outbox, &r);
+}
+
+static tf_err load_filter(void *ctx, tf_slice key, tf_slice value)
+{
+    const tf_mqtt_sessions *sessions = ctx;
+    tf_slice text;
+    tf_mqtt_session *session = session_of(sessions, key, &text);
+    tf_err err = session == NULL ? TF_ERR_PEER_SYNTAX : tf_mqtt_filters_load(&session->filters, text, value);
+    return err == TF_ERR_PEER_SYNTAX ? tf_mqtt_records_remove(sessions->broker->records, TF_MQTT_RECORD_FILTER, key)
+                                     : err;
+}
+
+static void unload(tf_mqtt_sessions *sessions)
+{
+    for (tf_mqtt_session *session = next_session(sessions, NULL), *next = NULL; session != NULL; session = next) {
+        next = next_session(sessions, session);
+        tf_mqtt_filters_drop(&session->filters);
+        drop(session);
+    }
+    tf_mqtt_index_free(sessions->parts.index);
+    tf_mqtt_groups_free(sessions->parts.groups);
+    tf_mqtt_backlogs_free(sessions->parts.backlogs);
+    tf_mqtt_feeds_free(sessions->parts.feeds);
+    sessions->parts = (parts){0};
+}
+
+static bool load(tf_mqtt_sessions *sessions)
+{
+    tf_mqtt_broker *broker = sessions->broker;
+    parts *p = &sessions->parts;
+    p->feeds = tf_mqtt_feeds_new(broker, &(tf_mqtt_feeds_handlers){on_message, on_restart, sessions});
+    p->backlogs = tf_mqtt_backlogs_new(broker, p->feeds);
+    p->groups = tf_mqtt_groups_new(broker, p->backlogs);
+    p->index = tf_mqtt_index_new(broker, p->feeds, p->groups);
+    sessions->is_loaded =
+        p->feeds != NULL && p->backlogs != NULL && p->groups != NULL && p->index != NULL &&
+        tf_mqtt_feeds_load(p->feeds) == TF_OK &&
+        tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_SESSION, load_session, sessions) == TF_OK &&
+        tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_OUTBOUND, load_state, sessions) == TF_OK &&
+        tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_FILTER, load_filter, sessions) == TF_OK &&
+        tf_mqtt_groups_load(p->groups) == TF_OK;
+    tf_map_clear(&sessions->by_number);
+    if (sessions->is_loaded) {
+        sessions->ready_mark = tf_mqtt_feeds_mark(p->feeds);
+    } else {
+        unload(sessions);
+    }
+    return sessions->is_loaded;
+}
+
+/* -- all sessions -------------------------------------------------------------------------------------------------- */
+
+tf_err tf_mqtt_sessions_new(tf_mqtt_sessions **out, tf_mqtt_broker *broker, tf_mqtt_session_ended *ended)
+{
+    tf_mqtt_sessions *sessions = tf_alloc(broker->mem, sizeof(*sessions));
+    if (sessions == NULL) {
+        return TF_ERR_NOMEM;
+    }
+    *sessions = (tf_mqtt_sessions){.broker = broker, .ended = ended};
+    tf_map_init(&sessions->by_key, broker->mem, broker->hash_key);
+    tf_map_init(&sessions->by_number, broker->mem, broker->hash_key);
+    tf_list_init(&sessions->all);
+    tf_list_init(&sessions->waiting);
+    *out = sessions;
+    return TF_OK;
+}
+
+void tf_mqtt_sessions_free(tf_mqtt_sessions *sessions)
+{
+    if (sessions != NULL) {
+        unload(sessions);
+        tf_map_clear(&sessions->by_key);
+        tf_free(sessions->broker->mem, sessions, sizeof(*sessions));
+    }
+}
+
+static void pass_marks(tf_mqtt_sessions *sessions)
+{
+    if (!sessions->is_ready && tf_mqtt_feeds_have_passed(sessions->parts.feeds, sessions->ready_mark)) {
+        sessions->is_ready = true;
+        tf_mqtt_wake(sessions->broker);
+    }
+    for (tf_list_node *node; (node = tf_list_first(&sessions->waiting)) != NULL;) {
+        const tf_mqtt_session *session = TF_CONTAINER(node, tf_mqtt_session, in_waiting);
+        if (!tf_mqtt_feeds_have_passed(sessions->parts.feeds, session->mark)) {
+            return;
+        }
+        tf_list_remove(node);
+        session->outbox.client.outlet->resume(session->outbox.client.owner);
+    }
+}
+
+tf_time tf_mqtt_sessions_run(tf_mqtt_sessions *sessions)
+{
+    const tf_mqtt_broker *broker = sessions->broker;
+    if (!tf_mqtt_records_are_loaded(broker->records) || !tf_mqtt_retained_is_loaded(broker->retained)) {
+        return TF_NEVER;
+    }
+    if (!sessions->is_loaded && (!tf_mqtt_routes_are_ready(broker->routes) || !load(sessions))) {
+        return broker->now + LOAD_RETRY;
+    }
+    tf_time deadline = tf_mqtt_feeds_run(sessions->parts.feeds);
+    bool was_ready = sessions->is_ready; /* the clients have then had a turn to load their wills */
+    pass_marks(sessions);
+    deadline = was_ready ? tf_time_min(deadline, sweep(sessions)) : deadline;
+    return tf_time_min(deadline, tf_mqtt_backlogs_run(sessions->parts.backlogs));
+}
+
+void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions)
+{
+    if (sessions->is_loaded) {
+        sessions->sweep_at = 0;
+        tf_mqtt_feeds_reload(sessions->parts.feeds);
+        tf_mqtt_backlogs_wake(sessions->parts.backlogs);
+    }
+}
+
+bool tf_mqtt_sessions_are_ready(const tf_mqtt_sessions *sessions)
+{
+    return sessions->is_ready;
+}
+
+bool tf_mqtt_sessions_are_saved(const tf_mqtt_sessions *sessions)
+{
+    return !sessions->is_loaded || tf_mqtt_backlogs_are_saved(sessions->parts.backlogs);
+}
