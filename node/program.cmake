@@ -43,6 +43,7 @@ tf_library(tf_app
         front/join.c
         front/join_sends.c
         front/json.c
+        front/listeners.c
         front/token.c
         front/token_key.c
         front/token_note.c
@@ -51,6 +52,7 @@ tf_library(tf_app
         http/base64.c
         http/http.c
         http/server.c
+        http/socket.c
         monitor/channels.c
         monitor/events.c
         monitor/fleet.c

@@ -1,6 +1,7 @@
 #include "node/front/front.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -166,6 +167,12 @@ bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help)
     int len = (int)strcspn(name, "{");
     return evbuffer_add_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", len, name, help, len, name,
                                strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
+}
+
+bool tf_metrics_put(struct evbuffer *out, const char *name, const char *help, bool exists, int64_t value)
+{
+    return tf_metrics_head(out, name, help) &&
+           (!exists || evbuffer_add_printf(out, "%s %" PRId64 "\n", name, value) > 0);
 }
 
 void tf_front_arm(struct event *timer, tf_time deadline)

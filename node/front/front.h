@@ -103,6 +103,8 @@ tf_http_reply tf_front_json_reply(const char *status, json_t *value);
 
 /* Appends the HELP and TYPE lines of a metric. A name with "_total" is a counter. Labels in `name` are left out. */
 bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help);
+/* The same, and then the sample if it `exists`. */
+bool tf_metrics_put(struct evbuffer *out, const char *name, const char *help, bool exists, int64_t value);
 
 /* `key` names the setting, such as "[admin] token_file". Secrets are removed from `why`. */
 void tf_findings_error(tf_findings *findings, const char *key, char why[TF_WHY_MAX]);

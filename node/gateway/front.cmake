@@ -12,7 +12,6 @@ tf_library(tf_gateway
         gateway/report.c
         gateway/request.c
         gateway/send.c
-        http/socket.c
         http/upgrade.c
         http/websocket.c
     LINK

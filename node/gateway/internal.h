@@ -3,12 +3,11 @@
 #define TF_NODE_GATEWAY_INTERNAL_H
 
 #include "node/front/join.h"
+#include "node/front/listeners.h"
 #include "node/gateway/gateway.h"
-#include "node/http/socket.h"
 #include "node/http/websocket.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
-#include "paths/listener.h"
 
 #define TF_GW_HEARTBEAT (30 * TF_SECOND)
 #define TF_GW_IDLE (60 * TF_SECOND)
@@ -70,20 +69,14 @@ typedef struct tf_gateway {
     const tf_front_host *host;
     tf_hub *hub;
     tf_users *users;
-    struct ssl_ctx_st *tls; /* NULL: plain WebSocket */
-    struct ssl_ctx_st *prepared_tls;
-    tf_listener *listeners[TF_GATEWAY_LIST_MAX];
-    size_t listener_count;
+    tf_listeners listeners;
     tf_list open;      /* connections in TF_GW_OPEN */
     tf_list transient; /* all others, oldest first; limited by `handshakes` */
     size_t transient_count;
     size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN; limited by `connections` */
     uint64_t refusals[TF_GW_CAUSES];
     uint64_t failed_joins;
-    struct event *admission;
-    uint32_t handshakes;
     uint32_t window;
-    bool paused;
     bool draining;
     uint8_t input[16 * TF_SOCKET_RECORD];
 } tf_gateway;

@@ -6,6 +6,7 @@
 #include "node/sys/log_copy.h"
 #include "node/sys/text.h"
 
+#define PREFIX "twofold_websocket_"
 #define USERS_MAX 100u /* in the status document */
 
 static const char *const cause_names[TF_GW_CAUSES] = {[TF_GW_CAUSE_BAD_REQUEST] = "bad_request",
@@ -73,40 +74,30 @@ static size_t count_users(const tf_gateway *gateway)
     return count;
 }
 
-static bool put_head(struct evbuffer *out, const char *name, const char *help)
-{
-    return evbuffer_add_printf(out, "# HELP twofold_websocket_%s %s\n# TYPE twofold_websocket_%s %s\n", name, help,
-                               name, strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
-}
-
-static bool put_metric(struct evbuffer *out, const char *name, const char *help, bool exists, int64_t value)
-{
-    return put_head(out, name, help) &&
-           (!exists || evbuffer_add_printf(out, "twofold_websocket_%s %" PRId64 "\n", name, value) > 0);
-}
-
 bool tf_gw_metrics(const void *front, struct evbuffer *out)
 {
     const tf_gateway *gateway = front;
     bool on = gateway != NULL;
-    struct ssl_ctx_st *tls = on ? gateway->tls : NULL;
+    struct ssl_ctx_st *tls = on ? gateway->listeners.tls : NULL;
     const struct {
         const char *name;
         const char *help;
         uint64_t value;
-    } rows[] = {{"connections", "Open WebSockets.", on ? gateway->websocket_count : 0},
-                {"connections_max", "The limit on open WebSockets.", on ? tf_gw_config(gateway)->connections : 0},
-                {"users", "Connected users and guests.", on ? count_users(gateway) : 0},
-                {"accept_paused", "Whether the limit on handshakes is reached.", on && gateway->paused},
-                {"failed_joins_total", "Refused joins.", on ? gateway->failed_joins : 0}};
-    bool ok = put_metric(out, "certificate_expiry_timestamp_seconds", "When the certificate expires.", tls != NULL,
-                         tls != NULL ? tf_socket_tls_expiry(tls) : 0);
+    } rows[] = {
+        {PREFIX "connections", "Open WebSockets.", on ? gateway->websocket_count : 0},
+        {PREFIX "connections_max", "The limit on open WebSockets.", on ? tf_gw_config(gateway)->connections : 0},
+        {PREFIX "users", "Connected users and guests.", on ? count_users(gateway) : 0},
+        {PREFIX "accept_paused", "Whether the limit on handshakes is reached.", on && gateway->listeners.is_paused},
+        {PREFIX "failed_joins_total", "Refused joins.", on ? gateway->failed_joins : 0}};
+    int64_t expiry = tls != NULL ? tf_socket_tls_expiry(tls) : 0;
+    bool ok = tf_metrics_put(out, PREFIX "certificate_expiry_timestamp_seconds", "When the certificate expires.",
+                             tls != NULL, expiry);
     for (size_t i = 0; ok && i < sizeof(rows) / sizeof(rows[0]); i++) {
-        ok = put_metric(out, rows[i].name, rows[i].help, on, (int64_t)rows[i].value);
+        ok = tf_metrics_put(out, rows[i].name, rows[i].help, on, (int64_t)rows[i].value);
     }
-    ok = ok && put_head(out, "refusals_total", "Connections that the relay has refused or closed.");
+    ok = ok && tf_metrics_head(out, PREFIX "refusals_total", "Connections that the relay has refused or closed.");
     for (size_t i = TF_GW_CAUSE_NONE + 1; ok && on && i < TF_GW_CAUSES; i++) {
-        ok = evbuffer_add_printf(out, "twofold_websocket_refusals_total{reason=\"%s\"} %" PRIu64 "\n", cause_names[i],
+        ok = evbuffer_add_printf(out, PREFIX "refusals_total{reason=\"%s\"} %" PRIu64 "\n", cause_names[i],
                                  gateway->refusals[i]) > 0;
     }
     return ok;
@@ -145,16 +136,14 @@ static json_t *users_json(const tf_gateway *gateway, const char *match, size_t l
 
 static const char *problem_of(const tf_gateway *gateway)
 {
-    const char *problem = gateway->tls == NULL ? NULL : tf_socket_tls_problem(gateway->tls, tf_edge_wall_ms());
-    if (problem == NULL && gateway->websocket_count >= tf_gw_config(gateway)->connections) {
-        return TF_GW_FULL;
-    }
-    return problem == NULL && gateway->paused ? "the limit [limits] handshakes is reached" : problem;
+    bool is_full = gateway->websocket_count >= tf_gw_config(gateway)->connections;
+    return is_full ? TF_GW_FULL : tf_listeners_problem(&gateway->listeners);
 }
 
 json_t *tf_gw_status(const void *front, tf_slice match, uint64_t limit)
 {
     const tf_gateway *gateway = front;
+    struct ssl_ctx_st *tls = gateway->listeners.tls;
     char *text = match.len == 0 ? NULL : tf_text_copy(match);
     json_t *users = users_json(gateway, text != NULL ? text : "", limit < USERS_MAX ? (size_t)limit : USERS_MAX);
     json_t *refusals = json_object();
@@ -165,6 +154,6 @@ json_t *tf_gw_status(const void *front, tf_slice match, uint64_t limit)
     return json_pack("{sI sI sI ss* so* so so}", "connections", (json_int_t)gateway->websocket_count, "connections_max",
                      (json_int_t)tf_gw_config(gateway)->connections, "user_count", (json_int_t)count_users(gateway),
                      "problem", problem_of(gateway), "certificate_expires",
-                     gateway->tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(gateway->tls)), "refusals",
+                     tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(tls)), "refusals",
                      refusals, "users", users);
 }

@@ -41,6 +41,59 @@ SSL_CTX *tf_socket_tls_new(const char *certificate, const char *key, char why[TF
     return tls;
 }
 
+SSL_CTX *tf_socket_tls_require_certificates(SSL_CTX *tls, const char *ca, char why[TF_WHY_MAX])
+{
+    if (SSL_CTX_load_verify_file(tls, ca) != 1) {
+        return tls_failed(tls, "PEM certificates that sign clients (tls_ca)", ca, why);
+    }
+    SSL_CTX_set_client_CA_list(tls, SSL_load_client_CA_file(ca));
+    SSL_CTX_set_verify(tls, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    /* A resumed session would skip the verification, and lack the chain for tf_socket_is_trusted. */
+    (void)SSL_CTX_set_options(tls, SSL_OP_NO_TICKET);
+    (void)SSL_CTX_set_num_tickets(tls, 0);
+    ERR_clear_error();
+    return tls;
+}
+
+bool tf_socket_common_name(const tf_socket *socket, uint8_t *room, size_t cap, tf_slice *out)
+{
+    const X509 *certificate = socket->tls == NULL ? NULL : SSL_get0_peer_certificate(socket->tls);
+    if (certificate == NULL || SSL_get_verify_result(socket->tls) != X509_V_OK) {
+        return false;
+    }
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    int index = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    bool is_single = index >= 0 && X509_NAME_get_index_by_NID(subject, NID_commonName, index) < 0;
+    unsigned char *text = NULL;
+    int len = is_single ? ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index))) : 0;
+    *out = tf_slice_of(room, len > 0 && (size_t)len <= cap ? (size_t)len : 0);
+    if (out->len > 0) {
+        memcpy(room, text, out->len);
+    }
+    OPENSSL_free(text);
+    ERR_clear_error();
+    return true;
+}
+
+bool tf_socket_is_trusted(const tf_socket *socket, SSL_CTX *tls)
+{
+    X509 *certificate = socket->tls == NULL ? NULL : SSL_get0_peer_certificate(socket->tls);
+    bool is_required = tls != NULL && SSL_CTX_get_verify_mode(tls) != SSL_VERIFY_NONE;
+    if (certificate == NULL || !is_required) {
+        return certificate == NULL && !is_required;
+    }
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    bool is_trusted = check != NULL && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(tls), certificate,
+                                                           SSL_get_peer_cert_chain(socket->tls)) == 1;
+    if (is_trusted) {
+        X509_STORE_CTX_set_flags(check, X509_V_FLAG_NO_CHECK_TIME);
+        is_trusted = X509_verify_cert(check) == 1;
+    }
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return is_trusted;
+}
+
 static int64_t seconds_of(const ASN1_TIME *time)
 {
     struct tm parts;
@@ -101,6 +154,12 @@ void tf_socket_close(tf_socket *socket)
     (void)close(socket->io.fd);
 }
 
+static const char *certificate_problem(const SSL *tls)
+{
+    long result = SSL_get_verify_result(tls);
+    return result == X509_V_OK ? "the client sent no certificate" : X509_verify_cert_error_string(result);
+}
+
 /* Takes whole records only, so no input stays inside OpenSSL, where the event loop cannot see it. */
 static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
 {
@@ -115,7 +174,7 @@ static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
     socket->read_needs_write = result.outcome == TF_TLS_WANT_WRITE;
     socket->input_ended = result.outcome == TF_TLS_ENDED;
     if (socket->input_ended && result.reason != TF_STREAM_CLOSED) {
-        socket->tls_error = result.text;
+        socket->tls_error = result.reason == TF_STREAM_AUTH ? certificate_problem(socket->tls) : result.text;
         socket->output_ended = true;
     }
     return len;
@@ -137,6 +196,12 @@ size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap)
     ssize_t got = recv(socket->io.fd, room, cap, 0);
     socket->input_ended = has_failed(got);
     return got > 0 ? (size_t)got : 0;
+}
+
+bool tf_socket_has_input(const tf_socket *socket)
+{
+    uint8_t byte = 0;
+    return !socket->input_ended && (recv(socket->io.fd, &byte, 1, MSG_PEEK) >= 0 || errno != EAGAIN);
 }
 
 static size_t write_some(tf_socket *socket, size_t len)

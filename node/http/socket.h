@@ -26,6 +26,8 @@ typedef struct tf_socket {
 
 /* A server context for TLS 1.2 and 1.3 from PEM files. NULL: see `why`. */
 struct ssl_ctx_st *tf_socket_tls_new(const char *certificate, const char *key, char why[TF_WHY_MAX]);
+/* Makes clients present a certificate that leads to one in the PEM file `ca`. NULL: see `why`; the context is freed. */
+struct ssl_ctx_st *tf_socket_tls_require_certificates(struct ssl_ctx_st *tls, const char *ca, char why[TF_WHY_MAX]);
 /* The earliest end of validity in the certificate chain, in seconds since 1970. */
 int64_t tf_socket_tls_expiry(struct ssl_ctx_st *tls);
 /* NULL, or a static explanation if clients reject the certificate chain at this time. */
@@ -39,8 +41,16 @@ void tf_socket_close(tf_socket *socket);
 size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap);
 /* Writes as much of the output as the system takes. */
 void tf_socket_flush(tf_socket *socket);
+/* True if a read would yield bytes or meet the end of the stream. */
+bool tf_socket_has_input(const tf_socket *socket);
 void tf_socket_end_output(tf_socket *socket);
 /* Asks for `ready` when pending output can be written and, if `reading`, when there is input. */
 void tf_socket_watch(tf_socket *socket, bool reading);
+
+/* False: the client has no verified certificate. Otherwise *out is its common name in UTF-8, which is empty unless there
+ * is exactly one that fits into `room`. */
+bool tf_socket_common_name(const tf_socket *socket, uint8_t *room, size_t cap, tf_slice *out);
+/* False if this context, which may be NULL, would refuse the client's certificate or its lack of one. Dates are ignored. */
+bool tf_socket_is_trusted(const tf_socket *socket, struct ssl_ctx_st *tls);
 
 #endif

@@ -69,6 +69,7 @@ struct tf_mqtt_broker {
     uint64_t hash_key;  /* secret; for hash tables */
     tf_time now;        /* of the current or last turn */
     int64_t wall_ms;    /* the same, since 1970 */
+    uint64_t reloads; /* accepted so far */
     bool is_draining;
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;
@@ -99,5 +100,7 @@ static inline void tf_mqtt_wake(tf_mqtt_broker *broker)
     (broker)->log(broker, level, event, (const tf_log_field[]){__VA_ARGS__},                                           \
                   sizeof((const tf_log_field[]){__VA_ARGS__}) / sizeof(tf_log_field))
 #define TF_MQTT_TEXT(key, literal) tf_log_bytes(key, tf_slice_of((const uint8_t *)"" literal, sizeof(literal) - 1))
+/* A field for a static text that is not a literal. */
+tf_log_field tf_mqtt_log_text(const char *key, const char *text);
 
 #endif
