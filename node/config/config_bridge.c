@@ -61,7 +61,8 @@ static void check_peer(config_parser *p, tf_config_bridge *bridge, unsigned line
         bridge->peer_at++;
     }
     if (bridge->peer[0] == '\0') {
-        tf_config_complain(p, line, "bridge \"%s\" has no peer: expected peer = NAME, or broker = mqtt://HOST:PORT", bridge->name);
+        tf_config_complain(p, line, "bridge \"%s\" has no peer: expected peer = NAME, or broker = mqtt://HOST:PORT",
+                           bridge->name);
     } else if (bridge->peer_at == config->peer_count) {
         tf_config_complain(p, line, "bridge \"%s\": there is no section [peer \"%s\"]", bridge->name, bridge->peer);
     } else if (!config->peers[bridge->peer_at].has_uri) {

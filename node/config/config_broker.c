@@ -104,7 +104,8 @@ tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf_slice value, 
     }
     if (strstr(rule.filter, "{self}") != NULL || strstr(rule.filter, "{sender}") != NULL ||
         strstr(rule.filter, "{peer}") != NULL) {
-        return tf_why(why, "%s: use + for a name in the filter; only the prefix may have {self}", tf_quote(filter).text);
+        return tf_why(why, "%s: use + for a name in the filter; only the prefix may have {self}",
+                      tf_quote(filter).text);
     }
     if (rules->count == TF_BRIDGE_RULES_MAX) {
         return tf_why(why, "given more than %u times", TF_BRIDGE_RULES_MAX);

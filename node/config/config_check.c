@@ -340,8 +340,9 @@ void tf_config_check(config_parser *p)
     const char *conflict = tf_config_store_conflict(p->config);
     if (conflict != NULL) {
         unsigned url = tf_config_line_of(CONFIG_STORE, "url", &p->lines);
-        tf_config_complain(p, url != 0 && p->config->store.url[0] != '\0' ? url : tf_config_line_of(CONFIG_STORE, "kind", &p->lines),
-                           "%s", conflict);
+        tf_config_complain(
+            p, url != 0 && p->config->store.url[0] != '\0' ? url : tf_config_line_of(CONFIG_STORE, "kind", &p->lines),
+            "%s", conflict);
     }
     unsigned cert = tf_config_line_of(CONFIG_WEBSOCKET, "tls_cert", &p->lines);
     unsigned key = tf_config_line_of(CONFIG_WEBSOCKET, "tls_key", &p->lines);

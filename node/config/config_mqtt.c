@@ -110,7 +110,8 @@ static void check_topic(config_parser *p, size_t at)
     if (topic->channels.count == 0) {
         tf_config_complain(p, head, "this [topic] section has no channel: expected channel = NAME");
     } else if (topic->channels.count > 1 && topic->kind != TF_TOPIC_SENDER) {
-        tf_config_complain(p, line, "channel: a topic is stored in one channel; only a filter with {sender} lists more");
+        tf_config_complain(p, line,
+                           "channel: a topic is stored in one channel; only a filter with {sender} lists more");
     } else if (topic->channels.count > TF_CONFIG_TOPIC_CHANNELS_MAX) {
         tf_config_complain(p, line, "channel: more than %u channels", TF_CONFIG_TOPIC_CHANNELS_MAX);
     }
@@ -161,7 +162,8 @@ static bool reaches(const tf_config_mqtt *mqtt, const char *filter, size_t at)
             return false;
         }
     }
-    return at == mqtt->topic_count || tf_mqtt_filters_overlap(tf_slice_str(mqtt->topics[at].filter), tf_slice_str(filter));
+    return at == mqtt->topic_count ||
+           tf_mqtt_filters_overlap(tf_slice_str(mqtt->topics[at].filter), tf_slice_str(filter));
 }
 
 const char *tf_config_mqtt_target(const tf_config *config, size_t at)

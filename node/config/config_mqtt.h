@@ -1,4 +1,4 @@
-/* The values of the [mqtt] and [topic] sections, and of a [bridge] to an MQTT broker. Paths and texts are "" if unset. */
+/* The values of the [mqtt] and [topic] sections, and of a [bridge] to a broker. Paths and texts are "" if unset. */
 #ifndef TF_NODE_CONFIG_CONFIG_MQTT_H
 #define TF_NODE_CONFIG_CONFIG_MQTT_H
 
@@ -32,7 +32,7 @@ typedef struct tf_config_mqtt {
     char password_file[TF_PATH_MAX];
     char acl_file[TF_PATH_MAX];
     bool anonymous;
-    bool has_section; /* the file has [mqtt] */
+    bool has_section;  /* the file has [mqtt] */
     bool has_listener; /* by the file or a flag, after tf_config_override */
     tf_mqtt_refused refused;
     uint32_t sessions;

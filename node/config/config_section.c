@@ -6,9 +6,9 @@
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 
-static const char *const section_names[CONFIG_SECTIONS] = {
-    "node",   "listen", "peer",    "channel",   "service", "bridge", "mesh", "store",
-    "limits", "log",    "gateway", "websocket", "admin",   "mqtt",   "topic"};
+static const char *const section_names[CONFIG_SECTIONS] = {"node",    "listen",    "peer",  "channel", "service",
+                                                           "bridge",  "mesh",      "store", "limits",  "log",
+                                                           "gateway", "websocket", "admin", "mqtt",    "topic"};
 
 const char *tf_config_section_name(config_section section)
 {

@@ -222,8 +222,8 @@ static tf_err parse_number(uint64_t *out, const config_key *key, tf_slice value,
 
 static tf_err set_number(const config_key *key, void *record, tf_slice value, char why[TF_WHY_MAX])
 {
-    bool none = strcmp(key->name, "max_keepalive") == 0 &&
-                (tf_config_is_word(value, "none") || tf_config_is_word(value, "0"));
+    bool none =
+        strcmp(key->name, "max_keepalive") == 0 && (tf_config_is_word(value, "none") || tf_config_is_word(value, "0"));
     uint64_t number = none ? 0 : TF_NEVER;
     bool forever = strcmp(key->name, "dedup_age") == 0 &&
                    (tf_config_is_word(value, "forever") || tf_config_is_word(value, "never"));
@@ -286,7 +286,8 @@ static tf_err add_rule(const config_key *key, config_parser *p, tf_config_bridge
     bool is_push = key->offset == offsetof(tf_config_bridge, push);
     TF_ASSERT(p != NULL);
     if (p->has_broker) {
-        return tf_config_add_broker_rule(is_push ? &bridge->broker.push : &bridge->broker.pull, value, p->pair_line, why);
+        return tf_config_add_broker_rule(is_push ? &bridge->broker.push : &bridge->broker.pull, value, p->pair_line,
+                                         why);
     }
     if (unwrap(&value, why) != TF_OK) {
         return TF_ERR_USAGE;

@@ -122,7 +122,7 @@ static const char *admit_guest(tf_mqtt_login *login)
         return "out of memory";
     }
     for (size_t i = 0; i < sizeof(name); i++) {
-        name[i] = (uint8_t)"0123456789abcdef"[(digest[i / 2] >> (i % 2 * 4)) & 0xf];
+        name[i] = (uint8_t) "0123456789abcdef"[(digest[i / 2] >> (i % 2 * 4)) & 0xf];
     }
     return tf_login_admit(&login->user, access->users, true, tf_slice_of(name, sizeof(name)));
 }
@@ -142,8 +142,8 @@ static const char *admit(tf_mqtt_login *login)
     if (identity->proof == TF_MQTT_BY_CERTIFICATE && access->host->config->mqtt.tls_ca[0] == '\0') {
         return "client certificates are no longer accepted";
     }
-    if (identity->proof != TF_MQTT_ANONYMOUS &&
-        (identity->user.len == 0 || identity->user.len > TF_MQTT_USER_MAX || !tf_mqtt_string_is_valid(identity->user))) {
+    if (identity->proof != TF_MQTT_ANONYMOUS && (identity->user.len == 0 || identity->user.len > TF_MQTT_USER_MAX ||
+                                                 !tf_mqtt_string_is_valid(identity->user))) {
         return "the certificate has no usable common name";
     }
     const char *problem = identity->proof == TF_MQTT_ANONYMOUS
@@ -165,8 +165,8 @@ const char *tf_mqtt_login_recheck(tf_mqtt_login *login)
 
 static tf_mqtt_login *login_new(tf_mqtt_access *access, const tf_mqtt_credentials *given, tf_mqtt_proof proof)
 {
-    size_t size = sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len +
-                  given->common_name.len;
+    size_t size =
+        sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len + given->common_name.len;
     tf_mqtt_login *login = calloc(1, size);
     if (login == NULL) {
         return NULL;
@@ -236,7 +236,8 @@ static void finish(tf_mqtt_login *login, const char *problem)
 tf_mqtt_login *tf_mqtt_login_start(tf_mqtt_access *access, const tf_mqtt_credentials *credentials, void *owner)
 {
     tf_mqtt_proof proof = credentials->password.len > 0 ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
-    tf_mqtt_login *login = login_new(access, credentials, credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : proof);
+    tf_mqtt_login *login =
+        login_new(access, credentials, credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : proof);
     if (login == NULL) {
         return NULL;
     }

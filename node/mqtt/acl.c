@@ -8,7 +8,7 @@
 #include "node/mqtt/lines.h"
 
 #define DENY 0u /* in place of rights */
-#define EXPANDED_MAX (2 * TF_MQTT_SHOWN_TOPIC_MAX)
+#define EXPANDED_MAX ((size_t)2 * TF_MQTT_SHOWN_TOPIC_MAX)
 
 typedef struct rule {
     tf_slice user; /* empty: anonymous clients, or all for a pattern */
@@ -88,7 +88,8 @@ static int compare_rules(const void *left, const void *right)
 {
     const rule *a = left;
     const rule *b = right;
-    int order = a->is_pattern != b->is_pattern ? a->is_pattern - b->is_pattern : tf_mqtt_lines_compare(a->user, b->user);
+    int order =
+        a->is_pattern != b->is_pattern ? a->is_pattern - b->is_pattern : tf_mqtt_lines_compare(a->user, b->user);
     return order != 0 ? order : (int)a->rights - (int)b->rights;
 }
 
@@ -105,7 +106,8 @@ tf_err tf_mqtt_acl_parse(tf_mqtt_acl **out, tf_slice text, char why[TF_WHY_MAX])
     for (tf_slice line; tf_mqtt_lines_next(&lines, &line);) {
         if (parse_line(acl, &user, line, problem) != TF_OK) {
             free(acl);
-            return tf_why(why, "%u: %s", lines.number, problem);
+            bool has_no_break = memmem(line.data, line.len, "\u00a0", 2) != NULL;
+            return tf_why(why, "%u: %s", lines.number, has_no_break ? "a no-break space is not a space" : problem);
         }
     }
     qsort(acl->rules, acl->count, sizeof(rule), compare_rules);
@@ -178,7 +180,8 @@ static const rule *decide(const tf_mqtt_acl_view *view, tf_slice topics, bool is
     size_t count = own + (view->has_patterns ? acl->count - acl->patterns : 0);
     for (size_t i = 0; i < count; i++) {
         const rule *r = &acl->rules[i < own ? view->first + i : acl->patterns + i - own];
-        tf_slice filter = r->rights == DENY || (r->rights & right) != 0 ? filter_for(view, r, room) : tf_slice_of(NULL, 0);
+        tf_slice filter =
+            r->rights == DENY || (r->rights & right) != 0 ? filter_for(view, r, room) : tf_slice_of(NULL, 0);
         bool (*applies)(tf_slice, tf_slice) = r->rights == DENY ? tf_mqtt_filter_covers : tf_mqtt_filters_overlap;
         if (filter.len > 0 && (is_filter ? applies : tf_mqtt_filter_matches)(filter, topics)) {
             return r;

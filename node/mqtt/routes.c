@@ -157,9 +157,8 @@ static uint8_t *append(uint8_t *at, const uint8_t *bytes, size_t len)
 static const char *publish_to_peer(const tf_mqtt_routes *routes, const section *s, tf_slice topic, tf_mqtt_target *out)
 {
     tf_slice rest = tf_slice_of(topic.data + s->name_at, topic.len - s->name_at);
-    tf_slice name = {NULL, 0};
-    (void)tf_mqtt_level_next(&rest, &name);
-    if (!tf_peer_name_is_valid(name) || routes->peers.has_name == NULL ||
+    tf_slice name = rest;
+    if (!tf_mqtt_level_next(&rest, &name) || !tf_peer_name_is_valid(name) || routes->peers.has_name == NULL ||
         !routes->peers.has_name(routes->peers.ctx, name)) {
         return "the topic names an unknown peer";
     }
@@ -274,7 +273,7 @@ static tf_slice name_of(const tf_mqtt_routes *routes, size_t index, const tf_nod
     if (routes->peers.name_of != NULL) {
         name = routes->peers.name_of(routes->peers.ctx, sender, tf_mqtt_routes_channel(routes, index));
     }
-    if (name.len <= TF_PEER_NAME_MAX && tf_mqtt_topic_is_valid(name) && name.data[0] != '$' &&
+    if (name.len > 0 && name.len <= TF_PEER_NAME_MAX && tf_mqtt_topic_is_valid(name) && name.data[0] != '$' &&
         memchr(name.data, '/', name.len) == NULL) {
         return name;
     }
