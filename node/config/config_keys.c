@@ -130,7 +130,7 @@ static const config_key keys[] = {
     {"hosts", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.hosts), .max = TF_LIST_HOSTS},
     {"metrics_channels", CONFIG_ADMIN, CONFIG_TYPE_LIST, IN_CONFIG(admin.channels), .max = TF_LIST_CHANNELS},
     {"address", CONFIG_MQTT, CONFIG_TYPE_LIST, IN_CONFIG(mqtt.addresses), .max = TF_LIST_ADDRESSES, RESTART,
-     .flag = {16, "mqtt", "HOST:PORT", "also serve MQTT clients on this address; may be repeated"}},
+     .flag = {15, "mqtt", "HOST:PORT", "also serve MQTT clients on this address; may be repeated"}},
     {"tls_cert", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_cert)},
     {"tls_key", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_key)},
     {"tls_ca", CONFIG_MQTT, CONFIG_TYPE_PATH, IN_CONFIG(mqtt.tls_ca)},
