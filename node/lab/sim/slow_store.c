@@ -36,17 +36,54 @@ static void append_shared(const slow_store *s, tf_store_op *op, const tf_store_c
     }
 }
 
-static void store_shared(const slow_store *s, tf_store_op *op)
+static void add_table(slow_store *s, tf_slice name)
+{
+    slow_store *user = s;
+    do {
+        TF_ASSERT(user->table_count < SLOW_TABLES_MAX);
+        memcpy(user->tables[user->table_count++], name.data, name.len);
+        user = user->next;
+    } while (user != s);
+}
+
+static tf_store_channel channel_of(const slow_store *s, uint64_t number)
 {
     tf_store_channel channel;
-    uint64_t position = op->channel - 1;
+    for (size_t i = 0; i < s->table_count; i++) {
+        if (s->inner.table->channel_find(s->inner.ctx, tf_slice_str(s->tables[i]), &channel) == TF_OK &&
+            channel.number == number) {
+            return channel;
+        }
+    }
+    uint64_t position = number - 1;
+    TF_ASSERT(s->inner.table->channel_next(s->inner.ctx, &position, &channel) && channel.number == number);
+    return channel;
+}
+
+static bool moves_cursor_back(const slow_store *s, const tf_store_op *op)
+{
+    const tf_store_cursor *wanted = &op->cursor;
+    tf_store_cursor stored;
+    return op->kind == TF_STORE_CURSOR && wanted->next != 0 &&
+           s->inner.table->cursor_find(s->inner.ctx, op->channel, &wanted->owner, wanted->name, &stored) == TF_OK &&
+           stored.epoch == wanted->epoch && stored.next > wanted->next;
+}
+
+static void store_shared(slow_store *s, tf_store_op *op)
+{
+    tf_store_channel channel;
     if (op->kind == TF_STORE_CREATE && s->inner.table->channel_find(s->inner.ctx, op->name, &channel) == TF_OK) {
         op->channel = channel.number;
     } else if (op->kind == TF_STORE_APPEND) {
-        TF_ASSERT(s->inner.table->channel_next(s->inner.ctx, &position, &channel) && channel.number == op->channel);
+        channel = channel_of(s, op->channel);
         append_shared(s, op, &channel);
+    } else if (moves_cursor_back(s, op)) {
+        op->outcome = TF_REFUSAL_NONE;
     } else {
         store_ops(s, op, 1);
+        if (tf_store_op_creates_table(op) && op->outcome == TF_REFUSAL_NONE) {
+            add_table(s, op->name);
+        }
     }
     for (slow_store *other = s->next; other != s; other = other->next) {
         other->reads_wait = true;
@@ -195,7 +232,13 @@ static bool shared_changed_next(void *ctx, tf_slice *name, bool *is_new)
 {
     slow_store *s = ctx;
     tf_store_channel channel;
+    if (s->tables_reported < s->table_count) {
+        *name = tf_slice_str(s->tables[s->tables_reported++]);
+        *is_new = false; /* the hub ignores it for a table */
+        return true;
+    }
     if (!s->inner.table->channel_next(s->inner.ctx, &s->changed_at, &channel)) {
+        s->tables_reported = 0;
         s->changed_at = 0;
         return false;
     }

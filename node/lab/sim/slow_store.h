@@ -6,6 +6,8 @@
 #include "node/lab/sim/support.h"
 #include "node/store/memory/memory.h"
 
+#define SLOW_TABLES_MAX 8u
+
 typedef struct slow_store {
     tf_memory_store *memory;
     tf_store inner;
@@ -24,6 +26,9 @@ typedef struct slow_store {
     struct slow_store *next; /* in the ring of its users; NULL: it is not shared */
     uint64_t changed_at;     /* the channel that changed_next reported last */
     uint64_t newest;         /* the highest channel that it has ever reported */
+    char tables[SLOW_TABLES_MAX][TF_CHANNEL_NAME_MAX + 1]; /* their names, because channel_next leaves them out */
+    size_t table_count;
+    size_t tables_reported; /* by changed_next, in this round */
     tf_store_table table;
 } slow_store;
 
