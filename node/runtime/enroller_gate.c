@@ -10,6 +10,9 @@
 #include "node/runtime/known_keys.h"
 #include "node/sys/edge_mem.h"
 
+/* In place of a hash. A list also changes without an announcement, when the registration of a relay expires. */
+#define SEVERAL_LISTS 1u
+
 /* Only failures count, so that a whole fleet can enroll at once from behind one NAT. */
 static const tf_rate_limit failure_limit = {.per_second = 2, .burst = 20};
 
@@ -85,7 +88,8 @@ tf_slice tf_gate_answer(tf_gate *gate, const tf_node *node, const tf_node_id *ke
     if (known != NULL && gate->enroller.relays != NULL) {
         (void)snprintf(answer.name, sizeof(answer.name), "%s", known->name);
         gate->enroller.relays(gate->enroller.ctx, &answer.relays);
-        gate->announced = gate->announced != 0 ? gate->announced : tf_relay_list_hash(&answer.relays);
+        const uint64_t hash = tf_relay_list_hash(&answer.relays);
+        gate->announced = gate->announced == 0 || gate->announced == hash ? hash : SEVERAL_LISTS;
     }
     return tf_enroll_answer_write(&answer, buf);
 }
