@@ -211,6 +211,7 @@ tf_library(tf_node
         bridge/end.c
         bridge/lane.c
         bridge/rule.c
+        fleet/admitter.c
         fleet/registry.c
         fleet/registry_node.c
         fleet/registry_record.c

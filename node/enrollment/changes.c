@@ -62,7 +62,7 @@ static json_t *invited(change *c, const tf_registry_answer *answer, json_t *warn
                      "add [channel] sections with read and write"));
     warn(warnings, c->registrar->store == TF_CONFIG_STORE_MEMORY,
          json_string("the store is in memory, so the relay forgets this ticket and all enrolled peers when it stops"));
-    tf_registrar_relays(c->registrar, &c->address, &c->ticket.relays);
+    tf_admitter_relays(c->registrar->admitter, &c->address, &c->ticket.relays);
     c->ticket.expires_ms = answer->invitation.expires_ms;
     json_t *result = json_pack("{so ss}", "invitation", tf_registrar_invitation_json(&answer->invitation), "ticket",
                                tf_ticket_format(&c->ticket, text));

@@ -1,25 +1,10 @@
-/* Connects the registry to the node: enrolled peers become known keys, and enrollment requests go to the registry. */
+/* Runs the admitter (node/fleet/admitter.h) with the relay's address and the names of its [peer] sections. */
 #include <stdlib.h>
 #include <strings.h>
-
-#include <event2/event.h>
 
 #include "node/base/text_in.h"
 #include "node/enrollment/internal.h"
 #include "node/runtime/acceptor.h"
-#include "node/runtime/enroller.h"
-#include "node/runtime/inspect.h"
-#include "node/runtime/known_keys.h"
-#include "node/sys/edge_mem.h"
-
-_Static_assert(TF_ENROLLER_HASH_LEN == TF_REGISTRY_HASH_LEN, "both are SHA-256");
-
-/* An enrollment that waits for the registry. */
-typedef struct attempt {
-    tf_list_node in_list;
-    tf_registrar *registrar;
-    uint64_t number;
-} attempt;
 
 /* -- addresses ----------------------------------------------------------------------------------------------------- */
 
@@ -61,95 +46,7 @@ const tf_endpoint *tf_registrar_address(const tf_registrar *r)
     return r->listens && address->port != 0 ? address : NULL;
 }
 
-/* An embedded store has one relay. Other entries in it came with a backup. */
-void tf_registrar_relays(const tf_registrar *r, const tf_endpoint *own, tf_relay_list *out)
-{
-    tf_registry_relay relays[TF_REGISTRY_RELAYS_MAX];
-    char why[TF_WHY_MAX];
-    const tf_node_id self = tf_node_inspect(r->host->node).id;
-    size_t count =
-        r->store != TF_CONFIG_STORE_POSTGRES
-            ? 0
-            : tf_registry_relays(tf_registry_node_rows(r->registry), tf_registry_node_now_ms(r->registry), relays);
-    out->count = 0;
-    if (own != NULL) {
-        out->items[out->count++] = (tf_uri_via){self, *own};
-    }
-    for (size_t i = 0; i < count && out->count < TF_TICKET_RELAYS_MAX; i++) {
-        tf_uri_via *item = &out->items[out->count];
-        item->node = relays[i].key;
-        out->count += !tf_node_id_eq(&item->node, &self) &&
-                      tf_endpoint_parse(&item->address, tf_slice_str(relays[i].address), false, why) == TF_OK;
-    }
-}
-
-static void register_address(const tf_registrar *r)
-{
-    char text[TF_ENDPOINT_TEXT_MAX];
-    const tf_endpoint *address = tf_registrar_address(r);
-    tf_registry_node_set_address(r->registry, tf_slice_str(address != NULL ? tf_endpoint_format(address, text) : ""));
-}
-
-/* -- known keys ---------------------------------------------------------------------------------------------------- */
-
-static bool lacks_keys(const tf_registrar *r)
-{
-    return evtimer_pending(r->retry, NULL) != 0;
-}
-
-const char *tf_registrar_problem(const tf_registrar *r)
-{
-    return lacks_keys(r) ? "memory ran out, so some enrolled peers are not admitted yet"
-                         : tf_registry_node_problem(r->registry);
-}
-
-static void add_key(const tf_registrar *r, const tf_registry_peer *peer)
-{
-    char groups[TF_GROUPS_TEXT_MAX];
-    const tf_known_key key = {.id = peer->key,
-                              .kind = TF_KNOWN_ENROLLED,
-                              .name = peer->name,
-                              .groups = tf_groups_join(peer->groups.names, peer->groups.count, groups)};
-    if (tf_node_add_key(r->host->node, &key) == TF_ERR_NOMEM) {
-        tf_node_remove_enrolled(r->host->node, &peer->key); /* it must not keep earlier groups */
-        tf_front_arm(r->retry, tf_edge_now() + TF_SECOND);
-    }
-}
-
-static void on_retry(evutil_socket_t fd, short what, void *ctx)
-{
-    (void)fd;
-    (void)what;
-    const tf_registrar *r = ctx;
-    tf_registry_peer peer;
-    for (const tf_row *at = NULL; tf_registry_next_peer(tf_registry_node_rows(r->registry), &at, &peer);) {
-        add_key(r, &peer);
-    }
-    tf_node_wake(r->host->node);
-}
-
-static void log_peer(const tf_registrar *r, tf_log_level level, const char *event, const tf_registry_peer *peer)
-{
-    char id[TF_INVITATION_ID_TEXT_MAX];
-    const tf_log_peer about = {peer->name, peer->key};
-    TF_LOG(r->host->log, level, event, &about, tf_log_str("invitation", tf_invitation_id_text(peer->invitation, id)));
-}
-
-static void on_peer_added(void *ctx, const tf_registry_peer *peer)
-{
-    const tf_registrar *r = ctx;
-    if (tf_registry_node_is_loaded(r->registry)) {
-        log_peer(r, TF_LOG_INFO, "peer_enrolled", peer);
-    }
-    add_key(r, peer);
-}
-
-static void on_peer_removed(void *ctx, const tf_registry_peer *peer)
-{
-    const tf_registrar *r = ctx;
-    log_peer(r, TF_LOG_INFO, "peer_removed", peer);
-    tf_node_remove_enrolled(r->host->node, &peer->key);
-}
+/* -- names --------------------------------------------------------------------------------------------------------- */
 
 static bool is_reserved(void *ctx, tf_slice name)
 {
@@ -181,74 +78,6 @@ static void warn_of_shared_names(void *ctx)
     }
 }
 
-/* -- requests ------------------------------------------------------------------------------------------------------ */
-
-/* A relay that cannot read a shared registry does not know whom the other relays have invited or enrolled. */
-static tf_enroller_state enroller_state(void *ctx)
-{
-    const tf_registrar *r = ctx;
-    if (!tf_registry_node_is_loaded(r->registry) || lacks_keys(r)) {
-        return TF_ENROLLER_UNSURE;
-    }
-    bool is_behind = r->store == TF_CONFIG_STORE_POSTGRES && tf_registry_node_problem(r->registry) != NULL &&
-                     tf_registrar_is_in_use(r);
-    return is_behind                                           ? TF_ENROLLER_UNSURE
-           : tf_registry_node_has_open_invitation(r->registry) ? TF_ENROLLER_OPEN
-                                                               : TF_ENROLLER_CLOSED;
-}
-
-static void answer(tf_registrar *r, uint64_t number, tf_registry_outcome outcome)
-{
-    tf_enroller_verdict verdict = outcome == TF_REGISTRY_OK                   ? TF_ENROLLER_ADMIT
-                                  : tf_registry_outcome_is_retryable(outcome) ? TF_ENROLLER_RETRY
-                                                                              : TF_ENROLLER_REFUSE;
-    char reason[TF_WHY_MAX];
-    (void)tf_why(reason, "%s%s", tf_registry_outcome_text(outcome),
-                 outcome == TF_REGISTRY_UNKNOWN_TICKET ? "; a new ticket is needed" : "");
-    r->results[outcome]++;
-    tf_node_answer_enrollment(r->host->node, number, verdict, reason);
-}
-
-static void on_decided(void *ctx, const tf_registry_answer *decision)
-{
-    attempt *a = ctx;
-    bool is_missing = decision->outcome == TF_REGISTRY_OK && lacks_keys(a->registrar);
-    answer(a->registrar, a->number, is_missing ? TF_REGISTRY_UNAVAILABLE : decision->outcome);
-    tf_list_remove(&a->in_list);
-    free(a);
-}
-
-static void on_request(void *ctx, const tf_enroller_request *request)
-{
-    tf_registrar *r = ctx;
-    tf_registry_request enroll = {
-        .verb = TF_REGISTRY_ENROLL, .key = request->key, .name = request->name, .software = request->software};
-    memcpy(enroll.hash, request->hash, sizeof(enroll.hash));
-    attempt *a = malloc(sizeof(*a));
-    if (a == NULL || tf_registry_node_request(r->registry, &enroll, on_decided, a) != TF_OK) {
-        free(a);
-        answer(r, request->number, TF_REGISTRY_UNAVAILABLE);
-        return;
-    }
-    *a = (attempt){.registrar = r, .number = request->number};
-    tf_list_append(&r->attempts, &a->in_list);
-}
-
-/* An incomplete list would make peers forget relays. */
-static void list_relays(void *ctx, tf_relay_list *out)
-{
-    const tf_registrar *r = ctx;
-    if (tf_registry_node_is_loaded(r->registry)) {
-        tf_registrar_relays(r, tf_registrar_address(r), out);
-    }
-}
-
-static void on_relays_changed(void *ctx)
-{
-    const tf_registrar *r = ctx;
-    tf_node_announce_relays(r->host->node);
-}
-
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
@@ -257,30 +86,22 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     if (r == NULL) {
         return tf_why_failed(TF_ERR_NOMEM, "cannot start enrollment", why);
     }
-    *r = (tf_registrar){
-        .host = host, .store = host->config->store.kind, .retry = evtimer_new(tf_node_loop(host->node), on_retry, r)};
-    tf_list_init(&r->attempts);
-    const tf_registry_owner owner = {.peer_added = on_peer_added,
-                                     .peer_removed = on_peer_removed,
-                                     .relays_changed = on_relays_changed,
-                                     .loaded = warn_of_shared_names,
-                                     .is_reserved = is_reserved,
-                                     .ctx = r};
-    tf_err err = r->retry == NULL ? TF_ERR_NOMEM : tf_registry_node_open(&r->registry, host->node, &owner);
+    *r = (tf_registrar){.host = host, .store = host->config->store.kind};
+    tf_err err = tf_admitter_open(&r->admitter, host->node, &(tf_admitter_owner){warn_of_shared_names, is_reserved, r});
     if (err != TF_OK) {
         return tf_why_failed(err, "cannot start enrollment", why);
     }
-    host->registry = r->registry;
+    host->registry = r->registry = tf_admitter_registry(r->admitter);
     choose_listener(r);
-    register_address(r);
-    tf_node_set_enroller(host->node, &(tf_enroller){enroller_state, on_request, list_relays, r});
+    tf_admitter_set_address(r->admitter, tf_registrar_address(r));
     return TF_OK;
 }
 
 static tf_err reload(void *front, bool is_accepted)
 {
+    const tf_registrar *r = front;
     if (is_accepted) {
-        register_address(front);
+        tf_admitter_set_address(r->admitter, tf_registrar_address(r));
         warn_of_shared_names(front);
     }
     return TF_OK;
@@ -289,16 +110,8 @@ static tf_err reload(void *front, bool is_accepted)
 static void enrollment_free(void *front)
 {
     tf_registrar *r = front;
-    tf_node_set_enroller(r->host->node, NULL);
     r->host->registry = NULL;
-    tf_registry_node_close(r->registry);
-    for (tf_list_node *at = r->attempts.head.next, *next = NULL; at != &r->attempts.head; at = next) {
-        next = at->next;
-        free(TF_CONTAINER(at, attempt, in_list));
-    }
-    if (r->retry != NULL) {
-        event_free(r->retry);
-    }
+    tf_admitter_close(r->admitter);
     free(r);
 }
 

@@ -4,7 +4,6 @@
 
 #include "handshake/node_id.h"
 #include "node/enrollment/internal.h"
-#include "node/fleet/registry_record.h"
 #include "node/runtime/inspect.h"
 
 static json_t *id_json(const tf_node_id *key)
@@ -78,18 +77,12 @@ tf_http_reply tf_registrar_unavailable(const tf_registrar *r)
                               problem != NULL ? problem : "", problem != NULL ? ")" : "");
 }
 
-bool tf_registrar_is_in_use(const tf_registrar *r)
-{
-    const tf_rows *rows = tf_registry_node_rows(r->registry);
-    return tf_rows_count(rows, TF_KIND_OPEN) > 0 || tf_rows_count(rows, TF_KIND_CLOSED) > 0;
-}
-
 json_t *tf_registrar_status(const void *front, tf_slice match, uint64_t limit)
 {
     (void)match;
     (void)limit;
     const tf_registrar *r = front;
-    if (!tf_registrar_is_in_use(r)) {
+    if (!tf_admitter_is_in_use(r->admitter)) {
         return json_null();
     }
     const tf_rows *rows = tf_registry_node_rows(r->registry);
@@ -100,7 +93,7 @@ json_t *tf_registrar_status(const void *front, tf_slice match, uint64_t limit)
         invitations++;
     }
     tf_relay_list relays;
-    tf_registrar_relays(r, tf_registrar_address(r), &relays);
+    tf_admitter_relays(r->admitter, tf_registrar_address(r), &relays);
     json_t *list = json_array();
     for (const tf_uri_via *relay = relays.items; relay < relays.items + relays.count; relay++) {
         char address[TF_ENDPOINT_TEXT_MAX];
@@ -109,23 +102,25 @@ json_t *tf_registrar_status(const void *front, tf_slice match, uint64_t limit)
     }
     json_t *results = json_object();
     for (size_t i = 0; i < TF_REGISTRY_OUTCOME_COUNT; i++) {
-        if (r->results[i] > 0) {
+        const uint64_t count = tf_admitter_results(r->admitter, (tf_registry_outcome)i);
+        if (count > 0) {
             (void)json_object_set_new(results, tf_registry_outcome_code((tf_registry_outcome)i),
-                                      json_integer((json_int_t)r->results[i]));
+                                      json_integer((json_int_t)count));
         }
     }
     return json_pack("{sI sI ss* so so}", "peers", (json_int_t)tf_registry_peer_count(rows), "invitations", invitations,
-                     "problem", tf_registrar_problem(r), "relays", list, "requests", results);
+                     "problem", tf_admitter_problem(r->admitter), "relays", list, "requests", results);
 }
 
 bool tf_registrar_metrics(const void *front, struct evbuffer *out)
 {
     const tf_registrar *r = front;
-    bool on = r != NULL && tf_registrar_is_in_use(r);
+    bool on = r != NULL && tf_admitter_is_in_use(r->admitter);
     bool ok = tf_metrics_head(out, "twofold_enrollment_requests_total", "Answered requests to enroll.");
     for (size_t i = 0; ok && on && i < TF_REGISTRY_OUTCOME_COUNT; i++) {
         ok = evbuffer_add_printf(out, "twofold_enrollment_requests_total{result=\"%s\"} %" PRIu64 "\n",
-                                 tf_registry_outcome_code((tf_registry_outcome)i), r->results[i]) > 0;
+                                 tf_registry_outcome_code((tf_registry_outcome)i),
+                                 tf_admitter_results(r->admitter, (tf_registry_outcome)i)) > 0;
     }
     return ok;
 }
