@@ -150,7 +150,8 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     tf_mqtt_feed *feed = TF_CONTAINER(tap, tf_mqtt_feed, tap);
     tf_mqtt_broker *broker = feed->feeds->broker;
     const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
-    bool is_new = activity->seq >= feed->next; /* else it is replayed for the retained store */
+    bool is_new = activity->seq >= feed->next; /* after a start, one of the two may be ahead */
+    bool is_retainable = activity->seq >= feed->retained_from;
     tf_mqtt_message message;
     size_t prefix_len = 0;
     const char *problem = decode(feed, activity, &message, &prefix_len);
@@ -159,14 +160,16 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
         TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_undeliverable", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
                     tf_log_uint("seq", activity->seq), tf_log_bytes("reason", tf_text_in(problem, REASON_MAX)));
     }
-    if (problem == NULL && message.retain && !retain(feed, activity, &message, prefix_len)) {
+    if (problem == NULL && is_retainable && message.retain && !retain(feed, activity, &message, prefix_len)) {
         return false;
     }
     if (problem == NULL && is_new && !tf_hub_has_expired(broker->hub, message.expires_ms) &&
         !handlers->message(handlers->ctx, &message, &feed->work)) {
         return false;
     }
-    tf_mqtt_retained_pass(feed->source, activity->seq, activity->body.len + activity->meta.len);
+    if (is_retainable) {
+        tf_mqtt_retained_pass(feed->source, activity->seq, activity->body.len + activity->meta.len);
+    }
     advance(feed, activity->seq + 1);
     return true;
 }
@@ -181,7 +184,9 @@ static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
         TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_gap", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
                     tf_log_uint("from", first), tf_log_uint("to", next - 1), tf_log_bytes("reason", reason));
     }
-    tf_mqtt_retained_skip(feed->source, next);
+    if (next > feed->retained_from) {
+        tf_mqtt_retained_skip(feed->source, next);
+    }
     advance(feed, next);
 }
 
@@ -257,9 +262,9 @@ static bool start(tf_mqtt_feed *feed)
     take_position(feed);
     feed->retry_at = 0;
     feed->goal = feed->tap.head;
-    next = next < feed->next ? next : feed->next;
+    feed->retained_from = next;
     tf_mqtt_retained_skip(feed->source, next);
-    tf_mqtt_tap_read(&feed->tap, next);
+    tf_mqtt_tap_read(&feed->tap, next < feed->next ? next : feed->next);
     return true;
 }
 

@@ -35,6 +35,7 @@ typedef struct tf_mqtt_feed {
     tf_mqtt_retained_source *source; /* NULL: it is not reading */
     size_t index;                    /* in the routes */
     uint64_t fingerprint;
+    uint64_t retained_from; /* the retained store had all before it when the feed started */
     size_t rank;      /* of the channel's priority; 0 is the highest */
     uint64_t id;      /* names the channel and its epoch in records; 0: unknown */
     uint64_t next;    /* the sessions were offered all before it */
