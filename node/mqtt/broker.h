@@ -69,7 +69,7 @@ struct tf_mqtt_broker {
     uint64_t hash_key;  /* secret; for hash tables */
     tf_time now;        /* of the current or last turn */
     int64_t wall_ms;    /* the same, since 1970 */
-    uint64_t reloads; /* accepted so far */
+    uint64_t reloads;   /* accepted so far */
     bool is_draining;
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;

@@ -3,6 +3,7 @@ tf_library(tf_mqtt
         mqtt/access.c
         mqtt/access_files.c
         mqtt/acl.c
+        mqtt/author.c
         mqtt/backlog.c
         mqtt/bridge/bridge.c
         mqtt/bridge/front.c
@@ -16,21 +17,37 @@ tf_library(tf_mqtt
         mqtt/bridge/push.c
         mqtt/bridge/settings.c
         mqtt/bridge/transport.c
+        mqtt/broker.c
+        mqtt/buffer.c
+        mqtt/client.c
+        mqtt/client_connect.c
+        mqtt/client_input.c
+        mqtt/conn.c
         mqtt/feed.c
         mqtt/filters.c
+        mqtt/front.c
+        mqtt/lane.c
         mqtt/lines.c
         mqtt/outbox.c
         mqtt/passwords.c
         mqtt/peers.c
+        mqtt/publication.c
+        mqtt/publish_queue.c
+        mqtt/publisher.c
+        mqtt/receipt.c
         mqtt/records.c
         mqtt/records_node.c
         mqtt/records_rows.c
+        mqtt/report.c
         mqtt/retained.c
         mqtt/retained_set.c
         mqtt/routes.c
+        mqtt/search.c
         mqtt/session.c
         mqtt/shared.c
         mqtt/tap.c
+        mqtt/tasks.c
+        mqtt/will.c
     LINK
         tf_app
 )

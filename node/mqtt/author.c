@@ -1,0 +1,42 @@
+#include "node/mqtt/author.h"
+
+tf_mqtt_author *tf_mqtt_author_new(tf_mqtt_broker *broker, tf_mqtt_login *login)
+{
+    tf_mqtt_author *author = login == NULL ? NULL : tf_alloc(broker->mem, sizeof(*author));
+    if (author == NULL) {
+        tf_mqtt_login_free(login);
+        return NULL;
+    }
+    *author = (tf_mqtt_author){.broker = broker, .login = login, .uses = 1, .reloads = broker->reloads};
+    return author;
+}
+
+tf_mqtt_author *tf_mqtt_author_hold(tf_mqtt_author *author)
+{
+    author->uses++;
+    return author;
+}
+
+void tf_mqtt_author_release(tf_mqtt_author *author)
+{
+    if (author != NULL && --author->uses == 0) {
+        tf_mqtt_login_free(author->login);
+        tf_free(author->broker->mem, author, sizeof(*author));
+    }
+}
+
+const char *tf_mqtt_author_problem(tf_mqtt_author *author)
+{
+    const tf_mqtt_broker *broker = author->broker;
+    if (author->reloads != broker->reloads && author->problem == NULL &&
+        tf_mqtt_author_identity(author)->expires_ms > broker->wall_ms) {
+        author->problem = tf_mqtt_login_recheck(author->login);
+    }
+    author->reloads = broker->reloads;
+    return author->problem;
+}
+
+bool tf_mqtt_author_may_publish(tf_mqtt_author *author, tf_slice channel, tf_slice topic)
+{
+    return tf_mqtt_author_problem(author) == NULL && tf_mqtt_may_publish(author->login, channel, topic);
+}

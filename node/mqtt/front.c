@@ -1,0 +1,263 @@
+/* Assembles the broker's parts and runs them from one event. Also reload and shutdown. */
+#include "node/mqtt/front.h"
+
+#include "node/mqtt/retained.h"
+#include "node/mqtt/server.h"
+#include "node/mqtt/session.h"
+#include "node/mqtt/sys_topics.h"
+#include "node/runtime/local_hub.h"
+#include "node/runtime/node_api.h"
+#include "node/sys/edge_mem.h"
+
+#define MESSAGE_ENVELOPE 2048u /* the part of [limits] max_message that is not for the body */
+
+void tf_mqtt_server_enter(tf_mqtt_server *server)
+{
+    server->broker.hub = tf_local_hub_enter(server->host->node);
+    server->broker.now = tf_edge_now();
+    server->broker.wall_ms = tf_edge_wall_ms();
+}
+
+static void wake(tf_mqtt_broker *broker)
+{
+    tf_mqtt_server *server = broker->owner;
+    if (!server->is_woken && !server->is_in_turn) {
+        event_active(server->turn, EV_TIMEOUT, 0);
+    }
+    server->is_woken = true;
+}
+
+static void wake_for_records(void *broker)
+{
+    wake(broker);
+}
+
+static void write_log(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
+                      size_t count)
+{
+    const tf_mqtt_server *server = broker->owner;
+    tf_log_write(server->host->log, level, event, NULL, fields, count);
+}
+
+static void on_turn(evutil_socket_t fd, short what, void *ctx)
+{
+    (void)fd, (void)what;
+    tf_mqtt_server *server = ctx;
+    tf_mqtt_broker *broker = &server->broker;
+    tf_mqtt_server_enter(server);
+    server->is_in_turn = true;
+    server->is_woken = false;
+    tf_time deadline = tf_mqtt_records_run(broker->records, broker->now);
+    deadline = tf_time_min(deadline, tf_mqtt_retained_run(broker->retained));
+    deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
+    deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
+    tf_mqtt_conns_visit(server);
+    broker->counters.records_waiting = tf_mqtt_records_waiting(broker->records);
+    broker->counters.records_stalled = tf_mqtt_records_are_stalled(broker->records);
+    tf_front_arm(server->turn, server->is_woken ? 0 : deadline); /* a timer lets the hub and others run first */
+    server->is_in_turn = false;
+}
+
+/* -- settings ------------------------------------------------------------------------------------------------------ */
+
+static void on_crowded(void *ctx)
+{
+    tf_mqtt_server *server = ctx;
+    tf_mqtt_conn *oldest = tf_mqtt_conn_next(server, NULL);
+    tf_mqtt_server_enter(server);
+    tf_mqtt_client_cut(oldest->client, TF_MQTT_SERVER_UNAVAILABLE, "the limit [limits] handshakes is reached");
+    tf_mqtt_conn_free(oldest);
+}
+
+static void on_turned_away(void *ctx)
+{
+    tf_mqtt_server *server = ctx;
+    server->broker.counters.connects_refused++;
+}
+
+static const tf_listeners_kind listeners_kind = {
+    .name = "mqtt",
+    .protocol = "MQTT",
+    .plain_event = "mqtt_without_tls",
+    .plain_why = "passwords and messages are not encrypted; set [mqtt] tls_cert and tls_key",
+    .accepted = tf_mqtt_conn_accept,
+    .crowded = on_crowded,
+    .turned_away = on_turned_away};
+
+static tf_tls_files tls_files_of(const tf_config *config)
+{
+    return (tf_tls_files){config->mqtt.tls_cert, config->mqtt.tls_key, config->mqtt.tls_ca};
+}
+
+static void check(const tf_config *config, tf_findings *findings)
+{
+    tf_tls_files files = tls_files_of(config);
+    tf_mqtt_access_check(config, findings);
+    tf_listeners_check(&listeners_kind, &files, findings);
+}
+
+static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_mqtt_server *server = front;
+    tf_tls_files files = tls_files_of(config);
+    tf_err err = tf_mqtt_access_prepare(server->broker.access, config, why);
+    err = err == TF_OK ? tf_mqtt_routes_of(&server->prepared_routes, server->host, config) : err;
+    return err == TF_OK ? tf_listeners_prepare(&server->listeners, &files, why) : err;
+}
+
+static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
+{
+    tf_mqtt_broker *broker = &server->broker;
+    const tf_config_mqtt *own = &server->host->config->mqtt;
+    tf_mqtt_access_reload(broker->access, is_accepted);
+    tf_listeners_reload(&server->listeners, is_accepted);
+    tf_mqtt_routes_free(is_accepted ? broker->routes : server->prepared_routes);
+    broker->routes = is_accepted ? server->prepared_routes : broker->routes;
+    server->prepared_routes = NULL;
+    broker->limits = (tf_mqtt_limits){
+        .retained = own->retained,
+        .retained_bytes = own->retained_bytes,
+        .sessions = own->sessions,
+        .session_expiry_s = (uint32_t)tf_time_min(own->session_expiry / TF_SECOND, UINT32_MAX),
+        .filters = own->filters,
+        .max_body = broker->limits.max_body,
+        .max_keepalive_s = (uint16_t)tf_time_min((own->max_keepalive + TF_SECOND - 1) / TF_SECOND, UINT16_MAX),
+        .receive_maximum = (uint16_t)own->receive_maximum,
+        .topic_aliases = (uint16_t)own->topic_aliases,
+        .drops_refused = own->refused == TF_MQTT_REFUSED_DROP};
+}
+
+static tf_err reload(void *front, bool is_accepted)
+{
+    tf_mqtt_server *server = front;
+    tf_mqtt_server_enter(server);
+    adopt_settings(server, is_accepted);
+    if (!is_accepted) {
+        return TF_OK;
+    }
+    server->broker.reloads++;
+    tf_mqtt_retained_reload(server->broker.retained);
+    tf_mqtt_sessions_reload(server->broker.sessions);
+    for (tf_mqtt_conn *conn = NULL; (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
+        if (!tf_socket_is_trusted(&conn->socket, server->listeners.tls)) {
+            tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, "[mqtt] tls_ca no longer admits this client");
+        }
+        tf_mqtt_client_wake(conn->client);
+    }
+    wake(&server->broker);
+    return TF_OK;
+}
+
+/* -- life ---------------------------------------------------------------------------------------------------------- */
+
+static tf_err start_parts(tf_mqtt_server *server)
+{
+    tf_mqtt_broker *broker = &server->broker;
+    tf_node *node = server->host->node;
+    tf_err err =
+        tf_mqtt_records_node_open(&server->session_records, node, TF_MQTT_SESSIONS_TABLE, wake_for_records, broker);
+    if (err == TF_OK) {
+        broker->records = tf_mqtt_records_of(server->session_records);
+        err = tf_mqtt_records_node_open(&server->retained_records, node, TF_MQTT_RETAINED_TABLE, wake_for_records,
+                                        broker);
+    }
+    err = err == TF_OK ? tf_mqtt_retained_new(&broker->retained, broker, tf_mqtt_records_of(server->retained_records))
+                       : err;
+    err = err == TF_OK ? tf_mqtt_sessions_new(&broker->sessions, broker, tf_mqtt_clients_end_session) : err;
+    if (err != TF_OK) {
+        return err;
+    }
+    broker->clients = tf_mqtt_clients_new(broker);
+    wake(broker);
+    return broker->clients == NULL ? TF_ERR_NOMEM : TF_OK;
+}
+
+static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
+{
+    const tf_config *config = host->config;
+    const tf_config_list *addresses = &TF_CONFIG_CHOOSE(config, host->flags, mqtt.addresses)->mqtt.addresses;
+    bool is_on = addresses->count > 0 || config->gateway.has_listener; /* which serves /mqtt */
+    tf_mqtt_server *server = *front = is_on ? calloc(1, sizeof(*server)) : NULL;
+    if (server == NULL) {
+        return is_on ? TF_ERR_NOMEM : TF_OK;
+    }
+    server->host = host;
+    server->broker = (tf_mqtt_broker){
+        .mem = tf_edge_mem(),
+        .rand = tf_edge_rand(),
+        .node_id = *tf_node_get_id(host->node),
+        .hash_key = tf_rand_u64(tf_edge_rand()),
+        .limits.max_body = (uint32_t)tf_time_min(config->limits.max_message - MESSAGE_ENVELOPE, TF_BODY_MAX),
+        .owner = server,
+        .wake = wake,
+        .log = write_log};
+    tf_list_init(&server->admitted);
+    tf_list_init(&server->transient);
+    tf_list_init(&server->changed);
+    tf_mqtt_server_enter(server);
+    server->turn = evtimer_new(tf_node_loop(host->node), on_turn, server);
+    server->broker.access = tf_mqtt_access_new(host, server->broker.hub);
+    bool has_memory = tf_listeners_init(&server->listeners, &listeners_kind, host, server) && server->turn != NULL &&
+                      server->broker.access != NULL;
+    tf_err err = has_memory ? prepare(server, config, why) : TF_ERR_NOMEM;
+    if (err != TF_OK) {
+        return err;
+    }
+    adopt_settings(server, true);
+    err = start_parts(server);
+    return err == TF_OK ? tf_listeners_open(&server->listeners, addresses, why) : err;
+}
+
+static void drain(void *front)
+{
+    tf_mqtt_server *server = front;
+    server->broker.is_draining = true;
+    for (tf_mqtt_conn *conn = NULL; (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
+        tf_mqtt_client_wake(conn->client);
+    }
+    wake(&server->broker);
+}
+
+static bool is_drained(const void *front)
+{
+    const tf_mqtt_server *server = front;
+    const tf_mqtt_broker *broker = &server->broker;
+    bool is_saved = tf_mqtt_records_are_stalled(broker->records) || !tf_mqtt_records_are_loaded(broker->records) ||
+                    (tf_mqtt_sessions_are_saved(broker->sessions) && tf_mqtt_records_backlog(broker->records) == 0);
+    return tf_list_is_empty(&server->admitted) && is_saved && tf_mqtt_retained_is_drained(broker->retained);
+}
+
+static void server_free(void *front)
+{
+    tf_mqtt_server *server = front;
+    tf_mqtt_broker *broker = &server->broker;
+    server->is_in_turn = true; /* no turn follows */
+    broker->is_draining = true;
+    for (tf_mqtt_conn *conn; (conn = tf_mqtt_conn_next(server, NULL)) != NULL;) {
+        tf_mqtt_conn_free(conn);
+    }
+    tf_listeners_clear(&server->listeners);
+    tf_mqtt_sessions_free(broker->sessions);
+    tf_mqtt_clients_free(broker->clients);
+    tf_mqtt_retained_free(broker->retained);
+    tf_mqtt_records_node_close(server->retained_records);
+    tf_mqtt_records_node_close(server->session_records);
+    tf_mqtt_access_free(broker->access);
+    tf_mqtt_routes_free(broker->routes);
+    tf_mqtt_routes_free(server->prepared_routes);
+    if (server->turn != NULL) {
+        event_free(server->turn);
+    }
+    free(server);
+}
+
+const tf_front_kind tf_mqtt_front = {.name = "mqtt",
+                                     .check = check,
+                                     .start = start,
+                                     .prepare = prepare,
+                                     .reload = reload,
+                                     .drain = drain,
+                                     .is_drained = is_drained,
+                                     .status = tf_mqtt_status,
+                                     .metrics = tf_mqtt_metrics,
+                                     .free = server_free};

@@ -1,0 +1,9 @@
+/* The MQTT listener of a relay (deploy/docs/mqtt.md). */
+#ifndef TF_NODE_MQTT_FRONT_H
+#define TF_NODE_MQTT_FRONT_H
+
+#include "node/front/front.h"
+
+extern const tf_front_kind tf_mqtt_front;
+
+#endif

@@ -1,0 +1,312 @@
+#include "node/mqtt/publish_queue.h"
+
+#include "node/base/keep.h"
+#include "node/mqtt/codec/meta.h"
+
+#define PUBLISH_BYTES_MIN 64u /* that a publish counts as */
+#define LANE_BYTES 2048u      /* that each lane beyond LANES_KEPT counts as */
+#define LANES_KEPT 8u
+#define IDLE TF_SECOND       /* for which an empty queue keeps its lanes */
+#define SLOW (5 * TF_SECOND) /* a publish that waits longer counts as stalled, also without a refusal */
+#define RECEIPT_RETRY (100 * TF_MS)
+
+static tf_mqtt_publish *publish_of(tf_mqtt_send *send)
+{
+    return TF_CONTAINER(send, tf_mqtt_publish, send);
+}
+
+static tf_mqtt_lane *lane_at(tf_list_node *node)
+{
+    return TF_CONTAINER(node, tf_mqtt_lane, in_owner);
+}
+
+static void wake(tf_mqtt_publish_queue *queue)
+{
+    tf_mqtt_task_wake(queue->tasks, queue->task);
+}
+
+void tf_mqtt_report_refusal(const tf_mqtt_author *author, tf_slice topic, const char *why)
+{
+    const tf_mqtt_identity *identity = tf_mqtt_author_identity(author);
+    author->broker->counters.publishes_refused++;
+    TF_MQTT_LOG(author->broker, TF_LOG_WARN, "mqtt_publish_refused", tf_log_bytes("client", identity->client_id),
+                tf_log_bytes("user", identity->user), tf_mqtt_log_text("why", why), tf_log_bytes("topic", topic));
+}
+
+/* -- publishes ----------------------------------------------------------------------------------------------------- */
+
+static size_t charge_of(const tf_mqtt_publish *publish)
+{
+    size_t bytes = publish->send.body.len + publish->send.meta.len;
+    return bytes > PUBLISH_BYTES_MIN ? bytes : PUBLISH_BYTES_MIN;
+}
+
+static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_slice meta, tf_slice body)
+{
+    const tf_mqtt_broker *broker = queue->tasks->broker;
+    size_t size = sizeof(tf_mqtt_publish) + topic.len + meta.len + body.len;
+    tf_mqtt_publish *publish = tf_alloc(broker->mem, size);
+    if (publish == NULL) {
+        return NULL;
+    }
+    *publish = (tf_mqtt_publish){.queue = queue, .arrived = broker->now, .reloads = broker->reloads, .size = size};
+    uint8_t *at = publish->bytes;
+    publish->topic = tf_keep(&at, topic);
+    publish->send.meta = tf_keep(&at, meta);
+    publish->send.body = tf_keep(&at, body);
+    tf_list_append(&queue->publishes, &publish->in_queue);
+    queue->bytes += charge_of(publish);
+    *queue->memory += size;
+    wake(queue);
+    return publish;
+}
+
+void tf_mqtt_publish_free(tf_mqtt_publish *publish)
+{
+    tf_mqtt_publish_queue *queue = publish->queue;
+    queue->bytes -= charge_of(publish);
+    *queue->memory -= publish->size;
+    queue->idle_at = queue->tasks->broker->now + IDLE;
+    tf_list_remove(&publish->in_queue);
+    tf_mqtt_waiter_cancel(&publish->waiter);
+    tf_mqtt_author_release(publish->author);
+    tf_free(queue->tasks->broker->mem, publish, publish->size);
+}
+
+tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after)
+{
+    tf_list_node *next = after == NULL ? queue->publishes.head.next : after->in_queue.next;
+    return next == &queue->publishes.head ? NULL : TF_CONTAINER(next, tf_mqtt_publish, in_queue);
+}
+
+tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue)
+{
+    tf_mqtt_publish *oldest = tf_mqtt_publish_queue_next(queue, NULL);
+    return oldest != NULL && oldest->lane == NULL ? oldest : NULL;
+}
+
+/* -- receipts ------------------------------------------------------------------------------------------------------ */
+
+static void on_receipt_committed(tf_mqtt_waiter *waiter, bool is_committed)
+{
+    (void)is_committed;
+    wake(TF_CONTAINER(waiter, tf_mqtt_publish, waiter)->queue);
+}
+
+static bool put_receipt(tf_mqtt_publish *publish)
+{
+    tf_mqtt_broker *broker = publish->author->broker;
+    const tf_mqtt_identity *identity = tf_mqtt_author_identity(publish->author);
+    tf_mqtt_receipt receipt = {.id = publish->send.id,
+                               .packet_id = publish->packet_id,
+                               .digest = publish->digest,
+                               .user = identity->user,
+                               .client_id = identity->client_id,
+                               .channel = tf_mqtt_lane_name(publish->lane),
+                               .epoch = publish->lane->channel->epoch,
+                               .head = publish->lane->channel->head};
+    if (tf_mqtt_receipt_put(broker, &receipt) != TF_OK) {
+        return false;
+    }
+    publish->needs_receipt = false;
+    publish->has_receipt = true;
+    tf_mqtt_records_wait(broker->records, &publish->waiter, TF_MQTT_UNTIL_COMMITTED, on_receipt_committed);
+    return true;
+}
+
+/* Puts the receipts of all waiting publishes, so that they share a commit. False: the records take no more now. */
+static bool put_receipts(tf_mqtt_lane *lane)
+{
+    for (tf_queued *at = tf_send_queue_waiting(&lane->sends); at != NULL; at = tf_send_queue_next(&lane->sends, at)) {
+        tf_mqtt_publish *publish = publish_of(TF_CONTAINER(at, tf_mqtt_send, queued));
+        if (publish->needs_receipt && !put_receipt(publish)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* -- lanes --------------------------------------------------------------------------------------------------------- */
+
+static void on_wake(tf_mqtt_lane *lane)
+{
+    wake(lane->owner);
+}
+
+static tf_err admit(tf_mqtt_lane *lane, tf_mqtt_send *send)
+{
+    tf_mqtt_publish *publish = publish_of(send);
+    tf_mqtt_publish_queue *queue = lane->owner;
+    uint64_t reloads = queue->tasks->broker->reloads;
+    if (publish->reloads != reloads &&
+        !tf_mqtt_author_may_publish(publish->author, tf_mqtt_lane_name(lane), publish->topic)) {
+        return TF_ERR_USAGE;
+    }
+    publish->reloads = reloads;
+    if (publish->needs_receipt || tf_mqtt_waiter_is_waiting(&publish->waiter)) {
+        queue->lacks_receipts = !put_receipts(lane) || queue->lacks_receipts;
+        return TF_ERR_AGAIN;
+    }
+    return publish->is_will && publish != tf_mqtt_publish_queue_next(queue, NULL) ? TF_ERR_AGAIN : TF_OK;
+}
+
+static void on_finished(tf_mqtt_lane *lane, tf_mqtt_send *send, tf_refusal refusal)
+{
+    tf_mqtt_publish *publish = publish_of(send);
+    tf_mqtt_counters *counters = &publish->author->broker->counters;
+    publish->lane = NULL;
+    wake(lane->owner);
+    if (refusal != TF_REFUSAL_NONE) {
+        publish->reason = refusal == TF_REFUSAL_FORBIDDEN ? TF_MQTT_NOT_AUTHORIZED : TF_MQTT_IMPLEMENTATION_ERROR;
+        tf_mqtt_report_refusal(publish->author, publish->topic, tf_refusal_text(refusal));
+    } else if (publish->is_will) {
+        counters->wills_sent++;
+    } else {
+        counters->received++;
+        if (publish->packet_id == 0) {
+            tf_mqtt_publish_free(publish);
+        }
+    }
+}
+
+static void on_delayed(tf_mqtt_lane *lane)
+{
+    tf_mqtt_broker *broker = lane->author->broker;
+    const tf_mqtt_identity *identity = tf_mqtt_author_identity(lane->author);
+    broker->counters.publishes_delayed++;
+    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_publish_delayed", tf_log_bytes("client", identity->client_id),
+                tf_log_bytes("user", identity->user), tf_log_bytes("channel", tf_mqtt_lane_name(lane)),
+                tf_log_bytes("code", tf_refusal_code(lane->delay)),
+                tf_log_bytes("why", tf_refusal_message(lane->delay)));
+}
+
+static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *author, tf_slice channel)
+{
+    static const tf_mqtt_lane_handlers handlers = {on_wake, admit, on_finished, on_delayed};
+    for (tf_list_node *at = queue->lanes.head.next; at != &queue->lanes.head; at = at->next) {
+        if (tf_slice_eq(tf_mqtt_lane_name(lane_at(at)), channel)) {
+            return lane_at(at);
+        }
+    }
+    tf_mqtt_lane *lane = tf_mqtt_lane_new(author, channel, &handlers, queue);
+    if (lane != NULL) {
+        tf_list_append(&queue->lanes, &lane->in_owner);
+        queue->bytes += ++queue->lane_count > LANES_KEPT ? LANE_BYTES : 0;
+        *queue->memory += LANE_BYTES;
+    }
+    return lane;
+}
+
+static void free_lane(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
+{
+    queue->bytes -= queue->lane_count-- > LANES_KEPT ? LANE_BYTES : 0;
+    *queue->memory -= LANE_BYTES;
+    tf_mqtt_lane_free(lane);
+}
+
+/* A lane that has stored something goes to the back, so lanes take turns under a shared rate limit. */
+static tf_time run_lane(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
+{
+    size_t in_flight = lane->sends.in_flight;
+    tf_time deadline = tf_mqtt_lane_run(lane);
+    bool is_idle = tf_list_is_empty(&queue->publishes) && queue->tasks->broker->now >= queue->idle_at;
+    if (tf_mqtt_lane_is_empty(lane) && (is_idle || queue->lane_count > LANES_KEPT)) {
+        free_lane(queue, lane);
+        return TF_NEVER;
+    }
+    if (lane->sends.in_flight > in_flight) {
+        tf_list_remove(&lane->in_owner);
+        tf_list_append(&queue->lanes, &lane->in_owner);
+    }
+    return deadline;
+}
+
+/* -- the queue ----------------------------------------------------------------------------------------------------- */
+
+static void set_stall(tf_mqtt_publish_queue *queue, tf_refusal stall)
+{
+    tf_mqtt_counters *counters = &queue->tasks->broker->counters;
+    counters->stalled_clients -= queue->stall != TF_REFUSAL_NONE;
+    counters->stalled_clients += stall != TF_REFUSAL_NONE;
+    queue->stall = stall;
+}
+
+/* Returns the time at which to look again. */
+static tf_time update_stall(tf_mqtt_publish_queue *queue)
+{
+    const tf_mqtt_broker *broker = queue->tasks->broker;
+    const tf_mqtt_publish *oldest = tf_mqtt_publish_queue_next(queue, NULL);
+    bool is_slow = oldest != NULL && broker->now >= oldest->arrived + SLOW;
+    tf_refusal stall = TF_REFUSAL_NONE;
+    if (is_slow) {
+        stall = tf_mqtt_records_are_full(broker->records) ? TF_REFUSAL_STORE_FULL : TF_REFUSAL_UNAVAILABLE;
+    }
+    for (tf_list_node *at = queue->lanes.head.next; at != &queue->lanes.head; at = at->next) {
+        stall = lane_at(at)->delay != TF_REFUSAL_NONE ? lane_at(at)->delay : stall;
+    }
+    set_stall(queue, stall);
+    if (oldest == NULL) {
+        return queue->lane_count > 0 ? queue->idle_at : TF_NEVER;
+    }
+    return is_slow ? TF_NEVER : oldest->arrived + SLOW;
+}
+
+tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue)
+{
+    tf_time deadline = TF_NEVER;
+    tf_list_node *next = queue->lanes.head.next;
+    queue->lacks_receipts = false;
+    for (size_t left = queue->lane_count; left > 0; left--) {
+        tf_mqtt_lane *lane = lane_at(next);
+        next = next->next;
+        deadline = tf_time_min(deadline, run_lane(queue, lane));
+    }
+    if (queue->lacks_receipts) {
+        deadline = tf_time_min(deadline, queue->tasks->broker->now + RECEIPT_RETRY);
+    }
+    return tf_time_min(deadline, update_stall(queue));
+}
+
+tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const tf_mqtt_publication *publication,
+                                           const tf_mqtt_placement *placement)
+{
+    tf_mqtt_lane *lane = lane_for(queue, publication->author, tf_mqtt_target_channel(&placement->target));
+    tf_slice meta = tf_slice_of(placement->meta, placement->meta_len);
+    tf_mqtt_publish *publish = lane == NULL ? NULL : append(queue, publication->topic, meta, publication->body);
+    if (publish != NULL) {
+        publish->lane = lane;
+        publish->author = tf_mqtt_author_hold(publication->author);
+        publish->send.expires_ms = (uint64_t)tf_mqtt_expires_ms(publication->properties, queue->tasks->broker->wall_ms);
+        tf_mqtt_lane_add(lane, &publish->send);
+    }
+    return publish;
+}
+
+tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, uint8_t reason)
+{
+    const tf_slice none = {NULL, 0};
+    tf_mqtt_publish *publish = append(queue, none, none, none);
+    if (publish != NULL) {
+        publish->reason = reason;
+    }
+    return publish;
+}
+
+void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tasks, tf_mqtt_task *task, size_t *memory)
+{
+    *queue = (tf_mqtt_publish_queue){.tasks = tasks, .task = task};
+    queue->memory = memory;
+    tf_list_init(&queue->publishes);
+    tf_list_init(&queue->lanes);
+}
+
+void tf_mqtt_publish_queue_clear(tf_mqtt_publish_queue *queue)
+{
+    while (queue->lane_count > 0) {
+        free_lane(queue, lane_at(queue->lanes.head.next));
+    }
+    for (tf_mqtt_publish *publish; (publish = tf_mqtt_publish_queue_next(queue, NULL)) != NULL;) {
+        tf_mqtt_publish_free(publish);
+    }
+    set_stall(queue, TF_REFUSAL_NONE);
+}

@@ -1,0 +1,69 @@
+/* The publishes of one publisher from arrival to answer. Each channel has a lane of its own, so a backlog in one does not
+ * hold up another, but publishes leave the queue in order of arrival. Pure. */
+#ifndef TF_NODE_MQTT_PUBLISH_QUEUE_H
+#define TF_NODE_MQTT_PUBLISH_QUEUE_H
+
+#include "node/mqtt/lane.h"
+#include "node/mqtt/publication.h"
+#include "node/mqtt/tasks.h"
+
+typedef struct tf_mqtt_publish_queue tf_mqtt_publish_queue;
+
+typedef struct tf_mqtt_publish {
+    tf_mqtt_send send; /* the owner sets its id */
+    tf_list_node in_queue;
+    tf_mqtt_publish_queue *queue;
+    tf_mqtt_lane *lane; /* NULL: it is finished */
+    tf_mqtt_author *author;
+    tf_mqtt_waiter waiter; /* for its receipt */
+    tf_slice topic;
+    tf_time arrived;
+    uint64_t reloads; /* the broker's, when it was last authorized */
+    size_t size;
+    uint8_t reason; /* of a finished one */
+    bool has_receipt;
+    /* The owner sets the rest. */
+    bool needs_receipt;
+    bool is_will; /* it waits for all earlier publishes, in any channel */
+    uint16_t packet_id;
+    tf_mqtt_type answer;
+    uint64_t digest;
+    uint64_t connection;
+    uint8_t bytes[];
+} tf_mqtt_publish;
+
+/* A plain struct to embed. The owner may read it. */
+struct tf_mqtt_publish_queue {
+    tf_mqtt_tasks *tasks;
+    tf_mqtt_task *task; /* the owner's, which calls tf_mqtt_publish_queue_run */
+    size_t *memory;     /* of all queues */
+    tf_list publishes;
+    tf_list lanes;
+    size_t lane_count;
+    size_t bytes; /* about the size of the packets */
+    tf_time idle_at;
+    tf_refusal stall;
+    bool lacks_receipts;
+};
+
+void tf_mqtt_publish_queue_init(tf_mqtt_publish_queue *queue, tf_mqtt_tasks *tasks, tf_mqtt_task *task, size_t *memory);
+void tf_mqtt_publish_queue_clear(tf_mqtt_publish_queue *queue);
+/* Copies the publication, which is submitted in the next run. NULL: out of memory. */
+tf_mqtt_publish *tf_mqtt_publish_queue_add(tf_mqtt_publish_queue *queue, const tf_mqtt_publication *publication,
+                                           const tf_mqtt_placement *placement);
+/* Adds one that is finished already, so that its answer keeps its place. NULL: out of memory. */
+tf_mqtt_publish *tf_mqtt_publish_queue_add_answer(tf_mqtt_publish_queue *queue, uint8_t reason);
+/* Returns the next deadline. */
+tf_time tf_mqtt_publish_queue_run(tf_mqtt_publish_queue *queue);
+
+/* The oldest publish if it is finished, or NULL. One that is stored, and neither a will nor numbered, is not returned. */
+tf_mqtt_publish *tf_mqtt_publish_queue_finished(const tf_mqtt_publish_queue *queue);
+/* Iterates in order of arrival; start with NULL. */
+tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after);
+/* Frees a finished publish. */
+void tf_mqtt_publish_free(tf_mqtt_publish *publish);
+
+/* Counts and logs a final refusal. */
+void tf_mqtt_report_refusal(const tf_mqtt_author *author, tf_slice topic, const char *why);
+
+#endif

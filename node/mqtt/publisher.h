@@ -1,0 +1,62 @@
+/* A publisher is the inbound state of one user and client identifier: its queue of publishes, its unreleased QoS 2 packet
+ * ids, and a will whose delay runs. It outlasts a connection, so a client may publish and close at once, and its
+ * messages keep their order across connections. Pure. Not thread-safe. */
+#ifndef TF_NODE_MQTT_PUBLISHER_H
+#define TF_NODE_MQTT_PUBLISHER_H
+
+#include "node/mqtt/tasks.h"
+#include "node/mqtt/will.h"
+
+#define TF_MQTT_QUEUE_BYTES ((size_t)1 << 20) /* of one publisher */
+
+typedef struct tf_mqtt_publishers tf_mqtt_publishers;
+typedef struct tf_mqtt_publisher tf_mqtt_publisher;
+
+/* NULL: out of memory. */
+tf_mqtt_publishers *tf_mqtt_publishers_new(tf_mqtt_tasks *tasks);
+/* Detach all connections first. Queued publishes are dropped, and wills keep their records. NULL is fine. */
+void tf_mqtt_publishers_free(tf_mqtt_publishers *publishers);
+/* Restores the QoS 2 state and queues the wills of the previous process, once the sessions are ready. Call it in each
+ * turn. Returns the next deadline. */
+tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers);
+bool tf_mqtt_publishers_are_loaded(const tf_mqtt_publishers *publishers);
+/* Forgets the session's packet ids, and sends its will without further delay. */
+void tf_mqtt_publishers_end_session(tf_mqtt_publishers *publishers, tf_slice user, tf_slice client_id);
+
+/* What a publisher tells its connection. These must not call the publisher, except for its queries. */
+typedef struct tf_mqtt_replies {
+    /* In order of arrival. For a refused publish of QoS 0, `id` is 0. */
+    void (*answer)(void *owner, tf_mqtt_type type, uint16_t id, uint8_t reason);
+    /* The queue may have room or be empty now. */
+    void (*resume)(void *owner);
+} tf_mqtt_replies;
+
+/* Cancels a delayed will. The publisher must not be attached. NULL: out of memory, or too many have work left. */
+tf_mqtt_publisher *tf_mqtt_publisher_attach(tf_mqtt_publishers *publishers, const tf_mqtt_identity *identity,
+                                            const tf_mqtt_replies *replies, void *owner);
+/* Queued publishes are still stored, but not answered. It takes over the will, which may be NULL. */
+void tf_mqtt_publisher_detach(tf_mqtt_publisher *publisher, tf_mqtt_will *will, bool names_client);
+
+typedef struct tf_mqtt_arrival {
+    uint16_t packet_id;
+    uint16_t receive_maximum; /* for QoS 2; 0: none */
+    bool is_durable;          /* the session outlasts a restart */
+} tf_mqtt_arrival;
+
+/* Queues a publish, also without room. A fault ends the connection. Otherwise *refusal is 0, or the final reason code
+ * that the answer will have. */
+tf_mqtt_fault tf_mqtt_publisher_add(tf_mqtt_publisher *publisher, const tf_mqtt_publication *publication,
+                                    const tf_mqtt_arrival *arrival, uint8_t *refusal);
+/* For PUBREL. TF_OK: send PUBCOMP once the records are committed. TF_ERR_AGAIN: PUBREC has not been sent, so PUBCOMP
+ * comes as an answer. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_publisher_release(tf_mqtt_publisher *publisher, uint16_t packet_id);
+
+bool tf_mqtt_publisher_knows(const tf_mqtt_publisher *publisher, uint16_t packet_id);
+/* Whether it may take more, while `held` bytes wait in front of it. */
+bool tf_mqtt_publisher_has_room(const tf_mqtt_publisher *publisher, size_t held);
+/* 0: every publish is answered. */
+size_t tf_mqtt_publisher_queued(const tf_mqtt_publisher *publisher);
+/* TF_REFUSAL_NONE, or why its publishes are held up. */
+tf_refusal tf_mqtt_publisher_stall(const tf_mqtt_publisher *publisher);
+
+#endif

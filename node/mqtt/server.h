@@ -1,0 +1,59 @@
+/* The front end's state, shared by front.c, conn.c and report.c. */
+#ifndef TF_NODE_MQTT_SERVER_H
+#define TF_NODE_MQTT_SERVER_H
+
+#include "node/front/listeners.h"
+#include "node/mqtt/client.h"
+#include "node/mqtt/records_node.h"
+
+typedef struct tf_mqtt_server {
+    tf_mqtt_broker broker;
+    const tf_front_host *host;
+    tf_listeners listeners;
+    tf_mqtt_records_node *session_records;
+    tf_mqtt_records_node *retained_records;
+    struct tf_mqtt_sys_topics *sys_topics;
+    tf_mqtt_routes *prepared_routes;
+    struct event *turn;
+    tf_list admitted;  /* connections that are authenticated and not closed */
+    tf_list transient; /* all others, oldest first */
+    size_t transient_count;
+    tf_list changed; /* connections to visit at the end of the turn */
+    bool is_in_turn;
+    bool is_woken;
+    uint8_t input[8 * TF_SOCKET_RECORD];
+} tf_mqtt_server;
+
+typedef struct tf_mqtt_conn {
+    tf_list_node in_server;
+    tf_list_node in_changed;
+    tf_mqtt_server *server;
+    tf_mqtt_client *client;
+    tf_socket socket;
+    struct event *linger; /* NULL until the client is closed */
+    const char *bar;      /* NULL, or why it may not be anonymous; static */
+    tf_time since;        /* when it entered its list */
+    tf_address address;
+    bool is_admitted;
+} tf_mqtt_conn;
+
+/* -- front.c ------------------------------------------------------------------------------------------------------- */
+
+/* Sets the clocks. Call it first in each callback of the loop. */
+void tf_mqtt_server_enter(tf_mqtt_server *server);
+
+/* -- conn.c -------------------------------------------------------------------------------------------------------- */
+
+void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address);
+void tf_mqtt_conn_free(tf_mqtt_conn *conn);
+/* Flushes the connections that have changed, and frees those that are done. */
+void tf_mqtt_conns_visit(tf_mqtt_server *server);
+/* Iterates over all connections; start with NULL. */
+tf_mqtt_conn *tf_mqtt_conn_next(const tf_mqtt_server *server, const tf_mqtt_conn *after);
+
+/* -- report.c ------------------------------------------------------------------------------------------------------ */
+
+json_t *tf_mqtt_status(const void *front, tf_slice match, uint64_t limit);
+bool tf_mqtt_metrics(const void *front, struct evbuffer *out);
+
+#endif
