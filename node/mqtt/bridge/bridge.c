@@ -41,10 +41,10 @@ static void on_write(void *ctx, tf_slice bytes)
     tf_mqtt_transport_write(bridge->transport, bytes);
 }
 
-static tf_mqtt_verdict on_message(void *ctx, const tf_mqtt_packet *publish, bool is_too_large, uint64_t ticket)
+static tf_mqtt_verdict on_message(void *ctx, const tf_mqtt_packet *publish, const char *fault, uint64_t ticket)
 {
     tf_mqtt_bridge *bridge = ctx;
-    tf_mqtt_verdict verdict = tf_mqtt_pull_take(bridge->pull, publish, is_too_large, ticket);
+    tf_mqtt_verdict verdict = tf_mqtt_pull_take(bridge->pull, publish, fault, ticket);
     bridge->has_stored = bridge->has_stored || verdict == TF_MQTT_VERDICT_STORING;
     return verdict;
 }

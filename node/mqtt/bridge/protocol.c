@@ -428,7 +428,7 @@ uint64_t tf_mqtt_protocol_unsettled(const tf_mqtt_protocol *p)
 }
 
 /* False: input pauses. */
-static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, bool is_too_large)
+static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, const char *fault)
 {
     if (p->is_draining && publish->qos > 0) { /* the broker sends it again on the next connection */
         return true;
@@ -438,7 +438,7 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, boo
     }
     tf_mqtt_verdict verdict = tf_mqtt_intake_is_resend(&p->intake, publish)
                                   ? TF_MQTT_VERDICT_DISCARDED
-                                  : p->config.message(p->config.ctx, publish, is_too_large, p->intake.next);
+                                  : p->config.message(p->config.ctx, publish, fault, p->intake.next);
     if (verdict != TF_MQTT_VERDICT_LATER) {
         tf_mqtt_intake_add(&p->intake, publish, verdict == TF_MQTT_VERDICT_DISCARDED);
         put_acks(p);
@@ -467,7 +467,7 @@ static bool take_packet(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *
     } else if (type == TF_MQTT_CONNACK) {
         take_connack(p, now, packet);
     } else if (type == TF_MQTT_PUBLISH) {
-        return take_publish(p, packet, false);
+        return take_publish(p, packet, NULL);
     } else if (type == TF_MQTT_PUBREL) {
         tf_mqtt_intake_release(&p->intake, packet->id);
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBCOMP, .id = packet->id});
@@ -486,20 +486,26 @@ static bool take_packet(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *
 
 /* -- input --------------------------------------------------------------------------------------------------------- */
 
-/* The functions from here on return the length of input that they need; 0 means that input pauses. */
-static size_t start_skipping(tf_mqtt_protocol *p, tf_slice input, size_t size)
+/* The functions from here on return the length of input that they need; 0 means that input pauses.
+ *
+ * A PUBLISH that cannot be stored is acknowledged and skipped, because the broker would send it on every connection. */
+static size_t start_skipping(tf_mqtt_protocol *p, tf_time now, tf_slice input, size_t size, tf_mqtt_fault fault)
 {
     tf_reader r;
-    tf_rd_init(&r, input);
+    tf_rd_init(&r, tf_slice_of(input.data, input.len < size ? input.len : size));
     uint8_t flags = tf_rd_u8(&r);
     tf_mqtt_packet publish = {.type = TF_MQTT_PUBLISH, .qos = (flags >> 1) & 3u, .dup = (flags & 8u) != 0};
     (void)tf_mqtt_rd_varint(&r);
     publish.topic = tf_mqtt_rd_binary(&r);
     publish.id = publish.qos > 0 ? tf_rd_u16(&r) : 0;
-    if (!tf_rd_ok(&r)) {
+    if (!tf_rd_ok(&r) && input.len < size) {
         return input.len + 1;
     }
-    p->c.skipping = take_publish(p, &publish, true) ? size : 0;
+    if (!tf_rd_ok(&r) || publish.qos > 2 || (publish.qos > 0 && publish.id == 0)) {
+        reject(p, now, fault.reason, fault.why);
+        return 1;
+    }
+    p->c.skipping = take_publish(p, &publish, fault.why) ? size : 0;
     return p->c.skipping > 0 ? 1 : 0;
 }
 
@@ -511,32 +517,32 @@ static size_t take_next(tf_mqtt_protocol *p, tf_time now, tf_slice input, size_t
         return 1;
     }
     tf_mqtt_header header;
-    tf_mqtt_packet packet;
     tf_mqtt_fault fault = tf_mqtt_header_read(input, &header);
     if (fault.why == NULL && header.size == 0) {
         return input.len + 1;
     }
-    if (fault.why == NULL && !is_connected(p) && header.type != TF_MQTT_CONNACK) {
-        fault = (tf_mqtt_fault){TF_MQTT_PROTOCOL_ERROR, "no CONNACK"};
-    } else if (fault.why == NULL && header.size > TF_MQTT_BRIDGE_PACKET_MAX) {
-        if (header.type == TF_MQTT_PUBLISH) {
-            return start_skipping(p, input, header.size);
-        }
-        fault = (tf_mqtt_fault){TF_MQTT_PACKET_TOO_LARGE, "the broker sent an oversized packet"};
-    }
-    if (fault.why == NULL && header.size > input.len) {
-        return header.size;
-    }
-    if (fault.why == NULL) {
-        fault = tf_mqtt_packet_decode(tf_slice_of(input.data, header.size), p->config.version, TF_MQTT_FROM_SERVER,
-                                      &packet);
-    }
-    if (fault.why != NULL) {
+    if (fault.why != NULL || (!is_connected(p) && header.type != TF_MQTT_CONNACK)) {
         reject(p, now, fault.reason, fault.why);
         return 1;
     }
-    *used = take_packet(p, now, &packet) ? header.size : 0;
-    return *used > 0 ? 1 : 0;
+    if (header.size > TF_MQTT_BRIDGE_PACKET_MAX) {
+        fault = (tf_mqtt_fault){TF_MQTT_PACKET_TOO_LARGE, "the broker's packet is too large"};
+    } else if (header.size > input.len) {
+        return header.size;
+    } else {
+        tf_mqtt_packet packet;
+        tf_slice bytes = tf_slice_of(input.data, header.size);
+        fault = tf_mqtt_packet_decode(bytes, p->config.version, TF_MQTT_FROM_SERVER, &packet);
+        if (fault.why == NULL) {
+            *used = take_packet(p, now, &packet) ? header.size : 0;
+            return *used > 0 ? 1 : 0;
+        }
+    }
+    if (header.type == TF_MQTT_PUBLISH) {
+        return start_skipping(p, now, input, header.size, fault);
+    }
+    reject(p, now, fault.reason, fault.why);
+    return 1;
 }
 
 size_t tf_mqtt_protocol_receive(tf_mqtt_protocol *p, tf_time now, tf_slice input, size_t *needed)

@@ -46,8 +46,8 @@ typedef struct tf_mqtt_protocol_config {
     tf_mqtt_remote_filter *filters;
     size_t filter_count;
     void (*write)(void *ctx, tf_slice bytes);
-    /* A message that is too large has only its topic. */
-    tf_mqtt_verdict (*message)(void *ctx, const tf_mqtt_packet *publish, bool is_too_large, uint64_t ticket);
+    /* `fault` is NULL, or why the message cannot be stored; it then has only a topic, which may be invalid. */
+    tf_mqtt_verdict (*message)(void *ctx, const tf_mqtt_packet *publish, const char *fault, uint64_t ticket);
     void *ctx;
 } tf_mqtt_protocol_config;
 

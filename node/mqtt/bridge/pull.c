@@ -8,10 +8,9 @@
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
 
-#define TARGETS_KEPT 32u /* further ones are closed when they are idle */
 #define RETRIES_ARE_A_STALL (2 * TF_SECOND)
 
-/* One channel that is written. */
+/* A channel with sends that are not answered. An idle one is closed, so it cannot outlast a deletion. */
 typedef struct target {
     tf_list_node in_pull;
     tf_local_channel *local;
@@ -24,7 +23,6 @@ struct tf_mqtt_pull {
     const tf_mqtt_bridge_context *context;
     tf_mqtt_ledger *ledger;
     tf_list targets;
-    size_t target_count;
     tf_list ready; /* unused, because each run looks at every target */
     uint64_t mark;
     uint64_t last_id;
@@ -41,12 +39,11 @@ static target *next_target(const tf_mqtt_pull *pull, const target *after)
     return at == &pull->targets.head ? NULL : TF_CONTAINER(at, target, in_pull);
 }
 
-static void close_target(tf_mqtt_pull *pull, target *t)
+static void close_target(target *t)
 {
     tf_local_free(t->local);
     tf_list_remove(&t->inbox.in_ready);
     tf_list_remove(&t->in_pull);
-    pull->target_count--;
     free(t);
 }
 
@@ -54,7 +51,7 @@ static void close_targets(tf_mqtt_pull *pull)
 {
     for (target *t = next_target(pull, NULL), *next = NULL; t != NULL; t = next) {
         next = next_target(pull, t);
-        close_target(pull, t);
+        close_target(t);
     }
 }
 
@@ -75,7 +72,6 @@ static target *target_for(tf_mqtt_pull *pull, tf_slice name)
     tf_inbox_init(&t->inbox, &pull->ready, t);
     tf_local_set_inbox(t->local, &t->inbox);
     tf_list_append(&pull->targets, &t->in_pull);
-    pull->target_count++;
     return t;
 }
 
@@ -160,11 +156,11 @@ static tf_mqtt_verdict store(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, 
     return TF_MQTT_VERDICT_LATER;
 }
 
-tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, bool is_too_large, uint64_t ticket)
+tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, const char *fault, uint64_t ticket)
 {
     const tf_mqtt_bridge_context *context = pull->context;
-    if (is_too_large) {
-        return discard(pull, "topic", publish->topic, tf_slice_str("the message is too large"));
+    if (fault != NULL) {
+        return discard(pull, "topic", publish->topic, tf_slice_str(fault));
     }
     /* In 3.1.1, the flag marks exactly the messages that every SUBSCRIBE sends again. */
     bool is_replay = publish->retain && context->settings->version == TF_MQTT_V311;
@@ -220,9 +216,9 @@ bool tf_mqtt_pull_run(tf_mqtt_pull *pull, tf_mqtt_protocol *protocol, tf_time no
         next = next_target(pull, t);
         take_answers(pull, t, protocol);
         const tf_inbox *inbox = &t->inbox;
-        if (t->unanswered == 0 && pull->target_count > TARGETS_KEPT) {
-            close_target(pull, t);
-        } else if (t->unanswered > 0 && inbox->retried != TF_REFUSAL_NONE && !tf_mqtt_problem_is_set(&pull->problem)) {
+        if (t->unanswered == 0) {
+            close_target(t);
+        } else if (inbox->retried != TF_REFUSAL_NONE && !tf_mqtt_problem_is_set(&pull->problem)) {
             *deadline = tf_time_min(*deadline, inbox->retried_since + RETRIES_ARE_A_STALL);
             if (now >= inbox->retried_since + RETRIES_ARE_A_STALL) {
                 stall(pull, tf_slice_str(t->name), tf_refusal_code(inbox->retried), tf_slice_str(inbox->retried_text));

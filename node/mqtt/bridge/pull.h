@@ -12,7 +12,7 @@ tf_mqtt_pull *tf_mqtt_pull_new(const tf_mqtt_bridge_context *context, tf_mqtt_le
 void tf_mqtt_pull_free(tf_mqtt_pull *pull);
 
 /* The `message` callback of the protocol. */
-tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, bool is_too_large,
+tf_mqtt_verdict tf_mqtt_pull_take(tf_mqtt_pull *pull, const tf_mqtt_packet *publish, const char *fault,
                                   uint64_t ticket);
 /* Settles the messages that the store has answered, and lowers *deadline to its next one. False: it has given up its
  * open tickets, so the connection must be closed for the broker to send them again. */

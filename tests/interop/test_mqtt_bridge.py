@@ -1,0 +1,82 @@
+"""A relay without an MQTT listener, bridged to Mosquitto."""
+from mqtt import bridged, clients
+from mqtt.bridged import section
+
+import lib
+
+RULES = 'push = "#" cars/{self}/\npull = cmd/# cloud/'
+NAMED = "[node]\nname = car7\n"
+
+
+def check_both_directions(world, version):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud").subscribe("cars/#", qos=2, retain_as_published=True)
+    cloud.publish("cloud/cmd/limit", "80", retain=True)
+    relay = bridged.Relay(world, NAMED + section(broker, RULES, version))
+    relay.counts("pull", sent=1)
+    cloud.publish("cloud/cmd/stop", "now", content_type="text/plain")
+    relay.counts("pull", sent=2)
+    relay.put("door", "open", retain=True, qos=2, properties={"response_topic": "re"})
+    door = cloud.receive("cars/car7/door", "open", qos=1, retain=True)
+    assert door.properties == ({"response_topic": "re"} if version == 5 else {})
+    status = relay.bridge(state="running", peer=f"mqtt://127.0.0.1:{broker.port}", reason="")
+    assert [row["source"] for row in status["channels"]] == ["mqtt"]
+    relay.admin.wait_metric("bridge_messages_total{bridge=cloud,direction=push,result=sent}", 1)
+
+    relay.stop()
+    cloud.publish("cloud/cmd/go", "later")
+    relay.start()
+    relay.counts("pull", sent=1)
+    relay.put("gps", "here", qos=0)
+    cloud.receive("cars/car7/gps", "here", qos=0)  # so nothing was repeated, and no command came back
+    assert relay.stored() == ["80", "now", "open", "later", "here"]
+    relay.stop()
+
+
+def test_messages_pass_once_in_both_directions_in_version_3(world):
+    check_both_directions(world, 4)
+
+
+def test_messages_pass_once_in_both_directions_in_version_5(world):
+    check_both_directions(world, 5)
+
+
+def test_cursor_waits_for_puback_and_survives_kill(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = a/#"))
+    first = broker.accept(receive_maximum=2)
+    relay.put("a/b", "1", "2", "3", "4")
+    first.receive("a/b", "1")
+    first.receive("a/b", "2", ack=False)
+    first.ack(first.receive("a/b", "3", ack=False))
+    first.receive("a/b", "4", ack=False)
+    relay.counts("push", sent=2, backlog=3)
+    relay.put("other", "commits after the cursor")
+    relay.kill()
+    relay.start()
+    second = broker.accept()
+    assert second.client_id == first.client_id and len(second.client_id) <= 23
+    for body in "234":
+        second.receive("a/b", body)
+    relay.counts("push", sent=3, backlog=0)
+
+
+def test_refused_message_is_named_and_passed_by_trimming(world):
+    broker = clients.Mosquitto(world, "allow_anonymous true\nmessage_size_limit 10")
+    cloud = broker.raw("cloud").subscribe("#", qos=1)
+    relay = bridged.Relay(world, '[topic "alarm"]\nchannel = alarm\n' + section(broker, 'push = "#"'))
+    relay.put("data", "small", "much too large")
+    cloud.receive("data", "small")
+    relay.bridge(state="stalled", subject="mqtt", reason='seq 2, topic "data": the broker refuses it: packet too large')
+    assert relay.admin.metrics()["bridge_stalled_channels{bridge=cloud}"] == 1
+    relay.admin.command("status").out.wait_for('seq 2, topic "data"')
+    relay.put("data", "behind it")
+    relay.put("alarm", "fire", channel="alarm")
+    cloud.receive("alarm", "fire")
+    relay.channel("trim", "mqtt", "--before", "3")
+    cloud.receive("data", "behind it")
+    relay.counts("push", sent=3, lost=1, backlog=0)
+    relay.bridge(state="running")
+
+
+lib.main(globals())

@@ -1,0 +1,283 @@
+"""Bridges to brokers that fail, refuse, or set limits; TLS, reloads, a full store and PostgreSQL."""
+# only in: ci extra
+import os
+import socket
+import ssl
+import subprocess
+import time
+
+from mqtt import bridged, clients, wire
+from mqtt.bridged import grant, section
+
+import lib
+import machine
+import postgres
+
+ALARMS = '[topic "alarm"]\nchannel = alarm\n[channel "alarm"]\npriority = high\n'
+
+
+def numbers(count, size=0):
+    return [f"{number:0{size}}" for number in range(count)]
+
+
+def certificate(world, name, issuer=None):
+    """Writes NAME.pem and NAME.key, for the host name NAME."""
+    signer = ["-CA", issuer + ".pem", "-CAkey", issuer + ".key", "-addext", "basicConstraints=CA:FALSE"] if issuer else []
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=" + name, "-addext", "subjectAltName=DNS:" + name, "-keyout", name + ".key",
+                    "-out", name + ".pem", *signer], cwd=world.folder, check=True, capture_output=True)
+
+
+def test_tls_verifies_the_broker_and_presents_a_certificate(world):
+    for name, issuer in (("ca", None), ("localhost", "ca"), ("car", "ca")):
+        certificate(world, name, issuer)
+    broker = clients.Mosquitto(world, "cafile ca.pem\ncertfile localhost.pem\nkeyfile localhost.key\n"
+                                      "require_certificate true\nuse_identity_as_username true")
+    plain = clients.Mosquitto(world, name="plain")
+    trust = f"tls_ca = {world.path('ca.pem')}\n"
+    own = f"tls_cert = {world.path('car.pem')}\ntls_key = {world.path('car.key')}\n"
+    rows = [(f"mqtts://localhost:{broker.port}", trust + own, "running", ""),
+            (f"mqtts://localhost:{broker.port}", own, "stalled", "the broker's certificate is not valid"),
+            (f"mqtts://127.0.0.1:{broker.port}", trust + own, "stalled", "IP address mismatch"),
+            (f"mqtts://localhost:{broker.port}", trust, "stalled", "certificate required"),
+            (f"mqtts://localhost:{plain.port}", trust, "waiting", "TLS")]
+    relay = bridged.Relay(world, "".join(section(uri, keys + "push = a", name=f"b{at}")
+                                         for at, (uri, keys, _, _) in enumerate(rows)))
+    for at, (_, _, state, reason) in enumerate(rows):
+        relay.bridge(reason, at, state=state)
+    relay.put("a", *numbers(200, 1000))
+    relay.counts("push", sent=200)
+    relay.stop()
+
+
+def test_tls_sends_server_name_and_alpn(world):
+    certificate(world, "localhost")
+    names, broker = [], bridged.Scripted()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(world.path("localhost.pem"), world.path("localhost.key"))
+    context.set_alpn_protocols(["x-amzn-mqtt-ca"])
+    context.sni_callback = lambda _socket, name, _context: names.append(name)
+    broker.listener = context.wrap_socket(broker.listener, server_side=True)
+    world.env["SSL_CERT_FILE"] = world.path("localhost.pem")  # the system's trust store
+    bridged.Relay(world, section(f"mqtts://localhost:{broker.port}", "alpn = x-amzn-mqtt-ca\npush = a"))
+    assert broker.accept().socket.selected_alpn_protocol() == "x-amzn-mqtt-ca" and names == ["localhost"]
+
+
+def test_refused_login_and_acl_show_their_cause(world):
+    subprocess.run(["mosquitto_passwd", "-c", "-b", world.path("passwords"), "car", "right one"], check=True)
+    world.write("acl", "user car\ntopic open/#\n")
+    broker = clients.Mosquitto(world, "password_file passwords\nacl_file acl")
+    cloud = broker.raw("cloud", username="car", password="right one").subscribe("open/#", qos=1)
+    login = f"username = car\npassword_file = {world.path('secret')}\n"
+    world.write("secret", "wrong\n")
+    relay = bridged.Relay(world, section(broker, login + 'push = "#"'))
+    relay.bridge("the broker refused the connection: not authorized", state="stalled")
+    relay.put("closed/a", "1")
+    world.write("secret", "\ufeffright one\r\n")
+    relay.reload(section(broker, login + 'push = "#"'))
+    relay.bridge('mqtt: refused: seq 1, topic "closed/a": the broker refuses it: not authorized', state="stalled")
+    relay.put("open/a", "2")
+    relay.reload(section(broker, login + "push = open/#"))
+    cloud.receive("open/a", "2")
+    os.unlink(world.path("secret"))
+    relay.reload(section(broker, login + "push = open/#"), "reload_failed")
+    relay.bridge(state="running")
+    assert b"cannot read password_file" in b"".join(world.twofold("check", "-c", relay.config).ends(lib.BAD_CONFIG))
+    assert "right one" not in relay.relay.err.text()
+    relay.stop()
+
+
+def test_message_that_ends_the_connection_is_found(world):
+    broker = clients.Mosquitto(world, "allow_anonymous true\nmax_packet_size 200")
+    cloud = broker.raw("cloud").subscribe("alarm", qos=1)
+    relay = bridged.Relay(world, ALARMS + section(broker, 'push = "#"', 4) + section(broker, "push = data", 5, "five"))
+    relay.put("data", "1", "2", "x" * 300, "4")
+    relay.bridge('seq 3, topic "data": it exceeds the broker\'s Maximum Packet Size', 1, state="stalled")
+    relay.bridge('disconnects: seq 3, topic "data"', state="stalled")
+    relay.put("alarm", "fire", channel="alarm")
+    cloud.receive("alarm", "fire")
+    relay.channel("delete", "mqtt")
+    relay.bridge(state="running")
+    cloud.subscribe("data", qos=1)
+    relay.put("data", "new")
+    for _bridge in range(2):
+        cloud.receive("data", "new")
+    relay.stop()
+
+
+def check_kills(world, version, qos):
+    broker = clients.Mosquitto(world, "allow_anonymous true\nmax_queued_messages 0")
+    cloud = broker.raw("cloud").subscribe("up", qos=1)
+    relay = bridged.Relay(world, section(broker, f"push = up\npull = down\nmax_qos = {qos}", version))
+    relay.bridge(state="running")
+    bodies, seen = numbers(600), []
+    pub = broker.pub("-t", "down", "-q", qos, "-l", stdin="".join(body + "\n" for body in bodies).encode())
+    relay.put("up", *bodies, qos=qos)
+    relay.kill()
+    pub.succeeds()
+    relay.start()
+    while len(set(seen)) < len(bodies):
+        seen.append(cloud.receive("up").payload.decode())
+    assert list(dict.fromkeys(seen)) == bodies
+    lib.until(lambda: {row["body"] for row in relay.messages() if "down" in row["meta"]} == set(bodies))
+    relay.counts("push", backlog=0)
+
+    broker.kill()
+    relay.bridge("cannot connect: Connection refused", state="waiting")
+    relay.put("up", "kept", qos=qos, retain=True)
+    broker.start()
+    cloud = broker.raw("cloud").subscribe("up", qos=1)
+    cloud.receive("up", "kept")
+    cloud.publish("down", "after")
+    lib.until(lambda: relay.stored()[-1] == "after")
+    relay.stop()
+
+
+def test_kills_lose_nothing_in_version_3(world):
+    check_kills(world, 4, 2)
+
+
+def test_kills_lose_nothing_in_version_5(world):
+    check_kills(world, 5, 1)
+
+
+def test_qos_2_is_once_across_reconnects(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = up\npull = down\nmax_qos = 2"))
+    first = broker.accept()
+    grant(first, code=2)
+    relay.put("up", "1", "2", qos=2)
+    one, two = (first.receive("up", body, ack=False, qos=2) for body in "12")
+    first.send(wire.ack(wire.PUBREC, one.id)).expect(wire.PUBREL, id=one.id)
+    first.send(wire.publish(5, "down", "once", 2, 7)).expect(wire.PUBREC, id=7)
+    first.close()
+    second = broker.accept(present=True)
+    grant(second, code=2)
+    second.expect(wire.PUBREL, id=one.id)
+    second.send(wire.ack(wire.PUBCOMP, one.id)).receive("up", "2", id=two.id, dup=True)
+    second.publish("down", b"invalid", response_topic="a/#").publish("down", "last")
+    second.send(wire.publish(5, "down", "once", 2, 7, dup=True)).expect(wire.PUBREC, id=7)
+    second.send(wire.ack(wire.PUBREL, 7)).expect(wire.PUBCOMP, id=7)
+    assert relay.stored() == ["1", "2", "once", "last"]
+
+
+def test_limits_of_the_broker_are_followed(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, section(broker, "push = up\npull = down\nmax_qos = 2"))
+    relay.put("up", "stale", options=("--expires", "1ms"))
+    relay.put("up", "fresh", qos=2, retain=True, options=("--expires", "1h"))
+    connection = broker.accept(maximum_qos=0, retain_available=0, server_keepalive=1)
+    grant(connection, code=0x87)
+    assert 3000 < connection.receive("up", "fresh", qos=0, retain=False).properties["message_expiry"] <= 3600
+    connection.expect(wire.PINGREQ)
+    relay.counts("push", sent=1, expired=1, backlog=0)
+    relay.bridge('the broker refused the subscription to "down": not authorized', state="stalled")
+
+
+def test_alarm_overtakes_a_backlog_that_is_not_acknowledged(world):
+    for qos in (0, 1):
+        broker = bridged.Scripted()
+        relay = bridged.Relay(world, ALARMS + section(broker, 'push = "#"'), data=f"relay{qos}")
+        relay.put("data", *numbers(500, 1000), qos=qos)
+        connection = broker.accept()
+        connection.receive("data", ack=False)
+        relay.put("alarm", "fire", channel="alarm")
+        ahead = 0
+        while getattr(packet := connection.read(), "topic", "") != "alarm":
+            ahead += len(packet.raw)
+        assert ahead < 20000, ahead
+
+
+def test_fleet_topics_pass_in_both_directions(world):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud").subscribe("eu/cars/+/gps", qos=1)
+    fleet = (f'[peer "car7"]\nkey = {world.id("car7")}\n[topic "cars/{{peer}}/cmd/#"]\nchannel = cmd/{{peer}}\n'
+             '[topic "cars/{sender}/#"]\nchannel = fleet\n')
+    relay = bridged.Relay(world, fleet + section(broker, "push = cars/# eu/\npull = cars/+/cmd/# eu/\npull = big"))
+    relay.put("gps", "here", channel="fleet", key="car7")
+    assert cloud.receive("eu/cars/car7/gps", "here").properties["user"][0][0] == "twofold-time"
+    cloud.publish("eu/cars/nobody/cmd/stop", "lost").publish("big", bytes(3 << 20))
+    cloud.publish("eu/cars/car7/cmd/stop", "now")
+    relay.counts("pull", sent=1, lost=2)
+    assert [(row["meta"], row["body"]) for row in relay.messages("cmd/car7")] == [('{"topic":"cmd/stop"}', "now")]
+    relay.stop()
+
+
+def test_reloads_touch_only_changed_bridges_and_unsubscribe(world):
+    steady, broker = bridged.Scripted(4), bridged.Scripted()
+    kept = section(steady, "push = a", 4, "steady")
+    relay = bridged.Relay(world, kept)
+    untouched = steady.accept()
+    relay.reload(kept + section(broker, "pull = a\npull = b/#\npull = b/c"))
+    connection = broker.accept()
+    assert connection.client_id != untouched.client_id
+    assert (grant(connection), grant(connection)) == ("a", "b/#")
+    relay.reload(kept + section(broker, "pull = a\npull = c"))
+    connection.expect(wire.DISCONNECT)
+    connection = broker.accept(present=True)
+    assert (grant(connection), grant(connection), grant(connection, wire.UNSUBSCRIBE)) == ("a", "c", "b/#")
+    relay.bridge(at=1, state="running")
+    relay.reload(kept)
+    assert (grant(connection, wire.UNSUBSCRIBE), grant(connection, wire.UNSUBSCRIBE)) == ("a", "c")
+    connection.expect(wire.DISCONNECT)
+    relay.put("a", "still here")
+    untouched.receive("a", "still here")
+    assert len(relay.admin.status()["bridges"]) == 1
+    relay.stop()
+
+
+def test_full_store_holds_back_the_broker(world):
+    with machine.small_disk(world, "16m"):
+        world.write("disk/filler", bytes(10 << 20))
+        broker = clients.Mosquitto(world)
+        relay = bridged.Relay(world, section(broker, "pull = a"), data="disk/relay")
+        relay.bridge(state="running")
+        cloud = broker.raw("cloud")
+        for body in numbers(60, 100000):
+            cloud.publish("a", body)
+        relay.bridge("mqtt: store_full", state="stalled")
+        os.unlink(world.path("disk/filler"))
+        relay.counts("pull", sent=60, lost=0)
+        relay.bridge(state="running")
+        assert relay.stored() == numbers(60, 100000)
+
+
+@lib.long
+@postgres.with_servers
+def test_one_relay_of_a_shared_store_runs_the_bridge(world, start):
+    broker, store = clients.Mosquitto(world), start().url
+    cloud = broker.raw("cloud").subscribe("up", qos=1)
+    config = section(broker, 'push = "#"\npull = down')
+    first = bridged.Relay(world, config, "--store", store, data="first")
+    first.bridge(state="running")
+    second = bridged.Relay(world, config, "--store", store, data="second")
+    second.bridge("another relay of this store runs it", state="waiting")
+    second.put("up", "1")
+    cloud.receive("up", "1")
+    first.counts("push", sent=1, backlog=0)
+    first.stop()
+    cloud.publish("down", "waits")
+    second.put("up", "2")
+    cloud.receive("up", "2")
+    second.counts("pull", sent=1)
+    assert second.stored() == ["1", "2", "waits"]
+    second.stop()
+
+
+@lib.long
+def test_slow_link_is_kept_and_a_silent_one_is_given_up(world):
+    broker = bridged.Scripted()
+    broker.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    relay = bridged.Relay(world, section(broker, "push = a"))
+    connection = broker.accept()
+    relay.put("a", "x" * 200000)
+    data = b""
+    while len(data) < 197000:  # 70 s
+        data += connection.input.read(2800)
+        time.sleep(1)
+    relay.bridge(state="running")
+    assert broker.accept().receive("a").payload == b"x" * 200000
+    assert "the broker does not answer" in relay.relay.events("bridge_offline")[0]
+
+
+lib.main(globals())
