@@ -10,7 +10,7 @@ tf_library(tf_mqtt
         mqtt/bridge/intake.c
         mqtt/bridge/lease.c
         mqtt/bridge/ledger.c
-        mqtt/bridge/outbox.c
+        mqtt/bridge/outflow.c
         mqtt/bridge/problem.c
         mqtt/bridge/protocol.c
         mqtt/bridge/pull.c

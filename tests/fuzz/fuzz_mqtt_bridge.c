@@ -26,7 +26,7 @@ typedef struct message {
 
 typedef struct world {
     tf_mqtt_version version;
-    tf_mqtt_outbox *outbox;
+    tf_mqtt_outflow *outflow;
     tf_mqtt_protocol *protocol;
     tf_mqtt_queue queues[QUEUES];
     tf_time now;
@@ -41,7 +41,7 @@ typedef struct world {
     message pushed[MESSAGES];
     message pulled[MESSAGES];
     size_t last_arrival[QUEUES];
-    size_t held[TF_MQTT_OUTBOX_QOS2_IDS + 1]; /* by packet id: 1 + the message that waits for PUBREL */
+    size_t held[TF_MQTT_OUTFLOW_QOS2_IDS + 1]; /* by packet id: 1 + the message that waits for PUBREL */
     size_t storing_count;
     struct {
         uint64_t ticket;
@@ -148,7 +148,7 @@ static void take_publish(world *w, const tf_mqtt_packet *packet, bool refuses)
 {
     size_t at = packet->payload.data[0];
     tf_mqtt_packet ack = {.type = packet->qos == 1 ? TF_MQTT_PUBACK : TF_MQTT_PUBREC, .id = packet->id};
-    TF_ASSERT(packet->qos < 2 || packet->id <= TF_MQTT_OUTBOX_QOS2_IDS);
+    TF_ASSERT(packet->qos < 2 || packet->id <= TF_MQTT_OUTFLOW_QOS2_IDS);
     bool is_resend = packet->qos == 2 && w->held[packet->id] != 0;
     if (at == w->poison && !is_resend) {
         cut(w);
@@ -250,7 +250,7 @@ static void push(world *w, uint8_t choice)
                                  .qos = m->qos,
                                  .topic = tf_slice_str("up"),
                                  .payload = tf_slice_of(payload, 1 + (size_t)choice * 8)};
-    TF_ASSERT(tf_mqtt_queue_put(w->outbox, &w->queues[m->queue], &outgoing) == TF_OK);
+    TF_ASSERT(tf_mqtt_queue_put(w->outflow, &w->queues[m->queue], &outgoing) == TF_OK);
 }
 
 static void step(world *w, tf_slice *input)
@@ -325,10 +325,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     memset(w, 0, offsetof(world, up));
     w->version = tf_fuzz_u8(&input) % 2 == 0 ? TF_MQTT_V311 : TF_MQTT_V5;
     w->poison = tf_fuzz_u8(&input);
-    w->outbox = tf_mqtt_outbox_new(&heap.mem);
+    w->outflow = tf_mqtt_outflow_new(&heap.mem);
     tf_mqtt_remote_filter filter = {.len = 1, .text = "#"};
     w->protocol = tf_mqtt_protocol_new(&(tf_mqtt_protocol_config){.mem = &heap.mem,
-                                                                  .outbox = w->outbox,
+                                                                  .outflow = w->outflow,
                                                                   .version = w->version,
                                                                   .max_qos = 2,
                                                                   .client_id = tf_slice_str("bridge"),
@@ -338,7 +338,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                                                   .message = on_message,
                                                                   .ctx = w});
     for (size_t q = 0; q < QUEUES; q++) {
-        tf_mqtt_queue_add(w->outbox, &w->queues[q]);
+        tf_mqtt_queue_add(w->outflow, &w->queues[q]);
         w->queues[q].priority = (tf_priority)q;
     }
     cut(w);
@@ -350,10 +350,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_outcome(w);
     }
     for (size_t q = 0; q < QUEUES; q++) {
-        tf_mqtt_queue_remove(w->outbox, &w->queues[q]);
+        tf_mqtt_queue_remove(w->outflow, &w->queues[q]);
     }
     tf_mqtt_protocol_free(w->protocol);
-    tf_mqtt_outbox_free(w->outbox);
+    tf_mqtt_outflow_free(w->outflow);
     TF_ASSERT(heap.live_blocks == 0);
     return 0;
 }

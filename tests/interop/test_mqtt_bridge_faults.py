@@ -82,7 +82,7 @@ def test_refused_login_and_acl_show_their_cause(world):
     os.unlink(world.path("secret"))
     relay.reload(section(broker, login + "push = open/#"), "reload_failed")
     relay.bridge(state="running")
-    assert b"cannot read password_file" in b"".join(world.twofold("check", "-c", relay.config).ends(lib.BAD_CONFIG))
+    assert "cannot read password_file" in str(world.twofold("check", "-c", relay.config).ends(lib.BAD_CONFIG))
     assert "right one" not in relay.relay.err.text()
     relay.stop()
 

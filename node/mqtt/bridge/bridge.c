@@ -17,7 +17,7 @@
 struct tf_mqtt_bridge {
     tf_mqtt_bridge_context context;
     tf_mqtt_ledger *ledger;
-    tf_mqtt_outbox *outbox;
+    tf_mqtt_outflow *outflow;
     tf_mqtt_protocol *protocol;
     tf_mqtt_push *push;
     tf_mqtt_pull *pull;
@@ -58,10 +58,10 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
     }
     *bridge = (tf_mqtt_bridge){.context = *context, .drain_by = TF_NEVER};
     bridge->ledger = tf_mqtt_ledger_new(&bridge->context);
-    bridge->outbox = tf_mqtt_outbox_new(context->view.mem);
-    if (bridge->ledger != NULL && bridge->outbox != NULL) {
+    bridge->outflow = tf_mqtt_outflow_new(context->view.mem);
+    if (bridge->ledger != NULL && bridge->outflow != NULL) {
         tf_mqtt_protocol_config config = {.mem = context->view.mem,
-                                          .outbox = bridge->outbox,
+                                          .outflow = bridge->outflow,
                                           .version = settings->version,
                                           .max_qos = settings->max_qos,
                                           .client_id = tf_slice_str(settings->client_id),
@@ -72,7 +72,7 @@ tf_mqtt_bridge *tf_mqtt_bridge_new(const tf_mqtt_bridge_context *context)
                                           .ctx = bridge};
         config.filters = tf_mqtt_ledger_filters(bridge->ledger, &config.filter_count);
         bridge->protocol = tf_mqtt_protocol_new(&config);
-        bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outbox);
+        bridge->push = tf_mqtt_push_new(&bridge->context, bridge->outflow);
         bridge->pull = tf_mqtt_pull_new(&bridge->context, bridge->ledger);
     }
     if (bridge->protocol == NULL || bridge->push == NULL || bridge->pull == NULL) {
@@ -102,7 +102,7 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
     tf_mqtt_pull_free(bridge->pull);
     tf_mqtt_push_free(bridge->push);
     tf_mqtt_protocol_free(bridge->protocol);
-    tf_mqtt_outbox_free(bridge->outbox);
+    tf_mqtt_outflow_free(bridge->outflow);
     tf_mqtt_ledger_free(bridge->ledger);
     free(bridge);
 }
@@ -249,7 +249,7 @@ static tf_time next_deadline(const tf_mqtt_bridge *bridge, tf_time now)
         return tf_time_min(deadline, bridge->drain_by == TF_NEVER ? bridge->dial_at : TF_NEVER);
     }
     deadline = tf_time_min(deadline, tf_mqtt_transport_deadline(bridge->transport));
-    deadline = tf_time_min(deadline, tf_mqtt_outbox_deadline(bridge->outbox, now));
+    deadline = tf_time_min(deadline, tf_mqtt_outflow_deadline(bridge->outflow, now));
     return tf_time_min(deadline, tf_mqtt_protocol_deadline(bridge->protocol));
 }
 

@@ -14,7 +14,7 @@
 #define IN_FLIGHT_V5 256u
 #define IN_FLIGHT_V311 100u
 #define IN_FLIGHT_V311_QOS2 16u /* Mosquitto acknowledges and discards what exceeds its unannounced limit of 20 */
-#define FIRST_FILTER_ID (TF_MQTT_OUTBOX_IDS + 1u)
+#define FIRST_FILTER_ID (TF_MQTT_OUTFLOW_IDS + 1u)
 #define HEAD_MAX ((size_t)32 << 10) /* of a packet without the payload of a PUBLISH */
 
 /* The state of one connection. */
@@ -114,7 +114,7 @@ static void end(tf_mqtt_protocol *p, tf_time now, tf_mqtt_ending ending, bool bl
     }
     p->phase = TF_MQTT_PHASE_OFFLINE;
     p->ending = ending;
-    tf_mqtt_outbox_disconnect(p->config.outbox, now, blames ? &ending.cause : NULL);
+    tf_mqtt_outflow_disconnect(p->config.outflow, now, blames ? &ending.cause : NULL);
     tf_mqtt_intake_disconnect(&p->intake);
 }
 
@@ -279,7 +279,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
         return;
     }
     tf_mqtt_terms terms = terms_of(p, now, connack);
-    tf_mqtt_outbox_connect(p->config.outbox, &terms);
+    tf_mqtt_outflow_connect(p->config.outflow, &terms);
     uint32_t keepalive = at_most(connack->properties, TF_MQTT_PROP_SERVER_KEEPALIVE, KEEPALIVE_SECONDS);
     p->c.ping_every = (keepalive != 0 ? keepalive : KEEPALIVE_SECONDS) * TF_SECOND * 3 / 4;
     p->phase = TF_MQTT_PHASE_SUBSCRIBING;
@@ -289,7 +289,7 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
     }
     /* A new message under an id that an earlier process left unreleased would be taken for a duplicate. */
     p->c.is_sweeping = !p->is_swept && terms.max_qos == 2;
-    for (uint16_t id = 1; p->c.is_sweeping && id <= TF_MQTT_OUTBOX_QOS2_IDS; id++) {
+    for (uint16_t id = 1; p->c.is_sweeping && id <= TF_MQTT_OUTFLOW_QOS2_IDS; id++) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = id});
     }
     ask(p, now, TF_MQTT_FILTER_WANTED);
@@ -303,13 +303,13 @@ static void take_connack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet 
 static tf_time waiting_since(const tf_mqtt_protocol *p)
 {
     tf_time since = p->c.is_sweeping ? p->c.opened_at : (p->c.asked > 0 ? p->c.asked_at : TF_NEVER);
-    return tf_time_min(since, tf_mqtt_outbox_waiting_since(p->config.outbox));
+    return tf_time_min(since, tf_mqtt_outflow_waiting_since(p->config.outflow));
 }
 
 static void ping(tf_mqtt_protocol *p, tf_time now)
 {
     put(p, &(tf_mqtt_packet){.type = TF_MQTT_PINGREQ});
-    tf_mqtt_outbox_pinged(p->config.outbox);
+    tf_mqtt_outflow_pinged(p->config.outflow);
     p->c.pinged_at = now;
     if (p->c.pings++ == 0) {
         p->c.ping_end = p->c.written;
@@ -323,7 +323,7 @@ static void take_pingresp(tf_mqtt_protocol *p, tf_time now)
     if (c->pings == 0 || --c->pings > 0) {
         return;
     }
-    tf_mqtt_outbox_ponged(p->config.outbox, now - c->pinged_at);
+    tf_mqtt_outflow_ponged(p->config.outflow, now - c->pinged_at);
     if (waiting_since(p) >= c->checked_at) {
         c->checked_at = c->pinged_at;
         c->proven_at = now;
@@ -344,7 +344,7 @@ static tf_time ping_deadline(const tf_mqtt_protocol *p)
 
 static tf_time silence_deadline(const tf_mqtt_protocol *p)
 {
-    tf_time allowance = tf_mqtt_outbox_largest(p->config.outbox) / SLOWEST_RATE * TF_SECOND;
+    tf_time allowance = tf_mqtt_outflow_largest(p->config.outflow) / SLOWEST_RATE * TF_SECOND;
     return p->c.pings == 0 || p->c.is_paused ? TF_NEVER : p->c.heard_at + SILENCE_LIMIT + allowance;
 }
 
@@ -392,11 +392,11 @@ bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms)
     if (p->phase != TF_MQTT_PHASE_ONLINE || p->is_draining) {
         return false;
     }
-    if (p->c.pings == 0 && tf_mqtt_outbox_wants_ping(p->config.outbox)) {
+    if (p->c.pings == 0 && tf_mqtt_outflow_wants_ping(p->config.outflow)) {
         ping(p, now);
         return true;
     }
-    if (!tf_mqtt_outbox_next(p->config.outbox, now, wall_ms, &packet)) {
+    if (!tf_mqtt_outflow_next(p->config.outflow, now, wall_ms, &packet)) {
         return false;
     }
     put(p, &packet);
@@ -448,11 +448,11 @@ static bool take_publish(tf_mqtt_protocol *p, const tf_mqtt_packet *publish, con
 
 static void take_ack(tf_mqtt_protocol *p, tf_time now, const tf_mqtt_packet *packet)
 {
-    if (p->c.is_sweeping && packet->type == TF_MQTT_PUBCOMP && packet->id == TF_MQTT_OUTBOX_QOS2_IDS) {
+    if (p->c.is_sweeping && packet->type == TF_MQTT_PUBCOMP && packet->id == TF_MQTT_OUTFLOW_QOS2_IDS) {
         p->c.is_sweeping = false;
         p->is_swept = true;
         check_online(p);
-    } else if (tf_mqtt_outbox_answer(p->config.outbox, now, packet)) {
+    } else if (tf_mqtt_outflow_answer(p->config.outflow, now, packet)) {
         put(p, &(tf_mqtt_packet){.type = TF_MQTT_PUBREL, .id = packet->id});
     }
 }

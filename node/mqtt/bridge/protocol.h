@@ -1,9 +1,9 @@
-/* The MQTT client of a bridge, across its connections: CONNECT, subscriptions, keepalive, and the packets of its outbox
+/* The MQTT client of a bridge, across its connections: CONNECT, subscriptions, keepalive, and the packets of its outflow
  * and its intake. Pure. Not thread-safe. */
 #ifndef TF_NODE_MQTT_BRIDGE_PROTOCOL_H
 #define TF_NODE_MQTT_BRIDGE_PROTOCOL_H
 
-#include "node/mqtt/bridge/outbox.h"
+#include "node/mqtt/bridge/outflow.h"
 #include "proto/limits.h"
 
 #define TF_MQTT_BRIDGE_FILTER_MAX 1024u
@@ -37,7 +37,7 @@ typedef enum tf_mqtt_verdict {
 /* Everything is borrowed, and the protocol changes the state of the filters. The callbacks must not call it. */
 typedef struct tf_mqtt_protocol_config {
     const tf_mem *mem;
-    tf_mqtt_outbox *outbox;
+    tf_mqtt_outflow *outflow;
     tf_mqtt_version version;
     uint8_t max_qos;
     tf_slice client_id;
@@ -91,7 +91,7 @@ void tf_mqtt_protocol_abandon(tf_mqtt_protocol *p);
 /* Messages that were received and are not acknowledged yet. */
 uint64_t tf_mqtt_protocol_unsettled(const tf_mqtt_protocol *p);
 
-/* Writes one packet of the outbox. False: none may go now. */
+/* Writes one packet of the outflow. False: none may go now. */
 bool tf_mqtt_protocol_send(tf_mqtt_protocol *p, tf_time now, int64_t wall_ms);
 
 /* `undelivered` is the number of written bytes that the transport has not yet delivered. */

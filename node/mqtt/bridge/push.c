@@ -44,7 +44,7 @@ typedef struct lane {
 
 struct tf_mqtt_push {
     const tf_mqtt_bridge_context *context;
-    tf_mqtt_outbox *outbox;
+    tf_mqtt_outflow *outflow;
     tf_list lanes;
     tf_list ready; /* unused, because each run looks at every lane */
     uint64_t scanned;
@@ -96,7 +96,7 @@ static void close_lane(tf_mqtt_push *push, lane *l)
 static void free_lane(tf_mqtt_push *push, lane *l)
 {
     close_lane(push, l);
-    tf_mqtt_queue_remove(push->outbox, &l->queue);
+    tf_mqtt_queue_remove(push->outflow, &l->queue);
     tf_list_remove(&l->in_push);
     free(l);
 }
@@ -161,7 +161,7 @@ static lane *lane_for(tf_mqtt_push *push, tf_slice name)
         memcpy(l->name, name.data, name.len);
         l->confirm_at = TF_NEVER;
         tf_inbox_init(&l->inbox, &push->ready, l);
-        tf_mqtt_queue_add(push->outbox, &l->queue);
+        tf_mqtt_queue_add(push->outflow, &l->queue);
         tf_list_append(&push->lanes, &l->in_push);
     }
     return l;
@@ -189,12 +189,12 @@ void tf_mqtt_push_reload(tf_mqtt_push *push)
     }
 }
 
-tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outbox *outbox)
+tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow)
 {
     tf_mqtt_push *push = calloc(1, sizeof(*push));
     if (push != NULL) {
         push->context = context;
-        push->outbox = outbox;
+        push->outflow = outflow;
         push->mark = tf_mqtt_bridge_mark(context);
         tf_list_init(&push->lanes);
         tf_list_init(&push->ready);
@@ -285,7 +285,7 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *mes
                                  .topic = tf_slice_of(push->parts, topic_len),
                                  .properties = tf_slice_of(push->parts + topic_len, tf_wr_len(&w) - topic_len),
                                  .payload = message->body};
-    return tf_mqtt_queue_put(push->outbox, &l->queue, &outgoing);
+    return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 
 /* False: the event has to wait. */
@@ -359,11 +359,11 @@ static void discard_removed(tf_mqtt_push *push, lane *l)
     tf_store_channel stored;
     tf_err err = find_source(push, l, &stored);
     if (err == TF_ERR_CLOSED || (err == TF_OK && stored.number != l->number)) {
-        tf_mqtt_queue_discard(push->outbox, &l->queue, UINT64_MAX);
+        tf_mqtt_queue_discard(push->outflow, &l->queue, UINT64_MAX);
         l->state = LANE_CLOSING;
         l->retry_at = 0;
     } else if (err == TF_OK) {
-        tf_mqtt_queue_discard(push->outbox, &l->queue, stored.first);
+        tf_mqtt_queue_discard(push->outflow, &l->queue, stored.first);
     }
 }
 

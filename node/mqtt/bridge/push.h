@@ -1,5 +1,5 @@
-/* Reads the channels whose topics a bridge pushes, each with a durable cursor, and fills its outbox. A cursor passes a
- * message only when the outbox has finished with it. */
+/* Reads the channels whose topics a bridge pushes, each with a durable cursor, and fills its outflow. A cursor passes a
+ * message only when the outflow has finished with it. */
 #ifndef TF_NODE_MQTT_BRIDGE_PUSH_H
 #define TF_NODE_MQTT_BRIDGE_PUSH_H
 
@@ -8,7 +8,7 @@
 typedef struct tf_mqtt_push tf_mqtt_push;
 
 /* NULL: out of memory. */
-tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outbox *outbox);
+tf_mqtt_push *tf_mqtt_push_new(const tf_mqtt_bridge_context *context, tf_mqtt_outflow *outflow);
 /* Its cursors remain. NULL is fine. */
 void tf_mqtt_push_free(tf_mqtt_push *push);
 /* The context has new routes, or the traffic settings have changed. */

@@ -2,17 +2,17 @@
  * the next one, keeps few bytes in flight, resends after a reconnect, and finds the message that a broker rejects. Pure.
  *
  * Each source channel is a queue, which keeps its order. A stalled queue does not delay the others. */
-#ifndef TF_NODE_MQTT_BRIDGE_OUTBOX_H
-#define TF_NODE_MQTT_BRIDGE_OUTBOX_H
+#ifndef TF_NODE_MQTT_BRIDGE_OUTFLOW_H
+#define TF_NODE_MQTT_BRIDGE_OUTFLOW_H
 
 #include "node/base/list.h"
 #include "node/mqtt/codec/packet.h"
 
-#define TF_MQTT_OUTBOX_QOS2_IDS 64u /* QoS 2 uses the ids from 1 to this */
-#define TF_MQTT_OUTBOX_IDS 1024u
+#define TF_MQTT_OUTFLOW_QOS2_IDS 64u /* QoS 2 uses the ids from 1 to this */
+#define TF_MQTT_OUTFLOW_IDS 1024u
 #define TF_MQTT_DETAIL_MAX 80u
 
-typedef struct tf_mqtt_outbox tf_mqtt_outbox;
+typedef struct tf_mqtt_outflow tf_mqtt_outflow;
 
 typedef struct tf_mqtt_outgoing {
     uint64_t seq;
@@ -41,7 +41,7 @@ typedef struct tf_mqtt_cause {
 /* To be embedded. The owner sets `priority` and may read the rest. */
 typedef struct tf_mqtt_queue {
     tf_priority priority;
-    tf_list_node in_outbox;
+    tf_list_node in_outflow;
     tf_list waiting; /* by seq */
     tf_list sent;
     size_t waiting_bytes;
@@ -70,40 +70,40 @@ typedef struct tf_mqtt_terms {
 tf_mqtt_cause tf_mqtt_cause_of(const tf_mqtt_packet *packet);
 
 /* NULL: out of memory. */
-tf_mqtt_outbox *tf_mqtt_outbox_new(const tf_mem *mem);
+tf_mqtt_outflow *tf_mqtt_outflow_new(const tf_mem *mem);
 /* Remove its queues first. NULL is fine. */
-void tf_mqtt_outbox_free(tf_mqtt_outbox *outbox);
+void tf_mqtt_outflow_free(tf_mqtt_outflow *outflow);
 
-void tf_mqtt_queue_add(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue);
-/* Unless the queue is empty, the outbox must not be used again. */
-void tf_mqtt_queue_remove(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue);
+void tf_mqtt_queue_add(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue);
+/* Unless the queue is empty, the outflow must not be used again. */
+void tf_mqtt_queue_remove(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue);
 bool tf_mqtt_queue_has_room(const tf_mqtt_queue *queue);
 /* Copies a message, whose seq is above those in the queue. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_mqtt_queue_put(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
+TF_MUST_CHECK tf_err tf_mqtt_queue_put(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, const tf_mqtt_outgoing *message);
 /* The lowest seq that is not finished. False: the queue is empty. */
 bool tf_mqtt_queue_oldest(const tf_mqtt_queue *queue, uint64_t *seq);
 /* Gives up the messages below `seq` that are not in flight. */
-void tf_mqtt_queue_discard(tf_mqtt_outbox *outbox, tf_mqtt_queue *queue, uint64_t seq);
+void tf_mqtt_queue_discard(tf_mqtt_outflow *outflow, tf_mqtt_queue *queue, uint64_t seq);
 
-void tf_mqtt_outbox_connect(tf_mqtt_outbox *outbox, const tf_mqtt_terms *terms);
+void tf_mqtt_outflow_connect(tf_mqtt_outflow *outflow, const tf_mqtt_terms *terms);
 /* `blame` is NULL, unless a message in flight may have made the broker end the connection. */
-void tf_mqtt_outbox_disconnect(tf_mqtt_outbox *outbox, tf_time now, const tf_mqtt_cause *blame);
+void tf_mqtt_outflow_disconnect(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_cause *blame);
 /* The next PUBLISH or PUBREL to write, valid until the next call of this function. False: none may go now. */
-bool tf_mqtt_outbox_next(tf_mqtt_outbox *outbox, tf_time now, int64_t wall_ms, tf_mqtt_packet *out);
+bool tf_mqtt_outflow_next(tf_mqtt_outflow *outflow, tf_time now, int64_t wall_ms, tf_mqtt_packet *out);
 /* Takes PUBACK, PUBREC and PUBCOMP. True: write PUBREL. */
-bool tf_mqtt_outbox_answer(tf_mqtt_outbox *outbox, tf_time now, const tf_mqtt_packet *packet);
+bool tf_mqtt_outflow_answer(tf_mqtt_outflow *outflow, tf_time now, const tf_mqtt_packet *packet);
 /* The earliest retry after `now`. */
-tf_time tf_mqtt_outbox_deadline(const tf_mqtt_outbox *outbox, tf_time now);
+tf_time tf_mqtt_outflow_deadline(const tf_mqtt_outflow *outflow, tf_time now);
 
 /* When the oldest message in flight was sent. TF_NEVER: there is none. */
-tf_time tf_mqtt_outbox_waiting_since(const tf_mqtt_outbox *outbox);
+tf_time tf_mqtt_outflow_waiting_since(const tf_mqtt_outflow *outflow);
 /* The size of the largest message that may still be on its way. */
-size_t tf_mqtt_outbox_largest(const tf_mqtt_outbox *outbox);
+size_t tf_mqtt_outflow_largest(const tf_mqtt_outflow *outflow);
 
 /* QoS 0 has no acks, so PINGRESP shows that such messages have arrived. */
-bool tf_mqtt_outbox_wants_ping(const tf_mqtt_outbox *outbox);
-void tf_mqtt_outbox_pinged(tf_mqtt_outbox *outbox);
+bool tf_mqtt_outflow_wants_ping(const tf_mqtt_outflow *outflow);
+void tf_mqtt_outflow_pinged(tf_mqtt_outflow *outflow);
 /* Every PINGREQ is answered. */
-void tf_mqtt_outbox_ponged(tf_mqtt_outbox *outbox, tf_time round_trip);
+void tf_mqtt_outflow_ponged(tf_mqtt_outflow *outflow, tf_time round_trip);
 
 #endif
