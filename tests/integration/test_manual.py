@@ -132,6 +132,11 @@ def test_readme_and_everyday_commands(world):
     follow("deploy/docs/objects.md", machine)
 
 
+def test_mqtt_page(world):
+    require("mosquitto_pub")
+    follow("deploy/docs/mqtt.md", Machine(world, "server"))
+
+
 def two_machines(world, uplink):
     server = Machine(world, "server")
     client = Machine(world, "client", beside=server)

@@ -8,7 +8,7 @@ from websocket.clients import jwt
 
 import lib
 
-REFUSED = 0x87
+REFUSED, NOT_GRANTED = 0x87, 0x80
 PASSWORDS = "[mqtt]\npassword_file = {}\n"
 
 
@@ -55,7 +55,7 @@ def test_passwords_tokens_and_anonymous_clients(world):
                            (None, jwt(key, sub="denied"))]:
         relay.raw(username=user, password=password, reason=REFUSED)
     relay.raw(password=jwt(key, read_only=True)).subscribe("#").publish("t", reason=REFUSED)
-    relay.raw(password=jwt(key, channels=["other"])).subscribe("#", granted=[REFUSED]).publish("t", reason=REFUSED)
+    relay.raw(password=jwt(key, channels=["other"])).subscribe("#", granted=[NOT_GRANTED]).publish("t", reason=REFUSED)
     relay.reload(config)
     anonymous.is_closed(REFUSED)
     relay.stop()
@@ -127,7 +127,7 @@ def test_acl_file_decides_as_in_mosquitto(world):
     login(relay, "alice", "a/b").publish("devices/a/b/state", reason=REFUSED)
 
     door = login(relay, "front door").subscribe("#", "$SYS/#")
-    alice = login(relay, "alice").subscribe("house/safe/+", "#", granted=[REFUSED, 0])
+    alice = login(relay, "alice").subscribe("house/safe/+", "#", granted=[NOT_GRANTED, 0])
     alice.publish("house/x", "1", retain=True).publish("front door/bell", "2").publish("house/y", "3")
     door.receive("front door/bell", "2")
     assert [alice.receive().payload, alice.receive().payload] == [b"1", b"3"]
@@ -177,7 +177,7 @@ def test_channel_rights_name_mqtt_users(world):
         write = user:alice
         """
     relay = clients.Relay(world, config + "read = user:bob")
-    guest = relay.raw().subscribe("orders/#", "#", granted=[REFUSED, 0])
+    guest = relay.raw().subscribe("orders/#", "#", granted=[NOT_GRANTED, 0])
     bob = login(relay, "bob").subscribe("#").publish("orders/1", reason=REFUSED)
     relay.raw(password=relay.token("alice")).publish("orders/2")
     bob.receive("orders/2")
@@ -191,7 +191,7 @@ def test_client_certificate_names_the_user(world):
     def certificate(name, subject, *options):
         command = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split()
         clients.run(world, "openssl", *command, "-keyout", name + ".key", "-out", name + ".pem", "-subj", subject,
-                    *options).succeeds()
+                    *options).ends(0)
         return "--cafile", "ca.pem", "--cert", name + ".pem", "--key", name + ".key"
 
     signed = "-CA", "ca.pem", "-CAkey", "ca.key"
@@ -231,7 +231,8 @@ def test_bad_files_are_reported_with_their_line(world):
             said = program.err.wait_end().decode() + program.out.wait_end().decode()
             assert expected in said and "hunter2" not in said, said
     check = world.twofold("check", "-c", world.write("bad.conf", "[mqtt]\naddress = 127.0.0.1:0\n"))
-    assert "nobody can log in" in (check.succeeds() + check.err.wait_end()).decode()
+    check.ends(lib.OK)
+    assert b"nobody can log in" in check.err.wait_end()
 
 
 lib.main(globals())

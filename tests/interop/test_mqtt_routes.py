@@ -1,4 +1,5 @@
 """Topics in a fleet, with the files of the manual, and the retention of MQTT's channels."""
+# only in: ci extra
 import json
 import re
 
