@@ -515,6 +515,12 @@ static void on_settled(void *ctx)
 
 /* -- the interface ------------------------------------------------------------------------------------------------- */
 
+static bool is_from_operator(tf_slice request)
+{
+    uint8_t verb = request.data[0];
+    return verb == TF_REGISTRY_INVITE || verb == TF_REGISTRY_REVOKE || verb == TF_REGISTRY_REMOVE;
+}
+
 tf_err tf_registry_node_open(tf_registry_node **out, tf_node *node, const tf_registry_owner *owner)
 {
     tf_node_view view = tf_node_inspect(node);
@@ -533,6 +539,7 @@ tf_err tf_registry_node_open(tf_registry_node **out, tf_node *node, const tf_reg
     tf_timer_init(&registry->timer, node, on_turn, registry);
     tf_table_node_config config = {.name = TABLE_NAME,
                                    .rules = tf_registry_rules(),
+                                   .is_urgent = is_from_operator,
                                    .changed = on_change,
                                    .answered = on_answer,
                                    .settled = on_settled,

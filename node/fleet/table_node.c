@@ -63,6 +63,7 @@ struct tf_table_node {
 
     uint64_t instance; /* of the client ids */
     uint64_t numbers;
+    uint64_t urgent;       /* the number of the last urgent request */
     uint64_t opened_after; /* the last number before the open: its answer holds for those requests */
     tf_list queued;
     tf_list sent;
@@ -357,13 +358,19 @@ static void subscribe(tf_table_node *t)
     check(t, tf_hub_subscribe(&call, &args));
 }
 
+static bool has_urgent_request(const tf_table_node *t)
+{
+    const request *oldest = first_of(&t->sent) != NULL ? first_of(&t->sent) : first_of(&t->queued);
+    return oldest != NULL && oldest->number <= t->urgent;
+}
+
 static void send_record(tf_table_node *t, uint64_t number, tf_slice body)
 {
     uint8_t id[TF_CLIENT_ID_MAX];
     tf_port_call call = call_of(t);
     tf_args_send args = {.client_id = tf_slice_of(id, tf_client_id_make(t->instance, number, id)), .body = body};
     t->in_flight++;
-    check(t, tf_hub_table_send(&call, &args));
+    check(t, tf_hub_table_send(&call, &args, has_urgent_request(t) ? TF_RESERVE_URGENT : TF_RESERVE_TABLE));
 }
 
 static bool may_send(const tf_table_node *t)
@@ -375,7 +382,8 @@ static bool may_send(const tf_table_node *t)
 static void write_log(tf_table_node *t, tf_time now)
 {
     uint8_t room[TF_TABLE_RECORD_MAX];
-    for (tf_slice part; may_send(t) && (part = tf_table_compact(t->table, (t->window + 3) / 4, room)).len > 0;) {
+    for (tf_slice part; may_send(t) && !has_urgent_request(t) &&
+                        (part = tf_table_compact(t->table, (t->window + 3) / 4, room)).len > 0;) {
         send_record(t, ++t->numbers, part);
     }
     for (request *r; may_send(t) && (r = first_of(&t->queued)) != NULL;) {
@@ -564,6 +572,7 @@ tf_err tf_table_node_request(tf_table_node *t, tf_slice bytes, bool creates, voi
     memcpy(r->bytes, bytes.data, bytes.len);
     tf_list_append(&t->queued, &r->in_list);
     t->creating += creates;
+    t->urgent = t->config.is_urgent != NULL && t->config.is_urgent(bytes) ? r->number : t->urgent;
     wake_table(t);
     return TF_OK;
 }

@@ -23,6 +23,8 @@ typedef struct tf_table_node_config {
     const char *name; /* static; see tf_table_name_is_valid */
     tf_table_rules rules;
     uint64_t compact_bytes;
+    /* Optional. On a full disk, urgent requests still get room after the others have used up their part of the reserve. */
+    bool (*is_urgent)(tf_slice request);
     void (*changed)(void *ctx, const tf_row_change *change);
     /* After the changes of the request. `outcome` is that of the rules, with TF_TABLE_APPLIED. */
     void (*answered)(void *ctx, void *cookie, tf_table_result result, uint32_t outcome);

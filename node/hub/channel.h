@@ -15,6 +15,7 @@ typedef struct tf_channel {
     tf_chain same_hash;
     bool stored;  /* false: its creation is being committed */
     bool is_table;
+    tf_reserve_use reserve; /* of a table's appends */
     bool is_mirror; /* as it is stored */
     bool renewing;  /* see tf_hub_renew */
     tf_refusal copy_refusal;      /* the store refused a copy or a renewal */

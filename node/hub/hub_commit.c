@@ -100,6 +100,7 @@ static void fill_op(const tf_hub *hub, const tf_pending *pending, tf_store_op *o
         op->seq = pending->copy_from;
         op->message = tf_hub_pending_message(pending);
         op->if_new = pending->if_new;
+        op->reserve = channel->reserve;
         return;
     case TF_STORE_TRIM:
         op->seq = pending->seq <= head ? pending->seq : head + 1;

@@ -18,8 +18,9 @@ int64_t tf_hub_store_time(const tf_hub *hub, int64_t wall_ms)
     return hub->sharing != NULL ? hub->sharing->now_ms(hub->store.ctx) : wall_ms;
 }
 
-tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_send *args)
+tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_send *args, tf_reserve_use reserve)
 {
+    call->channel->reserve = reserve;
     uint64_t sends = call->hub->stats.sends;
     tf_err err = tf_hub_send(call, args);
     call->hub->stats.sends = sends;

@@ -11,7 +11,8 @@ bool tf_hub_has_table(const tf_hub *hub, tf_slice name);
 bool tf_hub_is_shared(const tf_hub *hub);
 /* The timestamp that a message would get now, given the node's own clock. */
 int64_t tf_hub_store_time(const tf_hub *hub, int64_t wall_ms);
-TF_MUST_CHECK tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_send *args);
+/* `reserve` applies to all of the table's sends that are not with the store yet. */
+TF_MUST_CHECK tf_err tf_hub_table_send(const tf_port_call *call, const tf_args_send *args, tf_reserve_use reserve);
 /* Deletes the messages before `before`, unless the channel has left that epoch, and the deduplication keys that are
  * older than keys_ms. Nothing is answered. */
 void tf_hub_table_trim(const tf_port_call *call, uint64_t epoch, uint64_t before, int64_t keys_ms);

@@ -89,6 +89,9 @@ typedef enum tf_store_op_kind {
     TF_STORE_DELETE /* removes the channel with its messages, keys and cursors; no later op may name it */
 } tf_store_op_kind;
 
+/* How far an append may use the room that a disk store reserves for deleting. Each level has a bounded part of it. */
+typedef enum tf_reserve_use { TF_RESERVE_NONE, TF_RESERVE_TABLE, TF_RESERVE_URGENT } tf_reserve_use;
+
 typedef struct tf_store_op {
     tf_store_op_kind kind;
     tf_refusal outcome; /* out: TF_REFUSAL_NONE when it is durable */
@@ -106,6 +109,7 @@ typedef struct tf_store_op {
     tf_slice archive;
     tf_skip skip;   /* APPEND to a mirror, unless NONE: a gap from `seq` to message.seq in place of a message */
     bool is_mirror; /* CREATE */
+    tf_reserve_use reserve; /* APPEND; the same for all of a channel in one group */
     /* APPEND to a shared store: */
     bool is_duplicate;  /* out: nothing was stored, because the key exists */
     tf_refusal if_new;  /* unless NONE, the op only looks up its key, and this is its outcome if there is none */

@@ -16,6 +16,8 @@ typedef struct batch {
     tf_refusal refuse_rest; /* what still asks for room is refused with this */
     bool is_last_resort;    /* the reserve is used up: only what deletes data is written, to a small extra segment */
     bool was_full;          /* an append found the disk full, and was repeated after the log was applied */
+    bool has_lost_chunk;    /* a chunk was refused, so a later append would leave a hole */
+    size_t *reserve_used;   /* by tables, since the disk last had room */
 } batch;
 
 typedef struct chunk {
@@ -24,6 +26,7 @@ typedef struct chunk {
     size_t bytes; /* an upper bound for their records */
     size_t label_bytes;
     bool frees_room;
+    bool deletes;
 } chunk;
 
 static bool frees_room(const tf_store_op *op)
@@ -31,11 +34,24 @@ static bool frees_room(const tf_store_op *op)
     return op->kind != TF_STORE_APPEND && op->kind != TF_STORE_CREATE;
 }
 
+/* Tables share a quarter of the smallest reserve, and urgent requests get another. Once false, it is false for the
+ * channel's later appends. Each op is charged as if it had a group, or an extra segment, to itself. */
+static bool takes_reserve(batch *b, const tf_store_op *op)
+{
+    bool is_urgent = op->reserve == TF_RESERVE_URGENT;
+    if (op->reserve == TF_RESERVE_NONE || b->refuse_rest != TF_REFUSAL_STORE_FULL || b->has_lost_chunk ||
+        (b->is_last_resort && !is_urgent) || *b->reserve_used >= b->store->apply_unit / (is_urgent ? 2 : 4)) {
+        return false;
+    }
+    *b->reserve_used += tf_record_bound(op) + (size_t)(b->is_last_resort ? 4 : 1) * TF_LOG_SEGMENT_HEADER;
+    return true;
+}
+
 /* May it be written? Not if it was refused before, or now is. */
 static bool is_wanted(batch *b, tf_store_op *op)
 {
     bool passes = b->is_last_resort ? tf_store_op_deletes(op->kind) : frees_room(op);
-    if (op->outcome == TF_REFUSAL_NONE && b->refuse_rest != TF_REFUSAL_NONE && !passes) {
+    if (op->outcome == TF_REFUSAL_NONE && b->refuse_rest != TF_REFUSAL_NONE && !passes && !takes_reserve(b, op)) {
         op->outcome = b->refuse_rest;
     }
     return op->outcome == TF_REFUSAL_NONE;
@@ -61,7 +77,8 @@ static chunk measure(batch *b)
         c.label_bytes = label_bytes;
         c.bytes += bound;
         c.count++;
-        c.frees_room = c.frees_room && frees_room(op);
+        c.frees_room = c.frees_room && (frees_room(op) || b->refuse_rest != TF_REFUSAL_NONE);
+        c.deletes = c.deletes || tf_store_op_deletes(op->kind);
     }
     return c;
 }
@@ -176,6 +193,7 @@ static outcome failed(batch *b, bool frees, tf_err err)
 
 static void refuse_chunk(batch *b, size_t end)
 {
+    b->has_lost_chunk = true;
     for (size_t i = b->at; i < end; i++) {
         if (b->group->ops[i].outcome == TF_REFUSAL_NONE) {
             b->group->ops[i].outcome = b->refuse_rest;
@@ -184,7 +202,7 @@ static void refuse_chunk(batch *b, size_t end)
 }
 
 /* Adds a segment just large enough for these records. If the disk has no room, it comes from the spare. */
-static void extend_log(tf_disk_store *store, size_t bytes)
+static void extend_log(tf_disk_store *store, size_t bytes, bool deletes)
 {
     const tf_files *files = &store->files;
     tf_file *spare = NULL;
@@ -194,7 +212,7 @@ static void extend_log(tf_disk_store *store, size_t bytes)
         return;
     }
     uint64_t needed = bytes + (uint64_t)4 * TF_LOG_SEGMENT_HEADER;
-    if (files->table->size(files->ctx, spare, &size) == TF_OK && size >= store->apply_unit / 2 + needed &&
+    if (files->table->size(files->ctx, spare, &size) == TF_OK && size >= store->apply_unit / 4 * (deletes ? 2 : 3) + needed &&
         files->table->set_size(files->ctx, spare, size - needed) == TF_OK) {
         (void)tf_commit_log_extend(store->log, bytes);
     }
@@ -213,7 +231,7 @@ static bool write_chunk(batch *b)
     tf_tail_block *block = tf_disk_encode(store->log, &b->group->ops[b->at], c.count, c.bytes);
     tf_err err = TF_ERR_NOMEM;
     if (block != NULL && b->is_last_resort) {
-        extend_log(store, block->len);
+        extend_log(store, block->len, c.deletes);
     }
     if (block != NULL && tf_disk_labels_prepare(store, &b->group->ops[b->at], c.end - b->at, c.label_bytes)) {
         tf_commit_group group = {tf_slice_of(block->bytes, block->len), (uint32_t)block->count, c.frees_room};
@@ -223,6 +241,7 @@ static bool write_chunk(batch *b)
     if (what == OUTCOME_DURABLE) {
         if (b->refuse_rest == TF_REFUSAL_NONE) {
             set_state(store, TF_STORE_WRITABLE);
+            *b->reserve_used = c.frees_room ? *b->reserve_used : 0;
         }
         TF_ASSERT(block != NULL);
         block->place = tf_commit_log_place(store->log);
@@ -261,9 +280,9 @@ static tf_refusal allow_tables(tf_disk_store *store)
 }
 
 /* False: it has no outcome. */
-static bool write_group(tf_disk_store *store, tf_store_group *group)
+static bool write_group(tf_disk_store *store, tf_store_group *group, size_t *reserve_used)
 {
-    batch b = {.store = store, .group = group, .refuse_rest = TF_REFUSAL_NONE};
+    batch b = {.store = store, .group = group, .refuse_rest = TF_REFUSAL_NONE, .reserve_used = reserve_used};
     for (tf_store_op *op = group->ops; op < group->ops + group->count; op++) {
         if (op->outcome == TF_REFUSAL_NONE && tf_store_op_creates_table(op)) {
             op->outcome = allow_tables(store);
@@ -293,6 +312,7 @@ void *tf_disk_writer_main(void *ctx)
 {
     tf_disk_store *store = ctx;
     tf_store_group *group = NULL;
+    size_t reserve_used = 0;
     (void)pthread_mutex_lock(&store->mutex);
     for (bool is_first = true; (group = next_group(store)) != NULL; is_first = false) {
         bool is_ahead = store->to_apply_bytes > BACKLOG_MAX;
@@ -300,7 +320,7 @@ void *tf_disk_writer_main(void *ctx)
         if (is_ahead) {
             (void)wait_for_release(store);
         }
-        if (write_group(store, group)) {
+        if (write_group(store, group, &reserve_used)) {
             if (is_first) { /* one message must not cost a segment of zeros; later the applier decides */
                 tf_commit_log_set_bulk(store->log, true);
             }
