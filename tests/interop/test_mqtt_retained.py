@@ -1,0 +1,74 @@
+"""Retained messages through trims and crashes, their limits, and the states of peers under $SYS."""
+import signal
+
+from mqtt import clients
+from mqtt.retained import retained, trim
+
+import lib
+import machine
+import mirrors
+import tables
+from admin import Admin
+
+
+def test_retained_messages_survive_trims_and_kills(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + '[channel "mqtt"]\nmax_count = 10\n')
+    wanted = {"door": "open", "long/" + "x" * 4000: "y" * 100000}
+    client = relay.raw().publish("light", "on", retain=True)
+    for topic, payload in wanted.items():
+        client.publish(topic, payload, retain=True)
+    relay.pub("-t", "noise", "-m", "x", "--repeat", "100").succeeds()
+    lib.until(lambda: machine.info(world, relay.relay, "mqtt")["first"] > 3)
+    relay.kill()
+    relay.start()
+    assert retained(relay) == {**wanted, "light": "on"}
+    relay.pub("-t", "light", "-n", "-r", "-q", "1").succeeds()
+    trim(world, relay)
+    relay.pub("-t", "door", "-m", "shut", "-r", "-q", "1").succeeds()
+    relay.kill()
+    relay.start()
+    assert retained(relay) == {**wanted, "door": "shut"}
+    machine.channel(world, relay.relay, "delete", "mqtt").succeeds()
+    assert retained(relay) == {}
+    relay.stop()
+    relay.start()
+    assert retained(relay) == {}
+
+
+def test_message_over_the_limit_is_delivered_but_not_retained(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + "retained = 1\n")
+    client = relay.raw().subscribe("b").publish("a", "1", retain=True).publish("b", "2", retain=True)
+    client.receive("b", "2")
+    assert retained(relay) == {"a": "1"}
+    relay.relay.err.wait_for("event=mqtt_not_retained")
+    assert Admin(world).metrics()["mqtt_retained_refused_total"] == 1
+
+
+def test_state_of_each_peer_is_retained_and_announced(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + mirrors.peer(world, "van"))
+    prefix = "$SYS/twofold/peers/"
+    watcher = relay.raw().subscribe(prefix + "van")
+    watcher.receive(prefix + "van", "down", retain=True)
+    van = world.sub(relay.relay.uri, "c", key="van")
+    watcher.receive(prefix + "van", "up")
+    van.signal(signal.SIGINT)
+    watcher.receive(prefix + "van", "down")
+    assert retained(relay) == {}
+    relay.reload(clients.ANONYMOUS)
+    watcher.receive(prefix + "van", "")
+
+    watcher.subscribe(prefix + "car")
+    tables.enroll(world, world.twofold("invite", "--data", "relay").ends(0)[0].decode().strip(), "car").ends(0)
+    while watcher.receive(prefix + "car").payload != b"down":
+        pass
+    relay.kill()
+    relay.start()
+    watcher = relay.raw().subscribe(prefix + "+")
+    watcher.receive(prefix + "car", "down")
+    world.twofold("peer", "rm", "car", "--data", "relay").ends(0)
+    watcher.receive(prefix + "car", "")
+    assert retained(relay, "$SYS/#") == {}
+    relay.stop()
+
+
+lib.main(globals())

@@ -1,0 +1,114 @@
+"""Sessions and retained messages on a full disk, in a backup, and on PostgreSQL."""
+# only in: ci extra
+import os
+import signal
+
+from mqtt import clients, wire
+from mqtt.retained import retained, trim
+
+import lib
+import machine
+import mirrors
+from admin import Admin
+from postgres import with_servers
+
+KEPT = {"version": 4, "clean": False}
+
+
+def test_full_disk_locks_out_neither_consumers_nor_trims(world):
+    with machine.small_disk(world, "24m"):
+        relay = clients.Relay(world, data="disk/relay")
+        admin = Admin(world, "disk/relay")
+        relay.raw().publish("small", "1", retain=True)
+        trim(world, relay)
+        relay.raw("consumer", **KEPT).subscribe("data", qos=1).disconnect()
+        relay.raw().publish("data", "first")
+        relay.raw().publish("large", "x" * 900000, retain=True)
+        machine.fill_disk(world)
+        pub = world.pub(relay.relay.uri, "mqtt", "--count", "100000", "--size", "20000", "--retry-limit", "100ms")
+        pub.ends(lib.NEGATIVE)
+        relay.raw("consumer", **KEPT).receive("data", "first")
+        for number in range(1000):  # until their part of the reserve is used up
+            relay.raw("consumer", **KEPT).subscribe(f"more/{number % 2}", qos=number // 2 % 2).disconnect()
+            if number % 10 == 0 and admin.metrics()["mqtt_records_stalled"]:
+                break
+        assert admin.metrics()["mqtt_records_stalled"] == 1
+        relay.raw("consumer", will=wire.will("gone"), **KEPT).subscribe("late", qos=1).disconnect()
+        trim(world, relay)
+        os.unlink(world.path("disk/filler"))
+        admin.wait_metric("mqtt_records_waiting", 0)
+        relay.raw().publish("other")
+        trim(world, relay)
+        relay.kill()
+        relay.start()
+        assert retained(relay) == {"small": "1", "large": "x" * 900000}
+        relay.raw().publish("late", "stored")
+        relay.raw("consumer", **KEPT).receive("late", "stored")
+
+
+def test_backup_has_sessions_and_retained_messages(world):
+    relay = clients.Relay(world)
+    relay.raw("consumer", **KEPT).subscribe("data", qos=1).disconnect()
+    client = relay.raw()
+    for number in range(4):  # enough for a compaction of the table
+        client.publish("trimmed", str(number) * 50000, retain=True)
+        trim(world, relay)
+    client.publish("replayed", "1", retain=True)
+    world.twofold("backup", "--data", "relay", "backup").succeeds()
+    relay.kill()
+    world.twofold("restore", "--data", "restored", "backup").succeeds()
+    relay = clients.Relay(world, data="restored")
+    assert retained(relay) == {"trimmed": "3" * 50000, "replayed": "1"}
+    relay.raw().publish("data", "new")
+    relay.raw("consumer", **KEPT).receive("data", "new")
+
+
+@with_servers
+def test_relays_of_one_database_get_retained_messages_that_were_trimmed_meanwhile(world, start):
+    url = start("fsync = off").url
+    a, b = (clients.Relay(world, clients.ANONYMOUS, "--store", url, data=name) for name in "ab")
+    a.raw("consumer", **KEPT).subscribe("data", qos=1).disconnect()
+    client = a.raw().publish("kept", "1", retain=True).publish("cleared", "1", retain=True)
+    assert retained(b) == {"kept": "1", "cleared": "1"}
+    assert not b.raw("consumer", **KEPT).connack.session_present
+    b.stop()
+    client.publish("cleared", "", retain=True).publish("missed", "2", retain=True)
+    trim(world, a)
+    b.start()
+    assert retained(b) == {"kept": "1", "missed": "2"}
+
+    b.relay.signal(signal.SIGSTOP)
+    client.publish("kept", "", retain=True).publish("stopped", "3", retain=True)
+    trim(world, a)
+    b.relay.signal(signal.SIGCONT)
+    wanted = {"missed": "2", "stopped": "3"}
+    lib.until(lambda: retained(b) == wanted)
+
+    a.kill()
+    b.kill()
+    assert retained(clients.Relay(world, clients.ANONYMOUS, "--store", url, data="new")) == wanted
+    a.start()
+    assert a.raw("consumer", **KEPT).connack.session_present and retained(a) == wanted
+
+
+def test_slow_subscriber_gets_all_retained_messages(world):
+    count = 3000 if lib.QUICK else 100000
+    relay = clients.Relay(world)
+    client = relay.raw()
+    client.send(*(wire.publish(5, f"t/{number}", "x" * 500, retain=True) for number in range(count))).publish("stored")
+    trim(world, relay)
+    relay.kill()
+    relay.start()
+    stalled = relay.raw().subscribe("t/#")
+    assert len(retained(relay)) == count
+    assert len({stalled.receive().topic for _ in range(count)}) == count
+
+
+def test_peer_with_one_route_is_degraded(world):
+    relay = clients.Relay(world, clients.ANONYMOUS + mirrors.peer(world, "van"))
+    sub = relay.sub("-t", "$SYS/twofold/peers/van", format="%p")
+    world.sub(relay.relay.uri_via(world.forwarder(relay.relay, "--udp-drop", "100")), "c", key="van")
+    sub.out.wait_for("> degraded")
+
+
+lib.main(globals())

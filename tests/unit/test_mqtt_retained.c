@@ -1,0 +1,334 @@
+/* node/mqtt/retained: on a real hub, whose channel the test reads in place of a feed. */
+#include "node/mqtt/records.h"
+#include "node/mqtt/retained.h"
+#include "node/mqtt/routes.h"
+#include "tests/support/check_main.h"
+#include "tests/unit/raw_room.h"
+
+#define TOPICS 8
+#define MESSAGES_MAX 1024
+
+static struct {
+    setup s;
+    tf_mqtt_broker broker;
+    tf_rows *rows;
+    tf_mqtt_records *records;
+    tf_mqtt_retained *retained;
+    tf_mqtt_retained_source *source;
+    uint64_t next;
+    char topics[MESSAGES_MAX][24]; /* by seq; "": not retained */
+    size_t warnings;
+} t;
+
+static void wake_broker(tf_mqtt_broker *broker)
+{
+    (void)broker;
+}
+
+static void wake(void *ctx)
+{
+    (void)ctx;
+}
+
+static void count_warning(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
+                          size_t count)
+{
+    (void)broker, (void)level, (void)event, (void)fields, (void)count;
+    t.warnings++;
+}
+
+static tf_store_channel stored(void)
+{
+    tf_store_channel found;
+    const tf_store *store = &t.s.node->stub.inner;
+    TF_ASSERT(store->table->channel_find(store->ctx, tf_slice_str("mqtt"), &found) == TF_OK);
+    return found;
+}
+
+static void turn(void)
+{
+    t.broker.now = t.s.w.now;
+    t.broker.wall_ms = t.s.w.wall_ms;
+    (void)tf_mqtt_retained_run(t.retained);
+    world_tick(&t.s.w);
+    raw_settle(t.s.raw);
+}
+
+static void turns(void)
+{
+    for (size_t i = 0; i < 5; i++) {
+        turn();
+    }
+}
+
+static void pass_time(uint64_t ms)
+{
+    t.s.w.now += ms * TF_MS;
+    t.s.w.wall_ms += (int64_t)ms;
+}
+
+static void start_parts(void)
+{
+    tf_mqtt_records_config config = {.mem = tf_test_mem(), .wake = wake};
+    ck_assert(tf_mqtt_records_new_in_memory(&t.records, &config, t.rows) == TF_OK);
+    ck_assert(tf_mqtt_retained_new(&t.retained, &t.broker, t.records) == TF_OK);
+}
+
+static void attach(void)
+{
+    turn();
+    ck_assert(tf_mqtt_retained_attach(t.retained, tf_slice_str("mqtt"), &t.source, &t.next) == TF_OK);
+}
+
+static void crash(void)
+{
+    tf_mqtt_retained_free(t.retained);
+    tf_mqtt_records_free(t.records);
+    ck_assert(t.broker.counters.retained == 0 && t.broker.counters.retained_bytes == 0);
+    start_parts();
+}
+
+static void begin_broker(uint64_t max_count)
+{
+    static const tf_config_mqtt config;
+    const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = max_count};
+    memset(&t, 0, sizeof(t));
+    begin_with(&t.s, &(tf_hub_config){.retention = &keeps, .retention_count = 1});
+    t.s.other = in_room(&t.s, 12); /* a held trim delays the later requests of its connection */
+    raw_open(t.s.raw, "mqtt");
+    raw_open(t.s.other, "mqtt");
+    t.broker = (tf_mqtt_broker){.mem = tf_test_mem(),
+                                .hub = t.s.node->hub,
+                                .limits = {.retained = 1000, .retained_bytes = 100000},
+                                .wake = wake_broker,
+                                .log = count_warning};
+    ck_assert(tf_mqtt_routes_new(&t.broker.routes, tf_test_mem(), &config, NULL) == TF_OK);
+    t.rows = tf_rows_new(tf_test_mem(), 1, 0);
+    start_parts();
+    attach();
+}
+
+static void end_broker(void)
+{
+    tf_mqtt_retained_free(t.retained);
+    tf_mqtt_records_free(t.records);
+    tf_rows_free(t.rows);
+    tf_mqtt_routes_free(t.broker.routes);
+    end(&t.s);
+}
+
+static void publish(const char *topic, const char *body)
+{
+    char id[24];
+    uint64_t seq = stored().head + 1;
+    (void)snprintf(t.topics[seq], sizeof(t.topics[seq]), "%s", topic);
+    (void)snprintf(id, sizeof(id), "%u", (unsigned)seq);
+    (void)raw_send(t.s.raw, id, body);
+    raw_settle(t.s.raw);
+}
+
+/* The topics of senders start with "car" and a digit. */
+static void take(const char *topic, tf_slice body, uint64_t expires_ms)
+{
+    tf_mqtt_retained_message m = {.topic = tf_slice_str(topic),
+                                  .body = body,
+                                  .seq = t.next,
+                                  .expires_ms = expires_ms,
+                                  .prefix_len = strncmp(topic, "car", 3) == 0 ? 5 : 0};
+    TF_ASSERT(m.topic.len == 0 || tf_mqtt_retained_take(t.source, &m) == TF_OK);
+    tf_mqtt_retained_pass(t.source, t.next++, body.len);
+}
+
+static void feed(size_t most)
+{
+    if (t.next < stored().first) {
+        tf_mqtt_retained_skip(t.source, t.next = stored().first);
+    }
+    for (; most > 0 && t.next <= stored().head; most--) {
+        take(t.topics[t.next], store_read(t.s.node, "mqtt", t.next).body, 0);
+    }
+}
+
+/* As "topic=body " for each message. */
+static const char *matches(const char *filter)
+{
+    static char text[1024];
+    tf_mqtt_retained_walk walk = {0};
+    tf_mqtt_retained_message m;
+    tf_err err = TF_OK;
+    size_t len = 0;
+    text[0] = '\0';
+    for (tf_mqtt_retained_begin(t.retained, &walk); err != TF_ERR_CLOSED;) {
+        err = tf_mqtt_retained_next(t.retained, &walk, tf_slice_str(filter), &(size_t){1}, &m);
+        len += err != TF_OK ? 0
+                            : (size_t)snprintf(text + len, sizeof(text) - len, "%.*s=%.*s ", (int)m.topic.len,
+                                               m.topic.data, (int)m.body.len, m.body.data);
+    }
+    return text;
+}
+
+static void check_against(char bodies[TOPICS][8])
+{
+    char expected[256] = "";
+    feed(SIZE_MAX);
+    for (size_t i = 0, len = 0; i < TOPICS; i++) {
+        len += bodies[i][0] == '\0' ? 0 : (size_t)snprintf(expected + len, 32, "%zu=%.7s ", i, bodies[i]);
+    }
+    ck_assert_str_eq(matches("#"), expected);
+}
+
+static void step(tf_test_random *random, char bodies[TOPICS][8])
+{
+    unsigned choice = (unsigned)tf_test_random_below(random, 100);
+    size_t index = (size_t)tf_test_random_below(random, TOPICS);
+    if (choice < 10) {
+        (void)snprintf(bodies[index], 8, choice < 3 ? "" : "%u", (unsigned)stored().head);
+        publish((char[]){(char)('0' + index), '\0'}, bodies[index]);
+    } else if (choice < 35) {
+        publish("", "not retained");
+    } else if (choice < 55) {
+        feed(index);
+    } else if (choice < 59) {
+        pass_time(15000);
+    } else if (choice < 61) {
+        (void)raw_trim(t.s.other, index < 4 ? INT64_MAX : stored().head + 1);
+        raw_settle(t.s.other);
+    } else if (choice < 64) {
+        crash();
+        pass_time(index * 5000);
+        world_tick(&t.s.w);
+        attach();
+    } else if (choice < 66) {
+        check_against(bodies);
+    } else {
+        turn();
+    }
+}
+
+START_TEST(trims_and_crashes_lose_no_retained_message)
+{
+    for (uint64_t seed = 1; seed <= 6; seed++) {
+        char bodies[TOPICS][8] = {""};
+        tf_test_random random;
+        tf_test_random_init(&random, seed);
+        begin_broker(3);
+        for (size_t i = 0; i < 600; i++) {
+            step(&random, bodies);
+        }
+        check_against(bodies);
+        pass_time(15000);
+        turns();
+        ck_assert_uint_le(stored().head + 1 - stored().first, 3);
+        end_broker();
+    }
+}
+END_TEST
+
+START_TEST(requested_trim_is_answered_after_the_checkpoint)
+{
+    begin_broker(0);
+    publish("a", "1");
+    tf_local promise = raw_trim(t.s.raw, INT64_MAX);
+    turns();
+    ck_assert(raw_find(t.s.raw, promise) == NULL && stored().first == 1);
+    feed(1);
+    turns();
+    ck_assert(raw_find(t.s.raw, promise) != NULL && stored().first == 2);
+    crash();
+    attach();
+    ck_assert_str_eq(matches("a"), "a=1 ");
+    end_broker();
+}
+END_TEST
+
+START_TEST(position_is_written_only_when_a_replay_would_be_long)
+{
+    begin_broker(0);
+    publish("", "not retained");
+    feed(1);
+    (void)raw_trim(t.s.raw, 2);
+    pass_time(120000);
+    turns();
+    ck_assert(stored().first == 2 && tf_rows_bytes(t.rows) == 0);
+    tf_mqtt_retained_pass(t.source, 1000, (size_t)100 << 20);
+    turns();
+    crash();
+    attach();
+    ck_assert_uint_eq(t.next, 1001);
+    end_broker();
+}
+END_TEST
+
+START_TEST(walk_finds_the_matching_topics_and_survives_their_removal)
+{
+    static const char *const topics[] = {"a", "a!", "a/", "a/b", "a/b/c", "ab/b", "/b", "$x/b"};
+    static const char *const rows[][2] = {
+        {"a", "a=1 "},       {"a/#", "a=1 a/=1 a/b=1 a/b/c=1 "}, {"a/+", "a/=1 a/b=1 "}, {"b", ""}, {"/#", "/b=1 "},
+        {"$x/#", "$x/b=1 "}, {"+/b", "/b=1 a/b=1 ab/b=1 "}};
+    tf_mqtt_retained_walk walk = {0};
+    tf_mqtt_retained_message m;
+    size_t budget = 100;
+    begin_broker(0);
+    for (size_t i = 0; i < sizeof(topics) / sizeof(topics[0]); i++) {
+        take(topics[i], tf_slice_str("1"), 0);
+    }
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        ck_assert_str_eq(matches(rows[i][0]), rows[i][1]);
+    }
+    tf_mqtt_retained_begin(t.retained, &walk);
+    ck_assert(tf_mqtt_retained_next(t.retained, &walk, tf_slice_str("a/#"), &budget, &m) == TF_OK);
+    take("a", tf_slice_str(""), 0);
+    take("a/", tf_slice_str(""), 0);
+    take("a/b", tf_slice_str("sent live"), 0);
+    ck_assert(tf_mqtt_retained_next(t.retained, &walk, tf_slice_str("a/#"), &budget, &m) == TF_OK);
+    ck_assert(tf_slice_eq(m.topic, tf_slice_str("a/b/c")));
+    tf_mqtt_retained_end(t.retained, &walk);
+    end_broker();
+}
+END_TEST
+
+START_TEST(one_sender_leaves_room_for_the_others)
+{
+    char topic[24];
+    begin_broker(0);
+    t.broker.limits.retained = 8;
+    for (unsigned i = 0; i < 40; i++) {
+        (void)snprintf(topic, sizeof(topic), "car%u/%u", i / 20, i % 20);
+        take(topic, tf_slice_str("1"), 0);
+    }
+    take("car0/0", tf_slice_str("longer"), 0);
+    take("car2/0", tf_slice_str("1"), 0);
+    ck_assert_str_eq(matches("#"), "car0/0=longer car0/1=1 car0/2=1 car0/3=1 car1/0=1 car1/1=1 car2/0=1 ");
+    ck_assert(t.broker.counters.retained_refused == 34 && t.warnings == 34);
+    end_broker();
+}
+END_TEST
+
+START_TEST(message_that_is_too_large_or_has_expired_clears_the_older_one)
+{
+    begin_broker(0);
+    t.broker.limits.retained_bytes = 8;
+    take("a", tf_slice_str("1"), 0);
+    take("b", tf_slice_str("1"), 0);
+    take("c", tf_slice_str("1"), (uint64_t)t.broker.wall_ms + 5000);
+    take("a", tf_slice_str("1234"), 0);
+    take("b", tf_slice_str("2"), (uint64_t)t.broker.wall_ms);
+    ck_assert_str_eq(matches("#"), "c=1 ");
+    pass_time(5000);
+    turn();
+    ck_assert(t.broker.counters.retained == 0 && t.broker.counters.retained_refused == 1);
+    end_broker();
+}
+END_TEST
+
+int main(void)
+{
+    const TTest *const tests[] = {trims_and_crashes_lose_no_retained_message,
+                                  requested_trim_is_answered_after_the_checkpoint,
+                                  position_is_written_only_when_a_replay_would_be_long,
+                                  walk_finds_the_matching_topics_and_survives_their_removal,
+                                  one_sender_leaves_room_for_the_others,
+                                  message_that_is_too_large_or_has_expired_clears_the_older_one,
+                                  NULL};
+    return tf_test_run_waiting("mqtt/retained", tests);
+}
