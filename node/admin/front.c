@@ -12,6 +12,7 @@ typedef struct admin_front {
     tf_admin *socket; /* NULL: none */
     tf_admin *listeners[TF_GATEWAY_LIST_MAX];
     struct event *seen_timer;
+    tf_monitor **shared; /* the host's pointer to the monitor */
     bool is_exposed; /* a listener is not on loopback */
 } admin_front;
 
@@ -105,6 +106,8 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
                               .monitor = tf_monitor_new(host->node, host->registry),
                               .started = tf_edge_now(),
                               .started_ms = tf_edge_wall_ms()};
+    host->monitor = a->view.monitor;
+    a->shared = &host->monitor;
     tf_admin_config admin = {.base = tf_node_loop(host->node),
                              .mem = tf_edge_mem(),
                              .directory = host->data,
@@ -133,6 +136,7 @@ static void admin_free(void *front)
     if (a->seen_timer != NULL) {
         event_free(a->seen_timer);
     }
+    *a->shared = NULL;
     tf_monitor_free(a->view.monitor);
     tf_wipe(a, sizeof(*a));
     free(a);

@@ -45,6 +45,7 @@ tf_library(tf_mqtt
         mqtt/search.c
         mqtt/session.c
         mqtt/shared.c
+        mqtt/sys_topics.c
         mqtt/tap.c
         mqtt/tasks.c
         mqtt/will.c

@@ -229,6 +229,7 @@ START_TEST(table_holds_a_prefix_of_the_changes_through_refusals_timeouts_and_cra
         for (size_t i = 0; i < 1000; i++) {
             step();
         }
+        tf_mqtt_waiter_cancel(&w.waiter);
         settle(w.records);
         ck_assert(tf_mqtt_records_each(w.records, KIND, note_record, &found) == TF_OK);
         ck_assert_msg(memcmp(&found, &w.history[w.made], sizeof(found)) == 0, "seed %u", (unsigned)seed);
