@@ -49,6 +49,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     server->is_woken = false;
     tf_time deadline = tf_mqtt_records_run(broker->records, broker->now);
     deadline = tf_time_min(deadline, tf_mqtt_retained_run(broker->retained));
+    deadline = tf_time_min(deadline, tf_mqtt_sys_topics_run(server->sys_topics));
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
     deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
     tf_mqtt_conns_visit(server);
@@ -168,8 +169,9 @@ static tf_err start_parts(tf_mqtt_server *server)
         return err;
     }
     broker->clients = tf_mqtt_clients_new(broker);
+    server->sys_topics = tf_mqtt_sys_topics_new(broker, server->host);
     wake(broker);
-    return broker->clients == NULL ? TF_ERR_NOMEM : TF_OK;
+    return broker->clients == NULL || server->sys_topics == NULL ? TF_ERR_NOMEM : TF_OK;
 }
 
 static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
@@ -237,6 +239,7 @@ static void server_free(void *front)
         tf_mqtt_conn_free(conn);
     }
     tf_listeners_clear(&server->listeners);
+    tf_mqtt_sys_topics_free(server->sys_topics);
     tf_mqtt_sessions_free(broker->sessions);
     tf_mqtt_clients_free(broker->clients);
     tf_mqtt_retained_free(broker->retained);

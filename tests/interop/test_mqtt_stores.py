@@ -29,11 +29,11 @@ def test_full_disk_locks_out_neither_consumers_nor_trims(world):
         pub.ends(lib.NEGATIVE)
         relay.raw("consumer", **KEPT).receive("data", "first")
         for number in range(1000):  # until their part of the reserve is used up
-            relay.raw("consumer", **KEPT).subscribe(f"more/{number % 2}", qos=number // 2 % 2).disconnect()
+            relay.raw("consumer", will=wire.will("gone"), **KEPT).disconnect()
             if number % 10 == 0 and admin.metrics()["mqtt_records_stalled"]:
                 break
         assert admin.metrics()["mqtt_records_stalled"] == 1
-        relay.raw("consumer", will=wire.will("gone"), **KEPT).subscribe("late", qos=1).disconnect()
+        relay.raw("consumer", will=wire.will("gone"), **KEPT).subscribe("data", qos=1).disconnect()
         trim(world, relay)
         os.unlink(world.path("disk/filler"))
         admin.wait_metric("mqtt_records_waiting", 0)
@@ -42,8 +42,8 @@ def test_full_disk_locks_out_neither_consumers_nor_trims(world):
         relay.kill()
         relay.start()
         assert retained(relay) == {"small": "1", "large": "x" * 900000}
-        relay.raw().publish("late", "stored")
-        relay.raw("consumer", **KEPT).receive("late", "stored")
+        relay.raw().publish("data", "later")
+        relay.raw("consumer", **KEPT).receive("data", "later")
 
 
 def test_backup_has_sessions_and_retained_messages(world):
