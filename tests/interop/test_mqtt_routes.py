@@ -36,7 +36,7 @@ def test_vehicles_get_their_prefix_and_their_commands(world):
     backend.disconnect()
 
     device.publish("gps/speed", "30")
-    depot.kill()
+    depot.stop()
     depot.start()
     backend = depot.raw("backend", username="backend", password="pw", clean=False, session_expiry=60)
     backend.receive("cars/car7/gps/speed", "30")
