@@ -24,6 +24,7 @@ struct tf_ws {
     struct evbuffer *payloads; /* of the complete messages, then of the partial one */
     struct evbuffer *entries;  /* one per complete message */
     tf_slice input;
+    uint8_t *unwrapped; /* where tf_ws_unwrap puts the next payload byte; NULL while messages are collected */
     uint64_t fed;
     uint64_t next_frame; /* offset in the input */
     uint32_t partial;
@@ -74,7 +75,9 @@ static void on_frame(wslay_event_context_ptr parser, const struct wslay_event_on
     ws->close_len = frame->opcode == WSLAY_CONNECTION_CLOSE ? (uint8_t)len : 0;
     if (ws->close_len == 1) {
         fail(ws, WSLAY_CODE_PROTOCOL_ERROR);
-    } else if (!ws->in_control && len > TF_WS_MESSAGE_MAX - ws->partial) {
+    } else if (ws->unwrapped != NULL && frame->opcode == WSLAY_TEXT_FRAME) {
+        fail(ws, WSLAY_CODE_UNSUPPORTED_DATA);
+    } else if (ws->unwrapped == NULL && !ws->in_control && len > TF_WS_MESSAGE_MAX - ws->partial) {
         fail(ws, WSLAY_CODE_MESSAGE_TOO_BIG);
     }
 }
@@ -101,6 +104,10 @@ static void on_chunk(wslay_event_context_ptr parser, const struct wslay_event_on
     if (ws->in_control || ws->failure != 0) {
         return;
     }
+    if (ws->unwrapped != NULL) { /* wslay has copied at least these bytes out of the input */
+        (void)tf_keep(&ws->unwrapped, tf_slice_of(chunk->data, chunk->data_length));
+        return;
+    }
     ws->partial += (uint32_t)chunk->data_length;
     if (evbuffer_add(ws->payloads, chunk->data, chunk->data_length) != 0) {
         fail(ws, WSLAY_CODE_INTERNAL_SERVER_ERROR);
@@ -112,7 +119,7 @@ static void on_message(wslay_event_context_ptr parser, const struct wslay_event_
     tf_ws *ws = ctx;
     if (message->opcode == WSLAY_PING) {
         (void)wslay_event_send(parser); /* pongs never accumulate in wslay's unbounded queue */
-    } else if (!ws->in_control && ws->failure == 0) {
+    } else if (!ws->in_control && ws->failure == 0 && ws->unwrapped == NULL) {
         if (evbuffer_add(ws->entries, &(entry){ws->partial, message->opcode}, sizeof(entry)) != 0) {
             fail(ws, WSLAY_CODE_INTERNAL_SERVER_ERROR);
         }
@@ -172,7 +179,7 @@ static void check_bare_header(tf_ws *ws, tf_slice bytes)
     }
 }
 
-void tf_ws_feed(tf_ws *ws, tf_slice bytes)
+static void parse(tf_ws *ws, tf_slice bytes)
 {
     ws->input = bytes;
     while (ws->input.len > 0 && !tf_ws_has_ended(ws)) {
@@ -181,9 +188,22 @@ void tf_ws_feed(tf_ws *ws, tf_slice bytes)
             fail(ws, result == WSLAY_ERR_NOMEM ? WSLAY_CODE_INTERNAL_SERVER_ERROR : WSLAY_CODE_PROTOCOL_ERROR);
         }
     }
+}
+
+void tf_ws_feed(tf_ws *ws, tf_slice bytes)
+{
+    parse(ws, bytes);
     if (bytes.len > 0 && !tf_ws_has_ended(ws)) {
         check_bare_header(ws, bytes);
     }
+}
+
+size_t tf_ws_unwrap(tf_ws *ws, uint8_t *bytes, size_t len)
+{
+    ws->unwrapped = bytes;
+    parse(ws, tf_slice_of(bytes, len));
+    TF_ASSERT(ws->unwrapped <= bytes + len);
+    return (size_t)(ws->unwrapped - bytes);
 }
 
 bool tf_ws_peek(tf_ws *ws, tf_slice *message, bool *is_text)
@@ -213,6 +233,27 @@ bool tf_ws_has_ended(const tf_ws *ws)
     return ws->closed || !wslay_event_want_read(ws->parser);
 }
 
+/* Returns the end of the header. */
+static uint8_t *put_header(uint8_t *at, uint8_t opcode, uint64_t len)
+{
+    *at++ = FIN | opcode;
+    if (len > SHORT_MAX) {
+        *at++ = len > UINT16_MAX ? 127 : 126;
+        for (unsigned shift = len > UINT16_MAX ? 56 : 8; shift > 0; shift -= 8) {
+            *at++ = (uint8_t)(len >> shift);
+        }
+    }
+    *at++ = (uint8_t)len;
+    return at;
+}
+
+size_t tf_ws_wrap(struct evbuffer *buffer, size_t len)
+{
+    uint8_t header[HEADER_MAX];
+    size_t size = (size_t)(put_header(header, WSLAY_BINARY_FRAME, len) - header);
+    return evbuffer_prepend(buffer, header, size) == 0 ? size + len : 0;
+}
+
 /* Bypasses wslay's queue, which copies each message and refuses messages as soon as it has parsed a close frame. */
 static bool put_frame(tf_ws *ws, uint8_t opcode, const tf_slice *parts, size_t count)
 {
@@ -227,15 +268,7 @@ static bool put_frame(tf_ws *ws, uint8_t opcode, const tf_slice *parts, size_t c
     if (ws->closed || evbuffer_reserve_space(ws->out, (ssize_t)(HEADER_MAX + len), &space, 1) != 1) {
         return false;
     }
-    uint8_t *at = space.iov_base;
-    *at++ = FIN | opcode;
-    if (len > SHORT_MAX) {
-        *at++ = len > UINT16_MAX ? 127 : 126;
-        for (unsigned shift = len > UINT16_MAX ? 56 : 8; shift > 0; shift -= 8) {
-            *at++ = (uint8_t)(len >> shift);
-        }
-    }
-    *at++ = (uint8_t)len;
+    uint8_t *at = put_header(space.iov_base, opcode, len);
     for (size_t i = 0; i < count; i++) {
         (void)tf_keep(&at, parts[i]);
     }

@@ -23,6 +23,12 @@ void tf_ws_pop(tf_ws *ws);
 /* The client has closed or violated the protocol, or memory ran out. Take the remaining messages, then close. */
 bool tf_ws_has_ended(const tf_ws *ws);
 
+/* In place of feed, peek and pop, for a byte stream that is cut into binary messages of any size: replaces the bytes by
+ * the payload that they hold, and returns its length. A text message ends the connection. */
+size_t tf_ws_unwrap(tf_ws *ws, uint8_t *bytes, size_t len);
+/* Makes the first `len` bytes of a buffer a binary message, and returns its size with the header. 0: out of memory. */
+size_t tf_ws_wrap(struct evbuffer *buffer, size_t len);
+
 /* Sends the concatenation of the parts as one text message. A part with data NULL stands for a failed allocation and
  * closes the connection with 1011, so a message is never skipped. */
 void tf_ws_send(tf_ws *ws, const tf_slice *parts, size_t count);

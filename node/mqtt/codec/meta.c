@@ -261,12 +261,12 @@ static uint32_t read_hex(tf_reader *r, unsigned digits)
     uint32_t value = 0;
     while (digits-- > 0) {
         const uint8_t c = tf_rd_u8(r);
-        const char *digit = memchr(hex_digits, c >= 'A' ? c | 0x20 : c, 16);
-        if (digit == NULL) {
+        const uint32_t letter = (c | 0x20u) - 'a';
+        const uint32_t digit = letter < 6 ? 10 + letter : (uint32_t)c - '0';
+        if (letter >= 6 && digit > 9) {
             tf_rd_fail(r);
-            return 0;
         }
-        value = value << 4 | (uint32_t)(digit - hex_digits);
+        value = value << 4 | (digit & 15);
     }
     return value;
 }
