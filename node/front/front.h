@@ -13,6 +13,7 @@
 #define TF_FRONTS_MAX 8u
 
 struct event;
+struct tf_socket;
 typedef struct tf_front_host tf_front_host;
 
 /* What `twofold check` has found in a file that has parsed. */
@@ -27,6 +28,15 @@ typedef struct tf_front_route {
     bool is_post; /* otherwise GET */
     tf_http_reply (*handle)(void *front, const tf_http_request *request);
 } tf_front_route;
+
+/* A WebSocket client that the gateway offers to another front end. */
+typedef struct tf_front_client {
+    struct tf_socket *socket; /* for tf_socket_move; the gateway closes it otherwise. It reads and writes the payload. */
+    const tf_address *address;
+    tf_slice input; /* the payload that has been read already */
+    /* NULL, or a static reason to refuse the client unless it has credentials. Ask again after a reload. */
+    const char *(*bar)(const struct tf_socket *socket);
+} tf_front_client;
 
 /* All but start and free may be NULL. `front` is what start has made. */
 typedef struct tf_front_kind {
@@ -50,6 +60,8 @@ typedef struct tf_front_kind {
      * False: out of memory. */
     bool (*metrics)(const void *front, struct evbuffer *out);
     const tf_front_route *routes; /* ends with a row that has no path */
+    /* Takes the WebSocket clients whose path is "/" and the name, and whose subprotocol is the name. */
+    void (*adopt)(void *front, const tf_front_client *client);
     void (*free)(void *front);
 } tf_front_kind;
 
@@ -96,6 +108,8 @@ bool tf_fronts_metrics(const tf_front_host *host, struct evbuffer *out);
 json_t *tf_fronts_status(const tf_front_host *host, tf_slice match, uint64_t limit);
 /* The route with this path among the front ends that are on, and the state of its front end. NULL: there is none. */
 const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice path, void **front);
+/* The front end that is on and adopts the WebSocket clients of this path, or NULL. */
+const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path);
 void tf_fronts_free(tf_front_host *host);
 
 /* A reply of one line. It consumes the value; NULL means that memory ran out. */

@@ -14,16 +14,16 @@ static tf_slice lowered(const char *text, char room[ORIGIN_MAX])
     return tf_slice_of(room, len);
 }
 
-bool tf_gw_origin_is_allowed(const tf_gw_conn *conn)
+bool tf_gw_origin_is_allowed(const tf_gateway *gateway, const char *origin)
 {
     static const char *const local[] = {"localhost", "127.0.0.1", "[::1]"};
-    const tf_config_list *list = &tf_gw_config(conn->gateway)->origins;
+    const tf_config_list *list = &tf_gw_config(gateway)->origins;
     char text[ORIGIN_MAX];
     char room[ORIGIN_MAX];
-    if (conn->origin == NULL) {
+    if (origin == NULL) {
         return true;
     }
-    tf_slice whole = lowered(conn->origin, text);
+    tf_slice whole = lowered(origin, text);
     const char *scheme_end = strstr(text, "://");
     tf_slice authority = tf_slice_str(scheme_end == NULL ? text : scheme_end + strlen("://"));
     tf_slice host = authority;
@@ -43,7 +43,7 @@ bool tf_gw_origin_is_allowed(const tf_gw_conn *conn)
 
 static const char *guest_bar(const tf_gw_conn *conn)
 {
-    return tf_gw_origin_is_allowed(conn) ? NULL : TF_GW_FOREIGN_ORIGIN;
+    return tf_gw_origin_is_allowed(conn->gateway, conn->origin) ? NULL : TF_GW_FOREIGN_ORIGIN;
 }
 
 static const char *note_cause(tf_gw_conn *conn, const char *problem)

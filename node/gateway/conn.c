@@ -185,6 +185,10 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     if (!conn->paused && ((what & EV_READ) != 0 || conn->socket.read_needs_write)) {
         receive(conn, now);
     }
+    if (conn->is_handed_over) {
+        tf_gw_conn_free(conn);
+        return;
+    }
     tf_time deadline = check_time(conn, now);
     deadline = tf_time_min(deadline, tf_caller_run(&conn->caller, now));
     handle_input(conn);

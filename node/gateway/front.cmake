@@ -4,6 +4,7 @@ tf_library(tf_gateway
         gateway/activity.c
         gateway/conn.c
         gateway/gateway.c
+        gateway/handover.c
         gateway/join.c
         gateway/native.c
         gateway/output.c

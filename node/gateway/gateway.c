@@ -97,6 +97,7 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     gateway->window = config->limits.max_in_flight != 0 ? config->limits.max_in_flight : TF_MAX_IN_FLIGHT;
     tf_list_init(&gateway->open);
     tf_list_init(&gateway->transient);
+    tf_list_init(&gateway->handovers);
     bool has_memory = tf_listeners_init(&gateway->listeners, &listeners_kind, host, gateway) && gateway->users != NULL;
     tf_err err = has_memory ? prepare(gateway, config, why) : TF_ERR_NOMEM;
     err = err == TF_OK ? reload(gateway, true) : err;
@@ -125,6 +126,7 @@ static void gateway_free(void *front)
 {
     tf_gateway *gateway = front;
     each_conn(gateway, tf_gw_conn_free);
+    tf_gw_handovers_release(gateway);
     tf_listeners_clear(&gateway->listeners);
     tf_users_free(gateway->users);
     tf_gw_encoded_clear(&gateway->encoded);

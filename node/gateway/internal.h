@@ -72,8 +72,9 @@ typedef struct tf_gateway {
     tf_listeners listeners;
     tf_list open;      /* connections in TF_GW_OPEN */
     tf_list transient; /* all others, oldest first; limited by `handshakes` */
+    tf_list handovers; /* WebSockets that other front ends have adopted */
     size_t transient_count;
-    size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN; limited by `connections` */
+    size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN, or handed over; limited by `connections` */
     uint64_t refusals[TF_GW_CAUSES];
     uint64_t failed_joins;
     uint32_t window;
@@ -103,6 +104,7 @@ typedef struct tf_gw_conn {
     tf_gw_cause cause; /* set just before a close whose code does not tell the cause */
     bool is_head;      /* the method of the HTTP request */
     bool is_phoenix;
+    bool is_handed_over; /* it is freed at the end of the turn, without its socket */
     bool lost_join; /* the relay has ended a join, and asked the client to join again */
     bool paused;    /* a message waits, or the output is long */
     bool in_turn;
@@ -175,9 +177,17 @@ void tf_gw_conn_out_of_memory(tf_gw_conn *conn);
 /* Collects the HTTP head, and then upgrades or refuses the connection. */
 void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes);
 
+/* -- handover.c ---------------------------------------------------------------------------------------------------- */
+
+/* Offers an upgraded connection to a front end. `early` is the input after the HTTP head. False: out of memory. */
+bool tf_gw_handover(tf_gw_conn *conn, const tf_front *front, uint8_t *early, size_t len);
+/* Lets those connections outlive the gateway. */
+void tf_gw_handovers_release(tf_gateway *gateway);
+
 /* -- access.c ------------------------------------------------------------------------------------------------------ */
 
-bool tf_gw_origin_is_allowed(const tf_gw_conn *conn);
+/* `origin` is NULL if the request had no such header. */
+bool tf_gw_origin_is_allowed(const tf_gateway *gateway, const char *origin);
 /* Returns NULL, or why the client is not authorized. An empty token asks for admission as a guest. */
 const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token);
 /* Closes the connection if its credentials are no longer accepted. */

@@ -81,7 +81,9 @@ static const char *select_protocol(const tf_gw_conn *conn, const tf_http_request
 {
     static const char *const native[] = {"converger.v1", "converger.v1+json", NULL};
     static const char *const phoenix[] = {"phoenix", NULL};
-    const char *const *name = conn->is_phoenix ? phoenix : native;
+    const tf_front *adopter = tf_fronts_find_adopter(conn->gateway->host, request->path);
+    const char *const adopted[] = {adopter != NULL ? adopter->kind->name : NULL, NULL};
+    const char *const *name = adopter != NULL ? adopted : conn->is_phoenix ? phoenix : native;
     while (*name != NULL && !tf_upgrade_offers(request, *name)) {
         name++;
     }
@@ -93,8 +95,9 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
     const tf_gateway *gateway = conn->gateway;
     uint8_t room[TF_HTTP_HEAD_MAX];
     conn->is_phoenix = tf_slice_eq(request->path, tf_slice_str(PHOENIX_PATH));
-    if (!conn->is_phoenix && !tf_slice_eq(request->path, tf_slice_str(NATIVE_PATH))) {
-        return refuse(conn, 404, "the endpoints are " NATIVE_PATH " and " PHOENIX_PATH);
+    if (!conn->is_phoenix && !tf_slice_eq(request->path, tf_slice_str(NATIVE_PATH)) &&
+        tf_fronts_find_adopter(gateway->host, request->path) == NULL) {
+        return refuse(conn, 404, "the endpoints are /mqtt, " NATIVE_PATH " and " PHOENIX_PATH);
     }
     if (!request->is_websocket) {
         return refuse(conn, 426, "this endpoint requires an upgrade to WebSocket version 13");
@@ -112,6 +115,12 @@ static bool check_endpoint(tf_gw_conn *conn, const tf_http_request *request)
     return true;
 }
 
+static bool keep_origin(tf_gw_conn *conn, const tf_http_request *request)
+{
+    conn->origin = request->origin.data == NULL ? NULL : tf_text_copy(request->origin);
+    return request->origin.data == NULL || conn->origin != NULL || refuse(conn, 503, "out of memory");
+}
+
 static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
@@ -119,13 +128,10 @@ static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
     if (name.len > 0 && !tf_login_set_guest_name(&conn->caller.login, name)) {
         return refuse(conn, 400, "userId must have " TF_USER_NAME_RULE);
     }
-    if (request->origin.data != NULL) {
-        conn->origin = tf_text_copy(request->origin);
-        if (conn->origin == NULL) {
-            return refuse(conn, 503, "out of memory");
-        }
+    if (!keep_origin(conn, request)) {
+        return false;
     }
-    if (tf_users_admit_guests(conn->gateway->users) && !tf_gw_origin_is_allowed(conn)) {
+    if (tf_users_admit_guests(conn->gateway->users) && !tf_gw_origin_is_allowed(conn->gateway, conn->origin)) {
         conn->cause = TF_GW_CAUSE_ORIGIN;
         return refuse(conn, 403, TF_GW_FOREIGN_ORIGIN);
     }
@@ -134,19 +140,11 @@ static bool check_guest(tf_gw_conn *conn, const tf_http_request *request)
 
 /* The Phoenix client backs off only if the upgrade fails. Native clients get an error frame, since a browser does not
  * reveal the HTTP status. */
-static bool upgrade(tf_gw_conn *conn, tf_slice head)
+static bool upgrade(tf_gw_conn *conn, const tf_http_request *request)
 {
-    tf_http_request request;
     uint8_t room[TF_HTTP_HEAD_MAX];
-    if (!tf_http_parse(head, &request)) {
-        return refuse(conn, 400, "malformed HTTP request or WebSocket handshake");
-    }
-    if (!keep_details(conn, &request)) {
-        return refuse(conn, 503, "out of memory");
-    }
-    tf_slice token = find_token(&request, room);
-    if (answer_health_check(conn, &request) || !check_endpoint(conn, &request) ||
-        (token.len == 0 && !check_guest(conn, &request))) {
+    tf_slice token = find_token(request, room);
+    if (token.len == 0 && !check_guest(conn, request)) {
         return false;
     }
     const char *problem = conn->is_phoenix || token.len > 0 ? tf_gw_authenticate(conn, token) : NULL;
@@ -154,7 +152,7 @@ static bool upgrade(tf_gw_conn *conn, tf_slice head)
         return refuse(conn, 403, problem);
     }
     tf_ws *ws = tf_ws_new(conn->socket.out);
-    if (ws == NULL || !tf_upgrade_accept(&request, select_protocol(conn, &request), conn->socket.out)) {
+    if (ws == NULL || !tf_upgrade_accept(request, select_protocol(conn, request), conn->socket.out)) {
         tf_ws_free(ws);
         return refuse(conn, 503, "out of memory");
     }
@@ -166,10 +164,36 @@ static bool upgrade(tf_gw_conn *conn, tf_slice head)
     return problem == NULL;
 }
 
+/* `early` is the input after the head. */
+static void serve(tf_gw_conn *conn, tf_slice head, uint8_t *early, size_t len)
+{
+    tf_http_request request;
+    if (!tf_http_parse(head, &request)) {
+        (void)refuse(conn, 400, "malformed HTTP request or WebSocket handshake");
+        return;
+    }
+    if (!keep_details(conn, &request)) {
+        (void)refuse(conn, 503, "out of memory");
+        return;
+    }
+    if (answer_health_check(conn, &request) || !check_endpoint(conn, &request)) {
+        return;
+    }
+    const tf_front *adopter = tf_fronts_find_adopter(conn->gateway->host, request.path);
+    if (adopter == NULL) {
+        if (upgrade(conn, &request)) {
+            tf_ws_feed(conn->ws, tf_slice_of(early, len));
+        }
+    } else if (keep_origin(conn, &request) &&
+               !(tf_upgrade_accept(&request, select_protocol(conn, &request), conn->socket.out) &&
+                 tf_gw_handover(conn, adopter, early, len))) {
+        tf_gw_conn_out_of_memory(conn);
+    }
+}
+
 void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes)
 {
-    const uint8_t *start =
-        evbuffer_add(conn->head, bytes.data, bytes.len) == 0 ? evbuffer_pullup(conn->head, -1) : NULL;
+    uint8_t *start = evbuffer_add(conn->head, bytes.data, bytes.len) == 0 ? evbuffer_pullup(conn->head, -1) : NULL;
     if (start == NULL) {
         tf_gw_conn_out_of_memory(conn);
         return;
@@ -182,9 +206,7 @@ void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes)
         (void)refuse(conn, 400, "not an HTTP request; wss:// requires tls_cert and tls_key");
     } else if (end != NULL) {
         size_t head_len = (size_t)(end - start) + 4;
-        if (upgrade(conn, tf_slice_of(start, head_len))) {
-            tf_ws_feed(conn->ws, tf_slice_of(start + head_len, len - head_len));
-        }
+        serve(conn, tf_slice_of(start, head_len), start + head_len, len - head_len);
         (void)evbuffer_drain(conn->head, len);
     } else if (len >= TF_UPGRADE_HEAD_MAX) {
         (void)refuse(conn, 431, "the HTTP head is longer than 32 KiB");

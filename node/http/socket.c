@@ -67,7 +67,7 @@ bool tf_socket_common_name(const tf_socket *socket, uint8_t *room, size_t cap, t
     unsigned char *text = NULL;
     int len = is_single ? ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index))) : 0;
     *out = tf_slice_of(room, len > 0 && (size_t)len <= cap ? (size_t)len : 0);
-    if (out->len > 0) {
+    if (text != NULL) {
         memcpy(room, text, out->len);
     }
     OPENSSL_free(text);
@@ -139,8 +139,28 @@ bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, SSL_CTX 
     return socket->out != NULL && socket->readable != NULL && socket->writable != NULL;
 }
 
+static void redirect(struct event *event, event_callback_fn ready, void *ctx)
+{
+    (void)event_del(event);
+    (void)event_assign(event, event_get_base(event), event_get_fd(event), event_get_events(event), ready, ctx);
+}
+
+void tf_socket_move(tf_socket *socket, tf_socket *from, event_callback_fn ready, void *ctx)
+{
+    *socket = *from;
+    *from = (tf_socket){.io.fd = -1};
+    redirect(socket->readable, ready, ctx);
+    redirect(socket->writable, ready, ctx);
+    if (socket->tls != NULL) {
+        tf_tls_io_move(&socket->io, socket->tls);
+    }
+}
+
 void tf_socket_close(tf_socket *socket)
 {
+    if (socket->framing != NULL) {
+        socket->framing->free(socket->framing);
+    }
     if (socket->readable != NULL) {
         event_free(socket->readable);
     }
@@ -151,7 +171,9 @@ void tf_socket_close(tf_socket *socket)
         evbuffer_free(socket->out);
     }
     SSL_free(socket->tls);
-    (void)close(socket->io.fd);
+    if (socket->io.fd >= 0) {
+        (void)close(socket->io.fd);
+    }
 }
 
 static const char *certificate_problem(const SSL *tls)
@@ -185,17 +207,20 @@ static bool has_failed(ssize_t result)
     return result == 0 || (result < 0 && errno != EAGAIN && errno != EINTR);
 }
 
+static size_t read_plain(tf_socket *socket, uint8_t *room, size_t cap)
+{
+    ssize_t got = recv(socket->io.fd, room, cap, 0);
+    socket->input_ended = has_failed(got);
+    return got > 0 ? (size_t)got : 0;
+}
+
 size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap)
 {
     if (socket->input_ended) {
         return 0;
     }
-    if (socket->tls != NULL) {
-        return read_tls(socket, room, cap);
-    }
-    ssize_t got = recv(socket->io.fd, room, cap, 0);
-    socket->input_ended = has_failed(got);
-    return got > 0 ? (size_t)got : 0;
+    size_t len = socket->tls != NULL ? read_tls(socket, room, cap) : read_plain(socket, room, cap);
+    return socket->framing != NULL && len > 0 ? socket->framing->unwrap(socket, room, len) : len;
 }
 
 bool tf_socket_has_input(const tf_socket *socket)
@@ -222,14 +247,27 @@ static size_t write_some(tf_socket *socket, size_t len)
     return done;
 }
 
+/* The number of bytes at the start of the output that can be written or discarded as they are. */
+static size_t ready_output(tf_socket *socket)
+{
+    tf_socket_framing *framing = socket->framing;
+    if (framing != NULL && framing->ready == 0) {
+        framing->wrap(socket);
+    }
+    return framing != NULL && !socket->output_ended ? framing->ready : evbuffer_get_length(socket->out);
+}
+
 void tf_socket_flush(tf_socket *socket)
 {
-    for (size_t len; (len = evbuffer_get_length(socket->out)) > 0;) {
+    for (size_t len; (len = ready_output(socket)) > 0;) {
         size_t done = socket->output_ended ? len : write_some(socket, len < TF_SOCKET_RECORD ? len : TF_SOCKET_RECORD);
         if (done == 0 && !socket->output_ended) {
             return;
         }
         (void)evbuffer_drain(socket->out, done);
+        if (socket->framing != NULL) {
+            socket->framing->ready = socket->output_ended ? 0 : socket->framing->ready - done;
+        }
     }
 }
 
@@ -237,6 +275,10 @@ void tf_socket_end_output(tf_socket *socket)
 {
     if (socket->output_ended) {
         return;
+    }
+    if (socket->framing != NULL) {
+        socket->framing->finish(socket);
+        tf_socket_flush(socket);
     }
     if (socket->tls != NULL && SSL_is_init_finished(socket->tls)) {
         (void)tf_tls_shutdown(&socket->io, socket->tls);

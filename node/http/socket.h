@@ -12,17 +12,32 @@
 
 struct ssl_ctx_st;
 
-typedef struct tf_socket {
+typedef struct tf_socket tf_socket;
+
+/* A protocol between the socket and its user, who then reads and writes only the payload. The socket frees it. */
+typedef struct tf_socket_framing {
+    size_t ready; /* bytes at the start of the output that have been framed */
+    /* Frames more of the output in place, and sets `ready`, which is 0 at the call. */
+    void (*wrap)(tf_socket *socket);
+    /* Replaces input by its payload, and returns that length. */
+    size_t (*unwrap)(tf_socket *socket, uint8_t *bytes, size_t len);
+    /* Prepares the last frame for `wrap`. */
+    void (*finish)(tf_socket *socket);
+    void (*free)(struct tf_socket_framing *framing);
+} tf_socket_framing;
+
+struct tf_socket {
     struct evbuffer *out;
     struct event *readable;
     struct event *writable;
     struct ssl_st *tls;
+    tf_socket_framing *framing; /* NULL: none */
     const char *tls_error; /* static; NULL: none */
     tf_tls_io io;
     bool read_needs_write;
     bool input_ended;
     bool output_ended; /* further output is discarded */
-} tf_socket;
+};
 
 /* A server context for TLS 1.2 and 1.3 from PEM files. NULL: see `why`. */
 struct ssl_ctx_st *tf_socket_tls_new(const char *certificate, const char *key, char why[TF_WHY_MAX]);
@@ -36,6 +51,8 @@ const char *tf_socket_tls_problem(struct ssl_ctx_st *tls, int64_t now_ms);
 /* Takes over fd. tls may be NULL. False: out of memory. Call tf_socket_close in either case. */
 bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, struct ssl_ctx_st *tls, event_callback_fn ready,
                     void *ctx);
+/* In place of tf_socket_open: takes over an open socket, which is left closed. */
+void tf_socket_move(tf_socket *socket, tf_socket *from, event_callback_fn ready, void *ctx);
 void tf_socket_close(tf_socket *socket);
 /* Returns the number of bytes read, possibly 0. cap is at least TF_SOCKET_RECORD. */
 size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap);

@@ -6,6 +6,7 @@
 #include "node/gateway/internal.h"
 #include "node/http/base64.h"
 #include "node/http/upgrade.h"
+#include "node/lab/sim/support.h"
 #include "proto/mp.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -91,6 +92,24 @@ static uint64_t parse_frames(tf_slice input, size_t step, struct evbuffer *out)
     return hash;
 }
 
+/* Returns a hash of the byte stream in the frames. */
+static uint64_t unwrap_frames(tf_slice input, size_t step, struct evbuffer *out)
+{
+    uint64_t hash = 0;
+    tf_ws *ws = tf_ws_new(out);
+    TF_ASSERT(ws != NULL);
+    while (input.len > 0) {
+        tf_slice part = tf_fuzz_bytes(&input, step);
+        uint8_t *bytes = tf_test_exact(part);
+        for (size_t i = 0, len = tf_ws_unwrap(ws, bytes, part.len); i < len; i++) {
+            hash = XXH3_64bits_withSeed(&bytes[i], 1, hash);
+        }
+        free(bytes);
+    }
+    tf_ws_free(ws);
+    return hash;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t room[TF_HTTP_HEAD_MAX];
@@ -101,6 +120,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t step = 1u + tf_fuzz_u8(&input);
     struct evbuffer *out = evbuffer_new();
     TF_ASSERT(parse_frames(input, step, out) == parse_frames(input, SIZE_MAX, out));
+    TF_ASSERT(unwrap_frames(input, step, out) == unwrap_frames(input, SIZE_MAX, out));
     check_json(input);
     check_keys(input);
     TF_ASSERT(!tf_base64_decode(input, room, step, &decoded) || decoded.len <= step);
