@@ -96,6 +96,16 @@ static bool is_reading(const tf_mqtt_conn *conn)
     return tf_mqtt_client_wants_input(conn->client) || tf_mqtt_client_is_closed(conn->client);
 }
 
+static void feed(tf_mqtt_conn *conn, tf_slice bytes)
+{
+    tf_mqtt_client_feed(conn->client, bytes);
+    if (conn->socket.tls_error != NULL && !conn->is_admitted) {
+        tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, conn->socket.tls_error);
+    } else if (conn->socket.input_ended) {
+        tf_mqtt_client_end_input(conn->client);
+    }
+}
+
 static void on_ready(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd;
@@ -108,12 +118,7 @@ static void on_ready(evutil_socket_t fd, short what, void *ctx)
         return;
     }
     size_t cap = conn->is_admitted || conn->linger != NULL ? sizeof(server->input) : TF_SOCKET_RECORD;
-    tf_mqtt_client_feed(conn->client, tf_slice_of(server->input, tf_socket_read(socket, server->input, cap)));
-    if (socket->tls_error != NULL && !conn->is_admitted) {
-        tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, socket->tls_error);
-    } else if (socket->input_ended) {
-        tf_mqtt_client_end_input(conn->client);
-    }
+    feed(conn, tf_slice_of(server->input, tf_socket_read(socket, server->input, cap)));
 }
 
 static void on_lingered(evutil_socket_t fd, short what, void *ctx)
@@ -183,17 +188,19 @@ static tf_mqtt_conn *conn_new(tf_mqtt_server *server, const tf_address *address)
     return conn;
 }
 
-static void start(tf_mqtt_conn *conn, bool has_socket)
+/* False: the connection has been freed. */
+static bool start(tf_mqtt_conn *conn, bool has_socket)
 {
     conn->client =
         has_socket ? tf_mqtt_client_new(conn->server->broker.clients, &transport, conn, &conn->address) : NULL;
     if (conn->client == NULL) {
         tf_mqtt_conn_free(conn);
-        return;
+        return false;
     }
     (void)setsockopt(conn->socket.io.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_MAX}, sizeof(int));
     (void)setsockopt(conn->socket.io.fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int)); /* for a keepalive of 0 */
     changed(conn);
+    return true;
 }
 
 void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address)
@@ -204,7 +211,47 @@ void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address)
         return;
     }
     struct event_base *base = tf_node_loop(conn->server->host->node);
-    start(conn, tf_socket_open(&conn->socket, base, fd, conn->server->listeners.tls, on_ready, conn));
+    (void)start(conn, tf_socket_open(&conn->socket, base, fd, conn->server->listeners.tls, on_ready, conn));
+}
+
+/* The WebSocket listener asks for no certificates, and must not be a way around them. */
+static const char *websocket_bar(const tf_mqtt_conn *conn)
+{
+    if (conn->server->host->config->mqtt.tls_ca[0] != '\0') {
+        return "with [mqtt] tls_ca, a WebSocket client needs a password or a token";
+    }
+    return conn->gateway_bar(&conn->socket);
+}
+
+void tf_mqtt_conn_adopt(void *server, const tf_front_client *client)
+{
+    tf_mqtt_conn *conn = conn_new(server, client->address);
+    if (conn == NULL) {
+        return;
+    }
+    tf_socket_move(&conn->socket, client->socket, on_ready, conn);
+    conn->gateway_bar = client->bar;
+    conn->bar = websocket_bar(conn);
+    if (start(conn, true)) {
+        feed(conn, client->input);
+    }
+}
+
+void tf_mqtt_conn_reload(tf_mqtt_conn *conn)
+{
+    tf_mqtt_client_view view;
+    if (conn->gateway_bar != NULL) {
+        bool was_barred = conn->bar != NULL;
+        bool has_credentials =
+            tf_mqtt_client_get_view(conn->client, &view) && view.identity->proof != TF_MQTT_ANONYMOUS;
+        conn->bar = websocket_bar(conn);
+        if (conn->bar != NULL && !was_barred && !has_credentials) {
+            tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, conn->bar);
+        }
+    } else if (!tf_socket_is_trusted(&conn->socket, conn->server->listeners.tls)) {
+        tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, "[mqtt] tls_ca no longer admits this client");
+    }
+    tf_mqtt_client_wake(conn->client);
 }
 
 void tf_mqtt_conn_free(tf_mqtt_conn *conn)

@@ -140,10 +140,7 @@ static tf_err reload(void *front, bool is_accepted)
     tf_mqtt_retained_reload(server->broker.retained);
     tf_mqtt_sessions_reload(server->broker.sessions);
     for (tf_mqtt_conn *conn = NULL; (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
-        if (!tf_socket_is_trusted(&conn->socket, server->listeners.tls)) {
-            tf_mqtt_client_cut(conn->client, TF_MQTT_NOT_AUTHORIZED, "[mqtt] tls_ca no longer admits this client");
-        }
-        tf_mqtt_client_wake(conn->client);
+        tf_mqtt_conn_reload(conn);
     }
     wake(&server->broker);
     return TF_OK;
@@ -263,4 +260,5 @@ const tf_front_kind tf_mqtt_front = {.name = "mqtt",
                                      .is_drained = is_drained,
                                      .status = tf_mqtt_status,
                                      .metrics = tf_mqtt_metrics,
+                                     .adopt = tf_mqtt_conn_adopt,
                                      .free = server_free};

@@ -30,9 +30,10 @@ typedef struct tf_mqtt_conn {
     tf_mqtt_server *server;
     tf_mqtt_client *client;
     tf_socket socket;
-    struct event *linger; /* NULL until the client is closed */
-    const char *bar;      /* NULL, or why it may not be anonymous; static */
-    tf_time since;        /* when it entered its list */
+    struct event *linger;                                /* NULL until the client is closed */
+    const char *bar;                                     /* NULL, or why it may not be anonymous; static */
+    const char *(*gateway_bar)(const tf_socket *socket); /* NULL unless the WebSocket gateway has accepted it */
+    tf_time since;                                       /* when it entered its list */
     tf_address address;
     bool is_admitted;
 } tf_mqtt_conn;
@@ -45,6 +46,9 @@ void tf_mqtt_server_enter(tf_mqtt_server *server);
 /* -- conn.c -------------------------------------------------------------------------------------------------------- */
 
 void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address);
+void tf_mqtt_conn_adopt(void *server, const tf_front_client *client);
+/* Ends the connection if the listener that accepted it would now refuse it. */
+void tf_mqtt_conn_reload(tf_mqtt_conn *conn);
 void tf_mqtt_conn_free(tf_mqtt_conn *conn);
 /* Flushes the connections that have changed, and frees those that are done. */
 void tf_mqtt_conns_visit(tf_mqtt_server *server);
