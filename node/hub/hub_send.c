@@ -163,7 +163,7 @@ static tf_refusal judge(const judged *send)
     if (guard != NULL && !tf_guard_allows(guard, send->key, send->acked)) {
         return guard->code;
     }
-    if (call->hub->draining) {
+    if (call->hub->draining && !call->channel->is_table) { /* front ends save their state while the node drains */
         return TF_REFUSAL_DRAINING;
     }
     return judge_room(send);

@@ -183,7 +183,7 @@ static tf_err create_channel(const tf_port_call *call, const tf_args_open *args)
     if (!tf_hub_may_by_name(call->port, args->channel, TF_RIGHT_WRITE)) {
         return tf_hub_refuse_creation(call, args->channel); /* it may be made by others, and then be read */
     }
-    if (hub->draining) {
+    if (hub->draining && !is_table) {
         return tf_hub_refuse_call(call, TF_REFUSAL_DRAINING);
     }
     tf_store_stats stats;
