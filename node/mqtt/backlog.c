@@ -48,7 +48,7 @@ struct tf_mqtt_backlogs {
     size_t reader_count;
     tf_list ready;
     tf_list starved; /* all readers wait for the store */
-    size_t work;     /* in this run */
+    size_t work;     /* since the last run */
     tf_time retry_at;
     tf_list changed;
     tf_list to_save;
@@ -495,6 +495,10 @@ static outcome read_by_priority(tf_mqtt_backlog *backlog)
 void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog)
 {
     tf_mqtt_backlogs *backlogs = backlog->backlogs;
+    if (backlogs->work >= WORK_PER_RUN) {
+        tf_mqtt_backlog_schedule(backlog);
+        return;
+    }
     tf_list_remove(&backlog->in_turn);
     backlogs->work += WORK_PER_TURN;
     for (cursor *at = NULL; (at = next_cursor(backlog, at)) != NULL;) {
@@ -519,7 +523,7 @@ static tf_time run_readers(tf_mqtt_backlogs *backlogs)
         backlogs->retry_at = TF_NEVER;
         tf_mqtt_backlogs_wake(backlogs);
     }
-    for (backlogs->work = 0; backlogs->work < WORK_PER_RUN;) {
+    while (backlogs->work < WORK_PER_RUN) {
         tf_list_node *starved = tf_list_first(&backlogs->starved);
         tf_list_node *node = starved != NULL && find_room_for_reader(backlogs) ? starved : NULL;
         node = node != NULL ? node : tf_list_first(&backlogs->ready);
@@ -644,9 +648,9 @@ static bool has_debt(const tf_mqtt_backlog *backlog)
     return at != NULL;
 }
 
-void tf_mqtt_backlog_saved(tf_mqtt_backlog *backlog)
+void tf_mqtt_backlog_saved(tf_mqtt_backlog *backlog, bool has_flights)
 {
-    backlog->has_debt_saved = has_debt(backlog);
+    backlog->has_debt_saved = has_flights || has_debt(backlog);
 }
 
 /* Without a cursor, the flights' messages are gone. */
@@ -859,5 +863,6 @@ void tf_mqtt_backlogs_free(tf_mqtt_backlogs *backlogs)
 tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs)
 {
     tf_time deadline = run_readers(backlogs);
+    backlogs->work = 0;
     return tf_time_min(deadline, run_saves(backlogs));
 }

@@ -83,7 +83,7 @@ bool tf_mqtt_backlog_take(tf_mqtt_backlog *backlog, const tf_mqtt_message *messa
 void tf_mqtt_backlog_wake(tf_mqtt_backlog *backlog);
 /* Asks for a turn, even if it is owed nothing. */
 void tf_mqtt_backlog_schedule(tf_mqtt_backlog *backlog);
-/* Gives it a turn at once. It must be online. Not for hub handlers. */
+/* Gives it a turn at once, unless too many have had one. It must be online. Not for hub handlers. */
 void tf_mqtt_backlog_serve(tf_mqtt_backlog *backlog);
 /* Iterates over the feeds that have messages which were not offered yet. *place starts as NULL. */
 const tf_mqtt_feed *tf_mqtt_backlog_next_unread(const tf_mqtt_backlog *backlog, const tf_list_node **place);
@@ -94,7 +94,8 @@ void tf_mqtt_backlog_save_soon(tf_mqtt_backlog *backlog);
 /* The backlog's part of a record: an upper bound of its size, and its bytes. Call tf_mqtt_backlog_saved after a put. */
 size_t tf_mqtt_backlog_record_size(const tf_mqtt_backlog *backlog);
 void tf_mqtt_backlog_write(const tf_mqtt_backlog *backlog, tf_writer *w);
-void tf_mqtt_backlog_saved(tf_mqtt_backlog *backlog);
+/* `has_flights`: the record lists flights that the backlog does not owe. */
+void tf_mqtt_backlog_saved(tf_mqtt_backlog *backlog, bool has_flights);
 /* Stops at malformed input. Appends the flights to `flights`, if given. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *flights);
 

@@ -36,15 +36,15 @@ typedef struct tf_mqtt_feed {
     size_t index;                    /* in the routes */
     uint64_t fingerprint;
     uint64_t retained_from; /* the retained store had all before it when the feed started */
-    size_t rank;      /* of the channel's priority; 0 is the highest */
-    uint64_t id;      /* names the channel and its epoch in records; 0: unknown */
-    uint64_t next;    /* the sessions were offered all before it */
-    uint64_t cut;     /* `next` when the current checkpoint began */
-    uint64_t safe;    /* every session with a backlog before it has a record of that */
-    uint64_t saved;   /* the position in its own record; 0: none */
-    uint64_t goal;    /* see tf_mqtt_feeds_mark */
-    size_t work;      /* since the last run */
-    tf_time retry_at; /* not 0: it has failed */
+    size_t rank;            /* of the channel's priority; 0 is the highest */
+    uint64_t id;            /* names the channel and its epoch in records; 0: unknown */
+    uint64_t next;          /* the sessions were offered all before it */
+    uint64_t cut;           /* `next` when the current checkpoint began */
+    uint64_t safe;          /* every session with a backlog before it has a record of that */
+    uint64_t saved;         /* the position in its own record; 0: none */
+    uint64_t goal;          /* see tf_mqtt_feeds_mark */
+    size_t work;            /* since the last run */
+    tf_time retry_at;       /* not 0: it has failed */
     bool was_missing;
     bool is_woken;
     size_t name_len;

@@ -7,8 +7,18 @@
 
 #define HELD_MAX ((size_t)64 << 10)
 #define HELD_MIN ((size_t)256)
-#define TRAILER_MAX 64u /* Message Expiry and twofold-time */
+#define TRAILER_MAX 64u /* twofold-time, Message Expiry and Topic Alias */
+#define ALIASES_MAX 32u
+#define ALIAS_SIZE 3u /* of the property */
+#define ALIASED_TOPIC_MAX 256u
 #define FLIGHT_RECORD_MAX 8u
+
+typedef struct tf_mqtt_alias {
+    struct tf_mqtt_alias *older;
+    uint16_t number;
+    size_t len;
+    uint8_t topic[];
+} alias;
 
 static tf_mqtt_flight *next_flight(const tf_mqtt_outbox *outbox, const tf_mqtt_flight *after)
 {
@@ -263,18 +273,44 @@ bool tf_mqtt_outbox_has_room(const tf_mqtt_outbox *outbox, uint8_t qos)
     return fits(outbox, qos, false);
 }
 
-static tf_slice write_trailer(const tf_mqtt_message *message, uint8_t room[TRAILER_MAX])
+static tf_slice write_trailer(const tf_mqtt_message *message, tf_writer *w)
 {
-    tf_writer w;
-    tf_wr_init(&w, room, TRAILER_MAX);
     if (message->time_ms != 0) {
         uint8_t digits[20];
-        tf_mqtt_property_write(&w, &(tf_mqtt_property){.id = TF_MQTT_PROP_USER,
-                                                       .name = tf_slice_str("twofold-time"),
-                                                       .value = {digits, tf_decimal(message->time_ms, digits)}});
+        tf_mqtt_property_write(w, &(tf_mqtt_property){.id = TF_MQTT_PROP_USER,
+                                                      .name = tf_slice_str("twofold-time"),
+                                                      .value = {digits, tf_decimal(message->time_ms, digits)}});
     }
-    tf_mqtt_expiry_write(&w, message->expires_ms, message->wall_ms);
-    return tf_slice_of(room, tf_wr_len(&w));
+    tf_mqtt_expiry_write(w, message->expires_ms, message->wall_ms);
+    return tf_slice_of(w->start, tf_wr_len(w));
+}
+
+/* A connection's first topics get aliases. Returns the packet's new size; `size` is that without an alias. */
+static size_t use_alias(tf_mqtt_outbox *outbox, tf_mqtt_packet *packet, tf_writer *trailer, size_t size)
+{
+    tf_slice topic = packet->topic;
+    alias *known = outbox->aliases;
+    uint32_t number = known == NULL ? 1 : known->number + 1u;
+    while (known != NULL && !tf_slice_eq(tf_slice_of(known->topic, known->len), topic)) {
+        known = known->older;
+    }
+    if (known != NULL) {
+        packet->topic.len = 0;
+    } else {
+        bool is_possible = number <= outbox->client.topic_aliases && number <= outbox->broker->limits.topic_aliases &&
+                           number <= ALIASES_MAX && topic.len > ALIAS_SIZE && topic.len <= ALIASED_TOPIC_MAX &&
+                           size + ALIAS_SIZE + 2 <= outbox->client.max_packet; /* two lengths may grow */
+        known = is_possible ? tf_alloc(outbox->broker->mem, sizeof(*known) + topic.len) : NULL;
+        if (known == NULL) {
+            return size;
+        }
+        *known = (alias){.older = outbox->aliases, .number = (uint16_t)number, .len = topic.len};
+        memcpy(known->topic, topic.data, topic.len);
+        outbox->aliases = known;
+    }
+    tf_mqtt_property_write_number(trailer, TF_MQTT_PROP_TOPIC_ALIAS, known->number);
+    packet->properties_after.len = tf_wr_len(trailer);
+    return tf_mqtt_packet_size(packet, outbox->client.version);
 }
 
 /* `flight` is NULL, or one that another member of a shared subscription has given back. NULL: out of memory. */
@@ -314,7 +350,9 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
     if (!fits(outbox, qos, is_repeat)) {
         return TF_MQTT_NOT_NOW;
     }
-    uint8_t trailer[TRAILER_MAX];
+    uint8_t room[TRAILER_MAX];
+    tf_writer trailer;
+    tf_wr_init(&trailer, room, sizeof(room));
     tf_mqtt_packet packet = {.type = TF_MQTT_PUBLISH,
                              .qos = qos,
                              .retain = message->retain && grant->keeps_retain,
@@ -323,7 +361,7 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
                              .payload = message->body,
                              .properties_before = grant->ids,
                              .properties = message->properties,
-                             .properties_after = write_trailer(message, trailer)};
+                             .properties_after = write_trailer(message, &trailer)};
     size_t size = tf_mqtt_packet_size(&packet, outbox->client.version);
     if (size > outbox->client.max_packet) {
         broker->counters.discarded++;
@@ -346,7 +384,7 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
     if (qos == 2) {
         tf_mqtt_outbox_await_commit(outbox, true);
     }
-    write_sized(outbox, &packet, size);
+    write_sized(outbox, &packet, use_alias(outbox, &packet, &trailer, size));
     broker->counters.delivered++;
     return TF_MQTT_SENT;
 }
@@ -416,6 +454,10 @@ void tf_mqtt_outbox_detach(tf_mqtt_outbox *outbox)
     outbox->is_strict = false;
     tf_mqtt_waiter_cancel(&outbox->waiter);
     drop_held(outbox);
+    for (alias *first; (first = outbox->aliases) != NULL;) {
+        outbox->aliases = first->older;
+        tf_free(outbox->broker->mem, first, sizeof(*first) + first->len);
+    }
     recall_all(outbox);
 }
 

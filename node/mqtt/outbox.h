@@ -28,8 +28,9 @@ typedef struct tf_mqtt_outbox {
     uint32_t count;
     uint32_t due_retained;
     uint16_t last_id;
-    uint16_t free_ids; /* known to follow last_id */
-    uint8_t *held;     /* output that waits for a commit */
+    uint16_t free_ids;             /* known to follow last_id */
+    struct tf_mqtt_alias *aliases; /* of this connection, the newest first */
+    uint8_t *held;                 /* output that waits for a commit */
     size_t held_size;
     size_t held_len;
     size_t held_written; /* the part that the waiter's commit releases */

@@ -131,7 +131,7 @@ static tf_err save_state(tf_mqtt_session *session, tf_slice key)
     tf_free(broker->mem, value, size);
     if (err == TF_OK) {
         session->has_state_record = true;
-        tf_mqtt_backlog_saved(&session->backlog);
+        tf_mqtt_backlog_saved(&session->backlog, session->outbox.count > 0);
     }
     return err;
 }

@@ -53,6 +53,7 @@ typedef struct tf_mqtt_attachment {
     uint32_t expiry_s;        /* as asked for, and capped here. 3.1.1: 0 with a clean session, else UINT32_MAX */
     uint16_t receive_maximum; /* 65535 unless the client states one */
     uint32_t max_packet;      /* UINT32_MAX unless the client states one */
+    uint16_t topic_aliases;   /* the client's Topic Alias Maximum */
 } tf_mqtt_attachment;
 
 /* NULL: there is none. */

@@ -112,7 +112,7 @@ static tf_err save(tf_mqtt_backlog *backlog)
     tf_free(broker->mem, value, size);
     if (err == TF_OK) {
         self->has_record = true;
-        tf_mqtt_backlog_saved(backlog);
+        tf_mqtt_backlog_saved(backlog, false);
     }
     return err;
 }

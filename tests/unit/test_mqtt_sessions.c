@@ -272,7 +272,7 @@ static const tf_mqtt_outlet outlet = {append, has_room, resume, close_client};
 static void attach(client *c)
 {
     bool was_present = false;
-    tf_mqtt_attachment attachment = {&outlet, c, &c->login, TF_MQTT_V5, false, UINT32_MAX, c->window, UINT32_MAX};
+    tf_mqtt_attachment attachment = {&outlet, c, &c->login, TF_MQTT_V5, false, UINT32_MAX, c->window, UINT32_MAX, 0};
     if (tf_mqtt_session_attach(w.broker.sessions, &attachment, &c->session, &was_present) == TF_OK) {
         EXPECT(was_present || !c->is_known);
     }
