@@ -31,7 +31,7 @@ typedef struct tf_front_route {
 
 /* A WebSocket client that the gateway offers to another front end. */
 typedef struct tf_front_client {
-    struct tf_socket *socket; /* for tf_socket_move; the gateway closes it otherwise. It reads and writes the payload. */
+    struct tf_socket *socket; /* reads and writes the payload; the gateway closes it unless it is moved */
     const tf_address *address;
     tf_slice input; /* the payload that has been read already */
     /* NULL, or a static reason to refuse the client unless it has credentials. Ask again after a reload. */
@@ -88,8 +88,8 @@ struct tf_front_host {
     json_t *(*reload)(void *relay); /* returns the report, which has "ok" */
     void *relay;
     tf_reloads reloads;
-    struct tf_registry_node *registry; /* set by the enrollment front end while it runs; otherwise NULL */
-    struct tf_monitor *monitor;        /* the same for the admin front end */
+    struct tf_registry_node *registry;           /* set by the enrollment front end while it runs; otherwise NULL */
+    struct tf_monitor *monitor;                  /* the same for the admin front end */
     const struct tf_bridge_view *broker_bridges; /* set by their front end, for the status of all bridges */
     size_t broker_bridge_count;
     tf_front fronts[TF_FRONTS_MAX];

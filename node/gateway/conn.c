@@ -216,8 +216,8 @@ void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address)
     conn->turn = evtimer_new(base, on_turn, conn);
     tf_caller_init(&conn->caller, &tf_gw_join_handlers, conn->gateway->hub, conn->gateway->window);
     tf_gw_enlist(conn);
-    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->listeners.tls, on_turn, conn) ||
-        conn->turn == NULL || conn->head == NULL) {
+    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->listeners.tls, on_turn, conn) || conn->turn == NULL ||
+        conn->head == NULL) {
         tf_gw_conn_free(conn);
         return;
     }

@@ -21,7 +21,8 @@ static void each_conn(tf_gateway *gateway, void (*visit)(tf_gw_conn *))
 static void update_admission(tf_gateway *gateway)
 {
     size_t count = gateway->transient_count;
-    tf_listeners_set_handshakes(&gateway->listeners, count, count > 0 ? conn_at(gateway->transient.head.next)->since : 0);
+    tf_listeners_set_handshakes(&gateway->listeners, count,
+                                count > 0 ? conn_at(gateway->transient.head.next)->since : 0);
 }
 
 static void on_crowded(void *ctx)

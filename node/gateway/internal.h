@@ -105,8 +105,8 @@ typedef struct tf_gw_conn {
     bool is_head;      /* the method of the HTTP request */
     bool is_phoenix;
     bool is_handed_over; /* it is freed at the end of the turn, without its socket */
-    bool lost_join; /* the relay has ended a join, and asked the client to join again */
-    bool paused;    /* a message waits, or the output is long */
+    bool lost_join;      /* the relay has ended a join, and asked the client to join again */
+    bool paused;         /* a message waits, or the output is long */
     bool in_turn;
     bool woken;
     char forwarded_for[48]; /* as the request claims; for the log */

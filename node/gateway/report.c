@@ -154,6 +154,6 @@ json_t *tf_gw_status(const void *front, tf_slice match, uint64_t limit)
     return json_pack("{sI sI sI ss* so* so so}", "connections", (json_int_t)gateway->websocket_count, "connections_max",
                      (json_int_t)tf_gw_config(gateway)->connections, "user_count", (json_int_t)count_users(gateway),
                      "problem", problem_of(gateway), "certificate_expires",
-                     tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(tls)), "refusals",
-                     refusals, "users", users);
+                     tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(tls)), "refusals", refusals, "users",
+                     users);
 }

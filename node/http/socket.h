@@ -32,7 +32,7 @@ struct tf_socket {
     struct event *writable;
     struct ssl_st *tls;
     tf_socket_framing *framing; /* NULL: none */
-    const char *tls_error; /* static; NULL: none */
+    const char *tls_error;      /* static; NULL: none */
     tf_tls_io io;
     bool read_needs_write;
     bool input_ended;
