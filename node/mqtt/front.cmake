@@ -16,7 +16,7 @@ tf_library(tf_mqtt
         mqtt/bridge/pull.c
         mqtt/bridge/push.c
         mqtt/bridge/settings.c
-        mqtt/bridge/transport.c
+        mqtt/bridge/socket.c
         mqtt/broker.c
         mqtt/buffer.c
         mqtt/client.c

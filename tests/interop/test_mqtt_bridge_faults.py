@@ -22,7 +22,7 @@ def numbers(count, size=0):
 
 def certificate(world, name, issuer=None):
     """Writes NAME.pem and NAME.key, for the host name NAME."""
-    signer = ["-CA", issuer + ".pem", "-CAkey", issuer + ".key", "-addext", "basicConstraints=CA:FALSE"] if issuer else []
+    signer = f"-CA {issuer}.pem -CAkey {issuer}.key -addext basicConstraints=CA:FALSE".split() if issuer else []
     subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                     "-subj", "/CN=" + name, "-addext", "subjectAltName=DNS:" + name, "-keyout", name + ".key",
                     "-out", name + ".pem", *signer], cwd=world.folder, check=True, capture_output=True)
@@ -121,9 +121,11 @@ def check_kills(world, version, qos):
     assert list(dict.fromkeys(seen)) == bodies
     lib.until(lambda: {row["body"] for row in relay.messages() if "down" in row["meta"]} == set(bodies))
     relay.counts("push", backlog=0)
+    assert relay.admin.metrics()["bridge_broker_up{bridge=cloud}"] == 1
 
     broker.kill()
     relay.bridge("cannot connect: Connection refused", state="waiting")
+    assert relay.admin.metrics()["bridge_broker_up{bridge=cloud}"] == 0
     relay.put("up", "kept", qos=qos, retain=True)
     broker.start()
     cloud = broker.raw("cloud").subscribe("up", qos=1)
@@ -203,6 +205,21 @@ def test_fleet_topics_pass_in_both_directions(world):
     relay.stop()
 
 
+def test_devices_reach_the_broker_through_the_listener(world):
+    broker = clients.Mosquitto(world)
+    cloud = broker.raw("cloud").publish("cmd/limit", "80", retain=True)
+    cloud.subscribe("#", qos=1, no_local=True, retain_handling=2)
+    relay = bridged.Relay(world, clients.ANONYMOUS + section(broker, 'push = "#"\npull = "#"'), listeners=("mqtt",))
+    device = relay.raw("device").subscribe("#", qos=1, no_local=True)
+    device.receive("cmd/limit", "80")
+    device.publish("gps", "here", user=[("unit", "km")])
+    assert cloud.receive("gps", "here").properties == {"user": [("unit", "km")]}
+    cloud.publish("cmd/stop", "now", correlation_data=b"\0")
+    assert device.receive("cmd/stop", "now").properties == {"correlation_data": b"\0"}
+    assert relay.stored() == ["80", "here", "now"]
+    relay.stop()
+
+
 def test_reloads_touch_only_changed_bridges_and_unsubscribe(world):
     steady, broker = bridged.Scripted(4), bridged.Scripted()
     kept = section(steady, "push = a", 4, "steady")
@@ -270,13 +287,13 @@ def test_slow_link_is_kept_and_a_silent_one_is_given_up(world):
     broker.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     relay = bridged.Relay(world, section(broker, "push = a"))
     connection = broker.accept()
-    relay.put("a", "x" * 200000)
+    relay.put("a", "x" * 64000)
     data = b""
-    while len(data) < 197000:  # 70 s
-        data += connection.input.read(2800)
+    while len(data) < 60000:  # 43 s, which is more than the bridge waits without progress
+        data += connection.input.read(1400)
         time.sleep(1)
     relay.bridge(state="running")
-    assert broker.accept().receive("a").payload == b"x" * 200000
+    assert broker.accept().receive("a").payload == b"x" * 64000
     assert "the broker does not answer" in relay.relay.events("bridge_offline")[0]
 
 

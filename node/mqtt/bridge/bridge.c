@@ -6,7 +6,7 @@
 #include "node/mqtt/bridge/problem.h"
 #include "node/mqtt/bridge/pull.h"
 #include "node/mqtt/bridge/push.h"
-#include "node/mqtt/bridge/transport.h"
+#include "node/mqtt/bridge/socket.h"
 #include "node/rpc/bridge_report.h"
 #include "node/sys/edge_mem.h"
 
@@ -21,8 +21,8 @@ struct tf_mqtt_bridge {
     tf_mqtt_protocol *protocol;
     tf_mqtt_push *push;
     tf_mqtt_pull *pull;
-    tf_mqtt_transport *transport; /* NULL: it waits for `dial_at` */
-    bool is_open;                 /* the protocol runs on the transport */
+    tf_mqtt_socket *socket; /* NULL: it waits for `dial_at` */
+    bool is_open;           /* the protocol runs on the socket */
     bool is_online;
     bool has_stored; /* in this run */
     size_t needed;   /* of input */
@@ -38,7 +38,7 @@ struct tf_mqtt_bridge {
 static void on_write(void *ctx, tf_slice bytes)
 {
     const tf_mqtt_bridge *bridge = ctx;
-    tf_mqtt_transport_write(bridge->transport, bytes);
+    tf_mqtt_socket_write(bridge->socket, bytes);
 }
 
 static tf_mqtt_verdict on_message(void *ctx, const tf_mqtt_packet *publish, const char *fault, uint64_t ticket)
@@ -98,7 +98,7 @@ void tf_mqtt_bridge_free(tf_mqtt_bridge *bridge)
             tf_mqtt_ledger_save(bridge->ledger);
         }
     }
-    tf_mqtt_transport_free(bridge->transport);
+    tf_mqtt_socket_free(bridge->socket);
     tf_mqtt_pull_free(bridge->pull);
     tf_mqtt_push_free(bridge->push);
     tf_mqtt_protocol_free(bridge->protocol);
@@ -128,19 +128,19 @@ static void go_offline(tf_mqtt_bridge *bridge, tf_time now, const char *why, boo
                            tf_log_str("reason", printable));
     }
     memcpy(bridge->offline_because, printable, sizeof(printable));
-    tf_mqtt_transport_free(bridge->transport);
-    bridge->transport = NULL;
+    tf_mqtt_socket_free(bridge->socket);
+    bridge->socket = NULL;
     bridge->is_open = bridge->is_online = false;
     tf_backoff_down(&bridge->backoff, now);
     bridge->dial_at = now + tf_backoff_next(&bridge->backoff, tf_edge_rand(), now, BACKOFF_MOST);
 }
 
-/* The broker's own explanation counts more than the transport's. */
+/* The broker's own explanation counts more than the socket's. */
 static void hang_up(tf_mqtt_bridge *bridge, tf_time now)
 {
     char why[TF_WHY_MAX];
     bool is_refusal = false;
-    const char *problem = tf_mqtt_transport_problem(bridge->transport, &is_refusal);
+    const char *problem = tf_mqtt_socket_problem(bridge->socket, &is_refusal);
     bool has_ending = bridge->is_open && tf_mqtt_protocol_phase(bridge->protocol) == TF_MQTT_PHASE_OFFLINE;
     tf_mqtt_protocol_lost(bridge->protocol, now);
     if (has_ending || problem == NULL) {
@@ -185,22 +185,22 @@ static void check_filters(tf_mqtt_bridge *bridge)
 
 static void receive(tf_mqtt_bridge *bridge, tf_time now)
 {
-    tf_mqtt_transport *transport = bridge->transport;
+    tf_mqtt_socket *socket = bridge->socket;
     tf_mqtt_protocol *protocol = bridge->protocol;
-    tf_mqtt_transport_state state = tf_mqtt_transport_run(transport, now, bridge->needed);
-    if (state == TF_MQTT_TRANSPORT_OPEN && !bridge->is_open) {
+    tf_mqtt_socket_state state = tf_mqtt_socket_run(socket, now, bridge->needed);
+    if (state == TF_MQTT_SOCKET_OPEN && !bridge->is_open) {
         bridge->is_open = true;
         tf_mqtt_protocol_open(protocol, now);
     }
     if (bridge->is_open) {
-        tf_slice input = tf_mqtt_transport_input(transport);
-        tf_mqtt_transport_consume(transport, tf_mqtt_protocol_receive(protocol, now, input, &bridge->needed));
+        tf_slice input = tf_mqtt_socket_input(socket);
+        tf_mqtt_socket_consume(socket, tf_mqtt_protocol_receive(protocol, now, input, &bridge->needed));
         check_filters(bridge);
     }
-    if (state == TF_MQTT_TRANSPORT_OPEN && now >= tf_mqtt_protocol_deadline(protocol)) {
-        tf_mqtt_protocol_tick(protocol, now, tf_mqtt_transport_undelivered(transport));
+    if (state == TF_MQTT_SOCKET_OPEN && now >= tf_mqtt_protocol_deadline(protocol)) {
+        tf_mqtt_protocol_tick(protocol, now, tf_mqtt_socket_undelivered(socket));
     }
-    if (state == TF_MQTT_TRANSPORT_ENDED ||
+    if (state == TF_MQTT_SOCKET_ENDED ||
         (bridge->is_open && tf_mqtt_protocol_phase(protocol) == TF_MQTT_PHASE_OFFLINE)) {
         hang_up(bridge, now);
     } else if (!bridge->is_online && tf_mqtt_protocol_phase(protocol) == TF_MQTT_PHASE_ONLINE) {
@@ -213,12 +213,12 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 {
     int64_t wall_ms = tf_edge_wall_ms();
     bool has_sent = false;
-    tf_mqtt_transport_flush(bridge->transport, bridge->needed > 0);
-    while (tf_mqtt_transport_has_room(bridge->transport) && tf_mqtt_protocol_send(bridge->protocol, now, wall_ms)) {
+    tf_mqtt_socket_flush(bridge->socket, bridge->needed > 0);
+    while (tf_mqtt_socket_has_room(bridge->socket) && tf_mqtt_protocol_send(bridge->protocol, now, wall_ms)) {
         has_sent = true;
     }
     if (has_sent) {
-        tf_mqtt_transport_flush(bridge->transport, bridge->needed > 0);
+        tf_mqtt_socket_flush(bridge->socket, bridge->needed > 0);
     }
     return has_sent;
 }
@@ -226,9 +226,9 @@ static bool transmit(tf_mqtt_bridge *bridge, tf_time now)
 static void dial(tf_mqtt_bridge *bridge, tf_time now)
 {
     tf_backoff_dial(&bridge->backoff, now);
-    bridge->transport = tf_mqtt_transport_new(&bridge->context);
+    bridge->socket = tf_mqtt_socket_new(&bridge->context);
     bridge->needed = 0;
-    if (bridge->transport == NULL) {
+    if (bridge->socket == NULL) {
         go_offline(bridge, now, "out of memory", false);
     }
 }
@@ -236,7 +236,7 @@ static void dial(tf_mqtt_bridge *bridge, tf_time now)
 static void disconnect(tf_mqtt_bridge *bridge, tf_time now)
 {
     tf_mqtt_protocol_close(bridge->protocol, now);
-    if (bridge->transport != NULL) {
+    if (bridge->socket != NULL) {
         go_offline(bridge, now, "the bridge has disconnected", false);
     }
 }
@@ -245,10 +245,10 @@ static tf_time next_deadline(const tf_mqtt_bridge *bridge, tf_time now)
 {
     tf_time deadline = needs_saving(bridge) ? bridge->save_at : TF_NEVER;
     deadline = tf_time_min(deadline, bridge->drain_by > now ? bridge->drain_by : TF_NEVER);
-    if (bridge->transport == NULL) {
+    if (bridge->socket == NULL) {
         return tf_time_min(deadline, bridge->drain_by == TF_NEVER ? bridge->dial_at : TF_NEVER);
     }
-    deadline = tf_time_min(deadline, tf_mqtt_transport_deadline(bridge->transport));
+    deadline = tf_time_min(deadline, tf_mqtt_socket_deadline(bridge->socket));
     deadline = tf_time_min(deadline, tf_mqtt_outflow_deadline(bridge->outflow, now));
     return tf_time_min(deadline, tf_mqtt_protocol_deadline(bridge->protocol));
 }
@@ -264,10 +264,10 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline)
         tf_mqtt_ledger_save(bridge->ledger);
         bridge->save_at = bridge->is_online ? now + SAVE_EVERY : now;
     }
-    if (bridge->transport == NULL && bridge->drain_by == TF_NEVER && now >= bridge->dial_at) {
+    if (bridge->socket == NULL && bridge->drain_by == TF_NEVER && now >= bridge->dial_at) {
         dial(bridge, now);
     }
-    if (bridge->transport != NULL) {
+    if (bridge->socket != NULL) {
         receive(bridge, now);
     }
     if (bridge->drain_by != TF_NEVER && (now >= bridge->drain_by || tf_mqtt_protocol_is_idle(bridge->protocol))) {
@@ -291,10 +291,15 @@ void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes
 
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge)
 {
-    return bridge->transport == NULL && (!tf_mqtt_push_is_busy(bridge->push) || tf_edge_now() >= bridge->drain_by);
+    return bridge->socket == NULL && (!tf_mqtt_push_is_busy(bridge->push) || tf_edge_now() >= bridge->drain_by);
 }
 
 /* -- status -------------------------------------------------------------------------------------------------------- */
+
+bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge)
+{
+    return bridge->is_online;
+}
 
 void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out)
 {

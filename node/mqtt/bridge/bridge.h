@@ -19,6 +19,7 @@ bool tf_mqtt_bridge_run(tf_mqtt_bridge *bridge, tf_time now, tf_time *deadline);
 void tf_mqtt_bridge_drain(tf_mqtt_bridge *bridge, tf_time now, bool unsubscribes);
 bool tf_mqtt_bridge_is_drained(const tf_mqtt_bridge *bridge);
 
+bool tf_mqtt_bridge_is_online(const tf_mqtt_bridge *bridge);
 /* Like tf_bridge_get_status and tf_bridge_next_channel. */
 void tf_mqtt_bridge_get_status(const tf_mqtt_bridge *bridge, tf_bridge_status *out);
 bool tf_mqtt_bridge_next_channel(const tf_mqtt_bridge *bridge, const void **position, tf_bridge_channel *out);

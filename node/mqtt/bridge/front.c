@@ -14,6 +14,8 @@
 #define START_AGAIN_AFTER TF_SECOND
 #define POLL_EVERY (100 * TF_MS)
 
+static const char standing_by[] = "another relay of this store runs it";
+
 /* One section. */
 typedef struct entry {
     tf_list_node in_list;
@@ -63,7 +65,7 @@ static void free_entry(entry *e)
     tf_list_remove(&e->in_list);
     tf_mqtt_bridge_free(e->bridge);
     tf_mqtt_bridge_settings_free(e->settings);
-    free(e);
+    tf_free(tf_edge_mem(), e, sizeof(*e));
 }
 
 static void clear_entries(tf_list *list)
@@ -82,7 +84,7 @@ static const char *obstacle(bridges *b, const entry *e, tf_time now, tf_time *de
     if (b->leases != NULL) {
         tf_mqtt_lease_state lease = tf_mqtt_leases_keep(b->leases, e->settings->name, now, deadline);
         if (lease != TF_MQTT_LEASE_HELD) {
-            return lease == TF_MQTT_LEASE_ELSEWHERE ? "another relay of this store runs it"
+            return lease == TF_MQTT_LEASE_ELSEWHERE ? standing_by
                                                     : "the store has not granted this relay the bridge's lease";
         }
     }
@@ -163,6 +165,19 @@ static bool next_channel(const void *bridge, const void **position, tf_bridge_ch
     return e->bridge != NULL && tf_mqtt_bridge_next_channel(e->bridge, position, out);
 }
 
+static bool metrics(const void *front, struct evbuffer *out)
+{
+    static const char name[] = "twofold_bridge_broker_up";
+    const bridges *b = front;
+    bool ok = tf_metrics_head(out, name, "Whether a bridge is connected to its MQTT broker.");
+    for (const entry *e = NULL; ok && b != NULL && (e = next_entry(&b->current, e)) != NULL;) {
+        ok = e->idle_because == standing_by ||
+             evbuffer_add_printf(out, "%s{bridge=\"%s\"} %d\n", name, e->settings->name,
+                                 e->bridge != NULL && tf_mqtt_bridge_is_online(e->bridge)) > 0;
+    }
+    return ok;
+}
+
 /* -- the configuration --------------------------------------------------------------------------------------------- */
 
 static void check(const tf_config *config, tf_findings *findings)
@@ -194,7 +209,7 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
         if (!tf_config_bridge_has_broker(&config->bridges[i])) {
             continue;
         }
-        entry *e = calloc(1, sizeof(*e));
+        entry *e = tf_alloc(tf_edge_mem(), sizeof(*e));
         if (e == NULL) {
             return tf_why_failed(TF_ERR_NOMEM, "bridge", why);
         }
@@ -345,4 +360,5 @@ const tf_front_kind tf_mqtt_bridges_front = {.name = "mqtt_bridges",
                                              .reload = reload,
                                              .drain = drain,
                                              .is_drained = is_drained,
+                                             .metrics = metrics,
                                              .free = free_front};

@@ -1,6 +1,6 @@
 #include "node/mqtt/bridge/intake.h"
 
-static tf_mqtt_arrival *arrival_of(tf_mqtt_intake *intake, uint64_t ticket)
+static tf_mqtt_intake_entry *entry_of(tf_mqtt_intake *intake, uint64_t ticket)
 {
     return &intake->ring[ticket % TF_MQTT_INTAKE_MAX];
 }
@@ -23,7 +23,7 @@ bool tf_mqtt_intake_is_resend(const tf_mqtt_intake *intake, const tf_mqtt_packet
 void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, bool is_settled)
 {
     uint32_t size = is_settled ? 0 : (uint32_t)(publish->topic.len + publish->properties.len + publish->payload.len);
-    *arrival_of(intake, intake->next++) = (tf_mqtt_arrival){
+    *entry_of(intake, intake->next++) = (tf_mqtt_intake_entry){
         .size = size, .id = publish->id, .qos = publish->qos, .is_settled = is_settled, .needs_ack = publish->qos > 0};
     intake->bytes += size;
     if (publish->qos == 2 && !is_unreleased(intake, publish->id)) {
@@ -35,16 +35,16 @@ void tf_mqtt_intake_add(tf_mqtt_intake *intake, const tf_mqtt_packet *publish, b
 void tf_mqtt_intake_settle(tf_mqtt_intake *intake, uint64_t ticket)
 {
     TF_ASSERT(ticket >= intake->first && ticket < intake->next);
-    arrival_of(intake, ticket)->is_settled = true;
+    entry_of(intake, ticket)->is_settled = true;
 }
 
 bool tf_mqtt_intake_next_ack(tf_mqtt_intake *intake, tf_mqtt_packet *out)
 {
-    while (intake->first < intake->next && arrival_of(intake, intake->first)->is_settled) {
-        const tf_mqtt_arrival *arrival = arrival_of(intake, intake->first++);
-        intake->bytes -= arrival->size;
-        if (arrival->needs_ack) {
-            *out = (tf_mqtt_packet){.type = arrival->qos == 1 ? TF_MQTT_PUBACK : TF_MQTT_PUBREC, .id = arrival->id};
+    while (intake->first < intake->next && entry_of(intake, intake->first)->is_settled) {
+        const tf_mqtt_intake_entry *entry = entry_of(intake, intake->first++);
+        intake->bytes -= entry->size;
+        if (entry->needs_ack) {
+            *out = (tf_mqtt_packet){.type = entry->qos == 1 ? TF_MQTT_PUBACK : TF_MQTT_PUBREC, .id = entry->id};
             return true;
         }
     }
@@ -60,7 +60,7 @@ void tf_mqtt_intake_release(tf_mqtt_intake *intake, uint16_t id)
 void tf_mqtt_intake_disconnect(tf_mqtt_intake *intake)
 {
     for (uint64_t ticket = intake->first; ticket < intake->next; ticket++) {
-        arrival_of(intake, ticket)->needs_ack = false;
+        entry_of(intake, ticket)->needs_ack = false;
     }
 }
 
@@ -73,9 +73,9 @@ void tf_mqtt_intake_forget_ids(tf_mqtt_intake *intake)
 void tf_mqtt_intake_abandon(tf_mqtt_intake *intake)
 {
     for (; intake->first < intake->next; intake->first++) {
-        const tf_mqtt_arrival *arrival = arrival_of(intake, intake->first);
-        if (arrival->qos == 2 && !arrival->is_settled) {
-            tf_mqtt_intake_release(intake, arrival->id);
+        const tf_mqtt_intake_entry *entry = entry_of(intake, intake->first);
+        if (entry->qos == 2 && !entry->is_settled) {
+            tf_mqtt_intake_release(intake, entry->id);
         }
     }
     intake->bytes = 0;

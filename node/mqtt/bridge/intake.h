@@ -8,13 +8,13 @@
 #define TF_MQTT_INTAKE_MAX 1024u
 #define TF_MQTT_INTAKE_BYTES ((size_t)4 << 20)
 
-typedef struct tf_mqtt_arrival {
+typedef struct tf_mqtt_intake_entry {
     uint32_t size;
     uint16_t id;
     uint8_t qos;
     bool is_settled;
     bool needs_ack; /* its connection is still open */
-} tf_mqtt_arrival;
+} tf_mqtt_intake_entry;
 
 typedef struct tf_mqtt_intake {
     uint64_t first; /* tickets */
@@ -22,7 +22,7 @@ typedef struct tf_mqtt_intake {
     size_t bytes;
     size_t unreleased;
     uint8_t unreleased_ids[65536 / 8]; /* of QoS 2 */
-    tf_mqtt_arrival ring[TF_MQTT_INTAKE_MAX];
+    tf_mqtt_intake_entry ring[TF_MQTT_INTAKE_MAX];
 } tf_mqtt_intake;
 
 bool tf_mqtt_intake_has_room(const tf_mqtt_intake *intake);

@@ -7,13 +7,13 @@ _Static_assert(TF_WHY_MAX == TF_BRIDGE_REASON_MAX + 1, "a reason has the size of
 void tf_mqtt_problem_set(tf_mqtt_problem *problem, const tf_mqtt_bridge_context *context, const char *source,
                          tf_slice code, const char *reason)
 {
-    char printable[TF_WHY_MAX];
-    tf_bridge_reason_set(printable, tf_slice_str(reason));
-    if (tf_slice_eq(code, tf_slice_str(problem->code)) && strcmp(printable, problem->reason) == 0) {
+    tf_mqtt_problem fresh = {0};
+    (void)snprintf(fresh.code, sizeof(fresh.code), "%.*s", (int)code.len, (const char *)code.data);
+    tf_bridge_reason_set(fresh.reason, tf_slice_str(reason));
+    if (memcmp(&fresh, problem, sizeof(fresh)) == 0) {
         return;
     }
-    (void)snprintf(problem->code, sizeof(problem->code), "%.*s", (int)code.len, (const char *)code.data);
-    memcpy(problem->reason, printable, sizeof(printable));
+    *problem = fresh;
     TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_stalled", tf_log_str("source", source),
                        tf_log_str("code", problem->code), tf_log_str("reason", problem->reason));
 }
@@ -22,7 +22,7 @@ void tf_mqtt_problem_clear(tf_mqtt_problem *problem, const tf_mqtt_bridge_contex
 {
     if (tf_mqtt_problem_is_set(problem)) {
         TF_MQTT_BRIDGE_LOG(context, TF_LOG_INFO, "bridge_resumed", tf_log_str("source", source));
-        problem->code[0] = problem->reason[0] = '\0';
+        *problem = (tf_mqtt_problem){0};
     }
 }
 

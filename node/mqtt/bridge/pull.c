@@ -44,7 +44,7 @@ static void close_target(target *t)
     tf_local_free(t->local);
     tf_list_remove(&t->inbox.in_ready);
     tf_list_remove(&t->in_pull);
-    free(t);
+    tf_free(tf_edge_mem(), t, sizeof(*t));
 }
 
 static void close_targets(tf_mqtt_pull *pull)
@@ -61,11 +61,11 @@ static target *target_for(tf_mqtt_pull *pull, tf_slice name)
     target *t = NULL;
     while ((t = next_target(pull, t)) != NULL && !tf_slice_eq(name, tf_slice_str(t->name))) {
     }
-    if (t != NULL || (t = calloc(1, sizeof(*t))) == NULL) {
+    if (t != NULL || (t = tf_alloc(tf_edge_mem(), sizeof(*t))) == NULL) {
         return t;
     }
     if (tf_local_open_as(pull->context->host->node, name, &pull->context->owner, false, &t->local) != TF_OK) {
-        free(t);
+        tf_free(tf_edge_mem(), t, sizeof(*t));
         return NULL;
     }
     memcpy(t->name, name.data, name.len);

@@ -64,7 +64,7 @@ static tf_err read_file(tf_mqtt_bridge_settings *s, const char *key, const char 
                         char start[TF_MQTT_BRIDGE_TEXT_MAX], char why[TF_WHY_MAX])
 {
     char block[TF_MQTT_BRIDGE_TEXT_MAX - 1];
-    struct stat about;
+    struct stat about = {0};
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     const char *problem = fd < 0 || fstat(fd, &about) != 0 ? strerror(errno) : NULL;
     problem = problem == NULL && !S_ISREG(about.st_mode) ? "not a regular file" : problem;
