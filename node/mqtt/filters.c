@@ -184,6 +184,7 @@ static void greet(filter *self)
 /* The relay's own topics are in no channel. A session without room gets their state as retained messages later. */
 static void announce(tf_mqtt_filters *filters, const tf_mqtt_message *message)
 {
+    TF_ASSERT(filters->matched != NULL);
     if (filters->outbox->backlog->is_online && tf_mqtt_filters_offer(filters, message, NULL) == TF_MQTT_NOT_NOW) {
         greet(filters->matched);
     }

@@ -48,9 +48,9 @@ typedef struct client {
     uint8_t output[OUTPUT_MAX];
     uint8_t qos[COUNT(filter_texts)];
     uint8_t sure, possible; /* filters */
-    tf_mqtt_type asking;    /* the request that has no answer yet */
-    size_t asked;
     bool is_asked;
+    tf_mqtt_type asking; /* the request that has no answer yet */
+    size_t asked;
     size_t retained_floor[COUNT(topics)], asked_retained[COUNT(topics)];
     size_t newest[CHANNELS];
     size_t received;
@@ -408,7 +408,7 @@ static bool read_output(client *c, size_t count)
     size_t at = 0;
     bool was_full = !has_room(c);
     for (tf_mqtt_header header; count > 0 && at < c->output_len; count--, at += header.size) {
-        tf_mqtt_packet packet;
+        tf_mqtt_packet packet = {0};
         bool is_valid =
             tf_mqtt_header_read(tf_slice_of(c->output + at, c->output_len - at), &header).why == NULL &&
             tf_mqtt_packet_decode(tf_slice_of(c->output + at, header.size), TF_MQTT_V5, TF_MQTT_FROM_SERVER, &packet)
