@@ -88,6 +88,50 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The gateway's certificate has expired or expires within 7 days"}
 
+      - alert: TwofoldMqttStalled
+        expr: twofold_mqtt_stalled_clients > 0 or twofold_mqtt_records_stalled == 1 or twofold_mqtt_channels_unavailable > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "MQTT publishes, sessions or subscribers wait for the store or a rate limit"}
+
+      - alert: TwofoldMqttNotAccepting
+        expr: twofold_mqtt_accepting == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations: {summary: "New MQTT clients cannot connect"}
+
+      - alert: TwofoldMqttSessionsNearLimit
+        expr: twofold_mqtt_sessions >= 0.9 * twofold_mqtt_sessions_max
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The relay is close to its limit on MQTT sessions"}
+
+      - alert: TwofoldMqttRefusals
+        expr: >-
+          increase(twofold_mqtt_publishes_refused_total[15m]) > 0
+          or increase(twofold_mqtt_retained_refused_total[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "MQTT messages were refused or not retained"}
+
+      - alert: TwofoldMqttClientsFailing
+        expr: >-
+          rate(twofold_mqtt_connects_refused_total[5m]) + rate(twofold_mqtt_protocol_errors_total[5m])
+          + rate(twofold_mqtt_takeovers_total[5m]) > 0.1
+        for: 15m
+        labels: {severity: info}
+        annotations: {summary: "MQTT clients keep being refused, closed or taken over"}
+
+      - alert: TwofoldMqttMessagesMissed
+        expr: increase(twofold_mqtt_missed_total[15m]) > 0
+        labels: {severity: warning}
+        annotations: {summary: "Messages were deleted before an MQTT session read them"}
+
+      - alert: TwofoldMqttCertificateExpiring
+        expr: twofold_mqtt_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The MQTT certificate has expired or expires within 7 days"}
+
       - alert: TwofoldMirrorStalled
         expr: sum without (state) (twofold_mirror_homes{state="stalled"}) > 0
         for: 5m

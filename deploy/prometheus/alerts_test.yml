@@ -153,6 +153,33 @@ tests:
         exp_samples:
           - {labels: '{alertname="TwofoldWebSocketsNearLimit"}', value: 1}
           - {labels: '{alertname="TwofoldCertificateExpiring"}', value: 1}
+  - name: an MQTT listener in every kind of trouble
+    interval: 1m
+    input_series:
+      - {series: twofold_mqtt_stalled_clients, values: 0x9 3x30}
+      - {series: twofold_mqtt_accepting, values: 1x9 0x30}
+      - {series: twofold_mqtt_sessions, values: 89x9 100x30}
+      - {series: twofold_mqtt_sessions_max, values: 100x40}
+      - {series: twofold_mqtt_publishes_refused_total, values: 0x9 0+1x30}
+      - {series: twofold_mqtt_connects_refused_total, values: 0+1x40}
+      - {series: twofold_mqtt_protocol_errors_total, values: 0x40}
+      - {series: twofold_mqtt_takeovers_total, values: 0x9 0+60x30}
+      - {series: twofold_mqtt_missed_total, values: 0x29 5x10}
+      - {series: twofold_mqtt_certificate_expiry_timestamp_seconds, values: 605400x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="TwofoldMqttStalled"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttNotAccepting"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttSessionsNearLimit"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttRefusals"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttClientsFailing"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttMessagesMissed"}', value: 1}
+          - {labels: '{alertname="TwofoldMqttCertificateExpiring"}', value: 1}
   - name: a long drive without Wi-Fi
     interval: 1m
     input_series:

@@ -261,6 +261,42 @@ static void print_gateway(const json_t *gateway, bool color, FILE *out)
     }
 }
 
+static void print_mqtt_client(const json_t *client, bool color, FILE *out)
+{
+    (void)color;
+    print_text("  client ", client, "client_id", out);
+    print_text(", user ", client, "user", out);
+    print_text(", ", client, "address", out);
+    print_text(", MQTT ", client, "version", out);
+    (void)fputs(when(client, "persistent", ", persistent"), out);
+    if (text(client, "stalled")[0] != '\0') {
+        print_text(", stalled: ", client, "stalled", out);
+        (void)fprintf(out, " with %s queued", size(client, "queued_bytes").text);
+    }
+    (void)fputc('\n', out);
+}
+
+static void print_mqtt(const json_t *mqtt, bool color, FILE *out)
+{
+    if (mqtt == NULL) {
+        return;
+    }
+    (void)fprintf(out, "\nmqtt: clients %.0f (%.0f stalled), %.0f of %.0f sessions (%.0f catching up), retained %.0f",
+                  number(mqtt, "clients"), number(mqtt, "stalled_clients"), number(mqtt, "sessions"),
+                  number(mqtt, "sessions_max"), number(mqtt, "lagging_sessions"), number(mqtt, "retained"));
+    print_text("; ", mqtt, "problem", out);
+    (void)fprintf(out, "%s%s\n  messages: %.0f received, %.0f delivered, %.0f missed, %.0f undeliverable\n",
+                  number(mqtt, "records_stalled") > 0 ? "; changes to sessions wait for the store" : "",
+                  number(mqtt, "channels_unavailable") > 0 ? "; a channel cannot be read" : "",
+                  number(mqtt, "received"), number(mqtt, "delivered"), number(mqtt, "missed"),
+                  number(mqtt, "undeliverable"));
+    (void)fprintf(
+        out, "  refused: %.0f connections, %.0f publishes, %.0f filters, %.0f retained; protocol errors %.0f\n",
+        number(mqtt, "connects_refused"), number(mqtt, "publishes_refused"), number(mqtt, "subscribes_refused"),
+        number(mqtt, "retained_refused"), number(mqtt, "protocol_errors"));
+    print_each(json_object_get(mqtt, "connections"), print_mqtt_client, color, out);
+}
+
 void tf_status_print(const json_t *status, bool color, FILE *out)
 {
     const json_t *config = json_object_get(status, "config");
@@ -301,4 +337,5 @@ void tf_status_print(const json_t *status, bool color, FILE *out)
     print_each(json_object_get(status, "peers"), print_peer, color, out);
     print_each(json_object_get(status, "channels"), print_channel, color, out);
     print_gateway(json_object_get(status, "websocket"), color, out);
+    print_mqtt(json_object_get(status, "mqtt"), color, out);
 }

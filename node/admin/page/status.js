@@ -31,6 +31,11 @@
  * @property {Record<"members" | "open" | "refused" | "bytes", number>} circuits
  * @property {Record<"connections" | "connections_max" | "user_count", number> & {problem?: string,
  *   refusals: Record<string, number>, users: {name: string, guest: boolean, connections: number}[]}} [websocket]
+ * @property {Record<"clients" | "stalled_clients" | "sessions" | "sessions_max" | "retained" | "received" | "delivered"
+ *   | "missed" | "connects_refused" | "publishes_refused" | "records_stalled" | "channels_unavailable", number>
+ *   & {problem?: string,
+ *   connections: (Record<"client_id" | "address" | "version", string> & Record<"user" | "stalled", string | null>
+ *   & {persistent: boolean, connected_seconds: number, queued_bytes: number})[]}} [mqtt]
  * @property {(Record<"name" | "state" | "subject" | "reason", string>
  *   & Record<"channels" | "lag" | "forwards" | "held", number>)[]} mirrors
  * @property {(Record<"name" | "peer" | "state" | "reason", string> & {channel_count: number}
@@ -313,7 +318,7 @@ function more(shown, total) {
 
 /** @param {Status} status */
 function drawNotices(status) {
-  const { checks, config, store, mirrors, websocket, key_conflicts: conflicts, peer_states: states } = status;
+  const { checks, config, store, mirrors, websocket, mqtt, key_conflicts: conflicts, peer_states: states } = status;
   const peers = [...status.peers, ...(filter.value.trim() ? [] : status.fleet?.peers ?? [])];
   const { degraded, down } = states;
   /** @template {{state: string}} T @param {T[]} items @param {string} state */
@@ -323,6 +328,7 @@ function drawNotices(status) {
     ...checks.map((check) => !check.ok && `Not ready: ${check.reason}.`),
     store.damaged_ranges && "The store is damaged.",
     websocket?.problem && `WebSocket clients cannot connect: ${websocket.problem}.`,
+    mqtt?.problem && `New MQTT clients cannot connect: ${mqtt.problem}.`,
     down && `${count(down)} ${down > 1 ? "peers are" : "peer is"} down${names(only(peers, "down"), down)}`,
   ].filter(Boolean).join(" ");
   const warnings = [
@@ -332,6 +338,9 @@ function drawNotices(status) {
     away.length && `A mirror cannot reach its home${names(away)}`,
     stalled.length && `A mirror is stalled${names(stalled)}`,
     ...fleetWarnings(status),
+    mqtt?.stalled_clients && `MQTT publishes are held up for ${count(mqtt.stalled_clients)} of the clients.`,
+    mqtt?.records_stalled && "Changes to MQTT sessions wait for the store.",
+    mqtt?.channels_unavailable && "A channel cannot be read for MQTT subscribers.",
     status.held_bytes && `${bytes(status.held_bytes)} are held until an unmetered uplink works`
       + names(status.peers.filter((peer) => peer.traffic?.held_bytes)),
     config.reload_failed && "The last reload failed.",
@@ -348,6 +357,21 @@ function eventRow({ time, level, event, ...fields }) {
   delete fields.instance; // too large for a JavaScript number
   return element("div.event", element("span.muted", new Date(time).toLocaleString()), colored(state, "span.state", event),
     element("span", Object.entries(fields).map((field) => field.join("=")).join(" ")));
+}
+
+/** @param {NonNullable<Status["mqtt"]>} mqtt */
+function drawMqtt(mqtt) {
+  fill("mqtt", element("h2", "MQTT"), card([{
+    Clients: count(mqtt.clients), Sessions: `${count(mqtt.sessions)} of ${count(mqtt.sessions_max)}`,
+    Received: rate("mqtt received", mqtt.received, perSecond),
+    Delivered: rate("mqtt delivered", mqtt.delivered, perSecond),
+    Retained: count(mqtt.retained), Missed: count(mqtt.missed),
+    Refused: `${count(mqtt.connects_refused)} connections, ${count(mqtt.publishes_refused)} publishes`,
+  }]), mqtt.connections.length ? card(mqtt.connections.map((client) => ({
+    Client: annotated(client.client_id, client.version, client.persistent && "persistent", client.address),
+    User: client.user ?? "", State: annotated(client.stalled ? "stalled" : "up", client.stalled ?? false),
+    Queued: bytes(client.queued_bytes), Connected: duration(client.connected_seconds),
+  }))) : "");
 }
 
 /** @param {Status} status */
@@ -396,6 +420,8 @@ function draw(status) {
   }] : [], "The gateway is off."), websocket?.users.length ? card(websocket.users.map((user) => ({
     User: annotated(user.name, user.guest && "guest"), Connections: count(user.connections),
   }))) : "");
+  if (status.mqtt) drawMqtt(status.mqtt);
+  else fill("mqtt");
   fill("store", card([{
     Kind: store.kind, Size: bytes(store.bytes), Free: freeSpace, Channels: count(store.channels),
     Messages: count(store.messages), "Write errors": count(store.write_errors),
