@@ -5,7 +5,6 @@
 #include <openssl/ssl.h>
 
 #include "node/config/secret.h"
-#include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
 
 #define CROWDED_GRACE (2 * TF_SECOND) /* for a handshake, while others wait for its place */
@@ -25,7 +24,6 @@ static void on_crowded(evutil_socket_t fd, short what, void *ctx)
 {
     (void)fd, (void)what;
     tf_listeners *listeners = ctx;
-    (void)tf_local_hub_enter(listeners->host->node);
     TF_LOG(listeners->host->log, TF_LOG_WARN, "handshakes_full", NULL, tf_log_str("gateway", listeners->kind->name),
            tf_log_uint("handshakes", listeners->handshakes));
     listeners->kind->crowded(listeners->ctx);

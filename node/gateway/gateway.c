@@ -28,6 +28,7 @@ static void update_admission(tf_gateway *gateway)
 static void on_crowded(void *ctx)
 {
     tf_gateway *gateway = ctx;
+    (void)tf_local_hub_enter(gateway->host->node);
     gateway->refusals[TF_GW_CAUSE_HANDSHAKES]++;
     tf_gw_conn_free(conn_at(gateway->transient.head.next));
 }

@@ -36,6 +36,7 @@ typedef struct tf_mqtt_limits {
     X(retained_bytes, "retained_bytes", "Size of the retained MQTT messages.")                                         \
     X(records_waiting, "records_waiting", "Changes to MQTT sessions and wills that are not committed yet.")            \
     X(records_stalled, "records_stalled", "1 while the store refuses changes to MQTT sessions and wills.")             \
+    X(channels_unavailable, "channels_unavailable", "Channels of [topic] sections that MQTT cannot open or read.")     \
     X(connects, "connects_total", "Accepted MQTT connections.")                                                        \
     X(connects_refused, "connects_refused_total", "MQTT connections refused by CONNACK or for lack of room.")          \
     X(protocol_errors, "protocol_errors_total", "MQTT connections closed for invalid or oversized packets.")           \

@@ -1,7 +1,7 @@
 #include "node/mqtt/buffer.h"
 
-#define BUDGET ((size_t)128 << 20)
-#define SMALL 4096u /* a buffer of this size may exceed the budget */
+#define BUDGET ((size_t)256 << 20)
+#define SMALL ((size_t)32 << 10) /* such a buffer may exceed the budget, so a small read always fits */
 
 static void release(tf_mqtt_buffers *buffers, const tf_mqtt_buffer *buffer)
 {

@@ -1,6 +1,7 @@
 /* The life of a client: its output, its timeouts and its end. */
 #include "node/mqtt/client_internal.h"
 
+#define CLAIMED_NAME_MAX 64u
 #define GRACE TF_SECOND                /* for the answers that an ending connection is owed */
 #define UNREAD_MAX ((size_t)256 << 10) /* input pauses for a client that does not read its answers */
 
@@ -16,6 +17,13 @@ void tf_mqtt_client_enter(tf_mqtt_client *client, tf_mqtt_client_state state)
     client->transport->changed(client->owner);
 }
 
+/* Some devices send their token as the user name. */
+static tf_slice without_secret(tf_slice user)
+{
+    bool is_token = user.len > CLAIMED_NAME_MAX || (user.len >= 3 && memcmp(user.data, "eyJ", 3) == 0);
+    return is_token ? tf_slice_str("(withheld)") : user;
+}
+
 void tf_mqtt_client_log(const tf_mqtt_client *client, tf_log_level level, const char *event, const char *why)
 {
     tf_mqtt_packet connect = {0};
@@ -27,6 +35,7 @@ void tf_mqtt_client_log(const tf_mqtt_client *client, tf_log_level level, const 
     } else if (input.len > 0 && tf_mqtt_header_read(input, &header).why == NULL && header.size > 0 &&
                header.size <= input.len) {
         (void)tf_mqtt_packet_decode(tf_slice_of(input.data, header.size), TF_MQTT_V311, TF_MQTT_FROM_CLIENT, &connect);
+        connect.connect.user = without_secret(connect.connect.user);
     }
     TF_MQTT_LOG(tf_mqtt_broker_of(client), level, event, tf_log_address("address", client->address),
                 tf_log_bytes("client", connect.connect.client_id), tf_log_bytes("user", connect.connect.user),
@@ -204,15 +213,15 @@ const tf_mqtt_replies tf_mqtt_client_replies = {.answer = answer, .resume = resu
 
 /* -- timeouts ------------------------------------------------------------------------------------------------------ */
 
-static bool has_queue_room(const tf_mqtt_client *client)
+bool tf_mqtt_client_can_queue(const tf_mqtt_client *client, size_t size)
 {
-    return tf_mqtt_publisher_has_room(client->publisher, (size_t)client->held.len + client->releases.len);
+    return client->state == TF_MQTT_OPEN &&
+           tf_mqtt_publisher_has_room(client->publisher, size + client->held.len + client->releases.len);
 }
 
 bool tf_mqtt_client_wants_input(const tf_mqtt_client *client)
 {
-    return client->state == TF_MQTT_AWAITING ||
-           (client->state == TF_MQTT_OPEN && has_queue_room(client) && client->unread < UNREAD_MAX);
+    return client->state == TF_MQTT_AWAITING || (tf_mqtt_client_can_queue(client, 0) && client->unread < UNREAD_MAX);
 }
 
 /* Silence is not the client's fault while the relay holds it up, or has yet to read what it sent. */

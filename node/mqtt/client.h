@@ -51,6 +51,8 @@ void tf_mqtt_client_wake(tf_mqtt_client *client);
 void tf_mqtt_client_cut(tf_mqtt_client *client, uint8_t reason, const char *why);
 
 bool tf_mqtt_client_wants_input(const tf_mqtt_client *client);
+/* Whether a read of this size would still fit into its queue. Otherwise keep reads small. */
+bool tf_mqtt_client_can_queue(const tf_mqtt_client *client, size_t size);
 bool tf_mqtt_client_is_authenticated(const tf_mqtt_client *client);
 /* It has written its last output. Flush that, and free it. */
 bool tf_mqtt_client_is_closed(const tf_mqtt_client *client);

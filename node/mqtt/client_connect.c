@@ -152,6 +152,7 @@ static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet
         .clean_start = packet->connect.clean_start,
         .expiry_s = expiry_of(packet),
         .receive_maximum = (uint16_t)tf_mqtt_properties_number(properties, TF_MQTT_PROP_RECEIVE_MAXIMUM, UINT16_MAX),
+        .topic_aliases = (uint16_t)tf_mqtt_properties_number(properties, TF_MQTT_PROP_TOPIC_ALIAS_MAXIMUM, 0),
         .max_packet = tf_mqtt_properties_number(properties, TF_MQTT_PROP_MAXIMUM_PACKET_SIZE, UINT32_MAX)};
     tf_mqtt_session *session = NULL;
     tf_err err =

@@ -117,7 +117,8 @@ static void on_ready(evutil_socket_t fd, short what, void *ctx)
     if (((what & EV_READ) == 0 && !socket->read_needs_write) || !is_reading(conn)) {
         return;
     }
-    size_t cap = conn->is_admitted || conn->linger != NULL ? sizeof(server->input) : TF_SOCKET_RECORD;
+    bool takes_much = conn->linger != NULL || tf_mqtt_client_can_queue(conn->client, sizeof(server->input));
+    size_t cap = takes_much ? sizeof(server->input) : TF_SOCKET_RECORD;
     feed(conn, tf_slice_of(server->input, tf_socket_read(socket, server->input, cap)));
 }
 
@@ -179,8 +180,8 @@ void tf_mqtt_conns_visit(tf_mqtt_server *server)
 /* The caller gives it a socket, with on_ready as the callback, and then calls start. NULL: out of memory. */
 static tf_mqtt_conn *conn_new(tf_mqtt_server *server, const tf_address *address)
 {
-    tf_mqtt_conn *conn = malloc(sizeof(*conn));
     tf_mqtt_server_enter(server);
+    tf_mqtt_conn *conn = tf_mqtt_server_start_parts(server) == TF_OK ? malloc(sizeof(*conn)) : NULL;
     if (conn != NULL) {
         *conn = (tf_mqtt_conn){.server = server, .address = *address};
         enlist(conn, false);

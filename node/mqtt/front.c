@@ -1,6 +1,7 @@
 /* Assembles the broker's parts and runs them from one event. Also reload and shutdown. */
 #include "node/mqtt/front.h"
 
+#include "node/hub/hub_retention.h"
 #include "node/mqtt/retained.h"
 #include "node/mqtt/server.h"
 #include "node/mqtt/session.h"
@@ -21,7 +22,7 @@ void tf_mqtt_server_enter(tf_mqtt_server *server)
 static void wake(tf_mqtt_broker *broker)
 {
     tf_mqtt_server *server = broker->owner;
-    if (!server->is_woken && !server->is_in_turn) {
+    if (!server->is_woken && !server->is_in_turn && tf_mqtt_server_is_running(server)) {
         event_active(server->turn, EV_TIMEOUT, 0);
     }
     server->is_woken = true;
@@ -128,6 +129,48 @@ static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
         .drops_refused = own->refused == TF_MQTT_REFUSED_DROP};
 }
 
+static tf_err open_records(tf_mqtt_server *server, tf_mqtt_records_node **records, const char *name)
+{
+    return *records != NULL
+               ? TF_OK
+               : tf_mqtt_records_node_open(records, server->host->node, name, wake_for_records, &server->broker);
+}
+
+tf_err tf_mqtt_server_start_parts(tf_mqtt_server *server)
+{
+    tf_mqtt_broker *broker = &server->broker;
+    tf_err err = open_records(server, &server->session_records, TF_MQTT_SESSIONS_TABLE);
+    err = err == TF_OK ? open_records(server, &server->retained_records, TF_MQTT_RETAINED_TABLE) : err;
+    if (err == TF_OK && broker->retained == NULL) {
+        broker->records = tf_mqtt_records_of(server->session_records);
+        err = tf_mqtt_retained_new(&broker->retained, broker, tf_mqtt_records_of(server->retained_records));
+    }
+    if (err == TF_OK && broker->sessions == NULL) {
+        err = tf_mqtt_sessions_new(&broker->sessions, broker, tf_mqtt_clients_end_session);
+    }
+    if (err == TF_OK && server->sys_topics == NULL) {
+        server->sys_topics = tf_mqtt_sys_topics_new(broker, server->host);
+    }
+    if (server->sys_topics != NULL && broker->clients == NULL) {
+        broker->clients = tf_mqtt_clients_new(broker);
+        server->is_woken = false;
+        wake(broker);
+    }
+    return tf_mqtt_server_is_running(server) ? TF_OK : TF_ERR_NOMEM;
+}
+
+/* The parts create channels and tables. So a relay that only has a WebSocket listener, and has never been used for MQTT,
+ * starts them when a client comes. */
+static tf_err start_parts_if_needed(tf_mqtt_server *server)
+{
+    const tf_config_mqtt *own = &server->host->config->mqtt;
+    tf_store_channel stored;
+    bool is_needed = own->has_listener || own->has_section || own->topic_count > 0 ||
+                     tf_hub_find_stored(server->broker.hub, tf_slice_str(TF_MQTT_SESSIONS_TABLE), &stored) == TF_OK ||
+                     tf_hub_find_stored(server->broker.hub, tf_slice_str(TF_MQTT_RETAINED_TABLE), &stored) == TF_OK;
+    return is_needed ? tf_mqtt_server_start_parts(server) : TF_OK;
+}
+
 static tf_err reload(void *front, bool is_accepted)
 {
     tf_mqtt_server *server = front;
@@ -135,6 +178,9 @@ static tf_err reload(void *front, bool is_accepted)
     adopt_settings(server, is_accepted);
     if (!is_accepted) {
         return TF_OK;
+    }
+    if (!tf_mqtt_server_is_running(server)) {
+        return start_parts_if_needed(server);
     }
     server->broker.reloads++;
     tf_mqtt_retained_reload(server->broker.retained);
@@ -147,29 +193,6 @@ static tf_err reload(void *front, bool is_accepted)
 }
 
 /* -- life ---------------------------------------------------------------------------------------------------------- */
-
-static tf_err start_parts(tf_mqtt_server *server)
-{
-    tf_mqtt_broker *broker = &server->broker;
-    tf_node *node = server->host->node;
-    tf_err err =
-        tf_mqtt_records_node_open(&server->session_records, node, TF_MQTT_SESSIONS_TABLE, wake_for_records, broker);
-    if (err == TF_OK) {
-        broker->records = tf_mqtt_records_of(server->session_records);
-        err = tf_mqtt_records_node_open(&server->retained_records, node, TF_MQTT_RETAINED_TABLE, wake_for_records,
-                                        broker);
-    }
-    err = err == TF_OK ? tf_mqtt_retained_new(&broker->retained, broker, tf_mqtt_records_of(server->retained_records))
-                       : err;
-    err = err == TF_OK ? tf_mqtt_sessions_new(&broker->sessions, broker, tf_mqtt_clients_end_session) : err;
-    if (err != TF_OK) {
-        return err;
-    }
-    broker->clients = tf_mqtt_clients_new(broker);
-    server->sys_topics = tf_mqtt_sys_topics_new(broker, server->host);
-    wake(broker);
-    return broker->clients == NULL || server->sys_topics == NULL ? TF_ERR_NOMEM : TF_OK;
-}
 
 static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
 {
@@ -203,7 +226,7 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
         return err;
     }
     adopt_settings(server, true);
-    err = start_parts(server);
+    err = start_parts_if_needed(server);
     return err == TF_OK ? tf_listeners_open(&server->listeners, addresses, why) : err;
 }
 
@@ -221,6 +244,9 @@ static bool is_drained(const void *front)
 {
     const tf_mqtt_server *server = front;
     const tf_mqtt_broker *broker = &server->broker;
+    if (!tf_mqtt_server_is_running(server)) {
+        return true;
+    }
     bool is_saved = tf_mqtt_records_are_stalled(broker->records) || !tf_mqtt_records_are_loaded(broker->records) ||
                     (tf_mqtt_sessions_are_saved(broker->sessions) && tf_mqtt_records_backlog(broker->records) == 0);
     return tf_list_is_empty(&server->admitted) && is_saved && tf_mqtt_retained_is_drained(broker->retained);

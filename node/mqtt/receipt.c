@@ -28,6 +28,7 @@ void tf_mqtt_id_remove(tf_mqtt_broker *broker, tf_mqtt_record_kind kind, tf_mqtt
     }
 }
 
+/* State (1), packet id (2), digest, epoch and head (8 each), channel and user (each after a length of 2), client id. */
 tf_err tf_mqtt_receipt_put(tf_mqtt_broker *broker, const tf_mqtt_receipt *receipt)
 {
     uint8_t key[TF_MQTT_ID_KEY_LEN];

@@ -25,13 +25,6 @@ static int64_t counter_at(const tf_mqtt_server *server, size_t index)
     return value;
 }
 
-/* Behind a WebSocket listener alone, MQTT is not reported until it is used. */
-static bool is_in_use(const tf_mqtt_server *server)
-{
-    const tf_mqtt_counters *counts = &server->broker.counters;
-    return server->listeners.count > 0 || counts->connects + counts->connects_refused + counts->sessions > 0;
-}
-
 static const char *problem_of(const tf_mqtt_server *server)
 {
     const tf_mqtt_broker *broker = &server->broker;
@@ -48,7 +41,7 @@ static const char *problem_of(const tf_mqtt_server *server)
 bool tf_mqtt_metrics(const void *front, struct evbuffer *out)
 {
     const tf_mqtt_server *server = front;
-    bool on = server != NULL && is_in_use(server);
+    bool on = server != NULL && tf_mqtt_server_is_running(server);
     struct ssl_ctx_st *tls = on ? server->listeners.tls : NULL;
     bool ok = tf_metrics_put(out, PREFIX "certificate_expiry_timestamp_seconds", "When the MQTT certificate expires.",
                              tls != NULL, tls != NULL ? tf_socket_tls_expiry(tls) : 0) &&
@@ -109,7 +102,7 @@ static void list_connections(json_t *list, const tf_mqtt_server *server, bool st
 json_t *tf_mqtt_status(const void *front, tf_slice match, uint64_t limit)
 {
     const tf_mqtt_server *server = front;
-    if (!is_in_use(server)) {
+    if (!tf_mqtt_server_is_running(server)) {
         return json_null();
     }
     struct ssl_ctx_st *tls = server->listeners.tls;

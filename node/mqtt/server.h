@@ -42,6 +42,13 @@ typedef struct tf_mqtt_conn {
 
 /* Sets the clocks. Call it first in each callback of the loop. */
 void tf_mqtt_server_enter(tf_mqtt_server *server);
+/* Makes the parts of the broker that it does not have yet. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_server_start_parts(tf_mqtt_server *server);
+
+static inline bool tf_mqtt_server_is_running(const tf_mqtt_server *server)
+{
+    return server->broker.clients != NULL;
+}
 
 /* -- conn.c -------------------------------------------------------------------------------------------------------- */
 
