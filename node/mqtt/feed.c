@@ -407,10 +407,13 @@ tf_time tf_mqtt_feeds_run(tf_mqtt_feeds *feeds)
 {
     tf_time deadline = add_missing(feeds) ? TF_NEVER : feeds->broker->now + RETRY;
     uint64_t version = tf_hub_traffic_version(feeds->broker->hub);
+    uint64_t failed = 0;
     for (tf_mqtt_feed *feed = NULL; (feed = tf_mqtt_feeds_next(feeds, feed)) != NULL;) {
         feed->rank = version == feeds->traffic_version ? feed->rank : rank_of(feed);
         deadline = tf_time_min(deadline, run_feed(feed));
+        failed += feed->retry_at != 0;
     }
+    feeds->broker->counters.channels_unavailable = failed;
     feeds->traffic_version = version;
     pass_marks(feeds);
     return deadline;

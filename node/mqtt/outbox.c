@@ -273,6 +273,19 @@ bool tf_mqtt_outbox_has_room(const tf_mqtt_outbox *outbox, uint8_t qos)
     return fits(outbox, qos, false);
 }
 
+bool tf_mqtt_outbox_may_read(const tf_mqtt_outbox *outbox, const tf_mqtt_message *message)
+{
+    if (outbox->client.login != NULL) {
+        return tf_mqtt_may_read(outbox->client.login, message->channel, message->topic);
+    }
+    tf_mqtt_login *login = NULL;
+    tf_err err =
+        tf_mqtt_login_restore(&login, outbox->broker->access, outbox->proof, outbox->user, outbox->backlog->name);
+    bool may_read = err == TF_OK ? tf_mqtt_may_read(login, message->channel, message->topic) : err == TF_ERR_NOMEM;
+    tf_mqtt_login_free(login);
+    return may_read;
+}
+
 static tf_slice write_trailer(const tf_mqtt_message *message, tf_writer *w)
 {
     if (message->time_ms != 0) {
@@ -344,7 +357,7 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
     bool is_repeat = again != NULL && debtor == outbox->backlog;
     uint8_t qos = message->qos < grant->qos ? message->qos : grant->qos;
     qos = is_repeat ? again->qos : qos;
-    if (outbox->client.login != NULL && !tf_mqtt_may_read(outbox->client.login, message->channel, message->topic)) {
+    if (outbox->is_started && !tf_mqtt_outbox_may_read(outbox, message)) {
         return TF_MQTT_SKIPPED;
     }
     if (!fits(outbox, qos, is_repeat)) {
@@ -391,10 +404,10 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
 
 /* -- connections --------------------------------------------------------------------------------------------------- */
 
-void tf_mqtt_outbox_init(tf_mqtt_outbox *outbox, tf_mqtt_broker *broker, tf_mqtt_backlog *backlog,
+void tf_mqtt_outbox_init(tf_mqtt_outbox *outbox, tf_mqtt_broker *broker, tf_mqtt_backlog *backlog, tf_slice user,
                          void (*committed)(tf_mqtt_outbox *outbox))
 {
-    *outbox = (tf_mqtt_outbox){.broker = broker, .backlog = backlog, .committed = committed};
+    *outbox = (tf_mqtt_outbox){.broker = broker, .backlog = backlog, .user = user, .committed = committed};
     tf_list_init(&outbox->flights);
 }
 
@@ -409,6 +422,7 @@ void tf_mqtt_outbox_clear(tf_mqtt_outbox *outbox)
 void tf_mqtt_outbox_attach(tf_mqtt_outbox *outbox, const tf_mqtt_attachment *client)
 {
     outbox->client = *client;
+    outbox->proof = tf_mqtt_login_identity(client->login)->proof;
 }
 
 void tf_mqtt_outbox_start(tf_mqtt_outbox *outbox)
@@ -462,7 +476,7 @@ void tf_mqtt_outbox_detach(tf_mqtt_outbox *outbox)
 }
 
 /* -- records ---------------------------------------------------------------------------------------------------------
- * The last packet id; the flights that no backlog owes, up to the id 0; the backlog. */
+ * The proof of the login; the last packet id; the flights that no backlog owes, up to the id 0; the backlog. */
 
 static bool is_listed(const tf_mqtt_flight *flight)
 {
@@ -471,7 +485,7 @@ static bool is_listed(const tf_mqtt_flight *flight)
 
 size_t tf_mqtt_outbox_record_size(const tf_mqtt_outbox *outbox)
 {
-    size_t size = 2 * sizeof(uint16_t) + tf_mqtt_backlog_record_size(outbox->backlog);
+    size_t size = 1 + 2 * sizeof(uint16_t) + tf_mqtt_backlog_record_size(outbox->backlog);
     for (const tf_mqtt_flight *flight = NULL; (flight = next_flight(outbox, flight)) != NULL;) {
         size += FLIGHT_RECORD_MAX + flight->topic_len;
     }
@@ -480,6 +494,7 @@ size_t tf_mqtt_outbox_record_size(const tf_mqtt_outbox *outbox)
 
 void tf_mqtt_outbox_write_record(const tf_mqtt_outbox *outbox, tf_writer *w)
 {
+    tf_wr_u8(w, (uint8_t)outbox->proof);
     tf_wr_u16(w, outbox->last_id);
     for (const tf_mqtt_flight *flight = NULL; (flight = next_flight(outbox, flight)) != NULL;) {
         if (is_listed(flight)) {
@@ -516,6 +531,8 @@ static tf_err read_listed(tf_mqtt_outbox *outbox, tf_reader *r)
 
 tf_err tf_mqtt_outbox_read_record(tf_mqtt_outbox *outbox, tf_reader *r)
 {
+    uint8_t proof = tf_rd_u8(r);
+    outbox->proof = proof <= TF_MQTT_BY_TOKEN ? (tf_mqtt_proof)proof : TF_MQTT_BY_TOKEN;
     outbox->last_id = tf_rd_u16(r);
     tf_err err = read_listed(outbox, r);
     if (err == TF_OK) {

@@ -23,8 +23,10 @@ typedef struct tf_mqtt_outbox {
     void (*committed)(struct tf_mqtt_outbox *outbox);
     tf_mqtt_attachment client; /* zeroed while there is none */
     bool is_started;
-    tf_list flights; /* in the order in which they were first sent */
-    uint32_t sent;   /* flights with is_sent */
+    tf_mqtt_proof proof; /* of the last login */
+    tf_slice user;       /* borrowed */
+    tf_list flights;     /* in the order in which they were first sent */
+    uint32_t sent;       /* flights with is_sent */
     uint32_t count;
     uint32_t due_retained;
     uint16_t last_id;
@@ -40,7 +42,7 @@ typedef struct tf_mqtt_outbox {
 } tf_mqtt_outbox;
 
 /* `committed` is called when output that waited was released. */
-void tf_mqtt_outbox_init(tf_mqtt_outbox *outbox, tf_mqtt_broker *broker, tf_mqtt_backlog *backlog,
+void tf_mqtt_outbox_init(tf_mqtt_outbox *outbox, tf_mqtt_broker *broker, tf_mqtt_backlog *backlog, tf_slice user,
                          void (*committed)(tf_mqtt_outbox *outbox));
 /* Detach first. */
 void tf_mqtt_outbox_clear(tf_mqtt_outbox *outbox);
@@ -68,6 +70,8 @@ bool tf_mqtt_outbox_has_room(const tf_mqtt_outbox *outbox, uint8_t qos);
  * is too large for the client. */
 tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *debtor, const tf_mqtt_message *message,
                                     const tf_mqtt_grant *grant, tf_mqtt_flight *again);
+/* Also while the client is away. The claims of its token are then unknown, and taken to allow it. */
+bool tf_mqtt_outbox_may_read(const tf_mqtt_outbox *outbox, const tf_mqtt_message *message);
 /* The oldest flight of a retained message that must be sent again, or NULL. */
 tf_mqtt_flight *tf_mqtt_outbox_due_retained(const tf_mqtt_outbox *outbox);
 /* The message of this flight, which no backlog owes, cannot be sent again. */

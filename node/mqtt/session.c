@@ -215,7 +215,7 @@ static tf_mqtt_session *make(tf_mqtt_sessions *sessions, tf_slice user, tf_slice
     session->user = tf_keep(&at, user);
     session->client_id = tf_keep(&at, client_id);
     tf_mqtt_backlog_init(&session->backlog, sessions->parts.backlogs, &kind, session->client_id);
-    tf_mqtt_outbox_init(&session->outbox, broker, &session->backlog, committed);
+    tf_mqtt_outbox_init(&session->outbox, broker, &session->backlog, session->user, committed);
     tf_mqtt_filters_init(&session->filters, sessions->parts.index, &session->outbox, number);
     tf_list_append(&sessions->all, &session->in_all);
     broker->counters.sessions++;

@@ -49,7 +49,39 @@ static tf_mqtt_offered offer_to(const tf_mqtt_member *member, const tf_mqtt_mess
     return tf_mqtt_outbox_send(member->outbox, &member->group->backlog, message, &grant, again);
 }
 
-/* A message that the connected members may not read waits for those that are away, unless it has QoS 0. */
+static const tf_mqtt_member *next_member(const group *self, const tf_mqtt_member *after)
+{
+    tf_list_node *node = after == NULL ? self->members.head.next : after->in_group.next;
+    return node == &self->members.head ? NULL : TF_CONTAINER(node, tf_mqtt_member, in_group);
+}
+
+static bool has_token_of(const group *self, tf_slice user)
+{
+    const tf_mqtt_member *at = next_member(self, NULL);
+    while (at != NULL &&
+           !(at->is_online && at->outbox->proof == TF_MQTT_BY_TOKEN && tf_slice_eq(at->outbox->user, user))) {
+        at = next_member(self, at);
+    }
+    return at != NULL;
+}
+
+/* True if only members that are away may read it. Otherwise any client could empty the backlog by joining the group.
+ * Tokens of one user are taken to have the same claims. */
+static bool is_for_absent_member(const group *self, const tf_mqtt_message *message)
+{
+    bool is_awaited = false;
+    for (const tf_mqtt_member *at = NULL; self->online < self->count && (at = next_member(self, at)) != NULL;) {
+        if (at->is_online && tf_mqtt_outbox_may_read(at->outbox, message)) {
+            return false;
+        }
+        if (!at->is_online && !is_awaited) {
+            is_awaited = !(at->outbox->proof == TF_MQTT_BY_TOKEN && has_token_of(self, at->outbox->user)) &&
+                         tf_mqtt_outbox_may_read(at->outbox, message);
+        }
+    }
+    return is_awaited;
+}
+
 static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *message, tf_mqtt_flight *again)
 {
     group *self = TF_CONTAINER(backlog, group, backlog);
@@ -62,10 +94,10 @@ static tf_mqtt_offered offer(tf_mqtt_backlog *backlog, const tf_mqtt_message *me
         tf_mqtt_member *member = TF_CONTAINER(self->members.head.next, tf_mqtt_member, in_group);
         tf_list_remove(&member->in_group);
         tf_list_append(&self->members, &member->in_group);
-        tf_mqtt_offered one = member->is_online || qos > 0 ? offer_to(member, message, again) : TF_MQTT_SKIPPED;
+        tf_mqtt_offered one = member->is_online ? offer_to(member, message, again) : TF_MQTT_SKIPPED;
         result = one == TF_MQTT_SKIPPED ? result : one;
     }
-    return result;
+    return result == TF_MQTT_SKIPPED && qos > 0 && is_for_absent_member(self, message) ? TF_MQTT_NOT_NOW : result;
 }
 
 static void abandon(tf_mqtt_backlog *backlog, tf_mqtt_flight *flight)

@@ -112,11 +112,12 @@ def test_trimmed_deleted_and_rerouted_channels(world):
     relay.stop()
 
 
-def test_group_keeps_a_message_that_its_connected_member_may_not_read(world):
+def test_group_keeps_a_message_that_only_an_absent_member_may_read(world):
     acl = world.write("acl", "pattern readwrite job/%c\npattern write job/#\n")
     relay = clients.Relay(world, clients.ANONYMOUS + f"acl_file = {acl}\n")
     persistent(relay, "a", False).subscribe("$share/g/job/+", qos=1).disconnect()
     other = relay.raw("b").subscribe("$share/g/job/+", qos=1)
+    other.publish("job/nobody").publish("job/b").receive("job/b")
     other.publish("job/a").publish("job/nobody").publish("job/b").settle()
     member = persistent(relay, "a")
     member.receive("job/a")

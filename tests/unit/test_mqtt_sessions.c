@@ -96,6 +96,19 @@ const tf_mqtt_identity *tf_mqtt_login_identity(const tf_mqtt_login *login)
     return &login->identity;
 }
 
+tf_err tf_mqtt_login_restore(tf_mqtt_login **out, tf_mqtt_access *access, tf_mqtt_proof proof, tf_slice user,
+                             tf_slice client_id)
+{
+    (void)access, (void)proof, (void)user, (void)client_id;
+    *out = &clients[0].login;
+    return TF_OK;
+}
+
+void tf_mqtt_login_free(tf_mqtt_login *login)
+{
+    (void)login;
+}
+
 bool tf_mqtt_may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
 {
     return login != NULL && channel.len > 0 && topic.len > 0;
@@ -272,7 +285,13 @@ static const tf_mqtt_outlet outlet = {append, has_room, resume, close_client};
 static void attach(client *c)
 {
     bool was_present = false;
-    tf_mqtt_attachment attachment = {&outlet, c, &c->login, TF_MQTT_V5, false, UINT32_MAX, c->window, UINT32_MAX, 0};
+    tf_mqtt_attachment attachment = {.outlet = &outlet,
+                                     .owner = c,
+                                     .login = &c->login,
+                                     .version = TF_MQTT_V5,
+                                     .expiry_s = UINT32_MAX,
+                                     .receive_maximum = c->window,
+                                     .max_packet = UINT32_MAX};
     if (tf_mqtt_session_attach(w.broker.sessions, &attachment, &c->session, &was_present) == TF_OK) {
         EXPECT(was_present || !c->is_known);
     }
