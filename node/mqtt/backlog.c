@@ -284,7 +284,7 @@ void tf_mqtt_backlog_wake(tf_mqtt_backlog *backlog)
     }
 }
 
-void tf_mqtt_backlogs_wake(tf_mqtt_backlogs *backlogs)
+static void wake_all(tf_mqtt_backlogs *backlogs)
 {
     for (tf_list_node *node = backlogs->cursors.head.next; node != &backlogs->cursors.head; node = node->next) {
         tf_mqtt_backlog_wake(TF_CONTAINER(node, cursor, in_all)->backlog);
@@ -521,7 +521,7 @@ static tf_time run_readers(tf_mqtt_backlogs *backlogs)
     tf_time now = backlogs->broker->now;
     if (backlogs->retry_at <= now) {
         backlogs->retry_at = TF_NEVER;
-        tf_mqtt_backlogs_wake(backlogs);
+        wake_all(backlogs);
     }
     while (backlogs->work < WORK_PER_RUN) {
         tf_list_node *starved = tf_list_first(&backlogs->starved);
@@ -717,6 +717,14 @@ static tf_err save_feeds(tf_mqtt_backlogs *backlogs)
     tf_err err = backlogs->feeds_are_due ? tf_mqtt_feeds_save(backlogs->feeds, backlogs->durable_count > 0) : TF_OK;
     backlogs->feeds_are_due = err != TF_OK;
     return err;
+}
+
+/* The position of a new feed is written before any client can publish to its channel. */
+void tf_mqtt_backlogs_reload(tf_mqtt_backlogs *backlogs)
+{
+    backlogs->feeds_are_due = true;
+    (void)save_feeds(backlogs); /* the next run tries again */
+    wake_all(backlogs);
 }
 
 /* A backlog that is owed nothing, now and in its record, is covered by the positions of the feeds. */

@@ -67,8 +67,8 @@ tf_time tf_mqtt_backlogs_run(tf_mqtt_backlogs *backlogs);
 bool tf_mqtt_backlogs_are_saved(const tf_mqtt_backlogs *backlogs);
 /* See `restart` in tf_mqtt_feeds_handlers. */
 void tf_mqtt_backlogs_restart(tf_mqtt_backlogs *backlogs, tf_mqtt_feed *feed, uint64_t end);
-/* Offers every backlog again, for example because rights have changed. */
-void tf_mqtt_backlogs_wake(tf_mqtt_backlogs *backlogs);
+/* Call it after tf_mqtt_feeds_reload. Offers every backlog again, because rights may have changed. */
+void tf_mqtt_backlogs_reload(tf_mqtt_backlogs *backlogs);
 
 void tf_mqtt_backlog_init(tf_mqtt_backlog *backlog, tf_mqtt_backlogs *backlogs, const tf_mqtt_backlog_kind *kind,
                           tf_slice name);

@@ -4,6 +4,7 @@
 
 #include "node/base/bridge_id.h"
 #include "node/base/text_in.h"
+#include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
 #include "node/mqtt/codec/meta.h"
 #include "node/mqtt/codec/topic.h"
@@ -11,6 +12,7 @@
 #include "node/mqtt/routes.h"
 
 #define RETRY TF_SECOND
+#define NO_EPOCH UINT64_MAX /* of a channel that does not exist */
 #define REASON_MAX 200u
 #define WORK_MAX 32768u /* matches of one feed between two runs; beyond it the feed falls behind */
 #define SERVES_MAX 16u  /* of one feed in a run */
@@ -232,18 +234,34 @@ static void drop(tf_mqtt_feed *feed)
     tf_free(feed->feeds->broker->mem, feed, sizeof(*feed));
 }
 
-/* Sessions get all of a channel that replaces another one, but none of the past of a channel that is newly routed. */
+static uint64_t id_of(const tf_mqtt_feed *feed, uint64_t epoch)
+{
+    return XXH3_64bits_withSeed(feed->name, feed->name_len, epoch) | 1u;
+}
+
+/* Sessions get none of the past of a channel that is newly routed. If the store cannot tell now, the open will. */
+static void start_at_end(tf_mqtt_feed *feed)
+{
+    tf_store_channel stored;
+    tf_err err = tf_hub_find_stored(feed->feeds->broker->hub, tf_mqtt_feed_name(feed), &stored);
+    if (err == TF_OK || err == TF_ERR_CLOSED) {
+        feed->id = id_of(feed, err == TF_OK ? stored.epoch : NO_EPOCH);
+        feed->next = feed->cut = feed->safe = err == TF_OK ? stored.head + 1 : 1;
+    }
+}
+
+/* Sessions get all of a channel that was missing, or that replaces another one. */
 static void take_position(tf_mqtt_feed *feed)
 {
     const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
-    uint64_t id = XXH3_64bits_withSeed(feed->name, feed->name_len, feed->tap.epoch) | 1u;
+    uint64_t id = id_of(feed, feed->tap.epoch);
     uint64_t end = feed->tap.head + 1;
     bool is_new = id != feed->id;
     if (is_new) {
         handlers->restart(handlers->ctx, feed, 0);
     }
     if (is_new || feed->next > end) {
-        feed->next = is_new && (feed->id != 0 || feed->was_missing) ? 1 : end;
+        feed->next = is_new && feed->id != 0 ? 1 : end;
         feed->id = id;
         feed->cut = feed->next;
         feed->safe = is_new || feed->safe > end ? feed->next : feed->safe;
@@ -278,7 +296,6 @@ static void fail(tf_mqtt_feed *feed)
         TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_channel_unavailable", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
                     tf_log_bytes("reason", tf_refusal_code(refusal)));
     }
-    feed->was_missing |= refusal == TF_REFUSAL_CHANNEL_NOT_FOUND || refusal == TF_REFUSAL_STORE_FULL;
     feed->retry_at = has_ended ? 0 : broker->now + RETRY;
     stop(feed);
 }
@@ -326,6 +343,7 @@ static bool add_missing(tf_mqtt_feeds *feeds)
                                .name_len = name.len};
         memcpy(feed->name, name.data, name.len);
         feed->rank = rank_of(feed);
+        start_at_end(feed);
         tf_list_append(&feeds->all, &feed->in_feeds);
     }
     feeds->is_complete = true;
@@ -351,6 +369,7 @@ void tf_mqtt_feeds_reload(tf_mqtt_feeds *feeds)
         }
     }
     feeds->is_complete = false;
+    (void)add_missing(feeds); /* the next run tries again */
     tf_mqtt_wake(feeds->broker);
 }
 

@@ -45,7 +45,6 @@ typedef struct tf_mqtt_feed {
     uint64_t goal;          /* see tf_mqtt_feeds_mark */
     size_t work;            /* since the last run */
     tf_time retry_at;       /* not 0: it has failed */
-    bool was_missing;
     bool is_woken;
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];

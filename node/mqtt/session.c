@@ -587,7 +587,7 @@ void tf_mqtt_sessions_reload(tf_mqtt_sessions *sessions)
     if (sessions->is_loaded) {
         sessions->sweep_at = 0;
         tf_mqtt_feeds_reload(sessions->parts.feeds);
-        tf_mqtt_backlogs_wake(sessions->parts.backlogs);
+        tf_mqtt_backlogs_reload(sessions->parts.backlogs);
     }
 }
 

@@ -112,6 +112,20 @@ def test_trimmed_deleted_and_rerouted_channels(world):
     relay.stop()
 
 
+def test_channel_that_cannot_be_created_is_reported_and_read_once_it_exists(world):
+    limited = "[limits]\nchannels = 2\n" + clients.ANONYMOUS
+    relay = clients.Relay(world, limited)
+    watcher = relay.raw("watcher").subscribe("#", qos=1)
+    world.pub(relay.relay.uri, "other", "takes the last place").succeeds()
+    relay.reload(limited + ALARMS)
+    relay.relay.err.wait_for("event=mqtt_channel_unavailable channel=alarm reason=store_full")
+    watcher.subscribe("still/works").publish("t").receive("t")
+    channel(relay, "delete", "other")
+    world.pub(relay.relay.uri, "alarm", "--meta", '{"topic":"alarm/first"}', "x").succeeds()
+    watcher.receive("alarm/first")
+    relay.stop()
+
+
 def test_group_keeps_a_message_that_only_an_absent_member_may_read(world):
     acl = world.write("acl", "pattern readwrite job/%c\npattern write job/#\n")
     relay = clients.Relay(world, clients.ANONYMOUS + f"acl_file = {acl}\n")
