@@ -302,6 +302,7 @@ static tf_err attempt_trim(const tf_port_call *call, tf_hub_request *request)
     if (limit < existing) {
         request->range.from = existing; /* or it could wait for ever, as long as messages arrive */
         request->is_waiting = true;
+        tf_hub_trim_as_allowed(call->hub, channel, existing); /* on a full disk, the hold may need that room */
         return TF_OK;
     }
     before = before < limit ? before : limit;

@@ -228,8 +228,7 @@ uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_
     return retention->hold != NULL ? retention->hold(retention->hold_ctx, tf_channel_name(channel), before) : UINT64_MAX;
 }
 
-/* Without memory, the next walk trims. */
-static void trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before)
+void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before)
 {
     uint64_t limit = tf_hub_trim_limit(hub, channel, before);
     if (limit >= before || (limit > channel->first && limit > channel->trim_to)) {
@@ -249,7 +248,7 @@ static void apply_to(tf_hub *hub, const tf_store_channel *stored, uint64_t first
     }
     channel->uses++;
     if (first > stored->first) {
-        trim_as_allowed(hub, channel, first);
+        tf_hub_trim_as_allowed(hub, channel, first);
     }
     if (since != 0) {
         (void)forget_keys(hub, channel, since);
@@ -376,7 +375,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
     uint64_t planned = channel->trim_to > channel->first ? channel->trim_to : channel->first;
     uint64_t count = planned <= channel->head ? channel->head + 1 - planned : 0;
     if (keeps->max_count != 0 && count > keeps->max_count + keeps->max_count / 8 + SLACK_COUNT) {
-        trim_as_allowed(hub, channel, channel->head + 1 - keeps->max_count);
+        tf_hub_trim_as_allowed(hub, channel, channel->head + 1 - keeps->max_count);
     }
     if (keeps->max_bytes != 0 && channel->grown > keeps->max_bytes / 8 + SLACK_BYTES) {
         uint64_t grown = channel->grown;
@@ -388,7 +387,7 @@ void tf_hub_retention_appended(tf_hub *hub, tf_channel *channel, uint64_t bytes)
         if (first == TF_STORE_SEQ_LATER) {
             channel->grown = grown; /* the next append asks again */
         } else if (first > planned) {
-            trim_as_allowed(hub, channel, first);
+            tf_hub_trim_as_allowed(hub, channel, first);
         }
     }
 }

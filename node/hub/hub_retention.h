@@ -37,5 +37,7 @@ void tf_hub_resume_trim(tf_hub *hub, tf_slice name, uint64_t before);
 TF_MUST_CHECK tf_err tf_hub_find_stored(const tf_hub *hub, tf_slice name, tf_store_channel *out);
 /* Asks the hold. */
 uint64_t tf_hub_trim_limit(const tf_hub *hub, const tf_channel *channel, uint64_t before);
+/* Trims as far as the hold allows. Without memory it does nothing. */
+void tf_hub_trim_as_allowed(tf_hub *hub, tf_channel *channel, uint64_t before);
 
 #endif

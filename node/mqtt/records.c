@@ -30,7 +30,9 @@ typedef struct content {
 struct tf_mqtt_records {
     tf_mqtt_records_config config;
     tf_rows *in_memory;
-    uint64_t relay;
+    uint64_t key;   /* its first bytes */
+    uint64_t relay; /* of requests; chosen with `base` */
+    uint64_t retries;
     uint64_t base; /* a request's number is this plus its ticket; 0: not chosen yet */
     uint64_t tickets;
     uint64_t committed; /* the last ticket */
@@ -78,6 +80,21 @@ static const tf_rows *rows_of(const tf_mqtt_records *records)
     return records->config.table.rows(records->config.table.ctx);
 }
 
+/* Whose records are ours. */
+static uint64_t relay_of(const tf_mqtt_records *records)
+{
+    const tf_rows *rows = rows_of(records);
+    uint64_t lowest = records->key;
+    uint64_t relay = 0;
+    if (!records->config.is_sole_relay || rows == NULL || tf_mqtt_rows_last_request(rows, records->key) != 0) {
+        return records->key;
+    }
+    for (const tf_row *at = NULL; tf_mqtt_rows_next_relay(rows, &at, &relay);) {
+        lowest = lowest == records->key || relay < lowest ? relay : lowest;
+    }
+    return lowest;
+}
+
 static void wake(const tf_mqtt_records *records)
 {
     records->config.wake(records->config.ctx);
@@ -91,7 +108,7 @@ tf_err tf_mqtt_records_new(tf_mqtt_records **out, const tf_mqtt_records_config *
         return TF_ERR_NOMEM;
     }
     tf_rd_init(&key, tf_slice_of(config->node_id.bytes, sizeof(config->node_id.bytes)));
-    *records = (tf_mqtt_records){.config = *config, .relay = tf_rd_u64(&key)};
+    *records = (tf_mqtt_records){.config = *config, .key = tf_rd_u64(&key)};
     tf_list_init(&records->sent);
     tf_list_init(&records->unsent);
     tf_list_init(&records->waiters[TF_MQTT_UNTIL_COMMITTED]);
@@ -233,6 +250,11 @@ bool tf_mqtt_records_are_full(const tf_mqtt_records *records)
     return records->is_full;
 }
 
+uint64_t tf_mqtt_records_retries(const tf_mqtt_records *records)
+{
+    return records->retries;
+}
+
 /* -- commits ------------------------------------------------------------------------------------------------------- */
 
 static void commit_through(tf_mqtt_records *records, uint64_t ticket)
@@ -288,11 +310,13 @@ static void send_requests(tf_mqtt_records *records, tf_time now)
         move_all(&records->sent, records->unsent.head.next);
         records->must_resend = records->is_proven = false;
         records->retry_at = now + RETRY;
+        records->retries++;
     }
     if (now < records->retry_at || tf_list_is_empty(&records->unsent) || !tf_mqtt_records_are_loaded(records)) {
         return;
     }
     if (records->base == 0 && !records->must_resend) {
+        records->relay = relay_of(records);
         records->base = tf_mqtt_rows_last_request(rows_of(records), records->relay) + RESTART_GAP;
     }
     for (request *r; !records->must_resend && records->unanswered < (records->is_proven ? WINDOW : 1) &&
@@ -349,7 +373,7 @@ bool tf_mqtt_records_are_loaded(const tf_mqtt_records *records)
 tf_err tf_mqtt_records_each(const tf_mqtt_records *records, tf_mqtt_record_kind kind, tf_mqtt_record_visit *visit,
                             void *ctx)
 {
-    return tf_mqtt_records_each_of(records, records->relay, kind, visit, ctx);
+    return tf_mqtt_records_each_of(records, relay_of(records), kind, visit, ctx);
 }
 
 tf_err tf_mqtt_records_each_of(const tf_mqtt_records *records, uint64_t relay, tf_mqtt_record_kind kind,
@@ -367,7 +391,7 @@ tf_err tf_mqtt_records_find_others(const tf_mqtt_records *records, tf_mqtt_recor
     tf_err err = TF_OK;
     for (const tf_row *at = NULL; err == TF_OK && rows != NULL && tf_mqtt_rows_next_relay(rows, &at, relay);) {
         tf_mqtt_rows_reader reader = {records->config.mem, rows, *relay, visit, ctx};
-        err = *relay != records->relay ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
+        err = *relay != records->key ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
     }
     return err;
 }

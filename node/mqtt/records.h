@@ -47,6 +47,7 @@ typedef struct tf_mqtt_records_config {
     void (*wake)(void *ctx); /* asks for tf_mqtt_records_run */
     void *ctx;
     tf_mqtt_records_table table;
+    bool is_sole_relay; /* the store is not shared, so its records stay ours when the key changes */
 } tf_mqtt_records_config;
 
 /* TF_ERR_NOMEM. */
@@ -99,6 +100,8 @@ uint64_t tf_mqtt_records_waiting(const tf_mqtt_records *records);
 bool tf_mqtt_records_are_stalled(const tf_mqtt_records *records);
 /* True if they are stalled by a full store. */
 bool tf_mqtt_records_are_full(const tf_mqtt_records *records);
+/* How often they have been sent again. While they are stalled, it grows a few times a second. */
+uint64_t tf_mqtt_records_retries(const tf_mqtt_records *records);
 
 /* Embed one, zeroed, for each thing that waits for a commit. */
 typedef struct tf_mqtt_waiter tf_mqtt_waiter;

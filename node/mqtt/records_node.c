@@ -2,6 +2,7 @@
 
 #include <openssl/sha.h>
 
+#include "node/hub/hub_table.h"
 #include "node/mqtt/records_rows.h"
 #include "node/runtime/inspect.h"
 
@@ -63,8 +64,9 @@ tf_err tf_mqtt_records_node_open(tf_mqtt_records_node **out, tf_node *node, cons
     *n = (tf_mqtt_records_node){.mem = view.mem, .wake = wake, .ctx = ctx};
     tf_table_node_config table = {
         .name = name, .rules = {.apply = tf_mqtt_request_apply}, .answered = answered, .settled = settled, .ctx = n};
-    tf_err err = tf_mqtt_records_new(
-        &n->records, &(tf_mqtt_records_config){view.mem, view.id, wake, ctx, {rows, request, digest, n}});
+    tf_mqtt_records_config config = {
+        view.mem, view.id, wake, ctx, {rows, request, digest, n}, .is_sole_relay = !tf_hub_is_shared(view.hub)};
+    tf_err err = tf_mqtt_records_new(&n->records, &config);
     err = err == TF_OK ? tf_table_node_open(&n->table, node, &table) : err;
     if (err != TF_OK) {
         tf_mqtt_records_node_close(n);

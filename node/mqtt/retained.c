@@ -16,6 +16,7 @@
 #define RETRY (200 * TF_MS)
 #define SWEEP_PAUSE TF_SECOND
 #define ADOPTION_WAIT (30 * TF_SECOND) /* for the checkpoint of the relay that has trimmed; it may have no listener */
+#define FULL_RETRIES 4u                /* of a checkpoint, before a full store is trimmed without it */
 #define BACKLOG ((size_t)1 << 20)
 #define MESSAGE_COST 256u                /* of replaying one, in bytes */
 #define REPLAY_USUAL ((uint64_t)4 << 20) /* a position alone is written after this much, within PERIOD */
@@ -26,10 +27,12 @@ struct tf_mqtt_retained_source {
     tf_mqtt_retained *retained;
     uint64_t epoch;
     uint64_t next;
-    uint64_t saved;     /* the position of the last committed checkpoint */
+    uint64_t saved;     /* the committed checkpoint is right up to here */
     uint64_t saving;    /* of the one being written; 0: it has none for this channel */
     uint64_t replay;    /* the cost of what has passed since a checkpoint began */
     uint64_t trim_wish; /* a trim before this seq is held back; 0: none */
+    uint64_t wished_at; /* in retries of the records */
+    uint64_t forced;    /* a trim up to here may go without a checkpoint */
     uint64_t gap_end;   /* messages from gap_start up to here were trimmed unread; 0: none */
     uint64_t gap_start;
     tf_time gap_deadline;
@@ -98,6 +101,17 @@ static source *source_of(tf_mqtt_retained *r, tf_slice channel)
     return s;
 }
 
+static bool is_read(const tf_mqtt_retained *r, tf_slice channel)
+{
+    size_t index = 0;
+    return tf_mqtt_routes_find_channel(r->broker->routes, channel, &index);
+}
+
+static bool is_saved(const source *s)
+{
+    return !s->has_changes && !s->saves_changes;
+}
+
 static void checkpoint_by(tf_mqtt_retained *r, tf_time delay)
 {
     if (r->broker->now + delay < r->checkpoint_at) {
@@ -124,6 +138,9 @@ static void note_change(tf_mqtt_retained *r, tf_mqtt_kept *kept)
         tf_list_append(&r->changed, &kept->in_changes);
     } else if (!matters && is_listed) {
         leave_changes(r, kept);
+    }
+    if (is_saved(kept->source) && !tf_hub_is_shared(r->broker->hub)) {
+        kept->source->saved = kept->source->next;
     }
     kept->source->has_changes = true;
     checkpoint_by(r, PERIOD);
@@ -387,7 +404,7 @@ static void restart(source *s, uint64_t epoch)
     s->next = s->saved = 1;
     s->saving = s->saving != 0 ? 1 : 0;
     s->trim_wish = s->trim_wish != 0 ? 1 : 0; /* it trims nothing, but a waiting request is tried again */
-    s->gap_end = 0;
+    s->gap_end = s->forced = 0;
 }
 
 static void forget(source *s)
@@ -483,47 +500,49 @@ static uint64_t position_of(const source *s)
     return s->gap_end != 0 ? s->gap_start : s->next;
 }
 
-/* Other relays of a shared store need a position at or beyond each trim. A full store cannot take a checkpoint until a
- * trim has made room, so then the messages are only in memory for a moment. */
+/* Other relays of a shared store need a position at or beyond each trim. */
 static uint64_t trim_limit(const source *s)
 {
     const tf_mqtt_retained *r = s->retained;
-    size_t index = 0;
     if (r->phase == PHASE_LOADING) {
         return 1;
     }
-    bool is_saved = !s->has_changes && !s->saves_changes;
-    bool is_read = tf_mqtt_routes_find_channel(r->broker->routes, s->channel, &index);
-    if (!is_read && (is_saved || tf_mqtt_records_are_full(r->records))) {
+    if (is_saved(s) && !is_read(r, s->channel)) {
         return UINT64_MAX;
     }
-    return (is_saved && !tf_hub_is_shared(r->broker->hub)) || tf_mqtt_records_are_full(r->records) ? s->next : s->saved;
+    uint64_t limit = is_saved(s) && !tf_hub_is_shared(r->broker->hub) ? s->next : s->saved;
+    return limit > s->forced ? limit : s->forced;
 }
 
 static uint64_t hold_trim(void *ctx, tf_slice channel, uint64_t before)
 {
     tf_mqtt_retained *r = ctx;
-    size_t index = 0;
-    bool is_read = tf_mqtt_routes_find_channel(r->broker->routes, channel, &index);
-    source *s = is_read ? source_of(r, channel) : find_source(r, channel);
+    source *s = is_read(r, channel) ? source_of(r, channel) : find_source(r, channel);
     if (s == NULL) {
-        return is_read ? 1 : UINT64_MAX;
+        return is_read(r, channel) ? 1 : UINT64_MAX;
     }
     uint64_t limit = trim_limit(s);
     if (limit < before) {
+        s->wished_at = s->trim_wish == 0 ? tf_mqtt_records_retries(r->records) : s->wished_at;
         s->trim_wish = before > s->trim_wish ? before : s->trim_wish;
         tf_mqtt_wake(r->broker);
     }
     return limit;
 }
 
+/* A store that stays full cannot take a checkpoint until the trim has made room. The messages are then only in memory
+ * for a moment. */
 static void release_trim(source *s)
 {
+    const tf_mqtt_retained *r = s->retained;
     uint64_t wish = s->trim_wish;
-    uint64_t limit = wish != 0 ? trim_limit(s) : 0;
-    if (wish != 0 && limit >= wish) {
+    if (wish != 0 && tf_mqtt_records_are_full(r->records) && (s->next >= wish || !is_read(r, s->channel)) &&
+        tf_mqtt_records_retries(r->records) >= s->wished_at + FULL_RETRIES) {
+        s->forced = wish;
+    }
+    if (wish != 0 && trim_limit(s) >= wish) {
         s->trim_wish = 0;
-        tf_hub_resume_trim(s->retained->broker->hub, s->channel, wish);
+        tf_hub_resume_trim(r->broker->hub, s->channel, wish);
     }
 }
 
@@ -566,7 +585,7 @@ static void committed(tf_mqtt_waiter *waiter, bool is_committed)
     (void)is_committed;
     tf_mqtt_retained *r = TF_CONTAINER(waiter, tf_mqtt_retained, commit);
     for (source *s = NULL; (s = next_source(r, s)) != NULL;) {
-        s->saved = s->saving != 0 ? s->saving : s->saved;
+        s->saved = s->saving > s->saved ? s->saving : s->saved;
         s->saving = 0;
         s->saves_changes = false;
     }

@@ -57,7 +57,7 @@ def test_backup_has_sessions_and_retained_messages(world):
     world.twofold("backup", "--data", "relay", "backup").succeeds()
     relay.kill()
     world.twofold("restore", "--data", "restored", "backup").succeeds()
-    relay = clients.Relay(world, data="restored")
+    relay = clients.Relay(world, data="restored")  # with a new key
     assert retained(relay) == {"trimmed": "3" * 50000, "replayed": "1"}
     relay.raw().publish("data", "new")
     relay.raw("consumer", **KEPT).receive("data", "new")
