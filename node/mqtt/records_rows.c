@@ -123,6 +123,7 @@ static row_key key_of(uint8_t kind, uint64_t relay, tf_slice rest)
 
 static row_key record_key(uint64_t relay, tf_slice id)
 {
+    TF_ASSERT(id.data != NULL && id.len >= 2);
     return key_of(id.data[0], relay, tf_slice_of(id.data + 1, id.len - 1));
 }
 

@@ -104,6 +104,19 @@ def test_slow_subscriber_gets_all_retained_messages(world):
     assert len({stalled.receive().topic for _ in range(count)}) == count
 
 
+def test_vehicle_leaves_room_for_the_retained_messages_of_another(world):
+    routes = '[topic "cars/{sender}/#"]\nchannel = fleet\n'
+    peers = mirrors.peer(world, "a") + mirrors.peer(world, "b")
+    relay = clients.Relay(world, clients.ANONYMOUS + "retained = 4\n" + peers + routes)
+    for sender, topic in "a1", "a2", "a3", "b1":
+        meta = f'{{"topic":"{topic}","retain":true}}'
+        world.pub(relay.relay.uri, "fleet", "--meta", meta, "x", key=sender).succeeds()
+    machine.channel(world, relay.relay, "trim", "fleet", "--before", "5").succeeds()
+    relay.kill()
+    relay.start()
+    assert list(retained(relay)) == ["cars/a/1", "cars/a/2", "cars/b/1"]
+
+
 def test_peer_with_one_route_is_degraded(world):
     relay = clients.Relay(world, clients.ANONYMOUS + mirrors.peer(world, "van"))
     sub = relay.sub("-t", "$SYS/twofold/peers/van", format="%p")

@@ -3,8 +3,10 @@ import machine
 
 
 def retained(relay, topic_filter="#"):
-    """As a dict. A message that is published after the subscription marks the end."""
-    client, found = relay.raw().subscribe(topic_filter, "end", qos=1).publish("end"), {}
+    """As a dict. One marker shows that the relay has read the earlier messages, and another ends the list."""
+    client, found = relay.raw().subscribe("end", qos=1).publish("end"), {}
+    client.receive("end")
+    client.subscribe(topic_filter, qos=1).publish("end")
     while (message := client.receive()).topic != "end":
         assert message.retain and message.topic not in found, message
         found[message.topic] = message.payload.decode()
