@@ -149,6 +149,12 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Messages were deleted before bridge {{ $labels.bridge }} sent them"}
 
+      - alert: TwofoldBrokerUnreachable
+        expr: twofold_bridge_broker_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Bridge {{ $labels.bridge }} is not connected to its MQTT broker"}
+
       - alert: TwofoldFleetStalled
         expr: sum without (state) (twofold_fleet_peers{state="stalled"}) > 0
         for: 5m

@@ -153,10 +153,11 @@ tests:
         exp_samples:
           - {labels: '{alertname="TwofoldWebSocketsNearLimit"}', value: 1}
           - {labels: '{alertname="TwofoldCertificateExpiring"}', value: 1}
-  - name: an MQTT listener in every kind of trouble
+  - name: an MQTT listener and bridge in every kind of trouble
     interval: 1m
     input_series:
       - {series: twofold_mqtt_stalled_clients, values: 0x9 3x30}
+      - {series: twofold_bridge_broker_up, values: 1x9 0x30}
       - {series: twofold_mqtt_accepting, values: 1x9 0x30}
       - {series: twofold_mqtt_sessions, values: 89x9 100x30}
       - {series: twofold_mqtt_sessions_max, values: 100x40}
@@ -174,6 +175,7 @@ tests:
         eval_time: 35m
         exp_samples:
           - {labels: '{alertname="TwofoldMqttStalled"}', value: 1}
+          - {labels: '{alertname="TwofoldBrokerUnreachable"}', value: 1}
           - {labels: '{alertname="TwofoldMqttNotAccepting"}', value: 1}
           - {labels: '{alertname="TwofoldMqttSessionsNearLimit"}', value: 1}
           - {labels: '{alertname="TwofoldMqttRefusals"}', value: 1}

@@ -131,10 +131,23 @@ void tf_mqtt_client_close(tf_mqtt_client *client)
     client->will = NULL;
 }
 
+static void on_will_removed(tf_mqtt_waiter *waiter, bool is_committed)
+{
+    (void)is_committed;
+    tf_mqtt_client_wake(TF_CONTAINER(waiter, tf_mqtt_client, waiter));
+}
+
+/* Once a client that has left sees the end of the stream, a crash no longer brings back its will. */
 static tf_time run_ending(tf_mqtt_client *client)
 {
+    if (client->has_left && client->will != NULL && client->held.len == 0 && client->releases.len == 0) {
+        tf_mqtt_will_cancel(client->will);
+        client->will = NULL;
+        tf_mqtt_records_wait(tf_mqtt_broker_of(client)->records, &client->waiter, TF_MQTT_UNLESS_STALLED,
+                             on_will_removed);
+    }
     bool is_owed = client->is_accepted && !client->is_cut &&
-                   (client->held.len > 0 || client->releases.len > 0 ||
+                   (client->held.len > 0 || tf_mqtt_waiter_is_waiting(&client->waiter) ||
                     tf_mqtt_publisher_queued(client->publisher) > 0 || !tf_mqtt_session_is_committed(client->session));
     if (is_owed && tf_mqtt_broker_of(client)->now < client->since + GRACE) {
         return client->since + GRACE;

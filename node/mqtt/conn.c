@@ -181,7 +181,8 @@ void tf_mqtt_conns_visit(tf_mqtt_server *server)
 static tf_mqtt_conn *conn_new(tf_mqtt_server *server, const tf_address *address)
 {
     tf_mqtt_server_enter(server);
-    tf_mqtt_conn *conn = tf_mqtt_server_start_parts(server) == TF_OK ? malloc(sizeof(*conn)) : NULL;
+    tf_mqtt_conn *conn =
+        tf_mqtt_server_start_parts(server) == TF_OK ? tf_alloc(server->broker.mem, sizeof(*conn)) : NULL;
     if (conn != NULL) {
         *conn = (tf_mqtt_conn){.server = server, .address = *address};
         enlist(conn, false);
@@ -264,5 +265,5 @@ void tf_mqtt_conn_free(tf_mqtt_conn *conn)
     if (conn->linger != NULL) {
         event_free(conn->linger);
     }
-    free(conn);
+    tf_free(conn->server->broker.mem, conn, sizeof(*conn));
 }

@@ -168,8 +168,8 @@ def test_wills(world):
 
 def test_will_is_sent_once_after_a_crash_or_shutdown(world):
     relay = Relay(world)
-    relay.raw("left", will=will("gone", "never")).disconnect()
     crashed = relay.raw("a", 4, will=will("gone", "crash", retain=True))
+    relay.raw("left", will=will("gone", "never")).disconnect()
     relay.kill()
     crashed.is_closed()
     relay.start()
