@@ -8,6 +8,7 @@ import pathlib
 import re
 import shutil
 
+from mqtt import clients as mqtt
 from websocket import ROOT
 from websocket.clients import node, node_modules, run
 
@@ -154,6 +155,19 @@ def test_page_lists_a_fleet_by_pages_and_states(world):
     assert page("count", "img") == 0
     page("untaint")
     page("close")
+
+
+def test_page_shows_mqtt_clients_as_text(world):
+    relay = mqtt.Relay(world, mqtt.ANONYMOUS, *admin.LISTEN)
+    client = relay.raw(MARKUP * 20)
+    page = open_page(world, admin.port_of(relay.relay))
+    page("wait", "#mqtt", MARKUP)
+    assert page("count", "img") == 0
+    page("screenshots", "mqtt")
+    relay.reload(mqtt.ANONYMOUS + "sessions = 1")
+    page("wait", "#notices", "New MQTT clients cannot connect: the limit [mqtt] sessions is reached.")
+    page("close")
+    client.disconnect()
 
 
 def test_alert_rules_pass_their_tests_and_match_the_manual(world):
