@@ -75,12 +75,11 @@ tf_time tf_mqtt_tasks_run(tf_mqtt_tasks *tasks)
         stop_timer(tasks, task);
         make_ready(tasks, task);
     }
-    tf_list_node end;
-    tf_list_append(&tasks->ready, &end);
-    for (tf_list_node *node = NULL; node != &end;) {
+    tf_list_append(&tasks->ready, &tasks->end);
+    for (tf_list_node *node = NULL; node != &tasks->end;) {
         node = tasks->ready.head.next;
         tf_list_remove(node);
-        if (node != &end) {
+        if (node != &tasks->end) {
             tf_mqtt_task *task = TF_CONTAINER(node, tf_mqtt_task, in_ready);
             task->run(task);
         }

@@ -19,6 +19,7 @@ struct tf_mqtt_task {
 typedef struct tf_mqtt_tasks {
     tf_mqtt_broker *broker;
     tf_list ready;
+    tf_list_node end; /* during a run, it follows the tasks of this turn in `ready` */
     tf_mqtt_task *earliest;
 } tf_mqtt_tasks;
 
