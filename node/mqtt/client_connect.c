@@ -149,6 +149,7 @@ static tf_mqtt_fault attach(tf_mqtt_client *client, const tf_mqtt_packet *packet
         .owner = client,
         .login = client->author->login,
         .version = client->version,
+        .is_bridge = packet->connect.is_bridge,
         .clean_start = packet->connect.clean_start,
         .expiry_s = expiry_of(packet),
         .receive_maximum = (uint16_t)tf_mqtt_properties_number(properties, TF_MQTT_PROP_RECEIVE_MAXIMUM, UINT16_MAX),
@@ -185,7 +186,8 @@ static void admit(tf_mqtt_client *client)
     tf_mqtt_packet packet;
     size_t size = 0;
     (void)decode(client, &packet, &size);
-    tf_mqtt_fault fault = packet.connect.has_will ? make_will(client, &packet.connect) : (tf_mqtt_fault){0};
+    bool has_will = packet.connect.has_will && !tf_mqtt_is_bridge_state(packet.connect.will_topic);
+    tf_mqtt_fault fault = has_will ? make_will(client, &packet.connect) : (tf_mqtt_fault){0};
     if (fault.why == NULL && rival != NULL) {
         take_over(client, rival);
     }

@@ -422,6 +422,10 @@ static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *a
     }
     options old = self->options;
     options wanted = {id, self->is_shared ? asked->qos > 0 : asked->qos, asked->no_local, asked->retain_as_published};
+    if (filters->outbox->client.is_bridge) {
+        wanted.no_local = !self->is_shared;
+        wanted.keeps_retain = true;
+    }
     if (is_new || self->has_changed || old.id != id || old.qos != wanted.qos || old.no_local != wanted.no_local ||
         old.keeps_retain != wanted.keeps_retain) {
         set_options(self, wanted);

@@ -32,3 +32,8 @@ tf_mqtt_fault tf_mqtt_publication_place(const tf_mqtt_publication *publication, 
     }
     return (tf_mqtt_fault){0};
 }
+
+bool tf_mqtt_is_bridge_state(tf_slice topic)
+{
+    return topic.data[0] == '$' && tf_mqtt_filter_matches(tf_slice_str("$SYS/broker/connection/+/state"), topic);
+}

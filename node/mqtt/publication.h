@@ -25,4 +25,8 @@ typedef struct tf_mqtt_placement {
 /* A fault is a final refusal. Only TF_MQTT_PACKET_TOO_LARGE cannot be reported in an ack. */
 tf_mqtt_fault tf_mqtt_publication_place(const tf_mqtt_publication *publication, tf_mqtt_placement *out);
 
+/* A Mosquitto bridge reports its state under $SYS, also in its will, and cannot connect if that is refused. Such a
+ * message is accepted and discarded. */
+bool tf_mqtt_is_bridge_state(tf_slice topic);
+
 #endif

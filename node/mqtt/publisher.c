@@ -386,6 +386,9 @@ tf_mqtt_fault tf_mqtt_publisher_add(tf_mqtt_publisher *publisher, const tf_mqtt_
     uint64_t digest = is_once ? hash_of(0, publication->topic, publication->body) : 0;
     exchange *known = is_once ? find_exchange(publisher, arrival->packet_id) : NULL;
     *refusal = 0;
+    if (tf_mqtt_is_bridge_state(publication->topic)) {
+        return expect(publisher, tf_mqtt_publish_queue_add_answer(queue, TF_MQTT_SUCCESS), answer, arrival->packet_id);
+    }
     if (known != NULL && known->digest != digest) { /* a client that has lost its state uses the id again */
         remove_exchange(publisher, arrival->packet_id, known);
         known = NULL;

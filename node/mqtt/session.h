@@ -49,6 +49,7 @@ typedef struct tf_mqtt_attachment {
     void *owner;
     tf_mqtt_login *login; /* borrowed until the detach; its identity has the session's key */
     tf_mqtt_version version;
+    bool is_bridge; /* its filters have No Local and Retain As Published, which 3.1.1 cannot ask for */
     bool clean_start;
     uint32_t expiry_s;        /* as asked for, and capped here. 3.1.1: 0 with a clean session, else UINT32_MAX */
     uint16_t receive_maximum; /* 65535 unless the client states one */

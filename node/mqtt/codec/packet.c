@@ -119,7 +119,9 @@ static void check_topic(decoder *d, tf_slice topic)
 static void decode_protocol(decoder *d, tf_mqtt_connect *c)
 {
     const tf_slice name = tf_mqtt_rd_binary(&d->r);
-    const uint8_t level = tf_rd_u8(&d->r);
+    uint8_t level = tf_rd_u8(&d->r);
+    c->is_bridge = level == (0x80 | TF_MQTT_V311);
+    level = c->is_bridge ? TF_MQTT_V311 : level;
     const bool is_mqtt = tf_slice_eq(name, tf_slice_of("MQTT", 4));
     require(d, is_mqtt || tf_slice_eq(name, tf_slice_of("MQIsdp", 6)), TF_MQTT_PROTOCOL_ERROR,
             "the protocol name is not MQTT");
