@@ -26,7 +26,7 @@ endif()
 pkg_check_modules(TF_LIBMOSQUITTO QUIET IMPORTED_TARGET libmosquitto)
 if(TF_LIBMOSQUITTO_FOUND)
     tf_program(peer-mosquitto SOURCES peers/mosquitto.c peers/peer.c acks.c measure.c
-        LINK tf_proto PkgConfig::TF_LIBMOSQUITTO PkgConfig::OPENSSL)
+        LINK tf_app PkgConfig::TF_LIBMOSQUITTO PkgConfig::OPENSSL)
 endif()
 
 # Acked messages, for `acked`. Before 3.4 libnats has no callback for acks.

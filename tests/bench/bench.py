@@ -206,6 +206,19 @@ class Listening(Server):
             return probe.connect_ex(("127.0.0.1", self.port)) == 0
 
 
+class Mosquitto(Listening):
+    """Mosquitto without TLS or passwords, with further lines of configuration."""
+
+    def __init__(self, *settings):
+        super().__init__()
+        self.settings = [f"listener {self.port} 127.0.0.1", "allow_anonymous true", "log_dest none", *settings]
+
+    def command(self):
+        with open(self.path("conf"), "w", encoding="ascii") as file:
+            print(*self.settings, sep="\n", file=file)
+        return [program("mosquitto"), "-c", self.path("conf")]
+
+
 class Relay(Server):
     """twofold relay on a free port; .uri is its address."""
 

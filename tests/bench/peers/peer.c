@@ -70,6 +70,12 @@ static void one_option(tf_peer_options *options, int option, const char *text)
     case 't':
         options->limit_ns = (uint64_t)number(text, 1, 1e6) * SECOND_NS;
         return;
+    case 'q':
+        options->qos = (int)number(text, 0, 1);
+        return;
+    case 'b':
+        options->batches = true;
+        return;
     case 'f':
         options->ready_file = text;
         return;
@@ -92,7 +98,7 @@ void tf_peer_options_parse(tf_peer_options *options, int argc, char **argv)
         exit(2);
     }
     options->is_sub = strcmp(argv[1], "sub") == 0;
-    while ((option = getopt(argc - 1, argv + 1, "p:c:n:s:r:t:f:k:w:T:S:")) != -1) {
+    while ((option = getopt(argc - 1, argv + 1, "p:c:n:s:r:t:f:k:w:T:S:q:b")) != -1) {
         one_option(options, option, optarg);
     }
     if (options->count == 0 && options->send_ns > 0 && !options->is_sub) {

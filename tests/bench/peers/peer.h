@@ -31,6 +31,8 @@ typedef struct tf_peer_options {
     uint64_t window;   /* of each connection: messages without an ack */
     uint64_t send_ns;  /* sends for so long; 0: until the count is reached */
     uint64_t slice_ns; /* of tf_acks */
+    int qos;           /* MQTT: -q */
+    bool batches;      /* MQTT: -b */
     const char *ready_file;
     uint64_t limit_ns;
     char ca[TF_PEER_PATH_MAX];
