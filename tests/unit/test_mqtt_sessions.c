@@ -48,7 +48,7 @@ typedef struct client {
     uint8_t output[OUTPUT_MAX];
     uint8_t qos[COUNT(filter_texts)];
     uint8_t sure, possible; /* filters */
-    bool is_asked;
+    bool has_arrived, is_asked;
     tf_mqtt_type asking; /* the request that has no answer yet */
     size_t asked;
     size_t retained_floor[COUNT(topics)], asked_retained[COUNT(topics)];
@@ -160,7 +160,7 @@ static uint8_t matching(uint8_t filters, size_t topic)
     return filters;
 }
 
-static void publish(size_t topic, uint8_t qos, bool retain)
+static void queue_publish(size_t topic, uint8_t qos, bool retain)
 {
     size_t number = ++w.published;
     char id[24];
@@ -183,6 +183,11 @@ static void publish(size_t topic, uint8_t qos, bool retain)
     tf_args_send send = {
         .client_id = tf_slice_str(id), .body = {(const uint8_t *)&number, sizeof(number)}, .meta = tf_slice_str(meta)};
     ck_assert(tf_hub_send(&call, &send) == TF_OK);
+}
+
+static void publish(size_t topic, uint8_t qos, bool retain)
+{
+    queue_publish(topic, qos, retain);
     run_hub();
 }
 
@@ -328,7 +333,7 @@ static void ask(client *c, tf_mqtt_type type, size_t filter)
 {
     c->asking = type;
     c->asked = filter;
-    c->is_asked = false;
+    c->has_arrived = c->is_asked = false;
 }
 
 static void send_request(client *c)
@@ -344,10 +349,11 @@ static void send_request(client *c)
     tf_err err = tf_mqtt_session_receive(c->session, &packet);
     c->must_close |= err == TF_ERR_NOMEM;
     c->is_asked = err != TF_ERR_AGAIN;
-    if (c->is_asked && c->asking == TF_MQTT_SUBSCRIBE) {
+    if (c->asking == TF_MQTT_SUBSCRIBE && !c->has_arrived) { /* it may apply from now on, even if it has to wait */
+        c->has_arrived = true;
         c->possible |= bit;
         memcpy(c->asked_retained, w.retained, sizeof(w.retained));
-    } else if (c->is_asked) {
+    } else if (c->asking == TF_MQTT_UNSUBSCRIBE && c->is_asked) {
         c->sure &= (uint8_t)~bit;
         for (size_t i = 1; i <= w.published; i++) {
             c->fates[i].owed_by &= (uint8_t)~bit;
@@ -502,6 +508,7 @@ static void make_hub(void)
     w.store.inner = tf_memory_store_get(w.store.memory);
     tf_store store = stub_get(&w.store);
     tf_hub_config config = {.mem = tf_test_mem(), .rand = &w.random.rand, .store = &store, .traffic = &w.traffic};
+    config.fan_out = (uint32_t)(w.seed % 2); /* with 1, the feeds fall behind too */
     ck_assert(tf_hub_new(&w.hub, &config) == TF_OK);
     tf_port_config port = {.id = {{1}}, .all_rights = true, .error = &w.port_error};
     ck_assert(tf_port_new(&w.port, w.hub, w.broker.now, &publisher, &port) == TF_OK);
@@ -591,8 +598,11 @@ static void random_step(bool may_crash)
 {
     client *c = &clients[below(w.client_count)];
     size_t choice = below(200);
-    if (choice < 30) {
-        publish(below(COUNT(topics)), (uint8_t)below(3), below(4) == 0);
+    if (choice < 20) {
+        for (size_t count = 1 + below(3); count > 0; count--) {
+            queue_publish(below(COUNT(topics)), (uint8_t)below(3), below(4) == 0);
+        }
+        run_hub();
     } else if (choice < 110) {
         (void)act(c, below(6), below(6));
     } else if (choice < 160) {
@@ -636,7 +646,7 @@ START_TEST(subscribers_get_what_the_model_owes_them)
 
 START_TEST(sessions_that_return_together_share_a_few_readers)
 {
-    begin(1, CLIENTS_MAX);
+    begin(0, CLIENTS_MAX);
     subscribe_all(0, CLIENTS_MAX, 0, 1);
     size_t idle_bytes = w.heap.live_bytes;
     for (client *c = clients; c < clients + CLIENTS_MAX; c++) {
@@ -663,7 +673,7 @@ START_TEST(sessions_that_return_together_share_a_few_readers)
 
 START_TEST(high_priority_overtakes_a_backlog_and_does_not_starve_it)
 {
-    begin(1, 1);
+    begin(0, 1);
     client *c = clients;
     subscribe_all(0, 1, 0, 1);
     disconnect(c);
@@ -682,7 +692,7 @@ START_TEST(high_priority_overtakes_a_backlog_and_does_not_starve_it)
 
 START_TEST(sessions_without_messages_cause_no_writes)
 {
-    begin(1, 20);
+    begin(0, 20);
     subscribe_all(0, 20, 3, 1);
     publish(1, 1, false);
     settle();
