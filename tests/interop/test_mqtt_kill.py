@@ -132,6 +132,7 @@ class Load:
         assert not [topic for topic, number in acked.items() if kept.get(topic, 0) < number], (acked, kept)
         os.remove(self.world.path("down"))
         for topic in self.topics("paho"):
+            self.paho.out.wait_for(f"up {topic}\n", self.wills + 1)  # each round has one will
             self.paho.out.wait_for(f"ack {topic} {self.count}\n")
 
     def check(self):

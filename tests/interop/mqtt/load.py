@@ -3,7 +3,7 @@
 Arguments: the port and the protocol levels. Each level has a subscriber, and a publisher for QoS 1 and 2. A number on
 stdin makes each publisher count on to it. Output: "subscribed", "ack TOPIC NUMBER", "got READER TOPIC NUMBER", and
 "new CLIENT" for a connection without a session. Paho also has a member of a shared subscription for each level, and
-prints "queued NUMBER".
+prints "queued NUMBER", and "up CLIENT" for each connection.
 """
 import os
 import sys
@@ -20,6 +20,8 @@ def say(*words):
 
 def connect(name, version, topic_filter=None, on_publish=None):
     def on_connect(_client, _data, flags, code, *_):
+        if code == 0:
+            say("up", name)
         if code == 0 and not flags["session present"]:
             say("new", name)
         if code == 0 and topic_filter:
@@ -51,7 +53,7 @@ def wait_for_relay(*_):
 def publisher(version, qos):
     topic = f"load/{qos}/paho{version}"
     client = connect(topic, version, on_publish=lambda _client, _data, number: say("ack", topic, number))
-    client.on_disconnect = wait_for_relay if qos == 2 else None
+    client.on_disconnect = wait_for_relay
     return lambda number: client.publish(topic, number, qos, retain=True)  # Paho's ids also count from 1
 
 
