@@ -6,8 +6,9 @@
 #define PUBLISH_BYTES_MIN 64u /* that a publish counts as */
 #define LANE_BYTES 2048u      /* that each lane beyond LANES_KEPT counts as */
 #define LANES_KEPT 8u
-#define IDLE TF_SECOND       /* for which an empty queue keeps its lanes */
-#define SLOW (5 * TF_SECOND) /* a publish that waits longer counts as stalled, also without a refusal */
+#define CROWDED ((size_t)2 << 20) /* memory of all queues, beyond which an empty one keeps no lanes */
+#define IDLE TF_SECOND            /* for which an empty queue keeps its lanes */
+#define SLOW (5 * TF_SECOND)      /* a publish that waits longer counts as stalled, also without a refusal */
 #define RECEIPT_RETRY (100 * TF_MS)
 
 static tf_mqtt_publish *publish_of(tf_mqtt_send *send)
@@ -209,7 +210,8 @@ static tf_time run_lane(tf_mqtt_publish_queue *queue, tf_mqtt_lane *lane)
 {
     size_t in_flight = lane->sends.in_flight;
     tf_time deadline = tf_mqtt_lane_run(lane);
-    bool is_idle = tf_list_is_empty(&queue->publishes) && queue->tasks->broker->now >= queue->idle_at;
+    bool is_idle = tf_list_is_empty(&queue->publishes) &&
+                   (queue->tasks->broker->now >= queue->idle_at || *queue->memory > CROWDED);
     if (tf_mqtt_lane_is_empty(lane) && (is_idle || queue->lane_count > LANES_KEPT)) {
         free_lane(queue, lane);
         return TF_NEVER;
