@@ -25,9 +25,11 @@ tf_library(tf_app
         admin/status_fleet.c
         config/config.c
         config/config_bridge.c
+        config/config_broker.c
         config/config_check.c
         config/config_gateway.c
         config/config_keys.c
+        config/config_mqtt.c
         config/config_parse.c
         config/config_relays.c
         config/config_report.c
@@ -41,6 +43,7 @@ tf_library(tf_app
         front/join.c
         front/join_sends.c
         front/json.c
+        front/listeners.c
         front/token.c
         front/token_key.c
         front/token_note.c
@@ -49,6 +52,7 @@ tf_library(tf_app
         http/base64.c
         http/http.c
         http/server.c
+        http/socket.c
         monitor/channels.c
         monitor/events.c
         monitor/fleet.c
@@ -56,6 +60,11 @@ tf_library(tf_app
         monitor/peers.c
         monitor/sightings.c
         monitor/summary.c
+        mqtt/codec/meta.c
+        mqtt/codec/packet.c
+        mqtt/codec/properties.c
+        mqtt/codec/topic.c
+        mqtt/codec/trie.c
         spool/spool.c
         spool/spool_state.c
         tunnel/bridge.c

@@ -135,6 +135,7 @@ typedef struct tf_config {
     uint32_t rate;         /* sends a second of one origin; 0: no limit */
     uint32_t rate_bytes;   /* their bytes; 0: no limit */
     tf_config_gateway gateway;
+    tf_config_mqtt mqtt;
     tf_config_admin admin;
     tf_log_level log_level;
     tf_log_format log_format;
@@ -190,6 +191,9 @@ const tf_config_peer *tf_config_find_peer(const tf_config *config, const tf_node
 
 /* The peer with this name, or NULL. */
 const tf_config_peer *tf_config_peer_named(const tf_config *config, tf_slice name);
+
+/* True if the [channel] pattern `outer` matches every name that `inner` matches. */
+bool tf_config_covers(const char *outer, const char *inner);
 
 /* Some [channel] section names read, write or manage: what no section allows is forbidden. Else everything is allowed. */
 bool tf_config_has_rights(const tf_config *config);

@@ -1,6 +1,7 @@
 #include "node/front/front.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -107,6 +108,19 @@ const tf_front_route *tf_fronts_find_route(const tf_front_host *host, tf_slice p
     return NULL;
 }
 
+const tf_front *tf_fronts_find_adopter(const tf_front_host *host, tf_slice path)
+{
+    if (!tf_http_skip(&path, "/")) {
+        return NULL;
+    }
+    for (const tf_front *f = host->fronts; f < host->fronts + host->front_count; f++) {
+        if (f->state != NULL && f->kind->adopt != NULL && tf_slice_eq(path, tf_slice_str(f->kind->name))) {
+            return f;
+        }
+    }
+    return NULL;
+}
+
 void tf_fronts_free(tf_front_host *host)
 {
     while (host->front_count > 0) {
@@ -166,6 +180,12 @@ bool tf_metrics_head(struct evbuffer *out, const char *name, const char *help)
     int len = (int)strcspn(name, "{");
     return evbuffer_add_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", len, name, help, len, name,
                                strstr(name, "_total") != NULL ? "counter" : "gauge") > 0;
+}
+
+bool tf_metrics_put(struct evbuffer *out, const char *name, const char *help, bool exists, int64_t value)
+{
+    return tf_metrics_head(out, name, help) &&
+           (!exists || evbuffer_add_printf(out, "%s %" PRId64 "\n", name, value) > 0);
 }
 
 void tf_front_arm(struct event *timer, tf_time deadline)

@@ -185,6 +185,10 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     if (!conn->paused && ((what & EV_READ) != 0 || conn->socket.read_needs_write)) {
         receive(conn, now);
     }
+    if (conn->is_handed_over) {
+        tf_gw_conn_free(conn);
+        return;
+    }
     tf_time deadline = check_time(conn, now);
     deadline = tf_time_min(deadline, tf_caller_run(&conn->caller, now));
     handle_input(conn);
@@ -212,7 +216,7 @@ void tf_gw_conn_accept(void *gateway, int fd, const tf_address *address)
     conn->turn = evtimer_new(base, on_turn, conn);
     tf_caller_init(&conn->caller, &tf_gw_join_handlers, conn->gateway->hub, conn->gateway->window);
     tf_gw_enlist(conn);
-    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->tls, on_turn, conn) || conn->turn == NULL ||
+    if (!tf_socket_open(&conn->socket, base, fd, conn->gateway->listeners.tls, on_turn, conn) || conn->turn == NULL ||
         conn->head == NULL) {
         tf_gw_conn_free(conn);
         return;

@@ -4,6 +4,7 @@ tf_library(tf_gateway
         gateway/activity.c
         gateway/conn.c
         gateway/gateway.c
+        gateway/handover.c
         gateway/join.c
         gateway/native.c
         gateway/output.c
@@ -12,7 +13,6 @@ tf_library(tf_gateway
         gateway/report.c
         gateway/request.c
         gateway/send.c
-        http/socket.c
         http/upgrade.c
         http/websocket.c
     LINK

@@ -3,12 +3,11 @@
 #define TF_NODE_GATEWAY_INTERNAL_H
 
 #include "node/front/join.h"
+#include "node/front/listeners.h"
 #include "node/gateway/gateway.h"
-#include "node/http/socket.h"
 #include "node/http/websocket.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
-#include "paths/listener.h"
 
 #define TF_GW_HEARTBEAT (30 * TF_SECOND)
 #define TF_GW_IDLE (60 * TF_SECOND)
@@ -70,20 +69,15 @@ typedef struct tf_gateway {
     const tf_front_host *host;
     tf_hub *hub;
     tf_users *users;
-    struct ssl_ctx_st *tls; /* NULL: plain WebSocket */
-    struct ssl_ctx_st *prepared_tls;
-    tf_listener *listeners[TF_GATEWAY_LIST_MAX];
-    size_t listener_count;
+    tf_listeners listeners;
     tf_list open;      /* connections in TF_GW_OPEN */
     tf_list transient; /* all others, oldest first; limited by `handshakes` */
+    tf_list handovers; /* WebSockets that other front ends have adopted */
     size_t transient_count;
-    size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN; limited by `connections` */
+    size_t websocket_count; /* in TF_GW_HELLO or TF_GW_OPEN, or handed over; limited by `connections` */
     uint64_t refusals[TF_GW_CAUSES];
     uint64_t failed_joins;
-    struct event *admission;
-    uint32_t handshakes;
     uint32_t window;
-    bool paused;
     bool draining;
     uint8_t input[16 * TF_SOCKET_RECORD];
 } tf_gateway;
@@ -110,8 +104,9 @@ typedef struct tf_gw_conn {
     tf_gw_cause cause; /* set just before a close whose code does not tell the cause */
     bool is_head;      /* the method of the HTTP request */
     bool is_phoenix;
-    bool lost_join; /* the relay has ended a join, and asked the client to join again */
-    bool paused;    /* a message waits, or the output is long */
+    bool is_handed_over; /* it is freed at the end of the turn, without its socket */
+    bool lost_join;      /* the relay has ended a join, and asked the client to join again */
+    bool paused;         /* a message waits, or the output is long */
     bool in_turn;
     bool woken;
     char forwarded_for[48]; /* as the request claims; for the log */
@@ -182,9 +177,17 @@ void tf_gw_conn_out_of_memory(tf_gw_conn *conn);
 /* Collects the HTTP head, and then upgrades or refuses the connection. */
 void tf_gw_request_feed(tf_gw_conn *conn, tf_slice bytes);
 
+/* -- handover.c ---------------------------------------------------------------------------------------------------- */
+
+/* Offers an upgraded connection to a front end. `early` is the input after the HTTP head. False: out of memory. */
+bool tf_gw_handover(tf_gw_conn *conn, const tf_front *front, uint8_t *early, size_t len);
+/* Lets those connections outlive the gateway. */
+void tf_gw_handovers_release(tf_gateway *gateway);
+
 /* -- access.c ------------------------------------------------------------------------------------------------------ */
 
-bool tf_gw_origin_is_allowed(const tf_gw_conn *conn);
+/* `origin` is NULL if the request had no such header. */
+bool tf_gw_origin_is_allowed(const tf_gateway *gateway, const char *origin);
 /* Returns NULL, or why the client is not authorized. An empty token asks for admission as a guest. */
 const char *tf_gw_authenticate(tf_gw_conn *conn, tf_slice token);
 /* Closes the connection if its credentials are no longer accepted. */

@@ -41,6 +41,59 @@ SSL_CTX *tf_socket_tls_new(const char *certificate, const char *key, char why[TF
     return tls;
 }
 
+SSL_CTX *tf_socket_tls_require_certificates(SSL_CTX *tls, const char *ca, char why[TF_WHY_MAX])
+{
+    if (SSL_CTX_load_verify_file(tls, ca) != 1) {
+        return tls_failed(tls, "PEM certificates that sign clients (tls_ca)", ca, why);
+    }
+    SSL_CTX_set_client_CA_list(tls, SSL_load_client_CA_file(ca));
+    SSL_CTX_set_verify(tls, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+    /* A resumed session would skip the verification, and lack the chain for tf_socket_is_trusted. */
+    (void)SSL_CTX_set_options(tls, SSL_OP_NO_TICKET);
+    (void)SSL_CTX_set_num_tickets(tls, 0);
+    ERR_clear_error();
+    return tls;
+}
+
+bool tf_socket_common_name(const tf_socket *socket, uint8_t *room, size_t cap, tf_slice *out)
+{
+    const X509 *certificate = socket->tls == NULL ? NULL : SSL_get0_peer_certificate(socket->tls);
+    if (certificate == NULL || SSL_get_verify_result(socket->tls) != X509_V_OK) {
+        return false;
+    }
+    const X509_NAME *subject = X509_get_subject_name(certificate);
+    int index = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+    bool is_single = index >= 0 && X509_NAME_get_index_by_NID(subject, NID_commonName, index) < 0;
+    unsigned char *text = NULL;
+    int len = is_single ? ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index))) : 0;
+    *out = tf_slice_of(room, len > 0 && (size_t)len <= cap ? (size_t)len : 0);
+    if (text != NULL) {
+        memcpy(room, text, out->len);
+    }
+    OPENSSL_free(text);
+    ERR_clear_error();
+    return true;
+}
+
+bool tf_socket_is_trusted(const tf_socket *socket, SSL_CTX *tls)
+{
+    X509 *certificate = socket->tls == NULL ? NULL : SSL_get0_peer_certificate(socket->tls);
+    bool is_required = tls != NULL && SSL_CTX_get_verify_mode(tls) != SSL_VERIFY_NONE;
+    if (certificate == NULL || !is_required) {
+        return certificate == NULL && !is_required;
+    }
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    bool is_trusted = check != NULL && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(tls), certificate,
+                                                           SSL_get_peer_cert_chain(socket->tls)) == 1;
+    if (is_trusted) {
+        X509_STORE_CTX_set_flags(check, X509_V_FLAG_NO_CHECK_TIME);
+        is_trusted = X509_verify_cert(check) == 1;
+    }
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return is_trusted;
+}
+
 static int64_t seconds_of(const ASN1_TIME *time)
 {
     struct tm parts;
@@ -86,8 +139,28 @@ bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, SSL_CTX 
     return socket->out != NULL && socket->readable != NULL && socket->writable != NULL;
 }
 
+static void redirect(struct event *event, event_callback_fn ready, void *ctx)
+{
+    (void)event_del(event);
+    (void)event_assign(event, event_get_base(event), event_get_fd(event), event_get_events(event), ready, ctx);
+}
+
+void tf_socket_move(tf_socket *socket, tf_socket *from, event_callback_fn ready, void *ctx)
+{
+    *socket = *from;
+    *from = (tf_socket){.io.fd = -1};
+    redirect(socket->readable, ready, ctx);
+    redirect(socket->writable, ready, ctx);
+    if (socket->tls != NULL) {
+        tf_tls_io_move(&socket->io, socket->tls);
+    }
+}
+
 void tf_socket_close(tf_socket *socket)
 {
+    if (socket->framing != NULL) {
+        socket->framing->free(socket->framing);
+    }
     if (socket->readable != NULL) {
         event_free(socket->readable);
     }
@@ -98,7 +171,15 @@ void tf_socket_close(tf_socket *socket)
         evbuffer_free(socket->out);
     }
     SSL_free(socket->tls);
-    (void)close(socket->io.fd);
+    if (socket->io.fd >= 0) {
+        (void)close(socket->io.fd);
+    }
+}
+
+static const char *certificate_problem(const SSL *tls)
+{
+    long result = SSL_get_verify_result(tls);
+    return result == X509_V_OK ? "the client sent no certificate" : X509_verify_cert_error_string(result);
 }
 
 /* Takes whole records only, so no input stays inside OpenSSL, where the event loop cannot see it. */
@@ -115,7 +196,7 @@ static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
     socket->read_needs_write = result.outcome == TF_TLS_WANT_WRITE;
     socket->input_ended = result.outcome == TF_TLS_ENDED;
     if (socket->input_ended && result.reason != TF_STREAM_CLOSED) {
-        socket->tls_error = result.text;
+        socket->tls_error = result.reason == TF_STREAM_AUTH ? certificate_problem(socket->tls) : result.text;
         socket->output_ended = true;
     }
     return len;
@@ -126,17 +207,26 @@ static bool has_failed(ssize_t result)
     return result == 0 || (result < 0 && errno != EAGAIN && errno != EINTR);
 }
 
+static size_t read_plain(tf_socket *socket, uint8_t *room, size_t cap)
+{
+    ssize_t got = recv(socket->io.fd, room, cap, 0);
+    socket->input_ended = has_failed(got);
+    return got > 0 ? (size_t)got : 0;
+}
+
 size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap)
 {
     if (socket->input_ended) {
         return 0;
     }
-    if (socket->tls != NULL) {
-        return read_tls(socket, room, cap);
-    }
-    ssize_t got = recv(socket->io.fd, room, cap, 0);
-    socket->input_ended = has_failed(got);
-    return got > 0 ? (size_t)got : 0;
+    size_t len = socket->tls != NULL ? read_tls(socket, room, cap) : read_plain(socket, room, cap);
+    return socket->framing != NULL && len > 0 ? socket->framing->unwrap(socket, room, len) : len;
+}
+
+bool tf_socket_has_input(const tf_socket *socket)
+{
+    uint8_t byte = 0;
+    return !socket->input_ended && (recv(socket->io.fd, &byte, 1, MSG_PEEK) >= 0 || errno != EAGAIN);
 }
 
 static size_t write_some(tf_socket *socket, size_t len)
@@ -157,14 +247,27 @@ static size_t write_some(tf_socket *socket, size_t len)
     return done;
 }
 
+/* The number of bytes at the start of the output that can be written or discarded as they are. */
+static size_t ready_output(tf_socket *socket)
+{
+    tf_socket_framing *framing = socket->framing;
+    if (framing != NULL && framing->ready == 0) {
+        framing->wrap(socket);
+    }
+    return framing != NULL && !socket->output_ended ? framing->ready : evbuffer_get_length(socket->out);
+}
+
 void tf_socket_flush(tf_socket *socket)
 {
-    for (size_t len; (len = evbuffer_get_length(socket->out)) > 0;) {
+    for (size_t len; (len = ready_output(socket)) > 0;) {
         size_t done = socket->output_ended ? len : write_some(socket, len < TF_SOCKET_RECORD ? len : TF_SOCKET_RECORD);
         if (done == 0 && !socket->output_ended) {
             return;
         }
         (void)evbuffer_drain(socket->out, done);
+        if (socket->framing != NULL) {
+            socket->framing->ready = socket->output_ended ? 0 : socket->framing->ready - done;
+        }
     }
 }
 
@@ -172,6 +275,10 @@ void tf_socket_end_output(tf_socket *socket)
 {
     if (socket->output_ended) {
         return;
+    }
+    if (socket->framing != NULL) {
+        socket->framing->finish(socket);
+        tf_socket_flush(socket);
     }
     if (socket->tls != NULL && SSL_is_init_finished(socket->tls)) {
         (void)tf_tls_shutdown(&socket->io, socket->tls);
