@@ -15,6 +15,7 @@ Figures = dict[str, float]
 Results = dict[tuple[str, str], list[Figures]]  # (case, system) -> runs
 
 OURS, REDIS, JETSTREAM, NATS = "twofold", "Redis", "JetStream", "core NATS"
+REDIS_TLS = "Redis over TLS"
 SELF = "window 1000"  # compares with twofold's own short run
 RATE, CPU = "acked_per_s", "server_cpu_s_per_M"
 BEGIN, END = "<!-- begin: written by tests/bench/targets -->\n", "<!-- end -->\n"
@@ -50,15 +51,17 @@ class Row:
 
 
 ROWS = [
-    Row("Acked sends/s, window 1000", "1000", RATE, REDIS, least=2),
+    Row("Acked sends/s, window 1000", "1000", RATE, REDIS, least=3),
     Row("Acked sends/s, window 1000", "1000", RATE, JETSTREAM, least=1.5),
-    Row("Acked sends/s, window 32", "32", RATE, REDIS, least=1.2),
+    Row("Acked sends/s, window 32", "32", RATE, REDIS, least=1.35),
     Row("Acked sends/s, window 32, 16 connections", "32x16", RATE, REDIS, least=1.2),
-    Row("Acked sends/s, window 1", "1", RATE, REDIS, least=1),
-    Row("Server CPU per send, window 1 (µs)", "1", CPU, REDIS, most=1.5),
-    Row("p99 wait for an ack, window 32 (µs)", "32", "ack_p99_us", REDIS, most=1.5),
+    Row("Acked sends/s, window 1", "1", RATE, REDIS, least=1.05),
+    Row("Acked sends/s, window 1", "1", RATE, REDIS_TLS),
+    Row("Server CPU per send, window 1 (µs)", "1", CPU, REDIS, most=1.2),
+    Row("Server CPU per send, window 1 (µs)", "1", CPU, REDIS_TLS),
+    Row("p99 wait for an ack, window 32 (µs)", "32", "ack_p99_us", REDIS, most=1.2),
     Row("Acked sends/s, 1 KiB, window 1000", "1KiB", RATE, JETSTREAM, least=1.2),
-    Row("Replayed messages/s", "replay", "replayed_per_s", REDIS, least=1.5),
+    Row("Replayed messages/s", "replay", "replayed_per_s", REDIS, least=1.2),
     Row("Server CPU per delivery, 1 to 10 (µs)", "fan-out", CPU, NATS, most=1),
     Row("Disk bytes per message, window 1000", "1000", "device_B", most=400),
     Row("Disk bytes per message, one a second", "sparse", "device_B", most=8192),

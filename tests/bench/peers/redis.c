@@ -1,7 +1,9 @@
 /* Redis Streams by hiredis: XADD with a window of commands without an answer, all connections in one thread, and XREAD from
- * the first message. The replies are counted while they are parsed, and no objects are made of them. */
+ * the first message. The replies are counted while they are parsed, and no objects are made of them. With -k it
+ * uses TLS. */
 #include <errno.h>
 #include <hiredis/hiredis.h>
+#include <openssl/ssl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +17,7 @@
 
 typedef struct connection {
     redisContext *redis;
+    SSL *ssl; /* NULL: in the clear */
     const tf_peer_options *options;
     uint64_t share;
     uint64_t sent;
@@ -91,14 +94,44 @@ static void must(const connection *c, int result, const char *what)
 static void dial(connection *c, const tf_peer_options *options)
 {
     c->options = options;
-    c->redis = redisConnectFd(tf_peer_connect(options));
+    c->ssl = options->ca[0] != '\0' ? tf_peer_tls(options, 0) : NULL;
+    c->redis = redisConnectFd(c->ssl != NULL ? SSL_get_fd(c->ssl) : tf_peer_connect(options));
     tf_peer_must(c->redis != NULL && c->redis->err == 0, "connect");
     c->redis->reader->fn = &counting;
     c->redis->reader->privdata = c;
 }
 
+static void hang_up(const connection *c)
+{
+    SSL_free(c->ssl);
+    redisFree(c->redis);
+}
+
+/* hiredis before 1.0 has no TLS, so its buffers are served here. */
+static void flush_tls(const connection *c)
+{
+    char *bytes = c->redis->obuf;
+    for (size_t at = 0, done = 0; at < sdslen(bytes); at += done) {
+        tf_peer_must(SSL_write_ex(c->ssl, bytes + at, sdslen(bytes) - at, &done) == 1, "write");
+    }
+    sdsclear(bytes);
+}
+
+/* Takes a whole record, so that poll sees all that remains. */
+static int read_tls(const connection *c)
+{
+    char bytes[SSL3_RT_MAX_PLAIN_LENGTH];
+    size_t len = 0;
+    tf_peer_must(SSL_read_ex(c->ssl, bytes, sizeof(bytes), &len) == 1, "read");
+    return redisReaderFeed(c->redis->reader, bytes, len);
+}
+
 static void flush(const connection *c)
 {
+    if (c->ssl != NULL) {
+        flush_tls(c);
+        return;
+    }
     int done = 0;
     while (done == 0) {
         must(c, redisBufferWrite(c->redis, &done), "write");
@@ -110,7 +143,7 @@ static uint64_t take(const connection *c)
 {
     uint64_t count = 0;
     void *reply = NULL;
-    must(c, redisBufferRead(c->redis), "read");
+    must(c, c->ssl != NULL ? read_tls(c) : redisBufferRead(c->redis), "read");
     do {
         reply = NULL;
         must(c, redisGetReplyFromReader(c->redis, &reply), "reply");
@@ -214,7 +247,7 @@ static int run_pub(const tf_peer_options *options)
     run_turns(all, fds, &add, acks);
     tf_acked_report(acks);
     for (unsigned i = 0; i < options->connections; i++) {
-        redisFree(all[i].redis);
+        hang_up(&all[i]);
         free(all[i].sent_at);
     }
     redisFreeCommand(add.bytes);
@@ -240,7 +273,7 @@ static int run_sub(const tf_peer_options *options)
         }
     } while (c.got < options->count && c.got > before); /* an answer without entries: the stream ends */
     int status = tf_replay_report(options, c.got, asked, tf_measure_now());
-    redisFree(c.redis);
+    hang_up(&c);
     return status;
 }
 
