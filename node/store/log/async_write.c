@@ -11,7 +11,9 @@
 #define PAGE 4096u
 #define QUICK (5 * TF_MS) /* between two commits */
 #define STREAK 16u        /* quick commits before the first asynchronous one */
-#define PROBES 8u         /* if so many submissions in a row sleep, the file system does not honor RWF_NOWAIT */
+#define PROBES 8u         /* if so many submissions in a row sleep, the file system may not honor RWF_NOWAIT */
+#define PAUSE_MIN (10 * TF_MS)
+#define PAUSE_MAX (3600 * TF_SECOND)
 #define RING_MAGIC 0xa10a10a1u
 
 /* The start of the completion queue, which the kernel maps at the address that serves as the context's id. */
@@ -31,6 +33,8 @@ struct tf_async_writer {
     uint8_t *buffer;
     size_t len; /* of the write in progress */
     tf_time last;
+    tf_time pause; /* the latest, until a submission has not slept */
+    tf_time paused_until;
     unsigned streak;
     unsigned slept;
     unsigned probed;
@@ -72,7 +76,7 @@ uint8_t *tf_async_writer_admit(tf_async_writer *writer, tf_time now)
     if (writer->context.id == 0 && !writer->is_unusable) {
         writer->is_unusable = !set_up(writer);
     }
-    return writer->is_unusable ? NULL : writer->buffer;
+    return writer->is_unusable || now < writer->paused_until ? NULL : writer->buffer;
 }
 
 /* How often this thread has slept. */
@@ -81,6 +85,19 @@ static long sleeps(void)
     struct rusage usage = {0};
     (void)getrusage(RUSAGE_THREAD, &usage);
     return usage.ru_nvcsw;
+}
+
+/* A submission also sleeps if its write ends before it returns, because the kernel then flushes the device at once. That
+ * happens in runs on a busy machine, so the pause is short at first and doubles with each further attempt that sleeps. */
+static void note_submission(tf_async_writer *writer, bool has_slept)
+{
+    writer->slept = has_slept ? writer->slept + 1 : 0;
+    if (writer->slept < PROBES) {
+        writer->pause = 0;
+        return;
+    }
+    writer->pause = tf_time_min(tf_time_max(2 * writer->pause, PAUSE_MIN), PAUSE_MAX);
+    writer->paused_until = writer->last + writer->pause;
 }
 
 bool tf_async_writer_start(tf_async_writer *writer, int fd, uint64_t offset, size_t len, int event_fd)
@@ -101,8 +118,7 @@ bool tf_async_writer_start(tf_async_writer *writer, int fd, uint64_t offset, siz
         writer->is_unusable = errno != EAGAIN;
         return false;
     }
-    writer->slept = probes && sleeps() != before ? writer->slept + 1 : 0;
-    writer->is_unusable = writer->slept == PROBES;
+    note_submission(writer, probes && sleeps() != before);
     writer->len = len;
     return true;
 }

@@ -1,8 +1,8 @@
 /* Durable direct writes through Linux AIO, one at a time, for a thread that must not wait for the disk.
  *
  * A write is accepted only while writes follow each other quickly. On a slow or idle disk a thread's delay does not
- * matter, and a thread cannot stall the caller. All writes are declined once the system has refused AIO, or has made the
- * caller wait in spite of RWF_NOWAIT.
+ * matter, and a thread cannot stall the caller. All writes are declined once the system has refused AIO. While it keeps
+ * making the caller wait in spite of RWF_NOWAIT, they are declined for longer and longer pauses.
  *
  * io_uring is not used: its writes can outlive a killed process, and so reach a log that the next one has recovered. */
 #ifndef TF_NODE_STORE_ASYNC_WRITE_H
