@@ -18,6 +18,7 @@
 
 /* Written at a time. Larger writes make the kernel cache the file in larger units, and every commit dirties a whole one. */
 #define ZEROS 4096u
+#define ZERO_PARTS 256u /* of DIRECT_MAX bytes, in one direct write of zeros */
 #define SECTOR 512u
 #define DIRECT_MAX TF_ASYNC_WRITE_MAX /* larger commits gain little, and are likely to be read again from the cache */
 
@@ -263,6 +264,25 @@ static tf_err disk_set_size(void *ctx, tf_file *file, uint64_t size)
     return outcome(ftruncate(file->fd, (off_t)size));
 }
 
+/* Large direct writes take far less processor time than filling the cache, so they delay fewer commits. Returns the
+ * number of bytes written. The caller writes the rest, and so meets a lasting error again. */
+static uint64_t zero_directly(tf_file *file, uint64_t size)
+{
+    _Alignas(ZEROS) uint8_t zeros[DIRECT_MAX] = {0};
+    struct iovec parts[ZERO_PARTS];
+    uint64_t at = 0;
+    for (bool works = set_direct(file, true); works && size - at >= DIRECT_MAX;) {
+        size_t count = 0;
+        for (; count < ZERO_PARTS && size - at >= (count + 1) * DIRECT_MAX; count++) {
+            parts[count] = (struct iovec){zeros, DIRECT_MAX};
+        }
+        works = write_all(file, at, parts, count) == TF_OK;
+        at += works ? count * DIRECT_MAX : 0;
+    }
+    (void)set_direct(file, false);
+    return at;
+}
+
 /* The blocks first: that tells of a full disk before anything was written. A filesystem that cannot do that is told by
  * the zeros. */
 static tf_err disk_allocate(void *ctx, tf_file *file, uint64_t size)
@@ -273,7 +293,7 @@ static tf_err disk_allocate(void *ctx, tf_file *file, uint64_t size)
         errno = error;
         return failed();
     }
-    for (uint64_t at = 0; at < size;) {
+    for (uint64_t at = zero_directly(file, size); at < size;) {
         const tf_slice part = tf_slice_of(zeros, size - at < ZEROS ? (size_t)(size - at) : ZEROS);
         tf_err err = disk_write_at(ctx, file, at, &part, 1);
         if (err != TF_OK) {
