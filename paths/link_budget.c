@@ -4,6 +4,8 @@
 
 #define QUEUE_WAIT_MAX (1500 * TF_MS)
 #define PEER_SENDS_SPAN (300 * TF_MS)
+/* A little more than a stream writes in one turn. A longer queue would leave the processor's cache before it is sent. */
+#define UNSENT_MAX ((size_t)288 * 1024)
 
 size_t tf_link_unconfirmed(const tf_link *link, tf_route route)
 {
@@ -101,7 +103,7 @@ static size_t room_of(const tf_link_bond *bond, unsigned ids)
             }
         }
     }
-    return (size_t)tf_excess(free, tf_link_ring_bytes_from(&bond->ring, next) + repairs);
+    return (size_t)tf_excess(tf_time_min(free, UNSENT_MAX), tf_link_ring_bytes_from(&bond->ring, next) + repairs);
 }
 
 size_t tf_link_budget_left(const tf_link *link)

@@ -146,6 +146,8 @@ size_t tf_stream_room(const tf_stream *stream);
 void tf_stream_write(tf_stream *stream, tf_slice bytes);
 /* Whether `writable` is to be called when there is room, again and again until it is called off. */
 void tf_stream_want_write(tf_stream *stream, bool want);
+/* Lets TCP join the next records into large packets. Uncork in the same turn, which sends the rest. */
+void tf_stream_cork(tf_stream *stream, bool is_corked);
 
 bool tf_stream_is_open(const tf_stream *stream);
 /* The peer's proved key. TF_ERR_PEER_AUTH before `opened`. */

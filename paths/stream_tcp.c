@@ -21,6 +21,12 @@ void tf_stream_set_timeout(tf_stream *stream, tf_time timeout)
     (void)tf_os->setsockopt(stream->io.fd, IPPROTO_TCP, TCP_RTO_MAX_MS, &rto, sizeof(rto));
 }
 
+void tf_stream_cork(tf_stream *stream, bool is_corked)
+{
+    int on = is_corked ? 1 : 0;
+    (void)tf_os->setsockopt(stream->io.fd, IPPROTO_TCP, TCP_CORK, &on, sizeof(on));
+}
+
 bool tf_stream_has_crawled(const tf_stream *stream, tf_stream_mark *mark)
 {
     int queued = tf_stream_is_open(stream) ? tf_os->unacked(stream->io.fd) : -1;

@@ -173,6 +173,9 @@ static void flush_datagrams(tf_leg *leg)
     }
     for (unsigned i = 0; i < PACKETS_TURN; i++) {
         if (!tf_link_pull_packet(leg->link, tf_edge_now(), buf + TF_PACKET_HEADER, TF_PACKET_PLAIN_MAX, &packet)) {
+            if (i > 0) { /* right behind the stream's copies, so that the peer wakes only once for both */
+                (void)tf_datagram_flush(leg->socket);
+            }
             return;
         }
         if (!send_packet(leg, &packet, buf, sizeof(buf))) {
@@ -470,6 +473,7 @@ tf_err tf_leg_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
 void tf_leg_flush(tf_leg *leg)
 {
     bool more = false;
+    bool is_corked = false;
     tf_direct_write(leg);
     while (leg->stream != NULL && tf_stream_is_open(leg->stream)) {
         size_t room = tf_stream_room(leg->stream);
@@ -481,7 +485,14 @@ void tf_leg_flush(tf_leg *leg)
         if (len == 0) {
             break;
         }
+        if (!is_corked && len > TF_STREAM_RECORD - TF_PACKET_PLAIN_BASE) { /* a full record: more may follow */
+            tf_stream_cork(leg->stream, true);
+            is_corked = true;
+        }
         tf_stream_write(leg->stream, tf_slice_of(leg->connection->node->scratch, len));
+    }
+    if (is_corked) {
+        tf_stream_cork(leg->stream, false);
     }
     if (leg->stream != NULL) {
         tf_stream_want_write(leg->stream, more);
