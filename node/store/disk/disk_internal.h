@@ -39,8 +39,17 @@
 typedef struct tf_disk_cached {
     tf_db_block *block; /* NULL: the place is free */
     uint64_t channel;
+    uint64_t first; /* the block's range, so that a search touches no block */
+    uint64_t last;
     uint64_t used; /* when, in reads */
 } tf_disk_cached;
+
+/* The latest reads from the cache, as far as they were consecutive. */
+typedef struct tf_disk_scan {
+    uint64_t channel;
+    uint64_t first;
+    uint64_t last;
+} tf_disk_scan;
 
 typedef struct tf_disk_fetch {
     uint64_t channel;
@@ -111,6 +120,7 @@ struct tf_disk_store {
     tf_disk_cached cached[TF_DISK_CACHE_BLOCKS];
     size_t cached_bytes;
     uint64_t reads;
+    tf_disk_scan scan;
     int event_fd;
     bool is_writing; /* the group is in an asynchronous write */
 

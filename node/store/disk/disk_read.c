@@ -1,12 +1,13 @@
 /* Reading: from the tail, or from blocks of the index, which the reader thread fetches. */
 #include "node/store/disk/disk_internal.h"
 
+#define SCAN_MESSAGES 16384u /* more than one of several readers gets in a row */
+
 /* -- the cache of blocks ------------------------------------------------------------------------------------------- */
 
 static bool holds(const tf_disk_cached *cached, uint64_t channel, uint64_t seq)
 {
-    return cached->block != NULL && cached->channel == channel && tf_db_block_first(cached->block) <= seq &&
-           seq <= tf_db_block_last(cached->block);
+    return cached->block != NULL && cached->channel == channel && cached->first <= seq && seq <= cached->last;
 }
 
 static tf_disk_cached *find_cached(tf_disk_store *store, tf_catalog_channel *channel, uint64_t seq)
@@ -69,11 +70,35 @@ static tf_disk_cached *cache_place(tf_disk_store *store, size_t bytes)
     }
 }
 
+/* A lone reader of a long backlog would only cycle through the cache. The memory of the blocks that it has passed is
+ * still warm, and better used for its next ones. */
+static void drop_passed(tf_disk_store *store)
+{
+    const tf_disk_scan *scan = &store->scan;
+    for (size_t i = 0; i < TF_DISK_CACHE_BLOCKS && scan->last - scan->first > SCAN_MESSAGES; i++) {
+        tf_disk_cached *at = &store->cached[i];
+        if (at->block != NULL && at->channel == scan->channel && at->first > scan->first + SCAN_MESSAGES &&
+            at->last < scan->last) {
+            drop_cached(store, at);
+        }
+    }
+}
+
+static void note_read(tf_disk_scan *scan, uint64_t channel, uint64_t seq)
+{
+    if (scan->channel != channel || seq - scan->last > 1) {
+        scan->channel = channel;
+        scan->first = seq;
+    }
+    scan->last = seq;
+}
+
 static void cache(tf_disk_store *store, tf_db_block *block)
 {
     size_t bytes = tf_db_block_size(block);
     tf_disk_cached *place = cache_place(store, bytes);
-    *place = (tf_disk_cached){block, tf_db_block_channel(block), ++store->reads};
+    *place = (tf_disk_cached){block, tf_db_block_channel(block), tf_db_block_first(block), tf_db_block_last(block),
+                              ++store->reads};
     store->cached_bytes += bytes;
 }
 
@@ -132,6 +157,7 @@ bool tf_disk_take_fetches(tf_disk_store *store)
     lookups->taken = lookups->answered;
     store->fetch_queue.taken = store->fetch_queue.answered;
     (void)pthread_mutex_unlock(&store->mutex);
+    drop_passed(store);
     for (; next < store->fetch_queue.taken; next++) {
         take_fetch(store, &store->fetches[next % TF_DISK_READS]);
     }
@@ -153,23 +179,10 @@ static void set_problem(tf_disk_store *store, bool has_problem)
     }
 }
 
-static bool is_small(const tf_disk_store *store, const tf_db_block *block)
+/* Nothing is read ahead after a larger block. */
+static size_t small_size(const tf_disk_store *store)
 {
-    return tf_db_block_size(block) <= store->config.cache_bytes / TF_DISK_READS;
-}
-
-/* A block that fails is left to a fetch of its own. */
-static void fetch_ahead(tf_disk_store *store, tf_disk_fetch *fetch)
-{
-    for (fetch->count = 1; fetch->count < TF_DISK_AHEAD; fetch->count++) {
-        const tf_db_block *last = fetch->blocks[fetch->count - 1];
-        uint64_t next = tf_db_block_last(last) + 1;
-        tf_db_gap gap;
-        if (next >= fetch->ahead_end || !is_small(store, last) ||
-            tf_db_load(store->read_db, fetch->channel, next, &fetch->blocks[fetch->count], &gap) != TF_OK) {
-            return;
-        }
-    }
+    return store->config.cache_bytes / TF_DISK_READS;
 }
 
 /* After an I/O error the block will be requested again, so the reader pauses first. */
@@ -179,7 +192,8 @@ static void answer_fetch(tf_disk_store *store, uint64_t serial)
     fetch->gap = (tf_db_gap){fetch->seq, fetch->seq};
     fetch->err = tf_db_load(store->read_db, fetch->channel, fetch->seq, &fetch->blocks[0], &fetch->gap);
     if (fetch->err == TF_OK) {
-        fetch_ahead(store, fetch);
+        const tf_db_ahead limits = {fetch->ahead_end, small_size(store), TF_DISK_AHEAD};
+        fetch->count = tf_db_load_ahead(store->read_db, fetch->blocks, &limits);
     } else if (fetch->err != TF_ERR_CLOSED && fetch->err != TF_ERR_DAMAGED) {
         (void)pthread_mutex_lock(&store->mutex);
         if (fetch->err == TF_ERR_IO) {
@@ -249,8 +263,9 @@ static void read_ahead(tf_disk_store *store, tf_catalog_channel *channel, const 
     bool is_alone = store->reads - cached->used <= (uint64_t)2 * TF_DISK_AHEAD * TF_DB_BLOCK_MESSAGES;
     uint64_t end = tf_tail_first(channel);
     for (size_t i = 0; i < (is_alone ? TF_DISK_AHEAD : 1); i++) {
-        uint64_t next = tf_db_block_last(cached->block) + 1;
-        if (next >= end || !is_small(store, cached->block) || tf_gaps_find(&channel->state.gaps, next) != NULL) {
+        uint64_t next = cached->last + 1;
+        if (next >= end || tf_db_block_size(cached->block) > small_size(store) ||
+            tf_gaps_find(&channel->state.gaps, next) != NULL) {
             return;
         }
         cached = find_cached(store, channel, next);
@@ -278,10 +293,11 @@ tf_store_presence tf_disk_read(void *ctx, uint64_t number, uint64_t seq, tf_stor
     if (cached != NULL) {
         bool found = tf_db_block_message(cached->block, seq, out);
         TF_ASSERT(found);
-        if (seq == tf_db_block_first(cached->block)) {
+        if (seq == cached->first) {
             read_ahead(store, channel, cached);
         }
         cached->used = ++store->reads;
+        note_read(&store->scan, number, seq);
         return TF_STORE_HERE;
     }
     const tf_store_damage *damage = tf_catalog_damage_at(&store->catalog, number, seq);

@@ -124,6 +124,15 @@ typedef struct tf_db_gap {
  * range that was lost; *gap says what is missing around it (up to UINT64_MAX behind the newest). TF_ERR_DAMAGED: *gap cannot be read. */
 TF_MUST_CHECK tf_err tf_db_load(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, tf_db_gap *gap);
 
+typedef struct tf_db_ahead {
+    uint64_t end;    /* no block that starts at this seq or later */
+    size_t size_max; /* no block after a larger one */
+    size_t count_max;
+} tf_db_ahead;
+
+/* Loads the blocks after blocks[0] in one transaction, up to the first failure. Returns the number of all blocks. */
+size_t tf_db_load_ahead(tf_db *db, tf_db_block **blocks, const tf_db_ahead *limits);
+
 /* The first seq whose timestamp is not below; head + 1 when there is none. */
 TF_MUST_CHECK tf_err tf_db_find_time(tf_db *db, uint64_t channel, int64_t timestamp_ms, uint64_t *seq);
 /* The smallest seq from which on the messages (of the database) have together at most so many bytes. */

@@ -70,20 +70,39 @@ static tf_err read_extents(tf_db *db, tf_file *file, const tf_db_extent **at, co
     return TF_OK;
 }
 
+void tf_db_data_close_segment(tf_db *db)
+{
+    if (db->segment != NULL) {
+        tf_files_close(db->files, db->segment);
+        db->segment = NULL;
+    }
+}
+
+static tf_err open_segment(tf_db *db, uint64_t number)
+{
+    if (db->segment != NULL && db->segment_number == number) {
+        return TF_OK;
+    }
+    tf_db_data_close_segment(db);
+    db->segment_number = number;
+    return db->files == NULL ? TF_ERR_CLOSED : tf_log_file_find(db->files, number, &db->segment, db->error);
+}
+
 /* Leaves *gap as it is if the segment is missing. */
 static tf_err follow(tf_db *db, const tf_db_ref *ref, uint64_t seq, tf_db_block **out, tf_db_gap *gap)
 {
-    tf_file *file = NULL;
-    tf_err err = db->files == NULL ? TF_ERR_CLOSED : tf_log_file_find(db->files, ref->segment, &file, db->error);
+    tf_err err = open_segment(db, ref->segment);
     if (err != TF_OK) {
         return err == TF_ERR_CLOSED ? TF_ERR_DAMAGED : err;
     }
     const tf_db_extent *end = ref->extents + ref->extent_count;
     size_t len = 0;
     for (const tf_db_extent *at = ref->extents; at < end && err == TF_OK;) {
-        err = read_extents(db, file, &at, end, &len);
+        err = read_extents(db, db->segment, &at, end, &len);
     }
-    tf_files_close(db->files, file);
+    if (!db->keeps_segment) {
+        tf_db_data_close_segment(db);
+    }
     if (err == TF_ERR_IO) {
         (void)tf_why(db->error, "log segment %016llx: %s", (unsigned long long)ref->segment, strerror(errno));
     }

@@ -170,6 +170,9 @@ struct tf_db {
     uint64_t swept;     /* parts up to this id hold no forgotten keys; UINT64_MAX: none do */
     const char *vfs;
     const tf_files *files;
+    tf_file *segment; /* the log segment that was read last, while keeps_segment is set; or NULL */
+    uint64_t segment_number;
+    bool keeps_segment;
     unsigned depth; /* transactions for reading within the open one */
     bool is_writing; /* the open one */
     uint64_t checkpoint_bytes;
@@ -336,6 +339,7 @@ typedef struct tf_db_piece {
  * holds other messages; *gap is the unreadable range around seq. */
 TF_MUST_CHECK tf_err tf_db_data_load(tf_db *db, const tf_db_piece *piece, uint64_t seq, tf_db_block **out,
                                      tf_db_gap *gap);
+void tf_db_data_close_segment(tf_db *db);
 TF_MUST_CHECK tf_err tf_db_data_drop(tf_db *db, uint64_t id);
 /* Replaces a reference by a copy of its messages, and adds their size to *bytes. TF_ERR_CLOSED: they are damaged, and
  * nothing has changed. With `partly`, the readable ones are copied even then, and the others still read as damaged. */

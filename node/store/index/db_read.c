@@ -226,6 +226,34 @@ tf_err tf_db_load(tf_db *db, uint64_t channel, uint64_t seq, tf_db_block **out, 
     return found;
 }
 
+static bool goes_on(const tf_db_block *last, size_t count, const tf_db_ahead *limits)
+{
+    return count < limits->count_max && tf_db_block_last(last) + 1 < limits->end &&
+           tf_db_block_size(last) <= limits->size_max;
+}
+
+size_t tf_db_load_ahead(tf_db *db, tf_db_block **blocks, const tf_db_ahead *limits)
+{
+    size_t count = 1;
+    tf_db_gap gap;
+    if (!goes_on(blocks[0], count, limits) || tf_db_begin(db, false) != TF_OK) {
+        return count;
+    }
+    uint64_t channel = tf_db_block_channel(blocks[0]);
+    db->keeps_segment = true;
+    while (goes_on(blocks[count - 1], count, limits) &&
+           load(db, channel, tf_db_block_last(blocks[count - 1]) + 1, &blocks[count], &gap) == TF_OK) {
+        count++;
+    }
+    db->keeps_segment = false;
+    tf_db_data_close_segment(db);
+    tf_err err = tf_db_finish(db, TF_OK);
+    while (err != TF_OK && count > 1) {
+        tf_db_block_free(blocks[--count]);
+    }
+    return count;
+}
+
 tf_err tf_db_hole_next(tf_db *db, uint64_t channel, uint64_t *position, tf_store_damage *out)
 {
     numbers n = {0};
