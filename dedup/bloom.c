@@ -120,6 +120,14 @@ bool tf_bloom_may_hold(const tf_bloom *bloom, uint64_t hash)
     return block_holds(&bloom->halves[0][at], hash) || block_holds(&bloom->halves[1][at], hash);
 }
 
+void tf_bloom_prefetch(const tf_bloom *bloom, uint64_t hash)
+{
+    size_t at = block_of(bloom, hash);
+
+    __builtin_prefetch(&bloom->halves[0][at]);
+    __builtin_prefetch(&bloom->halves[1][at]);
+}
+
 uint64_t tf_bloom_rotation(const tf_bloom *bloom)
 {
     return bloom->rotation;

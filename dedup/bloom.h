@@ -35,6 +35,8 @@ uint64_t tf_bloom_hash(const tf_bloom *bloom, tf_slice bytes);
 void tf_bloom_insert(tf_bloom *bloom, uint64_t hash);
 /* False: surely not inserted in this rotation or the one before. True: maybe. */
 bool tf_bloom_may_hold(const tf_bloom *bloom, uint64_t hash);
+/* Starts to load the part of the filter that this hash will need. */
+void tf_bloom_prefetch(const tf_bloom *bloom, uint64_t hash);
 /* Rotations so far. */
 uint64_t tf_bloom_rotation(const tf_bloom *bloom);
 

@@ -161,6 +161,7 @@ tf_err tf_dedup_stream_accept(tf_dedup_stream *stream, uint64_t seq, uint32_t ta
         stream->since = tf_bloom_rotation(stream->dedup->bloom);
     }
     tf_bloom_insert(stream->dedup->bloom, seq_hash(stream, seq));
+    tf_bloom_prefetch(stream->dedup->bloom, seq_hash(stream, seq + 2));
     return TF_OK;
 }
 

@@ -8,9 +8,17 @@
 #include "proto/public.h"
 #include "proto/types.h"
 
-void tf_rd_init(tf_reader *r, tf_slice in);
-
 /* The small ones are inline: a message is a dozen of them. */
+static inline void tf_rd_init(tf_reader *r, tf_slice in)
+{
+    const uint8_t *data = in.data;
+    if (data == NULL) {
+        TF_ASSERT(in.len == 0);
+        data = (const uint8_t *)""; /* arithmetic on NULL is undefined */
+    }
+    *r = (tf_reader){.at = data, .end = data + in.len, .bad = false};
+}
+
 static inline size_t tf_rd_left(const tf_reader *r)
 {
     return (size_t)(r->end - r->at);
@@ -70,11 +78,31 @@ static inline uint64_t tf_rd_u64(tf_reader *r)
 }
 
 /* Variable-length integer, RFC 9000 §16 (1, 2, 4 or 8 bytes, below 2^62). */
-uint64_t tf_rd_var(tf_reader *r);
+static inline uint64_t tf_rd_var(tf_reader *r)
+{
+    if (r->at == r->end) {
+        tf_rd_fail(r);
+        return 0;
+    }
+    switch (*r->at >> 6) {
+    case 0:
+        return tf_rd_u8(r);
+    case 1:
+        return tf_rd_u16(r) & 0x3fffu;
+    case 2:
+        return tf_rd_u32(r) & 0x3fffffffu;
+    default:
+        return tf_rd_u64(r) & (UINT64_MAX >> 2);
+    }
+}
+
 /* A length, count or index: a variable-length integer that must be <= max. */
 size_t tf_rd_len(tf_reader *r, size_t max);
 /* TF_OK when nothing was overrun and nothing is left; else TF_ERR_PEER_SYNTAX. */
-TF_MUST_CHECK tf_err tf_rd_end(const tf_reader *r);
+TF_MUST_CHECK static inline tf_err tf_rd_end(const tf_reader *r)
+{
+    return !r->bad && r->at == r->end ? TF_OK : TF_ERR_PEER_SYNTAX;
+}
 
 typedef struct tf_writer {
     uint8_t *start;
@@ -83,7 +111,11 @@ typedef struct tf_writer {
     bool full;
 } tf_writer;
 
-void tf_wr_init(tf_writer *w, uint8_t *buf, size_t cap);
+static inline void tf_wr_init(tf_writer *w, uint8_t *buf, size_t cap)
+{
+    TF_ASSERT(buf != NULL);
+    *w = (tf_writer){.start = buf, .at = buf, .end = buf + cap, .full = false};
+}
 
 static inline size_t tf_wr_len(const tf_writer *w)
 {

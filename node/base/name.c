@@ -94,14 +94,18 @@ static uint64_t unhex8(uint64_t word)
 
 size_t tf_decimal(uint64_t value, uint8_t out[20])
 {
-    uint8_t reversed[20];
-    size_t len = 0;
-    do {
-        reversed[len++] = (uint8_t)('0' + value % 10u);
-        value /= 10u;
-    } while (value > 0);
-    for (size_t i = 0; i < len; i++) {
-        out[i] = reversed[len - 1 - i];
+    size_t len = 1;
+    for (uint64_t power = 10; len < 20 && value >= power; power *= 10) {
+        len++;
+    }
+    size_t at = len;
+    for (; at >= 2; at -= 2, value /= 100) {
+        unsigned pair = (unsigned)(value % 100);
+        out[at - 1] = (uint8_t)('0' + pair % 10);
+        out[at - 2] = (uint8_t)('0' + pair / 10);
+    }
+    if (at == 1) {
+        out[0] = (uint8_t)('0' + value);
     }
     return len;
 }

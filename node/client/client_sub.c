@@ -317,7 +317,6 @@ static tf_err accept_activity(tf_client_channel *channel, const tf_activity *act
     tf_err err = is_skipped ? TF_OK : queue_activity(channel, activity, cost);
     if (err == TF_OK) {
         channel->next = activity->seq + 1;
-        channel->seen = tf_seen_of(activity->seq, activity->timestamp_ms, activity->client_id);
         channel->client->stats.activities += is_skipped ? 0u : 1u;
     }
     if (is_skipped && tf_client_sub_wants_more(channel)) {
@@ -336,8 +335,13 @@ tf_err tf_client_sub_activity(tf_client_channel *channel, tf_slice method, tf_sl
         return TF_OK; /* of a subscription that we have ended */
     }
     tf_err err = take(channel, run.cost) ? TF_OK : TF_ERR_PEER_LIMIT;
+    uint64_t before = channel->next;
     for (size_t i = 0; i < run.count && err == TF_OK; i++) {
         err = accept_activity(channel, &run.items[i], run.costs[i]);
+    }
+    if (channel->next != before) {
+        const tf_activity *last = &run.items[channel->next - 1 - run.items[0].seq];
+        channel->seen = tf_seen_of(last->seq, last->timestamp_ms, last->client_id);
     }
     return err;
 }

@@ -270,6 +270,18 @@ static tf_slice make_id(tf_slice first, size_t stem, uint64_t seq, uint8_t id[TF
     return tf_slice_of(id, stem + tf_decimal(seq, id + stem));
 }
 
+/* Mostly only the last digit differs from the previous id, which is in a buffer of the same size unless it is the first. */
+static tf_slice next_id(size_t stem, size_t i, tf_activities *out)
+{
+    const tf_activity *before = &out->items[i - 1];
+    if (i == 1 || before->seq % 10 == 9) {
+        return make_id(out->items[0].id, stem, before->seq + 1, out->ids[i]);
+    }
+    memcpy(out->ids[i], out->ids[i - 1], TF_ACTIVITY_ID_MAX);
+    out->ids[i][before->id.len - 1] = (uint8_t)('1' + before->seq % 10);
+    return tf_slice_of(out->ids[i], before->id.len);
+}
+
 static bool read_next_activity(tf_reader *r, size_t stem, size_t i, tf_activities *out)
 {
     const tf_activity *before = &out->items[i - 1];
@@ -281,7 +293,7 @@ static bool read_next_activity(tf_reader *r, size_t stem, size_t i, tf_activitie
     }
     out->items[i] = (tf_activity){.epoch = before->epoch,
                                   .seq = before->seq + 1,
-                                  .id = make_id(out->items[0].id, stem, before->seq + 1, out->ids[i]),
+                                  .id = next_id(stem, i, out),
                                   .sender = before->sender,
                                   .client_id = item.client_id,
                                   .timestamp_ms = before->timestamp_ms + item.delay_ms,
