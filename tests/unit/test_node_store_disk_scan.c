@@ -40,8 +40,9 @@ static void commit(tf_store_op *ops, size_t count)
 
 static void fill(void)
 {
-    static tf_store_op ops[GROUP];
+    tf_store_op *ops = calloc(GROUP, sizeof(*ops));
     static uint8_t ids[GROUP][TF_CLIENT_ID_MAX];
+    ck_assert_ptr_nonnull(ops);
     commit(&(tf_store_op){.kind = TF_STORE_CREATE, .name = tf_slice_str("c")}, 1);
     for (uint64_t seq = 1; seq <= MESSAGES;) {
         for (size_t i = 0; i < GROUP; i++, seq++) {
@@ -50,6 +51,7 @@ static void fill(void)
         }
         commit(ops, GROUP);
     }
+    free(ops);
     tf_disk_hurry(disk);
     while (atomic_load(&disk->applied_lsn) <= MESSAGES) {
         (void)sched_yield();
