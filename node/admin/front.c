@@ -13,7 +13,7 @@ typedef struct admin_front {
     tf_admin *listeners[TF_GATEWAY_LIST_MAX];
     struct event *seen_timer;
     tf_monitor **shared; /* the host's pointer to the monitor */
-    bool is_exposed; /* a listener is not on loopback */
+    bool is_exposed;     /* a listener is not on loopback */
 } admin_front;
 
 static bool next_ref(void *ctx, tf_node_refs_cursor *cursor, tf_node_ref *out)

@@ -2,17 +2,13 @@
 #ifndef TF_NODE_CONFIG_CONFIG_GATEWAY_H
 #define TF_NODE_CONFIG_CONFIG_GATEWAY_H
 
+#include "node/config/config_list.h"
 #include "node/sys/keyfile.h"
 
 #define TF_USER_NAME_MAX 64u
 #define TF_USER_NAME_RULE "1 to 64 characters from A-Z a-z 0-9 . _ : ~ - @ + |"
 #define TF_REALM_MAX 255u
 #define TF_GATEWAY_LIST_MAX 16u /* addresses, token secrets and token keys */
-
-typedef struct tf_config_list {
-    char **items;
-    size_t count;
-} tf_config_list;
 
 typedef enum tf_config_list_kind {
     TF_LIST_ADDRESSES,

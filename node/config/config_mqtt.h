@@ -1,28 +1,11 @@
-/* The values of the [mqtt] and [topic] sections, and of a [bridge] to a broker. Paths and texts are "" if unset. */
+/* The values of the [mqtt] section, and of a [bridge] to a broker. Paths and texts are "" if unset. */
 #ifndef TF_NODE_CONFIG_CONFIG_MQTT_H
 #define TF_NODE_CONFIG_CONFIG_MQTT_H
 
 #include "node/config/config_gateway.h"
-
-#define TF_CONFIG_TOPICS_MAX 256u        /* sections */
-#define TF_CONFIG_TOPIC_CHANNELS_MAX 16u /* of one section */
-#define TF_CONFIG_FILTER_MAX 255u        /* of a filter or a prefix in the file */
-#define TF_MQTT_DEFAULT_CHANNEL "mqtt"
+#include "node/config/config_topic.h"
 
 typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_mqtt_refused;
-
-typedef enum tf_config_topic_kind {
-    TF_TOPIC_PLAIN,  /* one channel, published to and read */
-    TF_TOPIC_SENDER, /* the filter has {sender}: channels that are only read */
-    TF_TOPIC_PEER    /* the filter and its one channel have {peer}: only published to */
-} tf_config_topic_kind;
-
-typedef struct tf_config_topic {
-    char filter[TF_CONFIG_FILTER_MAX + 1]; /* with + in place of {sender} or {peer} */
-    tf_config_topic_kind kind;
-    size_t name_at; /* the offset of that +. No wildcard precedes it, and a level follows it. */
-    tf_config_list channels;
-} tf_config_topic;
 
 typedef struct tf_config_mqtt {
     tf_config_list addresses; /* read it with TF_CONFIG_CHOOSE */

@@ -15,6 +15,14 @@
 
 typedef struct tf_table tf_table;
 
+/* How the driver answers a request. */
+typedef enum tf_table_result {
+    TF_TABLE_APPLIED,
+    TF_TABLE_ABSENT,     /* there is no table, and the request does not create it */
+    TF_TABLE_STORE_FULL, /* this and the next: the request may still be applied */
+    TF_TABLE_UNAVAILABLE
+} tf_table_result;
+
 /* The meaning of a table's requests. */
 typedef struct tf_table_rules {
     /* Applies a request and returns its outcome. Both must depend only on the arguments. The request may be malformed,

@@ -10,13 +10,6 @@
 
 typedef struct tf_table_node tf_table_node;
 
-typedef enum tf_table_result {
-    TF_TABLE_APPLIED,
-    TF_TABLE_ABSENT,     /* there is no table, and the request does not create it */
-    TF_TABLE_STORE_FULL, /* this and the next: the request may still be applied */
-    TF_TABLE_UNAVAILABLE
-} tf_table_result;
-
 /* Handlers are called from the event loop, never inside a call of this header or of the hub. They may call anything but
  * tf_table_node_close. */
 typedef struct tf_table_node_config {

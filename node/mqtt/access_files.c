@@ -7,8 +7,6 @@
 #include <unistd.h>
 
 #include "node/config/secret.h"
-#include "node/front/front.h"
-#include "node/mqtt/access.h"
 
 #define FILE_MAX ((off_t)32 * 1024 * 1024)
 #define PATH_SHOWN 80u
@@ -86,7 +84,20 @@ void tf_mqtt_files_clear(tf_mqtt_files *files)
     *files = (tf_mqtt_files){0};
 }
 
-void tf_mqtt_access_check(const tf_config *config, tf_findings *findings)
+static bool are_loopback(const tf_config_list *addresses)
+{
+    for (size_t i = 0; i < addresses->count; i++) {
+        char why[TF_WHY_MAX];
+        tf_address address;
+        if (tf_config_address_parse(&address, tf_slice_str(addresses->items[i]), why) != TF_OK ||
+            !tf_address_is_loopback(&address)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void tf_mqtt_files_check(const tf_config *config, tf_findings *findings)
 {
     const tf_config_mqtt *mqtt = &config->mqtt;
     char why[TF_WHY_MAX];
@@ -99,6 +110,11 @@ void tf_mqtt_access_check(const tf_config *config, tf_findings *findings)
         tf_findings_warn(findings, "[mqtt]",
                          "nobody can log in except with a token from `twofold token`; add users to a password_file, "
                          "or set tls_ca or anonymous = yes");
+    }
+    if (mqtt->anonymous && mqtt->tls_ca[0] == '\0' && mqtt->addresses.count > 0 && are_loopback(&mqtt->addresses) &&
+        !are_loopback(&config->gateway.addresses)) {
+        tf_findings_warn(findings, "[mqtt] anonymous",
+                         "it also admits clients at /mqtt of the [websocket] address, which is not on loopback");
     }
     if (load(&files, true, mqtt->acl_file, why) != TF_OK) {
         tf_findings_error(findings, "[mqtt] acl_file", why);

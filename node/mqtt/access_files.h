@@ -2,7 +2,7 @@
 #ifndef TF_NODE_MQTT_ACCESS_FILES_H
 #define TF_NODE_MQTT_ACCESS_FILES_H
 
-#include "node/config/config_mqtt.h"
+#include "node/front/front.h"
 #include "node/mqtt/acl.h"
 #include "node/mqtt/passwords.h"
 
@@ -22,5 +22,7 @@ typedef struct tf_mqtt_files {
 /* Clear the files after an error, too. TF_ERR_USAGE, TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_files_load(tf_mqtt_files *files, const tf_config_mqtt *config, char why[TF_WHY_MAX]);
 void tf_mqtt_files_clear(tf_mqtt_files *files);
+/* For `twofold check`. It also warns if nobody, or more clients than intended, can log in. */
+void tf_mqtt_files_check(const tf_config *config, tf_findings *findings);
 
 #endif

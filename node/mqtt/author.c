@@ -4,7 +4,7 @@ tf_mqtt_author *tf_mqtt_author_new(tf_mqtt_broker *broker, tf_mqtt_login *login)
 {
     tf_mqtt_author *author = login == NULL ? NULL : tf_alloc(broker->mem, sizeof(*author));
     if (author == NULL) {
-        tf_mqtt_login_free(login);
+        broker->access->release(login);
         return NULL;
     }
     *author = (tf_mqtt_author){.broker = broker, .login = login, .uses = 1, .reloads = broker->reloads};
@@ -20,7 +20,7 @@ tf_mqtt_author *tf_mqtt_author_hold(tf_mqtt_author *author)
 void tf_mqtt_author_release(tf_mqtt_author *author)
 {
     if (author != NULL && --author->uses == 0) {
-        tf_mqtt_login_free(author->login);
+        author->broker->access->release(author->login);
         tf_free(author->broker->mem, author, sizeof(*author));
     }
 }
@@ -30,7 +30,7 @@ const char *tf_mqtt_author_problem(tf_mqtt_author *author)
     const tf_mqtt_broker *broker = author->broker;
     if (author->reloads != broker->reloads && author->problem == NULL &&
         tf_mqtt_author_identity(author)->expires_ms > broker->wall_ms) {
-        author->problem = tf_mqtt_login_recheck(author->login);
+        author->problem = broker->access->recheck(author->login);
     }
     author->reloads = broker->reloads;
     return author->problem;
@@ -38,5 +38,5 @@ const char *tf_mqtt_author_problem(tf_mqtt_author *author)
 
 bool tf_mqtt_author_may_publish(tf_mqtt_author *author, tf_slice channel, tf_slice topic)
 {
-    return tf_mqtt_author_problem(author) == NULL && tf_mqtt_may_publish(author->login, channel, topic);
+    return tf_mqtt_author_problem(author) == NULL && author->broker->access->may_publish(author->login, channel, topic);
 }

@@ -25,7 +25,7 @@ bool tf_mqtt_author_may_publish(tf_mqtt_author *author, tf_slice channel, tf_sli
 
 static inline const tf_mqtt_identity *tf_mqtt_author_identity(const tf_mqtt_author *author)
 {
-    return tf_mqtt_login_identity(author->login);
+    return author->broker->access->identity(author->login);
 }
 
 #endif

@@ -8,9 +8,8 @@
 #define TF_NODE_MQTT_BROKER_H
 
 #include "node/hub/port.h"
-#include "node/sys/log.h"
 
-/* The settings in force. A reload replaces them, and then calls each part's reload function. */
+/* The settings in force. A reload replaces them. */
 typedef struct tf_mqtt_limits {
     uint64_t retained; /* topics */
     uint64_t retained_bytes;
@@ -60,6 +59,24 @@ typedef struct tf_mqtt_counters {
 #undef TF_X
 } tf_mqtt_counters;
 
+#define TF_MQTT_LOG_FIELDS_MAX 8u
+
+typedef enum tf_mqtt_log_level {
+    TF_MQTT_LOG_ERROR,
+    TF_MQTT_LOG_WARN,
+    TF_MQTT_LOG_INFO,
+    TF_MQTT_LOG_DEBUG
+} tf_mqtt_log_level;
+
+/* A text, unless it has a number or an address. All is borrowed for one call. */
+typedef struct tf_mqtt_log_field {
+    const char *key;
+    tf_slice text;
+    const struct tf_address *address;
+    uint64_t number;
+    bool is_number;
+} tf_mqtt_log_field;
+
 typedef struct tf_mqtt_broker tf_mqtt_broker;
 
 struct tf_mqtt_broker {
@@ -75,9 +92,10 @@ struct tf_mqtt_broker {
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;
 
-    /* A reload may replace routes and access, so keep no pointer into them. */
+    /* A reload may replace the routes, so keep no pointer into them. */
     struct tf_mqtt_routes *routes;
-    struct tf_mqtt_access *access;
+    const struct tf_mqtt_access *access;
+    struct tf_mqtt_logins *logins;
     struct tf_mqtt_records *records;
     struct tf_mqtt_retained *retained;
     struct tf_mqtt_sessions *sessions;
@@ -85,7 +103,7 @@ struct tf_mqtt_broker {
 
     void *owner; /* of the two callbacks */
     void (*wake)(tf_mqtt_broker *broker);
-    void (*log)(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
+    void (*log)(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event, const tf_mqtt_log_field *fields,
                 size_t count);
 };
 
@@ -95,13 +113,21 @@ static inline void tf_mqtt_wake(tf_mqtt_broker *broker)
     broker->wake(broker);
 }
 
-/* Logs an event, whose name starts with "mqtt_". Lines are escaped, and rate-limited for each event. Pure code passes
- * text with tf_log_bytes or TF_MQTT_TEXT, because tf_log_str calls strlen. */
+/* Logs an event, whose name starts with "mqtt_". Lines are escaped, and rate-limited for each event. */
 #define TF_MQTT_LOG(broker, level, event, ...)                                                                         \
-    (broker)->log(broker, level, event, (const tf_log_field[]){__VA_ARGS__},                                           \
-                  sizeof((const tf_log_field[]){__VA_ARGS__}) / sizeof(tf_log_field))
-#define TF_MQTT_TEXT(key, literal) tf_log_bytes(key, tf_slice_of((const uint8_t *)"" literal, sizeof(literal) - 1))
-/* A field for a static text that is not a literal. */
-tf_log_field tf_mqtt_log_text(const char *key, const char *text);
+    (broker)->log(broker, level, event, (const tf_mqtt_log_field[]){__VA_ARGS__},                                      \
+                  sizeof((const tf_mqtt_log_field[]){__VA_ARGS__}) / sizeof(tf_mqtt_log_field))
+
+static inline tf_mqtt_log_field tf_mqtt_log_bytes(const char *key, tf_slice text)
+{
+    return (tf_mqtt_log_field){.key = key, .text = text};
+}
+
+static inline tf_mqtt_log_field tf_mqtt_log_uint(const char *key, uint64_t number)
+{
+    return (tf_mqtt_log_field){.key = key, .number = number, .is_number = true};
+}
+
+tf_mqtt_log_field tf_mqtt_log_text(const char *key, const char *text);
 
 #endif

@@ -24,7 +24,7 @@ static tf_slice without_secret(tf_slice user)
     return is_token ? tf_slice_str("(withheld)") : user;
 }
 
-void tf_mqtt_client_log(const tf_mqtt_client *client, tf_log_level level, const char *event, const char *why)
+void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, const char *event, const char *why)
 {
     tf_mqtt_packet connect = {0};
     tf_mqtt_header header = {0};
@@ -37,8 +37,9 @@ void tf_mqtt_client_log(const tf_mqtt_client *client, tf_log_level level, const 
         (void)tf_mqtt_packet_decode(tf_slice_of(input.data, header.size), TF_MQTT_V311, TF_MQTT_FROM_CLIENT, &connect);
         connect.connect.user = without_secret(connect.connect.user);
     }
-    TF_MQTT_LOG(tf_mqtt_broker_of(client), level, event, tf_log_address("address", client->address),
-                tf_log_bytes("client", connect.connect.client_id), tf_log_bytes("user", connect.connect.user),
+    TF_MQTT_LOG(tf_mqtt_broker_of(client), level, event,
+                (tf_mqtt_log_field){.key = "address", .address = client->address},
+                tf_mqtt_log_bytes("client", connect.connect.client_id), tf_mqtt_log_bytes("user", connect.connect.user),
                 tf_mqtt_log_text("why", why));
 }
 
@@ -57,15 +58,15 @@ static void report(const tf_mqtt_client *client, tf_mqtt_fault fault)
     case TF_MQTT_PACKET_TOO_LARGE:
     case TF_MQTT_PAYLOAD_FORMAT_INVALID:
         counters->protocol_errors++;
-        tf_mqtt_client_log(client, TF_LOG_INFO, "mqtt_protocol_error", fault.why);
+        tf_mqtt_client_log(client, TF_MQTT_LOG_INFO, "mqtt_protocol_error", fault.why);
         return;
     case TF_MQTT_KEEPALIVE_TIMEOUT:
         counters->timeouts++;
-        tf_mqtt_client_log(client, TF_LOG_INFO, "mqtt_timeout", fault.why);
+        tf_mqtt_client_log(client, TF_MQTT_LOG_INFO, "mqtt_timeout", fault.why);
         return;
     default:
         counters->connects_refused += !client->is_accepted;
-        tf_mqtt_client_log(client, fault.reason == TF_MQTT_SERVER_SHUTTING_DOWN ? TF_LOG_DEBUG : TF_LOG_INFO,
+        tf_mqtt_client_log(client, fault.reason == TF_MQTT_SERVER_SHUTTING_DOWN ? TF_MQTT_LOG_DEBUG : TF_MQTT_LOG_INFO,
                            client->is_accepted ? "mqtt_closed" : "mqtt_refused", fault.why);
     }
 }
@@ -108,7 +109,7 @@ void tf_mqtt_client_close(tf_mqtt_client *client)
     tf_mqtt_input_take_held(client, true);
     write_fault(client);
     if (client->is_accepted && client->fault.why == NULL) {
-        tf_mqtt_client_log(client, TF_LOG_DEBUG, "mqtt_disconnected", client->has_left ? "DISCONNECT" : "closed");
+        tf_mqtt_client_log(client, TF_MQTT_LOG_DEBUG, "mqtt_disconnected", client->has_left ? "DISCONNECT" : "closed");
     }
     tf_mqtt_broker_of(client)->counters.clients -= client->is_accepted;
     tf_mqtt_client_enter(client, TF_MQTT_CLOSED);
@@ -302,7 +303,7 @@ static void run(tf_mqtt_task *task)
 /* -- life ---------------------------------------------------------------------------------------------------------- */
 
 tf_mqtt_client *tf_mqtt_client_new(tf_mqtt_clients *clients, const tf_mqtt_transport *transport, void *owner,
-                                   const tf_address *address)
+                                   const struct tf_address *address)
 {
     tf_mqtt_client *client = tf_alloc(clients->broker->mem, sizeof(*client));
     if (client != NULL) {
@@ -386,10 +387,10 @@ tf_time tf_mqtt_clients_run(tf_mqtt_clients *clients)
 {
     void *owner = NULL;
     const char *problem = NULL;
-    if (tf_mqtt_access_run(clients->broker->access)) {
+    if (clients->broker->access->run(clients->broker->logins)) {
         tf_mqtt_wake(clients->broker);
     }
-    while (tf_mqtt_access_next(clients->broker->access, &owner, &problem)) {
+    while (clients->broker->access->next(clients->broker->logins, &owner, &problem)) {
         tf_mqtt_client *client = owner;
         if (problem != NULL) {
             tf_mqtt_client_cut(client, TF_MQTT_NOT_AUTHORIZED, problem);

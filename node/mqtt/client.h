@@ -37,7 +37,7 @@ typedef struct tf_mqtt_transport {
 
 /* The transport and the address are borrowed. NULL: out of memory. */
 tf_mqtt_client *tf_mqtt_client_new(tf_mqtt_clients *clients, const tf_mqtt_transport *transport, void *owner,
-                                   const tf_address *address);
+                                   const struct tf_address *address);
 /* One that is not closed ends as if its connection had failed. NULL is fine. */
 void tf_mqtt_client_free(tf_mqtt_client *client);
 

@@ -46,7 +46,7 @@ static tf_mqtt_fault log_in(tf_mqtt_client *client, const tf_mqtt_packet *packet
                                        .user = connect->user,
                                        .password = connect->password};
     client->transport->vouch(client->owner, &credentials, name);
-    client->author = tf_mqtt_author_new(broker, tf_mqtt_login_start(broker->access, &credentials, client));
+    client->author = tf_mqtt_author_new(broker, broker->access->start(broker->logins, &credentials, client));
     return client->author == NULL ? TF_MQTT_OUT_OF_MEMORY : (tf_mqtt_fault){0};
 }
 
@@ -96,7 +96,7 @@ static void take_over(tf_mqtt_client *client, tf_mqtt_client *rival)
 {
     client->takeovers = count_takeovers(client, rival);
     if (client->takeovers >= FREE_TAKEOVERS) {
-        tf_mqtt_client_log(client, TF_LOG_WARN, "mqtt_takeover_loop",
+        tf_mqtt_client_log(client, TF_MQTT_LOG_WARN, "mqtt_takeover_loop",
                            "clients with the same identifier keep evicting each other; give each its own");
     }
     if (rival->state != TF_MQTT_ENDING) {
@@ -252,7 +252,7 @@ static void accept_client(tf_mqtt_client *client)
     tf_mqtt_client_write(client, &(tf_mqtt_packet){.type = TF_MQTT_CONNACK,
                                                    .session_present = client->was_present,
                                                    .properties = tf_slice_of(properties, tf_wr_len(&w))});
-    tf_mqtt_client_log(client, TF_LOG_DEBUG, "mqtt_connected", client->was_present ? "resumed" : "new session");
+    tf_mqtt_client_log(client, TF_MQTT_LOG_DEBUG, "mqtt_connected", client->was_present ? "resumed" : "new session");
     tf_mqtt_buffer_drop(&client->clients->buffers, &client->input, size);
     tf_mqtt_session_start(client->session);
     tf_mqtt_input_run(client);

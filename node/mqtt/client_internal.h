@@ -33,7 +33,7 @@ struct tf_mqtt_client {
     tf_mqtt_clients *clients;
     const tf_mqtt_transport *transport;
     void *owner;
-    const tf_address *address;
+    const struct tf_address *address;
     tf_mqtt_author *author;
     tf_mqtt_session *session;
     tf_mqtt_publisher *publisher;
@@ -82,7 +82,7 @@ void tf_mqtt_client_write(tf_mqtt_client *client, const tf_mqtt_packet *packet);
 void tf_mqtt_client_end(tf_mqtt_client *client, tf_mqtt_fault fault);
 /* Closes one that is ending, now. Not from its own handlers. */
 void tf_mqtt_client_close(tf_mqtt_client *client);
-void tf_mqtt_client_log(const tf_mqtt_client *client, tf_log_level level, const char *event, const char *why);
+void tf_mqtt_client_log(const tf_mqtt_client *client, tf_mqtt_log_level level, const char *event, const char *why);
 
 /* -- client_connect.c ---------------------------------------------------------------------------------------------- */
 

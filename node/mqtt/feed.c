@@ -2,20 +2,14 @@
 
 #include <xxhash.h>
 
-#include "node/base/bridge_id.h"
-#include "node/base/text_in.h"
 #include "node/hub/hub_retention.h"
 #include "node/hub/hub_time.h"
-#include "node/mqtt/codec/meta.h"
-#include "node/mqtt/codec/topic.h"
 #include "node/mqtt/records.h"
-#include "node/mqtt/routes.h"
 
 #define RETRY TF_SECOND
 #define NO_EPOCH UINT64_MAX /* of a channel that does not exist */
-#define REASON_MAX 200u
-#define WORK_MAX 32768u /* matches of one feed between two runs; beyond it the feed falls behind */
-#define SERVES_MAX 16u  /* of one feed in a run */
+#define WORK_MAX 32768u     /* matches of one feed between two runs; beyond it the feed falls behind */
+#define SERVES_MAX 16u      /* of one feed in a run */
 
 struct tf_mqtt_feeds {
     tf_mqtt_broker *broker;
@@ -26,8 +20,7 @@ struct tf_mqtt_feeds {
     uint64_t wanted; /* marks: asked for, given goals, and reached */
     uint64_t started;
     uint64_t passed;
-    tf_mqtt_meta_room meta_room;
-    uint8_t topic_room[TF_MQTT_SHOWN_TOPIC_MAX];
+    tf_mqtt_message_room room;
 };
 
 tf_mqtt_feed *tf_mqtt_feeds_next(const tf_mqtt_feeds *feeds, const tf_mqtt_feed *after)
@@ -56,56 +49,27 @@ static tf_mqtt_feed *find_by_name(const tf_mqtt_feeds *feeds, tf_slice name)
 
 /* -- messages ------------------------------------------------------------------------------------------------------ */
 
-/* Returns NULL, or why the message is not delivered. *prefix_len is what a {sender} section adds to the topic. */
-static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out, size_t *prefix_len)
+/* Returns NULL, or why the message is not delivered. */
+static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
 {
-    tf_mqtt_feeds *feeds = feed->feeds;
-    const tf_mqtt_broker *broker = feeds->broker;
-    tf_mqtt_meta meta;
-    const char *problem = tf_mqtt_meta_read(activity->meta, &feeds->meta_room, &meta);
-    if (problem != NULL) {
-        return problem;
-    }
-    tf_slice stored = meta.topic.len > 0 ? meta.topic : tf_mqtt_feed_name(feed);
-    if (meta.topic.len == 0 && !tf_mqtt_topic_is_valid(stored)) {
-        return "it has no topic, and the channel's name is not a valid one";
-    }
-    tf_slice topic = tf_mqtt_routes_show(broker->routes, feed->index, &activity->sender, stored, feeds->topic_room);
-    if (topic.len == 0) {
-        return "its topic does not belong to this channel";
-    }
+    const tf_mqtt_broker *broker = feed->feeds->broker;
+    const char *problem = tf_mqtt_message_read(broker->routes, feed->index, activity, &feed->feeds->room, out);
     int64_t stored_ms = (int64_t)activity->timestamp_ms; /* fresher than the broker's clock between turns */
-    *prefix_len = topic.len - stored.len;
-    *out = (tf_mqtt_message){.feed = feed,
-                             .seq = activity->seq,
-                             .channel = tf_mqtt_feed_name(feed),
-                             .topic = topic,
-                             .body = activity->body,
-                             .properties = meta.properties,
-                             .qos = meta.qos,
-                             .retain = meta.retain,
-                             .sender = activity->sender,
-                             .client = meta.client,
-                             .expires_ms = (int64_t)activity->expires_ms,
-                             .wall_ms = stored_ms > broker->wall_ms ? stored_ms : broker->wall_ms};
-    if (*prefix_len > 0) {
-        tf_bridge_source source = tf_bridge_id_read(activity->client_id);
-        out->time_ms = source.seq != 0 ? source.time_ms : activity->timestamp_ms;
-    }
-    return NULL;
+    out->feed = feed;
+    out->wall_ms = stored_ms > broker->wall_ms ? stored_ms : broker->wall_ms;
+    return problem;
 }
 
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
 {
-    size_t prefix_len = 0;
     return !tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms) &&
-           decode(feed, activity, out, &prefix_len) == NULL;
+           decode(feed, activity, out) == NULL;
 }
 
 bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out)
 {
     tf_mqtt_meta meta;
-    if (tf_mqtt_meta_read(kept->meta, &feeds->meta_room, &meta) != NULL) {
+    if (tf_mqtt_meta_read(kept->meta, &feeds->room.meta, &meta) != NULL) {
         return false;
     }
     *out = (tf_mqtt_message){.channel = kept->channel.len > 0 ? kept->channel : tf_slice_str(TF_MQTT_DEFAULT_CHANNEL),
@@ -122,16 +86,17 @@ bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_
     return true;
 }
 
-static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message, size_t prefix_len)
+static bool retain(tf_mqtt_feed *feed, const tf_activity *activity, const tf_mqtt_message *message)
 {
     tf_mqtt_retained_message kept = {.topic = message->topic,
                                      .meta = activity->meta,
                                      .body = activity->body,
                                      .sender = activity->sender,
                                      .seq = activity->seq,
-                                     .timestamp_ms = prefix_len > 0 ? message->time_ms : activity->timestamp_ms,
+                                     .timestamp_ms =
+                                         message->prefix_len > 0 ? message->time_ms : activity->timestamp_ms,
                                      .expires_ms = activity->expires_ms,
-                                     .prefix_len = prefix_len,
+                                     .prefix_len = message->prefix_len,
                                      .qos = message->qos};
     return tf_mqtt_retained_take(feed->source, &kept) == TF_OK;
 }
@@ -155,14 +120,14 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     bool is_new = activity->seq >= feed->next; /* after a start, one of the two may be ahead */
     bool is_retainable = activity->seq >= feed->retained_from;
     tf_mqtt_message message;
-    size_t prefix_len = 0;
-    const char *problem = decode(feed, activity, &message, &prefix_len);
+    const char *problem = decode(feed, activity, &message);
     if (problem != NULL && is_new) {
         broker->counters.undeliverable++;
-        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_undeliverable", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
-                    tf_log_uint("seq", activity->seq), tf_log_bytes("reason", tf_text_in(problem, REASON_MAX)));
+        TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_undeliverable",
+                    tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)), tf_mqtt_log_uint("seq", activity->seq),
+                    tf_mqtt_log_text("reason", problem));
     }
-    if (problem == NULL && is_retainable && message.retain && !retain(feed, activity, &message, prefix_len)) {
+    if (problem == NULL && is_retainable && message.retain && !retain(feed, activity, &message)) {
         return false;
     }
     if (problem == NULL && is_new && !tf_hub_has_expired(broker->hub, message.expires_ms) &&
@@ -183,8 +148,9 @@ static void on_gap(tf_mqtt_tap *tap, uint64_t next, tf_slice reason)
     uint64_t first = tap->next > feed->next ? tap->next : feed->next;
     if (next > first && broker->counters.subscriptions > 0 && !tf_slice_eq(reason, tf_slice_str("expired"))) {
         broker->counters.missed += next - first;
-        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_gap", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
-                    tf_log_uint("from", first), tf_log_uint("to", next - 1), tf_log_bytes("reason", reason));
+        TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_gap", tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_mqtt_log_uint("from", first), tf_mqtt_log_uint("to", next - 1),
+                    tf_mqtt_log_bytes("reason", reason));
     }
     if (next > feed->retained_from) {
         tf_mqtt_retained_skip(feed->source, next);
@@ -293,8 +259,9 @@ static void fail(tf_mqtt_feed *feed)
     tf_refusal refusal = feed->tap.refusal;
     bool has_ended = feed->tap.error == TF_ERR_CLOSED && refusal == TF_REFUSAL_NONE;
     if (refusal != TF_REFUSAL_NONE && feed->retry_at == 0 && !broker->is_draining) {
-        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_channel_unavailable", tf_log_bytes("channel", tf_mqtt_feed_name(feed)),
-                    tf_log_bytes("reason", tf_refusal_code(refusal)));
+        TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_channel_unavailable",
+                    tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                    tf_mqtt_log_bytes("reason", tf_refusal_code(refusal)));
     }
     feed->retry_at = has_ended ? 0 : broker->now + RETRY;
     stop(feed);

@@ -4,26 +4,9 @@
 #ifndef TF_NODE_MQTT_FEED_H
 #define TF_NODE_MQTT_FEED_H
 
+#include "node/mqtt/message.h"
 #include "node/mqtt/retained.h"
 #include "node/mqtt/tap.h"
-
-/* A valid message as subscribers see it. The slices are borrowed for one call. */
-typedef struct tf_mqtt_message {
-    struct tf_mqtt_feed *feed; /* NULL: it comes from the retained store */
-    uint64_t seq;
-    tf_slice channel;
-    tf_slice topic; /* with the levels of a {sender} section */
-    tf_slice body;
-    tf_slice properties; /* in the wire format, without Message Expiry and twofold-time */
-    uint8_t qos;
-    bool retain;
-    bool was_offline; /* its reader was offline when it was stored */
-    tf_node_id sender;
-    tf_slice client;    /* for No Local; usually empty */
-    uint64_t time_ms;   /* for twofold-time; 0: none */
-    int64_t expires_ms; /* 0: never */
-    int64_t wall_ms;    /* the present */
-} tf_mqtt_message;
 
 typedef struct tf_mqtt_feeds tf_mqtt_feeds;
 

@@ -107,7 +107,7 @@ static bool is_own(const tf_mqtt_filters *filters, const tf_mqtt_message *messag
     if (login == NULL || message->client.len == 0) {
         return false;
     }
-    const tf_mqtt_identity *identity = tf_mqtt_login_identity(login);
+    const tf_mqtt_identity *identity = filters->index->broker->access->identity(login);
     return tf_slice_eq(identity->client_id, message->client) && tf_node_id_eq(&identity->id, &message->sender);
 }
 
@@ -395,8 +395,9 @@ static uint8_t refuse(const tf_mqtt_filters *filters, tf_slice text, uint8_t cod
 {
     tf_mqtt_broker *broker = filters->index->broker;
     broker->counters.subscribes_refused++;
-    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_subscribe_refused", tf_log_bytes("client", filters->outbox->backlog->name),
-                tf_log_bytes("filter", text), tf_log_bytes("reason", reason));
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_subscribe_refused",
+                tf_mqtt_log_bytes("client", filters->outbox->backlog->name), tf_mqtt_log_bytes("filter", text),
+                tf_mqtt_log_bytes("reason", reason));
     return code;
 }
 
@@ -409,7 +410,7 @@ static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *a
     if (asked->filter.len > TEXT_MAX || !tf_mqtt_filter_split(asked->filter, &group, &plain)) {
         return refuse(filters, asked->filter, TF_MQTT_FILTER_INVALID, tf_slice_str("longer than 8192 bytes"));
     }
-    if (!tf_mqtt_may_subscribe(filters->outbox->client.login, broker->routes, plain)) {
+    if (!broker->access->may_subscribe(filters->outbox->client.login, broker->routes, plain)) {
         return refuse(filters, asked->filter, TF_MQTT_UNSPECIFIED_ERROR, tf_slice_str("not authorized"));
     }
     filter *self = find(filters, asked->filter);

@@ -2,6 +2,9 @@
 #include "node/mqtt/front.h"
 
 #include "node/hub/hub_retention.h"
+#include "node/mqtt/access_files.h"
+#include "node/mqtt/logins.h"
+#include "node/mqtt/peers.h"
 #include "node/mqtt/retained.h"
 #include "node/mqtt/server.h"
 #include "node/mqtt/session.h"
@@ -33,11 +36,22 @@ static void wake_for_records(void *broker)
     wake(broker);
 }
 
-static void write_log(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
-                      size_t count)
+static void write_log(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event,
+                      const tf_mqtt_log_field *fields, size_t count)
 {
+    static const tf_log_level levels[] = {[TF_MQTT_LOG_ERROR] = TF_LOG_ERROR,
+                                          [TF_MQTT_LOG_WARN] = TF_LOG_WARN,
+                                          [TF_MQTT_LOG_INFO] = TF_LOG_INFO,
+                                          [TF_MQTT_LOG_DEBUG] = TF_LOG_DEBUG};
     const tf_mqtt_server *server = broker->owner;
-    tf_log_write(server->host->log, level, event, NULL, fields, count);
+    tf_log_field line[TF_MQTT_LOG_FIELDS_MAX];
+    TF_ASSERT(count <= TF_MQTT_LOG_FIELDS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        const tf_mqtt_log_field *field = &fields[i];
+        line[i] = field->is_number ? tf_log_uint(field->key, field->number) : tf_log_bytes(field->key, field->text);
+        line[i] = field->address != NULL ? tf_log_address(field->key, field->address) : line[i];
+    }
+    tf_log_write(server->host->log, levels[level], event, NULL, line, count);
 }
 
 static void on_turn(evutil_socket_t fd, short what, void *ctx)
@@ -94,7 +108,7 @@ static tf_tls_files tls_files_of(const tf_config *config)
 static void check(const tf_config *config, tf_findings *findings)
 {
     tf_tls_files files = tls_files_of(config);
-    tf_mqtt_access_check(config, findings);
+    tf_mqtt_files_check(config, findings);
     tf_listeners_check(&listeners_kind, &files, findings);
 }
 
@@ -102,7 +116,7 @@ static tf_err prepare(void *front, const tf_config *config, char why[TF_WHY_MAX]
 {
     tf_mqtt_server *server = front;
     tf_tls_files files = tls_files_of(config);
-    tf_err err = tf_mqtt_access_prepare(server->broker.access, config, why);
+    tf_err err = tf_mqtt_logins_prepare(server->broker.logins, config, why);
     err = err == TF_OK ? tf_mqtt_routes_of(&server->prepared_routes, server->host, config) : err;
     return err == TF_OK ? tf_listeners_prepare(&server->listeners, &files, why) : err;
 }
@@ -111,7 +125,7 @@ static void adopt_settings(tf_mqtt_server *server, bool is_accepted)
 {
     tf_mqtt_broker *broker = &server->broker;
     const tf_config_mqtt *own = &server->host->config->mqtt;
-    tf_mqtt_access_reload(broker->access, is_accepted);
+    tf_mqtt_logins_reload(broker->logins, is_accepted);
     tf_listeners_reload(&server->listeners, is_accepted);
     tf_mqtt_routes_free(is_accepted ? broker->routes : server->prepared_routes);
     broker->routes = is_accepted ? server->prepared_routes : broker->routes;
@@ -183,7 +197,6 @@ static tf_err reload(void *front, bool is_accepted)
         return start_parts_if_needed(server);
     }
     server->broker.reloads++;
-    tf_mqtt_retained_reload(server->broker.retained);
     tf_mqtt_sessions_reload(server->broker.sessions);
     for (tf_mqtt_conn *conn = NULL; (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
         tf_mqtt_conn_reload(conn);
@@ -210,6 +223,7 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
         .node_id = *tf_node_get_id(host->node),
         .hash_key = tf_rand_u64(tf_edge_rand()),
         .limits.max_body = (uint32_t)tf_time_min(config->limits.max_message - MESSAGE_ENVELOPE, TF_BODY_MAX),
+        .access = &tf_mqtt_logins_access,
         .owner = server,
         .wake = wake,
         .log = write_log};
@@ -218,9 +232,9 @@ static tf_err start(void **front, tf_front_host *host, char why[TF_WHY_MAX])
     tf_list_init(&server->changed);
     tf_mqtt_server_enter(server);
     server->turn = evtimer_new(tf_node_loop(host->node), on_turn, server);
-    server->broker.access = tf_mqtt_access_new(host, server->broker.hub);
+    server->broker.logins = tf_mqtt_logins_new(host, server->broker.hub);
     bool has_memory = tf_listeners_init(&server->listeners, &listeners_kind, host, server) && server->turn != NULL &&
-                      server->broker.access != NULL;
+                      server->broker.logins != NULL;
     tf_err err = has_memory ? prepare(server, config, why) : TF_ERR_NOMEM;
     if (err != TF_OK) {
         return err;
@@ -268,7 +282,7 @@ static void server_free(void *front)
     tf_mqtt_retained_free(broker->retained);
     tf_mqtt_records_node_close(server->retained_records);
     tf_mqtt_records_node_close(server->session_records);
-    tf_mqtt_access_free(broker->access);
+    tf_mqtt_logins_free(broker->logins);
     tf_mqtt_routes_free(broker->routes);
     tf_mqtt_routes_free(server->prepared_routes);
     if (server->turn != NULL) {

@@ -1,10 +1,11 @@
 tf_library(tf_mqtt
     SOURCES
-        mqtt/access.c
         mqtt/access_files.c
         mqtt/acl.c
         mqtt/author.c
         mqtt/backlog.c
+        mqtt/backlog_read.c
+        mqtt/backlog_save.c
         mqtt/bridge/bridge.c
         mqtt/bridge/front.c
         mqtt/bridge/intake.c
@@ -28,6 +29,8 @@ tf_library(tf_mqtt
         mqtt/front.c
         mqtt/lane.c
         mqtt/lines.c
+        mqtt/logins.c
+        mqtt/message.c
         mqtt/outbox.c
         mqtt/passwords.c
         mqtt/peers.c

@@ -2,9 +2,6 @@
  * lists the flights. One commit covers all that has gathered since the one before. */
 #include "node/mqtt/outbox.h"
 
-#include "node/base/name.h"
-#include "node/mqtt/codec/meta.h"
-
 #define HELD_MAX ((size_t)64 << 10)
 #define HELD_MIN ((size_t)256)
 #define TRAILER_MAX 64u /* twofold-time, Message Expiry and Topic Alias */
@@ -275,25 +272,20 @@ bool tf_mqtt_outbox_has_room(const tf_mqtt_outbox *outbox, uint8_t qos)
 
 bool tf_mqtt_outbox_may_read(const tf_mqtt_outbox *outbox, const tf_mqtt_message *message)
 {
+    const tf_mqtt_access *access = outbox->broker->access;
     if (outbox->client.login != NULL) {
-        return tf_mqtt_may_read(outbox->client.login, message->channel, message->topic);
+        return access->may_read(outbox->client.login, message->channel, message->topic);
     }
     tf_mqtt_login *login = NULL;
-    tf_err err =
-        tf_mqtt_login_restore(&login, outbox->broker->access, outbox->proof, outbox->user, outbox->backlog->name);
-    bool may_read = err == TF_OK ? tf_mqtt_may_read(login, message->channel, message->topic) : err == TF_ERR_NOMEM;
-    tf_mqtt_login_free(login);
+    tf_err err = access->restore(&login, outbox->broker->logins, outbox->proof, outbox->user, outbox->backlog->name);
+    bool may_read = err == TF_OK ? access->may_read(login, message->channel, message->topic) : err == TF_ERR_NOMEM;
+    access->release(login);
     return may_read;
 }
 
 static tf_slice write_trailer(const tf_mqtt_message *message, tf_writer *w)
 {
-    if (message->time_ms != 0) {
-        uint8_t digits[20];
-        tf_mqtt_property_write(w, &(tf_mqtt_property){.id = TF_MQTT_PROP_USER,
-                                                      .name = tf_slice_str("twofold-time"),
-                                                      .value = {digits, tf_decimal(message->time_ms, digits)}});
-    }
+    tf_mqtt_message_write_time(message, w);
     tf_mqtt_expiry_write(w, message->expires_ms, message->wall_ms);
     return tf_slice_of(w->start, tf_wr_len(w));
 }
@@ -378,9 +370,9 @@ tf_mqtt_offered tf_mqtt_outbox_send(tf_mqtt_outbox *outbox, tf_mqtt_backlog *deb
     size_t size = tf_mqtt_packet_size(&packet, outbox->client.version);
     if (size > outbox->client.max_packet) {
         broker->counters.discarded++;
-        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_discarded", tf_log_bytes("client", outbox->backlog->name),
-                    tf_log_bytes("topic", message->topic), tf_log_uint("bytes", size),
-                    tf_log_uint("maximum_packet_size", outbox->client.max_packet));
+        TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_discarded", tf_mqtt_log_bytes("client", outbox->backlog->name),
+                    tf_mqtt_log_bytes("topic", message->topic), tf_mqtt_log_uint("bytes", size),
+                    tf_mqtt_log_uint("maximum_packet_size", outbox->client.max_packet));
         return TF_MQTT_SKIPPED;
     }
     if (qos > 0) {
@@ -422,7 +414,7 @@ void tf_mqtt_outbox_clear(tf_mqtt_outbox *outbox)
 void tf_mqtt_outbox_attach(tf_mqtt_outbox *outbox, const tf_mqtt_attachment *client)
 {
     outbox->client = *client;
-    outbox->proof = tf_mqtt_login_identity(client->login)->proof;
+    outbox->proof = outbox->broker->access->identity(client->login)->proof;
 }
 
 void tf_mqtt_outbox_start(tf_mqtt_outbox *outbox)

@@ -5,6 +5,7 @@
 #include <openssl/evp.h>
 #include <stdlib.h>
 
+#include "handshake/public.h"
 #include "node/mqtt/access.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/mqtt/lines.h"
@@ -26,7 +27,7 @@ struct tf_mqtt_passwords {
 /* -- the file ------------------------------------------------------------------------------------------------------ */
 
 /* Returns the number of bytes, or 0 if the text is not base64 of at most 64. */
-static size_t decode(tf_slice text, uint8_t out[TF_MQTT_DIGEST_LEN])
+static size_t decode(tf_slice text, uint8_t out[TF_MQTT_HASH_LEN])
 {
     uint8_t bytes[BASE64_MAX];
     if (text.len == 0 || text.len > BASE64_MAX || text.len % 4 != 0) {
@@ -34,7 +35,7 @@ static size_t decode(tf_slice text, uint8_t out[TF_MQTT_DIGEST_LEN])
     }
     int padding = (text.data[text.len - 1] == '=') + (text.data[text.len - 2] == '=');
     int len = EVP_DecodeBlock(bytes, text.data, (int)text.len) - padding;
-    if (len <= 0 || len > (int)TF_MQTT_DIGEST_LEN) {
+    if (len <= 0 || len > (int)TF_MQTT_HASH_LEN) {
         return 0;
     }
     memcpy(out, bytes, (size_t)len);
@@ -72,7 +73,7 @@ static tf_err parse_hash(tf_mqtt_hash *hash, tf_slice text, char why[TF_WHY_MAX]
     }
     hash->iterations = (uint32_t)iterations;
     hash->salt_len = (uint32_t)decode(tf_mqtt_lines_cut(&text, "$"), hash->salt);
-    if (hash->salt_len == 0 || decode(text, hash->digest) != TF_MQTT_DIGEST_LEN) {
+    if (hash->salt_len == 0 || decode(text, hash->digest) != TF_MQTT_HASH_LEN) {
         return tf_why(why, "the hash is damaged, is followed by other text, or was not made by mosquitto_passwd");
     }
     return TF_OK;

@@ -6,7 +6,7 @@
 
 #define TF_MQTT_ITERATIONS_MAX 1000000u
 #define TF_MQTT_SALT_MAX 64u
-#define TF_MQTT_DIGEST_LEN 64u
+#define TF_MQTT_HASH_LEN 64u
 
 typedef struct tf_mqtt_passwords tf_mqtt_passwords;
 
@@ -14,7 +14,7 @@ typedef struct tf_mqtt_hash {
     uint32_t iterations; /* of PBKDF2; 0: one SHA-512 of the password and the salt */
     uint32_t salt_len;
     uint8_t salt[TF_MQTT_SALT_MAX];
-    uint8_t digest[TF_MQTT_DIGEST_LEN];
+    uint8_t digest[TF_MQTT_HASH_LEN];
 } tf_mqtt_hash;
 
 /* The text must outlive the result. TF_ERR_USAGE: `why` starts with the number of the line and a colon, and quotes
@@ -31,8 +31,8 @@ typedef struct tf_mqtt_hashing {
     struct evp_mac_ctx_st *mac;
     uint32_t left; /* iterations */
     bool has_failed;
-    uint8_t block[TF_MQTT_DIGEST_LEN];
-    uint8_t sum[TF_MQTT_DIGEST_LEN];
+    uint8_t block[TF_MQTT_HASH_LEN];
+    uint8_t sum[TF_MQTT_HASH_LEN];
 } tf_mqtt_hashing;
 
 void tf_mqtt_hashing_start(tf_mqtt_hashing *hashing, const tf_mqtt_hash *hash, tf_slice password);

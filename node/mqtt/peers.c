@@ -1,8 +1,7 @@
-/* The names of a relay's peers, as the routes ask for them. */
+#include "node/mqtt/peers.h"
+
 #include "node/base/pattern.h"
 #include "node/fleet/registry_node.h"
-#include "node/front/front.h"
-#include "node/mqtt/access.h"
 #include "node/runtime/grants.h"
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
@@ -54,5 +53,5 @@ static bool are_loaded(const void *ctx)
 tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const tf_config *config)
 {
     const tf_mqtt_peers peers = {name_of, has_name, are_loaded, host};
-    return tf_mqtt_routes_new(out, tf_edge_mem(), &config->mqtt, &peers);
+    return tf_mqtt_routes_new(out, tf_edge_mem(), config->mqtt.topics, config->mqtt.topic_count, &peers);
 }

@@ -515,7 +515,7 @@ static tf_err load_will(void *ctx, tf_slice key, tf_slice value)
         return TF_OK;
     }
     tf_mqtt_will_free(will);
-    TF_MQTT_LOG(set->broker, TF_LOG_WARN, "mqtt_will_not_sent",
+    TF_MQTT_LOG(set->broker, TF_MQTT_LOG_WARN, "mqtt_will_not_sent",
                 tf_mqtt_log_text("why", err == TF_ERR_USAGE ? "its user is no longer admitted" : tf_err_text(err)));
     return err == TF_ERR_NOMEM ? TF_OK : tf_mqtt_records_remove(set->broker->records, TF_MQTT_RECORD_WILL, key);
 }
@@ -541,7 +541,7 @@ tf_time tf_mqtt_publishers_load(tf_mqtt_publishers *publishers)
         return broker->now + RETRY;
     }
     if (tf_mqtt_records_each(broker->records, TF_MQTT_RECORD_WILL, load_will, publishers) != TF_OK) {
-        TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_will_not_sent", TF_MQTT_TEXT("why", "out of memory"));
+        TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_will_not_sent", tf_mqtt_log_text("why", "out of memory"));
     }
     tf_mqtt_search_free(publishers->search);
     publishers->search = NULL;

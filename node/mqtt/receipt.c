@@ -24,7 +24,7 @@ void tf_mqtt_id_remove(tf_mqtt_broker *broker, tf_mqtt_record_kind kind, tf_mqtt
 {
     uint8_t key[TF_MQTT_ID_KEY_LEN];
     if (tf_mqtt_records_remove(broker->records, kind, tf_mqtt_id_write(id, key)) != TF_OK) {
-        TF_MQTT_LOG(broker, TF_LOG_ERROR, "mqtt_record_kept", TF_MQTT_TEXT("why", "out of memory"));
+        TF_MQTT_LOG(broker, TF_MQTT_LOG_ERROR, "mqtt_record_kept", tf_mqtt_log_text("why", "out of memory"));
     }
 }
 

@@ -2,8 +2,6 @@
  * after the one before it and only once, so after any failure all of them can be sent again. */
 #include "node/mqtt/records.h"
 
-#include <xxhash.h>
-
 #include "node/mqtt/records_rows.h"
 
 #define WINDOW 256u /* unanswered requests */
@@ -29,7 +27,6 @@ typedef struct content {
 
 struct tf_mqtt_records {
     tf_mqtt_records_config config;
-    tf_rows *in_memory;
     uint64_t key;   /* its first bytes */
     uint64_t relay; /* of requests; chosen with `base` */
     uint64_t retries;
@@ -392,43 +389,6 @@ tf_err tf_mqtt_records_find_others(const tf_mqtt_records *records, tf_mqtt_recor
     for (const tf_row *at = NULL; err == TF_OK && rows != NULL && tf_mqtt_rows_next_relay(rows, &at, relay);) {
         tf_mqtt_rows_reader reader = {records->config.mem, rows, *relay, visit, ctx};
         err = *relay != records->key ? tf_mqtt_rows_find(&reader, &id) : TF_OK;
-    }
-    return err;
-}
-
-/* -- a table in memory --------------------------------------------------------------------------------------------- */
-
-static const tf_rows *memory_rows(void *ctx)
-{
-    return ((const tf_mqtt_records *)ctx)->in_memory;
-}
-
-static tf_err memory_request(void *ctx, tf_slice bytes, uint64_t ticket)
-{
-    tf_mqtt_records *records = ctx;
-    uint32_t outcome = tf_mqtt_request_apply(records->in_memory, bytes, 0);
-    if (tf_rows_have_failed(records->in_memory)) {
-        return TF_ERR_NOMEM;
-    }
-    tf_mqtt_records_answer(records, ticket, TF_TABLE_APPLIED, outcome);
-    return TF_OK;
-}
-
-static void memory_digest(tf_slice key, uint8_t out[TF_MQTT_DIGEST_LEN])
-{
-    tf_writer w;
-    tf_wr_init(&w, out, TF_MQTT_DIGEST_LEN);
-    for (uint64_t seed = 0; tf_wr_left(&w) > 0; seed++) {
-        tf_wr_u64(&w, XXH3_64bits_withSeed(key.data, key.len, seed));
-    }
-}
-
-tf_err tf_mqtt_records_new_in_memory(tf_mqtt_records **out, const tf_mqtt_records_config *config, tf_rows *rows)
-{
-    tf_err err = tf_mqtt_records_new(out, config);
-    if (err == TF_OK) {
-        (*out)->in_memory = rows;
-        (*out)->config.table = (tf_mqtt_records_table){memory_rows, memory_request, memory_digest, *out};
     }
     return err;
 }

@@ -7,7 +7,7 @@
 #define TF_NODE_MQTT_RECORDS_H
 
 #include "node/base/list.h"
-#include "node/fleet/table_node.h"
+#include "node/fleet/table.h"
 
 #define TF_MQTT_RECORD_KEY_MAX ((size_t)256 << 10)
 #define TF_MQTT_RECORD_VALUE_MAX ((size_t)4 << 20)
@@ -52,10 +52,6 @@ typedef struct tf_mqtt_records_config {
 
 /* TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_records_new(tf_mqtt_records **out, const tf_mqtt_records_config *config);
-/* For tests without an event loop: ignores config->table, and commits each change to `rows` in the next run. The rows
- * are from tf_rows_new(mem, any, 0), and may outlive the records to imitate a restart. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_mqtt_records_new_in_memory(tf_mqtt_records **out, const tf_mqtt_records_config *config,
-                                                   tf_rows *rows);
 /* Uncommitted changes may be lost. Cancel all waiters first. NULL is fine. */
 void tf_mqtt_records_free(tf_mqtt_records *records);
 

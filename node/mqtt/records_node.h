@@ -2,6 +2,7 @@
 #ifndef TF_NODE_MQTT_RECORDS_NODE_H
 #define TF_NODE_MQTT_RECORDS_NODE_H
 
+#include "node/fleet/table_node.h"
 #include "node/mqtt/records.h"
 
 #define TF_MQTT_SESSIONS_TABLE "$mqtt"

@@ -706,12 +706,6 @@ void tf_mqtt_retained_free(tf_mqtt_retained *r)
     tf_free(r->broker->mem, r, sizeof(*r));
 }
 
-/* Messages stay under the topics that they have, also if a route or a limit has changed. Only holds may end. */
-void tf_mqtt_retained_reload(tf_mqtt_retained *r)
-{
-    tf_mqtt_wake(r->broker);
-}
-
 bool tf_mqtt_retained_is_loaded(const tf_mqtt_retained *r)
 {
     return r->phase != PHASE_LOADING;

@@ -26,8 +26,8 @@ TF_MUST_CHECK tf_err tf_mqtt_retained_new(tf_mqtt_retained **out, tf_mqtt_broker
                                           struct tf_mqtt_records *records);
 /* End all walks first. NULL is fine. */
 void tf_mqtt_retained_free(tf_mqtt_retained *retained);
+/* Also after a reload, which may end holds on trims. Messages stay under their topics if a route or a limit changes. */
 tf_time tf_mqtt_retained_run(tf_mqtt_retained *retained);
-void tf_mqtt_retained_reload(tf_mqtt_retained *retained);
 /* While the broker drains, it writes a last checkpoint. True once that is done, or cannot be. */
 bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *retained);
 

@@ -170,10 +170,10 @@ static void count_room(tf_mqtt_retained_set *set, const tf_mqtt_retained_message
     }
 }
 
-static bool refuse(tf_mqtt_broker *broker, const tf_mqtt_retained_message *message, tf_log_field why)
+static bool refuse(tf_mqtt_broker *broker, const tf_mqtt_retained_message *message, tf_mqtt_log_field why)
 {
     broker->counters.retained_refused++;
-    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_not_retained", tf_log_bytes("topic", message->topic), why);
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_not_retained", tf_mqtt_log_bytes("topic", message->topic), why);
     return false;
 }
 
@@ -190,10 +190,10 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
     }
     uint64_t bytes = broker->counters.retained_bytes - old + room_of(message);
     if (is_new && topics >= broker->limits.retained) {
-        return refuse(broker, message, TF_MQTT_TEXT("why", "too many topics; raise [mqtt] retained"));
+        return refuse(broker, message, tf_mqtt_log_text("why", "too many topics; raise [mqtt] retained"));
     }
     if (bytes > broker->limits.retained_bytes) {
-        return refuse(broker, message, TF_MQTT_TEXT("why", "too many bytes; raise [mqtt] retained_bytes"));
+        return refuse(broker, message, tf_mqtt_log_text("why", "too many bytes; raise [mqtt] retained_bytes"));
     }
     if (message->prefix_len == 0) {
         return true;
@@ -203,7 +203,7 @@ bool tf_mqtt_kept_admit(const tf_mqtt_retained_set *set, const tf_mqtt_kept *kep
     bool has_much = total_of(&set->sender_bytes, sender) > broker->limits.retained_bytes - bytes + old;
     return (!has_many && !has_much) ||
            refuse(broker, message,
-                  TF_MQTT_TEXT("why", "this sender has more retained messages than there is room left"));
+                  tf_mqtt_log_text("why", "this sender has more retained messages than there is room left"));
 }
 
 void tf_mqtt_kept_clear(tf_mqtt_retained_set *set, tf_mqtt_kept *kept)

@@ -4,6 +4,7 @@
 
 #include "handshake/node_id.h"
 #include "node/base/pattern.h"
+#include "node/base/text_in.h"
 #include "node/mqtt/codec/topic.h"
 
 #define PEER_MARK_LEN (sizeof("{peer}") - 1)
@@ -35,15 +36,6 @@ struct tf_mqtt_routes {
     section sections[];
 };
 
-static tf_slice text_of(const char *text, size_t max)
-{
-    size_t len = 0;
-    while (len < max && text[len] != '\0') {
-        len++;
-    }
-    return tf_slice_of(text, len);
-}
-
 static tf_slice filter_of(const section *s)
 {
     return tf_slice_of(s->filter, s->filter_len);
@@ -57,7 +49,7 @@ static void set_name(channel_name *out, tf_slice name)
 
 static void add_channel(tf_mqtt_routes *routes, section *s, const char *text)
 {
-    tf_slice name = text_of(text, TF_CHANNEL_NAME_MAX);
+    tf_slice name = tf_text_in(text, TF_CHANNEL_NAME_MAX);
     size_t index = routes->channel_count;
     set_name(&s->target, name);
     if (s->kind == TF_TOPIC_PEER) {
@@ -72,7 +64,7 @@ static void add_channel(tf_mqtt_routes *routes, section *s, const char *text)
 
 static void add_section(tf_mqtt_routes *routes, section *s, const tf_config_topic *topic)
 {
-    tf_slice filter = text_of(topic->filter, TF_CONFIG_FILTER_MAX);
+    tf_slice filter = tf_text_in(topic->filter, TF_CONFIG_FILTER_MAX);
     *s = (section){.kind = topic->kind, .name_at = topic->name_at, .filter_len = filter.len};
     memcpy(s->filter, filter.data, filter.len);
     for (size_t i = 0; i < topic->channels.count; i++) {
@@ -86,29 +78,29 @@ static size_t size_of(size_t count)
     return sizeof(tf_mqtt_routes) + count * sizeof(section);
 }
 
-tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem, const tf_config_mqtt *config,
+tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem, const tf_config_topic *topics, size_t count,
                           const tf_mqtt_peers *peers)
 {
     size_t room = 1;
-    for (size_t i = 0; i < config->topic_count; i++) {
-        room += config->topics[i].channels.count;
+    for (size_t i = 0; i < count; i++) {
+        room += topics[i].channels.count;
     }
-    tf_mqtt_routes *routes = tf_alloc(mem, size_of(config->topic_count + 1));
+    tf_mqtt_routes *routes = tf_alloc(mem, size_of(count + 1));
     if (routes == NULL) {
         return TF_ERR_NOMEM;
     }
-    *routes = (tf_mqtt_routes){.mem = mem, .count = config->topic_count + 1, .channel_room = room};
+    *routes = (tf_mqtt_routes){.mem = mem, .count = count + 1, .channel_room = room};
     routes->peers = peers != NULL ? *peers : routes->peers;
     routes->channels = tf_alloc(mem, room * sizeof(channel_name));
     if (routes->channels == NULL) {
         tf_mqtt_routes_free(routes);
         return TF_ERR_NOMEM;
     }
-    section *last = &routes->sections[config->topic_count];
+    section *last = &routes->sections[count];
     *last = (section){.kind = TF_TOPIC_PLAIN};
     add_channel(routes, last, TF_MQTT_DEFAULT_CHANNEL);
-    for (size_t i = 0; i < config->topic_count; i++) {
-        add_section(routes, &routes->sections[i], &config->topics[i]);
+    for (size_t i = 0; i < count; i++) {
+        add_section(routes, &routes->sections[i], &topics[i]);
     }
     *out = routes;
     return TF_OK;
@@ -226,7 +218,7 @@ static bool reads(const section *s, size_t index)
     return found;
 }
 
-bool tf_mqtt_routes_has_senders(const tf_mqtt_routes *routes, size_t index)
+static bool has_senders(const tf_mqtt_routes *routes, size_t index)
 {
     bool found = false;
     for (size_t i = 0; !found && i < routes->count; i++) {
@@ -289,7 +281,7 @@ tf_slice tf_mqtt_routes_show(const tf_mqtt_routes *routes, size_t index, const t
     if (topic.len > TF_MQTT_TOPIC_MAX) {
         return none;
     }
-    if (!routes->needs_peers || !tf_mqtt_routes_has_senders(routes, index)) {
+    if (!routes->needs_peers || !has_senders(routes, index)) {
         return !is_system(topic) && reads(section_for(routes, topic), index) ? topic : none;
     }
     tf_slice name = name_of(routes, index, sender, id);

@@ -3,7 +3,7 @@
 #define TF_NODE_MQTT_ROUTES_H
 
 #include "node/base/name.h"
-#include "node/config/config_mqtt.h"
+#include "node/config/config_topic.h"
 
 /* The longest topic that subscribers see: a stored topic behind the levels of a {sender} section. */
 #define TF_MQTT_SHOWN_TOPIC_MAX (4096u + TF_CONFIG_FILTER_MAX + 2 * TF_NODE_ID_LEN)
@@ -19,10 +19,10 @@ typedef struct tf_mqtt_peers {
     const void *ctx;
 } tf_mqtt_peers;
 
-/* Copies the sections. With `peers` NULL, no peer is known. A relay uses tf_mqtt_routes_of (access.h), and makes new
+/* Copies the sections. With `peers` NULL, no peer is known. A relay uses tf_mqtt_routes_of (peers.h), and makes new
  * routes at each reload. TF_ERR_NOMEM. */
-TF_MUST_CHECK tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem, const tf_config_mqtt *config,
-                                        const tf_mqtt_peers *peers);
+TF_MUST_CHECK tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem, const tf_config_topic *topics,
+                                        size_t count, const tf_mqtt_peers *peers);
 /* NULL is fine. */
 void tf_mqtt_routes_free(tf_mqtt_routes *routes);
 
@@ -50,8 +50,6 @@ size_t tf_mqtt_routes_channel_count(const tf_mqtt_routes *routes);
 tf_slice tf_mqtt_routes_channel(const tf_mqtt_routes *routes, size_t index);
 /* False: this channel is not read. */
 bool tf_mqtt_routes_find_channel(const tf_mqtt_routes *routes, tf_slice channel, size_t *index);
-/* True for the channels of {sender} sections, whose messages get the user property twofold-time. */
-bool tf_mqtt_routes_has_senders(const tf_mqtt_routes *routes, size_t index);
 /* False only if no message of the channel can match this valid filter, which has no $share/GROUP/. */
 bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter);
 /* Changes whenever the topics of this channel's messages may change, and is the same after a restart. */

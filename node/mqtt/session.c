@@ -254,8 +254,8 @@ static void expire(tf_mqtt_session *session)
 {
     tf_mqtt_broker *broker = session->sessions->broker;
     broker->counters.sessions_expired++;
-    TF_MQTT_LOG(broker, TF_LOG_INFO, "mqtt_session_expired", tf_log_bytes("client", session->client_id),
-                tf_log_bytes("user", session->user));
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_INFO, "mqtt_session_expired", tf_mqtt_log_bytes("client", session->client_id),
+                tf_mqtt_log_bytes("user", session->user));
     end(session);
 }
 
@@ -283,7 +283,7 @@ tf_err tf_mqtt_session_attach(tf_mqtt_sessions *sessions, const tf_mqtt_attachme
                               bool *was_present)
 {
     tf_mqtt_broker *broker = sessions->broker;
-    const tf_mqtt_identity *identity = tf_mqtt_login_identity(attachment->login);
+    const tf_mqtt_identity *identity = broker->access->identity(attachment->login);
     tf_mqtt_session *session = tf_mqtt_session_find(sessions, identity->user, identity->client_id);
     bool had_record = session != NULL && session->has_record;
     TF_ASSERT(session == NULL || !session->backlog.is_online);

@@ -72,7 +72,7 @@ tf_err tf_mqtt_will_load(tf_mqtt_will **out, tf_mqtt_broker *broker, tf_mqtt_id 
         return TF_ERR_DAMAGED;
     }
     tf_mqtt_login *login = NULL;
-    tf_err err = tf_mqtt_login_restore(&login, broker->access, (tf_mqtt_proof)proof, fields[USER], fields[CLIENT_ID]);
+    tf_err err = broker->access->restore(&login, broker->logins, (tf_mqtt_proof)proof, fields[USER], fields[CLIENT_ID]);
     if (err != TF_OK) {
         return err;
     }

@@ -9,6 +9,7 @@
 #include "node/mqtt/session.h"
 #include "node/store/memory/memory.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/mqtt_table.h"
 
 #define CONNS 4u
 #define DEVICE 3u
@@ -34,9 +35,9 @@ static struct {
     tf_test_heap heap;
     tf_memory_store *store;
     tf_rows *rows[2];
+    tf_test_table tables[2];
     tf_mqtt_records *retained_records;
     tf_mqtt_broker broker;
-    tf_address address;
     tf_time deadline;
     bool is_woken;
     bool denies; /* the arbitrary clients may not publish */
@@ -46,7 +47,7 @@ static struct {
     uint64_t connects, connacks;
 } w;
 
-/* -- in place of access.c, which is not pure ----------------------------------------------------------------------- */
+/* -- in place of logins.c, which is not pure ----------------------------------------------------------------------- */
 
 struct tf_mqtt_login {
     tf_mqtt_identity identity;
@@ -54,10 +55,10 @@ struct tf_mqtt_login {
     uint8_t bytes[];
 };
 
-tf_err tf_mqtt_login_restore(tf_mqtt_login **out, tf_mqtt_access *access, tf_mqtt_proof proof, tf_slice user,
-                             tf_slice client_id)
+static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
+                            tf_slice client_id)
 {
-    (void)access, (void)user;
+    (void)logins, (void)user;
     tf_mqtt_login *login = *out = calloc(1, sizeof(*login) + client_id.len);
     TF_ASSERT(login != NULL);
     memcpy(login->bytes, client_id.data, client_id.len);
@@ -69,27 +70,27 @@ tf_err tf_mqtt_login_restore(tf_mqtt_login **out, tf_mqtt_access *access, tf_mqt
     return TF_OK;
 }
 
-tf_mqtt_login *tf_mqtt_login_start(tf_mqtt_access *access, const tf_mqtt_credentials *credentials, void *owner)
+static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credentials *credentials, void *owner)
 {
     tf_mqtt_proof proof = credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : TF_MQTT_ANONYMOUS;
     tf_mqtt_login **slot = w.checked;
     while (*slot != NULL) {
         slot++;
     }
-    TF_ASSERT(tf_mqtt_login_restore(slot, access, proof, credentials->user, credentials->client_id) == TF_OK);
+    TF_ASSERT(login_restore(slot, logins, proof, credentials->user, credentials->client_id) == TF_OK);
     (*slot)->owner = owner;
     return *slot;
 }
 
-bool tf_mqtt_access_run(tf_mqtt_access *access)
+static bool login_run(tf_mqtt_logins *logins)
 {
-    (void)access;
+    (void)logins;
     return false;
 }
 
-bool tf_mqtt_access_next(tf_mqtt_access *access, void **owner, const char **problem)
+static bool login_next(tf_mqtt_logins *logins, void **owner, const char **problem)
 {
-    (void)access;
+    (void)logins;
     for (size_t i = 0; i < CONNS; i++) {
         if (w.checked[i] != NULL) {
             *owner = w.checked[i]->owner;
@@ -101,7 +102,7 @@ bool tf_mqtt_access_next(tf_mqtt_access *access, void **owner, const char **prob
     return false;
 }
 
-void tf_mqtt_login_free(tf_mqtt_login *login)
+static void login_release(tf_mqtt_login *login)
 {
     for (size_t i = 0; i < CONNS; i++) {
         w.checked[i] = w.checked[i] == login ? NULL : w.checked[i];
@@ -109,33 +110,44 @@ void tf_mqtt_login_free(tf_mqtt_login *login)
     free(login);
 }
 
-const tf_mqtt_identity *tf_mqtt_login_identity(const tf_mqtt_login *login)
+static const tf_mqtt_identity *login_identity(const tf_mqtt_login *login)
 {
     return &login->identity;
 }
 
-const char *tf_mqtt_login_recheck(tf_mqtt_login *login)
+static const char *login_recheck(tf_mqtt_login *login)
 {
     return w.denies && login->identity.client_id.data[0] == 'x' ? "removed" : NULL;
 }
 
-bool tf_mqtt_may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+static bool may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
 {
     (void)topic;
     return login->identity.proof != TF_MQTT_ANONYMOUS || (!w.denies && tf_slice_eq(channel, tf_slice_str("mqtt")));
 }
 
-bool tf_mqtt_may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+static bool may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
 {
     (void)login, (void)channel, (void)topic;
     return true;
 }
 
-bool tf_mqtt_may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
+static bool may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
 {
     (void)login, (void)routes;
     return filter.data[0] != '!';
 }
+
+static const tf_mqtt_access test_access = {.start = login_start,
+                                           .run = login_run,
+                                           .next = login_next,
+                                           .restore = login_restore,
+                                           .release = login_release,
+                                           .identity = login_identity,
+                                           .recheck = login_recheck,
+                                           .may_publish = may_publish,
+                                           .may_read = may_read,
+                                           .may_subscribe = may_subscribe};
 
 /* -- connections --------------------------------------------------------------------------------------------------- */
 
@@ -183,7 +195,7 @@ static void feed(conn *c, tf_slice bytes)
 {
     static const tf_mqtt_transport transport = {append, has_room, has_input, changed, vouch};
     if (c->client == NULL) {
-        c->client = tf_mqtt_client_new(w.broker.clients, &transport, c, &w.address);
+        c->client = tf_mqtt_client_new(w.broker.clients, &transport, c, NULL);
     }
     if (c->client != NULL) {
         uint8_t *exact = tf_test_exact(bytes);
@@ -272,15 +284,13 @@ static void wake_for_records(void *ctx)
     wake(ctx);
 }
 
-static void check_log(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
-                      size_t count)
+static void check_log(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event,
+                      const tf_mqtt_log_field *fields, size_t count)
 {
     (void)broker, (void)level;
     TF_ASSERT(strncmp(event, "mqtt_", 5) == 0);
     for (size_t i = 0; i < count; i++) {
-        if (fields[i].type == TF_LOG_TEXT) {
-            free(tf_test_exact(fields[i].value.text));
-        }
+        free(tf_test_exact(fields[i].text));
     }
 }
 
@@ -319,9 +329,9 @@ static void start(void)
     tf_test_heap_fail_never(&w.heap);
     w.broker.counters = (tf_mqtt_counters){0};
     w.broker.clients = tf_mqtt_clients_new(&w.broker);
-    TF_ASSERT(tf_mqtt_records_new_in_memory(&w.broker.records, &config, w.rows[0]) == TF_OK &&
-              tf_mqtt_records_new_in_memory(&w.retained_records, &config, w.rows[1]) == TF_OK &&
-              tf_mqtt_retained_new(&w.broker.retained, &w.broker, w.retained_records) == TF_OK &&
+    w.broker.records = tf_test_records(&w.tables[0], config, w.rows[0]);
+    w.retained_records = tf_test_records(&w.tables[1], config, w.rows[1]);
+    TF_ASSERT(tf_mqtt_retained_new(&w.broker.retained, &w.broker, w.retained_records) == TF_OK &&
               tf_mqtt_sessions_new(&w.broker.sessions, &w.broker, tf_mqtt_clients_end_session) == TF_OK);
     w.is_woken = true;
 }
@@ -419,6 +429,7 @@ static void make_world(void)
                                 .now = TF_SECOND,
                                 .wall_ms = 1000000,
                                 .wake = wake,
+                                .access = &test_access,
                                 .log = check_log};
     w.broker.limits = (tf_mqtt_limits){.retained = 4,
                                        .retained_bytes = 1024,
@@ -438,7 +449,8 @@ static void make_world(void)
                          .retention = &retention,
                          .retention_count = 1};
     TF_ASSERT(tf_hub_new(&w.broker.hub, &hub) == TF_OK &&
-              tf_mqtt_routes_new(&w.broker.routes, tf_test_mem(), &config->mqtt, NULL) == TF_OK);
+              tf_mqtt_routes_new(&w.broker.routes, tf_test_mem(), config->mqtt.topics, config->mqtt.topic_count,
+                                 NULL) == TF_OK);
     w.rows[0] = tf_rows_new(tf_test_mem(), 1, 0);
     w.rows[1] = tf_rows_new(tf_test_mem(), 1, 0);
 }

@@ -5,6 +5,7 @@
 #include "node/mqtt/records_rows.h"
 #include "node/mqtt/retained.h"
 #include "tests/fuzz/fuzz.h"
+#include "tests/support/mqtt_table.h"
 
 static void wake(void *ctx)
 {
@@ -38,9 +39,9 @@ static void apply(tf_rows *rows, tf_slice request)
 /* Whatever the rows hold, a record that is put can be read. */
 static void put(tf_rows *rows, tf_mqtt_record_kind kind, tf_slice key, tf_slice value)
 {
-    tf_mqtt_records *records = NULL;
-    TF_ASSERT(tf_mqtt_records_new_in_memory(&records, &(tf_mqtt_records_config){.mem = tf_test_mem(), .wake = wake},
-                                            rows) == TF_OK);
+    tf_test_table table;
+    tf_mqtt_records *records =
+        tf_test_records(&table, (tf_mqtt_records_config){.mem = tf_test_mem(), .wake = wake}, rows);
     TF_ASSERT(tf_mqtt_records_put(records, kind, key, value) == TF_OK);
     (void)tf_mqtt_records_run(records, 0);
     TF_ASSERT(tf_mqtt_records_each(records, kind, compare, (tf_slice[]){key, value}) == TF_ERR_CLOSED ||
@@ -51,12 +52,11 @@ static void put(tf_rows *rows, tf_mqtt_record_kind kind, tf_slice key, tf_slice 
 static void load_retained(tf_rows *rows)
 {
     tf_mqtt_broker broker = {.mem = tf_test_mem(), .wake = wake_broker};
-    tf_mqtt_records *records = NULL;
+    tf_test_table table;
     tf_mqtt_retained *retained = NULL;
     tf_hub_config config = {.mem = tf_test_mem(), .rand = tf_test_rand(1)};
     TF_ASSERT(tf_hub_new(&broker.hub, &config) == TF_OK);
-    TF_ASSERT(tf_mqtt_records_new_in_memory(&records, &(tf_mqtt_records_config){.mem = broker.mem, .wake = wake},
-                                            rows) == TF_OK);
+    tf_mqtt_records *records = tf_test_records(&table, (tf_mqtt_records_config){.mem = broker.mem, .wake = wake}, rows);
     TF_ASSERT(tf_mqtt_retained_new(&retained, &broker, records) == TF_OK);
     (void)tf_mqtt_retained_run(retained);
     /* This hub has no channels, so all messages count as deleted. */

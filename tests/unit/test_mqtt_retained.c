@@ -3,6 +3,7 @@
 #include "node/mqtt/retained.h"
 #include "node/mqtt/routes.h"
 #include "tests/support/check_main.h"
+#include "tests/support/mqtt_table.h"
 #include "tests/unit/raw_room.h"
 
 #define TOPICS 8
@@ -30,8 +31,8 @@ static void wake(void *ctx)
     (void)ctx;
 }
 
-static void count_warning(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
-                          size_t count)
+static void count_warning(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event,
+                          const tf_mqtt_log_field *fields, size_t count)
 {
     (void)broker, (void)level, (void)event, (void)fields, (void)count;
     t.warnings++;
@@ -70,7 +71,8 @@ static void pass_time(uint64_t ms)
 static void start_parts(void)
 {
     tf_mqtt_records_config config = {.mem = tf_test_mem(), .wake = wake};
-    ck_assert(tf_mqtt_records_new_in_memory(&t.records, &config, t.rows) == TF_OK);
+    static tf_test_table table;
+    t.records = tf_test_records(&table, config, t.rows);
     ck_assert(tf_mqtt_retained_new(&t.retained, &t.broker, t.records) == TF_OK);
 }
 
@@ -90,7 +92,6 @@ static void crash(void)
 
 static void begin_broker(uint64_t max_count)
 {
-    static const tf_config_mqtt config;
     const tf_retention keeps = {.pattern = tf_slice_str("*"), .max_count = max_count};
     memset(&t, 0, sizeof(t));
     begin_with(&t.s, &(tf_hub_config){.retention = &keeps, .retention_count = 1});
@@ -102,7 +103,7 @@ static void begin_broker(uint64_t max_count)
                                 .limits = {.retained = 1000, .retained_bytes = 100000},
                                 .wake = wake_broker,
                                 .log = count_warning};
-    ck_assert(tf_mqtt_routes_new(&t.broker.routes, tf_test_mem(), &config, NULL) == TF_OK);
+    ck_assert(tf_mqtt_routes_new(&t.broker.routes, tf_test_mem(), NULL, 0, NULL) == TF_OK);
     t.rows = tf_rows_new(tf_test_mem(), 1, 0);
     start_parts();
     attach();

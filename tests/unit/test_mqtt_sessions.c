@@ -8,6 +8,7 @@
 #include "node/mqtt/records.h"
 #include "node/mqtt/session.h"
 #include "tests/support/check_main.h"
+#include "tests/support/mqtt_table.h"
 #include "tests/unit/stub_store.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -89,35 +90,41 @@ static size_t below(size_t bound)
     return (size_t)tf_test_random_below(&w.random, bound);
 }
 
-/* -- in place of access.c: everybody may read everything ------------------------------------------------------------ */
+/* -- in place of logins.c: everybody may read everything ------------------------------------------------------------ */
 
-const tf_mqtt_identity *tf_mqtt_login_identity(const tf_mqtt_login *login)
+static const tf_mqtt_identity *login_identity(const tf_mqtt_login *login)
 {
     return &login->identity;
 }
 
-tf_err tf_mqtt_login_restore(tf_mqtt_login **out, tf_mqtt_access *access, tf_mqtt_proof proof, tf_slice user,
-                             tf_slice client_id)
+static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
+                            tf_slice client_id)
 {
-    (void)access, (void)proof, (void)user, (void)client_id;
+    (void)logins, (void)proof, (void)user, (void)client_id;
     *out = &clients[0].login;
     return TF_OK;
 }
 
-void tf_mqtt_login_free(tf_mqtt_login *login)
+static void login_release(tf_mqtt_login *login)
 {
     (void)login;
 }
 
-bool tf_mqtt_may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+static bool may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
 {
     return login != NULL && channel.len > 0 && topic.len > 0;
 }
 
-bool tf_mqtt_may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
+static bool may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
 {
     return login != NULL && routes != NULL && filter.len > 0;
 }
+
+static const tf_mqtt_access test_access = {.restore = login_restore,
+                                           .release = login_release,
+                                           .identity = login_identity,
+                                           .may_read = may_read,
+                                           .may_subscribe = may_subscribe};
 
 /* -- the hub and its publisher -------------------------------------------------------------------------------------- */
 
@@ -204,11 +211,11 @@ static void wake(tf_mqtt_broker *broker)
     wake_records(broker);
 }
 
-static void log_event(tf_mqtt_broker *broker, tf_log_level level, const char *event, const tf_log_field *fields,
-                      size_t count)
+static void log_event(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event,
+                      const tf_mqtt_log_field *fields, size_t count)
 {
     (void)broker, (void)fields, (void)count, (void)event;
-    EXPECT(level > TF_LOG_WARN);
+    EXPECT(level > TF_MQTT_LOG_WARN);
 }
 
 static void ended(tf_mqtt_broker *broker, tf_slice user, tf_slice client_id)
@@ -223,8 +230,10 @@ static void start_broker(void)
     w.broker.counters = (tf_mqtt_counters){0};
     w.broker.mem = &w.heap.mem;
     tf_test_heap_fail_never(&w.heap);
-    ck_assert(tf_mqtt_records_new_in_memory(&w.broker.records, &config, w.rows) == TF_OK);
-    ck_assert(tf_mqtt_records_new_in_memory(&w.retained_records, &config, w.retained_rows) == TF_OK);
+    static tf_test_table table;
+    w.broker.records = tf_test_records(&table, config, w.rows);
+    static tf_test_table retained_table;
+    w.retained_records = tf_test_records(&retained_table, config, w.retained_rows);
     ck_assert(tf_mqtt_retained_new(&w.broker.retained, &w.broker, w.retained_records) == TF_OK);
     ck_assert(tf_mqtt_sessions_new(&w.broker.sessions, &w.broker, ended) == TF_OK);
     w.is_woken = true;
@@ -530,8 +539,12 @@ static void begin(uint64_t seed, size_t client_count)
     w.checks = true;
     tf_test_random_init(&w.random, seed);
     tf_test_heap_init(&w.heap);
-    w.broker =
-        (tf_mqtt_broker){.rand = &w.random.rand, .now = TF_SECOND, .wall_ms = 1000000, .wake = wake, .log = log_event};
+    w.broker = (tf_mqtt_broker){.rand = &w.random.rand,
+                                .now = TF_SECOND,
+                                .wall_ms = 1000000,
+                                .wake = wake,
+                                .access = &test_access,
+                                .log = log_event};
     w.broker.limits = (tf_mqtt_limits){
         .retained = 100, .retained_bytes = 1u << 20, .sessions = CLIENTS_MAX, .session_expiry_s = 86400, .filters = 8};
     make_hub();
@@ -539,7 +552,8 @@ static void begin(uint64_t seed, size_t client_count)
     tf_config *config = NULL;
     const char *text = "[topic \"alarm/#\"]\nchannel = alarm\n[topic \"data/#\"]\nchannel = data\n";
     ck_assert(tf_config_parse(&config, "f", text, &errors) == TF_OK);
-    ck_assert(tf_mqtt_routes_new(&w.broker.routes, tf_test_mem(), &config->mqtt, NULL) == TF_OK);
+    ck_assert(tf_mqtt_routes_new(&w.broker.routes, tf_test_mem(), config->mqtt.topics, config->mqtt.topic_count,
+                                 NULL) == TF_OK);
     tf_config_free(config);
     w.rows = tf_rows_new(tf_test_mem(), seed, 0);
     w.retained_rows = tf_rows_new(tf_test_mem(), seed, 0);

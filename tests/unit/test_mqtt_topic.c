@@ -126,13 +126,13 @@ static const char *pick(model *m, const names *from)
     return from->text[tf_test_random_below(&m->random, from->count)];
 }
 
-/* Adds or removes one entry, and returns its slot. An allocation may fail. */
-static size_t change(model *m, const names *from, bool is_unique)
+/* Adds or removes one entry. An allocation may fail. */
+static void change(model *m, const names *from)
 {
     const size_t i = (size_t)tf_test_random_below(&m->random, SLOTS);
     const char *key = m->keys[i] == NULL ? pick(m, from) : NULL;
     tf_test_heap_fail_at(&m->heap, tf_test_random_below(&m->random, 12), true);
-    if (key == NULL || (is_unique && tf_mqtt_trie_find(m->trie, S(key)) != NULL)) {
+    if (key == NULL) {
         tf_mqtt_trie_remove(m->trie, &m->entries[i]);
         m->keys[i] = NULL;
     } else if (tf_mqtt_trie_add(m->trie, S(key), &m->entries[i]) == TF_OK) {
@@ -140,7 +140,6 @@ static size_t change(model *m, const names *from, bool is_unique)
         TF_ASSERT(tf_mqtt_trie_find(m->trie, S(key)) == &m->entries[i]);
         TF_ASSERT(tf_slice_eq(tf_mqtt_trie_key(&m->entries[i]), S(key)));
     }
-    return i;
 }
 
 static void model_finish(model *m)
@@ -159,7 +158,7 @@ START_TEST(trie_yields_exactly_the_matching_filters)
     model_init(&m);
     for (unsigned step = 0; step < 3000; step++) {
         unsigned seen[SLOTS] = {0};
-        (void)change(&m, &filters, false);
+        change(&m, &filters);
         const char *topic = pick(&m, &topics);
         tf_mqtt_match match = tf_mqtt_match_start(m.trie, S(topic));
         for (tf_mqtt_trie_entry *entry; (entry = tf_mqtt_match_next(&match)) != NULL;) {
@@ -169,35 +168,6 @@ START_TEST(trie_yields_exactly_the_matching_filters)
             if (seen[i] != (m.keys[i] != NULL && tf_mqtt_filter_matches(S(m.keys[i]), S(topic)))) {
                 ck_abort_msg("%s and %s: %u times", m.keys[i], topic, seen[i]);
             }
-        }
-    }
-    model_finish(&m);
-}
-
-static bool is_wanted(const char *filter, const char *key)
-{
-    return key != NULL && (filter == NULL || tf_mqtt_filter_matches(S(filter), S(key)));
-}
-
-START_TEST(walk_yields_each_lasting_topic_once_while_the_trie_changes)
-{
-    model m;
-    model_init(&m);
-    for (unsigned round = 0; round < 1000; round++) {
-        unsigned seen[SLOTS] = {0};
-        bool has_changed[SLOTS] = {0};
-        const char *filter = round % 10 == 0 ? NULL : pick(&m, &filters);
-        tf_mqtt_walk walk = tf_mqtt_walk_start(m.trie, S(filter));
-        while (!tf_mqtt_walk_has_ended(&walk)) {
-            tf_mqtt_trie_entry *entry = tf_mqtt_walk_next(&walk, &(size_t){1});
-            if (entry != NULL) {
-                TF_ASSERT(is_wanted(filter, m.keys[entry - m.entries]));
-                seen[entry - m.entries]++;
-            }
-            has_changed[change(&m, &topics, true)] = true;
-        }
-        for (size_t i = 0; i < SLOTS; i++) {
-            TF_ASSERT(has_changed[i] || seen[i] == is_wanted(filter, m.keys[i]));
         }
     }
     model_finish(&m);
@@ -218,27 +188,7 @@ START_TEST(deep_keys_take_memory_in_proportion_to_their_length)
     tf_mqtt_match match = tf_mqtt_match_start(m.trie, tf_slice_of(key, TF_MQTT_TOPIC_MAX));
     ck_assert_ptr_eq(tf_mqtt_match_next(&match), &m.entries[0]);
     ck_assert_ptr_null(tf_mqtt_match_next(&match));
-    tf_mqtt_walk walk = tf_mqtt_walk_start(m.trie, S("#"));
-    ck_assert_ptr_eq(tf_mqtt_walk_next(&walk, &(size_t){9}), &m.entries[SLOTS - 1]);
-    tf_mqtt_walk_stop(&walk);
     model_finish(&m);
-}
-
-START_TEST(walk_visits_no_topic_beside_a_literal_level)
-{
-    char key[16];
-    size_t budget = 4; /* the root, "car", "car/7" and the topic */
-    model m;
-    model_init(&m);
-    for (size_t i = 0; i < SLOTS; i++) {
-        (void)snprintf(key, sizeof(key), "car/%zu/%zu", i / 2, i % 2);
-        ck_assert_int_eq(tf_mqtt_trie_add(m.trie, S(key), &m.entries[i]), TF_OK);
-    }
-    tf_mqtt_walk walk = tf_mqtt_walk_start(m.trie, S("+/7/0"));
-    ck_assert_ptr_eq(tf_mqtt_walk_next(&walk, &budget), &m.entries[14]);
-    ck_assert(tf_mqtt_walk_has_ended(&walk));
-    tf_mqtt_trie_free(m.trie);
-    ck_assert_uint_eq(m.heap.live_bytes, 0);
 }
 
 int main(void)
@@ -248,9 +198,7 @@ int main(void)
                                   matching_follows_the_specification,
                                   overlap_and_cover_agree_with_the_matched_topics,
                                   trie_yields_exactly_the_matching_filters,
-                                  walk_yields_each_lasting_topic_once_while_the_trie_changes,
                                   deep_keys_take_memory_in_proportion_to_their_length,
-                                  walk_visits_no_topic_beside_a_literal_level,
                                   NULL};
     enumerate(&topics, (const char *[]){"a", "", "$a", "ab"}, 4, 4, tf_mqtt_topic_is_valid);
     enumerate(&filters, (const char *[]){"a", "", "$a", "+", "#"}, 5, 3, tf_mqtt_filter_is_valid);

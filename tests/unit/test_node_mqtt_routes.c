@@ -40,7 +40,8 @@ static tf_mqtt_routes *routes_of(const char *text)
     tf_mqtt_routes *routes = NULL;
     tf_config *config = parse(text);
     const tf_mqtt_peers peers = {.name_of = name_of, .has_name = has_name};
-    ck_assert_int_eq(tf_mqtt_routes_new(&routes, tf_edge_mem(), &config->mqtt, &peers), TF_OK);
+    ck_assert_int_eq(tf_mqtt_routes_new(&routes, tf_edge_mem(), config->mqtt.topics, config->mqtt.topic_count, &peers),
+                     TF_OK);
     tf_config_free(config);
     return routes;
 }

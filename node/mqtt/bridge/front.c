@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "node/bridge/view.h"
-#include "node/mqtt/access.h"
 #include "node/mqtt/bridge/bridge.h"
 #include "node/mqtt/bridge/lease.h"
+#include "node/mqtt/peers.h"
 #include "node/runtime/local_hub.h"
 #include "node/runtime/local_inbox.h"
 #include "node/runtime/loop.h"

@@ -68,11 +68,6 @@ static void on_answered(void *ctx, void *cookie, tf_table_result result, uint32_
     (void)tf_local_hub_enter(leases->node);
 }
 
-static void on_changed(void *ctx, const tf_row_change *change)
-{
-    (void)ctx, (void)change;
-}
-
 static void on_settled(void *ctx)
 {
     (void)ctx;
@@ -81,12 +76,8 @@ static void on_settled(void *ctx)
 tf_mqtt_leases *tf_mqtt_leases_new(tf_node *node)
 {
     tf_mqtt_leases *leases = calloc(1, sizeof(*leases));
-    tf_table_node_config config = {.name = "$bridges",
-                                   .rules = {.apply = apply},
-                                   .changed = on_changed,
-                                   .answered = on_answered,
-                                   .settled = on_settled,
-                                   .ctx = leases};
+    tf_table_node_config config = {
+        .name = "$bridges", .rules = {.apply = apply}, .answered = on_answered, .settled = on_settled, .ctx = leases};
     if (leases == NULL || tf_table_node_open(&leases->table, node, &config) != TF_OK) {
         free(leases);
         return NULL;

@@ -3,10 +3,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "node/base/bridge_id.h"
 #include "node/mqtt/bridge/problem.h"
-#include "node/mqtt/codec/meta.h"
 #include "node/mqtt/codec/topic.h"
+#include "node/mqtt/message.h"
 #include "node/runtime/local_inbox.h"
 #include "node/sys/edge_mem.h"
 
@@ -52,8 +51,7 @@ struct tf_mqtt_push {
     bool needs_lanes;
     bool is_draining;
     tf_bridge_counts counts;
-    tf_mqtt_meta_room meta;
-    uint8_t shown[TF_MQTT_SHOWN_TOPIC_MAX];
+    tf_mqtt_message_room room;
     uint8_t parts[TF_MQTT_BRIDGE_FILTER_MAX + TF_MQTT_SHOWN_TOPIC_MAX + TF_META_MAX + 64];
 };
 
@@ -226,7 +224,7 @@ static void count_lost(tf_mqtt_push *push, const lane *l, uint64_t count, tf_sli
 
 static const tf_mqtt_bridge_rule *rule_for(const tf_mqtt_bridge_settings *settings, tf_slice topic)
 {
-    if (topic.len == 0 || tf_mqtt_filter_matches(tf_slice_str("$SYS/#"), topic)) {
+    if (tf_mqtt_filter_matches(tf_slice_str("$SYS/#"), topic)) {
         return NULL;
     }
     for (size_t i = 0; i < settings->rule_counts[TF_BRIDGE_PUSH]; i++) {
@@ -244,47 +242,42 @@ static bool was_pulled(const tf_mqtt_push *push, const tf_node_event *message)
     return tf_client_id_split(message->client_id, &instance, &counter) && instance == push->mark;
 }
 
-/* The time of the original publish, which a bridge between relays keeps in the client id. */
-static void write_time(tf_writer *w, const tf_node_event *message)
-{
-    uint8_t digits[20];
-    uint64_t time_ms = tf_bridge_id_read(message->client_id).time_ms;
-    size_t len = tf_decimal(time_ms != 0 ? time_ms : (uint64_t)message->timestamp_ms, digits);
-    tf_mqtt_property_write(w, &(tf_mqtt_property){.id = TF_MQTT_PROP_USER,
-                                                  .name = tf_slice_str("twofold-time"),
-                                                  .value = tf_slice_of(digits, len)});
-}
-
-static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *message)
+static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *event)
 {
     const tf_mqtt_bridge_context *context = push->context;
-    tf_mqtt_meta meta;
-    if (was_pulled(push, message) || tf_mqtt_meta_read(message->meta, &push->meta, &meta) != NULL) {
+    const tf_activity activity = {.seq = event->seq,
+                                  .sender = event->sender,
+                                  .client_id = event->client_id,
+                                  .timestamp_ms = (uint64_t)event->timestamp_ms,
+                                  .body = event->body,
+                                  .meta = event->meta,
+                                  .expires_ms = (uint64_t)event->expires_ms};
+    tf_mqtt_message message;
+    const char *problem = tf_mqtt_message_read(context->routes, l->route, &activity, &push->room, &message);
+    if (problem != NULL) {
+        TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", l->name),
+                           tf_log_uint("seq", event->seq), tf_log_str("reason", problem));
         return TF_OK;
     }
-    tf_slice topic = tf_mqtt_routes_show(context->routes, l->route, &message->sender,
-                                         meta.topic.len > 0 ? meta.topic : tf_slice_str(l->name), push->shown);
-    const tf_mqtt_bridge_rule *rule = rule_for(context->settings, topic);
-    if (rule == NULL) {
+    const tf_mqtt_bridge_rule *rule = rule_for(context->settings, message.topic);
+    if (rule == NULL || was_pulled(push, event)) {
         return TF_OK;
     }
     tf_writer w;
     tf_wr_init(&w, push->parts, sizeof(push->parts));
     tf_wr_bytes(&w, tf_slice_str(rule->prefix));
-    tf_wr_bytes(&w, topic);
+    tf_wr_bytes(&w, message.topic);
     size_t topic_len = tf_wr_len(&w);
-    tf_wr_bytes(&w, meta.properties);
-    if (tf_mqtt_routes_has_senders(context->routes, l->route)) {
-        write_time(&w, message);
-    }
+    tf_wr_bytes(&w, message.properties);
+    tf_mqtt_message_write_time(&message, &w);
     TF_ASSERT(tf_wr_ok(&w));
-    tf_mqtt_outgoing outgoing = {.seq = message->seq,
-                                 .expires_ms = message->expires_ms,
-                                 .qos = meta.qos,
-                                 .retain = meta.retain,
+    tf_mqtt_outgoing outgoing = {.seq = message.seq,
+                                 .expires_ms = message.expires_ms,
+                                 .qos = message.qos,
+                                 .retain = message.retain,
                                  .topic = tf_slice_of(push->parts, topic_len),
                                  .properties = tf_slice_of(push->parts + topic_len, tf_wr_len(&w) - topic_len),
-                                 .payload = message->body};
+                                 .payload = message.body};
     return tf_mqtt_queue_put(push->outflow, &l->queue, &outgoing);
 }
 

@@ -1,5 +1,5 @@
 /* A node holds its whole path from the root. Its label is the part after the parent's path: one or more levels. A node
- * exists only while it has entries, two children, or a walk that rests on it. */
+ * exists only while it has entries or two children. */
 #include "node/mqtt/codec/trie.h"
 
 #include <xxhash.h>
@@ -15,7 +15,6 @@ struct tf_mqtt_trie_node {
     tf_list_node sibling; /* in the parent's children */
     tf_list children;
     tf_mqtt_trie_entry *entries;
-    uint32_t walks;
     uint32_t end; /* the length of the path plus 1, which is where a child's label starts; 0 for the root */
     uint8_t path[];
 };
@@ -69,12 +68,6 @@ static node *find_child(const tf_mqtt_trie *trie, const node *parent, tf_slice l
     return NULL;
 }
 
-/* The node at a position in the children of `parent`; NULL at their end. */
-static node *child_at(const node *parent, tf_list_node *position)
-{
-    return position == &parent->children.head ? NULL : TF_CONTAINER(position, node, sibling);
-}
-
 static node *node_new(const tf_mqtt_trie *trie, const uint8_t *path, size_t end)
 {
     node *n = tf_alloc(trie->mem, sizeof(*n) + end);
@@ -94,10 +87,10 @@ static void node_free(const tf_mqtt_trie *trie, node *n)
 }
 
 /* The map must have room. */
-static void attach(tf_mqtt_trie *trie, node *n, node *parent, tf_list_node *before)
+static void attach(tf_mqtt_trie *trie, node *n, node *parent)
 {
     n->parent = parent;
-    tf_list_insert(before, &n->sibling);
+    tf_list_append(&parent->children, &n->sibling);
     tf_err err = tf_chain_add(&trie->nodes, hash_of(trie, parent, first_level(label_of(n))), &n->link);
     TF_ASSERT(err == TF_OK);
 }
@@ -111,14 +104,13 @@ static void detach(tf_mqtt_trie *trie, node *n)
 /* Removes nodes that are no longer needed, from `n` upwards. An only child takes its parent's place. */
 static void prune(tf_mqtt_trie *trie, node *n)
 {
-    while (n->parent != NULL && n->entries == NULL && n->walks == 0 && n->children.head.next == n->children.head.prev) {
+    while (n->parent != NULL && n->entries == NULL && n->children.head.next == n->children.head.prev) {
         node *parent = n->parent;
-        node *child = child_at(n, n->children.head.next);
-        tf_list_node *place = n->sibling.next;
+        node *child = tf_list_is_empty(&n->children) ? NULL : TF_CONTAINER(n->children.head.next, node, sibling);
         detach(trie, n);
         if (child != NULL) {
             detach(trie, child);
-            attach(trie, child, parent, place);
+            attach(trie, child, parent);
         }
         node_free(trie, n);
         n = parent;
@@ -203,14 +195,13 @@ tf_err tf_mqtt_trie_add(tf_mqtt_trie *trie, tf_slice key, tf_mqtt_trie_entry *en
         return TF_ERR_NOMEM;
     }
     if (fork != NULL) {
-        tf_list_node *place = partial->sibling.next;
         detach(trie, partial);
-        attach(trie, fork, n, place);
-        attach(trie, partial, fork, &fork->children.head);
+        attach(trie, fork, n);
+        attach(trie, partial, fork);
         n = fork;
     }
     if (leaf != NULL) {
-        attach(trie, leaf, n, &n->children.head);
+        attach(trie, leaf, n);
         n = leaf;
     }
     *entry = (tf_mqtt_trie_entry){.node = n, .next = n->entries};
@@ -321,88 +312,4 @@ tf_mqtt_trie_entry *tf_mqtt_match_next(tf_mqtt_match *match)
     tf_mqtt_trie_entry *entry = match->entry;
     match->entry = entry == NULL ? NULL : entry->next;
     return entry;
-}
-
-/* A walk visits nodes in preorder, and rests on the next one to visit. Forks and pruning keep that order. */
-
-/* The filter's level for the children of a node: a name, "+" or "#". NULL data: nothing below the node matches. */
-static tf_slice wanted_below(tf_slice filter, const node *n)
-{
-    const tf_slice nothing = {0};
-    tf_slice path = path_of(n);
-    tf_slice wanted;
-    tf_slice level;
-    if (filter.len == 0) {
-        return tf_slice_of("#", 1);
-    }
-    if (path.len > 0 && path.data[0] == '$' && filter.data[0] != '$') {
-        return nothing;
-    }
-    while (tf_mqtt_level_next(&filter, &wanted)) {
-        if (tf_mqtt_level_is(wanted, '#') || !tf_mqtt_level_next(&path, &level)) {
-            return wanted;
-        }
-        if (!tf_mqtt_level_is(wanted, '+') && !tf_slice_eq(wanted, level)) {
-            break;
-        }
-    }
-    return nothing;
-}
-
-static node *successor(const tf_mqtt_walk *walk, node *n)
-{
-    node *next = NULL;
-    tf_slice wanted = tf_list_is_empty(&n->children) ? tf_slice_of(NULL, 0) : wanted_below(walk->filter, n);
-    if (tf_mqtt_filter_has_wildcard(wanted)) {
-        next = child_at(n, n->children.head.next);
-    } else if (wanted.data != NULL) {
-        next = find_child(walk->trie, n, wanted);
-    }
-    for (; next == NULL && n->parent != NULL; n = n->parent) {
-        next = child_at(n->parent, n->sibling.next);
-        if (next != NULL && !tf_mqtt_filter_has_wildcard(wanted_below(walk->filter, n->parent))) {
-            next = NULL;
-        }
-    }
-    return next;
-}
-
-static void rest_on(tf_mqtt_walk *walk, node *next)
-{
-    node *previous = walk->node;
-    walk->node = next;
-    if (next != NULL) {
-        next->walks++;
-    }
-    if (previous != NULL) {
-        previous->walks--;
-        prune(walk->trie, previous);
-    }
-}
-
-tf_mqtt_walk tf_mqtt_walk_start(tf_mqtt_trie *trie, tf_slice filter)
-{
-    tf_mqtt_walk walk = {.trie = trie, .filter = filter};
-    rest_on(&walk, trie->root);
-    return walk;
-}
-
-tf_mqtt_trie_entry *tf_mqtt_walk_next(tf_mqtt_walk *walk, size_t *budget)
-{
-    while (walk->node != NULL && *budget > 0) {
-        node *n = walk->node;
-        tf_mqtt_trie_entry *entry = n->entries;
-        bool matches = entry != NULL && (walk->filter.len == 0 || tf_mqtt_filter_matches(walk->filter, path_of(n)));
-        --*budget;
-        rest_on(walk, successor(walk, n));
-        if (matches) {
-            return entry;
-        }
-    }
-    return NULL;
-}
-
-void tf_mqtt_walk_stop(tf_mqtt_walk *walk)
-{
-    rest_on(walk, NULL);
 }

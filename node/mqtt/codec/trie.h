@@ -1,4 +1,4 @@
-/* An index of intrusive entries under MQTT filters (to match a topic) or under topics (to walk a filter). Pure.
+/* An index of intrusive entries under MQTT filters, which finds those that match a topic. Pure.
  *
  * Children are found by a keyed hash, so the cost of a match does not depend on keys that do not match. Runs of levels
  * without a branch share one node, so a key costs at most two nodes of about 100 bytes and its length each. */
@@ -22,7 +22,7 @@ TF_MUST_CHECK tf_err tf_mqtt_trie_new(tf_mqtt_trie **out, const tf_mem *mem, uin
 /* It does not touch the entries, which may have been freed. */
 void tf_mqtt_trie_free(tf_mqtt_trie *trie);
 
-/* Copies the key, a valid filter or topic. Many entries may have one key. TF_ERR_NOMEM: nothing changed. */
+/* Copies the key, a valid filter. Many entries may have one key. TF_ERR_NOMEM: nothing changed. */
 TF_MUST_CHECK tf_err tf_mqtt_trie_add(tf_mqtt_trie *trie, tf_slice key, tf_mqtt_trie_entry *entry);
 /* Does nothing for an entry that is not in a trie. */
 void tf_mqtt_trie_remove(tf_mqtt_trie *trie, tf_mqtt_trie_entry *entry);
@@ -46,25 +46,5 @@ typedef struct tf_mqtt_match {
 
 tf_mqtt_match tf_mqtt_match_start(const tf_mqtt_trie *trie, tf_slice topic);
 tf_mqtt_trie_entry *tf_mqtt_match_next(tf_mqtt_match *match);
-
-/* Yields the newest entry of each topic that a filter matches. The trie may change between calls: a topic that stays
- * is yielded exactly once, and one that is added meanwhile may be. A zeroed walk has ended. */
-typedef struct tf_mqtt_walk {
-    tf_mqtt_trie *trie;
-    tf_slice filter;
-    tf_mqtt_trie_node *node; /* NULL: the walk has ended */
-} tf_mqtt_walk;
-
-/* The walk borrows the filter until it ends. An empty filter yields every key, including those that start with "$". */
-tf_mqtt_walk tf_mqtt_walk_start(tf_mqtt_trie *trie, tf_slice filter);
-/* Each node that is visited takes one from *budget. NULL: the walk has ended, or the budget is 0. */
-tf_mqtt_trie_entry *tf_mqtt_walk_next(tf_mqtt_walk *walk, size_t *budget);
-/* Ends a walk early, which releases its node. Call it before the trie is freed, or not at all. */
-void tf_mqtt_walk_stop(tf_mqtt_walk *walk);
-
-static inline bool tf_mqtt_walk_has_ended(const tf_mqtt_walk *walk)
-{
-    return walk->node == NULL;
-}
 
 #endif

@@ -1,4 +1,4 @@
-#include "node/mqtt/access.h"
+#include "node/mqtt/logins.h"
 
 #include <openssl/sha.h>
 #include <stdlib.h>
@@ -19,7 +19,7 @@ _Static_assert(TF_MQTT_USER_MAX <= TF_ANY_USER_NAME_MAX, "every user has an id")
 
 static const char wrong_password[] = "unknown user or wrong password";
 
-struct tf_mqtt_access {
+struct tf_mqtt_logins {
     const tf_front_host *host;
     tf_hub *hub;
     tf_users *users;
@@ -34,7 +34,7 @@ struct tf_mqtt_access {
 
 struct tf_mqtt_login {
     tf_list_node in_queue;
-    tf_mqtt_access *access;
+    tf_mqtt_logins *logins;
     void *owner;
     const char *problem;
     const char *bar;
@@ -56,62 +56,57 @@ struct tf_mqtt_login {
     uint8_t bytes[]; /* the password, then the names */
 };
 
-tf_mqtt_access *tf_mqtt_access_new(const tf_front_host *host, tf_hub *hub)
+tf_mqtt_logins *tf_mqtt_logins_new(const tf_front_host *host, tf_hub *hub)
 {
-    tf_mqtt_access *access = malloc(sizeof(*access));
+    tf_mqtt_logins *logins = malloc(sizeof(*logins));
     tf_users *users = tf_users_new(host, hub);
-    if (access == NULL || users == NULL) {
-        free(access);
+    if (logins == NULL || users == NULL) {
+        free(logins);
         tf_users_free(users);
         return NULL;
     }
-    *access = (tf_mqtt_access){.host = host, .hub = hub, .users = users};
-    tf_list_init(&access->waiting);
-    tf_list_init(&access->checked);
-    return access;
+    *logins = (tf_mqtt_logins){.host = host, .hub = hub, .users = users};
+    tf_list_init(&logins->waiting);
+    tf_list_init(&logins->checked);
+    return logins;
 }
 
-tf_err tf_mqtt_access_prepare(tf_mqtt_access *access, const tf_config *config, char why[TF_WHY_MAX])
+tf_err tf_mqtt_logins_prepare(tf_mqtt_logins *logins, const tf_config *config, char why[TF_WHY_MAX])
 {
-    tf_err err = tf_mqtt_files_load(&access->prepared, &config->mqtt, why);
-    return err == TF_OK ? tf_users_prepare(access->users, config, why) : err;
+    tf_err err = tf_mqtt_files_load(&logins->prepared, &config->mqtt, why);
+    return err == TF_OK ? tf_users_prepare(logins->users, config, why) : err;
 }
 
-void tf_mqtt_access_reload(tf_mqtt_access *access, bool is_accepted)
+void tf_mqtt_logins_reload(tf_mqtt_logins *logins, bool is_accepted)
 {
-    tf_users_reload(access->users, is_accepted);
-    tf_mqtt_files_clear(is_accepted ? &access->files : &access->prepared);
-    access->files = is_accepted ? access->prepared : access->files;
-    access->prepared = (tf_mqtt_files){0};
-    access->version++;
+    tf_users_reload(logins->users, is_accepted);
+    tf_mqtt_files_clear(is_accepted ? &logins->files : &logins->prepared);
+    logins->files = is_accepted ? logins->prepared : logins->files;
+    logins->prepared = (tf_mqtt_files){0};
+    logins->version++;
 }
 
-void tf_mqtt_access_free(tf_mqtt_access *access)
+void tf_mqtt_logins_free(tf_mqtt_logins *logins)
 {
-    if (access != NULL) {
-        tf_users_free(access->users);
-        tf_mqtt_files_clear(&access->files);
-        tf_mqtt_files_clear(&access->prepared);
-        free(access);
+    if (logins != NULL) {
+        tf_users_free(logins->users);
+        tf_mqtt_files_clear(&logins->files);
+        tf_mqtt_files_clear(&logins->prepared);
+        free(logins);
     }
-}
-
-bool tf_mqtt_access_is_user(const tf_mqtt_access *access, const tf_node_id *origin, tf_slice user)
-{
-    return user.len <= TF_MQTT_USER_MAX && tf_users_is_id_of(access->users, origin, false, user);
 }
 
 /* -- admission ----------------------------------------------------------------------------------------------------- */
 
 static const char *admit_guest(tf_mqtt_login *login)
 {
-    const tf_mqtt_access *access = login->access;
+    const tf_mqtt_logins *logins = login->logins;
     uint8_t digest[SHA256_DIGEST_LENGTH];
     uint8_t name[GUEST_NAME_LEN];
-    if (!access->host->config->mqtt.anonymous && !tf_users_admit_guests(access->users)) {
+    if (!logins->host->config->mqtt.anonymous && !tf_users_admit_guests(logins->users)) {
         return "no credentials; give a password, a token or a certificate, or set [mqtt] anonymous = yes";
     }
-    if (login->given_user.len > 0 && access->files.passwords != NULL) {
+    if (login->given_user.len > 0 && logins->files.passwords != NULL) {
         return "a user name needs a password";
     }
     if (login->bar != NULL) {
@@ -124,22 +119,22 @@ static const char *admit_guest(tf_mqtt_login *login)
     for (size_t i = 0; i < sizeof(name); i++) {
         name[i] = (uint8_t) "0123456789abcdef"[(digest[i / 2] >> (i % 2 * 4)) & 0xf];
     }
-    return tf_login_admit(&login->user, access->users, true, tf_slice_of(name, sizeof(name)));
+    return tf_login_admit(&login->user, logins->users, true, tf_slice_of(name, sizeof(name)));
 }
 
 /* Everything that depends on the configuration, except a password's hashing and a token's signature. */
 static const char *admit(tf_mqtt_login *login)
 {
-    const tf_mqtt_access *access = login->access;
+    const tf_mqtt_logins *logins = login->logins;
     tf_mqtt_identity *identity = &login->identity;
-    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(access->files.passwords, login->given_user);
+    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(logins->files.passwords, login->given_user);
     if ((login->has_hash || identity->proof == TF_MQTT_BY_PASSWORD) && hash == NULL) {
         return "the user is no longer in the password file";
     }
     if (login->has_hash && memcmp(hash->digest, login->hash.digest, sizeof(hash->digest)) != 0) {
         return "the password has changed";
     }
-    if (identity->proof == TF_MQTT_BY_CERTIFICATE && access->host->config->mqtt.tls_ca[0] == '\0') {
+    if (identity->proof == TF_MQTT_BY_CERTIFICATE && logins->host->config->mqtt.tls_ca[0] == '\0') {
         return "client certificates are no longer accepted";
     }
     if (identity->proof != TF_MQTT_ANONYMOUS && (identity->user.len == 0 || identity->user.len > TF_MQTT_USER_MAX ||
@@ -148,7 +143,7 @@ static const char *admit(tf_mqtt_login *login)
     }
     const char *problem = identity->proof == TF_MQTT_ANONYMOUS
                               ? admit_guest(login)
-                              : tf_login_admit(&login->user, access->users, false, identity->user);
+                              : tf_login_admit(&login->user, logins->users, false, identity->user);
     if (problem == NULL) {
         identity->id = login->user.user->id;
         identity->rates = &login->user.user->rates;
@@ -157,13 +152,13 @@ static const char *admit(tf_mqtt_login *login)
     return problem;
 }
 
-const char *tf_mqtt_login_recheck(tf_mqtt_login *login)
+static const char *login_recheck(tf_mqtt_login *login)
 {
-    const char *problem = login->user.token != NULL ? tf_login_recheck(&login->user, login->access->users, NULL) : NULL;
+    const char *problem = login->user.token != NULL ? tf_login_recheck(&login->user, login->logins->users, NULL) : NULL;
     return problem != NULL ? problem : admit(login);
 }
 
-static tf_mqtt_login *login_new(tf_mqtt_access *access, const tf_mqtt_credentials *given, tf_mqtt_proof proof)
+static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credentials *given, tf_mqtt_proof proof)
 {
     size_t size =
         sizeof(tf_mqtt_login) + given->password.len + given->user.len + given->client_id.len + given->common_name.len;
@@ -172,7 +167,7 @@ static tf_mqtt_login *login_new(tf_mqtt_access *access, const tf_mqtt_credential
         return NULL;
     }
     uint8_t *at = login->bytes;
-    login->access = access;
+    login->logins = logins;
     login->size = size;
     login->bar = given->bar;
     login->password = tf_keep(&at, given->password);
@@ -185,38 +180,38 @@ static tf_mqtt_login *login_new(tf_mqtt_access *access, const tf_mqtt_credential
     return login;
 }
 
-tf_err tf_mqtt_login_restore(tf_mqtt_login **out, tf_mqtt_access *access, tf_mqtt_proof proof, tf_slice user,
-                             tf_slice client_id)
+static void login_release(tf_mqtt_login *login)
 {
-    tf_mqtt_login *login = login_new(access, &(tf_mqtt_credentials){.client_id = client_id, .user = user}, proof);
+    if (login == NULL) {
+        return;
+    }
+    tf_mqtt_logins *logins = login->logins;
+    if (logins->hashed == login) {
+        (void)tf_mqtt_hashing_end(&logins->hashing, &login->hash);
+        logins->hashed = NULL;
+    }
+    tf_list_remove(&login->in_queue);
+    tf_login_release(&login->user, logins->users);
+    tf_wipe(login, login->size);
+    free(login);
+}
+
+static tf_err login_restore(tf_mqtt_login **out, tf_mqtt_logins *logins, tf_mqtt_proof proof, tf_slice user,
+                            tf_slice client_id)
+{
+    tf_mqtt_login *login = login_new(logins, &(tf_mqtt_credentials){.client_id = client_id, .user = user}, proof);
     if (login == NULL) {
         return TF_ERR_NOMEM;
     }
     if (admit(login) != NULL) {
-        tf_mqtt_login_free(login);
+        login_release(login);
         return TF_ERR_USAGE;
     }
     *out = login;
     return TF_OK;
 }
 
-void tf_mqtt_login_free(tf_mqtt_login *login)
-{
-    if (login == NULL) {
-        return;
-    }
-    tf_mqtt_access *access = login->access;
-    if (access->hashed == login) {
-        (void)tf_mqtt_hashing_end(&access->hashing, &login->hash);
-        access->hashed = NULL;
-    }
-    tf_list_remove(&login->in_queue);
-    tf_login_release(&login->user, access->users);
-    tf_wipe(login, login->size);
-    free(login);
-}
-
-const tf_mqtt_identity *tf_mqtt_login_identity(const tf_mqtt_login *login)
+static const tf_mqtt_identity *login_identity(const tf_mqtt_login *login)
 {
     return &login->identity;
 }
@@ -228,22 +223,22 @@ static void finish(tf_mqtt_login *login, const char *problem)
     tf_wipe(login->bytes, login->password.len);
     login->password.len = 0;
     login->problem = problem;
-    login->version = login->access->version;
+    login->version = login->logins->version;
     tf_list_remove(&login->in_queue);
-    tf_list_append(&login->access->checked, &login->in_queue);
+    tf_list_append(&login->logins->checked, &login->in_queue);
 }
 
-tf_mqtt_login *tf_mqtt_login_start(tf_mqtt_access *access, const tf_mqtt_credentials *credentials, void *owner)
+static tf_mqtt_login *login_start(tf_mqtt_logins *logins, const tf_mqtt_credentials *credentials, void *owner)
 {
     tf_mqtt_proof proof = credentials->password.len > 0 ? TF_MQTT_BY_PASSWORD : TF_MQTT_ANONYMOUS;
     tf_mqtt_login *login =
-        login_new(access, credentials, credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : proof);
+        login_new(logins, credentials, credentials->has_certificate ? TF_MQTT_BY_CERTIFICATE : proof);
     if (login == NULL) {
         return NULL;
     }
     login->owner = owner;
     if (login->password.len > 0) {
-        tf_list_append(&access->waiting, &login->in_queue);
+        tf_list_append(&logins->waiting, &login->in_queue);
     } else {
         finish(login, NULL);
     }
@@ -262,7 +257,7 @@ static bool looks_like_token(tf_slice password)
 static const char *check_token(tf_mqtt_login *login)
 {
     tf_mqtt_identity *identity = &login->identity;
-    const char *problem = tf_login_authenticate(&login->user, login->access->users, login->password, NULL);
+    const char *problem = tf_login_authenticate(&login->user, login->logins->users, login->password, NULL);
     if (problem != NULL) {
         return problem;
     }
@@ -279,55 +274,55 @@ static const char *check_token(tf_mqtt_login *login)
 }
 
 /* Finishes the check, or starts to hash its password. Returns the cost. */
-static uint32_t begin(tf_mqtt_access *access, tf_mqtt_login *login)
+static uint32_t begin(tf_mqtt_logins *logins, tf_mqtt_login *login)
 {
-    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(access->files.passwords, login->given_user);
+    const tf_mqtt_hash *hash = tf_mqtt_passwords_find(logins->files.passwords, login->given_user);
     bool is_token = looks_like_token(login->password);
     const char *problem = "the password is no token, and there is no password_file with users";
     if (is_token) {
         problem = check_token(login);
     }
     login->is_decoy = hash == NULL;
-    hash = hash != NULL ? hash : tf_mqtt_passwords_decoy(access->files.passwords);
+    hash = hash != NULL ? hash : tf_mqtt_passwords_decoy(logins->files.passwords);
     if (hash == NULL || login->user.token != NULL) {
         finish(login, problem);
     } else {
         login->problem = is_token && login->is_decoy ? problem : wrong_password;
         login->hash = *hash;
-        access->hashed = login;
-        tf_mqtt_hashing_start(&access->hashing, hash, login->password);
+        logins->hashed = login;
+        tf_mqtt_hashing_start(&logins->hashing, hash, login->password);
     }
     return LOGIN_COST + (is_token ? TOKEN_COST : 0) + (uint32_t)(login->size / 256);
 }
 
-bool tf_mqtt_access_run(tf_mqtt_access *access)
+static bool login_run(tf_mqtt_logins *logins)
 {
     uint32_t budget = RUN_BUDGET;
-    while (budget > 0 && !tf_list_is_empty(&access->waiting)) {
-        tf_mqtt_login *login = TF_CONTAINER(access->waiting.head.next, tf_mqtt_login, in_queue);
-        if (access->hashed == NULL) {
-            uint32_t cost = begin(access, login);
+    while (budget > 0 && !tf_list_is_empty(&logins->waiting)) {
+        tf_mqtt_login *login = TF_CONTAINER(logins->waiting.head.next, tf_mqtt_login, in_queue);
+        if (logins->hashed == NULL) {
+            uint32_t cost = begin(logins, login);
             budget -= cost < budget ? cost : budget;
-        } else if (tf_mqtt_hashing_run(&access->hashing, &budget)) {
-            login->has_hash = tf_mqtt_hashing_end(&access->hashing, &login->hash) && !login->is_decoy;
-            access->hashed = NULL;
+        } else if (tf_mqtt_hashing_run(&logins->hashing, &budget)) {
+            login->has_hash = tf_mqtt_hashing_end(&logins->hashing, &login->hash) && !login->is_decoy;
+            logins->hashed = NULL;
             finish(login, login->has_hash ? NULL : login->problem);
         }
     }
-    return !tf_list_is_empty(&access->waiting);
+    return !tf_list_is_empty(&logins->waiting);
 }
 
-bool tf_mqtt_access_next(tf_mqtt_access *access, void **owner, const char **problem)
+static bool login_next(tf_mqtt_logins *logins, void **owner, const char **problem)
 {
-    if (tf_list_is_empty(&access->checked)) {
+    if (tf_list_is_empty(&logins->checked)) {
         return false;
     }
-    tf_mqtt_login *login = TF_CONTAINER(access->checked.head.next, tf_mqtt_login, in_queue);
+    tf_mqtt_login *login = TF_CONTAINER(logins->checked.head.next, tf_mqtt_login, in_queue);
     tf_list_remove(&login->in_queue);
     *owner = login->owner;
     *problem = login->problem;
     if (*problem == NULL) {
-        *problem = login->version == access->version ? admit(login) : tf_mqtt_login_recheck(login);
+        *problem = login->version == logins->version ? admit(login) : login_recheck(login);
     }
     login->version = 0;
     return true;
@@ -338,15 +333,15 @@ bool tf_mqtt_access_next(tf_mqtt_access *access, void **owner, const char **prob
 /* Returns true if an ACL file decides. */
 static bool refresh(tf_mqtt_login *login)
 {
-    const tf_mqtt_access *access = login->access;
-    if (login->version != access->version) {
-        login->version = access->version;
+    const tf_mqtt_logins *logins = login->logins;
+    if (login->version != logins->version) {
+        login->version = logins->version;
         login->channel_len = 0;
-        if (access->files.acl != NULL) {
-            login->acl = tf_mqtt_acl_view_of(access->files.acl, login->identity.user, login->identity.client_id);
+        if (logins->files.acl != NULL) {
+            login->acl = tf_mqtt_acl_view_of(logins->files.acl, login->identity.user, login->identity.client_id);
         }
     }
-    return access->files.acl != NULL;
+    return logins->files.acl != NULL;
 }
 
 /* What the token's claims, and without an ACL file the channel's rights, allow. */
@@ -356,7 +351,7 @@ static bool channel_allows(tf_mqtt_login *login, tf_slice channel, unsigned righ
     if (tf_slice_eq(channel, tf_slice_of(login->channel, login->channel_len))) {
         return (login->rights & right) != 0;
     }
-    const tf_hub *hub = login->access->hub;
+    const tf_hub *hub = login->logins->hub;
     const tf_node_id *id = &login->identity.id;
     bool reads = has_acl || tf_hub_key_may(hub, id, false, channel, TF_RIGHT_READ);
     bool writes = has_acl || tf_hub_key_may(hub, id, false, channel, TF_RIGHT_WRITE);
@@ -374,17 +369,17 @@ static bool may(tf_mqtt_login *login, tf_slice channel, tf_slice topic, unsigned
     return channel_allows(login, channel, right) && (!refresh(login) || tf_mqtt_acl_allows(&login->acl, topic, right));
 }
 
-bool tf_mqtt_may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+static bool may_publish(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
 {
     return may(login, channel, topic, TF_RIGHT_WRITE);
 }
 
-bool tf_mqtt_may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
+static bool may_read(tf_mqtt_login *login, tf_slice channel, tf_slice topic)
 {
     return may(login, channel, topic, TF_RIGHT_READ);
 }
 
-bool tf_mqtt_may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
+static bool may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, tf_slice filter)
 {
     bool has_channel = false;
     if (refresh(login) && tf_mqtt_acl_denies_all(&login->acl, filter)) {
@@ -400,3 +395,14 @@ bool tf_mqtt_may_subscribe(tf_mqtt_login *login, const tf_mqtt_routes *routes, t
     }
     return !has_channel;
 }
+
+const tf_mqtt_access tf_mqtt_logins_access = {.start = login_start,
+                                              .run = login_run,
+                                              .next = login_next,
+                                              .restore = login_restore,
+                                              .release = login_release,
+                                              .identity = login_identity,
+                                              .recheck = login_recheck,
+                                              .may_publish = may_publish,
+                                              .may_read = may_read,
+                                              .may_subscribe = may_subscribe};

@@ -1,0 +1,11 @@
+/* The names of a relay's peers, as the routes ask for them. */
+#ifndef TF_NODE_MQTT_PEERS_H
+#define TF_NODE_MQTT_PEERS_H
+
+#include "node/front/front.h"
+#include "node/mqtt/routes.h"
+
+/* Routes that know the peers of the host's node. TF_ERR_NOMEM. */
+TF_MUST_CHECK tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const tf_config *config);
+
+#endif
