@@ -9,6 +9,10 @@
 
 #define MEMORY_MAX ((size_t)64 << 20) /* of all queues; beyond it, each takes only QUEUE_BYTES_MIN */
 #define QUEUE_BYTES_MIN 1024u
+#define MEMORY_HARD_MAX                                                                                                \
+    ((size_t)256 << 20) /* beyond it, a publish that does not fit QUEUE_BYTES_MIN ends its connection */
+#define RECEIPT_NAMES_MAX                                                                                              \
+    ((size_t)4 << 20) /* of one publisher; each receipt repeats the user and the client identifier */
 #define POLL (20 * TF_MS)
 #define RETRY TF_SECOND /* after running out of memory */
 
@@ -377,6 +381,23 @@ static tf_mqtt_fault add_exactly_once(tf_mqtt_publisher *publisher, const tf_mqt
     return expect(publisher, own->publish, TF_MQTT_PUBREC, arrival->packet_id);
 }
 
+/* Back-pressure alone does not bound the memory: each new client may add one large publish, and a connection that ends
+ * adds all that it has sent. */
+static tf_mqtt_fault check_memory(const tf_mqtt_publisher *publisher, const tf_mqtt_publication *publication,
+                                  bool needs_receipt)
+{
+    const tf_mqtt_publishers *set = publisher->set;
+    size_t bytes = publication->body.len + set->placement.meta_len;
+    if (set->memory >= MEMORY_HARD_MAX && (bytes > QUEUE_BYTES_MIN || publisher->queue.bytes >= QUEUE_BYTES_MIN)) {
+        return (tf_mqtt_fault){TF_MQTT_SERVER_BUSY, "256 MiB of publishes wait for the store or a rate limit"};
+    }
+    if (needs_receipt &&
+        (uint64_t)publisher->exchanges.count * (publisher->user.len + publisher->client_id.len) > RECEIPT_NAMES_MAX) {
+        return (tf_mqtt_fault){TF_MQTT_QUOTA_EXCEEDED, "too many QoS 2 publishes are not released"};
+    }
+    return (tf_mqtt_fault){0};
+}
+
 tf_mqtt_fault tf_mqtt_publisher_add(tf_mqtt_publisher *publisher, const tf_mqtt_publication *publication,
                                     const tf_mqtt_arrival *arrival, uint8_t *refusal)
 {
@@ -408,6 +429,10 @@ tf_mqtt_fault tf_mqtt_publisher_add(tf_mqtt_publisher *publisher, const tf_mqtt_
         *refusal = fault.reason;
         tf_mqtt_report_refusal(publication->author, publication->topic, fault.why);
         return expect(publisher, tf_mqtt_publish_queue_add_answer(queue, fault.reason), answer, arrival->packet_id);
+    }
+    fault = check_memory(publisher, publication, is_once && known == NULL && arrival->is_durable);
+    if (fault.why != NULL) {
+        return fault;
     }
     if (is_once) {
         return add_exactly_once(publisher, publication, arrival, known, digest);

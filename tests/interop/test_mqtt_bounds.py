@@ -1,0 +1,82 @@
+"""What MQTT clients can make a relay hold in memory, and what they get while its store is full."""
+# only in: ci extra
+import contextlib
+import os
+import select
+
+from mqtt import bridged, wire
+from mqtt.clients import Relay
+from mqtt.wire import CONNACK, PUBREC, publish
+
+import lib
+import machine
+from admin import Admin
+
+KEPT = {"version": 4, "clean": False}
+
+
+def test_brief_clients_cannot_fill_the_memory_while_the_disk_is_full(world):
+    with machine.small_disk(world, "24m"):
+        relay = Relay(world, data="disk/relay")
+        relay.raw().publish("data", "first")
+        machine.fill_disk(world)
+        snapshot = publish(5, "camera", bytes(1000000))
+        for _ in range(300):
+            client = relay.raw()
+            with contextlib.suppress(OSError):
+                client.send(snapshot)
+            client.close()
+        relay.relay.err.wait_for("256 MiB of publishes wait")
+        relay.raw().send(snapshot).is_closed(0x89)
+        relay.raw().send(publish(5, "data", "small", 1)).settle()
+        relay.kill()
+
+
+def test_unreleased_publishes_of_a_long_identifier_are_bounded(world):
+    relay = Relay(world)
+    client = relay.raw("x" * 60000, **KEPT)
+    for number in range(1, 71):
+        client.send(publish(4, "a", "", 2, number)).expect(PUBREC, id=number)
+    client.send(publish(4, "a", "", 2, 71)).is_closed()
+    relay.relay.err.wait_for("too many QoS 2 publishes are not released")
+    client = relay.raw("x" * 60000, **KEPT)
+    client.send(wire.ack(wire.PUBREL, 1)).expect(wire.PUBCOMP, id=1)
+    client.send(publish(4, "a", "", 2, 71)).expect(PUBREC, id=71)
+    relay.stop()
+
+
+def test_known_sessions_read_and_new_ones_wait_while_records_are_stalled(world):
+    with machine.small_disk(world, "24m"):
+        relay = Relay(world, data="disk/relay")
+        admin = Admin(world, "disk/relay")
+        relay.raw("known", **KEPT).subscribe("data", qos=1).disconnect()
+        relay.raw().publish("data", "first")
+        machine.fill_disk(world)
+        while not admin.metrics()["mqtt_records_stalled"]:
+            relay.raw(will=wire.will("gone", bytes(60000))).disconnect()
+        new = relay.socket(4).send(wire.connect("new", 4, clean=False))
+        relay.raw("known", **KEPT).receive("data", "first", qos=1)
+        assert not select.select([new.socket], [], [], 0)[0]
+        os.unlink(world.path("disk/filler"))
+        new.expect(CONNACK, reason=0)
+        relay.stop()
+
+
+def test_bridge_logs_a_message_that_it_cannot_read(world):
+    broker = bridged.Scripted()
+    relay = bridged.Relay(world, bridged.section(broker, 'push = "#"'))
+    relay.put("not/#/valid", "skipped")
+    relay.put("valid", "sent")
+    broker.accept().receive("valid", "sent")
+    relay.relay.err.wait_match("event=bridge_undeliverable bridge=cloud source=mqtt seq=1 ")
+
+
+def test_check_warns_if_anonymous_reaches_beyond_loopback(world):
+    for address, warns in ("127.0.0.1", False), ("0.0.0.0", True):
+        config = f"[mqtt]\naddress = 127.0.0.1:1883\nanonymous = yes\n[websocket]\naddress = {address}:8080\n"
+        check = world.twofold("check", "-c", world.write("relay.conf", config))
+        check.ends(lib.OK)
+        assert (b"also admits clients at /mqtt" in check.err.wait_end()) == warns
+
+
+lib.main(globals())
