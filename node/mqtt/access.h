@@ -52,7 +52,7 @@ typedef struct tf_mqtt_access {
 
     /* The rest takes accepted logins. The identity lives as long as the login. */
     const tf_mqtt_identity *(*identity)(const tf_mqtt_login *login);
-    /* After a reload. NULL, or why the connection must end. It hashes no password. */
+    /* After a reload. NULL, or why it is no longer admitted. It hashes no password, and ignores the expiry. */
     const char *(*recheck)(tf_mqtt_login *login);
 
     /* Rights, by the configuration in force. These allocate nothing, and hub handlers may call them. `topic` is the one

@@ -28,8 +28,7 @@ void tf_mqtt_author_release(tf_mqtt_author *author)
 const char *tf_mqtt_author_problem(tf_mqtt_author *author)
 {
     const tf_mqtt_broker *broker = author->broker;
-    if (author->reloads != broker->reloads && author->problem == NULL &&
-        tf_mqtt_author_identity(author)->expires_ms > broker->wall_ms) {
+    if (author->reloads != broker->reloads && author->problem == NULL) {
         author->problem = broker->access->recheck(author->login);
     }
     author->reloads = broker->reloads;

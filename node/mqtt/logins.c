@@ -155,7 +155,7 @@ static const char *admit(tf_mqtt_login *login)
 static const char *login_recheck(tf_mqtt_login *login)
 {
     const char *problem = login->user.token != NULL ? tf_login_recheck(&login->user, login->logins->users, NULL) : NULL;
-    return problem != NULL ? problem : admit(login);
+    return problem != NULL && login->user.fault != TF_LOGIN_EXPIRED ? problem : admit(login);
 }
 
 static tf_mqtt_login *login_new(tf_mqtt_logins *logins, const tf_mqtt_credentials *given, tf_mqtt_proof proof)

@@ -30,8 +30,9 @@ void tf_mqtt_report_refusal(const tf_mqtt_author *author, tf_slice topic, const 
 {
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(author);
     author->broker->counters.publishes_refused++;
-    TF_MQTT_LOG(author->broker, TF_LOG_WARN, "mqtt_publish_refused", tf_log_bytes("client", identity->client_id),
-                tf_log_bytes("user", identity->user), tf_mqtt_log_text("why", why), tf_log_bytes("topic", topic));
+    TF_MQTT_LOG(author->broker, TF_MQTT_LOG_WARN, "mqtt_publish_refused",
+                tf_mqtt_log_bytes("client", identity->client_id), tf_mqtt_log_bytes("user", identity->user),
+                tf_mqtt_log_text("why", why), tf_mqtt_log_bytes("topic", topic));
 }
 
 /* -- publishes ----------------------------------------------------------------------------------------------------- */
@@ -175,10 +176,10 @@ static void on_delayed(tf_mqtt_lane *lane)
     tf_mqtt_broker *broker = lane->author->broker;
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(lane->author);
     broker->counters.publishes_delayed++;
-    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_publish_delayed", tf_log_bytes("client", identity->client_id),
-                tf_log_bytes("user", identity->user), tf_log_bytes("channel", tf_mqtt_lane_name(lane)),
-                tf_log_bytes("code", tf_refusal_code(lane->delay)),
-                tf_log_bytes("why", tf_refusal_message(lane->delay)));
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_publish_delayed", tf_mqtt_log_bytes("client", identity->client_id),
+                tf_mqtt_log_bytes("user", identity->user), tf_mqtt_log_bytes("channel", tf_mqtt_lane_name(lane)),
+                tf_mqtt_log_bytes("code", tf_refusal_code(lane->delay)),
+                tf_mqtt_log_bytes("why", tf_refusal_message(lane->delay)));
 }
 
 static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *author, tf_slice channel)

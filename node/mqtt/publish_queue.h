@@ -4,7 +4,6 @@
 #define TF_NODE_MQTT_PUBLISH_QUEUE_H
 
 #include "node/mqtt/lane.h"
-#include "node/mqtt/old_names.h"
 #include "node/mqtt/publication.h"
 #include "node/mqtt/tasks.h"
 

@@ -1,12 +1,15 @@
-"""What MQTT clients can make a relay hold in memory, and what they get while its store is full."""
+"""MQTT at its limits: memory, a full store, expired tokens, and what the relay warns of."""
 # only in: ci extra
 import contextlib
 import os
+import pathlib
 import select
+import time
 
 from mqtt import bridged, wire
-from mqtt.clients import Relay
+from mqtt.clients import ANONYMOUS, Relay
 from mqtt.wire import CONNACK, PUBREC, publish
+from websocket.clients import jwt
 
 import lib
 import machine
@@ -60,6 +63,23 @@ def test_known_sessions_read_and_new_ones_wait_while_records_are_stalled(world):
         os.unlink(world.path("disk/filler"))
         new.expect(CONNACK, reason=0)
         relay.stop()
+
+
+def test_reload_withdraws_the_will_of_an_expired_token(world):
+    clock = machine.control(world)
+    relay = Relay(world, ANONYMOUS)
+    key = pathlib.Path(world.path("relay/token.secret")).read_bytes().strip()
+    watcher = relay.raw().subscribe("gone")
+    for user, delay in ("denied", 2000), ("admitted", 2001):
+        relay.raw("car", password=jwt(key, sub=user, exp=time.time() + 1000), session_expiry=9000,
+                  will=wire.will("gone", user, will_delay=delay)).disconnect(4)
+    clock.passed_s += 1500
+    relay.reload(ANONYMOUS + "[gateway]\ndeny = denied")
+    clock.passed_s += 1500
+    relay.raw().disconnect()  # the relay notices the time
+    watcher.receive("gone", "admitted")
+    assert relay.stored() == ["admitted"]
+    relay.stop()
 
 
 def test_bridge_logs_a_message_that_it_cannot_read(world):
