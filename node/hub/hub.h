@@ -144,7 +144,7 @@ typedef struct tf_hub_notice {
 /* The first few notices since the last call, valid until the next call on the hub. Returns their number. */
 size_t tf_hub_take_notices(tf_hub *hub, const tf_hub_notice **out);
 
-/* From now on new sends are refused `draining` (resends of accepted ones are acked). */
+/* From now on new sends are refused `draining`, but tables still take writes. Resends of accepted ones are acked. */
 void tf_hub_drain(tf_hub *hub);
 /* Nothing waits for a commit: every answer was handed to its session. */
 bool tf_hub_is_drained(const tf_hub *hub);
