@@ -29,6 +29,7 @@ tf_library(tf_app
         config/config_check.c
         config/config_gateway.c
         config/config_keys.c
+        config/config_mosquitto.c
         config/config_mqtt.c
         config/config_parse.c
         config/config_relays.c

@@ -1,4 +1,5 @@
 /* relay: the daemon, in the foreground. */
+#include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -40,17 +41,15 @@ typedef struct relay {
 
 /* -- the configuration --------------------------------------------------------------------------------------------- */
 
-/* A running relay reports through its log, so that a stalled reader does not block it. */
-static void print_line(void *log, const char *text)
-{
-    tf_log_line(log, text);
-}
-
-/* A valid file that asks for JSON gets nothing else in its log. */
-static void log_warning(void *log, const char *text)
-{
-    TF_LOG(log, TF_LOG_WARN, "config_warning", NULL, tf_log_str("why", text));
-}
+/* Where the findings about a configuration go. A running relay uses its log, so that a stalled reader does not block
+ * it. */
+typedef struct findings {
+    tf_log *log;
+    bool is_json;     /* the log takes only events */
+    bool is_valid;    /* so far */
+    json_t *messages; /* for `twofold reload`, or NULL */
+    char first_error[TF_CONFIG_TEXT_MAX];
+} findings;
 
 static void collect_line(void *array, const char *text)
 {
@@ -74,60 +73,102 @@ static bool apply_service_flags(const tf_relay_flags *flags, tf_config *config, 
     return flag == NULL;
 }
 
-/* The file with what the flags say on top. TF_EXIT_OK or the exit code; the user was told. */
-static int load_config(const relay *r, tf_config **out, json_t *messages)
+static void report_finding(void *ctx, const char *text)
+{
+    const findings *found = ctx;
+    collect_line(found->messages, text);
+    if (!found->is_json) {
+        tf_log_line(found->log, text);
+        return;
+    }
+    tf_log_set_burst(found->log, UINT_MAX); /* the parser has bounded them */
+    TF_LOG(found->log, found->is_valid ? TF_LOG_WARN : TF_LOG_ERROR,
+           found->is_valid ? "config_warning" : "config_error", NULL, tf_log_str("why", text));
+    tf_log_set_burst(found->log, TF_LOG_BURST);
+}
+
+static void note_error(findings *found, const char *text)
+{
+    found->is_valid = false;
+    (void)snprintf(found->first_error, sizeof(found->first_error), "%s", text);
+}
+
+static tf_err read_config(const relay *r, tf_config **out, findings *found)
 {
     tf_config_errors *errors = calloc(1, sizeof(*errors));
-    tf_err err = errors == NULL ? TF_ERR_NOMEM : TF_OK;
-    if (err == TF_OK) {
-        const tf_ticket *ticket = r->flags.ticket.relays.count > 0 ? &r->flags.ticket : NULL;
-        err = tf_config_load_enrolling(out, r->flags.config_path, ticket, errors);
+    if (errors == NULL) {
+        return TF_ERR_NOMEM;
     }
+    const tf_ticket *ticket = r->flags.ticket.relays.count > 0 ? &r->flags.ticket : NULL;
+    tf_err err = tf_config_load_enrolling(out, r->flags.config_path, ticket, errors);
     if (err == TF_OK) {
         tf_config_override(*out, &r->flags.settings);
-        tf_log_set(r->log, TF_LOG_WARN, (*out)->log_format);
-        tf_config_report(errors, (*out)->log_format == TF_LOG_JSON ? log_warning : print_line, r->log);
+        tf_config_mqtt_warn_if_open(*out, &r->flags.settings, r->flags.config_path, errors);
         const tf_config *current = r->config != NULL ? r->config : *out;
+        found->is_json = found->is_json || (*out)->log_format == TF_LOG_JSON;
+        tf_log_set(r->log, TF_LOG_WARN, found->is_json ? TF_LOG_JSON : TF_LOG_LOGFMT);
+        tf_config_report(errors, report_finding, found);
         tf_log_set(r->log, current->log_level, current->log_format);
-    } else if (errors != NULL) {
-        tf_config_report(errors, print_line, r->log);
-    }
-    if (errors != NULL && messages != NULL) {
-        tf_config_report(errors, collect_line, messages);
+        found->is_json = current->log_format == TF_LOG_JSON;
+    } else {
+        note_error(found, errors->count > 0 ? errors->list[0].text : tf_err_text(err));
+        tf_config_report(errors, report_finding, found);
     }
     free(errors);
-    char why[TF_WHY_MAX];
-    if (err == TF_OK && (err = tf_relay_store_configure(r->flags.store_url, *out, why)) != TF_OK) {
-        print_line(r->log, why);
-        collect_line(messages, why);
+    return err;
+}
+
+/* Applies --allow and --join. */
+static tf_err apply_peer_flags(const tf_relay_flags *flags, tf_config *config, char why[TF_WHY_MAX])
+{
+    tf_err err = TF_OK;
+    for (size_t i = 0; err == TF_OK && i < flags->allow_count; i++) {
+        err = tf_config_allow(config, &flags->allow[i]);
     }
-    if (err == TF_OK && !apply_service_flags(&r->flags, *out, why)) {
-        tf_config_free(*out);
-        *out = NULL;
-        collect_line(messages, why);
-        return tf_usage("relay", "%s", why);
-    }
-    for (size_t i = 0; err == TF_OK && i < r->flags.allow_count; i++) {
-        err = tf_config_allow(*out, &r->flags.allow[i]);
-    }
-    for (size_t i = 0; err == TF_OK && i < r->flags.join_count; i++) {
+    for (size_t i = 0; err == TF_OK && i < flags->join_count; i++) {
         tf_uri uri;
-        if ((err = tf_uri_parse(&uri, r->flags.joins[i], why)) != TF_OK) { /* its remote was removed */
-            print_line(r->log, why);
-            collect_line(messages, why);
-        }
-        err = err != TF_OK ? err : tf_config_join(*out, &uri);
+        err = tf_uri_parse(&uri, flags->joins[i], why); /* fails if its remote was removed */
+        err = err != TF_OK ? err : tf_config_join(config, &uri);
     }
-    if (err == TF_OK && (err = tf_config_check_groups(*out, false, why)) != TF_OK) {
-        print_line(r->log, why);
-        collect_line(messages, why);
-    }
+    return err;
+}
+
+/* The file with the flags applied. Returns TF_EXIT_OK, or the exit code after it has reported the errors. */
+static int load_config(const relay *r, tf_config **out, findings *found)
+{
+    char why[TF_WHY_MAX] = "";
+    found->log = r->log;
+    found->is_json = r->config != NULL && r->config->log_format == TF_LOG_JSON;
+    found->is_valid = true;
+    tf_err err = read_config(r, out, found);
+    err = err == TF_OK ? tf_relay_store_configure(r->flags.store_url, *out, why) : err;
+    bool has_bad_flag = err == TF_OK && !apply_service_flags(&r->flags, *out, why);
+    err = has_bad_flag ? TF_ERR_USAGE : err;
+    err = err == TF_OK ? apply_peer_flags(&r->flags, *out, why) : err;
+    err = err == TF_OK ? tf_config_check_groups(*out, false, why) : err;
     if (err == TF_OK) {
         return TF_EXIT_OK;
     }
     tf_config_free(*out);
     *out = NULL;
+    if (has_bad_flag && r->config == NULL) {
+        return tf_usage("relay", "%s", why);
+    }
+    if (found->is_valid) {
+        note_error(found, why[0] != '\0' ? why : tf_err_text(err));
+        report_finding(found, found->first_error);
+    }
     return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
+}
+
+static void report_failed_start(const relay *r, char why[TF_WHY_MAX])
+{
+    if (r->config->log_format == TF_LOG_JSON) {
+        (void)tf_withhold_secrets(why, false);
+        TF_LOG(r->log, TF_LOG_ERROR, "start_failed", NULL, tf_log_str("why", why));
+    } else {
+        tf_complain("relay", "%s", why);
+    }
 }
 
 /* The peers that have a URI; the caller frees out->list. TF_ERR_USAGE: one cannot be dialled. */
@@ -201,7 +242,7 @@ static int load_identity(relay *r)
         warn_if_store_exists(r, key_path);
     }
     if (err != TF_OK) {
-        tf_complain("relay", "%s", why);
+        report_failed_start(r, why);
         return TF_EXIT_NEGATIVE;
     }
     return TF_EXIT_OK;
@@ -290,8 +331,9 @@ static bool try_reload(relay *r, json_t *messages, json_t *pending)
 {
     char why[TF_WHY_MAX] = "out of memory";
     tf_config *config = NULL;
-    if (load_config(r, &config, messages) != TF_EXIT_OK) {
-        tf_log_event(r->log, TF_LOG_ERROR, "reload_failed", NULL);
+    findings found = {.messages = messages};
+    if (load_config(r, &config, &found) != TF_EXIT_OK) {
+        TF_LOG(r->log, TF_LOG_ERROR, "reload_failed", NULL, tf_log_str("why", found.first_error));
         return false;
     }
     TF_ASSERT(config != NULL && r->config != NULL);
@@ -360,7 +402,7 @@ static int open_listeners(relay *r)
         const char *address = count > 0 ? tf_endpoint_format(&chosen->listen[i], text) : RELAY_LISTEN_DEFAULT;
         tf_err err = tf_node_listen(r->node, address, why, sizeof(why));
         if (err != TF_OK) {
-            tf_complain("relay", "%s", why);
+            report_failed_start(r, why);
             return err == TF_ERR_USAGE ? TF_EXIT_USAGE : TF_EXIT_NEGATIVE;
         }
     }
@@ -382,7 +424,7 @@ static int start_fronts(relay *r)
     if (err == TF_OK) {
         return TF_EXIT_OK;
     }
-    tf_complain("relay", "%s", why);
+    report_failed_start(r, why);
     return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : err == TF_ERR_IO ? TF_EXIT_NEGATIVE : TF_EXIT_INTERNAL;
 }
 
@@ -394,7 +436,10 @@ static int dial_peers(relay *r)
     err = err == TF_OK ? tf_node_set_dials(r->node, &dials) : err;
     free(dials.list);
     if (err != TF_OK) {
-        tf_complain("relay", "%s", why[0] != '\0' ? why : tf_err_text(err));
+        if (why[0] == '\0') {
+            (void)tf_why(why, "%s", tf_err_text(err));
+        }
+        report_failed_start(r, why);
         return err == TF_ERR_USAGE ? TF_EXIT_CONFIG : TF_EXIT_INTERNAL;
     }
     return TF_EXIT_OK;
@@ -475,7 +520,7 @@ static int start(relay *r)
 {
     tf_log_config log = {.fd = STDERR_FILENO, .priorities = tf_log_is_journal(STDERR_FILENO)};
     bool logs = tf_log_new(&r->log, &log) == TF_OK && tf_events_open(&r->events, r->log) == TF_OK;
-    int code = logs ? load_config(r, &r->config, NULL) : TF_EXIT_INTERNAL;
+    int code = logs ? load_config(r, &r->config, &(findings){0}) : TF_EXIT_INTERNAL;
     r->first_config = r->config;
     if (code == TF_EXIT_OK) {
         code = load_identity(r);
@@ -486,7 +531,7 @@ static int start(relay *r)
         tf_relay_notify("STATUS=Opening the store\nEXTEND_TIMEOUT_USEC=3600000000");
         tf_err err = make_node(r, why);
         if (err != TF_OK) {
-            tf_complain("relay", "%s", why);
+            report_failed_start(r, why);
             return tf_cli_store_exit(err);
         }
         tf_streams_open(r->node, NULL, TF_NEVER);

@@ -281,9 +281,13 @@ static void print_mqtt(const json_t *mqtt, bool color, FILE *out)
     if (mqtt == NULL) {
         return;
     }
+    double gone = number(mqtt, "stalled_disconnected");
     (void)fprintf(out, "\nmqtt: clients %.0f (%.0f stalled), %.0f of %.0f sessions (%.0f catching up), retained %.0f",
-                  number(mqtt, "clients"), number(mqtt, "stalled_clients"), number(mqtt, "sessions"),
+                  number(mqtt, "clients"), number(mqtt, "stalled_clients") - gone, number(mqtt, "sessions"),
                   number(mqtt, "sessions_max"), number(mqtt, "lagging_sessions"), number(mqtt, "retained"));
+    if (gone > 0) {
+        (void)fprintf(out, "; publishes of %.0f disconnected client%s still wait", gone, gone > 1 ? "s" : "");
+    }
     print_text("; ", mqtt, "problem", out);
     (void)fprintf(out, "%s%s\n  messages: %.0f received, %.0f delivered, %.0f missed, %.0f undeliverable\n",
                   number(mqtt, "records_stalled") > 0 ? "; changes to sessions wait for the store" : "",

@@ -115,7 +115,7 @@ void tf_config_check_bridge(config_parser *p, size_t at)
     for (size_t i = 0; i < bridge->pull.count; i++) {
         check_cycle(p, bridge, i);
     }
-    if (p->config->store.kind == TF_CONFIG_STORE_POSTGRES) {
+    if (p->config->store.kind == TF_CONFIG_STORE_POSTGRES && !tf_config_bridge_has_broker(bridge)) {
         tf_config_warn(p, line,
                        "run bridge \"%s\" on only one relay of this store; each relay would send every message",
                        bridge->name);

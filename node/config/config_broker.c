@@ -157,6 +157,15 @@ static void check_tls(config_parser *p, const tf_config_broker *broker, const co
     }
 }
 
+static void check_stars(config_parser *p, const tf_config_broker_rules *rules)
+{
+    char room[2 * TF_CONFIG_FILTER_MAX + 1];
+    for (size_t i = 0; i < rules->count; i++) {
+        (void)remote_filter(&rules->list[i], room);
+        tf_config_check_star(p, rules->list[i].line, room);
+    }
+}
+
 void tf_config_check_broker(config_parser *p, size_t at)
 {
     const tf_config_bridge *bridge = &p->config->bridges[at];
@@ -171,6 +180,8 @@ void tf_config_check_broker(config_parser *p, size_t at)
                            "password_file needs username with version 3.1.1");
     }
     check_tls(p, broker, lines);
+    check_stars(p, &broker->push);
+    check_stars(p, &broker->pull);
     for (size_t i = 0; broker->version == 4 && i < broker->pull.count; i++) {
         check_echo(p, broker, &broker->pull.list[i]);
     }

@@ -40,9 +40,38 @@ tf_err tf_config_address_parse(tf_address *out, tf_slice text, char why[TF_WHY_M
     tf_endpoint endpoint;
     tf_err err = tf_endpoint_parse(&endpoint, text, true, why);
     if (err == TF_OK && tf_endpoint_literal(&endpoint, out) != TF_OK) {
-        return tf_why(why, "%s: expected an IP address instead of a name, such as 127.0.0.1:7480", tf_quote(text).text);
+        return tf_why(why, "%s: expected an IP address instead of a name, such as 127.0.0.1:%u", tf_quote(text).text,
+                      endpoint.port);
     }
     return err;
+}
+
+/* The examples in the errors of tf_endpoint_parse have a host name and the port for peers, so they are replaced. */
+static tf_err check_address(tf_slice text, const char *usual_port, char why[TF_WHY_MAX])
+{
+    tf_address address;
+    if (tf_config_address_parse(&address, text, why) == TF_OK) {
+        return TF_OK;
+    }
+    size_t at = text.len;
+    while (at > 0 && isdigit(text.data[at - 1])) {
+        at--;
+    }
+    bool has_port = at < text.len && text.len - at <= 5 && (at == 0 || text.data[at - 1] == ':');
+    tf_slice port = has_port ? tf_slice_of(text.data + at, text.len - at) : tf_slice_str(usual_port);
+    const char *problem = NULL;
+    if (memmem(text.data, text.len, "://", 3) != NULL) {
+        problem = ": remove the scheme";
+    } else if (has_port && at <= 1) {
+        problem = " has no host";
+    } else if (memchr(text.data, ':', text.len) == NULL || text.data[text.len - 1] == ']') {
+        problem = " has no port";
+    } else if (text.data[0] != '[' && memchr(text.data, ':', text.len) != memrchr(text.data, ':', text.len)) {
+        return tf_why(why, "%s: write an IPv6 address in brackets, as in [::1]:%s", tf_quote(text).text, usual_port);
+    }
+    return problem == NULL ? TF_ERR_USAGE
+                           : tf_why(why, "%s%s: expected an IP address and a port, such as 127.0.0.1:%.*s",
+                                    tf_quote(text).text, problem, (int)port.len, (const char *)port.data);
 }
 
 static bool is_origin(tf_slice text)
@@ -105,13 +134,18 @@ static tf_err check_group(const tf_config_list *list, bool is_entry, tf_slice it
 
 static tf_err check_item(const tf_config_list *list, tf_config_list_kind kind, tf_slice item, char why[TF_WHY_MAX])
 {
-    tf_address address;
-    if ((kind == TF_LIST_ADDRESSES || kind == TF_LIST_PATHS) && list->count == TF_GATEWAY_LIST_MAX) {
+    bool is_address =
+        kind == TF_LIST_WEBSOCKET_ADDRESSES || kind == TF_LIST_ADMIN_ADDRESSES || kind == TF_LIST_MQTT_ADDRESSES;
+    if ((is_address || kind == TF_LIST_PATHS) && list->count == TF_GATEWAY_LIST_MAX) {
         return tf_why(why, "given more than %u times", TF_GATEWAY_LIST_MAX);
     }
     switch (kind) {
-    case TF_LIST_ADDRESSES:
-        return tf_config_address_parse(&address, item, why);
+    case TF_LIST_WEBSOCKET_ADDRESSES:
+        return check_address(item, "7480", why);
+    case TF_LIST_ADMIN_ADDRESSES:
+        return check_address(item, "7421", why);
+    case TF_LIST_MQTT_ADDRESSES:
+        return check_address(item, "1883", why);
     case TF_LIST_HOSTS:
         return check_host(item, why);
     case TF_LIST_CHANNELS:

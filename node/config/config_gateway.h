@@ -11,7 +11,9 @@
 #define TF_GATEWAY_LIST_MAX 16u /* addresses, token secrets and token keys */
 
 typedef enum tf_config_list_kind {
-    TF_LIST_ADDRESSES,
+    TF_LIST_WEBSOCKET_ADDRESSES,
+    TF_LIST_ADMIN_ADDRESSES,
+    TF_LIST_MQTT_ADDRESSES,
     TF_LIST_HOSTS,
     TF_LIST_CHANNELS,
     TF_LIST_TOPIC_CHANNELS, /* which may have {peer} */

@@ -77,6 +77,10 @@ TF_MUST_CHECK tf_err tf_config_add_broker_rule(tf_config_broker_rules *rules, tf
 TF_MUST_CHECK tf_err tf_config_add_topic(tf_config *config, tf_slice filter, char why[TF_WHY_MAX]);
 TF_MUST_CHECK tf_err tf_config_check_filter(tf_slice filter, char why[TF_WHY_MAX]);
 void tf_config_check_mqtt(config_parser *p);
+/* Warns if a level of a filter or prefix ends in *, which is a wildcard only in channel names. */
+void tf_config_check_star(config_parser *p, unsigned line, const char *levels);
+/* What to write in place of a setting of mosquitto.conf. NULL: the name is not known as one. */
+const char *tf_config_mosquitto_hint(tf_slice name);
 /* The line of a key; 0: it is not set. */
 unsigned tf_config_line_of(config_section section, const char *name, const config_lines *lines);
 /* Sets ticket, ticket_file or options. */

@@ -15,8 +15,9 @@ typedef struct tf_config_mqtt {
     char password_file[TF_PATH_MAX];
     char acl_file[TF_PATH_MAX];
     bool anonymous;
-    bool has_section;  /* the file has [mqtt] */
-    bool has_listener; /* by the file or a flag, after tf_config_override */
+    bool has_anonymous; /* the file has that key */
+    bool has_section;   /* the file has [mqtt] */
+    bool has_listener;  /* by the file or a flag, after tf_config_override */
     tf_mqtt_refused refused;
     uint32_t sessions;
     uint32_t filters; /* of one session */
@@ -64,6 +65,15 @@ typedef struct tf_config_broker {
 } tf_config_broker;
 
 struct tf_config;
+struct tf_config_errors;
+struct tf_config_flags;
+
+/* The key `anonymous` decides. Without it, accept = any admits anonymous clients. */
+bool tf_config_mqtt_admits_anonymous(const struct tf_config *config);
+/* Adds a warning if clients need no credentials where other settings suggest that they do. Call it after
+ * tf_config_override. */
+void tf_config_mqtt_warn_if_open(const struct tf_config *config, const struct tf_config_flags *flags, const char *path,
+                                 struct tf_config_errors *errors);
 
 /* The channel, possibly with {peer}, to which the listener or a broker's pull publishes the topics of section `at`, or
  * with topic_count all other topics. NULL: there is none. */

@@ -79,6 +79,42 @@ static bool has_key(tf_slice line)
     return memchr(line.data, '=', len) != NULL || memchr(line.data, ':', len) != NULL;
 }
 
+/* A key of the current section, or NULL. */
+static const config_key *find_key(const config_parser *p, tf_slice name)
+{
+    size_t count = 0;
+    const config_key *keys = tf_config_keys(&count);
+    for (size_t i = 0; i < count; i++) {
+        if (keys[i].section == p->section && tf_config_is_word(name, keys[i].name)) {
+            return &keys[i];
+        }
+    }
+    return NULL;
+}
+
+/* NULL, or the hint for a name from mosquitto.conf, in the places where somebody would paste one. */
+static const char *mosquitto_hint(const config_parser *p, tf_slice name)
+{
+    bool is_likely = p->head[0] == '\0' || (p->in_section && find_key(p, name) == NULL &&
+                                            (p->section == CONFIG_MQTT || p->section == CONFIG_BRIDGE));
+    return is_likely ? tf_config_mosquitto_hint(name) : NULL;
+}
+
+/* Reports a line of the form NAME VALUE from mosquitto.conf. The value may be a password, so it is not shown. */
+static bool refuse_mosquitto_line(config_parser *p, tf_slice line)
+{
+    tf_slice name = tf_slice_of(line.data, 0);
+    while (name.len < line.len && !is_blank(line.data[name.len])) {
+        name.len++;
+    }
+    tf_slice value = tf_config_trim(tf_slice_of(line.data + name.len, line.len - name.len));
+    const char *hint = value.len > 0 && strchr("=:", value.data[0]) == NULL ? mosquitto_hint(p, name) : NULL;
+    if (hint != NULL) {
+        tf_config_complain(p, p->line, "%s: expected KEY = VALUE or [SECTION]: %s", tf_quote(name).text, hint);
+    }
+    return hint != NULL;
+}
+
 /* Gives a line that inih can do something with, or an empty one. */
 static tf_slice check_line(config_parser *p, tf_slice line)
 {
@@ -102,7 +138,7 @@ static tf_slice check_line(config_parser *p, tf_slice line)
     if (memmem(line.data, line.len, "\u00a0", 2) != NULL) {
         tf_config_warn(p, p->line, "the line contains a no-break space, which does not count as a space");
     }
-    if (continue_list(p, line, indented)) {
+    if (continue_list(p, line, indented) || refuse_mosquitto_line(p, line)) {
         return empty;
     }
     if (!has_key(line)) {
@@ -181,6 +217,11 @@ static void unknown_key(config_parser *p)
     const config_key *keys = tf_config_keys(&count);
     tf_quoted name = tf_quote(tf_slice_str(p->name));
     const char *section = tf_config_section_name(p->section);
+    const char *hint = mosquitto_hint(p, tf_slice_str(p->name));
+    if (hint != NULL) {
+        tf_config_complain(p, p->pair_line, "unknown key %s in [%s]: %s", name.text, section, hint);
+        return;
+    }
     for (size_t i = 0; i < count; i++) {
         if (strcasecmp(keys[i].name, p->name) == 0) {
             tf_config_complain(p, p->pair_line, "%s belongs in [%s], not in [%s]", name.text,
@@ -245,19 +286,6 @@ static void set_key(config_parser *p, const config_key *key)
     } else if (err != TF_OK) {
         tf_config_complain(p, p->pair_line, "%s: %s", key->name, why);
     }
-}
-
-/* A key of the current section, or NULL. */
-static const config_key *find_key(const config_parser *p, tf_slice name)
-{
-    size_t count = 0;
-    const config_key *keys = tf_config_keys(&count);
-    for (size_t i = 0; i < count; i++) {
-        if (keys[i].section == p->section && tf_config_is_word(name, keys[i].name)) {
-            return &keys[i];
-        }
-    }
-    return NULL;
 }
 
 /* The pair that was put together is whole. */

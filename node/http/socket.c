@@ -197,6 +197,9 @@ static size_t read_tls(tf_socket *socket, uint8_t *room, size_t cap)
     socket->input_ended = result.outcome == TF_TLS_ENDED;
     if (socket->input_ended && result.reason != TF_STREAM_CLOSED) {
         socket->tls_error = result.reason == TF_STREAM_AUTH ? certificate_problem(socket->tls) : result.text;
+        if (result.reason == TF_STREAM_PROTOCOL && SSL_get_state(socket->tls) == TLS_ST_BEFORE) {
+            socket->tls_error = "the client sent plain text to a TLS port";
+        }
         socket->output_ended = true;
     }
     return len;

@@ -84,25 +84,12 @@ void tf_mqtt_files_clear(tf_mqtt_files *files)
     *files = (tf_mqtt_files){0};
 }
 
-static bool are_loopback(const tf_config_list *addresses)
-{
-    for (size_t i = 0; i < addresses->count; i++) {
-        char why[TF_WHY_MAX];
-        tf_address address;
-        if (tf_config_address_parse(&address, tf_slice_str(addresses->items[i]), why) != TF_OK ||
-            !tf_address_is_loopback(&address)) {
-            return false;
-        }
-    }
-    return true;
-}
-
 void tf_mqtt_files_check(const tf_config *config, tf_findings *findings)
 {
     const tf_config_mqtt *mqtt = &config->mqtt;
     char why[TF_WHY_MAX];
     tf_mqtt_files files = {0};
-    bool has_logins = mqtt->anonymous || config->accept == TF_ACCEPT_ANY || mqtt->tls_ca[0] != '\0' ||
+    bool has_logins = tf_config_mqtt_admits_anonymous(config) || mqtt->tls_ca[0] != '\0' ||
                       config->gateway.token_secrets.count + config->gateway.token_keys.count > 0;
     if (load(&files, false, mqtt->password_file, why) != TF_OK) {
         tf_findings_error(findings, "[mqtt] password_file", why);
@@ -110,11 +97,6 @@ void tf_mqtt_files_check(const tf_config *config, tf_findings *findings)
         tf_findings_warn(findings, "[mqtt]",
                          "nobody can log in except with a token from `twofold token`; add users to a password_file, "
                          "or set tls_ca or anonymous = yes");
-    }
-    if (mqtt->anonymous && mqtt->tls_ca[0] == '\0' && mqtt->addresses.count > 0 && are_loopback(&mqtt->addresses) &&
-        !are_loopback(&config->gateway.addresses)) {
-        tf_findings_warn(findings, "[mqtt] anonymous",
-                         "it also admits clients at /mqtt of the [websocket] address, which is not on loopback");
     }
     if (load(&files, true, mqtt->acl_file, why) != TF_OK) {
         tf_findings_error(findings, "[mqtt] acl_file", why);

@@ -12,6 +12,7 @@
 #include "node/runtime/local_hub.h"
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
+#include "node/sys/log_copy.h"
 
 #define MESSAGE_ENVELOPE 2048u /* the part of [limits] max_message that is not for the body */
 
@@ -36,6 +37,12 @@ static void wake_for_records(void *broker)
     wake(broker);
 }
 
+static bool is_cause(const char *key)
+{
+    return strcmp(key, "why") == 0 || strcmp(key, "reason") == 0 || strcmp(key, "code") == 0;
+}
+
+/* Each cause has its own rate limit, so that one noisy client does not hide the problems of others. */
 static void write_log(tf_mqtt_broker *broker, tf_mqtt_log_level level, const char *event,
                       const tf_mqtt_log_field *fields, size_t count)
 {
@@ -45,13 +52,18 @@ static void write_log(tf_mqtt_broker *broker, tf_mqtt_log_level level, const cha
                                           [TF_MQTT_LOG_DEBUG] = TF_LOG_DEBUG};
     const tf_mqtt_server *server = broker->owner;
     tf_log_field line[TF_MQTT_LOG_FIELDS_MAX];
+    char cause[TF_LOG_CAUSE_MAX + 1] = "";
     TF_ASSERT(count <= TF_MQTT_LOG_FIELDS_MAX);
     for (size_t i = 0; i < count; i++) {
         const tf_mqtt_log_field *field = &fields[i];
         line[i] = field->is_number ? tf_log_uint(field->key, field->number) : tf_log_bytes(field->key, field->text);
         line[i] = field->address != NULL ? tf_log_address(field->key, field->address) : line[i];
+        if (cause[0] == '\0' && field->text.len > 0 && is_cause(field->key)) {
+            (void)snprintf(cause, sizeof(cause), "%.*s", (int)field->text.len, (const char *)field->text.data);
+            cause[strcspn(cause, ";")] = '\0'; /* advice follows */
+        }
     }
-    tf_log_write(server->host->log, levels[level], event, NULL, line, count);
+    tf_log_write_by_cause(server->host->log, levels[level], event, cause, line, count);
 }
 
 static void on_turn(evutil_socket_t fd, short what, void *ctx)

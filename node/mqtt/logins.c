@@ -103,7 +103,7 @@ static const char *admit_guest(tf_mqtt_login *login)
     const tf_mqtt_logins *logins = login->logins;
     uint8_t digest[SHA256_DIGEST_LENGTH];
     uint8_t name[GUEST_NAME_LEN];
-    if (!logins->host->config->mqtt.anonymous && !tf_users_admit_guests(logins->users)) {
+    if (!tf_config_mqtt_admits_anonymous(logins->host->config)) {
         return "no credentials; give a password, a token or a certificate, or set [mqtt] anonymous = yes";
     }
     if (login->given_user.len > 0 && logins->files.passwords != NULL) {

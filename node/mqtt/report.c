@@ -99,6 +99,17 @@ static void list_connections(json_t *list, const tf_mqtt_server *server, bool st
     }
 }
 
+/* Publishes outlast their connection, and their client still counts as stalled. */
+static int64_t count_stalled_disconnected(const tf_mqtt_server *server)
+{
+    tf_mqtt_client_view view;
+    int64_t count = (int64_t)server->broker.counters.stalled_clients;
+    for (const tf_mqtt_conn *conn = NULL; count > 0 && (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
+        count -= tf_mqtt_client_get_view(conn->client, &view) && view.stall != TF_REFUSAL_NONE;
+    }
+    return count;
+}
+
 json_t *tf_mqtt_status(const void *front, tf_slice match, uint64_t limit)
 {
     const tf_mqtt_server *server = front;
@@ -118,9 +129,10 @@ json_t *tf_mqtt_status(const void *front, tf_slice match, uint64_t limit)
         list_connections(connections, server, true, match, listed);
     }
     list_connections(connections, server, false, match, listed);
-    json_t *status = json_pack("{so ss* so* sI so}", "addresses", addresses, "problem", problem_of(server),
+    json_t *status = json_pack("{so ss* so* sI so sI}", "addresses", addresses, "problem", problem_of(server),
                                "certificate_expires", tls == NULL ? NULL : json_integer(tf_socket_tls_expiry(tls)),
-                               "sessions_max", (json_int_t)server->broker.limits.sessions, "connections", connections);
+                               "sessions_max", (json_int_t)server->broker.limits.sessions, "connections", connections,
+                               "stalled_disconnected", (json_int_t)count_stalled_disconnected(server));
     for (size_t i = 0; status != NULL && i < sizeof(counters) / sizeof(counters[0]); i++) {
         (void)json_object_set_new(status, counters[i].member, json_integer(counter_at(server, i)));
     }

@@ -125,6 +125,9 @@ static tf_err parse(tf_endpoint *out, tf_slice text, tf_slice port, bool allow_z
     if (text.len == 0) {
         return tf_why(why, "the address is empty: expected HOST:PORT, %s", example);
     }
+    if (memmem(text.data, text.len, "://", 3) != NULL) {
+        return tf_why(why, "%s: remove the scheme: expected HOST:PORT, %s", tf_quote(text).text, example);
+    }
     tf_err err = split(text, &host, &port, &bracketed, why);
     if (err == TF_OK && !bracketed && memchr(host.data, ':', host.len) != NULL) {
         return tf_why(why, "%s: write an IPv6 address in brackets, as in [2001:db8::1]:7420", tf_quote(text).text);

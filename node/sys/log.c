@@ -15,14 +15,14 @@
 #define FINGERPRINT_LEN 8u
 #define PROBES 8u   /* places where a bucket may be */
 #define EVENTS 256u /* buckets of events about nobody; more than there are events in the code */
+#define CAUSES 128u /* buckets of an event and its cause */
 
 /* How often an event was seen about one peer. */
 typedef struct bucket {
     const char *event; /* NULL: unused. Literals: the same event need not have the same address */
-    const char *cause; /* a literal; "": none */
     bool has_peer;
     tf_node_id peer;
-    char name[64 + 1];
+    char name[TF_LOG_CAUSE_MAX + 1]; /* of the peer; without one, the cause or "" */
     tf_log_level level;
     unsigned written;    /* since the last summary */
     uint64_t suppressed; /* since the last summary */
@@ -37,6 +37,7 @@ struct tf_log {
     unsigned burst;
     tf_time next_due;               /* the earliest of the buckets'; TF_NEVER */
     bucket buckets[TF_LOG_BUCKETS]; /* of known peers: whoever fills them shares those below */
+    bucket causes[CAUSES];          /* the same */
     bucket events[EVENTS];
     tf_log_queue queue;
 };
@@ -352,17 +353,19 @@ static size_t hash_of(const char *event, const tf_log_peer *peer)
 static bool is_of(const bucket *b, const char *event, const char *cause, const tf_log_peer *peer)
 {
     return b->event != NULL && b->has_peer == (peer != NULL) && strcmp(b->event, event) == 0 &&
-           strcmp(b->cause, cause) == 0 && (peer == NULL || tf_node_id_eq(&b->peer, &peer->id));
+           (peer != NULL ? tf_node_id_eq(&b->peer, &peer->id) : strncmp(b->name, cause, TF_LOG_CAUSE_MAX) == 0);
 }
 
 /* NULL: there is no place left for a new one. */
 static bucket *find(tf_log *log, const char *event, const char *cause, const tf_log_peer *peer)
 {
     size_t at = hash_of(event, peer);
-    size_t probes = peer != NULL ? PROBES : EVENTS;
+    bucket *table = peer != NULL ? log->buckets : cause[0] != '\0' ? log->causes : log->events;
+    size_t size = peer != NULL ? TF_LOG_BUCKETS : cause[0] != '\0' ? CAUSES : EVENTS;
+    size_t probes = peer != NULL ? PROBES : size;
     bucket *unused = NULL;
     for (size_t i = 0; i < probes; i++) {
-        bucket *b = peer != NULL ? &log->buckets[(at + i) % TF_LOG_BUCKETS] : &log->events[(at + i) % EVENTS];
+        bucket *b = &table[(at + i) % size];
         if (is_of(b, event, cause, peer)) {
             return b;
         }
@@ -371,13 +374,14 @@ static bucket *find(tf_log *log, const char *event, const char *cause, const tf_
         }
     }
     if (unused != NULL) {
-        *unused = (bucket){.event = event, .cause = cause, .has_peer = peer != NULL};
+        *unused = (bucket){.event = event, .has_peer = peer != NULL};
         unused->due = tf_time_add(log->config.now(), TF_LOG_SUMMARY);
         log->next_due = tf_time_min(log->next_due, unused->due);
         if (peer != NULL) {
             unused->peer = peer->id;
-            (void)snprintf(unused->name, sizeof(unused->name), "%s", peer->name != NULL ? peer->name : "");
         }
+        (void)snprintf(unused->name, sizeof(unused->name), "%s",
+                       peer != NULL && peer->name != NULL ? peer->name : cause);
     }
     return unused;
 }
@@ -386,8 +390,8 @@ static bucket *find(tf_log *log, const char *event, const char *cause, const tf_
 static bool admit(tf_log *log, tf_log_level level, const char *event, const char *cause, const tf_log_peer *peer)
 {
     bucket *b = find(log, event, cause, peer);
-    if (b == NULL && peer != NULL) {
-        b = find(log, event, cause, NULL);
+    if (b == NULL) {
+        b = find(log, event, "", NULL);
     }
     if (b == NULL) {
         return true; /* an embedding program has more event names than the table holds */
@@ -407,9 +411,8 @@ static void summarise(tf_log *log, const bucket *b)
     line_begin(&l, log, b->level, b->event);
     if (b->has_peer) {
         put_peer(&l, b->name, &b->peer);
-    }
-    if (b->cause[0] != '\0') {
-        const tf_log_field cause = tf_log_str("cause", b->cause);
+    } else if (b->name[0] != '\0') {
+        const tf_log_field cause = tf_log_str("cause", b->name);
         put_whole(&l, &cause);
     }
     const tf_log_field suppressed = tf_log_uint("suppressed", b->suppressed);
@@ -480,6 +483,7 @@ void tf_log_tick(tf_log *log, tf_time now)
     }
     log->next_due = TF_NEVER;
     buckets_tick(log, log->buckets, TF_LOG_BUCKETS, now);
+    buckets_tick(log, log->causes, CAUSES, now);
     buckets_tick(log, log->events, EVENTS, now);
 }
 

@@ -4,10 +4,13 @@
 
 #include "node/sys/log.h"
 
+#define TF_LOG_CAUSE_MAX 64u
+
 /* Each event that `log` writes also goes to `copy`, subject to its level and in its format. NULL ends that. */
 void tf_log_set_copy(tf_log *log, tf_log *copy);
 
-/* Writes an event about no peer, with a rate limit for each cause. The cause is a literal, which summaries name. */
+/* Writes an event about no peer, with a rate limit for each cause. Summaries name the cause, of which the first
+ * TF_LOG_CAUSE_MAX bytes count. When too many causes are active, further ones share the event's limit. */
 void tf_log_write_by_cause(tf_log *log, tf_log_level level, const char *event, const char *cause,
                            const tf_log_field *fields, size_t count);
 

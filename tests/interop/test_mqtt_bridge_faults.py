@@ -40,7 +40,8 @@ def test_tls_verifies_the_broker_and_presents_a_certificate(world):
             (f"mqtts://localhost:{broker.port}", own, "stalled", "the broker's certificate is not valid"),
             (f"mqtts://127.0.0.1:{broker.port}", trust + own, "stalled", "IP address mismatch"),
             (f"mqtts://localhost:{broker.port}", trust, "stalled", "certificate required"),
-            (f"mqtts://localhost:{plain.port}", trust, "waiting", "TLS")]
+            (f"mqtts://localhost:{plain.port}", trust, "waiting", "TLS port (usually 8883), or use mqtt://"),
+            (f"mqtt://localhost:{broker.port}", "", "waiting", "a TLS port needs mqtts://")]
     relay = bridged.Relay(world, "".join(section(uri, keys + "push = a", name=f"b{at}")
                                          for at, (uri, keys, _, _) in enumerate(rows)))
     for at, (_, _, state, reason) in enumerate(rows):

@@ -35,6 +35,14 @@ def test_full_disk_holds_publishers_back(world):
         relay.raw().disconnect()  # the relay notices the time
         status.command("status").out.wait_for("stalled: store_full")
         relay.raw("brief").send(publish(5, "a", "left")).disconnect()
+
+        def count_after_a_while():
+            clock.passed_s += 6
+            relay.raw().disconnect()
+            return status.status()["mqtt"]
+
+        lib.until(count_after_a_while, lambda mqtt: (mqtt["clients"], mqtt["stalled_clients"]) == (1, 2))
+        status.command("status").out.wait_match(r"clients 1 \(1 stalled\).*publishes of 1 disconnected client still")
         os.unlink(world.path("disk/filler"))
         for number in range(1, 601):
             client.expect(PUBACK, id=number)
@@ -115,6 +123,10 @@ def test_client_certificate_names_the_user(world):
     refused = [connect(None), connect(stranger)]
     relay.relay.err.wait_match('event=mqtt_refused .*why="the client sent no certificate"')
     relay.relay.err.wait_match("event=mqtt_refused .*self.signed certificate")
+    refused += [relay.socket().send(wire.connect("plain")) for _ in range(7)]
+    relay.relay.err.wait_for("plain text to a TLS port", 5)
+    refused.append(connect(None))  # another cause is still logged
+    relay.relay.err.wait_for("the client sent no certificate", 2)
     client = connect(car).connect("car").subscribe("a").publish("a", "x" * 200000)
     client.receive("a", "x" * 200000)
     relay.reload(config + world.path("missing"), "reload_failed")

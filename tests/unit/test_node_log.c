@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "node/lab/sim/support.h"
-#include "node/sys/log.h"
+#include "node/sys/log_copy.h"
 #include "tests/support/check_main.h"
 
 static tf_time now;
@@ -227,6 +227,30 @@ START_TEST(log_many_keys_do_not_get_around_the_limit)
 }
 END_TEST
 
+START_TEST(log_each_cause_has_its_limit_and_causes_are_bounded)
+{
+    set_up(TF_LOG_LOGFMT);
+    char cause[16];
+    unsigned lines = 0;
+    for (unsigned i = 0; i < TF_LOG_BURST + 2; i++) {
+        tf_log_write_by_cause(log_, TF_LOG_INFO, "refused", "noise", NULL, 0);
+    }
+    ck_assert_uint_eq(lines_of(written()), TF_LOG_BURST);
+    for (unsigned i = 0; i < 2000; i++) {
+        (void)snprintf(cause, sizeof(cause), "cause%u", i);
+        tf_log_write_by_cause(log_, TF_LOG_INFO, "refused", cause, NULL, 0);
+        lines += lines_of(written());
+    }
+    ck_assert(lines > 100 && lines < 200);
+    tf_log_event(log_, TF_LOG_INFO, "other", NULL);
+    ck_assert_uint_eq(lines_of(written()), 1);
+    tf_log_free(log_);
+    log_ = NULL;
+    ck_assert_ptr_nonnull(strstr(written(), "event=refused cause=noise suppressed=2\n"));
+    tear_down();
+}
+END_TEST
+
 START_TEST(log_priorities_stand_before_the_line)
 {
     set_up(TF_LOG_LOGFMT);
@@ -289,6 +313,7 @@ int main(void)
                                   log_more_than_the_burst_is_counted_and_summed_up,
                                   log_free_writes_the_summaries_that_are_left,
                                   log_many_keys_do_not_get_around_the_limit,
+                                  log_each_cause_has_its_limit_and_causes_are_bounded,
                                   log_priorities_stand_before_the_line,
                                   log_journal_is_known_by_its_stream,
                                   log_names_of_levels_and_formats_are_read_back,

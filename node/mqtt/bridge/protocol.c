@@ -131,7 +131,8 @@ static void reject(tf_mqtt_protocol *p, tf_time now, uint8_t reason, const char 
 
 void tf_mqtt_protocol_lost(tf_mqtt_protocol *p, tf_time now)
 {
-    const char *text = is_connected(p) ? "the connection was closed" : "the connection was closed before CONNACK";
+    const char *text = is_connected(p) ? "the connection was closed"
+                                       : "the connection was closed before CONNACK; a TLS port needs mqtts://";
     end(p, now, (tf_mqtt_ending){.text = text}, !p->c.is_paused);
 }
 

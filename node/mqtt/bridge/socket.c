@@ -15,6 +15,7 @@
 #include "node/sys/resolve.h"
 
 #define NEXT_ADDRESS_AFTER (3 * TF_SECOND)
+#define PLAIN_HINT "check that this is the broker's TLS port (usually 8883), or use mqtt://"
 #define HANDSHAKE_LIMIT (20 * TF_SECOND)
 #define READ_SIZE (4 * TF_SOCKET_RECORD)
 #define UNSENT_MAX 16384                           /* in the system's buffer, and again in ours */
@@ -170,6 +171,7 @@ static void dial(tf_mqtt_socket *s, tf_time now)
 /* The texts of tls_io.h for these two errors are about twofold's own peers. */
 static void fail_tls(tf_mqtt_socket *s, const char *text)
 {
+    bool was_handshaking = s->state == TF_MQTT_SOCKET_HANDSHAKING;
     long verdict = SSL_get_verify_result(s->socket.tls);
     s->state = TF_MQTT_SOCKET_ENDED;
     s->is_refusal = s->socket.io.system_error == 0 && !s->socket.io.ended;
@@ -177,7 +179,9 @@ static void fail_tls(tf_mqtt_socket *s, const char *text)
         s->is_refusal = true;
         (void)tf_why(s->problem, "the broker's certificate is not valid: %s", X509_verify_cert_error_string(verdict));
     } else if (strcmp(text, TF_TLS_OTHER_SERVICE) == 0) {
-        (void)tf_why(s->problem, "the server does not speak TLS 1.2 or 1.3 on this port");
+        (void)tf_why(s->problem, "the server does not speak TLS 1.2 or 1.3 on this port; " PLAIN_HINT);
+    } else if (was_handshaking && !s->is_refusal) {
+        (void)tf_why(s->problem, "TLS failed: %s; " PLAIN_HINT, text);
     } else {
         (void)tf_why(s->problem, "TLS failed: %s", text);
     }
@@ -187,7 +191,7 @@ static void handshake(tf_mqtt_socket *s, tf_time now)
 {
     if (!s->is_ready) {
         s->state = now < s->deadline ? s->state : TF_MQTT_SOCKET_ENDED;
-        (void)tf_why(s->problem, "the TLS handshake has timed out");
+        (void)tf_why(s->problem, "the TLS handshake has timed out; " PLAIN_HINT);
         return;
     }
     tf_tls_result result = tf_tls_handshake(&s->socket.io, s->socket.tls);
