@@ -73,6 +73,11 @@ bool tf_registry_find_removed(const tf_rows *rows, tf_slice name, tf_registry_pe
     return find_holder(rows, TF_KIND_REMOVED, name, out) && tf_slice_eq(name, TF_TEXT_IN(out->name));
 }
 
+bool tf_registry_find_former(const tf_rows *rows, const tf_node_id *key, tf_registry_peer *out)
+{
+    return find_key(rows, TF_KIND_REMOVED, key, out);
+}
+
 bool tf_registry_find_invitation(const tf_rows *rows, uint64_t id, tf_registry_invitation *out)
 {
     return tf_registry_invitation_read(find(rows, tf_registry_key_of_invitation(TF_KIND_CLOSED, id)), out) ||

@@ -114,6 +114,8 @@ size_t tf_registry_peer_count(const tf_rows *rows);
 tf_registry_outcome tf_registry_invitation_state(const tf_registry_invitation *invitation, int64_t now_ms);
 /* The last key that had exactly this name, if it was removed. Its seen_ms is the time of the removal. */
 bool tf_registry_find_removed(const tf_rows *rows, tf_slice name, tf_registry_peer *out);
+/* A key that was removed or replaced, with the name that it had. */
+bool tf_registry_find_former(const tf_rows *rows, const tf_node_id *key, tf_registry_peer *out);
 /* The invitation with this hash, open or not. */
 bool tf_registry_find_ticket(const tf_rows *rows, const uint8_t hash[TF_REGISTRY_HASH_LEN],
                              tf_registry_invitation *out);

@@ -10,7 +10,7 @@
 #include "node/http/server.h"
 #include "node/twofold.h"
 
-#define TF_FRONTS_MAX 8u
+#define TF_FRONTS_MAX 9u
 
 struct event;
 struct tf_socket;
@@ -92,6 +92,8 @@ struct tf_front_host {
     struct tf_monitor *monitor;                  /* the same for the admin front end */
     const struct tf_bridge_view *broker_bridges; /* set by their front end, for the status of all bridges */
     size_t broker_bridge_count;
+    const struct tf_mqtt_past *mqtt_past; /* earlier [topic] sections; set by the front end that keeps them */
+    bool has_misrouted_publishes;         /* set by the MQTT listener while publishes from before a reload are queued */
     tf_front fronts[TF_FRONTS_MAX];
     size_t front_count;
 };

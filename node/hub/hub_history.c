@@ -1,5 +1,7 @@
 /* Checks that a subscriber's position belongs to the stored history (S10). A store that was put back from a snapshot
  * keeps its epochs, so only the messages themselves can tell. */
+#include "node/hub/hub_history.h"
+
 #include "node/hub/hub_internal.h"
 
 static tf_store_presence read_at(const tf_port_call *call, uint64_t seq, tf_stored *out)
@@ -56,4 +58,28 @@ uint64_t tf_hub_carry_cursor(const tf_port_call *call, tf_slice name)
     }
     bool is_older = stored.epoch != channel->epoch && stored.timestamp_ms <= cursor.moved_ms;
     return stored.epoch == cursor.epoch || is_older ? cursor.next : 1;
+}
+
+/* Trimmed and damaged messages count as old ones. */
+uint64_t tf_hub_find_fork(const tf_hub *hub, const tf_channel *channel, tf_history_search *search)
+{
+    if (search->low == 0) {
+        search->low = channel->first;
+        search->high = channel->head + 1;
+    }
+    while (search->low < search->high) {
+        uint64_t seq = search->low + (search->high - search->low) / 2;
+        tf_stored stored;
+        tf_store_presence presence = hub->store.table->read(hub->store.ctx, channel->number, seq, &stored);
+        if (presence == TF_STORE_LATER) {
+            return TF_STORE_SEQ_LATER;
+        }
+        if (presence != TF_STORE_HERE || stored.epoch == search->epoch ||
+            (stored.epoch != channel->epoch && stored.timestamp_ms <= search->since_ms)) {
+            search->low = seq + 1;
+        } else {
+            search->high = seq;
+        }
+    }
+    return search->high;
 }

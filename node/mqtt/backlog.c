@@ -251,10 +251,8 @@ static void restart_cursor(tf_mqtt_cursor *at, uint64_t end)
             abandon(flight);
         }
     }
-    report_gap(at, count, tf_slice_str("the channel was deleted, replaced or removed from the routes"));
-    if (end == 0 || at->next > end || at->last >= end) {
-        tf_mqtt_backlog_touch(backlog);
-    }
+    report_gap(at, count, tf_slice_str("the channel was deleted or has lost its end"));
+    tf_mqtt_backlog_touch(backlog); /* the feed's id may change */
     if (end == 0) {
         free_cursor(at);
     } else {
@@ -338,8 +336,8 @@ bool tf_mqtt_backlog_has_debt(const tf_mqtt_backlog *backlog)
     return at != NULL;
 }
 
-/* Without a cursor, the flights' messages are gone. */
-static tf_err read_flights(tf_mqtt_backlog *backlog, tf_mqtt_cursor *at, tf_reader *r, tf_list *flights)
+/* Without a cursor, and from `end` on, the flights' messages are gone. */
+static tf_err read_flights(tf_mqtt_backlog *backlog, tf_mqtt_cursor *at, uint64_t end, tf_reader *r, tf_list *flights)
 {
     uint64_t before = 0;
     for (size_t count = tf_rd_len(r, tf_rd_left(r)); count > 0; count--) {
@@ -350,7 +348,8 @@ static tf_err read_flights(tf_mqtt_backlog *backlog, tf_mqtt_cursor *at, tf_read
             tf_rd_fail(r);
             return TF_OK;
         }
-        if (at == NULL && flights == NULL) {
+        before = at == NULL ? end : at->next - distance;
+        if (before >= end && flights == NULL) {
             continue;
         }
         tf_mqtt_flight *flight = tf_mqtt_flight_new(backlog->backlogs->broker->mem, tf_slice_of(NULL, 0));
@@ -362,8 +361,7 @@ static tf_err read_flights(tf_mqtt_backlog *backlog, tf_mqtt_cursor *at, tf_read
         if (flights != NULL) {
             tf_list_append(flights, &flight->in_outbox);
         }
-        if (at != NULL) {
-            before = at->next - distance;
+        if (at != NULL && before < end) {
             link_flight(flight, at, before);
             tf_mqtt_flight_set_due(flight, true);
         }
@@ -386,8 +384,10 @@ tf_err tf_mqtt_backlog_read(tf_mqtt_backlog *backlog, tf_reader *r, tf_list *fli
         if (feed != NULL && at == NULL) {
             return TF_ERR_NOMEM;
         }
-        err = read_flights(backlog, at, r, flights);
+        uint64_t end = feed == NULL ? 0 : tf_mqtt_feed_end_of(feed, id);
+        err = read_flights(backlog, at, end, r, flights);
         if (at != NULL) {
+            at->next = next < end ? next : end;
             at->last = is_unread ? feed->next - 1 : 0;
             tf_mqtt_cursor_tidy(at);
         }

@@ -88,6 +88,8 @@ struct tf_mqtt_broker {
     tf_time now;        /* of the current or last turn */
     int64_t wall_ms;    /* the same, since 1970 */
     uint64_t reloads;   /* accepted so far */
+    size_t publishes;   /* in all queues */
+    size_t misrouted;   /* those of them that were given their channel before the last reload */
     bool is_draining;
     tf_mqtt_limits limits;
     tf_mqtt_counters counters;

@@ -7,6 +7,7 @@
 #include "node/mqtt/records.h"
 
 #define RETRY TF_SECOND
+#define READ_POLL (5 * TF_MS)
 #define NO_EPOCH UINT64_MAX /* of a channel that does not exist */
 #define WORK_MAX 32768u     /* matches of one feed between two runs; beyond it the feed falls behind */
 #define SERVES_MAX 16u      /* of one feed in a run */
@@ -29,10 +30,20 @@ tf_mqtt_feed *tf_mqtt_feeds_next(const tf_mqtt_feeds *feeds, const tf_mqtt_feed 
     return node == &feeds->all.head ? NULL : TF_CONTAINER(node, tf_mqtt_feed, in_feeds);
 }
 
+uint64_t tf_mqtt_feed_end_of(const tf_mqtt_feed *feed, uint64_t id)
+{
+    for (size_t i = 0; id != feed->id && i < TF_MQTT_FORKS_MAX; i++) {
+        if (feed->forks[i].id == id) {
+            return feed->forks[i].end;
+        }
+    }
+    return id == feed->id ? UINT64_MAX : 0;
+}
+
 tf_mqtt_feed *tf_mqtt_feeds_find(const tf_mqtt_feeds *feeds, uint64_t id)
 {
     tf_mqtt_feed *feed = tf_mqtt_feeds_next(feeds, NULL);
-    while (feed != NULL && feed->id != id) {
+    while (feed != NULL && tf_mqtt_feed_end_of(feed, id) == 0) {
         feed = tf_mqtt_feeds_next(feeds, feed);
     }
     return id == 0 ? NULL : feed;
@@ -60,10 +71,24 @@ static const char *decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mq
     return problem;
 }
 
+static void report_undeliverable(const tf_mqtt_feed *feed, uint64_t seq, const char *problem)
+{
+    tf_mqtt_broker *broker = feed->feeds->broker;
+    broker->counters.undeliverable++;
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_undeliverable", tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)),
+                tf_mqtt_log_uint("seq", seq), tf_mqtt_log_text("reason", problem));
+}
+
 bool tf_mqtt_feed_decode(tf_mqtt_feed *feed, const tf_activity *activity, tf_mqtt_message *out)
 {
-    return !tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms) &&
-           decode(feed, activity, out) == NULL;
+    if (tf_hub_has_expired(feed->feeds->broker->hub, (int64_t)activity->expires_ms)) {
+        return false;
+    }
+    const char *problem = decode(feed, activity, out);
+    if (problem != NULL && activity->seq < feed->counted_from) {
+        report_undeliverable(feed, activity->seq, problem);
+    }
+    return problem == NULL;
 }
 
 bool tf_mqtt_feeds_decode_retained(tf_mqtt_feeds *feeds, const tf_mqtt_retained_message *kept, tf_mqtt_message *out)
@@ -122,10 +147,7 @@ static bool on_message(tf_mqtt_tap *tap, const tf_activity *activity)
     tf_mqtt_message message;
     const char *problem = decode(feed, activity, &message);
     if (problem != NULL && is_new) {
-        broker->counters.undeliverable++;
-        TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_undeliverable",
-                    tf_mqtt_log_bytes("channel", tf_mqtt_feed_name(feed)), tf_mqtt_log_uint("seq", activity->seq),
-                    tf_mqtt_log_text("reason", problem));
+        report_undeliverable(feed, activity->seq, problem);
     }
     if (problem == NULL && is_retainable && message.retain && !retain(feed, activity, &message)) {
         return false;
@@ -191,6 +213,7 @@ static void stop(tf_mqtt_feed *feed)
         feed->source = NULL;
     }
     tf_mqtt_tap_close(&feed->tap);
+    feed->history.low = feed->history.high = 0;
 }
 
 static void drop(tf_mqtt_feed *feed)
@@ -211,27 +234,57 @@ static void start_at_end(tf_mqtt_feed *feed)
     tf_store_channel stored;
     tf_err err = tf_hub_find_stored(feed->feeds->broker->hub, tf_mqtt_feed_name(feed), &stored);
     if (err == TF_OK || err == TF_ERR_CLOSED) {
-        feed->id = id_of(feed, err == TF_OK ? stored.epoch : NO_EPOCH);
+        feed->history.epoch = err == TF_OK ? stored.epoch : NO_EPOCH;
+        feed->history.since_ms = err == TF_OK ? stored.timestamp_ms : 0;
+        feed->id = id_of(feed, feed->history.epoch);
         feed->next = feed->cut = feed->safe = err == TF_OK ? stored.head + 1 : 1;
     }
 }
 
-/* Sessions get all of a channel that was missing, or that replaces another one. */
+static void move_back(tf_mqtt_feed *feed, uint64_t end)
+{
+    feed->next = feed->next < end ? feed->next : end;
+    feed->cut = feed->cut < end ? feed->cut : end;
+    feed->safe = feed->safe < end ? feed->safe : end;
+    feed->saved = feed->saved == 0 ? 0 : UINT64_MAX;
+}
+
+/* Positions hold in a new epoch as far as the history is the same. So sessions get all of a channel that was missing, or
+ * that replaces another one. False: the store is reading. */
+static bool follow_epoch(tf_mqtt_feed *feed)
+{
+    const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
+    const tf_mqtt_tap *tap = &feed->tap;
+    uint64_t id = id_of(feed, tap->epoch);
+    if (id == feed->id) {
+        return true;
+    }
+    uint64_t end = feed->id == 0 ? tap->head + 1 : tf_hub_find_fork(tap->hub, tap->channel, &feed->history);
+    if (end == TF_STORE_SEQ_LATER) {
+        return false;
+    }
+    handlers->restart(handlers->ctx, feed, end == 1 ? 0 : end);
+    if (feed->id == 0) {
+        feed->next = feed->cut = feed->safe = end;
+    }
+    move_back(feed, end);
+    for (size_t i = TF_MQTT_FORKS_MAX - 1; i > 0; i--) {
+        feed->forks[i] = feed->forks[i - 1];
+        feed->forks[i].end = feed->forks[i].end < end ? feed->forks[i].end : end;
+    }
+    feed->forks[0] = (tf_mqtt_fork){feed->id, end};
+    feed->id = id;
+    feed->history = (tf_history_search){.epoch = tap->epoch, .since_ms = tap->channel->timestamp_ms};
+    return true;
+}
+
+/* A store that was put back from a snapshot keeps its epochs. */
 static void take_position(tf_mqtt_feed *feed)
 {
     const tf_mqtt_feeds_handlers *handlers = &feed->feeds->handlers;
-    uint64_t id = id_of(feed, feed->tap.epoch);
-    uint64_t end = feed->tap.head + 1;
-    bool is_new = id != feed->id;
-    if (is_new) {
-        handlers->restart(handlers->ctx, feed, 0);
-    }
-    if (is_new || feed->next > end) {
-        feed->next = is_new && feed->id != 0 ? 1 : end;
-        feed->id = id;
-        feed->cut = feed->next;
-        feed->safe = is_new || feed->safe > end ? feed->next : feed->safe;
-        feed->saved = feed->saved == 0 ? 0 : UINT64_MAX;
+    uint64_t end = feed->tap.channel->head + 1;
+    if (feed->next > end) {
+        move_back(feed, end);
     }
     handlers->restart(handlers->ctx, feed, end);
 }
@@ -244,6 +297,7 @@ static bool start(tf_mqtt_feed *feed)
         return false;
     }
     take_position(feed);
+    feed->counted_from = feed->next;
     feed->retry_at = 0;
     feed->goal = feed->tap.head;
     feed->retained_from = next;
@@ -277,6 +331,9 @@ static tf_time run_feed(tf_mqtt_feed *feed)
             return feed->retry_at;
         }
         tf_mqtt_tap_open(tap, &tap_kind, broker, tf_mqtt_feed_name(feed));
+    }
+    if (tap->channel != NULL && tap->error == TF_OK && feed->source == NULL && !follow_epoch(feed)) {
+        return broker->now + READ_POLL;
     }
     bool is_broken = false;
     for (size_t i = 0; i < SERVES_MAX && feed->is_woken && has_room(tap) && tap->error == TF_OK && !is_broken; i++) {
@@ -406,6 +463,7 @@ tf_time tf_mqtt_feeds_run(tf_mqtt_feeds *feeds)
 }
 
 /* -- stored positions: the key is the channel's name, and the value is the feed's id and position ------------------- */
+/* Its epoch, the timestamp of that, and its forks follow. */
 
 static tf_err load_position(void *ctx, tf_slice key, tf_slice value)
 {
@@ -415,10 +473,19 @@ static tf_err load_position(void *ctx, tf_slice key, tf_slice value)
     tf_rd_init(&r, value);
     uint64_t id = tf_rd_u64(&r);
     uint64_t next = tf_rd_var(&r);
+    tf_history_search history = {.epoch = tf_rd_u64(&r)};
+    history.since_ms = (int64_t)tf_rd_u64(&r);
+    tf_mqtt_fork forks[TF_MQTT_FORKS_MAX];
+    for (size_t i = 0; i < TF_MQTT_FORKS_MAX; i++) {
+        forks[i].id = tf_rd_u64(&r);
+        forks[i].end = tf_rd_var(&r);
+    }
     if (feed == NULL || !tf_rd_ok(&r) || next == 0) {
         return tf_mqtt_records_remove(feeds->broker->records, TF_MQTT_RECORD_POSITION, key);
     }
     feed->id = id;
+    feed->history = history;
+    memcpy(feed->forks, forks, sizeof(forks));
     feed->next = feed->cut = feed->safe = feed->saved = next;
     return TF_OK;
 }
@@ -461,11 +528,17 @@ tf_err tf_mqtt_feeds_save(tf_mqtt_feeds *feeds, bool are_needed)
         if (feed->saved == position) {
             continue;
         }
-        uint8_t value[16];
+        uint8_t value[16 * (2 + TF_MQTT_FORKS_MAX)];
         tf_writer w;
         tf_wr_init(&w, value, sizeof(value));
         tf_wr_u64(&w, feed->id);
         tf_wr_var(&w, position);
+        tf_wr_u64(&w, feed->history.epoch);
+        tf_wr_u64(&w, (uint64_t)feed->history.since_ms);
+        for (size_t i = 0; i < TF_MQTT_FORKS_MAX; i++) {
+            tf_wr_u64(&w, feed->forks[i].id);
+            tf_wr_var(&w, feed->forks[i].end);
+        }
         tf_slice key = tf_mqtt_feed_name(feed);
         tf_err err = are_needed
                          ? tf_mqtt_records_put(records, TF_MQTT_RECORD_POSITION, key, tf_slice_of(value, tf_wr_len(&w)))

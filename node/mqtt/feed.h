@@ -4,11 +4,20 @@
 #ifndef TF_NODE_MQTT_FEED_H
 #define TF_NODE_MQTT_FEED_H
 
+#include "node/hub/hub_history.h"
 #include "node/mqtt/message.h"
 #include "node/mqtt/retained.h"
 #include "node/mqtt/tap.h"
 
 typedef struct tf_mqtt_feeds tf_mqtt_feeds;
+
+#define TF_MQTT_FORKS_MAX 4u
+
+/* An earlier id of a feed. Positions that were recorded under it hold up to `end`. */
+typedef struct tf_mqtt_fork {
+    uint64_t id;
+    uint64_t end;
+} tf_mqtt_fork;
 
 /* Others only read it. */
 typedef struct tf_mqtt_feed {
@@ -18,16 +27,19 @@ typedef struct tf_mqtt_feed {
     tf_mqtt_retained_source *source; /* NULL: it is not reading */
     size_t index;                    /* in the routes */
     uint64_t fingerprint;
-    uint64_t retained_from; /* the retained store had all before it when the feed started */
-    size_t rank;            /* of the channel's priority; 0 is the highest */
-    uint64_t id;            /* names the channel and its epoch in records; 0: unknown */
-    uint64_t next;          /* the sessions were offered all before it */
-    uint64_t cut;           /* `next` when the current checkpoint began */
-    uint64_t safe;          /* every session with a backlog before it has a record of that */
-    uint64_t saved;         /* the position in its own record; 0: none */
-    uint64_t goal;          /* see tf_mqtt_feeds_mark */
-    size_t work;            /* since the last run */
-    tf_time retry_at;       /* not 0: it has failed */
+    uint64_t retained_from;                /* the retained store had all before it when the feed started */
+    size_t rank;                           /* of the channel's priority; 0 is the highest */
+    uint64_t id;                           /* names the channel and its epoch in records; 0: unknown */
+    uint64_t next;                         /* the sessions were offered all before it */
+    uint64_t cut;                          /* `next` when the current checkpoint began */
+    uint64_t safe;                         /* every session with a backlog before it has a record of that */
+    uint64_t saved;                        /* the position in its own record; 0: none */
+    uint64_t goal;                         /* see tf_mqtt_feeds_mark */
+    size_t work;                           /* since the last run */
+    tf_time retry_at;                      /* not 0: it has failed */
+    uint64_t counted_from;                 /* it has itself counted the undeliverable messages from here on */
+    tf_history_search history;             /* has the epoch of `id` */
+    tf_mqtt_fork forks[TF_MQTT_FORKS_MAX]; /* newest first */
     bool is_woken;
     size_t name_len;
     uint8_t name[TF_CHANNEL_NAME_MAX];
@@ -57,7 +69,9 @@ void tf_mqtt_feeds_reload(tf_mqtt_feeds *feeds);
 
 /* Start with NULL. */
 tf_mqtt_feed *tf_mqtt_feeds_next(const tf_mqtt_feeds *feeds, const tf_mqtt_feed *after);
-/* NULL: that channel or epoch is not read any more. */
+/* Returns the seq before which a position that was recorded under `id` holds in this feed. 0: it does not belong to it. */
+uint64_t tf_mqtt_feed_end_of(const tf_mqtt_feed *feed, uint64_t id);
+/* NULL: that channel is not read any more, or was replaced. */
 tf_mqtt_feed *tf_mqtt_feeds_find(const tf_mqtt_feeds *feeds, uint64_t id);
 
 /* Returns a mark, which has passed once the feeds have read everything that is stored now. */

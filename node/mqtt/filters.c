@@ -46,6 +46,8 @@ typedef struct tf_mqtt_filter {
     bool is_shared;
     bool has_record;
     bool has_changed;
+    bool is_greeting_saved; /* its record says that retained messages are outstanding */
+    bool must_begin_walk;   /* not at the load, when the retained messages are incomplete */
     size_t text_len;
     /* The text is followed by a feed's id and position for each channel in which the session had unread messages when
      * the filter was added. The filter does not apply to those. */
@@ -94,8 +96,9 @@ static bool has_started(const filter *self, const tf_mqtt_message *message)
     while (message->feed != NULL && tf_rd_left(&r) > 0) {
         uint64_t id = tf_rd_u64(&r);
         uint64_t start = tf_rd_u64(&r);
-        if (id == message->feed->id) {
-            return message->seq >= start;
+        uint64_t end = tf_mqtt_feed_end_of(message->feed, id);
+        if (end != 0) {
+            return message->seq >= start || message->seq >= end;
         }
     }
     return true;
@@ -173,8 +176,17 @@ tf_mqtt_offered tf_mqtt_filters_offer(tf_mqtt_filters *filters, const tf_mqtt_me
     return tf_mqtt_outbox_send(filters->outbox, filters->outbox->backlog, message, &grant, again);
 }
 
+/* Filters that need a write are at the end of the list. */
+static void note_change(filter *self)
+{
+    self->has_changed = true;
+    tf_list_remove(&self->in_all);
+    tf_list_append(&self->owner->all, &self->in_all);
+}
+
 static void greet(filter *self)
 {
+    self->must_begin_walk = false;
     tf_mqtt_retained_begin(self->owner->index->broker->retained, &self->walk);
     if (!tf_list_has(&self->in_special)) {
         tf_list_append(&self->owner->greeting, &self->in_special);
@@ -271,6 +283,9 @@ bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters)
         if (!tf_mqtt_outbox_has_room(filters->outbox, self->options.qos)) {
             return false;
         }
+        if (self->must_begin_walk) {
+            greet(self);
+        }
         tf_err err =
             tf_mqtt_retained_next(filters->index->broker->retained, &self->walk, text_of(self), &budget, &kept);
         if (err == TF_ERR_AGAIN) {
@@ -278,8 +293,12 @@ bool tf_mqtt_filters_send_retained(tf_mqtt_filters *filters)
         }
         if (err == TF_OK) {
             send_retained(self, &kept);
-        } else {
-            tf_list_remove(node);
+            continue;
+        }
+        tf_list_remove(node);
+        if (self->is_greeting_saved) {
+            note_change(self);
+            tf_mqtt_backlog_save_soon(filters->outbox->backlog);
         }
     }
     return false;
@@ -430,9 +449,7 @@ static uint8_t subscribe(tf_mqtt_filters *filters, const tf_mqtt_subscription *a
     if (is_new || self->has_changed || old.id != id || old.qos != wanted.qos || old.no_local != wanted.no_local ||
         old.keeps_retain != wanted.keeps_retain) {
         set_options(self, wanted);
-        self->has_changed = true;
-        tf_list_remove(&self->in_all);
-        tf_list_append(&filters->all, &self->in_all);
+        note_change(self);
         tf_mqtt_outbox_await_commit(filters->outbox, true);
     }
     if (!self->is_shared && (asked->retain_handling == 0 || (asked->retain_handling == 1 && is_new))) {
@@ -509,17 +526,19 @@ void tf_mqtt_filters_drop(tf_mqtt_filters *filters)
     drop_all(filters, false);
 }
 
-/* -- records: the value is the identifier, the QoS, No Local, Retain As Published and the starts --------------------- */
+/* -- records: the value is the identifier, the QoS, No Local, Retain As Published, a greeting flag and the starts --- */
 
 static tf_err save(filter *self)
 {
-    uint8_t head[sizeof(uint32_t) + 3];
+    uint8_t head[sizeof(uint32_t) + 4];
     tf_writer w;
     tf_wr_init(&w, head, sizeof(head));
     tf_wr_u32(&w, self->options.id);
     tf_wr_u8(&w, self->options.qos);
     tf_wr_u8(&w, self->options.no_local);
     tf_wr_u8(&w, self->options.keeps_retain);
+    self->is_greeting_saved = !self->is_shared && tf_list_has(&self->in_special);
+    tf_wr_u8(&w, self->is_greeting_saved);
     tf_slice parts[] = {tf_slice_of(head, sizeof(head)), starts_of(self)};
     tf_err err = self->is_shared ? tf_mqtt_member_save_group(&self->member) : TF_OK;
     if (err == TF_OK) {
@@ -564,6 +583,7 @@ tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice va
     stored.qos = tf_rd_u8(&r);
     stored.no_local = tf_rd_u8(&r) != 0;
     stored.keeps_retain = tf_rd_u8(&r) != 0;
+    bool is_greeting = tf_rd_u8(&r) != 0;
     tf_slice starts = tf_rd_bytes(&r, tf_rd_left(&r));
     if (!tf_rd_ok(&r) || stored.id > TF_MQTT_VARINT_MAX || stored.qos > 2 || text.len > TEXT_MAX ||
         !tf_mqtt_filter_split(text, &group, &plain)) {
@@ -576,6 +596,10 @@ tf_err tf_mqtt_filters_load(tf_mqtt_filters *filters, tf_slice text, tf_slice va
     memcpy(self->bytes + text.len, starts.data, starts.len);
     self->has_record = true;
     set_options(self, stored);
+    if (is_greeting && !self->is_shared) { /* they start again from the first topic */
+        self->is_greeting_saved = self->must_begin_walk = true;
+        tf_list_append(&filters->greeting, &self->in_special);
+    }
     return TF_OK;
 }
 

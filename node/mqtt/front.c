@@ -80,6 +80,7 @@ static void on_turn(evutil_socket_t fd, short what, void *ctx)
     deadline = tf_time_min(deadline, tf_mqtt_clients_run(broker->clients));
     deadline = tf_time_min(deadline, tf_mqtt_sessions_run(broker->sessions));
     tf_mqtt_conns_visit(server);
+    server->host->has_misrouted_publishes = broker->misrouted > 0;
     broker->counters.records_waiting = tf_mqtt_records_waiting(broker->records);
     broker->counters.records_stalled = tf_mqtt_records_are_stalled(broker->records);
     tf_front_arm(server->turn, server->is_woken ? 0 : deadline); /* a timer lets the hub and others run first */
@@ -209,6 +210,8 @@ static tf_err reload(void *front, bool is_accepted)
         return start_parts_if_needed(server);
     }
     server->broker.reloads++;
+    server->broker.misrouted = server->broker.publishes;
+    server->host->has_misrouted_publishes = server->broker.misrouted > 0;
     tf_mqtt_sessions_reload(server->broker.sessions);
     for (tf_mqtt_conn *conn = NULL; (conn = tf_mqtt_conn_next(server, conn)) != NULL;) {
         tf_mqtt_conn_reload(conn);

@@ -24,6 +24,8 @@ tf_library(tf_mqtt
         mqtt/client_connect.c
         mqtt/client_input.c
         mqtt/conn.c
+        mqtt/eras.c
+        mqtt/eras_front.c
         mqtt/feed.c
         mqtt/filters.c
         mqtt/front.c

@@ -50,8 +50,38 @@ static bool are_loaded(const void *ctx)
     return host->registry == NULL || tf_registry_node_is_loaded(host->registry);
 }
 
+/* A configured peer does not inherit the messages of an enrolled one. */
+static bool former_name_of(const void *ctx, const tf_node_id *key, char out[TF_PEER_NAME_MAX + 1])
+{
+    const tf_front_host *host = ctx;
+    tf_registry_peer peer;
+    if (host->registry == NULL || !tf_registry_find_former(tf_registry_node_rows(host->registry), key, &peer)) {
+        return false;
+    }
+    const tf_known_key *holder = tf_roster_find_name(tf_node_roster(host->node), tf_slice_str(peer.name));
+    memcpy(out, peer.name, sizeof(peer.name));
+    return holder == NULL || holder->kind == TF_KNOWN_ENROLLED;
+}
+
+static bool is_removed(const void *ctx, tf_slice name)
+{
+    const tf_front_host *host = ctx;
+    tf_registry_peer peer;
+    return host->registry != NULL && !has_name(ctx, name) &&
+           tf_registry_find_removed(tf_registry_node_rows(host->registry), name, &peer);
+}
+
+tf_mqtt_peers tf_mqtt_peers_of(const tf_front_host *host)
+{
+    return (tf_mqtt_peers){name_of, has_name, are_loaded, host, former_name_of, is_removed};
+}
+
 tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const tf_config *config)
 {
-    const tf_mqtt_peers peers = {name_of, has_name, are_loaded, host};
-    return tf_mqtt_routes_new(out, tf_edge_mem(), config->mqtt.topics, config->mqtt.topic_count, &peers);
+    const tf_mqtt_peers peers = tf_mqtt_peers_of(host);
+    tf_err err = tf_mqtt_routes_new(out, tf_edge_mem(), config->mqtt.topics, config->mqtt.topic_count, &peers);
+    if (err == TF_OK) {
+        tf_mqtt_routes_set_past(*out, host->mqtt_past);
+    }
+    return err;
 }

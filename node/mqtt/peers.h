@@ -5,7 +5,8 @@
 #include "node/front/front.h"
 #include "node/mqtt/routes.h"
 
-/* Routes that know the peers of the host's node. TF_ERR_NOMEM. */
+tf_mqtt_peers tf_mqtt_peers_of(const tf_front_host *host);
+/* Routes that know the peers of the host's node, and the earlier sections. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_routes_of(tf_mqtt_routes **out, const tf_front_host *host, const tf_config *config);
 
 #endif

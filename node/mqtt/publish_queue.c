@@ -45,13 +45,15 @@ static size_t charge_of(const tf_mqtt_publish *publish)
 
 static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_slice meta, tf_slice body)
 {
-    const tf_mqtt_broker *broker = queue->tasks->broker;
+    tf_mqtt_broker *broker = queue->tasks->broker;
     size_t size = sizeof(tf_mqtt_publish) + topic.len + meta.len + body.len;
     tf_mqtt_publish *publish = tf_alloc(broker->mem, size);
     if (publish == NULL) {
         return NULL;
     }
     *publish = (tf_mqtt_publish){.queue = queue, .arrived = broker->now, .reloads = broker->reloads, .size = size};
+    publish->routed = broker->reloads;
+    broker->publishes++;
     uint8_t *at = publish->bytes;
     publish->topic = tf_keep(&at, topic);
     publish->send.meta = tf_keep(&at, meta);
@@ -66,13 +68,16 @@ static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_
 void tf_mqtt_publish_free(tf_mqtt_publish *publish)
 {
     tf_mqtt_publish_queue *queue = publish->queue;
+    tf_mqtt_broker *broker = queue->tasks->broker;
+    broker->publishes--;
+    broker->misrouted -= publish->routed != broker->reloads;
     queue->bytes -= charge_of(publish);
     *queue->memory -= publish->size;
-    queue->idle_at = queue->tasks->broker->now + IDLE;
+    queue->idle_at = broker->now + IDLE;
     tf_list_remove(&publish->in_queue);
     tf_mqtt_waiter_cancel(&publish->waiter);
     tf_mqtt_author_release(publish->author);
-    tf_free(queue->tasks->broker->mem, publish, publish->size);
+    tf_free(broker->mem, publish, publish->size);
 }
 
 tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after)

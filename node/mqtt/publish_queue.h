@@ -19,6 +19,7 @@ typedef struct tf_mqtt_publish {
     tf_slice topic;
     tf_time arrived;
     uint64_t reloads; /* the broker's, when it was last authorized */
+    uint64_t routed;  /* and when it arrived */
     size_t size;
     uint8_t reason; /* of a finished one */
     bool has_receipt;

@@ -25,6 +25,7 @@ typedef enum tf_mqtt_record_kind {
     TF_MQTT_RECORD_WILL,
     TF_MQTT_RECORD_RETAINED,
     TF_MQTT_RECORD_CHECKPOINT,
+    TF_MQTT_RECORD_ERAS,
     TF_MQTT_RECORD_KINDS
 } tf_mqtt_record_kind;
 

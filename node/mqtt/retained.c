@@ -61,6 +61,7 @@ struct tf_mqtt_retained {
     tf_time checkpoint_at;
     uint64_t expires_ms; /* no message expires earlier */
     tf_time sweep_at;    /* not before */
+    bool has_checked_senders;
 };
 
 /* Reads records: all of this relay, or those of another relay for one channel. */
@@ -128,11 +129,17 @@ static void leave_changes(tf_mqtt_retained *r, tf_mqtt_kept *kept)
     tf_mqtt_kept_release(r->set, kept);
 }
 
-/* The caller holds the topic. A cleared one without a record is forgotten, unless an adoption could bring it back. */
+/* Whether an older message for a topic of this channel may yet come: by an adoption, or from its former channel. */
+static bool expects_older(const source *s)
+{
+    return s->gap_end != 0 || tf_mqtt_routes_have_past(s->retained->broker->routes);
+}
+
+/* The caller holds the topic. A cleared one without a record is forgotten, unless that could bring it back. */
 static void note_change(tf_mqtt_retained *r, tf_mqtt_kept *kept)
 {
     bool is_listed = tf_list_has(&kept->in_changes);
-    bool matters = kept->message != NULL || kept->has_record || kept->source->gap_end != 0;
+    bool matters = kept->message != NULL || kept->has_record || expects_older(kept->source);
     if (matters && !is_listed) {
         kept->holds++;
         tf_list_append(&r->changed, &kept->in_changes);
@@ -165,6 +172,7 @@ static tf_err apply(source *s, tf_mqtt_kept *kept, tf_mqtt_retained_message mess
     kept->source = s;
     kept->epoch = epoch;
     kept->seq = message.seq;
+    kept->timestamp_ms = message.timestamp_ms;
     if (keeps && message.expires_ms != 0 && message.expires_ms < r->expires_ms) {
         r->expires_ms = message.expires_ms;
         tf_mqtt_wake(r->broker);
@@ -178,7 +186,12 @@ static bool is_outdated(const source *s, const tf_mqtt_kept *kept, const tf_mqtt
     if (kept->source == s) {
         return kept->epoch == s->epoch && (epoch != s->epoch || m->seq <= kept->seq);
     }
-    return kept->message != NULL && (kept->source == NULL || kept->message->timestamp_ms > m->timestamp_ms);
+    return kept->source == NULL ? kept->message != NULL : kept->timestamp_ms > m->timestamp_ms;
+}
+
+static bool is_of_removed_peer(const tf_mqtt_retained *r, const tf_mqtt_retained_message *m)
+{
+    return tf_mqtt_routes_is_removed(r->broker->routes, tf_slice_of(m->topic.data, m->prefix_len));
 }
 
 tf_err tf_mqtt_retained_take(source *s, const tf_mqtt_retained_message *message)
@@ -188,8 +201,8 @@ tf_err tf_mqtt_retained_take(source *s, const tf_mqtt_retained_message *message)
     tf_err err = kept == NULL ? TF_ERR_NOMEM : TF_OK;
     if (err == TF_OK && !is_outdated(s, kept, message, s->epoch)) {
         bool keeps = message->body.len > 0 && !tf_mqtt_retained_has_expired(message, r->broker->wall_ms);
-        keeps = keeps && tf_mqtt_kept_admit(r->set, kept, message);
-        bool changes = keeps || kept->message != NULL || s->gap_end != 0;
+        keeps = keeps && !is_of_removed_peer(r, message) && tf_mqtt_kept_admit(r->set, kept, message);
+        bool changes = keeps || kept->message != NULL || expects_older(s);
         err = changes ? apply(s, kept, *message, s->epoch, keeps) : TF_OK;
         if (changes && err == TF_OK) {
             note_change(r, kept);
@@ -210,6 +223,27 @@ tf_err tf_mqtt_retained_set_own(tf_mqtt_retained *r, const tf_mqtt_retained_mess
     }
     tf_mqtt_kept_release(r->set, kept);
     return err;
+}
+
+void tf_mqtt_retained_check_senders(tf_mqtt_retained *r)
+{
+    r->has_checked_senders = false;
+    tf_mqtt_wake(r->broker);
+}
+
+/* The checkpoint comes at once, because the name may be given to a successor. */
+static void check_senders(tf_mqtt_retained *r)
+{
+    if (r->has_checked_senders || !tf_mqtt_routes_are_ready(r->broker->routes)) {
+        return;
+    }
+    r->has_checked_senders = true;
+    for (tf_mqtt_kept *kept = NULL; (kept = tf_mqtt_kept_step(r->set, kept)) != NULL;) {
+        if (kept->message != NULL && is_of_removed_peer(r, kept->message)) {
+            drop(r, kept);
+            checkpoint_by(r, 0);
+        }
+    }
 }
 
 static tf_time sweep(tf_mqtt_retained *r)
@@ -378,6 +412,7 @@ static tf_err adopt(source *s, uint64_t *next)
         }
     }
     *next = err == TF_OK ? from.best_next : *next;
+    tf_mqtt_retained_check_senders(r);
     return err;
 }
 
@@ -653,6 +688,7 @@ tf_time tf_mqtt_retained_run(tf_mqtt_retained *r)
     if (r->phase == PHASE_LOADING && load(r) != TF_OK) {
         return broker->now + RETRY;
     }
+    check_senders(r);
     deadline = tf_time_min(deadline, sweep(r));
     for (source *s = NULL; (s = next_source(r, s)) != NULL;) {
         check_existence(s);

@@ -28,6 +28,8 @@ TF_MUST_CHECK tf_err tf_mqtt_retained_new(tf_mqtt_retained **out, tf_mqtt_broker
 void tf_mqtt_retained_free(tf_mqtt_retained *retained);
 /* Also after a reload, which may end holds on trims. Messages stay under their topics if a route or a limit changes. */
 tf_time tf_mqtt_retained_run(tf_mqtt_retained *retained);
+/* A peer may have been removed. The next run clears the topics under its {sender} prefix. */
+void tf_mqtt_retained_check_senders(tf_mqtt_retained *retained);
 /* While the broker drains, it writes a last checkpoint. True once that is done, or cannot be. */
 bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *retained);
 

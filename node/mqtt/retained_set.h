@@ -17,6 +17,7 @@ typedef struct tf_mqtt_kept {
     tf_mqtt_retained_source *source;
     uint64_t epoch;
     uint64_t seq;
+    uint64_t timestamp_ms;
     tf_list_node in_changes;
     struct tf_mqtt_kept *next[]; /* a skip list; next[0] is the following topic */
 } tf_mqtt_kept;

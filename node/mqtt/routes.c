@@ -9,6 +9,8 @@
 
 #define PEER_MARK_LEN (sizeof("{peer}") - 1)
 
+_Static_assert(TF_PEER_NAME_MAX <= TF_NODE_ID_TEXT_LEN, "a name fits where a node id does");
+
 typedef struct channel_name {
     size_t len;
     uint8_t bytes[TF_CHANNEL_NAME_MAX];
@@ -28,6 +30,7 @@ typedef struct section {
 struct tf_mqtt_routes {
     const tf_mem *mem;
     tf_mqtt_peers peers;
+    const tf_mqtt_past *past;
     bool needs_peers;
     channel_name *channels;
     size_t channel_count;
@@ -35,6 +38,8 @@ struct tf_mqtt_routes {
     size_t count;
     section sections[];
 };
+
+static const tf_mqtt_past no_past = {.is_loaded = true};
 
 static tf_slice filter_of(const section *s)
 {
@@ -89,7 +94,7 @@ tf_err tf_mqtt_routes_new(tf_mqtt_routes **out, const tf_mem *mem, const tf_conf
     if (routes == NULL) {
         return TF_ERR_NOMEM;
     }
-    *routes = (tf_mqtt_routes){.mem = mem, .count = count + 1, .channel_room = room};
+    *routes = (tf_mqtt_routes){.mem = mem, .past = &no_past, .count = count + 1, .channel_room = room};
     routes->peers = peers != NULL ? *peers : routes->peers;
     routes->channels = tf_alloc(mem, room * sizeof(channel_name));
     if (routes->channels == NULL) {
@@ -116,7 +121,12 @@ void tf_mqtt_routes_free(tf_mqtt_routes *routes)
 
 bool tf_mqtt_routes_are_ready(const tf_mqtt_routes *routes)
 {
-    return !routes->needs_peers || routes->peers.are_loaded == NULL || routes->peers.are_loaded(routes->peers.ctx);
+    bool needs_peers = routes->needs_peers;
+    for (size_t i = 0; i < routes->past->count; i++) {
+        needs_peers = needs_peers || routes->past->eras[i].routes->needs_peers;
+    }
+    return routes->past->is_loaded &&
+           (!needs_peers || routes->peers.are_loaded == NULL || routes->peers.are_loaded(routes->peers.ctx));
 }
 
 static const section *last_of(const tf_mqtt_routes *routes)
@@ -189,18 +199,25 @@ const char *tf_mqtt_routes_publish(const tf_mqtt_routes *routes, tf_slice topic,
 
 size_t tf_mqtt_routes_channel_count(const tf_mqtt_routes *routes)
 {
-    return routes->channel_count;
+    return routes->channel_count + routes->past->retired_count;
 }
 
 tf_slice tf_mqtt_routes_channel(const tf_mqtt_routes *routes, size_t index)
 {
-    TF_ASSERT(index < routes->channel_count);
-    return tf_slice_of(routes->channels[index].bytes, routes->channels[index].len);
+    TF_ASSERT(index < tf_mqtt_routes_channel_count(routes));
+    const channel_name *name = index < routes->channel_count ? &routes->channels[index] : NULL;
+    size_t at = routes->channel_count;
+    for (const tf_mqtt_era *era = routes->past->eras; name == NULL; era++) {
+        for (size_t i = 0; name == NULL && i < era->routes->channel_count; i++) {
+            name = era->channels[i].is_retired && at++ == index ? &era->routes->channels[i] : NULL;
+        }
+    }
+    return tf_slice_of(name->bytes, name->len);
 }
 
 bool tf_mqtt_routes_find_channel(const tf_mqtt_routes *routes, tf_slice channel, size_t *index)
 {
-    for (size_t i = 0; i < routes->channel_count; i++) {
+    for (size_t i = 0; i < tf_mqtt_routes_channel_count(routes); i++) {
         if (tf_slice_eq(channel, tf_mqtt_routes_channel(routes, i))) {
             *index = i;
             return true;
@@ -227,7 +244,7 @@ static bool has_senders(const tf_mqtt_routes *routes, size_t index)
     return found;
 }
 
-bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
+static bool can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
 {
     for (const section *s = routes->sections; s != last_of(routes); s++) {
         if (reads(s, index) && tf_mqtt_filters_overlap(filter_of(s), filter)) {
@@ -238,6 +255,17 @@ bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_sli
         }
     }
     return reads(last_of(routes), index);
+}
+
+bool tf_mqtt_routes_can_match(const tf_mqtt_routes *routes, size_t index, tf_slice filter)
+{
+    bool can = can_match(routes, index, filter);
+    for (const tf_mqtt_era *era = routes->past->eras; !can && era < routes->past->eras + routes->past->count; era++) {
+        size_t then = 0;
+        can = tf_mqtt_routes_find_channel(era->routes, tf_mqtt_routes_channel(routes, index), &then) &&
+              era->channels[then].seq != 0 && can_match(era->routes, then, filter);
+    }
+    return can;
 }
 
 /* A channel's topics depend on its own sections, and on the earlier ones that take topics from them. */
@@ -264,6 +292,10 @@ static tf_slice name_of(const tf_mqtt_routes *routes, size_t index, const tf_nod
     tf_slice name = {NULL, 0};
     if (routes->peers.name_of != NULL) {
         name = routes->peers.name_of(routes->peers.ctx, sender, tf_mqtt_routes_channel(routes, index));
+    }
+    if (name.len == 0 && routes->peers.former_name_of != NULL &&
+        routes->peers.former_name_of(routes->peers.ctx, sender, id)) {
+        name = tf_text_in(id, TF_PEER_NAME_MAX);
     }
     if (name.len > 0 && name.len <= TF_PEER_NAME_MAX && tf_mqtt_topic_is_valid(name) && name.data[0] != '$' &&
         memchr(name.data, '/', name.len) == NULL) {
@@ -296,4 +328,77 @@ tf_slice tf_mqtt_routes_show(const tf_mqtt_routes *routes, size_t index, const t
         }
     }
     return none;
+}
+
+bool tf_mqtt_routes_is_removed(const tf_mqtt_routes *routes, tf_slice prefix)
+{
+    if (prefix.len == 0 || routes->peers.is_removed == NULL) {
+        return false;
+    }
+    size_t start = prefix.len - 1;
+    while (start > 0 && prefix.data[start - 1] != '/') {
+        start--;
+    }
+    return routes->peers.is_removed(routes->peers.ctx, tf_slice_of(prefix.data + start, prefix.len - 1 - start));
+}
+
+/* -- earlier sections ---------------------------------------------------------------------------------------------- */
+
+void tf_mqtt_routes_set_past(tf_mqtt_routes *routes, const tf_mqtt_past *past)
+{
+    routes->past = past != NULL ? past : &no_past;
+}
+
+bool tf_mqtt_routes_have_past(const tf_mqtt_routes *routes)
+{
+    return routes->past->count > 0;
+}
+
+tf_slice tf_mqtt_routes_show_earlier(const tf_mqtt_routes *routes, size_t index, const tf_activity *activity,
+                                     tf_slice topic, uint8_t room[TF_MQTT_SHOWN_TOPIC_MAX])
+{
+    tf_slice channel = tf_mqtt_routes_channel(routes, index);
+    tf_slice shown = {NULL, 0};
+    for (size_t i = 0; shown.len == 0 && i < routes->past->count; i++) {
+        const tf_mqtt_era *era = &routes->past->eras[i];
+        size_t then = 0;
+        if (tf_mqtt_routes_find_channel(era->routes, channel, &then) && activity->seq <= era->channels[then].seq &&
+            activity->timestamp_ms <= era->channels[then].timestamp_ms) {
+            shown = tf_mqtt_routes_show(era->routes, then, &activity->sender, topic, room);
+        }
+    }
+    return shown;
+}
+
+bool tf_mqtt_routes_are_equal(const tf_mqtt_routes *a, const tf_mqtt_routes *b)
+{
+    bool is_equal = a->count == b->count && a->channel_count == b->channel_count;
+    for (size_t i = 0; is_equal && i < a->channel_count; i++) {
+        is_equal = tf_slice_eq(tf_mqtt_routes_channel(a, i), tf_mqtt_routes_channel(b, i));
+    }
+    for (const section *s = a->sections, *t = b->sections; is_equal && s != last_of(a); s++, t++) {
+        is_equal = s->kind == t->kind && s->name_at == t->name_at && tf_slice_eq(filter_of(s), filter_of(t)) &&
+                   s->read_count == t->read_count && memcmp(s->reads, t->reads, sizeof(s->reads)) == 0;
+    }
+    return is_equal;
+}
+
+static void write_text(tf_writer *w, tf_slice text)
+{
+    tf_wr_var(w, text.len);
+    tf_wr_bytes(w, text);
+}
+
+void tf_mqtt_routes_write(const tf_mqtt_routes *routes, tf_writer *w)
+{
+    tf_wr_var(w, routes->count - 1);
+    for (const section *s = routes->sections; s != last_of(routes); s++) {
+        tf_wr_var(w, s->kind);
+        write_text(w, filter_of(s));
+        tf_wr_var(w, s->name_at);
+        tf_wr_var(w, s->read_count);
+        for (size_t i = 0; i < s->read_count; i++) {
+            write_text(w, tf_mqtt_routes_channel(routes, s->reads[i]));
+        }
+    }
 }

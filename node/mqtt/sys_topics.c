@@ -103,6 +103,9 @@ static void look_at(tf_mqtt_sys_topics *t, const suspect *s)
                                   .body = tf_slice_str(state_of(t, s->name)),
                                   .sender = t->broker->node_id,
                                   .timestamp_ms = (uint64_t)t->broker->wall_ms};
+    if (m.body.len == 0) {
+        tf_mqtt_retained_check_senders(t->broker->retained);
+    }
     if (!tf_mqtt_topic_is_valid(m.topic) || is_retained(t, &m)) {
         return;
     }

@@ -13,7 +13,7 @@
 typedef struct tf_mqtt_bridge_context {
     const tf_front_host *host;
     tf_node_view view; /* only its constant fields are used */
-    tf_node_id owner;  /* of cursors and pulled messages; the same on all relays of a store */
+    tf_node_id owner;  /* of pulled messages; the same on all relays of a store */
     const tf_mqtt_routes *routes;
     const tf_mqtt_bridge_settings *settings;
 } tf_mqtt_bridge_context;

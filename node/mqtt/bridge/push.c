@@ -13,6 +13,9 @@
 #define CONFIRM_SKIPPED_AFTER TF_SECOND /* messages that do not match are not worth a commit each */
 #define STALL_CHECK_EVERY TF_SECOND
 
+/* Nobody's key, so that the cursors survive a new key and a copy of the store. */
+static const tf_node_id cursor_owner = {"twofold MQTT broker bridges"};
+
 typedef enum lane_state {
     LANE_CLOSED, /* it is opened when the channel exists, from `retry_at` on */
     LANE_OPEN,
@@ -129,7 +132,7 @@ static void open_lane(tf_mqtt_push *push, lane *l, tf_time now)
     if (err == TF_OK) {
         l->done = l->number == stored.number ? l->done : 0;
         l->number = stored.number;
-        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &context->owner, true, &l->local);
+        err = tf_local_open_as(context->host->node, tf_slice_str(l->name), &cursor_owner, true, &l->local);
     }
     if (err == TF_OK) {
         tf_local_set_inbox(l->local, &l->inbox);
@@ -255,6 +258,7 @@ static tf_err take_message(tf_mqtt_push *push, lane *l, const tf_node_event *eve
     tf_mqtt_message message;
     const char *problem = tf_mqtt_message_read(context->routes, l->route, &activity, &push->room, &message);
     if (problem != NULL) {
+        push->counts.lost += !was_pulled(push, event);
         TF_MQTT_BRIDGE_LOG(context, TF_LOG_WARN, "bridge_undeliverable", tf_log_str("source", l->name),
                            tf_log_uint("seq", event->seq), tf_log_str("reason", problem));
         return TF_OK;
