@@ -266,6 +266,8 @@ static bool follow_epoch(tf_mqtt_feed *feed)
     handlers->restart(handlers->ctx, feed, end == 1 ? 0 : end);
     if (feed->id == 0) {
         feed->next = feed->cut = feed->safe = end;
+    } else if (end > 1) {
+        tf_mqtt_retained_carry(feed->feeds->broker->retained, tap->channel, feed->history.epoch, end);
     }
     move_back(feed, end);
     for (size_t i = TF_MQTT_FORKS_MAX - 1; i > 0; i--) {

@@ -457,7 +457,7 @@ static void forget(source *s)
     checkpoint_by(r, 0);
 }
 
-/* A new epoch, as after a restore, keeps the messages and replays the channel. Returns its first seq. */
+/* A new epoch that was not carried keeps the messages and replays the channel. Returns its first seq. */
 static uint64_t follow_epoch(source *s)
 {
     tf_store_channel stored;
@@ -471,6 +471,19 @@ static uint64_t follow_epoch(source *s)
     }
     s->is_gone = false;
     return stored.first;
+}
+
+/* The topics keep their old epoch, so any message that follows replaces them. */
+void tf_mqtt_retained_carry(tf_mqtt_retained *r, const tf_channel *channel, uint64_t old_epoch, uint64_t end)
+{
+    source *s = find_source(r, tf_channel_name(channel));
+    if (s != NULL && s->epoch == old_epoch && s->gap_end == 0) {
+        uint64_t next = s->next < end ? s->next : end;
+        restart(s, channel->epoch);
+        s->next = next;
+        s->has_changes = true;
+        checkpoint_by(r, 0);
+    }
 }
 
 tf_err tf_mqtt_retained_attach(tf_mqtt_retained *r, tf_slice channel, source **out, uint64_t *next)

@@ -45,6 +45,8 @@ bool tf_mqtt_retained_is_loaded(const tf_mqtt_retained *retained);
  * until tf_mqtt_retained_detach. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_retained_attach(tf_mqtt_retained *retained, tf_slice channel,
                                              tf_mqtt_retained_source **out, uint64_t *next);
+/* Before tf_mqtt_retained_attach: the history before `end` is the same in the new epoch, and needs no replay. */
+void tf_mqtt_retained_carry(tf_mqtt_retained *retained, const tf_channel *channel, uint64_t old_epoch, uint64_t end);
 /* The feed has ended. The channel's messages stay retained unless it was deleted. */
 void tf_mqtt_retained_detach(tf_mqtt_retained_source *source, bool is_deleted);
 /* A valid message with the retain flag; an empty body clears its topic. `channel` is ignored. Call it before

@@ -5,6 +5,7 @@ from mqtt.retained import retained
 
 import lib
 from admin import Admin
+from postgres import with_servers
 
 KEPT = {"version": 4, "clean": False}
 
@@ -113,7 +114,9 @@ def test_restore_repeats_and_skips_nothing(world):
 def test_session_continues_when_the_epoch_began_without_the_listener(world):
     relay = clients.Relay(world)
     client = relay.raw("be", **KEPT).subscribe("a/#", qos=1)
-    client.publish("a/q", "kept").receive("a/q", "kept")
+    relay.raw().publish("a/q", "read")
+    client.receive("a/q", "read")
+    client.settle()
     client.disconnect()
     relay.raw().publish("a/q", "unread")
     relay.stop()
@@ -125,6 +128,27 @@ def test_session_continues_when_the_epoch_began_without_the_listener(world):
     client = clients.Relay(world, data="restored").raw("be", **KEPT)
     client.receive("a/q", "unread")
     client.receive("a/q", "new")
+
+
+@with_servers
+def test_session_and_bridge_continue_after_a_copy_to_postgres(world, start):
+    broker = bridged.Scripted()
+    config = clients.ANONYMOUS + bridged.section(broker, 'push = "a/#"')
+    relay = bridged.Relay(world, config, listeners=("mqtt",))
+    client = relay.raw("be", **KEPT).subscribe("a/#", qos=1).publish("a/q", "read", qos=0)
+    client.receive("a/q", "read")
+    client.settle()
+    client.disconnect()
+    connection = broker.accept()
+    connection.receive("a/q", "read")
+    relay.counts("push", sent=1, backlog=0)
+    relay.stop()
+    url = start("fsync = off").url
+    world.twofold("store", "copy", "--data", "relay", url).succeeds()
+    relay = clients.Relay(world, config, "--store", url)
+    relay.raw().publish("a/q", "new")
+    relay.raw("be", **KEPT).receive("a/q", "new")
+    broker.accept().receive("a/q", "new")
 
 
 def test_bridge_continues_after_a_restore_with_a_new_key(world):
