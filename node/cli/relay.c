@@ -102,10 +102,12 @@ static tf_err read_config(const relay *r, tf_config **out, findings *found)
     const tf_ticket *ticket = r->flags.ticket.relays.count > 0 ? &r->flags.ticket : NULL;
     tf_err err = tf_config_load_enrolling(out, r->flags.config_path, ticket, errors);
     if (err == TF_OK) {
-        tf_config_override(*out, &r->flags.settings);
-        tf_config_mqtt_warn_if_open(*out, &r->flags.settings, r->flags.config_path, errors);
-        const tf_config *current = r->config != NULL ? r->config : *out;
-        found->is_json = found->is_json || (*out)->log_format == TF_LOG_JSON;
+        tf_config *config = *out;
+        TF_ASSERT(config != NULL);
+        tf_config_override(config, &r->flags.settings);
+        tf_config_mqtt_warn_if_open(config, &r->flags.settings, r->flags.config_path, errors);
+        const tf_config *current = r->config != NULL ? r->config : config;
+        found->is_json = found->is_json || config->log_format == TF_LOG_JSON;
         tf_log_set(r->log, TF_LOG_WARN, found->is_json ? TF_LOG_JSON : TF_LOG_LOGFMT);
         tf_config_report(errors, report_finding, found);
         tf_log_set(r->log, current->log_level, current->log_format);
