@@ -209,7 +209,7 @@ static size_t rank_of(const tf_mqtt_feed *feed)
 static void stop(tf_mqtt_feed *feed)
 {
     if (feed->source != NULL) {
-        tf_mqtt_retained_detach(feed->source, feed->tap.channel->deleted);
+        tf_mqtt_retained_detach(feed->source, feed->tap.channel != NULL && feed->tap.channel->deleted);
         feed->source = NULL;
     }
     tf_mqtt_tap_close(&feed->tap);
