@@ -2,6 +2,7 @@
 #ifndef TF_NODE_CONFIG_CONFIG_GATEWAY_H
 #define TF_NODE_CONFIG_CONFIG_GATEWAY_H
 
+#include "node/config/config_list.h"
 #include "node/sys/keyfile.h"
 
 #define TF_USER_NAME_MAX 64u
@@ -9,13 +10,10 @@
 #define TF_REALM_MAX 255u
 #define TF_GATEWAY_LIST_MAX 16u /* addresses, token secrets and token keys */
 
-typedef struct tf_config_list {
-    char **items;
-    size_t count;
-} tf_config_list;
-
 typedef enum tf_config_list_kind {
-    TF_LIST_ADDRESSES,
+    TF_LIST_WEBSOCKET_ADDRESSES,
+    TF_LIST_ADMIN_ADDRESSES,
+    TF_LIST_MQTT_ADDRESSES,
     TF_LIST_HOSTS,
     TF_LIST_CHANNELS,
     TF_LIST_TOPIC_CHANNELS, /* which may have {peer} */

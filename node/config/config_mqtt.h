@@ -1,28 +1,11 @@
-/* The values of the [mqtt] and [topic] sections, and of a [bridge] to a broker. Paths and texts are "" if unset. */
+/* The values of the [mqtt] section, and of a [bridge] to a broker. Paths and texts are "" if unset. */
 #ifndef TF_NODE_CONFIG_CONFIG_MQTT_H
 #define TF_NODE_CONFIG_CONFIG_MQTT_H
 
 #include "node/config/config_gateway.h"
-
-#define TF_CONFIG_TOPICS_MAX 256u        /* sections */
-#define TF_CONFIG_TOPIC_CHANNELS_MAX 16u /* of one section */
-#define TF_CONFIG_FILTER_MAX 255u        /* of a filter or a prefix in the file */
-#define TF_MQTT_DEFAULT_CHANNEL "mqtt"
+#include "node/config/config_topic.h"
 
 typedef enum tf_mqtt_refused { TF_MQTT_REFUSED_CLOSE, TF_MQTT_REFUSED_DROP } tf_mqtt_refused;
-
-typedef enum tf_config_topic_kind {
-    TF_TOPIC_PLAIN,  /* one channel, published to and read */
-    TF_TOPIC_SENDER, /* the filter has {sender}: channels that are only read */
-    TF_TOPIC_PEER    /* the filter and its one channel have {peer}: only published to */
-} tf_config_topic_kind;
-
-typedef struct tf_config_topic {
-    char filter[TF_CONFIG_FILTER_MAX + 1]; /* with + in place of {sender} or {peer} */
-    tf_config_topic_kind kind;
-    size_t name_at; /* the offset of that +. No wildcard precedes it, and a level follows it. */
-    tf_config_list channels;
-} tf_config_topic;
 
 typedef struct tf_config_mqtt {
     tf_config_list addresses; /* read it with TF_CONFIG_CHOOSE */
@@ -32,8 +15,9 @@ typedef struct tf_config_mqtt {
     char password_file[TF_PATH_MAX];
     char acl_file[TF_PATH_MAX];
     bool anonymous;
-    bool has_section;  /* the file has [mqtt] */
-    bool has_listener; /* by the file or a flag, after tf_config_override */
+    bool has_anonymous; /* the file has that key */
+    bool has_section;   /* the file has [mqtt] */
+    bool has_listener;  /* by the file or a flag, after tf_config_override */
     tf_mqtt_refused refused;
     uint32_t sessions;
     uint32_t filters; /* of one session */
@@ -81,6 +65,15 @@ typedef struct tf_config_broker {
 } tf_config_broker;
 
 struct tf_config;
+struct tf_config_errors;
+struct tf_config_flags;
+
+/* The key `anonymous` decides. Without it, accept = any admits anonymous clients. */
+bool tf_config_mqtt_admits_anonymous(const struct tf_config *config);
+/* Adds a warning if clients need no credentials where other settings suggest that they do. Call it after
+ * tf_config_override. */
+void tf_config_mqtt_warn_if_open(const struct tf_config *config, const struct tf_config_flags *flags, const char *path,
+                                 struct tf_config_errors *errors);
 
 /* The channel, possibly with {peer}, to which the listener or a broker's pull publishes the topics of section `at`, or
  * with topic_count all other topics. NULL: there is none. */

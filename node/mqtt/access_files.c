@@ -7,8 +7,6 @@
 #include <unistd.h>
 
 #include "node/config/secret.h"
-#include "node/front/front.h"
-#include "node/mqtt/access.h"
 
 #define FILE_MAX ((off_t)32 * 1024 * 1024)
 #define PATH_SHOWN 80u
@@ -86,12 +84,12 @@ void tf_mqtt_files_clear(tf_mqtt_files *files)
     *files = (tf_mqtt_files){0};
 }
 
-void tf_mqtt_access_check(const tf_config *config, tf_findings *findings)
+void tf_mqtt_files_check(const tf_config *config, tf_findings *findings)
 {
     const tf_config_mqtt *mqtt = &config->mqtt;
     char why[TF_WHY_MAX];
     tf_mqtt_files files = {0};
-    bool has_logins = mqtt->anonymous || config->accept == TF_ACCEPT_ANY || mqtt->tls_ca[0] != '\0' ||
+    bool has_logins = tf_config_mqtt_admits_anonymous(config) || mqtt->tls_ca[0] != '\0' ||
                       config->gateway.token_secrets.count + config->gateway.token_keys.count > 0;
     if (load(&files, false, mqtt->password_file, why) != TF_OK) {
         tf_findings_error(findings, "[mqtt] password_file", why);

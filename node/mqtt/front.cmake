@@ -1,10 +1,11 @@
 tf_library(tf_mqtt
     SOURCES
-        mqtt/access.c
         mqtt/access_files.c
         mqtt/acl.c
         mqtt/author.c
         mqtt/backlog.c
+        mqtt/backlog_read.c
+        mqtt/backlog_save.c
         mqtt/bridge/bridge.c
         mqtt/bridge/front.c
         mqtt/bridge/intake.c
@@ -23,11 +24,15 @@ tf_library(tf_mqtt
         mqtt/client_connect.c
         mqtt/client_input.c
         mqtt/conn.c
+        mqtt/eras.c
+        mqtt/eras_front.c
         mqtt/feed.c
         mqtt/filters.c
         mqtt/front.c
         mqtt/lane.c
         mqtt/lines.c
+        mqtt/logins.c
+        mqtt/message.c
         mqtt/outbox.c
         mqtt/passwords.c
         mqtt/peers.c

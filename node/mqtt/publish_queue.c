@@ -30,8 +30,9 @@ void tf_mqtt_report_refusal(const tf_mqtt_author *author, tf_slice topic, const 
 {
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(author);
     author->broker->counters.publishes_refused++;
-    TF_MQTT_LOG(author->broker, TF_LOG_WARN, "mqtt_publish_refused", tf_log_bytes("client", identity->client_id),
-                tf_log_bytes("user", identity->user), tf_mqtt_log_text("why", why), tf_log_bytes("topic", topic));
+    TF_MQTT_LOG(author->broker, TF_MQTT_LOG_WARN, "mqtt_publish_refused",
+                tf_mqtt_log_bytes("client", identity->client_id), tf_mqtt_log_bytes("user", identity->user),
+                tf_mqtt_log_text("why", why), tf_mqtt_log_bytes("topic", topic));
 }
 
 /* -- publishes ----------------------------------------------------------------------------------------------------- */
@@ -44,13 +45,15 @@ static size_t charge_of(const tf_mqtt_publish *publish)
 
 static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_slice meta, tf_slice body)
 {
-    const tf_mqtt_broker *broker = queue->tasks->broker;
+    tf_mqtt_broker *broker = queue->tasks->broker;
     size_t size = sizeof(tf_mqtt_publish) + topic.len + meta.len + body.len;
     tf_mqtt_publish *publish = tf_alloc(broker->mem, size);
     if (publish == NULL) {
         return NULL;
     }
     *publish = (tf_mqtt_publish){.queue = queue, .arrived = broker->now, .reloads = broker->reloads, .size = size};
+    publish->routed = broker->reloads;
+    broker->publishes++;
     uint8_t *at = publish->bytes;
     publish->topic = tf_keep(&at, topic);
     publish->send.meta = tf_keep(&at, meta);
@@ -65,13 +68,16 @@ static tf_mqtt_publish *append(tf_mqtt_publish_queue *queue, tf_slice topic, tf_
 void tf_mqtt_publish_free(tf_mqtt_publish *publish)
 {
     tf_mqtt_publish_queue *queue = publish->queue;
+    tf_mqtt_broker *broker = queue->tasks->broker;
+    broker->publishes--;
+    broker->misrouted -= publish->routed != broker->reloads;
     queue->bytes -= charge_of(publish);
     *queue->memory -= publish->size;
-    queue->idle_at = queue->tasks->broker->now + IDLE;
+    queue->idle_at = broker->now + IDLE;
     tf_list_remove(&publish->in_queue);
     tf_mqtt_waiter_cancel(&publish->waiter);
     tf_mqtt_author_release(publish->author);
-    tf_free(queue->tasks->broker->mem, publish, publish->size);
+    tf_free(broker->mem, publish, publish->size);
 }
 
 tf_mqtt_publish *tf_mqtt_publish_queue_next(const tf_mqtt_publish_queue *queue, const tf_mqtt_publish *after)
@@ -175,10 +181,10 @@ static void on_delayed(tf_mqtt_lane *lane)
     tf_mqtt_broker *broker = lane->author->broker;
     const tf_mqtt_identity *identity = tf_mqtt_author_identity(lane->author);
     broker->counters.publishes_delayed++;
-    TF_MQTT_LOG(broker, TF_LOG_WARN, "mqtt_publish_delayed", tf_log_bytes("client", identity->client_id),
-                tf_log_bytes("user", identity->user), tf_log_bytes("channel", tf_mqtt_lane_name(lane)),
-                tf_log_bytes("code", tf_refusal_code(lane->delay)),
-                tf_log_bytes("why", tf_refusal_message(lane->delay)));
+    TF_MQTT_LOG(broker, TF_MQTT_LOG_WARN, "mqtt_publish_delayed", tf_mqtt_log_bytes("client", identity->client_id),
+                tf_mqtt_log_bytes("user", identity->user), tf_mqtt_log_bytes("channel", tf_mqtt_lane_name(lane)),
+                tf_mqtt_log_bytes("code", tf_refusal_code(lane->delay)),
+                tf_mqtt_log_bytes("why", tf_refusal_message(lane->delay)));
 }
 
 static tf_mqtt_lane *lane_for(tf_mqtt_publish_queue *queue, tf_mqtt_author *author, tf_slice channel)

@@ -26,8 +26,10 @@ TF_MUST_CHECK tf_err tf_mqtt_retained_new(tf_mqtt_retained **out, tf_mqtt_broker
                                           struct tf_mqtt_records *records);
 /* End all walks first. NULL is fine. */
 void tf_mqtt_retained_free(tf_mqtt_retained *retained);
+/* Also after a reload, which may end holds on trims. Messages stay under their topics if a route or a limit changes. */
 tf_time tf_mqtt_retained_run(tf_mqtt_retained *retained);
-void tf_mqtt_retained_reload(tf_mqtt_retained *retained);
+/* A peer may have been removed. The next run clears the topics under its {sender} prefix. */
+void tf_mqtt_retained_check_senders(tf_mqtt_retained *retained);
 /* While the broker drains, it writes a last checkpoint. True once that is done, or cannot be. */
 bool tf_mqtt_retained_is_drained(const tf_mqtt_retained *retained);
 
@@ -43,6 +45,8 @@ bool tf_mqtt_retained_is_loaded(const tf_mqtt_retained *retained);
  * until tf_mqtt_retained_detach. TF_ERR_NOMEM. */
 TF_MUST_CHECK tf_err tf_mqtt_retained_attach(tf_mqtt_retained *retained, tf_slice channel,
                                              tf_mqtt_retained_source **out, uint64_t *next);
+/* Before tf_mqtt_retained_attach: the history before `end` is the same in the new epoch, and needs no replay. */
+void tf_mqtt_retained_carry(tf_mqtt_retained *retained, const tf_channel *channel, uint64_t old_epoch, uint64_t end);
 /* The feed has ended. The channel's messages stay retained unless it was deleted. */
 void tf_mqtt_retained_detach(tf_mqtt_retained_source *source, bool is_deleted);
 /* A valid message with the retain flag; an empty body clears its topic. `channel` is ignored. Call it before
