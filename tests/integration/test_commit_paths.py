@@ -1,4 +1,4 @@
-"""Small commits in quick succession use Linux AIO, or the writer thread where that is refused. Both keep every ack."""
+"""Small commits in quick succession use io_uring, or the writer thread where that is refused. Both keep every ack."""
 # only in: ci extra
 import json
 import os
@@ -38,10 +38,14 @@ def kill_under_load(world):
         check_acked_are_stored(world, pub, lines, f"relay{number}")
 
 
-def fill_under_load(world):
+def own_ext4(world):
     os.truncate(world.write("image", ""), 64 << 20)
     subprocess.run(["mkfs.ext4", "-q", "-b", "4096", "-m", "0", world.path("image")], check=True, capture_output=True)
-    with machine.mounted(world, "-o", "loop", world.path("image")):
+    return machine.mounted(world, "-o", "loop", world.path("image"))
+
+
+def fill_under_load(world):
+    with own_ext4(world):
         relay = world.relay(*NARROW, data="disk/relay")
         world.pub(relay.uri, "first", "message").succeeds()
         disk = os.statvfs(world.path("disk"))
@@ -58,9 +62,24 @@ def test_a_kill_under_load_loses_no_ack(world):
     kill_under_load(world)
 
 
-def test_a_kill_under_load_loses_no_ack_where_aio_is_refused(world):
+def test_a_kill_under_load_loses_no_ack_where_io_uring_is_refused(world):
     machine.control(world)
     kill_under_load(world)
+
+
+@lib.long
+def test_the_relay_answers_while_its_file_system_is_frozen(world):
+    with own_ext4(world):
+        relay = world.relay(*NARROW, data="disk/relay")
+        pub, lines = publish(world, relay)
+        pub.out.wait_lines(500)
+        subprocess.run(["fsfreeze", "--freeze", world.path("disk")], check=True)
+        try:
+            world.twofold("ping", "-i", world.key("sub"), relay.uri, "--count", "2").ends(lib.OK)
+        finally:
+            subprocess.run(["fsfreeze", "--unfreeze", world.path("disk")], check=True)
+        pub.ends(lib.OK)
+        assert stored(world, relay) == lines
 
 
 @lib.long
@@ -69,7 +88,7 @@ def test_a_disk_that_fills_loses_no_ack(world):
 
 
 @lib.long
-def test_a_disk_that_fills_loses_no_ack_where_aio_is_refused(world):
+def test_a_disk_that_fills_loses_no_ack_where_io_uring_is_refused(world):
     machine.control(world)
     fill_under_load(world)
 

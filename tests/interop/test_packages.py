@@ -124,7 +124,7 @@ def check_sandbox(run):
 
 
 def check_quick_commits(run):
-    """These use Linux AIO where the disk allows it, which the filter of system calls must survive."""
+    """These use io_uring where the disk allows it, which the filter of system calls must survive."""
     pid = state(run, "MainPID")
     run(f"seq 500 | twofold pub -i alice.key --max-in-flight 1 {URI} quick")
     assert state(run, "MainPID") == pid

@@ -26,10 +26,10 @@ static struct {
 } unset, *control = &unset;
 
 /* As a sandbox does. Every commit then ends in fdatasync, where it can be held. */
-static void refuse_aio(void)
+static void refuse_io_uring(void)
 {
     struct sock_filter rules[] = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-                                  BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_setup, 0, 1),
+                                  BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_uring_setup, 0, 1),
                                   BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM),
                                   BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)};
     struct sock_fprog filter = {sizeof(rules) / sizeof(rules[0]), rules};
@@ -47,7 +47,7 @@ __attribute__((constructor)) static void attach(void)
         abort();
     }
     (void)close(fd);
-    refuse_aio();
+    refuse_io_uring();
 }
 
 static int moved_clock(clockid_t clock, struct timespec *out)

@@ -1,9 +1,11 @@
 #include "node/store/log/async_write.h"
 
 #include <errno.h>
-#include <linux/aio_abi.h>
+#include <linux/io_uring.h>
+#include <poll.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -14,22 +16,17 @@
 #define PROBES 8u         /* if so many submissions in a row sleep, the file system may not honor RWF_NOWAIT */
 #define PAUSE_MIN (10 * TF_MS)
 #define PAUSE_MAX (3600 * TF_SECOND)
-#define RING_MAGIC 0xa10a10a1u
 
-/* The start of the completion queue, which the kernel maps at the address that serves as the context's id. */
+/* A ring with one entry. */
 typedef struct ring {
-    unsigned id;
-    unsigned size;
-    _Atomic unsigned head;
-    _Atomic unsigned tail;
-    unsigned magic;
+    struct io_uring_params layout;
+    uint8_t *queues; /* both, in one mapping */
+    struct io_uring_sqe *request;
+    int fd; /* -1: not set up */
 } ring;
 
 struct tf_async_writer {
-    union {
-        aio_context_t id; /* 0: not set up */
-        const ring *ring;
-    } context;
+    ring ring;
     uint8_t *buffer;
     size_t len; /* of the write in progress */
     tf_time last;
@@ -41,9 +38,43 @@ struct tf_async_writer {
     bool is_unusable;
 };
 
+static size_t queues_size(const ring *r)
+{
+    size_t completions = r->layout.cq_off.cqes + r->layout.cq_entries * sizeof(struct io_uring_cqe);
+    size_t submissions = r->layout.sq_off.array + r->layout.sq_entries * sizeof(uint32_t);
+    return completions > submissions ? completions : submissions;
+}
+
+static _Atomic uint32_t *counter(const ring *r, uint32_t offset)
+{
+    return (_Atomic uint32_t *)(void *)(r->queues + offset);
+}
+
+static void *map(const ring *r, size_t size, off_t offset)
+{
+    void *at = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_POPULATE, r->fd, offset);
+    return at == MAP_FAILED ? NULL : at;
+}
+
+static bool open_ring(ring *r, int event_fd)
+{
+    r->fd = (int)syscall(SYS_io_uring_setup, 1, &r->layout);
+    if (r->fd < 0 || (r->layout.features & IORING_FEAT_SINGLE_MMAP) == 0) {
+        return false;
+    }
+    r->queues = map(r, queues_size(r), IORING_OFF_SQ_RING);
+    r->request = map(r, sizeof(*r->request), IORING_OFF_SQES);
+    return r->queues != NULL && r->request != NULL &&
+           syscall(SYS_io_uring_register, r->fd, IORING_REGISTER_EVENTFD, &event_fd, 1) == 0;
+}
+
 tf_async_writer *tf_async_writer_new(void)
 {
-    return calloc(1, sizeof(tf_async_writer));
+    tf_async_writer *writer = calloc(1, sizeof(*writer));
+    if (writer != NULL) {
+        writer->ring.fd = -1;
+    }
+    return writer;
 }
 
 void tf_async_writer_free(tf_async_writer *writer)
@@ -51,21 +82,20 @@ void tf_async_writer_free(tf_async_writer *writer)
     if (writer == NULL) {
         return;
     }
-    if (writer->context.id != 0) {
-        (void)syscall(SYS_io_destroy, writer->context.id);
+    if (writer->ring.queues != NULL) {
+        (void)munmap(writer->ring.queues, queues_size(&writer->ring));
+    }
+    if (writer->ring.request != NULL) {
+        (void)munmap(writer->ring.request, sizeof(*writer->ring.request));
+    }
+    if (writer->ring.fd >= 0) {
+        (void)close(writer->ring.fd);
     }
     free(writer->buffer);
     free(writer);
 }
 
-static bool set_up(tf_async_writer *writer)
-{
-    writer->buffer = aligned_alloc(PAGE, TF_ASYNC_WRITE_MAX);
-    return writer->buffer != NULL && syscall(SYS_io_setup, 1, &writer->context.id) == 0 &&
-           writer->context.ring->magic == RING_MAGIC;
-}
-
-uint8_t *tf_async_writer_admit(tf_async_writer *writer, tf_time now)
+uint8_t *tf_async_writer_admit(tf_async_writer *writer, tf_time now, int event_fd)
 {
     bool is_quick = now - writer->last < QUICK;
     writer->last = now;
@@ -73,8 +103,9 @@ uint8_t *tf_async_writer_admit(tf_async_writer *writer, tf_time now)
         writer->streak = is_quick ? writer->streak + 1 : 0;
         return NULL;
     }
-    if (writer->context.id == 0 && !writer->is_unusable) {
-        writer->is_unusable = !set_up(writer);
+    if (writer->buffer == NULL && !writer->is_unusable) {
+        writer->buffer = aligned_alloc(PAGE, TF_ASYNC_WRITE_MAX);
+        writer->is_unusable = writer->buffer == NULL || !open_ring(&writer->ring, event_fd);
     }
     return writer->is_unusable || now < writer->paused_until ? NULL : writer->buffer;
 }
@@ -100,22 +131,21 @@ static void note_submission(tf_async_writer *writer, bool has_slept)
     writer->paused_until = writer->last + writer->pause;
 }
 
-bool tf_async_writer_start(tf_async_writer *writer, int fd, uint64_t offset, size_t len, int event_fd)
+bool tf_async_writer_start(tf_async_writer *writer, int fd, uint64_t offset, size_t len)
 {
-    struct iocb request = {.aio_lio_opcode = IOCB_CMD_PWRITE,
-                           .aio_rw_flags = RWF_DSYNC | RWF_NOWAIT,
-                           .aio_fildes = (uint32_t)fd,
-                           .aio_buf = (uintptr_t)writer->buffer,
-                           .aio_nbytes = len,
-                           .aio_offset = (int64_t)offset,
-                           .aio_flags = IOCB_FLAG_RESFD,
-                           .aio_resfd = (uint32_t)event_fd};
-    struct iocb *requests[] = {&request};
+    const ring *r = &writer->ring;
+    *r->request = (struct io_uring_sqe){.opcode = IORING_OP_WRITE,
+                                        .fd = fd,
+                                        .off = offset,
+                                        .addr = (uintptr_t)writer->buffer,
+                                        .len = (uint32_t)len,
+                                        .rw_flags = RWF_DSYNC | RWF_NOWAIT};
+    (void)atomic_fetch_add(counter(r, r->layout.sq_off.tail), 1);
     /* Whether a write sleeps can depend on its size and its place in the file, so a sample is always watched. */
     bool probes = writer->slept > 0 || writer->probed++ % (PROBES * PROBES) < PROBES;
     long before = probes ? sleeps() : 0;
-    if (syscall(SYS_io_submit, writer->context.id, 1L, requests) != 1) {
-        writer->is_unusable = errno != EAGAIN;
+    if (syscall(SYS_io_uring_enter, r->fd, 1, 0, 0, NULL, 0) != 1) {
+        writer->is_unusable = true; /* so the request, which is still queued, is never submitted */
         return false;
     }
     note_submission(writer, probes && sleeps() != before);
@@ -125,23 +155,22 @@ bool tf_async_writer_start(tf_async_writer *writer, int fd, uint64_t offset, siz
 
 tf_err tf_async_writer_finish(tf_async_writer *writer, bool waits)
 {
-    const ring *queue = writer->context.ring;
-    struct io_event event = {0};
-    long count = 0;
-    if (!waits && atomic_load(&queue->head) == atomic_load(&queue->tail)) {
-        return TF_ERR_AGAIN;
+    const ring *r = &writer->ring;
+    const struct io_cqring_offsets *at = &r->layout.cq_off;
+    uint32_t head = atomic_load(counter(r, at->head));
+    while (head == atomic_load(counter(r, at->tail))) {
+        if (!waits) {
+            return TF_ERR_AGAIN;
+        }
+        (void)poll(&(struct pollfd){.fd = r->fd, .events = POLLIN}, 1, -1);
     }
-    do {
-        count = syscall(SYS_io_getevents, writer->context.id, 1L, 1L, &event, NULL);
-    } while (count < 0 && errno == EINTR);
-    if (count == 1 && event.res == (int64_t)writer->len) {
+    const struct io_uring_cqe *completions = (const void *)(r->queues + at->cqes);
+    int result = completions[head % r->layout.cq_entries].res;
+    atomic_store(counter(r, at->head), head + 1);
+    if (result == (int)writer->len) {
         return TF_OK;
     }
-    if (count != 1) {
-        writer->is_unusable = true;
-        return TF_ERR_IO;
-    }
-    errno = event.res < 0 ? (int)-event.res : EAGAIN; /* a short write is made again, like a declined one */
+    errno = result < 0 ? -result : EAGAIN; /* a short write is made again, like a declined one */
     writer->is_unusable = writer->is_unusable || errno == EINVAL || errno == EOPNOTSUPP;
     return errno == EAGAIN || errno == EINVAL || errno == EOPNOTSUPP ? TF_ERR_USAGE : TF_ERR_IO;
 }

@@ -230,9 +230,9 @@ static tf_err disk_write_at(void *ctx, tf_file *file, uint64_t offset, const tf_
 static bool disk_start_write(void *ctx, tf_file *file, uint64_t offset, const tf_slice parts[], size_t count, int event_fd)
 {
     const tf_disk_files *disk = ctx;
-    uint8_t *buffer = tf_async_writer_admit(disk->async, tf_edge_now());
+    uint8_t *buffer = tf_async_writer_admit(disk->async, tf_edge_now(), event_fd);
     return buffer != NULL && suits_direct(file, offset, parts, count) && set_direct(file, true) &&
-           tf_async_writer_start(disk->async, file->fd, offset, gather(buffer, parts, count), event_fd);
+           tf_async_writer_start(disk->async, file->fd, offset, gather(buffer, parts, count));
 }
 
 static tf_err disk_finish_write(void *ctx, bool waits)
