@@ -92,16 +92,33 @@ static void release_id(tf_mqtt_outflow *outflow, flight *f)
     f->is_released = false;
 }
 
+/* The ids in use ascend with their messages, because a start after a crash releases them all in that order. 0: none. */
+static uint16_t free_qos2_id(const tf_mqtt_outflow *outflow)
+{
+    uint16_t highest = TF_MQTT_OUTFLOW_QOS2_IDS;
+    while (highest > 0 && outflow->by_id[highest] == NULL) {
+        highest--;
+    }
+    return highest < TF_MQTT_OUTFLOW_QOS2_IDS ? (uint16_t)(highest + 1) : 0;
+}
+
+static uint16_t free_qos1_id(tf_mqtt_outflow *outflow)
+{
+    const unsigned count = TF_MQTT_OUTFLOW_IDS - TF_MQTT_OUTFLOW_QOS2_IDS;
+    for (unsigned tries = 0; tries < count; tries++) {
+        uint16_t id = (uint16_t)(TF_MQTT_OUTFLOW_QOS2_IDS + 1 + outflow->last_id++ % count);
+        if (outflow->by_id[id] == NULL) {
+            return id;
+        }
+    }
+    return 0;
+}
+
 static bool take_id(tf_mqtt_outflow *outflow, flight *f)
 {
-    unsigned first = f->qos == 2 ? 1 : TF_MQTT_OUTFLOW_QOS2_IDS + 1;
-    unsigned count = f->qos == 2 ? TF_MQTT_OUTFLOW_QOS2_IDS : TF_MQTT_OUTFLOW_IDS - TF_MQTT_OUTFLOW_QOS2_IDS;
-    for (unsigned tries = 0; f->id == 0 && tries < count; tries++) {
-        uint16_t id = (uint16_t)(first + outflow->last_id++ % count);
-        if (outflow->by_id[id] == NULL) {
-            outflow->by_id[id] = f;
-            f->id = id;
-        }
+    if (f->id == 0) {
+        f->id = f->qos == 2 ? free_qos2_id(outflow) : free_qos1_id(outflow);
+        outflow->by_id[f->id] = f->id != 0 ? f : NULL;
     }
     return f->id != 0;
 }
