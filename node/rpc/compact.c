@@ -38,13 +38,14 @@ typedef struct field {
 } field;
 
 typedef struct form {
-    const char *method; /* NULL: a resolve */
+    tf_slice method; /* empty: a resolve */
     bool has_result;
     size_t count;
     const field *fields;
 } form;
 
 #define KEY(text) .key = (text), .key_len = sizeof(text) - 1
+#define METHOD(text) .method.data = (const uint8_t *)(text), .method.len = sizeof(text) - 1
 #define FIELDS(array) sizeof(array) / sizeof((array)[0]), array
 
 static const field send_fields[] = {
@@ -82,11 +83,11 @@ static const field confirm_fields[] = {
 };
 
 static const form forms[FORM_COUNT] = {
-    [SEND] = {"send", true, FIELDS(send_fields)},
-    [ACK] = {NULL, false, FIELDS(ack_fields)},
-    [ACTIVITY] = {"activity", false, FIELDS(activity_fields)},
-    [CONFIRM] = {"confirm", false, FIELDS(confirm_fields)},
-    [CONFIRM_WITH_RESULT] = {"confirm", true, FIELDS(confirm_fields)},
+    [SEND] = {METHOD("send"), .has_result = true, FIELDS(send_fields)},
+    [ACK] = {METHOD(""), .has_result = false, FIELDS(ack_fields)},
+    [ACTIVITY] = {METHOD("activity"), .has_result = false, FIELDS(activity_fields)},
+    [CONFIRM] = {METHOD("confirm"), .has_result = false, FIELDS(confirm_fields)},
+    [CONFIRM_WITH_RESULT] = {METHOD("confirm"), .has_result = true, FIELDS(confirm_fields)},
 };
 
 /* A session message, apart from its map. */
@@ -206,7 +207,7 @@ static tf_slice match_envelope(const tf_message *m, envelope *out)
     }
     for (form_id id = SEND; m->kind == TF_MESSAGE_DELIVER && m->refs.count == 0 && id < FORM_COUNT; id++) {
         if (id != ACK && forms[id].has_result == m->has_result &&
-            tf_slice_eq(m->method, tf_slice_str(forms[id].method))) {
+            tf_slice_eq(m->method, forms[id].method)) {
             *out = (envelope){id, 0, m->ack_delta, m->target, m->has_result ? m->result : 0};
             return m->args;
         }
@@ -427,7 +428,7 @@ static void write_head(tf_writer *w, const envelope *e, size_t map_len)
         tf_mp_wr_uint(w, TF_RESOLUTION_DATA);
     } else {
         tf_mp_wr_uint(w, e->target);
-        tf_mp_wr_str(w, tf_slice_str(forms[e->form].method));
+        tf_mp_wr_str(w, forms[e->form].method);
     }
     if (map_len < 256) {
         tf_wr_u16(w, (uint16_t)(0xc400u | map_len));
