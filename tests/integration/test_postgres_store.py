@@ -1,4 +1,5 @@
 """The store suite on PostgreSQL, the start of a relay on it, and `store copy`."""
+# only in: ci extra
 # takes long
 import concurrent.futures
 import json
