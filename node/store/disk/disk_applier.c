@@ -18,7 +18,7 @@
 #define TIGHT_STEP_BYTES ((size_t)128 * 1024) /* or, when space is tight, one for so much of the apply unit */
 #define TIGHT_UNITS 16u  /* space is tight below so many apply units */
 #define OWED_STEPS 4u    /* steps of deletion that go before the next batch, so that it keeps up under load */
-#define BULK_GROUP_BYTES 16384u /* groups of this average size gain little from pre-written segments */
+#define BULK_GROUP_BYTES 32768u /* groups of this average size gain little from pre-written segments */
 #define DRAIN_PIECES 16u        /* per apply unit */
 
 typedef enum apply_mode {

@@ -9,7 +9,7 @@
 #define LABEL_FRAME (TF_LOG_GROUP_HEADER + TF_LOG_BLOCK) /* the header and padding of labels, at most */
 #define BACKLOG_MAX (32u << 20) /* bytes in memory that await the index; beyond it, a group waits for the next batch */
 #define ASYNC_OPS_MAX 256u
-#define ASYNC_BYTES_MAX (32u << 10)
+#define ASYNC_BYTES_MAX (64u << 10)
 #define RECORD_DELAY_MS 10 /* from an asynchronous commit to tf_disk_record_durable, which may wait for the disk */
 
 /* A group on its way: ops are written in chunks that fit a segment. */

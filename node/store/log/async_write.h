@@ -10,7 +10,7 @@
 
 #include "proto/types.h"
 
-#define TF_ASYNC_WRITE_MAX 16384u
+#define TF_ASYNC_WRITE_MAX 32768u
 
 typedef struct tf_async_writer tf_async_writer;
 
