@@ -75,6 +75,7 @@ def test_javascript_passes_eslint_and_tsc(world):
     shutil.copytree(CHAT, world.path("chat"))
     example(world, "js", "client.mjs")
     shutil.copy(ROOT / "node/admin/page/status.js", world.folder)
+    shutil.copy(ROOT / "tests/interop/mqtt/load.mjs", world.folder)
     tsc = "tsc --noEmit --checkJs --strict --skipLibCheck --target es2022 --module es2022 chat/chat.js"
     for command in "eslint .", tsc + " --moduleDetection force status.js":
         check = node(world, *f"node_modules/.bin/{command}".split())
