@@ -1,4 +1,5 @@
 // See load.py. clients.node() provides `mqtt` and `args`.
+/* global args, mqtt */
 import readline from "node:readline";
 
 const [port, ...versions] = args;
