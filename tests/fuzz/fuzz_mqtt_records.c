@@ -4,6 +4,7 @@
 #include "node/lab/sim/support.h"
 #include "node/mqtt/records_rows.h"
 #include "node/mqtt/retained.h"
+#include "node/mqtt/routes.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/support/mqtt_table.h"
 
@@ -56,6 +57,7 @@ static void load_retained(tf_rows *rows)
     tf_mqtt_retained *retained = NULL;
     tf_hub_config config = {.mem = tf_test_mem(), .rand = tf_test_rand(1)};
     TF_ASSERT(tf_hub_new(&broker.hub, &config) == TF_OK);
+    TF_ASSERT(tf_mqtt_routes_new(&broker.routes, broker.mem, NULL, 0, NULL) == TF_OK);
     tf_mqtt_records *records = tf_test_records(&table, (tf_mqtt_records_config){.mem = broker.mem, .wake = wake}, rows);
     TF_ASSERT(tf_mqtt_retained_new(&retained, &broker, records) == TF_OK);
     (void)tf_mqtt_retained_run(retained);
@@ -64,6 +66,7 @@ static void load_retained(tf_rows *rows)
     TF_ASSERT(broker.counters.retained_bytes == 0);
     tf_mqtt_retained_free(retained);
     tf_mqtt_records_free(records);
+    tf_mqtt_routes_free(broker.routes);
     tf_hub_free(broker.hub);
 }
 

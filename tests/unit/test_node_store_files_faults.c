@@ -180,8 +180,8 @@ static bool supports_direct(const world *w)
 /* A reader keeps the whole file in the cache, while commits of all sizes go through the cache or past it. */
 static void commit_and_read(const world *w)
 {
-    static const size_t sizes[] = {512, 512, 16384, 16896, 1024, 700, 324, 512, 65536, 512};
-    static uint8_t expected[128u << 10];
+    static const size_t sizes[] = {512, 512, 32768, 33280, 1024, 700, 324, 512, 65536, 512};
+    static uint8_t expected[256u << 10];
     static uint8_t read[sizeof(expected)];
     tf_file *reader = NULL;
     tf_file *writer = NULL;
