@@ -98,7 +98,9 @@ def test_bad_input_ends_only_its_connection(world):
     metrics = admin.Admin(world).metrics()
     assert metrics["mqtt_timeouts_total"] == 4 and metrics["mqtt_connects_refused_total"] == 4
     assert metrics["mqtt_protocol_errors_total"] == len(malformed(4)) + len(malformed(5)) + 4
-    assert len(relay.relay.events("mqtt_protocol_error")) < 10 and "eyJsecret" not in relay.relay.err.text()
+    log = relay.relay.err.text()
+    assert "the client speaks TLS" in log and "eyJsecret" not in log
+    assert 0 < log.count('why="the packet is larger') <= 5  # of 6, because the log is limited for each cause
 
     clock.holds_syncs = 1
     watcher.send(wire.publish(5, "a", qos=1)).settle()
