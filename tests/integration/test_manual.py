@@ -8,6 +8,7 @@ A comment on the first line of a block instructs both the reader and this test:
     keep running        the last command stays in the foreground; it is ready when it prints a line
     via ROUTE           after this block, the running publisher receives acks by that route
 """
+# only in: ci extra
 import glob
 import json
 import os

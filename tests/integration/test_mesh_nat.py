@@ -1,4 +1,5 @@
 """Members and callers behind NATs: direct routes, and circuits over several uplinks. Needs root."""
+# only in: ci extra
 import functools
 import getpass
 import os

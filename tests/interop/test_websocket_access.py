@@ -1,4 +1,5 @@
 """Tokens, rights, guests, TLS and the configuration of the gateway."""
+# only in: ci extra
 import base64
 import hashlib
 import json
