@@ -182,6 +182,23 @@ START_TEST(db_merge_goes_on_after_reopening)
 }
 END_TEST
 
+START_TEST(db_run_without_parts_is_dropped_after_reopening)
+{
+    world_set_up();
+    world_create(1);
+    world_store(1, 1, 100, 0);
+    forget_below(1, 20000);
+    for (bool more = true; more;) {
+        ck_assert_int_eq(tf_db_reclaim(world_db, 50, &more), TF_OK);
+    }
+    ck_assert_uint_eq(world_get_stats().key_runs, 1);
+    world_reopen();
+    collect_all();
+    ck_assert_uint_eq(world_get_stats().key_runs, 0);
+    world_tear_down();
+}
+END_TEST
+
 int main(void)
 {
     const TTest *const tests[] = {db_keys_are_found_through_merges,
@@ -189,6 +206,7 @@ int main(void)
                                   db_forgotten_keys_go_and_may_come_again,
                                   db_keys_all_come_while_others_are_added,
                                   db_merge_goes_on_after_reopening,
+                                  db_run_without_parts_is_dropped_after_reopening,
                                   NULL};
     return tf_test_run_waiting("node/store/db_keys", tests);
 }

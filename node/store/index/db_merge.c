@@ -29,7 +29,7 @@ static int by_hash(const void *a, const void *b)
 /* Sorts by hash, and keeps the newest of the entries with the same key. */
 static void sort_entries(tf_db_entries *entries)
 {
-    qsort(entries->at, entries->count, sizeof(*entries->at), by_hash);
+    tf_db_sort(entries->at, entries->count, sizeof(*entries->at), by_hash);
     size_t kept = 0;
     for (size_t i = 0; i < entries->count; i++) {
         size_t k = kept;
