@@ -387,7 +387,7 @@ tf_err tf_monitor_survey(tf_monitor *m, tf_survey *out)
     tf_node_get_stats(m->node, &node);
     *out = (tf_survey){.accounts = calloc(m->count + 1, sizeof(tf_account)),
                        .account_count = m->count + 1,
-                       .rows = calloc(m->count + node.sessions_now + 1, sizeof(tf_peer_row))};
+                       .rows = calloc(m->count + (size_t)node.sessions_now + 1, sizeof(tf_peer_row))};
     if (out->accounts == NULL || out->rows == NULL) {
         return TF_ERR_NOMEM;
     }

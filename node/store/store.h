@@ -108,8 +108,8 @@ typedef struct tf_store_op {
     uint64_t replaces;
     tf_slice archive;
     tf_skip skip;   /* APPEND to a mirror, unless NONE: a gap from `seq` to message.seq in place of a message */
-    bool is_mirror; /* CREATE */
     tf_reserve_use reserve; /* APPEND; the same for all of a channel in one group */
+    bool is_mirror;         /* CREATE */
     /* APPEND to a shared store: */
     bool is_duplicate;  /* out: nothing was stored, because the key exists */
     tf_refusal if_new;  /* unless NONE, the op only looks up its key, and this is its outcome if there is none */

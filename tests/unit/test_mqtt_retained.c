@@ -183,7 +183,7 @@ static void step(tf_test_random *random, char bodies[TOPICS][8])
     unsigned choice = (unsigned)tf_test_random_below(random, 100);
     size_t index = (size_t)tf_test_random_below(random, TOPICS);
     if (choice < 10) {
-        (void)snprintf(bodies[index], 8, choice < 3 ? "" : "%u", (unsigned)stored().head);
+        (void)snprintf(bodies[index], choice < 3 ? 1 : 8, "%u", (unsigned)stored().head); /* some are empty */
         publish((char[]){(char)('0' + index), '\0'}, bodies[index]);
     } else if (choice < 35) {
         publish("", "not retained");

@@ -281,7 +281,7 @@ void sim_socket_put(sim_socket *socket, tf_slice bytes)
     sim_buffer *in = &socket->in;
     if (in->to + bytes.len >= in->room) {
         size_t kept = unread(socket);
-        in->room = tf_time_max(in->room, 2 * (kept + bytes.len) + 1);
+        in->room = (size_t)tf_time_max(in->room, 2 * (kept + bytes.len) + 1);
         in->data = net_must(realloc(in->data, in->room));
         memmove(in->data, in->data + in->from, kept);
         in->from = 0;

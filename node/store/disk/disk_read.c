@@ -182,7 +182,7 @@ static void set_problem(tf_disk_store *store, bool has_problem)
 /* Nothing is read ahead after a larger block. */
 static size_t small_size(const tf_disk_store *store)
 {
-    return store->config.cache_bytes / TF_DISK_READS;
+    return (size_t)(store->config.cache_bytes / TF_DISK_READS);
 }
 
 /* After an I/O error the block will be requested again, so the reader pauses first. */
