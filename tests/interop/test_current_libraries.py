@@ -25,10 +25,11 @@ def install(world, name, packages, *libraries):
     if shutil.which("micromamba") is None:
         raise lib.Skip("micromamba is not installed")
     prefix = os.path.join(CACHE, name)
-    verb = "update" if os.path.isdir(prefix + "/conda-meta") else "create"
-    done = subprocess.run(["micromamba", verb, "-yq", "-p", prefix, "--override-channels", "-c", "conda-forge",
-                           *packages], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+    # `update` refuses a package that an older prefix lacks.
+    for verb in ("install", "update") if os.path.isdir(prefix + "/conda-meta") else ("create",):
+        done = subprocess.run(["micromamba", verb, "-y", "-p", prefix, "--override-channels", "-c", "conda-forge",
+                               *packages], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
     # The prefix also holds libraries, such as the sanitizers' run time, that must not replace the system's.
     folder = world.path("libraries")
     os.mkdir(folder)
