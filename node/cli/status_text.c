@@ -108,7 +108,7 @@ static void print_traffic(const json_t *traffic, FILE *out)
                       size(traffic, "metered_sent_bytes").text, when(traffic, "metered", ", in use"));
     }
     if (json_is_true(json_object_get(traffic, "compress"))) {
-        (void)fprintf(out, "  compression: on, saved %s received, %s sent\n",
+        (void)fprintf(out, "  compression: on, received %s less, sent %s less\n",
                       size(traffic, "saved_received_bytes").text, size(traffic, "saved_sent_bytes").text);
     }
 }
