@@ -59,7 +59,7 @@ void tf_disk_store_close(tf_disk_store *store);
 
 tf_store tf_disk_store_get(tf_disk_store *store);
 const tf_disk_report *tf_disk_store_report(const tf_disk_store *store);
-/* A descriptor that can be read from when `poll` may have something to say. The store's; poll empties it. */
+/* The store's eventfd, which is signalled when `poll` may have news. Nothing reads it, so watch it edge-triggered. */
 int tf_disk_store_fd(const tf_disk_store *store);
 /* How often the state (tf_store_stats) has changed: cheap to ask. */
 uint64_t tf_disk_store_turns(const tf_disk_store *store);
