@@ -138,7 +138,7 @@ def test_forwarded_data_on_a_stalled_link_is_discarded(world):
     threading.Thread(target=flood, daemon=True).start()
     service.forward.out.wait_lines(1500)
     link.command("datagram cut")
-    relay.program.err.wait_for("event=peer_down")  # one round trip of data alone can be under the 64 KiB that may stay
+    relay.program.err.wait_for("event=peer_unreachable")  # one round trip of data can be under the 64 KiB that may stay
 
     def is_closed_by_reload():
         relay.reload(config + "allow = sub\n")
