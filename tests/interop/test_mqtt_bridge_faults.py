@@ -169,12 +169,19 @@ def test_limits_of_the_broker_are_followed(world):
     relay = bridged.Relay(world, section(broker, "push = up\npull = down\nmax_qos = 2"))
     relay.put("up", "stale", options=("--expires", "1ms"))
     relay.put("up", "fresh", qos=2, retain=True, options=("--expires", "1h"))
-    connection = broker.accept(maximum_qos=0, retain_available=0, server_keepalive=1)
+    connection = broker.accept(maximum_qos=0, retain_available=0)
     grant(connection, code=0x87)
     assert 3000 < connection.receive("up", "fresh", qos=0, retain=False).properties["message_expiry"] <= 3600
-    connection.expect(wire.PINGREQ)
     relay.counts("push", sent=1, expired=1, backlog=0)
     relay.bridge('the broker refused the subscription to "down": not authorized', state="stalled")
+
+
+def test_keepalive_of_the_broker_is_followed(world):
+    broker = bridged.Scripted()
+    bridged.Relay(world, section(broker, "push = up"))
+    connection = broker.accept(server_keepalive=1)
+    for _ping in range(2):  # with its own keepalive, the bridge would give up before the second
+        connection.expect(wire.PINGREQ)
 
 
 def test_alarm_overtakes_a_backlog_that_is_not_acknowledged(world):
