@@ -264,8 +264,9 @@ static size_t next_window(const tf_route_flight *flight, uint64_t rate)
 {
     tf_time delay = flight->round.least_delay;
     uint64_t record = flight->peer_queue ? rate : tf_time_max(flight->top_rate, flight->rate);
-    /* A rate that has just set a record will rise further. */
-    uint64_t rise = rate > record + record / 8 ? tf_time_min(rate - record, rate / 2) : 0;
+    /* A rate that has just set a record will rise further. A drain resets top_rate, so recent_rate counts too. */
+    uint64_t to_beat = tf_time_max(record, flight->recent_rate);
+    uint64_t rise = rate > to_beat + to_beat / 8 ? tf_time_min(rate - record, rate / 2) : 0;
     size_t measured = window_for(flight, rate + rise);
     if (flight->empty_rounds > 0) {
         return window_without_queue(flight, measured);
