@@ -1,4 +1,5 @@
 """Causes each fault that `twofold doctor` diagnoses, on loopback or between network namespaces."""
+# only in: ci extra
 # takes long
 import json
 import signal

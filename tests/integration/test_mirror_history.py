@@ -1,4 +1,5 @@
 """A mirror whose home changes its history: rollbacks, new images and cloned nodes."""
+# only in: ci extra
 import json
 import shutil
 
