@@ -70,6 +70,13 @@ def until(look, accept=bool):
     return seen
 
 
+def with_enough_time(attempt):
+    """For a command that must reach some point before its timeout ends it: calls attempt(timeout) with ever longer
+    timeouts, until it returns a true value."""
+    timeouts = ("300ms", "2s", "10s", "40s")
+    assert any(attempt(timeout) for timeout in timeouts), f"not with any timeout of {timeouts}"
+
+
 def without_notices(err):
     """Removes the notices of a long wait, which any client may print on a busy machine."""
     return re.sub(r"(?m)^twofold [a-z ]+: waiting: .*\n", "", err)

@@ -490,10 +490,9 @@ def test_sub_positions_and_ends(world):
     world.pub(relay.uri, "c", stdin=b"1\n2\n3\n4\n5\n").succeeds()
     assert world.sub(relay.uri, "c", "--from", "first", "-n", "2").succeeds() == b"1\n2\n"
     assert world.sub(relay.uri, "c", "--from", "4", "-n", "2").succeeds() == b"4\n5\n"
-    out, err = world.sub(relay.uri, "c", "--from", "2", "-W", "0.5").ends(TIMEOUT)
-    assert out == b"2\n3\n4\n5\n" and err == "", (out, err)
-    out, err = world.sub(relay.uri, "empty", "-W", "0.2").ends(TIMEOUT)
-    assert out == b"" and err == "", (out, err)
+    lib.with_enough_time(
+        lambda timeout: world.sub(relay.uri, "c", "--from", "2", "-W", timeout).ends(TIMEOUT) == (b"2\n3\n4\n5\n", ""))
+    lib.with_enough_time(lambda timeout: world.sub(relay.uri, "empty", "-W", timeout).ends(TIMEOUT) == (b"", ""))
     new = world.sub(relay.uri, "c", "-n", "1")
     number = 0
     while new.is_running():  # until one is sent that is new to it

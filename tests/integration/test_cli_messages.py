@@ -35,9 +35,9 @@ def test_removing_an_option_that_is_not_saved_has_no_effect(world):
 
 def test_timeout_names_its_cause(world):
     start(world).kill()
-    for command in [world.twofold(*words, "--timeout", "1s")
-                    for words in (("pub", "r", "c", "x"), ("cat", "r", "c"), ("sub", "r", "c"))]:
-        assert "Connection refused" in command.ends(5)[1]
+    for words in (("pub", "r", "c", "x"), ("cat", "r", "c"), ("sub", "r", "c")):
+        lib.with_enough_time(
+            lambda timeout: "Connection refused" in world.twofold(*words, "--timeout", timeout).ends(5)[1])
 
 
 def test_start_at_a_time_or_at_the_latest_message(world):

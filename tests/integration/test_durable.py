@@ -39,8 +39,12 @@ def test_from_counts_when_there_is_no_position_and_others_have_their_own(world):
     relay = world.relay()
     fill(world, relay, 5)
     assert numbers(durable(world, relay, "--from", "4", "-n", "2", name="e").succeeds()) == [4, 5]
-    out, _ = durable(world, relay, "-W", "0.3", name="new").ends(TIMEOUT)  # new: it begins here, and that is kept
-    assert out == b""
+
+    def begins_at_the_end(timeout):
+        assert durable(world, relay, "-W", timeout, name="new").ends(TIMEOUT)[0] == b""
+        return "new" in cursors(world, relay)
+
+    lib.with_enough_time(begins_at_the_end)
     fill(world, relay, 2)
     assert numbers(durable(world, relay, "-n", "2", name="new").succeeds()) == [1, 2]
     assert cursors(world, relay) == {"e": 6, "new": 8}

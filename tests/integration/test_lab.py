@@ -18,6 +18,7 @@ SCENARIOS = os.path.join(ROOT, "node", "lab", "scenarios")
 LAB = os.path.abspath(os.path.join(os.environ.get("TF_BUILD", "build"), "tests/harness/twofold-lab"))
 LONG_ONES = {"links-in-turn"}  # minutes; run by hand
 TIMED = {"slow-link-backlog"}  # expects delays, so it is tested only in virtual time
+QUICK_ONES = ["long-absence", "one-way-loss", "slow-is-not-dead", "window-full"]
 AT_ONCE = 8
 SHORT = """[nodes]
 relay R
@@ -69,7 +70,7 @@ def test_each_bad_day_ends_well(world):
     names = sorted(os.path.splitext(os.path.basename(path))[0] for path in glob.glob(SCENARIOS + "/*.scenario"))
     assert len(names) > 15, names
     names = [name for name in names if not name.startswith("uplinks-")]  # forwarders have no interfaces
-    names = names[3::8] if lib.QUICK else names
+    names = QUICK_ONES if lib.QUICK else names
 
     def run(name):
         return name, lab(world, "--json", os.path.join(SCENARIOS, name + ".scenario"))

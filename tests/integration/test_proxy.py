@@ -138,9 +138,13 @@ def test_ping_and_doctor_expect_a_datagram_route_only_with_its_own_address(world
     assert f"through the proxy {proxy.address} works" in out and "UDP" not in out, out
     assert b"datagram_ok" in world.twofold("doctor", *key, both, "--json").ends(lib.OK)[0]
     wrong = uri_of(relay.node, f"alice:s3cret@{proxy.address}")
-    failed = world.twofold("doctor", *key, wrong, "--json", "--connect-timeout", "2s").ends(lib.UNREACHABLE)[0].decode()
-    assert "proxy_failed" in failed, failed
-    assert_no_secret(out, failed)
+
+    def blames_the_proxy(timeout):
+        failed = world.twofold("doctor", *key, wrong, "--json", "--connect-timeout", timeout).ends(lib.UNREACHABLE)[0]
+        assert_no_secret(out, failed.decode())
+        return b"proxy_failed" in failed
+
+    lib.with_enough_time(blames_the_proxy)
 
 
 def test_members_join_and_are_reached_through_the_proxy(world):

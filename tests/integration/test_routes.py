@@ -192,10 +192,14 @@ def test_ping_with_one_route_only_is_degraded(world):
 def test_datagrams_that_do_not_get_through_are_named(world):
     relay = world.relay()
     forwarder = world.forwarder(relay, "--udp-drop", "100")
-    program = ping(world, relay.uri_via(forwarder), "--routes", "datagram", "--connect-timeout", "3s")
-    out, err = program.ends(UNREACHABLE)
-    assert out == b"" and err.endswith(f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
-                                       "no reply on the datagram route; check that UDP is not blocked\n"), (out, err)
+
+    def names_the_route(timeout):
+        program = ping(world, relay.uri_via(forwarder), "--routes", "datagram", "--connect-timeout", timeout)
+        out, err = program.ends(UNREACHABLE)
+        return out == b"" and err.endswith(f"twofold ping: cannot reach 127.0.0.1:{forwarder.port}: "
+                                           "no reply on the datagram route; check that UDP is not blocked\n")
+
+    lib.with_enough_time(names_the_route)
 
 
 def test_ping_shows_routes_that_fail_and_come_back(world):

@@ -156,9 +156,13 @@ def test_timeout_and_interrupt(world):
     relay = world.relay()
     server = serve(world, relay, "-v")
     os.mkfifo(world.path("never"))
-    out, err = call(world, relay, "wait", world.path("never"), "--timeout", "300ms").ends(TIMEOUT)
-    assert out == b"" and "timed out waiting for the reply" in err, (out, err)
-    server.err.wait_for("event=called method=wait")
+
+    def times_out_while_it_runs(timeout):
+        out, err = call(world, relay, "wait", world.path("never"), "--timeout", timeout).ends(TIMEOUT)
+        assert out == b"", out
+        return "timed out waiting for the reply" in err and "event=called method=wait" in server.err.text()
+
+    lib.with_enough_time(times_out_while_it_runs)
     open(world.path("never"), "wb").close()  # the command ends
     for number in (signal.SIGINT, signal.SIGTERM):
         waiting = Waiting(world, relay, f"fifo{number}")
