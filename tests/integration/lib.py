@@ -287,6 +287,10 @@ class World:
         self.programs.append(relay)
         return relay
 
+    def cap_memory(self):
+        """Later programs end if they exceed 128 MiB. AddressSanitizer rules out RLIMIT_AS, so it enforces the cap."""
+        self.env["ASAN_OPTIONS"] = self.env.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=1:hard_rss_limit_mb=128"
+
     def forwarder(self, relay, *options):
         forwarder = forwarder_module.Forwarder(relay.address, *options)
         self.forwarders.append(forwarder)

@@ -136,6 +136,7 @@ def test_acl_file_decides_as_in_mosquitto(world):
 
 
 def test_reload_withdraws_rights_and_a_bad_file_changes_nothing(world):
+    world.cap_memory()
     path = passwords(world, "alice", "bob", "carol", "dave")
     acl = world.write("acl", "pattern #\n")
     config = f"{PASSWORDS.format(path)}acl_file = {acl}\n"
@@ -211,6 +212,7 @@ def test_client_certificate_names_the_user(world):
 
 
 def test_bad_files_are_reported_with_their_line(world):
+    world.cap_memory()
     good = passwords(world, "alice").read_text()
     rows = [("password_file", good + "bob:hunter2\n", ":2: the password is plain text"),
             ("password_file", "\nhunter2\n", ":2: expected USER:HASH"),

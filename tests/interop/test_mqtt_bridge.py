@@ -62,6 +62,7 @@ def test_cursor_waits_for_puback_and_survives_kill(world):
 
 
 def test_refused_message_is_named_and_passed_by_trimming(world):
+    world.cap_memory()
     broker = clients.Mosquitto(world, "allow_anonymous true\nmessage_size_limit 10")
     cloud = broker.raw("cloud").subscribe("#", qos=1)
     relay = bridged.Relay(world, '[topic "alarm"]\nchannel = alarm\n' + section(broker, 'push = "#"'))

@@ -65,6 +65,7 @@ def test_tls_sends_server_name_and_alpn(world):
 
 
 def test_refused_login_and_acl_show_their_cause(world):
+    world.cap_memory()
     subprocess.run(["mosquitto_passwd", "-c", "-b", world.path("passwords"), "car", "right one"], check=True)
     world.write("acl", "user car\ntopic open/#\n")
     broker = clients.Mosquitto(world, "password_file passwords\nacl_file acl")
@@ -89,6 +90,7 @@ def test_refused_login_and_acl_show_their_cause(world):
 
 
 def test_message_that_ends_the_connection_is_found(world):
+    world.cap_memory()
     broker = clients.Mosquitto(world, "allow_anonymous true\nmax_packet_size 200")
     cloud = broker.raw("cloud").subscribe("alarm", qos=1)
     relay = bridged.Relay(world, ALARMS + section(broker, 'push = "#"', 4) + section(broker, "push = data", 5, "five"))

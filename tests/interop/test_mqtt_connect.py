@@ -22,6 +22,7 @@ def pass_time(clock, relay, seconds):
 
 
 def test_connack_states_the_limits(world):
+    world.cap_memory()
     relay = Relay(world, ANONYMOUS + "receive_maximum = 20")
     assert relay.raw("a").connack.raw == bytes.fromhex("20 09 0000 06 22000a 210014")  # the bytes that Mosquitto sends
     assigned = [relay.raw().connack.properties["assigned_client_id"] for _ in range(2)]
@@ -58,11 +59,10 @@ def malformed(version):
 
 
 def test_bad_input_ends_only_its_connection(world):
-    """AddressSanitizer rules out RLIMIT_AS, so it enforces the memory cap."""
     def peak():
         return int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{relay.relay.process.pid}/status").read_text())[1])
 
-    world.env["ASAN_OPTIONS"] = world.env.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=1:hard_rss_limit_mb=128"
+    world.cap_memory()
     clock = machine.control(world)
     relay = Relay(world)
     watcher, before = relay.raw("watcher").subscribe("#"), peak()

@@ -17,11 +17,11 @@ PING = {"type": "ping"}
 
 @contextlib.contextmanager
 def capped(world, config=""):
-    """A relay whose peak memory may grow by 24 MiB. AddressSanitizer rules out RLIMIT_AS, so it enforces the cap."""
+    """A relay whose peak memory may grow by 24 MiB."""
     def peak():
         return int(re.search(r"VmHWM:\s*(\d+)", status.read_text())[1]) * 1024
 
-    world.env["ASAN_OPTIONS"] = world.env.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=1:hard_rss_limit_mb=128"
+    world.cap_memory()
     gateway = Gateway(world, config, "--accept", "any")
     status = pathlib.Path(f"/proc/{gateway.relay.process.pid}/status")
     before = peak()
