@@ -266,6 +266,28 @@ void observer_resolved(world *w, node *n, const tf_router_event *event)
     check_mentions(w, n, event, o->refs, o->ref_count);
 }
 
+/* Whether the object's error mentions it again, directly or through a bounded number of resolutions and revocations. */
+static bool error_leads_back(const world *w, number object)
+{
+    number queue[64] = {w->things[object].soft};
+    size_t count = queue[0] != 0 ? 1 : 0;
+    for (size_t head = 0; head < count; head++) {
+        const outcome *o = &w->outcomes[queue[head]];
+        bool is_object = o->kind == TF_RESOLUTION_OBJECT;
+        for (size_t i = 0; i < (is_object ? 1 : o->ref_count); i++) {
+            number at = is_object ? o->object : o->refs[i];
+            number next = w->things[at].kind == TF_REF_PROMISE ? w->things[at].outcome : w->things[at].soft;
+            if (at == object) {
+                return true;
+            }
+            if (next != 0 && count < sizeof(queue) / sizeof(queue[0])) {
+                queue[count++] = next;
+            }
+        }
+    }
+    return false;
+}
+
 void observer_revoked(world *w, node *n, const tf_router_event *event)
 {
     number object = observer_note(w, n, event->local)->thing;
@@ -275,6 +297,9 @@ void observer_revoked(world *w, node *n, const tf_router_event *event)
         return;
     }
     const thing *t = &w->things[object];
+    if (!event->hard && is_code(event->data, TF_CODE_REVOKED) && error_leads_back(w, object)) {
+        return; /* D11: the error that ends the circle is the first for a node that dropped the object meanwhile */
+    }
     number given = read_body(w, 'o', event->data);
     CHECK(w, given != 0 && (given == t->soft || given == t->hard), "an object is revoked that was not, or otherwise",
           "node %u: %u with o%u, not o%u or o%u", n->index, object, given, t->soft, t->hard);
