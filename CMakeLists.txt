@@ -3,7 +3,7 @@
 # Options: TF_WERROR (off) warnings are errors; TF_SANITIZE (off) AddressSanitizer and UndefinedBehaviorSanitizer;
 # TF_TESTS (on) unit tests, simulator, harness. Each folder has its own CMakeLists.txt with an explicit source list.
 cmake_minimum_required(VERSION 3.18)
-project(twofold VERSION 0.3.0 LANGUAGES C)
+project(twofold VERSION 0.4.0 LANGUAGES C)
 
 option(TF_WERROR "Treat warnings as errors" OFF)
 option(TF_SANITIZE "Build with AddressSanitizer and UndefinedBehaviorSanitizer" OFF)
