@@ -44,9 +44,9 @@ endfunction()
 
 set(include ${PROJECT_BINARY_DIR}/include)
 # twofold.h is installed as written, followed by the version and the include of twofold_compat.h.
-set_property(GLOBAL PROPERTY TF_JOINED_node/api/twofold.h TRUE)
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS node/api/twofold.h)
-file(READ ${PROJECT_SOURCE_DIR}/node/api/twofold.h header)
+set_property(GLOBAL PROPERTY TF_JOINED_proto/twofold.h TRUE)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS proto/twofold.h)
+file(READ ${PROJECT_SOURCE_DIR}/proto/twofold.h header)
 file(CONFIGURE OUTPUT ${include}/twofold.h @ONLY CONTENT "@header@
 #define TF_VERSION \"@PROJECT_VERSION@\"
 

@@ -9,7 +9,6 @@
 #define TF_NODE_TWOFOLD_COMPAT_H
 
 #include "handshake/public.h"
-#include "node/api/twofold.h"
 #include "node/hub/public.h"
 #include "node/rpc/public.h"
 #include "node/store/public.h"
@@ -18,6 +17,7 @@
 #include "node/sys/log.h"
 #include "node/sys/uri.h"
 #include "paths/public.h"
+#include "proto/twofold.h"
 
 TF_PUBLIC_BEGIN
 

@@ -14,7 +14,7 @@
 #ifndef TF_PROTO_ERR_H
 #define TF_PROTO_ERR_H
 
-#include "node/api/twofold.h"
+#include "proto/twofold.h"
 
 TF_PUBLIC_BEGIN
 

@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "node/api/twofold.h"
+#include "proto/twofold.h"
 
 #define TF_TEXT_IN(array) tf_text_in(array, sizeof(array))
 

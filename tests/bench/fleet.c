@@ -7,7 +7,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "node/api/twofold.h"
+#include "proto/twofold.h"
 #include "tests/bench/measure.h"
 
 #define SECOND ((uint64_t)1000000000)

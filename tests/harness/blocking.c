@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "node/api/twofold.h"
+#include "proto/twofold.h"
 
 #define WORDS_MAX 32
 

@@ -58,7 +58,6 @@ NODE = {
     "lab": ["", "lab/sim", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
-PUBLIC = "node/api/twofold.h"  # for every folder
 PRIVATE = re.compile(r"[/_](internal|private)\.h$")
 PURE_SYSTEM = re.compile(
     r"^(stdbool|stddef|stdint|string|limits|inttypes|stdalign|stdnoreturn|stdarg|msgpack|xxhash)\.h$|^msgpack/")
@@ -80,8 +79,6 @@ def check_folder(tree, path, known):
                 tree.found(path, line, f"<{name}>: libevent is for edges, never in {folder}/")
             if name.startswith("openssl/") and folder in ("proto", "dedup"):
                 tree.found(path, line, f"<{name}>: OpenSSL is for edges, never in {folder}/")
-        elif name == PUBLIC:
-            continue
         elif target not in ALLOWED:
             tree.found(path, line, f'"{name}": include it from the root of the tree, as "folder/file.h"')
         elif target != folder and target not in ALLOWED[folder]:
@@ -95,7 +92,7 @@ def check_node_folder(tree, path, known):
         return
     allowed = [folder, "base", *NODE[folder], *([] if tree.is_pure(path) else ["sys"])]
     for line, _, name in known[path]:
-        if name.startswith("node/") and name != PUBLIC and os.path.dirname(name.removeprefix("node/")) not in allowed:
+        if name.startswith("node/") and os.path.dirname(name.removeprefix("node/")) not in allowed:
             tree.found(path, line, f'"{name}": {os.path.dirname(path)}/ must not include {os.path.dirname(name)}/')
 
 
