@@ -65,6 +65,11 @@ static bool real_event_pending(const struct event *event)
     return event_pending(event, EV_READ | EV_WRITE | EV_TIMEOUT, NULL) != 0;
 }
 
+static void real_event_active(struct event *timer)
+{
+    event_active(timer, EV_TIMEOUT, 0);
+}
+
 /* EVLOOP_NONBLOCK alone would go on while any socket is ready. */
 static void real_event_loop(struct event_base *base, bool wait)
 {
@@ -153,6 +158,12 @@ static int real_unacked(int fd)
     return ioctl(fd, TIOCOUTQ, &queued) == 0 ? queued : -1;
 }
 
+static bool real_has_input(int fd)
+{
+    uint8_t byte = 0;
+    return recv(fd, &byte, 1, MSG_PEEK) >= 0 || errno != EAGAIN;
+}
+
 static uint64_t real_descriptor_limit(void)
 {
     struct rlimit limit;
@@ -167,6 +178,7 @@ const tf_system tf_real_system = {
     .event_add = real_event_add,
     .event_del = real_event_del,
     .event_pending = real_event_pending,
+    .event_active = real_event_active,
     .event_loop = real_event_loop,
     .socket = real_socket,
     .socketpair = real_socketpair,
@@ -186,6 +198,7 @@ const tf_system tf_real_system = {
     .getpeername = real_getpeername,
     .set_nonblocking = evutil_make_socket_nonblocking,
     .unacked = real_unacked,
+    .has_input = real_has_input,
     .descriptor_limit = real_descriptor_limit,
     .if_nametoindex = if_nametoindex,
     .if_indextoname = if_indextoname,

@@ -1,6 +1,6 @@
 /* The operating system as a node sees it: one table of functions for clocks, randomness, events, sockets and
- * interfaces. paths/ and node/runtime reach the outside only through `tf_os`, so a simulation can run them unchanged,
- * TLS included, on virtual hosts (node/lab/sim/host.h).
+ * interfaces. paths/, node/runtime and the relay reach them only through `tf_os`, so a simulation can run that code
+ * unchanged, TLS included, on virtual hosts (node/lab/sim/host.h).
  *
  * An entry with the name of a system call has that call's meaning, result and errno. Sockets are non-blocking and
  * closed on exec. */
@@ -30,6 +30,7 @@ typedef struct tf_system {
     int (*event_add)(struct event *event, tf_time timeout);
     void (*event_del)(struct event *event);
     bool (*event_pending)(const struct event *event);
+    void (*event_active)(struct event *timer); /* it fires before the loop next waits */
     /* Runs the callbacks that are due, once. wait: first block until there is one. */
     void (*event_loop)(struct event_base *base, bool wait);
 
@@ -51,6 +52,7 @@ typedef struct tf_system {
     int (*getpeername)(int fd, tf_address *out);
     int (*set_nonblocking)(int fd);     /* for a socket that was made elsewhere */
     int (*unacked)(int fd);             /* bytes in TCP's send queue; -1: unknown */
+    bool (*has_input)(int fd);          /* recv would not fail with EAGAIN */
     uint64_t (*descriptor_limit)(void); /* the lowest number that no descriptor can have */
 
     unsigned (*if_nametoindex)(const char *name);
