@@ -5,7 +5,8 @@
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <time.h>
-#include <unistd.h>
+
+#include "paths/system.h"
 
 static SSL_CTX *tls_failed(SSL_CTX *tls, const char *what, const char *path, char why[TF_WHY_MAX])
 {
@@ -128,7 +129,7 @@ bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, SSL_CTX 
                           .out = evbuffer_new(),
                           .readable = event_new(base, fd, EV_READ | EV_PERSIST, ready, ctx),
                           .writable = event_new(base, fd, EV_WRITE, ready, ctx)};
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    (void)tf_os->setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     if (tls != NULL) {
         socket->tls = SSL_new(tls);
         if (socket->tls == NULL || tf_tls_io_attach(&socket->io, socket->tls) != TF_OK) {
@@ -141,7 +142,7 @@ bool tf_socket_open(tf_socket *socket, struct event_base *base, int fd, SSL_CTX 
 
 static void redirect(struct event *event, event_callback_fn ready, void *ctx)
 {
-    (void)event_del(event);
+    tf_os->event_del(event);
     (void)event_assign(event, event_get_base(event), event_get_fd(event), event_get_events(event), ready, ctx);
 }
 
@@ -161,18 +162,14 @@ void tf_socket_close(tf_socket *socket)
     if (socket->framing != NULL) {
         socket->framing->free(socket->framing);
     }
-    if (socket->readable != NULL) {
-        event_free(socket->readable);
-    }
-    if (socket->writable != NULL) {
-        event_free(socket->writable);
-    }
+    tf_event_free(socket->readable);
+    tf_event_free(socket->writable);
     if (socket->out != NULL) {
         evbuffer_free(socket->out);
     }
     SSL_free(socket->tls);
     if (socket->io.fd >= 0) {
-        (void)close(socket->io.fd);
+        (void)tf_os->close(socket->io.fd);
     }
 }
 
@@ -212,7 +209,7 @@ static bool has_failed(ssize_t result)
 
 static size_t read_plain(tf_socket *socket, uint8_t *room, size_t cap)
 {
-    ssize_t got = recv(socket->io.fd, room, cap, 0);
+    ssize_t got = tf_os->recv(socket->io.fd, room, cap);
     socket->input_ended = has_failed(got);
     return got > 0 ? (size_t)got : 0;
 }
@@ -228,8 +225,7 @@ size_t tf_socket_read(tf_socket *socket, uint8_t *room, size_t cap)
 
 bool tf_socket_has_input(const tf_socket *socket)
 {
-    uint8_t byte = 0;
-    return !socket->input_ended && (recv(socket->io.fd, &byte, 1, MSG_PEEK) >= 0 || errno != EAGAIN);
+    return !socket->input_ended && tf_os->has_input(socket->io.fd);
 }
 
 static size_t write_some(tf_socket *socket, size_t len)
@@ -243,7 +239,7 @@ static size_t write_some(tf_socket *socket, size_t len)
         tf_tls_outcome outcome = tf_tls_write(&socket->io, socket->tls, tf_slice_of(bytes, len), &done).outcome;
         socket->output_ended = outcome != TF_TLS_DONE && outcome != TF_TLS_WANT_WRITE;
     } else {
-        ssize_t sent = send(socket->io.fd, bytes, len, MSG_NOSIGNAL);
+        ssize_t sent = tf_os->send(socket->io.fd, bytes, len);
         socket->output_ended = has_failed(sent);
         done = sent > 0 ? (size_t)sent : 0;
     }
@@ -286,15 +282,19 @@ void tf_socket_end_output(tf_socket *socket)
     if (socket->tls != NULL && SSL_is_init_finished(socket->tls)) {
         (void)tf_tls_shutdown(&socket->io, socket->tls);
     }
-    (void)shutdown(socket->io.fd, SHUT_WR);
+    (void)tf_os->shutdown(socket->io.fd, SHUT_WR);
     socket->output_ended = true;
 }
 
 void tf_socket_watch(tf_socket *socket, bool reading)
 {
     reading = reading && !socket->input_ended;
-    (void)(reading && !socket->read_needs_write ? event_add(socket->readable, NULL) : event_del(socket->readable));
+    if (reading && !socket->read_needs_write) {
+        (void)tf_os->event_add(socket->readable, TF_NEVER);
+    } else {
+        tf_os->event_del(socket->readable);
+    }
     if (evbuffer_get_length(socket->out) > 0 || (reading && socket->read_needs_write)) {
-        (void)event_add(socket->writable, NULL);
+        (void)tf_os->event_add(socket->writable, TF_NEVER);
     }
 }

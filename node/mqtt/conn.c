@@ -1,8 +1,8 @@
 /* Connects a socket to a client. Input is fed as it arrives, and output is flushed once at the end of a turn. */
 #include <netinet/tcp.h>
-#include <unistd.h>
 
 #include "node/mqtt/server.h"
+#include "paths/system.h"
 
 #define OUTPUT_ROOM ((size_t)64 << 10)
 #define UNSENT_MAX (32 << 10)  /* in the kernel, where an urgent message cannot overtake */
@@ -199,8 +199,9 @@ static bool start(tf_mqtt_conn *conn, bool has_socket)
         tf_mqtt_conn_free(conn);
         return false;
     }
-    (void)setsockopt(conn->socket.io.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_MAX}, sizeof(int));
-    (void)setsockopt(conn->socket.io.fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int)); /* for a keepalive of 0 */
+    (void)tf_os->setsockopt(conn->socket.io.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_MAX}, sizeof(int));
+    (void)tf_os->setsockopt(conn->socket.io.fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1},
+                            sizeof(int)); /* for a keepalive of 0 */
     changed(conn);
     return true;
 }
@@ -209,7 +210,7 @@ void tf_mqtt_conn_accept(void *server, int fd, const tf_address *address)
 {
     tf_mqtt_conn *conn = conn_new(server, address);
     if (conn == NULL) {
-        (void)close(fd);
+        (void)tf_os->close(fd);
         return;
     }
     struct event_base *base = tf_node_loop(conn->server->host->node);
@@ -262,8 +263,6 @@ void tf_mqtt_conn_free(tf_mqtt_conn *conn)
     delist(conn);
     tf_list_remove(&conn->in_changed);
     tf_socket_close(&conn->socket);
-    if (conn->linger != NULL) {
-        event_free(conn->linger);
-    }
+    tf_event_free(conn->linger);
     tf_free(conn->server->broker.mem, conn, sizeof(*conn));
 }

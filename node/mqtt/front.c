@@ -13,6 +13,7 @@
 #include "node/runtime/node_api.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/log_copy.h"
+#include "paths/system.h"
 
 #define MESSAGE_ENVELOPE 2048u /* the part of [limits] max_message that is not for the body */
 
@@ -27,7 +28,7 @@ static void wake(tf_mqtt_broker *broker)
 {
     tf_mqtt_server *server = broker->owner;
     if (!server->is_woken && !server->is_in_turn && tf_mqtt_server_is_running(server)) {
-        event_active(server->turn, EV_TIMEOUT, 0);
+        tf_os->event_active(server->turn);
     }
     server->is_woken = true;
 }
@@ -300,9 +301,7 @@ static void server_free(void *front)
     tf_mqtt_logins_free(broker->logins);
     tf_mqtt_routes_free(broker->routes);
     tf_mqtt_routes_free(server->prepared_routes);
-    if (server->turn != NULL) {
-        event_free(server->turn);
-    }
+    tf_event_free(server->turn);
     free(server);
 }
 

@@ -1,18 +1,16 @@
 #include "node/mqtt/bridge/socket.h"
 
 #include <errno.h>
-#include <linux/sockios.h>
 #include <netinet/tcp.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
-#include <sys/ioctl.h>
-#include <unistd.h>
 
 #include "node/http/socket.h"
 #include "node/runtime/local_hub.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/resolve.h"
+#include "paths/system.h"
 
 #define NEXT_ADDRESS_AFTER (3 * TF_SECOND)
 #define PLAIN_HINT "check that this is the broker's TLS port (usually 8883), or use mqtt://"
@@ -127,21 +125,21 @@ static bool expect_host(SSL *tls, const tf_endpoint *endpoint)
 static void try_address(tf_mqtt_socket *s, tf_time now, const tf_address *address)
 {
     const tf_mqtt_bridge_settings *settings = s->context->settings;
-    int fd = socket(address->u.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int fd = tf_os->socket(address->u.any.sa_family, SOCK_STREAM, 0);
     if (fd < 0) {
         fail_address(s, errno);
         return;
     }
     s->has_socket = true;
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_MAX}, sizeof(int));
+    (void)tf_os->setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_MAX}, sizeof(int));
     if (!tf_socket_open(&s->socket, tf_node_loop(s->context->host->node), fd, settings->tls, on_ready, s) ||
         (settings->tls != NULL && !expect_host(s->socket.tls, &settings->endpoint))) {
         fail_address(s, ENOMEM);
-    } else if (connect(fd, &address->u.any, address->len) != 0 && errno != EINPROGRESS) {
+    } else if (tf_os->connect(fd, address) != 0 && errno != EINPROGRESS) {
         fail_address(s, errno);
     } else {
         s->deadline = now + (s->tried < s->found.count ? NEXT_ADDRESS_AFTER : TF_DIAL_LIMIT);
-        (void)event_add(s->socket.writable, NULL);
+        (void)tf_os->event_add(s->socket.writable, TF_NEVER);
     }
 }
 
@@ -150,7 +148,7 @@ static void dial(tf_mqtt_socket *s, tf_time now)
     if (s->has_socket && (s->is_ready || now >= s->deadline)) {
         int error = ETIMEDOUT;
         if (s->is_ready) {
-            (void)getsockopt(s->socket.io.fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof(error)});
+            (void)tf_os->getsockopt(s->socket.io.fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof(error)});
         }
         if (error == 0) {
             s->state = s->socket.tls != NULL ? TF_MQTT_SOCKET_HANDSHAKING : TF_MQTT_SOCKET_OPEN;
@@ -202,7 +200,7 @@ static void handshake(tf_mqtt_socket *s, tf_time now)
     } else if (result.outcome == TF_TLS_ENDED) {
         fail_tls(s, result.text);
     } else {
-        (void)event_add(result.outcome == TF_TLS_WANT_READ ? s->socket.readable : s->socket.writable, NULL);
+        (void)tf_os->event_add(result.outcome == TF_TLS_WANT_READ ? s->socket.readable : s->socket.writable, TF_NEVER);
     }
 }
 
@@ -307,7 +305,6 @@ void tf_mqtt_socket_flush(tf_mqtt_socket *s, bool is_reading)
 
 size_t tf_mqtt_socket_undelivered(const tf_mqtt_socket *s)
 {
-    int queued = 0;
-    (void)ioctl(s->socket.io.fd, SIOCOUTQ, &queued);
-    return output_len(s) + (size_t)queued;
+    int queued = tf_os->unacked(s->socket.io.fd);
+    return output_len(s) + (queued > 0 ? (size_t)queued : 0);
 }
