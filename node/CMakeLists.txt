@@ -35,9 +35,10 @@ tf_library(tf_node
         sys/quantity.c
         sys/relays.c
         sys/resolve.c
+        sys/target.c
+        sys/target_proxy.c
         sys/ticket.c
         sys/uri.c
-        sys/uri_proxy.c
         sys/uri_remotes.c
         sys/why.c
         sys/zstd_codec.c

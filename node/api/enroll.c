@@ -5,7 +5,7 @@
 #include "node/api/text_calls.h"
 #include "node/runtime/enrollment.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "node/sys/uri_remotes.h"
 
 #define OTHER_RELAYS_GRACE (2 * TF_SECOND) /* after a refusal, another relay of the ticket may still accept */
@@ -20,13 +20,13 @@ static const char *options_of(const char *text)
     return text + strcspn(text, "?");
 }
 
-tf_err tf_target_read_ticket(tf_ticket *ticket, tf_uri *uri, const char *text)
+tf_err tf_target_read_ticket(tf_ticket *ticket, tf_target *uri, const char *text)
 {
     char why[TF_WHY_MAX];
     char literal[TF_URI_TEXT_MAX];
     tf_err err = tf_ticket_parse(ticket, tf_slice_of(text, strcspn(text, "?")), why);
     err = err != TF_OK ? err : tf_relay_list_uri(&ticket->relays, options_of(text), literal, why);
-    err = err != TF_OK ? err : tf_uri_parse_literal(uri, literal, why);
+    err = err != TF_OK ? err : tf_target_parse_literal(uri, literal, why);
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
@@ -46,7 +46,7 @@ static tf_err check_name(const tf_ticket *ticket, const char *name)
 tf_err tf_target_follow(tf_node *node, const char *text, const char *name)
 {
     tf_ticket ticket;
-    tf_uri uri;
+    tf_target uri;
     if (!tf_ticket_is_meant(text)) {
         return name != NULL ? tf_fail(TF_ERR_USAGE, "name: the option needs a ticket in place of the URI")
                             : tf_fail_if(tf_node_follow_remote(node, text));
@@ -63,7 +63,7 @@ tf_err tf_target_follow(tf_node *node, const char *text, const char *name)
 
 typedef struct job {
     tf_ticket ticket;
-    tf_uri uri;
+    tf_target uri;
     const char *remote;
     tf_saved_remote saved; /* what the remote has so far, if it exists; then what it will have */
     tf_node *node;
@@ -94,7 +94,7 @@ static tf_err plan_remote(job *j, const char *options, const char *identity)
     } else if (err == TF_OK) {
         err = tf_saved_remote_set_relays(&j->saved, &j->ticket.relays, why);
     }
-    err = err != TF_OK ? err : tf_uri_parse_literal(&j->uri, j->saved.uri, why);
+    err = err != TF_OK ? err : tf_target_parse_literal(&j->uri, j->saved.uri, why);
     if (err == TF_OK && identity != NULL) {
         tf_identity *key = NULL;
         bool made = false;

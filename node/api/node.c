@@ -85,8 +85,8 @@ static tf_err load_identity(tf_identity **out, const char *path, const char *uri
     char found[TF_PATH_MAX] = "";
     char why[TF_WHY_MAX] = "";
     bool made = false;
-    tf_uri parsed;
-    tf_err err = path == NULL && uri != NULL ? tf_target_parse(&parsed, uri, found) : TF_OK;
+    tf_target parsed;
+    tf_err err = path == NULL && uri != NULL ? tf_target_read(&parsed, uri, found) : TF_OK;
     if (err != TF_OK) {
         return err;
     }

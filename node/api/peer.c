@@ -6,10 +6,11 @@
 #include "node/base/name.h"
 #include "node/base/pattern.h"
 #include "node/runtime/node_api.h"
+#include "node/runtime/peer.h"
 #include "node/runtime/remote.h"
 #include "node/sys/moment.h"
 #include "node/sys/quantity.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "node/sys/uri_remotes.h"
 
 #define EXPIRES_MAX (TF_SECOND * 86400 * 36500)
@@ -63,7 +64,7 @@ static const tf_named follow_table[FOLLOW_OPTIONS + 1] = {
 
 /* -- peers --------------------------------------------------------------------------------------------------------- */
 
-tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX])
+tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX])
 {
     char why[TF_WHY_MAX];
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
@@ -75,7 +76,7 @@ tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX])
         key[0] = '\0';
         return tf_target_read_ticket(&ticket, out, uri);
     }
-    tf_err err = tf_uri_resolve(out, uri, key, why);
+    tf_err err = tf_target_resolve(out, uri, key, why);
     return err == TF_OK ? err : tf_fail(err, "%s", why);
 }
 
@@ -97,12 +98,12 @@ tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, co
     return TF_OK;
 }
 
-static const char *explain_dial(const tf_node *node, const tf_uri *uri, const tf_connect_options *options)
+static const char *explain_dial(const tf_node *node, const tf_target *uri, const tf_connect_options *options)
 {
     if (tf_node_id_eq(&uri->node, tf_node_get_id(node))) {
         return "the URI names this node itself; select another identity";
     }
-    if (options->routes == TF_ROUTES_DATAGRAM && !tf_uri_allows_datagrams(uri)) {
+    if (options->routes == TF_ROUTES_DATAGRAM && !tf_target_allows_datagrams(uri)) {
         return "routes: a proxy carries no UDP; add datagram=HOST:PORT to the URI";
     }
     if (options->join) {
@@ -111,16 +112,16 @@ static const char *explain_dial(const tf_node *node, const tf_uri *uri, const tf
     return "the peer is already dialled, the URI has an invalid binding, or it has or= with relay";
 }
 
-tf_err tf_peer_dial(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
+tf_err tf_peer_dial(tf_node *node, const tf_target *uri, const tf_connect_options *options, tf_peer **out)
 {
-    tf_err err = tf_node_connect(node, uri, options, out);
+    tf_err err = tf_node_connect_target(node, uri, options, out);
     return err == TF_ERR_USAGE ? tf_fail(err, "%s", explain_dial(node, uri, options)) : tf_fail_if(err);
 }
 
 tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options, tf_peer **out)
 {
     char key[TF_PATH_MAX];
-    tf_uri parsed;
+    tf_target parsed;
     tf_connect_options connect;
     const char *name = NULL;
     uri = uri != NULL ? uri : getenv("TWOFOLD_URI");
@@ -129,7 +130,7 @@ tf_err tf_node_add_peer(tf_node *node, const char *uri, tf_options_list options,
     }
     tf_err err = tf_named_check(options, (const tf_named *const[]){tf_peer_option_table, NULL});
     err = err != TF_OK ? err : tf_peer_options_read(options, &connect, &name);
-    err = err != TF_OK ? err : tf_target_parse(&parsed, uri, key);
+    err = err != TF_OK ? err : tf_target_read(&parsed, uri, key);
     err = err != TF_OK ? err : tf_target_follow(node, uri, name);
     return err != TF_OK ? err : tf_peer_dial(node, &parsed, &connect, out);
 }

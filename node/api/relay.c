@@ -19,7 +19,7 @@
 struct tf_relay {
     tf_node *node;
     tf_peer *peer;
-    tf_uri uri;
+    tf_target uri;
     tf_connect_options options;
     bool is_stopped; /* the relay refused the key; the next call dials again */
     atomic_bool is_interrupted;
@@ -185,7 +185,7 @@ static tf_err start(tf_relay *relay, const char *uri, tf_options_list options)
     tf_err err = tf_fail_if(relay->message && relay->result && relay->spare ? TF_OK : TF_ERR_NOMEM);
     err = err != TF_OK ? err : tf_named_check(options, tables);
     err = err != TF_OK ? err : tf_peer_options_read(options, &relay->options, &name);
-    err = err != TF_OK ? err : tf_target_parse(&relay->uri, uri, key);
+    err = err != TF_OK ? err : tf_target_read(&relay->uri, uri, key);
     err = err != TF_OK ? err : tf_node_open_checked(&relay->node, uri, options);
     return err != TF_OK ? err : tf_target_follow(relay->node, uri, name);
 }

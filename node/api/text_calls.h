@@ -16,14 +16,15 @@ TF_MUST_CHECK tf_err tf_node_open_checked(tf_node **out, const char *uri, tf_opt
 TF_MUST_CHECK tf_err tf_peer_channel_checked(tf_peer *peer, const char *name, tf_options_list options, tf_remote **out);
 
 /* NULL stands for $TWOFOLD_URI. `key` receives the path of a remote's key, or "". */
-TF_MUST_CHECK tf_err tf_target_parse(tf_uri *out, const char *uri, char key[TF_PATH_MAX]);
+TF_MUST_CHECK tf_err tf_target_read(tf_target *out, const char *uri, char key[TF_PATH_MAX]);
 /* Reads TICKET[?OPTIONS]. */
-TF_MUST_CHECK tf_err tf_target_read_ticket(tf_ticket *ticket, tf_uri *uri, const char *text);
+TF_MUST_CHECK tf_err tf_target_read_ticket(tf_ticket *ticket, tf_target *uri, const char *text);
 /* Lets the node present the ticket in the text, or follow the relays of an enrolled remote. `name` may be NULL. */
 TF_MUST_CHECK tf_err tf_target_follow(tf_node *node, const char *text, const char *name);
 /* `name` receives the option of that name, or NULL. */
 TF_MUST_CHECK tf_err tf_peer_options_read(tf_options_list options, tf_connect_options *out, const char **name);
-TF_MUST_CHECK tf_err tf_peer_dial(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out);
+TF_MUST_CHECK tf_err tf_peer_dial(tf_node *node, const tf_target *uri, const tf_connect_options *options,
+                                  tf_peer **out);
 
 typedef struct tf_named_send {
     tf_remote_send_args args;

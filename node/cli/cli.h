@@ -10,15 +10,15 @@
 
 #include "node/config/config.h"
 #include "node/sys/keyfile.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "node/twofold.h"
 
 typedef enum tf_exit {
     TF_EXIT_OK = 0,
-    TF_EXIT_NEGATIVE = 1,    /* gap, repeat, not acked */
+    TF_EXIT_NEGATIVE = 1, /* gap, repeat, not acked */
     TF_EXIT_USAGE = 2,
     TF_EXIT_UNREACHABLE = 3,
-    TF_EXIT_REFUSED = 4,     /* for good: the peer or a send */
+    TF_EXIT_REFUSED = 4, /* for good: the peer or a send */
     TF_EXIT_TIMEOUT = 5,
     TF_EXIT_DEGRADED = 6,
     TF_EXIT_DAMAGED = 7,
@@ -31,8 +31,8 @@ typedef struct tf_command {
     const char *name;
     int (*run)(int argc, char **argv);
     const struct tf_option *options; /* read it through tf_options_of */
-    const char *synopsis; /* after the name */
-    const char *summary;  /* one line */
+    const char *synopsis;            /* after the name */
+    const char *summary;             /* one line */
 } tf_command;
 
 /* All commands, ended by one without a name. */
@@ -98,7 +98,7 @@ tf_option_type tf_option_duration, tf_option_duration_or_never, tf_option_second
 
 /* The end of a row. A field of the wrong C type does not compile. */
 #define TF_FIELD(T, member, c_type, parser)                                                                            \
-    .type = (parser), .offset = _Generic(&((T *)NULL)->member, __typeof__(c_type) *: offsetof(T, member))
+    .type = (parser), .offset = _Generic(&((T *)NULL)->member, __typeof__(c_type) * : offsetof(T, member))
 #define TF_FLAG(T, member) TF_FIELD(T, member, bool, tf_option_flag)
 #define TF_TEXT(T, member) TF_FIELD(T, member, const char *, tf_option_text)
 #define TF_COUNT(T, member, low, high) TF_FIELD(T, member, uint64_t, tf_option_count), .min = (low), .max = (high)
@@ -137,9 +137,9 @@ bool tf_value_count(const tf_options *o, const char *name, uint64_t low, uint64_
 void tf_options_print(const tf_option *table, FILE *out);
 
 extern const tf_option tf_status_flags[], tf_reload_flags[], tf_pub_flags[], tf_sub_flags[], tf_ping_flags[],
-    tf_doctor_flags[], tf_check_flags[], tf_channel_flags[], tf_cat_flags[], tf_serve_flags[],
-    tf_call_flags[], tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[],
-    tf_restore_flags[], tf_store_flags[], tf_token_flags[], tf_remote_flags[];
+    tf_doctor_flags[], tf_check_flags[], tf_channel_flags[], tf_cat_flags[], tf_serve_flags[], tf_call_flags[],
+    tf_forward_flags[], tf_ref_flags[], tf_keygen_flags[], tf_backup_flags[], tf_restore_flags[], tf_store_flags[],
+    tf_token_flags[], tf_remote_flags[];
 extern const tf_option tf_enroll_flags[], tf_invite_flags[], tf_peer_flags[];
 const tf_option *tf_relay_options(void);
 /* NULL: the command has no options. */
@@ -190,7 +190,7 @@ typedef struct tf_cli {
     bool is_terminal;
     bool drops_expired; /* pub --drop-expired */
     uint64_t expired;   /* messages that it has dropped */
-    tf_uri uri;
+    tf_target uri;
     tf_identity *identity;
     tf_log *log;
     tf_node *node;
@@ -208,25 +208,33 @@ tf_option_type tf_option_routes;
 #define TF_CLI_COMMON_OPTIONS                                                                                          \
     {'i', "identity", "FILE", "key file (default: the remote's, else $XDG_CONFIG_HOME/twofold/key)",                   \
      TF_TEXT(tf_cli, identity_path)},                                                                                  \
-    {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)",                    \
-     TF_FIELD(tf_cli, routes, tf_routes, tf_option_routes)},                                                           \
-    {0, "connect-timeout", "DURATION", "timeout for the first connection, or never (default: 10s)",                    \
-     TF_DURATION_OR_NEVER(tf_cli, connect_timeout)},                                                                   \
-    {0, "json", NULL, "print one JSON object per line on stdout (v = 1)", TF_FLAG(tf_cli, json)},                      \
-    {'v', "verbose", NULL, "log connection events to stderr", TF_FLAG(tf_cli, verbose)}
+        {0, "routes", "ROUTES", "routes that carry messages: stream, datagram or both (default: both)",                \
+         TF_FIELD(tf_cli, routes, tf_routes, tf_option_routes)},                                                       \
+        {0, "connect-timeout", "DURATION", "timeout for the first connection, or never (default: 10s)",                \
+         TF_DURATION_OR_NEVER(tf_cli, connect_timeout)},                                                               \
+        {0, "json", NULL, "print one JSON object per line on stdout (v = 1)", TF_FLAG(tf_cli, json)},                  \
+    {                                                                                                                  \
+        'v', "verbose", NULL, "log connection events to stderr", TF_FLAG(tf_cli, verbose)                              \
+    }
 #define TF_CLI_STATS_OPTION                                                                                            \
-    {0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1", TF_FLAG(tf_cli, stats)}
+    {                                                                                                                  \
+        0, "stats", NULL, "print route statistics to stderr at exit and on SIGUSR1", TF_FLAG(tf_cli, stats)            \
+    }
 
 #define TF_CLI_TIMEOUT_OPTIONS                                                                                         \
     {0, "timeout", "DURATION", "exit 5 if the command has not finished after DURATION (default: no limit)",            \
      TF_DURATION_OR_NEVER(tf_cli, timeout)},                                                                           \
-    {'W', "wait", "SECONDS", "the same as --timeout", TF_SECONDS(tf_cli, timeout)}
+    {                                                                                                                  \
+        'W', "wait", "SECONDS", "the same as --timeout", TF_SECONDS(tf_cli, timeout)                                   \
+    }
 #define TF_CLI_FORMAT_OPTIONS                                                                                          \
     {'H', "with-channel", NULL, "print the channel's name and a tab before each message",                              \
      TF_FLAG(tf_cli, with_channel)},                                                                                   \
-    {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(tf_cli, null)},               \
-    {0, "raw", NULL, "print bodies without a separator; on a terminal, one per line but not escaped",                  \
-     TF_FLAG(tf_cli, raw)}
+        {'0', "null", NULL, "end each message with a NUL byte instead of a newline", TF_FLAG(tf_cli, null)},           \
+    {                                                                                                                  \
+        0, "raw", NULL, "print bodies without a separator; on a terminal, one per line but not escaped",               \
+            TF_FLAG(tf_cli, raw)                                                                                       \
+    }
 
 /* Loads or creates cli->identity. TF_EXIT_OK, or the code to exit with (the user was told). */
 int tf_cli_load_identity(tf_cli *cli);
@@ -257,8 +265,8 @@ typedef struct tf_cli_store {
     const char *config_path; /* NULL: none */
     const char *data;        /* --data; NULL: as the config says, or the default */
     bool json;
-    uint64_t segment_size;   /* of the config; 0: the default */
-    char *url;               /* unless NULL, TF_CONFIG_URL_MAX bytes that receive [store] url, which is then allowed */
+    uint64_t segment_size; /* of the config; 0: the default */
+    char *url;             /* unless NULL, TF_CONFIG_URL_MAX bytes that receive [store] url, which is then allowed */
     char directory[TF_PATH_MAX]; /* of the data */
     char path[TF_PATH_MAX + 8];  /* of the store in it */
     uid_t uid;                   /* the owner that new files get; 0: leave them */
@@ -270,8 +278,10 @@ typedef struct tf_cli_store {
 /* The command's struct must begin with its tf_cli_store. */
 #define TF_CLI_STORE_OPTIONS                                                                                           \
     {'c', "config", "FILE", "configuration file of the relay", TF_TEXT(tf_cli_store, config_path)},                    \
-    {0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)",                     \
-     TF_TEXT(tf_cli_store, data)}
+    {                                                                                                                  \
+        0, "data", "DIR", "data directory (default: $STATE_DIRECTORY, else $XDG_STATE_HOME/twofold)",                  \
+            TF_TEXT(tf_cli_store, data)                                                                                \
+    }
 
 /* Fills directory and path. TF_EXIT_OK, or the code to exit with (the user was told). */
 int tf_cli_find_store(tf_cli_store *s);

@@ -10,6 +10,7 @@
 #include "node/runtime/enrollment.h"
 #include "node/runtime/network.h"
 #include "node/runtime/node_mesh.h"
+#include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/uri_remotes.h"
@@ -133,7 +134,7 @@ static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
         (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "the relay");
         return out;
     }
-    const char *name = tf_uri_member_name(&cli->uri);
+    const char *name = tf_target_member_name(&cli->uri);
     tf_node_id_format(&cli->uri.node, id);
     (void)snprintf(out, TF_ENDPOINT_TEXT_MAX, "member %.52s", name != NULL ? name : id);
     return cli->uri.via_count > 0 ? out : tf_endpoint_format(&cli->uri.stream, out);
@@ -142,7 +143,7 @@ static const char *peer_name(const tf_cli *cli, char out[TF_ENDPOINT_TEXT_MAX])
 /* Names the proxy after an explanation that does not, such as that of a timeout. Returns out. */
 static const char *proxy_note(const tf_cli *cli, tf_slice text, char out[TF_WHY_MAX])
 {
-    const char *proxy = tf_uri_proxy_text(&cli->uri, false);
+    const char *proxy = tf_target_proxy_text(&cli->uri, false);
     out[0] = '\0';
     if (proxy[0] != '\0' && (text.len == 0 || memmem(text.data, text.len, "proxy ", strlen("proxy ")) == NULL)) {
         (void)tf_why(out, " (through the proxy %s)", proxy);
@@ -207,7 +208,8 @@ static bool check_bind(const tf_cli *cli, const char *option, const char *value)
         return false;
     }
     if (tf_bind_is_missing(&bind) && !cli->verbose) { /* -v logs it */
-        tf_complain(cli->command, "warning: %s: there is no interface %s; it will be used when it appears", option, value);
+        tf_complain(cli->command, "warning: %s: there is no interface %s; it will be used when it appears", option,
+                    value);
     }
     return true;
 }
@@ -227,14 +229,14 @@ static int take_uri(tf_cli *cli, const char *uri)
 {
     char why[TF_WHY_MAX];
     char *key = cli->remote_key[0] == '\0' ? cli->remote_key : NULL; /* doctor has resolved its remote already */
-    if (tf_uri_resolve(&cli->uri, uri, key, why) != TF_OK) {
+    if (tf_target_resolve(&cli->uri, uri, key, why) != TF_OK) {
         return tf_usage(cli->command, "%s", why);
     }
     if (!check_bind(cli, "stream-bind", cli->uri.stream_bind) ||
         !check_bind(cli, "datagram-bind", cli->uri.datagram_bind)) {
         return TF_EXIT_USAGE;
     }
-    if (!tf_uri_allows_datagrams(&cli->uri)) {
+    if (!tf_target_allows_datagrams(&cli->uri)) {
         if (cli->routes == TF_ROUTES_DATAGRAM) {
             return tf_usage(cli->command, "--routes datagram: a proxy carries no UDP; add datagram=HOST:PORT");
         }
@@ -247,7 +249,7 @@ static int take_uri(tf_cli *cli, const char *uri)
         }
     }
     warn_of_filters(cli);
-    const char *warning = tf_uri_link_warning(&cli->uri);
+    const char *warning = tf_target_link_warning(&cli->uri);
     if (warning != NULL && !cli->verbose) { /* -v logs it */
         tf_complain(cli->command, "warning: %s", warning);
     }
@@ -275,7 +277,7 @@ int tf_cli_start(tf_cli *cli, const char *uri, const char *channel)
     tf_err err = make_node(cli);
     err = err != TF_OK ? err : tf_node_follow_remote(cli->node, uri);
     if (err == TF_OK) {
-        err = tf_node_connect(cli->node, &cli->uri, &options, &cli->peer);
+        err = tf_node_connect_target(cli->node, &cli->uri, &options, &cli->peer);
         if (err == TF_ERR_USAGE) {
             tf_complain(cli->command, "the URI contains this client's own node id; select another identity with -i");
             return TF_EXIT_USAGE;

@@ -28,14 +28,14 @@ static void on_resolved(void *ctx, const tf_resolved *result)
     }
 }
 
-static bool parse_binds(const tf_uri *uri, tf_bind out[TF_ROUTE_COUNT])
+static bool parse_binds(const tf_target *uri, tf_bind out[TF_ROUTE_COUNT])
 {
     return tf_bind_parse(&out[TF_ROUTE_STREAM], tf_slice_str(uri->stream_bind)) == TF_OK &&
            tf_bind_parse(&out[TF_ROUTE_DATAGRAM], tf_slice_str(uri->datagram_bind)) == TF_OK;
 }
 
 /* Like a client, it asks by all uplinks and takes the first answer. */
-static tf_resolved look_up(const tf_uri *uri, const tf_endpoint *endpoint)
+static tf_resolved look_up(const tf_target *uri, const tf_endpoint *endpoint)
 {
     lookup l = {.base = event_base_new(), .result = {.error = "out of memory"}};
     tf_resolve_config config = {.base = l.base, .mem = tf_edge_mem()};
@@ -60,7 +60,7 @@ static tf_resolved look_up(const tf_uri *uri, const tf_endpoint *endpoint)
 }
 
 /* Each connection starts with these addresses, and adds those that its own uplink's name server gives. */
-static tf_resolved check_name(tf_doctor *d, const tf_uri *uri, const tf_endpoint *endpoint)
+static tf_resolved check_name(tf_doctor *d, const tf_target *uri, const tf_endpoint *endpoint)
 {
     tf_resolved result = {.count = 1};
     tf_endpoint first;
@@ -79,10 +79,10 @@ static tf_resolved check_name(tf_doctor *d, const tf_uri *uri, const tf_endpoint
 }
 
 /* The addresses that a client would dial: the proxy's, or those of every entry. */
-static tf_resolved check_names(tf_doctor *d, const tf_uri *uri)
+static tf_resolved check_names(tf_doctor *d, const tf_target *uri)
 {
-    tf_uri_proxy proxy;
-    if (tf_uri_get_proxy(uri, &proxy)) {
+    tf_target_proxy proxy;
+    if (tf_target_get_proxy(uri, &proxy)) {
         return check_name(d, uri, &proxy.address);
     }
     tf_resolved all = check_name(d, uri, &uri->stream);
@@ -114,18 +114,18 @@ static bool check_available(tf_doctor *d, const char *uplink)
     return problem == NULL;
 }
 
-static bool probe_uplink(tf_doctor *d, const tf_uri *uri, const char *uplink)
+static bool probe_uplink(tf_doctor *d, const tf_target *uri, const char *uplink)
 {
-    tf_uri bound = *uri;
+    tf_target bound = *uri;
     bound.uplinks[0] = bound.metered[0] = '\0';
-    tf_uri_set_link_options(&bound, (tf_uri_link_options){0});
+    bound.link = (tf_target_link_options){0};
     bound.keepalive = bound.redial_max = 0;
     (void)snprintf(bound.stream_bind, sizeof(bound.stream_bind), "%s", uplink);
     memcpy(bound.datagram_bind, bound.stream_bind, sizeof(bound.datagram_bind));
     return tf_doctor_probe(d, &bound);
 }
 
-static bool check_uplink_list(tf_doctor *d, const tf_uri *uri)
+static bool check_uplink_list(tf_doctor *d, const tf_target *uri)
 {
     char list[TF_URI_UPLINKS_MAX];
     tf_egress_set found = {.count = 0};
@@ -147,7 +147,7 @@ static bool check_uplink_list(tf_doctor *d, const tf_uri *uri)
 
 /* Two binds are each other's fallback, so both routes are tried on both. With datagram=, an uplink need not reach the
  * other route's address. */
-static bool check_binds(tf_doctor *d, const tf_uri *uri)
+static bool check_binds(tf_doctor *d, const tf_target *uri)
 {
     bool differ = strcmp(uri->stream_bind, uri->datagram_bind) != 0;
     bool has_stream = check_available(d, uri->stream_bind);
@@ -165,7 +165,7 @@ static bool check_binds(tf_doctor *d, const tf_uri *uri)
 
 /* -- hosts --------------------------------------------------------------------------------------------------------- */
 
-static bool check_host(tf_doctor *d, tf_uri uri)
+static bool check_host(tf_doctor *d, tf_target uri)
 {
     const tf_routes routes = d->options.routes;
     if (d->abort_code != TF_EXIT_OK) {
@@ -195,9 +195,9 @@ static bool check_host(tf_doctor *d, tf_uri uri)
 
 /* Checks a relay with the options of the URI. Later entries of or= with its node id are further addresses of it, and an
  * uplink needs to reach only one of them. */
-static bool check_relay(tf_doctor *d, const tf_uri *whole, const tf_uri_via *relay, size_t later)
+static bool check_relay(tf_doctor *d, const tf_target *whole, const tf_uri_via *relay, size_t later)
 {
-    tf_uri uri = *whole;
+    tf_target uri = *whole;
     uri.node = relay->node;
     uri.stream = relay->address;
     uri.has_datagram = whole->has_datagram && tf_node_id_eq(&relay->node, &whole->node);
@@ -210,7 +210,7 @@ static bool check_relay(tf_doctor *d, const tf_uri *whole, const tf_uri_via *rel
     return check_host(d, uri);
 }
 
-static bool is_first_entry(const tf_uri *uri, size_t at)
+static bool is_first_entry(const tf_target *uri, size_t at)
 {
     bool first = !tf_node_id_eq(&uri->alternatives[at].node, &uri->node);
     for (size_t i = 0; i < at; i++) {
@@ -220,9 +220,9 @@ static bool is_first_entry(const tf_uri *uri, size_t at)
 }
 
 /* Checks one relay of a member, and then the circuit through it. */
-static bool check_via(tf_doctor *d, const tf_uri *member, const tf_uri_via *via)
+static bool check_via(tf_doctor *d, const tf_target *member, const tf_uri_via *via)
 {
-    tf_uri uri = *member;
+    tf_target uri = *member;
     if (!check_relay(d, member, via, 0)) {
         return false;
     }
@@ -234,7 +234,7 @@ static bool check_via(tf_doctor *d, const tf_uri *member, const tf_uri_via *via)
     return tf_doctor_probe(d, &uri);
 }
 
-static int diagnose(tf_doctor *d, const tf_uri *uri)
+static int diagnose(tf_doctor *d, const tf_target *uri)
 {
     bool reached = uri->stream.host[0] != '\0' && check_relay(d, uri, &(tf_uri_via){uri->node, uri->stream}, 0);
     for (size_t i = 0; i < uri->via_count; i++) {
@@ -254,14 +254,14 @@ int tf_cmd_doctor(int argc, char **argv)
 {
     tf_doctor d = {.options = {.command = "doctor", .connect_timeout = TF_CONNECT_TIMEOUT}};
     tf_options o;
-    tf_uri uri;
+    tf_target uri;
     tf_bind binds[TF_ROUTE_COUNT];
     char why[TF_WHY_MAX];
     if (!tf_options_parse(&o, tf_doctor_flags, argc, argv, &d) ||
         !tf_cli_operands(&o, 0, 0, 0, "needs a URI: twofold doctor twofold://NODEID@HOST:PORT")) {
         return TF_EXIT_USAGE;
     }
-    if (tf_uri_resolve(&uri, o.operands[0], d.options.remote_key, why) != TF_OK) {
+    if (tf_target_resolve(&uri, o.operands[0], d.options.remote_key, why) != TF_OK) {
         return tf_usage("doctor", "%s", why);
     }
     if (!parse_binds(&uri, binds)) {
@@ -270,6 +270,6 @@ int tf_cmd_doctor(int argc, char **argv)
     if (d.options.routes == TF_ROUTES_DATAGRAM) { /* it depends on the stream for its handshake */
         d.options.routes = TF_ROUTES_BOTH;
     }
-    d.max_delay = tf_uri_get_link_options(&uri).max_delay_ms * TF_MS;
+    d.max_delay = uri.link.max_delay_ms * TF_MS;
     return diagnose(&d, &uri);
 }

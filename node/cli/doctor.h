@@ -57,7 +57,7 @@ typedef struct tf_doctor {
 
 /* Connects to the URI and reports each route. A URI with via= must have one relay and no address of its own.
  * True: the node answered. */
-bool tf_doctor_probe(tf_doctor *d, const tf_uri *uri);
+bool tf_doctor_probe(tf_doctor *d, const tf_target *uri);
 
 /* Prints a finding with its remedy. `uplink` may be empty. */
 void tf_doctor_report(tf_doctor *d, tf_finding finding, const char *uplink, const char *format, ...)

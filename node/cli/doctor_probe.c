@@ -93,9 +93,9 @@ static void report_failure(probe *p, const tf_node_event *event)
     tf_node_id_format(tf_identity_node_id(p->cli.identity), id);
     if (wait.cause == TF_WAIT_WRONG_HOST) {
         tf_doctor_report(d, TF_FINDING_WRONG_KEY, uplink, "%s: %s", d->target, text);
-    } else if (wait.cause != TF_WAIT_REFUSED && !is_circuit(p) && tf_uri_has_proxy(&p->cli.uri)) {
+    } else if (wait.cause != TF_WAIT_REFUSED && !is_circuit(p) && tf_target_has_proxy(&p->cli.uri)) {
         tf_doctor_report(d, TF_FINDING_PROXY_FAILED, uplink, "no tunnel to %s through the proxy %s (%s)", d->target,
-                         tf_uri_proxy_text(&p->cli.uri, false), text);
+                         tf_target_proxy_text(&p->cli.uri, false), text);
     } else if (wait.cause == TF_WAIT_REFUSED) {
         tf_doctor_report(d, event->err == TF_ERR_PEER_REFUSED ? TF_FINDING_NOT_AUTHORIZED : TF_FINDING_RELAY_BUSY,
                          uplink, "%s refused the key %s: %s", is_circuit(p) ? "the member" : d->target, id, text);
@@ -279,7 +279,7 @@ static bool measure(probe *p)
     return answered;
 }
 
-bool tf_doctor_probe(tf_doctor *d, const tf_uri *uri)
+bool tf_doctor_probe(tf_doctor *d, const tf_target *uri)
 {
     char text[TF_URI_TEXT_MAX];
     probe p = {.doctor = d, .cli = d->options};
@@ -287,13 +287,13 @@ bool tf_doctor_probe(tf_doctor *d, const tf_uri *uri)
         return false;
     }
     p.cli.connect_timeout = tf_time_add(p.cli.connect_timeout, DIAL_GRACE);
-    d->abort_code = tf_cli_start(&p.cli, tf_uri_format_secret(uri, text), NULL);
+    d->abort_code = tf_cli_start(&p.cli, tf_target_format_secret(uri, text), NULL);
     if (d->abort_code == TF_EXIT_OK && !is_circuit(&p)) {
         tf_network_suggest_addresses(p.cli.peer, &d->host, &d->datagram_host);
     }
     bool answered = d->abort_code == TF_EXIT_OK && measure(&p);
     if (answered) {
-        const char *tcp = tf_uri_has_proxy(uri) ? "TCP through the proxy" : "TCP to";
+        const char *tcp = tf_target_has_proxy(uri) ? "TCP through the proxy" : "TCP to";
         report_route(&p, TF_ROUTE_STREAM, is_circuit(&p) ? TF_FINDING_CIRCUIT_OK : TF_FINDING_STREAM_OK,
                      is_circuit(&p) ? "the circuit through" : tcp);
         if (wants_datagrams(&p)) {

@@ -56,9 +56,9 @@ static int report(const enroll *e)
     char text[TF_URI_TEXT_MAX] = "";
     tf_saved_remote saved = {.uri = ""};
     tf_relay_list relays;
-    tf_uri uri;
-    if (tf_remotes_find(&saved, &relays, e->remote) && tf_uri_parse_literal(&uri, saved.uri, NULL) == TF_OK) {
-        (void)tf_uri_format(&uri, text);
+    tf_target uri;
+    if (tf_remotes_find(&saved, &relays, e->remote) && tf_target_parse_literal(&uri, saved.uri, NULL) == TF_OK) {
+        (void)tf_target_format(&uri, text);
     }
     if (saved.enrolled[0] == '\0') {
         tf_complain("enroll", "the relay's configuration already has this key, so the ticket was not used");

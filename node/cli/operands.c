@@ -17,12 +17,12 @@ static bool is_uri(const char *first, int count, int min, int max)
 
 bool tf_cli_operands(tf_options *o, int at, int min, int max, const char *usage)
 {
-    tf_uri uri;
+    tf_target uri;
     char why[TF_WHY_MAX];
     const char *preset = getenv("TWOFOLD_URI");
     int count = o->operand_count - at;
     bool uses_preset = preset != NULL && preset[0] != '\0' && (count == 0 || !is_uri(o->operands[at], count, min, max));
-    if (uses_preset && tf_uri_parse(&uri, preset, why) != TF_OK) {
+    if (uses_preset && tf_target_parse(&uri, preset, why) != TF_OK) {
         (void)tf_usage(o->command, "$TWOFOLD_URI: %s", why);
         return false;
     }

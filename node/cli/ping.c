@@ -8,7 +8,7 @@
 #define PING_COUNT 5u
 #define PING_INTERVAL (200 * TF_MS)
 #define PING_INTERVAL_MIN (10 * TF_MS)
-#define PING_PATIENCE TF_SECOND /* and twice the round trip: no answer, or not joined, by then */
+#define PING_PATIENCE TF_SECOND      /* and twice the round trip: no answer, or not joined, by then */
 #define PING_RTT_MAX (4 * TF_SECOND) /* assumed for a path that has not been measured */
 #define PING_JOIN_LIMIT (3 * PING_RTT_MAX + PING_PATIENCE) /* TCP, TLS and HELLO */
 
@@ -24,8 +24,8 @@ typedef struct pinger {
     ping_state state;
     uint64_t count; /* 0: without end */
     tf_time interval;
-    tf_time until; /* the state ends then at the latest */
-    tf_time next;  /* the next question */
+    tf_time until;      /* the state ends then at the latest */
+    tf_time next;       /* the next question */
     tf_time since;      /* JOINING: when a route last came up; ASKED: when the ping was sent */
     tf_time join_until; /* the end of the wait for other paths */
     size_t living;      /* routes, while JOINING */
@@ -40,8 +40,8 @@ typedef struct pinger {
 const tf_option tf_ping_flags[] = {
     {'n', "count", "COUNT", "send COUNT pings; 0 means until interrupted (default: 5)",
      TF_COUNT(pinger, count, 0, UINT64_MAX)},
-    {0, "interval", "DURATION", "time between pings (default: 200ms, minimum: 10ms)",
-     TF_DURATION(pinger, interval), .min = PING_INTERVAL_MIN},
+    {0, "interval", "DURATION", "time between pings (default: 200ms, minimum: 10ms)", TF_DURATION(pinger, interval),
+     .min = PING_INTERVAL_MIN},
     TF_CLI_TIMEOUT_OPTIONS,
     TF_CLI_COMMON_OPTIONS,
     {0},
@@ -304,7 +304,7 @@ static int judge(const pinger *p)
 static void warn_of_delays(const pinger *p)
 {
     char rtt[TF_TIME_TEXT_MAX];
-    tf_time limit = tf_uri_get_link_options(&p->cli.uri).max_delay_ms * TF_MS;
+    tf_time limit = p->cli.uri.link.max_delay_ms * TF_MS;
     for (size_t id = 0; limit != 0 && id < p->stats.route_count; id += TF_ROUTE_COUNT) {
         const tf_peer_route *r = &p->stats.all_routes[id];
         if (!r->metered && !r->circuit && r->stats.rtt_min > limit) {

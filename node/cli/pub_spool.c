@@ -53,7 +53,7 @@ int tf_pub_spool_open(tf_pub_spool *s, const tf_cli *cli)
     char why[TF_WHY_MAX] = "";
     tf_spool_stats stats;
     tf_node_id alternatives[TF_URI_OR_MAX];
-    const char *member = tf_uri_member_name(&cli->uri); /* the spool belongs to the name, whichever key has it */
+    const char *member = tf_target_member_name(&cli->uri); /* the spool belongs to the name, whichever key has it */
     size_t count = member != NULL ? cli->uri.via_count - 1 : cli->uri.alternative_count;
     for (size_t i = 0; i < count; i++) {
         alternatives[i] = member != NULL ? tf_named_member_id(tf_slice_str(member), &cli->uri.via[i + 1].node)

@@ -128,8 +128,8 @@ static tf_err apply_peer_flags(const tf_relay_flags *flags, tf_config *config, c
         err = tf_config_allow(config, &flags->allow[i]);
     }
     for (size_t i = 0; err == TF_OK && i < flags->join_count; i++) {
-        tf_uri uri;
-        err = tf_uri_parse(&uri, flags->joins[i], why); /* fails if its remote was removed */
+        tf_target uri;
+        err = tf_target_parse(&uri, flags->joins[i], why); /* fails if its remote was removed */
         err = err != TF_OK ? err : tf_config_join(config, &uri);
     }
     return err;
@@ -454,11 +454,11 @@ static int print_uri(const relay *r)
         return TF_EXIT_OK;
     }
     if (tf_node_uri(r->node, uri, sizeof(uri))) {
-        tf_uri parsed;
-        if (r->config->public_address.port != 0 && tf_uri_parse_literal(&parsed, uri, NULL) == TF_OK &&
+        tf_target parsed;
+        if (r->config->public_address.port != 0 && tf_target_parse_literal(&parsed, uri, NULL) == TF_OK &&
             (strcmp(parsed.stream.host, "0.0.0.0") == 0 || strcmp(parsed.stream.host, "::") == 0)) {
             parsed.stream = parsed.datagram = r->config->public_address;
-            (void)tf_uri_format(&parsed, uri);
+            (void)tf_target_format(&parsed, uri);
         }
         if (strstr(uri, "@0.0.0.0:") != NULL || strstr(uri, "@[::]:") != NULL) {
             TF_LOG(r->log, TF_LOG_WARN, "wildcard_uri", NULL, tf_log_str("uri", uri),

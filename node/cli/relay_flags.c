@@ -9,12 +9,12 @@ static int take_config(tf_relay_flags *flags, const char *value)
 
 static int take_join(tf_relay_flags *flags, const char *value)
 {
-    tf_uri uri;
+    tf_target uri;
     char why[TF_WHY_MAX] = "expected the relay's own address, without via=";
     if (flags->join_count == TF_RELAY_REPEATS_MAX) {
         return tf_usage("relay", "--join: more than %u relays; put them into [peer] sections", TF_RELAY_REPEATS_MAX);
     }
-    if (tf_uri_parse(&uri, value, why) != TF_OK || uri.via_count > 0) {
+    if (tf_target_parse(&uri, value, why) != TF_OK || uri.via_count > 0) {
         return tf_usage("relay", "--join: %s", why);
     }
     flags->joins[flags->join_count++] = value;

@@ -25,15 +25,15 @@ static int failed(tf_err err, const char *why)
 static void print_remote(void *user, const char *name)
 {
     listing *l = user;
-    tf_uri uri;
+    tf_target uri;
     char text[TF_URI_TEXT_MAX];
     char identity[TF_PATH_MAX];
     char why[TF_WHY_MAX];
-    if (tf_uri_resolve(&uri, name, identity, why) != TF_OK) {
+    if (tf_target_resolve(&uri, name, identity, why) != TF_OK) {
         l->code = tf_remotes_has(name) ? failed(TF_ERR_DAMAGED, why) : l->code; /* else removed meanwhile */
         return;
     }
-    json_t *report = TF_REPORT(tf_field_str("name", name), tf_field_str("uri", tf_uri_format(&uri, text)),
+    json_t *report = TF_REPORT(tf_field_str("name", name), tf_field_str("uri", tf_target_format(&uri, text)),
                                tf_field_if(identity[0] != '\0', tf_field_bytes("identity", tf_slice_str(identity))),
                                tf_field_str("_identity", identity));
     tf_report_print(stdout, report, l->json, "{name:-12} {uri}[_identity?  {_identity}]\n");
@@ -50,8 +50,8 @@ static int list(bool json)
 static int add(tf_cli *cli, const char *name, const char *uri)
 {
     char why[TF_WHY_MAX];
-    tf_uri parsed;
-    if (tf_uri_parse(&parsed, uri, why) != TF_OK || tf_remotes_check_new(name, why) != TF_OK) {
+    tf_target parsed;
+    if (tf_target_parse(&parsed, uri, why) != TF_OK || tf_remotes_check_new(name, why) != TF_OK) {
         return tf_usage("remote", "%s", why);
     }
     int code = cli->identity_path != NULL ? tf_cli_load_identity(cli) : TF_EXIT_OK;

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "node/config/config_internal.h"
-#include "node/sys/relays.h"
 #include "node/config/secret.h"
+#include "node/sys/relays.h"
 
 tf_err tf_config_new(tf_config **out)
 {
@@ -137,7 +137,7 @@ tf_err tf_config_allow(tf_config *config, const tf_node_id *key)
     return err;
 }
 
-tf_err tf_config_join(tf_config *config, const tf_uri *uri)
+tf_err tf_config_join(tf_config *config, const tf_target *uri)
 {
     tf_config_peer *peer = NULL;
     tf_err err = find_or_add(config, &uri->node, &peer);
@@ -146,7 +146,7 @@ tf_err tf_config_join(tf_config *config, const tf_uri *uri)
         peer->has_uri = peer->join = true;
     }
     for (size_t i = 0; err == TF_OK && i < config->peer_count; i++) { /* other entries for its relays */
-        config->peers[i].join = config->peers[i].join || tf_uri_has_relay(uri, &config->peers[i].key);
+        config->peers[i].join = config->peers[i].join || tf_target_has_relay(uri, &config->peers[i].key);
     }
     return err;
 }

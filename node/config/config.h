@@ -11,6 +11,7 @@
 #include "node/config/config_bridge.h"
 #include "node/config/config_gateway.h"
 #include "node/sys/quantity.h"
+#include "node/sys/target.h"
 #include "node/sys/ticket.h"
 #include "node/twofold.h"
 #include "proto/limits.h"
@@ -32,7 +33,7 @@ typedef struct tf_config_peer {
     char name[TF_CONFIG_NAME_MAX + 1];
     tf_node_id key;
     bool has_uri; /* it is dialled */
-    tf_uri uri;
+    tf_target uri;
     bool relay;        /* may name other origins (S1) */
     tf_routes standby; /* routes by which our copies go to it only while no other one flows, its uri's among them */
     tf_routes always;  /* routes set to `always` explicitly, which overrides the peer's request for standby */
@@ -56,8 +57,8 @@ typedef enum tf_config_store_kind {
 
 typedef struct tf_config_store {
     tf_config_store_kind kind;
-    uint64_t segment_size; /* of the commit log: a multiple of 4096 */
-    uint64_t log_size;     /* all its segments; 0: nothing was said */
+    uint64_t segment_size;       /* of the commit log: a multiple of 4096 */
+    uint64_t log_size;           /* all its segments; 0: nothing was said */
     char url[TF_CONFIG_URL_MAX]; /* may hold a password */
 } tf_config_store;
 
@@ -132,8 +133,8 @@ typedef struct tf_config {
     size_t bridge_count;
     tf_config_store store;
     tf_limits limits;
-    uint32_t rate;         /* sends a second of one origin; 0: no limit */
-    uint32_t rate_bytes;   /* their bytes; 0: no limit */
+    uint32_t rate;       /* sends a second of one origin; 0: no limit */
+    uint32_t rate_bytes; /* their bytes; 0: no limit */
     tf_config_gateway gateway;
     tf_config_mqtt mqtt;
     tf_config_admin admin;
@@ -170,7 +171,7 @@ TF_MUST_CHECK tf_err tf_config_allow(tf_config *config, const tf_node_id *key);
 /* Lets GROUP or GROUP@PEER use the services of --service, besides those who may already (--allow group:). */
 TF_MUST_CHECK tf_err tf_config_allow_group(tf_config *config, tf_slice group, char why[TF_WHY_MAX]);
 /* Joins a relay, with or without a section (--join). The same errors. */
-TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_uri *uri);
+TF_MUST_CHECK tf_err tf_config_join(tf_config *config, const tf_target *uri);
 
 /* Like tf_config_load, as if the file ended with [peer "relay"], this ticket and join = yes (--enroll). With `path`
  * NULL, the file is empty. */

@@ -9,7 +9,7 @@
 #include "node/config/config_relays.h"
 #include "node/store/log/log_reader.h"
 #include "node/sys/named_uri.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 #define DEDUP_EXTRA (3600 * TF_SECOND) /* S2: so much longer than a session is kept */
 #define SEGMENT_UNIT 4096u
@@ -25,10 +25,10 @@ static void check_peer(config_parser *p, size_t at)
     if (!tf_config_check_ticket(p, at)) {
         return;
     }
-    if (tf_uri_member_name(&peer->uri) != NULL && tf_node_id_eq(&peer->key, &none)) {
+    if (tf_target_member_name(&peer->uri) != NULL && tf_node_id_eq(&peer->key, &none)) {
         peer->key = peer->uri.node;
-    } else if (tf_uri_member_name(&peer->uri) != NULL) {
-        tf_uri_pin_member(&peer->uri, &peer->key);
+    } else if (tf_target_member_name(&peer->uri) != NULL) {
+        tf_target_pin_member(&peer->uri, &peer->key);
     }
     if (tf_node_id_eq(&peer->key, &none)) {
         tf_node_id_format(&peer->uri.node, node);
@@ -36,7 +36,7 @@ static void check_peer(config_parser *p, size_t at)
                            peer->has_uri ? node : "NODEID");
         return;
     }
-    if (peer->has_uri && !tf_uri_has_relay(&peer->uri, &peer->key)) {
+    if (peer->has_uri && !tf_target_has_relay(&peer->uri, &peer->key)) {
         tf_config_complain(p, line, "peer \"%s\": the node id in uri does not match key", peer->name);
     }
     if (peer->join && !peer->has_uri) {
@@ -202,7 +202,7 @@ static void add_name(config_parser *p, tf_config_access *access, const char *key
             tf_config_warn(p, line, "%s: %s means the [peer] section of that name, which takes precedence", key,
                            tf_quote(name).text);
         }
-        if (tf_uri_member_name(&config->peers[at].uri) != NULL) {
+        if (tf_target_member_name(&config->peers[at].uri) != NULL) {
             tf_config_complain(p, line, "%s: [peer %s] has a name in its uri, and needs a key for this", key,
                                tf_quote(name).text);
         }

@@ -5,14 +5,14 @@
 size_t tf_config_peer_keys(const tf_config_peer *peer, tf_node_id out[TF_URI_RELAYS_MAX])
 {
     out[0] = peer->key;
-    return peer->has_uri && peer->uri.alternative_count > 0 ? tf_uri_relay_ids(&peer->uri, out) : 1;
+    return peer->has_uri && peer->uri.alternative_count > 0 ? tf_target_relay_ids(&peer->uri, out) : 1;
 }
 
 bool tf_config_peers_share_key(const tf_config_peer *a, const tf_config_peer *b)
 {
-    return tf_node_id_eq(&a->key, &b->key) || (a->has_uri && tf_uri_has_relay(&a->uri, &b->key)) ||
-           (b->has_uri && tf_uri_has_relay(&b->uri, &a->key)) ||
-           (a->has_uri && b->has_uri && tf_uris_share_relay(&a->uri, &b->uri));
+    return tf_node_id_eq(&a->key, &b->key) || (a->has_uri && tf_target_has_relay(&a->uri, &b->key)) ||
+           (b->has_uri && tf_target_has_relay(&b->uri, &a->key)) ||
+           (a->has_uri && b->has_uri && tf_targets_share_relay(&a->uri, &b->uri));
 }
 
 size_t tf_config_count_keys(const tf_config *config, const tf_config_access *access)

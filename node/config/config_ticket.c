@@ -5,7 +5,7 @@
 #include <unistd.h>
 
 #include "node/config/config_internal.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 #define FLAG_SECTION "relay"
 
@@ -46,7 +46,7 @@ tf_err tf_config_set_relays(tf_config_peer *peer, const tf_relay_list *relays, c
 {
     char text[TF_URI_TEXT_MAX];
     tf_err err = tf_relay_list_uri(relays, peer->options, text, why);
-    err = err != TF_OK ? err : tf_uri_parse_literal(&peer->uri, text, why);
+    err = err != TF_OK ? err : tf_target_parse_literal(&peer->uri, text, why);
     if (err == TF_OK) {
         peer->key = peer->uri.node;
         peer->has_uri = true;
@@ -75,7 +75,7 @@ bool tf_config_check_ticket(config_parser *p, size_t at)
         tf_config_complain(p, line, "peer \"%s\": options: %s", peer->name, why);
         return false;
     }
-    const char *warning = tf_uri_link_warning(&peer->uri);
+    const char *warning = tf_target_link_warning(&peer->uri);
     if (warning != NULL) {
         tf_config_warn(p, line, "options: %s", warning);
     }

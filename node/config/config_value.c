@@ -8,7 +8,7 @@
 #include "node/config/config_internal.h"
 #include "node/mqtt/codec/topic.h"
 #include "node/sys/endpoint_node.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 #define KIB ((uint64_t)1024)
 #define TIB (KIB * KIB * KIB * KIB)
@@ -123,10 +123,10 @@ static tf_err set_uri(config_parser *p, tf_config_peer *peer, tf_slice value, ch
     }
     memcpy(text, value.data, value.len);
     text[value.len] = '\0';
-    tf_err err = tf_uri_parse(&peer->uri, text, why);
+    tf_err err = tf_target_parse(&peer->uri, text, why);
     peer->has_uri = err == TF_OK;
     peer->standby |= peer->uri.standby;
-    const char *warning = peer->has_uri ? tf_uri_link_warning(&peer->uri) : NULL;
+    const char *warning = peer->has_uri ? tf_target_link_warning(&peer->uri) : NULL;
     if (warning != NULL) {
         tf_config_warn(p, p->pair_line, "uri: %s", warning);
     }

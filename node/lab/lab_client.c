@@ -4,8 +4,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "node/runtime/peer.h"
 #include "node/sys/edge_mem.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 /* -- the beginning ------------------------------------------------------------------------------------------------- */
 
@@ -60,7 +61,7 @@ static void list_uplinks(const tf_scenario_node *node, uint32_t set, char out[TF
     }
 }
 
-void tf_lab_client_set_options(const tf_lab_player *p, tf_uri *uri)
+void tf_lab_client_set_options(const tf_lab_player *p, tf_target *uri)
 {
     const tf_scenario_node *node = &p->s->nodes[p->node];
     list_uplinks(node, UINT32_MAX, uri->uplinks);
@@ -69,7 +70,7 @@ void tf_lab_client_set_options(const tf_lab_player *p, tf_uri *uri)
     uri->keepalive = node->keepalive;
     uri->copies = node->copies;
     uri->no_direct = node->via_count > 0 && !node->has_direct_route;
-    tf_uri_set_link_options(uri, (tf_uri_link_options){.bond = node->is_bonded, .max_delay_ms = node->max_delay_ms});
+    uri->link = (tf_target_link_options){.bond = node->is_bonded, .max_delay_ms = node->max_delay_ms};
 }
 
 /* -- what comes ---------------------------------------------------------------------------------------------------- */
@@ -188,14 +189,15 @@ void tf_lab_client_hear(tf_lab_client *c, tf_time now)
 static bool connect_as(tf_lab_client *c, const tf_lab_role *role, tf_log *log)
 {
     char why[TF_WHY_MAX] = "";
-    tf_uri uri;
+    tf_target uri;
     tf_node_config config = {.identity = role->identity, .log = log};
     tf_connect_options options = {.routes = c->player.routes, .connect_timeout = TF_NEVER};
-    if (options.routes == 0 || tf_uri_parse(&uri, role->uri, why) != TF_OK) {
+    if (options.routes == 0 || tf_target_parse(&uri, role->uri, why) != TF_OK) {
         return false;
     }
     tf_lab_client_set_options(&c->player, &uri);
-    return tf_node_new(&c->node, &config, why) == TF_OK && tf_node_connect(c->node, &uri, &options, &c->peer) == TF_OK;
+    return tf_node_new(&c->node, &config, why) == TF_OK &&
+           tf_node_connect_target(c->node, &uri, &options, &c->peer) == TF_OK;
 }
 
 int tf_lab_client_run(const tf_lab_role *role)

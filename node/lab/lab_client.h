@@ -3,6 +3,7 @@
 #define TF_NODE_LAB_LAB_CLIENT_H
 
 #include "node/lab/lab_player.h"
+#include "node/sys/target.h"
 
 typedef struct tf_lab_client {
     tf_lab_player player;
@@ -14,7 +15,7 @@ typedef struct tf_lab_client {
 } tf_lab_client;
 
 /* Adds the client's options to a URI that has all its addresses. */
-void tf_lab_client_set_options(const tf_lab_player *p, tf_uri *uri);
+void tf_lab_client_set_options(const tf_lab_player *p, tf_target *uri);
 /* Opens the channels and subscribes, once `player`, `node` and `peer` are set and the rest is zero. */
 bool tf_lab_client_begin(tf_lab_client *c);
 /* Sends and counts what is due. start: of the traffic; 0: not known yet. Returns the time of the next send. */

@@ -82,7 +82,7 @@ static void connect_client(cluster *c, const tf_scenario *s, tf_lab_sim_node *n)
 {
     const tf_scenario_node *client = &s->nodes[n->node->index];
     sim_node *home = cluster_node(c, s->relay);
-    tf_uri *uri = &(client->via_count > 0 ? cluster_call(n->node, home) : cluster_dial(n->node, home))->uri;
+    tf_target *uri = &(client->via_count > 0 ? cluster_call(n->node, home) : cluster_dial(n->node, home))->uri;
     if (client->via_count == 0 || client->has_direct_route) {
         add_paths(c, n, home);
     }

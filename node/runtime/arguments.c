@@ -5,7 +5,7 @@
 #include "handshake/offer.h"
 #include "node/base/pattern.h"
 #include "node/hub/hub.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "paths/egress.h"
 
 static tf_limits limits_of(const tf_node_limits *given)
@@ -104,7 +104,7 @@ static bool is_text(const char *text, size_t size)
     return memchr(text, '\0', size) != NULL;
 }
 
-static bool uplinks_are_valid(const tf_uri *uri)
+static bool uplinks_are_valid(const tf_target *uri)
 {
     bool per_route =
         uri->stream_bind[0] != '\0' || uri->datagram_bind[0] != '\0' || uri->strict_bind || uri->standby != 0;
@@ -116,7 +116,7 @@ static bool uplinks_are_valid(const tf_uri *uri)
            (!per_route && is_text(uri->uplinks, sizeof(uri->uplinks)) && tf_egress_is_list(uri->uplinks));
 }
 
-static bool addresses_are_valid(const tf_uri *uri)
+static bool addresses_are_valid(const tf_target *uri)
 {
     bool valid = uri->via_count <= TF_URI_VIA_MAX && (uri->via_count > 0 || uri->stream.host[0] != '\0');
     for (size_t i = 0; valid && i < uri->via_count; i++) {
@@ -131,7 +131,7 @@ static bool addresses_are_valid(const tf_uri *uri)
     return valid;
 }
 
-bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
+bool tf_connect_is_valid(const tf_target *uri, const tf_connect_options *options)
 {
     return uri != NULL && addresses_are_valid(uri) && is_text(uri->stream.host, sizeof(uri->stream.host)) &&
            is_text(uri->datagram.host, sizeof(uri->datagram.host)) &&
@@ -140,7 +140,7 @@ bool tf_connect_is_valid(const tf_uri *uri, const tf_connect_options *options)
            uri->redial_max <= TF_URI_DURATION_MAX && uri->keepalive <= TF_URI_DURATION_MAX &&
            uri->keepalive % TF_SECOND == 0 && uplinks_are_valid(uri) &&
            (options == NULL || (options->routes <= TF_ROUTES_BOTH &&
-                                (options->routes != TF_ROUTES_DATAGRAM || tf_uri_allows_datagrams(uri))));
+                                (options->routes != TF_ROUTES_DATAGRAM || tf_target_allows_datagrams(uri))));
 }
 
 bool tf_send_is_valid(const tf_remote_send_args *send)

@@ -5,7 +5,7 @@
 #include "node/runtime/network.h"
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 _Static_assert(sizeof(((tf_peer_route *)NULL)->interface) == IFNAMSIZ, "holds an interface name");
 _Static_assert(TF_UPLINK_NAME_MAX == IFNAMSIZ, "holds an interface name");
@@ -18,7 +18,7 @@ static tf_route other_of(tf_route route)
     return route == TF_ROUTE_STREAM ? TF_ROUTE_DATAGRAM : TF_ROUTE_STREAM;
 }
 
-static bool has_two_binds(const tf_uri *uri)
+static bool has_two_binds(const tf_target *uri)
 {
     return uri->stream_bind[0] != '\0' && uri->datagram_bind[0] != '\0' &&
            strcmp(uri->stream_bind, uri->datagram_bind) != 0;
@@ -45,7 +45,7 @@ tf_err tf_binding_init(tf_binding *b, const tf_peer *peer, unsigned leg)
     for (const char *list = peer->uri.uplinks; tf_egress_next_missing(&list, name);) {
         TF_LOG_PEER(peer, TF_LOG_WARN, "interface_missing", tf_log_str("interface", name));
     }
-    const char *warning = tf_uri_link_warning(&peer->uri);
+    const char *warning = tf_target_link_warning(&peer->uri);
     if (warning != NULL) {
         TF_LOG_PEER(peer, TF_LOG_WARN, "option_ignored", tf_log_str("reason", warning));
     }
@@ -61,7 +61,7 @@ bool tf_binding_is_costly(const tf_binding *b)
 
 bool tf_binding_scan(const tf_host *host, tf_egress_set *found, const char *names[TF_EGRESS_MAX])
 {
-    const tf_uri *uri = &host->peer->uri;
+    const tf_target *uri = &host->peer->uri;
     bool scanned = tf_egress_scan(found, uri->uplinks, host->addresses, host->count);
     for (int metered = 0; metered <= 1; metered++) {
         for (size_t i = 0; i < found->count; i++) {
@@ -175,7 +175,7 @@ void tf_binding_note(tf_binding *b, tf_route route, const tf_address *to)
     }
 }
 
-tf_egress_set tf_network_filtered_uplinks(const tf_uri *uri, const tf_address *to, size_t count)
+tf_egress_set tf_network_filtered_uplinks(const tf_target *uri, const tf_address *to, size_t count)
 {
     char binds[sizeof(uri->stream_bind) + sizeof(uri->datagram_bind)];
     tf_egress_set set = {.count = 0};

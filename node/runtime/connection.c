@@ -4,7 +4,7 @@
 
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/sockets.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "node/sys/zstd_codec.h"
 #include "paths/link_quality.h"
 #include "proto/version.h"
@@ -16,9 +16,9 @@ typedef struct tf_connections {
     tf_map sessions;
     tf_map keys; /* by the beginning of a peer's key, chained */
     size_t count;
-    size_t most;   /* since memory was handed back, */
-    size_t gone;   /* and how many have ended */
-    tf_timer trim; /* hands memory back to the system after many have ended */
+    size_t most;     /* since memory was handed back, */
+    size_t gone;     /* and how many have ended */
+    tf_timer trim;   /* hands memory back to the system after many have ended */
     tf_codec *codec; /* NULL until a session needs it */
     tf_observer *observe;
     void *observer;
@@ -366,7 +366,7 @@ void tf_connection_assign(tf_connection *c, tf_peer *peer)
 {
     c->peer = peer;
     c->announced = false;
-    if (peer != NULL && tf_uri_get_link_options(&peer->uri).compress && tf_conn_compression(c->conn) == NULL) {
+    if (peer != NULL && peer->uri.link.compress && tf_conn_compression(c->conn) == NULL) {
         TF_LOG_SESSION(c, TF_LOG_WARN, "not_compressed",
                        tf_log_str("reason", c->agreed.dialler ? "the peer is older than 0.3 and ignores compress="
                                                               : "the peer has dialled without compress=yes"));
@@ -389,8 +389,8 @@ tf_err tf_connection_open_leg(tf_connection *c, const tf_agreed *agreed, const t
 tf_err tf_connection_adopt(tf_leg *leg, tf_stream **stream, const tf_agreed *agreed)
 {
     leg->connection->agreed = *agreed;
-    leg->connection->is_local = leg->connection->is_local && !leg->connection->relayed &&
-                                tf_address_is_loopback(tf_stream_remote(*stream));
+    leg->connection->is_local =
+        leg->connection->is_local && !leg->connection->relayed && tf_address_is_loopback(tf_stream_remote(*stream));
     leg->connection->silent_since = TF_NEVER;
     return tf_leg_adopt(leg, stream, agreed);
 }

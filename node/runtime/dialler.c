@@ -14,7 +14,7 @@
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 #define REJOIN_SPAN (10 * TF_SECOND) /* after a relay returns, the member may need a moment to join it again */
 
@@ -425,7 +425,7 @@ static void make_hello(tf_dialler *d)
 {
     const tf_connection *c = d->peer->connection;
     bool has_datagram = d->candidate != NULL ? d->candidate->has_datagram : d->peer->uri.has_datagram;
-    tf_routes data = has_datagram || !tf_uri_has_proxy(&d->peer->uri) ? d->peer->options.routes : TF_ROUTES_STREAM;
+    tf_routes data = has_datagram || !tf_target_has_proxy(&d->peer->uri) ? d->peer->options.routes : TF_ROUTES_STREAM;
     tf_routes offered = (data & TF_ROUTES_DATAGRAM) != 0 ? TF_ROUTES_BOTH : TF_ROUTES_STREAM;
     tf_connection_hello(d->peer->node, dialled_key(d), &d->hello, offered, data);
     d->hello.offer.features |= tf_negotiate_standby_features(tf_peer_standby(d->peer));
@@ -439,7 +439,7 @@ static void make_hello(tf_dialler *d)
                       : d->peer->uri.copies;
     rate_uplink(d->set, d->binding.planned[tf_stream_bind_index(d->dial)].interface, leg);
     const tf_vias *vias = d->peer->vias;
-    tf_uri_link_options link = tf_uri_get_link_options(&d->peer->uri);
+    tf_target_link_options link = d->peer->uri.link;
     leg->bond = link.bond && vias == NULL; /* circuits are not uplinks: the connections to their relays bond */
     leg->max_delay_ms = link.max_delay_ms;
     d->hello.offer.features |= link.compress ? TF_FEATURE_ZSTD : 0u;

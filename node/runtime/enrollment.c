@@ -8,7 +8,7 @@
 #include "node/runtime/connection.h"
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/relays.h"
 #include "node/sys/uri_remotes.h"
 
 #define TOO_OLD "the relay is too old to enroll nodes; upgrade it to release 0.3 or newer"
@@ -176,15 +176,8 @@ static void update_peer(const tf_enrollment *e)
     if (peer == NULL || peer->hidden || peer->carries || e->pins_relays) {
         return;
     }
-    tf_uri uri = peer->uri;
-    const tf_uri_link_options link = tf_uri_get_link_options(&uri);
-    uri.has_datagram = uri.has_datagram && tf_node_id_eq(&uri.node, &relays->items[0].node);
-    uri.node = relays->items[0].node;
-    uri.stream = relays->items[0].address;
-    uri.datagram = uri.has_datagram ? uri.datagram : uri.stream;
-    uri.alternative_count = relays->count - 1;
-    memcpy(uri.alternatives, relays->items + 1, uri.alternative_count * sizeof(tf_uri_via));
-    tf_uri_set_link_options(&uri, link);
+    tf_target uri = peer->uri;
+    tf_target_set_relays(&uri, relays);
     tf_err err = tf_peer_set_relays(peer, &uri);
     if (err != TF_OK) {
         TF_LOG_PEER(peer, TF_LOG_WARN, "relays_not_applied", tf_log_str("reason", tf_err_text(err)));

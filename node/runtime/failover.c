@@ -363,7 +363,7 @@ static bool has_relay(const tf_failover *f, const tf_node_id *id)
     return found;
 }
 
-tf_failover *tf_failover_new(tf_peer *peer, const tf_uri *uri)
+tf_failover *tf_failover_new(tf_peer *peer, const tf_target *uri)
 {
     tf_failover *f = tf_alloc(peer->node->mem, sizeof(*f));
     if (f == NULL) {

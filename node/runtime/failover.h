@@ -7,11 +7,12 @@
 #define TF_NODE_RUNTIME_FAILOVER_H
 
 #include "node/runtime/dialler.h"
+#include "node/sys/target.h"
 
 typedef struct tf_failover tf_failover;
 
 /* For the relays of `uri`, among which is the one that the peer uses. NULL: no memory. */
-tf_failover *tf_failover_new(tf_peer *peer, const tf_uri *uri);
+tf_failover *tf_failover_new(tf_peer *peer, const tf_target *uri);
 void tf_failover_free(tf_failover *f); /* NULL is fine */
 /* Starts, continues or ends the search for another relay. Returns the time of the next call. */
 tf_time tf_failover_run(tf_failover *f, tf_time now);

@@ -4,7 +4,7 @@
 
 #include "node/runtime/enrollment_dial.h"
 #include "node/runtime/peer_internal.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 _Static_assert(TF_HOST_ENDPOINTS_MAX == TF_PROXY_TARGETS_MAX, "a proxy can be asked for every endpoint");
 _Static_assert(TF_ENDPOINT_TEXT_MAX == TF_PROXY_TARGET_MAX, "holds an endpoint");
@@ -18,7 +18,7 @@ typedef struct endpoints {
 
 static endpoints endpoints_of(const tf_peer *peer, const tf_node_id *relay)
 {
-    const tf_uri *uri = &peer->uri;
+    const tf_target *uri = &peer->uri;
     endpoints found = {.count = 0};
     for (size_t i = 0; i <= uri->alternative_count; i++) {
         const tf_uri_via *entry = i == 0 ? &peer->first : &uri->alternatives[i - 1];
@@ -32,22 +32,22 @@ static endpoints endpoints_of(const tf_peer *peer, const tf_node_id *relay)
 /* Where the TCP connections for a relay go. */
 static endpoints first_hops(const tf_peer *peer, const tf_node_id *relay)
 {
-    tf_uri_proxy proxy;
-    return tf_uri_get_proxy(&peer->uri, &proxy) ? (endpoints){{proxy.address}, 1} : endpoints_of(peer, relay);
+    tf_target_proxy proxy;
+    return tf_target_get_proxy(&peer->uri, &proxy) ? (endpoints){{proxy.address}, 1} : endpoints_of(peer, relay);
 }
 
 tf_err tf_host_dial(const tf_host *host, tf_stream_target target, tf_stream **stream, const tf_stream_ops *ops,
                     void *ctx)
 {
     const endpoints all = endpoints_of(host->peer, target.pin);
-    tf_uri_proxy given;
+    tf_target_proxy given;
     tf_proxy proxy;
     target.addresses = host->addresses;
     target.count = host->count;
     target.fallbacks = target.bind + 1;
     target.head_start = tf_uplinks_head_start(target.limit, 1 + target.fallback_count);
     target.several_hosts = all.count > 1;
-    if (tf_uri_get_proxy(&host->peer->uri, &given)) {
+    if (tf_target_get_proxy(&host->peer->uri, &given)) {
         memcpy(proxy.credentials, given.credentials, sizeof(proxy.credentials));
         proxy.target_count = all.count;
         for (size_t i = 0; i < all.count; i++) {
@@ -179,7 +179,7 @@ static void on_resolved(void *ctx, const tf_resolved *result)
         stop_lookup(lookup);
     }
     if (error != NULL && host->by_proxy) {
-        (void)snprintf(text, sizeof(text), "proxy %.100s: %s", tf_uri_proxy_text(&host->peer->uri, false), error);
+        (void)snprintf(text, sizeof(text), "proxy %.100s: %s", tf_target_proxy_text(&host->peer->uri, false), error);
         error = text;
     }
     if (host->changed != NULL && (error != NULL ? !tf_host_is_resolving(host) : news)) {
@@ -207,7 +207,7 @@ static bool refresh(tf_host *host, const endpoints *all)
 bool tf_host_refresh(tf_host *host, const tf_node_id *relay)
 {
     const endpoints hops = first_hops(host->peer, relay);
-    host->by_proxy = tf_uri_has_proxy(&host->peer->uri);
+    host->by_proxy = tf_target_has_proxy(&host->peer->uri);
     return refresh(host, &hops);
 }
 
@@ -216,7 +216,7 @@ bool tf_host_refresh_datagram(tf_host *host, const tf_endpoint *first)
     const tf_peer *peer = host->peer;
     endpoints all = endpoints_of(peer, &peer->uri.node);
     all.items[0] = *first;
-    all.count = tf_uri_has_proxy(&peer->uri) ? 1 : all.count;
+    all.count = tf_target_has_proxy(&peer->uri) ? 1 : all.count;
     return refresh(host, &all);
 }
 

@@ -3,11 +3,12 @@
 #define TF_NODE_RUNTIME_NETWORK_H
 
 #include "node/sys/resolve.h"
+#include "node/sys/target.h"
 #include "node/twofold.h"
 #include "paths/egress.h"
 
 /* The uplinks of the URI on which strict reverse-path filtering drops the replies from `to`. */
-tf_egress_set tf_network_filtered_uplinks(const tf_uri *uri, const tf_address *to, size_t count);
+tf_egress_set tf_network_filtered_uplinks(const tf_target *uri, const tf_address *to, size_t count);
 
 /* Gives a peer that has not dialled yet the results of earlier lookups of its hosts. It still looks them up itself. */
 void tf_network_suggest_addresses(tf_peer *peer, const tf_resolved *stream, const tf_resolved *datagram);

@@ -397,7 +397,7 @@ tf_node_view tf_node_inspect(const tf_node *node)
 
 bool tf_node_uri(const tf_node *node, char *out, size_t cap)
 {
-    tf_uri uri = {0};
+    tf_target uri = {0};
     char text[TF_URI_TEXT_MAX];
     if (node == NULL || out == NULL) {
         return false;
@@ -412,7 +412,7 @@ bool tf_node_uri(const tf_node *node, char *out, size_t cap)
             tf_vias_prepend(&uri, peer);
         }
     }
-    while (strlen(tf_uri_format(&uri, text)) == sizeof(text) - 1) {
+    while (strlen(tf_target_format(&uri, text)) == sizeof(text) - 1) {
         uri.via_count--;
     }
     return (tf_acceptor_address(node) != NULL || uri.via_count > 0) && snprintf(out, cap, "%s", text) >= 0;

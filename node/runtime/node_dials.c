@@ -6,11 +6,11 @@
 #include "node/runtime/peer_internal.h"
 #include "node/runtime/vias.h"
 #include "node/sys/named_uri.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 /* How a key is to be dialled. */
 typedef struct plan {
-    tf_uri uri;
+    tf_target uri;
     bool join;
     bool hidden; /* it is only the relay of a via= */
 } plan;
@@ -20,7 +20,7 @@ typedef struct plan {
 static const tf_node_dial *find_dial(const tf_node_dials *dials, const tf_node_id *id)
 {
     for (size_t i = 0; i < dials->count; i++) {
-        if (tf_uri_has_relay(dials->list[i].uri, id)) {
+        if (tf_target_has_relay(dials->list[i].uri, id)) {
             return &dials->list[i];
         }
     }
@@ -38,7 +38,7 @@ static bool find_plan(const tf_node_dials *dials, const tf_peer *peer, plan *out
         return true;
     }
     for (size_t i = 0; i < dials->count; i++) {
-        const tf_uri *uri = dials->list[i].uri;
+        const tf_target *uri = dials->list[i].uri;
         for (size_t via = 0; via < tf_vias_count(peer->node, uri); via++) {
             if (tf_node_id_eq(&uri->via[via].node, id)) {
                 *out = (plan){.uri = tf_vias_relay_uri(uri, via), .hidden = true};
@@ -54,14 +54,14 @@ static bool find_plan(const tf_node_dials *dials, const tf_peer *peer, plan *out
 static uint64_t hash_plan(const plan *p)
 {
     char text[TF_URI_TEXT_MAX];
-    tf_uri plain = p->uri;
+    tf_target plain = p->uri;
     plain.via_count = 0;
     if (p->uri.via_count == 0) {
         tf_relay_list none = {.items = {{.address = {.host = "-"}}}, .count = 1};
         none.items[0].node = plain.has_datagram ? plain.node : none.items[0].node;
-        tf_uri_set_relays(&plain, &none);
+        tf_target_set_relays(&plain, &none);
     }
-    (void)tf_uri_format_secret(&plain, text);
+    (void)tf_target_format_secret(&plain, text);
     uint64_t hash = XXH3_64bits_withSeed(text, strlen(text), (p->join ? 1u : 0u) | (p->hidden ? 2u : 0u));
     for (size_t i = 0; i < p->uri.via_count; i++) {
         (void)tf_endpoint_format(&p->uri.via[i].address, text);
@@ -74,7 +74,7 @@ static uint64_t hash_plan(const plan *p)
 static bool keeps_session(const tf_peer *peer, const plan *wanted)
 {
     const tf_relay_list before = tf_peer_relays(peer);
-    const tf_relay_list after = tf_uri_get_relays(&wanted->uri);
+    const tf_relay_list after = tf_target_get_relays(&wanted->uri);
     const tf_relay_list used = tf_relay_list_of(&before, &peer->uri.node);
     const tf_relay_list listed = tf_relay_list_of(&after, &peer->uri.node);
     bool is_planned = peer->plan_hash != 0; /* otherwise it replaces a relay that a peer with or= has left */
@@ -82,18 +82,18 @@ static bool keeps_session(const tf_peer *peer, const plan *wanted)
            (peer->vias != NULL || tf_relay_list_eq(&used, &listed));
 }
 
-const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_uri *uri)
+const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_target *uri)
 {
     tf_bind bind;
-    if (tf_uri_has_relay(uri, tf_node_get_id(node))) {
+    if (tf_target_has_relay(uri, tf_node_get_id(node))) {
         return "it names this node's own key";
     }
     for (size_t i = 0; uri->alternative_count > 0 && i < dials->count; i++) {
-        if (dials->list[i].uri != uri && tf_uris_share_relay(dials->list[i].uri, uri)) {
+        if (dials->list[i].uri != uri && tf_targets_share_relay(dials->list[i].uri, uri)) {
             return "one of its relays also belongs to another peer";
         }
     }
-    if (tf_uri_member_name(uri) != NULL && tf_vias_count(node, uri) == 0) {
+    if (tf_target_member_name(uri) != NULL && tf_vias_count(node, uri) == 0) {
         return "this node is one of the relays that would be asked for the name";
     }
     if (tf_bind_parse(&bind, tf_slice_str(uri->stream_bind)) != TF_OK ||
@@ -145,8 +145,8 @@ static void use_accepted_session(tf_peer *peer)
 static tf_err start_peer(tf_node *node, const plan *p)
 {
     tf_peer *peer = NULL;
-    tf_err err =
-        tf_node_connect(node, &p->uri, &(tf_connect_options){.connect_timeout = TF_NEVER, .join = p->join}, &peer);
+    tf_err err = tf_node_connect_target(node, &p->uri,
+                                        &(tf_connect_options){.connect_timeout = TF_NEVER, .join = p->join}, &peer);
     if (err == TF_OK) {
         tf_peer_set_plan(peer, p->hidden, hash_plan(p));
         use_accepted_session(peer);
@@ -155,7 +155,7 @@ static tf_err start_peer(tf_node *node, const plan *p)
 }
 
 /* A session that begins to carry circuits needs a new handshake, to offer direct routes. */
-static tf_err start_relays(tf_node *node, const tf_uri *member)
+static tf_err start_relays(tf_node *node, const tf_target *member)
 {
     tf_err err = TF_OK;
     for (size_t i = 0; err == TF_OK && i < tf_vias_count(node, member); i++) {

@@ -3,10 +3,11 @@
 #ifndef TF_NODE_RUNTIME_NODE_DIALS_H
 #define TF_NODE_RUNTIME_NODE_DIALS_H
 
+#include "node/sys/target.h"
 #include "node/twofold.h"
 
 typedef struct tf_node_dial {
-    const tf_uri *uri;
+    const tf_target *uri;
     bool join;
 } tf_node_dial;
 
@@ -17,7 +18,7 @@ typedef struct tf_node_dials {
 } tf_node_dials;
 
 /* Returns the reason why a URI of the list cannot be dialled, or NULL. */
-const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_uri *uri);
+const char *tf_node_check_dial(const tf_node *node, const tf_node_dials *dials, const tf_target *uri);
 
 /* Stops the peers that are not listed, starts the new ones, and gives changed ones a new session. The others keep their
  * sessions, also if or= has changed for relays that they do not use now. Check every entry first. After TF_ERR_NOMEM,

@@ -11,7 +11,7 @@
 #include "node/runtime/vias.h"
 #include "node/runtime/watch.h"
 #include "node/sys/named_uri.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 typedef struct tf_peers {
     tf_peer *first;         /* the newest */
@@ -38,7 +38,7 @@ tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id)
 {
     tf_peer *hidden = NULL;
     for (tf_peer *peer = node->peers->first; peer != NULL; peer = peer->next) {
-        if (peer->closed || !(tf_uri_has_relay(&peer->uri, id) || tf_node_id_eq(&peer->first.node, id))) {
+        if (peer->closed || !(tf_target_has_relay(&peer->uri, id) || tf_node_id_eq(&peer->first.node, id))) {
             continue;
         }
         if (!peer->hidden) {
@@ -58,7 +58,7 @@ bool tf_peers_join(const tf_node *node, const tf_node_id *id)
 
 tf_relay_list tf_peer_relays(const tf_peer *peer)
 {
-    tf_relay_list list = tf_uri_get_relays(&peer->uri);
+    tf_relay_list list = tf_target_get_relays(&peer->uri);
     list.items[0] = peer->first;
     return list;
 }
@@ -545,12 +545,12 @@ static void free_parts(const tf_peer *peer)
     tf_watch_free(peer->watch);
 }
 
-static tf_err make_parts(tf_peer *peer, const tf_uri *uri)
+static tf_err make_parts(tf_peer *peer, const tf_target *uri)
 {
-    bool has_others = tf_uri_has_other_relays(uri);
+    bool has_others = tf_target_has_other_relays(uri);
     peer->uri = *uri;
     peer->uri.via_count = tf_vias_count(peer->node, uri);
-    tf_uri_drop_further_addresses(&peer->uri);
+    tf_target_drop_further_addresses(&peer->uri);
     peer->first = (tf_uri_via){uri->node, uri->stream};
     peer->options.routes |= uri->via_count > 0 ? TF_ROUTES_STREAM : 0;
     peer->diallers = NULL;
@@ -580,7 +580,7 @@ static void destroy(tf_peer *peer)
     tf_free(peer->node->mem, peer, sizeof(*peer));
 }
 
-static tf_err create(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
+static tf_err create(tf_node *node, const tf_target *uri, const tf_connect_options *options, tf_peer **out)
 {
     tf_peer *peer = tf_alloc(node->mem, sizeof(*peer));
     if (peer == NULL) {
@@ -601,7 +601,7 @@ static tf_err create(tf_node *node, const tf_uri *uri, const tf_connect_options 
 }
 
 /* Dials a stopped or hidden peer anew, with its client. On an error it keeps its settings. */
-static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
+static tf_err restart(tf_peer *peer, const tf_target *uri, const tf_connect_options *options)
 {
     tf_diallers_retract(peer->diallers, "reconnecting with other options");
     close_session(peer, TF_CLOSE_NORMAL, "reconnecting with other options");
@@ -624,7 +624,7 @@ static tf_err restart(tf_peer *peer, const tf_uri *uri, const tf_connect_options
 }
 
 /* Dials a relay for the members behind it. *relay: NULL, or the hidden peer that it has already. */
-static tf_err start_hidden(tf_node *node, const tf_uri *uri, tf_routes routes, tf_peer **relay)
+static tf_err start_hidden(tf_node *node, const tf_target *uri, tf_routes routes, tf_peer **relay)
 {
     const tf_connect_options options = {.routes = routes, .connect_timeout = TF_NEVER};
     tf_err err = *relay == NULL ? create(node, uri, &options, relay) : restart(*relay, uri, &options);
@@ -642,15 +642,15 @@ static bool is_taken(const tf_node *node, const tf_peer *peer, const tf_node_id 
 }
 
 /* A relay belongs to one peer. Trust in the origins that a relay names is tied to one key. */
-static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_uri *uri, const tf_connect_options *options)
+static bool may_dial(const tf_node *node, const tf_peer *peer, const tf_target *uri, const tf_connect_options *options)
 {
     if (is_taken(node, peer, &uri->node) || (options->join && (!node->config.exclusive || uri->via_count > 0)) ||
         (peer != NULL && !peer->stopped && !peer->hidden) ||
         (uri->via_count > 0 && is_used_as_relay(node, &uri->node, false)) ||
-        (tf_uri_member_name(uri) != NULL && tf_vias_count(node, uri) == 0)) {
+        (tf_target_member_name(uri) != NULL && tf_vias_count(node, uri) == 0)) {
         return false;
     }
-    for (size_t i = 0; tf_uri_has_other_relays(uri) && i < uri->alternative_count; i++) {
+    for (size_t i = 0; tf_target_has_other_relays(uri) && i < uri->alternative_count; i++) {
         if (options->relay || is_taken(node, peer, &uri->alternatives[i].node)) {
             return false;
         }
@@ -666,10 +666,10 @@ static bool is_claimed(const tf_node *node, const tf_node_id *id)
 }
 
 /* Finds or dials the relays of via=. USAGE: one is itself reached through other relays. */
-static tf_err start_relays(tf_node *node, const tf_uri *member, tf_routes routes)
+static tf_err start_relays(tf_node *node, const tf_target *member, tf_routes routes)
 {
     for (size_t i = 0; i < tf_vias_count(node, member); i++) {
-        const tf_uri uri = tf_vias_relay_uri(member, i);
+        const tf_target uri = tf_vias_relay_uri(member, i);
         tf_peer *relay = tf_peer_at(node, &uri.node);
         if (relay == NULL && is_claimed(node, &uri.node)) {
             node->peers->lacks_relays = tf_peer_find(node, &uri.node)->carries = true;
@@ -715,7 +715,7 @@ const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
     if (tf_peer_find(peer->node, key) != NULL) {
         return "this node already dials the key of that name";
     }
-    TF_LOG_ABOUT(peer->node, key, TF_LOG_INFO, "name_resolved", tf_log_str("name", tf_uri_member_name(&peer->uri)));
+    TF_LOG_ABOUT(peer->node, key, TF_LOG_INFO, "name_resolved", tf_log_str("name", tf_target_member_name(&peer->uri)));
     close_session(peer, TF_CLOSE_NORMAL, "the name has passed to another key");
     tf_pipes_redirect(tf_services_pipes(peer->node), &peer->uri.node, key);
     peer->uri.node = *key;
@@ -726,7 +726,7 @@ const char *tf_peer_set_key(tf_peer *peer, const tf_node_id *key)
     return NULL;
 }
 
-tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
+tf_err tf_node_connect_target(tf_node *node, const tf_target *uri, const tf_connect_options *options, tf_peer **out)
 {
     if (node == NULL || out == NULL || !tf_connect_is_valid(uri, options)) {
         return TF_ERR_USAGE;
@@ -757,24 +757,33 @@ tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_option
     return TF_OK;
 }
 
-/* The relays of the URI that the peer may use, with the one that it uses now. */
-static tf_relay_list usable_relays(const tf_peer *peer, const tf_uri *uri)
+tf_err tf_node_connect(tf_node *node, const tf_uri *uri, const tf_connect_options *options, tf_peer **out)
 {
-    const tf_relay_list given = tf_uri_get_relays(uri);
+    if (uri == NULL) {
+        return TF_ERR_USAGE;
+    }
+    const tf_target target = tf_target_of_uri(uri);
+    return tf_node_connect_target(node, &target, options, out);
+}
+
+/* The relays of the URI that the peer may use, with the one that it uses now. */
+static tf_relay_list usable_relays(const tf_peer *peer, const tf_target *uri)
+{
+    const tf_relay_list given = tf_target_get_relays(uri);
     tf_relay_list list = {.count = 0};
     for (size_t i = 0; i < given.count; i++) {
         if (!is_taken(peer->node, peer, &given.items[i].node)) {
             list.items[list.count++] = given.items[i];
         }
     }
-    if (!tf_uri_has_relay(uri, &peer->uri.node)) {
+    if (!tf_target_has_relay(uri, &peer->uri.node)) {
         list.count += list.count < TF_URI_RELAYS_MAX ? 1 : 0;
         list.items[list.count - 1] = (tf_uri_via){peer->uri.node, peer->uri.stream};
     }
     return list;
 }
 
-tf_err tf_peer_set_relays(tf_peer *peer, const tf_uri *uri)
+tf_err tf_peer_set_relays(tf_peer *peer, const tf_target *uri)
 {
     if (peer->vias != NULL || peer->options.relay || uri->via_count > 0) {
         return TF_ERR_USAGE;
@@ -784,10 +793,10 @@ tf_err tf_peer_set_relays(tf_peer *peer, const tf_uri *uri)
     if (tf_relay_list_eq(&list, &old)) {
         return TF_OK;
     }
-    tf_uri listed = *uri;
-    tf_uri_set_relays(&listed, &list);
-    tf_failover *failover = tf_uri_has_other_relays(&listed) ? tf_failover_new(peer, &listed) : NULL;
-    if (failover == NULL && tf_uri_has_other_relays(&listed)) {
+    tf_target listed = *uri;
+    tf_target_set_relays(&listed, &list);
+    tf_failover *failover = tf_target_has_other_relays(&listed) ? tf_failover_new(peer, &listed) : NULL;
+    if (failover == NULL && tf_target_has_other_relays(&listed)) {
         return TF_ERR_NOMEM;
     }
     if (peer->failover != NULL && tf_peer_dialler(peer, 0).greeting != NULL) { /* it may refer to the old list */
@@ -795,8 +804,8 @@ tf_err tf_peer_set_relays(tf_peer *peer, const tf_uri *uri)
     }
     tf_failover_free(peer->failover);
     peer->failover = failover;
-    const tf_uri before = peer->uri;
-    tf_uri_set_relays(&peer->uri, &list);
+    const tf_target before = peer->uri;
+    tf_target_set_relays(&peer->uri, &list);
     peer->first = list.items[0];
     peer->uri.node = before.node;
     peer->uri.stream = tf_relay_list_of(&list, &before.node).items[0].address;
@@ -811,7 +820,8 @@ void tf_peer_set_plan(tf_peer *peer, bool hidden, uint64_t hash)
 {
     peer->hidden = hidden;
     peer->plan_hash = hash;
-    peer->had_grant = peer->had_grant || tf_uri_member_name(&peer->uri) != NULL; /* a relay's answer grants no rights */
+    peer->had_grant =
+        peer->had_grant || tf_target_member_name(&peer->uri) != NULL; /* a relay's answer grants no rights */
 }
 
 void tf_peers_note_grants(tf_node *node)
@@ -857,10 +867,10 @@ static void reap(tf_peer *peer)
     tf_node *node = peer->node;
     const tf_relay_list all = tf_peer_relays(peer);
     const tf_relay_list own = tf_relay_list_of(&all, &peer->uri.node);
-    tf_uri uri = peer->uri;
+    tf_target uri = peer->uri;
     tf_routes routes = peer->options.routes;
     if (peer->failover != NULL) {
-        tf_uri_set_relays(&uri, &own);
+        tf_target_set_relays(&uri, &own);
     }
     tf_peer_remove(peer, "the client has disconnected", peer->options.join);
     tf_peer *successor = tf_peer_find(node, &uri.node);

@@ -3,13 +3,17 @@
 #define TF_NODE_RUNTIME_PEER_H
 
 #include "node/runtime/remote.h"
+#include "node/sys/target.h"
 
+/* tf_node_connect for code inside the library. */
+TF_MUST_CHECK tf_err tf_node_connect_target(tf_node *node, const tf_target *uri, const tf_connect_options *options,
+                                            tf_peer **out);
 /* The peer that dials this key, now or after a move to another relay of its or=. NULL: there is none. */
 tf_peer *tf_peer_find(const tf_node *node, const tf_node_id *id);
 /* Replaces the relays of a peer with those of `uri`, and keeps its session and its options. The relay in use stays in
  * the list, and relays that belong to another peer are left out. It can close other sessions, so call it from the event
  * loop. TF_ERR_NOMEM; TF_ERR_USAGE: the peer or the URI has via=, or the peer is trusted as a relay by its options. */
-TF_MUST_CHECK tf_err tf_peer_set_relays(tf_peer *peer, const tf_uri *uri);
+TF_MUST_CHECK tf_err tf_peer_set_relays(tf_peer *peer, const tf_target *uri);
 /* True if messages can flow now. */
 bool tf_peer_is_online(const tf_peer *peer);
 /* NULL: it has no session. */

@@ -28,7 +28,7 @@ typedef struct tf_peer_failure {
 struct tf_peer {
     tf_peer *next;
     tf_node *node;
-    tf_uri uri;       /* with or=, it begins with the relay in use */
+    tf_target uri;    /* with or=, it begins with the relay in use */
     tf_uri_via first; /* the first relay of its URI, or the placeholder of a name */
     tf_connect_options options;
     tf_client *client;

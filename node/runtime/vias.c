@@ -17,7 +17,7 @@ struct tf_vias {
     char summary[2048];
 };
 
-size_t tf_vias_count(const tf_node *node, const tf_uri *member)
+size_t tf_vias_count(const tf_node *node, const tf_target *member)
 {
     for (size_t i = 0; i < member->via_count; i++) {
         if (tf_node_id_eq(&member->via[i].node, tf_node_get_id(node))) {
@@ -27,19 +27,19 @@ size_t tf_vias_count(const tf_node *node, const tf_uri *member)
     return member->via_count;
 }
 
-tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via)
+tf_target tf_vias_relay_uri(const tf_target *member, size_t via)
 {
-    tf_uri uri = *member;
+    tf_target uri = *member;
     tf_relay_list all = {.count = member->via_count};
     memcpy(all.items, member->via, all.count * sizeof(all.items[0]));
     const tf_relay_list own = tf_relay_list_of(&all, &member->via[via].node);
     uri.via_count = 0;
     uri.has_datagram = uri.no_direct = false;
-    tf_uri_set_relays(&uri, &own);
+    tf_target_set_relays(&uri, &own);
     return uri;
 }
 
-void tf_vias_prepend(tf_uri *member, const tf_peer *joined)
+void tf_vias_prepend(tf_target *member, const tf_peer *joined)
 {
     tf_relay_list list = tf_peer_relays(joined);
     while (list.count > 0) {
@@ -57,7 +57,7 @@ tf_vias *tf_vias_new(tf_peer *member)
     tf_vias *vias = tf_alloc(member->node->mem, sizeof(*vias));
     if (vias != NULL) {
         vias->member = member;
-        vias->lacks_key = tf_uri_member_name(&member->uri) != NULL;
+        vias->lacks_key = tf_target_member_name(&member->uri) != NULL;
         vias->first_leg = member->uri.stream.host[0] != '\0' ? 1 : 0;
     }
     return vias;
@@ -156,7 +156,7 @@ static void on_query(void *user, tf_pipe *pipe)
 static void ask_for_key(tf_vias *vias, size_t via)
 {
     const tf_peer *relay = tf_vias_relay(vias, via);
-    const char *member = tf_uri_member_name(&vias->member->uri);
+    const char *member = tf_target_member_name(&vias->member->uri);
     tf_circuit_name name = {.service = TF_SERVICE_RESOLVE};
     if (member != NULL && vias->queries[via] == NULL && relay != NULL && tf_peer_is_online(relay) &&
         (relay->connection->agreed.features & TF_FEATURE_NAMES) != 0) {
@@ -169,7 +169,7 @@ static void ask_for_key(tf_vias *vias, size_t via)
 void tf_vias_session_over(tf_vias *vias)
 {
     if (vias != NULL) {
-        vias->lacks_key = tf_uri_member_name(&vias->member->uri) != NULL;
+        vias->lacks_key = tf_target_member_name(&vias->member->uri) != NULL;
     }
 }
 
@@ -247,7 +247,7 @@ bool tf_vias_are_refused(const tf_vias *vias)
 
 const char *tf_vias_summarize(tf_vias *vias)
 {
-    const tf_uri *uri = &vias->member->uri;
+    const tf_target *uri = &vias->member->uri;
     (void)snprintf(vias->summary, sizeof(vias->summary), "%s",
                    uri->via_count == 0 ? "it has not joined this node" : vias->own);
     for (size_t i = 0; i < uri->via_count; i++) {

@@ -4,15 +4,16 @@
 #define TF_NODE_RUNTIME_VIAS_H
 
 #include "node/runtime/node_mesh.h"
+#include "node/sys/target.h"
 
 typedef struct tf_vias tf_vias;
 
 /* The number of relays to use. It is 0 if the member joins this node, because that connection is used instead. */
-size_t tf_vias_count(const tf_node *node, const tf_uri *member);
+size_t tf_vias_count(const tf_node *node, const tf_target *member);
 /* A relay without a peer of its own takes the options of its member. */
-tf_uri tf_vias_relay_uri(const tf_uri *member, size_t via);
+tf_target tf_vias_relay_uri(const tf_target *member, size_t via);
 /* Puts each relay of a joined peer at the front of via=. Those that no longer fit are dropped from its end. */
-void tf_vias_prepend(tf_uri *member, const tf_peer *joined);
+void tf_vias_prepend(tf_target *member, const tf_peer *joined);
 
 tf_vias *tf_vias_new(tf_peer *member); /* NULL: no memory */
 void tf_vias_free(tf_vias *vias);      /* NULL is fine */

@@ -3,14 +3,11 @@
 #include <xxhash.h>
 
 #include "node/sys/relays.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
-static const tf_node_id name_marker = {"twofold: this is a member name"};
-
-const char *tf_uri_member_name(const tf_uri *uri)
+const char *tf_target_member_name(const tf_target *uri)
 {
-    const tf_uri_via *slot = &uri->alternatives[0];
-    return uri->via_count > 0 && tf_node_id_eq(&slot->node, &name_marker) ? slot->address.host : NULL;
+    return uri->via_count > 0 && uri->member[0] != '\0' ? uri->member : NULL;
 }
 
 tf_node_id tf_named_member_id(tf_slice name, const tf_node_id *relay)
@@ -22,29 +19,26 @@ tf_node_id tf_named_member_id(tf_slice name, const tf_node_id *relay)
     return id;
 }
 
-void tf_uri_set_member_name(tf_uri *uri, tf_slice name)
+void tf_target_set_member_name(tf_target *uri, tf_slice name)
 {
-    tf_uri_via slot = {.node = name_marker};
-    memcpy(slot.address.host, name.data, name.len);
+    memmove(uri->member, name.data, name.len);
+    uri->member[name.len] = '\0';
     uri->node = tf_named_member_id(name, &uri->via[0].node);
-    uri->alternatives[0] = slot;
 }
 
-void tf_uri_to_member(tf_uri *uri, tf_slice name)
+void tf_target_to_member(tf_target *uri, tf_slice name)
 {
-    const tf_relay_list relays = tf_uri_get_relays(uri);
-    const tf_uri_link_options link = tf_uri_get_link_options(uri);
-    size_t room = tf_uri_has_proxy(uri) ? TF_URI_PROXY_SLOT : TF_URI_VIA_MAX;
+    const tf_relay_list relays = tf_target_get_relays(uri);
+    size_t room = tf_target_has_proxy(uri) ? TF_TARGET_PROXIED_VIA_MAX : TF_URI_VIA_MAX;
     uri->via_count = relays.count < room ? relays.count : room;
     memcpy(uri->via, relays.items, uri->via_count * sizeof(uri->via[0]));
     uri->alternative_count = 0;
     uri->has_datagram = false;
     uri->stream = uri->datagram = (tf_endpoint){.port = 0};
-    tf_uri_set_link_options(uri, link);
-    tf_uri_set_member_name(uri, name);
+    tf_target_set_member_name(uri, name);
 }
 
-void tf_uri_drop_further_addresses(tf_uri *uri)
+void tf_target_drop_further_addresses(tf_target *uri)
 {
     size_t count = 0;
     for (size_t i = 0; i < uri->via_count; i++) {
@@ -59,9 +53,9 @@ void tf_uri_drop_further_addresses(tf_uri *uri)
     uri->via_count = count;
 }
 
-void tf_uri_pin_member(tf_uri *uri, const tf_node_id *key)
+void tf_target_pin_member(tf_target *uri, const tf_node_id *key)
 {
     uri->node = *key;
-    memset(&uri->alternatives[0], 0, sizeof(uri->alternatives[0]));
-    tf_uri_drop_further_addresses(uri);
+    uri->member[0] = '\0';
+    tf_target_drop_further_addresses(uri);
 }

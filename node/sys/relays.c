@@ -1,17 +1,14 @@
 #include "node/sys/relays.h"
 
-#include "node/sys/uri_dial.h"
-
-tf_relay_list tf_uri_get_relays(const tf_uri *uri)
+tf_relay_list tf_target_get_relays(const tf_target *uri)
 {
     tf_relay_list list;
     tf_relay_list_of_uri(&list, uri);
     return list;
 }
 
-void tf_uri_set_relays(tf_uri *uri, const tf_relay_list *list)
+void tf_target_set_relays(tf_target *uri, const tf_relay_list *list)
 {
-    const tf_uri_link_options link = tf_uri_get_link_options(uri);
     uri->has_datagram = uri->has_datagram && tf_node_id_eq(&uri->node, &list->items[0].node);
     uri->node = list->items[0].node;
     uri->stream = list->items[0].address;
@@ -19,7 +16,7 @@ void tf_uri_set_relays(tf_uri *uri, const tf_relay_list *list)
     uri->alternative_count = list->count - 1;
     memset(uri->alternatives, 0, sizeof(uri->alternatives));
     memcpy(uri->alternatives, &list->items[1], uri->alternative_count * sizeof(tf_uri_via));
-    tf_uri_set_link_options(uri, link);
+    uri->member[0] = '\0';
 }
 
 tf_relay_list tf_relay_list_of(const tf_relay_list *list, const tf_node_id *id)
@@ -43,7 +40,7 @@ bool tf_relay_list_eq(const tf_relay_list *a, const tf_relay_list *b)
     return same;
 }
 
-size_t tf_uri_relay_ids(const tf_uri *uri, tf_node_id out[TF_URI_RELAYS_MAX])
+size_t tf_target_relay_ids(const tf_target *uri, tf_node_id out[TF_URI_RELAYS_MAX])
 {
     size_t count = 1;
     out[0] = uri->node;
@@ -58,7 +55,7 @@ size_t tf_uri_relay_ids(const tf_uri *uri, tf_node_id out[TF_URI_RELAYS_MAX])
     return count;
 }
 
-bool tf_uri_has_relay(const tf_uri *uri, const tf_node_id *id)
+bool tf_target_has_relay(const tf_target *uri, const tf_node_id *id)
 {
     bool found = tf_node_id_eq(&uri->node, id);
     for (size_t i = 0; !found && i < uri->alternative_count; i++) {
@@ -67,11 +64,11 @@ bool tf_uri_has_relay(const tf_uri *uri, const tf_node_id *id)
     return found;
 }
 
-bool tf_uris_share_relay(const tf_uri *a, const tf_uri *b)
+bool tf_targets_share_relay(const tf_target *a, const tf_target *b)
 {
-    bool found = tf_uri_has_relay(b, &a->node);
+    bool found = tf_target_has_relay(b, &a->node);
     for (size_t i = 0; !found && i < a->alternative_count; i++) {
-        found = tf_uri_has_relay(b, &a->alternatives[i].node);
+        found = tf_target_has_relay(b, &a->alternatives[i].node);
     }
     return found;
 }

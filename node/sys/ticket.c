@@ -4,7 +4,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "proto/wire.h"
 
 #define VERSION 1u
@@ -279,7 +279,7 @@ tf_err tf_relay_list_uri(const tf_relay_list *list, const char *options, char ou
 {
     char id[TF_NODE_ID_TEXT_LEN + 1];
     char address[TF_ENDPOINT_TEXT_MAX];
-    tf_uri uri;
+    tf_target uri;
     options += options[0] == '?' ? 1 : 0;
     if (names_relays(options)) {
         return tf_why(why, "or= and via= cannot be used here, because the ticket names the relays");
@@ -296,13 +296,13 @@ tf_err tf_relay_list_uri(const tf_relay_list *list, const char *options, char ou
         const size_t added =
             (size_t)snprintf(out + len, TF_URI_TEXT_MAX - len, "%cor=%s@%s", strchr(out, '?') != NULL ? '&' : '?', id,
                              tf_endpoint_format(&list->items[i].address, address));
-        len += len + added < TF_URI_TEXT_MAX && tf_uri_parse_literal(&uri, out, NULL) == TF_OK ? added : 0;
+        len += len + added < TF_URI_TEXT_MAX && tf_target_parse_literal(&uri, out, NULL) == TF_OK ? added : 0;
         out[len] = '\0';
     }
-    return tf_uri_parse_literal(&uri, out, why);
+    return tf_target_parse_literal(&uri, out, why);
 }
 
-void tf_relay_list_of_uri(tf_relay_list *out, const tf_uri *uri)
+void tf_relay_list_of_uri(tf_relay_list *out, const tf_target *uri)
 {
     out->count = 1 + uri->alternative_count;
     out->items[0] = (tf_uri_via){uri->node, uri->stream};

@@ -3,7 +3,7 @@
 #define TF_NODE_SYS_TICKET_H
 
 #include "node/base/name.h"
-#include "node/sys/uri.h"
+#include "node/sys/target.h"
 
 #define TF_TICKET_PREFIX "tfticket"
 #define TF_TICKET_SECRET_LEN 16u
@@ -57,7 +57,7 @@ TF_MUST_CHECK tf_err tf_enroll_answer_read(tf_enroll_answer *out, tf_slice bytes
 TF_MUST_CHECK tf_err tf_relay_list_uri(const tf_relay_list *list, const char *options, char out[TF_URI_TEXT_MAX],
                                        char why[TF_WHY_MAX]);
 /* The relay of a URI, and those of its or=. */
-void tf_relay_list_of_uri(tf_relay_list *out, const tf_uri *uri);
+void tf_relay_list_of_uri(tf_relay_list *out, const tf_target *uri);
 uint64_t tf_relay_list_hash(const tf_relay_list *list);
 bool tf_relay_list_has(const tf_relay_list *list, const tf_node_id *id);
 /* Takes the relays that `via` has reported. Known ones keep their order, and `via` is kept even if it is not reported.

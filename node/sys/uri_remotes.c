@@ -11,7 +11,7 @@
 #include "node/base/name.h"
 #include "node/sys/named_uri.h"
 #include "node/sys/secret_file.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 #define FILE_MAX 16384u
 #define SUFFIX ".conf"
@@ -92,7 +92,7 @@ static const char *parse_line(tf_saved_remote *out, tf_slice line)
 
 tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX])
 {
-    tf_uri uri;
+    tf_target uri;
     memset(out, 0, sizeof(*out));
     size_t at = text.len >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
     for (unsigned number = 1; at < text.len; number++) {
@@ -104,7 +104,7 @@ tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX
         }
         at = (size_t)(end - text.data) + 1;
     }
-    return out->uri[0] == '\0' ? tf_why(why, "it has no line uri = URI") : tf_uri_parse_literal(&uri, out->uri, why);
+    return out->uri[0] == '\0' ? tf_why(why, "it has no line uri = URI") : tf_target_parse_literal(&uri, out->uri, why);
 }
 
 /* The option after this one in a list separated by "&"; NULL after the last. */
@@ -144,7 +144,7 @@ tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char 
     }
     for (const char *option = options; option != NULL; option = next_option(option)) {
         bool removes = strcspn(option, "=") + 1 == strcspn(option, "&") && option[strcspn(option, "=")] == '=' &&
-                       tf_uri_option_is_known(tf_slice_of(option, strcspn(option, "&")));
+                       tf_target_option_is_known(tf_slice_of(option, strcspn(option, "&")));
         len = removes ? len : append_option(out, len, option);
     }
     if (len >= TF_URI_TEXT_MAX) {
@@ -199,27 +199,27 @@ static tf_err load(tf_saved_remote *out, const char *name, size_t len, char why[
 }
 
 /* Fills *out only on success. */
-static tf_err expand_remote(tf_saved_remote *remote, tf_uri *out, const char *text, char why[TF_WHY_MAX])
+static tf_err expand_remote(tf_saved_remote *remote, tf_target *out, const char *text, char why[TF_WHY_MAX])
 {
     size_t len = strcspn(text, "?");
     if (!is_name(text, len)) {
         (void)snprintf(remote->uri, sizeof(remote->uri), "%s", text);
-        return tf_uri_parse_literal(out, text, why);
+        return tf_target_parse_literal(out, text, why);
     }
     tf_err err = load(remote, text, len, why);
     err = err != TF_OK || text[len] == '\0' ? err : tf_remotes_override(remote->uri, text + len + 1, why);
-    return err != TF_OK ? err : tf_uri_parse_literal(out, remote->uri, why);
+    return err != TF_OK ? err : tf_target_parse_literal(out, remote->uri, why);
 }
 
 /* The same, also for NAME@REMOTE. */
-static tf_err expand(tf_saved_remote *remote, tf_uri *out, const char *text, char why[TF_WHY_MAX])
+static tf_err expand(tf_saved_remote *remote, tf_target *out, const char *text, char why[TF_WHY_MAX])
 {
     const tf_slice name = tf_slice_of(text, strcspn(text, "@?"));
     const char *rest = text + name.len + 1;
     if (text[name.len] != '@' || !tf_peer_name_is_valid(name) || !is_name(rest, strcspn(rest, "?"))) {
         return expand_remote(remote, out, text, why);
     }
-    tf_uri uri = {0};
+    tf_target uri = {0};
     tf_err err = expand_remote(remote, &uri, rest, why);
     if (err != TF_OK) {
         return err;
@@ -227,14 +227,14 @@ static tf_err expand(tf_saved_remote *remote, tf_uri *out, const char *text, cha
     if (uri.via_count > 0) {
         return tf_why(why, "the remote \"%.*s\" is a member: NAME@REMOTE needs a relay", (int)strcspn(rest, "?"), rest);
     }
-    tf_uri_to_member(&uri, name);
-    if (strlen(tf_uri_format_secret(&uri, remote->uri)) == TF_URI_TEXT_MAX - 1) {
+    tf_target_to_member(&uri, name);
+    if (strlen(tf_target_format_secret(&uri, remote->uri)) == TF_URI_TEXT_MAX - 1) {
         return tf_why(why, "the URI has more than %u characters", TF_URI_TEXT_MAX - 2);
     }
-    return tf_uri_parse_literal(out, remote->uri, why);
+    return tf_target_parse_literal(out, remote->uri, why);
 }
 
-tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX])
+tf_err tf_target_resolve(tf_target *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX])
 {
     if (out == NULL || text == NULL) {
         return tf_why(why, "a required argument is NULL");
@@ -247,9 +247,9 @@ tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity[TF_PATH_MAX],
     return err;
 }
 
-tf_err tf_uri_parse(tf_uri *out, const char *text, char why[TF_WHY_MAX])
+tf_err tf_target_parse(tf_target *out, const char *text, char why[TF_WHY_MAX])
 {
-    return tf_uri_resolve(out, text, NULL, why);
+    return tf_target_resolve(out, text, NULL, why);
 }
 
 bool tf_remotes_has(const char *text)
@@ -310,7 +310,7 @@ tf_err tf_remotes_add(const char *name, const char *uri, const char *identity, c
 {
     char path[TF_PATH_MAX];
     char text[FILE_MAX];
-    tf_uri parsed;
+    tf_target parsed;
     tf_saved_remote remote = {.uri = ""};
     tf_err err = checked_path_of(path, name, why);
     err = err != TF_OK ? err : expand(&remote, &parsed, uri, why);
@@ -375,9 +375,9 @@ tf_err tf_remotes_list(void (*visit)(void *user, const char *name), void *user, 
 
 bool tf_remotes_find(tf_saved_remote *out, tf_relay_list *relays, const char *name)
 {
-    tf_uri uri;
+    tf_target uri;
     if (!is_name(name, strlen(name)) || load(out, name, strlen(name), NULL) != TF_OK ||
-        tf_uri_parse_literal(&uri, out->uri, NULL) != TF_OK || uri.via_count > 0) {
+        tf_target_parse_literal(&uri, out->uri, NULL) != TF_OK || uri.via_count > 0) {
         return false;
     }
     tf_relay_list_of_uri(relays, &uri);
@@ -402,9 +402,9 @@ tf_err tf_saved_remote_set_relays(tf_saved_remote *remote, const tf_relay_list *
 {
     char options[TF_URI_TEXT_MAX] = "";
     size_t len = 0;
-    tf_uri old;
+    tf_target old;
     const bool same_first =
-        tf_uri_parse_literal(&old, remote->uri, NULL) == TF_OK && tf_node_id_eq(&old.node, &relays->items[0].node);
+        tf_target_parse_literal(&old, remote->uri, NULL) == TF_OK && tf_node_id_eq(&old.node, &relays->items[0].node);
     const char *mark = strchr(remote->uri, '?');
     for (const char *option = mark != NULL ? mark + 1 : NULL; option != NULL; option = next_option(option)) {
         len = has_option(same_first ? "or" : "or&datagram", option) ? len : append_option(options, len, option);

@@ -16,8 +16,9 @@ typedef struct tf_saved_remote {
     char enrolled[TF_PEER_NAME_MAX + 1]; /* this key's name at the relay; "": it was not saved by enrollment */
 } tf_saved_remote;
 
-/* Like tf_uri_parse, and also gives the key file of a remote: "" if it has none or the text is a URI. */
-TF_MUST_CHECK tf_err tf_uri_resolve(tf_uri *out, const char *text, char identity[TF_PATH_MAX], char why[TF_WHY_MAX]);
+/* Like tf_target_parse, and also gives the key file of a remote: "" if it has none or the text is a URI. */
+TF_MUST_CHECK tf_err tf_target_resolve(tf_target *out, const char *text, char identity[TF_PATH_MAX],
+                                       char why[TF_WHY_MAX]);
 
 /* True if the text is NAME or NAME?OPTIONS and a remote of that name is saved, even a damaged one. */
 bool tf_remotes_has(const char *text);
@@ -45,8 +46,8 @@ TF_MUST_CHECK tf_err tf_saved_remote_set_identity(tf_saved_remote *remote, const
 
 /* Parses the contents of a remote's file. Comments, CRLF and a UTF-8 byte order mark are allowed. */
 TF_MUST_CHECK tf_err tf_remotes_parse(tf_saved_remote *out, tf_slice text, char why[TF_WHY_MAX]);
-/* Takes NAME=VALUE. True if a URI has an option of that name (uri.c). */
-bool tf_uri_option_is_known(tf_slice option);
+/* Takes NAME=VALUE. True if a URI has an option of that name (target.c). */
+bool tf_target_option_is_known(tf_slice option);
 /* Each of `options` replaces all options of that name in the URI; one with an empty value only removes them. */
 TF_MUST_CHECK tf_err tf_remotes_override(char uri[TF_URI_TEXT_MAX], const char *options, char why[TF_WHY_MAX]);
 

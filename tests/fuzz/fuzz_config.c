@@ -36,7 +36,7 @@ static void put_peer(FILE *out, const tf_config_peer *peer)
     char uri[TF_URI_TEXT_MAX];
     tf_node_id_format(&peer->key, node);
     (void)fprintf(out, "[peer \"%s\"]\nkey=%s\nrelay=%s\n", peer->name, node, peer->relay ? "yes" : "no");
-    put(out, "uri", peer->has_uri ? tf_uri_format(&peer->uri, uri) : NULL);
+    put(out, "uri", peer->has_uri ? tf_target_format(&peer->uri, uri) : NULL);
     put(out, "stream_copy", (peer->standby & TF_ROUTES_STREAM) != 0 ? "standby" : "always");
     put(out, "datagram_copy", (peer->standby & TF_ROUTES_DATAGRAM) != 0 ? "standby" : "always");
 }

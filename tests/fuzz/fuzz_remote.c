@@ -5,20 +5,20 @@
 #include "node/lab/sim/support.h"
 #include "node/sys/moment.h"
 #include "node/sys/named_uri.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "node/sys/uri_remotes.h"
 #include "tests/fuzz/fuzz.h"
 
 static void override(tf_saved_remote *remote, const char *options)
 {
-    tf_uri before;
-    tf_uri after;
+    tf_target before;
+    tf_target after;
     TF_ASSERT(remote->identity[0] == '\0' || remote->identity[0] == '/');
-    TF_ASSERT(tf_uri_parse_literal(&before, remote->uri, NULL) == TF_OK);
+    TF_ASSERT(tf_target_parse_literal(&before, remote->uri, NULL) == TF_OK);
     if (tf_remotes_override(remote->uri, options, NULL) == TF_OK &&
-        tf_uri_parse_literal(&after, remote->uri, NULL) == TF_OK) {
-        const char *name = tf_uri_member_name(&before);
-        TF_ASSERT(name != NULL ? strcmp(name, tf_uri_member_name(&after)) == 0
+        tf_target_parse_literal(&after, remote->uri, NULL) == TF_OK) {
+        const char *name = tf_target_member_name(&before);
+        TF_ASSERT(name != NULL ? strcmp(name, tf_target_member_name(&after)) == 0
                                : tf_node_id_eq(&before.node, &after.node));
         TF_ASSERT(tf_endpoint_eq(&before.stream, &after.stream));
     }

@@ -3,8 +3,8 @@
 #include <xxhash.h>
 
 #include "node/lab/sim/support.h"
+#include "node/sys/target.h"
 #include "node/sys/ticket.h"
-#include "node/sys/uri_dial.h"
 #include "tests/fuzz/fuzz.h"
 
 #define BODY_MAX 3000u
@@ -16,7 +16,7 @@ static void check(tf_slice text)
     char second[TF_TICKET_TEXT_MAX];
     char literal[TF_URI_TEXT_MAX];
     tf_ticket ticket;
-    tf_uri uri;
+    tf_target uri;
     uint8_t *exact = tf_test_exact(text);
     const tf_err err = tf_ticket_parse(&ticket, tf_slice_of(exact, text.len), why);
     free(exact);
@@ -25,7 +25,7 @@ static void check(tf_slice text)
         return;
     }
     TF_ASSERT(tf_relay_list_uri(&ticket.relays, "", literal, NULL) == TF_OK);
-    TF_ASSERT(tf_uri_parse_literal(&uri, literal, NULL) == TF_OK);
+    TF_ASSERT(tf_target_parse_literal(&uri, literal, NULL) == TF_OK);
     TF_ASSERT(uri.via_count == 0 && uri.alternative_count < ticket.relays.count);
     TF_ASSERT(tf_ticket_parse(&ticket, tf_slice_str(tf_ticket_format(&ticket, first)), NULL) == TF_OK);
     TF_ASSERT(strcmp(tf_ticket_format(&ticket, second), first) == 0 && tf_ticket_is_meant(first));

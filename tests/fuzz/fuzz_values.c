@@ -8,7 +8,7 @@
 #include "node/base/pattern.h"
 #include "node/config/config_internal.h"
 #include "node/lab/sim/support.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "tests/fuzz/fuzz.h"
 
 /* A reason fits its room and a terminal. */
@@ -88,33 +88,37 @@ static void run_endpoint(tf_slice in, bool allow_zero)
 
 static void run_uri(tf_slice in)
 {
-    tf_uri value;
-    tf_uri again;
+    tf_target value;
+    tf_target again;
     char out[2][TF_URI_TEXT_MAX];
     char why[TF_WHY_MAX] = "";
     char *text = tf_fuzz_text(in);
     memset(&value, 0x5a, sizeof(value));
-    if (tf_uri_parse_literal(&value, text, why) != TF_OK) {
+    if (tf_target_parse_literal(&value, text, why) != TF_OK) {
         TF_ASSERT(is_untouched(&value, sizeof(value)));
         check_why(why);
         free(text);
         return;
     }
     TF_ASSERT(value.standby != TF_ROUTES_BOTH);
-    (void)tf_uri_format(&value, out[0]);
+    tf_uri released;
+    TF_ASSERT(tf_uri_parse(&released, text, why) == TF_OK);
+    again = tf_target_of_uri(&released);
+    TF_ASSERT(strcmp(tf_target_format_secret(&value, out[0]), tf_target_format_secret(&again, out[1])) == 0);
+    (void)tf_target_format(&value, out[0]);
     /* The shortest text, except that default ports and the units of three durations are written out. */
     size_t ports = 2 + value.via_count + value.alternative_count;
     TF_ASSERT(strlen(out[0]) <= strlen(text) + ports * strlen(":7420") + 8);
-    TF_ASSERT(tf_uri_parse(&again, out[0], why) == TF_OK);
+    TF_ASSERT(tf_target_parse(&again, out[0], why) == TF_OK);
     TF_ASSERT(tf_node_id_eq(&value.node, &again.node) && tf_endpoint_eq(&value.stream, &again.stream));
     TF_ASSERT(tf_endpoint_eq(&value.datagram, &again.datagram) && value.standby == again.standby);
     TF_ASSERT(strcmp(value.uplinks, again.uplinks) == 0 && value.keepalive == again.keepalive);
     TF_ASSERT(value.alternative_count == again.alternative_count);
-    TF_ASSERT(strcmp(tf_uri_proxy_text(&value, false), tf_uri_proxy_text(&again, true)) == 0);
-    TF_ASSERT(tf_uri_has_proxy(&value) == tf_uri_get_proxy(&value, &(tf_uri_proxy){0}));
+    TF_ASSERT(strcmp(tf_target_proxy_text(&value, false), tf_target_proxy_text(&again, true)) == 0);
+    TF_ASSERT(tf_target_has_proxy(&value) == tf_target_get_proxy(&value, &(tf_target_proxy){0}));
     TF_ASSERT(strcmp(value.stream_bind, again.stream_bind) == 0);
     TF_ASSERT(strcmp(value.datagram_bind, again.datagram_bind) == 0);
-    TF_ASSERT(strcmp(out[0], tf_uri_format(&again, out[1])) == 0);
+    TF_ASSERT(strcmp(out[0], tf_target_format(&again, out[1])) == 0);
     free(text);
 }
 

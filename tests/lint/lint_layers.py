@@ -55,7 +55,7 @@ NODE = {
     "cli": ["", "front", *FRONTS, "mqtt/bridge", "tunnel", "config", "spool", "http", "admin", "store/tools", "store/log",
             "store/postgres", "bridge", "fleet", "runtime"],
     "lab/sim": ["", "runtime", *CORE],
-    "lab": ["", "lab/sim", *CORE],
+    "lab": ["", "lab/sim", "runtime", *CORE],
 }
 assert all(list(NODE).index(used) < rank for rank, name in enumerate(NODE) for used in NODE[name]), "cycle in NODE"
 PRIVATE = re.compile(r"[/_](internal|private)\.h$")

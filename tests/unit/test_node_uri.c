@@ -3,7 +3,7 @@
 
 #include "handshake/node_id.h"
 #include "node/lab/sim/support.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "tests/support/check_main.h"
 
 #define ID "baaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
@@ -304,7 +304,7 @@ START_TEST(uri_keeps_bond_and_max_delay)
     static const struct {
         const char *text;
         const char *printed; /* NULL: the same */
-        tf_uri_link_options link;
+        tf_target_link_options link;
     } rows[] = {
         {TWO "&bond=yes", NULL, {true, 0, false}},
         {TWO "&bond=no", TWO, {false, 0, false}},
@@ -314,7 +314,8 @@ START_TEST(uri_keeps_bond_and_max_delay)
         {AT "h:1?uplinks=ppp*&max-delay=2000ms", AT "h:1?uplinks=ppp*&max-delay=2s", {false, 2000, false}},
         {TWO "&max-delay=1.5s", TWO "&max-delay=1500ms", {false, 1500, false}},
         {TWO "&max-delay=60s", TWO "&max-delay=1m", {false, 60000, false}},
-        {AT "h:1?max-delay=1s&stream-bind=a&datagram-bind=b&metered=b", TWO "&metered=b&max-delay=1s",
+        {AT "h:1?max-delay=1s&stream-bind=a&datagram-bind=b&metered=b",
+         TWO "&metered=b&max-delay=1s",
          {false, 1000, false}},
         {AT "h:1?compress=yes", NULL, {false, 0, true}},
         {AT "h:1?compress=no", AT "h:1", {false, 0, false}},
@@ -324,9 +325,9 @@ START_TEST(uri_keeps_bond_and_max_delay)
         tf_uri uri;
         char text[TF_URI_TEXT_MAX];
         ck_assert_msg(tf_uri_parse(&uri, rows[i].text, why) == TF_OK, "%s", why);
-        ck_assert_int_eq(tf_uri_get_link_options(&uri).bond, rows[i].link.bond);
-        ck_assert_uint_eq(tf_uri_get_link_options(&uri).max_delay_ms, rows[i].link.max_delay_ms);
-        ck_assert_int_eq(tf_uri_get_link_options(&uri).compress, rows[i].link.compress);
+        ck_assert_int_eq(tf_target_of_uri(&uri).link.bond, rows[i].link.bond);
+        ck_assert_uint_eq(tf_target_of_uri(&uri).link.max_delay_ms, rows[i].link.max_delay_ms);
+        ck_assert_int_eq(tf_target_of_uri(&uri).link.compress, rows[i].link.compress);
         ck_assert_str_eq(tf_uri_format(&uri, text), rows[i].printed != NULL ? rows[i].printed : rows[i].text);
     }
 }

@@ -19,6 +19,7 @@
 #include "node/lab/sim/host.h"
 #include "node/mesh/pipe.h"
 #include "node/rpc/hub_objects.h"
+#include "node/sys/target.h"
 #include "node/twofold.h"
 
 #define CLUSTER_NODES_MAX 128u
@@ -58,7 +59,7 @@ typedef struct sim_node_config {
 /* A peer that a node dials. Changes apply at the node's next start or reload. */
 typedef struct sim_dial {
     sim_node *to;
-    tf_uri uri;
+    tf_target uri;
     bool join;
     bool is_removed; /* from the node's configuration */
     tf_peer *peer;   /* read-only; NULL while it is not dialled */

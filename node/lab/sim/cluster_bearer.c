@@ -3,7 +3,7 @@
 
 #include "node/lab/sim/cluster_internal.h"
 #include "node/sys/endpoint.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
 struct bearer {
     sim_wire *wire;
@@ -103,8 +103,8 @@ void cluster_set_uplinks(const sim_node *from, sim_dial *dial, const bearer_upli
     list_interfaces(from, (1u << uplinks->count) - 1, dial->uri.uplinks);
     list_interfaces(from, uplinks->metered, dial->uri.metered);
     dial->uri.copies = uplinks->copies;
-    tf_uri_set_link_options(&dial->uri, (tf_uri_link_options){.bond = uplinks->bond,
-                                                              .max_delay_ms = (uint32_t)(uplinks->max_delay / TF_MS)});
+    dial->uri.link =
+        (tf_target_link_options){.bond = uplinks->bond, .max_delay_ms = (uint32_t)(uplinks->max_delay / TF_MS)};
 }
 
 void bearer_set_uplinks(bearer *b, const bearer_uplinks *uplinks)

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "node/runtime/node_policy.h"
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 #include "tests/sim/nodes/disk_real.h"
 
 void fleet_fail(void *ctx, const char *what)
@@ -213,7 +213,7 @@ static void give_ticket(fleet *f, vehicle *v, unsigned name)
     const char *options = fleet_draw(f, 2) == 0 ? "uplinks=wlan0,wwan0&metered=wwan0" : "uplinks=wlan0,wwan0";
     REQUIRE(tf_ticket_parse(&v->ticket, tf_slice_str(tf_ticket_format(&f->order.ticket, text)), why) == TF_OK);
     REQUIRE(tf_relay_list_uri(&v->ticket.relays, options, uri, why) == TF_OK);
-    REQUIRE(tf_uri_parse_literal(&v->node->dials[0]->uri, uri, why) == TF_OK);
+    REQUIRE(tf_target_parse_literal(&v->node->dials[0]->uri, uri, why) == TF_OK);
     v->name = name;
     v->has_ticket = true;
 }

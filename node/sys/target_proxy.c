@@ -3,10 +3,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "node/sys/uri_dial.h"
+#include "node/sys/target.h"
 
-/* In place of a node id. A program that fills in a tf_uri itself may leave anything in the unused elements. */
-static const tf_node_id marker = {"twofold: this slot is a proxy"};
 static const char scheme[] = "http://";
 
 /* Decodes %XX. False: a malformed escape, a control character, or no colon. */
@@ -31,7 +29,7 @@ static bool decode_credentials(const char *text, const char *end, char *out)
     return has_colon;
 }
 
-static tf_err parse(const char *text, tf_uri_proxy *out, char why[TF_WHY_MAX])
+static tf_err parse(const char *text, tf_target_proxy *out, char why[TF_WHY_MAX])
 {
     const char *at = strrchr(text, '@');
     out->credentials[0] = '\0';
@@ -45,10 +43,10 @@ static tf_err parse(const char *text, tf_uri_proxy *out, char why[TF_WHY_MAX])
     return TF_OK;
 }
 
-tf_err tf_uri_set_proxy(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
+tf_err tf_target_set_proxy(tf_target *uri, tf_slice value, char why[TF_WHY_MAX])
 {
-    tf_uri_via slot = {.node = marker};
-    tf_uri_proxy parsed;
+    char text[sizeof(uri->proxy)] = "";
+    tf_target_proxy parsed;
     const size_t skip = sizeof(scheme) - 1;
     if (value.len >= skip && strncasecmp((const char *)value.data, scheme, skip) == 0) {
         value = tf_slice_of(value.data + skip, value.len - skip);
@@ -58,30 +56,25 @@ tf_err tf_uri_set_proxy(tf_uri *uri, tf_slice value, char why[TF_WHY_MAX])
         return tf_why(why, "proxy= has more than %u characters", TF_ENDPOINT_HOST_MAX);
     }
     if (value.len > 0) {
-        memcpy(slot.address.host, value.data, value.len);
+        memcpy(text, value.data, value.len);
     }
-    if (strstr(slot.address.host, "://") != NULL) {
+    if (strstr(text, "://") != NULL) {
         return tf_why(why, "proxy=: only http:// proxies are supported, not https:// or SOCKS");
     }
-    tf_err err = parse(slot.address.host, &parsed, why);
+    tf_err err = parse(text, &parsed, why);
     if (err == TF_OK) {
-        uri->via[TF_URI_PROXY_SLOT] = slot;
+        memcpy(uri->proxy, text, sizeof(text));
     }
     return err;
 }
 
-const char *tf_uri_proxy_text(const tf_uri *uri, bool with_credentials)
+const char *tf_target_proxy_text(const tf_target *uri, bool with_credentials)
 {
-    const tf_uri_via *slot = &uri->via[TF_URI_PROXY_SLOT];
-    if (uri->via_count > TF_URI_PROXY_SLOT || !tf_node_id_eq(&slot->node, &marker) ||
-        slot->address.host[TF_ENDPOINT_HOST_MAX] != '\0') {
-        return "";
-    }
-    const char *at = strrchr(slot->address.host, '@');
-    return at == NULL || with_credentials ? slot->address.host : at + 1;
+    const char *at = strrchr(uri->proxy, '@');
+    return at == NULL || with_credentials ? uri->proxy : at + 1;
 }
 
-bool tf_uri_get_proxy(const tf_uri *uri, tf_uri_proxy *out)
+bool tf_target_get_proxy(const tf_target *uri, tf_target_proxy *out)
 {
-    return tf_uri_has_proxy(uri) && parse(tf_uri_proxy_text(uri, true), out, NULL) == TF_OK;
+    return tf_target_has_proxy(uri) && parse(tf_target_proxy_text(uri, true), out, NULL) == TF_OK;
 }

@@ -1,0 +1,84 @@
+/* A node to dial and the options of the connection: a parsed URI. node/sys/uri.h has the syntax and the released
+ * struct, which only the released calls use. Any thread. */
+#ifndef TF_NODE_SYS_TARGET_H
+#define TF_NODE_SYS_TARGET_H
+
+#include "node/base/name.h"
+#include "node/sys/uri.h"
+#include "paths/proxy.h"
+
+/* Every target must fit in a tf_uri, where the proxy takes the place of one relay. */
+#define TF_TARGET_PROXIED_VIA_MAX (TF_URI_VIA_MAX - 1)
+
+typedef struct tf_target_link_options {
+    bool bond;
+    uint32_t max_delay_ms; /* up to TF_MAX_DELAY_MS_MAX; 0: none */
+    bool compress;
+} tf_target_link_options;
+
+/* Members without a comment have the meaning that they have in tf_uri. */
+typedef struct tf_target {
+    tf_node_id node;
+    char member[TF_PEER_NAME_MAX + 1]; /* its name at the relays of via= (named_uri.h); "": it is known by its key */
+    tf_endpoint stream;
+    tf_endpoint datagram;
+    bool has_datagram;
+    char proxy[TF_ENDPOINT_HOST_MAX + 1]; /* [USER:PASSWORD@]HOST:PORT as it was written; "": none */
+    char stream_bind[TF_URI_BIND_MAX];
+    char datagram_bind[TF_URI_BIND_MAX];
+    tf_routes standby;
+    bool strict_bind;
+    tf_time redial_max;
+    tf_time keepalive;
+    char uplinks[TF_URI_UPLINKS_MAX];
+    char metered[TF_URI_UPLINKS_MAX];
+    unsigned copies;
+    tf_target_link_options link;
+    bool no_direct;
+    size_t via_count;
+    tf_uri_via via[TF_URI_VIA_MAX];
+    size_t alternative_count;
+    tf_uri_via alternatives[TF_URI_OR_MAX];
+} tf_target;
+
+/* Converts the argument of a released call (uri.c). The result is not validated. */
+tf_target tf_target_of_uri(const tf_uri *uri);
+/* These two behave like tf_uri_parse and tf_uri_format. */
+TF_MUST_CHECK tf_err tf_target_parse(tf_target *out, const char *text, char why[TF_WHY_MAX]);
+const char *tf_target_format(const tf_target *uri, char out[TF_URI_TEXT_MAX]);
+
+typedef struct tf_target_proxy {
+    tf_endpoint address;
+    char credentials[TF_PROXY_CREDENTIALS_MAX]; /* USER:PASSWORD, decoded; "": none */
+} tf_target_proxy;
+
+/* Takes the value of proxy=. TF_ERR_USAGE; `why` never quotes the value. */
+TF_MUST_CHECK tf_err tf_target_set_proxy(tf_target *uri, tf_slice value, char why[TF_WHY_MAX]);
+/* False: the URI has no proxy. */
+bool tf_target_get_proxy(const tf_target *uri, tf_target_proxy *out);
+/* [USER:PASSWORD@]HOST:PORT as it was written; "": none. */
+const char *tf_target_proxy_text(const tf_target *uri, bool with_credentials);
+
+static inline bool tf_target_has_proxy(const tf_target *uri)
+{
+    return uri->proxy[0] != '\0';
+}
+
+/* A proxy does not carry UDP, so the datagram route then needs an address of its own. */
+static inline bool tf_target_allows_datagrams(const tf_target *uri)
+{
+    return uri->has_datagram || !tf_target_has_proxy(uri);
+}
+
+/* A warning if the URI's uplinks leave bond= or max-delay= without effect; otherwise NULL. */
+const char *tf_target_link_warning(const tf_target *uri);
+
+/* Like tf_target_parse, but does not accept the name of a remote, and so reads no file. */
+TF_MUST_CHECK tf_err tf_target_parse_literal(tf_target *out, const char *text, char why[TF_WHY_MAX]);
+
+/* True if or= names a node other than the first. */
+bool tf_target_has_other_relays(const tf_target *uri);
+/* Like tf_target_format, but with the proxy's credentials: for comparing and copying, never for output. */
+const char *tf_target_format_secret(const tf_target *uri, char out[TF_URI_TEXT_MAX]);
+
+#endif
